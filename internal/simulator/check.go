@@ -102,7 +102,22 @@ func (s *site) expected(h *host, g *adminv1.Group) (want []content, doubt stamp,
 	case atSecondary: // a failback, or a resync after it, in an epoch that no client saw
 		return slices.Concat(from.now, own.now), m.doubt, "in an earlier epoch its clients wrote"
 	}
-	return own.now, m.doubt, "in the epoch before its clients wrote"
+	return slices.Concat(m.forgottenProductionAfter(own), own.now), m.doubt, "in the epoch before its clients wrote"
+}
+
+// forgottenProductionAfter returns what reverse replication may have put on the source's disks since a
+// history of its own, from epochs that a restored secondary no longer knows.
+func (m *model) forgottenProductionAfter(own *history) (possible []content) {
+	for _, h := range m.histories[slices.Index(m.histories, own)+1:] {
+		if !h.forgotten || strings.HasPrefix(h.host, sourceName) {
+			continue
+		}
+		for _, n := range h.notes {
+			possible = append(possible, n.content)
+		}
+		possible = append(possible, h.now...)
+	}
+	return possible
 }
 
 // ancestor returns the history of the nearest epoch before the group's that a client has seen, and
