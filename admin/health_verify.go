@@ -3,7 +3,6 @@ package admin
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
@@ -20,7 +19,7 @@ func (h *health) verification() {
 	if p := h.g.GetReverse().GetProof(); p.GetError() != "" && !p.GetProductionDamaged() && h.g.GetReverse().GetConnected() {
 		h.add(false, "unproven", p.Hint, "a failback would be delayed, because the host's disks cannot be verified against the production disks: %s", p.Error)
 	}
-	if strings.HasPrefix(st.GetSuspicion(), states.DamagePrefix) {
+	if states.IsDamage(st.GetSuspicion()) {
 		h.add(false, "possible-damage", DamageHint(id), "%s", st.Suspicion)
 		return
 	}

@@ -32,13 +32,16 @@ type Standing struct {
 	Full      int64   `json:"full,omitempty"`      // when the last pass over all data finished
 	Overdue   int64   `json:"overdue,omitempty"`   // when the next one is overdue; 0: never
 	Suspicion string  `json:"suspicion,omitempty"` // why the disks may have changed since
+	// Accepted is the last warning of possible damage that an operator has accepted.
+	Accepted string `json:"accepted,omitempty"`
 	// Every is the period of verification, 0 for none. It is nil for a released source.
 	Every *time.Duration `json:"every,omitempty"`
 }
 
 // StandingStore is a Store that keeps what sources tell it.
 type StandingStore interface {
-	NoteStanding(ctx context.Context, peer pki.Identity, group redoubt.GroupID, s Standing) error
+	// NoteStanding returns a warning of possible damage that it keeps although s lacks it, or "".
+	NoteStanding(ctx context.Context, peer pki.Identity, group redoubt.GroupID, s Standing) (kept string, err error)
 }
 
 // Saver is an Image whose blocks are about to be overwritten by the client.
@@ -73,25 +76,25 @@ func (c *Client) call(typ uint8, request any, answer uint8) ([]byte, error) {
 }
 
 // Tell has the server store s for the group that was opened last. Like Save and Read, it
-// returns redoubt.ErrVersion if the server is too old for it.
-func (c *Client) Tell(s Standing) error {
+// returns redoubt.ErrVersion if the server is too old for it. See StandingStore for kept.
+func (c *Client) Tell(s Standing) (kept string, err error) {
 	if s.Last != nil {
 		brief := *s.Last
 		brief.Extents, s.Last = nil, &brief
 	}
-	s.Suspicion = redoubt.Clip(s.Suspicion, maxSuspicion/2)
-	_, err := c.call(frameStanding, s, frameNoted)
-	return err
+	s.Suspicion, s.Accepted = redoubt.Clip(s.Suspicion, maxSuspicion/2), redoubt.Clip(s.Accepted, maxSuspicion/2)
+	b, err := c.call(frameStanding, s, frameNoted)
+	return redoubt.Clip(string(b), maxSuspicion), err
 }
 
-func (p *serverConn) noteStanding(b []byte) error {
+func (p *serverConn) noteStanding(b []byte) (kept string, err error) {
 	s, err := wire.DecodeJSON[Standing](b)
 	if err != nil {
-		return err
+		return "", err
 	}
 	store, ok := p.store.(StandingStore)
 	if !ok || len(s.Suspicion) > maxSuspicion || s.Last != nil && len(s.Last.Extents) > 0 {
-		return wire.BadFrame("the verification status sent by the peer is unexpected or too large")
+		return "", wire.BadFrame("the verification status sent by the peer is unexpected or too large")
 	}
 	return store.NoteStanding(p.ctx, p.peer, p.group, s)
 }

@@ -122,7 +122,8 @@ func TestReadIsRefusedUnlessTheImageAllowsIt(t *testing.T) {
 func TestNewRequestsAreNotSentToAReleasedServer(t *testing.T) {
 	c := newWorld(t, smallDisk).dial() // without Open, the revision is that of a released server
 	_, saveErr := c.Save([]DiskExtent{{}})
-	for _, err := range []error{c.Tell(Standing{}), saveErr} {
+	_, tellErr := c.Tell(Standing{})
+	for _, err := range []error{tellErr, saveErr} {
 		if !errors.Is(err, redoubt.ErrVersion) {
 			t.Error(err)
 		}

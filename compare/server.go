@@ -200,7 +200,8 @@ func (p *serverConn) answer(typ uint8, b []byte) (uint8, []byte, error) {
 		}
 		return frameNoted, nil, err
 	case frameStanding:
-		return frameNoted, nil, p.noteStanding(b)
+		kept, err := p.noteStanding(b)
+		return frameNoted, []byte(kept), err
 	case frameSave:
 		b, err := p.save(b)
 		return frameNoted, b, err

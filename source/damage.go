@@ -20,6 +20,9 @@ type damage struct {
 }
 
 func (d damage) String() string {
+	if states.IsDamage(d.Cause) { // the whole warning, as the secondary site has kept it
+		return d.Cause
+	}
 	return fmt.Sprintf("%s the disks, and recovery points and branches after %s, may be wrong even if the sites are equal: %s", states.DamagePrefix, d.After, d.Cause)
 }
 
@@ -32,6 +35,10 @@ func (v *verifier) noteDamage(cause string) error {
 	if gap, ok := v.journal.Gap(); ok {
 		after.LSN = gap.From
 	}
+	return v.raiseDamage(damage{cause, after})
+}
+
+func (v *verifier) raiseDamage(d damage) error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if v.state.Damage.Cause != "" {
@@ -40,7 +47,7 @@ func (v *verifier) noteDamage(cause string) error {
 	defer v.wake.Ring()
 	defer v.news.Ring()
 	return v.changeLocked(func(s *verifyState) {
-		s.Damage = damage{cause, after}
+		s.Damage = d
 		s.Trusted, s.Owed = s.newGeneration(v.host.Now()), true // other blocks may be damaged too
 	})
 }
@@ -52,10 +59,16 @@ func (v *verifier) acceptDamage() error {
 	if v.state.Damage.Cause == "" {
 		return nil
 	}
-	v.log.Warn("an operator has accepted possible damage", "cause", v.state.Damage.Cause, "after", v.state.Damage.After.String())
+	v.log.Warn("an operator has accepted possible damage", "warning", v.state.Damage.String())
 	v.loggedDamage.Store(0)
 	defer v.news.Ring()
-	return v.changeLocked(func(s *verifyState) { s.Damage = damage{} })
+	return v.changeLocked(func(s *verifyState) { s.Accepted, s.Damage = s.Damage.String(), damage{} })
+}
+
+func (v *verifier) lastAccepted() string {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.state.Accepted
 }
 
 // checkedDisks reads data for a copy of the disks, and raises the warning before it returns damage.

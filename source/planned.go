@@ -3,7 +3,6 @@ package source
 import (
 	"context"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -156,7 +155,7 @@ func (p *planned) unverified() string {
 		return "the images cannot be inspected: " + err.Error()
 	}
 	switch st := p.verify.status(); {
-	case strings.HasPrefix(st.Suspicion, states.DamagePrefix):
+	case states.IsDamage(st.Suspicion):
 		return st.Suspicion + "; check the data, and then run redoubt verify --accept-damage"
 	case st.Suspicion != "":
 		return "the disks must be verified first: " + st.Suspicion

@@ -69,6 +69,7 @@ type verifyState struct {
 	Owed      bool   `json:"owed,omitempty"` // a quick pass is due
 	Suspicion string `json:"suspicion,omitempty"`
 	Damage    damage `json:"unprovable,omitzero"`
+	Accepted  string `json:"accepted,omitempty"` // the text of the last Damage that an operator has accepted
 
 	// The last pass that read all data trusted FullSince and ended at FullFinished.
 	FullSince    generation `json:"full_since"`

@@ -222,7 +222,7 @@ func (v *verifier) accepted() bool {
 func (v *verifier) tellStanding(ctx context.Context) error {
 	st := v.status()
 	every := v.settings().VerifyEvery
-	standing := compare.Standing{Last: st.Last, Suspicion: st.Suspicion, Every: &every}
+	standing := compare.Standing{Last: st.Last, Suspicion: st.Suspicion, Accepted: v.lastAccepted(), Every: &every}
 	if !st.Full.IsZero() {
 		standing.Full = st.Full.UnixNano()
 	}
@@ -243,5 +243,9 @@ func (v *verifier) tellStanding(ctx context.Context) error {
 	if _, err := c.Open(compare.Ask{Group: v.cfg.Name, UUID: v.authority.uuid(), Torn: true}); err != nil {
 		return err
 	}
-	return c.Tell(standing)
+	kept, err := c.Tell(standing)
+	if err != nil || kept == "" {
+		return err
+	}
+	return v.raiseDamage(damage{Cause: kept}) // this host was reinstalled or restored
 }

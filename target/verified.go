@@ -1,6 +1,7 @@
 package target
 
 import (
+	"cmp"
 	"context"
 	"slices"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/redoubt-dr/redoubt/compare"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/document"
+	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
 // standingsTable has what the source of each group last said about its verification. It is kept
@@ -45,16 +47,22 @@ func standingOf(c *catalog.Catalog, g *catalog.Group) (compare.Standing, error) 
 }
 
 // NoteStanding implements compare.StandingStore.
-func (c comparisons) NoteStanding(ctx context.Context, peer pki.Identity, id redoubt.GroupID, told compare.Standing) error {
+func (c comparisons) NoteStanding(ctx context.Context, peer pki.Identity, id redoubt.GroupID, told compare.Standing) (kept string, err error) {
 	if _, err := c.comparedBy(peer, id); err != nil {
-		return err
+		return "", err
 	}
-	return c.changeStanding(ctx, id, func(s *compare.Standing) {
+	err = c.changeStanding(ctx, id, func(s *compare.Standing) {
 		if told.Last == nil { // a host that has lost its state does not clear a difference
 			told.Last = s.Last
 		}
+		kept = ""
+		if states.IsDamage(s.Suspicion) && !states.IsDamage(told.Suspicion) && told.Accepted != s.Suspicion {
+			kept = s.Suspicion
+		}
 		*s = told
+		s.Suspicion, s.Accepted = cmp.Or(kept, told.Suspicion), ""
 	})
+	return kept, err
 }
 
 // changeStanding stores what change makes of the standing that Verified returns.

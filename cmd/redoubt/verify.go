@@ -130,7 +130,7 @@ func (a *app) verified(ctx context.Context, group string, st *adminv1.VerifyStat
 		_, g, _ := a.findGroup(ctx, group) // without the state, the hint is the writer's
 		return &redoubt.Error{Op: "verify", Object: group, Err: fmt.Errorf("%s differ between the sites: %w", iec(v.DifferingBlocks*verifyBlock), redoubt.ErrCorrupt),
 			Hint: admin.DifferenceHint(group, g.GetState(), v)}
-	case strings.HasPrefix(st.Suspicion, states.DamagePrefix):
+	case states.IsDamage(st.Suspicion):
 		return &redoubt.Error{Op: "verify", Object: group, Err: fmt.Errorf("%s: %w", st.Suspicion, redoubt.ErrCorrupt), Hint: admin.DamageHint(group)}
 	case !v.Compared && st.EarlierRoot != "" && st.EarlierRoot != v.Root:
 		return &redoubt.Error{Op: "verify a recovery point of", Object: group, Err: fmt.Errorf("an earlier verification found a different root hash, %s: %w", st.EarlierRoot, redoubt.ErrCorrupt),

@@ -47,10 +47,10 @@ func (c *compared) Note(ctx context.Context, peer pki.Identity, id redoubt.Group
 }
 
 // NoteStanding implements compare.StandingStore.
-func (c *compared) NoteStanding(ctx context.Context, peer pki.Identity, id redoubt.GroupID, s compare.Standing) error {
+func (c *compared) NoteStanding(ctx context.Context, peer pki.Identity, id redoubt.GroupID, s compare.Standing) (string, error) {
 	st, ok := c.store.(compare.StandingStore)
 	if !ok {
-		return &redoubt.Error{Op: "record the verification of group", Object: string(id), Err: redoubt.ErrState, Hint: "this daemon is not a node of the secondary site"}
+		return "", &redoubt.Error{Op: "record the verification of group", Object: string(id), Err: redoubt.ErrState, Hint: "this daemon is not a node of the secondary site"}
 	}
 	return st.NoteStanding(ctx, peer, id, s)
 }
