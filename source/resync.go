@@ -27,6 +27,8 @@ func (m writer) awaitResync(ctx context.Context, w ship.Welcome) {
 	}
 	for err := error(nil); ctx.Err() == nil; w, err = m.contact.ask(ctx) {
 		switch {
+		case errors.Is(err, redoubt.ErrNotFound): // the secondary was reinstalled; the next sender creates the group
+			return
 		case err != nil:
 		case m.resyncHere(&w):
 			m.contact.keepWelcome(w)
