@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
+	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/compare"
@@ -71,25 +73,56 @@ func (v *verifier) lastAccepted() string {
 	return v.state.Accepted
 }
 
-// checkedDisks reads data for a copy of the disks, and raises the warning before it returns damage.
-type checkedDisks struct{ *verifier }
+// warnTimeout bounds one attempt to store the warning at the secondary.
+const warnTimeout = 10 * time.Second
+
+// replicatedDisks reads the data that one sender copies. The warning must reach the secondary before
+// the damage does, because a relay can deliver the damage after this host is lost.
+type replicatedDisks struct {
+	*verifier
+	ctx    context.Context
+	warned atomic.Value // the last warning that the secondary has stored
+}
 
 // ReadCurrent implements ship.SenderOptions.Current.
-func (c checkedDisks) ReadCurrent(id redoubt.DiskID, p []byte, off uint64) error {
-	damaged, err := c.dropped.Read(c.disks, id, p, off)
+func (r *replicatedDisks) ReadCurrent(id redoubt.DiskID, p []byte, off uint64) error {
+	if err := r.readChecked(id, p, off); err != nil {
+		return err
+	}
+	if _, gap := r.custody.Gap(); !gap || r.host.DialCompare == nil {
+		return nil
+	}
+	warning := r.status().Suspicion
+	if !states.IsDamage(warning) || r.warned.Load() == warning {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(r.ctx, warnTimeout)
+	defer cancel()
+	err := r.host.verifying.standing.do(ctx, func() error { return r.tellStanding(ctx) })
+	// Other errors, such as that of an older version, would stop replication for good.
+	if ctx.Err() != nil || errors.Is(err, redoubt.ErrUnavailable) || errors.Is(err, redoubt.ErrDenied) {
+		return fmt.Errorf("the secondary site must first be warned of damaged data: %w", errors.Join(err, redoubt.ErrUnavailable))
+	}
+	r.warned.Store(warning)
+	return nil
+}
+
+// readChecked reads data for a copy of the disks, and raises the warning before it returns damage.
+func (v *verifier) readChecked(id redoubt.DiskID, p []byte, off uint64) error {
+	damaged, err := v.dropped.Read(v.disks, id, p, off)
 	if err != nil {
 		return err
 	}
 	for _, e := range damaged {
-		if c.loggedDamage.Add(1) <= maxLoggedDamage {
-			c.log.Error("an image has lost data that was not replicated yet", "disk", c.diskName(id), "offset", e.Off, "bytes", e.Len)
+		if v.loggedDamage.Add(1) <= maxLoggedDamage {
+			v.log.Error("an image has lost data that was not replicated yet", "disk", v.diskName(id), "offset", e.Off, "bytes", e.Len)
 		}
 	}
 	if len(damaged) > 0 {
-		return c.noteDamage(fmt.Sprintf("the image of disk %s no longer holds an unreplicated write at offset %d; the host's log lists the damaged ranges", c.diskName(id), damaged[0].Off))
+		return v.noteDamage(fmt.Sprintf("the image of disk %s no longer holds an unreplicated write at offset %d; the host's log lists the damaged ranges", v.diskName(id), damaged[0].Off))
 	}
-	if c.authority.identity().joins(id) && c.differs(id) { // a restored secondary site has lost the disk
-		return c.noteDamage(fmt.Sprintf("disk %s was copied again after a verification had found that it differs between the sites", c.diskName(id)))
+	if v.authority.identity().joins(id) && v.differs(id) { // a restored secondary site has lost the disk
+		return v.noteDamage(fmt.Sprintf("disk %s was copied again after a verification had found that it differs between the sites", v.diskName(id)))
 	}
 	return nil
 }
@@ -115,7 +148,7 @@ func (v *verifier) checkDropped(ctx context.Context) error {
 	for _, d := range v.authority.identity().Disks {
 		for e, ok := v.dropped.NextWritten(d.ID, 0); ok && e.Off < d.Size; e, ok = v.dropped.NextWritten(d.ID, e.End()) {
 			buf = slices.Grow(buf[:0], int(e.Len))[:min(e.Len, d.Size-e.Off)]
-			if err := errors.Join(ctx.Err(), checkedDisks{v}.ReadCurrent(d.ID, buf, e.Off)); err != nil {
+			if err := errors.Join(ctx.Err(), v.readChecked(d.ID, buf, e.Off)); err != nil {
 				return err
 			}
 		}

@@ -52,7 +52,7 @@ func (m writer) ship(ctx context.Context) {
 	m.bookmarks.start(ctx, &wg)
 	for ctx.Err() == nil {
 		s := ship.NewSender(ship.SenderOptions{
-			Journal: m.journal, Cursor: cursorName, Keep: keepName, Current: checkedDisks{m.verify}, Recent: m.disks, Hello: m.contact.hello,
+			Journal: m.journal, Cursor: cursorName, Keep: keepName, Current: &replicatedDisks{verifier: m.verify, ctx: ctx}, Recent: m.disks, Hello: m.contact.hello,
 			Dial: m.host.Dial, Addrs: m.host.targets,
 			OnWelcome: m.onWelcome, OnNotice: m.stopper.noteNews, OnSend: m.contact.noteSent, OnAck: m.contact.noteAck, RateLimit: m.settings().ShipRate, Logger: m.log, Complaints: m.host.complaints, Now: m.host.Now,
 			Pacer: m.contact.limit, Delays: m.delays, BeforeCopy: m.copy.deferred, Way: m.contact.way(),
