@@ -29,7 +29,8 @@ func (g *Group) Room(id redoubt.DiskID) (uint64, error) {
 }
 
 // MakeRoom extends the image file of a disk by a hole, if it has fewer than size bytes. It fails
-// for a device that is too small. The file's size is durable on return, whoever has extended it.
+// for a device that is too small. It also syncs a file that is already large enough, because
+// another program may have extended it without syncing.
 func (g *Group) MakeRoom(id redoubt.DiskID, size uint64) error {
 	room, err := g.Room(id)
 	if err != nil {
@@ -47,7 +48,13 @@ func (g *Group) MakeRoom(id redoubt.DiskID, size uint64) error {
 			return err
 		}
 	}
-	if err = im.Sync(); err != nil {
+	return g.syncBacking(d)
+}
+
+// syncBacking syncs a disk's image. An error fails the group, because a sync must not be retried.
+func (g *Group) syncBacking(d *disk) error {
+	err := d.backing.Sync()
+	if err != nil {
 		g.fail("sync disk "+d.info.Name, err)
 	}
 	return err
@@ -155,8 +162,7 @@ func (g *Group) BackingData(id redoubt.DiskID, e redoubt.Extent) (data []redoubt
 		}
 	}
 	// The new size of a file, and what another program wrote there, may be in the page cache only.
-	if err := d.backing.Sync(); err != nil {
-		g.fail("sync disk "+d.info.Name, err)
+	if err := g.syncBacking(d); err != nil {
 		return nil, err
 	}
 	return data, nil

@@ -89,11 +89,11 @@ func (r *replicatedDisks) ReadCurrent(id redoubt.DiskID, p []byte, off uint64) e
 	if err := r.readChecked(id, p, off); err != nil {
 		return err
 	}
-	if _, gap := r.custody.Gap(); !gap || r.host.DialCompare == nil {
-		return nil
-	}
 	warning := r.status().Suspicion
 	if !states.IsDamage(warning) || r.warned.Load() == warning {
+		return nil
+	}
+	if _, gap := r.custody.Gap(); !gap || r.host.DialCompare == nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(r.ctx, warnTimeout)
@@ -153,7 +153,7 @@ func (v *verifier) checkDropped(ctx context.Context) error {
 			}
 		}
 	}
-	return v.checkUnchecked()
+	return v.inspectBeforeGapEnds()
 }
 
 // doubt returns why the images may be damaged, or "". That is a suspicion, or the difference that confirmed it.
@@ -173,8 +173,9 @@ func (v *verifier) noteIfUnchecked(suspicion string) error {
 	return v.noteDamage("the journal had dropped unreplicated writes, their checksums are missing, and " + suspicion)
 }
 
-// checkUnchecked calls noteIfUnchecked with the latest doubt, before a gap ends.
-func (v *verifier) checkUnchecked() error {
+// inspectBeforeGapEnds inspects the images, and raises the warning if they are in doubt and the
+// checksums of dropped writes are missing.
+func (v *verifier) inspectBeforeGapEnds() error {
 	if err := v.inspect(); err != nil {
 		return err
 	}
@@ -183,7 +184,7 @@ func (v *verifier) checkUnchecked() error {
 
 // endCatchUp has the result of a catch-up compared, because metadata has decided what it copied.
 func (v *verifier) endCatchUp() error {
-	if err := v.checkUnchecked(); err != nil {
+	if err := v.inspectBeforeGapEnds(); err != nil {
 		return err
 	}
 	if _, gap := v.custody.Gap(); !gap || v.settings().VerifyEvery == 0 {

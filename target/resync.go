@@ -100,8 +100,9 @@ func (c *handshake) resumeResync(ctx context.Context, w *ship.Welcome) error {
 func copiesAgain(c *catalog.Catalog, g *catalog.Group) bool {
 	st := c.Standing(g.ID)
 	if g.State == catalog.StateInitialSync {
-		protectedAgainIn := st.Anew
-		return protectedAgainIn == g.Epoch // Standing.Gap is not set for a group without recovery points
+		// Standing.Gap is not set for a group without recovery points, so check whether
+		// protection was restarted in the current epoch.
+		return st.Anew == g.Epoch
 	}
 	// Standing.Gap stays set if a failover has abandoned the copy, so this epoch must be hidden too.
 	hidden := func(t catalog.Track) bool { return t.Epoch == g.Epoch && t.Horizon > g.Committed.LSN }
