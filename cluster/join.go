@@ -18,20 +18,25 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
+// joinCluster lets a node without a log take part in Raft only after the catalog has accepted its
+// instance. It may be a member whose data directory is not mounted, and would then vote for any
+// candidate, even one that lacks committed entries.
+func (n *Node) joinCluster() { n.gate.Store(n.register()) }
+
 // register tells the catalog where this node is, again and again until it is
 // in: through the leader, or, while it knows none (it is new, or has another
 // address than the leader thinks), through any member that it can reach.
-func (n *Node) register() {
+func (n *Node) register() (accepted bool) {
 	me := catalog.NodeInfo{ID: n.o.ID, Addr: n.o.Advertise, Instance: n.self.Instance}
 	delay := backoff.Delay{Min: n.o.Timeouts.Ping, Max: 2 * time.Second}
 	for n.ctx.Err() == nil {
 		err := n.registerOnce(me)
 		switch {
 		case err == nil:
-			return
+			return true
 		case errors.Is(err, redoubt.ErrExists) || errors.Is(err, redoubt.ErrInvalid) || errors.Is(err, redoubt.ErrState):
 			n.fatal(err)
-			return
+			return false
 		case errors.Is(err, redoubt.ErrNotFound) && len(n.o.Join) > 0:
 			n.o.Logger.Warn("waiting for an operator to add this node to the cluster", "error", err, "hint", redoubt.Hint(err))
 		default:
@@ -39,6 +44,7 @@ func (n *Node) register() {
 		}
 		n.sleep(delay.Next())
 	}
+	return false
 }
 
 func (n *Node) registerOnce(me catalog.NodeInfo) error {

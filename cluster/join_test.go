@@ -300,3 +300,38 @@ func TestMembershipUnderPartition(t *testing.T) {
 	s.eventually(func() bool { return l.voters() == 4 }, "the old leader knows")
 	s.sameEverywhere()
 }
+
+// A node that once joined starts with an empty directory while the others are down. Its vote must not
+// elect a node that lacks committed entries.
+func TestJoinedNodeWithoutDataDoesNotVote(t *testing.T) {
+	s := newSite(t, 2)
+	current, stale := s.leader(), s.follower()
+	joined := s.newcomer("n3")
+	joined.open()
+	s.operate("invite", func(ctx context.Context) error { return current.node.Invite(ctx, "n3") })
+	s.eventually(func() bool { return s.state(stale, "n3") == catalog.NodeActive }, "n3 active")
+	stale.kill()
+	s.propose(current, createG("g"))
+	current.kill()
+	joined.kill()
+
+	dir := joined.dir
+	joined.dir = t.TempDir()
+	joined.start()
+	stale.start()
+	s.eventually(func() bool {
+		return joined.node.last() > 0 || stale.node.Quorum().Lost
+	}, "an election, or the loss of the quorum")
+	if joined.node.last() > 0 {
+		t.Fatal("the node with an empty directory has elected a leader")
+	}
+
+	joined.kill()
+	joined.dir = dir
+	joined.start()
+	current.start()
+	s.sameEverywhere()
+	if _, ok := stale.node.Catalog().Group("g"); !ok {
+		t.Error("a committed group is lost")
+	}
+}

@@ -91,8 +91,12 @@ func Open(o Options) (_ *Node, err error) {
 	}
 	n.serve()
 	n.run(n.screenRequests)
-	n.run(func() { n.takePart(members) })
-	n.run(n.register)
+	if n.found == 0 && len(members.Servers) == 0 {
+		n.run(n.joinCluster)
+	} else {
+		n.run(func() { n.takePart(members) })
+		n.run(func() { n.register() })
+	}
 	n.run(n.pingAll)
 	n.run(n.duty)
 	n.run(n.memberDuty)
