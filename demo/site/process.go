@@ -52,7 +52,7 @@ func (n *Node) Check() error {
 	}
 	select {
 	case <-n.proc.done:
-		return fmt.Errorf("%s has exited (%v); the last lines of its log:\n%s", n.Name, n.proc.err, n.LogTail(15))
+		return fmt.Errorf("%s has exited (%v): %s\nthe last lines of its log:\n%s", n.Name, n.proc.err, strings.ReplaceAll(n.LogTail(2), "\n", " "), n.LogTail(15))
 	default:
 		return nil
 	}
