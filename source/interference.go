@@ -53,6 +53,8 @@ type interference struct {
 	store string // ID of the folder of groups
 	start uint64 // the number of this start; 0 before begin and after close
 
+	recorded imageState // as last stored; guarded by inspecting after begin
+
 	journalDetached atomic.Bool // at the last inspection
 
 	inspecting sync.Mutex // held by inspect; guards the fields of each watchedImage

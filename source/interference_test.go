@@ -160,6 +160,31 @@ func TestChangesAfterACrash(t *testing.T) {
 	}
 }
 
+// A storage snapshot takes an image's trace and mtime back together with its data.
+func TestRollbackOfDroppedWritesAfterACrash(t *testing.T) {
+	for _, rollBack := range []bool{false, true} {
+		b := newVerifiedBed(t)
+		var early []byte
+		b.crash(func(g *Group) {
+			g.interference.noteProgress()
+			early = b.savedTrace()
+			b.write('a')(g)
+			b.must(g.secondary().GiveUp(g.journal.Head().LSN))
+			g.interference.noteProgress()
+		})
+		if rollBack {
+			b.must(unix.Setxattr(b.image(), traceName, early, 0))
+		}
+		b.live(func(g *Group) {
+			got := g.verify.status().Suspicion
+			lasting := strings.Contains(got, "rolled back") && strings.Contains(got, "even if the sites are equal")
+			if rollBack && !lasting || !rollBack && got != "" {
+				t.Errorf("rolled back: %t, suspicion: %q", rollBack, got)
+			}
+		})
+	}
+}
+
 // A copy of the journal that still has a write to apply must not put it over a later one.
 func TestOlderJournalIsNotReplayed(t *testing.T) {
 	for _, end := range []string{"clean close", "crash"} {

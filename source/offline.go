@@ -24,6 +24,14 @@ type imageRecord struct {
 	// Trace is the start that the image's trace names; 0 if it has none.
 	Trace uint64          `json:"trace,omitempty"`
 	Stamp *blockdev.Stamp `json:"stamp,omitempty"` // nil while the image is open, or if it was not at its path
+	// Reached is the position in the image's trace. It is kept up to date while the images have the
+	// only copy of dropped writes, because no comparison would then find a rollback.
+	Reached redoubt.Position `json:"reached,omitzero"`
+}
+
+// newerThan reports whether the image once had a later trace than t.
+func (r imageRecord) newerThan(t trace) bool {
+	return t.Start < r.Trace || t.Start == r.Trace && redoubt.Position{Epoch: t.Epoch, LSN: t.Applied}.Compare(r.Reached) < 0
 }
 
 // open starts to watch the images, and reports what has happened to them since the group was
@@ -104,7 +112,7 @@ func (o *opening) offlineChange(id redoubt.DiskID, path string, before imageReco
 	switch {
 	case marked && !oldMark.leadsTo(path, mark):
 		return "was replaced by another file or device", nil
-	case t.Start < before.Trace && mark.Inode != 0:
+	case before.newerThan(t) && mark.Inode != 0:
 		return "was rolled back to an earlier state", nil
 	case t.after(head):
 		return fmt.Sprintf("has writes up to position %d:%d, but the journal ends at position %s: data_dir was restored from an earlier copy", t.Epoch, t.Applied, head), nil
@@ -118,15 +126,26 @@ func (o *opening) offlineChange(id redoubt.DiskID, path string, before imageReco
 
 // begin records that the images are in use. It follows noteStart and precedes the first write.
 func (in *interference) begin(store string, start uint64) error {
-	state := imageState{Start: start, Images: map[redoubt.DiskID]imageRecord{}}
+	in.recorded = imageState{Start: start, Images: map[redoubt.DiskID]imageRecord{}}
 	for id, im := range in.watched() {
-		state.Images[id] = imageRecord{Trace: in.traceAt(im.Path(), store).Start}
+		in.recorded.Images[id] = imageRecord{Trace: in.traceAt(im.Path(), store).Start}
 	}
-	if err := in.putState(imageStateKey, state); err != nil {
+	if err := in.putState(imageStateKey, in.recorded); err != nil {
 		return err
 	}
 	in.store, in.start = store, start
 	return nil
+}
+
+// recordTrace stores the position of a trace that was just synced, if the image has it.
+func (in *interference) recordTrace(id redoubt.DiskID, path string, at redoubt.Position) {
+	if t := in.traceAt(path, in.store); in.start == 0 || t.Start != in.start || t.Applied != at.LSN {
+		return
+	}
+	in.recorded.Images[id] = imageRecord{Trace: in.start, Reached: at}
+	if err := in.putState(imageStateKey, in.recorded); err != nil {
+		in.complain("cannot record how far the images have been written", "err", err)
+	}
 }
 
 // noteProgress writes the journal's durable position and each image's mtime to the images' traces, so
@@ -143,16 +162,20 @@ func (in *interference) noteProgress() {
 	if in.authority.Role().Mode != ModeWriter || at.Epoch != in.journal.Epoch() {
 		return
 	}
+	_, dropped := in.custody.Gap()
 	images := in.watched()
 	for _, d := range in.authority.identity().Disks {
 		im := images[d.ID]
 		if im == nil || im.last.Detached {
 			continue
 		}
-		t := trace{Store: in.store, Start: in.start, Epoch: at.Epoch, Applied: at.LSN, Modified: im.last.Modified, unsynced: !detached}
+		t := trace{Store: in.store, Start: in.start, Epoch: at.Epoch, Applied: at.LSN, Modified: im.last.Modified, unsynced: !detached && !dropped}
 		if t.Idle = t.Modified != 0 && im.written == at.LSN; t != im.noted {
 			im.noted = t
 			in.leaveTrace(DiskConfig{Name: d.Name, Path: im.Path()}, t)
+			if dropped && !detached {
+				in.recordTrace(d.ID, im.Path(), at)
+			}
 		}
 	}
 }
