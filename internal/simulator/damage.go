@@ -68,6 +68,25 @@ func (s *site) restore(which, part string) {
 	}
 }
 
+// reinstallSecondary replaces the secondary by an empty site, if the source has the disks and the
+// nodes are still the three founders.
+func (s *site) reinstallSecondary() {
+	nodes := s.named("secondary")
+	joined := func(h *host) bool { return h.blank == nil }
+	if len(nodes) != 3 || slices.ContainsFunc(nodes, joined) || !slices.Equal(s.writers(), []*host{s.source()}) {
+		return
+	}
+	s.stop(nodes...)
+	for _, h := range nodes {
+		s.makeRoom(h)
+		h.blank.restore(h.dir, "")
+		h.backup, h.undo = nil, nil
+	}
+	s.encryptSite()
+	s.model.restored(nodes)
+	s.each("secondary", s.start)
+}
+
 // restoreOthers stops the secondary, and restores and starts all its nodes but one. That one then
 // has a history that the others have forgotten.
 func (s *site) restoreOthers(kept *host) {

@@ -180,6 +180,7 @@ var themes = []theme{
 		{4, "", "stop s1; restore secondary; start secondary; wait 4s"},
 		{2, "Protected", "restore-others NODE; wait 4s; write DISK PLACE; wait 1s"},
 		{4, "", "restore secondary data/cluster; start secondary; wait 4s"},
+		{2, atPrimary, "reinstall-secondary; wait 10s"},
 	}},
 	{"one host restored", false, []move{
 		{4, "", "backup all"},

@@ -68,6 +68,7 @@ type host struct {
 	restarted bool     // by the operator, as a remedy
 	exit      error    // why the daemon last ended by itself
 
+	blank  folder         // a founder's files before its first start
 	backup folder         // nil until a "backup" step
 	known  int            // how many histories the model had at the backup
 	undo   []func() error // puts back the files that were damaged since the daemon last ran
@@ -125,6 +126,7 @@ func (s *site) build(withRelay, small bool) {
 			s.addHost(name, pki.RoleTarget, `target: {cache: 16MiB, bootstrap: [{name: t1, address: "t1:7700"}, {name: t2, address: "t2:7700"}, {name: t3, address: "t3:7700"}]}`)
 		}
 	}
+	s.each("secondary", func(h *host) { h.blank = readFolder(h.dir) })
 	s.encryptSite()
 	targets := founders
 	if withRelay {

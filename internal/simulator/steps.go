@@ -33,6 +33,10 @@ func (s *site) do(words []string) {
 		if text := strings.Join(args, " "); !strings.Contains(s.lastOutput, text) {
 			fail("wrong output", "%q is not in:\n%s", text, s.lastOutput)
 		}
+	case "expect-no": // TEXT...
+		if text := strings.Join(args, " "); strings.Contains(s.lastOutput, text) {
+			fail("wrong output", "%q is in:\n%s", text, s.lastOutput)
+		}
 	case "add-disk": // DISK
 		s.addDisk(args[0])
 	case "grow-disk": // DISK empty|written
@@ -113,6 +117,8 @@ func (s *site) do(words []string) {
 		s.replaceImage(args[0])
 	case "reinstall": // same|reversed|larger
 		s.reinstall(args[0])
+	case "reinstall-secondary":
+		s.reinstallSecondary()
 	case "clone":
 		s.clone()
 	case "remove-clone":
