@@ -120,6 +120,7 @@ type verifier struct {
 	st        VerifyStatus // Done, All, Last, Err, Obstacle and Repaired
 	attempt   *attempt     // nil unless the loop works on state.Pass
 	suspended bool
+	failedAt  time.Time // when st.Err was set
 	notBefore time.Time // automatic passes wait until then
 	skippedAt time.Time // state.Skipped is not tried again before then
 }
@@ -339,7 +340,7 @@ func (v *verifier) stop() {
 // abandonLocked ends the pass under way without a result.
 func (v *verifier) abandonLocked(cause error) {
 	if v.state.Pass.Kind.requested() {
-		v.st.Err = cause
+		v.st.Err, v.failedAt = cause, v.host.Now()
 		v.log.Error("the comparison with the secondary site failed", "err", cause, "hint", redoubt.Hint(cause))
 	}
 	if err := v.changeLocked((*verifyState).dropPass); err != nil {
@@ -362,11 +363,18 @@ func (v *verifier) suspend() (resume func()) {
 	}
 }
 
+// errorKept is how long the error of a requested pass stays even if a later pass has finished, so
+// that the command that waits for it sees it.
+const errorKept = time.Minute
+
 // status tells about the pass that runs and the one that ran last.
 func (v *verifier) status() VerifyStatus {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	st := v.st
+	if st.Last != nil && st.Last.Finished > v.failedAt.UnixNano() && v.host.Now().Sub(v.failedAt) > errorKept {
+		st.Err = nil
+	}
 	if p := v.state.Pass; p != nil {
 		st.Started, st.Background = time.Unix(0, p.Started), p.Kind == passScheduled
 		st.Running = p.Kind.requested() || !st.Background && v.attempt != nil
