@@ -25,7 +25,7 @@ func (d damage) String() string {
 	if states.IsDamage(d.Cause) { // the whole warning, as the secondary site has kept it
 		return d.Cause
 	}
-	return fmt.Sprintf("%s the disks, and recovery points and branches after %s, may be wrong even if the sites are equal: %s", states.DamagePrefix, d.After, d.Cause)
+	return states.Damage(d.After.String(), d.Cause)
 }
 
 // maxLoggedDamage is how many damaged ranges are logged for one warning.

@@ -129,6 +129,15 @@ func (o *pointOpener) trialLoop(ctx context.Context) {
 	}
 }
 
+// TryNewest tests the group's newest point now, instead of returning an earlier result as Unreadable does.
+func (o *pointOpener) TryNewest(ctx context.Context, id redoubt.GroupID) error {
+	g, err := o.group(id)
+	if err != nil {
+		return err
+	}
+	return o.tryNewest(ctx, &g, &trial{place: rand.Uint64(), loss: loss{segments: o.catalog.Redundancy(id).Lost}})
+}
+
 // tryNewest opens the newest point and reads a place of its disks, as a failover to
 // this node would. What is known to be lost is not left to that chance.
 func (o *pointOpener) tryNewest(ctx context.Context, g *catalog.Group, t *trial) error {

@@ -118,6 +118,9 @@ func (m *Manager) compare(ctx context.Context, j catalog.Job) (done, error) {
 		return done{}, err
 	}
 	defer func() { _ = v.Close() }()
+	if err := m.o.Store.LostData(ctx, j.Group, p); err != nil { // the nodes may have noticed since the job began
+		return done{}, err
+	}
 	var xs []ship.DiskExtent
 	var n uint64
 	for _, x := range j.Proof {

@@ -81,9 +81,21 @@ func (p *preflight) checkRoom(context.Context) {
 	}
 }
 
-func (p *preflight) checkCopies(context.Context) {
-	if err := p.target.Exports.CheckCopies(p.g); err != nil {
+// checkCopies keeps production from leaving the host for a copy that is wrong or unreadable.
+func (p *preflight) checkCopies(ctx context.Context) {
+	err := p.target.Exports.CheckCopies(p.g)
+	if err == nil {
+		retryFor(ctx, reconnectWait, func() bool {
+			err = p.target.Store.TryNewest(ctx, p.id)
+			return err == nil || errors.Is(err, redoubt.ErrCorrupt)
+		})
+	}
+	if err != nil {
 		p.fail("copies", err)
+		return
+	}
+	if warning := p.target.damageWarning(p.id, p.g.Committed); warning != "" {
+		p.refuse("copies", redoubt.ErrState, warning, admin.DamageHint(string(p.id)))
 		return
 	}
 	p.pass("copies", "no difference between the disks at the two sites is on record (this check does not compare them)")
