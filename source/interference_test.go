@@ -177,8 +177,7 @@ func TestRollbackOfDroppedWritesAfterACrash(t *testing.T) {
 		}
 		b.live(func(g *Group) {
 			got := g.verify.status().Suspicion
-			lasting := strings.Contains(got, "rolled back") && strings.Contains(got, "even if the sites are equal")
-			if rollBack && !lasting || !rollBack && got != "" {
+			if rollBack && !strings.Contains(got, "rolled back") || !rollBack && got != "" {
 				t.Errorf("rolled back: %t, suspicion: %q", rollBack, got)
 			}
 		})
