@@ -190,6 +190,10 @@ func (s *site) lastResort(node *host) {
 		return
 	}
 	switch {
+	case node == nil && source.group.GetState() == states.Unprotected: // the secondary was reinstalled
+		s.operate(sourceName, []string{"group", "protect", group})
+	case node == nil && source.group.GetState() == states.Paused:
+		s.operate(sourceName, []string{"group", "resume", group})
 	case source.group == nil && node != nil && node.group.GetState() == states.Unprotected:
 		s.operate(node.name, []string{"group", "protect", group}) // the host's protect command is refused until then
 	case source.group == nil && source.running(): // it was deleted, or the host was reinstalled
