@@ -54,6 +54,7 @@ type interference struct {
 	start uint64 // the number of this start; 0 before begin and after close
 
 	recorded imageState // as last stored; guarded by inspecting after begin
+	spare    trace      // likewise
 
 	journalDetached atomic.Bool // at the last inspection
 

@@ -2,7 +2,6 @@ package source
 
 import (
 	"fmt"
-	"path/filepath"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/blockdev"
@@ -58,7 +57,7 @@ func (in *interference) open(o *opening) error {
 		if lastStart == 0 || !known && !o.id.settled(d.Name) {
 			continue // it is new to the journal
 		}
-		if err := o.refuseOlderJournal(im.Path()); err != nil {
+		if err := o.refuseOlderJournal(im.Path(), lastStart); err != nil {
 			return err
 		}
 		if state.Start != lastStart {
@@ -85,19 +84,6 @@ func (in *interference) open(o *opening) error {
 		return in.verify.hurry()
 	}
 	return nil
-}
-
-// refuseOlderJournal keeps a journal that was restored from a copy from replaying its writes over
-// newer ones in the image.
-func (o *opening) refuseOlderJournal(image string) error {
-	t, head := o.traceAt(image, o.store), o.journal.Head()
-	if !t.after(head) || o.journal.Applied() == head.LSN {
-		return nil
-	}
-	return &redoubt.Error{Op: "open journal", Object: o.journalDir(),
-		Err: fmt.Errorf("the journal is an older copy: it ends at position %s, but the image %s already has writes up to position %d:%d: %w", head, image, t.Epoch, t.Applied, redoubt.ErrState),
-		Hint: "replaying this journal would overwrite newer data. Restore the current data_dir. " +
-			"To continue without this journal, move the contents of its directory elsewhere, and then run " + touch(filepath.Join(o.folder(), withoutFile))}
 }
 
 // offlineChange describes the evidence that an image does not hold what the journal wrote
@@ -134,6 +120,7 @@ func (in *interference) begin(store string, start uint64) error {
 		return err
 	}
 	in.store, in.start = store, start
+	in.leaveSpareTrace(redoubt.Position{})
 	return nil
 }
 
@@ -161,6 +148,9 @@ func (in *interference) noteProgress() {
 	}
 	if in.authority.Role().Mode != ModeWriter || at.Epoch != in.journal.Epoch() {
 		return
+	}
+	if detached || in.lacksTraces() { // otherwise a sync for each group every few seconds is not worth it
+		in.leaveSpareTrace(at)
 	}
 	_, dropped := in.custody.Gap()
 	images := in.watched()
@@ -201,6 +191,7 @@ func (in *interference) close() error {
 		}
 		state.Images[d.ID] = record
 	}
+	in.leaveSpareTrace(redoubt.Position{Epoch: in.journal.Head().Epoch, LSN: in.journal.Applied()})
 	in.start = 0
 	return in.putState(imageStateKey, state)
 }

@@ -207,14 +207,21 @@ func (s *site) applyAndStop(source *host) {
 }
 
 // restoreDataDir puts the source's backup of data_dir beside its present images. The old journal
-// must not change them.
-func (s *site) restoreDataDir() {
+// must not change them, even if they were copied without their extended attributes.
+func (s *site) restoreDataDir(copied bool) {
 	source := s.source()
 	if source.backup == nil || !s.checkServed(source) {
 		return
 	}
 	s.applyAndStop(source)
 	before := s.readImages()
+	for _, name := range s.disks {
+		if image := readFile(imagePath(name)); copied && image != nil {
+			image.xattrs = nil
+			must(image.write(imagePath(name) + ".new"))
+			must(os.Rename(imagePath(name)+".new", imagePath(name)))
+		}
+	}
 	s.restore(sourceName, "data")
 	s.start(source)
 	time.Sleep(time.Second)

@@ -171,6 +171,7 @@ var themes = []theme{
 		{8, "", "restore s1; start s1; wait 1s"},
 		{4, "", "restore s1 data|images; start s1"},
 		{4, atPrimary, "backup s1; write DISK PLACE; restore-data-dir"},
+		{2, atPrimary, "write DISK PLACE; backup s1; write DISK PLACE; restore-data-dir copied"},
 		{4, atPrimary, "cut s1 all; write DISK PLACE; lose-journal; redoubt NODE failover unplanned g; heal; start s1"},
 	}},
 	{"secondary restored", false, []move{

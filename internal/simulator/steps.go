@@ -109,8 +109,8 @@ func (s *site) do(words []string) {
 		s.corruptImage(args[0], number(args[1]))
 	case "corrupt-production": // DISK PLACE
 		s.corruptProduction(args[0], number(args[1]))
-	case "restore-data-dir":
-		s.restoreDataDir()
+	case "restore-data-dir": // [copied]
+		s.restoreDataDir(slices.Contains(args, "copied"))
 	case "lose-journal":
 		s.loseJournal()
 	case "replace-image": // DISK

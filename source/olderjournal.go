@@ -1,0 +1,87 @@
+package source
+
+// A journal that was restored from a copy must not replay its writes over newer ones. No comparison
+// would find that, because the secondary site gets the same writes. An image's trace normally shows
+// which of the two is newer. But a copy of the image may lack it, and some file systems cannot store
+// it, so each group also keeps a spare trace outside data_dir.
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/shell"
+)
+
+// refuseOlderJournal fails if the journal has writes to replay, and the image may have later ones.
+// lastStart is the journal's count of starts.
+func (o *opening) refuseOlderJournal(image string, lastStart uint64) error {
+	head := o.journal.Head()
+	if o.journal.Applied() == head.LSN {
+		return nil
+	}
+	t := o.traceAt(image, o.store)
+	if t.Store == "" {
+		t = copiedTrace(image)
+	}
+	evidence, hint := "the image "+image+" was used later", "replaying this journal would overwrite newer data. Restore the current data_dir. "
+	if t.Store != o.store {
+		t = o.readSpareTrace()
+		evidence = "this host has used the group later, and the age of the image " + image + " is unknown"
+		hint = "replaying this journal may overwrite newer data. Restore the current data_dir. If the images are from the same backup as the journal, run rm " +
+			shell.Word(o.host.deviceTrace(o.folder())) + " instead. "
+	}
+	if t.Store != o.store || t.Start <= lastStart && !t.after(head) {
+		return nil
+	}
+	return &redoubt.Error{Op: "open journal", Object: o.journalDir(),
+		Err:  fmt.Errorf("the journal is an older copy: it ends at position %s, but %s: %w", head, evidence, redoubt.ErrState),
+		Hint: hint + "To continue without this journal, move the contents of its directory elsewhere, and then run " + touch(filepath.Join(o.folder(), withoutFile))}
+}
+
+// copiedTrace returns the trace that a file has inherited from its original, or the zero trace.
+func copiedTrace(path string) (t trace) {
+	b := make([]byte, traceMost)
+	if n, err := unix.Getxattr(path, traceName, b); err != nil || json.Unmarshal(b[:n], &t) != nil || t.Version != traceVersion {
+		return trace{}
+	}
+	return t
+}
+
+// readSpareTrace returns the zero trace if none can be read.
+func (c *core) readSpareTrace() trace {
+	if c.host.DeviceTraces == "" {
+		return trace{}
+	}
+	b, _ := os.ReadFile(c.host.deviceTrace(c.folder())) // nothing is no trace
+	if t, ok := parseTrace(b, 0); ok {
+		return t
+	}
+	return trace{}
+}
+
+// leaveSpareTrace records this start, and a position that the journal has reached.
+func (in *interference) leaveSpareTrace(at redoubt.Position) {
+	t := trace{Version: traceVersion, Device: in.folder(), Store: in.store, Start: in.start, Epoch: at.Epoch, Applied: at.LSN}
+	if in.captured() || t == in.spare {
+		return
+	}
+	in.spare = t
+	if err := in.host.writeDeviceTrace(t); err != nil && in.lacksTraces() {
+		in.complain("cannot record the journal's position outside data_dir; redoubtd may not detect a data_dir that is restored from a backup", "err", err)
+	}
+}
+
+// lacksTraces reports whether an image could not be given a trace at this start.
+func (in *interference) lacksTraces() bool {
+	for _, image := range in.recorded.Images {
+		if image.Trace == 0 {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,61 @@
+package source
+
+import (
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"testing"
+
+	"github.com/redoubt-dr/redoubt"
+)
+
+func TestOlderJournalAndACopiedImage(t *testing.T) {
+	for name, c := range map[string]struct {
+		attributes bool // the copy keeps them
+		sameBackup bool // it is as old as the journal
+	}{
+		"newer":                       {attributes: true},
+		"newer without attributes":    {},
+		"same age":                    {attributes: true, sameBackup: true},
+		"same age without attributes": {sameBackup: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := newVerifiedBed(t)
+			b.cfg.DeviceTraces = t.TempDir()
+			b.live(b.write('a'))
+			b.savedTrace()
+			saved, copied := filepath.Join(t.TempDir(), "saved"), b.image()+".copy"
+			copyImage := func() { b.must(exec.CommandContext(t.Context(), "cp", "-a", b.image(), copied).Run()) }
+			b.live(func(g *Group) {
+				copyImage()
+				b.write('b')(g)
+				b.must(os.CopyFS(saved, os.DirFS(b.journal)))
+				b.write('c')(g)
+			})
+			if !c.sameBackup {
+				copyImage()
+			}
+			if !c.attributes {
+				untrace(t, copied)
+			}
+			b.must(errors.Join(os.Rename(copied, b.image()), os.RemoveAll(b.journal), os.Rename(saved, b.journal)))
+			if c.sameBackup && c.attributes {
+				b.live(b.holds('b'))
+				return
+			}
+			h, err := Open(b.cfg)
+			if err == nil {
+				b.must(h.Close())
+			}
+			if !errors.Is(err, redoubt.ErrState) {
+				t.Fatalf("the older journal was not refused: %v", err)
+			}
+			if c.sameBackup {
+				b.must(os.Remove(regexp.MustCompile(`/\S+\.json`).FindString(redoubt.Hint(err))))
+				b.live(b.holds('b'))
+			}
+		})
+	}
+}
