@@ -25,6 +25,7 @@ type core struct {
 	cfg     GroupConfig // as it was opened: what Reconfigure changes is read from settings()
 	inForce atomic.Pointer[settings]
 	host    *Config
+	startID uint32 // random, because a restored host counts the same starts again
 	log     *slog.Logger
 	journal *journal.Journal
 	custody *ship.Custody  // what relays hold of it

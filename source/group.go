@@ -3,6 +3,7 @@ package source
 import (
 	"context"
 	"errors"
+	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 
@@ -55,7 +56,7 @@ type Group struct {
 
 // newGroup gives each part what it needs. Nothing is opened.
 func newGroup(host *Config, cfg GroupConfig) *Group {
-	c := &core{cfg: cfg, host: host, log: host.Logger.With("group", string(cfg.Name))}
+	c := &core{cfg: cfg, host: host, startID: rand.Uint32() | 1, log: host.Logger.With("group", string(cfg.Name))}
 	c.enforce(cfg)
 	g := &Group{core: c, authority: newAuthority(c), nudge: bell.New()}
 	g.running, g.end = context.WithCancel(context.Background())

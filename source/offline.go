@@ -17,7 +17,11 @@ type imageState struct {
 	Start  uint64                         `json:"start"`
 	Closed bool                           `json:"closed,omitempty"`
 	Images map[redoubt.DiskID]imageRecord `json:"images"`
+	// StartIDs has the random IDs of the last keptStarts starts, by their numbers.
+	StartIDs map[uint64]uint32 `json:"start_ids,omitempty"`
 }
+
+const keptStarts = 100
 
 type imageRecord struct {
 	// Trace is the start that the image's trace names; 0 if it has none.
@@ -44,6 +48,7 @@ func (in *interference) open(o *opening) error {
 	if err != nil {
 		return err
 	}
+	in.recorded = state
 	unsure := noted && (!state.Closed || state.Start != lastStart)
 	for i, im := range o.images {
 		if im == nil {
@@ -57,7 +62,7 @@ func (in *interference) open(o *opening) error {
 		if lastStart == 0 || !known && !o.id.settled(d.Name) {
 			continue // it is new to the journal
 		}
-		if err := o.refuseOlderJournal(im.Path(), lastStart); err != nil {
+		if err := o.refuseOlderJournal(im.Path(), lastStart, state.StartIDs); err != nil {
 			return err
 		}
 		if state.Start != lastStart {
@@ -112,7 +117,13 @@ func (o *opening) offlineChange(id redoubt.DiskID, path string, before imageReco
 
 // begin records that the images are in use. It follows noteStart and precedes the first write.
 func (in *interference) begin(store string, start uint64) error {
-	in.recorded = imageState{Start: start, Images: map[redoubt.DiskID]imageRecord{}}
+	ids := map[uint64]uint32{start: in.startID}
+	for n, id := range in.recorded.StartIDs {
+		if n < start && n+keptStarts > start {
+			ids[n] = id
+		}
+	}
+	in.recorded = imageState{Start: start, StartIDs: ids, Images: map[redoubt.DiskID]imageRecord{}}
 	for id, im := range in.watched() {
 		in.recorded.Images[id] = imageRecord{Trace: in.traceAt(im.Path(), store).Start}
 	}
@@ -178,7 +189,7 @@ func (in *interference) close() error {
 	if err := in.inspect(); err != nil {
 		return err
 	}
-	state := imageState{Start: in.start, Closed: true, Images: map[redoubt.DiskID]imageRecord{}}
+	state := imageState{Start: in.start, StartIDs: in.recorded.StartIDs, Closed: true, Images: map[redoubt.DiskID]imageRecord{}}
 	images := in.watched()
 	for _, d := range in.authority.identity().Disks {
 		im := images[d.ID]

@@ -18,8 +18,8 @@ import (
 )
 
 // refuseOlderJournal fails if the journal has writes to replay, and the image may have later ones.
-// lastStart is the journal's count of starts.
-func (o *opening) refuseOlderJournal(image string, lastStart uint64) error {
+// lastStart and startIDs describe the starts that the journal has seen.
+func (o *opening) refuseOlderJournal(image string, lastStart uint64, startIDs map[uint64]uint32) error {
 	head := o.journal.Head()
 	if o.journal.Applied() == head.LSN {
 		return nil
@@ -28,14 +28,15 @@ func (o *opening) refuseOlderJournal(image string, lastStart uint64) error {
 	if t.Store == "" {
 		t = copiedTrace(image)
 	}
-	evidence, hint := "the image "+image+" was used later", "replaying this journal would overwrite newer data. Restore the current data_dir. "
+	evidence, hint := "the image "+image+" was last used with another copy", "replaying this journal would overwrite newer data. Restore the current data_dir. "
 	if t.Store != o.store {
 		t = o.readSpareTrace()
 		evidence = "this host has used the group later, and the age of the image " + image + " is unknown"
 		hint = "replaying this journal may overwrite newer data. Restore the current data_dir. If the images are from the same backup as the journal, run rm " +
 			shell.Word(o.host.deviceTrace(o.folder())) + " instead. "
 	}
-	if t.Store != o.store || t.Start <= lastStart && !t.after(head) {
+	unknownStart := t.Start > lastStart || t.StartID != 0 && startIDs[t.Start] != 0 && startIDs[t.Start] != t.StartID
+	if t.Store != o.store || !unknownStart && !t.after(head) {
 		return nil
 	}
 	return &redoubt.Error{Op: "open journal", Object: o.journalDir(),
@@ -66,7 +67,7 @@ func (c *core) readSpareTrace() trace {
 
 // leaveSpareTrace records this start, and a position that the journal has reached.
 func (in *interference) leaveSpareTrace(at redoubt.Position) {
-	t := trace{Version: traceVersion, Device: in.folder(), Store: in.store, Start: in.start, Epoch: at.Epoch, Applied: at.LSN}
+	t := trace{Version: traceVersion, Device: in.folder(), Store: in.store, Start: in.start, StartID: in.startID, Epoch: at.Epoch, Applied: at.LSN}
 	if in.captured() || t == in.spare {
 		return
 	}

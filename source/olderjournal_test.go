@@ -8,6 +8,8 @@ import (
 	"regexp"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/redoubt-dr/redoubt"
 )
 
@@ -45,17 +47,47 @@ func TestOlderJournalAndACopiedImage(t *testing.T) {
 				b.live(b.holds('b'))
 				return
 			}
-			h, err := Open(b.cfg)
-			if err == nil {
-				b.must(h.Close())
-			}
-			if !errors.Is(err, redoubt.ErrState) {
-				t.Fatalf("the older journal was not refused: %v", err)
-			}
-			if c.sameBackup {
-				b.must(os.Remove(regexp.MustCompile(`/\S+\.json`).FindString(redoubt.Hint(err))))
+			if hint := b.refusesOlderJournal(); c.sameBackup {
+				b.must(os.Remove(regexp.MustCompile(`/\S+\.json`).FindString(hint)))
 				b.live(b.holds('b'))
 			}
 		})
 	}
+}
+
+// Two runs that continue the same backup have the same start count, and may reach the same position.
+func TestJournalOfASiblingRunIsRefused(t *testing.T) {
+	b := newVerifiedBed(t)
+	b.live(b.write('a'))
+	trace, dir := b.savedTrace(), t.TempDir()
+	folders := map[string]string{"journal": b.journal, "data": b.cfg.DataDir}
+	save := func(name string) {
+		for part, path := range folders {
+			b.must(exec.CommandContext(t.Context(), "cp", "-a", path, filepath.Join(dir, name+part)).Run())
+		}
+	}
+	restore := func(name string) {
+		for part, path := range folders {
+			b.must(errors.Join(os.RemoveAll(path), os.Rename(filepath.Join(dir, name+part), path)))
+		}
+	}
+	save("backup")
+	b.live(func(g *Group) { b.write('b')(g); save("sibling") })
+	restore("backup")
+	b.must(unix.Setxattr(b.image(), traceName, trace, 0))
+	b.live(b.write('c'))
+	restore("sibling")
+	b.refusesOlderJournal()
+}
+
+func (b *lossBed) refusesOlderJournal() (hint string) {
+	b.Helper()
+	h, err := Open(b.cfg)
+	if err == nil {
+		b.must(h.Close())
+	}
+	if !errors.Is(err, redoubt.ErrState) {
+		b.Fatalf("the older journal was not refused: %v", err)
+	}
+	return redoubt.Hint(err)
 }

@@ -26,6 +26,7 @@ type trace struct {
 	Version int    `json:"v"`
 	Store   string `json:"store"` // ID of the folder of groups
 	Start   uint64 `json:"start"` // journalMark.Start
+	StartID uint32 `json:"start_id,omitempty"`
 	Inode   uint64 `json:"inode"` // 0: of a device
 	Device  string `json:"device,omitempty"`
 	// Epoch and Applied are a position that the journal has reached. After a clean close it is the
@@ -137,7 +138,7 @@ func (c *core) leaveTraces(disks []DiskConfig, store string, start uint64) {
 
 func (c *core) leaveTrace(d DiskConfig, t trace) {
 	m, _, err := markImage(d.Path)
-	t.Version, t.Inode, t.Device = traceVersion, m.Inode, m.Device
+	t.Version, t.StartID, t.Inode, t.Device = traceVersion, c.startID, m.Inode, m.Device
 	switch {
 	case err != nil:
 	case m.Inode != 0:
