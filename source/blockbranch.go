@@ -69,9 +69,11 @@ func (br *branches) saveDiffering(ctx context.Context, at redoubt.Position, exte
 }
 
 // unusedID returns an ID for a branch of differing blocks on the point at.
-func (br *branches) unusedID(at redoubt.Position) string {
+func (br *branches) unusedID(at redoubt.Position) string { return br.numberedID(at, "-differing-") }
+
+func (br *branches) numberedID(at redoubt.Position, kind string) string {
 	for n := 1; ; n++ {
-		id := fmt.Sprintf("%s-differing-%d", branchName(at.Epoch, at.LSN), n)
+		id := fmt.Sprintf("%s%s%d", branchName(at.Epoch, at.LSN), kind, n)
 		if _, err := os.Stat(br.dir(id)); err != nil {
 			return id
 		}

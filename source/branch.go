@@ -21,7 +21,7 @@ import (
 // Branch is a tail of writes that only this side had when the secondary took
 // over. It is kept until it is dropped.
 type Branch struct {
-	ID string `json:"id"` // EPOCH-after-LSN, and -differing-N if a comparison found its blocks
+	ID string `json:"id"` // EPOCH-after-LSN, and -differing-N if a comparison found its blocks, or -partial-N
 	journal.BranchInfo
 	// Base identifies the recovery point that the branch begins at. It is zero if that is unknown.
 	Base ship.Fingerprint `json:"base,omitzero"`
@@ -39,7 +39,7 @@ const (
 	droppedMark  = ".dropped" // on a folder that is being deleted
 )
 
-var branchID = regexp.MustCompile(`^[0-9]+-after-[0-9]+(-differing-[0-9]+)?$`)
+var branchID = regexp.MustCompile(`^[0-9]+-after-[0-9]+(-(differing|partial)-[0-9]+)?$`)
 
 func branchName(e redoubt.Epoch, fork redoubt.LSN) string { return fmt.Sprintf("%d-after-%d", e, fork) }
 

@@ -81,12 +81,19 @@ func (r *reverse) Begin(start redoubt.LSN) error {
 		return err
 	}
 	hasTail := g.journal.Head().LSN > r.start.fork && g.journal.Epoch() == role.Epoch
+	if role.Replaced && role.Mode == ModeFenced && !hasTail { // a restored host may have reached the same LSN with other writes
+		hasTail = g.branches.differsAt(g.running, g.journal.Head())
+	}
 	incomplete := g.journalIncomplete(role) // then keepTail compares the disks
 	// An unfinished copy is not worth saving, but a file that has replaced it may be.
 	inDoubt := (!r.start.mixture && !incomplete || r.start.mixture && role.Replaced) && g.disksInDoubt()
 	if !r.start.mixture && (hasTail || incomplete) {
 		hadWaiver := g.branches.hasWaiver()
-		if next.Branch, err = r.keepTail(role); err != nil {
+		keep := r.keepTail
+		if r.lacksBase(g.running, role) {
+			keep = r.keepPartial
+		}
+		if next.Branch, err = keep(role); err != nil {
 			g.roster.noteBlocked(err)
 			return err
 		}

@@ -47,10 +47,14 @@ func (r *reverse) keepTail(role Role) (string, error) {
 	if errors.Is(err, errNothingDiffers) {
 		return "", nil
 	} else if err != nil {
-		return "", &redoubt.Error{Op: "save the lost writes as branch", Object: dir, Err: err,
-			Hint: "nothing was overwritten, and saving is retried automatically. To continue without these writes, " + g.branches.howToWaive()}
+		return "", g.branches.notSaved(dir, err)
 	}
 	return dir, nil
+}
+
+func (br *branches) notSaved(dir string, err error) error {
+	return &redoubt.Error{Op: "save the lost writes as branch", Object: dir, Err: err,
+		Hint: "nothing was overwritten, and saving is retried automatically. To continue without these writes, " + br.howToWaive()}
 }
 
 // journalIncomplete reports whether the disks may hold writes that neither the journal nor the
@@ -84,6 +88,11 @@ func (g *Group) holdsData(d redoubt.Disk) bool {
 func (r *reverse) saveTail(ctx context.Context, id string, role Role) error {
 	g := r.group
 	fork := g.branches.lastCommon(ctx, role, r.start.fork)
+	if fork < r.start.fork { // the receipt counts from the later position
+		if err := g.receipts.distrust(); err != nil {
+			return err
+		}
+	}
 	trimmed := max(fork, g.journal.Tail()-1)
 	base := max(fork, min(trimmed, g.shipped()))
 	saveRecords := func(after redoubt.LSN) error {

@@ -208,6 +208,7 @@ var themes = []theme{
 		{2, "FailedOver ReverseReplicating", "corrupt-production DISK PLACE; verified"},
 		{4, "FailoverCommitPending FailedOver", "change-image DISK PLACE; write DISK PLACE; recover"},
 		{1, "", "replace-image DISK"},
+		{1, "Protected", "lose-image-with-backlog PLACE plain|overflowed|restored"},
 		{1, "Protected", "replace-image DISK; write DISK PLACE; redoubt s1 group delete g"},
 		{1, "", "delete-file|truncate-file s1 images/data"},
 	}},

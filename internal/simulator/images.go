@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -245,6 +246,35 @@ func (s *site) replaceImage(name string) {
 		s.model.tampered()
 		s.model.imageDetached = true
 	}
+}
+
+// loseImageWithBacklog replaces an image after a failover. The journal then has the only copy of an
+// unreplicated write, which must not be lost. how says what has happened to the journal before.
+func (s *site) loseImageWithBacklog(place, how string) {
+	node := s.answeringNode()
+	if node == nil || !s.imagesReplicated() {
+		return
+	}
+	steps := map[string]string{
+		"plain":      "cut s1 all",
+		"overflowed": "cut s1 all; wait 10s; burst 20",
+		"restored":   "backup s1; write data 1 2 3; wait 1s; cut s1 all; restore s1; start s1",
+	}[how]
+	for _, step := range ParseSteps(steps + "; write data " + place) {
+		s.do(strings.Fields(step))
+		s.check()
+	}
+	last, owed := s.model.owed[s.model.lastStamp]
+	s.stop(s.source())
+	if !s.operate(node.name, []string{"failover", "unplanned", group}) {
+		return
+	}
+	s.replaceImage("data")
+	s.net.Heal()
+	if s.start(s.source()); owed {
+		s.model.owed[last.stamp] = last
+	}
+	s.recover()
 }
 
 // reinstall gives the source an empty system and empty disks, and protects them under the old

@@ -115,6 +115,8 @@ func (s *site) do(words []string) {
 		s.loseJournal()
 	case "replace-image": // DISK
 		s.replaceImage(args[0])
+	case "lose-image-with-backlog": // PLACE plain|overflowed|restored
+		s.loseImageWithBacklog(args[0], args[1])
 	case "reinstall": // same|reversed|larger
 		s.reinstall(args[0])
 	case "reinstall-secondary":

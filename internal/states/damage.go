@@ -19,3 +19,6 @@ func LastUndamaged(warning string) string {
 	after, _, _ := strings.Cut(strings.TrimPrefix(warning, damagePrefix), ",")
 	return after
 }
+
+// PartialBranch is in the ID of a branch whose writes lie on another point than they were made on.
+const PartialBranch = "-partial-"

@@ -63,7 +63,7 @@ func (s *points) readBranch(ctx context.Context, r *adminv1.ReadPointRequest, ou
 	if !ok {
 		return noDisk(r, "branch "+in.Branch, in.Disks)
 	}
-	header := &adminv1.PointHeader{Position: admin.FromPosition(in.Head()), Time: stamp(in.Time), Size: disk.Size, Warnings: s.target.pointWarnings(ctx, id, in.Point)}
+	header := &adminv1.PointHeader{Position: admin.FromPosition(in.Head()), Time: stamp(in.Time), Size: disk.Size, Warnings: s.target.testWarnings(ctx, in)}
 	return sendPoint(out, header, func(send sendData) error { return in.EachData(ctx, disk.Name, send) })
 }
 

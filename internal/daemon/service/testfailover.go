@@ -5,12 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/internal/vm/dispatch"
 	"github.com/redoubt-dr/redoubt/target/export"
 )
@@ -33,7 +35,17 @@ func (s *tests) TestFailover(ctx context.Context, r *adminv1.TestFailoverRequest
 	if err != nil {
 		return nil, err
 	}
-	return &adminv1.TestFailoverResponse{Export: s.exportInfo(in), TookMs: millis(start), Warnings: s.target.pointWarnings(ctx, in.Group, in.Point)}, nil
+	return &adminv1.TestFailoverResponse{Export: s.exportInfo(in), TookMs: millis(start), Warnings: s.target.testWarnings(ctx, in)}, nil
+}
+
+// testWarnings is pointWarnings for an export that may show a branch.
+func (t *Target) testWarnings(ctx context.Context, in *export.Instance) []string {
+	warnings := t.pointWarnings(ctx, in.Group, in.Point)
+	if strings.Contains(in.Branch, states.PartialBranch) {
+		warnings = append(warnings, "branch "+in.Branch+" may not be a state that the disks ever had: the host's image was replaced, "+
+			"so the branch has only the writes that were left in its journal, on top of the failover's recovery point")
+	}
+	return warnings
 }
 
 // testOf opens what a request for a test failover names.
