@@ -68,18 +68,6 @@ func (br *branches) saveDiffering(ctx context.Context, at redoubt.Position, exte
 	return id, nil
 }
 
-// unusedID returns an ID for a branch of differing blocks on the point at.
-func (br *branches) unusedID(at redoubt.Position) string { return br.numberedID(at, "-differing-") }
-
-func (br *branches) numberedID(at redoubt.Position, kind string) string {
-	for n := 1; ; n++ {
-		id := fmt.Sprintf("%s%s%d", branchName(at.Epoch, at.LSN), kind, n)
-		if _, err := os.Stat(br.dir(id)); err != nil {
-			return id
-		}
-	}
-}
-
 // branchReserve is what a branch of blocks leaves free of its file system, in bytes:
 // nothing but the disks bounds its size, and other groups write there.
 const branchReserve = 128 << 20

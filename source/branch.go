@@ -4,11 +4,9 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -21,7 +19,7 @@ import (
 // Branch is a tail of writes that only this side had when the secondary took
 // over. It is kept until it is dropped.
 type Branch struct {
-	ID string `json:"id"` // EPOCH-after-LSN, and -differing-N if a comparison found its blocks, or -partial-N
+	ID string `json:"id"` // see branchID
 	journal.BranchInfo
 	// Base identifies the recovery point that the branch begins at. It is zero if that is unknown.
 	Base ship.Fingerprint `json:"base,omitzero"`
@@ -38,10 +36,6 @@ const (
 	branchFolder = "branches"
 	droppedMark  = ".dropped" // on a folder that is being deleted
 )
-
-var branchID = regexp.MustCompile(`^[0-9]+-after-[0-9]+(-(differing|partial)-[0-9]+)?$`)
-
-func branchName(e redoubt.Epoch, fork redoubt.LSN) string { return fmt.Sprintf("%d-after-%d", e, fork) }
 
 func (br *branches) dir(id string) string {
 	return filepath.Join(br.folder(), branchFolder, id)

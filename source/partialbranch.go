@@ -10,16 +10,19 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
-// After an image was replaced, the journal has the only copy of its unreplicated writes. If they do
+// After an image was replaced or changed, the journal has the only copy of its unreplicated writes. If they do
 // not continue a recovery point, no branch can show the disks as they were. The writes are then laid
 // on the failover's point as a partial branch, which gives a warning when it is opened.
 
-// lacksBase reports whether an image was replaced, and the journal's records are not known to
+// lacksBase reports whether the images cannot be trusted, and the journal's records are not known to
 // continue the secondary's history.
 func (r *reverse) lacksBase(ctx context.Context, role Role) bool {
 	g := r.group
-	if !role.Replaced || role.Mode != ModeFenced || g.captured() {
+	if role.Mode != ModeFenced || g.captured() {
 		return false
+	}
+	if !role.Replaced {
+		return g.journalIncomplete(role) && g.disksInDoubt()
 	}
 	trimmed := g.journal.Tail() - 1
 	return g.journalIncomplete(role) || trimmed > g.shipped() && g.branches.lastCommon(ctx, role, r.start.fork) <= trimmed
@@ -31,21 +34,19 @@ func (r *reverse) keepPartial(role Role) (string, error) {
 	if g.branches.waived() {
 		return "", nil
 	}
-	var compared, partial string
-	var err error
-	if g.journalIncomplete(role) { // first, because it may fail and be retried many times
-		if compared, err = r.keepTail(role); err != nil {
-			return "", err
-		}
-	}
-	err = g.despiteTrims(func() (err error) {
-		partial, err = r.savePartial(g.running, role)
+	var dir string
+	err := g.despiteTrims(func() (err error) {
+		dir, err = r.savePartial(g.running, role)
 		return err
 	})
 	if err != nil {
 		return "", g.branches.notSaved(g.branches.dir(""), err)
 	}
-	return cmp.Or(compared, partial), nil
+	if !g.journalIncomplete(role) {
+		return dir, nil
+	}
+	compared, err := r.keepTail(role)
+	return cmp.Or(compared, dir), err
 }
 
 // savePartial saves the journal's unreplicated writes, and returns the branch's folder, or "" if there are none.
@@ -67,11 +68,14 @@ func (r *reverse) savePartial(ctx context.Context, role Role) (string, error) {
 	if err := eachWrite(func(redoubt.Write) error { return found }); !errors.Is(err, found) {
 		return "", err
 	}
-	id := g.branches.numberedID(at, states.PartialBranch)
+	id, err := g.branches.tailID(at, states.PartialBranch)
+	dir := g.branches.dir(id)
+	if err != nil || g.branches.exists(id) {
+		return dir, err
+	}
 	if err := g.branches.noteBase(ctx, id, at); err != nil {
 		return "", err
 	}
-	dir := g.branches.dir(id)
 	info, err := g.journal.MakeBranch(dir, at, eachWrite)
 	if err != nil {
 		return "", err

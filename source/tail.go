@@ -3,11 +3,11 @@ package source
 import (
 	"context"
 	"errors"
-	"os"
 	"slices"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/compare"
+	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/journal"
 )
 
@@ -15,7 +15,12 @@ import (
 // is empty if the operator wants none. The caller holds step.
 func (r *reverse) keepTail(role Role) (string, error) {
 	g := r.group
-	id := branchName(role.Epoch, r.start.fork)
+	kind := otherBranch
+	if r.savesDoubtfulBlocks(role) {
+		kind = states.DifferingBranch
+	}
+	var id string
+	var err error
 	save := func() error { // an error would end the stream and have its data sent twice
 		return g.despiteTrims(func() error { return r.saveTail(g.running, id, role) })
 	}
@@ -24,20 +29,18 @@ func (r *reverse) keepTail(role Role) (string, error) {
 			return "", nil
 		}
 		at := r.failoverPoint()
-		id = branchName(at.Epoch, at.LSN)
-		if _, err := os.Stat(g.branches.dir(id)); err == nil { // it may hold other writes, lost by the same failover
-			id = g.branches.unusedID(at)
-		}
+		id = g.branches.newID(at, kind)
 		save = func() error { return r.saveDiffering(g.running, id, at) }
+	} else if id, err = g.branches.tailID(redoubt.Position{Epoch: role.Epoch, LSN: r.start.fork}, kind); err != nil {
+		return "", err
 	}
 	dir := g.branches.dir(id)
-	if _, err := os.Stat(dir); err == nil { // of an earlier attempt
+	if g.branches.exists(id) { // of an earlier attempt
 		return dir, nil
 	}
 	if g.branches.waived() {
 		return "", nil
 	}
-	var err error
 	if !role.Replaced { // a new image is known to lack the writes
 		err = g.verify.checkDropped(g.running)
 	}
@@ -50,6 +53,21 @@ func (r *reverse) keepTail(role Role) (string, error) {
 		return "", g.branches.notSaved(dir, err)
 	}
 	return dir, nil
+}
+
+// savesDoubtfulBlocks reports whether the lost writes must be read from images that another program
+// may have changed, with nothing to check them against. checkDropped covers a journal with a gap.
+func (r *reverse) savesDoubtfulBlocks(role Role) bool {
+	g := r.group
+	if doubt := g.disksInDoubt(); !doubt || g.journalIncomplete(role) {
+		return doubt
+	}
+	trimmed := g.journal.Tail() - 1
+	if _, gap := g.journal.Gap(); gap || role.Replaced || trimmed <= r.start.fork {
+		return false
+	}
+	_, err := g.branches.askBase(g.running, "", role.position(trimmed)) // an unprotected group trims what no point has
+	return errors.Is(err, redoubt.ErrNotFound)
 }
 
 func (br *branches) notSaved(dir string, err error) error {

@@ -169,6 +169,7 @@ var themes = []theme{
 	{"source restored", false, []move{
 		{4, "", "backup s1"},
 		{8, "", "restore s1; start s1; wait 1s"},
+		{2, atSecondary, "cut s1 all; restore-keeping-branches; start s1; write DISK PLACE; heal"},
 		{4, "", "restore s1 data|images; start s1"},
 		{4, atPrimary, "backup s1; write DISK PLACE; restore-data-dir"},
 		{2, atPrimary, "write DISK PLACE; backup s1; write DISK PLACE; restore-data-dir copied"},

@@ -47,7 +47,7 @@ func (s *site) checkBranch(node *host, b *adminv1.Branch) content {
 	c, err := s.readPoint(node, at, id)
 	s.logf("branch %s has %v, error %v", b.GetId(), c, err)
 	// Blocks that a comparison has saved may be damage, and lie on a point that is newer than they are.
-	mixed := strings.Contains(id, "-differing-") || strings.Contains(id, states.PartialBranch)
+	mixed := strings.Contains(id, states.DifferingBranch) || strings.Contains(id, states.PartialBranch)
 	if err == nil && !mixed && !c.matchesAny(s.model.seen, s.model.doubt) {
 		fail("wrong branch", "branch %s has %v, which the disks never had", b.GetId(), c)
 	}

@@ -93,6 +93,10 @@ func (s *site) do(words []string) {
 		s.backup(s.named(args[0]))
 	case "restore": // HOSTS [PATH]
 		s.restore(args[0], strings.Join(args[1:], ""))
+	case "restore-keeping-branches":
+		present := readFolder(s.source().dir)
+		s.restore(sourceName, "")
+		present.restore(s.source().dir, "data/groups/"+group+"/branches")
 	case "restore-others": // NODE
 		s.each(args[0], s.restoreOthers)
 	case "delete-file", "flip-bit", "truncate-file": // HOST PATH

@@ -42,8 +42,11 @@ func (s *tests) TestFailover(ctx context.Context, r *adminv1.TestFailoverRequest
 func (t *Target) testWarnings(ctx context.Context, in *export.Instance) []string {
 	warnings := t.pointWarnings(ctx, in.Group, in.Point)
 	if strings.Contains(in.Branch, states.PartialBranch) {
-		warnings = append(warnings, "branch "+in.Branch+" may not be a state that the disks ever had: the host's image was replaced, "+
+		warnings = append(warnings, "branch "+in.Branch+" may not be a state that the disks ever had: the host's image was replaced or changed, "+
 			"so the branch has only the writes that were left in its journal, on top of the failover's recovery point")
+	}
+	if strings.Contains(in.Branch, states.DifferingBranch) {
+		warnings = append(warnings, "branch "+in.Branch+" may contain damage: it has blocks of the host's images that may have been changed outside Redoubt")
 	}
 	return warnings
 }
