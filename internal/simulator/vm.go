@@ -154,6 +154,7 @@ func (s *site) vmMishap(what string, args []string) {
 			s.vm.Write(args[0], s.model.newStamp().block(), uint64(int64(number(args[1]))*placeSize%size))
 			if s.vm.Locked() {
 				s.model.needsProof = true
+				s.model.seen = append(s.model.seen, s.readImages()) // the branch of lost writes may not be saved yet
 			} else {
 				s.model.tampered()
 			}
