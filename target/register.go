@@ -144,24 +144,3 @@ func checkDisks(g *catalog.Group, h *ship.Hello) error {
 	}
 	return nil
 }
-
-// recordReceipt records which writes a host that returns after a failover has lost.
-func (s *sink) recordReceipt(ctx context.Context, g *catalog.Group, l *ship.LossSummary) error {
-	r := catalog.Receipt{Epoch: l.Head.Epoch, Writes: l.Writes, Bytes: l.Bytes, FirstTime: l.FirstTime, LastTime: l.LastTime}
-	if l.Head.LSN > l.Fork.LSN && l.Writes > 0 {
-		r.First, r.Last = l.Fork.LSN+1, l.Head.LSN
-	}
-	if r.Epoch >= g.Epoch {
-		return nil // of a writer that has come back meanwhile
-	}
-	if at, ok := g.Lineage.PartsFrom(r.Epoch); !ok || l.Fork.LSN != min(at, l.Head.LSN) {
-		return nil // made for another recovery point than the present one
-	}
-	old := g.Receipt
-	sameRange := old != nil && old.Epoch == r.Epoch && old.First == r.First && old.Last == r.Last
-	if sameRange && old.Writes == r.Writes {
-		return nil // already recorded
-	}
-	r.Time = s.now().UnixNano()
-	return s.propose(ctx, catalog.RecordReceipt{Group: g.ID, Receipt: r})
-}

@@ -176,6 +176,10 @@ func (s Site) listLost(ctx context.Context, g catalog.Group, out *adminv1.LossRe
 		}
 	}
 	l.finish(atHost)
+	if r := g.Receipt; r != nil && out.OldHead.GetEpoch() == uint64(r.Epoch) && out.OldHead.GetLsn() < uint64(r.Last) { // the host was restored
+		out.Complete, out.OldHead.Lsn, out.LastTime = false, uint64(r.Last), admin.FromNanos(r.LastTime)
+		out.Records = max(out.Records+out.GivenUp, r.Writes) - out.GivenUp
+	}
 	return nil
 }
 
