@@ -173,6 +173,16 @@ func (v *verifier) noteIfUnchecked(suspicion string) error {
 	return v.noteDamage("the journal had dropped unreplicated writes, their checksums are missing, and " + suspicion)
 }
 
+// noteIfResyncing turns a new suspicion into the warning during a resynchronisation. The operator has
+// vouched for the images only as they were when it began.
+func (v *verifier) noteIfResyncing(suspicion string) error {
+	st, _, err := loadCopyState(v.journal, copyKey)
+	if err != nil || st.Done || st.Resync == nil || v.authority.Role().Mode != ModeWriter {
+		return err
+	}
+	return v.raiseDamage(damage{"during a resynchronisation, " + suspicion, st.Resync.Base})
+}
+
 // inspectBeforeGapEnds inspects the images, and raises the warning if they are in doubt and the
 // checksums of dropped writes are missing.
 func (v *verifier) inspectBeforeGapEnds() error {

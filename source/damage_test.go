@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
 // A relay could deliver damage after the host is lost, so the sender must not get it while the
@@ -32,4 +33,15 @@ func TestDamageWaitsForItsWarning(t *testing.T) {
 		})
 		b.must(overwrite(b.image()))
 	}
+}
+
+func TestChangeDuringAResyncIsPossibleDamage(t *testing.T) {
+	b := newLossBed(t)
+	b.live(func(g *Group) {
+		b.must(g.putState(copyKey, copyState{Resync: &resyncState{Epoch: 1, Base: redoubt.Position{Epoch: 1, LSN: 5}}}))
+		b.must(errors.Join(overwrite(b.image()), g.interference.inspect()))
+		if got := g.verify.status().Suspicion; !states.IsDamage(got) || states.LastUndamaged(got) != "1:5" {
+			t.Errorf("suspicion %q", got)
+		}
+	})
 }

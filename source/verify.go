@@ -212,7 +212,7 @@ func (v *verifier) changeLocked(change func(*verifyState)) error {
 // cause at both sites until a pass has read all data again.
 func (v *verifier) suspect(cause string) error {
 	v.log.Warn("the disks may differ from the secondary site and will be verified", "cause", cause)
-	return errors.Join(v.noteIfUnchecked(cause), v.distrust(true, cause))
+	return errors.Join(v.noteIfUnchecked(cause), v.noteIfResyncing(cause), v.distrust(true, cause))
 }
 
 // hurry has all data read again soon, without a warning. It is for a start after a crash.
