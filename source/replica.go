@@ -93,6 +93,7 @@ func (m replica) open(peer pki.Identity, hello ship.Hello) (_ ship.Welcome, _ sh
 		}
 	}
 	here.inDoubt = role.Mode == ModeFenced && m.disksInDoubt()
+	here.incomplete = m.journalIncomplete(role)
 	start := here.meets(hello)
 	if start.follows {
 		if err := m.follow(hello); err != nil {
@@ -130,6 +131,8 @@ type side struct {
 	trimmed redoubt.LSN      // up to it the journal need not say what was written
 	foreign bool             // disks are here for reverse replication alone
 	inDoubt bool             // another program may have written to the disks
+
+	incomplete bool // see journalIncomplete
 }
 
 // reverseStart is how a reverse stream begins. The zero value: where the last one ended.
@@ -155,7 +158,7 @@ func (s side) meets(hello ship.Hello) (v reverseStart) {
 	case r.Unrelated:
 		return reverseStart{resync: true, unknown: true, mixture: r.Mode == ModeReplica && !r.Whole(s.head.LSN), dirtyAfter: s.head.LSN}
 	case r.Mode == ModeReplica && r.Epoch == hello.Epoch && mine == hello.Epoch && !r.Replaced:
-	case v.mixture, !leads: // or a point of before this side's epoch was failed over to
+	case v.mixture, s.incomplete, !leads: // or a point of before this side's epoch was failed over to
 		v.resync, v.unknown, v.dirtyAfter = true, true, s.head.LSN
 	case known && !overtaken && s.equal(hello):
 		v.follows = true

@@ -151,7 +151,11 @@ func (s *site) vmMishap(what string, args []string) {
 		s.vm.SetFaults(capturetest.Faults{})
 	case "change-offline": // DISK PLACE
 		if size := s.diskSize(args[0]); size > 0 && !s.guestWrite("write", args[0], number(args[1]), true) {
-			s.vm.Write(args[0], s.model.newStamp().block(), uint64(int64(number(args[1]))*placeSize%size))
+			off := uint64(int64(number(args[1])) * placeSize % size)
+			if old := s.readImages()[args[0]][off]; s.model.owed[old].host == s.source() {
+				delete(s.model.owed, old)
+			}
+			s.vm.Write(args[0], s.model.newStamp().block(), off)
 			if s.vm.Locked() {
 				s.model.needsProof = true
 				s.model.seen = append(s.model.seen, s.readImages()) // the branch of lost writes may not be saved yet
