@@ -6,7 +6,6 @@ import (
 	"regexp"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
 // A branch's ID is EPOCH-after-LSN, and may go on with a kind and a number. The kinds are
@@ -23,9 +22,7 @@ func (br *branches) exists(id string) bool {
 	return err == nil
 }
 
-// unusedID returns an ID for a branch of differing blocks on the point at.
-func (br *branches) unusedID(at redoubt.Position) string { return br.newID(at, states.DifferingBranch) }
-
+// newID returns an unused ID for a branch of this kind on the point at.
 func (br *branches) newID(at redoubt.Position, kind string) string {
 	plain := branchName(at.Epoch, at.LSN)
 	if kind == otherBranch && !br.exists(plain) {

@@ -33,7 +33,7 @@ func (o *opening) refuseOlderJournal(image string, lastStart uint64, startIDs ma
 		t = o.readSpareTrace()
 		evidence = "this host has used the group later, and the age of the image " + image + " is unknown"
 		hint = "replaying this journal may overwrite newer data. Restore the current data_dir. If the images are from the same backup as the journal, run rm " +
-			shell.Word(o.host.deviceTrace(o.folder())) + " instead. "
+			shell.Word(o.spareTracePath()) + " instead. "
 	}
 	unknownStart := t.Start > lastStart || t.StartID != 0 && startIDs[t.Start] != 0 && startIDs[t.Start] != t.StartID
 	if t.Store != o.store || !unknownStart && !t.after(head) {
@@ -53,12 +53,15 @@ func copiedTrace(path string) (t trace) {
 	return t
 }
 
+// spareTracePath is the trace of a device whose name is the group's folder.
+func (c *core) spareTracePath() string { return c.host.deviceTrace(c.folder()) }
+
 // readSpareTrace returns the zero trace if none can be read.
 func (c *core) readSpareTrace() trace {
 	if c.host.DeviceTraces == "" {
 		return trace{}
 	}
-	b, _ := os.ReadFile(c.host.deviceTrace(c.folder())) // nothing is no trace
+	b, _ := os.ReadFile(c.spareTracePath()) // nothing is no trace
 	if t, ok := parseTrace(b, 0); ok {
 		return t
 	}

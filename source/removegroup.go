@@ -185,7 +185,7 @@ func (c *Config) Purge(cfg GroupConfig) error {
 	g := &core{cfg: cfg, host: c}
 	c.wipeTraces(cfg.Disks)
 	if c.DeviceTraces != "" {
-		_ = os.Remove(c.deviceTrace(g.folder())) // the next group of this name would overwrite it
+		_ = os.Remove(g.spareTracePath()) // the next group of this name would overwrite it
 	}
 	if err := journal.Remove(g.journalDir()); err != nil {
 		return err

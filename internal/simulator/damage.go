@@ -218,8 +218,7 @@ func (s *site) restoreDataDir(copied bool) {
 	for _, name := range s.disks {
 		if image := readFile(imagePath(name)); copied && image != nil {
 			image.xattrs = nil
-			must(image.write(imagePath(name) + ".new"))
-			must(os.Rename(imagePath(name)+".new", imagePath(name)))
+			installImage(name, image)
 		}
 	}
 	s.restore(sourceName, "data")

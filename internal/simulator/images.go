@@ -27,6 +27,12 @@ func writeAt(path string, b []byte, off int64) error {
 	return errors.Join(err, f.Close())
 }
 
+// installImage puts a file with a new inode at the path of a disk's image.
+func installImage(name string, image *file) {
+	must(image.write(imagePath(name) + ".new"))
+	must(os.Rename(imagePath(name)+".new", imagePath(name)))
+}
+
 // newImage makes a new file for a disk, with data in its first places.
 func (s *site) newImage(name string, size int64, places int) {
 	s.makeRoom(s.source())
@@ -41,8 +47,7 @@ func (s *site) newImage(name string, size int64, places int) {
 			s.vm.Write(name, data, uint64(off))
 		}
 	} else {
-		must(image.write(imagePath(name) + ".new"))
-		must(os.Rename(imagePath(name)+".new", imagePath(name)))
+		installImage(name, image)
 	}
 	if !slices.Contains(s.disks, name) {
 		s.disks = append(s.disks, name)
