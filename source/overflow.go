@@ -12,6 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/journal"
+	"github.com/redoubt-dr/redoubt/ship"
 )
 
 // overflow lets writes go on when the journal is full: what was not shipped is given up,
@@ -34,8 +35,14 @@ type overflow struct {
 	pending uint64      // bytes of these
 	unsaved uint64      // bytes announced that the dirty map's file does not know of
 	savedAt time.Time
-	serial  uint64 // of the gap when everything unshipped was given up last
-	stream  uint64 // the same: number of the sender's stream
+	serial  uint64   // of the gap when everything unshipped was given up last
+	stream  streamID // that was open then
+}
+
+// streamID names a stream. Its number is not enough, because each sender counts from 1.
+type streamID struct {
+	sender *ship.Sender
+	number uint64
 }
 
 const (
@@ -157,7 +164,7 @@ const (
 
 // run catches up whenever there is a gap and a stream, until ctx is done.
 func (c *overflow) run(ctx context.Context) {
-	c.ahead, c.pending, c.stream = nil, 0, 0
+	c.ahead, c.pending, c.stream = nil, 0, streamID{}
 	var complained time.Time
 	for ctx.Err() == nil {
 		busy, err := c.step()
@@ -177,7 +184,7 @@ func (c *overflow) run(ctx context.Context) {
 }
 
 // forget drops what is known of a gap that has ended.
-func (c *overflow) forget() { c.ahead, c.pending, c.unsaved, c.stream = nil, 0, 0, 0 }
+func (c *overflow) forget() { c.ahead, c.pending, c.unsaved, c.stream = nil, 0, 0, streamID{} }
 
 // step does one piece of work and reports whether there may be more at once.
 func (c *overflow) step() (busy bool, err error) {
@@ -188,7 +195,7 @@ func (c *overflow) step() (busy bool, err error) {
 		return false, nil
 	}
 	stream, cur := c.connected(), c.secondary()
-	if stream == 0 || cur == nil {
+	if stream.sender == nil || cur == nil {
 		return false, nil
 	}
 	switch {
@@ -220,17 +227,14 @@ func (c *overflow) step() (busy bool, err error) {
 	return false, c.mark(gap)
 }
 
-// connected returns the number of the stream that is open, 0 if there is none
-// whose receiver knows of the gap.
-func (c *overflow) connected() uint64 {
-	s := c.contact.sending()
-	if s == nil {
-		return 0
+// connected returns the open stream, or the zero value if there is none whose receiver knows of the gap.
+func (c *overflow) connected() streamID {
+	if s := c.contact.sending(); s != nil {
+		if st := s.Status(); st.Connected && st.Gap {
+			return streamID{s, st.Connects}
+		}
 	}
-	if st := s.Status(); st.Connected && st.Gap {
-		return st.Connects
-	}
-	return 0
+	return streamID{}
 }
 
 // fold gives up everything that is not shipped, after the journal has become full
