@@ -282,9 +282,12 @@ func commonDisks(there, here []redoubt.Disk) (common []redoubt.Disk) {
 	return common
 }
 
+// ErrDisksDiffer means that nothing was compared, because the recovery point has other disks or sizes.
+var ErrDisksDiffer = fmt.Errorf("the two sites have different disks or disk sizes: %w", redoubt.ErrState)
+
 func sameDisks(there, here []redoubt.Disk) error {
 	bad := func(name string) error {
-		return &redoubt.Error{Op: "compare disk", Object: name, Err: fmt.Errorf("the two sites have different disks or disk sizes: %w", redoubt.ErrState),
+		return &redoubt.Error{Op: "compare disk", Object: name, Err: ErrDisksDiffer,
 			Hint: "if a disk was added, removed or enlarged, wait until `redoubt status` shows that replication has caught up, then verify again"}
 	}
 	for _, lists := range [][2][]redoubt.Disk{{there, here}, {here, there}} {

@@ -42,6 +42,8 @@ type heard struct {
 	troubles []ship.Trouble // of the secondary, as a probe heard it
 	askErr   error          // why the last question about a planned failover got no answer
 	unknown  error          // the secondary does not know the group
+	// withoutResync: since the start, there was an answer in which no resynchronisation was waiting.
+	withoutResync bool
 }
 
 func newContact(a *authority, rs *receipts) *contact {
@@ -186,6 +188,7 @@ func (c *contact) keepWelcome(w ship.Welcome) {
 	}
 	c.mu.Lock()
 	c.last.welcome, c.last.at, c.last.lost, c.last.unknown = &w, c.host.Now(), w.Lost, nil
+	c.last.withoutResync = c.last.withoutResync || w.Compare.IsZero() || w.Accepted
 	c.mu.Unlock()
 }
 

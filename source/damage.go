@@ -183,6 +183,22 @@ func (v *verifier) noteIfResyncing(suspicion string) error {
 	return v.raiseDamage(damage{"during a resynchronisation, " + suspicion, st.Resync.Base})
 }
 
+// suspectOffline is suspect for a change that was made while the daemon was stopped.
+func (v *verifier) suspectOffline(cause string) error {
+	v.offlineChange.Store(&cause)
+	return v.suspect(cause)
+}
+
+// noteIfOrderedUnseen raises the warning if a resynchronisation from base was already waiting when
+// the host started with a changed image. No status can have shown that change to the operator.
+func (v *verifier) noteIfOrderedUnseen(base redoubt.Position) error {
+	cause := v.offlineChange.Load()
+	if cause == nil || v.contact.heard().withoutResync {
+		return nil
+	}
+	return v.raiseDamage(damage{"a resynchronisation was ordered before the host could report that " + *cause, base})
+}
+
 // inspectBeforeGapEnds inspects the images, and raises the warning if they are in doubt and the
 // checksums of dropped writes are missing.
 func (v *verifier) inspectBeforeGapEnds() error {

@@ -66,7 +66,7 @@ func (m writer) forgetRecords() error {
 // again; one after it is mended by finishResync.
 func (m writer) resynchronise(ctx context.Context, w ship.Welcome) error {
 	defer m.verify.suspend()()
-	if err := m.verify.checkDropped(ctx); err != nil {
+	if err := errors.Join(m.verify.checkDropped(ctx), m.verify.noteIfOrderedUnseen(w.Compare)); err != nil {
 		return err
 	}
 	release, err := m.machine.take(ctx)

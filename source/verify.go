@@ -114,6 +114,9 @@ type verifier struct {
 	news bell.Bell // rung when the secondary should be told the standing
 
 	loggedDamage atomic.Int64 // ranges since the start, or since damage was last accepted
+	otherDisks   otherDisks   // only the loop uses it
+	// offlineChange is the suspicion found at the start, or nil.
+	offlineChange atomic.Pointer[string]
 
 	mu        sync.Mutex
 	state     verifyState

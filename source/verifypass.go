@@ -1,6 +1,7 @@
 package source
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -119,7 +120,7 @@ func (v *verifier) work(a *attempt) (wait time.Duration, err error) {
 		v.mu.Unlock()
 		close(a.done)
 	}()
-	disks := v.authority.identity().members()
+	disks, shipped := v.authority.identity().members(), v.shipped()
 	run := func() (err error) {
 		if v.readsCuts() {
 			wait, err = v.compareInCut(a)
@@ -145,8 +146,31 @@ func (v *verifier) work(a *attempt) (wait time.Duration, err error) {
 	}
 	if err != nil && !slices.Equal(disks, v.authority.identity().members()) {
 		err = fmt.Errorf("%w: %w", errDisksChanged, err)
+	} else if errors.Is(err, compare.ErrDisksDiffer) {
+		err = cmp.Or(v.noteOtherDisks(disks, shipped), err)
 	}
 	return wait, err
+}
+
+// otherDisks records an attempt that found other disks or sizes at the secondary.
+type otherDisks struct {
+	here []redoubt.Disk
+	head redoubt.Position
+}
+
+// noteOtherDisks raises a suspicion if the secondary still has other disks after it has received
+// all records that could explain the difference. shipped is from before the attempt.
+func (v *verifier) noteOtherDisks(here []redoubt.Disk, shipped redoubt.LSN) error {
+	first, head := v.otherDisks, v.journal.Head()
+	_, gap := v.custody.Gap()
+	if gap || first.head.Epoch != head.Epoch || !slices.Equal(first.here, here) {
+		v.otherDisks = otherDisks{here, head}
+		return nil
+	}
+	if shipped < first.head.LSN || v.captured() || v.status().Suspicion != "" {
+		return nil
+	}
+	return v.distrust(true, "the newest recovery point has other disks or disk sizes than the host; if this persists, run redoubt resync "+string(v.cfg.Name))
 }
 
 // compareOnce compares one part of a scheduled pass, or all of another.
