@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/compare"
@@ -14,11 +15,15 @@ import (
 // keepTail saves what this side has above the fork as a branch, and returns its folder, which
 // is empty if the operator wants none. The caller holds step.
 func (r *reverse) keepTail(role Role) (string, error) {
-	g := r.group
-	kind := otherBranch
-	if r.savesDoubtfulBlocks(role) {
-		kind = states.DifferingBranch
+	dir, err := r.keepTailAs(otherBranch, role)
+	if errors.Is(err, errDoubtfulBlocks) {
+		return r.keepTailAs(states.DifferingBranch, role)
 	}
+	return dir, err
+}
+
+func (r *reverse) keepTailAs(kind string, role Role) (string, error) {
+	g := r.group
 	var id string
 	var err error
 	save := func() error { // an error would end the stream and have its data sent twice
@@ -55,19 +60,15 @@ func (r *reverse) keepTail(role Role) (string, error) {
 	return dir, nil
 }
 
-// savesDoubtfulBlocks reports whether the lost writes must be read from images that another program
-// may have changed, with nothing to check them against. checkDropped covers a journal with a gap.
-func (r *reverse) savesDoubtfulBlocks(role Role) bool {
-	g := r.group
-	if doubt := g.disksInDoubt(); !doubt || g.journalIncomplete(role) {
-		return doubt
+var errDoubtfulBlocks = errors.New("the images may have been changed outside Redoubt")
+
+// mayReadImages must be called before blocks without checksums are read for a branch. Images that are
+// in doubt may only go into a branch whose ID says so, because opening that gives a warning.
+func (r *reverse) mayReadImages(id string) error {
+	if !strings.Contains(id, states.DifferingBranch) && r.group.disksInDoubt() {
+		return errDoubtfulBlocks
 	}
-	trimmed := g.journal.Tail() - 1
-	if _, gap := g.journal.Gap(); gap || role.Replaced || trimmed <= r.start.fork {
-		return false
-	}
-	_, err := g.branches.askBase(g.running, "", role.position(trimmed)) // an unprotected group trims what no point has
-	return errors.Is(err, redoubt.ErrNotFound)
+	return nil
 }
 
 func (br *branches) notSaved(dir string, err error) error {
@@ -124,7 +125,12 @@ func (r *reverse) saveTail(ctx context.Context, id string, role Role) error {
 		if g.host.DialCompare == nil {
 			return nil
 		}
-		return r.withPoint(ctx, role.position(l), func(*compare.Differ) error { return nil })
+		return r.withPoint(ctx, role.position(l), func(differ *compare.Differ) error {
+			if _, there := differ.Opened(); len(disksNotIn(r.shared(), there)) > 0 {
+				return redoubt.ErrNotFound // a branch on this point would hide the writes to that disk
+			}
+			return nil
+		})
 	}
 	copies, err := r.copiesAfter(trimmed)
 	if err != nil {
@@ -160,17 +166,30 @@ func (r *reverse) saveTail(ctx context.Context, id string, role Role) error {
 	if base == trimmed && !copies && !grown {
 		return saveRecords(trimmed)
 	}
-	changed, err := g.journal.Owed(base)
+	return r.saveChanged(ctx, id, role.position(base), grown)
+}
+
+// saveChanged makes a branch of the blocks that the journal lists as changed since base.
+func (r *reverse) saveChanged(ctx context.Context, id string, base redoubt.Position, grown bool) error {
+	g := r.group
+	gap, open := g.journal.Gap()
+	checked := open && base.LSN >= gap.From // by checkDropped
+	if !checked || grown || states.IsDamage(g.verify.doubt()) {
+		if err := r.mayReadImages(id); err != nil {
+			return err
+		}
+	}
+	changed, err := g.journal.Owed(base.LSN)
 	if err != nil {
 		return err
 	}
 	// Suspect sectors next to the writes stay out of this branch; keepForeignWrites saves them.
-	if gap, ok := g.journal.Gap(); ok && base >= gap.From && g.disksInDoubt() {
+	if checked && g.disksInDoubt() {
 		for d, extents := range changed {
 			changed[d] = g.dropped.Narrow(d, extents)
 		}
 	}
-	return r.saveBlocks(ctx, id, role.position(base), changed)
+	return r.saveBlocks(ctx, id, base, changed)
 }
 
 // copiesAfter reports whether a record after l announces a copy from a disk that both sides have.
@@ -278,6 +297,9 @@ var errNothingDiffers = errors.New("the disks are identical to the recovery poin
 
 // saveDiffering makes a branch of the blocks whose hashes differ from a point's.
 func (r *reverse) saveDiffering(ctx context.Context, id string, at redoubt.Position) error {
+	if err := r.mayReadImages(id); err != nil {
+		return err
+	}
 	changed, err := r.differing(ctx, at)
 	if err != nil {
 		return err
