@@ -205,12 +205,12 @@ func (hg *hostGuard) endDeliveries(ctx context.Context, g *catalog.Group) error 
 }
 
 // withdrawMismatch undoes the mismatch that a Lost incarnation caused, now that the accepted one is
-// back. The Lost one was a second host, unless host descends from it and has been repaired since.
+// back. The Lost one was a second host, unless host came back by reverse replication instead.
 func (hg *hostGuard) withdrawMismatch(ctx context.Context, g *catalog.Group, host *ship.Life, l catalog.Lives) error {
 	if l.Lost == "" {
 		return nil
 	}
-	back, second := l, !causedMismatch(&l, host)
+	back, second := l, descendsFromAccepted(&l, host)
 	if second {
 		now := hg.now().UnixNano()
 		back = l.Note(catalog.OtherLife{Life: l.Lost, Since: now, Seen: now})
@@ -229,11 +229,11 @@ func (hg *hostGuard) withdrawMismatch(ctx context.Context, g *catalog.Group, hos
 	return err
 }
 
-// causedMismatch reports whether the newest of host's incarnations that the catalog knows is the Lost one.
-func causedMismatch(l *catalog.Lives, host *ship.Life) bool {
+// descendsFromAccepted reports whether the newest of host's incarnations that the catalog knows is the accepted one.
+func descendsFromAccepted(l *catalog.Lives, host *ship.Life) bool {
 	for _, life := range slices.Backward(append(slices.Clone(host.Before), ship.PastLife{ID: host.ID})) {
 		if life.ID == l.Lost || life.ID == l.Life {
-			return life.ID == l.Lost
+			return life.ID != l.Lost
 		}
 	}
 	return false
