@@ -63,13 +63,15 @@ func (m *Manager) reserve(s *Spec) error {
 		return err
 	}
 	n, _ := strconv.ParseUint(strings.TrimSpace(string(b)), 10, 64)
+	pins := m.o.Node.Catalog().Retention(s.Group).Pins
 	for n++; ; n++ {
 		s.ID = fmt.Sprintf("test-%s-%d", m.o.ID, n)
 		taken, err := filepath.Glob(filepath.Join(m.o.Dir, "*", s.ID))
 		if err != nil {
 			return err
 		}
-		if len(taken) == 0 { // an older program left no number
+		// An older program left no number, and a restored node has an old one.
+		if len(taken) == 0 && !slices.ContainsFunc(pins, func(p catalog.Pin) bool { return p.Name == s.ID }) {
 			break
 		}
 	}
