@@ -1,6 +1,7 @@
 package export
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -34,7 +35,7 @@ func (m *Manager) Fault(g catalog.Group) peers.Fault {
 		if err := p.damaged.Load(); err != nil {
 			return fault(*err, redoubt.Hint(*err), false)
 		}
-		if err := p.disks.Err(); err != nil {
+		if err := cmp.Or(p.disks.Err(), p.journal.Err()); err != nil {
 			return fault(err, redoubt.Hint(err), false)
 		}
 		if err := p.parted(); err != nil {

@@ -147,7 +147,7 @@ func (s *health) speaker(g *adminv1.Group) []*adminv1.HealthReason {
 	var refused, blocked, damage error
 	var later *ship.FencedError
 	var forgotten redoubt.Epoch // that this host follows, and the secondary does not know
-	var failedOver, noPoints bool
+	var failedOver, noPoints, bothWrite bool
 	if s.source != nil && g.GetRole() == states.RoleSource {
 		if sg, err := s.source.Group(id); err == nil {
 			st := sg.Status()
@@ -160,6 +160,7 @@ func (s *health) speaker(g *adminv1.Group) []*adminv1.HealthReason {
 				failedOver = strings.HasPrefix(st.Welcome.Writer, "target/")
 				noPoints = st.Welcome.State == states.InitialSync
 				forgotten = forgottenEpoch(sg.Role(), st.Welcome.Epoch, failedOver)
+				bothWrite = failedOver && st.Role.Mode == source.ModeWriter && st.Hold.State != "" && st.Role.Epoch >= st.Welcome.Epoch
 			}
 		}
 	} else if s.target != nil {
@@ -186,6 +187,9 @@ func (s *health) speaker(g *adminv1.Group) []*adminv1.HealthReason {
 			"check the journal's disk for errors; then run redoubt resync "+string(id)+" at the secondary site, which reads the data from the images instead")
 	case damage != nil:
 		return reason("journal-damaged", "reverse replication has stopped: "+damage.Error(), "check this node's disk for errors. To continue by comparing the disks, "+newJournalHint(id))
+	case bothWrite: // a host that replicates is refused instead
+		return reason("outdated", "both sites accept writes, because the secondary site is failed over and has no record of this host's epoch: was it restored from a backup?",
+			"if this host's disks are the right ones, protect them under another group name. Otherwise, "+newJournalHint(id))
 	case forgotten != 0 && failedOver:
 		return reason("outdated", fmt.Sprintf("this host has reached epoch %d and cannot receive reverse replication, because the failed-over disks at the secondary site are in an earlier epoch: was the secondary site restored from a backup?", forgotten),
 			newJournalHint(id))

@@ -28,8 +28,8 @@ type status struct {
 	requests  *heldRequests
 }
 
-// GetStatus describes this node and what it knows. Of a group that is named it
-// also says how far the reverse replication of another node is.
+// GetStatus describes this node and what it knows. For a client, or a group that is named,
+// it also says how far the reverse replication of another node is.
 func (s *status) GetStatus(ctx context.Context, r *adminv1.GetStatusRequest) (*adminv1.GetStatusResponse, error) {
 	out := &adminv1.GetStatusResponse{Node: &adminv1.NodeInfo{
 		Name: s.node.Name, Roles: s.node.Roles, Version: version.String(), Started: timestamppb.New(s.node.Started),
@@ -44,10 +44,10 @@ func (s *status) GetStatus(ctx context.Context, r *adminv1.GetStatusRequest) (*a
 	out.Node.Health, out.Node.Certificates = s.health.siteHealth(out.Cluster), s.health.certificates()
 	s.relays.traceWays(out.Groups)
 	out.Relays = s.relays.listRelays(out.Groups, r.GetGroup())
+	if _, client := admin.PeerFrom(ctx); client || want != "" {
+		s.addReverse(ctx, out.Groups, r.GetGroup())
+	}
 	for _, g := range out.Groups {
-		if want != "" && g.Role == states.RoleTarget && g.Reverse == nil {
-			g.Reverse = s.reverseAtWriter(ctx, g.Id, g.Id)[g.Id]
-		}
 		beside := s.health.beside(g, out.Node.Health)
 		beside.Site = slices.Concat(admin.WayHealth(g, out.Relays).Reasons, beside.Site)
 		g.Health = admin.Health(g, beside)
@@ -70,6 +70,20 @@ func (s *status) GetStatus(ctx context.Context, r *adminv1.GetStatusRequest) (*a
 func (s *status) ListExports(_ context.Context, r *adminv1.ListExportsRequest) (*adminv1.ListExportsResponse, error) {
 	want := redoubt.GroupID(r.GetGroup())
 	return &adminv1.ListExportsResponse{Exports: slices.Concat(s.primary.exports(want), s.secondary.exports(want))}, nil
+}
+
+// addReverse fills in the reverse replication that other nodes run, asking each of them once.
+func (s *status) addReverse(ctx context.Context, groups []*adminv1.Group, only string) {
+	byWriter := map[string]map[string]*adminv1.Reverse{}
+	for _, g := range groups {
+		if g.Role != states.RoleTarget || g.Reverse != nil || only == "" && g.State != states.ReverseReplicating {
+			continue
+		}
+		if _, asked := byWriter[g.Writer]; !asked {
+			byWriter[g.Writer] = s.reverseAtWriter(ctx, g.Id, only)
+		}
+		g.Reverse = byWriter[g.Writer][g.Id]
+	}
 }
 
 // reverseAtWriter asks the other node that serves a group's production disks for the progress of
