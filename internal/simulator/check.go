@@ -89,18 +89,18 @@ func (s *site) expected(h *host, g *adminv1.Group) (want []content, doubt stamp,
 	case h.role == pki.RoleTarget:
 		return m.at(written(g, g.GetPromotion().GetPosition())), m.doubt, "the promoted point had"
 	}
-	from, direct := m.ancestor(g)
+	from, fork := m.ancestor(g)
 	atSecondary := from != nil && !strings.HasPrefix(from.host, sourceName)
 	switch {
-	case atSecondary && direct:
+	case atSecondary && fork.GetEpoch() == g.Head.GetEpoch():
 		if m.unproven || m.corruptProduction {
 			doubt = m.doubt
 		}
 		return s.withVMTails(from.now), doubt, "before the failback " + from.host + " served"
 	case own == nil:
 		return nil, 0, ""
-	case atSecondary: // a failback, or a resync after it, in an epoch that no client saw
-		return slices.Concat(from.now, own.now), m.doubt, "in an earlier epoch its clients wrote"
+	case atSecondary: // a failover, a failback, or a resync after it, in an epoch that no client saw
+		return slices.Concat(m.at(written(g, &adminv1.Position{Epoch: from.epoch, Lsn: fork.GetAt()})), from.now, own.now), m.doubt, "in an earlier epoch its clients wrote"
 	}
 	return slices.Concat(m.forgottenProductionAfter(own), own.now), m.doubt, "in the epoch before its clients wrote"
 }
@@ -121,19 +121,19 @@ func (m *model) forgottenProductionAfter(own *history) (possible []content) {
 }
 
 // ancestor returns the history of the nearest epoch before the group's that a client has seen, and
-// whether that is the epoch's parent.
-func (m *model) ancestor(g *adminv1.Group) (_ *history, direct bool) {
+// where the next epoch left it.
+func (m *model) ancestor(g *adminv1.Group) (*history, *adminv1.Fork) {
 	epoch := g.Head.GetEpoch()
 	for _, fork := range slices.Backward(g.GetLineage()) {
 		if fork.GetEpoch() != epoch {
 			continue
 		}
 		if h := m.newest(func(h *history) bool { return h.epoch == fork.GetParent() && !h.forgotten }); h != nil {
-			return h, epoch == g.Head.GetEpoch()
+			return h, fork
 		}
 		epoch = fork.GetParent()
 	}
-	return nil, false
+	return nil, nil
 }
 
 // written returns the position in the epoch that wrote p. The start of an epoch is a point of its parent.

@@ -92,6 +92,7 @@ var themes = []theme{
 		{4, "", "redoubt s1 disk remove g logs|temp"},
 		{2, "", "grow-disk DISK empty|empty|written"},
 		{4, "Protected", "grow-disk DISK empty|written"},
+		{1, "Protected", "grow-disk DISK written; write DISK PLACE; wait 1ms|5ms; grow-disk DISK written; verified"},
 	}},
 	{"settings", false, []move{
 		{2, "", "redoubt s1 group set g journal.on_full=block|journal.on_full=track|lease=30s|bookmark_every=1m"},

@@ -76,6 +76,9 @@ func (s *site) recovered(node *host) bool {
 	if !caughtUp(source.group) || !normal(source.group) || node.group.GetState() != states.Protected || !normal(node.group) {
 		return false
 	}
+	if s.vm != nil && s.tenant.Load().leaving.Load() { // the host has yet to hear that a failover was cancelled
+		return false
+	}
 	if !s.write("write", "data", 0) {
 		fail("no recovery", "both sites say Normal, but the source takes no write\n%s", s.describe())
 	}
@@ -176,7 +179,7 @@ func (s *site) lastResort(node *host) {
 		return
 	}
 	for old, successor := range s.successors {
-		if asked := s.runningNode(); asked != nil && s.isMember(asked, old) {
+		if asked := s.runningNode(); asked != nil && s.isMember(asked, old) && !hinted(asked.group, "unprotect g --delete-points") {
 			s.redoubt(asked, "node", "add", successor)
 			s.redoubt(asked, "node", "replace", old, successor, "--accept-loss")
 			return
@@ -190,7 +193,7 @@ func (s *site) lastResort(node *host) {
 		return
 	}
 	switch {
-	case node == nil && source.group.GetState() == states.Unprotected: // the secondary was reinstalled
+	case node == nil && hinted(source.group, "group protect g"): // the secondary was reinstalled
 		s.operate(sourceName, []string{"group", "protect", group})
 	case node == nil && source.group.GetState() == states.Paused:
 		s.operate(sourceName, []string{"group", "resume", group})
@@ -213,6 +216,7 @@ func (s *site) lastResort(node *host) {
 		s.vm.Stop()
 	case source.group.GetState() == states.Failed && strings.Contains(source.group.GetError(), "open journal"), hinted(source.group, "create the file without-journal"):
 		s.goOnWithoutJournal()
+	case node != nil && reason(node.group, "unreadable") != nil && hinted(source.group, "resync g") && s.operate(node.name, []string{"resync", group}):
 	case node != nil && len(s.writers()) == 0 && s.operate(node.name, []string{"failover", "unplanned", group}):
 		// The source was fenced by a failover that the restored secondary has forgotten.
 	case s.victim != nil && s.host(s.victim.name) != nil:
@@ -312,7 +316,7 @@ func (s *site) followHint(node *host) bool {
 				s.touch(m[1])
 				return true
 			}
-			if m := hostHint.FindStringSubmatch(r.GetHint()); m != nil && node != nil && s.operate(node.name, strings.Fields(m[1])) {
+			if m := hostHint.FindStringSubmatch(r.GetHint()); m != nil && node != nil && !caughtUp(s.source().group) && s.operate(node.name, strings.Fields(m[1])) {
 				return true
 			}
 			if m := commandHint.FindStringSubmatch(r.GetHint()); m != nil {

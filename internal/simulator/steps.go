@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
 // do takes one step, given as words. A step that makes no sense at this moment does nothing, so
@@ -216,6 +217,9 @@ func (s *site) goAlone(last *host) {
 	// With two nodes the stored points are lost too, so only the source can have the disks.
 	// It finds the secondary only through the founders.
 	if s.victim != nil || !slices.Equal(s.writers(), []*host{s.source()}) || !strings.Contains(founders, last.name+":") {
+		return
+	}
+	if last.group == nil || states.IsFailedOver(last.group.GetState()) { // the source may just not know of a failover
 		return
 	}
 	s.stop(s.named("secondary")...)
