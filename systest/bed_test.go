@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -59,6 +60,13 @@ func newBedWith(t *testing.T, o site.Options, mix oracle.Mix, disks ...redoubt.D
 	b := layBed(t, o, mix, disks...)
 	b.start()
 	b.serve(b.copied())
+	if o.Targets > 3 { // three nodes are enough for the copy
+		b.until(func() bool {
+			var st adminv1.GetStatusResponse
+			inactive := func(n *adminv1.ClusterNode) bool { return n.GetState() != "active" }
+			return b.site.Call(b.ctx, b.site.Targets[0], &st, "status") == nil && !slices.ContainsFunc(st.Cluster, inactive)
+		})
+	}
 	return b
 }
 
