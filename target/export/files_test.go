@@ -4,9 +4,13 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
+	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/timeline"
 )
@@ -77,6 +81,31 @@ func TestFileDeletedWhileServed(t *testing.T) {
 	if f := s.m.Fault(s.group()); f.Text == "" || f.Lost {
 		t.Errorf("got %+v, want a fault of a production that is still served", f)
 	}
+}
+
+func TestFailedJournalIsAFault(t *testing.T) {
+	s := newOneNode(t)
+	in := s.failOver()
+	s.store(in, 0, 'a')
+	s.check(in.disks.Drain(t.Context()))
+	links, err := filepath.Glob("/proc/self/fd/*")
+	s.check(err)
+	for _, link := range links { // make the open segments read-only
+		if path, _ := os.Readlink(link); strings.HasPrefix(path, journalPath(in.dir)+"/seg-") {
+			fd, _ := strconv.Atoi(filepath.Base(link))
+			readOnly, err := os.Open(path)
+			s.check(err)
+			s.check(errors.Join(unix.Dup3(int(readOnly.Fd()), fd, unix.O_CLOEXEC), readOnly.Close()))
+		}
+	}
+	if err := in.disks.AppendControl([]redoubt.Write{{Kind: redoubt.KindBaseline}}); !errors.Is(err, redoubt.ErrFailed) {
+		t.Fatalf("got %v, want a failed journal", err)
+	}
+	if f := s.m.Fault(s.group()); !strings.Contains(f.Hint, "restart redoubtd") {
+		t.Errorf("got %+v, want a fault that asks for a restart", f)
+	}
+	_ = s.m.Close() // it reports the failure again
+	s.start()
 }
 
 // An older copy of the data file is a fault, and no later sync makes the file look current.
