@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/journal"
 )
 
 // A copy record holds no data: the sender reads the disk when it ships the record, and so ships
@@ -15,6 +16,7 @@ import (
 // records again. They now carry writes from after the join, or lie outside of the gap that they
 // belonged to. So the sender adds a reread note to each such record, with the journal's head at the
 // time of reading, and the receiver offers no point from the record up to that head.
+// The same goes for a resize record whose range was filled by the copy records after it.
 //
 // The note is an entry of KindBaseline whose data is rereadTag and the head. Older receivers ignore it.
 const rereadTag = "reread\x00\x01"
@@ -54,7 +56,7 @@ func (d *Delta) Reread() (first *Entry, whole redoubt.LSN, err error) {
 	return first, whole, nil
 }
 
-// addReread is Sender.add for a copy record that the receiver has acknowledged before.
+// addReread is Sender.add for a record that needs a reread note.
 func (s *Sender) addReread(b *Builder, w *redoubt.Write) (redoubt.LSN, error) {
 	if _, err := s.add(b, w, false); err != nil {
 		return 0, err
@@ -63,8 +65,20 @@ func (s *Sender) addReread(b *Builder, w *redoubt.Write) (redoubt.LSN, error) {
 	return head, b.noteReread(head)
 }
 
-// rereads reports whether shipping w reads a disk again for a record that was acknowledged.
+// rereads reports whether w was acknowledged before, and its data has to be read from a disk again.
 func (x *session) rereads(w *redoubt.Write) bool {
-	reads := w.Kind == redoubt.KindCopy && w.Data == nil && !x.s.o.SkipCopies
-	return reads && !x.hello.Reverse && w.LSN <= x.cur.Acked()
+	reads := w.Kind == redoubt.KindCopy && w.Data == nil
+	if !reads && w.Kind != redoubt.KindResize || x.s.o.SkipCopies || x.hello.Reverse || w.LSN > x.cur.Acked() {
+		return false
+	}
+	return reads || x.copyFollows(w)
+}
+
+// copyFollows reports whether the journal may have a copy record for w's disk after w.
+func (x *session) copyFollows(w *redoubt.Write) (found bool) {
+	err := x.s.o.Journal.Places(w.LSN, func(next *redoubt.Write, _ journal.Place) bool {
+		found = next.Kind == redoubt.KindCopy && next.Disk == w.Disk
+		return !found
+	})
+	return found || err != nil
 }

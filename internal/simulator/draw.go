@@ -179,6 +179,7 @@ var themes = []theme{
 	}},
 	{"secondary restored", false, []move{
 		{2, "", "backup secondary"},
+		{1, "Protected", "backup secondary; cut s1 all; grow-disk DISK written; write DISK PLACE PLACE2; heal; wait 8s; restore secondary; start secondary; wait 4s"},
 		{3, "", "restore secondary; start secondary; wait 4s"},
 		{6, "Protected", "restore secondary; start secondary; wait 4s"},
 		{4, "", "stop s1; restore secondary; start secondary; wait 4s"},
