@@ -16,7 +16,7 @@ func diskShelf() shelf[*adminv1.Disk] {
 	s.counter("reads_total", "Read requests served.", func(d disk) uint64 { return d.Figures.Reads })
 	s.counter("read_bytes_total", "Bytes read by clients.", func(d disk) uint64 { return d.Figures.ReadBytes })
 	s.counter("slow_reads_total", "Reads that waited for the image's storage or were larger than 256 KiB.", func(d disk) uint64 { return d.Figures.SlowReads })
-	s.counter("writes_total", "Writes journalled; a request larger than 256 KiB counts as several.", func(d disk) uint64 { return d.Figures.Writes })
+	s.counter("writes_total", "Writes journalled; a request that crosses a multiple of 256 KiB counts as several.", func(d disk) uint64 { return d.Figures.Writes })
 	s.counter("written_bytes_total", "Bytes written to the disk.", func(d disk) uint64 { return d.Figures.WriteBytes })
 	s.counter("zeroes_total", "Ranges of the disk that were zeroed.", func(d disk) uint64 { return d.Figures.Zeroes })
 	s.counter("zeroed_bytes_total", "Bytes of the disk that were zeroed.", func(d disk) uint64 { return d.Figures.ZeroBytes })
