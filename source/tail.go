@@ -16,8 +16,11 @@ import (
 // is empty if the operator wants none. The caller holds step.
 func (r *reverse) keepTail(role Role) (string, error) {
 	dir, err := r.keepTailAs(otherBranch, role)
-	if errors.Is(err, errDoubtfulBlocks) {
+	switch {
+	case errors.Is(err, errDoubtfulBlocks):
 		return r.keepTailAs(states.DifferingBranch, role)
+	case errors.Is(err, errRecordsLackData):
+		return r.keepTailAs(states.PartialBranch, role)
 	}
 	return dir, err
 }
@@ -60,7 +63,20 @@ func (r *reverse) keepTailAs(kind string, role Role) (string, error) {
 	return dir, nil
 }
 
-var errDoubtfulBlocks = errors.New("the images may have been changed outside Redoubt")
+var (
+	errDoubtfulBlocks  = errors.New("the images may have been changed outside Redoubt")
+	errRecordsLackData = errors.New("the journal lacks data that was only in the images")
+)
+
+// mayUseRecordsAlone is for a branch that cannot be completed from the images. If a record after l
+// may stand for data in them, the branch's ID must say that it is partial.
+func (r *reverse) mayUseRecordsAlone(id string, l redoubt.LSN) error {
+	lacks, err := r.hasRecordAfter(l, redoubt.KindCopy, redoubt.KindResize)
+	if lacks && !strings.Contains(id, states.PartialBranch) {
+		return errRecordsLackData
+	}
+	return err
+}
 
 // mayReadImages must be called before blocks without checksums are read for a branch. Images that are
 // in doubt may only go into a branch whose ID says so, because opening that gives a warning.
@@ -132,19 +148,23 @@ func (r *reverse) saveTail(ctx context.Context, id string, role Role) error {
 			return nil
 		})
 	}
-	copies, err := r.copiesAfter(trimmed)
+	copies, err := r.hasRecordAfter(trimmed, redoubt.KindCopy) // such a record has no data
 	if err != nil {
 		return err
 	}
 	if role.Replaced { // another image has none of the writes, and only the secondary has what was copied
+		after := trimmed
 		if shipped := g.shipped(); copies && shipped > trimmed {
 			if err := findPoint(shipped); err == nil {
-				return saveRecords(shipped)
+				after = shipped
 			} else if !errors.Is(err, redoubt.ErrNotFound) {
 				return err
 			}
 		}
-		return saveRecords(trimmed)
+		if err := r.mayUseRecordsAlone(id, after); err != nil {
+			return err
+		}
+		return saveRecords(after)
 	}
 	// Owed lists copies only while a gap is open, and nothing of another history.
 	if _, gap := g.journal.Gap(); copies && !gap || g.branches.mayHaveParted(ctx, role.position(base)) {
@@ -192,12 +212,11 @@ func (r *reverse) saveChanged(ctx context.Context, id string, base redoubt.Posit
 	return r.saveBlocks(ctx, id, base, changed)
 }
 
-// copiesAfter reports whether a record after l announces a copy from a disk that both sides have.
-// Such a record has no data.
-func (r *reverse) copiesAfter(l redoubt.LSN) (found bool, err error) {
+// hasRecordAfter reports whether a record after l has one of the kinds, and a disk that both sides have.
+func (r *reverse) hasRecordAfter(l redoubt.LSN, kinds ...redoubt.Kind) (found bool, err error) {
 	shared := diskIDs(r.shared())
 	err = r.group.journal.Places(l, func(w *redoubt.Write, _ journal.Place) bool {
-		found = w.Kind == redoubt.KindCopy && slices.Contains(shared, w.Disk)
+		found = slices.Contains(kinds, w.Kind) && slices.Contains(shared, w.Disk)
 		return !found
 	})
 	return found, err
