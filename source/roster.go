@@ -167,11 +167,20 @@ func (ro *roster) confirm(ctx context.Context, upTo redoubt.LSN) error {
 			return ctx.Err()
 		}
 	}
-	w, err := ro.contact.ask(ctx)
-	if err == nil {
-		ro.learn(w)
+	// A restored secondary is behind the cursor, and may yet receive a disk's join record again. A new
+	// copy of that disk would erase it in the recovery points that follow.
+	for {
+		w, err := ro.contact.ask(ctx)
+		if err != nil {
+			return err
+		}
+		if ro.learn(w); w.Committed.LSN >= upTo {
+			return nil
+		}
+		if err := uptime.Sleep(ctx, ro.cfg.PollInterval); err != nil {
+			return err
+		}
 	}
-	return err
 }
 
 // checkReverse refuses a stream of disks that are not here, and remembers them: one
