@@ -190,9 +190,23 @@ func (s *site) checkPoints(node *host) error {
 // checkAnyPosition reads a random position, because the list of points shows only a few of them.
 func (s *site) checkAnyPosition(node *host) {
 	if head := node.group.GetCommitted(); head.GetLsn() > 0 {
-		p := written(node.group, &adminv1.Position{Epoch: head.GetEpoch(), Lsn: 1 + s.rand.Uint64N(head.GetLsn())})
-		_ = s.checkPoint(node, position(p), s.model.at(p)) // not every position is a point
+		s.checkPosition(node, 1+s.rand.Uint64N(head.GetLsn()))
 	}
+}
+
+// checkEveryPosition reads the last 64 positions, because a fault may spoil only one of them.
+func (s *site) checkEveryPosition() {
+	if node := s.answeringNode(); node != nil {
+		last := node.group.GetCommitted().GetLsn()
+		for back := range min(64, last) {
+			s.checkPosition(node, last-back)
+		}
+	}
+}
+
+func (s *site) checkPosition(node *host, lsn uint64) {
+	p := written(node.group, &adminv1.Position{Epoch: node.group.GetCommitted().GetEpoch(), Lsn: lsn})
+	_ = s.checkPoint(node, position(p), s.model.at(p)) // not every position is a point
 }
 
 func (s *site) checkPoint(node *host, at string, want []content) error {

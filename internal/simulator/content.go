@@ -36,7 +36,7 @@ func (s stamp) block() []byte {
 var zeroBlock = zeros.block()
 
 func stampOf(block []byte) stamp {
-	if bytes.Equal(block, zeroBlock) || bytes.Equal(block, filler) {
+	if bytes.Equal(block, zeroBlock) || bytes.Equal(block, filler) || bytes.HasPrefix(block, []byte(noiseTag)) {
 		return zeros
 	}
 	switch first, second := stampOfHalf(block[:blockSize/2]), stampOfHalf(block[blockSize/2:]); {

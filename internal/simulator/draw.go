@@ -154,6 +154,10 @@ var themes = []theme{
 		{4, "FailedOver", "redoubt s1 group set g journal.max=4MiB; burst 4; interrupt COUNT crash s1; redoubt NODE reverse g --wait; start s1"},
 		{1, "", "redoubt r1 relay drop s1/g"},
 	}},
+	{"slow link", false, []move{
+		{20, "", "redoubt s1 group set g link.limit=32KiB; noise"},
+		{3, "Protected", "redoubt s1 group set g link.limit=32KiB; noise; write DISK PLACE"},
+	}},
 	{"interruptions", false, []move{
 		{12, "", "interrupt COUNT crash HOST"},
 		{6, "", "interrupt COUNT cut HOST all"},
@@ -179,6 +183,7 @@ var themes = []theme{
 	}},
 	{"secondary restored", false, []move{
 		{2, "", "backup secondary"},
+		{2, "Protected", "redoubt s1 group set g link.limit=32KiB; backup secondary; noise; add-disk logs; add-disk temp; wait 20s; restore secondary; start secondary; wait 20s; every-position"},
 		{1, "Protected", "backup secondary; cut s1 all; grow-disk DISK written; write DISK PLACE PLACE2; heal; wait 8s; restore secondary; start secondary; wait 4s"},
 		{3, "", "restore secondary; start secondary; wait 4s"},
 		{6, "Protected", "restore secondary; start secondary; wait 4s"},

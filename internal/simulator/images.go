@@ -101,7 +101,7 @@ func (s *site) addDisk(name string) {
 		return
 	}
 	if s.diskSize(name) == 0 {
-		s.newImage(name, mib, 3)
+		s.newImage(name, 2*mib, 3) // a smaller disk is never cleared before its copy
 	}
 	s.addToGroup(name)
 }

@@ -59,7 +59,11 @@ func (s *site) checkReleasedImages(served *history) {
 	if s.model.silent || !strings.Contains(s.lastOutput, "these images contain every write") {
 		return
 	}
-	if got := s.readImages(); !got.matchesAny(served.now, 0) {
+	got := s.readImages()
+	for _, d := range s.groupDisks { // an image is larger than its disk after a refused growth
+		maps.DeleteFunc(got[d.GetName()], func(off uint64, _ stamp) bool { return off >= d.GetSize() })
+	}
+	if !got.matchesAny(served.now, 0) {
 		fail("lost write", "the released images have %v\nbut clients wrote %v", got, served.now[0])
 	}
 }

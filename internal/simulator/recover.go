@@ -37,6 +37,7 @@ func (s *site) recover() {
 		s.checkProduction()
 		node := s.answeringNode()
 		if node != nil && s.recovered(node) {
+			s.checkEveryPosition()
 			s.checkLosses(node)
 			return
 		}

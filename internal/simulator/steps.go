@@ -42,6 +42,10 @@ func (s *site) do(words []string) {
 		s.addDisk(args[0])
 	case "grow-disk": // DISK empty|written
 		s.growDisk(args[0], args[1] == "written")
+	case "noise":
+		s.writeNoise()
+	case "every-position":
+		s.checkEveryPosition()
 	case "recover-without-branch":
 		s.recoverWithoutBranch()
 	case "add-node":

@@ -94,3 +94,24 @@ func (s *site) burst(megabytes int) {
 		s.logf("burst at %s: error %v", h.name, err)
 	}
 }
+
+// noiseTag begins each block of noise. The model does not tell noise from zeros.
+const noiseTag = "noise..."
+
+// writeNoise fills the range after the first place with random data. All other data compresses so
+// well that it crosses even a limited link at once.
+func (s *site) writeNoise() {
+	noise := make([]byte, placeSize-blockSize)
+	for i := range noise {
+		noise[i] = byte(s.rand.Uint32())
+	}
+	for off := 0; off < len(noise); off += blockSize {
+		copy(noise[off:], noiseTag)
+	}
+	for _, h := range s.writers() {
+		if !s.hasVM(h) && s.checkServed(h) {
+			err := s.withDisk(h, h.group.Disks[0], func(c *oracle.Client) error { return c.Write(noise, blockSize, false) })
+			s.logf("noise at %s: error %v", h.name, err)
+		}
+	}
+}
