@@ -78,11 +78,13 @@ func (br *branches) differsAt(ctx context.Context, at redoubt.Position) bool {
 
 // mayHaveParted reports whether the histories may differ at a position that is too old for lastCommon.
 func (br *branches) mayHaveParted(ctx context.Context, at redoubt.Position) bool {
-	trimmed := br.journal.Tail() - 1
-	if at.LSN < trimmed { // only an acknowledgement shows that the secondary has the same record
-		return at.LSN > br.shipped() && br.host.DialCompare != nil
-	}
-	return at.LSN == trimmed && br.differsAt(ctx, at)
+	return br.unconfirmed(at.LSN) || at.LSN == br.journal.Tail()-1 && br.differsAt(ctx, at)
+}
+
+// unconfirmed reports whether the record l was dropped without an acknowledgement. Only a comparison
+// can then show that the secondary has the same history, because a restored host uses LSNs again.
+func (c *core) unconfirmed(l redoubt.LSN) bool {
+	return l < c.journal.Tail()-1 && l > c.shipped() && c.host.DialCompare != nil
 }
 
 // base returns what noteBase has stored. Branches of released versions have none.

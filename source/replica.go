@@ -95,6 +95,9 @@ func (m replica) open(peer pki.Identity, hello ship.Hello) (_ ship.Welcome, _ sh
 	here.inDoubt = role.Mode == ModeFenced && m.disksInDoubt()
 	here.incomplete = m.journalIncomplete(role)
 	start := here.meets(hello)
+	if start.resync && role.Mode == ModeFenced && m.unconfirmed(start.fork) {
+		start.unknown = true
+	}
 	if start.follows {
 		if err := m.follow(hello); err != nil {
 			return ship.Welcome{}, nil, err
