@@ -75,7 +75,9 @@ func TestForgottenWritesAreNotReplicated(t *testing.T) {
 // A resynchronisation compares no disk that is being added, and may have dropped its trims.
 func TestAJoinAfterAResyncCopiesHoles(t *testing.T) {
 	cfg := nbdConfig(t, "")
-	asTarget(t, &cfg, func(h ship.Hello) ship.Welcome { return ship.Welcome{Epoch: h.Epoch} })
+	asTarget(t, &cfg, func(h ship.Hello) ship.Welcome {
+		return ship.Welcome{Epoch: h.Epoch, Committed: redoubt.Position{Epoch: h.Epoch, LSN: 1}}
+	})
 	h, g := openOne(t, cfg)
 	defer h.Close()
 	hole := DiskConfig{Name: "more", Path: nbdConfig(t, "").Groups[0].Disks[0].Path}

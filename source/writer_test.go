@@ -31,7 +31,7 @@ func TestJoinRestsForResync(t *testing.T) {
 	announced := make(chan struct{})
 	lineage := redoubt.Lineage{{Epoch: 1}, {Epoch: 2, Parent: 1, At: 1}}
 	asTarget(t, &cfg, func(h ship.Hello) ship.Welcome {
-		w := ship.Welcome{Epoch: 1, Lineage: lineage[:1], Writer: "source/host1"}
+		w := ship.Welcome{Epoch: 1, Lineage: lineage[:1], Writer: "source/host1", Committed: redoubt.Position{Epoch: 1, LSN: 1}}
 		if h.Epoch == 1 && !h.Probe {
 			select {
 			case <-announced:
