@@ -92,15 +92,20 @@ func (in *interference) watch(id redoubt.DiskID, im *blockdev.Image) error {
 // run inspects the images until ctx is done.
 func (in *interference) run(ctx context.Context) {
 	for ctx.Err() == nil {
-		if err := in.inspect(); err != nil {
-			in.complain("cannot record that an image was changed by another program", "err", err)
-		}
-		in.noteProgress()
+		in.refresh()
 		if in.journalDetached.Load() {
 			_ = in.disks.Drain(ctx) // saves the writes that were flushed earlier; the status shows a failure
 		}
 		_ = uptime.Sleep(ctx, inspectEvery)
 	}
+}
+
+// refresh inspects the images and updates their traces.
+func (in *interference) refresh() {
+	if err := in.inspect(); err != nil {
+		in.complain("cannot record that an image was changed by another program", "err", err)
+	}
+	in.noteProgress()
 }
 
 func (in *interference) watched() map[redoubt.DiskID]*watchedImage {

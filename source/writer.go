@@ -25,6 +25,7 @@ func (m writer) run(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	m.lease.start(ctx, &wg)
+	m.interference.refresh() // after a crash, a trace from an earlier epoch reveals no outside change
 	m.ship(ctx)
 	cancel()
 	wg.Wait()

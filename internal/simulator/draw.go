@@ -210,6 +210,7 @@ var themes = []theme{
 		{6, "", "stop s1; change-image DISK PLACE; start s1"},
 		{3, "", "change-image DISK PLACE"},
 		{2, "", "crash s1; change-image DISK PLACE; start s1"},
+		{1, "Protected", "damage-in-new-epoch NODE PLACE"},
 		{3, "", "corrupt-image DISK PLACE"},
 		{3, "Protected", "change-image DISK PLACE; redoubt s1 verify g; redoubt s1 group pause g; rewrite-sector DISK PLACE; redoubt s1 verify|repair g; redoubt s1 group resume g"},
 		{1, "", "redoubt s1 group set g verify.every=0s"},

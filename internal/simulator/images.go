@@ -193,6 +193,31 @@ func (s *site) damageBacklog(place int, how string) {
 	}
 }
 
+// damageInNewEpoch crashes the idle source just after a cancelled failover, and changes an image.
+// A resynchronisation that is ordered before the source is back must not end Normal.
+func (s *site) damageInNewEpoch(node string, place int) {
+	source := s.source()
+	time.Sleep(20 * time.Second) // until the image has all writes
+	before := s.refresh(source).GetHead()
+	if !s.imagesReplicated() || !s.operate(node, []string{"failover", "unplanned", group}) || !s.operate(node, []string{"failover", "cancel", group}) {
+		return
+	}
+	for i := 0; i < 50 && s.refresh(source).GetHead().GetEpoch() == before.GetEpoch(); i++ {
+		time.Sleep(100 * time.Millisecond)
+	}
+	time.Sleep(100 * time.Millisecond)
+	if head := s.refresh(source).GetHead(); head.GetEpoch() <= before.GetEpoch() || head.GetLsn() != before.GetLsn() {
+		return
+	}
+	s.crash(source)
+	s.changeImage("data", place)
+	s.operate(node, []string{"resync", group})
+	s.start(source)
+	if time.Sleep(20 * time.Second); normal(s.refresh(source)) {
+		fail("unnoticed damage", "%s says Normal although its image was changed after a crash", source.name)
+	}
+}
+
 // imagesReplicated reports whether the source has images, is healthy, and has replicated every write.
 func (s *site) imagesReplicated() bool {
 	g := s.refresh(s.source())
