@@ -29,8 +29,9 @@ func (x *session) reconcileGap(gap journal.Gap, exists bool, w Welcome) error {
 	}
 	x.gap.open = w.Gap
 	x.s.update(func(st *SenderStatus) { st.Gap = w.Gap })
+	x.s.lacksList = w.Gap && !exists
 	switch {
-	case w.Gap && !exists:
+	case x.s.lacksList:
 		return &redoubt.Error{Op: "resume replication of", Object: string(x.hello.Group), Err: fmt.Errorf("the other site is waiting for the blocks that changed during a journal overflow, but this journal has no list of them (run redoubt resync %s): %w", x.hello.Group, redoubt.ErrGap),
 			Hint: "run redoubt resync GROUP: the list of changed blocks was lost with an earlier journal, or the other site was restored from a backup"}
 	case exists && !w.Gap && w.resume(x.hello.Epoch) >= gap.UpTo:

@@ -62,6 +62,9 @@ type Hello struct {
 	// DiffersAt, if not 0, says that the last Welcome showed a record with this LSN that is not the
 	// sender's: the disks must be compared. Set by the Sender.
 	DiffersAt redoubt.LSN `json:"differs_at,omitempty"`
+	// LacksGapList says that the last Welcome showed a gap whose changed blocks the sender does not
+	// know, so only a comparison of the disks can end it. Set by the Sender.
+	LacksGapList bool `json:"lacks_list,omitempty"`
 	// From is the host that the sender speaks from. Set by the Receiver.
 	From string `json:"-"`
 	// Origin is the IP address of a sender behind a relay, by its own word. It is taken for From.

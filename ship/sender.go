@@ -26,6 +26,7 @@ type Sender struct {
 	way   *way    // the same; nil without SenderOptions.Way
 
 	differsAt redoubt.LSN // see Hello.DiffersAt; owned by Run
+	lacksList bool        // see Hello.LacksGapList; owned by Run
 
 	mu        sync.Mutex
 	st        SenderStatus

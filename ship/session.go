@@ -80,7 +80,7 @@ func (s *Sender) session(ctx context.Context, addr string, cur *journal.Cursor) 
 		h.GivenUp, h.Acked = gap.UpTo, cur.Acked()
 	}
 	h.Run, h.Watch, h.Relayed = p.run, p.watch, p.watch || p.to != nil
-	h.DiffersAt = s.differsAt
+	h.DiffersAt, h.LacksGapList = s.differsAt, s.lacksList
 	w, err := exchange(conn, h)
 	s.update(func(st *SenderStatus) { st.Troubles = w.Troubles })
 	if said := new(redoubt.RemoteError); err == nil || errors.As(err, &said) {

@@ -46,6 +46,9 @@ func (c *handshake) checkJournal(ctx context.Context, w *ship.Welcome) error {
 	known := c.catalog.Binding(g.ID)
 	lives := c.catalog.Lives(g.ID)
 	reason := mismatch(g, &known, &lives, h, c.behind)
+	if _, inGap := c.catalog.OpenGapOf(g.ID, g.Epoch); reason == "" && inGap && h.LacksGapList && h.Epoch == g.Epoch {
+		reason = "the secondary site is waiting for the end of a catch-up, but the host no longer has the list of changed blocks"
+	}
 	firstJournal := known.Journal == "" && h.Journal != "" && h.Epoch == g.Epoch
 	switch {
 	case reason == "" && firstJournal:
