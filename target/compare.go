@@ -46,7 +46,8 @@ func (c comparisons) OpenImage(ctx context.Context, peer pki.Identity, a compare
 	if at.IsZero() {
 		at = g.Committed
 		if a.Most != 0 && a.Most < at.LSN {
-			at.LSN = a.Most
+			fork, _ := g.Lineage.Find(at.Epoch) // the host may still be in an earlier epoch
+			at.LSN = max(a.Most, fork.At)
 		}
 		if past, _ := c.catalog.Timeline(g.ID); !a.Torn && past.Cuts.Only(at.Epoch) { // a cut may be arriving
 			if gap, between := past.Hidden(at); between {
