@@ -62,6 +62,8 @@ type Hello struct {
 	// DiffersAt, if not 0, says that the last Welcome showed a record with this LSN that is not the
 	// sender's: the disks must be compared. Set by the Sender.
 	DiffersAt redoubt.LSN `json:"differs_at,omitempty"`
+	// DisksChanged says that early records may have been written for other disks or sizes than Disks.
+	DisksChanged bool `json:"changed,omitempty"`
 	// LacksGapList says that the last Welcome showed a gap whose changed blocks the sender does not
 	// know, so only a comparison of the disks can end it. Set by the Sender.
 	LacksGapList bool `json:"lacks_list,omitempty"`

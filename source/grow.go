@@ -150,7 +150,7 @@ func (gr *growth) setSize(d redoubt.Disk) error {
 	gr.sizing.Lock()
 	defer gr.sizing.Unlock()
 	return gr.authority.changeIdentity(func(id *identity) {
-		id.Disks = slices.Clone(id.Disks)
+		id.Disks, id.DisksChanged = slices.Clone(id.Disks), true
 		id.Disks[slices.IndexFunc(id.Disks, func(k redoubt.Disk) bool { return k.ID == d.ID })] = d
 	})
 }

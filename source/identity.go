@@ -28,6 +28,8 @@ type identity struct {
 	Joining []redoubt.DiskID `json:"joining,omitempty"`
 	Leaving []redoubt.DiskID `json:"leaving,omitempty"`
 	Gone    []redoubt.Disk   `json:"gone,omitempty"`
+	// DisksChanged says that a disk has grown, joined or left since the group was created.
+	DisksChanged bool `json:"changed,omitempty"`
 	// Lingers are disks that were removed and that the configuration still names.
 	Lingers []string `json:"lingers,omitempty"`
 	// Wanted are disks that reverse replication has and this host has not. Foreign are
@@ -133,13 +135,14 @@ func (id *identity) add(d redoubt.Disk) redoubt.Disk {
 		id.Joining = append(slices.Clone(id.Joining), d.ID)
 	}
 	id.Next = max(id.Next, d.ID+1)
-	id.Disks = append(slices.Clone(id.Disks), d)
+	id.Disks, id.DisksChanged = append(slices.Clone(id.Disks), d), true
 	slices.SortFunc(id.Disks, func(a, b redoubt.Disk) int { return int(a.ID) - int(b.ID) })
 	return d
 }
 
 // remove takes a disk out. Its number is not used again.
 func (id *identity) remove(d redoubt.Disk) {
+	id.DisksChanged = true
 	id.Disks = slices.DeleteFunc(slices.Clone(id.Disks), func(k redoubt.Disk) bool { return k.ID == d.ID })
 	id.Joining, id.Foreign = without(id.Joining, d.ID), without(id.Foreign, d.ID)
 	id.Gone = append(slices.Clone(id.Gone), d)

@@ -62,6 +62,9 @@ func mismatch(g *catalog.Group, known *catalog.Binding, lives *catalog.Lives, h 
 		return fmt.Sprintf("writes are missing: the host's journal begins at LSN %d, but the secondary site has stored writes only up to LSN %d", h.Tail, g.Committed.LSN)
 	case h.Acked > g.Committed.LSN:
 		return fmt.Sprintf("the secondary site has writes only up to LSN %d, although it had acknowledged LSN %d, and the host's journal has since discarded writes", g.Committed.LSN, h.Acked)
+	case h.DisksChanged && known.Journal == "" && g.Epoch == 1 && g.Committed.LSN == 0:
+		// The group was just created with today's disks, which the journal's early records do not fit.
+		return "the host's disks were changed before the secondary site learned of the group"
 	}
 	return behind
 }
