@@ -47,6 +47,9 @@ type copyState struct {
 	// version began has neither, and reads the holes.
 	Sparse  bool `json:"sparse,omitempty"`
 	Cleared bool `json:"cleared,omitempty"`
+	// Queued says that the journal has all copy records. They are not repeated after a restart: behind
+	// a baseline, they would put later writes into recovery points.
+	Queued bool `json:"queued,omitempty"`
 	// Deferred says that the first copy waits and has never begun: no write was shipped.
 	Deferred bool `json:"deferred,omitempty"`
 	// Resync, if not nil, says that only what differs from its base is copied.
@@ -249,8 +252,13 @@ func (c *copier) run(ctx context.Context) error {
 	if st.Resync != nil {
 		each = c.differing
 	}
-	if err := each(ctx, st, q); err != nil {
-		return err
+	if !st.Queued {
+		if err := each(ctx, st, q); err != nil {
+			return err
+		}
+		if err := c.saveAfterRecords(func(st *copyState) { st.Queued = true }); err != nil {
+			return err
+		}
 	}
 	if err := c.leaves.tell(); err != nil {
 		return err
@@ -284,16 +292,21 @@ func (c *copier) clear() error {
 			return err
 		}
 	}
+	return c.saveAfterRecords(func(st *copyState) { st.Cleared = true })
+}
+
+// saveAfterRecords changes the state durably, once the journal's records are durable.
+func (c *copier) saveAfterRecords(change func(*copyState)) error {
 	if err := c.flush(c.journal.Head().LSN); err != nil {
 		return err
 	}
 	st := c.snapshot()
-	st.Cleared = true
+	change(&st)
 	if err := c.putState(c.key, st); err != nil {
 		return err
 	}
 	c.mu.Lock()
-	c.state.Cleared = true
+	change(&c.state)
 	c.mu.Unlock()
 	return nil
 }
