@@ -188,7 +188,7 @@ func (c *contact) keepWelcome(w ship.Welcome) {
 	}
 	c.mu.Lock()
 	c.last.welcome, c.last.at, c.last.lost, c.last.unknown = &w, c.host.Now(), w.Lost, nil
-	c.last.withoutResync = c.last.withoutResync || w.Compare.IsZero() || w.Accepted
+	c.last.withoutResync = c.last.withoutResync || w.Compare.IsZero() && w.Redirect == "" || w.Accepted
 	c.mu.Unlock()
 }
 
