@@ -172,15 +172,29 @@ func (s Site) listLost(ctx context.Context, g catalog.Group, out *adminv1.LossRe
 			}
 		}
 		if err := s.Writes(ctx, g.ID, st, l.add); err != nil {
+			out.Complete, out.Branch = false, atHost.GetBranch() // the host has not counted these writes either
 			return err
 		}
 	}
 	l.finish(atHost)
+	out.Complete = out.Complete && !s.lostCopies(g, old, until)
 	if r := g.Receipt; r != nil && out.OldHead.GetEpoch() == uint64(r.Epoch) && out.OldHead.GetLsn() < uint64(r.Last) { // the host was restored
 		out.Complete, out.OldHead.Lsn, out.LastTime = false, uint64(r.Last), admin.FromNanos(r.LastTime)
 		out.Records = max(out.Records+out.GivenUp, r.Writes) - out.GivenUp
 	}
 	return nil
+}
+
+// lostCopies reports whether the lost history that ends at old has copied blocks in place of writes
+// that nobody has counted. The host counts the records after until.
+func (s Site) lostCopies(g catalog.Group, old redoubt.Position, until redoubt.LSN) bool {
+	gaps, anew := s.Catalog.Gaps(g.ID), s.Catalog.Standing(g.ID).Anew
+	return slices.ContainsFunc(g.Lineage.Path(old), func(st redoubt.Stretch) bool {
+		return st.Epoch == anew && st.From >= g.Promoted.LSN || slices.ContainsFunc(gaps, func(gap catalog.Gap) bool {
+			uncounted := gap.Cause == catalog.GapResync || gap.Cause == catalog.GapOverflow && gap.After < until
+			return uncounted && gap.Epoch == st.Epoch && g.Promoted.LSN <= gap.After && gap.After < st.To
+		})
+	})
 }
 
 // replicaTimeout limits the request for a receipt that the host has not announced.
