@@ -15,6 +15,7 @@ import (
 	"github.com/redoubt-dr/redoubt/journal"
 	"github.com/redoubt-dr/redoubt/ship"
 	"github.com/redoubt-dr/redoubt/target/shards"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // reverse ships a production instance's journal to the old primary. What
@@ -332,6 +333,11 @@ func (r *reverse) resyncByJournals(ctx context.Context, resync Resync, dirtyAfte
 	union := extentSet{}
 	union.add(dirty)
 	if dirtyAfter > fork { // trimmed there
+		// The blocks of a gap's writes are known only from its copy records, which dirty leaves out.
+		at := timeline.Written(lineage, redoubt.Position{Epoch: old.Epoch, LSN: dirtyAfter})
+		if _, inGap := timeline.GapAt(p.m.o.Node.Catalog().Gaps(p.Group), at); inGap {
+			return Resync{}, fmt.Errorf("the host's journal begins in a gap, after position %s: %w", at, redoubt.ErrNotFound)
+		}
 		known, err := p.m.o.Store.History().Changed(ctx, p.Group, redoubt.Stretch{Epoch: old.Epoch, From: fork, To: dirtyAfter})
 		if err != nil {
 			return Resync{}, err
