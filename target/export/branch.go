@@ -31,7 +31,7 @@ func (m *Manager) TestBranch(ctx context.Context, id redoubt.GroupID, tail Tail,
 	if err != nil {
 		return nil, err
 	}
-	point, when, err := m.o.Store.History().Resolve(ctx, id, timeline.PointSpec{Position: tail.After})
+	point, when, err := m.o.Store.History().Resolve(ctx, id, timeline.PointSpec{Position: m.baseOf(&g, tail)})
 	if err != nil {
 		return nil, &redoubt.Error{Op: "open branch", Object: string(id) + "/" + tail.ID, Err: fmt.Errorf("the branch starts at recovery point %s, which cannot be opened: %w", tail.After, err), Hint: redoubt.Hint(err)}
 	}
@@ -60,6 +60,22 @@ func (m *Manager) TestBranch(ctx context.Context, id redoubt.GroupID, tail Tail,
 		return nil, err
 	}
 	return m.openBranch(ctx, spec, tail)
+}
+
+// baseOf returns the point under a tail. A cancelled failover carries unreplicated records into a new
+// epoch, but the host's journal keeps their old one. The branch's ID starts with the host's last epoch.
+func (m *Manager) baseOf(g *catalog.Group, tail Tail) redoubt.Position {
+	stored, _ := m.o.Node.Catalog().Head(g.ID, tail.After.Epoch)
+	var last redoubt.Epoch
+	if _, err := fmt.Sscanf(tail.ID, "%d-after-", &last); err != nil || tail.After.LSN <= stored {
+		return tail.After
+	}
+	for f, ok := g.Lineage.Find(last); ok && f.Epoch > tail.After.Epoch; f, ok = g.Lineage.Find(f.Parent) {
+		if f.At < tail.After.LSN {
+			return redoubt.Position{Epoch: f.Epoch, LSN: tail.After.LSN}
+		}
+	}
+	return tail.After
 }
 
 // checkBase refuses a point that has the position of the tail's, but belongs to another history.
