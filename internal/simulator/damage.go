@@ -84,6 +84,7 @@ func (s *site) reinstallSecondary() {
 	}
 	s.encryptSite()
 	s.model.restored(nodes)
+	s.model.forgetSince(0)
 	s.each("secondary", s.start)
 }
 
