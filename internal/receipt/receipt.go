@@ -177,7 +177,7 @@ func (s Site) listLost(ctx context.Context, g catalog.Group, out *adminv1.LossRe
 		}
 	}
 	l.finish(atHost)
-	out.Complete = out.Complete && !s.lostCopies(g, old, until)
+	out.Complete = out.Complete && !s.hasUncountedWrites(g, old, until)
 	if r := g.Receipt; r != nil && out.OldHead.GetEpoch() == uint64(r.Epoch) && out.OldHead.GetLsn() < uint64(r.Last) { // the host was restored
 		out.Complete, out.OldHead.Lsn, out.LastTime = false, uint64(r.Last), admin.FromNanos(r.LastTime)
 		out.Records = max(out.Records+out.GivenUp, r.Writes) - out.GivenUp
@@ -185,16 +185,24 @@ func (s Site) listLost(ctx context.Context, g catalog.Group, out *adminv1.LossRe
 	return nil
 }
 
-// lostCopies reports whether the lost history that ends at old has copied blocks in place of writes
-// that nobody has counted. The host counts the records after until.
-func (s Site) lostCopies(g catalog.Group, old redoubt.Position, until redoubt.LSN) bool {
-	gaps, anew := s.Catalog.Gaps(g.ID), s.Catalog.Standing(g.ID).Anew
-	return slices.ContainsFunc(g.Lineage.Path(old), func(st redoubt.Stretch) bool {
-		return st.Epoch == anew && st.From >= g.Promoted.LSN || slices.ContainsFunc(gaps, func(gap catalog.Gap) bool {
-			uncounted := gap.Cause == catalog.GapResync || gap.Cause == catalog.GapOverflow && gap.After < until
-			return uncounted && gap.Epoch == st.Epoch && g.Promoted.LSN <= gap.After && gap.After < st.To
-		})
-	})
+// hasUncountedWrites reports whether some writes between the failover's point and oldHead reached
+// this site only as copied blocks, so that neither site can count them.
+func (s Site) hasUncountedWrites(g catalog.Group, oldHead redoubt.Position, hostCountsAfter redoubt.LSN) bool {
+	gaps := s.Catalog.Gaps(g.ID)
+	protectedAgainIn := s.Catalog.Standing(g.ID).Anew
+	for _, st := range g.Lineage.Path(oldHead) {
+		if st.Epoch == protectedAgainIn && st.From >= g.Promoted.LSN {
+			return true // the group was unprotected after the failover's point
+		}
+		for _, gap := range gaps {
+			inLostRange := gap.Epoch == st.Epoch && g.Promoted.LSN <= gap.After && gap.After < st.To
+			uncountedOverflow := gap.Cause == catalog.GapOverflow && gap.After < hostCountsAfter
+			if inLostRange && (gap.Cause == catalog.GapResync || uncountedOverflow) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // replicaTimeout limits the request for a receipt that the host has not announced.
