@@ -23,6 +23,8 @@ type Branch struct {
 	journal.BranchInfo
 	// Base identifies the recovery point that the branch begins at. It is zero if that is unknown.
 	Base ship.Fingerprint `json:"base,omitzero"`
+	// HostDisks are the disks that the host had when it saved the branch. It is nil if that is unknown.
+	HostDisks []redoubt.Disk `json:"host_disks,omitempty"`
 }
 
 // branches are the folders with the tails that were kept.
@@ -82,7 +84,7 @@ func (br *branches) list() ([]Branch, error) {
 		if err != nil {
 			return nil, err
 		}
-		out = append(out, Branch{ID: e.Name(), BranchInfo: info, Base: base})
+		out = append(out, Branch{ID: e.Name(), BranchInfo: info, Base: base.Fingerprint, HostDisks: base.HostDisks})
 	}
 	slices.SortFunc(out, func(a, b Branch) int { return a.After.Compare(b.After) })
 	return out, nil

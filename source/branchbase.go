@@ -26,6 +26,12 @@ const (
 	baseTimeout = 10 * time.Second
 )
 
+// baseFile is stored beside a branch.
+type baseFile struct {
+	ship.Fingerprint
+	HostDisks []redoubt.Disk `json:"host_disks,omitempty"`
+}
+
 // noteBase has the secondary pin the point at, and stores the point's fingerprint for the branch
 // that is about to be saved. If the secondary does not tell it, the fingerprint is unknown.
 func (br *branches) noteBase(ctx context.Context, id string, at redoubt.Position) error {
@@ -39,7 +45,8 @@ func (br *branches) noteBase(ctx context.Context, id string, at redoubt.Position
 	if err := vfs.OS.SyncDir(br.folder()); err != nil {
 		return err
 	}
-	return writeJSON(br.dir(id)+baseSuffix, base)
+	own := br.authority.identity()
+	return writeJSON(br.dir(id)+baseSuffix, baseFile{base, disksNotIn(own.Disks, own.foreign())})
 }
 
 func (br *branches) askBase(ctx context.Context, id string, at redoubt.Position) (ship.Fingerprint, error) {
@@ -88,7 +95,7 @@ func (c *core) unconfirmed(l redoubt.LSN) bool {
 }
 
 // base returns what noteBase has stored. Branches of released versions have none.
-func (br *branches) base(id string) (base ship.Fingerprint, err error) {
+func (br *branches) base(id string) (base baseFile, err error) {
 	path := br.dir(id) + baseSuffix
 	b, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {

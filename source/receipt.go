@@ -35,6 +35,8 @@ type Receipt struct {
 	Truncated bool        `json:"truncated"` // Writes stops at MaxLostWrites
 	// Extents are the bytes of each disk that the lost writes touched, merged.
 	Extents map[redoubt.DiskID][]redoubt.Extent `json:"extents"`
+	// Joining are the disks that were still being added. Their writes before Fork are not counted.
+	Joining []redoubt.Disk `json:"joining,omitempty"`
 	// Bound: more may have been lost. This side was a replica, and the master target that wrote may
 	// have had more; or it was fenced during a resynchronisation, which began its journal again; or its
 	// writes turned out to be of another history than the secondary's.
@@ -71,6 +73,8 @@ func (rs *receipts) make(l redoubt.Lineage) (Receipt, error) {
 	head := rs.journal.Head()
 	fork = min(fork, head.LSN)
 	r := Receipt{Fork: redoubt.Position{Epoch: role.Epoch, LSN: fork}, Head: head, Bound: role.Mode == ModeReplica}
+	own := rs.authority.identity()
+	r.Joining = disksNotIn(own.Disks, own.members())
 	from := fork + 1
 	if tail := rs.journal.Tail(); tail > from && r.Bound {
 		r.GivenUp, from = uint64(tail-from), tail

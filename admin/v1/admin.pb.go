@@ -7919,8 +7919,11 @@ type LossReceipt struct {
 	// The host took snapshots of a VM. Unless complete is set, all that the VM wrote after the fork is
 	// lost, and the receipt counts only the part that was in a snapshot.
 	SnapshotCapture bool `protobuf:"varint,180,opt,name=snapshot_capture,json=snapshotCapture,proto3" json:"snapshot_capture,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The names of the host's disks that the failover's point lacks, by number. All their data is missing
+	// from production, but the receipt counts only their writes after the fork.
+	MissingDisks  map[uint32]string `protobuf:"bytes,181,rep,name=missing_disks,json=missingDisks,proto3" json:"missing_disks,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LossReceipt) Reset() {
@@ -8077,6 +8080,13 @@ func (x *LossReceipt) GetSnapshotCapture() bool {
 		return x.SnapshotCapture
 	}
 	return false
+}
+
+func (x *LossReceipt) GetMissingDisks() map[uint32]string {
+	if x != nil {
+		return x.MissingDisks
+	}
+	return nil
 }
 
 type LostWrite struct {
@@ -9050,7 +9060,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"max_writes\x18\x02 \x01(\rR\tmaxWrites\"Q\n" +
 	"\x16GetLossReceiptResponse\x127\n" +
-	"\areceipt\x18\x01 \x01(\v2\x1d.redoubt.admin.v1.LossReceiptR\areceipt\"\x92\x06\n" +
+	"\areceipt\x18\x01 \x01(\v2\x1d.redoubt.admin.v1.LossReceiptR\areceipt\"\xaa\a\n" +
 	"\vLossReceipt\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1a\n" +
 	"\bcomplete\x18\x02 \x01(\bR\bcomplete\x12.\n" +
@@ -9071,7 +9081,11 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x06branch\x18\x0f \x01(\tR\x06branch\x12%\n" +
 	"\x0ekept_elsewhere\x18\x10 \x01(\x04R\rkeptElsewhere\x12\x19\n" +
 	"\bgiven_up\x18K \x01(\x04R\agivenUp\x12*\n" +
-	"\x10snapshot_capture\x18\xb4\x01 \x01(\bR\x0fsnapshotCapture\"\xa7\x01\n" +
+	"\x10snapshot_capture\x18\xb4\x01 \x01(\bR\x0fsnapshotCapture\x12U\n" +
+	"\rmissing_disks\x18\xb5\x01 \x03(\v2/.redoubt.admin.v1.LossReceipt.MissingDisksEntryR\fmissingDisks\x1a?\n" +
+	"\x11MissingDisksEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa7\x01\n" +
 	"\tLostWrite\x12\x10\n" +
 	"\x03lsn\x18\x01 \x01(\x04R\x03lsn\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x12\n" +
@@ -9271,7 +9285,7 @@ func file_admin_v1_admin_proto_rawDescGZIP() []byte {
 	return file_admin_v1_admin_proto_rawDescData
 }
 
-var file_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 101)
+var file_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 102)
 var file_admin_v1_admin_proto_goTypes = []any{
 	(*Position)(nil),                    // 0: redoubt.admin.v1.Position
 	(*Fork)(nil),                        // 1: redoubt.admin.v1.Fork
@@ -9374,277 +9388,278 @@ var file_admin_v1_admin_proto_goTypes = []any{
 	(*LostWrite)(nil),                   // 98: redoubt.admin.v1.LostWrite
 	(*DiskExtents)(nil),                 // 99: redoubt.admin.v1.DiskExtents
 	(*ErrorDetail)(nil),                 // 100: redoubt.admin.v1.ErrorDetail
-	(*timestamppb.Timestamp)(nil),       // 101: google.protobuf.Timestamp
-	(*JoinProgress)(nil),                // 102: redoubt.admin.v1.JoinProgress
-	(*Operation)(nil),                   // 103: redoubt.admin.v1.Operation
-	(*Relay)(nil),                       // 104: redoubt.admin.v1.Relay
-	(*Health)(nil),                      // 105: redoubt.admin.v1.Health
-	(*VerifyStatus)(nil),                // 106: redoubt.admin.v1.VerifyStatus
-	(*Job)(nil),                         // 107: redoubt.admin.v1.Job
-	(*Placement)(nil),                   // 108: redoubt.admin.v1.Placement
-	(*Delays)(nil),                      // 109: redoubt.admin.v1.Delays
-	(*Standing)(nil),                    // 110: redoubt.admin.v1.Standing
-	(*Overflow)(nil),                    // 111: redoubt.admin.v1.Overflow
-	(*Gap)(nil),                         // 112: redoubt.admin.v1.Gap
-	(*BookmarkFigures)(nil),             // 113: redoubt.admin.v1.BookmarkFigures
-	(*Check)(nil),                       // 114: redoubt.admin.v1.Check
-	(*Machine)(nil),                     // 115: redoubt.admin.v1.Machine
-	(*Capture)(nil),                     // 116: redoubt.admin.v1.Capture
-	(*GroupArchive)(nil),                // 117: redoubt.admin.v1.GroupArchive
-	(*Way)(nil),                         // 118: redoubt.admin.v1.Way
-	(*RetentionLock)(nil),               // 119: redoubt.admin.v1.RetentionLock
-	(*Proof)(nil),                       // 120: redoubt.admin.v1.Proof
-	(*OverlaySpan)(nil),                 // 121: redoubt.admin.v1.OverlaySpan
-	(*Suspicion)(nil),                   // 122: redoubt.admin.v1.Suspicion
-	(*ArchivedPoint)(nil),               // 123: redoubt.admin.v1.ArchivedPoint
-	(*PointDisk)(nil),                   // 124: redoubt.admin.v1.PointDisk
-	(BookmarkKind)(0),                   // 125: redoubt.admin.v1.BookmarkKind
-	(*durationpb.Duration)(nil),         // 126: google.protobuf.Duration
-	(*HookStep)(nil),                    // 127: redoubt.admin.v1.HookStep
-	(*HeldRequest)(nil),                 // 128: redoubt.admin.v1.HeldRequest
-	(*GetLagHistoryRequest)(nil),        // 129: redoubt.admin.v1.GetLagHistoryRequest
-	(*GetReportRequest)(nil),            // 130: redoubt.admin.v1.GetReportRequest
-	(*GetTimelineRequest)(nil),          // 131: redoubt.admin.v1.GetTimelineRequest
-	(*ListSuspicionsRequest)(nil),       // 132: redoubt.admin.v1.ListSuspicionsRequest
-	(*CloseSuspicionRequest)(nil),       // 133: redoubt.admin.v1.CloseSuspicionRequest
-	(*ResolvePointRequest)(nil),         // 134: redoubt.admin.v1.ResolvePointRequest
-	(*ListFilesRequest)(nil),            // 135: redoubt.admin.v1.ListFilesRequest
-	(*ReadFileRequest)(nil),             // 136: redoubt.admin.v1.ReadFileRequest
-	(*ReadTreeRequest)(nil),             // 137: redoubt.admin.v1.ReadTreeRequest
-	(*ListFileVersionsRequest)(nil),     // 138: redoubt.admin.v1.ListFileVersionsRequest
-	(*ListEventsRequest)(nil),           // 139: redoubt.admin.v1.ListEventsRequest
-	(*VerifyEventsRequest)(nil),         // 140: redoubt.admin.v1.VerifyEventsRequest
-	(*AcceptEventsRequest)(nil),         // 141: redoubt.admin.v1.AcceptEventsRequest
-	(*ForwardEventsRequest)(nil),        // 142: redoubt.admin.v1.ForwardEventsRequest
-	(*GetEventForwardingRequest)(nil),   // 143: redoubt.admin.v1.GetEventForwardingRequest
-	(*StartMachineRequest)(nil),         // 144: redoubt.admin.v1.StartMachineRequest
-	(*GetPlacementRequest)(nil),         // 145: redoubt.admin.v1.GetPlacementRequest
-	(*GetScreenshotRequest)(nil),        // 146: redoubt.admin.v1.GetScreenshotRequest
-	(*MapMachinesRequest)(nil),          // 147: redoubt.admin.v1.MapMachinesRequest
-	(*ListMachineMappingsRequest)(nil),  // 148: redoubt.admin.v1.ListMachineMappingsRequest
-	(*CheckMachinesRequest)(nil),        // 149: redoubt.admin.v1.CheckMachinesRequest
-	(*AddBookmarkSetRequest)(nil),       // 150: redoubt.admin.v1.AddBookmarkSetRequest
-	(*BarrierRequest)(nil),              // 151: redoubt.admin.v1.BarrierRequest
-	(*ListBookmarksRequest)(nil),        // 152: redoubt.admin.v1.ListBookmarksRequest
-	(*LockRetentionRequest)(nil),        // 153: redoubt.admin.v1.LockRetentionRequest
-	(*UnlockRetentionRequest)(nil),      // 154: redoubt.admin.v1.UnlockRetentionRequest
-	(*GetLockSettingsRequest)(nil),      // 155: redoubt.admin.v1.GetLockSettingsRequest
-	(*SetLockSettingsRequest)(nil),      // 156: redoubt.admin.v1.SetLockSettingsRequest
-	(*GetSafeguardsRequest)(nil),        // 157: redoubt.admin.v1.GetSafeguardsRequest
-	(*SetSafeguardsRequest)(nil),        // 158: redoubt.admin.v1.SetSafeguardsRequest
-	(*ListRequestsRequest)(nil),         // 159: redoubt.admin.v1.ListRequestsRequest
-	(*ApproveRequestRequest)(nil),       // 160: redoubt.admin.v1.ApproveRequestRequest
-	(*CancelRequestRequest)(nil),        // 161: redoubt.admin.v1.CancelRequestRequest
-	(*ResynchroniseRequest)(nil),        // 162: redoubt.admin.v1.ResynchroniseRequest
-	(*SetLinkRequest)(nil),              // 163: redoubt.admin.v1.SetLinkRequest
-	(*DeleteLinkRequest)(nil),           // 164: redoubt.admin.v1.DeleteLinkRequest
-	(*ListLinksRequest)(nil),            // 165: redoubt.admin.v1.ListLinksRequest
-	(*ListAlertsRequest)(nil),           // 166: redoubt.admin.v1.ListAlertsRequest
-	(*PutAlertChannelRequest)(nil),      // 167: redoubt.admin.v1.PutAlertChannelRequest
-	(*DeleteAlertChannelRequest)(nil),   // 168: redoubt.admin.v1.DeleteAlertChannelRequest
-	(*SetAlertTimingRequest)(nil),       // 169: redoubt.admin.v1.SetAlertTimingRequest
-	(*TestAlertsRequest)(nil),           // 170: redoubt.admin.v1.TestAlertsRequest
-	(*SetArchiveRequest)(nil),           // 171: redoubt.admin.v1.SetArchiveRequest
-	(*RemoveArchiveRequest)(nil),        // 172: redoubt.admin.v1.RemoveArchiveRequest
-	(*GetArchiveRequest)(nil),           // 173: redoubt.admin.v1.GetArchiveRequest
-	(*ArchivePointRequest)(nil),         // 174: redoubt.admin.v1.ArchivePointRequest
-	(*DropSpoolRequest)(nil),            // 175: redoubt.admin.v1.DropSpoolRequest
-	(*ExportSeedRequest)(nil),           // 176: redoubt.admin.v1.ExportSeedRequest
-	(*ImportSeedRequest)(nil),           // 177: redoubt.admin.v1.ImportSeedRequest
-	(*VerifyRequest)(nil),               // 178: redoubt.admin.v1.VerifyRequest
-	(*GetVerifyRequest)(nil),            // 179: redoubt.admin.v1.GetVerifyRequest
-	(*PlannedFailoverRequest)(nil),      // 180: redoubt.admin.v1.PlannedFailoverRequest
-	(*DiagnoseRequest)(nil),             // 181: redoubt.admin.v1.DiagnoseRequest
-	(*ListJobsRequest)(nil),             // 182: redoubt.admin.v1.ListJobsRequest
-	(*GetJobRequest)(nil),               // 183: redoubt.admin.v1.GetJobRequest
-	(*CancelJobRequest)(nil),            // 184: redoubt.admin.v1.CancelJobRequest
-	(*ListBranchesRequest)(nil),         // 185: redoubt.admin.v1.ListBranchesRequest
-	(*DropBranchRequest)(nil),           // 186: redoubt.admin.v1.DropBranchRequest
-	(*StreamBranchRequest)(nil),         // 187: redoubt.admin.v1.StreamBranchRequest
-	(*PauseGroupRequest)(nil),           // 188: redoubt.admin.v1.PauseGroupRequest
-	(*ResumeGroupRequest)(nil),          // 189: redoubt.admin.v1.ResumeGroupRequest
-	(*UnprotectGroupRequest)(nil),       // 190: redoubt.admin.v1.UnprotectGroupRequest
-	(*ProtectGroupRequest)(nil),         // 191: redoubt.admin.v1.ProtectGroupRequest
-	(*ForgetGroupRequest)(nil),          // 192: redoubt.admin.v1.ForgetGroupRequest
-	(*RunCheckRequest)(nil),             // 193: redoubt.admin.v1.RunCheckRequest
-	(*ListChecksRequest)(nil),           // 194: redoubt.admin.v1.ListChecksRequest
-	(*GrowDiskRequest)(nil),             // 195: redoubt.admin.v1.GrowDiskRequest
-	(*RemoveDiskRequest)(nil),           // 196: redoubt.admin.v1.RemoveDiskRequest
-	(*SetMachineRequest)(nil),           // 197: redoubt.admin.v1.SetMachineRequest
-	(*ListMachinesRequest)(nil),         // 198: redoubt.admin.v1.ListMachinesRequest
-	(*ProtectMachineRequest)(nil),       // 199: redoubt.admin.v1.ProtectMachineRequest
-	(*CreateGroupRequest)(nil),          // 200: redoubt.admin.v1.CreateGroupRequest
-	(*ChangeGroupRequest)(nil),          // 201: redoubt.admin.v1.ChangeGroupRequest
-	(*DeleteGroupRequest)(nil),          // 202: redoubt.admin.v1.DeleteGroupRequest
-	(*GetConfigRequest)(nil),            // 203: redoubt.admin.v1.GetConfigRequest
-	(*CreateTokenRequest)(nil),          // 204: redoubt.admin.v1.CreateTokenRequest
-	(*ListTokensRequest)(nil),           // 205: redoubt.admin.v1.ListTokensRequest
-	(*DeleteTokenRequest)(nil),          // 206: redoubt.admin.v1.DeleteTokenRequest
-	(*ListHostsRequest)(nil),            // 207: redoubt.admin.v1.ListHostsRequest
-	(*ApproveHostRequest)(nil),          // 208: redoubt.admin.v1.ApproveHostRequest
-	(*HostRequest)(nil),                 // 209: redoubt.admin.v1.HostRequest
-	(*RenameHostRequest)(nil),           // 210: redoubt.admin.v1.RenameHostRequest
-	(*RotateAuthorityRequest)(nil),      // 211: redoubt.admin.v1.RotateAuthorityRequest
-	(*GetKeysRequest)(nil),              // 212: redoubt.admin.v1.GetKeysRequest
-	(*InitKeysRequest)(nil),             // 213: redoubt.admin.v1.InitKeysRequest
-	(*VerifyRecoveryKeyRequest)(nil),    // 214: redoubt.admin.v1.VerifyRecoveryKeyRequest
-	(*RotateKeysRequest)(nil),           // 215: redoubt.admin.v1.RotateKeysRequest
-	(*InviteToConsoleRequest)(nil),      // 216: redoubt.admin.v1.InviteToConsoleRequest
-	(*SignOutOfConsoleRequest)(nil),     // 217: redoubt.admin.v1.SignOutOfConsoleRequest
-	(*PutPolicyRequest)(nil),            // 218: redoubt.admin.v1.PutPolicyRequest
-	(*PreviewPolicyRequest)(nil),        // 219: redoubt.admin.v1.PreviewPolicyRequest
-	(*GetPolicyRequest)(nil),            // 220: redoubt.admin.v1.GetPolicyRequest
-	(*ListPoliciesRequest)(nil),         // 221: redoubt.admin.v1.ListPoliciesRequest
-	(*DeletePolicyRequest)(nil),         // 222: redoubt.admin.v1.DeletePolicyRequest
-	(*ExplainPolicyRequest)(nil),        // 223: redoubt.admin.v1.ExplainPolicyRequest
-	(*AcceptPolicyRequest)(nil),         // 224: redoubt.admin.v1.AcceptPolicyRequest
-	(*LabelHostRequest)(nil),            // 225: redoubt.admin.v1.LabelHostRequest
-	(*PutPlanRequest)(nil),              // 226: redoubt.admin.v1.PutPlanRequest
-	(*ValidatePlanRequest)(nil),         // 227: redoubt.admin.v1.ValidatePlanRequest
-	(*ListPlansRequest)(nil),            // 228: redoubt.admin.v1.ListPlansRequest
-	(*GetPlanRequest)(nil),              // 229: redoubt.admin.v1.GetPlanRequest
-	(*DeletePlanRequest)(nil),           // 230: redoubt.admin.v1.DeletePlanRequest
-	(*StartPlanRequest)(nil),            // 231: redoubt.admin.v1.StartPlanRequest
-	(*GetPlanRunRequest)(nil),           // 232: redoubt.admin.v1.GetPlanRunRequest
-	(*ConfirmPlanStepRequest)(nil),      // 233: redoubt.admin.v1.ConfirmPlanStepRequest
-	(*CancelPlanRunRequest)(nil),        // 234: redoubt.admin.v1.CancelPlanRunRequest
-	(*ResumePlanRunRequest)(nil),        // 235: redoubt.admin.v1.ResumePlanRunRequest
-	(*CleanupPlanRunRequest)(nil),       // 236: redoubt.admin.v1.CleanupPlanRunRequest
-	(*PredictPlanRequest)(nil),          // 237: redoubt.admin.v1.PredictPlanRequest
-	(*RunPlanScriptRequest)(nil),        // 238: redoubt.admin.v1.RunPlanScriptRequest
-	(*CheckPlanScriptsRequest)(nil),     // 239: redoubt.admin.v1.CheckPlanScriptsRequest
-	(*GetLagHistoryResponse)(nil),       // 240: redoubt.admin.v1.GetLagHistoryResponse
-	(*GetReportResponse)(nil),           // 241: redoubt.admin.v1.GetReportResponse
-	(*GetTimelineResponse)(nil),         // 242: redoubt.admin.v1.GetTimelineResponse
-	(*ListSuspicionsResponse)(nil),      // 243: redoubt.admin.v1.ListSuspicionsResponse
-	(*CloseSuspicionResponse)(nil),      // 244: redoubt.admin.v1.CloseSuspicionResponse
-	(*ResolvePointResponse)(nil),        // 245: redoubt.admin.v1.ResolvePointResponse
-	(*ListFilesResponse)(nil),           // 246: redoubt.admin.v1.ListFilesResponse
-	(*ReadTreeResponse)(nil),            // 247: redoubt.admin.v1.ReadTreeResponse
-	(*ListFileVersionsResponse)(nil),    // 248: redoubt.admin.v1.ListFileVersionsResponse
-	(*ListEventsResponse)(nil),          // 249: redoubt.admin.v1.ListEventsResponse
-	(*VerifyEventsResponse)(nil),        // 250: redoubt.admin.v1.VerifyEventsResponse
-	(*AcceptEventsResponse)(nil),        // 251: redoubt.admin.v1.AcceptEventsResponse
-	(*ForwardEventsResponse)(nil),       // 252: redoubt.admin.v1.ForwardEventsResponse
-	(*GetEventForwardingResponse)(nil),  // 253: redoubt.admin.v1.GetEventForwardingResponse
-	(*StartMachineResponse)(nil),        // 254: redoubt.admin.v1.StartMachineResponse
-	(*GetPlacementResponse)(nil),        // 255: redoubt.admin.v1.GetPlacementResponse
-	(*GetScreenshotResponse)(nil),       // 256: redoubt.admin.v1.GetScreenshotResponse
-	(*MapMachinesResponse)(nil),         // 257: redoubt.admin.v1.MapMachinesResponse
-	(*ListMachineMappingsResponse)(nil), // 258: redoubt.admin.v1.ListMachineMappingsResponse
-	(*CheckMachinesResponse)(nil),       // 259: redoubt.admin.v1.CheckMachinesResponse
-	(*AddBookmarkSetResponse)(nil),      // 260: redoubt.admin.v1.AddBookmarkSetResponse
-	(*BarrierResponse)(nil),             // 261: redoubt.admin.v1.BarrierResponse
-	(*ListBookmarksResponse)(nil),       // 262: redoubt.admin.v1.ListBookmarksResponse
-	(*LockRetentionResponse)(nil),       // 263: redoubt.admin.v1.LockRetentionResponse
-	(*UnlockRetentionResponse)(nil),     // 264: redoubt.admin.v1.UnlockRetentionResponse
-	(*LockSettings)(nil),                // 265: redoubt.admin.v1.LockSettings
-	(*GetSafeguardsResponse)(nil),       // 266: redoubt.admin.v1.GetSafeguardsResponse
-	(*SetSafeguardsResponse)(nil),       // 267: redoubt.admin.v1.SetSafeguardsResponse
-	(*ListRequestsResponse)(nil),        // 268: redoubt.admin.v1.ListRequestsResponse
-	(*ApproveRequestResponse)(nil),      // 269: redoubt.admin.v1.ApproveRequestResponse
-	(*CancelRequestResponse)(nil),       // 270: redoubt.admin.v1.CancelRequestResponse
-	(*ResynchroniseResponse)(nil),       // 271: redoubt.admin.v1.ResynchroniseResponse
-	(*SetLinkResponse)(nil),             // 272: redoubt.admin.v1.SetLinkResponse
-	(*DeleteLinkResponse)(nil),          // 273: redoubt.admin.v1.DeleteLinkResponse
-	(*ListLinksResponse)(nil),           // 274: redoubt.admin.v1.ListLinksResponse
-	(*ListAlertsResponse)(nil),          // 275: redoubt.admin.v1.ListAlertsResponse
-	(*PutAlertChannelResponse)(nil),     // 276: redoubt.admin.v1.PutAlertChannelResponse
-	(*DeleteAlertChannelResponse)(nil),  // 277: redoubt.admin.v1.DeleteAlertChannelResponse
-	(*SetAlertTimingResponse)(nil),      // 278: redoubt.admin.v1.SetAlertTimingResponse
-	(*TestAlertsResponse)(nil),          // 279: redoubt.admin.v1.TestAlertsResponse
-	(*SetArchiveResponse)(nil),          // 280: redoubt.admin.v1.SetArchiveResponse
-	(*RemoveArchiveResponse)(nil),       // 281: redoubt.admin.v1.RemoveArchiveResponse
-	(*GetArchiveResponse)(nil),          // 282: redoubt.admin.v1.GetArchiveResponse
-	(*ArchivePointResponse)(nil),        // 283: redoubt.admin.v1.ArchivePointResponse
-	(*DropSpoolResponse)(nil),           // 284: redoubt.admin.v1.DropSpoolResponse
-	(*ExportSeedResponse)(nil),          // 285: redoubt.admin.v1.ExportSeedResponse
-	(*ImportSeedResponse)(nil),          // 286: redoubt.admin.v1.ImportSeedResponse
-	(*VerifyResponse)(nil),              // 287: redoubt.admin.v1.VerifyResponse
-	(*GetVerifyResponse)(nil),           // 288: redoubt.admin.v1.GetVerifyResponse
-	(*PlannedFailoverResponse)(nil),     // 289: redoubt.admin.v1.PlannedFailoverResponse
-	(*DiagnoseResponse)(nil),            // 290: redoubt.admin.v1.DiagnoseResponse
-	(*ListJobsResponse)(nil),            // 291: redoubt.admin.v1.ListJobsResponse
-	(*GetJobResponse)(nil),              // 292: redoubt.admin.v1.GetJobResponse
-	(*CancelJobResponse)(nil),           // 293: redoubt.admin.v1.CancelJobResponse
-	(*ListBranchesResponse)(nil),        // 294: redoubt.admin.v1.ListBranchesResponse
-	(*DropBranchResponse)(nil),          // 295: redoubt.admin.v1.DropBranchResponse
-	(*StreamBranchResponse)(nil),        // 296: redoubt.admin.v1.StreamBranchResponse
-	(*PauseGroupResponse)(nil),          // 297: redoubt.admin.v1.PauseGroupResponse
-	(*ResumeGroupResponse)(nil),         // 298: redoubt.admin.v1.ResumeGroupResponse
-	(*UnprotectGroupResponse)(nil),      // 299: redoubt.admin.v1.UnprotectGroupResponse
-	(*ProtectGroupResponse)(nil),        // 300: redoubt.admin.v1.ProtectGroupResponse
-	(*ForgetGroupResponse)(nil),         // 301: redoubt.admin.v1.ForgetGroupResponse
-	(*RunCheckResponse)(nil),            // 302: redoubt.admin.v1.RunCheckResponse
-	(*ListChecksResponse)(nil),          // 303: redoubt.admin.v1.ListChecksResponse
-	(*GrowDiskResponse)(nil),            // 304: redoubt.admin.v1.GrowDiskResponse
-	(*RemoveDiskResponse)(nil),          // 305: redoubt.admin.v1.RemoveDiskResponse
-	(*SetMachineResponse)(nil),          // 306: redoubt.admin.v1.SetMachineResponse
-	(*ListMachinesResponse)(nil),        // 307: redoubt.admin.v1.ListMachinesResponse
-	(*ProtectMachineResponse)(nil),      // 308: redoubt.admin.v1.ProtectMachineResponse
-	(*CreateGroupResponse)(nil),         // 309: redoubt.admin.v1.CreateGroupResponse
-	(*ChangeGroupResponse)(nil),         // 310: redoubt.admin.v1.ChangeGroupResponse
-	(*DeleteGroupResponse)(nil),         // 311: redoubt.admin.v1.DeleteGroupResponse
-	(*GetConfigResponse)(nil),           // 312: redoubt.admin.v1.GetConfigResponse
-	(*CreateTokenResponse)(nil),         // 313: redoubt.admin.v1.CreateTokenResponse
-	(*ListTokensResponse)(nil),          // 314: redoubt.admin.v1.ListTokensResponse
-	(*DeleteTokenResponse)(nil),         // 315: redoubt.admin.v1.DeleteTokenResponse
-	(*ListHostsResponse)(nil),           // 316: redoubt.admin.v1.ListHostsResponse
-	(*HostResponse)(nil),                // 317: redoubt.admin.v1.HostResponse
-	(*RotateAuthorityResponse)(nil),     // 318: redoubt.admin.v1.RotateAuthorityResponse
-	(*GetKeysResponse)(nil),             // 319: redoubt.admin.v1.GetKeysResponse
-	(*InitKeysResponse)(nil),            // 320: redoubt.admin.v1.InitKeysResponse
-	(*VerifyRecoveryKeyResponse)(nil),   // 321: redoubt.admin.v1.VerifyRecoveryKeyResponse
-	(*RotateKeysResponse)(nil),          // 322: redoubt.admin.v1.RotateKeysResponse
-	(*InviteToConsoleResponse)(nil),     // 323: redoubt.admin.v1.InviteToConsoleResponse
-	(*SignOutOfConsoleResponse)(nil),    // 324: redoubt.admin.v1.SignOutOfConsoleResponse
-	(*PutPolicyResponse)(nil),           // 325: redoubt.admin.v1.PutPolicyResponse
-	(*PreviewPolicyResponse)(nil),       // 326: redoubt.admin.v1.PreviewPolicyResponse
-	(*GetPolicyResponse)(nil),           // 327: redoubt.admin.v1.GetPolicyResponse
-	(*ListPoliciesResponse)(nil),        // 328: redoubt.admin.v1.ListPoliciesResponse
-	(*DeletePolicyResponse)(nil),        // 329: redoubt.admin.v1.DeletePolicyResponse
-	(*ExplainPolicyResponse)(nil),       // 330: redoubt.admin.v1.ExplainPolicyResponse
-	(*AcceptPolicyResponse)(nil),        // 331: redoubt.admin.v1.AcceptPolicyResponse
-	(*LabelHostResponse)(nil),           // 332: redoubt.admin.v1.LabelHostResponse
-	(*PutPlanResponse)(nil),             // 333: redoubt.admin.v1.PutPlanResponse
-	(*ValidatePlanResponse)(nil),        // 334: redoubt.admin.v1.ValidatePlanResponse
-	(*ListPlansResponse)(nil),           // 335: redoubt.admin.v1.ListPlansResponse
-	(*GetPlanResponse)(nil),             // 336: redoubt.admin.v1.GetPlanResponse
-	(*DeletePlanResponse)(nil),          // 337: redoubt.admin.v1.DeletePlanResponse
-	(*StartPlanResponse)(nil),           // 338: redoubt.admin.v1.StartPlanResponse
-	(*GetPlanRunResponse)(nil),          // 339: redoubt.admin.v1.GetPlanRunResponse
-	(*ConfirmPlanStepResponse)(nil),     // 340: redoubt.admin.v1.ConfirmPlanStepResponse
-	(*CancelPlanRunResponse)(nil),       // 341: redoubt.admin.v1.CancelPlanRunResponse
-	(*ResumePlanRunResponse)(nil),       // 342: redoubt.admin.v1.ResumePlanRunResponse
-	(*CleanupPlanRunResponse)(nil),      // 343: redoubt.admin.v1.CleanupPlanRunResponse
-	(*PredictPlanResponse)(nil),         // 344: redoubt.admin.v1.PredictPlanResponse
-	(*RunPlanScriptResponse)(nil),       // 345: redoubt.admin.v1.RunPlanScriptResponse
-	(*CheckPlanScriptsResponse)(nil),    // 346: redoubt.admin.v1.CheckPlanScriptsResponse
+	nil,                                 // 101: redoubt.admin.v1.LossReceipt.MissingDisksEntry
+	(*timestamppb.Timestamp)(nil),       // 102: google.protobuf.Timestamp
+	(*JoinProgress)(nil),                // 103: redoubt.admin.v1.JoinProgress
+	(*Operation)(nil),                   // 104: redoubt.admin.v1.Operation
+	(*Relay)(nil),                       // 105: redoubt.admin.v1.Relay
+	(*Health)(nil),                      // 106: redoubt.admin.v1.Health
+	(*VerifyStatus)(nil),                // 107: redoubt.admin.v1.VerifyStatus
+	(*Job)(nil),                         // 108: redoubt.admin.v1.Job
+	(*Placement)(nil),                   // 109: redoubt.admin.v1.Placement
+	(*Delays)(nil),                      // 110: redoubt.admin.v1.Delays
+	(*Standing)(nil),                    // 111: redoubt.admin.v1.Standing
+	(*Overflow)(nil),                    // 112: redoubt.admin.v1.Overflow
+	(*Gap)(nil),                         // 113: redoubt.admin.v1.Gap
+	(*BookmarkFigures)(nil),             // 114: redoubt.admin.v1.BookmarkFigures
+	(*Check)(nil),                       // 115: redoubt.admin.v1.Check
+	(*Machine)(nil),                     // 116: redoubt.admin.v1.Machine
+	(*Capture)(nil),                     // 117: redoubt.admin.v1.Capture
+	(*GroupArchive)(nil),                // 118: redoubt.admin.v1.GroupArchive
+	(*Way)(nil),                         // 119: redoubt.admin.v1.Way
+	(*RetentionLock)(nil),               // 120: redoubt.admin.v1.RetentionLock
+	(*Proof)(nil),                       // 121: redoubt.admin.v1.Proof
+	(*OverlaySpan)(nil),                 // 122: redoubt.admin.v1.OverlaySpan
+	(*Suspicion)(nil),                   // 123: redoubt.admin.v1.Suspicion
+	(*ArchivedPoint)(nil),               // 124: redoubt.admin.v1.ArchivedPoint
+	(*PointDisk)(nil),                   // 125: redoubt.admin.v1.PointDisk
+	(BookmarkKind)(0),                   // 126: redoubt.admin.v1.BookmarkKind
+	(*durationpb.Duration)(nil),         // 127: google.protobuf.Duration
+	(*HookStep)(nil),                    // 128: redoubt.admin.v1.HookStep
+	(*HeldRequest)(nil),                 // 129: redoubt.admin.v1.HeldRequest
+	(*GetLagHistoryRequest)(nil),        // 130: redoubt.admin.v1.GetLagHistoryRequest
+	(*GetReportRequest)(nil),            // 131: redoubt.admin.v1.GetReportRequest
+	(*GetTimelineRequest)(nil),          // 132: redoubt.admin.v1.GetTimelineRequest
+	(*ListSuspicionsRequest)(nil),       // 133: redoubt.admin.v1.ListSuspicionsRequest
+	(*CloseSuspicionRequest)(nil),       // 134: redoubt.admin.v1.CloseSuspicionRequest
+	(*ResolvePointRequest)(nil),         // 135: redoubt.admin.v1.ResolvePointRequest
+	(*ListFilesRequest)(nil),            // 136: redoubt.admin.v1.ListFilesRequest
+	(*ReadFileRequest)(nil),             // 137: redoubt.admin.v1.ReadFileRequest
+	(*ReadTreeRequest)(nil),             // 138: redoubt.admin.v1.ReadTreeRequest
+	(*ListFileVersionsRequest)(nil),     // 139: redoubt.admin.v1.ListFileVersionsRequest
+	(*ListEventsRequest)(nil),           // 140: redoubt.admin.v1.ListEventsRequest
+	(*VerifyEventsRequest)(nil),         // 141: redoubt.admin.v1.VerifyEventsRequest
+	(*AcceptEventsRequest)(nil),         // 142: redoubt.admin.v1.AcceptEventsRequest
+	(*ForwardEventsRequest)(nil),        // 143: redoubt.admin.v1.ForwardEventsRequest
+	(*GetEventForwardingRequest)(nil),   // 144: redoubt.admin.v1.GetEventForwardingRequest
+	(*StartMachineRequest)(nil),         // 145: redoubt.admin.v1.StartMachineRequest
+	(*GetPlacementRequest)(nil),         // 146: redoubt.admin.v1.GetPlacementRequest
+	(*GetScreenshotRequest)(nil),        // 147: redoubt.admin.v1.GetScreenshotRequest
+	(*MapMachinesRequest)(nil),          // 148: redoubt.admin.v1.MapMachinesRequest
+	(*ListMachineMappingsRequest)(nil),  // 149: redoubt.admin.v1.ListMachineMappingsRequest
+	(*CheckMachinesRequest)(nil),        // 150: redoubt.admin.v1.CheckMachinesRequest
+	(*AddBookmarkSetRequest)(nil),       // 151: redoubt.admin.v1.AddBookmarkSetRequest
+	(*BarrierRequest)(nil),              // 152: redoubt.admin.v1.BarrierRequest
+	(*ListBookmarksRequest)(nil),        // 153: redoubt.admin.v1.ListBookmarksRequest
+	(*LockRetentionRequest)(nil),        // 154: redoubt.admin.v1.LockRetentionRequest
+	(*UnlockRetentionRequest)(nil),      // 155: redoubt.admin.v1.UnlockRetentionRequest
+	(*GetLockSettingsRequest)(nil),      // 156: redoubt.admin.v1.GetLockSettingsRequest
+	(*SetLockSettingsRequest)(nil),      // 157: redoubt.admin.v1.SetLockSettingsRequest
+	(*GetSafeguardsRequest)(nil),        // 158: redoubt.admin.v1.GetSafeguardsRequest
+	(*SetSafeguardsRequest)(nil),        // 159: redoubt.admin.v1.SetSafeguardsRequest
+	(*ListRequestsRequest)(nil),         // 160: redoubt.admin.v1.ListRequestsRequest
+	(*ApproveRequestRequest)(nil),       // 161: redoubt.admin.v1.ApproveRequestRequest
+	(*CancelRequestRequest)(nil),        // 162: redoubt.admin.v1.CancelRequestRequest
+	(*ResynchroniseRequest)(nil),        // 163: redoubt.admin.v1.ResynchroniseRequest
+	(*SetLinkRequest)(nil),              // 164: redoubt.admin.v1.SetLinkRequest
+	(*DeleteLinkRequest)(nil),           // 165: redoubt.admin.v1.DeleteLinkRequest
+	(*ListLinksRequest)(nil),            // 166: redoubt.admin.v1.ListLinksRequest
+	(*ListAlertsRequest)(nil),           // 167: redoubt.admin.v1.ListAlertsRequest
+	(*PutAlertChannelRequest)(nil),      // 168: redoubt.admin.v1.PutAlertChannelRequest
+	(*DeleteAlertChannelRequest)(nil),   // 169: redoubt.admin.v1.DeleteAlertChannelRequest
+	(*SetAlertTimingRequest)(nil),       // 170: redoubt.admin.v1.SetAlertTimingRequest
+	(*TestAlertsRequest)(nil),           // 171: redoubt.admin.v1.TestAlertsRequest
+	(*SetArchiveRequest)(nil),           // 172: redoubt.admin.v1.SetArchiveRequest
+	(*RemoveArchiveRequest)(nil),        // 173: redoubt.admin.v1.RemoveArchiveRequest
+	(*GetArchiveRequest)(nil),           // 174: redoubt.admin.v1.GetArchiveRequest
+	(*ArchivePointRequest)(nil),         // 175: redoubt.admin.v1.ArchivePointRequest
+	(*DropSpoolRequest)(nil),            // 176: redoubt.admin.v1.DropSpoolRequest
+	(*ExportSeedRequest)(nil),           // 177: redoubt.admin.v1.ExportSeedRequest
+	(*ImportSeedRequest)(nil),           // 178: redoubt.admin.v1.ImportSeedRequest
+	(*VerifyRequest)(nil),               // 179: redoubt.admin.v1.VerifyRequest
+	(*GetVerifyRequest)(nil),            // 180: redoubt.admin.v1.GetVerifyRequest
+	(*PlannedFailoverRequest)(nil),      // 181: redoubt.admin.v1.PlannedFailoverRequest
+	(*DiagnoseRequest)(nil),             // 182: redoubt.admin.v1.DiagnoseRequest
+	(*ListJobsRequest)(nil),             // 183: redoubt.admin.v1.ListJobsRequest
+	(*GetJobRequest)(nil),               // 184: redoubt.admin.v1.GetJobRequest
+	(*CancelJobRequest)(nil),            // 185: redoubt.admin.v1.CancelJobRequest
+	(*ListBranchesRequest)(nil),         // 186: redoubt.admin.v1.ListBranchesRequest
+	(*DropBranchRequest)(nil),           // 187: redoubt.admin.v1.DropBranchRequest
+	(*StreamBranchRequest)(nil),         // 188: redoubt.admin.v1.StreamBranchRequest
+	(*PauseGroupRequest)(nil),           // 189: redoubt.admin.v1.PauseGroupRequest
+	(*ResumeGroupRequest)(nil),          // 190: redoubt.admin.v1.ResumeGroupRequest
+	(*UnprotectGroupRequest)(nil),       // 191: redoubt.admin.v1.UnprotectGroupRequest
+	(*ProtectGroupRequest)(nil),         // 192: redoubt.admin.v1.ProtectGroupRequest
+	(*ForgetGroupRequest)(nil),          // 193: redoubt.admin.v1.ForgetGroupRequest
+	(*RunCheckRequest)(nil),             // 194: redoubt.admin.v1.RunCheckRequest
+	(*ListChecksRequest)(nil),           // 195: redoubt.admin.v1.ListChecksRequest
+	(*GrowDiskRequest)(nil),             // 196: redoubt.admin.v1.GrowDiskRequest
+	(*RemoveDiskRequest)(nil),           // 197: redoubt.admin.v1.RemoveDiskRequest
+	(*SetMachineRequest)(nil),           // 198: redoubt.admin.v1.SetMachineRequest
+	(*ListMachinesRequest)(nil),         // 199: redoubt.admin.v1.ListMachinesRequest
+	(*ProtectMachineRequest)(nil),       // 200: redoubt.admin.v1.ProtectMachineRequest
+	(*CreateGroupRequest)(nil),          // 201: redoubt.admin.v1.CreateGroupRequest
+	(*ChangeGroupRequest)(nil),          // 202: redoubt.admin.v1.ChangeGroupRequest
+	(*DeleteGroupRequest)(nil),          // 203: redoubt.admin.v1.DeleteGroupRequest
+	(*GetConfigRequest)(nil),            // 204: redoubt.admin.v1.GetConfigRequest
+	(*CreateTokenRequest)(nil),          // 205: redoubt.admin.v1.CreateTokenRequest
+	(*ListTokensRequest)(nil),           // 206: redoubt.admin.v1.ListTokensRequest
+	(*DeleteTokenRequest)(nil),          // 207: redoubt.admin.v1.DeleteTokenRequest
+	(*ListHostsRequest)(nil),            // 208: redoubt.admin.v1.ListHostsRequest
+	(*ApproveHostRequest)(nil),          // 209: redoubt.admin.v1.ApproveHostRequest
+	(*HostRequest)(nil),                 // 210: redoubt.admin.v1.HostRequest
+	(*RenameHostRequest)(nil),           // 211: redoubt.admin.v1.RenameHostRequest
+	(*RotateAuthorityRequest)(nil),      // 212: redoubt.admin.v1.RotateAuthorityRequest
+	(*GetKeysRequest)(nil),              // 213: redoubt.admin.v1.GetKeysRequest
+	(*InitKeysRequest)(nil),             // 214: redoubt.admin.v1.InitKeysRequest
+	(*VerifyRecoveryKeyRequest)(nil),    // 215: redoubt.admin.v1.VerifyRecoveryKeyRequest
+	(*RotateKeysRequest)(nil),           // 216: redoubt.admin.v1.RotateKeysRequest
+	(*InviteToConsoleRequest)(nil),      // 217: redoubt.admin.v1.InviteToConsoleRequest
+	(*SignOutOfConsoleRequest)(nil),     // 218: redoubt.admin.v1.SignOutOfConsoleRequest
+	(*PutPolicyRequest)(nil),            // 219: redoubt.admin.v1.PutPolicyRequest
+	(*PreviewPolicyRequest)(nil),        // 220: redoubt.admin.v1.PreviewPolicyRequest
+	(*GetPolicyRequest)(nil),            // 221: redoubt.admin.v1.GetPolicyRequest
+	(*ListPoliciesRequest)(nil),         // 222: redoubt.admin.v1.ListPoliciesRequest
+	(*DeletePolicyRequest)(nil),         // 223: redoubt.admin.v1.DeletePolicyRequest
+	(*ExplainPolicyRequest)(nil),        // 224: redoubt.admin.v1.ExplainPolicyRequest
+	(*AcceptPolicyRequest)(nil),         // 225: redoubt.admin.v1.AcceptPolicyRequest
+	(*LabelHostRequest)(nil),            // 226: redoubt.admin.v1.LabelHostRequest
+	(*PutPlanRequest)(nil),              // 227: redoubt.admin.v1.PutPlanRequest
+	(*ValidatePlanRequest)(nil),         // 228: redoubt.admin.v1.ValidatePlanRequest
+	(*ListPlansRequest)(nil),            // 229: redoubt.admin.v1.ListPlansRequest
+	(*GetPlanRequest)(nil),              // 230: redoubt.admin.v1.GetPlanRequest
+	(*DeletePlanRequest)(nil),           // 231: redoubt.admin.v1.DeletePlanRequest
+	(*StartPlanRequest)(nil),            // 232: redoubt.admin.v1.StartPlanRequest
+	(*GetPlanRunRequest)(nil),           // 233: redoubt.admin.v1.GetPlanRunRequest
+	(*ConfirmPlanStepRequest)(nil),      // 234: redoubt.admin.v1.ConfirmPlanStepRequest
+	(*CancelPlanRunRequest)(nil),        // 235: redoubt.admin.v1.CancelPlanRunRequest
+	(*ResumePlanRunRequest)(nil),        // 236: redoubt.admin.v1.ResumePlanRunRequest
+	(*CleanupPlanRunRequest)(nil),       // 237: redoubt.admin.v1.CleanupPlanRunRequest
+	(*PredictPlanRequest)(nil),          // 238: redoubt.admin.v1.PredictPlanRequest
+	(*RunPlanScriptRequest)(nil),        // 239: redoubt.admin.v1.RunPlanScriptRequest
+	(*CheckPlanScriptsRequest)(nil),     // 240: redoubt.admin.v1.CheckPlanScriptsRequest
+	(*GetLagHistoryResponse)(nil),       // 241: redoubt.admin.v1.GetLagHistoryResponse
+	(*GetReportResponse)(nil),           // 242: redoubt.admin.v1.GetReportResponse
+	(*GetTimelineResponse)(nil),         // 243: redoubt.admin.v1.GetTimelineResponse
+	(*ListSuspicionsResponse)(nil),      // 244: redoubt.admin.v1.ListSuspicionsResponse
+	(*CloseSuspicionResponse)(nil),      // 245: redoubt.admin.v1.CloseSuspicionResponse
+	(*ResolvePointResponse)(nil),        // 246: redoubt.admin.v1.ResolvePointResponse
+	(*ListFilesResponse)(nil),           // 247: redoubt.admin.v1.ListFilesResponse
+	(*ReadTreeResponse)(nil),            // 248: redoubt.admin.v1.ReadTreeResponse
+	(*ListFileVersionsResponse)(nil),    // 249: redoubt.admin.v1.ListFileVersionsResponse
+	(*ListEventsResponse)(nil),          // 250: redoubt.admin.v1.ListEventsResponse
+	(*VerifyEventsResponse)(nil),        // 251: redoubt.admin.v1.VerifyEventsResponse
+	(*AcceptEventsResponse)(nil),        // 252: redoubt.admin.v1.AcceptEventsResponse
+	(*ForwardEventsResponse)(nil),       // 253: redoubt.admin.v1.ForwardEventsResponse
+	(*GetEventForwardingResponse)(nil),  // 254: redoubt.admin.v1.GetEventForwardingResponse
+	(*StartMachineResponse)(nil),        // 255: redoubt.admin.v1.StartMachineResponse
+	(*GetPlacementResponse)(nil),        // 256: redoubt.admin.v1.GetPlacementResponse
+	(*GetScreenshotResponse)(nil),       // 257: redoubt.admin.v1.GetScreenshotResponse
+	(*MapMachinesResponse)(nil),         // 258: redoubt.admin.v1.MapMachinesResponse
+	(*ListMachineMappingsResponse)(nil), // 259: redoubt.admin.v1.ListMachineMappingsResponse
+	(*CheckMachinesResponse)(nil),       // 260: redoubt.admin.v1.CheckMachinesResponse
+	(*AddBookmarkSetResponse)(nil),      // 261: redoubt.admin.v1.AddBookmarkSetResponse
+	(*BarrierResponse)(nil),             // 262: redoubt.admin.v1.BarrierResponse
+	(*ListBookmarksResponse)(nil),       // 263: redoubt.admin.v1.ListBookmarksResponse
+	(*LockRetentionResponse)(nil),       // 264: redoubt.admin.v1.LockRetentionResponse
+	(*UnlockRetentionResponse)(nil),     // 265: redoubt.admin.v1.UnlockRetentionResponse
+	(*LockSettings)(nil),                // 266: redoubt.admin.v1.LockSettings
+	(*GetSafeguardsResponse)(nil),       // 267: redoubt.admin.v1.GetSafeguardsResponse
+	(*SetSafeguardsResponse)(nil),       // 268: redoubt.admin.v1.SetSafeguardsResponse
+	(*ListRequestsResponse)(nil),        // 269: redoubt.admin.v1.ListRequestsResponse
+	(*ApproveRequestResponse)(nil),      // 270: redoubt.admin.v1.ApproveRequestResponse
+	(*CancelRequestResponse)(nil),       // 271: redoubt.admin.v1.CancelRequestResponse
+	(*ResynchroniseResponse)(nil),       // 272: redoubt.admin.v1.ResynchroniseResponse
+	(*SetLinkResponse)(nil),             // 273: redoubt.admin.v1.SetLinkResponse
+	(*DeleteLinkResponse)(nil),          // 274: redoubt.admin.v1.DeleteLinkResponse
+	(*ListLinksResponse)(nil),           // 275: redoubt.admin.v1.ListLinksResponse
+	(*ListAlertsResponse)(nil),          // 276: redoubt.admin.v1.ListAlertsResponse
+	(*PutAlertChannelResponse)(nil),     // 277: redoubt.admin.v1.PutAlertChannelResponse
+	(*DeleteAlertChannelResponse)(nil),  // 278: redoubt.admin.v1.DeleteAlertChannelResponse
+	(*SetAlertTimingResponse)(nil),      // 279: redoubt.admin.v1.SetAlertTimingResponse
+	(*TestAlertsResponse)(nil),          // 280: redoubt.admin.v1.TestAlertsResponse
+	(*SetArchiveResponse)(nil),          // 281: redoubt.admin.v1.SetArchiveResponse
+	(*RemoveArchiveResponse)(nil),       // 282: redoubt.admin.v1.RemoveArchiveResponse
+	(*GetArchiveResponse)(nil),          // 283: redoubt.admin.v1.GetArchiveResponse
+	(*ArchivePointResponse)(nil),        // 284: redoubt.admin.v1.ArchivePointResponse
+	(*DropSpoolResponse)(nil),           // 285: redoubt.admin.v1.DropSpoolResponse
+	(*ExportSeedResponse)(nil),          // 286: redoubt.admin.v1.ExportSeedResponse
+	(*ImportSeedResponse)(nil),          // 287: redoubt.admin.v1.ImportSeedResponse
+	(*VerifyResponse)(nil),              // 288: redoubt.admin.v1.VerifyResponse
+	(*GetVerifyResponse)(nil),           // 289: redoubt.admin.v1.GetVerifyResponse
+	(*PlannedFailoverResponse)(nil),     // 290: redoubt.admin.v1.PlannedFailoverResponse
+	(*DiagnoseResponse)(nil),            // 291: redoubt.admin.v1.DiagnoseResponse
+	(*ListJobsResponse)(nil),            // 292: redoubt.admin.v1.ListJobsResponse
+	(*GetJobResponse)(nil),              // 293: redoubt.admin.v1.GetJobResponse
+	(*CancelJobResponse)(nil),           // 294: redoubt.admin.v1.CancelJobResponse
+	(*ListBranchesResponse)(nil),        // 295: redoubt.admin.v1.ListBranchesResponse
+	(*DropBranchResponse)(nil),          // 296: redoubt.admin.v1.DropBranchResponse
+	(*StreamBranchResponse)(nil),        // 297: redoubt.admin.v1.StreamBranchResponse
+	(*PauseGroupResponse)(nil),          // 298: redoubt.admin.v1.PauseGroupResponse
+	(*ResumeGroupResponse)(nil),         // 299: redoubt.admin.v1.ResumeGroupResponse
+	(*UnprotectGroupResponse)(nil),      // 300: redoubt.admin.v1.UnprotectGroupResponse
+	(*ProtectGroupResponse)(nil),        // 301: redoubt.admin.v1.ProtectGroupResponse
+	(*ForgetGroupResponse)(nil),         // 302: redoubt.admin.v1.ForgetGroupResponse
+	(*RunCheckResponse)(nil),            // 303: redoubt.admin.v1.RunCheckResponse
+	(*ListChecksResponse)(nil),          // 304: redoubt.admin.v1.ListChecksResponse
+	(*GrowDiskResponse)(nil),            // 305: redoubt.admin.v1.GrowDiskResponse
+	(*RemoveDiskResponse)(nil),          // 306: redoubt.admin.v1.RemoveDiskResponse
+	(*SetMachineResponse)(nil),          // 307: redoubt.admin.v1.SetMachineResponse
+	(*ListMachinesResponse)(nil),        // 308: redoubt.admin.v1.ListMachinesResponse
+	(*ProtectMachineResponse)(nil),      // 309: redoubt.admin.v1.ProtectMachineResponse
+	(*CreateGroupResponse)(nil),         // 310: redoubt.admin.v1.CreateGroupResponse
+	(*ChangeGroupResponse)(nil),         // 311: redoubt.admin.v1.ChangeGroupResponse
+	(*DeleteGroupResponse)(nil),         // 312: redoubt.admin.v1.DeleteGroupResponse
+	(*GetConfigResponse)(nil),           // 313: redoubt.admin.v1.GetConfigResponse
+	(*CreateTokenResponse)(nil),         // 314: redoubt.admin.v1.CreateTokenResponse
+	(*ListTokensResponse)(nil),          // 315: redoubt.admin.v1.ListTokensResponse
+	(*DeleteTokenResponse)(nil),         // 316: redoubt.admin.v1.DeleteTokenResponse
+	(*ListHostsResponse)(nil),           // 317: redoubt.admin.v1.ListHostsResponse
+	(*HostResponse)(nil),                // 318: redoubt.admin.v1.HostResponse
+	(*RotateAuthorityResponse)(nil),     // 319: redoubt.admin.v1.RotateAuthorityResponse
+	(*GetKeysResponse)(nil),             // 320: redoubt.admin.v1.GetKeysResponse
+	(*InitKeysResponse)(nil),            // 321: redoubt.admin.v1.InitKeysResponse
+	(*VerifyRecoveryKeyResponse)(nil),   // 322: redoubt.admin.v1.VerifyRecoveryKeyResponse
+	(*RotateKeysResponse)(nil),          // 323: redoubt.admin.v1.RotateKeysResponse
+	(*InviteToConsoleResponse)(nil),     // 324: redoubt.admin.v1.InviteToConsoleResponse
+	(*SignOutOfConsoleResponse)(nil),    // 325: redoubt.admin.v1.SignOutOfConsoleResponse
+	(*PutPolicyResponse)(nil),           // 326: redoubt.admin.v1.PutPolicyResponse
+	(*PreviewPolicyResponse)(nil),       // 327: redoubt.admin.v1.PreviewPolicyResponse
+	(*GetPolicyResponse)(nil),           // 328: redoubt.admin.v1.GetPolicyResponse
+	(*ListPoliciesResponse)(nil),        // 329: redoubt.admin.v1.ListPoliciesResponse
+	(*DeletePolicyResponse)(nil),        // 330: redoubt.admin.v1.DeletePolicyResponse
+	(*ExplainPolicyResponse)(nil),       // 331: redoubt.admin.v1.ExplainPolicyResponse
+	(*AcceptPolicyResponse)(nil),        // 332: redoubt.admin.v1.AcceptPolicyResponse
+	(*LabelHostResponse)(nil),           // 333: redoubt.admin.v1.LabelHostResponse
+	(*PutPlanResponse)(nil),             // 334: redoubt.admin.v1.PutPlanResponse
+	(*ValidatePlanResponse)(nil),        // 335: redoubt.admin.v1.ValidatePlanResponse
+	(*ListPlansResponse)(nil),           // 336: redoubt.admin.v1.ListPlansResponse
+	(*GetPlanResponse)(nil),             // 337: redoubt.admin.v1.GetPlanResponse
+	(*DeletePlanResponse)(nil),          // 338: redoubt.admin.v1.DeletePlanResponse
+	(*StartPlanResponse)(nil),           // 339: redoubt.admin.v1.StartPlanResponse
+	(*GetPlanRunResponse)(nil),          // 340: redoubt.admin.v1.GetPlanRunResponse
+	(*ConfirmPlanStepResponse)(nil),     // 341: redoubt.admin.v1.ConfirmPlanStepResponse
+	(*CancelPlanRunResponse)(nil),       // 342: redoubt.admin.v1.CancelPlanRunResponse
+	(*ResumePlanRunResponse)(nil),       // 343: redoubt.admin.v1.ResumePlanRunResponse
+	(*CleanupPlanRunResponse)(nil),      // 344: redoubt.admin.v1.CleanupPlanRunResponse
+	(*PredictPlanResponse)(nil),         // 345: redoubt.admin.v1.PredictPlanResponse
+	(*RunPlanScriptResponse)(nil),       // 346: redoubt.admin.v1.RunPlanScriptResponse
+	(*CheckPlanScriptsResponse)(nil),    // 347: redoubt.admin.v1.CheckPlanScriptsResponse
 }
 var file_admin_v1_admin_proto_depIdxs = []int32{
-	101, // 0: redoubt.admin.v1.PointSpec.time:type_name -> google.protobuf.Timestamp
+	102, // 0: redoubt.admin.v1.PointSpec.time:type_name -> google.protobuf.Timestamp
 	0,   // 1: redoubt.admin.v1.PointSpec.position:type_name -> redoubt.admin.v1.Position
 	28,  // 2: redoubt.admin.v1.Disk.figures:type_name -> redoubt.admin.v1.DiskFigures
-	102, // 3: redoubt.admin.v1.Disk.joining:type_name -> redoubt.admin.v1.JoinProgress
+	103, // 3: redoubt.admin.v1.Disk.joining:type_name -> redoubt.admin.v1.JoinProgress
 	9,   // 4: redoubt.admin.v1.GetStatusResponse.node:type_name -> redoubt.admin.v1.NodeInfo
 	11,  // 5: redoubt.admin.v1.GetStatusResponse.groups:type_name -> redoubt.admin.v1.Group
 	25,  // 6: redoubt.admin.v1.GetStatusResponse.cluster:type_name -> redoubt.admin.v1.ClusterNode
 	17,  // 7: redoubt.admin.v1.GetStatusResponse.healing:type_name -> redoubt.admin.v1.Healing
-	103, // 8: redoubt.admin.v1.GetStatusResponse.operations:type_name -> redoubt.admin.v1.Operation
-	104, // 9: redoubt.admin.v1.GetStatusResponse.relays:type_name -> redoubt.admin.v1.Relay
-	101, // 10: redoubt.admin.v1.WatchSiteResponse.now:type_name -> google.protobuf.Timestamp
+	104, // 8: redoubt.admin.v1.GetStatusResponse.operations:type_name -> redoubt.admin.v1.Operation
+	105, // 9: redoubt.admin.v1.GetStatusResponse.relays:type_name -> redoubt.admin.v1.Relay
+	102, // 10: redoubt.admin.v1.WatchSiteResponse.now:type_name -> google.protobuf.Timestamp
 	6,   // 11: redoubt.admin.v1.WatchSiteResponse.site:type_name -> redoubt.admin.v1.GetStatusResponse
 	11,  // 12: redoubt.admin.v1.WatchSiteResponse.groups:type_name -> redoubt.admin.v1.Group
-	101, // 13: redoubt.admin.v1.NodeInfo.started:type_name -> google.protobuf.Timestamp
-	101, // 14: redoubt.admin.v1.NodeInfo.now:type_name -> google.protobuf.Timestamp
-	105, // 15: redoubt.admin.v1.NodeInfo.health:type_name -> redoubt.admin.v1.Health
+	102, // 13: redoubt.admin.v1.NodeInfo.started:type_name -> google.protobuf.Timestamp
+	102, // 14: redoubt.admin.v1.NodeInfo.now:type_name -> google.protobuf.Timestamp
+	106, // 15: redoubt.admin.v1.NodeInfo.health:type_name -> redoubt.admin.v1.Health
 	10,  // 16: redoubt.admin.v1.NodeInfo.certificates:type_name -> redoubt.admin.v1.Certificate
-	101, // 17: redoubt.admin.v1.Certificate.expires:type_name -> google.protobuf.Timestamp
+	102, // 17: redoubt.admin.v1.Certificate.expires:type_name -> google.protobuf.Timestamp
 	1,   // 18: redoubt.admin.v1.Group.lineage:type_name -> redoubt.admin.v1.Fork
 	0,   // 19: redoubt.admin.v1.Group.head:type_name -> redoubt.admin.v1.Position
-	101, // 20: redoubt.admin.v1.Group.head_time:type_name -> google.protobuf.Timestamp
+	102, // 20: redoubt.admin.v1.Group.head_time:type_name -> google.protobuf.Timestamp
 	0,   // 21: redoubt.admin.v1.Group.committed:type_name -> redoubt.admin.v1.Position
-	101, // 22: redoubt.admin.v1.Group.committed_time:type_name -> google.protobuf.Timestamp
+	102, // 22: redoubt.admin.v1.Group.committed_time:type_name -> google.protobuf.Timestamp
 	13,  // 23: redoubt.admin.v1.Group.copy:type_name -> redoubt.admin.v1.CopyProgress
 	14,  // 24: redoubt.admin.v1.Group.journal:type_name -> redoubt.admin.v1.Journal
 	15,  // 25: redoubt.admin.v1.Group.link:type_name -> redoubt.admin.v1.Link
@@ -9654,42 +9669,42 @@ var file_admin_v1_admin_proto_depIdxs = []int32{
 	24,  // 29: redoubt.admin.v1.Group.reverse:type_name -> redoubt.admin.v1.Reverse
 	30,  // 30: redoubt.admin.v1.Group.figures:type_name -> redoubt.admin.v1.GroupFigures
 	12,  // 31: redoubt.admin.v1.Group.retention:type_name -> redoubt.admin.v1.RetentionStatus
-	106, // 32: redoubt.admin.v1.Group.verify:type_name -> redoubt.admin.v1.VerifyStatus
-	107, // 33: redoubt.admin.v1.Group.job:type_name -> redoubt.admin.v1.Job
-	105, // 34: redoubt.admin.v1.Group.health:type_name -> redoubt.admin.v1.Health
-	108, // 35: redoubt.admin.v1.Group.placements:type_name -> redoubt.admin.v1.Placement
-	109, // 36: redoubt.admin.v1.Group.delays:type_name -> redoubt.admin.v1.Delays
-	110, // 37: redoubt.admin.v1.Group.standing:type_name -> redoubt.admin.v1.Standing
-	111, // 38: redoubt.admin.v1.Group.overflow:type_name -> redoubt.admin.v1.Overflow
-	112, // 39: redoubt.admin.v1.Group.gap:type_name -> redoubt.admin.v1.Gap
-	113, // 40: redoubt.admin.v1.Group.bookmarks:type_name -> redoubt.admin.v1.BookmarkFigures
-	114, // 41: redoubt.admin.v1.Group.last_check:type_name -> redoubt.admin.v1.Check
-	115, // 42: redoubt.admin.v1.Group.machine:type_name -> redoubt.admin.v1.Machine
-	116, // 43: redoubt.admin.v1.Group.capture:type_name -> redoubt.admin.v1.Capture
-	117, // 44: redoubt.admin.v1.Group.archive:type_name -> redoubt.admin.v1.GroupArchive
-	118, // 45: redoubt.admin.v1.Group.way:type_name -> redoubt.admin.v1.Way
-	119, // 46: redoubt.admin.v1.RetentionStatus.lock:type_name -> redoubt.admin.v1.RetentionLock
+	107, // 32: redoubt.admin.v1.Group.verify:type_name -> redoubt.admin.v1.VerifyStatus
+	108, // 33: redoubt.admin.v1.Group.job:type_name -> redoubt.admin.v1.Job
+	106, // 34: redoubt.admin.v1.Group.health:type_name -> redoubt.admin.v1.Health
+	109, // 35: redoubt.admin.v1.Group.placements:type_name -> redoubt.admin.v1.Placement
+	110, // 36: redoubt.admin.v1.Group.delays:type_name -> redoubt.admin.v1.Delays
+	111, // 37: redoubt.admin.v1.Group.standing:type_name -> redoubt.admin.v1.Standing
+	112, // 38: redoubt.admin.v1.Group.overflow:type_name -> redoubt.admin.v1.Overflow
+	113, // 39: redoubt.admin.v1.Group.gap:type_name -> redoubt.admin.v1.Gap
+	114, // 40: redoubt.admin.v1.Group.bookmarks:type_name -> redoubt.admin.v1.BookmarkFigures
+	115, // 41: redoubt.admin.v1.Group.last_check:type_name -> redoubt.admin.v1.Check
+	116, // 42: redoubt.admin.v1.Group.machine:type_name -> redoubt.admin.v1.Machine
+	117, // 43: redoubt.admin.v1.Group.capture:type_name -> redoubt.admin.v1.Capture
+	118, // 44: redoubt.admin.v1.Group.archive:type_name -> redoubt.admin.v1.GroupArchive
+	119, // 45: redoubt.admin.v1.Group.way:type_name -> redoubt.admin.v1.Way
+	120, // 46: redoubt.admin.v1.RetentionStatus.lock:type_name -> redoubt.admin.v1.RetentionLock
 	31,  // 47: redoubt.admin.v1.Journal.figures:type_name -> redoubt.admin.v1.JournalFigures
-	101, // 48: redoubt.admin.v1.Link.last_contact:type_name -> google.protobuf.Timestamp
+	102, // 48: redoubt.admin.v1.Link.last_contact:type_name -> google.protobuf.Timestamp
 	33,  // 49: redoubt.admin.v1.Link.figures:type_name -> redoubt.admin.v1.ShipFigures
 	18,  // 50: redoubt.admin.v1.Healing.repair:type_name -> redoubt.admin.v1.Repair
 	19,  // 51: redoubt.admin.v1.Healing.scrub:type_name -> redoubt.admin.v1.Scrub
-	101, // 52: redoubt.admin.v1.Scrub.started:type_name -> google.protobuf.Timestamp
-	101, // 53: redoubt.admin.v1.Scrub.finished:type_name -> google.protobuf.Timestamp
-	101, // 54: redoubt.admin.v1.Scrub.next:type_name -> google.protobuf.Timestamp
+	102, // 52: redoubt.admin.v1.Scrub.started:type_name -> google.protobuf.Timestamp
+	102, // 53: redoubt.admin.v1.Scrub.finished:type_name -> google.protobuf.Timestamp
+	102, // 54: redoubt.admin.v1.Scrub.next:type_name -> google.protobuf.Timestamp
 	20,  // 55: redoubt.admin.v1.Scrub.found:type_name -> redoubt.admin.v1.ScrubFindings
 	20,  // 56: redoubt.admin.v1.Scrub.last_found:type_name -> redoubt.admin.v1.ScrubFindings
 	19,  // 57: redoubt.admin.v1.ScrubResponse.scrub:type_name -> redoubt.admin.v1.Scrub
 	18,  // 58: redoubt.admin.v1.ScrubResponse.repair:type_name -> redoubt.admin.v1.Repair
 	0,   // 59: redoubt.admin.v1.Promotion.position:type_name -> redoubt.admin.v1.Position
-	101, // 60: redoubt.admin.v1.Promotion.point_time:type_name -> google.protobuf.Timestamp
-	101, // 61: redoubt.admin.v1.Promotion.promoted:type_name -> google.protobuf.Timestamp
-	101, // 62: redoubt.admin.v1.Promotion.known_head_time:type_name -> google.protobuf.Timestamp
-	101, // 63: redoubt.admin.v1.Promotion.unknown_since:type_name -> google.protobuf.Timestamp
+	102, // 60: redoubt.admin.v1.Promotion.point_time:type_name -> google.protobuf.Timestamp
+	102, // 61: redoubt.admin.v1.Promotion.promoted:type_name -> google.protobuf.Timestamp
+	102, // 62: redoubt.admin.v1.Promotion.known_head_time:type_name -> google.protobuf.Timestamp
+	102, // 63: redoubt.admin.v1.Promotion.unknown_since:type_name -> google.protobuf.Timestamp
 	0,   // 64: redoubt.admin.v1.Reverse.committed:type_name -> redoubt.admin.v1.Position
 	33,  // 65: redoubt.admin.v1.Reverse.figures:type_name -> redoubt.admin.v1.ShipFigures
-	120, // 66: redoubt.admin.v1.Reverse.proof:type_name -> redoubt.admin.v1.Proof
-	101, // 67: redoubt.admin.v1.ClusterNode.last_contact:type_name -> google.protobuf.Timestamp
+	121, // 66: redoubt.admin.v1.Reverse.proof:type_name -> redoubt.admin.v1.Proof
+	102, // 67: redoubt.admin.v1.ClusterNode.last_contact:type_name -> google.protobuf.Timestamp
 	27,  // 68: redoubt.admin.v1.Histogram.buckets:type_name -> redoubt.admin.v1.HistogramBucket
 	26,  // 69: redoubt.admin.v1.DiskFigures.read_latency_ns:type_name -> redoubt.admin.v1.Histogram
 	26,  // 70: redoubt.admin.v1.DiskFigures.write_latency_ns:type_name -> redoubt.admin.v1.Histogram
@@ -9700,70 +9715,70 @@ var file_admin_v1_admin_proto_depIdxs = []int32{
 	26,  // 75: redoubt.admin.v1.JournalFigures.commit_callers:type_name -> redoubt.admin.v1.Histogram
 	32,  // 76: redoubt.admin.v1.JournalFigures.rates:type_name -> redoubt.admin.v1.JournalRates
 	34,  // 77: redoubt.admin.v1.ShipFigures.rates:type_name -> redoubt.admin.v1.ShipRates
-	101, // 78: redoubt.admin.v1.ListPointsRequest.around:type_name -> google.protobuf.Timestamp
+	102, // 78: redoubt.admin.v1.ListPointsRequest.around:type_name -> google.protobuf.Timestamp
 	37,  // 79: redoubt.admin.v1.ListPointsResponse.points:type_name -> redoubt.admin.v1.Point
 	37,  // 80: redoubt.admin.v1.ListPointsResponse.earliest:type_name -> redoubt.admin.v1.Point
 	37,  // 81: redoubt.admin.v1.ListPointsResponse.latest:type_name -> redoubt.admin.v1.Point
 	40,  // 82: redoubt.admin.v1.ListPointsResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
-	112, // 83: redoubt.admin.v1.ListPointsResponse.gaps:type_name -> redoubt.admin.v1.Gap
-	121, // 84: redoubt.admin.v1.ListPointsResponse.overlay_spans:type_name -> redoubt.admin.v1.OverlaySpan
-	122, // 85: redoubt.admin.v1.ListPointsResponse.suspicions:type_name -> redoubt.admin.v1.Suspicion
-	123, // 86: redoubt.admin.v1.ListPointsResponse.archived:type_name -> redoubt.admin.v1.ArchivedPoint
+	113, // 83: redoubt.admin.v1.ListPointsResponse.gaps:type_name -> redoubt.admin.v1.Gap
+	122, // 84: redoubt.admin.v1.ListPointsResponse.overlay_spans:type_name -> redoubt.admin.v1.OverlaySpan
+	123, // 85: redoubt.admin.v1.ListPointsResponse.suspicions:type_name -> redoubt.admin.v1.Suspicion
+	124, // 86: redoubt.admin.v1.ListPointsResponse.archived:type_name -> redoubt.admin.v1.ArchivedPoint
 	0,   // 87: redoubt.admin.v1.Point.position:type_name -> redoubt.admin.v1.Position
-	101, // 88: redoubt.admin.v1.Point.time:type_name -> google.protobuf.Timestamp
-	101, // 89: redoubt.admin.v1.Point.first_time:type_name -> google.protobuf.Timestamp
-	124, // 90: redoubt.admin.v1.Point.disks:type_name -> redoubt.admin.v1.PointDisk
-	125, // 91: redoubt.admin.v1.AddBookmarkRequest.kind:type_name -> redoubt.admin.v1.BookmarkKind
+	102, // 88: redoubt.admin.v1.Point.time:type_name -> google.protobuf.Timestamp
+	102, // 89: redoubt.admin.v1.Point.first_time:type_name -> google.protobuf.Timestamp
+	125, // 90: redoubt.admin.v1.Point.disks:type_name -> redoubt.admin.v1.PointDisk
+	126, // 91: redoubt.admin.v1.AddBookmarkRequest.kind:type_name -> redoubt.admin.v1.BookmarkKind
 	0,   // 92: redoubt.admin.v1.AddBookmarkResponse.position:type_name -> redoubt.admin.v1.Position
-	101, // 93: redoubt.admin.v1.AddBookmarkResponse.time:type_name -> google.protobuf.Timestamp
-	126, // 94: redoubt.admin.v1.AddBookmarkResponse.frozen:type_name -> google.protobuf.Duration
-	127, // 95: redoubt.admin.v1.AddBookmarkResponse.steps:type_name -> redoubt.admin.v1.HookStep
-	101, // 96: redoubt.admin.v1.RetentionTier.oldest:type_name -> google.protobuf.Timestamp
-	101, // 97: redoubt.admin.v1.RetentionTier.newest:type_name -> google.protobuf.Timestamp
+	102, // 93: redoubt.admin.v1.AddBookmarkResponse.time:type_name -> google.protobuf.Timestamp
+	127, // 94: redoubt.admin.v1.AddBookmarkResponse.frozen:type_name -> google.protobuf.Duration
+	128, // 95: redoubt.admin.v1.AddBookmarkResponse.steps:type_name -> redoubt.admin.v1.HookStep
+	102, // 96: redoubt.admin.v1.RetentionTier.oldest:type_name -> google.protobuf.Timestamp
+	102, // 97: redoubt.admin.v1.RetentionTier.newest:type_name -> google.protobuf.Timestamp
 	0,   // 98: redoubt.admin.v1.Pin.position:type_name -> redoubt.admin.v1.Position
-	101, // 99: redoubt.admin.v1.Pin.time:type_name -> google.protobuf.Timestamp
-	101, // 100: redoubt.admin.v1.Pin.until:type_name -> google.protobuf.Timestamp
-	101, // 101: redoubt.admin.v1.GetRetentionResponse.clock:type_name -> google.protobuf.Timestamp
+	102, // 99: redoubt.admin.v1.Pin.time:type_name -> google.protobuf.Timestamp
+	102, // 100: redoubt.admin.v1.Pin.until:type_name -> google.protobuf.Timestamp
+	102, // 101: redoubt.admin.v1.GetRetentionResponse.clock:type_name -> google.protobuf.Timestamp
 	41,  // 102: redoubt.admin.v1.GetRetentionResponse.pins:type_name -> redoubt.admin.v1.Pin
 	40,  // 103: redoubt.admin.v1.GetRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
-	119, // 104: redoubt.admin.v1.GetRetentionResponse.lock:type_name -> redoubt.admin.v1.RetentionLock
-	128, // 105: redoubt.admin.v1.GetRetentionResponse.requests:type_name -> redoubt.admin.v1.HeldRequest
-	101, // 106: redoubt.admin.v1.RetentionReason.oldest:type_name -> google.protobuf.Timestamp
-	101, // 107: redoubt.admin.v1.RetentionReason.newest:type_name -> google.protobuf.Timestamp
-	101, // 108: redoubt.admin.v1.PlanRetentionResponse.now:type_name -> google.protobuf.Timestamp
+	120, // 104: redoubt.admin.v1.GetRetentionResponse.lock:type_name -> redoubt.admin.v1.RetentionLock
+	129, // 105: redoubt.admin.v1.GetRetentionResponse.requests:type_name -> redoubt.admin.v1.HeldRequest
+	102, // 106: redoubt.admin.v1.RetentionReason.oldest:type_name -> google.protobuf.Timestamp
+	102, // 107: redoubt.admin.v1.RetentionReason.newest:type_name -> google.protobuf.Timestamp
+	102, // 108: redoubt.admin.v1.PlanRetentionResponse.now:type_name -> google.protobuf.Timestamp
 	45,  // 109: redoubt.admin.v1.PlanRetentionResponse.keep:type_name -> redoubt.admin.v1.RetentionReason
 	45,  // 110: redoubt.admin.v1.PlanRetentionResponse.drop:type_name -> redoubt.admin.v1.RetentionReason
 	40,  // 111: redoubt.admin.v1.PlanRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
-	101, // 112: redoubt.admin.v1.PlanRetentionResponse.short_at:type_name -> google.protobuf.Timestamp
-	128, // 113: redoubt.admin.v1.SetRetentionResponse.held:type_name -> redoubt.admin.v1.HeldRequest
+	102, // 112: redoubt.admin.v1.PlanRetentionResponse.short_at:type_name -> google.protobuf.Timestamp
+	129, // 113: redoubt.admin.v1.SetRetentionResponse.held:type_name -> redoubt.admin.v1.HeldRequest
 	3,   // 114: redoubt.admin.v1.PinPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	101, // 115: redoubt.admin.v1.PinPointRequest.until:type_name -> google.protobuf.Timestamp
+	102, // 115: redoubt.admin.v1.PinPointRequest.until:type_name -> google.protobuf.Timestamp
 	41,  // 116: redoubt.admin.v1.PinPointResponse.pin:type_name -> redoubt.admin.v1.Pin
-	128, // 117: redoubt.admin.v1.PinPointResponse.held:type_name -> redoubt.admin.v1.HeldRequest
-	128, // 118: redoubt.admin.v1.UnpinPointResponse.held:type_name -> redoubt.admin.v1.HeldRequest
+	129, // 117: redoubt.admin.v1.PinPointResponse.held:type_name -> redoubt.admin.v1.HeldRequest
+	129, // 118: redoubt.admin.v1.UnpinPointResponse.held:type_name -> redoubt.admin.v1.HeldRequest
 	3,   // 119: redoubt.admin.v1.HoldPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	101, // 120: redoubt.admin.v1.HoldPointRequest.until:type_name -> google.protobuf.Timestamp
+	102, // 120: redoubt.admin.v1.HoldPointRequest.until:type_name -> google.protobuf.Timestamp
 	41,  // 121: redoubt.admin.v1.HoldPointResponse.pin:type_name -> redoubt.admin.v1.Pin
-	101, // 122: redoubt.admin.v1.ConfirmClockResponse.clock:type_name -> google.protobuf.Timestamp
+	102, // 122: redoubt.admin.v1.ConfirmClockResponse.clock:type_name -> google.protobuf.Timestamp
 	59,  // 123: redoubt.admin.v1.ListExportsResponse.exports:type_name -> redoubt.admin.v1.Export
 	0,   // 124: redoubt.admin.v1.Export.position:type_name -> redoubt.admin.v1.Position
-	101, // 125: redoubt.admin.v1.Export.time:type_name -> google.protobuf.Timestamp
+	102, // 125: redoubt.admin.v1.Export.time:type_name -> google.protobuf.Timestamp
 	4,   // 126: redoubt.admin.v1.Export.disks:type_name -> redoubt.admin.v1.Disk
-	101, // 127: redoubt.admin.v1.Export.created:type_name -> google.protobuf.Timestamp
+	102, // 127: redoubt.admin.v1.Export.created:type_name -> google.protobuf.Timestamp
 	60,  // 128: redoubt.admin.v1.Export.hydration:type_name -> redoubt.admin.v1.Hydration
-	108, // 129: redoubt.admin.v1.Export.placement:type_name -> redoubt.admin.v1.Placement
+	109, // 129: redoubt.admin.v1.Export.placement:type_name -> redoubt.admin.v1.Placement
 	3,   // 130: redoubt.admin.v1.ReadPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
 	63,  // 131: redoubt.admin.v1.ReadPointResponse.header:type_name -> redoubt.admin.v1.PointHeader
 	64,  // 132: redoubt.admin.v1.ReadPointResponse.data:type_name -> redoubt.admin.v1.PointData
 	65,  // 133: redoubt.admin.v1.ReadPointResponse.end:type_name -> redoubt.admin.v1.PointEnd
 	0,   // 134: redoubt.admin.v1.PointHeader.position:type_name -> redoubt.admin.v1.Position
-	101, // 135: redoubt.admin.v1.PointHeader.time:type_name -> google.protobuf.Timestamp
+	102, // 135: redoubt.admin.v1.PointHeader.time:type_name -> google.protobuf.Timestamp
 	3,   // 136: redoubt.admin.v1.TestFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
 	59,  // 137: redoubt.admin.v1.TestFailoverResponse.export:type_name -> redoubt.admin.v1.Export
 	3,   // 138: redoubt.admin.v1.UnplannedFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
 	23,  // 139: redoubt.admin.v1.UnplannedFailoverResponse.promotion:type_name -> redoubt.admin.v1.Promotion
 	59,  // 140: redoubt.admin.v1.UnplannedFailoverResponse.export:type_name -> redoubt.admin.v1.Export
-	106, // 141: redoubt.admin.v1.UnplannedFailoverResponse.verify:type_name -> redoubt.admin.v1.VerifyStatus
+	107, // 141: redoubt.admin.v1.UnplannedFailoverResponse.verify:type_name -> redoubt.admin.v1.VerifyStatus
 	3,   // 142: redoubt.admin.v1.ChangeRecoveryPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
 	23,  // 143: redoubt.admin.v1.ChangeRecoveryPointResponse.promotion:type_name -> redoubt.admin.v1.Promotion
 	59,  // 144: redoubt.admin.v1.ChangeRecoveryPointResponse.export:type_name -> redoubt.admin.v1.Export
@@ -9779,306 +9794,307 @@ var file_admin_v1_admin_proto_depIdxs = []int32{
 	25,  // 154: redoubt.admin.v1.RemoveNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
 	97,  // 155: redoubt.admin.v1.GetLossReceiptResponse.receipt:type_name -> redoubt.admin.v1.LossReceipt
 	0,   // 156: redoubt.admin.v1.LossReceipt.fork:type_name -> redoubt.admin.v1.Position
-	101, // 157: redoubt.admin.v1.LossReceipt.fork_time:type_name -> google.protobuf.Timestamp
+	102, // 157: redoubt.admin.v1.LossReceipt.fork_time:type_name -> google.protobuf.Timestamp
 	0,   // 158: redoubt.admin.v1.LossReceipt.old_head:type_name -> redoubt.admin.v1.Position
-	101, // 159: redoubt.admin.v1.LossReceipt.old_head_time:type_name -> google.protobuf.Timestamp
-	101, // 160: redoubt.admin.v1.LossReceipt.unknown_since:type_name -> google.protobuf.Timestamp
-	101, // 161: redoubt.admin.v1.LossReceipt.first_time:type_name -> google.protobuf.Timestamp
-	101, // 162: redoubt.admin.v1.LossReceipt.last_time:type_name -> google.protobuf.Timestamp
+	102, // 159: redoubt.admin.v1.LossReceipt.old_head_time:type_name -> google.protobuf.Timestamp
+	102, // 160: redoubt.admin.v1.LossReceipt.unknown_since:type_name -> google.protobuf.Timestamp
+	102, // 161: redoubt.admin.v1.LossReceipt.first_time:type_name -> google.protobuf.Timestamp
+	102, // 162: redoubt.admin.v1.LossReceipt.last_time:type_name -> google.protobuf.Timestamp
 	98,  // 163: redoubt.admin.v1.LossReceipt.writes:type_name -> redoubt.admin.v1.LostWrite
 	99,  // 164: redoubt.admin.v1.LossReceipt.disks:type_name -> redoubt.admin.v1.DiskExtents
-	101, // 165: redoubt.admin.v1.LostWrite.time:type_name -> google.protobuf.Timestamp
-	2,   // 166: redoubt.admin.v1.LostWrite.extent:type_name -> redoubt.admin.v1.Extent
-	2,   // 167: redoubt.admin.v1.DiskExtents.extents:type_name -> redoubt.admin.v1.Extent
-	5,   // 168: redoubt.admin.v1.AdminService.GetStatus:input_type -> redoubt.admin.v1.GetStatusRequest
-	35,  // 169: redoubt.admin.v1.AdminService.ListPoints:input_type -> redoubt.admin.v1.ListPointsRequest
-	7,   // 170: redoubt.admin.v1.AdminService.WatchSite:input_type -> redoubt.admin.v1.WatchSiteRequest
-	129, // 171: redoubt.admin.v1.AdminService.GetLagHistory:input_type -> redoubt.admin.v1.GetLagHistoryRequest
-	130, // 172: redoubt.admin.v1.AdminService.GetReport:input_type -> redoubt.admin.v1.GetReportRequest
-	131, // 173: redoubt.admin.v1.AdminService.GetTimeline:input_type -> redoubt.admin.v1.GetTimelineRequest
-	132, // 174: redoubt.admin.v1.AdminService.ListSuspicions:input_type -> redoubt.admin.v1.ListSuspicionsRequest
-	133, // 175: redoubt.admin.v1.AdminService.CloseSuspicion:input_type -> redoubt.admin.v1.CloseSuspicionRequest
-	134, // 176: redoubt.admin.v1.AdminService.ResolvePoint:input_type -> redoubt.admin.v1.ResolvePointRequest
-	135, // 177: redoubt.admin.v1.AdminService.ListFiles:input_type -> redoubt.admin.v1.ListFilesRequest
-	136, // 178: redoubt.admin.v1.AdminService.ReadFile:input_type -> redoubt.admin.v1.ReadFileRequest
-	137, // 179: redoubt.admin.v1.AdminService.ReadTree:input_type -> redoubt.admin.v1.ReadTreeRequest
-	138, // 180: redoubt.admin.v1.AdminService.ListFileVersions:input_type -> redoubt.admin.v1.ListFileVersionsRequest
-	139, // 181: redoubt.admin.v1.AdminService.ListEvents:input_type -> redoubt.admin.v1.ListEventsRequest
-	140, // 182: redoubt.admin.v1.AdminService.VerifyEvents:input_type -> redoubt.admin.v1.VerifyEventsRequest
-	141, // 183: redoubt.admin.v1.AdminService.AcceptEvents:input_type -> redoubt.admin.v1.AcceptEventsRequest
-	142, // 184: redoubt.admin.v1.AdminService.ForwardEvents:input_type -> redoubt.admin.v1.ForwardEventsRequest
-	143, // 185: redoubt.admin.v1.AdminService.GetEventForwarding:input_type -> redoubt.admin.v1.GetEventForwardingRequest
-	57,  // 186: redoubt.admin.v1.AdminService.ListExports:input_type -> redoubt.admin.v1.ListExportsRequest
-	95,  // 187: redoubt.admin.v1.AdminService.GetLossReceipt:input_type -> redoubt.admin.v1.GetLossReceiptRequest
-	144, // 188: redoubt.admin.v1.AdminService.StartMachine:input_type -> redoubt.admin.v1.StartMachineRequest
-	145, // 189: redoubt.admin.v1.AdminService.GetPlacement:input_type -> redoubt.admin.v1.GetPlacementRequest
-	146, // 190: redoubt.admin.v1.AdminService.GetScreenshot:input_type -> redoubt.admin.v1.GetScreenshotRequest
-	147, // 191: redoubt.admin.v1.AdminService.MapMachines:input_type -> redoubt.admin.v1.MapMachinesRequest
-	148, // 192: redoubt.admin.v1.AdminService.ListMachineMappings:input_type -> redoubt.admin.v1.ListMachineMappingsRequest
-	149, // 193: redoubt.admin.v1.AdminService.CheckMachines:input_type -> redoubt.admin.v1.CheckMachinesRequest
-	38,  // 194: redoubt.admin.v1.AdminService.AddBookmark:input_type -> redoubt.admin.v1.AddBookmarkRequest
-	150, // 195: redoubt.admin.v1.AdminService.AddBookmarkSet:input_type -> redoubt.admin.v1.AddBookmarkSetRequest
-	151, // 196: redoubt.admin.v1.AdminService.Barrier:input_type -> redoubt.admin.v1.BarrierRequest
-	152, // 197: redoubt.admin.v1.AdminService.ListBookmarks:input_type -> redoubt.admin.v1.ListBookmarksRequest
-	42,  // 198: redoubt.admin.v1.AdminService.GetRetention:input_type -> redoubt.admin.v1.GetRetentionRequest
-	44,  // 199: redoubt.admin.v1.AdminService.PlanRetention:input_type -> redoubt.admin.v1.PlanRetentionRequest
-	47,  // 200: redoubt.admin.v1.AdminService.SetRetention:input_type -> redoubt.admin.v1.SetRetentionRequest
-	153, // 201: redoubt.admin.v1.AdminService.LockRetention:input_type -> redoubt.admin.v1.LockRetentionRequest
-	154, // 202: redoubt.admin.v1.AdminService.UnlockRetention:input_type -> redoubt.admin.v1.UnlockRetentionRequest
-	155, // 203: redoubt.admin.v1.AdminService.GetLockSettings:input_type -> redoubt.admin.v1.GetLockSettingsRequest
-	156, // 204: redoubt.admin.v1.AdminService.SetLockSettings:input_type -> redoubt.admin.v1.SetLockSettingsRequest
-	49,  // 205: redoubt.admin.v1.AdminService.PinPoint:input_type -> redoubt.admin.v1.PinPointRequest
-	51,  // 206: redoubt.admin.v1.AdminService.UnpinPoint:input_type -> redoubt.admin.v1.UnpinPointRequest
-	53,  // 207: redoubt.admin.v1.AdminService.HoldPoint:input_type -> redoubt.admin.v1.HoldPointRequest
-	55,  // 208: redoubt.admin.v1.AdminService.ConfirmClock:input_type -> redoubt.admin.v1.ConfirmClockRequest
-	157, // 209: redoubt.admin.v1.AdminService.GetSafeguards:input_type -> redoubt.admin.v1.GetSafeguardsRequest
-	158, // 210: redoubt.admin.v1.AdminService.SetSafeguards:input_type -> redoubt.admin.v1.SetSafeguardsRequest
-	159, // 211: redoubt.admin.v1.AdminService.ListRequests:input_type -> redoubt.admin.v1.ListRequestsRequest
-	160, // 212: redoubt.admin.v1.AdminService.ApproveRequest:input_type -> redoubt.admin.v1.ApproveRequestRequest
-	161, // 213: redoubt.admin.v1.AdminService.CancelRequest:input_type -> redoubt.admin.v1.CancelRequestRequest
-	66,  // 214: redoubt.admin.v1.AdminService.TestFailover:input_type -> redoubt.admin.v1.TestFailoverRequest
-	68,  // 215: redoubt.admin.v1.AdminService.CleanupTest:input_type -> redoubt.admin.v1.CleanupTestRequest
-	70,  // 216: redoubt.admin.v1.AdminService.UnplannedFailover:input_type -> redoubt.admin.v1.UnplannedFailoverRequest
-	72,  // 217: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:input_type -> redoubt.admin.v1.ChangeRecoveryPointRequest
-	74,  // 218: redoubt.admin.v1.AdminService.CommitFailover:input_type -> redoubt.admin.v1.CommitFailoverRequest
-	76,  // 219: redoubt.admin.v1.AdminService.CancelFailover:input_type -> redoubt.admin.v1.CancelFailoverRequest
-	78,  // 220: redoubt.admin.v1.AdminService.ReverseReplicate:input_type -> redoubt.admin.v1.ReverseReplicateRequest
-	21,  // 221: redoubt.admin.v1.AdminService.Scrub:input_type -> redoubt.admin.v1.ScrubRequest
-	61,  // 222: redoubt.admin.v1.AdminService.ReadPoint:input_type -> redoubt.admin.v1.ReadPointRequest
-	162, // 223: redoubt.admin.v1.AdminService.Resynchronise:input_type -> redoubt.admin.v1.ResynchroniseRequest
-	163, // 224: redoubt.admin.v1.AdminService.SetLink:input_type -> redoubt.admin.v1.SetLinkRequest
-	164, // 225: redoubt.admin.v1.AdminService.DeleteLink:input_type -> redoubt.admin.v1.DeleteLinkRequest
-	165, // 226: redoubt.admin.v1.AdminService.ListLinks:input_type -> redoubt.admin.v1.ListLinksRequest
-	166, // 227: redoubt.admin.v1.AdminService.ListAlerts:input_type -> redoubt.admin.v1.ListAlertsRequest
-	167, // 228: redoubt.admin.v1.AdminService.PutAlertChannel:input_type -> redoubt.admin.v1.PutAlertChannelRequest
-	168, // 229: redoubt.admin.v1.AdminService.DeleteAlertChannel:input_type -> redoubt.admin.v1.DeleteAlertChannelRequest
-	169, // 230: redoubt.admin.v1.AdminService.SetAlertTiming:input_type -> redoubt.admin.v1.SetAlertTimingRequest
-	170, // 231: redoubt.admin.v1.AdminService.TestAlerts:input_type -> redoubt.admin.v1.TestAlertsRequest
-	171, // 232: redoubt.admin.v1.AdminService.SetArchive:input_type -> redoubt.admin.v1.SetArchiveRequest
-	172, // 233: redoubt.admin.v1.AdminService.RemoveArchive:input_type -> redoubt.admin.v1.RemoveArchiveRequest
-	173, // 234: redoubt.admin.v1.AdminService.GetArchive:input_type -> redoubt.admin.v1.GetArchiveRequest
-	174, // 235: redoubt.admin.v1.AdminService.ArchivePoint:input_type -> redoubt.admin.v1.ArchivePointRequest
-	175, // 236: redoubt.admin.v1.AdminService.DropSpool:input_type -> redoubt.admin.v1.DropSpoolRequest
-	176, // 237: redoubt.admin.v1.AdminService.ExportSeed:input_type -> redoubt.admin.v1.ExportSeedRequest
-	177, // 238: redoubt.admin.v1.AdminService.ImportSeed:input_type -> redoubt.admin.v1.ImportSeedRequest
-	178, // 239: redoubt.admin.v1.AdminService.Verify:input_type -> redoubt.admin.v1.VerifyRequest
-	179, // 240: redoubt.admin.v1.AdminService.GetVerify:input_type -> redoubt.admin.v1.GetVerifyRequest
-	80,  // 241: redoubt.admin.v1.AdminService.Failback:input_type -> redoubt.admin.v1.FailbackRequest
-	180, // 242: redoubt.admin.v1.AdminService.PlannedFailover:input_type -> redoubt.admin.v1.PlannedFailoverRequest
-	82,  // 243: redoubt.admin.v1.AdminService.CheckFailover:input_type -> redoubt.admin.v1.CheckFailoverRequest
-	181, // 244: redoubt.admin.v1.AdminService.Diagnose:input_type -> redoubt.admin.v1.DiagnoseRequest
-	85,  // 245: redoubt.admin.v1.AdminService.CheckReachability:input_type -> redoubt.admin.v1.CheckReachabilityRequest
-	182, // 246: redoubt.admin.v1.AdminService.ListJobs:input_type -> redoubt.admin.v1.ListJobsRequest
-	183, // 247: redoubt.admin.v1.AdminService.GetJob:input_type -> redoubt.admin.v1.GetJobRequest
-	184, // 248: redoubt.admin.v1.AdminService.CancelJob:input_type -> redoubt.admin.v1.CancelJobRequest
-	185, // 249: redoubt.admin.v1.AdminService.ListBranches:input_type -> redoubt.admin.v1.ListBranchesRequest
-	186, // 250: redoubt.admin.v1.AdminService.DropBranch:input_type -> redoubt.admin.v1.DropBranchRequest
-	187, // 251: redoubt.admin.v1.AdminService.StreamBranch:input_type -> redoubt.admin.v1.StreamBranchRequest
-	188, // 252: redoubt.admin.v1.AdminService.PauseGroup:input_type -> redoubt.admin.v1.PauseGroupRequest
-	189, // 253: redoubt.admin.v1.AdminService.ResumeGroup:input_type -> redoubt.admin.v1.ResumeGroupRequest
-	190, // 254: redoubt.admin.v1.AdminService.UnprotectGroup:input_type -> redoubt.admin.v1.UnprotectGroupRequest
-	191, // 255: redoubt.admin.v1.AdminService.ProtectGroup:input_type -> redoubt.admin.v1.ProtectGroupRequest
-	192, // 256: redoubt.admin.v1.AdminService.ForgetGroup:input_type -> redoubt.admin.v1.ForgetGroupRequest
-	193, // 257: redoubt.admin.v1.AdminService.RunCheck:input_type -> redoubt.admin.v1.RunCheckRequest
-	194, // 258: redoubt.admin.v1.AdminService.ListChecks:input_type -> redoubt.admin.v1.ListChecksRequest
-	195, // 259: redoubt.admin.v1.AdminService.GrowDisk:input_type -> redoubt.admin.v1.GrowDiskRequest
-	196, // 260: redoubt.admin.v1.AdminService.RemoveDisk:input_type -> redoubt.admin.v1.RemoveDiskRequest
-	197, // 261: redoubt.admin.v1.AdminService.SetMachine:input_type -> redoubt.admin.v1.SetMachineRequest
-	198, // 262: redoubt.admin.v1.AdminService.ListMachines:input_type -> redoubt.admin.v1.ListMachinesRequest
-	199, // 263: redoubt.admin.v1.AdminService.ProtectMachine:input_type -> redoubt.admin.v1.ProtectMachineRequest
-	200, // 264: redoubt.admin.v1.AdminService.CreateGroup:input_type -> redoubt.admin.v1.CreateGroupRequest
-	201, // 265: redoubt.admin.v1.AdminService.ChangeGroup:input_type -> redoubt.admin.v1.ChangeGroupRequest
-	202, // 266: redoubt.admin.v1.AdminService.DeleteGroup:input_type -> redoubt.admin.v1.DeleteGroupRequest
-	203, // 267: redoubt.admin.v1.AdminService.GetConfig:input_type -> redoubt.admin.v1.GetConfigRequest
-	204, // 268: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
-	205, // 269: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
-	206, // 270: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
-	207, // 271: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
-	208, // 272: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
-	209, // 273: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
-	210, // 274: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
-	209, // 275: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
-	209, // 276: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
-	211, // 277: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
-	212, // 278: redoubt.admin.v1.AdminService.GetKeys:input_type -> redoubt.admin.v1.GetKeysRequest
-	213, // 279: redoubt.admin.v1.AdminService.InitKeys:input_type -> redoubt.admin.v1.InitKeysRequest
-	214, // 280: redoubt.admin.v1.AdminService.VerifyRecoveryKey:input_type -> redoubt.admin.v1.VerifyRecoveryKeyRequest
-	215, // 281: redoubt.admin.v1.AdminService.RotateKeys:input_type -> redoubt.admin.v1.RotateKeysRequest
-	216, // 282: redoubt.admin.v1.AdminService.InviteToConsole:input_type -> redoubt.admin.v1.InviteToConsoleRequest
-	217, // 283: redoubt.admin.v1.AdminService.SignOutOfConsole:input_type -> redoubt.admin.v1.SignOutOfConsoleRequest
-	87,  // 284: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
-	89,  // 285: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
-	91,  // 286: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
-	93,  // 287: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
-	218, // 288: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
-	219, // 289: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
-	220, // 290: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
-	221, // 291: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
-	222, // 292: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
-	223, // 293: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
-	224, // 294: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
-	225, // 295: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
-	226, // 296: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
-	227, // 297: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
-	228, // 298: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
-	229, // 299: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
-	230, // 300: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
-	231, // 301: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
-	232, // 302: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
-	233, // 303: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
-	234, // 304: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
-	235, // 305: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
-	236, // 306: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
-	237, // 307: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
-	238, // 308: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
-	239, // 309: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
-	6,   // 310: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
-	36,  // 311: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
-	8,   // 312: redoubt.admin.v1.AdminService.WatchSite:output_type -> redoubt.admin.v1.WatchSiteResponse
-	240, // 313: redoubt.admin.v1.AdminService.GetLagHistory:output_type -> redoubt.admin.v1.GetLagHistoryResponse
-	241, // 314: redoubt.admin.v1.AdminService.GetReport:output_type -> redoubt.admin.v1.GetReportResponse
-	242, // 315: redoubt.admin.v1.AdminService.GetTimeline:output_type -> redoubt.admin.v1.GetTimelineResponse
-	243, // 316: redoubt.admin.v1.AdminService.ListSuspicions:output_type -> redoubt.admin.v1.ListSuspicionsResponse
-	244, // 317: redoubt.admin.v1.AdminService.CloseSuspicion:output_type -> redoubt.admin.v1.CloseSuspicionResponse
-	245, // 318: redoubt.admin.v1.AdminService.ResolvePoint:output_type -> redoubt.admin.v1.ResolvePointResponse
-	246, // 319: redoubt.admin.v1.AdminService.ListFiles:output_type -> redoubt.admin.v1.ListFilesResponse
-	62,  // 320: redoubt.admin.v1.AdminService.ReadFile:output_type -> redoubt.admin.v1.ReadPointResponse
-	247, // 321: redoubt.admin.v1.AdminService.ReadTree:output_type -> redoubt.admin.v1.ReadTreeResponse
-	248, // 322: redoubt.admin.v1.AdminService.ListFileVersions:output_type -> redoubt.admin.v1.ListFileVersionsResponse
-	249, // 323: redoubt.admin.v1.AdminService.ListEvents:output_type -> redoubt.admin.v1.ListEventsResponse
-	250, // 324: redoubt.admin.v1.AdminService.VerifyEvents:output_type -> redoubt.admin.v1.VerifyEventsResponse
-	251, // 325: redoubt.admin.v1.AdminService.AcceptEvents:output_type -> redoubt.admin.v1.AcceptEventsResponse
-	252, // 326: redoubt.admin.v1.AdminService.ForwardEvents:output_type -> redoubt.admin.v1.ForwardEventsResponse
-	253, // 327: redoubt.admin.v1.AdminService.GetEventForwarding:output_type -> redoubt.admin.v1.GetEventForwardingResponse
-	58,  // 328: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
-	96,  // 329: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
-	254, // 330: redoubt.admin.v1.AdminService.StartMachine:output_type -> redoubt.admin.v1.StartMachineResponse
-	255, // 331: redoubt.admin.v1.AdminService.GetPlacement:output_type -> redoubt.admin.v1.GetPlacementResponse
-	256, // 332: redoubt.admin.v1.AdminService.GetScreenshot:output_type -> redoubt.admin.v1.GetScreenshotResponse
-	257, // 333: redoubt.admin.v1.AdminService.MapMachines:output_type -> redoubt.admin.v1.MapMachinesResponse
-	258, // 334: redoubt.admin.v1.AdminService.ListMachineMappings:output_type -> redoubt.admin.v1.ListMachineMappingsResponse
-	259, // 335: redoubt.admin.v1.AdminService.CheckMachines:output_type -> redoubt.admin.v1.CheckMachinesResponse
-	39,  // 336: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
-	260, // 337: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
-	261, // 338: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
-	262, // 339: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
-	43,  // 340: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
-	46,  // 341: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
-	48,  // 342: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
-	263, // 343: redoubt.admin.v1.AdminService.LockRetention:output_type -> redoubt.admin.v1.LockRetentionResponse
-	264, // 344: redoubt.admin.v1.AdminService.UnlockRetention:output_type -> redoubt.admin.v1.UnlockRetentionResponse
-	265, // 345: redoubt.admin.v1.AdminService.GetLockSettings:output_type -> redoubt.admin.v1.LockSettings
-	265, // 346: redoubt.admin.v1.AdminService.SetLockSettings:output_type -> redoubt.admin.v1.LockSettings
-	50,  // 347: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
-	52,  // 348: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
-	54,  // 349: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
-	56,  // 350: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
-	266, // 351: redoubt.admin.v1.AdminService.GetSafeguards:output_type -> redoubt.admin.v1.GetSafeguardsResponse
-	267, // 352: redoubt.admin.v1.AdminService.SetSafeguards:output_type -> redoubt.admin.v1.SetSafeguardsResponse
-	268, // 353: redoubt.admin.v1.AdminService.ListRequests:output_type -> redoubt.admin.v1.ListRequestsResponse
-	269, // 354: redoubt.admin.v1.AdminService.ApproveRequest:output_type -> redoubt.admin.v1.ApproveRequestResponse
-	270, // 355: redoubt.admin.v1.AdminService.CancelRequest:output_type -> redoubt.admin.v1.CancelRequestResponse
-	67,  // 356: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
-	69,  // 357: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
-	71,  // 358: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
-	73,  // 359: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
-	75,  // 360: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
-	77,  // 361: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
-	79,  // 362: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
-	22,  // 363: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
-	62,  // 364: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
-	271, // 365: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
-	272, // 366: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
-	273, // 367: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
-	274, // 368: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
-	275, // 369: redoubt.admin.v1.AdminService.ListAlerts:output_type -> redoubt.admin.v1.ListAlertsResponse
-	276, // 370: redoubt.admin.v1.AdminService.PutAlertChannel:output_type -> redoubt.admin.v1.PutAlertChannelResponse
-	277, // 371: redoubt.admin.v1.AdminService.DeleteAlertChannel:output_type -> redoubt.admin.v1.DeleteAlertChannelResponse
-	278, // 372: redoubt.admin.v1.AdminService.SetAlertTiming:output_type -> redoubt.admin.v1.SetAlertTimingResponse
-	279, // 373: redoubt.admin.v1.AdminService.TestAlerts:output_type -> redoubt.admin.v1.TestAlertsResponse
-	280, // 374: redoubt.admin.v1.AdminService.SetArchive:output_type -> redoubt.admin.v1.SetArchiveResponse
-	281, // 375: redoubt.admin.v1.AdminService.RemoveArchive:output_type -> redoubt.admin.v1.RemoveArchiveResponse
-	282, // 376: redoubt.admin.v1.AdminService.GetArchive:output_type -> redoubt.admin.v1.GetArchiveResponse
-	283, // 377: redoubt.admin.v1.AdminService.ArchivePoint:output_type -> redoubt.admin.v1.ArchivePointResponse
-	284, // 378: redoubt.admin.v1.AdminService.DropSpool:output_type -> redoubt.admin.v1.DropSpoolResponse
-	285, // 379: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
-	286, // 380: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
-	287, // 381: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
-	288, // 382: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
-	81,  // 383: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
-	289, // 384: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
-	83,  // 385: redoubt.admin.v1.AdminService.CheckFailover:output_type -> redoubt.admin.v1.CheckFailoverResponse
-	290, // 386: redoubt.admin.v1.AdminService.Diagnose:output_type -> redoubt.admin.v1.DiagnoseResponse
-	86,  // 387: redoubt.admin.v1.AdminService.CheckReachability:output_type -> redoubt.admin.v1.CheckReachabilityResponse
-	291, // 388: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
-	292, // 389: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
-	293, // 390: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
-	294, // 391: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
-	295, // 392: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
-	296, // 393: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
-	297, // 394: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
-	298, // 395: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
-	299, // 396: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
-	300, // 397: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
-	301, // 398: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
-	302, // 399: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
-	303, // 400: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
-	304, // 401: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
-	305, // 402: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
-	306, // 403: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
-	307, // 404: redoubt.admin.v1.AdminService.ListMachines:output_type -> redoubt.admin.v1.ListMachinesResponse
-	308, // 405: redoubt.admin.v1.AdminService.ProtectMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
-	309, // 406: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
-	310, // 407: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
-	311, // 408: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
-	312, // 409: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
-	313, // 410: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
-	314, // 411: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
-	315, // 412: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
-	316, // 413: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
-	317, // 414: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
-	317, // 415: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
-	317, // 416: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
-	317, // 417: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
-	317, // 418: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
-	318, // 419: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
-	319, // 420: redoubt.admin.v1.AdminService.GetKeys:output_type -> redoubt.admin.v1.GetKeysResponse
-	320, // 421: redoubt.admin.v1.AdminService.InitKeys:output_type -> redoubt.admin.v1.InitKeysResponse
-	321, // 422: redoubt.admin.v1.AdminService.VerifyRecoveryKey:output_type -> redoubt.admin.v1.VerifyRecoveryKeyResponse
-	322, // 423: redoubt.admin.v1.AdminService.RotateKeys:output_type -> redoubt.admin.v1.RotateKeysResponse
-	323, // 424: redoubt.admin.v1.AdminService.InviteToConsole:output_type -> redoubt.admin.v1.InviteToConsoleResponse
-	324, // 425: redoubt.admin.v1.AdminService.SignOutOfConsole:output_type -> redoubt.admin.v1.SignOutOfConsoleResponse
-	88,  // 426: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
-	90,  // 427: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
-	92,  // 428: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
-	94,  // 429: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
-	325, // 430: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
-	326, // 431: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
-	327, // 432: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
-	328, // 433: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
-	329, // 434: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
-	330, // 435: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
-	331, // 436: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
-	332, // 437: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
-	333, // 438: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
-	334, // 439: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
-	335, // 440: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
-	336, // 441: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
-	337, // 442: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
-	338, // 443: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
-	339, // 444: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
-	340, // 445: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
-	341, // 446: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
-	342, // 447: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
-	343, // 448: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
-	344, // 449: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
-	345, // 450: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
-	346, // 451: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
-	310, // [310:452] is the sub-list for method output_type
-	168, // [168:310] is the sub-list for method input_type
-	168, // [168:168] is the sub-list for extension type_name
-	168, // [168:168] is the sub-list for extension extendee
-	0,   // [0:168] is the sub-list for field type_name
+	101, // 165: redoubt.admin.v1.LossReceipt.missing_disks:type_name -> redoubt.admin.v1.LossReceipt.MissingDisksEntry
+	102, // 166: redoubt.admin.v1.LostWrite.time:type_name -> google.protobuf.Timestamp
+	2,   // 167: redoubt.admin.v1.LostWrite.extent:type_name -> redoubt.admin.v1.Extent
+	2,   // 168: redoubt.admin.v1.DiskExtents.extents:type_name -> redoubt.admin.v1.Extent
+	5,   // 169: redoubt.admin.v1.AdminService.GetStatus:input_type -> redoubt.admin.v1.GetStatusRequest
+	35,  // 170: redoubt.admin.v1.AdminService.ListPoints:input_type -> redoubt.admin.v1.ListPointsRequest
+	7,   // 171: redoubt.admin.v1.AdminService.WatchSite:input_type -> redoubt.admin.v1.WatchSiteRequest
+	130, // 172: redoubt.admin.v1.AdminService.GetLagHistory:input_type -> redoubt.admin.v1.GetLagHistoryRequest
+	131, // 173: redoubt.admin.v1.AdminService.GetReport:input_type -> redoubt.admin.v1.GetReportRequest
+	132, // 174: redoubt.admin.v1.AdminService.GetTimeline:input_type -> redoubt.admin.v1.GetTimelineRequest
+	133, // 175: redoubt.admin.v1.AdminService.ListSuspicions:input_type -> redoubt.admin.v1.ListSuspicionsRequest
+	134, // 176: redoubt.admin.v1.AdminService.CloseSuspicion:input_type -> redoubt.admin.v1.CloseSuspicionRequest
+	135, // 177: redoubt.admin.v1.AdminService.ResolvePoint:input_type -> redoubt.admin.v1.ResolvePointRequest
+	136, // 178: redoubt.admin.v1.AdminService.ListFiles:input_type -> redoubt.admin.v1.ListFilesRequest
+	137, // 179: redoubt.admin.v1.AdminService.ReadFile:input_type -> redoubt.admin.v1.ReadFileRequest
+	138, // 180: redoubt.admin.v1.AdminService.ReadTree:input_type -> redoubt.admin.v1.ReadTreeRequest
+	139, // 181: redoubt.admin.v1.AdminService.ListFileVersions:input_type -> redoubt.admin.v1.ListFileVersionsRequest
+	140, // 182: redoubt.admin.v1.AdminService.ListEvents:input_type -> redoubt.admin.v1.ListEventsRequest
+	141, // 183: redoubt.admin.v1.AdminService.VerifyEvents:input_type -> redoubt.admin.v1.VerifyEventsRequest
+	142, // 184: redoubt.admin.v1.AdminService.AcceptEvents:input_type -> redoubt.admin.v1.AcceptEventsRequest
+	143, // 185: redoubt.admin.v1.AdminService.ForwardEvents:input_type -> redoubt.admin.v1.ForwardEventsRequest
+	144, // 186: redoubt.admin.v1.AdminService.GetEventForwarding:input_type -> redoubt.admin.v1.GetEventForwardingRequest
+	57,  // 187: redoubt.admin.v1.AdminService.ListExports:input_type -> redoubt.admin.v1.ListExportsRequest
+	95,  // 188: redoubt.admin.v1.AdminService.GetLossReceipt:input_type -> redoubt.admin.v1.GetLossReceiptRequest
+	145, // 189: redoubt.admin.v1.AdminService.StartMachine:input_type -> redoubt.admin.v1.StartMachineRequest
+	146, // 190: redoubt.admin.v1.AdminService.GetPlacement:input_type -> redoubt.admin.v1.GetPlacementRequest
+	147, // 191: redoubt.admin.v1.AdminService.GetScreenshot:input_type -> redoubt.admin.v1.GetScreenshotRequest
+	148, // 192: redoubt.admin.v1.AdminService.MapMachines:input_type -> redoubt.admin.v1.MapMachinesRequest
+	149, // 193: redoubt.admin.v1.AdminService.ListMachineMappings:input_type -> redoubt.admin.v1.ListMachineMappingsRequest
+	150, // 194: redoubt.admin.v1.AdminService.CheckMachines:input_type -> redoubt.admin.v1.CheckMachinesRequest
+	38,  // 195: redoubt.admin.v1.AdminService.AddBookmark:input_type -> redoubt.admin.v1.AddBookmarkRequest
+	151, // 196: redoubt.admin.v1.AdminService.AddBookmarkSet:input_type -> redoubt.admin.v1.AddBookmarkSetRequest
+	152, // 197: redoubt.admin.v1.AdminService.Barrier:input_type -> redoubt.admin.v1.BarrierRequest
+	153, // 198: redoubt.admin.v1.AdminService.ListBookmarks:input_type -> redoubt.admin.v1.ListBookmarksRequest
+	42,  // 199: redoubt.admin.v1.AdminService.GetRetention:input_type -> redoubt.admin.v1.GetRetentionRequest
+	44,  // 200: redoubt.admin.v1.AdminService.PlanRetention:input_type -> redoubt.admin.v1.PlanRetentionRequest
+	47,  // 201: redoubt.admin.v1.AdminService.SetRetention:input_type -> redoubt.admin.v1.SetRetentionRequest
+	154, // 202: redoubt.admin.v1.AdminService.LockRetention:input_type -> redoubt.admin.v1.LockRetentionRequest
+	155, // 203: redoubt.admin.v1.AdminService.UnlockRetention:input_type -> redoubt.admin.v1.UnlockRetentionRequest
+	156, // 204: redoubt.admin.v1.AdminService.GetLockSettings:input_type -> redoubt.admin.v1.GetLockSettingsRequest
+	157, // 205: redoubt.admin.v1.AdminService.SetLockSettings:input_type -> redoubt.admin.v1.SetLockSettingsRequest
+	49,  // 206: redoubt.admin.v1.AdminService.PinPoint:input_type -> redoubt.admin.v1.PinPointRequest
+	51,  // 207: redoubt.admin.v1.AdminService.UnpinPoint:input_type -> redoubt.admin.v1.UnpinPointRequest
+	53,  // 208: redoubt.admin.v1.AdminService.HoldPoint:input_type -> redoubt.admin.v1.HoldPointRequest
+	55,  // 209: redoubt.admin.v1.AdminService.ConfirmClock:input_type -> redoubt.admin.v1.ConfirmClockRequest
+	158, // 210: redoubt.admin.v1.AdminService.GetSafeguards:input_type -> redoubt.admin.v1.GetSafeguardsRequest
+	159, // 211: redoubt.admin.v1.AdminService.SetSafeguards:input_type -> redoubt.admin.v1.SetSafeguardsRequest
+	160, // 212: redoubt.admin.v1.AdminService.ListRequests:input_type -> redoubt.admin.v1.ListRequestsRequest
+	161, // 213: redoubt.admin.v1.AdminService.ApproveRequest:input_type -> redoubt.admin.v1.ApproveRequestRequest
+	162, // 214: redoubt.admin.v1.AdminService.CancelRequest:input_type -> redoubt.admin.v1.CancelRequestRequest
+	66,  // 215: redoubt.admin.v1.AdminService.TestFailover:input_type -> redoubt.admin.v1.TestFailoverRequest
+	68,  // 216: redoubt.admin.v1.AdminService.CleanupTest:input_type -> redoubt.admin.v1.CleanupTestRequest
+	70,  // 217: redoubt.admin.v1.AdminService.UnplannedFailover:input_type -> redoubt.admin.v1.UnplannedFailoverRequest
+	72,  // 218: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:input_type -> redoubt.admin.v1.ChangeRecoveryPointRequest
+	74,  // 219: redoubt.admin.v1.AdminService.CommitFailover:input_type -> redoubt.admin.v1.CommitFailoverRequest
+	76,  // 220: redoubt.admin.v1.AdminService.CancelFailover:input_type -> redoubt.admin.v1.CancelFailoverRequest
+	78,  // 221: redoubt.admin.v1.AdminService.ReverseReplicate:input_type -> redoubt.admin.v1.ReverseReplicateRequest
+	21,  // 222: redoubt.admin.v1.AdminService.Scrub:input_type -> redoubt.admin.v1.ScrubRequest
+	61,  // 223: redoubt.admin.v1.AdminService.ReadPoint:input_type -> redoubt.admin.v1.ReadPointRequest
+	163, // 224: redoubt.admin.v1.AdminService.Resynchronise:input_type -> redoubt.admin.v1.ResynchroniseRequest
+	164, // 225: redoubt.admin.v1.AdminService.SetLink:input_type -> redoubt.admin.v1.SetLinkRequest
+	165, // 226: redoubt.admin.v1.AdminService.DeleteLink:input_type -> redoubt.admin.v1.DeleteLinkRequest
+	166, // 227: redoubt.admin.v1.AdminService.ListLinks:input_type -> redoubt.admin.v1.ListLinksRequest
+	167, // 228: redoubt.admin.v1.AdminService.ListAlerts:input_type -> redoubt.admin.v1.ListAlertsRequest
+	168, // 229: redoubt.admin.v1.AdminService.PutAlertChannel:input_type -> redoubt.admin.v1.PutAlertChannelRequest
+	169, // 230: redoubt.admin.v1.AdminService.DeleteAlertChannel:input_type -> redoubt.admin.v1.DeleteAlertChannelRequest
+	170, // 231: redoubt.admin.v1.AdminService.SetAlertTiming:input_type -> redoubt.admin.v1.SetAlertTimingRequest
+	171, // 232: redoubt.admin.v1.AdminService.TestAlerts:input_type -> redoubt.admin.v1.TestAlertsRequest
+	172, // 233: redoubt.admin.v1.AdminService.SetArchive:input_type -> redoubt.admin.v1.SetArchiveRequest
+	173, // 234: redoubt.admin.v1.AdminService.RemoveArchive:input_type -> redoubt.admin.v1.RemoveArchiveRequest
+	174, // 235: redoubt.admin.v1.AdminService.GetArchive:input_type -> redoubt.admin.v1.GetArchiveRequest
+	175, // 236: redoubt.admin.v1.AdminService.ArchivePoint:input_type -> redoubt.admin.v1.ArchivePointRequest
+	176, // 237: redoubt.admin.v1.AdminService.DropSpool:input_type -> redoubt.admin.v1.DropSpoolRequest
+	177, // 238: redoubt.admin.v1.AdminService.ExportSeed:input_type -> redoubt.admin.v1.ExportSeedRequest
+	178, // 239: redoubt.admin.v1.AdminService.ImportSeed:input_type -> redoubt.admin.v1.ImportSeedRequest
+	179, // 240: redoubt.admin.v1.AdminService.Verify:input_type -> redoubt.admin.v1.VerifyRequest
+	180, // 241: redoubt.admin.v1.AdminService.GetVerify:input_type -> redoubt.admin.v1.GetVerifyRequest
+	80,  // 242: redoubt.admin.v1.AdminService.Failback:input_type -> redoubt.admin.v1.FailbackRequest
+	181, // 243: redoubt.admin.v1.AdminService.PlannedFailover:input_type -> redoubt.admin.v1.PlannedFailoverRequest
+	82,  // 244: redoubt.admin.v1.AdminService.CheckFailover:input_type -> redoubt.admin.v1.CheckFailoverRequest
+	182, // 245: redoubt.admin.v1.AdminService.Diagnose:input_type -> redoubt.admin.v1.DiagnoseRequest
+	85,  // 246: redoubt.admin.v1.AdminService.CheckReachability:input_type -> redoubt.admin.v1.CheckReachabilityRequest
+	183, // 247: redoubt.admin.v1.AdminService.ListJobs:input_type -> redoubt.admin.v1.ListJobsRequest
+	184, // 248: redoubt.admin.v1.AdminService.GetJob:input_type -> redoubt.admin.v1.GetJobRequest
+	185, // 249: redoubt.admin.v1.AdminService.CancelJob:input_type -> redoubt.admin.v1.CancelJobRequest
+	186, // 250: redoubt.admin.v1.AdminService.ListBranches:input_type -> redoubt.admin.v1.ListBranchesRequest
+	187, // 251: redoubt.admin.v1.AdminService.DropBranch:input_type -> redoubt.admin.v1.DropBranchRequest
+	188, // 252: redoubt.admin.v1.AdminService.StreamBranch:input_type -> redoubt.admin.v1.StreamBranchRequest
+	189, // 253: redoubt.admin.v1.AdminService.PauseGroup:input_type -> redoubt.admin.v1.PauseGroupRequest
+	190, // 254: redoubt.admin.v1.AdminService.ResumeGroup:input_type -> redoubt.admin.v1.ResumeGroupRequest
+	191, // 255: redoubt.admin.v1.AdminService.UnprotectGroup:input_type -> redoubt.admin.v1.UnprotectGroupRequest
+	192, // 256: redoubt.admin.v1.AdminService.ProtectGroup:input_type -> redoubt.admin.v1.ProtectGroupRequest
+	193, // 257: redoubt.admin.v1.AdminService.ForgetGroup:input_type -> redoubt.admin.v1.ForgetGroupRequest
+	194, // 258: redoubt.admin.v1.AdminService.RunCheck:input_type -> redoubt.admin.v1.RunCheckRequest
+	195, // 259: redoubt.admin.v1.AdminService.ListChecks:input_type -> redoubt.admin.v1.ListChecksRequest
+	196, // 260: redoubt.admin.v1.AdminService.GrowDisk:input_type -> redoubt.admin.v1.GrowDiskRequest
+	197, // 261: redoubt.admin.v1.AdminService.RemoveDisk:input_type -> redoubt.admin.v1.RemoveDiskRequest
+	198, // 262: redoubt.admin.v1.AdminService.SetMachine:input_type -> redoubt.admin.v1.SetMachineRequest
+	199, // 263: redoubt.admin.v1.AdminService.ListMachines:input_type -> redoubt.admin.v1.ListMachinesRequest
+	200, // 264: redoubt.admin.v1.AdminService.ProtectMachine:input_type -> redoubt.admin.v1.ProtectMachineRequest
+	201, // 265: redoubt.admin.v1.AdminService.CreateGroup:input_type -> redoubt.admin.v1.CreateGroupRequest
+	202, // 266: redoubt.admin.v1.AdminService.ChangeGroup:input_type -> redoubt.admin.v1.ChangeGroupRequest
+	203, // 267: redoubt.admin.v1.AdminService.DeleteGroup:input_type -> redoubt.admin.v1.DeleteGroupRequest
+	204, // 268: redoubt.admin.v1.AdminService.GetConfig:input_type -> redoubt.admin.v1.GetConfigRequest
+	205, // 269: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
+	206, // 270: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
+	207, // 271: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
+	208, // 272: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
+	209, // 273: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
+	210, // 274: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
+	211, // 275: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
+	210, // 276: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
+	210, // 277: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
+	212, // 278: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
+	213, // 279: redoubt.admin.v1.AdminService.GetKeys:input_type -> redoubt.admin.v1.GetKeysRequest
+	214, // 280: redoubt.admin.v1.AdminService.InitKeys:input_type -> redoubt.admin.v1.InitKeysRequest
+	215, // 281: redoubt.admin.v1.AdminService.VerifyRecoveryKey:input_type -> redoubt.admin.v1.VerifyRecoveryKeyRequest
+	216, // 282: redoubt.admin.v1.AdminService.RotateKeys:input_type -> redoubt.admin.v1.RotateKeysRequest
+	217, // 283: redoubt.admin.v1.AdminService.InviteToConsole:input_type -> redoubt.admin.v1.InviteToConsoleRequest
+	218, // 284: redoubt.admin.v1.AdminService.SignOutOfConsole:input_type -> redoubt.admin.v1.SignOutOfConsoleRequest
+	87,  // 285: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
+	89,  // 286: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
+	91,  // 287: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
+	93,  // 288: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
+	219, // 289: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
+	220, // 290: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
+	221, // 291: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
+	222, // 292: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
+	223, // 293: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
+	224, // 294: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
+	225, // 295: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
+	226, // 296: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
+	227, // 297: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
+	228, // 298: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
+	229, // 299: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
+	230, // 300: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
+	231, // 301: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
+	232, // 302: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
+	233, // 303: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
+	234, // 304: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
+	235, // 305: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
+	236, // 306: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
+	237, // 307: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
+	238, // 308: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
+	239, // 309: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
+	240, // 310: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
+	6,   // 311: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
+	36,  // 312: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
+	8,   // 313: redoubt.admin.v1.AdminService.WatchSite:output_type -> redoubt.admin.v1.WatchSiteResponse
+	241, // 314: redoubt.admin.v1.AdminService.GetLagHistory:output_type -> redoubt.admin.v1.GetLagHistoryResponse
+	242, // 315: redoubt.admin.v1.AdminService.GetReport:output_type -> redoubt.admin.v1.GetReportResponse
+	243, // 316: redoubt.admin.v1.AdminService.GetTimeline:output_type -> redoubt.admin.v1.GetTimelineResponse
+	244, // 317: redoubt.admin.v1.AdminService.ListSuspicions:output_type -> redoubt.admin.v1.ListSuspicionsResponse
+	245, // 318: redoubt.admin.v1.AdminService.CloseSuspicion:output_type -> redoubt.admin.v1.CloseSuspicionResponse
+	246, // 319: redoubt.admin.v1.AdminService.ResolvePoint:output_type -> redoubt.admin.v1.ResolvePointResponse
+	247, // 320: redoubt.admin.v1.AdminService.ListFiles:output_type -> redoubt.admin.v1.ListFilesResponse
+	62,  // 321: redoubt.admin.v1.AdminService.ReadFile:output_type -> redoubt.admin.v1.ReadPointResponse
+	248, // 322: redoubt.admin.v1.AdminService.ReadTree:output_type -> redoubt.admin.v1.ReadTreeResponse
+	249, // 323: redoubt.admin.v1.AdminService.ListFileVersions:output_type -> redoubt.admin.v1.ListFileVersionsResponse
+	250, // 324: redoubt.admin.v1.AdminService.ListEvents:output_type -> redoubt.admin.v1.ListEventsResponse
+	251, // 325: redoubt.admin.v1.AdminService.VerifyEvents:output_type -> redoubt.admin.v1.VerifyEventsResponse
+	252, // 326: redoubt.admin.v1.AdminService.AcceptEvents:output_type -> redoubt.admin.v1.AcceptEventsResponse
+	253, // 327: redoubt.admin.v1.AdminService.ForwardEvents:output_type -> redoubt.admin.v1.ForwardEventsResponse
+	254, // 328: redoubt.admin.v1.AdminService.GetEventForwarding:output_type -> redoubt.admin.v1.GetEventForwardingResponse
+	58,  // 329: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
+	96,  // 330: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
+	255, // 331: redoubt.admin.v1.AdminService.StartMachine:output_type -> redoubt.admin.v1.StartMachineResponse
+	256, // 332: redoubt.admin.v1.AdminService.GetPlacement:output_type -> redoubt.admin.v1.GetPlacementResponse
+	257, // 333: redoubt.admin.v1.AdminService.GetScreenshot:output_type -> redoubt.admin.v1.GetScreenshotResponse
+	258, // 334: redoubt.admin.v1.AdminService.MapMachines:output_type -> redoubt.admin.v1.MapMachinesResponse
+	259, // 335: redoubt.admin.v1.AdminService.ListMachineMappings:output_type -> redoubt.admin.v1.ListMachineMappingsResponse
+	260, // 336: redoubt.admin.v1.AdminService.CheckMachines:output_type -> redoubt.admin.v1.CheckMachinesResponse
+	39,  // 337: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
+	261, // 338: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
+	262, // 339: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
+	263, // 340: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
+	43,  // 341: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
+	46,  // 342: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
+	48,  // 343: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
+	264, // 344: redoubt.admin.v1.AdminService.LockRetention:output_type -> redoubt.admin.v1.LockRetentionResponse
+	265, // 345: redoubt.admin.v1.AdminService.UnlockRetention:output_type -> redoubt.admin.v1.UnlockRetentionResponse
+	266, // 346: redoubt.admin.v1.AdminService.GetLockSettings:output_type -> redoubt.admin.v1.LockSettings
+	266, // 347: redoubt.admin.v1.AdminService.SetLockSettings:output_type -> redoubt.admin.v1.LockSettings
+	50,  // 348: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
+	52,  // 349: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
+	54,  // 350: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
+	56,  // 351: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
+	267, // 352: redoubt.admin.v1.AdminService.GetSafeguards:output_type -> redoubt.admin.v1.GetSafeguardsResponse
+	268, // 353: redoubt.admin.v1.AdminService.SetSafeguards:output_type -> redoubt.admin.v1.SetSafeguardsResponse
+	269, // 354: redoubt.admin.v1.AdminService.ListRequests:output_type -> redoubt.admin.v1.ListRequestsResponse
+	270, // 355: redoubt.admin.v1.AdminService.ApproveRequest:output_type -> redoubt.admin.v1.ApproveRequestResponse
+	271, // 356: redoubt.admin.v1.AdminService.CancelRequest:output_type -> redoubt.admin.v1.CancelRequestResponse
+	67,  // 357: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
+	69,  // 358: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
+	71,  // 359: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
+	73,  // 360: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
+	75,  // 361: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
+	77,  // 362: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
+	79,  // 363: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
+	22,  // 364: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
+	62,  // 365: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
+	272, // 366: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
+	273, // 367: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
+	274, // 368: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
+	275, // 369: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
+	276, // 370: redoubt.admin.v1.AdminService.ListAlerts:output_type -> redoubt.admin.v1.ListAlertsResponse
+	277, // 371: redoubt.admin.v1.AdminService.PutAlertChannel:output_type -> redoubt.admin.v1.PutAlertChannelResponse
+	278, // 372: redoubt.admin.v1.AdminService.DeleteAlertChannel:output_type -> redoubt.admin.v1.DeleteAlertChannelResponse
+	279, // 373: redoubt.admin.v1.AdminService.SetAlertTiming:output_type -> redoubt.admin.v1.SetAlertTimingResponse
+	280, // 374: redoubt.admin.v1.AdminService.TestAlerts:output_type -> redoubt.admin.v1.TestAlertsResponse
+	281, // 375: redoubt.admin.v1.AdminService.SetArchive:output_type -> redoubt.admin.v1.SetArchiveResponse
+	282, // 376: redoubt.admin.v1.AdminService.RemoveArchive:output_type -> redoubt.admin.v1.RemoveArchiveResponse
+	283, // 377: redoubt.admin.v1.AdminService.GetArchive:output_type -> redoubt.admin.v1.GetArchiveResponse
+	284, // 378: redoubt.admin.v1.AdminService.ArchivePoint:output_type -> redoubt.admin.v1.ArchivePointResponse
+	285, // 379: redoubt.admin.v1.AdminService.DropSpool:output_type -> redoubt.admin.v1.DropSpoolResponse
+	286, // 380: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
+	287, // 381: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
+	288, // 382: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
+	289, // 383: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
+	81,  // 384: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
+	290, // 385: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
+	83,  // 386: redoubt.admin.v1.AdminService.CheckFailover:output_type -> redoubt.admin.v1.CheckFailoverResponse
+	291, // 387: redoubt.admin.v1.AdminService.Diagnose:output_type -> redoubt.admin.v1.DiagnoseResponse
+	86,  // 388: redoubt.admin.v1.AdminService.CheckReachability:output_type -> redoubt.admin.v1.CheckReachabilityResponse
+	292, // 389: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
+	293, // 390: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
+	294, // 391: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
+	295, // 392: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
+	296, // 393: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
+	297, // 394: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
+	298, // 395: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
+	299, // 396: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
+	300, // 397: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
+	301, // 398: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
+	302, // 399: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
+	303, // 400: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
+	304, // 401: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
+	305, // 402: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
+	306, // 403: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
+	307, // 404: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
+	308, // 405: redoubt.admin.v1.AdminService.ListMachines:output_type -> redoubt.admin.v1.ListMachinesResponse
+	309, // 406: redoubt.admin.v1.AdminService.ProtectMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
+	310, // 407: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
+	311, // 408: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
+	312, // 409: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
+	313, // 410: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
+	314, // 411: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
+	315, // 412: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
+	316, // 413: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
+	317, // 414: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
+	318, // 415: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
+	318, // 416: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
+	318, // 417: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
+	318, // 418: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
+	318, // 419: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
+	319, // 420: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
+	320, // 421: redoubt.admin.v1.AdminService.GetKeys:output_type -> redoubt.admin.v1.GetKeysResponse
+	321, // 422: redoubt.admin.v1.AdminService.InitKeys:output_type -> redoubt.admin.v1.InitKeysResponse
+	322, // 423: redoubt.admin.v1.AdminService.VerifyRecoveryKey:output_type -> redoubt.admin.v1.VerifyRecoveryKeyResponse
+	323, // 424: redoubt.admin.v1.AdminService.RotateKeys:output_type -> redoubt.admin.v1.RotateKeysResponse
+	324, // 425: redoubt.admin.v1.AdminService.InviteToConsole:output_type -> redoubt.admin.v1.InviteToConsoleResponse
+	325, // 426: redoubt.admin.v1.AdminService.SignOutOfConsole:output_type -> redoubt.admin.v1.SignOutOfConsoleResponse
+	88,  // 427: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
+	90,  // 428: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
+	92,  // 429: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
+	94,  // 430: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
+	326, // 431: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
+	327, // 432: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
+	328, // 433: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
+	329, // 434: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
+	330, // 435: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
+	331, // 436: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
+	332, // 437: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
+	333, // 438: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
+	334, // 439: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
+	335, // 440: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
+	336, // 441: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
+	337, // 442: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
+	338, // 443: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
+	339, // 444: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
+	340, // 445: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
+	341, // 446: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
+	342, // 447: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
+	343, // 448: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
+	344, // 449: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
+	345, // 450: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
+	346, // 451: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
+	347, // 452: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
+	311, // [311:453] is the sub-list for method output_type
+	169, // [169:311] is the sub-list for method input_type
+	169, // [169:169] is the sub-list for extension type_name
+	169, // [169:169] is the sub-list for extension extendee
+	0,   // [0:169] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_admin_proto_init() }
@@ -10145,7 +10161,7 @@ func file_admin_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_admin_v1_admin_proto_rawDesc), len(file_admin_v1_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   101,
+			NumMessages:   102,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -134,7 +134,8 @@ type Branch struct {
 	FirstTime     *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=first_time,json=firstTime,proto3" json:"first_time,omitempty"`
 	LastTime      *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=last_time,json=lastTime,proto3" json:"last_time,omitempty"`
 	Disks         []*BranchDisk          `protobuf:"bytes,10,rep,name=disks,proto3" json:"disks,omitempty"`
-	Base          *BranchBase            `protobuf:"bytes,11,opt,name=base,proto3" json:"base,omitempty"` // absent if unknown
+	Base          *BranchBase            `protobuf:"bytes,11,opt,name=base,proto3" json:"base,omitempty"`                                                                                                       // absent if unknown
+	HostDisks     map[uint32]string      `protobuf:"bytes,12,rep,name=host_disks,json=hostDisks,proto3" json:"host_disks,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // the names of the host's disks, by number, when it saved the branch; empty if unknown
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -242,6 +243,13 @@ func (x *Branch) GetDisks() []*BranchDisk {
 func (x *Branch) GetBase() *BranchBase {
 	if x != nil {
 		return x.Base
+	}
+	return nil
+}
+
+func (x *Branch) GetHostDisks() map[uint32]string {
+	if x != nil {
+		return x.HostDisks
 	}
 	return nil
 }
@@ -686,7 +694,7 @@ const file_admin_v1_branch_proto_rawDesc = "" +
 	"\x05group\x18\x01 \x01(\tR\x05group\"o\n" +
 	"\x14ListBranchesResponse\x124\n" +
 	"\bbranches\x18\x01 \x03(\v2\x18.redoubt.admin.v1.BranchR\bbranches\x12!\n" +
-	"\fsource_error\x18\x02 \x01(\tR\vsourceError\"\x89\x03\n" +
+	"\fsource_error\x18\x02 \x01(\tR\vsourceError\"\x8f\x04\n" +
 	"\x06Branch\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x17\n" +
 	"\akept_by\x18\x02 \x01(\tR\x06keptBy\x12\x14\n" +
@@ -700,7 +708,12 @@ const file_admin_v1_branch_proto_rawDesc = "" +
 	"\tlast_time\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\blastTime\x122\n" +
 	"\x05disks\x18\n" +
 	" \x03(\v2\x1c.redoubt.admin.v1.BranchDiskR\x05disks\x120\n" +
-	"\x04base\x18\v \x01(\v2\x1c.redoubt.admin.v1.BranchBaseR\x04base\"D\n" +
+	"\x04base\x18\v \x01(\v2\x1c.redoubt.admin.v1.BranchBaseR\x04base\x12F\n" +
+	"\n" +
+	"host_disks\x18\f \x03(\v2'.redoubt.admin.v1.Branch.HostDisksEntryR\thostDisks\x1a<\n" +
+	"\x0eHostDisksEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"D\n" +
 	"\n" +
 	"BranchBase\x12\x10\n" +
 	"\x03lsn\x18\x01 \x01(\x04R\x03lsn\x12\x12\n" +
@@ -745,7 +758,7 @@ func file_admin_v1_branch_proto_rawDescGZIP() []byte {
 	return file_admin_v1_branch_proto_rawDescData
 }
 
-var file_admin_v1_branch_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_admin_v1_branch_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_admin_v1_branch_proto_goTypes = []any{
 	(*ListBranchesRequest)(nil),   // 0: redoubt.admin.v1.ListBranchesRequest
 	(*ListBranchesResponse)(nil),  // 1: redoubt.admin.v1.ListBranchesResponse
@@ -757,23 +770,25 @@ var file_admin_v1_branch_proto_goTypes = []any{
 	(*StreamBranchRequest)(nil),   // 7: redoubt.admin.v1.StreamBranchRequest
 	(*StreamBranchResponse)(nil),  // 8: redoubt.admin.v1.StreamBranchResponse
 	(*BranchWrite)(nil),           // 9: redoubt.admin.v1.BranchWrite
-	(*timestamppb.Timestamp)(nil), // 10: google.protobuf.Timestamp
-	(*HeldRequest)(nil),           // 11: redoubt.admin.v1.HeldRequest
+	nil,                           // 10: redoubt.admin.v1.Branch.HostDisksEntry
+	(*timestamppb.Timestamp)(nil), // 11: google.protobuf.Timestamp
+	(*HeldRequest)(nil),           // 12: redoubt.admin.v1.HeldRequest
 }
 var file_admin_v1_branch_proto_depIdxs = []int32{
 	2,  // 0: redoubt.admin.v1.ListBranchesResponse.branches:type_name -> redoubt.admin.v1.Branch
-	10, // 1: redoubt.admin.v1.Branch.first_time:type_name -> google.protobuf.Timestamp
-	10, // 2: redoubt.admin.v1.Branch.last_time:type_name -> google.protobuf.Timestamp
+	11, // 1: redoubt.admin.v1.Branch.first_time:type_name -> google.protobuf.Timestamp
+	11, // 2: redoubt.admin.v1.Branch.last_time:type_name -> google.protobuf.Timestamp
 	4,  // 3: redoubt.admin.v1.Branch.disks:type_name -> redoubt.admin.v1.BranchDisk
 	3,  // 4: redoubt.admin.v1.Branch.base:type_name -> redoubt.admin.v1.BranchBase
-	2,  // 5: redoubt.admin.v1.DropBranchResponse.dropped:type_name -> redoubt.admin.v1.Branch
-	11, // 6: redoubt.admin.v1.DropBranchResponse.held:type_name -> redoubt.admin.v1.HeldRequest
-	9,  // 7: redoubt.admin.v1.StreamBranchResponse.writes:type_name -> redoubt.admin.v1.BranchWrite
-	8,  // [8:8] is the sub-list for method output_type
-	8,  // [8:8] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	10, // 5: redoubt.admin.v1.Branch.host_disks:type_name -> redoubt.admin.v1.Branch.HostDisksEntry
+	2,  // 6: redoubt.admin.v1.DropBranchResponse.dropped:type_name -> redoubt.admin.v1.Branch
+	12, // 7: redoubt.admin.v1.DropBranchResponse.held:type_name -> redoubt.admin.v1.HeldRequest
+	9,  // 8: redoubt.admin.v1.StreamBranchResponse.writes:type_name -> redoubt.admin.v1.BranchWrite
+	9,  // [9:9] is the sub-list for method output_type
+	9,  // [9:9] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_branch_proto_init() }
@@ -788,7 +803,7 @@ func file_admin_v1_branch_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_admin_v1_branch_proto_rawDesc), len(file_admin_v1_branch_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   10,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

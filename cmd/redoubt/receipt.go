@@ -3,6 +3,9 @@ package main
 import (
 	"fmt"
 	"io"
+	"maps"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -50,6 +53,8 @@ func printReceipt(w io.Writer, r *adminv1.LossReceipt) {
 	complete := "yes: all lost writes were counted from the old host's journal"
 	last := join(position(r.GetOldHead()), stamp(r.GetOldHeadTime()))
 	switch {
+	case r.GetComplete() && len(r.GetMissingDisks()) > 0:
+		complete = "yes, except for earlier writes to the missing disks"
 	case r.GetComplete():
 	case r.GetSnapshotCapture():
 		last = "unknown"
@@ -64,6 +69,7 @@ func printReceipt(w io.Writer, r *adminv1.LossReceipt) {
 		"last write on the host", last,
 		unknownSince(r.GetSnapshotCapture()), stamp(r.GetUnknownSince()),
 		"lost", lost(r),
+		"disks missing entirely", strings.Join(slices.Sorted(maps.Values(r.GetMissingDisks())), ", "),
 		"from", stamp(r.GetFirstTime()),
 		"to", stamp(r.GetLastTime()),
 		"saved as a branch in", r.GetBranch(),
@@ -98,7 +104,9 @@ func printReceipt(w io.Writer, r *adminv1.LossReceipt) {
 		}
 		t.flush()
 	}
-	if r.GetTruncated() {
+	if r.GetTruncated() && len(r.GetWrites()) == 0 {
+		fmt.Fprintln(w, "the lost writes cannot be listed now: the host is unreachable, or their recovery points are unavailable")
+	} else if r.GetTruncated() {
 		fmt.Fprintf(w, "… and %d more; raise --max to list them\n", r.GetRecords()-uint64(len(r.GetWrites())))
 	}
 }

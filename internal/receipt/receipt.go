@@ -10,6 +10,7 @@ import (
 	"cmp"
 	"context"
 	"log/slog"
+	"maps"
 	"slices"
 	"time"
 
@@ -60,7 +61,7 @@ func AtHost(g *source.Group, maxWrites uint32) (*adminv1.GetLossReceiptResponse,
 	out := &adminv1.LossReceipt{
 		Group: string(st.ID), Complete: !r.Bound, Fork: admin.FromPosition(r.Fork), OldHead: admin.FromPosition(r.Head),
 		Records: r.Records, Bytes: r.Bytes, Branch: st.Role.Branch, Truncated: r.Truncated || len(r.Writes) > limit,
-		KeptElsewhere: r.KeptElsewhere, GivenUp: r.GivenUp, SnapshotCapture: g.Captured(),
+		KeptElsewhere: r.KeptElsewhere, GivenUp: r.GivenUp, SnapshotCapture: g.Captured(), MissingDisks: DiskNames(r.Joining),
 	}
 	if r.Records > 0 {
 		out.FirstTime, out.LastTime, out.OldHeadTime = admin.FromNanos(r.First.UnixNano()), admin.FromNanos(r.Last.UnixNano()), admin.FromNanos(r.Last.UnixNano())
@@ -135,14 +136,17 @@ func oldHeadTime(g catalog.Group, head uint64) *timestamppb.Timestamp {
 func (s Site) listLost(ctx context.Context, g catalog.Group, out *adminv1.LossReceipt, limit int) error {
 	c := s.Catalog
 	l := lossList{out: out, limit: limit, disks: c.DisksEver(g.ID), leaves: map[redoubt.LSN]redoubt.DiskID{}}
-	atHost, err := s.hostReceipt(ctx, g, limit)
-	if err != nil {
-		return err
-	}
 	old := redoubt.Position{Epoch: redoubt.Epoch(out.OldHead.Epoch)}
 	old.LSN, _ = c.Head(g.ID, old.Epoch)
 	until := old.LSN
 	stored := uint64(max(until, g.Promoted.LSN) - g.Promoted.LSN) // lost records that this site has
+	atHost, err := s.hostReceipt(ctx, g, limit)
+	out.MissingDisks = s.missingDisks(g, old, atHost)
+	if err != nil {
+		// The totals that the host reported omit the stored writes that it had trimmed from its journal.
+		out.Complete = out.Complete && stored == 0 && !s.hasUncountedWrites(g, old, until)
+		return err
+	}
 	if atHost != nil && !atHost.Complete {
 		if atHost.GivenUp > 0 || !atHost.SnapshotCapture { // a replica does not know how much of what it has trimmed was stored
 			atHost.KeptElsewhere = min(atHost.GivenUp, stored)
@@ -183,6 +187,25 @@ func (s Site) listLost(ctx context.Context, g catalog.Group, out *adminv1.LossRe
 		out.Records = max(out.Records+out.GivenUp, r.Writes) - out.GivenUp
 	}
 	return nil
+}
+
+// missingDisks returns the disks that the host had, or was adding, and that the failover's point lacks.
+func (s Site) missingDisks(g catalog.Group, oldHead redoubt.Position, atHost *adminv1.LossReceipt) map[uint32]string {
+	missing := DiskNames(s.Catalog.DisksAt(g.ID, oldHead))
+	maps.Copy(missing, atHost.GetMissingDisks())
+	for _, d := range s.Catalog.DisksAt(g.ID, g.Promoted) {
+		delete(missing, uint32(d.ID))
+	}
+	return missing
+}
+
+// DiskNames returns the disks' names by their numbers, as the RPC lists them.
+func DiskNames(disks []redoubt.Disk) map[uint32]string {
+	names := map[uint32]string{}
+	for _, d := range disks {
+		names[uint32(d.ID)] = d.Name
+	}
+	return names
 }
 
 // hasUncountedWrites reports whether some writes between the failover's point and oldHead reached

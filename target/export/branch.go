@@ -20,6 +20,8 @@ type Tail struct {
 	After redoubt.Position // the point
 	Head  redoubt.LSN      // of the last write
 	Base  ship.Fingerprint // of the point when the writes were saved; zero if unknown
+	// HostDisks has the names of the old primary's disks by their numbers. It is empty if they are unknown.
+	HostDisks map[uint32]string
 	// Read calls fn with all writes behind After, in order.
 	Read func(ctx context.Context, fn func([]redoubt.Write) error) error
 }
@@ -40,7 +42,7 @@ func (m *Manager) TestBranch(ctx context.Context, id redoubt.GroupID, tail Tail,
 	}
 	spec := Spec{
 		Version: specVersion, Kind: KindTest, Group: id, UUID: g.UUID, Disks: m.o.Node.Catalog().DisksAt(id, point), Branch: tail.ID, Filling: true,
-		Point: point, Epoch: point.Epoch, Time: when, Created: m.o.Now(), Hydrate: hydrate || m.o.Hydrate == HydrateAll,
+		Point: point, Epoch: point.Epoch, Time: when, Created: m.o.Now(), Hydrate: hydrate || m.o.Hydrate == HydrateAll, HostDisks: tail.HostDisks,
 	}
 	in, err := m.openBranch(ctx, spec, tail)
 	if !errors.Is(err, redoubt.ErrOutOfRange) {

@@ -53,6 +53,8 @@ type Spec struct {
 	// while Filling.
 	Branch  string `json:"branch,omitempty"`
 	Filling bool   `json:"filling,omitempty"`
+	// HostDisks is the field of the branch's Tail. It is only needed for the warnings on opening.
+	HostDisks map[uint32]string `json:"-"`
 	// Check names the recovery check that opened it, and ends it; "": an operator did.
 	Check string `json:"check,omitempty"`
 	// Opened: the journal and the overlays have been created, so it is an error if one is missing.

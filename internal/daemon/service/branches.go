@@ -67,7 +67,8 @@ func (s *branches) keptBranches(g *source.Group) (*adminv1.ListBranchesResponse,
 
 func (s *branches) keptBranch(b source.Branch, disks []redoubt.Disk) *adminv1.Branch {
 	m := &adminv1.Branch{Id: b.ID, KeptBy: "source/" + s.node.Name, Epoch: uint64(b.After.Epoch), AfterLsn: uint64(b.After.LSN), HeadLsn: uint64(max(b.Last, b.After.LSN)),
-		Records: uint64(b.Records), Bytes: uint64(b.Bytes), FirstTime: admin.FromNanos(b.FirstTime), LastTime: admin.FromNanos(b.LastTime)}
+		Records: uint64(b.Records), Bytes: uint64(b.Bytes), FirstTime: admin.FromNanos(b.FirstTime), LastTime: admin.FromNanos(b.LastTime),
+		HostDisks: receipt.DiskNames(b.HostDisks)}
 	if b.Base.LSN != 0 {
 		m.Base = &adminv1.BranchBase{Lsn: uint64(b.Base.LSN), Time: b.Base.Time, Sum: b.Base.Sum}
 	}
@@ -127,7 +128,8 @@ func (s *branches) tail(ctx context.Context, id redoubt.GroupID, branch string) 
 			continue
 		}
 		return export.Tail{ID: b.Id, After: redoubt.Position{Epoch: redoubt.Epoch(b.Epoch), LSN: redoubt.LSN(b.AfterLsn)}, Head: redoubt.LSN(b.HeadLsn),
-			Base: ship.Fingerprint{LSN: redoubt.LSN(b.Base.GetLsn()), Time: b.Base.GetTime(), Sum: b.Base.GetSum()},
+			Base:      ship.Fingerprint{LSN: redoubt.LSN(b.Base.GetLsn()), Time: b.Base.GetTime(), Sum: b.Base.GetSum()},
+			HostDisks: b.HostDisks,
 			Read: func(ctx context.Context, fn func([]redoubt.Write) error) error {
 				c, err := s.keeper(ctx, id, branch)
 				if err != nil {

@@ -73,7 +73,16 @@ func (s *failovers) UnplannedFailover(ctx context.Context, r *adminv1.UnplannedF
 
 // possibleLoss warns of writes that an unplanned failover may leave behind.
 func (s *failovers) possibleLoss(id redoubt.GroupID) []string {
-	return slices.Concat(s.sourceAnswers(id), s.troubleAtHome(id), s.sinceNewestCut(id), s.leftAtRelays(id))
+	return slices.Concat(s.sourceAnswers(id), s.troubleAtHome(id), s.sinceNewestCut(id), s.leftAtRelays(id), s.disksBeingAdded(id))
+}
+
+// disksBeingAdded warns of disks that the host was still copying at its last contact.
+func (s *failovers) disksBeingAdded(id redoubt.GroupID) []string {
+	g, _ := s.target.Node.Catalog().Group(id)
+	if n := s.target.Store.Delays(id).Adding; n > 0 && g.Writer == catalog.SourceWriter(g.Source) {
+		return []string{fmt.Sprintf("the host was still adding %d of the group's disks, which the failover does not include; keep their images", n)}
+	}
+	return nil
 }
 
 // sinceNewestCut warns of what a VM with snapshot capture has written since its newest point.

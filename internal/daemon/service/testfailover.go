@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -47,6 +49,24 @@ func (t *Target) testWarnings(ctx context.Context, in *export.Instance) []string
 	}
 	if strings.Contains(in.Branch, states.DifferingBranch) {
 		warnings = append(warnings, "branch "+in.Branch+" may contain damage: it has blocks of the host's images that may have been changed outside Redoubt")
+	}
+	return append(warnings, branchDiskWarnings(in)...)
+}
+
+// branchDiskWarnings compares a branch's disks, which are those of its recovery point, with the host's.
+func branchDiskWarnings(in *export.Instance) (warnings []string) {
+	if len(in.HostDisks) == 0 {
+		return nil
+	}
+	missing := maps.Clone(in.HostDisks)
+	for _, d := range in.Disks {
+		if _, atHost := missing[uint32(d.ID)]; !atHost {
+			warnings = append(warnings, "branch "+in.Branch+" may show an outdated disk "+d.Name+": the host had removed or replaced that disk")
+		}
+		delete(missing, uint32(d.ID))
+	}
+	for _, name := range slices.Sorted(maps.Values(missing)) {
+		warnings = append(warnings, "branch "+in.Branch+" lacks the host's disk "+name+", which is not in the recovery point where the branch starts; keep that disk's image")
 	}
 	return warnings
 }

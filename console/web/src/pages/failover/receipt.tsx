@@ -22,8 +22,15 @@ export function Receipt({ group }: { group: Group }) {
 
 function Lost({ receipt }: { receipt: LossReceipt }) {
   const { records, writes, disks } = receipt;
+  const missing = Object.values(receipt.missingDisks).join(", ");
   return (
     <>
+      {missing && (
+        <Notice tone="warn">
+          <strong>The recovery point lacks these disks: {missing}.</strong> Their earlier writes are not counted here.
+          Keep their images on the host.
+        </Notice>
+      )}
       {receipt.snapshotCapture && !receipt.complete ? (
         <Notice tone="warn">
           <strong>Everything that the machine wrote after the recovery point is lost.</strong> Reverse replication saves
