@@ -152,6 +152,10 @@ func (rs *receipts) ensureFor(role Role, l redoubt.Lineage) {
 		return
 	}
 	r, err := rs.make(l)
+	if errors.Is(err, redoubt.ErrCorrupt) {
+		rs.log.Error("the loss receipt is incomplete, because the journal is damaged", "err", err)
+		r.Bound, err = true, nil
+	}
 	if err == nil {
 		err = rs.keep(&r)
 	}

@@ -85,7 +85,7 @@ func (m replica) open(peer pki.Identity, hello ship.Hello) (_ ship.Welcome, _ sh
 	if cur := m.secondary(); cur != nil { // what the journal has trimmed the secondary knows, as far as it got it
 		here.trimmed = min(here.trimmed, cur.Acked())
 	}
-	if !role.Unrelated && here.diverged(hello) {
+	if !role.Unrelated && (here.diverged(hello) || m.tailDamaged(role, hello.Lineage)) {
 		m.log.Warn("cannot confirm that the writes on this host match the production disks; comparing the disks", "head", here.head.String(), "differs_at", hello.DiffersAt)
 		here.role.Unrelated = true
 		if err := errors.Join(m.receipts.distrust(), m.authority.amend(here.role)); err != nil {
@@ -112,6 +112,22 @@ func (m replica) open(peer pki.Identity, hello ship.Hello) (_ ship.Welcome, _ sh
 		Epoch: hello.Epoch, Lineage: hello.Lineage, Committed: here.head, State: string(role.Mode), Writer: "target/" + peer.Name, Journal: m.journal.ID(),
 		Resync: start.resync, Unknown: start.unknown, DirtyAfter: start.dirtyAfter, Last: m.lastShared(start, here),
 	}, r, nil
+}
+
+// tailDamaged reports whether a record of the lost writes is corrupt, while the images can take its place.
+func (m replica) tailDamaged(role Role, l redoubt.Lineage) bool {
+	if role.Mode != ModeFenced || role.Replaced {
+		return false
+	}
+	fork, _ := l.PartsFrom(role.Epoch)
+	err := m.despiteTrims(func() error {
+		return m.journal.Replay(max(fork+1, m.journal.Tail()), func(*redoubt.Write) error { return nil })
+	})
+	if !errors.Is(err, redoubt.ErrCorrupt) {
+		return false
+	}
+	m.log.Error("the journal is damaged, so the lost writes are read from the images; check the journal's disk for errors", "err", err)
+	return true
 }
 
 // lastShared returns the fingerprint of the last record that this side supposes the stream's

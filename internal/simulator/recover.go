@@ -147,7 +147,7 @@ func (s *site) nextCommand(node *host) {
 		run(source, "group resume g")
 	case source.group.GetState() == states.Unprotected:
 		run(source, "group protect g")
-	case state == states.Protected && either("differs"):
+	case state == states.Protected && (either("differs") || either("journal-damaged")):
 		run(node, "resync g")
 	case either("possible-damage"):
 		run(source, "verify g --accept-damage")

@@ -110,6 +110,8 @@ func (s *site) do(words []string) {
 		s.damageBacklog(number(args[0]), args[1])
 	case "damage-in-new-epoch": // NODE PLACE
 		s.damageInNewEpoch(args[0], number(args[1]))
+	case "damage-record": // PLACE
+		s.damageRecord(number(args[0]))
 	case "drop-over-damage": // PLACE
 		s.dropOverDamage(number(args[0]))
 	case "swap-folder": // HOST PATH
