@@ -72,6 +72,7 @@ var tiers = []*group{
 				TestTrimIsOfferedWhereItCostsNothing TestWhatTheCacheHasIsWrittenThere`,
 			"cluster": `TestLogGoesOnWhenFilesCanBeMadeAgain TestLogGoesOnWhenThereIsRoomAgain
 				TestLogHasRoomOnAFullDisk TestUnwrittenSnapshotsLeaveNothing TestVerifyFindsDamageOfTheMetaFiles`,
+			"cmd/redoubt":             `TestSimulatorRegressions`,
 			"cmd/redoubtd":            `TestAllowQEMUKeepsTheAdministratorsRules TestEaseScheduler TestUninstall`,
 			"demo":                    `TestModelFollowsAKernelFileSystem`,
 			"internal/daemon/metrics": `TestPromtoolAcceptsTheRules TestPromtoolFindsDataForTheDashboard`,
