@@ -82,6 +82,7 @@ func (s Site) Receipt(ctx context.Context, g catalog.Group, maxWrites uint32) (*
 	if r := g.Receipt; r != nil && !hostWrites(g) && r.Epoch < g.Written(g.Promoted).Epoch {
 		g.Receipt = nil // of an earlier failover: this one took over from another node
 	}
+	replaced := g.Receipt != nil && nodeWasReplaced(g, g.Receipt.Epoch)
 	if r := g.Receipt; r != nil && hostWrites(g) && r.Epoch < g.Promoted.Epoch {
 		g.Promoted = forkPoint(g, r.Epoch) // not the failback's point, which lost nothing
 	}
@@ -94,7 +95,7 @@ func (s Site) Receipt(ctx context.Context, g catalog.Group, maxWrites uint32) (*
 	// The host of a captured VM never reports an unplanned failover's loss, so g.Receipt stays nil.
 	out.SnapshotCapture = s.Catalog.OnlyCuts(id, g.Written(g.Promoted).Epoch)
 	if r := g.Receipt; r != nil {
-		out.Complete, out.UnknownSince = true, nil
+		out.Complete, out.UnknownSince = !replaced, nil
 		out.Records, out.Bytes = r.Writes, r.Bytes
 		out.OldHead = &adminv1.Position{Epoch: uint64(r.Epoch), Lsn: uint64(max(r.Last, g.Promoted.LSN))}
 		out.FirstTime, out.LastTime = admin.FromNanos(r.FirstTime), admin.FromNanos(r.LastTime)
@@ -109,6 +110,19 @@ func (s Site) Receipt(ctx context.Context, g catalog.Group, maxWrites uint32) (*
 
 // hostWrites reports whether the group's writer is its protected host.
 func hostWrites(g catalog.Group) bool { return g.Writer == catalog.SourceWriter(g.Source) }
+
+// nodeWasReplaced reports whether production may have failed over from one node to another since the
+// host wrote in hostEpoch. The host's receipt does not count what the first node lost.
+func nodeWasReplaced(g catalog.Group, hostEpoch redoubt.Epoch) bool {
+	last, _ := g.Lineage.Find(g.Epoch)
+	if hostWrites(g) {
+		last, _ = g.Lineage.Find(g.Promoted.Epoch)
+	}
+	before, _ := g.Lineage.Find(last.Parent)
+	// The host may have missed the epoch of a cancelled failover. That is empty and skips a number.
+	cancelled := before.At == last.At && before.Epoch > before.Parent+1
+	return before.Epoch > hostEpoch && !cancelled
+}
 
 // forkPoint returns the last write that the promoted point shares with the history of epoch e.
 func forkPoint(g catalog.Group, e redoubt.Epoch) redoubt.Position {
