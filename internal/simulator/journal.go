@@ -2,6 +2,8 @@ package simulator
 
 import (
 	"bytes"
+	"fmt"
+	"os"
 	"path/filepath"
 	"time"
 )
@@ -25,5 +27,40 @@ func (s *site) damageRecord(place int) {
 				must(writeAt(filepath.Join(journal, rel), []byte{data[i] ^ 4}, off+int64(i)))
 			}
 		}
+	}
+}
+
+// loseUnstoredRecords has an isolated node take a write, crash, and lose the segments of production's
+// journal. After another node has taken over, the first must keep the folder for the operator.
+func (s *site) loseUnstoredRecords(h *host, place int) {
+	if writers := s.writers(); len(writers) != 1 || writers[0] != h || h == s.source() || !s.mayDamage(h) {
+		return
+	}
+	exports, epoch := h.path("data", "exports", group), h.group.GetHead().GetEpoch()
+	find := func(pattern string) []string {
+		paths, err := filepath.Glob(filepath.Join(exports, fmt.Sprintf(pattern, epoch)))
+		must(err)
+		return paths
+	}
+	s.makeRoom(h)
+	s.each("all", func(other *host) { s.net.Cut(h.name, other.name) })
+	if !s.write("write", "data", place) {
+		return
+	}
+	time.Sleep(4 * time.Second) // an earlier loss would look like an unfinished write
+	s.crash(h)
+	for _, segment := range find("epoch-%d/journal/seg-*") {
+		must(os.Remove(segment))
+	}
+	s.model.forgive()
+	s.net.Heal()
+	time.Sleep(20 * time.Second)
+	if other := s.answeringNode(); other != nil {
+		s.operate(other.name, []string{"failover", "unplanned", group})
+	}
+	s.start(h)
+	time.Sleep(20 * time.Second)
+	if len(find("epoch-%d"))+len(find("unstored-%d-*")) == 0 {
+		fail("lost write", "%s has deleted the folder of epoch %d, whose last write was not stored", h.name, epoch)
 	}
 }

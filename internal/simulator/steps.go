@@ -112,6 +112,8 @@ func (s *site) do(words []string) {
 		s.damageInNewEpoch(args[0], number(args[1]))
 	case "damage-record": // PLACE
 		s.damageRecord(number(args[0]))
+	case "lose-unstored-records": // NODE PLACE
+		s.each(args[0], func(h *host) { s.loseUnstoredRecords(h, number(args[1])) })
 	case "drop-over-damage": // PLACE
 		s.dropOverDamage(number(args[0]))
 	case "swap-folder": // HOST PATH

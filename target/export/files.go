@@ -82,7 +82,7 @@ func (in *Instance) openFiles(base func(redoubt.DiskID) Base, key fileKey, journ
 	in.journal, err = journal.Open(journalPath(in.dir), journal.Options{
 		Create: create, Start: redoubt.Position{Epoch: in.Epoch, LSN: in.Point.LSN}, Logger: log,
 		SegmentSize: 16 << 20, MaxBytes: journalMax,
-		FS: key.journalFS(), IndexDir: filepath.Join(journalPath(in.dir), "index"), // the index has positions only
+		FS: key.journalFS(), IndexDir: journalIndexPath(in.dir), // the index has positions only
 	})
 	if err != nil {
 		return asDamage(journalPath(in.dir), err)
@@ -102,6 +102,8 @@ func (in *Instance) openFiles(base func(redoubt.DiskID) Base, key fileKey, journ
 	in.Opened = true
 	return writeSpec(in.dir, in.Spec)
 }
+
+func journalIndexPath(dir string) string { return filepath.Join(journalPath(dir), "index") }
 
 // hasAllocatedBlocks reports whether an overlay in dir has ever synced a block.
 func hasAllocatedBlocks(dir string) bool {

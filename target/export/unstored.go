@@ -164,7 +164,8 @@ func (m *Manager) withJournal(dir string, fn func(*journal.Journal) error) error
 	if err != nil {
 		return err
 	}
-	j, err := journal.OpenBranch(journalPath(dir), journal.Options{FS: key.journalFS(), MaxBytes: m.o.JournalMax, Logger: m.o.Logger})
+	// After a crash, only the index may know that records are missing at the journal's end.
+	j, err := journal.OpenBranch(journalPath(dir), journal.Options{FS: key.journalFS(), IndexDir: journalIndexPath(dir), MaxBytes: m.o.JournalMax, Logger: m.o.Logger})
 	if err != nil {
 		return err
 	}
