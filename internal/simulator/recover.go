@@ -296,7 +296,9 @@ func (s *site) replaceDivergedNode() {
 // revive deals with a daemon that has ended by itself, and reports whether it did anything.
 func (s *site) revive(h *host) bool {
 	s.start(h)
-	if time.Sleep(5 * time.Second); h.running() { // a node learns only from the others that it is refused
+	// A node learns only from the others that it is refused, and Raft retries as rarely as every 10 s.
+	// Its shutdown can take another 5 s.
+	if time.Sleep(20 * time.Second); h.running() {
 		return true
 	}
 	if h == s.victim {
