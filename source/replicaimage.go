@@ -44,6 +44,9 @@ func (f followers) OpenImage(ctx context.Context, peer pki.Identity, a compare.A
 		if err := errors.Join(g.verify.inspect(), g.imagesInPlace(), g.disks.Drain(ctx), g.machine.reopenStorage()); err != nil {
 			return nil, err
 		}
+		if err := g.repairSurplus(); err != nil {
+			return nil, err
+		}
 	}
 	// Err also waits until the record at the head is visible to reads.
 	if err := g.disks.Err(); err != nil {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"sync"
 
 	"github.com/redoubt-dr/redoubt"
@@ -109,17 +108,8 @@ func (r *reverse) Begin(start redoubt.LSN) error {
 		return err
 	}
 	g.exports.reopen()
-	// What this side has grown by and the stream does not know belongs to the
-	// branch alone; for the history it is new when this side says its size again.
-	for _, d := range r.disks {
-		if err := g.disks.Blank(context.Background(), d.ID, d.Size); err != nil {
-			return err
-		}
-	}
-	for _, d := range g.authority.identity().Disks {
-		if i := slices.IndexFunc(r.disks, func(k redoubt.Disk) bool { return k.ID == d.ID }); i >= 0 && d.Size > r.disks[i].Size {
-			g.verify.digests.Invalidate(d.ID, redoubt.Extent{Off: r.disks[i].Size, Len: d.Size - r.disks[i].Size})
-		}
+	if err := r.eraseSurplus(); err != nil { // the branch has its data
+		return err
 	}
 	if err := g.disks.Reset(context.Background(), redoubt.Position{Epoch: r.epoch, LSN: start - 1}); err != nil {
 		return err

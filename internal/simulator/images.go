@@ -1,6 +1,7 @@
 package simulator
 
 import (
+	"bytes"
 	"errors"
 	"os"
 	"path/filepath"
@@ -336,4 +337,30 @@ func (s *site) reinstall(how string) {
 	s.model.restored([]*host{source})
 	s.start(source)
 	s.protect(names...)
+}
+
+// changeSurplus fails over to before a disk grew, and then changes the image beyond production's size.
+// A failback with a proof must not leave that data there.
+func (s *site) changeSurplus(node string) {
+	run := func(line string) bool { return s.operate(node, strings.Fields(line)) }
+	if !s.imagesReplicated() {
+		return
+	}
+	first := s.source().group.GetDisks()[0]
+	name, before := first.GetName(), first.GetSize()
+	if !s.operate(sourceName, []string{"group", "pause", group}) {
+		return
+	}
+	s.growDisk(name, false)
+	grown := slices.ContainsFunc(s.refresh(s.source()).GetDisks(), func(d *adminv1.Disk) bool { return d.GetName() == name && d.GetSize() > before })
+	if !grown || !run("failover unplanned g") || !run("failover commit g") || !run("reverse g --wait") {
+		return
+	}
+	s.changeImage(name, int(before/placeSize))
+	if !run("failback g") {
+		return
+	}
+	if image, _ := os.ReadFile(imagePath(name)); uint64(len(bytes.TrimRight(image, "\x00"))) > before {
+		fail("wrong production", "after a failback with a proof, %s has data beyond production's size", name)
+	}
 }
