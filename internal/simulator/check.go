@@ -102,14 +102,15 @@ func (s *site) expected(h *host, g *adminv1.Group) (want []content, doubt stamp,
 	case atSecondary: // a failover, a failback, or a resync after it, in an epoch that no client saw
 		return slices.Concat(m.at(written(g, &adminv1.Position{Epoch: from.epoch, Lsn: fork.GetAt()})), from.now, own.now), m.doubt, "in an earlier epoch its clients wrote"
 	}
-	return slices.Concat(m.forgottenProductionAfter(own), own.now), m.doubt, "in the epoch before its clients wrote"
+	missedFailback := from != nil && from.host != h.name // it went to the other of two cloned hosts
+	return slices.Concat(m.replicatedSince(own, missedFailback), own.now), m.doubt, "in the epoch before its clients wrote"
 }
 
-// forgottenProductionAfter returns what reverse replication may have put on the source's disks since a
-// history of its own, from epochs that a restored secondary no longer knows.
-func (m *model) forgottenProductionAfter(own *history) (possible []content) {
+// replicatedSince returns what reverse replication may have put on the source's disks since a
+// history of its own. Unless allEpochs is set, only epochs that a restored secondary has forgotten count.
+func (m *model) replicatedSince(own *history, allEpochs bool) (possible []content) {
 	for _, h := range m.histories[slices.Index(m.histories, own)+1:] {
-		if !h.forgotten || strings.HasPrefix(h.host, sourceName) {
+		if !h.forgotten && !allEpochs || strings.HasPrefix(h.host, sourceName) {
 			continue
 		}
 		for _, n := range h.notes {
