@@ -221,8 +221,9 @@ func (h *health) journal() {
 const nodeListHint = "run `redoubt node list` to see which nodes are down"
 
 const lostSegmentsHint = "if the host's disks are intact, run `redoubt resync %[1]s` to get usable recovery points again. " +
-	"The alert stays until the unreadable points are deleted. If you need no old point, and the group has no lock and the site does not delay deletions, " +
-	"you can instead run `redoubt group unprotect %[1]s --delete-points`, then redoubt group protect %[1]s"
+	"The alert stays until the unreadable points are deleted. If you need no old point, and the group has no lock or hold and the site does not delay deletions, " +
+	"you can instead run `redoubt group unprotect %[1]s --delete-points`, then redoubt group protect %[1]s. " +
+	"If a segment has lost all its shards, a resync may never finish: delete the points, or protect the disks under a new group name"
 
 func (h *health) history() {
 	r := h.g.GetRedundancy()

@@ -97,7 +97,7 @@ var themes = []theme{
 	{"settings", false, []move{
 		{2, "", "redoubt s1 group set g journal.on_full=block|journal.on_full=track|lease=30s|bookmark_every=1m"},
 		{2, "", "redoubt NODE retention set g every=1m,1m=1h"},
-		{2, "", "redoubt NODE retention pin|hold g NAME POINT --until 2001-01-01"},
+		{2, "", "redoubt NODE retention pin|hold g NAME POINT --until 3m"}, // the operator may have to wait for its end
 		{1, "", "redoubt NODE retention pin g kept; redoubt NODE retention unpin g kept"},
 		{1, "", "redoubt NODE retention confirm g"},
 		{2, "", "redoubt NODE link set wan 256KiB|1MiB"},
