@@ -95,7 +95,7 @@ var importTable = []importRule{
 	{"internal/imagefile", with(libraries, "admin/v1", "blockdev")},
 	{"internal/archive", with(libraries, "target/cache")},
 	{"internal/archive/recovery", with(libraries, "admin/v1", "timeline", "journal", "blockdev", "internal/archive", "internal/imagefile", "internal/vm")},
-	{"internal/diskrescue", with(libraries, "internal/keyring", "admin", "timeline", "cluster", "target/rescue", "internal/imagefile")},
+	{"internal/diskrescue", with(libraries, "internal/keyring", "admin", "timeline", "cluster", "target", "target/rescue", "internal/imagefile")},
 	{"console", with(libraries, "internal/filetree", "admin", "internal/config")},
 	{"crashtest", []string{".", "internal/base/vfs", "journal", "blockdev"}},
 	{"internal/config", with(libraries, "timeline")},

@@ -27,6 +27,22 @@ func (c *comparer) Verified(g *catalog.Group) (compare.Standing, error) {
 	return standingOf(c.catalog, g)
 }
 
+// DamageWarning returns the host's report of replicated damage if it concerns point p, and otherwise "".
+func DamageWarning(c *catalog.Catalog, id redoubt.GroupID, p redoubt.Position) string {
+	g, ok := c.Group(id)
+	if !ok {
+		return ""
+	}
+	standing, _ := standingOf(c, &g) // health reports an unreadable document
+	if !states.IsDamage(standing.Suspicion) {
+		return ""
+	}
+	if sound, err := redoubt.ParsePosition(states.LastUndamaged(standing.Suspicion)); err == nil && g.Written(p).Compare(sound) <= 0 {
+		return ""
+	}
+	return standing.Suspicion
+}
+
 func standingOf(c *catalog.Catalog, g *catalog.Group) (compare.Standing, error) {
 	told, err := standingsTable.Value(c, string(g.ID))
 	if told.UUID != g.UUID {

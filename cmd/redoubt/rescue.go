@@ -14,6 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/errtext"
 	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/diskrescue"
 	"github.com/redoubt-dr/redoubt/internal/imagefile"
@@ -87,7 +88,7 @@ func (x *rescueFrom) run(c *cobra.Command, a *app, dirs []string) error {
 	out := rescued{Note: note, Missing: []redoubt.Extent{}}
 	request := diskrescue.Request{Group: redoubt.GroupID(x.group), Disk: x.disk, At: spec, TempDir: filepath.Dir(x.to),
 		Logger: slog.New(slog.NewTextHandler(a.err, &slog.HandlerOptions{Level: slog.LevelError})),
-		Warn:   func(why error) { a.warn([]string{why.Error() + "; " + redoubt.Hint(why)}) }}
+		Warn:   func(why error) { a.warn([]string{errtext.WithHint(why)}) }}
 	if request.Keys, err = x.unlock(c, a, &nodes.Ring); err != nil {
 		return err
 	}

@@ -4,6 +4,7 @@ package diskrescue
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -17,6 +18,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/imagefile"
 	"github.com/redoubt-dr/redoubt/internal/keyring"
+	"github.com/redoubt-dr/redoubt/target"
 	"github.com/redoubt-dr/redoubt/target/rescue"
 	"github.com/redoubt-dr/redoubt/timeline"
 )
@@ -52,7 +54,7 @@ type Request struct {
 	TempDir string           // holds a copy of the index until Copy returns
 	Keys    secret.GroupKeys // from Nodes.Ring, if the data is encrypted
 	Logger  *slog.Logger
-	Warn    func(error)          // receives the reason why the point may be inconsistent
+	Warn    func(error)          // receives each reason why the point may be inconsistent or damaged
 	Missing func(redoubt.Extent) // receives each unreadable range; if nil, such a range is an error
 }
 
@@ -74,6 +76,9 @@ func (n Nodes) Copy(ctx context.Context, r Request, im *imagefile.File) (err err
 	}
 	if why := site.Inconsistency(ctx, r.Group, at); why != nil {
 		r.Warn(why)
+	}
+	if damage := target.DamageWarning(n.Newest.Catalog, r.Group, at); damage != "" {
+		r.Warn(errors.New(damage))
 	}
 	point, err := site.Open(ctx, r.Group, at)
 	if err != nil {

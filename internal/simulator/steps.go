@@ -252,7 +252,7 @@ func (s *site) rescue() {
 	for _, h := range nodes {
 		args = append(args, h.path("data"))
 	}
-	if ok, _ := s.redoubt(nodes[0], args...); !ok {
+	if !s.operate(nodes[0].name, args) {
 		return
 	}
 	image, err := os.ReadFile("rescued.img")

@@ -15,7 +15,7 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/errtext"
-	"github.com/redoubt-dr/redoubt/internal/states"
+	"github.com/redoubt-dr/redoubt/target"
 	"github.com/redoubt-dr/redoubt/target/check"
 	"github.com/redoubt-dr/redoubt/target/history"
 	"github.com/redoubt-dr/redoubt/timeline"
@@ -114,26 +114,10 @@ func (t *Target) pointWarnings(ctx context.Context, id redoubt.GroupID, p redoub
 	if s := t.suspicionOf(id, p); s != nil {
 		warnings = append(warnings, fmt.Sprintf("recovery point %s contains writes that look like mass encryption (suspicion %d); the last clean point is %s", p, s.Number, s.Clean))
 	}
-	if warning := t.damageWarning(id, p); warning != "" {
+	if warning := target.DamageWarning(t.Node.Catalog(), id, p); warning != "" {
 		warnings = append(warnings, warning)
 	}
 	return warnings
-}
-
-// damageWarning returns the host's report of replicated damage if it concerns point p, and otherwise "".
-func (t *Target) damageWarning(id redoubt.GroupID, p redoubt.Position) string {
-	g, ok := t.Node.Catalog().Group(id)
-	if !ok {
-		return ""
-	}
-	standing, _ := t.Store.Verified(&g) // health reports an unreadable document
-	if !states.IsDamage(standing.Suspicion) {
-		return ""
-	}
-	if sound, err := redoubt.ParsePosition(states.LastUndamaged(standing.Suspicion)); err == nil && g.Written(p).Compare(sound) <= 0 {
-		return ""
-	}
-	return standing.Suspicion
 }
 
 // ListBookmarks lists the named points of a group.

@@ -16,6 +16,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/vm/dispatch"
 	"github.com/redoubt-dr/redoubt/internal/vm/home"
 	"github.com/redoubt-dr/redoubt/internal/vm/runner"
+	"github.com/redoubt-dr/redoubt/target"
 )
 
 const (
@@ -94,7 +95,7 @@ func (p *preflight) checkCopies(ctx context.Context) {
 		p.fail("copies", err)
 		return
 	}
-	if warning := p.target.damageWarning(p.id, p.g.Committed); warning != "" {
+	if warning := target.DamageWarning(p.target.Node.Catalog(), p.id, p.g.Committed); warning != "" {
 		p.refuse("copies", redoubt.ErrState, warning, admin.DamageHint(string(p.id)))
 		return
 	}
