@@ -25,6 +25,8 @@ type Copy struct {
 	// Damage says why the log was not read to its end; nil: it was. The catalog is as
 	// it was at some time in any case.
 	Damage error
+	// CutShort says why the log may once have been longer, although Raft would accept it as it is.
+	CutShort error
 }
 
 // ReadCatalog reads the catalog from a node's folder: its newest snapshot that can be
@@ -41,8 +43,9 @@ func ReadCatalog(dir string) (*Copy, error) {
 	}
 	m, at, snapErr := restoreNewest(dir)
 	c := &Copy{ID: who.ID, Catalog: m.Catalog()}
+	_, c.CutShort = verifyFrames(dir) // eachLive takes a corrupt frame for the end of the log
 	for i := range meta.Files {
-		if c.Damage = eachLive(dir, &meta.Files[i], func(l *raft.Log) error {
+		c.Damage = eachLive(dir, &meta.Files[i], func(l *raft.Log) error {
 			switch {
 			case l.Index <= at:
 				return nil
@@ -58,7 +61,11 @@ func ReadCatalog(dir string) (*Copy, error) {
 				m.Apply(l.Index, v)
 			}
 			return err
-		}); c.Damage != nil {
+		})
+		if errors.Is(c.Damage, os.ErrNotExist) && meta.Files[i].SealTime.IsZero() {
+			c.CutShort, c.Damage = c.Damage, nil // deleted, or a crash came before it was created
+		}
+		if c.Damage != nil {
 			break
 		}
 	}
@@ -100,7 +107,7 @@ func restoreNewest(dir string) (*catalog.StateMachine, uint64, error) {
 // eachLive calls fn for what counts of a log file: what Raft took back is in it, too.
 func eachLive(dir string, s *types.SegmentInfo, fn func(*raft.Log) error) error {
 	codec := &wal.BinaryCodec{}
-	err := segment.NewFiler(filepath.Join(dir, walDir), walfs.New()).DumpSegment(s.BaseIndex, s.ID, 0, 0, func(_ types.SegmentInfo, e types.LogEntry) (bool, error) {
+	return segment.NewFiler(filepath.Join(dir, walDir), walfs.New()).DumpSegment(s.BaseIndex, s.ID, 0, 0, func(_ types.SegmentInfo, e types.LogEntry) (bool, error) {
 		if e.Index < s.MinIndex || s.MaxIndex > 0 && e.Index > s.MaxIndex {
 			return true, nil
 		}
@@ -110,8 +117,4 @@ func eachLive(dir string, s *types.SegmentInfo, fn func(*raft.Log) error) error 
 		}
 		return true, fn(&l)
 	})
-	if errors.Is(err, os.ErrNotExist) && s.SealTime.IsZero() {
-		return nil // it was named, and not made
-	}
-	return err
 }

@@ -70,8 +70,8 @@ func (x *rescueFrom) run(c *cobra.Command, a *app, dirs []string) error {
 		return err
 	}
 	note := ""
-	if nodes.Newest.Damage != nil {
-		note = "the catalog could not be read completely, so the newest recovery points may be missing: " + nodes.Newest.Damage.Error()
+	if nodes.Damage != nil {
+		note = "the catalog could not be read completely, so the newest recovery points may be missing: " + nodes.Damage.Error()
 		fmt.Fprintln(a.err, "note:", note)
 	}
 	switch {

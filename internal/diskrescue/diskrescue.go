@@ -26,6 +26,7 @@ import (
 // Nodes is the stored data of one or more nodes.
 type Nodes struct {
 	Newest  *cluster.Copy // the newest of their catalogs
+	Damage  error         // of any catalog, because its unreadable part may have been newer still
 	Folders []rescue.Folder
 	Ring    keyring.Offline
 }
@@ -40,6 +41,7 @@ func Read(dirs []string) (n Nodes, _ error) {
 		if n.Newest == nil || c.Catalog.Index() > n.Newest.Catalog.Index() {
 			n.Newest = c
 		}
+		n.Damage = cmp.Or(n.Damage, c.Damage, c.CutShort)
 		n.Ring.Add(c.Catalog, dir)
 		n.Folders = append(n.Folders, rescue.Folder{ID: c.ID, Dir: filepath.Join(dir, "target")})
 	}
