@@ -62,6 +62,9 @@ func Open(o Options) (_ *Node, err error) {
 	if err := o.defaults(); err != nil {
 		return nil, err
 	}
+	if err := refuseCorruptLog(o.Dir); err != nil {
+		return nil, err
+	}
 	n := &Node{o: o, machine: catalog.NewStateMachine(), health: newHealth(o.Now), rebalanced: o.Now()}
 	n.catalog = n.machine.Catalog()
 	n.ctx, n.cancel = context.WithCancel(context.Background())

@@ -63,15 +63,42 @@ func verifyFrames(dir string) (torn int, err error) {
 	return torn, nil
 }
 
-func verifyFile(name string, raw []byte, last bool) (torn int, err error) {
-	end, sealed := 0, false
+// refuseCorruptLog returns an error if an intact batch follows a corrupt one, which no crash explains.
+// raft-wal would replicate the corrupt entries, or forget all later ones. The node could then help
+// elect a leader that erases committed entries on the other nodes.
+func refuseCorruptLog(dir string) error {
+	files, _ := os.ReadDir(filepath.Join(dir, walDir)) // a new node has none, and openStore reports other errors
+	for _, f := range files {
+		if filepath.Ext(f.Name()) != ".wal" {
+			continue
+		}
+		path := filepath.Join(dir, walDir, f.Name())
+		raw, err := os.ReadFile(path)
+		if err != nil {
+			return fail("open raft log", path, err, "")
+		}
+		if end, sealed := intactPart(raw); !sealed && laterBatch(raw, end) {
+			return fail("open raft log", path, damaged("the batch of entries at offset %d has a wrong checksum", end),
+				"check this node's disk, and keep its data directory: `redoubt rescue` may need its shards. "+
+					"Start the other nodes, and replace this one with `redoubt node replace`. If no quorum is left, use `redoubt rescue` or `redoubt node alone`")
+		}
+	}
+	return nil
+}
+
+// intactPart returns where a file's intact batches end, and whether the last of them seals the file.
+func intactPart(raw []byte) (end int, sealed bool) {
 	for {
 		next, index, ok := readBatch(raw, end)
 		if !ok {
-			break
+			return end, sealed
 		}
 		end, sealed = next, index > 0
 	}
+}
+
+func verifyFile(name string, raw []byte, last bool) (torn int, err error) {
+	end, sealed := intactPart(raw)
 	if end > 0 {
 		if err := checkHeader(name, raw); err != nil {
 			return 0, err
