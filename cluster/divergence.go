@@ -82,7 +82,7 @@ func (n *Node) screenRequests() {
 
 // divergesAt returns the index of an entry that shows the request to be of another history, or 0.
 func (n *Node) divergesAt(req *raft.AppendEntriesRequest) uint64 {
-	applied := n.catalog.Index() // first: entries up to it no longer change
+	applied := max(n.catalog.Index(), n.appliedBefore) // first: entries up to it no longer change
 	var own raft.Log
 	has := func(index uint64) bool { return n.store.log.GetLog(index, &own) == nil }
 	sent := *fingerprintField(req)

@@ -42,6 +42,23 @@ func TestMajorityRestoredFromBackups(t *testing.T) {
 	}, "a node shuts down")
 }
 
+// Raft forgets at a restart which entries were committed, and would let a leader replace them.
+func TestAppliedEntriesAreRememberedAfterARestart(t *testing.T) {
+	s := newSite(t, 3)
+	h := s.leader()
+	s.propose(h, createG("g"))
+	applied := h.node.catalog.Index()
+	for _, each := range s.nodes {
+		each.stop()
+	}
+	h.start()
+	const laterTerm = 1000
+	req := raft.AppendEntriesRequest{Term: laterTerm, Entries: []*raft.Log{{Index: applied, Term: laterTerm}}}
+	if got := h.node.divergesAt(&req); got != applied {
+		t.Errorf("the logs diverge at %d, want %d", got, applied)
+	}
+}
+
 // Most entries are barriers, so two histories often have one at the same index.
 func TestBarriersOfDifferentHistoriesDiverge(t *testing.T) {
 	s := newSite(t, 1) // a single node cannot lose its leadership

@@ -44,6 +44,8 @@ type Node struct {
 
 	leaderless atomic.Bool // the last read found no leader
 
+	appliedBefore uint64 // the last entry that an earlier run is known to have applied
+
 	rebalanced time.Time               // when a group last moved; of duty
 	storage    atomic.Pointer[Storage] // see GoBy
 
@@ -81,6 +83,7 @@ func Open(o Options) (_ *Node, err error) {
 		return nil, err
 	}
 	n.setCluster(n.self.Cluster)
+	n.appliedBefore = n.readApplied()
 	var client catalog.ClientID
 	_, _ = rand.Read(client[:])
 	n.session, n.life = newSession(client), hex.EncodeToString(client[:])
@@ -108,6 +111,7 @@ func Open(o Options) (_ *Node, err error) {
 	n.run(n.lockClockDuty)
 	n.run(n.seek)
 	n.run(n.watchFolder)
+	n.run(n.noteApplied)
 	return n, nil
 }
 
