@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
@@ -40,7 +41,8 @@ func (m *Manager) superseded(in *Instance) bool {
 	c := m.o.Node.Catalog()
 	g, _ := c.Group(in.Group)
 	_, running := c.RunningJob(in.Group)
-	return in.Kind == KindFailover && g.Epoch > in.Epoch && !running
+	atOtherNode := g.Writer != catalog.SourceWriter(g.Source) && g.Writer != catalog.TargetWriter(m.o.ID)
+	return in.Kind == KindFailover && g.Epoch > in.Epoch && (!running || atOtherNode)
 }
 
 func (m *Manager) dropSuperseded(ctx context.Context, id redoubt.GroupID) error {
