@@ -72,7 +72,6 @@ var tiers = []*group{
 				TestTrimIsOfferedWhereItCostsNothing TestWhatTheCacheHasIsWrittenThere`,
 			"cluster": `TestLogGoesOnWhenFilesCanBeMadeAgain TestLogGoesOnWhenThereIsRoomAgain
 				TestLogHasRoomOnAFullDisk TestUnwrittenSnapshotsLeaveNothing TestVerifyFindsDamageOfTheMetaFiles`,
-			"cmd/redoubt":             `TestSimulatorRegressions`,
 			"cmd/redoubtd":            `TestAllowQEMUKeepsTheAdministratorsRules TestEaseScheduler TestUninstall`,
 			"demo":                    `TestModelFollowsAKernelFileSystem`,
 			"internal/daemon/metrics": `TestPromtoolAcceptsTheRules TestPromtoolFindsDataForTheDashboard`,
@@ -97,6 +96,12 @@ var tiers = []*group{
 				TestScratchFoldersAreUnmountedAndRemoved TestWhatIsMountedOnTheScratchFolderItselfIsNotRemoved`,
 			"scripts/testrun": `TestChangeIsReadFromGit`,
 		},
+	},
+	// The simulator's earlier findings. They run one after another beside the other tests, hence the timeout.
+	{
+		tier:    system,
+		tests:   map[string]string{"cmd/redoubt": `TestSimulatorRegressions`},
+		timeout: 30 * time.Minute,
 	},
 	// All other scenarios with the real daemons.
 	{
