@@ -196,6 +196,8 @@ func TestCatchUpGoesOn(t *testing.T) {
 	last := f.away(func() { f.change(40) })
 	for i := range sized(6, 3) {
 		for f.link(lan.Way{Rate: slow}); !f.stillCatching(); f.link(lan.Way{Rate: slow}) {
+			f.link(lan.Way{})
+			f.caughtUp() // tells the model which LSNs the finished catch-up took
 			f.away(func() { f.change(40) })
 		}
 		stop := f.background()
