@@ -44,6 +44,10 @@ var breakages = map[string][]edit{
 	"lost-bitmap": {{"source/capturework.go", "(!known || ", "(!known && false || "}},
 	// A failback trusts the VM's storage to be the one that reverse replication has opened.
 	"stale-storage": {{"source/replicaimage.go", ", g.machine.reopenStorage())", ")"}},
+	// A node starts although its Raft log is corrupt.
+	"corrupt-raft-log": {{"cluster/node.go", "refuseCorruptLog(o.Dir)", "error(nil)"}},
+	// A restarted node lets a leader replace entries that it has applied.
+	"applied-forgotten": {{"cluster/divergence.go", "max(n.catalog.Index(), n.appliedBefore)", "n.catalog.Index()"}},
 	// Pruning ignores the retention lock.
 	"lock": {{"timeline/keep.go", "out = append(out, Claim{k.Position, LockReason})", "_ = k"}},
 	// disk grow discards what the image holds in the new space.
