@@ -40,6 +40,9 @@ SHA-256 over all its disks, and the exit code is 7 if an earlier verification fo
 			if err != nil {
 				return err
 			}
+			if accept && !a.json {
+				fmt.Fprintf(a.err, "%s: any earlier possible-damage warning is cleared, even if this verification fails\n", args[0])
+			}
 			if stop || start {
 				return a.show(r, func(w io.Writer) { printVerifying(w, args[0], r.GetStatus()) })
 			}
