@@ -153,10 +153,7 @@ func (j *Journal) fillBranch(b *Journal, r *reader, head redoubt.LSN, info *Bran
 		if !h.part { // else the parts of one LSN are gathered
 			ws = ws[:0]
 		}
-		if _, err := h.records(payload, func(w *redoubt.Write) (bool, error) {
-			if w.LSN <= info.After.LSN {
-				return true, nil
-			}
+		if _, err := h.records(info.After.LSN+1, payload, func(w *redoubt.Write) (bool, error) {
 			if info.Records == 0 {
 				info.FirstTime = w.Time
 			}

@@ -136,6 +136,31 @@ func TestFlippedBit(t *testing.T) {
 	}
 }
 
+// A corrupt record that was replicated long ago must not stop the replication of later ones.
+func TestRecordsAfterACorruptOneAreRead(t *testing.T) {
+	w, segs := damagedWorld(t, 1, false)
+	w.mustOpen()
+	defer w.j.Close()
+	var damaged redoubt.LSN
+	err := w.j.Places(0, func(r *redoubt.Write, p Place) bool {
+		if p.Len() > 0 {
+			damaged = r.LSN
+			flip(t, w.fs, segs[0].file.Name(), p.off)
+		}
+		return damaged == 0
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ignore := func(*redoubt.Write) error { return nil }
+	if err := w.j.Replay(damaged, ignore); !errors.Is(err, redoubt.ErrCorrupt) {
+		t.Errorf("reading the corrupt record: got %v, want ErrCorrupt", err)
+	}
+	if err := w.j.Replay(damaged+1, ignore); err != nil {
+		t.Errorf("reading the later records: %v", err)
+	}
+}
+
 // damageCovered reports whether the byte at off is of a head or of data, and
 // not of the pad behind data.
 func damageCovered(t *testing.T, fs vfs.FS, s *segment, off int64) bool {

@@ -74,7 +74,7 @@ func FuzzBatch(f *testing.F) {
 		if sum != h.payload || h.payload > maxPayload || h.length > pageSize+maxPayload {
 			t.Fatalf("%d bytes of data, payload %d, length %d", sum, h.payload, h.length)
 		}
-		if _, err := h.records(make([]byte, h.payload), func(*redoubt.Write) (bool, error) { return true, nil }); err == nil && sum > 0 {
+		if _, err := h.records(0, make([]byte, h.payload), func(*redoubt.Write) (bool, error) { return true, nil }); err == nil && sum > 0 {
 			return
 		}
 	})

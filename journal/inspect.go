@@ -133,7 +133,7 @@ func (in *inspector) walk(s *seen, visit func(h *batchHead, payload []byte, bad 
 		p := make([]byte, h.payload)
 		bad := readFull(s.file, p, h.off+pageSize)
 		if bad == nil {
-			_, bad = h.records(p, func(*redoubt.Write) (bool, error) { return true, nil })
+			_, bad = h.records(0, p, func(*redoubt.Write) (bool, error) { return true, nil })
 		}
 		failed = visit(h, p, bad)
 	})

@@ -158,12 +158,17 @@ func (r *reader) next(withData bool) (h batchHead, payload []byte, ok bool, err 
 	return h, payload, true, nil
 }
 
-// records decodes and verifies the records of a batch.
-func (h *batchHead) records(payload []byte, fn func(*redoubt.Write) (bool, error)) (bool, error) {
+// records decodes and verifies the records of a batch, starting at LSN from. Damage to the data of
+// earlier records is not an error.
+func (h *batchHead) records(from redoubt.LSN, payload []byte, fn func(*redoubt.Write) (bool, error)) (bool, error) {
 	off := 0
 	for i := range h.count {
 		var w redoubt.Write
 		n := h.write(i, &w)
+		if w.LSN < from {
+			off += n
+			continue
+		}
 		if n > 0 {
 			w.Data = payload[off : off+n : off+n]
 			off += n
@@ -204,10 +209,7 @@ func (j *Journal) scan(from redoubt.LSN, want int, h *hint, lent *loan, fn func(
 			break
 		}
 		var stopped redoubt.LSN
-		ok, err = b.records(payload, func(w *redoubt.Write) (bool, error) {
-			if w.LSN < from {
-				return true, nil
-			}
+		ok, err = b.records(from, payload, func(w *redoubt.Write) (bool, error) {
 			ok, err := fn(w)
 			if !ok {
 				stopped = w.LSN

@@ -271,7 +271,7 @@ func verifyBatch(f vfs.File, off, length int64) error {
 	if h.length != length {
 		return fmt.Errorf("the length of a journal batch changed between two reads: %w", redoubt.ErrCorrupt)
 	}
-	_, err = h.records(b[pageSize:pageSize+h.payload], func(*redoubt.Write) (bool, error) { return true, nil })
+	_, err = h.records(0, b[pageSize:pageSize+h.payload], func(*redoubt.Write) (bool, error) { return true, nil })
 	return err
 }
 
