@@ -33,6 +33,10 @@ func (g *Group) pauseWrites() {
 
 func (g *Group) kickApplier() { g.kick.Ring() }
 
+// durableRecorder is a backing that records how far the journal is durable before it gets writes,
+// so that it can recognise an older copy of the journal.
+type durableRecorder interface{ RecordDurable() error }
+
 // round writes everything up to the present head to the backings and frees its
 // memory: reads find it in the backings' page cache. Making it durable there is
 // the syncer's. The large writes of a burst go to the backlog instead.
@@ -64,6 +68,11 @@ func (g *Group) round() error {
 		return err
 	}
 	for _, v := range volumes {
+		if r, ok := v.disk.backing.(durableRecorder); ok {
+			if err := r.RecordDurable(); err != nil {
+				return err
+			}
+		}
 		n, calls, err := v.disk.apply(deferring)
 		v.disk.count.applied.Add(n)
 		v.disk.count.appliedCalls.Add(uint64(calls))

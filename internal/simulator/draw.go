@@ -203,7 +203,7 @@ var themes = []theme{
 		{1, "Protected", "redoubt s1 group set g journal.max=4MiB; damage-backlog PLACE running|crashed|silent"},
 		{1, "Protected", "redoubt s1 group set g journal.max=4MiB; drop-over-damage PLACE"},
 		{1, "Protected", "damage-record PLACE; redoubt NODE failover unplanned g; recover"},
-		{2, "FailedOver", "lose-unstored-records WRITER PLACE"},
+		{3, "FailedOver", "lose-unstored-records|roll-back-journal WRITER PLACE"},
 		{1, "Protected", "lose-raft-entries NODE corrupt|restored"},
 		{1, "Protected", "change-surplus NODE"},
 		{1, "", "swap-folder s1 data/groups/g/journal"},

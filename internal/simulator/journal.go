@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"testing/synctest"
 	"time"
 )
 
@@ -33,7 +34,7 @@ func (s *site) damageRecord(place int) {
 // loseUnstoredRecords has an isolated node take a write, crash, and lose the segments of production's
 // journal. After another node has taken over, the first must keep the folder for the operator.
 func (s *site) loseUnstoredRecords(h *host, place int) {
-	if writers := s.writers(); len(writers) != 1 || writers[0] != h || h == s.source() || !s.mayDamage(h) {
+	if !s.isolateProduction(h) {
 		return
 	}
 	exports, epoch := h.path("data", "exports", group), h.group.GetHead().GetEpoch()
@@ -42,8 +43,6 @@ func (s *site) loseUnstoredRecords(h *host, place int) {
 		must(err)
 		return paths
 	}
-	s.makeRoom(h)
-	s.each("all", func(other *host) { s.net.Cut(h.name, other.name) })
 	if !s.write("write", "data", place) {
 		return
 	}
@@ -63,4 +62,34 @@ func (s *site) loseUnstoredRecords(h *host, place int) {
 	if len(find("epoch-%d"))+len(find("unstored-%d-*")) == 0 {
 		fail("lost write", "%s has deleted the folder of epoch %d, whose last write was not stored", h.name, epoch)
 	}
+}
+
+// rollBackProductionJournal has an isolated node take a write and crash, and puts an earlier copy of
+// production's journal back. The node must not serve the disks without the write.
+func (s *site) rollBackProductionJournal(h *host, place int) {
+	if !s.isolateProduction(h) {
+		return
+	}
+	synctest.Wait()
+	earlier, epoch := readFolder(h.dir), h.group.GetHead().GetEpoch()
+	if !s.write("write", "data", place) {
+		return
+	}
+	time.Sleep(2 * time.Second) // an earlier loss would look like an unfinished write
+	s.crash(h)
+	earlier.restore(h.dir, fmt.Sprintf("data/exports/%s/epoch-%d/journal", group, epoch))
+	s.model.forgive()
+	s.net.Heal()
+	s.start(h)
+	time.Sleep(15 * time.Second)
+}
+
+// isolateProduction cuts a node off, if it is the only writer and its files may be damaged.
+func (s *site) isolateProduction(h *host) bool {
+	if writers := s.writers(); len(writers) != 1 || writers[0] != h || h == s.source() || !s.mayDamage(h) {
+		return false
+	}
+	s.makeRoom(h)
+	s.each("all", func(other *host) { s.net.Cut(h.name, other.name) })
+	return true
 }

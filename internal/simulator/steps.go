@@ -114,6 +114,8 @@ func (s *site) do(words []string) {
 		s.damageRecord(number(args[0]))
 	case "lose-unstored-records": // NODE PLACE
 		s.each(args[0], func(h *host) { s.loseUnstoredRecords(h, number(args[1])) })
+	case "roll-back-journal": // NODE PLACE
+		s.each(args[0], func(h *host) { s.rollBackProductionJournal(h, number(args[1])) })
 	case "lose-raft-entries": // NODE corrupt|restored
 		s.each(args[0], func(h *host) { s.loseRaftEntries(h, args[1] == "corrupt") })
 	case "change-surplus": // NODE

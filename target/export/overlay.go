@@ -41,7 +41,9 @@ type Overlay struct {
 	number   int // among the hydrator's overlays
 
 	ledger *ledger // nil if no journal belongs to the overlay
-	syncs  uint64  // guarded by syncing
+
+	stamping sync.Mutex // taken last, and never held during a sync
+	syncs    atomic.Uint64
 
 	// The locks are taken in this order. None is held during a read of the base.
 	syncing sync.Mutex // one Sync at a time: the log has one end
@@ -90,7 +92,8 @@ func openOverlay(path string, base Base, size uint64, create bool, l *ledger, ke
 	if err != nil {
 		return nil, errors.Join(err, data.Close())
 	}
-	o := &Overlay{base: base, size: size, data: data, log: log, path: path, key: key, ledger: l, syncs: data.newest.syncs, blocks: newBlockMap(roundUp(size) / overlayBlock)}
+	o := &Overlay{base: base, size: size, data: data, log: log, path: path, key: key, ledger: l, blocks: newBlockMap(roundUp(size) / overlayBlock)}
+	o.syncs.Store(data.newest.syncs)
 	for _, r := range own {
 		o.blocks.set(r, written)
 	}
@@ -250,12 +253,8 @@ func (o *Overlay) Sync() error {
 }
 
 func (o *Overlay) sync(fresh []blockRun) error {
-	o.syncs++
-	s := stamp{syncs: o.syncs}
-	if o.ledger != nil {
-		s.lsn = o.ledger.journal.Durable()
-	}
-	if err := o.data.stamp(s); err != nil {
+	syncs := o.syncs.Add(1)
+	if err := o.writeStamp(); err != nil {
 		return err
 	}
 	if err := o.data.Sync(); err != nil {
@@ -264,7 +263,7 @@ func (o *Overlay) sync(fresh []blockRun) error {
 	if err := o.log.append(fresh); err != nil || o.ledger == nil {
 		return err
 	}
-	return o.ledger.store(progress{o.syncs, o.log.end})
+	return o.ledger.store(progress{syncs, o.log.end})
 }
 
 // Bytes returns how much the overlay holds, in whole blocks.

@@ -19,7 +19,7 @@ import (
 //	+--------+---------+---------+---------+--------+
 type stamp struct {
 	syncs uint64      // how often the overlay has been synced
-	lsn   redoubt.LSN // up to where the journal was durable at the last sync
+	lsn   redoubt.LSN // up to where the journal was durable when the file last got writes
 }
 
 const (
@@ -56,4 +56,27 @@ func readStamp(f *os.File, at int64) (stamp, error) {
 		return stamp{}, err
 	}
 	return parseStamp(b[:])
+}
+
+// RecordDurable updates the stamps before the data files get new writes. An older copy of the
+// journal is then recognised even if the daemon crashes before the next Sync.
+func (o *Overlay) RecordDurable() error {
+	err := o.data.checkStamps() // a new stamp would hide the damage
+	if err == nil {
+		err = o.writeStamp()
+	}
+	if err != nil {
+		return o.latch(err)
+	}
+	return nil
+}
+
+func (o *Overlay) writeStamp() error {
+	o.stamping.Lock()
+	defer o.stamping.Unlock()
+	s := stamp{syncs: o.syncs.Load()}
+	if o.ledger != nil {
+		s.lsn = o.ledger.journal.Durable()
+	}
+	return o.data.stamp(s)
 }
