@@ -1,6 +1,7 @@
 package simulator
 
 import (
+	"bytes"
 	"fmt"
 	"maps"
 	"os"
@@ -165,6 +166,35 @@ func (s *site) swapFolder(h *host, rel string) {
 	s.stop(h)
 	s.model.restored([]*host{h})
 	s.start(h)
+}
+
+// leaveCopy copies a file or folder, lets a client write, and restarts the daemon with the copy lying
+// beside the original. Nothing is damaged, so nothing may be lost, and the copy must stay as it is.
+func (s *site) leaveCopy(h *host, rel string, place int) {
+	if readFile(h.path(rel)) == nil || !s.mayDamage(h) {
+		return
+	}
+	s.makeRoom(h)
+	synctest.Wait()
+	spare, spareRel := folder{}, rel+".bak"
+	for name, f := range readFolder(h.dir) {
+		if f != nil && (name == rel || strings.HasPrefix(name, rel+"/")) {
+			spare[spareRel+name[len(rel):]] = f
+		}
+	}
+	s.write("write", "data", place)
+	s.stop(h)
+	spare.restore(h.dir, spareRel)
+	s.start(h)
+	time.Sleep(15 * time.Second)
+	s.checkProduction()
+	s.write("write", "data", place+1)
+	for name, f := range spare {
+		if now := readFile(h.path(name)); now == nil || !maps.EqualFunc(now.data, f.data, bytes.Equal) {
+			fail("changed copy", "%s has changed or deleted %s", h.name, name)
+		}
+	}
+	must(os.RemoveAll(h.path(spareRel)))
 }
 
 // corruptProduction writes to a place twice, and puts the first version back into the files of

@@ -206,6 +206,8 @@ var themes = []theme{
 		{3, "FailedOver", "lose-unstored-records|roll-back-journal WRITER PLACE"},
 		{1, "Protected", "lose-raft-entries NODE corrupt|restored"},
 		{1, "Protected", "change-surplus NODE"},
+		{2, atSecondary, "leave-copy WRITER data/exports/g PLACE"},
+		{1, "", "leave-copy s1 data/groups/g|data/groups/g/journal|data/groups/g/journal/seg-000000 PLACE"},
 		{1, "", "swap-folder s1 data/groups/g/journal"},
 		{1, "", "swap-folder NODE data/cluster|data/cluster/wal|data/target/shards"},
 		{12, atSecondary, "write DISK PLACE; delete-file|delete-file|flip-bit|truncate-file WRITER EXPORTFILE; start WRITER; wait 2s"},

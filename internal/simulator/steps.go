@@ -122,6 +122,8 @@ func (s *site) do(words []string) {
 		s.changeSurplus(args[0])
 	case "drop-over-damage": // PLACE
 		s.dropOverDamage(number(args[0]))
+	case "leave-copy": // HOST PATH PLACE
+		s.each(args[0], func(h *host) { s.leaveCopy(h, args[1], number(args[2])) })
 	case "swap-folder": // HOST PATH
 		s.each(args[0], func(h *host) { s.swapFolder(h, args[1]) })
 	case "change-image": // DISK PLACE

@@ -189,6 +189,11 @@ func (m *Manager) reopen(dir string) {
 	if _, test := TestNode(spec.ID); err != nil && spec.Kind == KindTest && !test {
 		return // not an instance's folder
 	}
+	if dir != m.dir(spec) || spec.Kind == KindFailover && spec.ID != ProductionID(spec.Epoch) {
+		m.o.Logger.Warn("ignoring a copied or renamed export directory", "dir", dir)
+		m.noteClosed(dir, damaged(dir, "the directory has the files of export %s/%s", spec.Group, spec.ID))
+		return
+	}
 	if err != nil {
 		m.o.Logger.Error("cannot reopen an export after the restart", "dir", dir, "err", err)
 		if m.noteClosed(dir, err); !errors.Is(err, errDamaged) {

@@ -199,10 +199,13 @@ func (m *Manager) publish(ctx context.Context, dir string) error {
 	if _, err := os.Stat(dir); err != nil {
 		return nil // it was dropped meanwhile
 	}
+	s, _ := loadSpec(dir) // without a spec, the journal still tells what there is
+	if filepath.Dir(dir) != filepath.Dir(m.dir(s)) {
+		return nil // it is in an operator's copy of the group's folder
+	}
 	if err := m.o.Node.Barrier(ctx); err != nil {
 		return err
 	}
-	s, _ := loadSpec(dir) // without a spec, the journal still tells what there is
 	u := m.describe(dir, s)
 	if g, ok := m.o.Node.Catalog().Group(u.Group); !ok || u.UUID != "" && g.UUID != u.UUID {
 		u.Problem = cmp.Or(u.Problem, "the group no longer exists at the secondary site")
