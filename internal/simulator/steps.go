@@ -102,6 +102,13 @@ func (s *site) do(words []string) {
 		present := readFolder(s.source().dir)
 		s.restore(sourceName, "")
 		present.restore(s.source().dir, "data/groups/"+group+"/branches")
+	case "swap-with-backup": // HOST PATH: for fixed lists of steps
+		h := s.host(args[0])
+		s.stop(h)
+		present := readFolder(h.dir)
+		h.backup.restore(h.dir, args[1])
+		h.backup = present
+		s.model.restored([]*host{h})
 	case "restore-others": // NODE
 		s.each(args[0], s.restoreOthers)
 	case "delete-file", "flip-bit", "truncate-file": // HOST PATH

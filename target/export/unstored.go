@@ -118,11 +118,28 @@ func (m *Manager) stored(s *Spec, acked redoubt.LSN) redoubt.Position {
 	return g.Written(redoubt.Position{Epoch: s.Epoch, LSN: max(head, f.At)})
 }
 
+// lastCommonWrite returns the position up to which the history has the journal's writes. Positions
+// alone do not prove that, because another copy of the folder may have used them for other writes.
+func (m *Manager) lastCommonWrite(s *Spec, j *journal.Journal) redoubt.Position {
+	acked := max(j.Cursors()[storeCursor], s.Point.LSN)
+	stored := m.stored(s, acked)
+	unconfirmed := redoubt.Position{Epoch: s.Epoch, LSN: min(stored.LSN, j.Head().LSN)}
+	if unconfirmed.LSN <= acked {
+		return stored
+	}
+	g, _ := m.o.Node.Catalog().Group(s.Group)
+	last, _ := m.o.Store.History().LastFingerprint(m.ctx, &g, unconfirmed) // if it is unknown, the positions decide
+	if last.Contradicts(ship.JournalFingerprint(j, last.LSN)) {
+		return g.Written(redoubt.Position{Epoch: s.Epoch, LSN: acked})
+	}
+	return stored
+}
+
 // describe counts the writes of the closed production in dir that are not stored.
 func (m *Manager) describe(dir string, s Spec) *Unstored {
 	u := &Unstored{ID: filepath.Base(dir), Group: s.Group, UUID: s.UUID, Node: m.o.ID, Dir: dir, After: m.stored(&s, 0)}
 	err := m.withJournal(dir, func(j *journal.Journal) error {
-		u.After, u.Head = m.stored(&s, j.Cursors()[storeCursor]), j.Head().LSN
+		u.After, u.Head = m.lastCommonWrite(&s, j), j.Head().LSN
 		u.Base = ship.JournalFingerprint(j, u.After.LSN)
 		if seen := lastStampedLSN(dir, s.Disks); seen > max(u.Head, u.After.LSN) {
 			return fmt.Errorf("the journal ends at LSN %d, but the disk files have writes up to LSN %d", u.Head, seen)
