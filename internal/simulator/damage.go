@@ -190,6 +190,10 @@ func (s *site) leaveCopy(h *host, rel string, place int) {
 	s.checkProduction()
 	s.write("write", "data", place+1)
 	for name, f := range spare {
+		current := writable(s.refresh(h)) && strings.Contains(name, fmt.Sprint("/epoch-", h.group.GetEpoch()))
+		if h.role == pki.RoleTarget && !current {
+			continue // the copy of a former production may become a branch
+		}
 		if now := readFile(h.path(name)); now == nil || !maps.EqualFunc(now.data, f.data, bytes.Equal) {
 			fail("changed copy", "%s has changed or deleted %s", h.name, name)
 		}

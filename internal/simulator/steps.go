@@ -109,6 +109,9 @@ func (s *site) do(words []string) {
 		h.backup.restore(h.dir, args[1])
 		h.backup = present
 		s.model.restored([]*host{h})
+	case "rename": // HOST PATH NEWPATH: for fixed lists of steps
+		h := s.host(args[0])
+		must(os.Rename(h.path(args[1]), h.path(args[2])))
 	case "restore-others": // NODE
 		s.each(args[0], s.restoreOthers)
 	case "delete-file", "flip-bit", "truncate-file": // HOST PATH

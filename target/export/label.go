@@ -57,7 +57,7 @@ func (m *Manager) labelled(ctx context.Context, id redoubt.GroupID, label string
 		if err != nil {
 			return nil, err
 		}
-		if spec.Label != label || spec.Kind != KindTest || spec.Over || filepath.Dir(f) != m.dir(spec) {
+		if spec.Label != label || spec.Kind != KindTest || spec.Over || m.misplaced(filepath.Dir(f), spec) {
 			continue
 		}
 		in, err := m.awaitOpen(ctx, spec.ID)

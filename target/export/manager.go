@@ -189,9 +189,8 @@ func (m *Manager) reopen(dir string) {
 	if _, test := TestNode(spec.ID); err != nil && spec.Kind == KindTest && !test {
 		return // not an instance's folder
 	}
-	if dir != m.dir(spec) || spec.Kind == KindFailover && spec.ID != ProductionID(spec.Epoch) {
-		m.o.Logger.Warn("ignoring a copied or renamed export directory", "dir", dir)
-		m.noteClosed(dir, damaged(dir, "the directory has the files of export %s/%s", spec.Group, spec.ID))
+	if m.misplaced(dir, spec) {
+		m.watchMisplaced(dir, spec)
 		return
 	}
 	if err != nil {

@@ -90,12 +90,21 @@ func (m *Manager) retire(dir string, s Spec) error {
 	if u.Problem == "" { // otherwise an operator may need whatever the files hold
 		discardClosedCopies(dir, s.Disks, m.o.Logger)
 	}
-	kept := filepath.Join(filepath.Dir(dir), fmt.Sprintf("%s%d-%s", unstoredPrefix, s.Epoch, strings.ToLower(rand.Text()[:8])))
+	return m.keepAsBranch(dir, s, u)
+}
+
+// keepAsBranch renames the folder that u describes, so that publishUnstored finds it.
+func (m *Manager) keepAsBranch(dir string, s Spec, u *Unstored) error {
+	parent := filepath.Dir(m.dir(s))
+	if err := vfs.MakeDir(vfs.OS, parent, 1); err != nil {
+		return err
+	}
+	kept := filepath.Join(parent, fmt.Sprintf("%s%d-%s", unstoredPrefix, s.Epoch, strings.ToLower(rand.Text()[:8])))
 	if err := os.Rename(dir, kept); err != nil {
 		return err
 	}
 	m.o.Logger.Warn("production disks that are no longer in use have unreplicated writes; they are kept as a branch", "group", string(s.Group), "dir", kept, "writes", u.Writes, "problem", u.Problem)
-	return vfs.OS.SyncDir(filepath.Dir(dir))
+	return vfs.OS.SyncDir(parent)
 }
 
 // stored returns the last position of the production s that the history has, or had until an
