@@ -137,8 +137,8 @@ func (m *Manager) lastCommonWrite(s *Spec, j *journal.Journal) redoubt.Position 
 		return stored
 	}
 	g, _ := m.o.Node.Catalog().Group(s.Group)
-	last, _ := m.o.Store.History().LastFingerprint(m.ctx, &g, unconfirmed) // if it is unknown, the positions decide
-	if last.Contradicts(ship.JournalFingerprint(j, last.LSN)) {
+	last, _ := m.o.Store.History().LastFingerprint(m.ctx, &g, unconfirmed) // zero if it is pruned or unreadable
+	if last.LSN <= acked || last.Contradicts(ship.JournalFingerprint(j, last.LSN)) {
 		return g.Written(redoubt.Position{Epoch: s.Epoch, LSN: acked})
 	}
 	return stored
