@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
@@ -70,8 +71,11 @@ func (m follower) tryTakeover(w ship.Welcome) bool {
 		}
 		m.complain("the secondary site has made this host the group's writer, but this host cannot take over", "err", err, "hint", redoubt.Hint(err))
 	}
-	err = &redoubt.Error{Op: "become the writer of epoch", Object: w.Epoch.String(), Err: fmt.Errorf("neither site accepts writes: %w", err),
-		Hint: fmt.Sprintf("at the secondary site: if this host's disks hold the right data, run redoubt resync %[1]s; otherwise run redoubt failover unplanned %[1]s, commit the failover, and start reverse replication", m.cfg.Name)}
+	hint := "at the secondary site: if this host's disks hold the right data, run redoubt resync %[1]s; otherwise run redoubt failover unplanned %[1]s, commit the failover, and start reverse replication"
+	if w.State == states.InitialSync {
+		hint = "the secondary site has no recovery point, and this host's disks may be inconsistent. Run redoubt group delete %[1]s --force, check or restore the disks, and protect them under another group name"
+	}
+	err = &redoubt.Error{Op: "become the writer of epoch", Object: w.Epoch.String(), Err: fmt.Errorf("neither site accepts writes: %w", err), Hint: fmt.Sprintf(hint, m.cfg.Name)}
 	m.stranded.Store(&err)
 	return false
 }

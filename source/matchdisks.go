@@ -185,7 +185,7 @@ func (g *Group) Blocked() error {
 	if len(g.roster.newNumbers()) > 0 {
 		return g.roster.renumberError()
 	}
-	if b, r := g.roster.blocked.Load(), g.Role(); b != nil && b.mode == r.Mode && b.epoch == r.Epoch {
+	if b, r := g.roster.blocked.Load(), g.Role(); b != nil && b.err != nil && b.mode == r.Mode && b.epoch == r.Epoch {
 		return b.err
 	}
 	if err := g.stranded.Load(); err != nil {

@@ -132,8 +132,11 @@ func (m writer) protectUnknown() error {
 
 // decide makes in durable and ends the mode. The caller holds step.
 func (m writer) decide(in newHistory) error {
-	if r := m.authority.Role(); !r.Whole(m.journal.Head().LSN) {
-		return &redoubt.Error{Op: "restart the protection of group", Object: string(m.cfg.Name), Err: redoubt.ErrState, Hint: "the disks on this host are inconsistent, because the copy from the secondary site did not finish, so they cannot be protected"}
+	r := m.authority.Role()
+	// Without recovery points, nothing could restore a replaced image, and it cannot overwrite anything.
+	r.Replaced = r.Replaced && in.At > 0
+	if !r.Whole(m.journal.Head().LSN) {
+		return &redoubt.Error{Op: "restart the protection of group", Object: string(m.cfg.Name), Err: redoubt.ErrState, Hint: "the disks on this host may be inconsistent, because an image was replaced or the copy from the secondary site did not finish"}
 	}
 	if err := m.putState(historyKey, in); err != nil {
 		return err
