@@ -131,7 +131,7 @@ var rewordings = []struct{ stored, shown string }{
 
 	// Recovery points.
 	{"hold %s of point %s has not ended", "hold $1 on recovery point $2 has not expired"},
-	{"nothing ends a hold before its date; if the date is past by now: redoubt retention confirm %s", `a hold cannot be removed before its date; if the date has passed, run "redoubt retention confirm $1"`},
+	{"nothing ends a hold before its date; if the date is past by now: redoubt retention confirm %s", `a hold cannot be removed before its date; if the date has passed, run "redoubt group unprotect $1" and then "redoubt retention confirm $1", and try again`},
 	{"redoubt failover cleanup %s ends it", `run "redoubt failover cleanup $1" to end the test failover`},
 	{"its end is past", "the expiry time is in the past"},
 	{"%s %s is of point %s", "$1 $2 is already set on recovery point $3"},

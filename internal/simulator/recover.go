@@ -149,6 +149,7 @@ func (s *site) nextCommand(node *host) {
 		run(source, "group protect g")
 	case state == states.Protected && (either("differs") || either("journal-damaged")):
 		run(node, "resync g")
+		time.Sleep(10 * time.Second) // another resync would interrupt the verification that clears the warning
 	case either("possible-damage"):
 		run(source, "verify g --accept-damage")
 	case either("replaced"):
@@ -234,6 +235,11 @@ func (s *site) startOver(node *host) bool {
 	}
 	s.outwaitLock(node)
 	ok := s.operate(node.name, strings.Fields("group unprotect g --delete-points"))
+	if strings.Contains(s.lastOutput, "retention confirm") { // A hold is in the way.
+		s.operate(node.name, []string{"group", "unprotect", group})
+		s.operate(node.name, []string{"retention", "confirm", group})
+		ok = s.operate(node.name, strings.Fields("group unprotect g --delete-points"))
+	}
 	if strings.Contains(s.lastOutput, "request cancel") { // Protecting the group too soon would cancel the deletion.
 		time.Sleep(15 * time.Second)
 	}
