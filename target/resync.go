@@ -14,13 +14,27 @@ import (
 // lostIdentity reports whether h comes from the group's own host, which has lost the group's UUID,
 // and is only a query or is for the same disks. After a failover any disks will do, because the host
 // must learn that it is fenced. The same goes for a VM that has moved, which may have gained a disk.
+// While a resynchronisation is pending, one common disk suffices, because the host can add and grow disks.
 func lostIdentity(g *catalog.Group, peer pki.Identity, h *ship.Hello) bool {
 	failedOver := g.Writer != catalog.SourceWriter(g.Source) && g.State != catalog.StateUnprotected
 	moved := h.Cuts && g.State == catalog.StateResyncing
-	return !h.Reverse && peer == (pki.Identity{Role: pki.RoleSource, Name: g.Source}) && (h.Inquires() || failedOver || moved || slices.EqualFunc(h.Disks, g.Disks, func(a, b redoubt.Disk) bool {
+	pending := g.State == catalog.StateResyncRequired || g.State == catalog.StateResyncing
+	sameDisks := slices.EqualFunc(h.Disks, g.Disks, func(a, b redoubt.Disk) bool {
 		a.Sector = b.Sector // the catalog keeps them beside the group
 		return a == b
-	}))
+	})
+	ownHost := !h.Reverse && peer == pki.Identity{Role: pki.RoleSource, Name: g.Source}
+	return ownHost && (h.Inquires() || failedOver || moved || sameDisks || pending && shareDisk(h.Disks, g.Disks))
+}
+
+// shareDisk reports whether both lists have a disk with the same number and name.
+func shareDisk(here, there []redoubt.Disk) bool {
+	for _, a := range here {
+		if slices.ContainsFunc(there, func(b redoubt.Disk) bool { return a.ID == b.ID && a.Name == b.Name }) {
+			return true
+		}
+	}
+	return false
 }
 
 // checkJournal checks that the host's journal continues the stored history. If it does not, the

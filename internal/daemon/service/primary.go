@@ -99,6 +99,9 @@ func (s *primary) group(st source.Status) *adminv1.Group {
 	}
 	out.Error, out.Hint = errorText(st.Err), redoubt.Hint(st.Err)
 	out.ResyncReason = st.Lost
+	if st.Lost != "" && st.Welcome != nil { // the journal frees its records without sending them
+		out.Committed, out.LagSeconds = admin.FromPosition(st.Welcome.Committed), nil
+	}
 	if out.Delays = delays(st.Delays, st.Seeding); st.Seeding || st.Delays.FirstCopy != "" {
 		out.LagSeconds, out.Copy = nil, nil // no write is safe, and nothing is on its way
 	}
