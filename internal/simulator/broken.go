@@ -37,7 +37,7 @@ var breakages = map[string][]edit{
 	// A missing file of production at the secondary is created again, and served as zeros.
 	"overlay-recreated": {{"target/export/overlay.go", "create = create && want == progress{}", "create, want = true, progress{}"}},
 	// A node that has lost production deletes the writes that only it has.
-	"unstored-deleted": {{"target/export/unstored.go", `if u.Writes == 0 && u.Problem == "" {`, "if true {"}},
+	"unstored-deleted": {{"target/export/unstored.go", "if u.empty() {", "if true {"}},
 	// Positions between two cuts are offered as recovery points.
 	"between-cuts": {{"timeline/cuts.go", "if gap.Hides(p) {", "if false {"}},
 	// A VM that has lost its bitmaps is taken to be unchanged.

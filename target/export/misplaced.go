@@ -22,12 +22,15 @@ func (m *Manager) watchMisplaced(dir string, s Spec) {
 		if _, err := os.Stat(dir); err != nil {
 			return
 		}
+		if local, _ := m.o.Node.Catalog().Group(s.Group); local.Epoch == s.Epoch {
+			continue // no need to ask the leader
+		}
 		g, err := m.group(m.ctx, s.Group)
 		if !errors.Is(err, redoubt.ErrNotFound) && (err != nil || g.Epoch == s.Epoch) {
 			continue
 		}
 		u := m.describe(dir, s)
-		if u.Writes == 0 && u.Problem == "" {
+		if u.empty() {
 			return
 		}
 		if err := m.keepAsBranch(dir, s, u); err != nil {

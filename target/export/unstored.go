@@ -50,6 +50,9 @@ type Unstored struct {
 	NeedsKey  bool `json:"needs_key,omitempty"`
 }
 
+// empty reports whether the history is known to have all the folder's writes.
+func (u *Unstored) empty() bool { return u.Writes == 0 && u.Problem == "" }
+
 var unstoredTable = document.Versioned[Unstored]("unstored-writes") // by ID
 
 const (
@@ -84,7 +87,7 @@ func (m *Manager) retire(dir string, s Spec) error {
 		return m.drop(dir, s)
 	}
 	u := m.describe(dir, s)
-	if u.Writes == 0 && u.Problem == "" {
+	if u.empty() {
 		return m.drop(dir, s)
 	}
 	if u.Problem == "" { // otherwise an operator may need whatever the files hold
@@ -104,7 +107,10 @@ func (m *Manager) keepAsBranch(dir string, s Spec, u *Unstored) error {
 		return err
 	}
 	m.o.Logger.Warn("production disks that are no longer in use have unreplicated writes; they are kept as a branch", "group", string(s.Group), "dir", kept, "writes", u.Writes, "problem", u.Problem)
-	return vfs.OS.SyncDir(parent)
+	if err := vfs.OS.SyncDir(parent); err != nil || filepath.Dir(dir) == parent {
+		return err
+	}
+	return vfs.OS.SyncDir(filepath.Dir(dir))
 }
 
 // stored returns the last position of the production s that the history has, or had until an
