@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/compare"
 	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
@@ -121,10 +120,7 @@ func (v *verifier) readChecked(id redoubt.DiskID, p []byte, off uint64) error {
 	if len(damaged) > 0 {
 		return v.noteDamage(fmt.Sprintf("the image of disk %s no longer holds an unreplicated write at offset %d; the host's log lists the damaged ranges", v.diskName(id), damaged[0].Off))
 	}
-	if v.authority.identity().joins(id) && v.differs(id) { // a restored secondary site has lost the disk
-		return v.noteDamage(fmt.Sprintf("disk %s was copied again after a verification had found that it differs between the sites", v.diskName(id)))
-	}
-	return nil
+	return v.noteIfDoubted(id)
 }
 
 func (v *verifier) diskName(id redoubt.DiskID) string {
@@ -134,12 +130,6 @@ func (v *verifier) diskName(id redoubt.DiskID) string {
 		}
 	}
 	return id.String()
-}
-
-// differs reports whether the last pass found a difference on the disk.
-func (v *verifier) differs(id redoubt.DiskID) bool {
-	last := v.status().Last
-	return last != nil && slices.ContainsFunc(last.Extents, func(x compare.DiskExtent) bool { return x.Disk == id })
 }
 
 // checkDropped checks all dropped writes. It is for a gap that ends without a catch-up.
@@ -183,10 +173,10 @@ func (v *verifier) noteIfResyncing(suspicion string) error {
 	return v.raiseDamage(damage{"during a resynchronisation, " + suspicion, st.Resync.Base})
 }
 
-// suspectOffline is suspect for a change that was made while the daemon was stopped.
-func (v *verifier) suspectOffline(cause string) error {
+// suspectOffline is suspectDisk for a change that was made while the daemon was stopped.
+func (v *verifier) suspectOffline(id redoubt.DiskID, cause string) error {
 	v.offlineChange.Store(&cause)
-	return v.suspect(cause)
+	return v.suspectDisk(id, cause)
 }
 
 // noteIfOrderedUnseen raises the warning if a resynchronisation from base was already waiting when

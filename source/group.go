@@ -78,7 +78,7 @@ func newGroup(host *Config, cfg GroupConfig) *Group {
 	g.capture.contact, g.capture.copy, g.capture.leaves, g.capture.growth, g.machine.verify = g.contact, g.copy, g.leaves, g.growth, g.verify
 	g.interference = &interference{core: c, authority: a, exports: g.exports, verify: g.verify, images: map[redoubt.DiskID]*watchedImage{}}
 	g.overflow = &overflow{core: c, authority: a, contact: g.contact, copy: g.copy, growth: g.growth, verify: g.verify, kick: bell.New()}
-	g.roster = &roster{core: c, authority: a, contact: g.contact, exports: g.exports, leaves: g.leaves, copy: g.copy, adds: newJoiner(a, g.contact)}
+	g.roster = &roster{core: c, authority: a, contact: g.contact, exports: g.exports, leaves: g.leaves, verify: g.verify, copy: g.copy, adds: newJoiner(a, g.contact)}
 	g.lease = &lease{core: c, authority: a, contact: g.contact, handleNewerEpoch: g.handleNewerEpoch}
 	g.stopper = &stopper{core: c, authority: a, contact: g.contact, bookmarks: g.bookmarks, capture: g.capture, news: bell.New()}
 	g.tuner = &tuner{Group: g, postponed: bell.New()}

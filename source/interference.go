@@ -128,7 +128,7 @@ func (in *interference) inspect() (err error) {
 		if im := images[d.ID]; im != nil {
 			im.written = written
 			im.take(im.Inspect(), in.host.Now())
-			err = errors.Join(err, in.report(im))
+			err = errors.Join(err, in.report(d.ID, im))
 			problems = append(problems, in.problemsOf(d, im)...)
 		}
 	}
@@ -169,9 +169,9 @@ func (im *watchedImage) take(now blockdev.Inspection, at time.Time) {
 	im.last, im.unsure = now, im.unsure || now.Unsure
 }
 
-func (in *interference) report(im *watchedImage) error {
+func (in *interference) report(id redoubt.DiskID, im *watchedImage) error {
 	if im.cause != "" {
-		if err := in.verify.suspect("image " + im.Path() + " " + im.cause); err != nil {
+		if err := in.verify.suspectDisk(id, "image "+im.Path()+" "+im.cause); err != nil {
 			return err
 		}
 		im.cause, im.reportedAt = "", in.host.Now()

@@ -2,6 +2,7 @@ package source
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 
@@ -96,6 +97,9 @@ func (ro *roster) copyJoining(ctx context.Context) error {
 		crashpoint.Here("source.join.copied")
 		if !ro.authority.identity().joins(disks[0].ID) {
 			return nil // removed meanwhile
+		}
+		if err := errors.Join(ro.verify.inspect(), ro.verify.noteIfDoubted(disks[0].ID)); err != nil {
+			return err
 		}
 		w := []redoubt.Write{{Disk: disks[0].ID, Kind: redoubt.KindJoin, Extent: redoubt.Extent{Off: disks[0].Size}}}
 		if err := ro.disks.AppendControl(w); err != nil {

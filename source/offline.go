@@ -77,7 +77,7 @@ func (in *interference) open(o *opening) error {
 		}
 		cause, err := o.offlineChange(d.ID, im.Path(), record, stamp)
 		if err == nil && cause != "" {
-			err = in.verify.suspectOffline("image " + im.Path() + " " + cause)
+			err = in.verify.suspectOffline(d.ID, "image "+im.Path()+" "+cause)
 		}
 		if err != nil {
 			return err

@@ -91,6 +91,9 @@ func (m writer) resynchronise(ctx context.Context, w ship.Welcome) error {
 	if err := m.matchForResync(w); err != nil {
 		return err
 	}
+	if err := m.verify.beginResync(); err != nil {
+		return err
+	}
 	r := resyncState{Epoch: w.Epoch, Base: w.Compare, Lineage: w.Lineage}
 	if err := m.copy.restartFrom(r); err != nil {
 		return err

@@ -22,6 +22,7 @@ type roster struct {
 	contact   *contact
 	exports   *exports
 	leaves    *leaves
+	verify    *verifier
 	copy      *copier // of the group
 	adds      *copier // of the disk that is being added
 

@@ -70,6 +70,8 @@ type verifyState struct {
 	Suspicion string `json:"suspicion,omitempty"`
 	Damage    damage `json:"unprovable,omitzero"`
 	Accepted  string `json:"accepted,omitempty"` // the text of the last Damage that an operator has accepted
+	// Doubted are the disks that were suspected or found to differ, and not found equal since.
+	Doubted []redoubt.DiskID `json:"doubted,omitempty"`
 
 	// The last pass that read all data trusted FullSince and ended at FullFinished.
 	FullSince    generation `json:"full_since"`
@@ -196,7 +198,13 @@ func (v *verifier) close() {
 	}
 }
 
-// changeLocked makes a change of the state durable and then effective.
+// change makes a change of the state durable and then effective.
+func (v *verifier) change(change func(*verifyState)) error {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.changeLocked(change)
+}
+
 func (v *verifier) changeLocked(change func(*verifyState)) error {
 	next := v.state
 	change(&next)

@@ -329,6 +329,7 @@ func (v *verifier) finish(a *attempt, c *compare.Client, r compare.Record, again
 			return err
 		}
 	}
+	compared := v.comparedDisks()
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if err := v.remember(&r); err != nil {
@@ -340,6 +341,7 @@ func (v *verifier) finish(a *attempt, c *compare.Client, r compare.Record, again
 		if s.Pass == p {
 			s.Pass = nil
 		}
+		s.updateDoubts(p, compared, &r)
 		if p.Trusts.Number > s.FullSince.Number {
 			s.FullSince, s.FullFinished = p.Trusts, r.Finished
 		}

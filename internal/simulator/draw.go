@@ -206,6 +206,7 @@ var themes = []theme{
 		{3, "FailedOver", "lose-unstored-records|roll-back-journal WRITER PLACE"},
 		{1, "Protected", "lose-raft-entries NODE corrupt|restored"},
 		{1, "Protected", "change-surplus NODE"},
+		{1, "Protected", "change-late-disk NODE Protected|Fenced|Replica"},
 		{2, atSecondary, "leave-copy WRITER data/exports/g PLACE"},
 		{1, "", "leave-copy s1 data/groups/g|data/groups/g/journal|data/groups/g/journal/seg-000000 PLACE"},
 		{1, "", "swap-folder s1 data/groups/g/journal"},

@@ -364,3 +364,33 @@ func (s *site) changeSurplus(node string) {
 		fail("wrong production", "after a failback with a proof, %s has data beyond production's size", name)
 	}
 }
+
+// changeLateDisk fails over to before a disk was added, and changes that disk's image while the source
+// is in the given state. No comparison covers the disk, so a warning must outlast the failback.
+func (s *site) changeLateDisk(node, state string) {
+	const name = "temp"
+	run := func(line string) bool { return s.operate(node, strings.Fields(line)) }
+	if !s.imagesReplicated() || hasDisk(s.source().group, name) {
+		return
+	}
+	before := position(s.source().group.GetHead())
+	s.addDisk(name)
+	if !s.settle(10*time.Second) || !hasDisk(s.source().group, name) {
+		return
+	}
+	changed := false
+	for _, line := range []string{"failover unplanned g --at " + before, "failover commit g", "reverse g --wait", "failback g"} {
+		if s.checkProduction(); !changed && s.source().group.GetState() == state {
+			s.changeImage(name, 1)
+			changed = true
+			time.Sleep(15 * time.Second)
+		}
+		if !run(line) {
+			return
+		}
+		time.Sleep(3 * time.Second)
+	}
+	if time.Sleep(15 * time.Second); changed && s.imagesReplicated() && normal(s.source().group) {
+		fail("unnoticed damage", "the source says Normal after it has replicated a change that no verification could check")
+	}
+}

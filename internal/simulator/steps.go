@@ -130,6 +130,8 @@ func (s *site) do(words []string) {
 		s.each(args[0], func(h *host) { s.loseRaftEntries(h, args[1] == "corrupt") })
 	case "change-surplus": // NODE
 		s.changeSurplus(args[0])
+	case "change-late-disk": // NODE STATE
+		s.changeLateDisk(args[0], args[1])
 	case "drop-over-damage": // PLACE
 		s.dropOverDamage(number(args[0]))
 	case "leave-copy": // HOST PATH PLACE
