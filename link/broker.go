@@ -3,13 +3,13 @@ package link
 import (
 	"context"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
+	"github.com/redoubt-dr/redoubt/internal/base/waitlock"
 )
 
 const methodClaim = "link.claim"
@@ -23,7 +23,7 @@ type Broker struct {
 	Node *cluster.Node
 	Pool *rpc.Pool // reaches the other nodes where hosts do
 
-	mu      sync.Mutex
+	mu      waitlock.Mutex
 	term    uint64    // of Raft, in which the ledgers were begun
 	since   time.Time // when
 	ledgers map[string]*ledger

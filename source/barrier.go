@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/blockdev"
+	"github.com/redoubt-dr/redoubt/internal/base/waitlock"
 	"github.com/redoubt-dr/redoubt/source/freeze"
 )
 
@@ -27,8 +27,8 @@ type jointMarks struct {
 	*core
 	bookmarks *bookmarks
 
-	mu   sync.Mutex // held over a step
-	part *partOf    // nil: none; guarded by mu
+	mu   waitlock.Mutex // held over a step
+	part *partOf        // nil: none; guarded by mu
 }
 
 // Released says how a group's part in a bookmark of several groups went.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"log/slog"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -13,6 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+	"github.com/redoubt-dr/redoubt/internal/base/waitlock"
 	"github.com/redoubt-dr/redoubt/target/pace"
 	"github.com/redoubt-dr/redoubt/target/segment"
 )
@@ -59,7 +59,7 @@ type Guard interface {
 type Collector struct {
 	o          Options
 	ctx        context.Context
-	collecting sync.Mutex // one at a time
+	collecting waitlock.Mutex // one at a time
 
 	discarded, reclaimed atomic.Uint64
 }
