@@ -3,6 +3,7 @@ package blockdev
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 
@@ -40,23 +41,48 @@ func stampOf(st *unix.Stat_t) Stamp {
 	if st.Mode&unix.S_IFMT != unix.S_IFBLK {
 		return Stamp{Modified: st.Mtim.Nano(), Changed: st.Ctim.Nano()}
 	}
-	device := fmt.Sprintf("%d:%d", unix.Major(st.Rdev), unix.Minor(st.Rdev))
-	attribute := func(name string) []string {
-		b, _ := os.ReadFile("/sys/dev/block/" + device + "/" + name) // without sysfs the stamp never changes
-		return strings.Fields(string(b))
-	}
 	// The directory is created again with the device, and has a new inode then. A loop
 	// device keeps its directory and gets a new sequence number.
+	sys := sysfsDir(st)
 	var dir unix.Stat_t
-	_ = unix.Stat("/sys/dev/block/"+device, &dir)
-	s := Stamp{Counter: fmt.Sprint(bootID(), " ", device, " ", dir.Ino, " ", attribute("diskseq"))}
+	_ = unix.Stat(sys, &dir)
+	counter := fmt.Sprint(bootID(), " ", filepath.Base(sys), " ", dir.Ino, " ", sysfsFields(sys, "diskseq"))
+	return Stamp{Counter: counter, Sectors: writtenSectors(sys)}
+}
+
+func sysfsDir(device *unix.Stat_t) string {
+	return fmt.Sprintf("/sys/dev/block/%d:%d", unix.Major(device.Rdev), unix.Minor(device.Rdev))
+}
+
+func sysfsFields(dir, name string) []string {
+	b, _ := os.ReadFile(filepath.Join(dir, name)) // without sysfs the stamp never changes
+	return strings.Fields(string(b))
+}
+
+func writtenSectors(dir string) (sum uint64) {
 	const written, discarded = 6, 13 // see Documentation/block/stat.rst in Linux
-	for i, field := range attribute("stat") {
+	for i, field := range sysfsFields(dir, "stat") {
 		if n, err := strconv.ParseUint(field, 10, 64); err == nil && (i == written || i == discarded) {
-			s.Sectors += n
+			sum += n
 		}
 	}
-	return s
+	return sum
+}
+
+// partitionWrites returns how many sectors were written through each partition of a device, by name.
+// Old kernels count writes through the whole disk there too. Those with diskseq (Linux 5.15) do not.
+func (im *Image) partitionWrites() map[string]uint64 {
+	var st unix.Stat_t
+	if !im.device || unix.Fstat(im.fd, &st) != nil || len(sysfsFields(sysfsDir(&st), "diskseq")) == 0 {
+		return nil
+	}
+	sectors := map[string]uint64{}
+	files, _ := filepath.Glob(sysfsDir(&st) + "/*/partition") // the pattern is valid
+	for _, file := range files {
+		dir := filepath.Dir(file)
+		sectors[filepath.Base(dir)] = writtenSectors(dir)
+	}
+	return sectors
 }
 
 // stampsAtOnce reports whether the stamp is final as soon as a write returns. That of a

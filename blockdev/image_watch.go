@@ -58,6 +58,8 @@ type imageWatch struct {
 	largest uint64 // size that the image has had
 	grew    bool   // the last inspection found it larger
 	last    Inspection
+
+	partitions map[string]uint64 // partitionWrites at the last inspection
 }
 
 // Watch makes the image look out for other programs until it is closed; see Inspect.
@@ -76,7 +78,7 @@ func (im *Image) Watch(m *Monitor) error {
 	if err != nil {
 		return &redoubt.Error{Op: "detect writes by other programs to disk", Object: im.path, Err: err}
 	}
-	im.watch, w.largest = w, size
+	im.watch, w.largest, w.partitions = w, size, im.partitionWrites()
 	w.takeStamp()
 	if w.events, err = m.subscribe(im.fd); err != nil {
 		return &redoubt.Error{Op: "detect writes by other programs to disk", Object: im.path, Err: fmt.Errorf("%w: %w", errors.ErrUnsupported, err),
@@ -111,6 +113,9 @@ func (w *imageWatch) inspect() (out Inspection) {
 		out.Written = writtenBy + processName(0)
 	}
 	w.changed = false
+	if name := w.writtenPartition(); name != "" {
+		out.Written = "was written through its partition " + name
+	}
 	if w.atOnce {
 		out.Modified = w.stamp.Modified
 	}
@@ -233,6 +238,19 @@ func (w *imageWatch) compareStamp() {
 	now := stampOf(&st)
 	w.changed = w.changed || now.WrittenSince(w.stamp)
 	w.stamp = now
+}
+
+// writtenPartition names a partition that was written to since the last call, or returns "".
+// Such a write causes no notification for the disk.
+func (w *imageWatch) writtenPartition() string {
+	before := w.partitions
+	w.partitions = w.im.partitionWrites()
+	for name, sectors := range w.partitions {
+		if sectors != before[name] && sectors > 0 { // rereading the partition table resets the count
+			return name
+		}
+	}
+	return ""
 }
 
 func (w *imageWatch) renewBudget(openElsewhere bool) {

@@ -249,3 +249,20 @@ func TestWatchedBlockDevice(t *testing.T) {
 		}
 	})
 }
+
+// The disk's own counter cannot show the write, because the image has unsynced writes of its own.
+func TestWriteToPartitionOfWatchedDevice(t *testing.T) {
+	dev := attachLoop(t, oldImage(t))
+	noErrors(t, exec.Command("addpart", dev, "1", "1024", "1024").Run())
+	t.Cleanup(func() { noErrors(t, exec.Command("delpart", dev, "1").Run()) })
+	im, block := watchImage(t, &Monitor{}, dev), make([]byte, 4096)
+	noErrors(t, im.WriteAt(block, 1024*512), im.Sync(), im.WriteAt(block, 0))
+	wantUndisturbed(t, im, "an own write within the partition")
+	f := openForWriting(t, dev+"p1")
+	_, err := f.WriteAt(block, 0)
+	noErrors(t, err, f.Sync(), f.Close(), im.Sync())
+	if got := im.Inspect(); !strings.Contains(got.Written, filepath.Base(dev)+"p1") {
+		t.Errorf("after a write to the partition: %+v", got)
+	}
+	wantUndisturbed(t, im, "the report")
+}

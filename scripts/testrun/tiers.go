@@ -66,7 +66,7 @@ var tiers = []*group{
 		tests: map[string]string{
 			"blockdev": `TestAnImageGivesUpDirectWritesThatAreRefused TestDirectWritesBesideReadAhead TestFioVerify
 				TestFormats
-				TestLoopDeviceOverAWatchedImage TestWatchedBlockDevice
+				TestLoopDeviceOverAWatchedImage TestWatchedBlockDevice TestWriteToPartitionOfWatchedDevice
 				TestImageBehindALoopDevice TestImageOfAVirtualMachine TestNbdcopyBothWays TestNbdinfo
 				TestNbdshIllegal TestQemu TestReadOnlyDevice TestSectorsOfADevice TestTLSRealClients
 				TestTrimIsOfferedWhereItCostsNothing TestWhatTheCacheHasIsWrittenThere`,
