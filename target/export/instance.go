@@ -19,6 +19,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/digest"
 	"github.com/redoubt-dr/redoubt/journal"
+	"github.com/redoubt-dr/redoubt/ship"
 	"github.com/redoubt-dr/redoubt/target/view"
 )
 
@@ -46,6 +47,8 @@ type Spec struct {
 	Epoch   redoubt.Epoch    `json:"epoch"` // of the writes made here
 	Time    time.Time        `json:"time"`  // of the last write at Point
 	Created time.Time        `json:"created"`
+	// Base is the fingerprint of a production's Point; zero if it is unknown.
+	Base ship.Fingerprint `json:"base,omitzero"`
 	// Hydrate: an operator or the configuration has asked for a copy of what lies under the overlays on
 	// this node. HydrateAuto does not set it.
 	Hydrate bool `json:"hydrate,omitempty"`

@@ -33,7 +33,7 @@ func (in *Instance) older(end redoubt.LSN, who string, has redoubt.Position, las
 		return nil
 	case has.LSN > end:
 		why = fmt.Sprintf("ended at LSN %d, but %s has writes up to position %s", end, who, has)
-	case last.Contradicts(ship.JournalFingerprint(in.journal, last.LSN)):
+	case last.Contradicts(ship.JournalFingerprint(in.journal, last.LSN)) || last.Contradicts(in.Base):
 		why = fmt.Sprintf("has a different write at LSN %d than %s", last.LSN, who)
 	default:
 		return nil

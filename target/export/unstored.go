@@ -40,7 +40,7 @@ type Unstored struct {
 	Bytes     uint64           `json:"bytes"`
 	FirstTime int64            `json:"first_time"` // Unix nanoseconds
 	LastTime  int64            `json:"last_time"`
-	// Base is the fingerprint of After in the node's journal; zero if that is unknown.
+	// Base is the fingerprint of After in the node's journal, or else that of the failover's point; zero if unknown.
 	Base ship.Fingerprint `json:"base,omitzero"`
 	// Problem says why the writes cannot be counted or opened as a branch; empty if they can.
 	Problem string `json:"problem,omitempty"`
@@ -155,7 +155,7 @@ func (m *Manager) describe(dir string, s Spec) *Unstored {
 	u := &Unstored{ID: filepath.Base(dir), Group: s.Group, UUID: s.UUID, Node: m.o.ID, Dir: dir, After: m.stored(&s, 0)}
 	err := m.withJournal(dir, func(j *journal.Journal) error {
 		u.After, u.Head = m.lastCommonWrite(&s, j), j.Head().LSN
-		u.Base = ship.JournalFingerprint(j, u.After.LSN)
+		u.Base = cmp.Or(ship.JournalFingerprint(j, u.After.LSN), s.Base)
 		if seen := lastStampedLSN(dir, s.Disks); seen > max(u.Head, u.After.LSN) {
 			return fmt.Errorf("the journal ends at LSN %d, but the disk files have writes up to LSN %d", u.Head, seen)
 		}

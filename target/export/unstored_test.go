@@ -1,10 +1,12 @@
 package export
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
 
+	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/timeline"
 )
@@ -79,4 +81,29 @@ func TestCancelLosesNoWrite(t *testing.T) {
 	if left, _ := filepath.Glob(filepath.Join(s.options.Dir, "g", "*")); (stored == head.LSN) != (len(left) == 0) {
 		t.Errorf("stored up to %d of %s, and %v is left", stored, head, left)
 	}
+}
+
+// If no write of production was stored, its journal lacks the record that the branch follows.
+func TestUnstoredWritesNeedTheirOwnBase(t *testing.T) {
+	s := newOneNode(t)
+	s.cut.Store(true)
+	in, err := s.m.Failover(t.Context(), "g", timeline.PointSpec{}, false)
+	s.check(err)
+	s.write(in, 1, 'b')
+	s.stop()
+	_, err = s.options.Node.Propose(t.Context(), catalog.CancelFailover{Group: "g", NewEpoch: 3})
+	s.check(err)
+	s.start()
+	s.until("the branch", func() bool { return len(s.m.Unstored()) > 0 })
+	tail, err := s.m.UnstoredTail(s.m.Unstored()[0])
+	s.check(err)
+
+	other := tail
+	other.Base.Sum++ // as if a restored site had another write at that position
+	if _, err := s.m.TestBranch(t.Context(), "g", other, false); !errors.Is(err, redoubt.ErrNotFound) {
+		t.Fatalf("opening the branch over another history: %v", err)
+	}
+	branch, err := s.m.TestBranch(t.Context(), "g", tail, false)
+	s.check(err)
+	s.expect(branch, ".b.")
 }
