@@ -95,9 +95,6 @@ func (m *Manager) openProduction(ctx context.Context, g catalog.Group, when time
 		ID: ProductionID(g.Epoch), Point: g.Promoted, Epoch: g.Epoch, Time: when, Created: m.o.Now(),
 		Hydrate: hydrate || m.o.Hydrate == HydrateFailover || m.o.Hydrate == HydrateAll,
 	}
-	briefly, cancel := context.WithTimeout(ctx, time.Second)
-	defer cancel()
-	spec.Base, _ = m.o.Store.History().LastFingerprint(briefly, &g, g.Promoted) // a failover must not depend on it
 	dir := m.dir(spec)
 	if err := writeSpec(dir, spec); err != nil {
 		return nil, err

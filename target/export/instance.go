@@ -47,7 +47,7 @@ type Spec struct {
 	Epoch   redoubt.Epoch    `json:"epoch"` // of the writes made here
 	Time    time.Time        `json:"time"`  // of the last write at Point
 	Created time.Time        `json:"created"`
-	// Base is the fingerprint of a production's Point; zero if it is unknown.
+	// Base is the fingerprint of Point; zero if it is unknown.
 	Base ship.Fingerprint `json:"base,omitzero"`
 	// Hydrate: an operator or the configuration has asked for a copy of what lies under the overlays on
 	// this node. HydrateAuto does not set it.

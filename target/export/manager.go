@@ -280,6 +280,9 @@ func (m *Manager) openVetted(ctx context.Context, spec Spec, dir string, again b
 	if err != nil {
 		return nil, err
 	}
+	if err := m.bindToPoint(ctx, &spec, dir); err != nil {
+		return nil, err
+	}
 	view, err := m.o.Store.View(ctx, spec.Group, spec.Point)
 	if err != nil {
 		return nil, err

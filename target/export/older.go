@@ -138,3 +138,23 @@ func (p *production) parted() error {
 	}
 	return nil
 }
+
+// bindToPoint sets the Base of a new export, and refuses to reopen a test failover over different
+// writes at the same position. For production, vet decides.
+func (m *Manager) bindToPoint(ctx context.Context, spec *Spec, dir string) error {
+	g, _ := m.o.Node.Catalog().Group(spec.Group)
+	if !spec.Opened {
+		ctx, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		spec.Base, _ = m.o.Store.History().LastFingerprint(ctx, &g, spec.Point) // a failover must not depend on it
+		return nil
+	}
+	if spec.Kind != KindTest || spec.Base.LSN == 0 {
+		return nil
+	}
+	last, err := m.o.Store.History().LastFingerprint(ctx, &g, spec.Point)
+	if last.Contradicts(spec.Base) {
+		return damaged(dir, "recovery point %s now has different writes than when the test failover began", spec.Point)
+	}
+	return err
+}

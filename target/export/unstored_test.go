@@ -107,3 +107,16 @@ func TestUnstoredWritesNeedTheirOwnBase(t *testing.T) {
 	s.check(err)
 	s.expect(branch, ".b.")
 }
+
+func TestTestFailoverNeedsItsOwnBase(t *testing.T) {
+	s := newOneNode(t)
+	in, err := s.m.Test(t.Context(), "g", timeline.PointSpec{}, false)
+	s.check(err)
+	s.stop()
+	spec, err := readSpec(in.dir)
+	s.check(err)
+	spec.Base.Sum++ // as if a restored site had another write at that position
+	s.check(writeSpec(in.dir, spec))
+	s.start()
+	s.until("the report", func() bool { return s.m.DamagedTests("g")[in.ID] != nil })
+}
