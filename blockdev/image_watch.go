@@ -18,7 +18,7 @@ type Inspection struct {
 	// Written describes a sign of a foreign write since the last inspection, to follow the
 	// image's name: "was written by dd (process 812)". It is empty if there was none.
 	Written string
-	// Unsure is set if a write may have gone unnoticed: notifications were lost, or the file
+	// Unsure is set if a write may have gone unnoticed: notifications or counters were lost, or the file
 	// was enlarged, which looks like a write.
 	Unsure bool
 
@@ -113,9 +113,7 @@ func (w *imageWatch) inspect() (out Inspection) {
 		out.Written = writtenBy + processName(0)
 	}
 	w.changed = false
-	if name := w.writtenPartition(); name != "" {
-		out.Written = "was written through its partition " + name
-	}
+	w.inspectPartitions(&out)
 	if w.atOnce {
 		out.Modified = w.stamp.Modified
 	}
@@ -240,17 +238,20 @@ func (w *imageWatch) compareStamp() {
 	w.stamp = now
 }
 
-// writtenPartition names a partition that was written to since the last call, or returns "".
-// Such a write causes no notification for the disk.
-func (w *imageWatch) writtenPartition() string {
+// inspectPartitions reports writes through a disk's partitions, which cause no notification for the disk.
+func (w *imageWatch) inspectPartitions(out *Inspection) {
 	before := w.partitions
 	w.partitions = w.im.partitionWrites()
 	for name, sectors := range w.partitions {
-		if sectors != before[name] && sectors > 0 { // rereading the partition table resets the count
-			return name
+		if sectors > before[name] {
+			out.Written = "was written through its partition " + name
 		}
 	}
-	return ""
+	for name, was := range before {
+		if now, exists := w.partitions[name]; !exists || now < was {
+			out.Unsure = true // the count of its last writes is lost
+		}
+	}
 }
 
 func (w *imageWatch) renewBudget(openElsewhere bool) {

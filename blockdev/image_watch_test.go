@@ -254,7 +254,7 @@ func TestWatchedBlockDevice(t *testing.T) {
 func TestWriteToPartitionOfWatchedDevice(t *testing.T) {
 	dev := attachLoop(t, oldImage(t))
 	noErrors(t, exec.Command("addpart", dev, "1", "1024", "1024").Run())
-	t.Cleanup(func() { noErrors(t, exec.Command("delpart", dev, "1").Run()) })
+	t.Cleanup(func() { _ = exec.Command("delpart", dev, "1").Run() }) // the test may have removed it
 	im, block := watchImage(t, &Monitor{}, dev), make([]byte, 4096)
 	noErrors(t, im.WriteAt(block, 1024*512), im.Sync(), im.WriteAt(block, 0))
 	wantUndisturbed(t, im, "an own write within the partition")
@@ -265,4 +265,8 @@ func TestWriteToPartitionOfWatchedDevice(t *testing.T) {
 		t.Errorf("after a write to the partition: %+v", got)
 	}
 	wantUndisturbed(t, im, "the report")
+	noErrors(t, exec.Command("delpart", dev, "1").Run())
+	if got := im.Inspect(); !got.Unsure {
+		t.Errorf("after the partition and its counter were removed: %+v", got)
+	}
 }
