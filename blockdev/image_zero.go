@@ -2,7 +2,6 @@ package blockdev
 
 import (
 	"errors"
-	"fmt"
 	"os"
 	"slices"
 	"strings"
@@ -77,7 +76,7 @@ func (im *Image) ZeroesFast() bool {
 	if unix.Fstat(im.fd, &st) != nil {
 		return true
 	}
-	sys := fmt.Sprintf("/sys/dev/block/%d:%d/", unix.Major(uint64(st.Rdev)), unix.Minor(uint64(st.Rdev)))
+	sys := sysfsDir(&st) + "/"
 	for _, queue := range []string{"queue", "../queue"} { // a partition has that of its disk
 		if b, err := os.ReadFile(sys + queue + "/write_zeroes_max_bytes"); err == nil {
 			return strings.TrimSpace(string(b)) != "0"

@@ -49,10 +49,13 @@ func (s *verifyState) updateDoubts(p *pass, disks []redoubt.Disk, r *compare.Rec
 
 // noteIfDoubted raises the warning if a disk that is being added is in doubt.
 func (v *verifier) noteIfDoubted(id redoubt.DiskID) error {
+	if !v.authority.identity().joins(id) {
+		return nil
+	}
 	v.mu.Lock()
 	doubted := slices.Contains(v.state.Doubted, id)
 	v.mu.Unlock()
-	if !doubted || !v.authority.identity().joins(id) {
+	if !doubted {
 		return nil
 	}
 	err := v.noteDamage(fmt.Sprintf("the image of disk %s was changed outside Redoubt, and was copied as it is because the newest recovery point lacked that disk", v.diskName(id)))
