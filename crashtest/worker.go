@@ -94,6 +94,8 @@ func (w Worker) Work() error {
 			if err := done.send(w.Out); err != nil {
 				return err
 			}
+			// Without this pause, nearly every kill on a slow disk lands in a sync, when the write is already made.
+			time.Sleep(time.Second)
 		}
 		if err := o.issue(s.g.Volumes()[o.disk]); err != nil {
 			return err
