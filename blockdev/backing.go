@@ -29,7 +29,7 @@ type quickReader interface {
 // uncachedReader is a Backing that can read from its medium, past its cache.
 type uncachedReader interface {
 	readUncached(p []byte, off uint64) error
-	dropCache()
+	dropCache(localFiles bool)
 }
 
 // vectorWriter is a Backing that writes several buffers in one call.

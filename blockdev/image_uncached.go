@@ -36,20 +36,44 @@ func (g *Group) ReadUncached(d redoubt.DiskID, p []byte, off uint64) error {
 
 // DropCache makes later reads of the images come from the medium. It is for a copy of disks that
 // may have changed underneath the page cache.
-func (g *Group) DropCache() {
+func (g *Group) DropCache() { g.dropCache(true) }
+
+// DropSharedCache is DropCache for devices and for files on servers. Other writers can bypass their
+// page cache, for example through a partition.
+func (g *Group) DropSharedCache() { g.dropCache(false) }
+
+func (g *Group) dropCache(localFiles bool) {
 	for _, v := range g.present() {
 		if u, ok := v.disk.backing.(uncachedReader); ok {
-			u.dropCache()
+			u.dropCache(localFiles)
 		}
 	}
 }
 
 // dropCache implements uncachedReader.
-func (im *Image) dropCache() {
-	if im.use("drop the cache of disk") == nil {
-		defer im.life.RUnlock()
-		_ = unix.Fadvise(im.fd, 0, 0, unix.FADV_DONTNEED) // if it fails, verification shows the difference
+func (im *Image) dropCache(localFiles bool) {
+	if im.use("drop the cache of disk") != nil {
+		return
 	}
+	defer im.life.RUnlock()
+	if localFiles || !im.stampsAtOnce() {
+		im.evict()
+	}
+}
+
+// evict empties the image's page cache. The kernel keeps dirty pages, so they are written back first.
+// That uses another descriptor, or the next Sync would not report a failure. The caller holds im.life.
+func (im *Image) evict() {
+	if im.openUncached() {
+		_ = unix.SyncFileRange(im.uncached.fd, 0, 0, unix.SYNC_FILE_RANGE_WRITE_AND_WAIT)
+	}
+	_ = unix.Fadvise(im.fd, 0, 0, unix.FADV_DONTNEED) // fails only for invalid arguments
+}
+
+// openUncached reports whether the image can be read with direct I/O.
+func (im *Image) openUncached() bool {
+	im.uncached.once.Do(func() { im.uncached.reopen(im.fd, unix.O_RDONLY) })
+	return im.uncached.usable.Load()
 }
 
 // readUncached implements uncachedReader. The kernel writes dirty pages of the range
@@ -59,8 +83,7 @@ func (im *Image) readUncached(p []byte, off uint64) error {
 		return err
 	}
 	defer im.life.RUnlock()
-	im.uncached.once.Do(func() { im.uncached.reopen(im.fd, unix.O_RDONLY) })
-	if im.uncached.usable.Load() {
+	if im.openUncached() {
 		err := im.readDirect(p, off)
 		if !errors.Is(err, unix.EINVAL) {
 			return im.readError(err)

@@ -99,11 +99,15 @@ func (im *Image) Inspect() Inspection {
 	case im.closed:
 		return im.watch.last
 	}
-	return im.watch.inspect()
+	out := im.watch.inspect()
+	if !im.watch.atOnce && (out.Written != "" || out.Unsure) { // the writer may have bypassed the page cache
+		im.evict()
+	}
+	return out
 }
 
 func (w *imageWatch) inspect() (out Inspection) {
-	events := w.monitor.collect(w.events)
+	events, partitions := w.monitor.collect(w.events), w.im.partitionWrites()
 	w.mu.Lock()
 	w.compareStamp()
 	w.takeStamp()
@@ -113,7 +117,7 @@ func (w *imageWatch) inspect() (out Inspection) {
 		out.Written = writtenBy + processName(0)
 	}
 	w.changed = false
-	w.inspectPartitions(&out)
+	w.inspectPartitions(partitions, &out)
 	if w.atOnce {
 		out.Modified = w.stamp.Modified
 	}
@@ -239,9 +243,9 @@ func (w *imageWatch) compareStamp() {
 }
 
 // inspectPartitions reports writes through a disk's partitions, which cause no notification for the disk.
-func (w *imageWatch) inspectPartitions(out *Inspection) {
+func (w *imageWatch) inspectPartitions(counts map[string]uint64, out *Inspection) {
 	before := w.partitions
-	w.partitions = w.im.partitionWrites()
+	w.partitions = counts
 	for name, sectors := range w.partitions {
 		if sectors > before[name] {
 			out.Written = "was written through its partition " + name

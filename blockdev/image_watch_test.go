@@ -259,10 +259,13 @@ func TestWriteToPartitionOfWatchedDevice(t *testing.T) {
 	noErrors(t, im.WriteAt(block, 1024*512), im.Sync(), im.WriteAt(block, 0))
 	wantUndisturbed(t, im, "an own write within the partition")
 	f := openForWriting(t, dev+"p1")
-	_, err := f.WriteAt(block, 0)
+	_, err := f.WriteAt([]byte{7}, 0)
 	noErrors(t, err, f.Sync(), f.Close(), im.Sync())
 	if got := im.Inspect(); !strings.Contains(got.Written, filepath.Base(dev)+"p1") {
 		t.Errorf("after a write to the partition: %+v", got)
+	}
+	if noErrors(t, im.ReadAt(block, 1024*512)); block[0] != 7 {
+		t.Error("the image still reads what its page cache held before the write to the partition")
 	}
 	wantUndisturbed(t, im, "the report")
 	noErrors(t, exec.Command("delpart", dev, "1").Run())

@@ -75,6 +75,7 @@ const branchReserve = 128 << 20
 
 // saveBlocks makes a branch on the point at, of what the disks hold in the extents.
 func (br *branches) saveBlocks(ctx context.Context, id string, at redoubt.Position, disks []redoubt.Disk, changed map[redoubt.DiskID][]redoubt.Extent) error {
+	br.disks.DropSharedCache()
 	buf := make([]byte, redoubt.MaxWriteData)
 	var ws []redoubt.Write
 	var need uint64

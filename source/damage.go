@@ -173,10 +173,10 @@ func (v *verifier) noteIfResyncing(suspicion string) error {
 	return v.raiseDamage(damage{"during a resynchronisation, " + suspicion, st.Resync.Base})
 }
 
-// suspectOffline is suspectDisk for a change that was made while the daemon was stopped.
+// suspectOffline is suspect for a change that was made while the daemon was stopped.
 func (v *verifier) suspectOffline(id redoubt.DiskID, cause string) error {
 	v.offlineChange.Store(&cause)
-	return v.suspectDisk(id, cause)
+	return v.suspect(cause, id)
 }
 
 // noteIfOrderedUnseen raises the warning if a resynchronisation from base was already waiting when

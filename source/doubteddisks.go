@@ -12,14 +12,6 @@ import (
 // before the disk was added. So doubts are also kept for each disk, in verifyState.Doubted. If such
 // a disk is copied before a pass has found it equal, the doubt becomes a warning of damage.
 
-// suspectDisk is suspect for the image of one disk.
-func (v *verifier) suspectDisk(id redoubt.DiskID, cause string) error {
-	if err := v.suspect(cause); err != nil { // first, or a pass that is under way could end the doubt
-		return err
-	}
-	return v.change(func(s *verifyState) { s.doubtDisk(id) })
-}
-
 func (s *verifyState) doubtDisk(id redoubt.DiskID) { s.Doubted = append(without(s.Doubted, id), id) }
 
 // comparedDisks returns the disks that a pass covers.

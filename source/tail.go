@@ -305,6 +305,7 @@ func (r *reverse) withPoint(ctx context.Context, at redoubt.Position, fn func(*c
 		return err
 	}
 	defer client.Close()
+	g.disks.DropSharedCache()
 	d := &compare.Differ{Client: client, Group: g.cfg.Name, UUID: g.authority.uuid(), Disks: g.disks, Rate: g.settings().CompareRate}
 	if err := d.OpenAt(at); err != nil {
 		return err

@@ -221,15 +221,15 @@ func (v *verifier) changeLocked(change func(*verifyState)) error {
 
 // suspect records that the disks may have been changed behind the daemon's back. Health shows the
 // cause at both sites until a pass has read all data again.
-func (v *verifier) suspect(cause string) error {
+func (v *verifier) suspect(cause string, doubted ...redoubt.DiskID) error {
 	v.log.Warn("the disks may differ from the secondary site and will be verified", "cause", cause)
-	return errors.Join(v.noteIfUnchecked(cause), v.noteIfResyncing(cause), v.distrust(true, cause))
+	return errors.Join(v.noteIfUnchecked(cause), v.noteIfResyncing(cause), v.distrust(true, cause, doubted...))
 }
 
 // hurry has all data read again soon, without a warning. It is for a start after a crash.
 func (v *verifier) hurry() error { return v.distrust(true, "") }
 
-func (v *verifier) distrust(owed bool, suspicion string) error {
+func (v *verifier) distrust(owed bool, suspicion string, doubted ...redoubt.DiskID) error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	// A pass at full rate goes on, or repeated signals would keep it from ever finding anything.
@@ -238,6 +238,9 @@ func (v *verifier) distrust(owed bool, suspicion string) error {
 		s.Trusted, s.Owed = s.newGeneration(v.host.Now()), s.Owed || owed
 		if suspicion != "" {
 			s.Suspicion = suspicion
+		}
+		for _, id := range doubted {
+			s.doubtDisk(id)
 		}
 		if replace {
 			s.Pass = nil

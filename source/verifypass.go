@@ -312,6 +312,7 @@ func (v *verifier) finish(a *attempt, c *compare.Client, r compare.Record, again
 	if role := v.authority.Role(); role.Epoch != p.Epoch || role.Mode == ModeFenced {
 		return &redoubt.Error{Op: "verify group", Object: string(v.cfg.Name), Err: fmt.Errorf("the group failed over or started a new epoch during the verification: %w", redoubt.ErrState)}
 	}
+	v.disks.DropSharedCache() // clients must read what was verified
 	if err := c.Report(r); err != nil {
 		return err
 	}
