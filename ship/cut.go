@@ -17,8 +17,10 @@ func (s *Sender) addOfCut(b *Builder, w *redoubt.Write) (redoubt.LSN, error) {
 		return w.LSN, b.Baseline(w.LSN, w.Time, w.LSN)
 	case redoubt.KindBookmark: // Delta.From restores the header from the baseline entry
 		return w.LSN, cmp.Or(b.Add(w), b.putBaseline(w.LSN))
-	case redoubt.KindCopy: // a ClearRecord, however small the disk is
-		return w.LSN, addClear(b, w)
+	case redoubt.KindCopy:
+		if w.Data == nil { // a ClearRecord, however small the disk is; those with data came by reverse replication
+			return w.LSN, addClear(b, w)
+		}
 	}
 	return s.add(b, w, false)
 }

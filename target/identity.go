@@ -50,10 +50,10 @@ func mismatch(g *catalog.Group, known *catalog.Binding, lives *catalog.Lives, h 
 		return "the host has lost its journal and its saved state for this group"
 	case known.Journal != "" && h.Journal != "" && known.Journal != h.Journal:
 		return "the host's journal was lost and has been replaced by a new one"
+	case beginsElsewhere(g, h): // also for an earlier epoch: a host that moves on adopts this site's lineage
+		return fmt.Sprintf("epoch %d starts at different positions on the host and at the secondary site: the secondary site was restored from a backup and has reused the epoch number", h.Epoch)
 	case h.Epoch != g.Epoch:
 		return behind
-	case beginsElsewhere(g, h):
-		return fmt.Sprintf("epoch %d starts at different positions on the host and at the secondary site: the secondary site was restored from a backup and has reused the epoch number", h.Epoch)
 	case h.Head < g.Committed.LSN && !h.Probe && !h.Watch: // deltas come while these are on their way
 		return fmt.Sprintf("the host's journal is an old copy: it ends at LSN %d, but the secondary site has stored writes up to LSN %d", h.Head, g.Committed.LSN)
 	case h.DiffersAt != 0 && h.DiffersAt <= g.Committed.LSN:
@@ -69,7 +69,7 @@ func mismatch(g *catalog.Group, known *catalog.Binding, lives *catalog.Lives, h 
 	return behind
 }
 
-// beginsElsewhere reports whether the sender's epoch and the group's, which have the same number,
+// beginsElsewhere reports whether the sender's epoch and the group's epoch of that number
 // fork from different points. One without a parent says nothing: its past may have been deleted.
 func beginsElsewhere(g *catalog.Group, h *ship.Hello) bool {
 	theirs, _ := h.Lineage.Find(h.Epoch)

@@ -189,6 +189,7 @@ var themes = []theme{
 		{3, "", "restore secondary; start secondary; wait 4s"},
 		{6, "Protected", "restore secondary; start secondary; wait 4s"},
 		{4, "", "stop s1; restore secondary; start secondary; wait 4s"},
+		{2, "Protected", "stop s1; restore secondary; start secondary; wait 4s; " + strings.Repeat("redoubt NODE failover unplanned g; redoubt NODE failover cancel g; ", 2) + "start s1; wait 4s; every-position"},
 		{2, "Protected", "restore-others NODE; wait 4s; write DISK PLACE; wait 1s"},
 		{4, "", "restore secondary data/cluster; start secondary; wait 4s"},
 		{2, atPrimary, "reinstall-secondary; wait 10s"},
