@@ -91,7 +91,10 @@ func (s *site) expected(h *host, g *adminv1.Group) (want []content, doubt stamp,
 	}
 	from, fork := m.ancestor(g)
 	atSecondary := from != nil && !strings.HasPrefix(from.host, sourceName)
+	twin := m.newest(func(o *history) bool { return o.epoch == g.Head.GetEpoch() && o.host != h.name && !o.forgotten })
 	switch {
+	case twin != nil && own != nil && g.GetState() == states.Unprotected: // nothing fences the host whose clone got the failback
+		return slices.Concat(m.replicatedSince(own, true), own.now), m.doubt, "in an earlier epoch its clients wrote"
 	case atSecondary && fork.GetEpoch() == g.Head.GetEpoch():
 		if m.unproven || m.corruptProduction {
 			doubt = m.doubt

@@ -235,6 +235,9 @@ func (s *site) startOver(node *host) bool {
 	}
 	s.outwaitLock(node)
 	ok := s.operate(node.name, strings.Fields("group unprotect g --delete-points"))
+	if strings.Contains(s.lastOutput, "failover cleanup") {
+		return s.operate(node.name, []string{"failover", "cleanup", group})
+	}
 	if strings.Contains(s.lastOutput, "retention confirm") { // A hold is in the way.
 		s.operate(node.name, []string{"group", "unprotect", group})
 		s.operate(node.name, []string{"retention", "confirm", group})
