@@ -176,7 +176,7 @@ func (s *health) speaker(g *adminv1.Group) []*adminv1.HealthReason {
 		return []*adminv1.HealthReason{{Level: admin.HealthCritical, Code: code, Text: text, Hint: hint}}
 	}
 	switch {
-	case second != nil:
+	case second != nil && (second.Refused || refused == nil): // a refused host no longer hears when its clone is gone
 		return reason("second-host", second.Text(), second.Hint(id))
 	case blocked != nil:
 		return reason("blocked", "replication cannot start: "+blocked.Error(), redoubt.Hint(blocked))
