@@ -23,6 +23,12 @@ func (g *Group) disksInDoubt() bool {
 	return err != nil || g.verify.doubt() != ""
 }
 
+// mayHaveRunVM reports whether the group had an epoch that this host has no record of. If its data_dir
+// was restored, the VM may have run here in that epoch, and its own disks carry no trace of that.
+func (r *reverse) mayHaveRunVM(role Role) bool {
+	return r.group.captured() && r.epoch > role.Epoch+1
+}
+
 // keepForeignWrites saves what differs from the failover's point as a branch, unless that is all
 // zeros, as on a new disk. The caller holds step.
 func (r *reverse) keepForeignWrites() error {
