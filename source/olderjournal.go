@@ -6,15 +6,18 @@ package source
 // it, so each group also keeps a spare trace outside data_dir.
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/shell"
+	"github.com/redoubt-dr/redoubt/ship"
 )
 
 // refuseOlderJournal fails if the journal has writes to replay, and the image may have later ones.
@@ -42,6 +45,36 @@ func (o *opening) refuseOlderJournal(image string, lastStart uint64, startIDs ma
 	return &redoubt.Error{Op: "open journal", Object: o.journalDir(),
 		Err:  fmt.Errorf("the journal is an older copy: it ends at position %s, but %s: %w", head, evidence, redoubt.ErrState),
 		Hint: hint + "To continue without this journal, move the contents of its directory elsewhere, and then run " + touch(filepath.Join(o.folder(), withoutFile))}
+}
+
+// skipOutdatedReplay keeps a replica's journal from being replayed over the disks of a captured VM
+// that may have run since. Those disks have no trace, so the secondary site is asked. If it does not
+// answer, the journal is replayed, because it may hold the only copy of its writes.
+func (o *opening) skipOutdatedReplay() error {
+	role, head := o.authority.Role(), o.journal.Head()
+	if !o.captured() || o.journal.Applied() == head.LSN || !o.mayHaveFailedBack(role.Epoch) {
+		return nil
+	}
+	o.log.Warn("the journal may be older than the VM's disks, and is not replayed; the disks must be compared", "head", head.String())
+	role.Replaced = true
+	if err := o.authority.amend(role); err != nil {
+		return err
+	}
+	return o.journal.SetApplied(head.LSN)
+}
+
+// mayHaveFailedBack reports whether the secondary site answers that a host may have written after epoch e.
+func (o *opening) mayHaveFailedBack(e redoubt.Epoch) bool {
+	question := ship.Hello{Group: o.cfg.Name, Source: o.host.Name} // see ship.Hello.Inquires
+	err := o.contact.anyTarget(context.Background(), question, func(_ string, w ship.Welcome) error {
+		fork, _ := w.Lineage.Find(w.Epoch)
+		hostWrote := strings.HasPrefix(w.Writer, "source/") && w.Committed.LSN > fork.At
+		if w.Epoch > e+1 || w.Epoch > e && hostWrote {
+			return nil
+		}
+		return redoubt.ErrNotFound
+	})
+	return err == nil
 }
 
 // copiedTrace returns the trace that a file has inherited from its original, or the zero trace.

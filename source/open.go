@@ -304,6 +304,9 @@ func (g *Group) openDisks(o *opening) (err error) {
 		if err := g.machine.beginApplying(); err != nil {
 			return err
 		}
+		if err := o.skipOutdatedReplay(); err != nil {
+			return err
+		}
 	}
 	o.images = nil // OpenGroup owns them, also when it fails
 	// A writer with a lease waits for its first contact: while the host was down the
