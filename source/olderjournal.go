@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -67,9 +66,8 @@ func (o *opening) skipOutdatedReplay() error {
 func (o *opening) mayHaveFailedBack(e redoubt.Epoch) bool {
 	question := ship.Hello{Group: o.cfg.Name, Source: o.host.Name} // see ship.Hello.Inquires
 	err := o.contact.anyTarget(context.Background(), question, func(_ string, w ship.Welcome) error {
-		fork, _ := w.Lineage.Find(w.Epoch)
-		hostWrote := strings.HasPrefix(w.Writer, "source/") && w.Committed.LSN > fork.At
-		if w.Epoch > e+1 || w.Epoch > e && hostWrote {
+		hostTookOver := w.Cuts // an epoch is marked when its host connects as the writer
+		if w.Epoch > e+1 || w.Epoch > e && hostTookOver {
 			return nil
 		}
 		return redoubt.ErrNotFound
