@@ -3,9 +3,7 @@ package blockdev
 import (
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
-	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -99,22 +97,5 @@ func loopDevice(path string) string {
 	if err != nil {
 		return ""
 	}
-	return writableLoops()[path]
-}
-
-// writableLoops returns the writable loop devices by the names of their backing files.
-func writableLoops() map[string]string {
-	devices := map[string]string{}
-	loops, _ := filepath.Glob("/sys/block/loop*/loop/backing_file") // there while a file is attached; the pattern is good
-	for _, l := range loops {
-		sys := filepath.Dir(filepath.Dir(l))
-		backing, err := os.ReadFile(l)
-		if err != nil {
-			continue
-		}
-		if ro, err := os.ReadFile(sys + "/ro"); err == nil && strings.TrimSpace(string(ro)) == "0" {
-			devices[strings.TrimSuffix(string(backing), "\n")] = "/dev/" + filepath.Base(sys)
-		}
-	}
-	return devices
+	return writableLoops().over(path)
 }

@@ -27,7 +27,7 @@ type Inspection struct {
 	Detached bool     // the image's path leads to another file or device, or to none
 	Name     string   // the image's present name; empty if it was deleted
 	Missing  uint64   // bytes by which the image is shorter than its disk
-	Loop     string   // a writable loop device over the image
+	Loop     string   // a writable loop device over the image, or over the same part of the file beneath it
 	Mounts   []string // where Loop and its partitions are mounted
 }
 
@@ -159,7 +159,11 @@ func (w *imageWatch) locate(out *Inspection) {
 	if !strings.HasSuffix(name, " (deleted)") {
 		out.Name = name
 	}
-	if out.Loop = w.monitor.loopOver(name); out.Loop != "" {
+	loops := w.monitor.recentLoops()
+	if out.Loop = loops.over(name); out.Loop == "" && w.im.device {
+		out.Loop = loops.sharing(&open)
+	}
+	if out.Loop != "" {
 		mounts, _ := os.ReadFile("/proc/self/mountinfo") // without it only the device is named
 		out.Mounts = mountsOf([]string{out.Loop}, string(mounts))
 	}

@@ -251,6 +251,17 @@ func TestWatchedBlockDevice(t *testing.T) {
 }
 
 // The disk's own counter cannot show the write, because the image has unsynced writes of its own.
+func TestTwoLoopDevicesOverOneFile(t *testing.T) {
+	path := oldImage(t)
+	first, second := attachLoop(t, path, "--sizelimit=64K"), attachLoop(t, path, "--offset=64K")
+	overlapping := attachLoop(t, path, "--offset=128K")
+	for dev, want := range map[string]string{first: "", second: overlapping} {
+		if got := watchImage(t, &Monitor{}, dev).Inspect().Loop; got != want {
+			t.Errorf("%s shares its storage with %q, want %q", dev, got, want)
+		}
+	}
+}
+
 func TestWriteToPartitionOfWatchedDevice(t *testing.T) {
 	dev := attachLoop(t, oldImage(t))
 	noErrors(t, exec.Command("addpart", dev, "1", "1024", "1024").Run())

@@ -20,7 +20,7 @@ import (
 type Monitor struct {
 	mu                sync.Mutex
 	fanotify, inotify queue
-	loops             map[string]string // result of writableLoops
+	loops             loopList // result of writableLoops
 	loopsAt           time.Time
 	noFanotify        bool // set by tests
 }
@@ -210,14 +210,14 @@ func (m *Monitor) readInotify() {
 // loopsMaxAge is how long one scan of the loop devices serves all images.
 const loopsMaxAge = time.Second
 
-// loopOver returns the writable loop device over the file with that name, or "".
-func (m *Monitor) loopOver(name string) string {
+// recentLoops returns the result of a recent scan.
+func (m *Monitor) recentLoops() loopList {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.loopsAt.IsZero() || time.Since(m.loopsAt) >= loopsMaxAge {
 		m.loops, m.loopsAt = writableLoops(), time.Now()
 	}
-	return m.loops[name]
+	return m.loops
 }
 
 // open creates the descriptor unless there is one.

@@ -65,7 +65,7 @@ var tiers = []*group{
 		tier: system,
 		tests: map[string]string{
 			"blockdev": `TestAnImageGivesUpDirectWritesThatAreRefused TestDirectWritesBesideReadAhead TestFioVerify
-				TestFormats
+				TestFormats TestTwoLoopDevicesOverOneFile
 				TestLoopDeviceOverAWatchedImage TestWatchedBlockDevice TestWriteToPartitionOfWatchedDevice
 				TestImageBehindALoopDevice TestImageOfAVirtualMachine TestNbdcopyBothWays TestNbdinfo
 				TestNbdshIllegal TestQemu TestReadOnlyDevice TestSectorsOfADevice TestTLSRealClients
