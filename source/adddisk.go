@@ -101,7 +101,7 @@ func (g *Group) mayAdd(id *identity, name string) error {
 	case slices.ContainsFunc(id.Wanted, func(d redoubt.Disk) bool { return d.Name == name }):
 		return nil
 	case g.authority.Role().Mode != ModeWriter:
-		return g.authority.onlyWriter("add disk", name, "add the disk after the group has failed back to this host")
+		return g.authority.onlyWriter("add disk", name, "if the failed-over group has this disk, run redoubt reverse first and then try again; otherwise add the disk after the group has failed back to this host")
 	case g.failingOver():
 		return refuse(obstacle("a failover of the group is in progress"), "wait for the failover to finish, or cancel it")
 	}
