@@ -91,7 +91,7 @@ func (br *branches) mayHaveParted(ctx context.Context, at redoubt.Position) bool
 // unconfirmed reports whether the record l was dropped without an acknowledgement. Only a comparison
 // can then show that the secondary has the same history, because a restored host uses LSNs again.
 func (c *core) unconfirmed(l redoubt.LSN) bool {
-	return l < c.journal.Tail()-1 && l > c.shipped() && c.host.DialCompare != nil
+	return l < c.journal.Tail()-1 && l > c.lastConfirmed() && c.host.DialCompare != nil
 }
 
 // base returns what noteBase has stored. Branches of released versions have none.

@@ -25,7 +25,7 @@ func (r *reverse) lacksBase(ctx context.Context, role Role) bool {
 		return g.journalIncomplete(role) && g.disksInDoubt()
 	}
 	trimmed := g.journal.Tail() - 1
-	return g.journalIncomplete(role) || trimmed > g.shipped() && g.branches.lastCommon(ctx, role, r.start.fork) <= trimmed
+	return g.journalIncomplete(role) || trimmed > g.lastConfirmed() && g.branches.lastCommon(ctx, role, r.start.fork) <= trimmed
 }
 
 // keepPartial is keepTail for a journal that lacks a base.
@@ -55,7 +55,7 @@ func (r *reverse) savePartial(ctx context.Context, role Role) (string, error) {
 	eachWrite := func(fn func(redoubt.Write) error) error {
 		from := g.journal.Tail()
 		if role.Unrelated { // otherwise an acknowledged write may be part of an unfinished copy, and in no point
-			from = max(from, g.shipped()+1)
+			from = max(from, g.lastConfirmed()+1)
 		}
 		return g.journal.Replay(from, func(w *redoubt.Write) error {
 			if w.Kind != redoubt.KindWrite && !w.Kind.Zeroes() || !slices.Contains(disks, w.Disk) {

@@ -89,6 +89,9 @@ func (rs *receipts) make(l redoubt.Lineage) (Receipt, error) {
 		from = tail
 	}
 	r.Bound = r.Bound || rs.journalIncomplete(role) || role.lostOwnWrites(head, l)
+	if last, abandoned := rs.abandonedAfter(); abandoned && last+1 < from { // the secondary has none of those in between
+		r.Bound = true
+	}
 	err := rs.journal.Replay(from, func(w *redoubt.Write) error {
 		if w.Kind != redoubt.KindWrite && !w.Kind.Zeroes() {
 			return nil

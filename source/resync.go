@@ -54,10 +54,35 @@ func (m writer) forgetRecords() error {
 	if err := m.journal.RemoveCursor(keepName); err != nil && !errors.Is(err, redoubt.ErrNotFound) {
 		return err
 	}
-	if c := m.secondary(); c != nil {
-		return c.Ack(m.journal.Head().LSN)
+	c := m.secondary()
+	if c == nil {
+		return nil
 	}
-	return nil
+	if _, noted := m.abandonedAfter(); !noted {
+		if err := m.putState(abandonedKey, redoubt.Position{Epoch: m.journal.Epoch(), LSN: c.Acked()}); err != nil {
+			return err
+		}
+	}
+	return c.Ack(m.journal.Head().LSN)
+}
+
+const abandonedKey = "abandoned"
+
+// abandonedAfter returns where the secondary's cursor was before forgetRecords first moved it in this epoch.
+func (c *core) abandonedAfter() (l redoubt.LSN, abandoned bool) {
+	at, _, err := loadState[redoubt.Position](c, abandonedKey)
+	if err != nil {
+		return 0, true
+	}
+	return at.LSN, at.Epoch == c.journal.Epoch()
+}
+
+// lastConfirmed is shipped, without the records that forgetRecords has skipped.
+func (c *core) lastConfirmed() redoubt.LSN {
+	if l, abandoned := c.abandonedAfter(); abandoned {
+		return l
+	}
+	return c.shipped()
 }
 
 // resynchronise makes this host the writer of w's epoch, whose disks are to be

@@ -154,7 +154,7 @@ func (r *reverse) saveTail(ctx context.Context, id string, role Role) error {
 	}
 	if role.Replaced { // another image has none of the writes, and only the secondary has what was copied
 		after := trimmed
-		if shipped := g.shipped(); copies && shipped > trimmed {
+		if shipped := g.lastConfirmed(); copies && shipped > trimmed {
 			if err := findPoint(shipped); err == nil {
 				after = shipped
 			} else if !errors.Is(err, redoubt.ErrNotFound) {
