@@ -174,7 +174,7 @@ var themes = []theme{
 	}},
 	{"source restored", false, []move{
 		{4, "", "backup s1"},
-		{1, "Protected", "backup s1; write DISK PLACE PLACE2; wait 2s; restore s1; start s1; write DISK 9; wait 4s; cut s1 all; burst 20; redoubt NODE failover unplanned g; heal"},
+		{1, "Protected", "backup s1; write DISK PLACE PLACE2; wait 2s; restore s1; start s1; wait 4s; write DISK 9 10; wait 4s; cut s1 all; write DISK 11; burst 20; redoubt NODE failover unplanned g; heal"},
 		{1, "Protected", "backup s1; write DISK PLACE; cut s1 all; restore s1; start s1; wait 1m; burst 20; redoubt NODE failover unplanned g; heal"},
 		{8, "", "restore s1; start s1; wait 1s"},
 		{2, atSecondary, "cut s1 all; restore-keeping-branches; start s1; write DISK PLACE; heal"},
