@@ -137,7 +137,9 @@ func (m writer) heed(w ship.Welcome) (changed bool, err error) {
 		m.authority.step.Unlock()
 		changed = true
 	}
-	if w.Epoch > m.authority.Role().Epoch {
+	// In a new epoch, the secondary could no longer tell that this host's journal does not continue its history.
+	awaitsResync := w.Lost != "" && m.authority.held().State != stateUnprotected
+	if w.Epoch > m.authority.Role().Epoch && !awaitsResync {
 		return m.handleNewerEpoch(w) || changed, err
 	}
 	if m.authority.held().Ask != nil {
