@@ -82,11 +82,7 @@ func (m *Manager) baseOf(g *catalog.Group, tail Tail) redoubt.Position {
 
 // checkBase refuses a point that has the position of the tail's, but belongs to another history.
 func (m *Manager) checkBase(ctx context.Context, g *catalog.Group, tail Tail, point redoubt.Position) error {
-	if tail.Base == (ship.Fingerprint{}) {
-		return nil
-	}
-	last, err := m.o.Store.History().LastFingerprint(ctx, g, point)
-	if err != nil || !last.Contradicts(tail.Base) {
+	if replaced, err := m.pointReplaced(ctx, g, point, tail.Base); !replaced {
 		return err
 	}
 	return &redoubt.Error{Op: "open branch", Object: string(g.ID) + "/" + tail.ID,

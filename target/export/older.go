@@ -149,12 +149,29 @@ func (m *Manager) bindToPoint(ctx context.Context, spec *Spec, dir string) error
 		spec.Base, _ = m.o.Store.History().LastFingerprint(ctx, &g, spec.Point) // a failover must not depend on it
 		return nil
 	}
-	if spec.Kind != KindTest || spec.Base.LSN == 0 {
+	if spec.Kind != KindTest {
 		return nil
 	}
-	last, err := m.o.Store.History().LastFingerprint(ctx, &g, spec.Point)
-	if last.Contradicts(spec.Base) {
+	replaced, err := m.pointReplaced(ctx, &g, spec.Point, spec.Base)
+	if replaced {
 		return damaged(dir, "recovery point %s now has different writes than when the test failover began", spec.Point)
 	}
 	return err
+}
+
+// pointReplaced reports whether a point that had the fingerprint base is known to have other writes now.
+func (m *Manager) pointReplaced(ctx context.Context, g *catalog.Group, point redoubt.Position, base ship.Fingerprint) (bool, error) {
+	if base.LSN == 0 {
+		return false, nil
+	}
+	for _, stretch := range g.Lineage.Path(point) {
+		if base.LSN <= stretch.From || base.LSN > stretch.To {
+			continue
+		}
+		last, err := m.o.Store.History().LastFingerprint(ctx, g, redoubt.Position{Epoch: stretch.Epoch, LSN: base.LSN})
+		// Not every LSN has a stored record. But one writer cannot have made an earlier record at a later time.
+		writtenLater := last.LSN > stretch.From && base.Time != 0 && last.Time > base.Time
+		return writtenLater || last.Contradicts(base), err
+	}
+	return false, nil
 }
