@@ -58,6 +58,8 @@ type hostGuard struct {
 	contacts *contactTable
 	grace    time.Duration // Options.LifeGrace
 
+	unfenced sync.Map // by group: the failover's epoch in which its host was found to write on
+
 	mu         sync.Mutex
 	claims     map[redoubt.GroupID]*claim
 	successors map[redoubt.GroupID]claim // of incarnations that are known only from relays
@@ -293,4 +295,11 @@ func (hg *hostGuard) Second(g *catalog.Group) *ship.Second {
 		return nil
 	}
 	return &ship.Second{Source: g.Source, Here: ship.Speaker{Addr: l.Addr, Life: l.Life}, Other: ship.Speaker{Addr: o.Addr, Life: o.Life}, Since: o.Since}
+}
+
+// HostUnfenced reports whether the group's uncommitted failover has failed to fence its host,
+// because the host is in an epoch that this site has forgotten.
+func (hg *hostGuard) HostUnfenced(g *catalog.Group) bool {
+	epoch, _ := hg.unfenced.Load(g.ID)
+	return g.State == catalog.StateFailoverCommitPending && epoch == g.Epoch
 }

@@ -121,6 +121,9 @@ func (c *handshake) identify(ctx context.Context) (w ship.Welcome, ok bool, err 
 	// The host writes an epoch that this site does not know, or has given to one of its nodes.
 	unknownEpoch := h.Epoch > g.Epoch || h.Epoch == g.Epoch && g.Writer != catalog.SourceWriter(g.Source)
 	hostWantsStream := c.fromHost() && g.UUID == h.UUID && !h.Probe
+	if unknownEpoch && hostWantsStream && g.State == catalog.StateFailoverCommitPending {
+		c.hosts.unfenced.Store(g.ID, g.Epoch)
+	}
 	if unknownEpoch && hostWantsStream && g.Owner == c.self {
 		why := fmt.Sprintf("the secondary site was reinstalled or restored from an older backup: the host is in epoch %d, but the site's own record ends at epoch %d", h.Epoch, g.Epoch)
 		if err := c.followEpoch(ctx, h.Epoch, why); err != nil {

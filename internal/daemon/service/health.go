@@ -147,7 +147,7 @@ func (s *health) speaker(g *adminv1.Group) []*adminv1.HealthReason {
 	var refused, blocked, damage error
 	var later *ship.FencedError
 	var forgotten redoubt.Epoch // that this host follows, and the secondary does not know
-	var failedOver, noPoints, bothWrite bool
+	var failedOver, noPoints, bothWrite, unfenced bool
 	if s.source != nil && g.GetRole() == states.RoleSource {
 		if sg, err := s.source.Group(id); err == nil {
 			st := sg.Status()
@@ -165,7 +165,7 @@ func (s *health) speaker(g *adminv1.Group) []*adminv1.HealthReason {
 		}
 	} else if s.target != nil {
 		if tg, ok := s.target.Node.Catalog().Group(id); ok {
-			second = s.target.Store.Second(&tg)
+			second, unfenced = s.target.Store.Second(&tg), s.target.Store.HostUnfenced(&tg)
 		}
 		if p, ok := s.target.Exports.Production(id); ok && p.Reverse != nil {
 			damage = p.Reverse.Damage
@@ -187,6 +187,9 @@ func (s *health) speaker(g *adminv1.Group) []*adminv1.HealthReason {
 			"check the journal's disk for errors; then run redoubt resync "+string(id)+" at the secondary site, which reads the data from the images instead")
 	case damage != nil:
 		return reason("journal-damaged", "reverse replication has stopped: "+damage.Error(), "check this node's disk for errors. To continue by comparing the disks, "+newJournalHint(id))
+	case unfenced:
+		return reason("outdated", "both sites accept writes, because this site has no record of the host's epoch: was it restored from a backup?",
+			"if the host's disks are the right ones, run redoubt failover cancel "+string(id)+". Otherwise commit the failover, and follow redoubt status on the host")
 	case bothWrite: // a host that replicates is refused instead
 		return reason("outdated", "both sites accept writes, because the secondary site is failed over and has no record of this host's epoch: was it restored from a backup?",
 			"if this host's disks are the right ones, protect them under another group name. Otherwise, "+newJournalHint(id))
