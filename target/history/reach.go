@@ -66,7 +66,8 @@ func (x *Reach) End(e redoubt.Epoch) (end redoubt.LSN, ok bool) {
 	return end, ok
 }
 
-// Next returns the first point that shows the write; ok is false if none does.
+// Next returns the first point that shows the write; ok is false if none does. The end of the main
+// line counts as a point even within an unfinished copy, because later points will build on it.
 func (x *Reach) Next(p redoubt.Position) (redoubt.Position, bool) {
 	end, on := x.end[p.Epoch]
 	if !on || p.LSN > end {
@@ -83,7 +84,7 @@ func (x *Reach) Next(p redoubt.Position) (redoubt.Position, bool) {
 			return redoubt.Position{Epoch: st.Epoch, LSN: l}, true
 		}
 	}
-	return redoubt.Position{}, false
+	return redoubt.Position{Epoch: x.trunk[0].Epoch, LSN: x.trunk[0].To}, true
 }
 
 // After returns what was written behind a segment up to a point, newest first.
