@@ -93,6 +93,7 @@ func TestRelayLeavesOutOverwrittenBlocks(t *testing.T) {
 		}
 		return nil
 	})
+	f.wan.Set(lan.Way{Rate: 2 << 20}) // on a busy machine, many writes come after the gap and are sent whole
 	f.afterGap()
 	f.judgePoint(f.site.Targets[0], last)
 	if sent := f.onLink() - before; sent > written/2 {
