@@ -250,7 +250,6 @@ func TestWatchedBlockDevice(t *testing.T) {
 	})
 }
 
-// The disk's own counter cannot show the write, because the image has unsynced writes of its own.
 func TestTwoLoopDevicesOverOneFile(t *testing.T) {
 	path := oldImage(t)
 	first, second := attachLoop(t, path, "--sizelimit=64K"), attachLoop(t, path, "--offset=64K")
@@ -262,6 +261,7 @@ func TestTwoLoopDevicesOverOneFile(t *testing.T) {
 	}
 }
 
+// The disk's own counter cannot show the write, because the image has unsynced writes of its own.
 func TestWriteToPartitionOfWatchedDevice(t *testing.T) {
 	dev := attachLoop(t, oldImage(t))
 	noErrors(t, exec.Command("addpart", dev, "1", "1024", "1024").Run())
