@@ -156,7 +156,7 @@ func (g *Group) close() error {
 // which hears of it too: all others that ask run beside the copies.
 func (g *Group) handleNewerEpoch(w ship.Welcome) bool {
 	g.contact.keepWelcome(w)
-	if g.resyncHere(&w) {
+	if g.resyncHere(&w) || g.authority.awaitsResync(w) {
 		return false
 	}
 	if w.Writer == "source/"+g.host.Name {

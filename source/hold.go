@@ -137,9 +137,7 @@ func (m writer) heed(w ship.Welcome) (changed bool, err error) {
 		m.authority.step.Unlock()
 		changed = true
 	}
-	// In a new epoch, the secondary could no longer tell that this host's journal does not continue its history.
-	awaitsResync := w.Lost != "" && m.authority.held().State != stateUnprotected
-	if w.Epoch > m.authority.Role().Epoch && !awaitsResync {
+	if w.Epoch > m.authority.Role().Epoch && !m.authority.awaitsResync(w) {
 		return m.handleNewerEpoch(w) || changed, err
 	}
 	if m.authority.held().Ask != nil {

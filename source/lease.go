@@ -111,11 +111,11 @@ func (l *lease) ask(ctx context.Context, began time.Time, length time.Duration) 
 	w, err := l.contact.askOf(actx, nil, nil)
 	switch {
 	case err != nil:
-	case w.Epoch > l.authority.Role().Epoch:
-		l.handleNewerEpoch(w)
-	case w.Epoch == l.authority.Role().Epoch && !w.Fenced:
+	case w.Epoch == l.authority.Role().Epoch && !w.Fenced, w.Epoch > l.authority.Role().Epoch && l.authority.awaitsResync(w):
 		l.grant(began.Add(length - length/leaseEarly))
 		l.apply(ctx)
+	case w.Epoch > l.authority.Role().Epoch:
+		l.handleNewerEpoch(w)
 	}
 }
 

@@ -18,6 +18,12 @@ type resyncState struct {
 	Lineage redoubt.Lineage  `json:"lineage"`
 }
 
+// awaitsResync reports whether w lets this host write on, but only in its present epoch. In a new
+// epoch, the secondary could no longer tell that the journal does not continue its history.
+func (a *authority) awaitsResync(w ship.Welcome) bool {
+	return w.Lost != "" && w.Writer == "source/"+a.host.Name && a.held().State != stateUnprotected
+}
+
 // awaitResync asks the secondary, again and again, whether the operator has
 // begun the resynchronisation that it needs, and begins it then. Until then
 // writes go on, and nothing of the journal is worth keeping.
