@@ -78,12 +78,11 @@ func kernelDevicesOf(e Export) (out []string) {
 // loopsOver returns the loop devices over files at or below paths: nbdfuse shows a
 // disk as a file.
 func loopsOver(paths []string) (out []string) {
-	names, _ := filepath.Glob("/sys/block/loop*/loop/backing_file")
-	for _, f := range names {
-		b, err := os.ReadFile(f)
-		file := strings.TrimSpace(string(b))
-		if err == nil && slices.ContainsFunc(paths, func(p string) bool { return file == p || strings.HasPrefix(file, p+"/") }) {
-			out = append(out, "/dev/"+filepath.Base(filepath.Dir(filepath.Dir(f))))
+	attached, _ := filepath.Glob("/sys/block/loop*/loop") // the pattern is valid
+	for _, path := range attached {
+		l := readLoop(filepath.Dir(path))
+		if slices.ContainsFunc(paths, func(p string) bool { return l.file == p || strings.HasPrefix(l.file, p+"/") }) {
+			out = append(out, l.device)
 		}
 	}
 	return out
