@@ -305,7 +305,6 @@ func (r *reverse) withPoint(ctx context.Context, at redoubt.Position, fn func(*c
 		return err
 	}
 	defer client.Close()
-	g.disks.DropSharedCache()
 	d := &compare.Differ{Client: client, Group: g.cfg.Name, UUID: g.authority.uuid(), Disks: g.disks, Rate: g.settings().CompareRate}
 	if err := d.OpenAt(at); err != nil {
 		return err
@@ -344,6 +343,7 @@ func (r *reverse) differing(ctx context.Context, at redoubt.Position) (map[redou
 		if at != r.failoverPoint() && (len(disksNotIn(shared, there)) > 0 || slices.ContainsFunc(shared, differ.Smaller)) {
 			return redoubt.ErrNotFound
 		}
+		r.group.disks.DropSharedCache()
 		for _, d := range shared {
 			err := differ.Each(ctx, d, 0, func(found []redoubt.Extent, _ uint64) error {
 				if len(found) > 0 {
