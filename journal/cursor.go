@@ -205,12 +205,18 @@ func (c *Cursor) read(out []redoubt.Write, from redoubt.LSN, maxBytes int, lent 
 }
 
 // loan is recycled memory that one read uses.
-type loan struct{ bufs [][]byte }
+type loan struct {
+	bufs  [][]byte
+	brief bool // a buffer is needed only until the next one is taken
+}
 
 // get returns n bytes with any content; of no loan they are fresh.
 func (l *loan) get(n int) []byte {
 	if l == nil {
 		return make([]byte, n)
+	}
+	if l.brief {
+		l.giveBack()
 	}
 	b := slab.Get(n)
 	l.bufs = append(l.bufs, b)

@@ -237,8 +237,19 @@ func (j *Journal) scan(from redoubt.LSN, want int, h *hint, lent *loan, fn func(
 // up to the head. fn may keep the record's Data. It stops at fn's first error
 // and returns it. redoubt.ErrGap: from was trimmed.
 func (j *Journal) Replay(from redoubt.LSN, fn func(*redoubt.Write) error) error {
+	return j.replay(from, maxChunk, nil, fn)
+}
+
+// Visit is a cheaper Replay: a record's Data is valid only until fn returns.
+func (j *Journal) Visit(from redoubt.LSN, fn func(*redoubt.Write) error) error {
+	lent := &loan{brief: true}
+	defer lent.giveBack()
+	return j.replay(from, 2*minChunk, lent, fn) // a batch that a chunk cuts off is read again
+}
+
+func (j *Journal) replay(from redoubt.LSN, want int, lent *loan, fn func(*redoubt.Write) error) error {
 	var failed error
-	err := j.scan(from, maxChunk, nil, nil, func(w *redoubt.Write) (bool, error) {
+	err := j.scan(from, want, nil, lent, func(w *redoubt.Write) (bool, error) {
 		failed = fn(w)
 		return failed == nil, nil
 	})

@@ -157,7 +157,7 @@ func (t *Table) step(upTo redoubt.LSN) error {
 	if upTo = min(upTo, s.UpTo+stepRecords); upTo <= s.UpTo {
 		return nil
 	}
-	err := t.journal.Replay(s.UpTo+1, func(w *redoubt.Write) error {
+	err := t.journal.Visit(s.UpTo+1, func(w *redoubt.Write) error {
 		if w.LSN > upTo || w.LSN > s.UpTo && bytes >= stepBytes {
 			return errStepEnds
 		}
