@@ -103,6 +103,9 @@ func (s *site) explore(captured bool) {
 		fmt.Println(stepPrefix + fromOneNode)
 	}
 	s.build(relay, small)
+	if s.rand.IntN(5) == 0 { // a host with a lease learns of new epochs in another way
+		s.take("redoubt s1 group set g lease=30s")
+	}
 	s.take("backup all")
 	for range 15 + s.rand.IntN(30) {
 		for _, step := range s.drawMove(chosen) {
