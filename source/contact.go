@@ -25,6 +25,10 @@ type contact struct {
 	receipts  *receipts
 	limit     *limit
 
+	// firstTarget is the index of the node after the last one that failed. Questions start there, so
+	// that a silent node does not use up the time of each.
+	firstTarget atomic.Int32
+
 	acked bell.Bell     // rung when the secondary has acknowledged something
 	sent  atomic.Uint64 // LSN up to which something may have left this host
 
@@ -80,7 +84,10 @@ func (c *contact) ask(ctx context.Context) (ship.Welcome, error) {
 // askOf is ask, with something that the operator wants, or what a job has come to.
 func (c *contact) askOf(ctx context.Context, ask *ship.Ask, r *ship.JobReport) (ship.Welcome, error) {
 	var last error
-	for _, addr := range c.host.targets() {
+	targets, first := c.host.targets(), int(c.firstTarget.Load())
+	for i := range targets {
+		n := (first + i) % len(targets)
+		addr := targets[n]
 		w, err := c.probe(ctx, addr, ask, r)
 		if err == nil && w.Redirect != "" {
 			w, err = c.probe(ctx, w.Redirect, ask, r)
@@ -106,6 +113,10 @@ func (c *contact) askOf(ctx context.Context, ask *ship.Ask, r *ship.JobReport) (
 			c.keepRefusal(err)
 		}
 		last = err
+		c.firstTarget.Store(int32(n + 1))
+		if ctx.Err() != nil {
+			break
+		}
 	}
 	return ship.Welcome{}, &redoubt.Error{Op: "contact the secondary site for group", Object: string(c.cfg.Name), Err: redoubt.ErrUnavailable, Hint: hintOf(last)}
 }

@@ -83,17 +83,19 @@ func (l *lease) keep(ctx context.Context, length time.Duration) {
 		}
 	})
 	for ctx.Err() == nil {
-		began := l.host.Now()
-		l.ask(ctx, began, length)
-		l.awaitAsking(ctx, began, length)
+		began, interval := l.host.Now(), length/leaseAsk
+		if !l.ask(ctx, began, length) {
+			interval = min(interval, retryAfter)
+		}
+		l.awaitAsking(ctx, began, interval)
 	}
 }
 
 // awaitAsking waits until it is time to ask again: at once if the clock leapt, since
 // no client writes until there is an answer.
-func (l *lease) awaitAsking(ctx context.Context, began time.Time, length time.Duration) {
+func (l *lease) awaitAsking(ctx context.Context, began time.Time, interval time.Duration) {
 	for ctx.Err() == nil {
-		left := length/leaseAsk - l.host.Now().Sub(began)
+		left := interval - l.host.Now().Sub(began)
 		if left <= 0 {
 			return
 		}
@@ -105,7 +107,7 @@ func (l *lease) awaitAsking(ctx context.Context, began time.Time, length time.Du
 }
 
 // ask asks once. The lease counts from before the question.
-func (l *lease) ask(ctx context.Context, began time.Time, length time.Duration) {
+func (l *lease) ask(ctx context.Context, began time.Time, length time.Duration) (renewed bool) {
 	actx, cancel := context.WithTimeout(ctx, length/leaseAsk)
 	defer cancel()
 	w, err := l.contact.askOf(actx, nil, nil)
@@ -114,9 +116,11 @@ func (l *lease) ask(ctx context.Context, began time.Time, length time.Duration) 
 	case w.Epoch == l.authority.Role().Epoch && !w.Fenced, w.Epoch > l.authority.Role().Epoch && l.authority.awaitsResync(w):
 		l.grant(began.Add(length - length/leaseEarly))
 		l.apply(ctx)
+		return true
 	case w.Epoch > l.authority.Role().Epoch:
 		l.handleNewerEpoch(w)
 	}
+	return false
 }
 
 // apply stops or lets go the clients, as the lease says now.

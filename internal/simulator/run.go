@@ -104,7 +104,7 @@ func (s *site) explore(captured bool) {
 	}
 	s.build(relay, small)
 	if s.rand.IntN(5) == 0 { // a host with a lease learns of new epochs in another way
-		s.take("redoubt s1 group set g lease=30s")
+		s.take("redoubt s1 group set g lease=" + pick(s, []string{"15s", "30s", "1h"}))
 	}
 	s.take("backup all")
 	for range 15 + s.rand.IntN(30) {

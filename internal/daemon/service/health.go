@@ -108,6 +108,10 @@ func (s *health) beside(g *adminv1.Group, site *adminv1.Health) admin.Beside {
 		return b
 	}
 	b.Site = s.Certificates() // this node may be a part of another site than that to which it ships
+	if g.GetReadOnlyReason() == leaseExpired {
+		b.Source = append(b.Source, &adminv1.HealthReason{Level: admin.HealthCritical, Code: "lease-expired", Text: "the disks are read-only: " + leaseExpired,
+			Hint: "restore contact with the secondary site. If you are sure that the group has not failed over, you can instead set its lease to 0s"})
+	}
 	if sg, err := s.source.Group(id); err == nil {
 		b.Site = told(b.Site, sg.Troubles())
 		b.Open = sg.Open()

@@ -140,6 +140,8 @@ func sourceState(st source.Status) string {
 	return states.Protected
 }
 
+const leaseExpired = "this host has had no contact with the secondary site for longer than its lease setting allows; writes resume at the next contact"
+
 func readOnlyReason(st source.Status) string {
 	if st.Stopped != nil {
 		return stoppedReason(st.Stopped)
@@ -148,7 +150,7 @@ func readOnlyReason(st source.Status) string {
 		return "another host of the cluster protects the VM now; this host keeps the group only while it has branches (see redoubt branch list)"
 	}
 	if st.LeaseOver {
-		return "this host has had no contact with the secondary site for longer than its lease setting allows; writes resume at the next contact"
+		return leaseExpired
 	}
 	if st.Role.Mode == source.ModeReplica {
 		return "the disks receive reverse replication from the secondary site; fail back to make them writable"
