@@ -73,6 +73,9 @@ func (n *Node) last() uint64 {
 	return n.found
 }
 
+// LogEndAtStart returns the index of the last Raft entry that this node had when it started.
+func (n *Node) LogEndAtStart() uint64 { return n.found }
+
 // greeted answers greet of another node.
 func (n *Node) greeted(ctx context.Context, peer pki.Identity, raw []byte) ([]byte, error) {
 	g, err := readGreeting(raw)

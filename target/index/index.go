@@ -29,6 +29,10 @@ type Options struct {
 	FS    vfs.FS
 	Heads Heads
 	Gone  Gone // nil: something is left of every segment
+	// Applied returns the Raft index of the catalog's last change, and LogEnd is where the node's
+	// Raft log ended at its start. If Applied is nil, only Tag exposes a restored catalog.
+	Applied func() uint64
+	LogEnd  uint64
 	// Tag tells apart the segments that different histories have at one ordinal; 0 or nil means
 	// unknown. A catalog that was restored from a backup uses ordinals again, and the runs of the
 	// forgotten history must not be used for the new one.
@@ -58,6 +62,9 @@ type Index struct {
 	busy   int
 	merges uint64
 	failed error
+
+	appliedMu sync.Mutex
+	applied   uint64 // see noteApplied
 
 	blocks *cache.Cache[blockKey, *block]
 	heads  *cache.Cache[headKey, []flat]
@@ -118,6 +125,9 @@ func Open(dir string, o Options) (*Index, error) {
 		return fail(err)
 	}
 	numbers, err := runFiles.List(o.FS, dir)
+	if err == nil {
+		numbers, err = x.discardIfAhead(numbers)
+	}
 	if err != nil {
 		return fail(err)
 	}

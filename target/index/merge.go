@@ -97,6 +97,9 @@ func (x *Index) children(s Series, start, size uint64) (n uint64, ready bool) {
 
 // merge overlays the children, newest on top, and stores the run.
 func (x *Index) merge(l *lane, j job) error {
+	if err := x.noteApplied(); err != nil {
+		return err
+	}
 	part := j.size >> x.o.FanBits
 	var all stream
 	for at := j.start; at < j.start+j.size; at += part {
