@@ -189,6 +189,15 @@ func (v *verifier) noteIfOrderedUnseen(base redoubt.Position) error {
 	return v.raiseDamage(damage{"a resynchronisation was ordered before the host could report that " + *cause, base})
 }
 
+// noteIfHalfCopied raises the warning if a resynchronisation from base begins on disks that reverse
+// replication has overwritten only in part. It is not refused, because the operator may have restored them.
+func (v *verifier) noteIfHalfCopied(base redoubt.Position) error {
+	if r := v.authority.Role(); r.Mode != ModeReplica || r.Whole(v.journal.Head().LSN) {
+		return nil
+	}
+	return v.raiseDamage(damage{"a resynchronisation began although the copy from the secondary site had not finished, so the disks can mix old and new data", base})
+}
+
 // inspectBeforeGapEnds inspects the images, and raises the warning if they are in doubt and the
 // checksums of dropped writes are missing.
 func (v *verifier) inspectBeforeGapEnds() error {

@@ -118,6 +118,8 @@ func (s *site) do(words []string) {
 		s.each(args[0], func(h *host) { s.damage(verb, h, args[1]) })
 	case "damage-backlog": // PLACE running|crashed|silent
 		s.damageBacklog(number(args[0]), args[1])
+	case "restore-half-copy": // NODE
+		s.restoreHalfCopy(args[0])
 	case "damage-in-new-epoch": // NODE PLACE
 		s.damageInNewEpoch(args[0], number(args[1]))
 	case "damage-record": // PLACE
