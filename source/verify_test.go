@@ -29,6 +29,7 @@ func TestWhenAPassIsDue(t *testing.T) {
 		"a period after it began":      {state: full(5*time.Hour, time.Hour), every: week, kind: passScheduled, wait: week - 5*time.Hour},
 		"a slow pass is given a pause": {state: full(2*week, 0), every: week, kind: passScheduled, wait: week / 2},
 		"the clock was set back":       {state: full(-week, -week), every: week, kind: passScheduled},
+		"set back during the pass":     {state: full(-week, 0), every: week, kind: passScheduled},
 		"new epoch":                    {state: full(0, 0), last: inEpoch1, every: week, kind: passQuick},
 		"no schedule":                  {last: inEpoch1, kind: passScheduled, wait: verifyIdle},
 		"no schedule, but a suspicion": {state: verifyState{Suspicion: "x"}, kind: passQuick},

@@ -155,7 +155,7 @@ func (v *verifier) dueLocked(epoch redoubt.Epoch) (passKind, time.Duration) {
 		return passQuick, 0
 	case every == 0:
 		return passScheduled, verifyIdle
-	case s.Pass != nil || s.FullFinished == 0 || s.FullFinished > now.UnixNano(): // or the clock was set back
+	case s.Pass != nil || s.FullFinished == 0 || max(s.FullSince.Began, s.FullFinished) > now.UnixNano(): // or the clock was set back
 		return passScheduled, 0
 	}
 	due := max(s.FullSince.Began+int64(every), s.FullFinished+int64(every/2))
