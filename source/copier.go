@@ -233,8 +233,8 @@ func (q *queue) announce(ctx context.Context, d redoubt.DiskID, e redoubt.Extent
 func (c *copier) run(ctx context.Context) error {
 	st := c.snapshot()
 	cursor := c.secondary()
-	if st.Done || cursor == nil || st.Resync != nil && st.Resync.Epoch != c.journal.Epoch() {
-		return nil // the journal is of another epoch: the secondary says what to do
+	if st.Done || cursor == nil || st.Resync != nil && st.Resync.Epoch > c.journal.Epoch() {
+		return nil // the journal has not reached the resynchronisation's epoch: the secondary says what to do
 	}
 	if c.captured() {
 		at, err := c.capture.awaitStored(ctx)
