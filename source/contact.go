@@ -28,6 +28,9 @@ type contact struct {
 	// firstTarget is the index of the node after the last one that failed. Questions start there, so
 	// that a silent node does not use up the time of each.
 	firstTarget atomic.Int32
+	// unreported is a change to an image that was made while this host was stopped or fenced. It is
+	// cleared when the secondary names this host as the writer and no resynchronisation is waiting.
+	unreported atomic.Pointer[string]
 
 	acked bell.Bell     // rung when the secondary has acknowledged something
 	sent  atomic.Uint64 // LSN up to which something may have left this host
@@ -46,8 +49,6 @@ type heard struct {
 	troubles []ship.Trouble // of the secondary, as a probe heard it
 	askErr   error          // why the last question about a planned failover got no answer
 	unknown  error          // the secondary does not know the group
-	// withoutResync: since the start, there was an answer in which no resynchronisation was waiting.
-	withoutResync bool
 }
 
 func newContact(a *authority, rs *receipts) *contact {
@@ -199,8 +200,10 @@ func (c *contact) keepWelcome(w ship.Welcome) {
 	}
 	c.mu.Lock()
 	c.last.welcome, c.last.at, c.last.lost, c.last.unknown = &w, c.host.Now(), w.Lost, nil
-	c.last.withoutResync = c.last.withoutResync || w.Compare.IsZero() && w.Redirect == "" || w.Accepted
 	c.mu.Unlock()
+	if w.Accepted || w.Writer == "source/"+c.host.Name && w.Compare.IsZero() && w.Redirect == "" {
+		c.unreported.Store(nil)
+	}
 }
 
 // keepRefusal notes that the secondary does not know the group, or refuses this host.

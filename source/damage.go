@@ -10,6 +10,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/states"
+	"github.com/redoubt-dr/redoubt/ship"
 )
 
 // damage is a warning that no comparison can clear. An image was damaged while it held the only copy
@@ -163,30 +164,41 @@ func (v *verifier) noteIfUnchecked(suspicion string) error {
 	return v.noteDamage("the journal had dropped unreplicated writes, their checksums are missing, and " + suspicion)
 }
 
-// noteIfResyncing turns a new suspicion into the warning during a resynchronisation. The operator has
-// vouched for the images only as they were when it began.
+// noteIfResyncing turns a new suspicion into the warning while the images are copied over an older
+// history. The operator has vouched for them only as they were when the copy began. A failover does
+// not end the copy, because it can be cancelled.
 func (v *verifier) noteIfResyncing(suspicion string) error {
 	st, _, err := loadCopyState(v.journal, copyKey)
-	if err != nil || st.Done || st.Resync == nil || v.authority.Role().Mode != ModeWriter {
+	role := v.authority.Role()
+	switch {
+	case err != nil || st.Done || role.Mode == ModeReplica:
 		return err
+	case st.Resync != nil:
+		return v.raiseDamage(damage{"during a resynchronisation, " + suspicion, st.Resync.Base})
+	case st.Zeros && v.authority.held().State != stateUnprotected:
+		fork, _ := role.Lineage.Find(role.Epoch)
+		return v.raiseDamage(damage{"during the copy after group protect, " + suspicion, redoubt.Position{Epoch: fork.Parent, LSN: fork.At}})
 	}
-	return v.raiseDamage(damage{"during a resynchronisation, " + suspicion, st.Resync.Base})
+	return nil
 }
 
 // suspectOffline is suspect for a change that was made while the daemon was stopped.
 func (v *verifier) suspectOffline(id redoubt.DiskID, cause string) error {
-	v.offlineChange.Store(&cause)
+	v.contact.unreported.Store(&cause)
 	return v.suspect(cause, id)
 }
 
-// noteIfOrderedUnseen raises the warning if a resynchronisation from base was already waiting when
-// the host started with a changed image. No status can have shown that change to the operator.
-func (v *verifier) noteIfOrderedUnseen(base redoubt.Position) error {
-	cause := v.offlineChange.Load()
-	if cause == nil || v.contact.heard().withoutResync {
+// noteIfOrderedUnseen raises the warning if w's resynchronisation was already waiting when the host
+// returned, restored or with a changed image. No status can have shown that to the operator.
+func (v *verifier) noteIfOrderedUnseen(w ship.Welcome) error {
+	cause := w.Restored
+	if change := v.contact.unreported.Load(); change != nil {
+		cause = *change
+	}
+	if cause == "" {
 		return nil
 	}
-	return v.raiseDamage(damage{"a resynchronisation was ordered before the host could report that " + *cause, base})
+	return v.raiseDamage(damage{"a resynchronisation was ordered before the host could report that " + cause, w.Compare})
 }
 
 // noteIfHalfCopied raises the warning if a resynchronisation from base begins on disks that reverse

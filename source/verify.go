@@ -117,8 +117,6 @@ type verifier struct {
 
 	loggedDamage atomic.Int64 // ranges since the start, or since damage was last accepted
 	otherDisks   otherDisks   // only the loop uses it
-	// offlineChange is the suspicion found at the start, or nil.
-	offlineChange atomic.Pointer[string]
 
 	mu        sync.Mutex
 	state     verifyState
@@ -223,6 +221,9 @@ func (v *verifier) changeLocked(change func(*verifyState)) error {
 // cause at both sites until a pass has read all data again.
 func (v *verifier) suspect(cause string, doubted ...redoubt.DiskID) error {
 	v.log.Warn("the disks may differ from the secondary site and will be verified", "cause", cause)
+	if v.authority.Role().Mode == ModeFenced {
+		v.contact.unreported.Store(&cause)
+	}
 	return errors.Join(v.noteIfUnchecked(cause), v.noteIfResyncing(cause), v.distrust(true, cause, doubted...))
 }
 

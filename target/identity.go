@@ -124,7 +124,11 @@ func relationOf(l *catalog.Lives, g *catalog.Group, h *ship.Hello, compares bool
 	switch {
 	case k == olderCopy:
 		return olderCopy, "the host is a clone of the host that sent the stored writes, or was restored to an earlier state"
-	case at <= until || compares || wasReplica(l, g, h) || k == sameStart && (h.Probe || h.Watch): // deltas come beside these
+	case compares || wasReplica(l, g, h) || k == sameStart && (h.Probe || h.Watch): // deltas come beside these
+		return k, ""
+	case k == laterStart && predatesCopy(l, g, h):
+		return olderCopy, fmt.Sprintf("the host was restored to an earlier state: it is in epoch %d, but had reached epoch %d", h.Epoch, l.Epoch)
+	case at <= until:
 		return k, ""
 	}
 	return olderCopy, fmt.Sprintf("the host was restored to an earlier state, in which it had sent writes up to LSN %d, but the secondary site has stored writes up to LSN %d", until, at)

@@ -53,8 +53,9 @@ func (c *handshake) checkJournal(ctx context.Context, w *ship.Welcome) error {
 	if err := c.resumeResync(ctx, w); err != nil {
 		return err
 	}
-	if w.Compare = resyncFrom(c.catalog, g); !w.Compare.IsZero() && h.Epoch < g.Epoch {
+	if w.Compare = resyncFrom(c.catalog, g); !w.Compare.IsZero() && h.Epoch < g.Epoch && c.mayCompare() {
 		w.Reason = fmt.Sprintf("epoch %d begins with a comparison of the disks", g.Epoch)
+		w.Restored = c.unseenRestore()
 		return nil // its journal does not matter, because it starts a new one
 	}
 	known := c.catalog.Binding(g.ID)
@@ -84,21 +85,24 @@ func (c *handshake) checkJournal(ctx context.Context, w *ship.Welcome) error {
 		c.logger.Warn("a resynchronisation is needed", "group", g.ID, "why", reason)
 	}
 	w.Lost, w.Reason, w.State = reason, reason, catalog.StateResyncRequired.String()
+	w.Compare = redoubt.Position{}
 	return nil
 }
 
-// resumeResync restarts a resynchronisation that a cancelled failover interrupted before anything
-// was stored. Cancelling returns the group to Resyncing, but in an epoch without a gap.
-func (c *handshake) resumeResync(ctx context.Context, w *ship.Welcome) error {
-	g := &c.g
-	if g.State != catalog.StateResyncing {
-		return nil
-	}
+// resyncInterrupted reports whether a cancelled failover has interrupted a resynchronisation before
+// anything was stored. Cancelling returns the group to Resyncing, but in an epoch without a gap.
+func resyncInterrupted(c *catalog.Catalog, g *catalog.Group) bool {
 	// A gap's end is known before the last writes within it have arrived.
 	unfinished := func(gap catalog.Gap) bool {
 		return gap.Epoch == g.Epoch && gap.Cause != catalog.GapReread && (gap.Open() || gap.Whole > g.Committed.LSN)
 	}
-	if copiesAgain(c.catalog, g) || slices.ContainsFunc(c.catalog.Gaps(g.ID), unfinished) {
+	return g.State == catalog.StateResyncing && !copiesAgain(c, g) && !slices.ContainsFunc(c.Gaps(g.ID), unfinished)
+}
+
+// resumeResync restarts an interrupted resynchronisation.
+func (c *handshake) resumeResync(ctx context.Context, w *ship.Welcome) error {
+	g := &c.g
+	if !resyncInterrupted(c.catalog, g) || !c.mayCompare() {
 		return nil
 	}
 	if now, _ := c.catalog.Group(g.ID); now.State != catalog.StateResyncing || now.Committed != g.Committed {

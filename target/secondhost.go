@@ -30,7 +30,7 @@ import (
 //
 // After step 1 or 4, a newcomer that descends from the accepted incarnation and has all stored
 // writes replaces it. Any other is recorded as Lost, and the group requires a resynchronisation,
-// unless one has been ordered already.
+// unless one has been ordered and not yet begun (resyncorder.go).
 //
 // Invariants:
 //
@@ -140,7 +140,7 @@ func (hg *hostGuard) checkHost(ctx context.Context, g *catalog.Group, h *ship.He
 		return "", true, nil
 	}
 	l := hg.catalog.Lives(g.ID)
-	compares := h.Epoch < g.Epoch && !resyncFrom(hg.catalog, g).IsZero()
+	compares := h.Epoch < g.Epoch && orderUnused(hg.catalog, g)
 	k, why := relationOf(&l, g, h, compares)
 	owns := g.Owner == hg.self && !h.Probe
 	switch {

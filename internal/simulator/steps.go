@@ -12,6 +12,13 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
+// doAll takes the steps in text.
+func (s *site) doAll(text string) {
+	for _, step := range ParseSteps(text) {
+		s.do(strings.Fields(step))
+	}
+}
+
 // do takes one step, given as words. A step that makes no sense at this moment does nothing, so
 // that any part of a list of steps is a list of steps.
 //
@@ -120,6 +127,8 @@ func (s *site) do(words []string) {
 		s.damageBacklog(number(args[0]), args[1])
 	case "restore-half-copy": // NODE
 		s.restoreHalfCopy(args[0])
+	case "roll-back-under-order": // NODE resync|protect|unheard all|images before|after|never
+		s.rollBackUnderOrder(args[0], args[1], args[2], args[3])
 	case "damage-in-new-epoch": // NODE PLACE
 		s.damageInNewEpoch(args[0], number(args[1]))
 	case "damage-record": // PLACE
