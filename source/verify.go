@@ -158,6 +158,9 @@ func (v *verifier) load() (err error) {
 	if !ok { // stored with the first change
 		v.state.Since = v.host.Now().UnixNano()
 	}
+	if cause := v.state.Suspicion; cause != "" {
+		v.contact.unreported.Store(&cause)
+	}
 	// Err takes the lock under which a record becomes visible.
 	v.digests, err = digest.OpenTracker(filepath.Join(v.folder(), "digests"), v.stamp(), func() { _ = v.disks.Err() })
 	if err == nil {
