@@ -28,7 +28,7 @@ type contact struct {
 	// firstTarget is the index of the node after the last one that failed. Questions start there, so
 	// that a silent node does not use up the time of each.
 	firstTarget atomic.Int32
-	// unreported is a change to an image that was made while this host was stopped or fenced. It is
+	// unreported is a change to an image from before this start, or while this host was fenced. It is
 	// cleared when the secondary names this host as the writer and no resynchronisation is waiting.
 	unreported atomic.Pointer[string]
 
@@ -234,7 +234,9 @@ func (c *contact) awaitAck(ctx context.Context) {
 // dialCompare connects to a master target: any node can answer.
 func (c *contact) dialCompare(ctx context.Context) (*compare.Client, error) {
 	var last error
-	for _, addr := range c.host.targets() {
+	targets, first := c.host.targets(), int(c.firstTarget.Load())
+	for i := range targets {
+		addr := targets[(first+i)%len(targets)]
 		dctx, cancel := context.WithTimeout(ctx, probeTimeout)
 		conn, err := c.host.DialCompare(dctx, addr)
 		cancel()

@@ -36,7 +36,7 @@ type Any struct {
 	Addrs    func() []string
 	Patience time.Duration // with each node
 
-	last atomic.Int64 // of Addrs, the one that answered
+	last atomic.Int64 // index in Addrs of the node that answered, or of the one after a node that used up a call's time
 }
 
 // Call asks a method of HandleJSON, first at the node that answered last. After any error
@@ -60,6 +60,10 @@ func (a *Any) Call(ctx context.Context, method string, question, answer any) err
 		}
 		if errors.Is(why, redoubt.ErrUnavailable) || errors.Is(why, context.DeadlineExceeded) {
 			why = err
+		}
+		if ctx.Err() != nil {
+			a.last.Store(int64(at + 1))
+			break
 		}
 	}
 	return why

@@ -221,3 +221,33 @@ func napping(t *testing.T) (naps func() int64) {
 	t.Cleanup(func() { close(stop); <-stopped })
 	return n.Load
 }
+
+// A silent node that uses up the caller's time must not be asked first again.
+func TestAnyMovesPastASilentNode(t *testing.T) {
+	var asked []string
+	var giveUp context.CancelFunc
+	var mu sync.Mutex
+	pool := rpc.NewPool(func(_ context.Context, addr string) (net.Conn, error) {
+		mu.Lock()
+		defer mu.Unlock()
+		asked = append(asked, addr)
+		giveUp()
+		return nil, context.Canceled
+	})
+	defer pool.Close()
+	nodes := rpc.Any{Pool: pool, Addrs: func() []string { return []string{"a", "b", "c"} }, Patience: time.Minute}
+	for range 2 {
+		ctx, cancel := context.WithCancel(t.Context())
+		mu.Lock()
+		giveUp = cancel
+		mu.Unlock()
+		if err := nodes.Call(ctx, "method", 0, nil); err == nil {
+			t.Fatal("a call succeeded without a connection")
+		}
+	}
+	mu.Lock()
+	defer mu.Unlock()
+	if got := fmt.Sprint(asked); got != "[a b]" {
+		t.Errorf("asked %s, want [a b]", got)
+	}
+}
