@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -86,7 +87,8 @@ func (s *Site) copyIndex() error {
 	for _, f := range s.o.Folders {
 		from := filepath.Join(f.Dir, indexDir)
 		files, err := os.ReadDir(from)
-		if errors.Is(err, fs.ErrNotExist) || err == nil && len(files) == 0 {
+		hasRuns := slices.ContainsFunc(files, func(e fs.DirEntry) bool { return filepath.Ext(e.Name()) == ".runs" })
+		if errors.Is(err, fs.ErrNotExist) || err == nil && !hasRuns {
 			continue
 		}
 		if err != nil {
