@@ -150,8 +150,8 @@ type Welcome struct {
 	Life    string           `json:"life,omitempty"` // of the source, as the receiver knows it
 	Second  *Second          `json:"second,omitempty"`
 	Nodes   []string         `json:"nodes,omitempty"` // the members of the secondary's cluster; an older version names none
-	// Restored, with Compare, says why the sender lacks stored writes, if that was unknown when the
-	// resynchronisation was ordered.
+	// Restored, with Compare or Anew, says why the sender lacks stored writes, if that was unknown
+	// when the copy was ordered.
 	Restored string `json:"restored,omitempty"`
 	// Cuts confirms Hello.Cuts. An older receiver would offer every record as a recovery point.
 	Cuts bool `json:"cuts,omitempty"`

@@ -11,6 +11,7 @@ import (
 	"github.com/redoubt-dr/redoubt/compare"
 	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/base/throttle"
+	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
@@ -29,8 +30,10 @@ type contact struct {
 	// that a silent node does not use up the time of each.
 	firstTarget atomic.Int32
 	// unreported is a change to an image from before this start, or while this host was fenced. It is
-	// cleared when the secondary names this host as the writer and no resynchronisation is waiting.
+	// cleared when the secondary names this host as the writer and no order to copy is waiting.
 	unreported atomic.Pointer[string]
+	// seenUnprotected says that the secondary has told this start that the group is unprotected.
+	seenUnprotected atomic.Bool
 
 	acked bell.Bell     // rung when the secondary has acknowledged something
 	sent  atomic.Uint64 // LSN up to which something may have left this host
@@ -201,7 +204,11 @@ func (c *contact) keepWelcome(w ship.Welcome) {
 	c.mu.Lock()
 	c.last.welcome, c.last.at, c.last.lost, c.last.unknown = &w, c.host.Now(), w.Lost, nil
 	c.mu.Unlock()
-	if w.Accepted || w.Writer == "source/"+c.host.Name && w.Compare.IsZero() && w.Redirect == "" {
+	if w.State == states.Unprotected {
+		c.seenUnprotected.Store(true)
+	}
+	orderWaits := !w.Compare.IsZero() || w.Anew > c.authority.Role().Epoch && w.State != states.Unprotected
+	if w.Accepted || w.Writer == "source/"+c.host.Name && !orderWaits && w.Redirect == "" {
 		c.unreported.Store(nil)
 	}
 }

@@ -188,17 +188,20 @@ func (v *verifier) suspectOffline(id redoubt.DiskID, cause string) error {
 	return v.suspect(cause, id)
 }
 
-// noteIfOrderedUnseen raises the warning if w's resynchronisation was already waiting when the host
+// noteIfOrderedUnseen raises the warning if an order to copy over base was already waiting when the host
 // returned, restored or with a changed image. No status can have shown that to the operator.
-func (v *verifier) noteIfOrderedUnseen(w ship.Welcome) error {
+func (v *verifier) noteIfOrderedUnseen(w ship.Welcome, base redoubt.Position) error {
 	cause := w.Restored
+	if w.Compare.IsZero() && v.contact.seenUnprotected.Load() {
+		cause = "" // it had returned before group protect
+	}
 	if change := v.contact.unreported.Load(); change != nil {
 		cause = *change
 	}
 	if cause == "" {
 		return nil
 	}
-	return v.raiseDamage(damage{"a resynchronisation was ordered before the host could report that " + cause, w.Compare})
+	return v.raiseDamage(damage{"a copy of the disks was ordered before the host could report that " + cause, base})
 }
 
 // noteIfHalfCopied raises the warning if a resynchronisation from base begins on disks that reverse

@@ -108,6 +108,11 @@ func (m writer) protectAgain(w ship.Welcome) error {
 	if !ok || w.Epoch <= m.authority.Role().Epoch {
 		return &redoubt.Error{Op: "restart the protection of group", Object: string(m.cfg.Name), Err: redoubt.ErrInvalid, Hint: "the epoch that the secondary site reported is missing from the site's own epoch history, or is not newer than this host's epoch"}
 	}
+	if f.At > 0 && w.State != states.Unprotected {
+		if err := m.verify.noteIfOrderedUnseen(w, redoubt.Position{Epoch: f.Parent, LSN: f.At}); err != nil {
+			return err
+		}
+	}
 	in := newHistory{Epoch: w.Epoch, At: f.At, Lineage: w.Lineage}
 	if w.Hold != nil {
 		in.Hold = *w.Hold

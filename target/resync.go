@@ -78,6 +78,8 @@ func (c *handshake) checkJournal(ctx context.Context, w *ship.Welcome) error {
 			*w = c.welcome(g)
 		}
 		return nil
+	case g.State == catalog.StateUnprotected && g.UUID == h.UUID && g.Epoch == h.Epoch:
+		return nil // protecting it again copies everything
 	case known.Lost == "" || !resyncRequired(g):
 		if err := c.propose(ctx, catalog.RequireResync{Group: g.ID, Epoch: g.Epoch, Reason: reason, Now: c.now().UnixNano()}); err != nil {
 			return err

@@ -47,7 +47,7 @@ func (c *handshake) mayStartAnew() bool {
 }
 
 // unseenRestore returns why the sender lacks stored writes, unless the site knew that when the
-// resynchronisation was ordered. It returns "" otherwise.
+// copy was ordered. It returns "" otherwise.
 func (c *handshake) unseenRestore() string {
 	g, h := &c.g, &c.h
 	l := c.catalog.Lives(g.ID)

@@ -61,6 +61,9 @@ func (s *sink) Hello(conn context.Context, peer pki.Identity, h ship.Hello) (shi
 		return w, nil, err
 	}
 	v.tell(&w, &c.g, &c.h)
+	if c.fromHost() && c.mayStartAnew() {
+		w.Restored = c.unseenRestore()
+	}
 	return w, nil, nil
 }
 

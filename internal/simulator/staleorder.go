@@ -35,7 +35,7 @@ func (s *site) restoreHalfCopy(node string) {
 // rollBackUnderOrder orders a copy of the disks and then rolls the source back, or only its images.
 // The order does not cover those disks, so health must not return to Normal.
 //
-// order is resync, protect or unheard: a resynchronisation that the source does not learn of.
+// order is resync or protect. With the prefix unheard-, the source is down when it is given.
 // failover says whether an unplanned failover begins before or after the rollback, or never.
 func (s *site) rollBackUnderOrder(node, order, part, failover string) {
 	source := s.source()
@@ -49,13 +49,14 @@ func (s *site) rollBackUnderOrder(node, order, part, failover string) {
 	defer s.doAll("heal")
 	s.doAll("wait 20s; redoubt s1 group set g verify.rate=1MiB link.limit=32KiB; noise")
 	before := s.refresh(source).GetHead().GetEpoch()
-	if order == "unheard" {
+	order, unheard := strings.CutPrefix(order, "unheard-")
+	if unheard {
 		s.stop(source)
 	}
 	if order == "protect" && (!run("group unprotect g") || !run("group protect g")) || order != "protect" && !run("resync g") {
 		return
 	}
-	if order != "unheard" && !s.awaitCopy(before) {
+	if !unheard && !s.awaitCopy(before) {
 		return
 	}
 	s.stop(source)

@@ -127,7 +127,7 @@ func (s *site) do(words []string) {
 		s.damageBacklog(number(args[0]), args[1])
 	case "restore-half-copy": // NODE
 		s.restoreHalfCopy(args[0])
-	case "roll-back-under-order": // NODE resync|protect|unheard all|images before|after|never
+	case "roll-back-under-order": // NODE [unheard-]resync|protect all|images before|after|never
 		s.rollBackUnderOrder(args[0], args[1], args[2], args[3])
 	case "damage-in-new-epoch": // NODE PLACE
 		s.damageInNewEpoch(args[0], number(args[1]))
