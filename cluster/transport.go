@@ -24,6 +24,7 @@ type streams struct {
 	gone func(id redoubt.NodeID) bool
 	log  *slog.Logger
 
+	running context.Context  // ends when the node closes
 	refused complaint.Causes // of those who try again with each election
 }
 
@@ -73,9 +74,25 @@ func (s *streams) Dial(name raft.ServerAddress, timeout time.Duration) (net.Conn
 	if !s.gate.Load() {
 		return nil, fail("connect to", string(name), fmt.Errorf("this node has not joined the cluster yet: %w", redoubt.ErrUnavailable), "")
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	ctx, cancel := context.WithTimeout(s.running, timeout)
 	defer cancel()
-	return s.dial(ctx, redoubt.NodeID(name))
+	c, err := s.dial(ctx, redoubt.NodeID(name))
+	if err != nil {
+		return nil, err
+	}
+	return outgoingConn{c, context.AfterFunc(s.running, func() { _ = c.Close() })}, nil
+}
+
+// outgoingConn is closed with the node. Raft's Shutdown would otherwise wait for a silent peer.
+type outgoingConn struct {
+	net.Conn
+	release func() bool
+}
+
+// Close implements net.Conn.
+func (c outgoingConn) Close() error {
+	c.release()
+	return c.Conn.Close()
 }
 
 // byName has Raft call its peers by their names instead of their addresses, behind which
@@ -128,7 +145,7 @@ func newTransport(n *Node) transport {
 	return transport{advertise: raft.ServerAddress(o.Advertise), log: n.store.log, screened: make(chan raft.RPC),
 		followers: newIdleFollowers(n.ctx, o.Timeouts.Heartbeat),
 		NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-			Stream: &streams{Listener: o.RaftListener, dial: n.dialNode, gate: &n.gate, may: n.mayTalk, gone: n.hasLeft, log: o.Logger},
+			Stream: &streams{Listener: o.RaftListener, dial: n.dialNode, gate: &n.gate, may: n.mayTalk, gone: n.hasLeft, log: o.Logger, running: n.ctx},
 
 			ServerAddressProvider: byName{},
 			Logger:                newRaftLogger(o.Logger),
