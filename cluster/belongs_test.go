@@ -92,7 +92,7 @@ func TestRemovedNodeLosesItsConnections(t *testing.T) {
 	gate.Store(true)
 	unused, err := net.Listen("tcp", "127.0.0.1:0")
 	noErr(t, err)
-	tr := raft.NewNetworkTransportWithLogger(&streams{Listener: unused, gate: &gate, log: quiet(), dial: func(ctx context.Context, _ redoubt.NodeID) (net.Conn, error) {
+	tr := raft.NewNetworkTransportWithLogger(&streams{running: t.Context(), Listener: unused, gate: &gate, log: quiet(), dial: func(ctx context.Context, _ redoubt.NodeID) (net.Conn, error) {
 		return netmux.Dial(ctx, l.addr, netmux.ProtoRaft, f.cred)
 	}}, 1, time.Minute, newRaftLogger(quiet()))
 	defer tr.Close()
