@@ -164,6 +164,18 @@ func (v *verifier) noteIfUnchecked(suspicion string) error {
 	return v.noteDamage("the journal had dropped unreplicated writes, their checksums are missing, and " + suspicion)
 }
 
+// noteIfAbandoned turns a new suspicion into the warning if the journal has let writes go because a
+// resynchronisation is required. They have no checksums, and no pass can run before it.
+func (v *verifier) noteIfAbandoned(suspicion string) error {
+	after, abandoned := v.abandonedAfter()
+	w := v.contact.heard().welcome
+	withdrawn := w != nil && w.Accepted
+	if !abandoned || withdrawn || v.journal.Head().LSN <= after || v.authority.Role().Mode != ModeWriter {
+		return nil
+	}
+	return v.raiseDamage(damage{"while a resynchronisation was required, " + suspicion, redoubt.Position{Epoch: v.journal.Epoch(), LSN: after}})
+}
+
 // noteIfResyncing turns a new suspicion into the warning while the images are copied over an older
 // history. The operator has vouched for them only as they were when the copy began. A failover does
 // not end the copy, because it can be cancelled.

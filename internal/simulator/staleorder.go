@@ -73,6 +73,26 @@ func (s *site) rollBackUnderOrder(node, order, part, failover string) {
 	}
 }
 
+// damageAwaitingResync damages a write that the journal has let go because a resynchronisation is
+// required. That resynchronisation must not end Normal.
+func (s *site) damageAwaitingResync(node string) {
+	source := s.source()
+	if !s.imagesReplicated() || !s.mayDamage(source) {
+		return
+	}
+	s.doAll("backup s1; write data 5; wait 2s; restore s1; start s1; wait 10s")
+	if s.refresh(source).GetState() != states.ResyncRequired || !s.write("write", "data", 6) {
+		return
+	}
+	s.doAll("wait 10s; stop s1; change-image data 6; start s1; wait 10s")
+	if !s.operate(node, []string{"resync", group}) {
+		return
+	}
+	if time.Sleep(30 * time.Second); normal(s.refresh(source)) {
+		fail("unnoticed damage", "%s says Normal although the only copy of a write was damaged", sourceName)
+	}
+}
+
 // awaitCopy reports whether the source soon replicates in a later epoch than before.
 func (s *site) awaitCopy(before uint64) bool {
 	for range 100 {

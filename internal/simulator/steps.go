@@ -129,6 +129,8 @@ func (s *site) do(words []string) {
 		s.restoreHalfCopy(args[0])
 	case "roll-back-under-order": // NODE [unheard-]resync|protect all|images before|after|never
 		s.rollBackUnderOrder(args[0], args[1], args[2], args[3])
+	case "damage-awaiting-resync": // NODE
+		s.damageAwaitingResync(args[0])
 	case "damage-in-new-epoch": // NODE PLACE
 		s.damageInNewEpoch(args[0], number(args[1]))
 	case "damage-record": // PLACE
