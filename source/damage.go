@@ -164,18 +164,6 @@ func (v *verifier) noteIfUnchecked(suspicion string) error {
 	return v.noteDamage("the journal had dropped unreplicated writes, their checksums are missing, and " + suspicion)
 }
 
-// noteIfAbandoned turns a new suspicion into the warning if the journal has let writes go because a
-// resynchronisation is required. They have no checksums, and no pass can run before it.
-func (v *verifier) noteIfAbandoned(suspicion string) error {
-	after, abandoned := v.abandonedAfter()
-	w := v.contact.heard().welcome
-	withdrawn := w != nil && w.Accepted
-	if !abandoned || withdrawn || v.journal.Head().LSN <= after || v.authority.Role().Mode != ModeWriter {
-		return nil
-	}
-	return v.raiseDamage(damage{"while a resynchronisation was required, " + suspicion, redoubt.Position{Epoch: v.journal.Epoch(), LSN: after}})
-}
-
 // noteIfResyncing turns a new suspicion into the warning while the images are copied over an older
 // history. The operator has vouched for them only as they were when the copy began. A failover does
 // not end the copy, because it can be cancelled.
@@ -197,7 +185,30 @@ func (v *verifier) noteIfResyncing(suspicion string) error {
 // suspectOffline is suspect for a change that was made while the daemon was stopped.
 func (v *verifier) suspectOffline(id redoubt.DiskID, cause string) error {
 	v.contact.unreported.Store(&cause)
+	if _, abandoned := v.abandonedAfter(); abandoned { // the journal shows that this was no restore of the whole host
+		return v.suspectChange(id, cause)
+	}
 	return v.suspect(cause, id)
+}
+
+// suspectChange is suspect for an outside change that a pass must examine before the disks are copied.
+func (v *verifier) suspectChange(id redoubt.DiskID, cause string) error {
+	if err := v.suspect(cause, id); err != nil || v.authority.held().State == stateUnprotected {
+		return err
+	}
+	return v.change(func(s *verifyState) { s.Uncompared = s.Suspicion != "" })
+}
+
+// noteIfUncompared raises the warning if a copy over base begins before a pass has examined an outside
+// change. Nobody knows what it changed, and afterwards the sites are equal.
+func (v *verifier) noteIfUncompared(base redoubt.Position) error {
+	v.mu.Lock()
+	uncompared, cause := v.state.Uncompared, v.state.Suspicion
+	v.mu.Unlock()
+	if !uncompared || cause == "" {
+		return nil
+	}
+	return v.raiseDamage(damage{"the disks were copied without a verification after " + cause, base})
 }
 
 // noteIfOrderedUnseen raises the warning if an order to copy over base was already waiting when the host

@@ -171,7 +171,7 @@ func (im *watchedImage) take(now blockdev.Inspection, at time.Time) {
 
 func (in *interference) report(id redoubt.DiskID, im *watchedImage) error {
 	if im.cause != "" {
-		if err := in.verify.suspect("image "+im.Path()+" "+im.cause, id); err != nil {
+		if err := in.verify.suspectChange(id, "image "+im.Path()+" "+im.cause); err != nil {
 			return err
 		}
 		im.cause, im.reportedAt = "", in.host.Now()

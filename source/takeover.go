@@ -108,8 +108,13 @@ func (m writer) protectAgain(w ship.Welcome) error {
 	if !ok || w.Epoch <= m.authority.Role().Epoch {
 		return &redoubt.Error{Op: "restart the protection of group", Object: string(m.cfg.Name), Err: redoubt.ErrInvalid, Hint: "the epoch that the secondary site reported is missing from the site's own epoch history, or is not newer than this host's epoch"}
 	}
-	if f.At > 0 && w.State != states.Unprotected {
-		if err := m.verify.noteIfOrderedUnseen(w, redoubt.Position{Epoch: f.Parent, LSN: f.At}); err != nil {
+	if w.State != states.Unprotected {
+		base := redoubt.Position{Epoch: f.Parent, LSN: f.At}
+		err := m.verify.noteIfUncompared(base)
+		if err == nil && f.At > 0 {
+			err = m.verify.noteIfOrderedUnseen(w, base)
+		}
+		if err != nil {
 			return err
 		}
 	}

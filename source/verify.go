@@ -70,6 +70,8 @@ type verifyState struct {
 	Suspicion string `json:"suspicion,omitempty"`
 	Damage    damage `json:"unprovable,omitzero"`
 	Accepted  string `json:"accepted,omitempty"` // the text of the last Damage that an operator has accepted
+	// Uncompared says that Suspicion includes an outside change: see suspectChange.
+	Uncompared bool `json:"uncompared,omitempty"`
 	// Doubted are the disks that were suspected or found to differ, and not found equal since.
 	Doubted []redoubt.DiskID `json:"doubted,omitempty"`
 
@@ -227,7 +229,7 @@ func (v *verifier) suspect(cause string, doubted ...redoubt.DiskID) error {
 	if v.authority.Role().Mode == ModeFenced {
 		v.contact.unreported.Store(&cause)
 	}
-	return errors.Join(v.noteIfUnchecked(cause), v.noteIfAbandoned(cause), v.noteIfResyncing(cause), v.distrust(true, cause, doubted...))
+	return errors.Join(v.noteIfUnchecked(cause), v.noteIfResyncing(cause), v.distrust(true, cause, doubted...))
 }
 
 // hurry has all data read again soon, without a warning. It is for a start after a crash.
@@ -301,6 +303,8 @@ func (v *verifier) cannotCompare() error {
 		hint = "this host has no connection to the secondary site for verification"
 	case r.Mode == ModeFenced:
 		hint = "this host is not the group's writer (its disks are fenced); start reverse replication first"
+	case r.Mode == ModeWriter && v.contact.heard().lost != "": // a position names other writes at each site
+		hint = "the group requires a resynchronisation; at the secondary site, run redoubt resync " + string(v.cfg.Name) + ", or fail over"
 	case !r.Whole(v.journal.Head().LSN):
 		hint = "the copy from the secondary site is not complete"
 	case r.Mode == ModeWriter && (!copied || v.capture.status().Unscanned > 0):

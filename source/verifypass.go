@@ -349,6 +349,7 @@ func (v *verifier) finish(a *attempt, c *compare.Client, r compare.Record, again
 		if p.Trusts.Number >= s.Trusted.Number {
 			// All sums are now at least that recent. After a difference, an owed pass may show its repair.
 			s.Trusted, s.Suspicion, s.Owed = p.Trusts, "", s.Owed && r.Differing > 0
+			s.Uncompared = false
 		}
 		s.Owed = s.Owed || again
 	})
