@@ -34,8 +34,26 @@ func (v *verifier) requestRepair() error {
 	return v.request(passRepair)
 }
 
+// confirmHistory fails unless the secondary says that this host continues the stored history. Otherwise
+// a position can name other writes at each site, and a repair would mix the two histories.
+func (v *verifier) confirmHistory(ctx context.Context) error {
+	w, err := v.contact.askOf(ctx, nil, nil)
+	if err != nil {
+		return err
+	}
+	unprotected := w.State == stateUnprotected || v.authority.held().State == stateUnprotected
+	if unprotected || w.Lost != "" || w.Epoch != v.authority.Role().Epoch {
+		return &redoubt.Error{Op: "repair group", Object: string(v.cfg.Name), Err: obstacle("this host is not replicating the history that the secondary site has stored"),
+			Hint: "nothing was changed; to get data back, open a recovery point with redoubt export"}
+	}
+	return nil
+}
+
 // repair saves the blocks that differ as a branch, and then writes the secondary's content to them.
 func (v *verifier) repair(ctx context.Context, c *compare.Client, o compare.Options) error {
+	if err := v.confirmHistory(ctx); err != nil {
+		return err
+	}
 	var differing []compare.DiskExtent
 	o.OnDiffer = func(x compare.DiskExtent) { differing = compare.AppendExtent(differing, x, compare.MaxSaved) }
 	found, err := compare.VerifyPart(ctx, c, o, compare.Place{}, 0)

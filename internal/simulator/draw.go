@@ -180,6 +180,7 @@ var themes = []theme{
 		{2, "FailedOver", "start s1; write DISK PLACE; burst 4; wait 5s; interrupt 100|125|150 crash s1; redoubt NODE reverse g --wait; restore-half-copy NODE"},
 		{2, "Protected", "roll-back-under-order NODE resync|protect|unheard-resync|unheard-protect all|images before|after|never"},
 		{1, "Protected", "damage-awaiting-resync NODE"},
+		{1, "Protected", "backup s1; write DISK PLACE; wait 2s; redoubt NODE group pause|unprotect|resume g; restore s1; start s1; wait 1ms|10s; write DISK 2 3 4; redoubt s1 repair g"},
 		{8, "", "restore s1; start s1; wait 1s"},
 		{2, atSecondary, "cut s1 all; restore-keeping-branches; start s1; write DISK PLACE; heal"},
 		{4, "", "restore s1 data|images; start s1"},
