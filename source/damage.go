@@ -182,10 +182,11 @@ func (v *verifier) noteIfResyncing(suspicion string) error {
 	return nil
 }
 
-// suspectOffline is suspect for a change that was made while the daemon was stopped.
-func (v *verifier) suspectOffline(id redoubt.DiskID, cause string) error {
+// suspectOffline is suspect for a change that is found at the start. It may come from a restore of the
+// whole host, unless the journal is already abandoned or the image left its path while the daemon ran.
+func (v *verifier) suspectOffline(id redoubt.DiskID, cause string, leftItsPath bool) error {
 	v.contact.unreported.Store(&cause)
-	if _, abandoned := v.abandonedAfter(); abandoned { // the journal shows that this was no restore of the whole host
+	if _, abandoned := v.abandonedAfter(); abandoned || leftItsPath {
 		return v.suspectChange(id, cause)
 	}
 	return v.suspect(cause, id)

@@ -77,7 +77,8 @@ func (in *interference) open(o *opening) error {
 		}
 		cause, err := o.offlineChange(d.ID, im.Path(), record, stamp)
 		if err == nil && cause != "" {
-			err = in.verify.suspectOffline(d.ID, "image "+im.Path()+" "+cause)
+			leftItsPath := known && state.Closed && state.Start == lastStart && record.Stamp == nil
+			err = in.verify.suspectOffline(d.ID, "image "+im.Path()+" "+cause, leftItsPath)
 		}
 		if err != nil {
 			return err

@@ -61,7 +61,7 @@ func (s *sink) Hello(conn context.Context, peer pki.Identity, h ship.Hello) (shi
 		return w, nil, err
 	}
 	v.tell(&w, &c.g, &c.h)
-	if c.fromHost() && c.mayStartAnew() {
+	if c.fromHost() && c.g.UUID == h.UUID && c.mayStartAnew() { // with another UUID, it needs a resync order too
 		w.Restored = c.unseenRestore()
 	}
 	return w, nil, nil
