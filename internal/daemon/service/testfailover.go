@@ -118,6 +118,17 @@ func (s *tests) closeTests(ctx context.Context, r *adminv1.CleanupTestRequest) (
 	return s.target.Exports.Cleanup(redoubt.GroupID(r.GetGroup()), r.GetId())
 }
 
+// closeTestAt ends a test failover of another node. Of a removed node's test, only the pin is left.
+func (s *tests) closeTestAt(ctx context.Context, at redoubt.NodeID, group, id string) (*adminv1.CleanupTestResponse, error) {
+	if n, ok := s.target.Node.Catalog().Node(at); ok && n.State.Member() {
+		return ask(ctx, s.router, "CleanupTest", &adminv1.CleanupTestRequest{Group: group, Id: id}, s.CleanupTest)
+	}
+	if _, err := s.target.Node.Propose(ctx, catalog.RemovePin{Group: redoubt.GroupID(group), Name: id}); err != nil {
+		return nil, err
+	}
+	return &adminv1.CleanupTestResponse{Ids: []string{id}}, nil
+}
+
 // closeTestsElsewhere ends the group's test failovers that other nodes have open,
 // as their pins say, and adds them to out. What was closed stays closed if a node
 // does not answer.
@@ -128,7 +139,7 @@ func (s *tests) closeTestsElsewhere(ctx context.Context, group string, out *admi
 		if p.Kind != catalog.PinExport || !test || at == redoubt.NodeID(s.node.Name) {
 			continue
 		}
-		r, err := ask(ctx, s.router, "CleanupTest", &adminv1.CleanupTestRequest{Group: group, Id: p.Name}, s.CleanupTest)
+		r, err := s.closeTestAt(ctx, at, group, p.Name)
 		if err != nil && !errors.Is(err, redoubt.ErrNotFound) {
 			errs = append(errs, &redoubt.Error{Op: "close test failover", Object: p.Name, Err: err,
 				Hint: "the other test failovers are closed; restart node " + string(at) + " and try again"})
