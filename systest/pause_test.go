@@ -215,7 +215,9 @@ func (b *bed) equalSites(n *site.Node) {
 	b.committed(head)
 	r := &adminv1.TestFailoverResponse{}
 	b.must(b.site.Call(b.ctx, n, r, "failover", "test", groupName))
-	if got := r.GetExport().GetPosition().GetLsn(); got != uint64(head) {
+	_, after, err := b.site.Status(b.ctx, b.site.Source) // a catch-up adds records of its own
+	b.must(err)
+	if got := r.GetExport().GetPosition().GetLsn(); got < uint64(head) || got > after.GetHead().GetLsn() {
 		b.Errorf("the newest point is %d, the source is at %d", got, head)
 	}
 	for _, d := range g.Disks {
