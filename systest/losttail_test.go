@@ -61,6 +61,9 @@ func TestBranchAfterAResyncWithoutTheImage(t *testing.T) {
 	b := newSmallBed(t)
 	fork, image := b.settled(), filepath.Join(b.dir, "a")
 	b.spoil("a", proofDisk)
+	if err := b.site.Call(b.ctx, b.site.Source, nil, "verify", groupName); err == nil { // a deliberate change is verified first
+		t.Fatal("verify found no difference")
+	}
 	b.must(b.site.Call(b.ctx, b.site.Targets[0], nil, "resync", groupName, "--wait"))
 	b.verifiedIn(2)
 	b.branchHasTheDisk(fork, func() {
