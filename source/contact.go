@@ -217,6 +217,9 @@ func (c *contact) keepWelcome(w ship.Welcome) {
 func (c *contact) keepRefusal(err error) {
 	c.mu.Lock()
 	c.last.unknown = err
+	if errors.Is(err, redoubt.ErrNotFound) { // nothing is left to resynchronise with
+		c.last.lost = ""
+	}
 	c.mu.Unlock()
 }
 
