@@ -17,6 +17,7 @@ type logFile struct {
 	key    secret.KeyID // of its shards; zero if they are unencrypted, or if its header was damaged
 	bytes  int64
 	list   *listing // nil: it is open for writing, the Log's map knows its records
+	recent []int64  // offsets of records for CheckFiles
 }
 
 // listing is what a sealed file lists: on disk, read through the Log's caches,

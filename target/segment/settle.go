@@ -53,6 +53,7 @@ func (w *writer) sync(all []*batch) error {
 		for _, r := range b.rs {
 			l.apply(r)
 		}
+		b.f.noteRecent(b.from)
 		w.durable.Store(b.to)
 	}
 	return nil
