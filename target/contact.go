@@ -1,6 +1,7 @@
 package target
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -23,6 +24,8 @@ type Contact struct {
 	Last     int64         `json:"last"`           // when the writer was last heard of, by the owner's clock
 
 	Delays ship.Delays `json:"delays,omitzero"`
+	// Life identifies the run of the writer's daemon, if known. After a restore or a power cut, a new run can have an earlier Head.
+	Life string `json:"life,omitempty"`
 
 	heard time.Time // when this node learned it
 	moved time.Time // when it learned of this Head
@@ -86,7 +89,7 @@ func (st *stream) recordContact(head redoubt.LSN, headTime int64) {
 	if headTime != 0 { // else the writer does not know it
 		headTime = min(headTime-int64(ahead), now)
 	}
-	st.in.contacts.learn(st.group, Contact{UUID: st.series.UUID, Epoch: st.series.Epoch, Head: head, HeadTime: headTime, Skew: int64(skew), Last: now, Delays: delays})
+	st.in.contacts.learn(st.group, Contact{UUID: st.series.UUID, Epoch: st.series.Epoch, Head: head, HeadTime: headTime, Skew: int64(skew), Last: now, Delays: delays, Life: st.life})
 }
 
 // learn merges a report into the table.
@@ -102,8 +105,9 @@ func (t *contactTable) learn(id redoubt.GroupID, c Contact) {
 	if older && old.fresh() {
 		return
 	}
+	c.Life = cmp.Or(c.Life, old.Life)
 	// A delta may be reported after a heartbeat that was sent later.
-	if c.Epoch == old.Epoch && c.Head < old.Head {
+	if c.Epoch == old.Epoch && c.Life == old.Life && c.Head < old.Head {
 		c.Head, c.HeadTime = old.Head, old.HeadTime
 	}
 	c.heard, c.moved = time.Now(), old.moved
