@@ -32,6 +32,8 @@ type Standing struct {
 	Full      int64   `json:"full,omitempty"`      // when the last pass over all data finished
 	Overdue   int64   `json:"overdue,omitempty"`   // when the next one is overdue; 0: never
 	Suspicion string  `json:"suspicion,omitempty"` // why the disks may have changed since
+	// Uncompared says that Suspicion includes an outside change that no comparison has examined.
+	Uncompared bool `json:"uncompared,omitempty"`
 	// Accepted is the last warning of possible damage that an operator has accepted.
 	Accepted string `json:"accepted,omitempty"`
 	// Every is the period of verification, 0 for none. It is nil for a released source.

@@ -1,6 +1,7 @@
 package source
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -197,16 +198,25 @@ func (v *verifier) suspectChange(id redoubt.DiskID, cause string) error {
 	if err := v.suspect(cause, id); err != nil || v.authority.held().State == stateUnprotected {
 		return err
 	}
+	defer v.news.Ring()
 	return v.change(func(s *verifyState) { s.Uncompared = s.Suspicion != "" })
+}
+
+// uncomparedChange returns the outside change that no pass has examined yet, or "".
+func (v *verifier) uncomparedChange() string {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if !v.state.Uncompared {
+		return ""
+	}
+	return v.state.Suspicion
 }
 
 // noteIfUncompared raises the warning if a copy over base begins before a pass has examined an outside
 // change. Nobody knows what it changed, and afterwards the sites are equal.
-func (v *verifier) noteIfUncompared(base redoubt.Position) error {
-	v.mu.Lock()
-	uncompared, cause := v.state.Uncompared, v.state.Suspicion
-	v.mu.Unlock()
-	if !uncompared || cause == "" {
+func (v *verifier) noteIfUncompared(w ship.Welcome, base redoubt.Position) error {
+	cause := cmp.Or(v.uncomparedChange(), w.Uncompared)
+	if cause == "" {
 		return nil
 	}
 	return v.raiseDamage(damage{"the disks were copied without a verification after " + cause, base})

@@ -128,7 +128,7 @@ func (in *interference) inspect() (err error) {
 		if im := images[d.ID]; im != nil {
 			im.written = written
 			im.take(im.Inspect(), in.host.Now())
-			err = errors.Join(err, in.report(d.ID, im))
+			err = errors.Join(err, in.report(d.ID, im), in.recordDetached(d.ID, im.last.Detached))
 			problems = append(problems, in.problemsOf(d, im)...)
 		}
 	}

@@ -2,6 +2,7 @@ package source
 
 import (
 	"fmt"
+	"maps"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/blockdev"
@@ -30,6 +31,8 @@ type imageRecord struct {
 	// Reached is the position in the image's trace. It is kept up to date while the images have the
 	// only copy of dropped writes, because no comparison would then find a rollback.
 	Reached redoubt.Position `json:"reached,omitzero"`
+	// Detached says that the open image was not at its path when it was last inspected.
+	Detached bool `json:"detached,omitempty"`
 }
 
 // newerThan reports whether the image once had a later trace than t.
@@ -77,7 +80,7 @@ func (in *interference) open(o *opening) error {
 		}
 		cause, err := o.offlineChange(d.ID, im.Path(), record, stamp)
 		if err == nil && cause != "" {
-			leftItsPath := known && state.Closed && state.Start == lastStart && record.Stamp == nil
+			leftItsPath := known && state.Start == lastStart && (record.Detached || state.Closed && record.Stamp == nil)
 			err = in.verify.suspectOffline(d.ID, "image "+im.Path()+" "+cause, leftItsPath)
 		}
 		if err != nil {
@@ -145,6 +148,22 @@ func (in *interference) recordTrace(id redoubt.DiskID, path string, at redoubt.P
 	if err := in.putState(imageStateKey, in.recorded); err != nil {
 		in.complain("cannot record how far the images have been written", "err", err)
 	}
+}
+
+// recordDetached stores whether an image has left its path, so that this is known after a crash.
+func (in *interference) recordDetached(id redoubt.DiskID, detached bool) error {
+	record := in.recorded.Images[id]
+	if in.start == 0 || record.Detached == detached {
+		return nil
+	}
+	next := in.recorded
+	next.Images, record.Detached = maps.Clone(next.Images), detached
+	next.Images[id] = record
+	if err := in.putState(imageStateKey, next); err != nil {
+		return err
+	}
+	in.recorded = next
+	return nil
 }
 
 // noteProgress writes the journal's durable position and each image's mtime to the images' traces, so

@@ -97,7 +97,7 @@ func (c *core) lastConfirmed() redoubt.LSN {
 // again; one after it is mended by finishResync.
 func (m writer) resynchronise(ctx context.Context, w ship.Welcome) error {
 	defer m.verify.suspend()()
-	if err := errors.Join(m.verify.checkDropped(ctx), m.verify.noteIfOrderedUnseen(w, w.Compare), m.verify.noteIfUncompared(w.Compare)); err != nil {
+	if err := errors.Join(m.verify.checkDropped(ctx), m.verify.noteIfOrderedUnseen(w, w.Compare), m.verify.noteIfUncompared(w, w.Compare)); err != nil {
 		return err
 	}
 	release, err := m.machine.take(ctx)

@@ -110,7 +110,7 @@ func (m writer) protectAgain(w ship.Welcome) error {
 	}
 	if w.State != states.Unprotected {
 		base := redoubt.Position{Epoch: f.Parent, LSN: f.At}
-		err := m.verify.noteIfUncompared(base)
+		err := m.verify.noteIfUncompared(w, base)
 		if err == nil && f.At > 0 {
 			err = m.verify.noteIfOrderedUnseen(w, base)
 		}

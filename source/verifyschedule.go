@@ -222,7 +222,7 @@ func (v *verifier) accepted() bool {
 func (v *verifier) tellStanding(ctx context.Context) error {
 	st := v.status()
 	every := v.settings().VerifyEvery
-	standing := compare.Standing{Last: st.Last, Suspicion: st.Suspicion, Accepted: v.lastAccepted(), Every: &every}
+	standing := compare.Standing{Last: st.Last, Suspicion: st.Suspicion, Uncompared: v.uncomparedChange() != "", Accepted: v.lastAccepted(), Every: &every}
 	if !st.Full.IsZero() {
 		standing.Full = st.Full.UnixNano()
 	}

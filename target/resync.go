@@ -55,7 +55,7 @@ func (c *handshake) checkJournal(ctx context.Context, w *ship.Welcome) error {
 	}
 	if w.Compare = resyncFrom(c.catalog, g); !w.Compare.IsZero() && h.Epoch < g.Epoch && c.mayCompare() {
 		w.Reason = fmt.Sprintf("epoch %d begins with a comparison of the disks", g.Epoch)
-		w.Restored = c.unseenRestore()
+		w.Restored, w.Uncompared = c.unseenRestore(), c.uncomparedChange()
 		return nil // its journal does not matter, because it starts a new one
 	}
 	known := c.catalog.Binding(g.ID)

@@ -62,7 +62,7 @@ func (s *sink) Hello(conn context.Context, peer pki.Identity, h ship.Hello) (shi
 	}
 	v.tell(&w, &c.g, &c.h)
 	if c.fromHost() && c.g.UUID == h.UUID && c.mayStartAnew() { // with another UUID, it needs a resync order too
-		w.Restored = c.unseenRestore()
+		w.Restored, w.Uncompared = c.unseenRestore(), c.uncomparedChange()
 	}
 	return w, nil, nil
 }

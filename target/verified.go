@@ -56,10 +56,20 @@ func standingOf(c *catalog.Catalog, g *catalog.Group) (compare.Standing, error) 
 		if told.Last == nil || v.Finished > told.Last.Finished {
 			told.Last = &compare.Record{At: v.At, Root: v.Root, Started: v.Started, Finished: v.Finished, Compared: true,
 				Blocks: v.Blocks, Moved: v.Moved, Unsettled: v.Unsettled, Differing: v.Differing, Passes: v.Passes}
+			told.Uncompared = false
 		}
 		break
 	}
 	return told.Standing, err
+}
+
+// uncomparedChange returns ship.Welcome.Uncompared. The host forgets that change if it loses its journal.
+func (c *handshake) uncomparedChange() string {
+	standing, _ := standingOf(c.catalog, &c.g) // health reports an unreadable document
+	if !standing.Uncompared || states.IsDamage(standing.Suspicion) {
+		return ""
+	}
+	return standing.Suspicion
 }
 
 // NoteStanding implements compare.StandingStore.
