@@ -68,6 +68,9 @@ func (in *interference) open(o *opening) error {
 		if err := o.refuseOlderJournal(im.Path(), lastStart, state.StartIDs); err != nil {
 			return err
 		}
+		if err := in.verify.noteOlderJournal(o, im.Path()); err != nil {
+			return err
+		}
 		if state.Start != lastStart {
 			record.Stamp = nil
 		}

@@ -26,10 +26,7 @@ func (o *opening) refuseOlderJournal(image string, lastStart uint64, startIDs ma
 	if o.journal.Applied() == head.LSN {
 		return nil
 	}
-	t := o.traceAt(image, o.store)
-	if t.Store == "" {
-		t = copiedTrace(image)
-	}
+	t := o.lastTrace(image)
 	evidence, hint := "the image "+image+" was last used with another copy", "replaying this journal would overwrite newer data. Restore the current data_dir. "
 	if t.Store != o.store {
 		t = o.readSpareTrace()
@@ -119,4 +116,44 @@ func (in *interference) lacksTraces() bool {
 		}
 	}
 	return false
+}
+
+// lastTrace returns the trace of an image, or of the file that it was copied from.
+func (o *opening) lastTrace(image string) trace {
+	if t := o.traceAt(image, o.store); t.Store != "" {
+		return t
+	}
+	return copiedTrace(image)
+}
+
+// noteOlderJournal records it if an image's trace shows that the journal lacks acknowledged writes.
+func (v *verifier) noteOlderJournal(o *opening, image string) error {
+	t, end := o.lastTrace(image), redoubt.Position{Epoch: o.journal.Epoch(), LSN: o.journal.Head().LSN}
+	if t.Store != o.store || !t.after(end) || v.authority.Role().Mode != ModeWriter {
+		return nil
+	}
+	cause := fmt.Sprintf("replication continued from an older copy of the journal, which lacks the writes up to at least position %d:%d", t.Epoch, t.Applied)
+	return v.change(func(s *verifyState) {
+		if s.OlderJournal.After.Epoch != end.Epoch {
+			s.OlderJournal = damage{cause, end}
+		}
+	})
+}
+
+// warnOfOlderJournal raises the warning once the secondary continues the history from such a journal,
+// instead of requiring a resynchronisation. The next recovery points lack those writes, and no
+// comparison shows that after clients have overwritten them.
+func (v *verifier) warnOfOlderJournal() error {
+	v.mu.Lock()
+	d := v.state.OlderJournal
+	v.mu.Unlock()
+	if d.Cause == "" || !v.accepted() {
+		return nil
+	}
+	if d.After.Epoch == v.journal.Epoch() && v.authority.held().State != stateUnprotected {
+		if err := v.raiseDamage(d); err != nil {
+			return err
+		}
+	}
+	return v.change(func(s *verifyState) { s.OlderJournal = damage{} })
 }

@@ -220,6 +220,9 @@ func (v *verifier) accepted() bool {
 }
 
 func (v *verifier) tellStanding(ctx context.Context) error {
+	if err := v.warnOfOlderJournal(); err != nil {
+		return err
+	}
 	st := v.status()
 	every := v.settings().VerifyEvery
 	standing := compare.Standing{Last: st.Last, Suspicion: st.Suspicion, Uncompared: v.uncomparedChange() != "", Accepted: v.lastAccepted(), Every: &every}

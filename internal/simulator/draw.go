@@ -186,6 +186,7 @@ var themes = []theme{
 		{4, "", "restore s1 data|images; start s1"},
 		{4, atPrimary, "backup s1; write DISK PLACE; restore-data-dir"},
 		{2, atPrimary, "write DISK PLACE; backup s1; write DISK PLACE; restore-data-dir copied"},
+		{2, atPrimary, "wait 20s; backup s1; cut s1 all; write DISK PLACE; wait 10s; crash s1; restore s1 data; start s1; write DISK PLACE; heal"},
 		{4, atPrimary, "cut s1 all; write DISK PLACE; lose-journal; redoubt NODE failover unplanned g; heal; start s1"},
 	}},
 	{"secondary restored", false, []move{
