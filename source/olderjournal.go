@@ -126,34 +126,52 @@ func (o *opening) lastTrace(image string) trace {
 	return copiedTrace(image)
 }
 
+// olderJournal says that the journal ended at End, although an image's trace had reached a later position.
+type olderJournal struct {
+	End     redoubt.Position `json:"end"`
+	Reached redoubt.Position `json:"reached"`
+}
+
 // noteOlderJournal records it if an image's trace shows that the journal lacks acknowledged writes.
 func (v *verifier) noteOlderJournal(o *opening, image string) error {
 	t, end := o.lastTrace(image), redoubt.Position{Epoch: o.journal.Epoch(), LSN: o.journal.Head().LSN}
-	if t.Store != o.store || !t.after(end) || v.authority.Role().Mode != ModeWriter {
+	if t.Store != o.store {
+		t = o.readSpareTrace()
+	}
+	if t.Store != o.store || !t.after(end) {
 		return nil
 	}
-	cause := fmt.Sprintf("replication continued from an older copy of the journal, which lacks the writes up to at least position %d:%d", t.Epoch, t.Applied)
 	return v.change(func(s *verifyState) {
-		if s.OlderJournal.After.Epoch != end.Epoch {
-			s.OlderJournal = damage{cause, end}
+		if s.OlderJournal == (olderJournal{}) { // otherwise an earlier loss still awaits its warning
+			s.OlderJournal.End = end
 		}
+		s.OlderJournal.Reached = redoubt.Position{Epoch: t.Epoch, LSN: t.Applied}
 	})
 }
 
-// warnOfOlderJournal raises the warning once the secondary continues the history from such a journal,
-// instead of requiring a resynchronisation. The next recovery points lack those writes, and no
-// comparison shows that after clients have overwritten them.
+// warnOfOlderJournal raises the warning if the host goes on writing from such a journal. The next
+// recovery points lack those writes, and no comparison shows that after clients have overwritten them.
 func (v *verifier) warnOfOlderJournal() error {
 	v.mu.Lock()
-	d := v.state.OlderJournal
+	older := v.state.OlderJournal
 	v.mu.Unlock()
-	if d.Cause == "" || !v.accepted() {
+	if older == (olderJournal{}) || !v.accepted() {
 		return nil
 	}
-	if d.After.Epoch == v.journal.Epoch() && v.authority.held().State != stateUnprotected {
-		if err := v.raiseDamage(d); err != nil {
-			return err
+	if role := v.authority.Role(); role.Mode != ModeWriter {
+		if role.Mode == ModeReplica && role.Epoch >= older.Reached.Epoch {
+			return v.forgetOlderJournal() // the failback compares the disks
 		}
+		return nil
 	}
-	return v.change(func(s *verifyState) { s.OlderJournal = damage{} })
+	cause := "the host continued from an older copy of its journal, which lacks the writes up to at least position " + older.Reached.String()
+	if err := v.raiseDamage(damage{cause, older.End}); err != nil {
+		return err
+	}
+	return v.forgetOlderJournal()
+}
+
+// forgetOlderJournal is for when the loss no longer affects new recovery points, or has been reported.
+func (v *verifier) forgetOlderJournal() error {
+	return v.change(func(s *verifyState) { s.OlderJournal = olderJournal{} })
 }

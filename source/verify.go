@@ -73,7 +73,7 @@ type verifyState struct {
 	// Uncompared says that Suspicion includes an outside change: see suspectChange.
 	Uncompared bool `json:"uncompared,omitempty"`
 	// OlderJournal is the warning that warnOfOlderJournal has yet to raise.
-	OlderJournal damage `json:"older_journal,omitzero"`
+	OlderJournal olderJournal `json:"older_journal,omitzero"`
 	// Doubted are the disks that were suspected or found to differ, and not found equal since.
 	Doubted []redoubt.DiskID `json:"doubted,omitempty"`
 
