@@ -149,6 +149,12 @@ func (v *verifier) noteOlderJournal(o *opening, image string) error {
 	})
 }
 
+// journalIsOlder reports whether noteOlderJournal has recorded a loss that nobody was told of.
+func (c *core) journalIsOlder() bool {
+	s, _, err := loadState[verifyState](c, verifyStateKey)
+	return err != nil || s.OlderJournal != olderJournal{}
+}
+
 // warnOfOlderJournal raises the warning if the host goes on writing from such a journal. The next
 // recovery points lack those writes, and no comparison shows that after clients have overwritten them.
 func (v *verifier) warnOfOlderJournal() error {

@@ -88,7 +88,7 @@ func (rs *receipts) make(l redoubt.Lineage) (Receipt, error) {
 		}
 		from = tail
 	}
-	r.Bound = r.Bound || rs.journalIncomplete(role) || role.lostOwnWrites(head, l)
+	r.Bound = r.Bound || rs.journalIncomplete(role) || rs.journalIsOlder() || role.lostOwnWrites(head, l)
 	if last, abandoned := rs.abandonedAfter(); abandoned && last+1 < from { // the secondary has none of those in between
 		r.Bound = true
 	}
