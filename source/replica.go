@@ -104,7 +104,7 @@ func (m replica) open(peer pki.Identity, hello ship.Hello) (_ ship.Welcome, _ sh
 		}
 		here.head = m.journal.Head()
 	}
-	r := &reverse{group: m.Group, start: start, epoch: hello.Epoch, lineage: hello.Lineage, disks: hello.Disks, acks: make(chan reverseAck, 64)}
+	r := &reverse{group: m.Group, start: start, epoch: hello.Epoch, lineage: hello.Lineage, disks: hello.Disks, acks: make(chan reverseAck, 64), broken: make(chan error)}
 	m.swap(r)
 	go r.acknowledge()
 	// The stream is the sender's epoch; Committed says where this side is.

@@ -18,9 +18,10 @@ type reverse struct {
 	lineage redoubt.Lineage
 	disks   []redoubt.Disk // as the stream has them
 
-	mu    sync.Mutex
-	ended bool
-	acks  chan reverseAck
+	mu     sync.Mutex
+	ended  bool
+	acks   chan reverseAck
+	broken chan error // closed when the stream ends
 }
 
 type reverseAck struct {
@@ -205,6 +206,9 @@ func (r *reverse) acknowledge() {
 // Heartbeat is part of ship.Stream; the acknowledgements say all there is.
 func (r *reverse) Heartbeat(redoubt.LSN, int64, int64) {}
 
+// Broken ends the connection with the stream. An idle sender would not notice otherwise.
+func (r *reverse) Broken() <-chan error { return r.broken }
+
 // Close ends the stream.
 func (r *reverse) Close() { r.end() }
 
@@ -214,5 +218,6 @@ func (r *reverse) end() {
 	if !r.ended {
 		r.ended = true
 		close(r.acks)
+		close(r.broken)
 	}
 }
