@@ -118,6 +118,8 @@ func (m *Manager) leave(j catalog.Job) {
 			return
 		case err == nil && g.Epoch != p.Epoch:
 			return
+		case err == nil && now.Node == m.o.ID && p.disks.ReadOnly() == nil:
+			return // outlive has claimed the job again, and it continues only after this call
 		}
 		_ = uptime.Sleep(m.ctx, stepRetry)
 	}

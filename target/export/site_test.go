@@ -65,6 +65,7 @@ func newOneNode(t *testing.T) *oneNode {
 	run, err := os.MkdirTemp("", "run") // short enough for a socket's name
 	s.check(err)
 	s.options = Options{ID: "n1", Node: node, Store: store, Dir: filepath.Join(dir, "exports"), RunDir: run, JournalMax: 4 << 20, Keys: &s.keys,
+		DialSource: func(context.Context, string) (net.Conn, error) { return nil, redoubt.ErrUnavailable },
 		DialTarget: func(ctx context.Context, addr string) (net.Conn, error) {
 			if s.cut.Load() {
 				return nil, redoubt.ErrUnavailable
