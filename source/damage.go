@@ -165,6 +165,14 @@ func (v *verifier) noteIfUnchecked(suspicion string) error {
 	return v.noteDamage("the journal had dropped unreplicated writes, their checksums are missing, and " + suspicion)
 }
 
+// noteIfGrowing turns a new suspicion into the warning while the data in a grown range awaits its copy.
+func (v *verifier) noteIfGrowing(suspicion string) error {
+	if !v.dropped.HasIncluded() || v.authority.Role().Mode != ModeWriter {
+		return nil
+	}
+	return v.noteDamage("before the new range of a grown disk was copied, " + suspicion)
+}
+
 // noteIfResyncing turns a new suspicion into the warning while the images are copied over an older
 // history. The operator has vouched for them only as they were when the copy began. A failover does
 // not end the copy, because it can be cancelled.

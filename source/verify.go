@@ -231,7 +231,7 @@ func (v *verifier) suspect(cause string, doubted ...redoubt.DiskID) error {
 	if v.authority.Role().Mode == ModeFenced {
 		v.contact.unreported.Store(&cause)
 	}
-	return errors.Join(v.noteIfUnchecked(cause), v.noteIfResyncing(cause), v.distrust(true, cause, doubted...))
+	return errors.Join(v.noteIfUnchecked(cause), v.noteIfGrowing(cause), v.noteIfResyncing(cause), v.distrust(true, cause, doubted...))
 }
 
 // hurry has all data read again soon, without a warning. It is for a start after a crash.

@@ -35,6 +35,15 @@ func (t *Table) Include(id redoubt.DiskID, ranges []redoubt.Extent) error {
 	return t.journal.PutState(inclusionKey, b)
 }
 
+// HasIncluded reports whether the catch-up will copy ranges from Include, which have no checksums.
+func (t *Table) HasIncluded() (included bool) {
+	t.use(func(s *store) error {
+		included = s.Included != 0
+		return nil
+	})
+	return included
+}
+
 // lacksInclusion reports whether the table may be older than the last call of Include.
 func (t *Table) lacksInclusion() bool {
 	var last inclusion
