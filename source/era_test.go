@@ -115,11 +115,11 @@ func TestClientsOfBeforeAFailover(t *testing.T) {
 		t.Fatal(err)
 	}
 	old.mustWrite("before")
-	names := []string{"d1", "d1@" + g.exports.era(1)}
+	names := []string{"d1", "d1@" + g.exports.era(g.Role(), 1)}
 	failOverAndBack(t, g, func(what string) {
 		old.mustBeOver(what)
 		refused(t, g, what, names...)
-		names = append(names, "d1@"+g.exports.era(1))
+		names = append(names, "d1@"+g.exports.era(g.Role(), 1))
 	})
 	old.mustBeOver("after the failback")
 	refused(t, g, "after the failback", names...)
@@ -129,7 +129,7 @@ func TestClientsOfBeforeAFailover(t *testing.T) {
 	h, g = openOne(t, cfg)
 	defer func() { h.Close() }()
 	refused(t, g, "after a restart", names...)
-	now, err := g.client(t, "d1@"+g.exports.era(1))
+	now, err := g.client(t, "d1@"+g.exports.era(g.Role(), 1))
 	if err != nil {
 		t.Fatalf("one that knows what it connects to: %v", err)
 	}
@@ -235,4 +235,37 @@ func TestClientsOfADeletedGroup(t *testing.T) {
 		t.Fatal(err)
 	}
 	refused(t, h.Groups()[0], "in a new group of that name", "d1")
+}
+
+// A script that waits for the status to say "writable" and then connects must not be disconnected.
+func TestWriterIsReportedOnlyOnceClientsCanConnect(t *testing.T) {
+	h, g := openOne(t, nbdConfig(t, ""))
+	defer h.Close()
+	w := fencedBy(g)
+	if err := g.fenced().enter(w); err != nil {
+		t.Fatal(err)
+	}
+	cancelled := w.Lineage[len(w.Lineage)-1]
+	cancelled.Epoch++
+	w.Epoch, w.Lineage = cancelled.Epoch, append(w.Lineage, cancelled)
+	done, era := make(chan error, 1), g.exports.server.Exports()[0].Era
+	// While this function runs, the server cannot switch to the new era.
+	g.exports.server.Begin(func(string) string { return era }, func() {
+		go func() { done <- g.writer().takeOver(w) }()
+		for g.journal.Epoch() != w.Epoch && len(done) == 0 {
+			time.Sleep(time.Millisecond)
+		}
+		time.Sleep(50 * time.Millisecond)
+		if g.Role().Mode == ModeWriter {
+			t.Error("the host is reported as the writer, but a new client would still be disconnected")
+		}
+	})
+	if err := <-done; err != nil {
+		t.Fatal(err)
+	}
+	c, err := g.client(t, "d1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.mustWrite("after the cancelled failover")
 }

@@ -52,7 +52,7 @@ func (m fenced) enter(w ship.Welcome) error {
 		return err
 	}
 	crashpoint.Here("source.fence.durable")
-	m.exports.renew(func() {})
+	m.exports.renew(r, func() {})
 	m.receipts.ensure()
 	m.log.Warn("fenced: a newer epoch has started in which this host may not write, so the disks on this host are read-only", "epoch", r.Epoch, "by", w.Lineage.Current(), "writer", w.Writer)
 	return nil

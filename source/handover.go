@@ -113,7 +113,7 @@ func (h *Host) Adopt(conns []handover.Conn) {
 func (x *exports) behind(export string) string {
 	known := x.authority.identity()
 	if d, ok := known.disk(export); ok {
-		return x.diskBehind(export) + " " + x.era(d.ID)
+		return x.diskBehind(export) + " " + x.era(x.authority.Role(), d.ID)
 	}
 	return ""
 }

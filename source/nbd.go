@@ -151,7 +151,7 @@ func (x *exports) remote() Remote {
 
 func (x *exports) export(v *blockdev.Volume) blockdev.Export {
 	d := v.Disk()
-	return blockdev.Export{Name: d.Name, Volume: v, Description: "protection group " + string(x.cfg.Name), Era: x.era(d.ID)}
+	return blockdev.Export{Name: d.Name, Volume: v, Description: "protection group " + string(x.cfg.Name), Era: x.era(x.authority.Role(), d.ID)}
 }
 
 func (x *exports) accept(l net.Listener, serve func(net.Listener) error) {
@@ -247,21 +247,30 @@ func mayUse(s tls.ConnectionState, clients []string, export string) error {
 }
 
 // era is the role's, of this journal: another one knows nothing of its clients.
-func (x *exports) era(d redoubt.DiskID) string {
-	return x.authority.Role().era(d) + "-" + x.journal.ID()[:6]
+func (x *exports) era(r Role, d redoubt.DiskID) string {
+	return r.era(d) + "-" + x.journal.ID()[:6]
 }
 
 // renew ends the connections of those who know another era than the role's, and has
 // new ones wait for change. The caller holds step.
-func (x *exports) renew(change func()) {
+func (x *exports) renew(r Role, change func()) {
 	id := x.authority.identity()
 	x.server.Begin(func(export string) string {
 		d, _ := id.disk(export)
-		return x.era(d.ID)
+		return x.era(r, d.ID)
 	}, change)
 }
 
 // reopen lets clients do what the role allows.
 func (x *exports) reopen() {
-	x.renew(func() { x.disks.SetReadOnly(x.authority.mayWrite()) })
+	x.renew(x.authority.Role(), func() { x.disks.SetReadOnly(x.authority.mayWrite()) })
+}
+
+// publishWriter makes the saved role r effective while new connections wait. So a client that
+// connects once the status shows r can write, and is not disconnected. The caller holds step.
+func (x *exports) publishWriter(r Role) {
+	x.renew(r, func() {
+		x.authority.publish(r)
+		x.disks.SetReadOnly(x.authority.mayWrite())
+	})
 }

@@ -150,8 +150,7 @@ func (m writer) resynchronise(ctx context.Context, w ship.Welcome) error {
 	if err := m.receipts.keep(nil); err != nil {
 		return err
 	}
-	m.authority.publish(role)
-	m.exports.reopen()
+	m.exports.publishWriter(role)
 	m.log.Warn("resynchronising: comparing the disks with the secondary site and sending the blocks that differ", "epoch", r.Epoch, "from", r.Base.String())
 	return nil
 }

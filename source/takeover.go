@@ -73,14 +73,13 @@ func (m writer) takeOver(w ship.Welcome) error {
 	if err := m.journal.SetEpoch(w.Epoch); err != nil {
 		return err
 	}
-	m.authority.publish(r)
+	m.lease.begin()
+	m.exports.publishWriter(r)
 	if !wasReplica { // a cancelled failover: the tail goes on, nothing was lost
 		if err := m.receipts.keep(nil); err != nil {
 			return err
 		}
 	}
-	m.lease.begin()
-	m.exports.reopen()
 	m.log.Info("this host is now the group's writer", "epoch", w.Epoch, "head", m.journal.Head())
 	return nil
 }
@@ -211,8 +210,7 @@ func (m writer) beginHistory(in newHistory) error {
 	if err := m.receipts.keep(nil); err != nil {
 		return err
 	}
-	m.authority.publish(r)
-	m.exports.reopen()
+	m.exports.publishWriter(r)
 	m.log.Info("restarted the group's protection in a new epoch, with this host as the writer", "epoch", in.Epoch, "after", in.At, "hold", in.Hold.State)
 	return nil
 }
