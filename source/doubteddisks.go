@@ -39,18 +39,23 @@ func (s *verifyState) updateDoubts(p *pass, disks []redoubt.Disk, r *compare.Rec
 	}
 }
 
-// noteIfDoubted raises the warning if a disk that is being added is in doubt.
+// copiesAgain reports whether a copy that is read now must be one that the secondary has lost, as
+// after its restore. The epoch's own copy has been verified, and no catch-up is pending.
+func (v *verifier) copiesAgain() bool {
+	_, gap := v.custody.Gap()
+	last := v.status().Last
+	return !gap && last != nil && last.At.Epoch == v.journal.Epoch()
+}
+
+// noteIfDoubted raises the warning if a disk is in doubt while it is being added or copied again.
 func (v *verifier) noteIfDoubted(id redoubt.DiskID) error {
-	if !v.authority.identity().joins(id) {
-		return nil
-	}
 	v.mu.Lock()
 	doubted := slices.Contains(v.state.Doubted, id)
 	v.mu.Unlock()
-	if !doubted {
+	if !doubted || !v.authority.identity().joins(id) && !v.copiesAgain() {
 		return nil
 	}
-	err := v.noteDamage(fmt.Sprintf("the image of disk %s was changed outside Redoubt, and was copied as it is because the newest recovery point lacked that disk", v.diskName(id)))
+	err := v.noteDamage(fmt.Sprintf("the image of disk %s was changed outside Redoubt, and was copied as it is because the newest recovery point lacked all or part of that disk", v.diskName(id)))
 	if err != nil {
 		return err
 	}
@@ -60,5 +65,5 @@ func (v *verifier) noteIfDoubted(id redoubt.DiskID) error {
 // beginResync ends the doubts, because the operator has vouched for the images. It owes a pass even
 // without a schedule, because the secondary may remember a difference that this host has forgotten.
 func (v *verifier) beginResync() error {
-	return v.change(func(s *verifyState) { s.Doubted, s.Owed = nil, true })
+	return v.change(func(s *verifyState) { s.Doubted, s.OlderJournal, s.Owed = nil, olderJournal{}, true })
 }

@@ -122,7 +122,7 @@ func (m writer) resynchronise(ctx context.Context, w ship.Welcome) error {
 	if err := m.matchForResync(w); err != nil {
 		return err
 	}
-	if err := errors.Join(m.verify.noteIfHalfCopied(w.Compare), m.verify.beginResync(), m.verify.forgetOlderJournal()); err != nil {
+	if err := errors.Join(m.verify.noteIfHalfCopied(w.Compare), m.verify.beginResync()); err != nil {
 		return err
 	}
 	r := resyncState{Epoch: w.Epoch, Base: w.Compare, Lineage: w.Lineage}
