@@ -153,7 +153,8 @@ type Welcome struct {
 	// Restored, with Compare or Anew, says why the sender lacks stored writes, if that was unknown
 	// when the copy was ordered.
 	Restored string `json:"restored,omitempty"`
-	// Uncompared, with Compare or Anew, is an outside change that the host has reported and no comparison has examined.
+	// Uncompared describes a change that another program made to an image and that has not been
+	// verified. It is set when the host is told to copy its disks.
 	Uncompared string `json:"uncompared,omitempty"`
 	// Cuts confirms Hello.Cuts. An older receiver would offer every record as a recovery point.
 	Cuts bool `json:"cuts,omitempty"`
