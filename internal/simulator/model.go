@@ -44,6 +44,8 @@ type model struct {
 
 	owed     map[stamp]write    // acknowledged, and neither overwritten nor given up
 	promises map[string]promise // by locked point
+
+	replicaChanged bool // another program wrote to the VM's disks while production was elsewhere
 }
 
 // history is what one host served in one epoch.

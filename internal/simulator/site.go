@@ -216,6 +216,9 @@ func (s *site) start(h *host) {
 	}
 	if h.name == sourceName {
 		s.model.sourceStarts()
+		if s.model.replicaChanged { // a host that has forgotten reverse replication saves this mix as a branch
+			s.model.seen = append(s.model.seen, s.readImages())
+		}
 	}
 	cfg, err := config.Load(h.path("redoubtd.yaml"))
 	must(err)

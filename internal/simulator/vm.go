@@ -159,6 +159,7 @@ func (s *site) vmMishap(what string, args []string) {
 			if s.vm.Locked() {
 				s.model.needsProof = true
 				s.model.seen = append(s.model.seen, s.readImages()) // the branch of lost writes may not be saved yet
+				s.model.replicaChanged = true
 			} else {
 				s.model.tampered()
 			}
