@@ -195,3 +195,12 @@ func (o *opening) storedThere() bool {
 	}
 	return err == nil
 }
+
+// explainCorruptJournal adds the way out to an error from opening or replaying a corrupt journal.
+func (c *core) explainCorruptJournal(err error) error {
+	if !errors.Is(err, redoubt.ErrCorrupt) {
+		return err
+	}
+	return &redoubt.Error{Op: "open group", Object: string(c.cfg.Name), Err: err, Hint: redoubt.Hint(err) +
+		". To continue without the journal, and lose the writes that had not reached the disks, move " + c.journalDir() + " elsewhere, then run " + touch(filepath.Join(c.folder(), withoutFile))}
+}

@@ -246,12 +246,8 @@ func (g *Group) openJournal() (err error) {
 		Now: g.capture.now, Logger: g.log, MaxBytes: g.cfg.JournalMax, SegmentSize: g.cfg.SegmentSize, Preallocate: g.cfg.Preallocate,
 		Create: true, Start: redoubt.Position{Epoch: 1}, BeforeTrim: g.dropped.BeforeTrim,
 	})
-	if errors.Is(err, redoubt.ErrCorrupt) {
-		return &redoubt.Error{Op: "open group", Object: string(g.cfg.Name), Err: err, Hint: redoubt.Hint(err) +
-			". To continue without the journal, and lose the writes that had not reached the disks, move " + g.journalDir() + " elsewhere, then run " + touch(filepath.Join(g.folder(), withoutFile))}
-	}
 	if err != nil {
-		return err
+		return g.explainCorruptJournal(err)
 	}
 	g.dropped.Attach(g.journal)
 	if g.custody, err = ship.OpenCustody(g.journal); err != nil {
@@ -314,7 +310,7 @@ func (g *Group) openDisks(o *opening) (err error) {
 	g.authority.expire(g.cfg.Lease > 0)
 	opts := blockdev.GroupOptions{Logger: g.log, Now: g.host.Now, MemoryLimit: g.cfg.MemoryLimit, FullWait: g.cfg.fullWait(), OnFull: g.overflow.full, OnRecord: g.verify.digests.Note, ReadOnly: g.authority.mayWrite(), Gone: diskIDs(g.authority.identity().Gone)}
 	if g.disks, err = blockdev.OpenGroup(g.journal, members, opts); err != nil {
-		return err
+		return g.explainCorruptJournal(err)
 	}
 	if err := g.growth.finish(); err != nil {
 		return err

@@ -157,6 +157,8 @@ func (s *site) nextCommand(node *host) {
 	}
 }
 
+const corruptJournalHint = "To continue without the journal"
+
 var (
 	restartHint = regexp.MustCompile(`restart (or reload )?redoubtd`)
 	undrainHint = regexp.MustCompile(`node drain \w+ --cancel`)
@@ -216,7 +218,8 @@ func (s *site) lastResort(node *host) {
 		s.goOnWithoutJournal()
 	case s.vm != nil && strings.Contains(source.group.GetError(), "the VM is running"):
 		s.vm.Stop()
-	case source.group.GetState() == states.Failed && strings.Contains(source.group.GetError(), "open journal"), hinted(source.group, "create the file without-journal"):
+	case source.group.GetState() == states.Failed && strings.Contains(source.group.GetError(), "open journal"),
+		hinted(source.group, "create the file without-journal"), hinted(source.group, corruptJournalHint):
 		s.goOnWithoutJournal()
 	case node != nil && reason(node.group, "unreadable") != nil && hinted(source.group, "resync g") && s.operate(node.name, []string{"resync", group}):
 	case node != nil && len(s.writers()) == 0 && s.operate(node.name, []string{"failover", "unplanned", group}):
@@ -324,6 +327,9 @@ func (s *site) followHint(node *host) bool {
 			continue
 		}
 		for _, r := range h.group.GetHealth().GetReasons() {
+			if strings.Contains(r.GetHint(), corruptJournalHint) {
+				continue // the journal must be moved away first; see lastResort
+			}
 			if m := touchHint.FindStringSubmatch(r.GetHint()); m != nil && strings.HasPrefix(m[1], s.root+"/") && readFile(m[1]) == nil {
 				s.touch(m[1])
 				return true
