@@ -115,8 +115,6 @@ func (b *bucketCommand) choose(ctx context.Context, group string) (recovery.Poin
 	if err != nil {
 		return p, &redoubt.Error{Op: "choose a point of", Object: group, Err: err, Hint: "give --at a position or time that is listed by redoubt archive points"}
 	}
-	if p.Consistency == archive.Inconsistent {
-		b.warn([]string{"the point " + p.Position.String() + " is not crash-consistent; prefer another one"})
-	}
+	b.warn(recovery.Warnings(points, spec, p))
 	return p, nil
 }

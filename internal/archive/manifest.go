@@ -25,6 +25,8 @@ type Description struct {
 	Bookmark    string            `json:"bookmark,omitempty"`
 	Consistency string            `json:"consistency,omitempty"`
 	Labels      map[string]string `json:"labels,omitempty"` // for the writer's own use
+	// PossibleDamage says that the host had warned of replicated damage when the point was archived.
+	PossibleDamage bool `json:"possible_damage,omitempty"`
 }
 
 // Inconsistent is the Consistency of a point that is not even crash-consistent.

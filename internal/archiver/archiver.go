@@ -55,6 +55,8 @@ type Options struct {
 	Keys    Keys
 	History History
 	Open    func(context.Context, redoubt.GroupID, redoubt.Position) (View, error)
+	// PossibleDamage reports whether the host has warned of replicated damage in a point.
+	PossibleDamage func(redoubt.GroupID, redoubt.Position) bool
 	// Schedules returns a function that gives a group's schedule under the present policies.
 	Schedules func() (func(*catalog.Group) policy.Archive, error)
 	Dial      func(ctx context.Context, address string) (net.Conn, error)

@@ -28,7 +28,7 @@ func TestArchiver(t *testing.T) {
 	for name, test := range map[string]func(*site){
 		"setup": testSetup, "idle": testIdleGroup, "failing": testFailingGroups, "bookmark": testStaleBookmark, "requests": testRequests,
 		"damage": testDamage, "rotation": testRotation, "rebuilt": testRebuiltSite, "expiry": testExpiry, "late": testLateUpload,
-		"rollback": testRollback, "other": testArchiveOfOtherSite,
+		"rollback": testRollback, "other": testArchiveOfOtherSite, "possible-damage": testPossibleDamage,
 		"refused": testRefusedManifest, "emptied": testEmptiedBucket, "unprotected": testUnprotectedGroup,
 	} {
 		t.Run(name, func(t *testing.T) { test(newSite(t, server, "locked/"+name)) })
@@ -314,5 +314,21 @@ func TestRecordIsBounded(t *testing.T) {
 	}
 	if len(r.Points) != maxPoints || r.Points[0].ID != "0" || r.newest().ID != fmt.Sprint(2*maxPoints-1) {
 		t.Errorf("%d points from %s to %s", len(r.Points), r.Points[0].ID, r.newest().ID)
+	}
+}
+
+func testPossibleDamage(s *site) {
+	s.setUp(s.request())
+	s.write("g")
+	s.write("damaged")
+	s.after(0)
+	_, points := s.stored()
+	if len(points) != 2 {
+		s.Fatalf("the bucket has %d points, want 2", len(points))
+	}
+	for _, p := range points {
+		if p.PossibleDamage != (p.Group == "damaged") {
+			s.Errorf("the point of group %s has PossibleDamage = %v", p.Group, p.PossibleDamage)
+		}
 	}
 }

@@ -60,7 +60,8 @@ func newSite(t *testing.T, server *s3test.Server, bucket string) *site {
 	s.rotate()
 	s.propose(catalog.PutNode{Node: catalog.NodeInfo{ID: s.ID(), Addr: "127.0.0.1:1", Instance: "i"}})
 	s.a = New(Options{Cluster: s, Keys: s, History: s, Open: s.open, Dial: netmux.Direct, Logger: slog.New(slog.DiscardHandler), Now: s.now,
-		Record: func(e events.Event) { s.set(func() { s.events = append(s.events, e) }) },
+		PossibleDamage: func(id redoubt.GroupID, _ redoubt.Position) bool { return id == "damaged" },
+		Record:         func(e events.Event) { s.set(func() { s.events = append(s.events, e) }) },
 		Schedules: func() (func(*catalog.Group) policy.Archive, error) {
 			return func(*catalog.Group) (a policy.Archive) {
 				s.set(func() { a = s.schedule })

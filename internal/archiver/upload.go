@@ -165,6 +165,7 @@ func (a *Archiver) upload(ctx context.Context, c *connection, g *catalog.Group, 
 func (a *Archiver) describePoint(ctx context.Context, g *catalog.Group, q request) archive.Description {
 	c := a.o.Cluster.Catalog()
 	d := archive.Description{Group: g.ID, Position: q.Position, Time: q.Time, Consistency: "crash", Labels: map[string]string{siteLabel: c.Cluster(), "host": g.Source}}
+	d.PossibleDamage = a.o.PossibleDamage(g.ID, q.Position)
 	last := g.Written(q.Position)
 	for _, b := range c.Bookmarks(g.ID, redoubt.Stretch{Epoch: last.Epoch, From: last.LSN - 1, To: last.LSN}, 1, nil) {
 		if d.Bookmark = b.Name; b.App {

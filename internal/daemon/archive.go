@@ -7,6 +7,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/archiver"
 	"github.com/redoubt-dr/redoubt/internal/events"
+	"github.com/redoubt-dr/redoubt/target"
 )
 
 // newArchiver returns the node's part in the archive. It is run after the daemon records events.
@@ -15,6 +16,9 @@ func (t *targetRole) newArchiver(n *node) *archiver.Archiver {
 		Cluster: t.node, Keys: t.keys, History: t.store.History(), Schedules: t.policies.ArchiveSchedules,
 		Open: func(ctx context.Context, id redoubt.GroupID, p redoubt.Position) (archiver.View, error) {
 			return t.store.View(ctx, id, p)
+		},
+		PossibleDamage: func(id redoubt.GroupID, p redoubt.Position) bool {
+			return target.DamageWarning(t.node.Catalog(), id, p) != ""
 		},
 		Dial: n.machine.Dial, Record: func(e events.Event) { n.events.Record(e) }, Logger: n.log, Now: time.Now,
 	})

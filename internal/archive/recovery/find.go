@@ -71,3 +71,20 @@ func Choose(points []Point, spec timeline.PointSpec) (Point, error) {
 	}
 	return Point{}, fmt.Errorf("no archived point matches %s: %w", spec, redoubt.ErrNotFound)
 }
+
+// Warnings returns the reasons to prefer another point to the one that Choose has returned.
+func Warnings(points []Point, spec timeline.PointSpec, chosen Point) (warnings []string) {
+	name := "the point " + chosen.Position.String()
+	if chosen.Consistency == archive.Inconsistent {
+		warnings = append(warnings, name+" is not crash-consistent; prefer another one")
+	}
+	if chosen.PossibleDamage {
+		warnings = append(warnings, name+" was archived while its host reported possible-damage; check the data, or use an earlier point")
+	}
+	// A restored site does not know the points that it archived after its backup. They may be the ones to keep.
+	last := slices.MaxFunc(points, func(p, q Point) int { return p.Archived.Compare(q.Archived) })
+	if spec == (timeline.PointSpec{}) && last.Time.Before(chosen.Time) && last.Position != chosen.Position {
+		warnings = append(warnings, fmt.Sprintf("%s has the newest writes, but %s was archived after it; if the sites were restored to an earlier state, you may want --at %[2]s", name, last.Position))
+	}
+	return warnings
+}
