@@ -212,6 +212,10 @@ func (s *site) lastResort(node *host) {
 		s.groupDisks = node.group.GetDisks()
 		s.reinstall("same")
 	case s.putBack(source):
+	case hinted(source.group, "damaged file to recognise its data_dir"): // it was damaged in the backup too
+		s.stop(source)
+		must(os.RemoveAll(source.path("data", "groups", "@id")))
+		s.start(source)
 	case hinted(source.group, "move away everything in"):
 		s.stop(source)
 		must(os.RemoveAll(source.path("data", "groups", group)))
