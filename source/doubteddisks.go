@@ -1,6 +1,7 @@
 package source
 
 import (
+	"context"
 	"fmt"
 	"slices"
 
@@ -49,10 +50,7 @@ func (v *verifier) copiesAgain() bool {
 
 // noteIfDoubted raises the warning if a disk is in doubt while it is being added or copied again.
 func (v *verifier) noteIfDoubted(id redoubt.DiskID) error {
-	v.mu.Lock()
-	doubted := slices.Contains(v.state.Doubted, id)
-	v.mu.Unlock()
-	if !doubted || !v.authority.identity().joins(id) && !v.copiesAgain() {
+	if !v.doubts(id) || !v.authority.identity().joins(id) && !v.copiesAgain() {
 		return nil
 	}
 	err := v.noteDamage(fmt.Sprintf("the image of disk %s was changed outside Redoubt, and was copied as it is because the newest recovery point lacked all or part of that disk", v.diskName(id)))
@@ -66,4 +64,38 @@ func (v *verifier) noteIfDoubted(id redoubt.DiskID) error {
 // without a schedule, because the secondary may remember a difference that this host has forgotten.
 func (v *verifier) beginResync() error {
 	return v.change(func(s *verifyState) { s.Doubted, s.OlderJournal, s.Owed = nil, olderJournal{}, true })
+}
+
+// checkBeforeStartingOver uses the evidence that the end of the protection, or a new history, discards:
+// signs of an outside change that were not collected yet, and the checksums of dropped writes.
+func (v *verifier) checkBeforeStartingOver(ctx context.Context) {
+	err := v.inspect()
+	if err == nil && v.doubt() != "" {
+		err = v.checkDropped(ctx)
+	}
+	if err != nil { // an unreadable image must not keep the operator from going on
+		v.log.Error("cannot check the images for outside changes", "err", err)
+	}
+}
+
+// noteIfDiffering raises the warning if a new secondary site gets disks that differed from the old one.
+func (v *verifier) noteIfDiffering(base redoubt.Position) error {
+	if last := v.status().Last; last == nil || last.Differing == 0 {
+		return nil
+	}
+	return v.raiseDamage(damage{"the disks differed from the secondary site before that site lost its recovery points", base})
+}
+
+// DiskInDoubt reports whether a disk's image was changed outside Redoubt or found to differ, and has
+// not been found equal since.
+func (g *Group) DiskInDoubt(name string) bool {
+	err := g.verify.inspect()
+	d, ok := g.authority.identity().disk(name)
+	return ok && (err != nil || g.verify.doubts(d.ID))
+}
+
+func (v *verifier) doubts(id redoubt.DiskID) bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return slices.Contains(v.state.Doubted, id)
 }

@@ -34,6 +34,9 @@ func (h *hold) none() bool { return h.State == "" && h.Ask == nil }
 // protecting again leads out of that, so until then the secondary is asked to
 // let go too. changed says that the mode begins again.
 func (m writer) adoptHold(said *ship.Hold) (changed bool) {
+	if said != nil && said.State == stateUnprotected && m.authority.held().State != stateUnprotected {
+		m.verify.checkBeforeStartingOver(m.running)
+	}
 	m.authority.step.Lock()
 	defer m.authority.step.Unlock()
 	now := m.authority.held()

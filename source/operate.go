@@ -75,6 +75,9 @@ func (g *Group) Operate(ctx context.Context, op, by, reason string, alone bool) 
 // begin puts into effect what does not wait for the secondary, and remembers
 // that it is to be told.
 func (m writer) begin(ask *ship.Ask, alone bool) error {
+	if ask.Op == ship.AskUnprotect {
+		m.verify.checkBeforeStartingOver(m.running)
+	}
 	m.authority.step.Lock()
 	defer m.authority.step.Unlock()
 	h := m.authority.held()

@@ -101,6 +101,10 @@ const historyKey = "anew"
 // protectAgain decides that the journal is forgotten, that this side goes on at the
 // fork of w's epoch, and that the disks are copied whole; and ends the mode.
 func (m writer) protectAgain(w ship.Welcome) error {
+	wasReplicating := m.authority.Role().Mode == ModeWriter && m.authority.held().State != stateUnprotected
+	if wasReplicating {
+		m.verify.checkBeforeStartingOver(m.running)
+	}
 	m.authority.step.Lock()
 	defer m.authority.step.Unlock()
 	f, ok := w.Lineage.Find(w.Epoch)
@@ -112,6 +116,8 @@ func (m writer) protectAgain(w ship.Welcome) error {
 		err := m.verify.noteIfUncompared(w, base)
 		if err == nil && f.At > 0 {
 			err = m.verify.noteIfOrderedUnseen(w, base)
+		} else if err == nil && wasReplicating {
+			err = m.verify.noteIfDiffering(base)
 		}
 		if err != nil {
 			return err

@@ -216,6 +216,7 @@ type RemoveDiskResponse struct {
 	Id            uint32                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`               // the number that the disk had; no other will have it
 	Size          uint64                 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`           // bytes
 	Forgotten     bool                   `protobuf:"varint,3,opt,name=forgotten,proto3" json:"forgotten,omitempty"` // no configuration file names it
+	Warnings      []string               `protobuf:"bytes,4,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -269,6 +270,13 @@ func (x *RemoveDiskResponse) GetForgotten() bool {
 		return x.Forgotten
 	}
 	return false
+}
+
+func (x *RemoveDiskResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 // JoinProgress is how far the copy of an added disk is. Of several one is copied at a time.
@@ -411,11 +419,12 @@ const file_admin_v1_disks_proto_rawDesc = "" +
 	"copy_bytes\x18\x04 \x01(\x04R\tcopyBytes\"=\n" +
 	"\x11RemoveDiskRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
-	"\x04disk\x18\x02 \x01(\tR\x04disk\"V\n" +
+	"\x04disk\x18\x02 \x01(\tR\x04disk\"r\n" +
 	"\x12RemoveDiskResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x1c\n" +
-	"\tforgotten\x18\x03 \x01(\bR\tforgotten\"N\n" +
+	"\tforgotten\x18\x03 \x01(\bR\tforgotten\x12\x1a\n" +
+	"\bwarnings\x18\x04 \x03(\tR\bwarnings\"N\n" +
 	"\fJoinProgress\x12\x1d\n" +
 	"\n" +
 	"done_bytes\x18\x01 \x01(\x04R\tdoneBytes\x12\x1f\n" +

@@ -118,11 +118,16 @@ func (s *groups) GrowDisk(ctx context.Context, r *adminv1.GrowDiskRequest) (*adm
 
 // RemoveDisk takes a disk out of its group.
 func (s *groups) RemoveDisk(ctx context.Context, r *adminv1.RemoveDiskRequest) (*adminv1.RemoveDiskResponse, error) {
+	var warnings []string
+	if g, err := s.source.Group(redoubt.GroupID(r.GetGroup())); err == nil && g.DiskInDoubt(r.GetDisk()) {
+		warnings = append(warnings, "the image of disk "+r.GetDisk()+" may not hold what its clients wrote: it was changed outside Redoubt, or differs from the secondary site. "+
+			"Compare it with an earlier recovery point before you use it or add it again")
+	}
 	d, forgotten, err := s.node.Groups.RemoveDisk(ctx, r.GetGroup(), r.GetDisk())
 	if err != nil {
 		return nil, err
 	}
-	return &adminv1.RemoveDiskResponse{Id: uint32(d.ID), Size: d.Size, Forgotten: forgotten}, nil
+	return &adminv1.RemoveDiskResponse{Id: uint32(d.ID), Size: d.Size, Forgotten: forgotten, Warnings: warnings}, nil
 }
 
 // explainForget says which of its causes a refusal of group forget has. The catalog's own text
