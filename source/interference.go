@@ -53,8 +53,9 @@ type interference struct {
 	store string // ID of the folder of groups
 	start uint64 // the number of this start; 0 before begin and after close
 
-	recorded imageState // as last stored; guarded by inspecting after begin
-	spare    trace      // likewise
+	recorded    imageState  // as last stored; guarded by inspecting after begin
+	spare       trace       // likewise
+	savedDoubts spareDoubts // likewise
 
 	journalDetached atomic.Bool // at the last inspection
 
@@ -131,6 +132,9 @@ func (in *interference) inspect() (err error) {
 			err = errors.Join(err, in.report(d.ID, im), in.recordDetached(d.ID, im.last.Detached))
 			problems = append(problems, in.problemsOf(d, im)...)
 		}
+	}
+	if err := in.saveDoubts(); err != nil {
+		in.complain("cannot record outside data_dir which images were changed; that is forgotten if the journal is lost", "err", err)
 	}
 	detached := in.journal.Detached()
 	in.journalDetached.Store(detached)

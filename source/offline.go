@@ -92,6 +92,9 @@ func (in *interference) open(o *opening) error {
 		// Only the ctime has changed, or a device's counter has restarted.
 		unsure = unsure || known && (record.Stamp == nil || *record.Stamp != stamp) && cause == ""
 	}
+	if err := in.recallDoubts(); err != nil {
+		return err
+	}
 	if unsure {
 		return in.verify.hurry()
 	}
