@@ -168,6 +168,7 @@ func (c *capturer) pointInTurn(ctx context.Context, steps cutSteps) error {
 	}
 	began := time.Now()
 	cut, err := c.cutOnce(ctx, steps)
+	c.heedInterference()
 	if ctx.Err() == nil {
 		c.noteOutcome(began, err)
 	}

@@ -111,10 +111,5 @@ func TestCaptureReportsAPendingChangeOfImage(t *testing.T) {
 	b.newImage("other", "raw", b.protectWithoutGuest())
 	b.at.Virsh("start", vmName, "--paused")
 	b.at.DefineXML(strings.Replace(b.at.Virsh("dumpxml", vmName, "--inactive"), "disk.raw", "other.raw", 1))
-	b.wait(b.node.daemon, "a report of the change", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
-		if h := g.GetHealth().String(); !strings.Contains(h, "other.raw") {
-			return errors.New(h)
-		}
-		return nil
-	})
+	b.awaitHealthWith("other.raw")
 }

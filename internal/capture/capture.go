@@ -32,6 +32,19 @@ type Machine interface {
 	Open(ctx context.Context, disks []string) (Storage, error)
 }
 
+// A Watcher is a Machine that notices when other programs touch its images while it runs.
+type Watcher interface {
+	// Interference returns what Cut and Unchanged have noticed since the last call.
+	Interference() Interference
+}
+
+// Interference describes changes that a running machine does not track.
+type Interference struct {
+	Written   bool   // an image may have been written to
+	Replaced  string // a path that no longer leads to the image that the machine uses
+	Unwatched error  // why an image cannot be watched
+}
+
 // Cut is a frozen view of a machine's disks. It may end by itself at any time, for example when
 // its scratch space runs low. Reads then fail; they never return other data.
 type Cut interface {

@@ -122,6 +122,14 @@ func (k *Reconciler) checkSharedDevices(ctx context.Context, d *libvirt.Domain) 
 	return nil
 }
 
+// Interference implements capture.Watcher.
+func (k *Reconciler) Interference() capture.Interference {
+	if m := k.capture.machine.Load(); m != nil {
+		return m.Interference()
+	}
+	return capture.Interference{}
+}
+
 // Cut implements capture.Machine.
 func (k *Reconciler) Cut(ctx context.Context, since string, disks []string) (capture.Cut, error) {
 	m, err := k.readyMachine(ctx)

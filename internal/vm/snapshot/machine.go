@@ -47,6 +47,9 @@ type Machine struct {
 	storage *storage.Host
 	backups backupWatch
 	freeze  atomic.Pointer[record] // nil unless the guest is meant to be frozen
+
+	images map[string]storage.Sighting // by path
+	found  capture.Interference
 }
 
 var _ capture.Machine = (*Machine)(nil)
@@ -127,6 +130,7 @@ func (m *Machine) Cut(ctx context.Context, since string, disks []string) (cut ca
 	case d.activity == libvirt.Inactive || len(d.disks) == 0:
 		cut, err = m.cutStopped(ctx, d, since)
 	default:
+		m.watchImages(d, since)
 		cut, err = m.cutRunning(ctx, d, since)
 	}
 	if r := m.freeze.Load(); err == nil && r != nil && r.revoked() {
@@ -147,6 +151,7 @@ func (m *Machine) Unchanged(ctx context.Context, since string, disks []string) b
 	if d.activity == libvirt.Inactive {
 		return m.unchangedStopped(ctx, d, since)
 	}
+	m.watchImages(d, since)
 	for _, k := range d.disks {
 		top := d.nodes.top(k)
 		if top == nil || !trackable(k) {

@@ -112,13 +112,14 @@ type header struct {
 	BackingFormat string `json:"backing-filename-format"`
 	Specific      struct {
 		Data struct {
-			DataFile string `json:"data-file"`
+			DataFile string                      `json:"data-file"`
+			Extents  []struct{ Filename string } // of a VMDK
 		}
 	} `json:"format-specific"`
 }
 
 // stampChain returns the stamps of an image and of the local files that it refers to.
-func (h *Host) stampChain(ctx context.Context, path, format string, depth int) (string, error) {
+func (h *Host) stampChain(ctx context.Context, path, format string, withBacking bool, depth int) (string, error) {
 	if depth > maxChain {
 		return "", errors.New("the backing chain is too long")
 	}
@@ -134,13 +135,21 @@ func (h *Host) stampChain(ctx context.Context, path, format string, depth int) (
 		}
 		h.headers[path] = head
 	}
+	if !withBacking {
+		head.Backing = ""
+	}
 	if head.Backing != "" && head.BackingFormat == "" {
 		// QEMU would guess it from data that a guest may have written.
 		return "", fmt.Errorf("%s does not name the format of its backing file; set it with qemu-img rebase -u -F", path)
 	}
-	for _, f := range []struct{ path, format string }{{head.Backing, head.BackingFormat}, {head.Specific.Data.DataFile, "raw"}} {
+	type file struct{ path, format string }
+	files := []file{{head.Backing, head.BackingFormat}, {head.Specific.Data.DataFile, "raw"}}
+	for _, extent := range head.Specific.Data.Extents {
+		files = append(files, file{extent.Filename, "raw"})
+	}
+	for _, f := range files {
 		if filepath.IsAbs(f.path) {
-			more, err := h.stampChain(ctx, f.path, f.format, depth+1)
+			more, err := h.stampChain(ctx, f.path, f.format, true, depth+1)
 			if err != nil {
 				return "", err
 			}

@@ -46,8 +46,8 @@ func (h *Host) Stamp(ctx context.Context, k libvirtxml.DomainDisk) (string, erro
 		switch {
 		case l.rbd != nil:
 			stamp, err = l.rbd.stamp(ctx)
-		case l.followsHeader:
-			stamp, err = h.stampChain(ctx, l.path, l.format, 0)
+		case l.followsHeader || l.source.Slices == nil:
+			stamp, err = h.stampChain(ctx, l.path, l.format, l.followsHeader, 0)
 		default:
 			stamp, err = stampPath(ctx, l.path)
 		}

@@ -1,0 +1,59 @@
+package systest
+
+import (
+	"bytes"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/systest/virt"
+)
+
+func (b *captureBed) awaitHealthWith(text string) {
+	b.Helper()
+	b.wait(b.node.daemon, "health to mention "+text, func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
+		if h := g.GetHealth().String(); !strings.Contains(h, text) {
+			return errors.New(h)
+		}
+		return nil
+	})
+}
+
+// QEMU's record of changed blocks lacks what other programs do to a running VM's image.
+func TestCaptureNoticesInterference(t *testing.T) {
+	b := newCaptureBed(t, 1, virt.Options{})
+	image := b.newImage("disk", "raw", bytes.Repeat([]byte("vda\n"), 1<<19))
+	b.at.Define(virt.Domain{Name: vmName, Disks: []virt.Disk{image}})
+	b.at.Virsh("start", vmName, "--paused")
+	b.on(b.at, "vm", "protect", vmName, "--capture", "snapshot", "--interval", "1s")
+	b.awaitLatestWith("vda")
+	b.on(b.at, "verify", vmName)
+
+	b.at.Run("dd", "if=/dev/urandom", "of="+image.Path, "bs=4k", "count=1", "conv=notrunc,fsync")
+	b.awaitHealthWith(`"differs"`)
+
+	b.at.Run("cp", "-a", image.Path, image.Path+".new")
+	b.must(os.Rename(image.Path+".new", image.Path))
+	b.awaitHealthWith("replaced while the VM")
+}
+
+// A flat VMDK has its data in another file than the one that the definition names.
+func TestCaptureFollowsAnExtentFile(t *testing.T) {
+	b := newCaptureBed(t, 1, virt.Options{})
+	image := virt.Disk{Path: filepath.Join(b.at.Dir, "disk.vmdk"), Format: "vmdk"}
+	b.at.Run("qemu-img", "create", "-f", "vmdk", "-o", "subformat=monolithicFlat", image.Path, "2M")
+	b.at.Define(virt.Domain{Name: vmName, Disks: []virt.Disk{image}})
+	b.on(b.at, "vm", "protect", vmName, "--capture", "snapshot", "--interval", "1s")
+	b.awaitLatestWith("vda")
+	content := bytes.Repeat([]byte("new\n"), 1<<19)
+	b.at.Run("dd", "if="+b.newImage("new", "raw", content).Path, "of="+filepath.Join(b.at.Dir, "disk-flat.vmdk"), "bs=1M", "conv=notrunc")
+	b.at.Until("a point with the change", func() error {
+		if points := b.points(); !bytes.Equal(b.readPoint(points[len(points)-1], "vda"), content) {
+			return errors.New("the newest point has other content")
+		}
+		return nil
+	})
+}
