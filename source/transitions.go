@@ -59,6 +59,9 @@ func (r Role) after(e event, c cause) (Role, error) {
 	case evFenced, evRepeated:
 		next = r
 		next.Mode, next.FencedBy, next.Reason = mode, c.lineage, c.reason
+		if r.Mode == ModeWriter { // the new loss receipt must not name the branch of an earlier failover
+			next.Branch = ""
+		}
 	case evCopied:
 		next.Replaced, next.Unrelated = r.Replaced, r.Unrelated // until the copy has begun
 	case evFollows:

@@ -24,7 +24,7 @@ func TestTransitions(t *testing.T) {
 		want  Role
 	}{
 		// A fence keeps this side's epoch, which its records belong to.
-		{evFenced, writer, Role{Mode: ModeFenced, Epoch: 1, Lineage: one, FencedBy: three, Reason: "again", Branch: "b", Replaced: true, Swaps: 1}},
+		{evFenced, writer, Role{Mode: ModeFenced, Epoch: 1, Lineage: one, FencedBy: three, Reason: "again", Replaced: true, Swaps: 1}},
 		{evFenced, fenced, refused},
 		{evFenced, replica, refused},
 		{evRepeated, writer, refused},
