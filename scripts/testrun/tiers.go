@@ -176,7 +176,7 @@ var tiers = []*group{
 			"internal/vm/snapshot": `TestCutsAbandonedAtTheirStart TestCutsOfLocalDisks TestCutsOfRBD TestCutsGiveWay TestCutsLoseNoChannelEvent TestCutsWithAnIOThread TestCutsUnderLoad TestWritesOutgrowScratchSpace`,
 			"internal/vm/runner":   `TestEveryScreenshotIsWhole TestLacksAreNamedAndMendedByTheMapping TestLibvirtValidatesTheDomain`,
 			"systest": `TestHomeCarriesAGuestThroughCrashes TestHomeFollowsProduction TestHomeTellsWhatAFailoverWouldMiss TestPointsOfAnExternalSnapshotAreMarked
-				TestImageHasOneWriter TestLifeOfAMachine TestMachineAtRunners TestMove TestMoveKeepsWhatUsersRelyOn TestMoveSurvivesKills
+				TestImageHasOneWriter TestMoveNoticesWritesDuringTheCopy TestLifeOfAMachine TestMachineAtRunners TestMove TestMoveKeepsWhatUsersRelyOn TestMoveSurvivesKills
 				TestReconnectReturnsAfterLibvirtUpgrade
 				TestChecksBeforeAMachineLeaves TestCorpusSample TestProofOfBoot`,
 		},

@@ -4,18 +4,26 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"strconv"
 	"sync/atomic"
 
 	"libvirt.org/go/libvirtxml"
 
+	"github.com/redoubt-dr/redoubt/blockdev"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
 
-// convertAll copies the disks of a machine that is off, and fails if it is started meanwhile.
+// convertAll copies the disks of a machine that is off, and fails if it is started or its disks
+// are written to meanwhile.
 func (m *mover) convertAll(ctx context.Context, d *libvirt.Domain, todo []disk) error {
+	before, err := m.signsOfWrites(ctx, todo)
+	if err != nil {
+		return err
+	}
 	for i, k := range todo {
 		err := m.convert(ctx, d, k, func(done uint64) { m.report.Progress("moving", sizeOf(todo[:i])+done, sizeOf(todo)) })
 		if err != nil {
@@ -24,7 +32,50 @@ func (m *mover) convertAll(ctx context.Context, d *libvirt.Domain, todo []disk) 
 		m.passed("copying")
 	}
 	m.report.Progress("moving", sizeOf(todo), sizeOf(todo))
+	if after, err := m.signsOfWrites(ctx, todo); err != nil || after == before {
+		return err
+	}
+	m.report.Say("comparing the disks with their copies, because another program may have written to them")
+	for _, k := range todo {
+		if err := m.compareCopy(ctx, d, k); err != nil {
+			return err
+		}
+	}
 	return nil
+}
+
+// signsOfWrites returns a text that changes when the disks are written to, and sometimes otherwise.
+func (m *mover) signsOfWrites(ctx context.Context, disks []disk) (string, error) {
+	if m.Plan.Direction == release {
+		g, err := m.production(ctx, m.Plan.Group)
+		return g.GetHead().String(), err
+	}
+	var stamps []blockdev.Stamp
+	for _, k := range disks {
+		stamp, _ := blockdev.StampOf(k.Original) // convert explains a disk that has no file
+		stamps = append(stamps, stamp)
+	}
+	return fmt.Sprint(stamps), nil
+}
+
+func (m *mover) compareCopy(ctx context.Context, d *libvirt.Domain, k disk) error {
+	from, to, err := m.qemuNames(ctx, d, k)
+	if err != nil {
+		return err
+	}
+	err = runTool(ctx, nil, "qemu-img", "compare", from, to)
+	if exit := (*exec.ExitError)(nil); errors.As(err, &exit) && exit.ExitCode() == 1 { // see qemu-img(1)
+		return refusal("stop that program first", "another program wrote to disk %s during the copy", k.Target)
+	}
+	return err
+}
+
+// qemuNames names a disk and its copy for qemu-img.
+func (m *mover) qemuNames(ctx context.Context, d *libvirt.Domain, k disk) (from, to string, err error) {
+	if from, err = m.qemuName(ctx, *attached(d.Config, k.Target)); err == nil {
+		to, err = m.qemuName(ctx, m.destination(k))
+	}
+	return from, to, err
 }
 
 func (m *mover) convert(ctx context.Context, d *libvirt.Domain, k disk, progress func(done uint64)) error {
@@ -32,11 +83,7 @@ func (m *mover) convert(ctx context.Context, d *libvirt.Domain, k disk, progress
 	if err := m.vetOffline(old, k.Original); err != nil {
 		return err
 	}
-	from, err := m.qemuName(ctx, *old)
-	if err != nil {
-		return err
-	}
-	to, err := m.qemuName(ctx, m.destination(k))
+	from, to, err := m.qemuNames(ctx, d, k)
 	if err != nil {
 		return err
 	}
