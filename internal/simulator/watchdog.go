@@ -57,6 +57,8 @@ func bubbleGoroutines() (busy, locked []string) {
 	buf := make([]byte, 8<<20)
 	for stack := range strings.SplitSeq(string(buf[:runtime.Stack(buf, true)]), "\n\n") {
 		switch head, _, _ := strings.Cut(stack, "\n"); {
+		case strings.Contains(head, "[GC assist"), !strings.Contains(head, "synctest bubble") && strings.Contains(head, "[runnable"):
+			busy = append(busy, stack) // a goroutine leaves the bubble while it helps the garbage collector
 		case !strings.Contains(head, "synctest bubble") || strings.Contains(head, "(durable)"):
 		case strings.Contains(head, "[sync.") || strings.Contains(head, "[chan ") || strings.Contains(head, "[select"):
 			locked = append(locked, stack)
