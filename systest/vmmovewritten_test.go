@@ -2,6 +2,7 @@ package systest
 
 import (
 	"fmt"
+	"os"
 	"strings"
 	"syscall"
 	"testing"
@@ -23,4 +24,13 @@ func TestMoveNoticesWritesDuringTheCopy(t *testing.T) {
 		}
 		m.move(way)
 	}
+}
+
+func TestMoveKeepsTheLastImage(t *testing.T) {
+	m := newHypervisorBed(t).newMoved(virt.Domain{Name: "gone"})
+	m.move("protect")
+	m.move("release")
+	m.must(os.Remove(m.storage()[0]))
+	m.refuses("current image", m.line("release", "--delete-originals")...)
+	m.holds(0, m.status().Originals[0])
 }

@@ -176,7 +176,8 @@ var tiers = []*group{
 			"internal/vm/snapshot": `TestCutsAbandonedAtTheirStart TestCutsOfLocalDisks TestCutsOfRBD TestCutsGiveWay TestCutsLoseNoChannelEvent TestCutsWithAnIOThread TestCutsUnderLoad TestWritesOutgrowScratchSpace`,
 			"internal/vm/runner":   `TestEveryScreenshotIsWhole TestLacksAreNamedAndMendedByTheMapping TestLibvirtValidatesTheDomain`,
 			"systest": `TestHomeCarriesAGuestThroughCrashes TestHomeFollowsProduction TestHomeTellsWhatAFailoverWouldMiss TestPointsOfAnExternalSnapshotAreMarked
-				TestImageHasOneWriter TestMoveNoticesWritesDuringTheCopy TestLifeOfAMachine TestMachineAtRunners TestMove TestMoveKeepsWhatUsersRelyOn TestMoveSurvivesKills
+				TestImageHasOneWriter TestMoveKeepsTheLastImage TestMoveNoticesWritesDuringTheCopy
+				TestLifeOfAMachine TestMachineAtRunners TestMove TestMoveKeepsWhatUsersRelyOn TestMoveSurvivesKills
 				TestReconnectReturnsAfterLibvirtUpgrade
 				TestChecksBeforeAMachineLeaves TestCorpusSample TestProofOfBoot`,
 		},

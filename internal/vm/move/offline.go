@@ -3,6 +3,7 @@ package move
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -13,8 +14,8 @@ import (
 
 	"libvirt.org/go/libvirtxml"
 
-	"github.com/redoubt-dr/redoubt/blockdev"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+	"github.com/redoubt-dr/redoubt/internal/vm/storage"
 )
 
 // convertAll copies the disks of a machine that is off, and fails if it is started or its disks
@@ -50,9 +51,12 @@ func (m *mover) signsOfWrites(ctx context.Context, disks []disk) (string, error)
 		g, err := m.production(ctx, m.Plan.Group)
 		return g.GetHead().String(), err
 	}
-	var stamps []blockdev.Stamp
+	var stamps []string
 	for _, k := range disks {
-		stamp, _ := blockdev.StampOf(k.Original) // convert explains a disk that has no file
+		stamp, err := storage.StampPath(ctx, k.Original)
+		if err != nil {
+			stamp = rand.Text() // only a comparison can tell
+		}
 		stamps = append(stamps, stamp)
 	}
 	return fmt.Sprint(stamps), nil

@@ -61,9 +61,12 @@ func (h *Host) ForgetOriginals(ctx context.Context, name string) error {
 // DeleteOriginals deletes the images that a machine has left. It warns of those that it spares:
 // devices, and files that were changed since or that something on this host needs.
 func (h *Host) DeleteOriginals(ctx context.Context, name string) error {
-	return h.with(ctx, name, Options{}, func(m *mover, _ *libvirt.Domain) error {
+	return h.with(ctx, name, Options{}, func(m *mover, d *libvirt.Domain) error {
 		if len(m.Originals) == 0 {
 			return nil
+		}
+		if err := h.vetCurrentImages(ctx, d); err != nil {
+			return err
 		}
 		needed, err := h.neededFiles(ctx)
 		if err != nil {
@@ -85,6 +88,23 @@ func (h *Host) DeleteOriginals(ctx context.Context, name string) error {
 		})
 		return m.save()
 	})
+}
+
+// vetCurrentImages fails if an image of the machine is gone, because an old one may be the last copy.
+func (h *Host) vetCurrentImages(ctx context.Context, d *libvirt.Domain) error {
+	for _, k := range everyDisk(d) {
+		if k.ReadOnly != nil || k.Source == nil {
+			continue
+		}
+		path, err := h.virt.PathOf(ctx, k.Source)
+		if err == nil && path != "" {
+			_, err = os.Stat(path)
+		}
+		if err != nil {
+			return refusal("restore or detach that disk first", "nothing was deleted, because the current image of disk %s cannot be found: %v", k.Target.Dev, err)
+		}
+	}
+	return nil
 }
 
 // vet returns why an original must stay.

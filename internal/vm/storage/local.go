@@ -57,8 +57,8 @@ func checkInPlace(f *os.File) error {
 	return err
 }
 
-// stampPath returns the stamp of one file or device.
-func stampPath(ctx context.Context, path string) (string, error) {
+// StampPath returns the stamp of one file or device.
+func StampPath(ctx context.Context, path string) (string, error) {
 	f, err := os.Open(path) // makes NFS refresh the attributes
 	if err != nil {
 		return "", err
@@ -123,7 +123,7 @@ func (h *Host) stampChain(ctx context.Context, path, format string, withBacking 
 	if depth > maxChain {
 		return "", errors.New("the backing chain is too long")
 	}
-	stamp, err := stampPath(ctx, path)
+	stamp, err := StampPath(ctx, path)
 	if err != nil || format == "raw" {
 		return stamp, err
 	}
