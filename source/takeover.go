@@ -73,13 +73,13 @@ func (m writer) takeOver(w ship.Welcome) error {
 	if err := m.journal.SetEpoch(w.Epoch); err != nil {
 		return err
 	}
-	m.lease.begin()
-	m.exports.publishWriter(r)
 	if !wasReplica { // a cancelled failover: the tail goes on, nothing was lost
 		if err := m.receipts.keep(nil); err != nil {
 			return err
 		}
 	}
+	m.lease.begin()
+	m.exports.publishWriter(r)
 	m.log.Info("this host is now the group's writer", "epoch", w.Epoch, "head", m.journal.Head())
 	return nil
 }
