@@ -1,25 +1,50 @@
 package source
 
-import "github.com/redoubt-dr/redoubt/internal/capture"
+import (
+	"context"
+	"errors"
+	"time"
 
-// heedInterference acts on what other programs have done to the images of the running machine.
-// Cuts go on, because they may be the only lasting copy of its writes. The caller holds turn.
-func (c *capturer) heedInterference() {
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+	"github.com/redoubt-dr/redoubt/internal/capture"
+)
+
+// watch checks the machine's images between cuts, which may be paused or a day apart, until ctx is done.
+func (c *capturer) watch(ctx context.Context) {
+	for c.captured() && uptime.Sleep(ctx, inspectEvery) == nil {
+		if release, err := c.take(ctx); err == nil {
+			if time.Since(c.watchedAt) >= inspectEvery/2 {
+				c.checkInterference(ctx)
+			}
+			release()
+		}
+	}
+}
+
+// checkInterference acts on what other programs have done to the images of the running machine.
+// No comparison can prove such a write harmless, because the images hold the only copy of what the
+// guest has written since the last cut. For the same reason cuts go on. The caller holds turn.
+func (c *capturer) checkInterference(ctx context.Context) {
 	watcher, ok := c.tenant().(capture.Watcher)
-	if !ok {
+	if !ok || c.authority.Role().Mode != ModeWriter {
 		return
 	}
-	found := watcher.Interference()
-	err := found.Unwatched
-	switch {
-	case found.Replaced != "":
-		err = c.verify.noteDamage("image " + found.Replaced + " was deleted, moved or replaced while the VM ran, so its next start will lack the later writes; " +
-			"before you stop the VM, move the image back or save the disk with virsh blockcopy")
-	case found.Written:
-		c.log.Info("another program has opened an image of the running VM for writing; the disks will be verified")
-		err = c.verify.hurry()
+	head := c.journal.Head()
+	if c.unaffected.Epoch != head.Epoch {
+		c.unaffected = head
 	}
-	if err != nil {
+	found, err := watcher.Interference(ctx, c.names())
+	switch c.watchedAt = time.Now(); {
+	case found.Certain != "":
+		err = errors.Join(err, c.verify.raiseDamage(damage{found.Certain, c.unaffected}))
+	case found.Possible:
+		c.log.Info("another program may have written to an image of the running VM; the disks will be verified")
+		err = errors.Join(err, c.verify.hurry())
+	case err == nil:
+		c.unaffected = head
+	}
+	if err != nil && ctx.Err() == nil && !errors.Is(err, capture.ErrBusy) && !errors.Is(err, redoubt.ErrUnavailable) {
 		c.complain("cannot keep track of changes that other programs make to the VM's images", "err", err)
 	}
 }

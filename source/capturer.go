@@ -76,6 +76,10 @@ type capturer struct {
 	scanned [2]redoubt.LSN // the journal's head after the last two cuts that scanned
 	restFor time.Time      // no cut begins before then
 
+	// Also guarded by turn.
+	watchedAt  time.Time        // of the last check for interference
+	unaffected redoubt.Position // the journal's head at the last one that found nothing
+
 	mu       sync.Mutex
 	st       CaptureStatus
 	began    time.Time        // of the last cut, by the monotonic clock
@@ -167,8 +171,8 @@ func (c *capturer) pointInTurn(ctx context.Context, steps cutSteps) error {
 		return err
 	}
 	began := time.Now()
+	c.checkInterference(ctx)
 	cut, err := c.cutOnce(ctx, steps)
-	c.heedInterference()
 	if ctx.Err() == nil {
 		c.noteOutcome(began, err)
 	}

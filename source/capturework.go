@@ -230,6 +230,9 @@ func (c *capturer) noteChanges(ctx context.Context, cut capture.Cut, names []str
 
 // restartScan starts the scan of a disk again, because its changes are not known.
 func (c *capturer) restartScan(ctx context.Context, w *diskWork) error {
+	if err := c.verify.noteCopy(w.disk.ID, "the VM's record of changed blocks was gone"); err != nil {
+		return err
+	}
 	// Until they are drained, reads return the blocks of earlier cuts from memory.
 	if err := errors.Join(c.save(""), c.disks.Drain(ctx), c.verify.distrust(false, "")); err != nil {
 		return err

@@ -53,7 +53,15 @@ func (v *verifier) noteIfDoubted(id redoubt.DiskID) error {
 	if !v.doubts(id) || !v.authority.identity().joins(id) && !v.copiesAgain() {
 		return nil
 	}
-	err := v.noteDamage(fmt.Sprintf("the image of disk %s was changed outside Redoubt, and was copied as it is because the newest recovery point lacked all or part of that disk", v.diskName(id)))
+	return v.noteCopy(id, "the newest recovery point lacked all or part of that disk")
+}
+
+// noteCopy turns a doubt about a disk into the warning, because the disk is about to be copied as it is.
+func (v *verifier) noteCopy(id redoubt.DiskID, why string) error {
+	if !v.doubts(id) {
+		return nil
+	}
+	err := v.noteDamage(fmt.Sprintf("the image of disk %s was changed outside Redoubt, and was copied as it is because %s", v.diskName(id), why))
 	if err != nil {
 		return err
 	}

@@ -93,6 +93,7 @@ func (g *Group) run(ctx context.Context) {
 	defer wg.Wait()
 	wg.Go(func() { g.outlook.watch(ctx) })
 	wg.Go(func() { g.interference.run(ctx) })
+	wg.Go(func() { g.capture.watch(ctx) })
 	wg.Go(func() { g.tuner.retry(ctx) })
 	wg.Go(func() { g.tenant().Run(ctx) })
 	for ctx.Err() == nil {

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/systest/virt"
@@ -25,18 +26,35 @@ func (b *captureBed) awaitHealthWith(text string) {
 // QEMU's record of changed blocks lacks what other programs do to a running VM's image.
 func TestCaptureNoticesInterference(t *testing.T) {
 	b := newCaptureBed(t, 1, virt.Options{})
-	image := b.newImage("disk", "raw", bytes.Repeat([]byte("vda\n"), 1<<19))
+	image := b.newImage("disk", "qcow2", bytes.Repeat([]byte("vda\n"), 1<<19))
+	backing := filepath.Join(b.at.Dir, "disk.raw")
+	overwrite := func() { b.at.Run("dd", "if=/dev/urandom", "of="+backing, "bs=4k", "count=1", "conv=notrunc,fsync") }
+	accept := func() { _, _ = b.try(b.at, "verify", vmName, "--accept-damage") } // it fails while the sites differ
 	b.at.Define(virt.Domain{Name: vmName, Disks: []virt.Disk{image}})
 	b.at.Virsh("start", vmName, "--paused")
-	b.on(b.at, "vm", "protect", vmName, "--capture", "snapshot", "--interval", "1s")
+	b.on(b.at, "vm", "protect", vmName, "--capture", "snapshot", "--interval", "1h")
 	b.awaitLatestWith("vda")
 	b.on(b.at, "verify", vmName)
 
-	b.at.Run("dd", "if=/dev/urandom", "of="+image.Path, "bs=4k", "count=1", "conv=notrunc,fsync")
+	b.must(b.at.daemon.Stop(time.Minute))
+	overwrite()
+	b.startDaemon(b.at)
 	b.awaitHealthWith(`"differs"`)
 
+	overwrite()
+	b.awaitHealthWith("was written to by process")
+	accept()
+
+	b.at.Virsh("destroy", vmName)
+	b.at.Virsh("start", vmName, "--paused")
+	b.on(b.at, "bookmark", vmName, "restarted")
+	b.awaitHealthWith("was copied as it is")
+	accept()
+
+	b.must(b.at.daemon.Stop(time.Minute))
 	b.at.Run("cp", "-a", image.Path, image.Path+".new")
 	b.must(os.Rename(image.Path+".new", image.Path))
+	b.startDaemon(b.at)
 	b.awaitHealthWith("replaced while the VM")
 }
 

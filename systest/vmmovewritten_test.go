@@ -3,6 +3,7 @@ package systest
 import (
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -24,6 +25,36 @@ func TestMoveNoticesWritesDuringTheCopy(t *testing.T) {
 		}
 		m.move(way)
 	}
+}
+
+func TestMoveNoticesDamagedImages(t *testing.T) {
+	b := newHypervisorBed(t)
+	m := b.newMoved(virt.Domain{Name: "damaged", Disks: []virt.Disk{b.usedDisk("damaged.raw", "raw")}})
+	refused := func(way, step string, original bool) {
+		t.Helper()
+		old := m.images()
+		command := m.haltAt(way, step)
+		files := slices.DeleteFunc(m.images(), func(path string) bool { return slices.Contains(old, path) || !strings.Contains(path, "vda") })
+		if original {
+			files = []string{m.storage()[0], m.models[0]}
+		}
+		for _, file := range files {
+			b.home.Run("dd", "if=/bin/sh", "of="+file, "bs=4k", "count=1", "conv=notrunc,fsync")
+		}
+		if command.end(syscall.SIGCONT) == 0 || !strings.Contains(command.said.String(), "during the copy") {
+			t.Fatalf("vm %s has missed a write to %q at step %s: %s", way, files, step, &command.said)
+		}
+		m.on(m.home, m.line(way, "--cancel")...)
+	}
+	m.virsh("start", m.name)
+	refused("protect", "copied", false)
+	m.move("protect")
+	refused("release", "copied", false)
+	m.virsh("destroy", m.name)
+	refused("release", "copying", false)
+	m.move("release")
+	m.virsh("start", m.name)
+	refused("protect", "copied", true)
 }
 
 func TestMoveKeepsTheLastImage(t *testing.T) {

@@ -34,15 +34,15 @@ type Machine interface {
 
 // A Watcher is a Machine that notices when other programs touch its images while it runs.
 type Watcher interface {
-	// Interference returns what Cut and Unchanged have noticed since the last call.
-	Interference() Interference
+	// Interference returns what has happened to the images of the named disks since the last call,
+	// even if an earlier daemon made that call. The result is valid with an error too.
+	Interference(ctx context.Context, disks []string) (Interference, error)
 }
 
 // Interference describes changes that a running machine does not track.
 type Interference struct {
-	Written   bool   // an image may have been written to
-	Replaced  string // a path that no longer leads to the image that the machine uses
-	Unwatched error  // why an image cannot be watched
+	Certain  string // what another program has done to an image
+	Possible bool   // another program may have written to an image
 }
 
 // Cut is a frozen view of a machine's disks. It may end by itself at any time, for example when

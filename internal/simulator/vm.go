@@ -170,12 +170,42 @@ func (s *site) vmMishap(what string, args []string) {
 			s.model.tampered()
 			s.model.silent = true
 		}
+	case "interfere": // DISK PLACE noticed|verified
+		s.interfereWithVM(args[0], number(args[1]), args[2] == "noticed")
 	case "overwritten-at-most": // BLOCKS: a check for fixed lists of steps
 		if n := s.vm.Stats().Written / blockSize; n > uint64(number(args[0])) {
 			fail("wrong production", "reverse replication has written %d blocks to the VM's disks", n)
 		}
 	default:
 		panic("unknown step: vm " + what)
+	}
+}
+
+// interfereWithVM damages a disk of the running VM, which is noticed at once, or
+// else found by a verification. A restart of the VM then replicates the damage.
+func (s *site) interfereWithVM(name string, place int, noticed bool) {
+	size, g := s.diskSize(name), s.refresh(s.source())
+	if size == 0 || !s.vm.Running() || !normal(g) || !caughtUp(g) || g.GetReadOnly() {
+		return
+	}
+	block, off := s.model.newStamp().block(), uint64(int64(place)*placeSize%size)
+	s.model.tampered()
+	s.model.silent = true
+	if noticed {
+		s.vm.Interfere(name, block, off)
+	} else {
+		s.vm.Corrupt(name, block, off)
+		s.operate(sourceName, []string{"verify", group})
+		differs := func(r *adminv1.HealthReason) bool { return r.GetCode() == "differs" }
+		if !slices.ContainsFunc(s.refresh(s.source()).GetHealth().GetReasons(), differs) {
+			return // a cut has taken the block along with a write of the guest
+		}
+	}
+	s.vm.LoseBitmaps()
+	time.Sleep(5 * captureInterval)
+	s.operate(sourceName, []string{"verify", group})
+	if normal(s.refresh(s.source())) {
+		fail("unnoticed damage", "%s says Normal after it has replicated a known change to the VM's disk", sourceName)
 	}
 }
 

@@ -174,9 +174,10 @@ var tiers = []*group{
 		tests: map[string]string{
 			"internal/vm/move":     `TestVolumeGroup`,
 			"internal/vm/snapshot": `TestCutsAbandonedAtTheirStart TestCutsOfLocalDisks TestCutsOfRBD TestCutsGiveWay TestCutsLoseNoChannelEvent TestCutsWithAnIOThread TestCutsUnderLoad TestWritesOutgrowScratchSpace`,
+			"internal/vm/storage":  `TestSightings`,
 			"internal/vm/runner":   `TestEveryScreenshotIsWhole TestLacksAreNamedAndMendedByTheMapping TestLibvirtValidatesTheDomain`,
 			"systest": `TestHomeCarriesAGuestThroughCrashes TestHomeFollowsProduction TestHomeTellsWhatAFailoverWouldMiss TestPointsOfAnExternalSnapshotAreMarked
-				TestImageHasOneWriter TestMoveKeepsTheLastImage TestMoveNoticesWritesDuringTheCopy
+				TestImageHasOneWriter TestMoveKeepsTheLastImage TestMoveNoticesDamagedImages TestMoveNoticesWritesDuringTheCopy
 				TestLifeOfAMachine TestMachineAtRunners TestMove TestMoveKeepsWhatUsersRelyOn TestMoveSurvivesKills
 				TestReconnectReturnsAfterLibvirtUpgrade
 				TestChecksBeforeAMachineLeaves TestCorpusSample TestProofOfBoot`,

@@ -27,6 +27,7 @@ type Machine struct {
 	cut     *cut // nil unless one is open
 	locked  bool // a Storage is open
 	stats   Stats
+	noticed capture.Interference
 }
 
 // Faults are the ways in which cuts go wrong.
@@ -109,6 +110,22 @@ func (m *Machine) Corrupt(name string, p []byte, off uint64) {
 			}
 		}
 	}
+}
+
+// Interfere is Corrupt by another program, which the machine notices.
+func (m *Machine) Interfere(name string, p []byte, off uint64) {
+	m.Corrupt(name, p, off)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.noticed.Certain = "the image of " + name + " was written to while the VM ran"
+}
+
+// Interference implements capture.Watcher.
+func (m *Machine) Interference(context.Context, []string) (found capture.Interference, _ error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	found, m.noticed = m.noticed, capture.Interference{}
+	return found, nil
 }
 
 // Content returns a copy of a disk.

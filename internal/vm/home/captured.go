@@ -44,7 +44,10 @@ type captureState struct {
 	changeErr error      // of the last one
 }
 
-var _ capture.Machine = (*Reconciler)(nil)
+var (
+	_ capture.Machine = (*Reconciler)(nil)
+	_ capture.Watcher = (*Reconciler)(nil)
+)
 
 func (h *Host) machine(id uuid.UUID) *snapshot.Machine {
 	l := h.Config.Libvirt
@@ -123,11 +126,12 @@ func (k *Reconciler) checkSharedDevices(ctx context.Context, d *libvirt.Domain) 
 }
 
 // Interference implements capture.Watcher.
-func (k *Reconciler) Interference() capture.Interference {
-	if m := k.capture.machine.Load(); m != nil {
-		return m.Interference()
+func (k *Reconciler) Interference(ctx context.Context, disks []string) (capture.Interference, error) {
+	m, err := k.machine()
+	if err != nil {
+		return capture.Interference{}, err
 	}
-	return capture.Interference{}
+	return m.Interference(ctx, disks)
 }
 
 // Cut implements capture.Machine.

@@ -89,6 +89,9 @@ func (s *Session) Disks() ([]libvirtxml.DomainDisk, error) {
 	return parsed.Devices.Disks, nil
 }
 
+// Run returns the ID that libvirt has given to this run of the domain.
+func (s *Session) Run() int32 { return s.d.ID }
+
 // QMP is like Conn.QMP.
 func (s *Session) QMP(command string, arguments, result any) error {
 	return execute(command, arguments, result, func(request string) (string, error) {

@@ -10,6 +10,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/shell"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+	"github.com/redoubt-dr/redoubt/internal/vm/storage"
 )
 
 // Options are the operator's wishes. A move that is resumed keeps all but Limit.
@@ -41,6 +42,7 @@ type mover struct {
 	record
 	name, path string
 	options    Options
+	sightings  map[string]storage.Sighting // by path; see watchFiles
 }
 
 // with locks a machine's record for do.

@@ -3,7 +3,6 @@ package move
 import (
 	"bytes"
 	"context"
-	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -15,16 +14,11 @@ import (
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
-	"github.com/redoubt-dr/redoubt/internal/vm/storage"
 )
 
-// convertAll copies the disks of a machine that is off, and fails if it is started or its disks
-// are written to meanwhile.
+// convertAll copies the disks of a machine that is off, and compares them with their copies. It
+// fails if the machine is started meanwhile.
 func (m *mover) convertAll(ctx context.Context, d *libvirt.Domain, todo []disk) error {
-	before, err := m.signsOfWrites(ctx, todo)
-	if err != nil {
-		return err
-	}
 	for i, k := range todo {
 		err := m.convert(ctx, d, k, func(done uint64) { m.report.Progress("moving", sizeOf(todo[:i])+done, sizeOf(todo)) })
 		if err != nil {
@@ -33,43 +27,25 @@ func (m *mover) convertAll(ctx context.Context, d *libvirt.Domain, todo []disk) 
 		m.passed("copying")
 	}
 	m.report.Progress("moving", sizeOf(todo), sizeOf(todo))
-	if after, err := m.signsOfWrites(ctx, todo); err != nil || after == before {
-		return err
-	}
-	m.report.Say("comparing the disks with their copies, because another program may have written to them")
-	for _, k := range todo {
-		if err := m.compareCopy(ctx, d, k); err != nil {
+	m.watchFiles(d, todo)
+	for i, k := range todo {
+		err := m.compareCopy(ctx, d, k, func(done uint64) { m.report.Progress("comparing", sizeOf(todo[:i])+done, sizeOf(todo)) })
+		if err != nil {
 			return err
 		}
 	}
+	m.report.Progress("comparing", sizeOf(todo), sizeOf(todo))
 	return nil
 }
 
-// signsOfWrites returns a text that changes when the disks are written to, and sometimes otherwise.
-func (m *mover) signsOfWrites(ctx context.Context, disks []disk) (string, error) {
-	if m.Plan.Direction == release {
-		g, err := m.production(ctx, m.Plan.Group)
-		return g.GetHead().String(), err
-	}
-	var stamps []string
-	for _, k := range disks {
-		stamp, err := storage.StampPath(ctx, k.Original)
-		if err != nil {
-			stamp = rand.Text() // only a comparison can tell
-		}
-		stamps = append(stamps, stamp)
-	}
-	return fmt.Sprint(stamps), nil
-}
-
-func (m *mover) compareCopy(ctx context.Context, d *libvirt.Domain, k disk) error {
+func (m *mover) compareCopy(ctx context.Context, d *libvirt.Domain, k disk, progress func(done uint64)) error {
 	from, to, err := m.qemuNames(ctx, d, k)
 	if err != nil {
 		return err
 	}
-	err = runTool(ctx, nil, "qemu-img", "compare", from, to)
+	err = m.runWhileOff(ctx, d, k, progress, "compare", "-p", from, to)
 	if exit := (*exec.ExitError)(nil); errors.As(err, &exit) && exit.ExitCode() == 1 { // see qemu-img(1)
-		return refusal("stop that program first", "another program wrote to disk %s during the copy", k.Target)
+		return refusal("stop other programs from using them, and check the storage", "disk %s or its new image changed during the copy", k.Target)
 	}
 	return err
 }
@@ -101,11 +77,16 @@ func (m *mover) convert(ctx context.Context, d *libvirt.Domain, k disk, progress
 	if m.options.Limit > 0 {
 		args = append(args, "-r", strconv.FormatUint(m.options.Limit, 10))
 	}
+	return m.runWhileOff(ctx, d, k, progress, append(args, from, to)...)
+}
+
+// runWhileOff runs qemu-img on a disk, and stops it if the machine is started.
+func (m *mover) runWhileOff(ctx context.Context, d *libvirt.Domain, k disk, progress func(done uint64), args ...string) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var copied percentage
 	ended := make(chan error, 1)
-	go func() { ended <- runTool(ctx, &copied, "qemu-img", append(args, from, to)...) }()
+	go func() { ended <- runTool(ctx, &copied, "qemu-img", args...) }()
 	if err := until(ctx, func() (bool, error) {
 		progress(k.Image.Size / 10000 * copied.hundredths.Load())
 		_, err := m.watch(ctx, d, nil)

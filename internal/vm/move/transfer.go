@@ -42,6 +42,9 @@ func (m *mover) transfer(ctx context.Context, ready func(context.Context) error)
 	if err := m.unchanged(ctx, d, todo); err != nil {
 		return err
 	}
+	if err := m.checkUndisturbed(ctx, d, todo); err != nil {
+		return err
+	}
 	return m.switchOver(context.WithoutCancel(ctx), d, todo)
 }
 

@@ -8,6 +8,7 @@ import (
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+	"github.com/redoubt-dr/redoubt/internal/vm/storage"
 )
 
 const (
@@ -28,7 +29,8 @@ type node struct {
 	Driver string `json:"drv"`
 	File   string `json:"file"`
 	Image  struct {
-		Size uint64 `json:"virtual-size"`
+		Size          uint64 `json:"virtual-size"`
+		storage.Parts `json:"format-specific"`
 	} `json:"image"`
 	Bitmaps []*bitmap `json:"dirty-bitmaps"`
 }
@@ -62,6 +64,17 @@ func (g graph) top(k libvirtxml.DomainDisk) *node {
 		}
 	}
 	return nil
+}
+
+// files returns the local files and devices of one layer of a disk.
+func (g graph) files(index uint) (paths []string) {
+	if n := g.named(fmt.Sprintf("libvirt-%d-storage", index)); n != nil && (n.Driver == "file" || n.Driver == "host_device") {
+		paths = append(paths, n.File)
+	}
+	if n := g.named(fmt.Sprintf("libvirt-%d-format", index)); n != nil {
+		paths = append(paths, n.Image.Paths()...)
+	}
+	return paths
 }
 
 // scratch returns the two nodes of a scratch file. Either may be nil.

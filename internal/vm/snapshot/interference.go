@@ -1,42 +1,92 @@
 package snapshot
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
 
+	"github.com/redoubt-dr/redoubt/internal/base/jsonfile"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/capture"
 	"github.com/redoubt-dr/redoubt/internal/vm/storage"
 )
 
-// watchImages compares the top images of a running domain with how the last call saw them.
-func (m *Machine) watchImages(d *domain, since string) {
-	seen := map[string]storage.Sighting{}
-	for _, k := range d.disks {
-		top, file := d.nodes.top(k), d.nodes.named(fmt.Sprintf("libvirt-%d-storage", k.Source.Index))
-		if file == nil || file.Driver != "file" && file.Driver != "host_device" {
-			continue
-		}
-		now, err := storage.Observe(file.File)
-		if err != nil {
-			m.found.Unwatched = err
-			continue
-		}
-		seen[file.File] = now
-		before, known := m.images[file.File]
-		// Without the bitmap, QEMU may have reopened the image, and the disk is compared anyway.
-		if bitmap, _ := top.tracking(since); !known || bitmap == nil {
-			continue
-		}
-		if now.File != before.File && before.Locked && !now.Locked {
-			m.found.Replaced = file.File
-		} else if now.Closes != before.Closes {
-			m.found.Written = true
+var sightingsFormat = jsonfile.Format{Name: "redoubt-sightings", Version: 1}
+
+// openImage is a local file or device that holds data of a running domain.
+type openImage struct {
+	path string
+	top  bool
+}
+
+// images returns the files of the domain's disks. A key lasts for as long as QEMU keeps the file open.
+func (d *domain) images() map[string]openImage {
+	images := map[string]openImage{}
+	addLayer := func(index uint, top bool) {
+		for _, path := range d.nodes.files(index) {
+			images[fmt.Sprintf("%d %d %d %s", d.run, d.pid, index, path)] = openImage{path, top}
 		}
 	}
-	m.images = seen
+	for _, k := range d.disks {
+		addLayer(k.Source.Index, true)
+		for below := k.BackingStore; below != nil; below = below.BackingStore {
+			addLayer(below.Index, false)
+		}
+	}
+	return images
 }
 
 // Interference implements capture.Watcher.
-func (m *Machine) Interference() (found capture.Interference) {
-	found, m.found = m.found, capture.Interference{}
-	return found
+func (m *Machine) Interference(ctx context.Context, disks []string) (found capture.Interference, err error) {
+	d, err := m.inspect(ctx, disks)
+	if err != nil {
+		return found, asBusy(err)
+	}
+	if m.sightings == nil {
+		err := sightingsFormat.Read(vfs.OS, m.sightingsPath(), &m.sightings)
+		found.Possible = err != nil && !errors.Is(err, fs.ErrNotExist)
+	}
+	images, seen := d.images(), map[string]storage.Sighting{}
+	for key, image := range images {
+		before, known := m.sightings[key]
+		now, unwatched := storage.Observe(image.path)
+		if err = errors.Join(err, unwatched); unwatched != nil && now.File == "" {
+			now = before
+		}
+		if !known {
+			before = now
+		}
+		if before.File == "" {
+			continue // systemd hides /tmp from the daemon
+		}
+		if what := now.Interference(before, d.pid); what != "" {
+			found.Certain = "image " + image.path + " " + what + " while the VM ran"
+		}
+		if now.File != before.File {
+			found.Certain += ", so its next start may lack the later writes; before you stop the VM, move the image back or save the disk with virsh blockcopy"
+			now = before
+		}
+		// libvirt opens a backing file for writing whenever it starts any VM on it.
+		closed := image.top && m.watched[key].top && now.ClosedSince(before)
+		seen[key], found.Possible = now, found.Possible || closed || now.ChangedUnwatched(before)
+	}
+	if found != (capture.Interference{}) { // other programs may have a file once QEMU has closed it
+		if after, err := m.inspect(ctx, disks); err != nil || !maps.Equal(images, after.images()) {
+			return capture.Interference{}, errDisksChanged
+		}
+	}
+	if !maps.Equal(seen, m.sightings) {
+		err = errors.Join(err, os.MkdirAll(filepath.Dir(m.sightingsPath()), 0o700), sightingsFormat.Write(vfs.OS, m.sightingsPath(), seen))
+	}
+	m.sightings, m.watched = seen, images
+	return found, err
+}
+
+// sightingsPath is in the run directory, which like QEMU outlasts the daemon but not a reboot.
+func (m *Machine) sightingsPath() string {
+	return filepath.Join(m.o.RunDir, "sightings", m.o.UUID.String())
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
 	"sync/atomic"
 	"time"
 
@@ -48,8 +49,9 @@ type Machine struct {
 	backups backupWatch
 	freeze  atomic.Pointer[record] // nil unless the guest is meant to be frozen
 
-	images map[string]storage.Sighting // by path
-	found  capture.Interference
+	// As of the last call of Interference, by the keys of domain.images.
+	watched   map[string]openImage
+	sightings map[string]storage.Sighting
 }
 
 var _ capture.Machine = (*Machine)(nil)
@@ -81,6 +83,8 @@ func asBusy(err error) error {
 // domain is the machine at one moment.
 type domain struct {
 	name     string
+	run      int32 // libvirt's ID
+	pid      int   // of QEMU; 0 if it is not known
 	activity libvirt.Activity
 	disks    map[string]libvirtxml.DomainDisk // those that were asked for, by name
 	nodes    graph                            // empty while it is off
@@ -106,6 +110,7 @@ func (m *Machine) inspect(ctx context.Context, names []string) (*domain, error) 
 			}
 		}
 		if d.activity != libvirt.Inactive {
+			d.run, d.pid = s.Run(), libvirt.ProcessID(d.name, m.o.UUID.String())
 			d.nodes, err = queryGraph(s)
 		}
 		return err
@@ -130,7 +135,6 @@ func (m *Machine) Cut(ctx context.Context, since string, disks []string) (cut ca
 	case d.activity == libvirt.Inactive || len(d.disks) == 0:
 		cut, err = m.cutStopped(ctx, d, since)
 	default:
-		m.watchImages(d, since)
 		cut, err = m.cutRunning(ctx, d, since)
 	}
 	if r := m.freeze.Load(); err == nil && r != nil && r.revoked() {
@@ -151,7 +155,6 @@ func (m *Machine) Unchanged(ctx context.Context, since string, disks []string) b
 	if d.activity == libvirt.Inactive {
 		return m.unchangedStopped(ctx, d, since)
 	}
-	m.watchImages(d, since)
 	for _, k := range d.disks {
 		top := d.nodes.top(k)
 		if top == nil || !trackable(k) {
@@ -188,7 +191,7 @@ func (m *Machine) Forget(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := m.awaitEnded(ctx); err != nil {
+	if err := errors.Join(m.awaitEnded(ctx), os.RemoveAll(m.sightingsPath())); err != nil {
 		return err
 	}
 	err := m.o.Libvirt.Session(ctx, "remove Redoubt's bitmaps from VM", m.o.UUID, func(s *libvirt.Session) error {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -57,8 +58,8 @@ func checkInPlace(f *os.File) error {
 	return err
 }
 
-// StampPath returns the stamp of one file or device.
-func StampPath(ctx context.Context, path string) (string, error) {
+// stampPath returns the stamp of one file or device.
+func stampPath(ctx context.Context, path string) (string, error) {
 	f, err := os.Open(path) // makes NFS refresh the attributes
 	if err != nil {
 		return "", err
@@ -88,21 +89,17 @@ func StampPath(ctx context.Context, path string) (string, error) {
 // stampDevice uses the kernel's counts of written and discarded sectors.
 func stampDevice(dev uint64) (string, error) {
 	dir := fmt.Sprintf("/sys/dev/block/%d:%d/", unix.Major(dev), unix.Minor(dev))
-	read := func(path string) string {
-		text, _ := os.ReadFile(path) // not every kind of device has every attribute
-		return strings.TrimSpace(string(text))
-	}
 	const written, discarded = 6, 13
-	counts, whole := strings.Fields(read(dir+"stat")), dir
-	if read(dir+"partition") != "" {
+	counts, whole := strings.Fields(readAttribute(dir+"stat")), dir
+	if readAttribute(dir+"partition") != "" {
 		whole += "../"
 	}
 	// The device mapper of older kernels counts regardless of this setting.
-	if len(counts) <= discarded || read(whole+"queue/iostats") == "0" && counts[0] == "0" {
+	if len(counts) <= discarded || readAttribute(whole+"queue/iostats") == "0" && counts[0] == "0" {
 		return "", errors.New("the kernel keeps no I/O statistics for this device, so changes cannot be detected while the VM is off")
 	}
-	return fmt.Sprintln(read("/proc/sys/kernel/random/boot_id"), dev, read(whole+"diskseq"), read(dir+"dm/uuid"),
-		read(dir+"size"), counts[written], counts[discarded]), nil
+	return fmt.Sprintln(readAttribute("/proc/sys/kernel/random/boot_id"), dev, readAttribute(whole+"diskseq"), readAttribute(dir+"dm/uuid"),
+		readAttribute(dir+"size"), counts[written], counts[discarded]), nil
 }
 
 // header is what an image says about the other files that it consists of.
@@ -110,12 +107,24 @@ type header struct {
 	stamp         string // of the image when the header was read
 	Backing       string `json:"full-backing-filename"`
 	BackingFormat string `json:"backing-filename-format"`
-	Specific      struct {
-		Data struct {
-			DataFile string                      `json:"data-file"`
-			Extents  []struct{ Filename string } // of a VMDK
-		}
-	} `json:"format-specific"`
+	Parts         `json:"format-specific"`
+}
+
+// Parts is QEMU's description of the files that hold an image's data.
+type Parts struct {
+	Data struct {
+		DataFile string                      `json:"data-file"`
+		Extents  []struct{ Filename string } // of a VMDK
+	}
+}
+
+// Paths returns the local files.
+func (p Parts) Paths() []string {
+	paths := []string{p.Data.DataFile}
+	for _, extent := range p.Data.Extents {
+		paths = append(paths, extent.Filename)
+	}
+	return slices.DeleteFunc(paths, func(path string) bool { return !filepath.IsAbs(path) })
 }
 
 // stampChain returns the stamps of an image and of the local files that it refers to.
@@ -123,7 +132,7 @@ func (h *Host) stampChain(ctx context.Context, path, format string, withBacking 
 	if depth > maxChain {
 		return "", errors.New("the backing chain is too long")
 	}
-	stamp, err := StampPath(ctx, path)
+	stamp, err := stampPath(ctx, path)
 	if err != nil || format == "raw" {
 		return stamp, err
 	}
@@ -143,9 +152,9 @@ func (h *Host) stampChain(ctx context.Context, path, format string, withBacking 
 		return "", fmt.Errorf("%s does not name the format of its backing file; set it with qemu-img rebase -u -F", path)
 	}
 	type file struct{ path, format string }
-	files := []file{{head.Backing, head.BackingFormat}, {head.Specific.Data.DataFile, "raw"}}
-	for _, extent := range head.Specific.Data.Extents {
-		files = append(files, file{extent.Filename, "raw"})
+	files := []file{{head.Backing, head.BackingFormat}}
+	for _, part := range head.Paths() {
+		files = append(files, file{part, "raw"})
 	}
 	for _, f := range files {
 		if filepath.IsAbs(f.path) {

@@ -49,7 +49,7 @@ func (h *Host) Stamp(ctx context.Context, k libvirtxml.DomainDisk) (string, erro
 		case l.followsHeader || l.source.Slices == nil:
 			stamp, err = h.stampChain(ctx, l.path, l.format, l.followsHeader, 0)
 		default:
-			stamp, err = StampPath(ctx, l.path)
+			stamp, err = stampPath(ctx, l.path)
 		}
 		err = errors.Join(err, json.NewEncoder(sum).Encode([]any{stamp, l.format, l.source}))
 	}

@@ -2,20 +2,11 @@ package storage
 
 import (
 	"encoding/binary"
-	"errors"
-	"io/fs"
 	"os"
 	"sync"
 
 	"golang.org/x/sys/unix"
 )
-
-// A Sighting is what can be told about an image while QEMU keeps writing to it.
-type Sighting struct {
-	File   int    // differs between files; 0 if nothing is at the path
-	Closes uint64 // grows when a program closes the file after opening it for writing
-	Locked bool   // a QEMU may write to the file
-}
 
 // watches is shared by all VMs, because a user gets only 128 inotify descriptors. A watch does not
 // keep its file open, and ends when the file is deleted.
@@ -26,26 +17,16 @@ var watches struct {
 	overflows uint64
 }
 
-// Observe looks at the file or device at path, and watches it from then on.
-func Observe(path string) (s Sighting, err error) {
-	if s.File, s.Closes, err = countCloses(path); errors.Is(err, fs.ErrNotExist) {
-		return Sighting{}, nil
-	}
-	s.Locked = errors.Is(checkUnlocked(path), ErrInUse)
-	return s, err
-}
-
-func countCloses(path string) (watch int, closes uint64, err error) {
-	if st, err := os.Stat(path); err != nil || st.IsDir() { // the events of a directory are longer
-		return 0, 0, err
-	}
+// countCloses returns a number that grows when a program closes the file after opening it for writing.
+func countCloses(path string) (uint64, error) {
 	fd, err := watchDescriptor()
 	if err != nil {
-		return 0, 0, err
+		return 0, err
 	}
 	// This is outside the lock, because one VM's file system may hang. A file keeps its watch number.
-	if watch, err = unix.InotifyAddWatch(fd, path, unix.IN_CLOSE_WRITE|unix.IN_MASK_ADD); err != nil {
-		return 0, 0, &os.PathError{Op: "watch", Path: path, Err: err}
+	watch, err := unix.InotifyAddWatch(fd, path, unix.IN_CLOSE_WRITE|unix.IN_MASK_ADD)
+	if err != nil {
+		return 0, &os.PathError{Op: "watch", Path: path, Err: err}
 	}
 	watches.Lock()
 	defer watches.Unlock()
@@ -60,7 +41,7 @@ func countCloses(path string) (watch int, closes uint64, err error) {
 			watches.closes[of]++
 		}
 	}
-	return watch, watches.closes[watch] + watches.overflows, nil
+	return watches.closes[watch] + watches.overflows, nil
 }
 
 func watchDescriptor() (_ int, err error) {
