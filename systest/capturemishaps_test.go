@@ -113,3 +113,53 @@ func TestCaptureReportsAPendingChangeOfImage(t *testing.T) {
 	b.at.DefineXML(strings.Replace(b.at.Virsh("dumpxml", vmName, "--inactive"), "disk.raw", "other.raw", 1))
 	b.awaitHealthWith("other.raw")
 }
+
+func TestCaptureSparesAnExcludedImage(t *testing.T) {
+	b := newCaptureBed(t, 1, virt.Options{})
+	b.defineSmall(false)
+	b.on(b.at, "vm", "protect", vmName, "--capture", "snapshot", "--interval", "1s", "--exclude", "vdb")
+	b.awaitLatestWith("vda")
+	b.on(b.node, "failover", "planned", vmName, "--no-machine")
+	b.on(b.node, "failover", "commit", vmName)
+	b.startsNowhere()
+	definition := b.at.Virsh("dumpxml", vmName)
+	b.at.DefineXML(strings.NewReplacer("'vda'", "'vdb'", "'vdb'", "'vda'").Replace(definition))
+	b.on(b.node, "reverse", vmName)
+	b.at.Until("the refusal", func() error {
+		if out, _ := b.try(b.node, "status", vmName, "--json"); !strings.Contains(out, "was excluded") {
+			return errors.New(out)
+		}
+		return nil
+	})
+	b.at.DefineXML(definition)
+	b.on(b.node, "reverse", vmName, "--wait")
+	if !bytes.Equal(b.readImage(b.images[1]), make([]byte, 1<<20)) {
+		t.Error("the excluded image was overwritten")
+	}
+}
+
+func TestCaptureReportsMisplacedDisks(t *testing.T) {
+	b := newCaptureBed(t, 1, virt.Options{})
+	b.defineSmall(false)
+	b.on(b.at, "vm", "protect", vmName, "--capture", "snapshot", "--interval", "1s")
+	b.awaitLatestWith("vda")
+	b.on(b.node, "failover", "planned", vmName, "--no-machine")
+	b.on(b.node, "failover", "commit", vmName)
+	b.startsNowhere()
+	definition := b.at.Virsh("dumpxml", vmName)
+	b.at.DefineXML(strings.NewReplacer("'vda'", "'vdb'", "'vdb'", "'vda'").Replace(definition))
+	b.on(b.node, "reverse", vmName, "--wait")
+	_, _ = b.try(b.node, "failback", vmName) // it may report that the VM is held
+	b.awaitHealthWith("the guest expects")
+
+	b.at.DefineXML(definition)
+	b.at.Until("the start", func() error {
+		_, err := b.at.Try("start", vmName)
+		if idle(b.at.Host) != nil {
+			return nil
+		}
+		return err
+	})
+	b.at.Virsh("attach-disk", vmName, b.at.NewDisk("vdc", "raw", 1<<20).Path, "vdc", "--config")
+	b.awaitHealthWith("not attached to the running VM")
+}

@@ -65,3 +65,22 @@ func TestMoveKeepsTheLastImage(t *testing.T) {
 	m.refuses("current image", m.line("release", "--delete-originals")...)
 	m.holds(0, m.status().Originals[0])
 }
+
+func TestMoveRefusesOutdatedOriginals(t *testing.T) {
+	b := newHypervisorBed(t)
+	disks := []virt.Disk{b.usedDisk("first.raw", "raw")}
+	m := b.newMoved(virt.Domain{Name: "first", Disks: disks})
+	outdated := m.virsh("dumpxml", m.name)
+	m.move("protect")
+	twin := b.newMoved(virt.Domain{Name: "twin", Disks: disks})
+	twin.refuses("out of date", twin.line("protect")...)
+
+	m.move("release")
+	m.on(m.home, "vm", "protect", m.name, "--capture", "snapshot", "--group", "second")
+	m.home.DefineXML(outdated)
+	if _, err := m.home.Try("start", m.name); err == nil || !strings.Contains(err.Error(), "out of date") {
+		t.Fatalf("the start on the original: %v", err)
+	}
+	m.on(m.home, "vm", "protect", m.name, "--forget-originals")
+	m.virsh("start", m.name)
+}

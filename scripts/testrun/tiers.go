@@ -177,7 +177,7 @@ var tiers = []*group{
 			"internal/vm/storage":  `TestSightings`,
 			"internal/vm/runner":   `TestEveryScreenshotIsWhole TestLacksAreNamedAndMendedByTheMapping TestLibvirtValidatesTheDomain`,
 			"systest": `TestHomeCarriesAGuestThroughCrashes TestHomeFollowsProduction TestHomeTellsWhatAFailoverWouldMiss TestPointsOfAnExternalSnapshotAreMarked
-				TestImageHasOneWriter TestMoveKeepsTheLastImage TestMoveNoticesDamagedImages TestMoveNoticesWritesDuringTheCopy
+				TestImageHasOneWriter TestMoveKeepsTheLastImage TestMoveNoticesDamagedImages TestMoveNoticesWritesDuringTheCopy TestMoveRefusesOutdatedOriginals
 				TestLifeOfAMachine TestMachineAtRunners TestMove TestMoveKeepsWhatUsersRelyOn TestMoveSurvivesKills
 				TestReconnectReturnsAfterLibvirtUpgrade
 				TestChecksBeforeAMachineLeaves TestCorpusSample TestProofOfBoot`,
@@ -193,7 +193,8 @@ var tiers = []*group{
 	{
 		tier: platform,
 		tests: map[string]string{"systest": `TestCaptureCommands TestCaptureFencesWithoutItsJournal TestCaptureFollowsARenamedDisk TestCaptureFollowsTheVM
-			TestCaptureFollowsAnExtentFile TestCaptureNoticesInterference TestCaptureReportsAPendingChangeOfImage TestCaptureSparesTheGuest`},
+			TestCaptureFollowsAnExtentFile TestCaptureNoticesInterference TestCaptureReportsAPendingChangeOfImage
+			TestCaptureReportsMisplacedDisks TestCaptureSparesAnExcludedImage TestCaptureSparesTheGuest`},
 		code: []string{
 			"source/capture", "internal/vm/hostcluster/", "internal/capture/", "internal/nbdclient/", "internal/vm/snapshot/",
 			"internal/vm/storage/", "internal/daemon/groups/follow", "systest/capture",

@@ -165,6 +165,9 @@ func (k *Reconciler) Open(ctx context.Context, disks []string) (capture.Storage,
 	if err := errors.Join(k.updateGate(), k.host.Gate.UpdateHook(ctx)); err != nil { // not all storage has locks
 		return nil, err
 	}
+	if err := k.checkNotExcluded(ctx, disks); err != nil {
+		return nil, err
+	}
 	return m.Open(ctx, disks)
 }
 
@@ -176,6 +179,7 @@ func (k *Reconciler) findCaptured(ctx context.Context) (*libvirt.Domain, error) 
 		return nil, trouble("of group "+string(k.id), "set capture.vm to the output of virsh domuuid", "the group's settings name no VM")
 	}
 	d, err := k.libvirt.Find(ctx, id)
+	capturing := k.group.MayWrite() == nil
 	return d, errors.Join(err, k.records.change(func(r *record) {
 		if r.UUID != id {
 			*r = record{UUID: id, Tenure: tenure(k.group.Role()), Idle: err == nil && d.State == libvirt.Off}
@@ -190,6 +194,11 @@ func (k *Reconciler) findCaptured(ctx context.Context) (*libvirt.Domain, error) 
 		}
 		if r.Name = d.Name; !slices.Equal(r.Exclude, exclude) {
 			r.Exclude, r.Exclusions = exclude, libvirt.Exclude(d, exclude)
+		}
+		for _, disk := range d.Live.Devices.Disks {
+			if capturing && wantsDisk(d.Live, r.Exclusions, disk.Target.Dev) {
+				r.ForgetImage(disk) // it is protected under a new target
+			}
 		}
 	}))
 }

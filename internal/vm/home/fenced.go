@@ -60,6 +60,10 @@ func (k *Reconciler) welcome(ctx context.Context, d *libvirt.Domain, role source
 		if err := k.hold(d, def, cancelled); err != nil {
 			return err
 		}
+	} else if def != nil && !cancelled {
+		if err := holdIfExchanged(d, def); err != nil {
+			return err
+		}
 	}
 	if !cancelled && ours && d.State == libvirt.Off {
 		if start, err = k.takeBack(d); err != nil {

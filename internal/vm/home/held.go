@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 
 	"libvirt.org/go/libvirtxml"
@@ -42,6 +43,25 @@ func (k *Reconciler) hold(d *libvirt.Domain, def *vm.Definition, unchanged bool)
 			if has[target] != want[target] {
 				return trouble(d.Name, hint, "%w: its disk %q is %q on this host, but %q in the definition stored with the group's disks",
 					held, target, cmp.Or(has[target], "absent"), cmp.Or(want[target], "absent"))
+			}
+		}
+	}
+	return nil
+}
+
+// holdIfExchanged is hold for snapshot capture. A failback writes disks by their targets, but the
+// guest knows them by their addresses, and must not find one disk in the place of another.
+func holdIfExchanged(d *libvirt.Domain, def *vm.Definition) error {
+	back := &libvirtxml.Domain{Devices: &libvirtxml.DomainDeviceList{}}
+	_ = back.Unmarshal(def.XML) // without it there is nothing to compare
+	for _, was := range back.Devices.Disks {
+		if was.Address == nil || was.Target == nil || !slices.ContainsFunc(def.Disks, func(k vm.Disk) bool { return k.Target == was.Target.Dev }) {
+			continue
+		}
+		for _, now := range d.Config.Devices.Disks {
+			if now.Target.Dev != was.Target.Dev && now.Target.Bus == was.Target.Bus && reflect.DeepEqual(now.Address, was.Address) {
+				return trouble(d.Name, "with virsh edit, give each target the <address> that redoubt vm definition prints, and leave its <source> as it is",
+					"%w: disk %s has the address at which the guest expects disk %s", errHeld, now.Target.Dev, was.Target.Dev)
 			}
 		}
 	}

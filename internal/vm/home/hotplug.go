@@ -121,6 +121,12 @@ func (k *Reconciler) checkCapturedDisks(d *libvirt.Domain) error {
 				"disk %s is %s in the running VM but %s in its definition, so a failback would overwrite another image", target, libvirt.Address(disk.Source), next)
 		}
 	}
+	for _, disk := range d.Config.Devices.Disks {
+		if target := disk.Target.Dev; wantsDisk(d.Config, excluded, target) && !hasWritable(d.Live, target) {
+			return trouble(d.Name, "attach the disk with virsh attach-disk --live, restart the VM, or remove the disk with virsh detach-disk --config",
+				"disk %s is in the VM's definition but not attached to the running VM, so a failover would start the VM without it", target)
+		}
+	}
 	return nil
 }
 
@@ -136,6 +142,23 @@ func pendingImage(d *libvirt.Domain, live libvirtxml.DomainDisk) string {
 		}
 	}
 	return ""
+}
+
+// checkNotExcluded keeps reverse replication from an excluded image that has taken a protected
+// disk's target. Such an image has no other copy.
+func (k *Reconciler) checkNotExcluded(ctx context.Context, targets []string) error {
+	r := k.records.now()
+	d, err := k.libvirt.Find(ctx, r.UUID)
+	if err != nil {
+		return err
+	}
+	for _, disk := range d.Config.Devices.Disks {
+		if slices.Contains(targets, disk.Target.Dev) && r.HasImage(disk) && !r.Covers(disk) {
+			return trouble(d.Name, "give the disks their previous targets with virsh edit",
+				"disk %s is now %s, which was excluded from the protection and would be overwritten", disk.Target.Dev, libvirt.Address(disk.Source))
+		}
+	}
+	return nil
 }
 
 // checkCopied returns an error while the VM has a disk that recovery points do not have yet.

@@ -86,8 +86,9 @@ type poll struct {
 // overlayTracker turns polls into spans.
 type overlayTracker struct {
 	overlayState
-	socket    string      // that serves the group's disks
-	candidate *checkpoint // of the last poll, if that found no overlay
+	socket    string          // that serves the group's disks
+	candidate *checkpoint     // of the last poll, if that found no overlay
+	previous  libvirt.Storage // of the last poll
 }
 
 // observe updates the state with a poll, and reports whether the span has changed.
@@ -118,7 +119,8 @@ func (t *overlayTracker) observe(p poll) bool {
 		!slices.Equal(t.Targets, was.Targets) || !slices.Equal(t.Unmerged, was.Unmerged)
 }
 
-// noteUnmerged records the disks that have lost their overlay since the last poll without a pivot.
+// noteUnmerged records the disks that have lost their overlay since the last poll without a pivot,
+// or that the running domain has left for a copy.
 func (t *overlayTracker) noteUnmerged(p poll, away []string) {
 	if p.accepted {
 		t.Unmerged = nil
@@ -131,7 +133,22 @@ func (t *overlayTracker) noteUnmerged(p poll, away []string) {
 			t.Unmerged = append(slices.Clip(t.Unmerged), target)
 		}
 	}
+	for _, disk := range p.Disks {
+		if running && p.Run == t.previous.Run && !p.first && t.switchedAway(disk) && !slices.Contains(t.Unmerged, disk.Target.Dev) {
+			t.Unmerged = append(slices.Clip(t.Unmerged), disk.Target.Dev)
+		}
+	}
+	t.previous = p.Storage
 	t.Replaced = t.Replaced && len(away) > 0 && !running
+}
+
+// switchedAway reports whether a disk was an export at the last poll, and no longer has one at any layer.
+func (t *overlayTracker) switchedAway(disk libvirtxml.DomainDisk) bool {
+	exported := func(d libvirtxml.DomainDisk) bool {
+		_, ok := libvirt.ExportOf(d.Source, t.socket)
+		return ok && d.Target != nil && d.Target.Dev == disk.Target.Dev
+	}
+	return disk.Target != nil && !exported(disk) && !libvirt.IsOverlay(disk, t.socket) && slices.ContainsFunc(t.previous.Disks, exported)
 }
 
 // beginEpoch forgets the positions of an earlier epoch. An open span goes on from the first write

@@ -36,7 +36,8 @@ func TestOverlayTracker(t *testing.T) {
 		want  string
 	}{
 		"no snapshot":              {[]step{quiet}, ""},
-		"an unprotected disk":      {[]step{{disk: pulled}}, ""},
+		"an unprotected disk":      {[]step{{}, {disk: pulled}}, ""},
+		"left for a copy":          {[]step{{disk: pulled}, {disk: direct, laterRun: 1, restart: true}}, open},
 		"an overlay":               {[]step{{disk: overlay}}, timeline.OverlayMark{After: 20}.Name()},
 		"merged":                   {[]step{{disk: overlay}, quiet}, timeline.OverlayMark{After: 20, Until: 52}.Name()},
 		"merged between two polls": {[]step{{disk: direct, committed: true}}, timeline.OverlayMark{After: 20, Until: 42}.Name()},

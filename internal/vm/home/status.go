@@ -96,7 +96,7 @@ func (k *Reconciler) checkDisks(d *libvirt.Domain) error {
 	if k.group.Captured() {
 		return k.checkCapturedDisks(d)
 	}
-	const back = "run `redoubt vm definition` to print the VM's definition with its protected disks"
+	const back = "run `redoubt vm definition` to print the VM's definition with its protected disks; they lack whatever the VM has written to the other disks"
 	switch {
 	case k.clone != "":
 		return trouble(d.Name, "turn off "+k.clone+", and give it its own disks (virsh edit) or undefine it", "VM %s uses the same disks, and two writers would corrupt them", k.clone)
@@ -132,7 +132,7 @@ func (k *Reconciler) protectHint(d *libvirt.Domain, target string) string {
 	case k.group.Role().Mode != source.ModeWriter:
 		return "the disk is a snapshot overlay; do not merge it while the group is failed over"
 	}
-	return fmt.Sprintf("the disk is a snapshot overlay; merge it %s while the VM is running: virsh blockcommit %s %s --active --pivot", at, d.Name, target)
+	return fmt.Sprintf("the disk is a snapshot overlay; unless it is an old one that was merged before, merge it %s while the VM is running: virsh blockcommit %s %s --active --pivot", at, d.Name, target)
 }
 
 // disks returns those that a domain can write to.

@@ -13,8 +13,8 @@ func (k *Reconciler) halfMerged(d *libvirt.Domain) error {
 	if targets == nil || len(*targets) == 0 || k.accepted.Load() || k.group.MayWrite() != nil {
 		return nil
 	}
-	return trouble(d.Name, "finish the merge, or restore a recovery point from before the snapshot; once the disk is consistent, run on "+k.host.Config.Name+": redoubt vm protect "+d.Name+" --accept-disks",
-		"%s: %s no longer uses the overlay of an external snapshot, but no completed merge (pivot) was seen", vm.HalfMerged, strings.Join(*targets, ", "))
+	return trouble(d.Name, "finish the merge, copy the other image back to the protected disk, or restore a recovery point from before the snapshot; once the disk is consistent, run on "+k.host.Config.Name+": redoubt vm protect "+d.Name+" --accept-disks",
+		"%s: %s no longer uses the overlay of an external snapshot, but no completed merge (pivot) was seen; or it was switched to another image, as by virsh blockcopy", vm.HalfMerged, strings.Join(*targets, ", "))
 }
 
 // acceptDisks has the overlay watcher end a span that only unmerged disks keep open.

@@ -83,6 +83,18 @@ func Exclude(d *Domain, targets []string) Exclusions {
 // Untied reports whether the exclusions were stored by a version that recorded only targets.
 func (e Exclusions) Untied() bool { return len(e.Targets) > 0 && len(e.Sources) == 0 }
 
+// HasImage reports whether k's image is excluded, under whatever target.
+func (e Exclusions) HasImage(k libvirtxml.DomainDisk) bool {
+	return slices.ContainsFunc(e.Targets, func(target string) bool { return slices.Contains(e.Sources[target], identity(k.Source)) })
+}
+
+// ForgetImage ends the exclusion of k's image.
+func (e Exclusions) ForgetImage(k libvirtxml.DomainDisk) {
+	for target, sources := range e.Sources {
+		e.Sources[target] = slices.DeleteFunc(sources, func(s string) bool { return s == identity(k.Source) })
+	}
+}
+
 // Covers reports whether k is an excluded disk, or an overlay on one.
 func (e Exclusions) Covers(k libvirtxml.DomainDisk) bool {
 	if k.Target == nil || !slices.Contains(e.Targets, k.Target.Dev) {

@@ -12,6 +12,8 @@ import (
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/redoubt-dr/redoubt"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/shell"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
 
@@ -25,6 +27,26 @@ type original struct {
 // is reports whether path leads to the original, and not to a newer file of the same name.
 func (o original) is(path string) bool {
 	return sameFile(o.Path, path) && (o.Created == 0 || o.Created == birthTime(path))
+}
+
+// hasUntouchedOriginal reports whether path is an original file that is as the machine has left it.
+func (r record) hasUntouchedOriginal(path string) bool {
+	st, err := os.Stat(path)
+	return err == nil && st.Mode().IsRegular() && slices.ContainsFunc(r.Originals, func(o original) bool { return o.is(path) && o.Modified == st.ModTime().UnixNano() })
+}
+
+// vetOthersOriginals refuses to copy the outdated image of another protected machine. The hook would
+// refuse that image, but not its copy.
+func (m *mover) vetOthersOriginals(ctx context.Context, d *libvirt.Domain, paths []string) error {
+	records, err := guardedRecords(m.records)
+	for uuid, r := range records {
+		i := slices.IndexFunc(paths, r.hasUntouchedOriginal)
+		if p := r.Protection; i >= 0 && uuid != d.Config.UUID && p != nil && !p.ended(ask(ctx, m.daemon.GetConfig, &adminv1.GetConfigRequest{Group: p.Group})) {
+			return refusal("to use it anyway, run redoubt vm protect "+shell.Word(r.Name)+" --forget-originals, or delete group "+p.Group+" if that VM is gone",
+				"%s has been out of date since VM %s was protected", paths[i], r.Name)
+		}
+	}
+	return err
 }
 
 // birthTime returns when a regular file was created, in Unix nanoseconds, or 0 if that is unknown.
