@@ -76,11 +76,22 @@ func TestMoveRefusesOutdatedOriginals(t *testing.T) {
 	twin.refuses("out of date", twin.line("protect")...)
 
 	m.move("release")
+	current := m.virsh("dumpxml", m.name)
+	m.home.DefineXML(outdated)
+	m.refuses("out of date", m.line("protect")...)
+	m.home.DefineXML(current)
 	m.on(m.home, "vm", "protect", m.name, "--capture", "snapshot", "--group", "second")
 	m.home.DefineXML(outdated)
 	if _, err := m.home.Try("start", m.name); err == nil || !strings.Contains(err.Error(), "out of date") {
 		t.Fatalf("the start on the original: %v", err)
 	}
+	m.home.Until("the warning", func() error {
+		out, _ := m.typed(m.home, "status", "second").CombinedOutput() // it fails while health is Critical
+		if !strings.Contains(string(out), "out of date") {
+			return fmt.Errorf("%s", out)
+		}
+		return nil
+	})
 	m.on(m.home, "vm", "protect", m.name, "--forget-originals")
 	m.virsh("start", m.name)
 }

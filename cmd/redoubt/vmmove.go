@@ -93,8 +93,8 @@ A VM with snapshot capture keeps its definition and disks.
 
 type moveFlags struct {
 	move.Options
-	limit                                    string
-	cancel, deleteOriginals, forgetOriginals bool
+	limit                   string
+	cancel, deleteOriginals bool
 }
 
 func (f *moveFlags) declare(c *cobra.Command) {
@@ -104,7 +104,7 @@ func (f *moveFlags) declare(c *cobra.Command) {
 	c.Flags().BoolVar(&f.DryRun, "dry-run", false, "only show which disks would move where, and the space needed")
 	c.Flags().BoolVar(&f.cancel, "cancel", false, "cancel an unfinished move, and delete the images that it created")
 	c.Flags().BoolVar(&f.deleteOriginals, "delete-originals", false, "delete the old images that the VM's disks were moved from, by this command or an earlier one")
-	c.Flags().BoolVar(&f.forgetOriginals, "forget-originals", false, "keep the old images, but stop tracking them, and allow VMs that use them to start")
+	c.Flags().BoolVar(&f.ForgetOriginals, "forget-originals", false, "keep the old images, but stop tracking them, and allow VMs that use them to start")
 	c.MarkFlagsMutuallyExclusive("to", "volume-group")
 	c.MarkFlagsMutuallyExclusive("dry-run", "cancel", "delete-originals", "forget-originals")
 }
@@ -173,7 +173,7 @@ func (a *app) moveMachine(c *cobra.Command, name string, f moveFlags, do func(*m
 			return err
 		case f.deleteOriginals:
 			return h.DeleteOriginals(ctx, name)
-		case f.forgetOriginals:
+		case f.ForgetOriginals:
 			return h.ForgetOriginals(ctx, name)
 		}
 		return nil

@@ -10,6 +10,7 @@ import (
 	"fmt"
 
 	"github.com/google/uuid"
+	"libvirt.org/go/libvirtxml"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/source"
@@ -20,6 +21,7 @@ type Gate interface {
 	Block(owner, uuid, why string) error
 	Allow(owner, uuid string) error
 	Forget(owner, uuid string) error
+	Outdated(d *libvirtxml.Domain) string
 	UpdateHook(ctx context.Context) error
 }
 

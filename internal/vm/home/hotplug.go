@@ -99,6 +99,9 @@ func (k *Reconciler) addDisk(ctx context.Context, target string) error {
 
 // checkCapturedDisks is checkDisks for snapshot capture. A disk that is just being added is no problem.
 func (k *Reconciler) checkCapturedDisks(d *libvirt.Domain) error {
+	if why := k.host.Gate.Outdated(d.Live); why != "" {
+		return trouble(d.Name, "give the VM its current images with virsh edit; until then, new recovery points have the outdated data", "%s", why)
+	}
 	excluded := k.records.now().Exclusions
 	for _, disk := range d.Live.Devices.Disks {
 		target := disk.Target.Dev

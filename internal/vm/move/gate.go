@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 
+	"libvirt.org/go/libvirtxml"
+
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/config"
@@ -36,6 +38,9 @@ func (g *Gate) Allow(owner, uuid string) error { return g.write(owner, uuid, "")
 
 // Forget lifts the owner's block for good.
 func (g *Gate) Forget(owner, uuid string) error { return removeFile(g.path(owner, uuid)) }
+
+// Outdated returns why the hook refuses the images of a domain with snapshot capture, or "".
+func (g *Gate) Outdated(d *libvirtxml.Domain) string { return staleAfterRelease(g.host.records, d) }
 
 // Replace sets all of an owner's reasons, by UUID, and updates the hook. An empty reason is Allow,
 // and the owner's other domains are forgotten.

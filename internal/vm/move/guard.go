@@ -74,7 +74,7 @@ func (g Guard) Refusal(ctx context.Context, xml string) (string, error) {
 	if why := blocked(g.Records, d.UUID); why != "" {
 		return why, nil
 	}
-	if why := g.staleAfterRelease(d); why != "" {
+	if why := staleAfterRelease(g.Records, d); why != "" {
 		return why, nil
 	}
 	records, err := guardedRecords(g.Records)
@@ -104,15 +104,17 @@ func (g Guard) Refusal(ctx context.Context, xml string) (string, error) {
 
 // staleAfterRelease refuses a machine that now has snapshot capture on an image that an earlier
 // move has left. An image that was modified since then may have been put back to use on purpose.
-func (g Guard) staleAfterRelease(d *libvirtxml.Domain) string {
-	r, err := readRecord(filepath.Join(g.Records, d.UUID))
-	if err != nil || r.guarded() || len(gateFiles(g.Records, d.UUID+".")) == 0 {
+func staleAfterRelease(records string, d *libvirtxml.Domain) string {
+	r, err := readRecord(filepath.Join(records, d.UUID))
+	if err != nil || len(r.Originals) == 0 || r.guarded() || len(gateFiles(records, d.UUID+".")) == 0 {
 		return ""
 	}
 	for _, k := range d.Devices.Disks {
-		if path := localPath(k.Source); writable(k) && r.hasUntouchedOriginal(path) {
-			return fmt.Sprintf("disk %s is %s, which has been out of date since the VM's disks were moved. To use it anyway, run redoubt vm protect %s --forget-originals",
-				k.Target.Dev, path, shell.Word(d.Name))
+		for _, layer := range libvirt.Layers(k) {
+			if path := localPath(layer); writable(k) && r.hasUntouchedOriginal(path) {
+				return fmt.Sprintf("disk %s uses %s, which has been out of date since the VM's disks were moved. To use it anyway, run redoubt vm protect %s --forget-originals",
+					k.Target.Dev, path, shell.Word(d.Name))
+			}
 		}
 	}
 	return ""

@@ -28,6 +28,7 @@ type Options struct {
 	Capture          string // a capture.mode; empty: as before, or as the site's policies say
 	Interval         string // a capture.interval; empty: likewise
 	AcceptDisks      bool   // go on with disks that may be half merged
+	ForgetOriginals  bool   // Host.ForgetOriginals follows, so the machine may be on one of them
 
 	// MoveFlag names a flag that was given and applies only if disks are moved, if there is one.
 	MoveFlag string
@@ -105,6 +106,11 @@ func (h *Host) Release(ctx context.Context, name string, o Options) error {
 }
 
 func (m *mover) run(ctx context.Context, d *libvirt.Domain, way direction) (err error) {
+	if way == protect && m.Plan == nil {
+		if err := m.vetOutdated(ctx, d); err != nil {
+			return err
+		}
+	}
 	if done, err := m.runCaptured(ctx, d, way); done || err != nil {
 		return err
 	}

@@ -35,15 +35,23 @@ func (r record) hasUntouchedOriginal(path string) bool {
 	return err == nil && st.Mode().IsRegular() && slices.ContainsFunc(r.Originals, func(o original) bool { return o.is(path) && o.Modified == st.ModTime().UnixNano() })
 }
 
-// vetOthersOriginals refuses to copy the outdated image of another protected machine. The hook would
-// refuse that image, but not its copy.
-func (m *mover) vetOthersOriginals(ctx context.Context, d *libvirt.Domain, paths []string) error {
+// vetOutdated refuses to protect an image that this machine left before its release, or that
+// another protected machine has left. vetStray covers a machine that is still protected.
+func (m *mover) vetOutdated(ctx context.Context, d *libvirt.Domain) error {
 	records, err := guardedRecords(m.records)
-	for uuid, r := range records {
-		i := slices.IndexFunc(paths, r.hasUntouchedOriginal)
-		if p := r.Protection; i >= 0 && uuid != d.Config.UUID && p != nil && !p.ended(ask(ctx, m.daemon.GetConfig, &adminv1.GetConfigRequest{Group: p.Group})) {
-			return refusal("to use it anyway, run redoubt vm protect "+shell.Word(r.Name)+" --forget-originals, or delete group "+p.Group+" if that VM is gone",
-				"%s has been out of date since VM %s was protected", paths[i], r.Name)
+	if delete(records, d.Config.UUID); !m.guarded() && !m.options.ForgetOriginals {
+		records[d.Config.UUID] = m.record
+	}
+	for _, k := range everyDisk(d) {
+		if !writable(k) || m.Covers(k) || slices.Contains(m.options.Exclude, k.Target.Dev) {
+			continue
+		}
+		path := localPath(k.Source)
+		for _, r := range records {
+			if p := r.Protection; r.hasUntouchedOriginal(path) && (p == nil || !p.ended(ask(ctx, m.daemon.GetConfig, &adminv1.GetConfigRequest{Group: p.Group}))) {
+				return refusal("to use it anyway, run redoubt vm protect "+shell.Word(r.Name)+" --forget-originals; if that VM is gone, delete its group",
+					"%s has been out of date since the disks of VM %s were moved", path, r.Name)
+			}
 		}
 	}
 	return err

@@ -57,9 +57,6 @@ func (m *mover) planProtection(ctx context.Context, d *libvirt.Domain) (*plan, e
 		}
 		left = append(left, k.Original)
 	}
-	if err := m.vetOthersOriginals(ctx, d, left); err != nil {
-		return nil, err
-	}
 	if err := m.warnOfSharers(ctx, left, "that image will no longer receive the protected VM's writes, and libvirt will refuse to start a VM on it"); err != nil {
 		return nil, err
 	}
