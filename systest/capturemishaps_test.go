@@ -124,14 +124,20 @@ func TestCaptureSparesAnExcludedImage(t *testing.T) {
 	b.startsNowhere()
 	definition := b.at.Virsh("dumpxml", vmName)
 	b.at.DefineXML(strings.NewReplacer("'vda'", "'vdb'", "'vdb'", "'vda'").Replace(definition))
-	b.on(b.node, "reverse", vmName)
-	b.at.Until("the refusal", func() error {
-		if out, _ := b.try(b.node, "status", vmName, "--json"); !strings.Contains(out, "was excluded") {
-			return errors.New(out)
-		}
-		return nil
-	})
+	_, _ = b.try(b.node, "reverse", vmName, "--timeout", "10s") // it waits unless the host had connected before the edit
+	refused := func(why string) {
+		b.at.Until("the refusal", func() error {
+			if out, _ := b.try(b.node, "status", vmName, "--json"); !strings.Contains(out, why) {
+				return errors.New(out)
+			}
+			return nil
+		})
+	}
+	refused("was excluded")
+	b.at.Define(virt.Domain{Name: "other", Disks: b.images[:1]})
 	b.at.DefineXML(definition)
+	refused("VM other also uses")
+	b.at.Virsh("undefine", "other")
 	b.on(b.node, "reverse", vmName, "--wait")
 	if !bytes.Equal(b.readImage(b.images[1]), make([]byte, 1<<20)) {
 		t.Error("the excluded image was overwritten")

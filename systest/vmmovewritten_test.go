@@ -85,6 +85,8 @@ func TestMoveRefusesOutdatedOriginals(t *testing.T) {
 	if _, err := m.home.Try("start", m.name); err == nil || !strings.Contains(err.Error(), "out of date") {
 		t.Fatalf("the start on the original: %v", err)
 	}
+	m.home.Run("touch", disks[0].Path)
+	m.virsh("start", m.name)
 	m.home.Until("the warning", func() error {
 		out, _ := m.typed(m.home, "status", "second").CombinedOutput() // it fails while health is Critical
 		if !strings.Contains(string(out), "out of date") {
@@ -93,5 +95,4 @@ func TestMoveRefusesOutdatedOriginals(t *testing.T) {
 		return nil
 	})
 	m.on(m.home, "vm", "protect", m.name, "--forget-originals")
-	m.virsh("start", m.name)
 }

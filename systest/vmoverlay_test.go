@@ -61,7 +61,17 @@ func TestPointsOfAnExternalSnapshotAreMarked(t *testing.T) {
 	if closed := newestSpan(true); closed.Before != open.Before {
 		t.Errorf("the span began after %s, and now begins after %s", open.Before, closed.Before)
 	}
+	b.home.Virsh(snapshot("unmerged") + "; " + write)
+	newestSpan(false)
 	warns(true, "failover", "unplanned", vmName, "--no-machine", "--at", inside)
+	var lost adminv1.GetLossReceiptResponse
+	b.eventually("the host's receipt", func() bool {
+		b.jsonOn(b.away, &lost, "failover", "receipt", vmName)
+		return lost.GetReceipt().GetUnknownSince() == nil
+	})
+	if lost.GetReceipt().GetComplete() {
+		t.Error("the receipt is complete without the writes in the overlay")
+	}
 	warns(false, "failover", "change", vmName, "--no-machine", "--at", quick.Before)
 	warns(true, "failover", "change", vmName, "--no-machine", "--at", inside)
 }

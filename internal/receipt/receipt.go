@@ -22,6 +22,7 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/ship"
 	"github.com/redoubt-dr/redoubt/source"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // Site is what a node of the secondary site computes a receipt from.
@@ -104,8 +105,15 @@ func (s Site) Receipt(ctx context.Context, g catalog.Group, maxWrites uint32) (*
 		s.Logger.Warn("cannot list the lost writes for the loss receipt", "group", string(id), "err", err, "hint", redoubt.Hint(err))
 		out.Truncated = true
 	}
+	out.Complete = out.Complete && !s.endedWithOverlay(id, redoubt.Epoch(out.OldHead.GetEpoch()))
 	out.OldHeadTime = oldHeadTime(g, out.OldHead.GetLsn())
 	return &adminv1.GetLossReceiptResponse{Receipt: out}, nil
+}
+
+// endedWithOverlay reports whether a VM's last writes in an epoch may have bypassed the journal.
+func (s Site) endedWithOverlay(id redoubt.GroupID, e redoubt.Epoch) bool {
+	past, ok := s.Catalog.Timeline(id)
+	return ok && slices.ContainsFunc(past.OverlaySpans(), func(span timeline.OverlaySpan) bool { return span.Epoch == e && span.Until == 0 })
 }
 
 // hostWrites reports whether the group's writer is its protected host.

@@ -165,7 +165,7 @@ func (k *Reconciler) Open(ctx context.Context, disks []string) (capture.Storage,
 	if err := errors.Join(k.updateGate(), k.host.Gate.UpdateHook(ctx)); err != nil { // not all storage has locks
 		return nil, err
 	}
-	if err := k.checkNotExcluded(ctx, disks); err != nil {
+	if err := k.checkOverwritable(ctx, disks); err != nil {
 		return nil, err
 	}
 	return m.Open(ctx, disks)

@@ -147,23 +147,6 @@ func pendingImage(d *libvirt.Domain, live libvirtxml.DomainDisk) string {
 	return ""
 }
 
-// checkNotExcluded keeps reverse replication from an excluded image that has taken a protected
-// disk's target. Such an image has no other copy.
-func (k *Reconciler) checkNotExcluded(ctx context.Context, targets []string) error {
-	r := k.records.now()
-	d, err := k.libvirt.Find(ctx, r.UUID)
-	if err != nil {
-		return err
-	}
-	for _, disk := range d.Config.Devices.Disks {
-		if slices.Contains(targets, disk.Target.Dev) && r.HasImage(disk) && !r.Covers(disk) {
-			return trouble(d.Name, "give the disks their previous targets with virsh edit",
-				"disk %s is now %s, which was excluded from the protection and would be overwritten", disk.Target.Dev, libvirt.Address(disk.Source))
-		}
-	}
-	return nil
-}
-
 // checkCopied returns an error while the VM has a disk that recovery points do not have yet.
 func (k *Reconciler) checkCopied(d *libvirt.Domain) error {
 	if add, _ := diskChanges(d.Live, k.records.now().Exclusions, k.group.Members()); k.group.Captured() && len(add) > 0 {

@@ -86,9 +86,9 @@ type poll struct {
 // overlayTracker turns polls into spans.
 type overlayTracker struct {
 	overlayState
-	socket    string          // that serves the group's disks
-	candidate *checkpoint     // of the last poll, if that found no overlay
-	previous  libvirt.Storage // of the last poll
+	socket    string                  // that serves the group's disks
+	candidate *checkpoint             // of the last poll, if that found no overlay
+	previous  []libvirtxml.DomainDisk // of the last poll, or from before a switch that has not run yet
 }
 
 // observe updates the state with a poll, and reports whether the span has changed.
@@ -134,21 +134,23 @@ func (t *overlayTracker) noteUnmerged(p poll, away []string) {
 		}
 	}
 	for _, disk := range p.Disks {
-		if running && p.Run == t.previous.Run && !p.first && t.switchedAway(disk) && !slices.Contains(t.Unmerged, disk.Target.Dev) {
+		if running && !p.first && t.switchedAway(disk) && !slices.Contains(t.Unmerged, disk.Target.Dev) {
 			t.Unmerged = append(slices.Clip(t.Unmerged), disk.Target.Dev)
 		}
 	}
-	t.previous = p.Storage
+	if running || p.first || !slices.ContainsFunc(p.Disks, t.switchedAway) { // a definition alone loses no write
+		t.previous = p.Disks
+	}
 	t.Replaced = t.Replaced && len(away) > 0 && !running
 }
 
-// switchedAway reports whether a disk was an export at the last poll, and no longer has one at any layer.
+// switchedAway reports whether a disk was an export, and no longer has one at any layer.
 func (t *overlayTracker) switchedAway(disk libvirtxml.DomainDisk) bool {
 	exported := func(d libvirtxml.DomainDisk) bool {
 		_, ok := libvirt.ExportOf(d.Source, t.socket)
 		return ok && d.Target != nil && d.Target.Dev == disk.Target.Dev
 	}
-	return disk.Target != nil && !exported(disk) && !libvirt.IsOverlay(disk, t.socket) && slices.ContainsFunc(t.previous.Disks, exported)
+	return disk.Target != nil && !exported(disk) && !libvirt.IsOverlay(disk, t.socket) && slices.ContainsFunc(t.previous, exported)
 }
 
 // beginEpoch forgets the positions of an earlier epoch. An open span goes on from the first write

@@ -38,6 +38,8 @@ func TestOverlayTracker(t *testing.T) {
 		"no snapshot":              {[]step{quiet}, ""},
 		"an unprotected disk":      {[]step{{}, {disk: pulled}}, ""},
 		"left for a copy":          {[]step{{disk: pulled}, {disk: direct, laterRun: 1, restart: true}}, open},
+		"started on a copy":        {[]step{{disk: pulled, laterRun: off}, {disk: pulled, laterRun: 1}, {disk: direct, laterRun: 2}}, timeline.OverlayMark{After: 30}.Name()},
+		"defined on a copy":        {[]step{{disk: pulled, laterRun: off}, {disk: direct, laterRun: 1}}, ""},
 		"an overlay":               {[]step{{disk: overlay}}, timeline.OverlayMark{After: 20}.Name()},
 		"merged":                   {[]step{{disk: overlay}, quiet}, timeline.OverlayMark{After: 20, Until: 52}.Name()},
 		"merged between two polls": {[]step{{disk: direct, committed: true}}, timeline.OverlayMark{After: 20, Until: 42}.Name()},

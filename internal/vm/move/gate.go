@@ -39,8 +39,10 @@ func (g *Gate) Allow(owner, uuid string) error { return g.write(owner, uuid, "")
 // Forget lifts the owner's block for good.
 func (g *Gate) Forget(owner, uuid string) error { return removeFile(g.path(owner, uuid)) }
 
-// Outdated returns why the hook refuses the images of a domain with snapshot capture, or "".
-func (g *Gate) Outdated(d *libvirtxml.Domain) string { return staleAfterRelease(g.host.records, d) }
+// Outdated returns which disk of a domain with snapshot capture is out of date, or "".
+func (g *Gate) Outdated(d *libvirtxml.Domain) string {
+	return staleAfterRelease(g.host.records, d, record.hasOriginal)
+}
 
 // Replace sets all of an owner's reasons, by UUID, and updates the hook. An empty reason is Allow,
 // and the owner's other domains are forgotten.

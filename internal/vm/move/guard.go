@@ -74,7 +74,8 @@ func (g Guard) Refusal(ctx context.Context, xml string) (string, error) {
 	if why := blocked(g.Records, d.UUID); why != "" {
 		return why, nil
 	}
-	if why := staleAfterRelease(g.Records, d); why != "" {
+	// An original that was modified may have been put back to use on purpose, so only health reports it.
+	if why := staleAfterRelease(g.Records, d, record.hasUntouchedOriginal); why != "" {
 		return why, nil
 	}
 	records, err := guardedRecords(g.Records)
@@ -102,16 +103,16 @@ func (g Guard) Refusal(ctx context.Context, xml string) (string, error) {
 	return "", nil
 }
 
-// staleAfterRelease refuses a machine that now has snapshot capture on an image that an earlier
-// move has left. An image that was modified since then may have been put back to use on purpose.
-func staleAfterRelease(records string, d *libvirtxml.Domain) string {
+// staleAfterRelease describes a disk of a machine with snapshot capture that has an image that an earlier
+// move has left.
+func staleAfterRelease(records string, d *libvirtxml.Domain, stale func(record, string) bool) string {
 	r, err := readRecord(filepath.Join(records, d.UUID))
 	if err != nil || len(r.Originals) == 0 || r.guarded() || len(gateFiles(records, d.UUID+".")) == 0 {
 		return ""
 	}
 	for _, k := range d.Devices.Disks {
 		for _, layer := range libvirt.Layers(k) {
-			if path := localPath(layer); writable(k) && r.hasUntouchedOriginal(path) {
+			if path := localPath(layer); writable(k) && stale(r, path) {
 				return fmt.Sprintf("disk %s uses %s, which has been out of date since the VM's disks were moved. To use it anyway, run redoubt vm protect %s --forget-originals",
 					k.Target.Dev, path, shell.Word(d.Name))
 			}
@@ -155,8 +156,7 @@ func (r record) conflict(k libvirtxml.DomainDisk, own bool) string {
 	p := *cmp.Or(r.Protection, &protection{})
 	path := localPath(k.Source)
 	is := func(other string) bool { return sameFile(other, path) }
-	stale := slices.ContainsFunc(r.Originals, func(o original) bool { return o.is(path) }) ||
-		path == "" && slices.Contains(p.Left, libvirt.Address(k.Source))
+	stale := r.hasOriginal(path) || path == "" && slices.Contains(p.Left, libvirt.Address(k.Source))
 	if r.Plan != nil && r.Plan.Direction == protect {
 		p.Group, p.Socket = r.Plan.Group, cmp.Or(r.Plan.Socket, p.Socket)
 		for _, moving := range r.Plan.Disks {

@@ -29,6 +29,10 @@ func (o original) is(path string) bool {
 	return sameFile(o.Path, path) && (o.Created == 0 || o.Created == birthTime(path))
 }
 
+func (r record) hasOriginal(path string) bool {
+	return slices.ContainsFunc(r.Originals, func(o original) bool { return o.is(path) })
+}
+
 // hasUntouchedOriginal reports whether path is an original file that is as the machine has left it.
 func (r record) hasUntouchedOriginal(path string) bool {
 	st, err := os.Stat(path)

@@ -59,7 +59,7 @@ func (m *mover) hasLeft(ctx context.Context, d *libvirt.Domain, group string) bo
 	for _, k := range everyDisk(d) {
 		path, _ := m.virt.PathOf(ctx, k.Source) // survey reports that
 		excluded := m.Covers(k) || slices.Contains(m.options.Exclude, k.Target.Dev)
-		if writable(k) && !excluded && slices.ContainsFunc(m.Originals, func(o original) bool { return o.is(path) }) {
+		if writable(k) && !excluded && m.hasOriginal(path) {
 			return true
 		}
 		for _, s := range libvirt.Layers(k) {

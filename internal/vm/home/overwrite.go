@@ -1,0 +1,45 @@
+package home
+
+import (
+	"context"
+	"slices"
+
+	"libvirt.org/go/libvirtxml"
+
+	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+)
+
+// checkOverwritable keeps reverse replication from an image that has a protected disk's target but
+// holds other data: one that was excluded, or that belongs to another domain.
+func (k *Reconciler) checkOverwritable(ctx context.Context, targets []string) error {
+	r := k.records.now()
+	d, err := k.libvirt.Find(ctx, r.UUID)
+	if err != nil {
+		return err
+	}
+	all, err := k.libvirt.InspectAll(ctx)
+	for _, disk := range d.Config.Devices.Disks {
+		target, image := disk.Target.Dev, libvirt.Address(disk.Source)
+		if !slices.Contains(targets, target) {
+			continue
+		}
+		if r.HasImage(disk) && !r.Covers(disk) {
+			return trouble(d.Name, "give the disks their previous targets with virsh edit",
+				"disk %s is now %s, which was excluded from the protection and would be overwritten", target, image)
+		}
+		for _, other := range all {
+			if other.Config.UUID != d.Config.UUID && dependsOn(other.Config, image) {
+				return trouble(d.Name, "give each VM its own image with virsh edit, or undefine the other VM",
+					"disk %s is %s, which VM %s also uses, and would be overwritten", target, image, other.Name)
+			}
+		}
+	}
+	return err
+}
+
+// dependsOn reports whether an image is a layer of one of a domain's writable disks.
+func dependsOn(d *libvirtxml.Domain, image string) bool {
+	return slices.ContainsFunc(d.Devices.Disks, func(disk libvirtxml.DomainDisk) bool {
+		return writable(disk) && slices.ContainsFunc(libvirt.Layers(disk), func(s *libvirtxml.DomainDiskSource) bool { return libvirt.Address(s) == image })
+	})
+}
