@@ -112,6 +112,11 @@ func TestCaptureReportsAPendingChangeOfImage(t *testing.T) {
 	b.at.Virsh("start", vmName, "--paused")
 	b.at.DefineXML(strings.Replace(b.at.Virsh("dumpxml", vmName, "--inactive"), "disk.raw", "other.raw", 1))
 	b.awaitHealthWith("other.raw")
+
+	b.at.Virsh("managedsave", vmName) // the VM will resume on its old image
+	b.newImage("third", "raw", make([]byte, 2<<20))
+	b.at.DefineXML(strings.Replace(b.at.Virsh("dumpxml", vmName, "--inactive"), "other.raw", "third.raw", 1))
+	b.awaitHealthWith("third.raw")
 }
 
 func TestCaptureSparesAnExcludedImage(t *testing.T) {

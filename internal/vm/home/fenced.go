@@ -28,6 +28,9 @@ func (k *Reconciler) evict(ctx context.Context, d *libvirt.Domain) error {
 	crashpoint.Here("home.evict.autostart")
 	if ours && d.Saved {
 		err = errors.Join(err, k.libvirt.DropSave(ctx, d.Name))
+		if d.State == libvirt.Off {
+			d.Live = d.Config
+		}
 	}
 	if d.State != libvirt.Off && k.uses(d.Live) {
 		err = errors.Join(err, k.keepDefined(ctx, d))

@@ -40,7 +40,7 @@ type Domain struct {
 
 	XML    string             // of its next start, without passwords
 	Config *libvirtxml.Domain // the same, parsed
-	Live   *libvirtxml.Domain // as it runs; Config while it is off
+	Live   *libvirtxml.Domain // as it runs; while it is off, Config with the disks of its managed save, if it has one
 }
 
 // Inspect returns a domain.
@@ -98,8 +98,21 @@ func inspect(l *golibvirt.Libvirt, d golibvirt.Domain) (_ *Domain, err error) {
 		if _, out.Live, err = describe(l, d, 0); err != nil {
 			return nil, err
 		}
+	} else if out.Saved {
+		out.Live = withSavedDisks(l, d, *out.Config)
 	}
 	return out, nil
+}
+
+// withSavedDisks gives a definition the disks with which its managed save resumes. libvirt cannot
+// resume from a save that it cannot read, so the definition's own disks count then.
+func withSavedDisks(l *golibvirt.Libvirt, d golibvirt.Domain, config libvirtxml.Domain) *libvirtxml.Domain {
+	var saved libvirtxml.Domain
+	if text, err := l.DomainManagedSaveGetXMLDesc(d, 0); err == nil && saved.Unmarshal(text) == nil && saved.Devices != nil {
+		devices := *config.Devices
+		devices.Disks, config.Devices = saved.Devices.Disks, &devices
+	}
+	return &config
 }
 
 func describe(l *golibvirt.Libvirt, d golibvirt.Domain, flags golibvirt.DomainXMLFlags) (string, *libvirtxml.Domain, error) {
