@@ -123,7 +123,16 @@ func (m *machineDisks) endApplying() error {
 	if err := m.disks.Drain(context.Background()); err != nil {
 		return err
 	}
-	return m.closeStorage()
+	if err := m.closeStorage(); err != nil { // a second call would succeed
+		return errors.Join(err, m.doubtStorage("the VM's disks may lack writes: "+err.Error()))
+	}
+	return nil
+}
+
+// doubtStorage has the disks verified. If a failback has already passed its proof, the doubt becomes
+// a warning of damage with the first cut.
+func (m *machineDisks) doubtStorage(cause string) error {
+	return m.verify.suspect(clip(cause), diskIDs(m.authority.identity().Disks)...)
 }
 
 // fits reports whether the storage is open and has room for these disks.

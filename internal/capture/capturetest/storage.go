@@ -1,6 +1,9 @@
 package capturetest
 
 import (
+	"errors"
+	"reflect"
+
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/capture"
 )
@@ -45,7 +48,16 @@ func (d storedDisk) use(fn func(Content) error) error {
 }
 
 func (d storedDisk) Size() uint64 { return d.size }
-func (d storedDisk) Sync() error  { return d.use(func(Content) error { return nil }) }
+
+// Sync fails if the disk was replaced, as it does with libvirt.
+func (d storedDisk) Sync() error {
+	return d.use(func(c Content) error {
+		if reflect.ValueOf(c.blocks).Pointer() != reflect.ValueOf(d.m.disks[d.name].blocks).Pointer() {
+			return errors.New("the image was replaced while it was open")
+		}
+		return nil
+	})
+}
 
 func (d storedDisk) ReadAt(p []byte, off uint64) error {
 	return d.use(func(c Content) error {

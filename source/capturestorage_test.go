@@ -1,0 +1,22 @@
+package source
+
+import (
+	"testing"
+
+	"github.com/redoubt-dr/redoubt/internal/states"
+)
+
+// The end of a failback is repeated after an error, and the VM then starts on what its definition names.
+func TestImageReplacedAfterTheProof(t *testing.T) {
+	withCaptureBed(t, &cutSite{}, func(b *captureBed) {
+		b.vm.Stop()
+		b.must(b.group.machine.beginApplying())
+		b.vm.Replace("vda")
+		_ = b.group.machine.endApplying()
+		b.must(b.group.machine.endApplying())
+		b.settle()
+		if got := b.group.verify.status().Suspicion; !states.IsDamage(got) {
+			b.Errorf("the warning is %q", got)
+		}
+	})
+}
