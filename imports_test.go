@@ -105,7 +105,7 @@ var importTable = []importRule{
 	{"policy/follow", with(libraries, "policy")},
 	{"cmd", []string{"*"}},
 	{"internal/simulator", []string{".", "source", "internal/capture", "admin", "internal/daemon", "internal/config", "internal/oracle", "internal/base/pki", "internal/base/secret", "internal/newsite", "internal/states"}},
-	{"internal/receipt", with(libraries, "admin", "cluster/catalog", "ship", "source")},
+	{"internal/receipt", with(libraries, "admin", "cluster/catalog", "ship", "source", "timeline")},
 	{"internal/daemon", []string{"*"}},
 	{"internal/daemon/metrics", with(libraries, "admin")},
 	{"demo", []string{".", "internal/base/secret", "internal/newsite", "internal/base/loopback", "internal/base/uptime", "internal/oracle", "admin", "internal/states"}},
