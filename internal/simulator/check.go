@@ -294,7 +294,10 @@ func (s *site) writers() []*host {
 
 // checkOneWriter is for a site whose hosts have been in contact for a while.
 func (s *site) checkOneWriter() {
-	writers := s.writers()
+	// A source whose disks have failed answers each write with an error, whatever its role.
+	writers := slices.DeleteFunc(s.writers(), func(h *host) bool {
+		return h == s.source() && hinted(h.group, "repair the disk or the file system, then restart redoubtd")
+	})
 	if len(writers) < 2 {
 		return
 	}
