@@ -143,6 +143,14 @@ func pendingImage(d *libvirt.Domain, live libvirtxml.DomainDisk) string {
 		if next.Target.Dev == live.Target.Dev && !isLayerOf(next, live) && !isLayerOf(live, next) {
 			return libvirt.Address(next.Source)
 		}
+		if next.Target.Dev != live.Target.Dev || !d.Saved || d.State != libvirt.Off {
+			continue
+		}
+		for _, layer := range libvirt.Layers(next) { // cuts read these, but the VM resumes on the saved ones
+			if !isLayerOf(libvirtxml.DomainDisk{Source: layer}, live) {
+				return libvirt.Address(layer)
+			}
+		}
 	}
 	return ""
 }
