@@ -141,7 +141,7 @@ var tiers = []*group{
 				TestPlannedFailoverCalledOff TestPolicyReachesAllGroups TestPowerCut TestPowerCutIsSeen
 				TestProductionLostBeforeTheCommit TestProductionMissedAtAnotherNode TestProductionOlderThanStored
 				TestProductionOlderThanTheOldPrimary TestProductionsNodeIsDead TestReconnectAfterKill
-				TestRestoredHostIsNotTakenForEqual
+				TestRestoredHostIsNotTakenForEqual TestResumeRightAfterPause
 				TestRelayBesideASourceWithADamagedSpool TestRelayBytesOfClones TestRelayCarriesChangesOfAGroup
 				TestRelayCarriesFailovers TestRelayFaults TestRelayFullAndOnFull TestRelayIsBypassed
 				TestRelayLeavesOutOverwrittenBlocks TestRelayLosesItsGateway TestRelayOutlivesItsHost
@@ -194,6 +194,7 @@ var tiers = []*group{
 		tier: platform,
 		tests: map[string]string{"systest": `TestCaptureCommands TestCaptureFencesWithoutItsJournal TestCaptureFollowsARenamedDisk TestCaptureFollowsTheVM
 			TestCaptureFollowsAnExtentFile TestCaptureNoticesInterference TestCaptureReportsAPendingChangeOfImage
+			TestCaptureNoticesDivertedDisks TestCaptureNoticesWritesDuringReverse
 			TestCaptureReportsMisplacedDisks TestCaptureSparesAnExcludedImage TestCaptureSparesTheGuest`},
 		code: []string{
 			"source/capture", "internal/vm/hostcluster/", "internal/capture/", "internal/nbdclient/", "internal/vm/snapshot/",
@@ -251,7 +252,8 @@ var tiers = []*group{
 			"policy/archive.go", "cmd/redoubt/archive", "systest/archive",
 		},
 	},
-	// Packages and units, in a booted Debian.
+	// Packages and units, in a booted Debian. The first test compiles the packaging tools and the
+	// static programs, hence the timeout.
 	{
 		tier: platform,
 		tests: map[string]string{
@@ -262,6 +264,7 @@ var tiers = []*group{
 			"internal/push/", "cmd/redoubt/hostinstall", "cmd/redoubt/join.go", "cmd/redoubt/site.go", "cmd/redoubt/setup.go", "internal/setup/",
 			"cmd/redoubt/daemons.go", "systest/smallboot_test.go", "systest/boot/", "systest/boot_test.go", "systest/fleet_test.go", "Makefile",
 		},
+		timeout: 30 * time.Minute,
 	},
 	// The console in Chromium. These tests take turns, hence the timeout.
 	{
