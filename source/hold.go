@@ -69,7 +69,11 @@ func (m writer) runHeld(ctx context.Context) {
 	defer cancel()
 	m.overflow.track(ctx, &wg) // a pause may be longer than the journal
 	for ctx.Err() == nil {
-		w, err := m.contact.ask(ctx)
+		sent := m.authority.held().Ask
+		w, err := m.contact.askOf(ctx, sent, nil)
+		if m.authority.held().Ask != sent {
+			continue // the answer is to an earlier request
+		}
 		if errors.Is(err, redoubt.ErrNotFound) && m.resumeUnknown() {
 			return
 		}

@@ -54,6 +54,8 @@ func (o *operator) answer(ctx context.Context, g *catalog.Group, a *ship.Ask) *s
 		var after catalog.Group
 		if after, err = o.Operate(ctx, g.ID, op, by, a.Reason); err == nil {
 			*g = after
+		} else if after, ok := o.doneMeanwhile(ctx, g.ID, a.Op); ok {
+			*g, err = after, nil
 		}
 	}
 	if err == nil {
@@ -65,6 +67,14 @@ func (o *operator) answer(ctx context.Context, g *catalog.Group, a *ship.Ask) *s
 		cause = re.Err
 	}
 	return &ship.Answer{Refused: cause.Error(), Hint: redoubt.Hint(err)}
+}
+
+// doneMeanwhile reports whether the group has reached the requested state after all. A host repeats
+// its request until it has an answer, so two copies of it can arrive together.
+func (o *operator) doneMeanwhile(ctx context.Context, id redoubt.GroupID, what string) (catalog.Group, bool) {
+	g, err := o.history.CurrentGroup(ctx, id)
+	_, done, _ := asked(&g, what)
+	return g, err == nil && done
 }
 
 // asked returns the operation of an Ask, and whether the group is in the requested state already.
