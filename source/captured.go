@@ -171,7 +171,7 @@ func (d *capturedDisk) change(fn func(capture.Disk) error) error {
 	if err == nil {
 		return nil
 	}
-	if again := errors.Join(m.reopenStorage(), m.doubtStorage("disk "+d.name+" of the VM had to be opened again: "+err.Error())); again != nil {
+	if again := errors.Join(m.reopenStorage(), m.doubtStorage("disk "+d.name+" of the VM had to be opened again: "+err.Error(), d.name)); again != nil {
 		return errors.Join(err, again)
 	}
 	return m.use(d.name, fn)

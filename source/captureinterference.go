@@ -10,9 +10,15 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/capture"
 )
 
-// watch checks the machine's images between cuts, which may be paused or a day apart, until ctx is done.
+// watch checks the machine's images until ctx is done: during reverse replication, and between cuts,
+// which may be paused or a day apart.
 func (c *capturer) watch(ctx context.Context) {
 	for c.captured() && uptime.Sleep(ctx, inspectEvery) == nil {
+		if c.needsReopening() {
+			if err := c.reopenStorage(); err != nil {
+				c.complain("cannot open the VM's disks for reverse replication", "err", err, "hint", redoubt.Hint(err))
+			}
+		}
 		if release, err := c.take(ctx); err == nil {
 			if time.Since(c.watchedAt) >= inspectEvery/2 {
 				c.checkInterference(ctx)

@@ -55,18 +55,42 @@ func (m *machineDisks) openLocked() error {
 	return nil
 }
 
+// closeLocked records a doubt about each disk that may not hold what was written to it, because
+// nothing would show that once the storage is closed.
 func (m *machineDisks) closeLocked() (err error) {
 	if m.storage == nil {
 		return nil
 	}
 	for _, name := range m.names() {
-		if d := m.storage.Disk(name); d != nil {
-			err = errors.Join(err, d.Sync())
+		d := m.storage.Disk(name)
+		if d == nil {
+			continue
+		}
+		if failed := d.Sync(); failed != nil {
+			err = errors.Join(err, failed, m.doubtStorage("disk "+name+" of the VM may lack writes: "+failed.Error(), name))
+		} else if what := interferenceWith(d); what != "" {
+			err = errors.Join(err, m.doubtStorage(what+" during reverse replication", name))
 		}
 	}
-	err = errors.Join(err, m.storage.Close())
+	if failed := m.storage.Close(); failed != nil {
+		err = errors.Join(err, failed, m.doubtStorage("the VM's disks may lack writes: "+failed.Error(), m.names()...))
+	}
 	m.storage = nil
 	return err
+}
+
+func interferenceWith(d capture.Disk) string {
+	if watched, ok := d.(capture.WatchedDisk); ok {
+		return watched.Interference()
+	}
+	return ""
+}
+
+// needsReopening reports whether reverse replication has lost the storage, or another program has touched it.
+func (m *machineDisks) needsReopening() bool {
+	defer m.lock(1)()
+	touched := func(name string) bool { return interferenceWith(m.storage.Disk(name)) != "" }
+	return m.applying.Load() && (m.storage == nil || slices.ContainsFunc(m.names(), touched))
 }
 
 func (m *machineDisks) closeStorage() error {
@@ -76,7 +100,7 @@ func (m *machineDisks) closeStorage() error {
 }
 
 // reopenStorage makes the next comparison read all that the machine would start from. Its disks
-// may have been replaced, or written by another program, and nothing reports that. It does nothing
+// may have been replaced, or written by another program, and not all storage reports that. It does nothing
 // except during reverse replication.
 func (m *machineDisks) reopenStorage() error {
 	defer m.lock(storageUsers)()
@@ -123,16 +147,19 @@ func (m *machineDisks) endApplying() error {
 	if err := m.disks.Drain(context.Background()); err != nil {
 		return err
 	}
-	if err := m.closeStorage(); err != nil { // a second call would succeed
-		return errors.Join(err, m.doubtStorage("the VM's disks may lack writes: "+err.Error()))
-	}
-	return nil
+	return m.closeStorage()
 }
 
 // doubtStorage has the disks verified. If a failback has already passed its proof, the doubt becomes
 // a warning of damage with the first cut.
-func (m *machineDisks) doubtStorage(cause string) error {
-	return m.verify.suspect(clip(cause), diskIDs(m.authority.identity().Disks)...)
+func (m *machineDisks) doubtStorage(cause string, names ...string) error {
+	var doubted []redoubt.DiskID
+	for _, name := range names {
+		if d, ok := m.authority.identity().disk(name); ok {
+			doubted = append(doubted, d.ID)
+		}
+	}
+	return m.verify.suspect(clip(cause), doubted...)
 }
 
 // fits reports whether the storage is open and has room for these disks.

@@ -20,3 +20,17 @@ func TestImageReplacedAfterTheProof(t *testing.T) {
 		}
 	})
 }
+
+// A failback without a proof must not forget what an earlier comparison has stumbled over.
+func TestImageReplacedBeforeReopening(t *testing.T) {
+	withCaptureBed(t, &cutSite{}, func(b *captureBed) {
+		b.vm.Stop()
+		b.must(b.group.machine.beginApplying())
+		b.vm.Replace("vda")
+		b.must(b.group.machine.reopenStorage())
+		if !b.group.DiskInDoubt("vda") {
+			b.Error("the replaced disk is not in doubt")
+		}
+		b.must(b.group.machine.endApplying())
+	})
+}

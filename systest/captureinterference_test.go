@@ -75,3 +75,34 @@ func TestCaptureFollowsAnExtentFile(t *testing.T) {
 		return nil
 	})
 }
+
+func TestCaptureNoticesWritesDuringReverse(t *testing.T) {
+	b := newCaptureBed(t, 1, virt.Options{})
+	image := b.newImage("disk", "qcow2", bytes.Repeat([]byte("vda\n"), 1<<19))
+	b.at.Define(virt.Domain{Name: vmName, Disks: []virt.Disk{image}})
+	b.on(b.at, "vm", "protect", vmName, "--capture", "snapshot", "--interval", "1s")
+	b.awaitLatestWith("vda")
+	b.on(b.node, "failover", "planned", vmName, "--no-machine")
+	b.on(b.node, "failover", "commit", vmName)
+	b.on(b.node, "reverse", vmName, "--wait")
+	b.on(b.at, "verify", vmName)
+	b.at.Run("dd", "if=/dev/urandom", "of="+filepath.Join(b.at.Dir, "disk.raw"), "bs=4k", "count=1", "conv=notrunc,fsync")
+	b.awaitHealthWith(`"differs"`)
+}
+
+// libvirt does not know of an overlay that was added through QEMU's monitor, so snapshots lack its data.
+func TestCaptureNoticesDivertedDisks(t *testing.T) {
+	b := newCaptureBed(t, 1, virt.Options{})
+	image := b.newImage("disk", "qcow2", make([]byte, 1<<20))
+	b.at.Define(virt.Domain{Name: vmName, Disks: []virt.Disk{image}})
+	b.at.Virsh("start", vmName, "--paused")
+	b.on(b.at, "vm", "protect", vmName, "--capture", "snapshot", "--interval", "1h")
+	b.awaitLatestWith("vda")
+	b.on(b.at, "group", "pause", vmName)
+	overlay := image.Path + ".overlay"
+	b.at.Run("install", "-m", "666", "/dev/null", overlay)
+	t.Log(b.at.Virsh("qemu-monitor-command", vmName, `{"execute": "blockdev-snapshot-sync", "arguments":
+		{"node-name": "libvirt-1-format", "snapshot-node-name": "overlay", "snapshot-file": "`+overlay+`"}}`))
+	b.on(b.at, "group", "resume", vmName)
+	b.awaitHealthWith("was switched to")
+}

@@ -95,3 +95,9 @@ type Disk interface {
 	// Sync makes all completed writes durable.
 	Sync() error
 }
+
+// A WatchedDisk is a Disk that notices when other programs touch its images.
+type WatchedDisk interface {
+	// Interference describes what was done to an image since the disk was opened, or returns "".
+	Interference() string
+}

@@ -258,6 +258,7 @@ var captureTheme = theme{"snapshot capture", true, []move{
 	{4, atPrimary, "vm cuts-yield|cuts-end 1|2|5; write DISK PLACE PLACE2 3 9; wait 2s; write DISK PLACE; wait 1s"},
 	{8, "", "vm normal"},
 	{4, "ReverseReplicating", "vm replace DISK; write DISK PLACE"},
+	{4, "ReverseReplicating", "vm interfere-with-replica DISK PLACE"},
 	{2, atPrimary, "burst 1"},
 	{1, "", "vm corrupt DISK PLACE"},
 	{2, "Protected", "vm interfere DISK PLACE noticed|verified"},

@@ -172,6 +172,8 @@ func (s *site) vmMishap(what string, args []string) {
 		}
 	case "interfere": // DISK PLACE noticed|verified
 		s.interfereWithVM(args[0], number(args[1]), args[2] == "noticed")
+	case "interfere-with-replica": // DISK PLACE
+		s.interfereWithReplica(args[0], number(args[1]))
 	case "overwritten-at-most": // BLOCKS: a check for fixed lists of steps
 		if n := s.vm.Stats().Written / blockSize; n > uint64(number(args[0])) {
 			fail("wrong production", "reverse replication has written %d blocks to the VM's disks", n)
@@ -206,6 +208,22 @@ func (s *site) interfereWithVM(name string, place int, noticed bool) {
 	s.operate(sourceName, []string{"verify", group})
 	if normal(s.refresh(s.source())) {
 		fail("unnoticed damage", "%s says Normal after it has replicated a known change to the VM's disk", sourceName)
+	}
+}
+
+// interfereWithReplica damages a disk during reverse replication. Health must report that by itself.
+func (s *site) interfereWithReplica(name string, place int) {
+	size := s.diskSize(name)
+	if size == 0 || !s.vm.Locked() || !normal(s.refresh(s.source())) {
+		return
+	}
+	damage, off := s.model.newStamp(), uint64(int64(place)*placeSize%size)
+	s.vm.Interfere(name, damage.block(), off)
+	s.model.tampered()
+	s.model.needsProof, s.model.replicaChanged = true, true
+	time.Sleep(20 * time.Second)
+	if normal(s.refresh(s.source())) && s.readImages()[name][off] == damage {
+		fail("unnoticed damage", "%s says Normal after a write to the VM's disk during reverse replication", sourceName)
 	}
 }
 

@@ -28,6 +28,7 @@ type Machine struct {
 	locked  bool // a Storage is open
 	stats   Stats
 	noticed capture.Interference
+	touched map[string]string // by disk, the interference since the Storage was opened
 }
 
 // Faults are the ways in which cuts go wrong.
@@ -117,6 +118,10 @@ func (m *Machine) Interfere(name string, p []byte, off uint64) {
 	m.Corrupt(name, p, off)
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if m.locked {
+		m.touched[name] = "the image of " + name + " was written to"
+		return
+	}
 	m.noticed.Certain = "the image of " + name + " was written to while the VM ran"
 }
 
@@ -242,6 +247,6 @@ func (m *Machine) Open(context.Context, []string) (capture.Storage, error) {
 	case m.cut != nil || m.locked:
 		return nil, capture.ErrBusy
 	}
-	m.locked = true
+	m.locked, m.touched = true, map[string]string{}
 	return &storage{m: m, disks: maps.Clone(m.disks)}, nil
 }

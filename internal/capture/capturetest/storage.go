@@ -87,3 +87,10 @@ func (d storedDisk) WriteAt(p []byte, off uint64) error {
 func (d storedDisk) Zero(e redoubt.Extent, _ bool) error {
 	return d.WriteAt(make([]byte, e.Len), e.Off)
 }
+
+// Interference implements capture.WatchedDisk.
+func (d storedDisk) Interference() string {
+	d.m.mu.Lock()
+	defer d.m.mu.Unlock()
+	return d.m.touched[d.name]
+}

@@ -50,6 +50,8 @@ func (m *Machine) Interference(ctx context.Context, disks []string) (found captu
 		err := sightingsFormat.Read(vfs.OS, m.sightingsPath(), &m.sightings)
 		found.Possible = err != nil && !errors.Is(err, fs.ErrNotExist)
 	}
+	found.Certain, err = m.divertedDisk(ctx, d)
+	err = asBusy(err)
 	images, seen := d.images(), map[string]storage.Sighting{}
 	for key, image := range images {
 		before, known := m.sightings[key]

@@ -50,6 +50,8 @@ type writableDisk struct {
 	name string
 }
 
+var _ capture.WatchedDisk = writableDisk{}
+
 // Sync also fails if the VM has started, or would start with another image than this one. While
 // libvirt is down, that is left to a later call.
 func (d writableDisk) Sync() error {

@@ -25,6 +25,7 @@ type Disk struct {
 	// opaque is set for a reader of RBD. To find holes, librbd takes the image's lock like a writer.
 	opaque bool
 	image  *os.File // of a writer of a file or device
+	files  []watchedFile
 	close  func() error
 }
 
@@ -113,7 +114,11 @@ func (h *Host) open(ctx context.Context, k libvirtxml.DomainDisk, writable bool)
 	}
 	address := libvirt.Address(k.Source)
 	h.opened[address]++
-	return &Disk{client, !writable && top.usesRBD(), image, sync.OnceValue(func() error {
+	var files []watchedFile
+	if writable {
+		files = h.watchFiles(ctx, top, <-t.started)
+	}
+	return &Disk{client, !writable && top.usesRBD(), image, files, sync.OnceValue(func() error {
 		h.opened[address]--
 		defer image.Close()
 		client.Close()

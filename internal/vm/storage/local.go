@@ -128,10 +128,11 @@ func (p Parts) Paths() []string {
 }
 
 // stampChain returns the stamps of an image and of the local files that it refers to.
-func (h *Host) stampChain(ctx context.Context, path, format string, withBacking bool, depth int) (string, error) {
+func (h *Host) stampChain(ctx context.Context, path, format string, withBacking bool, depth int, visit func(path string)) (string, error) {
 	if depth > maxChain {
 		return "", errors.New("the backing chain is too long")
 	}
+	visit(path)
 	stamp, err := stampPath(ctx, path)
 	if err != nil || format == "raw" {
 		return stamp, err
@@ -158,7 +159,7 @@ func (h *Host) stampChain(ctx context.Context, path, format string, withBacking 
 	}
 	for _, f := range files {
 		if filepath.IsAbs(f.path) {
-			more, err := h.stampChain(ctx, f.path, f.format, true, depth+1)
+			more, err := h.stampChain(ctx, f.path, f.format, true, depth+1, visit)
 			if err != nil {
 				return "", err
 			}

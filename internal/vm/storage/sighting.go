@@ -20,10 +20,11 @@ type Sighting struct {
 	File    string `json:"file"`    // differs between files; empty if nothing is at the path
 	Changed int64  `json:"changed"` // the ctime in nanoseconds; 0 for a device
 
-	watched bool
-	closes  uint64
-	writes  lastWrites
-	loop    string
+	watched  bool
+	modified int64 // the mtime of a file
+	closes   uint64
+	writes   lastWrites
+	loop     string
 }
 
 // Observe looks at the file or device at path, and watches it from then on.
@@ -38,7 +39,7 @@ func Observe(path string) (s Sighting, err error) {
 	case unix.S_IFBLK:
 		s.File = fmt.Sprint(st.Rdev)
 	case unix.S_IFREG:
-		s.File, s.Changed = fmt.Sprint(st.Dev, st.Ino), st.Ctim.Nano()
+		s.File, s.Changed, s.modified = fmt.Sprint(st.Dev, st.Ino), st.Ctim.Nano(), st.Mtim.Nano()
 	default:
 		return s, nil
 	}

@@ -40,6 +40,18 @@ func (h *Host) Stamp(ctx context.Context, k libvirtxml.DomainDisk) (string, erro
 	if err == nil {
 		err = h.checkUnused(ctx, top)
 	}
+	var stamp string
+	if err == nil {
+		stamp, err = h.stampLayers(ctx, top, func(string) {})
+	}
+	if err != nil {
+		return "", diskError("inspect disk", k, err)
+	}
+	return stamp, nil
+}
+
+// stampLayers returns the stamp of a disk, and calls visit with each of its local files.
+func (h *Host) stampLayers(ctx context.Context, top *layer, visit func(path string)) (_ string, err error) {
 	sum := sha256.New()
 	for l := top; err == nil && l != nil; l = l.backing {
 		var stamp string
@@ -47,16 +59,14 @@ func (h *Host) Stamp(ctx context.Context, k libvirtxml.DomainDisk) (string, erro
 		case l.rbd != nil:
 			stamp, err = l.rbd.stamp(ctx)
 		case l.followsHeader || l.source.Slices == nil:
-			stamp, err = h.stampChain(ctx, l.path, l.format, l.followsHeader, 0)
+			stamp, err = h.stampChain(ctx, l.path, l.format, l.followsHeader, 0, visit)
 		default:
+			visit(l.path)
 			stamp, err = stampPath(ctx, l.path)
 		}
 		err = errors.Join(err, json.NewEncoder(sum).Encode([]any{stamp, l.format, l.source}))
 	}
-	if err != nil {
-		return "", diskError("inspect disk", k, err)
-	}
-	return fmt.Sprintf("%x", sum.Sum(nil)[:12]), nil
+	return fmt.Sprintf("%x", sum.Sum(nil)[:12]), err
 }
 
 func (h *Host) checkUnused(ctx context.Context, l *layer) error {

@@ -23,12 +23,15 @@ const toolTimeout = 30 * time.Second
 
 // tool is a command line, with inputs that must appear neither there nor on a disk.
 type tool struct {
-	name   string
-	args   []string
-	inputs [][]byte
+	name    string
+	args    []string
+	inputs  [][]byte
+	started chan int // gets the process ID
 }
 
-func newTool(name string, args ...string) *tool { return &tool{name: name, args: args} }
+func newTool(name string, args ...string) *tool {
+	return &tool{name: name, args: args, started: make(chan int, 1)}
+}
 
 // input returns the path at which the program can read data.
 func (t *tool) input(data []byte) string {
@@ -36,7 +39,7 @@ func (t *tool) input(data []byte) string {
 	return fmt.Sprint("/proc/self/fd/", 2+len(t.inputs))
 }
 
-// run runs the program, which gets SIGTERM when ctx or this process ends.
+// run runs the program, and may be called once. The program gets SIGTERM when ctx or this process ends.
 func (t *tool) run(ctx context.Context, stdout io.Writer) error {
 	runtime.LockOSThread() // Pdeathsig is sent when the thread ends
 	defer runtime.UnlockOSThread()
@@ -57,7 +60,12 @@ func (t *tool) run(ctx context.Context, stdout io.Writer) error {
 		}
 		cmd.ExtraFiles = append(cmd.ExtraFiles, f)
 	}
-	switch err := cmd.Run(); {
+	err := cmd.Start()
+	if err == nil {
+		t.started <- cmd.Process.Pid
+		err = cmd.Wait()
+	}
+	switch {
 	case errors.Is(err, exec.ErrNotFound):
 		return &redoubt.Error{Op: "run", Object: t.name, Err: exec.ErrNotFound,
 			Hint: "install the program: qemu-img and qemu-nbd are in the package qemu-utils, and rbd and rados are in ceph-common"}

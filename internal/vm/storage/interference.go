@@ -1,0 +1,53 @@
+package storage
+
+import (
+	"context"
+	"slices"
+)
+
+// watchedFile is a local file or device that holds data of a disk that is open for writing.
+type watchedFile struct {
+	path   string
+	writer int // the process ID of qemu-nbd, or NoWriter for a backing file
+	opened Sighting
+}
+
+// watchFiles observes the files of a disk that the process writer has just opened. Files that cannot
+// be listed or watched must not prevent a failback, whose proof reads them anyway.
+func (h *Host) watchFiles(ctx context.Context, top *layer, writer int) (files []watchedFile) {
+	var paths []string
+	_, _ = h.stampLayers(ctx, top, func(path string) { paths = append(paths, path) })
+	written := append(h.headers[top.path].Paths(), top.path)
+	for _, path := range paths {
+		f := watchedFile{path: path, writer: NoWriter}
+		if slices.Contains(written, path) {
+			f.writer = writer
+		}
+		f.opened, _ = Observe(path)
+		files = append(files, f)
+	}
+	return files
+}
+
+// Interference implements capture.WatchedDisk.
+func (d *Disk) Interference() string {
+	for _, f := range d.files {
+		if what := f.interference(); what != "" {
+			return "image " + f.path + " " + what
+		}
+	}
+	return ""
+}
+
+func (f watchedFile) interference() string {
+	now, _ := Observe(f.path) // a file that can no longer be reached counts as deleted
+	switch what := now.Interference(f.opened, f.writer); {
+	case what != "":
+		return what
+	case f.writer != NoWriter && now.ClosedSince(f.opened):
+		return "was opened for writing by another program"
+	case f.writer == NoWriter && now.modified != f.opened.modified: // libvirt opens it for writing for each VM that shares it
+		return "was modified"
+	}
+	return ""
+}
