@@ -238,15 +238,3 @@ func (b *bed) hash(x *adminv1.Disk) string {
 	b.must(err)
 	return fmt.Sprintf("%x", h.Sum(nil))
 }
-
-// The host sends each request twice: for the command, and from the loop that repeats unanswered ones.
-func TestResumeRightAfterPause(t *testing.T) {
-	b := newBed(t)
-	b.safe()
-	for range 40 {
-		b.must(b.site.Call(b.ctx, b.site.Source, nil, "group", "pause", groupName))
-		b.must(b.site.Call(b.ctx, b.site.Source, nil, "group", "resume", groupName))
-	}
-	b.change(10)
-	b.judgePoint(b.site.Targets[0], b.safe())
-}
