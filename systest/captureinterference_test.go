@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -78,7 +79,8 @@ func TestCaptureFollowsAnExtentFile(t *testing.T) {
 
 func TestCaptureNoticesWritesDuringReverse(t *testing.T) {
 	b := newCaptureBed(t, 1, virt.Options{})
-	image := b.newImage("disk", "qcow2", bytes.Repeat([]byte("vda\n"), 1<<19))
+	content := bytes.Repeat([]byte("vda\n"), 1<<19)
+	image, expected := b.newImage("disk", "qcow2", content), b.newImage("expected", "raw", content)
 	b.at.Define(virt.Domain{Name: vmName, Disks: []virt.Disk{image}})
 	b.on(b.at, "vm", "protect", vmName, "--capture", "snapshot", "--interval", "1s")
 	b.awaitLatestWith("vda")
@@ -87,7 +89,9 @@ func TestCaptureNoticesWritesDuringReverse(t *testing.T) {
 	b.on(b.node, "reverse", vmName, "--wait")
 	b.on(b.at, "verify", vmName)
 	b.at.Run("dd", "if=/dev/urandom", "of="+filepath.Join(b.at.Dir, "disk.raw"), "bs=4k", "count=1", "conv=notrunc,fsync")
-	b.awaitHealthWith(`"differs"`)
+	b.at.Until("the repair of the disk", func() error {
+		return exec.CommandContext(b.ctx, "qemu-img", "compare", "--force-share", image.Path, expected.Path).Run()
+	})
 }
 
 // libvirt does not know of an overlay that was added through QEMU's monitor, so snapshots lack its data.
@@ -105,4 +109,18 @@ func TestCaptureNoticesDivertedDisks(t *testing.T) {
 		{"node-name": "libvirt-1-format", "snapshot-node-name": "overlay", "snapshot-file": "`+overlay+`"}}`))
 	b.on(b.at, "group", "resume", vmName)
 	b.awaitHealthWith("was switched to")
+}
+
+func TestCaptureNoticesADamagedCopy(t *testing.T) {
+	b := newCaptureBed(t, 1, virt.Options{})
+	image := b.newImage("disk", "raw", make([]byte, 1<<20))
+	b.at.Define(virt.Domain{Name: vmName, Disks: []virt.Disk{image}})
+	b.at.Virsh("start", vmName, "--paused")
+	b.on(b.at, "vm", "protect", vmName, "--capture", "snapshot", "--interval", "1h")
+	b.awaitLatestWith("vda")
+	b.administer("blockcopy", "vda", image.Path+".copy", "--transient-job", "--wait")
+	_, _ = b.try(b.at, "bookmark", vmName, "copying", "--timeout", "20s") // even a postponed snapshot looks at the images
+	b.at.Run("dd", "if=/dev/urandom", "of="+image.Path+".copy", "bs=4k", "count=1", "conv=notrunc,fsync")
+	b.administer("blockjob", "vda", "--pivot")
+	b.awaitHealthWith("was written to by process")
 }

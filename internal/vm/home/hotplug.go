@@ -136,23 +136,31 @@ func (k *Reconciler) checkCapturedDisks(d *libvirt.Domain) error {
 // pendingImage returns the image that replaces a disk at the VM's next start, or "". A layer of the
 // same disk does not count, because the two definitions may have been read during a snapshot.
 func pendingImage(d *libvirt.Domain, live libvirtxml.DomainDisk) string {
-	isLayerOf := func(top, other libvirtxml.DomainDisk) bool {
-		return slices.ContainsFunc(libvirt.Layers(other), func(s *libvirtxml.DomainDiskSource) bool { return libvirt.Address(s) == libvirt.Address(top.Source) })
-	}
 	for _, next := range d.Config.Devices.Disks {
-		if next.Target.Dev == live.Target.Dev && !isLayerOf(next, live) && !isLayerOf(live, next) {
+		switch {
+		case next.Target.Dev != live.Target.Dev:
+		case d.Saved && d.State == libvirt.Off: // cuts read the defined layers, but the VM resumes on the saved ones
+			return differingLayer(next, live)
+		case !hasLayer(live, libvirt.Address(next.Source)) && !hasLayer(next, libvirt.Address(live.Source)):
 			return libvirt.Address(next.Source)
-		}
-		if next.Target.Dev != live.Target.Dev || !d.Saved || d.State != libvirt.Off {
-			continue
-		}
-		for _, layer := range libvirt.Layers(next) { // cuts read these, but the VM resumes on the saved ones
-			if !isLayerOf(libvirtxml.DomainDisk{Source: layer}, live) {
-				return libvirt.Address(layer)
-			}
 		}
 	}
 	return ""
+}
+
+// differingLayer describes the first layer that a definition names and that differs from the saved one, or returns "".
+func differingLayer(defined, saved libvirtxml.DomainDisk) string {
+	layers := libvirt.Layers(saved) // without those that libvirt reads from the images
+	for i, layer := range libvirt.Layers(defined) {
+		if image := libvirt.Address(layer); i == len(layers) || image != libvirt.Address(layers[i]) {
+			return cmp.Or(image, "without its backing file")
+		}
+	}
+	return ""
+}
+
+func hasLayer(disk libvirtxml.DomainDisk, image string) bool {
+	return slices.ContainsFunc(libvirt.Layers(disk), func(s *libvirtxml.DomainDiskSource) bool { return libvirt.Address(s) == image })
 }
 
 // checkCopied returns an error while the VM has a disk that recovery points do not have yet.

@@ -14,9 +14,16 @@ func TestBackingFileOfASavedVM(t *testing.T) {
 			<backingStore type="file"><format type="raw"/><source file="` + path + `"/><backingStore/></backingStore></disk>`); err != nil {
 			t.Fatal(err)
 		}
+		if path == "" {
+			disk.BackingStore = disk.BackingStore.BackingStore
+		}
 		return disk
 	}
-	for defined, want := range map[string]string{"/base": "", "/other": "/other"} {
+	undeclared := libvirtxml.DomainDisk{Source: backedBy("").Source}
+	if differingLayer(backedBy(""), undeclared) == "" {
+		t.Error("the definition may hide the backing file that the image names")
+	}
+	for defined, want := range map[string]string{"/base": "", "/other": "/other", "": "without its backing file"} {
 		config := &libvirtxml.Domain{Devices: &libvirtxml.DomainDeviceList{Disks: []libvirtxml.DomainDisk{backedBy(defined)}}}
 		if got := pendingImage(&libvirt.Domain{State: libvirt.Off, Saved: true, Config: config}, backedBy("/base")); got != want {
 			t.Errorf("with %s in the definition: got %q, want %q", defined, got, want)

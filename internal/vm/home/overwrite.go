@@ -40,6 +40,6 @@ func (k *Reconciler) checkOverwritable(ctx context.Context, targets []string) er
 // dependsOn reports whether an image is a layer of one of a domain's writable disks.
 func dependsOn(d *libvirtxml.Domain, image string) bool {
 	return slices.ContainsFunc(d.Devices.Disks, func(disk libvirtxml.DomainDisk) bool {
-		return writable(disk) && slices.ContainsFunc(libvirt.Layers(disk), func(s *libvirtxml.DomainDiskSource) bool { return libvirt.Address(s) == image })
+		return writable(disk) && hasLayer(disk, image)
 	})
 }

@@ -20,21 +20,32 @@ var sightingsFormat = jsonfile.Format{Name: "redoubt-sightings", Version: 1}
 // openImage is a local file or device that holds data of a running domain.
 type openImage struct {
 	path string
-	top  bool
+	role imageRole
 }
+
+type imageRole int
+
+const (
+	backingImage imageRole = iota
+	topImage
+	copyImage // the destination of a block copy, which matters only if the domain switches to it
+)
 
 // images returns the files of the domain's disks. A key lasts for as long as QEMU keeps the file open.
 func (d *domain) images() map[string]openImage {
 	images := map[string]openImage{}
-	addLayer := func(index uint, top bool) {
+	addLayer := func(index uint, role imageRole) {
 		for _, path := range d.nodes.files(index) {
-			images[fmt.Sprintf("%d %d %d %s", d.run, d.pid, index, path)] = openImage{path, top}
+			images[fmt.Sprintf("%d %d %d %s", d.run, d.pid, index, path)] = openImage{path, role}
 		}
 	}
 	for _, k := range d.disks {
-		addLayer(k.Source.Index, true)
+		if k.Mirror != nil && k.Mirror.Source != nil { // first, because a block commit names a backing image here
+			addLayer(k.Mirror.Source.Index, copyImage)
+		}
+		addLayer(k.Source.Index, topImage)
 		for below := k.BackingStore; below != nil; below = below.BackingStore {
-			addLayer(below.Index, false)
+			addLayer(below.Index, backingImage)
 		}
 	}
 	return images
@@ -65,6 +76,13 @@ func (m *Machine) Interference(ctx context.Context, disks []string) (found captu
 		if before.File == "" {
 			continue // systemd hides /tmp from the daemon
 		}
+		if image.role == copyImage {
+			if !before.Watched() && now.File == before.File {
+				before = now
+			}
+			seen[key] = before
+			continue
+		}
 		if what := now.Interference(before, d.pid); what != "" {
 			found.Certain = "image " + image.path + " " + what + " while the VM ran"
 		}
@@ -73,7 +91,7 @@ func (m *Machine) Interference(ctx context.Context, disks []string) (found captu
 			now = before
 		}
 		// libvirt opens a backing file for writing whenever it starts any VM on it.
-		closed := image.top && m.watched[key].top && now.ClosedSince(before)
+		closed := image.role == topImage && m.watched[key].role == topImage && now.ClosedSince(before)
 		seen[key], found.Possible = now, found.Possible || closed || now.ChangedUnwatched(before)
 	}
 	if found != (capture.Interference{}) { // other programs may have a file once QEMU has closed it
