@@ -83,7 +83,7 @@ func (sp *stopper) stopAtCut(ctx context.Context, o *ship.JobOrder) (*ship.JobRe
 	err = sp.capture.pointWithRetries(ctx, cutSteps{journaled: func(cut capture.Cut) error {
 		gone, err := sp.tenant().Leave(o.ID)
 		if err == nil && !gone {
-			err = obstacle("the VM was started again")
+			err = obstacle("the VM was started again, or its last snapshot took too long")
 		}
 		if err == nil {
 			err = sp.stopClients(stopped{Job: o.ID, Epoch: sp.authority.Role().Epoch, Limit: o.Limit})

@@ -207,10 +207,16 @@ func (ro *roster) checkReverse(disks []redoubt.Disk) error {
 		if _, taken := id.disk(d.Name); taken {
 			steps = append(steps, fmt.Sprintf("this host uses that name for a different disk, which was not part of the failover; remove that disk first: redoubt disk remove %s %s", ro.cfg.Name, d.Name))
 		}
-		steps = append(steps, fmt.Sprintf("add disk %s to the configuration, with an image of %d bytes", d.Name, d.Size))
+		step := "add disk %s to the configuration, with an image of %d bytes"
+		if ro.captured() {
+			step = "give the VM a writable disk %[1]s of %[2]d bytes, and run redoubt vm protect with --overwrite %[1]s"
+		}
+		steps = append(steps, fmt.Sprintf(step, d.Name, d.Size))
+	}
+	if !ro.captured() {
+		steps = append(steps, "then restart redoubtd. If the group was created by a command and not in the configuration file, use redoubt disk add instead")
 	}
 	return &redoubt.Error{Op: "start reverse replication of group", Object: string(ro.cfg.Name),
-		Err: obstacle("the failover's recovery point has %s, which this host does not have", strings.Join(names, " and ")),
-		Hint: fmt.Sprintf("on %s: %s; then restart redoubtd. If the group was created by a command and not in the configuration file, use redoubt disk add instead. The content of an added image will be overwritten",
-			ro.host.Name, strings.Join(steps, "; "))}
+		Err:  obstacle("the failover's recovery point has %s, which this host does not have", strings.Join(names, " and ")),
+		Hint: fmt.Sprintf("on %s: %s. The content of an added image will be overwritten", ro.host.Name, strings.Join(steps, "; "))}
 }

@@ -174,3 +174,30 @@ func TestCaptureReportsMisplacedDisks(t *testing.T) {
 	b.at.Virsh("attach-disk", vmName, b.at.NewDisk("vdc", "raw", 1<<20).Path, "vdc", "--config")
 	b.awaitHealthWith("not attached to the running VM")
 }
+
+func TestCaptureFailsBackARemovedDisk(t *testing.T) {
+	b := newCaptureBed(t, 1, virt.Options{})
+	b.defineSmall(false)
+	b.on(b.at, "vm", "protect", vmName, "--capture", "snapshot", "--interval", "1s")
+	b.awaitLatestWith("vda")
+	b.on(b.at, "bookmark", vmName, "both")
+	b.on(b.at, "vm", "protect", vmName, "--exclude", "vda")
+	b.settlesWith("vdb")
+	b.refusesWith(b.at, "has not failed over", "vm", "protect", vmName, "--overwrite", "vda")
+	b.at.Run("qemu-io", "-c", "write -P 9 0 64k", b.images[0].Path)
+	b.on(b.node, "failover", "unplanned", vmName, "--no-machine", "--at", "bookmark:both")
+	b.on(b.node, "failover", "commit", vmName)
+	b.startsNowhere()
+	b.refusesWith(b.node, "--overwrite vda", "reverse", vmName, "--wait")
+	b.refusesWith(b.at, "no writable disk vdx", "vm", "protect", vmName, "--overwrite", "vdx")
+	b.on(b.at, "vm", "protect", vmName, "--overwrite", "vda")
+	b.at.Until("reverse replication", func() error {
+		_, err := b.try(b.node, "reverse", vmName, "--wait") // it reports the last refusal until the site has tried again
+		return err
+	})
+	b.on(b.node, "failback", vmName)
+	b.settlesWith("vda", "vdb")
+	if !bytes.Equal(b.readImage(b.images[0]), bytes.Repeat([]byte{7}, 1<<20)) {
+		t.Error("the disk does not have the content of the recovery point")
+	}
+}

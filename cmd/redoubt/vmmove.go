@@ -49,7 +49,7 @@ moves the disks, and continues after Ctrl-C or a restart. The command does not w
 				return a.protectRemotely(c, host, args[0], f, noWait)
 			}
 			return a.moveMachine(c, args[0], f, func(h *move.Host, ctx context.Context, name string, o move.Options) error {
-				if err := h.Protect(ctx, name, o); err != nil || noWait || o.DryRun {
+				if err := h.Protect(ctx, name, o); err != nil || noWait || o.DryRun || len(o.Overwrite) > 0 {
 					return err
 				}
 				if err := h.AwaitPoint(ctx, name); err != nil {
@@ -71,6 +71,10 @@ moves the disks, and continues after Ctrl-C or a restart. The command does not w
 	c.Flags().StringVar(&host, "host", "", "ask the daemon of this `HOST` to protect its VM")
 	c.Flags().BoolVar(&noWait, "no-wait", false, "return when the disks are moved, without waiting for a recovery point; with --host, when the move has started")
 	c.Flags().BoolVar(&f.AcceptDisks, "accept-disks", false, "continue with disks that an interrupted blockcommit may have left partly merged")
+	c.Flags().StringSliceVar(&f.Overwrite, "overwrite", nil, "with snapshot capture, add the `DISKS` that redoubt reverse reports as missing, and let it overwrite them")
+	for _, other := range []string{"cancel", "capture", "exclude", "group", "host", "interval", "label", "limit", "set", "to", "volume-group"} {
+		c.MarkFlagsMutuallyExclusive("overwrite", other)
+	}
 	return c
 }
 

@@ -141,7 +141,7 @@ var tiers = []*group{
 				TestPlannedFailoverCalledOff TestPolicyReachesAllGroups TestPowerCut TestPowerCutIsSeen
 				TestProductionLostBeforeTheCommit TestProductionMissedAtAnotherNode TestProductionOlderThanStored
 				TestProductionOlderThanTheOldPrimary TestProductionsNodeIsDead TestReconnectAfterKill
-				TestRestoredHostIsNotTakenForEqual TestResumeRightAfterPause
+				TestRestoredHostIsNotTakenForEqual
 				TestRelayBesideASourceWithADamagedSpool TestRelayBytesOfClones TestRelayCarriesChangesOfAGroup
 				TestRelayCarriesFailovers TestRelayFaults TestRelayFullAndOnFull TestRelayIsBypassed
 				TestRelayLeavesOutOverwrittenBlocks TestRelayLosesItsGateway TestRelayOutlivesItsHost
@@ -194,7 +194,7 @@ var tiers = []*group{
 		tier: platform,
 		tests: map[string]string{"systest": `TestCaptureCommands TestCaptureFencesWithoutItsJournal TestCaptureFollowsARenamedDisk TestCaptureFollowsTheVM
 			TestCaptureFollowsAnExtentFile TestCaptureNoticesInterference TestCaptureReportsAPendingChangeOfImage
-			TestCaptureNoticesDivertedDisks TestCaptureNoticesWritesDuringReverse
+			TestCaptureFailsBackARemovedDisk TestCaptureNoticesADamagedCopy TestCaptureNoticesDivertedDisks TestCaptureNoticesWritesDuringReverse
 			TestCaptureReportsMisplacedDisks TestCaptureSparesAnExcludedImage TestCaptureSparesTheGuest`},
 		code: []string{
 			"source/capture", "internal/vm/hostcluster/", "internal/capture/", "internal/nbdclient/", "internal/vm/snapshot/",

@@ -73,6 +73,9 @@ func (m *mover) runCaptured(ctx context.Context, d *libvirt.Domain, way directio
 		return true, m.refuse(way, redoubt.ErrState, "run the command on "+other.Host+"; if the VM has just moved here, try again when its group has followed", "host %s protects the VM, in group %s", other.Host, other.Group)
 	}
 	own := capturing(c, d)
+	if len(m.options.Overwrite) > 0 {
+		return true, m.addForReverse(ctx, d, own)
+	}
 	if way == release && own == nil {
 		return false, nil
 	}

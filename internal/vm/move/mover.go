@@ -30,6 +30,9 @@ type Options struct {
 	AcceptDisks      bool   // go on with disks that may be half merged
 	ForgetOriginals  bool   // Host.ForgetOriginals follows, so the machine may be on one of them
 
+	// Overwrite names disks that a failed-over VM with snapshot capture gets back from the secondary site.
+	Overwrite []string
+
 	// MoveFlag names a flag that was given and applies only if disks are moved, if there is one.
 	MoveFlag string
 
