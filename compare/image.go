@@ -43,6 +43,9 @@ func (p *serverConn) open(a Ask) ([]byte, error) {
 		return nil, err
 	}
 	p.group = a.Group
+	if p.first == nil {
+		p.first = im
+	}
 	p.slot[a.Slot] = &opened{image: im, scanner: scanImage(im, a.Stored), readable: isReadable(im)}
 	answer := Opened{At: im.Position(), Disks: im.Disks(), Revision: revision}
 	if point, ok := im.(identifier); ok && a.Identify {

@@ -29,6 +29,9 @@ type Image interface {
 	Close() error
 }
 
+// provable is an Image that wants to know when a comparison that began with it finds no difference.
+type provable interface{ FoundEqual() error }
+
 // Store is where a Server finds images. Its methods may be called concurrently.
 type Store interface {
 	// OpenImage checks that peer may see the group's disks, and opens them.
@@ -108,6 +111,8 @@ type serverConn struct {
 	slot  [slots]*opened
 
 	toSave []DiskExtent // of a Save that takes several requests
+
+	first Image // that was opened; it may be closed by now
 }
 
 func (p *serverConn) close() {
@@ -195,6 +200,9 @@ func (p *serverConn) answer(typ uint8, b []byte) (uint8, []byte, error) {
 		return frameDetailed, b, err
 	case frameReport:
 		r, err := wire.DecodeJSON[Record](b)
+		if image, ok := p.first.(provable); ok && err == nil && r.Compared && r.Differing == 0 {
+			err = image.FoundEqual()
+		}
 		if err == nil {
 			err = p.store.Note(p.ctx, p.peer, p.group, r)
 		}

@@ -34,3 +34,22 @@ func TestImageReplacedBeforeReopening(t *testing.T) {
 		b.must(b.group.machine.endApplying())
 	})
 }
+
+func TestProofEndsOnlyEarlierDoubts(t *testing.T) {
+	withCaptureBed(t, &cutSite{}, func(b *captureBed) {
+		b.vm.Stop()
+		b.must(b.group.machine.beginApplying())
+		for _, changedAgain := range []bool{true, false} {
+			b.must(b.group.machine.doubtStorage("changed", "vda"))
+			proven := b.group.verify.beginProof()
+			if changedAgain {
+				b.must(b.group.machine.doubtStorage("changed again", "vda"))
+			}
+			b.must(proven())
+			if got := b.group.DiskInDoubt("vda"); got != changedAgain {
+				b.Errorf("changed during the proof: %v; in doubt: %v", changedAgain, got)
+			}
+		}
+		b.must(b.group.machine.endApplying())
+	})
+}

@@ -40,6 +40,28 @@ func (s *verifyState) updateDoubts(p *pass, disks []redoubt.Disk, r *compare.Rec
 	}
 }
 
+// beginProof returns a function that ends the present doubts about a captured VM's disks, unless new
+// ones arise first. A failback does not wait for this host's own pass, and its first cut would turn
+// the doubts into the warning.
+func (v *verifier) beginProof() (proven func() error) {
+	covered := slices.DeleteFunc(diskIDs(v.comparedDisks()), func(id redoubt.DiskID) bool { return !v.doubts(id) })
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	trusted := v.state.Trusted
+	return func() error {
+		if !v.captured() || len(covered) == 0 {
+			return nil
+		}
+		return v.change(func(s *verifyState) {
+			for _, id := range covered {
+				if s.Trusted == trusted {
+					s.Doubted = without(s.Doubted, id)
+				}
+			}
+		})
+	}
+}
+
 // copiesAgain reports whether a copy that is read now must be one that the secondary has lost, as
 // after its restore. The epoch's own copy has been verified, and no catch-up is pending.
 func (v *verifier) copiesAgain() bool {

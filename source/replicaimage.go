@@ -52,7 +52,7 @@ func (f followers) OpenImage(ctx context.Context, peer pki.Identity, a compare.A
 	if err := g.disks.Err(); err != nil {
 		return nil, err
 	}
-	return liveImage{g, at}, nil
+	return liveImage{g, at, g.verify.beginProof()}, nil
 }
 
 // imagesInPlace returns an error while an image has a problem that no comparison would show.
@@ -75,9 +75,13 @@ func (f followers) Note(_ context.Context, _ pki.Identity, id redoubt.GroupID, _
 
 // liveImage is the disks as they are when they are read: at the position at, or later.
 type liveImage struct {
-	g  *Group
-	at redoubt.Position
+	g      *Group
+	at     redoubt.Position
+	proven func() error
 }
+
+// FoundEqual is called if production has found no difference.
+func (i liveImage) FoundEqual() error { return i.proven() }
 
 func (i liveImage) Position() redoubt.Position { return i.at }
 func (i liveImage) Disks() []redoubt.Disk      { return i.g.authority.identity().Disks }
