@@ -105,6 +105,12 @@ func (k *Reconciler) checkDisks(d *libvirt.Domain) error {
 	case !k.uses(d.Config):
 		return trouble(d.Name, back, "the VM would next start on disks other than those of group %s", k.id)
 	}
+	for _, disk := range slices.Concat(d.Live.Devices.Disks, d.Config.Devices.Disks) {
+		if _, ours := k.nameOf(disk); ours && !libvirt.IsPlain(disk) {
+			return trouble(d.Name, "undo that change with virsh edit, or copy the disk to an ordinary image with virsh blockcopy and protect that",
+				"disk %s has a slice, encryption or a format other than raw, so the guest would see other data after a failover", disk.Target.Dev)
+		}
+	}
 	for _, disk := range slices.Concat(k.disks(d.Live), k.disks(d.Config)) {
 		if disk.Missed {
 			return trouble(d.Name, k.protectHint(d, disk.Target), "disk %s is not protected", disk.Target)

@@ -74,6 +74,12 @@ func ExportOf(s *libvirtxml.DomainDiskSource, socket string) (export string, ok 
 	return s.Network.Name, true
 }
 
+// IsPlain reports whether the guest sees exactly the bytes of the disk's source.
+func IsPlain(k libvirtxml.DomainDisk) bool {
+	raw := k.Driver == nil || cmp.Or(k.Driver.Type, "raw") == "raw"
+	return raw && k.Source.Slices == nil && !Encrypted(k)
+}
+
 // KeepConnected makes a domain's disks on socket, and copies under way to it, outlive a restart
 // of their server. A disk whose XML does not say so, as always before libvirt 9.2, gets a second
 // connection that waits, and leaves libvirt's idle. Call it after each start and before a pivot;
@@ -135,7 +141,8 @@ func impatientSources(d *libvirtxml.Domain, socket string) (out []libvirtxml.Dom
 				continue
 			}
 			connected = true
-			if !waitsLongEnough(s, disk.Driver) {
+			// A new connection would lose a slice, and can crash QEMU below another format.
+			if !waitsLongEnough(s, disk.Driver) && (s != disk.Source || IsPlain(disk)) {
 				out = append(out, libvirtxml.DomainDisk{Source: s, Driver: disk.Driver})
 			}
 		}
