@@ -124,3 +124,24 @@ func TestCaptureNoticesADamagedCopy(t *testing.T) {
 	b.administer("blockjob", "vda", "--pivot")
 	b.awaitHealthWith("was written to by process")
 }
+
+func TestCaptureWatchesWithoutLibvirt(t *testing.T) {
+	b := newCaptureBed(t, 1, virt.Options{})
+	b.defineSmall(false)
+	b.at.Virsh("start", vmName, "--paused")
+	b.on(b.at, "vm", "protect", vmName, "--capture", "snapshot", "--interval", "1h")
+	b.on(b.at, "bookmark", vmName, "before")
+	b.at.KillLibvirtd()
+	defer b.at.StartLibvirtd()
+	b.at.Run("dd", "if=/dev/urandom", "of="+b.images[1].Path, "bs=4k", "count=1", "conv=notrunc,fsync")
+	b.awaitHealthWith("was written to by process")
+}
+
+func TestCaptureNoticesAnEarlierReplacement(t *testing.T) {
+	b := newCaptureBed(t, 1, virt.Options{})
+	b.defineSmall(false)
+	b.at.Virsh("start", vmName, "--paused")
+	b.must(os.Rename(b.at.NewDisk("other", "raw", 1<<20).Path, b.images[1].Path))
+	b.on(b.at, "vm", "protect", vmName, "--capture", "snapshot", "--no-wait")
+	b.awaitHealthWith(b.images[1].Path + " is not the file")
+}

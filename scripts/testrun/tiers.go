@@ -179,7 +179,7 @@ var tiers = []*group{
 			"systest": `TestHomeCarriesAGuestThroughCrashes TestHomeFollowsProduction TestHomeTellsWhatAFailoverWouldMiss TestPointsOfAnExternalSnapshotAreMarked
 				TestImageHasOneWriter TestMoveKeepsTheLastImage TestMoveNoticesDamagedImages TestMoveNoticesWritesDuringTheCopy TestMoveRefusesOutdatedOriginals
 				TestLifeOfAMachine TestMachineAtRunners TestMove TestMoveKeepsWhatUsersRelyOn TestMoveSurvivesKills
-				TestReconnectReturnsAfterLibvirtUpgrade
+				TestReconnectReturnsAfterLibvirtUpgrade TestSlicedExportIsReported
 				TestChecksBeforeAMachineLeaves TestCorpusSample TestProofOfBoot`,
 		},
 		code: []string{
@@ -194,8 +194,9 @@ var tiers = []*group{
 		tier: platform,
 		tests: map[string]string{"systest": `TestCaptureCommands TestCaptureFencesWithoutItsJournal TestCaptureFollowsARenamedDisk TestCaptureFollowsTheVM
 			TestCaptureFollowsAnExtentFile TestCaptureNoticesInterference TestCaptureReportsAPendingChangeOfImage
-			TestCaptureFailsBackARemovedDisk TestCaptureNoticesADamagedCopy TestCaptureNoticesDivertedDisks TestCaptureNoticesWritesDuringReverse
-			TestCaptureReportsMisplacedDisks TestCaptureSparesAnExcludedImage TestCaptureSparesTheGuest`},
+			TestCaptureFailsBackARemovedDisk TestCaptureNoticesAnEarlierReplacement
+			TestCaptureNoticesADamagedCopy TestCaptureNoticesDivertedDisks TestCaptureNoticesWritesDuringReverse
+			TestCaptureWatchesWithoutLibvirt TestCaptureReportsMisplacedDisks TestCaptureSparesAnExcludedImage TestCaptureSparesTheGuest`},
 		code: []string{
 			"source/capture", "internal/vm/hostcluster/", "internal/capture/", "internal/nbdclient/", "internal/vm/snapshot/",
 			"internal/vm/storage/", "internal/daemon/groups/follow", "systest/capture",

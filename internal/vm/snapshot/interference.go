@@ -12,10 +12,13 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/jsonfile"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/capture"
+	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 	"github.com/redoubt-dr/redoubt/internal/vm/storage"
 )
 
 var sightingsFormat = jsonfile.Format{Name: "redoubt-sightings", Version: 1}
+
+const replacedAdvice = ", so its next start may lack the later writes; before you stop the VM, move the image back or save the disk with virsh blockcopy"
 
 // openImage is a local file or device that holds data of a running domain.
 type openImage struct {
@@ -51,11 +54,24 @@ func (d *domain) images() map[string]openImage {
 	return images
 }
 
+// inspectOrRecall is inspect, but while libvirt does not answer, it returns the last domain whose
+// images were checked, for as long as that QEMU runs.
+func (m *Machine) inspectOrRecall(ctx context.Context, disks []string) (*domain, error) {
+	d, err := m.inspect(ctx, disks)
+	if err = asBusy(err); err == nil || errors.Is(err, capture.ErrBusy) {
+		return d, err
+	}
+	if last := m.watched; last.pid != 0 && libvirt.ProcessID(last.name, m.o.UUID.String()) == last.pid {
+		return &last, nil
+	}
+	return nil, err
+}
+
 // Interference implements capture.Watcher.
 func (m *Machine) Interference(ctx context.Context, disks []string) (found capture.Interference, err error) {
-	d, err := m.inspect(ctx, disks)
+	d, err := m.inspectOrRecall(ctx, disks)
 	if err != nil {
-		return found, asBusy(err)
+		return found, err
 	}
 	if m.sightings == nil {
 		err := sightingsFormat.Read(vfs.OS, m.sightingsPath(), &m.sightings)
@@ -63,7 +79,7 @@ func (m *Machine) Interference(ctx context.Context, disks []string) (found captu
 	}
 	found.Certain, err = m.divertedDisk(ctx, d)
 	err = asBusy(err)
-	images, seen := d.images(), map[string]storage.Sighting{}
+	images, watched, seen := d.images(), m.watched.images(), map[string]storage.Sighting{}
 	for key, image := range images {
 		before, known := m.sightings[key]
 		now, unwatched := storage.Observe(image.path)
@@ -86,24 +102,33 @@ func (m *Machine) Interference(ctx context.Context, disks []string) (found captu
 		if what := now.Interference(before, d.pid); what != "" {
 			found.Certain = "image " + image.path + " " + what + " while the VM ran"
 		}
+		isNew := !known || watched[key].role == copyImage
 		if now.File != before.File {
-			found.Certain += ", so its next start may lack the later writes; before you stop the VM, move the image back or save the disk with virsh blockcopy"
-			now = before
+			found.Certain, now = found.Certain+replacedAdvice, before
+		} else if isNew && storage.Unopened(image.path) && m.holdsLocks(ctx) {
+			found.Certain = "image " + image.path + " is not the file that the running VM has open" + replacedAdvice
 		}
 		// libvirt opens a backing file for writing whenever it starts any VM on it.
-		closed := image.role == topImage && m.watched[key].role == topImage && now.ClosedSince(before)
+		closed := image.role == topImage && watched[key].role == topImage && now.ClosedSince(before)
 		seen[key], found.Possible = now, found.Possible || closed || now.ChangedUnwatched(before)
 	}
 	if found != (capture.Interference{}) { // other programs may have a file once QEMU has closed it
-		if after, err := m.inspect(ctx, disks); err != nil || !maps.Equal(images, after.images()) {
+		if after, err := m.inspectOrRecall(ctx, disks); err != nil || !maps.Equal(images, after.images()) {
 			return capture.Interference{}, errDisksChanged
 		}
 	}
 	if !maps.Equal(seen, m.sightings) {
 		err = errors.Join(err, os.MkdirAll(filepath.Dir(m.sightingsPath()), 0o700), sightingsFormat.Write(vfs.OS, m.sightingsPath(), seen))
 	}
-	m.sightings, m.watched = seen, images
+	m.sightings, m.watched = seen, *d
 	return found, err
+}
+
+// holdsLocks reports whether QEMU is known to lock its images. It need not while it is paused after a migration.
+func (m *Machine) holdsLocks(ctx context.Context) bool {
+	var answer struct{ Status string }
+	err := m.o.Libvirt.Session(ctx, "inspect VM", m.o.UUID, func(s *libvirt.Session) error { return s.QMP("query-status", nil, &answer) })
+	return err == nil && (answer.Status == "running" || answer.Status == "prelaunch")
 }
 
 // sightingsPath is in the run directory, which like QEMU outlasts the daemon but not a reboot.

@@ -49,9 +49,9 @@ type Machine struct {
 	backups backupWatch
 	freeze  atomic.Pointer[record] // nil unless the guest is meant to be frozen
 
-	// As of the last call of Interference, by the keys of domain.images.
-	watched   map[string]openImage
-	sightings map[string]storage.Sighting
+	// As of the last call of Interference.
+	watched   domain
+	sightings map[string]storage.Sighting // by the keys of domain.images
 }
 
 var _ capture.Machine = (*Machine)(nil)

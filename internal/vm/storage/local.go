@@ -38,6 +38,29 @@ func checkUnlocked(path string) error {
 	return nil
 }
 
+// Unopened reports whether it is certain that no QEMU uses the file at path. QEMU locks each of its images.
+func Unopened(path string) bool {
+	if st, err := os.Stat(path); err != nil || !st.Mode().IsRegular() { // QEMU has its own device nodes
+		return false
+	}
+	var files [2]*os.File
+	for i := range files {
+		f, err := os.Open(path)
+		if err != nil {
+			return false
+		}
+		defer f.Close()
+		files[i] = f
+	}
+	const lockBytes = 300 // QEMU's are below
+	unlocked := func(length int64) bool {
+		lock := unix.Flock_t{Type: unix.F_WRLCK, Len: length}
+		return unix.FcntlFlock(files[0].Fd(), unix.F_OFD_GETLK, &lock) == nil && lock.Type == unix.F_UNLCK
+	}
+	probe := unix.Flock_t{Type: unix.F_RDLCK, Start: lockBytes, Len: 1} // shows whether the file system reports locks
+	return unlocked(lockBytes) && unix.FcntlFlock(files[1].Fd(), unix.F_OFD_SETLK, &probe) == nil && !unlocked(lockBytes+1)
+}
+
 // excludeWriters keeps QEMU's programs from opening f for writing until f is closed. qemu-nbd does
 // not do that for a raw image.
 func excludeWriters(f *os.File) error {
