@@ -15,9 +15,18 @@ import (
 
 func (s *verifyState) doubtDisk(id redoubt.DiskID) { s.Doubted = append(without(s.Doubted, id), id) }
 
+// offeredDisks returns the disks that this host brings to a comparison. A replica offers all, because
+// the failover may have come before it heard that a new disk had joined the recovery points.
+func (v *verifier) offeredDisks() []redoubt.Disk {
+	if v.authority.Role().Mode == ModeReplica {
+		return v.authority.identity().Disks
+	}
+	return v.authority.identity().members()
+}
+
 // comparedDisks returns the disks that a pass covers.
 func (v *verifier) comparedDisks() []redoubt.Disk {
-	disks := v.authority.identity().members()
+	disks := v.offeredDisks()
 	if v.authority.Role().Mode == ModeWriter {
 		return disks
 	}
