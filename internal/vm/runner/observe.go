@@ -73,6 +73,8 @@ func (m *machine) checkDisk(disk libvirtxml.DomainDisk, scope string) (what, hin
 	name := shell.Quote(m.Domain)
 	which := name + " " + disk.Target.Dev
 	switch {
+	case exported && !libvirt.IsPlain(disk):
+		return "has a slice, encryption or a format that the host's VM lacks", "undo that change with virsh edit " + name
 	case disk.ReadOnly != nil, isEmpty(disk.Source), exported && disk.Mirror == nil:
 		return "", ""
 	case exported:
