@@ -142,7 +142,13 @@ func TestCaptureSparesAnExcludedImage(t *testing.T) {
 	b.at.Define(virt.Domain{Name: "other", Disks: b.images[:1]})
 	b.at.DefineXML(definition)
 	refused("VM other also uses")
+	clone := virt.Disk{Path: b.images[0].Path + ".clone", Format: "qcow2"}
+	b.at.Run("ln", "-s", b.images[0].Path, clone.Path+".base")
+	b.at.Run("qemu-img", "create", "-f", "qcow2", "-F", "qcow2", "-b", clone.Path+".base", clone.Path)
+	b.at.Define(virt.Domain{Name: "linked", Disks: []virt.Disk{clone}})
 	b.at.Virsh("undefine", "other")
+	refused("VM linked also uses")
+	b.at.Virsh("undefine", "linked")
 	b.on(b.node, "reverse", vmName, "--wait")
 	if !bytes.Equal(b.readImage(b.images[1]), make([]byte, 1<<20)) {
 		t.Error("the excluded image was overwritten")

@@ -7,6 +7,7 @@ import (
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+	"github.com/redoubt-dr/redoubt/internal/vm/storage"
 )
 
 // checkOverwritable keeps reverse replication from an image that has a protected disk's target but
@@ -18,6 +19,7 @@ func (k *Reconciler) checkOverwritable(ctx context.Context, targets []string) er
 		return err
 	}
 	all, err := k.libvirt.InspectAll(ctx)
+	files := storage.NewHost(k.libvirt, k.host.Config.RunDir)
 	for _, disk := range d.Config.Devices.Disks {
 		target, image := disk.Target.Dev, libvirt.Address(disk.Source)
 		if !slices.Contains(targets, target) {
@@ -27,19 +29,16 @@ func (k *Reconciler) checkOverwritable(ctx context.Context, targets []string) er
 			return trouble(d.Name, "give the disks their previous targets with virsh edit",
 				"disk %s is now %s, which was excluded from the protection and would be overwritten", target, image)
 		}
+		path, _ := k.libvirt.PathOf(ctx, disk.Source) // opening the disk reports the error
+		usesImage := func(o libvirtxml.DomainDisk) bool {
+			return writable(o) && (hasLayer(o, image) || files.Uses(ctx, o, path))
+		}
 		for _, other := range all {
-			if other.Config.UUID != d.Config.UUID && dependsOn(other.Config, image) {
+			if other.Config.UUID != d.Config.UUID && slices.ContainsFunc(other.Config.Devices.Disks, usesImage) {
 				return trouble(d.Name, "give each VM its own image with virsh edit, or undefine the other VM",
 					"disk %s is %s, which VM %s also uses, and would be overwritten", target, image, other.Name)
 			}
 		}
 	}
 	return err
-}
-
-// dependsOn reports whether an image is a layer of one of a domain's writable disks.
-func dependsOn(d *libvirtxml.Domain, image string) bool {
-	return slices.ContainsFunc(d.Devices.Disks, func(disk libvirtxml.DomainDisk) bool {
-		return writable(disk) && hasLayer(disk, image)
-	})
 }

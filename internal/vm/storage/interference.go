@@ -15,8 +15,7 @@ type watchedFile struct {
 // watchFiles observes the files of a disk that the process writer has just opened. Files that cannot
 // be listed or watched must not prevent a failback, whose proof reads them anyway.
 func (h *Host) watchFiles(ctx context.Context, top *layer, writer int) (files []watchedFile) {
-	var paths []string
-	_, _ = h.stampLayers(ctx, top, func(path string) { paths = append(paths, path) })
+	paths := h.localFiles(ctx, top)
 	written := append(h.headers[top.path].Paths(), top.path)
 	for _, path := range paths {
 		f := watchedFile{path: path, writer: NoWriter}
