@@ -207,3 +207,15 @@ func TestCaptureFailsBackARemovedDisk(t *testing.T) {
 		t.Error("the disk does not have the content of the recovery point")
 	}
 }
+
+// Listing QEMU's nodes at the end of a block pull can crash it, so snapshots wait for the whole job.
+func TestCaptureWaitsForABlockPull(t *testing.T) {
+	b := newCaptureBed(t, 1, virt.Options{})
+	b.defineSmall(false)
+	b.at.Virsh("start", vmName, "--paused")
+	b.on(b.at, "vm", "protect", vmName, "--capture", "snapshot", "--interval", "1h")
+	b.administer("blockpull", "vda", "--bandwidth", "1", "--bytes")
+	b.refusesWith(b.at, "blockpull is running", "bookmark", vmName, "during")
+	b.administer("blockjob", "vda", "--abort")
+	b.on(b.at, "bookmark", vmName, "after")
+}

@@ -194,7 +194,7 @@ var tiers = []*group{
 		tier: platform,
 		tests: map[string]string{"systest": `TestCaptureCommands TestCaptureFencesWithoutItsJournal TestCaptureFollowsARenamedDisk TestCaptureFollowsTheVM
 			TestCaptureFollowsAnExtentFile TestCaptureNoticesInterference TestCaptureReportsAPendingChangeOfImage
-			TestCaptureFailsBackARemovedDisk TestCaptureNoticesAnEarlierReplacement
+			TestCaptureFailsBackARemovedDisk TestCaptureNoticesAnEarlierReplacement TestCaptureWaitsForABlockPull
 			TestCaptureNoticesADamagedCopy TestCaptureNoticesDivertedDisks TestCaptureNoticesWritesDuringReverse
 			TestCaptureWatchesWithoutLibvirt TestCaptureReportsMisplacedDisks TestCaptureSparesAnExcludedImage TestCaptureSparesTheGuest`},
 		code: []string{

@@ -41,7 +41,20 @@ type bitmap struct {
 	Recording, Inconsistent bool
 }
 
+var errPulling = busy("virsh blockpull is running")
+
+// queryGraph returns errPulling during a block pull. QEMU 7.2 crashes if its nodes are
+// listed while such a job ends.
 func queryGraph(s *libvirt.Session) (g graph, err error) {
+	var jobs []struct{ Type string }
+	if err := s.QMP("query-jobs", nil, &jobs); err != nil {
+		return nil, err
+	}
+	for _, job := range jobs {
+		if job.Type == "stream" {
+			return nil, errPulling
+		}
+	}
 	err = s.QMP("query-named-block-nodes", object{"flat": true}, &g)
 	return g, err
 }

@@ -54,11 +54,11 @@ func (d *domain) images() map[string]openImage {
 	return images
 }
 
-// inspectOrRecall is inspect, but while libvirt does not answer, it returns the last domain whose
-// images were checked, for as long as that QEMU runs.
+// inspectOrRecall is inspect, but while libvirt does not answer or a block pull runs, it returns the last
+// domain whose images were checked, for as long as that QEMU runs.
 func (m *Machine) inspectOrRecall(ctx context.Context, disks []string) (*domain, error) {
 	d, err := m.inspect(ctx, disks)
-	if err = asBusy(err); err == nil || errors.Is(err, capture.ErrBusy) {
+	if err = asBusy(err); err == nil || errors.Is(err, capture.ErrBusy) && !errors.Is(err, errPulling) {
 		return d, err
 	}
 	if last := m.watched; last.pid != 0 && libvirt.ProcessID(last.name, m.o.UUID.String()) == last.pid {
