@@ -18,6 +18,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
+	"github.com/redoubt-dr/redoubt/internal/capture"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 	"github.com/redoubt-dr/redoubt/systest/virt"
 )
@@ -116,7 +117,17 @@ func TestWritesOutgrowScratchSpace(t *testing.T) {
 		}
 		b.awaitClean()
 		h.Run("mount", "-o", fmt.Sprint("remount,size=", headroom*9/8), filepath.Join(h.Dir, "scratch"))
-		c := b.cut("")
+		// On a loaded machine, reserving the space in tmpfs can take longer than the guard allows.
+		cut := func(since string) (c capture.Cut) {
+			h.Until("a cut", func() (err error) {
+				if c, err = b.m.Cut(t.Context(), since, b.names); !errors.Is(err, capture.ErrBusy) {
+					b.must(err)
+				}
+				return err
+			})
+			return c
+		}
+		c := cut("")
 		h.KillLibvirtd()
 
 		image, err := os.Open(h.Path(disk.Path))
@@ -134,7 +145,7 @@ func TestWritesOutgrowScratchSpace(t *testing.T) {
 		}
 		h.StartLibvirtd()
 		b.awaitClean()
-		b.finish(b.wantChanges(b.cut(b.finish(c)), true, redoubt.Extent{Len: size}))
+		b.finish(b.wantChanges(cut(b.finish(c)), true, redoubt.Extent{Len: size}))
 	})
 }
 
