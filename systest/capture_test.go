@@ -215,7 +215,7 @@ func (b *captureBed) awaitDisk(name string, want bool) {
 }
 
 // refusedDuringACut lists the virsh commands that do not wait for an open cut, and so need a pause.
-var refusedDuringACut = []string{"blockcommit", "blockresize", "detach-disk", "snapshot-revert"}
+var refusedDuringACut = []string{"blockcommit", "blockcopy", "blockpull", "blockresize", "detach-disk", "snapshot-revert"}
 
 // administer runs a virsh command on the VM as the manual says.
 func (b *captureBed) administer(command string, args ...string) {
