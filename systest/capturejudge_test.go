@@ -180,11 +180,11 @@ func (b *captureBed) readDisk(r *adminv1.ReadPointRequest) (content []byte) {
 	return content
 }
 
-// readImage reads a disk that no VM is using.
+// readImage reads a disk that no guest writes to. The daemon, or a VM in its firmware, may have it open.
 func (b *captureBed) readImage(d virt.Disk) []byte {
 	b.Helper()
 	raw := filepath.Join(b.TempDir(), "raw")
-	b.hosts[0].Run("qemu-img", "convert", "-f", d.Format, d.Source(), raw)
+	b.hosts[0].Run("qemu-img", "convert", "--force-share", "-f", d.Format, d.Source(), raw)
 	content, err := os.ReadFile(raw)
 	b.must(err)
 	return content
