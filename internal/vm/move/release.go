@@ -47,6 +47,9 @@ func (m *mover) planRelease(ctx context.Context, d *libvirt.Domain) (*plan, erro
 		if k.Image.Size, err = m.virt.Capacity(ctx, m.name, k.Target); err != nil { // QEMU may not have seen it grow
 			return nil, err
 		}
+		if k.Image.Size < served.Size {
+			m.report.Warn(fmt.Sprintf("disk %s has grown since the VM started; the released image gets the old size, and the added range stays only in %s", k.Target, served.Path))
+		}
 	}
 	if err := m.vetVersions(ctx, d, p); err != nil {
 		return nil, err
