@@ -207,16 +207,3 @@ func TestCaptureFailsBackARemovedDisk(t *testing.T) {
 		t.Error("the disk does not have the content of the recovery point")
 	}
 }
-
-// Listing QEMU's nodes at the end of a block pull can crash it, so snapshots wait for the whole job.
-func TestCaptureWaitsForABlockPull(t *testing.T) {
-	b := newCaptureBed(t, 1, virt.Options{})
-	image := b.newImage("disk", "qcow2", bytes.Repeat([]byte{7}, 32<<20)) // a small one is pulled despite the limit
-	b.at.Define(virt.Domain{Name: vmName, Disks: []virt.Disk{image}})
-	b.at.Virsh("start", vmName, "--paused")
-	b.on(b.at, "vm", "protect", vmName, "--capture", "snapshot", "--interval", "1h")
-	b.administer("blockpull", "vda", "--bandwidth", "1", "--bytes")
-	b.refusesWith(b.at, "blockpull is running", "bookmark", vmName, "during")
-	b.administer("blockjob", "vda", "--abort")
-	b.on(b.at, "bookmark", vmName, "after")
-}

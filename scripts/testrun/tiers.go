@@ -172,10 +172,11 @@ var tiers = []*group{
 	{
 		tier: platform,
 		tests: map[string]string{
-			"internal/vm/move":     `TestVolumeGroup`,
-			"internal/vm/snapshot": `TestCutsAbandonedAtTheirStart TestCutsOfLocalDisks TestCutsOfRBD TestCutsGiveWay TestCutsLoseNoChannelEvent TestCutsWithAnIOThread TestCutsUnderLoad TestWritesOutgrowScratchSpace`,
-			"internal/vm/storage":  `TestSightings`,
-			"internal/vm/runner":   `TestEveryScreenshotIsWhole TestLacksAreNamedAndMendedByTheMapping TestLibvirtValidatesTheDomain`,
+			"internal/vm/move": `TestVolumeGroup`,
+			"internal/vm/snapshot": `TestCutsAbandonedAtTheirStart TestCutsOfLocalDisks TestCutsOfRBD TestCutsGiveWay TestCutsLoseNoChannelEvent TestCutsWithAnIOThread TestCutsUnderLoad TestWritesOutgrowScratchSpace
+				TestCutsBelowAFilter TestInspectionSparesBlockPulls`,
+			"internal/vm/storage": `TestSightings`,
+			"internal/vm/runner":  `TestEveryScreenshotIsWhole TestLacksAreNamedAndMendedByTheMapping TestLibvirtValidatesTheDomain`,
 			"systest": `TestHomeCarriesAGuestThroughCrashes TestHomeFollowsProduction TestHomeTellsWhatAFailoverWouldMiss TestPointsOfAnExternalSnapshotAreMarked
 				TestImageHasOneWriter TestMoveKeepsTheLastImage TestMoveNoticesDamagedImages TestMoveNoticesWritesDuringTheCopy TestMoveRefusesOutdatedOriginals
 				TestLifeOfAMachine TestMachineAtRunners TestMove TestMoveKeepsWhatUsersRelyOn TestMoveSurvivesKills
@@ -194,7 +195,7 @@ var tiers = []*group{
 		tier: platform,
 		tests: map[string]string{"systest": `TestCaptureCommands TestCaptureFencesWithoutItsJournal TestCaptureFollowsARenamedDisk TestCaptureFollowsTheVM
 			TestCaptureFollowsAnExtentFile TestCaptureNoticesInterference TestCaptureReportsAPendingChangeOfImage
-			TestCaptureFailsBackARemovedDisk TestCaptureNoticesAnEarlierReplacement TestCaptureWaitsForABlockPull
+			TestCaptureFailsBackARemovedDisk TestCaptureNoticesAnEarlierReplacement
 			TestCaptureNoticesADamagedCopy TestCaptureNoticesDivertedDisks TestCaptureNoticesWritesDuringReverse
 			TestCaptureWatchesWithoutLibvirt TestCaptureReportsMisplacedDisks TestCaptureSparesAnExcludedImage TestCaptureSparesTheGuest`},
 		code: []string{

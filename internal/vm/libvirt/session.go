@@ -2,6 +2,7 @@ package libvirt
 
 import (
 	"context"
+	"encoding/xml"
 	"slices"
 
 	golibvirt "github.com/digitalocean/go-libvirt"
@@ -113,6 +114,31 @@ func (s *Session) BeginBackup(socket string, scratch map[string]string) error {
 		return err
 	}
 	return s.l.DomainBackupBegin(s.d, text, nil, golibvirt.DomainBackupBeginReuseExternal)
+}
+
+// ScratchNodes returns the names of QEMU's nodes for the scratch files of the backup job, by path.
+// It returns none if there is no job.
+func (s *Session) ScratchNodes() (map[string]string, error) {
+	nodes := map[string]string{}
+	text, err := s.l.DomainBackupGetXMLDesc(s.d, 0)
+	if hasCode(err, golibvirt.ErrNoDomainBackup) {
+		return nodes, nil
+	} else if err != nil {
+		return nil, err
+	}
+	var job struct { // libvirtxml lacks the index
+		Disks []struct {
+			Index   uint `xml:"index,attr"`
+			Scratch struct {
+				File string `xml:"file,attr"`
+			} `xml:"scratch"`
+		} `xml:"disks>disk"`
+	}
+	err = xml.Unmarshal([]byte(text), &job)
+	for _, k := range job.Disks {
+		nodes[k.Scratch.File] = formatNode(&libvirtxml.DomainDiskSource{Index: k.Index})
+	}
+	return nodes, err
 }
 
 // Backup reports whether the domain has a backup job, and returns the job's Unix socket if it has one.

@@ -115,7 +115,11 @@ func (b *bed) write(e redoubt.Extent, fill byte) {
 
 func (b *bed) cut(since string) capture.Cut {
 	b.Helper()
-	c, err := b.m.Cut(b.Context(), since, append([]string{"absent"}, b.names...))
+	names := append([]string{"absent"}, b.names...)
+	c, err := b.m.Cut(b.Context(), since, names)
+	for try := 0; try < 5 && errors.Is(err, errGivenUp); try++ { // a loaded machine can be too slow for the guard
+		c, err = b.m.Cut(b.Context(), since, names)
+	}
 	b.must(err)
 	if c.Disk("absent") != nil {
 		b.Fatal("the cut has a disk that the VM lacks")

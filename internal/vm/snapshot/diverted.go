@@ -36,12 +36,6 @@ func (m *Machine) divertedDisk(ctx context.Context, d *domain) (string, error) {
 	return "", nil
 }
 
-// blockDevice is a disk of the guest in the answer to query-block.
-type blockDevice struct {
-	Path     string `json:"qdev"`
-	Inserted *node  `json:"inserted"`
-}
-
 // foreignDevices returns the devices whose image libvirt has not opened.
 func (m *Machine) foreignDevices(ctx context.Context, d *domain) (devices []blockDevice, err error) {
 	if !slices.ContainsFunc(d.nodes, isForeignImage) {

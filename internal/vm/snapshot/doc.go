@@ -8,8 +8,8 @@
 //
 //  1. It writes and locks a record of the cut in RunDir/cuts, and makes sure that the guard runs.
 //  2. It creates a scratch file for each disk, and reserves space for it.
-//  3. It adds a bitmap, named after the cut, to the top node of each disk, and removes all its
-//     other bitmaps except those of the previous cut.
+//  3. It adds a bitmap, named after the cut, to the top node of each disk, and removes its other
+//     bitmaps there, except those of the previous cut.
 //  4. It begins the job. QEMU freezes the view of all disks in one transaction, and from then on
 //     copies each cluster to the scratch file before the guest overwrites it.
 //  5. It copies the bitmaps of the previous cut to the scratch nodes, and exports them over NBD.

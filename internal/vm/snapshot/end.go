@@ -64,7 +64,7 @@ func (r *record) endIn(s *libvirt.Session) error {
 			}
 			continue
 		}
-		nodes, err := queryGraph(s)
+		nodes, err := queryWithDetached(s)
 		if err != nil {
 			return err
 		}

@@ -2,6 +2,7 @@ package snapshot
 
 import (
 	"fmt"
+	"path/filepath"
 	"strconv"
 	"strings"
 
@@ -25,38 +26,27 @@ type object = map[string]any
 type graph []*node
 
 type node struct {
-	Name   string `json:"node-name"`
-	Driver string `json:"drv"`
-	File   string `json:"file"`
-	Image  struct {
-		Size          uint64 `json:"virtual-size"`
-		storage.Parts `json:"format-specific"`
-	} `json:"image"`
+	Name    string    `json:"node-name"`
+	Driver  string    `json:"drv"`
+	File    string    `json:"file"`
+	Image   image     `json:"image"`
 	Bitmaps []*bitmap `json:"dirty-bitmaps"`
+
+	// queryGraph learns the bitmaps only of the first node of each device.
+	bitmapsUnknown bool
+}
+
+type image struct {
+	Filename, Format string
+	Size             uint64 `json:"virtual-size"`
+	Backing          *image `json:"backing-image"`
+	storage.Parts    `json:"format-specific"`
 }
 
 type bitmap struct {
 	Name                    string
 	Count, Granularity      uint64
 	Recording, Inconsistent bool
-}
-
-var errPulling = busy("virsh blockpull is running")
-
-// queryGraph returns errPulling during a block pull. QEMU 7.2 crashes if its nodes are
-// listed while such a job ends.
-func queryGraph(s *libvirt.Session) (g graph, err error) {
-	var jobs []struct{ Type string }
-	if err := s.QMP("query-jobs", nil, &jobs); err != nil {
-		return nil, err
-	}
-	for _, job := range jobs {
-		if job.Type == "stream" {
-			return nil, errPulling
-		}
-	}
-	err = s.QMP("query-named-block-nodes", object{"flat": true}, &g)
-	return g, err
 }
 
 func (g graph) named(name string) *node {
@@ -81,7 +71,7 @@ func (g graph) top(k libvirtxml.DomainDisk) *node {
 
 // files returns the local files and devices of one layer of a disk.
 func (g graph) files(index uint) (paths []string) {
-	if n := g.named(fmt.Sprintf("libvirt-%d-storage", index)); n != nil && (n.Driver == "file" || n.Driver == "host_device") {
+	if n := g.named(fmt.Sprintf("libvirt-%d-storage", index)); n != nil && filepath.IsAbs(n.File) {
 		paths = append(paths, n.File)
 	}
 	if n := g.named(fmt.Sprintf("libvirt-%d-format", index)); n != nil {

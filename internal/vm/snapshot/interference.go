@@ -37,14 +37,14 @@ const (
 // images returns the files of the domain's disks. A key lasts for as long as QEMU keeps the file open.
 func (d *domain) images() map[string]openImage {
 	images := map[string]openImage{}
-	addLayer := func(index uint, role imageRole) {
-		for _, path := range d.nodes.files(index) {
+	addLayer := func(index uint, role imageRole, more ...string) {
+		for _, path := range append(d.nodes.files(index), more...) {
 			images[fmt.Sprintf("%d %d %d %s", d.run, d.pid, index, path)] = openImage{path, role}
 		}
 	}
-	for _, k := range d.disks {
-		if k.Mirror != nil && k.Mirror.Source != nil { // first, because a block commit names a backing image here
-			addLayer(k.Mirror.Source.Index, copyImage)
+	for name, k := range d.disks {
+		if path := d.copies[name]; path != "" { // first, because a block commit names a backing image here
+			addLayer(k.Mirror.Source.Index, copyImage, path)
 		}
 		addLayer(k.Source.Index, topImage)
 		for below := k.BackingStore; below != nil; below = below.BackingStore {
@@ -54,7 +54,7 @@ func (d *domain) images() map[string]openImage {
 	return images
 }
 
-// inspectOrRecall is inspect, but while libvirt does not answer or a block pull runs, it returns the last
+// inspectOrRecall is inspect, but while libvirt does not answer or the nodes cannot be listed, it returns the last
 // domain whose images were checked, for as long as that QEMU runs.
 func (m *Machine) inspectOrRecall(ctx context.Context, disks []string) (*domain, error) {
 	d, err := m.inspect(ctx, disks)

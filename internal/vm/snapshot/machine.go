@@ -87,12 +87,13 @@ type domain struct {
 	pid      int   // of QEMU; 0 if it is not known
 	activity libvirt.Activity
 	disks    map[string]libvirtxml.DomainDisk // those that were asked for, by name
+	copies   map[string]string                // the local destinations of their block jobs
 	nodes    graph                            // empty while it is off
 }
 
 // inspect returns the domain, unless it is absent or changing.
 func (m *Machine) inspect(ctx context.Context, names []string) (*domain, error) {
-	d := &domain{disks: map[string]libvirtxml.DomainDisk{}}
+	d := &domain{disks: map[string]libvirtxml.DomainDisk{}, copies: map[string]string{}}
 	err := m.o.Libvirt.Session(ctx, "inspect VM", m.o.UUID, func(s *libvirt.Session) (err error) {
 		d.name = s.Name()
 		if d.activity, err = s.Activity(); err != nil || d.activity == libvirt.Changing {
@@ -121,7 +122,34 @@ func (m *Machine) inspect(ctx context.Context, names []string) (*domain, error) 
 	case err == nil && d.activity == libvirt.Changing:
 		return nil, busy("it is starting, stopping, migrating, or being saved or snapshotted")
 	}
+	for name, k := range d.disks {
+		if err == nil && k.Mirror != nil {
+			d.copies[name], err = m.o.Libvirt.PathOf(ctx, k.Mirror.Source)
+		}
+	}
 	return d, err
+}
+
+// loadBitmaps completes d.nodes if a filter, such as that of copy_on_read, covers a disk's top node.
+func (m *Machine) loadBitmaps(ctx context.Context, d *domain) error {
+	for name, k := range d.disks {
+		if top := d.nodes.top(k); top != nil && !top.bitmapsUnknown {
+			continue
+		}
+		// An overlay that was added during the inspection also covers it, and may be pulled next.
+		now, err := m.inspect(ctx, []string{name})
+		if err != nil {
+			return err
+		}
+		if same, ok := now.disks[name]; !ok || same.Source.Index != k.Source.Index {
+			return errDisksChanged
+		}
+		return m.o.Libvirt.Session(ctx, "inspect VM", m.o.UUID, func(s *libvirt.Session) (err error) {
+			d.nodes, err = listAllNodes(s)
+			return err
+		})
+	}
+	return nil
 }
 
 // Cut implements capture.Machine.
@@ -154,6 +182,9 @@ func (m *Machine) Unchanged(ctx context.Context, since string, disks []string) b
 	}
 	if d.activity == libvirt.Inactive {
 		return m.unchangedStopped(ctx, d, since)
+	}
+	if m.loadBitmaps(ctx, d) != nil {
+		return false
 	}
 	for _, k := range d.disks {
 		top := d.nodes.top(k)
@@ -195,7 +226,7 @@ func (m *Machine) Forget(ctx context.Context) error {
 		return err
 	}
 	err := m.o.Libvirt.Session(ctx, "remove Redoubt's bitmaps from VM", m.o.UUID, func(s *libvirt.Session) error {
-		nodes, err := queryGraph(s)
+		nodes, err := listAllNodes(s)
 		if err != nil {
 			return err
 		}

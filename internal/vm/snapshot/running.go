@@ -44,6 +44,9 @@ func (m *Machine) cutRunning(ctx context.Context, d *domain, since string) (capt
 	if err := m.CheckSupported(ctx); err != nil {
 		return nil, err
 	}
+	if err := m.loadBitmaps(ctx, d); err != nil {
+		return nil, err
+	}
 	c := &runningCut{m: m, id: rand.Text()[:12], views: map[string]*runningView{}, yield: make(chan struct{})}
 	c.record = &record{Libvirt: m.o.Libvirt.Sockets(), UUID: m.o.UUID, Name: d.name, dir: filepath.Join(cutsDir(m.o.RunDir), c.id)}
 	track := d.nodes.removeBitmaps(since)
@@ -55,7 +58,9 @@ func (m *Machine) cutRunning(ctx context.Context, d *domain, since string) (capt
 		}
 		disk := recordedDisk{Target: target, Node: top.Name, Size: top.Image.Size, Scratch: filepath.Join(m.o.ScratchDir, m.scratchName(c.id, target))}
 		c.record.Disks = append(c.record.Disks, disk)
-		c.views[name] = &runningView{record: c.record, disk: disk, opaque: k.Source.Network != nil}
+		v := &runningView{record: c.record, disk: disk, opaque: k.Source.Network != nil}
+		v.changes, v.oldSize = top.tracking(since)
+		c.views[name] = v
 		track = append(track, top.addBitmap(c.id))
 	}
 	var err error
@@ -65,9 +70,9 @@ func (m *Machine) cutRunning(ctx context.Context, d *domain, since string) (capt
 	var watch context.Context
 	watch, c.stopWatch = context.WithCancel(context.Background())
 	c.watching.Go(func() { c.watchBackups(watch, d.name) })
-	if err := c.open(ctx, track, since); err != nil {
+	if err := c.open(ctx, track); err != nil {
 		if c.record.revoked() {
-			err = busy("the snapshot was given up before it began")
+			err = errGivenUp
 		}
 		c.release()
 		// A pause cancels ctx, and must not return before the job has ended.
@@ -81,7 +86,7 @@ func (m *Machine) cutRunning(ctx context.Context, d *domain, since string) (capt
 }
 
 // open takes the steps of the package comment, once the record exists.
-func (c *runningCut) open(ctx context.Context, track []object, since string) error {
+func (c *runningCut) open(ctx context.Context, track []object) error {
 	o := c.m.o
 	if err := errors.Join(ensureGuard(ctx, o.RunDir), libvirt.AdmitToDir(o.Group, o.RunDir, c.record.dir)); err != nil {
 		return err
@@ -108,7 +113,7 @@ func (c *runningCut) open(ctx context.Context, track []object, since string) err
 			return err
 		}
 		crashpoint.Here("snapshot.begun")
-		return c.export(s, since)
+		return c.export(s)
 	})
 	if err != nil {
 		return err
@@ -157,26 +162,24 @@ func (c *runningCut) reserve() (map[string]string, error) {
 }
 
 // export adds an export for each disk whose changes are known. The others use libvirt's export.
-func (c *runningCut) export(s *libvirt.Session, since string) error {
-	nodes, err := queryGraph(s)
+func (c *runningCut) export(s *libvirt.Session) error {
+	nodes, err := s.ScratchNodes()
 	if err != nil {
 		return err
 	}
 	var copies, exports []object
 	for _, v := range c.views {
-		top := nodes.named(v.disk.Node)
-		format, _ := nodes.scratch(v.disk.Scratch)
-		if top == nil || format == nil {
+		scratch, b := nodes[v.disk.Scratch], v.changes
+		if scratch == "" {
 			return errDisksChanged
 		}
-		b, size := top.tracking(since)
-		if v.known, v.oldSize = b != nil, size; !v.known {
+		if b == nil {
 			continue
 		}
 		copies = append(copies,
-			bitmapAction("add", object{"node": format.Name, "name": changedBitmap, "granularity": b.Granularity, "disabled": true}),
-			bitmapAction("merge", object{"node": format.Name, "target": changedBitmap, "bitmaps": []object{{"node": top.Name, "name": b.Name}}}))
-		exports = append(exports, object{"type": "nbd", "id": v.export(), "name": v.export(), "node-name": format.Name, "bitmaps": []string{changedBitmap}})
+			bitmapAction("add", object{"node": scratch, "name": changedBitmap, "granularity": b.Granularity, "disabled": true}),
+			bitmapAction("merge", object{"node": scratch, "target": changedBitmap, "bitmaps": []object{{"node": v.disk.Node, "name": b.Name}}}))
+		exports = append(exports, object{"type": "nbd", "id": v.export(), "name": v.export(), "node-name": scratch, "bitmaps": []string{changedBitmap}})
 	}
 	if err := transact(s, copies); err != nil {
 		return err
@@ -194,7 +197,10 @@ func (c *runningCut) export(s *libvirt.Session, since string) error {
 	return err
 }
 
-var errDisksChanged = busy("its disks were reconfigured while the snapshot began")
+var (
+	errDisksChanged = busy("its disks were reconfigured while the snapshot began")
+	errGivenUp      = busy("the snapshot was given up before it began")
+)
 
 // watchBackups revokes the cut as soon as virtnbdbackup is started for the domain.
 func (c *runningCut) watchBackups(ctx context.Context, name string) {

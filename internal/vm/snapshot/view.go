@@ -12,12 +12,12 @@ type runningView struct {
 	client *nbdclient.Client
 	// opaque is set for a network disk. QEMU holds up the guest while it asks Ceph for holes.
 	opaque  bool
-	known   bool   // the export has changedBitmap
-	oldSize uint64 // at the previous cut
+	changes *bitmap // exported as changedBitmap; nil if they are unknown
+	oldSize uint64  // at the previous cut
 }
 
 func (v *runningView) export() string {
-	if v.known {
+	if v.changes != nil {
 		return "redoubt-" + v.disk.Target
 	}
 	return v.disk.Target
@@ -47,7 +47,7 @@ func (v *runningView) NextData(from uint64) (redoubt.Extent, bool) {
 
 // Changed includes the part by which the disk has grown.
 func (v *runningView) Changed(fn func(redoubt.Extent)) (bool, error) {
-	if !v.known {
+	if v.changes == nil {
 		return false, nil
 	}
 	err := v.client.Dirty(changedBitmap, func(e redoubt.Extent) {

@@ -1,0 +1,53 @@
+package snapshot
+
+import (
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/redoubt-dr/redoubt/systest/virt"
+)
+
+// QEMU 7.2 crashes, and loses the pulled data, if its nodes are listed as a block pull ends.
+func TestInspectionSparesBlockPulls(t *testing.T) {
+	onBothVersions(t, func(t *testing.T, h *virt.Host) {
+		b := newBed(t, h, h.NewDisk("a", "qcow2", diskSize))
+		b.start()
+		b.write(block(0), 7)
+		var stop atomic.Bool
+		var inspectors sync.WaitGroup
+		defer inspectors.Wait()
+		defer stop.Store(true)
+		for range 3 {
+			inspectors.Go(func() {
+				for m := New(b.m.o); !stop.Load(); {
+					m.Unchanged(t.Context(), "", b.names)
+					_, _ = m.Interference(t.Context(), b.names) // it fails while the disk is switched
+				}
+			})
+		}
+		for i := range 25 {
+			b.Virsh("snapshot-create-as", b.vm, fmt.Sprint("overlay", i), "--disk-only", "--no-metadata")
+			b.Virsh("blockpull", b.vm, "vda", "--wait")
+		}
+		stop.Store(true)
+		c := b.cut("")
+		b.wantData(c, block(0), 7)
+		b.finish(c)
+	})
+}
+
+func TestCutsBelowAFilter(t *testing.T) {
+	onBothVersions(t, func(t *testing.T, h *virt.Host) {
+		b := newBed(t, h, h.NewDisk("a", "qcow2", diskSize))
+		b.DefineXML(strings.Replace(b.Virsh("dumpxml", b.vm), "type='qcow2'", "type='qcow2' copy_on_read='on'", 1))
+		b.start()
+		first := b.finish(b.cut(""))
+		b.wantUnchanged(first, true)
+		b.write(block(0), 7)
+		b.wantUnchanged(first, false)
+		b.finish(b.wantChanges(b.cut(first), true, block(0)))
+	})
+}
