@@ -294,9 +294,11 @@ func (s *site) writers() []*host {
 
 // checkOneWriter is for a site whose hosts have been in contact for a while.
 func (s *site) checkOneWriter() {
-	// A source whose disks have failed answers each write with an error, whatever its role.
+	// A source whose disks or journal have failed answers each write with an error, whatever its role.
 	writers := slices.DeleteFunc(s.writers(), func(h *host) bool {
-		return h == s.source() && hinted(h.group, "repair the disk or the file system, then restart redoubtd")
+		failed := hinted(h.group, "repair the disk or the file system, then restart redoubtd") ||
+			hinted(h.group, "check the disk and the kernel log, then restart redoubtd")
+		return h == s.source() && failed
 	})
 	if len(writers) < 2 {
 		return
