@@ -117,7 +117,7 @@ func (s *Session) BeginBackup(socket string, scratch map[string]string) error {
 }
 
 // ScratchNodes returns the names of QEMU's nodes for the scratch files of the backup job, by path.
-// It returns none if there is no job.
+// It returns none if there is no job, or if libvirt is too old to report them.
 func (s *Session) ScratchNodes() (map[string]string, error) {
 	nodes := map[string]string{}
 	text, err := s.l.DomainBackupGetXMLDesc(s.d, 0)
@@ -136,7 +136,9 @@ func (s *Session) ScratchNodes() (map[string]string, error) {
 	}
 	err = xml.Unmarshal([]byte(text), &job)
 	for _, k := range job.Disks {
-		nodes[k.Scratch.File] = formatNode(&libvirtxml.DomainDiskSource{Index: k.Index})
+		if k.Index != 0 {
+			nodes[k.Scratch.File] = formatNode(&libvirtxml.DomainDiskSource{Index: k.Index})
+		}
 	}
 	return nodes, err
 }

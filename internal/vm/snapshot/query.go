@@ -132,3 +132,18 @@ func queryWithDetached(s *libvirt.Session) (graph, error) {
 	}
 	return g, err
 }
+
+// queryScratchNodes returns the names of the scratch files' format nodes, by path.
+func queryScratchNodes(s *libvirt.Session) (map[string]string, error) {
+	names, err := s.ScratchNodes()
+	if err != nil || len(names) > 0 {
+		return names, err
+	}
+	g, err := queryWithDetached(s)
+	for _, n := range g {
+		if format, _ := g.scratch(n.File); format != nil {
+			names[n.File] = format.Name
+		}
+	}
+	return names, err
+}

@@ -163,7 +163,7 @@ func (c *runningCut) reserve() (map[string]string, error) {
 
 // export adds an export for each disk whose changes are known. The others use libvirt's export.
 func (c *runningCut) export(s *libvirt.Session) error {
-	nodes, err := s.ScratchNodes()
+	nodes, err := queryScratchNodes(s)
 	if err != nil {
 		return err
 	}
