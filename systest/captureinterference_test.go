@@ -118,9 +118,12 @@ func TestCaptureNoticesADamagedCopy(t *testing.T) {
 	b.at.Virsh("start", vmName, "--paused")
 	b.on(b.at, "vm", "protect", vmName, "--capture", "snapshot", "--interval", "1h")
 	b.awaitLatestWith("vda")
-	b.administer("blockcopy", "vda", image.Path+".copy", "--transient-job", "--wait")
+	b.at.Run("qemu-img", "create", "-f", "vmdk", "-o", "subformat=monolithicFlat", image.Path+"2.vmdk", "1M")
+	extent := image.Path + "2-flat.vmdk"
+	b.at.Run("chmod", "666", extent)
+	b.administer("blockcopy", "vda", image.Path+"2.vmdk", "--format", "vmdk", "--reuse-external", "--transient-job", "--wait")
 	_, _ = b.try(b.at, "bookmark", vmName, "copying", "--timeout", "20s") // even a postponed snapshot looks at the images
-	b.at.Run("dd", "if=/dev/urandom", "of="+image.Path+".copy", "bs=4k", "count=1", "conv=notrunc,fsync")
+	b.at.Run("dd", "if=/dev/urandom", "of="+extent, "bs=4k", "count=1", "conv=notrunc,fsync")
 	b.administer("blockjob", "vda", "--pivot")
 	b.awaitHealthWith("was written to by process")
 }

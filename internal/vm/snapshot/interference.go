@@ -8,6 +8,9 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
+
+	"libvirt.org/go/libvirtxml"
 
 	"github.com/redoubt-dr/redoubt/internal/base/jsonfile"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
@@ -42,10 +45,10 @@ func (d *domain) images() map[string]openImage {
 			images[fmt.Sprintf("%d %d %d %s", d.run, d.pid, index, path)] = openImage{path, role}
 		}
 	}
-	for name, k := range d.disks {
-		if path := d.copies[name]; path != "" { // first, because a block commit names a backing image here
-			addLayer(k.Mirror.Source.Index, copyImage, path)
-		}
+	for index, paths := range d.copies { // first, because the destination of a block commit is a backing image
+		addLayer(index, copyImage, paths...)
+	}
+	for _, k := range d.disks {
 		addLayer(k.Source.Index, topImage)
 		for below := k.BackingStore; below != nil; below = below.BackingStore {
 			addLayer(below.Index, backingImage)
@@ -54,11 +57,34 @@ func (d *domain) images() map[string]openImage {
 	return images
 }
 
+// findCopies reads the destinations' headers, because d.nodes lacks them. A file stays listed until
+// its job ends, even if the header can no longer be read.
+func (m *Machine) findCopies(ctx context.Context, d *domain) {
+	d.copies = map[uint][]string{}
+	host := storage.NewHost(m.o.Libvirt, m.o.RunDir) // a cut may be using m.storage
+	for _, k := range d.disks {
+		to := k.Mirror
+		if to == nil || to.Source == nil || to.Format == nil {
+			continue
+		}
+		paths := host.Files(ctx, libvirtxml.DomainDisk{Source: to.Source, Driver: &libvirtxml.DomainDiskDriver{Type: to.Format.Type}})
+		if d.run == m.watched.run {
+			paths = append(paths, m.watched.copies[to.Source.Index]...)
+		}
+		slices.Sort(paths)
+		d.copies[to.Source.Index] = slices.Compact(paths)
+	}
+}
+
 // inspectOrRecall is inspect, but while libvirt does not answer or the nodes cannot be listed, it returns the last
 // domain whose images were checked, for as long as that QEMU runs.
 func (m *Machine) inspectOrRecall(ctx context.Context, disks []string) (*domain, error) {
 	d, err := m.inspect(ctx, disks)
-	if err = asBusy(err); err == nil || errors.Is(err, capture.ErrBusy) && !errors.Is(err, errPulling) {
+	if err == nil {
+		m.findCopies(ctx, d)
+		return d, nil
+	}
+	if err = asBusy(err); errors.Is(err, capture.ErrBusy) && !errors.Is(err, errPulling) {
 		return d, err
 	}
 	if last := m.watched; last.pid != 0 && libvirt.ProcessID(last.name, m.o.UUID.String()) == last.pid {

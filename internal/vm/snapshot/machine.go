@@ -87,13 +87,13 @@ type domain struct {
 	pid      int   // of QEMU; 0 if it is not known
 	activity libvirt.Activity
 	disks    map[string]libvirtxml.DomainDisk // those that were asked for, by name
-	copies   map[string]string                // the local destinations of their block jobs
+	copies   map[uint][]string                // the files of block jobs' destinations, by index; set by findCopies
 	nodes    graph                            // empty while it is off
 }
 
 // inspect returns the domain, unless it is absent or changing.
 func (m *Machine) inspect(ctx context.Context, names []string) (*domain, error) {
-	d := &domain{disks: map[string]libvirtxml.DomainDisk{}, copies: map[string]string{}}
+	d := &domain{disks: map[string]libvirtxml.DomainDisk{}}
 	err := m.o.Libvirt.Session(ctx, "inspect VM", m.o.UUID, func(s *libvirt.Session) (err error) {
 		d.name = s.Name()
 		if d.activity, err = s.Activity(); err != nil || d.activity == libvirt.Changing {
@@ -121,11 +121,6 @@ func (m *Machine) inspect(ctx context.Context, names []string) (*domain, error) 
 		return nil, busy("it is not defined on this host")
 	case err == nil && d.activity == libvirt.Changing:
 		return nil, busy("it is starting, stopping, migrating, or being saved or snapshotted")
-	}
-	for name, k := range d.disks {
-		if err == nil && k.Mirror != nil {
-			d.copies[name], err = m.o.Libvirt.PathOf(ctx, k.Mirror.Source)
-		}
 	}
 	return d, err
 }

@@ -14,14 +14,22 @@ func (h *Host) localFiles(ctx context.Context, top *layer) (paths []string) {
 	return paths
 }
 
-// Uses reports whether a local disk is known to consist in part of the file at path, under any name.
-func (h *Host) Uses(ctx context.Context, k libvirtxml.DomainDisk, path string) bool {
-	file, err := os.Stat(path)
-	if err != nil || k.Source == nil || k.Source.Network != nil {
-		return false
+// Files returns the files and devices that a local disk is known to consist of.
+func (h *Host) Files(ctx context.Context, k libvirtxml.DomainDisk) []string {
+	if k.Source == nil || k.Source.Network != nil {
+		return nil
 	}
 	top, err := h.resolve(ctx, k)
-	return err == nil && slices.ContainsFunc(h.localFiles(ctx, top), func(part string) bool {
+	if err != nil {
+		return nil
+	}
+	return h.localFiles(ctx, top)
+}
+
+// Uses reports whether one of a disk's Files is the file at path, under any name.
+func (h *Host) Uses(ctx context.Context, k libvirtxml.DomainDisk, path string) bool {
+	file, err := os.Stat(path)
+	return err == nil && slices.ContainsFunc(h.Files(ctx, k), func(part string) bool {
 		other, err := os.Stat(part)
 		return err == nil && os.SameFile(file, other)
 	})
