@@ -112,7 +112,11 @@ func (s *site) expected(h *host, g *adminv1.Group) (want []content, doubt stamp,
 // replicatedSince returns what reverse replication may have put on the source's disks since a
 // history of its own. Unless allEpochs is set, only epochs that a restored secondary has forgotten count.
 func (m *model) replicatedSince(own *history, allEpochs bool) (possible []content) {
-	for _, h := range m.histories[slices.Index(m.histories, own)+1:] {
+	for i, h := range m.histories {
+		// A reinstalled source writes in epoch 1 while a history that began before its own goes on.
+		if i <= slices.Index(m.histories, own) && h.epoch <= own.epoch {
+			continue
+		}
 		if !h.forgotten && !allEpochs || strings.HasPrefix(h.host, sourceName) {
 			continue
 		}
