@@ -34,7 +34,7 @@ type imageRole int
 const (
 	backingImage imageRole = iota
 	topImage
-	copyImage // the destination of a block copy, which matters only if the domain switches to it
+	copyImage // the destination of a block copy, which QEMU need not lock until the domain switches to it
 )
 
 // images returns the files of the domain's disks. A key lasts for as long as QEMU keeps the file open.
@@ -67,7 +67,8 @@ func (m *Machine) findCopies(ctx context.Context, d *domain) {
 		if to == nil || to.Source == nil || to.Format == nil {
 			continue
 		}
-		paths := host.Files(ctx, libvirtxml.DomainDisk{Source: to.Source, Driver: &libvirtxml.DomainDiskDriver{Type: to.Format.Type}})
+		paths := host.Files(ctx, libvirtxml.DomainDisk{Source: to.Source, Driver: &libvirtxml.DomainDiskDriver{Type: to.Format.Type},
+			BackingStore: &libvirtxml.DomainDiskBackingStore{}}) // the administrator may fill the backing files until the pivot
 		if d.run == m.watched.run {
 			paths = append(paths, m.watched.copies[to.Source.Index]...)
 		}
@@ -118,19 +119,14 @@ func (m *Machine) Interference(ctx context.Context, disks []string) (found captu
 		if before.File == "" {
 			continue // systemd hides /tmp from the daemon
 		}
-		if image.role == copyImage {
-			if !before.Watched() && now.File == before.File {
-				before = now
-			}
-			seen[key] = before
-			continue
-		}
 		if what := now.Interference(before, d.pid); what != "" {
 			found.Certain = "image " + image.path + " " + what + " while the VM ran"
 		}
-		isNew := !known || watched[key].role == copyImage
+		isNew := image.role != copyImage && (!known || watched[key].role == copyImage)
 		if now.File != before.File {
-			found.Certain, now = found.Certain+replacedAdvice, before
+			if now = before; image.role != copyImage {
+				found.Certain += replacedAdvice
+			}
 		} else if isNew && storage.Unopened(image.path) && m.holdsLocks(ctx) {
 			found.Certain = "image " + image.path + " is not the file that the running VM has open" + replacedAdvice
 		}

@@ -65,9 +65,6 @@ func (s Sighting) Interference(before Sighting, writer int) string {
 	return ""
 }
 
-// Watched is false for a sighting that was loaded from a file.
-func (s Sighting) Watched() bool { return s.watched }
-
 // ClosedSince reports whether a program has closed the image after opening it for writing.
 func (s Sighting) ClosedSince(before Sighting) bool {
 	return before.watched && s.closes != before.closes
