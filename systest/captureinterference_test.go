@@ -123,8 +123,8 @@ func TestCaptureNoticesADamagedCopy(t *testing.T) {
 	b.at.Run("chmod", "666", extent)
 	b.administer("blockcopy", "vda", image.Path+"2.vmdk", "--format", "vmdk", "--reuse-external", "--transient-job", "--wait")
 	_, _ = b.try(b.at, "bookmark", vmName, "copying", "--timeout", "20s") // even a postponed snapshot looks at the images
-	b.at.Run("dd", "if=/dev/urandom", "of="+extent, "bs=4k", "count=1", "conv=notrunc,fsync")
-	b.awaitHealthWith("was written to by process")
+	writeThroughLoop(b.at.Host, extent)
+	b.awaitHealthWith(extent)
 }
 
 func TestCaptureWatchesWithoutLibvirt(t *testing.T) {

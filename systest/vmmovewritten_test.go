@@ -96,3 +96,25 @@ func TestMoveRefusesOutdatedOriginals(t *testing.T) {
 	})
 	m.on(m.home, "vm", "protect", m.name, "--forget-originals")
 }
+
+// writeThroughLoop leaves no loop device behind, and the kernel names no process as the writer.
+func writeThroughLoop(h *virt.Host, path string) {
+	loop := strings.TrimSpace(h.Run("losetup", "--find", "--show", path))
+	defer h.Run("losetup", "--detach", loop)
+	h.Run("dd", "if=/dev/urandom", "of="+loop, "bs=4k", "count=1", "conv=fsync")
+}
+
+func TestMoveNoticesAWriteToAnExtent(t *testing.T) {
+	b := newHypervisorBed(t)
+	disk := b.home.NewDisk("split.vmdk", "vmdk", 1<<20)
+	b.home.Run("qemu-img", "create", "-f", "vmdk", "-o", "subformat=monolithicFlat", disk.Path, "1M")
+	extent := strings.TrimSuffix(disk.Path, ".vmdk") + "-flat.vmdk"
+	b.home.Run("chmod", "666", extent)
+	m := b.newMoved(virt.Domain{Name: "split", Disks: []virt.Disk{disk}})
+	m.virsh("start", m.name, "--paused")
+	command := m.haltAt("protect", "copied")
+	writeThroughLoop(b.home, extent)
+	if command.end(syscall.SIGCONT) == 0 || !strings.Contains(command.said.String(), "during the copy") {
+		t.Fatalf("vm protect has missed the write: %s", &command.said)
+	}
+}

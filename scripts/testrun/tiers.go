@@ -180,7 +180,7 @@ var tiers = []*group{
 			"systest": `TestHomeCarriesAGuestThroughCrashes TestHomeFollowsProduction TestHomeTellsWhatAFailoverWouldMiss TestPointsOfAnExternalSnapshotAreMarked
 				TestImageHasOneWriter TestMoveKeepsTheLastImage TestMoveNoticesDamagedImages TestMoveNoticesWritesDuringTheCopy TestMoveRefusesOutdatedOriginals
 				TestLifeOfAMachine TestMachineAtRunners TestMove TestMoveKeepsWhatUsersRelyOn TestMoveSurvivesKills
-				TestReconnectReturnsAfterLibvirtUpgrade TestSlicedExportIsReported
+				TestMoveNoticesAWriteToAnExtent TestReconnectReturnsAfterLibvirtUpgrade TestSlicedExportIsReported
 				TestChecksBeforeAMachineLeaves TestCorpusSample TestProofOfBoot`,
 		},
 		code: []string{

@@ -23,24 +23,33 @@ const (
 	startAgain    = "cancel the move, and start it again"
 )
 
+// watchedFile is one side of a copy, or part of it.
+type watchedFile struct {
+	before    storage.Sighting
+	isBacking bool
+}
+
 // watchFiles starts to watch the new images, and the old ones unless the daemon serves them.
-func (m *mover) watchFiles(d *libvirt.Domain, todo []disk) {
-	m.sightings = map[string]storage.Sighting{}
+func (m *mover) watchFiles(ctx context.Context, d *libvirt.Domain, todo []disk) {
+	m.watched = map[string]watchedFile{}
+	host := storage.NewHost(m.virt, "")
 	for _, k := range todo {
-		paths := []string{k.Image.Path}
+		written, all := []string{k.Image.Path}, []string(nil)
 		if m.Plan.Direction == protect {
-			paths = append(paths, k.Original)
-			for _, layer := range libvirt.Layers(*attached(d.Live, k.Target)) {
-				paths = append(paths, localPath(layer))
+			original := *attached(d.Live, k.Target)
+			written = append(host.TopFiles(ctx, original), k.Image.Path, k.Original, localPath(original.Source))
+			all = host.Files(ctx, original)
+			for _, layer := range libvirt.Layers(original) { // Files lists none if a layer is on an NBD server
+				all = append(all, localPath(layer))
 			}
 		}
-		for _, path := range paths {
+		for _, path := range slices.Concat(written, all) {
 			seen, err := storage.Observe(path)
 			if err != nil {
 				m.report.Warn(fmt.Sprintf("writes by other programs during the copy may go unnoticed: %v", err))
 			}
 			if seen.File != "" {
-				m.sightings[path] = seen
+				m.watched[path] = watchedFile{seen, !slices.Contains(written, path)}
 			}
 		}
 	}
@@ -59,18 +68,23 @@ func (m *mover) checkUndisturbed(ctx context.Context, d *libvirt.Domain, todo []
 		qemu = libvirt.ProcessID(m.name, d.Config.UUID)
 	}
 	var wait time.Duration
-	for path, before := range m.sightings {
+	for path, file := range m.watched {
 		now, err := storage.Observe(path)
 		if err != nil && now.File == "" {
 			return err
 		}
-		writer := qemu
-		if m.Plan.Direction == protect && slices.ContainsFunc(todo, func(k disk) bool { return k.Image.Path == path }) {
-			if writer = 0; now.ClosedSince(before) { // only the daemon can tell, because it may have restarted
+		var what string
+		switch {
+		case m.Plan.Direction == protect && slices.ContainsFunc(todo, func(k disk) bool { return k.Image.Path == path }):
+			if what = now.Interference(file.before, 0); now.ClosedSince(file.before) { // only the daemon can tell, because it may have restarted
 				wait = daemonNotices
 			}
+		case file.isBacking:
+			what = now.Intrusion(file.before, storage.NoWriter)
+		default:
+			what = now.Intrusion(file.before, qemu)
 		}
-		if what := now.Interference(before, writer); what != "" {
+		if what != "" {
 			return refusal("stop other programs from using it; then "+startAgain, "image %s %s during the copy", path, what)
 		}
 	}

@@ -40,7 +40,7 @@ func (m *mover) mirrorAll(ctx context.Context, d *libvirt.Domain, todo []disk) e
 		}
 		m.passed("begun")
 	}
-	m.watchFiles(d, todo)
+	m.watchFiles(ctx, d, todo)
 	if err := m.keepHoles(ctx, d, todo, true); err != nil {
 		return err
 	}

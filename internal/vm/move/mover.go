@@ -10,7 +10,6 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/shell"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
-	"github.com/redoubt-dr/redoubt/internal/vm/storage"
 )
 
 // Options are the operator's wishes. A move that is resumed keeps all but Limit.
@@ -46,7 +45,7 @@ type mover struct {
 	record
 	name, path string
 	options    Options
-	sightings  map[string]storage.Sighting // by path; see watchFiles
+	watched    map[string]watchedFile // by path; see watchFiles
 }
 
 // with locks a machine's record for do.

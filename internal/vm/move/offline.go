@@ -27,7 +27,7 @@ func (m *mover) convertAll(ctx context.Context, d *libvirt.Domain, todo []disk) 
 		m.passed("copying")
 	}
 	m.report.Progress("moving", sizeOf(todo), sizeOf(todo))
-	m.watchFiles(d, todo)
+	m.watchFiles(ctx, d, todo)
 	for i, k := range todo {
 		err := m.compareCopy(ctx, d, k, func(done uint64) { m.report.Progress("comparing", sizeOf(todo[:i])+done, sizeOf(todo)) })
 		if err != nil {

@@ -67,8 +67,11 @@ func (m *Machine) findCopies(ctx context.Context, d *domain) {
 		if to == nil || to.Source == nil || to.Format == nil {
 			continue
 		}
-		paths := host.Files(ctx, libvirtxml.DomainDisk{Source: to.Source, Driver: &libvirtxml.DomainDiskDriver{Type: to.Format.Type},
-			BackingStore: &libvirtxml.DomainDiskBackingStore{}}) // the administrator may fill the backing files until the pivot
+		if to.Ready == "abort" { // QEMU and libvirt are closing it
+			continue
+		}
+		// The administrator may fill the backing files until the pivot.
+		paths := host.TopFiles(ctx, libvirtxml.DomainDisk{Source: to.Source, Driver: &libvirtxml.DomainDiskDriver{Type: to.Format.Type}})
 		if d.run == m.watched.run {
 			paths = append(paths, m.watched.copies[to.Source.Index]...)
 		}
@@ -119,7 +122,11 @@ func (m *Machine) Interference(ctx context.Context, disks []string) (found captu
 		if before.File == "" {
 			continue // systemd hides /tmp from the daemon
 		}
-		if what := now.Interference(before, d.pid); what != "" {
+		what := now.Interference(before, d.pid)
+		if image.role == copyImage { // no verification can read it
+			what = now.Intrusion(before, d.pid)
+		}
+		if what != "" {
 			found.Certain = "image " + image.path + " " + what + " while the VM ran"
 		}
 		isNew := image.role != copyImage && (!known || watched[key].role == copyImage)
@@ -132,7 +139,8 @@ func (m *Machine) Interference(ctx context.Context, disks []string) (found captu
 		}
 		// libvirt opens a backing file for writing whenever it starts any VM on it.
 		closed := image.role == topImage && watched[key].role == topImage && now.ClosedSince(before)
-		seen[key], found.Possible = now, found.Possible || closed || now.ChangedUnwatched(before)
+		modified := image.role == backingImage && watched[key] == image && now.ModifiedAnonymously(before)
+		seen[key], found.Possible = now, found.Possible || closed || modified || now.ChangedUnwatched(before)
 	}
 	if found != (capture.Interference{}) { // other programs may have a file once QEMU has closed it
 		if after, err := m.inspectOrRecall(ctx, disks); err != nil || !maps.Equal(images, after.images()) {

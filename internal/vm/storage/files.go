@@ -26,6 +26,12 @@ func (h *Host) Files(ctx context.Context, k libvirtxml.DomainDisk) []string {
 	return h.localFiles(ctx, top)
 }
 
+// TopFiles is like Files, but leaves out the backing images.
+func (h *Host) TopFiles(ctx context.Context, k libvirtxml.DomainDisk) []string {
+	k.BackingStore = &libvirtxml.DomainDiskBackingStore{}
+	return h.Files(ctx, k)
+}
+
 // Uses reports whether one of a disk's Files is the file at path, under any name.
 func (h *Host) Uses(ctx context.Context, k libvirtxml.DomainDisk, path string) bool {
 	file, err := os.Stat(path)

@@ -40,13 +40,5 @@ func (d *Disk) Interference() string {
 
 func (f watchedFile) interference() string {
 	now, _ := Observe(f.path) // a file that can no longer be reached counts as deleted
-	switch what := now.Interference(f.opened, f.writer); {
-	case what != "":
-		return what
-	case f.writer != NoWriter && now.ClosedSince(f.opened):
-		return "was opened for writing by another program"
-	case f.writer == NoWriter && now.modified != f.opened.modified: // libvirt opens it for writing for each VM that shares it
-		return "was modified"
-	}
-	return ""
+	return now.Intrusion(f.opened, f.writer)
 }

@@ -65,6 +65,25 @@ func (s Sighting) Interference(before Sighting, writer int) string {
 	return ""
 }
 
+// Intrusion is like Interference, for a time in which neither libvirt nor the writer reopens the image.
+// It also covers writes that name no process: through a loop device, a memory mapping or Linux AIO.
+func (s Sighting) Intrusion(before Sighting, writer int) string {
+	switch what := s.Interference(before, writer); {
+	case what != "":
+		return what
+	case writer != NoWriter && s.ClosedSince(before):
+		return "was opened for writing by another program"
+	case writer == NoWriter && s.ModifiedAnonymously(before): // libvirt opens it for writing for each VM that shares it
+		return "was modified"
+	}
+	return ""
+}
+
+// ModifiedAnonymously reports whether a file has changed although no process was seen writing to it.
+func (s Sighting) ModifiedAnonymously(before Sighting) bool {
+	return before.watched && s.modified != before.modified && s.writes == before.writes
+}
+
 // ClosedSince reports whether a program has closed the image after opening it for writing.
 func (s Sighting) ClosedSince(before Sighting) bool {
 	return before.watched && s.closes != before.closes
