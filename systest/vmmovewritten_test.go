@@ -117,4 +117,7 @@ func TestMoveNoticesAWriteToAnExtent(t *testing.T) {
 	if command.end(syscall.SIGCONT) == 0 || !strings.Contains(command.said.String(), "during the copy") {
 		t.Fatalf("vm protect has missed the write: %s", &command.said)
 	}
+	m.virsh("destroy", m.name)
+	b.home.Run("cp", extent, m.models[0])
+	m.move("protect") // libvirt misreads this disk's size while the VM is off
 }

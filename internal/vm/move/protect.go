@@ -104,7 +104,9 @@ func (m *mover) survey(ctx context.Context, d *libvirt.Domain, k *disk) (err err
 		return err
 	}
 	var size uint64
-	if d.State == libvirt.Off && old.Source.Volume != nil { // libvirt resolves volumes only at a start
+	// Without QEMU, libvirt resolves no volume, and misreads the size of formats such as flat VMDK.
+	libvirtKnows := old.Source.Volume == nil && (formatOf(*old) == "raw" || formatOf(*old) == "qcow2")
+	if d.State == libvirt.Off && !libvirtKnows {
 		size, err = virtualSize(ctx, k.Original, formatOf(*old))
 	} else {
 		size, err = m.virt.Capacity(ctx, m.name, k.Target)
