@@ -147,3 +147,17 @@ func TestCaptureNoticesAnEarlierReplacement(t *testing.T) {
 	b.on(b.at, "vm", "protect", vmName, "--capture", "snapshot", "--no-wait")
 	b.awaitHealthWith(b.images[1].Path + " is not the file")
 }
+
+func TestCaptureNoticesDamageToAMergedImage(t *testing.T) {
+	b := newCaptureBed(t, 1, virt.Options{})
+	b.defineSmall(false)
+	b.at.Virsh("start", vmName, "--paused")
+	b.on(b.at, "vm", "protect", vmName, "--capture", "snapshot", "--interval", "1h")
+	b.awaitLatestWith("vda")
+	b.on(b.at, "group", "pause", vmName)
+	backing := filepath.Join(b.at.Dir, "vda.raw")
+	b.at.Run("dd", "if=/dev/urandom", "of="+backing, "bs=4k", "count=1", "conv=notrunc,fsync")
+	b.administer("blockpull", "vda", "--wait")
+	b.at.Run("rm", backing)
+	b.awaitHealthWith("was written to by process")
+}

@@ -174,7 +174,7 @@ var tiers = []*group{
 		tests: map[string]string{
 			"internal/vm/move": `TestVolumeGroup`,
 			"internal/vm/snapshot": `TestCutsAbandonedAtTheirStart TestCutsOfLocalDisks TestCutsOfRBD TestCutsGiveWay TestCutsLoseNoChannelEvent TestCutsWithAnIOThread TestCutsUnderLoad TestWritesOutgrowScratchSpace
-				TestCutsBelowAFilter TestInspectionSparesBlockPulls`,
+				TestCutsAfterALayerHasLeft TestCutsBelowAFilter TestInspectionSparesBlockPulls`,
 			"internal/vm/storage": `TestSightings`,
 			"internal/vm/runner":  `TestEveryScreenshotIsWhole TestLacksAreNamedAndMendedByTheMapping TestLibvirtValidatesTheDomain`,
 			"systest": `TestHomeCarriesAGuestThroughCrashes TestHomeFollowsProduction TestHomeTellsWhatAFailoverWouldMiss TestPointsOfAnExternalSnapshotAreMarked
@@ -195,7 +195,7 @@ var tiers = []*group{
 		tier: platform,
 		tests: map[string]string{"systest": `TestCaptureCommands TestCaptureFencesWithoutItsJournal TestCaptureFollowsARenamedDisk TestCaptureFollowsTheVM
 			TestCaptureFollowsAnExtentFile TestCaptureNoticesInterference TestCaptureReportsAPendingChangeOfImage
-			TestCaptureFailsBackARemovedDisk TestCaptureNoticesAnEarlierReplacement
+			TestCaptureFailsBackARemovedDisk TestCaptureNoticesAnEarlierReplacement TestCaptureNoticesDamageToAMergedImage
 			TestCaptureNoticesADamagedCopy TestCaptureNoticesDivertedDisks TestCaptureNoticesWritesDuringReverse
 			TestCaptureWatchesWithoutLibvirt TestCaptureReportsMisplacedDisks TestCaptureSparesAnExcludedImage TestCaptureSparesTheGuest`},
 		code: []string{

@@ -19,7 +19,7 @@
 // is therefore missed, wherever a cut is interrupted. Writes between steps 3 and 5 are reported
 // twice. The bitmaps are not persistent, so libvirt ignores them, and they vanish with their node.
 // After a restart, revert, migration, external snapshot or change of disk, the top node lacks the
-// bitmap, and the changes are unknown.
+// bitmap, and the changes are unknown. They are also unknown once a backing image has left the chain.
 //
 // # The guard
 //

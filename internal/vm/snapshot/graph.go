@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	// A bitmap is named bitmapPrefix + "CUT-SIZE", where SIZE is that of its disk at the cut.
+	// A bitmap is named bitmapPrefix + "CUT-LAYERS-SIZE", after its disk at the cut. The number of
+	// layers matters because removing one that is smaller than its base uncovers data without a write.
 	bitmapPrefix = "redoubt-cut-"
 	// maxBits limits a bitmap to 64 MiB of QEMU's memory, which is 2 TiB in blocks of 4 KiB.
 	maxBits = 1 << 29
@@ -90,10 +91,19 @@ func (g graph) scratch(path string) (format, file *node) {
 	return nil, nil
 }
 
+// bitmapStem returns the name of a cut's bitmap on k, up to the size.
+func bitmapStem(cut string, k libvirtxml.DomainDisk) string {
+	layers := 1
+	for below := k.BackingStore; below != nil && below.Format != nil; below = below.BackingStore {
+		layers++
+	}
+	return fmt.Sprintf("%s%s-%d-", bitmapPrefix, cut, layers)
+}
+
 // tracking returns the bitmap that has all writes since a cut, or nil, and the node's size at that cut.
-func (n *node) tracking(cut string) (*bitmap, uint64) {
+func (n *node) tracking(cut string, k libvirtxml.DomainDisk) (*bitmap, uint64) {
 	for _, b := range n.Bitmaps {
-		if rest, ok := strings.CutPrefix(b.Name, bitmapPrefix+cut+"-"); ok && b.Recording && !b.Inconsistent {
+		if rest, ok := strings.CutPrefix(b.Name, bitmapStem(cut, k)); ok && b.Recording && !b.Inconsistent {
 			if size, err := strconv.ParseUint(rest, 10, 64); err == nil {
 				return b, size
 			}
@@ -103,20 +113,19 @@ func (n *node) tracking(cut string) (*bitmap, uint64) {
 }
 
 // addBitmap returns the action that starts to track writes for a cut.
-func (n *node) addBitmap(cut string) object {
+func (n *node) addBitmap(cut string, k libvirtxml.DomainDisk) object {
 	granularity := uint64(4096)
 	for n.Image.Size/granularity > maxBits {
 		granularity *= 2
 	}
-	return bitmapAction("add", object{"node": n.Name, "name": fmt.Sprintf("%s%s-%d", bitmapPrefix, cut, n.Image.Size), "granularity": granularity})
+	return bitmapAction("add", object{"node": n.Name, "name": fmt.Sprint(bitmapStem(cut, k), n.Image.Size), "granularity": granularity})
 }
 
 // removeBitmaps returns the actions that remove Redoubt's bitmaps, except those of one cut.
 func (g graph) removeBitmaps(except string) (actions []object) {
 	for _, n := range g {
-		keep, _ := n.tracking(except)
 		for _, b := range n.Bitmaps {
-			if b != keep && strings.HasPrefix(b.Name, bitmapPrefix) {
+			if strings.HasPrefix(b.Name, bitmapPrefix) && !strings.HasPrefix(b.Name, bitmapPrefix+except+"-") {
 				actions = append(actions, bitmapAction("remove", object{"node": n.Name, "name": b.Name}))
 			}
 		}

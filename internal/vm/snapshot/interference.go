@@ -1,6 +1,7 @@
 package snapshot
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -142,6 +143,7 @@ func (m *Machine) Interference(ctx context.Context, disks []string) (found captu
 		modified := image.role == backingImage && watched[key] == image && now.ModifiedAnonymously(before)
 		seen[key], found.Possible = now, found.Possible || closed || modified || now.ChangedUnwatched(before)
 	}
+	found.Certain = cmp.Or(found.Certain, m.writeToMergedImage(d))
 	if found != (capture.Interference{}) { // other programs may have a file once QEMU has closed it
 		if after, err := m.inspectOrRecall(ctx, disks); err != nil || !maps.Equal(images, after.images()) {
 			return capture.Interference{}, errDisksChanged
@@ -152,6 +154,26 @@ func (m *Machine) Interference(ctx context.Context, disks []string) (found captu
 	}
 	m.sightings, m.watched = seen, *d
 	return found, err
+}
+
+// writeToMergedImage describes a write to an image that has left a disk's chain since the last check, or
+// returns "". A block job may have copied the damage. The kernel does not tell which came first.
+func (m *Machine) writeToMergedImage(d *domain) string {
+	if d.pid != m.watched.pid {
+		return ""
+	}
+	last, remaining := m.watched, d.images()
+	last.copies, last.disks = nil, maps.Clone(last.disks)
+	maps.DeleteFunc(last.disks, func(name string, _ libvirtxml.DomainDisk) bool { return d.disks[name].Source == nil })
+	for key, image := range last.images() {
+		if _, ok := remaining[key]; ok {
+			continue
+		}
+		if what := m.sightings[key].LaterWrite(d.pid); what != "" {
+			return "image " + image.path + " " + what + " at about the time when the running VM stopped using it"
+		}
+	}
+	return ""
 }
 
 // holdsLocks reports whether QEMU is known to lock its images. It need not while it is paused after a migration.

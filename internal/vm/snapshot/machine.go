@@ -186,7 +186,7 @@ func (m *Machine) Unchanged(ctx context.Context, since string, disks []string) b
 		if top == nil || !trackable(k) {
 			return false
 		}
-		if b, size := top.tracking(since); b == nil || b.Count > 0 || size != top.Image.Size {
+		if b, size := top.tracking(since, k); b == nil || b.Count > 0 || size != top.Image.Size {
 			return false
 		}
 	}

@@ -51,3 +51,18 @@ func TestCutsBelowAFilter(t *testing.T) {
 		b.finish(b.wantChanges(b.cut(first), true, block(0)))
 	})
 }
+
+// Removing a layer that is smaller than its base uncovers data without any write.
+func TestCutsAfterALayerHasLeft(t *testing.T) {
+	onBothVersions(t, func(t *testing.T, h *virt.Host) {
+		base, small, top := h.NewDisk("base", "qcow2", diskSize), h.NewDisk("small", "qcow2", 1<<20), h.NewDisk("top", "qcow2", diskSize)
+		h.Run("qemu-img", "rebase", "-u", "-F", "qcow2", "-b", base.Path, small.Path)
+		h.Run("qemu-img", "rebase", "-u", "-F", "qcow2", "-b", small.Path, top.Path)
+		b := newBed(t, h, top)
+		b.start()
+		id := b.finish(b.cut(""))
+		h.Virsh("blockpull", b.vm, "vda", "--base", base.Path, "--wait")
+		b.wantUnchanged(id, false)
+		b.wantUnchanged(b.finish(b.wantChanges(b.cut(id), false)), true)
+	})
+}

@@ -59,9 +59,9 @@ func (m *Machine) cutRunning(ctx context.Context, d *domain, since string) (capt
 		disk := recordedDisk{Target: target, Node: top.Name, Size: top.Image.Size, Scratch: filepath.Join(m.o.ScratchDir, m.scratchName(c.id, target))}
 		c.record.Disks = append(c.record.Disks, disk)
 		v := &runningView{record: c.record, disk: disk, opaque: k.Source.Network != nil}
-		v.changes, v.oldSize = top.tracking(since)
+		v.changes, v.oldSize = top.tracking(since, k)
 		c.views[name] = v
-		track = append(track, top.addBitmap(c.id))
+		track = append(track, top.addBitmap(c.id, k))
 	}
 	var err error
 	if c.lock, err = c.record.publish(); err != nil {

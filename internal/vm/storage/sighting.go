@@ -21,7 +21,8 @@ type Sighting struct {
 	Changed int64  `json:"changed"` // the ctime in nanoseconds; 0 for a device
 
 	watched  bool
-	modified int64 // the mtime of a file
+	id       string // for writesTo
+	modified int64  // the mtime of a file
 	closes   uint64
 	writes   lastWrites
 	loop     string
@@ -43,7 +44,8 @@ func Observe(path string) (s Sighting, err error) {
 	default:
 		return s, nil
 	}
-	s.watched, s.writes, s.loop = true, watchWrites(path), writableLoopOver(path)
+	s.watched, s.id, s.loop = true, watchWrites(path), writableLoopOver(path)
+	s.writes = writesTo(s.id)
 	s.closes, err = countCloses(path)
 	return s, err
 }
@@ -63,6 +65,11 @@ func (s Sighting) Interference(before Sighting, writer int) string {
 		}
 	}
 	return ""
+}
+
+// LaterWrite describes another program's write to the file since s, wherever the file is now, or returns "".
+func (s Sighting) LaterWrite(writer int) string {
+	return Sighting{File: s.File, writes: writesTo(s.id)}.Interference(s, writer)
 }
 
 // Intrusion is like Interference, for a time in which neither libvirt nor the writer reopens the image.

@@ -31,14 +31,23 @@ var writersDescriptor = sync.OnceValues(func() (int, error) {
 	return unix.FanotifyInit(unix.FAN_CLASS_NOTIF|unix.FAN_REPORT_FID|unix.FAN_NONBLOCK|unix.FAN_CLOEXEC, unix.O_RDONLY)
 })
 
-// watchWrites returns the last writes to a file since the first call, or none if the kernel cannot tell.
-func watchWrites(path string) lastWrites {
+// watchWrites starts to record the writes to a file. It returns the file's ID, or "" if the kernel cannot tell.
+func watchWrites(path string) string {
 	fd, err := writersDescriptor()
 	if err != nil {
-		return lastWrites{}
+		return ""
 	}
 	id, err := eventID(path)
 	if err != nil || unix.FanotifyMark(fd, unix.FAN_MARK_ADD, unix.FAN_MODIFY, unix.AT_FDCWD, path) != nil {
+		return ""
+	}
+	return id
+}
+
+// writesTo returns the last writes to a watched file, even if it has been deleted.
+func writesTo(id string) lastWrites {
+	fd, err := writersDescriptor()
+	if err != nil {
 		return lastWrites{}
 	}
 	writers.Lock()
