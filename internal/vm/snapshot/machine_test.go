@@ -52,6 +52,12 @@ func TestCutsOfLocalDisks(t *testing.T) {
 		h.Run("qemu-io", "-c", "write 8M 4k", filepath.Join(h.Dir, "base"))
 		b.wantUnchanged(c.ID(), false)
 
+		indirect := fmt.Sprintf(`json:{"file":{"driver":"file","filename":%q}}`, filepath.Join(h.Dir, "base"))
+		h.Run("qemu-img", "rebase", "-u", "-F", "qcow2", "-b", indirect, disks[0].Path)
+		if _, err := b.m.Cut(t.Context(), "", b.names); !strings.Contains(fmt.Sprint(err), "not a plain path") {
+			t.Error("a cut with a backing image that cannot be watched returned", err)
+		}
+
 		h.Virsh("undefine", b.vm)
 		b.wantBusy()
 		b.must(b.m.Forget(t.Context()))

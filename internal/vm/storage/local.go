@@ -189,5 +189,9 @@ func (h *Host) stampChain(ctx context.Context, path, format string, withBacking 
 			stamp += "\n" + more
 		}
 	}
+	if head.Backing != "" && !filepath.IsAbs(head.Backing) {
+		return "", fmt.Errorf("the backing image of %s is not a plain path, so its changes cannot be detected while the VM is off; "+
+			"start the VM, or name a file or RBD image in the disk's <backingStore>", path)
+	}
 	return stamp, nil
 }
