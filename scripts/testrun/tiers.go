@@ -175,7 +175,7 @@ var tiers = []*group{
 			"internal/vm/move": `TestVolumeGroup`,
 			"internal/vm/snapshot": `TestCutsAbandonedAtTheirStart TestCutsOfLocalDisks TestCutsOfRBD TestCutsGiveWay TestCutsLoseNoChannelEvent TestCutsWithAnIOThread TestCutsUnderLoad TestWritesOutgrowScratchSpace
 				TestCutsAfterALayerHasLeft TestCutsBelowAFilter TestInspectionSparesBlockPulls`,
-			"internal/vm/storage": `TestSightings`,
+			"internal/vm/storage": `TestSightingOfAMountedDevice TestSightings`,
 			"internal/vm/runner":  `TestEveryScreenshotIsWhole TestLacksAreNamedAndMendedByTheMapping TestLibvirtValidatesTheDomain`,
 			"systest": `TestHomeCarriesAGuestThroughCrashes TestHomeFollowsProduction TestHomeTellsWhatAFailoverWouldMiss TestPointsOfAnExternalSnapshotAreMarked
 				TestImageHasOneWriter TestMoveKeepsTheLastImage TestMoveNoticesDamagedImages TestMoveNoticesWritesDuringTheCopy TestMoveRefusesOutdatedOriginals

@@ -26,6 +26,7 @@ type Sighting struct {
 	closes   uint64
 	writes   lastWrites
 	loop     string
+	mounted  string
 }
 
 // Observe looks at the file or device at path, and watches it from then on.
@@ -39,6 +40,7 @@ func Observe(path string) (s Sighting, err error) {
 	switch st.Mode & unix.S_IFMT {
 	case unix.S_IFBLK:
 		s.File = fmt.Sprint(st.Rdev)
+		s.mounted = mountedPart(fmt.Sprintf("/sys/dev/block/%d:%d", unix.Major(st.Rdev), unix.Minor(st.Rdev)))
 	case unix.S_IFREG:
 		s.File, s.Changed, s.modified = fmt.Sprint(st.Dev, st.Ino), st.Ctim.Nano(), st.Mtim.Nano()
 	default:
@@ -58,6 +60,9 @@ func (s Sighting) Interference(before Sighting, writer int) string {
 	}
 	if s.loop != "" {
 		return "was attached to " + s.loop
+	}
+	if s.mounted != "" {
+		return "was mounted on the host as " + s.mounted
 	}
 	for _, w := range s.writes {
 		if before.watched && writer != 0 && w.pid != writer && w.number > before.writes[0].number {
@@ -107,6 +112,31 @@ func writableLoopOver(path string) string {
 	for _, dir := range attached {
 		if err == nil && readAttribute(dir+"/backing_file") == path && readAttribute(dir+"/../ro") == "0" {
 			return "/dev/" + filepath.Base(filepath.Dir(dir))
+		}
+	}
+	return ""
+}
+
+// mountedPart returns a device that is mounted in any namespace, or "": the one at dir in /sys, a
+// partition of it, or a mapping on top of those. Even a read-only mount replays the journal.
+func mountedPart(dir string) string {
+	dir, err := filepath.EvalSymlinks(dir)
+	if err != nil {
+		return ""
+	}
+	glob := func(pattern string) []string {
+		paths, _ := filepath.Glob(pattern) // the patterns are valid
+		return paths
+	}
+	name := filepath.Base(dir)
+	for _, kind := range []string{"ext4", "xfs", "f2fs", "btrfs/*/devices"} {
+		if len(glob("/sys/fs/"+kind+"/"+name)) > 0 {
+			return "/dev/" + name
+		}
+	}
+	for _, part := range append(glob(dir+"/"+name+"*"), glob(dir+"/holders/*")...) {
+		if mounted := mountedPart(part); mounted != "" {
+			return mounted
 		}
 	}
 	return ""

@@ -37,3 +37,27 @@ func TestSightings(t *testing.T) {
 		}
 	}
 }
+
+func TestSightingOfAMountedDevice(t *testing.T) {
+	dir := t.TempDir()
+	run := func(script string) string {
+		out, err := exec.Command("sh", "-ec", script, dir).CombinedOutput()
+		if err != nil {
+			t.Fatalf("%s: %v: %s", script, err, out)
+		}
+		return strings.TrimSpace(string(out))
+	}
+	device := run(`truncate -s 8M "$0/image"; mkfs.ext4 -q "$0/image"; losetup --find --show "$0/image"`)
+	defer run("losetup -d " + device)
+	before, err := Observe(device)
+	if what := before.Interference(before, 0); err != nil || what != "" {
+		t.Fatal(what, err)
+	}
+	// Other tests must not inherit the mount, so it gets a namespace of its own.
+	holder := run(`unshare --mount sh -ec 'mount ` + device + ` "$0"; sleep 60 >/dev/null 2>&1 & echo $!' "$0"`)
+	defer run("kill " + holder)
+	now, err := Observe(device)
+	if what := now.Interference(before, 0); !strings.Contains(what, "was mounted") {
+		t.Errorf("got %q, %v", what, err)
+	}
+}
