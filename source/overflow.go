@@ -3,6 +3,7 @@ package source
 import (
 	"context"
 	"errors"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -111,8 +112,14 @@ func (c *overflow) relieve() error {
 	if cur == nil { // not protected: the journal keeps nothing for the secondary
 		return nil
 	}
-	upTo := c.sparing(cur, giveUpTo(c.journal.Stats(), c.journal.Oldest))
-	if upTo == 0 {
+	st := c.journal.Stats()
+	upTo := giveUpTo(st, c.journal.Oldest)
+	if st.NoSpace != nil || c.contact.sending() == nil {
+		if err := c.releaseReplicated(min(upTo, cur.Acked())); err != nil {
+			return err
+		}
+	}
+	if upTo = c.sparing(cur, upTo); upTo == 0 {
 		return nil
 	}
 	_, already := c.custody.Gap()
@@ -124,6 +131,19 @@ func (c *overflow) relieve() error {
 			"after", gap.From, "up_to", gap.UpTo, "since", time.Unix(0, gap.Since), "dirty_bytes", gap.Dirty)
 	}
 	return c.verify.noteIfUnchecked(c.verify.doubt())
+}
+
+// releaseReplicated lets the journal trim records that it keeps only because a node lacks them. The
+// sender does that near journal.max, but not on a full file system, and a paused group has no sender.
+func (c *overflow) releaseReplicated(upTo redoubt.LSN) error {
+	if kept, ok := c.journal.Cursors()[keepName]; !ok || kept >= upTo {
+		return nil
+	}
+	cur, err := c.journal.Cursor(keepName, math.MaxUint64) // this start cannot recreate a cursor that was just removed
+	if err != nil {
+		return err
+	}
+	return cur.Ack(upTo)
 }
 
 // wantedRoom is what a journal of limit bytes keeps free.

@@ -130,3 +130,29 @@ func TestDamagedRecordsThatCannotBeDroppedAreReported(t *testing.T) {
 	wg.Go(func() { g.overflow.keepRoom(ctx) })
 	eventually(t, "the error in the status", func() bool { return errors.Is(g.Status().Err, redoubt.ErrCorrupt) })
 }
+
+// The journal keeps replicated writes while a node lacks them, and a paused group has no sender to release them.
+func TestReplicatedRecordsMakeRoomWithoutASender(t *testing.T) {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	cfg := nbdConfig(t, "")
+	cfg.Groups[0].SegmentSize, cfg.Groups[0].JournalMax = 1<<20, 4<<20
+	h, g := openOne(t, cfg)
+	defer h.Close()
+	_, err := g.journal.Cursor(keepName, 0)
+	must(err)
+	for range 10 {
+		must(g.disks.WriteIf(t.Context(), 1, bytes.Repeat([]byte{1}, redoubt.MaxWriteData), 0, func() error { return nil }))
+	}
+	must(g.disks.Drain(t.Context()))
+	must(g.journal.SetApplied(g.journal.Head().LSN))
+	must(g.secondary().Ack(g.journal.Head().LSN))
+	must(g.overflow.relieve())
+	if released, dropped := g.journal.Stats().Acked, g.journal.GivenUp(); released == 0 || dropped != 0 {
+		t.Errorf("records up to %d may be trimmed, and up to %d were dropped", released, dropped)
+	}
+}
