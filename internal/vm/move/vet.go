@@ -151,7 +151,8 @@ func (m *mover) vetJobs(ctx context.Context, d *libvirt.Domain, target string) e
 
 // vetOffline refuses a disk that qemu-img cannot read as libvirt has QEMU read it.
 func (m *mover) vetOffline(k *libvirtxml.DomainDisk, path string) error {
-	if path == "" || k.Source.Slices != nil {
+	sliced := func(s *libvirtxml.DomainDiskSource) bool { return s != nil && s.Slices != nil }
+	if path == "" || slices.ContainsFunc(libvirt.Layers(*k), sliced) {
 		return refusal("start the VM, paused if you prefer: virsh start --paused "+shell.Word(m.name), "disk %s cannot be copied while the VM is off, because only a running QEMU can read it", k.Target.Dev)
 	}
 	return nil
