@@ -124,12 +124,12 @@ func TestCaptureSparesAnExcludedImage(t *testing.T) {
 	b.defineSmall(false)
 	b.on(b.at, "vm", "protect", vmName, "--capture", "snapshot", "--interval", "1s", "--exclude", "vdb")
 	b.awaitLatestWith("vda")
-	b.on(b.node, "failover", "planned", vmName, "--no-machine")
+	b.on(b.node, "failover", "unplanned", vmName, "--no-machine") // after a planned one, reverse replication could precede the edit
 	b.on(b.node, "failover", "commit", vmName)
 	b.startsNowhere()
 	definition := b.at.Virsh("dumpxml", vmName)
 	b.at.DefineXML(strings.NewReplacer("'vda'", "'vdb'", "'vdb'", "'vda'").Replace(definition))
-	_, _ = b.try(b.node, "reverse", vmName, "--timeout", "10s") // it waits unless the host had connected before the edit
+	_, _ = b.try(b.node, "reverse", vmName, "--timeout", "10s") // it waits for the host
 	refused := func(why string) {
 		b.at.Until("the refusal", func() error {
 			if out, _ := b.try(b.node, "status", vmName, "--json"); !strings.Contains(out, why) {
