@@ -59,10 +59,12 @@ const (
 // full asks track for a round now. It does not block.
 func (c *overflow) full() { c.kick.Ring() }
 
-// track gives up the oldest records that were not shipped when the journal has
-// no room for more: until ctx is done, if the group is to track at all.
+// track frees space in a full journal until ctx is done. Replicated records go first. Unreplicated
+// ones are dropped only with journal.on_full: track.
 func (c *overflow) track(ctx context.Context, wg *sync.WaitGroup) {
-	whileSet(ctx, wg, c.core, func(s *settings) bool { return s.Track && !c.captured() }, func(ctx context.Context, _ bool) { c.keepRoom(ctx) })
+	if !c.captured() {
+		wg.Go(func() { c.keepRoom(ctx) })
+	}
 }
 
 // fullWait is how long a write waits that finds the journal full.
@@ -118,6 +120,9 @@ func (c *overflow) relieve() error {
 		if err := c.releaseReplicated(min(upTo, cur.Acked())); err != nil {
 			return err
 		}
+	}
+	if !c.settings().Track {
+		return nil
 	}
 	if upTo = c.sparing(cur, upTo); upTo == 0 {
 		return nil

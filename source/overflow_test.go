@@ -116,6 +116,7 @@ func TestDamagedRecordsThatCannotBeDroppedAreReported(t *testing.T) {
 	}
 	cfg := nbdConfig(t, "")
 	cfg.Groups[0].SegmentSize, cfg.Groups[0].JournalMax = 1<<20, 4<<20
+	cfg.Groups[0].Track = true
 	h, g := openOne(t, cfg)
 	defer h.Close()
 	for range 10 {
@@ -151,8 +152,9 @@ func TestReplicatedRecordsMakeRoomWithoutASender(t *testing.T) {
 	must(g.disks.Drain(t.Context()))
 	must(g.journal.SetApplied(g.journal.Head().LSN))
 	must(g.secondary().Ack(g.journal.Head().LSN))
-	must(g.overflow.relieve())
-	if released, dropped := g.journal.Stats().Acked, g.journal.GivenUp(); released == 0 || dropped != 0 {
-		t.Errorf("records up to %d may be trimmed, and up to %d were dropped", released, dropped)
+	defer g.trackToTheEnd()()
+	eventually(t, "records that may be trimmed", func() bool { return g.journal.Stats().Acked > 0 })
+	if dropped := g.journal.GivenUp(); dropped != 0 {
+		t.Errorf("records up to %d were dropped", dropped)
 	}
 }
