@@ -105,10 +105,11 @@ func (s *site) expected(h *host, g *adminv1.Group) (want []content, doubt stamp,
 	case atSecondary: // a failover, a failback, or a resync after it, in an epoch that no client saw
 		return slices.Concat(m.at(written(g, &adminv1.Position{Epoch: from.epoch, Lsn: fork.GetAt()})), from.now, own.now), m.doubt, "in an earlier epoch its clients wrote"
 	}
-	missedFailback := from != nil && from.host != h.name     // it went to the other of two cloned hosts
-	if from != nil && fork.GetEpoch() != g.Head.GetEpoch() { // a failover whose disks no client could read, and its failback
+	// A failover whose disks no client could read, and its failback.
+	if from != nil && fork.GetEpoch() != g.Head.GetEpoch() && slices.Contains(m.failovers, fork.GetEpoch()) {
 		want = m.at(written(g, &adminv1.Position{Epoch: from.epoch, Lsn: fork.GetAt()}))
 	}
+	missedFailback := from != nil && from.host != h.name // it went to the other of two cloned hosts
 	return slices.Concat(want, m.replicatedSince(own, missedFailback), own.now), m.doubt, "in the epoch before its clients wrote"
 }
 

@@ -18,6 +18,8 @@ type model struct {
 	siteRestored    bool // all nodes were restored from backups
 	catalogRestored bool // but only their catalogs
 
+	failovers []uint64 // the epochs that began with one
+
 	lastStamp stamp
 	histories []*history
 	cuts      *cutLog              // nil unless the source captures by snapshots

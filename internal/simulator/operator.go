@@ -97,6 +97,9 @@ func (s *site) refresh(h *host) *adminv1.Group {
 			g.Disks = slices.DeleteFunc(g.Disks, func(d *adminv1.Disk) bool { return d.GetName() == definitionDisk })
 			s.dropExpectedAlarm(g)
 			h.group = g
+			if p := g.GetPromotion(); p != nil && !slices.Contains(s.model.failovers, p.GetEpoch()) {
+				s.model.failovers = append(s.model.failovers, p.GetEpoch())
+			}
 		}
 	}
 	return h.group
