@@ -5,6 +5,7 @@ import (
 	"os"
 	"testing"
 
+	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/demo/site"
 	"github.com/redoubt-dr/redoubt/systest/lan"
@@ -56,12 +57,17 @@ func TestASilentRelayIsWaitedFor(t *testing.T) {
 	relay.Kill()
 	f.route(0, true)
 	f.wan.Set(lan.Way{})
-	f.wait(f.site.Targets[0], "the host's word", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
-		if g.GetHead().GetLsn() < uint64(f.head().LSN) || g.GetCommitted().GetLsn() != uint64(last.LSN) || g.GetState() != "Protected" {
+	// The kernel may still deliver the first few writes from the dead relay's socket.
+	waiting := f.wait(f.site.Targets[0], "the host's word", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
+		if g.GetHead().GetLsn() < uint64(f.head().LSN) || g.GetCommitted().GetLsn() >= uint64(f.head().LSN) || g.GetState() != "Protected" {
 			return fmt.Errorf("%s, head %v, committed %v", g.GetState(), g.GetHead(), g.GetCommitted())
 		}
 		return nil
 	})
+	if gaps := f.pointsOf(f.site.Targets[0]).Gaps; len(gaps) > 0 {
+		t.Fatalf("the relay was not waited for: %v", gaps)
+	}
+	f.judgePoint(f.site.Targets[0], redoubt.Position{Epoch: 1, LSN: redoubt.LSN(waiting.GetCommitted().GetLsn())})
 	f.groupSays("relay_wait: 1s")
 	f.restartSource()
 	f.afterGap()
