@@ -111,18 +111,17 @@ func stampPath(ctx context.Context, path string) (string, error) {
 
 // stampDevice uses the kernel's counts of written and discarded sectors.
 func stampDevice(dev uint64) (string, error) {
-	dir := fmt.Sprintf("/sys/dev/block/%d:%d/", unix.Major(dev), unix.Minor(dev))
-	const written, discarded = 6, 13
+	dir := string(findDevice(dev)) + "/"
 	counts, whole := strings.Fields(readAttribute(dir+"stat")), dir
 	if readAttribute(dir+"partition") != "" {
 		whole += "../"
 	}
 	// The device mapper of older kernels counts regardless of this setting.
-	if len(counts) <= discarded || readAttribute(whole+"queue/iostats") == "0" && counts[0] == "0" {
+	if len(counts) <= sectorsDiscarded || readAttribute(whole+"queue/iostats") == "0" && counts[0] == "0" {
 		return "", errors.New("the kernel keeps no I/O statistics for this device, so changes cannot be detected while the VM is off")
 	}
 	return fmt.Sprintln(readAttribute("/proc/sys/kernel/random/boot_id"), dev, readAttribute(whole+"diskseq"), readAttribute(dir+"dm/uuid"),
-		readAttribute(dir+"size"), counts[written], counts[discarded]), nil
+		readAttribute(dir+"size"), counts[sectorsWritten], counts[sectorsDiscarded]), nil
 }
 
 // header is what an image says about the other files that it consists of.

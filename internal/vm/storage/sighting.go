@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -22,7 +23,8 @@ type Sighting struct {
 
 	watched  bool
 	id       string // for writesTo
-	modified int64  // the mtime of a file
+	modified int64  // the mtime of a file, or the number of changed sectors of a device
+	above    writeCounts
 	closes   uint64
 	writes   lastWrites
 	loop     string
@@ -37,18 +39,27 @@ func Observe(path string) (s Sighting, err error) {
 	} else if err != nil {
 		return s, &os.PathError{Op: "stat", Path: path, Err: err}
 	}
+	paths := []string{path}
 	switch st.Mode & unix.S_IFMT {
 	case unix.S_IFBLK:
-		s.File = fmt.Sprint(st.Rdev)
-		s.mounted = mountedPart(fmt.Sprintf("/sys/dev/block/%d:%d", unix.Major(st.Rdev), unix.Minor(st.Rdev)))
+		device := findDevice(st.Rdev)
+		s.File, s.modified = fmt.Sprint(st.Rdev), device.changedSectors()
+		s.mounted, s.above = device.mountedPart(), device.writesFromAbove()
+		var standard unix.Stat_t
+		if unix.Stat(device.node(), &standard) == nil && standard.Rdev == st.Rdev && (standard.Dev != st.Dev || standard.Ino != st.Ino) {
+			paths = []string{device.node(), path} // the kernel reports events by node, not by device
+		}
 	case unix.S_IFREG:
 		s.File, s.Changed, s.modified = fmt.Sprint(st.Dev, st.Ino), st.Ctim.Nano(), st.Mtim.Nano()
 	default:
 		return s, nil
 	}
-	s.watched, s.id, s.loop = true, watchWrites(path), writableLoopOver(path)
+	s.watched, s.id = true, watchWrites(paths)
 	s.writes = writesTo(s.id)
-	s.closes, err = countCloses(path)
+	for _, path := range paths {
+		closes, unwatched := countCloses(path)
+		s.closes, s.loop, err = s.closes+closes, cmp.Or(s.loop, writableLoopOver(path)), errors.Join(err, unwatched)
+	}
 	return s, err
 }
 
@@ -63,6 +74,9 @@ func (s Sighting) Interference(before Sighting, writer int) string {
 	}
 	if s.mounted != "" {
 		return "was mounted on the host as " + s.mounted
+	}
+	if node := s.above.writtenSince(before.above); before.watched && node != "" {
+		return "was written to through " + node
 	}
 	for _, w := range s.writes {
 		if before.watched && writer != 0 && w.pid != writer && w.number > before.writes[0].number {
@@ -91,7 +105,7 @@ func (s Sighting) Intrusion(before Sighting, writer int) string {
 	return ""
 }
 
-// ModifiedAnonymously reports whether a file has changed although no process was seen writing to it.
+// ModifiedAnonymously reports whether an image has changed although no process was seen writing to it.
 func (s Sighting) ModifiedAnonymously(before Sighting) bool {
 	return before.watched && s.modified != before.modified && s.writes == before.writes
 }
@@ -108,35 +122,9 @@ func (s Sighting) ChangedUnwatched(before Sighting) bool {
 
 func writableLoopOver(path string) string {
 	path, err := filepath.EvalSymlinks(path)
-	attached, _ := filepath.Glob("/sys/block/loop*/loop") // the pattern is valid
-	for _, dir := range attached {
+	for _, dir := range glob("/sys/block/loop*/loop") {
 		if err == nil && readAttribute(dir+"/backing_file") == path && readAttribute(dir+"/../ro") == "0" {
 			return "/dev/" + filepath.Base(filepath.Dir(dir))
-		}
-	}
-	return ""
-}
-
-// mountedPart returns a device that is mounted in any namespace, or "": the one at dir in /sys, a
-// partition of it, or a mapping on top of those. Even a read-only mount replays the journal.
-func mountedPart(dir string) string {
-	dir, err := filepath.EvalSymlinks(dir)
-	if err != nil {
-		return ""
-	}
-	glob := func(pattern string) []string {
-		paths, _ := filepath.Glob(pattern) // the patterns are valid
-		return paths
-	}
-	name := filepath.Base(dir)
-	for _, kind := range []string{"ext4", "xfs", "f2fs", "btrfs/*/devices"} {
-		if len(glob("/sys/fs/"+kind+"/"+name)) > 0 {
-			return "/dev/" + name
-		}
-	}
-	for _, part := range append(glob(dir+"/"+name+"*"), glob(dir+"/holders/*")...) {
-		if mounted := mountedPart(part); mounted != "" {
-			return mounted
 		}
 	}
 	return ""

@@ -38,15 +38,47 @@ func TestSightings(t *testing.T) {
 	}
 }
 
-func TestSightingOfAMountedDevice(t *testing.T) {
+// newShell returns a function that runs scripts in which $0 is a temporary directory.
+func newShell(t *testing.T) func(script string) string {
 	dir := t.TempDir()
-	run := func(script string) string {
+	return func(script string) string {
 		out, err := exec.Command("sh", "-ec", script, dir).CombinedOutput()
 		if err != nil {
 			t.Fatalf("%s: %v: %s", script, err, out)
 		}
 		return strings.TrimSpace(string(out))
 	}
+}
+
+func TestSightingsOfADevice(t *testing.T) {
+	run := newShell(t)
+	device := run(`truncate -s 8M "$0/image"; losetup --partscan --find --show "$0/image"`)
+	defer run("losetup -d " + device)
+	node := run(`addpart ` + device + ` 1 2048 2048; cd /sys/block/` + filepath.Base(device) + `
+		mknod "$0/whole" b $(tr : ' ' <dev); mknod "$0/part" b $(cat loop*p1/dev | tr : ' '); cp -a "$0/whole" "$0/unwatched"; echo "$0/whole"`)
+	const write = "dd if=/dev/urandom bs=4k count=1 conv=fsync "
+	for _, c := range []struct {
+		script, want string
+		writer       int
+	}{
+		{write + `of="$0/part"`, "written to through " + device + "p1", 1},
+		{write + `of="$0/unwatched" seek=300`, "", 1}, // as QEMU does in its own mount namespace
+		{write + "of=" + device, "written to by process", 1},
+		{"blkdiscard -f " + device, "opened for writing", 1},
+		{`blkdiscard -f "$0/unwatched"`, "was modified", NoWriter},
+		{`cksum "$0/part" "$0/whole"; sync "$0/whole"`, "", NoWriter},
+	} {
+		before, errBefore := Observe(node)
+		run(c.script)
+		now, err := Observe(node)
+		if got := now.Intrusion(before, c.writer); !strings.Contains(got, c.want) || c.want == "" && got != "" {
+			t.Errorf("%s: got %q, want %q (%v, %v)", c.script, got, c.want, errBefore, err)
+		}
+	}
+}
+
+func TestSightingOfAMountedDevice(t *testing.T) {
+	run := newShell(t)
 	device := run(`truncate -s 8M "$0/image"; mkfs.ext4 -q "$0/image"; losetup --find --show "$0/image"`)
 	defer run("losetup -d " + device)
 	before, err := Observe(device)

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"encoding/binary"
 	"sync"
 
@@ -23,25 +24,34 @@ type lastWrites [2]write
 var writers struct {
 	sync.Mutex
 	files  map[string]lastWrites // by file system ID and file handle
+	sameAs map[string]string     // leads from the ID of a further device node to the key in files
 	events uint64
 }
 
 var writersDescriptor = sync.OnceValues(func() (int, error) {
-	writers.files = map[string]lastWrites{}
+	writers.files, writers.sameAs = map[string]lastWrites{}, map[string]string{}
 	return unix.FanotifyInit(unix.FAN_CLASS_NOTIF|unix.FAN_REPORT_FID|unix.FAN_NONBLOCK|unix.FAN_CLOEXEC, unix.O_RDONLY)
 })
 
-// watchWrites starts to record the writes to a file. It returns the file's ID, or "" if the kernel cannot tell.
-func watchWrites(path string) string {
+// watchWrites starts to record the writes to a file, or to several nodes of one device. It returns an ID
+// for writesTo, or "" if the kernel cannot tell.
+func watchWrites(paths []string) (first string) {
 	fd, err := writersDescriptor()
 	if err != nil {
 		return ""
 	}
-	id, err := eventID(path)
-	if err != nil || unix.FanotifyMark(fd, unix.FAN_MARK_ADD, unix.FAN_MODIFY, unix.AT_FDCWD, path) != nil {
-		return ""
+	for _, path := range paths {
+		id, err := eventID(path)
+		if err != nil || unix.FanotifyMark(fd, unix.FAN_MARK_ADD, unix.FAN_MODIFY, unix.AT_FDCWD, path) != nil {
+			continue
+		}
+		if first = cmp.Or(first, id); id != first {
+			writers.Lock()
+			writers.sameAs[id] = first
+			writers.Unlock()
+		}
 	}
-	return id
+	return first
 }
 
 // writesTo returns the last writes to a watched file, even if it has been deleted.
@@ -70,13 +80,14 @@ func noteWriteLocked(event []byte) {
 	if pid == 0 || len(event) <= idAt { // a process that this one may not see, or an overflow
 		return
 	}
-	last := writers.files[string(event[idAt:])]
+	id := cmp.Or(writers.sameAs[string(event[idAt:])], string(event[idAt:]))
+	last := writers.files[id]
 	if last[0].pid != pid {
 		last[1] = last[0]
 	}
 	writers.events++
 	last[0] = write{pid, writers.events}
-	writers.files[string(event[idAt:])] = last
+	writers.files[id] = last
 }
 
 // eventID returns the bytes by which events name a file.
