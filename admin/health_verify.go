@@ -13,7 +13,7 @@ import (
 func (h *health) verification() {
 	id, state, st := h.g.GetId(), h.g.GetState(), h.g.GetVerify()
 	if v := st.GetLast(); v.GetDifferingBlocks() > 0 && state != states.Resyncing {
-		h.add(true, "differs", DifferenceHint(id, state, v), "%d blocks of 4 KiB differed between the sites at position %d:%d", v.DifferingBlocks, v.Epoch, v.Lsn)
+		h.add(true, "differs", DifferenceHint(id, h.g, v), "%d blocks of 4 KiB differed between the sites at position %d:%d", v.DifferingBlocks, v.Epoch, v.Lsn)
 	}
 	// Damaged production is the reason "failed" already.
 	if p := h.g.GetReverse().GetProof(); p.GetError() != "" && !p.GetProductionDamaged() && h.g.GetReverse().GetConnected() {
@@ -41,11 +41,14 @@ func (h *health) verification() {
 
 // DifferenceHint says which site has changed according to a verification that found a difference,
 // and what to do about it in the group's state.
-func DifferenceHint(group, state string, v *adminv1.Verification) string {
-	if states.IsFailedOver(state) {
+func DifferenceHint(group string, g *adminv1.Group, v *adminv1.Verification) string {
+	if states.IsFailedOver(g.GetState()) {
 		return "reverse replication saves the host's differing blocks as a branch and then overwrites them; run redoubt reverse " + group + " --wait"
 	}
 	repair := "run `redoubt repair " + group + "` to restore the host's blocks from the secondary site"
+	if g.GetCapture() != nil { // Redoubt writes to such a VM's disks only in a failback
+		repair = "run `redoubt failover unplanned " + group + "` and then fail back"
+	}
 	resync := "run `redoubt resync " + group + "` to send the host's content to the secondary site"
 	switch source, secondary := v.GetChangedAtSourceBlocks(), v.GetChangedAtSecondaryBlocks(); {
 	case source > 0 && secondary == 0:

@@ -132,7 +132,7 @@ func (a *app) verified(ctx context.Context, group string, st *adminv1.VerifyStat
 	case v.DifferingBlocks > 0:
 		_, g, _ := a.findGroup(ctx, group) // without the state, the hint is the writer's
 		return &redoubt.Error{Op: "verify", Object: group, Err: fmt.Errorf("%s differ between the sites: %w", iec(v.DifferingBlocks*verifyBlock), redoubt.ErrCorrupt),
-			Hint: admin.DifferenceHint(group, g.GetState(), v)}
+			Hint: admin.DifferenceHint(group, g, v)}
 	case states.IsDamage(st.Suspicion):
 		return &redoubt.Error{Op: "verify", Object: group, Err: fmt.Errorf("%s: %w", st.Suspicion, redoubt.ErrCorrupt), Hint: admin.DamageHint(group)}
 	case !v.Compared && st.EarlierRoot != "" && st.EarlierRoot != v.Root:
