@@ -41,6 +41,7 @@ func TestCaptureNoticesInterference(t *testing.T) {
 	overwrite()
 	b.startDaemon(b.at)
 	b.awaitHealthWith(`"differs"`)
+	b.awaitHealthWith("and then fail back") // instead of a repair, which is refused
 
 	overwrite()
 	b.awaitHealthWith("was written to by process")
@@ -125,6 +126,20 @@ func TestCaptureNoticesADamagedCopy(t *testing.T) {
 	_, _ = b.try(b.at, "bookmark", vmName, "copying", "--timeout", "20s") // even a postponed snapshot looks at the images
 	writeThroughLoop(b.at.Host, extent)
 	b.awaitHealthWith(extent)
+}
+
+func TestCaptureNoticesAWriteBeforeAPivot(t *testing.T) {
+	b := newCaptureBed(t, 1, virt.Options{})
+	b.defineSmall(false)
+	b.at.Virsh("start", vmName, "--paused")
+	b.on(b.at, "vm", "protect", vmName, "--capture", "snapshot", "--interval", "1h")
+	b.awaitLatestWith("vda")
+	destination := filepath.Join(b.at.Dir, "copy.raw")
+	b.administer("blockcopy", "vda", destination, "--format", "raw", "--transient-job", "--wait")
+	_, _ = b.try(b.at, "bookmark", vmName, "copying", "--timeout", "20s") // even a postponed snapshot looks at the images
+	b.at.Run("dd", "if=/dev/urandom", "of="+destination, "bs=4k", "count=1", "conv=notrunc,fsync")
+	b.administer("blockjob", "vda", "--pivot")
+	b.awaitHealthWith(destination)
 }
 
 func TestCaptureWatchesWithoutLibvirt(t *testing.T) {

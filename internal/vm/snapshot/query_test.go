@@ -1,12 +1,14 @@
 package snapshot
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 
+	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 	"github.com/redoubt-dr/redoubt/systest/virt"
 )
 
@@ -36,6 +38,26 @@ func TestInspectionSparesBlockPulls(t *testing.T) {
 		c := b.cut("")
 		b.wantData(c, block(0), 7)
 		b.finish(c)
+	})
+}
+
+func TestNodesAreNotListedDuringAPull(t *testing.T) {
+	onBothVersions(t, func(t *testing.T, h *virt.Host) {
+		base, top := h.NewDisk("base", "raw", 32<<20), h.NewDisk("top", "qcow2", 32<<20) // a small one is pulled despite the limit
+		h.Run("qemu-img", "rebase", "-u", "-F", "raw", "-b", base.Path, top.Path)
+		b := newBed(t, h, top)
+		list := func() error {
+			return b.m.o.Libvirt.Session(t.Context(), "inspect VM", b.m.o.UUID, func(s *libvirt.Session) error {
+				_, err := listAllNodes(s)
+				return err
+			})
+		}
+		b.start()
+		b.must(list())
+		b.Virsh("blockpull", b.vm, "vda", "--bandwidth", "1", "--bytes")
+		if err := list(); !errors.Is(err, errPulling) {
+			t.Error("listing the nodes during the pull returned", err)
+		}
 	})
 }
 
