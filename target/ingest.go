@@ -33,6 +33,7 @@ import (
 //     shards are durable and its events are in the catalog.
 //   - The catalog decides order and ownership: it checks ordinal, LSN, epoch and owner term. Shards
 //     that a deposed owner has written are never read, because no manifest names their checksum.
+//     That needs ship.Delta.Salted.
 //   - A stream has at most one proposal in flight. Its deltas are not failed before that proposal
 //     returns, since it may still commit them.
 //   - A group has one stream. A new one waits for the old one's proposal, passes a barrier, and

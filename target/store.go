@@ -94,7 +94,8 @@ func (s *Store) openStorage(ctx context.Context, o *Options) (err error) {
 	s.repair = repair.New(ctx, repair.Options{Self: o.ID, Log: s.log, Shards: s.shards, Catalog: s.catalog, Cluster: s.node, Logger: o.Logger, Tick: o.Tick,
 		Most: o.RepairBytes, Bound: o.RepairLag, Lag: func() time.Duration { return s.ingestLag() }, Give: s.throttle, Keep: keep})
 	s.scrub = scrub.New(ctx, scrub.Options{Self: o.ID, Dir: o.Dir, FS: o.FS, Log: s.log, Index: s.idx, Catalog: s.catalog, Cluster: s.node, Repair: s.repair,
-		Rotten: s.shards.ForgetRotten, Logger: o.Logger, Now: o.Now, Tick: o.Tick, Bytes: o.ScrubBytes, Every: o.ScrubEvery, Grace: o.OrphanGrace, Keep: keep})
+		Rotten: s.shards.ForgetRotten, Logger: o.Logger, Now: o.Now, Tick: o.Tick, Bytes: o.ScrubBytes, Every: o.ScrubEvery, Grace: o.OrphanGrace, Keep: keep,
+		CorrectLeftover: s.shards.CorrectLeftover})
 	s.views = view.New(ctx, view.Options{Shards: s.shards, Index: s.idx, Catalog: s.catalog, Logger: o.Logger, CacheBytes: o.CacheBytes, Go: s.tasks.goIfOpen})
 	s.garbage = gc.New(ctx, gc.Options{Self: o.ID, Log: s.log, Catalog: s.catalog, Cluster: s.node, Logger: o.Logger, Tick: o.Tick, Pace: s.repair.Pace(), Guard: keep})
 	s.history = history.New(history.Options{Catalog: s.catalog, Cluster: s.node, Shards: s.shards, Index: s.idx, Now: o.Now, Uptime: o.Uptime})

@@ -102,7 +102,7 @@ func (st *stream) Append(d *ship.Delta, done func(redoubt.Position, error)) {
 		done(redoubt.Position{}, st.endError())
 		return
 	}
-	it := &item{st: st, d: d, done: done, bytes: n, begun: time.Now()}
+	it := &item{st: st, d: d.Salted(), done: done, bytes: n, begun: time.Now()}
 	it.users.Store(2) // until done, and storeItem
 	k, m := st.in.catalog.Code(st.k, st.m)
 	st.mu.Lock()
@@ -118,7 +118,7 @@ func (st *stream) Append(d *ship.Delta, done func(redoubt.Position, error)) {
 	case d.First != st.next:
 		err = st.storeError(fmt.Errorf("received LSN %d, but expected LSN %d: %w", d.First, st.next, redoubt.ErrGap), "")
 	default:
-		it.seg = newSegment(d, st.ordinal, k, m)
+		it.seg = newSegment(it.d, st.ordinal, k, m)
 		it.seg.FirstTime, it.seg.LastTime = st.stamp(d.FirstTime, d.LastTime)
 		st.ordinal++
 		st.next, st.record = d.Last+1, cmp.Or(d.LastFingerprint(d.Last), st.record)

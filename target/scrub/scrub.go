@@ -31,7 +31,7 @@ type Cluster interface {
 	Barrier(ctx context.Context) error
 }
 
-// Options of a Scrubber. All but Keep are required.
+// Options of a Scrubber. All but Keep and CorrectLeftover are required.
 type Options struct {
 	Self    redoubt.NodeID // this node
 	Dir     string         // gets the file FileName
@@ -52,6 +52,8 @@ type Options struct {
 
 	// Keep reports whether a shard must stay although the catalog has given it up.
 	Keep func(context.Context, segment.ID) bool
+	// CorrectLeftover is the method of shards.Site.
+	CorrectLeftover func(context.Context, segment.ID) (found bool, err error)
 }
 
 // Scrubber reads every shard of the node's log, and every run of its index, at a
@@ -220,7 +222,7 @@ func (c *Scrubber) file(ctx context.Context, n uint64, off int64) error {
 		if err := c.wait(ctx, i.Length()); err != nil {
 			return err
 		}
-		c.shard(&i)
+		c.shard(ctx, &i)
 		c.change(func(st *State) {
 			st.File, st.Off = n, i.Offset+1
 			st.Done += i.Length()
@@ -238,7 +240,7 @@ func (c *Scrubber) file(ctx context.Context, n uint64, off int64) error {
 }
 
 // shard verifies one shard and asks whose it is.
-func (c *Scrubber) shard(i *segment.Info) {
+func (c *Scrubber) shard(ctx context.Context, i *segment.Info) {
 	err := c.o.Log.Scrub(i.ID)
 	if errors.Is(err, redoubt.ErrNotFound) || errors.Is(err, redoubt.ErrClosed) {
 		return
@@ -251,6 +253,8 @@ func (c *Scrubber) shard(i *segment.Info) {
 		return
 	}
 	switch owner {
+	case gc.Claimed:
+		c.correctLeftover(ctx, i.ID)
 	case gc.Unclaimed:
 		c.change(func(st *State) { st.Found.Orphans++ })
 	case gc.Forfeit:
@@ -258,6 +262,21 @@ func (c *Scrubber) shard(i *segment.Info) {
 			c.stale[i.ID] = time.Now()
 		}
 	}
+}
+
+func (c *Scrubber) correctLeftover(ctx context.Context, id segment.ID) {
+	if c.o.CorrectLeftover == nil {
+		return
+	}
+	switch found, err := c.o.CorrectLeftover(ctx, id); {
+	case !found: // errors are not findings here: the scrub also runs without the keys
+		return
+	case err != nil:
+		c.o.Logger.Error("a shard is left from a batch of writes that was never committed, and cannot be corrected", "shard", id.String(), "err", err)
+	default:
+		c.o.Logger.Warn("corrected a shard that was left from a batch of writes that was never committed", "shard", id.String())
+	}
+	c.change(func(st *State) { st.Found.Rotten++ })
 }
 
 // deleteStale deletes the shards that are known for a while never to be named

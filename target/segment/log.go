@@ -1,6 +1,7 @@
 package segment
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -112,7 +113,8 @@ func (l *Log) Put(ctx context.Context, s *Shard) error {
 	}
 	if ok {
 		if old, err := l.header(p); err == nil {
-			if old.same(newHeader(s)) {
+			// A head contains its own checksums, so all heads of one length have the same CRC.
+			if head, err := l.ReadHead(s.ID); err == nil && bytes.Equal(head, s.Head) && old.same(newHeader(s)) {
 				return nil
 			}
 			return &redoubt.Error{Op: "store shard", Object: s.ID.String(), Err: redoubt.ErrExists}

@@ -59,9 +59,8 @@ func (s *Site) Put(ctx context.Context, node redoubt.NodeID, sh *segment.Shard) 
 	return err
 }
 
-// putHere stores a shard on this node. Two deltas of equal length can have the same checksum, and so
-// the same ID, because a delta's head ends with its own CRC. A shard in the way of a segment that is
-// not committed is left from a history that a restored catalog has forgotten, and is replaced.
+// putHere stores a shard on this node. Another shard can have its ID if the delta was first split with
+// another code, or if the owner is too old to salt deltas. Unless the segment is committed, it is replaced.
 func (s *Site) putHere(ctx context.Context, sh *segment.Shard) error {
 	err := s.o.Log.Put(ctx, sh)
 	if !errors.Is(err, redoubt.ErrExists) {

@@ -1,0 +1,123 @@
+package target
+
+import (
+	"bytes"
+	"math/bits"
+	"testing"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/seeded"
+	"github.com/redoubt-dr/redoubt/ship"
+	"github.com/redoubt-dr/redoubt/target/segment"
+	"github.com/redoubt-dr/redoubt/target/shards"
+)
+
+func newScrubbedFeed(t *testing.T) *feed {
+	clk := &clock{}
+	clk.set(time.Now())
+	f := newFeed(t, newSiteWith(t, 3, scrubbing), clk, seeded.Rand(t))
+	f.baseline()
+	return f
+}
+
+// abandon stores the shards of a write, and ends the stream before their commit.
+func (f *feed) abandon(w written) {
+	b := ship.NewBuilder(f.group, f.epoch, ship.NewCompressor(ship.CodecS2))
+	f.put(b, w)
+	f.all = f.all[:len(f.all)-1]
+	d, err := b.Finish()
+	noErr(f.t, err)
+	st := f.owner.store.ingest.streams.all()[f.group]
+	st.mu.Lock()
+	st.flying = 1 // as if an earlier proposal were waiting for a leader
+	st.mu.Unlock()
+	st.Append(d, func(redoubt.Position, error) {})
+	f.s.eventually("the shards", func() bool {
+		st.mu.Lock()
+		defer st.mu.Unlock()
+		return st.pending[0].ready
+	})
+	st.fail(redoubt.ErrUnavailable)
+	st.committed(nil, redoubt.ErrUnavailable)
+	st.Close()
+}
+
+// A node misses the delta that takes the place of an abandoned one with the same data.
+func TestShardsOfAnAbandonedDeltaAreNotUsed(t *testing.T) {
+	f := newScrubbedFeed(t)
+	f.abandon(written{time: f.c.now().UnixNano(), at: 0, n: 4})
+	f.connect()
+	var absent *host
+	for _, h := range f.s.nodes {
+		if h != f.owner && !h.node.IsLeader() {
+			absent = h
+		}
+	}
+	absent.stop()
+	b := ship.NewBuilder(f.group, f.epoch, ship.NewCompressor(ship.CodecS2))
+	f.put(b, written{time: f.c.now().UnixNano(), at: 8, n: 4})
+	f.commit(b)
+	absent.start()
+	f.awaitSegment(1)
+	last := redoubt.LSN(len(f.all))
+	v, err := absent.store.View(t.Context(), f.group, f.position(last))
+	noErr(t, err)
+	defer v.Close()
+	got := make([]byte, feedBlock)
+	noErr(t, v.ReadAt(1, got, 8*feedBlock))
+	if !bytes.Equal(got, f.data(last, 0)) {
+		t.Error("the recovery point lacks the committed write")
+	}
+}
+
+// awaitSegment waits until every node knows that all shards of a segment are stored.
+func (f *feed) awaitSegment(ordinal uint64) {
+	for _, h := range f.s.nodes {
+		f.s.eventually("the segment at "+string(h.id), func() bool {
+			found := h.node.Catalog().Segments(f.group, f.epoch, ordinal, 1)
+			return len(found) == 1 && bits.OnesCount64(found[0].Stored) == len(found[0].Nodes)
+		})
+	}
+}
+
+// Earlier versions could leave the shards of an abandoned delta on more nodes than the code can lose.
+func TestScrubCorrectsLeftoverShards(t *testing.T) {
+	f := newScrubbedFeed(t)
+	f.awaitSegment(0)
+	g, _ := f.owner.node.Catalog().Group(f.group)
+	sg := &f.owner.node.Catalog().Segments(f.group, 1, 0, 1)[0]
+	committed, err := f.owner.store.repair.Delta(t.Context(), shards.SeriesOf(&g, 1), sg)
+	noErr(t, err)
+	abandoned, err := ship.Parse(bytes.Clone(committed.Encoded()))
+	noErr(t, err)
+	abandoned.Move(redoubt.Position{Epoch: 1, LSN: 999}, 1)
+	shardOf := func(d *ship.Delta, i int) *segment.Shard {
+		manifest, all, err := Cut(d, 0, int(sg.K), int(sg.M))
+		noErr(t, err)
+		return ShardOf(d, &manifest, g.UUID, i, all[i])
+	}
+	holders := map[redoubt.NodeID]*host{}
+	for _, h := range f.s.nodes {
+		holders[h.id] = h
+	}
+	for _, i := range []int{0, 2} {
+		log, leftover := holders[sg.Nodes[i]].store.log, shardOf(abandoned, i)
+		isErr(t, log.Put(t.Context(), leftover), redoubt.ErrExists)
+		f.s.eventually("the leftover", func() bool { // a repair may come in between
+			noErr(t, log.Delete(t.Context(), leftover.ID))
+			return log.Put(t.Context(), leftover) == nil
+		})
+	}
+	for i, node := range sg.Nodes {
+		h, want := holders[node], shardOf(committed, i)
+		f.s.scrubbed(h)
+		head, err := h.store.log.ReadHead(want.ID)
+		noErr(t, err)
+		data, err := h.store.log.ReadRange(want.ID, 0, sg.ShardSize)
+		noErr(t, err)
+		if !bytes.Equal(head, want.Head) || !bytes.Equal(data, want.Data) {
+			t.Errorf("shard %d is not that of the committed delta", i)
+		}
+	}
+}
