@@ -149,6 +149,7 @@ var themes = []theme{
 	{"partitions", false, []move{
 		{5, "", "cut primary secondary; write DISK PLACE"},
 		{4, "", "cut HOST all|t1|s1"},
+		{1, "Protected", "wait 5s; resend-same-data"},
 		{8, "", "heal"},
 		{2, "Protected Paused", "cut s1 all; burst 20"},
 		{4, "FailedOver", "redoubt s1 group set g journal.max=4MiB; burst 4; interrupt COUNT crash s1; redoubt NODE reverse g --wait; start s1"},

@@ -20,6 +20,11 @@ type write struct {
 
 // write sends one request to every host that serves production. verb is write, trim or zero.
 func (s *site) write(verb, name string, place int) (acknowledged bool) {
+	return s.writeStamp(verb, name, place, s.model.newStamp)
+}
+
+// writeStamp is like write, but next chooses the data for each host.
+func (s *site) writeStamp(verb, name string, place int, next func() stamp) (acknowledged bool) {
 	acknowledged = s.vm != nil && s.guestWrite(verb, name, place, false)
 	for _, h := range s.writers() {
 		if s.hasVM(h) || !s.checkServed(h) {
@@ -32,7 +37,7 @@ func (s *site) write(verb, name string, place int) (acknowledged bool) {
 		d := h.group.Disks[i]
 		w := write{disk: name, off: uint64(place) * placeSize % d.GetSize(), host: h, epoch: h.group.Head.GetEpoch()}
 		if verb == "write" {
-			w.stamp = s.model.newStamp()
+			w.stamp = next()
 		}
 		err := s.withDisk(h, d, func(c *oracle.Client) error {
 			switch verb {
