@@ -142,6 +142,19 @@ func TestCaptureNoticesAWriteBeforeAPivot(t *testing.T) {
 	b.awaitHealthWith(destination)
 }
 
+func TestCaptureNoticesADiscard(t *testing.T) {
+	b := newCaptureBed(t, 1, virt.Options{})
+	device := b.at.NewLoopDisk("disk", 1<<20)
+	b.at.Define(virt.Domain{Name: vmName, Disks: []virt.Disk{device}})
+	b.at.Virsh("start", vmName, "--paused")
+	b.on(b.at, "vm", "protect", vmName, "--capture", "snapshot", "--interval", "1h")
+	b.on(b.at, "bookmark", vmName, "before")
+	for range 2 { // a check may come between the discard and the close
+		b.at.Run("blkdiscard", "--force", device.Path)
+	}
+	b.awaitHealthWith("were discarded")
+}
+
 func TestCaptureWatchesWithoutLibvirt(t *testing.T) {
 	b := newCaptureBed(t, 1, virt.Options{})
 	b.defineSmall(false)

@@ -71,19 +71,12 @@ func newBedWith(t *testing.T, h *virt.Host, d virt.Domain) *bed {
 }
 
 // localDisks returns a qcow2 image with a backing file named "base", a raw image and a device.
-func localDisks(t *testing.T, h *virt.Host) []virt.Disk {
+func localDisks(h *virt.Host) []virt.Disk {
 	top := virt.Disk{Path: filepath.Join(h.Dir, "top"), Format: "qcow2"}
 	base := h.NewDisk("base", "qcow2", diskSize)
 	h.Run("qemu-io", "-c", "write -P 99 8M 4k", base.Path)
 	h.Run("qemu-img", "create", "-f", "qcow2", "-F", "qcow2", "-b", base.Path, top.Path)
-	loop := strings.TrimSpace(h.Run("losetup", "--find", "--show", h.NewDisk("loop", "raw", diskSize).Path))
-	f, err := os.Open(loop)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { f.Close() })
-	h.Run("losetup", "--detach", loop) // takes effect at the last close
-	return []virt.Disk{top, h.NewDisk("raw", "raw", diskSize), {Path: loop, Format: "raw", Block: true}}
+	return []virt.Disk{top, h.NewDisk("raw", "raw", diskSize), h.NewLoopDisk("loop", diskSize)}
 }
 
 func (b *bed) must(err error) {

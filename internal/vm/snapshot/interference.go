@@ -140,6 +140,9 @@ func (m *Machine) Interference(ctx context.Context, disks []string) (found captu
 		}
 		// libvirt opens a backing file for writing whenever it starts any VM on it.
 		closed := image.role == topImage && watched[key].role == topImage && now.ClosedSince(before)
+		if closed && now.DiscardedSince(before) {
+			found.Certain = cmp.Or(found.Certain, "blocks of image "+image.path+" were discarded while another program had it open for writing")
+		}
 		modified := image.role == backingImage && watched[key] == image && now.ModifiedAnonymously(before)
 		seen[key], found.Possible = now, found.Possible || closed || modified || now.ChangedUnwatched(before)
 	}

@@ -16,7 +16,7 @@ import (
 
 func TestCutsOfLocalDisks(t *testing.T) {
 	onBothVersions(t, func(t *testing.T, h *virt.Host) {
-		disks := localDisks(t, h)
+		disks := localDisks(h)
 		b := newBed(t, h, disks...)
 		b.m.o.ScratchDir = filepath.Join(h.Dir, "missing", "scratch")
 		defer syscall.Umask(syscall.Umask(0o077)) // as in redoubtd.service

@@ -34,14 +34,16 @@ func (d blockDevice) attribute(name string) string { return readAttribute(string
 // Fields of the attribute "stat"; see Documentation/block/stat.rst in Linux.
 const sectorsWritten, sectorsDiscarded = 6, 13
 
-// changedSectors counts writes once they have left the page cache.
-func (d blockDevice) changedSectors() (sum int64) {
-	for i, field := range strings.Fields(d.attribute("stat")) {
-		if n, err := strconv.ParseInt(field, 10, 64); err == nil && (i == sectorsWritten || i == sectorsDiscarded) {
-			sum += n
-		}
+func (d blockDevice) counter(field int) (n int64) {
+	if fields := strings.Fields(d.attribute("stat")); field < len(fields) {
+		n, _ = strconv.ParseInt(fields[field], 10, 64)
 	}
-	return sum
+	return n
+}
+
+// changedSectors counts writes once they have left the page cache.
+func (d blockDevice) changedSectors() int64 {
+	return d.counter(sectorsWritten) + d.counter(sectorsDiscarded)
 }
 
 // above returns the device's partitions, and the mappings on top of it and of those.

@@ -21,14 +21,15 @@ type Sighting struct {
 	File    string `json:"file"`    // differs between files; empty if nothing is at the path
 	Changed int64  `json:"changed"` // the ctime in nanoseconds; 0 for a device
 
-	watched  bool
-	id       string // for writesTo
-	modified int64  // the mtime of a file, or the number of changed sectors of a device
-	above    writeCounts
-	closes   uint64
-	writes   lastWrites
-	loop     string
-	mounted  string
+	watched   bool
+	id        string // for writesTo
+	modified  int64  // the mtime of a file, or the number of changed sectors of a device
+	above     writeCounts
+	discarded int64 // sectors of a device
+	closes    uint64
+	writes    lastWrites
+	loop      string
+	mounted   string
 }
 
 // Observe looks at the file or device at path, and watches it from then on.
@@ -43,7 +44,7 @@ func Observe(path string) (s Sighting, err error) {
 	switch st.Mode & unix.S_IFMT {
 	case unix.S_IFBLK:
 		device := findDevice(st.Rdev)
-		s.File, s.modified = fmt.Sprint(st.Rdev), device.changedSectors()
+		s.File, s.modified, s.discarded = fmt.Sprint(st.Rdev), device.changedSectors(), device.counter(sectorsDiscarded)
 		s.mounted, s.above = device.mountedPart(), device.writesFromAbove()
 		var standard unix.Stat_t
 		if unix.Stat(device.node(), &standard) == nil && standard.Rdev == st.Rdev && (standard.Dev != st.Dev || standard.Ino != st.Ino) {
@@ -113,6 +114,11 @@ func (s Sighting) ModifiedAnonymously(before Sighting) bool {
 // ClosedSince reports whether a program has closed the image after opening it for writing.
 func (s Sighting) ClosedSince(before Sighting) bool {
 	return before.watched && s.closes != before.closes
+}
+
+// DiscardedSince reports whether blocks of a device were discarded. The kernel does not tell by whom.
+func (s Sighting) DiscardedSince(before Sighting) bool {
+	return before.watched && s.discarded != before.discarded
 }
 
 // ChangedUnwatched reports whether the image may have changed since a sighting that was loaded from a file.
