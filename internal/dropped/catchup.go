@@ -77,7 +77,7 @@ func mismatches(e redoubt.Extent, want []entry, p []byte) []redoubt.Extent {
 		return nil
 	}
 	return appendSectors(nil, e, func(i int) bool {
-		return want[i] >= firstChecksum && want[i] != checksum(p[i*redoubt.SectorSize:][:redoubt.SectorSize])
+		return want[i] >= firstChecksum && !matches(want[i], p[i*redoubt.SectorSize:][:redoubt.SectorSize])
 	})
 }
 

@@ -6,6 +6,8 @@ import (
 	"iter"
 	"math"
 
+	"github.com/cespare/xxhash/v2"
+
 	"github.com/redoubt-dr/redoubt"
 )
 
@@ -18,8 +20,16 @@ const (
 	firstChecksum              // the lowest checksum
 )
 
-func checksum(sector []byte) entry {
-	return firstChecksum + entry(redoubt.Checksum(sector)%uint32(math.MaxUint16-firstChecksum))
+// checksum is not a CRC, which would be the same for all sectors that end with their own.
+func checksum(sector []byte) entry { return entryFor(xxhash.Sum64(sector)) }
+
+// matches also accepts the CRCs in a table that began with format version 1.
+func matches(want entry, sector []byte) bool {
+	return want == checksum(sector) || want == entryFor(uint64(redoubt.Checksum(sector)))
+}
+
+func entryFor(hash uint64) entry {
+	return firstChecksum + entry(hash%uint64(math.MaxUint16-firstChecksum))
 }
 
 var zeroChecksum = checksum(make([]byte, redoubt.SectorSize))

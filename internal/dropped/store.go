@@ -14,7 +14,7 @@ import (
 
 const (
 	indexFile    = "index"
-	indexVersion = 1
+	indexVersion = 2
 
 	// A table leaves a twentieth of its file system free, but no more than maxReserve bytes.
 	reserveShare = 20
@@ -42,7 +42,7 @@ func decodeIndex(b []byte) (x index, err error) {
 	if len(b) < 4 || le.Uint32(b) != redoubt.Checksum(b[4:]) || json.Unmarshal(b[4:], &x) != nil || x.Disks == nil {
 		return index{}, fmt.Errorf("the checksum index is damaged: %w", redoubt.ErrCorrupt)
 	}
-	if x.Version != indexVersion {
+	if x.Version < 1 || x.Version > indexVersion {
 		return index{}, fmt.Errorf("the checksum index has the unsupported format version %d: %w", x.Version, redoubt.ErrVersion)
 	}
 	for id, d := range x.Disks {
@@ -120,6 +120,7 @@ func (s *store) save() (err error) {
 			return err
 		}
 	}
+	s.Version = indexVersion
 	b, err := json.Marshal(s.index)
 	if err != nil {
 		return err

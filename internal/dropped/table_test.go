@@ -294,3 +294,24 @@ func FuzzDecode(f *testing.F) {
 		}
 	})
 }
+
+func TestSectorsWithTheirOwnCRCAreToldApart(t *testing.T) {
+	withCRC := func(fill byte) []byte {
+		data := bytes.Repeat([]byte{fill}, sector-4)
+		return le.AppendUint32(data, redoubt.Checksum(data))
+	}
+	if mismatches(redoubt.Extent{Len: sector}, []entry{checksum(withCRC(1))}, withCRC(2)) == nil {
+		t.Error("another version of the sector passes the check")
+	}
+}
+
+func TestTableOfVersion1StaysValid(t *testing.T) {
+	text := []byte(`{"version":1,"disks":{}}`)
+	if _, err := decodeIndex(append(le.AppendUint32(nil, redoubt.Checksum(text)), text...)); err != nil {
+		t.Error(err)
+	}
+	data := bytes.Repeat([]byte{7}, sector)
+	if mismatches(redoubt.Extent{Len: sector}, []entry{2 + entry(redoubt.Checksum(data)%65533)}, data) != nil {
+		t.Error("an intact sector counts as damaged")
+	}
+}
