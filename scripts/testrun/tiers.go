@@ -174,7 +174,7 @@ var tiers = []*group{
 		tests: map[string]string{
 			"internal/vm/move": `TestVolumeGroup`,
 			"internal/vm/snapshot": `TestCutsAbandonedAtTheirStart TestCutsOfLocalDisks TestCutsOfRBD TestCutsGiveWay TestCutsLoseNoChannelEvent TestCutsWithAnIOThread TestCutsUnderLoad TestWritesOutgrowScratchSpace
-				TestCutsAfterALayerHasLeft TestCutsBelowAFilter TestNodesAreNotListedDuringAPull TestInspectionSparesBlockPulls`,
+				TestCutsAfterALayerHasLeft TestCutsBelowAFilter TestNodesAreNotListedDuringAPull TestCutNoticesAnEmptiedScratchFile TestInspectionSparesBlockPulls`,
 			"internal/vm/storage": `TestSightingOfAMountedDevice TestSightings TestSightingsOfADevice`,
 			"internal/vm/runner":  `TestEveryScreenshotIsWhole TestLacksAreNamedAndMendedByTheMapping TestLibvirtValidatesTheDomain`,
 			"systest": `TestHomeCarriesAGuestThroughCrashes TestHomeFollowsProduction TestHomeTellsWhatAFailoverWouldMiss TestPointsOfAnExternalSnapshotAreMarked

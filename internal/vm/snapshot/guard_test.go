@@ -190,3 +190,19 @@ func TestInterruptedLookupReturnsNoDomain(t *testing.T) {
 		}
 	}
 }
+
+// QEMU reads the lost part of a truncated scratch file as zeros.
+func TestCutNoticesAnEmptiedScratchFile(t *testing.T) {
+	onBothVersions(t, func(t *testing.T, h *virt.Host) {
+		b := newBed(t, h, h.NewDisk("a", "raw", diskSize))
+		b.start()
+		b.write(block(0), 1)
+		c := b.cut("")
+		b.write(block(0), 2)
+		h.Run("find", b.m.o.ScratchDir, "-type", "f", "-exec", "truncate", "--size=0", "{}", "+")
+		if c.Disk("vda").ReadAt(make([]byte, block(0).Len), block(0).Off) == nil {
+			t.Error("a cut that has lost its data can be read")
+		}
+		b.must(c.Close())
+	})
+}

@@ -12,6 +12,7 @@ import (
 )
 
 const (
+	qcow2Magic  = "QFI\xfb\x00\x00\x00\x03" // with the version
 	clusterBits = 16
 	cluster     = 1 << clusterBits
 	// headroom is how much space is reserved beyond what QEMU has written to a scratch file.
@@ -55,6 +56,19 @@ func openScratch(path string, size uint64, flags int) (*scratch, error) {
 	return &scratch{f, l, l.data * cluster, min(l.data*cluster+headroom, l.end*cluster)}, nil
 }
 
+// scratchEmptied reports whether another program has emptied or overwritten a scratch file. Deleting
+// the file does no harm, because QEMU has it open.
+func scratchEmptied(path string) bool {
+	f, err := os.Open(path)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	var magic [len(qcow2Magic)]byte
+	_, err = f.ReadAt(magic[:], 0)
+	return err != nil || string(magic[:]) != qcow2Magic
+}
+
 // makePassable creates dir and its missing parents so that QEMU can pass through them, whatever the umask.
 func makePassable(dir string) error {
 	if _, err := os.Stat(dir); !errors.Is(err, os.ErrNotExist) {
@@ -84,7 +98,7 @@ func createScratch(path string, size uint64) error {
 	}
 	// See QEMU's qcow2 specification. Reference counts have 16 bits.
 	be, header := binary.BigEndian, make([]byte, 104)
-	copy(header, "QFI\xfb\x00\x00\x00\x03")
+	copy(header, qcow2Magic)
 	be.PutUint32(header[20:], clusterBits)
 	be.PutUint64(header[24:], size)
 	be.PutUint32(header[36:], uint32(s.data-s.l2))

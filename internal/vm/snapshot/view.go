@@ -5,7 +5,8 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/nbdclient"
 )
 
-// runningView is one disk of a runningCut. It discards replies that arrive after the cut was revoked.
+// runningView is one disk of a runningCut. It discards replies that arrive after the cut was revoked
+// or has lost its scratch data.
 type runningView struct {
 	record *record
 	disk   recordedDisk
@@ -26,11 +27,11 @@ func (v *runningView) export() string {
 func (v *runningView) Size() uint64 { return v.client.Size() }
 
 func (v *runningView) ReadAt(p []byte, off uint64) error {
-	return v.unlessRevoked(v.client.ReadAt(p, off))
+	return v.unlessEnded(v.client.ReadAt(p, off))
 }
 
-func (v *runningView) unlessRevoked(err error) error {
-	if v.record.revoked() {
+func (v *runningView) unlessEnded(err error) error {
+	if v.record.revoked() || scratchEmptied(v.disk.Scratch) {
 		return errEnded
 	}
 	return err
@@ -38,7 +39,7 @@ func (v *runningView) unlessRevoked(err error) error {
 
 func (v *runningView) NextData(from uint64) (redoubt.Extent, bool) {
 	if !v.opaque {
-		if data, more := v.client.NextData(from); !v.record.revoked() {
+		if data, more := v.client.NextData(from); v.unlessEnded(nil) == nil {
 			return data, more
 		}
 	}
@@ -55,7 +56,7 @@ func (v *runningView) Changed(fn func(redoubt.Extent)) (bool, error) {
 			fn(e)
 		}
 	})
-	if err = v.unlessRevoked(err); err == nil && v.oldSize < v.Size() {
+	if err = v.unlessEnded(err); err == nil && v.oldSize < v.Size() {
 		fn(redoubt.Extent{Off: v.oldSize, Len: v.Size() - v.oldSize})
 	}
 	return err == nil, err
