@@ -2,6 +2,7 @@ package target
 
 import (
 	"bytes"
+	"crypto/subtle"
 	"math/bits"
 	"testing"
 	"time"
@@ -81,8 +82,17 @@ func (f *feed) awaitSegment(ordinal uint64) {
 	}
 }
 
-// Earlier versions could leave the shards of an abandoned delta on more nodes than the code can lose.
+// Earlier versions could keep the shards of an abandoned delta.
 func TestScrubCorrectsLeftoverShards(t *testing.T) {
+	t.Run("more than the code can lose", func(t *testing.T) { scrubLeftovers(t, nil, 0, 2) })
+	t.Run("with other data", func(t *testing.T) {
+		keepsCRC := []byte{0xf1, 0x76, 0xec, 0x05, 0x01} // the polynomial of CRC32C
+		scrubLeftovers(t, keepsCRC, 0)
+	})
+}
+
+// scrubLeftovers replaces shards with those of a delta that has other LSNs, and whose data differs as given.
+func scrubLeftovers(t *testing.T, difference []byte, replaced ...int) {
 	f := newScrubbedFeed(t)
 	f.awaitSegment(0)
 	g, _ := f.owner.node.Catalog().Group(f.group)
@@ -92,6 +102,8 @@ func TestScrubCorrectsLeftoverShards(t *testing.T) {
 	abandoned, err := ship.Parse(bytes.Clone(committed.Encoded()))
 	noErr(t, err)
 	abandoned.Move(redoubt.Position{Epoch: 1, LSN: 999}, 1)
+	blocks := abandoned.Encoded()[abandoned.HeadLen():]
+	subtle.XORBytes(blocks, blocks, difference)
 	shardOf := func(d *ship.Delta, i int) *segment.Shard {
 		manifest, all, err := Cut(d, 0, int(sg.K), int(sg.M))
 		noErr(t, err)
@@ -101,7 +113,7 @@ func TestScrubCorrectsLeftoverShards(t *testing.T) {
 	for _, h := range f.s.nodes {
 		holders[h.id] = h
 	}
-	for _, i := range []int{0, 2} {
+	for _, i := range replaced {
 		log, leftover := holders[sg.Nodes[i]].store.log, shardOf(abandoned, i)
 		isErr(t, log.Put(t.Context(), leftover), redoubt.ErrExists)
 		f.s.eventually("the leftover", func() bool { // a repair may come in between
