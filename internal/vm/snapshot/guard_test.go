@@ -199,9 +199,11 @@ func TestCutNoticesAnEmptiedScratchFile(t *testing.T) {
 		b.write(block(0), 1)
 		c := b.cut("")
 		b.write(block(0), 2)
-		h.Run("find", b.m.o.ScratchDir, "-type", "f", "-exec", "truncate", "--size=0", "{}", "+")
-		if c.Disk("vda").ReadAt(make([]byte, block(0).Len), block(0).Off) == nil {
-			t.Error("a cut that has lost its data can be read")
+		for _, mishap := range []string{"truncate --size=0", "rm -f"} {
+			h.Run("sh", "-c", `find "$0" -type f -exec `+mishap+` {} +`, b.m.o.ScratchDir)
+			if c.Disk("vda").ReadAt(make([]byte, block(0).Len), block(0).Off) == nil {
+				t.Error("the cut can be read after", mishap)
+			}
 		}
 		b.must(c.Close())
 	})

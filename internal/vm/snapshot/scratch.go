@@ -56,12 +56,11 @@ func openScratch(path string, size uint64, flags int) (*scratch, error) {
 	return &scratch{f, l, l.data * cluster, min(l.data*cluster+headroom, l.end*cluster)}, nil
 }
 
-// scratchEmptied reports whether another program has emptied or overwritten a scratch file. Deleting
-// the file does no harm, because QEMU has it open.
+// scratchEmptied reports whether another program may have emptied or overwritten a scratch file.
 func scratchEmptied(path string) bool {
 	f, err := os.Open(path)
 	if err != nil {
-		return false
+		return errors.Is(err, os.ErrNotExist)
 	}
 	defer f.Close()
 	var magic [len(qcow2Magic)]byte
