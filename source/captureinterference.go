@@ -46,11 +46,29 @@ func (c *capturer) checkInterference(ctx context.Context) {
 		err = errors.Join(err, c.verify.raiseDamage(damage{found.Certain, c.unaffected}))
 	case found.Possible:
 		c.log.Info("another program may have written to an image of the running VM; the disks will be verified")
-		err = errors.Join(err, c.verify.hurry())
+		err = errors.Join(err, c.verifySoon(found.Doubted))
 	case err == nil:
 		c.unaffected = head
 	}
 	if err != nil && ctx.Err() == nil && !errors.Is(err, capture.ErrBusy) && !errors.Is(err, redoubt.ErrUnavailable) {
 		c.complain("cannot keep track of changes that other programs make to the VM's images", "err", err)
 	}
+}
+
+// verifySoon has all disks verified. If a doubted one is read in full first, that hides any damage
+// from the verification, and so raises the warning.
+func (c *capturer) verifySoon(doubted []string) error {
+	var ids []redoubt.DiskID
+	for _, name := range doubted {
+		if d, ok := c.authority.identity().disk(name); ok {
+			ids = append(ids, d.ID)
+		}
+	}
+	err := c.verify.distrust(true, "", ids...)
+	for _, id := range ids {
+		if w := c.work[id]; w != nil && w.scan == scanCompare {
+			err = errors.Join(err, c.verify.noteCopy(id, "the disk was being read in full"))
+		}
+	}
+	return err
 }

@@ -92,7 +92,7 @@ func (v *verifier) noteCopy(id redoubt.DiskID, why string) error {
 	if !v.doubts(id) {
 		return nil
 	}
-	err := v.noteDamage(fmt.Sprintf("the image of disk %s was changed outside Redoubt, and was copied as it is because %s", v.diskName(id), why))
+	err := v.noteDamage(fmt.Sprintf("the image of disk %s may have been changed outside Redoubt, and was copied as it is because %s", v.diskName(id), why))
 	if err != nil {
 		return err
 	}

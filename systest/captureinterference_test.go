@@ -155,6 +155,28 @@ func TestCaptureNoticesADiscard(t *testing.T) {
 	b.awaitHealthWith("were discarded")
 }
 
+// The kernel names no author for this write, and the restart comes before a verification.
+func TestCaptureDoubtsAnUnverifiedChange(t *testing.T) {
+	b := newCaptureBed(t, 1, virt.Options{})
+	device := b.at.NewLoopDisk("disk", 1<<20)
+	b.at.Define(virt.Domain{Name: vmName, Disks: []virt.Disk{device}})
+	b.at.Virsh("start", vmName, "--paused")
+	b.on(b.at, "vm", "protect", vmName, "--capture", "snapshot", "--interval", "1s")
+	b.on(b.at, "bookmark", vmName, "before")
+	b.on(b.at, "group", "pause", vmName)
+	b.at.Run("blkdiscard", "--force", "--zeroout", device.Path)
+	b.at.Until("the check of the images", func() error {
+		if !strings.Contains(b.at.daemon.LogTail(100), "may have written") {
+			return errors.New("nothing was logged")
+		}
+		return nil
+	})
+	b.at.Virsh("destroy", vmName)
+	b.at.Virsh("start", vmName, "--paused")
+	b.on(b.at, "group", "resume", vmName)
+	b.awaitHealthWith("was copied as it is")
+}
+
 func TestCaptureWatchesWithoutLibvirt(t *testing.T) {
 	b := newCaptureBed(t, 1, virt.Options{})
 	b.defineSmall(false)

@@ -43,6 +43,8 @@ type Watcher interface {
 type Interference struct {
 	Certain  string // what another program has done to an image
 	Possible bool   // another program may have written to an image
+	// Doubted are the disks with a sign of such a write that the hypervisor's own work does not explain.
+	Doubted []string
 }
 
 // Cut is a frozen view of a machine's disks. It may end by itself at any time, for example when

@@ -262,7 +262,7 @@ var captureTheme = theme{"snapshot capture", true, []move{
 	{4, "ReverseReplicating", "vm interfere-with-replica DISK PLACE"},
 	{2, atPrimary, "burst 1"},
 	{1, "", "vm corrupt DISK PLACE"},
-	{2, "Protected", "vm interfere DISK PLACE noticed|verified"},
+	{2, "Protected", "vm interfere DISK PLACE noticed|doubted|verified"},
 	{2, "Protected", "write DISK PLACE; redoubt s1 bookmark g NAME --app"},
 }}
 

@@ -170,8 +170,8 @@ func (s *site) vmMishap(what string, args []string) {
 			s.model.tampered()
 			s.model.silent = true
 		}
-	case "interfere": // DISK PLACE noticed|verified
-		s.interfereWithVM(args[0], number(args[1]), args[2] == "noticed")
+	case "interfere": // DISK PLACE noticed|doubted|verified
+		s.interfereWithVM(args[0], number(args[1]), args[2])
 	case "interfere-with-replica": // DISK PLACE
 		s.interfereWithReplica(args[0], number(args[1]))
 	case "overwritten-at-most": // BLOCKS: a check for fixed lists of steps
@@ -183,9 +183,9 @@ func (s *site) vmMishap(what string, args []string) {
 	}
 }
 
-// interfereWithVM damages a disk of the running VM, which is noticed at once, or
+// interfereWithVM damages a disk of the running VM, which is noticed or suspected at once, or
 // else found by a verification. A restart of the VM then replicates the damage.
-func (s *site) interfereWithVM(name string, place int, noticed bool) {
+func (s *site) interfereWithVM(name string, place int, how string) {
 	size, g := s.diskSize(name), s.refresh(s.source())
 	if size == 0 || !s.vm.Running() || !normal(g) || !caughtUp(g) || g.GetReadOnly() {
 		return
@@ -193,9 +193,13 @@ func (s *site) interfereWithVM(name string, place int, noticed bool) {
 	block, off := s.model.newStamp().block(), uint64(int64(place)*placeSize%size)
 	s.model.tampered()
 	s.model.silent = true
-	if noticed {
+	switch how {
+	case "noticed":
 		s.vm.Interfere(name, block, off)
-	} else {
+	case "doubted":
+		s.vm.Corrupt(name, block, off)
+		s.vm.Touch(name)
+	default:
 		s.vm.Corrupt(name, block, off)
 		s.operate(sourceName, []string{"verify", group})
 		differs := func(r *adminv1.HealthReason) bool { return r.GetCode() == "differs" }

@@ -125,6 +125,13 @@ func (m *Machine) Interfere(name string, p []byte, off uint64) {
 	m.noticed.Certain = "the image of " + name + " was written to while the VM ran"
 }
 
+// Touch has the machine notice that another program may have written to a disk.
+func (m *Machine) Touch(name string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.noticed.Possible, m.noticed.Doubted = true, append(m.noticed.Doubted, name)
+}
+
 // Interference implements capture.Watcher.
 func (m *Machine) Interference(context.Context, []string) (found capture.Interference, _ error) {
 	m.mu.Lock()

@@ -28,6 +28,7 @@ const replacedAdvice = ", so its next start may lack the later writes; before yo
 type openImage struct {
 	path string
 	role imageRole
+	disk string // empty for a copyImage
 }
 
 type imageRole int
@@ -41,18 +42,18 @@ const (
 // images returns the files of the domain's disks. A key lasts for as long as QEMU keeps the file open.
 func (d *domain) images() map[string]openImage {
 	images := map[string]openImage{}
-	addLayer := func(index uint, role imageRole, more ...string) {
+	addLayer := func(disk string, index uint, role imageRole, more ...string) {
 		for _, path := range append(d.nodes.files(index), more...) {
-			images[fmt.Sprintf("%d %d %d %s", d.run, d.pid, index, path)] = openImage{path, role}
+			images[fmt.Sprintf("%d %d %d %s", d.run, d.pid, index, path)] = openImage{path, role, disk}
 		}
 	}
 	for index, paths := range d.copies { // first, because the destination of a block commit is a backing image
-		addLayer(index, copyImage, paths...)
+		addLayer("", index, copyImage, paths...)
 	}
-	for _, k := range d.disks {
-		addLayer(k.Source.Index, topImage)
+	for name, k := range d.disks {
+		addLayer(name, k.Source.Index, topImage)
 		for below := k.BackingStore; below != nil; below = below.BackingStore {
-			addLayer(below.Index, backingImage)
+			addLayer(name, below.Index, backingImage)
 		}
 	}
 	return images
@@ -144,10 +145,13 @@ func (m *Machine) Interference(ctx context.Context, disks []string) (found captu
 			found.Certain = cmp.Or(found.Certain, "blocks of image "+image.path+" were discarded while another program had it open for writing")
 		}
 		modified := image.role == backingImage && watched[key] == image && now.ModifiedAnonymously(before)
+		if (closed || modified) && maps.Equal(images, watched) && !m.isCommitting(ctx) {
+			found.Doubted = append(found.Doubted, image.disk)
+		}
 		seen[key], found.Possible = now, found.Possible || closed || modified || now.ChangedUnwatched(before)
 	}
 	found.Certain = cmp.Or(found.Certain, m.writeToMergedImage(d))
-	if found != (capture.Interference{}) { // other programs may have a file once QEMU has closed it
+	if found.Certain != "" || found.Possible { // other programs may have a file once QEMU has closed it
 		if after, err := m.inspectOrRecall(ctx, disks); err != nil || !maps.Equal(images, after.images()) {
 			return capture.Interference{}, errDisksChanged
 		}
@@ -184,6 +188,15 @@ func (m *Machine) holdsLocks(ctx context.Context) bool {
 	var answer struct{ Status string }
 	err := m.o.Libvirt.Session(ctx, "inspect VM", m.o.UUID, func(s *libvirt.Session) error { return s.QMP("query-status", nil, &answer) })
 	return err == nil && (answer.Status == "running" || answer.Status == "prelaunch")
+}
+
+// isCommitting reports whether QEMU is known to be writing to a backing image.
+func (m *Machine) isCommitting(ctx context.Context) (committing bool) {
+	err := m.o.Libvirt.Session(ctx, "inspect VM", m.o.UUID, func(s *libvirt.Session) (err error) {
+		committing, err = hasJob(s, "commit")
+		return err
+	})
+	return err == nil && committing
 }
 
 // sightingsPath is in the run directory, which like QEMU outlasts the daemon but not a reboot.

@@ -1,6 +1,7 @@
 package snapshot
 
 import (
+	"cmp"
 	"encoding/json"
 	"path/filepath"
 	"slices"
@@ -16,17 +17,19 @@ var errPulling = busy("virsh blockpull is running")
 // QEMU 7.2 crashes, and loses the pulled data, if its nodes are listed as a pull ends. A short
 // pull can slip past the check, so use queryGraph wherever that is enough.
 func listAllNodes(s *libvirt.Session) (g graph, err error) {
-	var jobs []struct{ Type string }
-	if err := s.QMP("query-jobs", nil, &jobs); err != nil {
-		return nil, err
-	}
-	for _, job := range jobs {
-		if job.Type == "stream" {
-			return nil, errPulling
-		}
+	if pulling, err := hasJob(s, "stream"); err != nil || pulling {
+		return nil, cmp.Or(err, errPulling)
 	}
 	err = s.QMP("query-named-block-nodes", object{"flat": true}, &g)
 	return g, err
+}
+
+// hasJob reports whether QEMU has a block job of the given type.
+func hasJob(s *libvirt.Session, kind string) (bool, error) {
+	type job struct{ Type string }
+	var jobs []job
+	err := s.QMP("query-jobs", nil, &jobs)
+	return slices.Contains(jobs, job{kind}), err
 }
 
 // blockDevice is a disk of the guest in the answer to query-block.
