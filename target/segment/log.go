@@ -114,10 +114,13 @@ func (l *Log) Put(ctx context.Context, s *Shard) error {
 	if ok {
 		if old, err := l.header(p); err == nil {
 			// A head contains its own checksums, so all heads of one length have the same CRC.
-			if head, err := l.ReadHead(s.ID); err == nil && bytes.Equal(head, s.Head) && old.same(newHeader(s)) {
-				return nil
+			head, err := l.ReadHead(s.ID)
+			if !old.same(newHeader(s)) || err == nil && !bytes.Equal(head, s.Head) {
+				return &redoubt.Error{Op: "store shard", Object: s.ID.String(), Err: redoubt.ErrExists}
 			}
-			return &redoubt.Error{Op: "store shard", Object: s.ID.String(), Err: redoubt.ErrExists}
+			if !errors.Is(err, redoubt.ErrCorrupt) {
+				return err
+			}
 		} else if errors.Is(err, secret.ErrNoKey) { // the stored shard is intact, and may differ
 			return &redoubt.Error{Op: "store shard", Object: s.ID.String(), Err: err}
 		}

@@ -357,3 +357,19 @@ func TestFullDiskDoesNotLatch(t *testing.T) {
 		t.Error("the shard is not there")
 	}
 }
+
+func TestPutReplacesAShardWithACorruptHead(t *testing.T) {
+	folder, s := t.TempDir(), markedShard(0, 100)
+	s.Head = []byte("a list of writes")
+	l := openWithKeys(t, folder, nil, s)
+	name := logFiles.Name(folder, 1)
+	stored, err := os.ReadFile(name)
+	if err == nil {
+		err = os.WriteFile(name, bytes.ReplaceAll(stored, s.Head, bytes.ToUpper(s.Head)), 0o600)
+	}
+	if _, unreadable := l.ReadHead(s.ID); err != nil || unreadable == nil {
+		t.Fatalf("the head was not damaged: %v", err)
+	}
+	put(t, l, s)
+	checkReadable(t, l, s)
+}
