@@ -121,6 +121,17 @@ func scrubLeftovers(t *testing.T, difference []byte, replaced ...int) {
 			return log.Put(t.Context(), leftover) == nil
 		})
 	}
+	if difference != nil { // only the other shards have the right data, so the scrub must wait for them
+		absent := holders[sg.Nodes[2]]
+		absent.stop()
+		f.s.scrubbed(holders[sg.Nodes[0]])
+		absent.start()
+		h, id := holders[sg.Nodes[0]], shardOf(committed, 0).ID
+		f.s.eventually("the correction", func() bool {
+			_, err := h.store.shards.CorrectLeftover(t.Context(), id)
+			return err == nil
+		})
+	}
 	for i, node := range sg.Nodes {
 		h, want := holders[node], shardOf(committed, i)
 		f.s.scrubbed(h)
@@ -131,5 +142,33 @@ func scrubLeftovers(t *testing.T, difference []byte, replaced ...int) {
 		if !bytes.Equal(head, want.Head) || !bytes.Equal(data, want.Data) {
 			t.Errorf("shard %d is not that of the committed delta", i)
 		}
+	}
+}
+
+// An interrupted pruning leaves shards behind too, and the next one may keep other writes of the same data.
+func TestPrunedDeltasAreSalted(t *testing.T) {
+	clk := &clock{}
+	clk.set(day1())
+	f := newFeed(t, newSiteAt(t, 3, clk.now), clk, seeded.Rand(t))
+	f.policy(parsed(t, "every=1m,1h=3h"))
+	f.baseline()
+	b := ship.NewBuilder(f.group, f.epoch, ship.NewCompressor(ship.CodecS2))
+	for range 4 {
+		f.put(b, written{time: f.c.now().UnixNano(), at: 0, n: 4})
+	}
+	f.commit(b)
+	f.awaitSegment(1)
+	g, _ := f.owner.node.Catalog().Group(f.group)
+	head := func() *ship.Delta {
+		_, d, err := f.owner.store.shards.SegmentHead(t.Context(), shards.SeriesOf(&g, 1), 1)
+		noErr(t, err)
+		return d
+	}
+	before := head()
+	clk.add(10 * time.Minute)
+	f.burst(1, time.Second)
+	noErr(t, f.owner.store.Retention().Retain(t.Context(), f.group))
+	if after := head(); len(after.Entries) != 1 || len(after.Blocks()) != len(before.Blocks())+1 {
+		t.Errorf("pruning left %d writes and %d blocks, of %d blocks", len(after.Entries), len(after.Blocks()), len(before.Blocks()))
 	}
 }

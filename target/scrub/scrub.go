@@ -80,6 +80,7 @@ const (
 	saveEvery      = 10 * time.Second // how often the position is saved; so much is read again after a crash
 	maxStale       = 1 << 16          // the next pass finds what is beyond it
 	retryAfter     = time.Minute      // after an error of the disk under the state or the index
+	retryLeftovers = time.Hour        // between passes, while a leftover shard waits for another node
 )
 
 // New returns the Scrubber of a node, which goes on where it was; what it does ends
@@ -89,6 +90,9 @@ func New(ctx context.Context, o Options) *Scrubber {
 	st, err := Load(o.FS, c.path)
 	if err != nil {
 		o.Logger.Warn("cannot read the scrub's saved progress; the scrub starts from the beginning", "file", c.path, "err", err)
+	}
+	if !st.CoversLeftovers { // as after an upgrade
+		st.Running, st.Started = false, 0
 	}
 	c.state = st
 	return c
@@ -139,8 +143,12 @@ func (c *Scrubber) due() time.Duration {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	left := time.Unix(0, c.state.Started).Add(c.o.Every).Sub(c.o.Now())
-	if left > c.o.Every {
+	every := c.o.Every
+	if !c.state.CoversLeftovers {
+		every = min(every, retryLeftovers)
+	}
+	left := time.Unix(0, c.state.Started).Add(every).Sub(c.o.Now())
+	if left > every {
 		return 0
 	}
 	return max(0, left)
@@ -158,6 +166,7 @@ func (c *Scrubber) begin() bool {
 		return c.state.Running
 	}
 	c.state.Pass++
+	c.state.CoversLeftovers = true
 	c.state.Running, c.state.Started = true, c.o.Now().UnixNano()
 	c.state.File, c.state.Off, c.state.Done, c.state.Found = 0, 0, 0, Findings{}
 	c.gone = c.o.Repair.Gone()
@@ -271,6 +280,9 @@ func (c *Scrubber) correctLeftover(ctx context.Context, id segment.ID) {
 	switch found, err := c.o.CorrectLeftover(ctx, id); {
 	case !found: // errors are not findings here: the scrub also runs without the keys
 		return
+	case errors.Is(err, redoubt.ErrUnavailable) || err != nil && ctx.Err() != nil:
+		c.o.Logger.Warn("a shard is left from a batch of writes that was never committed; the next scrub will try again to correct it", "shard", id.String(), "err", err)
+		c.change(func(st *State) { st.CoversLeftovers = false })
 	case err != nil:
 		c.o.Logger.Error("a shard is left from a batch of writes that was never committed, and cannot be corrected", "shard", id.String(), "err", err)
 	default:

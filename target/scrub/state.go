@@ -39,6 +39,8 @@ type State struct {
 	Done     int64    `json:"done"`     // bytes read in this pass
 	Found    Findings `json:"found"`
 	Last     Findings `json:"last"` // of the last whole pass
+	// CoversLeftovers says that this pass, or the last one, looks for leftover shards and has postponed none.
+	CoversLeftovers bool `json:"covers_leftovers,omitempty"`
 }
 
 const (

@@ -52,8 +52,7 @@ func (s *Site) fetchHead(ctx context.Context, sr index.Series, sg *catalog.Segme
 			if n == s.o.Self || s.o.Peers.Answers(n) != wantUp || ctx.Err() != nil {
 				continue
 			}
-			b, err := s.o.Peers.Read(ctx, n, methodHead, peers.Encode(readRequest{ID: ID(sr, sg, i)}))
-			if d := try(b, err); d != nil {
+			if d := try(s.peerHead(ctx, sr, sg, i)); d != nil {
 				return d, nil
 			}
 		}
@@ -73,6 +72,11 @@ func readHint(err error, usual string) string {
 		return "the data is intact, but nodes lack the site's keys; to see how they get them back, run: redoubt key status"
 	}
 	return usual
+}
+
+// peerHead returns the head that another node has stored beside shard i.
+func (s *Site) peerHead(ctx context.Context, sr index.Series, sg *catalog.Segment, i int) ([]byte, error) {
+	return s.o.Peers.Read(ctx, sg.Nodes[i], methodHead, peers.Encode(readRequest{ID: ID(sr, sg, i)}))
 }
 
 // parseHead parses a head and checks that it is the segment's.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/subtle"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -11,7 +12,6 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/ship"
 	"github.com/redoubt-dr/redoubt/target/index"
-	"github.com/redoubt-dr/redoubt/target/peers"
 	"github.com/redoubt-dr/redoubt/target/segment"
 )
 
@@ -38,10 +38,21 @@ func (s *Site) CorrectLeftover(ctx context.Context, id segment.ID) (found bool, 
 	if err != nil {
 		return true, err
 	}
-	data, err := s.decode(ctx, sr, &sg, int(id.Shard), 0, sg.ShardSize, func(i int) bool {
-		theirs, err := s.o.Peers.Read(ctx, sg.Nodes[i], methodHead, peers.Encode(readRequest{ID: ID(sr, &sg, i)}))
-		return err != nil || !bytes.Equal(theirs, head.Encoded())
-	})
+	unusable, unanswered := make([]bool, len(sg.Nodes)), error(nil)
+	for i, node := range sg.Nodes {
+		if node == s.o.Self {
+			continue
+		}
+		theirs, err := s.peerHead(ctx, sr, &sg, i)
+		unusable[i] = !bytes.Equal(theirs, head.Encoded())
+		if err != nil && !errors.Is(err, redoubt.ErrNotFound) && !errors.Is(err, redoubt.ErrCorrupt) {
+			unanswered = fmt.Errorf("node %s may have a correct shard: %w: %w", node, redoubt.ErrUnavailable, err)
+		}
+	}
+	data, err := s.decode(ctx, sr, &sg, int(id.Shard), 0, sg.ShardSize, func(i int) bool { return unusable[i] })
+	if err != nil && unanswered != nil {
+		return true, unanswered
+	}
 	if err != nil {
 		data, err = s.exchangeHead(id, &sg, stale, head)
 	}

@@ -92,7 +92,7 @@ func (k *worker) segment(ctx context.Context, sr index.Series, sg *catalog.Segme
 	if d, err = d.Thin(func(i int) bool { return live[i] }, k.comp); err != nil {
 		return n, false, err
 	}
-	n, err = k.th.o.Put(ctx, sr, sg, d)
+	n, err = k.th.o.Put(ctx, sr, sg, d.Salted())
 	return n, err == nil, err
 }
 
