@@ -195,6 +195,7 @@ func (p *planned) catchUp(ctx context.Context, o *ship.JobOrder) time.Duration {
 		p.job, p.since = o.ID, time.Now()
 	}
 	r := &ship.JobReport{ID: o.ID, What: ship.JobProgress}
+	shuttingDown := false
 	for until := time.Now().Add(tellEvery); time.Now().Before(until) && ctx.Err() == nil; {
 		lag := closeLag
 		if time.Since(p.since) > catchUpPatience {
@@ -204,6 +205,7 @@ func (p *planned) catchUp(ctx context.Context, o *ship.JobOrder) time.Duration {
 		if p.leaving == o.ID || p.closeBehind(lag) && !p.capture.behind() {
 			p.leaving = o.ID
 			gone, err := p.tenant().Leave(o.ID)
+			shuttingDown = !gone
 			if gone && err == nil && p.captured() {
 				gone, err = p.lastCut.poll(ctx, p.capture, o.ID)
 			}
@@ -218,7 +220,9 @@ func (p *planned) catchUp(ctx context.Context, o *ship.JobOrder) time.Duration {
 		_ = uptime.Sleep(ctx, lookAgain)
 	}
 	r.Head, r.Acked = p.journal.Head().LSN, p.shipped()
-	if p.captured() && r.What == ship.JobProgress {
+	if shuttingDown {
+		r.Head, r.Acked, r.Hint = 0, 0, "the host is waiting for the VM to shut down"
+	} else if p.captured() && r.What == ship.JobProgress {
 		p.capture.describeProgress(r)
 	}
 	p.report = r

@@ -278,6 +278,19 @@ func TestHomeFollowsProduction(t *testing.T) {
 	b.eventually("autostart", b.autostarts)
 }
 
+func TestHomeSaysThatItWaitsForAShutdown(t *testing.T) {
+	b := newHomeBed(t, virt.Domain{}, "")
+	b.powerOn()
+	b.shows(b.site.Targets[2], "running", "")
+	failover := b.typed(b.away, "failover", "planned", vmName, "--no-machine")
+	b.must(failover.Start())
+	b.eventually("the cause of the wait", func() bool {
+		return strings.Contains(b.on(b.away, "status", vmName), "waiting for the VM to shut down")
+	})
+	b.home.Virsh("destroy", vmName)
+	b.must(failover.Wait())
+}
+
 func TestHomeTellsWhatAFailoverWouldMiss(t *testing.T) {
 	b := newHomeBed(t, virt.Domain{}, "libvirt: {shutdown_timeout: 1s}\n")
 	s, far := b.site.Source, b.site.Targets[2]

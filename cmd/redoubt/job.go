@@ -98,14 +98,22 @@ func printJob(w io.Writer, j *adminv1.Job) {
 		fmt.Fprintf(w, "  %s  %-8s  %s\n", stampFor(w, s.At.AsTime(), "15:04:05.000"), s.Step, s.Note)
 	}
 	if j.Step != "" {
-		fmt.Fprintf(w, "  in progress   %s\n", strings.TrimSpace(j.Step+" "+progress(j)))
+		fmt.Fprintf(w, "  in progress   %s\n", stepProgress(j))
 	}
+}
+
+// stepProgress names the step under way, with its progress or what it waits for.
+func stepProgress(j *adminv1.Job) string {
+	if j.Total == 0 && j.Hint != "" {
+		return j.Step + ": " + j.Hint
+	}
+	return strings.TrimSpace(j.Step + " " + progress(j))
 }
 
 // progress says how far the step under way is.
 func progress(j *adminv1.Job) string {
 	if j.Total == 0 {
-		return ""
+		return j.Hint
 	}
 	if j.Hint != "" && j.Error == "" {
 		return fmt.Sprintf("%s of %s: %s", iec(j.Done), iec(j.Total), j.Hint)
@@ -117,7 +125,7 @@ func progress(j *adminv1.Job) string {
 func jobLine(j *adminv1.Job) string {
 	line := fmt.Sprintf("job %d: %s, %s", j.Id, j.Kind, j.State)
 	if j.Step != "" {
-		line += ", step " + strings.TrimSpace(j.Step+" "+progress(j))
+		line += ", step " + stepProgress(j)
 	}
 	return line
 }

@@ -177,7 +177,7 @@ var tiers = []*group{
 				TestCutsAfterALayerHasLeft TestCutsBelowAFilter TestNodesAreNotListedDuringAPull TestCutNoticesAnEmptiedScratchFile TestInspectionSparesBlockPulls`,
 			"internal/vm/storage": `TestSightingOfAMountedDevice TestSightings TestSightingsOfADevice`,
 			"internal/vm/runner":  `TestEveryScreenshotIsWhole TestLacksAreNamedAndMendedByTheMapping TestLibvirtValidatesTheDomain`,
-			"systest": `TestHomeCarriesAGuestThroughCrashes TestHomeFollowsProduction TestHomeTellsWhatAFailoverWouldMiss TestPointsOfAnExternalSnapshotAreMarked
+			"systest": `TestHomeCarriesAGuestThroughCrashes TestHomeFollowsProduction TestHomeTellsWhatAFailoverWouldMiss TestHomeSaysThatItWaitsForAShutdown TestPointsOfAnExternalSnapshotAreMarked
 				TestImageHasOneWriter TestMoveKeepsTheLastImage TestMoveNoticesDamagedImages TestMoveNoticesWritesDuringTheCopy TestMoveRefusesOutdatedOriginals
 				TestLifeOfAMachine TestMachineAtRunners TestMove TestMoveKeepsWhatUsersRelyOn TestMoveSurvivesKills
 				TestMoveNoticesAWriteToAnExtent TestReconnectReturnsAfterLibvirtUpgrade TestSlicedExportIsReported
