@@ -60,7 +60,7 @@ func Explain(err error) error {
 	case alertBadCertificate, alertCertificateUnknown:
 		return say("the peer refuses our certificate, which may be revoked", "run `redoubt host list` on a secondary node to see whether the certificate is revoked; for a new one, run `redoubt token create` on that node and `redoubt join --replace TOKEN` here")
 	case alertNoProtocol:
-		return say("the peer does not serve this protocol", "check address and port, and the roles in the peer's configuration")
+		return say("the peer does not serve this protocol", "if the peer is starting or stopping, try again; otherwise check address and port, and the roles in the peer's configuration")
 	case alertProtocolVersion, alertHandshakeFailure:
 		return say("no common TLS version", "Redoubt supports only TLS 1.3")
 	}
