@@ -18,7 +18,7 @@ func overflowNotes(g *adminv1.Group) (out []string) {
 }
 
 // printGaps lists the stretches without points.
-func printGaps(w io.Writer, gaps []*adminv1.Gap) {
+func printGaps(w io.Writer, gaps []*adminv1.Gap, latestEpoch uint64) {
 	if len(gaps) == 0 {
 		return
 	}
@@ -28,6 +28,8 @@ func printGaps(w io.Writer, gaps []*adminv1.Gap) {
 		until, when := "not caught up yet", ""
 		if g.WholeLsn != 0 {
 			until, when = fmt.Sprintf("%d:%d", g.Epoch, g.WholeLsn), stamp(g.Until)
+		} else if g.Epoch < latestEpoch {
+			until = fmt.Sprintf("the end of epoch %d", g.Epoch)
 		}
 		t.row(fmt.Sprintf("%d:%d", g.Epoch, g.AfterLsn), stamp(g.Since), until, when, g.Cause)
 	}

@@ -99,7 +99,7 @@ func printPoints(w io.Writer, r *adminv1.ListPointsResponse) {
 		fmt.Fprintln(w)
 		printSuspicions(w, r.Suspicions)
 	}
-	printGaps(w, r.Gaps)
+	printGaps(w, r.Gaps, r.GetLatest().GetPosition().GetEpoch())
 	printOverlaySpans(w, r.OverlaySpans)
 	printArchivedPoints(w, r.Archived)
 	fmt.Fprintln(w)
