@@ -363,3 +363,19 @@ func TestCaptureComparesADiskThatHasShrunk(t *testing.T) {
 		b.settle()
 	})
 }
+
+// A recovery plan may stop more VMs of one host than the secondary site compares at a time.
+func TestLastCutWaitsForOtherComparisons(t *testing.T) {
+	withCaptureBed(t, &cutSite{}, func(b *captureBed) {
+		for range 4 {
+			client, err := b.group.contact.dialCompare(b.Context())
+			b.must(err)
+			time.AfterFunc(20*time.Second, func() { client.Close() })
+		}
+		b.vm.LoseBitmaps()
+		if err := b.group.capture.cutUntilPoint(b.Context()); err != nil {
+			b.Error(err)
+		}
+		b.settle()
+	})
+}

@@ -32,6 +32,9 @@ const (
 // errYield ends the reading of a cut early.
 var errYield = errors.New("the snapshot must end")
 
+// errSiteBusy means that a comparison cannot begin yet, usually because too many others are running.
+var errSiteBusy = errors.New("the secondary site is busy")
+
 // reading is the work on one open cut.
 type reading struct {
 	*capturer
@@ -153,7 +156,9 @@ func (r *reading) compare(ctx context.Context, w *diskWork) error {
 		}
 		r.differ = &compare.Differ{Client: client, Group: r.cfg.Name, UUID: r.authority.uuid(), Disks: r.disks, Rate: r.settings().CompareRate}
 	}
-	if err := r.differ.Open(); err != nil {
+	if err := r.differ.Open(); errors.Is(err, redoubt.ErrUnavailable) {
+		return fmt.Errorf("%w: %w", errSiteBusy, err)
+	} else if err != nil {
 		return err
 	}
 	at, there := r.differ.Opened()

@@ -58,6 +58,8 @@ func (c *capturer) cutUntilPoint(ctx context.Context) error {
 			failures = 0
 		case errors.Is(err, capture.ErrBusy): // it stays so if the VM runs on another host
 			failures, pause = failures+1, busyWait/cutTries
+		case errors.Is(err, errSiteBusy): // the site ends a job that makes no progress
+			pause = cutRest
 		case !errors.Is(err, errWaiting):
 			failures, pause = failures+1, cutRest
 		}
