@@ -50,6 +50,9 @@ func (c *capturer) checkInterference(ctx context.Context) {
 	case err == nil:
 		c.unaffected = head
 	}
+	for _, w := range c.work {
+		w.compared = w.compared && err != nil
+	}
 	if err != nil && ctx.Err() == nil && !errors.Is(err, capture.ErrBusy) && !errors.Is(err, redoubt.ErrUnavailable) {
 		c.complain("cannot keep track of changes that other programs make to the VM's images", "err", err)
 	}
@@ -66,7 +69,7 @@ func (c *capturer) verifySoon(doubted []string) error {
 	}
 	err := c.verify.distrust(true, "", ids...)
 	for _, id := range ids {
-		if w := c.work[id]; w != nil && w.scan == scanCompare {
+		if w := c.work[id]; w != nil && (w.compared || w.scan == scanCompare) {
 			err = errors.Join(err, c.verify.noteCopy(id, "the disk was being read in full"))
 		}
 	}

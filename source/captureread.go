@@ -169,6 +169,7 @@ func (r *reading) compare(ctx context.Context, w *diskWork) error {
 		w.scan, w.next, w.absent = scanClear, 0, true
 		return nil
 	}
+	w.compared = true
 	err := r.differ.Each(ctx, w.disk, w.next, func(found []redoubt.Extent, upTo uint64) error {
 		for _, e := range found {
 			w.addPending(e)

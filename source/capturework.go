@@ -37,6 +37,8 @@ type diskWork struct {
 	// after is the journal's head when a comparison became necessary. The secondary site must have
 	// the records up to there first, or they would overwrite blocks that were found equal.
 	after redoubt.LSN
+	// compared says that a comparison has read the disk since the last check for interference.
+	compared bool
 	// absent says that recovery points do not have the disk yet, and so need not wait for it.
 	absent bool
 	// outgrown says that the machine's disk is larger than disk, which cannot grow until the secondary
