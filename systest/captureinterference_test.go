@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -155,6 +156,20 @@ func TestCaptureNoticesADiscard(t *testing.T) {
 	b.awaitHealthWith("were discarded")
 }
 
+// restartUnverified restarts the VM of a paused group once a verification is due, and resumes the group.
+func (b *captureBed) restartUnverified() {
+	b.Helper()
+	b.at.Until("the check of the images", func() error {
+		if !strings.Contains(b.at.daemon.LogTail(100), "may have written") {
+			return errors.New("nothing was logged")
+		}
+		return nil
+	})
+	b.at.Virsh("destroy", vmName)
+	b.at.Virsh("start", vmName, "--paused")
+	b.on(b.at, "group", "resume", vmName)
+}
+
 // The kernel names no author for this write, and the restart comes before a verification.
 func TestCaptureDoubtsAnUnverifiedChange(t *testing.T) {
 	b := newCaptureBed(t, 1, virt.Options{})
@@ -165,16 +180,25 @@ func TestCaptureDoubtsAnUnverifiedChange(t *testing.T) {
 	b.on(b.at, "bookmark", vmName, "before")
 	b.on(b.at, "group", "pause", vmName)
 	b.at.Run("blkdiscard", "--force", "--zeroout", device.Path)
-	b.at.Until("the check of the images", func() error {
-		if !strings.Contains(b.at.daemon.LogTail(100), "may have written") {
-			return errors.New("nothing was logged")
-		}
-		return nil
-	})
-	b.at.Virsh("destroy", vmName)
-	b.at.Virsh("start", vmName, "--paused")
-	b.on(b.at, "group", "resume", vmName)
+	b.restartUnverified()
 	b.awaitHealthWith("was copied as it is")
+}
+
+// QEMU reopens the image, and the next check finds the same chain as the last one.
+func TestCaptureTrustsAShortLivedOverlay(t *testing.T) {
+	b := newCaptureBed(t, 1, virt.Options{})
+	b.at.Define(virt.Domain{Name: vmName, Disks: []virt.Disk{b.newImage("disk", "raw", make([]byte, 1<<20))}})
+	b.at.Virsh("start", vmName, "--paused")
+	b.on(b.at, "vm", "protect", vmName, "--capture", "snapshot", "--interval", "1h")
+	b.on(b.at, "bookmark", vmName, "before")
+	b.on(b.at, "group", "pause", vmName)
+	b.must(b.at.daemon.Signal(syscall.SIGSTOP))
+	b.at.Virsh("snapshot-create-as", vmName, "overlay", "--disk-only", "--no-metadata")
+	b.at.Virsh("blockcommit", vmName, "vda", "--active", "--pivot", "--wait")
+	b.must(b.at.daemon.Signal(syscall.SIGCONT))
+	b.restartUnverified()
+	b.on(b.at, "bookmark", vmName, "after")
+	b.on(b.at, "verify", vmName) // it fails while there is a warning of damage
 }
 
 func TestCaptureWatchesWithoutLibvirt(t *testing.T) {

@@ -196,7 +196,7 @@ var tiers = []*group{
 		tests: map[string]string{"systest": `TestCaptureCommands TestCaptureFencesWithoutItsJournal TestCaptureFollowsARenamedDisk TestCaptureFollowsTheVM
 			TestCaptureFollowsAnExtentFile TestCaptureNoticesInterference TestCaptureReportsAPendingChangeOfImage
 			TestCaptureFailsBackARemovedDisk TestCaptureNoticesAnEarlierReplacement TestCaptureNoticesDamageToAMergedImage
-			TestCaptureNoticesADamagedCopy TestCaptureNoticesADiscard TestCaptureDoubtsAnUnverifiedChange TestCaptureNoticesAWriteBeforeAPivot TestCaptureNoticesDivertedDisks TestCaptureNoticesWritesDuringReverse
+			TestCaptureNoticesADamagedCopy TestCaptureNoticesADiscard TestCaptureDoubtsAnUnverifiedChange TestCaptureTrustsAShortLivedOverlay TestCaptureNoticesAWriteBeforeAPivot TestCaptureNoticesDivertedDisks TestCaptureNoticesWritesDuringReverse
 			TestCaptureWatchesWithoutLibvirt TestCaptureReportsMisplacedDisks TestCaptureSparesAnExcludedImage TestCaptureSparesTheGuest`},
 		code: []string{
 			"source/capture", "internal/vm/hostcluster/", "internal/capture/", "internal/nbdclient/", "internal/vm/snapshot/",

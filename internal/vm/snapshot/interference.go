@@ -141,11 +141,12 @@ func (m *Machine) Interference(ctx context.Context, disks []string) (found captu
 		}
 		// libvirt opens a backing file for writing whenever it starts any VM on it.
 		closed := image.role == topImage && watched[key].role == topImage && now.ClosedSince(before)
-		if closed && now.DiscardedSince(before) {
+		reopened := now.ClosedBy(d.pid, before) // as for an overlay that came and went between two checks
+		if closed && !reopened && now.DiscardedSince(before) {
 			found.Certain = cmp.Or(found.Certain, "blocks of image "+image.path+" were discarded while another program had it open for writing")
 		}
 		modified := image.role == backingImage && watched[key] == image && now.ModifiedAnonymously(before)
-		if (closed || modified) && maps.Equal(images, watched) && !m.isCommitting(ctx) {
+		if unexplained := (closed || modified) && !reopened; unexplained && maps.Equal(images, watched) && !m.isCommitting(ctx) {
 			found.Doubted = append(found.Doubted, image.disk)
 		}
 		seen[key], found.Possible = now, found.Possible || closed || modified || now.ChangedUnwatched(before)

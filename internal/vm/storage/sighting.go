@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -27,6 +28,7 @@ type Sighting struct {
 	above     writeCounts
 	discarded int64 // sectors of a device
 	closes    uint64
+	closers   lastCloses
 	writes    lastWrites
 	loop      string
 	mounted   string
@@ -56,7 +58,7 @@ func Observe(path string) (s Sighting, err error) {
 		return s, nil
 	}
 	s.watched, s.id = true, watchWrites(paths)
-	s.writes = writesTo(s.id)
+	s.writes, s.closers = writesTo(s.id), closesOf(s.id)
 	for _, path := range paths {
 		closes, unwatched := countCloses(path)
 		s.closes, s.loop, err = s.closes+closes, cmp.Or(s.loop, writableLoopOver(path)), errors.Join(err, unwatched)
@@ -114,6 +116,11 @@ func (s Sighting) ModifiedAnonymously(before Sighting) bool {
 // ClosedSince reports whether a program has closed the image after opening it for writing.
 func (s Sighting) ClosedSince(before Sighting) bool {
 	return before.watched && s.closes != before.closes
+}
+
+// ClosedBy reports whether the given process is known to be one of the programs that ClosedSince reports.
+func (s Sighting) ClosedBy(pid int, before Sighting) bool {
+	return slices.ContainsFunc(s.closers[:], func(w write) bool { return w.pid == pid && w.number > before.closers[0].number })
 }
 
 // DiscardedSince reports whether blocks of a device were discarded. The kernel does not tell by whom.

@@ -18,18 +18,23 @@ type write struct {
 // process is expected to write, so any other one is among them.
 type lastWrites [2]write
 
+// lastCloses are the last times that a file was closed after it was opened for writing, newest first.
+// There is room for the helper processes with which libvirt relabels an image.
+type lastCloses [8]write
+
 // writers is the fanotify descriptor of all VMs. Unlike inotify it reports who has written, but it
 // needs privileges and does not work on every file system. The kernel merges a process's events for
 // a file until they are read, so a busy guest does not fill the queue.
 var writers struct {
 	sync.Mutex
 	files  map[string]lastWrites // by file system ID and file handle
+	closes map[string]lastCloses // by the same key
 	sameAs map[string]string     // leads from the ID of a further device node to the key in files
 	events uint64
 }
 
 var writersDescriptor = sync.OnceValues(func() (int, error) {
-	writers.files, writers.sameAs = map[string]lastWrites{}, map[string]string{}
+	writers.files, writers.closes, writers.sameAs = map[string]lastWrites{}, map[string]lastCloses{}, map[string]string{}
 	return unix.FanotifyInit(unix.FAN_CLASS_NOTIF|unix.FAN_REPORT_FID|unix.FAN_NONBLOCK|unix.FAN_CLOEXEC, unix.O_RDONLY)
 })
 
@@ -42,7 +47,7 @@ func watchWrites(paths []string) (first string) {
 	}
 	for _, path := range paths {
 		id, err := eventID(path)
-		if err != nil || unix.FanotifyMark(fd, unix.FAN_MARK_ADD, unix.FAN_MODIFY, unix.AT_FDCWD, path) != nil {
+		if err != nil || unix.FanotifyMark(fd, unix.FAN_MARK_ADD, unix.FAN_MODIFY|unix.FAN_CLOSE_WRITE, unix.AT_FDCWD, path) != nil {
 			continue
 		}
 		if first = cmp.Or(first, id); id != first {
@@ -66,7 +71,7 @@ func writesTo(id string) lastWrites {
 	for {
 		n, _ := unix.Read(fd, buf[:]) // -1 if the queue is empty
 		for b := buf[:max(n, 0)]; len(b) > 0; b = b[binary.NativeEndian.Uint32(b):] {
-			noteWriteLocked(b[:binary.NativeEndian.Uint32(b)])
+			noteEventLocked(b[:binary.NativeEndian.Uint32(b)])
 		}
 		if n < len(buf)/2 { // a busy guest may never leave the queue empty
 			return writers.files[id]
@@ -74,18 +79,35 @@ func writesTo(id string) lastWrites {
 	}
 }
 
-func noteWriteLocked(event []byte) {
-	const pidAt, idAt = 20, 28 // see fanotify(7)
+// closesOf returns the closes up to the last call of writesTo.
+func closesOf(id string) lastCloses {
+	writers.Lock()
+	defer writers.Unlock()
+	return writers.closes[id]
+}
+
+func noteEventLocked(event []byte) {
+	const maskAt, pidAt, idAt = 8, 20, 28 // see fanotify(7)
 	pid := int(binary.NativeEndian.Uint32(event[pidAt:]))
 	if pid == 0 || len(event) <= idAt { // a process that this one may not see, or an overflow
 		return
 	}
 	id := cmp.Or(writers.sameAs[string(event[idAt:])], string(event[idAt:]))
+	mask := binary.NativeEndian.Uint64(event[maskAt:])
+	writers.events++
+	if mask&unix.FAN_CLOSE_WRITE != 0 {
+		closes := writers.closes[id]
+		copy(closes[1:], closes[:])
+		closes[0] = write{pid, writers.events}
+		writers.closes[id] = closes
+	}
+	if mask&unix.FAN_MODIFY == 0 {
+		return
+	}
 	last := writers.files[id]
 	if last[0].pid != pid {
 		last[1] = last[0]
 	}
-	writers.events++
 	last[0] = write{pid, writers.events}
 	writers.files[id] = last
 }
