@@ -151,8 +151,13 @@ func (o *Overlay) ownChunks(from uint64, n int) (chunks []uint64) {
 func (p *production) verify(ctx context.Context, c *compare.Client, o compare.Options) (compare.Part, error) {
 	writes := p.digests.Watch(p.journal)
 	defer writes.Close()
+	if o.Only == nil { // sparseDisks and chunkSums ask the overlays what was written
+		if err := p.disks.Drain(ctx); err != nil {
+			return compare.Part{}, err
+		}
+	}
 	o.Group, o.UUID, o.Names, o.Common = p.Group, p.UUID, func() []redoubt.Disk { return p.Disks }, true
-	o.Disks, o.Writes, o.Digests, o.Stored = p.disks, writes, p.chunkSums(), true
+	o.Disks, o.Writes, o.Digests, o.Stored = sparseDisks{p.disks, p.Instance}, writes, p.chunkSums(), true
 	o.Rate, o.Now, o.CatchUp = proofRate, p.m.o.Now, maxProofRetry
 	part, err := compare.VerifyPart(ctx, c, o, compare.Place{}, 0)
 	all := uint64(0)
@@ -173,11 +178,6 @@ func (p *production) verify(ctx context.Context, c *compare.Client, o compare.Op
 // compareWithHistory compares production with its newest recovery point. A difference is an
 // error, and a fault of production until a comparison of everything finds none.
 func (p *production) compareWithHistory(ctx context.Context, o compare.Options) error {
-	if o.Only == nil { // chunkSums asks the overlays what was written
-		if err := p.disks.Drain(ctx); err != nil {
-			return err
-		}
-	}
 	c := compare.NewDirectClient(ctx, p.m.o.Store.Comparisons(), p.source())
 	defer c.Close()
 	found, err := p.verify(ctx, c, o)

@@ -1,0 +1,45 @@
+package export
+
+import (
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/compare"
+)
+
+// sparseDisks lets a comparison skip the ranges of production that no file holds: those that are holes in
+// the underlying point, and were not written since. It knows nothing of writes that have not been drained.
+type sparseDisks struct {
+	compare.Disks
+	in *Instance
+}
+
+// NextData implements compare.Disks.
+func (s sparseDisks) NextData(id redoubt.DiskID, from uint64) (redoubt.Extent, bool) {
+	for i, d := range s.in.Disks {
+		if d.ID == id {
+			return s.in.overlays[i].nextData(diskOf(s.in.view, id), from)
+		}
+	}
+	return s.Disks.NextData(id, from)
+}
+
+// nextData returns the next range, at or after from, that was written or that has data in the base.
+func (o *Overlay) nextData(base hydrationBase, from uint64) (redoubt.Extent, bool) {
+	if from >= o.size {
+		return redoubt.Extent{}, false
+	}
+	rest := redoubt.Extent{Off: from, Len: o.size - from}
+	next, ok, err := base.NextData(from)
+	if err != nil { // the reads report it if it lasts
+		return rest, true
+	}
+	if !ok {
+		next = redoubt.Extent{Off: o.size}
+	}
+	if next.Off > from {
+		if r, found := o.find(written, blocksOf(from, next.Off-from)); found {
+			next = redoubt.Extent{Off: r.first * overlayBlock, Len: (r.end - r.first) * overlayBlock}
+		}
+	}
+	next = next.Intersect(rest)
+	return next, !next.Empty()
+}
