@@ -70,7 +70,8 @@ func (k *Reconciler) publish(ctx context.Context, d *libvirt.Domain) (err error)
 		return &redoubt.Error{Op: "copy the definition of VM", Object: d.Name, Err: err,
 			Hint: "recovery points keep the VM's previous definition until redoubtd can read the file; its systemd unit hides /tmp and /var/tmp from it"}
 	}
-	if len(missing) > 0 {
+	// A file may have disappeared since the first look.
+	if _, missingNow := locateState(d, last, k.host.Config.Libvirt.TPMDir()); len(missing)+len(missingNow) > 0 {
 		k.keepLastState(def, state)
 	}
 	loadMedia(def, k.read)
