@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -34,13 +33,7 @@ func TestMove(t *testing.T) {
 // threeDisks returns a qcow2 with a backing file, a raw image and a block device.
 func (b *hypervisorBed) threeDisks(name string) []virt.Disk {
 	top := b.overlayOn(b.usedDisk(name+".base", "qcow2"))
-	out, err := exec.Command("losetup", "--find", "--show", b.usedDisk(name+".device", "raw").Path).Output()
-	if err != nil {
-		b.Skipf("no loop device: %v", err)
-	}
-	loop := strings.TrimSpace(string(out))
-	b.Cleanup(func() { exec.Command("losetup", "--detach", loop).Run(); os.Chown(loop, 0, 0) })
-	return []virt.Disk{top, b.usedDisk(name+".raw", "raw"), {Path: loop, Block: true}}
+	return []virt.Disk{top, b.usedDisk(name+".raw", "raw"), b.home.AttachLoop(b.usedDisk(name+".device", "raw").Path)}
 }
 
 func (b *hypervisorBed) overlayOn(base virt.Disk) virt.Disk {

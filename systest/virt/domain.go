@@ -104,16 +104,3 @@ func (h *Host) Console(domain string) string {
 	text, _ := os.ReadFile(h.Path("/var/log/libvirt/" + domain + ".console"))
 	return string(text)
 }
-
-// NewLoopDisk creates an empty loop device that lasts until the test ends.
-func (h *Host) NewLoopDisk(name string, size int64) Disk {
-	h.t.Helper()
-	loop := strings.TrimSpace(h.Run("losetup", "--find", "--show", h.NewDisk(name, "raw", size).Path))
-	f, err := os.Open(loop)
-	if err != nil {
-		h.t.Fatal(err)
-	}
-	h.t.Cleanup(func() { f.Close() })
-	h.Run("losetup", "--detach", loop) // takes effect at the last close
-	return Disk{Path: loop, Format: "raw", Block: true}
-}
