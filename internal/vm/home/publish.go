@@ -70,10 +70,7 @@ func (k *Reconciler) publish(ctx context.Context, d *libvirt.Domain) (err error)
 		return &redoubt.Error{Op: "copy the definition of VM", Object: d.Name, Err: err,
 			Hint: "recovery points keep the VM's previous definition until redoubtd can read the file; its systemd unit hides /tmp and /var/tmp from it"}
 	}
-	// A file may have disappeared since the first look.
-	if _, missingNow := locateState(d, last, k.host.Config.Libvirt.TPMDir()); len(missing)+len(missingNow) > 0 {
-		k.keepLastState(def, state)
-	}
+	k.keepLastState(def, expectedState(d, last, state))
 	loadMedia(def, k.read)
 	if err := k.write(ctx, def); err != nil {
 		return err
@@ -96,16 +93,21 @@ func (k *Reconciler) Prepare(ctx context.Context) {
 	}
 }
 
-// keepLastState gives def the last copy of state whose files have disappeared.
-func (k *Reconciler) keepLastState(def *vm.Definition, paths vm.StatePaths) {
+// keepLastState gives def the last copy of the expected state that it lacks. It goes by what was read,
+// because a file can disappear between a look at it and the read.
+func (k *Reconciler) keepLastState(def *vm.Definition, expected vm.StatePaths) {
+	lacksNVRAM, lacksTPM := expected.NVRAM != "" && len(def.NVRAM) == 0, expected.TPM != "" && len(def.TPM) == 0
+	if !lacksNVRAM && !lacksTPM {
+		return
+	}
 	last, err := k.read()
 	if err != nil {
 		return // there is no copy
 	}
-	if paths.NVRAM != "" && len(def.NVRAM) == 0 {
+	if lacksNVRAM {
 		def.NVRAM = last.NVRAM
 	}
-	if paths.TPM != "" && len(def.TPM) == 0 {
+	if lacksTPM {
 		def.TPM = last.TPM
 	}
 }

@@ -109,22 +109,34 @@ func locateTPM(d *libvirt.Domain, tpmDir string) (dir, problem string) {
 }
 
 // locateState returns where the domain's firmware variables and TPM state are, and describes
-// those that a failover would lose. libvirt creates the files at a domain's first start, so
-// their absence is a problem only after the domain has run with them.
+// those that a failover would lose.
 func locateState(d *libvirt.Domain, last *lastRun, tpmDir string) (p vm.StatePaths, missing []string) {
 	var nvramProblem, tpmProblem string
 	p.NVRAM, nvramProblem = locateNVRAM(d, last)
 	p.TPM, tpmProblem = locateTPM(d, tpmDir)
-	if last == nil && (d.ShutDown || d.Destroyed || d.Saved) { // it ran before it was protected
-		last = &lastRun{NVRAM: p.NVRAM, TPM: true}
-	}
-	if last != nil && p.NVRAM != "" && p.NVRAM == last.NVRAM && !anyExists(vm.StatePaths{NVRAM: p.NVRAM}) {
+	expected := expectedState(d, last, p)
+	if expected.NVRAM != "" && !anyExists(vm.StatePaths{NVRAM: p.NVRAM}) {
 		nvramProblem = fmt.Sprintf("the VM's UEFI variables were not found at %s", p.NVRAM)
 	}
-	if last != nil && p.TPM != "" && last.TPM && !anyExists(vm.StatePaths{TPM: p.TPM}) {
+	if expected.TPM != "" && !anyExists(vm.StatePaths{TPM: p.TPM}) {
 		tpmProblem = fmt.Sprintf("the VM's TPM state was not found in %s", p.TPM)
 	}
 	return p, slices.DeleteFunc([]string{nvramProblem, tpmProblem}, func(s string) bool { return s == "" })
+}
+
+// expectedState returns those of the paths that must hold state. libvirt creates the files at a
+// domain's first start, so their absence is a problem only after the domain has run with them.
+func expectedState(d *libvirt.Domain, last *lastRun, p vm.StatePaths) vm.StatePaths {
+	if last == nil && (d.ShutDown || d.Destroyed || d.Saved) { // it ran before it was protected
+		return p
+	}
+	if last == nil || last.NVRAM != p.NVRAM {
+		p.NVRAM = ""
+	}
+	if last == nil || !last.TPM {
+		p.TPM = ""
+	}
+	return p
 }
 
 // anyExists reports whether one of the files has content. A file that cannot be examined counts
