@@ -131,8 +131,9 @@ func concerns(n *adminv1.NodeInfo, g *adminv1.Group) []string {
 		}
 	}
 	if j := g.GetJob(); j != nil {
-		add("%s", jobLine(j))
-		if j.Hint != "" {
+		line := jobLine(j)
+		add("%s", line)
+		if !strings.HasSuffix(line, j.Hint) {
 			add("hint: %s", j.Hint)
 		}
 	}

@@ -45,3 +45,14 @@ plan shop/3: s/group/db: broken; run redoubt plan resume|cancel shop/3`
 		t.Errorf("%s", got)
 	}
 }
+
+func TestStatusPrintsAJobsHintOnce(t *testing.T) {
+	const hint = "waiting for the guest to shut down"
+	for _, job := range []*adminv1.Job{{}, {Step: "stop"}, {Step: "stop", Total: 1}, {Step: "stop", Total: 1, Error: "failed"}} {
+		job.Hint = hint
+		lines := concerns(&adminv1.NodeInfo{}, &adminv1.Group{Job: job})
+		if n := strings.Count(strings.Join(lines, "\n"), hint); n != 1 {
+			t.Errorf("the hint appears %d times in %q", n, lines)
+		}
+	}
+}
