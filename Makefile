@@ -193,7 +193,7 @@ bench-target: deps build ## measure node throughput for one and eight groups aga
 	$(GO) run ./bench/target $(BENCH)
 
 .PHONY: bench-proof
-bench-proof: build ## measure repeated and background verification of a 1 TiB disk with 10 GiB of data; BENCH="-data-mib 1024" (12 minutes, 30 GiB)
+bench-proof: build ## measure repeated and background verification of a 1 TiB disk with 10 GiB of data; BENCH="-data-mib 1024" (15 minutes, 40 GiB)
 	$(GO) run ./bench/proof $(BENCH)
 
 .PHONY: bench-capture

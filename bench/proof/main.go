@@ -1,6 +1,6 @@
 // Proof measures what verification costs on a real site of one source and three nodes: the time
-// of a repeated proof, the size of the chunk digests, and the effect of a background pass on
-// foreground I/O. See docs/plan/performance.md.
+// of a repeated proof and of a failback, the size of the chunk digests, and the effect of a background
+// pass on foreground I/O. See docs/plan/performance.md.
 package main
 
 import (
@@ -37,7 +37,7 @@ const (
 
 var (
 	bin     = flag.String("bin", "bin", "folder of redoubt and redoubtd")
-	dir     = flag.String("dir", "bin", "where the site is made; it needs three times the data")
+	dir     = flag.String("dir", "bin", "where the site is made; it needs four times the data")
 	data    = flag.Int64("data-mib", 10240, "MiB of data on the sparse disk of 1 TiB")
 	changed = flag.Int("changed-mib", 100, "MiB written before each proof, in separate chunks")
 	rounds  = flag.Int("rounds", 5, "rounds of each measurement")
@@ -99,7 +99,10 @@ func run(ctx context.Context) (err error) {
 	if err := b.proofs(); err != nil {
 		return err
 	}
-	return printDigestSizes(tmp)
+	if err := printDigestSizes(tmp); err != nil {
+		return err
+	}
+	return b.failback()
 }
 
 // chunkOffset returns where the i-th MiB of data lies on the disk.
@@ -180,6 +183,25 @@ func (b *bench) proofs() error {
 		times = append(times, seconds)
 	}
 	fmt.Printf("proof after %d MiB of writes: median %.2f s (%.2f to %.2f), %d MiB read\n", *changed, stats.Median(times), slices.Min(times), slices.Max(times), read)
+	return nil
+}
+
+// failback times the return from a planned failover, most of which is the proof of content.
+func (b *bench) failback() error {
+	node := b.Targets[0]
+	if err := b.client.Close(); err != nil {
+		return err
+	}
+	if err := b.Call(b.ctx, node, nil, "failover", "planned", group, "--node", node.Name); err != nil {
+		return err
+	}
+	began := time.Now()
+	for _, command := range [][]string{{"failover", "commit", group}, {"reverse", group, "--wait"}, {"failback", group}} {
+		if err := b.Call(b.ctx, node, nil, command...); err != nil {
+			return err
+		}
+	}
+	fmt.Printf("failback with its proof, right after a planned failover: %.1f s\n", time.Since(began).Seconds())
 	return nil
 }
 
