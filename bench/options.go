@@ -25,6 +25,8 @@ type options struct {
 	cold                                bool   // images begin outside of the page cache
 	base                                string // revision to compare with; empty: bench
 	with                                string // revision that is a further rival
+
+	unencrypted bool // to match the revision that is compared with
 }
 
 // defaultMiB is the default size of a disk, which is several times a node's cache.
