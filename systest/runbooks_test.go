@@ -70,6 +70,10 @@ func (d *drill) loseSiteAndReturn() {
 	d.loseSite()
 	d.boot(d.host)
 	d.inStateAt(d.host, "Fenced")
+	d.until(func() bool { // the host reports its lost writes only after it has been fenced
+		out, _ := d.try(typed{"t1", "redoubt failover receipt shop"})
+		return strings.Contains(out, "all lost writes were counted")
+	})
 	d.follow("failback", nil)
 	d.atHome()
 }
