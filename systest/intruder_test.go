@@ -174,7 +174,7 @@ func (b *lockBed) catalog() *catalog.Catalog {
 }
 
 // propose forwards a catalog command to the leader, as another node would.
-func (in *intruder) propose(cmd catalog.Command) {
+func (in *intruder) propose(cmd catalog.Command) (accepted bool) {
 	in.must(catalog.Validate(cmd))
 	in.serial++
 	answer, err := in.call(in.peer, in.leader(), "cluster.propose",
@@ -186,10 +186,12 @@ func (in *intruder) propose(cmd catalog.Command) {
 		in.Errorf("%s did not reach the catalog: %v", catalog.Name(cmd), err)
 	}
 	in.Logf("%s: %.200v", catalog.Name(cmd), err)
+	return err == nil
 }
 
 // forgePruning proposes a pass that leaves nothing of the first epoch's segments.
-func (in *intruder) forgePruning() {
+// Even without a lock it can be refused, because the group's owner may finish the pass first.
+func (in *intruder) forgePruning() (accepted bool) {
 	c := in.catalog()
 	g, _ := c.Group(groupName)
 	r, work := c.Retention(groupName), catalog.Work{Epoch: 1, To: c.SegmentCount(groupName, 1)}
@@ -202,7 +204,7 @@ func (in *intruder) forgePruning() {
 	}
 	in.propose(catalog.BeginPlan{Group: g.ID, OwnerTerm: g.OwnerTerm, ID: thin.ID, Gen: r.Gen, Work: []catalog.Work{work}})
 	in.propose(catalog.AdvancePlan{Group: g.ID, OwnerTerm: g.OwnerTerm, ID: thin.ID})
-	in.propose(thin)
+	return in.propose(thin)
 }
 
 // forgeCommands proposes the other commands that move, disown or delete stored data. The tests of

@@ -242,7 +242,7 @@ func TestLockedPointsSurviveStolenCredentials(t *testing.T) {
 func TestUnlockedPointsFallToStolenCredentials(t *testing.T) {
 	for name, attack := range map[string]func(*lockBed){
 		"operator": func(b *lockBed) { b.operator().callAdmin("https://"+b.site.Targets[0].Addr, "nowhere") },
-		"node":     func(b *lockBed) { b.follower().forgePruning() },
+		"node":     func(b *lockBed) { b.until(b.follower().forgePruning) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newLockBed(t, 3, false)
