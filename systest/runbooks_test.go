@@ -70,10 +70,7 @@ func (d *drill) loseSiteAndReturn() {
 	d.loseSite()
 	d.boot(d.host)
 	d.inStateAt(d.host, "Fenced")
-	d.until(func() bool { // the host reports its lost writes only after it has been fenced
-		out, _ := d.try(typed{"t1", "redoubt failover receipt shop"})
-		return strings.Contains(out, "all lost writes were counted")
-	})
+	d.awaitOutput(typed{"t1", "redoubt failover receipt shop"}, "all lost writes were counted") // the host reports its lost writes only after it has been fenced
 	d.follow("failback", nil)
 	d.atHome()
 }
@@ -110,10 +107,7 @@ func (d *drill) loseProduction() {
 	}
 	unstored := d.image
 	d.image = stored
-	d.until(func() bool {
-		out, _ := d.try(typed{"t2", "redoubt status shop"})
-		return strings.Contains(out, "node t1, which serves them, does not respond")
-	})
+	d.awaitOutput(typed{"t2", "redoubt status shop"}, "node t1, which serves them, does not respond")
 	d.follow("production-node-lost", nil, 1, 2, 3)
 	d.holds(d.served(d.t2), d.image)
 
@@ -142,10 +136,7 @@ func (d *drill) replaceHost() {
 		"join": func(out string) {
 			d.shows(out, waits...)
 			d.shows(d.run(typed{"host1", "redoubt status"}), waits...)
-			d.until(func() bool { // t2's copy of the catalog may be behind
-				out, _ := d.try(typed{"t2", "redoubt status"})
-				return strings.Contains(out, waits[1])
-			})
+			d.awaitOutput(typed{"t2", "redoubt status"}, waits[1]) // t2's copy of the catalog may be behind
 			out, _ = d.try(typed{"t2", "redoubt reverse shop --timeout 1s"})
 			d.shows(out, waits...)
 
@@ -256,6 +247,15 @@ func (d *drill) opened(out string, want []byte) {
 		d.Fatalf("no address of a disk in:\n%s", out)
 	}
 	d.holds(&adminv1.Disk{Export: m[1], Socket: m[2], Size: uint64(len(want))}, want)
+}
+
+// awaitOutput repeats a command until it prints the text.
+func (d *drill) awaitOutput(c typed, text string) {
+	d.Helper()
+	d.until(func() bool {
+		out, _ := d.try(c)
+		return strings.Contains(out, text)
+	})
 }
 
 // atHome checks that the host has production, with every write, and is protected.
