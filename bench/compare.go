@@ -30,7 +30,6 @@ func compare(ctx context.Context, o options) error {
 	if err := build(ctx, ".", newBin); err != nil {
 		return err
 	}
-	o.unencrypted = command(ctx, ".", filepath.Join(oldBin, "redoubt"), "key") != nil // it is too old to encrypt
 	m := machine(ctx, o.dir, o.journalDir)
 	r := &results{machine: &m}
 	if err := r.matrix(ctx, o, []rival{version(o, "old", oldBin), version(o, "new", newBin)}); err != nil {

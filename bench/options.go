@@ -21,19 +21,17 @@ type options struct {
 	rivals, match                       *regexp.Regexp
 	sections                            []section
 	groups, pgbenchSeconds              int
-	replicate, unplanned                bool
+	replicate, unplanned, unencrypted   bool
 	cold                                bool   // images begin outside of the page cache
 	base                                string // revision to compare with; empty: bench
 	with                                string // revision that is a further rival
-
-	unencrypted bool // to match the revision that is compared with
 }
 
 // defaultMiB is the default size of a disk, which is several times a node's cache.
 const defaultMiB = 1024
 
 // matrixFlags apply only to the section matrix, and select it.
-var matrixFlags = []string{"match", "only", "replicate", "with", "compare", "cold", "jobs", "journal-dir", "long-mib", "vast-mib"}
+var matrixFlags = []string{"match", "only", "replicate", "unencrypted", "with", "compare", "cold", "jobs", "journal-dir", "long-mib", "vast-mib"}
 
 // parse reads the command line. -quick and the matrix change only the defaults.
 func parse(args []string) (options, error) {
@@ -62,6 +60,7 @@ func parse(args []string) (options, error) {
 	fs.StringVar(&only, "only", "", "only rivals whose name matches this expression")
 	fs.StringVar(&match, "match", "", "only jobs whose name matches this expression")
 	fs.BoolVar(&o.replicate, "replicate", false, "measure with replication to three targets on this machine, and the RPO")
+	fs.BoolVar(&o.unencrypted, "unencrypted", false, "turn off encryption at rest, to match a revision that lacks it")
 	fs.StringVar(&o.base, "compare", "", "compare the working tree with this revision of git")
 	if err := fs.Parse(args); err != nil {
 		return o, err

@@ -62,6 +62,11 @@ func startRedoubt(ctx context.Context, o options, j job, replicate bool) (*targe
 	t.crash = func(ctx context.Context) (*restart, error) { return crash(ctx, p.Site) }
 	if replicate {
 		t.replicated = p
+		// Otherwise each short measurement would coincide with the first burst of the background
+		// verification, and with none of its pauses. bench/proof measures that verification.
+		if err := p.Call(ctx, p.Source, nil, "verify", groupName); err != nil {
+			return nil, errors.Join(err, t.stop())
+		}
 	}
 	return t, nil
 }
