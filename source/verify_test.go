@@ -57,3 +57,15 @@ func TestSuspicionSurvivesARestart(t *testing.T) {
 		t.Errorf("report %+v, status %+v", p.report, g.VerifyStatus())
 	}
 }
+
+func TestPauseAfterAPart(t *testing.T) {
+	for name, c := range map[string]struct{ took, allowed, want time.Duration }{
+		"a fast part keeps to the spare rate": {time.Millisecond, time.Hour, 16 * time.Second},
+		"a slow part rests longer":            {3 * time.Second, time.Hour, 2 * time.Minute},
+		"the pass still ends in time":         {3 * time.Second, time.Minute, time.Minute},
+	} {
+		if got := newVerifyLimits().pause(32<<20, c.took, c.allowed); got != c.want {
+			t.Errorf("%s: the pause is %v, want %v", name, got, c.want)
+		}
+	}
+}

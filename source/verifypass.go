@@ -196,7 +196,7 @@ func (v *verifier) compareOnce(a *attempt) (wait time.Duration, err error) {
 	if p.Kind == passScheduled || v.readsCuts() {
 		budget = partBytes
 	}
-	passedBefore := v.status().Done
+	passedBefore, began := v.status().Done, time.Now()
 	part, err := compare.VerifyPart(a.ctx, c, o, p.Next, budget)
 	if err == nil {
 		err = v.capture.checkCut()
@@ -228,7 +228,7 @@ func (v *verifier) compareOnce(a *attempt) (wait time.Duration, err error) {
 		// A pass takes half a period, so that one that was held up still ends in time.
 		share := float64(part.Passed-min(passedBefore, part.Passed)) / float64(part.Blocks)
 		allowed := time.Duration(share*float64(every/2)) - time.Duration(part.Finished-part.Started)
-		wait = v.host.verifying.pause(part.Cost, allowed)
+		wait = v.host.verifying.pause(part.Cost, time.Since(began), allowed)
 	}
 	return wait, v.putState(verifyStateKey, v.state)
 }

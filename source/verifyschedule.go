@@ -22,6 +22,9 @@ const (
 	// spareRate is the bytes a second that the scheduled passes of a host may read together
 	// beyond what their periods require. It lets small disks finish early.
 	spareRate = 2 << 20
+	// restFactor is how many times as long as a part took a scheduled pass pauses, if its period allows.
+	// The bytes read here do not show what a part costs on a busy host, or at the secondary site.
+	restFactor = 40
 )
 
 // verifyLimits bound what the automatic passes of all groups of a host do at the same time.
@@ -50,13 +53,13 @@ func (g gate) do(ctx context.Context, fn func() error) error {
 	}
 }
 
-// pause returns how long a scheduled pass waits after a part that read cost bytes: at most
-// allowed, and less if the host has spare rate.
-func (l *verifyLimits) pause(cost uint64, allowed time.Duration) time.Duration {
+// pause returns how long a scheduled pass waits after a part that read cost bytes in the time
+// took: at most allowed, and less if the host has spare rate.
+func (l *verifyLimits) pause(cost uint64, took, allowed time.Duration) time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := time.Now()
-	spare := max(0, l.spareUsed.Sub(now)) + time.Duration(float64(cost)/spareRate*float64(time.Second))
+	spare := max(0, l.spareUsed.Sub(now)) + max(restFactor*took, time.Duration(float64(cost)/spareRate*float64(time.Second)))
 	if spare >= allowed {
 		return allowed
 	}

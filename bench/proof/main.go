@@ -41,7 +41,7 @@ var (
 	data    = flag.Int64("data-mib", 10240, "MiB of data on the sparse disk of 1 TiB")
 	changed = flag.Int("changed-mib", 100, "MiB written before each proof, in separate chunks")
 	rounds  = flag.Int("rounds", 5, "rounds of each measurement")
-	load    = flag.Duration("load", 32*time.Second, "length of each foreground run")
+	load    = flag.Duration("load", 64*time.Second, "length of each foreground run")
 )
 
 func main() {
