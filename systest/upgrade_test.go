@@ -68,7 +68,16 @@ func (u *upgrade) targetsFirst() {
 	u.checkHistory(kept) // with the released CLI
 	u.install("redoubt")
 	u.checkHistory(kept)
-	u.verifiedIn(1) // by itself, and without a resynchronisation, which would begin epoch 2
+	u.wait(u.site.Source, "a verification that nobody asked for", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
+		if v := g.GetVerify(); v.GetDoneBlocks() == 0 && v.GetLast() == nil {
+			return fmt.Errorf("%v", v)
+		}
+		return nil
+	})
+	// The pause after a part under load can last minutes. A restart ends it.
+	u.must(u.site.Source.Stop(patience))
+	u.restartSource()
+	u.verifiedIn(1) // without a resynchronisation, which would begin epoch 2
 
 	prod := u.site.Targets[1]
 	point := u.planned(prod, u.background())
