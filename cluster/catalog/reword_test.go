@@ -140,11 +140,14 @@ func TestOutcomeIsStoredUnchangedAndShownReworded(t *testing.T) {
 func TestBorrowedTextsStayTheSame(t *testing.T) {
 	open, closed := timeline.Gap{Epoch: 1, After: 2}, timeline.Gap{Epoch: 1, After: 2, Whole: 3}
 	for got, want := range map[string]string{
-		open.Hint():                   "the last point before it is 1:2; the next one comes when the secondary has caught up",
-		closed.Hint():                 "the points next to it are 1:2 and 1:3",
-		timeline.GapOverflow.String(): "journal overflow",
-		timeline.GapResync.String():   "resynchronisation",
-		timeline.GapReread.String():   "repeated copy",
+		open.Hint():                      "the last point before it is 1:2; the next one comes when the secondary has caught up",
+		closed.Hint():                    "the points next to it are 1:2 and 1:3",
+		timeline.GapOverflow.String():    "journal overflow",
+		timeline.GapResync.String():      "resynchronisation",
+		timeline.GapReread.String():      "repeated copy",
+		timeline.ProductionReason:        "production lies over it",
+		timeline.LockReason:              "locked",
+		fmt.Sprintf("%q", sentinels[1:]): `["invalid" "not found" "already exists" "not allowed in this state" "fenced: a later epoch has taken over" "not contiguous" "unavailable" "written by a newer version" "corrupt"]`,
 	} {
 		if got != want {
 			t.Errorf("got %q, but older nodes store %q", got, want)

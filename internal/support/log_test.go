@@ -22,3 +22,16 @@ func TestTheLogNamesNoFileInsideADisk(t *testing.T) {
 		}
 	}
 }
+
+func TestTheLogHasNoOutputOfAScript(t *testing.T) {
+	for _, hint := range []string{
+		"its last line: salaries", // versions 0.1.0 and 0.2.0
+		"the script's last line of output: salaries",
+	} {
+		var log bytes.Buffer
+		slog.New(slog.NewTextHandler(&log, nil)).Warn("a script failed", "hint", hint)
+		if got := string(redactLog(log.Bytes())); strings.Contains(got, "salaries") || !strings.Contains(got, "last line") {
+			t.Errorf("the archive has:\n%s", got)
+		}
+	}
+}

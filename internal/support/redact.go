@@ -42,7 +42,7 @@ var secrets = []struct {
 	pattern     *regexp.Regexp
 	replacement string
 }{
-	{regexp.MustCompile(`(?s)(last line of output:).*`), "$1 " + omitted}, // see internal/base/hook
+	{regexp.MustCompile(`(?s)(last line of output:|its last line:).*`), "$1 " + omitted}, // internal/base/hook, now and up to 0.2.0
 	{regexp.MustCompile(`(?s)-----BEGIN .*`), omitted},
 	{regexp.MustCompile(`\b([a-zA-Z][a-zA-Z0-9+.-]*://)[^\s"]+`), "$1" + omitted},
 	{regexp.MustCompile(`\b(redoubt1/|whsec_)[^\s"]+`), "$1" + omitted},

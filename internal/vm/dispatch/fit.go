@@ -28,6 +28,7 @@ type Fit struct {
 var verdicts = document.Versioned[string]("machine-unfit") // why no runner could start it, by the group's UUID
 
 // NoDefinition is what Unfit returns for a machine that is being protected or has been released.
+// The catalog stores the text, so it must not change.
 const NoDefinition = "the newest point has no definition of the machine, whose disks were being moved at that time: choose another point, or take the disks alone with --no-machine"
 
 // How long a verdict stands while mappings and runners stay the same.
@@ -136,10 +137,18 @@ func (d *Dispatcher) Unfit(id redoubt.GroupID) string {
 		if why, err := verdicts.Get(d.catalog, g.UUID); err != nil {
 			return err.Error()
 		} else if why != nil {
-			return *why
+			return readVerdict(*why)
 		}
 	}
 	return ""
+}
+
+// readVerdict returns a stored verdict, or NoDefinition if version 0.2.0 stored it with that meaning.
+func readVerdict(stored string) string {
+	if strings.Contains(stored, "the point has no definition of the machine") {
+		return NoDefinition
+	}
+	return stored
 }
 
 // survey checks the machines that this node owns: now and then, and when the site changes.
