@@ -43,6 +43,7 @@ var docChecks = map[string]docCheck{
 	"paths in code":    missingPathsInCode,
 	"released pages":   missingReleasedPages,
 	"index":            pagesMissingFromIndex,
+	"releases":         wrongTableOfReleases,
 }
 
 func TestManual(t *testing.T) {
@@ -93,6 +94,7 @@ func TestManualChecksFindPlantedErrors(t *testing.T) {
 		{"commands in code", "cmd/a.go", `const b = "run redoubt status %s --none first"`, "unknown flag: --none"},
 		{"paths in code", "cmd/a.go", "// See docs/guides/b.md.", "docs/guides/b.md does not exist"},
 		{"paths in code", "packaging/a", "/usr/share/doc/redoubt/docs/guides/a.md#none", "has no heading #none"},
+		{"releases", "scripts/releases.txt", "1.0.0 0123abcd", "1.0.0 0123abcd"},
 		{"index", "docs/guides/b.md", "# B", "does not link to docs/guides/b.md"},
 	} {
 		planted := maps.Clone(correct)
@@ -271,6 +273,16 @@ func missingReleasedPages(files tree) (problems []string) {
 }
 
 // pagesMissingFromIndex exempts the pointers, and the format pages, which have an index of their own.
+func wrongTableOfReleases(files tree) []string {
+	const list, guide = "scripts/releases.txt", "docs/guides/upgrade.md"
+	release := regexp.MustCompile(`(?m)^\d+\.\d+\.\d+ +[0-9a-f]+\b`)
+	table := strings.NewReplacer("| ", "", "`", "").Replace(files[guide])
+	if got, want := release.FindAllString(table, -1), release.FindAllString(files[list], -1); !slices.Equal(got, want) {
+		return []string{fmt.Sprintf("%s lists the releases %q, but %s has %q", guide, got, list, want)}
+	}
+	return nil
+}
+
 func pagesMissingFromIndex(files tree) (problems []string) {
 	listed := append([]string{manualIndex}, releasedPages...)
 	for _, index := range []string{manualIndex, "docs/internals/formats.md"} {
