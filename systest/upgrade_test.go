@@ -15,44 +15,56 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/oracle"
 )
 
-// These are the released commits from which a site can be upgraded while it runs.
+// A site can be upgraded while it runs from each version in scripts/releases.txt.
 // Every scenario is a top-level test for each of them, so that the scenarios can
 // run in separate processes.
-const (
-	firstRelease  = "8d06217f"
-	secondRelease = "8deea311"
-)
 
 func TestUpgradeFirstReleaseTargetsFirst(t *testing.T) {
-	newUpgrade(t, firstRelease).targetsFirst()
+	newUpgrade(t, "0.1.0").targetsFirst()
 }
 
 func TestUpgradeFirstReleaseAfterKill(t *testing.T) {
-	newUpgrade(t, firstRelease).afterKill()
+	newUpgrade(t, "0.1.0").afterKill()
 }
 
 func TestUpgradeFirstReleaseRelayFirst(t *testing.T) {
-	newUpgrade(t, firstRelease).relayFirst()
+	newUpgrade(t, "0.1.0").relayFirst()
 }
 
 func TestUpgradeFirstReleaseSourceFirst(t *testing.T) {
-	newUpgrade(t, firstRelease).sourceFirst()
+	newUpgrade(t, "0.1.0").sourceFirst()
 }
 
 func TestUpgradeSecondReleaseTargetsFirst(t *testing.T) {
-	newUpgrade(t, secondRelease).targetsFirst()
+	newUpgrade(t, "0.2.0").targetsFirst()
 }
 
 func TestUpgradeSecondReleaseAfterKill(t *testing.T) {
-	newUpgrade(t, secondRelease).afterKill()
+	newUpgrade(t, "0.2.0").afterKill()
 }
 
 func TestUpgradeSecondReleaseRelayFirst(t *testing.T) {
-	newUpgrade(t, secondRelease).relayFirst()
+	newUpgrade(t, "0.2.0").relayFirst()
 }
 
 func TestUpgradeSecondReleaseSourceFirst(t *testing.T) {
-	newUpgrade(t, secondRelease).sourceFirst()
+	newUpgrade(t, "0.2.0").sourceFirst()
+}
+
+func TestUpgradeThirdReleaseTargetsFirst(t *testing.T) {
+	newUpgrade(t, "0.3.0").targetsFirst()
+}
+
+func TestUpgradeThirdReleaseAfterKill(t *testing.T) {
+	newUpgrade(t, "0.3.0").afterKill()
+}
+
+func TestUpgradeThirdReleaseRelayFirst(t *testing.T) {
+	newUpgrade(t, "0.3.0").relayFirst()
+}
+
+func TestUpgradeThirdReleaseSourceFirst(t *testing.T) {
+	newUpgrade(t, "0.3.0").sourceFirst()
 }
 
 // targetsFirst upgrades the targets and then the source under load, and then
@@ -104,7 +116,7 @@ func (u *upgrade) afterKill() {
 }
 
 // relayFirst adds a new relay to a released site and then upgrades the nodes.
-// The nodes of 8d06217f accept nothing from a relay, so the source need not use
+// The nodes of 0.1.0 accept nothing from a relay, so the source need not use
 // it until the last node is upgraded.
 func (u *upgrade) relayFirst() {
 	u.install("redoubt")
@@ -163,9 +175,9 @@ type upgrade struct {
 	bin string // folder of the installed programs
 }
 
-func newUpgrade(t *testing.T, release string) *upgrade {
+func newUpgrade(t *testing.T, version string) *upgrade {
 	t.Helper()
-	bin := installRelease(t, release)
+	bin := installRelease(t, version)
 	return &upgrade{newBedOf(t, site.Options{BinDir: bin}), bin}
 }
 

@@ -23,7 +23,7 @@ import (
 // while it has a backlog, the relay while it has the only copy of some writes, and
 // then the targets.
 func TestUpgradeSecondReleaseEnrolledByReload(t *testing.T) {
-	u := newEnrolledUpgrade(t, secondRelease)
+	u := newEnrolledUpgrade(t, "0.2.0")
 	u.fillSpool()
 	u.install("redoubtd")
 
@@ -52,7 +52,7 @@ func TestUpgradeSecondReleaseEnrolledByReload(t *testing.T) {
 // and the spool as they were left. The old targets then receive the spool from the
 // new relay, and are upgraded last.
 func TestUpgradeSecondReleaseEnrolledAfterKill(t *testing.T) {
-	u := newEnrolledUpgrade(t, secondRelease)
+	u := newEnrolledUpgrade(t, "0.2.0")
 	u.fillSpool()
 	u.killWithBacklog()
 	u.install("redoubtd")
@@ -104,9 +104,9 @@ type enrolledUpgrade struct {
 	entrusted   redoubt.LSN // a write that only the spool has
 }
 
-func newEnrolledUpgrade(t *testing.T, release string) *enrolledUpgrade {
+func newEnrolledUpgrade(t *testing.T, version string) *enrolledUpgrade {
 	t.Helper()
-	bin := installRelease(t, release)
+	bin := installRelease(t, version)
 	b := layBed(t, site.Options{BinDir: bin}, oracle.DefaultMix(),
 		redoubt.Disk{ID: 1, Name: "a", Size: 8 << 20}, redoubt.Disk{ID: 2, Name: "b", Size: 1<<20 + 512})
 	t1, host := b.site.Targets[0], b.site.Source
@@ -278,9 +278,9 @@ func (u *enrolledUpgrade) releaseSpool() {
 }
 
 // load writes in the background until stop is called, which returns the error of a
-// failed write. It pauses between writes, because the spool keeps all of them. With
+// failed write. It pauses between writes, which keeps a relay's spool small. With
 // bursts set, the writes are large enough for the source to keep a backlog.
-func (u *enrolledUpgrade) load(bursts bool) (stop func() error) {
+func (u *upgrade) load(bursts bool) (stop func() error) {
 	clients, large := u.clients(), noise(u.bed, 256<<10)
 	ctx, cancel := context.WithCancel(u.ctx)
 	done := make(chan error, 1)

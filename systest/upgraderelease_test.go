@@ -6,16 +6,80 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/redoubt-dr/redoubt/demo/site"
 	"github.com/redoubt-dr/redoubt/systest/once"
 )
 
-// installRelease returns a new folder with the programs of a released commit. The
-// test may replace them there with installProgram.
-func installRelease(t *testing.T, commit string) string {
+const releasesFile = "../scripts/releases.txt"
+
+// A release is a line of releasesFile.
+type release struct{ version, commit string }
+
+// readReleases returns the releases, oldest first.
+func readReleases(t *testing.T) (releases []release) {
 	t.Helper()
+	text, err := os.ReadFile(releasesFile)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for line := range strings.Lines(string(text)) {
+		fields := strings.Fields(line)
+		if len(fields) == 0 || strings.HasPrefix(fields[0], "#") {
+			continue
+		}
+		if len(fields) != 2 {
+			t.Fatalf("%s has the line %q, want a version and a commit", releasesFile, line)
+		}
+		releases = append(releases, release{fields[0], fields[1]})
+	}
+	return releases
+}
+
+// A new line in releasesFile fails this test until the release has its upgrade tests.
+func TestEveryReleaseHasUpgradeTests(t *testing.T) {
+	files, err := filepath.Glob("upgrade*_test.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var source string
+	for _, file := range files {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		source += string(text)
+	}
+	releases := readReleases(t)
+	for i, r := range releases {
+		var calls []string
+		for _, scenario := range []string{"targetsFirst", "afterKill", "relayFirst", "sourceFirst"} {
+			calls = append(calls, fmt.Sprintf("newUpgrade(t, %q).%s()", r.version, scenario))
+		}
+		if i == len(releases)-1 { // the oldest releases have no safeguards
+			calls = append(calls, fmt.Sprintf("newSafeguardedUpgrade(t, %q).run()", r.version))
+		}
+		for _, call := range calls {
+			if !strings.Contains(source, "\t"+call) {
+				t.Errorf("release %s lacks an upgrade test: add one that calls %s", r.version, call)
+			}
+		}
+	}
+}
+
+// installRelease returns a new folder with the programs of a released version. The
+// test may replace them there with installProgram.
+func installRelease(t *testing.T, version string) string {
+	t.Helper()
+	releases := readReleases(t)
+	i := slices.IndexFunc(releases, func(r release) bool { return r.version == version })
+	if i < 0 {
+		t.Fatalf("%s does not list version %s", releasesFile, version)
+	}
+	commit := releases[i].commit
 	if out, err := exec.Command("git", "cat-file", "-e", commit+"^{commit}").CombinedOutput(); err != nil {
 		t.Skipf("the git history here lacks the released commit %s (git fetch --unshallow): %v %s", commit, err, out)
 	}
