@@ -9,6 +9,17 @@ import (
 )
 
 func FuzzCTREqualsTheStandardLibrary(f *testing.F) {
+	fuzzCTR(f, func(key secret.Key) *CTR { return &CTR{block: key.Block()} })
+}
+
+func FuzzWideCTREqualsTheStandardLibrary(f *testing.F) {
+	if NewCTR(secret.NewKey()).wide == nil {
+		f.Skip(lacksInstructions)
+	}
+	fuzzCTR(f, NewCTR)
+}
+
+func fuzzCTR(f *testing.F, newCTR func(secret.Key) *CTR) {
 	ones := bytes.Repeat([]byte{0xff}, 15)
 	for _, iv := range [][]byte{[]byte("0123456789abcdef"), ones, append(make([]byte, 8), ones[:7]...), append(ones[:15:15], 0xf0)} {
 		for _, n := range []uint32{0, 1, 255, 256, 257, 4096, 600_001} {
@@ -23,15 +34,14 @@ func FuzzCTREqualsTheStandardLibrary(f *testing.F) {
 		plain := bytes.Repeat([]byte("a text "), (at+int(n%(1<<20)))/7+1)[:at+int(n%(1<<20))]
 		want := make([]byte, len(plain))
 		cipher.NewCTR(key.Block(), iv[:]).XORKeyStream(want, plain)
-		for _, c := range []*CTR{NewCTR(key), {block: key.Block()}} {
-			got := make([]byte, len(plain)-at+1) // the last byte must stay zero
-			if c.XOR(got, plain[at:], iv, uint64(at)); !bytes.Equal(got, append(want[at:len(want):len(want)], 0)) {
-				t.Fatal("wrong ciphertext")
-			}
-			got = got[:len(got)-1]
-			if c.XOR(got, got, iv, uint64(at)); !bytes.Equal(got, plain[at:]) {
-				t.Fatal("wrong plaintext in place")
-			}
+		c := newCTR(key)
+		got := make([]byte, len(plain)-at+1) // the last byte must stay zero
+		if c.XOR(got, plain[at:], iv, uint64(at)); !bytes.Equal(got, append(want[at:len(want):len(want)], 0)) {
+			t.Fatal("wrong ciphertext")
+		}
+		got = got[:len(got)-1]
+		if c.XOR(got, got, iv, uint64(at)); !bytes.Equal(got, plain[at:]) {
+			t.Fatal("wrong plaintext in place")
 		}
 	})
 }

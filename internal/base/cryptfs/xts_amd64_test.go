@@ -3,8 +3,11 @@
 package cryptfs
 
 func accelerators(best *accelerator) map[string]*accelerator {
-	if best == nil || !best.wide {
-		return map[string]*accelerator{"best": best}
+	if best == nil {
+		return nil
+	}
+	if !best.wide {
+		return map[string]*accelerator{"aesni": best}
 	}
 	narrow := *best
 	narrow.wide = false
