@@ -285,14 +285,14 @@ func testExpiry(s *site) {
 	s.write("g")
 	s.write("g")
 	for lsn := range redoubt.LSN(2) {
-		s.set(func() { s.offset = 5*time.Second - time.Minute })
+		s.set(func() { s.offset = 20*time.Second - time.Minute })
 		_, err := s.a.Request(s.Context(), "g", redoubt.Position{Epoch: 1, LSN: lsn + 1}, s.written[lsn+1], time.Minute, "")
 		s.must(err)
 		s.after(0)
 	}
 	_, points := s.stored()
 	if len(points) != 2 {
-		s.Skipf("not applicable: the machine is too slow for locks of five seconds: %v", s.status("g"))
+		s.Fatalf("the bucket has %d points, want 2: %v", len(points), s.status("g"))
 	}
 	s.must(uptime.Sleep(s.Context(), time.Until(points[1].Until)+2*time.Second))
 	s.after(2 * day)
