@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Checks that the exported Go API of the importable packages is compatible with the
-# released commit. apidiff lists the incompatible changes. It also reports a type
+# last release. apidiff lists the incompatible changes. It also reports a type
 # that moved and left an alias behind, which breaks nobody, so changes of type are
 # left to the compiler: it builds generated programs that use every released
 # identifier and apply == to every type that was comparable.
@@ -9,7 +9,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 apidiff=${1:-golang.org/x/exp/cmd/apidiff@v0.0.0-20261121134650-e1094eeca1b5}
-released=8deea311
+released=$(awk '/^[0-9]/ { commit = $2 } END { print commit }' scripts/releases.txt)
 programs=cmd,demo,bench,crashtest,systest,scripts
 
 if ! git cat-file -e "$released^{commit}" 2>/dev/null; then
