@@ -2,19 +2,19 @@
 # Builds a .deb and an .rpm for each architecture, with SBOMs and SHA256SUMS:
 # scripts/package.sh [ARCH...], by default amd64 and arm64. One commit and one version
 # of Go give the same bytes. OUT, VERSION, MAINTAINER: see docs/start/install.md.
+# With ARCHIVES=1 it also builds archives of the programs and of the source.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 umask 022
 [ $# -gt 0 ] || set -- amd64 arm64
 export LC_ALL=C TZ=UTC
 
-# A tag's version, or one that sorts behind the last tag by the commit's time.
+# The version of a release, or one that sorts before the next release by the commit's time.
 commit_version() {
-	local tag
-	tag=$(git describe --tags --abbrev=0 --match 'v[0-9]*' 2>/dev/null) || tag=v0.0.0
-	printf %s "${tag#v}" | tr - '~' # 1.0.0~rc1 sorts before 1.0.0
-	git tag --points-at HEAD | grep -xF "$tag" >/dev/null ||
-		git log -1 --abbrev=12 --date=format-local:%Y%m%d%H%M%S --format=+git%cd.%h
+	local number
+	number=$(<internal/base/version/VERSION)
+	printf %s "$number" | tr - '~' # 1.0.0~dev sorts before 1.0.0
+	[[ $number != *-dev ]] || git log -1 --abbrev=12 --date=format-local:%Y%m%d%H%M%S --format=+git%cd.%h
 }
 
 # What all architectures have in common; $1 is a redoubt that runs on this host.
@@ -60,6 +60,13 @@ licences() { # ARCH DIR
 	install -D -m 0644 -t "$2/console" console/dist/licenses.txt
 }
 
+# The files of a package, as they lie below /usr.
+archive() { # ARCH
+	local name=redoubt_${VERSION}_linux_$1
+	tar --create --sort=name --mtime="@$SOURCE_DATE_EPOCH" --owner=0 --group=0 --numeric-owner \
+		--transform "s,^usr,$name,;s,^doc,$name/share/doc/redoubt," -C "$stage/root" usr -C "$stage" doc | gzip -n >"$built/$name.tar.gz"
+}
+
 git rev-parse HEAD >/dev/null || { echo "package: packages are built from a git clone" >&2; exit 1; }
 VERSION=${VERSION:-$(commit_version)}
 MAINTAINER=${MAINTAINER:-$(git log -1 --format='%cn <%ce>')}
@@ -88,6 +95,8 @@ for arch; do
 	for format in deb rpm; do
 		(cd "$stage" && ARCH=$arch "$tools/nfpm" package --packager $format --target "$built" >/dev/null)
 	done
+	[ -z "${ARCHIVES:-}" ] || archive "$arch"
 done
+[ -z "${ARCHIVES:-}" ] || git archive --prefix="redoubt_${VERSION}_source/" --output "$built/redoubt_${VERSION}_source.tar.gz" HEAD
 (cd "$built" && sha256sum redoubt* | tee SHA256SUMS)
 install -D -m 0644 -t "${OUT:-dist}" "$built"/*
