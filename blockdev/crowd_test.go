@@ -171,7 +171,7 @@ var raceOn bool
 // TestCrowd is a good client among up to 10,000 bad ones.
 func TestCrowd(t *testing.T) {
 	n := min(10_000, (raiseLimit()-1000)*10/11)
-	if testing.Short() || raceOn {
+	if raceOn {
 		n = min(n, 1000)
 	}
 	o := ServerOptions{MaxConns: crowdConns(n) + 1, MaxHandshakes: n / 20, IdleAfter: time.Second, StallTimeout: 10 * time.Second}

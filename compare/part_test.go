@@ -70,11 +70,15 @@ func TestDataInHolesIsFound(t *testing.T) {
 
 // Holes cost one request for every 4 GiB, not one for every 64 MiB.
 func TestHolesTakeFewRequests(t *testing.T) {
-	w := newWorld(t, 64<<30)
+	want := 16
+	if testing.Short() {
+		want = 2
+	}
+	w := newWorld(t, uint64(want)*4<<30)
 	o, windows := w.options(), 0
 	o.Progress = func(_, _ uint64) { windows++ }
 	_, err := w.verify(t.Context(), o)
-	if err != nil || windows != 16 {
+	if err != nil || windows != want {
 		t.Errorf("%d windows: %v", windows, err)
 	}
 }

@@ -2,7 +2,6 @@ package systest
 
 import (
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -51,7 +50,8 @@ func newBed(t *testing.T) *bed {
 // clients over TCP.
 func newBedOf(t *testing.T, o site.Options) *bed {
 	t.Helper()
-	return newBedWith(t, o, oracle.DefaultMix(), redoubt.Disk{ID: 1, Name: "a", Size: 24 << 20}, redoubt.Disk{ID: 2, Name: "b", Size: 8<<20 + 512})
+	return newBedWith(t, o, oracle.DefaultMix(),
+		redoubt.Disk{ID: 1, Name: "a", Size: uint64(sized(24, 6)) << 20}, redoubt.Disk{ID: 2, Name: "b", Size: uint64(sized(8, 2))<<20 + 512})
 }
 
 // newBedWith is newBedOf with another load and other disks.
@@ -228,15 +228,15 @@ func (b *bed) change(n int) {
 }
 
 // background changes until stop is called, or a change fails. stop returns
-// that failure.
+// that failure. With -short it pauses between changes, or it would use all spare CPU time.
 func (b *bed) background() (stop func() error) {
 	ctx, cancel := context.WithCancel(b.ctx)
-	done := b.changeUntil(ctx)
+	done := b.changeUntil(ctx, time.Duration(sized(0, 5))*time.Millisecond)
 	return func() error { cancel(); return <-done }
 }
 
 // changeUntil changes until ctx ends, or a change fails, and says which.
-func (b *bed) changeUntil(ctx context.Context) (done chan error) {
+func (b *bed) changeUntil(ctx context.Context, pause time.Duration) (done chan error) {
 	cs := b.clients()
 	done = make(chan error, 1)
 	go func() {
@@ -246,6 +246,7 @@ func (b *bed) changeUntil(ctx context.Context) (done chan error) {
 				done <- err
 				return
 			}
+			time.Sleep(pause)
 		}
 		done <- nil
 	}()
@@ -257,7 +258,7 @@ func (b *bed) changeUntil(ctx context.Context) (done chan error) {
 func (b *bed) killUnderLoad(changes redoubt.LSN) {
 	b.Helper()
 	at := b.head().LSN
-	failed := b.changeUntil(b.ctx)
+	failed := b.changeUntil(b.ctx, 0)
 	b.until(func() bool { return b.head().LSN > at+changes })
 	b.site.Source.Kill()
 	if <-failed == nil {
@@ -300,12 +301,9 @@ func (b *bed) judge(exported []*adminv1.Disk, p redoubt.Position) {
 		path := filepath.Join(b.dir, "got")
 		f, err := os.Create(path)
 		b.must(err)
-		h := sha256.New()
-		b.must(errors.Join(f.Truncate(int64(d.Size)), c.CopyTo(writers{h.Write, (&oracle.SparseWriter{F: f}).Write}), f.Close(), c.Close()))
-		want, err := b.state.Hash(d.ID)
-		b.must(err)
-		if oracle.Hash(h.Sum(nil)) != want {
-			b.Fatalf("disk %s at %s: %v", d.Name, p, b.state.Judge(d.ID, path))
+		b.must(errors.Join(f.Truncate(int64(d.Size)), c.CopyTo(&oracle.SparseWriter{F: f}), f.Close(), c.Close()))
+		if err := b.state.Judge(d.ID, path); err != nil {
+			b.Fatalf("disk %s at %s: %v", d.Name, p, err)
 		}
 	}
 }

@@ -79,6 +79,7 @@ func (b *bed) failbackUnderFire(prod *site.Node) redoubt.Position {
 			}
 			victim.Kill()
 			b.must(victim.Start())
+			b.wait(victim, "an answer after the restart", func(*adminv1.GetStatusResponse, *adminv1.Group) error { return nil })
 		}
 		err := <-answer
 		g := b.wait(b.other(prod), "a settled state", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
