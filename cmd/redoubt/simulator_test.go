@@ -29,12 +29,17 @@ var (
 	simBroken   = flag.String("sim.broken", "", "disable this fix, and expect a failure")
 	simReplay   = flag.String("sim.replay", "", "take the steps in this file, and show all logs")
 	simFailures = flag.Int("sim.failures", 1, "stop after so many failures")
-	simFolder   = flag.String("sim.folder", os.TempDir(), "where to save the steps and logs of failures")
+	simFolder   = flag.String("sim.folder", "../../bin/simulate", "where to save the steps and logs of failures")
 	simShrink   = flag.Duration("sim.shrink", 5*time.Minute, "how long to shrink each failure")
 )
 
-// fixedSeeds is how many runs take about a minute of CPU time.
-const fixedSeeds = 10
+// fixedSeeds returns how many runs TestSimulator makes. Each takes about ten CPU seconds.
+func fixedSeeds() uint64 {
+	if testing.Short() {
+		return 4 // the fourth uses snapshot capture
+	}
+	return 10
+}
 
 func TestSimulator(t *testing.T) {
 	simulator.RunJob(t, runInSimulator) // returns unless this process is a child of the test
@@ -45,8 +50,8 @@ func TestSimulator(t *testing.T) {
 	case *simMinutes > 0:
 		hunt(t, runner)
 	default:
-		for seed := range uint64(fixedSeeds) {
-			t.Run(fmt.Sprint("seed ", seed+1), func(t *testing.T) { runFixedSeed(t, runner, seed+1) })
+		for seed := range fixedSeeds() {
+			t.Run(fmt.Sprint("seed ", seed+1), func(t *testing.T) { simulate(t, runner, seed+1, nil) })
 		}
 	}
 }
@@ -109,30 +114,24 @@ func replay(t *testing.T, runner *simulator.Runner, file string) (log string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	o, err := runner.Run(t.Context(), *simSeed, simulator.ParseSteps(string(text)))
+	return simulate(t, runner, *simSeed, simulator.ParseSteps(string(text)))
+}
+
+// simulate makes one run, and fails for any failure. A seed does not fix the interleaving of
+// goroutines, so a replay may pass, and the saved log can be the only evidence of a race.
+func simulate(t *testing.T, runner *simulator.Runner, seed uint64, steps []string) (log string) {
+	o, err := runner.Run(t.Context(), seed, steps)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if o.Kind != "" {
-		t.Error(o)
+		dir := filepath.Join(*simFolder, t.Name())
+		t.Errorf("%vthe steps and the log are in %s", o, dir)
+		if err := o.Save(dir); err != nil {
+			t.Error(err)
+		}
 	}
 	return o.Log
-}
-
-// runFixedSeed fails only for a failure that a replay repeats. A seed does not fix the interleaving
-// of goroutines, and rare races are for "make simulate" to find.
-func runFixedSeed(t *testing.T, runner *simulator.Runner, seed uint64) {
-	first, err := runner.Run(t.Context(), seed, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if first.Kind == "" {
-		return
-	}
-	t.Log(first)
-	if again, err := runner.Run(t.Context(), seed, first.Steps); err != nil || again.Kind != "" {
-		t.Errorf("the replay fails too (%s, %v); to shrink the list: make simulate SEED=%d", again.Kind, err, seed)
-	}
 }
 
 func hunt(t *testing.T, runner *simulator.Runner) {
