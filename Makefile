@@ -41,7 +41,7 @@ powercut: deps ## simulate power cuts of a real file system under redoubtd, abou
 	$(GO) test ./systest -run '^TestPowerCut' -count=1 -v -timeout 60m -args -powercut.rounds=$(or $(ROUNDS),200)
 
 .PHONY: test
-test: ## run package tests and eleven scenarios with real daemons; needs only Go (5 minutes); RUN=REGEXP
+test: ## run package tests and eleven scenarios with real daemons; needs only Go (4 minutes); RUN=REGEXP
 	@$(TESTRUN) unit
 
 .PHONY: test-system
@@ -54,20 +54,23 @@ test-system: ## run tests with real NBD clients, namespaces, mounts and crashes;
 test-platform: deps ## run tests with libvirt, a booted Debian, the packages and a browser (root)
 	@$(TESTRUN) platform
 
-.PHONY: test-share
-test-share: deps ## run the platform tests affected by changes since BASE, and a rotating part of the others and of make race (root)
-	@$(TESTRUN) share
+.PHONY: test-changed
+test-changed: deps ## run the platform and race tests that the changes since BASE affect (root)
+	@$(TESTRUN) changed
 
 .PHONY: test-all
 test-all: deps ## before a release, run every test at full size, with race detection, deliberate bugs and fuzzing (root)
 	@$(TESTRUN) all
 	@[ -n "$$TESTRUN_MATCH" ] || { $(MAKE) crashtest SECONDS=20 && $(MAKE) crashtest SECONDS=20 BROKEN=1 && $(MAKE) fuzz; }
 
+.PHONY: cover
+cover: deps ## print each package's coverage by its own tests, and by all tests and their daemons: TIERS="unit system" (root)
+	@$(TESTRUN) -cover $(or $(TIERS),unit system)
+
 .PHONY: simulate
 simulate: ## run random commands and failures on a simulated site: MINUTES=10 SEED=n; REPLAY=file; BROKEN=name
 	$(GO) test -trimpath -count=1 -v -timeout 0 ./cmd/redoubt -run '^TestSimulator$$' -args -sim.minutes=$(or $(MINUTES),10) \
-		-sim.seed=$(or $(SEED),0) -sim.broken=$(BROKEN) -sim.replay=$(abspath $(REPLAY)) -sim.failures=$(or $(FAILURES),1) -sim.shrink=$(or $(SHRINK),5m) \
-		-sim.folder=$(abspath bin/simulate)
+		-sim.seed=$(or $(SEED),0) -sim.broken=$(BROKEN) -sim.replay=$(abspath $(REPLAY)) -sim.failures=$(or $(FAILURES),1) -sim.shrink=$(or $(SHRINK),5m)
 
 .PHONY: detection
 detection: deps ## measure how soon mass encryption is detected on ext4 and XFS, and count false alarms (root)
@@ -229,6 +232,10 @@ screenshots: deps console ## regenerate docs/images from a running demo
 .PHONY: package
 package: ## build .deb and .rpm packages in dist/, with checksums and SBOMs: ARCH="amd64 arm64" VERSION=1.2.3
 	bash scripts/package.sh $(ARCH)
+
+.PHONY: release
+release: ## build the packages, archives, checksums and SBOMs of the last commit in dist/: ARCH="amd64 arm64"
+	bash scripts/release.sh $(ARCH)
 
 UNITS := redoubtd.service redoubtd@.service redoubtd.socket redoubt-files@.service redoubt-files.socket
 

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/redoubt-dr/redoubt/internal/base/loopback"
 )
@@ -366,6 +367,9 @@ func (n *Node) LogPath() string { return filepath.Join(n.Dir, "log") }
 
 // Close kills what still runs.
 func (s *Site) Close() {
+	if os.Getenv("GOCOVERDIR") != "" {
+		time.Sleep(500 * time.Millisecond) // the daemons save their coverage; see cmd/redoubtd/cover.go
+	}
 	for _, n := range s.Nodes() {
 		n.Kill()
 	}

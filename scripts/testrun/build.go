@@ -29,6 +29,9 @@ func (r *runner) buildVariant(ctx context.Context, jobs []job, race bool) error 
 		}
 	}
 	flags := []string{"-trimpath", "-ldflags=-s -w", "-race=" + strconv.FormatBool(race)}
+	if r.cover {
+		flags = append(flags, coverFlags...)
+	}
 	if slices.Contains(pkgs, systemTests) {
 		err := goCommand(ctx, slices.Concat([]string{"build", "-o", r.programs(race) + "/"}, flags, []string{"./cmd/redoubt", "./cmd/redoubtd"}))
 		if err != nil {

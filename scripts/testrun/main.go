@@ -1,7 +1,7 @@
-// Command testrun runs the tests of one tier, and is what "make test" and its
+// Command testrun runs the tests of one or more tiers, and is what "make test" and its
 // siblings call.
 //
-//	go run ./scripts/testrun [flags] unit|system|platform|broken|long|race|share|all
+//	go run ./scripts/testrun [flags] unit|system|platform|broken|long|race|changed|all...
 //
 // It compiles each test binary and the two programs once, and then runs every
 // top-level test in a process of its own, as many at a time as keep the cores
@@ -17,6 +17,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"hash/crc32"
 	"log"
 	"os"
 	"os/signal"
@@ -24,6 +25,7 @@ import (
 	"runtime"
 	"slices"
 	"strconv"
+	"strings"
 	"syscall"
 	"time"
 )
@@ -31,10 +33,16 @@ import (
 // workDir holds the test binaries and the log of each test.
 const workDir = "bin/test"
 
+// fixedSeed makes the same random choices in every run, so that a change does not fail for
+// an older fault. Only "all" draws a fresh seed.
+const fixedSeed = "1"
+
 type options struct {
 	match   *regexp.Regexp
 	maxJobs int
 	list    bool
+	full    bool
+	cover   bool
 	strict  bool // a test that skips because something is missing fails
 }
 
@@ -48,23 +56,25 @@ func main() {
 	})
 	flag.IntVar(&o.maxJobs, "jobs", 4*runtime.GOMAXPROCS(0), "the most tests that run at a time")
 	flag.BoolVar(&o.list, "list", false, "list the tests and do not run them")
+	flag.BoolVar(&o.full, "full", false, "run the unit and system tests at their large sizes, as \"all\" does")
+	flag.BoolVar(&o.cover, "cover", false, "print how much of each package the tests and their daemons ran")
 	flag.Usage = func() {
-		log.Print("usage: testrun [flags] unit|system|platform|broken|long|race|share|all")
+		log.Print("usage: testrun [flags] unit|system|platform|broken|long|race|changed|all...")
 		flag.PrintDefaults()
 	}
 	flag.Parse()
-	if flag.NArg() != 1 || o.maxJobs < 1 {
+	if flag.NArg() == 0 || o.maxJobs < 1 {
 		flag.Usage()
 		os.Exit(2)
 	}
 	ci := os.Getenv("CI")
 	o.strict = ci != "" && ci != "false" && ci != "0"
-	if err := run(o, flag.Arg(0)); err != nil {
+	if err := run(o, flag.Args()); err != nil {
 		log.Fatal(err)
 	}
 }
 
-func run(o options, target string) error {
+func run(o options, targets []string) error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
 	start := time.Now()
@@ -75,7 +85,14 @@ func run(o options, target string) error {
 	if err := assignTiers(tests, tiers); err != nil {
 		return err
 	}
-	jobs, err := selectJobs(tests, target)
+	if tests, err = splitTests(".", tests); err != nil {
+		return err
+	}
+	seed, target := fixedSeed, strings.Join(targets, " ")
+	if slices.Contains(targets, "all") {
+		seed, o.full = strconv.FormatInt(start.UnixNano(), 10), true
+	}
+	jobs, err := selectJobs(tests, targets, o.full)
 	if err != nil {
 		return err
 	}
@@ -91,13 +108,14 @@ func run(o options, target string) error {
 	}
 
 	// One seed for the run, so that one line repeats it.
-	seed := cmp.Or(os.Getenv("REDOUBT_SEED"), strconv.FormatInt(start.UnixNano(), 10))
-	fmt.Printf("%s: %d tests, REDOUBT_SEED=%s\n", target, len(jobs), seed)
+	seed = cmp.Or(os.Getenv("REDOUBT_SEED"), seed)
+	fmt.Printf("%s: %d tests, selection %08x, REDOUBT_SEED=%s\n", target, len(jobs), crc32.ChecksumIEEE(fmt.Append(nil, jobs)), seed)
 	r, err := newRunner(ctx, seed, o.strict)
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(r.tempDir)
+	r.cover = o.cover
 	if err := r.build(ctx, jobs); err != nil {
 		return err
 	}
@@ -111,9 +129,14 @@ func run(o options, target string) error {
 		return errors.New("interrupted")
 	}
 	times.save(report.results)
+	if o.cover {
+		if err := r.printCoverage(ctx, os.Stdout); err != nil {
+			return err
+		}
+	}
 	if !report.finish(time.Since(start)) {
 		failed := report.results[slices.IndexFunc(report.results, func(r result) bool { return r.failure != "" })]
-		return fmt.Errorf("tests failed; to repeat one: REDOUBT_SEED=%s go run ./scripts/testrun -run '^%s$' %s", seed, failed.id(), target)
+		return fmt.Errorf("tests failed; to repeat one: REDOUBT_SEED=%s go run ./scripts/testrun -full=%t -run '^%s$' %s", seed, o.full, failed.id(), target)
 	}
 	return nil
 }

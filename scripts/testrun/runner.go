@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"syscall"
 	"time"
@@ -24,6 +25,7 @@ type runner struct {
 	binaries  map[binary]string
 	seed      string
 	strict    bool
+	cover     bool // build with -cover, and collect the counters
 	ownMounts bool
 }
 
@@ -59,7 +61,7 @@ func (r *runner) run(ctx context.Context, j job) result {
 	return res
 }
 
-func (r *runner) execute(ctx context.Context, res *result) error {
+func (r *runner) execute(ctx context.Context, res *result) (err error) {
 	if err := os.MkdirAll(filepath.Dir(res.logFile), 0o755); err != nil {
 		return err
 	}
@@ -70,8 +72,8 @@ func (r *runner) execute(ctx context.Context, res *result) error {
 	}
 	defer logFile.Close()
 	args := []string{
-		"-test.run=^" + res.name + "$", "-test.v", "-test.paniconexit0",
-		"-test.timeout=" + cmp.Or(res.group.timeout, testTimeout).String(), fmt.Sprint("-test.short=", res.race),
+		"-test.run=^" + strings.ReplaceAll(regexp.QuoteMeta(res.name), "/", "$/^") + "$", "-test.v", "-test.paniconexit0",
+		"-test.timeout=" + cmp.Or(res.group.timeout, testTimeout).String(), fmt.Sprint("-test.short=", res.short),
 	}
 	cmd := exec.CommandContext(ctx, r.binaries[binary{res.pkg, res.race}], append(args, res.group.args...)...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = res.pkg, logFile, logFile
@@ -82,6 +84,13 @@ func (r *runner) execute(ctx context.Context, res *result) error {
 		// A test that makes a mount namespace copies all mounts that it sees, and would keep
 		// those of other tests busy.
 		cmd.SysProcAttr.Unshareflags = syscall.CLONE_NEWNS
+	}
+	if r.cover {
+		collect, coverErr := r.countCoverage(cmd, res.pkg)
+		if coverErr != nil {
+			return coverErr
+		}
+		defer func() { err = errors.Join(err, collect()) }()
 	}
 	start := time.Now()
 	err = cmd.Run()

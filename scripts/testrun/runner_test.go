@@ -1,6 +1,7 @@
 package main
 
 import (
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -23,6 +24,35 @@ func enterModule(t *testing.T, files map[string]string) {
 	}
 }
 
+// prepare builds the unit tier of the module in the current folder.
+func prepare(t *testing.T, table []*group, cover bool) (*runner, []job) {
+	t.Helper()
+	tests, err := findTests(".")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := assignTiers(tests, table); err != nil {
+		t.Fatal(err)
+	}
+	if tests, err = splitTests(".", tests); err != nil {
+		t.Fatal(err)
+	}
+	jobs, err := selectJobs(tests, []string{"unit"}, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r, err := newRunner(t.Context(), "7", false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { os.RemoveAll(r.tempDir) })
+	r.cover = cover
+	if err := r.build(t.Context(), jobs); err != nil {
+		t.Fatal(err)
+	}
+	return r, jobs
+}
+
 const sampleTests = `package store
 
 import (
@@ -33,7 +63,7 @@ import (
 )
 
 func TestPasses(t *testing.T) {
-	if _, err := os.Stat("store_test.go"); err != nil || os.Getenv("REDOUBT_SEED") != "7" || testing.Short() {
+	if _, err := os.Stat("store_test.go"); err != nil || os.Getenv("REDOUBT_SEED") != "7" || !testing.Short() {
 		t.Fatal("wrong folder, seed or size")
 	}
 }
@@ -62,26 +92,7 @@ func TestRunOfARealModule(t *testing.T) {
 		"a/store/store_test.go": sampleTests,
 		"b/store/store_test.go": "package store\nimport \"testing\"\nfunc TestSamePackageName(t *testing.T) {}\n",
 	})
-	tests, err := findTests(".")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := assignTiers(tests, nil); err != nil {
-		t.Fatal(err)
-	}
-	jobs, err := selectJobs(tests, "unit")
-	if err != nil {
-		t.Fatal(err)
-	}
-	r, err := newRunner(t.Context(), "7", false)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer os.RemoveAll(r.tempDir)
-	if err := r.build(t.Context(), jobs); err != nil {
-		t.Fatal(err)
-	}
-
+	r, jobs := prepare(t, nil, false)
 	always := []string{"the sum is wrong", "TestExitsEarly: the test did not run", "FuzzSeeds: exit status 1", "Example: exit status 1",
 		"a/store TestLacksATool: fio is missing", "a/store TestPartly/xfs: mkfs.xfs is missing", "CPU  b/store: 1 tests", "Slowest tests:"}
 	for strict, wanted := range map[bool][]string{
@@ -100,6 +111,66 @@ func TestRunOfARealModule(t *testing.T) {
 				t.Errorf("strict=%v: the report lacks %q:\n%s", strict, want, &out)
 			}
 		}
+	}
+}
+
+func TestSubtestsRunOneByOne(t *testing.T) {
+	enterModule(t, map[string]string{
+		"a/a.in": "", "a/a+b.in": "", "a/unread.in": "",
+		"a/a_test.go": `package a
+import "testing"
+func TestFiles(t *testing.T) {
+	t.Run("a.in", func(t *testing.T) {})
+	t.Run("a+b.in", func(t *testing.T) { t.Fail() })
+}`,
+	})
+	r, jobs := prepare(t, []*group{{tier: unit, tests: map[string]string{"a": "TestFiles"}, subtests: "*.in"}}, false)
+	got := map[string]string{}
+	for _, j := range jobs {
+		got[j.name] = r.run(t.Context(), j).failure
+	}
+	want := map[string]string{"TestFiles/a.in": "", "TestFiles/a+b.in": "exit status 1", "TestFiles/unread.in": "the test did not run"}
+	if !maps.Equal(got, want) {
+		t.Errorf("got the failures %q, want %q", got, want)
+	}
+}
+
+// The daemon has the real cover.go, and is killed when it has saved its counters.
+func TestCoverageIncludesKilledDaemons(t *testing.T) {
+	saver, err := os.ReadFile("../../cmd/redoubtd/cover.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	enterModule(t, map[string]string{
+		"lib/lib.go":            "package lib\nfunc A() { print() }\nfunc B() { print() }\nfunc C() { print() }\nfunc D() { print() }\n",
+		"lib/lib_test.go":       "package lib\nimport \"testing\"\nfunc TestA(*testing.T) { A() }\n",
+		"cmd/redoubt/main.go":   "package main\nimport \"example.com/sample/lib\"\nfunc main() { lib.B() }\n",
+		"cmd/redoubtd/main.go":  "package main\nimport \"example.com/sample/lib\"\nvar _ = func() int { lib.C(); return 0 }()\nfunc main() { select {} }\n",
+		"cmd/redoubtd/cover.go": string(saver),
+		"systest/site_test.go": `package systest
+import ("os"; "os/exec"; "path/filepath"; "testing"; "time")
+func TestSite(t *testing.T) {
+	daemon := exec.Command(os.Getenv("REDOUBT_TEST_PROGRAMS") + "/redoubtd")
+	if err := daemon.Start(); err != nil { t.Fatal(err) }
+	for saved := []string{}; len(saved) == 0; time.Sleep(10 * time.Millisecond) {
+		saved, _ = filepath.Glob(os.Getenv("GOCOVERDIR") + "/covcounters*")
+	}
+	daemon.Process.Kill()
+	if err := exec.Command(os.Getenv("REDOUBT_TEST_PROGRAMS") + "/redoubt").Run(); err != nil { t.Fatal(err) }
+}`,
+	})
+	r, jobs := prepare(t, []*group{{tier: unit, tests: map[string]string{systemTests: "TestSite"}, timeout: time.Minute}}, true)
+	for _, j := range jobs {
+		if res := r.run(t.Context(), j); res.failure != "" {
+			t.Fatalf("%s: %s\n%s", j, res.failure, res.output)
+		}
+	}
+	var out strings.Builder
+	if err := r.printCoverage(t.Context(), &out); err != nil {
+		t.Fatal(err)
+	}
+	if want := "4 25.0 % 75.0 % lib"; !strings.Contains(strings.Join(strings.Fields(out.String()), " "), want) {
+		t.Errorf("want the row %q in:\n%s", want, &out)
 	}
 }
 

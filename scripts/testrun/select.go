@@ -3,6 +3,9 @@ package main
 import (
 	"errors"
 	"fmt"
+	"io/fs"
+	"os"
+	"path"
 	"slices"
 	"strings"
 )
@@ -10,7 +13,8 @@ import (
 // job is one run of a test.
 type job struct {
 	*test
-	race bool // under the race detector, and with -short
+	race  bool // under the race detector
+	short bool // with -short, at its small size
 }
 
 // id is what the table and the -run flag call a test.
@@ -63,42 +67,67 @@ func assignTiers(tests []*test, table []*group) error {
 	return errors.Join(errs...)
 }
 
-// selectJobs returns what a target runs.
-func selectJobs(tests []*test, target string) ([]job, error) {
+// splitTests replaces each test that has a subtest per file by those subtests, so that they
+// run side by side, each with its own time limit.
+func splitTests(root string, tests []*test) ([]*test, error) {
+	var split []*test
+	for _, t := range tests {
+		if t.group.subtests == "" {
+			split = append(split, t)
+			continue
+		}
+		files, err := fs.Glob(os.DirFS(root), path.Join(t.pkg, t.group.subtests))
+		if err != nil || len(files) == 0 {
+			return nil, fmt.Errorf("%s: no file matches %s", t.id(), t.group.subtests)
+		}
+		for _, file := range files {
+			split = append(split, &test{pkg: t.pkg, file: file, name: t.name + "/" + path.Base(file), group: t.group})
+		}
+	}
+	return split, nil
+}
+
+// selectJobs returns what the targets run. Unless full is set, unit and system tests run at
+// their small sizes. The other tiers have only one size, and some skip with -short.
+func selectJobs(tests []*test, targets []string, full bool) ([]job, error) {
 	var jobs []job
 	add := func(race bool, wanted func(*test) bool) {
 		for _, t := range tests {
-			if wanted(t) {
-				jobs = append(jobs, job{t, race})
+			j := job{test: t, race: race, short: race || !full && t.hasSmallSize()}
+			if wanted(t) && !slices.Contains(jobs, j) {
+				jobs = append(jobs, j)
 			}
 		}
 	}
-	switch target {
-	case "unit", "system", "platform", "broken", "long":
-		add(false, func(t *test) bool { return t.group.tier == tier(target) })
-	case "race":
-		add(true, func(t *test) bool { return runsUnderRace(t) && !slices.Contains(raceSlow, t.name) })
-	case "all":
-		add(false, func(*test) bool { return true })
-		add(true, runsUnderRace)
-	case "share":
-		c, err := currentChange(".")
-		if err != nil {
-			return nil, err
+	for _, target := range targets {
+		switch target {
+		case "unit", "system", "platform", "broken", "long":
+			add(false, func(t *test) bool { return t.group.tier == tier(target) })
+		case "race":
+			add(true, func(t *test) bool { return runsUnderRace(t) && !slices.Contains(raceSlow, t.name) })
+		case "all":
+			add(false, func(*test) bool { return true })
+			add(true, runsUnderRace)
+		case "changed":
+			c, err := currentChange(".")
+			if err != nil {
+				return nil, err
+			}
+			add(false, c.selects)
+			add(true, c.selectsUnderRace)
+		default:
+			return nil, fmt.Errorf("unknown target %q", target)
 		}
-		share, raceShare := c.share(tests), c.raceShare(tests)
-		add(false, func(t *test) bool { return slices.Contains(share, t) })
-		add(true, func(t *test) bool { return slices.Contains(raceShare, t) })
-	default:
-		return nil, fmt.Errorf("unknown target %q", target)
 	}
 	return jobs, nil
 }
+
+func (t *test) hasSmallSize() bool { return t.group.tier == unit || t.group.tier == system }
 
 func runsUnderRace(t *test) bool {
 	if t.pkg == systemTests {
 		return slices.Contains(raceScenarios, t.name)
 	}
 	inRacePackage := slices.ContainsFunc(racePackages, func(p string) bool { return t.pkg == p || strings.HasPrefix(t.pkg, p+"/") })
-	return inRacePackage && !slices.Contains(raceExempt, t.name) && (t.group.tier == unit || t.group.tier == system)
+	return inRacePackage && !slices.Contains(raceExempt, t.name) && t.hasSmallSize()
 }

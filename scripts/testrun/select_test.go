@@ -47,50 +47,27 @@ func TestMistakesInTheTable(t *testing.T) {
 	}
 }
 
-func TestRotationRunsEachTestOnce(t *testing.T) {
-	var tests []*test
-	for i := range 37 {
-		tests = append(tests, &test{name: fmt.Sprint(i), group: &group{tier: []tier{platform, platform, broken, system}[i%4]}})
-	}
-	runs := map[*test]int{}
-	for number := range rotation {
-		for _, x := range (change{number: 1000 + number}).share(tests) {
-			runs[x]++
-		}
-	}
-	for _, x := range tests {
-		if want := map[tier]int{platform: 1, broken: 1}[x.group.tier]; runs[x] != want {
-			t.Errorf("%s test %s ran %d times, want %d", x.group.tier, x.name, runs[x], want)
+func TestSizes(t *testing.T) {
+	tests := []*test{{name: "unit", group: &group{tier: unit}}, {name: "system", group: &group{tier: system}}, {name: "platform", group: &group{tier: platform}}}
+	for _, full := range []bool{false, true} {
+		jobs, err := selectJobs(tests, []string{"unit", "system", "platform", "unit"}, full)
+		want := []job{{test: tests[0], short: !full}, {test: tests[1], short: !full}, {test: tests[2]}}
+		if err != nil || !slices.Equal(jobs, want) {
+			t.Errorf("full=%v: got %#v, %v", full, jobs, err)
 		}
 	}
 }
 
-func TestRaceShareRotatesAndFollowsTheChange(t *testing.T) {
-	var tests []*test
-	for _, name := range append([]string{"TestChanged", "TestA", "TestB", "TestC", "TestD", "TestE"}, raceSlow...) {
-		tests = append(tests, &test{pkg: "journal", name: name, file: name + ".go", group: &group{tier: unit}})
-	}
-	commits := raceRotation * len(raceSlow)
-	runs := map[string]int{}
-	for number := range commits {
-		for _, x := range (change{number: number, files: []string{"TestChanged.go", raceSlow[0] + ".go"}}).raceShare(tests) {
-			runs[x.name]++
-		}
-	}
-	for _, x := range tests {
-		want := commits / raceRotation
-		if x.name == "TestChanged" {
-			want = commits
-		} else if slices.Contains(raceSlow, x.name) {
-			want = commits / len(raceSlow)
-		}
-		if runs[x.name] != want {
-			t.Errorf("%s ran in %d of %d commits, want %d", x.name, runs[x.name], commits, want)
+func TestRaceDetectorFollowsTheChange(t *testing.T) {
+	for name, want := range map[string]bool{"TestChanged": true, "TestOther": false, raceSlow[0]: false} {
+		x := &test{pkg: "journal", name: name, file: name + ".go", group: &group{tier: unit}}
+		if got := (change{"TestChanged.go", raceSlow[0] + ".go"}).selectsUnderRace(x); got != want {
+			t.Errorf("%s is selected: %v, want %v", name, got, want)
 		}
 	}
 }
 
-func TestShareFollowsTheChange(t *testing.T) {
+func TestPlatformTestsFollowTheChange(t *testing.T) {
 	vm := &test{file: "systest/vmlife_test.go", group: &group{tier: platform, code: []string{"internal/vm/"}}}
 	for file, want := range map[string]bool{
 		"internal/vm/home/keeper.go":      true,
@@ -99,7 +76,7 @@ func TestShareFollowsTheChange(t *testing.T) {
 		"internal/vm/DESIGN.md":           false,
 		"journal/append.go":               false,
 	} {
-		if got := len(change{files: []string{file}, number: 1}.share([]*test{vm})) == 1; got != want {
+		if got := (change{file}).selects(vm); got != want {
 			t.Errorf("a change of %s selects the test: %v, want %v", file, got, want)
 		}
 	}
@@ -119,7 +96,7 @@ func TestChangeIsReadFromGit(t *testing.T) {
 	changed := func(base string, want ...string) {
 		t.Helper()
 		t.Setenv("BASE", base)
-		if c, err := currentChange(dir); err != nil || !slices.Equal(c.files, want) || c.number != 4 {
+		if c, err := currentChange(dir); err != nil || !slices.Equal(c, want) {
 			t.Errorf("BASE=%s: got %+v, %v; want the files %q", base, c, err, want)
 		}
 	}

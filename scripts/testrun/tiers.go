@@ -14,8 +14,8 @@ type tier string
 const (
 	unit     tier = "unit"     // make test: needs only Go, and no root
 	system   tier = "system"   // make test-system: may need root and the tools of deps.sh --system
-	platform tier = "platform" // make test-platform; CI runs a share
-	broken   tier = "broken"   // CI runs a share
+	platform tier = "platform" // make test-platform; CI runs those whose code changed
+	broken   tier = "broken"   // CI runs those whose file changed
 	long     tier = "long"     // only make test-all
 )
 
@@ -26,6 +26,9 @@ type group struct {
 	code    []string          // prefixes of paths; a change there makes CI run these platform tests
 	args    []string          // further flags of the test binary
 	timeout time.Duration     // for each test; 0 means testTimeout
+
+	// subtests is a pattern of files in the package. Each is the name of a subtest that runs in its own process.
+	subtests string
 }
 
 // racePackages, with the packages below them, also run under the race detector.
@@ -37,8 +40,8 @@ var racePackages = []string{
 // raceExempt are slow tests in those packages that read files offline, in one goroutine.
 var raceExempt = []string{"TestVerifyFindsDamage", "TestVerifyFindsDamageOfTheMetaFiles"}
 
-// raceSlow are tests that need over 20 s of CPU under the race detector. "make race"
-// leaves them out, and CI runs a rotating share of them.
+// raceSlow are tests that need over 20 s of CPU under the race detector. Only
+// "make test-all" runs them there.
 var raceSlow = []string{
 	"TestAnyNodesRemoved", "TestAnyShardsDamaged", "TestBranchesAgeAndGo", "TestHistory",
 	"TestHistoryIsLevelled", "TestHolesTakeFewRequests", "TestLieAndCutRecovery",
@@ -55,7 +58,7 @@ var tiers = []*group{
 		tests: map[string]string{
 			"systest": `TestAnyTargetKilled TestCancelledFailover TestEnrolment TestEveryBreakageApplies
 				TestCorpusJudgeSeesDifferences TestGroupByCommands TestLostJournal
-				TestOnlyTheExpectedFailureIsADetection TestOverflowCostsNoPoint TestPlannedFailover
+				TestEveryReleaseHasUpgradeTests TestOnlyTheExpectedFailureIsADetection TestOverflowCostsNoPoint TestPlannedFailover
 				TestPlannedRunAndFailback TestPolicyFromPutToDelete TestReceiptFollowsThePoint
 				TestReverseShipsWhatDiffers`,
 		},
@@ -71,7 +74,9 @@ var tiers = []*group{
 				TestNbdshIllegal TestQemu TestReadOnlyDevice TestSectorsOfADevice TestTLSRealClients
 				TestTrimIsOfferedWhereItCostsNothing TestWhatTheCacheHasIsWrittenThere`,
 			"cluster": `TestLogGoesOnWhenFilesCanBeMadeAgain TestLogGoesOnWhenThereIsRoomAgain
-				TestLogHasRoomOnAFullDisk TestUnwrittenSnapshotsLeaveNothing TestVerifyFindsDamageOfTheMetaFiles`,
+				TestLogHasRoomOnAFullDisk TestUnwrittenSnapshotsLeaveNothing
+				TestVerifyFindsDamage TestVerifyFindsDamageOfTheMetaFiles`,
+			"crashtest":               `TestSound`,
 			"cmd/redoubtd":            `TestAllowQEMUKeepsTheAdministratorsRules TestEaseScheduler TestUninstall`,
 			"demo":                    `TestModelFollowsAKernelFileSystem`,
 			"internal/daemon/metrics": `TestPromtoolAcceptsTheRules TestPromtoolFindsDataForTheDashboard`,
@@ -91,17 +96,17 @@ var tiers = []*group{
 				TestScriptsAndMountsFreezeInOrderAndThawInReverse TestSubvolumes
 				TestTheNextStartThawsWhatAKilledOneFroze TestTheWatchdogThaws`,
 			"systest/lan": `TestWays`,
-			"target":      `TestDayOfHistory`,
+			"target":      `TestAnyNodesRemoved TestAnyShardsDamaged TestBranchesAgeAndGo TestHistoryIsLevelled TestNodesComeAndGo`,
 			"target/check": `TestExampleOfAMountedXFS TestExampleScripts TestExamplesThatCannotLook
 				TestScratchFoldersAreUnmountedAndRemoved TestWhatIsMountedOnTheScratchFolderItselfIsNotRemoved`,
-			"scripts/testrun": `TestChangeIsReadFromGit`,
+			"scripts/testrun": `TestChangeIsReadFromGit TestCoverageIncludesKilledDaemons`,
 		},
 	},
-	// The simulator's earlier findings. They run one after another beside the other tests, hence the timeout.
+	// The simulator's earlier findings.
 	{
-		tier:    system,
-		tests:   map[string]string{"cmd/redoubt": `TestSimulatorRegressions`},
-		timeout: 30 * time.Minute,
+		tier:     system,
+		tests:    map[string]string{"cmd/redoubt": `TestSimulatorRegressions`},
+		subtests: "testdata/simulator/*.steps",
 	},
 	// All other scenarios with the real daemons.
 	{
@@ -159,6 +164,8 @@ var tiers = []*group{
 				TestUpgradeFirstReleaseTargetsFirst TestUpgradeSecondReleaseAfterKill
 				TestUpgradeSecondReleaseEnrolledAfterKill TestUpgradeSecondReleaseEnrolledByReload
 				TestUpgradeSecondReleaseRelayFirst TestUpgradeSecondReleaseSourceFirst
+				TestUpgradeThirdReleaseAfterKill TestUpgradeThirdReleaseKeepsSafeguards TestUpgradeThirdReleaseRelayFirst
+				TestUpgradeThirdReleaseSourceFirst TestUpgradeThirdReleaseTargetsFirst
 				TestUpgradeSecondReleaseTargetsFirst TestVerify TestVerifyContinuesAfterARestart TestWatchSite
 				TestRepairOfTheSource TestFailbackIsProven TestFailbackFromDamagedProduction
 				TestBackgroundPassContinuesAfterRestarts TestBranchOfAGrownDisk TestBranchOfADiskGrownWithData
@@ -222,6 +229,12 @@ var tiers = []*group{
 		tier:  platform,
 		tests: map[string]string{"systest": `TestPruningBeforeAndAfterGrowth`},
 		code:  []string{"cluster/catalog/small.go", "target/repair/", "target/shards/put.go", "target/thin/", "target/write.go"},
+	},
+	// Retention during a simulated day.
+	{
+		tier:  platform,
+		tests: map[string]string{"target": `TestDayOfHistory`},
+		code:  []string{"timeline/", "target/thin/", "target/retention/", "target/gc/", "cluster/catalog/cmd_verdict.go"},
 	},
 	// Detection of mass encryption on real file systems, and across a pruning pass.
 	{
