@@ -50,8 +50,20 @@ func newBed(t *testing.T) *bed {
 // clients over TCP.
 func newBedOf(t *testing.T, o site.Options) *bed {
 	t.Helper()
-	return newBedWith(t, o, oracle.DefaultMix(),
-		redoubt.Disk{ID: 1, Name: "a", Size: uint64(sized(24, 6)) << 20}, redoubt.Disk{ID: 2, Name: "b", Size: uint64(sized(8, 2))<<20 + 512})
+	return newBedWith(t, o, oracle.DefaultMix(), twoDisks(sized(32, 8))...)
+}
+
+// newLargeBed is newBedOf with the large disks, even with -short. It is for tests that depend
+// on their size, or that interrupt a pass over them.
+func newLargeBed(t *testing.T, o site.Options) *bed {
+	t.Helper()
+	return newBedWith(t, o, oracle.DefaultMix(), twoDisks(32)...)
+}
+
+// twoDisks returns two disks of about mib MiB together.
+func twoDisks(mib int) []redoubt.Disk {
+	quarter := uint64(mib) << 20 / 4
+	return []redoubt.Disk{{ID: 1, Name: "a", Size: 3 * quarter}, {ID: 2, Name: "b", Size: quarter + 512}}
 }
 
 // newBedWith is newBedOf with another load and other disks.

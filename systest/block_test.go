@@ -14,7 +14,7 @@ import (
 // fails them; the operator is warned before. Nothing is given up, and when the
 // secondary is back everything goes on.
 func TestFullJournalBlocks(t *testing.T) {
-	b := newBedOf(t, site.Options{JournalMax: "16MiB", Segment: "1MiB", OnFull: "block", FullWait: "2s"})
+	b := newLargeBed(t, site.Options{JournalMax: "16MiB", Segment: "1MiB", OnFull: "block", FullWait: "2s"})
 	b.safe()
 	for _, n := range b.site.Targets {
 		n.Kill()

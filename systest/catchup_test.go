@@ -38,7 +38,7 @@ func newFarBed(t *testing.T, mtu int) *farBed {
 	for i := range 4 {
 		o.Hosts = append(o.Hosts, site.Host{Addr: n.Host(i).Addr, In: n.Host(i).In()})
 	}
-	return &farBed{newBedOf(t, o), n}
+	return &farBed{newLargeBed(t, o), n}
 }
 
 // link says how frames get from the source to the targets and back.

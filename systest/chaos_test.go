@@ -35,7 +35,7 @@ func TestChaos(t *testing.T) {
 	c := &chaos{cycle: &cycle{net: newLAN(t, &o, 1500, spareHosts), epoch: 1, pace: 10 * time.Millisecond}, memory: map[string]int64{}, counts: map[string]int{}}
 	mix := oracle.DefaultMix()
 	mix.MaxLen = 64 << 10
-	c.bed = newBedWith(t, o, mix, redoubt.Disk{ID: 1, Name: "a", Size: 24 << 20}, redoubt.Disk{ID: 2, Name: "b", Size: 8<<20 + 512})
+	c.bed = newBedWith(t, o, mix, twoDisks(32)...)
 	defer func() {
 		verdict(t, "%s of chaos: %v; %d changes, %d sampled points, %d hashed meanwhile (%d could not be opened then) and %d at the end; the lag was zero after %.1f s, redundancy whole after %.1f s; memory %s",
 			d, c.counts, len(c.model.Changes(1, 0, ^redoubt.LSN(0))), len(c.samples), c.checked, c.shut, c.atEnd, c.lagZero.Seconds(), c.whole.Seconds(), c.memoryText())

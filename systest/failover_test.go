@@ -103,7 +103,7 @@ func TestCancelledFailover(t *testing.T) {
 // The node that exports the failed-over disks is killed: it opens them again
 // with every write that it had answered.
 func TestExportSurvivesKill(t *testing.T) {
-	b := newBed(t)
+	b := newLargeBed(t, site.Options{})
 	b.change(300)
 	b.safe()
 	b.site.Source.Kill()

@@ -10,13 +10,14 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/demo/site"
 	"github.com/redoubt-dr/redoubt/internal/oracle"
 )
 
 // A disk grows while it is used: points of before keep their size, points of
 // after have the new one, over kills, a failover and the way back.
 func TestDiskGrows(t *testing.T) {
-	b := newBed(t)
+	b := newLargeBed(t, site.Options{})
 	src, tgt := b.site.Source, b.site.Targets[0]
 	b.change(100)
 	old := b.safe()

@@ -16,7 +16,7 @@ import (
 // nothing that was durable, and in the end the other nodes are not needed. All
 // reads along the way are the model's.
 func TestHydrationSurvivesKill(t *testing.T) {
-	b := newBed(t)
+	b := newLargeBed(t, site.Options{})
 	b.change(200)
 	p := b.head()
 	b.committed(p.LSN)

@@ -76,7 +76,7 @@ func TestLostJournalOfAFencedSource(t *testing.T) {
 // error, also when the source is killed meanwhile; points of before stay, and the
 // source finds by itself that nothing differs any more.
 func TestMendWhatVerifyFinds(t *testing.T) {
-	b := newBed(t)
+	b := newLargeBed(t, site.Options{})
 	old := b.settled()
 	target := b.site.Targets[b.rng.IntN(3)]
 	b.reconfigure("      disks:\n", "      verify: {rate: 16MiB}\n      disks:\n") // a window takes seconds
@@ -174,7 +174,7 @@ func TestLostIdentity(t *testing.T) {
 // clients write, again and again: it ends all the same, older points stay, and
 // no point is offered before it is whole.
 func TestResyncSurvivesKills(t *testing.T) {
-	b := newBed(t)
+	b := newLargeBed(t, site.Options{})
 	old := b.settled()
 	b.site.Source.Kill()
 	b.loseJournal()
@@ -215,7 +215,7 @@ func TestResyncSurvivesKills(t *testing.T) {
 // What an interrupted resynchronisation has shipped is not shipped again: with
 // the first disk stored when the source dies, only the second one is left.
 func TestResyncResumes(t *testing.T) {
-	b := newBed(t)
+	b := newLargeBed(t, site.Options{})
 	b.settled()
 	b.site.Source.Kill()
 	b.loseJournal()

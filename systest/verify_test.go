@@ -67,7 +67,7 @@ func TestVerify(t *testing.T) {
 
 // A verification that an operator has begun continues after a restart and after a crash.
 func TestVerifyContinuesAfterARestart(t *testing.T) {
-	b := newBed(t)
+	b := newLargeBed(t, site.Options{})
 	b.settled()
 	b.reconfigure("      disks:\n", "      verify: {rate: 1MiB}\n      disks:\n")
 	b.must(b.site.Source.Stop(patience))

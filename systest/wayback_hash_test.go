@@ -10,6 +10,7 @@ import (
 	"time"
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/demo/site"
 )
 
 // An old primary that has lost its journal, or all that Redoubt had there, and
@@ -17,7 +18,7 @@ import (
 // back ships what differs, and ends with equal sites. Both ends are killed meanwhile.
 func TestWayBackToALostJournal(t *testing.T) {
 	for _, lose := range []func(b *bed){(*bed).loseJournal, func(b *bed) { b.must(os.RemoveAll(b.groupDir())) }} {
-		b := newBed(t)
+		b := newLargeBed(t, site.Options{})
 		b.settled()
 		b.site.Source.Kill()
 		lose(b)
