@@ -281,6 +281,13 @@ var tiers = []*group{
 		},
 		timeout: 30 * time.Minute,
 	},
+	// The files of a release.
+	{
+		tier:    platform,
+		tests:   map[string]string{"systest": `TestRelease`},
+		code:    []string{"scripts/release.sh", "scripts/package.sh", "internal/base/version/"},
+		timeout: 30 * time.Minute,
+	},
 	// The console in Chromium. These tests take turns, hence the timeout.
 	{
 		tier: platform,
