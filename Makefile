@@ -26,15 +26,15 @@ deps: ## install the Debian packages that tests need; without root, list them
 
 .PHONY: demo
 demo: build ## demonstrate protection, failover and failback on this computer (under 3 minutes)
-	bin/redoubt demo
+	bin/redoubt demo $(if $(SEED),--seed $(SEED))
 
 .PHONY: demo-relay
 demo-relay: build ## demonstrate a relay, with outages of the relay and of the secondary site
 	bin/redoubt demo --relay
 
 .PHONY: crashtest
-crashtest: build ## check that crashes lose no flushed write: SECONDS=60; BROKEN=1 checks that deliberate bugs are detected
-	bin/redoubt crashtest --seconds $(or $(SECONDS),60) --dir $(or $(DIR),bin) $(if $(filter-out 0,$(BROKEN)),--broken all)
+crashtest: build ## check that crashes lose no flushed write: SECONDS=60 SEED=n; BROKEN=1 checks that deliberate bugs are detected
+	bin/redoubt crashtest --seconds $(or $(SECONDS),60) --dir $(or $(DIR),bin) $(if $(SEED),--seed $(SEED)) $(if $(filter-out 0,$(BROKEN)),--broken all)
 
 .PHONY: powercut
 powercut: deps ## simulate power cuts of a real file system under redoubtd, about 1 s each: ROUNDS=200 (root)
@@ -48,7 +48,7 @@ test: ## run package tests and eleven scenarios with real daemons; needs only Go
 test-system: ## run tests with real NBD clients, namespaces, mounts and crashes; installs their tools (root, 12 minutes)
 	@bash scripts/deps.sh --system
 	@$(TESTRUN) system
-	@[ -n "$$TESTRUN_MATCH" ] || { $(MAKE) crashtest SECONDS=20 && $(MAKE) crashtest SECONDS=20 BROKEN=1; }
+	@[ -n "$$TESTRUN_MATCH" ] || { $(MAKE) crashtest SECONDS=20 SEED=1 && $(MAKE) crashtest SECONDS=20 SEED=1 BROKEN=1; }
 
 .PHONY: test-platform
 test-platform: deps ## run tests with libvirt, a booted Debian, the packages and a browser (root)
@@ -164,6 +164,10 @@ fuzz: ## run each fuzz target for FUZZTIME (default 10s)
 .PHONY: lint
 lint: ## run all linters, and check generated code, the console and API compatibility
 	bash scripts/lint.sh $(STATICCHECK)
+
+.PHONY: vuln
+vuln: ## check the dependencies against Go's vulnerability database
+	$(GO) run golang.org/x/vuln/cmd/govulncheck@v1.9.0 ./...
 
 .PHONY: bench
 bench: build ## measure speed with replication on, after a failover and when idle, into bench/results (root, 15 minutes; 5 with BENCH=-quick)

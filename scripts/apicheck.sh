@@ -14,8 +14,7 @@ programs=cmd,demo,bench,crashtest,systest,scripts
 
 if ! git cat-file -e "$released^{commit}" 2>/dev/null; then
 	echo "apicheck: this clone lacks the released commit $released (git fetch --unshallow); nothing was compared" >&2
-	[ -z "${RELEASE:-}" ]
-	exit
+	exit 1
 fi
 # The released tree is unpacked into a new folder each time. Without -trimpath the
 # folder's name is part of the build cache's keys, and every run would compile it again.

@@ -7,15 +7,17 @@ on:
   schedule:
     - cron: "17 2 * * *"
   workflow_dispatch:
+  workflow_call:
 
 permissions:
   contents: read
 
 jobs:
-  # Pushes and pull requests run .ci/run. The nightly run, or one started by hand, runs everything.
+  # Pushes and pull requests run .ci/run. The nightly run, one started by hand and that of a
+  # release run everything, with fresh seeds.
   test:
     runs-on: ubuntu-latest
-    timeout-minutes: 180
+    timeout-minutes: 360
     # The system tests need Debian, root, loop devices, and a /tmp that is no overlay.
     container:
       image: golang:1.26-bookworm
@@ -36,20 +38,24 @@ jobs:
           path: |
             /go/pkg/mod
             ~/.cache/go-build
+            ~/.cache/golangci-lint
+            ~/.cache/redoubt
             ~/.cache/staticcheck
-          key: go-${{ hashFiles('go.sum', 'scripts/lint.sh') }}
+          key: go-${{ hashFiles('go.sum', 'scripts/lint.sh', 'scripts/releases.txt') }}
           restore-keys: go-
-      - if: github.event_name == 'push' || github.event_name == 'pull_request'
+      - if: github.event_name == 'pull_request' || (github.event_name == 'push' && github.ref_type == 'branch')
         run: bash .ci/run
         env:
           BASE: ${{ github.event.pull_request.base.sha || (!github.event.forced && !github.event.created && github.event.before) || '' }}
-      - if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
-        run: make test-all
+      - if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' || github.ref_type == 'tag'
+        run: make --keep-going lint vuln test-all simulate
       - if: failure()
         uses: actions/upload-artifact@v4
         with:
           name: test-logs
-          path: bin/test/*/logs
+          path: |
+            bin/test/*/logs
+            bin/simulate
 
   # The README's promise: Go and make are enough, without root.
   unprivileged:
