@@ -45,7 +45,7 @@ test: ## run package tests and eleven scenarios with real daemons; needs only Go
 	@$(TESTRUN) unit
 
 .PHONY: test-system
-test-system: ## run tests with real NBD clients, namespaces, mounts and crashes; installs their tools (root, 12 minutes)
+test-system: ## run tests with real NBD clients, namespaces, mounts and crashes; installs their tools (root, 17 minutes)
 	@bash scripts/deps.sh --system
 	@$(TESTRUN) system
 	@[ -n "$$TESTRUN_MATCH" ] || { $(MAKE) crashtest SECONDS=20 SEED=1 && $(MAKE) crashtest SECONDS=20 SEED=1 BROKEN=1; }
@@ -55,7 +55,7 @@ test-platform: deps ## run tests with libvirt, a booted Debian, the packages and
 	@$(TESTRUN) platform
 
 .PHONY: test-changed
-test-changed: deps ## run the platform and race tests that the changes since BASE affect (root)
+test-changed: deps ## run the general system tests, and the system, platform and race tests that the changes since BASE affect (root)
 	@$(TESTRUN) changed
 
 .PHONY: test-all

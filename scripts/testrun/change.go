@@ -12,10 +12,13 @@ import (
 // change is the files that differ from the base commit. Nothing else decides what CI runs.
 type change []string
 
-// selects reports whether the change adds a platform test or a broken build to what CI runs.
+// selects reports whether CI runs a test in addition to the unit tier.
 func (c change) selects(t *test) bool {
-	if t.group.tier != platform && t.group.tier != broken {
+	switch {
+	case t.group.tier == unit || t.group.tier == long:
 		return false
+	case t.group.tier == system && t.group.code == nil:
+		return true
 	}
 	return slices.ContainsFunc(c, func(file string) bool {
 		covered := slices.ContainsFunc(t.group.code, func(prefix string) bool { return strings.HasPrefix(file, prefix) })

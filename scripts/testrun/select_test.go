@@ -82,6 +82,24 @@ func TestPlatformTestsFollowTheChange(t *testing.T) {
 	}
 }
 
+func TestWhatEveryChangeSelects(t *testing.T) {
+	for _, c := range []struct {
+		group group
+		want  bool
+	}{
+		{group{tier: system}, true},
+		{group{tier: system, code: []string{"journal/"}}, true},
+		{group{tier: system, code: []string{"internal/relay/"}}, false},
+		{group{tier: unit}, false},
+		{group{tier: broken}, false},
+		{group{tier: long, code: []string{"journal/"}}, false},
+	} {
+		if got := (change{"journal/append.go"}).selects(&test{file: "systest/a_test.go", group: &c.group}); got != c.want {
+			t.Errorf("%+v is selected: %v, want %v", c.group, got, c.want)
+		}
+	}
+}
+
 func TestChangeIsReadFromGit(t *testing.T) {
 	if _, err := exec.LookPath("git"); err != nil {
 		t.Skip(err)

@@ -23,7 +23,7 @@ const (
 type group struct {
 	tier    tier
 	tests   map[string]string // by package: names, separated by white space
-	code    []string          // prefixes of paths; a change there makes CI run these platform tests
+	code    []string          // prefixes of paths; if there are any, CI runs the tests only for a change there
 	args    []string          // further flags of the test binary
 	timeout time.Duration     // for each test; 0 means testTimeout
 
@@ -80,14 +80,11 @@ var tiers = []*group{
 			"cmd/redoubtd":            `TestAllowQEMUKeepsTheAdministratorsRules TestEaseScheduler TestUninstall`,
 			"demo":                    `TestModelFollowsAKernelFileSystem`,
 			"internal/daemon/metrics": `TestPromtoolAcceptsTheRules TestPromtoolFindsDataForTheDashboard`,
-			"internal/archiver":       `TestArchiver`,
 			"internal/guestfs": `FuzzDamage TestFilesAreThoseThatWentIn TestFullAndUnwrittenExtents TestPartitions
 				TestTheJournalIsReplayedAsByE2fsck`,
 			"internal/oracle": `TestJudgeSeesOneFlippedByte TestKilledUpstreamLeavesOneUnknown TestLongWriteIsSeveralChanges
 				TestModelFollowsARealDisk TestStandardClientsPassTheRelay`,
 			"internal/nbdclient": `TestQemuBlockStatus TestQemuHangs TestQemuReadsAndWrites`,
-			"internal/archive":   `TestWithServer`,
-			"internal/s3test":    `TestFaultsReachTheClient`,
 			"internal/push":      `TestACopyThatIsCutShortIsNotInstalled TestArgumentsAndInputArriveAsTheyAre`,
 			"journal":            `TestIndexClosesWithoutRoom TestReservedOnBtrfs`,
 			"source": `TestAppBookmarkOfAFileSystem TestDataDirIsMissed TestDeviceGetsABetterName TestDevicesChangeNames
@@ -96,7 +93,6 @@ var tiers = []*group{
 				TestScriptsAndMountsFreezeInOrderAndThawInReverse TestSubvolumes
 				TestTheNextStartThawsWhatAKilledOneFroze TestTheWatchdogThaws`,
 			"systest/lan": `TestWays`,
-			"target":      `TestAnyNodesRemoved TestAnyShardsDamaged TestBranchesAgeAndGo TestHistoryIsLevelled TestNodesComeAndGo`,
 			"target/check": `TestExampleOfAMountedXFS TestExampleScripts TestExamplesThatCannotLook
 				TestScratchFoldersAreUnmountedAndRemoved TestWhatIsMountedOnTheScratchFolderItselfIsNotRemoved`,
 			"scripts/testrun": `TestChangeIsReadFromGit TestCoverageIncludesKilledDaemons`,
@@ -112,68 +108,99 @@ var tiers = []*group{
 	{
 		tier: system,
 		tests: map[string]string{
-			"systest": `TestADeletedGroupComesBack TestADiskLeavesBeforeTheGapEnds TestASilentRelayIsWaitedFor
-				TestAStuckRelayIsPassedOver TestAnyPointIsTheModels TestAnyTwoOfFiveGone TestAuthorityUnderLoad
-				TestOneNodeFailsOverAndBack TestOneNodeGrowsToThree TestLosingTheFirstNodeWhileGrowingIsCritical
-				TestBadNBDClients TestBookmarksAndChecks TestBranchAfterOverflow TestBranchAfterACatchUp TestBranchAfterAResync TestBytesOfTheCatchUp
-				TestBytesOnTheWire TestCatchUpGoesOn TestCatchUpResumes TestCatchUpSurvivesKills TestChaos
+			"systest": `TestABranchIsDroppedAfterTheDelay TestADeletedGroupComesBack TestADiskLeavesBeforeTheGapEnds
+				TestASecondPersonMustApprove TestAnyPointIsTheModels TestAnyTwoOfFiveGone TestAuthorityUnderLoad
+				TestBackgroundPassContinuesAfterRestarts TestBadNBDClients TestBookmarksAndChecks TestBothSitesLostRunbook
+				TestBranchAfterACatchUp TestBranchAfterAResync TestBranchAfterAResyncWithoutTheImage TestBranchAfterOverflow
+				TestBranchKeepsAGrownSize TestBranchOfADiskGrownWithData TestBranchOfADiskWhoseGrowthWasForgotten
+				TestBranchOfAForgottenEpoch TestBranchOfAGrownDisk TestCallsThatNeedApprovalAreHeld TestCatchUpGoesOn
+				TestCatchUpResumes TestCatchUpSurvivesKills TestChaos TestChecksBeforeFailoverAndFailback
 				TestCleanupReachesOtherNodes TestCommitSurvivesKillsAtEachStep TestConsoleOfATeam TestDatabases
-				TestDeletedPointsAreGone TestDeletionsWaitAndCanBeUndone TestASecondPersonMustApprove
-				TestDeliveredWritesAreNotLost TestDemoOpensTheConsole TestDiskGrows
-				TestDisksComeAndGo TestDoctor TestEnrolmentThroughARelay TestExportSparesAServedImage TestExportSurvivesKill
-				TestCallsThatNeedApprovalAreHeld TestABranchIsDroppedAfterTheDelay TestLatestCleanInChecksPlansAndRescue
-				TestEncryptionIsDetectedAndUndone
-				TestExportToFile TestFailoverDuringCatchUp TestFileSystemsSurviveKills TestFilesOfAMountedFileSystem TestMissingFileWarnsOfFastCommits
-				TestKeysFromUpgradeToRescue TestSiteInitPrintsTheRecoveryKeyOnce
-				TestBothSitesLostRunbook TestFailoverRunbooks TestQuorumLostRunbook TestRestoreFileRunbook TestStartingOver
-				TestFioVerifies TestFirstCopyAndLimitAtRunTime TestFirstCopyAtATime
-				TestForgottenGroupIsProtectedAgain TestFourGiBOfZeros TestFullDiskUnderTheJournal
-				TestFullJournalBlocks TestFullNode TestGroupChangesGoUnnoticed TestGroupCommandsAreKilled
-				TestChecksBeforeFailoverAndFailback TestJoinWarnsOfAFirewall TestOrdersWithoutAQuorum
-				TestHealthOfARefusedHost TestHealthOfChecksAtBothSites TestHealthWithoutAMajority
-				TestHydrationSurvivesKill TestInitialCopySurvivesKills TestJobsSurviveKills
-				TestLastCopyIsAtTheOldPrimary TestLastNodeGivesItsDataBack TestLeaseEnds TestLimitOfAGroup
-				TestLimitOfARelayedGroup TestLimitOfASite TestListsOfDisksThatCameAndWent TestLostIdentity
+				TestDeletedPointsAreGone TestDeletionsWaitAndCanBeUndone TestDeliveredWritesAreNotLost TestDemoOpensTheConsole
+				TestDiskGrows TestDisksComeAndGo TestDoctor TestEncryptionIsDetectedAndUndone TestEveryCallIsTriedAgainstALock
+				TestExportSparesAServedImage TestExportSurvivesKill TestExportToFile TestFailbackFromDamagedProduction
+				TestFailbackIsProven TestFailoverDuringCatchUp TestFailoverRunbooks TestFileSystemsSurviveKills
+				TestFilesOfAMountedFileSystem TestFioVerifies TestFirstCopyAndLimitAtRunTime TestFirstCopyAtATime
+				TestForeignWriteIsSavedBeforeReversing TestForgottenGroupIsProtectedAgain TestFourGiBOfZeros
+				TestFullDiskUnderTheJournal TestFullJournalBlocks TestFullNode TestGroupChangesGoUnnoticed
+				TestGroupCommandsAreKilled TestHealthOfARefusedHost TestHealthOfChecksAtBothSites TestHealthWithoutAMajority
+				TestHydrationSurvivesKill TestInitialCopySurvivesKills TestJobsSurviveKills TestJoinWarnsOfAFirewall
+				TestKeysFromUpgradeToRescue TestLastCopyIsAtTheOldPrimary TestLastNodeGivesItsDataBack
+				TestLatestCleanInChecksPlansAndRescue TestLeaseEnds TestListsOfDisksThatCameAndWent
+				TestLockedPointsSurviveStolenCredentials TestLosingTheFirstNodeWhileGrowingIsCritical TestLostIdentity
 				TestLostJournalOfAFencedSource TestLostSegmentsAreSaidAndShippedAgain TestLowLimitAndFence
-				TestLowLimitAndPlannedFailover TestLowLimitAndTheFirstPoint TestManyGroups TestMendWhatVerifyFinds
-				TestMarkerIsFoundWithoutEncryption TestMarkerIsInNoFileOfANode
-				TestMisspeltConfiguration TestNBDOverTLS TestNamesOfTestFailoversAreUsedOnce TestNewHostWithDevices
-				TestNodesComeAndGo TestRemovingTheProductionNodeNeedsConsent
-				TestLockedPointsSurviveStolenCredentials TestUnlockedPointsFallToStolenCredentials TestEveryCallIsTriedAgainstALock
-				TestNothingIsLeftBehind TestOfflineTools TestOldClientsAfterAFailback
-				TestOlderProductionIsLostToo TestOverflowBesideDisksThatComeAndGo TestOverflowDuringTheFirstCopy
-				TestOwnerDrained TestOwnerHangs TestPauseAndResume TestPlanSurvivesItsNode
-				TestPlannedFailoverCalledOff TestPolicyReachesAllGroups TestPowerCut TestPowerCutIsSeen
-				TestProductionLostBeforeTheCommit TestProductionMissedAtAnotherNode TestProductionOlderThanStored
-				TestProductionOlderThanTheOldPrimary TestProductionsNodeIsDead TestReconnectAfterKill
-				TestRestoredHostIsNotTakenForEqual
-				TestRelayBesideASourceWithADamagedSpool TestRelayBytesOfClones TestRelayCarriesChangesOfAGroup
-				TestRelayCarriesFailovers TestRelayFaults TestRelayFullAndOnFull TestRelayIsBypassed
-				TestRelayLeavesOutOverwrittenBlocks TestRelayLosesItsGateway TestRelayOutlivesItsHost
-				TestRelaysAreTrusted TestReloadWithAnotherConfiguration TestReloadWithoutAProgram
-				TestReopenedTestFailoverIsPinned TestReplicaAheadOfWhatIsStored TestRestartKeepsTheOrder
-				TestRestartThroughTheDescriptorStore TestRestartUnderLoad TestResyncResumes TestResyncSurvivesKills
-				TestReverseIsAwaitedAtAnotherNode TestSecondSiteGoesDown TestSecondaryOfBeforeAFailback
-				TestBranchOfAForgottenEpoch TestReceiptOfAForgottenEpoch
-				TestSeedGivenUpHalfway TestSeedMishaps TestSeededDiskShipsAlmostNothing TestSiteIsLostAfterAFailover
-				TestSiteIsLostWhileWritesAreEntrusted TestSiteYear TestSocketActivation
-				TestSourceKilledAgainAndAgain TestSpareCertificateCommandsNobody TestSplitBrain TestStandardClients
-				TestStatusAndFailoverTellOfTheRelay TestStrangersAtThePort TestTerminal TestUnplannedFailoverOfASourceThatAnswers
-				TestUnplannedFailovers TestUnprotectAndProtectAgain TestUpgradeFirstReleaseAfterKill
-				TestUpgradeFirstReleaseRelayFirst TestUpgradeFirstReleaseSourceFirst
-				TestUpgradeFirstReleaseTargetsFirst TestUpgradeSecondReleaseAfterKill
+				TestLowLimitAndPlannedFailover TestLowLimitAndTheFirstPoint TestManyGroups TestMarkerIsFoundWithoutEncryption
+				TestMarkerIsInNoFileOfANode TestMendWhatVerifyFinds TestMissingFileWarnsOfFastCommits TestMisspeltConfiguration
+				TestNBDOverTLS TestNamesOfTestFailoversAreUsedOnce TestNewHostWithDevices TestNodesComeAndGo
+				TestNothingIsLeftBehind TestOfflineTools TestOldClientsAfterAFailback TestOlderProductionIsLostToo
+				TestOneNodeFailsOverAndBack TestOneNodeGrowsToThree TestOrdersWithoutAQuorum
+				TestOverflowBesideDisksThatComeAndGo TestOverflowDuringTheFirstCopy TestOwnerDrained TestOwnerHangs
+				TestPauseAndResume TestPlanSurvivesItsNode TestPlannedFailoverCalledOff TestPolicyReachesAllGroups TestPowerCut
+				TestPowerCutIsSeen TestProductionLostBeforeTheCommit TestProductionMissedAtAnotherNode
+				TestProductionOlderThanStored TestProductionOlderThanTheOldPrimary TestProductionsNodeIsDead
+				TestQuorumLostRunbook TestReceiptOfAForgottenEpoch TestReconnectAfterKill TestRelayCarriesFailovers
+				TestRelayIsBypassed TestReloadWithAnotherConfiguration TestReloadWithoutAProgram
+				TestRemovingTheProductionNodeNeedsConsent TestReopenedTestFailoverIsPinned TestRepairOfTheSource
+				TestReplicaAheadOfWhatIsStored TestRestartKeepsTheOrder TestRestartThroughTheDescriptorStore
+				TestRestartUnderLoad TestRestoreFileRunbook TestRestoredHostIsNotTakenForEqual TestResyncResumes
+				TestResyncSurvivesKills TestReverseIsAwaitedAtAnotherNode TestSecondSiteGoesDown TestSecondaryOfBeforeAFailback
+				TestSiteInitPrintsTheRecoveryKeyOnce TestSiteIsLostAfterAFailover TestSiteIsLostWhileWritesAreEntrusted
+				TestSiteYear TestSocketActivation TestSourceKilledAgainAndAgain TestSpareCertificateCommandsNobody
+				TestSplitBrain TestStandardClients TestStartingOver TestStrangersAtThePort TestTerminal
+				TestUnlockedPointsFallToStolenCredentials TestUnplannedFailoverOfASourceThatAnswers TestUnplannedFailovers
+				TestUnprotectAndProtectAgain TestUpgradeFirstReleaseAfterKill TestUpgradeFirstReleaseRelayFirst
+				TestUpgradeFirstReleaseSourceFirst TestUpgradeFirstReleaseTargetsFirst TestUpgradeSecondReleaseAfterKill
 				TestUpgradeSecondReleaseEnrolledAfterKill TestUpgradeSecondReleaseEnrolledByReload
-				TestUpgradeSecondReleaseRelayFirst TestUpgradeSecondReleaseSourceFirst
+				TestUpgradeSecondReleaseRelayFirst TestUpgradeSecondReleaseSourceFirst TestUpgradeSecondReleaseTargetsFirst
 				TestUpgradeThirdReleaseAfterKill TestUpgradeThirdReleaseKeepsSafeguards TestUpgradeThirdReleaseRelayFirst
-				TestUpgradeThirdReleaseSourceFirst TestUpgradeThirdReleaseTargetsFirst
-				TestUpgradeSecondReleaseTargetsFirst TestVerify TestVerifyContinuesAfterARestart TestWatchSite
-				TestRepairOfTheSource TestFailbackIsProven TestFailbackFromDamagedProduction
-				TestBackgroundPassContinuesAfterRestarts TestBranchOfAGrownDisk TestBranchOfADiskGrownWithData
-				TestBranchOfADiskWhoseGrowthWasForgotten TestForeignWriteIsSavedBeforeReversing TestBranchAfterAResyncWithoutTheImage TestBranchKeepsAGrownSize
-				TestWayBackAfterOverflow TestWayBackSurvivesKills TestWayBackToADamagedDisk
-				TestWayBackToAJournalThatLooksEqual TestWayBackToALostJournal TestWayBackToANewDisk
+				TestUpgradeThirdReleaseSourceFirst TestUpgradeThirdReleaseTargetsFirst TestVerify
+				TestVerifyContinuesAfterARestart TestWatchSite TestWayBackAfterOverflow TestWayBackSurvivesKills
+				TestWayBackToADamagedDisk TestWayBackToAJournalThatLooksEqual TestWayBackToALostJournal TestWayBackToANewDisk
 				TestWayHomeFromAnOlderEpoch TestWhatIsNotAllowedIsRefused TestWhoMayChangeGroups`,
 		},
+	},
+	// Faults and limits of relays. The scenarios above cover replication and failovers through one.
+	{
+		tier: system,
+		tests: map[string]string{
+			"systest": `TestASilentRelayIsWaitedFor TestAStuckRelayIsPassedOver TestEnrolmentThroughARelay TestLimitOfARelayedGroup
+				TestRelayBesideASourceWithADamagedSpool TestRelayBytesOfClones TestRelayCarriesChangesOfAGroup TestRelayFaults
+				TestRelayFullAndOnFull TestRelayLeavesOutOverwrittenBlocks TestRelayLosesItsGateway TestRelayOutlivesItsHost
+				TestRelaysAreTrusted TestStatusAndFailoverTellOfTheRelay`,
+		},
+		code: []string{
+			"internal/relay/", "ship/", "source/relaying.go", "link/relayed.go", "internal/base/netmux/", "internal/setup/relays.go",
+			"internal/daemon/relay.go", "internal/daemon/service/relays.go", "admin/health_relay.go", "cmd/redoubt/relay",
+			"demo/site/relay.go", "systest/relay",
+		},
+	},
+	// Network traffic as the kernel counts it, bandwidth limits and seeds.
+	{
+		tier: system,
+		tests: map[string]string{
+			"systest": `TestBytesOfTheCatchUp TestBytesOnTheWire TestLimitOfAGroup TestLimitOfASite TestSeedGivenUpHalfway
+				TestSeedMishaps TestSeededDiskShipsAlmostNothing`,
+		},
+		code: []string{
+			"link/", "seed/", "ship/", "compare/", "source/cop", "source/overflow", "target/seed.go", "target/export/reverse",
+			"internal/base/throttle/", "internal/daemon/link.go", "internal/daemon/service/link.go", "cmd/redoubt/seed", "systest/lan/",
+		},
+	},
+	// The archive's packages, with a real S3 server.
+	{
+		tier: system,
+		tests: map[string]string{
+			"internal/archive":  `TestWithServer`,
+			"internal/archiver": `TestArchiver`,
+			"internal/s3test":   `TestFaultsReachTheClient`,
+		},
+		code: []string{"internal/archive", "internal/s3test/", "internal/base/secret/", "policy/archive.go", "admin/health"},
+	},
+	// The slow tests of the shard store.
+	{
+		tier:  system,
+		tests: map[string]string{"target": `TestAnyNodesRemoved TestAnyShardsDamaged TestBranchesAgeAndGo TestHistoryIsLevelled TestNodesComeAndGo`},
+		code:  []string{"target/", "cluster/", "timeline/"},
 	},
 	// Machines under libvirt.
 	{
