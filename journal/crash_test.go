@@ -19,7 +19,7 @@ var (
 // survives, what is left of the others is a prefix, and the journal goes on.
 func TestCrash(t *testing.T) {
 	seeds := *crashSeeds
-	if testing.Short() { // for the race detector
+	if testing.Short() {
 		seeds = max(1, seeds/6)
 	}
 	for seed := *crashFirst; seed < *crashFirst+seeds && !t.Failed(); seed++ {

@@ -16,7 +16,7 @@ var errDisk = errors.New("injected disk error")
 // After a failure nothing succeeds (S6), and nothing that was synced is lost.
 func TestFaultAtEachOperation(t *testing.T) {
 	least, stride := int64(30), int64(math.MaxInt64)
-	if testing.Short() { // for the race detector
+	if testing.Short() {
 		least, stride = 10, 5
 	}
 	for _, cause := range []error{errDisk, syscall.ENOSPC} {

@@ -161,7 +161,7 @@ func (m *debtor) missing(j *Journal) (blockOf, bool) {
 // map holds at least what the consumer lacks.
 func TestGapCrash(t *testing.T) {
 	seeds := *crashSeeds
-	if testing.Short() { // under the race detector each takes a second
+	if testing.Short() {
 		seeds = max(1, seeds/6)
 	}
 	for seed := *crashFirst; seed < *crashFirst+seeds && !t.Failed(); seed++ {

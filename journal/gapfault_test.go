@@ -13,7 +13,7 @@ import (
 // the power is cut: what was given up is in the map, or was not given up.
 func TestGapFaultAtEachOperation(t *testing.T) {
 	tried, least, stride := 0, 60, int64(50)
-	if testing.Short() { // for the race detector
+	if testing.Short() {
 		least, stride = 10, 5
 	}
 	for n := int64(1); gapFaultRun(t, n); n += 1 + n/stride {

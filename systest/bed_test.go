@@ -240,10 +240,18 @@ func (b *bed) change(n int) {
 }
 
 // background changes until stop is called, or a change fails. stop returns
-// that failure. With -short it pauses between changes, or it would use all spare CPU time.
-func (b *bed) background() (stop func() error) {
+// that failure.
+func (b *bed) background() (stop func() error) { return b.backgroundWith(0) }
+
+// steadyLoad is background for a test that waits long and needs no race with a write. With
+// -short it pauses between changes, or it would use all spare CPU time.
+func (b *bed) steadyLoad() (stop func() error) {
+	return b.backgroundWith(time.Duration(sized(0, 5)) * time.Millisecond)
+}
+
+func (b *bed) backgroundWith(pause time.Duration) (stop func() error) {
 	ctx, cancel := context.WithCancel(b.ctx)
-	done := b.changeUntil(ctx, time.Duration(sized(0, 5))*time.Millisecond)
+	done := b.changeUntil(ctx, pause)
 	return func() error { cancel(); return <-done }
 }
 

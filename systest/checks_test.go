@@ -111,7 +111,7 @@ func TestBookmarksAndChecks(t *testing.T) {
 		b.must(b.site.Call(b.ctx, src, r, append([]string{"bookmark", groupName}, args...)...))
 		return r, redoubt.Position{Epoch: redoubt.Epoch(r.Position.Epoch), LSN: redoubt.LSN(r.Position.Lsn)}
 	}
-	stop := b.background()
+	stop := b.steadyLoad()
 	app, appAt := mark("app", "--app")
 	if !app.AppConsistent || app.Frozen.AsDuration() <= 0 {
 		t.Errorf("%v", app)

@@ -74,7 +74,7 @@ func TestAnyTargetKilled(t *testing.T) {
 		b.must(err)
 		n, err := b.site.Node(victim.pick(st, g))
 		b.must(err)
-		stop := b.background()
+		stop := b.steadyLoad()
 		n.Kill()
 		at, began := b.head().LSN, time.Now()
 		b.committed(at + 1)
@@ -147,7 +147,7 @@ func TestSecondSiteGoesDown(t *testing.T) {
 	early := b.head()
 	b.committed(early.LSN)
 	for range sized(3, 1) {
-		stop := b.background()
+		stop := b.steadyLoad()
 		for _, n := range b.site.Targets {
 			n.Kill()
 		}
@@ -178,7 +178,7 @@ func TestOwnerHangs(t *testing.T) {
 	b.must(err)
 	owner, err := b.site.Node(g.Owner)
 	b.must(err)
-	stop := b.background()
+	stop := b.steadyLoad()
 	b.must(owner.Signal(syscall.SIGSTOP))
 	at, began := b.head().LSN, time.Now()
 	b.committed(at + 50)

@@ -71,7 +71,7 @@ func TestNodesComeAndGo(t *testing.T) {
 	b.change(200)
 	early := b.head()
 	b.committed(early.LSN)
-	stop := b.background()
+	stop := b.steadyLoad()
 	b.refused(t1, "2 active nodes would be left", "node", "drain", "t2")
 	t4 := b.add(t1)
 	at := b.head().LSN
@@ -99,7 +99,7 @@ func TestNodesComeAndGo(t *testing.T) {
 	b.judgePoint(t4, p)
 	b.seenDead(t1, t3)
 	b.refused(t1, "2 active nodes would be left", "node", "remove", "t3", "--force")
-	stop = b.background()
+	stop = b.steadyLoad()
 	t5 := b.add(t4)
 	b.must(b.site.Call(b.ctx, t1, nil, "node", "replace", "t3", t5.Name))
 	b.must(stop())
@@ -131,7 +131,7 @@ func TestOwnerDrained(t *testing.T) {
 	owner, err := b.site.Node(g.Owner)
 	b.must(err)
 	other := b.other(owner)
-	stop := b.background()
+	stop := b.steadyLoad()
 	b.must(b.site.Call(b.ctx, other, nil, "node", "drain", owner.Name))
 	b.must(b.site.Call(b.ctx, owner, nil, "node", "remove", owner.Name, "--no-wait")) // it answers, and then ends
 	at := b.head().LSN

@@ -19,7 +19,7 @@ import (
 // newOverflowBed is a site whose journal holds little.
 func newOverflowBed(t *testing.T) *bed {
 	t.Helper()
-	return newBedOf(t, site.Options{JournalMax: "8MiB", Segment: "1MiB"})
+	return newLargeBed(t, site.Options{JournalMax: "8MiB", Segment: "1MiB"})
 }
 
 // overflow takes the secondary away and writes until the journal has given up

@@ -97,7 +97,7 @@ func TestSeededDiskShipsAlmostNothing(t *testing.T) {
 // both the node that imports it and the source are killed.
 func TestSeedMishaps(t *testing.T) {
 	b := waitingBed(t, site.Options{}, "seed", redoubt.Disk{ID: 1, Name: "a", Size: 96 << 20}, redoubt.Disk{ID: 2, Name: "b", Size: 6<<20 + 512})
-	stop := b.background()
+	stop := b.steadyLoad()
 	older, file := b.exportSeed("older"), b.exportSeed("seed")
 	b.must(stop())
 	b.refusal(b.site.Source, "choose a new file name", "seed", "export", groupName, file)

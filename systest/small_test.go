@@ -54,7 +54,7 @@ func TestOneNodeGrowsToThree(t *testing.T) {
 	}
 	b.judgePoint(t1, points[0])
 
-	stop := b.background()
+	stop := b.steadyLoad()
 	t2 := b.add(t1)
 	points = append(points, b.head())
 	t3 := b.add(t1)

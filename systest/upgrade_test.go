@@ -71,7 +71,7 @@ func TestUpgradeThirdReleaseSourceFirst(t *testing.T) {
 // fails over and back. No write may fail, and the history must survive.
 func (u *upgrade) targetsFirst() {
 	kept := u.makeHistory()
-	stop := u.background()
+	stop := u.steadyLoad()
 	u.install("redoubtd")
 	for _, n := range append(u.site.Targets[:3:3], u.site.Source) {
 		u.node(n)
@@ -125,7 +125,7 @@ func (u *upgrade) relayFirst() {
 	u.must(err)
 	u.Cleanup(relay.Kill)
 	u.must(errors.Join(relay.Start(), u.site.UseRelays(relay)))
-	first, stop := u.safe(), u.background()
+	first, stop := u.safe(), u.steadyLoad()
 	for _, n := range append([]*site.Node{u.site.Source}, u.site.Targets...) {
 		u.node(n)
 	}
@@ -140,7 +140,7 @@ func (u *upgrade) relayFirst() {
 func (u *upgrade) sourceFirst() {
 	u.install("redoubt")
 	kept := u.makeHistory()
-	stop := u.background()
+	stop := u.steadyLoad()
 	u.install("redoubtd")
 	u.node(u.site.Source)
 	u.node(u.site.Targets[0])

@@ -14,7 +14,7 @@ import (
 // B4: the way back survives kill -9 of either end at random moments, again and
 // again, and ends with both sites equal.
 func TestWayBackSurvivesKills(t *testing.T) {
-	b := newBed(t)
+	b := newLargeBed(t, site.Options{})
 	b.change(sized(1000, 300))
 	b.safe()
 	b.killUnderLoad(50)
