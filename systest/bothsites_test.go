@@ -66,7 +66,7 @@ func (m spareMachine) command(line string) *exec.Cmd {
 	}
 	cmd := exec.CommandContext(m.Context(), words[0], words[1:]...)
 	cmd.Dir = m.dir
-	cmd.Env = []string{"AWS_ACCESS_KEY_ID=" + s3test.AccessKey, "AWS_SECRET_ACCESS_KEY=" + s3test.SecretKey, "TMPDIR=" + m.dir,
+	cmd.Env = []string{coverDir, "AWS_ACCESS_KEY_ID=" + s3test.AccessKey, "AWS_SECRET_ACCESS_KEY=" + s3test.SecretKey, "TMPDIR=" + m.dir,
 		"REDOUBT_BUCKET=" + m.bucket, "REDOUBT_SERVER=unix:" + m.dir + "/no-daemon.sock"}
 	return cmd
 }

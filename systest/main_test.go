@@ -16,6 +16,9 @@ const programsVariable = "REDOUBT_TEST_PROGRAMS"
 
 var binDir = os.Getenv(programsVariable) // read-only once the tests run
 
+// coverDir belongs in an environment that a test builds. Without it, the programs of "make cover" print a warning.
+var coverDir = "GOCOVERDIR=" + os.Getenv("GOCOVERDIR")
+
 func TestMain(m *testing.M) {
 	flag.Parse()
 	if err := runTests(m); err != nil {

@@ -37,7 +37,7 @@ func (t terminal) with(env ...string) terminal {
 func (t terminal) command(program string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(t.ctx, program, args...)
 	cmd.Dir = t.dir
-	cmd.Env = append([]string{"PATH=" + binDir + ":/usr/bin:/bin", "HOME=" + t.dir, "TERM=xterm", "REDOUBT_SERVER=unix:" + t.node.AdminSocket()}, t.env...)
+	cmd.Env = append([]string{coverDir, "PATH=" + binDir + ":/usr/bin:/bin", "HOME=" + t.dir, "TERM=xterm", "REDOUBT_SERVER=unix:" + t.node.AdminSocket()}, t.env...)
 	return cmd
 }
 
