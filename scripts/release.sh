@@ -24,7 +24,7 @@ if [[ $version == *-dev ]]; then
 fi
 [ "${TAG:-v$version}" = "v$version" ] || refuse "the tag $TAG is on a commit of version $version; name it v$version"
 notes=$(awk -v section="$section" '/^## / { inside = $2 == section; next } inside' CHANGELOG.md)
-[ -n "$notes" ] || refuse "CHANGELOG.md has no section \"## $section\", or it is empty"
+[ -n "$notes" ] || [ "$section" = Unreleased ] || refuse "CHANGELOG.md has no section \"## $section\", or it is empty"
 
 VERSION='' ARCHIVES=1 OUT=$out bash scripts/package.sh "$@"
 echo "$notes" >"$out/NOTES.md"
