@@ -66,4 +66,4 @@ jobs:
       - uses: actions/setup-go@v6
         with:
           go-version: "1.26"
-      - run: make test demo
+      - run: make test demo SEED=1

@@ -272,7 +272,6 @@ func missingReleasedPages(files tree) (problems []string) {
 	return problems
 }
 
-// pagesMissingFromIndex exempts the pointers, and the format pages, which have an index of their own.
 func wrongTableOfReleases(files tree) []string {
 	const list, guide = "scripts/releases.txt", "docs/guides/upgrade.md"
 	release := regexp.MustCompile(`(?m)^\d+\.\d+\.\d+ +[0-9a-f]+\b`)
@@ -283,6 +282,7 @@ func wrongTableOfReleases(files tree) []string {
 	return nil
 }
 
+// pagesMissingFromIndex exempts the pointers, and the format pages, which have an index of their own.
 func pagesMissingFromIndex(files tree) (problems []string) {
 	listed := append([]string{manualIndex}, releasedPages...)
 	for _, index := range []string{manualIndex, "docs/internals/formats.md"} {

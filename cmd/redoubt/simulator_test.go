@@ -29,9 +29,14 @@ var (
 	simBroken   = flag.String("sim.broken", "", "disable this fix, and expect a failure")
 	simReplay   = flag.String("sim.replay", "", "take the steps in this file, and show all logs")
 	simFailures = flag.Int("sim.failures", 1, "stop after so many failures")
-	simFolder   = flag.String("sim.folder", "../../bin/simulate", "where to save the steps and logs of failures")
+	simFolder   = flag.String("sim.folder", defaultFolder(), "where to save the steps and logs of failures")
 	simShrink   = flag.Duration("sim.shrink", 5*time.Minute, "how long to shrink each failure")
 )
+
+func defaultFolder() string {
+	dir, _ := os.Getwd() // without it, the path is relative
+	return filepath.Join(dir, "../../bin/simulate")
+}
 
 // fixedSeeds returns how many runs TestSimulator makes. Each takes about ten CPU seconds.
 func fixedSeeds() uint64 {
@@ -126,7 +131,7 @@ func simulate(t *testing.T, runner *simulator.Runner, seed uint64, steps []strin
 	}
 	if o.Kind != "" {
 		dir := filepath.Join(*simFolder, t.Name())
-		t.Errorf("%vthe steps and the log are in %s", o, dir)
+		t.Errorf("%vthe steps and the log are in %s; to repeat them: make simulate SEED=%d REPLAY=FILE", o, dir, seed)
 		if err := o.Save(dir); err != nil {
 			t.Error(err)
 		}

@@ -26,9 +26,11 @@ func (c change) selects(t *test) bool {
 	})
 }
 
-// selectsUnderRace reports whether CI runs a test under the race detector.
+// selectsUnderRace reports whether CI runs a test under the race detector: if it is in
+// x_test.go, and that file or x.go changed.
 func (c change) selectsUnderRace(t *test) bool {
-	return runsUnderRace(t) && !slices.Contains(raceSlow, t.name) && slices.Contains(c, t.file)
+	changed := slices.Contains(c, t.file) || slices.Contains(c, strings.TrimSuffix(t.file, "_test.go")+".go")
+	return changed && runsUnderRace(t) && !slices.Contains(raceSlow, t.name)
 }
 
 func isPackageTest(file string) bool {

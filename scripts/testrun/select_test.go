@@ -59,9 +59,9 @@ func TestSizes(t *testing.T) {
 }
 
 func TestRaceDetectorFollowsTheChange(t *testing.T) {
-	for name, want := range map[string]bool{"TestChanged": true, "TestOther": false, raceSlow[0]: false} {
-		x := &test{pkg: "journal", name: name, file: name + ".go", group: &group{tier: unit}}
-		if got := (change{"TestChanged.go", raceSlow[0] + ".go"}).selectsUnderRace(x); got != want {
+	for name, want := range map[string]bool{"TestChanged": true, "TestOfChangedCode": true, "TestOther": false, raceSlow[0]: false} {
+		x := &test{pkg: "journal", name: name, file: name + "_test.go", group: &group{tier: unit}}
+		if got := (change{"TestChanged_test.go", "TestOfChangedCode.go", raceSlow[0] + "_test.go"}).selectsUnderRace(x); got != want {
 			t.Errorf("%s is selected: %v, want %v", name, got, want)
 		}
 	}

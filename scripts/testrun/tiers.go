@@ -50,6 +50,12 @@ var raceSlow = []string{
 // raceScenarios also run with daemons that are built with the race detector.
 var raceScenarios = []string{"TestPlannedFailover", "TestReverseShipsWhatDiffers"}
 
+// withLibvirt adds the code on which all tests with libvirt depend.
+func withLibvirt(code ...string) []string {
+	return append(code, "internal/vm/libvirt/", "internal/vm/definition.go", "internal/vm/label.go", "internal/vm/media.go",
+		"internal/vm/slots.go", "internal/vm/state.go", "systest/virt/", "systest/vmbed_test.go")
+}
+
 // tiers lists all system tests, and the package tests that are not in the unit tier.
 var tiers = []*group{
 	// End-to-end scenarios that need nothing but the two programs, and tests of the test code.
@@ -171,7 +177,7 @@ var tiers = []*group{
 		code: []string{
 			"internal/relay/", "ship/", "source/relaying.go", "link/relayed.go", "internal/base/netmux/", "internal/setup/relays.go",
 			"internal/daemon/relay.go", "internal/daemon/service/relays.go", "admin/health_relay.go", "cmd/redoubt/relay",
-			"demo/site/relay.go", "systest/relay",
+			"internal/config/relay.go", "admin/v1/relay", "demo/site/relay.go", "systest/relay",
 		},
 	},
 	// Network traffic as the kernel counts it, bandwidth limits and seeds.
@@ -200,29 +206,59 @@ var tiers = []*group{
 	{
 		tier:  system,
 		tests: map[string]string{"target": `TestAnyNodesRemoved TestAnyShardsDamaged TestBranchesAgeAndGo TestHistoryIsLevelled TestNodesComeAndGo`},
-		code:  []string{"target/", "cluster/", "timeline/"},
+		code: []string{
+			"target/gc/", "target/index/", "target/repair/", "target/scrub/", "target/segment/", "target/shards/", "target/thin/",
+			"target/view/", "target/ingest.go", "target/write.go", "cluster/catalog/", "timeline/",
+		},
 	},
-	// Machines under libvirt.
+	// Moving a VM's disks to Redoubt and back.
 	{
 		tier: platform,
 		tests: map[string]string{
 			"internal/vm/move": `TestVolumeGroup`,
-			"internal/vm/snapshot": `TestCutsAbandonedAtTheirStart TestCutsOfLocalDisks TestCutsOfRBD TestCutsGiveWay TestCutsLoseNoChannelEvent TestCutsWithAnIOThread TestCutsUnderLoad TestWritesOutgrowScratchSpace
-				TestCutsAfterALayerHasLeft TestCutsBelowAFilter TestNodesAreNotListedDuringAPull TestCutNoticesAnEmptiedScratchFile TestInspectionSparesBlockPulls`,
+			"systest": `TestImageHasOneWriter TestMove TestMoveKeepsTheLastImage TestMoveKeepsWhatUsersRelyOn
+				TestMoveNoticesAWriteToAnExtent TestMoveNoticesDamagedImages TestMoveNoticesWritesDuringTheCopy
+				TestMoveRefusesOutdatedOriginals TestMoveSurvivesKills TestReconnectReturnsAfterLibvirtUpgrade
+				TestSlicedExportIsReported`,
+		},
+		code: withLibvirt("internal/vm/move/", "internal/vm/storage/", "cmd/redoubt/vm", "blockdev/alone.go", "packaging/libvirt/", "systest/vmmovebed_test.go"),
+	},
+	// Cuts of a VM, and what watches its images.
+	{
+		tier: platform,
+		tests: map[string]string{
+			"internal/vm/snapshot": `TestCutNoticesAnEmptiedScratchFile TestCutsAbandonedAtTheirStart TestCutsAfterALayerHasLeft
+				TestCutsBelowAFilter TestCutsGiveWay TestCutsLoseNoChannelEvent TestCutsOfLocalDisks TestCutsOfRBD
+				TestCutsUnderLoad TestCutsWithAnIOThread TestInspectionSparesBlockPulls TestNodesAreNotListedDuringAPull
+				TestWritesOutgrowScratchSpace`,
 			"internal/vm/storage": `TestSightingOfAMountedDevice TestSightings TestSightingsOfADevice`,
-			"internal/vm/runner":  `TestEveryScreenshotIsWhole TestLacksAreNamedAndMendedByTheMapping TestLibvirtValidatesTheDomain`,
-			"systest": `TestHomeCarriesAGuestThroughCrashes TestHomeFollowsProduction TestHomeTellsWhatAFailoverWouldMiss TestHomeSaysThatItWaitsForAShutdown TestPointsOfAnExternalSnapshotAreMarked
-				TestImageHasOneWriter TestMoveKeepsTheLastImage TestMoveNoticesDamagedImages TestMoveNoticesWritesDuringTheCopy TestMoveRefusesOutdatedOriginals
-				TestLifeOfAMachine TestMachineAtRunners TestMove TestMoveKeepsWhatUsersRelyOn TestMoveSurvivesKills
-				TestMoveNoticesAWriteToAnExtent TestReconnectReturnsAfterLibvirtUpgrade TestSlicedExportIsReported
-				TestChecksBeforeAMachineLeaves TestCorpusSample TestProofOfBoot`,
 		},
-		code: []string{
-			"internal/vm/", "cmd/redoubt/vm", "internal/daemon/runner.go",
-			"internal/daemon/service/home.go", "internal/daemon/service/runners.go", "internal/daemon/service/preflight", "blockdev/alone.go",
-			"packaging/libvirt/", "systest/virt/", "systest/vmbed_test.go", "systest/vmmovebed_test.go",
-			"systest/vmcorpus", "systest/testdata/machines/",
+		code: withLibvirt("internal/vm/snapshot/", "internal/vm/storage/"),
+	},
+	// A protected VM at its host.
+	{
+		tier: platform,
+		tests: map[string]string{
+			"systest": `TestChecksBeforeAMachineLeaves TestHomeCarriesAGuestThroughCrashes TestHomeFollowsProduction
+				TestHomeSaysThatItWaitsForAShutdown TestHomeTellsWhatAFailoverWouldMiss TestLifeOfAMachine
+				TestPointsOfAnExternalSnapshotAreMarked`,
 		},
+		code: withLibvirt("internal/vm/home/", "cmd/redoubt/vm", "internal/daemon/service/home.go", "internal/daemon/service/preflight"),
+	},
+	// What a runner makes of a VM's definition.
+	{
+		tier: platform,
+		tests: map[string]string{
+			"internal/vm/runner": `TestEveryScreenshotIsWhole TestLacksAreNamedAndMendedByTheMapping TestLibvirtValidatesTheDomain`,
+			"systest":            `TestCorpusSample TestProofOfBoot`,
+		},
+		code: withLibvirt("internal/vm/runner/", "internal/daemon/runner.go", "systest/vmcorpus", "systest/testdata/machines/"),
+	},
+	// How the site chooses and instructs runners.
+	{
+		tier:  platform,
+		tests: map[string]string{"systest": `TestMachineAtRunners`},
+		code:  withLibvirt("internal/vm/dispatch/", "internal/vm/runner/", "internal/daemon/runner.go", "internal/daemon/service/runners.go"),
 	},
 	// Snapshot capture of a guest that keeps its own disks.
 	{
@@ -294,17 +330,28 @@ var tiers = []*group{
 			"policy/archive.go", "cmd/redoubt/archive", "systest/archive",
 		},
 	},
-	// Packages and units, in a booted Debian. The first test compiles the packaging tools and the
-	// static programs, hence the timeout.
+	// The units that "make install" writes, in a booted Debian. The first of the tests that boot installs
+	// Debian, and the first with packages compiles the static programs, hence the timeouts.
 	{
-		tier: platform,
-		tests: map[string]string{
-			"systest": `TestFiveMinutes TestPackages TestPackagesRPM TestPushInstallation TestRealBoot TestSmallSites`,
-		},
+		tier:    platform,
+		tests:   map[string]string{"systest": `TestRealBoot`},
+		code:    []string{"packaging/redoubt", "packaging/target.conf", "systest/boot/", "Makefile"},
+		timeout: 30 * time.Minute,
+	},
+	// The packages, from installation to removal.
+	{
+		tier:    platform,
+		tests:   map[string]string{"systest": `TestPackages TestPackagesRPM`},
+		code:    []string{"packaging/package/", "packaging/redoubt", "scripts/package.sh", "systest/boot/", "systest/boot_test.go"},
+		timeout: 30 * time.Minute,
+	},
+	// Setting up sites and hosts from packages.
+	{
+		tier:  platform,
+		tests: map[string]string{"systest": `TestFiveMinutes TestPushInstallation TestSmallSites`},
 		code: []string{
-			"packaging/package/", "packaging/redoubt", "packaging/target.conf", "scripts/package.sh",
-			"internal/push/", "cmd/redoubt/hostinstall", "cmd/redoubt/join.go", "cmd/redoubt/site.go", "cmd/redoubt/setup.go", "internal/setup/",
-			"cmd/redoubt/daemons.go", "systest/smallboot_test.go", "systest/boot/", "systest/boot_test.go", "systest/fleet_test.go", "Makefile",
+			"packaging/redoubt", "packaging/target.conf", "internal/push/", "internal/setup/", "cmd/redoubt/hostinstall",
+			"cmd/redoubt/join.go", "cmd/redoubt/site.go", "cmd/redoubt/setup.go", "cmd/redoubt/daemons.go", "systest/fleet_test.go",
 		},
 		timeout: 30 * time.Minute,
 	},
