@@ -38,12 +38,12 @@ func defaultFolder() string {
 	return filepath.Join(dir, "../../bin/simulate")
 }
 
-// fixedSeeds returns how many runs TestSimulator makes. Each takes about ten CPU seconds.
-func fixedSeeds() uint64 {
+// fixedSeeds returns the runs of TestSimulator. Each takes about ten CPU seconds.
+func fixedSeeds() []uint64 {
 	if testing.Short() {
-		return 4 // the fourth uses snapshot capture
+		return []uint64{1, 4} // the second uses snapshot capture
 	}
-	return 10
+	return []uint64{1, 2, 3, 4, 5, 6, 7, 8, 9, 10}
 }
 
 func TestSimulator(t *testing.T) {
@@ -55,8 +55,8 @@ func TestSimulator(t *testing.T) {
 	case *simMinutes > 0:
 		hunt(t, runner)
 	default:
-		for seed := range fixedSeeds() {
-			t.Run(fmt.Sprint("seed ", seed+1), func(t *testing.T) { simulate(t, runner, seed+1, nil) })
+		for _, seed := range fixedSeeds() {
+			t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { simulate(t, runner, seed, nil) })
 		}
 	}
 }

@@ -80,9 +80,7 @@ var tiers = []*group{
 				TestNbdshIllegal TestQemu TestReadOnlyDevice TestSectorsOfADevice TestTLSRealClients
 				TestTrimIsOfferedWhereItCostsNothing TestWhatTheCacheHasIsWrittenThere`,
 			"cluster": `TestLogGoesOnWhenFilesCanBeMadeAgain TestLogGoesOnWhenThereIsRoomAgain
-				TestLogHasRoomOnAFullDisk TestUnwrittenSnapshotsLeaveNothing
-				TestVerifyFindsDamage TestVerifyFindsDamageOfTheMetaFiles`,
-			"crashtest":               `TestSound`,
+				TestLogHasRoomOnAFullDisk TestUnwrittenSnapshotsLeaveNothing`,
 			"cmd/redoubtd":            `TestAllowQEMUKeepsTheAdministratorsRules TestEaseScheduler TestUninstall`,
 			"demo":                    `TestModelFollowsAKernelFileSystem`,
 			"internal/daemon/metrics": `TestPromtoolAcceptsTheRules TestPromtoolFindsDataForTheDashboard`,
@@ -121,31 +119,29 @@ var tiers = []*group{
 				TestBranchKeepsAGrownSize TestBranchOfADiskGrownWithData TestBranchOfADiskWhoseGrowthWasForgotten
 				TestBranchOfAForgottenEpoch TestBranchOfAGrownDisk TestCallsThatNeedApprovalAreHeld TestCatchUpGoesOn
 				TestCatchUpResumes TestCatchUpSurvivesKills TestChaos TestChecksBeforeFailoverAndFailback
-				TestCleanupReachesOtherNodes TestCommitSurvivesKillsAtEachStep TestConsoleOfATeam TestDatabases
-				TestDeletedPointsAreGone TestDeletionsWaitAndCanBeUndone TestDeliveredWritesAreNotLost TestDemoOpensTheConsole
-				TestDiskGrows TestDisksComeAndGo TestDoctor TestEncryptionIsDetectedAndUndone TestEveryCallIsTriedAgainstALock
+				TestCleanupReachesOtherNodes TestCommitSurvivesKillsAtEachStep TestConsoleOfATeam TestDeletedPointsAreGone
+				TestDeletionsWaitAndCanBeUndone TestDeliveredWritesAreNotLost TestDemoOpensTheConsole TestDiskGrows
+				TestDisksComeAndGo TestDoctor TestEncryptionIsDetectedAndUndone TestEveryCallIsTriedAgainstALock
 				TestExportSparesAServedImage TestExportSurvivesKill TestExportToFile TestFailbackFromDamagedProduction
-				TestFailbackIsProven TestFailoverDuringCatchUp TestFailoverRunbooks TestFileSystemsSurviveKills
-				TestFilesOfAMountedFileSystem TestFioVerifies TestFirstCopyAndLimitAtRunTime TestFirstCopyAtATime
-				TestForeignWriteIsSavedBeforeReversing TestForgottenGroupIsProtectedAgain TestFourGiBOfZeros
-				TestFullDiskUnderTheJournal TestFullJournalBlocks TestFullNode TestGroupChangesGoUnnoticed
-				TestGroupCommandsAreKilled TestHealthOfARefusedHost TestHealthOfChecksAtBothSites TestHealthWithoutAMajority
-				TestHydrationSurvivesKill TestInitialCopySurvivesKills TestJobsSurviveKills TestJoinWarnsOfAFirewall
-				TestKeysFromUpgradeToRescue TestLastCopyIsAtTheOldPrimary TestLastNodeGivesItsDataBack
-				TestLatestCleanInChecksPlansAndRescue TestLeaseEnds TestListsOfDisksThatCameAndWent
-				TestLockedPointsSurviveStolenCredentials TestLosingTheFirstNodeWhileGrowingIsCritical TestLostIdentity
-				TestLostJournalOfAFencedSource TestLostSegmentsAreSaidAndShippedAgain TestLowLimitAndFence
-				TestLowLimitAndPlannedFailover TestLowLimitAndTheFirstPoint TestManyGroups TestMarkerIsFoundWithoutEncryption
-				TestMarkerIsInNoFileOfANode TestMendWhatVerifyFinds TestMissingFileWarnsOfFastCommits TestMisspeltConfiguration
-				TestNBDOverTLS TestNamesOfTestFailoversAreUsedOnce TestNewHostWithDevices TestNodesComeAndGo
-				TestNothingIsLeftBehind TestOfflineTools TestOldClientsAfterAFailback TestOlderProductionIsLostToo
-				TestOneNodeFailsOverAndBack TestOneNodeGrowsToThree TestOrdersWithoutAQuorum
-				TestOverflowBesideDisksThatComeAndGo TestOverflowDuringTheFirstCopy TestOwnerDrained TestOwnerHangs
-				TestPauseAndResume TestPlanSurvivesItsNode TestPlannedFailoverCalledOff TestPolicyReachesAllGroups TestPowerCut
-				TestPowerCutIsSeen TestProductionLostBeforeTheCommit TestProductionMissedAtAnotherNode
-				TestProductionOlderThanStored TestProductionOlderThanTheOldPrimary TestProductionsNodeIsDead
-				TestQuorumLostRunbook TestReceiptOfAForgottenEpoch TestReconnectAfterKill TestRelayCarriesFailovers
-				TestRelayIsBypassed TestReloadWithAnotherConfiguration TestReloadWithoutAProgram
+				TestFailbackIsProven TestFailoverDuringCatchUp TestFailoverRunbooks TestFilesOfAMountedFileSystem
+				TestFioVerifies TestFirstCopyAndLimitAtRunTime TestFirstCopyAtATime TestForeignWriteIsSavedBeforeReversing
+				TestForgottenGroupIsProtectedAgain TestFourGiBOfZeros TestFullDiskUnderTheJournal TestFullJournalBlocks
+				TestFullNode TestGroupChangesGoUnnoticed TestGroupCommandsAreKilled TestHealthOfARefusedHost
+				TestHealthOfChecksAtBothSites TestHealthWithoutAMajority TestHydrationSurvivesKill TestInitialCopySurvivesKills
+				TestJobsSurviveKills TestJoinWarnsOfAFirewall TestKeysFromUpgradeToRescue TestLastCopyIsAtTheOldPrimary
+				TestLastNodeGivesItsDataBack TestLatestCleanInChecksPlansAndRescue TestLeaseEnds TestListsOfDisksThatCameAndWent
+				TestLosingTheFirstNodeWhileGrowingIsCritical TestLostIdentity TestLostJournalOfAFencedSource
+				TestLostSegmentsAreSaidAndShippedAgain TestLowLimitAndFence TestLowLimitAndPlannedFailover
+				TestLowLimitAndTheFirstPoint TestManyGroups TestMarkerIsFoundWithoutEncryption TestMarkerIsInNoFileOfANode
+				TestMendWhatVerifyFinds TestMissingFileWarnsOfFastCommits TestMisspeltConfiguration TestNBDOverTLS
+				TestNamesOfTestFailoversAreUsedOnce TestNewHostWithDevices TestNodesComeAndGo TestNothingIsLeftBehind
+				TestOfflineTools TestOldClientsAfterAFailback TestOlderProductionIsLostToo TestOneNodeFailsOverAndBack
+				TestOneNodeGrowsToThree TestOrdersWithoutAQuorum TestOverflowBesideDisksThatComeAndGo
+				TestOverflowDuringTheFirstCopy TestOwnerDrained TestOwnerHangs TestPauseAndResume TestPlanSurvivesItsNode
+				TestPlannedFailoverCalledOff TestPolicyReachesAllGroups TestProductionLostBeforeTheCommit
+				TestProductionMissedAtAnotherNode TestProductionOlderThanStored TestProductionOlderThanTheOldPrimary
+				TestProductionsNodeIsDead TestQuorumLostRunbook TestReceiptOfAForgottenEpoch TestReconnectAfterKill
+				TestRelayCarriesFailovers TestRelayIsBypassed TestReloadWithAnotherConfiguration TestReloadWithoutAProgram
 				TestRemovingTheProductionNodeNeedsConsent TestReopenedTestFailoverIsPinned TestRepairOfTheSource
 				TestReplicaAheadOfWhatIsStored TestRestartKeepsTheOrder TestRestartThroughTheDescriptorStore
 				TestRestartUnderLoad TestRestoreFileRunbook TestRestoredHostIsNotTakenForEqual TestResyncResumes
@@ -153,14 +149,13 @@ var tiers = []*group{
 				TestSiteInitPrintsTheRecoveryKeyOnce TestSiteIsLostAfterAFailover TestSiteIsLostWhileWritesAreEntrusted
 				TestSiteYear TestSocketActivation TestSourceKilledAgainAndAgain TestSpareCertificateCommandsNobody
 				TestSplitBrain TestStandardClients TestStartingOver TestStrangersAtThePort TestTerminal
-				TestUnlockedPointsFallToStolenCredentials TestUnplannedFailoverOfASourceThatAnswers TestUnplannedFailovers
-				TestUnprotectAndProtectAgain TestUpgradeFirstReleaseAfterKill TestUpgradeFirstReleaseRelayFirst
-				TestUpgradeFirstReleaseSourceFirst TestUpgradeFirstReleaseTargetsFirst TestUpgradeSecondReleaseAfterKill
-				TestUpgradeSecondReleaseEnrolledAfterKill TestUpgradeSecondReleaseEnrolledByReload
-				TestUpgradeSecondReleaseRelayFirst TestUpgradeSecondReleaseSourceFirst TestUpgradeSecondReleaseTargetsFirst
-				TestUpgradeThirdReleaseAfterKill TestUpgradeThirdReleaseKeepsSafeguards TestUpgradeThirdReleaseRelayFirst
-				TestUpgradeThirdReleaseSourceFirst TestUpgradeThirdReleaseTargetsFirst TestVerify
-				TestVerifyContinuesAfterARestart TestWatchSite TestWayBackAfterOverflow TestWayBackSurvivesKills
+				TestUnplannedFailoverOfASourceThatAnswers TestUnplannedFailovers TestUnprotectAndProtectAgain
+				TestUpgradeFirstReleaseAfterKill TestUpgradeFirstReleaseRelayFirst TestUpgradeFirstReleaseSourceFirst
+				TestUpgradeFirstReleaseTargetsFirst TestUpgradeSecondReleaseAfterKill TestUpgradeSecondReleaseEnrolledAfterKill
+				TestUpgradeSecondReleaseEnrolledByReload TestUpgradeSecondReleaseRelayFirst TestUpgradeSecondReleaseSourceFirst
+				TestUpgradeSecondReleaseTargetsFirst TestUpgradeThirdReleaseAfterKill TestUpgradeThirdReleaseKeepsSafeguards
+				TestUpgradeThirdReleaseRelayFirst TestUpgradeThirdReleaseSourceFirst TestUpgradeThirdReleaseTargetsFirst
+				TestVerify TestVerifyContinuesAfterARestart TestWatchSite TestWayBackAfterOverflow TestWayBackSurvivesKills
 				TestWayBackToADamagedDisk TestWayBackToAJournalThatLooksEqual TestWayBackToALostJournal TestWayBackToANewDisk
 				TestWayHomeFromAnOlderEpoch TestWhatIsNotAllowedIsRefused TestWhoMayChangeGroups`,
 		},
@@ -204,12 +199,41 @@ var tiers = []*group{
 	},
 	// The slow tests of the shard store.
 	{
-		tier:  system,
-		tests: map[string]string{"target": `TestAnyNodesRemoved TestAnyShardsDamaged TestBranchesAgeAndGo TestHistoryIsLevelled TestNodesComeAndGo`},
+		tier: system,
+		tests: map[string]string{
+			"target": `TestAnyNodesRemoved TestAnyShardsDamaged TestBranchesAgeAndGo TestHistoryIsLevelled TestNodesComeAndGo
+				TestRescue TestRot TestSpaceOfARemovedDisk TestThinningDrainAndScrubTogether`,
+			"target/segment": `TestEveryFlippedByte`,
+		},
 		code: []string{
 			"target/gc/", "target/index/", "target/repair/", "target/scrub/", "target/segment/", "target/shards/", "target/thin/",
-			"target/view/", "target/ingest.go", "target/write.go", "cluster/catalog/", "timeline/",
+			"target/view/", "target/rescue", "target/ingest.go", "target/write.go", "cluster/catalog/", "timeline/",
 		},
+	},
+	// Databases, file systems and crashes on the write path.
+	{
+		tier: system,
+		tests: map[string]string{
+			"blockdev":  `TestCrowd`,
+			"crashtest": `TestSound`,
+			"systest":   `TestDatabases TestFileSystemsSurviveKills TestPowerCut TestPowerCutIsSeen`,
+		},
+		code: []string{"blockdev/", "journal/", "crashtest/", "internal/base/vfs/", "target/export/", "systest/power"},
+	},
+	// Retention locks against every call that an operator can make.
+	{
+		tier:  system,
+		tests: map[string]string{"systest": `TestLockedPointsSurviveStolenCredentials TestUnlockedPointsFallToStolenCredentials`},
+		code: []string{
+			"admin/v1/", "cluster/catalog/", "cluster/lockclock.go", "internal/daemon/service/", "policy/", "target/gc/", "target/lock",
+			"target/thin/", "timeline/",
+		},
+	},
+	// Damage to each part of the Raft files.
+	{
+		tier:  system,
+		tests: map[string]string{"cluster": `TestVerifyFindsDamage TestVerifyFindsDamageOfTheMetaFiles`},
+		code:  []string{"cluster/"},
 	},
 	// Moving a VM's disks to Redoubt and back.
 	{
@@ -342,7 +366,7 @@ var tiers = []*group{
 	{
 		tier:    platform,
 		tests:   map[string]string{"systest": `TestPackages TestPackagesRPM`},
-		code:    []string{"packaging/package/", "packaging/redoubt", "scripts/package.sh", "systest/boot/", "systest/boot_test.go"},
+		code:    []string{"packaging/package/", "packaging/redoubt", "systest/boot/", "systest/boot_test.go"},
 		timeout: 30 * time.Minute,
 	},
 	// Setting up sites and hosts from packages.
@@ -355,7 +379,7 @@ var tiers = []*group{
 		},
 		timeout: 30 * time.Minute,
 	},
-	// The files of a release.
+	// The files of a release, including the packages.
 	{
 		tier:    platform,
 		tests:   map[string]string{"systest": `TestRelease`},
