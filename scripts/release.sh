@@ -19,7 +19,7 @@ cd "$clone"
 version=$(<internal/base/version/VERSION)
 section=$version
 if [[ $version == *-dev ]]; then
-	[ -z "${TAG:-}" ] || refuse "the tag $TAG is on a commit of version $version; set internal/base/version/VERSION to the release's number"
+	[ -z "${TAG:-}" ] || refuse "the tag $TAG is on a commit of version $version; first commit the release's number, as CONTRIBUTING.md describes"
 	section=Unreleased
 fi
 [ "${TAG:-v$version}" = "v$version" ] || refuse "the tag $TAG is on a commit of version $version; name it v$version"
