@@ -41,7 +41,7 @@ powercut: deps ## simulate power cuts of a real file system under redoubtd, abou
 	$(GO) test ./systest -run '^TestPowerCut' -count=1 -v -timeout 60m -args -powercut.rounds=$(or $(ROUNDS),200)
 
 .PHONY: test
-test: ## run package tests and eleven scenarios with real daemons; needs only Go (5 minutes); RUN=REGEXP
+test: ## run package tests and eight scenarios with real daemons; needs only Go (5 minutes); RUN=REGEXP
 	@$(TESTRUN) unit
 
 .PHONY: test-system

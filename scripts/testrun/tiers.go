@@ -62,11 +62,9 @@ var tiers = []*group{
 	{
 		tier: unit,
 		tests: map[string]string{
-			"systest": `TestAnyTargetKilled TestCancelledFailover TestEnrolment TestEveryBreakageApplies
-				TestCorpusJudgeSeesDifferences TestGroupByCommands TestLostJournal
-				TestEveryReleaseHasUpgradeTests TestOnlyTheExpectedFailureIsADetection TestOverflowCostsNoPoint TestPlannedFailover
-				TestPlannedRunAndFailback TestPolicyFromPutToDelete TestReceiptFollowsThePoint
-				TestReverseShipsWhatDiffers`,
+			"systest": `TestCancelledFailover TestCorpusJudgeSeesDifferences TestEnrolment TestEveryBreakageApplies
+				TestEveryReleaseHasUpgradeTests TestGroupByCommands TestLostJournal TestOnlyTheExpectedFailureIsADetection
+				TestPlannedFailover TestPolicyFromPutToDelete TestReceiptFollowsThePoint TestReverseShipsWhatDiffers`,
 		},
 	},
 	// Package tests that need root or other programs, or are slow.
@@ -90,7 +88,9 @@ var tiers = []*group{
 				TestModelFollowsARealDisk TestStandardClientsPassTheRelay`,
 			"internal/nbdclient": `TestQemuBlockStatus TestQemuHangs TestQemuReadsAndWrites`,
 			"internal/push":      `TestACopyThatIsCutShortIsNotInstalled TestArgumentsAndInputArriveAsTheyAre`,
-			"journal":            `TestIndexClosesWithoutRoom TestReservedOnBtrfs`,
+			"journal":            `TestIndexClosesWithoutRoom TestLieAndCutRecovery TestReservedOnBtrfs`,
+			"internal/imagefile": `TestImageFile`,
+			"target":             `TestHistory`,
 			"source": `TestAppBookmarkOfAFileSystem TestDataDirIsMissed TestDeviceGetsABetterName TestDevicesChangeNames
 				TestDeviceChangedWhileStopped TestNBDClients TestSecondaryRemembersTheGroup`,
 			"source/freeze": `TestMountsThatAreNeverFrozen TestRootUnderAnotherName
@@ -113,45 +113,47 @@ var tiers = []*group{
 		tier: system,
 		tests: map[string]string{
 			"systest": `TestABranchIsDroppedAfterTheDelay TestADeletedGroupComesBack TestADiskLeavesBeforeTheGapEnds
-				TestASecondPersonMustApprove TestAnyPointIsTheModels TestAnyTwoOfFiveGone TestAuthorityUnderLoad
-				TestBackgroundPassContinuesAfterRestarts TestBadNBDClients TestBookmarksAndChecks TestBothSitesLostRunbook
-				TestBranchAfterACatchUp TestBranchAfterAResync TestBranchAfterAResyncWithoutTheImage TestBranchAfterOverflow
-				TestBranchKeepsAGrownSize TestBranchOfADiskGrownWithData TestBranchOfADiskWhoseGrowthWasForgotten
-				TestBranchOfAForgottenEpoch TestBranchOfAGrownDisk TestCallsThatNeedApprovalAreHeld TestCatchUpGoesOn
-				TestCatchUpResumes TestCatchUpSurvivesKills TestChaos TestChecksBeforeFailoverAndFailback
-				TestCleanupReachesOtherNodes TestCommitSurvivesKillsAtEachStep TestConsoleOfATeam TestDeletedPointsAreGone
-				TestDeletionsWaitAndCanBeUndone TestDeliveredWritesAreNotLost TestDemoOpensTheConsole TestDiskGrows
-				TestDisksComeAndGo TestDoctor TestEncryptionIsDetectedAndUndone TestEveryCallIsTriedAgainstALock
-				TestExportSparesAServedImage TestExportSurvivesKill TestExportToFile TestFailbackFromDamagedProduction
-				TestFailbackIsProven TestFailoverDuringCatchUp TestFailoverRunbooks TestFilesOfAMountedFileSystem
-				TestFioVerifies TestFirstCopyAndLimitAtRunTime TestFirstCopyAtATime TestForeignWriteIsSavedBeforeReversing
-				TestForgottenGroupIsProtectedAgain TestFourGiBOfZeros TestFullDiskUnderTheJournal TestFullJournalBlocks
-				TestFullNode TestGroupChangesGoUnnoticed TestGroupCommandsAreKilled TestHealthOfARefusedHost
-				TestHealthOfChecksAtBothSites TestHealthWithoutAMajority TestHydrationSurvivesKill TestInitialCopySurvivesKills
-				TestJobsSurviveKills TestJoinWarnsOfAFirewall TestKeysFromUpgradeToRescue TestLastCopyIsAtTheOldPrimary
-				TestLastNodeGivesItsDataBack TestLatestCleanInChecksPlansAndRescue TestLeaseEnds TestListsOfDisksThatCameAndWent
+				TestASecondPersonMustApprove TestAnyPointIsTheModels TestAnyTargetKilled TestAnyTwoOfFiveGone
+				TestAuthorityUnderLoad TestBackgroundPassContinuesAfterRestarts TestBadNBDClients TestBookmarksAndChecks
+				TestBothSitesLostRunbook TestBranchAfterACatchUp TestBranchAfterAResync TestBranchAfterAResyncWithoutTheImage
+				TestBranchAfterOverflow TestBranchKeepsAGrownSize TestBranchOfADiskGrownWithData
+				TestBranchOfADiskWhoseGrowthWasForgotten TestBranchOfAForgottenEpoch TestBranchOfAGrownDisk
+				TestCallsThatNeedApprovalAreHeld TestCatchUpGoesOn TestCatchUpResumes TestCatchUpSurvivesKills TestChaos
+				TestChecksBeforeFailoverAndFailback TestCleanupReachesOtherNodes TestCommitSurvivesKillsAtEachStep
+				TestConsoleOfATeam TestDeletedPointsAreGone TestDeletionsWaitAndCanBeUndone TestDeliveredWritesAreNotLost
+				TestDemoOpensTheConsole TestDiskGrows TestDisksComeAndGo TestDoctor TestEncryptionIsDetectedAndUndone
+				TestEveryCallIsTriedAgainstALock TestExportSparesAServedImage TestExportSurvivesKill TestExportToFile
+				TestFailbackFromDamagedProduction TestFailbackIsProven TestFailoverDuringCatchUp TestFailoverRunbooks
+				TestFilesOfAMountedFileSystem TestFioVerifies TestFirstCopyAndLimitAtRunTime TestFirstCopyAtATime
+				TestForeignWriteIsSavedBeforeReversing TestForgottenGroupIsProtectedAgain TestFourGiBOfZeros
+				TestFullDiskUnderTheJournal TestFullJournalBlocks TestFullNode TestGroupChangesGoUnnoticed
+				TestGroupCommandsAreKilled TestHealthOfARefusedHost TestHealthOfChecksAtBothSites TestHealthWithoutAMajority
+				TestHydrationSurvivesKill TestInitialCopySurvivesKills TestJobsSurviveKills TestJoinWarnsOfAFirewall
+				TestKeysFromUpgradeToRescue TestLastCopyIsAtTheOldPrimary TestLastNodeGivesItsDataBack
+				TestLatestCleanInChecksPlansAndRescue TestLeaseEnds TestListsOfDisksThatCameAndWent
 				TestLosingTheFirstNodeWhileGrowingIsCritical TestLostIdentity TestLostJournalOfAFencedSource
 				TestLostSegmentsAreSaidAndShippedAgain TestLowLimitAndFence TestLowLimitAndPlannedFailover
 				TestLowLimitAndTheFirstPoint TestManyGroups TestMarkerIsFoundWithoutEncryption TestMarkerIsInNoFileOfANode
 				TestMendWhatVerifyFinds TestMissingFileWarnsOfFastCommits TestMisspeltConfiguration TestNBDOverTLS
 				TestNamesOfTestFailoversAreUsedOnce TestNewHostWithDevices TestNodesComeAndGo TestNothingIsLeftBehind
 				TestOfflineTools TestOldClientsAfterAFailback TestOlderProductionIsLostToo TestOneNodeFailsOverAndBack
-				TestOneNodeGrowsToThree TestOrdersWithoutAQuorum TestOverflowBesideDisksThatComeAndGo
+				TestOneNodeGrowsToThree TestOrdersWithoutAQuorum TestOverflowBesideDisksThatComeAndGo TestOverflowCostsNoPoint
 				TestOverflowDuringTheFirstCopy TestOwnerDrained TestOwnerHangs TestPauseAndResume TestPlanSurvivesItsNode
-				TestPlannedFailoverCalledOff TestPolicyReachesAllGroups TestProductionLostBeforeTheCommit
-				TestProductionMissedAtAnotherNode TestProductionOlderThanStored TestProductionOlderThanTheOldPrimary
-				TestProductionsNodeIsDead TestQuorumLostRunbook TestReceiptOfAForgottenEpoch TestReconnectAfterKill
-				TestRelayCarriesFailovers TestRelayIsBypassed TestReloadWithAnotherConfiguration TestReloadWithoutAProgram
-				TestRemovingTheProductionNodeNeedsConsent TestReopenedTestFailoverIsPinned TestRepairOfTheSource
-				TestReplicaAheadOfWhatIsStored TestRestartKeepsTheOrder TestRestartThroughTheDescriptorStore
-				TestRestartUnderLoad TestRestoreFileRunbook TestRestoredHostIsNotTakenForEqual TestResyncResumes
-				TestResyncSurvivesKills TestReverseIsAwaitedAtAnotherNode TestSecondSiteGoesDown TestSecondaryOfBeforeAFailback
-				TestSiteInitPrintsTheRecoveryKeyOnce TestSiteIsLostAfterAFailover TestSiteIsLostWhileWritesAreEntrusted
-				TestSiteYear TestSocketActivation TestSourceKilledAgainAndAgain TestSpareCertificateCommandsNobody
-				TestSplitBrain TestStandardClients TestStartingOver TestStrangersAtThePort TestTerminal
-				TestUnplannedFailoverOfASourceThatAnswers TestUnplannedFailovers TestUnprotectAndProtectAgain
-				TestUpgradeFirstReleaseAfterKill TestUpgradeFirstReleaseRelayFirst TestUpgradeFirstReleaseSourceFirst
-				TestUpgradeFirstReleaseTargetsFirst TestUpgradeSecondReleaseAfterKill TestUpgradeSecondReleaseEnrolledAfterKill
+				TestPlannedFailoverCalledOff TestPlannedRunAndFailback TestPolicyReachesAllGroups
+				TestProductionLostBeforeTheCommit TestProductionMissedAtAnotherNode TestProductionOlderThanStored
+				TestProductionOlderThanTheOldPrimary TestProductionsNodeIsDead TestQuorumLostRunbook
+				TestReceiptOfAForgottenEpoch TestReconnectAfterKill TestRelayCarriesFailovers TestRelayIsBypassed
+				TestReloadWithAnotherConfiguration TestReloadWithoutAProgram TestRemovingTheProductionNodeNeedsConsent
+				TestReopenedTestFailoverIsPinned TestRepairOfTheSource TestReplicaAheadOfWhatIsStored TestRestartKeepsTheOrder
+				TestRestartThroughTheDescriptorStore TestRestartUnderLoad TestRestoreFileRunbook
+				TestRestoredHostIsNotTakenForEqual TestResyncResumes TestResyncSurvivesKills TestReverseIsAwaitedAtAnotherNode
+				TestSecondSiteGoesDown TestSecondaryOfBeforeAFailback TestSiteInitPrintsTheRecoveryKeyOnce
+				TestSiteIsLostAfterAFailover TestSiteIsLostWhileWritesAreEntrusted TestSiteYear TestSocketActivation
+				TestSourceKilledAgainAndAgain TestSpareCertificateCommandsNobody TestSplitBrain TestStandardClients
+				TestStartingOver TestStrangersAtThePort TestTerminal TestUnplannedFailoverOfASourceThatAnswers
+				TestUnplannedFailovers TestUnprotectAndProtectAgain TestUpgradeFirstReleaseAfterKill
+				TestUpgradeFirstReleaseRelayFirst TestUpgradeFirstReleaseSourceFirst TestUpgradeFirstReleaseTargetsFirst
+				TestUpgradeSecondReleaseAfterKill TestUpgradeSecondReleaseEnrolledAfterKill
 				TestUpgradeSecondReleaseEnrolledByReload TestUpgradeSecondReleaseRelayFirst TestUpgradeSecondReleaseSourceFirst
 				TestUpgradeSecondReleaseTargetsFirst TestUpgradeThirdReleaseAfterKill TestUpgradeThirdReleaseKeepsSafeguards
 				TestUpgradeThirdReleaseRelayFirst TestUpgradeThirdReleaseSourceFirst TestUpgradeThirdReleaseTargetsFirst
