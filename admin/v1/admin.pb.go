@@ -5424,7 +5424,8 @@ func (x *ConfirmClockResponse) GetClock() *timestamppb.Timestamp {
 
 type ListExportsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"` // empty: all
+	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`                            // empty: all
+	ReadDisks     bool                   `protobuf:"varint,20,opt,name=read_disks,json=readDisks,proto3" json:"read_disks,omitempty"` // at a host: read from each disk of the group, and fail if that fails
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5464,6 +5465,13 @@ func (x *ListExportsRequest) GetGroup() string {
 		return x.Group
 	}
 	return ""
+}
+
+func (x *ListExportsRequest) GetReadDisks() bool {
+	if x != nil {
+		return x.ReadDisks
+	}
+	return false
 }
 
 type ListExportsResponse struct {
@@ -6086,10 +6094,11 @@ type TestFailoverRequest struct {
 	Branch  string                 `protobuf:"bytes,90,opt,name=branch,proto3" json:"branch,omitempty"`   // Branch.id, instead of a point: the disks as the old primary had them
 	// Of a run of a recovery plan: what has this label is opened only once, and
 	// the same call again returns it.
-	Label         string `protobuf:"bytes,85,opt,name=label,proto3" json:"label,omitempty"`
-	NoMachine     bool   `protobuf:"varint,10,opt,name=no_machine,json=noMachine,proto3" json:"no_machine,omitempty"` // of a machine: open its disks, and do not start it
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Label           string `protobuf:"bytes,85,opt,name=label,proto3" json:"label,omitempty"`
+	NoMachine       bool   `protobuf:"varint,10,opt,name=no_machine,json=noMachine,proto3" json:"no_machine,omitempty"`                   // of a machine: open its disks, and do not start it
+	AllowUnreadable bool   `protobuf:"varint,20,opt,name=allow_unreadable,json=allowUnreadable,proto3" json:"allow_unreadable,omitempty"` // continue even if parts of the disks cannot be read
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *TestFailoverRequest) Reset() {
@@ -6167,6 +6176,13 @@ func (x *TestFailoverRequest) GetLabel() string {
 func (x *TestFailoverRequest) GetNoMachine() bool {
 	if x != nil {
 		return x.NoMachine
+	}
+	return false
+}
+
+func (x *TestFailoverRequest) GetAllowUnreadable() bool {
+	if x != nil {
+		return x.AllowUnreadable
 	}
 	return false
 }
@@ -6344,14 +6360,15 @@ func (x *CleanupTestResponse) GetFreedBytes() uint64 {
 }
 
 type UnplannedFailoverRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
-	Point         *PointSpec             `protobuf:"bytes,2,opt,name=point,proto3" json:"point,omitempty"`
-	Node          string                 `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`                              // the node to export on; empty: the node that is asked
-	Hydrate       bool                   `protobuf:"varint,4,opt,name=hydrate,proto3" json:"hydrate,omitempty"`                       // copy the disks to that node in the background
-	NoMachine     bool                   `protobuf:"varint,10,opt,name=no_machine,json=noMachine,proto3" json:"no_machine,omitempty"` // of a machine: open its disks, and do not start it
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Group           string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Point           *PointSpec             `protobuf:"bytes,2,opt,name=point,proto3" json:"point,omitempty"`
+	Node            string                 `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`                                                // the node to export on; empty: the node that is asked
+	Hydrate         bool                   `protobuf:"varint,4,opt,name=hydrate,proto3" json:"hydrate,omitempty"`                                         // copy the disks to that node in the background
+	NoMachine       bool                   `protobuf:"varint,10,opt,name=no_machine,json=noMachine,proto3" json:"no_machine,omitempty"`                   // of a machine: open its disks, and do not start it
+	AllowUnreadable bool                   `protobuf:"varint,20,opt,name=allow_unreadable,json=allowUnreadable,proto3" json:"allow_unreadable,omitempty"` // continue even if parts of the disks cannot be read
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *UnplannedFailoverRequest) Reset() {
@@ -6415,6 +6432,13 @@ func (x *UnplannedFailoverRequest) GetHydrate() bool {
 func (x *UnplannedFailoverRequest) GetNoMachine() bool {
 	if x != nil {
 		return x.NoMachine
+	}
+	return false
+}
+
+func (x *UnplannedFailoverRequest) GetAllowUnreadable() bool {
+	if x != nil {
+		return x.AllowUnreadable
 	}
 	return false
 }
@@ -6496,13 +6520,14 @@ func (x *UnplannedFailoverResponse) GetVerify() *VerifyStatus {
 }
 
 type ChangeRecoveryPointRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
-	Point         *PointSpec             `protobuf:"bytes,2,opt,name=point,proto3" json:"point,omitempty"`
-	Hydrate       bool                   `protobuf:"varint,3,opt,name=hydrate,proto3" json:"hydrate,omitempty"`                       // copy the disks to the exporting node in the background
-	NoMachine     bool                   `protobuf:"varint,10,opt,name=no_machine,json=noMachine,proto3" json:"no_machine,omitempty"` // of a machine: open its disks, and do not start it
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Group           string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Point           *PointSpec             `protobuf:"bytes,2,opt,name=point,proto3" json:"point,omitempty"`
+	Hydrate         bool                   `protobuf:"varint,3,opt,name=hydrate,proto3" json:"hydrate,omitempty"`                                         // copy the disks to the exporting node in the background
+	NoMachine       bool                   `protobuf:"varint,10,opt,name=no_machine,json=noMachine,proto3" json:"no_machine,omitempty"`                   // of a machine: open its disks, and do not start it
+	AllowUnreadable bool                   `protobuf:"varint,20,opt,name=allow_unreadable,json=allowUnreadable,proto3" json:"allow_unreadable,omitempty"` // continue even if parts of the disks cannot be read
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ChangeRecoveryPointRequest) Reset() {
@@ -6559,6 +6584,13 @@ func (x *ChangeRecoveryPointRequest) GetHydrate() bool {
 func (x *ChangeRecoveryPointRequest) GetNoMachine() bool {
 	if x != nil {
 		return x.NoMachine
+	}
+	return false
+}
+
+func (x *ChangeRecoveryPointRequest) GetAllowUnreadable() bool {
+	if x != nil {
+		return x.AllowUnreadable
 	}
 	return false
 }
@@ -6632,10 +6664,11 @@ func (x *ChangeRecoveryPointResponse) GetWarnings() []string {
 }
 
 type CommitFailoverRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Group           string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	AllowUnreadable bool                   `protobuf:"varint,20,opt,name=allow_unreadable,json=allowUnreadable,proto3" json:"allow_unreadable,omitempty"` // continue even if parts of the disks cannot be read
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *CommitFailoverRequest) Reset() {
@@ -6673,6 +6706,13 @@ func (x *CommitFailoverRequest) GetGroup() string {
 		return x.Group
 	}
 	return ""
+}
+
+func (x *CommitFailoverRequest) GetAllowUnreadable() bool {
+	if x != nil {
+		return x.AllowUnreadable
+	}
+	return false
 }
 
 type CommitFailoverResponse struct {
@@ -6842,10 +6882,11 @@ func (x *CancelFailoverResponse) GetWriter() string {
 }
 
 type ReverseReplicateRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Group           string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	AllowUnreadable bool                   `protobuf:"varint,20,opt,name=allow_unreadable,json=allowUnreadable,proto3" json:"allow_unreadable,omitempty"` // continue even if parts of the disks cannot be read
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ReverseReplicateRequest) Reset() {
@@ -6883,6 +6924,13 @@ func (x *ReverseReplicateRequest) GetGroup() string {
 		return x.Group
 	}
 	return ""
+}
+
+func (x *ReverseReplicateRequest) GetAllowUnreadable() bool {
+	if x != nil {
+		return x.AllowUnreadable
+	}
+	return false
 }
 
 type ReverseReplicateResponse struct {
@@ -7115,15 +7163,16 @@ func (x *FailbackResponse) GetWarnings() []string {
 
 // CheckFailoverRequest describes an operation with the fields of its own request.
 type CheckFailoverRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
-	Kind          string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`   // as in Job: "planned-failover", "unplanned-failover" or "failback"
-	Node          string                 `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`   // of a failover: the node to export on; empty: the node that is asked
-	Point         *PointSpec             `protobuf:"bytes,4,opt,name=point,proto3" json:"point,omitempty"` // of an unplanned failover
-	NoMachine     bool                   `protobuf:"varint,5,opt,name=no_machine,json=noMachine,proto3" json:"no_machine,omitempty"`
-	Unproven      bool                   `protobuf:"varint,6,opt,name=unproven,proto3" json:"unproven,omitempty"` // of a failback
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Group           string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Kind            string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`   // as in Job: "planned-failover", "unplanned-failover" or "failback"; or "test-failover"
+	Node            string                 `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`   // of a failover: the node to export on; empty: the node that is asked
+	Point           *PointSpec             `protobuf:"bytes,4,opt,name=point,proto3" json:"point,omitempty"` // of an unplanned failover
+	NoMachine       bool                   `protobuf:"varint,5,opt,name=no_machine,json=noMachine,proto3" json:"no_machine,omitempty"`
+	Unproven        bool                   `protobuf:"varint,6,opt,name=unproven,proto3" json:"unproven,omitempty"`                                       // of a failback
+	AllowUnreadable bool                   `protobuf:"varint,20,opt,name=allow_unreadable,json=allowUnreadable,proto3" json:"allow_unreadable,omitempty"` // continue even if parts of the disks cannot be read
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *CheckFailoverRequest) Reset() {
@@ -7194,6 +7243,13 @@ func (x *CheckFailoverRequest) GetNoMachine() bool {
 func (x *CheckFailoverRequest) GetUnproven() bool {
 	if x != nil {
 		return x.Unproven
+	}
+	return false
+}
+
+func (x *CheckFailoverRequest) GetAllowUnreadable() bool {
+	if x != nil {
+		return x.AllowUnreadable
 	}
 	return false
 }
@@ -7921,7 +7977,9 @@ type LossReceipt struct {
 	SnapshotCapture bool `protobuf:"varint,180,opt,name=snapshot_capture,json=snapshotCapture,proto3" json:"snapshot_capture,omitempty"`
 	// The names of the host's disks that the failover's point lacks, by number. All their data is missing
 	// from production, but the receipt counts only their writes after the fork.
-	MissingDisks  map[uint32]string `protobuf:"bytes,181,rep,name=missing_disks,json=missingDisks,proto3" json:"missing_disks,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	MissingDisks map[uint32]string `protobuf:"bytes,181,rep,name=missing_disks,json=missingDisks,proto3" json:"missing_disks,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The branches whose writes an incomplete receipt includes in records: the number of writes, by Branch.id.
+	BranchWrites  map[string]uint64 `protobuf:"bytes,182,rep,name=branch_writes,json=branchWrites,proto3" json:"branch_writes,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8085,6 +8143,13 @@ func (x *LossReceipt) GetSnapshotCapture() bool {
 func (x *LossReceipt) GetMissingDisks() map[uint32]string {
 	if x != nil {
 		return x.MissingDisks
+	}
+	return nil
+}
+
+func (x *LossReceipt) GetBranchWrites() map[string]uint64 {
+	if x != nil {
+		return x.BranchWrites
 	}
 	return nil
 }
@@ -8878,9 +8943,11 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x13ConfirmClockRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\"H\n" +
 	"\x14ConfirmClockResponse\x120\n" +
-	"\x05clock\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x05clock\"*\n" +
+	"\x05clock\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x05clock\"I\n" +
 	"\x12ListExportsRequest\x12\x14\n" +
-	"\x05group\x18\x01 \x01(\tR\x05group\"I\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1d\n" +
+	"\n" +
+	"read_disks\x18\x14 \x01(\bR\treadDisks\"I\n" +
 	"\x13ListExportsResponse\x122\n" +
 	"\aexports\x18\x01 \x03(\v2\x18.redoubt.admin.v1.ExportR\aexports\"\xeb\x03\n" +
 	"\x06Export\x12\x0e\n" +
@@ -8928,7 +8995,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x06crc32c\x18\x03 \x01(\aR\x06crc32c\")\n" +
 	"\bPointEnd\x12\x1d\n" +
 	"\n" +
-	"data_bytes\x18\x01 \x01(\x04R\tdataBytes\"\xd9\x01\n" +
+	"data_bytes\x18\x01 \x01(\x04R\tdataBytes\"\x84\x02\n" +
 	"\x13TestFailoverRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x121\n" +
 	"\x05point\x18\x02 \x01(\v2\x1b.redoubt.admin.v1.PointSpecR\x05point\x12\x12\n" +
@@ -8938,7 +9005,8 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x05label\x18U \x01(\tR\x05label\x12\x1d\n" +
 	"\n" +
 	"no_machine\x18\n" +
-	" \x01(\bR\tnoMachine\"}\n" +
+	" \x01(\bR\tnoMachine\x12)\n" +
+	"\x10allow_unreadable\x18\x14 \x01(\bR\x0fallowUnreadable\"}\n" +
 	"\x14TestFailoverResponse\x120\n" +
 	"\x06export\x18\x01 \x01(\v2\x18.redoubt.admin.v1.ExportR\x06export\x12\x17\n" +
 	"\atook_ms\x18\x02 \x01(\x04R\x06tookMs\x12\x1a\n" +
@@ -8950,7 +9018,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x13CleanupTestResponse\x12\x10\n" +
 	"\x03ids\x18\x01 \x03(\tR\x03ids\x12\x1f\n" +
 	"\vfreed_bytes\x18\x02 \x01(\x04R\n" +
-	"freedBytes\"\xb0\x01\n" +
+	"freedBytes\"\xdb\x01\n" +
 	"\x18UnplannedFailoverRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x121\n" +
 	"\x05point\x18\x02 \x01(\v2\x1b.redoubt.admin.v1.PointSpecR\x05point\x12\x12\n" +
@@ -8958,27 +9026,30 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\ahydrate\x18\x04 \x01(\bR\ahydrate\x12\x1d\n" +
 	"\n" +
 	"no_machine\x18\n" +
-	" \x01(\bR\tnoMachine\"\xf5\x01\n" +
+	" \x01(\bR\tnoMachine\x12)\n" +
+	"\x10allow_unreadable\x18\x14 \x01(\bR\x0fallowUnreadable\"\xf5\x01\n" +
 	"\x19UnplannedFailoverResponse\x129\n" +
 	"\tpromotion\x18\x01 \x01(\v2\x1b.redoubt.admin.v1.PromotionR\tpromotion\x120\n" +
 	"\x06export\x18\x02 \x01(\v2\x18.redoubt.admin.v1.ExportR\x06export\x12\x17\n" +
 	"\atook_ms\x18\x03 \x01(\x04R\x06tookMs\x12\x1a\n" +
 	"\bwarnings\x18\x04 \x03(\tR\bwarnings\x126\n" +
-	"\x06verify\x18\x05 \x01(\v2\x1e.redoubt.admin.v1.VerifyStatusR\x06verify\"\x9e\x01\n" +
+	"\x06verify\x18\x05 \x01(\v2\x1e.redoubt.admin.v1.VerifyStatusR\x06verify\"\xc9\x01\n" +
 	"\x1aChangeRecoveryPointRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x121\n" +
 	"\x05point\x18\x02 \x01(\v2\x1b.redoubt.admin.v1.PointSpecR\x05point\x12\x18\n" +
 	"\ahydrate\x18\x03 \x01(\bR\ahydrate\x12\x1d\n" +
 	"\n" +
 	"no_machine\x18\n" +
-	" \x01(\bR\tnoMachine\"\xbf\x01\n" +
+	" \x01(\bR\tnoMachine\x12)\n" +
+	"\x10allow_unreadable\x18\x14 \x01(\bR\x0fallowUnreadable\"\xbf\x01\n" +
 	"\x1bChangeRecoveryPointResponse\x129\n" +
 	"\tpromotion\x18\x01 \x01(\v2\x1b.redoubt.admin.v1.PromotionR\tpromotion\x120\n" +
 	"\x06export\x18\x02 \x01(\v2\x18.redoubt.admin.v1.ExportR\x06export\x12\x17\n" +
 	"\atook_ms\x18\x03 \x01(\x04R\x06tookMs\x12\x1a\n" +
-	"\bwarnings\x18d \x03(\tR\bwarnings\"-\n" +
+	"\bwarnings\x18d \x03(\tR\bwarnings\"X\n" +
 	"\x15CommitFailoverRequest\x12\x14\n" +
-	"\x05group\x18\x01 \x01(\tR\x05group\"f\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12)\n" +
+	"\x10allow_unreadable\x18\x14 \x01(\bR\x0fallowUnreadable\"f\n" +
 	"\x16CommitFailoverResponse\x126\n" +
 	"\bposition\x18\x01 \x01(\v2\x1a.redoubt.admin.v1.PositionR\bposition\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\"C\n" +
@@ -8988,9 +9059,10 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x16CancelFailoverResponse\x12\x14\n" +
 	"\x05state\x18\x01 \x01(\tR\x05state\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x16\n" +
-	"\x06writer\x18\x03 \x01(\tR\x06writer\"/\n" +
+	"\x06writer\x18\x03 \x01(\tR\x06writer\"Z\n" +
 	"\x17ReverseReplicateRequest\x12\x14\n" +
-	"\x05group\x18\x01 \x01(\tR\x05group\"\x8b\x02\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12)\n" +
+	"\x10allow_unreadable\x18\x14 \x01(\bR\x0fallowUnreadable\"\x8b\x02\n" +
 	"\x18ReverseReplicateResponse\x12\x1f\n" +
 	"\vdirty_bytes\x18\x01 \x01(\x04R\n" +
 	"dirtyBytes\x12.\n" +
@@ -9011,7 +9083,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1b\n" +
 	"\tpaused_ms\x18\x03 \x01(\x04R\bpausedMs\x12\x16\n" +
 	"\x06writer\x18\x04 \x01(\tR\x06writer\x12\x1a\n" +
-	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"\xc2\x01\n" +
+	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"\xed\x01\n" +
 	"\x14CheckFailoverRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x12\n" +
@@ -9019,7 +9091,8 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x05point\x18\x04 \x01(\v2\x1b.redoubt.admin.v1.PointSpecR\x05point\x12\x1d\n" +
 	"\n" +
 	"no_machine\x18\x05 \x01(\bR\tnoMachine\x12\x1a\n" +
-	"\bunproven\x18\x06 \x01(\bR\bunproven\"z\n" +
+	"\bunproven\x18\x06 \x01(\bR\bunproven\x12)\n" +
+	"\x10allow_unreadable\x18\x14 \x01(\bR\x0fallowUnreadable\"z\n" +
 	"\x15CheckFailoverResponse\x127\n" +
 	"\x06checks\x18\x01 \x03(\v2\x1f.redoubt.admin.v1.FailoverCheckR\x06checks\x12\x14\n" +
 	"\x05ready\x18\x02 \x01(\bR\x05ready\x12\x12\n" +
@@ -9060,7 +9133,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"max_writes\x18\x02 \x01(\rR\tmaxWrites\"Q\n" +
 	"\x16GetLossReceiptResponse\x127\n" +
-	"\areceipt\x18\x01 \x01(\v2\x1d.redoubt.admin.v1.LossReceiptR\areceipt\"\xaa\a\n" +
+	"\areceipt\x18\x01 \x01(\v2\x1d.redoubt.admin.v1.LossReceiptR\areceipt\"\xc2\b\n" +
 	"\vLossReceipt\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1a\n" +
 	"\bcomplete\x18\x02 \x01(\bR\bcomplete\x12.\n" +
@@ -9082,10 +9155,14 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x0ekept_elsewhere\x18\x10 \x01(\x04R\rkeptElsewhere\x12\x19\n" +
 	"\bgiven_up\x18K \x01(\x04R\agivenUp\x12*\n" +
 	"\x10snapshot_capture\x18\xb4\x01 \x01(\bR\x0fsnapshotCapture\x12U\n" +
-	"\rmissing_disks\x18\xb5\x01 \x03(\v2/.redoubt.admin.v1.LossReceipt.MissingDisksEntryR\fmissingDisks\x1a?\n" +
+	"\rmissing_disks\x18\xb5\x01 \x03(\v2/.redoubt.admin.v1.LossReceipt.MissingDisksEntryR\fmissingDisks\x12U\n" +
+	"\rbranch_writes\x18\xb6\x01 \x03(\v2/.redoubt.admin.v1.LossReceipt.BranchWritesEntryR\fbranchWrites\x1a?\n" +
 	"\x11MissingDisksEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa7\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a?\n" +
+	"\x11BranchWritesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xa7\x01\n" +
 	"\tLostWrite\x12\x10\n" +
 	"\x03lsn\x18\x01 \x01(\x04R\x03lsn\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x12\n" +
@@ -9285,7 +9362,7 @@ func file_admin_v1_admin_proto_rawDescGZIP() []byte {
 	return file_admin_v1_admin_proto_rawDescData
 }
 
-var file_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 102)
+var file_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 103)
 var file_admin_v1_admin_proto_goTypes = []any{
 	(*Position)(nil),                    // 0: redoubt.admin.v1.Position
 	(*Fork)(nil),                        // 1: redoubt.admin.v1.Fork
@@ -9389,277 +9466,278 @@ var file_admin_v1_admin_proto_goTypes = []any{
 	(*DiskExtents)(nil),                 // 99: redoubt.admin.v1.DiskExtents
 	(*ErrorDetail)(nil),                 // 100: redoubt.admin.v1.ErrorDetail
 	nil,                                 // 101: redoubt.admin.v1.LossReceipt.MissingDisksEntry
-	(*timestamppb.Timestamp)(nil),       // 102: google.protobuf.Timestamp
-	(*JoinProgress)(nil),                // 103: redoubt.admin.v1.JoinProgress
-	(*Operation)(nil),                   // 104: redoubt.admin.v1.Operation
-	(*Relay)(nil),                       // 105: redoubt.admin.v1.Relay
-	(*Health)(nil),                      // 106: redoubt.admin.v1.Health
-	(*VerifyStatus)(nil),                // 107: redoubt.admin.v1.VerifyStatus
-	(*Job)(nil),                         // 108: redoubt.admin.v1.Job
-	(*Placement)(nil),                   // 109: redoubt.admin.v1.Placement
-	(*Delays)(nil),                      // 110: redoubt.admin.v1.Delays
-	(*Standing)(nil),                    // 111: redoubt.admin.v1.Standing
-	(*Overflow)(nil),                    // 112: redoubt.admin.v1.Overflow
-	(*Gap)(nil),                         // 113: redoubt.admin.v1.Gap
-	(*BookmarkFigures)(nil),             // 114: redoubt.admin.v1.BookmarkFigures
-	(*Check)(nil),                       // 115: redoubt.admin.v1.Check
-	(*Machine)(nil),                     // 116: redoubt.admin.v1.Machine
-	(*Capture)(nil),                     // 117: redoubt.admin.v1.Capture
-	(*GroupArchive)(nil),                // 118: redoubt.admin.v1.GroupArchive
-	(*Way)(nil),                         // 119: redoubt.admin.v1.Way
-	(*RetentionLock)(nil),               // 120: redoubt.admin.v1.RetentionLock
-	(*Proof)(nil),                       // 121: redoubt.admin.v1.Proof
-	(*OverlaySpan)(nil),                 // 122: redoubt.admin.v1.OverlaySpan
-	(*Suspicion)(nil),                   // 123: redoubt.admin.v1.Suspicion
-	(*ArchivedPoint)(nil),               // 124: redoubt.admin.v1.ArchivedPoint
-	(*PointDisk)(nil),                   // 125: redoubt.admin.v1.PointDisk
-	(BookmarkKind)(0),                   // 126: redoubt.admin.v1.BookmarkKind
-	(*durationpb.Duration)(nil),         // 127: google.protobuf.Duration
-	(*HookStep)(nil),                    // 128: redoubt.admin.v1.HookStep
-	(*HeldRequest)(nil),                 // 129: redoubt.admin.v1.HeldRequest
-	(*GetLagHistoryRequest)(nil),        // 130: redoubt.admin.v1.GetLagHistoryRequest
-	(*GetReportRequest)(nil),            // 131: redoubt.admin.v1.GetReportRequest
-	(*GetTimelineRequest)(nil),          // 132: redoubt.admin.v1.GetTimelineRequest
-	(*ListSuspicionsRequest)(nil),       // 133: redoubt.admin.v1.ListSuspicionsRequest
-	(*CloseSuspicionRequest)(nil),       // 134: redoubt.admin.v1.CloseSuspicionRequest
-	(*ResolvePointRequest)(nil),         // 135: redoubt.admin.v1.ResolvePointRequest
-	(*ListFilesRequest)(nil),            // 136: redoubt.admin.v1.ListFilesRequest
-	(*ReadFileRequest)(nil),             // 137: redoubt.admin.v1.ReadFileRequest
-	(*ReadTreeRequest)(nil),             // 138: redoubt.admin.v1.ReadTreeRequest
-	(*ListFileVersionsRequest)(nil),     // 139: redoubt.admin.v1.ListFileVersionsRequest
-	(*ListEventsRequest)(nil),           // 140: redoubt.admin.v1.ListEventsRequest
-	(*VerifyEventsRequest)(nil),         // 141: redoubt.admin.v1.VerifyEventsRequest
-	(*AcceptEventsRequest)(nil),         // 142: redoubt.admin.v1.AcceptEventsRequest
-	(*ForwardEventsRequest)(nil),        // 143: redoubt.admin.v1.ForwardEventsRequest
-	(*GetEventForwardingRequest)(nil),   // 144: redoubt.admin.v1.GetEventForwardingRequest
-	(*StartMachineRequest)(nil),         // 145: redoubt.admin.v1.StartMachineRequest
-	(*GetPlacementRequest)(nil),         // 146: redoubt.admin.v1.GetPlacementRequest
-	(*GetScreenshotRequest)(nil),        // 147: redoubt.admin.v1.GetScreenshotRequest
-	(*MapMachinesRequest)(nil),          // 148: redoubt.admin.v1.MapMachinesRequest
-	(*ListMachineMappingsRequest)(nil),  // 149: redoubt.admin.v1.ListMachineMappingsRequest
-	(*CheckMachinesRequest)(nil),        // 150: redoubt.admin.v1.CheckMachinesRequest
-	(*AddBookmarkSetRequest)(nil),       // 151: redoubt.admin.v1.AddBookmarkSetRequest
-	(*BarrierRequest)(nil),              // 152: redoubt.admin.v1.BarrierRequest
-	(*ListBookmarksRequest)(nil),        // 153: redoubt.admin.v1.ListBookmarksRequest
-	(*LockRetentionRequest)(nil),        // 154: redoubt.admin.v1.LockRetentionRequest
-	(*UnlockRetentionRequest)(nil),      // 155: redoubt.admin.v1.UnlockRetentionRequest
-	(*GetLockSettingsRequest)(nil),      // 156: redoubt.admin.v1.GetLockSettingsRequest
-	(*SetLockSettingsRequest)(nil),      // 157: redoubt.admin.v1.SetLockSettingsRequest
-	(*GetSafeguardsRequest)(nil),        // 158: redoubt.admin.v1.GetSafeguardsRequest
-	(*SetSafeguardsRequest)(nil),        // 159: redoubt.admin.v1.SetSafeguardsRequest
-	(*ListRequestsRequest)(nil),         // 160: redoubt.admin.v1.ListRequestsRequest
-	(*ApproveRequestRequest)(nil),       // 161: redoubt.admin.v1.ApproveRequestRequest
-	(*CancelRequestRequest)(nil),        // 162: redoubt.admin.v1.CancelRequestRequest
-	(*ResynchroniseRequest)(nil),        // 163: redoubt.admin.v1.ResynchroniseRequest
-	(*SetLinkRequest)(nil),              // 164: redoubt.admin.v1.SetLinkRequest
-	(*DeleteLinkRequest)(nil),           // 165: redoubt.admin.v1.DeleteLinkRequest
-	(*ListLinksRequest)(nil),            // 166: redoubt.admin.v1.ListLinksRequest
-	(*ListAlertsRequest)(nil),           // 167: redoubt.admin.v1.ListAlertsRequest
-	(*PutAlertChannelRequest)(nil),      // 168: redoubt.admin.v1.PutAlertChannelRequest
-	(*DeleteAlertChannelRequest)(nil),   // 169: redoubt.admin.v1.DeleteAlertChannelRequest
-	(*SetAlertTimingRequest)(nil),       // 170: redoubt.admin.v1.SetAlertTimingRequest
-	(*TestAlertsRequest)(nil),           // 171: redoubt.admin.v1.TestAlertsRequest
-	(*SetArchiveRequest)(nil),           // 172: redoubt.admin.v1.SetArchiveRequest
-	(*RemoveArchiveRequest)(nil),        // 173: redoubt.admin.v1.RemoveArchiveRequest
-	(*GetArchiveRequest)(nil),           // 174: redoubt.admin.v1.GetArchiveRequest
-	(*ArchivePointRequest)(nil),         // 175: redoubt.admin.v1.ArchivePointRequest
-	(*DropSpoolRequest)(nil),            // 176: redoubt.admin.v1.DropSpoolRequest
-	(*ExportSeedRequest)(nil),           // 177: redoubt.admin.v1.ExportSeedRequest
-	(*ImportSeedRequest)(nil),           // 178: redoubt.admin.v1.ImportSeedRequest
-	(*VerifyRequest)(nil),               // 179: redoubt.admin.v1.VerifyRequest
-	(*GetVerifyRequest)(nil),            // 180: redoubt.admin.v1.GetVerifyRequest
-	(*PlannedFailoverRequest)(nil),      // 181: redoubt.admin.v1.PlannedFailoverRequest
-	(*DiagnoseRequest)(nil),             // 182: redoubt.admin.v1.DiagnoseRequest
-	(*ListJobsRequest)(nil),             // 183: redoubt.admin.v1.ListJobsRequest
-	(*GetJobRequest)(nil),               // 184: redoubt.admin.v1.GetJobRequest
-	(*CancelJobRequest)(nil),            // 185: redoubt.admin.v1.CancelJobRequest
-	(*ListBranchesRequest)(nil),         // 186: redoubt.admin.v1.ListBranchesRequest
-	(*DropBranchRequest)(nil),           // 187: redoubt.admin.v1.DropBranchRequest
-	(*StreamBranchRequest)(nil),         // 188: redoubt.admin.v1.StreamBranchRequest
-	(*PauseGroupRequest)(nil),           // 189: redoubt.admin.v1.PauseGroupRequest
-	(*ResumeGroupRequest)(nil),          // 190: redoubt.admin.v1.ResumeGroupRequest
-	(*UnprotectGroupRequest)(nil),       // 191: redoubt.admin.v1.UnprotectGroupRequest
-	(*ProtectGroupRequest)(nil),         // 192: redoubt.admin.v1.ProtectGroupRequest
-	(*ForgetGroupRequest)(nil),          // 193: redoubt.admin.v1.ForgetGroupRequest
-	(*RunCheckRequest)(nil),             // 194: redoubt.admin.v1.RunCheckRequest
-	(*ListChecksRequest)(nil),           // 195: redoubt.admin.v1.ListChecksRequest
-	(*GrowDiskRequest)(nil),             // 196: redoubt.admin.v1.GrowDiskRequest
-	(*RemoveDiskRequest)(nil),           // 197: redoubt.admin.v1.RemoveDiskRequest
-	(*SetMachineRequest)(nil),           // 198: redoubt.admin.v1.SetMachineRequest
-	(*ListMachinesRequest)(nil),         // 199: redoubt.admin.v1.ListMachinesRequest
-	(*ProtectMachineRequest)(nil),       // 200: redoubt.admin.v1.ProtectMachineRequest
-	(*CreateGroupRequest)(nil),          // 201: redoubt.admin.v1.CreateGroupRequest
-	(*ChangeGroupRequest)(nil),          // 202: redoubt.admin.v1.ChangeGroupRequest
-	(*DeleteGroupRequest)(nil),          // 203: redoubt.admin.v1.DeleteGroupRequest
-	(*GetConfigRequest)(nil),            // 204: redoubt.admin.v1.GetConfigRequest
-	(*CreateTokenRequest)(nil),          // 205: redoubt.admin.v1.CreateTokenRequest
-	(*ListTokensRequest)(nil),           // 206: redoubt.admin.v1.ListTokensRequest
-	(*DeleteTokenRequest)(nil),          // 207: redoubt.admin.v1.DeleteTokenRequest
-	(*ListHostsRequest)(nil),            // 208: redoubt.admin.v1.ListHostsRequest
-	(*ApproveHostRequest)(nil),          // 209: redoubt.admin.v1.ApproveHostRequest
-	(*HostRequest)(nil),                 // 210: redoubt.admin.v1.HostRequest
-	(*RenameHostRequest)(nil),           // 211: redoubt.admin.v1.RenameHostRequest
-	(*RotateAuthorityRequest)(nil),      // 212: redoubt.admin.v1.RotateAuthorityRequest
-	(*GetKeysRequest)(nil),              // 213: redoubt.admin.v1.GetKeysRequest
-	(*InitKeysRequest)(nil),             // 214: redoubt.admin.v1.InitKeysRequest
-	(*VerifyRecoveryKeyRequest)(nil),    // 215: redoubt.admin.v1.VerifyRecoveryKeyRequest
-	(*RotateKeysRequest)(nil),           // 216: redoubt.admin.v1.RotateKeysRequest
-	(*InviteToConsoleRequest)(nil),      // 217: redoubt.admin.v1.InviteToConsoleRequest
-	(*SignOutOfConsoleRequest)(nil),     // 218: redoubt.admin.v1.SignOutOfConsoleRequest
-	(*PutPolicyRequest)(nil),            // 219: redoubt.admin.v1.PutPolicyRequest
-	(*PreviewPolicyRequest)(nil),        // 220: redoubt.admin.v1.PreviewPolicyRequest
-	(*GetPolicyRequest)(nil),            // 221: redoubt.admin.v1.GetPolicyRequest
-	(*ListPoliciesRequest)(nil),         // 222: redoubt.admin.v1.ListPoliciesRequest
-	(*DeletePolicyRequest)(nil),         // 223: redoubt.admin.v1.DeletePolicyRequest
-	(*ExplainPolicyRequest)(nil),        // 224: redoubt.admin.v1.ExplainPolicyRequest
-	(*AcceptPolicyRequest)(nil),         // 225: redoubt.admin.v1.AcceptPolicyRequest
-	(*LabelHostRequest)(nil),            // 226: redoubt.admin.v1.LabelHostRequest
-	(*PutPlanRequest)(nil),              // 227: redoubt.admin.v1.PutPlanRequest
-	(*ValidatePlanRequest)(nil),         // 228: redoubt.admin.v1.ValidatePlanRequest
-	(*ListPlansRequest)(nil),            // 229: redoubt.admin.v1.ListPlansRequest
-	(*GetPlanRequest)(nil),              // 230: redoubt.admin.v1.GetPlanRequest
-	(*DeletePlanRequest)(nil),           // 231: redoubt.admin.v1.DeletePlanRequest
-	(*StartPlanRequest)(nil),            // 232: redoubt.admin.v1.StartPlanRequest
-	(*GetPlanRunRequest)(nil),           // 233: redoubt.admin.v1.GetPlanRunRequest
-	(*ConfirmPlanStepRequest)(nil),      // 234: redoubt.admin.v1.ConfirmPlanStepRequest
-	(*CancelPlanRunRequest)(nil),        // 235: redoubt.admin.v1.CancelPlanRunRequest
-	(*ResumePlanRunRequest)(nil),        // 236: redoubt.admin.v1.ResumePlanRunRequest
-	(*CleanupPlanRunRequest)(nil),       // 237: redoubt.admin.v1.CleanupPlanRunRequest
-	(*PredictPlanRequest)(nil),          // 238: redoubt.admin.v1.PredictPlanRequest
-	(*RunPlanScriptRequest)(nil),        // 239: redoubt.admin.v1.RunPlanScriptRequest
-	(*CheckPlanScriptsRequest)(nil),     // 240: redoubt.admin.v1.CheckPlanScriptsRequest
-	(*GetLagHistoryResponse)(nil),       // 241: redoubt.admin.v1.GetLagHistoryResponse
-	(*GetReportResponse)(nil),           // 242: redoubt.admin.v1.GetReportResponse
-	(*GetTimelineResponse)(nil),         // 243: redoubt.admin.v1.GetTimelineResponse
-	(*ListSuspicionsResponse)(nil),      // 244: redoubt.admin.v1.ListSuspicionsResponse
-	(*CloseSuspicionResponse)(nil),      // 245: redoubt.admin.v1.CloseSuspicionResponse
-	(*ResolvePointResponse)(nil),        // 246: redoubt.admin.v1.ResolvePointResponse
-	(*ListFilesResponse)(nil),           // 247: redoubt.admin.v1.ListFilesResponse
-	(*ReadTreeResponse)(nil),            // 248: redoubt.admin.v1.ReadTreeResponse
-	(*ListFileVersionsResponse)(nil),    // 249: redoubt.admin.v1.ListFileVersionsResponse
-	(*ListEventsResponse)(nil),          // 250: redoubt.admin.v1.ListEventsResponse
-	(*VerifyEventsResponse)(nil),        // 251: redoubt.admin.v1.VerifyEventsResponse
-	(*AcceptEventsResponse)(nil),        // 252: redoubt.admin.v1.AcceptEventsResponse
-	(*ForwardEventsResponse)(nil),       // 253: redoubt.admin.v1.ForwardEventsResponse
-	(*GetEventForwardingResponse)(nil),  // 254: redoubt.admin.v1.GetEventForwardingResponse
-	(*StartMachineResponse)(nil),        // 255: redoubt.admin.v1.StartMachineResponse
-	(*GetPlacementResponse)(nil),        // 256: redoubt.admin.v1.GetPlacementResponse
-	(*GetScreenshotResponse)(nil),       // 257: redoubt.admin.v1.GetScreenshotResponse
-	(*MapMachinesResponse)(nil),         // 258: redoubt.admin.v1.MapMachinesResponse
-	(*ListMachineMappingsResponse)(nil), // 259: redoubt.admin.v1.ListMachineMappingsResponse
-	(*CheckMachinesResponse)(nil),       // 260: redoubt.admin.v1.CheckMachinesResponse
-	(*AddBookmarkSetResponse)(nil),      // 261: redoubt.admin.v1.AddBookmarkSetResponse
-	(*BarrierResponse)(nil),             // 262: redoubt.admin.v1.BarrierResponse
-	(*ListBookmarksResponse)(nil),       // 263: redoubt.admin.v1.ListBookmarksResponse
-	(*LockRetentionResponse)(nil),       // 264: redoubt.admin.v1.LockRetentionResponse
-	(*UnlockRetentionResponse)(nil),     // 265: redoubt.admin.v1.UnlockRetentionResponse
-	(*LockSettings)(nil),                // 266: redoubt.admin.v1.LockSettings
-	(*GetSafeguardsResponse)(nil),       // 267: redoubt.admin.v1.GetSafeguardsResponse
-	(*SetSafeguardsResponse)(nil),       // 268: redoubt.admin.v1.SetSafeguardsResponse
-	(*ListRequestsResponse)(nil),        // 269: redoubt.admin.v1.ListRequestsResponse
-	(*ApproveRequestResponse)(nil),      // 270: redoubt.admin.v1.ApproveRequestResponse
-	(*CancelRequestResponse)(nil),       // 271: redoubt.admin.v1.CancelRequestResponse
-	(*ResynchroniseResponse)(nil),       // 272: redoubt.admin.v1.ResynchroniseResponse
-	(*SetLinkResponse)(nil),             // 273: redoubt.admin.v1.SetLinkResponse
-	(*DeleteLinkResponse)(nil),          // 274: redoubt.admin.v1.DeleteLinkResponse
-	(*ListLinksResponse)(nil),           // 275: redoubt.admin.v1.ListLinksResponse
-	(*ListAlertsResponse)(nil),          // 276: redoubt.admin.v1.ListAlertsResponse
-	(*PutAlertChannelResponse)(nil),     // 277: redoubt.admin.v1.PutAlertChannelResponse
-	(*DeleteAlertChannelResponse)(nil),  // 278: redoubt.admin.v1.DeleteAlertChannelResponse
-	(*SetAlertTimingResponse)(nil),      // 279: redoubt.admin.v1.SetAlertTimingResponse
-	(*TestAlertsResponse)(nil),          // 280: redoubt.admin.v1.TestAlertsResponse
-	(*SetArchiveResponse)(nil),          // 281: redoubt.admin.v1.SetArchiveResponse
-	(*RemoveArchiveResponse)(nil),       // 282: redoubt.admin.v1.RemoveArchiveResponse
-	(*GetArchiveResponse)(nil),          // 283: redoubt.admin.v1.GetArchiveResponse
-	(*ArchivePointResponse)(nil),        // 284: redoubt.admin.v1.ArchivePointResponse
-	(*DropSpoolResponse)(nil),           // 285: redoubt.admin.v1.DropSpoolResponse
-	(*ExportSeedResponse)(nil),          // 286: redoubt.admin.v1.ExportSeedResponse
-	(*ImportSeedResponse)(nil),          // 287: redoubt.admin.v1.ImportSeedResponse
-	(*VerifyResponse)(nil),              // 288: redoubt.admin.v1.VerifyResponse
-	(*GetVerifyResponse)(nil),           // 289: redoubt.admin.v1.GetVerifyResponse
-	(*PlannedFailoverResponse)(nil),     // 290: redoubt.admin.v1.PlannedFailoverResponse
-	(*DiagnoseResponse)(nil),            // 291: redoubt.admin.v1.DiagnoseResponse
-	(*ListJobsResponse)(nil),            // 292: redoubt.admin.v1.ListJobsResponse
-	(*GetJobResponse)(nil),              // 293: redoubt.admin.v1.GetJobResponse
-	(*CancelJobResponse)(nil),           // 294: redoubt.admin.v1.CancelJobResponse
-	(*ListBranchesResponse)(nil),        // 295: redoubt.admin.v1.ListBranchesResponse
-	(*DropBranchResponse)(nil),          // 296: redoubt.admin.v1.DropBranchResponse
-	(*StreamBranchResponse)(nil),        // 297: redoubt.admin.v1.StreamBranchResponse
-	(*PauseGroupResponse)(nil),          // 298: redoubt.admin.v1.PauseGroupResponse
-	(*ResumeGroupResponse)(nil),         // 299: redoubt.admin.v1.ResumeGroupResponse
-	(*UnprotectGroupResponse)(nil),      // 300: redoubt.admin.v1.UnprotectGroupResponse
-	(*ProtectGroupResponse)(nil),        // 301: redoubt.admin.v1.ProtectGroupResponse
-	(*ForgetGroupResponse)(nil),         // 302: redoubt.admin.v1.ForgetGroupResponse
-	(*RunCheckResponse)(nil),            // 303: redoubt.admin.v1.RunCheckResponse
-	(*ListChecksResponse)(nil),          // 304: redoubt.admin.v1.ListChecksResponse
-	(*GrowDiskResponse)(nil),            // 305: redoubt.admin.v1.GrowDiskResponse
-	(*RemoveDiskResponse)(nil),          // 306: redoubt.admin.v1.RemoveDiskResponse
-	(*SetMachineResponse)(nil),          // 307: redoubt.admin.v1.SetMachineResponse
-	(*ListMachinesResponse)(nil),        // 308: redoubt.admin.v1.ListMachinesResponse
-	(*ProtectMachineResponse)(nil),      // 309: redoubt.admin.v1.ProtectMachineResponse
-	(*CreateGroupResponse)(nil),         // 310: redoubt.admin.v1.CreateGroupResponse
-	(*ChangeGroupResponse)(nil),         // 311: redoubt.admin.v1.ChangeGroupResponse
-	(*DeleteGroupResponse)(nil),         // 312: redoubt.admin.v1.DeleteGroupResponse
-	(*GetConfigResponse)(nil),           // 313: redoubt.admin.v1.GetConfigResponse
-	(*CreateTokenResponse)(nil),         // 314: redoubt.admin.v1.CreateTokenResponse
-	(*ListTokensResponse)(nil),          // 315: redoubt.admin.v1.ListTokensResponse
-	(*DeleteTokenResponse)(nil),         // 316: redoubt.admin.v1.DeleteTokenResponse
-	(*ListHostsResponse)(nil),           // 317: redoubt.admin.v1.ListHostsResponse
-	(*HostResponse)(nil),                // 318: redoubt.admin.v1.HostResponse
-	(*RotateAuthorityResponse)(nil),     // 319: redoubt.admin.v1.RotateAuthorityResponse
-	(*GetKeysResponse)(nil),             // 320: redoubt.admin.v1.GetKeysResponse
-	(*InitKeysResponse)(nil),            // 321: redoubt.admin.v1.InitKeysResponse
-	(*VerifyRecoveryKeyResponse)(nil),   // 322: redoubt.admin.v1.VerifyRecoveryKeyResponse
-	(*RotateKeysResponse)(nil),          // 323: redoubt.admin.v1.RotateKeysResponse
-	(*InviteToConsoleResponse)(nil),     // 324: redoubt.admin.v1.InviteToConsoleResponse
-	(*SignOutOfConsoleResponse)(nil),    // 325: redoubt.admin.v1.SignOutOfConsoleResponse
-	(*PutPolicyResponse)(nil),           // 326: redoubt.admin.v1.PutPolicyResponse
-	(*PreviewPolicyResponse)(nil),       // 327: redoubt.admin.v1.PreviewPolicyResponse
-	(*GetPolicyResponse)(nil),           // 328: redoubt.admin.v1.GetPolicyResponse
-	(*ListPoliciesResponse)(nil),        // 329: redoubt.admin.v1.ListPoliciesResponse
-	(*DeletePolicyResponse)(nil),        // 330: redoubt.admin.v1.DeletePolicyResponse
-	(*ExplainPolicyResponse)(nil),       // 331: redoubt.admin.v1.ExplainPolicyResponse
-	(*AcceptPolicyResponse)(nil),        // 332: redoubt.admin.v1.AcceptPolicyResponse
-	(*LabelHostResponse)(nil),           // 333: redoubt.admin.v1.LabelHostResponse
-	(*PutPlanResponse)(nil),             // 334: redoubt.admin.v1.PutPlanResponse
-	(*ValidatePlanResponse)(nil),        // 335: redoubt.admin.v1.ValidatePlanResponse
-	(*ListPlansResponse)(nil),           // 336: redoubt.admin.v1.ListPlansResponse
-	(*GetPlanResponse)(nil),             // 337: redoubt.admin.v1.GetPlanResponse
-	(*DeletePlanResponse)(nil),          // 338: redoubt.admin.v1.DeletePlanResponse
-	(*StartPlanResponse)(nil),           // 339: redoubt.admin.v1.StartPlanResponse
-	(*GetPlanRunResponse)(nil),          // 340: redoubt.admin.v1.GetPlanRunResponse
-	(*ConfirmPlanStepResponse)(nil),     // 341: redoubt.admin.v1.ConfirmPlanStepResponse
-	(*CancelPlanRunResponse)(nil),       // 342: redoubt.admin.v1.CancelPlanRunResponse
-	(*ResumePlanRunResponse)(nil),       // 343: redoubt.admin.v1.ResumePlanRunResponse
-	(*CleanupPlanRunResponse)(nil),      // 344: redoubt.admin.v1.CleanupPlanRunResponse
-	(*PredictPlanResponse)(nil),         // 345: redoubt.admin.v1.PredictPlanResponse
-	(*RunPlanScriptResponse)(nil),       // 346: redoubt.admin.v1.RunPlanScriptResponse
-	(*CheckPlanScriptsResponse)(nil),    // 347: redoubt.admin.v1.CheckPlanScriptsResponse
+	nil,                                 // 102: redoubt.admin.v1.LossReceipt.BranchWritesEntry
+	(*timestamppb.Timestamp)(nil),       // 103: google.protobuf.Timestamp
+	(*JoinProgress)(nil),                // 104: redoubt.admin.v1.JoinProgress
+	(*Operation)(nil),                   // 105: redoubt.admin.v1.Operation
+	(*Relay)(nil),                       // 106: redoubt.admin.v1.Relay
+	(*Health)(nil),                      // 107: redoubt.admin.v1.Health
+	(*VerifyStatus)(nil),                // 108: redoubt.admin.v1.VerifyStatus
+	(*Job)(nil),                         // 109: redoubt.admin.v1.Job
+	(*Placement)(nil),                   // 110: redoubt.admin.v1.Placement
+	(*Delays)(nil),                      // 111: redoubt.admin.v1.Delays
+	(*Standing)(nil),                    // 112: redoubt.admin.v1.Standing
+	(*Overflow)(nil),                    // 113: redoubt.admin.v1.Overflow
+	(*Gap)(nil),                         // 114: redoubt.admin.v1.Gap
+	(*BookmarkFigures)(nil),             // 115: redoubt.admin.v1.BookmarkFigures
+	(*Check)(nil),                       // 116: redoubt.admin.v1.Check
+	(*Machine)(nil),                     // 117: redoubt.admin.v1.Machine
+	(*Capture)(nil),                     // 118: redoubt.admin.v1.Capture
+	(*GroupArchive)(nil),                // 119: redoubt.admin.v1.GroupArchive
+	(*Way)(nil),                         // 120: redoubt.admin.v1.Way
+	(*RetentionLock)(nil),               // 121: redoubt.admin.v1.RetentionLock
+	(*Proof)(nil),                       // 122: redoubt.admin.v1.Proof
+	(*OverlaySpan)(nil),                 // 123: redoubt.admin.v1.OverlaySpan
+	(*Suspicion)(nil),                   // 124: redoubt.admin.v1.Suspicion
+	(*ArchivedPoint)(nil),               // 125: redoubt.admin.v1.ArchivedPoint
+	(*PointDisk)(nil),                   // 126: redoubt.admin.v1.PointDisk
+	(BookmarkKind)(0),                   // 127: redoubt.admin.v1.BookmarkKind
+	(*durationpb.Duration)(nil),         // 128: google.protobuf.Duration
+	(*HookStep)(nil),                    // 129: redoubt.admin.v1.HookStep
+	(*HeldRequest)(nil),                 // 130: redoubt.admin.v1.HeldRequest
+	(*GetLagHistoryRequest)(nil),        // 131: redoubt.admin.v1.GetLagHistoryRequest
+	(*GetReportRequest)(nil),            // 132: redoubt.admin.v1.GetReportRequest
+	(*GetTimelineRequest)(nil),          // 133: redoubt.admin.v1.GetTimelineRequest
+	(*ListSuspicionsRequest)(nil),       // 134: redoubt.admin.v1.ListSuspicionsRequest
+	(*CloseSuspicionRequest)(nil),       // 135: redoubt.admin.v1.CloseSuspicionRequest
+	(*ResolvePointRequest)(nil),         // 136: redoubt.admin.v1.ResolvePointRequest
+	(*ListFilesRequest)(nil),            // 137: redoubt.admin.v1.ListFilesRequest
+	(*ReadFileRequest)(nil),             // 138: redoubt.admin.v1.ReadFileRequest
+	(*ReadTreeRequest)(nil),             // 139: redoubt.admin.v1.ReadTreeRequest
+	(*ListFileVersionsRequest)(nil),     // 140: redoubt.admin.v1.ListFileVersionsRequest
+	(*ListEventsRequest)(nil),           // 141: redoubt.admin.v1.ListEventsRequest
+	(*VerifyEventsRequest)(nil),         // 142: redoubt.admin.v1.VerifyEventsRequest
+	(*AcceptEventsRequest)(nil),         // 143: redoubt.admin.v1.AcceptEventsRequest
+	(*ForwardEventsRequest)(nil),        // 144: redoubt.admin.v1.ForwardEventsRequest
+	(*GetEventForwardingRequest)(nil),   // 145: redoubt.admin.v1.GetEventForwardingRequest
+	(*StartMachineRequest)(nil),         // 146: redoubt.admin.v1.StartMachineRequest
+	(*GetPlacementRequest)(nil),         // 147: redoubt.admin.v1.GetPlacementRequest
+	(*GetScreenshotRequest)(nil),        // 148: redoubt.admin.v1.GetScreenshotRequest
+	(*MapMachinesRequest)(nil),          // 149: redoubt.admin.v1.MapMachinesRequest
+	(*ListMachineMappingsRequest)(nil),  // 150: redoubt.admin.v1.ListMachineMappingsRequest
+	(*CheckMachinesRequest)(nil),        // 151: redoubt.admin.v1.CheckMachinesRequest
+	(*AddBookmarkSetRequest)(nil),       // 152: redoubt.admin.v1.AddBookmarkSetRequest
+	(*BarrierRequest)(nil),              // 153: redoubt.admin.v1.BarrierRequest
+	(*ListBookmarksRequest)(nil),        // 154: redoubt.admin.v1.ListBookmarksRequest
+	(*LockRetentionRequest)(nil),        // 155: redoubt.admin.v1.LockRetentionRequest
+	(*UnlockRetentionRequest)(nil),      // 156: redoubt.admin.v1.UnlockRetentionRequest
+	(*GetLockSettingsRequest)(nil),      // 157: redoubt.admin.v1.GetLockSettingsRequest
+	(*SetLockSettingsRequest)(nil),      // 158: redoubt.admin.v1.SetLockSettingsRequest
+	(*GetSafeguardsRequest)(nil),        // 159: redoubt.admin.v1.GetSafeguardsRequest
+	(*SetSafeguardsRequest)(nil),        // 160: redoubt.admin.v1.SetSafeguardsRequest
+	(*ListRequestsRequest)(nil),         // 161: redoubt.admin.v1.ListRequestsRequest
+	(*ApproveRequestRequest)(nil),       // 162: redoubt.admin.v1.ApproveRequestRequest
+	(*CancelRequestRequest)(nil),        // 163: redoubt.admin.v1.CancelRequestRequest
+	(*ResynchroniseRequest)(nil),        // 164: redoubt.admin.v1.ResynchroniseRequest
+	(*SetLinkRequest)(nil),              // 165: redoubt.admin.v1.SetLinkRequest
+	(*DeleteLinkRequest)(nil),           // 166: redoubt.admin.v1.DeleteLinkRequest
+	(*ListLinksRequest)(nil),            // 167: redoubt.admin.v1.ListLinksRequest
+	(*ListAlertsRequest)(nil),           // 168: redoubt.admin.v1.ListAlertsRequest
+	(*PutAlertChannelRequest)(nil),      // 169: redoubt.admin.v1.PutAlertChannelRequest
+	(*DeleteAlertChannelRequest)(nil),   // 170: redoubt.admin.v1.DeleteAlertChannelRequest
+	(*SetAlertTimingRequest)(nil),       // 171: redoubt.admin.v1.SetAlertTimingRequest
+	(*TestAlertsRequest)(nil),           // 172: redoubt.admin.v1.TestAlertsRequest
+	(*SetArchiveRequest)(nil),           // 173: redoubt.admin.v1.SetArchiveRequest
+	(*RemoveArchiveRequest)(nil),        // 174: redoubt.admin.v1.RemoveArchiveRequest
+	(*GetArchiveRequest)(nil),           // 175: redoubt.admin.v1.GetArchiveRequest
+	(*ArchivePointRequest)(nil),         // 176: redoubt.admin.v1.ArchivePointRequest
+	(*DropSpoolRequest)(nil),            // 177: redoubt.admin.v1.DropSpoolRequest
+	(*ExportSeedRequest)(nil),           // 178: redoubt.admin.v1.ExportSeedRequest
+	(*ImportSeedRequest)(nil),           // 179: redoubt.admin.v1.ImportSeedRequest
+	(*VerifyRequest)(nil),               // 180: redoubt.admin.v1.VerifyRequest
+	(*GetVerifyRequest)(nil),            // 181: redoubt.admin.v1.GetVerifyRequest
+	(*PlannedFailoverRequest)(nil),      // 182: redoubt.admin.v1.PlannedFailoverRequest
+	(*DiagnoseRequest)(nil),             // 183: redoubt.admin.v1.DiagnoseRequest
+	(*ListJobsRequest)(nil),             // 184: redoubt.admin.v1.ListJobsRequest
+	(*GetJobRequest)(nil),               // 185: redoubt.admin.v1.GetJobRequest
+	(*CancelJobRequest)(nil),            // 186: redoubt.admin.v1.CancelJobRequest
+	(*ListBranchesRequest)(nil),         // 187: redoubt.admin.v1.ListBranchesRequest
+	(*DropBranchRequest)(nil),           // 188: redoubt.admin.v1.DropBranchRequest
+	(*StreamBranchRequest)(nil),         // 189: redoubt.admin.v1.StreamBranchRequest
+	(*PauseGroupRequest)(nil),           // 190: redoubt.admin.v1.PauseGroupRequest
+	(*ResumeGroupRequest)(nil),          // 191: redoubt.admin.v1.ResumeGroupRequest
+	(*UnprotectGroupRequest)(nil),       // 192: redoubt.admin.v1.UnprotectGroupRequest
+	(*ProtectGroupRequest)(nil),         // 193: redoubt.admin.v1.ProtectGroupRequest
+	(*ForgetGroupRequest)(nil),          // 194: redoubt.admin.v1.ForgetGroupRequest
+	(*RunCheckRequest)(nil),             // 195: redoubt.admin.v1.RunCheckRequest
+	(*ListChecksRequest)(nil),           // 196: redoubt.admin.v1.ListChecksRequest
+	(*GrowDiskRequest)(nil),             // 197: redoubt.admin.v1.GrowDiskRequest
+	(*RemoveDiskRequest)(nil),           // 198: redoubt.admin.v1.RemoveDiskRequest
+	(*SetMachineRequest)(nil),           // 199: redoubt.admin.v1.SetMachineRequest
+	(*ListMachinesRequest)(nil),         // 200: redoubt.admin.v1.ListMachinesRequest
+	(*ProtectMachineRequest)(nil),       // 201: redoubt.admin.v1.ProtectMachineRequest
+	(*CreateGroupRequest)(nil),          // 202: redoubt.admin.v1.CreateGroupRequest
+	(*ChangeGroupRequest)(nil),          // 203: redoubt.admin.v1.ChangeGroupRequest
+	(*DeleteGroupRequest)(nil),          // 204: redoubt.admin.v1.DeleteGroupRequest
+	(*GetConfigRequest)(nil),            // 205: redoubt.admin.v1.GetConfigRequest
+	(*CreateTokenRequest)(nil),          // 206: redoubt.admin.v1.CreateTokenRequest
+	(*ListTokensRequest)(nil),           // 207: redoubt.admin.v1.ListTokensRequest
+	(*DeleteTokenRequest)(nil),          // 208: redoubt.admin.v1.DeleteTokenRequest
+	(*ListHostsRequest)(nil),            // 209: redoubt.admin.v1.ListHostsRequest
+	(*ApproveHostRequest)(nil),          // 210: redoubt.admin.v1.ApproveHostRequest
+	(*HostRequest)(nil),                 // 211: redoubt.admin.v1.HostRequest
+	(*RenameHostRequest)(nil),           // 212: redoubt.admin.v1.RenameHostRequest
+	(*RotateAuthorityRequest)(nil),      // 213: redoubt.admin.v1.RotateAuthorityRequest
+	(*GetKeysRequest)(nil),              // 214: redoubt.admin.v1.GetKeysRequest
+	(*InitKeysRequest)(nil),             // 215: redoubt.admin.v1.InitKeysRequest
+	(*VerifyRecoveryKeyRequest)(nil),    // 216: redoubt.admin.v1.VerifyRecoveryKeyRequest
+	(*RotateKeysRequest)(nil),           // 217: redoubt.admin.v1.RotateKeysRequest
+	(*InviteToConsoleRequest)(nil),      // 218: redoubt.admin.v1.InviteToConsoleRequest
+	(*SignOutOfConsoleRequest)(nil),     // 219: redoubt.admin.v1.SignOutOfConsoleRequest
+	(*PutPolicyRequest)(nil),            // 220: redoubt.admin.v1.PutPolicyRequest
+	(*PreviewPolicyRequest)(nil),        // 221: redoubt.admin.v1.PreviewPolicyRequest
+	(*GetPolicyRequest)(nil),            // 222: redoubt.admin.v1.GetPolicyRequest
+	(*ListPoliciesRequest)(nil),         // 223: redoubt.admin.v1.ListPoliciesRequest
+	(*DeletePolicyRequest)(nil),         // 224: redoubt.admin.v1.DeletePolicyRequest
+	(*ExplainPolicyRequest)(nil),        // 225: redoubt.admin.v1.ExplainPolicyRequest
+	(*AcceptPolicyRequest)(nil),         // 226: redoubt.admin.v1.AcceptPolicyRequest
+	(*LabelHostRequest)(nil),            // 227: redoubt.admin.v1.LabelHostRequest
+	(*PutPlanRequest)(nil),              // 228: redoubt.admin.v1.PutPlanRequest
+	(*ValidatePlanRequest)(nil),         // 229: redoubt.admin.v1.ValidatePlanRequest
+	(*ListPlansRequest)(nil),            // 230: redoubt.admin.v1.ListPlansRequest
+	(*GetPlanRequest)(nil),              // 231: redoubt.admin.v1.GetPlanRequest
+	(*DeletePlanRequest)(nil),           // 232: redoubt.admin.v1.DeletePlanRequest
+	(*StartPlanRequest)(nil),            // 233: redoubt.admin.v1.StartPlanRequest
+	(*GetPlanRunRequest)(nil),           // 234: redoubt.admin.v1.GetPlanRunRequest
+	(*ConfirmPlanStepRequest)(nil),      // 235: redoubt.admin.v1.ConfirmPlanStepRequest
+	(*CancelPlanRunRequest)(nil),        // 236: redoubt.admin.v1.CancelPlanRunRequest
+	(*ResumePlanRunRequest)(nil),        // 237: redoubt.admin.v1.ResumePlanRunRequest
+	(*CleanupPlanRunRequest)(nil),       // 238: redoubt.admin.v1.CleanupPlanRunRequest
+	(*PredictPlanRequest)(nil),          // 239: redoubt.admin.v1.PredictPlanRequest
+	(*RunPlanScriptRequest)(nil),        // 240: redoubt.admin.v1.RunPlanScriptRequest
+	(*CheckPlanScriptsRequest)(nil),     // 241: redoubt.admin.v1.CheckPlanScriptsRequest
+	(*GetLagHistoryResponse)(nil),       // 242: redoubt.admin.v1.GetLagHistoryResponse
+	(*GetReportResponse)(nil),           // 243: redoubt.admin.v1.GetReportResponse
+	(*GetTimelineResponse)(nil),         // 244: redoubt.admin.v1.GetTimelineResponse
+	(*ListSuspicionsResponse)(nil),      // 245: redoubt.admin.v1.ListSuspicionsResponse
+	(*CloseSuspicionResponse)(nil),      // 246: redoubt.admin.v1.CloseSuspicionResponse
+	(*ResolvePointResponse)(nil),        // 247: redoubt.admin.v1.ResolvePointResponse
+	(*ListFilesResponse)(nil),           // 248: redoubt.admin.v1.ListFilesResponse
+	(*ReadTreeResponse)(nil),            // 249: redoubt.admin.v1.ReadTreeResponse
+	(*ListFileVersionsResponse)(nil),    // 250: redoubt.admin.v1.ListFileVersionsResponse
+	(*ListEventsResponse)(nil),          // 251: redoubt.admin.v1.ListEventsResponse
+	(*VerifyEventsResponse)(nil),        // 252: redoubt.admin.v1.VerifyEventsResponse
+	(*AcceptEventsResponse)(nil),        // 253: redoubt.admin.v1.AcceptEventsResponse
+	(*ForwardEventsResponse)(nil),       // 254: redoubt.admin.v1.ForwardEventsResponse
+	(*GetEventForwardingResponse)(nil),  // 255: redoubt.admin.v1.GetEventForwardingResponse
+	(*StartMachineResponse)(nil),        // 256: redoubt.admin.v1.StartMachineResponse
+	(*GetPlacementResponse)(nil),        // 257: redoubt.admin.v1.GetPlacementResponse
+	(*GetScreenshotResponse)(nil),       // 258: redoubt.admin.v1.GetScreenshotResponse
+	(*MapMachinesResponse)(nil),         // 259: redoubt.admin.v1.MapMachinesResponse
+	(*ListMachineMappingsResponse)(nil), // 260: redoubt.admin.v1.ListMachineMappingsResponse
+	(*CheckMachinesResponse)(nil),       // 261: redoubt.admin.v1.CheckMachinesResponse
+	(*AddBookmarkSetResponse)(nil),      // 262: redoubt.admin.v1.AddBookmarkSetResponse
+	(*BarrierResponse)(nil),             // 263: redoubt.admin.v1.BarrierResponse
+	(*ListBookmarksResponse)(nil),       // 264: redoubt.admin.v1.ListBookmarksResponse
+	(*LockRetentionResponse)(nil),       // 265: redoubt.admin.v1.LockRetentionResponse
+	(*UnlockRetentionResponse)(nil),     // 266: redoubt.admin.v1.UnlockRetentionResponse
+	(*LockSettings)(nil),                // 267: redoubt.admin.v1.LockSettings
+	(*GetSafeguardsResponse)(nil),       // 268: redoubt.admin.v1.GetSafeguardsResponse
+	(*SetSafeguardsResponse)(nil),       // 269: redoubt.admin.v1.SetSafeguardsResponse
+	(*ListRequestsResponse)(nil),        // 270: redoubt.admin.v1.ListRequestsResponse
+	(*ApproveRequestResponse)(nil),      // 271: redoubt.admin.v1.ApproveRequestResponse
+	(*CancelRequestResponse)(nil),       // 272: redoubt.admin.v1.CancelRequestResponse
+	(*ResynchroniseResponse)(nil),       // 273: redoubt.admin.v1.ResynchroniseResponse
+	(*SetLinkResponse)(nil),             // 274: redoubt.admin.v1.SetLinkResponse
+	(*DeleteLinkResponse)(nil),          // 275: redoubt.admin.v1.DeleteLinkResponse
+	(*ListLinksResponse)(nil),           // 276: redoubt.admin.v1.ListLinksResponse
+	(*ListAlertsResponse)(nil),          // 277: redoubt.admin.v1.ListAlertsResponse
+	(*PutAlertChannelResponse)(nil),     // 278: redoubt.admin.v1.PutAlertChannelResponse
+	(*DeleteAlertChannelResponse)(nil),  // 279: redoubt.admin.v1.DeleteAlertChannelResponse
+	(*SetAlertTimingResponse)(nil),      // 280: redoubt.admin.v1.SetAlertTimingResponse
+	(*TestAlertsResponse)(nil),          // 281: redoubt.admin.v1.TestAlertsResponse
+	(*SetArchiveResponse)(nil),          // 282: redoubt.admin.v1.SetArchiveResponse
+	(*RemoveArchiveResponse)(nil),       // 283: redoubt.admin.v1.RemoveArchiveResponse
+	(*GetArchiveResponse)(nil),          // 284: redoubt.admin.v1.GetArchiveResponse
+	(*ArchivePointResponse)(nil),        // 285: redoubt.admin.v1.ArchivePointResponse
+	(*DropSpoolResponse)(nil),           // 286: redoubt.admin.v1.DropSpoolResponse
+	(*ExportSeedResponse)(nil),          // 287: redoubt.admin.v1.ExportSeedResponse
+	(*ImportSeedResponse)(nil),          // 288: redoubt.admin.v1.ImportSeedResponse
+	(*VerifyResponse)(nil),              // 289: redoubt.admin.v1.VerifyResponse
+	(*GetVerifyResponse)(nil),           // 290: redoubt.admin.v1.GetVerifyResponse
+	(*PlannedFailoverResponse)(nil),     // 291: redoubt.admin.v1.PlannedFailoverResponse
+	(*DiagnoseResponse)(nil),            // 292: redoubt.admin.v1.DiagnoseResponse
+	(*ListJobsResponse)(nil),            // 293: redoubt.admin.v1.ListJobsResponse
+	(*GetJobResponse)(nil),              // 294: redoubt.admin.v1.GetJobResponse
+	(*CancelJobResponse)(nil),           // 295: redoubt.admin.v1.CancelJobResponse
+	(*ListBranchesResponse)(nil),        // 296: redoubt.admin.v1.ListBranchesResponse
+	(*DropBranchResponse)(nil),          // 297: redoubt.admin.v1.DropBranchResponse
+	(*StreamBranchResponse)(nil),        // 298: redoubt.admin.v1.StreamBranchResponse
+	(*PauseGroupResponse)(nil),          // 299: redoubt.admin.v1.PauseGroupResponse
+	(*ResumeGroupResponse)(nil),         // 300: redoubt.admin.v1.ResumeGroupResponse
+	(*UnprotectGroupResponse)(nil),      // 301: redoubt.admin.v1.UnprotectGroupResponse
+	(*ProtectGroupResponse)(nil),        // 302: redoubt.admin.v1.ProtectGroupResponse
+	(*ForgetGroupResponse)(nil),         // 303: redoubt.admin.v1.ForgetGroupResponse
+	(*RunCheckResponse)(nil),            // 304: redoubt.admin.v1.RunCheckResponse
+	(*ListChecksResponse)(nil),          // 305: redoubt.admin.v1.ListChecksResponse
+	(*GrowDiskResponse)(nil),            // 306: redoubt.admin.v1.GrowDiskResponse
+	(*RemoveDiskResponse)(nil),          // 307: redoubt.admin.v1.RemoveDiskResponse
+	(*SetMachineResponse)(nil),          // 308: redoubt.admin.v1.SetMachineResponse
+	(*ListMachinesResponse)(nil),        // 309: redoubt.admin.v1.ListMachinesResponse
+	(*ProtectMachineResponse)(nil),      // 310: redoubt.admin.v1.ProtectMachineResponse
+	(*CreateGroupResponse)(nil),         // 311: redoubt.admin.v1.CreateGroupResponse
+	(*ChangeGroupResponse)(nil),         // 312: redoubt.admin.v1.ChangeGroupResponse
+	(*DeleteGroupResponse)(nil),         // 313: redoubt.admin.v1.DeleteGroupResponse
+	(*GetConfigResponse)(nil),           // 314: redoubt.admin.v1.GetConfigResponse
+	(*CreateTokenResponse)(nil),         // 315: redoubt.admin.v1.CreateTokenResponse
+	(*ListTokensResponse)(nil),          // 316: redoubt.admin.v1.ListTokensResponse
+	(*DeleteTokenResponse)(nil),         // 317: redoubt.admin.v1.DeleteTokenResponse
+	(*ListHostsResponse)(nil),           // 318: redoubt.admin.v1.ListHostsResponse
+	(*HostResponse)(nil),                // 319: redoubt.admin.v1.HostResponse
+	(*RotateAuthorityResponse)(nil),     // 320: redoubt.admin.v1.RotateAuthorityResponse
+	(*GetKeysResponse)(nil),             // 321: redoubt.admin.v1.GetKeysResponse
+	(*InitKeysResponse)(nil),            // 322: redoubt.admin.v1.InitKeysResponse
+	(*VerifyRecoveryKeyResponse)(nil),   // 323: redoubt.admin.v1.VerifyRecoveryKeyResponse
+	(*RotateKeysResponse)(nil),          // 324: redoubt.admin.v1.RotateKeysResponse
+	(*InviteToConsoleResponse)(nil),     // 325: redoubt.admin.v1.InviteToConsoleResponse
+	(*SignOutOfConsoleResponse)(nil),    // 326: redoubt.admin.v1.SignOutOfConsoleResponse
+	(*PutPolicyResponse)(nil),           // 327: redoubt.admin.v1.PutPolicyResponse
+	(*PreviewPolicyResponse)(nil),       // 328: redoubt.admin.v1.PreviewPolicyResponse
+	(*GetPolicyResponse)(nil),           // 329: redoubt.admin.v1.GetPolicyResponse
+	(*ListPoliciesResponse)(nil),        // 330: redoubt.admin.v1.ListPoliciesResponse
+	(*DeletePolicyResponse)(nil),        // 331: redoubt.admin.v1.DeletePolicyResponse
+	(*ExplainPolicyResponse)(nil),       // 332: redoubt.admin.v1.ExplainPolicyResponse
+	(*AcceptPolicyResponse)(nil),        // 333: redoubt.admin.v1.AcceptPolicyResponse
+	(*LabelHostResponse)(nil),           // 334: redoubt.admin.v1.LabelHostResponse
+	(*PutPlanResponse)(nil),             // 335: redoubt.admin.v1.PutPlanResponse
+	(*ValidatePlanResponse)(nil),        // 336: redoubt.admin.v1.ValidatePlanResponse
+	(*ListPlansResponse)(nil),           // 337: redoubt.admin.v1.ListPlansResponse
+	(*GetPlanResponse)(nil),             // 338: redoubt.admin.v1.GetPlanResponse
+	(*DeletePlanResponse)(nil),          // 339: redoubt.admin.v1.DeletePlanResponse
+	(*StartPlanResponse)(nil),           // 340: redoubt.admin.v1.StartPlanResponse
+	(*GetPlanRunResponse)(nil),          // 341: redoubt.admin.v1.GetPlanRunResponse
+	(*ConfirmPlanStepResponse)(nil),     // 342: redoubt.admin.v1.ConfirmPlanStepResponse
+	(*CancelPlanRunResponse)(nil),       // 343: redoubt.admin.v1.CancelPlanRunResponse
+	(*ResumePlanRunResponse)(nil),       // 344: redoubt.admin.v1.ResumePlanRunResponse
+	(*CleanupPlanRunResponse)(nil),      // 345: redoubt.admin.v1.CleanupPlanRunResponse
+	(*PredictPlanResponse)(nil),         // 346: redoubt.admin.v1.PredictPlanResponse
+	(*RunPlanScriptResponse)(nil),       // 347: redoubt.admin.v1.RunPlanScriptResponse
+	(*CheckPlanScriptsResponse)(nil),    // 348: redoubt.admin.v1.CheckPlanScriptsResponse
 }
 var file_admin_v1_admin_proto_depIdxs = []int32{
-	102, // 0: redoubt.admin.v1.PointSpec.time:type_name -> google.protobuf.Timestamp
+	103, // 0: redoubt.admin.v1.PointSpec.time:type_name -> google.protobuf.Timestamp
 	0,   // 1: redoubt.admin.v1.PointSpec.position:type_name -> redoubt.admin.v1.Position
 	28,  // 2: redoubt.admin.v1.Disk.figures:type_name -> redoubt.admin.v1.DiskFigures
-	103, // 3: redoubt.admin.v1.Disk.joining:type_name -> redoubt.admin.v1.JoinProgress
+	104, // 3: redoubt.admin.v1.Disk.joining:type_name -> redoubt.admin.v1.JoinProgress
 	9,   // 4: redoubt.admin.v1.GetStatusResponse.node:type_name -> redoubt.admin.v1.NodeInfo
 	11,  // 5: redoubt.admin.v1.GetStatusResponse.groups:type_name -> redoubt.admin.v1.Group
 	25,  // 6: redoubt.admin.v1.GetStatusResponse.cluster:type_name -> redoubt.admin.v1.ClusterNode
 	17,  // 7: redoubt.admin.v1.GetStatusResponse.healing:type_name -> redoubt.admin.v1.Healing
-	104, // 8: redoubt.admin.v1.GetStatusResponse.operations:type_name -> redoubt.admin.v1.Operation
-	105, // 9: redoubt.admin.v1.GetStatusResponse.relays:type_name -> redoubt.admin.v1.Relay
-	102, // 10: redoubt.admin.v1.WatchSiteResponse.now:type_name -> google.protobuf.Timestamp
+	105, // 8: redoubt.admin.v1.GetStatusResponse.operations:type_name -> redoubt.admin.v1.Operation
+	106, // 9: redoubt.admin.v1.GetStatusResponse.relays:type_name -> redoubt.admin.v1.Relay
+	103, // 10: redoubt.admin.v1.WatchSiteResponse.now:type_name -> google.protobuf.Timestamp
 	6,   // 11: redoubt.admin.v1.WatchSiteResponse.site:type_name -> redoubt.admin.v1.GetStatusResponse
 	11,  // 12: redoubt.admin.v1.WatchSiteResponse.groups:type_name -> redoubt.admin.v1.Group
-	102, // 13: redoubt.admin.v1.NodeInfo.started:type_name -> google.protobuf.Timestamp
-	102, // 14: redoubt.admin.v1.NodeInfo.now:type_name -> google.protobuf.Timestamp
-	106, // 15: redoubt.admin.v1.NodeInfo.health:type_name -> redoubt.admin.v1.Health
+	103, // 13: redoubt.admin.v1.NodeInfo.started:type_name -> google.protobuf.Timestamp
+	103, // 14: redoubt.admin.v1.NodeInfo.now:type_name -> google.protobuf.Timestamp
+	107, // 15: redoubt.admin.v1.NodeInfo.health:type_name -> redoubt.admin.v1.Health
 	10,  // 16: redoubt.admin.v1.NodeInfo.certificates:type_name -> redoubt.admin.v1.Certificate
-	102, // 17: redoubt.admin.v1.Certificate.expires:type_name -> google.protobuf.Timestamp
+	103, // 17: redoubt.admin.v1.Certificate.expires:type_name -> google.protobuf.Timestamp
 	1,   // 18: redoubt.admin.v1.Group.lineage:type_name -> redoubt.admin.v1.Fork
 	0,   // 19: redoubt.admin.v1.Group.head:type_name -> redoubt.admin.v1.Position
-	102, // 20: redoubt.admin.v1.Group.head_time:type_name -> google.protobuf.Timestamp
+	103, // 20: redoubt.admin.v1.Group.head_time:type_name -> google.protobuf.Timestamp
 	0,   // 21: redoubt.admin.v1.Group.committed:type_name -> redoubt.admin.v1.Position
-	102, // 22: redoubt.admin.v1.Group.committed_time:type_name -> google.protobuf.Timestamp
+	103, // 22: redoubt.admin.v1.Group.committed_time:type_name -> google.protobuf.Timestamp
 	13,  // 23: redoubt.admin.v1.Group.copy:type_name -> redoubt.admin.v1.CopyProgress
 	14,  // 24: redoubt.admin.v1.Group.journal:type_name -> redoubt.admin.v1.Journal
 	15,  // 25: redoubt.admin.v1.Group.link:type_name -> redoubt.admin.v1.Link
@@ -9669,42 +9747,42 @@ var file_admin_v1_admin_proto_depIdxs = []int32{
 	24,  // 29: redoubt.admin.v1.Group.reverse:type_name -> redoubt.admin.v1.Reverse
 	30,  // 30: redoubt.admin.v1.Group.figures:type_name -> redoubt.admin.v1.GroupFigures
 	12,  // 31: redoubt.admin.v1.Group.retention:type_name -> redoubt.admin.v1.RetentionStatus
-	107, // 32: redoubt.admin.v1.Group.verify:type_name -> redoubt.admin.v1.VerifyStatus
-	108, // 33: redoubt.admin.v1.Group.job:type_name -> redoubt.admin.v1.Job
-	106, // 34: redoubt.admin.v1.Group.health:type_name -> redoubt.admin.v1.Health
-	109, // 35: redoubt.admin.v1.Group.placements:type_name -> redoubt.admin.v1.Placement
-	110, // 36: redoubt.admin.v1.Group.delays:type_name -> redoubt.admin.v1.Delays
-	111, // 37: redoubt.admin.v1.Group.standing:type_name -> redoubt.admin.v1.Standing
-	112, // 38: redoubt.admin.v1.Group.overflow:type_name -> redoubt.admin.v1.Overflow
-	113, // 39: redoubt.admin.v1.Group.gap:type_name -> redoubt.admin.v1.Gap
-	114, // 40: redoubt.admin.v1.Group.bookmarks:type_name -> redoubt.admin.v1.BookmarkFigures
-	115, // 41: redoubt.admin.v1.Group.last_check:type_name -> redoubt.admin.v1.Check
-	116, // 42: redoubt.admin.v1.Group.machine:type_name -> redoubt.admin.v1.Machine
-	117, // 43: redoubt.admin.v1.Group.capture:type_name -> redoubt.admin.v1.Capture
-	118, // 44: redoubt.admin.v1.Group.archive:type_name -> redoubt.admin.v1.GroupArchive
-	119, // 45: redoubt.admin.v1.Group.way:type_name -> redoubt.admin.v1.Way
-	120, // 46: redoubt.admin.v1.RetentionStatus.lock:type_name -> redoubt.admin.v1.RetentionLock
+	108, // 32: redoubt.admin.v1.Group.verify:type_name -> redoubt.admin.v1.VerifyStatus
+	109, // 33: redoubt.admin.v1.Group.job:type_name -> redoubt.admin.v1.Job
+	107, // 34: redoubt.admin.v1.Group.health:type_name -> redoubt.admin.v1.Health
+	110, // 35: redoubt.admin.v1.Group.placements:type_name -> redoubt.admin.v1.Placement
+	111, // 36: redoubt.admin.v1.Group.delays:type_name -> redoubt.admin.v1.Delays
+	112, // 37: redoubt.admin.v1.Group.standing:type_name -> redoubt.admin.v1.Standing
+	113, // 38: redoubt.admin.v1.Group.overflow:type_name -> redoubt.admin.v1.Overflow
+	114, // 39: redoubt.admin.v1.Group.gap:type_name -> redoubt.admin.v1.Gap
+	115, // 40: redoubt.admin.v1.Group.bookmarks:type_name -> redoubt.admin.v1.BookmarkFigures
+	116, // 41: redoubt.admin.v1.Group.last_check:type_name -> redoubt.admin.v1.Check
+	117, // 42: redoubt.admin.v1.Group.machine:type_name -> redoubt.admin.v1.Machine
+	118, // 43: redoubt.admin.v1.Group.capture:type_name -> redoubt.admin.v1.Capture
+	119, // 44: redoubt.admin.v1.Group.archive:type_name -> redoubt.admin.v1.GroupArchive
+	120, // 45: redoubt.admin.v1.Group.way:type_name -> redoubt.admin.v1.Way
+	121, // 46: redoubt.admin.v1.RetentionStatus.lock:type_name -> redoubt.admin.v1.RetentionLock
 	31,  // 47: redoubt.admin.v1.Journal.figures:type_name -> redoubt.admin.v1.JournalFigures
-	102, // 48: redoubt.admin.v1.Link.last_contact:type_name -> google.protobuf.Timestamp
+	103, // 48: redoubt.admin.v1.Link.last_contact:type_name -> google.protobuf.Timestamp
 	33,  // 49: redoubt.admin.v1.Link.figures:type_name -> redoubt.admin.v1.ShipFigures
 	18,  // 50: redoubt.admin.v1.Healing.repair:type_name -> redoubt.admin.v1.Repair
 	19,  // 51: redoubt.admin.v1.Healing.scrub:type_name -> redoubt.admin.v1.Scrub
-	102, // 52: redoubt.admin.v1.Scrub.started:type_name -> google.protobuf.Timestamp
-	102, // 53: redoubt.admin.v1.Scrub.finished:type_name -> google.protobuf.Timestamp
-	102, // 54: redoubt.admin.v1.Scrub.next:type_name -> google.protobuf.Timestamp
+	103, // 52: redoubt.admin.v1.Scrub.started:type_name -> google.protobuf.Timestamp
+	103, // 53: redoubt.admin.v1.Scrub.finished:type_name -> google.protobuf.Timestamp
+	103, // 54: redoubt.admin.v1.Scrub.next:type_name -> google.protobuf.Timestamp
 	20,  // 55: redoubt.admin.v1.Scrub.found:type_name -> redoubt.admin.v1.ScrubFindings
 	20,  // 56: redoubt.admin.v1.Scrub.last_found:type_name -> redoubt.admin.v1.ScrubFindings
 	19,  // 57: redoubt.admin.v1.ScrubResponse.scrub:type_name -> redoubt.admin.v1.Scrub
 	18,  // 58: redoubt.admin.v1.ScrubResponse.repair:type_name -> redoubt.admin.v1.Repair
 	0,   // 59: redoubt.admin.v1.Promotion.position:type_name -> redoubt.admin.v1.Position
-	102, // 60: redoubt.admin.v1.Promotion.point_time:type_name -> google.protobuf.Timestamp
-	102, // 61: redoubt.admin.v1.Promotion.promoted:type_name -> google.protobuf.Timestamp
-	102, // 62: redoubt.admin.v1.Promotion.known_head_time:type_name -> google.protobuf.Timestamp
-	102, // 63: redoubt.admin.v1.Promotion.unknown_since:type_name -> google.protobuf.Timestamp
+	103, // 60: redoubt.admin.v1.Promotion.point_time:type_name -> google.protobuf.Timestamp
+	103, // 61: redoubt.admin.v1.Promotion.promoted:type_name -> google.protobuf.Timestamp
+	103, // 62: redoubt.admin.v1.Promotion.known_head_time:type_name -> google.protobuf.Timestamp
+	103, // 63: redoubt.admin.v1.Promotion.unknown_since:type_name -> google.protobuf.Timestamp
 	0,   // 64: redoubt.admin.v1.Reverse.committed:type_name -> redoubt.admin.v1.Position
 	33,  // 65: redoubt.admin.v1.Reverse.figures:type_name -> redoubt.admin.v1.ShipFigures
-	121, // 66: redoubt.admin.v1.Reverse.proof:type_name -> redoubt.admin.v1.Proof
-	102, // 67: redoubt.admin.v1.ClusterNode.last_contact:type_name -> google.protobuf.Timestamp
+	122, // 66: redoubt.admin.v1.Reverse.proof:type_name -> redoubt.admin.v1.Proof
+	103, // 67: redoubt.admin.v1.ClusterNode.last_contact:type_name -> google.protobuf.Timestamp
 	27,  // 68: redoubt.admin.v1.Histogram.buckets:type_name -> redoubt.admin.v1.HistogramBucket
 	26,  // 69: redoubt.admin.v1.DiskFigures.read_latency_ns:type_name -> redoubt.admin.v1.Histogram
 	26,  // 70: redoubt.admin.v1.DiskFigures.write_latency_ns:type_name -> redoubt.admin.v1.Histogram
@@ -9715,70 +9793,70 @@ var file_admin_v1_admin_proto_depIdxs = []int32{
 	26,  // 75: redoubt.admin.v1.JournalFigures.commit_callers:type_name -> redoubt.admin.v1.Histogram
 	32,  // 76: redoubt.admin.v1.JournalFigures.rates:type_name -> redoubt.admin.v1.JournalRates
 	34,  // 77: redoubt.admin.v1.ShipFigures.rates:type_name -> redoubt.admin.v1.ShipRates
-	102, // 78: redoubt.admin.v1.ListPointsRequest.around:type_name -> google.protobuf.Timestamp
+	103, // 78: redoubt.admin.v1.ListPointsRequest.around:type_name -> google.protobuf.Timestamp
 	37,  // 79: redoubt.admin.v1.ListPointsResponse.points:type_name -> redoubt.admin.v1.Point
 	37,  // 80: redoubt.admin.v1.ListPointsResponse.earliest:type_name -> redoubt.admin.v1.Point
 	37,  // 81: redoubt.admin.v1.ListPointsResponse.latest:type_name -> redoubt.admin.v1.Point
 	40,  // 82: redoubt.admin.v1.ListPointsResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
-	113, // 83: redoubt.admin.v1.ListPointsResponse.gaps:type_name -> redoubt.admin.v1.Gap
-	122, // 84: redoubt.admin.v1.ListPointsResponse.overlay_spans:type_name -> redoubt.admin.v1.OverlaySpan
-	123, // 85: redoubt.admin.v1.ListPointsResponse.suspicions:type_name -> redoubt.admin.v1.Suspicion
-	124, // 86: redoubt.admin.v1.ListPointsResponse.archived:type_name -> redoubt.admin.v1.ArchivedPoint
+	114, // 83: redoubt.admin.v1.ListPointsResponse.gaps:type_name -> redoubt.admin.v1.Gap
+	123, // 84: redoubt.admin.v1.ListPointsResponse.overlay_spans:type_name -> redoubt.admin.v1.OverlaySpan
+	124, // 85: redoubt.admin.v1.ListPointsResponse.suspicions:type_name -> redoubt.admin.v1.Suspicion
+	125, // 86: redoubt.admin.v1.ListPointsResponse.archived:type_name -> redoubt.admin.v1.ArchivedPoint
 	0,   // 87: redoubt.admin.v1.Point.position:type_name -> redoubt.admin.v1.Position
-	102, // 88: redoubt.admin.v1.Point.time:type_name -> google.protobuf.Timestamp
-	102, // 89: redoubt.admin.v1.Point.first_time:type_name -> google.protobuf.Timestamp
-	125, // 90: redoubt.admin.v1.Point.disks:type_name -> redoubt.admin.v1.PointDisk
-	126, // 91: redoubt.admin.v1.AddBookmarkRequest.kind:type_name -> redoubt.admin.v1.BookmarkKind
+	103, // 88: redoubt.admin.v1.Point.time:type_name -> google.protobuf.Timestamp
+	103, // 89: redoubt.admin.v1.Point.first_time:type_name -> google.protobuf.Timestamp
+	126, // 90: redoubt.admin.v1.Point.disks:type_name -> redoubt.admin.v1.PointDisk
+	127, // 91: redoubt.admin.v1.AddBookmarkRequest.kind:type_name -> redoubt.admin.v1.BookmarkKind
 	0,   // 92: redoubt.admin.v1.AddBookmarkResponse.position:type_name -> redoubt.admin.v1.Position
-	102, // 93: redoubt.admin.v1.AddBookmarkResponse.time:type_name -> google.protobuf.Timestamp
-	127, // 94: redoubt.admin.v1.AddBookmarkResponse.frozen:type_name -> google.protobuf.Duration
-	128, // 95: redoubt.admin.v1.AddBookmarkResponse.steps:type_name -> redoubt.admin.v1.HookStep
-	102, // 96: redoubt.admin.v1.RetentionTier.oldest:type_name -> google.protobuf.Timestamp
-	102, // 97: redoubt.admin.v1.RetentionTier.newest:type_name -> google.protobuf.Timestamp
+	103, // 93: redoubt.admin.v1.AddBookmarkResponse.time:type_name -> google.protobuf.Timestamp
+	128, // 94: redoubt.admin.v1.AddBookmarkResponse.frozen:type_name -> google.protobuf.Duration
+	129, // 95: redoubt.admin.v1.AddBookmarkResponse.steps:type_name -> redoubt.admin.v1.HookStep
+	103, // 96: redoubt.admin.v1.RetentionTier.oldest:type_name -> google.protobuf.Timestamp
+	103, // 97: redoubt.admin.v1.RetentionTier.newest:type_name -> google.protobuf.Timestamp
 	0,   // 98: redoubt.admin.v1.Pin.position:type_name -> redoubt.admin.v1.Position
-	102, // 99: redoubt.admin.v1.Pin.time:type_name -> google.protobuf.Timestamp
-	102, // 100: redoubt.admin.v1.Pin.until:type_name -> google.protobuf.Timestamp
-	102, // 101: redoubt.admin.v1.GetRetentionResponse.clock:type_name -> google.protobuf.Timestamp
+	103, // 99: redoubt.admin.v1.Pin.time:type_name -> google.protobuf.Timestamp
+	103, // 100: redoubt.admin.v1.Pin.until:type_name -> google.protobuf.Timestamp
+	103, // 101: redoubt.admin.v1.GetRetentionResponse.clock:type_name -> google.protobuf.Timestamp
 	41,  // 102: redoubt.admin.v1.GetRetentionResponse.pins:type_name -> redoubt.admin.v1.Pin
 	40,  // 103: redoubt.admin.v1.GetRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
-	120, // 104: redoubt.admin.v1.GetRetentionResponse.lock:type_name -> redoubt.admin.v1.RetentionLock
-	129, // 105: redoubt.admin.v1.GetRetentionResponse.requests:type_name -> redoubt.admin.v1.HeldRequest
-	102, // 106: redoubt.admin.v1.RetentionReason.oldest:type_name -> google.protobuf.Timestamp
-	102, // 107: redoubt.admin.v1.RetentionReason.newest:type_name -> google.protobuf.Timestamp
-	102, // 108: redoubt.admin.v1.PlanRetentionResponse.now:type_name -> google.protobuf.Timestamp
+	121, // 104: redoubt.admin.v1.GetRetentionResponse.lock:type_name -> redoubt.admin.v1.RetentionLock
+	130, // 105: redoubt.admin.v1.GetRetentionResponse.requests:type_name -> redoubt.admin.v1.HeldRequest
+	103, // 106: redoubt.admin.v1.RetentionReason.oldest:type_name -> google.protobuf.Timestamp
+	103, // 107: redoubt.admin.v1.RetentionReason.newest:type_name -> google.protobuf.Timestamp
+	103, // 108: redoubt.admin.v1.PlanRetentionResponse.now:type_name -> google.protobuf.Timestamp
 	45,  // 109: redoubt.admin.v1.PlanRetentionResponse.keep:type_name -> redoubt.admin.v1.RetentionReason
 	45,  // 110: redoubt.admin.v1.PlanRetentionResponse.drop:type_name -> redoubt.admin.v1.RetentionReason
 	40,  // 111: redoubt.admin.v1.PlanRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
-	102, // 112: redoubt.admin.v1.PlanRetentionResponse.short_at:type_name -> google.protobuf.Timestamp
-	129, // 113: redoubt.admin.v1.SetRetentionResponse.held:type_name -> redoubt.admin.v1.HeldRequest
+	103, // 112: redoubt.admin.v1.PlanRetentionResponse.short_at:type_name -> google.protobuf.Timestamp
+	130, // 113: redoubt.admin.v1.SetRetentionResponse.held:type_name -> redoubt.admin.v1.HeldRequest
 	3,   // 114: redoubt.admin.v1.PinPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	102, // 115: redoubt.admin.v1.PinPointRequest.until:type_name -> google.protobuf.Timestamp
+	103, // 115: redoubt.admin.v1.PinPointRequest.until:type_name -> google.protobuf.Timestamp
 	41,  // 116: redoubt.admin.v1.PinPointResponse.pin:type_name -> redoubt.admin.v1.Pin
-	129, // 117: redoubt.admin.v1.PinPointResponse.held:type_name -> redoubt.admin.v1.HeldRequest
-	129, // 118: redoubt.admin.v1.UnpinPointResponse.held:type_name -> redoubt.admin.v1.HeldRequest
+	130, // 117: redoubt.admin.v1.PinPointResponse.held:type_name -> redoubt.admin.v1.HeldRequest
+	130, // 118: redoubt.admin.v1.UnpinPointResponse.held:type_name -> redoubt.admin.v1.HeldRequest
 	3,   // 119: redoubt.admin.v1.HoldPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	102, // 120: redoubt.admin.v1.HoldPointRequest.until:type_name -> google.protobuf.Timestamp
+	103, // 120: redoubt.admin.v1.HoldPointRequest.until:type_name -> google.protobuf.Timestamp
 	41,  // 121: redoubt.admin.v1.HoldPointResponse.pin:type_name -> redoubt.admin.v1.Pin
-	102, // 122: redoubt.admin.v1.ConfirmClockResponse.clock:type_name -> google.protobuf.Timestamp
+	103, // 122: redoubt.admin.v1.ConfirmClockResponse.clock:type_name -> google.protobuf.Timestamp
 	59,  // 123: redoubt.admin.v1.ListExportsResponse.exports:type_name -> redoubt.admin.v1.Export
 	0,   // 124: redoubt.admin.v1.Export.position:type_name -> redoubt.admin.v1.Position
-	102, // 125: redoubt.admin.v1.Export.time:type_name -> google.protobuf.Timestamp
+	103, // 125: redoubt.admin.v1.Export.time:type_name -> google.protobuf.Timestamp
 	4,   // 126: redoubt.admin.v1.Export.disks:type_name -> redoubt.admin.v1.Disk
-	102, // 127: redoubt.admin.v1.Export.created:type_name -> google.protobuf.Timestamp
+	103, // 127: redoubt.admin.v1.Export.created:type_name -> google.protobuf.Timestamp
 	60,  // 128: redoubt.admin.v1.Export.hydration:type_name -> redoubt.admin.v1.Hydration
-	109, // 129: redoubt.admin.v1.Export.placement:type_name -> redoubt.admin.v1.Placement
+	110, // 129: redoubt.admin.v1.Export.placement:type_name -> redoubt.admin.v1.Placement
 	3,   // 130: redoubt.admin.v1.ReadPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
 	63,  // 131: redoubt.admin.v1.ReadPointResponse.header:type_name -> redoubt.admin.v1.PointHeader
 	64,  // 132: redoubt.admin.v1.ReadPointResponse.data:type_name -> redoubt.admin.v1.PointData
 	65,  // 133: redoubt.admin.v1.ReadPointResponse.end:type_name -> redoubt.admin.v1.PointEnd
 	0,   // 134: redoubt.admin.v1.PointHeader.position:type_name -> redoubt.admin.v1.Position
-	102, // 135: redoubt.admin.v1.PointHeader.time:type_name -> google.protobuf.Timestamp
+	103, // 135: redoubt.admin.v1.PointHeader.time:type_name -> google.protobuf.Timestamp
 	3,   // 136: redoubt.admin.v1.TestFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
 	59,  // 137: redoubt.admin.v1.TestFailoverResponse.export:type_name -> redoubt.admin.v1.Export
 	3,   // 138: redoubt.admin.v1.UnplannedFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
 	23,  // 139: redoubt.admin.v1.UnplannedFailoverResponse.promotion:type_name -> redoubt.admin.v1.Promotion
 	59,  // 140: redoubt.admin.v1.UnplannedFailoverResponse.export:type_name -> redoubt.admin.v1.Export
-	107, // 141: redoubt.admin.v1.UnplannedFailoverResponse.verify:type_name -> redoubt.admin.v1.VerifyStatus
+	108, // 141: redoubt.admin.v1.UnplannedFailoverResponse.verify:type_name -> redoubt.admin.v1.VerifyStatus
 	3,   // 142: redoubt.admin.v1.ChangeRecoveryPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
 	23,  // 143: redoubt.admin.v1.ChangeRecoveryPointResponse.promotion:type_name -> redoubt.admin.v1.Promotion
 	59,  // 144: redoubt.admin.v1.ChangeRecoveryPointResponse.export:type_name -> redoubt.admin.v1.Export
@@ -9794,307 +9872,308 @@ var file_admin_v1_admin_proto_depIdxs = []int32{
 	25,  // 154: redoubt.admin.v1.RemoveNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
 	97,  // 155: redoubt.admin.v1.GetLossReceiptResponse.receipt:type_name -> redoubt.admin.v1.LossReceipt
 	0,   // 156: redoubt.admin.v1.LossReceipt.fork:type_name -> redoubt.admin.v1.Position
-	102, // 157: redoubt.admin.v1.LossReceipt.fork_time:type_name -> google.protobuf.Timestamp
+	103, // 157: redoubt.admin.v1.LossReceipt.fork_time:type_name -> google.protobuf.Timestamp
 	0,   // 158: redoubt.admin.v1.LossReceipt.old_head:type_name -> redoubt.admin.v1.Position
-	102, // 159: redoubt.admin.v1.LossReceipt.old_head_time:type_name -> google.protobuf.Timestamp
-	102, // 160: redoubt.admin.v1.LossReceipt.unknown_since:type_name -> google.protobuf.Timestamp
-	102, // 161: redoubt.admin.v1.LossReceipt.first_time:type_name -> google.protobuf.Timestamp
-	102, // 162: redoubt.admin.v1.LossReceipt.last_time:type_name -> google.protobuf.Timestamp
+	103, // 159: redoubt.admin.v1.LossReceipt.old_head_time:type_name -> google.protobuf.Timestamp
+	103, // 160: redoubt.admin.v1.LossReceipt.unknown_since:type_name -> google.protobuf.Timestamp
+	103, // 161: redoubt.admin.v1.LossReceipt.first_time:type_name -> google.protobuf.Timestamp
+	103, // 162: redoubt.admin.v1.LossReceipt.last_time:type_name -> google.protobuf.Timestamp
 	98,  // 163: redoubt.admin.v1.LossReceipt.writes:type_name -> redoubt.admin.v1.LostWrite
 	99,  // 164: redoubt.admin.v1.LossReceipt.disks:type_name -> redoubt.admin.v1.DiskExtents
 	101, // 165: redoubt.admin.v1.LossReceipt.missing_disks:type_name -> redoubt.admin.v1.LossReceipt.MissingDisksEntry
-	102, // 166: redoubt.admin.v1.LostWrite.time:type_name -> google.protobuf.Timestamp
-	2,   // 167: redoubt.admin.v1.LostWrite.extent:type_name -> redoubt.admin.v1.Extent
-	2,   // 168: redoubt.admin.v1.DiskExtents.extents:type_name -> redoubt.admin.v1.Extent
-	5,   // 169: redoubt.admin.v1.AdminService.GetStatus:input_type -> redoubt.admin.v1.GetStatusRequest
-	35,  // 170: redoubt.admin.v1.AdminService.ListPoints:input_type -> redoubt.admin.v1.ListPointsRequest
-	7,   // 171: redoubt.admin.v1.AdminService.WatchSite:input_type -> redoubt.admin.v1.WatchSiteRequest
-	130, // 172: redoubt.admin.v1.AdminService.GetLagHistory:input_type -> redoubt.admin.v1.GetLagHistoryRequest
-	131, // 173: redoubt.admin.v1.AdminService.GetReport:input_type -> redoubt.admin.v1.GetReportRequest
-	132, // 174: redoubt.admin.v1.AdminService.GetTimeline:input_type -> redoubt.admin.v1.GetTimelineRequest
-	133, // 175: redoubt.admin.v1.AdminService.ListSuspicions:input_type -> redoubt.admin.v1.ListSuspicionsRequest
-	134, // 176: redoubt.admin.v1.AdminService.CloseSuspicion:input_type -> redoubt.admin.v1.CloseSuspicionRequest
-	135, // 177: redoubt.admin.v1.AdminService.ResolvePoint:input_type -> redoubt.admin.v1.ResolvePointRequest
-	136, // 178: redoubt.admin.v1.AdminService.ListFiles:input_type -> redoubt.admin.v1.ListFilesRequest
-	137, // 179: redoubt.admin.v1.AdminService.ReadFile:input_type -> redoubt.admin.v1.ReadFileRequest
-	138, // 180: redoubt.admin.v1.AdminService.ReadTree:input_type -> redoubt.admin.v1.ReadTreeRequest
-	139, // 181: redoubt.admin.v1.AdminService.ListFileVersions:input_type -> redoubt.admin.v1.ListFileVersionsRequest
-	140, // 182: redoubt.admin.v1.AdminService.ListEvents:input_type -> redoubt.admin.v1.ListEventsRequest
-	141, // 183: redoubt.admin.v1.AdminService.VerifyEvents:input_type -> redoubt.admin.v1.VerifyEventsRequest
-	142, // 184: redoubt.admin.v1.AdminService.AcceptEvents:input_type -> redoubt.admin.v1.AcceptEventsRequest
-	143, // 185: redoubt.admin.v1.AdminService.ForwardEvents:input_type -> redoubt.admin.v1.ForwardEventsRequest
-	144, // 186: redoubt.admin.v1.AdminService.GetEventForwarding:input_type -> redoubt.admin.v1.GetEventForwardingRequest
-	57,  // 187: redoubt.admin.v1.AdminService.ListExports:input_type -> redoubt.admin.v1.ListExportsRequest
-	95,  // 188: redoubt.admin.v1.AdminService.GetLossReceipt:input_type -> redoubt.admin.v1.GetLossReceiptRequest
-	145, // 189: redoubt.admin.v1.AdminService.StartMachine:input_type -> redoubt.admin.v1.StartMachineRequest
-	146, // 190: redoubt.admin.v1.AdminService.GetPlacement:input_type -> redoubt.admin.v1.GetPlacementRequest
-	147, // 191: redoubt.admin.v1.AdminService.GetScreenshot:input_type -> redoubt.admin.v1.GetScreenshotRequest
-	148, // 192: redoubt.admin.v1.AdminService.MapMachines:input_type -> redoubt.admin.v1.MapMachinesRequest
-	149, // 193: redoubt.admin.v1.AdminService.ListMachineMappings:input_type -> redoubt.admin.v1.ListMachineMappingsRequest
-	150, // 194: redoubt.admin.v1.AdminService.CheckMachines:input_type -> redoubt.admin.v1.CheckMachinesRequest
-	38,  // 195: redoubt.admin.v1.AdminService.AddBookmark:input_type -> redoubt.admin.v1.AddBookmarkRequest
-	151, // 196: redoubt.admin.v1.AdminService.AddBookmarkSet:input_type -> redoubt.admin.v1.AddBookmarkSetRequest
-	152, // 197: redoubt.admin.v1.AdminService.Barrier:input_type -> redoubt.admin.v1.BarrierRequest
-	153, // 198: redoubt.admin.v1.AdminService.ListBookmarks:input_type -> redoubt.admin.v1.ListBookmarksRequest
-	42,  // 199: redoubt.admin.v1.AdminService.GetRetention:input_type -> redoubt.admin.v1.GetRetentionRequest
-	44,  // 200: redoubt.admin.v1.AdminService.PlanRetention:input_type -> redoubt.admin.v1.PlanRetentionRequest
-	47,  // 201: redoubt.admin.v1.AdminService.SetRetention:input_type -> redoubt.admin.v1.SetRetentionRequest
-	154, // 202: redoubt.admin.v1.AdminService.LockRetention:input_type -> redoubt.admin.v1.LockRetentionRequest
-	155, // 203: redoubt.admin.v1.AdminService.UnlockRetention:input_type -> redoubt.admin.v1.UnlockRetentionRequest
-	156, // 204: redoubt.admin.v1.AdminService.GetLockSettings:input_type -> redoubt.admin.v1.GetLockSettingsRequest
-	157, // 205: redoubt.admin.v1.AdminService.SetLockSettings:input_type -> redoubt.admin.v1.SetLockSettingsRequest
-	49,  // 206: redoubt.admin.v1.AdminService.PinPoint:input_type -> redoubt.admin.v1.PinPointRequest
-	51,  // 207: redoubt.admin.v1.AdminService.UnpinPoint:input_type -> redoubt.admin.v1.UnpinPointRequest
-	53,  // 208: redoubt.admin.v1.AdminService.HoldPoint:input_type -> redoubt.admin.v1.HoldPointRequest
-	55,  // 209: redoubt.admin.v1.AdminService.ConfirmClock:input_type -> redoubt.admin.v1.ConfirmClockRequest
-	158, // 210: redoubt.admin.v1.AdminService.GetSafeguards:input_type -> redoubt.admin.v1.GetSafeguardsRequest
-	159, // 211: redoubt.admin.v1.AdminService.SetSafeguards:input_type -> redoubt.admin.v1.SetSafeguardsRequest
-	160, // 212: redoubt.admin.v1.AdminService.ListRequests:input_type -> redoubt.admin.v1.ListRequestsRequest
-	161, // 213: redoubt.admin.v1.AdminService.ApproveRequest:input_type -> redoubt.admin.v1.ApproveRequestRequest
-	162, // 214: redoubt.admin.v1.AdminService.CancelRequest:input_type -> redoubt.admin.v1.CancelRequestRequest
-	66,  // 215: redoubt.admin.v1.AdminService.TestFailover:input_type -> redoubt.admin.v1.TestFailoverRequest
-	68,  // 216: redoubt.admin.v1.AdminService.CleanupTest:input_type -> redoubt.admin.v1.CleanupTestRequest
-	70,  // 217: redoubt.admin.v1.AdminService.UnplannedFailover:input_type -> redoubt.admin.v1.UnplannedFailoverRequest
-	72,  // 218: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:input_type -> redoubt.admin.v1.ChangeRecoveryPointRequest
-	74,  // 219: redoubt.admin.v1.AdminService.CommitFailover:input_type -> redoubt.admin.v1.CommitFailoverRequest
-	76,  // 220: redoubt.admin.v1.AdminService.CancelFailover:input_type -> redoubt.admin.v1.CancelFailoverRequest
-	78,  // 221: redoubt.admin.v1.AdminService.ReverseReplicate:input_type -> redoubt.admin.v1.ReverseReplicateRequest
-	21,  // 222: redoubt.admin.v1.AdminService.Scrub:input_type -> redoubt.admin.v1.ScrubRequest
-	61,  // 223: redoubt.admin.v1.AdminService.ReadPoint:input_type -> redoubt.admin.v1.ReadPointRequest
-	163, // 224: redoubt.admin.v1.AdminService.Resynchronise:input_type -> redoubt.admin.v1.ResynchroniseRequest
-	164, // 225: redoubt.admin.v1.AdminService.SetLink:input_type -> redoubt.admin.v1.SetLinkRequest
-	165, // 226: redoubt.admin.v1.AdminService.DeleteLink:input_type -> redoubt.admin.v1.DeleteLinkRequest
-	166, // 227: redoubt.admin.v1.AdminService.ListLinks:input_type -> redoubt.admin.v1.ListLinksRequest
-	167, // 228: redoubt.admin.v1.AdminService.ListAlerts:input_type -> redoubt.admin.v1.ListAlertsRequest
-	168, // 229: redoubt.admin.v1.AdminService.PutAlertChannel:input_type -> redoubt.admin.v1.PutAlertChannelRequest
-	169, // 230: redoubt.admin.v1.AdminService.DeleteAlertChannel:input_type -> redoubt.admin.v1.DeleteAlertChannelRequest
-	170, // 231: redoubt.admin.v1.AdminService.SetAlertTiming:input_type -> redoubt.admin.v1.SetAlertTimingRequest
-	171, // 232: redoubt.admin.v1.AdminService.TestAlerts:input_type -> redoubt.admin.v1.TestAlertsRequest
-	172, // 233: redoubt.admin.v1.AdminService.SetArchive:input_type -> redoubt.admin.v1.SetArchiveRequest
-	173, // 234: redoubt.admin.v1.AdminService.RemoveArchive:input_type -> redoubt.admin.v1.RemoveArchiveRequest
-	174, // 235: redoubt.admin.v1.AdminService.GetArchive:input_type -> redoubt.admin.v1.GetArchiveRequest
-	175, // 236: redoubt.admin.v1.AdminService.ArchivePoint:input_type -> redoubt.admin.v1.ArchivePointRequest
-	176, // 237: redoubt.admin.v1.AdminService.DropSpool:input_type -> redoubt.admin.v1.DropSpoolRequest
-	177, // 238: redoubt.admin.v1.AdminService.ExportSeed:input_type -> redoubt.admin.v1.ExportSeedRequest
-	178, // 239: redoubt.admin.v1.AdminService.ImportSeed:input_type -> redoubt.admin.v1.ImportSeedRequest
-	179, // 240: redoubt.admin.v1.AdminService.Verify:input_type -> redoubt.admin.v1.VerifyRequest
-	180, // 241: redoubt.admin.v1.AdminService.GetVerify:input_type -> redoubt.admin.v1.GetVerifyRequest
-	80,  // 242: redoubt.admin.v1.AdminService.Failback:input_type -> redoubt.admin.v1.FailbackRequest
-	181, // 243: redoubt.admin.v1.AdminService.PlannedFailover:input_type -> redoubt.admin.v1.PlannedFailoverRequest
-	82,  // 244: redoubt.admin.v1.AdminService.CheckFailover:input_type -> redoubt.admin.v1.CheckFailoverRequest
-	182, // 245: redoubt.admin.v1.AdminService.Diagnose:input_type -> redoubt.admin.v1.DiagnoseRequest
-	85,  // 246: redoubt.admin.v1.AdminService.CheckReachability:input_type -> redoubt.admin.v1.CheckReachabilityRequest
-	183, // 247: redoubt.admin.v1.AdminService.ListJobs:input_type -> redoubt.admin.v1.ListJobsRequest
-	184, // 248: redoubt.admin.v1.AdminService.GetJob:input_type -> redoubt.admin.v1.GetJobRequest
-	185, // 249: redoubt.admin.v1.AdminService.CancelJob:input_type -> redoubt.admin.v1.CancelJobRequest
-	186, // 250: redoubt.admin.v1.AdminService.ListBranches:input_type -> redoubt.admin.v1.ListBranchesRequest
-	187, // 251: redoubt.admin.v1.AdminService.DropBranch:input_type -> redoubt.admin.v1.DropBranchRequest
-	188, // 252: redoubt.admin.v1.AdminService.StreamBranch:input_type -> redoubt.admin.v1.StreamBranchRequest
-	189, // 253: redoubt.admin.v1.AdminService.PauseGroup:input_type -> redoubt.admin.v1.PauseGroupRequest
-	190, // 254: redoubt.admin.v1.AdminService.ResumeGroup:input_type -> redoubt.admin.v1.ResumeGroupRequest
-	191, // 255: redoubt.admin.v1.AdminService.UnprotectGroup:input_type -> redoubt.admin.v1.UnprotectGroupRequest
-	192, // 256: redoubt.admin.v1.AdminService.ProtectGroup:input_type -> redoubt.admin.v1.ProtectGroupRequest
-	193, // 257: redoubt.admin.v1.AdminService.ForgetGroup:input_type -> redoubt.admin.v1.ForgetGroupRequest
-	194, // 258: redoubt.admin.v1.AdminService.RunCheck:input_type -> redoubt.admin.v1.RunCheckRequest
-	195, // 259: redoubt.admin.v1.AdminService.ListChecks:input_type -> redoubt.admin.v1.ListChecksRequest
-	196, // 260: redoubt.admin.v1.AdminService.GrowDisk:input_type -> redoubt.admin.v1.GrowDiskRequest
-	197, // 261: redoubt.admin.v1.AdminService.RemoveDisk:input_type -> redoubt.admin.v1.RemoveDiskRequest
-	198, // 262: redoubt.admin.v1.AdminService.SetMachine:input_type -> redoubt.admin.v1.SetMachineRequest
-	199, // 263: redoubt.admin.v1.AdminService.ListMachines:input_type -> redoubt.admin.v1.ListMachinesRequest
-	200, // 264: redoubt.admin.v1.AdminService.ProtectMachine:input_type -> redoubt.admin.v1.ProtectMachineRequest
-	201, // 265: redoubt.admin.v1.AdminService.CreateGroup:input_type -> redoubt.admin.v1.CreateGroupRequest
-	202, // 266: redoubt.admin.v1.AdminService.ChangeGroup:input_type -> redoubt.admin.v1.ChangeGroupRequest
-	203, // 267: redoubt.admin.v1.AdminService.DeleteGroup:input_type -> redoubt.admin.v1.DeleteGroupRequest
-	204, // 268: redoubt.admin.v1.AdminService.GetConfig:input_type -> redoubt.admin.v1.GetConfigRequest
-	205, // 269: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
-	206, // 270: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
-	207, // 271: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
-	208, // 272: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
-	209, // 273: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
-	210, // 274: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
-	211, // 275: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
-	210, // 276: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
-	210, // 277: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
-	212, // 278: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
-	213, // 279: redoubt.admin.v1.AdminService.GetKeys:input_type -> redoubt.admin.v1.GetKeysRequest
-	214, // 280: redoubt.admin.v1.AdminService.InitKeys:input_type -> redoubt.admin.v1.InitKeysRequest
-	215, // 281: redoubt.admin.v1.AdminService.VerifyRecoveryKey:input_type -> redoubt.admin.v1.VerifyRecoveryKeyRequest
-	216, // 282: redoubt.admin.v1.AdminService.RotateKeys:input_type -> redoubt.admin.v1.RotateKeysRequest
-	217, // 283: redoubt.admin.v1.AdminService.InviteToConsole:input_type -> redoubt.admin.v1.InviteToConsoleRequest
-	218, // 284: redoubt.admin.v1.AdminService.SignOutOfConsole:input_type -> redoubt.admin.v1.SignOutOfConsoleRequest
-	87,  // 285: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
-	89,  // 286: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
-	91,  // 287: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
-	93,  // 288: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
-	219, // 289: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
-	220, // 290: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
-	221, // 291: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
-	222, // 292: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
-	223, // 293: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
-	224, // 294: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
-	225, // 295: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
-	226, // 296: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
-	227, // 297: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
-	228, // 298: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
-	229, // 299: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
-	230, // 300: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
-	231, // 301: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
-	232, // 302: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
-	233, // 303: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
-	234, // 304: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
-	235, // 305: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
-	236, // 306: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
-	237, // 307: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
-	238, // 308: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
-	239, // 309: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
-	240, // 310: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
-	6,   // 311: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
-	36,  // 312: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
-	8,   // 313: redoubt.admin.v1.AdminService.WatchSite:output_type -> redoubt.admin.v1.WatchSiteResponse
-	241, // 314: redoubt.admin.v1.AdminService.GetLagHistory:output_type -> redoubt.admin.v1.GetLagHistoryResponse
-	242, // 315: redoubt.admin.v1.AdminService.GetReport:output_type -> redoubt.admin.v1.GetReportResponse
-	243, // 316: redoubt.admin.v1.AdminService.GetTimeline:output_type -> redoubt.admin.v1.GetTimelineResponse
-	244, // 317: redoubt.admin.v1.AdminService.ListSuspicions:output_type -> redoubt.admin.v1.ListSuspicionsResponse
-	245, // 318: redoubt.admin.v1.AdminService.CloseSuspicion:output_type -> redoubt.admin.v1.CloseSuspicionResponse
-	246, // 319: redoubt.admin.v1.AdminService.ResolvePoint:output_type -> redoubt.admin.v1.ResolvePointResponse
-	247, // 320: redoubt.admin.v1.AdminService.ListFiles:output_type -> redoubt.admin.v1.ListFilesResponse
-	62,  // 321: redoubt.admin.v1.AdminService.ReadFile:output_type -> redoubt.admin.v1.ReadPointResponse
-	248, // 322: redoubt.admin.v1.AdminService.ReadTree:output_type -> redoubt.admin.v1.ReadTreeResponse
-	249, // 323: redoubt.admin.v1.AdminService.ListFileVersions:output_type -> redoubt.admin.v1.ListFileVersionsResponse
-	250, // 324: redoubt.admin.v1.AdminService.ListEvents:output_type -> redoubt.admin.v1.ListEventsResponse
-	251, // 325: redoubt.admin.v1.AdminService.VerifyEvents:output_type -> redoubt.admin.v1.VerifyEventsResponse
-	252, // 326: redoubt.admin.v1.AdminService.AcceptEvents:output_type -> redoubt.admin.v1.AcceptEventsResponse
-	253, // 327: redoubt.admin.v1.AdminService.ForwardEvents:output_type -> redoubt.admin.v1.ForwardEventsResponse
-	254, // 328: redoubt.admin.v1.AdminService.GetEventForwarding:output_type -> redoubt.admin.v1.GetEventForwardingResponse
-	58,  // 329: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
-	96,  // 330: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
-	255, // 331: redoubt.admin.v1.AdminService.StartMachine:output_type -> redoubt.admin.v1.StartMachineResponse
-	256, // 332: redoubt.admin.v1.AdminService.GetPlacement:output_type -> redoubt.admin.v1.GetPlacementResponse
-	257, // 333: redoubt.admin.v1.AdminService.GetScreenshot:output_type -> redoubt.admin.v1.GetScreenshotResponse
-	258, // 334: redoubt.admin.v1.AdminService.MapMachines:output_type -> redoubt.admin.v1.MapMachinesResponse
-	259, // 335: redoubt.admin.v1.AdminService.ListMachineMappings:output_type -> redoubt.admin.v1.ListMachineMappingsResponse
-	260, // 336: redoubt.admin.v1.AdminService.CheckMachines:output_type -> redoubt.admin.v1.CheckMachinesResponse
-	39,  // 337: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
-	261, // 338: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
-	262, // 339: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
-	263, // 340: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
-	43,  // 341: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
-	46,  // 342: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
-	48,  // 343: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
-	264, // 344: redoubt.admin.v1.AdminService.LockRetention:output_type -> redoubt.admin.v1.LockRetentionResponse
-	265, // 345: redoubt.admin.v1.AdminService.UnlockRetention:output_type -> redoubt.admin.v1.UnlockRetentionResponse
-	266, // 346: redoubt.admin.v1.AdminService.GetLockSettings:output_type -> redoubt.admin.v1.LockSettings
-	266, // 347: redoubt.admin.v1.AdminService.SetLockSettings:output_type -> redoubt.admin.v1.LockSettings
-	50,  // 348: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
-	52,  // 349: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
-	54,  // 350: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
-	56,  // 351: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
-	267, // 352: redoubt.admin.v1.AdminService.GetSafeguards:output_type -> redoubt.admin.v1.GetSafeguardsResponse
-	268, // 353: redoubt.admin.v1.AdminService.SetSafeguards:output_type -> redoubt.admin.v1.SetSafeguardsResponse
-	269, // 354: redoubt.admin.v1.AdminService.ListRequests:output_type -> redoubt.admin.v1.ListRequestsResponse
-	270, // 355: redoubt.admin.v1.AdminService.ApproveRequest:output_type -> redoubt.admin.v1.ApproveRequestResponse
-	271, // 356: redoubt.admin.v1.AdminService.CancelRequest:output_type -> redoubt.admin.v1.CancelRequestResponse
-	67,  // 357: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
-	69,  // 358: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
-	71,  // 359: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
-	73,  // 360: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
-	75,  // 361: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
-	77,  // 362: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
-	79,  // 363: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
-	22,  // 364: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
-	62,  // 365: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
-	272, // 366: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
-	273, // 367: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
-	274, // 368: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
-	275, // 369: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
-	276, // 370: redoubt.admin.v1.AdminService.ListAlerts:output_type -> redoubt.admin.v1.ListAlertsResponse
-	277, // 371: redoubt.admin.v1.AdminService.PutAlertChannel:output_type -> redoubt.admin.v1.PutAlertChannelResponse
-	278, // 372: redoubt.admin.v1.AdminService.DeleteAlertChannel:output_type -> redoubt.admin.v1.DeleteAlertChannelResponse
-	279, // 373: redoubt.admin.v1.AdminService.SetAlertTiming:output_type -> redoubt.admin.v1.SetAlertTimingResponse
-	280, // 374: redoubt.admin.v1.AdminService.TestAlerts:output_type -> redoubt.admin.v1.TestAlertsResponse
-	281, // 375: redoubt.admin.v1.AdminService.SetArchive:output_type -> redoubt.admin.v1.SetArchiveResponse
-	282, // 376: redoubt.admin.v1.AdminService.RemoveArchive:output_type -> redoubt.admin.v1.RemoveArchiveResponse
-	283, // 377: redoubt.admin.v1.AdminService.GetArchive:output_type -> redoubt.admin.v1.GetArchiveResponse
-	284, // 378: redoubt.admin.v1.AdminService.ArchivePoint:output_type -> redoubt.admin.v1.ArchivePointResponse
-	285, // 379: redoubt.admin.v1.AdminService.DropSpool:output_type -> redoubt.admin.v1.DropSpoolResponse
-	286, // 380: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
-	287, // 381: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
-	288, // 382: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
-	289, // 383: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
-	81,  // 384: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
-	290, // 385: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
-	83,  // 386: redoubt.admin.v1.AdminService.CheckFailover:output_type -> redoubt.admin.v1.CheckFailoverResponse
-	291, // 387: redoubt.admin.v1.AdminService.Diagnose:output_type -> redoubt.admin.v1.DiagnoseResponse
-	86,  // 388: redoubt.admin.v1.AdminService.CheckReachability:output_type -> redoubt.admin.v1.CheckReachabilityResponse
-	292, // 389: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
-	293, // 390: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
-	294, // 391: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
-	295, // 392: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
-	296, // 393: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
-	297, // 394: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
-	298, // 395: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
-	299, // 396: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
-	300, // 397: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
-	301, // 398: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
-	302, // 399: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
-	303, // 400: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
-	304, // 401: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
-	305, // 402: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
-	306, // 403: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
-	307, // 404: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
-	308, // 405: redoubt.admin.v1.AdminService.ListMachines:output_type -> redoubt.admin.v1.ListMachinesResponse
-	309, // 406: redoubt.admin.v1.AdminService.ProtectMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
-	310, // 407: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
-	311, // 408: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
-	312, // 409: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
-	313, // 410: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
-	314, // 411: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
-	315, // 412: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
-	316, // 413: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
-	317, // 414: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
-	318, // 415: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
-	318, // 416: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
-	318, // 417: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
-	318, // 418: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
-	318, // 419: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
-	319, // 420: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
-	320, // 421: redoubt.admin.v1.AdminService.GetKeys:output_type -> redoubt.admin.v1.GetKeysResponse
-	321, // 422: redoubt.admin.v1.AdminService.InitKeys:output_type -> redoubt.admin.v1.InitKeysResponse
-	322, // 423: redoubt.admin.v1.AdminService.VerifyRecoveryKey:output_type -> redoubt.admin.v1.VerifyRecoveryKeyResponse
-	323, // 424: redoubt.admin.v1.AdminService.RotateKeys:output_type -> redoubt.admin.v1.RotateKeysResponse
-	324, // 425: redoubt.admin.v1.AdminService.InviteToConsole:output_type -> redoubt.admin.v1.InviteToConsoleResponse
-	325, // 426: redoubt.admin.v1.AdminService.SignOutOfConsole:output_type -> redoubt.admin.v1.SignOutOfConsoleResponse
-	88,  // 427: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
-	90,  // 428: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
-	92,  // 429: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
-	94,  // 430: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
-	326, // 431: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
-	327, // 432: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
-	328, // 433: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
-	329, // 434: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
-	330, // 435: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
-	331, // 436: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
-	332, // 437: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
-	333, // 438: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
-	334, // 439: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
-	335, // 440: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
-	336, // 441: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
-	337, // 442: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
-	338, // 443: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
-	339, // 444: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
-	340, // 445: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
-	341, // 446: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
-	342, // 447: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
-	343, // 448: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
-	344, // 449: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
-	345, // 450: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
-	346, // 451: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
-	347, // 452: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
-	311, // [311:453] is the sub-list for method output_type
-	169, // [169:311] is the sub-list for method input_type
-	169, // [169:169] is the sub-list for extension type_name
-	169, // [169:169] is the sub-list for extension extendee
-	0,   // [0:169] is the sub-list for field type_name
+	102, // 166: redoubt.admin.v1.LossReceipt.branch_writes:type_name -> redoubt.admin.v1.LossReceipt.BranchWritesEntry
+	103, // 167: redoubt.admin.v1.LostWrite.time:type_name -> google.protobuf.Timestamp
+	2,   // 168: redoubt.admin.v1.LostWrite.extent:type_name -> redoubt.admin.v1.Extent
+	2,   // 169: redoubt.admin.v1.DiskExtents.extents:type_name -> redoubt.admin.v1.Extent
+	5,   // 170: redoubt.admin.v1.AdminService.GetStatus:input_type -> redoubt.admin.v1.GetStatusRequest
+	35,  // 171: redoubt.admin.v1.AdminService.ListPoints:input_type -> redoubt.admin.v1.ListPointsRequest
+	7,   // 172: redoubt.admin.v1.AdminService.WatchSite:input_type -> redoubt.admin.v1.WatchSiteRequest
+	131, // 173: redoubt.admin.v1.AdminService.GetLagHistory:input_type -> redoubt.admin.v1.GetLagHistoryRequest
+	132, // 174: redoubt.admin.v1.AdminService.GetReport:input_type -> redoubt.admin.v1.GetReportRequest
+	133, // 175: redoubt.admin.v1.AdminService.GetTimeline:input_type -> redoubt.admin.v1.GetTimelineRequest
+	134, // 176: redoubt.admin.v1.AdminService.ListSuspicions:input_type -> redoubt.admin.v1.ListSuspicionsRequest
+	135, // 177: redoubt.admin.v1.AdminService.CloseSuspicion:input_type -> redoubt.admin.v1.CloseSuspicionRequest
+	136, // 178: redoubt.admin.v1.AdminService.ResolvePoint:input_type -> redoubt.admin.v1.ResolvePointRequest
+	137, // 179: redoubt.admin.v1.AdminService.ListFiles:input_type -> redoubt.admin.v1.ListFilesRequest
+	138, // 180: redoubt.admin.v1.AdminService.ReadFile:input_type -> redoubt.admin.v1.ReadFileRequest
+	139, // 181: redoubt.admin.v1.AdminService.ReadTree:input_type -> redoubt.admin.v1.ReadTreeRequest
+	140, // 182: redoubt.admin.v1.AdminService.ListFileVersions:input_type -> redoubt.admin.v1.ListFileVersionsRequest
+	141, // 183: redoubt.admin.v1.AdminService.ListEvents:input_type -> redoubt.admin.v1.ListEventsRequest
+	142, // 184: redoubt.admin.v1.AdminService.VerifyEvents:input_type -> redoubt.admin.v1.VerifyEventsRequest
+	143, // 185: redoubt.admin.v1.AdminService.AcceptEvents:input_type -> redoubt.admin.v1.AcceptEventsRequest
+	144, // 186: redoubt.admin.v1.AdminService.ForwardEvents:input_type -> redoubt.admin.v1.ForwardEventsRequest
+	145, // 187: redoubt.admin.v1.AdminService.GetEventForwarding:input_type -> redoubt.admin.v1.GetEventForwardingRequest
+	57,  // 188: redoubt.admin.v1.AdminService.ListExports:input_type -> redoubt.admin.v1.ListExportsRequest
+	95,  // 189: redoubt.admin.v1.AdminService.GetLossReceipt:input_type -> redoubt.admin.v1.GetLossReceiptRequest
+	146, // 190: redoubt.admin.v1.AdminService.StartMachine:input_type -> redoubt.admin.v1.StartMachineRequest
+	147, // 191: redoubt.admin.v1.AdminService.GetPlacement:input_type -> redoubt.admin.v1.GetPlacementRequest
+	148, // 192: redoubt.admin.v1.AdminService.GetScreenshot:input_type -> redoubt.admin.v1.GetScreenshotRequest
+	149, // 193: redoubt.admin.v1.AdminService.MapMachines:input_type -> redoubt.admin.v1.MapMachinesRequest
+	150, // 194: redoubt.admin.v1.AdminService.ListMachineMappings:input_type -> redoubt.admin.v1.ListMachineMappingsRequest
+	151, // 195: redoubt.admin.v1.AdminService.CheckMachines:input_type -> redoubt.admin.v1.CheckMachinesRequest
+	38,  // 196: redoubt.admin.v1.AdminService.AddBookmark:input_type -> redoubt.admin.v1.AddBookmarkRequest
+	152, // 197: redoubt.admin.v1.AdminService.AddBookmarkSet:input_type -> redoubt.admin.v1.AddBookmarkSetRequest
+	153, // 198: redoubt.admin.v1.AdminService.Barrier:input_type -> redoubt.admin.v1.BarrierRequest
+	154, // 199: redoubt.admin.v1.AdminService.ListBookmarks:input_type -> redoubt.admin.v1.ListBookmarksRequest
+	42,  // 200: redoubt.admin.v1.AdminService.GetRetention:input_type -> redoubt.admin.v1.GetRetentionRequest
+	44,  // 201: redoubt.admin.v1.AdminService.PlanRetention:input_type -> redoubt.admin.v1.PlanRetentionRequest
+	47,  // 202: redoubt.admin.v1.AdminService.SetRetention:input_type -> redoubt.admin.v1.SetRetentionRequest
+	155, // 203: redoubt.admin.v1.AdminService.LockRetention:input_type -> redoubt.admin.v1.LockRetentionRequest
+	156, // 204: redoubt.admin.v1.AdminService.UnlockRetention:input_type -> redoubt.admin.v1.UnlockRetentionRequest
+	157, // 205: redoubt.admin.v1.AdminService.GetLockSettings:input_type -> redoubt.admin.v1.GetLockSettingsRequest
+	158, // 206: redoubt.admin.v1.AdminService.SetLockSettings:input_type -> redoubt.admin.v1.SetLockSettingsRequest
+	49,  // 207: redoubt.admin.v1.AdminService.PinPoint:input_type -> redoubt.admin.v1.PinPointRequest
+	51,  // 208: redoubt.admin.v1.AdminService.UnpinPoint:input_type -> redoubt.admin.v1.UnpinPointRequest
+	53,  // 209: redoubt.admin.v1.AdminService.HoldPoint:input_type -> redoubt.admin.v1.HoldPointRequest
+	55,  // 210: redoubt.admin.v1.AdminService.ConfirmClock:input_type -> redoubt.admin.v1.ConfirmClockRequest
+	159, // 211: redoubt.admin.v1.AdminService.GetSafeguards:input_type -> redoubt.admin.v1.GetSafeguardsRequest
+	160, // 212: redoubt.admin.v1.AdminService.SetSafeguards:input_type -> redoubt.admin.v1.SetSafeguardsRequest
+	161, // 213: redoubt.admin.v1.AdminService.ListRequests:input_type -> redoubt.admin.v1.ListRequestsRequest
+	162, // 214: redoubt.admin.v1.AdminService.ApproveRequest:input_type -> redoubt.admin.v1.ApproveRequestRequest
+	163, // 215: redoubt.admin.v1.AdminService.CancelRequest:input_type -> redoubt.admin.v1.CancelRequestRequest
+	66,  // 216: redoubt.admin.v1.AdminService.TestFailover:input_type -> redoubt.admin.v1.TestFailoverRequest
+	68,  // 217: redoubt.admin.v1.AdminService.CleanupTest:input_type -> redoubt.admin.v1.CleanupTestRequest
+	70,  // 218: redoubt.admin.v1.AdminService.UnplannedFailover:input_type -> redoubt.admin.v1.UnplannedFailoverRequest
+	72,  // 219: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:input_type -> redoubt.admin.v1.ChangeRecoveryPointRequest
+	74,  // 220: redoubt.admin.v1.AdminService.CommitFailover:input_type -> redoubt.admin.v1.CommitFailoverRequest
+	76,  // 221: redoubt.admin.v1.AdminService.CancelFailover:input_type -> redoubt.admin.v1.CancelFailoverRequest
+	78,  // 222: redoubt.admin.v1.AdminService.ReverseReplicate:input_type -> redoubt.admin.v1.ReverseReplicateRequest
+	21,  // 223: redoubt.admin.v1.AdminService.Scrub:input_type -> redoubt.admin.v1.ScrubRequest
+	61,  // 224: redoubt.admin.v1.AdminService.ReadPoint:input_type -> redoubt.admin.v1.ReadPointRequest
+	164, // 225: redoubt.admin.v1.AdminService.Resynchronise:input_type -> redoubt.admin.v1.ResynchroniseRequest
+	165, // 226: redoubt.admin.v1.AdminService.SetLink:input_type -> redoubt.admin.v1.SetLinkRequest
+	166, // 227: redoubt.admin.v1.AdminService.DeleteLink:input_type -> redoubt.admin.v1.DeleteLinkRequest
+	167, // 228: redoubt.admin.v1.AdminService.ListLinks:input_type -> redoubt.admin.v1.ListLinksRequest
+	168, // 229: redoubt.admin.v1.AdminService.ListAlerts:input_type -> redoubt.admin.v1.ListAlertsRequest
+	169, // 230: redoubt.admin.v1.AdminService.PutAlertChannel:input_type -> redoubt.admin.v1.PutAlertChannelRequest
+	170, // 231: redoubt.admin.v1.AdminService.DeleteAlertChannel:input_type -> redoubt.admin.v1.DeleteAlertChannelRequest
+	171, // 232: redoubt.admin.v1.AdminService.SetAlertTiming:input_type -> redoubt.admin.v1.SetAlertTimingRequest
+	172, // 233: redoubt.admin.v1.AdminService.TestAlerts:input_type -> redoubt.admin.v1.TestAlertsRequest
+	173, // 234: redoubt.admin.v1.AdminService.SetArchive:input_type -> redoubt.admin.v1.SetArchiveRequest
+	174, // 235: redoubt.admin.v1.AdminService.RemoveArchive:input_type -> redoubt.admin.v1.RemoveArchiveRequest
+	175, // 236: redoubt.admin.v1.AdminService.GetArchive:input_type -> redoubt.admin.v1.GetArchiveRequest
+	176, // 237: redoubt.admin.v1.AdminService.ArchivePoint:input_type -> redoubt.admin.v1.ArchivePointRequest
+	177, // 238: redoubt.admin.v1.AdminService.DropSpool:input_type -> redoubt.admin.v1.DropSpoolRequest
+	178, // 239: redoubt.admin.v1.AdminService.ExportSeed:input_type -> redoubt.admin.v1.ExportSeedRequest
+	179, // 240: redoubt.admin.v1.AdminService.ImportSeed:input_type -> redoubt.admin.v1.ImportSeedRequest
+	180, // 241: redoubt.admin.v1.AdminService.Verify:input_type -> redoubt.admin.v1.VerifyRequest
+	181, // 242: redoubt.admin.v1.AdminService.GetVerify:input_type -> redoubt.admin.v1.GetVerifyRequest
+	80,  // 243: redoubt.admin.v1.AdminService.Failback:input_type -> redoubt.admin.v1.FailbackRequest
+	182, // 244: redoubt.admin.v1.AdminService.PlannedFailover:input_type -> redoubt.admin.v1.PlannedFailoverRequest
+	82,  // 245: redoubt.admin.v1.AdminService.CheckFailover:input_type -> redoubt.admin.v1.CheckFailoverRequest
+	183, // 246: redoubt.admin.v1.AdminService.Diagnose:input_type -> redoubt.admin.v1.DiagnoseRequest
+	85,  // 247: redoubt.admin.v1.AdminService.CheckReachability:input_type -> redoubt.admin.v1.CheckReachabilityRequest
+	184, // 248: redoubt.admin.v1.AdminService.ListJobs:input_type -> redoubt.admin.v1.ListJobsRequest
+	185, // 249: redoubt.admin.v1.AdminService.GetJob:input_type -> redoubt.admin.v1.GetJobRequest
+	186, // 250: redoubt.admin.v1.AdminService.CancelJob:input_type -> redoubt.admin.v1.CancelJobRequest
+	187, // 251: redoubt.admin.v1.AdminService.ListBranches:input_type -> redoubt.admin.v1.ListBranchesRequest
+	188, // 252: redoubt.admin.v1.AdminService.DropBranch:input_type -> redoubt.admin.v1.DropBranchRequest
+	189, // 253: redoubt.admin.v1.AdminService.StreamBranch:input_type -> redoubt.admin.v1.StreamBranchRequest
+	190, // 254: redoubt.admin.v1.AdminService.PauseGroup:input_type -> redoubt.admin.v1.PauseGroupRequest
+	191, // 255: redoubt.admin.v1.AdminService.ResumeGroup:input_type -> redoubt.admin.v1.ResumeGroupRequest
+	192, // 256: redoubt.admin.v1.AdminService.UnprotectGroup:input_type -> redoubt.admin.v1.UnprotectGroupRequest
+	193, // 257: redoubt.admin.v1.AdminService.ProtectGroup:input_type -> redoubt.admin.v1.ProtectGroupRequest
+	194, // 258: redoubt.admin.v1.AdminService.ForgetGroup:input_type -> redoubt.admin.v1.ForgetGroupRequest
+	195, // 259: redoubt.admin.v1.AdminService.RunCheck:input_type -> redoubt.admin.v1.RunCheckRequest
+	196, // 260: redoubt.admin.v1.AdminService.ListChecks:input_type -> redoubt.admin.v1.ListChecksRequest
+	197, // 261: redoubt.admin.v1.AdminService.GrowDisk:input_type -> redoubt.admin.v1.GrowDiskRequest
+	198, // 262: redoubt.admin.v1.AdminService.RemoveDisk:input_type -> redoubt.admin.v1.RemoveDiskRequest
+	199, // 263: redoubt.admin.v1.AdminService.SetMachine:input_type -> redoubt.admin.v1.SetMachineRequest
+	200, // 264: redoubt.admin.v1.AdminService.ListMachines:input_type -> redoubt.admin.v1.ListMachinesRequest
+	201, // 265: redoubt.admin.v1.AdminService.ProtectMachine:input_type -> redoubt.admin.v1.ProtectMachineRequest
+	202, // 266: redoubt.admin.v1.AdminService.CreateGroup:input_type -> redoubt.admin.v1.CreateGroupRequest
+	203, // 267: redoubt.admin.v1.AdminService.ChangeGroup:input_type -> redoubt.admin.v1.ChangeGroupRequest
+	204, // 268: redoubt.admin.v1.AdminService.DeleteGroup:input_type -> redoubt.admin.v1.DeleteGroupRequest
+	205, // 269: redoubt.admin.v1.AdminService.GetConfig:input_type -> redoubt.admin.v1.GetConfigRequest
+	206, // 270: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
+	207, // 271: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
+	208, // 272: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
+	209, // 273: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
+	210, // 274: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
+	211, // 275: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
+	212, // 276: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
+	211, // 277: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
+	211, // 278: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
+	213, // 279: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
+	214, // 280: redoubt.admin.v1.AdminService.GetKeys:input_type -> redoubt.admin.v1.GetKeysRequest
+	215, // 281: redoubt.admin.v1.AdminService.InitKeys:input_type -> redoubt.admin.v1.InitKeysRequest
+	216, // 282: redoubt.admin.v1.AdminService.VerifyRecoveryKey:input_type -> redoubt.admin.v1.VerifyRecoveryKeyRequest
+	217, // 283: redoubt.admin.v1.AdminService.RotateKeys:input_type -> redoubt.admin.v1.RotateKeysRequest
+	218, // 284: redoubt.admin.v1.AdminService.InviteToConsole:input_type -> redoubt.admin.v1.InviteToConsoleRequest
+	219, // 285: redoubt.admin.v1.AdminService.SignOutOfConsole:input_type -> redoubt.admin.v1.SignOutOfConsoleRequest
+	87,  // 286: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
+	89,  // 287: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
+	91,  // 288: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
+	93,  // 289: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
+	220, // 290: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
+	221, // 291: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
+	222, // 292: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
+	223, // 293: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
+	224, // 294: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
+	225, // 295: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
+	226, // 296: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
+	227, // 297: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
+	228, // 298: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
+	229, // 299: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
+	230, // 300: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
+	231, // 301: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
+	232, // 302: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
+	233, // 303: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
+	234, // 304: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
+	235, // 305: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
+	236, // 306: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
+	237, // 307: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
+	238, // 308: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
+	239, // 309: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
+	240, // 310: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
+	241, // 311: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
+	6,   // 312: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
+	36,  // 313: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
+	8,   // 314: redoubt.admin.v1.AdminService.WatchSite:output_type -> redoubt.admin.v1.WatchSiteResponse
+	242, // 315: redoubt.admin.v1.AdminService.GetLagHistory:output_type -> redoubt.admin.v1.GetLagHistoryResponse
+	243, // 316: redoubt.admin.v1.AdminService.GetReport:output_type -> redoubt.admin.v1.GetReportResponse
+	244, // 317: redoubt.admin.v1.AdminService.GetTimeline:output_type -> redoubt.admin.v1.GetTimelineResponse
+	245, // 318: redoubt.admin.v1.AdminService.ListSuspicions:output_type -> redoubt.admin.v1.ListSuspicionsResponse
+	246, // 319: redoubt.admin.v1.AdminService.CloseSuspicion:output_type -> redoubt.admin.v1.CloseSuspicionResponse
+	247, // 320: redoubt.admin.v1.AdminService.ResolvePoint:output_type -> redoubt.admin.v1.ResolvePointResponse
+	248, // 321: redoubt.admin.v1.AdminService.ListFiles:output_type -> redoubt.admin.v1.ListFilesResponse
+	62,  // 322: redoubt.admin.v1.AdminService.ReadFile:output_type -> redoubt.admin.v1.ReadPointResponse
+	249, // 323: redoubt.admin.v1.AdminService.ReadTree:output_type -> redoubt.admin.v1.ReadTreeResponse
+	250, // 324: redoubt.admin.v1.AdminService.ListFileVersions:output_type -> redoubt.admin.v1.ListFileVersionsResponse
+	251, // 325: redoubt.admin.v1.AdminService.ListEvents:output_type -> redoubt.admin.v1.ListEventsResponse
+	252, // 326: redoubt.admin.v1.AdminService.VerifyEvents:output_type -> redoubt.admin.v1.VerifyEventsResponse
+	253, // 327: redoubt.admin.v1.AdminService.AcceptEvents:output_type -> redoubt.admin.v1.AcceptEventsResponse
+	254, // 328: redoubt.admin.v1.AdminService.ForwardEvents:output_type -> redoubt.admin.v1.ForwardEventsResponse
+	255, // 329: redoubt.admin.v1.AdminService.GetEventForwarding:output_type -> redoubt.admin.v1.GetEventForwardingResponse
+	58,  // 330: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
+	96,  // 331: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
+	256, // 332: redoubt.admin.v1.AdminService.StartMachine:output_type -> redoubt.admin.v1.StartMachineResponse
+	257, // 333: redoubt.admin.v1.AdminService.GetPlacement:output_type -> redoubt.admin.v1.GetPlacementResponse
+	258, // 334: redoubt.admin.v1.AdminService.GetScreenshot:output_type -> redoubt.admin.v1.GetScreenshotResponse
+	259, // 335: redoubt.admin.v1.AdminService.MapMachines:output_type -> redoubt.admin.v1.MapMachinesResponse
+	260, // 336: redoubt.admin.v1.AdminService.ListMachineMappings:output_type -> redoubt.admin.v1.ListMachineMappingsResponse
+	261, // 337: redoubt.admin.v1.AdminService.CheckMachines:output_type -> redoubt.admin.v1.CheckMachinesResponse
+	39,  // 338: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
+	262, // 339: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
+	263, // 340: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
+	264, // 341: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
+	43,  // 342: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
+	46,  // 343: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
+	48,  // 344: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
+	265, // 345: redoubt.admin.v1.AdminService.LockRetention:output_type -> redoubt.admin.v1.LockRetentionResponse
+	266, // 346: redoubt.admin.v1.AdminService.UnlockRetention:output_type -> redoubt.admin.v1.UnlockRetentionResponse
+	267, // 347: redoubt.admin.v1.AdminService.GetLockSettings:output_type -> redoubt.admin.v1.LockSettings
+	267, // 348: redoubt.admin.v1.AdminService.SetLockSettings:output_type -> redoubt.admin.v1.LockSettings
+	50,  // 349: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
+	52,  // 350: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
+	54,  // 351: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
+	56,  // 352: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
+	268, // 353: redoubt.admin.v1.AdminService.GetSafeguards:output_type -> redoubt.admin.v1.GetSafeguardsResponse
+	269, // 354: redoubt.admin.v1.AdminService.SetSafeguards:output_type -> redoubt.admin.v1.SetSafeguardsResponse
+	270, // 355: redoubt.admin.v1.AdminService.ListRequests:output_type -> redoubt.admin.v1.ListRequestsResponse
+	271, // 356: redoubt.admin.v1.AdminService.ApproveRequest:output_type -> redoubt.admin.v1.ApproveRequestResponse
+	272, // 357: redoubt.admin.v1.AdminService.CancelRequest:output_type -> redoubt.admin.v1.CancelRequestResponse
+	67,  // 358: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
+	69,  // 359: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
+	71,  // 360: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
+	73,  // 361: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
+	75,  // 362: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
+	77,  // 363: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
+	79,  // 364: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
+	22,  // 365: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
+	62,  // 366: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
+	273, // 367: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
+	274, // 368: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
+	275, // 369: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
+	276, // 370: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
+	277, // 371: redoubt.admin.v1.AdminService.ListAlerts:output_type -> redoubt.admin.v1.ListAlertsResponse
+	278, // 372: redoubt.admin.v1.AdminService.PutAlertChannel:output_type -> redoubt.admin.v1.PutAlertChannelResponse
+	279, // 373: redoubt.admin.v1.AdminService.DeleteAlertChannel:output_type -> redoubt.admin.v1.DeleteAlertChannelResponse
+	280, // 374: redoubt.admin.v1.AdminService.SetAlertTiming:output_type -> redoubt.admin.v1.SetAlertTimingResponse
+	281, // 375: redoubt.admin.v1.AdminService.TestAlerts:output_type -> redoubt.admin.v1.TestAlertsResponse
+	282, // 376: redoubt.admin.v1.AdminService.SetArchive:output_type -> redoubt.admin.v1.SetArchiveResponse
+	283, // 377: redoubt.admin.v1.AdminService.RemoveArchive:output_type -> redoubt.admin.v1.RemoveArchiveResponse
+	284, // 378: redoubt.admin.v1.AdminService.GetArchive:output_type -> redoubt.admin.v1.GetArchiveResponse
+	285, // 379: redoubt.admin.v1.AdminService.ArchivePoint:output_type -> redoubt.admin.v1.ArchivePointResponse
+	286, // 380: redoubt.admin.v1.AdminService.DropSpool:output_type -> redoubt.admin.v1.DropSpoolResponse
+	287, // 381: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
+	288, // 382: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
+	289, // 383: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
+	290, // 384: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
+	81,  // 385: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
+	291, // 386: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
+	83,  // 387: redoubt.admin.v1.AdminService.CheckFailover:output_type -> redoubt.admin.v1.CheckFailoverResponse
+	292, // 388: redoubt.admin.v1.AdminService.Diagnose:output_type -> redoubt.admin.v1.DiagnoseResponse
+	86,  // 389: redoubt.admin.v1.AdminService.CheckReachability:output_type -> redoubt.admin.v1.CheckReachabilityResponse
+	293, // 390: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
+	294, // 391: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
+	295, // 392: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
+	296, // 393: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
+	297, // 394: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
+	298, // 395: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
+	299, // 396: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
+	300, // 397: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
+	301, // 398: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
+	302, // 399: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
+	303, // 400: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
+	304, // 401: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
+	305, // 402: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
+	306, // 403: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
+	307, // 404: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
+	308, // 405: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
+	309, // 406: redoubt.admin.v1.AdminService.ListMachines:output_type -> redoubt.admin.v1.ListMachinesResponse
+	310, // 407: redoubt.admin.v1.AdminService.ProtectMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
+	311, // 408: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
+	312, // 409: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
+	313, // 410: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
+	314, // 411: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
+	315, // 412: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
+	316, // 413: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
+	317, // 414: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
+	318, // 415: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
+	319, // 416: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
+	319, // 417: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
+	319, // 418: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
+	319, // 419: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
+	319, // 420: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
+	320, // 421: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
+	321, // 422: redoubt.admin.v1.AdminService.GetKeys:output_type -> redoubt.admin.v1.GetKeysResponse
+	322, // 423: redoubt.admin.v1.AdminService.InitKeys:output_type -> redoubt.admin.v1.InitKeysResponse
+	323, // 424: redoubt.admin.v1.AdminService.VerifyRecoveryKey:output_type -> redoubt.admin.v1.VerifyRecoveryKeyResponse
+	324, // 425: redoubt.admin.v1.AdminService.RotateKeys:output_type -> redoubt.admin.v1.RotateKeysResponse
+	325, // 426: redoubt.admin.v1.AdminService.InviteToConsole:output_type -> redoubt.admin.v1.InviteToConsoleResponse
+	326, // 427: redoubt.admin.v1.AdminService.SignOutOfConsole:output_type -> redoubt.admin.v1.SignOutOfConsoleResponse
+	88,  // 428: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
+	90,  // 429: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
+	92,  // 430: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
+	94,  // 431: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
+	327, // 432: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
+	328, // 433: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
+	329, // 434: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
+	330, // 435: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
+	331, // 436: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
+	332, // 437: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
+	333, // 438: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
+	334, // 439: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
+	335, // 440: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
+	336, // 441: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
+	337, // 442: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
+	338, // 443: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
+	339, // 444: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
+	340, // 445: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
+	341, // 446: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
+	342, // 447: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
+	343, // 448: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
+	344, // 449: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
+	345, // 450: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
+	346, // 451: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
+	347, // 452: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
+	348, // 453: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
+	312, // [312:454] is the sub-list for method output_type
+	170, // [170:312] is the sub-list for method input_type
+	170, // [170:170] is the sub-list for extension type_name
+	170, // [170:170] is the sub-list for extension extendee
+	0,   // [0:170] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_admin_proto_init() }
@@ -10161,7 +10240,7 @@ func file_admin_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_admin_v1_admin_proto_rawDesc), len(file_admin_v1_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   102,
+			NumMessages:   103,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -136,6 +136,7 @@ type Branch struct {
 	Disks         []*BranchDisk          `protobuf:"bytes,10,rep,name=disks,proto3" json:"disks,omitempty"`
 	Base          *BranchBase            `protobuf:"bytes,11,opt,name=base,proto3" json:"base,omitempty"`                                                                                                       // absent if unknown
 	HostDisks     map[uint32]string      `protobuf:"bytes,12,rep,name=host_disks,json=hostDisks,proto3" json:"host_disks,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // the names of the host's disks, by number, when it saved the branch; empty if unknown
+	Problem       string                 `protobuf:"bytes,13,opt,name=problem,proto3" json:"problem,omitempty"`                                                                                                 // why this secondary site cannot open the branch; empty if nothing is known against it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -252,6 +253,13 @@ func (x *Branch) GetHostDisks() map[uint32]string {
 		return x.HostDisks
 	}
 	return nil
+}
+
+func (x *Branch) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
 }
 
 // BranchBase is the fingerprint of the last record of the point that a branch begins at.
@@ -694,7 +702,7 @@ const file_admin_v1_branch_proto_rawDesc = "" +
 	"\x05group\x18\x01 \x01(\tR\x05group\"o\n" +
 	"\x14ListBranchesResponse\x124\n" +
 	"\bbranches\x18\x01 \x03(\v2\x18.redoubt.admin.v1.BranchR\bbranches\x12!\n" +
-	"\fsource_error\x18\x02 \x01(\tR\vsourceError\"\x8f\x04\n" +
+	"\fsource_error\x18\x02 \x01(\tR\vsourceError\"\xa9\x04\n" +
 	"\x06Branch\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x17\n" +
 	"\akept_by\x18\x02 \x01(\tR\x06keptBy\x12\x14\n" +
@@ -710,7 +718,8 @@ const file_admin_v1_branch_proto_rawDesc = "" +
 	" \x03(\v2\x1c.redoubt.admin.v1.BranchDiskR\x05disks\x120\n" +
 	"\x04base\x18\v \x01(\v2\x1c.redoubt.admin.v1.BranchBaseR\x04base\x12F\n" +
 	"\n" +
-	"host_disks\x18\f \x03(\v2'.redoubt.admin.v1.Branch.HostDisksEntryR\thostDisks\x1a<\n" +
+	"host_disks\x18\f \x03(\v2'.redoubt.admin.v1.Branch.HostDisksEntryR\thostDisks\x12\x18\n" +
+	"\aproblem\x18\r \x01(\tR\aproblem\x1a<\n" +
 	"\x0eHostDisksEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"D\n" +
