@@ -29,8 +29,8 @@ const (
 type AlertChannel struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Kind          string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`               // "email", "webhook" or "command"
-	Format        string                 `protobuf:"bytes,3,opt,name=format,proto3" json:"format,omitempty"`           // of a webhook: "json", "slack" or "ntfy"
+	Kind          string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`               // "email", "webhook", "command" or "heartbeat"
+	Format        string                 `protobuf:"bytes,3,opt,name=format,proto3" json:"format,omitempty"`           // of a webhook: "json", "slack", "teams", "discord" or "ntfy"
 	Destination   string                 `protobuf:"bytes,4,opt,name=destination,proto3" json:"destination,omitempty"` // the recipients and mail server, the host of the URL, or the script
 	Level         string                 `protobuf:"bytes,5,opt,name=level,proto3" json:"level,omitempty"`             // the lowest level that it receives: "Warning" or "Critical"
 	Reports       bool                   `protobuf:"varint,6,opt,name=reports,proto3" json:"reports,omitempty"`        // it receives the weekly report
@@ -249,7 +249,7 @@ type AlertDelivery struct {
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // the webhook-id, and the first part of the Message-ID
 	Channel       string                 `protobuf:"bytes,2,opt,name=channel,proto3" json:"channel,omitempty"`
 	Subject       string                 `protobuf:"bytes,3,opt,name=subject,proto3" json:"subject,omitempty"`
-	State         string                 `protobuf:"bytes,4,opt,name=state,proto3" json:"state,omitempty"` // "waiting", "failing", "delivered" or "dropped"
+	State         string                 `protobuf:"bytes,4,opt,name=state,proto3" json:"state,omitempty"` // "waiting", "failing", "delivered" or "dropped" (refused, or the queue was full)
 	Attempts      uint32                 `protobuf:"varint,5,opt,name=attempts,proto3" json:"attempts,omitempty"`
 	Error         string                 `protobuf:"bytes,6,opt,name=error,proto3" json:"error,omitempty"`
 	Queued        *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=queued,proto3" json:"queued,omitempty"`
@@ -457,10 +457,10 @@ func (x *ListAlertsResponse) GetRepeat() *durationpb.Duration {
 	return nil
 }
 
-// PutAlertChannelRequest sets exactly one of recipients, url and script. Other fields have defaults.
+// PutAlertChannelRequest sets exactly one of recipients, url, script and heartbeat_url. Other fields have defaults.
 type PutAlertChannelRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`              // default: "email", "webhook", "slack", "ntfy" or "command"
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`              // default: the kind, or the format of a webhook unless that is "json"
 	Level         string                 `protobuf:"bytes,2,opt,name=level,proto3" json:"level,omitempty"`            // "Warning" (default) or "Critical"
 	Reports       *bool                  `protobuf:"varint,3,opt,name=reports,proto3,oneof" json:"reports,omitempty"` // default: only by e-mail
 	Hosts         string                 `protobuf:"bytes,4,opt,name=hosts,proto3" json:"hosts,omitempty"`            // default: "none" for a command or a channel with a password, otherwise "all"
@@ -469,12 +469,13 @@ type PutAlertChannelRequest struct {
 	Sender        string                 `protobuf:"bytes,7,opt,name=sender,proto3" json:"sender,omitempty"` // the From address
 	Tls           string                 `protobuf:"bytes,8,opt,name=tls,proto3" json:"tls,omitempty"`       // "starttls", "tls" or "none"
 	Url           string                 `protobuf:"bytes,9,opt,name=url,proto3" json:"url,omitempty"`
-	Format        string                 `protobuf:"bytes,10,opt,name=format,proto3" json:"format,omitempty"` // "json", "slack" or "ntfy"; default: by the host of the URL
+	Format        string                 `protobuf:"bytes,10,opt,name=format,proto3" json:"format,omitempty"` // "json", "slack", "teams", "discord" or "ntfy"; default: by the host of the URL
 	Key           string                 `protobuf:"bytes,11,opt,name=key,proto3" json:"key,omitempty"`       // whsec_BASE64; default: the channel's present key, or a new one
 	User          string                 `protobuf:"bytes,12,opt,name=user,proto3" json:"user,omitempty"`
-	Password      string                 `protobuf:"bytes,13,opt,name=password,proto3" json:"password,omitempty"` // for a webhook without a user, a bearer token
-	Ca            string                 `protobuf:"bytes,14,opt,name=ca,proto3" json:"ca,omitempty"`             // PEM certificates to trust instead of the system's
-	Script        string                 `protobuf:"bytes,15,opt,name=script,proto3" json:"script,omitempty"`     // a file in the directory that the configuration key "scripts" names
+	Password      string                 `protobuf:"bytes,13,opt,name=password,proto3" json:"password,omitempty"`                             // for a webhook without a user, a bearer token
+	Ca            string                 `protobuf:"bytes,14,opt,name=ca,proto3" json:"ca,omitempty"`                                         // PEM certificates to trust instead of the system's
+	Script        string                 `protobuf:"bytes,15,opt,name=script,proto3" json:"script,omitempty"`                                 // a file in the directory that the configuration key "scripts" names
+	HeartbeatUrl  string                 `protobuf:"bytes,16,opt,name=heartbeat_url,json=heartbeatUrl,proto3" json:"heartbeat_url,omitempty"` // requested every minute while the site can send alerts
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -610,6 +611,13 @@ func (x *PutAlertChannelRequest) GetCa() string {
 func (x *PutAlertChannelRequest) GetScript() string {
 	if x != nil {
 		return x.Script
+	}
+	return ""
+}
+
+func (x *PutAlertChannelRequest) GetHeartbeatUrl() string {
+	if x != nil {
+		return x.HeartbeatUrl
 	}
 	return ""
 }
@@ -1074,7 +1082,7 @@ const file_admin_v1_alert_proto_rawDesc = "" +
 	"deliveries\x18\x03 \x03(\v2\x1f.redoubt.admin.v1.AlertDeliveryR\n" +
 	"deliveries\x12-\n" +
 	"\x04hold\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x04hold\x121\n" +
-	"\x06repeat\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\x06repeat\"\x84\x03\n" +
+	"\x06repeat\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\x06repeat\"\xae\x03\n" +
 	"\x16PutAlertChannelRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05level\x18\x02 \x01(\tR\x05level\x12\x1d\n" +
@@ -1093,7 +1101,8 @@ const file_admin_v1_alert_proto_rawDesc = "" +
 	"\x04user\x18\f \x01(\tR\x04user\x12\x1f\n" +
 	"\bpassword\x18\r \x01(\tB\x03\x80\x01\x01R\bpassword\x12\x0e\n" +
 	"\x02ca\x18\x0e \x01(\tR\x02ca\x12\x16\n" +
-	"\x06script\x18\x0f \x01(\tR\x06scriptB\n" +
+	"\x06script\x18\x0f \x01(\tR\x06script\x12(\n" +
+	"\rheartbeat_url\x18\x10 \x01(\tB\x03\x80\x01\x01R\fheartbeatUrlB\n" +
 	"\n" +
 	"\b_reports\"\xa2\x01\n" +
 	"\x17PutAlertChannelResponse\x128\n" +

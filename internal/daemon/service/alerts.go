@@ -2,6 +2,7 @@ package service
 
 import (
 	"context"
+	"sync/atomic"
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/alert"
@@ -12,7 +13,12 @@ type alerts struct {
 	target    *Target // nil without the role
 	view      alert.View
 	transport *alert.Transport
+
+	healthRounds atomic.Uint64
 }
+
+// HealthRounds returns how often this node, as the leader, has evaluated and recorded the site's health.
+func (s *alerts) HealthRounds() uint64 { return s.healthRounds.Load() }
 
 // UseAlerts connects the service to the daemon's alerts. It is called once, before the first request.
 func (s *alerts) UseAlerts(view alert.View, t *alert.Transport) { s.view, s.transport = view, t }
