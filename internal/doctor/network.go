@@ -115,6 +115,8 @@ func unreachable(addr string, err error) Findings {
 	host, _, _ := net.SplitHostPort(addr)
 	why, fix := "it does not respond", "check that redoubtd is running on "+host+"; if it is, "+admin.FirewallHint(host, addr)
 	switch dns, isDNS := errors.AsType[*net.DNSError](err); {
+	case errors.Is(err, pki.ErrNoProtocol):
+		why, fix = "the daemon there is not a node, or is still starting", redoubt.Hint(err)
 	case isDNS:
 		why, fix = "the name "+dns.Name+" cannot be resolved", "add the name to DNS or /etc/hosts, or use an IP address in the advertise setting of that computer"
 	case errors.Is(err, syscall.ECONNREFUSED):

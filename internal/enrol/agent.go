@@ -138,7 +138,7 @@ func (a *Agent) listenTo(ctx context.Context, pool *rpc.Pool, addr string, seria
 		case err == nil:
 			a.learn(t)
 			return
-		case errors.Is(err, redoubt.ErrDenied): // it may be of a version without this protocol
+		case errors.Is(err, redoubt.ErrDenied), errors.Is(err, pki.ErrNoProtocol): // it may be of a version without this protocol
 			pause = min(2*pause+pace, time.Minute)
 		default:
 			pause = time.Second

@@ -13,6 +13,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/bell"
+	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/policy"
@@ -138,7 +139,7 @@ func (f *Follower) Run(ctx context.Context) {
 		case err == nil:
 			pause = interval
 			r.tell(ctx, a)
-		case errors.Is(err, redoubt.ErrDenied):
+		case errors.Is(err, redoubt.ErrDenied), errors.Is(err, pki.ErrNoProtocol):
 			pause = min(4*pause, whileRefused)
 		default:
 			pause = min(pause+time.Second, whileAway)

@@ -186,14 +186,17 @@ func (m *Mux) handshake(t *trackedConn) {
 		t.Close()
 		return
 	}
+	starting := !m.ready.Load() // read first, so that the offer is complete if this is false
 	offered, said := m.offered(), heard{}
 	cfg := m.cred.ServerTLS(offered...)
+	if starting {
+		hangUpIfEarly(cfg, offered, t)
+	}
 	m.letApplicantsIn(cfg)
 	hear(cfg, &said)
 	tc := tls.Server(below, cfg)
 	if err := tc.Handshake(); err != nil {
-		if len(said.protos) > 0 && !slices.ContainsFunc(said.protos, func(p string) bool { return slices.Contains(offered, p) }) && !m.ready.Load() {
-			t.Close() // it comes again, and finds the protocol served
+		if errors.Is(err, errEarly) {
 			m.log.Debug("closed a peer's connection, because this daemon is still starting and does not serve the requested protocol yet", "peer", peerAddr, "err", err)
 			return
 		}
@@ -248,6 +251,22 @@ func (m *Mux) handshake(t *trackedConn) {
 	m.guard(t, state, peer)
 	if !l.deliver(out, m.closing) {
 		t.Close()
+	}
+}
+
+var errEarly = errors.New("the protocol has no listener yet")
+
+// hangUpIfEarly makes the handshake close c if the client asks for none of the offered protocols.
+// The client then retries as after any outage. A TLS alert would tell it that the protocol is never
+// served here, which released versions report as a refusal.
+func hangUpIfEarly(cfg *tls.Config, offered []string, c net.Conn) {
+	next := cfg.GetConfigForClient
+	cfg.GetConfigForClient = func(h *tls.ClientHelloInfo) (*tls.Config, error) {
+		if len(h.SupportedProtos) > 0 && !slices.ContainsFunc(h.SupportedProtos, func(p string) bool { return slices.Contains(offered, p) }) {
+			c.Close()
+			return nil, errEarly
+		}
+		return next(h)
 	}
 }
 

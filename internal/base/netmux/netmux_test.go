@@ -158,9 +158,15 @@ func TestProtocolsApart(t *testing.T) {
 	if !errors.Is(err, redoubt.ErrDenied) || !strings.Contains(redoubt.Hint(err), "role source") {
 		t.Fatalf("wrong role: %v, hint %q", err, redoubt.Hint(err))
 	}
-	// A protocol that nobody serves.
-	if _, err := netmux.Dial(context.Background(), addr, netmux.ProtoPeer, source); !errors.Is(err, redoubt.ErrDenied) || redoubt.Hint(err) == "" {
-		t.Fatalf("unserved protocol: %v", err)
+	// A protocol that nobody serves is no refusal. A daemon that is starting does not even send an alert.
+	for _, ready := range []bool{false, true} {
+		if ready {
+			m.Ready()
+		}
+		_, err := netmux.Dial(context.Background(), addr, netmux.ProtoPeer, source)
+		if !errors.Is(err, redoubt.ErrUnavailable) || errors.Is(err, redoubt.ErrDenied) || errors.Is(err, pki.ErrNoProtocol) != ready {
+			t.Fatalf("unserved protocol, ready %v: %v", ready, err)
+		}
 	}
 	// A server of a role that was not meant.
 	if _, err := netmux.Dial(context.Background(), addr, netmux.ProtoShip, source, pki.RoleSource); !errors.Is(err, redoubt.ErrDenied) {

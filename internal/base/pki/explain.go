@@ -22,6 +22,10 @@ const (
 	alertNoProtocol         tls.AlertError = 120
 )
 
+// ErrNoProtocol means that the peer does not serve the requested protocol: it is still starting,
+// lacks the role, or runs an older version. It has not looked at our certificate.
+var ErrNoProtocol = fmt.Errorf("the peer does not serve this protocol: %w", redoubt.ErrUnavailable)
+
 // Explain turns what crypto/tls and crypto/x509 say about a failed handshake,
 // at either side, into a redoubt.Error with a hint. Other errors are returned
 // as they are. Certificate trouble is redoubt.ErrDenied.
@@ -30,8 +34,9 @@ func Explain(err error) error {
 	if err == nil || errors.As(err, &already) {
 		return err
 	}
+	const op = "complete the TLS handshake"
 	say := func(what, hint string) error {
-		return &redoubt.Error{Op: "complete the TLS handshake", Hint: hint, Err: fmt.Errorf("%s: %w: %w", what, redoubt.ErrDenied, err)}
+		return &redoubt.Error{Op: op, Hint: hint, Err: fmt.Errorf("%s: %w: %w", what, redoubt.ErrDenied, err)}
 	}
 	const (
 		renew = "check the clocks of both computers; renew the certificate with `redoubt renew`, or replace it if it was issued by hand"
@@ -60,7 +65,7 @@ func Explain(err error) error {
 	case alertBadCertificate, alertCertificateUnknown:
 		return say("the peer refuses our certificate, which may be revoked", "run `redoubt host list` on a secondary node to see whether the certificate is revoked; for a new one, run `redoubt token create` on that node and `redoubt join --replace TOKEN` here")
 	case alertNoProtocol:
-		return say("the peer does not serve this protocol", "if the peer is starting or stopping, try again; otherwise check address and port, and the roles in the peer's configuration")
+		return &redoubt.Error{Op: op, Err: ErrNoProtocol, Hint: "if the peer is starting or stopping, try again; otherwise check address and port, and the roles in the peer's configuration"}
 	case alertProtocolVersion, alertHandshakeFailure:
 		return say("no common TLS version", "Redoubt supports only TLS 1.3")
 	}

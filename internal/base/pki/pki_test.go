@@ -108,7 +108,6 @@ func TestHandshakesRefused(t *testing.T) {
 		"expired client, there": {target.ServerTLS("p"), old.ClientTLS("p"), true, "has expired"},
 		"expired server":        {oldTarget.ServerTLS("p"), source.ClientTLS("p"), false, "has expired"},
 		"no certificate":        {target.ServerTLS("p"), nameless, false, "requires a client certificate"},
-		"other protocol":        {target.ServerTLS("q"), source.ClientTLS("p"), false, "does not serve this protocol"},
 		"TLS 1.2":               {target.ServerTLS("p"), tls12, false, "no common TLS version"},
 	} {
 		_, serr, cerr := shake(t, c.server, c.client)

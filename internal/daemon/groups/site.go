@@ -9,6 +9,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/bell"
+	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/groupspec"
@@ -72,7 +73,7 @@ func (r *Registry) RunSync(ctx context.Context) {
 				r.at.Logger.Warn("the secondary site refused to store the settings of this host's groups, so they cannot be restored on a replacement host", "err", err)
 			}
 			warned = true
-		case errors.Is(err, redoubt.ErrDenied), errors.Is(err, redoubt.ErrNotFound): // the site runs an older version
+		case errors.Is(err, redoubt.ErrDenied), errors.Is(err, pki.ErrNoProtocol), errors.Is(err, redoubt.ErrNotFound): // the site runs an older version
 			retry = min(4*retry, syncWhileIdle)
 			next = retry
 		case err != nil || again:
