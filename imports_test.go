@@ -19,7 +19,7 @@ type importRule struct {
 }
 
 // libraries are the bottom layer, which every other package may import.
-var libraries = []string{".", "internal/base", "internal/document", "internal/states", "internal/capture"}
+var libraries = []string{".", "internal/base", "internal/document", "internal/states", "internal/capture", "internal/health"}
 
 // importTable holds the direction in which data flows. The longest path that
 // fits decides. See docs/internals/architecture.md.
@@ -27,6 +27,8 @@ var importTable = []importRule{
 	{".", nil},
 	{"internal/base", []string{"."}},
 	{"internal/states", nil},
+	{"internal/health", []string{"."}},
+	{"internal/health/healthpb", []string{"internal/health", "admin/v1"}},
 	{"internal/branchpin", nil},
 	{"internal/capture", []string{"."}},
 	{"internal/guestfs", libraries},

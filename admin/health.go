@@ -1,13 +1,15 @@
 package admin
 
 import (
-	"cmp"
-	"fmt"
+	"math"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/health"
+	"github.com/redoubt-dr/redoubt/internal/health/healthpb"
 	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/timeline"
 )
@@ -15,8 +17,8 @@ import (
 // The levels of a group's health.
 const (
 	HealthNormal   = "Normal"
-	HealthWarning  = "Warning"
-	HealthCritical = "Critical"
+	HealthWarning  = health.Warning
+	HealthCritical = health.Critical
 )
 
 // From where on a figure is a reason to worry.
@@ -44,25 +46,24 @@ type Beside struct {
 // Health says how well a group is, and why not better. It depends on what is
 // known of the group and on nothing else.
 func Health(g *adminv1.Group, b Beside) *adminv1.Health {
-	h := &health{g: g}
+	h := &assessment{g: g}
 	if g.GetCapture().GetMoved() { // the VM's present host reports on its protection
 		h.reasons = append(h.reasons, b.Site...)
 		return h.sum()
 	}
 	h.writer(b.WriterDown)
 	if b.Replaced {
-		h.add(true, "replaced", "if the new file is not a copy of the old one, stop redoubtd on this host and fail over; otherwise run `redoubt verify "+g.GetId()+"`, which clears this alert if nothing differs",
-			"a disk image was replaced by another file, which is now served to clients although its contents are unverified")
+		h.add(health.Replaced.For(h.id()))
 	}
 	h.reasons = append(h.reasons, b.Source...)
 	h.unreadable(b.Unreadable, b.WayOut)
 	if b.Open != "" {
-		h.add(false, "open-disks", "use the unix socket, or list the certificates that may connect in nbd.clients", "every user of this host can read and write the disks through the NBD address %s", b.Open)
+		h.add(health.OpenDisks.New(b.Open))
 	}
 	h.broken()
 	h.state()
 	if m := g.GetMachine(); m.GetProblem() != "" {
-		h.add(m.Critical, "machine", m.Hint, "%s", m.Problem)
+		h.add(health.Machine.New(m.Problem).WithHint(m.Hint).CriticalIf(m.Critical))
 	}
 	h.capture()
 	h.stream()
@@ -79,92 +80,78 @@ func Health(g *adminv1.Group, b Beside) *adminv1.Health {
 // RecoveryHealth is the part of Health that tells whether a group's points can be
 // recovered: by its last check, nil if there was none, and by Unreadable and WayOut of Beside.
 func RecoveryHealth(group string, last *adminv1.Check, unreadable, wayOut string) *adminv1.Health {
-	h := &health{g: &adminv1.Group{Id: group, LastCheck: last}}
+	h := &assessment{g: &adminv1.Group{Id: group, LastCheck: last}}
 	h.unreadable(unreadable, wayOut)
 	h.check()
 	return h.sum()
 }
 
-type health struct {
+// assessment collects the reasons of a group, or of a daemon if g is nil.
+type assessment struct {
 	g       *adminv1.Group
 	reasons []*adminv1.HealthReason
 }
 
-func (h *health) add(critical bool, code, hint, format string, v ...any) {
-	level := HealthWarning
-	if critical {
-		level = HealthCritical
-	}
-	h.reasons = append(h.reasons, &adminv1.HealthReason{Level: level, Code: code, Text: fmt.Sprintf(format, v...), Hint: hint})
-}
+func (h *assessment) id() redoubt.GroupID { return redoubt.GroupID(h.g.GetId()) }
+
+func (h *assessment) add(r health.Reason) { h.reasons = append(h.reasons, healthpb.Messages(r)...) }
 
 // writer: production is at a master target that is not there.
-func (h *health) writer(down string) {
-	if down == "" {
-		return
+func (h *assessment) writer(down string) {
+	switch {
+	case down == "":
+	case h.g.GetState() == states.FailoverCommitPending:
+		h.add(health.WriterDownUncommitted.For(h.id(), down))
+	default:
+		h.add(health.WriterDown.For(h.id(), down))
 	}
-	hint := "start redoubtd on that node: its journal still holds the writes"
-	if h.g.GetState() == states.FailoverCommitPending {
-		hint += ". If the node is lost, continue from the stored recovery points: run `redoubt failover commit " + h.g.GetId() + "`, then `redoubt failover unplanned " + h.g.GetId() +
-			"` on another node. To discard the writes since the failover instead, run redoubt failover change " + h.g.GetId()
-	} else {
-		hint += ". If the node is lost, run `redoubt failover unplanned " + h.g.GetId() + "` on another node to continue from the stored recovery points"
-	}
-	h.add(true, "writer-down", hint, "the production disks are unavailable, because node %s, which serves them, does not respond", down)
 }
 
 // broken: what failed and stays failed until an operator acts.
-func (h *health) broken() {
+func (h *assessment) broken() {
 	if h.g.GetError() != "" {
-		h.add(true, "failed", h.g.GetHint(), "%s", h.g.GetError())
+		h.add(health.Failed.New(h.g.GetError()).WithHint(h.g.GetHint()))
 	}
 	h.verification()
 	if r := h.g.GetRetention(); r.GetStopped() != "" {
-		h.add(false, "retention", "for details, run redoubt retention show "+h.g.Id, "old recovery points are not being pruned: %s", r.GetStopped())
+		h.add(health.RetentionStopped.For(h.id(), r.GetStopped()))
 	}
 }
 
 // state: what the group is, is a reason by itself.
-func (h *health) state() {
-	id := h.g.GetId()
+func (h *assessment) state() {
 	switch h.g.GetState() {
 	case states.Unprotected:
-		h.add(false, "unprotected", h.unprotectedHint(), "the group is unprotected, so its writes are not replicated")
+		if h.g.GetRole() == states.RoleTarget {
+			h.add(health.UnprotectedAtSite.For(h.id()))
+		} else {
+			h.add(health.Unprotected.For(h.id()))
+		}
 	case states.InitialSync:
 		h.firstCopy()
 	case states.Protected:
 		if n := h.g.GetDelays().GetAddingDisks(); n > 0 {
-			h.add(false, "adding-disk", "run `redoubt disk list` on the protected host to see the progress", "%d of the group's disks are still being added, and a failover would not include them", n)
+			h.add(health.AddingDisk.New(n))
 		}
 	case states.Resyncing:
-		h.add(false, "copying", "", "the disks are being resynchronised: there are no new recovery points until that finishes")
+		h.add(health.Resyncing.New())
 	case states.ResyncRequired:
-		h.add(true, "resync-required", "at the secondary site, run `redoubt resync "+id+"` if the host's disks are intact; if they are lost, run redoubt failover unplanned "+id,
-			"the host's journal was lost, or one of the sites was restored from a backup: there are no new recovery points until the group is resynchronised")
+		h.add(health.ResyncRequired.For(h.id()))
 	case states.Paused:
-		h.add(false, "paused", "to continue, run redoubt group resume "+id, "replication is paused")
+		h.add(health.Paused.For(h.id()))
 	case states.FailingOver:
-		h.add(false, "job", "", "a failover or failback is in progress")
+		h.add(health.Job.New())
 	case states.FailoverCommitPending:
-		h.add(false, "commit-pending", "run `redoubt failover commit "+id+"` to keep the failover, or `redoubt failover cancel "+id+"` to undo it", "the failover is not committed: the disks now in use at the secondary site are not protected, and old recovery points are not pruned")
+		h.add(health.CommitPending.For(h.id()))
 	case states.FailedOver:
-		h.add(false, "failed-over", "to start reverse replication, run redoubt reverse "+id, "the group runs at the secondary site and is not replicated back to the primary site")
+		h.add(health.FailedOver.For(h.id()))
 	case states.Fenced:
-		h.add(false, "fenced", "to replicate back to this host, run `redoubt reverse "+id+"` at the secondary site", "this host's disks are read-only, because the group has failed over: %s", h.g.GetReadOnlyReason())
+		h.add(health.Fenced.For(h.id(), h.g.GetReadOnlyReason()))
 	}
-}
-
-// unprotectedHint offers both ways on, because the group may have been ended on purpose.
-func (h *health) unprotectedHint() string {
-	remove := "redoubt group delete %[1]s"
-	if h.g.GetRole() == states.RoleTarget {
-		remove = "redoubt group unprotect %[1]s --delete-points, then redoubt group forget %[1]s"
-	}
-	return fmt.Sprintf("to remove the group, run "+remove+"; to protect it again, run redoubt group protect %[1]s", h.g.GetId())
 }
 
 // ships reports whether writes should be on their way to the other site.
-func (h *health) ships() bool {
+func (h *assessment) ships() bool {
 	switch h.g.GetState() {
 	case states.InitialSync, states.Protected, states.Resyncing, states.ReverseReplicating, states.FailedOver, states.FailoverCommitPending:
 		return true
@@ -173,87 +160,75 @@ func (h *health) ships() bool {
 }
 
 // follows reports whether the other site's writes should be on their way here.
-func (h *health) follows() bool { return h.g.GetState() == states.Replica }
+func (h *assessment) follows() bool { return h.g.GetState() == states.Replica }
 
-func (h *health) stream() {
+func (h *assessment) stream() {
 	g := h.g
 	if l := g.GetLink(); l != nil && !l.GetConnected() && (h.ships() || h.follows()) {
-		h.add(false, "silent", "check that redoubtd is running at the other site and that the network link is up", "no contact with the other site")
+		h.add(health.Silent.New())
 	}
 	if r := g.GetReverse(); r.GetLastError() != "" && !r.GetConnected() {
-		h.add(false, "reverse-silent", "the connection is retried automatically; check that redoubtd is running on the protected host and that no firewall blocks its port", "reverse replication to %s is interrupted: %s", r.GetPeer(), r.GetLastError())
+		h.add(health.ReverseInterrupted.New(r.GetPeer(), r.GetLastError()))
 	} else if r != nil && !r.GetConnected() {
-		h.add(false, "reverse-silent", "check that redoubtd is running on the protected host and that no firewall blocks its port", "reverse replication has no contact with %s", r.GetPeer())
+		h.add(health.ReverseSilent.New(r.GetPeer()))
 	}
 	h.lag()
 }
 
 // capture reports snapshots that keep failing or stay postponed. The lag shows how much that matters.
-func (h *health) capture() {
+func (h *assessment) capture() {
 	switch c := h.g.GetCapture(); {
 	case c.GetProblem() == "":
 	case c.Postponed:
-		h.add(false, "snapshot-postponed", c.Hint, "there are no new recovery points, because the VM's next snapshot has to wait: %s", c.Problem)
+		h.add(health.SnapshotPostponed.New(c.Problem).WithHint(c.Hint))
 	default:
-		h.add(true, "snapshot-failed", c.Hint, "there are no new recovery points, because snapshots of the VM fail: %s", c.Problem)
+		h.add(health.SnapshotFailed.New(c.Problem).WithHint(c.Hint))
 	}
 }
 
-func (h *health) journal() {
+func (h *assessment) journal() {
 	j := h.g.GetJournal()
 	if j.GetMaxBytes() == 0 {
 		return
 	}
 	part := float64(j.GetUsedBytes()) / float64(j.GetMaxBytes())
 	if part >= journalWarning {
-		h.add(part >= journalCritical, "journal-full", "the journal keeps writes until the other site has stored them: restore the link, resume replication, or raise journal.max",
-			"the journal is %.0f %% full", part*100)
+		h.add(health.JournalFull.New(math.Round(part * 100)).CriticalIf(part >= journalCritical))
 	}
 	held := h.g.GetState() == states.Paused || !h.g.GetLink().GetConnected() && h.ships()
 	if lasts := time.Duration(j.GetLastsSeconds() * float64(time.Second)); held && j.LastsSeconds != nil && lasts < lastsWarning {
-		h.add(lasts < lastsCritical, "journal-lasts", "", "at the current write rate, the journal will be full in about %s", lasts.Round(time.Second))
+		h.add(health.JournalLasts.New(lasts.Round(time.Second)).CriticalIf(lasts < lastsCritical))
 	}
 	if j.GetGaveUpLsn() > 0 && j.GetGaveUpLsn() > j.GetWholeLsn() {
-		h.add(false, "kept", "", "to free space, the journal discarded writes that the secondary site has stored but not yet with full redundancy")
+		h.add(health.Kept.New())
 	}
 }
 
-const nodeListHint = "run `redoubt node list` to see which nodes are down"
-
-const lostSegmentsHint = "if the host's disks are intact, run `redoubt resync %[1]s` to get usable recovery points again. " +
-	"The alert stays until the unreadable points are deleted. If you need no old point, and the group has no lock or hold and the site does not delay deletions, " +
-	"you can instead run `redoubt group unprotect %[1]s --delete-points`, then redoubt group protect %[1]s. " +
-	"If a segment has lost all its shards, a resync may never finish: delete the points, or protect the disks under a new group name"
-
-func (h *health) history() {
+func (h *assessment) history() {
 	r := h.g.GetRedundancy()
 	switch {
 	case r.GetLostSegments() > 0:
-		h.add(true, "redundancy", fmt.Sprintf(lostSegmentsHint, h.g.GetId()),
-			"%d of %d segments are lost, because too few of their shards remain; recovery points that need them cannot be read", r.GetLostSegments(), r.GetSegments())
+		h.add(health.SegmentsLost.For(h.id(), r.GetLostSegments(), r.GetSegments()))
 	case r.GetBareSegments() > 0:
-		h.add(true, "redundancy", nodeListHint, "%d of %d segments have no redundancy left: if one more shard is lost, they cannot be read", r.GetBareSegments(), r.GetSegments())
+		h.add(health.NoRedundancy.New(r.GetBareSegments(), r.GetSegments()))
 	case r.GetDegradedSegments() > 0:
-		h.add(false, "redundancy", nodeListHint, "%d of %d segments are not fully redundant", r.GetDegradedSegments(), r.GetSegments())
+		h.add(health.Degraded.New(r.GetDegradedSegments(), r.GetSegments()))
 	}
 }
 
 // gap: what a full journal has led to, or soon will.
-func (h *health) gap() {
+func (h *assessment) gap() {
 	if o := h.g.GetOverflow(); o != nil {
-		h.add(false, "overflow", "", "the journal overflowed after write number %d%s and dropped the writes up to number %d: %s of changed blocks remain to be sent; older recovery points remain usable",
-			o.AfterLsn, dated(o.GetSince()), o.UpToLsn, FormatSize(o.DirtyBytes))
+		h.add(health.Overflow.New(o.AfterLsn, dated(o.GetSince()), o.UpToLsn, FormatSize(o.DirtyBytes)))
 	}
 	if p := h.g.GetGap(); p.GetCause() == timeline.GapResync.String() && h.g.GetBaselineLsn() == 0 { // as with a seed
-		h.add(false, "gap", "", "%s: there is no recovery point until the secondary site has caught up", p.Cause)
+		h.add(health.GapWithoutPoint.New(p.Cause))
 	} else if p != nil {
-		h.add(false, "gap", "", "%s: there is no recovery point after position %d:%d%s until the secondary site has caught up; older recovery points remain usable",
-			p.Cause, p.Epoch, p.AfterLsn, dated(p.GetSince()))
+		h.add(health.Gap.New(p.Cause, p.Epoch, p.AfterLsn, dated(p.GetSince())))
 	}
 	// An eighth of room is left: what comes next is failed writes.
 	if j := h.g.GetJournal(); h.g.GetRole() == states.RoleSource && !h.g.GetReadOnly() && holdsBack(j) && j.UsedBytes > j.MaxBytes/8*7 {
-		h.add(true, "writes-fail", "restore the link, raise journal.max, or set journal.on_full: track",
-			"the journal is almost full: writes will soon block for %s and then fail", time.Duration(j.FullWaitNs))
+		h.add(health.WritesFail.New(time.Duration(j.FullWaitNs)))
 	}
 }
 
@@ -268,42 +243,40 @@ func dated(t *timestamppb.Timestamp) string {
 func holdsBack(j *adminv1.Journal) bool { return j.GetHoldsBack() && j.GetMaxBytes() > 0 }
 
 // unreadable: why the newest point cannot be opened, if so.
-func (h *health) unreadable(why, wayOut string) {
+func (h *assessment) unreadable(why, wayOut string) {
 	if why != "" {
-		h.add(true, "unreadable", cmp.Or(wayOut, nodeListHint+"; to try an earlier recovery point, run redoubt failover test "+h.g.GetId()+" --at TIME"), "the newest recovery point cannot be opened on this node: %s", why)
+		h.add(health.Unreadable.For(h.id(), why).WithHint(wayOut))
 	}
 }
 
 // check: what the last recovery check came to. One that could not run says nothing
 // about the point.
-func (h *health) check() {
+func (h *assessment) check() {
 	c := h.g.GetLastCheck()
-	switch id := h.g.GetId(); {
+	switch {
 	case c == nil || c.GetPassed():
 	case c.GetNotRun():
-		h.add(false, "check-not-run", "run `redoubt check receipt "+id+"` to see why the check could not run", "the last recovery check (named %s, on node %s) could not examine the disks", c.GetScript(), c.GetNode())
+		h.add(health.CheckNotRun.For(h.id(), c.GetScript(), c.GetNode()))
 	default:
-		h.add(true, "check-failed", "run `redoubt check receipt "+id+"` for details, then check an earlier recovery point", "the last recovery check (named %s) failed at recovery point %d:%d", c.GetScript(), c.GetEpoch(), c.GetLsn())
+		h.add(health.CheckFailed.For(h.id(), c.GetScript(), c.GetEpoch(), c.GetLsn()))
 	}
 }
 
 // firstCopy: why there is no recovery point yet.
-func (h *health) firstCopy() {
-	id, d := h.g.GetId(), h.g.GetDelays()
+func (h *assessment) firstCopy() {
+	d := h.g.GetDelays()
 	switch {
 	case d.GetSeeding():
-		h.add(false, "seeding", "if the import was interrupted, run `redoubt seed import` again at the secondary site, or run `redoubt resync "+id+"` to copy the rest over the network",
-			"a seed (a file with a copy of the disks) is being imported: there is no recovery point yet")
+		h.add(health.Seeding.For(h.id()))
 	case d.GetFirstCopy() != "":
-		h.add(false, "first-copy-waits", "the setting link.first_copy delays the first copy; to carry the disks to the secondary site in a seed file, run `redoubt seed export "+id+" FILE` on the protected host",
-			"the first copy is waiting %s, so there is no recovery point yet", d.GetFirstCopy())
+		h.add(health.FirstCopyWaits.For(h.id(), d.GetFirstCopy()))
 	default:
-		h.add(false, "copying", "", "the first copy is in progress: there is no recovery point yet")
+		h.add(health.FirstCopy.New())
 	}
 }
 
 // limitHint names the limit that a lag comes of, if it does.
-func (h *health) limitHint() string {
+func (h *assessment) limitHint() string {
 	if l := h.g.GetDelays().GetLimit(); l != "" {
 		return "replication is held back by " + l
 	}

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/health"
 	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/timeline"
 )
@@ -23,7 +24,7 @@ func fromSeconds(s float64) time.Duration { return time.Duration(s * float64(tim
 
 // lag reports a replication lag beyond the group's limits. A target that a policy has set also
 // holds while replication is paused, and for reverse replication.
-func (h *health) lag() {
+func (h *assessment) lag() {
 	g := h.g
 	lag, hasTarget := fromSeconds(g.GetLagSeconds()), g.GetRpoTargetSeconds() > 0
 	if reverse, _ := RPO(g); hasTarget && reverse != nil {
@@ -37,8 +38,8 @@ func (h *health) lag() {
 	switch warning, critical := LagLimits(g); {
 	case !applies || lag < warning:
 	case hasTarget:
-		h.add(lag >= critical, "lag", h.limitHint(), "the RPO target of %s is exceeded: %s is %s old", timeline.FormatSpan(warning), oldest, lag.Round(time.Second))
+		h.add(health.LagOverTarget.New(timeline.FormatSpan(warning), oldest, lag.Round(time.Second)).WithHint(h.limitHint()).CriticalIf(lag >= critical))
 	default:
-		h.add(lag >= critical, "lag", h.limitHint(), "replication lag: %s is %s old", oldest, lag.Round(time.Second))
+		h.add(health.Lag.New(oldest, lag.Round(time.Second)).WithHint(h.limitHint()).CriticalIf(lag >= critical))
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/health"
 )
 
 // From where on the room of a relay is a reason to worry.
@@ -15,29 +16,23 @@ const (
 	relayLastsWarning = 12 * time.Hour
 )
 
-const (
-	relayRoomHint = "restore the link, or raise relay.room; once the relay is full, the hosts' journals fill up and each group's journal.on_full setting applies"
-	relayAwayHint = "check that the relay is running and reachable; if it is permanently gone, remove it from source.targets"
-)
-
 // RelayHealth says how well a relay is, and why not better.
 func RelayHealth(r *adminv1.Relay) *adminv1.Health {
-	h := &health{}
+	h := &assessment{}
 	if r.GetSilent() {
-		h.add(false, "relay-away", relayAwayHint, "relay %s has not reported since %s", r.Name, r.GetHeard().AsTime().Format(time.RFC3339))
+		h.add(health.RelaySilent.New(r.Name, r.GetHeard().AsTime()))
 		return h.sum()
 	}
 	h.relay(r)
 	if r.GetLost() != "" {
-		h.add(false, "relay-lost", "check that the relay's data_dir is correct and mounted; the hosts resend their writes automatically", "relay %s has lost the writes that it had stored for forwarding: %s", r.Name, r.Lost)
+		h.add(health.RelayLost.New(r.Name, r.Lost))
 	}
 	if r.GetFull() {
-		h.add(true, "relay-full", relayRoomHint, "relay %s has no free space for the writes of one or more groups: %s of %s are used", r.Name, FormatSize(r.UsedBytes), FormatSize(r.RoomBytes))
+		h.add(health.RelayFull.New(r.Name, FormatSize(r.UsedBytes), FormatSize(r.RoomBytes)))
 	}
 	for _, s := range r.GetSpools() {
 		if s.Stranded {
-			h.add(false, "relay-stranded", fmt.Sprintf("if you do not need these writes, run this on the relay: redoubt relay drop %s/%s", s.Host, s.Group),
-				"relay %s holds %s of writes to %s that the secondary site will not accept%s", r.Name, FormatSize(s.Bytes), s.Group, cause(s.GetDelivery().GetError()))
+			h.add(health.RelayStranded.New(r.Name, FormatSize(s.Bytes), s.Group, cause(s.GetDelivery().GetError()), s.Host))
 		}
 	}
 	return h.sum()
@@ -45,27 +40,27 @@ func RelayHealth(r *adminv1.Relay) *adminv1.Health {
 
 // JoinHealth returns the health of a daemon that has two roles.
 func JoinHealth(a, b *adminv1.Health) *adminv1.Health {
-	return (&health{reasons: slices.Concat(a.GetReasons(), b.GetReasons(), a.GetNotices(), b.GetNotices())}).sum()
+	return (&assessment{reasons: slices.Concat(a.GetReasons(), b.GetReasons(), a.GetNotices(), b.GetNotices())}).sum()
 }
 
 // relay: what concerns all groups that go through r.
-func (h *health) relay(r *adminv1.Relay) {
+func (h *assessment) relay(r *adminv1.Relay) {
 	if l := r.GetLink(); !l.GetConnected() && l.GetError() != "" {
-		h.add(false, "relay-link", "check the network link and the relay.targets setting", "relay %s cannot reach the secondary site: %s", r.Name, l.Error)
+		h.add(health.RelayLink.New(r.Name, l.Error))
 	}
 	behind := float64(r.GetLink().GetLagSeconds()) >= lagWarning.Seconds() // a burst forecasts nothing
 	switch lasts := time.Duration(r.GetLastsSeconds()) * time.Second; {
 	case r.GetFull():
 	case behind && r.LastsSeconds != nil && lasts < relayLastsWarning:
-		h.add(lasts < lastsWarning, "relay-room", relayRoomHint, "relay %s will be full in about %s", r.Name, lasts)
+		h.add(health.RelayFilling.New(r.Name, lasts).CriticalIf(lasts < lastsWarning))
 	case float64(r.GetUsedBytes()) > relayFillWarning*float64(r.GetRoomBytes()):
-		h.add(false, "relay-room", relayRoomHint, "relay %s has used %s of its %s of space for storing writes", r.Name, FormatSize(r.UsedBytes), FormatSize(r.RoomBytes))
+		h.add(health.RelayNearlyFull.New(r.Name, FormatSize(r.UsedBytes), FormatSize(r.RoomBytes)))
 	}
 }
 
 // WayHealth is the part of a group's health that depends on relays; relays are those that have reported.
 func WayHealth(g *adminv1.Group, relays []*adminv1.Relay) *adminv1.Health {
-	h, w := &health{g: g}, g.GetWay()
+	h, w := &assessment{g: g}, g.GetWay()
 	if !h.ships() {
 		return h.sum()
 	}
@@ -73,12 +68,12 @@ func WayHealth(g *adminv1.Group, relays []*adminv1.Relay) *adminv1.Health {
 	for _, u := range w.GetRelays() {
 		switch {
 		case u.Full:
-			h.add(false, "relay-full", relayRoomHint, "relay %s has no free space for this group", u.Name)
+			h.add(health.RelayFullForGroup.New(u.Name))
 		case u.Error != "":
-			h.add(false, "relay-away", relayAwayHint, "relay %s cannot be used: %s", u.Name, u.Error)
+			h.add(health.RelayUnusable.New(u.Name, u.Error))
 		}
 		if u.Lost {
-			h.add(false, "relay-lost", "the host resends the writes that are still in its journal; writes that were held only by the relay leave a gap in the recovery points", "relay %s has lost the writes that it had stored for forwarding", u.Name)
+			h.add(health.RelayLostForGroup.New(u.Name))
 		}
 		if !u.InUse {
 			continue
@@ -91,12 +86,10 @@ func WayHealth(g *adminv1.Group, relays []*adminv1.Relay) *adminv1.Health {
 		}
 	}
 	if w.GetRelayCopies() > 1 && copies < w.RelayCopies {
-		h.add(false, "relay-copies", "start or add relays in source.targets until as many are running as the setting relay_copies requires; until then the journal keeps the writes",
-			"only %d of the %d required relays receive the group's writes", copies, w.RelayCopies)
+		h.add(health.RelayCopies.New(copies, w.RelayCopies))
 	}
 	if e := w.GetEntrusted(); e.GetAwaitedUntil() != nil {
-		h.add(true, "relay-awaited", "start the relay, or shorten relay_wait; when the wait is over, the host sends the changed blocks, and these writes get no recovery points",
-			"replication waits until %s for an unreachable relay that holds %d writes", e.AwaitedUntil.AsTime().Format(time.RFC3339), e.Writes)
+		h.add(health.RelayAwaited.New(e.AwaitedUntil.AsTime(), e.Writes))
 	}
 	return h.sum()
 }

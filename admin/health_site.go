@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/health"
 	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
@@ -31,13 +31,13 @@ type Site struct {
 
 // SiteHealth says how well a node can do its part for all groups, and why not better.
 func SiteHealth(s Site) *adminv1.Health {
-	h := &health{reasons: slices.Clone(s.Others)}
+	h := &assessment{reasons: slices.Clone(s.Others)}
 	h.listed(s)
 	for _, err := range s.Leftovers {
-		h.add(true, "unapplied-writes", redoubt.Hint(err), "%v", err)
+		h.add(health.UnappliedWrites.New(err))
 	}
 	for _, err := range s.Documents {
-		h.add(true, "document-unreadable", redoubt.Hint(err), "%v", err)
+		h.add(health.DocumentUnreadable.New(err))
 	}
 	h.founded(s)
 	h.majority(s)
@@ -49,78 +49,71 @@ func SiteHealth(s Site) *adminv1.Health {
 }
 
 // listed: a host that has lost its list of groups must not look like one that has none.
-func (h *health) listed(s Site) {
+func (h *assessment) listed(s Site) {
 	if s.Unlisted != nil {
-		h.add(true, "groups-unlisted", redoubt.Hint(s.Unlisted), "this host's list of groups may be incomplete: %v", s.Unlisted)
+		h.add(health.GroupsUnlisted.New(s.Unlisted))
 	}
 }
 
 // founded: a founder waits for all others, which may have what it has lost.
-func (h *health) founded(s Site) {
+func (h *assessment) founded(s Site) {
 	if s.Founding != "" {
-		h.add(true, "not-founded", "start redoubtd on the other nodes in target.bootstrap; if the cluster existed before, check that data_dir is correct and mounted",
-			"the cluster is not created until all nodes in target.bootstrap respond and none has an existing Raft log: %s", s.Founding)
+		h.add(health.NotFounded.New(s.Founding))
 	}
 }
 
 // majority: without one nothing is committed, and nothing can be failed over.
-func (h *health) majority(s Site) {
-	if s.NoMajority == 0 {
-		return
+func (h *assessment) majority(s Site) {
+	switch {
+	case s.NoMajority == 0:
+	case len(s.Silent) > 0:
+		h.add(health.NoQuorumWithout.New(s.NoMajority.Round(time.Second), strings.Join(s.Silent, ", ")))
+	default:
+		h.add(health.NoQuorum.New(s.NoMajority.Round(time.Second)))
 	}
-	text, hint := "", "check that the nodes can reach each other, and read their logs"
-	if len(s.Silent) > 0 {
-		who := strings.Join(s.Silent, ", ")
-		text, hint = " (no response from "+who+")", "start redoubtd on "+who+", and check that the nodes can reach each other"
-	}
-	h.add(true, "no-majority", hint, "the secondary site has had no quorum for %s%s: writes are not replicated, and no failover is possible", s.NoMajority.Round(time.Second), text)
 }
 
 // awayAfter is for how long a node may be silent, as during a restart.
 const awayAfter = 15 * time.Second
 
 // NeededNodeHint says what to do about a silent node whose shards the others cannot rebuild.
-const NeededNodeHint = "start redoubtd on that node. If only its disk is left, read it with redoubt rescue. If the disk is lost too, the recovery points that need these segments cannot be recovered: " +
-	"for each group with degraded segments, run `redoubt resync GROUP` to get usable points again. The node can be removed once the old points are gone. " +
-	"Unless the group has a lock or the site delays deletions, you can delete them at once with `redoubt group unprotect GROUP --delete-points`, and then protect the group again"
+const NeededNodeHint = health.NeededNodeHint
 
 // away: while a node is silent, what it holds has one shard less.
-func (h *health) away(s Site) {
+func (h *assessment) away(s Site) {
 	for _, n := range s.Nodes {
 		member := n.GetState() == states.NodeActive || n.GetState() == states.NodeDraining
 		if !member || n.GetAlive() || n.GetSelf() || s.NoMajority > 0 || n.LastContact != nil && s.Now.Sub(n.LastContact.AsTime()) < awayAfter {
 			continue
 		}
-		text := "has not responded yet"
+		since := "yet"
 		if n.LastContact != nil {
-			text = "has not responded since " + n.LastContact.AsTime().UTC().Format(time.RFC3339)
+			since = "since " + n.LastContact.AsTime().UTC().Format(time.RFC3339)
 		}
 		if n.GetNeededSegments() > 0 {
-			h.add(true, "node-away", NeededNodeHint, "node %s %s and cannot be removed: %d segments cannot be read or rebuilt without it", n.GetId(), text, n.NeededSegments)
+			h.add(health.NeededNodeAway.New(n.GetId(), since, n.NeededSegments))
 			continue
 		}
-		h.add(false, "node-away", "start redoubtd on that node, or replace it with redoubt node replace", "node %s %s, so the data that it stores is not fully redundant", n.GetId(), text)
+		h.add(health.NodeAway.New(n.GetId(), since))
 	}
 }
 
 // room: a node whose disk is full takes no shards.
-func (h *health) room(nodes []*adminv1.ClusterNode) {
+func (h *assessment) room(nodes []*adminv1.ClusterNode) {
 	for _, n := range nodes {
 		if n.GetRoom() == "" || n.GetState() == states.NodeRemoved {
 			continue
 		}
-		full := n.GetRoom() != "low"
-		what := "is nearly full"
-		if full {
-			what = "is full and cannot store more shards"
+		if free, size := n.GetFreeBytes()>>20, n.GetSizeBytes()>>20; n.GetRoom() == "low" {
+			h.add(health.NodeNearlyFull.New(n.GetId(), free, size))
+		} else {
+			h.add(health.NodeFull.New(n.GetId(), free, size))
 		}
-		h.add(full, "no-room", "enlarge the node's file system, keep fewer recovery points (redoubt retention), or add a node (redoubt node add)",
-			"the disk of node %s %s: %d MiB of %d MiB are free", n.GetId(), what, n.GetFreeBytes()>>20, n.GetSizeBytes()>>20)
 	}
 }
 
 // sum sets the notices apart, orders the reasons with the worst first, and takes the level of the first.
-func (h *health) sum() *adminv1.Health {
+func (h *assessment) sum() *adminv1.Health {
 	slices.SortStableFunc(h.reasons, func(a, b *adminv1.HealthReason) int { return cmp.Compare(a.Level, b.Level) }) // Critical comes first
 	out := &adminv1.Health{Level: HealthNormal}
 	for _, r := range h.reasons {
@@ -143,26 +136,25 @@ const (
 )
 
 // certificates: connections end with them, all on one day if all were issued on one.
-func (h *health) certificates(s Site) {
+func (h *assessment) certificates(s Site) {
 	for _, c := range s.Certificates {
 		left := c.GetExpires().AsTime().Sub(s.Now)
 		if left >= certificateWarning {
 			continue
 		}
-		who, hint := c.GetHolder(), "run `redoubt renew` on the certificate's holder, or issue a new certificate and replace its files; no restart is needed (see docs/guides/certificates.md)"
+		who, hint := c.GetHolder(), ""
 		if c.GetKind() == "authority" {
 			who, hint = "the CA "+who, "replace the CA, which is done node by node without an outage (see docs/guides/certificates.md)"
 		}
 		day := c.GetExpires().AsTime().Format(time.DateOnly)
 		if left <= 0 {
-			h.add(true, "certificate", hint, "the certificate of %s expired on %s: all connections that use it are refused", who, day)
+			h.add(health.CertificateExpired.New(who, day).WithHint(hint))
 			continue
 		}
-		h.add(left < certificateCritical, "certificate", hint, "the certificate of %s expires on %s, in %s; connections that use it will then fail", who, day, inDays(left))
+		h.add(health.CertificateExpires.New(who, day, inDays(left)).WithHint(hint).CriticalIf(left < certificateCritical))
 	}
 	if s.OpenKey != "" {
-		h.add(false, "open-key", "run `chmod 600 "+s.OpenKey+"`; if the key may have been copied, revoke its certificate (see docs/guides/certificates.md)",
-			"every local user can read this daemon's private key")
+		h.add(health.OpenKey.New(s.OpenKey))
 	}
 }
 

@@ -3,39 +3,40 @@ package admin
 import (
 	"fmt"
 	"slices"
-	"time"
 
+	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/health"
 	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
 // verification adds the reasons that concern the equality of the two sites.
-func (h *health) verification() {
+func (h *assessment) verification() {
 	id, state, st := h.g.GetId(), h.g.GetState(), h.g.GetVerify()
 	if v := st.GetLast(); v.GetDifferingBlocks() > 0 && state != states.Resyncing {
-		h.add(true, "differs", DifferenceHint(id, h.g, v), "%d blocks of 4 KiB differed between the sites at position %d:%d", v.DifferingBlocks, v.Epoch, v.Lsn)
+		h.add(health.Differs.New(v.DifferingBlocks, v.Epoch, v.Lsn).WithHint(DifferenceHint(id, h.g, v)))
 	}
 	// Damaged production is the reason "failed" already.
 	if p := h.g.GetReverse().GetProof(); p.GetError() != "" && !p.GetProductionDamaged() && h.g.GetReverse().GetConnected() {
-		h.add(false, "unproven", p.Hint, "a failback would be delayed, because the host's disks cannot be verified against the production disks: %s", p.Error)
+		h.add(health.Unproven.New(p.Error).WithHint(p.Hint))
 	}
 	if states.IsDamage(st.GetSuspicion()) {
-		h.add(false, "possible-damage", DamageHint(id), "%s", st.Suspicion)
+		h.add(health.PossibleDamage.For(h.id(), st.Suspicion))
 		return
 	}
 	// In the other states the sites are known not to be equal, and that is a reason already.
 	if !slices.Contains([]string{states.Protected, states.Paused, states.ReverseReplicating, states.Replica}, state) {
 		return
 	}
-	hint := "a verification runs automatically; run `redoubt verify " + id + "` to wait for its result"
+	hint := ""
 	if st.GetObstacle() != "" {
 		hint = "verification cannot continue: " + st.Obstacle
 	}
 	switch {
 	case st.GetSuspicion() != "":
-		h.add(false, "unverified", hint, "the disks at the two sites may differ: %s", st.Suspicion)
+		h.add(health.Unverified.For(h.id(), st.Suspicion).WithHint(hint))
 	case st.GetOverdue():
-		h.add(false, "unverified", hint, "verification has been overdue since %s", st.GetOverdueAt().AsTime().Format(time.RFC3339))
+		h.add(health.VerificationOverdue.For(h.id(), st.GetOverdueAt().AsTime()).WithHint(hint))
 	}
 }
 
@@ -61,5 +62,5 @@ func DifferenceHint(group string, g *adminv1.Group, v *adminv1.Verification) str
 
 // DamageHint says what to do when damage to an image may have been replicated.
 func DamageHint(group string) string {
-	return "check the data, and restore what is damaged from an earlier recovery point; then run `redoubt verify " + group + " --accept-damage` to clear this warning"
+	return health.PossibleDamage.For(redoubt.GroupID(group), "").Hint
 }

@@ -3,7 +3,6 @@ package source
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -15,6 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt/blockdev"
 	"github.com/redoubt-dr/redoubt/internal/base/shell"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+	"github.com/redoubt-dr/redoubt/internal/health"
 )
 
 const (
@@ -31,6 +31,10 @@ type ImageProblem struct {
 	Code string // image-missing, image-truncated, image-in-use or journal-missing
 	Text string
 	Hint string
+}
+
+func imageProblem(r health.Reason) ImageProblem {
+	return ImageProblem{Code: r.Code, Text: r.Text, Hint: r.Hint}
 }
 
 // ImageProblems returns what the last inspection of the group's images has found.
@@ -142,9 +146,7 @@ func (in *interference) inspect() (err error) {
 		in.disks.SetWriteThrough(detached)
 	}
 	if detached {
-		problems = append(problems, ImageProblem{Code: "journal-missing",
-			Text: "the journal in " + in.journalDir() + " was deleted, moved or replaced while in use: flushes are slower, and after a crash the group needs a resynchronisation",
-			Hint: "if the journal was moved, move it back. Otherwise restart redoubtd, which applies all writes to the images before it stops, and then follow redoubt status"})
+		problems = append(problems, imageProblem(health.JournalMissing.New(in.journalDir())))
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -191,36 +193,29 @@ func (in *interference) report(id redoubt.DiskID, im *watchedImage) error {
 }
 
 func (in *interference) problemsOf(d redoubt.Disk, im *watchedImage) (out []ImageProblem) {
-	add := func(code, what, hint string) {
-		out = append(out, ImageProblem{Code: code, Text: fmt.Sprintf("image %s of disk %s %s", im.Path(), d.Name, what), Hint: hint})
-	}
-	now, group := im.last, string(in.cfg.Name)
+	add := func(r health.Reason) { out = append(out, imageProblem(r)) }
+	now, path := im.last, im.Path()
 	switch {
 	case !now.Detached:
 	case now.Name == "":
-		// The export is copied and not the open file, which lacks what is only in the journal.
-		add("image-missing", "was deleted or replaced: the disk's data is lost on this host when redoubtd stops",
-			fmt.Sprintf("do not restart or reload redoubtd yet. Stop the disk's clients, move away any file that is now at that path, save the disk with nbdcopy 'nbd+unix:///%s?socket=%s' %s, and then restart redoubtd. For a virtual machine, redoubt vm release saves its disks",
-				d.Name, in.exports.socket, shell.Word(im.Path())))
+		// The hint copies the export and not the open file, which lacks what is only in the journal.
+		add(health.ImageDeleted.New(path, d.Name, in.exports.socket, shell.Word(path)))
 	default:
-		add("image-missing", "is no longer at that path: redoubtd still uses "+now.Name+", and would not find it after a restart",
-			"before redoubtd is restarted or reloaded, make sure that the path "+im.Path()+" refers to the file "+now.Name+" again: move it back, or restore the link or mount")
+		add(health.ImageMoved.New(path, d.Name, now.Name))
 	}
 	if now.Missing > 0 {
-		add("image-truncated", fmt.Sprintf("was truncated: its last %d bytes are missing", now.Missing),
-			fmt.Sprintf("the secondary site still has that data, and redoubt resync would overwrite it. Stop the disk's clients, enlarge the image to %d bytes again, and run redoubt repair %s; or fail over", d.Size, group))
+		add(health.ImageTruncated.For(in.cfg.Name, path, d.Name, now.Missing, d.Size))
 	}
-	if now.Loop != "" {
-		what, undo := "is attached to "+now.Loop, "losetup -d "+now.Loop
-		if len(now.Mounts) > 0 {
-			words := make([]string, len(now.Mounts))
-			for i, mount := range now.Mounts {
-				words[i] = shell.Word(mount)
-			}
-			mounts := strings.Join(words, " ")
-			what, undo = "is mounted at "+mounts+" through "+now.Loop, "umount "+mounts+", remove its line from /etc/fstab, and if the loop device remains, run "+undo
+	switch {
+	case now.Loop == "":
+	case len(now.Mounts) == 0:
+		add(health.ImageAttached.New(path, d.Name, now.Loop))
+	default:
+		words := make([]string, len(now.Mounts))
+		for i, mount := range now.Mounts {
+			words[i] = shell.Word(mount)
 		}
-		add("image-in-use", what+": writes through the loop device are not replicated", undo+". Use the disk through its NBD export instead, with redoubt disk attach")
+		add(health.ImageMounted.New(path, d.Name, strings.Join(words, " "), now.Loop))
 	}
 	return out
 }

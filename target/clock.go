@@ -1,11 +1,11 @@
 package target
 
 import (
-	"fmt"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/health"
 	"github.com/redoubt-dr/redoubt/ship"
 	"github.com/redoubt-dr/redoubt/target/history"
 )
@@ -75,16 +75,13 @@ func (t *contactTable) Clocks(id redoubt.GroupID) (out []ship.Trouble) {
 		if skew < 0 {
 			word = "behind"
 		}
-		out = append(out, ship.Trouble{Code: "clock", Text: fmt.Sprintf("the clock of %s is %s %s the secondary site's clock", g.Writer, skew.Abs().Round(time.Second), word),
-			Hint: "synchronise the clocks of both sites with NTP; until then, recovery points get their times from the clock that is behind"})
+		out = append(out, trouble(health.Clock.New(g.Writer, skew.Abs().Round(time.Second), word)))
 	}
 	if lead := time.Duration(g.CommittedTime - t.now().UnixNano()); lead >= leadWarning {
-		out = append(out, ship.Trouble{Code: "times", Text: fmt.Sprintf("the newest recovery points have times up to %s in the future, because a clock was ahead when they were stored", lead.Round(time.Second)),
-			Hint: "the times of new recovery points become correct once the clock catches up with them; until then, choose recovery points by position (EPOCH:LSN), as listed by redoubt points " + string(id)})
+		out = append(out, trouble(health.FutureTimes.For(id, lead.Round(time.Second))))
 	}
 	if behind := time.Duration(t.history.ClockNow(&g) - t.history.Clock(&g)); g.State != catalog.StateUnprotected && behind >= retainWarning {
-		out = append(out, ship.Trouble{Code: "retention-clock", Text: fmt.Sprintf("the system clocks jumped forward; to avoid pruning too early, the retention policy uses a time that is %s behind those clocks", behind.Round(time.Minute)),
-			Hint: "check the clocks of both sites; if they are correct, run redoubt retention confirm " + string(id)})
+		out = append(out, trouble(health.RetentionClock.For(id, behind.Round(time.Minute))))
 	}
 	return out
 }
@@ -92,4 +89,9 @@ func (t *contactTable) Clocks(id redoubt.GroupID) (out []ship.Trouble) {
 // Troubles returns the clock and quota problems that are reported to the writer.
 func (st *stream) Troubles() []ship.Trouble {
 	return append(st.in.contacts.Clocks(st.group), st.in.space.Share(st.group)...)
+}
+
+// trouble converts a reason for sending to a host.
+func trouble(r health.Reason) ship.Trouble {
+	return ship.Trouble{Critical: r.Level == health.Critical, Code: r.Code, Text: r.Text, Hint: r.Hint}
 }

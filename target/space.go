@@ -13,6 +13,7 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
+	"github.com/redoubt-dr/redoubt/internal/health"
 	"github.com/redoubt-dr/redoubt/ship"
 	"github.com/redoubt-dr/redoubt/target/peers"
 	"github.com/redoubt-dr/redoubt/target/segment"
@@ -144,6 +145,5 @@ func (s *spaceGuard) Share(id redoubt.GroupID) []ship.Trouble {
 	if why == "" {
 		return nil
 	}
-	return []ship.Trouble{{Critical: true, Code: "share", Text: why + "; new writes wait in the host's journal",
-		Hint: "keep fewer recovery points (redoubt retention set), add a node, or give the nodes more disk space"}}
+	return []ship.Trouble{trouble(health.Share.New(why))}
 }

@@ -195,6 +195,9 @@ func (s *Store) ScrubNow() error { return s.scrub.Now() }
 // restarted, such a node accepts no shards, and owns groups only if no other node can.
 func (s *Store) Failed(n redoubt.NodeID) string { return s.peers.Failed(n) }
 
+// LacksKey reports whether the cause of Failed is that the node lacks the site's keys.
+func (s *Store) LacksKey(n redoubt.NodeID) bool { return s.peers.LacksKey(n) }
+
 // Room returns the free space that a node last reported.
 func (s *Store) Room(n redoubt.NodeID) (peers.Room, bool) { return s.peers.Room(n) }
 

@@ -821,6 +821,9 @@ type HealthReason struct {
 	Code          string                 `protobuf:"bytes,2,opt,name=code,proto3" json:"code,omitempty"`   // stable, such as "lag" or "journal-full"
 	Text          string                 `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"`
 	Hint          string                 `protobuf:"bytes,4,opt,name=hint,proto3" json:"hint,omitempty"`
+	Page          string                 `protobuf:"bytes,5,opt,name=page,proto3" json:"page,omitempty"`                               // of the manual, such as "docs/guides/nodes.md"
+	ReportedBy    string                 `protobuf:"bytes,6,opt,name=reported_by,json=reportedBy,proto3" json:"reported_by,omitempty"` // the name of the other daemon that found it, if any
+	StaleSince    *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=stale_since,json=staleSince,proto3" json:"stale_since,omitempty"` // when it was last confirmed, if it cannot be refreshed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -883,6 +886,27 @@ func (x *HealthReason) GetHint() string {
 	return ""
 }
 
+func (x *HealthReason) GetPage() string {
+	if x != nil {
+		return x.Page
+	}
+	return ""
+}
+
+func (x *HealthReason) GetReportedBy() string {
+	if x != nil {
+		return x.ReportedBy
+	}
+	return ""
+}
+
+func (x *HealthReason) GetStaleSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.StaleSince
+	}
+	return nil
+}
+
 var File_admin_v1_states_proto protoreflect.FileDescriptor
 
 const file_admin_v1_states_proto_rawDesc = "" +
@@ -938,12 +962,17 @@ const file_admin_v1_states_proto_rawDesc = "" +
 	"\x06Health\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\tR\x05level\x128\n" +
 	"\areasons\x18\x02 \x03(\v2\x1e.redoubt.admin.v1.HealthReasonR\areasons\x128\n" +
-	"\anotices\x18\x03 \x03(\v2\x1e.redoubt.admin.v1.HealthReasonR\anotices\"`\n" +
+	"\anotices\x18\x03 \x03(\v2\x1e.redoubt.admin.v1.HealthReasonR\anotices\"\xd2\x01\n" +
 	"\fHealthReason\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\tR\x05level\x12\x12\n" +
 	"\x04code\x18\x02 \x01(\tR\x04code\x12\x12\n" +
 	"\x04text\x18\x03 \x01(\tR\x04text\x12\x12\n" +
-	"\x04hint\x18\x04 \x01(\tR\x04hintB0Z.github.com/redoubt-dr/redoubt/admin/v1;adminv1b\x06proto3"
+	"\x04hint\x18\x04 \x01(\tR\x04hint\x12\x12\n" +
+	"\x04page\x18\x05 \x01(\tR\x04page\x12\x1f\n" +
+	"\vreported_by\x18\x06 \x01(\tR\n" +
+	"reportedBy\x12;\n" +
+	"\vstale_since\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"staleSinceB0Z.github.com/redoubt-dr/redoubt/admin/v1;adminv1b\x06proto3"
 
 var (
 	file_admin_v1_states_proto_rawDescOnce sync.Once
@@ -989,11 +1018,12 @@ var file_admin_v1_states_proto_depIdxs = []int32{
 	16, // 8: redoubt.admin.v1.Deletion.began:type_name -> google.protobuf.Timestamp
 	14, // 9: redoubt.admin.v1.Health.reasons:type_name -> redoubt.admin.v1.HealthReason
 	14, // 10: redoubt.admin.v1.Health.notices:type_name -> redoubt.admin.v1.HealthReason
-	11, // [11:11] is the sub-list for method output_type
-	11, // [11:11] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	16, // 11: redoubt.admin.v1.HealthReason.stale_since:type_name -> google.protobuf.Timestamp
+	12, // [12:12] is the sub-list for method output_type
+	12, // [12:12] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_states_proto_init() }

@@ -14,12 +14,11 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/health"
+	"github.com/redoubt-dr/redoubt/internal/health/healthpb"
 )
-
-const codeFailing = "alert-failing"
 
 // A View is the catalogs that hold a daemon's alerts: the site's on a node, and those of its
 // watchdogs. The first one that has settings supplies the channels.
@@ -45,12 +44,11 @@ func FailingChannels(c *catalog.Catalog) map[string][]*adminv1.HealthReason {
 		if !q.failing() {
 			continue
 		}
-		text := fmt.Sprintf("the alert channel %s fails: %s", name, q.Error)
+		cause := q.Error
 		if q.Dropped > 0 {
-			text += fmt.Sprintf("; its queue is full, and %d messages were dropped", q.Dropped)
+			cause += fmt.Sprintf("; its queue is full, and %d messages were dropped", q.Dropped)
 		}
-		reasons[channelObject(name)] = []*adminv1.HealthReason{{Level: admin.HealthWarning, Code: codeFailing, Text: text,
-			Hint: "run `redoubt alert test " + name + "` for details, then fix the receiver or run redoubt alert setup again"}}
+		reasons[channelObject(name)] = healthpb.Messages(health.AlertFailing.New(name, cause))
 	}
 	return reasons
 }

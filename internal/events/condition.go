@@ -6,15 +6,11 @@ import (
 
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/document"
+	"github.com/redoubt-dr/redoubt/internal/health"
 )
 
 // A Reason is one cause of bad health.
-type Reason struct {
-	Level string `json:"level"`
-	Code  string `json:"code"`
-	Text  string `json:"text"`
-	Hint  string `json:"hint,omitempty"`
-}
+type Reason = health.Reason
 
 // A Condition is the health that the log last recorded for an unhealthy object. It changes in the
 // same Raft command as the event that reports the change.

@@ -24,8 +24,8 @@ var breakages = map[string][]edit{
 	// Nothing compares the sites unless an operator asks, so a changed image goes unnoticed.
 	"offline-change": {
 		{"source/verifyschedule.go", "kind, wait := v.dueLocked(role.Epoch)", "kind, wait := passScheduled, verifyIdle"},
-		{"admin/health_verify.go", `h.add(false, "unverified", hint, "the disks`, `func(...any) {}(hint, "the disks`},
-		{"admin/health_verify.go", `h.add(false, "unverified", hint, "verification`, `func(...any) {}(hint, "verification`},
+		{"admin/health_verify.go", `h.add(health.Unverified.`, `func(any) {}(health.Unverified.`},
+		{"admin/health_verify.go", `h.add(health.VerificationOverdue.`, `func(any) {}(health.VerificationOverdue.`},
 	},
 	// A failover just after a group was protected again leaves production without recovery points.
 	"no-points": {

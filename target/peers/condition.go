@@ -1,16 +1,19 @@
 package peers
 
 import (
+	"errors"
 	"strings"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/secret"
 )
 
 // condition is what a node answers to a ping. No body at all, which is what
 // earlier versions answer, says that nothing is wrong.
 type condition struct {
 	Failed string  `json:"failed,omitempty"` // why its shard log takes nothing until it is opened again
+	NoKey  bool    `json:"no_key,omitempty"` // the cause of Failed is a missing key
 	Room   *Room   `json:"room,omitempty"`   // not said by nodes of earlier versions
 	Faults *Faults `json:"faults,omitempty"` // nor are these
 }
@@ -20,7 +23,7 @@ const maxReason = 1 << 10
 
 // condition returns that of this node.
 func (p *Peers) condition() condition {
-	c := condition{Failed: p.Failed(p.o.Self), Room: p.o.Room()}
+	c := condition{Failed: p.Failed(p.o.Self), NoKey: p.LacksKey(p.o.Self), Room: p.o.Room()}
 	if own := p.ownFaults.Load(); own != nil {
 		c.Faults = new((*own)())
 	}
@@ -53,6 +56,16 @@ func (p *Peers) Failed(n redoubt.NodeID) string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.failed[n].why
+}
+
+// LacksKey reports whether the node has failed only because it lacks the site's keys.
+func (p *Peers) LacksKey(n redoubt.NodeID) bool {
+	if n == p.o.Self {
+		return errors.Is(p.o.Failed(), secret.ErrNoKey)
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.noKey[n]
 }
 
 // Fail notes that the node refused a shard because its log has failed.

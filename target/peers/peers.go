@@ -45,6 +45,7 @@ type Peers struct {
 	mu     sync.Mutex
 	down   map[redoubt.NodeID]time.Time // since when
 	failed map[redoubt.NodeID]failure
+	noKey  map[redoubt.NodeID]bool
 	room   map[redoubt.NodeID]Room
 	faults map[redoubt.NodeID]Faults
 
@@ -61,7 +62,7 @@ func New(ctx context.Context, o Options) *Peers {
 	if o.Room == nil {
 		o.Room = func() *Room { return nil }
 	}
-	return &Peers{o: o, ctx: ctx, down: map[redoubt.NodeID]time.Time{}, failed: map[redoubt.NodeID]failure{}, room: map[redoubt.NodeID]Room{}, faults: map[redoubt.NodeID]Faults{}}
+	return &Peers{o: o, ctx: ctx, down: map[redoubt.NodeID]time.Time{}, failed: map[redoubt.NodeID]failure{}, noKey: map[redoubt.NodeID]bool{}, room: map[redoubt.NodeID]Room{}, faults: map[redoubt.NodeID]Faults{}}
 }
 
 // Up reports whether shards may be given to the node: it is not known to be
@@ -155,6 +156,7 @@ func (p *Peers) ask(ctx context.Context, n catalog.NodeInfo) {
 	p.learnRoom(n.ID, c.Room)
 	p.learnFaults(n.ID, c.faults())
 	p.mu.Lock()
+	p.noKey[n.ID] = c.NoKey
 	since, was := p.down[n.ID]
 	delete(p.down, n.ID)
 	p.mu.Unlock()

@@ -101,11 +101,9 @@ func (s *Service) localHealth(chosen func(*catalog.Group) bool) nodeHealth {
 	s.relays.traceWays(groups)
 	relays := s.relays.listRelays(groups, "")
 	for _, g := range groups {
-		b := h.beside(g, nil)
-		b.Site = slices.Concat(admin.WayHealth(g, relays).Reasons, b.Site)
 		// A node that has not heard from the host since its start does not know the lag.
 		unheard := g.GetLink().GetLastContact() == nil && (g.State == catalog.StateProtected.String() || time.Since(h.node.Started) < firstContact)
-		out.Groups[g.Id] = events.Observation{Reasons: eventReasons(admin.Health(g, b).Reasons), Host: g.Source, Incomplete: unheard}
+		out.Groups[g.Id] = events.Observation{Reasons: eventReasons(h.groupHealth(g, relays, nil).Reasons), Host: g.Source, Incomplete: unheard}
 	}
 	return out
 }

@@ -2,7 +2,6 @@ package service
 
 import (
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -15,13 +14,15 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/document"
+	"github.com/redoubt-dr/redoubt/internal/health"
+	"github.com/redoubt-dr/redoubt/internal/health/healthpb"
 	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/ship"
 	"github.com/redoubt-dr/redoubt/source"
 )
 
-// health says how well this node, its site and its groups are, and why not better.
-type health struct {
+// assessor says how well this node, its site and its groups are, and why not better.
+type assessor struct {
 	*secondary
 	source   Source // nil without the role
 	peers    *peers
@@ -32,12 +33,12 @@ type health struct {
 }
 
 // Certificates are the reasons to worry that lie in certificates and keys.
-func (s *health) Certificates() []*adminv1.HealthReason {
+func (s *assessor) Certificates() []*adminv1.HealthReason {
 	return admin.SiteHealth(s.identity()).Reasons
 }
 
 // identity is what the health of a node depends on that is about its certificates.
-func (s *health) identity() admin.Site {
+func (s *assessor) identity() admin.Site {
 	site := admin.Site{Now: time.Now(), Certificates: s.certificates()}
 	if s.node.Credentials != nil {
 		site.OpenKey = s.node.Credentials.OpenKey()
@@ -45,7 +46,7 @@ func (s *health) identity() admin.Site {
 	return site
 }
 
-func (s *health) certificates() (out []*adminv1.Certificate) {
+func (s *assessor) certificates() (out []*adminv1.Certificate) {
 	if s.node.Credentials == nil {
 		return nil
 	}
@@ -65,23 +66,22 @@ func (s *health) certificates() (out []*adminv1.Certificate) {
 
 // siteHealth says how well this node, and the secondary if it belongs to it, can
 // do their part for every group.
-func (s *health) siteHealth(nodes []*adminv1.ClusterNode) *adminv1.Health {
+func (s *assessor) siteHealth(nodes []*adminv1.ClusterNode) *adminv1.Health {
 	site := s.identity()
 	site.Nodes = nodes
 	if s.node.Groups != nil {
 		site.Unlisted = s.node.Groups.Trouble()
 		site.Leftovers = s.node.Groups.Host().Leftovers()
 	}
+	var others []health.Reason
 	if s.node.Member != nil {
 		for _, err := range s.node.Member.Trouble() {
-			site.Others = append(site.Others, &adminv1.HealthReason{Level: admin.HealthWarning, Code: "host-cluster", Text: err.Error(), Hint: redoubt.Hint(err)})
+			others = append(others, health.HostCluster.New(err))
 		}
 	}
 	if s.target != nil {
 		site.Founding = s.target.Node.Founding()
-		site.Others = append(site.Others, s.unstoredWithoutGroup()...)
-		site.Others = append(site.Others, s.target.missingKeys()...)
-		site.Others = append(site.Others, failedNodes(nodes)...)
+		others = slices.Concat(others, s.unstoredWithoutGroup(), s.target.missingKeys(), s.target.failedNodes(nodes))
 		site.Documents = s.documents.Errors(s.target.Node.Catalog())
 		if q := s.target.Node.Quorum(); q.Lost {
 			site.NoMajority = q.Leaderless
@@ -90,42 +90,68 @@ func (s *health) siteHealth(nodes []*adminv1.ClusterNode) *adminv1.Health {
 			}
 		}
 	}
-	site.Others = append(site.Others, s.waitingHere()...)
+	site.Others = healthpb.Messages(append(others, s.waitingHere()...)...)
 	return admin.SiteHealth(site)
 }
 
-// beside is what the health of g depends on, apart from g; site is this node's.
-func (s *health) beside(g *adminv1.Group, site *adminv1.Health) admin.Beside {
-	b := admin.Beside{WriterDown: s.peers.silentWriter(g.GetWriter()), Source: s.speaker(g), Site: slices.Concat(site.GetReasons(), site.GetNotices())}
+// groupHealth returns what this daemon itself finds wrong with a group, together with the reasons in more.
+func (s *assessor) groupHealth(g *adminv1.Group, relays []*adminv1.Relay, more []health.Reason) *adminv1.Health {
 	id := redoubt.GroupID(g.GetId())
-	if s.target != nil && g.GetRole() == states.RoleTarget {
-		b.Source = append(s.target.suspicionReasons(id), b.Source...)
+	b, first := admin.Beside{WriterDown: s.peers.silentWriter(g.GetWriter())}, s.speaker(g)
+	if g.GetRole() == states.RoleTarget {
+		first = append(s.target.suspicionReasons(id), first...)
 		b.Unreadable, b.WayOut = s.unreadable(id)
-		b.Site = slices.Concat(b.Site, s.target.detectionReasons(id), s.waitingForHost(g), s.leftovers(id), reasons(s.noNewPoints(id)), s.unfit(id),
-			reasons(s.target.Store.Clocks(id)), reasons(s.target.Store.Share(id)), reasons(s.unreachable(id)))
-	}
-	if s.source == nil || g.GetRole() != states.RoleSource {
-		return b
-	}
-	b.Site = s.Certificates() // this node may be a part of another site than that to which it ships
-	if g.GetReadOnlyReason() == leaseExpired {
-		b.Source = append(b.Source, &adminv1.HealthReason{Level: admin.HealthCritical, Code: "lease-expired", Text: "the disks are read-only: " + leaseExpired,
-			Hint: "restore contact with the secondary site. If you are sure that the group has not failed over, you can instead set its lease to 0s"})
-	}
-	if sg, err := s.source.Group(id); err == nil {
-		b.Site = told(b.Site, sg.Troubles())
-		b.Open = sg.Open()
+		more = slices.Concat(more, s.target.detectionReasons(id), s.waitingForHost(g), s.leftovers(id), s.noNewPoints(id), s.unfit(id),
+			fromTroubles(s.target.Store.Clocks(id)), fromTroubles(s.target.Store.Share(id)), s.unreachable(id))
+	} else if sg := protectedHere(s.source, id); sg != nil {
+		if g.GetReadOnly() && onlyLeaseExpired(sg.Status()) {
+			first = append(first, health.LeaseExpired.New(leaseExpired))
+		}
 		for _, p := range sg.ImageProblems() {
-			b.Source = append(b.Source, &adminv1.HealthReason{Level: admin.HealthCritical, Code: p.Code, Text: p.Text, Hint: p.Hint})
+			first = append(first, health.Reason{Level: health.Critical, Code: p.Code, Text: p.Text, Hint: p.Hint})
 		}
 		r := sg.Role()
-		b.Replaced = r.Replaced && r.Mode == source.ModeWriter
+		b.Open, b.Replaced = sg.Open(), r.Replaced && r.Mode == source.ModeWriter
 	}
-	return b
+	b.Source, b.Site = healthpb.Messages(first...), append(admin.WayHealth(g, relays).Reasons, healthpb.Messages(more...)...)
+	return admin.Health(g, b)
+}
+
+// onlyLeaseExpired reports whether a host would accept writes if it could renew its lease.
+func onlyLeaseExpired(st source.Status) bool {
+	return st.LeaseOver && st.Stopped == nil && !st.Role.Moved
+}
+
+// inherited returns the reasons that a group shares with others. site is the health of this daemon.
+func (s *assessor) inherited(g *adminv1.Group, site *adminv1.Health) []health.Reason {
+	if g.GetRole() == states.RoleTarget {
+		return allReasons(site)
+	}
+	// This daemon may be a node of another site than the one that it replicates to.
+	out := healthpb.Reasons(s.Certificates())
+	sg := protectedHere(s.source, redoubt.GroupID(g.GetId()))
+	if sg == nil {
+		return out
+	}
+	for _, r := range fromTroubles(sg.Troubles()) {
+		if slices.ContainsFunc(out, func(x health.Reason) bool { return x.Code == r.Code && x.Text == r.Text }) {
+			continue // both sides see each other's certificates
+		}
+		if r.Hint != "" && !r.Is(health.HostUnreachable) { // That hint is about this host.
+			r.Hint = "at the secondary site: " + r.Hint
+		}
+		out = append(out, r)
+	}
+	return out
+}
+
+// allReasons returns the reasons and the notices.
+func allReasons(h *adminv1.Health) []health.Reason {
+	return healthpb.Reasons(slices.Concat(h.GetReasons(), h.GetNotices()))
 }
 
 // unreadable says why the group's newest point cannot be opened here; empty if it can.
-func (s *health) unreadable(id redoubt.GroupID) (why, wayOut string) {
+func (s *assessor) unreadable(id redoubt.GroupID) (why, wayOut string) {
 	switch err := s.target.Store.Unreadable(id); {
 	case errors.Is(err, redoubt.ErrCorrupt):
 		return err.Error(), redoubt.Hint(err)
@@ -136,16 +162,16 @@ func (s *health) unreadable(id redoubt.GroupID) (why, wayOut string) {
 }
 
 // noNewPoints reports a group whose newest recovery point is not its last stored write.
-func (s *health) noNewPoints(id redoubt.GroupID) []ship.Trouble {
+func (s *assessor) noNewPoints(id redoubt.GroupID) []health.Reason {
 	if err := s.target.Store.NoNewPoints(id); err != nil {
-		return []ship.Trouble{{Critical: true, Code: "no-new-points", Text: err.Error(), Hint: redoubt.Hint(err)}}
+		return []health.Reason{health.NoNewPoints.New(err)}
 	}
 	return nil
 }
 
 // speaker says what is wrong with who speaks as the group's source: two hosts do,
 // the secondary takes nothing from this one, or it is in an epoch that this site has forgotten.
-func (s *health) speaker(g *adminv1.Group) []*adminv1.HealthReason {
+func (s *assessor) speaker(g *adminv1.Group) []health.Reason {
 	id := redoubt.GroupID(g.GetId())
 	var second *ship.Second
 	var refused, blocked, damage error
@@ -176,39 +202,29 @@ func (s *health) speaker(g *adminv1.Group) []*adminv1.HealthReason {
 			later, _ = errors.AsType[*ship.FencedError](p.Reverse.LastError)
 		}
 	}
-	reason := func(code, text, hint string) []*adminv1.HealthReason {
-		return []*adminv1.HealthReason{{Level: admin.HealthCritical, Code: code, Text: text, Hint: hint}}
-	}
 	switch {
 	case second != nil && (second.Refused || refused == nil): // a refused host no longer hears when its clone is gone
-		return reason("second-host", second.Text(), second.Hint(id))
+		return []health.Reason{health.SecondHost.New(second.Text()).WithHint(second.Hint(id))}
 	case blocked != nil:
-		return reason("blocked", "replication cannot start: "+blocked.Error(), redoubt.Hint(blocked))
+		return []health.Reason{health.Blocked.New(blocked)}
 	case refused != nil:
-		return reason("refused", "the secondary site rejects this host's writes: "+refused.Error(), redoubt.Hint(refused))
+		return []health.Reason{health.Refused.New(refused)}
 	case damage != nil && g.GetRole() == states.RoleSource:
-		return reason("journal-damaged", "replication has stopped: "+damage.Error(),
-			"check the journal's disk for errors; then run redoubt resync "+string(id)+" at the secondary site, which reads the data from the images instead")
+		return []health.Reason{health.JournalDamaged.For(id, damage.Error())}
 	case damage != nil:
-		return reason("journal-damaged", "reverse replication has stopped: "+damage.Error(), "check this node's disk for errors. To continue by comparing the disks, "+newJournalHint(id))
+		return []health.Reason{health.ProductionJournalDamaged.For(id, damage.Error())}
 	case unfenced:
-		return reason("outdated", "both sites accept writes, because this site has no record of the host's epoch: was it restored from a backup?",
-			"if the host's disks are the right ones, run redoubt failover cancel "+string(id)+". Otherwise commit the failover, and follow redoubt status on the host")
+		return []health.Reason{health.TwoWritersAtSite.For(id)}
 	case bothWrite: // a host that replicates is refused instead
-		return reason("outdated", "both sites accept writes, because the secondary site is failed over and has no record of this host's epoch: was it restored from a backup?",
-			"if this host's disks are the right ones, protect them under another group name. Otherwise, "+newJournalHint(id))
+		return []health.Reason{health.TwoWritersAtHost.For(id)}
 	case forgotten != 0 && failedOver:
-		return reason("outdated", fmt.Sprintf("this host has reached epoch %d and cannot receive reverse replication, because the failed-over disks at the secondary site are in an earlier epoch: was the secondary site restored from a backup?", forgotten),
-			newJournalHint(id))
+		return []health.Reason{health.AheadOfProduction.For(id, forgotten)}
 	case forgotten != 0 && noPoints:
-		return reason("outdated", fmt.Sprintf("this host is fenced by epoch %d, which the secondary site has no record of, and that site has no recovery point: was it restored from a backup?", forgotten),
-			fmt.Sprintf("to continue from this host's disks, run `redoubt group unprotect %[1]s --delete-points` and `redoubt group forget %[1]s` at the secondary site, and then `redoubt group protect %[1]s` on this host", id))
+		return []health.Reason{health.NoWriterOrPoint.For(id, forgotten)}
 	case forgotten != 0:
-		return reason("outdated", fmt.Sprintf("this host is fenced by epoch %d, which the secondary site has no record of, so neither site accepts writes: was the secondary site restored from a backup?", forgotten),
-			"at the secondary site, run `redoubt failover unplanned "+string(id)+"`, commit the failover, and start reverse replication; writes that only this host has are kept as a branch")
+		return []health.Reason{health.NoWriter.For(id, forgotten)}
 	case later != nil && uint64(later.Welcome.Epoch) >= g.GetEpoch() && strings.HasPrefix(g.GetWriter(), "target/"):
-		return reason("outdated", fmt.Sprintf("the host is in epoch %d, which this site has no record of: was this site restored from a backup?", later.Welcome.Epoch),
-			"decide which site has the correct data; `redoubt status` on the host shows how to continue")
+		return []health.Reason{health.Outdated.New(later.Welcome.Epoch)}
 	}
 	return nil
 }
@@ -237,7 +253,7 @@ type troubles struct {
 }
 
 // Troubles is what the sources that ship to this node are told of the secondary.
-func (s *health) Troubles() []ship.Trouble {
+func (s *assessor) Troubles() []ship.Trouble {
 	if s.target == nil {
 		return nil
 	}
@@ -247,63 +263,43 @@ func (s *health) Troubles() []ship.Trouble {
 	if !t.at.IsZero() && time.Since(t.at) < troublesAge {
 		return t.last
 	}
-	t.at, t.last = time.Now(), asTroubles(s.siteHealth(s.clusterNodes()))
+	t.at, t.last = time.Now(), asTroubles(allReasons(s.siteHealth(s.clusterNodes())))
 	return t.last
 }
 
-// asTroubles converts reasons and notices for sending to a host.
-func asTroubles(h *adminv1.Health) (out []ship.Trouble) {
-	for _, r := range slices.Concat(h.Reasons, h.Notices) {
-		out = append(out, ship.Trouble{Critical: r.Level == admin.HealthCritical, Notice: r.Level == admin.HealthNotice, Code: r.Code, Text: r.Text, Hint: r.Hint})
-	}
-	return out
-}
-
 // GroupTroubles is what the source of a group is told of its recovery points.
-func (s *health) GroupTroubles(id redoubt.GroupID) (out []ship.Trouble) {
+func (s *assessor) GroupTroubles(id redoubt.GroupID) []ship.Trouble {
 	if s.target == nil {
 		return nil
 	}
-	out = slices.Concat(s.noNewPoints(id), s.unreachable(id))
+	out := slices.Concat(s.noNewPoints(id), s.unreachable(id))
 	if g, ok := s.target.Node.Catalog().Group(id); ok {
-		out = append(out, asTroubles(admin.GrowthHealth(s.redundancy(g)))...)
+		out = append(out, allReasons(admin.GrowthHealth(s.redundancy(g)))...)
 	}
 	why, wayOut := s.unreadable(id)
-	for _, r := range admin.RecoveryHealth(string(id), s.lastCheck(id), why, wayOut).Reasons {
-		out = append(out, ship.Trouble{Critical: r.Level == admin.HealthCritical, Code: r.Code, Text: s.node.Name + " reports: " + r.Text, Hint: r.Hint})
-	}
-	return out
-}
-
-// told adds what the secondary suffers from to the reasons that this node knows.
-func told(out []*adminv1.HealthReason, all []ship.Trouble) []*adminv1.HealthReason {
-	for _, r := range reasons(all) {
-		if slices.ContainsFunc(out, func(x *adminv1.HealthReason) bool { return x.Code == r.Code && x.Text == r.Text }) {
-			continue // both sides see each other's certificates
-		}
-		if r.Hint != "" && r.Code != codeUnreachable { // That hint is about this host.
-			r.Hint = "at the secondary site: " + r.Hint
-		}
+	for _, r := range allReasons(admin.RecoveryHealth(string(id), s.lastCheck(id), why, wayOut)) {
+		r.Text = s.node.Name + " reports: " + r.Text
 		out = append(out, r)
 	}
+	return asTroubles(out)
+}
+
+// asTroubles converts reasons and notices for sending to a host.
+func asTroubles(all []health.Reason) (out []ship.Trouble) {
+	for _, r := range all {
+		out = append(out, ship.Trouble{Critical: r.Level == health.Critical, Notice: r.Level == health.Notice, Code: r.Code, Text: r.Text, Hint: r.Hint})
+	}
 	return out
 }
 
-func reasons(all []ship.Trouble) (out []*adminv1.HealthReason) {
+// fromTroubles is the inverse of asTroubles.
+func fromTroubles(all []ship.Trouble) (out []health.Reason) {
 	for _, t := range all {
-		r := &adminv1.HealthReason{Level: admin.HealthWarning, Code: t.Code, Text: t.Text, Hint: t.Hint}
-		if t.Critical {
-			r.Level = admin.HealthCritical
-		} else if t.Notice {
-			r.Level = admin.HealthNotice
+		r := health.Reason{Level: health.Warning, Code: t.Code, Text: t.Text, Hint: t.Hint}
+		if t.Notice {
+			r.Level = health.Notice
 		}
-		out = append(out, r)
+		out = append(out, r.CriticalIf(t.Critical))
 	}
 	return out
-}
-
-// newJournalHint says how to make reverse replication start again with a comparison of the disks.
-func newJournalHint(id redoubt.GroupID) string {
-	return "stop redoubtd on the protected host, move the directory named journal out of DATA_DIR/groups/" + string(id) +
-		", create the file without-journal in the group's directory, and start redoubtd; the host's blocks that differ from the failed-over disks are kept as a branch"
 }

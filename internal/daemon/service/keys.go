@@ -13,6 +13,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/doctor"
+	"github.com/redoubt-dr/redoubt/internal/health"
 	"github.com/redoubt-dr/redoubt/internal/keyring"
 )
 
@@ -142,15 +143,15 @@ func keyOf(b []byte, field string) (k secret.Key, _ error) {
 }
 
 // missingKeys reports that this node cannot read or store encrypted data, now or after a restart.
-func (t *Target) missingKeys() []*adminv1.HealthReason {
+func (t *Target) missingKeys() []health.Reason {
 	if t.Keys == nil {
 		return nil
 	}
 	if err := t.Keys.Status().Problem; err != nil {
-		return []*adminv1.HealthReason{{Level: admin.HealthCritical, Code: "key-missing", Text: err.Error(), Hint: redoubt.Hint(err)}}
+		return []health.Reason{health.KeyMissing.New(err)}
 	}
 	if err := t.Keys.CheckKeyFile(); err != nil {
-		return []*adminv1.HealthReason{{Level: admin.HealthWarning, Code: "key-file", Text: "this node could not open its keys after a restart: " + errtext.Describe(err), Hint: redoubt.Hint(err)}}
+		return []health.Reason{health.KeyFile.New(errtext.Describe(err)).WithHint(redoubt.Hint(err))}
 	}
 	return nil
 }

@@ -9,10 +9,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
-	"github.com/redoubt-dr/redoubt/internal/base/secret"
+	"github.com/redoubt-dr/redoubt/internal/health"
 	"github.com/redoubt-dr/redoubt/target"
 	"github.com/redoubt-dr/redoubt/target/repair"
 	"github.com/redoubt-dr/redoubt/target/scrub"
@@ -104,7 +103,7 @@ func (s *secondary) clusterNodes() []*adminv1.ClusterNode {
 		if n.State.Member() {
 			failed = s.target.Store.Failed(n.ID)
 		}
-		if strings.Contains(failed, secret.ErrNoKey.Error()) { // other nodes report only a text
+		if failed != "" && s.target.Store.LacksKey(n.ID) {
 			hint = "for details, run: redoubt key status"
 		} else if failed != "" {
 			hint = fmt.Sprintf("repair the disk and restart redoubtd on %[1]s, which then rebuilds its missing shards; or take the node out of service with `redoubt node replace %[1]s NEW` or `redoubt node drain %[1]s`", n.ID)
@@ -128,14 +127,11 @@ func (s *secondary) clusterNodes() []*adminv1.ClusterNode {
 }
 
 // failedNodes returns a reason for each node whose shard log has failed. Missing keys have a reason of their own.
-func failedNodes(nodes []*adminv1.ClusterNode) (reasons []*adminv1.HealthReason) {
-	level := admin.HealthCritical
-	if slices.ContainsFunc(nodes, func(n *adminv1.ClusterNode) bool { return n.Voter && n.Failed == "" }) {
-		level = admin.HealthWarning
-	}
+func (t *Target) failedNodes(nodes []*adminv1.ClusterNode) (reasons []health.Reason) {
+	anyWorks := slices.ContainsFunc(nodes, func(n *adminv1.ClusterNode) bool { return n.Voter && n.Failed == "" })
 	for _, n := range nodes {
-		if n.Failed != "" && !strings.Contains(n.Failed, secret.ErrNoKey.Error()) {
-			reasons = append(reasons, &adminv1.HealthReason{Level: level, Code: "node-failed", Text: "node " + n.Id + " cannot store shards: " + n.Failed, Hint: n.FailedHint})
+		if n.Failed != "" && !t.Store.LacksKey(redoubt.NodeID(n.Id)) {
+			reasons = append(reasons, health.NodeFailed.New(n.Id, n.Failed).WithHint(n.FailedHint).CriticalIf(!anyWorks))
 		}
 	}
 	return reasons

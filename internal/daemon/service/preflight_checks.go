@@ -209,7 +209,7 @@ func (p *preflight) checkPoint(ctx context.Context) {
 	}
 	p.pass("point", "recovery point %s, written at %s", position, when.UTC().Format(time.RFC3339))
 	p.warnAll("point", p.target.pointWarnings(ctx, p.id, position))
-	if why, hint := (&health{secondary: p.secondary}).unreadable(p.id); why != "" {
+	if why, hint := (&assessor{secondary: p.secondary}).unreadable(p.id); why != "" {
 		p.warn("point", "the newest recovery point cannot be opened on "+p.node.Name+": "+why, hint)
 	}
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
-	"github.com/redoubt-dr/redoubt/ship"
+	"github.com/redoubt-dr/redoubt/internal/health"
 )
 
 // A host connects to the site to replicate, so a firewall in the other direction goes unnoticed
@@ -50,8 +50,7 @@ const (
 	probeFailures  = 3
 	parallelProbes = 32
 
-	codeUnreachable = "host-unreachable"
-	methodDialBack  = "host.dial-back"
+	methodDialBack = "host.dial-back"
 )
 
 // probe connects to a host as reverse replication or an order for a runner would, and hangs up.
@@ -82,8 +81,8 @@ func (p *peers) probeSource(ctx context.Context, g catalog.Group) error {
 }
 
 // unreachableHost describes a failed probe of a host that runs.
-func unreachableHost(node, host, addr string, err error) ship.Trouble {
-	t := ship.Trouble{Code: codeUnreachable, Text: fmt.Sprintf("%s cannot connect to %s, so a failback would not work: %v", node, host, err), Hint: admin.FirewallHint(host, addr)}
+func unreachableHost(node, host, addr string, err error) health.Reason {
+	t := health.HostUnreachable.New(node, host, err).WithHint(admin.FirewallHint(host, addr))
 	if hint := redoubt.Hint(err); hint != "" && errors.Is(err, redoubt.ErrDenied) {
 		t.Hint = hint
 	}
@@ -101,7 +100,7 @@ type hostProbes struct {
 // ProbeHosts checks until ctx is done that this master target can connect to the hosts that
 // replicate to the site. A host is probed only if it has been heard since the last round: one that
 // is off already has a warning.
-func (s *health) ProbeHosts(ctx context.Context) {
+func (s *assessor) ProbeHosts(ctx context.Context) {
 	known := map[hostAddress]*hostProbes{}
 	for uptime.Sleep(ctx, probeTick) == nil {
 		heard := s.lastHeard()
@@ -144,7 +143,7 @@ func (s *health) ProbeHosts(ctx context.Context) {
 }
 
 // lastHeard returns the newest heartbeat of each host that writes a group.
-func (s *health) lastHeard() map[hostAddress]time.Time {
+func (s *assessor) lastHeard() map[hostAddress]time.Time {
 	heard := map[hostAddress]time.Time{}
 	c := s.target.Node.Catalog()
 	for _, g := range c.Groups() {
@@ -160,7 +159,7 @@ func (s *health) lastHeard() map[hostAddress]time.Time {
 }
 
 // unreachable warns of a group whose host replicates and cannot be reached from this node.
-func (s *health) unreachable(id redoubt.GroupID) []ship.Trouble {
+func (s *assessor) unreachable(id redoubt.GroupID) []health.Reason {
 	g, _ := s.target.Node.Catalog().Group(id)
 	s.reach.mu.Lock()
 	err := s.reach.blocked[hostAddress{g.Source, g.SourceAddr}]
@@ -168,7 +167,7 @@ func (s *health) unreachable(id redoubt.GroupID) []ship.Trouble {
 	if _, _, heard := s.target.Store.Head(id); err == nil || time.Since(heard) >= contactFresh {
 		return nil
 	}
-	return []ship.Trouble{unreachableHost(s.node.Name, g.Source, g.SourceAddr, err)}
+	return []health.Reason{unreachableHost(s.node.Name, g.Source, g.SourceAddr, err)}
 }
 
 // dialBack is the answer to methodDialBack. It does not say why a connection failed, because the

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/health"
 	"github.com/redoubt-dr/redoubt/internal/requests"
 )
 
@@ -158,7 +158,7 @@ const maxRequestNotices = 5
 
 // requestNotices describes the pending requests for a status: those of one group, or all. They are
 // not reasons, because recovery works, and scripts that check the health must go on working.
-func (s *heldRequests) requestNotices(group string) (out []*adminv1.HealthReason) {
+func (s *heldRequests) requestNotices(group string) (out []health.Reason) {
 	if s.site == nil {
 		return nil
 	}
@@ -167,18 +167,15 @@ func (s *heldRequests) requestNotices(group string) (out []*adminv1.HealthReason
 		return nil
 	}
 	u, _ := requests.GetRules(s.site.Node.Catalog())
-	notice := func(code, text, hint string) {
-		out = append(out, &adminv1.HealthReason{Level: admin.HealthNotice, Code: code, Text: text, Hint: hint})
-	}
 	for _, r := range list[:min(len(list), maxRequestNotices)] {
 		if text, hint := s.describeRequest(u, r); r.Urgent {
-			notice("deletion-pending", text, hint)
+			out = append(out, health.DeletionPending.New(text).WithHint(hint))
 		} else {
-			notice("request-pending", text, hint)
+			out = append(out, health.RequestPending.New(text).WithHint(hint))
 		}
 	}
 	if more := len(list) - len(out); more > 0 {
-		notice("request-pending", fmt.Sprintf("%d more requests are pending", more), "run redoubt request list")
+		out = append(out, health.MoreRequestsPending.New(more))
 	}
 	return out
 }

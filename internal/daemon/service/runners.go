@@ -13,6 +13,7 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/health"
 	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/internal/vm/dispatch"
 	"github.com/redoubt-dr/redoubt/internal/vm/home"
@@ -145,17 +146,15 @@ func (s *secondary) notePlacements(g *adminv1.Group) {
 }
 
 // unfit is the reason to worry that no runner could start a machine.
-func (s *secondary) unfit(id redoubt.GroupID) []*adminv1.HealthReason {
+func (s *secondary) unfit(id redoubt.GroupID) []health.Reason {
 	why := s.target.Dispatcher.Unfit(id)
 	if why == "" || s.target.Dispatcher.Placement(id, "") != nil {
 		return nil
 	}
-	level := admin.HealthCritical
 	if why == dispatch.NoDefinition {
-		level = admin.HealthWarning
-		why = "the newest recovery point has no definition of the VM, because protection of the VM's disks was being set up or removed at that time; choose another recovery point, or fail over only the disks with --no-machine"
+		return []health.Reason{health.MachineUndefined.For(id)}
 	}
-	return []*adminv1.HealthReason{{Level: level, Code: "machine-unfit", Text: "a failover would not start the VM: " + why, Hint: "fix the problem, then run redoubt vm check " + string(id)}}
+	return []health.Reason{health.MachineUnfit.For(id, why)}
 }
 
 // domainNames has the name of each protected machine, and the runner that it is mapped to, if any.

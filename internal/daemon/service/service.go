@@ -91,7 +91,7 @@ type roles struct {
 // It is safe for concurrent use.
 type Service struct {
 	*status
-	*health
+	*assessor
 	*groups
 	*configuration
 	*hypervisor
@@ -138,7 +138,7 @@ func New(n Node, src Source, t *Target) *Service {
 	r := &router{source: src, target: t, relay: n.Relay != nil, peers: p}
 	both := &roles{node: n, source: src, target: t, peers: p}
 	here := &secondary{node: n, target: t}
-	h := &health{secondary: here, source: src, peers: p, reach: reachability{node: n, peers: p}}
+	h := &assessor{secondary: here, source: src, peers: p, reach: reachability{node: n, peers: p}}
 	b := &branches{both}
 	ts := &tests{secondary: here, branches: b, router: r}
 	sc := &scripts{node: n}
@@ -151,7 +151,7 @@ func New(n Node, src Source, t *Target) *Service {
 		lags:        newLags(),
 		reports:     newReports(here),
 		archives:    archives{t},
-		health:      h,
+		assessor:    h,
 		alerts:      st.alerts,
 		groups:      &groups{both},
 		hypervisor:  &hypervisor{src},

@@ -12,6 +12,7 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/version"
+	"github.com/redoubt-dr/redoubt/internal/health/healthpb"
 	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
@@ -22,7 +23,7 @@ type status struct {
 	primary   *primary
 	secondary *secondary
 	peers     *peers
-	health    *health
+	health    *assessor
 	relays    *relays
 	alerts    *alerts
 	requests  *heldRequests
@@ -48,14 +49,12 @@ func (s *status) GetStatus(ctx context.Context, r *adminv1.GetStatusRequest) (*a
 		s.addReverse(ctx, out.Groups, r.GetGroup())
 	}
 	for _, g := range out.Groups {
-		beside := s.health.beside(g, out.Node.Health)
-		beside.Site = slices.Concat(admin.WayHealth(g, out.Relays).Reasons, beside.Site)
-		g.Health = admin.Health(g, beside)
+		g.Health = s.health.groupHealth(g, out.Relays, s.health.inherited(g, out.Node.Health))
 	}
 	// A failing channel does not affect recovery, so it is no reason of the groups.
 	out.Node.Health = admin.JoinHealth(out.Node.Health, &adminv1.Health{Reasons: s.alerts.view.Health()})
 	out.Node.Health = admin.JoinHealth(out.Node.Health, s.secondary.target.archiveHealth())
-	out.Node.Health.Notices = append(out.Node.Health.Notices, s.requests.requestNotices(r.GetGroup())...)
+	out.Node.Health.Notices = append(out.Node.Health.Notices, healthpb.Messages(s.requests.requestNotices(r.GetGroup())...)...)
 	spooled := false
 	if s.node.Relay != nil {
 		out.Node.Health, spooled = admin.JoinHealth(out.Node.Health, out.Relays[0].Health), len(out.Relays[0].Spools) > 0

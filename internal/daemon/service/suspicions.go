@@ -12,6 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/events"
+	"github.com/redoubt-dr/redoubt/internal/health"
 	"github.com/redoubt-dr/redoubt/internal/suspicion"
 	"github.com/redoubt-dr/redoubt/target/history"
 	"github.com/redoubt-dr/redoubt/timeline"
@@ -101,26 +102,22 @@ func (t *Target) suspicionsOf(id redoubt.GroupID) (*catalog.Group, suspicion.Lis
 
 // suspicionReasons returns the health reason of a group under suspicion. The group's host is not
 // told, because an intruder would read it there.
-func (t *Target) suspicionReasons(id redoubt.GroupID) []*adminv1.HealthReason {
+func (t *Target) suspicionReasons(id redoubt.GroupID) []health.Reason {
 	g, all := t.suspicionsOf(id)
 	i := slices.IndexFunc(all, func(s suspicion.Suspicion) bool { return s.Affects(g) })
 	if i < 0 {
 		return nil
 	}
-	return []*adminv1.HealthReason{{Level: admin.HealthCritical, Code: "mass-encryption",
-		Text: fmt.Sprintf("the disks may be under attack by ransomware: writes that look like mass encryption were detected at %s, and the last clean recovery point is %s",
-			all[i].Detected.UTC().Format(time.RFC3339), all[i].Clean),
-		Hint: fmt.Sprintf("check the files on the host; to open the disks as they were before, run `redoubt failover test %s --at latest-clean`; for details, run redoubt suspicion list %[1]s", id)}}
+	return []health.Reason{health.MassEncryption.For(id, all[i].Detected, all[i].Clean)}
 }
 
 // detectionReasons returns the health reason of a group whose writes this node fails to examine.
-func (t *Target) detectionReasons(id redoubt.GroupID) []*adminv1.HealthReason {
+func (t *Target) detectionReasons(id redoubt.GroupID) []health.Reason {
 	err := t.Detector.Failing(id)
 	if err == nil {
 		return nil
 	}
-	return []*adminv1.HealthReason{{Level: admin.HealthWarning, Code: "detection-failing",
-		Text: "the detection of mass encryption keeps failing, and may miss an attack: " + err.Error(), Hint: redoubt.Hint(err)}}
+	return []health.Reason{health.DetectionFailing.New(err)}
 }
 
 // detectionOffActivity makes the event log record that detection was turned off, whatever caused it.

@@ -2,7 +2,6 @@ package service
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 
@@ -10,6 +9,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/health"
 	"github.com/redoubt-dr/redoubt/target/export"
 )
 
@@ -85,7 +85,7 @@ func (s *branches) dropUnstored(ctx context.Context, r *adminv1.DropBranchReques
 }
 
 // leftovers reports what the group's former exports have left for an operator to decide on.
-func (s *health) leftovers(id redoubt.GroupID) (out []*adminv1.HealthReason) {
+func (s *assessor) leftovers(id redoubt.GroupID) (out []health.Reason) {
 	for _, u := range s.target.Exports.Unstored() {
 		if u.Group == id {
 			out = append(out, unstoredReason(u))
@@ -93,14 +93,13 @@ func (s *health) leftovers(id redoubt.GroupID) (out []*adminv1.HealthReason) {
 	}
 	tests := s.target.Exports.DamagedTests(id)
 	for _, test := range slices.Sorted(maps.Keys(tests)) {
-		out = append(out, &adminv1.HealthReason{Level: admin.HealthWarning, Code: "test-damaged",
-			Text: fmt.Sprintf("the disks of test failover %s are unavailable: %v", test, tests[test]), Hint: fmt.Sprintf("to delete the test failover, run redoubt failover cleanup %s %s", id, test)})
+		out = append(out, health.TestDamaged.For(id, test, tests[test].Error()))
 	}
 	return out
 }
 
 // unstoredWithoutGroup reports the unstored writes of groups that the site no longer has.
-func (s *health) unstoredWithoutGroup() (out []*adminv1.HealthReason) {
+func (s *assessor) unstoredWithoutGroup() (out []health.Reason) {
 	for _, u := range s.target.Exports.Unstored() {
 		if _, ok := s.target.Node.Catalog().Group(u.Group); !ok {
 			out = append(out, unstoredReason(u))
@@ -109,15 +108,9 @@ func (s *health) unstoredWithoutGroup() (out []*adminv1.HealthReason) {
 	return out
 }
 
-func unstoredReason(u *export.Unstored) *adminv1.HealthReason {
-	r := &adminv1.HealthReason{Level: admin.HealthWarning, Code: "unstored-writes",
-		Text: fmt.Sprintf("node %s has the only copy of acknowledged writes to %s that are in no recovery point: %d writes after position %s (%s), in branch %s",
-			u.Node, u.Group, u.Writes, u.After, admin.FormatSize(u.Bytes), u.ID),
-		Hint: fmt.Sprintf("to open the disks with these writes, run redoubt failover test %s --branch %s", u.Group, u.ID)}
+func unstoredReason(u *export.Unstored) health.Reason {
 	if u.Problem != "" {
-		r.Text = fmt.Sprintf("node %s may have the only copy of acknowledged writes to %s, in branch %s, which cannot be opened: %s", u.Node, u.Group, u.ID, u.Problem)
-		r.Hint = "the branch's files are in " + u.Dir + " on that node"
+		return health.UnstoredWritesDamaged.For(u.Group, u.Node, u.ID, u.Problem, u.Dir)
 	}
-	r.Hint += fmt.Sprintf("; to delete the writes, run redoubt branch drop %s %s", u.Group, u.ID)
-	return r
+	return health.UnstoredWrites.For(u.Group, u.Node, u.Writes, u.After, admin.FormatSize(u.Bytes), u.ID)
 }

@@ -1,18 +1,17 @@
 package service
 
 import (
-	"fmt"
-
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/groupspec"
+	"github.com/redoubt-dr/redoubt/internal/health"
 )
 
 // waitingHere reports the groups that the secondary site protects for this host, and that the
 // host does not have.
-func (s *health) waitingHere() (out []*adminv1.HealthReason) {
+func (s *assessor) waitingHere() (out []health.Reason) {
 	if s.node.Groups == nil || s.node.Groups.Trouble() != nil {
 		return nil
 	}
@@ -23,7 +22,7 @@ func (s *health) waitingHere() (out []*adminv1.HealthReason) {
 }
 
 // waitingForHost reports a group of the secondary site whose host does not have it.
-func (s *health) waitingForHost(g *adminv1.Group) []*adminv1.HealthReason {
+func (s *assessor) waitingForHost(g *adminv1.Group) []health.Reason {
 	// A stream proves that the host has the group, also one that runs a version that reports nothing.
 	ships := g.GetLink().GetConnected() && g.GetWriter() == catalog.SourceWriter(g.GetSource())
 	if s.target.Specs == nil || ships || g.GetReverse().GetConnected() {
@@ -34,10 +33,10 @@ func (s *health) waitingForHost(g *adminv1.Group) []*adminv1.HealthReason {
 	if w == nil {
 		return nil
 	}
-	return []*adminv1.HealthReason{waitingReason(*w, stored.Source, "on "+stored.Source+", run this with the disks' current paths: ")}
+	return []health.Reason{waitingReason(*w, stored.Source, "on "+stored.Source+", run this with the disks' current paths: ")}
 }
 
-func waitingReason(w groupspec.Waiting, host, hint string) *adminv1.HealthReason {
+func waitingReason(w groupspec.Waiting, host, hint string) health.Reason {
 	hint += w.Command()
 	switch {
 	case w.Captured():
@@ -47,8 +46,7 @@ func waitingReason(w groupspec.Waiting, host, hint string) *adminv1.HealthReason
 	default:
 		hint += "; if the disks are lost, first fail over at the secondary site"
 	}
-	return &adminv1.HealthReason{Level: admin.HealthWarning, Code: "group-waiting", Hint: hint,
-		Text: fmt.Sprintf("the secondary site protects group %s, but %s has no configuration for its disks: %s", w.Name, host, w.DiskList(admin.FormatSize))}
+	return health.GroupWaiting.New(w.Name, host, w.DiskList(admin.FormatSize)).WithHint(hint)
 }
 
 func waitingGroups(all []groupspec.Waiting) (out []*adminv1.WaitingGroup) {

@@ -14,7 +14,6 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/states"
@@ -94,7 +93,7 @@ func (w *watch) current() (*snapshot, error) {
 	for _, g := range site.Groups {
 		if g.Reverse == nil && g.State == catalog.StateReverseReplicating.String() {
 			g.Reverse = w.reverse(g)
-			g.Health = admin.Health(g, w.status.health.beside(g, site.Node.Health))
+			g.Health = w.status.health.groupHealth(g, site.Relays, allReasons(site.Node.Health))
 		}
 	}
 	w.last = w.last.next(site, topics)

@@ -1,0 +1,402 @@
+package health
+
+// This file is the table of all health codes. A row has the code, level, page, text and hint. A hint
+// is empty if there is nothing to do but wait, or if it depends on the cause, which then supplies it.
+// Each code also has a line in the troubleshooting page, and each Critical code a row in
+// TestCriticalCodesReachPeople.
+
+const troubleshooting = "docs/emergency/troubleshooting.md"
+
+// Replication and the journal.
+var (
+	Lag = define("lag", Rising, "docs/guides/bandwidth.md",
+		"replication lag: {oldest} is {age} old", "")
+	LagOverTarget = Lag.variant(Rising,
+		"the RPO target of {target} is exceeded: {oldest} is {age} old", "")
+	LeaseExpired = define("lease-expired", Critical, "docs/reference/configuration.md",
+		"the disks are read-only: {cause}",
+		"restore contact with the secondary site. If you are sure that the group has not failed over, you can instead set its lease to 0s")
+	Silent = define("silent", Warning, troubleshooting,
+		"no contact with the other site",
+		"check that redoubtd is running at the other site and that the network link is up")
+	HostLost = define("host-lost", Critical, "docs/emergency/primary-lost.md",
+		"host {host} has not been in contact since {contact}; the newest recovery point of {group} is from {time}",
+		"if {host} is lost, run `redoubt failover unplanned {group}` on a node; otherwise check its network link, and that redoubtd is running there")
+	HostLostWithoutPoint = HostLost.variant(Critical,
+		"host {host} has not been in contact since {contact}, and {group} has no recovery point yet",
+		"check the network link of {host}, and that redoubtd is running there")
+	SiteUnreachable = define("site-unreachable", Critical, troubleshooting,
+		"this host cannot reach any node of the secondary site, so its writes are not replicated: {cause}",
+		"check the network link, and that redoubtd is running on the nodes")
+	JournalFull = define("journal-full", Rising, "docs/plan/sizing.md",
+		"the journal is {percent} % full",
+		"the journal keeps writes until the other site has stored them: restore the link, resume replication, or raise journal.max")
+	JournalLasts = define("journal-lasts", Rising, "docs/plan/sizing.md",
+		"at the current write rate, the journal will be full in about {time}", "")
+	WritesFail = define("writes-fail", Critical, troubleshooting,
+		"the journal is almost full: writes will soon block for {time} and then fail",
+		"restore the link, raise journal.max, or set journal.on_full: track")
+	Overflow = define("overflow", Warning, troubleshooting,
+		"the journal overflowed after write number {first}{date} and dropped the writes up to number {last}: {size} of changed blocks remain to be sent; older recovery points remain usable", "")
+	Gap = define("gap", Warning, troubleshooting,
+		"{cause}: there is no recovery point after position {epoch}:{lsn}{date} until the secondary site has caught up; older recovery points remain usable", "")
+	GapWithoutPoint = Gap.variant(Warning,
+		"{cause}: there is no recovery point until the secondary site has caught up", "")
+	Kept = define("kept", Warning, "docs/guides/nodes.md",
+		"to free space, the journal discarded writes that the secondary site has stored but not yet with full redundancy", "")
+	ResyncRequired = define("resync-required", Critical, "docs/guides/verification.md",
+		"the host's journal was lost, or one of the sites was restored from a backup: there are no new recovery points until the group is resynchronised",
+		"at the secondary site, run `redoubt resync {group}` if the host's disks are intact; if they are lost, run redoubt failover unplanned {group}")
+	NoNewPoints = define("no-new-points", Critical, troubleshooting,
+		"{error}", "")
+	Share = define("share", Critical, "docs/guides/retention.md",
+		"{cause}; new writes wait in the host's journal",
+		"keep fewer recovery points (redoubt retention set), add a node, or give the nodes more disk space")
+	Refused = define("refused", Critical, troubleshooting,
+		"the secondary site rejects this host's writes: {error}", "")
+	Blocked = define("blocked", Critical, troubleshooting,
+		"replication cannot start: {error}", "")
+)
+
+// The state of a group.
+var (
+	FirstCopy = define("copying", Warning, "docs/guides/disks.md",
+		"the first copy is in progress: there is no recovery point yet", "")
+	Resyncing = FirstCopy.variant(Warning,
+		"the disks are being resynchronised: there are no new recovery points until that finishes", "")
+	FirstCopyWaits = define("first-copy-waits", Warning, "docs/guides/bandwidth.md",
+		"the first copy is waiting {until}, so there is no recovery point yet",
+		"the setting link.first_copy delays the first copy; to carry the disks to the secondary site in a seed file, run `redoubt seed export {group} FILE` on the protected host")
+	Seeding = define("seeding", Warning, "docs/guides/bandwidth.md",
+		"a seed (a file with a copy of the disks) is being imported: there is no recovery point yet",
+		"if the import was interrupted, run `redoubt seed import` again at the secondary site, or run `redoubt resync {group}` to copy the rest over the network")
+	AddingDisk = define("adding-disk", Warning, "docs/guides/disks.md",
+		"{count} of the group's disks are still being added, and a failover would not include them",
+		"run `redoubt disk list` on the protected host to see the progress")
+	Paused = define("paused", Warning, "docs/reference/states.md",
+		"replication is paused",
+		"to continue, run redoubt group resume {group}")
+	Unprotected = define("unprotected", Warning, "docs/guides/remove.md",
+		"the group is unprotected, so its writes are not replicated",
+		"to remove the group, run redoubt group delete {group}; to protect it again, run redoubt group protect {group}")
+	UnprotectedAtSite = Unprotected.variant(Warning,
+		Unprotected.text,
+		"to remove the group, run redoubt group unprotect {group} --delete-points, then redoubt group forget {group}; to protect it again, run redoubt group protect {group}")
+	Failed = define("failed", Critical, troubleshooting,
+		"{error}", "")
+)
+
+// Failover and failback.
+var (
+	Job = define("job", Warning, "docs/guides/monitoring.md",
+		"a failover or failback is in progress", "")
+	CommitPending = define("commit-pending", Warning, "docs/emergency/primary-lost.md",
+		"the failover is not committed: the disks now in use at the secondary site are not protected, and old recovery points are not pruned",
+		"run `redoubt failover commit {group}` to keep the failover, or `redoubt failover cancel {group}` to undo it")
+	FailedOver = define("failed-over", Warning, "docs/emergency/failback.md",
+		"the group runs at the secondary site and is not replicated back to the primary site",
+		"to start reverse replication, run redoubt reverse {group}")
+	Fenced = define("fenced", Warning, "docs/emergency/failback.md",
+		"this host's disks are read-only, because the group has failed over: {cause}",
+		"to replicate back to this host, run `redoubt reverse {group}` at the secondary site")
+	ReverseSilent = define("reverse-silent", Warning, "docs/emergency/failback.md",
+		"reverse replication has no contact with {host}",
+		"check that redoubtd is running on the protected host and that no firewall blocks its port")
+	ReverseInterrupted = ReverseSilent.variant(Warning,
+		"reverse replication to {host} is interrupted: {error}",
+		"the connection is retried automatically; "+ReverseSilent.hint)
+	HostUnreachable = define("host-unreachable", Warning, troubleshooting,
+		"{node} cannot connect to {host}, so a failback would not work: {error}", "")
+	Unproven = define("unproven", Warning, "docs/emergency/failback.md",
+		"a failback would be delayed, because the host's disks cannot be verified against the production disks: {error}", "")
+	WriterDown = define("writer-down", Critical, "docs/emergency/production-node-lost.md",
+		"the production disks are unavailable, because node {node}, which serves them, does not respond",
+		"start redoubtd on that node: its journal still holds the writes. If the node is lost, run `redoubt failover unplanned {group}` on another node to "+
+			"continue from the stored recovery points")
+	WriterDownUncommitted = WriterDown.variant(Critical,
+		WriterDown.text,
+		"start redoubtd on that node: its journal still holds the writes. If the node is lost, continue from the stored recovery points: run `redoubt failover "+
+			"commit {group}`, then `redoubt failover unplanned {group}` on another node. To discard the writes since the failover instead, run redoubt failover "+
+			"change {group}")
+	UnstoredWrites = define("unstored-writes", Warning, "docs/emergency/production-node-lost.md",
+		"node {node} has the only copy of acknowledged writes to {group} that are in no recovery point: {count} writes after position {position} ({size}), in branch {branch}",
+		"to open the disks with these writes, run redoubt failover test {group} --branch {branch}; to delete the writes, run redoubt branch drop {group} {branch}")
+	UnstoredWritesDamaged = UnstoredWrites.variant(Warning,
+		"node {node} may have the only copy of acknowledged writes to {group}, in branch {branch}, which cannot be opened: {error}",
+		"the branch's files are in {directory} on that node; to delete the writes, run redoubt branch drop {group} {branch}")
+	TestDamaged = define("test-damaged", Warning, "docs/guides/test-failovers.md",
+		"the disks of test failover {test} are unavailable: {error}",
+		"to delete the test failover, run redoubt failover cleanup {group} {test}")
+	Outdated = define("outdated", Critical, "docs/emergency/secondary-restored.md",
+		"the host is in epoch {epoch}, which this site has no record of: was this site restored from a backup?",
+		"decide which site has the correct data; `redoubt status` on the host shows how to continue")
+	TwoWritersAtSite = Outdated.variant(Critical,
+		"both sites accept writes, because this site has no record of the host's epoch: was it restored from a backup?",
+		"if the host's disks are the right ones, run redoubt failover cancel {group}. Otherwise commit the failover, and follow redoubt status on the host")
+	TwoWritersAtHost = Outdated.variant(Critical,
+		"both sites accept writes, because the secondary site is failed over and has no record of this host's epoch: was it restored from a backup?",
+		"if this host's disks are the right ones, protect them under another group name. Otherwise, "+newJournalHint)
+	AheadOfProduction = Outdated.variant(Critical,
+		"this host has reached epoch {epoch} and cannot receive reverse replication, because the failed-over disks at the secondary site are in an earlier "+
+			"epoch: was the secondary site restored from a backup?",
+		newJournalHint)
+	NoWriter = Outdated.variant(Critical,
+		"this host is fenced by epoch {epoch}, which the secondary site has no record of, so neither site accepts writes: was the secondary site restored from a backup?",
+		"at the secondary site, run `redoubt failover unplanned {group}`, commit the failover, and start reverse replication; writes that only this host has are kept as a branch")
+	NoWriterOrPoint = Outdated.variant(Critical,
+		"this host is fenced by epoch {epoch}, which the secondary site has no record of, and that site has no recovery point: was it restored from a backup?",
+		"to continue from this host's disks, run `redoubt group unprotect {group} --delete-points` and `redoubt group forget {group}` at the secondary site, "+
+			"and then `redoubt group protect {group}` on this host")
+)
+
+// Hosts and their disks.
+var (
+	Differs = define("differs", Critical, "docs/guides/verification.md",
+		"{count} blocks of 4 KiB differed between the sites at position {epoch}:{lsn}", "")
+	Unverified = define("unverified", Warning, "docs/guides/verification.md",
+		"the disks at the two sites may differ: {cause}",
+		"a verification runs automatically; run `redoubt verify {group}` to wait for its result")
+	VerificationOverdue = Unverified.variant(Warning,
+		"verification has been overdue since {time}",
+		Unverified.hint)
+	PossibleDamage = define("possible-damage", Warning, "docs/guides/verification.md",
+		"{warning}",
+		"check the data, and restore what is damaged from an earlier recovery point; then run `redoubt verify {group} --accept-damage` to clear this warning")
+	Replaced = define("replaced", Critical, "docs/emergency/replace-disk.md",
+		"a disk image was replaced by another file, which is now served to clients although its contents are unverified",
+		"if the new file is not a copy of the old one, stop redoubtd on this host and fail over; otherwise run `redoubt verify {group}`, which clears this alert if nothing differs")
+	ImageDeleted = define("image-missing", Critical, troubleshooting,
+		"image {path} of disk {disk} was deleted or replaced: the disk's data is lost on this host when redoubtd stops",
+		"do not restart or reload redoubtd yet. Stop the disk's clients, move away any file that is now at that path, save the disk with nbdcopy "+
+			"'nbd+unix:///{disk}?socket={socket}' {quoted path}, and then restart redoubtd. For a virtual machine, redoubt vm release saves its disks")
+	ImageMoved = ImageDeleted.variant(Critical,
+		"image {path} of disk {disk} is no longer at that path: redoubtd still uses {file}, and would not find it after a restart",
+		"before redoubtd is restarted or reloaded, make sure that the path {path} refers to the file {file} again: move it back, or restore the link or mount")
+	ImageTruncated = define("image-truncated", Critical, "docs/guides/verification.md",
+		"image {path} of disk {disk} was truncated: its last {missing} bytes are missing",
+		"the secondary site still has that data, and redoubt resync would overwrite it. Stop the disk's clients, enlarge the image to {size} bytes again, and "+
+			"run redoubt repair {group}; or fail over")
+	ImageAttached = define("image-in-use", Critical, "docs/guides/attach.md",
+		"image {path} of disk {disk} is attached to {loop}: writes through the loop device are not replicated",
+		"losetup -d {loop}. Use the disk through its NBD export instead, with redoubt disk attach")
+	ImageMounted = ImageAttached.variant(Critical,
+		"image {path} of disk {disk} is mounted at {mounts} through {loop}: writes through the loop device are not replicated",
+		"umount {mounts}, remove its line from /etc/fstab, and if the loop device remains, run "+ImageAttached.hint)
+	JournalMissing = define("journal-missing", Critical, troubleshooting,
+		"the journal in {directory} was deleted, moved or replaced while in use: flushes are slower, and after a crash the group needs a resynchronisation",
+		"if the journal was moved, move it back. Otherwise restart redoubtd, which applies all writes to the images before it stops, and then follow redoubt status")
+	JournalDamaged = define("journal-damaged", Critical, troubleshooting,
+		"replication has stopped: {error}",
+		"check the journal's disk for errors; then run redoubt resync {group} at the secondary site, which reads the data from the images instead")
+	ProductionJournalDamaged = JournalDamaged.variant(Critical,
+		"reverse replication has stopped: {error}",
+		"check this node's disk for errors. To continue by comparing the disks, "+newJournalHint)
+	OpenDisks = define("open-disks", Warning, "docs/guides/attach.md",
+		"every user of this host can read and write the disks through the NBD address {address}",
+		"use the unix socket, or list the certificates that may connect in nbd.clients")
+	SecondHost = define("second-host", Critical, troubleshooting,
+		"{description}", "")
+	GroupWaiting = define("group-waiting", Warning, "docs/emergency/replace-host.md",
+		"the secondary site protects group {name}, but {host} has no configuration for its disks: {disks}", "")
+	GroupsUnlisted = define("groups-unlisted", Critical, troubleshooting,
+		"this host's list of groups may be incomplete: {error}", "")
+	UnappliedWrites = define("unapplied-writes", Critical, "docs/guides/remove.md",
+		"{error}", "")
+)
+
+// Virtual machines.
+var (
+	Machine = define("machine", Rising, troubleshooting,
+		"{problem}", "")
+	MachineUnfit = define("machine-unfit", Critical, "docs/guides/runners.md",
+		"a failover would not start the VM: {cause}",
+		"fix the problem, then run redoubt vm check {group}")
+	MachineUndefined = MachineUnfit.variant(Warning,
+		"a failover would not start the VM: the newest recovery point has no definition of the VM, because protection of the VM's disks was being set up or "+
+			"removed at that time; choose another recovery point, or fail over only the disks with --no-machine",
+		MachineUnfit.hint)
+	SnapshotPostponed = define("snapshot-postponed", Warning, "docs/guides/snapshot-capture.md",
+		"there are no new recovery points, because the VM's next snapshot has to wait: {cause}", "")
+	SnapshotFailed = define("snapshot-failed", Critical, "docs/guides/snapshot-capture.md",
+		"there are no new recovery points, because snapshots of the VM fail: {error}", "")
+	HostCluster = define("host-cluster", Warning, "docs/guides/clusters.md",
+		"{error}", "")
+)
+
+// The secondary site.
+var (
+	NoQuorum = define("no-majority", Critical, "docs/emergency/quorum-lost.md",
+		"the secondary site has had no quorum for {time}: writes are not replicated, and no failover is possible",
+		"check that the nodes can reach each other, and read their logs")
+	NoQuorumWithout = NoQuorum.variant(Critical,
+		"the secondary site has had no quorum for {time} (no response from {nodes}): writes are not replicated, and no failover is possible",
+		"start redoubtd on {nodes}, and check that the nodes can reach each other")
+	NotFounded = define("not-founded", Critical, "docs/guides/nodes.md",
+		"the cluster is not created until all nodes in target.bootstrap respond and none has an existing Raft log: {cause}",
+		"start redoubtd on the other nodes in target.bootstrap; if the cluster existed before, check that data_dir is correct and mounted")
+	NodeFailed = define("node-failed", Rising, "docs/guides/nodes.md",
+		"node {node} cannot store shards: {error}", "")
+	NodeAway = define("node-away", Warning, "docs/guides/nodes.md",
+		"node {node} has not responded {since}, so the data that it stores is not fully redundant",
+		"start redoubtd on that node, or replace it with redoubt node replace")
+	NeededNodeAway = NodeAway.variant(Critical,
+		"node {node} has not responded {since} and cannot be removed: {count} segments cannot be read or rebuilt without it",
+		NeededNodeHint)
+	NodeNearlyFull = define("no-room", Warning, "docs/guides/nodes.md",
+		"the disk of node {node} is nearly full: {free} MiB of {size} MiB are free",
+		"enlarge the node's file system, keep fewer recovery points (redoubt retention), or add a node (redoubt node add)")
+	NodeFull = NodeNearlyFull.variant(Critical,
+		"the disk of node {node} is full and cannot store more shards: {free} MiB of {size} MiB are free",
+		NodeNearlyFull.hint)
+	DeletionPending = define("deletion-pending", Notice, "docs/guides/approvals.md",
+		"{request}", "")
+	RequestPending = define("request-pending", Notice, "docs/guides/approvals.md",
+		"{request}", "")
+	MoreRequestsPending = RequestPending.variant(Notice,
+		"{count} more requests are pending",
+		"run redoubt request list")
+	OneNode = define("one-node", Notice, "docs/guides/small-sites.md",
+		"no redundancy: the secondary site has one node, so all recovery points are lost if {node} loses its disk",
+		"to add a node, run `redoubt token create --role target` on a node, and redoubt join on the new server")
+	TwoNodes = define("two-nodes", Notice, "docs/guides/small-sites.md",
+		"the secondary site has two nodes, so replication and failovers stop while either is down",
+		OneNode.hint)
+	FewNodes = define("few-nodes", Notice, "docs/guides/small-sites.md",
+		"new segments are stored as {data}+{parity} shards, because the group's redundancy of {wanted data}+{wanted parity} needs {count} nodes",
+		OneNode.hint)
+	Growing = define("growing", Warning, "docs/guides/small-sites.md",
+		"{count} of {all} segments are not fully redundant yet, because they were stored before nodes were added",
+		"the nodes copy them automatically; keep all nodes running until they have finished")
+	Degraded = define("redundancy", Warning, "docs/guides/nodes.md",
+		"{count} of {all} segments are not fully redundant",
+		"run `redoubt node list` to see which nodes are down")
+	NoRedundancy = Degraded.variant(Critical,
+		"{count} of {all} segments have no redundancy left: if one more shard is lost, they cannot be read",
+		Degraded.hint)
+	SegmentsLost = Degraded.variant(Critical,
+		"{count} of {all} segments are lost, because too few of their shards remain; recovery points that need them cannot be read",
+		"if the host's disks are intact, run `redoubt resync {group}` to get usable recovery points again. The alert stays until the unreadable points are "+
+			"deleted. If you need no old point, and the group has no lock or hold and the site does not delay deletions, you can instead run `redoubt group "+
+			"unprotect {group} --delete-points`, then redoubt group protect {group}. If a segment has lost all its shards, a resync may never finish: delete the "+
+			"points, or protect the disks under a new group name")
+	Unreadable = define("unreadable", Critical, troubleshooting,
+		"the newest recovery point cannot be opened on this node: {error}",
+		Degraded.hint+"; to try an earlier recovery point, run redoubt failover test {group} --at TIME")
+	MassEncryption = define("mass-encryption", Critical, "docs/guides/ransomware.md",
+		"the disks may be under attack by ransomware: writes that look like mass encryption were detected at {time}, and the last clean recovery point is {position}",
+		"check the files on the host; to open the disks as they were before, run `redoubt failover test {group} --at latest-clean`; for details, run redoubt suspicion list {group}")
+	DetectionFailing = define("detection-failing", Warning, "docs/guides/ransomware.md",
+		"the detection of mass encryption keeps failing, and may miss an attack: {error}", "")
+	CheckFailed = define("check-failed", Critical, "docs/guides/test-failovers.md",
+		"the last recovery check (named {script}) failed at recovery point {epoch}:{lsn}",
+		"run `redoubt check receipt {group}` for details, then check an earlier recovery point")
+	CheckNotRun = define("check-not-run", Warning, "docs/guides/test-failovers.md",
+		"the last recovery check (named {script}, on node {node}) could not examine the disks",
+		"run `redoubt check receipt {group}` to see why the check could not run")
+	RetentionStopped = define("retention", Warning, "docs/guides/retention.md",
+		"old recovery points are not being pruned: {cause}",
+		"for details, run redoubt retention show {group}")
+	DocumentUnreadable = define("document-unreadable", Critical, troubleshooting,
+		"{error}", "")
+	AlertFailing = define("alert-failing", Warning, "docs/guides/alerts.md",
+		"the alert channel {channel} fails: {error}",
+		"run `redoubt alert test {channel}` for details, then fix the receiver or run redoubt alert setup again")
+)
+
+// The archive.
+var (
+	ArchiveMissing = define("archive-missing", Warning, "docs/guides/archive.md",
+		"a policy asks for the group to be archived, but the site has no archive",
+		"see redoubt archive setup --help")
+	ArchiveFailing = define("archive-failing", Warning, "docs/guides/archive.md",
+		"archiving fails: {error}", "")
+	ArchiveLate = define("archive-late", Warning, "docs/guides/archive.md",
+		"no point has been archived for more than two intervals of the schedule \"{schedule}\"",
+		"if uploads are too slow, raise the archive's --rate or the policy's interval; see redoubt archive status {group}")
+	ArchiveDamaged = define("archive-damaged", Warning, "docs/guides/archive.md",
+		"the archive is damaged: {damage}",
+		"if the newest point is damaged, the next upload sends all data again; to start it now, run redoubt archive now {group}")
+	ArchiveUnverified = define("archive-unverified", Warning, "docs/guides/archive.md",
+		"the archive cannot be verified: {error}",
+		"check that the archive's credentials may list and read the bucket")
+	ArchiveLimited = define("archive-limited", Warning, "docs/guides/archive.md",
+		"archived points are kept for less time than the schedule \"{schedule}\" asks, because the site's maximum is shorter",
+		"shorten the policy's archive.keep, or set up the archive again with a longer --max-keep")
+	ArchiveUpkeep = define("archive-upkeep", Warning, "docs/guides/archive.md",
+		"the daily check of the archive's bucket fails: {error}", "")
+)
+
+// Relays.
+var (
+	RelaySilent = define("relay-away", Warning, "docs/guides/relays.md",
+		"relay {relay} has not reported since {time}",
+		"check that the relay is running and reachable; if it is permanently gone, remove it from source.targets")
+	RelayUnusable = RelaySilent.variant(Warning,
+		"relay {relay} cannot be used: {error}",
+		RelaySilent.hint)
+	RelayLink = define("relay-link", Warning, "docs/guides/relays.md",
+		"relay {relay} cannot reach the secondary site: {error}",
+		"check the network link and the relay.targets setting")
+	RelayFilling = define("relay-room", Rising, "docs/guides/relays.md",
+		"relay {relay} will be full in about {time}",
+		"restore the link, or raise relay.room; once the relay is full, the hosts' journals fill up and each group's journal.on_full setting applies")
+	RelayNearlyFull = RelayFilling.variant(Warning,
+		"relay {relay} has used {used} of its {room} of space for storing writes",
+		RelayFilling.hint)
+	RelayFull = define("relay-full", Critical, "docs/guides/relays.md",
+		"relay {relay} has no free space for the writes of one or more groups: {used} of {room} are used",
+		RelayFilling.hint)
+	RelayFullForGroup = RelayFull.variant(Warning,
+		"relay {relay} has no free space for this group",
+		RelayFilling.hint)
+	RelayLost = define("relay-lost", Warning, "docs/guides/relays.md",
+		"relay {relay} has lost the writes that it had stored for forwarding: {cause}",
+		"check that the relay's data_dir is correct and mounted; the hosts resend their writes automatically")
+	RelayLostForGroup = RelayLost.variant(Warning,
+		"relay {relay} has lost the writes that it had stored for forwarding",
+		"the host resends the writes that are still in its journal; writes that were held only by the relay leave a gap in the recovery points")
+	RelayCopies = define("relay-copies", Warning, "docs/guides/relays.md",
+		"only {count} of the {required} required relays receive the group's writes",
+		"start or add relays in source.targets until as many are running as the setting relay_copies requires; until then the journal keeps the writes")
+	RelayAwaited = define("relay-awaited", Critical, "docs/guides/relays.md",
+		"replication waits until {time} for an unreachable relay that holds {count} writes",
+		"start the relay, or shorten relay_wait; when the wait is over, the host sends the changed blocks, and these writes get no recovery points")
+	RelayStranded = define("relay-stranded", Warning, "docs/guides/relays.md",
+		"relay {relay} holds {size} of writes to {name} that the secondary site will not accept{cause}",
+		"if you do not need these writes, run this on the relay: redoubt relay drop {host}/{name}")
+)
+
+// Clocks, certificates and keys.
+var (
+	Clock = define("clock", Warning, troubleshooting,
+		"the clock of {writer} is {skew} {direction} the secondary site's clock",
+		"synchronise the clocks of both sites with NTP; until then, recovery points get their times from the clock that is behind")
+	FutureTimes = define("times", Warning, "docs/guides/recovery-points.md",
+		"the newest recovery points have times up to {lead} in the future, because a clock was ahead when they were stored",
+		"the times of new recovery points become correct once the clock catches up with them; until then, choose recovery points by position (EPOCH:LSN), as listed by redoubt points {group}")
+	RetentionClock = define("retention-clock", Warning, "docs/guides/retention.md",
+		"the system clocks jumped forward; to avoid pruning too early, the retention policy uses a time that is {lag} behind those clocks",
+		"check the clocks of both sites; if they are correct, run redoubt retention confirm {group}")
+	CertificateExpires = define("certificate", Rising, "docs/guides/certificates.md",
+		"the certificate of {holder} expires on {day}, in {time}; connections that use it will then fail",
+		"run `redoubt renew` on the certificate's holder, or issue a new certificate and replace its files; no restart is needed (see docs/guides/certificates.md)")
+	CertificateExpired = CertificateExpires.variant(Critical,
+		"the certificate of {holder} expired on {day}: all connections that use it are refused",
+		CertificateExpires.hint)
+	OpenKey = define("open-key", Warning, "docs/guides/certificates.md",
+		"every local user can read this daemon's private key",
+		"run `chmod 600 {path}`; if the key may have been copied, revoke its certificate (see docs/guides/certificates.md)")
+	KeyMissing = define("key-missing", Critical, "docs/guides/encryption.md",
+		"{error}", "")
+	KeyFile = define("key-file", Warning, "docs/guides/encryption.md",
+		"this node could not open its keys after a restart: {error}", "")
+)
+
+// NeededNodeHint says what to do about a silent node whose shards the others cannot rebuild.
+const NeededNodeHint = "start redoubtd on that node. If only its disk is left, read it with redoubt rescue. If the disk is lost too, the recovery points that need these segments cannot be recovered: " +
+	"for each group with degraded segments, run `redoubt resync GROUP` to get usable points again. The node can be removed once the old points are gone. " +
+	"Unless the group has a lock or the site delays deletions, you can delete them at once with `redoubt group unprotect GROUP --delete-points`, and then protect the group again"
+
+// newJournalHint says how to make reverse replication start again with a comparison of the disks.
+const newJournalHint = "stop redoubtd on the protected host, move the directory named journal out of DATA_DIR/groups/{group}, " +
+	"create the file without-journal in the group's directory, and start redoubtd; the host's blocks that differ from the failed-over disks are kept as a branch"
