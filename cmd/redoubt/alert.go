@@ -40,7 +40,11 @@ func alertListing(a *app, use, short string, text func(io.Writer, *adminv1.ListA
 func printAlertChannels(w io.Writer, r *adminv1.ListAlertsResponse) {
 	t := newTable(w, "CHANNEL", "DESTINATION", "LEVEL", "REPORTS", "HOSTS", "WAITING")
 	for _, ch := range r.Channels {
-		t.row(ch.Name, ch.Destination, ch.Level, yes(ch.Reports), ch.Hosts, number(uint64(ch.Waiting)))
+		level := ch.Level
+		if ch.Kind == "heartbeat" {
+			level = "-"
+		}
+		t.row(ch.Name, ch.Destination, level, yes(ch.Reports), ch.Hosts, number(uint64(ch.Waiting)))
 	}
 	t.flush()
 	fmt.Fprintln(w, describeAlertTiming(r))
@@ -77,6 +81,11 @@ func printDeliveries(w io.Writer, r *adminv1.ListAlertsResponse) {
 		t.row(age(timestamppb.Now(), d.Queued), d.Channel, d.State, number(uint64(d.Attempts)), strings.TrimPrefix(d.Subject, "[Redoubt] "))
 	}
 	t.flush()
+	for _, d := range r.Deliveries {
+		if d.Finished != nil && d.Error != "" {
+			fmt.Fprintf(w, "channel %s gave up on %q: %s\n", d.Channel, strings.TrimPrefix(d.Subject, "[Redoubt] "), d.Error)
+		}
+	}
 	printChannelErrors(w, r.Channels)
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -25,6 +26,7 @@ import (
 type alertSetup struct {
 	channel                                *adminv1.PutAlertChannelRequest
 	urlFile, passwordFile, keyFile, caFile string
+	heartbeatFile                          string
 	hold, repeat                           string
 	reports                                bool
 }
@@ -37,6 +39,9 @@ func alertSetupCommand(a *app) *cobra.Command {
 problem has lasted for the hold time, reminders while it lasts, and a message when it has ended.
 --hold and --repeat apply to all channels, and can be given alone.
 
+With --heartbeat, the site requests a URL every minute while it can send alerts, so that an outside
+monitor notices when it cannot.
+
 Secrets are read from files; the file - is standard input.
 
 A protected host alerts by itself when it cannot reach the secondary site. For that it needs a copy
@@ -44,6 +49,7 @@ of the channel, secrets included. By default all hosts get one, unless the chann
 or is a command.`,
 		Example: `  redoubt alert setup --email ops@example.org --smtp mail.example.org
   redoubt alert setup --webhook slack-url.txt
+  redoubt alert setup --heartbeat ping-url.txt
   redoubt alert setup --name pager --command page-oncall --level critical`,
 		RunE: a.runE(func(c *cobra.Command, _ []string) error { return s.run(a, c) }),
 	}
@@ -53,13 +59,14 @@ or is a command.`,
 	f.StringVar(&q.Sender, "from", "", "the sender's `ADDRESS` (default: the user, or redoubt@DOMAIN of the recipient)")
 	f.StringVar(&q.Tls, "tls", "", "`MODE` of mail encryption: starttls, tls or none (default: tls on port 465, none for localhost without a login, otherwise starttls)")
 	f.StringVar(&s.urlFile, "webhook", "", "post to the URL in this `FILE`")
-	f.StringVar(&q.Format, "format", "", "the webhook's `FORMAT`: json, slack or ntfy (default: json, except for hooks.slack.com and ntfy.sh)")
+	f.StringVar(&q.Format, "format", "", "the webhook's `FORMAT`: json, slack, teams, discord or ntfy (default: json, except for hooks.slack.com, discord.com and ntfy.sh)")
 	f.StringVar(&s.keyFile, "key-file", "", "`FILE` with the webhook's signing key (default: generate one)")
 	f.StringVar(&q.User, "user", "", "log in with this `NAME`")
 	f.StringVar(&s.passwordFile, "password-file", "", "`FILE` with the user's password, or with a webhook's bearer token")
 	f.StringVar(&s.caFile, "ca-file", "", "PEM `FILE` with the private CA that signed the server's certificate")
 	f.StringVar(&q.Script, "command", "", "run this `SCRIPT` from the script directory of the nodes")
-	f.StringVar(&q.Name, "name", "", "the channel's `NAME` (default: email, webhook, slack, ntfy or command)")
+	f.StringVar(&s.heartbeatFile, "heartbeat", "", "request the URL in this `FILE` every minute while alerts work")
+	f.StringVar(&q.Name, "name", "", "the channel's `NAME` (default: email, webhook, command, heartbeat, or the name of the chat format)")
 	f.StringVar(&q.Level, "level", "", "the lowest `LEVEL` to send: warning (default) or critical")
 	f.BoolVar(&s.reports, "reports", false, "also send the weekly report (default: only by e-mail)")
 	f.StringVar(&q.Hosts, "hosts", "", "the protected `HOSTS` that get the channel and its secrets: all, none, or names separated by commas")
@@ -76,8 +83,8 @@ func (s *alertSetup) run(a *app, c *cobra.Command) error {
 	}
 	setsTiming, setsChannel := hold != nil || repeat != nil, false
 	c.LocalFlags().VisitAll(func(f *pflag.Flag) { setsChannel = setsChannel || f.Changed && f.Name != "hold" && f.Name != "repeat" })
-	if q := s.channel; len(q.Recipients) == 0 && q.Url == "" && q.Script == "" && (setsChannel || !setsTiming) {
-		return usage(c, "for example: redoubt alert setup --email ops@example.org --smtp mail.example.org", "one of --email, --webhook and --command is needed")
+	if q := s.channel; len(q.Recipients) == 0 && q.Url+q.Script+q.HeartbeatUrl == "" && (setsChannel || !setsTiming) {
+		return usage(c, "for example: redoubt alert setup --email ops@example.org --smtp mail.example.org", "one of --email, --webhook, --command and --heartbeat is needed")
 	}
 	if c.Flags().Changed("reports") {
 		s.channel.Reports = &s.reports
@@ -108,33 +115,36 @@ func optionalSpan(text string) (*durationpb.Duration, error) {
 }
 
 func (s *alertSetup) readFiles(c *cobra.Command) error {
-	if strings.Contains(s.urlFile, "://") {
-		return usage(c, "save the URL in a file and pass the file's name, or pass - and paste the URL", "--webhook takes a file, because the URL is a secret")
+	if strings.Contains(s.urlFile+s.heartbeatFile, "://") {
+		return usage(c, "save the URL in a file and pass the file's name, or pass - and paste the URL", "--webhook and --heartbeat take a file, because the URL is a secret")
 	}
 	if strings.Contains(s.channel.Smtp, "@") { // The event log would record it with the refused request.
 		return usage(c, "log in with --user NAME and --password-file FILE", "--smtp takes only HOST or HOST:PORT")
 	}
-	names := []string{s.urlFile, s.passwordFile, s.keyFile, s.caFile}
+	names := []string{s.urlFile, s.passwordFile, s.keyFile, s.caFile, s.heartbeatFile}
 	if i := slices.Index(names, "-"); i >= 0 && slices.Contains(names[i+1:], "-") {
 		return usage(c, "use a file for the others", "only one flag can read standard input")
 	}
 	q := s.channel
-	for i, value := range []*string{&q.Url, &q.Password, &q.Key, &q.Ca} {
+	for i, value := range []*string{&q.Url, &q.Password, &q.Key, &q.Ca, &q.HeartbeatUrl} {
 		if names[i] == "" {
 			continue
 		}
 		text, err := readTextFile(c, names[i])
 		if err != nil {
 			// The name is left out, in case it is the secret itself.
-			return &redoubt.Error{Op: "read the file of", Object: []string{"--webhook", "--password-file", "--key-file", "--ca-file"}[i], Err: err}
+			return &redoubt.Error{Op: "read the file of", Object: []string{"--webhook", "--password-file", "--key-file", "--ca-file", "--heartbeat"}[i], Err: err}
 		}
 		*value = text
 	}
 	return nil
 }
 
+// outerBlankLines leaves the spaces on the line of the text alone, because a password may have them.
+var outerBlankLines = regexp.MustCompile(`^[\s\pZ]*[\r\n]|[\r\n][\s\pZ]*$`)
+
 // readTextFile reads a small file, or standard input for "-", as any editor may have saved it: with
-// a byte order mark, as UTF-16, or with line breaks at its end.
+// a byte order mark, as UTF-16, or with blank lines around the text.
 func readTextFile(c *cobra.Command, name string) (string, error) {
 	const limit = 100 << 10
 	in := c.InOrStdin()
@@ -149,7 +159,7 @@ func readTextFile(c *cobra.Command, name string) (string, error) {
 		fmt.Fprintln(c.ErrOrStderr(), "Paste the text, then press Enter and Ctrl-D:")
 	}
 	data, err := io.ReadAll(io.LimitReader(transform.NewReader(in, unicode.BOMOverride(unicode.UTF8.NewDecoder())), limit+1))
-	text := strings.Trim(string(data), "\r\n")
+	text := outerBlankLines.ReplaceAllString(string(data), "")
 	switch {
 	case err != nil:
 		return "", err
@@ -167,6 +177,11 @@ func printNewChannel(w io.Writer, r *adminv1.PutAlertChannelResponse) {
 	ch, verb := r.Channel, "added"
 	if r.Replaced {
 		verb = "replaced"
+	}
+	if ch.Kind == "heartbeat" {
+		fmt.Fprintf(w, "channel %s is %s: %s is called every minute while the site can send alerts\n", ch.Name, verb, ch.Destination)
+		fmt.Fprintln(w, "set the monitor to alert after 3 minutes without a call, and try it with: redoubt alert test", ch.Name)
+		return
 	}
 	fmt.Fprintf(w, "channel %s is %s: alerts from level %s go to %s\n", ch.Name, verb, ch.Level, ch.Destination)
 	if r.Key != "" && ch.Format == "json" {

@@ -21,13 +21,16 @@ import (
 )
 
 const (
-	kindEmail   = "email"
-	kindWebhook = "webhook"
-	kindCommand = "command"
+	kindEmail     = "email"
+	kindWebhook   = "webhook"
+	kindCommand   = "command"
+	kindHeartbeat = "heartbeat"
 
-	formatJSON  = "json"
-	formatSlack = "slack"
-	formatNtfy  = "ntfy"
+	formatJSON    = "json"
+	formatSlack   = "slack"
+	formatNtfy    = "ntfy"
+	formatTeams   = "teams"
+	formatDiscord = "discord"
 
 	tlsStart    = "starttls"
 	tlsImplicit = "tls"
@@ -50,6 +53,8 @@ type channel struct {
 	Level   string `json:"level"`
 	Reports bool   `json:"reports,omitempty"`
 	Hosts   string `json:"hosts"`
+	// Revision counts how often the channel was set up again, even without a change.
+	Revision int `json:"revision,omitempty"`
 
 	Recipients []string `json:"recipients,omitempty"`
 	SMTP       string   `json:"smtp,omitempty"`
@@ -83,6 +88,8 @@ func newChannel(r *adminv1.PutAlertChannelRequest) (channel, error) {
 		err = c.setMail(r)
 	case r.GetUrl() != "":
 		err = c.setWebhook(r)
+	case r.GetHeartbeatUrl() != "":
+		err = c.setHeartbeat(r)
 	default:
 		c.Kind, c.Name, c.Script = kindCommand, kindCommand, r.GetScript()
 		err = redoubt.ValidName("script", c.Script)
@@ -109,8 +116,8 @@ func newChannel(r *adminv1.PutAlertChannelRequest) (channel, error) {
 // checkFields refuses values that are malformed for every kind of channel, or belong to another kind.
 func checkFields(r *adminv1.PutAlertChannelRequest) error {
 	isMail, isWebhook, isCommand := len(r.GetRecipients()) > 0, r.GetUrl() != "", r.GetScript() != ""
-	if kinds := slices.DeleteFunc([]bool{isMail, isWebhook, isCommand}, func(set bool) bool { return !set }); len(kinds) != 1 {
-		return invalid("set up each channel separately", "a channel needs exactly one of: mail recipients, a webhook URL, a script")
+	if kinds := slices.DeleteFunc([]bool{isMail, isWebhook, isCommand, r.GetHeartbeatUrl() != ""}, func(set bool) bool { return !set }); len(kinds) != 1 {
+		return invalid("set up each channel separately", "a channel needs exactly one of: mail recipients, a webhook URL, a script, a heartbeat URL")
 	}
 	for _, f := range []struct {
 		name, value string
@@ -118,7 +125,7 @@ func checkFields(r *adminv1.PutAlertChannelRequest) error {
 	}{
 		{"list of recipients", strings.Join(r.GetRecipients(), ""), true}, {"list of hosts", r.GetHosts(), true},
 		{"mail server", r.GetSmtp(), isMail}, {"sender address", r.GetSender(), isMail}, {"TLS mode", r.GetTls(), isMail},
-		{"URL", r.GetUrl(), isWebhook}, {"format", r.GetFormat(), isWebhook}, {"signing key", r.GetKey(), isWebhook},
+		{"URL", strings.TrimSpace(r.GetUrl() + r.GetHeartbeatUrl()), true}, {"format", r.GetFormat(), isWebhook}, {"signing key", strings.TrimSpace(r.GetKey()), isWebhook},
 		{"user", r.GetUser(), !isCommand}, {"password", r.GetPassword(), !isCommand},
 	} {
 		switch {
@@ -206,31 +213,49 @@ func (c *channel) setMailServer(server, mode string) error {
 	return nil
 }
 
-func (c *channel) setWebhook(r *adminv1.PutAlertChannelRequest) error {
-	c.Kind, c.URL = kindWebhook, strings.TrimSpace(r.GetUrl())
+// setURL checks the URL, and moves its credentials to User and Password.
+func (c *channel) setURL(address string) (*url.URL, error) {
+	c.URL = strings.TrimSpace(address)
 	u, err := url.Parse(c.URL)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" { // err quotes the URL
-		return invalid("it must start with https:// or http://", "the webhook's URL is not valid")
+		return nil, invalid("it must start with https:// or http://", "the %s's URL is not valid", c.Kind)
 	}
 	if u.User != nil {
 		if c.Password != "" {
-			return invalid("remove one of them", "the webhook has a password, and its URL has credentials too")
+			return nil, invalid("remove one of them", "the %s has a password, and its URL has credentials too", c.Kind)
 		}
 		c.User = u.User.Username()
 		if c.Password, _ = u.User.Password(); c.Password == "" {
-			return invalid("write USER:PASSWORD@HOST, or use --password-file for a token", "the webhook's URL has a user without a password")
+			return nil, invalid("write USER:PASSWORD@HOST, or use --password-file for a token", "the %s's URL has a user without a password", c.Kind)
 		}
 		u.User = nil
 		c.URL = u.String()
 	}
-	known := map[string]string{"hooks.slack.com": formatSlack, "ntfy.sh": formatNtfy}
-	switch c.Format = cmp.Or(r.GetFormat(), known[u.Hostname()], formatJSON); c.Format {
+	return u, nil
+}
+
+func (c *channel) setHeartbeat(r *adminv1.PutAlertChannelRequest) error {
+	c.Kind, c.Name = kindHeartbeat, kindHeartbeat
+	if r.GetLevel() != "" || r.GetReports() || cmp.Or(r.GetHosts(), noHosts) != noHosts {
+		return invalid("leave out --level, --reports and --hosts", "a heartbeat carries no messages, and only the secondary site sends it")
+	}
+	_, err := c.setURL(r.GetHeartbeatUrl())
+	return err
+}
+
+func (c *channel) setWebhook(r *adminv1.PutAlertChannelRequest) error {
+	c.Kind = kindWebhook
+	u, err := c.setURL(r.GetUrl())
+	if err != nil {
+		return err
+	}
+	switch c.Format = cmp.Or(r.GetFormat(), defaultFormat(u)); c.Format {
 	case formatJSON:
 		c.Name = kindWebhook
-	case formatSlack, formatNtfy:
+	case formatSlack, formatTeams, formatDiscord, formatNtfy:
 		c.Name = c.Format
 	default:
-		return invalid("use json, slack or ntfy", "%q is not a webhook format", c.Format)
+		return invalid("use json, slack, teams, discord or ntfy", "%q is not a webhook format", c.Format)
 	}
 	if key := strings.TrimSpace(r.GetKey()); key != "" {
 		c.Key, err = base64.StdEncoding.DecodeString(strings.TrimPrefix(key, keyPrefix))
@@ -253,7 +278,7 @@ func (c *channel) generateKey() string {
 func (c *channel) setHosts(hosts string) error {
 	if hosts == "" {
 		hosts = allHosts
-		if c.Password != "" || c.Kind == kindCommand {
+		if c.Password != "" || c.Kind == kindCommand || c.Kind == kindHeartbeat {
 			hosts = noHosts
 		}
 	}
@@ -286,7 +311,7 @@ func (c *channel) tlsConfig(server string) (*tls.Config, error) {
 // describe returns what viewers may know about the channel.
 func (c *channel) describe() *adminv1.AlertChannel {
 	out := &adminv1.AlertChannel{Name: c.Name, Kind: c.Kind, Format: c.Format, Destination: c.Script, Level: c.Level, Reports: c.Reports, Hosts: c.Hosts}
-	if u, err := url.Parse(c.URL); err == nil && c.Kind == kindWebhook {
+	if u, err := url.Parse(c.URL); err == nil && c.URL != "" {
 		out.Destination = u.Scheme + "://" + u.Host
 	}
 	if c.Kind == kindEmail {

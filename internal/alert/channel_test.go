@@ -8,6 +8,7 @@ import (
 	"mime"
 	"mime/quotedprintable"
 	"net"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -98,6 +99,7 @@ func TestMailArrivesWithItsTextAsText(t *testing.T) {
 		if m.TLS != (mode != "") || !slices.Equal(m.To, []string{"jo@example.org", "ops@example.org"}) || m.Header.Get("Bcc") != "" {
 			t.Errorf("TLS mode %q: got %+v", mode, m)
 		}
+		wantText(t, m.Hello, ".")
 		subject, err := new(mime.WordDecoder).DecodeHeader(m.Header.Get("Subject"))
 		must(t, err)
 		wantText(t, subject, "[Redoubt] Critical: group/db: größe  Bcc:", "= ?utf-8?q?x?=")
@@ -113,6 +115,7 @@ func TestMailFailuresNameTheirCause(t *testing.T) {
 		"does not offer STARTTLS": {Smtp: plain.Addr, User: "me", Password: secret},
 		"does not expect TLS":     {Smtp: plain.Addr, Tls: tlsImplicit},
 		"--ca-file":               {Smtp: encrypted.Addr, Tls: tlsStart},
+		"does not support OAuth":  {Smtp: inbox.Mail(t, inbox.Options{Mechanism: "XOAUTH2"}).Addr, Tls: tlsNone, User: "me", Password: secret},
 		"cannot log in":           {Smtp: encrypted.Addr, Ca: encrypted.CA, User: "me", Password: secret},
 		"log in with --user":      {Smtp: encrypted.Addr, Ca: encrypted.CA},
 	} {
@@ -126,7 +129,7 @@ func TestMailFailuresNameTheirCause(t *testing.T) {
 }
 
 func TestWebhookFormats(t *testing.T) {
-	for _, format := range []string{formatJSON, formatSlack, formatNtfy} {
+	for _, format := range []string{formatJSON, formatSlack, formatTeams, formatDiscord, formatNtfy} {
 		in := inbox.Web(t, inbox.Options{TLS: "tls"})
 		key, f := sendHostile(t, newTransport(), &request{Url: in.Addr + "/topic", Format: format, Ca: in.CA, Password: secret})
 		if f != nil {
@@ -153,6 +156,10 @@ func TestWebhookFormats(t *testing.T) {
 			if wantText(t, body.Text, "&lt;!channel&gt;"); strings.ContainsAny(body.Text, "<>") || body.Mrkdwn == nil || *body.Mrkdwn {
 				t.Errorf("Slack would find markup in %s", m.Body)
 			}
+		case formatTeams:
+			wantText(t, m.Body, `{"attachments":[{"content":{`, `"type":"AdaptiveCard"`, `"text":"Hint: wait","type":"TextRun"`, `"type":"message"`)
+		case formatDiscord:
+			wantText(t, m.Body, `"allowed_mentions":{"parse":[]}`, `"content":"[Redoubt] Critical`)
 		case formatNtfy:
 			title, err := new(mime.WordDecoder).DecodeHeader(m.Header.Get("Title"))
 			must(t, err)
@@ -228,6 +235,7 @@ func TestBadChannelsAreRefused(t *testing.T) {
 		{}, {Script: "../page"}, {Script: "page", Password: secret}, {Script: "page", Level: "loud"}, {Script: "page", Url: "https://example.org"},
 		{Recipients: ops}, {Recipients: []string{"ops"}, Smtp: "example.org"}, {Recipients: []string{"ops@example.org\r\nBcc: x@example.org"}, Smtp: "example.org"},
 		{Recipients: ops, Smtp: "smtp://me:" + secret + "@example.org"}, {Recipients: ops, Smtp: "example.org", Tls: tlsNone, User: "me", Password: secret},
+		{HeartbeatUrl: secret}, {HeartbeatUrl: "https://example.org", Hosts: "all"}, {HeartbeatUrl: "https://example.org", Url: "https://example.org"},
 		{Url: "ftp://example.org/" + secret}, {Url: "https://exa mple.org/" + secret}, {Url: "https://" + secret + "@example.org"},
 		{Url: "https://example.org", Key: secret}, {Url: "https://example.org", Password: secret + "\nX: y"}, {Url: "https://example.org", Ca: "none"},
 	} {
@@ -239,12 +247,46 @@ func TestBadChannelsAreRefused(t *testing.T) {
 
 func TestHostsGetPasswordsOnlyOnRequest(t *testing.T) {
 	for r, want := range map[*request]bool{
-		{Url: "https://example.org"}: true, {Url: "https://me:" + secret + "@example.org"}: false, {Script: "page"}: false,
+		{Url: "https://example.org"}: true, {Url: "https://me:" + secret + "@example.org"}: false, {Script: "page"}: false, {HeartbeatUrl: "https://example.org"}: false,
 		{Url: "https://example.org", Hosts: "s10"}: false, {Url: "https://example.org", Password: secret, Hosts: "s2, s1"}: true,
 	} {
 		ch, err := newChannel(r)
 		if must(t, err); ch.sharedWith("s1") != want {
 			t.Errorf("%+v: shared is %t", ch, !want)
+		}
+	}
+}
+
+func TestHelloName(t *testing.T) {
+	const hosts = "127.0.0.1 localhost.localdomain t3\n127.0.1.1\tt1.example.org t1 # t2\n"
+	for _, c := range [][3]string{
+		{"a.example.org", "192.0.2.1:9", "a.example.org"}, {"t1", "192.0.2.1:9", "t1.example.org"}, {"t2", "192.0.2.1:9", "[192.0.2.1]"},
+		{"t3", "[fe80::1%eth0]:9", "[IPv6:fe80::1]"}, {"a_b.example.org", "[::ffff:192.0.2.1]:9", "[192.0.2.1]"},
+	} {
+		if got := helloName(c[0], hosts, c[1]); got != c[2] {
+			t.Errorf("%s at %s greets as %s, want %s", c[0], c[1], got, c[2])
+		}
+	}
+}
+
+func TestRetryAfterValues(t *testing.T) {
+	for value, want := range map[string]time.Duration{"": 0, "-1": 0, "soon": 0, "90": 90 * time.Second, "99999999999999999999": maxRetryAfter,
+		"Sun, 06 Nov 1994 09:00:00 GMT": time.Hour, "Sun Nov  6 08:01:00 1994": time.Minute, "Sun, 06 Nov 1994 07:00:00 GMT": 0} {
+		if got := retryAfter(http.Header{"Retry-After": {value}, "Date": {"Sun, 06 Nov 1994 08:00:00 GMT"}}, time.Now()); got != want {
+			t.Errorf("%q: %s, want %s", value, got, want)
+		}
+	}
+}
+
+func TestMessagesFitDiscord(t *testing.T) {
+	for path, field := range map[string]string{"\n  \n": "content", "/slack": "text"} {
+		ch, err := newChannel(&request{Url: "https://discord.com/api/webhooks/1/token" + path})
+		must(t, err)
+		body, _, err := newTransport().encode(&ch, &message{Subject: "long", Text: strings.Repeat("a<b ", 2000)}, true)
+		var got map[string]any
+		must(t, errors.Join(err, json.Unmarshal(body, &got)))
+		if text, _ := got[field].(string); text == "" || len(text) > 2000 {
+			t.Errorf("%s has %d bytes", field, len(text))
 		}
 	}
 }

@@ -9,7 +9,10 @@
 // after the receiver has accepted it. If the leader dies in between, the next one sends it again
 // with the same ID. Delivery is therefore at least once, and receivers can drop duplicates.
 //
+// A message or a recipient that is refused does not hold back the others (round.go).
+//
 // Two problems prevent all of this: a lost quorum, and the loss of the whole secondary site. So
 // each node and each protected host also runs a Watchdog, which has the same tracker and sender,
-// but keeps their documents and a copy of the channels in a local file.
+// but keeps their documents and a copy of the channels in a local file. If they are all silent, an
+// outside monitor misses the heartbeat (heartbeat.go).
 package alert

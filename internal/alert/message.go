@@ -14,12 +14,13 @@ import (
 
 // The types of messages.
 const (
-	typeFiring   = "alert.firing"
-	typeReminder = "alert.reminder"
-	typeResolved = "alert.resolved"
-	typeDropped  = "alert.dropped"
-	typeTest     = "alert.test"
-	typeReport   = "report"
+	typeFiring    = "alert.firing"
+	typeReminder  = "alert.reminder"
+	typeResolved  = "alert.resolved"
+	typeDropped   = "alert.dropped"
+	typeTest      = "alert.test"
+	typeReport    = "report"
+	typeHeartbeat = "heartbeat"
 )
 
 const (
@@ -42,6 +43,8 @@ type message struct {
 	Text    string    `json:"text,omitempty"`
 	HTML    string    `json:"html,omitempty"`
 	Items   []item    `json:"items,omitempty"`
+
+	skip []string // the mail recipients that this attempt leaves out
 }
 
 // An item is an incident as a message reports it. Webhooks and commands receive this JSON.
@@ -97,6 +100,9 @@ func (m *message) level() string {
 
 // render returns the message as the channel receives it, or nil if none of it is for the channel.
 func (m *message) render(ch *channel) *message {
+	if ch.isHeartbeat() != (m.Type == typeHeartbeat) {
+		return nil
+	}
 	out := *m
 	if len(m.Items) == 0 {
 		return &out

@@ -33,6 +33,10 @@ type queue struct {
 
 	Failures int    `json:"failures,omitempty"` // attempts that failed since the last delivery
 	Error    string `json:"error,omitempty"`    // of the last attempt, also if it reached only some recipients
+	// Failing is set once the error is known to last, and until it is gone.
+	Failing bool `json:"failing,omitempty"`
+	// NotBefore is the end of the pause that the receiver has asked for.
+	NotBefore time.Time `json:"not_before,omitzero"`
 
 	// Dropped counts the messages that did not fit. The channel is told before the next message.
 	Dropped     int    `json:"dropped,omitempty"`
@@ -48,7 +52,9 @@ type delivery struct {
 	Attempts int       `json:"attempts,omitempty"`
 	Finished time.Time `json:"finished,omitzero"`
 	Dropped  bool      `json:"dropped,omitempty"`
-	Error    string    `json:"error,omitempty"`
+	Error    string    `json:"error,omitempty"` // While it waits, this is set only if others may overtake it.
+	// Done is set once a mail has reached a recipient. It lists those that need no further attempt.
+	Done []string `json:"done,omitempty"`
 }
 
 // editOutbox returns the documents that apply a change of the outbox, with the messages that it
@@ -98,15 +104,16 @@ func (o *outbox) add(channels []channel, m *message) {
 	for _, ch := range channels {
 		q := o.Queues[ch.Name]
 		rendered := m.render(&ch)
-		unwanted := m.Type == typeReport && !ch.Reports || m.Type == typeReminder && q.hasAlerts()
+		unwanted := m.Type == typeReport && !ch.Reports || m.Type == typeReminder && q.hasBacklog()
 		if rendered == nil || unwanted || q.has(m.ID) {
 			continue
 		}
 		q.Waiting = append(q.Waiting, delivery{ID: m.ID, Type: m.Type, Subject: rendered.Subject, Size: len(body), Queued: m.Time})
 		for q.overflows() {
-			q.Dropped, q.LastDropped = q.Dropped+1, q.Waiting[0].ID
-			q.Waiting[0].Dropped = true
-			q.finish(m.Time, q.Error)
+			if d := &q.Waiting[0]; len(d.Done) == 0 {
+				q.Dropped, q.LastDropped, d.Dropped = q.Dropped+1, d.ID, true
+			}
+			q.finish(0, m.Time, q.Error)
 		}
 		o.Queues[ch.Name] = q
 	}
@@ -116,8 +123,14 @@ func (q *queue) has(id string) bool {
 	return slices.ContainsFunc(slices.Concat(q.Waiting, q.Recent), func(d delivery) bool { return d.ID == id })
 }
 
-func (q *queue) hasAlerts() bool {
-	return slices.ContainsFunc(q.Waiting, func(d delivery) bool { return d.Type != typeReport })
+// hasBacklog reports whether a reminder would only wait behind other alerts.
+func (q *queue) hasBacklog() bool {
+	return slices.ContainsFunc(q.Waiting, func(d delivery) bool {
+		if d.Type == typeReminder {
+			return len(d.Done) == 0
+		}
+		return d.Type != typeReport && d.Error == ""
+	})
 }
 
 func (q *queue) overflows() bool {
@@ -128,17 +141,29 @@ func (q *queue) overflows() bool {
 	return len(q.Waiting) > maxWaiting || size > maxWaitingBytes
 }
 
-// finish moves the oldest waiting message to the recent ones.
-func (q *queue) finish(now time.Time, why string) {
-	d := q.Waiting[0]
-	d.Finished, d.Error = now.UTC(), why
-	q.Waiting, q.Recent = q.Waiting[1:], append(q.Recent, d)
+// finish moves a waiting message to the recent ones.
+func (q *queue) finish(i int, now time.Time, why string) {
+	d := q.Waiting[i]
+	if d.Type == typeHeartbeat {
+		q.Recent = nil
+	}
+	d.Finished, d.Error, d.Done = now.UTC(), why, nil
+	q.Waiting, q.Recent = slices.Delete(q.Waiting, i, i+1), append(q.Recent, d)
 	q.Recent = q.Recent[max(0, len(q.Recent)-maxRecent):]
 }
 
 // failing reports whether messages do not reach all of the channel's recipients.
 func (q *queue) failing() bool {
-	return q.Error != "" && (q.Failures == 0 || q.Failures >= failingAfter)
+	return q.Error != "" && (q.Failing || q.Failures == 0 || q.Failures >= failingAfter)
+}
+
+// down reports whether messages reach none of the channel's recipients.
+func (q *queue) down() bool { return q.failing() && q.Failures > 0 }
+
+// paused reports whether the receiver's pause lasts. One that is too long comes from a wrong clock.
+func (q *queue) paused(now time.Time) bool {
+	left := q.NotBefore.Sub(now)
+	return left > 0 && left <= maxRetryAfter
 }
 
 // A Report is a ready-made message for the channels that receive reports.

@@ -3,6 +3,7 @@ package alert
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,6 +21,8 @@ const (
 	// commitTimeout limits the wait for a change of the catalog.
 	commitTimeout = 10 * time.Second
 	maxRetryDelay = 30 * time.Second
+	// After a refusal, frequent retries could get the sender banned or its account locked.
+	minRefusalDelay, maxRefusalDelay = time.Minute, 15 * time.Minute
 )
 
 // A sender delivers the messages in a store's outbox. Each channel has its own goroutine while it
@@ -39,8 +42,10 @@ type lane struct {
 	busy     atomic.Bool
 	settings uint64 // the version of the settings that the last attempt used
 	retry    time.Time
-	dropped  int // the number of dropped messages that is in the event log
-	delay    backoff.Delay
+	dropped  int        // the number of dropped messages that is in the event log
+	seen     []delivery // the messages that were waiting in the last round
+
+	delay, refusalDelay backoff.Delay
 }
 
 // run delivers messages until ctx is done.
@@ -79,25 +84,30 @@ func (s *sender) refresh() (err error) {
 
 // dueLane returns the channel's lane, marked as busy, if it is time for an attempt.
 func (s *sender) dueLane(name string) *lane {
-	l := s.lanes[name]
-	if len(s.outbox.Value.Queues[name].Waiting) == 0 || l != nil && l.busy.Load() {
+	l, q := s.lanes[name], s.outbox.Value.Queues[name]
+	if idle := len(q.Waiting) == 0 || q.paused(time.Now()); idle || l != nil && l.busy.Load() {
 		return nil
 	}
 	if l == nil || l.settings != s.settings.Version { // An operator who has fixed the channel does not wait.
-		l = &lane{settings: s.settings.Version, delay: backoff.Delay{Min: time.Second / 2, Max: maxRetryDelay}}
+		l = &lane{settings: s.settings.Version, delay: backoff.Delay{Min: time.Second / 2, Max: maxRetryDelay},
+			refusalDelay: backoff.Delay{Min: minRefusalDelay, Max: maxRefusalDelay}}
 		s.lanes[name] = l
 	}
-	if time.Now().Before(l.retry) {
+	// A new message does not wait for the retry of older ones.
+	hasNew := slices.ContainsFunc(q.Waiting, func(d delivery) bool { return indexOf(l.seen, d.ID) < 0 })
+	if !hasNew && time.Now().Before(l.retry) {
 		return nil
 	}
 	l.busy.Store(true)
 	return l
 }
 
-// drain delivers a channel's messages in order, until none is left or an attempt fails.
+// drain runs one round of a channel, and plans the next.
 func (s *sender) drain(ctx context.Context, name string, l *lane) {
+	var r round
+	defer l.plan(&r)
 	for ctx.Err() == nil && s.active() {
-		a, err := s.next(ctx, name)
+		a, err := s.next(ctx, name, &r)
 		if a == nil {
 			if err != nil {
 				s.o.Logger.Debug("cannot read the next alert", "channel", name, "err", err)
@@ -114,11 +124,23 @@ func (s *sender) drain(ctx context.Context, name string, l *lane) {
 		if ctx.Err() == nil {
 			s.report(a, l)
 		}
-		if a.failed() {
-			l.retry = time.Now().Add(l.delay.Next())
+		if r.note(a); a.failure != nil && a.failure.scope == wholeChannel {
 			return
 		}
+	}
+}
+
+// plan sets the time of the next round.
+func (l *lane) plan(r *round) {
+	l.seen, l.retry = r.waiting, time.Time{}
+	switch {
+	case r.failures == 0:
 		l.delay.Reset()
+		l.refusalDelay.Reset()
+	case r.retrySoon: // A receiver that fails on many messages gets few more requests than for one.
+		l.retry = time.Now().Add(l.delay.Next() * time.Duration(min(r.failures, 10)))
+	default:
+		l.retry = time.Now().Add(l.refusalDelay.Next())
 	}
 }
 
@@ -131,28 +153,20 @@ func (s *sender) report(a *attempt, l *lane) {
 		record("drop", events.Failed, fmt.Sprintf("the queue is full, and its %d oldest messages were dropped", a.before.Dropped), "")
 	}
 	l.dropped = a.before.Dropped
-	if f := a.failure; f != nil && a.before.Error == "" {
+	if a.setAside != "" {
+		s.o.Logger.Warn("an alert was refused and will not be sent again", "channel", a.channel.Name, "message", a.id, "err", a.failure.cause)
+		record("drop", events.Failed, fmt.Sprintf("the message %q was set aside: %s", a.setAside, a.failure.cause), a.failure.hint)
+	} else if f := a.failure; f != nil && a.before.Error == "" {
 		s.o.Logger.Warn("cannot deliver an alert", "channel", a.channel.Name, "message", a.id, "err", f.cause, "hint", f.hint)
 		record("deliver", events.Failed, f.cause, f.hint)
-	} else if f == nil && a.before.Error != "" {
+	} else if a.recovered {
 		record("deliver", events.OK, "the channel works again", "")
 	}
 }
 
-// An attempt is one try to deliver the first message of a queue.
-type attempt struct {
-	channel channel
-	id      string
-	message *message // nil if the channel no longer receives it
-	before  queue    // If it has dropped messages, message is the notice about them, which is not queued.
-	failure *failure
-}
-
-func (a *attempt) failed() bool { return a.failure != nil && !a.failure.partial }
-
 // next returns the next attempt for a channel, or nil if there is none. It reads through Amend,
 // which waits for an up-to-date catalog, so that a new leader does not repeat old messages.
-func (s *sender) next(ctx context.Context, name string) (a *attempt, _ error) {
+func (s *sender) next(ctx context.Context, name string, r *round) (a *attempt, _ error) {
 	err := amend(ctx, s.store, func(c *catalog.Catalog) ([]catalog.Document, error) {
 		set, err := loadSettings(c)
 		if err != nil {
@@ -163,61 +177,17 @@ func (s *sender) next(ctx context.Context, name string) (a *attempt, _ error) {
 		if err != nil || i < 0 || len(q.Waiting) == 0 {
 			return nil, err
 		}
-		next := attempt{channel: set.Channels[i], id: q.Waiting[0].ID, before: q}
-		if q.Dropped > 0 {
-			next.message = droppedNotice(name, q)
-		} else if m, _ := messageTable.Get(c, next.id); m != nil {
-			next.message = m.render(&next.channel)
-		} else { // A damaged message must not block the ones behind it.
-			d := q.Waiting[0]
-			next.message = &message{ID: d.ID, Type: d.Type, Time: d.Queued, Subject: d.Subject, Text: "The text of this message cannot be read. For details, run: redoubt events"}
-		}
-		a = &next
+		a = r.next(c, set.Channels[i], q)
 		return nil, nil
 	})
 	return a, err
 }
 
-func droppedNotice(name string, q queue) *message {
-	return &message{ID: q.LastDropped + "_dropped", Type: typeDropped, Time: q.Waiting[0].Queued,
-		Subject: fmt.Sprintf("[Redoubt] %d messages were dropped", q.Dropped),
-		Text: fmt.Sprintf("The channel %s failed for so long that its %d oldest messages were dropped. The newer ones follow. "+
-			"To see what happened, run: redoubt events\nTo see what is still wrong, run: redoubt alert incidents", name, q.Dropped)}
-}
-
 // record stores the outcome of an attempt.
 func (s *sender) record(ctx context.Context, a *attempt) error {
 	return amend(ctx, s.store, func(c *catalog.Catalog) ([]catalog.Document, error) {
-		return editOutbox(c, func(o *outbox) {
-			if q := o.Queues[a.channel.Name]; len(q.Waiting) > 0 && q.Waiting[0].ID == a.id {
-				a.applyTo(&q)
-				o.Queues[a.channel.Name] = q
-			}
-		})
+		return editOutbox(c, func(o *outbox) { a.applyTo(o, time.Now()) })
 	})
-}
-
-func (a *attempt) applyTo(q *queue) {
-	q.Error = ""
-	if a.failure != nil {
-		q.Error = a.failure.cause
-	}
-	switch {
-	case a.failed():
-		q.Waiting[0].Attempts++
-		q.Failures++
-		if d := q.Waiting[0]; d.Type == typeReport { // A server may refuse it for its size, and still accept alerts.
-			q.Waiting = append(q.Waiting[1:], d)
-		}
-	case a.before.Dropped > 0:
-		q.Failures, q.Dropped = 0, 0
-	case a.message == nil:
-		q.Failures, q.Waiting = 0, q.Waiting[1:]
-	default:
-		q.Waiting[0].Attempts++
-		q.Failures = 0
-		q.finish(time.Now(), q.Error)
-	}
 }
 
 func amend(ctx context.Context, store Store, decide func(*catalog.Catalog) ([]catalog.Document, error)) error {

@@ -71,8 +71,11 @@ func (s *settings) save(c *catalog.Catalog) ([]catalog.Document, error) {
 		o.Queues = map[string]queue{}
 		for _, ch := range s.Channels {
 			q := before[ch.Name]
-			if i := old.find(ch.Name); i >= 0 && len(q.Waiting) == 0 && !slices.Equal(old.Channels[i].Recipients, ch.Recipients) {
-				q.Error = "" // It is about a refused recipient, and no attempt is due that would clear it.
+			if i := old.find(ch.Name); i >= 0 && old.Channels[i].Revision != ch.Revision {
+				q.NotBefore = time.Time{}
+				if len(q.Waiting) == 0 { // No attempt is due that would clear the error.
+					q.Error, q.Failures, q.Failing = "", 0, false
+				}
 			}
 			o.Queues[ch.Name] = q
 		}
@@ -103,6 +106,7 @@ func PutChannel(ctx context.Context, store Store, r *adminv1.PutAlertChannelRequ
 			if ch.Key == nil && ch.Format == s.Channels[i].Format { // The key of another format was never shown.
 				ch.Key = s.Channels[i].Key
 			}
+			ch.Revision = s.Channels[i].Revision + 1
 			s.Channels, out.Replaced = slices.Delete(s.Channels, i, i+1), true
 		}
 		if len(s.Channels) >= maxChannels {
@@ -110,6 +114,12 @@ func PutChannel(ctx context.Context, store Store, r *adminv1.PutAlertChannelRequ
 		}
 		if ch.Kind == kindWebhook && ch.Key == nil {
 			out.Key = ch.generateKey()
+		}
+		if ch.Kind == kindWebhook && r.GetFormat() == "" && mayBeTeams(ch.URL) {
+			out.Warnings = append(out.Warnings, "if this URL posts to Microsoft Teams, repeat the command with --format teams: Teams accepts other formats, but shows nothing")
+		}
+		if ch.Kind == kindHeartbeat && !slices.ContainsFunc(s.Channels, channel.carriesAlerts) {
+			out.Warnings = append(out.Warnings, "no heartbeat is sent until the site has a channel for alerts; add one with --email, --webhook or --command")
 		}
 		s.Channels = append(s.Channels, ch)
 		slices.SortFunc(s.Channels, func(a, b channel) int { return strings.Compare(a.Name, b.Name) })

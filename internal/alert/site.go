@@ -49,6 +49,7 @@ func RunSite(ctx context.Context, o Options, node Cluster) {
 		seenEvent, seenSettings uint64
 		next                    time.Time
 		warnings                complaint.Causes
+		heartbeat               heartbeatSchedule
 	)
 	for range uptime.NowAndAligned(ctx, tick) {
 		c := node.Catalog()
@@ -57,11 +58,18 @@ func RunSite(ctx context.Context, o Options, node Cluster) {
 			next = time.Time{}
 			continue
 		}
-		if version == seenSettings && events.Head(c).Seq == seenEvent && time.Now().Before(next) {
+		beat := heartbeat.due(c, o.HealthRounds)
+		unchanged := version == seenSettings && events.Head(c).Seq == seenEvent
+		if unchanged && !beat && time.Now().Before(next) {
 			continue
 		}
 		seenSettings, seenEvent = version, events.Head(c).Seq
 		wait, err := follow(ctx, node)
+		if beat && wait > 0 { // The log was read to its end without an error.
+			if err = queueHeartbeats(ctx, node); err == nil {
+				heartbeat.next = time.Now().Add(heartbeatInterval)
+			}
+		}
 		if next = time.Now().Add(wait); err != nil && ctx.Err() == nil && node.IsLeader() {
 			warnings.Warn(o.Logger, time.Now(), "follow", "cannot turn events into alerts; will retry", "err", err)
 		}

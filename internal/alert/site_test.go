@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -32,6 +33,8 @@ type testSite struct {
 	mu       sync.Mutex
 	log      bytes.Buffer
 	recorded []events.Event
+
+	rounds atomic.Uint64
 }
 
 // repeat is shorter than the default, because every simulated second costs time.
@@ -68,6 +71,7 @@ func (s *testSite) lead() (stop func()) {
 		defer s.mu.Unlock()
 		s.recorded = append(s.recorded, e)
 	}}
+	o.HealthRounds = s.rounds.Load
 	ctx, cancel := context.WithCancel(s.t.Context())
 	var running sync.WaitGroup
 	running.Go(func() { RunSite(ctx, o, s) })
@@ -85,6 +89,7 @@ func (s *testSite) pass(d time.Duration) {
 	must(s.t, s.health.Health(s.t.Context(), time.Now(), s.view))
 	time.Sleep(5 * time.Second)
 	must(s.t, s.health.Health(s.t.Context(), time.Now(), s.view))
+	s.rounds.Add(1)
 	time.Sleep(d - 5*time.Second)
 	synctest.Wait()
 }
@@ -311,8 +316,8 @@ func TestOneBadMessageBlocksNoOther(t *testing.T) {
 		remove(messageTable.Kind, "msg_1")
 		s.lead()
 		s.pass(time.Minute)
-		if got := mail.Accepted(); len(got) != 2 || got[0].ID != "msg_1" || got[1].ID != "msg_2" || len(View{s.Catalog()}.Health()) != 1 {
-			t.Errorf("want two alerts, and a warning about the report; got %v", got)
+		if got := mail.Accepted(); len(got) != 3 || got[0].ID != "msg_1" || got[1].ID != "msg_2" {
+			t.Errorf("want two alerts, and a notice about the report; got %v", got)
 		}
 	})
 }

@@ -33,10 +33,26 @@ type Transport struct {
 	timeout time.Duration // replaces attemptTimeout in tests
 }
 
+// A scope is what a failure applies to, and so decides what can still be sent.
+type scope int
+
+const (
+	wholeChannel   scope = iota // Any other message would fail too.
+	thisMessage                 // The receiver may accept other messages.
+	someRecipients              // The mail server may accept other recipients.
+)
+
 // A failure is why a message did not reach all recipients. It contains no secret.
 type failure struct {
 	cause, hint string
-	partial     bool // Some recipients have the message, and the others can never get it.
+	scope       scope
+	permanent   bool          // The same attempt will fail again until a person changes something.
+	slow        bool          // The failure may pass, but an early retry is unwelcome.
+	retryAfter  time.Duration // how long the receiver has asked to be left alone
+
+	// With someRecipients: those that have the message, and those that were refused for now. The
+	// others were refused permanently.
+	accepted, deferred []string
 }
 
 func (f *failure) Error() string { return f.cause }
@@ -59,6 +75,8 @@ func (t *Transport) send(ctx context.Context, ch *channel, m *message) *failure 
 		err = t.post(ctx, ch, &signed)
 	case kindCommand:
 		err = t.run(ctx, ch, &signed)
+	case kindHeartbeat:
+		err = t.ping(ctx, ch)
 	default:
 		err = &failure{cause: "this version does not know channels of the kind " + ch.Kind, hint: "upgrade this daemon"}
 	}
@@ -66,8 +84,8 @@ func (t *Transport) send(ctx context.Context, ch *channel, m *message) *failure 
 		return nil
 	}
 	f := explain(err)
-	if ctx.Err() != nil && !f.partial {
-		f = &failure{cause: fmt.Sprintf("the delivery did not finish within %s", timeout), hint: "check that the receiver works, and that no firewall drops the connection"}
+	if ctx.Err() != nil && f.scope != someRecipients {
+		f = &failure{cause: fmt.Sprintf("the delivery did not finish within %s", timeout), hint: "check that the receiver works, and that no firewall drops the connection", scope: f.scope}
 		if ch.Kind == kindEmail {
 			f.hint += "; a server that expects TLS from the start needs --tls tls"
 		}
@@ -131,7 +149,12 @@ func (t *Transport) run(ctx context.Context, ch *channel, m *message) error {
 	_, err = script.Run(ctx, hook.Job{Input: input, Time: attemptTimeout, Grace: time.Second, Env: hook.Environ(
 		"REDOUBT_ALERT_ID", m.ID, "REDOUBT_ALERT_TYPE", m.Type, "REDOUBT_ALERT_LEVEL", m.level(),
 		"REDOUBT_ALERT_SUBJECT", m.Subject, "REDOUBT_ALERT_TEXT", clip(strings.TrimSpace(m.Text), 32<<10))})
-	return err
+	if err != nil { // An exit code does not tell whether the message was the cause.
+		f := explain(err)
+		f.scope = thisMessage
+		return f
+	}
+	return nil
 }
 
 func (t *Transport) findScript(name string) (hook.Script, error) {

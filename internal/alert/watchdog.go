@@ -43,6 +43,8 @@ type Options struct {
 	Record    func(events.Event)
 	FS        vfs.FS
 	Dir       string // the daemon's data_dir
+	// HealthRounds counts this node's successful evaluations of the site's health. Only heartbeats need it.
+	HealthRounds func() uint64
 }
 
 // A Watchdog alerts about the one problem that keeps the site from alerting, as this daemon sees it.

@@ -81,7 +81,7 @@ func FuzzFile(f *testing.F) {
 		}
 		_, err = View{s.Catalog()}.List()
 		must(t, err)
-		_, _ = (&sender{store: s}).next(t.Context(), "a")
+		_, _ = (&sender{store: s}).next(t.Context(), "a", &round{})
 		// The change may be refused, for example for a time that JSON cannot hold. The file must stay readable.
 		_ = s.Amend(t.Context(), func(c *catalog.Catalog) ([]catalog.Document, error) {
 			tr, err := loadTracker(c, time.Unix(1e9, 0))

@@ -12,7 +12,7 @@ import (
 // sendAlerts runs the alerts of each role. It comes before serveHosts, and before anything that
 // asks svc for its status.
 func sendAlerts(n *node, svc *service.Service, src *sourceRole, tgt *targetRole) (stop func() error) {
-	o := alert.Options{Logger: n.log, Record: n.events.Record, FS: vfs.OS, Dir: n.cfg.DataDir, Transport: &alert.Transport{
+	o := alert.Options{Logger: n.log, Record: n.events.Record, FS: vfs.OS, Dir: n.cfg.DataDir, HealthRounds: svc.HealthRounds, Transport: &alert.Transport{
 		Site: n.cred.Certificate().Leaf.Issuer.CommonName, Sender: n.cfg.Name, Scripts: hook.Dir(n.cfg.Scripts), Dial: n.machine.Dial}}
 	var undo cleanup
 	var view alert.View

@@ -3,9 +3,9 @@ package inbox
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/tls"
 	"encoding/pem"
-	"errors"
 	"io"
 	"log"
 	"net"
@@ -39,6 +39,8 @@ type Message struct {
 	Accepted bool
 	To       []string // the recipients of a mail's envelope
 	TLS      bool
+	Hello    string // the argument of EHLO
+	Method   string // of an HTTP request
 }
 
 // Options configure a server. The zero value has no encryption and no login.
@@ -46,6 +48,12 @@ type Options struct {
 	TLS            string // "tls", or for mail also "starttls"
 	User, Password string // A mail server requires them if they are set.
 	MaxBytes       int    // Longer messages are refused; 0 is no limit.
+	// Refuse returns the HTTP status or SMTP code with which to refuse a message, or 0.
+	Refuse func(Message) int
+	// RefuseRecipient does the same for a mail address.
+	RefuseRecipient func(string) int
+	RetryAfter      string // A web server sends it with each failure.
+	Mechanism       string // A mail server offers it for login instead of PLAIN.
 }
 
 // An Inbox is a server with the messages that it has read. It is safe for concurrent use.
@@ -88,15 +96,24 @@ func (in *Inbox) Accepted() []Message {
 	return slices.DeleteFunc(in.Attempts(), func(m Message) bool { return !m.Accepted })
 }
 
-func (in *Inbox) receive(m Message) (accepted bool) {
+// receive returns 0 if it accepts the message, and otherwise the code to respond with.
+func (in *Inbox) receive(m Message, failed, tooLarge int) (code int) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	m.Accepted = in.mode == Accept && (in.o.MaxBytes == 0 || len(m.Body) <= in.o.MaxBytes)
+	switch {
+	case in.o.MaxBytes > 0 && len(m.Body) > in.o.MaxBytes:
+		code = tooLarge
+	case in.mode != Accept:
+		code = failed
+	case in.o.Refuse != nil:
+		code = in.o.Refuse(m)
+	}
+	m.Accepted = code == 0
 	in.messages = append(in.messages, m)
 	for before := in.settings; in.mode == Hang && in.settings == before; {
 		in.changed.Wait()
 	}
-	return m.Accepted
+	return code
 }
 
 // Web starts a web server. Like many real ones, it quotes the request when it fails.
@@ -104,12 +121,16 @@ func Web(t testing.TB, o Options) *Inbox {
 	in := newInbox(o)
 	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(r.Body)
-		if err == nil && in.receive(Message{ID: r.Header.Get("Webhook-Id"), Header: r.Header, Body: string(body), TLS: r.TLS != nil}) {
+		status := http.StatusServiceUnavailable
+		if err == nil {
+			m := Message{ID: r.Header.Get("Webhook-Id"), Header: r.Header, Body: string(body), TLS: r.TLS != nil, Method: r.Method}
+			status = in.receive(m, status, http.StatusRequestEntityTooLarge)
+		}
+		if status == 0 {
 			return
 		}
-		status := http.StatusServiceUnavailable
-		if o.MaxBytes > 0 && len(body) > o.MaxBytes {
-			status = http.StatusRequestEntityTooLarge
+		if o.RetryAfter != "" {
+			w.Header().Set("Retry-After", o.RetryAfter)
 		}
 		http.Error(w, r.RequestURI+" "+r.Header.Get("Authorization"), status)
 	}))
@@ -162,7 +183,7 @@ type session struct {
 
 func (s *session) Reset()                   { s.to = nil }
 func (s *session) Logout() error            { return nil }
-func (s *session) AuthMechanisms() []string { return []string{sasl.Plain} }
+func (s *session) AuthMechanisms() []string { return []string{cmp.Or(s.in.o.Mechanism, sasl.Plain)} }
 
 func (s *session) Auth(string) (sasl.Server, error) {
 	return sasl.NewPlainServer(func(_, user, password string) error {
@@ -184,6 +205,11 @@ func (s *session) Rcpt(to string, _ *smtp.RcptOptions) error {
 	if strings.HasPrefix(to, "gone@") {
 		return &smtp.SMTPError{Code: 550, Message: "no such user"}
 	}
+	if refuse := s.in.o.RefuseRecipient; refuse != nil {
+		if code := refuse(to); code != 0 {
+			return &smtp.SMTPError{Code: code, Message: "mailbox unavailable"}
+		}
+	}
 	s.to = append(s.to, to)
 	return nil
 }
@@ -203,8 +229,8 @@ func (s *session) Data(r io.Reader) error {
 	}
 	id, _, _ := strings.Cut(strings.TrimPrefix(m.Header.Get("Message-Id"), "<"), "@")
 	_, encrypted := s.conn.TLSConnectionState()
-	if !s.in.receive(Message{ID: id, Header: http.Header(m.Header), Body: string(body), To: s.to, TLS: encrypted}) {
-		return errors.New("not now")
+	if code := s.in.receive(Message{ID: id, Header: http.Header(m.Header), Body: string(body), To: s.to, TLS: encrypted, Hello: s.conn.Hostname()}, 451, 552); code != 0 {
+		return &smtp.SMTPError{Code: code, Message: "not accepted"}
 	}
 	return nil
 }
