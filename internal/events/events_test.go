@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/csv"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -379,5 +380,31 @@ func BenchmarkPage(b *testing.B) {
 			}
 			b.ReportMetric(float64(load(s.Catalog()).size())/(1<<20), "log-MiB")
 		})
+	}
+}
+
+func TestSyslogMessagesFitAndStayJSON(t *testing.T) {
+	long := strings.Repeat("é\x01\"", 3000)
+	e := Event{Seq: 7, Time: time.Date(2026, 3, 4, 5, 6, 7, 0, time.Local), Node: "t1", Kind: KindAction, Old: long, New: long, Text: "kept"}.clean()
+	for local, header := range map[bool]string{true: "<110>Mar  4 05:06:07 redoubt: {", false: "<110>1 2026-03-"} {
+		message, err := syslogMessage(&e, local)
+		must(t, err)
+		var got struct {
+			Seq, Text string
+			Truncated bool
+		}
+		must(t, json.Unmarshal([]byte(message[strings.Index(message, "{"):]), &got))
+		if !strings.HasPrefix(message, header) || len(message) > 8096 || fmt.Sprint(got) != "{7 kept true}" {
+			t.Errorf("%d bytes with %+v: %.80s", len(message), got, message)
+		}
+	}
+}
+
+func TestCSVHasNoFormulaAfterAnySeparator(t *testing.T) {
+	var out strings.Builder
+	e := Event{Text: "x;=1+1; \"@a\t+b;\n-c; d=e"}
+	_, err := WriteCSV(&out, func(yield func(*adminv1.Event, error) bool) { yield(e.Proto(), nil) })
+	if want := "x;'=1+1;' \"\"@a\t'+b;\n'-c; d=e"; err != nil || !strings.Contains(out.String(), want) {
+		t.Errorf("got %q, %v", out.String(), err)
 	}
 }

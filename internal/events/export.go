@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -53,6 +54,10 @@ func WriteJSON(w io.Writer, list iter.Seq2[*adminv1.Event, error]) (anchor strin
 	return anchor, out.Flush()
 }
 
+// innerFormula matches a formula that starts a cell if a spreadsheet splits rows at semicolons or
+// tabs. Such a spreadsheet does not recognise our quotes, so a line break starts a cell too.
+var innerFormula = regexp.MustCompile(`([;\t\r\n])([\pZ"]*[-=+@＝＋－＠])`)
+
 // WriteCSV is like WriteJSON for spreadsheets. The byte order mark tells them that it is UTF-8.
 func WriteCSV(w io.Writer, list iter.Seq2[*adminv1.Event, error]) (anchor string, _ error) {
 	if _, err := io.WriteString(w, "\ufeffseq,time,node,person,kind,action,object,id,old_value,new_value,outcome,codes,text,hint,previous_hash,hash\n"); err != nil {
@@ -69,6 +74,7 @@ func WriteCSV(w io.Writer, list iter.Seq2[*adminv1.Event, error]) (anchor string
 			if start := strings.TrimLeftFunc(cell, unicode.IsSpace); strings.IndexAny(start, "=+-@＝＋－＠") == 0 || strings.IndexAny(cell, "\t\r\n") == 0 {
 				row[i] = "'" + cell // Otherwise a spreadsheet would run it as a formula.
 			}
+			row[i] = innerFormula.ReplaceAllString(row[i], "$1'$2")
 		}
 		if err := out.Write(row); err != nil {
 			return "", err

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -27,6 +28,8 @@ const (
 	sendTimeout = 10 * time.Second
 	leaderPoll  = 2 * time.Second
 	logAudit    = 13 // the syslog facility
+	// maxSyslogMessage is below the 8,096 bytes at which rsyslog splits or cuts a message by default.
+	maxSyslogMessage = 8000
 )
 
 // Forwarding is the site's syslog destination and its progress.
@@ -136,14 +139,12 @@ func send(ctx context.Context, to string, list []Event) error {
 	defer func() { _ = conn.Close() }()
 	defer context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Now()) })()
 	for i := range list {
-		message, err := syslogMessage(&list[i])
+		message, err := syslogMessage(&list[i], network == "unixgram")
 		if err != nil {
 			return err
 		}
 		if network == "tcp" {
 			message = strconv.Itoa(len(message)) + " " + message // RFC 6587 octet counting
-		} else {
-			message = message[:min(len(message), 60_000)] // It must fit a datagram.
 		}
 		if _, err := io.WriteString(conn, message); err != nil {
 			return err
@@ -160,8 +161,9 @@ func send(ctx context.Context, to string, list []Event) error {
 	return err
 }
 
-// syslogMessage formats an event as RFC 5424 says, with its JSON as the text.
-func syslogMessage(e *Event) (string, error) {
+// syslogMessage formats an event as RFC 5424 says, with its JSON as the text. The local socket
+// gets the format of syslog(3), which is the only one that journald parses.
+func syslogMessage(e *Event, local bool) (string, error) {
 	severity := 6 // informational
 	switch {
 	case e.Kind == KindHealth && e.New == Critical:
@@ -177,6 +179,30 @@ func syslogMessage(e *Event) (string, error) {
 			return r
 		}, s), "-")
 	}
-	text, err := JSONLine(e.Proto())
-	return fmt.Sprintf("<%d>1 %s %s %s - %s - %s", 8*logAudit+severity, e.Time.Format("2006-01-02T15:04:05.000000Z"), word(e.Node), appName, word(e.Kind), text), err
+	priority := 8*logAudit + severity
+	header := fmt.Sprintf("<%d>1 %s %s %s - %s - ", priority, e.Time.Format("2006-01-02T15:04:05.000000Z"), word(e.Node), appName, word(e.Kind))
+	if local {
+		header = fmt.Sprintf("<%d>%s %s: ", priority, e.Time.Local().Format(time.Stamp), appName)
+	}
+	text, err := shortJSON(*e, maxSyslogMessage-len(header))
+	return header + text, err
+}
+
+// shortJSON shortens the event's longest fields until its JSON fits limit, and marks it if it did.
+func shortJSON(e Event, limit int) (string, error) {
+	e.Codes = slices.Clone(e.Codes)
+	texts := e.texts()
+	fields := texts[:]
+	for i := range e.Codes {
+		fields = append(fields, &e.Codes[i])
+	}
+	for end := "}"; ; end = `,"truncated":true}` {
+		line, err := JSONLine(e.Proto())
+		text := strings.TrimSuffix(string(line), "}") + end
+		longest := slices.MaxFunc(fields, func(a, b *string) int { return cmp.Compare(len(*a), len(*b)) })
+		if err != nil || len(text) <= limit || len(*longest) < 16 {
+			return text, err
+		}
+		*longest = clip(*longest, len(*longest)*3/4)
+	}
 }
