@@ -1,6 +1,7 @@
 package alert
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -30,9 +31,16 @@ const (
 // whatever the hold time: it never flaps, and every second costs files.
 const codeMassEncryption = "mass-encryption"
 
+// A host counts as lost after hostLostAfter without contact, so that time is part of its hold time.
+// Once due, its message does not wait for other changes.
+const (
+	codeHostLost  = "host-lost"
+	hostLostAfter = 30 * time.Second
+)
+
 // isUrgent reports whether the incident has news that must not wait.
 func (in *incident) isUrgent() bool {
-	return in.News != nil && slices.Contains(in.Problem.Critical, codeMassEncryption) && !slices.Contains(in.AnnouncedCodes, codeMassEncryption)
+	return in.News != nil && in.turnsCritical(in.Problem, codeMassEncryption)
 }
 
 // A batch collects the changes that share a message.
@@ -83,6 +91,9 @@ func (t *tracker) announce() (out []*message) {
 	if at := t.nextReminder(); !at.IsZero() && t.reached(at) { // It comes first, because it is not queued behind other alerts.
 		out = append(out, t.remind())
 	}
+	if keys := t.dueMoves(); len(keys) > 0 {
+		out = append(out, t.announceStarts(keys))
+	}
 	started, joined, ended := t.sortChanges()
 	var pause time.Duration
 	if len(started.due) >= stormSize {
@@ -122,6 +133,9 @@ func (t *tracker) sortChanges() (started, joined, ended batch) {
 	hold := t.settings.Hold
 	for _, key := range slices.Sorted(maps.Keys(t.incidents)) {
 		in := t.incidents[key]
+		if in.Move {
+			continue
+		}
 		if n := in.News; n != nil && !n.Present && !t.isDue(n) && t.reached(n.Changed.Add(hold)) {
 			in.News = nil
 		}
@@ -130,7 +144,7 @@ func (t *tracker) sortChanges() (started, joined, ended batch) {
 			starts = &joined
 		}
 		switch n := in.News; {
-		case in.isUrgent():
+		case in.isUrgent(), t.isDue(n) && in.turnsCritical(in.Problem, codeHostLost):
 			starts.add(key, n.First)
 			started.urgent = started.urgent || starts == &started // The rest of a storm still waits.
 		case t.isDue(n):
@@ -165,6 +179,10 @@ func (p problem) symptoms() (out []string) {
 // inStorm reports whether people have just been told of many incidents like this one. Every
 // Critical code must be known to them, but only one code of a Warning.
 func (t *tracker) inStorm(in *incident) bool {
+	// One host with many groups is already a storm, and must not delay the loss of another for long.
+	if in.turnsCritical(in.Problem, codeHostLost) && t.reached(t.progress.Storms[admin.HealthCritical+" "+codeHostLost].Add(time.Minute)) {
+		return false
+	}
 	symptoms, known := in.Problem.symptoms(), 0
 	for _, s := range symptoms {
 		if _, ok := t.progress.Storms[s]; ok {
@@ -179,12 +197,22 @@ func (t *tracker) announceStarts(keys []string) *message {
 	counts := map[string]int{}
 	for _, key := range keys[:min(len(keys), maxItems)] {
 		in := t.incidents[key]
+		it := in.item()
+		if in.Move {
+			it.Text += t.whereProductionIs(in.Object)
+		}
+		if in.Announced != "" {
+			it.NewCodes = in.newCodes(in.Problem)
+			if containsAll(in.AnnouncedCodes, in.Problem.Critical) { // Only Warnings are new.
+				it.Audience = admin.HealthWarning
+			}
+		}
 		if in.Announced != admin.HealthCritical {
 			in.Announced = in.Problem.Level
 		}
 		in.News, in.AnnouncedAt = nil, t.now
-		in.AnnouncedCodes = slices.Compact(slices.Sorted(slices.Values(slices.Concat(in.AnnouncedCodes, in.Problem.Critical))))
-		items = append(items, in.item())
+		in.AnnouncedCodes, in.KnownCodes = union(in.AnnouncedCodes, in.Problem.Critical), union(in.KnownCodes, in.Problem.Codes)
+		items = append(items, it)
 		for _, s := range in.Problem.symptoms() {
 			counts[s]++
 		}
@@ -206,8 +234,10 @@ func (t *tracker) announceStarts(keys []string) *message {
 func (t *tracker) announceEnds(keys []string) *message {
 	var items []item
 	for _, key := range keys[:min(len(keys), maxItems)] {
-		it := t.incidents[key].item()
-		it.Level = t.incidents[key].Announced // The end goes to every channel that was told of the start.
+		in := t.incidents[key]
+		it := in.item()
+		it.Level = in.Announced // The end goes to every channel that was told of the start.
+		it.Codes, it.Text, it.Hint = union(in.KnownCodes, it.Codes), cmp.Or(in.EndText, "its health is Normal again")+t.whereProductionIs(in.Object), ""
 		items = append(items, it)
 		delete(t.incidents, key)
 	}

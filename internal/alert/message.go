@@ -58,6 +58,10 @@ type item struct {
 	Since  time.Time `json:"since"`
 	Ended  time.Time `json:"ended,omitzero"`
 	Once   bool      `json:"once,omitempty"` // A failed job or check: no reminder or end follows.
+	// NewCodes is set in an update of an announced incident.
+	NewCodes []string `json:"new_codes,omitempty"`
+	// Audience replaces Level in the choice of channels. It is stored, but not sent.
+	Audience string `json:"audience,omitempty"`
 }
 
 func newID(prefix string, length int) string { return prefix + strings.ToLower(rand.Text()[:length]) }
@@ -110,7 +114,8 @@ func (m *message) render(ch *channel) *message {
 	out.Items = nil
 	for _, it := range m.Items {
 		// A channel is not told of its own failure: those messages could fail too, and cause more.
-		if it.Object != channelObject(ch.Name) && (ch.Level != admin.HealthCritical || it.Level == admin.HealthCritical) {
+		if it.Object != channelObject(ch.Name) && (ch.Level != admin.HealthCritical || cmp.Or(it.Audience, it.Level) == admin.HealthCritical) {
+			it.Audience = ""
 			out.Items = append(out.Items, it)
 		}
 	}
@@ -162,6 +167,9 @@ func (m *message) describe(b *strings.Builder, items []item) {
 			names = append(names, fmt.Sprintf("and %d more", more))
 		}
 		fmt.Fprintf(b, "%s: %s\nFor example, %s:\n", state, strings.Join(names, ", "), first.Object)
+	}
+	if len(first.NewCodes) > 0 {
+		fmt.Fprintf(b, "  New: %s\n", strings.Join(first.NewCodes, ", "))
 	}
 	if first.Text != "" {
 		fmt.Fprintf(b, "  %s\n", first.Text)

@@ -134,6 +134,18 @@ func (t *tracker) observeEvent(e events.Event) {
 			reasons = nil
 		}
 		t.observe(subject{e.Object, e.Object, e.ID}, e.Time, problemOf(reasons))
+		// Some other objects, such as channels, are also recorded as removed when they recover.
+		kind, _, _ := strings.Cut(e.Object, "/")
+		if in := t.incidents[e.Object]; in != nil && e.Action == events.ActionRemove {
+			in.EndText = "the problem is no longer reported"
+			if slices.Contains([]string{"group", "node", "relay"}, kind) {
+				in.EndText = "the " + kind + " was removed"
+			}
+		}
+		return
+	}
+	if e.Kind == events.KindJob && e.Outcome != events.Failed {
+		t.observeMove(e)
 		return
 	}
 	if slices.Contains(codedKinds, e.Kind) {

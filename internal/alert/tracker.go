@@ -17,7 +17,10 @@ const (
 
 	maxKey  = 255
 	maxText = 400
-	maxHint = 300
+	maxHint = 512
+
+	// minAbsence is how long an announced problem must be gone, at least, for its return to be news.
+	minAbsence = time.Minute
 )
 
 // inProgress are the health codes of work that ends by itself. They start no incident, but an
@@ -31,10 +34,13 @@ type problem struct {
 	Critical []string `json:"critical,omitempty"` // the codes that are Critical
 	Text     string   `json:"text,omitempty"`
 	Hint     string   `json:"hint,omitempty"`
+
+	reasons []events.Reason // not stored
 }
 
 // problemOf summarises reasons that are sorted with the worst first.
 func problemOf(reasons []events.Reason) (p problem) {
+	p.reasons = reasons
 	var texts []string
 	for _, r := range reasons {
 		if p.Level == "" {
@@ -63,14 +69,21 @@ type incident struct {
 	Object  string    `json:"object"`
 	Problem problem   `json:"problem"`
 	Since   time.Time `json:"since"`
-	Ended   time.Time `json:"ended,omitzero"` // since when the object is healthy
-	Once    bool      `json:"once,omitempty"` // a failed job or check, which is forgotten once announced
+	Ended   time.Time `json:"ended,omitzero"`     // since when the object is healthy
+	Once    bool      `json:"once,omitempty"`     // a failed job or check, which is forgotten once announced
+	Move    bool      `json:"move,omitempty"`     // a failover or failback; Once is set too
+	EndText string    `json:"end_text,omitempty"` // describes the end, unless that is a return to Normal
+	// Audience is the highest level of the channels that are told, if that is not the problem's level.
+	Audience string `json:"audience,omitempty"`
 
 	News *news `json:"news,omitempty"`
 
 	Announced      string    `json:"announced,omitempty"` // the highest level that was announced
 	AnnouncedAt    time.Time `json:"announced_at,omitzero"`
 	AnnouncedCodes []string  `json:"announced_codes,omitempty"` // the Critical codes that were announced
+	KnownCodes     []string  `json:"known_codes,omitzero"`      // the codes that were announced at any level
+	// Absent says since when an announced code has been gone, by level and code.
+	Absent map[string]time.Time `json:"absent,omitempty"`
 }
 
 // news times a problem that has not been announced. The periods of a flapping problem add up.
@@ -88,12 +101,77 @@ func (n *news) lasted(now time.Time) time.Duration {
 	return n.Lasted
 }
 
-// isNews reports whether p deserves a message: it is the first problem, or Critical in a new way.
-func (in *incident) isNews(p problem) bool {
-	if in.Announced == "" {
-		return len(p.Critical) > 0 || !containsAll(inProgress, p.Codes)
+// isNews reports whether p deserves a message: it has a new code, or one that has become Critical.
+func (in *incident) isNews(p problem) bool { return len(in.newCodes(p)) > 0 }
+
+func (in *incident) newCodes(p problem) []string {
+	return slices.DeleteFunc(slices.Clone(p.Codes), func(code string) bool {
+		if slices.Contains(p.Critical, code) {
+			return slices.Contains(in.AnnouncedCodes, code)
+		}
+		return slices.Contains(in.KnownCodes, code) || slices.Contains(inProgress, code)
+	})
+}
+
+// newsFirst makes the text and the hint of an update start with what people do not know yet.
+func (in *incident) newsFirst(p problem) problem {
+	if in.Announced == "" || p.reasons == nil {
+		return p
 	}
-	return !containsAll(in.AnnouncedCodes, p.Critical)
+	var fresh, known []events.Reason
+	codes := in.newCodes(p)
+	for _, r := range p.reasons {
+		if slices.Contains(codes, r.Code) {
+			fresh = append(fresh, r)
+		} else {
+			known = append(known, r)
+		}
+	}
+	sorted := problemOf(append(fresh, known...))
+	p.Text, p.Hint = sorted.Text, sorted.Hint
+	return p
+}
+
+// forgetReturned notes which of the announced codes are absent, and removes those that are present
+// again after a long absence. Otherwise a lasting Warning would hide every repeated outage.
+func (in *incident) forgetReturned(level string, announced, present []string, at time.Time, absence time.Duration) []string {
+	if in.Absent == nil {
+		in.Absent = map[string]time.Time{}
+	}
+	return slices.DeleteFunc(announced, func(code string) bool {
+		key := level + " " + code
+		since, wasAbsent := in.Absent[key]
+		if slices.Contains(present, code) {
+			delete(in.Absent, key)
+			return wasAbsent && at.Sub(since) >= absence
+		}
+		if !wasAbsent {
+			in.Absent[key] = at
+		}
+		return false
+	})
+}
+
+// headStart returns how much of the hold time has already passed when p is observed.
+//
+// A Warning that soon turns Critical is one problem, and is not held twice. An old Warning says
+// nothing about a new Critical reason, which may be only a node that restarts.
+func (in *incident) headStart(p problem, at time.Time) (d time.Duration) {
+	if in.Announced == admin.HealthWarning && p.Level == admin.HealthCritical && at.Sub(in.AnnouncedAt) < maxGrouping {
+		d = at.Sub(in.Since)
+	}
+	if in.turnsCritical(p, codeHostLost) {
+		d = max(d, hostLostAfter)
+	}
+	return d
+}
+
+func (in *incident) turnsCritical(p problem, code string) bool {
+	return slices.Contains(p.Critical, code) && !slices.Contains(in.AnnouncedCodes, code)
+}
+
+func union(a, b []string) []string {
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b))))
 }
 
 func containsAll(set, values []string) bool {
@@ -102,7 +180,7 @@ func containsAll(set, values []string) bool {
 
 func (in *incident) item() item {
 	p := in.Problem
-	return item{ID: in.ID, Object: in.Object, Level: p.Level, Codes: p.Codes, Text: p.Text, Hint: p.Hint, Since: in.Since, Ended: in.Ended, Once: in.Once}
+	return item{ID: in.ID, Object: in.Object, Level: p.Level, Codes: p.Codes, Text: p.Text, Hint: p.Hint, Since: in.Since, Ended: in.Ended, Once: in.Once, Audience: in.Audience}
 }
 
 // progress is what a tracker remembers besides its incidents.
@@ -142,6 +220,9 @@ func loadTracker(c *catalog.Catalog, now time.Time) (t *tracker, err error) {
 			return nil, err
 		}
 		t.incidents[d.Name], t.incidentDocs[d.Name] = in, d
+		if in.Announced != "" && in.KnownCodes == nil { // An older version stored it.
+			in.KnownCodes = slices.Clone(in.Problem.Codes)
+		}
 		t.notLater(&in.Ended, &in.AnnouncedAt)
 		if in.News != nil {
 			t.notLater(&in.News.First, &in.News.Changed)
@@ -183,6 +264,9 @@ func (t *tracker) observe(s subject, at time.Time, p problem) {
 		}
 		t.incidents[key] = in
 	}
+	absence := max(t.settings.Hold, minAbsence)
+	in.AnnouncedCodes = in.forgetReturned(admin.HealthCritical, in.AnnouncedCodes, p.Critical, at, absence)
+	in.KnownCodes = in.forgetReturned(admin.HealthWarning, in.KnownCodes, p.Codes, at, absence)
 	isNews := in.isNews(p)
 	if isNews && in.News == nil {
 		in.News = &news{First: at}
@@ -190,12 +274,16 @@ func (t *tracker) observe(s subject, at time.Time, p problem) {
 	if n := in.News; n != nil && n.Present != isNews {
 		n.Lasted, n.Present, n.Changed = n.lasted(at), isNews, at
 	}
+	if isNews {
+		in.News.Lasted += max(in.headStart(p, at)-in.News.lasted(at), 0)
+		p = in.newsFirst(p)
+	}
 	// A problem that is due keeps its description until it is announced, even if it has eased.
 	if isNews || p.Level != "" && in.Announced != "" && !t.isDue(in.News) {
 		in.Problem = p
 	}
 	if p.Level != "" {
-		in.Ended = time.Time{}
+		in.Ended, in.EndText = time.Time{}, ""
 	} else if in.Ended.IsZero() {
 		in.Ended = at
 	}

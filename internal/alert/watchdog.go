@@ -218,6 +218,9 @@ func (w *Watchdog) observe(t *tracker, p problem, starting bool) {
 		p = in.Problem
 	}
 	t.observe(subject{key: watchdogKey, object: w.object}, t.now, p)
+	if in != nil && p.Level == "" { // The watchdog knows nothing about the rest of the daemon's health.
+		in.EndText = "it can reach the secondary site's nodes again"
+	}
 }
 
 // adopt stores the site's settings. A daemon that has never had a channel writes no file.
