@@ -30,6 +30,11 @@ points, which the secondary site still stores: open it with --at ID.`,
 				t.row(b.Id, b.KeptBy, number(b.Epoch), number(b.AfterLsn), number(b.HeadLsn), number(b.Records), iec(b.Bytes), stamp(b.FirstTime), stamp(b.LastTime))
 			}
 			t.flush()
+			for _, b := range r.Branches {
+				if b.Problem != "" {
+					fmt.Fprintf(w, "\nbranch %s cannot be opened: %s\n", b.Id, b.Problem)
+				}
+			}
 			if r.SourceError != "" {
 				fmt.Fprintln(w, "cannot list the branches on the protected host:", r.SourceError)
 			}

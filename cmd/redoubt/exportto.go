@@ -37,7 +37,7 @@ func newExported(file, group, disk string, image imagefile.Result, start time.Ti
 // exportTo is the command's flags.
 type exportTo struct {
 	to, at, branch, format, hash string
-	force                        bool
+	force, changesOnly           bool
 }
 
 func (x *exportTo) flags(c *cobra.Command) {
@@ -47,6 +47,7 @@ func (x *exportTo) flags(c *cobra.Command) {
 	branchFlag(c, &x.branch)
 	f.StringVar(&x.format, "format", "sparse", "image format: sparse leaves holes for zeros, raw allocates the full size")
 	f.StringVar(&x.hash, "hash", "sha256", "checksum of the image to print: sha256, or none (much faster for a large sparse disk)")
+	f.BoolVar(&x.changesOnly, "changes-only", false, "with --branch, write only the blocks that the branch changed into a sparse file, and list their ranges; run it on the host or node that keeps the branch")
 	f.BoolVar(&x.force, "force", false, "replace the image file if it exists")
 }
 
@@ -57,6 +58,9 @@ func (x *exportTo) run(ctx context.Context, a *app, name string) error {
 	}
 	if x.format != "raw" && x.format != "sparse" || x.hash != "sha256" && x.hash != "none" {
 		return &redoubt.Error{Op: "export", Object: name, Err: fmt.Errorf("unknown value for --format or --hash: %w", redoubt.ErrInvalid), Hint: "--format takes raw or sparse, and --hash takes sha256 or none"}
+	}
+	if x.changesOnly {
+		return x.runChanges(ctx, a, group, disk)
 	}
 	p, err := admin.ParsePoint(x.at)
 	if err != nil {

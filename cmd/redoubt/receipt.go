@@ -74,6 +74,9 @@ func printReceipt(w io.Writer, r *adminv1.LossReceipt) {
 		"to", stamp(r.GetLastTime()),
 		"saved as a branch in", r.GetBranch(),
 	)
+	for _, id := range slices.Sorted(maps.Keys(r.GetBranchWrites())) {
+		fmt.Fprintf(w, "branch %s has %d of the lost writes\n", id, r.BranchWrites[id])
+	}
 	if n := r.GetKeptElsewhere(); n > 0 {
 		fmt.Fprintf(w, "%d older lost writes, after position %s, are not listed: they are no longer in the host's journal, but the secondary site keeps them as a branch of epoch %d\n",
 			n, position(r.GetFork()), r.GetFork().GetEpoch())

@@ -106,8 +106,8 @@ func writeError(path string, cause error, hint string) error {
 	return &redoubt.Error{Op: "export to", Object: path, Err: cause, Hint: hint}
 }
 
-func create(path string, o Options) (*File, error) {
-	if err := vfs.CheckOutput(path, o.Replace); errors.Is(err, redoubt.ErrExists) {
+func createOutput(path string, replace bool) (*vfs.Output, error) {
+	if err := vfs.CheckOutput(path, replace); errors.Is(err, redoubt.ErrExists) {
 		return nil, writeError(path, err, "choose another file name, or add --force to replace a regular file")
 	}
 	if old, err := blockdev.OpenImage(path, 0); err == nil {
@@ -115,9 +115,17 @@ func create(path string, o Options) (*File, error) {
 	} else if errors.Is(err, redoubt.ErrState) { // its users would keep writing to a deleted file
 		return nil, writeError(path, err, "a disk image that is in use cannot be replaced; choose another file name")
 	}
-	f, err := vfs.CreateOutput(path, 0o600, o.Replace)
+	f, err := vfs.CreateOutput(path, 0o600, replace)
 	if err != nil {
 		return nil, writeError(path, err, "the file is created where this command runs; its directory must exist and be writable")
+	}
+	return f, nil
+}
+
+func create(path string, o Options) (*File, error) {
+	f, err := createOutput(path, o.Replace)
+	if err != nil {
+		return nil, err
 	}
 	im := &File{path: path, sparse: o.Sparse, f: f, out: openWriter(f), Progress: func(uint64, uint64, uint64) {}}
 	im.free, im.writes = make(chan *block, maxBlocks), make(chan *block, maxBlocks)

@@ -32,7 +32,9 @@ type Site struct {
 	Writes func(ctx context.Context, id redoubt.GroupID, st redoubt.Stretch, fn func(*ship.Entry) bool) error
 	// AskHost gets the receipt of the group's protected host.
 	AskHost func(context.Context, *adminv1.GetLossReceiptRequest) (*adminv1.GetLossReceiptResponse, error)
-	Logger  *slog.Logger
+	// Branches lists the writes that hosts and nodes have saved. It may be nil.
+	Branches func(context.Context, catalog.Group) []Branch
+	Logger   *slog.Logger
 }
 
 // defaultLostWrites is how many writes a receipt lists unless more are asked for.
@@ -80,6 +82,7 @@ func (s Site) Receipt(ctx context.Context, g catalog.Group, maxWrites uint32) (*
 	if g.PromotedAt == 0 {
 		return nil, &redoubt.Error{Op: "get the loss receipt of", Object: string(id), Err: redoubt.ErrNotFound, Hint: "the group was never failed over"}
 	}
+	failover := failoverEpoch(g)
 	if r := g.Receipt; r != nil && !hostWrites(g) && r.Epoch < g.Written(g.Promoted).Epoch {
 		g.Receipt = nil // of an earlier failover: this one took over from another node
 	}
@@ -106,6 +109,12 @@ func (s Site) Receipt(ctx context.Context, g catalog.Group, maxWrites uint32) (*
 		out.Truncated = true
 	}
 	out.Complete = out.Complete && !s.endedWithOverlay(id, redoubt.Epoch(out.OldHead.GetEpoch()))
+	// Epoch 2 can only have taken over from the host, and the branch of a captured VM holds blocks, not writes.
+	if mayRise := !out.Complete && failover > 2 && !out.SnapshotCapture; mayRise && s.Branches != nil {
+		ctx, cancel := context.WithTimeout(ctx, replicaTimeout)
+		defer cancel()
+		countBranches(out, g.Lineage, failover, s.Branches(ctx, g))
+	}
 	out.OldHeadTime = oldHeadTime(g, out.OldHead.GetLsn())
 	return &adminv1.GetLossReceiptResponse{Receipt: out}, nil
 }

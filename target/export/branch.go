@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
@@ -33,11 +34,8 @@ func (m *Manager) TestBranch(ctx context.Context, id redoubt.GroupID, tail Tail,
 	if err != nil {
 		return nil, err
 	}
-	point, when, err := m.o.Store.History().Resolve(ctx, id, timeline.PointSpec{Position: m.baseOf(&g, tail)})
+	point, when, err := m.BranchBase(ctx, g, tail)
 	if err != nil {
-		return nil, &redoubt.Error{Op: "open branch", Object: string(id) + "/" + tail.ID, Err: fmt.Errorf("the branch starts at recovery point %s, which cannot be opened: %w", tail.After, err), Hint: redoubt.Hint(err)}
-	}
-	if err := m.checkBase(ctx, &g, tail, point); err != nil {
 		return nil, err
 	}
 	spec := Spec{
@@ -64,6 +62,24 @@ func (m *Manager) TestBranch(ctx context.Context, id redoubt.GroupID, tail Tail,
 	return m.openBranch(ctx, spec, tail)
 }
 
+// BranchBase returns the recovery point on which a branch is opened, and its time.
+func (m *Manager) BranchBase(ctx context.Context, g catalog.Group, tail Tail) (redoubt.Position, time.Time, error) {
+	point, when, err := m.o.Store.History().Resolve(ctx, g.ID, timeline.PointSpec{Position: m.baseOf(&g, tail)})
+	if err == nil {
+		return point, when, m.checkBase(ctx, &g, tail, point)
+	}
+	hint := redoubt.Hint(err)
+	if errors.Is(err, redoubt.ErrNotFound) {
+		hint = missingBaseHint(g.ID, tail.ID)
+	}
+	return point, when, &redoubt.Error{Op: "open branch", Object: string(g.ID) + "/" + tail.ID, Err: fmt.Errorf("the branch starts at recovery point %s, which cannot be opened: %w", tail.After, err), Hint: hint}
+}
+
+func missingBaseHint(id redoubt.GroupID, branch string) string {
+	return fmt.Sprintf("the branch can only be opened at a secondary site that has that recovery point; to save the blocks that it changed, "+
+		"run this on the host or node that keeps it: redoubt export --to FILE %s/DISK --branch %s --changes-only", id, branch)
+}
+
 // baseOf returns the point under a tail. A cancelled failover carries unreplicated records into a new
 // epoch, but the host's journal keeps their old one. The branch's ID starts with the host's last epoch.
 func (m *Manager) baseOf(g *catalog.Group, tail Tail) redoubt.Position {
@@ -87,7 +103,7 @@ func (m *Manager) checkBase(ctx context.Context, g *catalog.Group, tail Tail, po
 	}
 	return &redoubt.Error{Op: "open branch", Object: string(g.ID) + "/" + tail.ID,
 		Err:  fmt.Errorf("the branch starts at recovery point %s, which no longer exists; different writes have since been stored at that position: %w", tail.After, redoubt.ErrNotFound),
-		Hint: "the branch can only be opened at a secondary site that has that recovery point, such as one restored from a later backup"}
+		Hint: missingBaseHint(g.ID, tail.ID)}
 }
 
 // openBranch opens the spec's point and writes the tail over it.

@@ -50,6 +50,12 @@ type Unstored struct {
 	NeedsKey  bool `json:"needs_key,omitempty"`
 }
 
+// Epoch returns the epoch of the writes. After is in an earlier one if none of them was stored.
+func (u *Unstored) Epoch() (e redoubt.Epoch) {
+	_, _ = fmt.Sscanf(u.ID, unstoredPrefix+"%d", &e) // 0 if the folder was renamed
+	return e
+}
+
 // empty reports whether the history is known to have all the folder's writes.
 func (u *Unstored) empty() bool { return u.Writes == 0 && u.Problem == "" }
 

@@ -3,6 +3,7 @@ package service
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -13,7 +14,10 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/errtext"
 	"github.com/redoubt-dr/redoubt/internal/receipt"
+	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/internal/vm/hostcluster"
 	"github.com/redoubt-dr/redoubt/ship"
 	"github.com/redoubt-dr/redoubt/source"
@@ -34,7 +38,7 @@ func (s *branches) ListBranches(ctx context.Context, r *adminv1.ListBranchesRequ
 	if g := protectedHere(s.source, id); g != nil {
 		return s.keptBranches(g)
 	}
-	out := &adminv1.ListBranchesResponse{Branches: s.unstoredBranches(id)}
+	out := &adminv1.ListBranchesResponse{Branches: s.unstoredBranches(ctx, id)}
 	stretches, err := s.target.Store.History().Branches(id)
 	if errors.Is(err, redoubt.ErrNotFound) && len(out.Branches) > 0 {
 		return out, nil // they have outlived their group
@@ -48,8 +52,26 @@ func (s *branches) ListBranches(ctx context.Context, r *adminv1.ListBranchesRequ
 	}
 	there, err := s.branchesAtSource(ctx, id)
 	out.SourceError = errorText(err)
+	g, _ := s.target.Node.Catalog().Group(id)
+	for _, b := range there {
+		b.Problem = s.baseProblem(ctx, g, tailOf(b))
+	}
 	out.Branches = append(out.Branches, there...)
 	return out, nil
+}
+
+// baseProblem returns why the recovery point under a branch cannot be opened, or "".
+func (s *branches) baseProblem(ctx context.Context, g catalog.Group, t export.Tail) string {
+	if _, _, err := s.target.Exports.BranchBase(ctx, g, t); err != nil {
+		return errtext.WithHint(err)
+	}
+	return ""
+}
+
+// tailOf describes a host's branch, without a way to read it.
+func tailOf(b *adminv1.Branch) export.Tail {
+	return export.Tail{ID: b.Id, After: redoubt.Position{Epoch: redoubt.Epoch(b.Epoch), LSN: redoubt.LSN(b.AfterLsn)}, Head: redoubt.LSN(b.HeadLsn),
+		Base: ship.Fingerprint{LSN: redoubt.LSN(b.Base.GetLsn()), Time: b.Base.GetTime(), Sum: b.Base.GetSum()}, HostDisks: b.HostDisks}
 }
 
 func (s *branches) keptBranches(g *source.Group) (*adminv1.ListBranchesResponse, error) {
@@ -127,17 +149,16 @@ func (s *branches) tail(ctx context.Context, id redoubt.GroupID, branch string) 
 		if b.Id != branch {
 			continue
 		}
-		return export.Tail{ID: b.Id, After: redoubt.Position{Epoch: redoubt.Epoch(b.Epoch), LSN: redoubt.LSN(b.AfterLsn)}, Head: redoubt.LSN(b.HeadLsn),
-			Base:      ship.Fingerprint{LSN: redoubt.LSN(b.Base.GetLsn()), Time: b.Base.GetTime(), Sum: b.Base.GetSum()},
-			HostDisks: b.HostDisks,
-			Read: func(ctx context.Context, fn func([]redoubt.Write) error) error {
-				c, err := s.keeper(ctx, id, branch)
-				if err != nil {
-					return err
-				}
-				defer c.Close()
-				return c.ReadBranch(ctx, id, branch, fn)
-			}}, nil
+		t := tailOf(b)
+		t.Read = func(ctx context.Context, fn func([]redoubt.Write) error) error {
+			c, err := s.keeper(ctx, id, branch)
+			if err != nil {
+				return err
+			}
+			defer c.Close()
+			return c.ReadBranch(ctx, id, branch, fn)
+		}
+		return t, nil
 	}
 	if err != nil {
 		return export.Tail{}, err
@@ -200,6 +221,24 @@ func (s *branches) GetLossReceipt(ctx context.Context, r *adminv1.GetLossReceipt
 	askHost := func(ctx context.Context, r *adminv1.GetLossReceiptRequest) (*adminv1.GetLossReceiptResponse, error) {
 		return callHost(ctx, s.peers, sourcePatience, client.GetLossReceipt, r)
 	}
-	site := receipt.Site{Catalog: s.target.Node.Catalog(), Writes: s.target.Store.History().Writes, AskHost: askHost, Logger: s.node.Logger}
+	site := receipt.Site{Catalog: s.target.Node.Catalog(), Writes: s.target.Store.History().Writes, AskHost: askHost, Branches: s.savedWrites, Logger: s.node.Logger}
 	return site.Receipt(ctx, g, r.GetMaxWrites())
+}
+
+// savedWrites implements receipt.Site.Branches.
+func (s *branches) savedWrites(ctx context.Context, g catalog.Group) (out []receipt.Branch) {
+	for _, u := range s.target.Exports.Unstored() {
+		if u.UUID == g.UUID {
+			out = append(out, receipt.Branch{ID: u.ID, Epoch: u.Epoch(), Writes: u.Writes})
+		}
+	}
+	atHost, _ := s.branchesAtSource(ctx, g.ID) // Without an answer, the receipt is still a lower bound.
+	for _, b := range atHost {
+		var epoch redoubt.Epoch // of the writes; b.Epoch is that of the point before them
+		_, err := fmt.Sscanf(b.Id, "%d-after-", &epoch)
+		if err == nil && !strings.Contains(b.Id, states.DifferingBranch) && s.baseProblem(ctx, g, tailOf(b)) == "" {
+			out = append(out, receipt.Branch{ID: b.Id, Epoch: epoch, Writes: b.Records})
+		}
+	}
+	return out
 }

@@ -20,10 +20,17 @@ func unstoredBranch(u *export.Unstored) *adminv1.Branch {
 		Records: u.Writes, Bytes: u.Bytes, FirstTime: admin.FromNanos(u.FirstTime), LastTime: admin.FromNanos(u.LastTime)}
 }
 
-func (s *branches) unstoredBranches(id redoubt.GroupID) (out []*adminv1.Branch) {
+func (s *branches) unstoredBranches(ctx context.Context, id redoubt.GroupID) (out []*adminv1.Branch) {
+	g, _ := s.target.Node.Catalog().Group(id)
 	for _, u := range s.target.Exports.Unstored() {
 		if u.Group == id {
-			out = append(out, unstoredBranch(u))
+			b := unstoredBranch(u)
+			if t, err := s.target.Exports.UnstoredTail(u); err != nil {
+				b.Problem = err.Error()
+			} else {
+				b.Problem = s.baseProblem(ctx, g, t)
+			}
+			out = append(out, b)
 		}
 	}
 	return out
