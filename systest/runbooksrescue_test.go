@@ -61,7 +61,7 @@ func TestQuorumLostRunbook(t *testing.T) {
 	d.until(func() bool { // the node has to elect itself first
 		time.Sleep(200 * time.Millisecond)
 		out, _ := d.try(typed{"t1", "redoubt failover unplanned shop --dry-run"})
-		return strings.Contains(out, "cannot be read completely, so do not commit")
+		return strings.Contains(out, "cannot be read completely")
 	})
 
 	for i, name := range []string{"t4", "t5"} {

@@ -12,14 +12,17 @@ import (
 
 func commitCommand(a *app) *cobra.Command {
 	var group string
-	return groupCall(a, "commit GROUP", "make a failover final, so that its recovery point can no longer be changed", "After the commit, the failover cannot be changed or cancelled, and reverse replication can start.",
+	var unreadable bool
+	c := groupCall(a, "commit GROUP", "make a failover final, so that its recovery point can no longer be changed", "After the commit, the failover cannot be changed or cancelled, and reverse replication can start.",
 		(*admin.Client).CommitFailover,
 		func(g string) *adminv1.CommitFailoverRequest {
 			group = g
-			return &adminv1.CommitFailoverRequest{Group: g}
+			return &adminv1.CommitFailoverRequest{Group: g, AllowUnreadable: unreadable}
 		},
 		func(w io.Writer, r *adminv1.CommitFailoverResponse) {
 			fmt.Fprintf(w, "committed recovery point %s as epoch %d\n", position(r.Position), r.Epoch)
 			fmt.Fprintf(w, "\nnext: redoubt reverse %s --wait, once the protected host is back (after a planned failover, reverse replication starts automatically)\n", group)
 		})
+	allowUnreadableFlag(c, &unreadable)
+	return c
 }

@@ -14,7 +14,7 @@ import (
 
 func failoverTestCommand(a *app) *cobra.Command {
 	var node, branch string
-	var hydrate bool
+	var hydrate, unreadable bool
 	l := &launch{app: a}
 	c := pointCommand(a, "test GROUP", "open a disposable, writable copy of a recovery point",
 		`Opens a recovery point as writable disks on a secondary node, and starts the group's VM, if it has one, on an
@@ -23,7 +23,7 @@ isolated network. Production and replication continue. "redoubt failover cleanup
 			if branch != "" {
 				at = nil
 			}
-			r, err := ask(ctx, a, (*admin.Client).TestFailover, &adminv1.TestFailoverRequest{Group: group, Point: at, Node: node, Hydrate: hydrate, NoMachine: l.noMachine, Branch: branch})
+			r, err := ask(ctx, a, (*admin.Client).TestFailover, &adminv1.TestFailoverRequest{Group: group, Point: at, Node: node, Hydrate: hydrate, NoMachine: l.noMachine, Branch: branch, AllowUnreadable: unreadable})
 			if err != nil {
 				return err
 			}
@@ -38,6 +38,7 @@ isolated network. Production and replication continue. "redoubt failover cleanup
 			}))
 		})
 	hydrateFlag(c, &hydrate)
+	allowUnreadableFlag(c, &unreadable)
 	l.flags(c)
 	branchFlag(c, &branch)
 	c.Flags().StringVar(&node, "node", "", "node that serves the disks (default: the node that receives the command)")

@@ -15,14 +15,14 @@ import (
 )
 
 func reverseCommand(a *app) *cobra.Command {
-	var wait bool
+	var wait, unreadable bool
 	c := &cobra.Command{
 		Use: "reverse GROUP", Short: "start replicating the production disks back to the protected host", Args: args("GROUP"),
 		Long: `Run it on a secondary node after a failover is committed. It sends the host the blocks that differ, then every
 new write, in preparation for "redoubt failback". After a planned failover this starts automatically.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			a.warnIfWaiting(c.Context(), args[0])
-			r, err := ask(c.Context(), a, (*admin.Client).ReverseReplicate, &adminv1.ReverseReplicateRequest{Group: args[0]})
+			r, err := ask(c.Context(), a, (*admin.Client).ReverseReplicate, &adminv1.ReverseReplicateRequest{Group: args[0], AllowUnreadable: unreadable})
 			if err != nil {
 				return err
 			}
@@ -42,6 +42,7 @@ new write, in preparation for "redoubt failback". After a planned failover this 
 		}),
 	}
 	c.Flags().BoolVar(&wait, "wait", false, "wait until the host has all writes and its disks are verified")
+	allowUnreadableFlag(c, &unreadable)
 	return c
 }
 

@@ -14,7 +14,7 @@ import (
 
 func unplannedCommand(a *app) *cobra.Command {
 	var node string
-	var hydrate, dryRun bool
+	var hydrate, dryRun, unreadable bool
 	l, relays := &launch{app: a}, &relayWait{app: a}
 	c := pointCommand(a, "unplanned GROUP", "move production to the secondary site when the protected host is lost",
 		`Run it on a secondary node. It fences the host and opens a recovery point as the production disks. Writes that
@@ -24,7 +24,7 @@ After the commit, use it again only if the node that serves the production disks
 opens the disks from the writes stored at the secondary site. This second failover needs no commit: it is final at once.`,
 		func(ctx context.Context, group string, at *adminv1.PointSpec) error {
 			if dryRun {
-				return a.checkFailover(ctx, &adminv1.CheckFailoverRequest{Group: group, Kind: catalog.JobUnplanned.String(), Node: node, Point: at, NoMachine: l.noMachine})
+				return a.checkFailover(ctx, &adminv1.CheckFailoverRequest{Group: group, Kind: catalog.JobUnplanned.String(), Node: node, Point: at, NoMachine: l.noMachine, AllowUnreadable: unreadable})
 			}
 			if a.interactive() { // the answer tells a script
 				if err := a.meantUnplanned(ctx, "redoubt failover planned "+group, group); err != nil {
@@ -36,7 +36,7 @@ opens the disks from the writes stored at the secondary site. This second failov
 					return err
 				}
 			}
-			r, err := ask(ctx, a, (*admin.Client).UnplannedFailover, &adminv1.UnplannedFailoverRequest{Group: group, Point: at, Node: node, Hydrate: hydrate, NoMachine: l.noMachine})
+			r, err := ask(ctx, a, (*admin.Client).UnplannedFailover, &adminv1.UnplannedFailoverRequest{Group: group, Point: at, Node: node, Hydrate: hydrate, NoMachine: l.noMachine, AllowUnreadable: unreadable})
 			if err != nil {
 				return err
 			}
@@ -52,6 +52,7 @@ opens the disks from the writes stored at the secondary site. This second failov
 			}))
 		})
 	hydrateFlag(c, &hydrate)
+	allowUnreadableFlag(c, &unreadable)
 	l.flags(c)
 	relays.flag(c)
 	dryRunChecksFlag(c, &dryRun)
@@ -60,12 +61,12 @@ opens the disks from the writes stored at the secondary site. This second failov
 }
 
 func changeCommand(a *app) *cobra.Command {
-	var hydrate bool
+	var hydrate, unreadable bool
 	l := &launch{app: a}
 	c := pointCommand(a, "change GROUP", "switch an uncommitted failover to another recovery point",
 		"Opens another recovery point as the production disks. Everything written since the failover is discarded.",
 		func(ctx context.Context, group string, at *adminv1.PointSpec) error {
-			r, err := ask(ctx, a, (*admin.Client).ChangeRecoveryPoint, &adminv1.ChangeRecoveryPointRequest{Group: group, Point: at, Hydrate: hydrate, NoMachine: l.noMachine})
+			r, err := ask(ctx, a, (*admin.Client).ChangeRecoveryPoint, &adminv1.ChangeRecoveryPointRequest{Group: group, Point: at, Hydrate: hydrate, NoMachine: l.noMachine, AllowUnreadable: unreadable})
 			if err != nil {
 				return err
 			}
@@ -73,10 +74,15 @@ func changeCommand(a *app) *cobra.Command {
 			return l.end(a.show(r, func(w io.Writer) { printPromotion(w, r.Promotion, r.Export, r.TookMs) }))
 		})
 	hydrateFlag(c, &hydrate)
+	allowUnreadableFlag(c, &unreadable)
 	l.flags(c)
 	return c
 }
 
 func hydrateFlag(c *cobra.Command, on *bool) {
 	c.Flags().BoolVar(on, "hydrate", false, "copy the disks in the background to the node that serves them, so that reads do not depend on other nodes (by default, only a real failover is copied, and only into spare space; see the configuration key target.hydrate)")
+}
+
+func allowUnreadableFlag(c *cobra.Command, on *bool) {
+	c.Flags().BoolVar(on, "allow-unreadable", false, "continue even if parts of the disks cannot be read at the secondary site")
 }

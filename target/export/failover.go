@@ -43,10 +43,6 @@ func (m *Manager) Change(ctx context.Context, id redoubt.GroupID, at timeline.Po
 	}
 	// The points to choose from are those of the history before the failover.
 	at.Before = g.Before
-	if _, _, err := m.o.Store.History().Resolve(ctx, id, at); err != nil {
-		return nil, err // before the clients are stopped
-	}
-	defer m.storeLastWrites(ctx, id)()
 	return m.promote(ctx, g, catalog.JobChange, catalog.PromoteChange, at, hydrate)
 }
 
@@ -54,10 +50,14 @@ func (m *Manager) promote(ctx context.Context, g catalog.Group, job catalog.JobK
 	if err := m.o.Store.RevealProduction(ctx, &g); err != nil { // a failover does not wait for an upgrade
 		m.o.Logger.Error("the group was already failed over, and the writes to its production disks cannot be turned into recovery points; the new failover continues without those writes", "group", string(g.ID), "err", err, "hint", redoubt.Hint(err))
 	}
-	point, when, err := m.o.Store.History().Resolve(ctx, g.ID, at)
+	checked, err := m.CheckPoint(ctx, g, at, true)
 	if err != nil {
 		return nil, err
 	}
+	if job == catalog.JobChange {
+		defer m.storeLastWrites(ctx, g.ID)()
+	}
+	point := checked.Position
 	point = m.o.Node.Catalog().FailoverPoint(&g, point)
 	if err := m.o.Store.MakeRoom(m.o.Dir, exportRoom); err != nil {
 		return nil, err // before anybody's writer changes
@@ -73,11 +73,12 @@ func (m *Manager) promote(ctx context.Context, g catalog.Group, job catalog.JobK
 		return nil, err
 	}
 	crashpoint.Here(crashpoint.Step(job.String(), catalog.StepExport.String(), "before"))
-	in, err := m.openProduction(ctx, after, when, hydrate)
+	in, err := m.openProduction(ctx, after, checked.Time, hydrate, true)
 	if err != nil {
 		release()
 		return nil, err
 	}
+	in.Warnings = checked.Warnings
 	crashpoint.Here(crashpoint.Step(job.String(), catalog.StepExport.String(), "effect"))
 	m.finish(r, catalog.StepExport, "the production disks are served by node "+string(m.o.ID), release)
 	m.o.Logger.Warn("failed over", "group", string(g.ID), "point", point.String(), "epoch", after.Epoch, "known_head", after.KnownHead)
@@ -85,8 +86,9 @@ func (m *Manager) promote(ctx context.Context, g catalog.Group, job catalog.JobK
 }
 
 // openProduction opens the point that g was promoted at, whose last write was
-// made at when, as g's production here.
-func (m *Manager) openProduction(ctx context.Context, g catalog.Group, when time.Time, hydrate bool) (*Instance, error) {
+// made at when, as g's production here. If that fails, it keeps trying in the
+// background if retry is set, and otherwise deletes what it has created.
+func (m *Manager) openProduction(ctx context.Context, g catalog.Group, when time.Time, hydrate, retry bool) (*Instance, error) {
 	if err := m.dropProduction(g.ID); err != nil {
 		m.o.Logger.Error("cannot remove the disks that the previous failover opened", "group", string(g.ID), "err", err)
 	}
@@ -101,6 +103,9 @@ func (m *Manager) openProduction(ctx context.Context, g catalog.Group, when time
 	}
 	crashpoint.Here("target.export.spec")
 	in, err := m.open(ctx, spec, dir)
+	if err != nil && !retry {
+		return nil, errors.Join(err, m.drop(dir, spec))
+	}
 	if err != nil {
 		// The promotion stands; the export is opened as soon as it can be.
 		m.wg.Go(func() { m.reopen(dir) })
@@ -139,6 +144,9 @@ func (m *Manager) Commit(ctx context.Context, id redoubt.GroupID) (catalog.Group
 		return catalog.Group{}, err
 	}
 	defer unlock()
+	if err := m.checkCommit(ctx, g); err != nil {
+		return catalog.Group{}, err
+	}
 	_, after, err := m.start(ctx, g, catalog.BeginJob{Kind: catalog.JobCommit, Note: "the failover to recovery point " + g.Promoted.String() + " is final",
 		Do: catalog.CommitFailover{Group: id, Epoch: g.Epoch, Now: m.o.Now().UnixNano()}})
 	return after, err

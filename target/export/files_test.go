@@ -179,7 +179,7 @@ func TestFailoverAfterProtectingAgain(t *testing.T) {
 			var err error
 			g, err = s.m.propose(t.Context(), g, catalog.Promote{Group: "g", Kind: catalog.PromoteUnplanned, Point: g.Committed, NewEpoch: g.Epoch + 1, Writer: catalog.TargetWriter("n1")})
 			s.check(err)
-			in, err = s.m.openProduction(t.Context(), g, s.m.o.Now(), false)
+			in, err = s.m.openProduction(t.Context(), g, s.m.o.Now(), false, true)
 			s.check(err)
 			s.until("the repair", func() bool { return !c.ProductionHidden(&g) })
 		} else if in = s.failOver(); in.Point.Epoch != 1 {

@@ -80,6 +80,8 @@ const (
 type Instance struct {
 	Spec
 	Socket string
+	// Warnings come from the check of the recovery point. Only the caller that opened the instance may read them.
+	Warnings []string
 
 	dir      string
 	view     *view.View

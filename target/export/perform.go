@@ -68,7 +68,7 @@ func (m *Manager) perform(ctx context.Context, g catalog.Group, j catalog.Job) (
 	case catalog.StepDrain:
 		return m.drained(ctx, j)
 	case catalog.StepCompare:
-		return m.compare(ctx, j)
+		return m.compare(ctx, g, j)
 	case catalog.StepPromote:
 		return m.promotion(g, j)
 	case catalog.StepExport:
@@ -97,14 +97,21 @@ func (m *Manager) exported(ctx context.Context, g catalog.Group, j catalog.Job) 
 	if p, err := m.production(g.ID); err == nil && p.Epoch == g.Epoch {
 		return m.withPause(out, j), nil
 	}
-	if _, err := os.Stat(filepath.Join(m.dir(Spec{Group: g.ID, ID: ProductionID(g.Epoch)}), specFile)); err == nil {
+	dir := m.dir(Spec{Group: g.ID, ID: ProductionID(g.Epoch)})
+	if _, err := os.Stat(filepath.Join(dir, specFile)); err == nil {
+		if err := m.overdue(dir, j); err != nil && mayUndo(g, j) {
+			return m.undoPlanned(ctx, g, err)
+		}
 		return done{}, &redoubt.Error{Op: "open the production disks of group", Object: string(g.ID), Err: fmt.Errorf("the production disks are still being opened: %w", redoubt.ErrUnavailable)}
 	}
 	_, when, err := m.o.Store.History().Resolve(ctx, g.ID, timeline.PointSpec{Position: g.Promoted, Before: g.Before})
-	if err != nil {
-		return done{}, err
+	if err == nil {
+		_, err = m.openProduction(ctx, g, when, j.Hydrate, !mayUndo(g, j))
 	}
-	if _, err := m.openProduction(ctx, g, when, j.Hydrate); err != nil {
+	if err != nil && ctx.Err() == nil && mayUndo(g, j) {
+		return m.undoPlanned(ctx, g, err)
+	}
+	if err != nil {
 		return done{}, err
 	}
 	return m.withPause(out, j), nil

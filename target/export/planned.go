@@ -109,7 +109,7 @@ func (m *Manager) drained(ctx context.Context, j catalog.Job) (done, error) {
 }
 
 // compare reads what the source wrote last and holds it against the source's hash.
-func (m *Manager) compare(ctx context.Context, j catalog.Job) (done, error) {
+func (m *Manager) compare(ctx context.Context, g catalog.Group, j catalog.Job) (done, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(j.Limit))
 	defer cancel()
 	p := redoubt.Position{Epoch: j.Epoch, LSN: j.Head}
@@ -118,7 +118,7 @@ func (m *Manager) compare(ctx context.Context, j catalog.Job) (done, error) {
 		return done{}, err
 	}
 	defer func() { _ = v.Close() }()
-	if err := m.o.Store.LostData(ctx, j.Group, p); err != nil { // the nodes may have noticed since the job began
+	if err := m.CheckNewest(ctx, g, true); err != nil { // A node may have failed, or taken the job over, since it began.
 		return done{}, err
 	}
 	var xs []ship.DiskExtent

@@ -34,6 +34,8 @@ type production struct {
 
 	damaged atomic.Pointer[error] // how production differs from its stored history, if it does
 
+	allowUnreadable atomic.Bool // an operator has overridden checkRollback
+
 	ctx context.Context // ends with stop
 	end context.CancelFunc
 	wg  sync.WaitGroup

@@ -58,6 +58,12 @@ type Resync struct {
 // Reverse begins reverse replication to the group's source and returns once
 // the old primary has answered and what differs is known.
 func (m *Manager) Reverse(ctx context.Context, id redoubt.GroupID) (Resync, error) {
+	// The override comes before the lock, which a job holds while checkRollback refuses its stream.
+	if p, err := m.production(id); err == nil && unreadableAllowed(ctx) {
+		if g, _ := m.o.Node.Catalog().Group(id); g.State == catalog.StateReverseReplicating {
+			p.allowUnreadable.Store(true)
+		}
+	}
 	g, unlock, err := m.begin(ctx, id)
 	if err != nil {
 		return Resync{}, err
@@ -77,6 +83,10 @@ func (m *Manager) Reverse(ctx context.Context, id redoubt.GroupID) (Resync, erro
 		if g.SourceAddr == "" {
 			return Resync{}, &redoubt.Error{Op: "start reverse replication of group", Object: string(id), Err: redoubt.ErrInvalid,
 				Hint: "the host has not reported an address to connect to; set listen and advertise in its redoubtd.yaml and restart redoubtd on the host"}
+		}
+		p.allowUnreadable.Store(unreadableAllowed(ctx))
+		if err := p.checkRollback(ctx, false); err != nil {
+			return Resync{}, err
 		}
 		release := m.hold(id)
 		var job catalog.JobRef
@@ -237,6 +247,9 @@ func (r *reverse) onResync(ctx context.Context, w ship.Welcome, dirty map[redoub
 		r.once.Do(func() { close(r.begun) }) // after a restart, old comes from the journal
 		r.compareOn()
 		return old.Start, nil // the same old primary again: it is announced already
+	}
+	if err := p.checkRollback(ctx, true); err != nil { // The host may return long after the command.
+		return 0, err
 	}
 	byHashes := func(parted Resync) (redoubt.LSN, error) {
 		resync, err := r.resyncByHashes(&w)

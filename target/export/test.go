@@ -39,13 +39,18 @@ func (m *Manager) test(ctx context.Context, id redoubt.GroupID, at timeline.Poin
 	if err := g.Permits(catalog.OpTestFailover); err != nil {
 		return nil, err
 	}
-	point, when, err := m.o.Store.History().Resolve(ctx, id, at)
+	// A recovery check reads the disks itself, and records a failure in its receipt.
+	checked, err := m.CheckPoint(AllowUnreadable(ctx, unreadableAllowed(ctx) || spec.Check != ""), g, at, true)
 	if err != nil {
 		return nil, err
 	}
+	point, when := checked.Position, checked.Time
 	spec.Version, spec.Kind, spec.Group, spec.UUID, spec.Disks = specVersion, KindTest, id, g.UUID, m.o.Node.Catalog().DisksAt(id, point)
 	spec.Point, spec.Epoch, spec.Time, spec.Created = point, point.Epoch, when, m.o.Now()
-	return m.openTest(ctx, &spec, nil)
+	return m.openTest(ctx, &spec, func(in *Instance) error {
+		in.Warnings = checked.Warnings
+		return nil
+	})
 }
 
 // lastTest is the file in Options.Dir with the number of the last test failover.

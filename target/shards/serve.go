@@ -35,6 +35,7 @@ type readRequest struct {
 func (s *Site) Serve() {
 	s.o.Peers.HandleLent(methodRead, s.serveRead)
 	s.o.Peers.Handle(methodHead, s.serveHead)
+	s.o.Peers.Handle(methodHave, s.serveHave)
 	s.o.Peers.Handle(methodSum, s.serveSum)
 	s.o.Peers.HandleLent(methodPart, s.servePart)
 	s.o.Peers.HandleBorrowed(methodPut, s.servePut)

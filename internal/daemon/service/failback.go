@@ -11,6 +11,7 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/receipt"
+	"github.com/redoubt-dr/redoubt/target/export"
 )
 
 // ReverseReplicate ships to the old primary what differs, and follows.
@@ -19,7 +20,7 @@ func (s *failovers) ReverseReplicate(ctx context.Context, r *adminv1.ReverseRepl
 	if err := s.writerAnswers(id); err != nil {
 		return nil, err
 	}
-	p, err := s.target.Exports.Reverse(asked(ctx), id)
+	p, err := s.target.Exports.Reverse(export.AllowUnreadable(asked(ctx), r.GetAllowUnreadable()), id)
 	if err != nil {
 		return nil, err
 	}
@@ -46,7 +47,43 @@ func (s *failovers) Failback(ctx context.Context, r *adminv1.FailbackRequest) (*
 	if err != nil {
 		return nil, err
 	}
+	if err := s.hostServes(ctx, redoubt.GroupID(r.GetGroup())); err != nil {
+		return nil, err
+	}
 	return &adminv1.FailbackResponse{Warnings: warnings, Position: admin.FromPosition(f.Position), Epoch: uint64(f.Epoch), PausedMs: uint64(f.Paused.Milliseconds()), Writer: f.Writer}, nil
+}
+
+// readAtHost has the host read from each of the group's disks, and returns them. An older host only
+// lists them.
+func (s *failovers) readAtHost(ctx context.Context, id redoubt.GroupID) ([]*adminv1.Disk, error) {
+	r, err := callHost(ctx, s.peers, sourcePatience, client.ListExports, &adminv1.ListExportsRequest{Group: string(id), ReadDisks: true})
+	if err != nil {
+		return nil, err
+	}
+	for _, x := range r.GetExports() {
+		if x.GetKind() == "production" {
+			return x.GetDisks(), nil
+		}
+	}
+	return nil, fmt.Errorf("the group is not open on the host: %w", redoubt.ErrUnavailable)
+}
+
+// hostServes confirms, after a failback, that the host reads its disks and accepts writes. A failure
+// does not undo the failback, because a host that cannot be reached may already be writing.
+func (s *failovers) hostServes(ctx context.Context, id redoubt.GroupID) (err error) {
+	served := retryFor(ctx, reconnectWait, func() bool {
+		var disks []*adminv1.Disk
+		disks, err = s.readAtHost(ctx, id)
+		if i := slices.IndexFunc(disks, (*adminv1.Disk).GetReadOnly); i >= 0 {
+			err = fmt.Errorf("disk %s is read-only (%s): %w", disks[i].Name, disks[i].ReadOnlyReason, redoubt.ErrUnavailable)
+		}
+		return err == nil
+	})
+	if served {
+		return nil
+	}
+	return &redoubt.Error{Op: "complete the failback of", Object: string(id), Err: fmt.Errorf("the group was returned to its host, but the host has not confirmed that it serves the disks: %w", err),
+		Hint: "run redoubt status on the host; if it cannot serve the disks, redoubt failover unplanned " + string(id) + " opens them here again, with every write up to the failback"}
 }
 
 // writerAnswers refuses what only the node that has production can do while that

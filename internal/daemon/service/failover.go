@@ -2,6 +2,7 @@ package service
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -62,12 +63,12 @@ func (s *failovers) UnplannedFailover(ctx context.Context, r *adminv1.UnplannedF
 		return nil, err
 	}
 	warnings := s.possibleLoss(id)
-	in, err := s.target.Exports.Failover(asked(ctx), id, at, r.GetHydrate())
+	in, err := s.target.Exports.Failover(export.AllowUnreadable(asked(ctx), r.GetAllowUnreadable()), id, at, r.GetHydrate())
 	if err != nil {
 		return nil, err
 	}
 	g, _ := s.target.Node.Catalog().Group(id)
-	warnings = append(warnings, s.target.pointWarnings(ctx, id, in.Point)...)
+	warnings = slices.Concat(warnings, in.Warnings, s.target.contentWarnings(ctx, id, in.Point))
 	return &adminv1.UnplannedFailoverResponse{Verify: s.lastVerified(g), Promotion: s.promotionOf(in), Export: s.exportInfo(in), TookMs: millis(start), Warnings: warnings}, nil
 }
 
@@ -130,17 +131,23 @@ func (s *failovers) ChangeRecoveryPoint(ctx context.Context, r *adminv1.ChangeRe
 	if err := s.target.Dispatcher.Expect(ctx, id, !r.GetNoMachine()); err != nil {
 		return nil, err
 	}
-	in, err := s.target.Exports.Change(asked(ctx), id, at, r.GetHydrate())
+	in, err := s.target.Exports.Change(export.AllowUnreadable(asked(ctx), r.GetAllowUnreadable()), id, at, r.GetHydrate())
 	if err != nil {
 		return nil, err
 	}
 	return &adminv1.ChangeRecoveryPointResponse{Promotion: s.promotionOf(in), Export: s.exportInfo(in), TookMs: millis(start),
-		Warnings: s.target.pointWarnings(ctx, id, in.Point)}, nil
+		Warnings: slices.Concat(in.Warnings, s.target.contentWarnings(ctx, id, in.Point))}, nil
 }
 
 // CommitFailover makes the chosen point final.
 func (s *failovers) CommitFailover(ctx context.Context, r *adminv1.CommitFailoverRequest) (*adminv1.CommitFailoverResponse, error) {
-	g, err := s.target.Exports.Commit(asked(ctx), redoubt.GroupID(r.GetGroup()))
+	g, err := s.target.Exports.Commit(export.AllowUnreadable(asked(ctx), r.GetAllowUnreadable()), redoubt.GroupID(r.GetGroup()))
+	if errors.Is(err, export.ErrUnreadable) { // The node that serves the disks may have a complete copy of its own.
+		if c, _ := s.peers.writer(ctx, redoubt.GroupID(r.GetGroup())); c != nil {
+			defer c.Close()
+			return c.CommitFailover(ctx, r)
+		}
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -191,7 +198,7 @@ func (s *failovers) ListJobs(ctx context.Context, r *adminv1.ListJobsRequest) (*
 	}
 	out := &adminv1.ListJobsResponse{}
 	for _, j := range s.target.Node.Catalog().Jobs(id) {
-		out.Jobs = append(out.Jobs, jobInfo(j))
+		out.Jobs = append(out.Jobs, jobInfo(s.target.Exports.Explain(j)))
 	}
 	return out, nil
 }
@@ -202,7 +209,7 @@ func (s *failovers) GetJob(ctx context.Context, r *adminv1.GetJobRequest) (*admi
 	if !ok {
 		return nil, &redoubt.Error{Op: "show job", Object: fmt.Sprintf("%s/%d", r.GetGroup(), r.GetId()), Err: redoubt.ErrNotFound, Hint: "run `redoubt job list` to see the recorded jobs"}
 	}
-	return &adminv1.GetJobResponse{Job: jobInfo(j)}, nil
+	return &adminv1.GetJobResponse{Job: jobInfo(s.target.Exports.Explain(j))}, nil
 }
 
 // CancelJob ends a job.

@@ -125,7 +125,7 @@ func (p planSite) jobEnd(ctx context.Context, group redoubt.GroupID, id uint64) 
 		changed := p.target.Node.Catalog().Changed()
 		// Another node may have begun it: it is in the catalog here a moment later.
 		if j, ok := p.target.Node.Catalog().Job(group, id); ok && j.State != catalog.JobRunning && j.State != catalog.JobCancelling {
-			return j, nil
+			return p.target.Exports.Explain(j), nil
 		}
 		select {
 		case <-changed:
@@ -235,7 +235,7 @@ func (p planSite) failback(ctx context.Context, m plan.Move) error {
 	req := string(m.Group)
 	switch {
 	case g.Epoch > m.Before && g.Writer == catalog.SourceWriter(g.Source):
-		return nil // done by an earlier attempt
+		return p.failovers.hostServes(ctx, m.Group) // done by an earlier attempt
 	case g.State == catalog.StateFailoverCommitPending:
 		return &redoubt.Error{Op: "fail back", Object: req, Err: fmt.Errorf("the group's failover is not committed: %w", redoubt.ErrState), Hint: "run `redoubt failover commit " + req + "`, or cancel the failover"}
 	case g.State == catalog.StateFailedOver:
@@ -252,7 +252,7 @@ func (p planSite) failback(ctx context.Context, m plan.Move) error {
 		return nil
 	}
 	if g, gerr := p.group(ctx, m.Group); gerr == nil && g.Epoch > m.Before && g.Writer == catalog.SourceWriter(g.Source) {
-		return nil
+		return p.failovers.hostServes(ctx, m.Group)
 	}
 	return err
 }

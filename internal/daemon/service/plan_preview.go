@@ -75,8 +75,10 @@ func (s *plans) previewGroup(ctx context.Context, v groupPreview, step plan.Step
 	}
 	switch {
 	case kind == catalog.RunTest:
-		s.previewPoint(ctx, v, at)
-		return
+		request.Kind = testFailoverKind
+		if request.Point = s.previewPoint(ctx, v, at); request.Point == nil {
+			return
+		}
 	case kind == catalog.RunUnplanned:
 		request.Kind = catalog.JobUnplanned.String()
 		if request.Point = s.previewPoint(ctx, v, at); request.Point == nil {

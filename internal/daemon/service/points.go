@@ -104,12 +104,18 @@ func overlaySpan(s history.OverlaySpan) *adminv1.OverlaySpan {
 }
 
 // pointWarnings returns what every call that opens a point has to tell its caller.
-func (t *Target) pointWarnings(ctx context.Context, id redoubt.GroupID, p redoubt.Position) (warnings []string) {
-	if err := t.Store.History().Inconsistency(ctx, id, p); err != nil {
-		warnings = append(warnings, errtext.WithHint(err))
-	}
+func (t *Target) pointWarnings(ctx context.Context, id redoubt.GroupID, p redoubt.Position) []string {
+	warnings := t.contentWarnings(ctx, id, p)
 	if err := t.Store.LostData(ctx, id, p); err != nil {
 		warnings = append(warnings, fmt.Sprintf("recovery point %s cannot be read completely, so do not commit a failover to it: %s", p, errtext.Describe(err)))
+	}
+	return warnings
+}
+
+// contentWarnings is pointWarnings for a caller that has already checked whether the point can be read.
+func (t *Target) contentWarnings(ctx context.Context, id redoubt.GroupID, p redoubt.Position) (warnings []string) {
+	if err := t.Store.History().Inconsistency(ctx, id, p); err != nil {
+		warnings = append(warnings, errtext.WithHint(err))
 	}
 	if s := t.suspicionOf(id, p); s != nil {
 		warnings = append(warnings, fmt.Sprintf("recovery point %s contains writes that look like mass encryption (suspicion %d); the last clean point is %s", p, s.Number, s.Clean))

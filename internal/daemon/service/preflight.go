@@ -16,7 +16,7 @@ import (
 // checkLists holds, for each operation, the checks that follow those of the quorum and the group's
 // state. A planned failover and a failback run their list before they change anything. An unplanned
 // failover must not wait, so only CheckFailover runs its list, in which a check fails only where
-// the failover itself would. The checks are in preflight_checks.go.
+// the failover itself would. Both call export.Manager.CheckPoint. The checks are in preflight_checks.go.
 var checkLists = map[catalog.JobKind][]func(*preflight, context.Context){
 	catalog.JobPlanned: {(*preflight).checkNode, (*preflight).checkRoom, (*preflight).checkCopies,
 		(*preflight).checkSource, (*preflight).checkMachineAtHome, (*preflight).checkRunners},
@@ -25,6 +25,9 @@ var checkLists = map[catalog.JobKind][]func(*preflight, context.Context){
 	catalog.JobFailback: {(*preflight).checkNode, (*preflight).checkProduction, (*preflight).checkMachineAtRunner,
 		(*preflight).checkOldPrimary},
 }
+
+// testFailoverKind asks CheckFailover about a test failover, which is not a job.
+const testFailoverKind = "test-failover"
 
 // preflight is one run of the checks, at the node that would carry the operation out.
 type preflight struct {
@@ -41,6 +44,9 @@ type preflight struct {
 
 // CheckFailover runs all checks that precede a failover or a failback.
 func (s *failovers) CheckFailover(ctx context.Context, r *adminv1.CheckFailoverRequest) (*adminv1.CheckFailoverResponse, error) {
+	if r.GetKind() == testFailoverKind {
+		return s.checkTest(ctx, r)
+	}
 	p, err := s.newPreflight(r)
 	if err != nil {
 		return nil, err
@@ -55,6 +61,17 @@ func (s *failovers) CheckFailover(ctx context.Context, r *adminv1.CheckFailoverR
 	} else if err != nil {
 		return nil, err
 	}
+	return &adminv1.CheckFailoverResponse{Checks: p.results, Ready: p.refusal == nil, Node: s.node.Name}, nil
+}
+
+// checkTest checks the recovery point of a test failover.
+func (s *failovers) checkTest(ctx context.Context, r *adminv1.CheckFailoverRequest) (*adminv1.CheckFailoverResponse, error) {
+	g, err := s.target.Store.History().Group(redoubt.GroupID(r.GetGroup()))
+	if err != nil {
+		return nil, err
+	}
+	p := &preflight{failovers: s, request: r, id: g.ID, g: g}
+	p.checkPoint(ctx)
 	return &adminv1.CheckFailoverResponse{Checks: p.results, Ready: p.refusal == nil, Node: s.node.Name}, nil
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/vm/home"
 	"github.com/redoubt-dr/redoubt/internal/vm/runner"
 	"github.com/redoubt-dr/redoubt/target"
+	"github.com/redoubt-dr/redoubt/target/export"
 )
 
 const (
@@ -87,7 +88,7 @@ func (p *preflight) checkCopies(ctx context.Context) {
 	err := p.target.Exports.CheckCopies(p.g)
 	if err == nil {
 		retryFor(ctx, reconnectWait, func() bool {
-			err = p.target.Store.TryNewest(ctx, p.id)
+			err = p.target.Exports.CheckNewest(ctx, p.g, false)
 			return err == nil || errors.Is(err, redoubt.ErrCorrupt)
 		})
 	}
@@ -202,16 +203,14 @@ func (p *preflight) checkPoint(ctx context.Context) {
 		p.fail("point", err)
 		return
 	}
-	position, when, err := p.target.Store.History().Resolve(ctx, p.id, at)
+	point, err := p.target.Exports.CheckPoint(export.AllowUnreadable(ctx, p.request.GetAllowUnreadable()), p.g, at, false)
 	if err != nil {
 		p.fail("point", err)
 		return
 	}
-	p.pass("point", "recovery point %s, written at %s", position, when.UTC().Format(time.RFC3339))
-	p.warnAll("point", p.target.pointWarnings(ctx, p.id, position))
-	if why, hint := (&assessor{secondary: p.secondary}).unreadable(p.id); why != "" {
-		p.warn("point", "the newest recovery point cannot be opened on "+p.node.Name+": "+why, hint)
-	}
+	p.pass("point", "recovery point %s, written at %s", point.Position, point.Time.UTC().Format(time.RFC3339))
+	p.warnAll("point", point.Warnings)
+	p.warnAll("point", p.target.contentWarnings(ctx, p.id, point.Position))
 }
 
 func (p *preflight) checkLoss(context.Context) { p.warnAll("loss", p.possibleLoss(p.id)) }
@@ -281,6 +280,11 @@ func (p *preflight) checkOldPrimary(ctx context.Context) {
 			return
 		}
 		p.pass("reachable", "%s can connect to %s at %s", p.node.Name, p.g.Source, p.g.SourceAddr)
+		var err error
+		if !retryFor(ctx, reconnectWait, func() bool { _, err = p.readAtHost(ctx, p.id); return err == nil }) {
+			p.fail("copies", &redoubt.Error{Op: p.op(), Object: string(p.id), Err: fmt.Errorf("host %s cannot read its disks: %w", p.g.Source, err), Hint: "run redoubt status on that host"})
+			return
+		}
 	}
 	switch here, _ := p.target.Exports.Production(p.id); {
 	case p.request.GetUnproven():

@@ -68,6 +68,11 @@ func (s *status) GetStatus(ctx context.Context, r *adminv1.GetStatusRequest) (*a
 // ListExports lists the disks that this node serves.
 func (s *status) ListExports(_ context.Context, r *adminv1.ListExportsRequest) (*adminv1.ListExportsResponse, error) {
 	want := redoubt.GroupID(r.GetGroup())
+	if g := protectedHere(s.primary.source, want); g != nil && r.GetReadDisks() {
+		if err := g.TryRead(); err != nil {
+			return nil, err
+		}
+	}
 	return &adminv1.ListExportsResponse{Exports: slices.Concat(s.primary.exports(want), s.secondary.exports(want))}, nil
 }
 

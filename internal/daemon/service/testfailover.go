@@ -30,7 +30,7 @@ type tests struct {
 // TestFailover opens a point alongside production.
 func (s *tests) TestFailover(ctx context.Context, r *adminv1.TestFailoverRequest) (*adminv1.TestFailoverResponse, error) {
 	start := time.Now()
-	in, err := s.testOf(ctx, r)
+	in, err := s.testOf(export.AllowUnreadable(ctx, r.GetAllowUnreadable()), r)
 	if err == nil && !r.GetNoMachine() && dispatch.IsMachine(in.Disks) {
 		_, err = s.target.Dispatcher.Start(ctx, in.Group, in.ID, "")
 	}
@@ -42,6 +42,9 @@ func (s *tests) TestFailover(ctx context.Context, r *adminv1.TestFailoverRequest
 
 // testWarnings is pointWarnings for an export that may show a branch.
 func (t *Target) testWarnings(ctx context.Context, in *export.Instance) []string {
+	if in.Branch == "" {
+		return slices.Concat(in.Warnings, t.contentWarnings(ctx, in.Group, in.Point))
+	}
 	warnings := t.pointWarnings(ctx, in.Group, in.Point)
 	if strings.Contains(in.Branch, states.PartialBranch) {
 		warnings = append(warnings, "branch "+in.Branch+" may not be a state that the disks ever had: the host's image was replaced or changed, "+

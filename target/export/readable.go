@@ -1,0 +1,188 @@
+package export
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/target"
+	"github.com/redoubt-dr/redoubt/timeline"
+)
+
+const (
+	// quickCheck limits the check of a recovery point while production is down.
+	quickCheck = 500 * time.Millisecond
+	// searchLimit limits the search for another recovery point after a check has failed.
+	searchLimit = 2 * time.Second
+)
+
+// ErrUnreadable is wrapped by the error of an operation that was refused because parts of the disks
+// cannot be read. AllowUnreadable overrides the refusal.
+var ErrUnreadable = errors.New("cannot be read completely")
+
+type allowUnreadableKey struct{}
+
+// AllowUnreadable returns a context that, if allow is set, lets a test failover, an unplanned failover,
+// a change of its point, a commit or reverse replication continue although parts of the disks cannot be read.
+func AllowUnreadable(ctx context.Context, allow bool) context.Context {
+	return context.WithValue(ctx, allowUnreadableKey{}, allow)
+}
+
+func unreadableAllowed(ctx context.Context) bool { return ctx.Value(allowUnreadableKey{}) == true }
+
+// CheckedPoint is a recovery point that this node can open.
+type CheckedPoint struct {
+	Position redoubt.Position
+	Time     time.Time
+	Warnings []string // if the check did not finish, or its failure was overridden
+}
+
+// CheckPoint finds a recovery point and tests whether this node can serve it. If not, the error's hint
+// names the newest point that it can. With quick, the test ends after half a second.
+func (m *Manager) CheckPoint(ctx context.Context, g catalog.Group, at timeline.PointSpec, quick bool) (CheckedPoint, error) {
+	if err := m.checkKey(g); err != nil {
+		return CheckedPoint{}, err
+	}
+	check := m.readCheck(g, quick)
+	p, err := m.tryPoint(ctx, g, at, check)
+	partly := errors.Is(err, ErrUnreadable)
+	if partly && unreadableAllowed(ctx) {
+		p.Warnings = []string{err.Error() + "; reads of the missing data will fail"}
+		return p, nil
+	}
+	if !partly && !errors.Is(err, redoubt.ErrUnavailable) && !errors.Is(err, redoubt.ErrCorrupt) {
+		return p, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, searchLimit)
+	defer cancel()
+	advice := "no readable recovery point was found"
+	if newest, written, ok := check.Newest(ctx, cmp.Or(at.Before, g.Committed)); ok {
+		advice = fmt.Sprintf("the newest readable recovery point is %[1]s, written at %[2]s: choose it with --at %[1]s", newest, written.UTC().Format(time.RFC3339))
+	}
+	if partly {
+		advice += "; to open " + p.Position.String() + " anyway, run redoubt failover with --allow-unreadable"
+	}
+	return p, withAdvice("open the disks of group", g.ID, err, advice)
+}
+
+// CheckNewest is CheckPoint for a planned failover, which has no choice of points and no override.
+func (m *Manager) CheckNewest(ctx context.Context, g catalog.Group, quick bool) error {
+	if err := m.checkKey(g); err != nil {
+		return err
+	}
+	_, err := m.tryPoint(ctx, g, timeline.PointSpec{}, m.readCheck(g, quick))
+	return err
+}
+
+func (m *Manager) readCheck(g catalog.Group, quick bool) *target.ReadCheck {
+	check := m.o.Store.ReadCheck(g)
+	if quick {
+		check.Limit = quickCheck
+	}
+	return check
+}
+
+// checkKey gets the key that a new export of the group would use.
+func (m *Manager) checkKey(g catalog.Group) error {
+	if m.o.Keys == nil {
+		return nil
+	}
+	if _, _, err := m.o.Keys.CurrentKey(g.UUID); err != nil {
+		return withAdvice("open the disks of group", g.ID, err, "or use another node")
+	}
+	return nil
+}
+
+// tryPoint opens a recovery point and checks it. Every kind of failover and its dry run call it.
+func (m *Manager) tryPoint(ctx context.Context, g catalog.Group, at timeline.PointSpec, check *target.ReadCheck) (p CheckedPoint, err error) {
+	if p.Position, p.Time, err = m.o.Store.History().Resolve(ctx, g.ID, at); err != nil {
+		return p, err
+	}
+	v, err := m.o.Store.View(ctx, g.ID, p.Position)
+	if err != nil {
+		return p, err
+	}
+	defer v.Close()
+	err = check.Check(ctx, v)
+	if errors.Is(err, target.ErrCheckUnfinished) {
+		p.Warnings = []string{fmt.Sprintf("to save time, only a part of recovery point %s was checked for missing data; committing a failover checks all of it", p.Position)}
+		return p, nil
+	}
+	if err != nil && ctx.Err() == nil {
+		err = fmt.Errorf("recovery point %s %w: %w", p.Position, ErrUnreadable, err)
+	}
+	return p, err
+}
+
+// checkReadable tests the parts of the production disks that still come from the recovery point.
+func (p *production) checkReadable(ctx context.Context, g catalog.Group, quick bool) error {
+	check := p.m.readCheck(g, quick)
+	check.Ranges = func(d redoubt.Disk) iter.Seq[redoubt.Extent] {
+		return p.overlays[slices.IndexFunc(p.Disks, func(k redoubt.Disk) bool { return k.ID == d.ID })].baseRanges
+	}
+	err := check.Check(ctx, p.view)
+	if err == nil || errors.Is(err, target.ErrCheckUnfinished) || ctx.Err() != nil {
+		return ctx.Err()
+	}
+	return fmt.Errorf("the production disks %w: %w", ErrUnreadable, err)
+}
+
+// baseRanges yields the ranges that have been neither written nor hydrated.
+func (o *Overlay) baseRanges(yield func(redoubt.Extent) bool) {
+	for rest := blocksOf(0, o.size); ; {
+		o.mu.RLock()
+		r, ok := o.blocks.find(inBase, rest)
+		o.mu.RUnlock()
+		off := r.first * overlayBlock
+		if !ok || !yield(redoubt.Extent{Off: off, Len: min(r.end*overlayBlock, o.size) - off}) {
+			return
+		}
+		rest.first = r.end
+	}
+}
+
+// checkCommit refuses to make a failover final while its disks cannot be read, because the host may
+// have the only good copy. A node that does not serve the disks checks their stored writes instead.
+func (m *Manager) checkCommit(ctx context.Context, g catalog.Group) error {
+	if g.State != catalog.StateFailoverCommitPending || unreadableAllowed(ctx) {
+		return nil // The catalog refuses a commit in other states.
+	}
+	p, err := m.production(g.ID)
+	if err == nil && p.Epoch == g.Epoch {
+		err = p.checkReadable(ctx, g, false)
+	} else if _, err = m.tryPoint(ctx, g, timeline.PointSpec{}, m.readCheck(g, false)); err != nil && !errors.Is(err, ErrUnreadable) {
+		err = fmt.Errorf("the newest recovery point %w: %w", ErrUnreadable, err)
+	}
+	if err == nil {
+		return nil
+	}
+	return withAdvice("commit the failover of", g.ID, err, fmt.Sprintf("the host may have the only complete copy: return to it with redoubt failover cancel %[1]s, "+
+		"choose another point with redoubt failover change %[1]s, or commit anyway with --allow-unreadable", g.ID))
+}
+
+// checkRollback refuses to overwrite the host's disks while the production disks cannot be read. After
+// a planned failover the host has no writes to roll back.
+func (p *production) checkRollback(ctx context.Context, quick bool) error {
+	c := p.m.o.Node.Catalog()
+	if p.allowUnreadable.Load() || c.PlannedEpoch(p.Group) == p.Epoch {
+		return nil
+	}
+	g, _ := c.Group(p.Group)
+	if err := p.checkReadable(ctx, g, quick); err != nil {
+		return withAdvice("start reverse replication of group", p.Group, err,
+			"the host may have the only complete copy; to overwrite it anyway, first copy its images, then run redoubt reverse "+string(p.Group)+" --allow-unreadable")
+	}
+	return nil
+}
+
+// withAdvice wraps err, and adds advice to its hint.
+func withAdvice(op string, id redoubt.GroupID, err error, advice string) error {
+	return &redoubt.Error{Op: op, Object: string(id), Err: err, Hint: strings.TrimPrefix(redoubt.Hint(err)+"; "+advice, "; ")}
+}

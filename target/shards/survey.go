@@ -1,0 +1,221 @@
+package shards
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/secret"
+	"github.com/redoubt-dr/redoubt/target/index"
+	"github.com/redoubt-dr/redoubt/target/peers"
+	"github.com/redoubt-dr/redoubt/target/segment"
+)
+
+// methodHave asks a node which shards it can serve. Earlier versions lack it.
+const methodHave = "target.have" // haveRequest -> one byte for each shard, 1 if the node has it
+
+const (
+	// surveyBatch is how many segments one request covers.
+	surveyBatch = 1024
+	// downWait is how long a survey waits for a node that is already thought to be down.
+	downWait = 150 * time.Millisecond
+)
+
+type haveRequest struct {
+	Series index.Series
+	Shards []shardName
+}
+
+type shardName struct {
+	Ordinal uint64 `json:"o"`
+	Shard   uint8  `json:"s"`
+	CRC     uint32 `json:"c"`
+}
+
+// Survey finds the segments of a group that cannot be read now, by asking the nodes which shards
+// they have. The catalog alone cannot tell, because it counts the shards of a node that is down, or
+// has lost its key or its files, as stored. A Survey must not be used concurrently.
+type Survey struct {
+	site    *Site
+	group   *catalog.Group
+	alive   func(redoubt.NodeID) bool
+	missing map[redoubt.Epoch][]bool // by ordinal, as far as the nodes have been asked
+	failed  map[redoubt.NodeID]int   // calls that have failed in a row
+}
+
+// surveyAttempts is 2 because the first call to a restarted node can fail.
+const surveyAttempts = 2
+
+// Survey returns a survey that has not asked any node yet. alive reports whether a node sends heartbeats.
+func (s *Site) Survey(g *catalog.Group, alive func(redoubt.NodeID) bool) *Survey {
+	return &Survey{site: s, group: g, alive: alive, missing: map[redoubt.Epoch][]bool{}, failed: map[redoubt.NodeID]int{}}
+}
+
+// Extend surveys the history up to p, oldest segment first. It stops early at the time until, unless
+// that is zero, and reports whether it has finished.
+func (v *Survey) Extend(ctx context.Context, p redoubt.Position, until time.Time) (finished bool) {
+	for _, st := range slices.Backward(v.group.Lineage.Path(p)) {
+		last, ok := v.site.o.Catalog.FindSegment(v.group.ID, st.Epoch, st.To)
+		for ok && uint64(len(v.missing[st.Epoch])) <= last.Ordinal {
+			if len(v.missing) > 0 && !until.IsZero() && time.Now().After(until) {
+				return false
+			}
+			batch := v.nextBatch(ctx, st.Epoch)
+			// A segment that was just moved or thinned also seems to be missing, so ask again.
+			if slices.Contains(batch, true) && v.site.o.Cluster.Barrier(ctx) == nil {
+				batch = v.nextBatch(ctx, st.Epoch)
+			}
+			if len(batch) == 0 || ctx.Err() != nil {
+				return false
+			}
+			v.missing[st.Epoch] = append(v.missing[st.Epoch], batch...)
+		}
+	}
+	return true
+}
+
+// AnyMissing reports whether the survey has found a segment that cannot be read.
+func (v *Survey) AnyMissing() bool {
+	for _, missing := range v.missing {
+		if slices.Contains(missing, true) {
+			return true
+		}
+	}
+	return false
+}
+
+// Missing reports whether too few shards of a segment are available. If the survey has not reached
+// the segment, it goes by the manifest and by which nodes respond.
+func (v *Survey) Missing(e redoubt.Epoch, ordinal uint64) bool {
+	if asked := v.missing[e]; ordinal < uint64(len(asked)) {
+		return asked[ordinal]
+	}
+	sg, err := v.site.Segment(SeriesOf(v.group, e), ordinal)
+	available := 0
+	for i, n := range sg.Nodes {
+		if sg.Stored&(1<<i) != 0 && !v.Silent(n) {
+			available++
+		}
+	}
+	return err != nil || available < int(sg.K)
+}
+
+// Silent reports whether a node has failed to answer the survey, or is otherwise thought to be down.
+func (v *Survey) Silent(n redoubt.NodeID) bool {
+	if failures, asked := v.failed[n]; asked || n == v.site.o.Self {
+		return failures > 0
+	}
+	return !v.alive(n) || !v.site.o.Peers.Answers(n)
+}
+
+// nextBatch asks all nodes at once about the next segments of an epoch, and returns which are missing.
+// It returns as soon as every segment has enough shards, so a node that hangs delays it only if
+// that node's shards are needed.
+func (v *Survey) nextBatch(ctx context.Context, e redoubt.Epoch) (missing []bool) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	from := uint64(len(v.missing[e]))
+	segments := v.site.o.Catalog.Segments(v.group.ID, e, from, surveyBatch)
+	needed := make([]int, len(segments))
+	held := map[redoubt.NodeID][]shardName{}
+	for i, sg := range segments {
+		if sg.Gone() || sg.Lost() {
+			continue
+		}
+		needed[i] = int(sg.K)
+		for shard, n := range sg.Nodes {
+			held[n] = append(held[n], shardName{sg.Ordinal, uint8(shard), sg.CRC})
+		}
+	}
+	maps.DeleteFunc(held, func(n redoubt.NodeID, _ []shardName) bool { return v.failed[n] >= surveyAttempts })
+	type answer struct {
+		node redoubt.NodeID
+		has  []byte
+		err  error
+	}
+	answers := make(chan answer, len(held))
+	for n, names := range held {
+		down := v.Silent(n)
+		go func() {
+			has, err := v.site.askHave(ctx, n, haveRequest{SeriesOf(v.group, e), names}, down)
+			answers <- answer{n, has, err}
+		}()
+	}
+	for left := len(held); left > 0 && slices.Max(needed) > 0; left-- {
+		a := <-answers
+		_, member := v.site.o.Catalog.Node(a.node)
+		older := member && errors.Is(a.err, redoubt.ErrNotFound) // It responds, so its manifests are trusted.
+		if a.err != nil && !older {
+			v.failed[a.node]++
+			continue
+		}
+		v.failed[a.node] = 0
+		for j, name := range held[a.node] {
+			i := name.Ordinal - from
+			has := segments[i].Stored&(1<<name.Shard) != 0
+			if !older {
+				has = a.has[j] == 1
+			}
+			if has {
+				needed[i]--
+			}
+		}
+	}
+	for i := range segments {
+		missing = append(missing, needed[i] > 0 || segments[i].Lost())
+	}
+	return missing
+}
+
+func (s *Site) askHave(ctx context.Context, n redoubt.NodeID, r haveRequest, down bool) ([]byte, error) {
+	if n == s.o.Self {
+		return s.have(ctx, r)
+	}
+	if down {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, downWait)
+		defer cancel()
+	}
+	has, err := s.o.Peers.Read(ctx, n, methodHave, peers.Encode(r))
+	if err == nil && len(has) != len(r.Shards) {
+		err = fmt.Errorf("the node reported on %d shards instead of %d: %w", len(has), len(r.Shards), redoubt.ErrCorrupt)
+	}
+	return has, err
+}
+
+func (s *Site) serveHave(ctx context.Context, body []byte) ([]byte, error) {
+	var r haveRequest
+	if _, err := peers.Decode(body, &r); err != nil {
+		return nil, err
+	}
+	return s.have(ctx, r)
+}
+
+// have looks the shards up in this node's log. It also reads from them, newest first, until a read
+// succeeds, which shows that the node has its key and its storage.
+func (s *Site) have(ctx context.Context, r haveRequest) ([]byte, error) {
+	has := make([]byte, len(r.Shards))
+	proven, lacksKey := false, false
+	for i, name := range slices.Backward(r.Shards) {
+		if err := ctx.Err(); err != nil {
+			return nil, err
+		}
+		id := segment.ID{Group: r.Series.Group, UUID: r.Series.UUID, Epoch: r.Series.Epoch, Ordinal: name.Ordinal, Shard: name.Shard, CRC: name.CRC}
+		found, err := s.o.Log.Has(id)
+		if found && !proven {
+			_, err = s.o.Log.ReadRange(id, 0, 1)
+			s.noticeRot(id, err)
+			lacksKey = lacksKey || errors.Is(err, secret.ErrNoKey) // Some shards may be unencrypted.
+			proven = err == nil && !lacksKey
+		}
+		if found && err == nil {
+			has[i] = 1
+		}
+	}
+	return has, nil
+}
