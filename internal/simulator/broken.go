@@ -19,6 +19,8 @@ type edit struct{ file, old, broken string }
 var breakages = map[string][]edit{
 	// The old source goes on writing after a failover.
 	"fence": {{"source/fenced.go", "m.disks.SetReadOnly(redoubt.ErrFenced)", "_ = redoubt.ErrFenced"}},
+	// A failover opens a recovery point without checking that it can be read.
+	"unchecked-point": {{"target/export/readable.go", "err = check.Check(ctx, v)", "err = nil"}},
 	// A failback trusts the journals, and does not compare the old primary with production.
 	"failback-proof": {{"target/export/proof.go", "equal, err = r.compareWithOldPrimary()", "equal = true"}},
 	// Nothing compares the sites unless an operator asks, so a changed image goes unnoticed.

@@ -212,7 +212,11 @@ func (s *site) operate(hostName string, args []string) (ok bool) {
 	}
 	before := s.model.current(sourceName)
 	alone := slices.Equal(s.writers(), []*host{s.source()})
+	undisturbed := s.interruption == nil
 	ok, s.lastOutput = s.redoubt(h, args...)
+	if ok && undisturbed {
+		s.checkMoved(h, args)
+	}
 	if ok && alone && strings.HasPrefix(line, "failover planned") && !strings.Contains(line, "--no-wait") {
 		s.checkLossless(before)
 	}
