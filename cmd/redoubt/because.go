@@ -28,7 +28,7 @@ func because(ctx context.Context, c *admin.Client, err error) error {
 	}
 	var why []string
 	for _, r := range st.GetNode().GetHealth().GetReasons() {
-		if r.GetLevel() == admin.HealthCritical {
+		if r.GetLevel() == admin.HealthCritical && r.GetReportedBy() == "" {
 			why = append(why, r.GetText()+" ("+r.GetHint()+")")
 		}
 	}

@@ -10,7 +10,7 @@ import (
 // overflowNotes says what a full journal has led to, in the words of the group's health.
 func overflowNotes(g *adminv1.Group) (out []string) {
 	for _, r := range g.GetHealth().GetReasons() {
-		if r.Code == "overflow" || r.Code == "gap" {
+		if (r.Code == "overflow" || r.Code == "gap") && r.ReportedBy == "" {
 			out = append(out, r.Text)
 		}
 	}

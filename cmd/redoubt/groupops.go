@@ -135,7 +135,7 @@ var toldElsewhere = map[string]bool{"failed": true, "silent": true, "redundancy"
 func worries(n *adminv1.NodeInfo, g *adminv1.Group) (out []string) {
 	for _, r := range slices.Concat(g.GetHealth().GetReasons(), g.GetHealth().GetNotices()) {
 		ofNode := slices.ContainsFunc(slices.Concat(n.GetHealth().GetReasons(), n.GetHealth().GetNotices()), func(x *adminv1.HealthReason) bool { return x.Code == r.Code && x.Text == r.Text })
-		if !toldElsewhere[r.Code] && !ofNode {
+		if told := toldElsewhere[r.Code] && r.ReportedBy == ""; !told && !ofNode {
 			out = append(out, worry(r))
 		}
 	}

@@ -120,6 +120,9 @@ func (w *wait) look(ctx context.Context) (activity string, obstacles []string) {
 	escapeLineBreaks(st)
 	ofNode := map[string]bool{}
 	for _, r := range st.GetNode().GetHealth().GetReasons() {
+		if r.ReportedBy != "" { // It concerns another daemon, and no group.
+			continue
+		}
 		ofNode[worry(r)] = true
 		obstacles = append(obstacles, st.GetNode().GetName()+": "+worry(r))
 	}

@@ -109,7 +109,8 @@ func (n *node) run(l *Process, in *handover.Inherited) (err error) {
 	if err := n.openRelay(&undo); err != nil {
 		return err
 	}
-	undo.add(n.recordEvents(src, tgt))
+	site := n.siteCaller(src, &undo)
+	undo.add(n.recordEvents(site, tgt))
 	svc := newService(n, src, tgt)
 	undo.add(svc.Close)
 	undo.add(sendAlerts(n, svc, src, tgt))
@@ -151,6 +152,9 @@ func (n *node) run(l *Process, in *handover.Inherited) (err error) {
 	}
 	undo.add(stopMetrics)
 	undo.add(followSite(n, tgt))
+	if site != nil {
+		undo.add(inBackground(func(ctx context.Context) { svc.ReportHealth(ctx, site) }))
+	}
 	undo.add(inBackground(svc.Observe)) // ends before the servers, which wait for their streams
 	n.mux.Ready()
 	n.sockets.CloseRest(log, n.awaited()...)
@@ -250,7 +254,7 @@ func newService(n *node, src *sourceRole, tgt *targetRole) *service.Service {
 	s := service.New(service.Node{
 		Config: n.cfg, Groups: n.groups, Member: n.member, Relay: n.relay, Events: n.events,
 		Name: n.cfg.Name, Roles: n.cfg.Roles(), Advertise: n.cfg.Advertise, Scripts: n.cfg.Scripts,
-		Started: n.started, Credentials: n.cred, Dial: n.machine.Dial, Logger: n.log,
+		Started: n.started, Credentials: n.cred, Dial: n.machine.Dial, Problems: n.machine.Problems, Logger: n.log,
 	}, host, t)
 	if src != nil {
 		s.FollowPolicies(src.policies)

@@ -30,24 +30,28 @@ func (n *node) openEvents() {
 	n.events = events.NewRecorder(events.RecorderOptions{Node: n.cfg.Name, FS: vfs.OS, Path: filepath.Join(n.cfg.DataDir, "events.spool"), Logger: n.log})
 }
 
-// recordEvents delivers what n.events records to the log of the secondary site.
-func (n *node) recordEvents(src *sourceRole, tgt *targetRole) (stop func() error) {
-	var undo cleanup
-	var deliver events.DeliverFunc
+// siteCaller returns how a host, relay or runner calls its secondary site, or nil on a mere node.
+func (n *node) siteCaller(src *sourceRole, undo *cleanup) rpc.CallFunc {
 	switch {
-	case tgt != nil:
+	case src != nil:
+		return src.site.Call
+	case n.cfg.Target != nil:
+		return nil
+	}
+	site := &rpc.Any{Pool: rpc.NewPool(n.dial(netmux.ProtoSite, pki.RoleTarget)), Addrs: n.relayNodes, Patience: 10 * time.Second}
+	if n.cfg.Runner != nil {
+		site.Addrs = func() []string { return enrol.Nodes(n.cred, n.cfg.Runner.Targets) }
+	}
+	undo.add(site.Pool.Close)
+	return site.Call
+}
+
+// recordEvents delivers what n.events records to the log of the secondary site.
+func (n *node) recordEvents(site rpc.CallFunc, tgt *targetRole) (stop func() error) {
+	deliver := events.DeliverThrough(site)
+	if tgt != nil {
 		events.ServeHosts(tgt.hosts, tgt.node)
 		deliver = events.DeliverTo(tgt.node, n.cfg.Name)
-	case src != nil:
-		deliver = events.DeliverThrough(src.site.Call)
-	default:
-		site := &rpc.Any{Pool: rpc.NewPool(n.dial(netmux.ProtoSite, pki.RoleTarget)), Addrs: n.relayNodes, Patience: 10 * time.Second}
-		if n.cfg.Runner != nil {
-			site.Addrs = func() []string { return enrol.Nodes(n.cred, n.cfg.Runner.Targets) }
-		}
-		undo.add(site.Pool.Close)
-		deliver = events.DeliverThrough(site.Call)
 	}
-	undo.add(inBackground(func(ctx context.Context) { n.events.Run(ctx, deliver) }))
-	return undo.run
+	return inBackground(func(ctx context.Context) { n.events.Run(ctx, deliver) })
 }

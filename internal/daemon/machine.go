@@ -17,11 +17,12 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/daemon/groups"
+	"github.com/redoubt-dr/redoubt/internal/health"
 	"github.com/redoubt-dr/redoubt/source"
 )
 
 // Machine is what a daemon uses of the computer that it runs on, apart from the paths in
-// its configuration. All fields but Fstab and Tenant are required.
+// its configuration. All fields but Fstab, Tenant and Problems are required.
 type Machine struct {
 	Dial        netmux.Way
 	ListenTCP   func(addr string) (net.Listener, error)
@@ -39,6 +40,8 @@ type Machine struct {
 	// Tenant replaces libvirt. For a group with snapshot capture, its result must implement
 	// capture.Machine. It may return nil for other groups.
 	Tenant func(redoubt.GroupID, source.Premises) source.Tenant
+	// Problems lets a simulation add health reasons to a group, or to the daemon if the ID is empty.
+	Problems func(redoubt.GroupID) []health.Reason
 }
 
 // thisMachine returns the computer that the process runs on.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/health"
 )
 
 // checkOfCode names the check that a health code belongs to, if that is not Health.
@@ -48,7 +49,7 @@ func fromReasons(reasons []*adminv1.HealthReason) (out Findings) {
 			level = Problem
 		}
 		out = append(out, &adminv1.Finding{Check: cmp.Or(checkOfCode[r.Code], Health), Level: level, Code: r.Code, Text: r.Text,
-			Fix: cmp.Or(r.Hint, "see the health code "+r.Code+" in docs/emergency/troubleshooting.md")})
+			Fix: cmp.Or(r.Hint, "see "+health.Page(r.Code))})
 	}
 	return out
 }

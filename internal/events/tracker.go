@@ -61,9 +61,16 @@ func levelOf(reasons []Reason) string {
 
 func worse(a, b string) bool { return a != b && (a == Critical || b == Normal) }
 
+// sameHealth reports whether the same codes have the same levels.
 func sameHealth(was *Condition, now []Reason) bool {
-	is := Condition{Reasons: now}
-	return was.Level == levelOf(now) && slices.Equal(slices.Sorted(slices.Values(was.Codes())), slices.Sorted(slices.Values(is.Codes())))
+	levels := func(reasons []Reason) map[Reason]bool {
+		set := map[Reason]bool{}
+		for _, r := range reasons[:min(len(reasons), maxCodes)] {
+			set[Reason{Level: r.Level, Code: r.Code}] = true
+		}
+		return set
+	}
+	return maps.Equal(levels(was.Reasons), levels(now))
 }
 
 // recorded returns an object's condition and its document. A damaged one counts as Normal, and is

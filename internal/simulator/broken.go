@@ -21,6 +21,8 @@ var breakages = map[string][]edit{
 	"fence": {{"source/fenced.go", "m.disks.SetReadOnly(redoubt.ErrFenced)", "_ = redoubt.ErrFenced"}},
 	// A failover opens a recovery point without checking that it can be read.
 	"unchecked-point": {{"target/export/readable.go", "err = check.Check(ctx, v)", "err = nil"}},
+	// Nodes do not show what hosts report of their groups.
+	"host-health": {{"internal/health/reporting/board.go", "{{Host, g.Host}}", "{}"}},
 	// A failback trusts the journals, and does not compare the old primary with production.
 	"failback-proof": {{"target/export/proof.go", "equal, err = r.compareWithOldPrimary()", "equal = true"}},
 	// Nothing compares the sites unless an operator asks, so a changed image goes unnoticed.

@@ -16,6 +16,7 @@ import (
 
 // check compares what the site serves and offers with the model. It runs after each step.
 func (s *site) check() {
+	s.checkSiteHealth()
 	s.checkProduction()
 	if node := s.answeringNode(); node != nil {
 		_ = s.checkPoints(node) // while there are mishaps, a point need not be readable

@@ -96,7 +96,9 @@ func (s *site) refresh(h *host) *adminv1.Group {
 		if g.GetId() == group {
 			g.Disks = slices.DeleteFunc(g.Disks, func(d *adminv1.Disk) bool { return d.GetName() == definitionDisk })
 			s.dropExpectedAlarm(g)
-			h.group = g
+			// The operator follows each hint on the computer that gives it.
+			h.group, h.allNormal = g, normal(g)
+			g.Health.Reasons = slices.DeleteFunc(g.Health.Reasons, func(r *adminv1.HealthReason) bool { return r.ReportedBy != "" })
 			if p := g.GetPromotion(); p != nil && !slices.Contains(s.model.failovers, p.GetEpoch()) {
 				s.model.failovers = append(s.model.failovers, p.GetEpoch())
 			}

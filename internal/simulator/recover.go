@@ -34,6 +34,7 @@ func (s *site) recover() {
 	began := time.Now()
 	problem, since := "", began
 	for ; ; time.Sleep(time.Second) {
+		s.checkSiteHealth()
 		s.checkProduction()
 		node := s.answeringNode()
 		if node != nil && s.recovered(node) {
@@ -74,7 +75,7 @@ func (s *site) recoverWithoutBranch() {
 // recovered reports whether all is Normal, and a new write reaches the newest point at every node.
 func (s *site) recovered(node *host) bool {
 	source := s.source()
-	if !caughtUp(source.group) || !normal(source.group) || node.group.GetState() != states.Protected || !normal(node.group) {
+	if !caughtUp(source.group) || !normal(source.group) || node.group.GetState() != states.Protected || !node.allNormal {
 		return false
 	}
 	if s.vm != nil && s.tenant.Load().leaving.Load() { // the host has yet to hear that a failover was cancelled

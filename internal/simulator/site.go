@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing/synctest"
 	"time"
@@ -54,6 +55,10 @@ type site struct {
 	interruption []string          // the arguments of an "interrupt" step that waits for a command
 	lastOutput   string            // of the operator's last command
 	victim       *host             // the one node whose files may be damaged; two could lose the site
+
+	healthChecked  time.Time
+	healthDiffered bool     // a node was then healthier than a host
+	paged          sync.Map // the codes that alerts have named
 }
 
 // host is a computer with one daemon.
@@ -73,8 +78,10 @@ type host struct {
 	known  int            // how many histories the model had at the backup
 	undo   []func() error // puts back the files that were damaged since the daemon last ran
 
-	client *admin.Client
-	group  *adminv1.Group // from the last status; nil if there was none
+	client    *admin.Client
+	group     *adminv1.Group // from the last status; nil if there was none
+	allNormal bool           // the group had no reasons then, not even reported ones
+	planted   sync.Map       // []health.Reason, by group
 }
 
 // process is a running daemon.
@@ -100,8 +107,8 @@ func (s *site) addHost(name string, role pki.Role, roleConfig string) *host {
 	}
 	identity := strings.TrimSuffix(name, "-clone")
 	must(pki.Issue("ca", h.path("identity"), pki.Identity{Role: role, Name: identity}, nil, certLifetime))
-	text := fmt.Sprintf("name: %s\ndata_dir: %[2]s/data\nrun_dir: %[2]s/run\nidentity: %[2]s/identity\nlisten: %[3]q\nadvertise: %[3]q\nmetrics: {listen: \"off\"}\n%[4]s\n",
-		identity, h.dir, name+":7700", roleConfig)
+	text := fmt.Sprintf("name: %s\ndata_dir: %[2]s/data\nrun_dir: %[2]s/run\nidentity: %[2]s/identity\nlisten: %[3]q\nadvertise: %[3]q\nmetrics: {listen: %[5]q}\n%[4]s\n",
+		identity, h.dir, name+":7700", roleConfig, name+":9770")
 	must(os.WriteFile(h.path("redoubtd.yaml"), []byte(text), 0o600))
 	s.hosts = append(s.hosts, h)
 	return h
@@ -264,6 +271,7 @@ func (h *host) machine(port *memnet.Port, ready chan<- struct{}) daemon.Machine 
 		Now:      func() time.Time { return time.Now().Add(skew) },
 		Uptime:   func() time.Duration { return time.Since(booted) },
 		StateDir: h.path("state"),
+		Problems: h.plantedReasons,
 		// On a tmpfs, reserving files of the default size would take half of the CPU time of a run.
 		ShardFileSize: 4 * mib,
 	}

@@ -69,6 +69,8 @@ func (s *site) do(words []string) {
 		s.rescue()
 	case "wait": // DURATION
 		time.Sleep(duration(args[0]))
+	case "health": // see healthStep
+		s.healthStep(args[0], args[1:])
 	case "verified":
 		s.checkAfterVerification()
 	case "recover":

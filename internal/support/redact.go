@@ -24,7 +24,7 @@ var textFields = wordSet(`
 	outcome owner pace path peer person phase plan point policy position problem procedure range read_only_reason
 	reason relay resync_reason role roles room run runner safe_at script segment server socket source source_address
 	stack state step stopped successor suspicion target text time to up_to uuid version vm warnings what why writer
-	action old_value new_value`)
+	action old_value new_value page reported_by`)
 
 func wordSet(words string) map[string]bool {
 	set := map[string]bool{}

@@ -108,6 +108,10 @@ var tiers = []*group{
 		tests:    map[string]string{"cmd/redoubt": `TestSimulatorRegressions`},
 		subtests: "testdata/simulator/*.steps",
 	},
+	{
+		tier:  system,
+		tests: map[string]string{"cmd/redoubt": `TestCriticalCodesReachPeople`},
+	},
 	// All other scenarios with the real daemons.
 	{
 		tier: system,

@@ -9,12 +9,11 @@ const atPrimary = (group: Group) => !atSecondary(group) && group.state !== Group
 
 /**
  * The hosts that should be replicating and are not heard, each with the groups whose production it
- * has. A paused group sends nothing, so only the host's other groups can tell. Without a majority
- * there is none: then this site takes no replication from any host.
+ * has. Without a majority there is none: then this site takes no replication from any host.
  */
 export const silentHosts = computed(() => {
   const all = noMajority.value ? [] : [...(groups.value?.values() ?? [])].filter(atPrimary);
-  const hosts = new Map(all.filter((group) => suffers(group, "silent")).map(({ source }) => [source, [] as Group[]]));
+  const hosts = new Map(all.filter((group) => suffers(group, "silent") || suffers(group, "host-lost")).map(({ source }) => [source, [] as Group[]]));
   for (const group of all) if (group.link?.connected) hosts.delete(group.source);
   for (const group of all) hosts.get(group.source)?.push(group);
   return hosts;

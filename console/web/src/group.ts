@@ -14,8 +14,9 @@ const states: Record<string, string> = {
 
 export const stateName = (group: Group) => states[group.state] ?? group.state;
 export const allows = (group: Group, operation: string) => group.allowedOperations.includes(operation);
+/** Whether the site finds this problem. In a report of the group's host, the same code can call for other actions. */
 export const suffers = (group: Group, code: string) =>
-  group.health?.reasons.some((reason) => reason.code === code) ?? false;
+  group.health?.reasons.some((reason) => reason.code === code && reason.reportedBy !== group.source) ?? false;
 /** A notice is a lasting limitation, such as a site of one node, and needs no action. */
 export const worstReason = (group: Group) => group.health?.reasons.find(({ level }) => level !== "Notice");
 export const atSecondary = (group: Group) => group.writer.startsWith("target/");

@@ -13,26 +13,20 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/alert"
-	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/events"
+	"github.com/redoubt-dr/redoubt/internal/health"
+	"github.com/redoubt-dr/redoubt/internal/health/healthpb"
+	"github.com/redoubt-dr/redoubt/internal/health/reporting"
+	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/target/check"
 )
 
-const (
-	// The leader looks at the site every monitorMin, or less often if that takes much time.
-	monitorMin, monitorMax = 2 * time.Second, 10 * time.Second
-	// leaderGrace lets hosts reconnect after an election before their health is judged.
-	leaderGrace = 5 * time.Second
-)
-
-// nodeHealth is what one node knows better than the leader.
-type nodeHealth struct {
-	Own    []events.Reason
-	Groups map[string]events.Observation // those that the node owns or serves
-}
+// leaderGrace lets hosts reconnect after an election before their health is judged.
+const leaderGrace = 5 * time.Second
 
 // monitor records health changes and activities while this node leads, and its losses of the quorum.
-func (s *Service) monitor(ctx context.Context) {
+// It looks at the site whenever rounds delivers this node's own report.
+func (s *Service) monitor(ctx context.Context, rounds <-chan reporting.Report) {
 	t, self := s.eventLog.target, s.eventLog.node
 	var tracker *events.Tracker
 	var since time.Time
@@ -40,7 +34,7 @@ func (s *Service) monitor(ctx context.Context) {
 	lost := false
 	// If all nodes were down at once, this is the only trace of the outage.
 	self.Events.Record(events.Event{Kind: events.KindQuorum, Action: "start", Object: "node/" + self.Name, Outcome: events.OK, Text: "redoubtd started"})
-	for interval := monitorMin; uptime.Sleep(ctx, uptime.UntilTick(interval)) == nil; {
+	for own := range rounds {
 		if q := t.Node.Quorum(); q.Lost != lost && (q.Lost || q.Leaderless == 0) {
 			e := events.Event{Kind: events.KindQuorum, Action: "regain", Object: "node/" + self.Name, Outcome: events.OK}
 			if lost = q.Lost; lost {
@@ -49,7 +43,7 @@ func (s *Service) monitor(ctx context.Context) {
 			self.Events.Record(e)
 		}
 		if !t.Node.IsLeader() {
-			tracker, interval = nil, monitorMin
+			tracker = nil
 			continue
 		}
 		round, cancel := context.WithTimeout(ctx, time.Minute)
@@ -63,10 +57,10 @@ func (s *Service) monitor(ctx context.Context) {
 			index = c.Index()
 			err = tracker.Activities(round, time.Now(), activities(c, t.Policies.DetectionOff()))
 		}
-		if began := time.Now(); err == nil && began.Sub(since) >= leaderGrace {
-			view := s.observeHealth(round)
-			interval = min(max(300*time.Since(began), monitorMin), monitorMax).Round(time.Second)
-			err = tracker.Health(round, time.Now(), view)
+		if err == nil && time.Since(since) >= leaderGrace {
+			if err = tracker.Health(round, time.Now(), s.observeHealth(own)); err == nil {
+				s.healthRounds.Add(1)
+			}
 		}
 		if cancel(); err != nil {
 			index = 0
@@ -75,85 +69,52 @@ func (s *Service) monitor(ctx context.Context) {
 	}
 }
 
-func eventReasons(all []*adminv1.HealthReason) (out []events.Reason) {
-	for _, r := range admin.JoinHealth(&adminv1.Health{Reasons: all}, nil).Reasons {
-		out = append(out, events.Reason{Level: r.Level, Code: r.Code, Text: r.Text, Hint: r.Hint})
-	}
-	return out
-}
-
-// judgeOf returns the node that knows a group's health best.
-func judgeOf(g *catalog.Group) string {
-	if node, ok := strings.CutPrefix(g.Writer, catalog.TargetWriter("")); ok {
-		return node
-	}
-	return string(g.Owner)
-}
-
-// localHealth judges this node and the chosen groups.
-func (s *Service) localHealth(chosen func(*catalog.Group) bool) nodeHealth {
-	h := s.status.health
-	own := slices.DeleteFunc(h.siteHealth(nil).Reasons, func(r *adminv1.HealthReason) bool {
-		return r.Code == "certificate" || r.Code == "document-unreadable" || r.Code == "no-majority"
-	})
-	out := nodeHealth{Own: eventReasons(own), Groups: map[string]events.Observation{}}
-	groups := h.chosenGroups(chosen)
-	s.relays.traceWays(groups)
-	relays := s.relays.listRelays(groups, "")
-	for _, g := range groups {
-		// A node that has not heard from the host since its start does not know the lag.
-		unheard := g.GetLink().GetLastContact() == nil && (g.State == catalog.StateProtected.String() || time.Since(h.node.Started) < firstContact)
-		out.Groups[g.Id] = events.Observation{Reasons: eventReasons(h.groupHealth(g, relays, nil).Reasons), Host: g.Source, Incomplete: unheard}
-	}
-	return out
-}
-
-// observeHealth returns the health of every object of the site.
-func (s *Service) observeHealth(ctx context.Context) map[string]events.Observation {
+// observeHealth returns the reasons of this node's status, each with the one object that it concerns.
+func (s *Service) observeHealth(own reporting.Report) map[string]events.Observation {
 	h, now := s.status.health, time.Now()
-	ask, cancel := context.WithTimeout(ctx, writerPatience)
-	defer cancel()
-	answers, _ := askOthers[nodeHealth](ask, s.eventLog, methodHealth, struct{}{})
-	answers[h.node.Name] = s.localHealth(func(g *catalog.Group) bool {
-		_, answered := answers[judgeOf(g)].Groups[string(g.ID)]
-		return !answered
-	})
-	view := map[string]events.Observation{}
-	for _, g := range h.target.Node.Catalog().Groups() {
-		o, ok := answers[judgeOf(&g)].Groups[string(g.ID)]
-		if !ok {
-			o, ok = answers[h.node.Name].Groups[string(g.ID)]
+	c := h.target.Node.Catalog()
+	reasons := s.status.otherDaemons()
+	for _, r := range own.Own {
+		switch self := "node/" + h.node.Name; {
+		case r.Is(health.DocumentUnreadable):
+			reasons[events.Site] = append(reasons[events.Site], r)
+		case !r.Is(health.CertificateExpires): // Those go to their holders below.
+			reasons[self] = append(reasons[self], r)
 		}
-		o.Incomplete = o.Incomplete || !ok
-		view["group/"+string(g.ID)] = o
 	}
-	reasons := alert.FailingChannels(h.target.Node.Catalog())
-	reasons[events.Site] = admin.SiteHealth(admin.Site{Documents: h.documents.Errors(h.target.Node.Catalog())}).Reasons
-	reasons[events.Site] = append(reasons[events.Site], h.target.archiveHealth().GetReasons()...)
-	for _, r := range s.relays.listRelays(nil, "") {
-		reasons["relay/"+r.Name] = r.GetHealth().GetReasons()
+	add := func(object string, more []*adminv1.HealthReason) {
+		reasons[object] = append(reasons[object], healthpb.Reasons(more)...)
 	}
-	nodes := slices.DeleteFunc(h.clusterNodes(), func(n *adminv1.ClusterNode) bool { return n.State == catalog.NodeRemoved.String() })
+	for object, failing := range alert.FailingChannels(c) {
+		add(object, failing)
+	}
+	add(events.Site, h.target.archiveHealth().GetReasons())
+	nodes := slices.DeleteFunc(h.clusterNodes(), func(n *adminv1.ClusterNode) bool { return n.State == states.NodeRemoved })
+	restarting := map[string]bool{}
 	for _, n := range nodes {
-		reasons["node/"+n.Id] = admin.SiteHealth(admin.Site{Now: now, Nodes: []*adminv1.ClusterNode{n}}).Reasons
+		found := admin.SiteHealth(admin.Site{Now: now, Nodes: []*adminv1.ClusterNode{n}, Others: healthpb.Messages(h.target.nodeFailure(n, nodes)...)}).Reasons
+		add("node/"+n.Id, found)
+		restarting["node/"+n.Id] = !n.Alive && len(found) == 0
 	}
-	for _, c := range h.certificates() {
-		role, name, _ := strings.Cut(c.Holder, "/")
+	for _, cert := range h.certificates() {
+		role, name, _ := strings.Cut(cert.Holder, "/")
 		object := events.Site
 		if prefix, ok := map[string]string{"target": "node/", "source": "host/", "runner": "host/", "relay": "relay/"}[role]; ok {
 			object = prefix + name
 		}
-		reasons[object] = append(reasons[object], admin.SiteHealth(admin.Site{Now: now, Certificates: []*adminv1.Certificate{c}}).Reasons...)
+		add(object, admin.SiteHealth(admin.Site{Now: now, Certificates: []*adminv1.Certificate{cert}}).Reasons)
 	}
+	// A node that has just started may not have heard from every daemon yet.
+	starting := now.Sub(h.node.Started) < firstContact
+	view := map[string]events.Observation{}
 	for object, list := range reasons {
-		view[object] = events.Observation{Reasons: eventReasons(list), Incomplete: time.Since(h.node.Started) < 2*leaderGrace}
+		view[object] = events.Observation{Reasons: health.WorstFirst(list), Incomplete: now.Sub(h.node.Started) < 2*leaderGrace || restarting[object]}
 	}
-	for _, n := range nodes {
-		o := view["node/"+n.Id]
-		o.Reasons = append(o.Reasons, answers[n.Id].Own...)
-		slices.SortStableFunc(o.Reasons, func(a, b events.Reason) int { return cmp.Compare(a.Level, b.Level) }) // Critical comes first.
-		o.Incomplete = o.Incomplete || !n.Alive && len(o.Reasons) == 0
-		view["node/"+n.Id] = o
+	for _, g := range c.Groups() {
+		found, assessed := own.Groups[string(g.ID)]
+		all := slices.Concat(found.Reasons, h.reported.OfGroup(string(g.ID), found.Reasons))
+		_, _, contact := h.target.Store.Head(g.ID)
+		view["group/"+string(g.ID)] = events.Observation{Reasons: health.WorstFirst(all), Host: g.Source, Incomplete: !assessed || starting && contact.IsZero()}
 	}
 	return view
 }
@@ -185,9 +146,9 @@ func activities(c *catalog.Catalog, detectionOff func(*catalog.Group) bool) map[
 			e := events.Event{Time: time.Unix(0, k.Time), Node: string(k.Node), Kind: events.KindCheck, Action: k.Script, Object: object, ID: k.ID,
 				New: k.Position.String(), Outcome: events.OK}
 			if !k.Passed {
-				e.Outcome, e.Codes, e.Hint = events.Failed, []string{"check-failed"}, "run redoubt check receipt "+string(g.ID)
+				e.Outcome, e.Codes, e.Hint = events.Failed, []string{health.CheckFailed.Code}, "run redoubt check receipt "+string(g.ID)
 				if check.NotRun(k.Receipt) {
-					e.Codes = []string{"check-not-run"}
+					e.Codes = []string{health.CheckNotRun.Code}
 				}
 			}
 			all[object] = append(all[object], events.Activity{Key: "check " + k.ID, Event: e})

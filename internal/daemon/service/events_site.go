@@ -18,6 +18,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/events"
+	"github.com/redoubt-dr/redoubt/internal/health/reporting"
 )
 
 // What nodes ask each other about the event log.
@@ -33,9 +34,10 @@ func (s *Service) ServeEvents(server *rpc.Server, nodes *rpc.Pool) (run func(con
 	l := s.eventLog
 	l.pool = nodes
 	l.witness = &events.Witness{Cluster: l.target.Node, FS: vfs.OS, Path: filepath.Join(l.node.Config.DataDir, "events.anchor"), Recorder: l.node.Events}
-	serveNodes(server, l, methodHealth, func(context.Context, struct{}) (nodeHealth, error) {
-		return s.localHealth(func(g *catalog.Group) bool { return judgeOf(g) == l.node.Name }), nil
+	serveNodes(server, l, methodHealth, func(context.Context, struct{}) (reporting.Summary, error) {
+		return s.reported.Summary(), nil
 	})
+	rpc.HandleJSON(server, reporting.Method, s.receiveReport)
 	serveNodes(server, l, methodVerifyLog, l.verifyHere)
 	serveNodes(server, l, methodResetAnchor, func(ctx context.Context, _ struct{}) (bool, error) {
 		if err := l.target.Node.Barrier(ctx); err != nil {
@@ -47,7 +49,9 @@ func (s *Service) ServeEvents(server *rpc.Server, nodes *rpc.Pool) (run func(con
 		var running sync.WaitGroup
 		running.Go(func() { l.witness.Run(ctx) })
 		running.Go(func() { events.Forward(ctx, l.target.Node, l.target.Node.IsLeader) })
-		s.monitor(ctx)
+		rounds := make(chan reporting.Report)
+		running.Go(func() { s.exchangeHealth(ctx, rounds) })
+		s.monitor(ctx, rounds)
 		running.Wait()
 	}
 }

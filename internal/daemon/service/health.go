@@ -16,6 +16,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/document"
 	"github.com/redoubt-dr/redoubt/internal/health"
 	"github.com/redoubt-dr/redoubt/internal/health/healthpb"
+	"github.com/redoubt-dr/redoubt/internal/health/reporting"
 	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/ship"
 	"github.com/redoubt-dr/redoubt/source"
@@ -30,6 +31,8 @@ type assessor struct {
 
 	documents document.Checker
 	reach     reachability
+	reported  *reporting.Board // used on nodes
+	sender    reporting.Sender // used on all other daemons, and on nodes that protect disks
 }
 
 // Certificates are the reasons to worry that lie in certificates and keys.
@@ -81,7 +84,10 @@ func (s *assessor) siteHealth(nodes []*adminv1.ClusterNode) *adminv1.Health {
 	}
 	if s.target != nil {
 		site.Founding = s.target.Node.Founding()
-		others = slices.Concat(others, s.unstoredWithoutGroup(), s.target.missingKeys(), s.target.failedNodes(nodes))
+		others = slices.Concat(others, s.unstoredWithoutGroup(), s.target.missingKeys())
+		for _, n := range nodes {
+			others = append(others, s.target.nodeFailure(n, nodes)...)
+		}
 		site.Documents = s.documents.Errors(s.target.Node.Catalog())
 		if q := s.target.Node.Quorum(); q.Lost {
 			site.NoMajority = q.Leaderless
@@ -90,14 +96,21 @@ func (s *assessor) siteHealth(nodes []*adminv1.ClusterNode) *adminv1.Health {
 			}
 		}
 	}
-	site.Others = healthpb.Messages(append(others, s.waitingHere()...)...)
+	site.Others = healthpb.Messages(slices.Concat(others, s.waitingHere(), s.simulated(""))...)
 	return admin.SiteHealth(site)
+}
+
+func (s *assessor) simulated(id redoubt.GroupID) []health.Reason {
+	if s.node.Problems == nil {
+		return nil
+	}
+	return s.node.Problems(id)
 }
 
 // groupHealth returns what this daemon itself finds wrong with a group, together with the reasons in more.
 func (s *assessor) groupHealth(g *adminv1.Group, relays []*adminv1.Relay, more []health.Reason) *adminv1.Health {
 	id := redoubt.GroupID(g.GetId())
-	b, first := admin.Beside{WriterDown: s.peers.silentWriter(g.GetWriter())}, s.speaker(g)
+	b, first := admin.Beside{WriterDown: s.peers.silentWriter(g.GetWriter())}, append(s.speaker(g), s.simulated(id)...)
 	if g.GetRole() == states.RoleTarget {
 		first = append(s.target.suspicionReasons(id), first...)
 		b.Unreadable, b.WayOut = s.unreadable(id)
@@ -114,7 +127,13 @@ func (s *assessor) groupHealth(g *adminv1.Group, relays []*adminv1.Relay, more [
 		b.Open, b.Replaced = sg.Open(), r.Replaced && r.Mode == source.ModeWriter
 	}
 	b.Source, b.Site = healthpb.Messages(first...), append(admin.WayHealth(g, relays).Reasons, healthpb.Messages(more...)...)
-	return admin.Health(g, b)
+	h := admin.Health(g, b)
+	if g.GetRole() == states.RoleTarget {
+		if contact, lost := s.hostLostSince(g); lost {
+			return withLostHost(h, g, contact)
+		}
+	}
+	return h
 }
 
 // onlyLeaseExpired reports whether a host would accept writes if it could renew its lease.
@@ -139,6 +158,9 @@ func (s *assessor) inherited(g *adminv1.Group, site *adminv1.Health) []health.Re
 		}
 		if r.Hint != "" && !r.Is(health.HostUnreachable) { // That hint is about this host.
 			r.Hint = "at the secondary site: " + r.Hint
+		}
+		if heard := g.GetLink().GetLastContact(); heard != nil && s.sender.Unreachable() != nil {
+			r = r.Stale(heard.AsTime())
 		}
 		out = append(out, r)
 	}

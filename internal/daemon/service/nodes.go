@@ -126,15 +126,13 @@ func (s *secondary) clusterNodes() []*adminv1.ClusterNode {
 	return out
 }
 
-// failedNodes returns a reason for each node whose shard log has failed. Missing keys have a reason of their own.
-func (t *Target) failedNodes(nodes []*adminv1.ClusterNode) (reasons []health.Reason) {
-	anyWorks := slices.ContainsFunc(nodes, func(n *adminv1.ClusterNode) bool { return n.Voter && n.Failed == "" })
-	for _, n := range nodes {
-		if n.Failed != "" && !t.Store.LacksKey(redoubt.NodeID(n.Id)) {
-			reasons = append(reasons, health.NodeFailed.New(n.Id, n.Failed).WithHint(n.FailedHint).CriticalIf(!anyWorks))
-		}
+// nodeFailure reports that the shard log of n, one of all nodes, has failed. Missing keys have a reason of their own.
+func (t *Target) nodeFailure(n *adminv1.ClusterNode, all []*adminv1.ClusterNode) []health.Reason {
+	if n.Failed == "" || t.Store.LacksKey(redoubt.NodeID(n.Id)) {
+		return nil
 	}
-	return reasons
+	anyWorks := slices.ContainsFunc(all, func(n *adminv1.ClusterNode) bool { return n.Voter && n.Failed == "" })
+	return []health.Reason{health.NodeFailed.New(n.Id, n.Failed).WithHint(n.FailedHint).CriticalIf(!anyWorks)}
 }
 
 // growing reports whether some segments from a smaller site still lack their copies.

@@ -27,17 +27,13 @@ type secondary struct {
 }
 
 func (s *secondary) groups(want redoubt.GroupID) []*adminv1.Group {
-	return s.chosenGroups(func(g *catalog.Group) bool { return want == "" || g.ID == want })
-}
-
-func (s *secondary) chosenGroups(chosen func(*catalog.Group) bool) []*adminv1.Group {
 	if s.target == nil {
 		return nil
 	}
 	var out []*adminv1.Group
 	rpoTarget, archived := s.target.Policies.RPOTargets(), s.target.Archiver.Groups()
 	for _, g := range s.target.Node.Catalog().Groups() {
-		if chosen(&g) {
+		if want == "" || g.ID == want {
 			group := s.group(g)
 			group.RpoTargetSeconds = secondsIfSet(rpoTarget(&g))
 			group.Archive = archived(&g)

@@ -21,6 +21,8 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/enrol"
 	"github.com/redoubt-dr/redoubt/internal/events"
 	"github.com/redoubt-dr/redoubt/internal/groupspec"
+	"github.com/redoubt-dr/redoubt/internal/health"
+	"github.com/redoubt-dr/redoubt/internal/health/reporting"
 	"github.com/redoubt-dr/redoubt/internal/keyring"
 	"github.com/redoubt-dr/redoubt/internal/relay"
 	"github.com/redoubt-dr/redoubt/internal/relay/report"
@@ -50,6 +52,8 @@ type Node struct {
 	Groups *registry.Registry  // nil without the role source
 	Member *hostcluster.Member // nil without the role source
 	Relay  *relay.Relay        // nil without that role
+
+	Problems func(redoubt.GroupID) []health.Reason // see daemon.Machine; may be nil
 }
 
 // Source is what a Service asks of the role source.
@@ -139,6 +143,7 @@ func New(n Node, src Source, t *Target) *Service {
 	both := &roles{node: n, source: src, target: t, peers: p}
 	here := &secondary{node: n, target: t}
 	h := &assessor{secondary: here, source: src, peers: p, reach: reachability{node: n, peers: p}}
+	h.reported = reporting.NewBoard(h.catalogGroup)
 	b := &branches{both}
 	ts := &tests{secondary: here, branches: b, router: r}
 	sc := &scripts{node: n}

@@ -2,6 +2,7 @@ package service
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -32,6 +33,15 @@ type status struct {
 // GetStatus describes this node and what it knows. For a client, or a group that is named,
 // it also says how far the reverse replication of another node is.
 func (s *status) GetStatus(ctx context.Context, r *adminv1.GetStatusRequest) (*adminv1.GetStatusResponse, error) {
+	return s.describe(r, func(groups []*adminv1.Group) {
+		if _, client := admin.PeerFrom(ctx); client || r.GetGroup() != "" {
+			s.addReverse(ctx, groups, r.GetGroup())
+		}
+	})
+}
+
+// describe returns the status. addReverse may complete the groups before their health is assessed.
+func (s *status) describe(r *adminv1.GetStatusRequest, addReverse func([]*adminv1.Group)) (*adminv1.GetStatusResponse, error) {
 	out := &adminv1.GetStatusResponse{Node: &adminv1.NodeInfo{
 		Name: s.node.Name, Roles: s.node.Roles, Version: version.String(), Started: timestamppb.New(s.node.Started),
 		Now: timestamppb.Now(), Advertise: s.node.Advertise,
@@ -45,13 +55,16 @@ func (s *status) GetStatus(ctx context.Context, r *adminv1.GetStatusRequest) (*a
 	out.Node.Health, out.Node.Certificates = s.health.siteHealth(out.Cluster), s.health.certificates()
 	s.relays.traceWays(out.Groups)
 	out.Relays = s.relays.listRelays(out.Groups, r.GetGroup())
-	if _, client := admin.PeerFrom(ctx); client || want != "" {
-		s.addReverse(ctx, out.Groups, r.GetGroup())
-	}
+	addReverse(out.Groups)
 	for _, g := range out.Groups {
-		g.Health = s.health.groupHealth(g, out.Relays, s.health.inherited(g, out.Node.Health))
+		g.Health = s.health.shownHealth(g, out.Relays, out.Node.Health)
 	}
-	// A failing channel does not affect recovery, so it is no reason of the groups.
+	// The groups do not inherit the reasons that follow.
+	more, others := s.health.siteUnreachable(out.Groups), s.otherDaemons()
+	for _, object := range slices.Sorted(maps.Keys(others)) {
+		more = append(more, others[object]...)
+	}
+	out.Node.Health = join(out.Node.Health, more)
 	out.Node.Health = admin.JoinHealth(out.Node.Health, &adminv1.Health{Reasons: s.alerts.view.Health()})
 	out.Node.Health = admin.JoinHealth(out.Node.Health, s.secondary.target.archiveHealth())
 	out.Node.Health.Notices = append(out.Node.Health.Notices, healthpb.Messages(s.requests.requestNotices(r.GetGroup())...)...)

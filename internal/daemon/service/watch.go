@@ -15,7 +15,6 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
@@ -85,17 +84,17 @@ func (w *watch) current() (*snapshot, error) {
 		return w.last, nil
 	}
 	topics := w.topics()
-	site, err := w.status.GetStatus(w.life, &adminv1.GetStatusRequest{})
+	site, err := w.status.describe(nil, func(groups []*adminv1.Group) {
+		for _, g := range groups {
+			if g.Reverse == nil && g.State == states.ReverseReplicating {
+				g.Reverse = w.reverse(g)
+			}
+		}
+	})
 	if err != nil {
 		return nil, err
 	}
 	site.Groups = slices.DeleteFunc(site.Groups, func(g *adminv1.Group) bool { return g.Role != states.RoleTarget })
-	for _, g := range site.Groups {
-		if g.Reverse == nil && g.State == catalog.StateReverseReplicating.String() {
-			g.Reverse = w.reverse(g)
-			g.Health = w.status.health.groupHealth(g, site.Relays, allReasons(site.Node.Health))
-		}
-	}
 	w.last = w.last.next(site, topics)
 	return w.last, nil
 }

@@ -58,6 +58,13 @@ func (n *Network) Cut(a, b string) {
 	})
 }
 
+// IsCut reports whether there is a partition between two hosts.
+func (n *Network) IsCut(a, b string) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.cuts[pairOf(a, b)] != nil
+}
+
 // Heal ends all partitions.
 func (n *Network) Heal() {
 	n.mu.Lock()

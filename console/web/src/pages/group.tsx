@@ -48,7 +48,7 @@ export function GroupPage({ name, tab }: { name: string; tab?: string }) {
   const at = query.get("at"); // the chosen point goes along to the other tabs
   const banner = current !== "Failover" && !atSecondary(group) && silentHosts.value.has(group.source);
   const toldElsewhere = [
-    ...(current === "Failover" ? ofFailover : banner ? ["silent"] : []),
+    ...(current === "Failover" ? ofFailover : banner ? ["silent", "host-lost"] : []),
     ...(suspicions.length ? ["mass-encryption"] : []),
   ];
   return (

@@ -33,7 +33,7 @@ export function Reasons({ of = [] }: { of?: HealthReason[] }) {
       {of.map((reason, i) => (
         <Notice key={i} tone={toneOf(reason.level)}>
           <strong>{sentence(reason.text)}</strong>
-          <Hint text={hints[reason.code] ?? reason.hint} />
+          <Hint text={reason.reportedBy ? reason.hint : (hints[reason.code] ?? reason.hint)} />
         </Notice>
       ))}
     </>

@@ -13,7 +13,7 @@ export function AddChannel({ onAdded }: { onAdded: (added: PutAlertChannelRespon
       throw new Error(`A channel named ${name} already exists. Choose another name, or remove that channel first.`);
     const added = await api.putAlertChannel({
       name,
-      level: fields.has("critical") ? "Critical" : "Warning",
+      level: fields.has("critical") ? "Critical" : "",
       recipients: value("recipients")
         .split(/\s*[,;]\s*/)
         .filter(Boolean),
@@ -23,6 +23,7 @@ export function AddChannel({ onAdded }: { onAdded: (added: PutAlertChannelRespon
       user: value("user"),
       password: (fields.get("password") ?? "") as string,
       url: value("url"),
+      heartbeatUrl: value("heartbeat"),
       format: value("format"),
       script: value("script"),
     });
@@ -35,9 +36,9 @@ export function AddChannel({ onAdded }: { onAdded: (added: PutAlertChannelRespon
   );
 }
 
-const kinds = { email: "E-mail", webhook: "Webhook, Slack or ntfy", command: "Script on the nodes" };
+const kinds = { email: "E-mail", webhook: "Webhook, Slack or ntfy", command: "Script on the nodes", heartbeat: "Heartbeat for an outside monitor" };
 const encryptions = { "": "Automatic", starttls: "STARTTLS", tls: "TLS", none: "None" };
-const formats = { "": "Automatic", json: "Signed JSON", slack: "Slack", ntfy: "ntfy" };
+const formats = { "": "Automatic", json: "Signed JSON", slack: "Slack", teams: "Microsoft Teams", discord: "Discord", ntfy: "ntfy" };
 
 function Fields() {
   const [kind, setKind] = useState("email");
@@ -68,7 +69,7 @@ function Fields() {
       {kind === "command" && (
         <Field label="Script" name="script" required help="A file in each node's scripts folder." />
       )}
-      <Option name="critical">Send only critical incidents</Option>
+      {kind === "heartbeat" ? <Field label="URL" name="heartbeat" type="url" required help="Requested every minute while the site can send alerts." /> : <Option name="critical">Send only critical incidents</Option>}
     </>
   );
 }

@@ -19,7 +19,7 @@ export function Alerts() {
   const answer = useLoad((o) => api.listAlerts({}, o), [], [every(3)]);
   return (
     <>
-      <Heading title="Alerts">One message when an incident begins, and one when it ends</Heading>
+      <Heading title="Alerts">A message when an incident begins, worsens and ends</Heading>
       <Answer of={answer}>{(alerts) => <Incidents alerts={alerts} />}</Answer>
       <Channels channels={answer.value?.channels} />
       {answer.value && <Deliveries alerts={answer.value} />}
@@ -101,7 +101,7 @@ function Channels({ channels }: { channels?: AlertChannel[] }) {
             </>
           ),
           Destination: ({ destination }) => destination,
-          Receives: ({ level, reports }) =>
+          Receives: ({ kind, level, reports }) => kind === "heartbeat" ? "A request every minute" :
             `${level === "Critical" ? "Critical incidents" : "All incidents"}${reports ? " and reports" : ""}`,
           "Last delivery": ({ lastDelivery, waiting, error }) => (
             <>

@@ -16,11 +16,12 @@ import { Relays } from "./relays";
 
 export function Site() {
   const { node, cluster = [], relays = [] } = site.value ?? {};
-  const level = node?.health?.level;
+  const levels = [node, ...[...silentHosts.value.values()].flat()].map((each) => each?.health?.level);
+  const level = [Health.critical, Health.warning, Health.normal].find((each) => levels.includes(each));
   return (
     <>
       <Heading title="Site">
-        <State of={level === Health.normal && silentHosts.value.size ? Health.warning : level} />
+        <State of={level} />
         <p>
           Reported by {node?.name} · started <Ago at={node?.started} /> · Redoubt {node?.version}
         </p>

@@ -47,7 +47,7 @@ export function Relays({ relays }: { relays: Relay[] }) {
           ),
         }}
       />
-      <Reasons of={relays.flatMap(({ health }) => health?.reasons ?? [])} />
+      <Reasons of={relays.flatMap(({ health, silent }) => (silent && health?.reasons) || [])} />
     </Card>
   );
 }
