@@ -70,7 +70,7 @@ func (g *Gate) UpdateHook(ctx context.Context) error {
 	}
 	if err := g.host.writeHook(ctx); err != nil {
 		return &redoubt.Error{Op: "update the libvirt hook", Object: hookPath, Err: err,
-			Hint: "the hook keeps a VM from starting after its failover; if /etc/libvirt/hooks did not exist when redoubtd started, create it and restart redoubtd"}
+			Hint: "the hook keeps a VM from starting after its failover; if libvirt was installed after redoubtd started, run systemctl restart redoubtd, which creates /etc/libvirt/hooks"}
 	}
 	return nil
 }
