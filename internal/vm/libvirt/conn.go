@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -27,15 +28,18 @@ const callLimit = 2 * time.Minute
 // Errors wrap redoubt.ErrUnavailable if libvirt did not answer (the call may have taken effect),
 // redoubt.ErrNotFound for a domain or network that it does not have, and redoubt.ErrState for
 // what the domain's state does not allow.
-type Conn struct{ sockets []string }
+type Conn struct {
+	sockets []string
+	user    atomic.Pointer[knownUser]
+}
 
 // New returns the way to the daemon at a unix socket; "" is libvirtd or virtqemud at their
 // usual places. It does not connect.
 func New(socket string) *Conn {
 	if socket == "" {
-		return &Conn{[]string{"/run/libvirt/libvirt-sock", "/run/libvirt/virtqemud-sock"}}
+		return &Conn{sockets: []string{"/run/libvirt/libvirt-sock", "/run/libvirt/virtqemud-sock"}}
 	}
-	return &Conn{[]string{socket}}
+	return &Conn{sockets: []string{socket}}
 }
 
 // Present reports whether the socket exists. It does not wake the daemon.

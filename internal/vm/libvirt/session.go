@@ -31,7 +31,7 @@ func (c *Conn) Session(ctx context.Context, op string, id uuid.UUID, f func(*Ses
 func (c *Conn) Sockets() []string { return slices.Clone(c.sockets) }
 
 // At returns a Conn for the result of Sockets.
-func At(sockets []string) *Conn { return &Conn{sockets} }
+func At(sockets []string) *Conn { return &Conn{sockets: sockets} }
 
 // Name returns the domain's name.
 func (s *Session) Name() string { return s.d.Name }

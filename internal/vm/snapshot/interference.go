@@ -114,7 +114,7 @@ func (m *Machine) Interference(ctx context.Context, disks []string) (found captu
 	images, watched, seen := d.images(), m.watched.images(), map[string]storage.Sighting{}
 	for key, image := range images {
 		before, known := m.sightings[key]
-		now, unwatched := storage.Observe(image.path)
+		now, unwatched := m.storage.Observe(ctx, image.path)
 		if err = errors.Join(err, unwatched); unwatched != nil && now.File == "" {
 			now = before
 		}

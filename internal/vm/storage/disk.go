@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"syscall"
 	"time"
 
 	"libvirt.org/go/libvirtxml"
@@ -24,7 +25,8 @@ type Disk struct {
 	*nbdclient.Client
 	// opaque is set for a reader of RBD. To find holes, librbd takes the image's lock like a writer.
 	opaque bool
-	image  *os.File // of a writer of a file or device
+	image  *os.File            // of a writer of a file or device
+	user   *syscall.Credential // that opened image
 	files  []watchedFile
 	close  func() error
 }
@@ -34,7 +36,7 @@ func (d *Disk) Sync() error {
 	if err := d.Client.Sync(); err != nil || d.image == nil {
 		return err
 	}
-	return checkInPlace(d.image)
+	return as(d.user, func() error { return checkInPlace(d.image) })
 }
 
 // NextData is that of nbdclient.Client.
@@ -66,6 +68,11 @@ func (h *Host) open(ctx context.Context, k libvirtxml.DomainDisk, writable bool)
 	if err := h.checkUnused(ctx, top); err != nil {
 		return nil, err
 	}
+	return h.serve(ctx, k, top, writable)
+}
+
+// serve starts qemu-nbd for k, whose top layer is top, and connects to it.
+func (h *Host) serve(ctx context.Context, k libvirtxml.DomainDisk, top *layer, writable bool) (*Disk, error) {
 	dir, err := os.MkdirTemp(h.runDir, "disk")
 	if err != nil {
 		return nil, err
@@ -73,7 +80,8 @@ func (h *Host) open(ctx context.Context, k libvirtxml.DomainDisk, writable bool)
 	defer os.RemoveAll(dir) // qemu-nbd serves one connection, and then exits
 	socket := filepath.Join(dir, "nbd")
 	t := newTool("qemu-nbd", "--socket", socket)
-	options := top.options(func(value []byte) string {
+	t.user = h.userFor(ctx, top, writable)
+	options := top.options(t.user, func(value []byte) string {
 		id := fmt.Sprint("secret", len(t.inputs))
 		t.args = append(t.args, "--object", "secret,format=base64,id="+id+",file="+t.input(base64.StdEncoding.AppendEncode(nil, value)))
 		return id
@@ -90,8 +98,9 @@ func (h *Host) open(ctx context.Context, k libvirtxml.DomainDisk, writable bool)
 	t.args = append(t.args, "--cache=writeback", "json:"+string(text))
 
 	var image *os.File // Close accepts nil
+	var user *syscall.Credential
 	if writable && top.path != "" {
-		if image, err = os.Open(top.path); err != nil {
+		if user, err = h.try(ctx, func() (err error) { image, err = os.Open(top.path); return err }); err != nil {
 			return nil, err
 		}
 	}
@@ -118,7 +127,7 @@ func (h *Host) open(ctx context.Context, k libvirtxml.DomainDisk, writable bool)
 	if writable {
 		files = h.watchFiles(ctx, top, <-t.started)
 	}
-	return &Disk{client, !writable && top.usesRBD(), image, files, sync.OnceValue(func() error {
+	return &Disk{client, !writable && top.usesRBD(), image, user, files, sync.OnceValue(func() error {
 		h.opened[address]--
 		defer image.Close()
 		client.Close()

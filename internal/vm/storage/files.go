@@ -34,9 +34,9 @@ func (h *Host) TopFiles(ctx context.Context, k libvirtxml.DomainDisk) []string {
 
 // Uses reports whether one of a disk's Files is the file at path, under any name.
 func (h *Host) Uses(ctx context.Context, k libvirtxml.DomainDisk, path string) bool {
-	file, err := os.Stat(path)
+	file, err := h.stat(ctx, path)
 	return err == nil && slices.ContainsFunc(h.Files(ctx, k), func(part string) bool {
-		other, err := os.Stat(part)
+		other, err := h.stat(ctx, part)
 		return err == nil && os.SameFile(file, other)
 	})
 }

@@ -3,12 +3,14 @@ package storage
 import (
 	"context"
 	"slices"
+	"syscall"
 )
 
 // watchedFile is a local file or device that holds data of a disk that is open for writing.
 type watchedFile struct {
 	path   string
 	writer int // the process ID of qemu-nbd, or NoWriter for a backing file
+	user   *syscall.Credential
 	opened Sighting
 }
 
@@ -22,7 +24,7 @@ func (h *Host) watchFiles(ctx context.Context, top *layer, writer int) (files []
 		if slices.Contains(written, path) {
 			f.writer = writer
 		}
-		f.opened, _ = Observe(path)
+		f.user, _ = h.try(ctx, func() (err error) { f.opened, err = Observe(path); return err })
 		files = append(files, f)
 	}
 	return files
@@ -39,6 +41,7 @@ func (d *Disk) Interference() string {
 }
 
 func (f watchedFile) interference() string {
-	now, _ := Observe(f.path) // a file that can no longer be reached counts as deleted
+	var now Sighting // a file that can no longer be reached counts as deleted
+	_ = as(f.user, func() (err error) { now, err = Observe(f.path); return err })
 	return now.Intrusion(f.opened, f.writer)
 }

@@ -53,12 +53,12 @@ func (h *Host) resolveLayer(ctx context.Context, s *libvirtxml.DomainDiskSource,
 func (l *layer) usesRBD() bool { return l != nil && (l.rbd != nil || l.backing.usesRBD()) }
 
 // options returns QEMU's options for the layer and those below it. secret returns an ID for a value.
-func (l *layer) options(secret func([]byte) string) object {
+func (l *layer) options(user *syscall.Credential, secret func([]byte) string) object {
 	var file object
 	if l.rbd != nil {
 		file = l.rbd.options(secret)
 	} else {
-		file = pathOptions(l.path)
+		file = pathOptions(user, l.path)
 	}
 	if l.source.Slices != nil {
 		for _, s := range l.source.Slices.Slices {
@@ -67,7 +67,7 @@ func (l *layer) options(secret func([]byte) string) object {
 	}
 	o := object{"driver": l.format, "file": file}
 	if l.backing != nil {
-		o["backing"] = l.backing.options(secret)
+		o["backing"] = l.backing.options(user, secret)
 	} else if !l.followsHeader && l.format != "raw" {
 		o["backing"] = nil
 	}
@@ -75,13 +75,19 @@ func (l *layer) options(secret func([]byte) string) object {
 }
 
 // pathOptions bypasses the page cache where it can, because that does not see other hosts' writes.
-func pathOptions(path string) object {
+func pathOptions(user *syscall.Credential, path string) object {
 	o := object{"driver": "file", "filename": path}
 	if st, err := os.Stat(path); err == nil && st.Mode()&os.ModeDevice != 0 {
 		o["driver"] = "host_device"
 	}
-	if f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_DIRECT, 0); err == nil {
-		f.Close()
+	direct := func() error {
+		f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_DIRECT, 0)
+		if err != nil {
+			return err
+		}
+		return f.Close()
+	}
+	if direct() == nil || user != nil && as(user, direct) == nil {
 		o["cache"] = object{"direct": true}
 	}
 	return o

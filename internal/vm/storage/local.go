@@ -155,14 +155,17 @@ func (h *Host) stampChain(ctx context.Context, path, format string, withBacking 
 		return "", errors.New("the backing chain is too long")
 	}
 	visit(path)
-	stamp, err := stampPath(ctx, path)
+	var stamp string
+	user, err := h.try(ctx, func() (err error) { stamp, err = stampPath(ctx, path); return err })
 	if err != nil || format == "raw" {
 		return stamp, err
 	}
 	head := h.headers[path]
 	if head.stamp != stamp {
 		head = header{stamp: stamp}
-		if err := newTool("qemu-img", "info", "--force-share", "--output=json", "-f", format, path).decode(ctx, &head); err != nil {
+		t := newTool("qemu-img", "info", "--force-share", "--output=json", "-f", format, path)
+		t.user = user
+		if err := t.decode(ctx, &head); err != nil {
 			return "", err
 		}
 		h.headers[path] = head

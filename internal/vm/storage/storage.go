@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"syscall"
 
 	"libvirt.org/go/libvirtxml"
 
@@ -18,17 +19,18 @@ import (
 // ErrInUse is returned for a disk that is open elsewhere.
 var ErrInUse = errors.New("the disk is in use by another program, or by a VM on another host")
 
-// Host gives access to disks. Calls of its methods and of Disk.Close must not overlap.
+// Host gives access to disks. Except for Observe, calls of its methods and of Disk.Close must not overlap.
 type Host struct {
-	libvirt *libvirt.Conn
-	runDir  string
-	headers map[string]header // by path
-	opened  map[string]int    // counts the open Disks by the address of their source
+	libvirt  *libvirt.Conn
+	qemuUser func(context.Context) (*syscall.Credential, error)
+	runDir   string
+	headers  map[string]header // by path
+	opened   map[string]int    // counts the open Disks by the address of their source
 }
 
 // NewHost returns a Host that creates its sockets below runDir.
 func NewHost(conn *libvirt.Conn, runDir string) *Host {
-	return &Host{conn, runDir, map[string]header{}, map[string]int{}}
+	return &Host{conn, conn.QEMUUser, runDir, map[string]header{}, map[string]int{}}
 }
 
 // Stamp returns a short text that changes when k is written, resized or replaced, or ErrInUse.
@@ -62,7 +64,7 @@ func (h *Host) stampLayers(ctx context.Context, top *layer, visit func(path stri
 			stamp, err = h.stampChain(ctx, l.path, l.format, l.followsHeader, 0, visit)
 		default:
 			visit(l.path)
-			stamp, err = stampPath(ctx, l.path)
+			_, err = h.try(ctx, func() (err error) { stamp, err = stampPath(ctx, l.path); return err })
 		}
 		err = errors.Join(err, json.NewEncoder(sum).Encode([]any{stamp, l.format, l.source}))
 	}
@@ -73,7 +75,8 @@ func (h *Host) checkUnused(ctx context.Context, l *layer) error {
 	if l.rbd != nil {
 		return l.rbd.checkUnused(ctx, h.opened[libvirt.Address(l.source)])
 	}
-	return checkUnlocked(l.path)
+	_, err := h.try(ctx, func() error { return checkUnlocked(l.path) })
+	return err
 }
 
 func diskError(op string, k libvirtxml.DomainDisk, err error) error {

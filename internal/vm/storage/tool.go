@@ -26,7 +26,8 @@ type tool struct {
 	name    string
 	args    []string
 	inputs  [][]byte
-	started chan int // gets the process ID
+	user    *syscall.Credential // nil for that of this process
+	started chan int            // gets the process ID
 }
 
 func newTool(name string, args ...string) *tool {
@@ -47,6 +48,10 @@ func (t *tool) run(ctx context.Context, stdout io.Writer) error {
 	cmd := exec.CommandContext(ctx, t.name, t.args...)
 	cmd.Stdout, cmd.Stderr, cmd.Env = stdout, &stderr, append(os.Environ(), "TZ=UTC", "LC_ALL=C")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM, Setpgid: true}
+	if t.user != nil {
+		// The capability counts only on this host, for the socket and for local backing files.
+		cmd.SysProcAttr.Credential, cmd.SysProcAttr.AmbientCaps = t.user, []uintptr{unix.CAP_DAC_OVERRIDE}
+	}
 	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(syscall.SIGTERM) }, toolTimeout
 	for _, data := range t.inputs {
 		fd, err := unix.MemfdCreate("input", unix.MFD_CLOEXEC)
