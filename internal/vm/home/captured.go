@@ -33,7 +33,7 @@ type Groups interface {
 
 // captureState is the part of a Reconciler that only snapshot capture uses.
 type captureState struct {
-	opened   time.Time
+	opened   atomic.Pointer[time.Time] // when the group was opened, or last seen without production
 	machine  atomic.Pointer[snapshot.Machine]
 	defined  atomic.Bool // the definition has been written since this host became the writer
 	reported atomic.Pointer[adminv1.Capture]

@@ -57,18 +57,19 @@ func TestOnlyOverdueCutsAreAProblem(t *testing.T) {
 	last := time.Unix(1e9, 0)
 	for name, c := range map[string]struct {
 		err                error
-		after              time.Duration
+		after, opened      time.Duration
 		hold               string
 		problem, postponed bool
 	}{
 		"briefly busy": {err: capture.ErrBusy, after: 61 * time.Second},
 		"busy":         {err: capture.ErrBusy, after: time.Hour, problem: true, postponed: true},
+		"failed back":  {err: capture.ErrBusy, after: time.Hour + time.Second, opened: time.Hour},
 		"failing":      {err: errors.New("no space"), after: time.Hour, problem: true},
 		"paused":       {err: redoubt.ErrUnavailable, after: time.Hour, hold: "Paused"},
 	} {
 		st := source.Status{Role: source.Role{Mode: source.ModeWriter}, Capture: &source.CaptureStatus{Every: time.Minute, LastCut: last, Err: c.err}}
 		st.Hold.State = c.hold
-		if got := describeCapture(st, last, last.Add(c.after)); (got.Problem != "") != c.problem || got.Postponed != c.postponed {
+		if got := describeCapture(st, last.Add(c.opened), last.Add(c.after)); (got.Problem != "") != c.problem || got.Postponed != c.postponed {
 			t.Errorf("%s: got %v", name, got)
 		}
 	}

@@ -37,7 +37,7 @@ func CaptureLag(g *source.Group, st source.Status, now time.Time) *float64 {
 
 func openedAt(g *source.Group) time.Time {
 	if k, ok := g.Tenant().(*Reconciler); ok {
-		return k.capture.opened
+		return *k.capture.opened.Load()
 	}
 	return time.Time{}
 }
@@ -59,6 +59,9 @@ func describeCapture(st source.Status, opened, now time.Time) *adminv1.Capture {
 	if !c.LastCut.IsZero() {
 		out.LastSnapshot, due = timestamppb.New(c.LastCut), c.LastCut.Add(c.Every)
 	}
+	if due.Before(opened) { // The last cut precedes a failover.
+		due = opened
+	}
 	onPurpose := st.Hold.State != "" || st.Stopped != nil || st.Seeding || st.Delays.FirstCopy != ""
 	if c.Err != nil && !onPurpose && now.Sub(due) > cutGrace {
 		out.Problem, out.Hint = redoubt.Clip(plain(c.Err.Error()), 1000), redoubt.Clip(redoubt.Hint(c.Err), 1000)
@@ -73,7 +76,7 @@ func (k *Reconciler) noteCapture() {
 	if !k.group.Captured() {
 		return
 	}
-	c := describeCapture(k.group.Status(), k.capture.opened, k.host.Now())
+	c := describeCapture(k.group.Status(), *k.capture.opened.Load(), k.host.Now())
 	before := k.capture.reported.Swap(&adminv1.Capture{IntervalSeconds: c.IntervalSeconds, Problem: c.Problem, Hint: c.Hint, Postponed: c.Postponed})
 	sameProblem := (before.GetProblem() == "") == (c.Problem == "") && before.GetPostponed() == c.Postponed
 	if !sameProblem || before.GetIntervalSeconds() != c.IntervalSeconds {

@@ -83,7 +83,7 @@ type Reconciler struct {
 func (h *Host) Tenant(id redoubt.GroupID, g source.Premises) source.Tenant {
 	k := &Reconciler{host: h, id: id, group: g, socket: h.Config.NBDSocket(string(id)), libvirt: libvirt.New(h.Config.Libvirt.Socket),
 		log: h.Logger.With("group", string(id)), due: bell.New(), news: bell.New(), records: records{group: g}}
-	k.capture.opened = h.Now()
+	k.capture.opened.Store(new(h.Now()))
 	k.departure.heard = h.Now() // a failover of the daemon's last life may go on
 	return k
 }
