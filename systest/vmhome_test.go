@@ -263,7 +263,7 @@ func TestHomeFollowsProduction(t *testing.T) {
 		out, _ := b.typed(b.away, "failback", vmName, "--dry-run").CombinedOutput() // only the text matters
 		return strings.Contains(string(out), "will not be started")
 	})
-	b.on(b.away, "failback", vmName)
+	b.refuses(b.away, "the VM did not start on its host", "failback", vmName)
 	b.shows(s, vm.Held, "overlay")
 	b.must(os.Rename(parked, hook))
 	if out, err := b.home.Command(b.ctx, "virsh", "-c", "qemu:///system", "start", vmName).CombinedOutput(); err == nil || !strings.Contains(string(out), "overlay from before the failback") {

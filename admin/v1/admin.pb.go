@@ -7030,6 +7030,7 @@ type FailbackRequest struct {
 	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	NoMachine     bool                   `protobuf:"varint,10,opt,name=no_machine,json=noMachine,proto3" json:"no_machine,omitempty"` // of a machine: do not shut it down here; it loses its disks as by a power cut
 	Unproven      bool                   `protobuf:"varint,11,opt,name=unproven,proto3" json:"unproven,omitempty"`                    // do not wait for the proof that the old primary equals production
+	Force         bool                   `protobuf:"varint,30,opt,name=force,proto3" json:"force,omitempty"`                          // shut the VM down even if its host does not expect to start it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7081,6 +7082,13 @@ func (x *FailbackRequest) GetNoMachine() bool {
 func (x *FailbackRequest) GetUnproven() bool {
 	if x != nil {
 		return x.Unproven
+	}
+	return false
+}
+
+func (x *FailbackRequest) GetForce() bool {
+	if x != nil {
+		return x.Force
 	}
 	return false
 }
@@ -7170,6 +7178,7 @@ type CheckFailoverRequest struct {
 	Point           *PointSpec             `protobuf:"bytes,4,opt,name=point,proto3" json:"point,omitempty"` // of an unplanned failover
 	NoMachine       bool                   `protobuf:"varint,5,opt,name=no_machine,json=noMachine,proto3" json:"no_machine,omitempty"`
 	Unproven        bool                   `protobuf:"varint,6,opt,name=unproven,proto3" json:"unproven,omitempty"`                                       // of a failback
+	Force           bool                   `protobuf:"varint,30,opt,name=force,proto3" json:"force,omitempty"`                                            // of a failback
 	AllowUnreadable bool                   `protobuf:"varint,20,opt,name=allow_unreadable,json=allowUnreadable,proto3" json:"allow_unreadable,omitempty"` // continue even if parts of the disks cannot be read
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -7243,6 +7252,13 @@ func (x *CheckFailoverRequest) GetNoMachine() bool {
 func (x *CheckFailoverRequest) GetUnproven() bool {
 	if x != nil {
 		return x.Unproven
+	}
+	return false
+}
+
+func (x *CheckFailoverRequest) GetForce() bool {
+	if x != nil {
+		return x.Force
 	}
 	return false
 }
@@ -9071,19 +9087,20 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x05disks\x18\x04 \x03(\v2\x1d.redoubt.admin.v1.DiskExtentsR\x05disks\x12\x12\n" +
 	"\x04full\x18\x05 \x01(\bR\x04full\x12\x12\n" +
 	"\x04peer\x18\x06 \x01(\tR\x04peer\x12\x1a\n" +
-	"\bcompares\x18\x14 \x01(\bR\bcompares\"b\n" +
+	"\bcompares\x18\x14 \x01(\bR\bcompares\"x\n" +
 	"\x0fFailbackRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1d\n" +
 	"\n" +
 	"no_machine\x18\n" +
 	" \x01(\bR\tnoMachine\x12\x1a\n" +
-	"\bunproven\x18\v \x01(\bR\bunproven\"\xb1\x01\n" +
+	"\bunproven\x18\v \x01(\bR\bunproven\x12\x14\n" +
+	"\x05force\x18\x1e \x01(\bR\x05force\"\xb1\x01\n" +
 	"\x10FailbackResponse\x126\n" +
 	"\bposition\x18\x01 \x01(\v2\x1a.redoubt.admin.v1.PositionR\bposition\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1b\n" +
 	"\tpaused_ms\x18\x03 \x01(\x04R\bpausedMs\x12\x16\n" +
 	"\x06writer\x18\x04 \x01(\tR\x06writer\x12\x1a\n" +
-	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"\xed\x01\n" +
+	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"\x83\x02\n" +
 	"\x14CheckFailoverRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x12\n" +
@@ -9091,7 +9108,8 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x05point\x18\x04 \x01(\v2\x1b.redoubt.admin.v1.PointSpecR\x05point\x12\x1d\n" +
 	"\n" +
 	"no_machine\x18\x05 \x01(\bR\tnoMachine\x12\x1a\n" +
-	"\bunproven\x18\x06 \x01(\bR\bunproven\x12)\n" +
+	"\bunproven\x18\x06 \x01(\bR\bunproven\x12\x14\n" +
+	"\x05force\x18\x1e \x01(\bR\x05force\x12)\n" +
 	"\x10allow_unreadable\x18\x14 \x01(\bR\x0fallowUnreadable\"z\n" +
 	"\x15CheckFailoverResponse\x127\n" +
 	"\x06checks\x18\x01 \x03(\v2\x1f.redoubt.admin.v1.FailoverCheckR\x06checks\x12\x14\n" +
@@ -9182,7 +9200,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x04hint\x18\x04 \x01(\tR\x04hint\x12\x18\n" +
 	"\amessage\x18\x05 \x01(\tR\amessage\x12\x14\n" +
 	"\x05steps\x18\x06 \x01(\tR\x05steps\x12 \n" +
-	"\vdescription\x18\a \x01(\tR\vdescription2\x88i\n" +
+	"\vdescription\x18\a \x01(\tR\vdescription2\xeci\n" +
 	"\fAdminService\x12Y\n" +
 	"\tGetStatus\x12\".redoubt.admin.v1.GetStatusRequest\x1a#.redoubt.admin.v1.GetStatusResponse\"\x03\x90\x02\x01\x12\\\n" +
 	"\n" +
@@ -9293,6 +9311,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"RemoveDisk\x12#.redoubt.admin.v1.RemoveDiskRequest\x1a$.redoubt.admin.v1.RemoveDiskResponse\x12W\n" +
 	"\n" +
 	"SetMachine\x12#.redoubt.admin.v1.SetMachineRequest\x1a$.redoubt.admin.v1.SetMachineResponse\x12b\n" +
+	"\fProbeMachine\x12%.redoubt.admin.v1.ProbeMachineRequest\x1a&.redoubt.admin.v1.ProbeMachineResponse\"\x03\x90\x02\x01\x12b\n" +
 	"\fListMachines\x12%.redoubt.admin.v1.ListMachinesRequest\x1a&.redoubt.admin.v1.ListMachinesResponse\"\x03\x90\x02\x01\x12c\n" +
 	"\x0eProtectMachine\x12'.redoubt.admin.v1.ProtectMachineRequest\x1a(.redoubt.admin.v1.ProtectMachineResponse\x12Z\n" +
 	"\vCreateGroup\x12$.redoubt.admin.v1.CreateGroupRequest\x1a%.redoubt.admin.v1.CreateGroupResponse\x12Z\n" +
@@ -9564,155 +9583,157 @@ var file_admin_v1_admin_proto_goTypes = []any{
 	(*GrowDiskRequest)(nil),             // 197: redoubt.admin.v1.GrowDiskRequest
 	(*RemoveDiskRequest)(nil),           // 198: redoubt.admin.v1.RemoveDiskRequest
 	(*SetMachineRequest)(nil),           // 199: redoubt.admin.v1.SetMachineRequest
-	(*ListMachinesRequest)(nil),         // 200: redoubt.admin.v1.ListMachinesRequest
-	(*ProtectMachineRequest)(nil),       // 201: redoubt.admin.v1.ProtectMachineRequest
-	(*CreateGroupRequest)(nil),          // 202: redoubt.admin.v1.CreateGroupRequest
-	(*ChangeGroupRequest)(nil),          // 203: redoubt.admin.v1.ChangeGroupRequest
-	(*DeleteGroupRequest)(nil),          // 204: redoubt.admin.v1.DeleteGroupRequest
-	(*GetConfigRequest)(nil),            // 205: redoubt.admin.v1.GetConfigRequest
-	(*CreateTokenRequest)(nil),          // 206: redoubt.admin.v1.CreateTokenRequest
-	(*ListTokensRequest)(nil),           // 207: redoubt.admin.v1.ListTokensRequest
-	(*DeleteTokenRequest)(nil),          // 208: redoubt.admin.v1.DeleteTokenRequest
-	(*ListHostsRequest)(nil),            // 209: redoubt.admin.v1.ListHostsRequest
-	(*ApproveHostRequest)(nil),          // 210: redoubt.admin.v1.ApproveHostRequest
-	(*HostRequest)(nil),                 // 211: redoubt.admin.v1.HostRequest
-	(*RenameHostRequest)(nil),           // 212: redoubt.admin.v1.RenameHostRequest
-	(*RotateAuthorityRequest)(nil),      // 213: redoubt.admin.v1.RotateAuthorityRequest
-	(*GetKeysRequest)(nil),              // 214: redoubt.admin.v1.GetKeysRequest
-	(*InitKeysRequest)(nil),             // 215: redoubt.admin.v1.InitKeysRequest
-	(*VerifyRecoveryKeyRequest)(nil),    // 216: redoubt.admin.v1.VerifyRecoveryKeyRequest
-	(*RotateKeysRequest)(nil),           // 217: redoubt.admin.v1.RotateKeysRequest
-	(*InviteToConsoleRequest)(nil),      // 218: redoubt.admin.v1.InviteToConsoleRequest
-	(*SignOutOfConsoleRequest)(nil),     // 219: redoubt.admin.v1.SignOutOfConsoleRequest
-	(*PutPolicyRequest)(nil),            // 220: redoubt.admin.v1.PutPolicyRequest
-	(*PreviewPolicyRequest)(nil),        // 221: redoubt.admin.v1.PreviewPolicyRequest
-	(*GetPolicyRequest)(nil),            // 222: redoubt.admin.v1.GetPolicyRequest
-	(*ListPoliciesRequest)(nil),         // 223: redoubt.admin.v1.ListPoliciesRequest
-	(*DeletePolicyRequest)(nil),         // 224: redoubt.admin.v1.DeletePolicyRequest
-	(*ExplainPolicyRequest)(nil),        // 225: redoubt.admin.v1.ExplainPolicyRequest
-	(*AcceptPolicyRequest)(nil),         // 226: redoubt.admin.v1.AcceptPolicyRequest
-	(*LabelHostRequest)(nil),            // 227: redoubt.admin.v1.LabelHostRequest
-	(*PutPlanRequest)(nil),              // 228: redoubt.admin.v1.PutPlanRequest
-	(*ValidatePlanRequest)(nil),         // 229: redoubt.admin.v1.ValidatePlanRequest
-	(*ListPlansRequest)(nil),            // 230: redoubt.admin.v1.ListPlansRequest
-	(*GetPlanRequest)(nil),              // 231: redoubt.admin.v1.GetPlanRequest
-	(*DeletePlanRequest)(nil),           // 232: redoubt.admin.v1.DeletePlanRequest
-	(*StartPlanRequest)(nil),            // 233: redoubt.admin.v1.StartPlanRequest
-	(*GetPlanRunRequest)(nil),           // 234: redoubt.admin.v1.GetPlanRunRequest
-	(*ConfirmPlanStepRequest)(nil),      // 235: redoubt.admin.v1.ConfirmPlanStepRequest
-	(*CancelPlanRunRequest)(nil),        // 236: redoubt.admin.v1.CancelPlanRunRequest
-	(*ResumePlanRunRequest)(nil),        // 237: redoubt.admin.v1.ResumePlanRunRequest
-	(*CleanupPlanRunRequest)(nil),       // 238: redoubt.admin.v1.CleanupPlanRunRequest
-	(*PredictPlanRequest)(nil),          // 239: redoubt.admin.v1.PredictPlanRequest
-	(*RunPlanScriptRequest)(nil),        // 240: redoubt.admin.v1.RunPlanScriptRequest
-	(*CheckPlanScriptsRequest)(nil),     // 241: redoubt.admin.v1.CheckPlanScriptsRequest
-	(*GetLagHistoryResponse)(nil),       // 242: redoubt.admin.v1.GetLagHistoryResponse
-	(*GetReportResponse)(nil),           // 243: redoubt.admin.v1.GetReportResponse
-	(*GetTimelineResponse)(nil),         // 244: redoubt.admin.v1.GetTimelineResponse
-	(*ListSuspicionsResponse)(nil),      // 245: redoubt.admin.v1.ListSuspicionsResponse
-	(*CloseSuspicionResponse)(nil),      // 246: redoubt.admin.v1.CloseSuspicionResponse
-	(*ResolvePointResponse)(nil),        // 247: redoubt.admin.v1.ResolvePointResponse
-	(*ListFilesResponse)(nil),           // 248: redoubt.admin.v1.ListFilesResponse
-	(*ReadTreeResponse)(nil),            // 249: redoubt.admin.v1.ReadTreeResponse
-	(*ListFileVersionsResponse)(nil),    // 250: redoubt.admin.v1.ListFileVersionsResponse
-	(*ListEventsResponse)(nil),          // 251: redoubt.admin.v1.ListEventsResponse
-	(*VerifyEventsResponse)(nil),        // 252: redoubt.admin.v1.VerifyEventsResponse
-	(*AcceptEventsResponse)(nil),        // 253: redoubt.admin.v1.AcceptEventsResponse
-	(*ForwardEventsResponse)(nil),       // 254: redoubt.admin.v1.ForwardEventsResponse
-	(*GetEventForwardingResponse)(nil),  // 255: redoubt.admin.v1.GetEventForwardingResponse
-	(*StartMachineResponse)(nil),        // 256: redoubt.admin.v1.StartMachineResponse
-	(*GetPlacementResponse)(nil),        // 257: redoubt.admin.v1.GetPlacementResponse
-	(*GetScreenshotResponse)(nil),       // 258: redoubt.admin.v1.GetScreenshotResponse
-	(*MapMachinesResponse)(nil),         // 259: redoubt.admin.v1.MapMachinesResponse
-	(*ListMachineMappingsResponse)(nil), // 260: redoubt.admin.v1.ListMachineMappingsResponse
-	(*CheckMachinesResponse)(nil),       // 261: redoubt.admin.v1.CheckMachinesResponse
-	(*AddBookmarkSetResponse)(nil),      // 262: redoubt.admin.v1.AddBookmarkSetResponse
-	(*BarrierResponse)(nil),             // 263: redoubt.admin.v1.BarrierResponse
-	(*ListBookmarksResponse)(nil),       // 264: redoubt.admin.v1.ListBookmarksResponse
-	(*LockRetentionResponse)(nil),       // 265: redoubt.admin.v1.LockRetentionResponse
-	(*UnlockRetentionResponse)(nil),     // 266: redoubt.admin.v1.UnlockRetentionResponse
-	(*LockSettings)(nil),                // 267: redoubt.admin.v1.LockSettings
-	(*GetSafeguardsResponse)(nil),       // 268: redoubt.admin.v1.GetSafeguardsResponse
-	(*SetSafeguardsResponse)(nil),       // 269: redoubt.admin.v1.SetSafeguardsResponse
-	(*ListRequestsResponse)(nil),        // 270: redoubt.admin.v1.ListRequestsResponse
-	(*ApproveRequestResponse)(nil),      // 271: redoubt.admin.v1.ApproveRequestResponse
-	(*CancelRequestResponse)(nil),       // 272: redoubt.admin.v1.CancelRequestResponse
-	(*ResynchroniseResponse)(nil),       // 273: redoubt.admin.v1.ResynchroniseResponse
-	(*SetLinkResponse)(nil),             // 274: redoubt.admin.v1.SetLinkResponse
-	(*DeleteLinkResponse)(nil),          // 275: redoubt.admin.v1.DeleteLinkResponse
-	(*ListLinksResponse)(nil),           // 276: redoubt.admin.v1.ListLinksResponse
-	(*ListAlertsResponse)(nil),          // 277: redoubt.admin.v1.ListAlertsResponse
-	(*PutAlertChannelResponse)(nil),     // 278: redoubt.admin.v1.PutAlertChannelResponse
-	(*DeleteAlertChannelResponse)(nil),  // 279: redoubt.admin.v1.DeleteAlertChannelResponse
-	(*SetAlertTimingResponse)(nil),      // 280: redoubt.admin.v1.SetAlertTimingResponse
-	(*TestAlertsResponse)(nil),          // 281: redoubt.admin.v1.TestAlertsResponse
-	(*SetArchiveResponse)(nil),          // 282: redoubt.admin.v1.SetArchiveResponse
-	(*RemoveArchiveResponse)(nil),       // 283: redoubt.admin.v1.RemoveArchiveResponse
-	(*GetArchiveResponse)(nil),          // 284: redoubt.admin.v1.GetArchiveResponse
-	(*ArchivePointResponse)(nil),        // 285: redoubt.admin.v1.ArchivePointResponse
-	(*DropSpoolResponse)(nil),           // 286: redoubt.admin.v1.DropSpoolResponse
-	(*ExportSeedResponse)(nil),          // 287: redoubt.admin.v1.ExportSeedResponse
-	(*ImportSeedResponse)(nil),          // 288: redoubt.admin.v1.ImportSeedResponse
-	(*VerifyResponse)(nil),              // 289: redoubt.admin.v1.VerifyResponse
-	(*GetVerifyResponse)(nil),           // 290: redoubt.admin.v1.GetVerifyResponse
-	(*PlannedFailoverResponse)(nil),     // 291: redoubt.admin.v1.PlannedFailoverResponse
-	(*DiagnoseResponse)(nil),            // 292: redoubt.admin.v1.DiagnoseResponse
-	(*ListJobsResponse)(nil),            // 293: redoubt.admin.v1.ListJobsResponse
-	(*GetJobResponse)(nil),              // 294: redoubt.admin.v1.GetJobResponse
-	(*CancelJobResponse)(nil),           // 295: redoubt.admin.v1.CancelJobResponse
-	(*ListBranchesResponse)(nil),        // 296: redoubt.admin.v1.ListBranchesResponse
-	(*DropBranchResponse)(nil),          // 297: redoubt.admin.v1.DropBranchResponse
-	(*StreamBranchResponse)(nil),        // 298: redoubt.admin.v1.StreamBranchResponse
-	(*PauseGroupResponse)(nil),          // 299: redoubt.admin.v1.PauseGroupResponse
-	(*ResumeGroupResponse)(nil),         // 300: redoubt.admin.v1.ResumeGroupResponse
-	(*UnprotectGroupResponse)(nil),      // 301: redoubt.admin.v1.UnprotectGroupResponse
-	(*ProtectGroupResponse)(nil),        // 302: redoubt.admin.v1.ProtectGroupResponse
-	(*ForgetGroupResponse)(nil),         // 303: redoubt.admin.v1.ForgetGroupResponse
-	(*RunCheckResponse)(nil),            // 304: redoubt.admin.v1.RunCheckResponse
-	(*ListChecksResponse)(nil),          // 305: redoubt.admin.v1.ListChecksResponse
-	(*GrowDiskResponse)(nil),            // 306: redoubt.admin.v1.GrowDiskResponse
-	(*RemoveDiskResponse)(nil),          // 307: redoubt.admin.v1.RemoveDiskResponse
-	(*SetMachineResponse)(nil),          // 308: redoubt.admin.v1.SetMachineResponse
-	(*ListMachinesResponse)(nil),        // 309: redoubt.admin.v1.ListMachinesResponse
-	(*ProtectMachineResponse)(nil),      // 310: redoubt.admin.v1.ProtectMachineResponse
-	(*CreateGroupResponse)(nil),         // 311: redoubt.admin.v1.CreateGroupResponse
-	(*ChangeGroupResponse)(nil),         // 312: redoubt.admin.v1.ChangeGroupResponse
-	(*DeleteGroupResponse)(nil),         // 313: redoubt.admin.v1.DeleteGroupResponse
-	(*GetConfigResponse)(nil),           // 314: redoubt.admin.v1.GetConfigResponse
-	(*CreateTokenResponse)(nil),         // 315: redoubt.admin.v1.CreateTokenResponse
-	(*ListTokensResponse)(nil),          // 316: redoubt.admin.v1.ListTokensResponse
-	(*DeleteTokenResponse)(nil),         // 317: redoubt.admin.v1.DeleteTokenResponse
-	(*ListHostsResponse)(nil),           // 318: redoubt.admin.v1.ListHostsResponse
-	(*HostResponse)(nil),                // 319: redoubt.admin.v1.HostResponse
-	(*RotateAuthorityResponse)(nil),     // 320: redoubt.admin.v1.RotateAuthorityResponse
-	(*GetKeysResponse)(nil),             // 321: redoubt.admin.v1.GetKeysResponse
-	(*InitKeysResponse)(nil),            // 322: redoubt.admin.v1.InitKeysResponse
-	(*VerifyRecoveryKeyResponse)(nil),   // 323: redoubt.admin.v1.VerifyRecoveryKeyResponse
-	(*RotateKeysResponse)(nil),          // 324: redoubt.admin.v1.RotateKeysResponse
-	(*InviteToConsoleResponse)(nil),     // 325: redoubt.admin.v1.InviteToConsoleResponse
-	(*SignOutOfConsoleResponse)(nil),    // 326: redoubt.admin.v1.SignOutOfConsoleResponse
-	(*PutPolicyResponse)(nil),           // 327: redoubt.admin.v1.PutPolicyResponse
-	(*PreviewPolicyResponse)(nil),       // 328: redoubt.admin.v1.PreviewPolicyResponse
-	(*GetPolicyResponse)(nil),           // 329: redoubt.admin.v1.GetPolicyResponse
-	(*ListPoliciesResponse)(nil),        // 330: redoubt.admin.v1.ListPoliciesResponse
-	(*DeletePolicyResponse)(nil),        // 331: redoubt.admin.v1.DeletePolicyResponse
-	(*ExplainPolicyResponse)(nil),       // 332: redoubt.admin.v1.ExplainPolicyResponse
-	(*AcceptPolicyResponse)(nil),        // 333: redoubt.admin.v1.AcceptPolicyResponse
-	(*LabelHostResponse)(nil),           // 334: redoubt.admin.v1.LabelHostResponse
-	(*PutPlanResponse)(nil),             // 335: redoubt.admin.v1.PutPlanResponse
-	(*ValidatePlanResponse)(nil),        // 336: redoubt.admin.v1.ValidatePlanResponse
-	(*ListPlansResponse)(nil),           // 337: redoubt.admin.v1.ListPlansResponse
-	(*GetPlanResponse)(nil),             // 338: redoubt.admin.v1.GetPlanResponse
-	(*DeletePlanResponse)(nil),          // 339: redoubt.admin.v1.DeletePlanResponse
-	(*StartPlanResponse)(nil),           // 340: redoubt.admin.v1.StartPlanResponse
-	(*GetPlanRunResponse)(nil),          // 341: redoubt.admin.v1.GetPlanRunResponse
-	(*ConfirmPlanStepResponse)(nil),     // 342: redoubt.admin.v1.ConfirmPlanStepResponse
-	(*CancelPlanRunResponse)(nil),       // 343: redoubt.admin.v1.CancelPlanRunResponse
-	(*ResumePlanRunResponse)(nil),       // 344: redoubt.admin.v1.ResumePlanRunResponse
-	(*CleanupPlanRunResponse)(nil),      // 345: redoubt.admin.v1.CleanupPlanRunResponse
-	(*PredictPlanResponse)(nil),         // 346: redoubt.admin.v1.PredictPlanResponse
-	(*RunPlanScriptResponse)(nil),       // 347: redoubt.admin.v1.RunPlanScriptResponse
-	(*CheckPlanScriptsResponse)(nil),    // 348: redoubt.admin.v1.CheckPlanScriptsResponse
+	(*ProbeMachineRequest)(nil),         // 200: redoubt.admin.v1.ProbeMachineRequest
+	(*ListMachinesRequest)(nil),         // 201: redoubt.admin.v1.ListMachinesRequest
+	(*ProtectMachineRequest)(nil),       // 202: redoubt.admin.v1.ProtectMachineRequest
+	(*CreateGroupRequest)(nil),          // 203: redoubt.admin.v1.CreateGroupRequest
+	(*ChangeGroupRequest)(nil),          // 204: redoubt.admin.v1.ChangeGroupRequest
+	(*DeleteGroupRequest)(nil),          // 205: redoubt.admin.v1.DeleteGroupRequest
+	(*GetConfigRequest)(nil),            // 206: redoubt.admin.v1.GetConfigRequest
+	(*CreateTokenRequest)(nil),          // 207: redoubt.admin.v1.CreateTokenRequest
+	(*ListTokensRequest)(nil),           // 208: redoubt.admin.v1.ListTokensRequest
+	(*DeleteTokenRequest)(nil),          // 209: redoubt.admin.v1.DeleteTokenRequest
+	(*ListHostsRequest)(nil),            // 210: redoubt.admin.v1.ListHostsRequest
+	(*ApproveHostRequest)(nil),          // 211: redoubt.admin.v1.ApproveHostRequest
+	(*HostRequest)(nil),                 // 212: redoubt.admin.v1.HostRequest
+	(*RenameHostRequest)(nil),           // 213: redoubt.admin.v1.RenameHostRequest
+	(*RotateAuthorityRequest)(nil),      // 214: redoubt.admin.v1.RotateAuthorityRequest
+	(*GetKeysRequest)(nil),              // 215: redoubt.admin.v1.GetKeysRequest
+	(*InitKeysRequest)(nil),             // 216: redoubt.admin.v1.InitKeysRequest
+	(*VerifyRecoveryKeyRequest)(nil),    // 217: redoubt.admin.v1.VerifyRecoveryKeyRequest
+	(*RotateKeysRequest)(nil),           // 218: redoubt.admin.v1.RotateKeysRequest
+	(*InviteToConsoleRequest)(nil),      // 219: redoubt.admin.v1.InviteToConsoleRequest
+	(*SignOutOfConsoleRequest)(nil),     // 220: redoubt.admin.v1.SignOutOfConsoleRequest
+	(*PutPolicyRequest)(nil),            // 221: redoubt.admin.v1.PutPolicyRequest
+	(*PreviewPolicyRequest)(nil),        // 222: redoubt.admin.v1.PreviewPolicyRequest
+	(*GetPolicyRequest)(nil),            // 223: redoubt.admin.v1.GetPolicyRequest
+	(*ListPoliciesRequest)(nil),         // 224: redoubt.admin.v1.ListPoliciesRequest
+	(*DeletePolicyRequest)(nil),         // 225: redoubt.admin.v1.DeletePolicyRequest
+	(*ExplainPolicyRequest)(nil),        // 226: redoubt.admin.v1.ExplainPolicyRequest
+	(*AcceptPolicyRequest)(nil),         // 227: redoubt.admin.v1.AcceptPolicyRequest
+	(*LabelHostRequest)(nil),            // 228: redoubt.admin.v1.LabelHostRequest
+	(*PutPlanRequest)(nil),              // 229: redoubt.admin.v1.PutPlanRequest
+	(*ValidatePlanRequest)(nil),         // 230: redoubt.admin.v1.ValidatePlanRequest
+	(*ListPlansRequest)(nil),            // 231: redoubt.admin.v1.ListPlansRequest
+	(*GetPlanRequest)(nil),              // 232: redoubt.admin.v1.GetPlanRequest
+	(*DeletePlanRequest)(nil),           // 233: redoubt.admin.v1.DeletePlanRequest
+	(*StartPlanRequest)(nil),            // 234: redoubt.admin.v1.StartPlanRequest
+	(*GetPlanRunRequest)(nil),           // 235: redoubt.admin.v1.GetPlanRunRequest
+	(*ConfirmPlanStepRequest)(nil),      // 236: redoubt.admin.v1.ConfirmPlanStepRequest
+	(*CancelPlanRunRequest)(nil),        // 237: redoubt.admin.v1.CancelPlanRunRequest
+	(*ResumePlanRunRequest)(nil),        // 238: redoubt.admin.v1.ResumePlanRunRequest
+	(*CleanupPlanRunRequest)(nil),       // 239: redoubt.admin.v1.CleanupPlanRunRequest
+	(*PredictPlanRequest)(nil),          // 240: redoubt.admin.v1.PredictPlanRequest
+	(*RunPlanScriptRequest)(nil),        // 241: redoubt.admin.v1.RunPlanScriptRequest
+	(*CheckPlanScriptsRequest)(nil),     // 242: redoubt.admin.v1.CheckPlanScriptsRequest
+	(*GetLagHistoryResponse)(nil),       // 243: redoubt.admin.v1.GetLagHistoryResponse
+	(*GetReportResponse)(nil),           // 244: redoubt.admin.v1.GetReportResponse
+	(*GetTimelineResponse)(nil),         // 245: redoubt.admin.v1.GetTimelineResponse
+	(*ListSuspicionsResponse)(nil),      // 246: redoubt.admin.v1.ListSuspicionsResponse
+	(*CloseSuspicionResponse)(nil),      // 247: redoubt.admin.v1.CloseSuspicionResponse
+	(*ResolvePointResponse)(nil),        // 248: redoubt.admin.v1.ResolvePointResponse
+	(*ListFilesResponse)(nil),           // 249: redoubt.admin.v1.ListFilesResponse
+	(*ReadTreeResponse)(nil),            // 250: redoubt.admin.v1.ReadTreeResponse
+	(*ListFileVersionsResponse)(nil),    // 251: redoubt.admin.v1.ListFileVersionsResponse
+	(*ListEventsResponse)(nil),          // 252: redoubt.admin.v1.ListEventsResponse
+	(*VerifyEventsResponse)(nil),        // 253: redoubt.admin.v1.VerifyEventsResponse
+	(*AcceptEventsResponse)(nil),        // 254: redoubt.admin.v1.AcceptEventsResponse
+	(*ForwardEventsResponse)(nil),       // 255: redoubt.admin.v1.ForwardEventsResponse
+	(*GetEventForwardingResponse)(nil),  // 256: redoubt.admin.v1.GetEventForwardingResponse
+	(*StartMachineResponse)(nil),        // 257: redoubt.admin.v1.StartMachineResponse
+	(*GetPlacementResponse)(nil),        // 258: redoubt.admin.v1.GetPlacementResponse
+	(*GetScreenshotResponse)(nil),       // 259: redoubt.admin.v1.GetScreenshotResponse
+	(*MapMachinesResponse)(nil),         // 260: redoubt.admin.v1.MapMachinesResponse
+	(*ListMachineMappingsResponse)(nil), // 261: redoubt.admin.v1.ListMachineMappingsResponse
+	(*CheckMachinesResponse)(nil),       // 262: redoubt.admin.v1.CheckMachinesResponse
+	(*AddBookmarkSetResponse)(nil),      // 263: redoubt.admin.v1.AddBookmarkSetResponse
+	(*BarrierResponse)(nil),             // 264: redoubt.admin.v1.BarrierResponse
+	(*ListBookmarksResponse)(nil),       // 265: redoubt.admin.v1.ListBookmarksResponse
+	(*LockRetentionResponse)(nil),       // 266: redoubt.admin.v1.LockRetentionResponse
+	(*UnlockRetentionResponse)(nil),     // 267: redoubt.admin.v1.UnlockRetentionResponse
+	(*LockSettings)(nil),                // 268: redoubt.admin.v1.LockSettings
+	(*GetSafeguardsResponse)(nil),       // 269: redoubt.admin.v1.GetSafeguardsResponse
+	(*SetSafeguardsResponse)(nil),       // 270: redoubt.admin.v1.SetSafeguardsResponse
+	(*ListRequestsResponse)(nil),        // 271: redoubt.admin.v1.ListRequestsResponse
+	(*ApproveRequestResponse)(nil),      // 272: redoubt.admin.v1.ApproveRequestResponse
+	(*CancelRequestResponse)(nil),       // 273: redoubt.admin.v1.CancelRequestResponse
+	(*ResynchroniseResponse)(nil),       // 274: redoubt.admin.v1.ResynchroniseResponse
+	(*SetLinkResponse)(nil),             // 275: redoubt.admin.v1.SetLinkResponse
+	(*DeleteLinkResponse)(nil),          // 276: redoubt.admin.v1.DeleteLinkResponse
+	(*ListLinksResponse)(nil),           // 277: redoubt.admin.v1.ListLinksResponse
+	(*ListAlertsResponse)(nil),          // 278: redoubt.admin.v1.ListAlertsResponse
+	(*PutAlertChannelResponse)(nil),     // 279: redoubt.admin.v1.PutAlertChannelResponse
+	(*DeleteAlertChannelResponse)(nil),  // 280: redoubt.admin.v1.DeleteAlertChannelResponse
+	(*SetAlertTimingResponse)(nil),      // 281: redoubt.admin.v1.SetAlertTimingResponse
+	(*TestAlertsResponse)(nil),          // 282: redoubt.admin.v1.TestAlertsResponse
+	(*SetArchiveResponse)(nil),          // 283: redoubt.admin.v1.SetArchiveResponse
+	(*RemoveArchiveResponse)(nil),       // 284: redoubt.admin.v1.RemoveArchiveResponse
+	(*GetArchiveResponse)(nil),          // 285: redoubt.admin.v1.GetArchiveResponse
+	(*ArchivePointResponse)(nil),        // 286: redoubt.admin.v1.ArchivePointResponse
+	(*DropSpoolResponse)(nil),           // 287: redoubt.admin.v1.DropSpoolResponse
+	(*ExportSeedResponse)(nil),          // 288: redoubt.admin.v1.ExportSeedResponse
+	(*ImportSeedResponse)(nil),          // 289: redoubt.admin.v1.ImportSeedResponse
+	(*VerifyResponse)(nil),              // 290: redoubt.admin.v1.VerifyResponse
+	(*GetVerifyResponse)(nil),           // 291: redoubt.admin.v1.GetVerifyResponse
+	(*PlannedFailoverResponse)(nil),     // 292: redoubt.admin.v1.PlannedFailoverResponse
+	(*DiagnoseResponse)(nil),            // 293: redoubt.admin.v1.DiagnoseResponse
+	(*ListJobsResponse)(nil),            // 294: redoubt.admin.v1.ListJobsResponse
+	(*GetJobResponse)(nil),              // 295: redoubt.admin.v1.GetJobResponse
+	(*CancelJobResponse)(nil),           // 296: redoubt.admin.v1.CancelJobResponse
+	(*ListBranchesResponse)(nil),        // 297: redoubt.admin.v1.ListBranchesResponse
+	(*DropBranchResponse)(nil),          // 298: redoubt.admin.v1.DropBranchResponse
+	(*StreamBranchResponse)(nil),        // 299: redoubt.admin.v1.StreamBranchResponse
+	(*PauseGroupResponse)(nil),          // 300: redoubt.admin.v1.PauseGroupResponse
+	(*ResumeGroupResponse)(nil),         // 301: redoubt.admin.v1.ResumeGroupResponse
+	(*UnprotectGroupResponse)(nil),      // 302: redoubt.admin.v1.UnprotectGroupResponse
+	(*ProtectGroupResponse)(nil),        // 303: redoubt.admin.v1.ProtectGroupResponse
+	(*ForgetGroupResponse)(nil),         // 304: redoubt.admin.v1.ForgetGroupResponse
+	(*RunCheckResponse)(nil),            // 305: redoubt.admin.v1.RunCheckResponse
+	(*ListChecksResponse)(nil),          // 306: redoubt.admin.v1.ListChecksResponse
+	(*GrowDiskResponse)(nil),            // 307: redoubt.admin.v1.GrowDiskResponse
+	(*RemoveDiskResponse)(nil),          // 308: redoubt.admin.v1.RemoveDiskResponse
+	(*SetMachineResponse)(nil),          // 309: redoubt.admin.v1.SetMachineResponse
+	(*ProbeMachineResponse)(nil),        // 310: redoubt.admin.v1.ProbeMachineResponse
+	(*ListMachinesResponse)(nil),        // 311: redoubt.admin.v1.ListMachinesResponse
+	(*ProtectMachineResponse)(nil),      // 312: redoubt.admin.v1.ProtectMachineResponse
+	(*CreateGroupResponse)(nil),         // 313: redoubt.admin.v1.CreateGroupResponse
+	(*ChangeGroupResponse)(nil),         // 314: redoubt.admin.v1.ChangeGroupResponse
+	(*DeleteGroupResponse)(nil),         // 315: redoubt.admin.v1.DeleteGroupResponse
+	(*GetConfigResponse)(nil),           // 316: redoubt.admin.v1.GetConfigResponse
+	(*CreateTokenResponse)(nil),         // 317: redoubt.admin.v1.CreateTokenResponse
+	(*ListTokensResponse)(nil),          // 318: redoubt.admin.v1.ListTokensResponse
+	(*DeleteTokenResponse)(nil),         // 319: redoubt.admin.v1.DeleteTokenResponse
+	(*ListHostsResponse)(nil),           // 320: redoubt.admin.v1.ListHostsResponse
+	(*HostResponse)(nil),                // 321: redoubt.admin.v1.HostResponse
+	(*RotateAuthorityResponse)(nil),     // 322: redoubt.admin.v1.RotateAuthorityResponse
+	(*GetKeysResponse)(nil),             // 323: redoubt.admin.v1.GetKeysResponse
+	(*InitKeysResponse)(nil),            // 324: redoubt.admin.v1.InitKeysResponse
+	(*VerifyRecoveryKeyResponse)(nil),   // 325: redoubt.admin.v1.VerifyRecoveryKeyResponse
+	(*RotateKeysResponse)(nil),          // 326: redoubt.admin.v1.RotateKeysResponse
+	(*InviteToConsoleResponse)(nil),     // 327: redoubt.admin.v1.InviteToConsoleResponse
+	(*SignOutOfConsoleResponse)(nil),    // 328: redoubt.admin.v1.SignOutOfConsoleResponse
+	(*PutPolicyResponse)(nil),           // 329: redoubt.admin.v1.PutPolicyResponse
+	(*PreviewPolicyResponse)(nil),       // 330: redoubt.admin.v1.PreviewPolicyResponse
+	(*GetPolicyResponse)(nil),           // 331: redoubt.admin.v1.GetPolicyResponse
+	(*ListPoliciesResponse)(nil),        // 332: redoubt.admin.v1.ListPoliciesResponse
+	(*DeletePolicyResponse)(nil),        // 333: redoubt.admin.v1.DeletePolicyResponse
+	(*ExplainPolicyResponse)(nil),       // 334: redoubt.admin.v1.ExplainPolicyResponse
+	(*AcceptPolicyResponse)(nil),        // 335: redoubt.admin.v1.AcceptPolicyResponse
+	(*LabelHostResponse)(nil),           // 336: redoubt.admin.v1.LabelHostResponse
+	(*PutPlanResponse)(nil),             // 337: redoubt.admin.v1.PutPlanResponse
+	(*ValidatePlanResponse)(nil),        // 338: redoubt.admin.v1.ValidatePlanResponse
+	(*ListPlansResponse)(nil),           // 339: redoubt.admin.v1.ListPlansResponse
+	(*GetPlanResponse)(nil),             // 340: redoubt.admin.v1.GetPlanResponse
+	(*DeletePlanResponse)(nil),          // 341: redoubt.admin.v1.DeletePlanResponse
+	(*StartPlanResponse)(nil),           // 342: redoubt.admin.v1.StartPlanResponse
+	(*GetPlanRunResponse)(nil),          // 343: redoubt.admin.v1.GetPlanRunResponse
+	(*ConfirmPlanStepResponse)(nil),     // 344: redoubt.admin.v1.ConfirmPlanStepResponse
+	(*CancelPlanRunResponse)(nil),       // 345: redoubt.admin.v1.CancelPlanRunResponse
+	(*ResumePlanRunResponse)(nil),       // 346: redoubt.admin.v1.ResumePlanRunResponse
+	(*CleanupPlanRunResponse)(nil),      // 347: redoubt.admin.v1.CleanupPlanRunResponse
+	(*PredictPlanResponse)(nil),         // 348: redoubt.admin.v1.PredictPlanResponse
+	(*RunPlanScriptResponse)(nil),       // 349: redoubt.admin.v1.RunPlanScriptResponse
+	(*CheckPlanScriptsResponse)(nil),    // 350: redoubt.admin.v1.CheckPlanScriptsResponse
 }
 var file_admin_v1_admin_proto_depIdxs = []int32{
 	103, // 0: redoubt.admin.v1.PointSpec.time:type_name -> google.protobuf.Timestamp
@@ -9979,198 +10000,200 @@ var file_admin_v1_admin_proto_depIdxs = []int32{
 	197, // 261: redoubt.admin.v1.AdminService.GrowDisk:input_type -> redoubt.admin.v1.GrowDiskRequest
 	198, // 262: redoubt.admin.v1.AdminService.RemoveDisk:input_type -> redoubt.admin.v1.RemoveDiskRequest
 	199, // 263: redoubt.admin.v1.AdminService.SetMachine:input_type -> redoubt.admin.v1.SetMachineRequest
-	200, // 264: redoubt.admin.v1.AdminService.ListMachines:input_type -> redoubt.admin.v1.ListMachinesRequest
-	201, // 265: redoubt.admin.v1.AdminService.ProtectMachine:input_type -> redoubt.admin.v1.ProtectMachineRequest
-	202, // 266: redoubt.admin.v1.AdminService.CreateGroup:input_type -> redoubt.admin.v1.CreateGroupRequest
-	203, // 267: redoubt.admin.v1.AdminService.ChangeGroup:input_type -> redoubt.admin.v1.ChangeGroupRequest
-	204, // 268: redoubt.admin.v1.AdminService.DeleteGroup:input_type -> redoubt.admin.v1.DeleteGroupRequest
-	205, // 269: redoubt.admin.v1.AdminService.GetConfig:input_type -> redoubt.admin.v1.GetConfigRequest
-	206, // 270: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
-	207, // 271: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
-	208, // 272: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
-	209, // 273: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
-	210, // 274: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
-	211, // 275: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
-	212, // 276: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
-	211, // 277: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
-	211, // 278: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
-	213, // 279: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
-	214, // 280: redoubt.admin.v1.AdminService.GetKeys:input_type -> redoubt.admin.v1.GetKeysRequest
-	215, // 281: redoubt.admin.v1.AdminService.InitKeys:input_type -> redoubt.admin.v1.InitKeysRequest
-	216, // 282: redoubt.admin.v1.AdminService.VerifyRecoveryKey:input_type -> redoubt.admin.v1.VerifyRecoveryKeyRequest
-	217, // 283: redoubt.admin.v1.AdminService.RotateKeys:input_type -> redoubt.admin.v1.RotateKeysRequest
-	218, // 284: redoubt.admin.v1.AdminService.InviteToConsole:input_type -> redoubt.admin.v1.InviteToConsoleRequest
-	219, // 285: redoubt.admin.v1.AdminService.SignOutOfConsole:input_type -> redoubt.admin.v1.SignOutOfConsoleRequest
-	87,  // 286: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
-	89,  // 287: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
-	91,  // 288: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
-	93,  // 289: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
-	220, // 290: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
-	221, // 291: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
-	222, // 292: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
-	223, // 293: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
-	224, // 294: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
-	225, // 295: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
-	226, // 296: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
-	227, // 297: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
-	228, // 298: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
-	229, // 299: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
-	230, // 300: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
-	231, // 301: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
-	232, // 302: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
-	233, // 303: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
-	234, // 304: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
-	235, // 305: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
-	236, // 306: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
-	237, // 307: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
-	238, // 308: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
-	239, // 309: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
-	240, // 310: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
-	241, // 311: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
-	6,   // 312: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
-	36,  // 313: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
-	8,   // 314: redoubt.admin.v1.AdminService.WatchSite:output_type -> redoubt.admin.v1.WatchSiteResponse
-	242, // 315: redoubt.admin.v1.AdminService.GetLagHistory:output_type -> redoubt.admin.v1.GetLagHistoryResponse
-	243, // 316: redoubt.admin.v1.AdminService.GetReport:output_type -> redoubt.admin.v1.GetReportResponse
-	244, // 317: redoubt.admin.v1.AdminService.GetTimeline:output_type -> redoubt.admin.v1.GetTimelineResponse
-	245, // 318: redoubt.admin.v1.AdminService.ListSuspicions:output_type -> redoubt.admin.v1.ListSuspicionsResponse
-	246, // 319: redoubt.admin.v1.AdminService.CloseSuspicion:output_type -> redoubt.admin.v1.CloseSuspicionResponse
-	247, // 320: redoubt.admin.v1.AdminService.ResolvePoint:output_type -> redoubt.admin.v1.ResolvePointResponse
-	248, // 321: redoubt.admin.v1.AdminService.ListFiles:output_type -> redoubt.admin.v1.ListFilesResponse
-	62,  // 322: redoubt.admin.v1.AdminService.ReadFile:output_type -> redoubt.admin.v1.ReadPointResponse
-	249, // 323: redoubt.admin.v1.AdminService.ReadTree:output_type -> redoubt.admin.v1.ReadTreeResponse
-	250, // 324: redoubt.admin.v1.AdminService.ListFileVersions:output_type -> redoubt.admin.v1.ListFileVersionsResponse
-	251, // 325: redoubt.admin.v1.AdminService.ListEvents:output_type -> redoubt.admin.v1.ListEventsResponse
-	252, // 326: redoubt.admin.v1.AdminService.VerifyEvents:output_type -> redoubt.admin.v1.VerifyEventsResponse
-	253, // 327: redoubt.admin.v1.AdminService.AcceptEvents:output_type -> redoubt.admin.v1.AcceptEventsResponse
-	254, // 328: redoubt.admin.v1.AdminService.ForwardEvents:output_type -> redoubt.admin.v1.ForwardEventsResponse
-	255, // 329: redoubt.admin.v1.AdminService.GetEventForwarding:output_type -> redoubt.admin.v1.GetEventForwardingResponse
-	58,  // 330: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
-	96,  // 331: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
-	256, // 332: redoubt.admin.v1.AdminService.StartMachine:output_type -> redoubt.admin.v1.StartMachineResponse
-	257, // 333: redoubt.admin.v1.AdminService.GetPlacement:output_type -> redoubt.admin.v1.GetPlacementResponse
-	258, // 334: redoubt.admin.v1.AdminService.GetScreenshot:output_type -> redoubt.admin.v1.GetScreenshotResponse
-	259, // 335: redoubt.admin.v1.AdminService.MapMachines:output_type -> redoubt.admin.v1.MapMachinesResponse
-	260, // 336: redoubt.admin.v1.AdminService.ListMachineMappings:output_type -> redoubt.admin.v1.ListMachineMappingsResponse
-	261, // 337: redoubt.admin.v1.AdminService.CheckMachines:output_type -> redoubt.admin.v1.CheckMachinesResponse
-	39,  // 338: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
-	262, // 339: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
-	263, // 340: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
-	264, // 341: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
-	43,  // 342: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
-	46,  // 343: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
-	48,  // 344: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
-	265, // 345: redoubt.admin.v1.AdminService.LockRetention:output_type -> redoubt.admin.v1.LockRetentionResponse
-	266, // 346: redoubt.admin.v1.AdminService.UnlockRetention:output_type -> redoubt.admin.v1.UnlockRetentionResponse
-	267, // 347: redoubt.admin.v1.AdminService.GetLockSettings:output_type -> redoubt.admin.v1.LockSettings
-	267, // 348: redoubt.admin.v1.AdminService.SetLockSettings:output_type -> redoubt.admin.v1.LockSettings
-	50,  // 349: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
-	52,  // 350: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
-	54,  // 351: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
-	56,  // 352: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
-	268, // 353: redoubt.admin.v1.AdminService.GetSafeguards:output_type -> redoubt.admin.v1.GetSafeguardsResponse
-	269, // 354: redoubt.admin.v1.AdminService.SetSafeguards:output_type -> redoubt.admin.v1.SetSafeguardsResponse
-	270, // 355: redoubt.admin.v1.AdminService.ListRequests:output_type -> redoubt.admin.v1.ListRequestsResponse
-	271, // 356: redoubt.admin.v1.AdminService.ApproveRequest:output_type -> redoubt.admin.v1.ApproveRequestResponse
-	272, // 357: redoubt.admin.v1.AdminService.CancelRequest:output_type -> redoubt.admin.v1.CancelRequestResponse
-	67,  // 358: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
-	69,  // 359: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
-	71,  // 360: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
-	73,  // 361: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
-	75,  // 362: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
-	77,  // 363: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
-	79,  // 364: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
-	22,  // 365: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
-	62,  // 366: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
-	273, // 367: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
-	274, // 368: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
-	275, // 369: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
-	276, // 370: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
-	277, // 371: redoubt.admin.v1.AdminService.ListAlerts:output_type -> redoubt.admin.v1.ListAlertsResponse
-	278, // 372: redoubt.admin.v1.AdminService.PutAlertChannel:output_type -> redoubt.admin.v1.PutAlertChannelResponse
-	279, // 373: redoubt.admin.v1.AdminService.DeleteAlertChannel:output_type -> redoubt.admin.v1.DeleteAlertChannelResponse
-	280, // 374: redoubt.admin.v1.AdminService.SetAlertTiming:output_type -> redoubt.admin.v1.SetAlertTimingResponse
-	281, // 375: redoubt.admin.v1.AdminService.TestAlerts:output_type -> redoubt.admin.v1.TestAlertsResponse
-	282, // 376: redoubt.admin.v1.AdminService.SetArchive:output_type -> redoubt.admin.v1.SetArchiveResponse
-	283, // 377: redoubt.admin.v1.AdminService.RemoveArchive:output_type -> redoubt.admin.v1.RemoveArchiveResponse
-	284, // 378: redoubt.admin.v1.AdminService.GetArchive:output_type -> redoubt.admin.v1.GetArchiveResponse
-	285, // 379: redoubt.admin.v1.AdminService.ArchivePoint:output_type -> redoubt.admin.v1.ArchivePointResponse
-	286, // 380: redoubt.admin.v1.AdminService.DropSpool:output_type -> redoubt.admin.v1.DropSpoolResponse
-	287, // 381: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
-	288, // 382: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
-	289, // 383: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
-	290, // 384: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
-	81,  // 385: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
-	291, // 386: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
-	83,  // 387: redoubt.admin.v1.AdminService.CheckFailover:output_type -> redoubt.admin.v1.CheckFailoverResponse
-	292, // 388: redoubt.admin.v1.AdminService.Diagnose:output_type -> redoubt.admin.v1.DiagnoseResponse
-	86,  // 389: redoubt.admin.v1.AdminService.CheckReachability:output_type -> redoubt.admin.v1.CheckReachabilityResponse
-	293, // 390: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
-	294, // 391: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
-	295, // 392: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
-	296, // 393: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
-	297, // 394: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
-	298, // 395: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
-	299, // 396: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
-	300, // 397: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
-	301, // 398: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
-	302, // 399: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
-	303, // 400: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
-	304, // 401: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
-	305, // 402: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
-	306, // 403: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
-	307, // 404: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
-	308, // 405: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
-	309, // 406: redoubt.admin.v1.AdminService.ListMachines:output_type -> redoubt.admin.v1.ListMachinesResponse
-	310, // 407: redoubt.admin.v1.AdminService.ProtectMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
-	311, // 408: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
-	312, // 409: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
-	313, // 410: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
-	314, // 411: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
-	315, // 412: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
-	316, // 413: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
-	317, // 414: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
-	318, // 415: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
-	319, // 416: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
-	319, // 417: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
-	319, // 418: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
-	319, // 419: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
-	319, // 420: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
-	320, // 421: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
-	321, // 422: redoubt.admin.v1.AdminService.GetKeys:output_type -> redoubt.admin.v1.GetKeysResponse
-	322, // 423: redoubt.admin.v1.AdminService.InitKeys:output_type -> redoubt.admin.v1.InitKeysResponse
-	323, // 424: redoubt.admin.v1.AdminService.VerifyRecoveryKey:output_type -> redoubt.admin.v1.VerifyRecoveryKeyResponse
-	324, // 425: redoubt.admin.v1.AdminService.RotateKeys:output_type -> redoubt.admin.v1.RotateKeysResponse
-	325, // 426: redoubt.admin.v1.AdminService.InviteToConsole:output_type -> redoubt.admin.v1.InviteToConsoleResponse
-	326, // 427: redoubt.admin.v1.AdminService.SignOutOfConsole:output_type -> redoubt.admin.v1.SignOutOfConsoleResponse
-	88,  // 428: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
-	90,  // 429: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
-	92,  // 430: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
-	94,  // 431: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
-	327, // 432: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
-	328, // 433: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
-	329, // 434: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
-	330, // 435: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
-	331, // 436: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
-	332, // 437: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
-	333, // 438: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
-	334, // 439: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
-	335, // 440: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
-	336, // 441: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
-	337, // 442: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
-	338, // 443: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
-	339, // 444: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
-	340, // 445: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
-	341, // 446: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
-	342, // 447: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
-	343, // 448: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
-	344, // 449: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
-	345, // 450: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
-	346, // 451: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
-	347, // 452: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
-	348, // 453: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
-	312, // [312:454] is the sub-list for method output_type
-	170, // [170:312] is the sub-list for method input_type
+	200, // 264: redoubt.admin.v1.AdminService.ProbeMachine:input_type -> redoubt.admin.v1.ProbeMachineRequest
+	201, // 265: redoubt.admin.v1.AdminService.ListMachines:input_type -> redoubt.admin.v1.ListMachinesRequest
+	202, // 266: redoubt.admin.v1.AdminService.ProtectMachine:input_type -> redoubt.admin.v1.ProtectMachineRequest
+	203, // 267: redoubt.admin.v1.AdminService.CreateGroup:input_type -> redoubt.admin.v1.CreateGroupRequest
+	204, // 268: redoubt.admin.v1.AdminService.ChangeGroup:input_type -> redoubt.admin.v1.ChangeGroupRequest
+	205, // 269: redoubt.admin.v1.AdminService.DeleteGroup:input_type -> redoubt.admin.v1.DeleteGroupRequest
+	206, // 270: redoubt.admin.v1.AdminService.GetConfig:input_type -> redoubt.admin.v1.GetConfigRequest
+	207, // 271: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
+	208, // 272: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
+	209, // 273: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
+	210, // 274: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
+	211, // 275: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
+	212, // 276: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
+	213, // 277: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
+	212, // 278: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
+	212, // 279: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
+	214, // 280: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
+	215, // 281: redoubt.admin.v1.AdminService.GetKeys:input_type -> redoubt.admin.v1.GetKeysRequest
+	216, // 282: redoubt.admin.v1.AdminService.InitKeys:input_type -> redoubt.admin.v1.InitKeysRequest
+	217, // 283: redoubt.admin.v1.AdminService.VerifyRecoveryKey:input_type -> redoubt.admin.v1.VerifyRecoveryKeyRequest
+	218, // 284: redoubt.admin.v1.AdminService.RotateKeys:input_type -> redoubt.admin.v1.RotateKeysRequest
+	219, // 285: redoubt.admin.v1.AdminService.InviteToConsole:input_type -> redoubt.admin.v1.InviteToConsoleRequest
+	220, // 286: redoubt.admin.v1.AdminService.SignOutOfConsole:input_type -> redoubt.admin.v1.SignOutOfConsoleRequest
+	87,  // 287: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
+	89,  // 288: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
+	91,  // 289: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
+	93,  // 290: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
+	221, // 291: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
+	222, // 292: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
+	223, // 293: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
+	224, // 294: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
+	225, // 295: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
+	226, // 296: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
+	227, // 297: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
+	228, // 298: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
+	229, // 299: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
+	230, // 300: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
+	231, // 301: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
+	232, // 302: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
+	233, // 303: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
+	234, // 304: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
+	235, // 305: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
+	236, // 306: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
+	237, // 307: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
+	238, // 308: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
+	239, // 309: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
+	240, // 310: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
+	241, // 311: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
+	242, // 312: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
+	6,   // 313: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
+	36,  // 314: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
+	8,   // 315: redoubt.admin.v1.AdminService.WatchSite:output_type -> redoubt.admin.v1.WatchSiteResponse
+	243, // 316: redoubt.admin.v1.AdminService.GetLagHistory:output_type -> redoubt.admin.v1.GetLagHistoryResponse
+	244, // 317: redoubt.admin.v1.AdminService.GetReport:output_type -> redoubt.admin.v1.GetReportResponse
+	245, // 318: redoubt.admin.v1.AdminService.GetTimeline:output_type -> redoubt.admin.v1.GetTimelineResponse
+	246, // 319: redoubt.admin.v1.AdminService.ListSuspicions:output_type -> redoubt.admin.v1.ListSuspicionsResponse
+	247, // 320: redoubt.admin.v1.AdminService.CloseSuspicion:output_type -> redoubt.admin.v1.CloseSuspicionResponse
+	248, // 321: redoubt.admin.v1.AdminService.ResolvePoint:output_type -> redoubt.admin.v1.ResolvePointResponse
+	249, // 322: redoubt.admin.v1.AdminService.ListFiles:output_type -> redoubt.admin.v1.ListFilesResponse
+	62,  // 323: redoubt.admin.v1.AdminService.ReadFile:output_type -> redoubt.admin.v1.ReadPointResponse
+	250, // 324: redoubt.admin.v1.AdminService.ReadTree:output_type -> redoubt.admin.v1.ReadTreeResponse
+	251, // 325: redoubt.admin.v1.AdminService.ListFileVersions:output_type -> redoubt.admin.v1.ListFileVersionsResponse
+	252, // 326: redoubt.admin.v1.AdminService.ListEvents:output_type -> redoubt.admin.v1.ListEventsResponse
+	253, // 327: redoubt.admin.v1.AdminService.VerifyEvents:output_type -> redoubt.admin.v1.VerifyEventsResponse
+	254, // 328: redoubt.admin.v1.AdminService.AcceptEvents:output_type -> redoubt.admin.v1.AcceptEventsResponse
+	255, // 329: redoubt.admin.v1.AdminService.ForwardEvents:output_type -> redoubt.admin.v1.ForwardEventsResponse
+	256, // 330: redoubt.admin.v1.AdminService.GetEventForwarding:output_type -> redoubt.admin.v1.GetEventForwardingResponse
+	58,  // 331: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
+	96,  // 332: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
+	257, // 333: redoubt.admin.v1.AdminService.StartMachine:output_type -> redoubt.admin.v1.StartMachineResponse
+	258, // 334: redoubt.admin.v1.AdminService.GetPlacement:output_type -> redoubt.admin.v1.GetPlacementResponse
+	259, // 335: redoubt.admin.v1.AdminService.GetScreenshot:output_type -> redoubt.admin.v1.GetScreenshotResponse
+	260, // 336: redoubt.admin.v1.AdminService.MapMachines:output_type -> redoubt.admin.v1.MapMachinesResponse
+	261, // 337: redoubt.admin.v1.AdminService.ListMachineMappings:output_type -> redoubt.admin.v1.ListMachineMappingsResponse
+	262, // 338: redoubt.admin.v1.AdminService.CheckMachines:output_type -> redoubt.admin.v1.CheckMachinesResponse
+	39,  // 339: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
+	263, // 340: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
+	264, // 341: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
+	265, // 342: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
+	43,  // 343: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
+	46,  // 344: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
+	48,  // 345: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
+	266, // 346: redoubt.admin.v1.AdminService.LockRetention:output_type -> redoubt.admin.v1.LockRetentionResponse
+	267, // 347: redoubt.admin.v1.AdminService.UnlockRetention:output_type -> redoubt.admin.v1.UnlockRetentionResponse
+	268, // 348: redoubt.admin.v1.AdminService.GetLockSettings:output_type -> redoubt.admin.v1.LockSettings
+	268, // 349: redoubt.admin.v1.AdminService.SetLockSettings:output_type -> redoubt.admin.v1.LockSettings
+	50,  // 350: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
+	52,  // 351: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
+	54,  // 352: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
+	56,  // 353: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
+	269, // 354: redoubt.admin.v1.AdminService.GetSafeguards:output_type -> redoubt.admin.v1.GetSafeguardsResponse
+	270, // 355: redoubt.admin.v1.AdminService.SetSafeguards:output_type -> redoubt.admin.v1.SetSafeguardsResponse
+	271, // 356: redoubt.admin.v1.AdminService.ListRequests:output_type -> redoubt.admin.v1.ListRequestsResponse
+	272, // 357: redoubt.admin.v1.AdminService.ApproveRequest:output_type -> redoubt.admin.v1.ApproveRequestResponse
+	273, // 358: redoubt.admin.v1.AdminService.CancelRequest:output_type -> redoubt.admin.v1.CancelRequestResponse
+	67,  // 359: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
+	69,  // 360: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
+	71,  // 361: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
+	73,  // 362: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
+	75,  // 363: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
+	77,  // 364: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
+	79,  // 365: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
+	22,  // 366: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
+	62,  // 367: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
+	274, // 368: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
+	275, // 369: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
+	276, // 370: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
+	277, // 371: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
+	278, // 372: redoubt.admin.v1.AdminService.ListAlerts:output_type -> redoubt.admin.v1.ListAlertsResponse
+	279, // 373: redoubt.admin.v1.AdminService.PutAlertChannel:output_type -> redoubt.admin.v1.PutAlertChannelResponse
+	280, // 374: redoubt.admin.v1.AdminService.DeleteAlertChannel:output_type -> redoubt.admin.v1.DeleteAlertChannelResponse
+	281, // 375: redoubt.admin.v1.AdminService.SetAlertTiming:output_type -> redoubt.admin.v1.SetAlertTimingResponse
+	282, // 376: redoubt.admin.v1.AdminService.TestAlerts:output_type -> redoubt.admin.v1.TestAlertsResponse
+	283, // 377: redoubt.admin.v1.AdminService.SetArchive:output_type -> redoubt.admin.v1.SetArchiveResponse
+	284, // 378: redoubt.admin.v1.AdminService.RemoveArchive:output_type -> redoubt.admin.v1.RemoveArchiveResponse
+	285, // 379: redoubt.admin.v1.AdminService.GetArchive:output_type -> redoubt.admin.v1.GetArchiveResponse
+	286, // 380: redoubt.admin.v1.AdminService.ArchivePoint:output_type -> redoubt.admin.v1.ArchivePointResponse
+	287, // 381: redoubt.admin.v1.AdminService.DropSpool:output_type -> redoubt.admin.v1.DropSpoolResponse
+	288, // 382: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
+	289, // 383: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
+	290, // 384: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
+	291, // 385: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
+	81,  // 386: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
+	292, // 387: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
+	83,  // 388: redoubt.admin.v1.AdminService.CheckFailover:output_type -> redoubt.admin.v1.CheckFailoverResponse
+	293, // 389: redoubt.admin.v1.AdminService.Diagnose:output_type -> redoubt.admin.v1.DiagnoseResponse
+	86,  // 390: redoubt.admin.v1.AdminService.CheckReachability:output_type -> redoubt.admin.v1.CheckReachabilityResponse
+	294, // 391: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
+	295, // 392: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
+	296, // 393: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
+	297, // 394: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
+	298, // 395: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
+	299, // 396: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
+	300, // 397: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
+	301, // 398: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
+	302, // 399: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
+	303, // 400: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
+	304, // 401: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
+	305, // 402: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
+	306, // 403: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
+	307, // 404: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
+	308, // 405: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
+	309, // 406: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
+	310, // 407: redoubt.admin.v1.AdminService.ProbeMachine:output_type -> redoubt.admin.v1.ProbeMachineResponse
+	311, // 408: redoubt.admin.v1.AdminService.ListMachines:output_type -> redoubt.admin.v1.ListMachinesResponse
+	312, // 409: redoubt.admin.v1.AdminService.ProtectMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
+	313, // 410: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
+	314, // 411: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
+	315, // 412: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
+	316, // 413: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
+	317, // 414: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
+	318, // 415: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
+	319, // 416: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
+	320, // 417: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
+	321, // 418: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
+	321, // 419: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
+	321, // 420: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
+	321, // 421: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
+	321, // 422: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
+	322, // 423: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
+	323, // 424: redoubt.admin.v1.AdminService.GetKeys:output_type -> redoubt.admin.v1.GetKeysResponse
+	324, // 425: redoubt.admin.v1.AdminService.InitKeys:output_type -> redoubt.admin.v1.InitKeysResponse
+	325, // 426: redoubt.admin.v1.AdminService.VerifyRecoveryKey:output_type -> redoubt.admin.v1.VerifyRecoveryKeyResponse
+	326, // 427: redoubt.admin.v1.AdminService.RotateKeys:output_type -> redoubt.admin.v1.RotateKeysResponse
+	327, // 428: redoubt.admin.v1.AdminService.InviteToConsole:output_type -> redoubt.admin.v1.InviteToConsoleResponse
+	328, // 429: redoubt.admin.v1.AdminService.SignOutOfConsole:output_type -> redoubt.admin.v1.SignOutOfConsoleResponse
+	88,  // 430: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
+	90,  // 431: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
+	92,  // 432: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
+	94,  // 433: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
+	329, // 434: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
+	330, // 435: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
+	331, // 436: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
+	332, // 437: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
+	333, // 438: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
+	334, // 439: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
+	335, // 440: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
+	336, // 441: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
+	337, // 442: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
+	338, // 443: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
+	339, // 444: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
+	340, // 445: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
+	341, // 446: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
+	342, // 447: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
+	343, // 448: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
+	344, // 449: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
+	345, // 450: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
+	346, // 451: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
+	347, // 452: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
+	348, // 453: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
+	349, // 454: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
+	350, // 455: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
+	313, // [313:456] is the sub-list for method output_type
+	170, // [170:313] is the sub-list for method input_type
 	170, // [170:170] is the sub-list for extension type_name
 	170, // [170:170] is the sub-list for extension extendee
 	0,   // [0:170] is the sub-list for field type_name

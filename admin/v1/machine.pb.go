@@ -40,6 +40,7 @@ type Machine struct {
 	// Why its host would refuse to shut it down for a planned failover, and what to do. Only its host reports this.
 	Obstacle      string `protobuf:"bytes,20,opt,name=obstacle,proto3" json:"obstacle,omitempty"`
 	ObstacleHint  string `protobuf:"bytes,21,opt,name=obstacle_hint,json=obstacleHint,proto3" json:"obstacle_hint,omitempty"`
+	StartFailed   bool   `protobuf:"varint,22,opt,name=start_failed,json=startFailed,proto3" json:"start_failed,omitempty"` // the VM is off, and problem says why it cannot start; only its host reports this
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -142,6 +143,13 @@ func (x *Machine) GetObstacleHint() string {
 		return x.ObstacleHint
 	}
 	return ""
+}
+
+func (x *Machine) GetStartFailed() bool {
+	if x != nil {
+		return x.StartFailed
+	}
+	return false
 }
 
 // Capture describes the snapshots of a machine that keeps its own disks. The group's lag is the age
@@ -431,11 +439,108 @@ func (x *SetMachineResponse) GetLsn() uint64 {
 	return 0
 }
 
+type ProbeMachineRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProbeMachineRequest) Reset() {
+	*x = ProbeMachineRequest{}
+	mi := &file_admin_v1_machine_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProbeMachineRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProbeMachineRequest) ProtoMessage() {}
+
+func (x *ProbeMachineRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_machine_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProbeMachineRequest.ProtoReflect.Descriptor instead.
+func (*ProbeMachineRequest) Descriptor() ([]byte, []int) {
+	return file_admin_v1_machine_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *ProbeMachineRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+// ProbeMachineResponse is about a planned failover while the host has production, and about a failback otherwise.
+type ProbeMachineResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Lacks         []string               `protobuf:"bytes,1,rep,name=lacks,proto3" json:"lacks,omitempty"` // why the operation would fail
+	Risks         []string               `protobuf:"bytes,2,rep,name=risks,proto3" json:"risks,omitempty"` // warnings
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProbeMachineResponse) Reset() {
+	*x = ProbeMachineResponse{}
+	mi := &file_admin_v1_machine_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProbeMachineResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProbeMachineResponse) ProtoMessage() {}
+
+func (x *ProbeMachineResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_machine_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProbeMachineResponse.ProtoReflect.Descriptor instead.
+func (*ProbeMachineResponse) Descriptor() ([]byte, []int) {
+	return file_admin_v1_machine_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *ProbeMachineResponse) GetLacks() []string {
+	if x != nil {
+		return x.Lacks
+	}
+	return nil
+}
+
+func (x *ProbeMachineResponse) GetRisks() []string {
+	if x != nil {
+		return x.Risks
+	}
+	return nil
+}
+
 var File_admin_v1_machine_proto protoreflect.FileDescriptor
 
 const file_admin_v1_machine_proto_rawDesc = "" +
 	"\n" +
-	"\x16admin/v1/machine.proto\x12\x10redoubt.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\x9d\x02\n" +
+	"\x16admin/v1/machine.proto\x12\x10redoubt.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xc0\x02\n" +
 	"\aMachine\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x12\x12\n" +
@@ -446,7 +551,8 @@ const file_admin_v1_machine_proto_rawDesc = "" +
 	"\x05agent\x18\a \x01(\bR\x05agent\x123\n" +
 	"\x05disks\x18\b \x03(\v2\x1d.redoubt.admin.v1.MachineDiskR\x05disks\x12\x1a\n" +
 	"\bobstacle\x18\x14 \x01(\tR\bobstacle\x12#\n" +
-	"\robstacle_hint\x18\x15 \x01(\tR\fobstacleHint\"\xe6\x02\n" +
+	"\robstacle_hint\x18\x15 \x01(\tR\fobstacleHint\x12!\n" +
+	"\fstart_failed\x18\x16 \x01(\bR\vstartFailed\"\xe6\x02\n" +
 	"\aCapture\x12)\n" +
 	"\x10interval_seconds\x18\x01 \x01(\x01R\x0fintervalSeconds\x12?\n" +
 	"\rnewest_stored\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\fnewestStored\x12\x18\n" +
@@ -467,7 +573,12 @@ const file_admin_v1_machine_proto_rawDesc = "" +
 	"\bexcluded\x18\x03 \x03(\tR\bexcluded\"<\n" +
 	"\x12SetMachineResponse\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x10\n" +
-	"\x03lsn\x18\x02 \x01(\x04R\x03lsnB0Z.github.com/redoubt-dr/redoubt/admin/v1;adminv1b\x06proto3"
+	"\x03lsn\x18\x02 \x01(\x04R\x03lsn\"+\n" +
+	"\x13ProbeMachineRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\"B\n" +
+	"\x14ProbeMachineResponse\x12\x14\n" +
+	"\x05lacks\x18\x01 \x03(\tR\x05lacks\x12\x14\n" +
+	"\x05risks\x18\x02 \x03(\tR\x05risksB0Z.github.com/redoubt-dr/redoubt/admin/v1;adminv1b\x06proto3"
 
 var (
 	file_admin_v1_machine_proto_rawDescOnce sync.Once
@@ -481,19 +592,21 @@ func file_admin_v1_machine_proto_rawDescGZIP() []byte {
 	return file_admin_v1_machine_proto_rawDescData
 }
 
-var file_admin_v1_machine_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_admin_v1_machine_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_admin_v1_machine_proto_goTypes = []any{
 	(*Machine)(nil),               // 0: redoubt.admin.v1.Machine
 	(*Capture)(nil),               // 1: redoubt.admin.v1.Capture
 	(*MachineDisk)(nil),           // 2: redoubt.admin.v1.MachineDisk
 	(*SetMachineRequest)(nil),     // 3: redoubt.admin.v1.SetMachineRequest
 	(*SetMachineResponse)(nil),    // 4: redoubt.admin.v1.SetMachineResponse
-	(*timestamppb.Timestamp)(nil), // 5: google.protobuf.Timestamp
+	(*ProbeMachineRequest)(nil),   // 5: redoubt.admin.v1.ProbeMachineRequest
+	(*ProbeMachineResponse)(nil),  // 6: redoubt.admin.v1.ProbeMachineResponse
+	(*timestamppb.Timestamp)(nil), // 7: google.protobuf.Timestamp
 }
 var file_admin_v1_machine_proto_depIdxs = []int32{
 	2, // 0: redoubt.admin.v1.Machine.disks:type_name -> redoubt.admin.v1.MachineDisk
-	5, // 1: redoubt.admin.v1.Capture.newest_stored:type_name -> google.protobuf.Timestamp
-	5, // 2: redoubt.admin.v1.Capture.last_snapshot:type_name -> google.protobuf.Timestamp
+	7, // 1: redoubt.admin.v1.Capture.newest_stored:type_name -> google.protobuf.Timestamp
+	7, // 2: redoubt.admin.v1.Capture.last_snapshot:type_name -> google.protobuf.Timestamp
 	3, // [3:3] is the sub-list for method output_type
 	3, // [3:3] is the sub-list for method input_type
 	3, // [3:3] is the sub-list for extension type_name
@@ -512,7 +625,7 @@ func file_admin_v1_machine_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_admin_v1_machine_proto_rawDesc), len(file_admin_v1_machine_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -40,6 +40,7 @@ type Placement struct {
 	ReadyAfter    *durationpb.Duration `protobuf:"bytes,9,opt,name=ready_after,json=readyAfter,proto3" json:"ready_after,omitempty"` // from the request to the proof
 	Network       string               `protobuf:"bytes,10,opt,name=network,proto3" json:"network,omitempty"`                        // the isolated network of a test
 	LeftOut       []string             `protobuf:"bytes,11,rep,name=left_out,json=leftOut,proto3" json:"left_out,omitempty"`         // of its definition
+	Tentative     bool                 `protobuf:"varint,12,opt,name=tentative,proto3" json:"tentative,omitempty"`                   // the planned failover is cancelled unless the VM starts
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -149,6 +150,13 @@ func (x *Placement) GetLeftOut() []string {
 		return x.LeftOut
 	}
 	return nil
+}
+
+func (x *Placement) GetTentative() bool {
+	if x != nil {
+		return x.Tentative
+	}
+	return false
 }
 
 type StartMachineRequest struct {
@@ -922,7 +930,7 @@ var File_admin_v1_runner_proto protoreflect.FileDescriptor
 
 const file_admin_v1_runner_proto_rawDesc = "" +
 	"\n" +
-	"\x15admin/v1/runner.proto\x12\x10redoubt.admin.v1\x1a\x1egoogle/protobuf/duration.proto\"\xb2\x02\n" +
+	"\x15admin/v1/runner.proto\x12\x10redoubt.admin.v1\x1a\x1egoogle/protobuf/duration.proto\"\xd0\x02\n" +
 	"\tPlacement\x12\x16\n" +
 	"\x06export\x18\x01 \x01(\tR\x06export\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x16\n" +
@@ -936,7 +944,8 @@ const file_admin_v1_runner_proto_rawDesc = "" +
 	"readyAfter\x12\x18\n" +
 	"\anetwork\x18\n" +
 	" \x01(\tR\anetwork\x12\x19\n" +
-	"\bleft_out\x18\v \x03(\tR\aleftOut\"[\n" +
+	"\bleft_out\x18\v \x03(\tR\aleftOut\x12\x1c\n" +
+	"\ttentative\x18\f \x01(\bR\ttentative\"[\n" +
 	"\x13StartMachineRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x16\n" +
 	"\x06export\x18\x02 \x01(\tR\x06export\x12\x16\n" +

@@ -12,7 +12,7 @@ import (
 )
 
 func failbackCommand(a *app) *cobra.Command {
-	var noMachine, unproven, dryRun bool
+	var noMachine, unproven, force, dryRun bool
 	c := groupCall(a, "failback GROUP", "move production back to the protected host without losing writes",
 		`Run it on a secondary node while reverse replication is running. It first verifies by checksums, while clients
 keep writing, that the host's disks match the production disks and the newest recovery point. Then it stops writes at
@@ -20,10 +20,11 @@ the secondary site, replicates the rest, and makes the host's disks writable. Af
 waits for reverse replication to start automatically. Ctrl-C does not cancel the job.
 
 Stop the applications or unmount the disks first: clients are disconnected permanently, and lose data that
-they have not flushed. A VM is shut down at the secondary site and started on the host.`,
+they have not flushed. A VM is shut down at the secondary site and started on the host. If it does not start
+there, the command fails, and a VM that was running returns to the secondary site.`,
 		(*admin.Client).Failback,
 		func(g string) *adminv1.FailbackRequest {
-			return &adminv1.FailbackRequest{Group: g, NoMachine: noMachine, Unproven: unproven}
+			return &adminv1.FailbackRequest{Group: g, NoMachine: noMachine, Unproven: unproven, Force: force}
 		},
 		func(w io.Writer, r *adminv1.FailbackResponse) {
 			fmt.Fprintf(w, "%s accepts writes again from position %s, in epoch %d; write downtime %s\n", r.Writer, position(r.Position), r.Epoch, millis(r.PausedMs))
@@ -31,12 +32,13 @@ they have not flushed. A VM is shut down at the secondary site and started on th
 	failBack := c.RunE
 	c.RunE = a.runE(func(c *cobra.Command, args []string) error {
 		if dryRun {
-			return a.checkFailover(c.Context(), &adminv1.CheckFailoverRequest{Group: args[0], Kind: catalog.JobFailback.String(), NoMachine: noMachine, Unproven: unproven})
+			return a.checkFailover(c.Context(), &adminv1.CheckFailoverRequest{Group: args[0], Kind: catalog.JobFailback.String(), NoMachine: noMachine, Unproven: unproven, Force: force})
 		}
 		return failBack(c, args)
 	})
 	dryRunChecksFlag(c, &dryRun)
 	c.Flags().BoolVar(&noMachine, "no-machine", false, "move only the disks: do not shut the VM down first, and do not start it on the host")
 	c.Flags().BoolVar(&unproven, "unproven", false, "skip the verification; the host's disks may then differ from the production disks")
+	c.Flags().BoolVar(&force, "force", false, "shut the VM down even if the host seems to lack something that the VM needs to start")
 	return c
 }

@@ -15,7 +15,7 @@ import (
 func failoverTestCommand(a *app) *cobra.Command {
 	var node, branch string
 	var hydrate, unreadable bool
-	l := &launch{app: a}
+	l := &launch{app: a, test: true}
 	c := pointCommand(a, "test GROUP", "open a disposable, writable copy of a recovery point",
 		`Opens a recovery point as writable disks on a secondary node, and starts the group's VM, if it has one, on an
 isolated network. Production and replication continue. "redoubt failover cleanup" discards the copy.`,

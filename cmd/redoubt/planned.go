@@ -38,7 +38,7 @@ First stop the applications or unmount the disks, or list the mount points in th
 Otherwise unflushed data is lost, and connected clients stay disconnected, even after the failback.
 
 A VM is shut down on its host and started at the secondary site. If no hypervisor there can start it, the
-failover is refused unless --no-machine is given.
+failover is refused unless --no-machine is given. If the start fails nevertheless, the failover is cancelled.
 
 Ctrl-C does not cancel the job: use "redoubt failover cancel".`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
@@ -58,6 +58,9 @@ Ctrl-C does not cancel the job: use "redoubt failover cancel".`,
 					return err
 				}
 				r.Job, r.Placement = j, l.followProduction(c.Context(), j.Group)
+				if r.Placement == nil && l.failure != nil { // The failover was cancelled.
+					return l.failure
+				}
 			}
 			return l.end(a.show(r, func(w io.Writer) { a.printPlanned(c.Context(), w, j, r.Placement) }))
 		}),

@@ -22,6 +22,7 @@ import (
 // launch is what a command does about the machine of the disks that it opens.
 type launch struct {
 	*app
+	test       bool // the disks are not production
 	noMachine  bool
 	screenshot pngFile
 
@@ -55,6 +56,7 @@ func (l *launch) follow(ctx context.Context, x *adminv1.Export) {
 func (l *launch) wait(ctx context.Context, x *adminv1.Export) error {
 	first, said := true, false
 	for ctx, w := range l.poll(ctx, "the VM of group "+x.Group, x.Group, jobPoll) {
+		last := x.Placement
 		if !first {
 			r, err := ask(ctx, l.app, (*admin.Client).GetPlacement, &adminv1.GetPlacementRequest{Group: x.Group, Export: x.Id})
 			if err != nil {
@@ -64,6 +66,10 @@ func (l *launch) wait(ctx context.Context, x *adminv1.Export) error {
 		}
 		first = false
 		switch p := x.Placement; {
+		case p == nil && last.GetTentative():
+			return &redoubt.Error{Op: "start the VM of group", Object: x.Group, Err: jobFailure{cmp.Or(last.Problem, "the VM did not start"), redoubt.ErrState},
+				Hint: "the failover was cancelled, and the host restarts the VM if it was running; check with redoubt status " + x.Group}
+		case p.GetTentative(): // The node either starts the VM or cancels the failover.
 		case p == nil, p.State == states.PlacementReady, p.State == states.PlacementBooting && l.screenshot == "":
 			return nil
 		case p.State != states.PlacementStarting && p.State != states.PlacementBooting:
@@ -84,10 +90,10 @@ func (l *launch) followProduction(ctx context.Context, group string) *adminv1.Pl
 	return l.placement
 }
 
-// end takes the result of printing the answer. The disks are open whatever became of the
-// machine, so only a command that was to show it fails with it.
+// end takes the result of printing the answer. A VM that did not start fails the command, except
+// for a test failover without a screenshot.
 func (l *launch) end(printed error) error {
-	if l.screenshot != "" {
+	if !l.test || l.screenshot != "" {
 		return cmp.Or(printed, l.failure)
 	}
 	if l.failure != nil {

@@ -261,7 +261,7 @@ var tiers = []*group{
 				TestCutsBelowAFilter TestCutsGiveWay TestCutsLoseNoChannelEvent TestCutsOfLocalDisks TestCutsOfRBD
 				TestCutsUnderLoad TestCutsWithAnIOThread TestInspectionSparesBlockPulls TestNodesAreNotListedDuringAPull
 				TestWritesOutgrowScratchSpace`,
-			"internal/vm/storage": `TestSightingOfAMountedDevice TestSightings TestSightingsOfADevice`,
+			"internal/vm/storage": `TestImagesOnAShareThatRefusesRoot TestSightingOfAMountedDevice TestSightings TestSightingsOfADevice`,
 		},
 		code: withLibvirt("internal/vm/snapshot/", "internal/vm/storage/"),
 	},
@@ -271,9 +271,10 @@ var tiers = []*group{
 		tests: map[string]string{
 			"systest": `TestChecksBeforeAMachineLeaves TestHomeCarriesAGuestThroughCrashes TestHomeFollowsProduction
 				TestHomeSaysThatItWaitsForAShutdown TestHomeTellsWhatAFailoverWouldMiss TestLifeOfAMachine
-				TestPointsOfAnExternalSnapshotAreMarked`,
+				TestMachineReturnsUnlessItStarts TestPointsOfAnExternalSnapshotAreMarked`,
 		},
-		code: withLibvirt("internal/vm/home/", "cmd/redoubt/vm", "internal/daemon/service/home.go", "internal/daemon/service/preflight"),
+		code: withLibvirt("internal/vm/home/", "cmd/redoubt/vm", "internal/daemon/service/home.go", "internal/daemon/service/preflight",
+			"internal/daemon/service/failback_machine", "internal/vm/dispatch/tentative"),
 	},
 	// What a runner makes of a VM's definition.
 	{

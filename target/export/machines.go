@@ -2,9 +2,11 @@ package export
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/blockdev"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
 )
 
 // Machines ends the virtual machine that may run on an Instance.
@@ -26,6 +28,30 @@ func (m *Manager) removeMachine(in *Instance) {
 	if m.o.Machines != nil {
 		m.o.Machines.Remove(m.ctx, in)
 	}
+}
+
+// CancelUnused cancels the planned failover that opened in, provided that nothing was written to
+// its disks and that the host responds.
+func (m *Manager) CancelUnused(ctx context.Context, in *Instance) error {
+	p, err := m.production(in.Group)
+	if err != nil {
+		return err
+	}
+	g, _ := m.o.Node.Catalog().Group(in.Group)
+	limited, cancel := context.WithTimeout(ctx, takeoverTimeout)
+	defer cancel()
+	if _, err := p.askSource(limited, g.SourceAddr); err != nil {
+		return &redoubt.Error{Op: "return production to host", Object: g.Source, Err: err}
+	}
+	if g, err = m.group(ctx, in.Group); err != nil {
+		return err
+	}
+	pending := g.Epoch == in.Epoch && g.State == catalog.StateFailoverCommitPending && m.o.Node.Catalog().PlannedEpoch(g.ID) == g.Epoch
+	if !pending || in.Head().LSN != in.Point.LSN {
+		return &redoubt.Error{Op: "return production to host", Object: g.Source, Err: fmt.Errorf("the failover was committed or changed, or its disks have been written to: %w", redoubt.ErrState)}
+	}
+	_, err = m.Cancel(By(ctx, "redoubtd, because the VM did not start"), in.Group)
+	return err
 }
 
 // ProductionID returns Spec.ID of a group's production in an epoch.

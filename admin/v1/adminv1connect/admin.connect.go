@@ -290,6 +290,9 @@ const (
 	AdminServiceRemoveDiskProcedure = "/redoubt.admin.v1.AdminService/RemoveDisk"
 	// AdminServiceSetMachineProcedure is the fully-qualified name of the AdminService's SetMachine RPC.
 	AdminServiceSetMachineProcedure = "/redoubt.admin.v1.AdminService/SetMachine"
+	// AdminServiceProbeMachineProcedure is the fully-qualified name of the AdminService's ProbeMachine
+	// RPC.
+	AdminServiceProbeMachineProcedure = "/redoubt.admin.v1.AdminService/ProbeMachine"
 	// AdminServiceListMachinesProcedure is the fully-qualified name of the AdminService's ListMachines
 	// RPC.
 	AdminServiceListMachinesProcedure = "/redoubt.admin.v1.AdminService/ListMachines"
@@ -612,6 +615,8 @@ type AdminServiceClient interface {
 	// SetMachine says that a group is a virtual machine, or is none any more, and returns when its
 	// definition is written or withdrawn. It can be repeated (source, local socket only).
 	SetMachine(context.Context, *v1.SetMachineRequest) (*v1.SetMachineResponse, error)
+	// ProbeMachine opens what the group's VM needs on its host, and reports what failed (source).
+	ProbeMachine(context.Context, *v1.ProbeMachineRequest) (*v1.ProbeMachineResponse, error)
 	// ListMachines lists the libvirt machines of hosts, protected or not (both roles; a target asks the hosts).
 	ListMachines(context.Context, *v1.ListMachinesRequest) (*v1.ListMachinesResponse, error)
 	// ProtectMachine starts to protect a libvirt machine, if its host allows that (source; a target forwards it).
@@ -1321,6 +1326,13 @@ func NewAdminServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 			connect.WithSchema(adminServiceMethods.ByName("SetMachine")),
 			connect.WithClientOptions(opts...),
 		),
+		probeMachine: connect.NewClient[v1.ProbeMachineRequest, v1.ProbeMachineResponse](
+			httpClient,
+			baseURL+AdminServiceProbeMachineProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("ProbeMachine")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
 		listMachines: connect.NewClient[v1.ListMachinesRequest, v1.ListMachinesResponse](
 			httpClient,
 			baseURL+AdminServiceListMachinesProcedure,
@@ -1723,6 +1735,7 @@ type adminServiceClient struct {
 	growDisk            *connect.Client[v1.GrowDiskRequest, v1.GrowDiskResponse]
 	removeDisk          *connect.Client[v1.RemoveDiskRequest, v1.RemoveDiskResponse]
 	setMachine          *connect.Client[v1.SetMachineRequest, v1.SetMachineResponse]
+	probeMachine        *connect.Client[v1.ProbeMachineRequest, v1.ProbeMachineResponse]
 	listMachines        *connect.Client[v1.ListMachinesRequest, v1.ListMachinesResponse]
 	protectMachine      *connect.Client[v1.ProtectMachineRequest, v1.ProtectMachineResponse]
 	createGroup         *connect.Client[v1.CreateGroupRequest, v1.CreateGroupResponse]
@@ -2591,6 +2604,15 @@ func (c *adminServiceClient) SetMachine(ctx context.Context, req *v1.SetMachineR
 	return nil, err
 }
 
+// ProbeMachine calls redoubt.admin.v1.AdminService.ProbeMachine.
+func (c *adminServiceClient) ProbeMachine(ctx context.Context, req *v1.ProbeMachineRequest) (*v1.ProbeMachineResponse, error) {
+	response, err := c.probeMachine.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
 // ListMachines calls redoubt.admin.v1.AdminService.ListMachines.
 func (c *adminServiceClient) ListMachines(ctx context.Context, req *v1.ListMachinesRequest) (*v1.ListMachinesResponse, error) {
 	response, err := c.listMachines.CallUnary(ctx, connect.NewRequest(req))
@@ -3221,6 +3243,8 @@ type AdminServiceHandler interface {
 	// SetMachine says that a group is a virtual machine, or is none any more, and returns when its
 	// definition is written or withdrawn. It can be repeated (source, local socket only).
 	SetMachine(context.Context, *v1.SetMachineRequest) (*v1.SetMachineResponse, error)
+	// ProbeMachine opens what the group's VM needs on its host, and reports what failed (source).
+	ProbeMachine(context.Context, *v1.ProbeMachineRequest) (*v1.ProbeMachineResponse, error)
 	// ListMachines lists the libvirt machines of hosts, protected or not (both roles; a target asks the hosts).
 	ListMachines(context.Context, *v1.ListMachinesRequest) (*v1.ListMachinesResponse, error)
 	// ProtectMachine starts to protect a libvirt machine, if its host allows that (source; a target forwards it).
@@ -3926,6 +3950,13 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 		connect.WithSchema(adminServiceMethods.ByName("SetMachine")),
 		connect.WithHandlerOptions(opts...),
 	)
+	adminServiceProbeMachineHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceProbeMachineProcedure,
+		svc.ProbeMachine,
+		connect.WithSchema(adminServiceMethods.ByName("ProbeMachine")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
 	adminServiceListMachinesHandler := connect.NewUnaryHandlerSimple(
 		AdminServiceListMachinesProcedure,
 		svc.ListMachines,
@@ -4419,6 +4450,8 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 			adminServiceRemoveDiskHandler.ServeHTTP(w, r)
 		case AdminServiceSetMachineProcedure:
 			adminServiceSetMachineHandler.ServeHTTP(w, r)
+		case AdminServiceProbeMachineProcedure:
+			adminServiceProbeMachineHandler.ServeHTTP(w, r)
 		case AdminServiceListMachinesProcedure:
 			adminServiceListMachinesHandler.ServeHTTP(w, r)
 		case AdminServiceProtectMachineProcedure:
@@ -4898,6 +4931,10 @@ func (UnimplementedAdminServiceHandler) RemoveDisk(context.Context, *v1.RemoveDi
 
 func (UnimplementedAdminServiceHandler) SetMachine(context.Context, *v1.SetMachineRequest) (*v1.SetMachineResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.SetMachine is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) ProbeMachine(context.Context, *v1.ProbeMachineRequest) (*v1.ProbeMachineResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.ProbeMachine is not implemented"))
 }
 
 func (UnimplementedAdminServiceHandler) ListMachines(context.Context, *v1.ListMachinesRequest) (*v1.ListMachinesResponse, error) {

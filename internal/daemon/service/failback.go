@@ -32,16 +32,20 @@ func (s *failovers) ReverseReplicate(ctx context.Context, r *adminv1.ReverseRepl
 
 // Failback moves the writer back to the old primary.
 func (s *failovers) Failback(ctx context.Context, r *adminv1.FailbackRequest) (*adminv1.FailbackResponse, error) {
-	warnings, err := s.checkFirst(ctx, &adminv1.CheckFailoverRequest{Group: r.GetGroup(), Kind: catalog.JobFailback.String(), NoMachine: r.GetNoMachine(), Unproven: r.GetUnproven()})
+	warnings, err := s.checkFirst(ctx, &adminv1.CheckFailoverRequest{Group: r.GetGroup(), Kind: catalog.JobFailback.String(), NoMachine: r.GetNoMachine(), Unproven: r.GetUnproven(), Force: r.GetForce()})
 	if err != nil {
 		return nil, err
 	}
-	if err := s.target.Dispatcher.ExpectFailback(ctx, redoubt.GroupID(r.GetGroup()), !r.GetNoMachine()); err != nil {
+	start, err := s.target.Dispatcher.ExpectFailback(ctx, redoubt.GroupID(r.GetGroup()), !r.GetNoMachine())
+	if err != nil {
 		return nil, err
 	}
 	failback := s.target.Exports.Failback
 	if r.GetUnproven() {
 		failback = s.target.Exports.FailbackUnproven
+	}
+	if start {
+		failback = s.withMachineStart(failback)
 	}
 	f, err := failback(asked(ctx), redoubt.GroupID(r.GetGroup()))
 	if err != nil {

@@ -31,7 +31,7 @@ func (s *failovers) PlannedFailover(ctx context.Context, r *adminv1.PlannedFailo
 	if err != nil {
 		return nil, err
 	}
-	if err := s.target.Dispatcher.Expect(ctx, redoubt.GroupID(r.GetGroup()), !r.GetNoMachine()); err != nil {
+	if err := s.target.Dispatcher.ExpectPlanned(ctx, redoubt.GroupID(r.GetGroup()), !r.GetNoMachine()); err != nil {
 		return nil, err
 	}
 	j, err := s.target.Exports.Planned(asked(ctx), redoubt.GroupID(r.GetGroup()), r.GetNode() != "", time.Duration(r.GetLimitMs())*time.Millisecond, r.GetHydrate())

@@ -32,6 +32,19 @@ func (h *hypervisor) SetMachine(ctx context.Context, r *adminv1.SetMachineReques
 	return &adminv1.SetMachineResponse{Epoch: uint64(at.Epoch), Lsn: uint64(at.LSN)}, nil
 }
 
+// ProbeMachine opens what the VM needs on this host.
+func (h *hypervisor) ProbeMachine(ctx context.Context, r *adminv1.ProbeMachineRequest) (*adminv1.ProbeMachineResponse, error) {
+	g, err := h.source.Group(redoubt.GroupID(r.GetGroup()))
+	if err != nil {
+		return nil, err
+	}
+	var found home.Readiness
+	if reconciler, ok := g.Tenant().(*home.Reconciler); ok {
+		found = reconciler.Probe(ctx)
+	}
+	return &adminv1.ProbeMachineResponse{Lacks: found.Lacks, Risks: found.Risks}, nil
+}
+
 // machineAtHome returns nil for a group that is no machine.
 func machineAtHome(g *source.Group) *adminv1.Machine {
 	if reconciler, ok := g.Tenant().(*home.Reconciler); ok {

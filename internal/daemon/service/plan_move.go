@@ -251,6 +251,9 @@ func (p planSite) failback(ctx context.Context, m plan.Move) error {
 		plan.Warn(ctx, r.Warnings...)
 		return nil
 	}
+	if errors.Is(err, redoubt.ErrState) { // For example, the disks are back but the VM did not start.
+		return err
+	}
 	if g, gerr := p.group(ctx, m.Group); gerr == nil && g.Epoch > m.Before && g.Writer == catalog.SourceWriter(g.Source) {
 		return p.failovers.hostServes(ctx, m.Group)
 	}

@@ -177,6 +177,7 @@ var routes = map[string]route{
 	"SetMachine":  {sourceHost, "record which VM uses the disks of group", nil},
 	"GetConfig":   {by: everyNode},
 
+	"ProbeMachine":   {sourceHost, "check the VM of group", nil},
 	"ListMachines":   {hostOrNode, "list VMs", nil},
 	"ProtectMachine": {hostOrNode, "protect VM", to(protectAtHost, toHypervisor)},
 

@@ -93,7 +93,7 @@ func placementInfo(p *dispatch.Placement) *adminv1.Placement {
 		return nil
 	}
 	out := &adminv1.Placement{Export: p.Export, Kind: string(export.KindFailover), Runner: p.Runner, Domain: p.Domain, State: string(p.State),
-		Problem: p.Problem, Hint: p.Hint, Proof: string(p.Proof), Network: p.Network, LeftOut: p.LeftOut}
+		Problem: p.Problem, Hint: p.Hint, Proof: string(p.Proof), Network: p.Network, LeftOut: p.LeftOut, Tentative: p.Tentative}
 	if p.Epoch == 0 {
 		out.Kind = string(export.KindTest)
 	}

@@ -54,7 +54,9 @@ type Dispatcher struct {
 	complaints complaint.Causes
 	tended     sync.Map // *tender, by *export.Instance
 	redefining sync.Mutex
-	tunnels    sync.Map // *tunnel
+	tunnels    sync.Map        // *tunnel
+	life       context.Context // ends when Run returns
+	stop       context.CancelFunc
 
 	mu         sync.Mutex
 	revision   uint64
@@ -62,7 +64,10 @@ type Dispatcher struct {
 }
 
 // New returns a Dispatcher that is good as export.Options.Machines. All else needs Attach.
-func New(o Options) *Dispatcher { return &Dispatcher{o: o, catalog: o.Node.Catalog()} }
+func New(o Options) *Dispatcher {
+	life, stop := context.WithCancel(context.Background())
+	return &Dispatcher{o: o, catalog: o.Node.Catalog(), life: life, stop: stop}
+}
 
 // Attach gives it this node's exports.
 func (d *Dispatcher) Attach(exports *export.Manager) { d.exports = exports }
@@ -79,6 +84,7 @@ func (d *Dispatcher) Serve(s *rpc.Server) {
 func (d *Dispatcher) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
+	defer d.stop()
 	wg.Go(func() { d.survey(ctx) })
 	wg.Go(func() {
 		for uptime.Sleep(ctx, sweepTime) == nil {
@@ -95,6 +101,19 @@ func (d *Dispatcher) Run(ctx context.Context) {
 			}
 		}
 	}
+}
+
+// Detach runs work in the background with the values of ctx, and cancels it only when the
+// Dispatcher stops. The channel receives its result.
+func (d *Dispatcher) Detach(ctx context.Context, work func(context.Context) error) <-chan error {
+	done := make(chan error, 1)
+	go func() {
+		ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+		defer cancel()
+		defer context.AfterFunc(d.life, cancel)()
+		done <- work(ctx)
+	}()
+	return done
 }
 
 // instance returns the placement's export if it is open here.

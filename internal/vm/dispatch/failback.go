@@ -19,23 +19,24 @@ func (d *Dispatcher) CheckFailback(ctx context.Context, id redoubt.GroupID, shut
 }
 
 // ExpectFailback records whether the failback that follows shuts the group's machine down
-// and starts it at home.
-func (d *Dispatcher) ExpectFailback(ctx context.Context, id redoubt.GroupID, shutDown bool) error {
+// and starts it at home. It reports whether the host will be asked to start it.
+func (d *Dispatcher) ExpectFailback(ctx context.Context, id redoubt.GroupID, shutDown bool) (start bool, _ error) {
 	p := d.Placement(id, "")
 	off, err := d.mayLeave(ctx, "fail back", p, shutDown)
 	if err != nil {
-		return err
+		return false, err
 	}
+	start = shutDown && p != nil && p.Halted // for a failback that is already under way
 	if here, ok := d.exports.Production(id); ok && here.Instance.Writable() {
 		stayOff := !shutDown || off && !p.Halted
-		if err := d.redefine(ctx, here.Instance, func(def *vm.Definition) { def.StayOff = stayOff }); !errors.Is(err, vm.ErrNoDefinition) {
+		if err := d.redefine(ctx, here.Instance, func(def *vm.Definition) { def.StayOff, start = stayOff, !stayOff }); !errors.Is(err, vm.ErrNoDefinition) {
 			d.complain(ctx, id, err) // the disks go home all the same
 		}
 	}
 	if p == nil {
-		return nil
+		return start, nil
 	}
-	return d.update(ctx, p, func(p *Placement) {
+	return start, d.update(ctx, p, func(p *Placement) {
 		if p.Abandoned = !shutDown; off && !p.Halted {
 			p.State = runner.Off
 		}

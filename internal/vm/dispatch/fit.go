@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"time"
+	"unicode"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
@@ -23,6 +24,7 @@ type Fit struct {
 	Group  redoubt.GroupID
 	Runner string // empty: none could be asked
 	runner.Fit
+	Unsaved []string // how the running VM differs from the definition that the runner would use
 }
 
 var verdicts = document.Versioned[string]("machine-unfit") // why no runner could start it, by the group's UUID
@@ -58,7 +60,7 @@ func (d *Dispatcher) try(ctx context.Context, id redoubt.GroupID, def *vm.Defini
 			} else if len(fit.Lacks) == 0 {
 				time.AfterFunc(silence, cancel) // one whose libvirt hangs holds up no failover
 			}
-			fits[i] = Fit{id, name, fit}
+			fits[i] = Fit{id, name, fit, unsaved(def)}
 		})
 	}
 	wg.Wait()
@@ -66,6 +68,18 @@ func (d *Dispatcher) try(ctx context.Context, id redoubt.GroupID, def *vm.Defini
 		rejectRisks(fits) // a runner with risks is only a last resort
 	}
 	return fits
+}
+
+// unsaved returns the differences that the host has observed, fit for a terminal.
+func unsaved(def *vm.Definition) (lines []string) {
+	const maxLines = 20
+	if def.Observed == nil {
+		return nil
+	}
+	for _, line := range def.Observed.Differences[:min(maxLines, len(def.Observed.Differences))] {
+		lines = append(lines, redoubt.Clip(strings.Join(strings.FieldsFunc(line, unicode.IsControl), " "), maxProblem))
+	}
+	return lines
 }
 
 // rejectRisks counts the risks of each runner among its lacks.

@@ -17,6 +17,15 @@ import (
 // Expect records, before a failover, whether the group's machine is to run in the epoch
 // that it begins: whichever node ends up with the disks knows then. Other groups pass.
 func (d *Dispatcher) Expect(ctx context.Context, id redoubt.GroupID, start bool) error {
+	return d.expect(ctx, id, start, false)
+}
+
+// ExpectPlanned is Expect for a planned failover, which is cancelled if the VM does not start.
+func (d *Dispatcher) ExpectPlanned(ctx context.Context, id redoubt.GroupID, start bool) error {
+	return d.expect(ctx, id, start, true)
+}
+
+func (d *Dispatcher) expect(ctx context.Context, id redoubt.GroupID, start, tentative bool) error {
 	if !IsMachine(d.catalog.DisksEver(id)) {
 		return nil
 	}
@@ -25,6 +34,7 @@ func (d *Dispatcher) Expect(ctx context.Context, id redoubt.GroupID, start bool)
 		return err
 	}
 	p := d.newPlacement(g, export.ProductionID(g.Epoch+1), g.Epoch+1)
+	p.Tentative = tentative
 	return amend(ctx, d, placements, p.name(), func(old *Placement) *Placement {
 		now, _ := d.catalog.Group(id)
 		if j, busy := d.catalog.RunningJob(id); now.Epoch != g.Epoch || busy && j.Kind == catalog.JobPlanned && !j.Promoted() {
@@ -103,21 +113,40 @@ func (d *Dispatcher) mayMove(ctx context.Context, p *Placement, in *export.Insta
 // Await waits until the machine of an export is ready, or says why it will not be. Without
 // a placement it returns nothing.
 func (d *Dispatcher) Await(ctx context.Context, id redoubt.GroupID, export string) (*Placement, error) {
+	return d.await(ctx, id, export, func(p *Placement) bool { return p.State == runner.Ready })
+}
+
+// AwaitStart is Await for production, without waiting for the guest to boot.
+func (d *Dispatcher) AwaitStart(ctx context.Context, id redoubt.GroupID) error {
+	_, err := d.await(ctx, id, "", (*Placement).Runs)
+	return err
+}
+
+func (d *Dispatcher) await(ctx context.Context, id redoubt.GroupID, export string, reached func(*Placement) bool) (*Placement, error) {
 	if err := d.o.Node.Barrier(ctx); err != nil {
 		return nil, err
 	}
+	var last Placement
 	// What an earlier attempt came to may be mended by now.
 	for began := d.o.Now(); ; {
 		p := d.Placement(id, export)
 		switch {
-		case p == nil || p.State == runner.Ready:
+		case p == nil && last.Tentative:
+			return nil, refuse(opStart, id, redoubt.ErrState, "the failover was cancelled, and the group is back on its host", "%s", cmp.Or(last.Problem, "the VM did not start"))
+		case p == nil || reached(p):
 			return p, nil
-		case p.State != runner.Starting && p.State != runner.Booting && d.o.Now().Sub(began) > 2*slowPoll:
+		case !p.pending() && d.o.Now().Sub(began) > 2*slowPoll:
 			return p, refuse("wait for the VM of group", id, redoubt.ErrState, p.Hint, "%s", strings.TrimSuffix(string(p.State)+": "+p.Problem, ": "))
 		case uptime.Sleep(ctx, fastPoll) != nil:
 			return p, context.Cause(ctx)
 		}
+		last = *p
 	}
+}
+
+// pending reports whether the outcome of the VM's start is still open.
+func (p *Placement) pending() bool {
+	return p.Tentative || p.State == runner.Starting || p.State == runner.Booting
 }
 
 // removeTime bounds how long the end of an export waits for its runner.

@@ -35,6 +35,8 @@ type Placement struct {
 	// Halted: a failback has shut it down. Abandoned: the next one shall not.
 	Halted    bool `json:"halted,omitempty"`
 	Abandoned bool `json:"abandoned,omitempty"`
+	// Tentative is set until the VM of a planned failover has started. See tender.settle.
+	Tentative bool `json:"tentative,omitempty"`
 
 	runner.Report
 	Hint       string        `json:"hint,omitempty"`
@@ -46,6 +48,11 @@ var placements = document.Versioned[Placement]("machine-placement") // by UUID/E
 
 func (p *Placement) name() string       { return p.UUID + "/" + p.Export }
 func nameOf(in *export.Instance) string { return in.UUID + "/" + in.ID }
+
+// Runs reports whether the guest was running when it was last seen. p may be nil.
+func (p *Placement) Runs() bool {
+	return p != nil && slices.Contains([]runner.State{runner.Booting, runner.Ready, runner.Unproven}, p.State)
+}
 
 // restart has the machine started once more.
 func (p *Placement) restart(now time.Time) {

@@ -33,6 +33,7 @@ type tender struct {
 	looked    time.Time
 	heard     time.Time // from its runner
 	collected time.Time
+	failing   time.Time // when a tentative start was first seen to fail
 }
 
 // tend works for as long as the export is open and has a placement.
@@ -55,6 +56,7 @@ func (t *tender) look(ctx context.Context) (goOn bool) {
 	}
 	if p.State == runner.Starting || p.State == runner.Booting || t.o.Now().Sub(t.looked) >= slowPoll {
 		t.complain(ctx, p.Group, t.step(ctx, p))
+		t.complain(ctx, p.Group, t.settle(ctx))
 		t.looked = t.o.Now()
 	}
 	return true
@@ -129,6 +131,7 @@ func (t *tender) record(ctx context.Context, p *Placement, change func(*Placemen
 func (p *Placement) see(r runner.Report, now time.Time, limit time.Duration) {
 	before := p.Report
 	p.Report, p.Hint, p.Problem = r, "", redoubt.Clip(r.Problem, maxProblem)
+	p.Tentative = p.Tentative && !p.Runs()
 	if r.State == runner.Booting && before.State != runner.Booting && before.State != runner.Unproven {
 		p.Started = now
 	}

@@ -74,7 +74,7 @@ func (k *Reconciler) welcome(ctx context.Context, d *libvirt.Domain, role source
 			if k.group.Captured() {
 				hint = "after redoubt vm release, " + hint
 			}
-			return &redoubt.Error{Op: "restore the firmware variables of VM", Object: d.Name, Err: err, Hint: hint}
+			return &redoubt.Error{Op: "restore the firmware variables of VM", Object: d.Name, Err: startFailure{err}, Hint: hint}
 		}
 	}
 	crashpoint.Here("home.welcome.state")

@@ -3,6 +3,7 @@ package home
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -82,6 +83,14 @@ func (p *departure) answer(job uint64, gone bool, refusal error) {
 // unpublished is why its definition is out of date, if so.
 func (k *Reconciler) leave(ctx context.Context, d *libvirt.Domain, job uint64, unpublished error) error {
 	refusal := cmp.Or(k.obstacle(d), unpublished)
+	if refusal == nil && k.group.Captured() && d.State == libvirt.Running && k.records.now().Stopping != d.Run {
+		if lacks := k.probeDisks(ctx, d).Lacks; len(lacks) > 0 {
+			refusal = trouble(d.Name, "the VM was not shut down; fix the problem on "+k.host.Config.Name, "%s", lacks[0])
+		}
+		if now, _ := k.departure.underWay(k.host.Now()); now != job {
+			return nil // The failover was cancelled meanwhile.
+		}
+	}
 	k.departure.answer(job, d.State == libvirt.Off, refusal)
 	if refusal != nil || d.State != libvirt.Running || k.records.now().Stopping == d.Run && k.host.Now().Sub(k.asked) < askEvery {
 		return nil
@@ -110,6 +119,21 @@ func (k *Reconciler) leaveUnseen(job uint64, why error) {
 	}
 }
 
+// startFailure marks an error that has kept the reconciler from starting the VM.
+type startFailure struct{ error }
+
+func (e startFailure) Unwrap() error { return e.error }
+
+// cannotStart reports whether a round has shown that the VM is off and cannot start. d may be nil.
+func cannotStart(d *libvirt.Domain, problem error) bool {
+	if d == nil {
+		return errors.Is(problem, redoubt.ErrNotFound)
+	}
+	_, failed := errors.AsType[startFailure](problem)
+	unanswered := errors.Is(problem, redoubt.ErrUnavailable) // libvirt may have started it
+	return d.State == libvirt.Off && !unanswered && (failed || errors.Is(problem, errHeld))
+}
+
 // restart starts a machine that the reconciler has stopped. A guest that was asked to shut down
 // cannot be told to stay: it is watched for as long again as it had.
 func (k *Reconciler) restart(ctx context.Context, d *libvirt.Domain) error {
@@ -123,7 +147,7 @@ func (k *Reconciler) restart(ctx context.Context, d *libvirt.Domain) error {
 		return nil
 	case d.State == libvirt.Off && !(d.Destroyed && r.Stopping != 0):
 		if err := k.libvirt.Start(ctx, d.Name); err != nil {
-			return err
+			return startFailure{err}
 		}
 		k.log.Info("started the VM, because the group's disks are writable on this host again", "machine", d.Name)
 		k.due.Ring()

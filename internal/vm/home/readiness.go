@@ -2,23 +2,22 @@ package home
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"io/fs"
-	"net"
-	"os"
 	"reflect"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/errtext"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+	"github.com/redoubt-dr/redoubt/internal/vm/storage"
 	"github.com/redoubt-dr/redoubt/source"
 )
 
 // maxReadiness limits each list of a Readiness, so that it fits into a report.
 const maxReadiness = 6
 
-// Readiness says what would keep a machine from starting at home after a failback.
+// Readiness says what would keep a machine from starting at home after a failback. Probe also uses it
+// for a planned failover.
 type Readiness struct {
 	Lacks []string `json:"lacks,omitzero"` // the start would fail
 	Risks []string `json:"risks,omitzero"` // it may fail, or needs the operator
@@ -34,45 +33,47 @@ func addLine(list *[]string, format string, v ...any) {
 // the round could not inspect the domain, for the reason in problem.
 func (k *Reconciler) noteReadiness(ctx context.Context, d *libvirt.Domain, problem error) {
 	var r Readiness
-	switch {
-	case k.group.Role().Mode == source.ModeWriter:
-	case d != nil:
-		r = readiness(d, k.socket, func(name string) (string, error) { return k.libvirt.NetworkProblem(ctx, name) })
-	case problem != nil:
-		addLine(&r.Risks, "%v", problem)
+	if k.group.Role().Mode != source.ModeWriter {
+		r = k.probeStart(ctx, d, problem)
 	}
 	if before := k.readiness.Swap(&r); before == nil || !reflect.DeepEqual(*before, r) {
 		k.news.Ring()
 	}
 }
 
-func readiness(d *libvirt.Domain, socket string, networkProblem func(name string) (string, error)) (r Readiness) {
-	for _, nic := range d.Config.Devices.Interfaces {
-		switch s := nic.Source; {
-		case s == nil:
-		case s.Network != nil:
-			if problem, err := networkProblem(s.Network.Network); err != nil {
-				addLine(&r.Risks, "%v", err)
-			} else if problem != "" {
-				addLine(&r.Lacks, "%s", problem)
-			}
-		case s.Bridge != nil:
-			// This is only a risk: the daemon may be in another network namespace, and libvirt's hooks may create it.
-			if _, err := net.InterfaceByName(s.Bridge.Bridge); err != nil {
-				addLine(&r.Risks, "the network bridge %s was not found", s.Bridge.Bridge)
-			}
-		}
+// Probe tries what the VM's next move needs on this host: a planned failover if the host has
+// production, and a failback otherwise.
+func (k *Reconciler) Probe(ctx context.Context) (r Readiness) {
+	writer := k.group.Role().Mode == source.ModeWriter
+	if !k.isMachine() || writer && !k.group.Captured() {
+		return r
 	}
+	var d *libvirt.Domain
+	err := k.unnamed()
+	if known := k.records.now(); known.Name != "" {
+		d, err = k.libvirt.Find(ctx, known.UUID)
+	}
+	switch {
+	case !writer:
+		return k.probeStart(ctx, d, err)
+	case err != nil:
+		addLine(&r.Lacks, "%v", err)
+		return r
+	}
+	return k.probeDisks(ctx, d)
+}
+
+// probeDisks opens the disks of a VM with snapshot capture as they will be opened once it is off.
+func (k *Reconciler) probeDisks(ctx context.Context, d *libvirt.Domain) (r Readiness) {
+	files := storage.NewHost(k.libvirt, k.host.Config.RunDir)
 	for _, disk := range d.Config.Devices.Disks {
-		switch s := disk.Source; {
-		case libvirt.IsOverlay(disk, socket):
-			addLine(&r.Risks, "disk %s is a snapshot overlay, so the VM will not be started until you pass the output of redoubt vm definition to virsh define", disk.Target.Dev)
-		case s == nil, s.StartupPolicy == "optional", s.File == nil && s.Block == nil, libvirt.Address(s) == "":
-		default:
-			// This is only a risk, because the daemon's unit hides some folders from it.
-			if _, err := os.Stat(libvirt.Address(s)); errors.Is(err, fs.ErrNotExist) {
-				addLine(&r.Risks, "the file %s of the VM's drive %s was not found", libvirt.Address(s), disk.Target.Dev)
-			}
+		if _, ours := k.nameOf(disk); !ours || disk.Source == nil {
+			continue
+		}
+		if failover, failback := files.CheckFailover(ctx, disk); failover != nil {
+			addLine(&r.Lacks, "%s", errtext.WithHint(failover))
+		} else if failback != nil {
+			addLine(&r.Risks, "%s", errtext.WithHint(failback))
 		}
 	}
 	return r
@@ -85,11 +86,19 @@ func ReportedReadiness(c *catalog.Catalog, g catalog.Group) (out Readiness) {
 	if r == nil || r.UUID != g.UUID || r.Readiness == nil {
 		return out
 	}
-	for _, line := range r.Readiness.Lacks {
+	return r.Readiness.Printable()
+}
+
+// Printable returns what a host has reported, fit for a terminal.
+func (r Readiness) Printable() (out Readiness) {
+	for _, line := range r.Lacks {
 		addLine(&out.Lacks, "%s", plain(line))
 	}
-	for _, line := range r.Readiness.Risks {
+	for _, line := range r.Risks {
 		addLine(&out.Risks, "%s", plain(line))
 	}
 	return out
 }
+
+// Printable returns a text that a host has reported, fit for a terminal.
+func Printable(text string) string { return redoubt.Clip(plain(text), 1000) }

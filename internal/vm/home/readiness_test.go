@@ -3,6 +3,8 @@ package home
 import (
 	"strings"
 	"testing"
+
+	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
 
 func TestReadinessForAFailback(t *testing.T) {
@@ -10,23 +12,24 @@ func TestReadinessForAFailback(t *testing.T) {
 	cd := func(source string) string {
 		return "<disk type='file' device='cdrom'>" + source + "<target dev='sda'/></disk>"
 	}
-	for _, c := range []struct{ device, lack, risk string }{
-		{"<disk type='network'>" + export + "<target dev='vda'/></disk>", "", ""},
-		{"<disk type='file'><source file='/'/><backingStore type='network'>" + export + "</backingStore><target dev='vda'/></disk>", "", "will not be started"},
-		{cd(""), "", ""},
-		{cd("<source file='/nonexistent' startupPolicy='optional'/>"), "", ""},
-		{cd("<source file='/nonexistent'/>"), "", "/nonexistent of the VM's drive sda"},
-		{"<interface type='network'><source network='up'/></interface>", "", ""},
-		{"<interface type='network'><source network='down'/></interface>", "not active", ""},
-		{"<interface type='bridge'><source bridge='no-such-br'/></interface>", "", "no-such-br"},
+	k := &Reconciler{socket: "/vm.sock", libvirt: libvirt.New(t.TempDir() + "/none")}
+	for _, c := range []struct{ device, lack string }{
+		{"<disk type='network'>" + export + "<target dev='vda'/></disk>", ""},
+		{"<disk type='file'><source file='/'/><backingStore type='network'>" + export + "</backingStore><target dev='vda'/></disk>", "will not be started"},
+		{cd(""), ""},
+		{cd("<source file='/dev/null'/>"), ""},
+		{cd("<source file='/nonexistent' startupPolicy='optional'/>"), ""},
+		{cd("<source file='/nonexistent'/>"), "drive sda: open /nonexistent"},
+		{"<emulator>/nonexistent</emulator>", "emulator"},
+		{"<filesystem type='mount'><source dir='/nonexistent'/></filesystem>", "/nonexistent"},
+		{"<hostdev mode='subsystem' type='pci'><source><address domain='0xfffe' bus='0x1a' slot='2'/></source></hostdev>", "fffe:1a:02.0"},
+		{"<interface type='network'><source network='lan'/></interface>", "libvirt is not responding"},
+		{"<interface type='direct'><source dev='lo'/></interface>", ""},
+		{"<interface type='direct'><source dev='no-such-if'/></interface>", "no-such-if"},
+		{"<interface type='bridge'><source bridge='no-such-br'/></interface>", "no-such-br"},
 	} {
-		r := readiness(domain(t, "<devices>"+c.device+"</devices>", ""), "/vm.sock", func(name string) (string, error) {
-			return map[string]string{"down": "not active"}[name], nil
-		})
-		has := func(list []string, want string) bool {
-			return len(list) == min(1, len(want)) && strings.Contains(strings.Join(list, ""), want)
-		}
-		if !has(r.Lacks, c.lack) || !has(r.Risks, c.risk) {
+		r := k.probeStart(t.Context(), domain(t, "<devices>"+c.device+"</devices>", ""), nil)
+		if len(r.Lacks) != min(1, len(c.lack)) || !strings.Contains(strings.Join(r.Lacks, ""), c.lack) {
 			t.Errorf("%s: got %q", c.device, r)
 		}
 	}

@@ -44,6 +44,7 @@ func (k *Reconciler) show(m *adminv1.Machine) {
 func (k *Reconciler) describe(d *libvirt.Domain, problem error) *adminv1.Machine {
 	r := k.records.now()
 	m := &adminv1.Machine{Name: r.Name, Host: k.host.Config.Name, State: states.VMUnknown}
+	m.StartFailed = cannotStart(d, problem) || r.Name == "" && problem != nil
 	switch {
 	case k.movedAway(d):
 		return m

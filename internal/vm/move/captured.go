@@ -15,11 +15,13 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/errtext"
 	"github.com/redoubt-dr/redoubt/internal/base/shell"
 	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 	"github.com/redoubt-dr/redoubt/internal/vm/snapshot"
+	"github.com/redoubt-dr/redoubt/internal/vm/storage"
 )
 
 // capturing returns the group that captures a domain by snapshots, or nil.
@@ -163,6 +165,9 @@ func (m *mover) protectCaptured(ctx context.Context, d *libvirt.Domain, c *admin
 	if _, err := ask(ctx, m.daemon.SetMachine, &adminv1.SetMachineRequest{Group: p.Group, Name: m.name, Excluded: m.Targets}); err != nil {
 		m.report.Warn(err.Error()) // the daemon keeps trying
 	}
+	// The daemon's unit hides some directories, so only its own attempt counts. An older daemon makes none.
+	probed, _ := ask(ctx, m.daemon.ProbeMachine, &adminv1.ProbeMachineRequest{Group: p.Group})
+	m.report.Warn(slices.Concat(probed.GetLacks(), probed.GetRisks())...)
 	m.adopted = waiting != nil
 	return nil
 }
@@ -211,6 +216,11 @@ func (m *mover) capturedDisks(ctx context.Context, d *libvirt.Domain, exclude []
 		size, err := machine.Size(ctx, target)
 		if err != nil {
 			return nil, err
+		}
+		if m.options.DryRun {
+			if err := cmp.Or(storage.NewHost(m.virt, "").CheckFailover(ctx, k)); err != nil {
+				m.report.Warn(errtext.WithHint(err))
+			}
 		}
 		size -= size % redoubt.SectorSize
 		m.report.Say("disk %s (%s) stays in %s, and is captured by snapshots", target, config.Size(size), libvirt.Address(k.Source))

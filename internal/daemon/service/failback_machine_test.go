@@ -1,0 +1,37 @@
+package service
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/states"
+)
+
+func TestFailbackWaitsForTheStart(t *testing.T) {
+	running, failing := &adminv1.Machine{State: states.VMRunning}, &adminv1.Machine{State: states.VMStarting, StartFailed: true}
+	for name, c := range map[string]struct {
+		first *adminv1.Machine // the status until the VM runs
+		lasts time.Duration
+		want  *adminv1.Machine
+	}{
+		"slow start":      {&adminv1.Machine{State: states.VMStarting, Problem: "unrelated"}, time.Minute, running},
+		"brief failure":   {failing, 5 * time.Second, running},
+		"lasting failure": {failing, time.Minute, failing},
+		"silent host":     {nil, time.Hour, nil},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			got, started := awaitStart(t.Context(), func() *adminv1.Machine {
+				if time.Since(began) < c.lasts {
+					return c.first
+				}
+				return running
+			})
+			if got != c.want || started != (got == running) {
+				t.Errorf("%s: got %v, %t", name, got, started)
+			}
+		})
+	}
+}
