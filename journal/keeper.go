@@ -83,8 +83,12 @@ func (j *Journal) tend() bool {
 // segmentSize is the size of all segment files.
 func (j *Journal) segmentSize() int64 { return j.o.SegmentSize }
 
+// minFiles is how many segment files a journal creates at the start. A file can be reused only
+// after a record was written to another one, so a single file would stop writes on a full disk.
+const minFiles = 2
+
 // maxFiles is the most segment files.
-func (j *Journal) maxFiles() int { return int(max(2, j.o.MaxBytes/j.o.SegmentSize)) }
+func (j *Journal) maxFiles() int { return int(max(minFiles, j.o.MaxBytes/j.o.SegmentSize)) }
 
 // takeSpares returns, in wr.fresh, n segments that are ready to be written. It
 // waits for the keeper when room can be had, and returns ErrJournalFull when
@@ -146,7 +150,8 @@ func (j *Journal) prepareOne() bool {
 	if j.o.noSpare {
 		ahead = 0
 	}
-	if len(j.spare) >= max(ahead, j.want) || j.noSpace != nil {
+	tooFew := j.files < minFiles && !j.o.noSpare
+	if len(j.spare) >= max(ahead, j.want) && !tooFew || j.noSpace != nil {
 		j.mu.Unlock()
 		return false
 	}
@@ -159,7 +164,8 @@ func (j *Journal) prepareOne() bool {
 		}
 	}
 	fresh := s == nil
-	if fresh && (j.files >= j.maxFiles() || len(j.spare) >= j.want && !j.filling()) {
+	wanted := tooFew || len(j.spare) < j.want || j.filling()
+	if fresh && (j.files >= j.maxFiles() || !wanted) {
 		j.mu.Unlock()
 		return false
 	}
