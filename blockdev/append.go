@@ -82,7 +82,7 @@ func (g *Group) submit(s submission) error {
 			defer t.Stop()
 			giveUp = t.C
 		}
-		if g.applied < lag && g.failed == nil {
+		if g.applied < lag && g.failed == nil && g.space.err == nil {
 			if !g.waitFull(nil, s.quit()) {
 				return err
 			}
@@ -117,12 +117,15 @@ func (g *Group) submit(s submission) error {
 // admit returns when there is memory for need more bytes, or an error if the
 // submission is not allowed. The caller holds g.mu, which is let go in between.
 func (g *Group) admit(s *submission, need int64) error {
+	var fullSince time.Time
 	for {
 		switch {
 		case g.closed:
 			return &redoubt.Error{Op: "write", Err: redoubt.ErrClosed}
 		case g.failed != nil:
 			return g.failed
+		case s.replica && g.space.err != nil: // the sender keeps the writes
+			return g.space.err
 		case g.readOnly != nil && !s.replica && !s.control:
 			return g.readOnly
 		case !s.replica && !s.control && g.expired():
@@ -134,6 +137,13 @@ func (g *Group) admit(s *submission, need int64) error {
 		case g.holds > 0 && !s.replica && !s.control:
 		case g.used == 0 || g.memory()+need <= g.o.MemoryLimit:
 			return nil
+		case g.space.err != nil: // each attempt to write wakes this loop
+			if fullSince.IsZero() {
+				fullSince = time.Now()
+			}
+			if time.Since(fullSince) >= g.o.FullWait {
+				return g.space.err
+			}
 		default:
 			g.kickApplier()
 		}

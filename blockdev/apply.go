@@ -69,7 +69,7 @@ func (g *Group) round() error {
 	}
 	for _, v := range volumes {
 		if r, ok := v.disk.backing.(durableRecorder); ok {
-			if err := r.RecordDurable(); err != nil {
+			if err := g.retryWhileFull(r.RecordDurable); err != nil {
 				return err
 			}
 		}
@@ -103,15 +103,19 @@ func (g *Group) round() error {
 }
 
 // Drain returns when every write that was acknowledged before the call is in
-// its backing and synced there.
+// its backing and synced there. It fails if it finds a file system full.
 func (g *Group) Drain(ctx context.Context) error {
 	g.mu.Lock()
-	upTo := g.head
+	upTo, failures := g.head, g.space.failures
 	g.hurry()
 	for g.applied < upTo {
 		if g.failed != nil {
 			defer g.mu.Unlock()
 			return g.failed
+		}
+		if g.space.err != nil && g.space.failures != failures {
+			defer g.mu.Unlock()
+			return g.space.err
 		}
 		changed := g.changed
 		if g.written < upTo {

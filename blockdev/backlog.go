@@ -182,9 +182,9 @@ func (d *disk) destage(ps []piece, buf []byte) (err error) {
 	}
 	for _, p := range ps {
 		if p.zeros() {
-			err = d.backing.Zero(redoubt.Extent{Off: p.off, Len: p.end - p.off}, p.punch)
+			err = d.zero(redoubt.Extent{Off: p.off, Len: p.end - p.off}, p.punch)
 		} else {
-			err = d.backing.WriteAt(p.of(buf), p.off)
+			err = d.group.retryWhileFull(func() error { return d.backing.WriteAt(p.of(buf), p.off) })
 			d.count.applied.Add(p.end - p.off)
 		}
 		d.count.appliedCalls.Add(1)

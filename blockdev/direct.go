@@ -112,7 +112,7 @@ func writeBatch(ps []piece, buf []byte) error {
 		for len(ps) > 0 && ps[0].rec.disk == d && ps[0].off == end {
 			end, ps = ps[0].end, ps[1:]
 		}
-		if err := d.direct.writeDirect(buf[:end-off], off); err != nil {
+		if err := d.group.retryWhileFull(func() error { return d.direct.writeDirect(buf[:end-off], off) }); err != nil {
 			return err
 		}
 		d.count.applied.Add(end - off)

@@ -17,6 +17,7 @@ type disk struct {
 	info    redoubt.Disk // as it was opened; see size
 	size    atomic.Uint64
 	backing Backing
+	group   *Group
 	journal *journal.Journal
 	quick   quickReader  // backing, or nil
 	vector  vectorWriter // backing, or nil
@@ -36,8 +37,8 @@ type disk struct {
 	latency latencies
 }
 
-func newDisk(m Member, j *journal.Journal) *disk {
-	d := &disk{info: m.Disk, backing: m.Backing, journal: j, active: new(intervals)}
+func newDisk(m Member, g *Group) *disk {
+	d := &disk{info: m.Disk, backing: m.Backing, group: g, journal: g.j, active: new(intervals)}
 	d.size.Store(m.Disk.Size)
 	d.quick, _ = m.Backing.(quickReader)
 	d.vector, _ = m.Backing.(vectorWriter)
@@ -208,7 +209,7 @@ func (d *disk) apply(deferring bool) (bytes uint64, calls int, err error) {
 		}
 		calls++
 		bytes += end - start
-		err := d.writeTogether(bufs, start, end)
+		err := d.group.retryWhileFull(func() error { return d.writeTogether(bufs, start, end) })
 		clear(bufs)
 		bufs = bufs[:0]
 		return err
@@ -221,7 +222,7 @@ func (d *disk) apply(deferring bool) (bytes uint64, calls int, err error) {
 		calls++
 		e := redoubt.Extent{Off: zero.off, Len: zero.end - zero.off}
 		zero.end = zero.off
-		return d.backing.Zero(e, zero.punch)
+		return d.zero(e, zero.punch)
 	}
 	for _, leaf := range m.leaves {
 		for _, p := range leaf {
@@ -268,6 +269,10 @@ func (d *disk) writeTogether(bufs [][]byte, start, end uint64) error {
 		return d.vector.WritevAt(slices.Clone(bufs), start)
 	}
 	return d.backing.WriteAt(slices.Concat(bufs...), start)
+}
+
+func (d *disk) zero(e redoubt.Extent, punch bool) error {
+	return d.group.retryWhileFull(func() error { return d.backing.Zero(e, punch) })
 }
 
 // zeroesFast reports whether zeros cost less than writing them, as far as is known.

@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
 // errnoOf maps an error of a volume to the protocol's error number.
@@ -13,7 +14,7 @@ func errnoOf(err error) uint32 {
 		return 0
 	case errors.Is(err, redoubt.ErrReadOnly), errors.Is(err, redoubt.ErrFenced), errors.Is(err, redoubt.ErrDenied):
 		return errPerm
-	case errors.Is(err, redoubt.ErrJournalFull):
+	case errors.Is(err, redoubt.ErrJournalFull), vfs.CanRetry(err):
 		return errNoSpace
 	case errors.Is(err, redoubt.ErrOutOfRange), errors.Is(err, redoubt.ErrInvalid):
 		return errInval

@@ -13,6 +13,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/bell"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/journal"
 )
 
@@ -45,7 +46,8 @@ type GroupOptions struct {
 	LargeWrite int
 	// FullWait is how long a write waits for room in the journal before it
 	// fails with redoubt.ErrJournalFull, once nothing waits for the backings
-	// any more. Default 0: it fails at once then.
+	// any more. Default 0: it fails at once then. It also limits the wait for
+	// a backing whose file system is full.
 	FullWait time.Duration
 	// OnFull, if not nil, is called when a write finds the journal full, with the
 	// order held: it must not block. The write waits all the same.
@@ -118,6 +120,7 @@ type Group struct {
 	holds    int // how many hold clients' writes back
 	readOnly error
 	expiry   expiry
+	space    spaceWait
 	failed   error // latched
 	closed   bool
 	changed  chan struct{} // closed and replaced when any of the above lets a waiter go on
@@ -147,6 +150,7 @@ func OpenGroup(j *journal.Journal, members []Member, o GroupOptions) (*Group, er
 		g.closeBackings()
 		return nil, err
 	}
+	g.space.allowed = true
 	g.ends.Add(2)
 	go g.applier()
 	go g.syncer()
@@ -279,6 +283,7 @@ func (g *Group) disk(op string, id redoubt.DiskID, e redoubt.Extent) (*disk, err
 // Close refuses new writes, applies what is left unless the group has failed,
 // and closes the backings. Servers that export its volumes are closed first.
 // The journal stays open; whatever was not applied is replayed at the next open.
+// If a file system is still full, the group ends as a failed one: see Err.
 func (g *Group) Close() error {
 	g.mu.Lock()
 	if g.closed {
@@ -293,6 +298,10 @@ func (g *Group) Close() error {
 	var err error
 	if failed == nil {
 		err = g.Drain(context.Background())
+	}
+	if vfs.CanRetry(err) {
+		g.fail("close disks", err)
+		err = nil
 	}
 	close(g.stop)
 	g.ends.Wait()

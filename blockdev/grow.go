@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
 // checkShape tells whether a record that shapes a disk makes sense. One that leaves
@@ -54,7 +55,7 @@ func (g *Group) MakeRoom(id redoubt.DiskID, size uint64) error {
 // syncBacking syncs a disk's image. An error fails the group, because a sync must not be retried.
 func (g *Group) syncBacking(d *disk) error {
 	err := d.backing.Sync()
-	if err != nil {
+	if err != nil && !vfs.CanRetry(err) {
 		g.fail("sync disk "+d.info.Name, err)
 	}
 	return err
@@ -186,7 +187,7 @@ func (g *Group) Blank(ctx context.Context, id redoubt.DiskID, from uint64) error
 	if err = d.backing.Zero(rest, true); err == nil {
 		err = d.backing.Sync()
 	}
-	if err != nil {
+	if err != nil && !vfs.CanRetry(err) {
 		g.fail("zero the end of disk "+d.info.Name, err)
 	}
 	return err

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
 // Image is a Backing on a regular file or a block device of this host. Its
@@ -245,7 +246,7 @@ func (im *Image) writeAt(fd int, p []byte, off uint64) error {
 			continue
 		}
 		if err != nil {
-			return &redoubt.Error{Op: "write to disk", Object: im.path, Err: err}
+			return &redoubt.Error{Op: "write to disk", Object: im.path, Err: vfs.WriteError(im.f, err)}
 		}
 		p, off = p[n:], off+uint64(n)
 	}
@@ -267,7 +268,7 @@ func (im *Image) WritevAt(bufs [][]byte, off uint64) error {
 			continue
 		}
 		if err != nil {
-			return &redoubt.Error{Op: "write to disk", Object: im.path, Err: err}
+			return &redoubt.Error{Op: "write to disk", Object: im.path, Err: vfs.WriteError(im.f, err)}
 		}
 		off += uint64(n)
 		for len(bufs) > 0 && n >= len(bufs[0]) {

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
 // zeroPage is what is written where nothing cheaper makes zeros.
@@ -36,7 +37,7 @@ func (im *Image) Zero(e redoubt.Extent, punch bool) error {
 			return nil
 		}
 		if !cannot(err) {
-			return &redoubt.Error{Op: "discard a range of disk", Object: im.path, Err: err}
+			return &redoubt.Error{Op: "discard a range of disk", Object: im.path, Err: vfs.WriteError(im.f, err)}
 		}
 		if !once(err) {
 			im.noPunch.Store(true)
@@ -48,7 +49,7 @@ func (im *Image) Zero(e redoubt.Extent, punch bool) error {
 			return nil
 		}
 		if !cannot(err) {
-			return &redoubt.Error{Op: "zero a range of disk", Object: im.path, Err: err}
+			return &redoubt.Error{Op: "zero a range of disk", Object: im.path, Err: vfs.WriteError(im.f, err)}
 		}
 		if !once(err) {
 			im.noZero.Store(true)

@@ -29,7 +29,7 @@ func (g *Group) Add(m Member) error {
 	if err := checkMember(m, g.present()); err != nil {
 		return err
 	}
-	was, d := g.lineup.Load(), newDisk(m, g.j)
+	was, d := g.lineup.Load(), newDisk(m, g)
 	next := &lineup{volumes: append(slices.Clip(was.volumes), &Volume{g: g, disk: d}), byID: map[redoubt.DiskID]*disk{}}
 	maps.Copy(next.byID, was.byID)
 	next.byID[m.Disk.ID] = d

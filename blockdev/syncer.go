@@ -27,7 +27,7 @@ func (g *Group) syncBackings() error {
 		if !v.disk.touched.Swap(false) {
 			continue
 		}
-		if err := v.disk.backing.Sync(); err != nil {
+		if err := g.retryWhileFull(v.disk.backing.Sync); err != nil {
 			return err
 		}
 	}

@@ -1,6 +1,7 @@
 package source
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -17,7 +18,7 @@ func (g *Group) lastCopy() string {
 	if !g.authority.Role().Whole(head.LSN) {
 		return ""
 	}
-	if err := g.disks.Err(); err != nil {
+	if err := cmp.Or(g.disks.Err(), g.disks.NoSpace()); err != nil {
 		return fmt.Sprintf("%sthis host's journal has writes that its images lack (%v): fix that, restart redoubtd, and repeat this command; ", lost, err)
 	}
 	state := "are at position " + head.String()

@@ -118,8 +118,9 @@ func (g *Group) mayResign(force bool) error {
 		return refuseRemoval(id, obstacle("the group has failed over, so the disks on this host are not the production disks"), "fail back first, or add --force to delete the group without a failback; writes that this host never replicated then remain only in its images")
 	case g.failingOver():
 		return refuseRemoval(id, obstacle("a failover of the group is in progress"), "wait for the failover to finish, or cancel it")
-	case g.disks.Err() != nil:
-		return g.disks.Err()
+	}
+	if err := cmp.Or(g.disks.Err(), g.disks.NoSpace()); err != nil {
+		return err
 	}
 	for _, d := range g.Disks() {
 		if err := g.interference.refuseReplaced("delete group", d); err != nil {

@@ -192,7 +192,7 @@ func (r *reverse) acknowledge() {
 		}
 		last := waiting[len(waiting)-1].last
 		// An acknowledgement invites a failback, so none is sent once the images have failed.
-		err := cmp.Or(r.group.flush(last), r.group.disks.Err())
+		err := cmp.Or(r.group.flush(last), r.group.disks.Err(), r.group.disks.NoSpace())
 		if err == nil {
 			// Nothing holds the journal back, though the secondary may not have stored it: see saveTail.
 			err = r.group.secondary().Ack(last)

@@ -117,10 +117,12 @@ func (g *Group) Status() Status {
 		s.Err = stuck
 	case g.disks.Err() != nil:
 		s.Err = g.disks.Err()
+	case g.disks.NoSpace() != nil:
+		s.Err = g.disks.NoSpace()
 	case s.Journal.NoSpace != nil:
 		hint := "writes to the disks wait for journal space and then fail. Free up space on the journal's file system: no data is lost, and writes then resume automatically"
 		if g.settings().Track {
-			hint = "so that writes can continue, unreplicated writes are dropped from the journal and their blocks are sent later; free up space on the journal's file system, or lower journal.max to fit"
+			hint = "free up space on the journal's file system, or lower journal.max to fit. Until then, unreplicated writes are dropped from the journal and their blocks are sent later; if there is no space to record those blocks, new writes wait for replication and may fail"
 		}
 		s.Err = &redoubt.Error{Op: "grow the journal of group", Object: string(s.ID), Err: s.Journal.NoSpace, Hint: hint}
 	}

@@ -158,7 +158,7 @@ func (l *allocLog) append(runs []blockRun) error {
 	binary.LittleEndian.PutUint64(b[8:], uint64(l.end)+l.tag)
 	binary.LittleEndian.PutUint32(b[16:], redoubt.ChecksumUpdate(redoubt.Checksum(b[:16]), b[batchHeader:]))
 	if _, err := l.f.WriteAt(b, l.end); err != nil {
-		return err
+		return vfs.WriteError(l.f, err) // the next batch overwrites what was written
 	}
 	if err := unix.Fdatasync(int(l.f.Fd())); err != nil {
 		return err

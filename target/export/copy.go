@@ -10,6 +10,7 @@ import (
 	"math/bits"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
@@ -265,7 +266,16 @@ func (o *Overlay) syncCopy(least uint64) error {
 		err = c.copied.clear()
 	}
 	if err == nil {
-		err = errors.Join(c.copied.append(copies), c.zeros.append(zeros))
+		err = c.copied.append(slices.Clone(copies))
+	}
+	if err == nil {
+		copies, err = nil, c.zeros.append(slices.Clone(zeros))
+	}
+	if vfs.CanRetry(err) {
+		o.mu.Lock()
+		defer o.mu.Unlock()
+		c.freshCopied, c.freshZeros = append(c.freshCopied, copies...), append(c.freshZeros, zeros...)
+		return err
 	}
 	if err != nil {
 		c.err = &redoubt.Error{Op: "record the copied blocks of", Object: o.data.Name(), Err: err,

@@ -41,6 +41,12 @@ func (m *Manager) Fault(g catalog.Group) peers.Fault {
 		if err := p.parted(); err != nil {
 			return fault(err, redoubt.Hint(err), false)
 		}
+		if err := p.disks.NoSpace(); err != nil {
+			return fault(err, redoubt.Hint(err), false)
+		}
+		if err := p.journal.Stats().NoSpace; err != nil {
+			return fault(fmt.Errorf("the journal of the production disks cannot grow: %w", err), "free up space on that file system; no data is lost, and no restart is needed. Until then, new writes may wait and then fail", false)
+		}
 		return peers.Fault{}
 	}
 	err := m.whyClosed(m.dir(Spec{Group: g.ID, ID: ProductionID(g.Epoch)}))

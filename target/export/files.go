@@ -70,7 +70,11 @@ func (l *ledger) load() (progress, error) {
 }
 
 func (l *ledger) store(p progress) error {
-	return l.journal.PutState(l.key, binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(nil, p.syncs), uint64(p.logEnd)))
+	err := l.journal.PutState(l.key, binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(nil, p.syncs), uint64(p.logEnd)))
+	if vfs.IsNoSpace(err) && l.journal.Err() == nil { // the journal has changed nothing
+		return vfs.NeedsSpace{Err: err}
+	}
+	return err
 }
 
 func overlayPath(dir string, d redoubt.DiskID) string { return filepath.Join(dir, "disk-"+d.String()) }

@@ -76,6 +76,9 @@ const (
 	encryptedSpecVersion = 2
 )
 
+// fullWait is how long a write waits for space in the journal or the file system before it fails.
+const fullWait = 30 * time.Second
+
 // Instance is an open point: writable disks on an NBD socket.
 type Instance struct {
 	Spec
@@ -133,7 +136,7 @@ func openInstance(spec Spec, key fileKey, dir, socket string, listen func(string
 		in.digests.Encrypt(secret.NewKey()) // they are discarded at the next opening
 	}
 	in.loose = nil // OpenGroup owns them, also when it fails
-	if in.disks, err = blockdev.OpenGroup(in.journal, members, blockdev.GroupOptions{Logger: log, OnRecord: in.digests.Note}); errors.Is(err, redoubt.ErrCorrupt) {
+	if in.disks, err = blockdev.OpenGroup(in.journal, members, blockdev.GroupOptions{Logger: log, FullWait: fullWait, OnRecord: in.digests.Note}); errors.Is(err, redoubt.ErrCorrupt) {
 		return nil, asDamage(journalPath(dir), err)
 	} else if err != nil {
 		return nil, err

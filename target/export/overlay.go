@@ -4,10 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"golang.org/x/sys/unix"
 )
 
@@ -231,7 +233,7 @@ func (o *Overlay) claim(e redoubt.Extent) {
 }
 
 // Sync makes everything written so far durable: the data, then the log. After
-// a failure nothing succeeds any more.
+// a failure nothing succeeds any more, unless a write found the file system full.
 func (o *Overlay) Sync() error {
 	o.syncing.Lock()
 	defer o.syncing.Unlock()
@@ -246,7 +248,10 @@ func (o *Overlay) Sync() error {
 	if err := o.data.checkStamps(); err != nil { // a new stamp would hide the damage
 		return o.latch(err)
 	}
-	if err := o.sync(fresh); err != nil {
+	if err := o.sync(slices.Clone(fresh)); err != nil {
+		o.mu.Lock()
+		o.blocks.fresh = append(o.blocks.fresh, fresh...)
+		o.mu.Unlock()
 		return o.latch(err)
 	}
 	return nil
@@ -303,7 +308,11 @@ func (o *Overlay) checkLocked(op string, e redoubt.Extent) error {
 	return nil
 }
 
+// latch makes every later call fail, unless err only means that the file system is full.
 func (o *Overlay) latch(err error) error {
+	if vfs.CanRetry(err) {
+		return err
+	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.err == nil {

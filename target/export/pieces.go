@@ -110,7 +110,7 @@ func (p *pieces) checkStamps() error {
 func (p *pieces) stamp(s stamp) error {
 	for i, f := range p.files {
 		if _, err := f.WriteAt(s.encode(), p.length(i)); err != nil {
-			return err
+			return vfs.WriteError(f, err)
 		}
 	}
 	p.stamped.Store(s.syncs)
@@ -145,7 +145,7 @@ func (p *pieces) ReadAt(b []byte, off uint64) error {
 func (p *pieces) WriteAt(b []byte, off uint64) error {
 	return p.parts(off, uint64(len(b)), func(f vfs.File, at int64, done, n uint64) error {
 		_, err := f.WriteAt(b[done:done+n], at)
-		return err
+		return vfs.WriteError(p.files[0], err)
 	})
 }
 
@@ -159,7 +159,7 @@ func (p *pieces) TryReadAt(b []byte, off uint64) bool {
 func (p *pieces) WritevAt(bufs [][]byte, e redoubt.Extent) error {
 	if at := e.Off % p.each; at+e.Len <= p.each {
 		_, err := p.content[e.Off/p.each].WritevAt(bufs, int64(at))
-		return err
+		return vfs.WriteError(p.files[0], err)
 	}
 	return p.WriteAt(slices.Concat(bufs...), e.Off) // it crosses files
 }
@@ -175,7 +175,7 @@ func (p *pieces) startWriteBack() {
 // file system cannot.
 func (p *pieces) Punch(e redoubt.Extent) error {
 	return p.parts(e.Off, e.Len, func(f vfs.File, at int64, _, n uint64) error {
-		return f.PunchHole(at, int64(n))
+		return vfs.WriteError(p.files[0], f.PunchHole(at, int64(n)))
 	})
 }
 

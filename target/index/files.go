@@ -235,8 +235,7 @@ func (l *lane) begin() error {
 		err = l.x.o.FS.SyncDir(l.x.dir)
 	}
 	if err != nil {
-		f.Close()
-		return err
+		return errors.Join(err, f.Close(), l.x.o.FS.Remove(name))
 	}
 	l.f, l.file, l.end, l.runs = f, n, sector, nil
 	l.x.mu.Lock()
@@ -259,9 +258,12 @@ func (l *lane) seal() error {
 	if l.f == nil {
 		return nil
 	}
-	f := l.f
+	err := sealFile(l.f, l.end, l.runs)
+	if vfs.CanRetry(err) { // the file stays open, and is sealed after its next run
+		return nil
+	}
 	l.f, l.dirty = nil, false
-	if err := sealFile(f, l.end, l.runs); err != nil {
+	if err != nil {
 		return err
 	}
 	l.x.mu.Lock()
@@ -273,14 +275,18 @@ func (l *lane) seal() error {
 }
 
 func sealFile(f vfs.File, end int64, rs []*run) error {
-	if err := f.Truncate(end); err != nil { // the zeros up to the sector
+	if err := f.Truncate(end); vfs.IsNoSpace(err) { // the zeros up to the sector
+		return vfs.NeedsSpace{Err: err}
+	} else if err != nil {
 		return err
 	}
 	if err := f.Sync(); err != nil {
 		return err
 	}
 	foot := encodeFooter(rs)
-	if _, err := f.WritevAt([][]byte{foot, encodeTrailer(end, len(foot))}, end); err != nil {
+	if _, err := f.WritevAt([][]byte{foot, encodeTrailer(end, len(foot))}, end); vfs.IsNoSpace(err) {
+		return vfs.NeedsSpace{Err: err} // the runs are durable, and can be found without a footer
+	} else if err != nil {
 		return err
 	}
 	return f.Sync()

@@ -263,7 +263,9 @@ func (x *Index) list(f vfs.File, n uint64, begin func(int), fn func(*run)) (seal
 	rs, end, err := scanRuns(f, n, size)
 	begin(len(rs))
 	if err == nil && len(rs) > 0 {
-		err = sealFile(f, end, rs)
+		if err = sealFile(f, end, rs); vfs.CanRetry(err) {
+			err = nil // the next start scans the file again
+		}
 	}
 	for _, r := range rs {
 		fn(r)
