@@ -92,7 +92,7 @@ var importTable = []importRule{
 	{"admin", with(libraries, "timeline")},
 	{"internal/report", with(libraries, "admin", "timeline", "cluster", "target/thin", "internal/events", "internal/alert")},
 	{"internal/archiver", with(libraries, "admin", "timeline", "cluster/catalog", "policy", "internal/archive", "internal/events")},
-	{"internal/doctor", with(libraries, "admin", "source", "internal/config", "internal/daemon/groups", "internal/relay/tunnel", "internal/vm/libvirt")},
+	{"internal/doctor", with(libraries, "admin", "source", "internal/keyring", "internal/config", "internal/daemon/groups", "internal/relay/tunnel", "internal/vm/libvirt")},
 	{"internal/support", with(libraries, "admin", "internal/config")},
 	{"internal/rates", with(libraries, "admin")},
 	{"internal/imagefile", with(libraries, "admin/v1", "blockdev")},

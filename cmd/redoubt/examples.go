@@ -18,6 +18,7 @@ func examples() map[string]string {
 		"bookmark":           "redoubt bookmark shop before-upgrade --app\nredoubt bookmark --groups shop,billing month-end",
 		"export":             "redoubt export --to data.img shop/data --at latest",
 		"rescue":             "redoubt rescue /mnt/t1 /mnt/t2\nredoubt rescue /mnt/t1 /mnt/t2 --group shop --disk data --to data.img --key recovery-key.txt",
+		"key generate":       "redoubt key generate /mnt/keys/storage.key",
 		"key rotate":         "redoubt key rotate --key recovery-key.txt\nredoubt key verify --key new-recovery-key.txt",
 		"failover test":      "redoubt failover test shop --at 2026-03-01T12:00:00Z\nredoubt failover cleanup shop",
 		"failover planned":   "redoubt failover planned shop\nredoubt failover commit shop",

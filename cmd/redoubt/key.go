@@ -17,7 +17,7 @@ import (
 )
 
 func keyCommand(a *app) *cobra.Command {
-	return parent("key", "manage encryption at rest and the recovery key", keyStatus(a), keyInit(a), keyVerify(a), keyRotate(a))
+	return parent("key", "manage encryption at rest and the recovery key", keyStatus(a), keyInit(a), keyVerify(a), keyRotate(a), keyGenerate(a))
 }
 
 // readKey reads the key that --key names. A key is never an argument, which other users could see.
@@ -227,4 +227,23 @@ stored recovery points in the background.`,
 	c.Flags().StringVar(&path, "key", "", "read the current recovery key from `FILE`; - means standard input")
 	c.Flags().BoolVar(&q.Lost, "lost", false, "do without the current recovery key; works only on a node's local socket")
 	return c
+}
+
+func keyGenerate(a *app) *cobra.Command {
+	return &cobra.Command{
+		Use: "generate FILE", Short: "create a key file for a node", Args: args("FILE"),
+		Long: `Writes a new key for target.key_file, to replace a lost one or to move a node's key to another device.
+Mount that device first. The command needs no daemon, and never replaces a file. A node that uses
+the new file gets the site's keys from another node, or from "redoubt key verify".`,
+		RunE: a.runE(func(_ *cobra.Command, v []string) error {
+			if _, err := keyring.CreateKeyFile(v[0]); err != nil {
+				return &redoubt.Error{Op: "create the key file", Object: v[0], Err: err, Hint: "name a new file in an existing directory that you can write to"}
+			}
+			if a.json {
+				return a.printJSON(map[string]string{"key_file": v[0]})
+			}
+			_, err := fmt.Fprintf(a.out, "Created %s. Once the node uses it, another node supplies the site's keys.\nIf no other node has them, run: redoubt key verify --key RECOVERY_KEY_FILE\n", v[0])
+			return err
+		}),
+	}
 }

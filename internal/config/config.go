@@ -129,7 +129,7 @@ type Target struct {
 	Hydrate      string   `yaml:"hydrate"`       // Which recovery points this node copies to local storage while serving them: `none`, `auto` (failovers, as far as there is spare space), `failover` or `all` (test failovers too).
 	HydrateRate  Size     `yaml:"hydrate_rate"`  // Bytes per second for each copy that `hydrate` makes, 1MiB to 1TiB.
 	Quota        Size     `yaml:"quota"`         // Storage that one host may use on all nodes together, 1GiB to 1024TiB. Set the same value on all nodes.
-	KeyFile      string   `yaml:"key_file"`      // File with this node's key for encrypted data, created if it is missing. Keep it on another device than `data_dir`. Default: storage.key in `identity`.
+	KeyFile      string   `yaml:"key_file"`      // File with this node's key for encrypted data. If it is missing, it is created only on a node that has never had the site's keys. Keep it on another device than `data_dir`. Default: storage.key in `identity`.
 	Scrub        Scrub    `yaml:"scrub"`
 	Repair       Repair   `yaml:"repair"`
 	CompareRate  Size     `yaml:"compare_rate"` // Bytes per second that all comparisons with hosts may read on this node, 1MiB to 16GiB.

@@ -16,7 +16,7 @@ func (t *targetRole) openKeys(n *node) error {
 		return err
 	}
 	t.keys, err = keyring.Open(keyring.Options{Cluster: t.node, KeyFile: cmp.Or(n.cfg.Target.KeyFile, filepath.Join(n.cfg.Identity, keyring.FileName)),
-		Dir: n.cfg.DataDir, Expected: settings != nil, Now: n.machine.Now, Logger: n.log})
+		External: n.cfg.Target.KeyFile != "", Dir: n.cfg.DataDir, Expected: settings != nil, Now: n.machine.Now, Logger: n.log})
 	if err != nil {
 		return err
 	}

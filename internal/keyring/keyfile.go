@@ -9,6 +9,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/secret"
+	"github.com/redoubt-dr/redoubt/internal/base/shell"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
@@ -37,8 +38,20 @@ func ReadKeyFile(path string) (secret.Identity, error) {
 	return ReadKey(f)
 }
 
+// CreateKeyFile writes a new identity to path. It never replaces a file.
+func CreateKeyFile(path string) (secret.Identity, error) {
+	id, err := secret.NewIdentity()
+	if err != nil {
+		return id, err
+	}
+	return id, vfs.WriteOutput(path, []byte(id.Text()+"\n"), 0o600, false)
+}
+
 // loadIdentity reads the key file unless it was read before, and creates it if it is missing. A new
 // identity opens nothing until another node, or the recovery key, wraps the ring for it.
+//
+// An external file is not created once the node has had the site's keys. Its device may just not be
+// mounted, and the new key would then be stored on the disk that it was meant to be kept away from.
 func (r *Ring) loadIdentity() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -46,17 +59,18 @@ func (r *Ring) loadIdentity() {
 		return
 	}
 	id, err := ReadKeyFile(r.o.KeyFile)
-	if errors.Is(err, fs.ErrNotExist) {
-		if id, err = secret.NewIdentity(); err == nil {
-			err = vfs.WriteOutput(r.o.KeyFile, []byte(id.Text()+"\n"), 0o600, false)
-		}
+	if mayCreate := !r.o.External || !r.hadKeys; mayCreate && errors.Is(err, fs.ErrNotExist) {
+		id, err = CreateKeyFile(r.o.KeyFile)
 		if err == nil && r.kept != nil {
 			r.o.Logger.Warn("this node's key file was missing; created a new one, and waiting for another node to supply the site's keys", "file", r.o.KeyFile)
 		}
 	}
 	if err != nil {
-		r.keyFile = &redoubt.Error{Op: "use the node's key file", Object: r.o.KeyFile, Err: fmt.Errorf("%v, so %w", err, secret.ErrNoKey),
-			Hint: "restore the file, or delete it so that the node creates a new one; if redoubtd cannot write there, set target.key_file"}
+		hint := "restore the file, or delete it so that the node creates a new one; if redoubtd cannot write there, set target.key_file"
+		if r.o.External {
+			hint = r.externalHint()
+		}
+		r.keyFile = &redoubt.Error{Op: "use the node's key file", Object: r.o.KeyFile, Err: fmt.Errorf("%v, so %w", err, secret.ErrNoKey), Hint: hint}
 		return
 	}
 	r.identity, r.keyFile = &id, nil
@@ -80,6 +94,13 @@ func (r *Ring) CheckKeyFile() error {
 	if err == nil {
 		return nil
 	}
-	return &redoubt.Error{Op: "use the node's key file", Object: r.o.KeyFile, Err: err,
-		Hint: "restore the file; or delete it, and restart this node while another one is running; if there is none, restart it and run: redoubt key verify --key FILE"}
+	hint := "restore the file; or delete it, and restart this node while another one is running; if there is none, restart it and run: redoubt key verify --key FILE"
+	if r.o.External {
+		hint = r.externalHint() + ", and restart this node"
+	}
+	return &redoubt.Error{Op: "use the node's key file", Object: r.o.KeyFile, Err: err, Hint: hint}
+}
+
+func (r *Ring) externalHint() string {
+	return "mount the device that holds the file, or restore the file. If the key is lost, delete any damaged file and run on this node: redoubt key generate " + shell.Word(r.o.KeyFile)
 }

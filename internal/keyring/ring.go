@@ -32,10 +32,11 @@ type Cluster interface {
 	Amend(ctx context.Context, decide func(*catalog.Catalog) ([]catalog.Document, error)) error
 }
 
-// Options of a Ring. All but Expected are required.
+// Options of a Ring. All but Expected and External are required.
 type Options struct {
 	Cluster  Cluster
-	KeyFile  string // the node's identity; created if it is missing
+	KeyFile  string // the node's identity; see loadIdentity for when it is created
+	External bool   // the operator chose KeyFile, so it may be on a device that is not mounted
 	Dir      string // the node's data directory, which gets its copy of the ring
 	Expected bool   // the site is new and is about to get its ring, so nothing may be stored before
 	Now      func() time.Time
@@ -46,6 +47,7 @@ type Options struct {
 type Ring struct {
 	o       Options
 	catalog *catalog.Catalog
+	hadKeys bool // the node had a copy of the ring when it started
 
 	mu sync.Mutex
 	state
@@ -76,10 +78,10 @@ func Open(o Options) (*Ring, error) {
 	var saved nodeCopy
 	switch err := copyFormat.Read(vfs.OS, path, &saved); {
 	case err == nil:
-		r.kept, r.cluster = saved.Ring, saved.Cluster
+		r.kept, r.cluster, r.hadKeys = saved.Ring, saved.Cluster, true
 	case errors.Is(err, redoubt.ErrCorrupt):
 		o.Logger.Warn("this node's copy of the key ring is damaged; it will be restored from the catalog", "file", path)
-		r.o.Expected = true
+		r.o.Expected, r.hadKeys = true, true
 	case !errors.Is(err, fs.ErrNotExist):
 		return nil, &redoubt.Error{Op: "read the key ring", Object: path, Err: err}
 	}

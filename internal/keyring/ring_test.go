@@ -28,6 +28,8 @@ type testNode struct {
 	id   redoubt.NodeID
 	dir  string
 	stop func()
+
+	external bool
 }
 
 func (n *testNode) ID() redoubt.NodeID        { return n.id }
@@ -80,7 +82,7 @@ func (s *testSite) add(id redoubt.NodeID) *testNode {
 }
 
 func (n *testNode) start() *testNode {
-	ring, err := Open(Options{Cluster: n, KeyFile: n.keyFile(), Dir: n.dir, Now: time.Now, Logger: slog.New(slog.DiscardHandler)})
+	ring, err := Open(Options{Cluster: n, KeyFile: n.keyFile(), External: n.external, Dir: n.dir, Now: time.Now, Logger: slog.New(slog.DiscardHandler)})
 	n.site.must(err)
 	ctx, cancel := context.WithCancel(n.site.Context())
 	n.Ring, n.stop = ring, func() { cancel(); synctest.Wait() }
@@ -189,6 +191,31 @@ func TestLostKeyFilesAreRecovered(t *testing.T) {
 		s.must(err)
 		s.hasKey(b, id, key)
 		s.must(b.Status().Problem)
+	})
+}
+
+func TestMissingKeyDeviceGetsNoNewKey(t *testing.T) {
+	withSite(t, func(s *testSite) {
+		_, _, id, key := s.encrypted()
+		n := s.add("external")
+		n.external = true
+		s.hasKey(n.start(), id, key) // a new node creates its file
+		away := n.keyFile() + ".unmounted"
+		mount := func() error { return os.Rename(away, n.keyFile()) }
+		generate := func() error { _, err := CreateKeyFile(n.keyFile()); return err }
+		for _, fix := range []func() error{mount, generate} {
+			n.stop()
+			s.must(os.Rename(n.keyFile(), away))
+			s.fails(n.start().Missing(), secret.ErrNoKey)
+			_, err := os.Stat(n.keyFile())
+			s.fails(err, os.ErrNotExist)
+			s.must(fix())
+			s.settle()
+			s.hasKey(n, id, key)
+		}
+		if generate() == nil {
+			s.Error("a key file was replaced")
+		}
 	})
 }
 

@@ -48,10 +48,18 @@ func (s *diagnosis) Diagnose(ctx context.Context, r *adminv1.DiagnoseRequest) (*
 	if s.target != nil {
 		checks = append(checks, doctor.Check{Name: doctor.Tools, Subject: "libguestfs", Run: guestfsFindings},
 			doctor.Check{Name: doctor.Alerts, Subject: "the alert channels", Run: s.alertFindings},
-			doctor.Check{Name: doctor.Encryption, Subject: "the site's keys", Run: s.target.keyFindings})
+			doctor.Check{Name: doctor.Encryption, Subject: "the site's keys", Run: s.target.keyFindings},
+			doctor.Check{Name: doctor.Encryption, Subject: "the node's key file", Run: s.keyFileFindings})
 	}
 	own := s.runner.Run(ctx, checks...)
 	return &adminv1.DiagnoseResponse{Findings: slices.Concat(own.On(s.node.Name), <-others).Merged()}, ctx.Err()
+}
+
+func (s *diagnosis) keyFileFindings(context.Context) doctor.Findings {
+	if s.target.Keys == nil || !s.target.Keys.Status().Encrypt {
+		return nil
+	}
+	return doctor.KeyFiles(s.computer().Config)
 }
 
 func (s *diagnosis) askToDialBack(ctx context.Context, call rpc.CallFunc) (bool, error) {
