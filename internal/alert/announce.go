@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt/admin"
+	"github.com/redoubt-dr/redoubt/internal/health"
 )
 
 // A change is due when it has lasted for the hold time. It then waits for the changes that are
@@ -27,20 +28,14 @@ const (
 	stormGrouping = 30 * time.Minute
 )
 
-// codeMassEncryption is the health code of a suspected ransomware attack. It is announced at once,
-// whatever the hold time: it never flaps, and every second costs files.
-const codeMassEncryption = "mass-encryption"
-
 // A host counts as lost after hostLostAfter without contact, so that time is part of its hold time.
 // Once due, its message does not wait for other changes.
-const (
-	codeHostLost  = "host-lost"
-	hostLostAfter = 30 * time.Second
-)
+const hostLostAfter = 30 * time.Second
 
-// isUrgent reports whether the incident has news that must not wait.
+// isUrgent reports whether the incident has news that must not wait. A suspected ransomware attack
+// ignores the hold time: it never flaps, and every second costs files.
 func (in *incident) isUrgent() bool {
-	return in.News != nil && in.turnsCritical(in.Problem, codeMassEncryption)
+	return in.News != nil && in.turnsCritical(in.Problem, health.MassEncryption.Code)
 }
 
 // A batch collects the changes that share a message.
@@ -144,7 +139,7 @@ func (t *tracker) sortChanges() (started, joined, ended batch) {
 			starts = &joined
 		}
 		switch n := in.News; {
-		case in.isUrgent(), t.isDue(n) && in.turnsCritical(in.Problem, codeHostLost):
+		case in.isUrgent(), t.isDue(n) && in.turnsCritical(in.Problem, health.HostLost.Code):
 			starts.add(key, n.First)
 			started.urgent = started.urgent || starts == &started // The rest of a storm still waits.
 		case t.isDue(n):
@@ -180,7 +175,7 @@ func (p problem) symptoms() (out []string) {
 // Critical code must be known to them, but only one code of a Warning.
 func (t *tracker) inStorm(in *incident) bool {
 	// One host with many groups is already a storm, and must not delay the loss of another for long.
-	if in.turnsCritical(in.Problem, codeHostLost) && t.reached(t.progress.Storms[admin.HealthCritical+" "+codeHostLost].Add(time.Minute)) {
+	if in.turnsCritical(in.Problem, health.HostLost.Code) && t.reached(t.progress.Storms[admin.HealthCritical+" "+health.HostLost.Code].Add(time.Minute)) {
 		return false
 	}
 	symptoms, known := in.Problem.symptoms(), 0

@@ -26,7 +26,7 @@ const (
 const (
 	maxSubject = 160
 	// maxItems keeps a message, and the Raft command that queues it, within the catalog's limits.
-	maxItems = 1500
+	maxItems = 1200
 	// A message describes up to listedItems incidents one by one, and summarises more.
 	listedItems = 10
 	// detailedItems is the number of incidents whose text and hint a message keeps.

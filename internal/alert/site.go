@@ -14,6 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/complaint"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/events"
+	"github.com/redoubt-dr/redoubt/internal/health"
 )
 
 // A Cluster is the store of a whole site. *cluster.Node is one.
@@ -180,7 +181,7 @@ func (t *tracker) observeCoded(e events.Event) {
 
 // announcedCheck reports whether people already know that the object's checks fail.
 func (in *incident) announcedCheck() bool {
-	return in.firing() && in.News == nil && slices.ContainsFunc(in.Problem.Codes, func(code string) bool { return strings.HasPrefix(code, "check-") })
+	return in.firing() && in.News == nil && slices.ContainsFunc(in.Problem.Codes, func(code string) bool { return code == health.CheckFailed.Code || code == health.CheckNotRun.Code })
 }
 
 func (t *tracker) observeConditions(conditions []*events.Condition) {

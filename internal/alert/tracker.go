@@ -9,6 +9,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/events"
+	"github.com/redoubt-dr/redoubt/internal/health"
 )
 
 const (
@@ -17,7 +18,7 @@ const (
 
 	maxKey  = 255
 	maxText = 400
-	maxHint = 512
+	maxHint = 1024
 
 	// minAbsence is how long an announced problem must be gone, at least, for its return to be news.
 	minAbsence = time.Minute
@@ -25,7 +26,7 @@ const (
 
 // inProgress are the health codes of work that ends by itself. They start no incident, but an
 // incident does not end before they do.
-var inProgress = []string{"copying", "seeding", "adding-disk", "job"}
+var inProgress = []string{health.FirstCopy.Code, health.Seeding.Code, health.AddingDisk.Code, health.Job.Code}
 
 // A problem summarises the health reasons of an object. Its zero value means healthy.
 type problem struct {
@@ -160,7 +161,7 @@ func (in *incident) headStart(p problem, at time.Time) (d time.Duration) {
 	if in.Announced == admin.HealthWarning && p.Level == admin.HealthCritical && at.Sub(in.AnnouncedAt) < maxGrouping {
 		d = at.Sub(in.Since)
 	}
-	if in.turnsCritical(p, codeHostLost) {
+	if in.turnsCritical(p, health.HostLost.Code) {
 		d = max(d, hostLostAfter)
 	}
 	return d

@@ -9,10 +9,12 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/errtext"
@@ -21,6 +23,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/events"
+	"github.com/redoubt-dr/redoubt/internal/health"
 )
 
 const (
@@ -33,7 +36,9 @@ const (
 	refusedInterval = time.Minute
 	// settingsTimeout is how long a node waits for an up-to-date catalog before it answers without.
 	settingsTimeout = time.Second
-	watchdogKey     = "self"
+	// statusInterval is how often a watchdog that has alerted looks for further problems.
+	statusInterval = 6 * time.Second
+	watchdogKey    = "self"
 )
 
 // Options are what the site's alerts and the watchdogs need from their daemon.
@@ -45,14 +50,19 @@ type Options struct {
 	Dir       string // the daemon's data_dir
 	// HealthRounds counts this node's successful evaluations of the site's health. Only heartbeats need it.
 	HealthRounds func() uint64
+	// Status describes this daemon without asking another.
+	Status func(context.Context, *adminv1.GetStatusRequest) (*adminv1.GetStatusResponse, error)
 }
 
 // A Watchdog alerts about the one problem that keeps the site from alerting, as this daemon sees it.
+// While that lasts, it also announces the daemon's other Critical reasons.
 type Watchdog struct {
 	o      Options
 	object string
 	store  *fileStore
 	probe  func(context.Context, settingsQuestion) probeResult
+
+	others atomic.Pointer[[]events.Reason] // nil until they have been read during this incident
 }
 
 type probeResult struct {
@@ -92,12 +102,11 @@ func WatchQuorum(o Options, node *cluster.Node) *Watchdog {
 		if !quorum.Lost {
 			return probeResult{}
 		}
-		text := "this node cannot reach a quorum of the secondary site"
+		detail := ""
 		if len(quorum.Silent) > 0 {
-			text += " (no response from " + strings.Trim(fmt.Sprint(quorum.Silent), "[]") + ")"
+			detail = " (no response from " + strings.Trim(fmt.Sprint(quorum.Silent), "[]") + ")"
 		}
-		return probeResult{problem: critical("no-majority", text+": unless the other nodes have one, writes are not replicated and no failover is possible",
-			"check that the nodes are running and can reach each other")}
+		return probeResult{problem: new(problemOf([]events.Reason{health.QuorumUnreachable.New(detail)}))}
 	}
 	return w
 }
@@ -118,8 +127,7 @@ func WatchSite(o Options, call rpc.CallFunc) *Watchdog {
 		case errors.Is(err, redoubt.ErrNotFound): // The node runs a version without alerts.
 			r.problem, r.pause = &problem{}, refusedInterval
 		default:
-			r.problem = critical("site-unreachable", "this host cannot reach any node of the secondary site, so its writes are not replicated: "+errtext.Describe(err),
-				"check the network link, and that redoubtd is running on the nodes")
+			r.problem = new(problemOf([]events.Reason{health.SiteUnreachable.New(errtext.Describe(err))}))
 			if errors.Is(err, redoubt.ErrDenied) {
 				r.pause = refusedInterval
 			}
@@ -174,6 +182,7 @@ func (w *Watchdog) Run(ctx context.Context) {
 	running.Go(func() {
 		(&sender{o: w.o, store: w.store, active: func() bool { return true }}).run(ctx)
 	})
+	running.Go(func() { w.watchStatus(ctx) })
 	var q settingsQuestion
 	var result probeResult
 	var nextProbe time.Time
@@ -214,13 +223,49 @@ func (w *Watchdog) observe(t *tracker, p problem, starting bool) {
 	switch {
 	case in != nil && in.Announced == "" && starting: // Nothing is known about the time while the daemon was stopped.
 		delete(t.incidents, watchdogKey)
-	case in != nil && p.Level != "": // The text varies between probes, and each change would be written to disk.
-		p = in.Problem
+	case in != nil && p.Level != "":
+		others := w.others.Load()
+		if others != nil && in.Announced != "" {
+			p = problemOf(slices.Concat(p.reasons, *others))
+		}
+		if others == nil || slices.Equal(p.Codes, in.Problem.Codes) { // The text varies between probes, and each change would be written to disk.
+			p = in.Problem
+		}
 	}
 	t.observe(subject{key: watchdogKey, object: w.object}, t.now, p)
 	if in != nil && p.Level == "" { // The watchdog knows nothing about the rest of the daemon's health.
-		in.EndText = "it can reach the secondary site's nodes again"
+		in.EndText = "it can reach the secondary site's nodes again, and the site reports any problem that remains"
 	}
+}
+
+// watchStatus reads the daemon's other problems once the watchdog's own has been announced. It has
+// its own goroutine, because a failing disk can block the status.
+func (w *Watchdog) watchStatus(ctx context.Context) {
+	for uptime.Sleep(ctx, uptime.UntilTick(statusInterval)) == nil {
+		if in, _ := incidentTable.Get(w.Catalog(), watchdogKey); in == nil || !in.firing() {
+			w.others.Store(nil)
+		} else if status, err := w.o.Status(ctx, &adminv1.GetStatusRequest{}); err == nil {
+			w.others.Store(new(otherCriticalReasons(status)))
+		}
+	}
+}
+
+// otherCriticalReasons returns one reason for each Critical code, except those about lost contact.
+// A daemon that may itself be cut off must not call another lost, and advise a failover.
+func otherCriticalReasons(status *adminv1.GetStatusResponse) (out []events.Reason) {
+	skip := []string{health.SiteUnreachable.Code, health.NoQuorum.Code, health.HostLost.Code, health.WriterDown.Code}
+	add := func(prefix string, h *adminv1.Health) {
+		for _, r := range h.GetReasons() {
+			if r.Level == admin.HealthCritical && !slices.Contains(skip, r.Code) {
+				skip, out = append(skip, r.Code), append(out, events.Reason{Level: r.Level, Code: r.Code, Text: prefix + r.Text, Hint: r.Hint})
+			}
+		}
+	}
+	add("", status.GetNode().GetHealth())
+	for _, g := range status.GetGroups() {
+		add("group "+g.Id+": ", g.Health)
+	}
+	return out
 }
 
 // adopt stores the site's settings. A daemon that has never had a channel writes no file.

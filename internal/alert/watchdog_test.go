@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/alert/inbox"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
@@ -25,6 +26,10 @@ func TestAHostAlertsByItselfAcrossARestart(t *testing.T) {
 		var down atomic.Bool
 		var calls atomic.Int32
 		o := Options{Transport: newTransport(), Logger: slog.New(slog.DiscardHandler), Record: func(events.Event) {}, FS: vfs.NewMem(), Dir: "/"}
+		o.Status = func(context.Context, *adminv1.GetStatusRequest) (*adminv1.GetStatusResponse, error) {
+			reasons := []*adminv1.HealthReason{{Level: events.Critical, Code: "site-unreachable"}, {Level: events.Critical, Code: "lease-expired", Text: "read-only"}}
+			return &adminv1.GetStatusResponse{Groups: []*adminv1.Group{{Id: "db", Health: &adminv1.Health{Reasons: reasons}}}}, nil
+		}
 		run := func(d time.Duration) {
 			ctx, cancel := context.WithCancel(t.Context())
 			var running sync.WaitGroup
@@ -55,7 +60,7 @@ func TestAHostAlertsByItselfAcrossARestart(t *testing.T) {
 		down.Store(false)
 		run(time.Minute)
 	})
-	wantSubjects(t, web, "Critical: host/t1: this host cannot reach", "Resolved: host/t1")
+	wantSubjects(t, web, "Critical: host/t1: this host cannot reach", "Critical: host/t1: group db: read-only; this host", "Resolved: host/t1: it can reach")
 	if first, accepted := web.Attempts()[0], web.Accepted()[0]; first.Accepted || first.ID != accepted.ID {
 		t.Errorf("%s was repeated as %s", first.ID, accepted.ID)
 	}

@@ -12,13 +12,14 @@ import (
 // sendAlerts runs the alerts of each role. It comes before serveHosts, and before anything that
 // asks svc for its status.
 func sendAlerts(n *node, svc *service.Service, src *sourceRole, tgt *targetRole) (stop func() error) {
-	o := alert.Options{Logger: n.log, Record: n.events.Record, FS: vfs.OS, Dir: n.cfg.DataDir, HealthRounds: svc.HealthRounds, Transport: &alert.Transport{
+	o := alert.Options{Logger: n.log, Record: n.events.Record, FS: vfs.OS, Dir: n.cfg.DataDir, HealthRounds: svc.HealthRounds, Status: svc.GetStatus, Transport: &alert.Transport{
 		Site: n.cred.Certificate().Leaf.Issuer.CommonName, Sender: n.cfg.Name, Scripts: hook.Dir(n.cfg.Scripts), Dial: n.machine.Dial}}
 	var undo cleanup
 	var view alert.View
+	var watchdogs []*alert.Watchdog
 	watch := func(w *alert.Watchdog) {
 		view = append(view, w.Catalog())
-		undo.add(inBackground(w.Run))
+		watchdogs = append(watchdogs, w)
 	}
 	if tgt != nil {
 		view = append(view, tgt.node.Catalog())
@@ -30,5 +31,8 @@ func sendAlerts(n *node, svc *service.Service, src *sourceRole, tgt *targetRole)
 		watch(alert.WatchSite(o, src.site.Call))
 	}
 	svc.UseAlerts(view, o.Transport)
+	for _, w := range watchdogs { // They ask for the status, which includes the view.
+		undo.add(inBackground(w.Run))
+	}
 	return undo.run
 }

@@ -149,7 +149,7 @@ func (t *Tracker) changeHealth(c *catalog.Catalog, now time.Time, objects []stri
 		}
 		var texts, hints []string
 		for _, r := range o.Reasons[:min(len(o.Reasons), maxCodes)] {
-			r.Text, r.Hint = clip(r.Text, 512), clip(r.Hint, 512)
+			r.Text, r.Hint = clip(r.Text, 512), clip(r.Hint, 1024)
 			is.Reasons, texts = append(is.Reasons, r), append(texts, strings.ReplaceAll(r.Text, "\n", "; "))
 			if r.Hint != "" && !slices.Contains(hints, r.Hint) {
 				hints = append(hints, r.Hint)

@@ -231,6 +231,9 @@ var (
 	NoQuorumWithout = NoQuorum.variant(Critical,
 		"the secondary site has had no quorum for {time} (no response from {nodes}): writes are not replicated, and no failover is possible",
 		"start redoubtd on {nodes}, and check that the nodes can reach each other")
+	QuorumUnreachable = NoQuorum.variant(Critical,
+		"this node cannot reach a quorum of the secondary site{detail}: unless the other nodes have one, writes are not replicated and no failover is possible",
+		"check that the nodes are running and can reach each other")
 	NotFounded = define("not-founded", Critical, "docs/guides/nodes.md",
 		"the cluster is not created until all nodes in target.bootstrap respond and none has an existing Raft log: {cause}",
 		"start redoubtd on the other nodes in target.bootstrap; if the cluster existed before, check that data_dir is correct and mounted")
