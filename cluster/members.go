@@ -3,6 +3,8 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"slices"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -14,6 +16,10 @@ import (
 
 // catchUp is how many commands a node may be behind the leader to become a voter.
 const catchUp = 64
+
+// handoverLinger is how long the old node of a one-node site keeps running after its removal, so
+// that a "node replace" that was run on it sees the result.
+const handoverLinger = 5 * time.Second
 
 // change is one step that brings Raft's membership nearer to the catalog's.
 type change struct {
@@ -31,6 +37,7 @@ const (
 	stepRemove
 	stepHandOver // the leader is to be removed: somebody else leads first
 	stepActivate // it is a voter: the catalog may use it
+	stepDemote   // take its vote away before it is removed
 )
 
 // view is what the leader sees of the nodes.
@@ -64,6 +71,10 @@ func nextChange(nodes []catalog.Member, servers []raft.Server, v view) change {
 			return change{stepVoter, n.ID, addr}
 		case !member, string(s.Address) != addr:
 			return change{stepNonvoter, n.ID, addr}
+		case drained(n) && len(servers) == 2:
+			if voter && majority(servers, n.ID, v.there) {
+				return resign(n.ID, v)
+			}
 		case !voter && v.live(n.ID) && v.caughtUp(n.ID):
 			return change{stepVoter, n.ID, addr}
 		case voter && n.State == catalog.NodeJoining:
@@ -71,6 +82,20 @@ func nextChange(nodes []catalog.Member, servers []raft.Server, v view) change {
 		}
 	}
 	return change{}
+}
+
+// drained reports whether a node is to be removed and has nothing left.
+func drained(n catalog.Member) bool {
+	return n.State == catalog.NodeDraining && n.Leave && len(n.Holds) == 0
+}
+
+// resign returns the next step in taking a node's vote away. A removed node shuts down, which on a
+// site of two voters would leave the other without the quorum to remove it from Raft.
+func resign(id redoubt.NodeID, v view) change {
+	if id == v.self {
+		return change{stepHandOver, id, ""}
+	}
+	return change{stepDemote, id, ""}
 }
 
 // raftAddr is the node's address for Raft's configuration, in which no two may be the same:
@@ -115,6 +140,9 @@ func majority(servers []raft.Server, without redoubt.NodeID, there func(redoubt.
 func (n *Node) memberDuty() {
 	for range uptime.Aligned(n.ctx, n.o.Timeouts.Ping) {
 		if me, ok := n.catalog.Node(n.o.ID); ok && me.State == catalog.NodeRemoved && me.Instance == n.self.Instance && !n.IsLeader() {
+			if n.catalog.SingleNode() && uptime.Sleep(n.ctx, handoverLinger) != nil {
+				return
+			}
 			n.fatal(fail("run cluster node", string(n.o.ID), fmt.Errorf("this node was removed from the cluster: %w", redoubt.ErrState),
 				rejoinHint))
 		}
@@ -130,7 +158,7 @@ func (n *Node) memberDuty() {
 				n.o.Logger.Warn("cannot change the cluster membership; will retry", "node", c.id, "error", err)
 			}
 		}
-		n.leaveWhenDrained()
+		n.leaveWhenDrained(servers)
 	}
 }
 
@@ -168,6 +196,8 @@ func (n *Node) take(c change, prev uint64) error {
 		err = await(ctx, n.raft.AddVoter(id, addr, prev, limit))
 	case stepRemove:
 		err = await(ctx, n.raft.RemoveServer(id, prev, limit))
+	case stepDemote:
+		err = await(ctx, n.raft.DemoteVoter(id, prev, limit))
 	case stepHandOver:
 		err = await(ctx, n.raft.LeadershipTransfer())
 	case stepActivate:
@@ -180,20 +210,35 @@ func (n *Node) take(c change, prev uint64) error {
 }
 
 func (k stepKind) String() string {
-	return [...]string{"none", "non-voter", "voter", "removed", "handed over", "active"}[k]
+	return [...]string{"none", "non-voter", "voter", "removed", "handed over", "active", "demoted"}[k]
 }
 
 // leaveWhenDrained removes the nodes that were to go when nothing is left on them.
-func (n *Node) leaveWhenDrained() {
+func (n *Node) leaveWhenDrained(servers []raft.Server) {
 	for _, m := range n.catalog.Members() {
-		if m.State != catalog.NodeDraining || !m.Leave || len(m.Holds) > 0 {
+		votes := slices.ContainsFunc(servers, func(s raft.Server) bool { return redoubt.NodeID(s.ID) == m.ID && s.Suffrage == raft.Voter })
+		if !drained(m) || len(servers) == 2 && votes {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(n.ctx, n.o.Timeouts.Attempt)
-		err := n.Remove(ctx, m.ID, false)
+		err := n.removeDrained(ctx, m)
 		cancel()
 		if err != nil && n.ctx.Err() == nil {
 			n.o.Logger.Warn("cannot remove the drained node; will retry", "node", m.ID, "error", err)
 		}
 	}
+}
+
+func (n *Node) removeDrained(ctx context.Context, m catalog.Member) error {
+	if !m.Handover {
+		return n.Remove(ctx, m.ID, false)
+	}
+	if !n.storing(m.Successor) {
+		return fmt.Errorf("its successor %s is down or cannot store shards: %w", m.Successor, redoubt.ErrUnavailable)
+	}
+	if err := n.mayRemove(ctx, m.ID, false); err != nil {
+		return err
+	}
+	_, err := n.Propose(ctx, catalog.FinishHandover{ID: m.ID})
+	return err
 }

@@ -37,6 +37,12 @@ func TestNextChange(t *testing.T) {
 	untold.knows = deaf.knows
 	with := func(s raft.ServerSuffrage) []raft.Server { return append(slices.Clone(three), server(3, s)) }
 	const a, j, rm = catalog.NodeActive, catalog.NodeJoining, catalog.NodeRemoved
+	replacing := func(i int, holds ...string) []catalog.Member {
+		pair := members(a, a)
+		pair[i].State, pair[i].Leave, pair[i].Holds = catalog.NodeDraining, true, holds
+		return pair
+	}
+	demoted := []raft.Server{three[0], server(1, raft.Nonvoter)}
 	for name, c := range map[string]struct {
 		nodes   []catalog.Member
 		servers []raft.Server
@@ -58,6 +64,12 @@ func TestNextChange(t *testing.T) {
 		"dead, never told":     {members(a, rm, a), three, untold, change{stepRemove, "n2", ""}},
 		"too few others":       {members(a, a, rm), three, dead, change{}},
 		"the leader itself":    {members(rm, a, a), three, all, change{stepHandOver, "n1", ""}},
+		"of two, not drained":  {replacing(1, "1 shards"), three[:2], all, change{}},
+		"of two, the leader":   {replacing(0), three[:2], all, change{stepHandOver, "n1", ""}},
+		"of two, no successor": {replacing(0), three[:2], dead, change{}},
+		"of two, drained":      {replacing(1), three[:2], all, change{stepDemote, "n2", ""}},
+		"of two, demoted":      {replacing(1), demoted, all, change{}},
+		"of two, cancelled":    {members(a, a), demoted, all, change{stepVoter, "n2", "n2:1"}},
 		"is out":               {members(a, a, a, rm), three, all, change{}},
 	} {
 		if got := nextChange(c.nodes, c.servers, c.v); got != c.want {

@@ -28,7 +28,7 @@ func (n *Node) Replace(ctx context.Context, old, with redoubt.NodeID) error {
 	if err := n.keepsMajority(ctx, "replace node", old); err != nil {
 		return err
 	}
-	_, err := n.Propose(ctx, catalog.DrainNode{ID: old, Successor: with, Leave: true})
+	_, err := n.Propose(ctx, n.catalog.Replacement(old, with))
 	return err
 }
 

@@ -40,7 +40,7 @@ func (n *Node) Status() Status {
 	servers, _, _ := n.servers() // none while the node closes
 	for _, info := range n.roster() {
 		at := slices.IndexFunc(servers, func(s raft.Server) bool { return redoubt.NodeID(s.ID) == info.ID })
-		if info.State == catalog.NodeRemoved && info.Held.Shards == 0 && at < 0 {
+		if info.State == catalog.NodeRemoved && at < 0 && (info.Held.Shards == 0 || n.catalog.SingleNode()) {
 			continue // nothing is left of it
 		}
 		ns := NodeStatus{Member: info, Alive: info.State.Member() && n.Alive(info.ID), Voter: at >= 0 && servers[at].Suffrage == raft.Voter}

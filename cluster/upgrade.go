@@ -59,9 +59,12 @@ func (n *Node) refuseOlderNewcomer(ctx context.Context, node catalog.NodeInfo) e
 	return nil
 }
 
-// RequireUpgrade returns an error unless all members have this program's command set.
+// captureCommandSet is that of the first release with both snapshot capture and safeguards.
+const captureCommandSet = 4
+
+// RequireUpgrade returns an error unless all members support snapshot capture and safeguards.
 func (n *Node) RequireUpgrade(ctx context.Context) error {
-	return n.requireCommandSet(ctx, catalog.NewestCommandSet)
+	return n.requireCommandSet(ctx, captureCommandSet)
 }
 
 // RecordUpgrade records in the catalog that all members have this program's command set, if they

@@ -48,7 +48,7 @@ func (n *Node) vetForLocks(ctx context.Context, caller redoubt.NodeID, cmd catal
 		}
 	}
 	switch c := cmd.(type) {
-	case catalog.PlanMoves, catalog.LevelShards, catalog.ActivateNode:
+	case catalog.PlanMoves, catalog.LevelShards, catalog.ActivateNode, catalog.FinishHandover:
 		return deny("only the leader proposes this command")
 	case catalog.RemoveNode:
 		// ErrDenied keeps the caller from retrying.

@@ -79,6 +79,29 @@ func TestOneNodeGrowsToThree(t *testing.T) {
 	}
 }
 
+// The only node is replaced under load, by a command that runs on the node that leaves.
+func TestOneNodeIsReplaced(t *testing.T) {
+	b := oneNodeBed(t)
+	t1 := b.site.Targets[0]
+	b.change(50)
+	points := []redoubt.Position{b.safe()}
+	stop := b.steadyLoad()
+	t2 := b.add(t1)
+	points = append(points, b.head())
+	b.must(b.site.Call(b.ctx, t1, nil, "node", "replace", t1.Name, t2.Name))
+	t1.Kill()
+	b.must(b.site.Forget(t1))
+	t2.Kill()
+	b.must(t2.Start())
+	b.must(stop())
+	b.change(20)
+	for _, p := range append(points, b.safe()) {
+		b.judgePoint(t2, p)
+	}
+	b.noticesAre(t2, "one-node")
+	b.noticesAre(b.site.Source, "one-node")
+}
+
 // Pruning rewrites segments, first on one node and then after the site has grown. The pinned
 // points survive that, and the loss of the first node.
 func TestPruningBeforeAndAfterGrowth(t *testing.T) {

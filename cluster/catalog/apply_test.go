@@ -170,6 +170,8 @@ func FuzzDecodeCommand(f *testing.F) {
 		ThinSegments{Group: "old", OwnerTerm: 1, Epoch: 1, ID: 1, Done: Work{Epoch: 1, To: 1}, Segments: []Replacement{{5, seg(g, 0, 1, 5)}}},
 		ReportShards{Node: "n1", Lost: true, Shards: []ShardOf{{ShardRef{Group: "g", Epoch: 1}, 5}}}, nil,
 		RecordVerification{Group: "g", Verification: Verification{At: redoubt.Position{Epoch: 1, LSN: 6}, Compared: true, Blocks: 9, Differing: 1, Extents: []DiskExtent{{1, redoubt.Extent{Len: 9}}}}},
+		BeginHandover{ID: "n1", Successor: "n2"},
+		FinishHandover{ID: "n1"},
 		SetCuts{Group: "g", Epoch: 1, Only: true},
 		MoveGroup{Group: "g", NewEpoch: 2, Source: "host2", Now: 5},
 		BeginResync{Group: "g", NewEpoch: 2, Now: 5}, RequireResync{Group: "g", Epoch: 1, Reason: "why", Now: 5}, BindJournal{Group: "g", Epoch: 1, Journal: "j"},

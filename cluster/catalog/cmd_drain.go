@@ -164,9 +164,11 @@ func (s *state) mayGo(op string, c RemoveNode) error {
 }
 
 // holds says what keeps a node from being removed.
-func (s *state) holds(id redoubt.NodeID) (out []string) {
-	if n := s.heldBy(id).Shards; n > 0 {
-		out = append(out, fmt.Sprintf("%d shards", n))
+func (s *state) holds(id redoubt.NodeID) []string { return s.holdsWith(id, s.heldBy(id).Shards) }
+
+func (s *state) holdsWith(id redoubt.NodeID, shards uint64) (out []string) {
+	if shards > 0 {
+		out = append(out, fmt.Sprintf("%d shards", shards))
 	}
 	own := 0
 	for _, g := range s.groups {

@@ -9,7 +9,7 @@ import (
 
 // NewestCommandSet numbers the commands that this program knows. Raise it with each release that
 // adds commands, and list them in CommandSet.
-const NewestCommandSet = 4
+const NewestCommandSet = 5
 
 // CommandSet returns the command set that every node must have before c is proposed.
 func CommandSet(c Command) int {
@@ -22,6 +22,8 @@ func CommandSet(c Command) int {
 		return 3
 	case MoveGroup, SetCuts:
 		return 4
+	case BeginHandover, FinishHandover:
+		return 5
 	}
 	return 0
 }

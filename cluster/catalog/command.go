@@ -103,6 +103,8 @@ const (
 
 	kindCreateSmallGroup kind = 130
 	kindAddCopies        kind = 131
+	kindBeginHandover    kind = 132
+	kindFinishHandover   kind = 133
 
 	kindSetLock         kind = 140
 	kindWithdrawLock    kind = 141
@@ -129,6 +131,7 @@ func (k kind) String() string {
 		kindRecordVerification: "RecordVerification", kindBeginResync: "BeginResync", kindRequireResync: "RequireResync", kindBindJournal: "BindJournal", kindSetLives: "SetLives", kindFollowEpoch: "FollowEpoch", kindForgetGroup: "ForgetGroup",
 		kindOpenGap: "OpenGap", kindNoteSectors: "NoteSectors", kindPutDocuments: "PutDocuments", kindRevealEpoch: "RevealEpoch", kindHidePoints: "HidePoints",
 		kindCreateSmallGroup: "CreateSmallGroup", kindAddCopies: "AddCopies", kindMoveGroup: "MoveGroup", kindSetCuts: "SetCuts",
+		kindBeginHandover: "BeginHandover", kindFinishHandover: "FinishHandover",
 		kindSetLock: "SetLock", kindWithdrawLock: "WithdrawLock", kindSetLockSettings: "SetLockSettings", kindTickLockClock: "TickLockClock",
 		kindAddMarks: "AddMarks", kindCommitSet: "CommitSet", kindPutCheck: "PutCheck", kindForgetSets: "ForgetSets"}
 	if int(k) < len(names) && names[k] != "" {
@@ -311,6 +314,10 @@ func decodeBody(k kind, d *decoder) (Command, bool) {
 		return CreateSmallGroup{Group: decodeCreateGroup(d), Renew: d.bool()}, true
 	case kindAddCopies:
 		return AddCopies{Node: d.nodeID(), Shards: d.shardsOf()}, true
+	case kindBeginHandover:
+		return BeginHandover{ID: d.nodeID(), Successor: d.nodeID()}, true
+	case kindFinishHandover:
+		return FinishHandover{ID: d.nodeID()}, true
 	case kindOpenGap:
 		return decodeOpenGap(d), true
 	case kindInviteNode:

@@ -67,6 +67,8 @@ func TestNoCommandHarmsLockedPoints(t *testing.T) {
 			HidePoints{Group: "g", Epoch: g.Epoch, OwnerTerm: term, After: 599, Whole: 601}, RevealEpoch{Group: "g", Epoch: g.Epoch},
 			OpenGap{Group: "g", Epoch: g.Epoch, OwnerTerm: term, After: 1, Cause: GapOverflow},
 			OpenGap{Group: "g", Epoch: g.Epoch, OwnerTerm: term, After: g.Committed.LSN, Cause: GapOverflow},
+			BeginHandover{ID: "n1", Successor: "n2"},
+			FinishHandover{ID: "n1"},
 			SetCuts{Group: "g", Epoch: g.Epoch, Only: true},
 			MoveGroup{Group: "g", NewEpoch: next, Source: "host2"},
 			BeginResync{Group: "g", NewEpoch: next}, RequireResync{Group: "g", Epoch: g.Epoch, Reason: "r"}, SetLives{Group: "g", Resync: next},

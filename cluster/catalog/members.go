@@ -13,6 +13,8 @@ type Member struct {
 	Coming uint64   `json:"coming"` // shards on their way to it
 	Going  uint64   `json:"going"`  // shards on their way from it
 	Holds  []string `json:"holds"`  // what it must lose before it can be removed, in words; of a node that drains
+
+	Handover bool `json:"handover,omitempty"` // it leaves by FinishHandover
 }
 
 // Members returns every node that was ever named: also invited and removed ones.
@@ -23,7 +25,9 @@ func (c *Catalog) Members() []Member {
 	at := map[redoubt.NodeID]int{}
 	for _, id := range c.s.nodeIDs() {
 		m := Member{NodeInfo: c.s.nodes[id], Held: c.s.heldBy(id)}
-		if m.State == NodeDraining {
+		if m.Handover = c.s.handingOver(m.NodeInfo); m.Handover {
+			m.Holds = c.s.handoverHolds(m.NodeInfo)
+		} else if m.State == NodeDraining {
 			m.Holds = c.s.holds(id)
 		}
 		at[id] = len(out)

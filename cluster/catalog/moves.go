@@ -24,6 +24,9 @@ func (c *Catalog) NextMoves(live func(redoubt.NodeID) bool, least uint64) Comman
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	leaving := len(c.s.moves) > 0
+	if !leaving && c.s.storingNodes() == 1 {
+		return nil
+	}
 	for id, n := range c.s.nodes {
 		leaving = leaving || n.State.leaving() && c.s.heldBy(id).Shards > 0
 	}

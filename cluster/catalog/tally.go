@@ -167,7 +167,30 @@ func (c *Catalog) Redundancy(id redoubt.GroupID) (r Redundancy) {
 		r.Bytes += h.tally.bytes
 		r.Uncopied += h.tally.uncopied(parity)
 	}
+	if c.s.storingNodes() == 1 { // The shards of removed nodes have nowhere to go.
+		r.Degraded, r.Bare = r.Lost, min(r.Bare, r.Lost)
+	}
 	return r
+}
+
+// CountLost counts the lost segments in ranges of an epoch's ordinals, which include both ends, and
+// those of them that count as Bare in Redundancy.
+func (c *Catalog) CountLost(id redoubt.GroupID, e redoubt.Epoch, ranges [][2]uint64) (lost, bare uint64) {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	h, single := c.s.history(id, e), c.s.storingNodes() == 1
+	for _, span := range ranges {
+		for i := span[0]; i <= span[1] && i < h.len() && lost < h.tally.lost; i++ {
+			r := h.at(i)
+			if p := &c.s.places.list[r.place]; r.size > 0 && bits.OnesCount32(r.stored) < int(p.k) {
+				lost++
+				if p.m > 0 || single {
+					bare++
+				}
+			}
+		}
+	}
+	return lost, bare
 }
 
 // Held returns what the manifests say lies on the node.

@@ -54,7 +54,7 @@ func drained(n *adminv1.ClusterNode) (bool, string) {
 // gone accepts a node of which nothing is left.
 func gone(n *adminv1.ClusterNode) (bool, string) {
 	switch {
-	case n == nil:
+	case n == nil, n.Self && n.State == states.NodeRemoved: // A removed node shuts down.
 		return true, ""
 	case n.Shards > 0:
 		return false, fmt.Sprintf("%d shards are still assigned to the node; %d are being moved", n.Shards, n.ShardsGoing)

@@ -141,7 +141,7 @@ var tiers = []*group{
 				TestMendWhatVerifyFinds TestMissingFileWarnsOfFastCommits TestMisspeltConfiguration TestNBDOverTLS
 				TestNamesOfTestFailoversAreUsedOnce TestNewHostWithDevices TestNodesComeAndGo TestNothingIsLeftBehind
 				TestOfflineTools TestOldClientsAfterAFailback TestOlderProductionIsLostToo TestOneNodeFailsOverAndBack
-				TestOneNodeGrowsToThree TestOrdersWithoutAQuorum TestOverflowBesideDisksThatComeAndGo TestOverflowCostsNoPoint
+				TestOneNodeGrowsToThree TestOneNodeIsReplaced TestOrdersWithoutAQuorum TestOverflowBesideDisksThatComeAndGo TestOverflowCostsNoPoint
 				TestOverflowDuringTheFirstCopy TestOwnerDrained TestOwnerHangs TestPauseAndResume TestPlanSurvivesItsNode
 				TestPlannedFailoverCalledOff TestPlannedRunAndFailback TestPolicyReachesAllGroups
 				TestProductionLostBeforeTheCommit TestProductionMissedAtAnotherNode TestProductionOlderThanStored
