@@ -3,6 +3,7 @@ package service
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"path"
 
@@ -45,6 +46,14 @@ func (r *router) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 			return out, err
 		case quorumOptional:
 			ctx, _ = cluster.ReadOnly(ctx)
+			replaying := r.target.Node.Catalog().Index() < r.target.Node.LogEndAtStart()
+			if out, err = next(ctx, req); !replaying || !errors.Is(err, redoubt.ErrNotFound) {
+				return out, err
+			}
+			// A node that has just started may not have read the object from its log yet.
+			if err := r.target.Node.Barrier(ctx); err != nil {
+				return nil, err
+			}
 		}
 		return next(ctx, req)
 	}
