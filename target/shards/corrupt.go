@@ -22,6 +22,9 @@ func (s *Site) noticeRot(id segment.ID, err error) {
 func (s *Site) ForgetRotten(id segment.ID, err error) {
 	s.o.Logger.Error("a stored shard is corrupt; it will be rebuilt from the other shards", "shard", id.String(), "err", err)
 	s.rotten.Add(1)
+	if err := s.salvageHead(id); err != nil {
+		s.o.Logger.Error("cannot save the table of writes of a corrupt shard", "shard", id.String(), "err", err)
+	}
 	if err := s.o.Rotten(id, func() error { return s.o.Log.Forget(id) }); err != nil {
 		s.o.Logger.Error("cannot discard a corrupt shard; it is not served, but cannot be rebuilt yet", "shard", id.String(), "err", err)
 	}

@@ -63,6 +63,16 @@ func (s *Site) fetchHead(ctx context.Context, sr index.Series, sg *catalog.Segme
 			}
 		}
 	}
+	for i, n := range sg.Nodes {
+		if n != s.o.Self && !s.o.Peers.Answers(n) {
+			continue
+		}
+		if b, err := s.readSalvagedHead(ctx, sr, sg, i); err == nil {
+			if d := try(b, nil); d != nil {
+				return d, nil
+			}
+		}
+	}
 	return nil, &redoubt.Error{Op: "read the table of writes of segment", Object: SegmentName(sr, sg.Ordinal), Err: s.asUnavailable(sr, sg, last), Hint: readHint(last, "check that enough nodes are running: redoubt node list")}
 }
 

@@ -70,6 +70,9 @@ func (k *worker) segment(ctx context.Context, sr index.Series, sg *catalog.Segme
 		return n, false, nil
 	}
 	head, err := k.th.o.Shards.Head(ctx, sr, sg)
+	if err != nil && sg.Stored == 0 {
+		return n, false, nil // A segment without shards must not stop the pruning of the others.
+	}
 	if err != nil {
 		return n, false, err
 	}
@@ -82,7 +85,7 @@ func (k *worker) segment(ctx context.Context, sr index.Series, sg *catalog.Segme
 	if left == 0 {
 		return n, true, nil
 	}
-	if saved < worthwhile*float64(sg.Size) {
+	if saved < worthwhile*float64(sg.Size) || sg.Lost() {
 		return n, false, nil
 	}
 	d, err := k.th.o.Delta(ctx, sr, sg)
