@@ -3,6 +3,7 @@ package admin
 import (
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"net"
 	"net/http"
@@ -35,6 +36,9 @@ func noContact(target, procedure string, ce *connect.Error) error {
 			Hint: `set it up with "redoubt site init" or "redoubt join TOKEN", or run "systemctl start redoubtd"; if run_dir is not the default, use --socket`}
 	case errors.Is(ce, syscall.ECONNREFUSED):
 		out.Hint = "nothing is listening at this address: is redoubtd running?"
+	case errors.Is(ce, syscall.ECONNRESET), errors.Is(ce, syscall.EPIPE), errors.Is(ce, io.ErrUnexpectedEOF):
+		is = redoubt.ErrUnavailable // connect reports some of these as cancelled or invalid.
+		out.Hint = "the server closed the connection and may be restarting: check with redoubt status whether the request took effect, then try again"
 	case errors.As(pki.Explain(ce), &said):
 		return &redoubt.Error{Op: out.Op, Object: out.Object, Err: said.Err, Hint: said.Hint}
 	case errors.Is(ce, http.ErrSchemeMismatch):

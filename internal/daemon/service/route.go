@@ -30,7 +30,7 @@ var _ connect.Interceptor = (*router)(nil)
 
 // WrapUnary is for calls with one request and one answer.
 func (r *router) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
-	return func(ctx context.Context, req connect.AnyRequest) (connect.AnyResponse, error) {
+	return r.afterReplay(func(ctx context.Context, req connect.AnyRequest) (connect.AnyResponse, error) {
 		method := path.Base(req.Spec().Procedure)
 		out, err := r.elsewhere(ctx, method, req.Any())
 		if out != nil || err != nil {
@@ -46,16 +46,25 @@ func (r *router) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 			return out, err
 		case quorumOptional:
 			ctx, _ = cluster.ReadOnly(ctx)
-			replaying := r.target.Node.Catalog().Index() < r.target.Node.LogEndAtStart()
-			if out, err = next(ctx, req); !replaying || !errors.Is(err, redoubt.ErrNotFound) {
-				return out, err
-			}
-			// A node that has just started may not have read the object from its log yet.
-			if err := r.target.Node.Barrier(ctx); err != nil {
-				return nil, err
-			}
 		}
 		return next(ctx, req)
+	})
+}
+
+// afterReplay repeats a call that did not find its object because this node has just started, and
+// had not yet read its Raft log into the catalog.
+func (r *router) afterReplay(call connect.UnaryFunc) connect.UnaryFunc {
+	return func(ctx context.Context, req connect.AnyRequest) (connect.AnyResponse, error) {
+		replaying := r.target != nil && r.target.Node.Catalog().Index() < r.target.Node.LogEndAtStart()
+		out, err := call(ctx, req)
+		if !replaying || !errors.Is(err, redoubt.ErrNotFound) {
+			return out, err
+		}
+		reading, _ := cluster.ReadOnly(ctx)
+		if err := r.target.Node.Barrier(reading); err != nil {
+			return nil, err
+		}
+		return call(ctx, req)
 	}
 }
 
