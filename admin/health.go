@@ -207,6 +207,8 @@ func (h *assessment) journal() {
 func (h *assessment) history() {
 	r := h.g.GetRedundancy()
 	switch {
+	case r.GetLostSegments() > 0 && r.OnlyOldPointsLost && r.DegradedSegments == r.LostSegments:
+		h.add(health.OldSegmentsLost.For(h.id(), r.LostSegments, r.Segments))
 	case r.GetLostSegments() > 0:
 		h.add(health.SegmentsLost.For(h.id(), r.GetLostSegments(), r.GetSegments()))
 	case r.GetBareSegments() > 0:

@@ -36,6 +36,8 @@ func TestHealth(t *testing.T) {
 		"journal full":                    {func(g *adminv1.Group) { g.Journal.UsedBytes = 95 }, "Critical journal-full"},
 		"a node away":                     {func(g *adminv1.Group) { g.Redundancy.DegradedSegments = 3 }, "Warning redundancy"},
 		"lost without parity":             {func(g *adminv1.Group) { g.Redundancy.DegradedSegments, g.Redundancy.LostSegments = 1, 1 }, "Critical redundancy"},
+		"old points lost":                 {func(g *adminv1.Group) { g.Redundancy = oldLoss(1) }, "Warning redundancy"},
+		"old points lost, a node away":    {func(g *adminv1.Group) { g.Redundancy = oldLoss(3) }, "Critical redundancy"},
 		"two nodes away":                  {func(g *adminv1.Group) { g.Redundancy.DegradedSegments, g.Redundancy.BareSegments = 3, 1 }, "Critical redundancy"},
 		"failed":                          {func(g *adminv1.Group) { g.Error, g.LagSeconds = "disk on fire", proto.Float64(61) }, "Critical failed, Warning lag"},
 		"first copy":                      {func(g *adminv1.Group) { g.State = "InitialSync" }, "Warning copying"},
@@ -168,4 +170,8 @@ func TestGapBeforeTheFirstPoint(t *testing.T) {
 			}
 		}
 	}
+}
+
+func oldLoss(degraded uint64) *adminv1.Redundancy {
+	return &adminv1.Redundancy{Segments: 9, DegradedSegments: degraded, BareSegments: degraded, LostSegments: 1, OnlyOldPointsLost: true}
 }

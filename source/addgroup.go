@@ -76,7 +76,8 @@ func (c *contact) vetName(ctx context.Context) (earlier *ship.Welcome, err error
 	case err == nil && w.State == stateUnprotected:
 		return nil, &redoubt.Error{Op: "create group", Object: name, Err: fmt.Errorf("the secondary site still has an earlier group of that name: %w", redoubt.ErrExists),
 			Hint: fmt.Sprintf("choose another name (redoubt protect --group NAME). To reuse the earlier group's disks and recovery points instead, run redoubt group protect %[1]s at the secondary site, repeat this command, then run redoubt resync %[1]s at the secondary site. "+
-				"To delete the earlier group and its recovery points, run at the secondary site: redoubt group unprotect %[1]s --delete-points, then redoubt group forget %[1]s", name)}
+				"To delete the earlier group and its recovery points, run at the secondary site: redoubt group unprotect %[1]s --delete-points, then redoubt group forget %[1]s. "+
+				"If you have done that, redoubt request list shows there when the name will be free", name)}
 	case errors.Is(err, redoubt.ErrExists):
 		return nil, &redoubt.Error{Op: "create group", Object: name, Err: fmt.Errorf("another host has a group of that name: %w", redoubt.ErrExists),
 			Hint: "group names must be unique at the secondary site: choose another name (redoubt protect --group NAME)"}

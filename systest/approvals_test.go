@@ -70,6 +70,7 @@ func TestCallsThatNeedApprovalAreHeld(t *testing.T) {
 		"ReplaceNode":     callOf(c.ReplaceNode, &adminv1.ReplaceNodeRequest{Old: "t1", With: "t2"}),
 		"ApproveHost":     callOf(c.ApproveHost, &adminv1.ApproveHostRequest{Name: "bob"}),
 		"RotateAuthority": callOf(c.RotateAuthority, &adminv1.RotateAuthorityRequest{}),
+		"AcceptLoss":      callOf(c.AcceptLoss, &adminv1.AcceptLossRequest{Group: groupName}),
 		"ConfirmClock":    callOf(c.ConfirmClock, &adminv1.ConfirmClockRequest{Group: groupName}),
 		"UnlockRetention": callOf(c.UnlockRetention, &adminv1.UnlockRetentionRequest{Group: groupName}),
 		"SetLockSettings": callOf(c.SetLockSettings, &adminv1.SetLockSettingsRequest{Max: "1d"}),
@@ -117,4 +118,16 @@ func TestABranchIsDroppedAfterTheDelay(t *testing.T) {
 	if left := hostBranches(); len(left) > 0 {
 		t.Errorf("the host still has the branches %v", left)
 	}
+}
+
+func TestHintsNameThePendingRequest(t *testing.T) {
+	b := oneNodeBed(t)
+	n := b.site.Targets[0]
+	run := func(args ...string) { b.Helper(); b.must(b.site.Call(b.ctx, n, nil, args...)) }
+	b.safe()
+	run("safeguards", "set", "--delay", "7d")
+	run("group", "unprotect", groupName, "--delete-points")
+	b.healthSays(n, "unprotected", "already requested: request "+b.heldRequests(n)[0].Id)
+	run("request", "cancel", "--all")
+	b.healthSays(n, "unprotected", "this site delays deletions")
 }

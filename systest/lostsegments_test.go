@@ -37,6 +37,8 @@ func TestLostSegmentsAreSaidAndShippedAgain(t *testing.T) {
 	b.must(b.site.Call(b.ctx, last, nil, "resync", groupName, "--wait"))
 	b.sameAtBothSites()
 	b.healthIs(b.site.Source, "Normal", "")
+	b.must(b.site.Call(b.ctx, last, nil, "retention", "accept-loss", groupName))
+	b.healthIs(last, "Normal", "")
 }
 
 // healthSays waits until the node has the reason, with these words in its text or its hint.

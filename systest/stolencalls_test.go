@@ -51,6 +51,7 @@ CloseSuspicion {"number": 1, "falseAlarm": true}
 ConfirmClock {}
 RotateKeys {"lost": true}
 Scrub {"now": true}
+AcceptLoss {}
 Verify {"repair": true}
 Verify {"stop": true}
 PauseGroup {}

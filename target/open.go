@@ -97,6 +97,14 @@ func (o *pointOpener) Unreadable(id redoubt.GroupID) error {
 	return nil
 }
 
+// OnlyOldPointsLost reports whether segments of the group are lost, but its newest point was found
+// to need none of them.
+func (o *pointOpener) OnlyOldPointsLost(id redoubt.GroupID) bool {
+	o.trialMu.Lock()
+	defer o.trialMu.Unlock()
+	return o.trials[id].spared
+}
+
 // trialLoop tests the newest point of one group after another until ctx is cancelled.
 func (o *pointOpener) trialLoop(ctx context.Context) {
 	for range uptime.NowAndAligned(ctx, o.tick) {

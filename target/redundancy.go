@@ -42,6 +42,9 @@ func (w *wholeness) upTo() redoubt.LSN {
 	if !ok || g.Epoch != w.series.Epoch || g.UUID != w.series.UUID {
 		return 0
 	}
+	// The host need not keep its writes for shards that will never be rebuilt.
+	single, accepted := w.c.SingleNode(), acceptedLossOf(w.c, &g)
+	final := func(sg *catalog.Segment) bool { return single && !sg.Lost() || accepted.has(sg) }
 	from := w.floor
 	if w.low > wholeBack {
 		from = max(from, w.low-wholeBack)
@@ -53,7 +56,7 @@ func (w *wholeness) upTo() redoubt.LSN {
 			return g.Committed.LSN // read before the segments: not ahead of them
 		}
 		for i := range segs {
-			if sg := &segs[i]; !whole(sg) {
+			if sg := &segs[i]; !whole(sg) && !final(sg) {
 				w.low = sg.Ordinal
 				return min(sg.First-1, g.Committed.LSN)
 			}

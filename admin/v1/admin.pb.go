@@ -1778,19 +1778,21 @@ func (x *Link) GetFigures() *ShipFigures {
 }
 
 type Redundancy struct {
-	state            protoimpl.MessageState `protogen:"open.v1"`
-	Data             uint32                 `protobuf:"varint,1,opt,name=data,proto3" json:"data,omitempty"`     // k of new segments
-	Parity           uint32                 `protobuf:"varint,2,opt,name=parity,proto3" json:"parity,omitempty"` // m of new segments; 0 on a site of one node
-	Segments         uint64                 `protobuf:"varint,3,opt,name=segments,proto3" json:"segments,omitempty"`
-	DegradedSegments uint64                 `protobuf:"varint,4,opt,name=degraded_segments,json=degradedSegments,proto3" json:"degraded_segments,omitempty"`  // with fewer than k+m shards at present
-	StoredBytes      uint64                 `protobuf:"varint,5,opt,name=stored_bytes,json=storedBytes,proto3" json:"stored_bytes,omitempty"`                 // all shards on all nodes
-	BareSegments     uint64                 `protobuf:"varint,20,opt,name=bare_segments,json=bareSegments,proto3" json:"bare_segments,omitempty"`             // of the degraded ones: with k shards only, or fewer
-	LostSegments     uint64                 `protobuf:"varint,21,opt,name=lost_segments,json=lostSegments,proto3" json:"lost_segments,omitempty"`             // of the degraded ones: with fewer than k shards; they cannot be read
-	WantedData       uint32                 `protobuf:"varint,22,opt,name=wanted_data,json=wantedData,proto3" json:"wanted_data,omitempty"`                   // k, once the site has enough nodes
-	WantedParity     uint32                 `protobuf:"varint,23,opt,name=wanted_parity,json=wantedParity,proto3" json:"wanted_parity,omitempty"`             // m, once the site has enough nodes
-	UncopiedSegments uint64                 `protobuf:"varint,24,opt,name=uncopied_segments,json=uncopiedSegments,proto3" json:"uncopied_segments,omitempty"` // stored before nodes were added, and not copied to them yet
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	Data              uint32                 `protobuf:"varint,1,opt,name=data,proto3" json:"data,omitempty"`     // k of new segments
+	Parity            uint32                 `protobuf:"varint,2,opt,name=parity,proto3" json:"parity,omitempty"` // m of new segments; 0 on a site of one node
+	Segments          uint64                 `protobuf:"varint,3,opt,name=segments,proto3" json:"segments,omitempty"`
+	DegradedSegments  uint64                 `protobuf:"varint,4,opt,name=degraded_segments,json=degradedSegments,proto3" json:"degraded_segments,omitempty"`         // with fewer than k+m shards at present
+	StoredBytes       uint64                 `protobuf:"varint,5,opt,name=stored_bytes,json=storedBytes,proto3" json:"stored_bytes,omitempty"`                        // all shards on all nodes
+	BareSegments      uint64                 `protobuf:"varint,20,opt,name=bare_segments,json=bareSegments,proto3" json:"bare_segments,omitempty"`                    // of the degraded ones: with k shards only, or fewer
+	LostSegments      uint64                 `protobuf:"varint,21,opt,name=lost_segments,json=lostSegments,proto3" json:"lost_segments,omitempty"`                    // of the degraded ones: with fewer than k shards; they cannot be read
+	WantedData        uint32                 `protobuf:"varint,22,opt,name=wanted_data,json=wantedData,proto3" json:"wanted_data,omitempty"`                          // k, once the site has enough nodes
+	WantedParity      uint32                 `protobuf:"varint,23,opt,name=wanted_parity,json=wantedParity,proto3" json:"wanted_parity,omitempty"`                    // m, once the site has enough nodes
+	UncopiedSegments  uint64                 `protobuf:"varint,24,opt,name=uncopied_segments,json=uncopiedSegments,proto3" json:"uncopied_segments,omitempty"`        // stored before nodes were added, and not copied to them yet
+	AcceptedSegments  uint64                 `protobuf:"varint,25,opt,name=accepted_segments,json=acceptedSegments,proto3" json:"accepted_segments,omitempty"`        // lost, and given up with AcceptLoss; not counted as degraded, bare or lost
+	OnlyOldPointsLost bool                   `protobuf:"varint,26,opt,name=only_old_points_lost,json=onlyOldPointsLost,proto3" json:"only_old_points_lost,omitempty"` // segments are lost, but the newest point was found to need none of them
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Redundancy) Reset() {
@@ -1891,6 +1893,20 @@ func (x *Redundancy) GetUncopiedSegments() uint64 {
 		return x.UncopiedSegments
 	}
 	return 0
+}
+
+func (x *Redundancy) GetAcceptedSegments() uint64 {
+	if x != nil {
+		return x.AcceptedSegments
+	}
+	return 0
+}
+
+func (x *Redundancy) GetOnlyOldPointsLost() bool {
+	if x != nil {
+		return x.OnlyOldPointsLost
+	}
+	return false
 }
 
 // Healing is how a node's store keeps its shards whole. Counters begin with the daemon.
@@ -5334,6 +5350,94 @@ func (x *HoldPointResponse) GetPin() *Pin {
 	return nil
 }
 
+type AcceptLossRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AcceptLossRequest) Reset() {
+	*x = AcceptLossRequest{}
+	mi := &file_admin_v1_admin_proto_msgTypes[55]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AcceptLossRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AcceptLossRequest) ProtoMessage() {}
+
+func (x *AcceptLossRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_admin_proto_msgTypes[55]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AcceptLossRequest.ProtoReflect.Descriptor instead.
+func (*AcceptLossRequest) Descriptor() ([]byte, []int) {
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{55}
+}
+
+func (x *AcceptLossRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+type AcceptLossResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Segments      uint64                 `protobuf:"varint,1,opt,name=segments,proto3" json:"segments,omitempty"` // that are lost, including those accepted earlier
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AcceptLossResponse) Reset() {
+	*x = AcceptLossResponse{}
+	mi := &file_admin_v1_admin_proto_msgTypes[56]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AcceptLossResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AcceptLossResponse) ProtoMessage() {}
+
+func (x *AcceptLossResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_admin_proto_msgTypes[56]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AcceptLossResponse.ProtoReflect.Descriptor instead.
+func (*AcceptLossResponse) Descriptor() ([]byte, []int) {
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{56}
+}
+
+func (x *AcceptLossResponse) GetSegments() uint64 {
+	if x != nil {
+		return x.Segments
+	}
+	return 0
+}
+
 type ConfirmClockRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -5343,7 +5447,7 @@ type ConfirmClockRequest struct {
 
 func (x *ConfirmClockRequest) Reset() {
 	*x = ConfirmClockRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[55]
+	mi := &file_admin_v1_admin_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5355,7 +5459,7 @@ func (x *ConfirmClockRequest) String() string {
 func (*ConfirmClockRequest) ProtoMessage() {}
 
 func (x *ConfirmClockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[55]
+	mi := &file_admin_v1_admin_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5368,7 +5472,7 @@ func (x *ConfirmClockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmClockRequest.ProtoReflect.Descriptor instead.
 func (*ConfirmClockRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{55}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ConfirmClockRequest) GetGroup() string {
@@ -5387,7 +5491,7 @@ type ConfirmClockResponse struct {
 
 func (x *ConfirmClockResponse) Reset() {
 	*x = ConfirmClockResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[56]
+	mi := &file_admin_v1_admin_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5399,7 +5503,7 @@ func (x *ConfirmClockResponse) String() string {
 func (*ConfirmClockResponse) ProtoMessage() {}
 
 func (x *ConfirmClockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[56]
+	mi := &file_admin_v1_admin_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5412,7 +5516,7 @@ func (x *ConfirmClockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmClockResponse.ProtoReflect.Descriptor instead.
 func (*ConfirmClockResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{56}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ConfirmClockResponse) GetClock() *timestamppb.Timestamp {
@@ -5432,7 +5536,7 @@ type ListExportsRequest struct {
 
 func (x *ListExportsRequest) Reset() {
 	*x = ListExportsRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[57]
+	mi := &file_admin_v1_admin_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5444,7 +5548,7 @@ func (x *ListExportsRequest) String() string {
 func (*ListExportsRequest) ProtoMessage() {}
 
 func (x *ListExportsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[57]
+	mi := &file_admin_v1_admin_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5457,7 +5561,7 @@ func (x *ListExportsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListExportsRequest.ProtoReflect.Descriptor instead.
 func (*ListExportsRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{57}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ListExportsRequest) GetGroup() string {
@@ -5483,7 +5587,7 @@ type ListExportsResponse struct {
 
 func (x *ListExportsResponse) Reset() {
 	*x = ListExportsResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[58]
+	mi := &file_admin_v1_admin_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5495,7 +5599,7 @@ func (x *ListExportsResponse) String() string {
 func (*ListExportsResponse) ProtoMessage() {}
 
 func (x *ListExportsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[58]
+	mi := &file_admin_v1_admin_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5508,7 +5612,7 @@ func (x *ListExportsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListExportsResponse.ProtoReflect.Descriptor instead.
 func (*ListExportsResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{58}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ListExportsResponse) GetExports() []*Export {
@@ -5540,7 +5644,7 @@ type Export struct {
 
 func (x *Export) Reset() {
 	*x = Export{}
-	mi := &file_admin_v1_admin_proto_msgTypes[59]
+	mi := &file_admin_v1_admin_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5552,7 +5656,7 @@ func (x *Export) String() string {
 func (*Export) ProtoMessage() {}
 
 func (x *Export) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[59]
+	mi := &file_admin_v1_admin_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5565,7 +5669,7 @@ func (x *Export) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Export.ProtoReflect.Descriptor instead.
 func (*Export) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{59}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Export) GetId() string {
@@ -5673,7 +5777,7 @@ type Hydration struct {
 
 func (x *Hydration) Reset() {
 	*x = Hydration{}
-	mi := &file_admin_v1_admin_proto_msgTypes[60]
+	mi := &file_admin_v1_admin_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5685,7 +5789,7 @@ func (x *Hydration) String() string {
 func (*Hydration) ProtoMessage() {}
 
 func (x *Hydration) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[60]
+	mi := &file_admin_v1_admin_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5698,7 +5802,7 @@ func (x *Hydration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hydration.ProtoReflect.Descriptor instead.
 func (*Hydration) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{60}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Hydration) GetDoneBytes() uint64 {
@@ -5748,7 +5852,7 @@ type ReadPointRequest struct {
 
 func (x *ReadPointRequest) Reset() {
 	*x = ReadPointRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[61]
+	mi := &file_admin_v1_admin_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5760,7 +5864,7 @@ func (x *ReadPointRequest) String() string {
 func (*ReadPointRequest) ProtoMessage() {}
 
 func (x *ReadPointRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[61]
+	mi := &file_admin_v1_admin_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5773,7 +5877,7 @@ func (x *ReadPointRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadPointRequest.ProtoReflect.Descriptor instead.
 func (*ReadPointRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{61}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ReadPointRequest) GetGroup() string {
@@ -5820,7 +5924,7 @@ type ReadPointResponse struct {
 
 func (x *ReadPointResponse) Reset() {
 	*x = ReadPointResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[62]
+	mi := &file_admin_v1_admin_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5832,7 +5936,7 @@ func (x *ReadPointResponse) String() string {
 func (*ReadPointResponse) ProtoMessage() {}
 
 func (x *ReadPointResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[62]
+	mi := &file_admin_v1_admin_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5845,7 +5949,7 @@ func (x *ReadPointResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadPointResponse.ProtoReflect.Descriptor instead.
 func (*ReadPointResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{62}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ReadPointResponse) GetPart() isReadPointResponse_Part {
@@ -5917,7 +6021,7 @@ type PointHeader struct {
 
 func (x *PointHeader) Reset() {
 	*x = PointHeader{}
-	mi := &file_admin_v1_admin_proto_msgTypes[63]
+	mi := &file_admin_v1_admin_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5929,7 +6033,7 @@ func (x *PointHeader) String() string {
 func (*PointHeader) ProtoMessage() {}
 
 func (x *PointHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[63]
+	mi := &file_admin_v1_admin_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5942,7 +6046,7 @@ func (x *PointHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PointHeader.ProtoReflect.Descriptor instead.
 func (*PointHeader) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{63}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *PointHeader) GetPosition() *Position {
@@ -5991,7 +6095,7 @@ type PointData struct {
 
 func (x *PointData) Reset() {
 	*x = PointData{}
-	mi := &file_admin_v1_admin_proto_msgTypes[64]
+	mi := &file_admin_v1_admin_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6003,7 +6107,7 @@ func (x *PointData) String() string {
 func (*PointData) ProtoMessage() {}
 
 func (x *PointData) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[64]
+	mi := &file_admin_v1_admin_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6016,7 +6120,7 @@ func (x *PointData) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PointData.ProtoReflect.Descriptor instead.
 func (*PointData) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{64}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *PointData) GetOff() uint64 {
@@ -6050,7 +6154,7 @@ type PointEnd struct {
 
 func (x *PointEnd) Reset() {
 	*x = PointEnd{}
-	mi := &file_admin_v1_admin_proto_msgTypes[65]
+	mi := &file_admin_v1_admin_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6062,7 +6166,7 @@ func (x *PointEnd) String() string {
 func (*PointEnd) ProtoMessage() {}
 
 func (x *PointEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[65]
+	mi := &file_admin_v1_admin_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6075,7 +6179,7 @@ func (x *PointEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PointEnd.ProtoReflect.Descriptor instead.
 func (*PointEnd) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{65}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *PointEnd) GetDataBytes() uint64 {
@@ -6103,7 +6207,7 @@ type TestFailoverRequest struct {
 
 func (x *TestFailoverRequest) Reset() {
 	*x = TestFailoverRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[66]
+	mi := &file_admin_v1_admin_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6115,7 +6219,7 @@ func (x *TestFailoverRequest) String() string {
 func (*TestFailoverRequest) ProtoMessage() {}
 
 func (x *TestFailoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[66]
+	mi := &file_admin_v1_admin_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6128,7 +6232,7 @@ func (x *TestFailoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestFailoverRequest.ProtoReflect.Descriptor instead.
 func (*TestFailoverRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{66}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *TestFailoverRequest) GetGroup() string {
@@ -6198,7 +6302,7 @@ type TestFailoverResponse struct {
 
 func (x *TestFailoverResponse) Reset() {
 	*x = TestFailoverResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[67]
+	mi := &file_admin_v1_admin_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6210,7 +6314,7 @@ func (x *TestFailoverResponse) String() string {
 func (*TestFailoverResponse) ProtoMessage() {}
 
 func (x *TestFailoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[67]
+	mi := &file_admin_v1_admin_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6223,7 +6327,7 @@ func (x *TestFailoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestFailoverResponse.ProtoReflect.Descriptor instead.
 func (*TestFailoverResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{67}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *TestFailoverResponse) GetExport() *Export {
@@ -6258,7 +6362,7 @@ type CleanupTestRequest struct {
 
 func (x *CleanupTestRequest) Reset() {
 	*x = CleanupTestRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[68]
+	mi := &file_admin_v1_admin_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6270,7 +6374,7 @@ func (x *CleanupTestRequest) String() string {
 func (*CleanupTestRequest) ProtoMessage() {}
 
 func (x *CleanupTestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[68]
+	mi := &file_admin_v1_admin_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6283,7 +6387,7 @@ func (x *CleanupTestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CleanupTestRequest.ProtoReflect.Descriptor instead.
 func (*CleanupTestRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{68}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *CleanupTestRequest) GetGroup() string {
@@ -6317,7 +6421,7 @@ type CleanupTestResponse struct {
 
 func (x *CleanupTestResponse) Reset() {
 	*x = CleanupTestResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[69]
+	mi := &file_admin_v1_admin_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6329,7 +6433,7 @@ func (x *CleanupTestResponse) String() string {
 func (*CleanupTestResponse) ProtoMessage() {}
 
 func (x *CleanupTestResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[69]
+	mi := &file_admin_v1_admin_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6342,7 +6446,7 @@ func (x *CleanupTestResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CleanupTestResponse.ProtoReflect.Descriptor instead.
 func (*CleanupTestResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{69}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *CleanupTestResponse) GetIds() []string {
@@ -6373,7 +6477,7 @@ type UnplannedFailoverRequest struct {
 
 func (x *UnplannedFailoverRequest) Reset() {
 	*x = UnplannedFailoverRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[70]
+	mi := &file_admin_v1_admin_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6385,7 +6489,7 @@ func (x *UnplannedFailoverRequest) String() string {
 func (*UnplannedFailoverRequest) ProtoMessage() {}
 
 func (x *UnplannedFailoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[70]
+	mi := &file_admin_v1_admin_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6398,7 +6502,7 @@ func (x *UnplannedFailoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnplannedFailoverRequest.ProtoReflect.Descriptor instead.
 func (*UnplannedFailoverRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{70}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *UnplannedFailoverRequest) GetGroup() string {
@@ -6456,7 +6560,7 @@ type UnplannedFailoverResponse struct {
 
 func (x *UnplannedFailoverResponse) Reset() {
 	*x = UnplannedFailoverResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[71]
+	mi := &file_admin_v1_admin_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6468,7 +6572,7 @@ func (x *UnplannedFailoverResponse) String() string {
 func (*UnplannedFailoverResponse) ProtoMessage() {}
 
 func (x *UnplannedFailoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[71]
+	mi := &file_admin_v1_admin_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6481,7 +6585,7 @@ func (x *UnplannedFailoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnplannedFailoverResponse.ProtoReflect.Descriptor instead.
 func (*UnplannedFailoverResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{71}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *UnplannedFailoverResponse) GetPromotion() *Promotion {
@@ -6532,7 +6636,7 @@ type ChangeRecoveryPointRequest struct {
 
 func (x *ChangeRecoveryPointRequest) Reset() {
 	*x = ChangeRecoveryPointRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[72]
+	mi := &file_admin_v1_admin_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6544,7 +6648,7 @@ func (x *ChangeRecoveryPointRequest) String() string {
 func (*ChangeRecoveryPointRequest) ProtoMessage() {}
 
 func (x *ChangeRecoveryPointRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[72]
+	mi := &file_admin_v1_admin_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6557,7 +6661,7 @@ func (x *ChangeRecoveryPointRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeRecoveryPointRequest.ProtoReflect.Descriptor instead.
 func (*ChangeRecoveryPointRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{72}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ChangeRecoveryPointRequest) GetGroup() string {
@@ -6607,7 +6711,7 @@ type ChangeRecoveryPointResponse struct {
 
 func (x *ChangeRecoveryPointResponse) Reset() {
 	*x = ChangeRecoveryPointResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[73]
+	mi := &file_admin_v1_admin_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6619,7 +6723,7 @@ func (x *ChangeRecoveryPointResponse) String() string {
 func (*ChangeRecoveryPointResponse) ProtoMessage() {}
 
 func (x *ChangeRecoveryPointResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[73]
+	mi := &file_admin_v1_admin_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6632,7 +6736,7 @@ func (x *ChangeRecoveryPointResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeRecoveryPointResponse.ProtoReflect.Descriptor instead.
 func (*ChangeRecoveryPointResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{73}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ChangeRecoveryPointResponse) GetPromotion() *Promotion {
@@ -6673,7 +6777,7 @@ type CommitFailoverRequest struct {
 
 func (x *CommitFailoverRequest) Reset() {
 	*x = CommitFailoverRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[74]
+	mi := &file_admin_v1_admin_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6685,7 +6789,7 @@ func (x *CommitFailoverRequest) String() string {
 func (*CommitFailoverRequest) ProtoMessage() {}
 
 func (x *CommitFailoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[74]
+	mi := &file_admin_v1_admin_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6698,7 +6802,7 @@ func (x *CommitFailoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitFailoverRequest.ProtoReflect.Descriptor instead.
 func (*CommitFailoverRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{74}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *CommitFailoverRequest) GetGroup() string {
@@ -6725,7 +6829,7 @@ type CommitFailoverResponse struct {
 
 func (x *CommitFailoverResponse) Reset() {
 	*x = CommitFailoverResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[75]
+	mi := &file_admin_v1_admin_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6737,7 +6841,7 @@ func (x *CommitFailoverResponse) String() string {
 func (*CommitFailoverResponse) ProtoMessage() {}
 
 func (x *CommitFailoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[75]
+	mi := &file_admin_v1_admin_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6750,7 +6854,7 @@ func (x *CommitFailoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitFailoverResponse.ProtoReflect.Descriptor instead.
 func (*CommitFailoverResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{75}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *CommitFailoverResponse) GetPosition() *Position {
@@ -6779,7 +6883,7 @@ type CancelFailoverRequest struct {
 
 func (x *CancelFailoverRequest) Reset() {
 	*x = CancelFailoverRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[76]
+	mi := &file_admin_v1_admin_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6791,7 +6895,7 @@ func (x *CancelFailoverRequest) String() string {
 func (*CancelFailoverRequest) ProtoMessage() {}
 
 func (x *CancelFailoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[76]
+	mi := &file_admin_v1_admin_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6804,7 +6908,7 @@ func (x *CancelFailoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelFailoverRequest.ProtoReflect.Descriptor instead.
 func (*CancelFailoverRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{76}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *CancelFailoverRequest) GetGroup() string {
@@ -6832,7 +6936,7 @@ type CancelFailoverResponse struct {
 
 func (x *CancelFailoverResponse) Reset() {
 	*x = CancelFailoverResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[77]
+	mi := &file_admin_v1_admin_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6844,7 +6948,7 @@ func (x *CancelFailoverResponse) String() string {
 func (*CancelFailoverResponse) ProtoMessage() {}
 
 func (x *CancelFailoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[77]
+	mi := &file_admin_v1_admin_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6857,7 +6961,7 @@ func (x *CancelFailoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelFailoverResponse.ProtoReflect.Descriptor instead.
 func (*CancelFailoverResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{77}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *CancelFailoverResponse) GetState() string {
@@ -6891,7 +6995,7 @@ type ReverseReplicateRequest struct {
 
 func (x *ReverseReplicateRequest) Reset() {
 	*x = ReverseReplicateRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[78]
+	mi := &file_admin_v1_admin_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6903,7 +7007,7 @@ func (x *ReverseReplicateRequest) String() string {
 func (*ReverseReplicateRequest) ProtoMessage() {}
 
 func (x *ReverseReplicateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[78]
+	mi := &file_admin_v1_admin_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6916,7 +7020,7 @@ func (x *ReverseReplicateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReverseReplicateRequest.ProtoReflect.Descriptor instead.
 func (*ReverseReplicateRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{78}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *ReverseReplicateRequest) GetGroup() string {
@@ -6948,7 +7052,7 @@ type ReverseReplicateResponse struct {
 
 func (x *ReverseReplicateResponse) Reset() {
 	*x = ReverseReplicateResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[79]
+	mi := &file_admin_v1_admin_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6960,7 +7064,7 @@ func (x *ReverseReplicateResponse) String() string {
 func (*ReverseReplicateResponse) ProtoMessage() {}
 
 func (x *ReverseReplicateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[79]
+	mi := &file_admin_v1_admin_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6973,7 +7077,7 @@ func (x *ReverseReplicateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReverseReplicateResponse.ProtoReflect.Descriptor instead.
 func (*ReverseReplicateResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{79}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *ReverseReplicateResponse) GetDirtyBytes() uint64 {
@@ -7037,7 +7141,7 @@ type FailbackRequest struct {
 
 func (x *FailbackRequest) Reset() {
 	*x = FailbackRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[80]
+	mi := &file_admin_v1_admin_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7049,7 +7153,7 @@ func (x *FailbackRequest) String() string {
 func (*FailbackRequest) ProtoMessage() {}
 
 func (x *FailbackRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[80]
+	mi := &file_admin_v1_admin_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7062,7 +7166,7 @@ func (x *FailbackRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailbackRequest.ProtoReflect.Descriptor instead.
 func (*FailbackRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{80}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *FailbackRequest) GetGroup() string {
@@ -7106,7 +7210,7 @@ type FailbackResponse struct {
 
 func (x *FailbackResponse) Reset() {
 	*x = FailbackResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[81]
+	mi := &file_admin_v1_admin_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7118,7 +7222,7 @@ func (x *FailbackResponse) String() string {
 func (*FailbackResponse) ProtoMessage() {}
 
 func (x *FailbackResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[81]
+	mi := &file_admin_v1_admin_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7131,7 +7235,7 @@ func (x *FailbackResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailbackResponse.ProtoReflect.Descriptor instead.
 func (*FailbackResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{81}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *FailbackResponse) GetPosition() *Position {
@@ -7186,7 +7290,7 @@ type CheckFailoverRequest struct {
 
 func (x *CheckFailoverRequest) Reset() {
 	*x = CheckFailoverRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[82]
+	mi := &file_admin_v1_admin_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7198,7 +7302,7 @@ func (x *CheckFailoverRequest) String() string {
 func (*CheckFailoverRequest) ProtoMessage() {}
 
 func (x *CheckFailoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[82]
+	mi := &file_admin_v1_admin_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7211,7 +7315,7 @@ func (x *CheckFailoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckFailoverRequest.ProtoReflect.Descriptor instead.
 func (*CheckFailoverRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{82}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *CheckFailoverRequest) GetGroup() string {
@@ -7281,7 +7385,7 @@ type CheckFailoverResponse struct {
 
 func (x *CheckFailoverResponse) Reset() {
 	*x = CheckFailoverResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[83]
+	mi := &file_admin_v1_admin_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7293,7 +7397,7 @@ func (x *CheckFailoverResponse) String() string {
 func (*CheckFailoverResponse) ProtoMessage() {}
 
 func (x *CheckFailoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[83]
+	mi := &file_admin_v1_admin_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7306,7 +7410,7 @@ func (x *CheckFailoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckFailoverResponse.ProtoReflect.Descriptor instead.
 func (*CheckFailoverResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{83}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *CheckFailoverResponse) GetChecks() []*FailoverCheck {
@@ -7343,7 +7447,7 @@ type FailoverCheck struct {
 
 func (x *FailoverCheck) Reset() {
 	*x = FailoverCheck{}
-	mi := &file_admin_v1_admin_proto_msgTypes[84]
+	mi := &file_admin_v1_admin_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7355,7 +7459,7 @@ func (x *FailoverCheck) String() string {
 func (*FailoverCheck) ProtoMessage() {}
 
 func (x *FailoverCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[84]
+	mi := &file_admin_v1_admin_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7368,7 +7472,7 @@ func (x *FailoverCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailoverCheck.ProtoReflect.Descriptor instead.
 func (*FailoverCheck) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{84}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *FailoverCheck) GetName() string {
@@ -7407,7 +7511,7 @@ type CheckReachabilityRequest struct {
 
 func (x *CheckReachabilityRequest) Reset() {
 	*x = CheckReachabilityRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[85]
+	mi := &file_admin_v1_admin_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7419,7 +7523,7 @@ func (x *CheckReachabilityRequest) String() string {
 func (*CheckReachabilityRequest) ProtoMessage() {}
 
 func (x *CheckReachabilityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[85]
+	mi := &file_admin_v1_admin_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7432,7 +7536,7 @@ func (x *CheckReachabilityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckReachabilityRequest.ProtoReflect.Descriptor instead.
 func (*CheckReachabilityRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{85}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{87}
 }
 
 type CheckReachabilityResponse struct {
@@ -7444,7 +7548,7 @@ type CheckReachabilityResponse struct {
 
 func (x *CheckReachabilityResponse) Reset() {
 	*x = CheckReachabilityResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[86]
+	mi := &file_admin_v1_admin_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7456,7 +7560,7 @@ func (x *CheckReachabilityResponse) String() string {
 func (*CheckReachabilityResponse) ProtoMessage() {}
 
 func (x *CheckReachabilityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[86]
+	mi := &file_admin_v1_admin_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7469,7 +7573,7 @@ func (x *CheckReachabilityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckReachabilityResponse.ProtoReflect.Descriptor instead.
 func (*CheckReachabilityResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{86}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *CheckReachabilityResponse) GetWarnings() []string {
@@ -7488,7 +7592,7 @@ type AddNodeRequest struct {
 
 func (x *AddNodeRequest) Reset() {
 	*x = AddNodeRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[87]
+	mi := &file_admin_v1_admin_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7500,7 +7604,7 @@ func (x *AddNodeRequest) String() string {
 func (*AddNodeRequest) ProtoMessage() {}
 
 func (x *AddNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[87]
+	mi := &file_admin_v1_admin_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7513,7 +7617,7 @@ func (x *AddNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddNodeRequest.ProtoReflect.Descriptor instead.
 func (*AddNodeRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{87}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *AddNodeRequest) GetName() string {
@@ -7532,7 +7636,7 @@ type AddNodeResponse struct {
 
 func (x *AddNodeResponse) Reset() {
 	*x = AddNodeResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[88]
+	mi := &file_admin_v1_admin_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7544,7 +7648,7 @@ func (x *AddNodeResponse) String() string {
 func (*AddNodeResponse) ProtoMessage() {}
 
 func (x *AddNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[88]
+	mi := &file_admin_v1_admin_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7557,7 +7661,7 @@ func (x *AddNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddNodeResponse.ProtoReflect.Descriptor instead.
 func (*AddNodeResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{88}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *AddNodeResponse) GetNode() *ClusterNode {
@@ -7577,7 +7681,7 @@ type DrainNodeRequest struct {
 
 func (x *DrainNodeRequest) Reset() {
 	*x = DrainNodeRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[89]
+	mi := &file_admin_v1_admin_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7589,7 +7693,7 @@ func (x *DrainNodeRequest) String() string {
 func (*DrainNodeRequest) ProtoMessage() {}
 
 func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[89]
+	mi := &file_admin_v1_admin_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7602,7 +7706,7 @@ func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*DrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{89}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *DrainNodeRequest) GetName() string {
@@ -7628,7 +7732,7 @@ type DrainNodeResponse struct {
 
 func (x *DrainNodeResponse) Reset() {
 	*x = DrainNodeResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[90]
+	mi := &file_admin_v1_admin_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7640,7 +7744,7 @@ func (x *DrainNodeResponse) String() string {
 func (*DrainNodeResponse) ProtoMessage() {}
 
 func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[90]
+	mi := &file_admin_v1_admin_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7653,7 +7757,7 @@ func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeResponse.ProtoReflect.Descriptor instead.
 func (*DrainNodeResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{90}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *DrainNodeResponse) GetNode() *ClusterNode {
@@ -7674,7 +7778,7 @@ type ReplaceNodeRequest struct {
 
 func (x *ReplaceNodeRequest) Reset() {
 	*x = ReplaceNodeRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[91]
+	mi := &file_admin_v1_admin_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7686,7 +7790,7 @@ func (x *ReplaceNodeRequest) String() string {
 func (*ReplaceNodeRequest) ProtoMessage() {}
 
 func (x *ReplaceNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[91]
+	mi := &file_admin_v1_admin_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7699,7 +7803,7 @@ func (x *ReplaceNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceNodeRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceNodeRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{91}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *ReplaceNodeRequest) GetOld() string {
@@ -7732,7 +7836,7 @@ type ReplaceNodeResponse struct {
 
 func (x *ReplaceNodeResponse) Reset() {
 	*x = ReplaceNodeResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[92]
+	mi := &file_admin_v1_admin_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7744,7 +7848,7 @@ func (x *ReplaceNodeResponse) String() string {
 func (*ReplaceNodeResponse) ProtoMessage() {}
 
 func (x *ReplaceNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[92]
+	mi := &file_admin_v1_admin_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7757,7 +7861,7 @@ func (x *ReplaceNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceNodeResponse.ProtoReflect.Descriptor instead.
 func (*ReplaceNodeResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{92}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *ReplaceNodeResponse) GetNode() *ClusterNode {
@@ -7778,7 +7882,7 @@ type RemoveNodeRequest struct {
 
 func (x *RemoveNodeRequest) Reset() {
 	*x = RemoveNodeRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[93]
+	mi := &file_admin_v1_admin_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7790,7 +7894,7 @@ func (x *RemoveNodeRequest) String() string {
 func (*RemoveNodeRequest) ProtoMessage() {}
 
 func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[93]
+	mi := &file_admin_v1_admin_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7803,7 +7907,7 @@ func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeRequest.ProtoReflect.Descriptor instead.
 func (*RemoveNodeRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{93}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *RemoveNodeRequest) GetName() string {
@@ -7836,7 +7940,7 @@ type RemoveNodeResponse struct {
 
 func (x *RemoveNodeResponse) Reset() {
 	*x = RemoveNodeResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[94]
+	mi := &file_admin_v1_admin_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7848,7 +7952,7 @@ func (x *RemoveNodeResponse) String() string {
 func (*RemoveNodeResponse) ProtoMessage() {}
 
 func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[94]
+	mi := &file_admin_v1_admin_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7861,7 +7965,7 @@ func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeResponse.ProtoReflect.Descriptor instead.
 func (*RemoveNodeResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{94}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *RemoveNodeResponse) GetNode() *ClusterNode {
@@ -7881,7 +7985,7 @@ type GetLossReceiptRequest struct {
 
 func (x *GetLossReceiptRequest) Reset() {
 	*x = GetLossReceiptRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[95]
+	mi := &file_admin_v1_admin_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7893,7 +7997,7 @@ func (x *GetLossReceiptRequest) String() string {
 func (*GetLossReceiptRequest) ProtoMessage() {}
 
 func (x *GetLossReceiptRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[95]
+	mi := &file_admin_v1_admin_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7906,7 +8010,7 @@ func (x *GetLossReceiptRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLossReceiptRequest.ProtoReflect.Descriptor instead.
 func (*GetLossReceiptRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{95}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *GetLossReceiptRequest) GetGroup() string {
@@ -7932,7 +8036,7 @@ type GetLossReceiptResponse struct {
 
 func (x *GetLossReceiptResponse) Reset() {
 	*x = GetLossReceiptResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[96]
+	mi := &file_admin_v1_admin_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7944,7 +8048,7 @@ func (x *GetLossReceiptResponse) String() string {
 func (*GetLossReceiptResponse) ProtoMessage() {}
 
 func (x *GetLossReceiptResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[96]
+	mi := &file_admin_v1_admin_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7957,7 +8061,7 @@ func (x *GetLossReceiptResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLossReceiptResponse.ProtoReflect.Descriptor instead.
 func (*GetLossReceiptResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{96}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *GetLossReceiptResponse) GetReceipt() *LossReceipt {
@@ -8002,7 +8106,7 @@ type LossReceipt struct {
 
 func (x *LossReceipt) Reset() {
 	*x = LossReceipt{}
-	mi := &file_admin_v1_admin_proto_msgTypes[97]
+	mi := &file_admin_v1_admin_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8014,7 +8118,7 @@ func (x *LossReceipt) String() string {
 func (*LossReceipt) ProtoMessage() {}
 
 func (x *LossReceipt) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[97]
+	mi := &file_admin_v1_admin_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8027,7 +8131,7 @@ func (x *LossReceipt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LossReceipt.ProtoReflect.Descriptor instead.
 func (*LossReceipt) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{97}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *LossReceipt) GetGroup() string {
@@ -8183,7 +8287,7 @@ type LostWrite struct {
 
 func (x *LostWrite) Reset() {
 	*x = LostWrite{}
-	mi := &file_admin_v1_admin_proto_msgTypes[98]
+	mi := &file_admin_v1_admin_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8195,7 +8299,7 @@ func (x *LostWrite) String() string {
 func (*LostWrite) ProtoMessage() {}
 
 func (x *LostWrite) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[98]
+	mi := &file_admin_v1_admin_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8208,7 +8312,7 @@ func (x *LostWrite) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostWrite.ProtoReflect.Descriptor instead.
 func (*LostWrite) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{98}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *LostWrite) GetLsn() uint64 {
@@ -8259,7 +8363,7 @@ type DiskExtents struct {
 
 func (x *DiskExtents) Reset() {
 	*x = DiskExtents{}
-	mi := &file_admin_v1_admin_proto_msgTypes[99]
+	mi := &file_admin_v1_admin_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8271,7 +8375,7 @@ func (x *DiskExtents) String() string {
 func (*DiskExtents) ProtoMessage() {}
 
 func (x *DiskExtents) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[99]
+	mi := &file_admin_v1_admin_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8284,7 +8388,7 @@ func (x *DiskExtents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskExtents.ProtoReflect.Descriptor instead.
 func (*DiskExtents) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{99}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *DiskExtents) GetDisk() uint32 {
@@ -8340,7 +8444,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_admin_v1_admin_proto_msgTypes[100]
+	mi := &file_admin_v1_admin_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8352,7 +8456,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[100]
+	mi := &file_admin_v1_admin_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8365,7 +8469,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{100}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *ErrorDetail) GetReason() string {
@@ -8598,7 +8702,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"wire_bytes\x18\x05 \x01(\x04R\twireBytes\x12\x1d\n" +
 	"\n" +
 	"last_error\x18\x06 \x01(\tR\tlastError\x127\n" +
-	"\afigures\x18\a \x01(\v2\x1d.redoubt.admin.v1.ShipFiguresR\afigures\"\xe1\x02\n" +
+	"\afigures\x18\a \x01(\v2\x1d.redoubt.admin.v1.ShipFiguresR\afigures\"\xbf\x03\n" +
 	"\n" +
 	"Redundancy\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\rR\x04data\x12\x16\n" +
@@ -8611,7 +8715,9 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\vwanted_data\x18\x16 \x01(\rR\n" +
 	"wantedData\x12#\n" +
 	"\rwanted_parity\x18\x17 \x01(\rR\fwantedParity\x12+\n" +
-	"\x11uncopied_segments\x18\x18 \x01(\x04R\x10uncopiedSegments\"j\n" +
+	"\x11uncopied_segments\x18\x18 \x01(\x04R\x10uncopiedSegments\x12+\n" +
+	"\x11accepted_segments\x18\x19 \x01(\x04R\x10acceptedSegments\x12/\n" +
+	"\x14only_old_points_lost\x18\x1a \x01(\bR\x11onlyOldPointsLost\"j\n" +
 	"\aHealing\x120\n" +
 	"\x06repair\x18\x01 \x01(\v2\x18.redoubt.admin.v1.RepairR\x06repair\x12-\n" +
 	"\x05scrub\x18\x02 \x01(\v2\x17.redoubt.admin.v1.ScrubR\x05scrub\"\xf0\x03\n" +
@@ -8955,7 +9061,11 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x05point\x18\x03 \x01(\v2\x1b.redoubt.admin.v1.PointSpecR\x05point\x120\n" +
 	"\x05until\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\"<\n" +
 	"\x11HoldPointResponse\x12'\n" +
-	"\x03pin\x18\x01 \x01(\v2\x15.redoubt.admin.v1.PinR\x03pin\"+\n" +
+	"\x03pin\x18\x01 \x01(\v2\x15.redoubt.admin.v1.PinR\x03pin\")\n" +
+	"\x11AcceptLossRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\"0\n" +
+	"\x12AcceptLossResponse\x12\x1a\n" +
+	"\bsegments\x18\x01 \x01(\x04R\bsegments\"+\n" +
 	"\x13ConfirmClockRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\"H\n" +
 	"\x14ConfirmClockResponse\x120\n" +
@@ -9200,7 +9310,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x04hint\x18\x04 \x01(\tR\x04hint\x12\x18\n" +
 	"\amessage\x18\x05 \x01(\tR\amessage\x12\x14\n" +
 	"\x05steps\x18\x06 \x01(\tR\x05steps\x12 \n" +
-	"\vdescription\x18\a \x01(\tR\vdescription2\xeci\n" +
+	"\vdescription\x18\a \x01(\tR\vdescription2\xc5j\n" +
 	"\fAdminService\x12Y\n" +
 	"\tGetStatus\x12\".redoubt.admin.v1.GetStatusRequest\x1a#.redoubt.admin.v1.GetStatusResponse\"\x03\x90\x02\x01\x12\\\n" +
 	"\n" +
@@ -9245,7 +9355,9 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"UnpinPoint\x12#.redoubt.admin.v1.UnpinPointRequest\x1a$.redoubt.admin.v1.UnpinPointResponse\x12T\n" +
 	"\tHoldPoint\x12\".redoubt.admin.v1.HoldPointRequest\x1a#.redoubt.admin.v1.HoldPointResponse\x12]\n" +
-	"\fConfirmClock\x12%.redoubt.admin.v1.ConfirmClockRequest\x1a&.redoubt.admin.v1.ConfirmClockResponse\x12e\n" +
+	"\fConfirmClock\x12%.redoubt.admin.v1.ConfirmClockRequest\x1a&.redoubt.admin.v1.ConfirmClockResponse\x12W\n" +
+	"\n" +
+	"AcceptLoss\x12#.redoubt.admin.v1.AcceptLossRequest\x1a$.redoubt.admin.v1.AcceptLossResponse\x12e\n" +
 	"\rGetSafeguards\x12&.redoubt.admin.v1.GetSafeguardsRequest\x1a'.redoubt.admin.v1.GetSafeguardsResponse\"\x03\x90\x02\x01\x12`\n" +
 	"\rSetSafeguards\x12&.redoubt.admin.v1.SetSafeguardsRequest\x1a'.redoubt.admin.v1.SetSafeguardsResponse\x12b\n" +
 	"\fListRequests\x12%.redoubt.admin.v1.ListRequestsRequest\x1a&.redoubt.admin.v1.ListRequestsResponse\"\x03\x90\x02\x01\x12c\n" +
@@ -9381,7 +9493,7 @@ func file_admin_v1_admin_proto_rawDescGZIP() []byte {
 	return file_admin_v1_admin_proto_rawDescData
 }
 
-var file_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 103)
+var file_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 105)
 var file_admin_v1_admin_proto_goTypes = []any{
 	(*Position)(nil),                    // 0: redoubt.admin.v1.Position
 	(*Fork)(nil),                        // 1: redoubt.admin.v1.Fork
@@ -9438,327 +9550,329 @@ var file_admin_v1_admin_proto_goTypes = []any{
 	(*UnpinPointResponse)(nil),          // 52: redoubt.admin.v1.UnpinPointResponse
 	(*HoldPointRequest)(nil),            // 53: redoubt.admin.v1.HoldPointRequest
 	(*HoldPointResponse)(nil),           // 54: redoubt.admin.v1.HoldPointResponse
-	(*ConfirmClockRequest)(nil),         // 55: redoubt.admin.v1.ConfirmClockRequest
-	(*ConfirmClockResponse)(nil),        // 56: redoubt.admin.v1.ConfirmClockResponse
-	(*ListExportsRequest)(nil),          // 57: redoubt.admin.v1.ListExportsRequest
-	(*ListExportsResponse)(nil),         // 58: redoubt.admin.v1.ListExportsResponse
-	(*Export)(nil),                      // 59: redoubt.admin.v1.Export
-	(*Hydration)(nil),                   // 60: redoubt.admin.v1.Hydration
-	(*ReadPointRequest)(nil),            // 61: redoubt.admin.v1.ReadPointRequest
-	(*ReadPointResponse)(nil),           // 62: redoubt.admin.v1.ReadPointResponse
-	(*PointHeader)(nil),                 // 63: redoubt.admin.v1.PointHeader
-	(*PointData)(nil),                   // 64: redoubt.admin.v1.PointData
-	(*PointEnd)(nil),                    // 65: redoubt.admin.v1.PointEnd
-	(*TestFailoverRequest)(nil),         // 66: redoubt.admin.v1.TestFailoverRequest
-	(*TestFailoverResponse)(nil),        // 67: redoubt.admin.v1.TestFailoverResponse
-	(*CleanupTestRequest)(nil),          // 68: redoubt.admin.v1.CleanupTestRequest
-	(*CleanupTestResponse)(nil),         // 69: redoubt.admin.v1.CleanupTestResponse
-	(*UnplannedFailoverRequest)(nil),    // 70: redoubt.admin.v1.UnplannedFailoverRequest
-	(*UnplannedFailoverResponse)(nil),   // 71: redoubt.admin.v1.UnplannedFailoverResponse
-	(*ChangeRecoveryPointRequest)(nil),  // 72: redoubt.admin.v1.ChangeRecoveryPointRequest
-	(*ChangeRecoveryPointResponse)(nil), // 73: redoubt.admin.v1.ChangeRecoveryPointResponse
-	(*CommitFailoverRequest)(nil),       // 74: redoubt.admin.v1.CommitFailoverRequest
-	(*CommitFailoverResponse)(nil),      // 75: redoubt.admin.v1.CommitFailoverResponse
-	(*CancelFailoverRequest)(nil),       // 76: redoubt.admin.v1.CancelFailoverRequest
-	(*CancelFailoverResponse)(nil),      // 77: redoubt.admin.v1.CancelFailoverResponse
-	(*ReverseReplicateRequest)(nil),     // 78: redoubt.admin.v1.ReverseReplicateRequest
-	(*ReverseReplicateResponse)(nil),    // 79: redoubt.admin.v1.ReverseReplicateResponse
-	(*FailbackRequest)(nil),             // 80: redoubt.admin.v1.FailbackRequest
-	(*FailbackResponse)(nil),            // 81: redoubt.admin.v1.FailbackResponse
-	(*CheckFailoverRequest)(nil),        // 82: redoubt.admin.v1.CheckFailoverRequest
-	(*CheckFailoverResponse)(nil),       // 83: redoubt.admin.v1.CheckFailoverResponse
-	(*FailoverCheck)(nil),               // 84: redoubt.admin.v1.FailoverCheck
-	(*CheckReachabilityRequest)(nil),    // 85: redoubt.admin.v1.CheckReachabilityRequest
-	(*CheckReachabilityResponse)(nil),   // 86: redoubt.admin.v1.CheckReachabilityResponse
-	(*AddNodeRequest)(nil),              // 87: redoubt.admin.v1.AddNodeRequest
-	(*AddNodeResponse)(nil),             // 88: redoubt.admin.v1.AddNodeResponse
-	(*DrainNodeRequest)(nil),            // 89: redoubt.admin.v1.DrainNodeRequest
-	(*DrainNodeResponse)(nil),           // 90: redoubt.admin.v1.DrainNodeResponse
-	(*ReplaceNodeRequest)(nil),          // 91: redoubt.admin.v1.ReplaceNodeRequest
-	(*ReplaceNodeResponse)(nil),         // 92: redoubt.admin.v1.ReplaceNodeResponse
-	(*RemoveNodeRequest)(nil),           // 93: redoubt.admin.v1.RemoveNodeRequest
-	(*RemoveNodeResponse)(nil),          // 94: redoubt.admin.v1.RemoveNodeResponse
-	(*GetLossReceiptRequest)(nil),       // 95: redoubt.admin.v1.GetLossReceiptRequest
-	(*GetLossReceiptResponse)(nil),      // 96: redoubt.admin.v1.GetLossReceiptResponse
-	(*LossReceipt)(nil),                 // 97: redoubt.admin.v1.LossReceipt
-	(*LostWrite)(nil),                   // 98: redoubt.admin.v1.LostWrite
-	(*DiskExtents)(nil),                 // 99: redoubt.admin.v1.DiskExtents
-	(*ErrorDetail)(nil),                 // 100: redoubt.admin.v1.ErrorDetail
-	nil,                                 // 101: redoubt.admin.v1.LossReceipt.MissingDisksEntry
-	nil,                                 // 102: redoubt.admin.v1.LossReceipt.BranchWritesEntry
-	(*timestamppb.Timestamp)(nil),       // 103: google.protobuf.Timestamp
-	(*JoinProgress)(nil),                // 104: redoubt.admin.v1.JoinProgress
-	(*Operation)(nil),                   // 105: redoubt.admin.v1.Operation
-	(*Relay)(nil),                       // 106: redoubt.admin.v1.Relay
-	(*Health)(nil),                      // 107: redoubt.admin.v1.Health
-	(*VerifyStatus)(nil),                // 108: redoubt.admin.v1.VerifyStatus
-	(*Job)(nil),                         // 109: redoubt.admin.v1.Job
-	(*Placement)(nil),                   // 110: redoubt.admin.v1.Placement
-	(*Delays)(nil),                      // 111: redoubt.admin.v1.Delays
-	(*Standing)(nil),                    // 112: redoubt.admin.v1.Standing
-	(*Overflow)(nil),                    // 113: redoubt.admin.v1.Overflow
-	(*Gap)(nil),                         // 114: redoubt.admin.v1.Gap
-	(*BookmarkFigures)(nil),             // 115: redoubt.admin.v1.BookmarkFigures
-	(*Check)(nil),                       // 116: redoubt.admin.v1.Check
-	(*Machine)(nil),                     // 117: redoubt.admin.v1.Machine
-	(*Capture)(nil),                     // 118: redoubt.admin.v1.Capture
-	(*GroupArchive)(nil),                // 119: redoubt.admin.v1.GroupArchive
-	(*Way)(nil),                         // 120: redoubt.admin.v1.Way
-	(*RetentionLock)(nil),               // 121: redoubt.admin.v1.RetentionLock
-	(*Proof)(nil),                       // 122: redoubt.admin.v1.Proof
-	(*OverlaySpan)(nil),                 // 123: redoubt.admin.v1.OverlaySpan
-	(*Suspicion)(nil),                   // 124: redoubt.admin.v1.Suspicion
-	(*ArchivedPoint)(nil),               // 125: redoubt.admin.v1.ArchivedPoint
-	(*PointDisk)(nil),                   // 126: redoubt.admin.v1.PointDisk
-	(BookmarkKind)(0),                   // 127: redoubt.admin.v1.BookmarkKind
-	(*durationpb.Duration)(nil),         // 128: google.protobuf.Duration
-	(*HookStep)(nil),                    // 129: redoubt.admin.v1.HookStep
-	(*HeldRequest)(nil),                 // 130: redoubt.admin.v1.HeldRequest
-	(*GetLagHistoryRequest)(nil),        // 131: redoubt.admin.v1.GetLagHistoryRequest
-	(*GetReportRequest)(nil),            // 132: redoubt.admin.v1.GetReportRequest
-	(*GetTimelineRequest)(nil),          // 133: redoubt.admin.v1.GetTimelineRequest
-	(*ListSuspicionsRequest)(nil),       // 134: redoubt.admin.v1.ListSuspicionsRequest
-	(*CloseSuspicionRequest)(nil),       // 135: redoubt.admin.v1.CloseSuspicionRequest
-	(*ResolvePointRequest)(nil),         // 136: redoubt.admin.v1.ResolvePointRequest
-	(*ListFilesRequest)(nil),            // 137: redoubt.admin.v1.ListFilesRequest
-	(*ReadFileRequest)(nil),             // 138: redoubt.admin.v1.ReadFileRequest
-	(*ReadTreeRequest)(nil),             // 139: redoubt.admin.v1.ReadTreeRequest
-	(*ListFileVersionsRequest)(nil),     // 140: redoubt.admin.v1.ListFileVersionsRequest
-	(*ListEventsRequest)(nil),           // 141: redoubt.admin.v1.ListEventsRequest
-	(*VerifyEventsRequest)(nil),         // 142: redoubt.admin.v1.VerifyEventsRequest
-	(*AcceptEventsRequest)(nil),         // 143: redoubt.admin.v1.AcceptEventsRequest
-	(*ForwardEventsRequest)(nil),        // 144: redoubt.admin.v1.ForwardEventsRequest
-	(*GetEventForwardingRequest)(nil),   // 145: redoubt.admin.v1.GetEventForwardingRequest
-	(*StartMachineRequest)(nil),         // 146: redoubt.admin.v1.StartMachineRequest
-	(*GetPlacementRequest)(nil),         // 147: redoubt.admin.v1.GetPlacementRequest
-	(*GetScreenshotRequest)(nil),        // 148: redoubt.admin.v1.GetScreenshotRequest
-	(*MapMachinesRequest)(nil),          // 149: redoubt.admin.v1.MapMachinesRequest
-	(*ListMachineMappingsRequest)(nil),  // 150: redoubt.admin.v1.ListMachineMappingsRequest
-	(*CheckMachinesRequest)(nil),        // 151: redoubt.admin.v1.CheckMachinesRequest
-	(*AddBookmarkSetRequest)(nil),       // 152: redoubt.admin.v1.AddBookmarkSetRequest
-	(*BarrierRequest)(nil),              // 153: redoubt.admin.v1.BarrierRequest
-	(*ListBookmarksRequest)(nil),        // 154: redoubt.admin.v1.ListBookmarksRequest
-	(*LockRetentionRequest)(nil),        // 155: redoubt.admin.v1.LockRetentionRequest
-	(*UnlockRetentionRequest)(nil),      // 156: redoubt.admin.v1.UnlockRetentionRequest
-	(*GetLockSettingsRequest)(nil),      // 157: redoubt.admin.v1.GetLockSettingsRequest
-	(*SetLockSettingsRequest)(nil),      // 158: redoubt.admin.v1.SetLockSettingsRequest
-	(*GetSafeguardsRequest)(nil),        // 159: redoubt.admin.v1.GetSafeguardsRequest
-	(*SetSafeguardsRequest)(nil),        // 160: redoubt.admin.v1.SetSafeguardsRequest
-	(*ListRequestsRequest)(nil),         // 161: redoubt.admin.v1.ListRequestsRequest
-	(*ApproveRequestRequest)(nil),       // 162: redoubt.admin.v1.ApproveRequestRequest
-	(*CancelRequestRequest)(nil),        // 163: redoubt.admin.v1.CancelRequestRequest
-	(*ResynchroniseRequest)(nil),        // 164: redoubt.admin.v1.ResynchroniseRequest
-	(*SetLinkRequest)(nil),              // 165: redoubt.admin.v1.SetLinkRequest
-	(*DeleteLinkRequest)(nil),           // 166: redoubt.admin.v1.DeleteLinkRequest
-	(*ListLinksRequest)(nil),            // 167: redoubt.admin.v1.ListLinksRequest
-	(*ListAlertsRequest)(nil),           // 168: redoubt.admin.v1.ListAlertsRequest
-	(*PutAlertChannelRequest)(nil),      // 169: redoubt.admin.v1.PutAlertChannelRequest
-	(*DeleteAlertChannelRequest)(nil),   // 170: redoubt.admin.v1.DeleteAlertChannelRequest
-	(*SetAlertTimingRequest)(nil),       // 171: redoubt.admin.v1.SetAlertTimingRequest
-	(*TestAlertsRequest)(nil),           // 172: redoubt.admin.v1.TestAlertsRequest
-	(*SetArchiveRequest)(nil),           // 173: redoubt.admin.v1.SetArchiveRequest
-	(*RemoveArchiveRequest)(nil),        // 174: redoubt.admin.v1.RemoveArchiveRequest
-	(*GetArchiveRequest)(nil),           // 175: redoubt.admin.v1.GetArchiveRequest
-	(*ArchivePointRequest)(nil),         // 176: redoubt.admin.v1.ArchivePointRequest
-	(*DropSpoolRequest)(nil),            // 177: redoubt.admin.v1.DropSpoolRequest
-	(*ExportSeedRequest)(nil),           // 178: redoubt.admin.v1.ExportSeedRequest
-	(*ImportSeedRequest)(nil),           // 179: redoubt.admin.v1.ImportSeedRequest
-	(*VerifyRequest)(nil),               // 180: redoubt.admin.v1.VerifyRequest
-	(*GetVerifyRequest)(nil),            // 181: redoubt.admin.v1.GetVerifyRequest
-	(*PlannedFailoverRequest)(nil),      // 182: redoubt.admin.v1.PlannedFailoverRequest
-	(*DiagnoseRequest)(nil),             // 183: redoubt.admin.v1.DiagnoseRequest
-	(*ListJobsRequest)(nil),             // 184: redoubt.admin.v1.ListJobsRequest
-	(*GetJobRequest)(nil),               // 185: redoubt.admin.v1.GetJobRequest
-	(*CancelJobRequest)(nil),            // 186: redoubt.admin.v1.CancelJobRequest
-	(*ListBranchesRequest)(nil),         // 187: redoubt.admin.v1.ListBranchesRequest
-	(*DropBranchRequest)(nil),           // 188: redoubt.admin.v1.DropBranchRequest
-	(*StreamBranchRequest)(nil),         // 189: redoubt.admin.v1.StreamBranchRequest
-	(*PauseGroupRequest)(nil),           // 190: redoubt.admin.v1.PauseGroupRequest
-	(*ResumeGroupRequest)(nil),          // 191: redoubt.admin.v1.ResumeGroupRequest
-	(*UnprotectGroupRequest)(nil),       // 192: redoubt.admin.v1.UnprotectGroupRequest
-	(*ProtectGroupRequest)(nil),         // 193: redoubt.admin.v1.ProtectGroupRequest
-	(*ForgetGroupRequest)(nil),          // 194: redoubt.admin.v1.ForgetGroupRequest
-	(*RunCheckRequest)(nil),             // 195: redoubt.admin.v1.RunCheckRequest
-	(*ListChecksRequest)(nil),           // 196: redoubt.admin.v1.ListChecksRequest
-	(*GrowDiskRequest)(nil),             // 197: redoubt.admin.v1.GrowDiskRequest
-	(*RemoveDiskRequest)(nil),           // 198: redoubt.admin.v1.RemoveDiskRequest
-	(*SetMachineRequest)(nil),           // 199: redoubt.admin.v1.SetMachineRequest
-	(*ProbeMachineRequest)(nil),         // 200: redoubt.admin.v1.ProbeMachineRequest
-	(*ListMachinesRequest)(nil),         // 201: redoubt.admin.v1.ListMachinesRequest
-	(*ProtectMachineRequest)(nil),       // 202: redoubt.admin.v1.ProtectMachineRequest
-	(*CreateGroupRequest)(nil),          // 203: redoubt.admin.v1.CreateGroupRequest
-	(*ChangeGroupRequest)(nil),          // 204: redoubt.admin.v1.ChangeGroupRequest
-	(*DeleteGroupRequest)(nil),          // 205: redoubt.admin.v1.DeleteGroupRequest
-	(*GetConfigRequest)(nil),            // 206: redoubt.admin.v1.GetConfigRequest
-	(*CreateTokenRequest)(nil),          // 207: redoubt.admin.v1.CreateTokenRequest
-	(*ListTokensRequest)(nil),           // 208: redoubt.admin.v1.ListTokensRequest
-	(*DeleteTokenRequest)(nil),          // 209: redoubt.admin.v1.DeleteTokenRequest
-	(*ListHostsRequest)(nil),            // 210: redoubt.admin.v1.ListHostsRequest
-	(*ApproveHostRequest)(nil),          // 211: redoubt.admin.v1.ApproveHostRequest
-	(*HostRequest)(nil),                 // 212: redoubt.admin.v1.HostRequest
-	(*RenameHostRequest)(nil),           // 213: redoubt.admin.v1.RenameHostRequest
-	(*RotateAuthorityRequest)(nil),      // 214: redoubt.admin.v1.RotateAuthorityRequest
-	(*GetKeysRequest)(nil),              // 215: redoubt.admin.v1.GetKeysRequest
-	(*InitKeysRequest)(nil),             // 216: redoubt.admin.v1.InitKeysRequest
-	(*VerifyRecoveryKeyRequest)(nil),    // 217: redoubt.admin.v1.VerifyRecoveryKeyRequest
-	(*RotateKeysRequest)(nil),           // 218: redoubt.admin.v1.RotateKeysRequest
-	(*InviteToConsoleRequest)(nil),      // 219: redoubt.admin.v1.InviteToConsoleRequest
-	(*SignOutOfConsoleRequest)(nil),     // 220: redoubt.admin.v1.SignOutOfConsoleRequest
-	(*PutPolicyRequest)(nil),            // 221: redoubt.admin.v1.PutPolicyRequest
-	(*PreviewPolicyRequest)(nil),        // 222: redoubt.admin.v1.PreviewPolicyRequest
-	(*GetPolicyRequest)(nil),            // 223: redoubt.admin.v1.GetPolicyRequest
-	(*ListPoliciesRequest)(nil),         // 224: redoubt.admin.v1.ListPoliciesRequest
-	(*DeletePolicyRequest)(nil),         // 225: redoubt.admin.v1.DeletePolicyRequest
-	(*ExplainPolicyRequest)(nil),        // 226: redoubt.admin.v1.ExplainPolicyRequest
-	(*AcceptPolicyRequest)(nil),         // 227: redoubt.admin.v1.AcceptPolicyRequest
-	(*LabelHostRequest)(nil),            // 228: redoubt.admin.v1.LabelHostRequest
-	(*PutPlanRequest)(nil),              // 229: redoubt.admin.v1.PutPlanRequest
-	(*ValidatePlanRequest)(nil),         // 230: redoubt.admin.v1.ValidatePlanRequest
-	(*ListPlansRequest)(nil),            // 231: redoubt.admin.v1.ListPlansRequest
-	(*GetPlanRequest)(nil),              // 232: redoubt.admin.v1.GetPlanRequest
-	(*DeletePlanRequest)(nil),           // 233: redoubt.admin.v1.DeletePlanRequest
-	(*StartPlanRequest)(nil),            // 234: redoubt.admin.v1.StartPlanRequest
-	(*GetPlanRunRequest)(nil),           // 235: redoubt.admin.v1.GetPlanRunRequest
-	(*ConfirmPlanStepRequest)(nil),      // 236: redoubt.admin.v1.ConfirmPlanStepRequest
-	(*CancelPlanRunRequest)(nil),        // 237: redoubt.admin.v1.CancelPlanRunRequest
-	(*ResumePlanRunRequest)(nil),        // 238: redoubt.admin.v1.ResumePlanRunRequest
-	(*CleanupPlanRunRequest)(nil),       // 239: redoubt.admin.v1.CleanupPlanRunRequest
-	(*PredictPlanRequest)(nil),          // 240: redoubt.admin.v1.PredictPlanRequest
-	(*RunPlanScriptRequest)(nil),        // 241: redoubt.admin.v1.RunPlanScriptRequest
-	(*CheckPlanScriptsRequest)(nil),     // 242: redoubt.admin.v1.CheckPlanScriptsRequest
-	(*GetLagHistoryResponse)(nil),       // 243: redoubt.admin.v1.GetLagHistoryResponse
-	(*GetReportResponse)(nil),           // 244: redoubt.admin.v1.GetReportResponse
-	(*GetTimelineResponse)(nil),         // 245: redoubt.admin.v1.GetTimelineResponse
-	(*ListSuspicionsResponse)(nil),      // 246: redoubt.admin.v1.ListSuspicionsResponse
-	(*CloseSuspicionResponse)(nil),      // 247: redoubt.admin.v1.CloseSuspicionResponse
-	(*ResolvePointResponse)(nil),        // 248: redoubt.admin.v1.ResolvePointResponse
-	(*ListFilesResponse)(nil),           // 249: redoubt.admin.v1.ListFilesResponse
-	(*ReadTreeResponse)(nil),            // 250: redoubt.admin.v1.ReadTreeResponse
-	(*ListFileVersionsResponse)(nil),    // 251: redoubt.admin.v1.ListFileVersionsResponse
-	(*ListEventsResponse)(nil),          // 252: redoubt.admin.v1.ListEventsResponse
-	(*VerifyEventsResponse)(nil),        // 253: redoubt.admin.v1.VerifyEventsResponse
-	(*AcceptEventsResponse)(nil),        // 254: redoubt.admin.v1.AcceptEventsResponse
-	(*ForwardEventsResponse)(nil),       // 255: redoubt.admin.v1.ForwardEventsResponse
-	(*GetEventForwardingResponse)(nil),  // 256: redoubt.admin.v1.GetEventForwardingResponse
-	(*StartMachineResponse)(nil),        // 257: redoubt.admin.v1.StartMachineResponse
-	(*GetPlacementResponse)(nil),        // 258: redoubt.admin.v1.GetPlacementResponse
-	(*GetScreenshotResponse)(nil),       // 259: redoubt.admin.v1.GetScreenshotResponse
-	(*MapMachinesResponse)(nil),         // 260: redoubt.admin.v1.MapMachinesResponse
-	(*ListMachineMappingsResponse)(nil), // 261: redoubt.admin.v1.ListMachineMappingsResponse
-	(*CheckMachinesResponse)(nil),       // 262: redoubt.admin.v1.CheckMachinesResponse
-	(*AddBookmarkSetResponse)(nil),      // 263: redoubt.admin.v1.AddBookmarkSetResponse
-	(*BarrierResponse)(nil),             // 264: redoubt.admin.v1.BarrierResponse
-	(*ListBookmarksResponse)(nil),       // 265: redoubt.admin.v1.ListBookmarksResponse
-	(*LockRetentionResponse)(nil),       // 266: redoubt.admin.v1.LockRetentionResponse
-	(*UnlockRetentionResponse)(nil),     // 267: redoubt.admin.v1.UnlockRetentionResponse
-	(*LockSettings)(nil),                // 268: redoubt.admin.v1.LockSettings
-	(*GetSafeguardsResponse)(nil),       // 269: redoubt.admin.v1.GetSafeguardsResponse
-	(*SetSafeguardsResponse)(nil),       // 270: redoubt.admin.v1.SetSafeguardsResponse
-	(*ListRequestsResponse)(nil),        // 271: redoubt.admin.v1.ListRequestsResponse
-	(*ApproveRequestResponse)(nil),      // 272: redoubt.admin.v1.ApproveRequestResponse
-	(*CancelRequestResponse)(nil),       // 273: redoubt.admin.v1.CancelRequestResponse
-	(*ResynchroniseResponse)(nil),       // 274: redoubt.admin.v1.ResynchroniseResponse
-	(*SetLinkResponse)(nil),             // 275: redoubt.admin.v1.SetLinkResponse
-	(*DeleteLinkResponse)(nil),          // 276: redoubt.admin.v1.DeleteLinkResponse
-	(*ListLinksResponse)(nil),           // 277: redoubt.admin.v1.ListLinksResponse
-	(*ListAlertsResponse)(nil),          // 278: redoubt.admin.v1.ListAlertsResponse
-	(*PutAlertChannelResponse)(nil),     // 279: redoubt.admin.v1.PutAlertChannelResponse
-	(*DeleteAlertChannelResponse)(nil),  // 280: redoubt.admin.v1.DeleteAlertChannelResponse
-	(*SetAlertTimingResponse)(nil),      // 281: redoubt.admin.v1.SetAlertTimingResponse
-	(*TestAlertsResponse)(nil),          // 282: redoubt.admin.v1.TestAlertsResponse
-	(*SetArchiveResponse)(nil),          // 283: redoubt.admin.v1.SetArchiveResponse
-	(*RemoveArchiveResponse)(nil),       // 284: redoubt.admin.v1.RemoveArchiveResponse
-	(*GetArchiveResponse)(nil),          // 285: redoubt.admin.v1.GetArchiveResponse
-	(*ArchivePointResponse)(nil),        // 286: redoubt.admin.v1.ArchivePointResponse
-	(*DropSpoolResponse)(nil),           // 287: redoubt.admin.v1.DropSpoolResponse
-	(*ExportSeedResponse)(nil),          // 288: redoubt.admin.v1.ExportSeedResponse
-	(*ImportSeedResponse)(nil),          // 289: redoubt.admin.v1.ImportSeedResponse
-	(*VerifyResponse)(nil),              // 290: redoubt.admin.v1.VerifyResponse
-	(*GetVerifyResponse)(nil),           // 291: redoubt.admin.v1.GetVerifyResponse
-	(*PlannedFailoverResponse)(nil),     // 292: redoubt.admin.v1.PlannedFailoverResponse
-	(*DiagnoseResponse)(nil),            // 293: redoubt.admin.v1.DiagnoseResponse
-	(*ListJobsResponse)(nil),            // 294: redoubt.admin.v1.ListJobsResponse
-	(*GetJobResponse)(nil),              // 295: redoubt.admin.v1.GetJobResponse
-	(*CancelJobResponse)(nil),           // 296: redoubt.admin.v1.CancelJobResponse
-	(*ListBranchesResponse)(nil),        // 297: redoubt.admin.v1.ListBranchesResponse
-	(*DropBranchResponse)(nil),          // 298: redoubt.admin.v1.DropBranchResponse
-	(*StreamBranchResponse)(nil),        // 299: redoubt.admin.v1.StreamBranchResponse
-	(*PauseGroupResponse)(nil),          // 300: redoubt.admin.v1.PauseGroupResponse
-	(*ResumeGroupResponse)(nil),         // 301: redoubt.admin.v1.ResumeGroupResponse
-	(*UnprotectGroupResponse)(nil),      // 302: redoubt.admin.v1.UnprotectGroupResponse
-	(*ProtectGroupResponse)(nil),        // 303: redoubt.admin.v1.ProtectGroupResponse
-	(*ForgetGroupResponse)(nil),         // 304: redoubt.admin.v1.ForgetGroupResponse
-	(*RunCheckResponse)(nil),            // 305: redoubt.admin.v1.RunCheckResponse
-	(*ListChecksResponse)(nil),          // 306: redoubt.admin.v1.ListChecksResponse
-	(*GrowDiskResponse)(nil),            // 307: redoubt.admin.v1.GrowDiskResponse
-	(*RemoveDiskResponse)(nil),          // 308: redoubt.admin.v1.RemoveDiskResponse
-	(*SetMachineResponse)(nil),          // 309: redoubt.admin.v1.SetMachineResponse
-	(*ProbeMachineResponse)(nil),        // 310: redoubt.admin.v1.ProbeMachineResponse
-	(*ListMachinesResponse)(nil),        // 311: redoubt.admin.v1.ListMachinesResponse
-	(*ProtectMachineResponse)(nil),      // 312: redoubt.admin.v1.ProtectMachineResponse
-	(*CreateGroupResponse)(nil),         // 313: redoubt.admin.v1.CreateGroupResponse
-	(*ChangeGroupResponse)(nil),         // 314: redoubt.admin.v1.ChangeGroupResponse
-	(*DeleteGroupResponse)(nil),         // 315: redoubt.admin.v1.DeleteGroupResponse
-	(*GetConfigResponse)(nil),           // 316: redoubt.admin.v1.GetConfigResponse
-	(*CreateTokenResponse)(nil),         // 317: redoubt.admin.v1.CreateTokenResponse
-	(*ListTokensResponse)(nil),          // 318: redoubt.admin.v1.ListTokensResponse
-	(*DeleteTokenResponse)(nil),         // 319: redoubt.admin.v1.DeleteTokenResponse
-	(*ListHostsResponse)(nil),           // 320: redoubt.admin.v1.ListHostsResponse
-	(*HostResponse)(nil),                // 321: redoubt.admin.v1.HostResponse
-	(*RotateAuthorityResponse)(nil),     // 322: redoubt.admin.v1.RotateAuthorityResponse
-	(*GetKeysResponse)(nil),             // 323: redoubt.admin.v1.GetKeysResponse
-	(*InitKeysResponse)(nil),            // 324: redoubt.admin.v1.InitKeysResponse
-	(*VerifyRecoveryKeyResponse)(nil),   // 325: redoubt.admin.v1.VerifyRecoveryKeyResponse
-	(*RotateKeysResponse)(nil),          // 326: redoubt.admin.v1.RotateKeysResponse
-	(*InviteToConsoleResponse)(nil),     // 327: redoubt.admin.v1.InviteToConsoleResponse
-	(*SignOutOfConsoleResponse)(nil),    // 328: redoubt.admin.v1.SignOutOfConsoleResponse
-	(*PutPolicyResponse)(nil),           // 329: redoubt.admin.v1.PutPolicyResponse
-	(*PreviewPolicyResponse)(nil),       // 330: redoubt.admin.v1.PreviewPolicyResponse
-	(*GetPolicyResponse)(nil),           // 331: redoubt.admin.v1.GetPolicyResponse
-	(*ListPoliciesResponse)(nil),        // 332: redoubt.admin.v1.ListPoliciesResponse
-	(*DeletePolicyResponse)(nil),        // 333: redoubt.admin.v1.DeletePolicyResponse
-	(*ExplainPolicyResponse)(nil),       // 334: redoubt.admin.v1.ExplainPolicyResponse
-	(*AcceptPolicyResponse)(nil),        // 335: redoubt.admin.v1.AcceptPolicyResponse
-	(*LabelHostResponse)(nil),           // 336: redoubt.admin.v1.LabelHostResponse
-	(*PutPlanResponse)(nil),             // 337: redoubt.admin.v1.PutPlanResponse
-	(*ValidatePlanResponse)(nil),        // 338: redoubt.admin.v1.ValidatePlanResponse
-	(*ListPlansResponse)(nil),           // 339: redoubt.admin.v1.ListPlansResponse
-	(*GetPlanResponse)(nil),             // 340: redoubt.admin.v1.GetPlanResponse
-	(*DeletePlanResponse)(nil),          // 341: redoubt.admin.v1.DeletePlanResponse
-	(*StartPlanResponse)(nil),           // 342: redoubt.admin.v1.StartPlanResponse
-	(*GetPlanRunResponse)(nil),          // 343: redoubt.admin.v1.GetPlanRunResponse
-	(*ConfirmPlanStepResponse)(nil),     // 344: redoubt.admin.v1.ConfirmPlanStepResponse
-	(*CancelPlanRunResponse)(nil),       // 345: redoubt.admin.v1.CancelPlanRunResponse
-	(*ResumePlanRunResponse)(nil),       // 346: redoubt.admin.v1.ResumePlanRunResponse
-	(*CleanupPlanRunResponse)(nil),      // 347: redoubt.admin.v1.CleanupPlanRunResponse
-	(*PredictPlanResponse)(nil),         // 348: redoubt.admin.v1.PredictPlanResponse
-	(*RunPlanScriptResponse)(nil),       // 349: redoubt.admin.v1.RunPlanScriptResponse
-	(*CheckPlanScriptsResponse)(nil),    // 350: redoubt.admin.v1.CheckPlanScriptsResponse
+	(*AcceptLossRequest)(nil),           // 55: redoubt.admin.v1.AcceptLossRequest
+	(*AcceptLossResponse)(nil),          // 56: redoubt.admin.v1.AcceptLossResponse
+	(*ConfirmClockRequest)(nil),         // 57: redoubt.admin.v1.ConfirmClockRequest
+	(*ConfirmClockResponse)(nil),        // 58: redoubt.admin.v1.ConfirmClockResponse
+	(*ListExportsRequest)(nil),          // 59: redoubt.admin.v1.ListExportsRequest
+	(*ListExportsResponse)(nil),         // 60: redoubt.admin.v1.ListExportsResponse
+	(*Export)(nil),                      // 61: redoubt.admin.v1.Export
+	(*Hydration)(nil),                   // 62: redoubt.admin.v1.Hydration
+	(*ReadPointRequest)(nil),            // 63: redoubt.admin.v1.ReadPointRequest
+	(*ReadPointResponse)(nil),           // 64: redoubt.admin.v1.ReadPointResponse
+	(*PointHeader)(nil),                 // 65: redoubt.admin.v1.PointHeader
+	(*PointData)(nil),                   // 66: redoubt.admin.v1.PointData
+	(*PointEnd)(nil),                    // 67: redoubt.admin.v1.PointEnd
+	(*TestFailoverRequest)(nil),         // 68: redoubt.admin.v1.TestFailoverRequest
+	(*TestFailoverResponse)(nil),        // 69: redoubt.admin.v1.TestFailoverResponse
+	(*CleanupTestRequest)(nil),          // 70: redoubt.admin.v1.CleanupTestRequest
+	(*CleanupTestResponse)(nil),         // 71: redoubt.admin.v1.CleanupTestResponse
+	(*UnplannedFailoverRequest)(nil),    // 72: redoubt.admin.v1.UnplannedFailoverRequest
+	(*UnplannedFailoverResponse)(nil),   // 73: redoubt.admin.v1.UnplannedFailoverResponse
+	(*ChangeRecoveryPointRequest)(nil),  // 74: redoubt.admin.v1.ChangeRecoveryPointRequest
+	(*ChangeRecoveryPointResponse)(nil), // 75: redoubt.admin.v1.ChangeRecoveryPointResponse
+	(*CommitFailoverRequest)(nil),       // 76: redoubt.admin.v1.CommitFailoverRequest
+	(*CommitFailoverResponse)(nil),      // 77: redoubt.admin.v1.CommitFailoverResponse
+	(*CancelFailoverRequest)(nil),       // 78: redoubt.admin.v1.CancelFailoverRequest
+	(*CancelFailoverResponse)(nil),      // 79: redoubt.admin.v1.CancelFailoverResponse
+	(*ReverseReplicateRequest)(nil),     // 80: redoubt.admin.v1.ReverseReplicateRequest
+	(*ReverseReplicateResponse)(nil),    // 81: redoubt.admin.v1.ReverseReplicateResponse
+	(*FailbackRequest)(nil),             // 82: redoubt.admin.v1.FailbackRequest
+	(*FailbackResponse)(nil),            // 83: redoubt.admin.v1.FailbackResponse
+	(*CheckFailoverRequest)(nil),        // 84: redoubt.admin.v1.CheckFailoverRequest
+	(*CheckFailoverResponse)(nil),       // 85: redoubt.admin.v1.CheckFailoverResponse
+	(*FailoverCheck)(nil),               // 86: redoubt.admin.v1.FailoverCheck
+	(*CheckReachabilityRequest)(nil),    // 87: redoubt.admin.v1.CheckReachabilityRequest
+	(*CheckReachabilityResponse)(nil),   // 88: redoubt.admin.v1.CheckReachabilityResponse
+	(*AddNodeRequest)(nil),              // 89: redoubt.admin.v1.AddNodeRequest
+	(*AddNodeResponse)(nil),             // 90: redoubt.admin.v1.AddNodeResponse
+	(*DrainNodeRequest)(nil),            // 91: redoubt.admin.v1.DrainNodeRequest
+	(*DrainNodeResponse)(nil),           // 92: redoubt.admin.v1.DrainNodeResponse
+	(*ReplaceNodeRequest)(nil),          // 93: redoubt.admin.v1.ReplaceNodeRequest
+	(*ReplaceNodeResponse)(nil),         // 94: redoubt.admin.v1.ReplaceNodeResponse
+	(*RemoveNodeRequest)(nil),           // 95: redoubt.admin.v1.RemoveNodeRequest
+	(*RemoveNodeResponse)(nil),          // 96: redoubt.admin.v1.RemoveNodeResponse
+	(*GetLossReceiptRequest)(nil),       // 97: redoubt.admin.v1.GetLossReceiptRequest
+	(*GetLossReceiptResponse)(nil),      // 98: redoubt.admin.v1.GetLossReceiptResponse
+	(*LossReceipt)(nil),                 // 99: redoubt.admin.v1.LossReceipt
+	(*LostWrite)(nil),                   // 100: redoubt.admin.v1.LostWrite
+	(*DiskExtents)(nil),                 // 101: redoubt.admin.v1.DiskExtents
+	(*ErrorDetail)(nil),                 // 102: redoubt.admin.v1.ErrorDetail
+	nil,                                 // 103: redoubt.admin.v1.LossReceipt.MissingDisksEntry
+	nil,                                 // 104: redoubt.admin.v1.LossReceipt.BranchWritesEntry
+	(*timestamppb.Timestamp)(nil),       // 105: google.protobuf.Timestamp
+	(*JoinProgress)(nil),                // 106: redoubt.admin.v1.JoinProgress
+	(*Operation)(nil),                   // 107: redoubt.admin.v1.Operation
+	(*Relay)(nil),                       // 108: redoubt.admin.v1.Relay
+	(*Health)(nil),                      // 109: redoubt.admin.v1.Health
+	(*VerifyStatus)(nil),                // 110: redoubt.admin.v1.VerifyStatus
+	(*Job)(nil),                         // 111: redoubt.admin.v1.Job
+	(*Placement)(nil),                   // 112: redoubt.admin.v1.Placement
+	(*Delays)(nil),                      // 113: redoubt.admin.v1.Delays
+	(*Standing)(nil),                    // 114: redoubt.admin.v1.Standing
+	(*Overflow)(nil),                    // 115: redoubt.admin.v1.Overflow
+	(*Gap)(nil),                         // 116: redoubt.admin.v1.Gap
+	(*BookmarkFigures)(nil),             // 117: redoubt.admin.v1.BookmarkFigures
+	(*Check)(nil),                       // 118: redoubt.admin.v1.Check
+	(*Machine)(nil),                     // 119: redoubt.admin.v1.Machine
+	(*Capture)(nil),                     // 120: redoubt.admin.v1.Capture
+	(*GroupArchive)(nil),                // 121: redoubt.admin.v1.GroupArchive
+	(*Way)(nil),                         // 122: redoubt.admin.v1.Way
+	(*RetentionLock)(nil),               // 123: redoubt.admin.v1.RetentionLock
+	(*Proof)(nil),                       // 124: redoubt.admin.v1.Proof
+	(*OverlaySpan)(nil),                 // 125: redoubt.admin.v1.OverlaySpan
+	(*Suspicion)(nil),                   // 126: redoubt.admin.v1.Suspicion
+	(*ArchivedPoint)(nil),               // 127: redoubt.admin.v1.ArchivedPoint
+	(*PointDisk)(nil),                   // 128: redoubt.admin.v1.PointDisk
+	(BookmarkKind)(0),                   // 129: redoubt.admin.v1.BookmarkKind
+	(*durationpb.Duration)(nil),         // 130: google.protobuf.Duration
+	(*HookStep)(nil),                    // 131: redoubt.admin.v1.HookStep
+	(*HeldRequest)(nil),                 // 132: redoubt.admin.v1.HeldRequest
+	(*GetLagHistoryRequest)(nil),        // 133: redoubt.admin.v1.GetLagHistoryRequest
+	(*GetReportRequest)(nil),            // 134: redoubt.admin.v1.GetReportRequest
+	(*GetTimelineRequest)(nil),          // 135: redoubt.admin.v1.GetTimelineRequest
+	(*ListSuspicionsRequest)(nil),       // 136: redoubt.admin.v1.ListSuspicionsRequest
+	(*CloseSuspicionRequest)(nil),       // 137: redoubt.admin.v1.CloseSuspicionRequest
+	(*ResolvePointRequest)(nil),         // 138: redoubt.admin.v1.ResolvePointRequest
+	(*ListFilesRequest)(nil),            // 139: redoubt.admin.v1.ListFilesRequest
+	(*ReadFileRequest)(nil),             // 140: redoubt.admin.v1.ReadFileRequest
+	(*ReadTreeRequest)(nil),             // 141: redoubt.admin.v1.ReadTreeRequest
+	(*ListFileVersionsRequest)(nil),     // 142: redoubt.admin.v1.ListFileVersionsRequest
+	(*ListEventsRequest)(nil),           // 143: redoubt.admin.v1.ListEventsRequest
+	(*VerifyEventsRequest)(nil),         // 144: redoubt.admin.v1.VerifyEventsRequest
+	(*AcceptEventsRequest)(nil),         // 145: redoubt.admin.v1.AcceptEventsRequest
+	(*ForwardEventsRequest)(nil),        // 146: redoubt.admin.v1.ForwardEventsRequest
+	(*GetEventForwardingRequest)(nil),   // 147: redoubt.admin.v1.GetEventForwardingRequest
+	(*StartMachineRequest)(nil),         // 148: redoubt.admin.v1.StartMachineRequest
+	(*GetPlacementRequest)(nil),         // 149: redoubt.admin.v1.GetPlacementRequest
+	(*GetScreenshotRequest)(nil),        // 150: redoubt.admin.v1.GetScreenshotRequest
+	(*MapMachinesRequest)(nil),          // 151: redoubt.admin.v1.MapMachinesRequest
+	(*ListMachineMappingsRequest)(nil),  // 152: redoubt.admin.v1.ListMachineMappingsRequest
+	(*CheckMachinesRequest)(nil),        // 153: redoubt.admin.v1.CheckMachinesRequest
+	(*AddBookmarkSetRequest)(nil),       // 154: redoubt.admin.v1.AddBookmarkSetRequest
+	(*BarrierRequest)(nil),              // 155: redoubt.admin.v1.BarrierRequest
+	(*ListBookmarksRequest)(nil),        // 156: redoubt.admin.v1.ListBookmarksRequest
+	(*LockRetentionRequest)(nil),        // 157: redoubt.admin.v1.LockRetentionRequest
+	(*UnlockRetentionRequest)(nil),      // 158: redoubt.admin.v1.UnlockRetentionRequest
+	(*GetLockSettingsRequest)(nil),      // 159: redoubt.admin.v1.GetLockSettingsRequest
+	(*SetLockSettingsRequest)(nil),      // 160: redoubt.admin.v1.SetLockSettingsRequest
+	(*GetSafeguardsRequest)(nil),        // 161: redoubt.admin.v1.GetSafeguardsRequest
+	(*SetSafeguardsRequest)(nil),        // 162: redoubt.admin.v1.SetSafeguardsRequest
+	(*ListRequestsRequest)(nil),         // 163: redoubt.admin.v1.ListRequestsRequest
+	(*ApproveRequestRequest)(nil),       // 164: redoubt.admin.v1.ApproveRequestRequest
+	(*CancelRequestRequest)(nil),        // 165: redoubt.admin.v1.CancelRequestRequest
+	(*ResynchroniseRequest)(nil),        // 166: redoubt.admin.v1.ResynchroniseRequest
+	(*SetLinkRequest)(nil),              // 167: redoubt.admin.v1.SetLinkRequest
+	(*DeleteLinkRequest)(nil),           // 168: redoubt.admin.v1.DeleteLinkRequest
+	(*ListLinksRequest)(nil),            // 169: redoubt.admin.v1.ListLinksRequest
+	(*ListAlertsRequest)(nil),           // 170: redoubt.admin.v1.ListAlertsRequest
+	(*PutAlertChannelRequest)(nil),      // 171: redoubt.admin.v1.PutAlertChannelRequest
+	(*DeleteAlertChannelRequest)(nil),   // 172: redoubt.admin.v1.DeleteAlertChannelRequest
+	(*SetAlertTimingRequest)(nil),       // 173: redoubt.admin.v1.SetAlertTimingRequest
+	(*TestAlertsRequest)(nil),           // 174: redoubt.admin.v1.TestAlertsRequest
+	(*SetArchiveRequest)(nil),           // 175: redoubt.admin.v1.SetArchiveRequest
+	(*RemoveArchiveRequest)(nil),        // 176: redoubt.admin.v1.RemoveArchiveRequest
+	(*GetArchiveRequest)(nil),           // 177: redoubt.admin.v1.GetArchiveRequest
+	(*ArchivePointRequest)(nil),         // 178: redoubt.admin.v1.ArchivePointRequest
+	(*DropSpoolRequest)(nil),            // 179: redoubt.admin.v1.DropSpoolRequest
+	(*ExportSeedRequest)(nil),           // 180: redoubt.admin.v1.ExportSeedRequest
+	(*ImportSeedRequest)(nil),           // 181: redoubt.admin.v1.ImportSeedRequest
+	(*VerifyRequest)(nil),               // 182: redoubt.admin.v1.VerifyRequest
+	(*GetVerifyRequest)(nil),            // 183: redoubt.admin.v1.GetVerifyRequest
+	(*PlannedFailoverRequest)(nil),      // 184: redoubt.admin.v1.PlannedFailoverRequest
+	(*DiagnoseRequest)(nil),             // 185: redoubt.admin.v1.DiagnoseRequest
+	(*ListJobsRequest)(nil),             // 186: redoubt.admin.v1.ListJobsRequest
+	(*GetJobRequest)(nil),               // 187: redoubt.admin.v1.GetJobRequest
+	(*CancelJobRequest)(nil),            // 188: redoubt.admin.v1.CancelJobRequest
+	(*ListBranchesRequest)(nil),         // 189: redoubt.admin.v1.ListBranchesRequest
+	(*DropBranchRequest)(nil),           // 190: redoubt.admin.v1.DropBranchRequest
+	(*StreamBranchRequest)(nil),         // 191: redoubt.admin.v1.StreamBranchRequest
+	(*PauseGroupRequest)(nil),           // 192: redoubt.admin.v1.PauseGroupRequest
+	(*ResumeGroupRequest)(nil),          // 193: redoubt.admin.v1.ResumeGroupRequest
+	(*UnprotectGroupRequest)(nil),       // 194: redoubt.admin.v1.UnprotectGroupRequest
+	(*ProtectGroupRequest)(nil),         // 195: redoubt.admin.v1.ProtectGroupRequest
+	(*ForgetGroupRequest)(nil),          // 196: redoubt.admin.v1.ForgetGroupRequest
+	(*RunCheckRequest)(nil),             // 197: redoubt.admin.v1.RunCheckRequest
+	(*ListChecksRequest)(nil),           // 198: redoubt.admin.v1.ListChecksRequest
+	(*GrowDiskRequest)(nil),             // 199: redoubt.admin.v1.GrowDiskRequest
+	(*RemoveDiskRequest)(nil),           // 200: redoubt.admin.v1.RemoveDiskRequest
+	(*SetMachineRequest)(nil),           // 201: redoubt.admin.v1.SetMachineRequest
+	(*ProbeMachineRequest)(nil),         // 202: redoubt.admin.v1.ProbeMachineRequest
+	(*ListMachinesRequest)(nil),         // 203: redoubt.admin.v1.ListMachinesRequest
+	(*ProtectMachineRequest)(nil),       // 204: redoubt.admin.v1.ProtectMachineRequest
+	(*CreateGroupRequest)(nil),          // 205: redoubt.admin.v1.CreateGroupRequest
+	(*ChangeGroupRequest)(nil),          // 206: redoubt.admin.v1.ChangeGroupRequest
+	(*DeleteGroupRequest)(nil),          // 207: redoubt.admin.v1.DeleteGroupRequest
+	(*GetConfigRequest)(nil),            // 208: redoubt.admin.v1.GetConfigRequest
+	(*CreateTokenRequest)(nil),          // 209: redoubt.admin.v1.CreateTokenRequest
+	(*ListTokensRequest)(nil),           // 210: redoubt.admin.v1.ListTokensRequest
+	(*DeleteTokenRequest)(nil),          // 211: redoubt.admin.v1.DeleteTokenRequest
+	(*ListHostsRequest)(nil),            // 212: redoubt.admin.v1.ListHostsRequest
+	(*ApproveHostRequest)(nil),          // 213: redoubt.admin.v1.ApproveHostRequest
+	(*HostRequest)(nil),                 // 214: redoubt.admin.v1.HostRequest
+	(*RenameHostRequest)(nil),           // 215: redoubt.admin.v1.RenameHostRequest
+	(*RotateAuthorityRequest)(nil),      // 216: redoubt.admin.v1.RotateAuthorityRequest
+	(*GetKeysRequest)(nil),              // 217: redoubt.admin.v1.GetKeysRequest
+	(*InitKeysRequest)(nil),             // 218: redoubt.admin.v1.InitKeysRequest
+	(*VerifyRecoveryKeyRequest)(nil),    // 219: redoubt.admin.v1.VerifyRecoveryKeyRequest
+	(*RotateKeysRequest)(nil),           // 220: redoubt.admin.v1.RotateKeysRequest
+	(*InviteToConsoleRequest)(nil),      // 221: redoubt.admin.v1.InviteToConsoleRequest
+	(*SignOutOfConsoleRequest)(nil),     // 222: redoubt.admin.v1.SignOutOfConsoleRequest
+	(*PutPolicyRequest)(nil),            // 223: redoubt.admin.v1.PutPolicyRequest
+	(*PreviewPolicyRequest)(nil),        // 224: redoubt.admin.v1.PreviewPolicyRequest
+	(*GetPolicyRequest)(nil),            // 225: redoubt.admin.v1.GetPolicyRequest
+	(*ListPoliciesRequest)(nil),         // 226: redoubt.admin.v1.ListPoliciesRequest
+	(*DeletePolicyRequest)(nil),         // 227: redoubt.admin.v1.DeletePolicyRequest
+	(*ExplainPolicyRequest)(nil),        // 228: redoubt.admin.v1.ExplainPolicyRequest
+	(*AcceptPolicyRequest)(nil),         // 229: redoubt.admin.v1.AcceptPolicyRequest
+	(*LabelHostRequest)(nil),            // 230: redoubt.admin.v1.LabelHostRequest
+	(*PutPlanRequest)(nil),              // 231: redoubt.admin.v1.PutPlanRequest
+	(*ValidatePlanRequest)(nil),         // 232: redoubt.admin.v1.ValidatePlanRequest
+	(*ListPlansRequest)(nil),            // 233: redoubt.admin.v1.ListPlansRequest
+	(*GetPlanRequest)(nil),              // 234: redoubt.admin.v1.GetPlanRequest
+	(*DeletePlanRequest)(nil),           // 235: redoubt.admin.v1.DeletePlanRequest
+	(*StartPlanRequest)(nil),            // 236: redoubt.admin.v1.StartPlanRequest
+	(*GetPlanRunRequest)(nil),           // 237: redoubt.admin.v1.GetPlanRunRequest
+	(*ConfirmPlanStepRequest)(nil),      // 238: redoubt.admin.v1.ConfirmPlanStepRequest
+	(*CancelPlanRunRequest)(nil),        // 239: redoubt.admin.v1.CancelPlanRunRequest
+	(*ResumePlanRunRequest)(nil),        // 240: redoubt.admin.v1.ResumePlanRunRequest
+	(*CleanupPlanRunRequest)(nil),       // 241: redoubt.admin.v1.CleanupPlanRunRequest
+	(*PredictPlanRequest)(nil),          // 242: redoubt.admin.v1.PredictPlanRequest
+	(*RunPlanScriptRequest)(nil),        // 243: redoubt.admin.v1.RunPlanScriptRequest
+	(*CheckPlanScriptsRequest)(nil),     // 244: redoubt.admin.v1.CheckPlanScriptsRequest
+	(*GetLagHistoryResponse)(nil),       // 245: redoubt.admin.v1.GetLagHistoryResponse
+	(*GetReportResponse)(nil),           // 246: redoubt.admin.v1.GetReportResponse
+	(*GetTimelineResponse)(nil),         // 247: redoubt.admin.v1.GetTimelineResponse
+	(*ListSuspicionsResponse)(nil),      // 248: redoubt.admin.v1.ListSuspicionsResponse
+	(*CloseSuspicionResponse)(nil),      // 249: redoubt.admin.v1.CloseSuspicionResponse
+	(*ResolvePointResponse)(nil),        // 250: redoubt.admin.v1.ResolvePointResponse
+	(*ListFilesResponse)(nil),           // 251: redoubt.admin.v1.ListFilesResponse
+	(*ReadTreeResponse)(nil),            // 252: redoubt.admin.v1.ReadTreeResponse
+	(*ListFileVersionsResponse)(nil),    // 253: redoubt.admin.v1.ListFileVersionsResponse
+	(*ListEventsResponse)(nil),          // 254: redoubt.admin.v1.ListEventsResponse
+	(*VerifyEventsResponse)(nil),        // 255: redoubt.admin.v1.VerifyEventsResponse
+	(*AcceptEventsResponse)(nil),        // 256: redoubt.admin.v1.AcceptEventsResponse
+	(*ForwardEventsResponse)(nil),       // 257: redoubt.admin.v1.ForwardEventsResponse
+	(*GetEventForwardingResponse)(nil),  // 258: redoubt.admin.v1.GetEventForwardingResponse
+	(*StartMachineResponse)(nil),        // 259: redoubt.admin.v1.StartMachineResponse
+	(*GetPlacementResponse)(nil),        // 260: redoubt.admin.v1.GetPlacementResponse
+	(*GetScreenshotResponse)(nil),       // 261: redoubt.admin.v1.GetScreenshotResponse
+	(*MapMachinesResponse)(nil),         // 262: redoubt.admin.v1.MapMachinesResponse
+	(*ListMachineMappingsResponse)(nil), // 263: redoubt.admin.v1.ListMachineMappingsResponse
+	(*CheckMachinesResponse)(nil),       // 264: redoubt.admin.v1.CheckMachinesResponse
+	(*AddBookmarkSetResponse)(nil),      // 265: redoubt.admin.v1.AddBookmarkSetResponse
+	(*BarrierResponse)(nil),             // 266: redoubt.admin.v1.BarrierResponse
+	(*ListBookmarksResponse)(nil),       // 267: redoubt.admin.v1.ListBookmarksResponse
+	(*LockRetentionResponse)(nil),       // 268: redoubt.admin.v1.LockRetentionResponse
+	(*UnlockRetentionResponse)(nil),     // 269: redoubt.admin.v1.UnlockRetentionResponse
+	(*LockSettings)(nil),                // 270: redoubt.admin.v1.LockSettings
+	(*GetSafeguardsResponse)(nil),       // 271: redoubt.admin.v1.GetSafeguardsResponse
+	(*SetSafeguardsResponse)(nil),       // 272: redoubt.admin.v1.SetSafeguardsResponse
+	(*ListRequestsResponse)(nil),        // 273: redoubt.admin.v1.ListRequestsResponse
+	(*ApproveRequestResponse)(nil),      // 274: redoubt.admin.v1.ApproveRequestResponse
+	(*CancelRequestResponse)(nil),       // 275: redoubt.admin.v1.CancelRequestResponse
+	(*ResynchroniseResponse)(nil),       // 276: redoubt.admin.v1.ResynchroniseResponse
+	(*SetLinkResponse)(nil),             // 277: redoubt.admin.v1.SetLinkResponse
+	(*DeleteLinkResponse)(nil),          // 278: redoubt.admin.v1.DeleteLinkResponse
+	(*ListLinksResponse)(nil),           // 279: redoubt.admin.v1.ListLinksResponse
+	(*ListAlertsResponse)(nil),          // 280: redoubt.admin.v1.ListAlertsResponse
+	(*PutAlertChannelResponse)(nil),     // 281: redoubt.admin.v1.PutAlertChannelResponse
+	(*DeleteAlertChannelResponse)(nil),  // 282: redoubt.admin.v1.DeleteAlertChannelResponse
+	(*SetAlertTimingResponse)(nil),      // 283: redoubt.admin.v1.SetAlertTimingResponse
+	(*TestAlertsResponse)(nil),          // 284: redoubt.admin.v1.TestAlertsResponse
+	(*SetArchiveResponse)(nil),          // 285: redoubt.admin.v1.SetArchiveResponse
+	(*RemoveArchiveResponse)(nil),       // 286: redoubt.admin.v1.RemoveArchiveResponse
+	(*GetArchiveResponse)(nil),          // 287: redoubt.admin.v1.GetArchiveResponse
+	(*ArchivePointResponse)(nil),        // 288: redoubt.admin.v1.ArchivePointResponse
+	(*DropSpoolResponse)(nil),           // 289: redoubt.admin.v1.DropSpoolResponse
+	(*ExportSeedResponse)(nil),          // 290: redoubt.admin.v1.ExportSeedResponse
+	(*ImportSeedResponse)(nil),          // 291: redoubt.admin.v1.ImportSeedResponse
+	(*VerifyResponse)(nil),              // 292: redoubt.admin.v1.VerifyResponse
+	(*GetVerifyResponse)(nil),           // 293: redoubt.admin.v1.GetVerifyResponse
+	(*PlannedFailoverResponse)(nil),     // 294: redoubt.admin.v1.PlannedFailoverResponse
+	(*DiagnoseResponse)(nil),            // 295: redoubt.admin.v1.DiagnoseResponse
+	(*ListJobsResponse)(nil),            // 296: redoubt.admin.v1.ListJobsResponse
+	(*GetJobResponse)(nil),              // 297: redoubt.admin.v1.GetJobResponse
+	(*CancelJobResponse)(nil),           // 298: redoubt.admin.v1.CancelJobResponse
+	(*ListBranchesResponse)(nil),        // 299: redoubt.admin.v1.ListBranchesResponse
+	(*DropBranchResponse)(nil),          // 300: redoubt.admin.v1.DropBranchResponse
+	(*StreamBranchResponse)(nil),        // 301: redoubt.admin.v1.StreamBranchResponse
+	(*PauseGroupResponse)(nil),          // 302: redoubt.admin.v1.PauseGroupResponse
+	(*ResumeGroupResponse)(nil),         // 303: redoubt.admin.v1.ResumeGroupResponse
+	(*UnprotectGroupResponse)(nil),      // 304: redoubt.admin.v1.UnprotectGroupResponse
+	(*ProtectGroupResponse)(nil),        // 305: redoubt.admin.v1.ProtectGroupResponse
+	(*ForgetGroupResponse)(nil),         // 306: redoubt.admin.v1.ForgetGroupResponse
+	(*RunCheckResponse)(nil),            // 307: redoubt.admin.v1.RunCheckResponse
+	(*ListChecksResponse)(nil),          // 308: redoubt.admin.v1.ListChecksResponse
+	(*GrowDiskResponse)(nil),            // 309: redoubt.admin.v1.GrowDiskResponse
+	(*RemoveDiskResponse)(nil),          // 310: redoubt.admin.v1.RemoveDiskResponse
+	(*SetMachineResponse)(nil),          // 311: redoubt.admin.v1.SetMachineResponse
+	(*ProbeMachineResponse)(nil),        // 312: redoubt.admin.v1.ProbeMachineResponse
+	(*ListMachinesResponse)(nil),        // 313: redoubt.admin.v1.ListMachinesResponse
+	(*ProtectMachineResponse)(nil),      // 314: redoubt.admin.v1.ProtectMachineResponse
+	(*CreateGroupResponse)(nil),         // 315: redoubt.admin.v1.CreateGroupResponse
+	(*ChangeGroupResponse)(nil),         // 316: redoubt.admin.v1.ChangeGroupResponse
+	(*DeleteGroupResponse)(nil),         // 317: redoubt.admin.v1.DeleteGroupResponse
+	(*GetConfigResponse)(nil),           // 318: redoubt.admin.v1.GetConfigResponse
+	(*CreateTokenResponse)(nil),         // 319: redoubt.admin.v1.CreateTokenResponse
+	(*ListTokensResponse)(nil),          // 320: redoubt.admin.v1.ListTokensResponse
+	(*DeleteTokenResponse)(nil),         // 321: redoubt.admin.v1.DeleteTokenResponse
+	(*ListHostsResponse)(nil),           // 322: redoubt.admin.v1.ListHostsResponse
+	(*HostResponse)(nil),                // 323: redoubt.admin.v1.HostResponse
+	(*RotateAuthorityResponse)(nil),     // 324: redoubt.admin.v1.RotateAuthorityResponse
+	(*GetKeysResponse)(nil),             // 325: redoubt.admin.v1.GetKeysResponse
+	(*InitKeysResponse)(nil),            // 326: redoubt.admin.v1.InitKeysResponse
+	(*VerifyRecoveryKeyResponse)(nil),   // 327: redoubt.admin.v1.VerifyRecoveryKeyResponse
+	(*RotateKeysResponse)(nil),          // 328: redoubt.admin.v1.RotateKeysResponse
+	(*InviteToConsoleResponse)(nil),     // 329: redoubt.admin.v1.InviteToConsoleResponse
+	(*SignOutOfConsoleResponse)(nil),    // 330: redoubt.admin.v1.SignOutOfConsoleResponse
+	(*PutPolicyResponse)(nil),           // 331: redoubt.admin.v1.PutPolicyResponse
+	(*PreviewPolicyResponse)(nil),       // 332: redoubt.admin.v1.PreviewPolicyResponse
+	(*GetPolicyResponse)(nil),           // 333: redoubt.admin.v1.GetPolicyResponse
+	(*ListPoliciesResponse)(nil),        // 334: redoubt.admin.v1.ListPoliciesResponse
+	(*DeletePolicyResponse)(nil),        // 335: redoubt.admin.v1.DeletePolicyResponse
+	(*ExplainPolicyResponse)(nil),       // 336: redoubt.admin.v1.ExplainPolicyResponse
+	(*AcceptPolicyResponse)(nil),        // 337: redoubt.admin.v1.AcceptPolicyResponse
+	(*LabelHostResponse)(nil),           // 338: redoubt.admin.v1.LabelHostResponse
+	(*PutPlanResponse)(nil),             // 339: redoubt.admin.v1.PutPlanResponse
+	(*ValidatePlanResponse)(nil),        // 340: redoubt.admin.v1.ValidatePlanResponse
+	(*ListPlansResponse)(nil),           // 341: redoubt.admin.v1.ListPlansResponse
+	(*GetPlanResponse)(nil),             // 342: redoubt.admin.v1.GetPlanResponse
+	(*DeletePlanResponse)(nil),          // 343: redoubt.admin.v1.DeletePlanResponse
+	(*StartPlanResponse)(nil),           // 344: redoubt.admin.v1.StartPlanResponse
+	(*GetPlanRunResponse)(nil),          // 345: redoubt.admin.v1.GetPlanRunResponse
+	(*ConfirmPlanStepResponse)(nil),     // 346: redoubt.admin.v1.ConfirmPlanStepResponse
+	(*CancelPlanRunResponse)(nil),       // 347: redoubt.admin.v1.CancelPlanRunResponse
+	(*ResumePlanRunResponse)(nil),       // 348: redoubt.admin.v1.ResumePlanRunResponse
+	(*CleanupPlanRunResponse)(nil),      // 349: redoubt.admin.v1.CleanupPlanRunResponse
+	(*PredictPlanResponse)(nil),         // 350: redoubt.admin.v1.PredictPlanResponse
+	(*RunPlanScriptResponse)(nil),       // 351: redoubt.admin.v1.RunPlanScriptResponse
+	(*CheckPlanScriptsResponse)(nil),    // 352: redoubt.admin.v1.CheckPlanScriptsResponse
 }
 var file_admin_v1_admin_proto_depIdxs = []int32{
-	103, // 0: redoubt.admin.v1.PointSpec.time:type_name -> google.protobuf.Timestamp
+	105, // 0: redoubt.admin.v1.PointSpec.time:type_name -> google.protobuf.Timestamp
 	0,   // 1: redoubt.admin.v1.PointSpec.position:type_name -> redoubt.admin.v1.Position
 	28,  // 2: redoubt.admin.v1.Disk.figures:type_name -> redoubt.admin.v1.DiskFigures
-	104, // 3: redoubt.admin.v1.Disk.joining:type_name -> redoubt.admin.v1.JoinProgress
+	106, // 3: redoubt.admin.v1.Disk.joining:type_name -> redoubt.admin.v1.JoinProgress
 	9,   // 4: redoubt.admin.v1.GetStatusResponse.node:type_name -> redoubt.admin.v1.NodeInfo
 	11,  // 5: redoubt.admin.v1.GetStatusResponse.groups:type_name -> redoubt.admin.v1.Group
 	25,  // 6: redoubt.admin.v1.GetStatusResponse.cluster:type_name -> redoubt.admin.v1.ClusterNode
 	17,  // 7: redoubt.admin.v1.GetStatusResponse.healing:type_name -> redoubt.admin.v1.Healing
-	105, // 8: redoubt.admin.v1.GetStatusResponse.operations:type_name -> redoubt.admin.v1.Operation
-	106, // 9: redoubt.admin.v1.GetStatusResponse.relays:type_name -> redoubt.admin.v1.Relay
-	103, // 10: redoubt.admin.v1.WatchSiteResponse.now:type_name -> google.protobuf.Timestamp
+	107, // 8: redoubt.admin.v1.GetStatusResponse.operations:type_name -> redoubt.admin.v1.Operation
+	108, // 9: redoubt.admin.v1.GetStatusResponse.relays:type_name -> redoubt.admin.v1.Relay
+	105, // 10: redoubt.admin.v1.WatchSiteResponse.now:type_name -> google.protobuf.Timestamp
 	6,   // 11: redoubt.admin.v1.WatchSiteResponse.site:type_name -> redoubt.admin.v1.GetStatusResponse
 	11,  // 12: redoubt.admin.v1.WatchSiteResponse.groups:type_name -> redoubt.admin.v1.Group
-	103, // 13: redoubt.admin.v1.NodeInfo.started:type_name -> google.protobuf.Timestamp
-	103, // 14: redoubt.admin.v1.NodeInfo.now:type_name -> google.protobuf.Timestamp
-	107, // 15: redoubt.admin.v1.NodeInfo.health:type_name -> redoubt.admin.v1.Health
+	105, // 13: redoubt.admin.v1.NodeInfo.started:type_name -> google.protobuf.Timestamp
+	105, // 14: redoubt.admin.v1.NodeInfo.now:type_name -> google.protobuf.Timestamp
+	109, // 15: redoubt.admin.v1.NodeInfo.health:type_name -> redoubt.admin.v1.Health
 	10,  // 16: redoubt.admin.v1.NodeInfo.certificates:type_name -> redoubt.admin.v1.Certificate
-	103, // 17: redoubt.admin.v1.Certificate.expires:type_name -> google.protobuf.Timestamp
+	105, // 17: redoubt.admin.v1.Certificate.expires:type_name -> google.protobuf.Timestamp
 	1,   // 18: redoubt.admin.v1.Group.lineage:type_name -> redoubt.admin.v1.Fork
 	0,   // 19: redoubt.admin.v1.Group.head:type_name -> redoubt.admin.v1.Position
-	103, // 20: redoubt.admin.v1.Group.head_time:type_name -> google.protobuf.Timestamp
+	105, // 20: redoubt.admin.v1.Group.head_time:type_name -> google.protobuf.Timestamp
 	0,   // 21: redoubt.admin.v1.Group.committed:type_name -> redoubt.admin.v1.Position
-	103, // 22: redoubt.admin.v1.Group.committed_time:type_name -> google.protobuf.Timestamp
+	105, // 22: redoubt.admin.v1.Group.committed_time:type_name -> google.protobuf.Timestamp
 	13,  // 23: redoubt.admin.v1.Group.copy:type_name -> redoubt.admin.v1.CopyProgress
 	14,  // 24: redoubt.admin.v1.Group.journal:type_name -> redoubt.admin.v1.Journal
 	15,  // 25: redoubt.admin.v1.Group.link:type_name -> redoubt.admin.v1.Link
@@ -9768,42 +9882,42 @@ var file_admin_v1_admin_proto_depIdxs = []int32{
 	24,  // 29: redoubt.admin.v1.Group.reverse:type_name -> redoubt.admin.v1.Reverse
 	30,  // 30: redoubt.admin.v1.Group.figures:type_name -> redoubt.admin.v1.GroupFigures
 	12,  // 31: redoubt.admin.v1.Group.retention:type_name -> redoubt.admin.v1.RetentionStatus
-	108, // 32: redoubt.admin.v1.Group.verify:type_name -> redoubt.admin.v1.VerifyStatus
-	109, // 33: redoubt.admin.v1.Group.job:type_name -> redoubt.admin.v1.Job
-	107, // 34: redoubt.admin.v1.Group.health:type_name -> redoubt.admin.v1.Health
-	110, // 35: redoubt.admin.v1.Group.placements:type_name -> redoubt.admin.v1.Placement
-	111, // 36: redoubt.admin.v1.Group.delays:type_name -> redoubt.admin.v1.Delays
-	112, // 37: redoubt.admin.v1.Group.standing:type_name -> redoubt.admin.v1.Standing
-	113, // 38: redoubt.admin.v1.Group.overflow:type_name -> redoubt.admin.v1.Overflow
-	114, // 39: redoubt.admin.v1.Group.gap:type_name -> redoubt.admin.v1.Gap
-	115, // 40: redoubt.admin.v1.Group.bookmarks:type_name -> redoubt.admin.v1.BookmarkFigures
-	116, // 41: redoubt.admin.v1.Group.last_check:type_name -> redoubt.admin.v1.Check
-	117, // 42: redoubt.admin.v1.Group.machine:type_name -> redoubt.admin.v1.Machine
-	118, // 43: redoubt.admin.v1.Group.capture:type_name -> redoubt.admin.v1.Capture
-	119, // 44: redoubt.admin.v1.Group.archive:type_name -> redoubt.admin.v1.GroupArchive
-	120, // 45: redoubt.admin.v1.Group.way:type_name -> redoubt.admin.v1.Way
-	121, // 46: redoubt.admin.v1.RetentionStatus.lock:type_name -> redoubt.admin.v1.RetentionLock
+	110, // 32: redoubt.admin.v1.Group.verify:type_name -> redoubt.admin.v1.VerifyStatus
+	111, // 33: redoubt.admin.v1.Group.job:type_name -> redoubt.admin.v1.Job
+	109, // 34: redoubt.admin.v1.Group.health:type_name -> redoubt.admin.v1.Health
+	112, // 35: redoubt.admin.v1.Group.placements:type_name -> redoubt.admin.v1.Placement
+	113, // 36: redoubt.admin.v1.Group.delays:type_name -> redoubt.admin.v1.Delays
+	114, // 37: redoubt.admin.v1.Group.standing:type_name -> redoubt.admin.v1.Standing
+	115, // 38: redoubt.admin.v1.Group.overflow:type_name -> redoubt.admin.v1.Overflow
+	116, // 39: redoubt.admin.v1.Group.gap:type_name -> redoubt.admin.v1.Gap
+	117, // 40: redoubt.admin.v1.Group.bookmarks:type_name -> redoubt.admin.v1.BookmarkFigures
+	118, // 41: redoubt.admin.v1.Group.last_check:type_name -> redoubt.admin.v1.Check
+	119, // 42: redoubt.admin.v1.Group.machine:type_name -> redoubt.admin.v1.Machine
+	120, // 43: redoubt.admin.v1.Group.capture:type_name -> redoubt.admin.v1.Capture
+	121, // 44: redoubt.admin.v1.Group.archive:type_name -> redoubt.admin.v1.GroupArchive
+	122, // 45: redoubt.admin.v1.Group.way:type_name -> redoubt.admin.v1.Way
+	123, // 46: redoubt.admin.v1.RetentionStatus.lock:type_name -> redoubt.admin.v1.RetentionLock
 	31,  // 47: redoubt.admin.v1.Journal.figures:type_name -> redoubt.admin.v1.JournalFigures
-	103, // 48: redoubt.admin.v1.Link.last_contact:type_name -> google.protobuf.Timestamp
+	105, // 48: redoubt.admin.v1.Link.last_contact:type_name -> google.protobuf.Timestamp
 	33,  // 49: redoubt.admin.v1.Link.figures:type_name -> redoubt.admin.v1.ShipFigures
 	18,  // 50: redoubt.admin.v1.Healing.repair:type_name -> redoubt.admin.v1.Repair
 	19,  // 51: redoubt.admin.v1.Healing.scrub:type_name -> redoubt.admin.v1.Scrub
-	103, // 52: redoubt.admin.v1.Scrub.started:type_name -> google.protobuf.Timestamp
-	103, // 53: redoubt.admin.v1.Scrub.finished:type_name -> google.protobuf.Timestamp
-	103, // 54: redoubt.admin.v1.Scrub.next:type_name -> google.protobuf.Timestamp
+	105, // 52: redoubt.admin.v1.Scrub.started:type_name -> google.protobuf.Timestamp
+	105, // 53: redoubt.admin.v1.Scrub.finished:type_name -> google.protobuf.Timestamp
+	105, // 54: redoubt.admin.v1.Scrub.next:type_name -> google.protobuf.Timestamp
 	20,  // 55: redoubt.admin.v1.Scrub.found:type_name -> redoubt.admin.v1.ScrubFindings
 	20,  // 56: redoubt.admin.v1.Scrub.last_found:type_name -> redoubt.admin.v1.ScrubFindings
 	19,  // 57: redoubt.admin.v1.ScrubResponse.scrub:type_name -> redoubt.admin.v1.Scrub
 	18,  // 58: redoubt.admin.v1.ScrubResponse.repair:type_name -> redoubt.admin.v1.Repair
 	0,   // 59: redoubt.admin.v1.Promotion.position:type_name -> redoubt.admin.v1.Position
-	103, // 60: redoubt.admin.v1.Promotion.point_time:type_name -> google.protobuf.Timestamp
-	103, // 61: redoubt.admin.v1.Promotion.promoted:type_name -> google.protobuf.Timestamp
-	103, // 62: redoubt.admin.v1.Promotion.known_head_time:type_name -> google.protobuf.Timestamp
-	103, // 63: redoubt.admin.v1.Promotion.unknown_since:type_name -> google.protobuf.Timestamp
+	105, // 60: redoubt.admin.v1.Promotion.point_time:type_name -> google.protobuf.Timestamp
+	105, // 61: redoubt.admin.v1.Promotion.promoted:type_name -> google.protobuf.Timestamp
+	105, // 62: redoubt.admin.v1.Promotion.known_head_time:type_name -> google.protobuf.Timestamp
+	105, // 63: redoubt.admin.v1.Promotion.unknown_since:type_name -> google.protobuf.Timestamp
 	0,   // 64: redoubt.admin.v1.Reverse.committed:type_name -> redoubt.admin.v1.Position
 	33,  // 65: redoubt.admin.v1.Reverse.figures:type_name -> redoubt.admin.v1.ShipFigures
-	122, // 66: redoubt.admin.v1.Reverse.proof:type_name -> redoubt.admin.v1.Proof
-	103, // 67: redoubt.admin.v1.ClusterNode.last_contact:type_name -> google.protobuf.Timestamp
+	124, // 66: redoubt.admin.v1.Reverse.proof:type_name -> redoubt.admin.v1.Proof
+	105, // 67: redoubt.admin.v1.ClusterNode.last_contact:type_name -> google.protobuf.Timestamp
 	27,  // 68: redoubt.admin.v1.Histogram.buckets:type_name -> redoubt.admin.v1.HistogramBucket
 	26,  // 69: redoubt.admin.v1.DiskFigures.read_latency_ns:type_name -> redoubt.admin.v1.Histogram
 	26,  // 70: redoubt.admin.v1.DiskFigures.write_latency_ns:type_name -> redoubt.admin.v1.Histogram
@@ -9814,386 +9928,388 @@ var file_admin_v1_admin_proto_depIdxs = []int32{
 	26,  // 75: redoubt.admin.v1.JournalFigures.commit_callers:type_name -> redoubt.admin.v1.Histogram
 	32,  // 76: redoubt.admin.v1.JournalFigures.rates:type_name -> redoubt.admin.v1.JournalRates
 	34,  // 77: redoubt.admin.v1.ShipFigures.rates:type_name -> redoubt.admin.v1.ShipRates
-	103, // 78: redoubt.admin.v1.ListPointsRequest.around:type_name -> google.protobuf.Timestamp
+	105, // 78: redoubt.admin.v1.ListPointsRequest.around:type_name -> google.protobuf.Timestamp
 	37,  // 79: redoubt.admin.v1.ListPointsResponse.points:type_name -> redoubt.admin.v1.Point
 	37,  // 80: redoubt.admin.v1.ListPointsResponse.earliest:type_name -> redoubt.admin.v1.Point
 	37,  // 81: redoubt.admin.v1.ListPointsResponse.latest:type_name -> redoubt.admin.v1.Point
 	40,  // 82: redoubt.admin.v1.ListPointsResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
-	114, // 83: redoubt.admin.v1.ListPointsResponse.gaps:type_name -> redoubt.admin.v1.Gap
-	123, // 84: redoubt.admin.v1.ListPointsResponse.overlay_spans:type_name -> redoubt.admin.v1.OverlaySpan
-	124, // 85: redoubt.admin.v1.ListPointsResponse.suspicions:type_name -> redoubt.admin.v1.Suspicion
-	125, // 86: redoubt.admin.v1.ListPointsResponse.archived:type_name -> redoubt.admin.v1.ArchivedPoint
+	116, // 83: redoubt.admin.v1.ListPointsResponse.gaps:type_name -> redoubt.admin.v1.Gap
+	125, // 84: redoubt.admin.v1.ListPointsResponse.overlay_spans:type_name -> redoubt.admin.v1.OverlaySpan
+	126, // 85: redoubt.admin.v1.ListPointsResponse.suspicions:type_name -> redoubt.admin.v1.Suspicion
+	127, // 86: redoubt.admin.v1.ListPointsResponse.archived:type_name -> redoubt.admin.v1.ArchivedPoint
 	0,   // 87: redoubt.admin.v1.Point.position:type_name -> redoubt.admin.v1.Position
-	103, // 88: redoubt.admin.v1.Point.time:type_name -> google.protobuf.Timestamp
-	103, // 89: redoubt.admin.v1.Point.first_time:type_name -> google.protobuf.Timestamp
-	126, // 90: redoubt.admin.v1.Point.disks:type_name -> redoubt.admin.v1.PointDisk
-	127, // 91: redoubt.admin.v1.AddBookmarkRequest.kind:type_name -> redoubt.admin.v1.BookmarkKind
+	105, // 88: redoubt.admin.v1.Point.time:type_name -> google.protobuf.Timestamp
+	105, // 89: redoubt.admin.v1.Point.first_time:type_name -> google.protobuf.Timestamp
+	128, // 90: redoubt.admin.v1.Point.disks:type_name -> redoubt.admin.v1.PointDisk
+	129, // 91: redoubt.admin.v1.AddBookmarkRequest.kind:type_name -> redoubt.admin.v1.BookmarkKind
 	0,   // 92: redoubt.admin.v1.AddBookmarkResponse.position:type_name -> redoubt.admin.v1.Position
-	103, // 93: redoubt.admin.v1.AddBookmarkResponse.time:type_name -> google.protobuf.Timestamp
-	128, // 94: redoubt.admin.v1.AddBookmarkResponse.frozen:type_name -> google.protobuf.Duration
-	129, // 95: redoubt.admin.v1.AddBookmarkResponse.steps:type_name -> redoubt.admin.v1.HookStep
-	103, // 96: redoubt.admin.v1.RetentionTier.oldest:type_name -> google.protobuf.Timestamp
-	103, // 97: redoubt.admin.v1.RetentionTier.newest:type_name -> google.protobuf.Timestamp
+	105, // 93: redoubt.admin.v1.AddBookmarkResponse.time:type_name -> google.protobuf.Timestamp
+	130, // 94: redoubt.admin.v1.AddBookmarkResponse.frozen:type_name -> google.protobuf.Duration
+	131, // 95: redoubt.admin.v1.AddBookmarkResponse.steps:type_name -> redoubt.admin.v1.HookStep
+	105, // 96: redoubt.admin.v1.RetentionTier.oldest:type_name -> google.protobuf.Timestamp
+	105, // 97: redoubt.admin.v1.RetentionTier.newest:type_name -> google.protobuf.Timestamp
 	0,   // 98: redoubt.admin.v1.Pin.position:type_name -> redoubt.admin.v1.Position
-	103, // 99: redoubt.admin.v1.Pin.time:type_name -> google.protobuf.Timestamp
-	103, // 100: redoubt.admin.v1.Pin.until:type_name -> google.protobuf.Timestamp
-	103, // 101: redoubt.admin.v1.GetRetentionResponse.clock:type_name -> google.protobuf.Timestamp
+	105, // 99: redoubt.admin.v1.Pin.time:type_name -> google.protobuf.Timestamp
+	105, // 100: redoubt.admin.v1.Pin.until:type_name -> google.protobuf.Timestamp
+	105, // 101: redoubt.admin.v1.GetRetentionResponse.clock:type_name -> google.protobuf.Timestamp
 	41,  // 102: redoubt.admin.v1.GetRetentionResponse.pins:type_name -> redoubt.admin.v1.Pin
 	40,  // 103: redoubt.admin.v1.GetRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
-	121, // 104: redoubt.admin.v1.GetRetentionResponse.lock:type_name -> redoubt.admin.v1.RetentionLock
-	130, // 105: redoubt.admin.v1.GetRetentionResponse.requests:type_name -> redoubt.admin.v1.HeldRequest
-	103, // 106: redoubt.admin.v1.RetentionReason.oldest:type_name -> google.protobuf.Timestamp
-	103, // 107: redoubt.admin.v1.RetentionReason.newest:type_name -> google.protobuf.Timestamp
-	103, // 108: redoubt.admin.v1.PlanRetentionResponse.now:type_name -> google.protobuf.Timestamp
+	123, // 104: redoubt.admin.v1.GetRetentionResponse.lock:type_name -> redoubt.admin.v1.RetentionLock
+	132, // 105: redoubt.admin.v1.GetRetentionResponse.requests:type_name -> redoubt.admin.v1.HeldRequest
+	105, // 106: redoubt.admin.v1.RetentionReason.oldest:type_name -> google.protobuf.Timestamp
+	105, // 107: redoubt.admin.v1.RetentionReason.newest:type_name -> google.protobuf.Timestamp
+	105, // 108: redoubt.admin.v1.PlanRetentionResponse.now:type_name -> google.protobuf.Timestamp
 	45,  // 109: redoubt.admin.v1.PlanRetentionResponse.keep:type_name -> redoubt.admin.v1.RetentionReason
 	45,  // 110: redoubt.admin.v1.PlanRetentionResponse.drop:type_name -> redoubt.admin.v1.RetentionReason
 	40,  // 111: redoubt.admin.v1.PlanRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
-	103, // 112: redoubt.admin.v1.PlanRetentionResponse.short_at:type_name -> google.protobuf.Timestamp
-	130, // 113: redoubt.admin.v1.SetRetentionResponse.held:type_name -> redoubt.admin.v1.HeldRequest
+	105, // 112: redoubt.admin.v1.PlanRetentionResponse.short_at:type_name -> google.protobuf.Timestamp
+	132, // 113: redoubt.admin.v1.SetRetentionResponse.held:type_name -> redoubt.admin.v1.HeldRequest
 	3,   // 114: redoubt.admin.v1.PinPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	103, // 115: redoubt.admin.v1.PinPointRequest.until:type_name -> google.protobuf.Timestamp
+	105, // 115: redoubt.admin.v1.PinPointRequest.until:type_name -> google.protobuf.Timestamp
 	41,  // 116: redoubt.admin.v1.PinPointResponse.pin:type_name -> redoubt.admin.v1.Pin
-	130, // 117: redoubt.admin.v1.PinPointResponse.held:type_name -> redoubt.admin.v1.HeldRequest
-	130, // 118: redoubt.admin.v1.UnpinPointResponse.held:type_name -> redoubt.admin.v1.HeldRequest
+	132, // 117: redoubt.admin.v1.PinPointResponse.held:type_name -> redoubt.admin.v1.HeldRequest
+	132, // 118: redoubt.admin.v1.UnpinPointResponse.held:type_name -> redoubt.admin.v1.HeldRequest
 	3,   // 119: redoubt.admin.v1.HoldPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	103, // 120: redoubt.admin.v1.HoldPointRequest.until:type_name -> google.protobuf.Timestamp
+	105, // 120: redoubt.admin.v1.HoldPointRequest.until:type_name -> google.protobuf.Timestamp
 	41,  // 121: redoubt.admin.v1.HoldPointResponse.pin:type_name -> redoubt.admin.v1.Pin
-	103, // 122: redoubt.admin.v1.ConfirmClockResponse.clock:type_name -> google.protobuf.Timestamp
-	59,  // 123: redoubt.admin.v1.ListExportsResponse.exports:type_name -> redoubt.admin.v1.Export
+	105, // 122: redoubt.admin.v1.ConfirmClockResponse.clock:type_name -> google.protobuf.Timestamp
+	61,  // 123: redoubt.admin.v1.ListExportsResponse.exports:type_name -> redoubt.admin.v1.Export
 	0,   // 124: redoubt.admin.v1.Export.position:type_name -> redoubt.admin.v1.Position
-	103, // 125: redoubt.admin.v1.Export.time:type_name -> google.protobuf.Timestamp
+	105, // 125: redoubt.admin.v1.Export.time:type_name -> google.protobuf.Timestamp
 	4,   // 126: redoubt.admin.v1.Export.disks:type_name -> redoubt.admin.v1.Disk
-	103, // 127: redoubt.admin.v1.Export.created:type_name -> google.protobuf.Timestamp
-	60,  // 128: redoubt.admin.v1.Export.hydration:type_name -> redoubt.admin.v1.Hydration
-	110, // 129: redoubt.admin.v1.Export.placement:type_name -> redoubt.admin.v1.Placement
+	105, // 127: redoubt.admin.v1.Export.created:type_name -> google.protobuf.Timestamp
+	62,  // 128: redoubt.admin.v1.Export.hydration:type_name -> redoubt.admin.v1.Hydration
+	112, // 129: redoubt.admin.v1.Export.placement:type_name -> redoubt.admin.v1.Placement
 	3,   // 130: redoubt.admin.v1.ReadPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	63,  // 131: redoubt.admin.v1.ReadPointResponse.header:type_name -> redoubt.admin.v1.PointHeader
-	64,  // 132: redoubt.admin.v1.ReadPointResponse.data:type_name -> redoubt.admin.v1.PointData
-	65,  // 133: redoubt.admin.v1.ReadPointResponse.end:type_name -> redoubt.admin.v1.PointEnd
+	65,  // 131: redoubt.admin.v1.ReadPointResponse.header:type_name -> redoubt.admin.v1.PointHeader
+	66,  // 132: redoubt.admin.v1.ReadPointResponse.data:type_name -> redoubt.admin.v1.PointData
+	67,  // 133: redoubt.admin.v1.ReadPointResponse.end:type_name -> redoubt.admin.v1.PointEnd
 	0,   // 134: redoubt.admin.v1.PointHeader.position:type_name -> redoubt.admin.v1.Position
-	103, // 135: redoubt.admin.v1.PointHeader.time:type_name -> google.protobuf.Timestamp
+	105, // 135: redoubt.admin.v1.PointHeader.time:type_name -> google.protobuf.Timestamp
 	3,   // 136: redoubt.admin.v1.TestFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	59,  // 137: redoubt.admin.v1.TestFailoverResponse.export:type_name -> redoubt.admin.v1.Export
+	61,  // 137: redoubt.admin.v1.TestFailoverResponse.export:type_name -> redoubt.admin.v1.Export
 	3,   // 138: redoubt.admin.v1.UnplannedFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
 	23,  // 139: redoubt.admin.v1.UnplannedFailoverResponse.promotion:type_name -> redoubt.admin.v1.Promotion
-	59,  // 140: redoubt.admin.v1.UnplannedFailoverResponse.export:type_name -> redoubt.admin.v1.Export
-	108, // 141: redoubt.admin.v1.UnplannedFailoverResponse.verify:type_name -> redoubt.admin.v1.VerifyStatus
+	61,  // 140: redoubt.admin.v1.UnplannedFailoverResponse.export:type_name -> redoubt.admin.v1.Export
+	110, // 141: redoubt.admin.v1.UnplannedFailoverResponse.verify:type_name -> redoubt.admin.v1.VerifyStatus
 	3,   // 142: redoubt.admin.v1.ChangeRecoveryPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
 	23,  // 143: redoubt.admin.v1.ChangeRecoveryPointResponse.promotion:type_name -> redoubt.admin.v1.Promotion
-	59,  // 144: redoubt.admin.v1.ChangeRecoveryPointResponse.export:type_name -> redoubt.admin.v1.Export
+	61,  // 144: redoubt.admin.v1.ChangeRecoveryPointResponse.export:type_name -> redoubt.admin.v1.Export
 	0,   // 145: redoubt.admin.v1.CommitFailoverResponse.position:type_name -> redoubt.admin.v1.Position
 	0,   // 146: redoubt.admin.v1.ReverseReplicateResponse.fork:type_name -> redoubt.admin.v1.Position
-	99,  // 147: redoubt.admin.v1.ReverseReplicateResponse.disks:type_name -> redoubt.admin.v1.DiskExtents
+	101, // 147: redoubt.admin.v1.ReverseReplicateResponse.disks:type_name -> redoubt.admin.v1.DiskExtents
 	0,   // 148: redoubt.admin.v1.FailbackResponse.position:type_name -> redoubt.admin.v1.Position
 	3,   // 149: redoubt.admin.v1.CheckFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	84,  // 150: redoubt.admin.v1.CheckFailoverResponse.checks:type_name -> redoubt.admin.v1.FailoverCheck
+	86,  // 150: redoubt.admin.v1.CheckFailoverResponse.checks:type_name -> redoubt.admin.v1.FailoverCheck
 	25,  // 151: redoubt.admin.v1.AddNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
 	25,  // 152: redoubt.admin.v1.DrainNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
 	25,  // 153: redoubt.admin.v1.ReplaceNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
 	25,  // 154: redoubt.admin.v1.RemoveNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	97,  // 155: redoubt.admin.v1.GetLossReceiptResponse.receipt:type_name -> redoubt.admin.v1.LossReceipt
+	99,  // 155: redoubt.admin.v1.GetLossReceiptResponse.receipt:type_name -> redoubt.admin.v1.LossReceipt
 	0,   // 156: redoubt.admin.v1.LossReceipt.fork:type_name -> redoubt.admin.v1.Position
-	103, // 157: redoubt.admin.v1.LossReceipt.fork_time:type_name -> google.protobuf.Timestamp
+	105, // 157: redoubt.admin.v1.LossReceipt.fork_time:type_name -> google.protobuf.Timestamp
 	0,   // 158: redoubt.admin.v1.LossReceipt.old_head:type_name -> redoubt.admin.v1.Position
-	103, // 159: redoubt.admin.v1.LossReceipt.old_head_time:type_name -> google.protobuf.Timestamp
-	103, // 160: redoubt.admin.v1.LossReceipt.unknown_since:type_name -> google.protobuf.Timestamp
-	103, // 161: redoubt.admin.v1.LossReceipt.first_time:type_name -> google.protobuf.Timestamp
-	103, // 162: redoubt.admin.v1.LossReceipt.last_time:type_name -> google.protobuf.Timestamp
-	98,  // 163: redoubt.admin.v1.LossReceipt.writes:type_name -> redoubt.admin.v1.LostWrite
-	99,  // 164: redoubt.admin.v1.LossReceipt.disks:type_name -> redoubt.admin.v1.DiskExtents
-	101, // 165: redoubt.admin.v1.LossReceipt.missing_disks:type_name -> redoubt.admin.v1.LossReceipt.MissingDisksEntry
-	102, // 166: redoubt.admin.v1.LossReceipt.branch_writes:type_name -> redoubt.admin.v1.LossReceipt.BranchWritesEntry
-	103, // 167: redoubt.admin.v1.LostWrite.time:type_name -> google.protobuf.Timestamp
+	105, // 159: redoubt.admin.v1.LossReceipt.old_head_time:type_name -> google.protobuf.Timestamp
+	105, // 160: redoubt.admin.v1.LossReceipt.unknown_since:type_name -> google.protobuf.Timestamp
+	105, // 161: redoubt.admin.v1.LossReceipt.first_time:type_name -> google.protobuf.Timestamp
+	105, // 162: redoubt.admin.v1.LossReceipt.last_time:type_name -> google.protobuf.Timestamp
+	100, // 163: redoubt.admin.v1.LossReceipt.writes:type_name -> redoubt.admin.v1.LostWrite
+	101, // 164: redoubt.admin.v1.LossReceipt.disks:type_name -> redoubt.admin.v1.DiskExtents
+	103, // 165: redoubt.admin.v1.LossReceipt.missing_disks:type_name -> redoubt.admin.v1.LossReceipt.MissingDisksEntry
+	104, // 166: redoubt.admin.v1.LossReceipt.branch_writes:type_name -> redoubt.admin.v1.LossReceipt.BranchWritesEntry
+	105, // 167: redoubt.admin.v1.LostWrite.time:type_name -> google.protobuf.Timestamp
 	2,   // 168: redoubt.admin.v1.LostWrite.extent:type_name -> redoubt.admin.v1.Extent
 	2,   // 169: redoubt.admin.v1.DiskExtents.extents:type_name -> redoubt.admin.v1.Extent
 	5,   // 170: redoubt.admin.v1.AdminService.GetStatus:input_type -> redoubt.admin.v1.GetStatusRequest
 	35,  // 171: redoubt.admin.v1.AdminService.ListPoints:input_type -> redoubt.admin.v1.ListPointsRequest
 	7,   // 172: redoubt.admin.v1.AdminService.WatchSite:input_type -> redoubt.admin.v1.WatchSiteRequest
-	131, // 173: redoubt.admin.v1.AdminService.GetLagHistory:input_type -> redoubt.admin.v1.GetLagHistoryRequest
-	132, // 174: redoubt.admin.v1.AdminService.GetReport:input_type -> redoubt.admin.v1.GetReportRequest
-	133, // 175: redoubt.admin.v1.AdminService.GetTimeline:input_type -> redoubt.admin.v1.GetTimelineRequest
-	134, // 176: redoubt.admin.v1.AdminService.ListSuspicions:input_type -> redoubt.admin.v1.ListSuspicionsRequest
-	135, // 177: redoubt.admin.v1.AdminService.CloseSuspicion:input_type -> redoubt.admin.v1.CloseSuspicionRequest
-	136, // 178: redoubt.admin.v1.AdminService.ResolvePoint:input_type -> redoubt.admin.v1.ResolvePointRequest
-	137, // 179: redoubt.admin.v1.AdminService.ListFiles:input_type -> redoubt.admin.v1.ListFilesRequest
-	138, // 180: redoubt.admin.v1.AdminService.ReadFile:input_type -> redoubt.admin.v1.ReadFileRequest
-	139, // 181: redoubt.admin.v1.AdminService.ReadTree:input_type -> redoubt.admin.v1.ReadTreeRequest
-	140, // 182: redoubt.admin.v1.AdminService.ListFileVersions:input_type -> redoubt.admin.v1.ListFileVersionsRequest
-	141, // 183: redoubt.admin.v1.AdminService.ListEvents:input_type -> redoubt.admin.v1.ListEventsRequest
-	142, // 184: redoubt.admin.v1.AdminService.VerifyEvents:input_type -> redoubt.admin.v1.VerifyEventsRequest
-	143, // 185: redoubt.admin.v1.AdminService.AcceptEvents:input_type -> redoubt.admin.v1.AcceptEventsRequest
-	144, // 186: redoubt.admin.v1.AdminService.ForwardEvents:input_type -> redoubt.admin.v1.ForwardEventsRequest
-	145, // 187: redoubt.admin.v1.AdminService.GetEventForwarding:input_type -> redoubt.admin.v1.GetEventForwardingRequest
-	57,  // 188: redoubt.admin.v1.AdminService.ListExports:input_type -> redoubt.admin.v1.ListExportsRequest
-	95,  // 189: redoubt.admin.v1.AdminService.GetLossReceipt:input_type -> redoubt.admin.v1.GetLossReceiptRequest
-	146, // 190: redoubt.admin.v1.AdminService.StartMachine:input_type -> redoubt.admin.v1.StartMachineRequest
-	147, // 191: redoubt.admin.v1.AdminService.GetPlacement:input_type -> redoubt.admin.v1.GetPlacementRequest
-	148, // 192: redoubt.admin.v1.AdminService.GetScreenshot:input_type -> redoubt.admin.v1.GetScreenshotRequest
-	149, // 193: redoubt.admin.v1.AdminService.MapMachines:input_type -> redoubt.admin.v1.MapMachinesRequest
-	150, // 194: redoubt.admin.v1.AdminService.ListMachineMappings:input_type -> redoubt.admin.v1.ListMachineMappingsRequest
-	151, // 195: redoubt.admin.v1.AdminService.CheckMachines:input_type -> redoubt.admin.v1.CheckMachinesRequest
+	133, // 173: redoubt.admin.v1.AdminService.GetLagHistory:input_type -> redoubt.admin.v1.GetLagHistoryRequest
+	134, // 174: redoubt.admin.v1.AdminService.GetReport:input_type -> redoubt.admin.v1.GetReportRequest
+	135, // 175: redoubt.admin.v1.AdminService.GetTimeline:input_type -> redoubt.admin.v1.GetTimelineRequest
+	136, // 176: redoubt.admin.v1.AdminService.ListSuspicions:input_type -> redoubt.admin.v1.ListSuspicionsRequest
+	137, // 177: redoubt.admin.v1.AdminService.CloseSuspicion:input_type -> redoubt.admin.v1.CloseSuspicionRequest
+	138, // 178: redoubt.admin.v1.AdminService.ResolvePoint:input_type -> redoubt.admin.v1.ResolvePointRequest
+	139, // 179: redoubt.admin.v1.AdminService.ListFiles:input_type -> redoubt.admin.v1.ListFilesRequest
+	140, // 180: redoubt.admin.v1.AdminService.ReadFile:input_type -> redoubt.admin.v1.ReadFileRequest
+	141, // 181: redoubt.admin.v1.AdminService.ReadTree:input_type -> redoubt.admin.v1.ReadTreeRequest
+	142, // 182: redoubt.admin.v1.AdminService.ListFileVersions:input_type -> redoubt.admin.v1.ListFileVersionsRequest
+	143, // 183: redoubt.admin.v1.AdminService.ListEvents:input_type -> redoubt.admin.v1.ListEventsRequest
+	144, // 184: redoubt.admin.v1.AdminService.VerifyEvents:input_type -> redoubt.admin.v1.VerifyEventsRequest
+	145, // 185: redoubt.admin.v1.AdminService.AcceptEvents:input_type -> redoubt.admin.v1.AcceptEventsRequest
+	146, // 186: redoubt.admin.v1.AdminService.ForwardEvents:input_type -> redoubt.admin.v1.ForwardEventsRequest
+	147, // 187: redoubt.admin.v1.AdminService.GetEventForwarding:input_type -> redoubt.admin.v1.GetEventForwardingRequest
+	59,  // 188: redoubt.admin.v1.AdminService.ListExports:input_type -> redoubt.admin.v1.ListExportsRequest
+	97,  // 189: redoubt.admin.v1.AdminService.GetLossReceipt:input_type -> redoubt.admin.v1.GetLossReceiptRequest
+	148, // 190: redoubt.admin.v1.AdminService.StartMachine:input_type -> redoubt.admin.v1.StartMachineRequest
+	149, // 191: redoubt.admin.v1.AdminService.GetPlacement:input_type -> redoubt.admin.v1.GetPlacementRequest
+	150, // 192: redoubt.admin.v1.AdminService.GetScreenshot:input_type -> redoubt.admin.v1.GetScreenshotRequest
+	151, // 193: redoubt.admin.v1.AdminService.MapMachines:input_type -> redoubt.admin.v1.MapMachinesRequest
+	152, // 194: redoubt.admin.v1.AdminService.ListMachineMappings:input_type -> redoubt.admin.v1.ListMachineMappingsRequest
+	153, // 195: redoubt.admin.v1.AdminService.CheckMachines:input_type -> redoubt.admin.v1.CheckMachinesRequest
 	38,  // 196: redoubt.admin.v1.AdminService.AddBookmark:input_type -> redoubt.admin.v1.AddBookmarkRequest
-	152, // 197: redoubt.admin.v1.AdminService.AddBookmarkSet:input_type -> redoubt.admin.v1.AddBookmarkSetRequest
-	153, // 198: redoubt.admin.v1.AdminService.Barrier:input_type -> redoubt.admin.v1.BarrierRequest
-	154, // 199: redoubt.admin.v1.AdminService.ListBookmarks:input_type -> redoubt.admin.v1.ListBookmarksRequest
+	154, // 197: redoubt.admin.v1.AdminService.AddBookmarkSet:input_type -> redoubt.admin.v1.AddBookmarkSetRequest
+	155, // 198: redoubt.admin.v1.AdminService.Barrier:input_type -> redoubt.admin.v1.BarrierRequest
+	156, // 199: redoubt.admin.v1.AdminService.ListBookmarks:input_type -> redoubt.admin.v1.ListBookmarksRequest
 	42,  // 200: redoubt.admin.v1.AdminService.GetRetention:input_type -> redoubt.admin.v1.GetRetentionRequest
 	44,  // 201: redoubt.admin.v1.AdminService.PlanRetention:input_type -> redoubt.admin.v1.PlanRetentionRequest
 	47,  // 202: redoubt.admin.v1.AdminService.SetRetention:input_type -> redoubt.admin.v1.SetRetentionRequest
-	155, // 203: redoubt.admin.v1.AdminService.LockRetention:input_type -> redoubt.admin.v1.LockRetentionRequest
-	156, // 204: redoubt.admin.v1.AdminService.UnlockRetention:input_type -> redoubt.admin.v1.UnlockRetentionRequest
-	157, // 205: redoubt.admin.v1.AdminService.GetLockSettings:input_type -> redoubt.admin.v1.GetLockSettingsRequest
-	158, // 206: redoubt.admin.v1.AdminService.SetLockSettings:input_type -> redoubt.admin.v1.SetLockSettingsRequest
+	157, // 203: redoubt.admin.v1.AdminService.LockRetention:input_type -> redoubt.admin.v1.LockRetentionRequest
+	158, // 204: redoubt.admin.v1.AdminService.UnlockRetention:input_type -> redoubt.admin.v1.UnlockRetentionRequest
+	159, // 205: redoubt.admin.v1.AdminService.GetLockSettings:input_type -> redoubt.admin.v1.GetLockSettingsRequest
+	160, // 206: redoubt.admin.v1.AdminService.SetLockSettings:input_type -> redoubt.admin.v1.SetLockSettingsRequest
 	49,  // 207: redoubt.admin.v1.AdminService.PinPoint:input_type -> redoubt.admin.v1.PinPointRequest
 	51,  // 208: redoubt.admin.v1.AdminService.UnpinPoint:input_type -> redoubt.admin.v1.UnpinPointRequest
 	53,  // 209: redoubt.admin.v1.AdminService.HoldPoint:input_type -> redoubt.admin.v1.HoldPointRequest
-	55,  // 210: redoubt.admin.v1.AdminService.ConfirmClock:input_type -> redoubt.admin.v1.ConfirmClockRequest
-	159, // 211: redoubt.admin.v1.AdminService.GetSafeguards:input_type -> redoubt.admin.v1.GetSafeguardsRequest
-	160, // 212: redoubt.admin.v1.AdminService.SetSafeguards:input_type -> redoubt.admin.v1.SetSafeguardsRequest
-	161, // 213: redoubt.admin.v1.AdminService.ListRequests:input_type -> redoubt.admin.v1.ListRequestsRequest
-	162, // 214: redoubt.admin.v1.AdminService.ApproveRequest:input_type -> redoubt.admin.v1.ApproveRequestRequest
-	163, // 215: redoubt.admin.v1.AdminService.CancelRequest:input_type -> redoubt.admin.v1.CancelRequestRequest
-	66,  // 216: redoubt.admin.v1.AdminService.TestFailover:input_type -> redoubt.admin.v1.TestFailoverRequest
-	68,  // 217: redoubt.admin.v1.AdminService.CleanupTest:input_type -> redoubt.admin.v1.CleanupTestRequest
-	70,  // 218: redoubt.admin.v1.AdminService.UnplannedFailover:input_type -> redoubt.admin.v1.UnplannedFailoverRequest
-	72,  // 219: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:input_type -> redoubt.admin.v1.ChangeRecoveryPointRequest
-	74,  // 220: redoubt.admin.v1.AdminService.CommitFailover:input_type -> redoubt.admin.v1.CommitFailoverRequest
-	76,  // 221: redoubt.admin.v1.AdminService.CancelFailover:input_type -> redoubt.admin.v1.CancelFailoverRequest
-	78,  // 222: redoubt.admin.v1.AdminService.ReverseReplicate:input_type -> redoubt.admin.v1.ReverseReplicateRequest
-	21,  // 223: redoubt.admin.v1.AdminService.Scrub:input_type -> redoubt.admin.v1.ScrubRequest
-	61,  // 224: redoubt.admin.v1.AdminService.ReadPoint:input_type -> redoubt.admin.v1.ReadPointRequest
-	164, // 225: redoubt.admin.v1.AdminService.Resynchronise:input_type -> redoubt.admin.v1.ResynchroniseRequest
-	165, // 226: redoubt.admin.v1.AdminService.SetLink:input_type -> redoubt.admin.v1.SetLinkRequest
-	166, // 227: redoubt.admin.v1.AdminService.DeleteLink:input_type -> redoubt.admin.v1.DeleteLinkRequest
-	167, // 228: redoubt.admin.v1.AdminService.ListLinks:input_type -> redoubt.admin.v1.ListLinksRequest
-	168, // 229: redoubt.admin.v1.AdminService.ListAlerts:input_type -> redoubt.admin.v1.ListAlertsRequest
-	169, // 230: redoubt.admin.v1.AdminService.PutAlertChannel:input_type -> redoubt.admin.v1.PutAlertChannelRequest
-	170, // 231: redoubt.admin.v1.AdminService.DeleteAlertChannel:input_type -> redoubt.admin.v1.DeleteAlertChannelRequest
-	171, // 232: redoubt.admin.v1.AdminService.SetAlertTiming:input_type -> redoubt.admin.v1.SetAlertTimingRequest
-	172, // 233: redoubt.admin.v1.AdminService.TestAlerts:input_type -> redoubt.admin.v1.TestAlertsRequest
-	173, // 234: redoubt.admin.v1.AdminService.SetArchive:input_type -> redoubt.admin.v1.SetArchiveRequest
-	174, // 235: redoubt.admin.v1.AdminService.RemoveArchive:input_type -> redoubt.admin.v1.RemoveArchiveRequest
-	175, // 236: redoubt.admin.v1.AdminService.GetArchive:input_type -> redoubt.admin.v1.GetArchiveRequest
-	176, // 237: redoubt.admin.v1.AdminService.ArchivePoint:input_type -> redoubt.admin.v1.ArchivePointRequest
-	177, // 238: redoubt.admin.v1.AdminService.DropSpool:input_type -> redoubt.admin.v1.DropSpoolRequest
-	178, // 239: redoubt.admin.v1.AdminService.ExportSeed:input_type -> redoubt.admin.v1.ExportSeedRequest
-	179, // 240: redoubt.admin.v1.AdminService.ImportSeed:input_type -> redoubt.admin.v1.ImportSeedRequest
-	180, // 241: redoubt.admin.v1.AdminService.Verify:input_type -> redoubt.admin.v1.VerifyRequest
-	181, // 242: redoubt.admin.v1.AdminService.GetVerify:input_type -> redoubt.admin.v1.GetVerifyRequest
-	80,  // 243: redoubt.admin.v1.AdminService.Failback:input_type -> redoubt.admin.v1.FailbackRequest
-	182, // 244: redoubt.admin.v1.AdminService.PlannedFailover:input_type -> redoubt.admin.v1.PlannedFailoverRequest
-	82,  // 245: redoubt.admin.v1.AdminService.CheckFailover:input_type -> redoubt.admin.v1.CheckFailoverRequest
-	183, // 246: redoubt.admin.v1.AdminService.Diagnose:input_type -> redoubt.admin.v1.DiagnoseRequest
-	85,  // 247: redoubt.admin.v1.AdminService.CheckReachability:input_type -> redoubt.admin.v1.CheckReachabilityRequest
-	184, // 248: redoubt.admin.v1.AdminService.ListJobs:input_type -> redoubt.admin.v1.ListJobsRequest
-	185, // 249: redoubt.admin.v1.AdminService.GetJob:input_type -> redoubt.admin.v1.GetJobRequest
-	186, // 250: redoubt.admin.v1.AdminService.CancelJob:input_type -> redoubt.admin.v1.CancelJobRequest
-	187, // 251: redoubt.admin.v1.AdminService.ListBranches:input_type -> redoubt.admin.v1.ListBranchesRequest
-	188, // 252: redoubt.admin.v1.AdminService.DropBranch:input_type -> redoubt.admin.v1.DropBranchRequest
-	189, // 253: redoubt.admin.v1.AdminService.StreamBranch:input_type -> redoubt.admin.v1.StreamBranchRequest
-	190, // 254: redoubt.admin.v1.AdminService.PauseGroup:input_type -> redoubt.admin.v1.PauseGroupRequest
-	191, // 255: redoubt.admin.v1.AdminService.ResumeGroup:input_type -> redoubt.admin.v1.ResumeGroupRequest
-	192, // 256: redoubt.admin.v1.AdminService.UnprotectGroup:input_type -> redoubt.admin.v1.UnprotectGroupRequest
-	193, // 257: redoubt.admin.v1.AdminService.ProtectGroup:input_type -> redoubt.admin.v1.ProtectGroupRequest
-	194, // 258: redoubt.admin.v1.AdminService.ForgetGroup:input_type -> redoubt.admin.v1.ForgetGroupRequest
-	195, // 259: redoubt.admin.v1.AdminService.RunCheck:input_type -> redoubt.admin.v1.RunCheckRequest
-	196, // 260: redoubt.admin.v1.AdminService.ListChecks:input_type -> redoubt.admin.v1.ListChecksRequest
-	197, // 261: redoubt.admin.v1.AdminService.GrowDisk:input_type -> redoubt.admin.v1.GrowDiskRequest
-	198, // 262: redoubt.admin.v1.AdminService.RemoveDisk:input_type -> redoubt.admin.v1.RemoveDiskRequest
-	199, // 263: redoubt.admin.v1.AdminService.SetMachine:input_type -> redoubt.admin.v1.SetMachineRequest
-	200, // 264: redoubt.admin.v1.AdminService.ProbeMachine:input_type -> redoubt.admin.v1.ProbeMachineRequest
-	201, // 265: redoubt.admin.v1.AdminService.ListMachines:input_type -> redoubt.admin.v1.ListMachinesRequest
-	202, // 266: redoubt.admin.v1.AdminService.ProtectMachine:input_type -> redoubt.admin.v1.ProtectMachineRequest
-	203, // 267: redoubt.admin.v1.AdminService.CreateGroup:input_type -> redoubt.admin.v1.CreateGroupRequest
-	204, // 268: redoubt.admin.v1.AdminService.ChangeGroup:input_type -> redoubt.admin.v1.ChangeGroupRequest
-	205, // 269: redoubt.admin.v1.AdminService.DeleteGroup:input_type -> redoubt.admin.v1.DeleteGroupRequest
-	206, // 270: redoubt.admin.v1.AdminService.GetConfig:input_type -> redoubt.admin.v1.GetConfigRequest
-	207, // 271: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
-	208, // 272: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
-	209, // 273: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
-	210, // 274: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
-	211, // 275: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
-	212, // 276: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
-	213, // 277: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
-	212, // 278: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
-	212, // 279: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
-	214, // 280: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
-	215, // 281: redoubt.admin.v1.AdminService.GetKeys:input_type -> redoubt.admin.v1.GetKeysRequest
-	216, // 282: redoubt.admin.v1.AdminService.InitKeys:input_type -> redoubt.admin.v1.InitKeysRequest
-	217, // 283: redoubt.admin.v1.AdminService.VerifyRecoveryKey:input_type -> redoubt.admin.v1.VerifyRecoveryKeyRequest
-	218, // 284: redoubt.admin.v1.AdminService.RotateKeys:input_type -> redoubt.admin.v1.RotateKeysRequest
-	219, // 285: redoubt.admin.v1.AdminService.InviteToConsole:input_type -> redoubt.admin.v1.InviteToConsoleRequest
-	220, // 286: redoubt.admin.v1.AdminService.SignOutOfConsole:input_type -> redoubt.admin.v1.SignOutOfConsoleRequest
-	87,  // 287: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
-	89,  // 288: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
-	91,  // 289: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
-	93,  // 290: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
-	221, // 291: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
-	222, // 292: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
-	223, // 293: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
-	224, // 294: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
-	225, // 295: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
-	226, // 296: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
-	227, // 297: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
-	228, // 298: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
-	229, // 299: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
-	230, // 300: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
-	231, // 301: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
-	232, // 302: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
-	233, // 303: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
-	234, // 304: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
-	235, // 305: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
-	236, // 306: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
-	237, // 307: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
-	238, // 308: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
-	239, // 309: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
-	240, // 310: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
-	241, // 311: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
-	242, // 312: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
-	6,   // 313: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
-	36,  // 314: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
-	8,   // 315: redoubt.admin.v1.AdminService.WatchSite:output_type -> redoubt.admin.v1.WatchSiteResponse
-	243, // 316: redoubt.admin.v1.AdminService.GetLagHistory:output_type -> redoubt.admin.v1.GetLagHistoryResponse
-	244, // 317: redoubt.admin.v1.AdminService.GetReport:output_type -> redoubt.admin.v1.GetReportResponse
-	245, // 318: redoubt.admin.v1.AdminService.GetTimeline:output_type -> redoubt.admin.v1.GetTimelineResponse
-	246, // 319: redoubt.admin.v1.AdminService.ListSuspicions:output_type -> redoubt.admin.v1.ListSuspicionsResponse
-	247, // 320: redoubt.admin.v1.AdminService.CloseSuspicion:output_type -> redoubt.admin.v1.CloseSuspicionResponse
-	248, // 321: redoubt.admin.v1.AdminService.ResolvePoint:output_type -> redoubt.admin.v1.ResolvePointResponse
-	249, // 322: redoubt.admin.v1.AdminService.ListFiles:output_type -> redoubt.admin.v1.ListFilesResponse
-	62,  // 323: redoubt.admin.v1.AdminService.ReadFile:output_type -> redoubt.admin.v1.ReadPointResponse
-	250, // 324: redoubt.admin.v1.AdminService.ReadTree:output_type -> redoubt.admin.v1.ReadTreeResponse
-	251, // 325: redoubt.admin.v1.AdminService.ListFileVersions:output_type -> redoubt.admin.v1.ListFileVersionsResponse
-	252, // 326: redoubt.admin.v1.AdminService.ListEvents:output_type -> redoubt.admin.v1.ListEventsResponse
-	253, // 327: redoubt.admin.v1.AdminService.VerifyEvents:output_type -> redoubt.admin.v1.VerifyEventsResponse
-	254, // 328: redoubt.admin.v1.AdminService.AcceptEvents:output_type -> redoubt.admin.v1.AcceptEventsResponse
-	255, // 329: redoubt.admin.v1.AdminService.ForwardEvents:output_type -> redoubt.admin.v1.ForwardEventsResponse
-	256, // 330: redoubt.admin.v1.AdminService.GetEventForwarding:output_type -> redoubt.admin.v1.GetEventForwardingResponse
-	58,  // 331: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
-	96,  // 332: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
-	257, // 333: redoubt.admin.v1.AdminService.StartMachine:output_type -> redoubt.admin.v1.StartMachineResponse
-	258, // 334: redoubt.admin.v1.AdminService.GetPlacement:output_type -> redoubt.admin.v1.GetPlacementResponse
-	259, // 335: redoubt.admin.v1.AdminService.GetScreenshot:output_type -> redoubt.admin.v1.GetScreenshotResponse
-	260, // 336: redoubt.admin.v1.AdminService.MapMachines:output_type -> redoubt.admin.v1.MapMachinesResponse
-	261, // 337: redoubt.admin.v1.AdminService.ListMachineMappings:output_type -> redoubt.admin.v1.ListMachineMappingsResponse
-	262, // 338: redoubt.admin.v1.AdminService.CheckMachines:output_type -> redoubt.admin.v1.CheckMachinesResponse
-	39,  // 339: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
-	263, // 340: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
-	264, // 341: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
-	265, // 342: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
-	43,  // 343: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
-	46,  // 344: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
-	48,  // 345: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
-	266, // 346: redoubt.admin.v1.AdminService.LockRetention:output_type -> redoubt.admin.v1.LockRetentionResponse
-	267, // 347: redoubt.admin.v1.AdminService.UnlockRetention:output_type -> redoubt.admin.v1.UnlockRetentionResponse
-	268, // 348: redoubt.admin.v1.AdminService.GetLockSettings:output_type -> redoubt.admin.v1.LockSettings
-	268, // 349: redoubt.admin.v1.AdminService.SetLockSettings:output_type -> redoubt.admin.v1.LockSettings
-	50,  // 350: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
-	52,  // 351: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
-	54,  // 352: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
-	56,  // 353: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
-	269, // 354: redoubt.admin.v1.AdminService.GetSafeguards:output_type -> redoubt.admin.v1.GetSafeguardsResponse
-	270, // 355: redoubt.admin.v1.AdminService.SetSafeguards:output_type -> redoubt.admin.v1.SetSafeguardsResponse
-	271, // 356: redoubt.admin.v1.AdminService.ListRequests:output_type -> redoubt.admin.v1.ListRequestsResponse
-	272, // 357: redoubt.admin.v1.AdminService.ApproveRequest:output_type -> redoubt.admin.v1.ApproveRequestResponse
-	273, // 358: redoubt.admin.v1.AdminService.CancelRequest:output_type -> redoubt.admin.v1.CancelRequestResponse
-	67,  // 359: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
-	69,  // 360: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
-	71,  // 361: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
-	73,  // 362: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
-	75,  // 363: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
-	77,  // 364: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
-	79,  // 365: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
-	22,  // 366: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
-	62,  // 367: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
-	274, // 368: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
-	275, // 369: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
-	276, // 370: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
-	277, // 371: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
-	278, // 372: redoubt.admin.v1.AdminService.ListAlerts:output_type -> redoubt.admin.v1.ListAlertsResponse
-	279, // 373: redoubt.admin.v1.AdminService.PutAlertChannel:output_type -> redoubt.admin.v1.PutAlertChannelResponse
-	280, // 374: redoubt.admin.v1.AdminService.DeleteAlertChannel:output_type -> redoubt.admin.v1.DeleteAlertChannelResponse
-	281, // 375: redoubt.admin.v1.AdminService.SetAlertTiming:output_type -> redoubt.admin.v1.SetAlertTimingResponse
-	282, // 376: redoubt.admin.v1.AdminService.TestAlerts:output_type -> redoubt.admin.v1.TestAlertsResponse
-	283, // 377: redoubt.admin.v1.AdminService.SetArchive:output_type -> redoubt.admin.v1.SetArchiveResponse
-	284, // 378: redoubt.admin.v1.AdminService.RemoveArchive:output_type -> redoubt.admin.v1.RemoveArchiveResponse
-	285, // 379: redoubt.admin.v1.AdminService.GetArchive:output_type -> redoubt.admin.v1.GetArchiveResponse
-	286, // 380: redoubt.admin.v1.AdminService.ArchivePoint:output_type -> redoubt.admin.v1.ArchivePointResponse
-	287, // 381: redoubt.admin.v1.AdminService.DropSpool:output_type -> redoubt.admin.v1.DropSpoolResponse
-	288, // 382: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
-	289, // 383: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
-	290, // 384: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
-	291, // 385: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
-	81,  // 386: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
-	292, // 387: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
-	83,  // 388: redoubt.admin.v1.AdminService.CheckFailover:output_type -> redoubt.admin.v1.CheckFailoverResponse
-	293, // 389: redoubt.admin.v1.AdminService.Diagnose:output_type -> redoubt.admin.v1.DiagnoseResponse
-	86,  // 390: redoubt.admin.v1.AdminService.CheckReachability:output_type -> redoubt.admin.v1.CheckReachabilityResponse
-	294, // 391: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
-	295, // 392: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
-	296, // 393: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
-	297, // 394: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
-	298, // 395: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
-	299, // 396: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
-	300, // 397: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
-	301, // 398: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
-	302, // 399: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
-	303, // 400: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
-	304, // 401: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
-	305, // 402: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
-	306, // 403: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
-	307, // 404: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
-	308, // 405: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
-	309, // 406: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
-	310, // 407: redoubt.admin.v1.AdminService.ProbeMachine:output_type -> redoubt.admin.v1.ProbeMachineResponse
-	311, // 408: redoubt.admin.v1.AdminService.ListMachines:output_type -> redoubt.admin.v1.ListMachinesResponse
-	312, // 409: redoubt.admin.v1.AdminService.ProtectMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
-	313, // 410: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
-	314, // 411: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
-	315, // 412: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
-	316, // 413: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
-	317, // 414: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
-	318, // 415: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
-	319, // 416: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
-	320, // 417: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
-	321, // 418: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
-	321, // 419: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
-	321, // 420: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
-	321, // 421: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
-	321, // 422: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
-	322, // 423: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
-	323, // 424: redoubt.admin.v1.AdminService.GetKeys:output_type -> redoubt.admin.v1.GetKeysResponse
-	324, // 425: redoubt.admin.v1.AdminService.InitKeys:output_type -> redoubt.admin.v1.InitKeysResponse
-	325, // 426: redoubt.admin.v1.AdminService.VerifyRecoveryKey:output_type -> redoubt.admin.v1.VerifyRecoveryKeyResponse
-	326, // 427: redoubt.admin.v1.AdminService.RotateKeys:output_type -> redoubt.admin.v1.RotateKeysResponse
-	327, // 428: redoubt.admin.v1.AdminService.InviteToConsole:output_type -> redoubt.admin.v1.InviteToConsoleResponse
-	328, // 429: redoubt.admin.v1.AdminService.SignOutOfConsole:output_type -> redoubt.admin.v1.SignOutOfConsoleResponse
-	88,  // 430: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
-	90,  // 431: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
-	92,  // 432: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
-	94,  // 433: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
-	329, // 434: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
-	330, // 435: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
-	331, // 436: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
-	332, // 437: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
-	333, // 438: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
-	334, // 439: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
-	335, // 440: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
-	336, // 441: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
-	337, // 442: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
-	338, // 443: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
-	339, // 444: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
-	340, // 445: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
-	341, // 446: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
-	342, // 447: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
-	343, // 448: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
-	344, // 449: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
-	345, // 450: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
-	346, // 451: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
-	347, // 452: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
-	348, // 453: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
-	349, // 454: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
-	350, // 455: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
-	313, // [313:456] is the sub-list for method output_type
-	170, // [170:313] is the sub-list for method input_type
+	57,  // 210: redoubt.admin.v1.AdminService.ConfirmClock:input_type -> redoubt.admin.v1.ConfirmClockRequest
+	55,  // 211: redoubt.admin.v1.AdminService.AcceptLoss:input_type -> redoubt.admin.v1.AcceptLossRequest
+	161, // 212: redoubt.admin.v1.AdminService.GetSafeguards:input_type -> redoubt.admin.v1.GetSafeguardsRequest
+	162, // 213: redoubt.admin.v1.AdminService.SetSafeguards:input_type -> redoubt.admin.v1.SetSafeguardsRequest
+	163, // 214: redoubt.admin.v1.AdminService.ListRequests:input_type -> redoubt.admin.v1.ListRequestsRequest
+	164, // 215: redoubt.admin.v1.AdminService.ApproveRequest:input_type -> redoubt.admin.v1.ApproveRequestRequest
+	165, // 216: redoubt.admin.v1.AdminService.CancelRequest:input_type -> redoubt.admin.v1.CancelRequestRequest
+	68,  // 217: redoubt.admin.v1.AdminService.TestFailover:input_type -> redoubt.admin.v1.TestFailoverRequest
+	70,  // 218: redoubt.admin.v1.AdminService.CleanupTest:input_type -> redoubt.admin.v1.CleanupTestRequest
+	72,  // 219: redoubt.admin.v1.AdminService.UnplannedFailover:input_type -> redoubt.admin.v1.UnplannedFailoverRequest
+	74,  // 220: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:input_type -> redoubt.admin.v1.ChangeRecoveryPointRequest
+	76,  // 221: redoubt.admin.v1.AdminService.CommitFailover:input_type -> redoubt.admin.v1.CommitFailoverRequest
+	78,  // 222: redoubt.admin.v1.AdminService.CancelFailover:input_type -> redoubt.admin.v1.CancelFailoverRequest
+	80,  // 223: redoubt.admin.v1.AdminService.ReverseReplicate:input_type -> redoubt.admin.v1.ReverseReplicateRequest
+	21,  // 224: redoubt.admin.v1.AdminService.Scrub:input_type -> redoubt.admin.v1.ScrubRequest
+	63,  // 225: redoubt.admin.v1.AdminService.ReadPoint:input_type -> redoubt.admin.v1.ReadPointRequest
+	166, // 226: redoubt.admin.v1.AdminService.Resynchronise:input_type -> redoubt.admin.v1.ResynchroniseRequest
+	167, // 227: redoubt.admin.v1.AdminService.SetLink:input_type -> redoubt.admin.v1.SetLinkRequest
+	168, // 228: redoubt.admin.v1.AdminService.DeleteLink:input_type -> redoubt.admin.v1.DeleteLinkRequest
+	169, // 229: redoubt.admin.v1.AdminService.ListLinks:input_type -> redoubt.admin.v1.ListLinksRequest
+	170, // 230: redoubt.admin.v1.AdminService.ListAlerts:input_type -> redoubt.admin.v1.ListAlertsRequest
+	171, // 231: redoubt.admin.v1.AdminService.PutAlertChannel:input_type -> redoubt.admin.v1.PutAlertChannelRequest
+	172, // 232: redoubt.admin.v1.AdminService.DeleteAlertChannel:input_type -> redoubt.admin.v1.DeleteAlertChannelRequest
+	173, // 233: redoubt.admin.v1.AdminService.SetAlertTiming:input_type -> redoubt.admin.v1.SetAlertTimingRequest
+	174, // 234: redoubt.admin.v1.AdminService.TestAlerts:input_type -> redoubt.admin.v1.TestAlertsRequest
+	175, // 235: redoubt.admin.v1.AdminService.SetArchive:input_type -> redoubt.admin.v1.SetArchiveRequest
+	176, // 236: redoubt.admin.v1.AdminService.RemoveArchive:input_type -> redoubt.admin.v1.RemoveArchiveRequest
+	177, // 237: redoubt.admin.v1.AdminService.GetArchive:input_type -> redoubt.admin.v1.GetArchiveRequest
+	178, // 238: redoubt.admin.v1.AdminService.ArchivePoint:input_type -> redoubt.admin.v1.ArchivePointRequest
+	179, // 239: redoubt.admin.v1.AdminService.DropSpool:input_type -> redoubt.admin.v1.DropSpoolRequest
+	180, // 240: redoubt.admin.v1.AdminService.ExportSeed:input_type -> redoubt.admin.v1.ExportSeedRequest
+	181, // 241: redoubt.admin.v1.AdminService.ImportSeed:input_type -> redoubt.admin.v1.ImportSeedRequest
+	182, // 242: redoubt.admin.v1.AdminService.Verify:input_type -> redoubt.admin.v1.VerifyRequest
+	183, // 243: redoubt.admin.v1.AdminService.GetVerify:input_type -> redoubt.admin.v1.GetVerifyRequest
+	82,  // 244: redoubt.admin.v1.AdminService.Failback:input_type -> redoubt.admin.v1.FailbackRequest
+	184, // 245: redoubt.admin.v1.AdminService.PlannedFailover:input_type -> redoubt.admin.v1.PlannedFailoverRequest
+	84,  // 246: redoubt.admin.v1.AdminService.CheckFailover:input_type -> redoubt.admin.v1.CheckFailoverRequest
+	185, // 247: redoubt.admin.v1.AdminService.Diagnose:input_type -> redoubt.admin.v1.DiagnoseRequest
+	87,  // 248: redoubt.admin.v1.AdminService.CheckReachability:input_type -> redoubt.admin.v1.CheckReachabilityRequest
+	186, // 249: redoubt.admin.v1.AdminService.ListJobs:input_type -> redoubt.admin.v1.ListJobsRequest
+	187, // 250: redoubt.admin.v1.AdminService.GetJob:input_type -> redoubt.admin.v1.GetJobRequest
+	188, // 251: redoubt.admin.v1.AdminService.CancelJob:input_type -> redoubt.admin.v1.CancelJobRequest
+	189, // 252: redoubt.admin.v1.AdminService.ListBranches:input_type -> redoubt.admin.v1.ListBranchesRequest
+	190, // 253: redoubt.admin.v1.AdminService.DropBranch:input_type -> redoubt.admin.v1.DropBranchRequest
+	191, // 254: redoubt.admin.v1.AdminService.StreamBranch:input_type -> redoubt.admin.v1.StreamBranchRequest
+	192, // 255: redoubt.admin.v1.AdminService.PauseGroup:input_type -> redoubt.admin.v1.PauseGroupRequest
+	193, // 256: redoubt.admin.v1.AdminService.ResumeGroup:input_type -> redoubt.admin.v1.ResumeGroupRequest
+	194, // 257: redoubt.admin.v1.AdminService.UnprotectGroup:input_type -> redoubt.admin.v1.UnprotectGroupRequest
+	195, // 258: redoubt.admin.v1.AdminService.ProtectGroup:input_type -> redoubt.admin.v1.ProtectGroupRequest
+	196, // 259: redoubt.admin.v1.AdminService.ForgetGroup:input_type -> redoubt.admin.v1.ForgetGroupRequest
+	197, // 260: redoubt.admin.v1.AdminService.RunCheck:input_type -> redoubt.admin.v1.RunCheckRequest
+	198, // 261: redoubt.admin.v1.AdminService.ListChecks:input_type -> redoubt.admin.v1.ListChecksRequest
+	199, // 262: redoubt.admin.v1.AdminService.GrowDisk:input_type -> redoubt.admin.v1.GrowDiskRequest
+	200, // 263: redoubt.admin.v1.AdminService.RemoveDisk:input_type -> redoubt.admin.v1.RemoveDiskRequest
+	201, // 264: redoubt.admin.v1.AdminService.SetMachine:input_type -> redoubt.admin.v1.SetMachineRequest
+	202, // 265: redoubt.admin.v1.AdminService.ProbeMachine:input_type -> redoubt.admin.v1.ProbeMachineRequest
+	203, // 266: redoubt.admin.v1.AdminService.ListMachines:input_type -> redoubt.admin.v1.ListMachinesRequest
+	204, // 267: redoubt.admin.v1.AdminService.ProtectMachine:input_type -> redoubt.admin.v1.ProtectMachineRequest
+	205, // 268: redoubt.admin.v1.AdminService.CreateGroup:input_type -> redoubt.admin.v1.CreateGroupRequest
+	206, // 269: redoubt.admin.v1.AdminService.ChangeGroup:input_type -> redoubt.admin.v1.ChangeGroupRequest
+	207, // 270: redoubt.admin.v1.AdminService.DeleteGroup:input_type -> redoubt.admin.v1.DeleteGroupRequest
+	208, // 271: redoubt.admin.v1.AdminService.GetConfig:input_type -> redoubt.admin.v1.GetConfigRequest
+	209, // 272: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
+	210, // 273: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
+	211, // 274: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
+	212, // 275: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
+	213, // 276: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
+	214, // 277: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
+	215, // 278: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
+	214, // 279: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
+	214, // 280: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
+	216, // 281: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
+	217, // 282: redoubt.admin.v1.AdminService.GetKeys:input_type -> redoubt.admin.v1.GetKeysRequest
+	218, // 283: redoubt.admin.v1.AdminService.InitKeys:input_type -> redoubt.admin.v1.InitKeysRequest
+	219, // 284: redoubt.admin.v1.AdminService.VerifyRecoveryKey:input_type -> redoubt.admin.v1.VerifyRecoveryKeyRequest
+	220, // 285: redoubt.admin.v1.AdminService.RotateKeys:input_type -> redoubt.admin.v1.RotateKeysRequest
+	221, // 286: redoubt.admin.v1.AdminService.InviteToConsole:input_type -> redoubt.admin.v1.InviteToConsoleRequest
+	222, // 287: redoubt.admin.v1.AdminService.SignOutOfConsole:input_type -> redoubt.admin.v1.SignOutOfConsoleRequest
+	89,  // 288: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
+	91,  // 289: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
+	93,  // 290: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
+	95,  // 291: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
+	223, // 292: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
+	224, // 293: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
+	225, // 294: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
+	226, // 295: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
+	227, // 296: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
+	228, // 297: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
+	229, // 298: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
+	230, // 299: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
+	231, // 300: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
+	232, // 301: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
+	233, // 302: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
+	234, // 303: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
+	235, // 304: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
+	236, // 305: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
+	237, // 306: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
+	238, // 307: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
+	239, // 308: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
+	240, // 309: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
+	241, // 310: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
+	242, // 311: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
+	243, // 312: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
+	244, // 313: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
+	6,   // 314: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
+	36,  // 315: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
+	8,   // 316: redoubt.admin.v1.AdminService.WatchSite:output_type -> redoubt.admin.v1.WatchSiteResponse
+	245, // 317: redoubt.admin.v1.AdminService.GetLagHistory:output_type -> redoubt.admin.v1.GetLagHistoryResponse
+	246, // 318: redoubt.admin.v1.AdminService.GetReport:output_type -> redoubt.admin.v1.GetReportResponse
+	247, // 319: redoubt.admin.v1.AdminService.GetTimeline:output_type -> redoubt.admin.v1.GetTimelineResponse
+	248, // 320: redoubt.admin.v1.AdminService.ListSuspicions:output_type -> redoubt.admin.v1.ListSuspicionsResponse
+	249, // 321: redoubt.admin.v1.AdminService.CloseSuspicion:output_type -> redoubt.admin.v1.CloseSuspicionResponse
+	250, // 322: redoubt.admin.v1.AdminService.ResolvePoint:output_type -> redoubt.admin.v1.ResolvePointResponse
+	251, // 323: redoubt.admin.v1.AdminService.ListFiles:output_type -> redoubt.admin.v1.ListFilesResponse
+	64,  // 324: redoubt.admin.v1.AdminService.ReadFile:output_type -> redoubt.admin.v1.ReadPointResponse
+	252, // 325: redoubt.admin.v1.AdminService.ReadTree:output_type -> redoubt.admin.v1.ReadTreeResponse
+	253, // 326: redoubt.admin.v1.AdminService.ListFileVersions:output_type -> redoubt.admin.v1.ListFileVersionsResponse
+	254, // 327: redoubt.admin.v1.AdminService.ListEvents:output_type -> redoubt.admin.v1.ListEventsResponse
+	255, // 328: redoubt.admin.v1.AdminService.VerifyEvents:output_type -> redoubt.admin.v1.VerifyEventsResponse
+	256, // 329: redoubt.admin.v1.AdminService.AcceptEvents:output_type -> redoubt.admin.v1.AcceptEventsResponse
+	257, // 330: redoubt.admin.v1.AdminService.ForwardEvents:output_type -> redoubt.admin.v1.ForwardEventsResponse
+	258, // 331: redoubt.admin.v1.AdminService.GetEventForwarding:output_type -> redoubt.admin.v1.GetEventForwardingResponse
+	60,  // 332: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
+	98,  // 333: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
+	259, // 334: redoubt.admin.v1.AdminService.StartMachine:output_type -> redoubt.admin.v1.StartMachineResponse
+	260, // 335: redoubt.admin.v1.AdminService.GetPlacement:output_type -> redoubt.admin.v1.GetPlacementResponse
+	261, // 336: redoubt.admin.v1.AdminService.GetScreenshot:output_type -> redoubt.admin.v1.GetScreenshotResponse
+	262, // 337: redoubt.admin.v1.AdminService.MapMachines:output_type -> redoubt.admin.v1.MapMachinesResponse
+	263, // 338: redoubt.admin.v1.AdminService.ListMachineMappings:output_type -> redoubt.admin.v1.ListMachineMappingsResponse
+	264, // 339: redoubt.admin.v1.AdminService.CheckMachines:output_type -> redoubt.admin.v1.CheckMachinesResponse
+	39,  // 340: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
+	265, // 341: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
+	266, // 342: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
+	267, // 343: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
+	43,  // 344: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
+	46,  // 345: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
+	48,  // 346: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
+	268, // 347: redoubt.admin.v1.AdminService.LockRetention:output_type -> redoubt.admin.v1.LockRetentionResponse
+	269, // 348: redoubt.admin.v1.AdminService.UnlockRetention:output_type -> redoubt.admin.v1.UnlockRetentionResponse
+	270, // 349: redoubt.admin.v1.AdminService.GetLockSettings:output_type -> redoubt.admin.v1.LockSettings
+	270, // 350: redoubt.admin.v1.AdminService.SetLockSettings:output_type -> redoubt.admin.v1.LockSettings
+	50,  // 351: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
+	52,  // 352: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
+	54,  // 353: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
+	58,  // 354: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
+	56,  // 355: redoubt.admin.v1.AdminService.AcceptLoss:output_type -> redoubt.admin.v1.AcceptLossResponse
+	271, // 356: redoubt.admin.v1.AdminService.GetSafeguards:output_type -> redoubt.admin.v1.GetSafeguardsResponse
+	272, // 357: redoubt.admin.v1.AdminService.SetSafeguards:output_type -> redoubt.admin.v1.SetSafeguardsResponse
+	273, // 358: redoubt.admin.v1.AdminService.ListRequests:output_type -> redoubt.admin.v1.ListRequestsResponse
+	274, // 359: redoubt.admin.v1.AdminService.ApproveRequest:output_type -> redoubt.admin.v1.ApproveRequestResponse
+	275, // 360: redoubt.admin.v1.AdminService.CancelRequest:output_type -> redoubt.admin.v1.CancelRequestResponse
+	69,  // 361: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
+	71,  // 362: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
+	73,  // 363: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
+	75,  // 364: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
+	77,  // 365: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
+	79,  // 366: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
+	81,  // 367: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
+	22,  // 368: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
+	64,  // 369: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
+	276, // 370: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
+	277, // 371: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
+	278, // 372: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
+	279, // 373: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
+	280, // 374: redoubt.admin.v1.AdminService.ListAlerts:output_type -> redoubt.admin.v1.ListAlertsResponse
+	281, // 375: redoubt.admin.v1.AdminService.PutAlertChannel:output_type -> redoubt.admin.v1.PutAlertChannelResponse
+	282, // 376: redoubt.admin.v1.AdminService.DeleteAlertChannel:output_type -> redoubt.admin.v1.DeleteAlertChannelResponse
+	283, // 377: redoubt.admin.v1.AdminService.SetAlertTiming:output_type -> redoubt.admin.v1.SetAlertTimingResponse
+	284, // 378: redoubt.admin.v1.AdminService.TestAlerts:output_type -> redoubt.admin.v1.TestAlertsResponse
+	285, // 379: redoubt.admin.v1.AdminService.SetArchive:output_type -> redoubt.admin.v1.SetArchiveResponse
+	286, // 380: redoubt.admin.v1.AdminService.RemoveArchive:output_type -> redoubt.admin.v1.RemoveArchiveResponse
+	287, // 381: redoubt.admin.v1.AdminService.GetArchive:output_type -> redoubt.admin.v1.GetArchiveResponse
+	288, // 382: redoubt.admin.v1.AdminService.ArchivePoint:output_type -> redoubt.admin.v1.ArchivePointResponse
+	289, // 383: redoubt.admin.v1.AdminService.DropSpool:output_type -> redoubt.admin.v1.DropSpoolResponse
+	290, // 384: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
+	291, // 385: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
+	292, // 386: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
+	293, // 387: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
+	83,  // 388: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
+	294, // 389: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
+	85,  // 390: redoubt.admin.v1.AdminService.CheckFailover:output_type -> redoubt.admin.v1.CheckFailoverResponse
+	295, // 391: redoubt.admin.v1.AdminService.Diagnose:output_type -> redoubt.admin.v1.DiagnoseResponse
+	88,  // 392: redoubt.admin.v1.AdminService.CheckReachability:output_type -> redoubt.admin.v1.CheckReachabilityResponse
+	296, // 393: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
+	297, // 394: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
+	298, // 395: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
+	299, // 396: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
+	300, // 397: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
+	301, // 398: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
+	302, // 399: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
+	303, // 400: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
+	304, // 401: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
+	305, // 402: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
+	306, // 403: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
+	307, // 404: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
+	308, // 405: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
+	309, // 406: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
+	310, // 407: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
+	311, // 408: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
+	312, // 409: redoubt.admin.v1.AdminService.ProbeMachine:output_type -> redoubt.admin.v1.ProbeMachineResponse
+	313, // 410: redoubt.admin.v1.AdminService.ListMachines:output_type -> redoubt.admin.v1.ListMachinesResponse
+	314, // 411: redoubt.admin.v1.AdminService.ProtectMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
+	315, // 412: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
+	316, // 413: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
+	317, // 414: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
+	318, // 415: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
+	319, // 416: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
+	320, // 417: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
+	321, // 418: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
+	322, // 419: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
+	323, // 420: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
+	323, // 421: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
+	323, // 422: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
+	323, // 423: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
+	323, // 424: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
+	324, // 425: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
+	325, // 426: redoubt.admin.v1.AdminService.GetKeys:output_type -> redoubt.admin.v1.GetKeysResponse
+	326, // 427: redoubt.admin.v1.AdminService.InitKeys:output_type -> redoubt.admin.v1.InitKeysResponse
+	327, // 428: redoubt.admin.v1.AdminService.VerifyRecoveryKey:output_type -> redoubt.admin.v1.VerifyRecoveryKeyResponse
+	328, // 429: redoubt.admin.v1.AdminService.RotateKeys:output_type -> redoubt.admin.v1.RotateKeysResponse
+	329, // 430: redoubt.admin.v1.AdminService.InviteToConsole:output_type -> redoubt.admin.v1.InviteToConsoleResponse
+	330, // 431: redoubt.admin.v1.AdminService.SignOutOfConsole:output_type -> redoubt.admin.v1.SignOutOfConsoleResponse
+	90,  // 432: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
+	92,  // 433: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
+	94,  // 434: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
+	96,  // 435: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
+	331, // 436: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
+	332, // 437: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
+	333, // 438: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
+	334, // 439: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
+	335, // 440: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
+	336, // 441: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
+	337, // 442: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
+	338, // 443: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
+	339, // 444: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
+	340, // 445: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
+	341, // 446: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
+	342, // 447: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
+	343, // 448: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
+	344, // 449: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
+	345, // 450: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
+	346, // 451: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
+	347, // 452: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
+	348, // 453: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
+	349, // 454: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
+	350, // 455: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
+	351, // 456: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
+	352, // 457: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
+	314, // [314:458] is the sub-list for method output_type
+	170, // [170:314] is the sub-list for method input_type
 	170, // [170:170] is the sub-list for extension type_name
 	170, // [170:170] is the sub-list for extension extendee
 	0,   // [0:170] is the sub-list for field type_name
@@ -10252,7 +10368,7 @@ func file_admin_v1_admin_proto_init() {
 	file_admin_v1_admin_proto_msgTypes[25].OneofWrappers = []any{}
 	file_admin_v1_admin_proto_msgTypes[29].OneofWrappers = []any{}
 	file_admin_v1_admin_proto_msgTypes[32].OneofWrappers = []any{}
-	file_admin_v1_admin_proto_msgTypes[62].OneofWrappers = []any{
+	file_admin_v1_admin_proto_msgTypes[64].OneofWrappers = []any{
 		(*ReadPointResponse_Header)(nil),
 		(*ReadPointResponse_Data)(nil),
 		(*ReadPointResponse_End)(nil),
@@ -10263,7 +10379,7 @@ func file_admin_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_admin_v1_admin_proto_rawDesc), len(file_admin_v1_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   103,
+			NumMessages:   105,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

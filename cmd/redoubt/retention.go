@@ -13,7 +13,7 @@ import (
 func retentionCommand(a *app) *cobra.Command {
 	return parent("retention", "control which recovery points are kept, and for how long",
 		retentionShowCommand(a), retentionSetCommand(a), retentionPlanCommand(a), pinCommand(a), unpinCommand(a), holdCommand(a), confirmCommand(a),
-		retentionLockCommand(a), retentionUnlockCommand(a), lockSettingsCommand(a))
+		retentionLockCommand(a), retentionUnlockCommand(a), lockSettingsCommand(a), acceptLossCommand(a))
 }
 
 func retentionShowCommand(a *app) *cobra.Command {
@@ -172,6 +172,21 @@ Run it on a node through redoubtd's local socket, or as a user with the role "ke
 			return askAndShow(c.Context(), a, (*admin.Client).ConfirmClock, &adminv1.ConfirmClockRequest{Group: args[0]},
 				func(w io.Writer, r *adminv1.ConfirmClockResponse) {
 					fmt.Fprintf(w, "retention now uses %s as the current time\n", stamp(r.Clock))
+				})
+		}),
+	}
+}
+
+func acceptLossCommand(a *app) *cobra.Command {
+	return &cobra.Command{
+		Use: "accept-loss GROUP", Short: "give up the recovery points whose data is lost, and clear their alert", Args: args("GROUP"),
+		Long: `Health stops reporting the segments that are lost now, but reports any later loss. Nothing is deleted: the
+unreadable points stay listed until they expire. The newest point must be readable, so you may need
+"redoubt resync" first. Data on a node that is only down cannot be given up.`,
+		RunE: a.runE(func(c *cobra.Command, args []string) error {
+			return askAndShow(c.Context(), a, (*admin.Client).AcceptLoss, &adminv1.AcceptLossRequest{Group: args[0]},
+				func(w io.Writer, r *adminv1.AcceptLossResponse) {
+					fmt.Fprintf(w, "accepted the loss of %d segments of %s; the recovery points that need them stay unreadable\n", r.Segments, args[0])
 				})
 		}),
 	}

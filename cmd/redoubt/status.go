@@ -181,6 +181,9 @@ func concerns(n *adminv1.NodeInfo, g *adminv1.Group) []string {
 	if g.ReadOnly {
 		add("read-only: %s", g.ReadOnlyReason)
 	}
+	if n := g.GetRedundancy().GetAcceptedSegments(); n > 0 {
+		add("accepted loss: older recovery points that need any of %d lost segments cannot be read", n)
+	}
 	if r := g.GetRedundancy(); r != nil && r.DegradedSegments > 0 {
 		add("degraded: %d of %d segments lack some of their %d+%d shards", r.DegradedSegments, r.Segments, r.Data, r.Parity)
 		if r.LostSegments > 0 {

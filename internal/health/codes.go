@@ -278,10 +278,13 @@ var (
 		Degraded.hint)
 	SegmentsLost = Degraded.variant(Critical,
 		"{count} of {all} segments are lost, because too few of their shards remain; recovery points that need them cannot be read",
-		"if the host's disks are intact, run `redoubt resync {group}` to get usable recovery points again. The alert stays until the unreadable points are "+
-			"deleted. If you need no old point, and the group has no lock or hold and the site does not delay deletions, you can instead run `redoubt group "+
-			"unprotect {group} --delete-points`, then redoubt group protect {group}. If a segment has lost all its shards, a resync may never finish: delete the "+
+		"if the host's disks are intact, run `redoubt resync {group}` to get usable recovery points again, and then `redoubt retention accept-loss {group}`. "+
+			"If you need no old point, and the group has no lock or hold and the site does not delay deletions, you can instead run `redoubt group "+
+			"unprotect {group} --delete-points`, then redoubt group protect {group}. If the resync cannot finish, delete the "+
 			"points, or protect the disks under a new group name")
+	OldSegmentsLost = Degraded.variant(Warning,
+		"{count} of {all} segments are lost: older recovery points that need them cannot be read, but the newest point is intact",
+		"to give up these points and clear this warning, run redoubt retention accept-loss {group}")
 	Unreadable = define("unreadable", Critical, troubleshooting,
 		"the newest recovery point cannot be opened on this node: {error}",
 		Degraded.hint+"; to try an earlier recovery point, run redoubt failover test {group} --at TIME")

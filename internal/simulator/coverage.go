@@ -54,7 +54,7 @@ var commandOfCall = map[string]string{
 	"ReadTree": "files get", "ListFileVersions": "files versions",
 	"AddBookmark": "bookmark", "AddBookmarkSet": "bookmark", "Barrier": "bookmark",
 	"SetRetention": "retention set", "PinPoint": "retention pin", "UnpinPoint": "retention unpin",
-	"HoldPoint": "retention hold", "ConfirmClock": "retention confirm",
+	"HoldPoint": "retention hold", "ConfirmClock": "retention confirm", "AcceptLoss": "retention accept-loss",
 	"LockRetention": "retention lock", "UnlockRetention": "retention unlock", "SetLockSettings": "retention lock-settings",
 	"TestFailover": "failover test", "CleanupTest": "failover cleanup", "UnplannedFailover": "failover unplanned",
 	"PlannedFailover": "failover planned", "ChangeRecoveryPoint": "failover change", "CommitFailover": "failover commit",

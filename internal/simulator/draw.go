@@ -100,6 +100,7 @@ var themes = []theme{
 		{2, "", "redoubt NODE retention pin|hold g NAME POINT --until 3m"}, // the operator may have to wait for its end
 		{1, "", "redoubt NODE retention pin g kept; redoubt NODE retention unpin g kept"},
 		{1, "", "redoubt NODE retention confirm g"},
+		{1, "", "redoubt NODE retention accept-loss g"},
 		{2, "", "redoubt NODE link set wan 256KiB|1MiB"},
 		{1, "", "redoubt NODE link delete wan"},
 		{2, "", "redoubt NODE policy put policy.yaml --shorten"},

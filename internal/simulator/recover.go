@@ -166,7 +166,7 @@ var (
 	shrunkHint  = regexp.MustCompile(`failed: open disk (\w+): .*it was protected with (\d+) bytes`)
 	touchHint   = regexp.MustCompile(`touch (/[^\s,;]+)`)
 	hostHint    = regexp.MustCompile(`if s1 \(.*(resync g --host \w+)`) // the source is the refused one, not its clone
-	commandHint = regexp.MustCompile(`redoubt (relay drop \S+|disk (?:grow|remove) g \w+|retention confirm g)`)
+	commandHint = regexp.MustCompile(`redoubt (relay drop \S+|disk (?:grow|remove) g \w+|retention (?:confirm|accept-loss) g)`)
 )
 
 // lastResort applies the first remedy that fits a problem that does not go away.

@@ -141,7 +141,8 @@ var tiers = []*group{
 				TestMendWhatVerifyFinds TestMissingFileWarnsOfFastCommits TestMisspeltConfiguration TestNBDOverTLS
 				TestNamesOfTestFailoversAreUsedOnce TestNewHostWithDevices TestNodesComeAndGo TestNothingIsLeftBehind
 				TestOfflineTools TestOldClientsAfterAFailback TestOlderProductionIsLostToo TestOneNodeFailsOverAndBack
-				TestOneNodeGrowsToThree TestOneNodeIsReplaced TestOrdersWithoutAQuorum TestOverflowBesideDisksThatComeAndGo TestOverflowCostsNoPoint
+				TestOneNodeGrowsToThree TestOneNodeIsReplaced
+				TestHintsNameThePendingRequest TestOrdersWithoutAQuorum TestOverflowBesideDisksThatComeAndGo TestOverflowCostsNoPoint
 				TestOverflowDuringTheFirstCopy TestOwnerDrained TestOwnerHangs TestPauseAndResume TestPlanSurvivesItsNode
 				TestPlannedFailoverCalledOff TestPlannedRunAndFailback TestPolicyReachesAllGroups
 				TestProductionLostBeforeTheCommit TestProductionMissedAtAnotherNode TestProductionOlderThanStored

@@ -79,7 +79,11 @@ func (s *Site) ReadPart(ctx context.Context, sr index.Series, sg *catalog.Segmen
 			}
 			if derr != nil {
 				err = s.asUnavailable(sr, sg, errors.Join(derr, err))
-				return slab.Part{}, &redoubt.Error{Op: "read segment", Object: SegmentName(sr, sg.Ordinal), Err: err, Hint: readHint(err, "too few of the segment's shards can be read; start the nodes that are down")}
+				hint := "too few of the segment's shards can be read; start the nodes that are down"
+				if sg.Lost() {
+					hint = "the segment is lost, because too few of its shards remain; choose another recovery point"
+				}
+				return slab.Part{}, &redoubt.Error{Op: "read segment", Object: SegmentName(sr, sg.Ordinal), Err: err, Hint: readHint(err, hint)}
 			}
 		}
 		if part == n {

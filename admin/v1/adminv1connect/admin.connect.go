@@ -157,6 +157,8 @@ const (
 	// AdminServiceConfirmClockProcedure is the fully-qualified name of the AdminService's ConfirmClock
 	// RPC.
 	AdminServiceConfirmClockProcedure = "/redoubt.admin.v1.AdminService/ConfirmClock"
+	// AdminServiceAcceptLossProcedure is the fully-qualified name of the AdminService's AcceptLoss RPC.
+	AdminServiceAcceptLossProcedure = "/redoubt.admin.v1.AdminService/AcceptLoss"
 	// AdminServiceGetSafeguardsProcedure is the fully-qualified name of the AdminService's
 	// GetSafeguards RPC.
 	AdminServiceGetSafeguardsProcedure = "/redoubt.admin.v1.AdminService/GetSafeguards"
@@ -502,6 +504,9 @@ type AdminServiceClient interface {
 	// ConfirmClock says that a jump of time is right, so that thinning goes on:
 	// for the role keeper and the local socket (target).
 	ConfirmClock(context.Context, *v1.ConfirmClockRequest) (*v1.ConfirmClockResponse, error)
+	// AcceptLoss gives up the recovery points that need lost segments, so that health no
+	// longer reports them. It deletes nothing (target).
+	AcceptLoss(context.Context, *v1.AcceptLossRequest) (*v1.AcceptLossResponse, error)
 	// GetSafeguards returns the delay of deletions and the approvers (target).
 	GetSafeguards(context.Context, *v1.GetSafeguardsRequest) (*v1.GetSafeguardsResponse, error)
 	// SetSafeguards changes them, or stores a request to do so (target).
@@ -993,6 +998,12 @@ func NewAdminServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 			httpClient,
 			baseURL+AdminServiceConfirmClockProcedure,
 			connect.WithSchema(adminServiceMethods.ByName("ConfirmClock")),
+			connect.WithClientOptions(opts...),
+		),
+		acceptLoss: connect.NewClient[v1.AcceptLossRequest, v1.AcceptLossResponse](
+			httpClient,
+			baseURL+AdminServiceAcceptLossProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("AcceptLoss")),
 			connect.WithClientOptions(opts...),
 		),
 		getSafeguards: connect.NewClient[v1.GetSafeguardsRequest, v1.GetSafeguardsResponse](
@@ -1682,6 +1693,7 @@ type adminServiceClient struct {
 	unpinPoint          *connect.Client[v1.UnpinPointRequest, v1.UnpinPointResponse]
 	holdPoint           *connect.Client[v1.HoldPointRequest, v1.HoldPointResponse]
 	confirmClock        *connect.Client[v1.ConfirmClockRequest, v1.ConfirmClockResponse]
+	acceptLoss          *connect.Client[v1.AcceptLossRequest, v1.AcceptLossResponse]
 	getSafeguards       *connect.Client[v1.GetSafeguardsRequest, v1.GetSafeguardsResponse]
 	setSafeguards       *connect.Client[v1.SetSafeguardsRequest, v1.SetSafeguardsResponse]
 	listRequests        *connect.Client[v1.ListRequestsRequest, v1.ListRequestsResponse]
@@ -2133,6 +2145,15 @@ func (c *adminServiceClient) HoldPoint(ctx context.Context, req *v1.HoldPointReq
 // ConfirmClock calls redoubt.admin.v1.AdminService.ConfirmClock.
 func (c *adminServiceClient) ConfirmClock(ctx context.Context, req *v1.ConfirmClockRequest) (*v1.ConfirmClockResponse, error) {
 	response, err := c.confirmClock.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// AcceptLoss calls redoubt.admin.v1.AdminService.AcceptLoss.
+func (c *adminServiceClient) AcceptLoss(ctx context.Context, req *v1.AcceptLossRequest) (*v1.AcceptLossResponse, error) {
+	response, err := c.acceptLoss.CallUnary(ctx, connect.NewRequest(req))
 	if response != nil {
 		return response.Msg, err
 	}
@@ -3130,6 +3151,9 @@ type AdminServiceHandler interface {
 	// ConfirmClock says that a jump of time is right, so that thinning goes on:
 	// for the role keeper and the local socket (target).
 	ConfirmClock(context.Context, *v1.ConfirmClockRequest) (*v1.ConfirmClockResponse, error)
+	// AcceptLoss gives up the recovery points that need lost segments, so that health no
+	// longer reports them. It deletes nothing (target).
+	AcceptLoss(context.Context, *v1.AcceptLossRequest) (*v1.AcceptLossResponse, error)
 	// GetSafeguards returns the delay of deletions and the approvers (target).
 	GetSafeguards(context.Context, *v1.GetSafeguardsRequest) (*v1.GetSafeguardsResponse, error)
 	// SetSafeguards changes them, or stores a request to do so (target).
@@ -3617,6 +3641,12 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 		AdminServiceConfirmClockProcedure,
 		svc.ConfirmClock,
 		connect.WithSchema(adminServiceMethods.ByName("ConfirmClock")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceAcceptLossHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceAcceptLossProcedure,
+		svc.AcceptLoss,
+		connect.WithSchema(adminServiceMethods.ByName("AcceptLoss")),
 		connect.WithHandlerOptions(opts...),
 	)
 	adminServiceGetSafeguardsHandler := connect.NewUnaryHandlerSimple(
@@ -4344,6 +4374,8 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 			adminServiceHoldPointHandler.ServeHTTP(w, r)
 		case AdminServiceConfirmClockProcedure:
 			adminServiceConfirmClockHandler.ServeHTTP(w, r)
+		case AdminServiceAcceptLossProcedure:
+			adminServiceAcceptLossHandler.ServeHTTP(w, r)
 		case AdminServiceGetSafeguardsProcedure:
 			adminServiceGetSafeguardsHandler.ServeHTTP(w, r)
 		case AdminServiceSetSafeguardsProcedure:
@@ -4719,6 +4751,10 @@ func (UnimplementedAdminServiceHandler) HoldPoint(context.Context, *v1.HoldPoint
 
 func (UnimplementedAdminServiceHandler) ConfirmClock(context.Context, *v1.ConfirmClockRequest) (*v1.ConfirmClockResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.ConfirmClock is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) AcceptLoss(context.Context, *v1.AcceptLossRequest) (*v1.AcceptLossResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.AcceptLoss is not implemented"))
 }
 
 func (UnimplementedAdminServiceHandler) GetSafeguards(context.Context, *v1.GetSafeguardsRequest) (*v1.GetSafeguardsResponse, error) {

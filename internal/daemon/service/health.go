@@ -97,7 +97,7 @@ func (s *assessor) siteHealth(nodes []*adminv1.ClusterNode) *adminv1.Health {
 		}
 	}
 	site.Others = healthpb.Messages(slices.Concat(others, s.waitingHere(), s.simulated(""))...)
-	return admin.SiteHealth(site)
+	return s.held.adviseOnHealth(admin.SiteHealth(site), "")
 }
 
 func (s *assessor) simulated(id redoubt.GroupID) []health.Reason {
@@ -127,7 +127,7 @@ func (s *assessor) groupHealth(g *adminv1.Group, relays []*adminv1.Relay, more [
 		b.Open, b.Replaced = sg.Open(), r.Replaced && r.Mode == source.ModeWriter
 	}
 	b.Source, b.Site = healthpb.Messages(first...), append(admin.WayHealth(g, relays).Reasons, healthpb.Messages(more...)...)
-	h := admin.Health(g, b)
+	h := s.held.adviseOnHealth(admin.Health(g, b), g.GetId())
 	if g.GetRole() == states.RoleTarget {
 		if contact, lost := s.hostLostSince(g); lost {
 			return withLostHost(h, g, contact)

@@ -150,6 +150,12 @@ func (s *retention) UnpinPoint(ctx context.Context, r *adminv1.UnpinPointRequest
 	return &adminv1.UnpinPointResponse{}, err
 }
 
+// AcceptLoss gives up the recovery points that need lost segments.
+func (s *retention) AcceptLoss(ctx context.Context, r *adminv1.AcceptLossRequest) (*adminv1.AcceptLossResponse, error) {
+	segments, err := s.target.Store.AcceptLoss(ctx, redoubt.GroupID(r.GetGroup()))
+	return &adminv1.AcceptLossResponse{Segments: segments}, err
+}
+
 // ConfirmClock lets retention's clock jump to the newest write's time.
 func (s *retention) ConfirmClock(ctx context.Context, r *adminv1.ConfirmClockRequest) (*adminv1.ConfirmClockResponse, error) {
 	to, err := s.target.Store.Retention().ConfirmClock(ctx, redoubt.GroupID(r.GetGroup()))

@@ -108,6 +108,7 @@ var routes = map[string]route{
 	"PinPoint":      {masterTarget, "pin a recovery point of", nil},
 	"UnpinPoint":    {masterTarget, "unpin a recovery point of", nil},
 	"HoldPoint":     {masterTarget, "hold a recovery point of", nil},
+	"AcceptLoss":    {masterTarget, "give up the unreadable recovery points of group", nil},
 	"ConfirmClock":  {masterTarget, "confirm that the clocks are correct before deleting expired recovery points of group", nil},
 
 	"LockRetention":   {masterTarget, "lock the retention of", nil},

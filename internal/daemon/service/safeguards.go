@@ -60,6 +60,7 @@ var safeguards = map[string]safeguard{
 	"AddNode":            needsApproval("add the node %s"),
 	"RemoveNode":         needsApproval("remove the node %s"),
 	"ReplaceNode":        needsApproval("replace and remove the node %s"),
+	"AcceptLoss":         needsApproval("give up the unreadable recovery points of group %s"),
 	"ConfirmClock":       needsApproval("confirm the clock of group %s, which lets its recovery points and holds expire"),
 	"UnlockRetention":    {guard: guardUnlock, obsolete: lockIsFirm},
 	"SetLockSettings":    needsApproval("change the settings of retention locks"),

@@ -24,6 +24,7 @@ import (
 type secondary struct {
 	node   Node
 	target *Target // nil without the role
+	held   *heldRequests
 }
 
 func (s *secondary) groups(want redoubt.GroupID) []*adminv1.Group {
@@ -178,8 +179,11 @@ func (s *secondary) redundancy(g catalog.Group) *adminv1.Redundancy {
 		s.node.Logger.Warn("cannot determine the redundancy of a group's segments", "group", string(g.ID), "err", err)
 	}
 	k, m := s.target.Node.Catalog().Code(g.K, g.M)
+	accepted, bare := s.target.Store.AcceptedLoss(&g)
+	accepted = min(accepted, r.Lost) // The catalog may have changed between the two counts.
 	return &adminv1.Redundancy{Data: uint32(k), Parity: uint32(m), WantedData: uint32(g.K), WantedParity: uint32(g.M), UncopiedSegments: r.Uncopied,
-		Segments: r.Segments, DegradedSegments: r.Degraded, BareSegments: r.Bare, LostSegments: r.Lost, StoredBytes: r.Bytes}
+		Segments: r.Segments, DegradedSegments: r.Degraded - accepted, BareSegments: r.Bare - min(bare, r.Bare), LostSegments: r.Lost - accepted, StoredBytes: r.Bytes,
+		AcceptedSegments: accepted, OnlyOldPointsLost: s.target.Store.OnlyOldPointsLost(g.ID)}
 }
 
 func (s *secondary) retentionStatus(id redoubt.GroupID) *adminv1.RetentionStatus {

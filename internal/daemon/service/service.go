@@ -141,7 +141,7 @@ func New(n Node, src Source, t *Target) *Service {
 	}
 	r := &router{source: src, target: t, relay: n.Relay != nil, peers: p}
 	both := &roles{node: n, source: src, target: t, peers: p}
-	here := &secondary{node: n, target: t}
+	here := &secondary{node: n, target: t, held: newHeldRequests(t)}
 	h := &assessor{secondary: here, source: src, peers: p, reach: reachability{node: n, peers: p}}
 	h.reported = reporting.NewBoard(h.catalogGroup)
 	b := &branches{both}
@@ -184,7 +184,7 @@ func New(n Node, src Source, t *Target) *Service {
 		configuration: &configuration{n},
 		reachability:  &h.reach,
 	}
-	s.heldRequests = newHeldRequests(t)
+	s.heldRequests = here.held
 	st.requests = s.heldRequests
 	s.eventLog = &eventLog{roles: both, life: s.watch.life}
 	if t != nil && t.Registrar != nil {

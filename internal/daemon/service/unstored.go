@@ -95,7 +95,7 @@ func (s *branches) dropUnstored(ctx context.Context, r *adminv1.DropBranchReques
 func (s *assessor) leftovers(id redoubt.GroupID) (out []health.Reason) {
 	for _, u := range s.target.Exports.Unstored() {
 		if u.Group == id {
-			out = append(out, unstoredReason(u))
+			out = append(out, s.unstoredReasons(u)...)
 		}
 	}
 	tests := s.target.Exports.DamagedTests(id)
@@ -109,10 +109,19 @@ func (s *assessor) leftovers(id redoubt.GroupID) (out []health.Reason) {
 func (s *assessor) unstoredWithoutGroup() (out []health.Reason) {
 	for _, u := range s.target.Exports.Unstored() {
 		if _, ok := s.target.Node.Catalog().Group(u.Group); !ok {
-			out = append(out, unstoredReason(u))
+			out = append(out, s.unstoredReasons(u)...)
 		}
 	}
 	return out
+}
+
+// unstoredReasons warns of a branch, unless its deletion only waits for the site's delay.
+func (s *assessor) unstoredReasons(u *export.Unstored) []health.Reason {
+	if s.held.decided(dropOf(u)) {
+		return nil
+	}
+	r := unstoredReason(u)
+	return []health.Reason{r.WithHint(s.held.adviseOn(dropOf(u), r.Hint))}
 }
 
 func unstoredReason(u *export.Unstored) health.Reason {
