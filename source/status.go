@@ -11,6 +11,7 @@ import (
 	"github.com/redoubt-dr/redoubt/blockdev"
 	"github.com/redoubt-dr/redoubt/internal/base/meter"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/journal"
 	"github.com/redoubt-dr/redoubt/ship"
 )
@@ -158,6 +159,17 @@ func (g *Group) Status() Status {
 	}
 	s.ReverseOn, s.HasReceipt = g.reverse.Load() != nil, g.receipts.last.Load() != nil
 	return s
+}
+
+// JournalCannotGrow returns the journal's directory, and reports whether the journal is below its
+// maximum size but has no space for another file. Status.Err reports that only once a file is needed.
+func (g *Group) JournalCannotGrow() (dir string, full bool) {
+	dir, st := g.journalDir(), g.journal.Stats()
+	if int64(st.Files+1)*st.SegmentSize > st.MaxBytes {
+		return dir, false
+	}
+	free, size, err := vfs.Space(dir)
+	return dir, err == nil && size > 0 && free < uint64(st.SegmentSize)
 }
 
 const (

@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"testing"
 
@@ -83,14 +84,24 @@ func fullDisk(t *testing.T, onFull string) {
 	b.must(err)
 	t.Logf("status says: %q, hint %q", g.Error, g.Hint)
 
-	// Room is made, as an operator would, and the daemon is started again.
-	b.site.Source.Kill()
+	noRoom := func(g *adminv1.Group) bool {
+		return slices.ContainsFunc(g.GetHealth().GetReasons(), func(r *adminv1.HealthReason) bool { return r.Code == "journal-no-room" })
+	}
+	if !noRoom(g) {
+		t.Errorf("health while the disk is full: %v", g.Health)
+	}
+
+	// Once there is room, writes continue on the same connection, and survive a crash.
 	if out, err := exec.Command("mount", "-o", "remount,size=512m", small).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
+	b.must(c.Write(page, at, true))
+	if _, g, err = b.site.Status(b.ctx, b.site.Source); err != nil || noRoom(g) {
+		t.Errorf("health with room: %v, %v", g.GetHealth(), err)
+	}
+	b.site.Source.Kill()
 	b.must(b.site.Source.Start())
 	x = b.serving()
-	b.must(b.clients()[1].Write(page, at, true)) // again: so it does not matter what became of the failed one
 	b.judge([]*adminv1.Disk{x}, b.head())
 }
 

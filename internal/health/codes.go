@@ -31,6 +31,9 @@ var (
 	JournalFull = define("journal-full", Rising, "docs/plan/sizing.md",
 		"the journal is {percent} % full",
 		"the journal keeps writes until the other site has stored them: restore the link, resume replication, or raise journal.max")
+	JournalNoRoom = define("journal-no-room", Warning, "docs/guides/disks.md",
+		"the journal in {directory} cannot grow, because its file system is full",
+		"free up space on that file system; until then, writes may have to wait for replication")
 	JournalLasts = define("journal-lasts", Rising, "docs/plan/sizing.md",
 		"at the current write rate, the journal will be full in about {time}", "")
 	WritesFail = define("writes-fail", Critical, troubleshooting,

@@ -123,6 +123,9 @@ func (s *assessor) groupHealth(g *adminv1.Group, relays []*adminv1.Relay, more [
 		for _, p := range sg.ImageProblems() {
 			first = append(first, health.Reason{Level: health.Critical, Code: p.Code, Text: p.Text, Hint: p.Hint})
 		}
+		if dir, full := sg.JournalCannotGrow(); full {
+			first = append(first, health.JournalNoRoom.New(dir))
+		}
 		r := sg.Role()
 		b.Open, b.Replaced = sg.Open(), r.Replaced && r.Mode == source.ModeWriter
 	}
