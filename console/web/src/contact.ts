@@ -13,7 +13,11 @@ const atPrimary = (group: Group) => !atSecondary(group) && group.state !== Group
  */
 export const silentHosts = computed(() => {
   const all = noMajority.value ? [] : [...(groups.value?.values() ?? [])].filter(atPrimary);
-  const hosts = new Map(all.filter((group) => suffers(group, "silent") || suffers(group, "host-lost")).map(({ source }) => [source, [] as Group[]]));
+  const hosts = new Map(
+    all
+      .filter((group) => suffers(group, "silent") || suffers(group, "host-lost"))
+      .map(({ source }) => [source, [] as Group[]]),
+  );
   for (const group of all) if (group.link?.connected) hosts.delete(group.source);
   for (const group of all) hosts.get(group.source)?.push(group);
   return hosts;

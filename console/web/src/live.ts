@@ -16,7 +16,8 @@ export const site = signal<GetStatusResponse>();
 
 /** Whether most nodes of this site are missing, so that it can change nothing. */
 export const noMajority = computed(
-  () => site.value?.node?.health?.reasons.some(({ code, reportedBy }) => code === "no-majority" && !reportedBy) ?? false,
+  () =>
+    site.value?.node?.health?.reasons.some(({ code, reportedBy }) => code === "no-majority" && !reportedBy) ?? false,
 );
 
 /** Whether any request waits for a delay or for approval. */

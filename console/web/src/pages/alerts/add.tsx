@@ -36,9 +36,21 @@ export function AddChannel({ onAdded }: { onAdded: (added: PutAlertChannelRespon
   );
 }
 
-const kinds = { email: "E-mail", webhook: "Webhook, Slack or ntfy", command: "Script on the nodes", heartbeat: "Heartbeat for an outside monitor" };
+const kinds = {
+  email: "E-mail",
+  webhook: "Webhook, Slack or ntfy",
+  command: "Script on the nodes",
+  heartbeat: "Heartbeat for an outside monitor",
+};
 const encryptions = { "": "Automatic", starttls: "STARTTLS", tls: "TLS", none: "None" };
-const formats = { "": "Automatic", json: "Signed JSON", slack: "Slack", teams: "Microsoft Teams", discord: "Discord", ntfy: "ntfy" };
+const formats = {
+  "": "Automatic",
+  json: "Signed JSON",
+  slack: "Slack",
+  teams: "Microsoft Teams",
+  discord: "Discord",
+  ntfy: "ntfy",
+};
 
 function Fields() {
   const [kind, setKind] = useState("email");
@@ -69,7 +81,17 @@ function Fields() {
       {kind === "command" && (
         <Field label="Script" name="script" required help="A file in each node's scripts folder." />
       )}
-      {kind === "heartbeat" ? <Field label="URL" name="heartbeat" type="url" required help="Requested every minute while the site can send alerts." /> : <Option name="critical">Send only critical incidents</Option>}
+      {kind === "heartbeat" ? (
+        <Field
+          label="URL"
+          name="heartbeat"
+          type="url"
+          required
+          help="Requested every minute while the site can send alerts."
+        />
+      ) : (
+        <Option name="critical">Send only critical incidents</Option>
+      )}
     </>
   );
 }

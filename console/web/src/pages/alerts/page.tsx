@@ -101,8 +101,10 @@ function Channels({ channels }: { channels?: AlertChannel[] }) {
             </>
           ),
           Destination: ({ destination }) => destination,
-          Receives: ({ kind, level, reports }) => kind === "heartbeat" ? "A request every minute" :
-            `${level === "Critical" ? "Critical incidents" : "All incidents"}${reports ? " and reports" : ""}`,
+          Receives: ({ kind, level, reports }) =>
+            kind === "heartbeat"
+              ? "A request every minute"
+              : `${level === "Critical" ? "Critical incidents" : "All incidents"}${reports ? " and reports" : ""}`,
           "Last delivery": ({ lastDelivery, waiting, error }) => (
             <>
               <Ago at={lastDelivery} />
