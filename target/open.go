@@ -2,8 +2,10 @@ package target
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -23,6 +25,8 @@ type pointOpener struct {
 	leases *thin.Leases
 	peers  *peers.Peers
 	tick   time.Duration
+
+	readCheck func(catalog.Group) *ReadCheck
 
 	trialMu sync.Mutex
 	trials  map[redoubt.GroupID]trial // only trialLoop writes it
@@ -67,6 +71,8 @@ const (
 	retrialTicks  = 10  // after a failed one
 	trialFailures = 3   // in a row before they are reported, so that a node's restart raises no alarm
 	trialDisks    = 8   // how many disks of a group are read
+
+	trialLimit = 200 * time.Millisecond // for the search for missing data
 )
 
 // trial is the result of the last attempt to read a group's newest point on this node.
@@ -177,6 +183,14 @@ func (o *pointOpener) tryNewest(ctx context.Context, g *catalog.Group, t *trial)
 			return err
 		}
 		t.spared = true
+	}
+	// While a node is missing, the sample below would overlook what makes a failover refuse the point.
+	if slices.ContainsFunc(o.catalog.Nodes(), func(n catalog.NodeInfo) bool { return n.State.Member() && !(o.node.Alive(n.ID) && o.peers.Up(n.ID)) }) {
+		check := o.readCheck(*g)
+		check.Limit = trialLimit
+		if err := check.Check(ctx, v); err != nil && !errors.Is(err, ErrCheckUnfinished) {
+			return err
+		}
 	}
 	disks := v.Disks()
 	for _, d := range disks[:min(len(disks), trialDisks)] {

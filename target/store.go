@@ -116,7 +116,7 @@ func (s *Store) connectParts(o *Options) {
 	s.operator = &operator{n}
 	s.resyncer = &resyncer{localNode: n, hosts: s.hostGuard}
 	s.seeder = &seeder{localNode: n, ingest: s.ingest, resyncer: s.resyncer}
-	s.pointOpener = &pointOpener{localNode: n, views: s.views, leases: s.leases, peers: s.peers, tick: o.Tick}
+	s.pointOpener = &pointOpener{localNode: n, views: s.views, leases: s.leases, peers: s.peers, tick: o.Tick, readCheck: s.ReadCheck}
 	s.comparer = &comparer{localNode: n, points: s.pointOpener, pace: pace.New(o.CompareBytes), keys: o.Keys, digestDir: filepath.Join(o.Dir, "digests")}
 }
 

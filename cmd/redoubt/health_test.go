@@ -21,28 +21,28 @@ var criticalCodes = []struct{ owner, codes, steps string }{
 	{"s1", "resync-required", "lose-journal; start s1"},
 	{"s1", "groups-unlisted", "stop s1; rename s1 data/groups.list data/moved; rename s1 state moved; start s1"},
 	{"s1", "journal-lasts writes-fail journal-full", "redoubt s1 group set g journal.on_full=block; redoubt s1 group pause g; burst 20"},
-	{"s1", "refused", "stop s1; redoubt t1 group unprotect g --delete-points; wait 15s; redoubt t1 group forget g; wait 15s; start s1"},
+	{"s1", "refused", "backup secondary; grow-disk data empty; wait 3s; reinstall same; wait 10s; restore secondary; start secondary"},
 	{"s1", "blocked", "backup s1; add-disk logs; wait 5s; redoubt t1 failover planned g; redoubt t1 failover commit g; restore s1; start s1; redoubt t1 reverse g"},
 	{"s1", "outdated", "backup secondary; redoubt t1 failover planned g; redoubt t1 failover commit g; restore secondary; start secondary"},
 	{"s1", "lease-expired", "redoubt s1 group set g lease=15s; stop t2; stop t3"},
 	{"s1", "site-unreachable", "stop secondary"},
 	{"s1", "relay-awaited", "with-relay; redoubt s1 group set g safe_at=relay; cut primary secondary; burst 20; wait 5s; crash r1; heal"},
-	{"r1", "relay-full", "with-relay; cut s1 secondary; fill r1 data; noise; burst 4"},
+	{"r1", "relay-full", "with-relay; fill r1 data; noise; wait 55s; noise"},
 	{"u1", "certificate", "health add-runner u1; health certificate u1 100h"},
 	{"t1", "host-lost lag", "crash s1; wait 1m; health paged host-lost silent; redoubt t1 status; expect host s1 has not been in contact; wait 14m"},
 	{"t1", "second-host", "clone"},
 	{"t1", "writer-down", "redoubt t2 failover planned g; crash t2"},
 	{"t1", "no-majority", "stop t2; stop t3"},
 	{"t1", "redundancy", "stop t3; write data 5"},
-	{"t1", "node-away check-failed unreadable", "stop t3; write data 0 1 2 3 4 5; wait 5s; stop s1; stop t2; start t3; wait 15s; redoubt t1 check run g; add-node; redoubt t1 node drain t2"},
+	{"t1", "unreadable node-away", "stop t3; write data 5; wait 5s; stop s1; stop t2; start t3; wait 15s; add-node; redoubt t1 node drain t2"},
 	{"t2", "no-room", "fill t2 data"},
 	{"t2", "key-missing", "truncate-file t2 identity/storage.key; start t2"},
 
-	// These need libvirt, a loop device, gigabytes of data, a failing disk or a bug, so they are planted.
+	// These need libvirt, a script, a loop device, gigabytes of data, a failing disk or a bug, so they are planted.
 	{"s1", "image-in-use machine snapshot-failed", "health plant-in-group s1 CODES"},
 	{"s1", "unapplied-writes", "health plant s1 CODES"},
 	{"r1", "relay-room", "with-relay; health plant r1 CODES"},
-	{"t2", "machine-unfit mass-encryption no-new-points share", "health plant-in-group t2 CODES"},
+	{"t2", "check-failed machine-unfit mass-encryption no-new-points share", "health plant-in-group t2 CODES"},
 	{"t2", "document-unreadable node-failed not-founded", "health plant t2 CODES"},
 }
 
