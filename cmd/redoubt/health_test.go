@@ -27,7 +27,7 @@ var criticalCodes = []struct{ owner, codes, steps string }{
 	{"s1", "lease-expired", "redoubt s1 group set g lease=15s; stop t2; stop t3"},
 	{"s1", "site-unreachable", "stop secondary"},
 	{"s1", "relay-awaited", "with-relay; redoubt s1 group set g safe_at=relay; cut primary secondary; burst 20; wait 5s; crash r1; heal"},
-	{"r1", "relay-full", "with-relay; fill r1 data; noise; wait 55s; noise"},
+	{"r1", "relay-full", "with-relay; fill r1 data; noise"},
 	{"u1", "certificate", "health add-runner u1; health certificate u1 100h"},
 	{"t1", "host-lost lag", "crash s1; wait 1m; health paged host-lost silent; redoubt t1 status; expect host s1 has not been in contact; wait 14m"},
 	{"t1", "second-host", "clone"},
