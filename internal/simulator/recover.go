@@ -137,9 +137,11 @@ func (s *site) nextCommand(node *host) {
 	case state == states.ResyncRequired:
 		run(node, "resync g")
 	case state == states.FailoverCommitPending:
-		run(node, "failover commit g")
+		s.insist(node, "failover commit g")
 	case state == states.FailedOver:
-		run(node, "reverse g")
+		s.insist(node, "reverse g")
+	case state == states.ReverseReplicating && strings.Contains(s.describe(), "the production disks cannot be read completely"):
+		run(node, "reverse g --allow-unreadable")
 	case state == states.ReverseReplicating && g.GetReverse().GetProof().GetProductionDamaged():
 		run(node, "failback g --unproven")
 	case state == states.ReverseReplicating:
@@ -156,6 +158,12 @@ func (s *site) nextCommand(node *host) {
 	case either("replaced"):
 		run(source, "verify g")
 	}
+}
+
+// insist runs a command, and repeats it with --allow-unreadable if its hint offers that.
+func (s *site) insist(h *host, line string) bool {
+	const flag = "--allow-unreadable"
+	return s.operate(h.name, strings.Fields(line)) || strings.Contains(s.lastOutput, flag) && s.operate(h.name, strings.Fields(line+" "+flag))
 }
 
 const corruptJournalHint = "To continue without the journal"
@@ -227,7 +235,7 @@ func (s *site) lastResort(node *host) {
 		hinted(source.group, "create the file without-journal"), hinted(source.group, corruptJournalHint):
 		s.goOnWithoutJournal()
 	case node != nil && reason(node.group, "unreadable") != nil && hinted(source.group, "resync g") && s.operate(node.name, []string{"resync", group}):
-	case node != nil && len(s.writers()) == 0 && s.operate(node.name, []string{"failover", "unplanned", group}):
+	case node != nil && len(s.writers()) == 0 && s.insist(node, "failover unplanned g"):
 		// The source was fenced by a failover that the restored secondary has forgotten.
 	case s.victim != nil && s.host(s.victim.name) != nil:
 		s.replaceNode(s.victim)
@@ -291,8 +299,8 @@ func (s *site) reopenProduction(node *host) bool {
 		return false
 	}
 	s.operate(others[0].name, []string{"job", "cancel", group}) // a refusal names the job that is in the way
-	s.operate(others[0].name, []string{"failover", "commit", group})
-	return s.operate(others[0].name, []string{"failover", "unplanned", group})
+	s.insist(others[0], "failover commit g")
+	return s.insist(others[0], "failover unplanned g")
 }
 
 // replaceDivergedNode follows the hint of nodes that have ended because the one that was not restored
