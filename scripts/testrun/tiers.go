@@ -127,7 +127,7 @@ var tiers = []*group{
 				TestConsoleOfATeam TestDeletedPointsAreGone TestDeletionsWaitAndCanBeUndone TestDeliveredWritesAreNotLost
 				TestDemoOpensTheConsole TestDiskGrows TestDisksComeAndGo TestDoctor TestEncryptionIsDetectedAndUndone
 				TestEveryCallIsTriedAgainstALock TestExportSparesAServedImage TestExportSurvivesKill TestExportToFile
-				TestFailbackFromDamagedProduction TestFailbackIsProven TestFailoverDuringCatchUp TestFailoverRunbooks
+				TestFailbackFromDamagedProduction TestFailbackIsProven TestFailbackToAHostThatDies TestFailoverDuringCatchUp TestFailoverRunbooks
 				TestFilesOfAMountedFileSystem TestFioVerifies TestFirstCopyAndLimitAtRunTime TestFirstCopyAtATime
 				TestForeignWriteIsSavedBeforeReversing TestForgottenGroupIsProtectedAgain TestFourGiBOfZeros
 				TestFullDiskUnderTheJournal TestFullJournalBlocks TestFullNode TestGroupChangesGoUnnoticed
