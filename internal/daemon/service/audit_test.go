@@ -17,7 +17,7 @@ import (
 // A method escapes the audit only if the schema marks it as free of side effects, so that mark must
 // be limited to questions. Fields that look like secrets must be marked too.
 func TestEveryActionIsAudited(t *testing.T) {
-	question := regexp.MustCompile(`^(Get|List|Watch|Resolve|Check|Preview|Predict|Explain|Validate|PlanRetention|VerifyEvents|Diagnose)`)
+	question := regexp.MustCompile(`^(Get|List|Watch|Resolve|Check|Probe|Preview|Predict|Explain|Validate|PlanRetention|VerifyEvents|Diagnose)`)
 	content := regexp.MustCompile(`File|Tree|ReadPoint|StreamBranch|Seed`)
 	secret := regexp.MustCompile(`^(password|token|secret|url)$`)
 	var checkFields func(protoreflect.MessageDescriptor)
