@@ -66,7 +66,7 @@ func (s *failovers) confirmStart(ctx context.Context, id redoubt.GroupID, f expo
 		Hint: fmt.Sprintf("the disks have failed back; run redoubt status %[1]s on the host, or start the VM at the secondary site with redoubt failover unplanned %[1]s", id)}
 	switch {
 	case !m.GetStartFailed():
-		failure.Err = redoubt.NewRemoteError(fmt.Sprintf("the host has not confirmed the VM's start within %s: %s", homeStartWait, problem), redoubt.ErrUnavailable)
+		failure.Err = redoubt.NewRemoteError(fmt.Sprintf("the host has not confirmed the VM's start within %s: %s", homeStartWait, problem), redoubt.ErrState)
 	case ranHere:
 		failure.Hint = "the VM runs at the secondary site again; fix the problem on the host, and repeat the failback"
 		if err := s.undoFailback(ctx, id, f); err != nil {
