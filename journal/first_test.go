@@ -5,7 +5,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
+	"testing/synctest"
 
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
@@ -61,31 +61,29 @@ func (t *tally) written() (files int, bytes int64) {
 	return len(t.by), bytes
 }
 
-// Nobody waits for a file of zeros before the first record, and the next file
-// is made once the first one has begun to fill.
-func TestFirstFile(t *testing.T) {
+// Nobody waits for a file of zeros before the first record. Two files are allocated
+// at the start, and the third once the second has begun to fill.
+func TestFirstFile(t *testing.T) { synctest.Test(t, firstFile) }
+
+func firstFile(t *testing.T) {
 	fs := &tally{FS: vfs.NewMem(), by: map[string]int64{}}
 	w := newWorld(t, 1, fs)
 	w.mustOpen()
-	w.flushed(zeros(4096))
-	if files, n := fs.written(); files != 1 || n > 64<<10 {
-		t.Errorf("%d bytes are written to %d segment files for the first record", n, files)
-	}
-	for range 8 { // below an eighth
-		w.flushed(zeros(512))
-	}
-	if files, n := fs.written(); files != 1 {
-		t.Errorf("%d bytes are written to %d segment files before an eighth is full", n, files)
-	}
-	w.flushed(zeros(256 << 10))
-	for end := time.Now().Add(30 * time.Second); len(w.spares()) == 0; time.Sleep(time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatal("no file is made ahead")
+	want := func(when string, wantFiles int, most int64) {
+		synctest.Wait()
+		if files, n := fs.written(); files != wantFiles || n > most {
+			t.Errorf("%s, %d bytes are written to %d segment files", when, n, files)
 		}
 	}
-	if files, n := fs.written(); files != 2 || n > MinSegmentSize/2 {
-		t.Errorf("%d bytes are written to %d segment files; the second was to be allocated only", n, files)
+	w.flushed(zeros(4096))
+	want("for the first record", 2, 64<<10)
+	for range 4 {
+		w.flushed(zeros(240 << 10))
 	}
+	w.flushed(zeros(64 << 10))
+	want("before an eighth of the second file is full", 2, MinSegmentSize*3/2)
+	w.flushed(zeros(256 << 10))
+	want("after that", 3, MinSegmentSize*3/2)
 	head := w.j.Head()
 	if err := w.j.Close(); err != nil {
 		t.Error(err)

@@ -21,7 +21,7 @@ var readOnlyCommands = []string{
 	"check list", "check receipt", "check verify-receipt", "seed verify",
 	"plan dry-run", "plan list", "plan show", "plan status", "plan validate",
 	"policy dry-run", "policy explain", "policy list", "policy show", "policy status", "policy validate", "policy versions",
-	"key status",
+	"key status", "key generate",
 	"request list", "request show", "safeguards show",
 	"archive status", "alert list", "alert incidents", "alert deliveries",
 	"vm check", "vm definition", "vm list", "vm screenshot", "vm status",
