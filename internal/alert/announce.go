@@ -8,6 +8,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt/admin"
 	"github.com/redoubt-dr/redoubt/internal/health"
+	"github.com/redoubt-dr/redoubt/internal/health/reporting"
 )
 
 // A change is due when it has lasted for the hold time. It then waits for the changes that are
@@ -30,7 +31,7 @@ const (
 
 // A host counts as lost after hostLostAfter without contact, so that time is part of its hold time.
 // Once due, its message does not wait for other changes.
-const hostLostAfter = 30 * time.Second
+const hostLostAfter = reporting.SilenceLimit
 
 // isUrgent reports whether the incident has news that must not wait. A suspected ransomware attack
 // ignores the hold time: it never flaps, and every second costs files.
