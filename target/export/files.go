@@ -71,7 +71,7 @@ func (l *ledger) load() (progress, error) {
 
 func (l *ledger) store(p progress) error {
 	err := l.journal.PutState(l.key, binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(nil, p.syncs), uint64(p.logEnd)))
-	if vfs.IsNoSpace(err) && l.journal.Err() == nil { // the journal has changed nothing
+	if vfs.IsNoSpace(err) && l.journal.Err() == nil { // The journal could not add padding, and will write it again.
 		return vfs.NeedsSpace{Err: err}
 	}
 	return err

@@ -258,7 +258,9 @@ func (h *hydrator) syncCopies(least uint64) error {
 	}
 	for _, o := range h.overlays {
 		if err := o.syncCopy(least); err != nil {
-			h.syncFailed.Store(true)
+			if !vfs.CanRetry(err) {
+				h.syncFailed.Store(true)
+			}
 			return err
 		}
 	}

@@ -112,7 +112,7 @@ func (m *Manager) tryPoint(ctx context.Context, g catalog.Group, at timeline.Poi
 	defer v.Close()
 	err = check.Check(ctx, v)
 	if errors.Is(err, target.ErrCheckUnfinished) {
-		p.Warnings = []string{fmt.Sprintf("to save time, only a part of recovery point %s was checked for missing data; committing a failover checks all of it", p.Position)}
+		p.Warnings = []string{fmt.Sprintf("to save time, only a part of recovery point %s was checked for missing data; a dry run or a commit checks all of it", p.Position)}
 		return p, nil
 	}
 	if err != nil && ctx.Err() == nil {

@@ -14,7 +14,7 @@ func IsNoSpace(err error) bool {
 }
 
 // NeedsSpace is the error of a call that found the file system full and has harmed no earlier
-// write, so that it can be repeated. It never wraps the error of an fsync.
+// write, so that it can be repeated. It never stands for data that an fsync failed to store.
 type NeedsSpace struct{ Err error }
 
 func (e NeedsSpace) Error() string { return e.Err.Error() }
