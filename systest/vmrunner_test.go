@@ -112,6 +112,12 @@ func (b runnerBed) getsDisks(as, at *site.Node, id string) bool {
 func TestMachineAtRunners(t *testing.T) {
 	b, kvm := enrolledWithRunner(t)
 	t1, t2, t4 := b.site.Targets[0], b.site.Targets[1], b.site.Targets[3]
+	// The hook copies the variables that the VM starts with, before its firmware can change them.
+	hook, homeVars := b.home.Path("/etc/libvirt/hooks/qemu"), filepath.Join(b.home.Dir, vmName+".vars")
+	script := fmt.Appendf(nil, "#!/bin/sh\n[ \"$2\" != prepare ] || cp '%[1]s' '%[1]s.start'\n", homeVars)
+	b.must(errors.Join(os.MkdirAll(filepath.Dir(hook), 0o755), os.WriteFile(hook, script, 0o755)))
+	b.home.KillLibvirtd()
+	b.home.StartLibvirtd()
 	b.home.AddNetwork("lan")
 	b.home.Define(virt.Domain{Name: vmName, UEFI: true, Network: "lan", Disks: []virt.Disk{b.home.NewDisk("a", "raw", 16<<20)}})
 	b.on(b.home, "vm", "protect", vmName)
@@ -224,18 +230,13 @@ func TestMachineAtRunners(t *testing.T) {
 	const mark = "set at the secondary"
 	copy(vars[200<<10:], mark)
 	b.must(os.WriteFile(files[0], vars, 0))
-	b.home.Virsh("net-destroy", "lan") // so that no firmware tidies the mark away
 	b.away.Virsh("destroy", vmName)
 	b.clean(b.away, t1)
-	b.home.Until("the variables", func() error {
-		if got, err := os.ReadFile(filepath.Join(b.home.Dir, vmName+".vars")); !bytes.Equal(got, vars) {
-			return fmt.Errorf("they differ: %v", err)
-		}
-		return nil
-	})
-	b.home.Virsh("net-start", "lan")
 	if b.must(wait()); len(b.home.Running()) != 1 {
 		t.Error("the plan is done before the machine runs at home")
+	}
+	if got, err := os.ReadFile(homeVars + ".start"); !bytes.Equal(got, vars) {
+		t.Errorf("the VM did not start with the variables from the secondary site: %v", err)
 	}
 	for mib, pattern := range []int{0, 0, 2, 3, 4, 5} {
 		tool(b.bed, "qemu-io", "-r", "-f", "raw", "-c", fmt.Sprintf("read -P %d %dM 4k", pattern, mib), "nbd+unix:///vda?socket="+b.site.Source.Dir+"/run/vm1.sock")

@@ -159,15 +159,25 @@ func (m *Manager) Cancel(ctx context.Context, id redoubt.GroupID) (catalog.Group
 	if g, over, err := m.callOff(ctx, id); over || err != nil {
 		return g, err
 	}
-	release := m.hold(id)
+	return m.cancelIf(ctx, id, m.hold(id), func(catalog.Group) error { return nil })
+}
+
+// cancelIf cancels the group's failover unless check refuses. check runs under the group's lock,
+// before and after writes are stopped. release ends the caller's reservation of the group's jobs.
+func (m *Manager) cancelIf(ctx context.Context, id redoubt.GroupID, release func(), check func(catalog.Group) error) (catalog.Group, error) {
 	g, unlock, err := m.begin(ctx, id)
 	if err != nil {
 		release()
 		return catalog.Group{}, err
 	}
 	defer unlock()
-	if g.State == catalog.StateFailoverCommitPending {
+	if err = check(g); err == nil && g.State == catalog.StateFailoverCommitPending {
 		defer m.storeLastWrites(ctx, id)()
+		err = check(g)
+	}
+	if err != nil {
+		release()
+		return g, err
 	}
 	r, after, err := m.start(ctx, g, catalog.BeginJob{Kind: catalog.JobCancel, Note: fmt.Sprintf("epoch %d returns the group to %s", g.Epoch+1, catalog.SourceWriter(g.Source)),
 		Do: catalog.CancelFailover{Group: id, NewEpoch: g.Epoch + 1, Now: m.o.Now().UnixNano()}})

@@ -43,14 +43,14 @@ func (m *Manager) CancelUnused(ctx context.Context, in *Instance) error {
 	if _, err := p.askSource(limited, g.SourceAddr); err != nil {
 		return &redoubt.Error{Op: "return production to host", Object: g.Source, Err: err}
 	}
-	if g, err = m.group(ctx, in.Group); err != nil {
-		return err
-	}
-	pending := g.Epoch == in.Epoch && g.State == catalog.StateFailoverCommitPending && m.o.Node.Catalog().PlannedEpoch(g.ID) == g.Epoch
-	if !pending || in.Head().LSN != in.Point.LSN {
-		return &redoubt.Error{Op: "return production to host", Object: g.Source, Err: fmt.Errorf("the failover was committed or changed, or its disks have been written to: %w", redoubt.ErrState)}
-	}
-	_, err = m.Cancel(By(ctx, "redoubtd, because the VM did not start"), in.Group)
+	release := m.jobs.Reserve(string(in.Group), false) // Another command's job must not be interrupted.
+	_, err = m.cancelIf(By(ctx, "redoubtd, because the VM did not start"), in.Group, release, func(g catalog.Group) error {
+		pending := g.Epoch == in.Epoch && g.State == catalog.StateFailoverCommitPending && m.o.Node.Catalog().PlannedEpoch(g.ID) == g.Epoch
+		if !pending || in.Head().LSN != in.Point.LSN {
+			return &redoubt.Error{Op: "return production to host", Object: g.Source, Err: fmt.Errorf("the failover was committed or changed, or its disks have been written to: %w", redoubt.ErrState)}
+		}
+		return nil
+	})
 	return err
 }
 

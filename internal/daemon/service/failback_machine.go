@@ -8,11 +8,11 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/errtext"
 	"github.com/redoubt-dr/redoubt/internal/states"
-	"github.com/redoubt-dr/redoubt/internal/vm/home"
+	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/target/export"
-	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 const (
@@ -20,7 +20,7 @@ const (
 	homeStartWait = 3 * time.Minute
 	// homeStartGrace is how long its attempts must keep failing before the failback is undone.
 	homeStartGrace = 15 * time.Second
-	// undoWait bounds the return of production to the secondary site.
+	// undoWait bounds the VM's start at the secondary site, and the steps after it.
 	undoWait = 5 * time.Minute
 )
 
@@ -36,7 +36,7 @@ func (s *failovers) withMachineStart(failback failbackFunc) failbackFunc {
 			if f, err = failback(ctx, id); err != nil {
 				return err
 			}
-			return s.confirmStart(ctx, id, f, ranHere)
+			return s.confirmStart(ctx, id, startCheck{undo: ranHere, epoch: f.Epoch})
 		})
 		select {
 		case err := <-done:
@@ -48,68 +48,86 @@ func (s *failovers) withMachineStart(failback failbackFunc) failbackFunc {
 	}
 }
 
-// confirmStart waits for the VM after the failback f. It undoes the failback only if
-// the host reports that the start has failed, because a silent host may be running the VM.
-func (s *failovers) confirmStart(ctx context.Context, id redoubt.GroupID, f export.Failback, ranHere bool) error {
-	m, started := awaitStart(ctx, func() *adminv1.Machine {
+// startCheck tells confirmStart what is known about a failback.
+type startCheck struct {
+	mayStayOff bool          // it is unknown whether the host was asked to start the VM
+	undo       bool          // a VM that cannot start returns to this node
+	epoch      redoubt.Epoch // the epoch that the failback began; needed for undo
+}
+
+// confirmStart waits for the VM after a failback.
+func (s *failovers) confirmStart(ctx context.Context, id redoubt.GroupID, check startCheck) error {
+	m, ok := awaitStart(ctx, check.mayStayOff, func() *adminv1.Machine {
 		r, err := callHost(ctx, s.peers, reconnectWait, client.GetStatus, &adminv1.GetStatusRequest{Group: string(id)})
 		if len(r.GetGroups()) == 0 {
 			return &adminv1.Machine{Problem: cmp.Or(err, noGroup(id)).Error()}
 		}
 		return r.Groups[0].Machine
 	})
-	if started || ctx.Err() != nil {
+	if ok || ctx.Err() != nil {
 		return ctx.Err()
 	}
-	problem := home.Printable(cmp.Or(m.GetProblem(), "its state is "+m.GetState()))
+	problem := vm.Printable(cmp.Or(m.GetProblem(), "its state is "+m.GetState()))
 	failure := &redoubt.Error{Op: "complete the failback of", Object: string(id), Err: redoubt.NewRemoteError("the VM did not start on its host: "+problem, redoubt.ErrState),
 		Hint: fmt.Sprintf("the disks have failed back; run redoubt status %[1]s on the host, or start the VM at the secondary site with redoubt failover unplanned %[1]s", id)}
 	switch {
 	case !m.GetStartFailed():
 		failure.Err = redoubt.NewRemoteError(fmt.Sprintf("the host has not confirmed the VM's start within %s: %s", homeStartWait, problem), redoubt.ErrState)
-	case ranHere:
+	case check.undo:
 		failure.Hint = "the VM runs at the secondary site again; fix the problem on the host, and repeat the failback"
-		if err := s.undoFailback(ctx, id, f); err != nil {
-			failure.Hint = fmt.Sprintf("run redoubt status %s, because returning the VM to the secondary site did not complete either: %s", id, errtext.WithHint(err))
+		if err := s.undoFailback(ctx, id, check.epoch); err != nil {
+			failure.Hint = fmt.Sprintf("run redoubt status %[1]s, and if the group is on its host and the VM has not run there, redoubt failover unplanned %[1]s; "+
+				"the VM's automatic return to the secondary site did not complete: %[2]s", id, errtext.WithHint(err))
 		}
 	}
 	return failure
 }
 
 // awaitStart polls a VM's status until the VM has started, keeps failing to, or is overdue. It
-// returns the last status.
-func awaitStart(ctx context.Context, status func() *adminv1.Machine) (m *adminv1.Machine, started bool) {
-	hopeful := time.Now()
+// returns the last status. With mayStayOff, it also accepts a VM that its host makes no attempt to start.
+func awaitStart(ctx context.Context, mayStayOff bool, status func() *adminv1.Machine) (m *adminv1.Machine, ok bool) {
+	hopeful, active := time.Now(), time.Now()
 	retryFor(ctx, homeStartWait, func() bool {
 		if m = status(); !m.GetStartFailed() {
 			hopeful = time.Now()
 		}
-		started = m.GetState() == states.VMRunning
-		return started || time.Since(hopeful) >= homeStartGrace
+		if m.GetState() != states.VMOff || m.GetProblem() != "" {
+			active = time.Now()
+		}
+		ok = m.GetState() == states.VMRunning || mayStayOff && time.Since(active) >= homeStartGrace
+		return ok || time.Since(hopeful) >= homeStartGrace
 	})
-	return m, started
+	return m, ok
 }
 
-// undoFailback makes this node the writer again, starts the VM and resumes reverse replication. The
-// VM has not run on its host, so an unplanned failover to the last write of f loses nothing.
-func (s *failovers) undoFailback(ctx context.Context, id redoubt.GroupID, f export.Failback) error {
-	ctx, cancel := context.WithTimeout(ctx, undoWait)
-	defer cancel()
-	if g, _ := s.target.Node.Catalog().Group(id); g.Epoch != f.Epoch {
-		return fmt.Errorf("another command has moved the group: %w", redoubt.ErrState)
+// undoFailback makes this node the writer again, starts the VM and resumes reverse replication. It
+// uses a planned failover, because the VM may have started and written since the host's last report.
+func (s *failovers) undoFailback(ctx context.Context, id redoubt.GroupID, epoch redoubt.Epoch) error {
+	moved := fmt.Errorf("another command has moved the group: %w", redoubt.ErrState)
+	if g, _ := s.target.Node.Catalog().Group(id); g.Epoch != epoch {
+		return moved
 	}
 	if err := s.target.Dispatcher.Expect(ctx, id, true); err != nil {
 		return err
 	}
-	if _, err := s.target.Exports.Failover(ctx, id, timeline.PointSpec{Position: f.Position}, false); err != nil {
+	j, err := s.target.Exports.Planned(ctx, id, true, 0, false)
+	if err != nil {
 		return err
 	}
+	if _, err := s.target.Exports.Await(ctx, catalog.JobRef{Group: id, ID: j.ID}); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, undoWait)
+	defer cancel()
 	if err := s.target.Dispatcher.AwaitStart(ctx, id); err != nil {
 		return err // Without the commit, the operator can still choose either site.
+	}
+	if g, _ := s.target.Node.Catalog().Group(id); g.Epoch != epoch+1 {
+		return moved
 	}
 	if _, err := s.target.Exports.Commit(ctx, id); err != nil {
 		return err
 	}
-	_, err := s.target.Exports.Reverse(ctx, id)
+	_, err = s.target.Exports.Reverse(ctx, id)
 	return err
 }

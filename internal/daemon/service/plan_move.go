@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/states"
+	"github.com/redoubt-dr/redoubt/internal/vm/dispatch"
 	"github.com/redoubt-dr/redoubt/internal/vm/runner"
 	"github.com/redoubt-dr/redoubt/plan"
 	"github.com/redoubt-dr/redoubt/target/export"
@@ -28,7 +30,20 @@ func (p planSite) Move(ctx context.Context, m plan.Move) ([]plan.Disk, error) {
 
 // forRun returns a context that names the run in the records of the jobs that it begins.
 func forRun(ctx context.Context, m plan.Move) context.Context {
-	return admin.OnBehalfOf(ctx, fmt.Sprintf("run %s, started by %s", m.Run, m.By))
+	return admin.OnBehalfOf(ctx, runAsker(m))
+}
+
+// runAsker identifies a run in the By field of its jobs. The catalog stores it, so it must not change.
+func runAsker(m plan.Move) string {
+	return redoubt.Clip(fmt.Sprintf("run %s, started by %s", m.Run, m.By), 256) // the limit of admin.OnBehalfOf
+}
+
+// ownsFailover reports whether the uncommitted failover of g belongs to the run. If an earlier
+// attempt was cancelled, the failover began in a later epoch than the step, and its job decides.
+func ownsFailover(m plan.Move, g catalog.Group, jobs []catalog.Job) bool {
+	return g.Before.Epoch == m.Before || slices.ContainsFunc(jobs, func(j catalog.Job) bool {
+		return j.Epoch == g.Before.Epoch && j.Promoted() && j.By == runAsker(m)
+	})
 }
 
 // point returns the point that the run opens for the group.
@@ -235,7 +250,7 @@ func (p planSite) failback(ctx context.Context, m plan.Move) error {
 	req := string(m.Group)
 	switch {
 	case g.Epoch > m.Before && g.Writer == catalog.SourceWriter(g.Source):
-		return p.failovers.hostServes(ctx, m.Group) // done by an earlier attempt
+		return p.confirmFailback(ctx, m, g) // done by an earlier attempt
 	case g.State == catalog.StateFailoverCommitPending:
 		return &redoubt.Error{Op: "fail back", Object: req, Err: fmt.Errorf("the group's failover is not committed: %w", redoubt.ErrState), Hint: "run `redoubt failover commit " + req + "`, or cancel the failover"}
 	case g.State == catalog.StateFailedOver:
@@ -255,9 +270,17 @@ func (p planSite) failback(ctx context.Context, m plan.Move) error {
 		return err
 	}
 	if g, gerr := p.group(ctx, m.Group); gerr == nil && g.Epoch > m.Before && g.Writer == catalog.SourceWriter(g.Source) {
-		return p.failovers.hostServes(ctx, m.Group)
+		return p.confirmFailback(ctx, m, g)
 	}
 	return err
+}
+
+// confirmFailback checks the disks and the VM after a failback whose result the run has not received.
+func (p planSite) confirmFailback(ctx context.Context, m plan.Move, g catalog.Group) error {
+	if err := p.failovers.hostServes(ctx, g.ID); err != nil || m.NoMachine || !dispatch.IsMachine(g.Disks) {
+		return err
+	}
+	return p.failovers.confirmStart(ctx, g.ID, startCheck{mayStayOff: true})
 }
 
 func planDisks(x *adminv1.Export) (out []plan.Disk) {
@@ -293,7 +316,7 @@ func (p planSite) goHome(ctx context.Context, m plan.Move) error {
 		}
 		if limit := mapping.ReadyLimit(); time.Since(began) > limit {
 			return &redoubt.Error{Op: "wait for the VM of group", Object: string(m.Group), Err: fmt.Errorf("the VM is not ready on its protected host after %s: %w", limit, redoubt.ErrUnavailable),
-				Hint: "the disks have failed back; run `redoubt vm status` for details, or `redoubt plan resume` to continue without waiting for the VM"}
+				Hint: "the disks have failed back; run `redoubt vm status` for details, or `redoubt plan resume` with --skip to continue without waiting for the VM"}
 		}
 	}
 	return err

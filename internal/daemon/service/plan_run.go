@@ -276,5 +276,6 @@ func (s *plans) awaitsCommit(r *catalog.Run, st *catalog.RunStep, group string) 
 		return false
 	}
 	g, ok := s.target.Node.Catalog().Group(redoubt.GroupID(group))
-	return ok && g.State == catalog.StateFailoverCommitPending && g.Before.Epoch == redoubt.Epoch(st.Mark)
+	m := plan.Move{Run: r.ID(), By: r.By, Before: redoubt.Epoch(st.Mark)}
+	return ok && g.State == catalog.StateFailoverCommitPending && ownsFailover(m, g, s.target.Node.Catalog().Jobs(g.ID))
 }

@@ -42,7 +42,7 @@ func (p planSite) Close(ctx context.Context, m plan.Move) (string, error) {
 		return "nothing to undo: the group was not failed over", nil
 	case g.State != catalog.StateFailoverCommitPending:
 		return "not undone, because the group is in state " + g.State.String(), nil
-	case g.Before.Epoch != m.Before: // a cancel would give up the writes of a production that others began
+	case !ownsFailover(m, g, p.target.Node.Catalog().Jobs(g.ID)): // a cancel would give up the writes of a production that others began
 		return "the group stays failed over, because its current failover was started outside this plan run", nil
 	}
 	r, err := ask(ctx, p.router, "CancelFailover", &adminv1.CancelFailoverRequest{Group: string(m.Group)}, p.failovers.CancelFailover)

@@ -16,7 +16,8 @@ import (
 // checkLists holds, for each operation, the checks that follow those of the quorum and the group's
 // state. A planned failover and a failback run their list before they change anything. An unplanned
 // failover must not wait, so only CheckFailover runs its list, in which a check fails only where
-// the failover itself would. Both call export.Manager.CheckPoint. The checks are in preflight_checks.go.
+// the failover itself would. Both call export.Manager.CheckPoint. The checks are in
+// preflight_checks.go and preflight_machine.go.
 var checkLists = map[catalog.JobKind][]func(*preflight, context.Context){
 	catalog.JobPlanned: {(*preflight).checkNode, (*preflight).checkRoom, (*preflight).checkCopies,
 		(*preflight).checkSource, (*preflight).checkMachineAtHome, (*preflight).checkRunners},

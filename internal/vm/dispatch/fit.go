@@ -8,7 +8,6 @@ import (
 	"strings"
 	"sync"
 	"time"
-	"unicode"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
@@ -77,7 +76,7 @@ func unsaved(def *vm.Definition) (lines []string) {
 		return nil
 	}
 	for _, line := range def.Observed.Differences[:min(maxLines, len(def.Observed.Differences))] {
-		lines = append(lines, redoubt.Clip(strings.Join(strings.FieldsFunc(line, unicode.IsControl), " "), maxProblem))
+		lines = append(lines, vm.Printable(line))
 	}
 	return lines
 }

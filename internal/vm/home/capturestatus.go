@@ -10,6 +10,7 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/capture"
+	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/source"
 )
 
@@ -64,7 +65,7 @@ func describeCapture(st source.Status, opened, now time.Time) *adminv1.Capture {
 	}
 	onPurpose := st.Hold.State != "" || st.Stopped != nil || st.Seeding || st.Delays.FirstCopy != ""
 	if c.Err != nil && !onPurpose && now.Sub(due) > cutGrace {
-		out.Problem, out.Hint = redoubt.Clip(plain(c.Err.Error()), 1000), redoubt.Clip(redoubt.Hint(c.Err), 1000)
+		out.Problem, out.Hint = vm.Printable(c.Err.Error()), redoubt.Clip(redoubt.Hint(c.Err), 1000)
 		out.Postponed = errors.Is(c.Err, capture.ErrBusy) || errors.Is(c.Err, redoubt.ErrUnavailable)
 	}
 	return out
@@ -90,5 +91,5 @@ func ReportedCapture(c *catalog.Catalog, g catalog.Group) *adminv1.Capture {
 	if r == nil || r.UUID != g.UUID || r.Capture == nil {
 		return nil
 	}
-	return &adminv1.Capture{IntervalSeconds: r.Capture.IntervalSeconds, Problem: plain(r.Capture.Problem), Hint: plain(r.Capture.Hint), Postponed: r.Capture.Postponed}
+	return &adminv1.Capture{IntervalSeconds: r.Capture.IntervalSeconds, Problem: vm.Printable(r.Capture.Problem), Hint: vm.Printable(r.Capture.Hint), Postponed: r.Capture.Postponed}
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
 
@@ -37,5 +38,5 @@ func ReportedObstacle(c *catalog.Catalog, g catalog.Group) error {
 	if r == nil || r.UUID != g.UUID || r.Machine.GetObstacle() == "" {
 		return nil
 	}
-	return &redoubt.Error{Op: "start a planned failover of", Object: string(g.ID), Err: redoubt.NewRemoteError(plain(r.Machine.Obstacle), redoubt.ErrUnavailable), Hint: plain(r.Machine.ObstacleHint)}
+	return &redoubt.Error{Op: "start a planned failover of", Object: string(g.ID), Err: redoubt.NewRemoteError(vm.Printable(r.Machine.Obstacle), redoubt.ErrUnavailable), Hint: vm.Printable(r.Machine.ObstacleHint)}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/errtext"
+	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 	"github.com/redoubt-dr/redoubt/internal/vm/storage"
 	"github.com/redoubt-dr/redoubt/source"
@@ -92,13 +93,10 @@ func ReportedReadiness(c *catalog.Catalog, g catalog.Group) (out Readiness) {
 // Printable returns what a host has reported, fit for a terminal.
 func (r Readiness) Printable() (out Readiness) {
 	for _, line := range r.Lacks {
-		addLine(&out.Lacks, "%s", plain(line))
+		addLine(&out.Lacks, "%s", vm.Printable(line))
 	}
 	for _, line := range r.Risks {
-		addLine(&out.Risks, "%s", plain(line))
+		addLine(&out.Risks, "%s", vm.Printable(line))
 	}
 	return out
 }
-
-// Printable returns a text that a host has reported, fit for a terminal.
-func Printable(text string) string { return redoubt.Clip(plain(text), 1000) }

@@ -191,7 +191,7 @@ func (k *Reconciler) tend(ctx context.Context, d *libvirt.Domain, job uint64) er
 		return nil
 	case k.cameBack(role):
 		err := k.welcome(ctx, d, role)
-		if errors.Is(err, errHeld) {
+		if errors.Is(err, errHeld) || cannotStart(d, err) {
 			k.departure.answer(job, false, err)
 			_ = k.keepConnected(ctx, d) // if it was started by hand; the next round tries again
 		}

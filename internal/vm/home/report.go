@@ -3,9 +3,7 @@ package home
 import (
 	"context"
 	"fmt"
-	"strings"
 	"time"
-	"unicode"
 
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
@@ -15,6 +13,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
 	"github.com/redoubt-dr/redoubt/internal/document"
 	"github.com/redoubt-dr/redoubt/internal/states"
+	"github.com/redoubt-dr/redoubt/internal/vm"
 )
 
 const (
@@ -83,15 +82,15 @@ func (r report) file(c *catalog.Catalog, from pki.Identity) ([]catalog.Document,
 func Reported(c *catalog.Catalog, g *adminv1.Group) *adminv1.Machine {
 	r, err := reports.Get(c, g.GetId())
 	if err != nil {
-		return &adminv1.Machine{State: states.VMUnknown, Host: g.GetSource(), Problem: plain(err.Error()), Hint: redoubt.Hint(err)}
+		return &adminv1.Machine{State: states.VMUnknown, Host: g.GetSource(), Problem: vm.Printable(err.Error()), Hint: redoubt.Hint(err)}
 	}
 	if r == nil || r.UUID != g.GetUuid() || r.Machine == nil {
 		return nil
 	}
 	m := r.Machine
-	out := &adminv1.Machine{Name: plain(m.Name), State: plain(m.State), Host: g.GetSource(), Problem: plain(m.Problem), Hint: plain(m.Hint), Critical: m.Critical, Agent: m.Agent}
+	out := &adminv1.Machine{Name: vm.Printable(m.Name), State: vm.Printable(m.State), Host: g.GetSource(), Problem: vm.Printable(m.Problem), Hint: vm.Printable(m.Hint), Critical: m.Critical, Agent: m.Agent}
 	for _, d := range m.Disks {
-		out.Disks = append(out.Disks, &adminv1.MachineDisk{Target: plain(d.GetTarget()), Disk: plain(d.GetDisk())})
+		out.Disks = append(out.Disks, &adminv1.MachineDisk{Target: vm.Printable(d.GetTarget()), Disk: vm.Printable(d.GetDisk())})
 	}
 	switch l := g.GetLink(); {
 	case g.GetWriter() != catalog.SourceWriter(g.GetSource()), g.GetState() == catalog.StateUnprotected.String():
@@ -101,5 +100,3 @@ func Reported(c *catalog.Catalog, g *adminv1.Group) *adminv1.Machine {
 	}
 	return out
 }
-
-func plain(s string) string { return strings.Join(strings.FieldsFunc(s, unicode.IsControl), " ") }
