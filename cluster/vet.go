@@ -79,6 +79,8 @@ func reportsOn(cmd catalog.Command) redoubt.NodeID {
 		return c.Node
 	case catalog.FinishMoves:
 		return c.Node
+	case catalog.HandOverLost:
+		return c.Node
 	case catalog.AddCopies:
 		return c.Node
 	case catalog.EraseDone:

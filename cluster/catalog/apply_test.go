@@ -171,6 +171,7 @@ func FuzzDecodeCommand(f *testing.F) {
 		ReportShards{Node: "n1", Lost: true, Shards: []ShardOf{{ShardRef{Group: "g", Epoch: 1}, 5}}}, nil,
 		RecordVerification{Group: "g", Verification: Verification{At: redoubt.Position{Epoch: 1, LSN: 6}, Compared: true, Blocks: 9, Differing: 1, Extents: []DiskExtent{{1, redoubt.Extent{Len: 9}}}}},
 		BeginHandover{ID: "n1", Successor: "n2"},
+		HandOverLost{Node: "n2", Shards: []ShardOf{{ShardRef{Group: "g", Epoch: 1}, 5}}},
 		FinishHandover{ID: "n1"},
 		SetCuts{Group: "g", Epoch: 1, Only: true},
 		MoveGroup{Group: "g", NewEpoch: 2, Source: "host2", Now: 5},

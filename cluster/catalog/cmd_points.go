@@ -22,7 +22,7 @@ func CommandSet(c Command) int {
 		return 3
 	case MoveGroup, SetCuts:
 		return 4
-	case BeginHandover, FinishHandover:
+	case BeginHandover, HandOverLost, FinishHandover:
 		return 5
 	}
 	return 0

@@ -105,6 +105,7 @@ const (
 	kindAddCopies        kind = 131
 	kindBeginHandover    kind = 132
 	kindFinishHandover   kind = 133
+	kindHandOverLost     kind = 134
 
 	kindSetLock         kind = 140
 	kindWithdrawLock    kind = 141
@@ -131,7 +132,7 @@ func (k kind) String() string {
 		kindRecordVerification: "RecordVerification", kindBeginResync: "BeginResync", kindRequireResync: "RequireResync", kindBindJournal: "BindJournal", kindSetLives: "SetLives", kindFollowEpoch: "FollowEpoch", kindForgetGroup: "ForgetGroup",
 		kindOpenGap: "OpenGap", kindNoteSectors: "NoteSectors", kindPutDocuments: "PutDocuments", kindRevealEpoch: "RevealEpoch", kindHidePoints: "HidePoints",
 		kindCreateSmallGroup: "CreateSmallGroup", kindAddCopies: "AddCopies", kindMoveGroup: "MoveGroup", kindSetCuts: "SetCuts",
-		kindBeginHandover: "BeginHandover", kindFinishHandover: "FinishHandover",
+		kindBeginHandover: "BeginHandover", kindFinishHandover: "FinishHandover", kindHandOverLost: "HandOverLost",
 		kindSetLock: "SetLock", kindWithdrawLock: "WithdrawLock", kindSetLockSettings: "SetLockSettings", kindTickLockClock: "TickLockClock",
 		kindAddMarks: "AddMarks", kindCommitSet: "CommitSet", kindPutCheck: "PutCheck", kindForgetSets: "ForgetSets"}
 	if int(k) < len(names) && names[k] != "" {
@@ -316,6 +317,8 @@ func decodeBody(k kind, d *decoder) (Command, bool) {
 		return AddCopies{Node: d.nodeID(), Shards: d.shardsOf()}, true
 	case kindBeginHandover:
 		return BeginHandover{ID: d.nodeID(), Successor: d.nodeID()}, true
+	case kindHandOverLost:
+		return HandOverLost{Node: d.nodeID(), Shards: d.shardsOf()}, true
 	case kindFinishHandover:
 		return FinishHandover{ID: d.nodeID()}, true
 	case kindOpenGap:

@@ -11,7 +11,8 @@ import (
 // and RemoveNode refuse that, because fewer nodes remain than the groups ask for. Instead:
 //
 //  1. BeginHandover drains the old node. New segments are stored only on its successor, and those
-//     that the successor lacks are moved to it.
+//     that the successor lacks are moved to it. Of a lost segment, only the table of writes is left
+//     to move; HandOverLost records that.
 //  2. Once the successor has a copy of every segment, Raft takes the old node's vote away. If the
 //     node shut down while it had one, its successor would be left without a quorum.
 //  3. FinishHandover removes the old node.
@@ -40,19 +41,86 @@ func (c BeginHandover) apply(s *state) (any, error) {
 	}
 	var blocking redoubt.GroupID
 	s.each(func(id redoubt.NodeID) bool { return id == c.ID }, func(key epochKey, h *history, i uint64) bool {
-		if r := h.at(i); r.stored == 0 || s.places.list[r.place].k > 1 {
+		if s.places.list[h.at(i).place].k > 1 {
 			blocking = key.group
 		}
 		return blocking == ""
 	})
 	if blocking != "" {
-		return refuse(fmt.Sprintf("group %s has segments that are lost or that need two nodes", blocking),
+		return refuse(fmt.Sprintf("group %s has segments that need two nodes", blocking),
 			"try again when the recovery points that need them have been pruned; redoubt retention set makes them expire sooner")
 	}
 	n := s.nodes[c.ID]
 	n.State, n.Successor, n.Leave = NodeDraining, c.Successor, true
 	s.setNode(n)
 	return nil, nil
+}
+
+// HandOverLost makes Node the only home of lost segments of the node that it replaces. Node has
+// stored their tables of writes, which later recovery points need. The segments stay lost. Those
+// that no longer fit the catalog are left out. Result: nil.
+type HandOverLost struct {
+	Node   redoubt.NodeID
+	Shards []ShardOf
+}
+
+func (c HandOverLost) kind() kind        { return kindHandOverLost }
+func (c HandOverLost) check() error      { return FinishMoves(c).check() }
+func (c HandOverLost) encode(e *encoder) { FinishMoves(c).encode(e) }
+
+func (c HandOverLost) apply(s *state) (any, error) {
+	old := s.predecessor(c.Node)
+	for _, lost := range c.Shards {
+		k := lost.key()
+		r, p, ok := s.shard(k)
+		if !ok || r.crc != lost.CRC || r.stored != 0 || p.k != 1 || p.nodes[k.shard] != old {
+			continue
+		}
+		for shard := range p.nodes {
+			delete(s.moves, shardKey{k.epochKey, k.ordinal, uint8(shard)})
+		}
+		at := s.places.intern(1, 0, []redoubt.NodeID{c.Node})
+		s.edit(s.epochs[k.epochKey], k.ordinal, func(r *record) { r.place = at })
+	}
+	return nil, nil
+}
+
+// Predecessor returns the other node of a site of two if id is replacing it, or else "".
+func (c *Catalog) Predecessor(id redoubt.NodeID) redoubt.NodeID {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	return c.s.predecessor(id)
+}
+
+func (s *state) predecessor(id redoubt.NodeID) redoubt.NodeID {
+	for _, n := range s.nodes {
+		if n.Leave && n.Successor == id && s.isPair(n.ID, id) {
+			return n.ID
+		}
+	}
+	return ""
+}
+
+// LostToHandOver lists the segments that need HandOverLost before successor can replace old.
+func (c *Catalog) LostToHandOver(old, successor redoubt.NodeID) (out []Incoming) {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	var lost uint64
+	for _, h := range c.s.epochs {
+		lost += h.tally.lost
+	}
+	if lost == 0 || !c.s.isPair(old, successor) {
+		return nil
+	}
+	c.s.each(func(id redoubt.NodeID) bool { return id == old }, func(key epochKey, h *history, i uint64) bool {
+		r := h.at(i)
+		if p := &c.s.places.list[r.place]; r.stored == 0 && p.k == 1 {
+			k := shardKey{key, i, uint8(slices.Index(p.nodes, old))}
+			out = append(out, Incoming{ShardRef: k.ref(), UUID: c.s.groups[key.group].UUID, From: old, Segment: c.s.segment(key.epoch, i, r)})
+		}
+		return true
+	})
+	return out
 }
 
 // FinishHandover removes the node that BeginHandover drained. Result: nil. ErrState if the site

@@ -26,9 +26,11 @@ func TestHandoverWaitsForEverySegment(t *testing.T) {
 	m.must(AddCopies{Node: "n2", Shards: mirrored})
 
 	m.must(ReportShards{Node: "n1", Lost: true, Shards: single})
-	m.refused(c.Replacement("n1", "n2"), redoubt.ErrState)
-	m.must(ReportShards{Node: "n1", Shards: single})
+	m.must(HandOverLost{Node: "n2", Shards: single}) // ignored: no handover has begun
 	m.must(c.Replacement("n1", "n2"))
+	m.refused(finish, redoubt.ErrState)
+	m.must(ReportShards{Node: "n1", Shards: single})
+	m.must(HandOverLost{Node: "n2", Shards: single}) // ignored: the shard is back
 	m.refused(finish, redoubt.ErrState)
 
 	m.must(c.NextMoves(alive, 0))

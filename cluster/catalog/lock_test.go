@@ -68,6 +68,7 @@ func TestNoCommandHarmsLockedPoints(t *testing.T) {
 			OpenGap{Group: "g", Epoch: g.Epoch, OwnerTerm: term, After: 1, Cause: GapOverflow},
 			OpenGap{Group: "g", Epoch: g.Epoch, OwnerTerm: term, After: g.Committed.LSN, Cause: GapOverflow},
 			BeginHandover{ID: "n1", Successor: "n2"},
+			HandOverLost{Node: "n2", Shards: []ShardOf{{ShardRef{Group: "g", Epoch: 1}, 5}}},
 			FinishHandover{ID: "n1"},
 			SetCuts{Group: "g", Epoch: g.Epoch, Only: true},
 			MoveGroup{Group: "g", NewEpoch: next, Source: "host2"},

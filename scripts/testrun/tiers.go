@@ -209,7 +209,7 @@ var tiers = []*group{
 		tier: system,
 		tests: map[string]string{
 			"target": `TestAnyNodesRemoved TestAnyShardsDamaged TestBranchesAgeAndGo TestHistoryIsLevelled TestNodesComeAndGo
-				TestAcceptLoss TestLossIsNotAcceptedWhileANodeIsDown
+				TestAcceptLoss TestNodeWithLostSegmentsIsReplaced TestLossIsNotAcceptedWhileANodeIsDown
 				TestRescue TestRot TestSpaceOfARemovedDisk TestThinningDrainAndScrubTogether`,
 			"target/segment": `TestEveryFlippedByte`,
 		},

@@ -25,6 +25,8 @@ type mover struct {
 	tidy bool   // since the start
 
 	again time.Time // when the shards that Options.Keep held back are looked at again; zero if there are none
+
+	nextLost time.Time // takeOverLost does nothing before then
 }
 
 const (
@@ -40,6 +42,7 @@ func (m *mover) loop() {
 		if r.o.Log.Err() != nil {
 			continue // it takes no shards, and no deletes either
 		}
+		m.takeOverLost()
 		in := r.o.Catalog.MovesTo(r.o.Self, catalog.MaxBatch)
 		for len(in) > 0 && r.ctx.Err() == nil {
 			n := min(len(in), moveBatch)

@@ -127,7 +127,7 @@ func (r *Repairer) collect(ctx context.Context, sr index.Series, sg *catalog.Seg
 	answers := make(chan answer, len(shards))
 	order := r.helpers(sg, skip)
 	asked, have, open := 0, 0, 0
-	var last error
+	last := errors.New("the segment has no other shard")
 	ask := func() {
 		i := order[asked]
 		asked++

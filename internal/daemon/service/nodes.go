@@ -46,7 +46,7 @@ func (s *nodes) ReplaceNode(ctx context.Context, r *adminv1.ReplaceNodeRequest) 
 			return nil, err
 		}
 	}
-	if err := s.target.Node.Replace(ctx, redoubt.NodeID(r.GetOld()), redoubt.NodeID(r.GetWith())); err != nil {
+	if err := s.target.Store.ReplaceNode(ctx, redoubt.NodeID(r.GetOld()), redoubt.NodeID(r.GetWith())); err != nil {
 		return nil, err
 	}
 	return &adminv1.ReplaceNodeResponse{Node: s.clusterNode(r.GetOld())}, nil
