@@ -184,13 +184,8 @@ func (o *pointOpener) tryNewest(ctx context.Context, g *catalog.Group, t *trial)
 		}
 		t.spared = true
 	}
-	// While a node is missing, the sample below would overlook what makes a failover refuse the point.
-	if slices.ContainsFunc(o.catalog.Nodes(), func(n catalog.NodeInfo) bool { return n.State.Member() && !(o.node.Alive(n.ID) && o.peers.Up(n.ID)) }) {
-		check := o.readCheck(*g)
-		check.Limit = trialLimit
-		if err := check.Check(ctx, v); err != nil && !errors.Is(err, ErrCheckUnfinished) {
-			return err
-		}
+	if err := o.needsMissingNode(ctx, g, v); err != nil {
+		return err
 	}
 	disks := v.Disks()
 	for _, d := range disks[:min(len(disks), trialDisks)] {
@@ -204,6 +199,23 @@ func (o *pointOpener) tryNewest(ctx context.Context, g *catalog.Group, t *trial)
 		if err != nil {
 			return err
 		}
+	}
+	return nil
+}
+
+// needsMissingNode runs a failover's check while a node is down, because a sample would overlook
+// the data that only that node can supply.
+func (o *pointOpener) needsMissingNode(ctx context.Context, g *catalog.Group, v *view.View) error {
+	down := func(n catalog.NodeInfo) bool { return n.State.Member() && !(o.node.Alive(n.ID) && o.peers.Up(n.ID)) }
+	if !slices.ContainsFunc(o.catalog.Nodes(), down) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, 10*trialLimit) // The check would wait for a quorum.
+	defer cancel()
+	check := o.readCheck(*g)
+	check.Limit = trialLimit
+	if err := check.Check(ctx, v); ctx.Err() == nil && !errors.Is(err, ErrCheckUnfinished) {
+		return err
 	}
 	return nil
 }

@@ -67,7 +67,7 @@ func (m *Manager) CheckPoint(ctx context.Context, g catalog.Group, at timeline.P
 		advice = fmt.Sprintf("the newest readable recovery point is %[1]s, written at %[2]s: choose it with --at %[1]s", newest, written.UTC().Format(time.RFC3339))
 	}
 	if partly {
-		advice += "; to open " + p.Position.String() + " anyway, run redoubt failover with --allow-unreadable"
+		advice += "; to open " + p.Position.String() + " anyway, add --allow-unreadable to the failover command"
 	}
 	return p, withAdvice("open the disks of group", g.ID, err, advice)
 }
