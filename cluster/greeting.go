@@ -62,7 +62,7 @@ func readGreeting(raw []byte) (g greeting, err error) {
 }
 
 func (n *Node) introduce() greeting {
-	return greeting{ID: n.o.ID, Instance: n.self.Instance, Run: n.life, Addr: n.o.Advertise, Cluster: n.clusterID(), Last: n.last(), CommandSet: catalog.NewestCommandSet}
+	return greeting{ID: n.o.ID, Instance: n.self.Instance, Run: n.life, Addr: n.o.Advertise, Cluster: n.clusterID(), Last: n.last(), CommandSet: catalog.KnownCommandSet()}
 }
 
 // last is how far the log reaches; while Raft starts, how far it did when it was opened.

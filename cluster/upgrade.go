@@ -70,14 +70,14 @@ func (n *Node) RequireUpgrade(ctx context.Context) error {
 // RecordUpgrade records in the catalog that all members have this program's command set, if they
 // do. It returns at once if that is recorded already, or if this node is not the leader.
 func (n *Node) RecordUpgrade(ctx context.Context) error {
-	if !n.IsLeader() || recordedCommandSet(n.catalog) >= catalog.NewestCommandSet {
+	if !n.IsLeader() || recordedCommandSet(n.catalog) >= catalog.KnownCommandSet() {
 		return nil
 	}
-	if err := n.requireCommandSet(ctx, catalog.NewestCommandSet); err != nil {
+	if err := n.requireCommandSet(ctx, catalog.KnownCommandSet()); err != nil {
 		return err
 	}
 	return n.Amend(ctx, func(c *catalog.Catalog) ([]catalog.Document, error) {
-		return commandSetTable.Put(c, commandSetName, new(max(recordedCommandSet(c), catalog.NewestCommandSet)))
+		return commandSetTable.Put(c, commandSetName, new(max(recordedCommandSet(c), catalog.KnownCommandSet())))
 	})
 }
 

@@ -25,7 +25,7 @@ func TestNewCommandsWaitForAllNodes(t *testing.T) {
 	away.start()
 	s.eventually(func() bool {
 		n := s.leader().node
-		return n.RecordUpgrade(t.Context()) == nil && recordedCommandSet(n.Catalog()) == catalog.NewestCommandSet
+		return n.RecordUpgrade(t.Context()) == nil && recordedCommandSet(n.Catalog()) == catalog.KnownCommandSet()
 	}, "the record of the upgrade")
 	s.follower().kill()
 	propose(redoubt.ErrNotFound) // the catalog's verdict
@@ -36,7 +36,7 @@ func TestOlderNodeCannotJoin(t *testing.T) {
 	l := s.leader().node
 	s.operate("record a later version", func(ctx context.Context) error {
 		return l.Amend(ctx, func(c *catalog.Catalog) ([]catalog.Document, error) {
-			return commandSetTable.Put(c, commandSetName, new(catalog.NewestCommandSet+1))
+			return commandSetTable.Put(c, commandSetName, new(catalog.KnownCommandSet()+1))
 		})
 	})
 	s.operate("invite", func(ctx context.Context) error { return l.Invite(ctx, "n4") })

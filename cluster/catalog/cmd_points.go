@@ -7,9 +7,14 @@ import (
 	"github.com/redoubt-dr/redoubt"
 )
 
-// NewestCommandSet numbers the commands that this program knows. Raise it with each release that
+// KnownCommandSet numbers the commands that this program knows. Raise it with each release that
 // adds commands, and list them in CommandSet.
-const NewestCommandSet = 5
+func KnownCommandSet() int { return 5 }
+
+// NewestCommandSet is the command set of version 0.3.0.
+//
+// Deprecated: Use KnownCommandSet, which rises with each release.
+const NewestCommandSet = 4
 
 // CommandSet returns the command set that every node must have before c is proposed.
 func CommandSet(c Command) int {
