@@ -14,6 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/errtext"
+	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
 // "status --check" follows https://www.monitoring-plugins.org/doc/guidelines.html: it prints one
@@ -98,7 +99,17 @@ func (a *app) checkStatus(c *cobra.Command, args []string) error {
 		return err
 	}
 	state, text := pluginSummary(st, len(args) == 0)
+	if state == pluginOK && isStartingNode(st) {
+		state, text = pluginUnknown, "the node has just started, and has not reached its cluster yet"
+	}
 	return a.printPluginLine(state, text, performanceData(st.Groups))
+}
+
+// isStartingNode reports whether a status may lack groups and problems, because it comes from an outdated catalog.
+func isStartingNode(st *adminv1.GetStatusResponse) bool {
+	n := st.GetNode()
+	recent := n.GetNow().AsTime().Sub(n.GetStarted().AsTime()) < time.Minute
+	return recent && slices.Contains(n.GetRoles(), states.RoleTarget) && !slices.ContainsFunc(st.Cluster, (*adminv1.ClusterNode).GetLeader)
 }
 
 // printPluginLine returns the state as an error, unless it is OK.

@@ -37,3 +37,9 @@ var conditionTable = document.Versioned[Condition](catalog.LogPrefix + "events-h
 // Unhealthy returns the objects whose recorded health is not Normal, sorted by object. If some
 // cannot be decoded, it returns the others together with an error.
 func Unhealthy(c *catalog.Catalog) ([]*Condition, error) { return conditionTable.All(c) }
+
+// RecordedReasons returns the reasons that the log last recorded for an object.
+func RecordedReasons(c *catalog.Catalog, object string) []Reason {
+	was, _ := recorded(c, object)
+	return was.Reasons
+}

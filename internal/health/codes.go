@@ -398,7 +398,7 @@ var (
 	KeyMissing = define("key-missing", Critical, "docs/guides/encryption.md",
 		"{error}", "")
 	KeyFile = define("key-file", Warning, "docs/guides/encryption.md",
-		"this node could not open its keys after a restart: {error}", "")
+		"this node would be unable to open its keys after a restart: {error}", "")
 )
 
 // NeededNodeHint says what to do about a silent node whose shards the others cannot rebuild.

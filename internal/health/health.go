@@ -41,8 +41,8 @@ type Reason struct {
 	Text  string `json:"text"`
 	Hint  string `json:"hint,omitempty"`
 
-	ReportedBy string    `json:"-"` // the other daemon that found it, if any
-	StaleSince time.Time `json:"-"` // when it was last confirmed, if it cannot be refreshed
+	ReportedBy string    `json:"reported_by,omitempty"` // the other daemon that found it, if any
+	StaleSince time.Time `json:"stale_since,omitzero"`  // when it was last confirmed, if it cannot be refreshed
 }
 
 // kinds is filled while the package is initialised.
@@ -130,6 +130,9 @@ func (r Reason) WithHint(hint string) Reason {
 
 // Stale marks a reason that was last confirmed at the given time, and cannot be refreshed.
 func (r Reason) Stale(confirmed time.Time) Reason {
+	if !r.StaleSince.IsZero() {
+		return r
+	}
 	r.StaleSince = confirmed
 	r.Text += " [stale: last confirmed at " + confirmed.UTC().Format(time.RFC3339) + "]"
 	return r

@@ -105,16 +105,17 @@ func (s *Service) observeHealth(own reporting.Report) map[string]events.Observat
 		add(object, admin.SiteHealth(admin.Site{Now: now, Certificates: []*adminv1.Certificate{cert}}).Reasons)
 	}
 	// A node that has just started may not have heard from every daemon yet.
-	starting := now.Sub(h.node.Started) < firstContact
+	up := now.Sub(h.node.Started)
 	view := map[string]events.Observation{}
 	for object, list := range reasons {
-		view[object] = events.Observation{Reasons: health.WorstFirst(list), Incomplete: now.Sub(h.node.Started) < 2*leaderGrace || restarting[object]}
+		view[object] = events.Observation{Reasons: health.WorstFirst(list), Incomplete: up < restartGrace || restarting[object]}
 	}
 	for _, g := range c.Groups() {
 		found, assessed := own.Groups[string(g.ID)]
 		all := slices.Concat(found.Reasons, h.reported.OfGroup(string(g.ID), found.Reasons))
 		_, _, contact := h.target.Store.Head(g.ID)
-		view["group/"+string(g.ID)] = events.Observation{Reasons: health.WorstFirst(all), Host: g.Source, Incomplete: !assessed || starting && contact.IsZero()}
+		unheard := up < restartGrace || up < firstContact && contact.IsZero()
+		view["group/"+string(g.ID)] = events.Observation{Reasons: health.WorstFirst(all), Host: g.Source, Incomplete: !assessed || unheard}
 	}
 	return view
 }

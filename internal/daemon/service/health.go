@@ -132,9 +132,7 @@ func (s *assessor) groupHealth(g *adminv1.Group, relays []*adminv1.Relay, more [
 	b.Source, b.Site = healthpb.Messages(first...), append(admin.WayHealth(g, relays).Reasons, healthpb.Messages(more...)...)
 	h := s.held.adviseOnHealth(admin.Health(g, b), g.GetId())
 	if g.GetRole() == states.RoleTarget {
-		if contact, lost := s.hostLostSince(g); lost {
-			return withLostHost(h, g, contact)
-		}
+		return s.withLostHost(h, g)
 	}
 	return h
 }

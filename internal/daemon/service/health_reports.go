@@ -16,6 +16,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+	"github.com/redoubt-dr/redoubt/internal/events"
 	"github.com/redoubt-dr/redoubt/internal/health"
 	"github.com/redoubt-dr/redoubt/internal/health/healthpb"
 	"github.com/redoubt-dr/redoubt/internal/health/reporting"
@@ -104,38 +105,48 @@ func servedByHost(g *adminv1.Group) bool {
 	return g.Writer == catalog.SourceWriter(g.Source) && g.State != states.Unprotected
 }
 
-// hostLostSince returns the last contact with the host that serves g, if that is too long ago.
-func (s *assessor) hostLostSince(g *adminv1.Group) (last time.Time, lost bool) {
-	if !servedByHost(g) || g.GetLink().GetConnected() {
-		return last, false
-	}
-	last = s.reported.Heard(reporting.Daemon{Role: reporting.Host, Name: g.Source})
-	// A host of version 0.3.0 sends no reports, so it is in contact only while it replicates.
-	if replicates := g.Link != nil && g.State == states.Protected; last.IsZero() && !replicates {
-		return last, false
-	}
-	if stream := g.GetLink().GetLastContact(); stream != nil && stream.AsTime().After(last) {
-		last = stream.AsTime()
-	}
-	last = cmp.Or(last, s.node.Started)
+// withLostHost adds to a group's health that the host that serves it is out of contact, if it is.
+func (s *assessor) withLostHost(h *adminv1.Health, g *adminv1.Group) *adminv1.Health {
 	// A node without a quorum may be the one that is cut off.
-	return last, time.Since(last) >= reporting.SilenceLimit && !s.target.Node.Quorum().Lost
-}
-
-// withLostHost adds the loss of a group's host to its health. What the host had reported of its VM is stale.
-func withLostHost(h *adminv1.Health, g *adminv1.Group, contact time.Time) *adminv1.Health {
-	all := []health.Reason{health.HostLostWithoutPoint.For(redoubt.GroupID(g.Id), g.Source, contact)}
-	if newest := cmp.Or(g.GetCapture().GetNewestStored(), g.GetGap().GetSince(), g.CommittedTime); newest != nil && g.State != states.InitialSync {
-		all[0] = health.HostLost.For(redoubt.GroupID(g.Id), g.Source, contact, newest.AsTime())
+	if !servedByHost(g) || g.GetLink().GetConnected() || s.target.Node.Quorum().Lost {
+		return h
+	}
+	contact := s.reported.Heard(reporting.Daemon{Role: reporting.Host, Name: g.Source})
+	// A host of version 0.3.0 sends no reports, so it is in contact only while it replicates.
+	expected := !contact.IsZero() || g.Link != nil && g.State == states.Protected
+	if stream := g.GetLink().GetLastContact(); stream != nil && stream.AsTime().After(contact) {
+		contact = stream.AsTime()
+	}
+	var all []health.Reason
+	if contact.IsZero() { // All nodes have restarted, so only the log knows of an earlier loss.
+		all, contact = s.logged(g, func(r health.Reason) bool { return r.Is(health.HostLost) }), s.node.Started
+	}
+	newest := cmp.Or(g.GetCapture().GetNewestStored(), g.GetGap().GetSince(), g.CommittedTime)
+	switch id := redoubt.GroupID(g.Id); {
+	case len(all) > 0:
+	case !expected || time.Since(contact) < reporting.SilenceLimit:
+		return h
+	case newest == nil || g.State == states.InitialSync:
+		all = append(all, health.HostLostWithoutPoint.For(id, g.Source, contact))
+	default:
+		all = append(all, health.HostLost.For(id, g.Source, contact, newest.AsTime()))
 	}
 	for _, r := range allReasons(h) {
-		if r.Is(health.Machine, health.SnapshotFailed, health.SnapshotPostponed) {
+		if r.Is(health.Machine, health.SnapshotFailed, health.SnapshotPostponed) { // These come from the host.
 			r = r.Stale(contact)
 		}
 		all = append(all, r)
 	}
 	return join(nil, all)
 }
+
+// logged returns the chosen reasons of those that the event log last recorded for a group.
+func (s *assessor) logged(g *adminv1.Group, chosen func(health.Reason) bool) []health.Reason {
+	return slices.DeleteFunc(events.RecordedReasons(s.target.Node.Catalog(), "group/"+g.Id), func(r health.Reason) bool { return !chosen(r) })
+}
+
+// restartGrace is how long a restarted node may take to get the reports of the other daemons.
+const restartGrace = 15 * time.Second
 
 // join returns h with more reasons.
 func join(h *adminv1.Health, more []health.Reason) *adminv1.Health {
@@ -149,7 +160,13 @@ func (s *assessor) shownHealth(g *adminv1.Group, relays []*adminv1.Relay, site *
 	if g.Role != states.RoleTarget {
 		return h
 	}
-	return join(h, s.reported.OfGroup(g.Id, healthpb.Reasons(h.Reasons)))
+	more := s.reported.OfGroup(g.Id, healthpb.Reasons(h.Reasons))
+	if len(more) == 0 && time.Since(s.node.Started) < restartGrace {
+		for _, r := range s.logged(g, func(r health.Reason) bool { return r.ReportedBy != "" && r.Level == health.Critical }) {
+			more = append(more, r.Stale(s.node.Started))
+		}
+	}
+	return join(h, more)
 }
 
 // otherDaemons returns the reasons of the site's other daemons, by their object in the event log.

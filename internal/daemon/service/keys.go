@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -48,7 +49,8 @@ func (s *siteKeys) GetKeys(ctx context.Context, r *adminv1.GetKeysRequest) (*adm
 
 func (s *siteKeys) ownKeys(st keyring.Status) *adminv1.NodeKeys {
 	u := s.target.Store.KeyUsage(st.Current)
-	out := &adminv1.NodeKeys{Node: s.node.Name, Answered: true, Problem: errorText(st.Problem), Hint: redoubt.Hint(st.Problem),
+	problem := cmp.Or(st.Problem, s.target.Keys.CheckKeyFile())
+	out := &adminv1.NodeKeys{Node: s.node.Name, Answered: true, Problem: errorText(problem), Hint: redoubt.Hint(problem),
 		CurrentBytes: uint64(u.Current), OlderBytes: uint64(u.Older), UnencryptedBytes: uint64(u.Unencrypted)}
 	if !st.Encrypt || st.Problem != nil {
 		return out

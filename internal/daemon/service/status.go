@@ -64,6 +64,11 @@ func (s *status) describe(r *adminv1.GetStatusRequest, addReverse func([]*adminv
 	for _, object := range slices.Sorted(maps.Keys(others)) {
 		more = append(more, others[object]...)
 	}
+	for _, relay := range out.Relays {
+		if all := others["relay/"+relay.Name]; len(all) > 0 && !relay.Silent {
+			relay.Health = join(nil, all)
+		}
+	}
 	out.Node.Health = join(out.Node.Health, more)
 	out.Node.Health = admin.JoinHealth(out.Node.Health, &adminv1.Health{Reasons: s.alerts.view.Health()})
 	out.Node.Health = admin.JoinHealth(out.Node.Health, s.secondary.target.archiveHealth())
