@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"net"
 	"os"
 	"path/filepath"
 
@@ -75,7 +74,7 @@ func (k *Reconciler) probeStart(ctx context.Context, d *libvirt.Domain, unseen e
 
 func (k *Reconciler) probeInterface(ctx context.Context, s *libvirtxml.DomainInterfaceSource) error {
 	find := func(kind, name string) error {
-		if _, err := net.InterfaceByName(name); err != nil {
+		if !k.libvirt.HasInterface(ctx, name) {
 			return fmt.Errorf("the network %s %s was not found", kind, name)
 		}
 		return nil

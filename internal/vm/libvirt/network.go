@@ -2,7 +2,11 @@ package libvirt
 
 import (
 	"context"
+	"fmt"
 	"net"
+	"os"
+	"slices"
+	"strings"
 
 	golibvirt "github.com/digitalocean/go-libvirt"
 	"libvirt.org/go/libvirtxml"
@@ -30,6 +34,15 @@ func (c *Conn) NetworkProblem(ctx context.Context, name string) (problem string,
 		return err
 	})
 	return problem, err
+}
+
+// HasInterface reports whether a network interface exists, here or in libvirt's network namespace.
+func (c *Conn) HasInterface(ctx context.Context, name string) bool {
+	if _, err := net.InterfaceByName(name); err == nil {
+		return true
+	}
+	table, _ := os.ReadFile(fmt.Sprintf("/proc/%d/net/dev", c.peer(ctx))) // Without it, the first answer stands.
+	return slices.Contains(strings.Fields(string(table)), name+":")
 }
 
 // missingBridge reports a network that stands for a bridge which the host lacks. libvirt shows
