@@ -15,6 +15,8 @@ import (
 
 // rot corrupts the nodes' shards of a segment, and waits until the catalog counts it as lost.
 func (f *feed) rot(ordinal uint64, nodes ...*host) {
+	// A new cluster stores no documents, such as an accepted loss, until it has its identity.
+	f.s.eventually("the identity of the cluster", func() bool { return nodes[0].node.Catalog().Cluster() != "" })
 	for _, h := range nodes {
 		h.flip(f.t.(*testing.T), func(i segment.Info) bool { return i.Ordinal == ordinal })
 	}
