@@ -354,7 +354,7 @@ var (
 		RelayFilling.hint)
 	RelayFull = define("relay-full", Critical, "docs/guides/relays.md",
 		"relay {relay} has no free space for the writes of one or more groups: {used} of {room} are used",
-		RelayFilling.hint)
+		"free up space on the file system of the relay's data_dir, "+RelayFilling.hint)
 	RelayFullForGroup = RelayFull.variant(Warning,
 		"relay {relay} has no free space for this group",
 		RelayFilling.hint)

@@ -95,6 +95,18 @@ func TestAFullFileSystemHoldsTheHostBack(t *testing.T) {
 	g.arrives(6)
 }
 
+// A host bypasses a relay that has no room for its next delta, so soon no host is waiting.
+func TestRelayWithLittleFreeSpaceIsFullWithoutAWaitingHost(t *testing.T) {
+	b := newBed(t)
+	const headroom = 1 << 30 / 20
+	for spare, full := range map[uint64]bool{0: true, 4096: true, ship.MaxDeltaSize - 1: true, ship.MaxDeltaSize: false} {
+		b.free.Store(headroom + spare)
+		if got := b.relay.Status().Full; got != full {
+			t.Errorf("with %d spare bytes, Full is %v", spare, got)
+		}
+	}
+}
+
 func TestASecondCopyIsDeliveredOnlyWithoutItsHost(t *testing.T) {
 	b := newBed(t)
 	b.linked.Store(true)

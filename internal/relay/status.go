@@ -7,6 +7,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/relay/trunk"
+	"github.com/redoubt-dr/redoubt/ship"
 )
 
 // Status is what a relay holds.
@@ -14,7 +15,7 @@ type Status struct {
 	Room, Used int64         // bytes; Room is less than configured if the file system has less
 	Growth     float64       // of Used, in bytes a second, over the last minutes
 	FullIn     time.Duration // at that rate; 0: it does not grow
-	Full       bool          // at least one group waits for room, or the file system has none
+	Full       bool          // at least one group waits for room, or the file system has none for a large delta
 	// Lost says what was here and is gone, for a day; empty: nothing.
 	Lost   string
 	Link   trunk.Status
@@ -49,7 +50,7 @@ type GroupStatus struct {
 // Status returns a snapshot.
 func (r *Relay) Status() Status {
 	s, spare := Status{Link: r.o.Trunk.Status()}, r.spare()
-	s.Full = spare == 0 // No host may be waiting, because hosts soon bypass such a relay.
+	s.Full = spare < ship.MaxDeltaSize // No host may be waiting, because hosts soon bypass such a relay.
 	for _, a := range r.all() {
 		if g := a.status(); g.Connected || a.spool.Size() > 0 {
 			s.Groups, s.Full = append(s.Groups, g), s.Full || g.Full
