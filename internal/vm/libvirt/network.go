@@ -29,7 +29,7 @@ func (c *Conn) NetworkProblem(ctx context.Context, name string) (problem string,
 		}
 		text, err := l.NetworkGetXMLDesc(n, 0)
 		if err == nil {
-			problem, err = missingBridge(text)
+			problem, err = missingBridge(text, func(name string) bool { return c.HasInterface(ctx, name) })
 		}
 		return err
 	})
@@ -47,12 +47,12 @@ func (c *Conn) HasInterface(ctx context.Context, name string) bool {
 
 // missingBridge reports a network that stands for a bridge which the host lacks. libvirt shows
 // such a network as active.
-func missingBridge(xml string) (problem string, _ error) {
+func missingBridge(xml string, exists func(name string) bool) (problem string, _ error) {
 	var n libvirtxml.Network
 	if err := n.Unmarshal(xml); err != nil || n.Forward == nil || n.Forward.Mode != "bridge" || n.Bridge == nil || n.Bridge.Name == "" {
 		return "", err
 	}
-	if _, err := net.InterfaceByName(n.Bridge.Name); err != nil {
+	if !exists(n.Bridge.Name) {
 		problem = "network " + n.Name + " uses the bridge " + n.Bridge.Name + ", which does not exist"
 	}
 	return problem, nil

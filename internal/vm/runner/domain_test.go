@@ -94,7 +94,7 @@ func TestMemoryCannotBeUnderstated(t *testing.T) {
 		if err := b.build(); err != nil {
 			t.Fatal(err)
 		}
-		if err := b.checkNeeds(t.Context(), nil, libvirt.Offer{Memory: 1 << 30}); err != nil {
+		if err := b.checkNeeds(t.Context(), libvirt.New(t.TempDir()+"/no-libvirt"), libvirt.Offer{Memory: 1 << 30}); err != nil {
 			t.Fatal(err)
 		}
 		wantAll(t, strings.Join(b.Lacks, ";"), c[2])

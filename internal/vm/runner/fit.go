@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"net"
 	"os"
 	"slices"
 	"strconv"
@@ -96,7 +95,7 @@ func (b *builder) checkNeeds(ctx context.Context, conn *libvirt.Conn, offer libv
 				b.lack("%s: fix the network, or run %s", problem, mapCommand(n.key, "NETWORK"))
 			}
 		default:
-			if _, err := net.InterfaceByName(n.name); err != nil {
+			if !conn.HasInterface(ctx, n.name) {
 				b.lack("the runner has no %s %s: choose another network for the VM with %s", n.kind, n.name, mapCommand(n.key, "bridge:NAME"))
 			}
 		}
