@@ -83,7 +83,6 @@ var themes = []theme{
 		{2, "Protected", "redoubt s1 group set g verify.rate=1MiB; cut s1 all; write DISK PLACE; redoubt NODE resync g; heal; wait 500ms|1s|2s; stop|crash s1; redoubt NODE failover unplanned g; write DISK PLACE; recover"},
 		{2, "Resyncing ResyncRequired", "redoubt NODE failover unplanned g; redoubt NODE failover cancel g"},
 		{2, "", "redoubt NODE node scrub --now"},
-		{2, "", "redoubt NODE check run g --at POINT"},
 		{1, "", "verified"},
 		{3, "ReverseReplicating", "redoubt NODE failback g --unproven"},
 	}},
