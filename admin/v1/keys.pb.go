@@ -231,7 +231,8 @@ type NodeKeys struct {
 	UnencryptedBytes uint64                 `protobuf:"varint,4,opt,name=unencrypted_bytes,json=unencryptedBytes,proto3" json:"unencrypted_bytes,omitempty"`
 	Problem          string                 `protobuf:"bytes,5,opt,name=problem,proto3" json:"problem,omitempty"` // why the node lacks the keys, or did not answer
 	Hint             string                 `protobuf:"bytes,6,opt,name=hint,proto3" json:"hint,omitempty"`
-	Answered         bool                   `protobuf:"varint,7,opt,name=answered,proto3" json:"answered,omitempty"` // otherwise the sizes are unknown
+	Answered         bool                   `protobuf:"varint,7,opt,name=answered,proto3" json:"answered,omitempty"`                       // otherwise the sizes are unknown
+	KeyMissing       bool                   `protobuf:"varint,8,opt,name=key_missing,json=keyMissing,proto3" json:"key_missing,omitempty"` // the node reports key-missing: it lacks the keys now
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -311,6 +312,13 @@ func (x *NodeKeys) GetHint() string {
 func (x *NodeKeys) GetAnswered() bool {
 	if x != nil {
 		return x.Answered
+	}
+	return false
+}
+
+func (x *NodeKeys) GetKeyMissing() bool {
+	if x != nil {
+		return x.KeyMissing
 	}
 	return false
 }
@@ -683,7 +691,7 @@ const file_admin_v1_keys_proto_rawDesc = "" +
 	"\vfingerprint\x18\x01 \x01(\tR\vfingerprint\x12\x1d\n" +
 	"\n" +
 	"public_key\x18\x02 \x01(\tR\tpublicKey\x12\x18\n" +
-	"\awrapped\x18\x03 \x01(\fR\awrapped\"\xdb\x01\n" +
+	"\awrapped\x18\x03 \x01(\fR\awrapped\"\xfc\x01\n" +
 	"\bNodeKeys\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12#\n" +
 	"\rcurrent_bytes\x18\x02 \x01(\x04R\fcurrentBytes\x12\x1f\n" +
@@ -692,7 +700,9 @@ const file_admin_v1_keys_proto_rawDesc = "" +
 	"\x11unencrypted_bytes\x18\x04 \x01(\x04R\x10unencryptedBytes\x12\x18\n" +
 	"\aproblem\x18\x05 \x01(\tR\aproblem\x12\x12\n" +
 	"\x04hint\x18\x06 \x01(\tR\x04hint\x12\x1a\n" +
-	"\banswered\x18\a \x01(\bR\banswered\"J\n" +
+	"\banswered\x18\a \x01(\bR\banswered\x12\x1f\n" +
+	"\vkey_missing\x18\b \x01(\bR\n" +
+	"keyMissing\"J\n" +
 	"\x0eNewRecoveryKey\x12\x1d\n" +
 	"\n" +
 	"public_key\x18\x01 \x01(\tR\tpublicKey\x12\x19\n" +

@@ -1,11 +1,13 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -96,10 +98,30 @@ func (a *app) unwrapSiteKey(c *cobra.Command, path string) (siteKey []byte, publ
 func keyStatus(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "status", Short: "show the recovery key's state, and how much stored data is encrypted", Args: args(),
+		Long: `Lists each node's stored data by key, and any problem with its key file. The command exits with 5 if a
+node reports that it lacks the site's keys.`,
 		RunE: a.runE(func(c *cobra.Command, _ []string) error {
-			return askAndShow(c.Context(), a, (*admin.Client).GetKeys, &adminv1.GetKeysRequest{}, printKeys)
+			r, err := ask(c.Context(), a, (*admin.Client).GetKeys, &adminv1.GetKeysRequest{})
+			if err != nil {
+				return err
+			}
+			return cmp.Or(a.show(r, func(w io.Writer) { printKeys(w, r) }), missingKeys(r.Nodes))
 		}),
 	}
+}
+
+// missingKeys returns an error if any of the nodes lacks the site's keys.
+func missingKeys(nodes []*adminv1.NodeKeys) error {
+	var names []string
+	for _, n := range nodes {
+		if n.KeyMissing {
+			names = append(names, n.Node)
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	return &redoubt.Error{Op: "use the site's keys on", Object: strings.Join(names, ", "), Err: secret.ErrNoKey, Hint: "follow the hint that is shown for each of these nodes"}
 }
 
 func printKeys(w io.Writer, r *adminv1.GetKeysResponse) {

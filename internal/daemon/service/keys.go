@@ -50,7 +50,7 @@ func (s *siteKeys) GetKeys(ctx context.Context, r *adminv1.GetKeysRequest) (*adm
 func (s *siteKeys) ownKeys(st keyring.Status) *adminv1.NodeKeys {
 	u := s.target.Store.KeyUsage(st.Current)
 	problem := cmp.Or(st.Problem, s.target.Keys.CheckKeyFile())
-	out := &adminv1.NodeKeys{Node: s.node.Name, Answered: true, Problem: errorText(problem), Hint: redoubt.Hint(problem),
+	out := &adminv1.NodeKeys{Node: s.node.Name, Answered: true, Problem: errorText(problem), Hint: redoubt.Hint(problem), KeyMissing: st.Problem != nil,
 		CurrentBytes: uint64(u.Current), OlderBytes: uint64(u.Older), UnencryptedBytes: uint64(u.Unencrypted)}
 	if !st.Encrypt || st.Problem != nil {
 		return out
