@@ -31,7 +31,7 @@ func main() { os.Exit(run()) }
 
 func run() int {
 	path := flag.String("config", "/etc/redoubt/redoubtd.yaml", "configuration file")
-	check := flag.Bool("check", false, "check the configuration, the disks, the freeze scripts and the certificate, and exit")
+	check := flag.Bool("check", false, "check the configuration, the disks, the freeze scripts, the certificate and a node's key file, and exit")
 	showVersion := flag.Bool("version", false, "print the version and exit")
 	guard := flag.String(snapshot.GuardFlag, "", "internal: end the VM snapshots of the daemon with this run `directory`")
 	flag.Parse()
@@ -68,7 +68,11 @@ func run() int {
 		return exitUsage
 	}
 	if *check {
-		if err := errors.Join(daemon.CheckCertificate(cfg, time.Now()), checkScripts(cfg), checkGroups(cfg)); err != nil {
+		warning, keyErr := daemon.CheckKey(cfg)
+		if warning != "" {
+			fmt.Fprintln(os.Stderr, "warning:", warning)
+		}
+		if err := errors.Join(daemon.CheckCertificate(cfg, time.Now()), keyErr, checkScripts(cfg), checkGroups(cfg)); err != nil {
 			complain(err)
 			return exitUsage
 		}

@@ -5,9 +5,23 @@ import (
 	"context"
 	"path/filepath"
 
+	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/keyring"
 	"github.com/redoubt-dr/redoubt/internal/newsite"
 )
+
+// keyFiles returns the options that say where a node keeps its keys.
+func keyFiles(cfg *config.Config) keyring.Options {
+	return keyring.Options{KeyFile: cmp.Or(cfg.Target.KeyFile, filepath.Join(cfg.Identity, keyring.FileName)), External: cfg.Target.KeyFile != "", Dir: cfg.DataDir}
+}
+
+// CheckKey is keyring.CheckStart for a configuration. Only nodes have keys.
+func CheckKey(cfg *config.Config) (warning string, _ error) {
+	if cfg.Target == nil {
+		return "", nil
+	}
+	return keyring.CheckStart(keyFiles(cfg))
+}
 
 // openKeys opens the node's key ring.
 func (t *targetRole) openKeys(n *node) error {
@@ -15,8 +29,9 @@ func (t *targetRole) openKeys(n *node) error {
 	if err != nil {
 		return err
 	}
-	t.keys, err = keyring.Open(keyring.Options{Cluster: t.node, KeyFile: cmp.Or(n.cfg.Target.KeyFile, filepath.Join(n.cfg.Identity, keyring.FileName)),
-		External: n.cfg.Target.KeyFile != "", Dir: n.cfg.DataDir, Expected: settings != nil, Now: n.machine.Now, Logger: n.log})
+	o := keyFiles(n.cfg)
+	o.Cluster, o.Expected, o.Now, o.Logger = t.node, settings != nil, n.machine.Now, n.log
+	t.keys, err = keyring.Open(o)
 	if err != nil {
 		return err
 	}

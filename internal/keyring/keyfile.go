@@ -6,6 +6,8 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"path/filepath"
+	"strings"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/secret"
@@ -66,11 +68,7 @@ func (r *Ring) loadIdentity() {
 		}
 	}
 	if err != nil {
-		hint := "restore the file, or delete it so that the node creates a new one; if redoubtd cannot write there, set target.key_file"
-		if r.o.External {
-			hint = r.externalHint()
-		}
-		r.keyFile = &redoubt.Error{Op: "use the node's key file", Object: r.o.KeyFile, Err: fmt.Errorf("%v, so %w", err, secret.ErrNoKey), Hint: hint}
+		r.keyFile = r.o.keyFileError(err)
 		return
 	}
 	r.identity, r.keyFile = &id, nil
@@ -96,11 +94,49 @@ func (r *Ring) CheckKeyFile() error {
 	}
 	hint := "restore the file; or delete it, and restart this node while another one is running; if there is none, restart it and run: redoubt key verify --key FILE"
 	if r.o.External {
-		hint = r.externalHint() + ", and restart this node"
+		hint = r.o.externalHint() + ", and restart this node"
 	}
 	return &redoubt.Error{Op: "use the node's key file", Object: r.o.KeyFile, Err: err, Hint: hint}
 }
 
-func (r *Ring) externalHint() string {
-	return "mount the device that holds the file, or restore the file. If the key is lost, delete any damaged file and run on this node: redoubt key generate " + shell.Word(r.o.KeyFile)
+// credentialsDir is where systemd puts credentials. They are certain to be visible only to the daemon itself.
+const credentialsDir = "/run/credentials/"
+
+// CheckStart reports, without writing anything, whether a node that has had the site's keys would
+// have them after a start. It needs only KeyFile, External and Dir. An error means that the node
+// would lack them until an operator fixes the key file. A new key is only worth a warning, because
+// the node has to start with it before another node can supply the site's keys.
+func CheckStart(o Options) (warning string, _ error) {
+	var saved nodeCopy
+	if err := copyFormat.Read(vfs.OS, filepath.Join(o.Dir, copyName), &saved); errors.Is(err, fs.ErrNotExist) {
+		return "", nil
+	}
+	id, err := ReadKeyFile(o.KeyFile)
+	switch missing := errors.Is(err, fs.ErrNotExist); {
+	case missing && !o.External:
+		return fmt.Sprintf("the key file %s is missing, so the node will create a new one; %s", o.KeyFile, RecoverHint), nil
+	case (missing || errors.Is(err, fs.ErrPermission)) && strings.HasPrefix(o.KeyFile, credentialsDir):
+		return fmt.Sprintf("the key file %s was not checked, because it is a systemd credential that this process cannot see", o.KeyFile), nil
+	case err != nil:
+		return "", o.keyFileError(err)
+	case saved.Ring == nil: // The node restores a damaged copy from the catalog.
+		return "", nil
+	}
+	if _, err := saved.Ring.unwrap(id); err != nil {
+		return fmt.Sprintf("the key file %s is new or wrong, and does not open the site's keys yet; %s", o.KeyFile, RecoverHint), nil
+	}
+	return "", nil
+}
+
+// keyFileError explains that the key file cannot be read or created.
+func (o Options) keyFileError(cause error) error {
+	hint := "restore the file, or delete it so that the node creates a new one; if redoubtd cannot write there, set target.key_file"
+	if o.External {
+		hint = o.externalHint()
+	}
+	return &redoubt.Error{Op: "use the node's key file", Object: o.KeyFile, Err: fmt.Errorf("%v, so %w", cause, secret.ErrNoKey), Hint: hint}
+}
+
+func (o Options) externalHint() string {
+	return "mount the device that holds the file, or restore the file. If the key is lost, delete any damaged file and run on this node: redoubt key generate " + shell.Word(o.KeyFile)
 }

@@ -235,6 +235,26 @@ func TestChangedKeyFileIsNoticedWithoutRestart(t *testing.T) {
 	})
 }
 
+func TestCheckStartAllowsANewKey(t *testing.T) {
+	withSite(t, func(s *testSite) {
+		a, _, _, _ := s.encrypted()
+		a.stop()
+		saved, err := os.ReadFile(a.keyFile())
+		s.must(err)
+		for _, c := range []struct {
+			text  string
+			warns bool
+			want  error
+		}{{string(saved), false, nil}, {newIdentity(t).Text(), true, nil}, {"damaged", false, secret.ErrNoKey}} {
+			s.must(os.WriteFile(a.keyFile(), []byte(c.text), 0o600))
+			warning, err := CheckStart(Options{KeyFile: a.keyFile(), Dir: a.dir})
+			if s.fails(err, c.want); (warning != "") != c.warns {
+				s.Errorf("want a warning: %v, got %q", c.warns, warning)
+			}
+		}
+	})
+}
+
 func TestRotationTakesEffectWhenTheNewKeyIsVerified(t *testing.T) {
 	withSite(t, func(s *testSite) {
 		a, b, oldID, oldKey := s.encrypted()
