@@ -2,6 +2,7 @@ package admin
 
 import (
 	"math"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -209,6 +210,10 @@ func (h *assessment) history() {
 	switch {
 	case r.GetLostSegments() > 0 && r.OnlyOldPointsLost && r.DegradedSegments == r.LostSegments:
 		h.add(health.OldSegmentsLost.For(h.id(), r.LostSegments, r.Segments))
+	case r.GetLostSegments() > 0 && h.g.GetState() == states.FailoverCommitPending:
+		h.add(health.SegmentsLostUncommitted.For(h.id(), r.LostSegments, r.Segments))
+	case r.GetLostSegments() > 0 && strings.HasPrefix(h.g.GetWriter(), "target/"): // This includes paused reverse replication.
+		h.add(health.SegmentsLostFailedOver.For(h.id(), r.LostSegments, r.Segments))
 	case r.GetLostSegments() > 0:
 		h.add(health.SegmentsLost.For(h.id(), r.GetLostSegments(), r.GetSegments()))
 	case r.GetBareSegments() > 0:

@@ -66,8 +66,12 @@ func (s *Store) AcceptLoss(ctx context.Context, id redoubt.GroupID) (segments ui
 		}
 		past, _ := c.Timeline(id)
 		if err := s.LostData(ctx, id, past.Visible(g.Committed)); err != nil {
-			return nil, refuse(fmt.Errorf("the newest recovery point is unreadable too (%v): %w", err, redoubt.ErrState),
-				"if the host's disks are intact, first run redoubt resync "+string(id)+" --wait")
+			hint := "if the host's disks are intact, first run redoubt resync " + string(id) + " --wait"
+			if g.Writer != catalog.SourceWriter(g.Source) {
+				hint = "the group is failed over, so the host cannot send the data again; first restore the unreadable files from a backup, " +
+					"or from an earlier recovery point that you open with redoubt failover test " + string(id) + " --at TIME"
+			}
+			return nil, refuse(fmt.Errorf("the newest recovery point is unreadable too (%v): %w", err, redoubt.ErrState), hint)
 		}
 		docs, err := acceptedLossTable.Put(c, string(id), &accepted)
 		return append(docs, acceptedLossTable.Orphans(c)...), err

@@ -285,6 +285,12 @@ var (
 			"If you need no old point, and the group has no lock or hold and the site does not delay deletions, you can instead run `redoubt group "+
 			"unprotect {group} --delete-points`, then redoubt group protect {group}. If the resync cannot finish, delete the "+
 			"points, or protect the disks under a new group name")
+	SegmentsLostUncommitted = Degraded.variant(Critical, SegmentsLost.text,
+		"if the production disks cannot be read, choose a readable recovery point with `redoubt failover change {group} --at TIME`, "+
+			"or return to the host's disks with `redoubt failover cancel {group}`. Both discard the writes made since the failover")
+	SegmentsLostFailedOver = Degraded.variant(Critical, SegmentsLost.text,
+		"the group is failed over, so the host cannot send the data again. Restore unreadable files from a backup, or from an earlier recovery point "+
+			"that you open with `redoubt failover test {group} --at TIME`. Once the newest point is readable, run `redoubt retention accept-loss {group}`")
 	OldSegmentsLost = Degraded.variant(Warning,
 		"{count} of {all} segments are lost: older recovery points that need them cannot be read, but the newest point is intact",
 		"to give up these points and clear this warning, run redoubt retention accept-loss {group}")
