@@ -36,6 +36,10 @@ If two hosts claim to be the group's source, such as a server and its clone, cho
 				}
 			}
 			return a.show(r, func(w io.Writer) {
+				if wait {
+					fmt.Fprintf(w, "resynchronised %s: the comparison has finished, and the group has new recovery points in epoch %d\n", args[0], r.Epoch)
+					return
+				}
 				fmt.Fprintf(w, "resynchronising %s: comparing the host's disks with recovery point %d:%d, in new epoch %d; run redoubt status on the protected host to see the progress\n", args[0], r.FromEpoch, r.FromLsn, r.Epoch)
 			})
 		}),
