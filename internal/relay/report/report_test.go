@@ -126,6 +126,18 @@ func TestReportsAge(t *testing.T) {
 	}
 }
 
+// A relay lists no spool for a dead host whose writes it has delivered.
+func TestLinkOfARelayWithoutItsHost(t *testing.T) {
+	for _, up := range []bool{true, false} {
+		s := newSite()
+		s.hostUses("h1", "r1")
+		s.post(pki.Identity{Role: pki.RoleRelay, Name: "r1"}, &adminv1.RelayReport{Relay: &adminv1.Relay{Link: &adminv1.Leg{Connected: up}}})
+		if legs := s.AtSite(s.db).Legs; legs[0].Connected || legs[1].Connected != up {
+			t.Errorf("the relay's link is up: %v, but the legs are %v", up, legs)
+		}
+	}
+}
+
 func TestARelayThatOnlyItsHostTellsOfIsWaitedFor(t *testing.T) {
 	s := newSite()
 	way := &adminv1.Way{Relays: []*adminv1.RelayUse{{Name: "r1"}}, Entrusted: &adminv1.Entrusted{UpToLsn: 90, AwaitedUntil: timestamppb.New(s.clock)}}

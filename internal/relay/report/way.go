@@ -85,7 +85,9 @@ func (b *Board) legs(g *adminv1.Group, relay string) (deposit, delivery *adminv1
 		proto.Merge(deposit, s.Deposit)
 		proto.Merge(delivery, s.Delivery)
 	} else {
-		deposit.Connected, delivery.Connected = g.GetLink().GetConnected(), g.GetLink().GetConnected()
+		// A relay lists no spool once the host is gone and its writes are delivered, but it still reports its link.
+		deposit.Connected = g.GetLink().GetConnected()
+		delivery.Connected = deposit.Connected || !b.silent(p) && p.GetRelay().GetLink().GetConnected()
 	}
 	deposit.From, deposit.To, delivery.From, delivery.To = g.Source, relay, relay, g.Owner
 	return deposit, delivery
