@@ -104,10 +104,13 @@ func (h *assessment) room(nodes []*adminv1.ClusterNode) {
 		if n.GetRoom() == "" || n.GetState() == states.NodeRemoved {
 			continue
 		}
-		if free, size := n.GetFreeBytes()>>20, n.GetSizeBytes()>>20; n.GetRoom() == "low" {
+		switch free, size := n.GetFreeBytes()>>20, n.GetSizeBytes()>>20; {
+		case n.GetRoom() == "low":
 			h.add(health.NodeNearlyFull.New(n.GetId(), free, size))
-		} else {
-			h.add(health.NodeFull.New(n.GetId(), free, size))
+		case n.GetNeededBytes() == 0: // Version 0.3.0 does not report it.
+			h.add(health.OlderNodeFull.New(n.GetId(), free, size))
+		default:
+			h.add(health.NodeFull.New(n.GetId(), free, size, n.GetNeededBytes()>>20))
 		}
 	}
 }

@@ -17,6 +17,15 @@ func certified(kind string, d time.Duration) Site {
 	return Site{Now: now, Certificates: []*adminv1.Certificate{{Kind: kind, Holder: "target/t1", Expires: timestamppb.New(now.Add(d))}}}
 }
 
+func TestFullNodeSaysWhatItNeeds(t *testing.T) {
+	for needed, want := range map[uint64]string{256 << 20: "the node continues by itself once 256 MiB are free: enlarge", 0: "enlarge"} {
+		full := &adminv1.ClusterNode{Id: "t2", State: "active", Alive: true, Room: "none", NeededBytes: needed}
+		if r := SiteHealth(Site{Nodes: []*adminv1.ClusterNode{full}}).Reasons; len(r) != 1 || !strings.HasPrefix(r[0].Hint, want) {
+			t.Errorf("got %v, want the hint %q", r, want)
+		}
+	}
+}
+
 func TestSiteHealth(t *testing.T) {
 	node := func(room, state string) []*adminv1.ClusterNode {
 		return []*adminv1.ClusterNode{{Id: "t1", State: "active", Self: true, FreeBytes: proto.Uint64(1 << 40)}, {Id: "t2", State: state, Alive: true, Room: room, FreeBytes: proto.Uint64(5 << 20), SizeBytes: 9 << 20}}

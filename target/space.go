@@ -49,7 +49,12 @@ func (s *spaceGuard) freeSpace() *peers.Room {
 	if err != nil || serr != nil {
 		return nil
 	}
-	return &peers.Room{Free: free, Size: size, Level: s.log.Room(free, size).String()}
+	level := s.log.Room(free, size)
+	r := &peers.Room{Free: free, Size: size, Level: level.String()}
+	if level == segment.RoomNone {
+		r.Needed = s.log.Needed()
+	}
+	return r
 }
 
 // MakeRoom ensures that n bytes are free in dir for a failover. If dir is on the file system of the

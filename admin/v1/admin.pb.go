@@ -2718,6 +2718,7 @@ type ClusterNode struct {
 	SizeBytes      uint64                 `protobuf:"varint,22,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`                // of that file system
 	Room           string                 `protobuf:"bytes,23,opt,name=room,proto3" json:"room,omitempty"`                                            // "low"; "none": no more shards fit; empty: enough, or unknown
 	NeededSegments uint64                 `protobuf:"varint,24,opt,name=needed_segments,json=neededSegments,proto3" json:"needed_segments,omitempty"` // of a draining node that does not answer: segments that the others cannot rebuild
+	NeededBytes    uint64                 `protobuf:"varint,25,opt,name=needed_bytes,json=neededBytes,proto3" json:"needed_bytes,omitempty"`          // the free_bytes that it needs to store shards again, if room is "none"; 0: unknown
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -2916,6 +2917,13 @@ func (x *ClusterNode) GetRoom() string {
 func (x *ClusterNode) GetNeededSegments() uint64 {
 	if x != nil {
 		return x.NeededSegments
+	}
+	return 0
+}
+
+func (x *ClusterNode) GetNeededBytes() uint64 {
+	if x != nil {
+		return x.NeededBytes
 	}
 	return 0
 }
@@ -8802,7 +8810,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	" \x01(\x04R\brawBytes\x127\n" +
 	"\afigures\x18\v \x01(\v2\x1d.redoubt.admin.v1.ShipFiguresR\afigures\x12-\n" +
 	"\x05proof\x18\f \x01(\v2\x17.redoubt.admin.v1.ProofR\x05proofB\x0e\n" +
-	"\f_lag_seconds\"\xc4\x05\n" +
+	"\f_lag_seconds\"\xe7\x05\n" +
 	"\vClusterNode\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x14\n" +
@@ -8833,7 +8841,8 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"size_bytes\x18\x16 \x01(\x04R\tsizeBytes\x12\x12\n" +
 	"\x04room\x18\x17 \x01(\tR\x04room\x12'\n" +
-	"\x0fneeded_segments\x18\x18 \x01(\x04R\x0eneededSegmentsB\r\n" +
+	"\x0fneeded_segments\x18\x18 \x01(\x04R\x0eneededSegments\x12!\n" +
+	"\fneeded_bytes\x18\x19 \x01(\x04R\vneededBytesB\r\n" +
 	"\v_free_bytes\"Z\n" +
 	"\tHistogram\x12\x10\n" +
 	"\x03sum\x18\x01 \x01(\x04R\x03sum\x12;\n" +

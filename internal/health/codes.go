@@ -253,7 +253,8 @@ var (
 		"enlarge the node's file system, keep fewer recovery points (redoubt retention), or add a node (redoubt node add)")
 	NodeFull = NodeNearlyFull.variant(Critical,
 		"the disk of node {node} is full and cannot store more shards: {free} MiB of {size} MiB are free",
-		NodeNearlyFull.hint)
+		"the node continues by itself once {needed} MiB are free: "+NodeNearlyFull.hint)
+	OlderNodeFull   = NodeNearlyFull.variant(Critical, NodeFull.text, NodeNearlyFull.hint)
 	DeletionPending = define("deletion-pending", Notice, "docs/guides/approvals.md",
 		"{request}", "")
 	RequestPending = define("request-pending", Notice, "docs/guides/approvals.md",

@@ -7,6 +7,8 @@ type Room struct {
 	Free  uint64 `json:"free"`  // bytes
 	Size  uint64 `json:"size"`  // bytes of the file system
 	Level string `json:"level"` // "": enough; "low"; "none": shards are refused, or will be soon
+
+	Needed uint64 `json:"needed,omitempty"` // at the level "none", the free bytes that the node needs to continue
 }
 
 // Room returns what the node last said of its room; false if it has not said, as

@@ -1,5 +1,7 @@
 package segment
 
+import "path/filepath"
+
 // Room says how long the log can still grow.
 type Room uint8
 
@@ -30,4 +32,13 @@ func (l *Log) Room(free, size uint64) Room {
 		return RoomLow
 	}
 	return RoomEnough
+}
+
+// Needed returns the free bytes that the log needs to begin its next file. If the spare file has
+// been used up, the log replaces that first.
+func (l *Log) Needed() uint64 {
+	if _, err := l.o.FS.Stat(filepath.Join(l.dir, spareName)); err != nil {
+		return 2 * uint64(l.o.FileSize)
+	}
+	return uint64(l.o.FileSize)
 }

@@ -1,6 +1,11 @@
 package segment
 
-import "testing"
+import (
+	"math/rand/v2"
+	"testing"
+
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
+)
 
 func TestRoom(t *testing.T) {
 	const MiB, GiB = 1 << 20, 1 << 30
@@ -22,5 +27,19 @@ func TestRoom(t *testing.T) {
 		if got := l.Room(c.free, c.size).String(); got != c.want {
 			t.Errorf("%s: %q, want %q", what, got, c.want)
 		}
+	}
+}
+
+func TestNeededIncludesAMissingSpare(t *testing.T) {
+	l, err := Open(t.TempDir(), Options{FS: vfs.OS, FileSize: smallFile})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	if err := l.Put(t.Context(), some(rand.New(rand.NewPCG(1, 0)))[0]); err != nil || l.Needed() != smallFile {
+		t.Errorf("with the spare file, %d bytes are needed: %v", l.Needed(), err)
+	}
+	if err := l.Spare(); err != nil || l.Needed() != 2*smallFile {
+		t.Errorf("without the spare file, %d bytes are needed: %v", l.Needed(), err)
 	}
 }

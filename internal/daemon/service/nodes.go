@@ -119,7 +119,7 @@ func (s *secondary) clusterNodes() []*adminv1.ClusterNode {
 			c.NeededSegments = s.target.Node.Catalog().LostWithout(n.ID, func(redoubt.NodeID) bool { return true })
 		}
 		if r, ok := s.target.Store.Room(n.ID); ok {
-			c.FreeBytes, c.SizeBytes, c.Room = proto.Uint64(r.Free), r.Size, r.Level
+			c.FreeBytes, c.SizeBytes, c.Room, c.NeededBytes = proto.Uint64(r.Free), r.Size, r.Level, r.Needed
 		}
 		out = append(out, c)
 	}
