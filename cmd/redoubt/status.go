@@ -12,6 +12,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/health"
 	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
@@ -188,6 +189,11 @@ func concerns(n *adminv1.NodeInfo, g *adminv1.Group) []string {
 		add("degraded: %d of %d segments lack some of their %d+%d shards", r.DegradedSegments, r.Segments, r.Data, r.Parity)
 		if r.LostSegments > 0 {
 			add("%d of these segments cannot be recovered: too few of their shards are left", r.LostSegments)
+			for _, reason := range g.GetHealth().GetReasons() {
+				if reason.Code == health.SegmentsLost.Code && reason.ReportedBy == "" {
+					add("hint: %s", reason.Hint)
+				}
+			}
 		}
 		if r.BareSegments > r.LostSegments {
 			add("%d of these segments have no redundancy: losing one more shard would make them unrecoverable", r.BareSegments-r.LostSegments)
