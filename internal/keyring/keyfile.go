@@ -108,8 +108,11 @@ const credentialsDir = "/run/credentials/"
 // the node has to start with it before another node can supply the site's keys.
 func CheckStart(o Options) (warning string, _ error) {
 	var saved nodeCopy
-	if err := copyFormat.Read(vfs.OS, filepath.Join(o.Dir, copyName), &saved); errors.Is(err, fs.ErrNotExist) {
+	path := filepath.Join(o.Dir, copyName)
+	if err := copyFormat.Read(vfs.OS, path, &saved); errors.Is(err, fs.ErrNotExist) {
 		return "", nil
+	} else if err != nil && !errors.Is(err, redoubt.ErrCorrupt) {
+		return "", &redoubt.Error{Op: "read the key ring", Object: path, Err: err}
 	}
 	id, err := ReadKeyFile(o.KeyFile)
 	switch missing := errors.Is(err, fs.ErrNotExist); {

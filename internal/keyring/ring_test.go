@@ -255,6 +255,16 @@ func TestCheckStartAllowsANewKey(t *testing.T) {
 	})
 }
 
+func TestCheckStartFailsIfTheKeyRingCannotBeRead(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.Mkdir(filepath.Join(dir, copyName), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := CheckStart(Options{KeyFile: filepath.Join(dir, FileName), Dir: dir}); err == nil {
+		t.Error("the check passed, although the node would not start")
+	}
+}
+
 func TestRotationTakesEffectWhenTheNewKeyIsVerified(t *testing.T) {
 	withSite(t, func(s *testSite) {
 		a, b, oldID, oldKey := s.encrypted()
