@@ -9,6 +9,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/document"
+	"github.com/redoubt-dr/redoubt/internal/health"
 )
 
 // An operator can give up the recovery points that need lost segments. That only records which
@@ -68,8 +69,7 @@ func (s *Store) AcceptLoss(ctx context.Context, id redoubt.GroupID) (segments ui
 		if err := s.LostData(ctx, id, past.Visible(g.Committed)); err != nil {
 			hint := "if the host's disks are intact, first run redoubt resync " + string(id) + " --wait"
 			if g.Writer != catalog.SourceWriter(g.Source) {
-				hint = "the group is failed over, so the host cannot send the data again; first restore the unreadable files from a backup, " +
-					"or from an earlier recovery point that you open with redoubt failover test " + string(id) + " --at TIME"
+				hint = health.SegmentsLostFailedOver.For(id, 0, 0).Hint
 			}
 			return nil, refuse(fmt.Errorf("the newest recovery point is unreadable too (%v): %w", err, redoubt.ErrState), hint)
 		}

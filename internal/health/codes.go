@@ -290,8 +290,9 @@ var (
 		"if the production disks cannot be read, choose a readable recovery point with `redoubt failover change {group} --at TIME`, "+
 			"or return to the host's disks with `redoubt failover cancel {group}`. Both discard the writes made since the failover")
 	SegmentsLostFailedOver = Degraded.variant(Critical, SegmentsLost.text,
-		"the group is failed over, so the host cannot send the data again. Restore unreadable files from a backup, or from an earlier recovery point "+
-			"that you open with `redoubt failover test {group} --at TIME`. Once the newest point is readable, run `redoubt retention accept-loss {group}`")
+		"the group is failed over, so the host cannot send the data again, but its disks may still have it: see docs/emergency/quorum-lost.md. "+
+			"Otherwise restore the unreadable files from a backup, or from an earlier recovery point that you open with `redoubt failover test {group} --at TIME`. "+
+			"Once the lost blocks have been overwritten or discarded, run `redoubt retention accept-loss {group}`")
 	OldSegmentsLost = Degraded.variant(Warning,
 		"{count} of {all} segments are lost: older recovery points that need them cannot be read, but the newest point is intact",
 		"to give up these points and clear this warning, run redoubt retention accept-loss {group}")
@@ -361,7 +362,7 @@ var (
 		RelayFilling.hint)
 	RelayFull = define("relay-full", Critical, "docs/guides/relays.md",
 		"relay {relay} has no free space for the writes of one or more groups: {used} of {room} are used",
-		"free up space on the file system of the relay's data_dir, "+RelayFilling.hint)
+		RelayFilling.hint+". If the file system of the relay's data_dir is nearly full, free up space there")
 	RelayFullForGroup = RelayFull.variant(Warning,
 		"relay {relay} has no free space for this group",
 		RelayFilling.hint)
