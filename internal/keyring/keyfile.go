@@ -6,7 +6,6 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"strings"
 
 	"github.com/redoubt-dr/redoubt"
@@ -107,12 +106,9 @@ const credentialsDir = "/run/credentials/"
 // would lack them until an operator fixes the key file. A new key is only worth a warning, because
 // the node has to start with it before another node can supply the site's keys.
 func CheckStart(o Options) (warning string, _ error) {
-	var saved nodeCopy
-	path := filepath.Join(o.Dir, copyName)
-	if err := copyFormat.Read(vfs.OS, path, &saved); errors.Is(err, fs.ErrNotExist) {
-		return "", nil
-	} else if err != nil && !errors.Is(err, redoubt.ErrCorrupt) {
-		return "", &redoubt.Error{Op: "read the key ring", Object: path, Err: err}
+	saved, damaged, err := readCopy(o.Dir)
+	if saved == nil && !damaged {
+		return "", err // Without an error, the node has never had keys.
 	}
 	id, err := ReadKeyFile(o.KeyFile)
 	switch missing := errors.Is(err, fs.ErrNotExist); {
@@ -122,7 +118,7 @@ func CheckStart(o Options) (warning string, _ error) {
 		return fmt.Sprintf("the key file %s was not checked, because it is a systemd credential that this process cannot see", o.KeyFile), nil
 	case err != nil:
 		return "", o.keyFileError(err)
-	case saved.Ring == nil: // The node restores a damaged copy from the catalog.
+	case damaged || saved.Ring == nil: // The node restores a damaged copy from the catalog.
 		return "", nil
 	}
 	if _, err := saved.Ring.unwrap(id); err != nil {

@@ -73,20 +73,37 @@ type state struct {
 // Open loads the node's key file and its copy of the ring. A key file that cannot be used is no
 // error here, because the node can still vote: Status reports it. The caller starts Run.
 func Open(o Options) (*Ring, error) {
+	saved, damaged, err := readCopy(o.Dir)
+	if err != nil {
+		return nil, err
+	}
 	r := &Ring{o: o, catalog: o.Cluster.Catalog()}
-	path := filepath.Join(o.Dir, copyName)
-	var saved nodeCopy
-	switch err := copyFormat.Read(vfs.OS, path, &saved); {
-	case err == nil:
+	switch {
+	case saved != nil:
 		r.kept, r.cluster, r.hadKeys = saved.Ring, saved.Cluster, true
-	case errors.Is(err, redoubt.ErrCorrupt):
-		o.Logger.Warn("this node's copy of the key ring is damaged; it will be restored from the catalog", "file", path)
+	case damaged:
+		o.Logger.Warn("this node's copy of the key ring is damaged; it will be restored from the catalog", "file", filepath.Join(o.Dir, copyName))
 		r.o.Expected, r.hadKeys = true, true
-	case !errors.Is(err, fs.ErrNotExist):
-		return nil, &redoubt.Error{Op: "read the key ring", Object: path, Err: err}
 	}
 	r.loadIdentity()
 	return r, nil
+}
+
+// readCopy returns the node's copy of the ring, or nil if that is missing or damaged. A node
+// can start in both cases, but not after an error.
+func readCopy(dir string) (_ *nodeCopy, damaged bool, _ error) {
+	path := filepath.Join(dir, copyName)
+	var saved nodeCopy
+	switch err := copyFormat.Read(vfs.OS, path, &saved); {
+	case err == nil:
+		return &saved, false, nil
+	case errors.Is(err, redoubt.ErrCorrupt):
+		return nil, true, nil
+	case errors.Is(err, fs.ErrNotExist):
+		return nil, false, nil
+	default:
+		return nil, false, &redoubt.Error{Op: "read the key ring", Object: path, Err: err}
+	}
 }
 
 // current returns the state after taking in any change of the catalog.
