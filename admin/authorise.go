@@ -6,8 +6,8 @@ import (
 	"strconv"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/admin/v1/adminv1connect"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/calls"
 )
 
 // Peer is who calls.
@@ -31,37 +31,25 @@ func (p Peer) String() string {
 // Authorise says who may call what. The local socket (its mode 0600 is the check) and target
 // (nodes forward to each other) may call everything; operator all but confirming the clock,
 // which is what holds end by, and changing the settings of retention locks; keeper those two,
-// holds, approving and cancelling requests, and what changes nothing;
-// viewer what changes nothing. So no credential that can delete
-// points can bring a hold nearer to its end, and none that can lock them can raise the limit. A source
-// may call nothing: an intruder on a protected host must not reach its recovery points. It
+// holds, approving and cancelling requests, and what changes nothing; viewer what changes nothing.
+// A source may call nothing: an intruder on a protected host must not reach its recovery points. It
 // returns an error that wraps redoubt.ErrDenied.
 func Authorise(p Peer, procedure string, readOnly bool) error {
-	confirm := procedure == adminv1connect.AdminServiceConfirmClockProcedure
-	lockSettings := procedure == adminv1connect.AdminServiceSetLockSettingsProcedure
-	hold := procedure == adminv1connect.AdminServiceHoldPointProcedure
-	review := procedure == adminv1connect.AdminServiceApproveRequestProcedure || procedure == adminv1connect.AdminServiceCancelRequestProcedure
-	switch {
-	case p.Role == pki.RoleKeeper && review:
-		return nil
-	case p.Role == pki.RoleOperator && lockSettings:
-		return deny(p, "may not change the settings of retention locks, because they limit what an operator can lock", pki.RoleKeeper)
-	case p.Local, p.Role == pki.RoleTarget, p.Role == pki.RoleOperator && !confirm:
-		return nil
-	case p.Role == pki.RoleKeeper && (readOnly || confirm || lockSettings || hold), p.Role == pki.RoleViewer && readOnly:
-		return nil
-	case p.Role == pki.RoleOperator:
-		return deny(p, "may not confirm that a clock change is correct (redoubt retention confirm), because that could make holds on recovery points expire early", pki.RoleKeeper)
-	case p.Role == pki.RoleKeeper:
-		return deny(p, "may only view the site, put holds on recovery points, approve or cancel requests, and run redoubt retention confirm and lock-settings", pki.RoleOperator)
-	case p.Role == pki.RoleViewer:
-		return deny(p, "is read-only", pki.RoleOperator)
+	call, _ := calls.AtPath(procedure)
+	allowed, limit, needed := false, "may not use the admin API", pki.RoleOperator
+	switch p.Role {
+	case pki.RoleTarget:
+		allowed = true
+	case pki.RoleOperator:
+		allowed, limit, needed = call.Rights.NotOperators == "", call.Rights.NotOperators, pki.RoleKeeper
+	case pki.RoleKeeper:
+		allowed, limit = readOnly || call.Rights.Keepers, "may only view the site, put holds on recovery points, approve or cancel requests, and run redoubt retention confirm and lock-settings"
+	case pki.RoleViewer:
+		allowed, limit = readOnly, "is read-only"
 	}
-	return deny(p, "may not use the admin API", pki.RoleOperator)
-}
-
-// deny explains what the role of p may not do, and how to get a role that may.
-func deny(p Peer, limit string, needed pki.Role) error {
+	if allowed || p.Local {
+		return nil
+	}
 	return &redoubt.Error{Op: "authorise", Object: p.String(), Err: fmt.Errorf("the role %s %s: %w", p.Role, limit, redoubt.ErrDenied),
 		Hint: fmt.Sprintf("use the local admin socket, or a certificate with the role %[1]s (on a node, run redoubt token create --role %[1]s --name NAME)", needed)}
 }

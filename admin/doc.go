@@ -8,5 +8,5 @@
 // at the client, so that errors.Is works across the wire. What an RPC does is
 // decided by the handler: internal/daemon/service, or one that embeds Elsewhere.
 //
-// It imports the root package, its generated code and internal/base/pki only.
+// The rights of each call are in the table of internal/calls.
 package admin

@@ -9,6 +9,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt/admin/v1/adminv1connect"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/calls"
 )
 
 // A caller without the right is refused before the daemon reads the body.
@@ -36,7 +37,10 @@ func TestRefusedBeforeTheBody(t *testing.T) {
 
 // The early check and the one behind it read the same schema.
 func TestProceduresAreThoseOfTheService(t *testing.T) {
-	all := procedures()
+	all := map[string]bool{}
+	for name, call := range calls.All() {
+		all["/"+adminv1connect.AdminServiceName+"/"+name] = call.ReadOnly
+	}
 	if len(all) < 40 || !all[adminv1connect.AdminServiceGetStatusProcedure] {
 		t.Fatalf("%v", all)
 	}

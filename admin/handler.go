@@ -19,6 +19,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/admin/v1/adminv1connect"
+	"github.com/redoubt-dr/redoubt/internal/calls"
 )
 
 // maxMessage bounds a request and an answer, in bytes. The longest honest
@@ -175,35 +176,22 @@ func logCall(ctx context.Context, logger *slog.Logger, proc string, peer Peer, w
 // a caller without the right costs no memory. Calls are checked again when they are
 // read (guarded), so that nothing depends on the path alone.
 func refuseEarly(next http.Handler, authorise AuthoriseFunc, logger *slog.Logger) http.Handler {
-	readOnly := procedures()
 	refusals := connect.NewErrorWriter()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		peer, ok := PeerFrom(r.Context())
-		ro, known := readOnly[r.URL.Path]
+		call, known := calls.AtPath(r.URL.Path)
 		if !ok || !known || !refusals.IsSupported(r) {
 			next.ServeHTTP(w, r)
 			return
 		}
-		err := authorise(peer, r.URL.Path, ro)
+		err := authorise(peer, r.URL.Path, call.ReadOnly)
 		if err == nil {
 			next.ServeHTTP(w, r)
 			return
 		}
-		logCall(r.Context(), logger, r.URL.Path, peer, slog.Attr{}, ro, 0, err)
+		logCall(r.Context(), logger, r.URL.Path, peer, slog.Attr{}, call.ReadOnly, 0, err)
 		_ = refusals.Write(w, r, ToConnect(r.URL.Path, err)) // the caller may be gone
 	})
-}
-
-// procedures returns all of the schema, and whether they are read-only.
-func procedures() map[string]bool {
-	out := map[string]bool{}
-	s := adminv1.File_admin_v1_admin_proto.Services().ByName("AdminService")
-	for i := range s.Methods().Len() {
-		m := s.Methods().Get(i)
-		o, _ := m.Options().(*descriptorpb.MethodOptions)
-		out["/"+string(s.FullName())+"/"+string(m.Name())] = o.GetIdempotencyLevel() == descriptorpb.MethodOptions_NO_SIDE_EFFECTS
-	}
-	return out
 }
 
 // maxSubject bounds one value of a request in a log line, in bytes.

@@ -12,6 +12,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/calls"
 )
 
 // Proxy returns a handler that makes calls of the Connect protocol, streams included, as calls
@@ -33,9 +34,8 @@ func (c *Client) Proxy() http.Handler {
 			Refuse(w, r, noContact(c.target, r.URL.Path, connect.NewError(connect.CodeUnavailable, err)))
 		},
 	}
-	known := procedures()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if _, ok := known[r.URL.Path]; !ok {
+		if _, ok := calls.AtPath(r.URL.Path); !ok {
 			http.NotFound(w, r)
 			return
 		}

@@ -20,6 +20,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin/v1/adminv1connect"
 	"github.com/redoubt-dr/redoubt/internal/base/complaint"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/calls"
 	"github.com/redoubt-dr/redoubt/internal/config"
 )
 
@@ -103,12 +104,11 @@ func (s *Server) Close() error { return s.http.Close() }
 // hostTokens, and refused here in case a request for one takes this route.
 func noCredentials(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		switch r.URL.Path {
-		case adminv1connect.AdminServiceInviteToConsoleProcedure, adminv1connect.AdminServiceCreateTokenProcedure:
+		if call, _ := calls.AtPath(r.URL.Path); call.IssuesCredential {
 			admin.Refuse(w, r, denied("authorise", "the console cannot create tokens or sign-in links", "use redoubt token create, or redoubt console invite"))
-		default:
-			next.ServeHTTP(w, r)
+			return
 		}
+		next.ServeHTTP(w, r)
 	})
 }
 

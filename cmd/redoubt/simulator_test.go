@@ -15,9 +15,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/protobuf/types/descriptorpb"
 
-	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/simulator"
 )
 
@@ -73,7 +71,7 @@ func TestSimulatorRegressions(t *testing.T) {
 }
 
 func TestSimulatorKnowsEveryCommand(t *testing.T) {
-	var commands, calls []string
+	var commands []string
 	var visit func(c *cobra.Command)
 	visit = func(c *cobra.Command) {
 		if onlyHoldsOthers := c.HasSubCommands() && c.Use == c.Name() && !c.HasLocalFlags(); c.HasParent() && !onlyHoldsOthers {
@@ -84,14 +82,7 @@ func TestSimulatorKnowsEveryCommand(t *testing.T) {
 		}
 	}
 	visit(newRoot(&app{}))
-	methods := adminv1.File_admin_v1_admin_proto.Services().ByName("AdminService").Methods()
-	for i := range methods.Len() {
-		m := methods.Get(i)
-		if o, _ := m.Options().(*descriptorpb.MethodOptions); o.GetIdempotencyLevel() != descriptorpb.MethodOptions_NO_SIDE_EFFECTS {
-			calls = append(calls, string(m.Name()))
-		}
-	}
-	for _, problem := range simulator.CheckCoverage(commands, calls) {
+	for _, problem := range simulator.CheckCoverage(commands) {
 		t.Error(problem)
 	}
 }

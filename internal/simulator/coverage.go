@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/redoubt-dr/redoubt/internal/calls"
 )
 
 // Every command of redoubt must be drawn by a move in draw.go, or be in one of these tables.
@@ -48,48 +50,15 @@ var commandsLeftOut = map[string][]string{
 	"changes certificates, and not content": {"ca init", "ca issue", "ca delegate", "site rotate", "renew", "token create", "token delete", "host approve", "host deny", "host remove", "host rename", "host revoke"},
 }
 
-// commandOfCall names a command that makes each call of the admin RPC. Calls that the schema marks
-// as free of side effects need no entry. A call is simulated if its command is.
-var commandOfCall = map[string]string{
-	"ReadPoint": "export", "ListFiles": "files ls", "ReadFile": "files get", "StreamBranch": "export", "WatchSite": "status",
-	"ReadTree": "files get", "ListFileVersions": "files versions",
-	"AddBookmark": "bookmark", "AddBookmarkSet": "bookmark", "Barrier": "bookmark",
-	"SetRetention": "retention set", "PinPoint": "retention pin", "UnpinPoint": "retention unpin",
-	"HoldPoint": "retention hold", "ConfirmClock": "retention confirm", "AcceptLoss": "retention accept-loss",
-	"LockRetention": "retention lock", "UnlockRetention": "retention unlock", "SetLockSettings": "retention lock-settings",
-	"TestFailover": "failover test", "CleanupTest": "failover cleanup", "UnplannedFailover": "failover unplanned",
-	"PlannedFailover": "failover planned", "ChangeRecoveryPoint": "failover change", "CommitFailover": "failover commit",
-	"CancelFailover": "failover cancel", "ReverseReplicate": "reverse", "Failback": "failback",
-	"CancelJob": "job cancel", "DropBranch": "branch drop", "DropSpool": "relay drop",
-	"Verify": "verify", "Resynchronise": "resync", "Scrub": "node scrub", "RunCheck": "check run",
-	"SetLink": "link set", "DeleteLink": "link delete", "ExportSeed": "seed export", "ImportSeed": "seed import",
-	"CreateGroup": "protect", "ChangeGroup": "group set", "DeleteGroup": "group delete", "ForgetGroup": "group forget",
-	"PauseGroup": "group pause", "ResumeGroup": "group resume", "ProtectGroup": "group protect", "UnprotectGroup": "group unprotect",
-	"PutAlertChannel": "alert setup", "SetAlertTiming": "alert setup", "DeleteAlertChannel": "alert remove", "TestAlerts": "alert test",
-	"CloseSuspicion": "suspicion dismiss",
-	"SetArchive":     "archive setup", "RemoveArchive": "archive remove", "ArchivePoint": "archive now",
-	"GrowDisk": "disk grow", "RemoveDisk": "disk remove",
-	"SetSafeguards": "safeguards set", "ApproveRequest": "approve", "CancelRequest": "request cancel",
-	"AcceptEvents": "events accept", "ForwardEvents": "events forward",
-	"AddNode": "node add", "DrainNode": "node drain", "ReplaceNode": "node replace", "RemoveNode": "node remove",
-	"PutPolicy": "policy put", "DeletePolicy": "policy delete", "AcceptPolicy": "policy accept", "LabelHost": "host label",
-	"PutPlan": "plan put", "DeletePlan": "plan delete", "StartPlan": "plan run", "ConfirmPlanStep": "plan confirm",
-	"CancelPlanRun": "plan cancel", "ResumePlanRun": "plan resume", "CleanupPlanRun": "plan cleanup",
-	"StartMachine": "vm start", "MapMachines": "vm map", "SetMachine": "vm protect", "ProtectMachine": "vm protect",
-	"CreateToken": "token create", "DeleteToken": "token delete", "ApproveHost": "host approve", "DenyHost": "host deny",
-	"RenameHost": "host rename", "RevokeHost": "host revoke", "RemoveHost": "host remove", "RotateAuthority": "site rotate",
-	"InitKeys": "key init", "VerifyRecoveryKey": "key verify", "RotateKeys": "key rotate",
-	"InviteToConsole": "console invite", "SignOutOfConsole": "console sign-out",
-}
-
 // callsLeftOut lists the calls that no simulated command reaches, with the reason.
 var callsLeftOut = map[string]string{
 	"RunPlanScript": "starts a process, which would stop the simulated clock",
 }
 
 // CheckCoverage compares the tables with the commands of redoubt, such as "failover commit", and
-// with the calls of the admin RPC that may have side effects. It returns what does not fit.
-func CheckCoverage(commands, calls []string) (problems []string) {
+// with the calls of the admin RPC that may have side effects. A call is simulated if its command is.
+// CheckCoverage returns what does not fit.
+func CheckCoverage(commands []string) (problems []string) {
 	listed := slices.Concat(commandsOfSteps, readOnlyCommands)
 	for _, names := range commandsLeftOut {
 		listed = append(listed, names...)
@@ -99,9 +68,9 @@ func CheckCoverage(commands, calls []string) (problems []string) {
 			problems = append(problems, fmt.Sprintf("the simulator does not know \"redoubt %s\": give it a move in draw.go, or list it in coverage.go", name))
 		}
 	}
-	for _, call := range calls {
-		if name := commandOfCall[call]; callsLeftOut[call] == "" && !slices.Contains(commands, name) {
-			problems = append(problems, fmt.Sprintf("the simulator does not know the call %s: name its command in coverage.go", call))
+	for name, call := range calls.All() {
+		if !call.ReadOnly && callsLeftOut[name] == "" && !slices.Contains(commands, call.Command) {
+			problems = append(problems, fmt.Sprintf("the simulator does not know the call %s: name its command in internal/calls/table.go", name))
 		}
 	}
 	for _, name := range listed {

@@ -22,9 +22,12 @@ func TestEveryBrokenBuildApplies(t *testing.T) {
 }
 
 func TestCoverageNoticesNewCommandsAndCalls(t *testing.T) {
-	known := len(CheckCoverage([]string{"failback"}, []string{"Failback"}))
-	if got := len(CheckCoverage([]string{"failback", "failover sideways"}, []string{"Failback", "FailSideways"})); got != known+2 {
-		t.Errorf("a new command and a new call cause %d more problems, want 2", got-known)
+	known := len(CheckCoverage([]string{"failback"}))
+	if got := len(CheckCoverage([]string{"failback", "failover sideways"})); got != known+1 {
+		t.Errorf("a new command causes %d more problems, want 1", got-known)
+	}
+	if got := len(CheckCoverage(nil)); got != known+1 {
+		t.Errorf("a call without its command causes %d more problems, want 1", got-known)
 	}
 }
 

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"path"
-	"slices"
 	"strings"
 	"time"
 
@@ -17,6 +16,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/calls"
 	"github.com/redoubt-dr/redoubt/internal/events"
 )
 
@@ -148,10 +148,6 @@ func (s *auditedStream) Send(response any) error {
 	return s.StreamingHandlerConn.Send(response)
 }
 
-// urgentMethods never wait for the spool. Their jobs and runs are in the catalog in any case.
-var urgentMethods = []string{"UnplannedFailover", "PlannedFailover", "ChangeRecoveryPoint", "CommitFailover", "CancelFailover", "Failback",
-	"StartPlan", "ConfirmPlanStep", "RunPlanScript", "StartMachine", "TestFailover"}
-
 func (a auditor) record(ctx context.Context, e events.Event, request any, err error) {
 	if e.Outcome = events.OK; err != nil {
 		e.Outcome, e.Codes, e.Text = events.Failed, []string{string(admin.ReasonOf(err))}, err.Error()
@@ -166,7 +162,7 @@ func (a auditor) record(ctx context.Context, e events.Event, request any, err er
 	}
 	recorder := a.s.eventLog.node.Events
 	recorder.Record(e)
-	if !slices.Contains(urgentMethods, e.Action) {
+	if !calls.Named(e.Action).Urgent {
 		ctx, cancel := context.WithTimeout(ctx, syncWait)
 		defer cancel()
 		recorder.Sync(ctx)
@@ -181,24 +177,18 @@ func action(ctx context.Context, method string, request any) events.Event {
 	return e
 }
 
-// objectTypes give the type of a request's object by a word in the name of its method.
-var objectTypes = [][2]string{{"Policy", "policy"}, {"Plan", "plan"}, {"Host", "host"}, {"Node", "node"}, {"Scrub", "node"},
-	{"Link", "link"}, {"Token", "token"}, {"Console", "person"}, {"Alert", "alert"}, {"Machine", "machine"}}
-
 func objectOf(method string, request any) string {
 	if r, ok := request.(interface{ GetGroup() string }); ok && r.GetGroup() != "" {
 		return "group/" + r.GetGroup()
 	}
-	name := cmp.Or(subject(request), documentName(request))
-	for _, t := range objectTypes {
-		if name != "" && strings.Contains(method, t[0]) {
-			if t[1] == "plan" {
-				name, _, _ = strings.Cut(name, "/") // A run is PLAN/NUMBER.
-			}
-			return t[1] + "/" + name
-		}
+	kind, name := calls.Named(method).Object, cmp.Or(subject(request), documentName(request))
+	if kind == "" || name == "" {
+		return events.Site
 	}
-	return events.Site
+	if kind == "plan" {
+		name, _, _ = strings.Cut(name, "/") // A run is PLAN/NUMBER.
+	}
+	return kind + "/" + name
 }
 
 // resultOf names the recovery point that a call used, because its request may only say "latest".

@@ -1,7 +1,7 @@
 // Package service answers the admin RPC of package admin with what the roles of this
 // daemon know.
 //
-// A request passes the router first (route.go). By the table in routes.go it lets a handler
+// A request passes the router first (route.go). By the table in package calls it lets a handler
 // of this node answer, passes the request on to the node that has to (peers.go), or refuses
 // it with a hint. So handlers need not ask which role they run at.
 //

@@ -1,12 +1,12 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/internal/vm/move"
@@ -81,29 +81,30 @@ func (s *inventory) inventoryOf(ctx context.Context, m member) *adminv1.HostInve
 	return r.Hosts[0]
 }
 
-// ProtectMachine starts to protect a machine of this host, if its configuration allows that.
+// ProtectMachine starts to protect a machine of this host, if its configuration allows that. A node
+// passes the request on to the host that it names.
 func (s *inventory) ProtectMachine(ctx context.Context, r *adminv1.ProtectMachineRequest) (*adminv1.ProtectMachineResponse, error) {
+	if here := s.source != nil && cmp.Or(r.GetHost(), s.node.Name) == s.node.Name; s.target != nil && !here {
+		return s.protectAtHost(ctx, r)
+	}
 	if err := s.isThisHost(r.GetHost()); err != nil {
 		return nil, err
 	}
 	return s.machines.Protect(ctx, caller(ctx), r)
 }
 
-// toHypervisor forwards to the host that the request names, unless that is this one.
-func toHypervisor(ctx context.Context, r *router, request *adminv1.ProtectMachineRequest) (*admin.Client, error) {
-	if r.target == nil || r.source != nil && (request.GetHost() == "" || request.GetHost() == r.peers.self) {
-		return nil, nil
-	}
-	m, err := r.target.protectedHost(ctx, request.GetHost())
+// protectAtHost forwards r, and explains the refusal of a host that does not know the call.
+func (s *inventory) protectAtHost(ctx context.Context, r *adminv1.ProtectMachineRequest) (*adminv1.ProtectMachineResponse, error) {
+	m, err := s.target.protectedHost(ctx, r.GetHost())
 	if err != nil {
 		return nil, err
 	}
-	request.Host = m.Name // The host does not know its alias.
-	return r.peers.connect(ctx, m)
-}
-
-// protectAtHost is the client's ProtectMachine, with an explanation if the host does not know the call.
-func protectAtHost(c client, ctx context.Context, r *adminv1.ProtectMachineRequest) (*adminv1.ProtectMachineResponse, error) {
+	r.Host = m.Name // The host does not know its alias.
+	c, err := s.peers.connect(ctx, m)
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
 	if err := move.CheckRemoteCapture(ctx, c, r); err != nil {
 		return nil, err
 	}
@@ -119,12 +120,4 @@ func protectAtHost(c client, ctx context.Context, r *adminv1.ProtectMachineReque
 // an error about the version of a file, this one has no hint.
 func isUnknownCall(err error) bool {
 	return errors.Is(err, redoubt.ErrVersion) && redoubt.Hint(err) == ""
-}
-
-// toBookmarker forwards to the host that serves the group's disks, unless that is this one.
-func toBookmarker(ctx context.Context, r *router, request *adminv1.AddBookmarkRequest) (*admin.Client, error) {
-	if r.target == nil || r.protects(request.GetGroup()) {
-		return nil, nil
-	}
-	return r.peers.writingSource(ctx, redoubt.GroupID(request.GetGroup()))
 }

@@ -8,7 +8,6 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/config"
@@ -83,15 +82,6 @@ func (s *links) ImportSeed(ctx context.Context, r *adminv1.ImportSeedRequest) (*
 	stored, over, err := s.target.Store.ImportSeed(ctx, target.SeedPart{Group: redoubt.GroupID(r.GetGroup()), UUID: r.GetUuid(), Seed: r.GetId(),
 		First: r.GetFirst(), Deltas: r.GetDeltas(), Last: r.GetLast()})
 	return &adminv1.ImportSeedResponse{Stored: stored, Over: over}, err
-}
-
-// toOwner forwards, once, to the node that takes the group's stream.
-func toOwner(ctx context.Context, r *router, request *adminv1.ImportSeedRequest) (*admin.Client, error) {
-	if len(admin.ForwardedBy(ctx)) > 0 {
-		return nil, nil
-	}
-	g, _ := r.target.Node.Catalog().Group(redoubt.GroupID(request.GetGroup()))
-	return r.peers.node(ctx, g.Owner)
 }
 
 // delays is nil if there are none.

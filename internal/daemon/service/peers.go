@@ -8,6 +8,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
+	"github.com/redoubt-dr/redoubt/admin/v1/adminv1connect"
 	"github.com/redoubt-dr/redoubt/cluster"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
@@ -80,6 +81,11 @@ func (p *peers) host(ctx context.Context, id redoubt.GroupID, name, addr string)
 	}
 	return p.forward(ctx, addr, pki.Identity{Role: pki.RoleSource, Name: name})
 }
+
+type client = adminv1connect.AdminServiceClient
+
+// call is a method of the schema's client.
+type call[Q, A any] func(c client, ctx context.Context, request Q) (*A, error)
 
 // callHost sends a request to the host that protects its group. A timeout of 0 means no limit.
 func callHost[Q interface{ GetGroup() string }, A any](ctx context.Context, p *peers, timeout time.Duration, method call[Q, A], request Q) (*A, error) {

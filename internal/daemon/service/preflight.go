@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/states"
@@ -91,14 +90,6 @@ func (s *failovers) checkFirst(ctx context.Context, r *adminv1.CheckFailoverRequ
 		}
 	}
 	return warnings, p.refusal
-}
-
-// toChecker forwards the checks to the node that would carry the operation out.
-func toChecker(ctx context.Context, r *router, request *adminv1.CheckFailoverRequest) (*admin.Client, error) {
-	if request.GetKind() == catalog.JobFailback.String() {
-		return r.peers.writer(ctx, redoubt.GroupID(request.GetGroup()))
-	}
-	return r.peers.node(ctx, redoubt.NodeID(request.GetNode()))
 }
 
 func (s *failovers) newPreflight(r *adminv1.CheckFailoverRequest) (*preflight, error) {

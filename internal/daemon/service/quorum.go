@@ -12,50 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
-// The catalog waits for a leader for as long as its caller does. That suits background work, but
-// an operator's order must not wait out an outage and take effect minutes later, when it may no
-// longer be wanted. So the router treats each call to a master target in one of three ways.
-type quorumUse int
-
-const (
-	// quorumRequired calls start only after the leader has confirmed its majority, and are
-	// cancelled if the quorum is lost. This is the default for calls with side effects.
-	quorumRequired quorumUse = iota
-	// quorumOptional calls read this node's copy of the catalog if there is no leader. This is the
-	// default for calls without side effects.
-	quorumOptional
-	// quorumUnused calls are left alone.
-	quorumUnused
-)
-
-// quorumExceptions are the methods for which the default is wrong.
-var quorumExceptions = map[string]quorumUse{
-	"CheckMachines": quorumRequired, // records its verdicts
-
-	"ListFiles":  quorumOptional,
-	"Verify":     quorumOptional,
-	"TestAlerts": quorumOptional,
-
-	"CheckFailover":    quorumUnused, // reports a missing quorum itself
-	"CleanupTest":      quorumUnused, // frees this node in any case, and has a time limit of its own
-	"InviteToConsole":  quorumUnused,
-	"SignOutOfConsole": quorumUnused,
-	"RunPlanScript":    quorumUnused,
-	"Scrub":            quorumUnused,
-}
-
-func (r *router) quorumUse(method string, to route, readOnly bool) quorumUse {
-	if r.target == nil || to.by.host {
-		return quorumUnused
-	}
-	if use, ok := quorumExceptions[method]; ok {
-		return use
-	}
-	if readOnly {
-		return quorumOptional
-	}
-	return quorumRequired
-}
+// This file enforces calls.QuorumRequired.
 
 const (
 	quorumPoll = 100 * time.Millisecond

@@ -30,12 +30,3 @@ func TestWhenACallGivesUpOnTheQuorum(t *testing.T) {
 		}
 	}
 }
-
-func TestQuorumExceptionsNameMethods(t *testing.T) {
-	all := methods(t)
-	for name := range quorumExceptions {
-		if all[name] == nil {
-			t.Errorf("%s is not a method of the schema", name)
-		}
-	}
-}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"path"
 
 	"connectrpc.com/connect"
@@ -13,10 +12,12 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/calls"
 	"github.com/redoubt-dr/redoubt/target/export"
 )
 
-// router finds the node that answers a request by the table in routes.go: it lets the
+// router finds the node that answers a request by the table in package calls: it lets the
 // handler of this node answer, asks another node, or refuses. It is a connect
 // interceptor; what this node asks itself goes the same way through ask.
 type router struct {
@@ -36,15 +37,16 @@ func (r *router) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 		if out != nil || err != nil {
 			return out, err
 		}
-		to := routeOf(method, req.Any())
-		switch r.quorumUse(method, to, req.Spec().IdempotencyLevel == connect.IdempotencyNoSideEffects) {
-		case quorumRequired:
-			err = withQuorum(ctx, r.target.Node, cmp.Or(to.op, "change group"), subject(req.Any()), func(ctx context.Context) (err error) {
+		call := calls.Named(method).For(req.Any())
+		switch {
+		case r.target == nil:
+		case call.Quorum == calls.QuorumRequired:
+			err = withQuorum(ctx, r.target.Node, cmp.Or(call.Op, "change group"), subject(req.Any()), func(ctx context.Context) (err error) {
 				out, err = next(ctx, req)
 				return err
 			})
 			return out, err
-		case quorumOptional:
+		case call.Quorum == calls.QuorumOptional:
 			ctx, _ = cluster.ReadOnly(ctx)
 		}
 		return next(ctx, req)
@@ -91,17 +93,78 @@ func (c *routedConn) Receive(request any) error {
 	if err := c.StreamingHandlerConn.Receive(request); err != nil {
 		return err
 	}
-	method := path.Base(c.Spec().Procedure)
-	return routeOf(method, request).by.refuse(c.r, routeOf(method, request).op, request)
+	return c.r.accept(calls.Named(path.Base(c.Spec().Procedure)).For(request), request)
 }
 
 // elsewhere returns the answer of the node that has to give it, nil if that is this one.
 func (r *router) elsewhere(ctx context.Context, method string, request any) (connect.AnyResponse, error) {
-	to := routeOf(method, request)
-	if err := to.by.refuse(r, to.op, request); err != nil || to.forward == nil {
+	call := calls.Named(method).For(request)
+	if err := r.accept(call, request); err != nil {
 		return nil, err
 	}
-	return to.forward(ctx, r, request)
+	c, err := r.destination(ctx, call.Forward.To, request)
+	if c == nil || err != nil {
+		return nil, err
+	}
+	defer c.Close()
+	return call.Forward.Send(ctx, c, request)
+}
+
+// accept refuses a request for which this daemon has no role.
+func (r *router) accept(call calls.Call, request any) error {
+	return call.Accept(func(role calls.Role) bool {
+		switch role {
+		case calls.Node:
+			return r.target != nil
+		case calls.Host:
+			return r.source != nil
+		case calls.Relay:
+			return r.relay
+		case calls.GroupHost:
+			return r.protects(groupOf(request))
+		case calls.BranchNode:
+			return r.target != nil && export.IsUnstored(request.(*adminv1.StreamBranchRequest).GetId())
+		}
+		return false
+	}, subject(request))
+}
+
+// destination returns a client of the daemon that must answer a request, or nil if that is this one.
+func (r *router) destination(ctx context.Context, to calls.Destination, request any) (*admin.Client, error) {
+	group := redoubt.GroupID(groupOf(request))
+	switch to {
+	case calls.ToNamedNode:
+		return r.peers.node(ctx, redoubt.NodeID(request.(interface{ GetNode() string }).GetNode()))
+	case calls.ToWriter:
+		return r.peers.writer(ctx, group)
+	case calls.ToOwner:
+		if len(admin.ForwardedBy(ctx)) == 0 { // It is forwarded only once.
+			g, _ := r.target.Node.Catalog().Group(group)
+			return r.peers.node(ctx, g.Owner)
+		}
+	case calls.ToTestNode:
+		at, _ := export.TestNode(request.(*adminv1.CleanupTestRequest).GetId())
+		return r.peers.node(ctx, at)
+	case calls.ToExportNode:
+		if at, test := export.TestNode(request.(*adminv1.StartMachineRequest).GetExport()); test {
+			return r.peers.node(ctx, at)
+		}
+		return r.peers.writer(ctx, group)
+	case calls.ToFailoverNode:
+		if request.(*adminv1.CheckFailoverRequest).GetKind() == catalog.JobFailback.String() {
+			return r.peers.writer(ctx, group)
+		}
+		return r.destination(ctx, calls.ToNamedNode, request)
+	case calls.ToGroupHost:
+		if !r.protects(string(group)) {
+			return r.peers.source(ctx, group)
+		}
+	case calls.ToWritingHost:
+		if r.target != nil && !r.protects(string(group)) {
+			return r.peers.writingSource(ctx, group)
+		}
+	}
+	return nil, nil
 }
 
 // protects reports whether the group's disks are protected on this host.
@@ -122,18 +185,6 @@ func ask[Q, A any](ctx context.Context, r *router, method string, request *Q, he
 	return here(ctx, request)
 }
 
-// refuse returns the refusal of a node that does not have the role.
-func (by role) refuse(r *router, op string, request any) error {
-	if by.has == nil || by.has(r, request) {
-		return nil
-	}
-	is := by.is
-	if is == nil {
-		is = redoubt.ErrState
-	}
-	return &redoubt.Error{Op: op, Object: subject(request), Err: fmt.Errorf("%s: %w", by.why, is), Hint: by.hint}
-}
-
 // subject is what a request is about.
 func subject(request any) string {
 	switch r := request.(type) {
@@ -149,56 +200,4 @@ func subject(request any) string {
 		return r.GetNode()
 	}
 	return ""
-}
-
-// forward asks another node if that is the right one for a request; without an answer
-// and an error it is this node.
-type forward func(ctx context.Context, r *router, request any) (connect.AnyResponse, error)
-
-// call is a method of the schema's client.
-type call[Q, A any] func(c client, ctx context.Context, request Q) (*A, error)
-
-// to forwards a request to the node that find returns a client of, if it returns one.
-func to[Q, A any](there call[Q, A], find func(ctx context.Context, r *router, request Q) (*admin.Client, error)) forward {
-	return func(ctx context.Context, r *router, request any) (connect.AnyResponse, error) {
-		q := request.(Q)
-		c, err := find(ctx, r, q)
-		if c == nil || err != nil {
-			return nil, err
-		}
-		defer c.Close()
-		a, err := there(c, ctx, q)
-		if err != nil {
-			return nil, err
-		}
-		return connect.NewResponse(a), nil
-	}
-}
-
-// toNode forwards to the node that the request names.
-func toNode[Q interface{ GetNode() string }, A any](there call[Q, A]) forward {
-	return to(there, func(ctx context.Context, r *router, request Q) (*admin.Client, error) {
-		return r.peers.node(ctx, redoubt.NodeID(request.GetNode()))
-	})
-}
-
-// toWriter forwards to the master target that has the group's production.
-func toWriter[Q interface{ GetGroup() string }, A any](there call[Q, A]) forward {
-	return to(there, func(ctx context.Context, r *router, request Q) (*admin.Client, error) {
-		return r.peers.writer(ctx, redoubt.GroupID(request.GetGroup()))
-	})
-}
-
-// toTest forwards to the node whose test failover the request names.
-func toTest(ctx context.Context, r *router, request *adminv1.CleanupTestRequest) (*admin.Client, error) {
-	at, _ := export.TestNode(request.GetId())
-	return r.peers.node(ctx, at)
-}
-
-// toSource forwards to the host that protects the group, unless that is this one.
-func toSource(ctx context.Context, r *router, request *adminv1.VerifyRequest) (*admin.Client, error) {
-	if r.protects(request.GetGroup()) {
-		return nil, nil
-	}
-	return r.peers.source(ctx, redoubt.GroupID(request.GetGroup()))
 }

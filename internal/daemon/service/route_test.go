@@ -16,6 +16,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/calls"
 )
 
 // methods returns the schema's methods, each with an empty request.
@@ -44,40 +45,22 @@ func about(request proto.Message, what string) {
 	}
 }
 
-func TestEachMethodHasARoute(t *testing.T) {
-	all := methods(t)
-	for name := range all {
-		if _, ok := routes[name]; !ok {
-			t.Errorf("%s has no row in routes: say which node answers it", name)
-		}
-	}
-	for row, to := range routes {
-		name, _, _ := strings.Cut(row, " ")
-		if _, ok := all[name]; !ok {
-			t.Errorf("%s is no method of the schema", row)
-		}
-		if to.by.has != nil && (to.op == "" || to.by.why == "" || to.by.hint == "") {
-			t.Errorf("%s: a refusal without words: %+v", row, to)
-		}
-	}
-}
-
 // A node without any role refuses what needs one: with what was asked, why, and which
 // node to ask instead.
 func TestRefusalsOfAnotherRole(t *testing.T) {
 	r := New(Node{Name: "n"}, nil, nil).router
 	for name, request := range methods(t) {
 		about(request, "shop")
-		to := routeOf(name, request)
+		call := calls.Named(name).For(request)
 		out, err := r.elsewhere(t.Context(), name, request)
-		if out != nil || (err == nil) != (to.by.has == nil) {
+		if out != nil || (err == nil) != (call.Op == "") {
 			t.Errorf("%s: %v, %v", name, out, err)
 		}
 		want := redoubt.ErrState
-		if to.by.is != nil {
-			want = to.by.is
+		if name == "Verify" || name == "GetVerify" {
+			want = redoubt.ErrNotFound
 		}
-		if err != nil && (!errors.Is(err, want) || redoubt.Hint(err) == "" || !strings.HasPrefix(err.Error(), strings.TrimSpace(to.op+" "+subject(request))+": this ")) {
+		if err != nil && (!errors.Is(err, want) || redoubt.Hint(err) == "" || !strings.HasPrefix(err.Error(), strings.TrimSpace(call.Op+" "+subject(request))+": this ")) {
 			t.Errorf("%s: %v (%s)", name, err, redoubt.Hint(err))
 		}
 	}

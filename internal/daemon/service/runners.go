@@ -31,14 +31,6 @@ func (s *runners) StartMachine(ctx context.Context, r *adminv1.StartMachineReque
 	return &adminv1.StartMachineResponse{Placement: placementInfo(p)}, err
 }
 
-// toExport forwards to the node that has the disks.
-func toExport(ctx context.Context, r *router, request *adminv1.StartMachineRequest) (*admin.Client, error) {
-	if at, test := export.TestNode(request.GetExport()); test {
-		return r.peers.node(ctx, at)
-	}
-	return r.peers.writer(ctx, redoubt.GroupID(request.GetGroup()))
-}
-
 // GetPlacement says how far the machine of an export is.
 func (s *runners) GetPlacement(ctx context.Context, r *adminv1.GetPlacementRequest) (*adminv1.GetPlacementResponse, error) {
 	err := s.target.Node.Barrier(ctx)

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"path"
 	"reflect"
+	"strings"
 	"sync"
 
 	"connectrpc.com/connect"
@@ -18,18 +19,19 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/calls"
 	"github.com/redoubt-dr/redoubt/internal/requests"
 )
 
-// Gate returns the interceptor that holds calls back as the table in safeguards.go says. It comes
+// Gate returns the interceptor that holds calls back as the table in package calls says. It comes
 // after Router, which has made sure that this node's catalog is up to date. A call that claims to
 // be forwarded is treated like any other.
 func (s *Service) Gate() connect.Interceptor {
 	return connect.UnaryInterceptorFunc(func(next connect.UnaryFunc) connect.UnaryFunc {
 		return func(ctx context.Context, req connect.AnyRequest) (connect.AnyResponse, error) {
 			method := path.Base(req.Spec().Procedure)
-			guard := safeguards[method].guard
-			if guard == nil || s.router.target == nil || changesNothing(req.Any()) {
+			call := calls.Named(method)
+			if !call.Safeguard.MayWait() || s.router.target == nil || changesNothing(req.Any()) {
 				return next(ctx, req)
 			}
 			c := &guardedCall{Service: s, site: s.router.target, method: method, request: req.Any().(proto.Message),
@@ -38,7 +40,10 @@ func (s *Service) Gate() connect.Interceptor {
 			if c.rules, err = requests.GetRules(c.catalog()); err != nil {
 				return nil, err
 			}
-			return guard(ctx, c)
+			if guard := safeguards[method].guard; guard != nil {
+				return guard(ctx, c)
+			}
+			return c.approved(ctx, requests.Request{Summary: strings.Replace(call.Summary, "%s", subject(c.request), 1)})
 		}
 	})
 }
@@ -181,7 +186,7 @@ func (c *guardedCall) approved(ctx context.Context, r requests.Request) (out con
 	if stored.Repeat {
 		then = "after the approval, run the same command again"
 	}
-	return nil, &redoubt.Error{Op: cmp.Or(routes[c.method].op, c.method), Object: subject(c.request), Err: fmt.Errorf("%s: %w", text, redoubt.ErrState), Hint: then + "; an approver can " + hint}
+	return nil, &redoubt.Error{Op: cmp.Or(calls.Named(c.method).Op, c.method), Object: subject(c.request), Err: fmt.Errorf("%s: %w", text, redoubt.ErrState), Hint: then + "; an approver can " + hint}
 }
 
 // RunRequests carries out the requests that have waited, until ctx is done. It is for nodes.
@@ -214,7 +219,8 @@ func (s *heldRequests) sameGroup(r *requests.Request) (g catalog.Group, why stri
 }
 
 func (x executor) Blocked(r *requests.Request) bool {
-	row, known := safeguards[r.Method] // A newer node may have stored it.
+	row, hasCode := safeguards[r.Method]
+	known := hasCode || calls.Named(r.Method).Safeguard != 0 // A newer node may have stored it.
 	return !known || row.blocked != nil && row.blocked(x.s, r)
 }
 

@@ -19,13 +19,6 @@ import (
 // This file has the calls that need approval, but no delay. A call whose response holds a secret
 // has Repeat set, so that only its author gets the response.
 
-// needsApproval is for a method whose calls all need approval. A %s in summary stands for the call's subject.
-func needsApproval(summary string) safeguard {
-	return safeguard{guard: func(ctx context.Context, c *guardedCall) (connect.AnyResponse, error) {
-		return c.approved(ctx, requests.Request{Summary: strings.Replace(summary, "%s", subject(c.request), 1)})
-	}}
-}
-
 // guardUnlock does not ask the approvers for what no one can do.
 func guardUnlock(ctx context.Context, c *guardedCall) (connect.AnyResponse, error) {
 	group := groupOf(c.request)

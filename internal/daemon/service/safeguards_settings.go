@@ -17,11 +17,12 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/console"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/calls"
 	"github.com/redoubt-dr/redoubt/internal/requests"
 	"github.com/redoubt-dr/redoubt/timeline"
 )
 
-const opSetSafeguards = "change the safeguards"
+var opSetSafeguards = calls.Named("SetSafeguards").Op
 
 func safeguardsMessage(s requests.Settings) *adminv1.GetSafeguardsResponse {
 	return &adminv1.GetSafeguardsResponse{Delay: durationpb.New(s.Delay), Approvers: s.Approvers}

@@ -1,0 +1,146 @@
+// Package calls has one row for each call of the admin RPC: which daemon answers it, who may make
+// it, whether it needs a quorum, and whether it must wait for a delay or a second person.
+//
+// The table only states the rules. Package admin enforces the rights, internal/daemon/service the
+// route, the quorum and the safeguard, and the console and the simulator read a column each. A
+// handler may refuse more, depending on what the request contains.
+package calls
+
+import (
+	"iter"
+	"maps"
+
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/types/descriptorpb"
+
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+)
+
+// A Call is a row of the table.
+type Call struct {
+	By      Answerer
+	Op      string  // names the call in a refusal, followed by its subject
+	Forward Forward // the zero value leaves the call with the daemon that got it
+	Variant *Variant
+
+	Rights           Rights
+	IssuesCredential bool // the console refuses the call, because its result would outlive the session
+	Quorum           Quorum
+
+	Safeguard Safeguard
+	// Summary is set if every request of the call needs approval, and describes it to the
+	// approvers. A %s stands for the request's subject.
+	Summary string
+
+	Urgent  bool   // the answer does not wait until its event is durable; its job or run is in the catalog in any case
+	Object  string // the type of the request's subject in the event log, if that is not a group
+	Command string // a command of redoubt that makes the call, if it has side effects
+
+	ReadOnly bool // the schema marks the call as free of side effects; it is not set in the table
+}
+
+// A Variant replaces the route for the requests that have a certain flag. They are never forwarded.
+type Variant struct {
+	When func(request any) bool
+	By   Answerer
+	Op   string
+}
+
+// Rights name the exceptions to the rule that operators may make every call, and keepers and
+// viewers only the read-only ones.
+type Rights struct {
+	Keepers      bool   // keepers may make the call
+	NotOperators string // if set, operators may not, and this completes "the role operator ..."
+}
+
+// No credential that can delete points can bring a hold nearer to its end, and none that can lock
+// points can raise the limit of locks.
+var (
+	keepersToo    = Rights{Keepers: true}
+	confirmsClock = Rights{Keepers: true,
+		NotOperators: "may not confirm that a clock change is correct (redoubt retention confirm), because that could make holds on recovery points expire early"}
+	limitsLocks = Rights{Keepers: true,
+		NotOperators: "may not change the settings of retention locks, because they limit what an operator can lock"}
+)
+
+// Quorum says what a node does with a call while the secondary site has no leader.
+//
+// The catalog waits for a leader for as long as its caller does. That suits background work, but
+// an operator's order must not wait out an outage and take effect minutes later, when it may no
+// longer be wanted.
+type Quorum int
+
+const (
+	// QuorumRequired calls start only after the leader has confirmed its majority, and are
+	// cancelled if the quorum is lost. This is the default for calls with side effects.
+	QuorumRequired Quorum = iota + 1
+	// QuorumOptional calls read the node's copy of the catalog if there is no leader. This is the
+	// default for read-only calls.
+	QuorumOptional
+	// QuorumUnused calls are left alone. This applies to all calls that concern only a host.
+	QuorumUnused
+)
+
+// A Safeguard says why a call with side effects may have to wait, or why it never does.
+type Safeguard int
+
+const (
+	// Delayed calls can delete data. They wait for the site's delay, and for approval if it has approvers.
+	Delayed Safeguard = iota + 1
+	// NeedsApproval calls wait only for approval.
+	NeedsApproval
+	// PartOfFailover calls must work when only one person can be reached.
+	PartOfFailover
+	// Harmless calls neither delete stored data nor give anyone more rights.
+	Harmless
+	// Restricts calls take rights away, which cannot wait during an attack.
+	Restricts
+	// ActsOnHost calls act on a host or a relay, which does not know the site's safeguards. They
+	// cannot delete a recovery point.
+	ActsOnHost
+)
+
+// MayWait reports whether a node may have to hold the call back.
+func (s Safeguard) MayWait() bool { return s == Delayed || s == NeedsApproval }
+
+// byProcedure has the rows by their full names, such as /redoubt.admin.v1.AdminService/GetStatus.
+var byProcedure = map[string]Call{}
+
+func init() {
+	service := adminv1.File_admin_v1_admin_proto.Services().ByName("AdminService")
+	for name, c := range table {
+		options, _ := service.Methods().ByName(protoreflect.Name(name)).Options().(*descriptorpb.MethodOptions)
+		c.ReadOnly = options.GetIdempotencyLevel() == descriptorpb.MethodOptions_NO_SIDE_EFFECTS
+		table[name], byProcedure["/"+string(service.FullName())+"/"+name] = c, c
+	}
+}
+
+// All yields the rows with the names of their methods, in no particular order.
+func All() iter.Seq2[string, Call] { return maps.All(table) }
+
+// Named returns the row of a method, or the zero Call if there is no such method.
+func Named(method string) Call { return table[method] }
+
+// AtPath returns the row of a procedure, which is the path of its URL.
+func AtPath(procedure string) (_ Call, ok bool) {
+	c, ok := byProcedure[procedure]
+	return c, ok
+}
+
+// For returns the row as it applies to a request: with its variant's route, and with the default
+// of Quorum filled in.
+func (c Call) For(request any) Call {
+	if v := c.Variant; v != nil && v.When(request) {
+		c.By, c.Op, c.Forward = v.By, v.Op, Forward{}
+	}
+	switch {
+	case c.By.hostOnly:
+		c.Quorum = QuorumUnused
+	case c.Quorum != 0:
+	case c.ReadOnly:
+		c.Quorum = QuorumOptional
+	default:
+		c.Quorum = QuorumRequired
+	}
+	return c
+}

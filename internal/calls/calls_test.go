@@ -1,0 +1,121 @@
+package calls
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"net/http"
+	"path"
+	"testing"
+
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
+
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/admin/v1/adminv1connect"
+)
+
+func schema() (methods []protoreflect.MethodDescriptor) {
+	all := adminv1.File_admin_v1_admin_proto.Services().ByName("AdminService").Methods()
+	for i := range all.Len() {
+		methods = append(methods, all.Get(i))
+	}
+	return methods
+}
+
+// A row without a method makes init panic, so this checks only the other direction.
+func TestEveryMethodHasACompleteRow(t *testing.T) {
+	for _, m := range schema() {
+		name := string(m.Name())
+		c, ok := AtPath("/" + adminv1connect.AdminServiceName + "/" + name)
+		stream := m.IsStreamingServer() || m.IsStreamingClient()
+		for problem, found := range map[string]bool{
+			"has no row": !ok,
+			"has no Safeguard: say whether it can destroy data or widen rights": !c.ReadOnly && c.Safeguard == 0,
+			"is read-only, and needs no Safeguard":                              c.ReadOnly && c.Safeguard != 0,
+			"can be refused, and has no Op":                                     len(c.By.anyOf) > 0 && c.Op == "",
+			"is a stream, which cannot wait or be forwarded":                    stream && (c.Safeguard.MayWait() || c.Forward.To != 0),
+			"is forwarded before it waits, so its author would be a node":       c.Safeguard.MayWait() && c.Forward.To != 0,
+			"has a Summary, but needs no approval":                              c.Summary != "" && c.Safeguard != NeedsApproval,
+			"is urgent, but not part of a failover":                             c.Urgent && c.Safeguard != PartOfFailover,
+		} {
+			if found {
+				t.Errorf("%s %s", name, problem)
+			}
+		}
+	}
+}
+
+// A change of rights must be made twice, so that none is an accident.
+func TestRights(t *testing.T) {
+	want := map[string]Rights{"HoldPoint": keepersToo, "ApproveRequest": keepersToo, "CancelRequest": keepersToo,
+		"ConfirmClock": confirmsClock, "SetLockSettings": limitsLocks}
+	got := map[string]Rights{}
+	for name, c := range All() {
+		if c.Rights != (Rights{}) {
+			got[name] = c.Rights
+		}
+	}
+	if !maps.Equal(got, want) {
+		t.Errorf("the calls with special rights are %v", got)
+	}
+	if c, ok := AtPath("/another.Service/HoldPoint"); ok || c.Rights.Keepers {
+		t.Error("a method of another service has the rights of ours")
+	}
+}
+
+func TestFailoversNeverWait(t *testing.T) {
+	for _, name := range []string{"UnplannedFailover", "PlannedFailover", "ChangeRecoveryPoint", "CommitFailover", "CancelFailover", "Failback",
+		"StartPlan", "ConfirmPlanStep", "RunPlanScript", "StartMachine", "TestFailover",
+		"ReverseReplicate", "CleanupTest", "CancelJob", "CancelPlanRun", "ResumePlanRun", "CleanupPlanRun"} {
+		if Named(name).Safeguard != PartOfFailover {
+			t.Errorf("%s is a step of a failover, and must not wait for a second person", name)
+		}
+	}
+}
+
+func TestQuorumAndVariants(t *testing.T) {
+	for _, c := range []struct {
+		method  string
+		request any
+		quorum  Quorum
+		to      Destination
+	}{
+		{"ListPoints", &adminv1.ListPointsRequest{}, QuorumOptional, 0},
+		{"PinPoint", &adminv1.PinPointRequest{}, QuorumRequired, 0},
+		{"CheckMachines", &adminv1.CheckMachinesRequest{}, QuorumRequired, 0},
+		{"GrowDisk", &adminv1.GrowDiskRequest{}, QuorumUnused, 0},
+		{"CancelFailover", &adminv1.CancelFailoverRequest{}, QuorumRequired, ToWriter},
+		{"CancelFailover", &adminv1.CancelFailoverRequest{Force: true}, QuorumUnused, 0},
+		{"Verify", &adminv1.VerifyRequest{}, QuorumOptional, ToGroupHost},
+		{"Verify", &adminv1.VerifyRequest{At: "latest"}, QuorumOptional, 0},
+	} {
+		if got := Named(c.method).For(c.request); got.Quorum != c.quorum || got.Forward.To != c.to {
+			t.Errorf("%s %v: quorum %d, destination %d", c.method, c.request, got.Quorum, got.Forward.To)
+		}
+	}
+}
+
+// recorder is an HTTP client that only notes the method that it is asked for.
+type recorder struct{ method string }
+
+func (r *recorder) Do(req *http.Request) (*http.Response, error) {
+	r.method = path.Base(req.URL.Path)
+	return nil, errors.New("not sent")
+}
+
+func TestCallsAreForwardedAsThemselves(t *testing.T) {
+	for _, m := range schema() {
+		typ, err := protoregistry.GlobalTypes.FindMessageByName(m.Input().FullName())
+		if err != nil {
+			t.Fatal(err)
+		}
+		request, seen := typ.New().Interface(), &recorder{}
+		if f := Named(string(m.Name())).For(request).Forward; f.To != 0 {
+			_, err := f.Send(context.Background(), adminv1connect.NewAdminServiceClient(seen, "http://localhost"), request)
+			if err == nil || seen.method != string(m.Name()) {
+				t.Errorf("%s is forwarded as %q: %v", m.Name(), seen.method, err)
+			}
+		}
+	}
+}

@@ -1,0 +1,198 @@
+package calls
+
+import adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+
+// table has one row for each method of the schema. Call explains the columns.
+var table = map[string]Call{
+	"GetStatus":   {By: anyDaemon},
+	"Diagnose":    {By: anyDaemon},
+	"ListExports": {By: anyDaemon},
+
+	"ListPoints":    {By: node, Op: "list the recovery points of"},
+	"ReadPoint":     {By: node, Op: "read a recovery point of", Safeguard: Harmless, Command: "export"},
+	"ListBookmarks": {By: node, Op: "list the bookmarks of"},
+	"RunCheck":      {By: node, Op: "check group", Forward: forward(ToNamedNode, client.RunCheck), Safeguard: Harmless, Command: "check run"},
+	"ListChecks":    {By: node, Op: "list the recovery checks of"},
+
+	"WatchSite":     {By: node, Op: "watch the site"},
+	"GetLagHistory": {By: node, Op: "show the lag history"},
+	"GetReport":     {By: node, Op: "write the report"},
+	"GetTimeline":   {By: node, Op: "show the timeline of"},
+	"ResolvePoint":  {By: node, Op: "find a recovery point of"},
+	"ListFiles":     {By: node, Op: "list the files of", Quorum: QuorumOptional, Safeguard: Harmless, Command: "files ls"},
+	"ReadFile":      {By: node, Op: "read a file of", Safeguard: Harmless, Command: "files get"},
+	"ReadTree":      {By: node, Op: "read a directory of", Safeguard: Harmless, Command: "files get"},
+
+	"ListSuspicions": {By: node, Op: "list suspicions"},
+	"CloseSuspicion": {By: node, Op: "close a suspicion of", Safeguard: Delayed, Command: "suspicion dismiss"},
+
+	"ListFileVersions": {By: node, Op: "find the versions of a file of", Safeguard: Harmless, Command: "files versions"},
+
+	"ListEvents":   {By: node, Op: "list events"},
+	"VerifyEvents": {By: node, Op: "verify the event log"},
+	"AcceptEvents": {By: node, Op: "accept the event log", Safeguard: NeedsApproval, Command: "events accept",
+		Summary: "accept the damage to the event log"},
+	"ForwardEvents":      {By: node, Op: "forward events", Safeguard: NeedsApproval, Command: "events forward"},
+	"GetEventForwarding": {By: node, Op: "show where events are forwarded"},
+
+	"GetRetention":  {By: node, Op: "show the retention policy of"},
+	"PlanRetention": {By: node, Op: "preview a retention policy for"},
+	"SetRetention":  {By: node, Op: "set the retention policy of", Safeguard: Delayed, Command: "retention set"},
+	"PinPoint":      {By: node, Op: "pin a recovery point of", Safeguard: Delayed, Command: "retention pin"},
+	"UnpinPoint":    {By: node, Op: "unpin a recovery point of", Safeguard: Delayed, Command: "retention unpin"},
+	"HoldPoint":     {By: node, Op: "hold a recovery point of", Rights: keepersToo, Safeguard: Harmless, Command: "retention hold"},
+	"AcceptLoss": {By: node, Op: "give up the unreadable recovery points of group", Safeguard: NeedsApproval, Command: "retention accept-loss",
+		Summary: "give up the unreadable recovery points of group %s"},
+	"ConfirmClock": {By: node, Op: "confirm that the clocks are correct before deleting expired recovery points of group", Rights: confirmsClock, Safeguard: NeedsApproval, Command: "retention confirm",
+		Summary: "confirm the clock of group %s, which lets its recovery points and holds expire"},
+
+	"LockRetention":   {By: node, Op: "lock the retention of", Safeguard: Harmless, Command: "retention lock"},
+	"UnlockRetention": {By: node, Op: "withdraw the retention lock of", Safeguard: NeedsApproval, Command: "retention unlock"},
+	"GetLockSettings": {By: node, Op: "show the settings of retention locks"},
+	"SetLockSettings": {By: node, Op: "change the settings of retention locks", Rights: limitsLocks, Safeguard: NeedsApproval, Command: "retention lock-settings",
+		Summary: "change the settings of retention locks"},
+
+	"GetSafeguards":  {By: node, Op: "show the safeguards"},
+	"SetSafeguards":  {By: node, Op: "change the safeguards", Safeguard: Delayed, Command: "safeguards set"},
+	"ListRequests":   {By: node, Op: "list requests"},
+	"ApproveRequest": {By: node, Op: "approve request", Rights: keepersToo, Safeguard: Harmless, Command: "approve"},
+	"CancelRequest":  {By: node, Op: "cancel request", Rights: keepersToo, Safeguard: Harmless, Command: "request cancel"},
+
+	"TestFailover":        {By: node, Op: "start a test failover of", Forward: forward(ToNamedNode, client.TestFailover), Safeguard: PartOfFailover, Urgent: true, Command: "failover test"},
+	"CleanupTest":         {By: node, Op: "clean up a test failover of", Forward: forward(ToTestNode, client.CleanupTest), Quorum: QuorumUnused, Safeguard: PartOfFailover, Command: "failover cleanup"}, // It frees this node in any case, and has a time limit of its own.
+	"PlannedFailover":     {By: node, Op: "start the planned failover of", Forward: forward(ToNamedNode, client.PlannedFailover), Safeguard: PartOfFailover, Urgent: true, Command: "failover planned"},
+	"UnplannedFailover":   {By: node, Op: "start the unplanned failover of", Forward: forward(ToNamedNode, client.UnplannedFailover), Safeguard: PartOfFailover, Urgent: true, Command: "failover unplanned"},
+	"ChangeRecoveryPoint": {By: node, Op: "change the recovery point of", Forward: forward(ToWriter, client.ChangeRecoveryPoint), Safeguard: PartOfFailover, Urgent: true, Command: "failover change"},
+	"CommitFailover":      {By: node, Op: "commit the failover of", Safeguard: PartOfFailover, Urgent: true, Command: "failover commit"},
+	"CancelFailover": {By: node, Op: "cancel the failover of", Forward: forward(ToWriter, client.CancelFailover), Safeguard: PartOfFailover, Urgent: true, Command: "failover cancel",
+		Variant: &Variant{When: forced, By: stoppedHost, Op: "re-enable writes to group"}},
+	"ReverseReplicate":  {By: node, Op: "start reverse replication of", Forward: forward(ToWriter, client.ReverseReplicate), Safeguard: PartOfFailover, Command: "reverse"},
+	"Failback":          {By: node, Op: "start the failback of", Forward: forward(ToWriter, client.Failback), Safeguard: PartOfFailover, Urgent: true, Command: "failback"},
+	"CheckFailover":     {By: node, Op: "check a failover of", Forward: forward(ToFailoverNode, client.CheckFailover), Quorum: QuorumUnused}, // It reports a missing quorum itself.
+	"CheckReachability": {By: anyDaemon},
+	"Resynchronise":     {By: node, Op: "resynchronise", Safeguard: Harmless, Command: "resync"},
+	"ListJobs":          {By: node, Op: "list jobs"},
+	"GetJob":            {By: node, Op: "show a job of"},
+	"CancelJob":         {By: node, Op: "cancel a job of", Safeguard: PartOfFailover, Command: "job cancel"},
+
+	"StartMachine":        {By: node, Op: "start the VM of", Forward: forward(ToExportNode, client.StartMachine), Safeguard: PartOfFailover, Urgent: true, Command: "vm start"},
+	"GetPlacement":        {By: node, Op: "find the VM of"},
+	"GetScreenshot":       {By: node, Op: "take a screenshot of"},
+	"MapMachines":         {By: node, Op: "change the VM mapping", Safeguard: PartOfFailover, Command: "vm map"},
+	"ListMachineMappings": {By: node, Op: "show the VM mappings"},
+	"CheckMachines":       {By: node, Op: "check VMs", Quorum: QuorumRequired}, // It records its verdicts.
+
+	"GetLossReceipt": {By: groupHostOrNode, Op: "get the loss receipt of"},
+	"ListBranches":   {By: groupHostOrNode, Op: "list the branches of"},
+	"DropBranch":     {By: groupHostOrNode, Op: "drop a branch of", Safeguard: Delayed, Command: "branch drop"},
+	"StreamBranch":   {By: branchHolder, Op: "read a branch of", Safeguard: Harmless, Command: "export"},
+
+	"Verify": {By: verifier, Op: "verify group", Forward: forward(ToGroupHost, client.Verify), Quorum: QuorumOptional, Safeguard: Harmless, Command: "verify",
+		Variant: &Variant{When: namesPoint, By: node, Op: "verify a recovery point of"}},
+	"GetVerify": {By: verifier, Op: "verify group",
+		Variant: &Variant{When: namesPoint, By: node, Op: "verify a recovery point of"}},
+
+	"PauseGroup":   {By: anyDaemon, Safeguard: Harmless, Command: "group pause"},
+	"ResumeGroup":  {By: anyDaemon, Safeguard: Harmless, Command: "group resume"},
+	"ProtectGroup": {By: anyDaemon, Safeguard: Harmless, Command: "group protect"},
+	"UnprotectGroup": {By: anyDaemon, Safeguard: Delayed, Command: "group unprotect",
+		Variant: &Variant{When: deletesPoints, By: pointHolder, Op: "delete the recovery points of group"}},
+	"ForgetGroup": {By: node, Op: "forget group", Safeguard: Delayed, Command: "group forget"},
+	"GrowDisk":    {By: host, Op: "grow a disk of", Safeguard: ActsOnHost, Command: "disk grow"},
+	"RemoveDisk":  {By: host, Op: "remove a disk from", Safeguard: ActsOnHost, Command: "disk remove"},
+
+	"SetLink":    {By: node, Op: "set the bandwidth limit", Safeguard: Harmless, Object: "link", Command: "link set"},
+	"DeleteLink": {By: node, Op: "delete the bandwidth limit", Safeguard: Harmless, Object: "link", Command: "link delete"},
+	"ListLinks":  {By: node, Op: "list link limits"},
+	"DropSpool":  {By: relay, Op: "drop the spool of group", Safeguard: ActsOnHost, Command: "relay drop"},
+	"ExportSeed": {By: host, Op: "export a seed of group", Safeguard: Harmless, Command: "seed export"},
+	"ImportSeed": {By: node, Op: "import the seed file (offline first copy) of group", Forward: forward(ToOwner, client.ImportSeed), Safeguard: Harmless, Command: "seed import"},
+
+	"CreateGroup": {By: host, Op: "create group", Safeguard: ActsOnHost, Command: "protect"},
+	"ChangeGroup": {By: host, Op: "change group", Safeguard: ActsOnHost, Command: "group set"},
+	"DeleteGroup": {By: host, Op: "delete group", Safeguard: ActsOnHost, Command: "group delete"},
+	"SetMachine":  {By: host, Op: "record which VM uses the disks of group", Safeguard: ActsOnHost, Command: "vm protect"},
+	"GetConfig":   {By: anyDaemon},
+
+	"ProbeMachine":   {By: host, Op: "check the VM of group"},
+	"ListMachines":   {By: hostOrNode, Op: "list VMs"},
+	"ProtectMachine": {By: hostOrNode, Op: "protect VM", Safeguard: Harmless, Command: "vm protect"}, // At a node, the handlers of these two ask the hosts.
+
+	"AddBookmark":    {By: hostOrNode, Op: "add a bookmark to", Forward: forward(ToWritingHost, client.AddBookmark), Safeguard: Harmless, Command: "bookmark"},
+	"AddBookmarkSet": {By: node, Op: "add the multi-group bookmark", Safeguard: Harmless, Command: "bookmark"},
+	"Barrier":        {By: host, Op: "add a multi-group bookmark to", Safeguard: Harmless, Command: "bookmark"},
+
+	"ListAlerts":      {By: anyDaemon},
+	"TestAlerts":      {By: anyDaemon, Quorum: QuorumOptional, Safeguard: Harmless, Object: "alert", Command: "alert test"},
+	"PutAlertChannel": {By: node, Op: "set up alert channel", Safeguard: NeedsApproval, Object: "alert", Command: "alert setup"},
+	"DeleteAlertChannel": {By: node, Op: "remove alert channel", Safeguard: NeedsApproval, Object: "alert", Command: "alert remove",
+		Summary: "remove the alert channel %s"},
+	"SetAlertTiming": {By: node, Op: "set the timing of alerts", Safeguard: NeedsApproval, Command: "alert setup"},
+
+	"SetArchive": {By: node, Op: "set up the archive", Safeguard: NeedsApproval, Command: "archive setup"},
+	"RemoveArchive": {By: node, Op: "remove the archive's settings", Safeguard: NeedsApproval, Command: "archive remove",
+		Summary: "stop archiving recovery points"},
+	"GetArchive":   {By: node, Op: "show the archive"},
+	"ArchivePoint": {By: node, Op: "archive a recovery point of", Safeguard: Harmless, Command: "archive now"},
+
+	"CreateToken":     {By: node, Op: "create token", Safeguard: NeedsApproval, IssuesCredential: true, Object: "token", Command: "token create"},
+	"ListTokens":      {By: node, Op: "list tokens"},
+	"DeleteToken":     {By: node, Op: "delete token", Safeguard: Restricts, Object: "token", Command: "token delete"},
+	"ListHosts":       {By: node, Op: "list hosts"},
+	"ApproveHost":     {By: node, Op: "approve host", Safeguard: NeedsApproval, Object: "host", Command: "host approve"},
+	"DenyHost":        {By: node, Op: "deny host", Safeguard: Restricts, Object: "host", Command: "host deny"},
+	"RenameHost":      {By: node, Op: "rename host", Safeguard: Harmless, Object: "host", Command: "host rename"}, // A certificate keeps its name, and an applicant still needs ApproveHost.
+	"RevokeHost":      {By: node, Op: "revoke host", Safeguard: Restricts, Object: "host", Command: "host revoke"},
+	"RemoveHost":      {By: node, Op: "remove host", Safeguard: Delayed, Object: "host", Command: "host remove"},
+	"RotateAuthority": {By: node, Op: "rotate the CA", Safeguard: NeedsApproval, Command: "site rotate"},
+
+	"GetKeys":           {By: node, Op: "show the site's keys"},
+	"InitKeys":          {By: node, Op: "create the site's keys", Safeguard: NeedsApproval, Command: "key init"},
+	"VerifyRecoveryKey": {By: node, Op: "verify the recovery key", Safeguard: Harmless, Command: "key verify"},
+	"RotateKeys":        {By: node, Op: "rotate the site's keys", Safeguard: NeedsApproval, Command: "key rotate"},
+
+	"InviteToConsole":  {By: node, Op: "create a sign-in link for", Quorum: QuorumUnused, Safeguard: NeedsApproval, IssuesCredential: true, Object: "person", Command: "console invite"},
+	"SignOutOfConsole": {By: node, Op: "sign out", Quorum: QuorumUnused, Safeguard: Restricts, Object: "person", Command: "console sign-out"},
+
+	"AddNode": {By: node, Op: "add node", Safeguard: NeedsApproval, Object: "node", Command: "node add",
+		Summary: "add the node %s"},
+	"DrainNode": {By: node, Op: "drain node", Safeguard: Harmless, Object: "node", Command: "node drain"},
+	"ReplaceNode": {By: node, Op: "replace node", Safeguard: NeedsApproval, Object: "node", Command: "node replace",
+		Summary: "replace and remove the node %s"},
+	"RemoveNode": {By: node, Op: "remove node", Safeguard: NeedsApproval, Object: "node", Command: "node remove",
+		Summary: "remove the node %s"},
+	"Scrub": {By: node, Op: "scrub node", Forward: forward(ToNamedNode, client.Scrub), Quorum: QuorumUnused, Safeguard: Harmless, Object: "node", Command: "node scrub"},
+
+	"PutPolicy":     {By: node, Op: "store policy", Safeguard: Delayed, Object: "policy", Command: "policy put"},
+	"PreviewPolicy": {By: node, Op: "validate policy"},
+	"GetPolicy":     {By: node, Op: "show policy"},
+	"ListPolicies":  {By: node, Op: "list policies"},
+	"DeletePolicy":  {By: node, Op: "delete policy", Safeguard: Delayed, Object: "policy", Command: "policy delete"},
+	"ExplainPolicy": {By: groupHostOrNode, Op: "explain the policies of group"},
+	"AcceptPolicy":  {By: node, Op: "accept policy", Safeguard: Delayed, Command: "policy accept"},
+	"LabelHost":     {By: node, Op: "label host", Safeguard: Delayed, Object: "host", Command: "host label"},
+
+	"PutPlan":          {By: node, Op: "store plan", Safeguard: PartOfFailover, Object: "plan", Command: "plan put"},
+	"ValidatePlan":     {By: node, Op: "validate plan"},
+	"ListPlans":        {By: node, Op: "list plans"},
+	"GetPlan":          {By: node, Op: "show plan"},
+	"DeletePlan":       {By: node, Op: "delete plan", Safeguard: Harmless, Object: "plan", Command: "plan delete"}, // The event log keeps the text.
+	"PredictPlan":      {By: node, Op: "preview plan"},
+	"StartPlan":        {By: node, Op: "start plan", Safeguard: PartOfFailover, Urgent: true, Object: "plan", Command: "plan run"},
+	"GetPlanRun":       {By: node, Op: "show run"},
+	"ConfirmPlanStep":  {By: node, Op: "confirm a step of the recovery plan run", Safeguard: PartOfFailover, Urgent: true, Object: "plan", Command: "plan confirm"},
+	"CancelPlanRun":    {By: node, Op: "cancel run", Safeguard: PartOfFailover, Object: "plan", Command: "plan cancel"},
+	"ResumePlanRun":    {By: node, Op: "resume run", Safeguard: PartOfFailover, Object: "plan", Command: "plan resume"},
+	"CleanupPlanRun":   {By: node, Op: "clean up run", Safeguard: PartOfFailover, Object: "plan", Command: "plan cleanup"},
+	"RunPlanScript":    {By: anyDaemon, Quorum: QuorumUnused, Safeguard: PartOfFailover, Urgent: true},
+	"CheckPlanScripts": {By: anyDaemon},
+}
+
+func forced(request any) bool { return request.(*adminv1.CancelFailoverRequest).GetForce() }
+
+func deletesPoints(request any) bool {
+	return request.(*adminv1.UnprotectGroupRequest).GetDeletePoints()
+}
+
+// namesPoint reports whether a request is about the verification of a point, and not of the disks.
+func namesPoint(request any) bool { return request.(interface{ GetAt() string }).GetAt() != "" }
