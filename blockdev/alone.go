@@ -3,11 +3,11 @@ package blockdev
 import (
 	"errors"
 	"fmt"
-	"path/filepath"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/sysfs"
 )
 
 // writers reports whether anything has the file at path open for writing: the
@@ -77,7 +77,7 @@ func (im *Image) alone(written bool) error {
 	if im.device {
 		return nil // O_EXCL has found the others
 	}
-	if dev := loopDevice(im.path); dev != "" {
+	if dev := sysfs.AttachedLoops().WritableOver(im.path); dev != "" {
 		return fail(fmt.Errorf("the image is in use through %s: %w", dev, redoubt.ErrState),
 			"unmount the loop device, remove its line from /etc/fstab, and detach it with: losetup -d "+dev+"; then use Redoubt's NBD export instead")
 	}
@@ -86,16 +86,4 @@ func (im *Image) alone(written bool) error {
 			"find the program or mount with losetup and fuser "+im.path+" and stop it; then use Redoubt's NBD export instead")
 	}
 	return nil
-}
-
-// loopDevice returns the loop device through which the file at path can be
-// written, "" if the kernel names none. It goes by the name alone: to look at
-// the file behind a loop device may have to wait for a disk that this process
-// is about to serve.
-func loopDevice(path string) string {
-	path, err := filepath.EvalSymlinks(path)
-	if err != nil {
-		return ""
-	}
-	return writableLoops().over(path)
 }

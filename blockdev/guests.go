@@ -15,6 +15,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/redoubt-dr/redoubt/internal/base/sysfs"
 )
 
 // guests remembers which processes of this host have used the exports of a unix
@@ -68,7 +70,7 @@ func openGuests(path string, log *slog.Logger) *guests {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		log.Warn("cannot read the list of NBD clients that were connected before the restart", "file", path, "err", err)
 	}
-	if f.Boot == bootID() {
+	if f.Boot == sysfs.BootID() {
 		for _, e := range f.Guests {
 			g.seen[e.guest] = &visit{Era: e.Era}
 		}
@@ -121,7 +123,7 @@ func (g *guests) leave(who guest, era string, goodbye bool) {
 
 // save forgets the dead, and writes down the others. The caller holds g.mu.
 func (g *guests) save() {
-	f := guestFile{Boot: bootID()}
+	f := guestFile{Boot: sysfs.BootID()}
 	for who, v := range g.seen {
 		if v.open <= 0 && !who.alive() {
 			delete(g.seen, who)
@@ -163,11 +165,6 @@ func started(pid int32) uint64 {
 		return n
 	}
 	return 0
-}
-
-func bootID() string {
-	b, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // always there
-	return strings.TrimSpace(string(b))
 }
 
 // guestOf returns the process at the other end of a unix socket. Its number is 0 if

@@ -11,6 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/imagewatch"
+	"github.com/redoubt-dr/redoubt/internal/base/sysfs"
 )
 
 // Inspection is what other programs have done to a watched image.
@@ -31,7 +33,10 @@ type Inspection struct {
 	Mounts   []string // where Loop and its partitions are mounted
 }
 
-const writtenBy = "was written by "
+const (
+	writtenBy          = "was written by "
+	closedAfterWriting = "was opened for writing by "
+)
 
 // eventBudget is how many of its own writes between two inspections an image lets the
 // kernel report. Beyond that, write events are off until the next inspection, unless
@@ -44,8 +49,8 @@ const eventBudget = 1000
 type imageWatch struct {
 	im      *Image
 	monitor *Monitor
-	events  *subscription // nil if the kernel offers none
-	atOnce  bool          // see stampsAtOnce
+	events  *imagewatch.Watch // nil if the kernel offers none
+	atOnce  bool              // see stampsAtOnce
 
 	mu      sync.Mutex
 	writing int    // own writes under way
@@ -59,7 +64,7 @@ type imageWatch struct {
 	grew    bool   // the last inspection found it larger
 	last    Inspection
 
-	partitions map[string]uint64 // partitionWrites at the last inspection
+	partitions imagewatch.UpperWrites // at the last inspection
 }
 
 // Watch makes the image look out for other programs until it is closed; see Inspect.
@@ -78,9 +83,9 @@ func (im *Image) Watch(m *Monitor) error {
 	if err != nil {
 		return &redoubt.Error{Op: "detect writes by other programs to disk", Object: im.path, Err: err}
 	}
-	im.watch, w.largest, w.partitions = w, size, im.partitionWrites()
+	im.watch, w.largest, w.partitions = w, size, im.upperWrites()
 	w.takeStamp()
-	if w.events, err = m.subscribe(im.fd); err != nil {
+	if w.events, err = m.files.WatchOpen(im.fd); err != nil {
 		return &redoubt.Error{Op: "detect writes by other programs to disk", Object: im.path, Err: fmt.Errorf("%w: %w", errors.ErrUnsupported, err),
 			Hint: "raise fs.inotify.max_user_instances and fs.inotify.max_user_watches"}
 	}
@@ -107,17 +112,26 @@ func (im *Image) Inspect() Inspection {
 }
 
 func (w *imageWatch) inspect() (out Inspection) {
-	events, partitions := w.monitor.collect(w.events), w.im.partitionWrites()
+	events, partitions := w.events.Next(), w.im.upperWrites()
 	w.mu.Lock()
 	w.compareStamp()
 	w.takeStamp()
-	w.renewBudget(events.opens > 0)
-	out.Written, out.Unsure = events.cause, events.lost
-	if w.changed && !strings.HasPrefix(out.Written, writtenBy) {
-		out.Written = writtenBy + processName(0)
+	w.renewBudget(events.OpenElsewhere)
+	partition, countLost := partitions.Since(w.partitions)
+	writer, written := events.WriterOtherThan(os.Getpid())
+	onlyClosed := false
+	switch {
+	case partition != "":
+		out.Written = "was written through its partition " + partition
+	case written:
+		out.Written = writtenBy + processName(writer)
+	case w.changed:
+		out.Written = writtenBy + processName(imagewatch.UnknownProcess)
+	case len(events.Closers) > 0: // an Image closes its descriptors after its watch has ended
+		out.Written, onlyClosed = closedAfterWriting+processName(events.Closers[0]), true
 	}
-	w.changed = false
-	w.inspectPartitions(partitions, &out)
+	out.Unsure = events.Lost || countLost
+	w.changed, w.partitions = false, partitions
 	if w.atOnce {
 		out.Modified = w.stamp.Modified
 	}
@@ -125,7 +139,7 @@ func (w *imageWatch) inspect() (out Inspection) {
 	// program that has enlarged the file may close it only after this inspection.
 	size, err := w.im.measure()
 	grew := err == nil && size > w.largest && !w.im.device
-	if grew || w.grew && strings.HasPrefix(out.Written, closedAfterWriting) {
+	if grew || w.grew && onlyClosed {
 		out.Written, out.Unsure = "", true
 	}
 	w.grew, w.largest = grew, max(w.largest, size)
@@ -137,6 +151,16 @@ func (w *imageWatch) inspect() (out Inspection) {
 	w.locate(&out)
 	return out
 }
+
+func processName(pid int) string {
+	if pid == imagewatch.UnknownProcess {
+		return "another program"
+	}
+	return guest{PID: int32(pid)}.String()
+}
+
+// descriptorPath names the file that is open as fd, even if it was renamed or deleted.
+func descriptorPath(fd int) string { return fmt.Sprintf("/proc/self/fd/%d", fd) }
 
 // locate finds out under which name the image is known now, and whether a loop device uses it.
 func (w *imageWatch) locate(out *Inspection) {
@@ -160,12 +184,11 @@ func (w *imageWatch) locate(out *Inspection) {
 		out.Name = name
 	}
 	loops := w.monitor.recentLoops()
-	if out.Loop = loops.over(name); out.Loop == "" && w.im.device {
-		out.Loop = loops.sharing(&open)
+	if out.Loop = loops.WritableOver(name); out.Loop == "" && w.im.device {
+		out.Loop = loops.WritableSharing(sysfs.Find(open.Rdev))
 	}
 	if out.Loop != "" {
-		mounts, _ := os.ReadFile("/proc/self/mountinfo") // without it only the device is named
-		out.Mounts = mountsOf([]string{out.Loop}, string(mounts))
+		out.Mounts = sysfs.MountPoints(out.Loop)
 	}
 }
 
@@ -180,7 +203,7 @@ func (w *imageWatch) beginWrite() {
 	w.stamped = false
 	w.writing++
 	if w.budget == 1 {
-		w.monitor.reportWrites(w.events, false)
+		w.events.ReportWrites(false)
 	}
 	w.budget = max(0, w.budget-1)
 }
@@ -227,12 +250,10 @@ func (im *Image) writesPaused() {
 // takeStamp takes a stamp if there is none and own writes cannot change it any more.
 // The caller holds w.mu, as for the following methods.
 func (w *imageWatch) takeStamp() {
-	if w.stamped || w.writing > 0 || !w.atOnce && w.synced != w.ended {
-		return
-	}
+	settled := w.writing == 0 && (w.atOnce || w.synced == w.ended)
 	var st unix.Stat_t
-	if unix.Fstat(w.im.fd, &st) == nil {
-		w.stamp, w.stamped = stampOf(&st), true
+	if settled && !w.stamped && unix.Fstat(w.im.fd, &st) == nil {
+		w.stamp, w.stamped = imagewatch.StampOf(&st), true
 	}
 }
 
@@ -241,30 +262,14 @@ func (w *imageWatch) compareStamp() {
 	if !w.stamped || unix.Fstat(w.im.fd, &st) != nil {
 		return
 	}
-	now := stampOf(&st)
+	now := imagewatch.StampOf(&st)
 	w.changed = w.changed || now.WrittenSince(w.stamp)
 	w.stamp = now
 }
 
-// inspectPartitions reports writes through a disk's partitions, which cause no notification for the disk.
-func (w *imageWatch) inspectPartitions(counts map[string]uint64, out *Inspection) {
-	before := w.partitions
-	w.partitions = counts
-	for name, sectors := range w.partitions {
-		if sectors > before[name] {
-			out.Written = "was written through its partition " + name
-		}
-	}
-	for name, was := range before {
-		if now, exists := w.partitions[name]; !exists || now < was {
-			out.Unsure = true // the count of its last writes is lost
-		}
-	}
-}
-
 func (w *imageWatch) renewBudget(openElsewhere bool) {
 	switch {
-	case w.budget == 0 && !w.monitor.reportWrites(w.events, true):
+	case w.budget == 0 && !w.events.ReportWrites(true):
 	case openElsewhere:
 		w.budget = math.MaxInt
 	default:
@@ -278,7 +283,5 @@ func (w *imageWatch) close() {
 		return
 	}
 	w.last = w.inspect()
-	if w.events != nil {
-		w.monitor.unsubscribe(w.events)
-	}
+	w.events.Close()
 }

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/imagewatch"
 )
 
 const watchedSize = 1 << 20
@@ -42,7 +43,7 @@ func oldImage(t testing.TB) string {
 // withEachNotifier runs a test with fanotify, where that is available, and with inotify.
 func withEachNotifier(t *testing.T, test func(*testing.T, *Monitor)) {
 	t.Run("default", func(t *testing.T) { test(t, &Monitor{}) })
-	t.Run("inotify", func(t *testing.T) { test(t, &Monitor{noFanotify: true}) })
+	t.Run("inotify", func(t *testing.T) { test(t, &Monitor{files: imagewatch.Monitor{InotifyOnly: true}}) })
 }
 
 func openForWriting(t *testing.T, path string) *os.File {
@@ -86,9 +87,6 @@ func TestOwnWorkAndReadersAreNoInterference(t *testing.T) {
 		wantUndisturbed(t, im, "a refused OpenImage")
 		noErrors(t, im.Close())
 		wantUndisturbed(t, im, "Close")
-		if m.fanotify.subscriptions != nil || m.inotify.subscriptions != nil {
-			t.Error("the monitor keeps a descriptor without an image")
-		}
 	})
 }
 
@@ -125,7 +123,7 @@ func TestForeignWritesAreNoticed(t *testing.T) {
 
 func TestForeignWriteBetweenRoundsIsNoticed(t *testing.T) {
 	g, im := groupOnImage(t, watchedSize)
-	noErrors(t, im.Watch(&Monitor{noFanotify: true}), g.Volumes()[0].Write(make([]byte, 512), 0, true))
+	noErrors(t, im.Watch(&Monitor{files: imagewatch.Monitor{InotifyOnly: true}}), g.Volumes()[0].Write(make([]byte, 512), 0, true))
 	g.kickApplier()
 	for stamped := false; !stamped; time.Sleep(time.Millisecond) {
 		im.watch.mu.Lock()
@@ -151,7 +149,7 @@ func TestForeignWritesDuringOwnWritesAreNoticed(t *testing.T) {
 		child := exec.Command("echo", "data")
 		child.Stdout = f
 		noErrors(t, child.Run())
-		if got := im.Inspect().Written; im.watch.events.queue == &m.fanotify && !strings.HasPrefix(got, writtenBy) {
+		if got := im.Inspect().Written; im.watch.budget > 0 && !strings.HasPrefix(got, writtenBy) {
 			t.Errorf("while the file is open: %q", got)
 		}
 		noErrors(t, f.Close())
@@ -162,17 +160,13 @@ func TestForeignWritesDuringOwnWritesAreNoticed(t *testing.T) {
 }
 
 func TestBusyImageTurnsWriteEventsOff(t *testing.T) {
-	m := &Monitor{}
-	im := watchImage(t, m, oldImage(t))
-	if im.watch.events.queue != &m.fanotify {
+	im := watchImage(t, &Monitor{}, oldImage(t))
+	if im.watch.budget == 0 {
 		t.Skip("no fanotify here")
 	}
 	causesEvent := func() bool {
-		m.collect(im.watch.events)
 		noErrors(t, im.WriteAt(make([]byte, 512), 0))
-		n, err := unix.IoctlGetInt(m.fanotify.fd, unix.TIOCINQ)
-		noErrors(t, err)
-		return n > 0
+		return len(im.watch.events.Next().Writers) > 0
 	}
 	for range 2 {
 		events := 0

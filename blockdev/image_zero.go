@@ -2,14 +2,13 @@ package blockdev
 
 import (
 	"errors"
-	"os"
 	"slices"
-	"strings"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/sysfs"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
@@ -77,13 +76,7 @@ func (im *Image) ZeroesFast() bool {
 	if unix.Fstat(im.fd, &st) != nil {
 		return true
 	}
-	sys := sysfsDir(&st) + "/"
-	for _, queue := range []string{"queue", "../queue"} { // a partition has that of its disk
-		if b, err := os.ReadFile(sys + queue + "/write_zeroes_max_bytes"); err == nil {
-			return strings.TrimSpace(string(b)) != "0"
-		}
-	}
-	return true
+	return sysfs.Find(st.Rdev).Whole().Attribute("queue/write_zeroes_max_bytes") != "0"
 }
 
 func (im *Image) zeroRange(e redoubt.Extent) error {

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/redoubt-dr/redoubt/internal/base/sysfs"
 )
 
 // Users is what uses an export on this host, as far as it can be seen from here.
@@ -33,8 +35,7 @@ func (s *Server) Users(export string) (u Users) {
 		devices = append(devices, loopsOver(who.arguments())...)
 	}
 	slices.Sort(u.Programs)
-	mounts, _ := os.ReadFile("/proc/self/mountinfo") // without it nothing is known
-	u.Mounts = mountsOf(devices, string(mounts))
+	u.Mounts = sysfs.MountPoints(devices...)
 	return u
 }
 
@@ -66,10 +67,9 @@ func (who guest) arguments() (out []string) {
 
 // kernelDevicesOf returns the devices that the kernel's client has attached to e.
 func kernelDevicesOf(e Export) (out []string) {
-	names, _ := filepath.Glob("/sys/block/nbd*/backend")
-	for _, f := range names {
-		if b, err := os.ReadFile(f); err == nil && strings.TrimSpace(string(b)) == e.describe()+"/"+e.Name {
-			out = append(out, "/dev/"+filepath.Base(filepath.Dir(f)))
+	for _, device := range sysfs.Match("nbd*") {
+		if device.Attribute("backend") == e.describe()+"/"+e.Name {
+			out = append(out, device.Node())
 		}
 	}
 	return out
@@ -78,30 +78,10 @@ func kernelDevicesOf(e Export) (out []string) {
 // loopsOver returns the loop devices over files at or below paths: nbdfuse shows a
 // disk as a file.
 func loopsOver(paths []string) (out []string) {
-	attached, _ := filepath.Glob("/sys/block/loop*/loop") // the pattern is valid
-	for _, path := range attached {
-		l := readLoop(filepath.Dir(path))
-		if slices.ContainsFunc(paths, func(p string) bool { return l.file == p || strings.HasPrefix(l.file, p+"/") }) {
-			out = append(out, l.device)
+	for _, l := range sysfs.AttachedLoops() {
+		if slices.ContainsFunc(paths, func(p string) bool { return l.File == p || strings.HasPrefix(l.File, p+"/") }) {
+			out = append(out, l.Node)
 		}
 	}
 	return out
-}
-
-// mountsOf returns where mountinfo, see proc(5), has file systems of devices or their
-// partitions.
-func mountsOf(devices []string, mountinfo string) (out []string) {
-	unescape := strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
-	for line := range strings.Lines(mountinfo) {
-		left, right, _ := strings.Cut(line, " - ")
-		l, r := strings.Fields(left), strings.Fields(right)
-		if len(l) < 5 || len(r) < 2 {
-			continue
-		}
-		if slices.ContainsFunc(devices, func(d string) bool { return r[1] == d || strings.HasPrefix(r[1], d+"p") }) {
-			out = append(out, unescape.Replace(l[4]))
-		}
-	}
-	slices.Sort(out)
-	return slices.Compact(out)
 }

@@ -2,7 +2,6 @@ package doctor
 
 import (
 	"cmp"
-	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -11,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/redoubt-dr/redoubt/internal/base/sysfs"
 	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/keyring"
 )
@@ -59,10 +59,10 @@ func holdsKey(path string, fi os.FileInfo) bool {
 // shareDevice reports whether two files are on one file system, or on partitions or volumes of one disk.
 func shareDevice(a, b string) bool {
 	disks := disksOf(a)
-	return slices.ContainsFunc(disksOf(b), func(d string) bool { return slices.Contains(disks, d) })
+	return slices.ContainsFunc(disksOf(b), func(d sysfs.Device) bool { return slices.Contains(disks, d) })
 }
 
-func disksOf(path string) []string {
+func disksOf(path string) []sysfs.Device {
 	var st unix.Statx_t
 	if unix.Statx(unix.AT_FDCWD, path, 0, unix.STATX_MNT_ID, &st) != nil {
 		return nil
@@ -74,37 +74,16 @@ func disksOf(path string) []string {
 			major, minor = st.Rdev_major, st.Rdev_minor
 		}
 	}
-	return disksUnder(fmt.Sprintf("/sys/dev/block/%d:%d", major, minor))
+	return sysfs.Find(unix.Mkdev(major, minor)).Disks()
 }
 
 // mountSource returns what is mounted under a mount ID, or "" if that is unknown.
 func mountSource(id uint64) string {
-	mounts, _ := os.ReadFile("/proc/self/mountinfo")
-	for line := range strings.Lines(string(mounts)) {
-		_, rest, _ := strings.Cut(line, " - ")
-		if fields := strings.Fields(rest); len(fields) > 1 && strings.HasPrefix(line, strconv.FormatUint(id, 10)+" ") {
-			return fields[1]
+	mounts, _ := sysfs.Mounts()
+	for _, m := range mounts {
+		if m.ID == strconv.FormatUint(id, 10) {
+			return m.Source
 		}
 	}
 	return ""
-}
-
-// disksUnder follows a device's directory in sysfs through partitions, LVM and RAID down to whole
-// disks. A device that sysfs does not list counts as a disk.
-func disksUnder(device string) (disks []string) {
-	dir, err := filepath.EvalSymlinks(device)
-	if err != nil {
-		return []string{device}
-	}
-	if _, err := os.Stat(filepath.Join(dir, "partition")); err == nil {
-		dir = filepath.Dir(dir)
-	}
-	below, _ := os.ReadDir(filepath.Join(dir, "slaves"))
-	if len(below) == 0 {
-		return []string{dir}
-	}
-	for _, e := range below {
-		disks = append(disks, disksUnder(filepath.Join(dir, "slaves", e.Name()))...)
-	}
-	return disks
 }

@@ -1,10 +1,8 @@
 package doctor
 
 import (
-	"errors"
 	"os"
 	"path/filepath"
-	"slices"
 	"testing"
 
 	"github.com/redoubt-dr/redoubt/internal/config"
@@ -34,13 +32,4 @@ func TestKeysNearTheDataAreReported(t *testing.T) {
 		t.Fatal(err)
 	}
 	want("moved completely", 0, 0)
-}
-
-func TestVolumesAndPartitionsLeadToTheirDisks(t *testing.T) {
-	t.Chdir(t.TempDir())
-	err := errors.Join(os.MkdirAll("sda/sda2", 0o700), os.WriteFile("sda/sda2/partition", nil, 0o600), os.Mkdir("sdb", 0o700),
-		os.MkdirAll("dm-0/slaves", 0o700), os.Symlink("../../sda/sda2", "dm-0/slaves/sda2"), os.Symlink("../../sdb", "dm-0/slaves/sdb"))
-	if got := disksUnder("dm-0"); err != nil || !slices.Equal(got, []string{"sda", "sdb"}) {
-		t.Errorf("got %v, %v", got, err)
-	}
 }

@@ -1,17 +1,16 @@
 package check
 
 import (
-	"bufio"
 	"errors"
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/sysfs"
 )
 
 // dropScratch unmounts dir and what lies below it, and removes it. A file system that is
@@ -42,36 +41,11 @@ func mountsAt(dir string) (out []string, err error) {
 	if err != nil {
 		return nil, err
 	}
-	f, err := os.Open("/proc/self/mountinfo")
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = f.Close() }()
-	s := bufio.NewScanner(f)
-	for s.Scan() {
-		p := strings.Fields(s.Text())
-		if len(p) < 5 {
-			continue
-		}
-		if m := unescape(p[4]); m == dir || strings.HasPrefix(m, dir+"/") {
-			out = append(out, m)
+	mounts, err := sysfs.Mounts()
+	for _, m := range mounts {
+		if m.Point == dir || strings.HasPrefix(m.Point, dir+"/") {
+			out = append(out, m.Point)
 		}
 	}
-	return out, s.Err()
-}
-
-// unescape reads the octal escapes of proc_pid_mountinfo(5).
-func unescape(s string) string {
-	var b strings.Builder
-	for i := 0; i < len(s); i++ {
-		if s[i] == '\\' && i+3 < len(s) {
-			if n, err := strconv.ParseUint(s[i+1:i+4], 8, 8); err == nil {
-				b.WriteByte(byte(n))
-				i += 3
-				continue
-			}
-		}
-		b.WriteByte(s[i])
-	}
-	return b.String()
+	return out, err
 }

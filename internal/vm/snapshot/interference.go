@@ -146,10 +146,11 @@ func (m *Machine) Interference(ctx context.Context, disks []string) (found captu
 			found.Certain = cmp.Or(found.Certain, "blocks of image "+image.path+" were discarded while another program had it open for writing")
 		}
 		modified := image.role == backingImage && watched[key] == image && now.ModifiedAnonymously(before)
-		if unexplained := (closed || modified) && !reopened; unexplained && maps.Equal(images, watched) && !m.isCommitting(ctx) {
+		touched := closed || modified
+		if unexplained := touched && !reopened; unexplained && maps.Equal(images, watched) && !m.isCommitting(ctx) {
 			found.Doubted = append(found.Doubted, image.disk)
 		}
-		seen[key], found.Possible = now, found.Possible || closed || modified || now.ChangedUnwatched(before)
+		seen[key], found.Possible = now, found.Possible || touched || now.ChangedUnwatched(before)
 	}
 	found.Certain = cmp.Or(found.Certain, m.writeToMergedImage(d))
 	if found.Certain != "" || found.Possible { // other programs may have a file once QEMU has closed it
@@ -157,7 +158,7 @@ func (m *Machine) Interference(ctx context.Context, disks []string) (found captu
 			return capture.Interference{}, errDisksChanged
 		}
 	}
-	if !maps.Equal(seen, m.sightings) {
+	if !maps.EqualFunc(seen, m.sightings, storage.Sighting.SavesAs) {
 		err = errors.Join(err, os.MkdirAll(filepath.Dir(m.sightingsPath()), 0o700), sightingsFormat.Write(vfs.OS, m.sightingsPath(), seen))
 	}
 	m.sightings, m.watched = seen, *d

@@ -7,11 +7,11 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/redoubt-dr/redoubt/internal/base/sysfs"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
@@ -111,17 +111,13 @@ func stampPath(ctx context.Context, path string) (string, error) {
 
 // stampDevice uses the kernel's counts of written and discarded sectors.
 func stampDevice(dev uint64) (string, error) {
-	dir := string(findDevice(dev)) + "/"
-	counts, whole := strings.Fields(readAttribute(dir+"stat")), dir
-	if readAttribute(dir+"partition") != "" {
-		whole += "../"
-	}
-	// The device mapper of older kernels counts regardless of this setting.
-	if len(counts) <= sectorsDiscarded || readAttribute(whole+"queue/iostats") == "0" && counts[0] == "0" {
+	device := sysfs.Find(dev)
+	sectors := device.Sectors()
+	if !sectors.Counted {
 		return "", errors.New("the kernel keeps no I/O statistics for this device, so changes cannot be detected while the VM is off")
 	}
-	return fmt.Sprintln(readAttribute("/proc/sys/kernel/random/boot_id"), dev, readAttribute(whole+"diskseq"), readAttribute(dir+"dm/uuid"),
-		readAttribute(dir+"size"), counts[sectorsWritten], counts[sectorsDiscarded]), nil
+	return fmt.Sprintln(sysfs.BootID(), dev, device.Whole().Attribute("diskseq"), device.Attribute("dm/uuid"),
+		device.Attribute("size"), sectors.Written, sectors.Discarded), nil
 }
 
 // header is what an image says about the other files that it consists of.

@@ -6,11 +6,12 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"slices"
-	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/redoubt-dr/redoubt/internal/base/imagewatch"
+	"github.com/redoubt-dr/redoubt/internal/base/sysfs"
 )
 
 // NoWriter is the process ID for Sighting.Interference if nobody may write to the file.
@@ -23,16 +24,17 @@ type Sighting struct {
 	Changed int64  `json:"changed"` // the ctime in nanoseconds; 0 for a device
 
 	watched   bool
-	id        string // for writesTo
-	modified  int64  // the mtime of a file, or the number of changed sectors of a device
-	above     writeCounts
-	discarded int64 // sectors of a device
-	closes    uint64
-	closers   lastCloses
-	writes    lastWrites
+	stamp     imagewatch.Stamp
+	above     imagewatch.UpperWrites
+	discarded uint64 // sectors of a device
+	watch     *imagewatch.Watch
+	activity  imagewatch.Activity
 	loop      string
-	mounted   string
+	mounted   string // even a read-only mount replays the journal
 }
+
+// monitor is shared by all VMs.
+var monitor imagewatch.Monitor
 
 // Observe looks at the file or device at path, and watches it from then on.
 func Observe(path string) (s Sighting, err error) {
@@ -45,25 +47,31 @@ func Observe(path string) (s Sighting, err error) {
 	paths := []string{path}
 	switch st.Mode & unix.S_IFMT {
 	case unix.S_IFBLK:
-		device := findDevice(st.Rdev)
-		s.File, s.modified, s.discarded = fmt.Sprint(st.Rdev), device.changedSectors(), device.counter(sectorsDiscarded)
-		s.mounted, s.above = device.mountedPart(), device.writesFromAbove()
+		device := sysfs.Find(st.Rdev)
+		s.File, s.discarded, s.mounted = fmt.Sprint(st.Rdev), device.Sectors().Discarded, device.MountedPart()
 		var standard unix.Stat_t
-		if unix.Stat(device.node(), &standard) == nil && standard.Rdev == st.Rdev && (standard.Dev != st.Dev || standard.Ino != st.Ino) {
-			paths = []string{device.node(), path} // the kernel reports events by node, not by device
+		if unix.Stat(device.Node(), &standard) == nil && standard.Rdev == st.Rdev {
+			paths = []string{device.Node(), path} // the kernel reports events by node, not by device
 		}
 	case unix.S_IFREG:
-		s.File, s.Changed, s.modified = fmt.Sprint(st.Dev, st.Ino), st.Ctim.Nano(), st.Mtim.Nano()
+		s.File = fmt.Sprint(st.Dev, st.Ino)
 	default:
 		return s, nil
 	}
-	s.watched, s.id = true, watchWrites(paths)
-	s.writes, s.closers = writesTo(s.id), closesOf(s.id)
-	for _, path := range paths {
-		closes, unwatched := countCloses(path)
-		s.closes, s.loop, err = s.closes+closes, cmp.Or(s.loop, writableLoopOver(path)), errors.Join(err, unwatched)
-	}
+	s.watched, s.stamp, s.above = true, imagewatch.StampOf(&st), imagewatch.UpperWritesOf(&st)
+	s.watch, err = monitor.WatchPaths(paths...)
+	s.Changed, s.activity = s.stamp.Changed, s.watch.Activity()
+	loops := sysfs.AttachedLoops()
+	s.loop = cmp.Or(loops.WritableOver(paths[0]), loops.WritableOver(path))
 	return s, err
+}
+
+// since returns the notifications between two sightings. There are none for one that was loaded from a file.
+func (s Sighting) since(before Sighting) imagewatch.Events {
+	if !before.watched {
+		return imagewatch.Events{}
+	}
+	return s.activity.Since(before.activity)
 }
 
 // Interference describes what was done to the image since an earlier sighting, or returns "".
@@ -78,20 +86,18 @@ func (s Sighting) Interference(before Sighting, writer int) string {
 	if s.mounted != "" {
 		return "was mounted on the host as " + s.mounted
 	}
-	if node := s.above.writtenSince(before.above); before.watched && node != "" {
-		return "was written to through " + node
+	if name, _ := s.above.Since(before.above); before.watched && name != "" {
+		return "was written to through /dev/" + name
 	}
-	for _, w := range s.writes {
-		if before.watched && writer != 0 && w.pid != writer && w.number > before.writes[0].number {
-			return fmt.Sprint("was written to by process ", w.pid)
-		}
+	if pid, ok := s.since(before).WriterOtherThan(writer, imagewatch.UnknownProcess); ok && writer != 0 {
+		return fmt.Sprint("was written to by process ", pid)
 	}
 	return ""
 }
 
 // LaterWrite describes another program's write to the file since s, wherever the file is now, or returns "".
 func (s Sighting) LaterWrite(writer int) string {
-	return Sighting{File: s.File, writes: writesTo(s.id)}.Interference(s, writer)
+	return Sighting{File: s.File, activity: s.watch.Activity()}.Interference(s, writer)
 }
 
 // Intrusion is like Interference, for a time in which neither libvirt nor the writer reopens the image.
@@ -110,17 +116,18 @@ func (s Sighting) Intrusion(before Sighting, writer int) string {
 
 // ModifiedAnonymously reports whether an image has changed although no process was seen writing to it.
 func (s Sighting) ModifiedAnonymously(before Sighting) bool {
-	return before.watched && s.modified != before.modified && s.writes == before.writes
+	_, seen := s.since(before).WriterOtherThan(imagewatch.UnknownProcess)
+	return before.watched && s.stamp.WrittenSince(before.stamp) && !seen
 }
 
 // ClosedSince reports whether a program has closed the image after opening it for writing.
 func (s Sighting) ClosedSince(before Sighting) bool {
-	return before.watched && s.closes != before.closes
+	return s.since(before).MaybeClosed()
 }
 
 // ClosedBy reports whether the given process is known to be one of the programs that ClosedSince reports.
 func (s Sighting) ClosedBy(pid int, before Sighting) bool {
-	return slices.ContainsFunc(s.closers[:], func(w write) bool { return w.pid == pid && w.number > before.closers[0].number })
+	return pid != imagewatch.UnknownProcess && slices.Contains(s.since(before).Closers, pid)
 }
 
 // DiscardedSince reports whether blocks of a device were discarded. The kernel does not tell by whom.
@@ -133,18 +140,7 @@ func (s Sighting) ChangedUnwatched(before Sighting) bool {
 	return !before.watched && (s.Changed == 0 || s.Changed != before.Changed)
 }
 
-func writableLoopOver(path string) string {
-	path, err := filepath.EvalSymlinks(path)
-	for _, dir := range glob("/sys/block/loop*/loop") {
-		if err == nil && readAttribute(dir+"/backing_file") == path && readAttribute(dir+"/../ro") == "0" {
-			return "/dev/" + filepath.Base(filepath.Dir(dir))
-		}
-	}
-	return ""
-}
-
-// readAttribute reads a file in /sys or /proc. Not every kind of device has every attribute.
-func readAttribute(path string) string {
-	text, _ := os.ReadFile(path)
-	return strings.TrimSpace(string(text))
+// SavesAs reports whether both sightings have the same exported fields.
+func (s Sighting) SavesAs(other Sighting) bool {
+	return s.File == other.File && s.Changed == other.Changed
 }

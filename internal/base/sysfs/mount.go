@@ -1,0 +1,60 @@
+package sysfs
+
+import (
+	"os"
+	"slices"
+	"strings"
+)
+
+// Mount is a line of mountinfo; see proc_pid_mountinfo(5).
+type Mount struct {
+	ID     string
+	Point  string
+	Source string // such as a device node
+}
+
+// Mounts returns the mounts in this process's namespace, oldest first.
+func Mounts() ([]Mount, error) {
+	text, err := os.ReadFile("/proc/self/mountinfo")
+	return parseMounts(string(text)), err
+}
+
+var unescaper = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
+
+func parseMounts(mountinfo string) (mounts []Mount) {
+	for line := range strings.Lines(mountinfo) {
+		left, right, _ := strings.Cut(line, " - ")
+		if l, r := strings.Split(left, " "), strings.Split(right, " "); len(l) > 4 && len(r) > 1 {
+			mounts = append(mounts, Mount{ID: l[0], Point: unescaper.Replace(l[4]), Source: unescaper.Replace(r[1])})
+		}
+	}
+	return mounts
+}
+
+// MountPoints returns where the device nodes or their partitions are mounted, as far as that is known.
+func MountPoints(nodes ...string) []string {
+	mounts, _ := Mounts()
+	return mountPoints(mounts, nodes)
+}
+
+func mountPoints(mounts []Mount, nodes []string) (points []string) {
+	for _, m := range mounts {
+		if slices.ContainsFunc(nodes, func(node string) bool { return m.Source == node || strings.HasPrefix(m.Source, node+"p") }) {
+			points = append(points, m.Point)
+		}
+	}
+	slices.Sort(points)
+	return slices.Compact(points)
+}
+
+// MountedPart returns the node of d, or of a device above it, that is mounted in any namespace, or "".
+func (d Device) MountedPart() string {
+	for _, part := range append(d.Above(), d) {
+		for _, kind := range []string{"ext4", "xfs", "f2fs", "btrfs/*/devices"} {
+			if len(resolveAll("/sys/fs/"+kind+"/"+part.Name())) > 0 {
+				return part.Node()
+			}
+		}
+	}
+	return ""
+}
