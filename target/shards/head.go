@@ -2,8 +2,8 @@ package shards
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
@@ -78,7 +78,7 @@ func (s *Site) fetchHead(ctx context.Context, sr index.Series, sg *catalog.Segme
 
 // readHint returns the hint for a failed read: the usual one, unless a node lacks the encryption key.
 func readHint(err error, usual string) string {
-	if err != nil && strings.Contains(err.Error(), secret.ErrNoKey.Error()) { // other nodes report only a text
+	if errors.Is(err, secret.ErrNoKey) {
 		return "the data is intact, but nodes lack the site's keys; to see how they get them back, run: redoubt key status"
 	}
 	return usual

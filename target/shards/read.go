@@ -7,6 +7,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/base/slab"
 	"github.com/redoubt-dr/redoubt/target/index"
 	"github.com/redoubt-dr/redoubt/target/peers"
@@ -111,7 +112,11 @@ func (s *Site) asUnavailable(sr index.Series, sg *catalog.Segment, err error) er
 	if now, lookup := s.Segment(sr, sg.Ordinal); lookup != nil || now.Gone() || now.CRC != sg.CRC {
 		return err
 	}
-	return fmt.Errorf("%w: %s", ErrMissing, err.Error())
+	missing := fmt.Errorf("%w: %s", ErrMissing, err.Error())
+	if errors.Is(err, secret.ErrNoKey) { // on another of the segment's nodes
+		return redoubt.NewRemoteError(missing.Error(), ErrMissing, secret.ErrNoKey)
+	}
+	return missing
 }
 
 var errAvoided = fmt.Errorf("skipped a shard that is missing, suspect or on an unreachable node: %w", redoubt.ErrUnavailable)

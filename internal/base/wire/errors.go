@@ -4,8 +4,10 @@ import (
 	"encoding/json"
 	"errors"
 	"slices"
+	"strings"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/secret"
 )
 
 type errorBody struct {
@@ -16,12 +18,25 @@ type errorBody struct {
 
 const maxErrorText = 4 << 10
 
+// conditions are those that have a code in an error body.
+var conditions = append(slices.DeleteFunc(redoubt.Conditions(), func(c redoubt.Condition) bool { return c.Wire == 0 }),
+	redoubt.Condition{Err: secret.ErrNoKey, Wire: codeNoKey})
+
+const codeNoKey = 16
+
+// upgrade adds the code that version 0.3.0 does not send. It reports a missing key only in its text.
+func (e *errorBody) upgrade() {
+	if strings.Contains(e.Text, "the encryption key is missing: unavailable") {
+		e.Codes = append(e.Codes, codeNoKey)
+	}
+}
+
 // EncodeError makes a frame's body of err: its text, its hint and the numbers of
-// what it is: redoubt.Conditions.
+// its conditions.
 func EncodeError(err error) []byte {
 	e := errorBody{Text: redoubt.Clip(err.Error(), maxErrorText), Hint: redoubt.Clip(redoubt.Hint(err), maxErrorText)}
-	for _, c := range redoubt.Conditions() {
-		if c.Wire != 0 && errors.Is(err, c.Err) {
+	for _, c := range conditions {
+		if errors.Is(err, c.Err) {
 			e.Codes = append(e.Codes, c.Wire)
 		}
 	}
@@ -41,9 +56,10 @@ func DecodeError(op, object string, body []byte) error {
 	if err := json.Unmarshal(body, &e); err != nil || e.Text == "" {
 		return &redoubt.Error{Op: op, Object: object, Err: redoubt.NewRemoteError("the peer sent an error message that cannot be decoded", redoubt.ErrCorrupt)}
 	}
+	e.upgrade()
 	var is []error
-	for _, c := range redoubt.Conditions() {
-		if c.Wire != 0 && slices.Contains(e.Codes, c.Wire) {
+	for _, c := range conditions {
+		if slices.Contains(e.Codes, c.Wire) {
 			is = append(is, c.Err)
 		}
 	}

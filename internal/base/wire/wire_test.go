@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/base/wire"
 )
 
@@ -96,6 +97,18 @@ func TestPreface(t *testing.T) {
 	}
 	if err := try(func(b []byte) { b[8] = 'X' }); !errors.Is(err, redoubt.ErrCorrupt) {
 		t.Fatalf("protocol: %v", err)
+	}
+}
+
+func TestMissingKeyTravels(t *testing.T) {
+	for body, want := range map[string]bool{
+		string(wire.EncodeError(redoubt.NewRemoteError("in other words", secret.ErrNoKey))): true,
+		`{"text":"get key 01: the encryption key is missing: unavailable","codes":[13]}`:    true, // from version 0.3.0
+		string(wire.EncodeError(redoubt.ErrUnavailable)):                                    false,
+	} {
+		if err := wire.DecodeError("ask", "n1", []byte(body)); errors.Is(err, secret.ErrNoKey) != want || !errors.Is(err, redoubt.ErrUnavailable) {
+			t.Errorf("%s: got %v, want a missing key: %t", body, err, want)
+		}
 	}
 }
 
