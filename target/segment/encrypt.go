@@ -2,10 +2,11 @@ package segment
 
 import (
 	"crypto/aes"
+	"crypto/cipher"
 	"crypto/rand"
 	"encoding/binary"
+	"math/bits"
 
-	"github.com/redoubt-dr/redoubt/internal/base/cryptfs"
 	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/base/slab"
 )
@@ -36,7 +37,7 @@ type encryption struct {
 	IV   [aes.BlockSize]byte
 	Sums []byte // the checksums of the plaintext's head and chunks, encrypted
 
-	cipher *cryptfs.CTR // only set while the key is known
+	block cipher.Block // only set while the key is known
 }
 
 // encryptionLen returns the stored length of the encryption of a shard with n chunks.
@@ -54,8 +55,17 @@ func decodeEncryption(b []byte) encryption {
 // decrypt decrypts b in place, if the record is encrypted.
 func (e *encryption) decrypt(b []byte, at uint64) {
 	if e.Key != 0 {
-		e.cipher.XOR(b, b, e.IV, at)
+		e.stream(at).XORKeyStream(b, b)
 	}
+}
+
+// stream returns the key stream from the byte at on, which must be a multiple of the block size.
+// It allocates, so a loop over pieces keeps one stream.
+func (e *encryption) stream(at uint64) cipher.Stream {
+	be := binary.BigEndian
+	low, carry := bits.Add64(be.Uint64(e.IV[8:]), at/aes.BlockSize, 0)
+	counter := be.AppendUint64(be.AppendUint64(make([]byte, 0, aes.BlockSize), be.Uint64(e.IV[:])+carry), low)
+	return cipher.NewCTR(e.block, counter)
 }
 
 // currentKey returns the identifier of the key for new records, and a group's key.
@@ -76,25 +86,26 @@ func (l *Log) newRequest(s *Shard) (*request, error) {
 		return &request{h: newHeader(s), head: s.Head, data: s.Data}, nil
 	}
 	h, bind := blankHeader(s), s.ID.bind()
-	h.Key, h.cipher = id, cryptfs.NewCTR(key.Derive(keyPurpose))
+	h.Key, h.block = id, key.Derive(keyPurpose).Block()
 	_, _ = rand.Read(h.IV[:]) // never fails
 	h.Len += uint32(encryptionLen(len(h.Chunks)))
 
 	mem := slab.Get(len(s.Data) + len(s.Head))
 	r := &request{h: h, data: mem[:len(s.Data)], head: mem[len(s.Data):], mem: mem}
-	h.cipher.XOR(r.head, s.Head, h.IV, headAt)
+	h.stream(headAt).XORKeyStream(r.head, s.Head)
 	h.HeadCRC = headSum(bind, r.head)
 	h.Sums = binary.LittleEndian.AppendUint32(make([]byte, 0, 4*(1+len(h.Chunks))), headSum(bind, s.Head))
+	stream := h.stream(dataAt)
 	for i := range h.Chunks {
 		from, to := i*chunkSize, min((i+1)*chunkSize, len(s.Data))
 		if from%piece == 0 {
-			h.cipher.XOR(r.data[from:], s.Data[from:min(from+piece, len(s.Data))], h.IV, dataAt+uint64(from))
+			stream.XORKeyStream(r.data[from:], s.Data[from:min(from+piece, len(s.Data))])
 		}
 		h.Sums = binary.LittleEndian.AppendUint32(h.Sums, chunkSum(bind, i, s.Data[from:to]))
 		h.Chunks[i] = chunkSum(bind, i, r.data[from:to])
 	}
-	h.cipher.XOR(h.Sums, h.Sums, h.IV, sumsAt)
-	h.cipher = nil // the header is kept until its file is sealed
+	h.stream(sumsAt).XORKeyStream(h.Sums, h.Sums)
+	h.block = nil // the header is kept until its file is sealed
 	return r, nil
 }
 
@@ -117,7 +128,7 @@ func (h *header) unlock(keys secret.GroupKeys) error {
 	if err != nil {
 		return err
 	}
-	h.cipher = cryptfs.NewCTR(key.Derive(keyPurpose))
+	h.block = key.Derive(keyPurpose).Block()
 	h.decrypt(h.Sums, sumsAt)
 	h.HeadCRC = binary.LittleEndian.Uint32(h.Sums)
 	for i := range h.Chunks {

@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"crypto/aes"
 	"crypto/cipher"
+	"crypto/sha256"
 	"encoding/binary"
+	"encoding/hex"
 	"errors"
 	"os"
 	"path/filepath"
@@ -178,6 +180,41 @@ func TestEncryptedRecordsUseStandardCTRAndFreshIVs(t *testing.T) {
 			t.Fatalf("wrong plaintext, or the IV %x was used again", iv)
 		}
 		ivs[string(iv)] = true
+	}
+}
+
+// The hashes are of key streams that version 0.3.0 produced. The cases have odd lengths, start within
+// a batch of blocks, and make the counter carry into its upper half or wrap around.
+func TestKeyStreamIsThatOfStoredRecords(t *testing.T) {
+	for _, c := range []struct {
+		iv     string
+		at     uint64
+		length int
+		want   string
+	}{
+		{"000102030405060708090a0b0c0d0e0f", 0, 4096, "01f64917ad9e6e6efafe7c2bb5bcce2b"},
+		{"000102030405060708090a0b0c0d0e0f", 4112, 600001, "4515a54b95a9a497c7fee52d24379411"},
+		{"000102030405060708090a0b0c0d0e0f", headAt, 37, "e65385c7e432204825a349033adf1126"},
+		{"000102030405060708090a0b0c0d0e0f", sumsAt, 12, "9e5befcef95fbcb16122adb735ccd7fa"},
+		{"0001020304050607fffffffffffffff0", 48, 1001, "dca41374cf29bf5626292ec53c706c47"},
+		{"0001020304050607ffffffffffffff00", headAt, 513, "0bbae5450d15ea79caa2d63a0ea45040"},
+		{"fffffffffffffffffffffffffffffffd", 16, 300, "a155385a4420b74fcbb599388ce3d54f"},
+	} {
+		iv, _ := hex.DecodeString(c.iv) // a wrong one has the wrong length
+		e := encryption{Key: 1, IV: [16]byte(iv), block: secret.Key([]byte("0123456789abcdef0123456789abcdef")).Block()}
+		b := make([]byte, c.length)
+		e.decrypt(b, c.at)
+		if sum := sha256.Sum256(b); hex.EncodeToString(sum[:16]) != c.want {
+			t.Errorf("IV %s at %d: the key stream has changed", c.iv, c.at)
+		}
+	}
+}
+
+func BenchmarkCTR(b *testing.B) {
+	e, data := encryption{Key: 1, block: secret.NewKey().Block()}, make([]byte, piece)
+	b.SetBytes(piece)
+	for b.Loop() {
+		e.decrypt(data, dataAt)
 	}
 }
 

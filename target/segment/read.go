@@ -1,6 +1,7 @@
 package segment
 
 import (
+	"crypto/cipher"
 	"errors"
 	"fmt"
 
@@ -95,11 +96,15 @@ func (l *Log) readRange(id ID, p place, sum *uint32, off, n uint32) (slab.Part, 
 
 // verify decrypts chunks first to last, which are b, in place, and checks them.
 func (h *header) verify(id ID, first, last uint32, b []byte) error {
+	var stream cipher.Stream
+	if h.Key != 0 {
+		stream = h.stream(dataAt + uint64(first)*uint64(h.ChunkSize))
+	}
 	bind := id.bind()
 	for c := first; c <= last; c++ {
 		from := int((c - first) * h.ChunkSize)
-		if size := max(piece, int(h.ChunkSize)); from%size == 0 {
-			h.decrypt(b[from:min(from+size, len(b))], dataAt+uint64(c)*uint64(h.ChunkSize))
+		if size := max(piece, int(h.ChunkSize)); stream != nil && from%size == 0 {
+			stream.XORKeyStream(b[from:], b[from:min(from+size, len(b))])
 		}
 		part := b[from:min(from+int(h.ChunkSize), len(b))]
 		if chunkSum(bind, int(c), part) != h.Chunks[c] {

@@ -16,8 +16,8 @@ const blockSize = 16 // of AES
 // A Cipher is XTS-AES-256 (IEEE 1619) with the sector's number as the tweak, like aes-xts-plain64
 // in dm-crypt. It may be used concurrently.
 //
-// The tests compare it with golang.org/x/crypto/xts, which is too slow for production disks. The
-// standard library encrypts one block per call, so on amd64 whole sectors are encrypted in assembly.
+// The standard library has no XTS, and golang.org/x/crypto/xts is too slow for production disks. So on
+// amd64 whole sectors are encrypted in assembly; xts_amd64.s says more.
 type Cipher struct {
 	data, tweak cipher.Block
 	fast        *accelerator // nil if this processor has none

@@ -1,5 +1,10 @@
 //go:build !purego
 
+// Why Redoubt has its own assembly: every read and write of a failed-over disk passes through XTS.
+// The standard library has no XTS. golang.org/x/crypto/xts calls cipher.Block once for each 16 bytes
+// and computes the tweaks byte by byte, so the processor never works on several blocks at once.
+// These routines do, and the tests compare their output with that package's.
+
 #include "textflag.h"
 
 // func subWord(w uint32) uint32
