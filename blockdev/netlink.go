@@ -30,7 +30,6 @@ const (
 	attrBlockSize   = 3  // u64
 	attrTimeout     = 4  // u64, seconds
 	attrServerFlags = 5  // u64
-	attrClientFlags = 6  // u64
 	attrSockets     = 7  // nested
 	attrDeadTimeout = 8  // u64, seconds
 	attrDeviceList  = 9  // nested

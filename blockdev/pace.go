@@ -65,10 +65,8 @@ func pause(d time.Duration, quit <-chan struct{}) {
 	if d < time.Millisecond {
 		return
 	}
-	t := time.NewTimer(d)
-	defer t.Stop()
 	select {
-	case <-t.C:
+	case <-time.After(d):
 	case <-quit:
 	}
 }

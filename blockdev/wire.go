@@ -79,7 +79,6 @@ const (
 
 	errPerm     = protocol.TRANSMISSION_ERROR_EPERM
 	errIO       = uint32(5)
-	errNoMem    = uint32(12)
 	errInval    = protocol.TRANSMISSION_ERROR_EINVAL
 	errNoSpace  = uint32(28)
 	errOverflow = uint32(75)

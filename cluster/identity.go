@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
 const identityFile = "node.json"
@@ -71,32 +72,10 @@ func makeIdentity(dir string, id redoubt.NodeID) (identity, error) {
 func (v identity) write(dir string) error {
 	b, err := json.Marshal(v)
 	if err == nil {
-		err = writeFileSync(dir, identityFile, b)
+		err = vfs.WriteOutput(filepath.Join(dir, identityFile), b, 0o600, true)
 	}
 	if err != nil {
 		return fail("write node identity", dir, err, "")
 	}
 	return nil
-}
-
-// writeFileSync replaces a file so that a power cut leaves the old or the new one.
-func writeFileSync(dir, name string, b []byte) error {
-	f, err := os.CreateTemp(dir, name+".*")
-	if err != nil {
-		return err
-	}
-	defer func() { _ = os.Remove(f.Name()) }() // gone already after the rename
-	_, err = f.Write(b)
-	err = errors.Join(err, f.Sync(), f.Close())
-	if err != nil {
-		return err
-	}
-	if err := os.Rename(f.Name(), filepath.Join(dir, name)); err != nil {
-		return err
-	}
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
 }

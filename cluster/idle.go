@@ -65,10 +65,8 @@ func (s *idleFollowers) delay(id raft.ServerID, req *raft.AppendEntriesRequest) 
 	if wait <= 0 {
 		return
 	}
-	t := time.NewTimer(wait)
-	defer t.Stop()
 	select {
-	case <-t.C:
+	case <-time.After(wait):
 	case <-woken:
 	case <-s.ctx.Done():
 	}

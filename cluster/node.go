@@ -145,12 +145,10 @@ func (n *Node) startRaft() error {
 func (n *Node) patiently(f func() error, limit time.Duration) bool {
 	done := make(chan struct{})
 	go func() { defer close(done); _ = f() }()
-	t := time.NewTimer(limit)
-	defer t.Stop()
 	select {
 	case <-done:
 		return true
-	case <-t.C:
+	case <-time.After(limit):
 		return false
 	}
 }

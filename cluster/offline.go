@@ -16,6 +16,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
 // Copy is what a node's folder knows of the catalog.
@@ -84,7 +85,7 @@ func restoreNewest(dir string) (*catalog.StateMachine, uint64, error) {
 	index := map[string]uint64{}
 	for _, path := range paths {
 		var m raft.SnapshotMeta
-		b, err := readUpTo(filepath.Join(path, "meta.json"), boltMax)
+		b, err := vfs.ReadFile(vfs.OS, filepath.Join(path, "meta.json"), boltMax)
 		if err == nil && json.Unmarshal(b, &m) == nil {
 			index[path] = m.Index
 		}

@@ -111,11 +111,9 @@ func retry(ctx context.Context, n *Node, try func(context.Context) (uint64, []by
 			case <-settled:
 			case <-changed:
 				// An answer on its way is still the fastest: give it a moment.
-				t := time.NewTimer(n.o.Timeouts.Heartbeat / 4)
-				defer t.Stop()
 				select {
 				case <-settled:
-				case <-t.C:
+				case <-time.After(n.o.Timeouts.Heartbeat / 4):
 				}
 			}
 		}()
@@ -132,14 +130,12 @@ func retry(ctx context.Context, n *Node, try func(context.Context) (uint64, []by
 		if final(err) || ctx.Err() != nil {
 			return 0, nil, last
 		}
-		t := time.NewTimer(delay.Next())
 		select {
-		case <-t.C:
+		case <-time.After(delay.Next()):
 		case <-n.leader.next():
 		case <-ctx.Done():
 		case <-n.ctx.Done():
 		}
-		t.Stop()
 	}
 }
 

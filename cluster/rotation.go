@@ -16,6 +16,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
 // walMetaStore is raft-wal's meta database. When it is loaded it finishes what
@@ -87,7 +88,7 @@ func sealed(path string, s *types.SegmentInfo) (bool, error) {
 	if !s.SealTime.IsZero() {
 		return false, nil
 	}
-	raw, err := readUpTo(path, walFileMax)
+	raw, err := vfs.ReadFile(vfs.OS, path, walFileMax)
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil // it was named, and not made
 	}

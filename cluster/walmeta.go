@@ -18,6 +18,7 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
 // What hashicorp/raft keeps in the meta database, beside raft-wal's own.
@@ -47,7 +48,7 @@ func readMeta(dir string) (m walMeta, err error) {
 	path := filepath.Join(dir, walDir, metadb.FileName)
 	var before []byte
 	for range metaTries {
-		raw, rerr := readUpTo(path, boltMax)
+		raw, rerr := vfs.ReadFile(vfs.OS, path, boltMax)
 		if rerr != nil {
 			return m, fail("read raft meta database", path, rerr, "check that the path is the cluster directory of a secondary node")
 		}
@@ -63,20 +64,6 @@ func readMeta(dir string) (m walMeta, err error) {
 		}
 	}
 	return m, fail("verify raft meta database", path, err, "the node's stored Raft vote or list of log files is damaged; run `redoubt node replace` to replace the node")
-}
-
-// readUpTo reads a file that is not longer than most bytes.
-func readUpTo(path string, most int64) ([]byte, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = f.Close() }()
-	raw, err := io.ReadAll(io.LimitReader(f, most+1))
-	if err == nil && int64(len(raw)) > most {
-		err = damaged("the file is larger than %d bytes", most)
-	}
-	return raw, err
 }
 
 func decodeMeta(raw []byte) (walMeta, error) {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
 // maxIdentity bounds node.json, in bytes.
@@ -16,7 +17,7 @@ const maxIdentity = 4 << 10
 // nothing beside it.
 func readIdentity(dir string) (v identity, err error) {
 	path := filepath.Join(dir, identityFile)
-	b, err := readUpTo(path, maxIdentity)
+	b, err := vfs.ReadFile(vfs.OS, path, maxIdentity)
 	if err != nil {
 		return v, fail("read node identity", path, err, "check the path: the catalog commands take the cluster directory of a secondary node, and other commands take its data_dir")
 	}

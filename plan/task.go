@@ -60,15 +60,12 @@ func (w *work) await(ctx context.Context, s Step, st *catalog.RunStep) (catalog.
 				return w.result(s, nil, Output{}, &redoubt.Error{Op: "get a confirmation for step", Object: s.Key, Err: fmt.Errorf("no operator answered within %s: %w", limit, redoubt.ErrUnavailable)}), nil
 			}
 		}
-		t := time.NewTimer(left)
 		select {
 		case <-changed:
-		case <-t.C:
+		case <-time.After(left):
 		case <-ctx.Done():
-			t.Stop()
 			return nil, context.Cause(ctx)
 		}
-		t.Stop()
 	}
 }
 

@@ -3,10 +3,7 @@ package events
 import (
 	"encoding/binary"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"io"
-	"os"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
@@ -44,12 +41,8 @@ func writeFile(fs vfs.FS, path string, v any) error {
 }
 
 func readFile(fs vfs.FS, path string, v any) error {
-	f, err := fs.OpenFile(path, os.O_RDONLY, 0)
+	b, err := vfs.ReadFile(fs, path, maxFileSize)
 	if err != nil {
-		return err
-	}
-	b, err := io.ReadAll(io.NewSectionReader(f, 0, maxFileSize))
-	if err := errors.Join(err, f.Close()); err != nil {
 		return err
 	}
 	return decodeFile(b, v)

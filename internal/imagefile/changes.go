@@ -1,10 +1,8 @@
 package imagefile
 
 import (
-	"cmp"
-	"slices"
-
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/extents"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
@@ -46,17 +44,5 @@ func WriteChanges(path string, replace bool, disk redoubt.DiskID, read func(appl
 	if err != nil {
 		return nil, err
 	}
-	return merge(changed), out.Commit()
-}
-
-func merge(extents []redoubt.Extent) (merged []redoubt.Extent) {
-	slices.SortFunc(extents, func(a, b redoubt.Extent) int { return cmp.Compare(a.Off, b.Off) })
-	for _, e := range extents {
-		if n := len(merged) - 1; n >= 0 && e.Off <= merged[n].End() {
-			merged[n].Len = max(merged[n].End(), e.End()) - merged[n].Off
-		} else {
-			merged = append(merged, e)
-		}
-	}
-	return merged
+	return extents.Union(changed), out.Commit()
 }

@@ -21,7 +21,7 @@ type extent struct {
 	b   []byte
 }
 
-func extents(rng *rand.Rand, size uint64) (out []extent) {
+func randomExtents(rng *rand.Rand, size uint64) (out []extent) {
 	for at := uint64(0); at < size; {
 		at += 512 * rng.Uint64N(1+rng.Uint64N(4096)) * rng.Uint64N(2)
 		n := min(512*(1+rng.Uint64N(1+rng.Uint64N(2048))), 1<<20)
@@ -52,7 +52,7 @@ func TestImageFile(t *testing.T) {
 			r, err := Write(path, Options{Sparse: name != "raw", Hash: true}, func(im *File) error {
 				im.out.cached.Store(name == "refused")
 				err := im.Begin(&adminv1.PointHeader{Size: size})
-				for _, e := range extents(rng, size) {
+				for _, e := range randomExtents(rng, size) {
 					copy(want[e.off:], e.b)
 					err = errors.Join(err, im.Data(e.off, e.b))
 					clear(e.b) // it is not kept

@@ -7,7 +7,6 @@
 package receipt
 
 import (
-	"cmp"
 	"context"
 	"log/slog"
 	"maps"
@@ -20,6 +19,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/extents"
 	"github.com/redoubt-dr/redoubt/ship"
 	"github.com/redoubt-dr/redoubt/source"
 	"github.com/redoubt-dr/redoubt/timeline"
@@ -380,16 +380,7 @@ func (x *extentsByDisk) add(d redoubt.DiskID, e redoubt.Extent) {
 func (x extentsByDisk) merged() map[redoubt.DiskID][]redoubt.Extent {
 	out := map[redoubt.DiskID][]redoubt.Extent{}
 	for d, es := range x {
-		slices.SortFunc(es, func(a, b redoubt.Extent) int { return cmp.Compare(a.Off, b.Off) })
-		var m []redoubt.Extent
-		for _, e := range es {
-			if n := len(m); n > 0 && e.Off <= m[n-1].End() {
-				m[n-1].Len = max(m[n-1].End(), e.End()) - m[n-1].Off
-				continue
-			}
-			m = append(m, e)
-		}
-		out[d] = m
+		out[d] = extents.Union(es)
 	}
 	return out
 }

@@ -1,12 +1,11 @@
 package index
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"slices"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/extents"
 )
 
 // Range is a stretch of a series: the ordinals [First, Last], of which only
@@ -94,21 +93,7 @@ func (x *Index) Extents(ctx context.Context, r Range) (map[redoubt.DiskID][]redo
 		lo = next
 	}
 	for d := range out {
-		out[d] = union(out[d])
+		out[d] = extents.Union(out[d])
 	}
 	return out, nil
-}
-
-// union sorts es and melts what touches.
-func union(es []redoubt.Extent) []redoubt.Extent {
-	slices.SortFunc(es, func(a, b redoubt.Extent) int { return cmp.Compare(a.Off, b.Off) })
-	out := es[:0]
-	for _, e := range es {
-		if n := len(out); n > 0 && e.Off <= out[n-1].End() {
-			out[n-1].Len = max(out[n-1].End(), e.End()) - out[n-1].Off
-			continue
-		}
-		out = append(out, e)
-	}
-	return out
 }

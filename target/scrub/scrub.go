@@ -125,10 +125,8 @@ func (c *Scrubber) sleep(d time.Duration) {
 	if len(c.stale) > 0 {
 		d = min(d, max(c.o.Grace/4, time.Millisecond))
 	}
-	t := time.NewTimer(min(d, time.Hour))
-	defer t.Stop()
 	select {
-	case <-t.C:
+	case <-time.After(min(d, time.Hour)):
 	case <-c.now:
 		c.change(func(st *State) { st.Started = 0 }) // due
 	case <-c.ctx.Done():

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
@@ -76,23 +75,11 @@ func decodeState(b []byte) (State, error) {
 // Load reads the state from the file at path; there is none at first, which is the
 // zero value. ErrCorrupt, ErrVersion: it is not known where the scrub was.
 func Load(fsys vfs.FS, path string) (State, error) {
-	f, err := fsys.OpenFile(path, os.O_RDONLY, 0)
+	b, err := vfs.ReadFile(fsys, path, maxState)
 	if errors.Is(err, fs.ErrNotExist) {
 		return State{}, nil
 	}
 	if err != nil {
-		return State{}, err
-	}
-	defer f.Close()
-	size, err := f.Size()
-	if err != nil {
-		return State{}, err
-	}
-	if size > maxState {
-		return State{}, fmt.Errorf("the scrub's progress file has %d bytes, which is too large: %w", size, redoubt.ErrCorrupt)
-	}
-	b := make([]byte, size)
-	if n, err := f.ReadAt(b, 0); n < len(b) {
 		return State{}, err
 	}
 	return decodeState(b)

@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
 
 	"github.com/redoubt-dr/redoubt"
 )
@@ -51,8 +50,6 @@ const (
 
 var errMalformed = errors.New("the state saved for the restart is malformed")
 
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
 // encode returns the state without its descriptors.
 func (s *State) encode() ([]byte, error) {
 	if len(s.Listeners) > maxCount || len(s.Conns) > maxCount {
@@ -77,7 +74,7 @@ func (s *State) encode() ([]byte, error) {
 	copy(b, magic)
 	binary.LittleEndian.PutUint16(b[6:], version)
 	binary.LittleEndian.PutUint32(b[8:], uint32(len(b)-headLen))
-	binary.LittleEndian.PutUint32(b[12:], crc32.Checksum(b[headLen:], castagnoli))
+	binary.LittleEndian.PutUint32(b[12:], redoubt.Checksum(b[headLen:]))
 	return b, nil
 }
 
@@ -131,7 +128,7 @@ func decode(b []byte) (*State, error) {
 		return fail(fmt.Errorf("the state saved for the restart has format version %d, but this program supports only version %d: %w", v, version, redoubt.ErrVersion), "NBD clients must reconnect; only the newer redoubtd version that saved this state can keep their connections open")
 	case v != version || uint64(n) != uint64(len(body)) || len(b) > maxState:
 		return fail(fmt.Errorf("the state saved for the restart has a wrong version or length (version %d, %d of %d bytes): %w", v, len(body), n, redoubt.ErrCorrupt), "")
-	case crc32.Checksum(body, castagnoli) != sum:
+	case redoubt.Checksum(body) != sum:
 		return fail(fmt.Errorf("the state saved for the restart has a wrong checksum: %w", redoubt.ErrCorrupt), "")
 	}
 	s, err := decodeBody(&reader{b: body})

@@ -106,11 +106,9 @@ func attend(ctx context.Context, pid int, j Job) (late bool) {
 			}
 		}
 	}()
-	limit := time.NewTimer(j.Time)
-	defer limit.Stop()
 	select {
 	case <-ended:
-	case <-limit.C:
+	case <-time.After(j.Time):
 		late = true
 	case <-ctx.Done():
 		late = true
@@ -118,11 +116,9 @@ func attend(ctx context.Context, pid int, j Job) (late bool) {
 	if late {
 		grace := cmp.Or(j.Grace, Grace)
 		_ = unix.Kill(-pid, unix.SIGTERM)
-		t := time.NewTimer(grace)
-		defer t.Stop()
 		select {
 		case <-ended:
-		case <-t.C:
+		case <-time.After(grace):
 		}
 	}
 	if late || !j.Leave {

@@ -6,8 +6,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
-	"io"
-	"os"
 	"strconv"
 
 	"github.com/redoubt-dr/redoubt"
@@ -47,12 +45,7 @@ func (f Format) Encode(v any) ([]byte, error) {
 // Read decodes the file into v. Its error wraps fs.ErrNotExist if there is no such file,
 // redoubt.ErrVersion if the format is newer, and redoubt.ErrCorrupt if the file is damaged.
 func (f Format) Read(fsys vfs.FS, path string, v any) error {
-	file, err := fsys.OpenFile(path, os.O_RDONLY, 0)
-	if err != nil {
-		return err
-	}
-	defer file.Close()
-	b, err := io.ReadAll(io.NewSectionReader(file, 0, maxSize))
+	b, err := vfs.ReadFile(fsys, path, maxSize)
 	if err != nil {
 		return err
 	}
