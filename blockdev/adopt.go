@@ -53,7 +53,7 @@ func plausible(h handover.Conn) error {
 	}
 	// The length of a refused request may be anything.
 	inside := redoubt.Extent{Off: w.Off, Len: w.Left}.Within(h.Size) && w.Left <= MaxPayload
-	if w.Left == 0 || w.Errno == 0 && !inside || uint64(len(h.Left)) > pieceMax {
+	if acceptable := inside || w.Errno != 0; w.Left == 0 || !acceptable || uint64(len(h.Left)) > pieceMax {
 		return fmt.Errorf("the state saved for the restart has an invalid unfinished write (%d bytes at offset %d, %d bytes received): %w", w.Left, w.Off, len(h.Left), redoubt.ErrCorrupt)
 	}
 	return nil

@@ -98,7 +98,7 @@ func (g *Group) submit(s submission) error {
 		var r *record
 		if d := g.byID(w.Disk); d != nil {
 			d.count.wrote(w)
-			if w.Kind == redoubt.KindWrite && len(w.Data) >= g.o.LargeWrite && g.room.limit > 0 && !s.replica {
+			if isLarge := w.Kind == redoubt.KindWrite && len(w.Data) >= g.o.LargeWrite; isLarge && g.room.limit > 0 && !s.replica {
 				r = &record{disk: d, extent: w.Extent, place: g.places[i], lsn: w.LSN, at: max(1, g.clock())}
 				g.large, large = append(g.large, r), large+int64(len(w.Data))
 			}
@@ -108,7 +108,8 @@ func (g *Group) submit(s submission) error {
 	if large > 0 {
 		delay = g.arrived(large)
 	}
-	if g.active >= g.o.MemoryLimit/4 || large > 0 && g.active >= burstRound && g.deferring() {
+	burstRoundDue := large > 0 && g.active >= burstRound && g.deferring()
+	if burstRoundDue || g.active >= g.o.MemoryLimit/4 {
 		g.kickApplier()
 	}
 	return nil

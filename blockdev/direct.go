@@ -64,8 +64,8 @@ func (g *Group) reserveBatches() (depth int, release func()) {
 // its backing would rather take directly.
 func (g *Group) goesDirect(p piece) bool {
 	n, d := p.rec.place.Len(), p.rec.disk
-	return n >= g.o.LargeWrite && p.end-p.off == uint64(n) && (p.off|p.end)%uint64(os.Getpagesize()) == 0 &&
-		d.direct != nil && d.direct.prefersDirect(p.rec.extent)
+	largeAndAligned := n >= g.o.LargeWrite && p.end-p.off == uint64(n) && (p.off|p.end)%uint64(os.Getpagesize()) == 0
+	return largeAndAligned && d.direct != nil && d.direct.prefersDirect(p.rec.extent)
 }
 
 // writeBatches reads ps from the journal, and has up to depth goroutines write them.

@@ -240,7 +240,8 @@ func (d *disk) apply(deferring bool) (bytes uint64, calls int, err error) {
 				zero = p
 				continue
 			}
-			if len(bufs) == applyVector || len(bufs) > 0 && (p.off != end || end-start+uint64(len(p.data)) > applyBytes) {
+			continues := p.off == end && len(bufs) != applyVector && end-start+uint64(len(p.data)) <= applyBytes
+			if len(bufs) > 0 && !continues {
 				if err := write(); err != nil {
 					return bytes, calls, err
 				}

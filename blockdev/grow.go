@@ -13,7 +13,9 @@ import (
 // may be unknown here: it is told again after a restart.
 func (g *Group) checkShape(w *redoubt.Write, data int) error {
 	d, size := g.byID(w.Disk), w.Extent.Off
-	if w.Disk == 0 || d == nil && w.Kind != redoubt.KindLeave || w.Extent.Len != 0 || data > 0 || size == 0 || size%redoubt.SectorSize != 0 || size > redoubt.MaxDiskSize {
+	validDisk := w.Disk != 0 && (d != nil || w.Kind == redoubt.KindLeave)
+	validSize := size > 0 && size%redoubt.SectorSize == 0 && size <= redoubt.MaxDiskSize
+	if hasData := w.Extent.Len != 0 || data > 0; hasData || !validDisk || !validSize {
 		return &redoubt.Error{Op: "apply the " + w.Kind.String() + " record", Object: w.LSN.String(), Err: fmt.Errorf("the journal record that adds, resizes or removes disk %d is invalid (disk size %d bytes): %w", w.Disk, size, redoubt.ErrInvalid)}
 	}
 	return nil

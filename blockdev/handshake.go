@@ -210,7 +210,8 @@ func (c *conn) metaContext(id uint32, data []byte) []byte {
 	}
 	all := id == optListMeta && len(o.queries) == 0
 	for _, q := range o.queries {
-		if q == contextAllocation || id == optListMeta && strings.HasPrefix(contextAllocation, q) && strings.HasSuffix(q, ":") {
+		isNamespace := strings.HasPrefix(contextAllocation, q) && strings.HasSuffix(q, ":")
+		if q == contextAllocation || id == optListMeta && isNamespace {
 			all = true
 		}
 	}

@@ -50,8 +50,7 @@ func (d *directFile) reopen(fd, mode int) {
 // coherent reports whether the kernel is known to drop the cached pages of a range
 // after a direct write, too: read-ahead may have fetched old content meanwhile.
 func (im *Image) coherent() bool {
-	var st unix.Statfs_t
-	return im.device || unix.Fstatfs(im.fd, &st) == nil && (st.Type == unix.EXT4_SUPER_MAGIC || st.Type == unix.XFS_SUPER_MAGIC)
+	return im.device || im.isFileOn(unix.EXT4_SUPER_MAGIC, unix.XFS_SUPER_MAGIC)
 }
 
 // writeDirect implements directWriter.

@@ -2,6 +2,7 @@ package blockdev
 
 import (
 	"os"
+	"slices"
 
 	"golang.org/x/sys/unix"
 
@@ -34,13 +35,11 @@ func (im *Image) upperWrites() imagewatch.UpperWrites {
 // device, or of a file on a server, changes when the page cache is written back.
 func (im *Image) stampsAtOnce() bool {
 	const zfsSuperMagic = 0x2fc12fc1
+	return im.isFileOn(unix.EXT4_SUPER_MAGIC, unix.XFS_SUPER_MAGIC, unix.BTRFS_SUPER_MAGIC, unix.F2FS_SUPER_MAGIC, unix.TMPFS_MAGIC, zfsSuperMagic)
+}
+
+// isFileOn reports whether the image is a file on one of these types of file system.
+func (im *Image) isFileOn(types ...uint32) bool {
 	var st unix.Statfs_t
-	if im.device || unix.Fstatfs(im.fd, &st) != nil {
-		return false
-	}
-	switch uint32(st.Type) {
-	case unix.EXT4_SUPER_MAGIC, unix.XFS_SUPER_MAGIC, unix.BTRFS_SUPER_MAGIC, unix.F2FS_SUPER_MAGIC, unix.TMPFS_MAGIC, zfsSuperMagic:
-		return true
-	}
-	return false
+	return !im.device && unix.Fstatfs(im.fd, &st) == nil && slices.Contains(types, uint32(st.Type))
 }

@@ -102,7 +102,8 @@ func (g *Group) StopDeferring() {
 
 // deferring reports whether large writes stay in the journal for now. The caller holds g.mu.
 func (g *Group) deferring() bool {
-	return !g.pace.stopped && g.clock() < g.pace.until && g.applied >= g.wanted && g.backlog.memory < g.o.MemoryLimit/4
+	inBurst := !g.pace.stopped && g.clock() < g.pace.until
+	return inBurst && g.applied >= g.wanted && g.backlog.memory < g.o.MemoryLimit/4
 }
 
 // regulate sets the throttle, and reports whether a stride is to be destaged now.

@@ -72,7 +72,8 @@ func (c *conn) weight(req request) int64 {
 // inPieces reports whether a READ may be answered by several chunks, so that a
 // long one needs no long buffer.
 func (c *conn) inPieces(req request) bool {
-	return c.structured && req.typ == cmdRead && req.flags&cmdFlagDF == 0 && req.len > inlineRead
+	mayFragment := c.structured && req.flags&cmdFlagDF == 0
+	return mayFragment && req.typ == cmdRead && req.len > inlineRead
 }
 
 // work answers slow requests until jobs is closed.

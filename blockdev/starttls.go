@@ -28,7 +28,8 @@ type Security struct {
 
 // tooEarly reports whether option id is refused until TLS is on.
 func (c *conn) tooEarly(id uint32) bool {
-	return c.sec != nil && c.tls == nil && id != optStartTLS && id != protocol.NEGOTIATION_ID_OPTION_ABORT
+	awaitsTLS := c.sec != nil && c.tls == nil
+	return awaitsTLS && id != optStartTLS && id != protocol.NEGOTIATION_ID_OPTION_ABORT
 }
 
 // mayStartTLS returns the reply's type for STARTTLS.

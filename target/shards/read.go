@@ -67,7 +67,8 @@ func (s *Site) ReadPart(ctx context.Context, sr index.Series, sg *catalog.Segmen
 		part := min(end-off, sg.ShardSize-from)
 		var b slab.Part
 		err := errAvoided
-		if (avoid == nil || !avoid(i)) && s.WorthAsking(sg, i) {
+		allowed := avoid == nil || !avoid(i)
+		if allowed && s.WorthAsking(sg, i) {
 			b, err = s.readShard(ctx, sr, sg, i, from, part)
 		}
 		if err != nil {
@@ -75,7 +76,7 @@ func (s *Site) ReadPart(ctx context.Context, sr index.Series, sg *catalog.Segmen
 			var derr error
 			b = slab.Part{}
 			b.Data, derr = s.decode(ctx, sr, sg, i, from, part, avoid)
-			if derr != nil && errors.Is(err, errAvoided) && (avoid == nil || !avoid(i)) {
+			if derr != nil && errors.Is(err, errAvoided) && allowed {
 				b, derr = s.readShard(ctx, sr, sg, i, from, part) // its node was thought to be down: the last resort
 			}
 			if derr != nil {

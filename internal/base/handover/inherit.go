@@ -36,11 +36,11 @@ func Inherit() (*Inherited, error) {
 		if ours && !slices.Contains(in.stored, name) {
 			in.stored = append(in.stored, name)
 		}
-		switch i, err := strconv.Atoi(rest); {
+		switch i, err := strconv.ParseUint(rest, 10, 31); {
 		case name == stateName && state < 0:
 			state = fd
-		case ours && err == nil && i >= 0 && i < 2*maxCount:
-			for len(fds) <= i {
+		case ours && err == nil && i < 2*maxCount:
+			for len(fds) <= int(i) {
 				fds = append(fds, -1)
 			}
 			closeFD(&fds[i])

@@ -22,7 +22,7 @@ func (l Listener) serves(key string) bool {
 	}
 	have, ok1 := tcpAddr(l.Key)
 	want, ok2 := tcpAddr(key)
-	if !ok1 || !ok2 || have.Port() != want.Port() || want.Port() == 0 {
+	if samePort := have.Port() == want.Port() && want.Port() != 0; !ok1 || !ok2 || !samePort {
 		return false
 	}
 	return have.Addr() == want.Addr() || have.Addr().IsUnspecified() && want.Addr().IsUnspecified()

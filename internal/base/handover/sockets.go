@@ -158,7 +158,8 @@ func (s *Sockets) CloseRest(log *slog.Logger, later ...string) {
 	defer s.mu.Unlock()
 	var rest []Listener
 	for i := range s.found {
-		if f := s.found[i]; f.FD >= 0 && !s.known(f) && f.awaited(later) && s.refuse(f) == nil {
+		f := s.found[i]
+		if unclaimed := f.FD >= 0 && !s.known(f); unclaimed && f.awaited(later) && s.refuse(f) == nil {
 			rest = append(rest, f)
 			continue
 		}

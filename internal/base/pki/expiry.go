@@ -64,8 +64,8 @@ func (c *Credentials) OpenKey() string {
 // Refused is told why a handshake with a peer failed: a certificate that has ended
 // is remembered as one that is connected.
 func (c *Credentials) Refused(err error) {
-	var x x509.CertificateInvalidError
-	if !errors.As(err, &x) || x.Reason != x509.Expired || x.Cert == nil || x.Cert.IsCA {
+	x, invalid := errors.AsType[x509.CertificateInvalidError](err)
+	if expired := invalid && x.Reason == x509.Expired; !expired || x.Cert == nil || x.Cert.IsCA {
 		return
 	}
 	if _, err := c.now.Load().cas.issuer(x.Cert); err != nil {

@@ -112,7 +112,8 @@ func ParseSigner(b []byte) (*Signer, error) {
 		}
 	}
 	chain := s.Chain()
-	if s.key == nil || s.Certificate == nil || !s.key.PublicKey.Equal(s.Certificate.PublicKey) || s.Certificate.CheckSignatureFrom(chain[len(chain)-1]) != nil {
+	keyMatches := s.key != nil && s.Certificate != nil && s.key.PublicKey.Equal(s.Certificate.PublicKey)
+	if !keyMatches || s.Certificate.CheckSignatureFrom(chain[len(chain)-1]) != nil {
 		return nil, &redoubt.Error{Op: "read the site's CA", Err: fmt.Errorf("the file does not contain the private key and matching certificates of a secondary site's CA: %w", redoubt.ErrInvalid), Hint: "run `redoubt ca delegate` to create such a file"}
 	}
 	return s, nil

@@ -56,7 +56,7 @@ func (sc *serverConn) frame(typ uint8, body []byte) error {
 func (sc *serverConn) start(req request) error {
 	ctx, cancel := sc.callContext(req.timeout)
 	sc.mu.Lock()
-	for sc.ctx.Err() == nil && sc.calls > 0 && (sc.calls >= maxCalls || sc.bytes+len(req.body) > maxCallBytes) {
+	for sc.ctx.Err() == nil && !sc.hasRoom(len(req.body)) {
 		sc.room.Wait()
 	}
 	if _, dup := sc.cancels[req.id]; dup || sc.ctx.Err() != nil {
@@ -73,6 +73,11 @@ func (sc *serverConn) start(req request) error {
 		cancel()
 	})
 	return nil
+}
+
+// hasRoom reports whether a call with a body of that size may start. The caller holds sc.mu.
+func (sc *serverConn) hasRoom(size int) bool {
+	return sc.calls == 0 || sc.calls < maxCalls && sc.bytes+size <= maxCallBytes
 }
 
 // callContext returns the context of one call; 0 is no time limit.

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"regexp"
-	"slices"
 
 	"filippo.io/age"
 
@@ -25,13 +24,15 @@ func NewIdentity() (Identity, error) {
 	return Identity{id}, err
 }
 
+var separators = regexp.MustCompile(`[^0-9A-Z]+`)
+
 // identityPattern matches an identity from which separators have been removed.
 var identityPattern = regexp.MustCompile(`AGESECRETKEY(1[0-9A-Z]{58})`)
 
 // ParseIdentity finds an identity in a text, such as a saved printout or a file of age-keygen. It
 // ignores case, spaces, line breaks, and the bytes that UTF-16 adds.
 func ParseIdentity(text []byte) (Identity, error) {
-	letters := slices.DeleteFunc(bytes.ToUpper(text), func(c byte) bool { return (c < '0' || c > '9') && (c < 'A' || c > 'Z') })
+	letters := separators.ReplaceAll(bytes.ToUpper(text), nil)
 	found := identityPattern.FindAllSubmatch(letters, -1)
 	if found == nil {
 		return Identity{}, fmt.Errorf("no complete key found; a key is AGE-SECRET-KEY-1 followed by 58 letters and digits: %w", redoubt.ErrInvalid)

@@ -34,10 +34,11 @@ func (s Schedule) At(t time.Time) int64 {
 
 // Holds reports whether the rule covers a minute of a day.
 func (r Rule) Holds(day time.Weekday, minute int) bool {
+	begunToday := r.Days[day] && minute >= r.From
 	if r.From < r.To {
-		return r.Days[day] && r.From <= minute && minute < r.To
+		return begunToday && minute < r.To
 	}
-	return r.Days[day] && minute >= r.From || r.Days[(day+6)%7] && minute < r.To
+	return begunToday || r.Days[(day+6)%7] && minute < r.To
 }
 
 // Format returns a rate as an operator reads it, such as "1.5 MiB/s".

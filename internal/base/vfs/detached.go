@@ -22,5 +22,6 @@ func Detached(f any, path string) bool {
 	}
 	named, err := os.Stat(path)
 	open, closed := file.Stat()
-	return closed == nil && (errors.Is(err, fs.ErrNotExist) || err == nil && !os.SameFile(open, named))
+	replaced := err == nil && !os.SameFile(open, named)
+	return closed == nil && (replaced || errors.Is(err, fs.ErrNotExist))
 }

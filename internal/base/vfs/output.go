@@ -38,7 +38,8 @@ func CheckOutput(path string, replace bool) error {
 		return err
 	case info.Mode()&fs.ModeSymlink != 0:
 		// The link itself is replaced, unless it is one of the system's, such as /dev/stdout.
-		if target, err := os.Stat(path); replace && err == nil && target.Mode().IsRegular() && !inDev(path) {
+		target, err := os.Stat(path)
+		if toFile := err == nil && target.Mode().IsRegular(); toFile && replace && !inDev(path) {
 			return nil
 		}
 		return fmt.Errorf("a symbolic link of that name %w", redoubt.ErrExists)

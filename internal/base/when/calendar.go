@@ -59,7 +59,11 @@ func (p parser) calendar(text string) (Period, error) {
 func (m match) clock() (clock, length time.Duration, err error) {
 	hour, minute, second := m.number("hour"), m.number("minute"), m.number("second")
 	half := m.text("half")
-	if hour > 23 || minute > 59 || second > 59 || half != "" && (hour == 0 || hour > 12) {
+	badHour := hour > 23
+	if half != "" {
+		badHour = hour == 0 || hour > 12
+	}
+	if badHour || minute > 59 || second > 59 {
 		return 0, 0, invalid("there is no such time of day")
 	}
 	switch half {
@@ -110,7 +114,8 @@ func (p parser) day(name string, clock time.Duration, z zone) (time.Time, error)
 		if ts := z.instants(today.Add(clock)); len(ts) > 0 {
 			t = ts[0]
 		}
-		if p.direction < 0 && t.After(p.now.Add(clockSlack)) || p.direction > 0 && t.Before(p.now) {
+		tooLate, tooEarly := p.direction < 0 && t.After(p.now.Add(clockSlack)), p.direction > 0 && t.Before(p.now)
+		if tooLate || tooEarly {
 			days = p.direction
 		}
 	case name == "today":

@@ -44,7 +44,7 @@ func (h *Host) resolveLayer(ctx context.Context, s *libvirtxml.DomainDiskSource,
 	if s.Encryption != nil {
 		err = errors.New("disks that QEMU encrypts are not supported")
 	}
-	if err == nil && below != nil && below.Format != nil && below.Source != nil {
+	if hasBacking := below != nil && below.Format != nil && below.Source != nil; hasBacking && err == nil {
 		l.backing, err = h.resolveLayer(ctx, below.Source, below.Format.Type, nil, below.BackingStore)
 	}
 	return l, err
