@@ -8,6 +8,7 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/health"
 	"github.com/redoubt-dr/redoubt/internal/states"
+	"github.com/redoubt-dr/redoubt/internal/trust"
 )
 
 // verification adds the reasons that concern the equality of the two sites.
@@ -20,7 +21,7 @@ func (h *assessment) verification() {
 	if p := h.g.GetReverse().GetProof(); p.GetError() != "" && !p.GetProductionDamaged() && h.g.GetReverse().GetConnected() {
 		h.add(health.Unproven.New(p.Error).WithHint(p.Hint))
 	}
-	if states.IsDamage(st.GetSuspicion()) {
+	if Damaged(st) {
 		h.add(health.PossibleDamage.For(h.id(), st.Suspicion))
 		return
 	}
@@ -38,6 +39,11 @@ func (h *assessment) verification() {
 	case st.GetOverdue():
 		h.add(health.VerificationOverdue.For(h.id(), st.GetOverdueAt().AsTime()).WithHint(hint))
 	}
+}
+
+// Damaged reports whether the host may have replicated damage, which no comparison can find.
+func Damaged(st *adminv1.VerifyStatus) bool {
+	return trust.Status{State: trust.State(st.GetTrust().GetState())}.Or(st.GetSuspicion()).State == trust.Damaged
 }
 
 // DifferenceHint says which site has changed according to a verification that found a difference,

@@ -10,6 +10,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/wire"
+	"github.com/redoubt-dr/redoubt/internal/trust"
 )
 
 // This file has both ends of the requests that revision 1 of the protocol added.
@@ -32,12 +33,22 @@ type Standing struct {
 	Full      int64   `json:"full,omitempty"`      // when the last pass over all data finished
 	Overdue   int64   `json:"overdue,omitempty"`   // when the next one is overdue; 0: never
 	Suspicion string  `json:"suspicion,omitempty"` // why the disks may have changed since
+	// Trust is the state of the source's disks. Read it with Status, because version 0.3.0 has only Suspicion.
+	Trust trust.Status `json:"trust,omitzero"`
 	// Uncompared says that Suspicion includes an outside change that no comparison has examined.
 	Uncompared bool `json:"uncompared,omitempty"`
 	// Accepted is the last warning of possible damage that an operator has accepted.
 	Accepted string `json:"accepted,omitempty"`
 	// Every is the period of verification, 0 for none. It is nil for a released source.
 	Every *time.Duration `json:"every,omitempty"`
+}
+
+// Status returns the state of the source's disks, whichever version has sent or stored s.
+func (s Standing) Status() trust.Status { return s.Trust.Or(s.Suspicion) }
+
+// oversized reports whether s has more than Tell sends.
+func (s Standing) oversized() bool {
+	return max(len(s.Suspicion), len(s.Trust.Cause)) > maxSuspicion || s.Last != nil && len(s.Last.Extents) > 0
 }
 
 // StandingStore is a Store that keeps what sources tell it.
@@ -85,6 +96,7 @@ func (c *Client) Tell(s Standing) (kept string, err error) {
 		brief.Extents, s.Last = nil, &brief
 	}
 	s.Suspicion, s.Accepted = redoubt.Clip(s.Suspicion, maxSuspicion/2), redoubt.Clip(s.Accepted, maxSuspicion/2)
+	s.Trust.Cause = redoubt.Clip(s.Trust.Cause, maxSuspicion/2)
 	b, err := c.call(frameStanding, s, frameNoted)
 	return redoubt.Clip(string(b), maxSuspicion), err
 }
@@ -95,7 +107,7 @@ func (p *serverConn) noteStanding(b []byte) (kept string, err error) {
 		return "", err
 	}
 	store, ok := p.store.(StandingStore)
-	if !ok || len(s.Suspicion) > maxSuspicion || s.Last != nil && len(s.Last.Extents) > 0 {
+	if !ok || s.oversized() {
 		return "", wire.BadFrame("the verification status sent by the peer is unexpected or too large")
 	}
 	return store.NoteStanding(p.ctx, p.peer, p.group, s)

@@ -8,6 +8,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/capture"
+	"github.com/redoubt-dr/redoubt/internal/trust"
 )
 
 // watch checks the machine's images until ctx is done: during reverse replication, and between cuts,
@@ -43,9 +44,8 @@ func (c *capturer) checkInterference(ctx context.Context) {
 	found, err := watcher.Interference(ctx, c.names())
 	switch c.watchedAt = time.Now(); {
 	case found.Certain != "":
-		err = errors.Join(err, c.verify.raiseDamage(damage{found.Certain, c.unaffected}))
+		err = errors.Join(err, c.verify.reportDamage(c.unaffected, found.Certain, c.verify.allDisks()...))
 	case found.Possible:
-		c.log.Info("another program may have written to an image of the running VM; the disks will be verified")
 		err = errors.Join(err, c.verifySoon(found.Doubted))
 	case err == nil:
 		c.unaffected = head
@@ -53,24 +53,22 @@ func (c *capturer) checkInterference(ctx context.Context) {
 	for _, w := range c.work {
 		w.compared = w.compared && err != nil
 	}
-	if err != nil && ctx.Err() == nil && !errors.Is(err, capture.ErrBusy) && !errors.Is(err, redoubt.ErrUnavailable) {
+	passing := ctx.Err() != nil || errors.Is(err, capture.ErrBusy) || errors.Is(err, redoubt.ErrUnavailable)
+	if err != nil && !passing {
 		c.complain("cannot keep track of changes that other programs make to the VM's images", "err", err)
 	}
 }
 
 // verifySoon has all disks verified. If a doubted one is read in full first, that hides any damage
-// from the verification, and so raises the warning.
+// from the verification, and so marks it damaged.
 func (c *capturer) verifySoon(doubted []string) error {
-	var ids []redoubt.DiskID
-	for _, name := range doubted {
-		if d, ok := c.authority.identity().disk(name); ok {
-			ids = append(ids, d.ID)
-		}
-	}
-	err := c.verify.distrust(true, "", ids...)
+	const cause = "another program may have written to an image of the running VM"
+	c.log.Info(cause + "; the disks will be verified")
+	ids := c.authority.identity().idsOf(doubted)
+	err := c.verify.report(trust.PossibleChange, cause, ids...)
 	for _, id := range ids {
 		if w := c.work[id]; w != nil && (w.compared || w.scan == scanCompare) {
-			err = errors.Join(err, c.verify.noteCopy(id, "the disk was being read in full"))
+			err = errors.Join(err, c.verify.reportFullRead(id, "the disk was being read in full"))
 		}
 	}
 	return err

@@ -3,7 +3,7 @@ package source
 import (
 	"testing"
 
-	"github.com/redoubt-dr/redoubt/internal/states"
+	"github.com/redoubt-dr/redoubt/internal/trust"
 )
 
 func TestFullReadOfADoubtedDisk(t *testing.T) {
@@ -15,7 +15,7 @@ func TestFullReadOfADoubtedDisk(t *testing.T) {
 			}
 			b.vm.LoseBitmaps()
 			b.settle()
-			if warning := b.group.verify.doubt(); states.IsDamage(warning) == verified {
+			if warning := b.group.VerifyStatus().Trust; (warning.State == trust.Damaged) == verified {
 				b.Errorf("verified first: %v; the warning is %q", verified, warning)
 			}
 		})
@@ -33,7 +33,7 @@ func TestDoubtDuringAFullRead(t *testing.T) {
 		release()
 		b.must(err)
 		b.settle()
-		if warning := b.group.verify.doubt(); !states.IsDamage(warning) {
+		if warning := b.group.VerifyStatus().Trust; warning.State != trust.Damaged {
 			b.Errorf("the warning is %q", warning)
 		}
 	})

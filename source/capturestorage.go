@@ -10,6 +10,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/capture"
+	"github.com/redoubt-dr/redoubt/internal/trust"
 )
 
 // storageUsers is how many requests may use the storage at the same time.
@@ -110,7 +111,7 @@ func (m *machineDisks) reopenStorage() error {
 	if err := m.closeLocked(); err != nil {
 		m.log.Warn("the VM's disks may lack writes, which the next comparison will find", "err", err)
 	}
-	return errors.Join(m.openLocked(), m.verify.distrust(false, ""))
+	return errors.Join(m.openLocked(), m.verify.discardSums())
 }
 
 // beginApplying has the journal's writes go to the machine's storage from now on. What is in the
@@ -153,13 +154,7 @@ func (m *machineDisks) endApplying() error {
 // doubtStorage has the disks verified. If a failback has already passed its proof, the doubt becomes
 // a warning of damage with the first cut.
 func (m *machineDisks) doubtStorage(cause string, names ...string) error {
-	var doubted []redoubt.DiskID
-	for _, name := range names {
-		if d, ok := m.authority.identity().disk(name); ok {
-			doubted = append(doubted, d.ID)
-		}
-	}
-	return m.verify.suspect(clip(cause), doubted...)
+	return m.verify.report(trust.SuspectedChange, clip(cause), m.authority.identity().idsOf(names)...)
 }
 
 // fits reports whether the storage is open and has room for these disks.

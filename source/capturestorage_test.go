@@ -3,7 +3,7 @@ package source
 import (
 	"testing"
 
-	"github.com/redoubt-dr/redoubt/internal/states"
+	"github.com/redoubt-dr/redoubt/internal/trust"
 )
 
 // The end of a failback is repeated after an error, and the VM then starts on what its definition names.
@@ -15,7 +15,7 @@ func TestImageReplacedAfterTheProof(t *testing.T) {
 		_ = b.group.machine.endApplying()
 		b.must(b.group.machine.endApplying())
 		b.settle()
-		if got := b.group.verify.status().Suspicion; !states.IsDamage(got) {
+		if got := b.group.verify.status().Trust; got.State != trust.Damaged {
 			b.Errorf("the warning is %q", got)
 		}
 	})

@@ -29,9 +29,9 @@ type contact struct {
 	// firstTarget is the index of the node after the last one that failed. Questions start there, so
 	// that a silent node does not use up the time of each.
 	firstTarget atomic.Int32
-	// unreported is a change to an image from before this start, or while this host was fenced. It is
+	// unreported says that an image was changed before this start, or while this host was fenced. It is
 	// cleared when the secondary names this host as the writer and no order to copy is waiting.
-	unreported atomic.Pointer[string]
+	unreported atomic.Bool
 	// seenUnprotected says that the secondary has told this start that the group is unprotected.
 	seenUnprotected atomic.Bool
 
@@ -208,8 +208,9 @@ func (c *contact) keepWelcome(w ship.Welcome) {
 		c.seenUnprotected.Store(true)
 	}
 	orderWaits := !w.Compare.IsZero() || w.Anew > c.authority.Role().Epoch && w.State != states.Unprotected
-	if w.Accepted || w.Writer == "source/"+c.host.Name && !orderWaits && w.Redirect == "" {
-		c.unreported.Store(nil)
+	namedWriter := w.Writer == "source/"+c.host.Name && w.Redirect == ""
+	if w.Accepted || namedWriter && !orderWaits {
+		c.unreported.Store(false)
 	}
 }
 

@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"net"
+	"strings"
 	"testing"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/states"
+	"github.com/redoubt-dr/redoubt/internal/trust"
+	"github.com/redoubt-dr/redoubt/ship"
 )
 
 // A relay could deliver damage after the host is lost, so the sender must not get it while the
@@ -40,8 +42,61 @@ func TestChangeDuringAResyncIsPossibleDamage(t *testing.T) {
 	b.live(func(g *Group) {
 		b.must(g.putState(copyKey, copyState{Resync: &resyncState{Epoch: 1, Base: redoubt.Position{Epoch: 1, LSN: 5}}}))
 		b.must(errors.Join(overwrite(b.image()), g.interference.inspect()))
-		if got := g.verify.status().Suspicion; !states.IsDamage(got) || states.LastUndamaged(got) != "1:5" {
-			t.Errorf("suspicion %q", got)
+		if got := g.verify.status().Trust; got.State != trust.Damaged || got.After.String() != "1:5" {
+			t.Errorf("the trust is %+v", got)
 		}
 	})
+}
+
+func TestCrashDuringACopyIsNoDamage(t *testing.T) {
+	for name, prepare := range map[string]func(*Group) error{
+		"first copy":        func(*Group) error { return nil },
+		"resynchronisation": func(g *Group) error { return g.putState(copyKey, copyState{Resync: &resyncState{Epoch: 1}}) },
+		"group protect":     func(g *Group) error { return g.putState(copyKey, copyState{Zeros: true}) },
+		"catch-up":          func(g *Group) error { return g.secondary().GiveUp(g.journal.Head().LSN) },
+	} {
+		b := newVerifiedBed(t)
+		b.crash(func(g *Group) { b.write('a')(g); b.must(prepare(g)) })
+		b.live(func(g *Group) {
+			b.must(errors.Join(g.verify.readChecked(g.verify.allDisks()[0], make([]byte, 4096), 0), g.verify.endCatchUp()))
+			if st := g.VerifyStatus(); st.Trust.State != trust.InDoubt || st.Suspicion != "" {
+				t.Errorf("%s: the trust is %+v, and the warning %q", name, st.Trust, st.Suspicion)
+			}
+		})
+	}
+}
+
+// No verification can finish here, so the job must be refused unless it had begun before the crash.
+func TestPlannedFailoverAfterACrash(t *testing.T) {
+	b := newVerifiedBed(t)
+	b.cfg.DialCompare = func(context.Context, string) (net.Conn, error) { return nil, redoubt.ErrUnavailable }
+	answer := func(g *Group, job uint64) *ship.JobReport {
+		p := &planned{verify: g.verify, stopper: g.stopper}
+		p.act(t.Context(), &ship.JobOrder{ID: job, Step: "ship"})
+		return p.report
+	}
+	b.crash(func(g *Group) { b.write('a')(g); answer(g, 1) })
+	b.live(func(g *Group) {
+		if r := answer(g, 1); r.What != ship.JobProgress || r.Hint != "" {
+			t.Errorf("the job that was under way gets %+v", r)
+		}
+		if r := answer(g, 2); r.What != ship.JobRefused || !strings.Contains(r.Why, "did not stop cleanly") || !strings.Contains(r.Hint, "redoubt verify") {
+			t.Errorf("a new job gets %+v", r)
+		}
+	})
+}
+
+func TestTrustStoredByVersion030(t *testing.T) {
+	b := newVerifiedBed(t)
+	b.live(func(g *Group) {
+		b.must(g.journal.PutState(verifyStateKey, []byte(`{"since":5,"suspicion":"a change","doubted":[1],"unprovable":{"cause":"a loss","after":{"epoch":1,"lsn":7}}}`)))
+	})
+	for _, want := range []trust.Status{{State: trust.Damaged, After: redoubt.Position{Epoch: 1, LSN: 7}, Cause: "a loss"}, {State: trust.InDoubt, Cause: "a change"}} {
+		b.live(func(g *Group) {
+			if got := g.VerifyStatus().Trust; got != want || g.verify.state.Since != 5 {
+				t.Errorf("got %+v since %d, want %+v", got, g.verify.state.Since, want)
+			}
+			b.must(g.AcceptDamage())
+		})
+	}
 }

@@ -20,7 +20,7 @@ func (g *Group) disksInDoubt() bool {
 		return true
 	}
 	err := g.interference.inspect()
-	return err != nil || g.verify.doubt() != ""
+	return err != nil || g.verify.doubtsAny()
 }
 
 // mayHaveRunVM reports whether the group had an epoch that this host has no record of. If its data_dir

@@ -173,6 +173,16 @@ func without(list []redoubt.DiskID, id redoubt.DiskID) []redoubt.DiskID {
 	return slices.DeleteFunc(slices.Clone(list), func(k redoubt.DiskID) bool { return k == id })
 }
 
+// idsOf returns the IDs of the named disks, and skips unknown names.
+func (id identity) idsOf(names []string) (ids []redoubt.DiskID) {
+	for _, d := range id.Disks {
+		if slices.Contains(names, d.Name) {
+			ids = append(ids, d.ID)
+		}
+	}
+	return ids
+}
+
 func (id identity) disk(name string) (redoubt.Disk, bool) {
 	for _, d := range id.Disks {
 		if d.Name == name {

@@ -15,6 +15,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/shell"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/health"
+	"github.com/redoubt-dr/redoubt/internal/trust"
 )
 
 const (
@@ -177,14 +178,13 @@ func (im *watchedImage) take(now blockdev.Inspection, at time.Time) {
 
 func (in *interference) report(id redoubt.DiskID, im *watchedImage) error {
 	if im.cause != "" {
-		if err := in.verify.suspectChange(id, "image "+im.Path()+" "+im.cause); err != nil {
+		if err := in.verify.report(trust.ObservedChange, "image "+im.Path()+" "+im.cause, id); err != nil {
 			return err
 		}
 		im.cause, im.reportedAt = "", in.host.Now()
 	}
 	if im.unsure {
-		cause := "image " + im.Path() + " was enlarged or may have been written to by another program"
-		if err := errors.Join(in.verify.noteIfUnchecked(cause), in.verify.hurry()); err != nil {
+		if err := in.verify.hurry(); err != nil {
 			return err
 		}
 		im.unsure = false

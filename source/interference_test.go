@@ -29,7 +29,7 @@ func newVerifiedBed(t *testing.T) *lossBed {
 func signalsOf(g *Group) (suspicion string, owed bool) {
 	g.verify.mu.Lock()
 	defer g.verify.mu.Unlock()
-	return g.verify.state.Suspicion, g.verify.state.Owed
+	return g.verify.state.Trust.Warning(), g.verify.state.Owed
 }
 
 func (b *lossBed) image() string { return b.cfg.Groups[0].Disks[0].Path }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/blockdev"
+	"github.com/redoubt-dr/redoubt/internal/trust"
 )
 
 // imageStateKey is where the journal's state has an imageState.
@@ -40,6 +41,9 @@ func (r imageRecord) newerThan(t trace) bool {
 	return t.Start < r.Trace || t.Start == r.Trace && redoubt.Position{Epoch: t.Epoch, LSN: t.Applied}.Compare(r.Reached) < 0
 }
 
+// leftItsPath reports whether the image was moved, deleted or replaced while the daemon ran.
+func (r imageRecord) leftItsPath(closed bool) bool { return r.Detached || closed && r.Stamp == nil }
+
 // open starts to watch the images, and reports what has happened to them since the group was
 // last open. It comes before anything changes the images, their traces or their marks.
 func (in *interference) open(o *opening) error {
@@ -52,7 +56,8 @@ func (in *interference) open(o *opening) error {
 		return err
 	}
 	in.recorded = state
-	unsure := noted && (!state.Closed || state.Start != lastStart)
+	current := state.Start == lastStart // otherwise a version that does not store it has run since
+	unsure := noted && (!state.Closed || !current)
 	for i, im := range o.images {
 		if im == nil {
 			continue
@@ -65,13 +70,11 @@ func (in *interference) open(o *opening) error {
 		if lastStart == 0 || !known && !o.id.settled(d.Name) {
 			continue // it is new to the journal
 		}
-		if err := o.refuseOlderJournal(im.Path(), lastStart, state.StartIDs); err != nil {
+		if err := in.checkJournalAge(o, im.Path(), lastStart); err != nil {
 			return err
 		}
-		if err := in.verify.noteOlderJournal(o, im.Path()); err != nil {
-			return err
-		}
-		if state.Start != lastStart {
+		leftItsPath := known && current && record.leftItsPath(state.Closed)
+		if !current {
 			record.Stamp = nil
 		}
 		if !noted && in.traceAt(im.Path(), o.store).Start > 0 {
@@ -82,15 +85,18 @@ func (in *interference) open(o *opening) error {
 			return err
 		}
 		cause, err := o.offlineChange(d.ID, im.Path(), record, stamp)
-		if err == nil && cause != "" {
-			leftItsPath := known && state.Start == lastStart && (record.Detached || state.Closed && record.Stamp == nil)
-			err = in.verify.suspectOffline(d.ID, "image "+im.Path()+" "+cause, leftItsPath)
+		switch {
+		case err != nil:
+		case cause != "":
+			err = in.verify.report(in.offlineEvent(leftItsPath), "image "+im.Path()+" "+cause, d.ID)
+		case noted && !state.Closed:
+			err = in.verify.report(trust.StoppedUncleanly, "redoubtd did not stop cleanly", d.ID)
+		case known && (record.Stamp == nil || *record.Stamp != stamp):
+			unsure = true // only the ctime has changed, or a device's counter has restarted
 		}
 		if err != nil {
 			return err
 		}
-		// Only the ctime has changed, or a device's counter has restarted.
-		unsure = unsure || known && (record.Stamp == nil || *record.Stamp != stamp) && cause == ""
 	}
 	if err := in.recallDoubts(); err != nil {
 		return err
@@ -99,6 +105,15 @@ func (in *interference) open(o *opening) error {
 		return in.verify.hurry()
 	}
 	return nil
+}
+
+// offlineEvent classifies a change that is found at the start. It may come from a restore of the
+// whole host, unless the journal is already abandoned or the image left its path while the daemon ran.
+func (in *interference) offlineEvent(leftItsPath bool) trust.Event {
+	if _, abandoned := in.abandonedAfter(); abandoned || leftItsPath {
+		return trust.ObservedChange
+	}
+	return trust.SuspectedChange
 }
 
 // offlineChange describes the evidence that an image does not hold what the journal wrote

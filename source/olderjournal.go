@@ -19,13 +19,10 @@ import (
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
-// refuseOlderJournal fails if the journal has writes to replay, and the image may have later ones.
-// lastStart and startIDs describe the starts that the journal has seen.
-func (o *opening) refuseOlderJournal(image string, lastStart uint64, startIDs map[uint64]uint32) error {
-	head := o.journal.Head()
-	if o.journal.Applied() == head.LSN {
-		return nil
-	}
+// checkJournalAge compares the journal, whose last start was lastStart, with the trace of an image. It
+// fails if the journal has writes to replay, and the image may have later ones. Otherwise it records
+// whether the journal lacks acknowledged writes.
+func (in *interference) checkJournalAge(o *opening, image string, lastStart uint64) error {
 	t := o.lastTrace(image)
 	evidence, hint := "the image "+image+" was last used with another copy", "replaying this journal would overwrite newer data. Restore the current data_dir. "
 	if t.Store != o.store {
@@ -34,13 +31,25 @@ func (o *opening) refuseOlderJournal(image string, lastStart uint64, startIDs ma
 		hint = "replaying this journal may overwrite newer data. Restore the current data_dir. If the images are from the same backup as the journal, run rm " +
 			shell.Word(o.spareTracePath()) + " instead. "
 	}
-	unknownStart := t.Start > lastStart || t.StartID != 0 && startIDs[t.Start] != 0 && startIDs[t.Start] != t.StartID
-	if t.Store != o.store || !unknownStart && !t.after(head) {
-		return nil
+	head, ownID := o.journal.Head(), in.recorded.StartIDs[t.Start]
+	otherRun := t.StartID != 0 && ownID != 0 && ownID != t.StartID
+	older := t.Start > lastStart || otherRun || t.after(head)
+	end := redoubt.Position{Epoch: o.journal.Epoch(), LSN: head.LSN}
+	switch {
+	case t.Store != o.store:
+	case older && o.journal.Applied() != head.LSN:
+		return &redoubt.Error{Op: "open journal", Object: o.journalDir(),
+			Err:  fmt.Errorf("the journal is an older copy: it ends at position %s, but %s: %w", head, evidence, redoubt.ErrState),
+			Hint: hint + "To continue without this journal, move the contents of its directory elsewhere, and then run " + touch(filepath.Join(o.folder(), withoutFile))}
+	case t.after(end):
+		return in.verify.change(func(s *verifyState) {
+			if s.OlderJournal == (olderJournal{}) { // otherwise an earlier loss still awaits its warning
+				s.OlderJournal.End = end
+			}
+			s.OlderJournal.Reached = redoubt.Position{Epoch: t.Epoch, LSN: t.Applied}
+		})
 	}
-	return &redoubt.Error{Op: "open journal", Object: o.journalDir(),
-		Err:  fmt.Errorf("the journal is an older copy: it ends at position %s, but %s: %w", head, evidence, redoubt.ErrState),
-		Hint: hint + "To continue without this journal, move the contents of its directory elsewhere, and then run " + touch(filepath.Join(o.folder(), withoutFile))}
+	return nil
 }
 
 // skipOutdatedReplay keeps a replica's journal from being replayed over the disks of a captured VM
@@ -132,30 +141,13 @@ type olderJournal struct {
 	Reached redoubt.Position `json:"reached"`
 }
 
-// noteOlderJournal records it if an image's trace shows that the journal lacks acknowledged writes.
-func (v *verifier) noteOlderJournal(o *opening, image string) error {
-	t, end := o.lastTrace(image), redoubt.Position{Epoch: o.journal.Epoch(), LSN: o.journal.Head().LSN}
-	if t.Store != o.store {
-		t = o.readSpareTrace()
-	}
-	if t.Store != o.store || !t.after(end) {
-		return nil
-	}
-	return v.change(func(s *verifyState) {
-		if s.OlderJournal == (olderJournal{}) { // otherwise an earlier loss still awaits its warning
-			s.OlderJournal.End = end
-		}
-		s.OlderJournal.Reached = redoubt.Position{Epoch: t.Epoch, LSN: t.Applied}
-	})
-}
-
-// journalIsOlder reports whether noteOlderJournal has recorded a loss that nobody was told of.
+// journalIsOlder reports whether checkJournalAge has recorded a loss that nobody was told of.
 func (c *core) journalIsOlder() bool {
 	s, _, err := loadState[verifyState](c, verifyStateKey)
 	return err != nil || s.OlderJournal != olderJournal{}
 }
 
-// warnOfOlderJournal raises the warning if the host goes on writing from such a journal. The next
+// warnOfOlderJournal reports damage if the host goes on writing from such a journal. The next
 // recovery points lack those writes, and no comparison shows that after clients have overwritten them.
 func (v *verifier) warnOfOlderJournal() error {
 	v.mu.Lock()
@@ -164,20 +156,14 @@ func (v *verifier) warnOfOlderJournal() error {
 	if older == (olderJournal{}) || !v.accepted() {
 		return nil
 	}
-	if role := v.authority.Role(); role.Mode != ModeWriter {
-		if role.Mode == ModeReplica && role.Epoch >= older.Reached.Epoch {
-			return v.forgetOlderJournal() // the failback compares the disks
+	switch role := v.authority.Role(); {
+	case role.Mode == ModeWriter:
+		cause := "the host continued from an older copy of its journal, which lacks the writes up to at least position " + older.Reached.String()
+		if err := v.reportDamage(older.End, cause, v.allDisks()...); err != nil {
+			return err
 		}
-		return nil
+	case role.Mode != ModeReplica || role.Epoch < older.Reached.Epoch:
+		return nil // only the failback of a later replica compares the disks
 	}
-	cause := "the host continued from an older copy of its journal, which lacks the writes up to at least position " + older.Reached.String()
-	if err := v.raiseDamage(damage{cause, older.End}); err != nil {
-		return err
-	}
-	return v.forgetOlderJournal()
-}
-
-// forgetOlderJournal is for when the loss no longer affects new recovery points, or has been reported.
-func (v *verifier) forgetOlderJournal() error {
 	return v.change(func(s *verifyState) { s.OlderJournal = olderJournal{} })
 }

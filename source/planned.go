@@ -1,14 +1,16 @@
 package source
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/compare"
 	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
-	"github.com/redoubt-dr/redoubt/internal/states"
+	"github.com/redoubt-dr/redoubt/internal/trust"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
@@ -28,6 +30,8 @@ const (
 	stopPoll = 200 * time.Millisecond
 	// secondAgain is how often a host asks beside which another one speaks as it.
 	secondAgain = time.Minute
+	// verifyWait is how long a planned failover waits for the verification of disks in doubt.
+	verifyWait = 30 * time.Second
 	// warnEvery is how often the log says that no node can be asked.
 	warnEvery = 10 * time.Second
 )
@@ -43,6 +47,8 @@ type planned struct {
 	report           *ship.JobReport // what the next probe says
 	job              uint64          // that is being shipped for, and since when
 	since            time.Time
+	verifying        uint64 // the job that waits for a verification, and until when
+	verifyUntil      time.Time
 	leaving          uint64 // the job for which the tenant was asked to leave
 	lastCut          lastCut
 	warned           time.Time
@@ -139,6 +145,8 @@ func (p *planned) act(ctx context.Context, o *ship.JobOrder) time.Duration {
 		return p.refuse(o.ID, "disk "+p.authority.identity().added()+" is still being added, so the secondary site does not have all of it", "wait until `redoubt status` shows that the disk has been copied, or remove the disk")
 	case unverified != "":
 		return p.refuse(o.ID, unverified, "redoubt verify "+string(p.cfg.Name)+" shows whether the sites differ, and how to fix that")
+	case o.Step == "ship" && !p.admitted(o.ID):
+		return p.admit(ctx, o)
 	case o.Step == "ship":
 		return p.catchUp(ctx, o)
 	case o.Step == "quiesce":
@@ -155,14 +163,58 @@ func (p *planned) unverified() string {
 		return "the images cannot be inspected: " + err.Error()
 	}
 	switch st := p.verify.status(); {
-	case states.IsDamage(st.Suspicion):
+	case st.Trust.State == trust.Damaged:
 		return st.Suspicion + "; check the data, and then run redoubt verify --accept-damage"
 	case st.Suspicion != "":
 		return "the disks must be verified first: " + st.Suspicion
-	case st.Last != nil && st.Last.Differing > 0:
+	case differs(st.Last):
 		return fmt.Sprintf("%d blocks of 4 KiB differ between the sites", st.Last.Differing)
 	}
 	return ""
+}
+
+// admission is the last planned failover that found all disks trusted. A crash after that does not hold
+// the job up, because a VM may already be shut down for it.
+type admission struct {
+	Job   uint64        `json:"job"`
+	Epoch redoubt.Epoch `json:"epoch"`
+}
+
+const admissionKey = "admitted"
+
+func (p *planned) admitted(job uint64) bool {
+	last, _, _ := loadState[admission](p.core, admissionKey) // one that cannot be read is stored again
+	return last == admission{job, p.journal.Epoch()} || p.host.DialCompare == nil
+}
+
+// admit lets a job begin once no disk is in doubt. Until then it has the disks verified ahead of the
+// host's other groups, and reports the progress. Clients go on writing.
+func (p *planned) admit(ctx context.Context, o *ship.JobOrder) time.Duration {
+	job, st := o.ID, p.verify.status()
+	if st.Trust.State == trust.Trusted {
+		if err := p.putState(admissionKey, admission{job, p.journal.Epoch()}); err != nil {
+			return p.refuse(job, "the host cannot record the planned failover: "+err.Error(), redoubt.Hint(err))
+		}
+		return p.catchUp(ctx, o)
+	}
+	why, hint := "the disks must be verified first: "+st.Trust.Cause, "run redoubt verify "+string(p.cfg.Name)+" --changed, which waits for that verification, and then try again"
+	if p.verifying != job {
+		p.verifying, p.verifyUntil = job, time.Now().Add(verifyWait)
+		if err := p.verify.prioritise(); err != nil {
+			return p.refuse(job, why, cmp.Or(redoubt.Hint(err), err.Error())+"; "+hint)
+		}
+	}
+	if time.Now().After(p.verifyUntil) {
+		return p.refuse(job, why, hint)
+	}
+	for until := time.Now().Add(tellEvery); time.Now().Before(until) && p.verify.trust().Status() == st.Trust; {
+		if uptime.Sleep(ctx, lookAgain) != nil {
+			break
+		}
+	}
+	p.report = &ship.JobReport{ID: job, What: ship.JobProgress, Acked: redoubt.LSN(st.Done * compare.LeafSize), Head: redoubt.LSN(st.All * compare.LeafSize),
+		Hint: clip("the host is verifying its disks: " + st.Trust.Cause)}
+	return 0
 }
 
 // refuse asks for the end of the job. It is said with the next probe, and again

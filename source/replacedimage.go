@@ -38,7 +38,7 @@ func (g *Group) imagesAltered() error {
 		return errors.New(problems[0].Text)
 	case st.Suspicion != "":
 		return errors.New(st.Suspicion)
-	case st.Last != nil && st.Last.Differing > 0:
+	case differs(st.Last):
 		return errors.New("the last verification found that they differ from the secondary site")
 	}
 	return err

@@ -97,7 +97,7 @@ func (c *core) lastConfirmed() redoubt.LSN {
 // again; one after it is mended by finishResync.
 func (m writer) resynchronise(ctx context.Context, w ship.Welcome) error {
 	defer m.verify.suspend()()
-	if err := errors.Join(m.verify.checkDropped(ctx), m.verify.noteIfOrderedUnseen(w, w.Compare), m.verify.noteIfUncompared(w, w.Compare)); err != nil {
+	if err := errors.Join(m.verify.checkDropped(ctx), m.verify.reportOrder(w, w.Compare)); err != nil {
 		return err
 	}
 	release, err := m.machine.take(ctx)
@@ -122,7 +122,7 @@ func (m writer) resynchronise(ctx context.Context, w ship.Welcome) error {
 	if err := m.matchForResync(w); err != nil {
 		return err
 	}
-	if err := errors.Join(m.verify.noteIfHalfCopied(w.Compare), m.verify.beginResync()); err != nil {
+	if err := m.verify.beginResync(w.Compare); err != nil {
 		return err
 	}
 	r := resyncState{Epoch: w.Epoch, Base: w.Compare, Lineage: w.Lineage}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
+	"github.com/redoubt-dr/redoubt/internal/trust"
 )
 
 // spareDoubts lists a group's doubted images outside data_dir. The journal has the same list, but
@@ -21,7 +22,7 @@ type spareDoubts struct {
 	Start      uint64   `json:"start"` // the start that wrote the list
 	StartID    uint32   `json:"start_id"`
 	Images     []string `json:"images"`
-	Uncompared bool     `json:"uncompared,omitempty"` // see verifyState.Uncompared
+	Uncompared bool     `json:"uncompared,omitempty"` // the doubt is trust.Observed
 	Checksum   uint32   `json:"checksum"`
 }
 
@@ -49,7 +50,7 @@ func (in *interference) saveDoubts() error {
 	if in.start == 0 || in.captured() || in.host.DeviceTraces == "" {
 		return nil
 	}
-	d := spareDoubts{Version: spareDoubtsVersion, Start: in.start, StartID: in.startID, Uncompared: in.verify.uncomparedChange() != ""}
+	d := spareDoubts{Version: spareDoubtsVersion, Start: in.start, StartID: in.startID, Uncompared: in.verify.trust().Worst().Doubt == trust.Observed}
 	images := in.watched()
 	for _, disk := range in.authority.identity().Disks {
 		if im := images[disk.ID]; im != nil && in.verify.doubts(disk.ID) {
@@ -92,12 +93,12 @@ func (in *interference) recallDoubts() error {
 		cause := "image " + im.Path() + " may have been changed outside Redoubt before the journal was replaced"
 		switch {
 		case damaged != nil:
-			err = in.verify.suspect(fmt.Sprintf("the list of changed images in %s cannot be used: %v", in.spareDoubtsPath(), damaged), id)
+			err = in.verify.report(trust.SuspectedChange, fmt.Sprintf("the list of changed images in %s cannot be used: %v", in.spareDoubtsPath(), damaged), id)
 		case !slices.Contains(d.Images, im.Path()):
 		case d.Uncompared:
-			err = in.verify.suspectChange(id, cause)
+			err = in.verify.report(trust.ObservedChange, cause, id)
 		default: // a verification has shown the change to the operator, or it may come from a restore
-			err = in.verify.distrust(true, "", id)
+			err = in.verify.report(trust.PossibleChange, cause, id)
 		}
 		if err != nil {
 			return err

@@ -194,7 +194,7 @@ func (r *reverse) saveChanged(ctx context.Context, id string, base redoubt.Posit
 	g := r.group
 	gap, open := g.journal.Gap()
 	checked := open && base.LSN >= gap.From // by checkDropped
-	if !checked || grown || states.IsDamage(g.verify.doubt()) {
+	if !checked || grown || g.verify.trust().Worst().Damaged {
 		if err := r.mayReadImages(id); err != nil {
 			return err
 		}

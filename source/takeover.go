@@ -2,10 +2,12 @@ package source
 
 import (
 	"context"
+	"errors"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
 	"github.com/redoubt-dr/redoubt/internal/states"
+	"github.com/redoubt-dr/redoubt/internal/trust"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
@@ -113,11 +115,11 @@ func (m writer) protectAgain(w ship.Welcome) error {
 	}
 	if w.State != states.Unprotected {
 		base := redoubt.Position{Epoch: f.Parent, LSN: f.At}
-		err := m.verify.noteIfUncompared(w, base)
-		if err == nil && f.At > 0 {
-			err = m.verify.noteIfOrderedUnseen(w, base)
-		} else if err == nil && wasReplicating {
-			err = m.verify.noteIfDiffering(base)
+		err := m.verify.reportOrder(w, base)
+		// Nobody orders the copy to a site that has lost its points, and it would end a known difference.
+		if last := m.verify.status().Last; f.At == 0 && wasReplicating && differs(last) {
+			r := trust.Report{Event: trust.Copied, Copy: trust.Unchecked, After: base, Damage: "the disks differed from the secondary site before that site lost its recovery points"}
+			err = errors.Join(err, m.verify.record(r, m.verify.allDisks()...))
 		}
 		if err != nil {
 			return err

@@ -10,10 +10,10 @@ package source
 //   - A full pass starts a new generation, and so reads everything. The schedule runs one in each
 //     period, in small parts with pauses; an operator can ask for one at full rate.
 //   - A quick pass trusts verifyState.Trusted, and so reads what the daemon has written since.
-//   - A suspicion or a crash moves Trusted to a new generation and owes a quick pass, which
+//   - A doubt (see trust.go) moves Trusted to a new generation and owes a quick pass, which
 //     therefore reads everything. Metadata thus only decides when to read; content decides the result.
 //
-// The state is durable, so passes and suspicions survive a restart. A suspicion ends only when a
+// The state is durable, so passes and doubts survive a restart. A doubt ends only when a
 // pass finishes that trusted nothing from before it.
 
 import (
@@ -21,6 +21,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -30,6 +31,7 @@ import (
 	"github.com/redoubt-dr/redoubt/compare"
 	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/digest"
+	"github.com/redoubt-dr/redoubt/internal/trust"
 )
 
 // Keys of the journal's state.
@@ -52,6 +54,8 @@ type VerifyStatus struct {
 	Suspicion string    // why the disks may have changed behind the daemon's back
 	Obstacle  error     // why an automatic pass cannot finish at present
 	Repaired  Repair    // what the last repair since the start did
+
+	Trust trust.Status // of the worst disk; Suspicion is its text if health shows it
 }
 
 // generation names the sums that were read from a moment on.
@@ -66,16 +70,11 @@ type verifyState struct {
 	Current generation `json:"current"` // of the sums that are read now
 	Trusted generation `json:"trusted"` // older sums are in doubt
 
-	Owed      bool   `json:"owed,omitempty"` // a quick pass is due
-	Suspicion string `json:"suspicion,omitempty"`
-	Damage    damage `json:"unprovable,omitzero"`
-	Accepted  string `json:"accepted,omitempty"` // the text of the last Damage that an operator has accepted
-	// Uncompared says that Suspicion includes an outside change: see suspectChange.
-	Uncompared bool `json:"uncompared,omitempty"`
-	// OlderJournal is the warning that warnOfOlderJournal has yet to raise.
+	Owed     bool        `json:"owed,omitempty"` // a quick pass is due
+	Trust    trust.Group `json:"trust,omitzero"`
+	Accepted string      `json:"accepted,omitempty"` // the last warning of damage that an operator has accepted
+	// OlderJournal is the damage that warnOfOlderJournal has yet to report.
 	OlderJournal olderJournal `json:"older_journal,omitzero"`
-	// Doubted are the disks that were suspected or found to differ, and not found equal since.
-	Doubted []redoubt.DiskID `json:"doubted,omitempty"`
 
 	// The last pass that read all data trusted FullSince and ended at FullFinished.
 	FullSince    generation `json:"full_since"`
@@ -156,15 +155,20 @@ func (v *verifier) load() (err error) {
 	if ok {
 		v.st.Last = &last
 	}
-	if v.state, ok, err = loadState[verifyState](v.core, verifyStateKey); err != nil {
+	stored, ok, err := loadState[struct {
+		verifyState
+		trust.Released
+	}](v.core, verifyStateKey)
+	if err != nil {
 		return err
 	}
-	if !ok { // stored with the first change
+	if v.state = stored.verifyState; !ok { // stored with the first change
 		v.state.Since = v.host.Now().UnixNano()
 	}
-	if cause := v.state.Suspicion; cause != "" {
-		v.contact.unreported.Store(&cause)
+	if len(v.state.Trust.Disks) == 0 {
+		v.state.Trust = stored.Convert(diskIDs(v.authority.identity().members()))
 	}
+	v.contact.unreported.Store(v.state.Trust.Worst().Doubt >= trust.Suspected)
 	// Err takes the lock under which a record becomes visible.
 	v.digests, err = digest.OpenTracker(filepath.Join(v.folder(), "digests"), v.stamp(), func() { _ = v.disks.Err() })
 	if err == nil {
@@ -179,16 +183,15 @@ func (v *verifier) stamp() string { return v.journal.ID() + " " + v.journal.Head
 // distrustUnwatched discards the trust in stored sums if the images may have changed unnoticed.
 func (v *verifier) distrustUnwatched() error {
 	if v.authority.Role().Replaced {
-		return v.distrust(true, "")
+		return v.hurry()
 	}
 	if v.captured() {
-		return v.distrust(false, "")
+		return v.discardSums()
 	}
 	for _, mark := range v.authority.identity().Images {
-		if mark.Inode != 0 {
-			continue
+		if mark.Inode == 0 { // a block device shows no trace of writes while the daemon was stopped
+			return v.discardSums()
 		}
-		return v.distrust(false, "") // a block device shows no trace of writes while the daemon was stopped
 	}
 	return nil
 }
@@ -219,37 +222,33 @@ func (v *verifier) changeLocked(change func(*verifyState)) error {
 	if next.Pass != v.state.Pass {
 		v.st.Done, v.st.All, v.st.Obstacle = 0, 0, nil
 	}
+	if !maps.Equal(next.Trust.Disks, v.state.Trust.Disks) {
+		v.news.Ring()
+	}
 	v.state = next
 	v.digests.SetGeneration(next.Current.Number)
 	return nil
 }
 
-// suspect records that the disks may have been changed behind the daemon's back. Health shows the
-// cause at both sites until a pass has read all data again.
-func (v *verifier) suspect(cause string, doubted ...redoubt.DiskID) error {
-	v.log.Warn("the disks may differ from the secondary site and will be verified", "cause", cause)
-	if v.authority.Role().Mode == ModeFenced {
-		v.contact.unreported.Store(&cause)
-	}
-	return errors.Join(v.noteIfUnchecked(cause), v.noteIfGrowing(cause), v.noteIfResyncing(cause), v.distrust(true, cause, doubted...))
+// discardSums makes the next pass read all data, whenever it runs.
+func (v *verifier) discardSums() error {
+	defer v.wake.Ring()
+	return v.change(func(s *verifyState) { s.Trusted = s.newGeneration(v.host.Now()) })
 }
 
-// hurry has all data read again soon, without a warning. It is for a start after a crash.
-func (v *verifier) hurry() error { return v.distrust(true, "") }
-
-func (v *verifier) distrust(owed bool, suspicion string, doubted ...redoubt.DiskID) error {
+// hurry has all data read again soon. It is for signs that are too common to put a disk in doubt.
+func (v *verifier) hurry() error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
+	return v.rereadLocked(v.state.Trust)
+}
+
+// rereadLocked stores t together with a pass that will read all data.
+func (v *verifier) rereadLocked(t trust.Group) error {
 	// A pass at full rate goes on, or repeated signals would keep it from ever finding anything.
-	replace := owed && v.state.Pass != nil && v.state.Pass.Kind == passScheduled
+	replace := v.state.Pass != nil && v.state.Pass.Kind == passScheduled
 	err := v.changeLocked(func(s *verifyState) {
-		s.Trusted, s.Owed = s.newGeneration(v.host.Now()), s.Owed || owed
-		if suspicion != "" {
-			s.Suspicion = suspicion
-		}
-		for _, id := range doubted {
-			s.doubtDisk(id)
-		}
+		s.Trust, s.Trusted, s.Owed = t, s.newGeneration(v.host.Now()), true
 		if replace {
 			s.Pass = nil
 		}
@@ -266,12 +265,15 @@ func (v *verifier) distrust(owed bool, suspicion string, doubted ...redoubt.Disk
 	return nil
 }
 
+// differs reports whether there is a result, and it has a difference.
+func differs(r *compare.Record) bool { return r != nil && r.Differing > 0 }
+
 // recheck owes a quick pass if the last one found a difference, which may have been repaired.
 func (v *verifier) recheck() error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	running := v.state.Pass != nil && v.state.Pass.Kind != passScheduled
-	if !running && (v.st.Last == nil || v.st.Last.Differing == 0) {
+	if !running && !differs(v.st.Last) {
 		return nil
 	}
 	return v.oweLocked()
@@ -345,6 +347,18 @@ func (v *verifier) request(kind passKind) error {
 	return nil
 }
 
+// prioritise turns the pass that is due into a requested one, which waits neither for other groups
+// nor for the pause after a stop.
+func (v *verifier) prioritise() error {
+	v.mu.Lock()
+	requested := v.state.Pass != nil && v.state.Pass.Kind.requested()
+	v.mu.Unlock()
+	if requested {
+		return nil
+	}
+	return v.request(passRequestedQuick)
+}
+
 // stopPause is how long automatic passes wait after an operator has stopped a pass.
 const stopPause = time.Hour
 
@@ -406,10 +420,8 @@ func (v *verifier) status() VerifyStatus {
 	if v.state.FullFinished != 0 {
 		st.Full = time.Unix(0, v.state.FullFinished)
 	}
-	st.Overdue, st.Suspicion = v.state.overdue(v.settings().VerifyEvery), v.state.Suspicion
-	if d := v.state.Damage; d.Cause != "" {
-		st.Suspicion = d.String()
-	}
+	st.Overdue = v.state.overdue(v.settings().VerifyEvery)
+	st.Trust, st.Suspicion = v.state.Trust.Status(), v.state.Trust.Warning()
 	return st
 }
 

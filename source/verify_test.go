@@ -7,6 +7,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/compare"
+	"github.com/redoubt-dr/redoubt/internal/trust"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
@@ -32,7 +33,7 @@ func TestWhenAPassIsDue(t *testing.T) {
 		"set back during the pass":     {state: full(-week, 0), every: week, kind: passScheduled},
 		"new epoch":                    {state: full(0, 0), last: inEpoch1, every: week, kind: passQuick},
 		"no schedule":                  {last: inEpoch1, kind: passScheduled, wait: verifyIdle},
-		"no schedule, but a suspicion": {state: verifyState{Suspicion: "x"}, kind: passQuick},
+		"no schedule, but a suspicion": {state: verifyState{Trust: trust.Group{}.Apply(trust.Report{Event: trust.SuspectedChange}, 1)}, kind: passQuick},
 	} {
 		v := &verifier{core: &core{host: &Config{Now: func() time.Time { return now }}}, state: tc.state, st: VerifyStatus{Last: tc.last}}
 		v.enforce(GroupConfig{VerifyEvery: tc.every})
@@ -46,7 +47,7 @@ func TestWhenAPassIsDue(t *testing.T) {
 func TestSuspicionSurvivesARestart(t *testing.T) {
 	cfg := nbdConfig(t, "")
 	h, g := openOne(t, cfg)
-	if err := errors.Join(g.verify.suspect("a test says so"), h.Close()); err != nil {
+	if err := errors.Join(g.verify.report(trust.SuspectedChange, "a test says so", g.verify.allDisks()...), h.Close()); err != nil {
 		t.Fatal(err)
 	}
 	h, g = openOne(t, cfg)

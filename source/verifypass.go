@@ -11,6 +11,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/blockdev"
 	"github.com/redoubt-dr/redoubt/compare"
+	"github.com/redoubt-dr/redoubt/internal/trust"
 )
 
 // passKind says why a pass runs, and so how.
@@ -138,7 +139,7 @@ func (v *verifier) work(a *attempt) (wait time.Duration, err error) {
 		err = run()
 	}
 	if unreadable, ok := errors.AsType[readError](err); ok && v.status().Suspicion == "" {
-		err = errors.Join(err, v.suspect("a disk cannot be read: "+unreadable.Error()))
+		err = errors.Join(err, v.report(trust.SuspectedChange, "a disk cannot be read: "+unreadable.Error(), unreadable.disk))
 	}
 	if _, gap := v.custody.Gap(); gap && (errors.Is(err, redoubt.ErrNotFound) || errors.Is(err, redoubt.ErrGap)) {
 		err = &redoubt.Error{Op: "verify group", Object: string(v.cfg.Name), Err: fmt.Errorf("the journal has dropped writes, and replication has not caught up yet: %w", redoubt.ErrGap),
@@ -170,7 +171,42 @@ func (v *verifier) noteOtherDisks(here []redoubt.Disk, shipped redoubt.LSN) erro
 	if shipped < first.head.LSN || v.captured() || v.status().Suspicion != "" {
 		return nil
 	}
-	return v.distrust(true, "the newest recovery point has other disks or disk sizes than the host; if this persists, run redoubt resync "+string(v.cfg.Name))
+	return v.report(trust.SuspectedChange, "the newest recovery point has other disks or disk sizes than the host; if this persists, run redoubt resync "+string(v.cfg.Name), diskIDs(here)...)
+}
+
+// offeredDisks returns the disks that this host brings to a comparison. A replica offers all, because
+// the failover may have come before it heard that a new disk had joined the recovery points.
+func (v *verifier) offeredDisks() []redoubt.Disk {
+	if v.authority.Role().Mode == ModeReplica {
+		return v.authority.identity().Disks
+	}
+	return v.authority.identity().members()
+}
+
+// comparedDisks returns the disks that a pass covers.
+func (v *verifier) comparedDisks() []redoubt.Disk {
+	disks := v.offeredDisks()
+	if v.authority.Role().Mode == ModeWriter {
+		return disks
+	}
+	w := v.contact.heard().welcome
+	if w == nil {
+		return nil
+	}
+	return disksNotIn(disks, disksNotIn(disks, w.Disks))
+}
+
+// differingDisks returns the disks that differ according to r. If r lists only some of the
+// differences, any disk may have the others.
+func (v *verifier) differingDisks(r *compare.Record) (ids []redoubt.DiskID) {
+	blocks := uint64(0)
+	for _, x := range r.Extents {
+		ids, blocks = append(ids, x.Disk), blocks+(x.Extent.Len+compare.LeafSize-1)/compare.LeafSize
+	}
+	if blocks < r.Differing {
+		ids = append(ids, diskIDs(v.comparedDisks())...)
+	}
+	return ids
 }
 
 // compareOnce compares one part of a scheduled pass, or all of another.
@@ -214,7 +250,7 @@ func (v *verifier) compareOnce(a *attempt) (wait time.Duration, err error) {
 	case part.Done:
 		return 0, v.finish(a, c, addPart(p, part.Record), part.Behind && p.Kind.requested())
 	case part.Differing > 0 && p.Kind == passScheduled: // the rest should not take days
-		return 0, v.suspect(fmt.Sprintf("background verification found %d blocks of 4 KiB that differ", part.Differing))
+		return 0, v.report(trust.SuspectedChange, fmt.Sprintf("background verification found %d blocks of 4 KiB that differ", part.Differing), v.differingDisks(&part.Record)...)
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -237,7 +273,7 @@ func (v *verifier) compareOnce(a *attempt) (wait time.Duration, err error) {
 // It must then not count as a proof.
 func (v *verifier) leavesDoubt(part compare.Part) bool {
 	st := v.status()
-	if st.Last == nil || st.Last.Differing == 0 {
+	if !differs(st.Last) {
 		return part.Behind && st.Suspicion != ""
 	}
 	return part.Behind || slices.ContainsFunc(part.Skipped, func(skipped compare.DiskExtent) bool {
@@ -330,7 +366,7 @@ func (v *verifier) finish(a *attempt, c *compare.Client, r compare.Record, again
 			return err
 		}
 	}
-	compared := v.comparedDisks()
+	differing, uncompared := v.differingDisks(&r), diskIDs(disksNotIn(v.authority.identity().Disks, v.comparedDisks()))
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if err := v.remember(&r); err != nil {
@@ -342,15 +378,16 @@ func (v *verifier) finish(a *attempt, c *compare.Client, r compare.Record, again
 		if s.Pass == p {
 			s.Pass = nil
 		}
-		s.updateDoubts(p, compared, &r)
 		if p.Trusts.Number > s.FullSince.Number {
 			s.FullSince, s.FullFinished = p.Trusts, r.Finished
 		}
 		if p.Trusts.Number >= s.Trusted.Number {
 			// All sums are now at least that recent. After a difference, an owed pass may show its repair.
-			s.Trusted, s.Suspicion, s.Owed = p.Trusts, "", s.Owed && r.Differing > 0
-			s.Uncompared = false
+			s.Trusted, s.Owed = p.Trusts, s.Owed && r.Differing > 0
+			s.Trust = afterPass(s.Trust, &r, uncompared)
 		}
+		cause := fmt.Sprintf("a verification found that %d blocks of 4 KiB differ between the sites", r.Differing)
+		s.Trust = s.Trust.Apply(trust.Report{Event: trust.PossibleChange, Cause: cause}, differing...)
 		s.Owed = s.Owed || again
 	})
 }
@@ -359,15 +396,19 @@ func (v *verifier) finish(a *attempt, c *compare.Client, r compare.Record, again
 type uncachedDisks struct{ *blockdev.Group }
 
 // readError is the failure to read a disk of this host.
-type readError struct{ error }
+type readError struct {
+	error
+	disk redoubt.DiskID
+}
 
 func (e readError) Unwrap() error { return e.error }
 
 // ReadCurrent implements compare.Disks.
 func (d uncachedDisks) ReadCurrent(id redoubt.DiskID, p []byte, off uint64) error {
 	err := d.ReadUncached(id, p, off)
-	if err != nil && !errors.Is(err, redoubt.ErrNotFound) && !errors.Is(err, redoubt.ErrClosed) && !errors.Is(err, redoubt.ErrUnavailable) {
-		return readError{err}
+	notOpen := errors.Is(err, redoubt.ErrNotFound) || errors.Is(err, redoubt.ErrClosed) || errors.Is(err, redoubt.ErrUnavailable)
+	if err != nil && !notOpen {
+		return readError{err, id}
 	}
 	return err
 }

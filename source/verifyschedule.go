@@ -10,6 +10,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/compare"
 	"github.com/redoubt-dr/redoubt/internal/base/backoff"
+	"github.com/redoubt-dr/redoubt/internal/trust"
 )
 
 const (
@@ -154,7 +155,7 @@ func (v *verifier) dueLocked(epoch redoubt.Epoch) (passKind, time.Duration) {
 	switch {
 	case now.Before(v.notBefore):
 		return passQuick, v.notBefore.Sub(now)
-	case s.Owed || s.Suspicion != "" || newEpoch || s.Pass != nil && s.Pass.Kind == passQuick:
+	case s.needsQuickPass() || newEpoch:
 		return passQuick, 0
 	case every == 0:
 		return passScheduled, verifyIdle
@@ -163,6 +164,12 @@ func (v *verifier) dueLocked(epoch redoubt.Epoch) (passKind, time.Duration) {
 	}
 	due := max(s.FullSince.Began+int64(every), s.FullFinished+int64(every/2))
 	return passScheduled, time.Unix(0, due).Sub(now)
+}
+
+// needsQuickPass reports whether a quick pass is owed or under way, or would settle a doubt.
+func (s *verifyState) needsQuickPass() bool {
+	underWay := s.Pass != nil && s.Pass.Kind == passQuick
+	return s.Owed || underWay || s.Trust.AwaitsVerification()
 }
 
 // noteFailure records why an attempt failed and returns the pause before the next one.
@@ -228,15 +235,18 @@ func (v *verifier) tellStanding(ctx context.Context) error {
 	}
 	st := v.status()
 	every := v.settings().VerifyEvery
-	standing := compare.Standing{Last: st.Last, Suspicion: st.Suspicion, Uncompared: v.uncomparedChange() != "", Accepted: v.lastAccepted(), Every: &every}
+	v.mu.Lock()
+	t, accepted := v.state.Trust, v.state.Accepted
+	v.mu.Unlock()
+	standing := compare.Standing{Last: st.Last, Trust: t.Status(), Suspicion: t.Warning(), Uncompared: t.Worst().Doubt == trust.Observed, Accepted: accepted, Every: &every}
 	if !st.Full.IsZero() {
 		standing.Full = st.Full.UnixNano()
 	}
 	if !st.Overdue.IsZero() {
 		standing.Overdue = st.Overdue.UnixNano()
 	}
-	if st.Last == nil && !st.Background && st.Suspicion == "" && every > 0 {
-		return nil // nothing has begun, and the first pass will signal
+	if begun := st.Last != nil || st.Background; !begun && standing.Suspicion == "" && every > 0 {
+		return nil // the first pass will signal
 	}
 	if !v.accepted() {
 		return redoubt.ErrDenied
@@ -253,5 +263,6 @@ func (v *verifier) tellStanding(ctx context.Context) error {
 	if err != nil || kept == "" {
 		return err
 	}
-	return v.raiseDamage(damage{Cause: kept}) // this host was reinstalled or restored
+	damage := trust.Status{}.Or(kept) // this host was reinstalled or restored
+	return v.reportDamage(damage.After, damage.Cause, v.allDisks()...)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/compare"
+	"github.com/redoubt-dr/redoubt/internal/trust"
 )
 
 // A pass skips the blocks that clients keep writing to. They are not proven, so they stay on a
@@ -56,7 +57,7 @@ func (v *verifier) compareSkipped(ctx context.Context, c *compare.Client, o comp
 	v.mu.Unlock()
 	part, err := compare.VerifyPart(ctx, c, o, compare.Place{}, 0)
 	if err == nil && part.Differing > 0 {
-		err = v.suspect(fmt.Sprintf("%d blocks of 4 KiB that verification had skipped earlier differ between the sites", part.Differing))
+		err = v.report(trust.SuspectedChange, fmt.Sprintf("%d blocks of 4 KiB that verification had skipped earlier differ between the sites", part.Differing), v.differingDisks(&part.Record)...)
 	}
 	if err != nil {
 		return err

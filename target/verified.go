@@ -1,7 +1,6 @@
 package target
 
 import (
-	"cmp"
 	"context"
 	"slices"
 
@@ -10,7 +9,7 @@ import (
 	"github.com/redoubt-dr/redoubt/compare"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/document"
-	"github.com/redoubt-dr/redoubt/internal/states"
+	"github.com/redoubt-dr/redoubt/internal/trust"
 )
 
 // standingsTable has what the source of each group last said about its verification. It is kept
@@ -34,10 +33,7 @@ func DamageWarning(c *catalog.Catalog, id redoubt.GroupID, p redoubt.Position) s
 		return ""
 	}
 	standing, _ := standingOf(c, &g) // health reports an unreadable document
-	if !states.IsDamage(standing.Suspicion) {
-		return ""
-	}
-	if sound, err := redoubt.ParsePosition(states.LastUndamaged(standing.Suspicion)); err == nil && g.Written(p).Compare(sound) <= 0 {
+	if st := standing.Status(); st.State != trust.Damaged || g.Written(p).Compare(st.After) <= 0 {
 		return ""
 	}
 	return standing.Suspicion
@@ -66,7 +62,7 @@ func standingOf(c *catalog.Catalog, g *catalog.Group) (compare.Standing, error) 
 // uncomparedChange returns ship.Welcome.Uncompared. The host forgets that change if it loses its journal.
 func (c *handshake) uncomparedChange() string {
 	standing, _ := standingOf(c.catalog, &c.g) // health reports an unreadable document
-	if !standing.Uncompared || states.IsDamage(standing.Suspicion) {
+	if !standing.Uncompared || standing.Status().State == trust.Damaged {
 		return ""
 	}
 	return standing.Suspicion
@@ -81,12 +77,13 @@ func (c comparisons) NoteStanding(ctx context.Context, peer pki.Identity, id red
 		if told.Last == nil { // a host that has lost its state does not clear a difference
 			told.Last = s.Last
 		}
-		kept = ""
-		if states.IsDamage(s.Suspicion) && !states.IsDamage(told.Suspicion) && told.Accepted != s.Suspicion {
-			kept = s.Suspicion
+		old := *s
+		*s, kept = told, ""
+		forgotten := old.Status().State == trust.Damaged && told.Status().State != trust.Damaged
+		if forgotten && told.Accepted != old.Suspicion {
+			s.Trust, s.Suspicion, kept = old.Trust, old.Suspicion, old.Suspicion
 		}
-		*s = told
-		s.Suspicion, s.Accepted = cmp.Or(kept, told.Suspicion), ""
+		s.Accepted = ""
 	})
 	return kept, err
 }

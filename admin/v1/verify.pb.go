@@ -277,6 +277,7 @@ type VerifyStatus struct {
 	Obstacle      string                 `protobuf:"bytes,14,opt,name=obstacle,proto3" json:"obstacle,omitempty"`                                 // why an automatic pass cannot finish at present (source)
 	RepairedBytes uint64                 `protobuf:"varint,15,opt,name=repaired_bytes,json=repairedBytes,proto3" json:"repaired_bytes,omitempty"` // by the last repair since the daemon's start (source)
 	RepairBranch  string                 `protobuf:"bytes,16,opt,name=repair_branch,json=repairBranch,proto3" json:"repair_branch,omitempty"`     // has what these bytes were before
+	Trust         *Trust                 `protobuf:"bytes,17,opt,name=trust,proto3" json:"trust,omitempty"`                                       // unset by version 0.3.0, which has only suspicion
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -423,6 +424,74 @@ func (x *VerifyStatus) GetRepairBranch() string {
 	return ""
 }
 
+func (x *VerifyStatus) GetTrust() *Trust {
+	if x != nil {
+		return x.Trust
+	}
+	return nil
+}
+
+// Trust says whether the host's disks can be believed. It describes the worst of them.
+type Trust struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	State         string                 `protobuf:"bytes,1,opt,name=state,proto3" json:"state,omitempty"` // trusted, in-doubt or damaged
+	After         string                 `protobuf:"bytes,2,opt,name=after,proto3" json:"after,omitempty"` // if damaged, the last position that is not affected
+	Cause         string                 `protobuf:"bytes,3,opt,name=cause,proto3" json:"cause,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Trust) Reset() {
+	*x = Trust{}
+	mi := &file_admin_v1_verify_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Trust) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Trust) ProtoMessage() {}
+
+func (x *Trust) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_verify_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Trust.ProtoReflect.Descriptor instead.
+func (*Trust) Descriptor() ([]byte, []int) {
+	return file_admin_v1_verify_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *Trust) GetState() string {
+	if x != nil {
+		return x.State
+	}
+	return ""
+}
+
+func (x *Trust) GetAfter() string {
+	if x != nil {
+		return x.After
+	}
+	return ""
+}
+
+func (x *Trust) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
 // Verification is what a comparison found. Blocks have 4 KiB.
 type Verification struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
@@ -451,7 +520,7 @@ type Verification struct {
 
 func (x *Verification) Reset() {
 	*x = Verification{}
-	mi := &file_admin_v1_verify_proto_msgTypes[5]
+	mi := &file_admin_v1_verify_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -463,7 +532,7 @@ func (x *Verification) String() string {
 func (*Verification) ProtoMessage() {}
 
 func (x *Verification) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_verify_proto_msgTypes[5]
+	mi := &file_admin_v1_verify_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -476,7 +545,7 @@ func (x *Verification) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verification.ProtoReflect.Descriptor instead.
 func (*Verification) Descriptor() ([]byte, []int) {
-	return file_admin_v1_verify_proto_rawDescGZIP(), []int{5}
+	return file_admin_v1_verify_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Verification) GetEpoch() uint64 {
@@ -615,7 +684,7 @@ type Proof struct {
 
 func (x *Proof) Reset() {
 	*x = Proof{}
-	mi := &file_admin_v1_verify_proto_msgTypes[6]
+	mi := &file_admin_v1_verify_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -627,7 +696,7 @@ func (x *Proof) String() string {
 func (*Proof) ProtoMessage() {}
 
 func (x *Proof) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_verify_proto_msgTypes[6]
+	mi := &file_admin_v1_verify_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -640,7 +709,7 @@ func (x *Proof) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Proof.ProtoReflect.Descriptor instead.
 func (*Proof) Descriptor() ([]byte, []int) {
-	return file_admin_v1_verify_proto_rawDescGZIP(), []int{6}
+	return file_admin_v1_verify_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Proof) GetProven() *timestamppb.Timestamp {
@@ -711,7 +780,7 @@ type DifferingExtent struct {
 
 func (x *DifferingExtent) Reset() {
 	*x = DifferingExtent{}
-	mi := &file_admin_v1_verify_proto_msgTypes[7]
+	mi := &file_admin_v1_verify_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -723,7 +792,7 @@ func (x *DifferingExtent) String() string {
 func (*DifferingExtent) ProtoMessage() {}
 
 func (x *DifferingExtent) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_verify_proto_msgTypes[7]
+	mi := &file_admin_v1_verify_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -736,7 +805,7 @@ func (x *DifferingExtent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DifferingExtent.ProtoReflect.Descriptor instead.
 func (*DifferingExtent) Descriptor() ([]byte, []int) {
-	return file_admin_v1_verify_proto_rawDescGZIP(), []int{7}
+	return file_admin_v1_verify_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *DifferingExtent) GetDisk() uint32 {
@@ -786,7 +855,7 @@ const file_admin_v1_verify_proto_rawDesc = "" +
 	"\x02at\x18\x02 \x01(\tR\x02at\"\x85\x01\n" +
 	"\x11GetVerifyResponse\x126\n" +
 	"\x06status\x18\x01 \x01(\v2\x1e.redoubt.admin.v1.VerifyStatusR\x06status\x128\n" +
-	"\ahistory\x18\x02 \x03(\v2\x1e.redoubt.admin.v1.VerificationR\ahistory\"\xdb\x04\n" +
+	"\ahistory\x18\x02 \x03(\v2\x1e.redoubt.admin.v1.VerificationR\ahistory\"\x8a\x05\n" +
 	"\fVerifyStatus\x12\x18\n" +
 	"\arunning\x18\x01 \x01(\bR\arunning\x124\n" +
 	"\astarted\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\astarted\x12\x1f\n" +
@@ -809,7 +878,12 @@ const file_admin_v1_verify_proto_rawDesc = "" +
 	"\tsuspicion\x18\r \x01(\tR\tsuspicion\x12\x1a\n" +
 	"\bobstacle\x18\x0e \x01(\tR\bobstacle\x12%\n" +
 	"\x0erepaired_bytes\x18\x0f \x01(\x04R\rrepairedBytes\x12#\n" +
-	"\rrepair_branch\x18\x10 \x01(\tR\frepairBranch\"\x80\x05\n" +
+	"\rrepair_branch\x18\x10 \x01(\tR\frepairBranch\x12-\n" +
+	"\x05trust\x18\x11 \x01(\v2\x17.redoubt.admin.v1.TrustR\x05trust\"I\n" +
+	"\x05Trust\x12\x14\n" +
+	"\x05state\x18\x01 \x01(\tR\x05state\x12\x14\n" +
+	"\x05after\x18\x02 \x01(\tR\x05after\x12\x14\n" +
+	"\x05cause\x18\x03 \x01(\tR\x05cause\"\x80\x05\n" +
 	"\fVerification\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x10\n" +
 	"\x03lsn\x18\x02 \x01(\x04R\x03lsn\x12\x12\n" +
@@ -860,35 +934,37 @@ func file_admin_v1_verify_proto_rawDescGZIP() []byte {
 	return file_admin_v1_verify_proto_rawDescData
 }
 
-var file_admin_v1_verify_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_admin_v1_verify_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_admin_v1_verify_proto_goTypes = []any{
 	(*VerifyRequest)(nil),         // 0: redoubt.admin.v1.VerifyRequest
 	(*VerifyResponse)(nil),        // 1: redoubt.admin.v1.VerifyResponse
 	(*GetVerifyRequest)(nil),      // 2: redoubt.admin.v1.GetVerifyRequest
 	(*GetVerifyResponse)(nil),     // 3: redoubt.admin.v1.GetVerifyResponse
 	(*VerifyStatus)(nil),          // 4: redoubt.admin.v1.VerifyStatus
-	(*Verification)(nil),          // 5: redoubt.admin.v1.Verification
-	(*Proof)(nil),                 // 6: redoubt.admin.v1.Proof
-	(*DifferingExtent)(nil),       // 7: redoubt.admin.v1.DifferingExtent
-	(*timestamppb.Timestamp)(nil), // 8: google.protobuf.Timestamp
+	(*Trust)(nil),                 // 5: redoubt.admin.v1.Trust
+	(*Verification)(nil),          // 6: redoubt.admin.v1.Verification
+	(*Proof)(nil),                 // 7: redoubt.admin.v1.Proof
+	(*DifferingExtent)(nil),       // 8: redoubt.admin.v1.DifferingExtent
+	(*timestamppb.Timestamp)(nil), // 9: google.protobuf.Timestamp
 }
 var file_admin_v1_verify_proto_depIdxs = []int32{
 	4,  // 0: redoubt.admin.v1.VerifyResponse.status:type_name -> redoubt.admin.v1.VerifyStatus
 	4,  // 1: redoubt.admin.v1.GetVerifyResponse.status:type_name -> redoubt.admin.v1.VerifyStatus
-	5,  // 2: redoubt.admin.v1.GetVerifyResponse.history:type_name -> redoubt.admin.v1.Verification
-	8,  // 3: redoubt.admin.v1.VerifyStatus.started:type_name -> google.protobuf.Timestamp
-	5,  // 4: redoubt.admin.v1.VerifyStatus.last:type_name -> redoubt.admin.v1.Verification
-	8,  // 5: redoubt.admin.v1.VerifyStatus.full_finished:type_name -> google.protobuf.Timestamp
-	8,  // 6: redoubt.admin.v1.VerifyStatus.overdue_at:type_name -> google.protobuf.Timestamp
-	8,  // 7: redoubt.admin.v1.Verification.started:type_name -> google.protobuf.Timestamp
-	8,  // 8: redoubt.admin.v1.Verification.finished:type_name -> google.protobuf.Timestamp
-	7,  // 9: redoubt.admin.v1.Verification.extents:type_name -> redoubt.admin.v1.DifferingExtent
-	8,  // 10: redoubt.admin.v1.Proof.proven:type_name -> google.protobuf.Timestamp
-	11, // [11:11] is the sub-list for method output_type
-	11, // [11:11] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	6,  // 2: redoubt.admin.v1.GetVerifyResponse.history:type_name -> redoubt.admin.v1.Verification
+	9,  // 3: redoubt.admin.v1.VerifyStatus.started:type_name -> google.protobuf.Timestamp
+	6,  // 4: redoubt.admin.v1.VerifyStatus.last:type_name -> redoubt.admin.v1.Verification
+	9,  // 5: redoubt.admin.v1.VerifyStatus.full_finished:type_name -> google.protobuf.Timestamp
+	9,  // 6: redoubt.admin.v1.VerifyStatus.overdue_at:type_name -> google.protobuf.Timestamp
+	5,  // 7: redoubt.admin.v1.VerifyStatus.trust:type_name -> redoubt.admin.v1.Trust
+	9,  // 8: redoubt.admin.v1.Verification.started:type_name -> google.protobuf.Timestamp
+	9,  // 9: redoubt.admin.v1.Verification.finished:type_name -> google.protobuf.Timestamp
+	8,  // 10: redoubt.admin.v1.Verification.extents:type_name -> redoubt.admin.v1.DifferingExtent
+	9,  // 11: redoubt.admin.v1.Proof.proven:type_name -> google.protobuf.Timestamp
+	12, // [12:12] is the sub-list for method output_type
+	12, // [12:12] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_verify_proto_init() }
@@ -902,7 +978,7 @@ func file_admin_v1_verify_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_admin_v1_verify_proto_rawDesc), len(file_admin_v1_verify_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   8,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

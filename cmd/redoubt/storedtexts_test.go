@@ -8,10 +8,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/requests"
-	"github.com/redoubt-dr/redoubt/internal/states"
+	"github.com/redoubt-dr/redoubt/internal/trust"
 	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/plan"
 )
@@ -20,10 +21,11 @@ import (
 // fails, restore the text in the code; do not change it here.
 func TestStoredTextsAreRecognised(t *testing.T) {
 	const damage = "possible data damage: the disks, and recovery points and branches after 1:7, may be wrong even if the sites are equal: a cause"
+	damaged := trust.Status{State: trust.Damaged, After: redoubt.Position{Epoch: 1, LSN: 7}, Cause: "a cause"}
 	_, warnings := plan.SplitHint("a hint\nwarning: a warning")
 	waits, _ := requests.Rules{}.Describe(&requests.Request{ID: "r1", By: "alice", Summary: "delete g"}, time.Time{})
 	for what, ok := range map[string]bool{
-		"a warning of damage":          states.IsDamage(damage) && states.LastUndamaged(damage) == "1:7",
+		"a warning of damage":          trust.Status{}.Or(damage) == damaged && damaged.String() == damage,
 		"a node without its key":       secret.ErrNoKey.Error() == "the encryption key is missing: unavailable",
 		"a half-merged disk":           vm.HalfMerged == "a disk may be half merged",
 		"a stale overlay":              vm.StaleOverlay == "Do not start it before, and merge no overlay: that would overwrite what the other site wrote",

@@ -14,6 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/states"
+	"github.com/redoubt-dr/redoubt/internal/trust"
 )
 
 func verifyCommand(a *app) *cobra.Command {
@@ -133,7 +134,7 @@ func (a *app) verified(ctx context.Context, group string, st *adminv1.VerifyStat
 		_, g, _ := a.findGroup(ctx, group) // without the state, the hint is the writer's
 		return &redoubt.Error{Op: "verify", Object: group, Err: fmt.Errorf("%s differ between the sites: %w", iec(v.DifferingBlocks*verifyBlock), redoubt.ErrCorrupt),
 			Hint: admin.DifferenceHint(group, g, v)}
-	case states.IsDamage(st.Suspicion):
+	case admin.Damaged(st):
 		return &redoubt.Error{Op: "verify", Object: group, Err: fmt.Errorf("%s: %w", st.Suspicion, redoubt.ErrCorrupt), Hint: admin.DamageHint(group)}
 	case !v.Compared && st.EarlierRoot != "" && st.EarlierRoot != v.Root:
 		return &redoubt.Error{Op: "verify a recovery point of", Object: group, Err: fmt.Errorf("an earlier verification found a different root hash, %s: %w", st.EarlierRoot, redoubt.ErrCorrupt),
@@ -189,6 +190,8 @@ func printVerification(w io.Writer, group string, v *adminv1.Verification) {
 func verifyNote(st *adminv1.VerifyStatus, now time.Time) string {
 	v := st.GetLast()
 	switch {
+	case st.GetRunning() && st.GetTrust().GetState() == string(trust.InDoubt):
+		return "verifying, " + percent(st.DoneBlocks, st.AllBlocks) + ", because " + st.Trust.Cause
 	case st.GetRunning():
 		return "verifying, " + percent(st.DoneBlocks, st.AllBlocks)
 	case st.GetError() != "":

@@ -11,6 +11,7 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+	"github.com/redoubt-dr/redoubt/internal/trust"
 	"github.com/redoubt-dr/redoubt/target"
 	"github.com/redoubt-dr/redoubt/target/export"
 )
@@ -89,6 +90,10 @@ func (p *preflight) checkCopies(ctx context.Context) {
 	}
 	if warning := target.DamageWarning(p.target.Node.Catalog(), p.id, p.g.Committed); warning != "" {
 		p.refuse("copies", redoubt.ErrState, warning, admin.DamageHint(string(p.id)))
+		return
+	}
+	if standing, _ := p.target.Store.Verified(&p.g); standing.Trust.State == trust.InDoubt {
+		p.warn("copies", "the host's disks must be verified first: "+standing.Trust.Cause, "the failover is refused unless that ends soon; run redoubt verify "+string(p.id)+" --changed to wait for it")
 		return
 	}
 	p.pass("copies", "no difference between the disks at the two sites is on record (this check does not compare them)")

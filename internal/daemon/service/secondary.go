@@ -206,7 +206,7 @@ func (s *secondary) lastVerified(g catalog.Group) *adminv1.VerifyStatus {
 		return nil
 	}
 	out := &adminv1.VerifyStatus{FullFinished: admin.FromNanos(v.Full), OverdueAt: admin.FromNanos(v.Overdue),
-		Overdue: v.Overdue != 0 && time.Now().UnixNano() > v.Overdue, Suspicion: v.Suspicion}
+		Overdue: v.Overdue != 0 && time.Now().UnixNano() > v.Overdue, Suspicion: v.Suspicion, Trust: trustMessage(v.Status())}
 	if v.Last != nil {
 		out.Last = verification(*v.Last, nil)
 		out.Last.By = catalog.SourceWriter(g.Source)

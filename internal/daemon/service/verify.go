@@ -10,6 +10,7 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/compare"
+	"github.com/redoubt-dr/redoubt/internal/trust"
 	"github.com/redoubt-dr/redoubt/source"
 )
 
@@ -81,12 +82,20 @@ func verifyStatus(g *source.Group) *adminv1.VerifyStatus {
 	st := g.VerifyStatus()
 	out := &adminv1.VerifyStatus{Running: st.Running, Started: stamp(st.Started), DoneBlocks: st.Done, AllBlocks: st.All,
 		Background: st.Background, FullFinished: stamp(st.Full), OverdueAt: stamp(st.Overdue), Overdue: !st.Overdue.IsZero() && time.Now().After(st.Overdue),
-		Suspicion: st.Suspicion, RepairedBytes: st.Repaired.Bytes, RepairBranch: st.Repaired.Branch}
+		Suspicion: st.Suspicion, Trust: trustMessage(st.Trust), RepairedBytes: st.Repaired.Bytes, RepairBranch: st.Repaired.Branch}
 	out.Obstacle = errorText(st.Obstacle)
 	out.Error, out.Hint = errorText(st.Err), redoubt.Hint(st.Err)
 	if st.Last != nil {
 		now := g.Status()
 		out.Last = verification(*st.Last, slices.Concat(now.Disks, now.Gone))
+	}
+	return out
+}
+
+func trustMessage(s trust.Status) *adminv1.Trust {
+	out := &adminv1.Trust{State: string(s.State), Cause: s.Cause}
+	if s.State == trust.Damaged {
+		out.After = s.After.String()
 	}
 	return out
 }
