@@ -44,7 +44,8 @@ func barrierError(name string, err error, hint string) error {
 
 // over reports whether no peer waits for b any more.
 func (b *partOf) over() bool {
-	return (b.hold == nil || b.hold.Check() != nil) && (b.frozen == nil || b.frozen.Check() != nil)
+	holding, frozen := b.hold != nil && b.hold.Check() == nil, b.frozen != nil && b.frozen.Check() == nil
+	return !holding && !frozen
 }
 
 // join begins the group's part, or finds it. One set at a time.

@@ -86,7 +86,7 @@ func (br *branches) saveBlocks(ctx context.Context, id string, at redoubt.Positi
 				if err = errors.Join(err, ctx.Err()); err != nil {
 					return err
 				}
-				if n := len(ws) - 1; n >= 0 && w.Kind == redoubt.KindZero && ws[n].Kind == w.Kind && ws[n].Disk == w.Disk && ws[n].Extent.End() == e.Off {
+				if n := len(ws) - 1; n >= 0 && w.Kind == redoubt.KindZero && adjoins(ws[n], w) {
 					ws[n].Extent.Len += w.Extent.Len
 				} else if ws = append(ws, w); w.Kind == redoubt.KindWrite {
 					need += w.Extent.Len
@@ -141,4 +141,9 @@ func (br *branches) nextRecord(d redoubt.DiskID, e redoubt.Extent, buf []byte) (
 		w.Kind = redoubt.KindWrite
 	}
 	return w, err
+}
+
+// adjoins reports whether next is of the same kind as w, and begins where w ends.
+func adjoins(w, next redoubt.Write) bool {
+	return w.Kind == next.Kind && w.Disk == next.Disk && w.Extent.End() == next.Extent.Off
 }

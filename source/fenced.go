@@ -27,7 +27,8 @@ func (m fenced) enter(w ship.Welcome) error {
 	}
 	m.disks.SetReadOnly(redoubt.ErrFenced)
 	nameless := w.UUID != "" && w.UUID != m.authority.uuid() // the folder of the group was lost
-	r.Unrelated = r.Unrelated || nameless || r.Epoch == 1 && m.contact.strangerTo(w)
+	newJournal := r.Epoch == 1 && m.contact.strangerTo(w)
+	r.Unrelated = r.Unrelated || nameless || newJournal
 	if nameless {
 		if err := m.authority.amend(r); err != nil { // first: afterwards the UUID does not tell
 			return err
@@ -68,8 +69,8 @@ func (m fenced) movedAway(w ship.Welcome) bool {
 func (c *contact) strangerTo(w ship.Welcome) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return w.Life != "" && c.life.Taken == "" && w.Life != c.life.ID &&
-		!slices.ContainsFunc(c.life.Before, func(p ship.PastLife) bool { return p.ID == w.Life })
+	ours := w.Life == c.life.ID || slices.ContainsFunc(c.life.Before, func(p ship.PastLife) bool { return p.ID == w.Life })
+	return w.Life != "" && !ours && c.life.Taken == ""
 }
 
 // repeat notes that the lineage has gone on since the fence fell: another

@@ -141,7 +141,9 @@ func (x *exports) adopt(c handover.Conn) error {
 		return fail("the export is now a different disk, or its content has changed since the client connected; the client must connect again")
 	}
 	tcp, err := c.TCP()
-	if c.FD >= 0 && (err != nil || tcp) && (x.settings().Listen == "" || len(x.settings().Clients) > 0) {
+	overTCP := c.FD >= 0 && (err != nil || tcp)
+	plainTCPAllowed := x.settings().Listen != "" && len(x.settings().Clients) == 0
+	if overTCP && !plainTCPAllowed {
 		return fail("the group no longer accepts TCP clients without TLS")
 	}
 	return x.server.Adopt(c)

@@ -51,6 +51,7 @@ func (o *opening) recall() (start uint64, until journalMark, err error) {
 	word := filepath.Join(dir, withoutFile)
 	_, err = os.Stat(word)
 	told := err == nil || o.cfg.Adopted && !known
+	seemsNew := !known && !told
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return 0, was, err
 	}
@@ -71,16 +72,16 @@ func (o *opening) recall() (start uint64, until journalMark, err error) {
 			continue // it tells the starts of the group that it came from
 		}
 		newest = max(newest, m.Start)
-		if !known && !told && m.Store != o.store {
+		if seemsNew && m.Store != o.store {
 			return refuse("disk "+m.disk+" was protected using a different data_dir", redoubt.ErrNotFound, away)
 		}
 	}
-	if missing && !known && !told && len(marks) == 0 {
+	if missing && seemsNew && len(marks) == 0 {
 		if why := o.forgotten(dir, at); why != "" {
 			return refuse("there is no journal, and "+why, redoubt.ErrNotFound, away)
 		}
 	}
-	if o.cfg.Begun && !known && !told {
+	if o.cfg.Begun && seemsNew {
 		return refuse("this host has served the group before, but its "+identityFile+" is missing", redoubt.ErrNotFound, away)
 	}
 	start = max(newest, number) + 1

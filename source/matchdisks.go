@@ -173,6 +173,9 @@ type blockage struct {
 	epoch redoubt.Epoch
 }
 
+// concerns reports whether b was recorded in the role r.
+func (b *blockage) concerns(r Role) bool { return b.mode == r.Mode && b.epoch == r.Epoch }
+
 // noteBlocked records the outcome of an attempt to begin replication; nil means that it began.
 func (ro *roster) noteBlocked(err error) {
 	r := ro.authority.Role()
@@ -185,7 +188,7 @@ func (g *Group) Blocked() error {
 	if len(g.roster.newNumbers()) > 0 {
 		return g.roster.renumberError()
 	}
-	if b, r := g.roster.blocked.Load(), g.Role(); b != nil && b.err != nil && b.mode == r.Mode && b.epoch == r.Epoch {
+	if b := g.roster.blocked.Load(); b != nil && b.err != nil && b.concerns(g.Role()) {
 		return b.err
 	}
 	if err := g.stranded.Load(); err != nil {

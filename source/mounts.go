@@ -45,7 +45,8 @@ func missingMount(fstab, mountinfo, path string) string {
 			continue
 		}
 		at := filepath.Clean(unescape(f[1]))
-		if at != "/" && strings.HasPrefix(path+"/", at+"/") && !there[at] && !there[resolved(at)] {
+		abovePath := at != "/" && strings.HasPrefix(path+"/", at+"/")
+		if abovePath && !there[at] && !there[resolved(at)] {
 			return at
 		}
 	}

@@ -88,7 +88,8 @@ func (rs *receipts) make(l redoubt.Lineage) (Receipt, error) {
 		}
 		from = tail
 	}
-	r.Bound = r.Bound || rs.journalIncomplete(role) || rs.journalIsOlder() || role.lostOwnWrites(head, l)
+	lacksWrites := rs.journalIncomplete(role) || rs.journalIsOlder() || role.lostOwnWrites(head, l)
+	r.Bound = r.Bound || lacksWrites
 	if last, abandoned := rs.abandonedAfter(); abandoned && last+1 < from { // the secondary has none of those in between
 		r.Bound = true
 	}
@@ -134,7 +135,7 @@ func (rs *receipts) ensure() {
 func (rs *receipts) overtaken(l redoubt.Lineage) {
 	rs.ensure()
 	role, head := rs.authority.Role(), rs.journal.Head()
-	if role.Mode == ModeReplica && l.Current() > role.Epoch && head.Epoch == role.Epoch && role.Whole(head.LSN) {
+	if role.wholeReplica(head.LSN) && l.Current() > role.Epoch && head.Epoch == role.Epoch {
 		rs.ensureFor(role, l)
 	}
 }

@@ -143,7 +143,8 @@ func (g *Group) awaitReplication(ctx context.Context) error {
 	defer cancel()
 	for {
 		st := g.Status()
-		if st.CopyComplete && !st.GapOn && st.Lost == "" && len(st.Joining) == 0 && st.Acked >= st.Head.LSN {
+		copying := !st.CopyComplete || st.GapOn || len(st.Joining) > 0
+		if !copying && st.Lost == "" && st.Acked >= st.Head.LSN {
 			return nil
 		}
 		if ctx.Err() != nil || st.Sender == nil || !st.Sender.Connected {

@@ -169,14 +169,15 @@ func (s side) meets(hello ship.Hello) (v reverseStart) {
 	mine, r := s.head.Epoch, s.role
 	v.fork, _ = hello.Lineage.PartsFrom(mine)
 	_, leads := hello.Lineage.ForkFrom(mine)
-	v.unknown = r.Replaced || r.Mode == ModeReplica && mine == r.Epoch && !r.Whole(s.head.LSN)
+	v.unknown = r.Replaced || r.partialReplica(s.head.LSN) && mine == r.Epoch
 	v.mixture = v.unknown && r.Mode == ModeReplica
 	overtaken := r.Mode == ModeReplica && r.Epoch < hello.Epoch // its writer is lost: equal LSNs prove nothing
+	resumes := r.Mode == ModeReplica && r.Epoch == hello.Epoch && mine == hello.Epoch
 	known := !s.foreign && !s.inDoubt
 	switch {
 	case r.Unrelated:
-		return reverseStart{resync: true, unknown: true, mixture: r.Mode == ModeReplica && !r.Whole(s.head.LSN), dirtyAfter: s.head.LSN}
-	case r.Mode == ModeReplica && r.Epoch == hello.Epoch && mine == hello.Epoch && !r.Replaced:
+		return reverseStart{resync: true, unknown: true, mixture: r.partialReplica(s.head.LSN), dirtyAfter: s.head.LSN}
+	case resumes && !r.Replaced:
 	case v.mixture, s.incomplete, !leads: // or a point of before this side's epoch was failed over to
 		v.resync, v.unknown, v.dirtyAfter = true, true, s.head.LSN
 	case known && !overtaken && s.equal(hello):
@@ -213,8 +214,13 @@ func (r Role) lostOwnWrites(head redoubt.Position, l redoubt.Lineage) bool {
 // is, and nothing has to be copied. hello.Tail is the first record that the other
 // side still has.
 func (s side) equal(hello ship.Hello) bool {
-	f, ok := hello.Lineage.Find(hello.Epoch)
-	return ok && f.Parent == s.head.Epoch && f.At == s.head.LSN && hello.Tail <= s.head.LSN+1 && s.role.Whole(s.head.LSN)
+	return beginsAt(hello.Lineage, hello.Epoch, s.head) && hello.Tail <= s.head.LSN+1 && s.role.Whole(s.head.LSN)
+}
+
+// beginsAt reports whether epoch e of l begins after the write at p.
+func beginsAt(l redoubt.Lineage, e redoubt.Epoch, p redoubt.Position) bool {
+	f, ok := l.Find(e)
+	return ok && f.Parent == p.Epoch && f.At == p.LSN
 }
 
 // follow makes this side, which is equal, a replica of the stream's epoch. The

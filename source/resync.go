@@ -107,8 +107,7 @@ func (m writer) resynchronise(ctx context.Context, w ship.Welcome) error {
 	defer release()
 	m.authority.step.Lock()
 	defer m.authority.step.Unlock()
-	f, ok := w.Lineage.Find(w.Epoch)
-	if err := w.Lineage.Validate(); err != nil || !ok || f.Parent != w.Compare.Epoch || f.At != w.Compare.LSN {
+	if w.Lineage.Validate() != nil || !beginsAt(w.Lineage, w.Epoch, w.Compare) {
 		return &redoubt.Error{Op: "resynchronise", Object: string(m.cfg.Name), Err: fmt.Errorf("the secondary site's epoch history is inconsistent: epoch %d does not begin at position %s, where the disks are to be compared: %w", w.Epoch, w.Compare, redoubt.ErrInvalid)}
 	}
 	if e := m.authority.Role().Epoch; w.Epoch <= e { // it came later than the answer
@@ -161,8 +160,9 @@ func (r *resyncState) cause() cause { return cause{epoch: r.Epoch, lineage: r.Li
 // back.
 func (g *Group) finishResync() error {
 	role := g.authority.Role()
-	st, ok, err := loadCopyState(g.journal, copyKey)
-	if err != nil || !ok || st.Resync == nil || st.Resync.Epoch != g.journal.Epoch() || st.Resync.Epoch <= role.Epoch {
+	st, _, err := loadCopyState(g.journal, copyKey)
+	journalWasReset := st.Resync != nil && st.Resync.Epoch == g.journal.Epoch()
+	if err != nil || !journalWasReset || st.Resync.Epoch <= role.Epoch {
 		return err
 	}
 	if role, err = role.after(evCompared, st.Resync.cause()); err != nil {

@@ -86,7 +86,11 @@ func (r *reverse) Begin(start redoubt.LSN) error {
 	}
 	incomplete := g.journalIncomplete(role) // then keepTail compares the disks
 	// An unfinished copy is not worth saving, but a file that has replaced it may be.
-	inDoubt := (!r.start.mixture && !incomplete || r.start.mixture && role.Replaced) && g.disksInDoubt()
+	worthSaving := !incomplete
+	if r.start.mixture {
+		worthSaving = role.Replaced
+	}
+	inDoubt := worthSaving && g.disksInDoubt()
 	inDoubt = inDoubt || !incomplete && r.mayHaveRunVM(role)
 	if !r.start.mixture && (hasTail || incomplete) {
 		hadWaiver := g.branches.hasWaiver()

@@ -97,6 +97,10 @@ func (r Role) Whole(head redoubt.LSN) bool {
 	return true
 }
 
+// wholeReplica and partialReplica report whether this is a replica whose copy is complete, or is not.
+func (r Role) wholeReplica(head redoubt.LSN) bool   { return r.Mode == ModeReplica && r.Whole(head) }
+func (r Role) partialReplica(head redoubt.LSN) bool { return r.Mode == ModeReplica && !r.Whole(head) }
+
 // era names what the clients of a disk know of it. It changes whenever another host
 // may have written, or may write from now on: with a fence, with reverse replication, at the
 // takeover, with another image or another disk. A writer that goes on as the writer

@@ -52,6 +52,7 @@ func (ro *roster) remove(ctx context.Context, name string) (redoubt.Disk, error)
 	_, stopped := ro.authority.stopped()
 	_, gap := ro.custody.Gap()
 	_, _, copied := ro.copy.Progress()
+	copying := gap || !copied
 	switch {
 	case follows && unknown && len(id.Disks) > 1:
 	case follows && unknown:
@@ -64,7 +65,7 @@ func (ro *roster) remove(ctx context.Context, name string) (redoubt.Disk, error)
 		return fail(fmt.Errorf("a failover of the group is in progress: %w", redoubt.ErrState), "wait for the failover to finish, or cancel it")
 	case ro.secondary() == nil:
 		return fail(fmt.Errorf("the group is not protected: %w", redoubt.ErrState), "the secondary site would never learn that the disk was removed; first run: redoubt group protect "+string(ro.cfg.Name))
-	case !joining && (gap || !copied) && !ro.captured(): // no cut is complete while a disk is missing
+	case !joining && copying && !ro.captured(): // no cut is complete while a disk is missing
 		return fail(fmt.Errorf("the disks are being copied to the secondary site: %w", redoubt.ErrState), "wait until the group's state is Protected")
 	case !joining && len(ro.authority.identity().members()) == 1:
 		return fail(fmt.Errorf("the disk is the group's last disk: %w", redoubt.ErrState), "to end the group's protection, run redoubt group unprotect "+string(ro.cfg.Name))

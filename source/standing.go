@@ -34,7 +34,9 @@ func (a *authority) openRole() (err error) {
 	}
 	id := a.identity()
 	why := id.Barred
-	if _, ok, err := a.journal.State(roleKey); err != nil || ok || why == nil || id.Journal.ID == a.journal.ID() {
+	_, stored, err := a.journal.State(roleKey)
+	newJournal := !stored && id.Journal.ID != a.journal.ID()
+	if err != nil || !newJournal || why == nil {
 		return err
 	}
 	if a.role, err = a.role.after(evFenced, cause{lineage: why.By, reason: why.Reason}); err != nil {
@@ -194,6 +196,14 @@ type barred struct {
 	Reason string          `json:"reason,omitempty"`
 }
 
+// same reports whether b and other have the same reason and epoch. Either may be nil.
+func (b *barred) same(other *barred) bool {
+	if b == nil || other == nil {
+		return b == other
+	}
+	return b.Reason == other.Reason && b.By.Current() == other.By.Current()
+}
+
 // whyBarred returns nil if clients may write.
 func whyBarred(r Role, s stopped) *barred {
 	switch {
@@ -210,8 +220,7 @@ func whyBarred(r Role, s stopped) *barred {
 // noteBar keeps why in group.json. A failure does not hold up a fence: the journal
 // has it, and the next start notes it again.
 func (a *authority) noteBar(why *barred) {
-	was := a.identity().Barred
-	if why == nil && was == nil || why != nil && was != nil && why.Reason == was.Reason && why.By.Current() == was.By.Current() {
+	if why.same(a.identity().Barred) {
 		return
 	}
 	if err := a.changeIdentity(func(id *identity) { id.Barred = why }); err != nil {

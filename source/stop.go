@@ -122,7 +122,8 @@ func (sp *stopper) proof(head redoubt.LSN) (xs []ship.DiskExtent, sum []byte, er
 		xs = nil
 		return sp.journal.Replay(max(sp.journal.Tail(), head-min(head, ship.MaxProof-1)), func(w *redoubt.Write) error {
 			there := slices.ContainsFunc(disks, func(d redoubt.Disk) bool { return d.ID == w.Disk })
-			if there && (w.Kind == redoubt.KindWrite || w.Kind.Zeroes()) && len(xs) < ship.MaxProof {
+			changesData := w.Kind == redoubt.KindWrite || w.Kind.Zeroes()
+			if there && changesData && len(xs) < ship.MaxProof {
 				e := w.Extent
 				e.Len = min(e.Len, ship.MaxProofExtent)
 				xs = append(xs, ship.DiskExtent{Disk: w.Disk, Extent: e})

@@ -45,7 +45,7 @@ func (g *Group) repairSurplus() error {
 	g.authority.step.Lock()
 	defer g.authority.step.Unlock()
 	role, head := g.authority.Role(), g.journal.Head()
-	following := g.reverse.Load() == r && !r.start.resync && role.Mode == ModeReplica && role.Whole(head.LSN)
+	following := g.reverse.Load() == r && !r.start.resync && role.wholeReplica(head.LSN)
 	if !following || !r.surplusHasData() { // an earlier request may have erased it
 		return nil
 	}

@@ -101,10 +101,12 @@ func (c *core) journalIncomplete(role Role) bool {
 	if c.captured() { // the machine wrote after its last cut, unless a planned failover had stopped it there
 		stop, _, err := loadState[stopped](c, stopKey)
 		fork, _ := role.FencedBy.PartsFrom(role.Epoch)
-		return err != nil || !stop.Held || stop.Epoch != role.Epoch || fork < stop.Head
+		wasStopped := stop.Held && stop.Epoch == role.Epoch
+		return err != nil || !wasStopped || fork < stop.Head
 	}
 	st, _, err := loadCopyState(c.journal, copyKey)
-	return err != nil || !st.Done && (st.Resync != nil || st.Zeros)
+	overOlderHistory := st.Resync != nil || st.Zeros
+	return err != nil || !st.Done && overOlderHistory
 }
 
 // holdsData reports whether any disk may hold anything but zeros. Without the journal that wrote

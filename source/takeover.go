@@ -15,7 +15,8 @@ import (
 // if the group was protected again since. Of an unprotected group there is no other copy
 // to agree with: its points may be deleted, and it writes all the same.
 func (m writer) enter(w ship.Welcome) error {
-	if w.Anew > m.authority.Role().Epoch && awaitsCopy(w) || w.Hold != nil && w.Hold.State == stateUnprotected {
+	unprotected := w.Hold != nil && w.Hold.State == stateUnprotected
+	if w.Anew > m.authority.Role().Epoch && awaitsCopy(w) || unprotected {
 		return m.protectAgain(w)
 	}
 	return m.takeOver(w)

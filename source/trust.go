@@ -146,7 +146,7 @@ func (v *verifier) reportOrder(w ship.Welcome, base redoubt.Position) error {
 // a schedule, because the secondary may remember a difference that this host has forgotten.
 func (v *verifier) beginResync(base redoubt.Position) error {
 	// This is not refused, because the operator may have restored the disks.
-	if r := v.authority.Role(); r.Mode == ModeReplica && !r.Whole(v.journal.Head().LSN) {
+	if v.authority.Role().partialReplica(v.journal.Head().LSN) {
 		const cause = "a resynchronisation began although the copy from the secondary site had not finished, so the disks can mix old and new data"
 		if err := v.reportDamage(base, cause, v.allDisks()...); err != nil {
 			return err

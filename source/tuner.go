@@ -220,7 +220,8 @@ func (c *change) checkRoom() {
 			c.putOff("journal.preallocate", false, err)
 		}
 	}
-	if _, gap := c.journal.Gap(); gap && c.now.Track && !c.next.Track && !c.safeAtRelay() {
+	endsTracking := c.now.Track && !c.next.Track
+	if _, gap := c.journal.Gap(); gap && endsTracking && !c.safeAtRelay() {
 		c.next.Track, c.kept.Track = true, true
 		c.putOff("journal.on_full", "track", obstacle("the journal has overflowed, so with the new setting writes would fail until the secondary site has caught up"))
 	}
@@ -251,7 +252,8 @@ func roomFor(dir string, size int64) error {
 }
 
 func (c *change) checkRedundancy() {
-	if c.shipped() == 0 && c.contact.heard().welcome == nil || c.next.K == c.now.K && c.next.M == c.now.M {
+	neverConnected := c.shipped() == 0 && c.contact.heard().welcome == nil
+	if neverConnected || c.next.K == c.now.K && c.next.M == c.now.M {
 		return
 	}
 	fixed := obstacle("redundancy cannot be changed after the group has first connected to the secondary site")
@@ -266,7 +268,8 @@ func (c *change) checkRedundancy() {
 
 // checkLease begins or shortens a lease only while there is a secondary to renew it.
 func (c *change) checkLease() {
-	if c.next.Lease == 0 || c.now.Lease != 0 && c.next.Lease >= c.now.Lease || c.inContact() {
+	stricter := c.next.Lease != 0 && (c.now.Lease == 0 || c.next.Lease < c.now.Lease)
+	if !stricter || c.inContact() {
 		return
 	}
 	c.next.Lease, c.kept.Lease, c.kept.OldLease = c.now.Lease, c.now.Lease, true
