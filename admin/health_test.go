@@ -45,21 +45,28 @@ func TestHealth(t *testing.T) {
 		"differs":                         {func(g *adminv1.Group) { g.Verify = differing(3) }, "Critical differs"},
 		"differs, and is looked at again": {func(g *adminv1.Group) { g.Verify = differing(3); g.Verify.Running = true }, "Critical differs"},
 		"suspected":                       {func(g *adminv1.Group) { g.Verify = &adminv1.VerifyStatus{Suspicion: "x"} }, "Warning unverified"},
-		"overdue":                         {func(g *adminv1.Group) { g.Verify = &adminv1.VerifyStatus{Overdue: true} }, "Warning unverified"},
-		"differed":                        {func(g *adminv1.Group) { g.Verify = differing(0) }, "Normal"},
-		"is mended":                       {func(g *adminv1.Group) { g.Verify, g.State = differing(3), "Resyncing" }, "Warning copying"},
-		"not protected":                   {func(g *adminv1.Group) { g.State, g.Link, g.Journal = "Unprotected", nil, nil }, "Warning unprotected"},
-		"to be committed":                 {func(g *adminv1.Group) { g.State = "FailoverCommitPending" }, "Warning commit-pending"},
-		"failed over":                     {func(g *adminv1.Group) { g.State = "FailedOver" }, "Warning failed-over"},
-		"old primary away":                {func(g *adminv1.Group) { g.State, g.Reverse = "ReverseReplicating", &adminv1.Reverse{} }, "Warning reverse-silent"},
-		"follows":                         {func(g *adminv1.Group) { g.State, g.LagSeconds = "Replica", nil }, "Normal"},
-		"follows, without contact":        {func(g *adminv1.Group) { g.State, g.LagSeconds, g.Link.Connected = "Replica", nil, false }, "Warning silent"},
-		"fenced":                          {func(g *adminv1.Group) { g.State, g.LagSeconds = "Fenced", nil }, "Warning fenced"},
-		"found bad":                       {func(g *adminv1.Group) { g.LastCheck = &adminv1.Check{Script: "x"} }, "Critical check-failed"},
-		"not looked at":                   {func(g *adminv1.Group) { g.LastCheck = &adminv1.Check{Script: "x", NotRun: true} }, "Warning check-not-run"},
-		"looked at":                       {func(g *adminv1.Group) { g.LastCheck = &adminv1.Check{Script: "x", Passed: true} }, "Normal"},
-		"not pruned":                      {func(g *adminv1.Group) { g.Retention = &adminv1.RetentionStatus{Stopped: "a node is away"} }, "Warning retention"},
-		"kept for want of a third one":    {func(g *adminv1.Group) { g.Journal.GaveUpLsn, g.Journal.WholeLsn = 7, 5 }, "Warning kept"},
+		"in doubt after a crash":          {func(g *adminv1.Group) { g.Verify = &adminv1.VerifyStatus{Trust: &adminv1.Trust{State: "in-doubt"}} }, "Normal"},
+		"damaged": {func(g *adminv1.Group) {
+			g.Verify = &adminv1.VerifyStatus{Suspicion: "x", Trust: &adminv1.Trust{State: "damaged"}}
+		}, "Warning possible-damage"},
+		"damaged, says version 0.3.0": {func(g *adminv1.Group) {
+			g.Verify = &adminv1.VerifyStatus{Suspicion: "possible data damage: the disks, and recovery points and branches after 1:7, may be wrong even if the sites are equal: x"}
+		}, "Warning possible-damage"},
+		"overdue":                      {func(g *adminv1.Group) { g.Verify = &adminv1.VerifyStatus{Overdue: true} }, "Warning unverified"},
+		"differed":                     {func(g *adminv1.Group) { g.Verify = differing(0) }, "Normal"},
+		"is mended":                    {func(g *adminv1.Group) { g.Verify, g.State = differing(3), "Resyncing" }, "Warning copying"},
+		"not protected":                {func(g *adminv1.Group) { g.State, g.Link, g.Journal = "Unprotected", nil, nil }, "Warning unprotected"},
+		"to be committed":              {func(g *adminv1.Group) { g.State = "FailoverCommitPending" }, "Warning commit-pending"},
+		"failed over":                  {func(g *adminv1.Group) { g.State = "FailedOver" }, "Warning failed-over"},
+		"old primary away":             {func(g *adminv1.Group) { g.State, g.Reverse = "ReverseReplicating", &adminv1.Reverse{} }, "Warning reverse-silent"},
+		"follows":                      {func(g *adminv1.Group) { g.State, g.LagSeconds = "Replica", nil }, "Normal"},
+		"follows, without contact":     {func(g *adminv1.Group) { g.State, g.LagSeconds, g.Link.Connected = "Replica", nil, false }, "Warning silent"},
+		"fenced":                       {func(g *adminv1.Group) { g.State, g.LagSeconds = "Fenced", nil }, "Warning fenced"},
+		"found bad":                    {func(g *adminv1.Group) { g.LastCheck = &adminv1.Check{Script: "x"} }, "Critical check-failed"},
+		"not looked at":                {func(g *adminv1.Group) { g.LastCheck = &adminv1.Check{Script: "x", NotRun: true} }, "Warning check-not-run"},
+		"looked at":                    {func(g *adminv1.Group) { g.LastCheck = &adminv1.Check{Script: "x", Passed: true} }, "Normal"},
+		"not pruned":                   {func(g *adminv1.Group) { g.Retention = &adminv1.RetentionStatus{Stopped: "a node is away"} }, "Warning retention"},
+		"kept for want of a third one": {func(g *adminv1.Group) { g.Journal.GaveUpLsn, g.Journal.WholeLsn = 7, 5 }, "Warning kept"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			g := well()
