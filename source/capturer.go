@@ -269,7 +269,7 @@ func (c *capturer) finishCut() error {
 		if !w.done() && !w.absent {
 			return errUnfinished
 		}
-		hasDisk, awaitsDisk = hasDisk || w.done() && c.owns(w.disk.Name), awaitsDisk || !w.done()
+		hasDisk, awaitsDisk = hasDisk || w.done() && c.owns(w.Disk.Name), awaitsDisk || !w.done()
 	}
 	if awaitsDisk && !hasDisk { // the point would have only the machine's definition
 		return errUnfinished
@@ -278,7 +278,7 @@ func (c *capturer) finishCut() error {
 		if !w.absent || !w.done() {
 			continue
 		}
-		join := []redoubt.Write{{Disk: id, Kind: redoubt.KindJoin, Extent: redoubt.Extent{Off: w.disk.Size}}}
+		join := []redoubt.Write{{Disk: id, Kind: redoubt.KindJoin, Extent: redoubt.Extent{Off: w.Disk.Size}}}
 		if err := c.disks.AppendControl(join); err != nil {
 			return err
 		}
@@ -340,7 +340,7 @@ func (c *capturer) save(cut string) error {
 func (c *capturer) noteOutcome(began time.Time, err error) {
 	var pending, unscanned uint64
 	for _, w := range c.work {
-		pending, unscanned = pending+w.pendingBytes(), unscanned+w.unscanned()
+		pending, unscanned = pending+w.Pending(), unscanned+w.Unscanned()
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -13,6 +13,7 @@ import (
 	"github.com/redoubt-dr/redoubt/compare"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/capture"
+	"github.com/redoubt-dr/redoubt/internal/diskcopy"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
@@ -20,8 +21,6 @@ const (
 	// cutReaders read a cut at the same time, and take cutBatch runs before the journal's room is checked again.
 	cutReaders = 8
 	cutBatch   = 64
-	// scanStep is how much data a scan looks at before it checks whether the cut must end.
-	scanStep = 16 << 20
 	// newDiskShare bounds what one cut copies of a new disk, because the other disks' next recovery
 	// point is sent after it.
 	newDiskShare = 64 << 20
@@ -89,7 +88,7 @@ func (r *reading) workOn(ctx context.Context, absent bool) error {
 			if err := r.scanOn(ctx, w); err != nil {
 				return err
 			}
-			copied += w.pendingBytes()
+			copied += w.Pending()
 			if err := r.journalPending(ctx, w); err != nil {
 				return err
 			}
@@ -119,28 +118,19 @@ func (r *reading) scanOn(ctx context.Context, w *diskWork) error {
 		if err := r.save(""); err != nil {
 			return err
 		}
-		if err := r.disks.AppendControl([]redoubt.Write{ship.ClearRecord(w.disk)}); err != nil {
+		if err := r.disks.AppendControl([]redoubt.Write{ship.ClearRecord(w.Disk)}); err != nil {
 			return err
 		}
 		w.scan = scanCopy
 		fallthrough
 	case scanCopy:
-		for found := uint64(0); found < scanStep && w.next < w.disk.Size; {
-			data, more := r.disks.NextData(w.disk.ID, w.next)
-			if !more {
-				w.next = w.disk.Size
-				break
-			}
-			data.Len = min(data.Len, scanStep)
-			w.addPending(data)
-			w.next, found = min(data.End(), w.disk.Size), found+data.Len
-		}
+		w.ScanData(r.disks.NextData)
 	case scanCompare:
 		if err := r.compare(ctx, w); err != nil {
 			return err
 		}
 	}
-	if w.next >= w.disk.Size {
+	if w.Unscanned() == 0 {
 		w.scan = noScan
 	}
 	return nil
@@ -150,11 +140,11 @@ func (r *reading) scanOn(ctx context.Context, w *diskWork) error {
 // enough to be sent or the cut is to end.
 func (r *reading) compare(ctx context.Context, w *diskWork) error {
 	if r.differ == nil {
-		client, err := r.contact.dialCompare(ctx)
+		differ, err := r.copy.dialDiffer(ctx)
 		if err != nil {
 			return err
 		}
-		r.differ = &compare.Differ{Client: client, Group: r.cfg.Name, UUID: r.authority.uuid(), Disks: r.disks, Rate: r.settings().CompareRate}
+		r.differ = differ
 	}
 	if err := r.differ.Open(); errors.Is(err, redoubt.ErrUnavailable) {
 		return fmt.Errorf("%w: %w", errSiteBusy, err)
@@ -162,43 +152,31 @@ func (r *reading) compare(ctx context.Context, w *diskWork) error {
 		return err
 	}
 	at, there := r.differ.Opened()
-	if at.Epoch != r.epoch || at.LSN < w.after || r.differ.Smaller(w.disk) {
+	if at.Epoch != r.epoch || at.LSN < w.after || r.differ.Smaller(w.Disk) {
 		return fmt.Errorf("the secondary site is at position %s, and the comparison needs position %d:%d: %w", at, r.epoch, w.after, errWaiting)
 	}
-	if len(disksNotIn([]redoubt.Disk{w.disk}, there)) > 0 {
-		w.scan, w.next, w.absent = scanClear, 0, true
+	if len(disksNotIn([]redoubt.Disk{w.Disk}, there)) > 0 {
+		w.scan, w.Next, w.absent = scanClear, 0, true
 		return nil
 	}
 	w.compared = true
-	err := r.differ.Each(ctx, w.disk, w.next, func(found []redoubt.Extent, upTo uint64) error {
-		for _, e := range found {
-			w.addPending(e)
-		}
-		if w.next = upTo; w.pendingBytes() >= scanStep || isClosed(r.cut.Yield()) {
-			return errYield
-		}
-		return nil
-	})
-	if errors.Is(err, errYield) {
-		return nil
-	}
-	return err
+	return w.Compare(ctx, r.differ, func() bool { return w.Pending() >= diskcopy.ScanStep || isClosed(r.cut.Yield()) })
 }
 
 // journalPending journals the pending blocks of a disk.
 func (r *reading) journalPending(ctx context.Context, w *diskWork) error {
-	for !w.pending.IsEmpty() {
+	for w.Pending() > 0 {
 		if err := r.proceed(ctx); err != nil {
 			return err
 		}
-		runs := w.runs(min(cutBatch, max(1, r.journalRoom())))
+		runs := w.Runs(min(cutBatch, max(1, r.journalRoom())))
 		read := r.journalImage
-		if view := r.cut.Disk(w.disk.Name); r.owns(w.disk.Name) {
+		if view := r.cut.Disk(w.Disk.Name); r.owns(w.Disk.Name) {
 			if hole := holeAt(view, runs[0], w); !hole.Empty() {
-				if err := r.journalZeros(w.disk, hole); err != nil {
+				if err := r.journalZeros(w.Disk, hole); err != nil {
 					return err
 				}
-				w.removePending(hole)
+				w.Remove(hole)
 				continue
 			}
 			read = func(ctx context.Context, d redoubt.Disk, e redoubt.Extent) error {
@@ -210,14 +188,14 @@ func (r *reading) journalPending(ctx context.Context, w *diskWork) error {
 		errs := make([]error, len(runs))
 		for i, e := range runs {
 			readers.Go(func() error {
-				errs[i] = read(ctx, w.disk, e)
+				errs[i] = read(ctx, w.Disk, e)
 				return errs[i]
 			})
 		}
 		err := readers.Wait()
 		for i, e := range runs {
 			if errs[i] == nil {
-				w.removePending(e)
+				w.Remove(e)
 			}
 		}
 		if err != nil {
@@ -233,7 +211,7 @@ func holeAt(view capture.View, run redoubt.Extent, w *diskWork) redoubt.Extent {
 	if run.Len < redoubt.MaxWriteData {
 		return redoubt.Extent{}
 	}
-	end := w.scanned().End()
+	end := w.Scanned().End()
 	if data, more := view.NextData(run.Off); more && data.Off < end {
 		end = max(run.Off, data.Off-data.Off%redoubt.MaxWriteData)
 	}

@@ -7,11 +7,9 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/RoaringBitmap/roaring/v2"
-
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/capture"
-	"github.com/redoubt-dr/redoubt/journal"
+	"github.com/redoubt-dr/redoubt/internal/diskcopy"
 )
 
 // errWaiting is wrapped by the reasons for which no cut is taken, and that other parts report.
@@ -29,11 +27,9 @@ const (
 
 // diskWork is what the journal lacks of one disk.
 type diskWork struct {
-	disk    redoubt.Disk
-	pending *roaring.Bitmap // of journal.DirtyBlock bytes each
+	diskcopy.Work
+	scan scanKind // noScan once all of the disk is scanned
 
-	scan scanKind
-	next uint64 // where the scan continues
 	// after is the journal's head when a comparison became necessary. The secondary site must have
 	// the records up to there first, or they would overwrite blocks that were found equal.
 	after redoubt.LSN
@@ -41,56 +37,12 @@ type diskWork struct {
 	compared bool
 	// absent says that recovery points do not have the disk yet, and so need not wait for it.
 	absent bool
-	// outgrown says that the machine's disk is larger than disk, which cannot grow until the secondary
+	// outgrown says that the machine's disk is larger than Disk, which cannot grow until the secondary
 	// site has confirmed its join. A recovery point with the disk would lack the writes to the new range.
 	outgrown bool
 }
 
-func (w *diskWork) addPending(e redoubt.Extent) {
-	if e = e.Intersect(redoubt.Extent{Len: w.disk.Size}); !e.Empty() {
-		w.pending.AddRange(e.Off/journal.DirtyBlock, (e.End()+journal.DirtyBlock-1)/journal.DirtyBlock)
-	}
-}
-
-// scanned returns the part of the disk, in whole blocks, that no scan is going to reach.
-func (w *diskWork) scanned() redoubt.Extent {
-	if w.scan == noScan {
-		return redoubt.Extent{Len: w.disk.Size}
-	}
-	return redoubt.Extent{Len: min(w.disk.Size, (w.next+journal.DirtyBlock-1)/journal.DirtyBlock*journal.DirtyBlock)}
-}
-
-// changed notes a write of the guest. Nothing is journaled ahead of a scan, which would send it again.
-func (w *diskWork) changed(e redoubt.Extent) { w.addPending(e.Intersect(w.scanned())) }
-
-func (w *diskWork) removePending(e redoubt.Extent) {
-	w.pending.RemoveRange(e.Off/journal.DirtyBlock, (e.End()+journal.DirtyBlock-1)/journal.DirtyBlock)
-}
-
-// runs returns the first n runs of pending blocks. Each fits into one write.
-func (w *diskWork) runs(n int) (runs []redoubt.Extent) {
-	for it := w.pending.Iterator(); it.HasNext(); {
-		block := redoubt.Extent{Off: uint64(it.Next()) * journal.DirtyBlock, Len: journal.DirtyBlock}.Intersect(redoubt.Extent{Len: w.disk.Size})
-		if last := len(runs) - 1; last >= 0 && runs[last].End() == block.Off && block.Off%redoubt.MaxWriteData != 0 {
-			runs[last].Len += block.Len
-		} else if len(runs) == n {
-			break
-		} else {
-			runs = append(runs, block)
-		}
-	}
-	return runs
-}
-
-func (w *diskWork) done() bool           { return w.scan == noScan && w.pending.IsEmpty() }
-func (w *diskWork) pendingBytes() uint64 { return w.pending.GetCardinality() * journal.DirtyBlock }
-
-func (w *diskWork) unscanned() uint64 {
-	if w.scan == noScan {
-		return 0
-	}
-	return w.disk.Size - w.next
-}
+func (w *diskWork) done() bool { return w.scan == noScan && w.Pending() == 0 }
 
 // idle reports whether no work is left.
 func (c *capturer) idle() bool {
@@ -124,8 +76,8 @@ func (c *capturer) prepare() error {
 		if w.scan != noScan && !w.absent && !c.mayScan(w) {
 			return fmt.Errorf("the disks are copied or compared when the secondary site has caught up: %w", errWaiting)
 		}
-		if joinSent := !w.absent && w.done(); joinSent && w.outgrown && c.authority.identity().joins(w.disk.ID) {
-			return fmt.Errorf("disk %s has grown, and the secondary site has yet to confirm that it was added: %w", w.disk.Name, errWaiting)
+		if joinSent := !w.absent && w.done(); joinSent && w.outgrown && c.authority.identity().joins(w.Disk.ID) {
+			return fmt.Errorf("disk %s has grown, and the secondary site has yet to confirm that it was added: %w", w.Disk.Name, errWaiting)
 		}
 	}
 	return nil
@@ -154,7 +106,11 @@ func (c *capturer) listDisks() (err error) {
 }
 
 func (c *capturer) newWork(d redoubt.Disk, scan scanKind) *diskWork {
-	return &diskWork{disk: d, pending: roaring.New(), scan: scan, after: c.journal.Head().LSN}
+	w := &diskWork{Work: diskcopy.Work{Disk: d}, scan: scan, after: c.journal.Head().LSN}
+	if scan == noScan {
+		w.Next = d.Size
+	}
+	return w
 }
 
 // beginEpoch sets the work up after a start of the daemon, or in a new epoch.
@@ -173,7 +129,7 @@ func (c *capturer) beginEpoch(epoch redoubt.Epoch, id identity) (err error) {
 	for _, d := range id.Disks {
 		c.work[d.ID] = c.newWork(d, scan)
 		if id.joins(d.ID) {
-			c.work[d.ID].scan = scanCompare // which finds out whether the secondary site has it
+			c.work[d.ID] = c.newWork(d, scanCompare) // which finds out whether the secondary site has it
 		}
 	}
 	return nil
@@ -206,19 +162,19 @@ func (c *capturer) connected() bool {
 // the next cut.
 func (c *capturer) noteChanges(ctx context.Context, cut capture.Cut, names []string) error {
 	for _, w := range c.work {
-		if !c.owns(w.disk.Name) {
+		if !c.owns(w.Disk.Name) {
 			continue
 		}
-		view := cut.Disk(w.disk.Name)
-		if view == nil && !slices.Contains(names, w.disk.Name) {
-			return fmt.Errorf("disk %s is being removed: %w", w.disk.Name, errWaiting)
+		view := cut.Disk(w.Disk.Name)
+		if view == nil && !slices.Contains(names, w.Disk.Name) {
+			return fmt.Errorf("disk %s is being removed: %w", w.Disk.Name, errWaiting)
 		} else if view == nil {
-			return errDetached(w.disk.Name)
+			return errDetached(w.Disk.Name)
 		}
 		if err := c.followSize(ctx, w, view.Size()); err != nil {
 			return err
 		}
-		known, err := view.Changed(w.changed)
+		known, err := view.Changed(w.Changed)
 		if err == nil && (!known || c.since == "") {
 			err = c.restartScan(ctx, w)
 		}
@@ -232,7 +188,7 @@ func (c *capturer) noteChanges(ctx context.Context, cut capture.Cut, names []str
 
 // restartScan starts the scan of a disk again, because its changes are not known.
 func (c *capturer) restartScan(ctx context.Context, w *diskWork) error {
-	if err := c.verify.noteCopy(w.disk.ID, "the VM's record of changed blocks was gone"); err != nil {
+	if err := c.verify.noteCopy(w.Disk.ID, "the VM's record of changed blocks was gone"); err != nil {
 		return err
 	}
 	// Until they are drained, reads return the blocks of earlier cuts from memory.
@@ -244,37 +200,36 @@ func (c *capturer) restartScan(ctx context.Context, w *diskWork) error {
 		w.scan = scanClear
 	case w.scan != scanClear:
 		if w.scan == noScan {
-			c.log.Info("the VM's record of changed blocks is gone, so the disk is compared with the secondary site", "disk", w.disk.Name)
+			c.log.Info("the VM's record of changed blocks is gone, so the disk is compared with the secondary site", "disk", w.Disk.Name)
 		}
 		w.scan, w.after = scanCompare, c.journal.Head().LSN
 	}
-	w.next = 0
-	w.pending.Clear()
+	w.Restart()
 	return nil
 }
 
 // followSize grows a disk that has grown in the machine.
 func (c *capturer) followSize(ctx context.Context, w *diskWork, size uint64) error {
 	switch size -= size % redoubt.SectorSize; {
-	case size < w.disk.Size:
+	case size < w.Disk.Size:
 		c.since = "" // the bitmap forgets the range that was cut off
-		return cmp.Or(c.save(""), errShrunk(w.disk, size))
-	case size == w.disk.Size, w.absent, c.authority.identity().joins(w.disk.ID):
-		w.outgrown = size > w.disk.Size
+		return cmp.Or(c.save(""), errShrunk(w.Disk, size))
+	case size == w.Disk.Size, w.absent, c.authority.identity().joins(w.Disk.ID):
+		w.outgrown = size > w.Disk.Size
 		return nil
 	}
 	if err := c.save(""); err != nil {
 		return err
 	}
-	grown, err := c.growth.grow(ctx, w.disk.Name, GrowOptions{Size: size, Zero: true})
+	grown, err := c.growth.grow(ctx, w.Disk.Name, GrowOptions{Size: size, Zero: true})
 	if err != nil {
 		return err
 	}
 	if w.scan == noScan {
-		w.scan, w.next = scanCopy, w.disk.Size
+		w.scan = scanCopy // of the new range
 	} else if w.scan == scanCompare {
 		w.after = c.journal.Head().LSN
 	}
-	w.disk, w.outgrown = grown.After, false
+	w.Disk, w.outgrown = grown.After, false
 	return nil
 }

@@ -8,15 +8,13 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/diskcopy"
 	"github.com/redoubt-dr/redoubt/journal"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
-// A copier puts the disks' present content, or what of it differs from the
-// secondary, into the ordered stream, once,
-// while clients go on writing: it appends copy records, which carry no
-// payload, and the sender reads the disk when it ships them. It stays a
-// bounded number of bytes ahead of what the secondary has acknowledged.
+// A copier copies the disks to the secondary site once, while clients go on writing: all their data,
+// or what differs. It keeps the durable state of that copy, and package diskcopy does the work.
 type copier struct {
 	*core
 	authority *authority
@@ -33,15 +31,13 @@ type copier struct {
 
 // copyState is the durable progress, kept in the journal's state.
 type copyState struct {
-	Done     bool           `json:"done"`
-	Disk     redoubt.DiskID `json:"disk"`   // the disk being copied
-	Next     uint64         `json:"next"`   // everything of Disk below it is safe at the secondary
-	Copied   uint64         `json:"copied"` // bytes announced and acknowledged, holes not counted
-	Total    uint64         `json:"total"`  // bytes that held data when the copy began
-	Baseline redoubt.LSN    `json:"baseline,omitempty"`
-	Epoch    redoubt.Epoch  `json:"epoch,omitempty"` // in which a disk is added
-	Told     redoubt.LSN    `json:"told,omitempty"`  // where it was said to have joined
-	Zeros    bool           `json:"zeros,omitempty"` // holes must arrive as zeros: the history beneath may hold data there
+	Done bool `json:"done"`
+	diskcopy.Progress
+	Total    uint64        `json:"total"` // bytes that held data when the copy began
+	Baseline redoubt.LSN   `json:"baseline,omitempty"`
+	Epoch    redoubt.Epoch `json:"epoch,omitempty"` // in which a disk is added
+	Told     redoubt.LSN   `json:"told,omitempty"`  // where it was said to have joined
+	Zeros    bool          `json:"zeros,omitempty"` // holes must arrive as zeros: the history beneath may hold data there
 	// With Zeros, Sparse says that the disks are cleared at the secondary first and holes are
 	// then skipped, and Cleared that the journal has those records. A copy that an earlier
 	// version began has neither, and reads the holes.
@@ -57,11 +53,8 @@ type copyState struct {
 }
 
 const (
-	copyKey = "copy"
-	// copyExtent is the size of one copy record; its pieces fit into one write.
-	copyExtent = redoubt.MaxWriteData
-	// copySave is how many bytes may be announced again after a crash.
-	copySave = 64 << 20
+	copyKey    = "copy"
+	copyExtent = diskcopy.RecordSize
 	// ackPoll is how often the copier looks for acknowledgements that it was not
 	// told of.
 	ackPoll = 20 * time.Millisecond
@@ -92,17 +85,18 @@ func (c *copier) open() error {
 // restart begins the copy of all disks from their first byte on. No other
 // goroutine uses the copier.
 func (c *copier) restart(zeros bool) error {
-	st := c.initial(zeros)
+	st := c.initial(c.lineup(), zeros)
 	st.Deferred = !zeros && !c.captured() && c.settings().Link.waitsFor(c.host.Now()) != ""
-	c.mu.Lock()
-	c.state, c.announced = st, false
-	c.mu.Unlock()
-	return c.save()
+	return c.reset(st)
+}
+
+// reset replaces the state by that of a copy that has not begun.
+func (c *copier) reset(st copyState) error {
+	return c.update(func(old *copyState) { *old, c.announced = st, false })
 }
 
 // initial is the state of a copy that has not begun.
-func (c *copier) initial(zeros bool) copyState {
-	disks := c.lineup()
+func (c *copier) initial(disks []redoubt.Disk, zeros bool) copyState {
 	st := copyState{Zeros: zeros, Sparse: zeros}
 	for _, d := range disks {
 		for e, more := c.disks.NextData(d.ID, 0); more; e, more = c.disks.NextData(d.ID, e.End()) {
@@ -115,14 +109,6 @@ func (c *copier) initial(zeros bool) copyState {
 	return st
 }
 
-// next returns what is to be copied next of a disk, from an offset on.
-func (c *copier) next(d redoubt.Disk, from uint64, holes bool) (redoubt.Extent, bool) {
-	if holes {
-		return redoubt.Extent{Off: from, Len: d.Size - from}, from < d.Size
-	}
-	return c.disks.NextData(d.ID, from)
-}
-
 // snapshot returns a copy of the progress.
 func (c *copier) snapshot() copyState {
 	c.mu.Lock()
@@ -130,24 +116,69 @@ func (c *copier) snapshot() copyState {
 	return c.state
 }
 
-func (c *copier) save() error { return c.putState(c.key, c.snapshot()) }
+// update changes the state, and then saves it. change is called with c.mu held.
+func (c *copier) update(change func(*copyState)) error {
+	c.change(change)
+	return c.putState(c.key, c.snapshot())
+}
 
-// Progress returns bytes copied, bytes to copy, and whether the baseline is complete.
-func (c *copier) Progress() (done, total uint64, complete bool) {
+// change changes the state in memory.
+func (c *copier) change(change func(*copyState)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	byCuts := c.captured() && c.key == copyKey
-	if byCuts && !c.state.Done {
-		st := c.capture.status()
-		if st.LastCut.IsZero() {
-			return 0, c.size(), false
+	change(&c.state)
+}
+
+// commit is like update, but the change takes effect only after it and the journal's records are durable.
+func (c *copier) commit(change func(*copyState)) error {
+	if err := c.flush(c.journal.Head().LSN); err != nil {
+		return err
+	}
+	st := c.snapshot()
+	change(&st)
+	if err := c.putState(c.key, st); err != nil {
+		return err
+	}
+	c.change(change)
+	return nil
+}
+
+// finish ends the copy at a baseline, unless it has ended before.
+func (c *copier) finish(at redoubt.LSN) error {
+	if c.snapshot().Done {
+		return nil
+	}
+	return c.update(func(st *copyState) { st.Done, st.Baseline = true, at })
+}
+
+// size returns the size of all disks.
+func (c *copier) size() (n uint64) {
+	for _, d := range c.lineup() {
+		n += d.Size
+	}
+	return n
+}
+
+// Progress returns bytes copied, bytes to copy, and whether the baseline is complete. A comparison
+// and a capture count the bytes of the disks that they have passed.
+func (c *copier) Progress() (done, total uint64, complete bool) {
+	st, byCuts := c.snapshot(), c.captured() && c.key == copyKey
+	if st.Resync == nil && !byCuts {
+		return min(st.Copied, st.Total), st.Total, st.Done
+	}
+	switch total = c.size(); {
+	case st.Done:
+		done = total
+	case !byCuts:
+		for _, d := range c.lineup() {
+			done += st.Passed(d)
 		}
-		return c.size() - min(c.size(), st.Pending+st.Unscanned), c.size(), false
+	default:
+		if cuts := c.capture.status(); !cuts.LastCut.IsZero() {
+			done = total - min(total, cuts.Pending+cuts.Unscanned)
+		}
 	}
-	if c.state.Resync != nil || byCuts {
-		return c.compared(), c.size(), c.state.Done
-	}
-	return min(c.state.Copied, c.state.Total), c.state.Total, c.state.Done
+	return done, total, st.Done
 }
 
 // baseline returns the last record of the copy, 0 until it is complete, and
@@ -164,77 +195,25 @@ func (c *copier) complete() bool {
 	return c.announced || c.state.Done
 }
 
-// announced is a copy record that is in the journal and not yet acknowledged,
-// or, with n 0, the end of a stretch without one.
-type announced struct {
-	lsn  redoubt.LSN
-	disk redoubt.DiskID // 0: the baseline
-	end  uint64
-	n    uint64
-}
-
-// queue is what a copier has announced.
-type queue struct {
-	c       *copier
-	cursor  *journal.Cursor
-	ahead   []announced
-	pending uint64 // bytes of ahead
-	saved   uint64 // bytes that were passed since the progress was saved
-}
-
-// settle waits until at most limit bytes are not acknowledged, and keeps the progress.
-func (q *queue) settle(ctx context.Context, limit uint64) error {
-	c := q.c
-	for {
-		acked := q.cursor.Acked()
-		for len(q.ahead) > 0 && q.ahead[0].lsn <= acked {
-			a := q.ahead[0]
-			q.ahead, q.pending, q.saved = q.ahead[1:], q.pending-a.n, q.saved+a.n
-			if a.disk == 0 { // the baseline
-				continue
+// newQueue returns a queue that continues the copy, and keeps its progress in the state.
+func (c *copier) newQueue(cursor *journal.Cursor) *diskcopy.Queue {
+	return diskcopy.NewQueue(diskcopy.Options{
+		Append: c.disks.AppendControl, Acked: cursor.Acked, AwaitAck: c.contact.awaitAck, Limit: c.lead, BeforeSend: c.await,
+		OnProgress: func(p diskcopy.Progress, save bool) error {
+			if c.change(func(st *copyState) { st.Progress = p }); !save {
+				return nil
 			}
-			c.mu.Lock()
-			c.state.Disk, c.state.Next, c.state.Copied = a.disk, a.end, c.state.Copied+a.n
-			c.mu.Unlock()
-		}
-		if q.saved >= copySave {
-			if err := c.save(); err != nil {
-				return err
-			}
-			q.saved = 0
-		}
-		if q.pending <= limit {
-			return nil
-		}
-		if c.contact.awaitAck(ctx); ctx.Err() != nil {
-			return ctx.Err()
-		}
-	}
-}
-
-// announce puts the extent into the ordered stream, in pieces.
-func (q *queue) announce(ctx context.Context, d redoubt.DiskID, e redoubt.Extent) error {
-	for !e.Empty() {
-		if err := q.settle(ctx, q.c.lead()); err != nil {
-			return err
-		}
-		x := redoubt.Extent{Off: e.Off, Len: min(e.Len, copyExtent-e.Off%copyExtent)}
-		w := []redoubt.Write{{Disk: d, Kind: redoubt.KindCopy, Extent: x}}
-		if err := q.c.disks.AppendControl(w); err != nil {
-			return err
-		}
-		q.ahead, q.pending = append(q.ahead, announced{w[0].LSN, d, x.End(), x.Len}), q.pending+x.Len
-		e = redoubt.Extent{Off: x.End(), Len: e.Len - x.Len}
-	}
-	return nil
+			return c.putState(c.key, c.snapshot())
+		},
+	}, c.snapshot().Progress)
 }
 
 // run copies what is left, until it is complete or ctx is done.
 func (c *copier) run(ctx context.Context) error {
-	st := c.snapshot()
-	cursor := c.secondary()
-	if st.Done || cursor == nil || st.Resync != nil && st.Resync.Epoch > c.journal.Epoch() {
-		return nil // the journal has not reached the resynchronisation's epoch: the secondary says what to do
+	st, cursor := c.snapshot(), c.secondary()
+	awaitsEpoch := st.Resync != nil && st.Resync.Epoch > c.journal.Epoch() // the secondary says what to do
+	if st.Done || cursor == nil || awaitsEpoch {
+		return nil
 	}
 	if c.captured() {
 		at, err := c.capture.awaitStored(ctx)
@@ -247,40 +226,46 @@ func (c *copier) run(ctx context.Context) error {
 		return err
 	}
 	defer c.host.room.enter()()
-	q := &queue{c: c, cursor: cursor}
-	each := c.everything
-	if st.Resync != nil {
-		each = c.differing
-	}
+	q := c.newQueue(cursor)
 	if !st.Queued {
-		if err := each(ctx, st, q); err != nil {
+		if err := c.send(ctx, q); err != nil {
 			return err
 		}
-		if err := c.saveAfterRecords(func(st *copyState) { st.Queued = true }); err != nil {
+		if err := c.commit(func(st *copyState) { st.Queued = true }); err != nil {
 			return err
 		}
 	}
 	if err := c.leaves.tell(); err != nil {
 		return err
 	}
-	w := []redoubt.Write{{Kind: redoubt.KindBaseline}}
-	if err := c.disks.AppendControl(w); err != nil {
+	baseline, err := q.Baseline()
+	if err != nil {
 		return err
 	}
-	c.mu.Lock()
-	c.announced = true
-	c.mu.Unlock()
-	q.ahead, q.pending = append(q.ahead, announced{lsn: w[0].LSN, n: 1}), q.pending+1
-	if err := q.settle(ctx, 0); err != nil {
+	c.change(func(*copyState) { c.announced = true })
+	if err := q.Drain(ctx); err != nil {
 		return err
 	}
-	c.mu.Lock()
-	c.state.Done, c.state.Baseline = true, w[0].LSN
-	if st.Resync == nil {
-		c.state.Copied = c.state.Total
+	return c.update(func(st *copyState) {
+		if st.Done, st.Baseline = true, baseline; st.Resync == nil {
+			st.Copied = st.Total
+		}
+	})
+}
+
+// send puts the copy records that are still missing into q.
+func (c *copier) send(ctx context.Context, q *diskcopy.Queue) error {
+	switch st := c.snapshot(); {
+	case st.Resync != nil:
+		return c.sendDiffering(ctx, q)
+	case st.Zeros && !st.Sparse:
+		return q.CopyData(ctx, c.lineup(), diskcopy.NoHoles)
+	case st.Sparse && !st.Cleared:
+		if err := c.clear(); err != nil {
+			return err
+		}
 	}
-	c.mu.Unlock()
-	return c.save()
+	return q.CopyData(ctx, c.lineup(), c.disks.NextData)
 }
 
 // clear has the secondary forget what it holds of the disks, so that holes need not be read.
@@ -292,53 +277,7 @@ func (c *copier) clear() error {
 			return err
 		}
 	}
-	return c.saveAfterRecords(func(st *copyState) { st.Cleared = true })
-}
-
-// saveAfterRecords changes the state durably, once the journal's records are durable.
-func (c *copier) saveAfterRecords(change func(*copyState)) error {
-	if err := c.flush(c.journal.Head().LSN); err != nil {
-		return err
-	}
-	st := c.snapshot()
-	change(&st)
-	if err := c.putState(c.key, st); err != nil {
-		return err
-	}
-	c.mu.Lock()
-	change(&c.state)
-	c.mu.Unlock()
-	return nil
-}
-
-// everything announces all that the disks hold.
-func (c *copier) everything(ctx context.Context, st copyState, q *queue) error {
-	if st.Sparse && !st.Cleared {
-		if err := c.clear(); err != nil {
-			return err
-		}
-	}
-	holes := st.Zeros && !st.Sparse
-	for _, d := range c.lineup() {
-		if d.ID < st.Disk {
-			continue
-		}
-		from := uint64(0)
-		if d.ID == st.Disk {
-			from = st.Next
-		}
-		for e, more := c.next(d, from, holes); more; e, more = c.next(d, from, holes) {
-			if err := c.await(ctx); err != nil {
-				return err
-			}
-			e.Len = min(e.Len, copyExtent-e.Off%copyExtent)
-			if err := q.announce(ctx, d.ID, e); err != nil {
-				return err
-			}
-			from = e.End()
-		}
-	}
-	return nil
+	return c.commit(func(st *copyState) { st.Cleared = true })
 }
 
 const (

@@ -14,10 +14,10 @@ import (
 // waitsFor says what keeps the first copy from going on, "" if nothing does. No other
 // copy waits: not one over an older history, nor a comparison, such as that with a seed.
 func (c *copier) waitsFor() string {
-	c.mu.Lock()
-	first := c.key == copyKey && !c.announced && !c.state.Done && !c.state.Zeros && c.state.Resync == nil
-	c.mu.Unlock()
-	if w := c.contact.heard().welcome; !first || w != nil && w.Baseline != 0 {
+	st, w := c.snapshot(), c.contact.heard().welcome
+	hasBaseline := w != nil && w.Baseline != 0
+	overHistory := st.Zeros || st.Resync != nil || hasBaseline
+	if c.key != copyKey || c.complete() || overHistory {
 		return ""
 	}
 	return c.settings().Link.waitsFor(c.host.Now())
@@ -53,13 +53,11 @@ func (c *copier) start(ctx context.Context) error {
 	if err := c.await(ctx); err != nil || !c.deferred() {
 		return err
 	}
-	st := c.initial(false)
+	st := c.initial(c.lineup(), false)
 	if err := c.putState(c.key, st); err != nil {
 		return err
 	}
-	c.mu.Lock()
-	c.state = st
-	c.mu.Unlock()
+	c.change(func(old *copyState) { *old = st })
 	c.log.Info("starting the first copy", "bytes", st.Total)
 	// The sender may have left out a write that is in the journal and cannot be read yet.
 	// It can when another submission has had its turn.

@@ -125,11 +125,10 @@ func TestCopyingAgainSkipsHoles(t *testing.T) {
 	if err := g.copy.restart(true); err != nil {
 		t.Fatal(err)
 	}
-	if err := g.copy.everything(t.Context(), g.copy.state, &queue{c: g.copy, cursor: g.secondary()}); err != nil {
+	if err := g.copy.send(t.Context(), g.copy.newQueue(g.secondary())); err != nil {
 		t.Fatal(err)
 	}
-	resumed, _, err := loadCopyState(g.journal, copyKey)
-	if err := errors.Join(err, g.copy.everything(t.Context(), resumed, &queue{c: g.copy, cursor: g.secondary()})); err != nil {
+	if err := errors.Join(g.copy.load(), g.copy.send(t.Context(), g.copy.newQueue(g.secondary()))); err != nil {
 		t.Fatal(err)
 	}
 	if records, n := g.journal.Head().LSN, announcedBytes(t, g); records > 10 || n <= grownSize || n >= 2*grownSize {

@@ -18,16 +18,13 @@ const joinKey = "join"
 // place of a baseline: points are made of the other disks all the time.
 func newJoiner(a *authority, contact *contact) *copier {
 	c := &copier{core: a.core, authority: a, contact: contact, key: joinKey}
-	c.lineup = func() []redoubt.Disk {
-		at := c.snapshot().Disk
-		for _, d := range a.identity().Disks {
-			if d.ID == at {
-				return []redoubt.Disk{d}
-			}
-		}
-		return nil
-	}
+	c.lineup = func() []redoubt.Disk { return c.only(c.snapshot().Disk) }
 	return c
+}
+
+// only returns a list with that disk, which is empty if the group does not have it.
+func (c *copier) only(id redoubt.DiskID) []redoubt.Disk {
+	return slices.DeleteFunc(slices.Clone(c.authority.identity().Disks), func(d redoubt.Disk) bool { return d.ID != id })
 }
 
 // load reads how far the copy was when the host went down.
@@ -64,15 +61,9 @@ func (ro *roster) join(ctx context.Context, id redoubt.DiskID) error {
 // begin forgets what was copied. Holes must be shipped as zeros if an epoch before may
 // have shipped anything of the disk, by a copy or as a write: no comparison covers it.
 func (c *copier) begin(id redoubt.DiskID, zeros bool) error {
-	c.mu.Lock()
-	c.state = copyState{Disk: id}
-	c.mu.Unlock()
-	st := c.initial(zeros)
+	st := c.initial(c.only(id), zeros)
 	st.Disk, st.Epoch = id, c.journal.Epoch()
-	c.mu.Lock()
-	c.state = st
-	c.mu.Unlock()
-	return c.save()
+	return c.reset(st)
 }
 
 // copyJoining goes on with the copy, and says at its end that the disk has joined.
@@ -85,10 +76,10 @@ func (ro *roster) copyJoining(ctx context.Context) error {
 	st := c.snapshot()
 	if st.Told == 0 {
 		leave := ro.host.room.enter()
-		q := &queue{c: c, cursor: cursor}
-		err := c.everything(ctx, st, q)
+		q := c.newQueue(cursor)
+		err := c.send(ctx, q)
 		if err == nil {
-			err = q.settle(ctx, 0)
+			err = q.Drain(ctx)
 		}
 		leave()
 		if err != nil {
@@ -119,13 +110,11 @@ func (ro *roster) copyJoining(ctx context.Context) error {
 
 // tell keeps where it was said that the disk has joined; 0: it is said again.
 func (c *copier) tell(at redoubt.LSN) error {
-	c.mu.Lock()
-	c.state.Told = at
-	if at != 0 {
-		c.state.Copied = c.state.Total
-	}
-	c.mu.Unlock()
-	return c.save()
+	return c.update(func(st *copyState) {
+		if st.Told = at; at != 0 {
+			st.Copied = st.Total
+		}
+	})
 }
 
 // leaveKey holds where the journal says of which disk that it has left.

@@ -12,6 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+	"github.com/redoubt-dr/redoubt/internal/diskcopy"
 	"github.com/redoubt-dr/redoubt/journal"
 	"github.com/redoubt-dr/redoubt/ship"
 )
@@ -32,9 +33,8 @@ type overflow struct {
 	sparedAt  time.Time                     // since when track waits for a relay; see sparing
 	failure   atomic.Pointer[redoubt.Error] // why damaged records cannot be dropped, or nil
 
-	ahead   []announced // not acknowledged yet, in order
-	pending uint64      // bytes of these
-	unsaved uint64      // bytes announced that the dirty map's file does not know of
+	queue   *diskcopy.Queue // the copy records since everything unshipped was last given up
+	unsaved uint64          // bytes announced that the dirty map's file does not know of
 	savedAt time.Time
 	serial  uint64   // of the gap when everything unshipped was given up last
 	stream  streamID // that was open then
@@ -178,10 +178,8 @@ func giveUpTo(st journal.Stats, oldest func(int64) redoubt.LSN) redoubt.LSN {
 const (
 	// catchUpPoll is how often it looks for a stream and acknowledgements while there is a gap.
 	catchUpPoll = 20 * time.Millisecond
-	// announceBytes and announceMost bound the copy records of one append: a
-	// page of the journal holds about so many.
+	// announceBytes bounds the data that the copy records of one append stand for.
 	announceBytes = 4 << 20
-	announceMost  = 64
 	// saveBytes and saveEvery bound what is announced again after a crash.
 	saveBytes = 16 << 20
 	saveEvery = time.Second
@@ -189,11 +187,11 @@ const (
 
 // run catches up whenever there is a gap and a stream, until ctx is done.
 func (c *overflow) run(ctx context.Context) {
-	c.ahead, c.pending, c.stream = nil, 0, streamID{}
+	c.stream = streamID{}
 	var complained time.Time
 	for ctx.Err() == nil {
 		busy, err := c.step()
-		if err != nil && ctx.Err() == nil && !errors.Is(err, redoubt.ErrClosed) && time.Since(complained) > complainEvery {
+		if stopping := ctx.Err() != nil || errors.Is(err, redoubt.ErrClosed); err != nil && !stopping && time.Since(complained) > complainEvery {
 			complained = time.Now()
 			c.log.Error("cannot send the blocks that changed during the journal overflow; will retry", "err", err, "hint", redoubt.Hint(err))
 		}
@@ -209,7 +207,7 @@ func (c *overflow) run(ctx context.Context) {
 }
 
 // forget drops what is known of a gap that has ended.
-func (c *overflow) forget() { c.ahead, c.pending, c.unsaved, c.stream = nil, 0, 0, streamID{} }
+func (c *overflow) forget() { c.queue, c.unsaved, c.stream = nil, 0, streamID{} }
 
 // step does one piece of work and reports whether there may be more at once.
 func (c *overflow) step() (busy bool, err error) {
@@ -225,15 +223,14 @@ func (c *overflow) step() (busy bool, err error) {
 	}
 	switch {
 	case stream != c.stream: // the sender has folded what was not shipped
-		if err := c.growth.repeat(c.contact.heard().welcome); err != nil {
+		if err := c.beginRound(gap); err != nil {
 			return false, err
 		}
-		c.stream, c.serial, c.ahead, c.pending = stream, gap.Serial, nil, 0
+		c.stream = stream
 		c.log.Info("catching up: sending the blocks that changed while replication was too far behind to create recovery points", "after", gap.From, "up_to", gap.UpTo, "bytes", gap.Dirty)
 	case gap.Serial != c.serial:
 		return true, c.fold(cur)
 	}
-	c.settle(cur.Acked())
 	if c.unsaved >= saveBytes || c.unsaved > 0 && time.Since(c.savedAt) > saveEvery {
 		c.unsaved, c.savedAt = 0, time.Now()
 		if err := j.SaveGap(); err != nil {
@@ -242,7 +239,7 @@ func (c *overflow) step() (busy bool, err error) {
 		return true, nil
 	}
 	switch {
-	case c.pending >= copyAhead:
+	case c.queue.Unacked() >= copyAhead:
 		return false, nil
 	case gap.Dirty > 0:
 		return true, c.announce()
@@ -269,21 +266,22 @@ func (c *overflow) fold(cur *journal.Cursor) error {
 		return err
 	}
 	if gap, ok := c.journal.Gap(); ok {
-		if err := c.growth.repeat(c.contact.heard().welcome); err != nil {
+		if err := c.beginRound(gap); err != nil {
 			return err
 		}
-		c.serial, c.ahead, c.pending = gap.Serial, nil, 0
 		c.log.Info("the journal overflowed again while replication was catching up", "up_to", gap.UpTo, "bytes", gap.Dirty)
 	}
 	return nil
 }
 
-// settle drops what is acknowledged.
-func (c *overflow) settle(acked redoubt.LSN) {
-	for len(c.ahead) > 0 && c.ahead[0].lsn <= acked {
-		c.pending -= c.ahead[0].n
-		c.ahead = c.ahead[1:]
+// beginRound starts the catch-up again after everything unshipped was given up. That may have
+// included a disk's new size, and the earlier copy records, whose blocks are dirty again.
+func (c *overflow) beginRound(gap journal.Gap) error {
+	if err := c.growth.repeat(c.contact.heard().welcome); err != nil {
+		return err
 	}
+	c.serial, c.queue = gap.Serial, diskcopy.NewQueue(diskcopy.Options{Append: c.disks.AppendControl, Acked: c.shipped}, diskcopy.Progress{})
+	return nil
 }
 
 // announce appends copy records for the first dirty blocks. They leave the map
@@ -298,7 +296,7 @@ func (c *overflow) announce() error {
 	for _, d := range c.authority.identity().Disks {
 		from := uint64(0)
 		var dirty []redoubt.Extent
-		for len(ws)+len(dirty) < announceMost && bytes < announceBytes {
+		for len(ws)+len(dirty) < diskcopy.BatchRecords && bytes < announceBytes {
 			e, ok := j.NextDirty(d.ID, from, copyExtent)
 			if !ok {
 				break
@@ -319,14 +317,13 @@ func (c *overflow) announce() error {
 	if len(ws) == 0 {
 		return nil
 	}
-	if err := c.disks.AppendControl(ws); err != nil {
+	if err := c.queue.Push(ws); err != nil {
 		for i := range ws {
 			j.Unannounced(ws[i].Disk, ws[i].Extent)
 		}
 		return err
 	}
-	c.ahead = append(c.ahead, announced{lsn: ws[len(ws)-1].LSN, n: bytes})
-	c.pending, c.unsaved = c.pending+bytes, c.unsaved+bytes
+	c.unsaved += bytes
 	return nil
 }
 
@@ -342,10 +339,9 @@ func (c *overflow) mark(gap journal.Gap) error {
 			return err
 		}
 	}
-	w := []redoubt.Write{{Kind: redoubt.KindBaseline}}
-	if err := c.disks.AppendControl(w); err != nil {
-		return err
+	baseline, err := c.queue.Baseline()
+	if err == nil {
+		c.journal.Mark(baseline, gap.Serial)
 	}
-	c.journal.Mark(w[0].LSN, gap.Serial)
-	return nil
+	return err
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/compare"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+	"github.com/redoubt-dr/redoubt/internal/diskcopy"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
@@ -16,8 +17,11 @@ import (
 // replication by hashes: its comparison goes on after a restart.
 const reverseKey = "reverse"
 
-// compareAhead bounds the bytes that are announced and not at the old primary.
-const compareAhead = 32 << 20
+const (
+	// compareAhead bounds the bytes that are announced and not at the old primary.
+	compareAhead = 32 << 20
+	compareDial  = 10 * time.Second
+)
 
 // resyncByHashes begins a resynchronisation whose copy records are announced as
 // the comparison finds them.
@@ -61,141 +65,57 @@ func (r *reverse) comparing() bool {
 func (r *reverse) compareOn() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !r.comparing() || r.atIt {
+	if !r.comparing() || r.compareRuns {
 		return
 	}
-	r.atIt = true
+	r.compareRuns = true
 	r.wg.Go(r.compareAll)
 }
 
-// compareAll is the comparison of a Resync by hashes.
+// newQueue returns a queue of copy records for the old primary. It tells onSend how many bytes it adds.
+func (r *reverse) newQueue(onSend func(bytes uint64)) *diskcopy.Queue {
+	return diskcopy.NewQueue(diskcopy.Options{
+		Append: r.p.disks.AppendControl, Acked: r.cursor.Acked, OnSend: onSend,
+		Limit:    func() uint64 { return compareAhead - diskcopy.RecordSize },
+		AwaitAck: func(ctx context.Context) { _ = uptime.Sleep(ctx, poll) },
+	}, diskcopy.Progress{})
+}
+
+// compareAll is the comparison of a Resync by hashes. It retries until it is complete or the stream ends.
 func (r *reverse) compareAll() {
-	c := &comparison{r: r, ctx: r.ctx, finish: r.compared, found: func(n uint64) {
+	q := r.newQueue(func(bytes uint64) {
 		r.mu.Lock()
-		r.resync.Bytes += n
-		r.mu.Unlock()
-	}}
-	_ = c.complete() // it fails only when the stream ends
+		defer r.mu.Unlock()
+		r.resync.Bytes += bytes
+	})
+	for ; r.ctx.Err() == nil; _ = uptime.Sleep(r.ctx, senderRetry) {
+		err := r.compareRest(q)
+		if err == nil || r.ctx.Err() != nil {
+			break
+		}
+		r.p.log.Warn("the comparison of the production disks with the host's disks was interrupted; retrying", "err", err, "hint", redoubt.Hint(err))
+	}
 	r.mu.Lock()
-	r.atIt = false
+	r.compareRuns = false
 	r.mu.Unlock()
 }
 
-// comparison is how far a comparison is.
-type comparison struct {
-	r    *reverse
-	ctx  context.Context
-	disk redoubt.DiskID
-	next uint64 // everything of disk below it is announced or equal
-
-	found  func(n uint64)                   // so many bytes more are announced
-	finish func(baseline redoubt.LSN) error // all are
-
-	ahead []aheadOf
-	bytes uint64 // of ahead
-}
-
-// aheadOf is a copy record that is not at the old primary.
-type aheadOf struct {
-	lsn redoubt.LSN
-	n   uint64
-}
-
-// complete compares until everything is announced, over as many connections
-// as it takes, or until the stream ends.
-func (c *comparison) complete() error {
-	for c.ctx.Err() == nil {
-		err := c.run()
-		if err == nil || c.ctx.Err() != nil {
-			return err
-		}
-		c.r.p.log.Warn("the comparison of the production disks with the host's disks was interrupted; retrying", "err", err, "hint", redoubt.Hint(err))
-		_ = uptime.Sleep(c.r.p.ctx, senderRetry)
-	}
-	return c.ctx.Err()
-}
-
-func (c *comparison) run() error {
-	r, p := c.r, c.r.p
-	client, err := r.connectToCompare(c.ctx)
+// compareRest continues the comparison over one connection. At its end it appends the baseline, from
+// which on the old primary is whole, and saves its LSN.
+func (r *reverse) compareRest(q *diskcopy.Queue) error {
+	p := r.p
+	client, err := r.connectToCompare(r.ctx)
 	if err != nil {
 		return err
 	}
-	defer client.Close()
-	d := compare.Differ{Client: client, Group: p.Group, UUID: p.UUID, Disks: p.disks}
-	if err := d.Open(); err != nil {
+	differ := &compare.Differ{Client: client, Group: p.Group, UUID: p.UUID, Disks: p.disks}
+	if err := q.CopyDiffering(r.ctx, p.Disks, differ, func() error { return p.journal.Sync(r.ctx, p.journal.Head().LSN) }); err != nil {
 		return err
 	}
-	for _, disk := range p.Disks {
-		if disk.ID < c.disk {
-			continue
-		}
-		from := uint64(0)
-		if disk.ID == c.disk {
-			from = c.next
-		}
-		err := d.Each(c.ctx, disk, from, func(found []redoubt.Extent, upTo uint64) error {
-			// Where it is equal nothing is shipped, so what was read must not be lost.
-			if err := p.journal.Sync(c.ctx, p.journal.Head().LSN); err != nil {
-				return err
-			}
-			for _, e := range found {
-				if err := c.announce(disk.ID, e); err != nil {
-					return err
-				}
-			}
-			c.disk, c.next = disk.ID, upTo
-			return nil
-		})
-		if err != nil {
-			return err
-		}
-	}
-	ws := []redoubt.Write{{Kind: redoubt.KindBaseline}}
-	if err := p.disks.AppendControl(ws); err != nil {
+	baseline, err := q.Baseline()
+	if err != nil {
 		return err
 	}
-	return c.finish(ws[0].LSN)
-}
-
-const compareDial = 10 * time.Second
-
-// announce puts a range that differs into the stream.
-func (c *comparison) announce(d redoubt.DiskID, e redoubt.Extent) error {
-	for !e.Empty() {
-		if err := c.room(); err != nil {
-			return err
-		}
-		n := min(e.Len, redoubt.MaxWriteData-e.Off%redoubt.MaxWriteData)
-		ws := []redoubt.Write{{Disk: d, Kind: redoubt.KindCopy, Extent: redoubt.Extent{Off: e.Off, Len: n}}}
-		if err := c.r.p.disks.AppendControl(ws); err != nil {
-			return err
-		}
-		c.ahead, c.bytes = append(c.ahead, aheadOf{ws[0].LSN, n}), c.bytes+n
-		e.Off, e.Len = e.Off+n, e.Len-n
-		c.found(n)
-	}
-	return nil
-}
-
-// room waits until the old primary is not far behind what is announced.
-func (c *comparison) room() error {
-	for {
-		acked := c.r.cursor.Acked()
-		for len(c.ahead) > 0 && c.ahead[0].lsn <= acked {
-			c.bytes, c.ahead = c.bytes-c.ahead[0].n, c.ahead[1:]
-		}
-		if c.bytes < compareAhead {
-			return nil
-		}
-		if err := uptime.Sleep(c.ctx, poll); err != nil {
-			return err
-		}
-	}
-}
-
-// compared notes from where on the old primary is whole.
-func (r *reverse) compared(baseline redoubt.LSN) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	resync := *r.resync

@@ -1,10 +1,8 @@
 package export
 
 import (
-	"cmp"
-	"slices"
-
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/extents"
 )
 
 // extentSet collects extents of several disks and merges them.
@@ -16,30 +14,12 @@ func (s extentSet) add(m map[redoubt.DiskID][]redoubt.Extent) {
 	}
 }
 
-// merged returns the union: sorted extents that neither touch nor overlap.
-func (s extentSet) merged() map[redoubt.DiskID][]redoubt.Extent {
-	out := make(map[redoubt.DiskID][]redoubt.Extent, len(s))
-	for d, es := range s {
-		slices.SortFunc(es, func(a, b redoubt.Extent) int { return cmp.Compare(a.Off, b.Off) })
-		var m []redoubt.Extent
-		for _, e := range es {
-			if n := len(m); n > 0 && e.Off <= m[n-1].End() {
-				m[n-1].Len = max(m[n-1].End(), e.End()) - m[n-1].Off
-			} else if !e.Empty() {
-				m = append(m, e)
-			}
-		}
-		out[d] = m
-	}
-	return out
-}
-
-// within cuts off what lies beyond the end of the disks: the old primary's may
-// have grown after the point that was failed over to.
-func within(m map[redoubt.DiskID][]redoubt.Extent, disks []redoubt.Disk) map[redoubt.DiskID][]redoubt.Extent {
-	out := make(map[redoubt.DiskID][]redoubt.Extent, len(m))
+// within returns the union as sorted extents, without what lies beyond the end of the disks: the old
+// primary's may have grown after the point that was failed over to.
+func (s extentSet) within(disks []redoubt.Disk) extentSet {
+	out := extentSet{}
 	for _, d := range disks {
-		for _, e := range m[d.ID] {
+		for _, e := range extents.Union(s[d.ID]) {
 			if e = e.Intersect(redoubt.Extent{Len: d.Size}); !e.Empty() {
 				out[d.ID] = append(out[d.ID], e)
 			}

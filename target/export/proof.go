@@ -25,7 +25,6 @@ import (
 	"github.com/redoubt-dr/redoubt/compare"
 	"github.com/redoubt-dr/redoubt/internal/base/backoff"
 	"github.com/redoubt-dr/redoubt/internal/base/bell"
-	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
 const (
@@ -212,18 +211,13 @@ func (r *reverse) checkImages(ctx context.Context) error {
 
 // ship copies extents to the old primary and waits until they are there.
 func (r *reverse) ship(extents []compare.DiskExtent) error {
-	c := &comparison{r: r, ctx: r.ctx, found: func(n uint64) { r.prover.change(func(pr *Proof) { pr.Repaired += n }) }}
+	q := r.newQueue(func(bytes uint64) { r.prover.change(func(pr *Proof) { pr.Repaired += bytes }) })
 	for _, x := range extents {
-		if err := c.announce(x.Disk, x.Extent); err != nil {
+		if err := q.Send(r.ctx, x.Disk, x.Extent); err != nil {
 			return err
 		}
 	}
-	for head := r.p.journal.Head().LSN; r.cursor.Acked() < head; {
-		if err := uptime.Sleep(r.ctx, poll); err != nil {
-			return err
-		}
-	}
-	return nil
+	return q.Drain(r.ctx)
 }
 
 // connectToCompare connects to the old primary. The end of ctx ends the connection.

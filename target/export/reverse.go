@@ -1,6 +1,7 @@
 package export
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+	"github.com/redoubt-dr/redoubt/internal/diskcopy"
 	"github.com/redoubt-dr/redoubt/journal"
 	"github.com/redoubt-dr/redoubt/ship"
 	"github.com/redoubt-dr/redoubt/target/shards"
@@ -37,7 +39,8 @@ type reverse struct {
 	sender *ship.Sender
 	resync *Resync // nil until there is one: the old primary needs one, or goes on where it was
 	err    error
-	atIt   bool // a comparison runs
+
+	compareRuns bool // guarded by mu
 }
 
 // Resync says what a reverse replication has to ship before the old primary is
@@ -229,9 +232,24 @@ func (r *reverse) run(ctx context.Context) {
 func (r *reverse) onWelcome(w ship.Welcome) {
 	r.prover.lapse() // anything may have happened to the old primary meanwhile
 	if !w.Resync && !w.Fenced && w.Redirect == "" {
-		r.once.Do(func() { close(r.begun) })
-		r.compareOn()
+		r.begin(nil)
 	}
+}
+
+// begin notes that the stream's start is known, and starts the comparison if one is due. A nil
+// resync keeps the present one.
+func (r *reverse) begin(resync *Resync) {
+	r.mu.Lock()
+	r.resync = cmp.Or(resync, r.resync)
+	r.mu.Unlock()
+	r.once.Do(func() { close(r.begun) })
+	r.compareOn()
+}
+
+// covers reports whether the Resync was made for the old primary as w describes it.
+func (r *Resync) covers(w *ship.Welcome) bool {
+	sameJournal := r.OldHead == w.Committed && r.Journal == w.Journal
+	return sameJournal && (r.Hashed || !w.Unknown)
 }
 
 // onResync turns what differs into copy records of the journal and returns the
@@ -243,9 +261,8 @@ func (r *reverse) onResync(ctx context.Context, w ship.Welcome, dirty map[redoub
 	r.mu.Lock()
 	old := r.resync
 	r.mu.Unlock()
-	if old != nil && old.OldHead == w.Committed && old.Journal == w.Journal && (old.Hashed || !w.Unknown) {
-		r.once.Do(func() { close(r.begun) }) // after a restart, old comes from the journal
-		r.compareOn()
+	if old != nil && old.covers(&w) {
+		r.begin(nil)          // after a restart, old comes from the journal
 		return old.Start, nil // the same old primary again: it is announced already
 	}
 	if err := p.checkRollback(ctx, true); err != nil { // The host may return long after the command.
@@ -257,12 +274,8 @@ func (r *reverse) onResync(ctx context.Context, w ship.Welcome, dirty map[redoub
 			return 0, err
 		}
 		resync.Fork, resync.Orphans = parted.Fork, parted.Orphans
-		r.mu.Lock()
-		r.resync = &resync
-		r.mu.Unlock()
-		r.once.Do(func() { close(r.begun) })
 		p.log.Warn("reverse replication begins with a comparison of the disks", "old_head", resync.OldHead.String(), "journal", w.Journal)
-		r.compareOn()
+		r.begin(&resync)
 		return resync.Start, nil
 	}
 	parted, related := r.parted(w)
@@ -284,27 +297,17 @@ func (r *reverse) onResync(ctx context.Context, w ship.Welcome, dirty map[redoub
 	if err != nil {
 		return 0, err
 	}
+	// This queue has no limit, because nothing is sent before onResync returns.
+	q := diskcopy.NewQueue(diskcopy.Options{Append: p.disks.AppendControl, Acked: r.cursor.Acked}, diskcopy.Progress{})
 	for _, d := range p.Disks {
-		for _, e := range resync.Dirty[d.ID] {
-			for !e.Empty() {
-				n := min(e.Len, redoubt.MaxWriteData-e.Off%redoubt.MaxWriteData)
-				ws := []redoubt.Write{{Disk: d.ID, Kind: redoubt.KindCopy, Extent: redoubt.Extent{Off: e.Off, Len: n}}}
-				if err := p.disks.AppendControl(ws); err != nil {
-					return 0, err
-				}
-				e.Off, e.Len = e.Off+n, e.Len-n
-			}
+		if err := q.Send(ctx, d.ID, resync.Dirty[d.ID]...); err != nil {
+			return 0, err
 		}
 	}
-	ws := []redoubt.Write{{Kind: redoubt.KindBaseline}}
-	if err := p.disks.AppendControl(ws); err != nil {
+	if resync.Baseline, err = q.Baseline(); err != nil {
 		return 0, err
 	}
-	resync.Baseline = ws[0].LSN
-	r.mu.Lock()
-	r.resync = &resync
-	r.mu.Unlock()
-	r.once.Do(func() { close(r.begun) })
+	r.begin(&resync)
 	p.log.Info("reverse replication started", "bytes", resync.Bytes, "fork", resync.Fork.String(), "orphans", resync.Orphans)
 	return resync.Start, nil
 }
@@ -382,7 +385,7 @@ func (r *reverse) resyncByJournals(ctx context.Context, resync Resync, dirtyAfte
 	if err := r.cursor.Ack(head); err != nil {
 		return Resync{}, err
 	}
-	resync.Start, resync.Dirty = head+1, within(union.merged(), p.Disks)
+	resync.Start, resync.Dirty = head+1, union.within(p.Disks)
 	for _, es := range resync.Dirty {
 		for _, e := range es {
 			resync.Bytes += e.Len

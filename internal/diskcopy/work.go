@@ -1,0 +1,113 @@
+package diskcopy
+
+import (
+	"context"
+	"errors"
+
+	"github.com/RoaringBitmap/roaring/v2"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/compare"
+)
+
+const (
+	// BlockSize is the unit of pending ranges. The largest disk has 2^32 blocks.
+	BlockSize = 4 << 10
+	// ScanStep is how much data one step of a scan makes pending.
+	ScanStep = 16 << 20
+)
+
+// NextData returns the next range of a disk, at or after from, that may hold anything but zeros.
+type NextData func(d redoubt.DiskID, from uint64) (redoubt.Extent, bool)
+
+// NoHoles is the NextData of a copy that must read holes too.
+func NoHoles(_ redoubt.DiskID, from uint64) (redoubt.Extent, bool) {
+	return redoubt.Extent{Off: from, Len: ScanStep}, true
+}
+
+// Work is what the other site lacks of one disk. It is for one goroutine.
+type Work struct {
+	Disk    redoubt.Disk
+	Next    uint64 // where the scan continues; Disk.Size if it has finished
+	pending roaring.Bitmap
+}
+
+func blocksOf(e redoubt.Extent) (first, end uint64) {
+	return e.Off / BlockSize, (e.End() + BlockSize - 1) / BlockSize
+}
+
+func (w *Work) add(e redoubt.Extent) {
+	if e = e.Intersect(redoubt.Extent{Len: w.Disk.Size}); !e.Empty() {
+		w.pending.AddRange(blocksOf(e))
+	}
+}
+
+// Changed notes a write that the stream does not carry. Nothing becomes pending ahead of the scan,
+// which would send it again.
+func (w *Work) Changed(e redoubt.Extent) { w.add(e.Intersect(w.Scanned())) }
+
+// Remove notes that the journal has the blocks of e.
+func (w *Work) Remove(e redoubt.Extent) { w.pending.RemoveRange(blocksOf(e)) }
+
+// Restart forgets the pending blocks, and starts the scan again.
+func (w *Work) Restart() { *w = Work{Disk: w.Disk} }
+
+// Pending returns the size of the pending blocks in bytes.
+func (w *Work) Pending() uint64 { return w.pending.GetCardinality() * BlockSize }
+
+// Unscanned returns how many bytes the scan has yet to look at.
+func (w *Work) Unscanned() uint64 { return w.Disk.Size - w.Next }
+
+// Scanned returns the part of the disk, in whole blocks, that the scan has passed.
+func (w *Work) Scanned() redoubt.Extent {
+	return redoubt.Extent{Len: min(w.Disk.Size, (w.Next+BlockSize-1)/BlockSize*BlockSize)}
+}
+
+// Runs returns the first n runs of pending blocks. Each fits into one record.
+func (w *Work) Runs(n int) (runs []redoubt.Extent) {
+	for it := w.pending.Iterator(); it.HasNext(); {
+		block := redoubt.Extent{Off: uint64(it.Next()) * BlockSize, Len: BlockSize}.Intersect(redoubt.Extent{Len: w.Disk.Size})
+		if last := len(runs) - 1; last >= 0 && runs[last].End() == block.Off && block.Off%RecordSize != 0 {
+			runs[last].Len += block.Len
+		} else if len(runs) == n {
+			break
+		} else {
+			runs = append(runs, block)
+		}
+	}
+	return runs
+}
+
+// ScanData makes about ScanStep more bytes of data pending, and skips the holes between them.
+func (w *Work) ScanData(next NextData) {
+	for found := uint64(0); found < ScanStep && w.Next < w.Disk.Size; {
+		data, more := next(w.Disk.ID, w.Next)
+		if !more {
+			w.Next = w.Disk.Size
+			return
+		}
+		data.Len = min(data.Len, ScanStep-data.Off%ScanStep)
+		w.add(data)
+		w.Next, found = min(data.End(), w.Disk.Size), found+data.Len
+	}
+}
+
+var errEnough = errors.New("the comparison pauses")
+
+// Compare continues the scan by comparing checksums, and makes the blocks that differ pending. It
+// returns at the end of the disk, or when enough returns true after a window of the comparison.
+func (w *Work) Compare(ctx context.Context, d *compare.Differ, enough func() bool) error {
+	err := d.Each(ctx, w.Disk, w.Next, func(found []redoubt.Extent, upTo uint64) error {
+		for _, e := range found {
+			w.add(e)
+		}
+		if w.Next = upTo; enough() {
+			return errEnough
+		}
+		return nil
+	})
+	if errors.Is(err, errEnough) {
+		return nil
+	}
+	return err
+}
