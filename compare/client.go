@@ -128,31 +128,28 @@ func (c *Client) TakeSums(out []Sum) error {
 // not in its mask do not count. At most WindowChunks.
 func (c *Client) Differ(slot int, d redoubt.DiskID, cs []Suspect) ([]Mask, error) {
 	out := make([]Mask, len(cs))
-	nodes := make([]want, len(cs))
-	for i := range cs {
-		nodes[i] = want{chunk: cs[i].Chunk}
+	var nodes, leaves []want
+	for _, s := range cs {
+		if s.Tree.complete() {
+			nodes = append(nodes, want{chunk: s.Chunk})
+		}
 	}
 	b, err := c.ask(slot, d, nodes)
 	if err != nil {
 		return nil, err
 	}
-	var leaves []want
-	var of []int // their places in cs
+	var of []int // the places of leaves in cs
 	for i, s := range cs {
-		w := want{chunk: s.Chunk}
-		for n := range fanOut {
+		w := want{s.Chunk, s.Mask.nodes()}
+		for n := 0; n < fanOut && s.Tree.complete(); n++ {
 			var got short
-			b = b[copy(got[:], b):]
-			if got != s.Tree.nodes[n].short() && s.Mask.node(n) {
-				w.nodes |= 1 << n
+			if b = b[copy(got[:], b):]; got == s.Tree.nodes[n].short() {
+				w.nodes &^= 1 << n
 			}
 		}
 		if w.nodes != 0 {
 			leaves, of = append(leaves, w), append(of, i)
 		}
-	}
-	if len(leaves) == 0 {
-		return out, nil
 	}
 	if b, err = c.ask(slot, d, leaves); err != nil {
 		return nil, err
@@ -176,6 +173,9 @@ func (c *Client) Differ(slot int, d redoubt.DiskID, cs []Suspect) ([]Mask, error
 }
 
 func (c *Client) ask(slot int, d redoubt.DiskID, ws []want) ([]byte, error) {
+	if len(ws) == 0 {
+		return nil, nil
+	}
 	if err := c.write(frameDetail, encodeWants(uint8(slot), d, ws)); err != nil {
 		return nil, err
 	}

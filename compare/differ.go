@@ -64,25 +64,15 @@ func (f *Differ) Each(ctx context.Context, d redoubt.Disk, from uint64, fn func(
 }
 
 func (f *Differ) window(ctx context.Context, d redoubt.Disk, from, to uint64) ([]redoubt.Extent, error) {
-	if err := f.Client.AskSums(slotBase, d.ID, from, int(to-from)); err != nil {
-		return nil, err
-	}
-	var trees []*Tree
-	if err := f.l.each(ctx, d, from, to, func(_ uint64, _ Sum, t *Tree) { trees = append(trees, t) }); err != nil {
-		return nil, err
-	}
-	sums := make([]Sum, to-from)
-	if err := f.Client.TakeSums(sums); err != nil {
+	sums, err := f.l.sumsOfBoth(ctx, f.Client, d, from, to)
+	if err != nil {
 		return nil, err
 	}
 	var todo []Suspect
-	for i, s := range sums {
-		if c := from + uint64(i); s != trees[i].Sum {
-			todo = append(todo, Suspect{Chunk: c, Mask: whole(d.Size, c), Tree: trees[i]})
+	for _, s := range sums {
+		if s.here != s.there {
+			todo = append(todo, Suspect{Chunk: s.chunk, Mask: whole(d.Size, s.chunk), Tree: s.tree})
 		}
-	}
-	if len(todo) == 0 {
-		return nil, nil
 	}
 	masks, err := f.Client.Differ(slotBase, d.ID, todo)
 	if err != nil {

@@ -1,6 +1,7 @@
 package compare
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -24,7 +25,7 @@ type opened struct {
 const keptTrees = 2 * WindowChunks
 
 func (p *serverConn) open(a Ask) ([]byte, error) {
-	if a.Slot < 0 || a.Slot >= slots || p.group != "" && p.group != a.Group {
+	if otherGroup := p.group != "" && p.group != a.Group; a.Slot < 0 || a.Slot >= slots || otherGroup {
 		return nil, wire.BadFrame("the peer sent a malformed request to open disks for a comparison: handle %d is out of range, or group %s is not the group that this connection began with", a.Slot, a.Group)
 	}
 	if err := redoubt.ValidName("group", string(a.Group)); err != nil {
@@ -97,7 +98,7 @@ func (p *serverConn) sums(q sumsRequest) ([]byte, error) {
 
 // keep caches a tree that cost a read.
 func (o *opened) keep(d redoubt.DiskID, c uint64, t *Tree) {
-	if t == nil || t == zeroTree() {
+	if t == nil || t == zeroTree() || !t.complete() {
 		return
 	}
 	if o.trees == nil || o.at != d || len(o.trees) >= keptTrees {
@@ -118,7 +119,7 @@ func (p *serverConn) detail(slot uint8, d redoubt.DiskID, ws []want) ([]byte, er
 		}
 		t := o.trees[w.chunk]
 		if o.at != d || t == nil {
-			if t, err = o.tree(p.ctx, disk, w.chunk); err != nil {
+			if t, err = o.tree(p.ctx, disk, w); err != nil {
 				return nil, err
 			}
 			o.keep(d, w.chunk, t)
@@ -128,14 +129,10 @@ func (p *serverConn) detail(slot uint8, d redoubt.DiskID, ws []want) ([]byte, er
 	return out, nil
 }
 
-// tree hashes one chunk. It never uses a stored sum.
-func (o *opened) tree(ctx context.Context, d redoubt.Disk, c uint64) (*Tree, error) {
-	if first, _, err := o.scanner.dataChunks(d, c, c+1); err != nil || first > c {
+// tree hashes as much of a chunk as w needs. It never uses a stored sum.
+func (o *opened) tree(ctx context.Context, d redoubt.Disk, w want) (*Tree, error) {
+	if first, _, err := o.scanner.dataChunks(d, w.chunk, w.chunk+1); err != nil || first > w.chunk {
 		return zeroTree(), err
 	}
-	trees, err := o.scanner.hash(ctx, d, c, c+1)
-	if err != nil {
-		return nil, err
-	}
-	return trees[0], nil
+	return o.scanner.hashNodes(ctx, d, w.chunk, cmp.Or(w.nodes, allNodes))
 }

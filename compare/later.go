@@ -51,7 +51,7 @@ func (v *verification) putOff(extents []DiskExtent) {
 			e := x.Extent.Intersect(redoubt.Extent{Len: d.Size})
 			for c := e.Off / ChunkSize; x.Disk == d.ID && !e.Empty() && c*ChunkSize < e.End(); c++ {
 				m, known := v.later[d.ID][c]
-				m.setRange(max(e.Off, c*ChunkSize)-c*ChunkSize, min(e.End()-c*ChunkSize, ChunkSize))
+				m.add(c, e)
 				if v.later[d.ID][c] = m; !known {
 					v.kept++
 				}
@@ -102,22 +102,28 @@ func (v *verification) pass(ctx context.Context, d redoubt.Disk) error {
 	return nil
 }
 
-// stirred says which chunks of a disk were written to: one bit each, 2 MiB for
-// the largest disk.
-type stirred struct {
-	bits []uint64
-	size uint64 // of the disk when the comparison began
+// writtenBlocks says what was written to a disk. It has one bit for each chunk, 2 MiB for the largest
+// disk, and knows the blocks of up to maxLater chunks.
+type writtenBlocks struct {
+	chunks []uint64
+	masks  map[uint64]Mask
+	size   uint64 // of the disk when the comparison began
 }
 
-func newStirred(size uint64) *stirred {
-	return &stirred{make([]uint64, (chunks(size)+63)/64), size}
+func newWrittenBlocks(size uint64) *writtenBlocks {
+	return &writtenBlocks{make([]uint64, (chunks(size)+63)/64), map[uint64]Mask{}, size}
 }
 
 // add notes a write. What lies behind the size is in no comparison: the disk has grown since.
-func (s *stirred) add(e redoubt.Extent) {
-	for c := e.Off / ChunkSize; c*ChunkSize < min(e.End(), s.size); c++ {
-		s.bits[c/64] |= 1 << (c % 64)
+func (w *writtenBlocks) add(e redoubt.Extent) {
+	e = e.Intersect(redoubt.Extent{Len: w.size})
+	for c := e.Off / ChunkSize; c*ChunkSize < e.End(); c++ {
+		if m, known := w.masks[c]; known || !w.has(c) && len(w.masks) < maxLater {
+			m.add(c, e)
+			w.masks[c] = m
+		}
+		w.chunks[c/64] |= 1 << (c % 64)
 	}
 }
 
-func (s *stirred) has(c uint64) bool { return s.bits[c/64]&(1<<(c%64)) != 0 }
+func (w *writtenBlocks) has(c uint64) bool { return w.chunks[c/64]&(1<<(c%64)) != 0 }

@@ -15,8 +15,15 @@ func (m *Mask) Set(i int) { m[i/64] |= 1 << (i % 64) }
 // Has reports whether leaf i is meant.
 func (m *Mask) Has(i int) bool { return m[i/64]&(1<<(i%64)) != 0 }
 
-// node reports whether any leaf of node n is meant.
-func (m *Mask) node(n int) bool { return m[n/4]>>(n%4*fanOut)&(1<<fanOut-1) != 0 }
+// nodes returns a bit for each node of which any leaf is meant.
+func (m *Mask) nodes() (nodes uint16) {
+	for n := range fanOut {
+		if m[n/4]>>(n%4*fanOut)&(1<<fanOut-1) != 0 {
+			nodes |= 1 << n
+		}
+	}
+	return nodes
+}
 
 // Empty reports whether no leaf is meant.
 func (m *Mask) Empty() bool { return *m == Mask{} }
@@ -29,9 +36,10 @@ func (m *Mask) Count() (n uint64) {
 	return n
 }
 
-// setRange means the leaves that overlap [from, to), bytes within the chunk.
-func (m *Mask) setRange(from, to uint64) {
-	for l := from / LeafSize; l < (to+LeafSize-1)/LeafSize; l++ {
+// add means the leaves of a chunk that overlap e, which must reach into that chunk.
+func (m *Mask) add(chunk uint64, e redoubt.Extent) {
+	start := chunk * ChunkSize
+	for l := (max(e.Off, start) - start) / LeafSize; l < blocks(min(e.End()-start, ChunkSize)); l++ {
 		m.Set(int(l))
 	}
 }
@@ -42,13 +50,6 @@ func (m *Mask) each(d redoubt.Disk, chunk uint64, fn func(DiskExtent)) {
 		if off := chunk*ChunkSize + uint64(l)*LeafSize; m.Has(l) {
 			fn(DiskExtent{d.ID, redoubt.Extent{Off: off, Len: min(LeafSize, d.Size-off)}})
 		}
-	}
-}
-
-// first means the first n leaves.
-func (m *Mask) first(n int) {
-	for i := range n {
-		m.Set(i)
 	}
 }
 

@@ -126,7 +126,7 @@ func decodeSums(b []byte) (q sumsRequest, err error) {
 		return q, wire.BadFrame("the comparison request is malformed (%d bytes)", len(b))
 	}
 	q = sumsRequest{slot: b[0], disk: redoubt.DiskID(binary.LittleEndian.Uint16(b[1:])), first: binary.LittleEndian.Uint64(b[3:]), count: binary.LittleEndian.Uint32(b[11:])}
-	if q.slot >= slots || q.count == 0 || q.count > wideWindow || q.first > redoubt.MaxDiskSize/ChunkSize {
+	if countOK := q.count > 0 && q.count <= wideWindow; !countOK || q.slot >= slots || q.first > redoubt.MaxDiskSize/ChunkSize {
 		return q, wire.BadFrame("the comparison request for %d chunks starting at chunk %d is out of range", q.count, q.first)
 	}
 	return q, nil
@@ -142,7 +142,8 @@ func encodeWants(slot uint8, d redoubt.DiskID, ws []want) []byte {
 }
 
 func decodeWants(b []byte) (slot uint8, d redoubt.DiskID, ws []want, err error) {
-	if len(b) < 3+wantLen || (len(b)-3)%wantLen != 0 || len(b) > 3+WindowChunks*wantLen || b[0] >= slots {
+	n := (len(b) - 3) / wantLen
+	if lengthOK := n >= 1 && n <= WindowChunks && len(b) == 3+n*wantLen; !lengthOK || b[0] >= slots {
 		return 0, 0, nil, wire.BadFrame("the comparison request is malformed (%d bytes)", len(b))
 	}
 	slot, d = b[0], redoubt.DiskID(binary.LittleEndian.Uint16(b[1:]))
@@ -190,7 +191,8 @@ func decodeRuns(b []byte, zero Sum, out []Sum) error {
 	for len(b) >= runHead {
 		kind, n := b[0], binary.LittleEndian.Uint32(b[1:])
 		b = b[runHead:]
-		if n == 0 || uint64(n) > uint64(len(out)) || kind > runSums || kind == runSums && uint64(len(b)) < uint64(n)*uint64(len(zero)) {
+		complete := kind == runZeros || kind == runSums && uint64(len(b)) >= uint64(n)*uint64(len(zero))
+		if n == 0 || uint64(n) > uint64(len(out)) || !complete {
 			return wire.BadFrame("the peer's list of checksums has a malformed section of %d chunks", n)
 		}
 		for i := range out[:n] {

@@ -2,6 +2,7 @@ package compare
 
 import (
 	"context"
+	"math/bits"
 	"sync"
 
 	"golang.org/x/sync/errgroup"
@@ -126,6 +127,30 @@ func (s *scanner) each(ctx context.Context, d redoubt.Disk, from, to uint64, fn 
 	return nil
 }
 
+// chunkSums is what both sides have in a chunk.
+type chunkSums struct {
+	chunk       uint64
+	here, there Sum
+	tree        *Tree // nil if here is a stored sum
+}
+
+// sumsOfBoth returns the sums of the chunks [from, to) here and in the server's slotBase. Both sides
+// hash them at the same time.
+func (s *scanner) sumsOfBoth(ctx context.Context, c *Client, d redoubt.Disk, from, to uint64) (sums []chunkSums, err error) {
+	if err := c.AskSums(slotBase, d.ID, from, int(to-from)); err != nil {
+		return nil, err
+	}
+	if err := s.each(ctx, d, from, to, func(c uint64, sum Sum, t *Tree) { sums = append(sums, chunkSums{chunk: c, here: sum, tree: t}) }); err != nil {
+		return nil, err
+	}
+	there := make([]Sum, len(sums))
+	err = c.TakeSums(there)
+	for i := range sums {
+		sums[i].there = there[i]
+	}
+	return sums, err
+}
+
 func (s *scanner) stored(d redoubt.Disk, c uint64) (Sum, bool) {
 	if !s.useStored {
 		return Sum{}, false
@@ -170,10 +195,7 @@ func (s *scanner) hash(ctx context.Context, d redoubt.Disk, from, to uint64) (tr
 		return nil, err
 	}
 	s.dataBytes += n
-	if s.digests == nil {
-		return s.readTrees(ctx, d, from, to)
-	}
-	err = s.digests.Record(ctx, d, from, to, func() (sums []Sum, err error) {
+	err = s.record(ctx, d, from, to, func() (sums []Sum, err error) {
 		trees, err = s.readTrees(ctx, d, from, to)
 		for _, t := range trees {
 			sums = append(sums, t.Sum)
@@ -181,6 +203,53 @@ func (s *scanner) hash(ctx context.Context, d redoubt.Disk, from, to uint64) (tr
 		return sums, err
 	})
 	return trees, err
+}
+
+// hashNodes reads only some nodes of a chunk. The tree has their leaves, and its Sum is zero, unless
+// they are all of the chunk: then it is complete.
+func (s *scanner) hashNodes(ctx context.Context, d redoubt.Disk, c uint64, nodes uint16) (*Tree, error) {
+	if all := whole(d.Size, c); all.nodes()&^nodes == 0 {
+		trees, err := s.hash(ctx, d, c, c+1)
+		if err != nil {
+			return nil, err
+		}
+		return trees[0], nil
+	}
+	chunk, buf := redoubt.Extent{Off: c * ChunkSize, Len: min(ChunkSize, d.Size-c*ChunkSize)}, slab.Get(ChunkSize)
+	defer slab.Put(buf)
+	clear(buf)
+	read := func() ([]Sum, error) {
+		for n := range uint64(fanOut) {
+			e := chunk.Intersect(redoubt.Extent{Off: chunk.Off + n*nodeSize, Len: nodeSize})
+			if nodes&(1<<n) == 0 || e.Empty() {
+				continue
+			}
+			s.dataBytes += e.Len
+			if err := s.read(ctx, d.ID, buf[n*nodeSize:][:e.Len], e.Off); err != nil {
+				return nil, err
+			}
+		}
+		return nil, nil
+	}
+	if err := s.limit.Wait(ctx, int64(bits.OnesCount16(nodes))*nodeSize, s.rate); err != nil {
+		return nil, err
+	}
+	if err := s.record(ctx, d, c, c, read); err != nil { // it stores nothing, but waits for writes to be visible
+		return nil, err
+	}
+	t := new(Tree)
+	newHasher().tree(buf, t)
+	t.Sum = Sum{}
+	return t, nil
+}
+
+// record calls hash, and stores the sums that it returns if there is a place for them.
+func (s *scanner) record(ctx context.Context, d redoubt.Disk, from, to uint64, hash func() ([]Sum, error)) error {
+	if s.digests != nil {
+		return s.digests.Record(ctx, d, from, to, hash)
+	}
+	_, err := hash()
+	return err
 }
 
 // readTrees reads neighbouring chunks and hashes them on all processors.

@@ -200,7 +200,8 @@ func (p *serverConn) answer(typ uint8, b []byte) (uint8, []byte, error) {
 		return frameDetailed, b, err
 	case frameReport:
 		r, err := wire.DecodeJSON[Record](b)
-		if image, ok := p.first.(provable); ok && err == nil && r.Compared && r.Differing == 0 {
+		equal := err == nil && r.Compared && r.Differing == 0
+		if image, ok := p.first.(provable); ok && equal {
 			err = image.FoundEqual()
 		}
 		if err == nil {

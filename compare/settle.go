@@ -28,12 +28,21 @@ func (v *verification) settle(ctx context.Context, d redoubt.Disk, todo []Suspec
 // look compares blocks with the position in slotFresh. It returns those that
 // were written to since.
 func (v *verification) look(ctx context.Context, d redoubt.Disk, todo []Suspect, at redoubt.LSN) ([]Suspect, error) {
-	for i := range todo {
-		trees, err := v.l.hash(ctx, d, todo[i].Chunk, todo[i].Chunk+1)
+	agreed := make([]Sum, len(todo)) // the sum of the whole chunk, if this look can complete its comparison
+	for i, s := range todo {
+		nodes := allNodes
+		if v.dirty[d.ID].has(s.Chunk) {
+			nodes = s.Mask.nodes()
+		}
+		t, err := v.l.hashNodes(ctx, d, s.Chunk, nodes)
 		if err != nil {
 			return nil, err
 		}
-		todo[i].Tree = trees[0]
+		if todo[i].Tree = t; s.Mask == whole(d.Size, s.Chunk) {
+			agreed[i] = t.Sum
+		} else if s.Tree != nil { // the other blocks were equal at the base
+			agreed[i] = s.Tree.Sum
+		}
 	}
 	differing, err := v.c.Differ(slotFresh, d.ID, todo)
 	if err != nil {
@@ -56,8 +65,8 @@ func (v *verification) look(ctx context.Context, d redoubt.Disk, todo []Suspect,
 		}
 		if !differing[i].Empty() {
 			v.differ(d, s.Chunk, differing[i])
-		} else if v.o.Witness != nil && moving[i].Empty() && s.Mask == whole(d.Size, s.Chunk) {
-			v.o.Witness.Agree(d, s.Chunk, s.Tree.Sum)
+		} else if v.o.Witness != nil && moving[i].Empty() && !agreed[i].IsZero() {
+			v.o.Witness.Agree(d, s.Chunk, agreed[i])
 		}
 	}
 	return left, nil
@@ -76,7 +85,7 @@ func (v *verification) writtenSince(at redoubt.LSN, d redoubt.Disk, todo []Suspe
 		}
 		for c := e.Off / ChunkSize; c*ChunkSize < e.End(); c++ {
 			if i, ok := place[c]; ok {
-				moving[i].setRange(max(e.Off, c*ChunkSize)-c*ChunkSize, min(e.End()-c*ChunkSize, ChunkSize))
+				moving[i].add(c, e)
 			}
 		}
 	})

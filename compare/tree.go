@@ -13,8 +13,9 @@ const (
 	nodeSize  = fanOut * LeafSize
 	ChunkSize = fanOut * nodeSize
 
-	fanOut     = 16
-	chunkLeafs = fanOut * fanOut
+	fanOut            = 16
+	chunkLeafs        = fanOut * fanOut
+	allNodes   uint16 = 1<<fanOut - 1
 )
 
 // Sum is a SHA-256.
@@ -40,6 +41,9 @@ type Tree struct {
 	nodes  [fanOut]Sum
 	leaves [chunkLeafs]Sum
 }
+
+// complete reports whether the whole chunk was read. Otherwise only some nodes were.
+func (t *Tree) complete() bool { return !t.Sum.IsZero() }
 
 // hasher computes trees one after the other. It is for one goroutine.
 type hasher struct {

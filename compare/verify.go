@@ -108,10 +108,10 @@ const (
 
 // verification compares disks that are written to with what the server has.
 //
-// Blocks are compared with the position at which the comparison began. A chunk
-// that differs there, or in which something was written since, is compared with
-// the newest position that the server has, block by block and without the
-// blocks that were written after that position: those are looked at again. What
+// Blocks are compared with the position at which the comparison began. Those
+// that differ there, or were written since, are compared with the newest
+// position that the server has, without the blocks that were written after
+// that position: those are looked at again. What
 // was read here holds nothing but the writes that Writes tells of afterwards, so
 // a block that none of them touched is as it was at the position.
 type verification struct {
@@ -123,7 +123,7 @@ type verification struct {
 	roots *Roots
 
 	seen  redoubt.LSN                        // writes up to it are in dirty
-	dirty map[redoubt.DiskID]*stirred        // chunks written to since base
+	dirty map[redoubt.DiskID]*writtenBlocks  // since base
 	later map[redoubt.DiskID]map[uint64]Mask // blocks to be looked at again
 	kept  int                                // chunks in later
 	done  uint64                             // blocks
@@ -148,7 +148,7 @@ func Verify(ctx context.Context, c *Client, o Options) (Record, error) {
 // VerifyPart is like Verify, but begins at from, stops after it has read about budget bytes
 // (0: at the end), and reports nothing to the server.
 func VerifyPart(ctx context.Context, c *Client, o Options, from Place, budget uint64) (Part, error) {
-	v := &verification{o: o, c: c, l: scanDisks(o.Disks, o.Rate), budget: budget, roots: NewRoots(), dirty: map[redoubt.DiskID]*stirred{}, later: map[redoubt.DiskID]map[uint64]Mask{}}
+	v := &verification{o: o, c: c, l: scanDisks(o.Disks, o.Rate), budget: budget, roots: NewRoots(), dirty: map[redoubt.DiskID]*writtenBlocks{}, later: map[redoubt.DiskID]map[uint64]Mask{}}
 	v.l.digests, v.l.useStored, v.l.holeStride = o.Digests, o.Digests != nil, o.HoleStride
 	v.rec.Started, v.rec.Compared, v.rec.Passes = o.Now().UnixNano(), true, 1
 	if err := v.begin(ctx); err != nil {
@@ -225,7 +225,7 @@ func (v *verification) begin(ctx context.Context) error {
 	v.rec.At, v.seen, v.renewed = v.base.At, v.base.At.LSN, v.o.Now()
 	for _, d := range v.base.Disks {
 		v.rec.Blocks += blocks(d.Size)
-		v.dirty[d.ID], v.later[d.ID] = newStirred(d.Size), map[uint64]Mask{}
+		v.dirty[d.ID], v.later[d.ID] = newWrittenBlocks(d.Size), map[uint64]Mask{}
 	}
 	return nil
 }
@@ -332,20 +332,13 @@ func (v *verification) windowEnd(d redoubt.Disk, from uint64) (uint64, error) {
 	return v.l.window(d, from, min(chunks(d.Size), from+span), data)
 }
 
-// window compares the next chunks of a disk and returns where they end. Both sides hash them at
-// the same time.
+// window compares the next chunks of a disk and returns where they end.
 func (v *verification) window(ctx context.Context, d redoubt.Disk, from uint64) (to uint64, err error) {
 	if to, err = v.windowEnd(d, from); err != nil {
 		return 0, err
 	}
-	if err := v.c.AskSums(slotBase, d.ID, from, int(to-from)); err != nil {
-		return 0, err
-	}
-	here, there := make([]Sum, to-from), make([]Sum, to-from)
-	if err := v.l.each(ctx, d, from, to, func(c uint64, sum Sum, _ *Tree) { here[c-from] = sum }); err != nil {
-		return 0, err
-	}
-	if err := v.c.TakeSums(there); err != nil {
+	sums, err := v.l.sumsOfBoth(ctx, v.c, d, from, to)
+	if err != nil {
 		return 0, err
 	}
 	if v.o.Now().Sub(v.renewed) > renewEvery {
@@ -356,18 +349,21 @@ func (v *verification) window(ctx context.Context, d redoubt.Disk, from uint64) 
 	if err != nil {
 		return 0, err
 	}
-	var todo []Suspect
-	for i, sum := range there {
-		c := from + uint64(i)
-		v.roots.Chunk(c, sum)
-		if sum != here[i] || v.dirty[d.ID].has(c) {
-			todo = append(todo, Suspect{Chunk: c, Mask: whole(d.Size, c)})
-		} else if v.o.Witness != nil && sum != ZeroSum() {
-			v.o.Witness.Agree(d, c, sum)
+	var unsure []chunkSums
+	for _, s := range sums {
+		v.roots.Chunk(s.chunk, s.there)
+		if s.here != s.there || v.dirty[d.ID].has(s.chunk) {
+			unsure = append(unsure, s)
+		} else if v.o.Witness != nil && s.there != ZeroSum() {
+			v.o.Witness.Agree(d, s.chunk, s.there)
 		}
 	}
-	for some := range slices.Chunk(todo, WindowChunks) {
-		left, err := v.settle(ctx, d, some, attempts)
+	for some := range slices.Chunk(unsure, WindowChunks) {
+		todo, err := v.suspects(d, some)
+		if err != nil {
+			return 0, err
+		}
+		left, err := v.settle(ctx, d, todo, attempts)
 		if err != nil {
 			return 0, err
 		}
@@ -376,9 +372,35 @@ func (v *verification) window(ctx context.Context, d redoubt.Disk, from uint64) 
 	return to, nil
 }
 
+// suspects returns the blocks of the chunks that must be compared at a newer position. Scattered
+// writes touch nearly every chunk, so of a written chunk those are only the written blocks, and the
+// ones that differ at the base. Both sides have just hashed that, so asking for them costs no read.
+func (v *verification) suspects(d redoubt.Disk, sums []chunkSums) (todo []Suspect, err error) {
+	var unequal []Suspect
+	var of []int // their places in todo
+	for i, s := range sums {
+		written, known := v.dirty[d.ID].masks[s.chunk]
+		switch all := whole(d.Size, s.chunk); {
+		case known && s.here == s.there:
+		case known && s.tree != nil && written != all:
+			unequal, of = append(unequal, Suspect{s.chunk, all, s.tree}), append(of, i)
+		default:
+			written = all
+		}
+		todo = append(todo, Suspect{s.chunk, written, &Tree{Sum: s.here}})
+	}
+	differing, err := v.c.Differ(slotBase, d.ID, unequal)
+	for i, m := range differing {
+		for k := range m {
+			todo[of[i]].Mask[k] |= m[k]
+		}
+	}
+	return todo, err
+}
+
 // whole means all blocks of a chunk that the disk has.
 func whole(size, c uint64) (m Mask) {
-	m.first(int(min(chunkLeafs, blocks(size)-c*chunkLeafs)))
+	m.add(c, redoubt.Extent{Len: size})
 	return m
 }
 

@@ -5,11 +5,13 @@ import (
 	"errors"
 	"math/rand/v2"
 	"net"
+	"slices"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/seeded"
 	"github.com/redoubt-dr/redoubt/internal/base/wire"
 )
@@ -293,5 +295,62 @@ func TestADiskThatGrowsMeanwhile(t *testing.T) {
 				t.Errorf("it has to begin again: %v", err)
 			}
 		})
+	}
+}
+
+// countingStore counts the bytes that the server reads.
+type countingStore struct {
+	*world
+	bytes *uint64
+}
+
+type countingImage struct {
+	Image
+	bytes *uint64
+}
+
+func (s countingStore) OpenImage(ctx context.Context, peer pki.Identity, a Ask) (Image, error) {
+	im, err := s.world.OpenImage(ctx, peer, a)
+	return countingImage{im, s.bytes}, err
+}
+
+func (i countingImage) Read(ctx context.Context, d redoubt.DiskID, p []byte, off uint64) error {
+	*i.bytes += uint64(len(p))
+	return i.Image.Read(ctx, d, p, off)
+}
+
+// A client that writes to every chunk must not make either side read the disk several times. Damage
+// is found all the same, beside a written block and within one.
+func TestScatteredWritesCostFewReads(t *testing.T) {
+	const n = 16
+	w := newWorld(t, n*ChunkSize)
+	writeEachChunk := func(leaf uint64) {
+		for c := range uint64(n) {
+			x := redoubt.Write{LSN: redoubt.LSN(len(w.log) + 1), Disk: 1, Kind: redoubt.KindWrite, Extent: redoubt.Extent{Off: c*ChunkSize + leaf*LeafSize, Len: 1}, Data: []byte{1}}
+			w.now.write(x)
+			w.log = append(w.log, x)
+		}
+	}
+	writeEachChunk(0)
+	w.ship(0)
+	writeEachChunk(100)                    // after the base
+	w.now[1][3*chunkLeafs+200] = &block{7} // changed without a write
+	delete(w.now[1], 5*chunkLeafs+100)     // a lost write, so the chunk is equal at the base
+	var there uint64
+	w.onRead = func(int) {
+		if w.ship(0); there == n*ChunkSize+nodeSize { // the look at the newer position has begun
+			writeEachChunk(101)
+		}
+	}
+	c := NewDirectClient(t.Context(), countingStore{w, &there}, pki.Identity{Name: "s1"})
+	defer c.Close()
+	p, err := VerifyPart(t.Context(), c, w.options(), Place{}, 0)
+	noErr(t, err)
+	want := []DiskExtent{{1, redoubt.Extent{Off: 3*ChunkSize + 200*LeafSize, Len: LeafSize}}, {1, redoubt.Extent{Off: 5*ChunkSize + 100*LeafSize, Len: LeafSize}}}
+	if !slices.Equal(p.Extents, want) || p.Unsettled != 0 {
+		t.Errorf("found %v, want %v; %d unsettled", p.Extents, want, p.Unsettled)
+	}
+	if most := uint64(n * ChunkSize * 5 / 4); p.ReadBytes > most || there > most {
+		t.Errorf("read %d bytes here and %d at the server, want at most %d", p.ReadBytes, there, most)
 	}
 }
