@@ -62,7 +62,7 @@ func checkAsk(h *Hello) error {
 	default:
 		return fail("the host requested an unknown operation")
 	}
-	if !h.Probe || h.Reverse || len(a.By) > maxText || len(a.Reason) > MaxReason {
+	if tooLong := len(a.By) > maxText || len(a.Reason) > MaxReason; tooLong || !h.Probe || h.Reverse {
 		return fail("the user name or reason in the host's request is too long, or the request was sent on a connection that replicates writes instead of on a status connection")
 	}
 	return nil

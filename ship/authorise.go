@@ -25,10 +25,10 @@ func checkHello(h *Hello) error {
 	if err := redoubt.ValidName("source", h.Source); err != nil {
 		return err
 	}
-	if len(h.UUID) > maxText || len(h.Advertise) > maxText || len(h.Lineage) > maxLineage || len(h.Disks) > maxDisks || len(h.Gone) > maxDisks || len(h.Joining) > len(h.Disks) {
+	if tooManyDisks := max(len(h.Disks), len(h.Gone)) > maxDisks || len(h.Joining) > len(h.Disks); tooManyDisks || max(len(h.UUID), len(h.Advertise)) > maxText || len(h.Lineage) > maxLineage {
 		return fail(fmt.Errorf("a field of the replication request is too long: %w", redoubt.ErrInvalid))
 	}
-	if h.K < 0 || h.M < 0 || h.K > maxShards || h.M > maxShards {
+	if min(h.K, h.M) < 0 || max(h.K, h.M) > maxShards {
 		return fail(fmt.Errorf("a redundancy of %d+%d shards is out of range: %w", h.K, h.M, redoubt.ErrInvalid))
 	}
 	if h.Job != nil {
@@ -53,7 +53,7 @@ func checkHello(h *Hello) error {
 		if err := redoubt.ValidName("disk", d.Name); err != nil {
 			return err
 		}
-		if d.ID == 0 || ids[d.ID] || names[d.Name] || d.Size == 0 || d.Size > redoubt.MaxDiskSize || d.Size%redoubt.SectorSize != 0 {
+		if !validDisk(d.ID, d.Size) || ids[d.ID] || names[d.Name] {
 			return fail(fmt.Errorf("disk %d (%q, %d bytes) has an invalid or duplicate number, name or size: %w", d.ID, d.Name, d.Size, redoubt.ErrInvalid))
 		}
 		ids[d.ID], names[d.Name] = true, true
@@ -62,7 +62,7 @@ func checkHello(h *Hello) error {
 		if err := redoubt.ValidName("disk", d.Name); err != nil {
 			return err
 		}
-		if d.ID == 0 || ids[d.ID] || d.Size == 0 || d.Size > redoubt.MaxDiskSize || d.Size%redoubt.SectorSize != 0 {
+		if !validDisk(d.ID, d.Size) || ids[d.ID] {
 			return fail(fmt.Errorf("the removed disk %d (%q, %d bytes) has an invalid or duplicate number or size: %w", d.ID, d.Name, d.Size, redoubt.ErrInvalid))
 		}
 		ids[d.ID] = true
@@ -90,7 +90,7 @@ func mayAsk(peer pki.Identity, h *Hello) error {
 
 // mayWrite checks the sink's answer: only the group's writer gets a stream.
 func mayWrite(peer pki.Identity, h *Hello, w *Welcome) error {
-	if h.Reverse || w.Writer == peer.String() || w.Writer == "" && peer.Role == pki.RoleSource {
+	if firstWriter := w.Writer == "" && peer.Role == pki.RoleSource; h.Reverse || w.Writer == peer.String() || firstWriter {
 		return nil
 	}
 	return &redoubt.Error{Op: "start replicating group", Object: string(h.Group), Err: fmt.Errorf("%s may not send writes, because the group's current writer is %s: %w", peer, w.Writer, redoubt.ErrDenied)}

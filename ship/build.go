@@ -98,16 +98,12 @@ func (b *Builder) Add(w *redoubt.Write) error {
 // Put adds an entry at the present LSN. It copies data; crc is its checksum.
 func (b *Builder) Put(k redoubt.Kind, disk redoubt.DiskID, x redoubt.Extent, data []byte, crc uint32) error {
 	e := Entry{LSN: b.d.Last, Time: b.d.LastTime, Kind: k, Disk: disk, Extent: x, Block: NoBlock}
-	wrong := b.d.Last == 0 || !k.Valid() || len(data) > MaxBlock || len(b.d.Entries) >= MaxEntries
-	if onDisk(k) {
-		wrong = wrong || disk == 0 || x.Empty() || !x.Within(redoubt.MaxDiskSize) ||
-			k.Zeroes() && data != nil || k == redoubt.KindWrite && data == nil || data != nil && uint64(len(data)) != x.Len
-	} else if k.Shapes() {
-		wrong = wrong || data != nil || !validSize(disk, x)
-	} else {
+	fits := b.d.Last != 0 && len(data) <= MaxBlock && len(b.d.Entries) < MaxEntries
+	lengthOK := !onDisk(k) || data == nil || uint64(len(data)) == x.Len
+	if !onDisk(k) && !k.Shapes() {
 		e.Extent = redoubt.Extent{}
 	}
-	if wrong {
+	if valid := k.Valid() && validEntry(k, disk, x, data != nil); !valid || !fits || !lengthOK {
 		return &redoubt.Error{Op: "build a batch of writes", Object: b.d.Last.String(),
 			Err: fmt.Errorf("a journal record is malformed (%s, disk %d, range %s, %d bytes of data): %w", k, disk, x, len(data), redoubt.ErrInvalid)}
 	}

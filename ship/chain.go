@@ -56,7 +56,8 @@ func (f Fingerprint) Contradicts(g Fingerprint) bool {
 	if f.LSN == 0 || f.LSN != g.LSN {
 		return false
 	}
-	return f.Sum != g.Sum || f.Time != 0 && g.Time != 0 && f.Time != g.Time
+	bothTimed := f.Time != 0 && g.Time != 0
+	return f.Sum != g.Sum || bothTimed && f.Time != g.Time
 }
 
 // ErrDiverged is the cause of an error about two sides that have different writes under the same LSN.

@@ -41,5 +41,8 @@ func (in *inbound) takeDelays(body []byte) error {
 // copiedLater reports whether w need not be shipped: it is in no point, and the first copy
 // will read what it has left on the disk.
 func (x *session) copiedLater(w *redoubt.Write) bool {
-	return !x.points && onDisk(w.Kind) && x.s.o.BeforeCopy != nil && x.s.o.BeforeCopy()
+	return !x.points && onDisk(w.Kind) && x.s.beforeCopy()
 }
+
+// beforeCopy reports whether the first copy has yet to begin.
+func (s *Sender) beforeCopy() bool { return s.o.BeforeCopy != nil && s.o.BeforeCopy() }

@@ -227,9 +227,24 @@ func onDisk(k redoubt.Kind) bool {
 	return k != redoubt.KindBaseline && k != redoubt.KindBookmark && !k.Shapes()
 }
 
-// validSize reports whether an entry whose kind shapes a disk names a size that a disk can have.
-func validSize(disk redoubt.DiskID, x redoubt.Extent) bool {
-	return disk != 0 && x.Len == 0 && x.Off > 0 && x.Off <= redoubt.MaxDiskSize && x.Off%redoubt.SectorSize == 0
+// validDisk reports whether a disk can have that number and size.
+func validDisk(disk redoubt.DiskID, size uint64) bool {
+	inRange := size > 0 && size <= redoubt.MaxDiskSize
+	return disk != 0 && inRange && size%redoubt.SectorSize == 0
+}
+
+// validEntry reports whether an entry of a known kind can have that disk and extent, with or without
+// data. The extent of a baseline or bookmark means nothing, and is not checked.
+func validEntry(k redoubt.Kind, disk redoubt.DiskID, x redoubt.Extent, hasData bool) bool {
+	switch {
+	case k.Shapes(): // the offset is the disk's size
+		return !hasData && x.Len == 0 && validDisk(disk, x.Off)
+	case !onDisk(k):
+		return true
+	case k.Zeroes() && hasData, k == redoubt.KindWrite && !hasData:
+		return false
+	}
+	return disk != 0 && !x.Empty() && x.Within(redoubt.MaxDiskSize)
 }
 
 // Move gives all of a whole delta one position and one time, in its encoding too.

@@ -87,7 +87,7 @@ func (x *session) gapOpen() bool {
 // given up while it was on its way.
 func (x *session) settleGap(acked redoubt.LSN) error {
 	j := x.s.o.Journal
-	if up := j.GivenUp(); up == 0 || up > acked || x.hello.Reverse || x.hello.Watch {
+	if !between(j.GivenUp(), 1, acked) || x.hello.Reverse || x.hello.Watch {
 		return nil
 	}
 	x.gap.mu.Lock()

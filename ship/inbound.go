@@ -246,7 +246,7 @@ func (in *inbound) handleFrame(typ uint8, b []byte, sum uint32) error {
 
 func (in *inbound) begin(start redoubt.LSN) error {
 	want := in.welcome.resume(in.hello.Epoch) + 1
-	if in.began || start == 0 || !in.welcome.Resync && start != want {
+	if continues := in.welcome.Resync || start == want; in.began || start == 0 || !continues {
 		return &redoubt.Error{Op: "start replicating group", Object: string(in.hello.Group), Err: fmt.Errorf("the sender's stream of writes starts at LSN %d, but LSN %d was expected: %w", start, want, redoubt.ErrGap)}
 	}
 	if err := in.stream.Begin(start); err != nil {

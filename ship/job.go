@@ -56,7 +56,8 @@ func (r *JobReport) check() error {
 	bad := func(why string) error {
 		return &redoubt.Error{Op: "read the host's report on a planned failover", Err: fmt.Errorf("%s: %w", why, redoubt.ErrInvalid)}
 	}
-	if r.ID == 0 || len(r.Sum) > sha256.Size || len(r.Proof) > MaxProof || len(r.Why) > maxReason || len(r.Hint) > maxReason || r.Held < 0 {
+	tooLong := len(r.Sum) > sha256.Size || len(r.Proof) > MaxProof || max(len(r.Why), len(r.Hint)) > maxReason
+	if r.ID == 0 || r.Held < 0 || tooLong {
 		return bad("a value in the report is out of range")
 	}
 	for _, x := range r.Proof {

@@ -33,9 +33,9 @@ func (l *Life) check() error {
 	if l == nil {
 		return nil
 	}
-	bad := l.ID == "" || len(l.ID) > maxLife || len(l.Before) > MaxPastLives
+	bad := !between(len(l.ID), 1, maxLife) || len(l.Before) > MaxPastLives
 	for _, p := range l.Before {
-		bad = bad || p.ID == "" || len(p.ID) > maxLife || p.ID == l.ID
+		bad = bad || !between(len(p.ID), 1, maxLife) || p.ID == l.ID
 	}
 	if bad {
 		return fmt.Errorf("the host sent a malformed ID for detecting cloned hosts (either the current ID %.20q or its list of %d earlier IDs): %w", l.ID, len(l.Before), redoubt.ErrInvalid)

@@ -1,6 +1,7 @@
 package ship
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 
@@ -68,7 +69,7 @@ func parse(b []byte) (*Delta, error) {
 		return nil, corrupt("the batch of writes has the invalid length %d", d.size)
 	case len(b) < d.headLen:
 		return nil, corrupt("the metadata of the batch of writes is truncated (%d of %d bytes)", len(b), d.headLen)
-	case d.Epoch == 0 || d.First == 0 || d.Last < d.First || d.LastTime < d.FirstTime:
+	case d.Epoch == 0 || !between(d.First, 1, d.Last) || d.LastTime < d.FirstTime:
 		return nil, corrupt("the batch of writes has an invalid range of LSNs or times (epoch %d, LSNs %d to %d)", d.Epoch, d.First, d.Last)
 	}
 	d.parseLink(b[80:])
@@ -94,7 +95,7 @@ func (d *Delta) parseDirectory(b []byte, n int) error {
 	for i := range d.blocks {
 		p := b[i*refLen:]
 		r := BlockRef{Off: le.Uint32(p), Len: le.Uint32(p[4:]), RawLen: le.Uint32(p[8:]), CRC: le.Uint32(p[12:]), Codec: Codec(p[16])}
-		if int64(r.Off) != int64(at) || r.Len == 0 || r.RawLen == 0 || r.RawLen > MaxBlock || r.Len > r.RawLen {
+		if sizesOK := 0 < r.Len && r.Len <= r.RawLen && r.RawLen <= MaxBlock; !sizesOK || int64(r.Off) != int64(at) {
 			return corrupt("data block %d has an invalid offset or size (offset %d, length %d, uncompressed %d)", i, r.Off, r.Len, r.RawLen)
 		}
 		if r.Codec == CodecNone && r.Len != r.RawLen {
@@ -121,7 +122,7 @@ func (d *Delta) parseEntries(b []byte, n int) error {
 			CRC:    le.Uint32(p[32:]), Block: le.Uint32(p[36:]), BlockOff: le.Uint32(p[40:]),
 			Disk: redoubt.DiskID(le.Uint16(p[44:])), Kind: redoubt.Kind(p[46]),
 		}
-		if e.LSN < prev.LSN || e.LSN > d.Last || e.Time < prev.Time || e.Time > d.LastTime {
+		if !between(e.LSN, prev.LSN, d.Last) || !between(e.Time, prev.Time, d.LastTime) {
 			return corrupt("entry %d of the batch of writes is out of order (LSN %d, time %d)", i, e.LSN, e.Time)
 		}
 		if err := d.checkEntry(i, &e); err != nil {
@@ -132,13 +133,16 @@ func (d *Delta) parseEntries(b []byte, n int) error {
 	return nil
 }
 
+// between reports whether v is in the range from lo to hi, both included.
+func between[T cmp.Ordered](v, lo, hi T) bool { return lo <= v && v <= hi }
+
 // checkEntry checks kind, extent and place of the data, and fills DataLen.
 func (d *Delta) checkEntry(i int, e *Entry) error {
 	if !e.Kind.Valid() {
 		return corrupt("entry %d of the batch of writes has the unknown type %d", i, e.Kind)
 	}
 	if e.HasData() {
-		if e.Extent.Len > MaxBlock || e.Extent.Len == 0 || uint64(e.Block) >= uint64(len(d.blocks)) ||
+		if !between(e.Extent.Len, 1, MaxBlock) || uint64(e.Block) >= uint64(len(d.blocks)) ||
 			uint64(e.BlockOff)+e.Extent.Len > uint64(d.blocks[e.Block].RawLen) {
 			return corrupt("entry %d of the batch of writes has invalid data bounds (%d bytes at offset %d of block %d)", i, e.Extent.Len, e.BlockOff, e.Block)
 		}
@@ -146,20 +150,10 @@ func (d *Delta) checkEntry(i int, e *Entry) error {
 	} else if e.CRC != 0 || e.BlockOff != 0 {
 		return corrupt("entry %d of the batch of writes has a checksum but no data", i)
 	}
-	ok := true
-	switch e.Kind {
-	case redoubt.KindWrite:
-		ok = e.HasData()
-	case redoubt.KindZero, redoubt.KindTrim:
-		ok = !e.HasData()
-	case redoubt.KindBaseline, redoubt.KindBookmark:
+	ok := validEntry(e.Kind, e.Disk, e.Extent, e.HasData())
+	if e.Kind == redoubt.KindBaseline || e.Kind == redoubt.KindBookmark {
 		ok = e.Extent.Off == 0 && (e.HasData() || e.Extent.Len == 0)
 		e.Extent = redoubt.Extent{}
-	case redoubt.KindResize, redoubt.KindJoin, redoubt.KindLeave:
-		ok = !e.HasData() && validSize(e.Disk, e.Extent)
-	}
-	if onDisk(e.Kind) {
-		ok = ok && e.Disk != 0 && !e.Extent.Empty() && e.Extent.Within(redoubt.MaxDiskSize)
 	}
 	if !ok {
 		return corrupt("entry %d of the batch of writes is malformed (%s, disk %d, range %s)", i, e.Kind, e.Disk, e.Extent)

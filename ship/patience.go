@@ -40,7 +40,8 @@ func (y *way) losePatience() error {
 		y.doubt = y.doubt && acked < y.cur.Acked()
 	}
 	hindered := !st.Connected || slices.ContainsFunc(st.Troubles, func(t Trouble) bool { return t.Critical })
-	if hindered || acked != y.acked || st.LagWrites == 0 || y.mode == direct || y.moved.IsZero() {
+	waitsForRelay := !hindered && st.LagWrites != 0 && y.mode != direct
+	if !waitsForRelay || acked != y.acked || y.moved.IsZero() {
 		y.acked, y.moved = acked, now
 	}
 	y.until = time.Time{}

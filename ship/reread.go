@@ -68,7 +68,8 @@ func (s *Sender) addReread(b *Builder, w *redoubt.Write) (redoubt.LSN, error) {
 // rereads reports whether w was acknowledged before, and its data has to be read from a disk again.
 func (x *session) rereads(w *redoubt.Write) bool {
 	reads := w.Kind == redoubt.KindCopy && w.Data == nil
-	if !reads && w.Kind != redoubt.KindResize || x.s.o.SkipCopies || x.hello.Reverse || w.LSN > x.cur.Acked() {
+	mayRead := (reads || w.Kind == redoubt.KindResize) && !x.s.o.SkipCopies
+	if !mayRead || x.hello.Reverse || w.LSN > x.cur.Acked() {
 		return false
 	}
 	return reads || x.copyFollows(w)

@@ -186,7 +186,7 @@ func (s *Sender) round(ctx context.Context, cur *journal.Cursor, last string, si
 		}
 		var fenced *FencedError
 		var lost *LostError
-		if accepted || ctx.Err() != nil || errors.As(serr, &fenced) || errors.As(serr, &lost) {
+		if final := errors.As(serr, &fenced) || errors.As(serr, &lost); accepted || final || ctx.Err() != nil {
 			if accepted {
 				good = addr
 			}

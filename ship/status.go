@@ -91,6 +91,7 @@ func IsRefusal(err error) bool {
 	if errors.Is(err, redoubt.ErrDenied) {
 		return true
 	}
-	return errors.As(err, &said) && !errors.Is(err, redoubt.ErrUnavailable) && !errors.Is(err, redoubt.ErrClosed) &&
-		!errors.Is(err, context.Canceled) && !errors.Is(err, context.DeadlineExceeded)
+	notReady := errors.Is(err, redoubt.ErrUnavailable) || errors.Is(err, redoubt.ErrClosed)
+	interrupted := errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded)
+	return errors.As(err, &said) && !notReady && !interrupted
 }

@@ -41,7 +41,8 @@ func (in *inbound) sendTroubles() error {
 		all = append(all, in.r.o.GroupTroubles(in.hello.Group)...)
 	}
 	b, err := json.Marshal(all[:min(len(all), maxTroubles)])
-	if err != nil || len(b) > maxControl || bytes.Equal(b, in.troubles) || len(all) == 0 && in.troubles == nil {
+	unchanged := bytes.Equal(b, in.troubles) || len(all) == 0 && in.troubles == nil
+	if err != nil || len(b) > maxControl || unchanged {
 		return err
 	}
 	in.troubles = b

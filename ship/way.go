@@ -116,7 +116,7 @@ func (y *way) decide(ctx context.Context) error {
 	if !settled {
 		return nil
 	}
-	if y.mode != unconnected && (y.mode != want || want == bound && !y.to.serves(lines)) {
+	if y.mode != unconnected && !y.connectedAs(want, lines) {
 		y.hangUp(errOtherWay)
 	}
 	if x := y.free; x != nil {
@@ -129,10 +129,15 @@ func (y *way) decide(ctx context.Context) error {
 			return failure
 		}
 	}
-	if want != watching || len(lines) == 0 || y.mode == direct || y.mode == bound {
+	if connectionSends := y.mode == direct || y.mode == bound; want != watching || len(lines) == 0 || connectionSends {
 		return nil
 	}
 	return y.beginFree(ctx, lines)
+}
+
+// connectedAs reports whether the open connection already has that mode, and if it is bound, those relays.
+func (y *way) connectedAs(want mode, lines []*line) bool {
+	return y.mode == want && (want != bound || y.to.serves(lines))
 }
 
 // look hears the relays.
@@ -169,7 +174,7 @@ func (y *way) choose() (want mode, lines []*line, settled bool) {
 	case awaited:
 	case len(lines) == 0 || y.older:
 		return direct, nil, true
-	case gap || y.doubt || y.s.o.BeforeCopy != nil && y.s.o.BeforeCopy():
+	case gap || y.doubt || y.s.beforeCopy():
 		return bound, lines, true
 	}
 	return watching, lines, true
@@ -288,10 +293,13 @@ func (y *way) publish() {
 	// One relay delivers, unless none of those that have the next write is able to.
 	all := slices.Concat(used, y.lines)
 	able := slices.IndexFunc(all, func(l *line) bool {
-		return l.depot != nil && l.holding.Stuck == "" && (l.has(acked+1) || slices.Contains(used, l) && y.to.start <= acked+1)
+		getsNext := slices.Contains(used, l) && y.to.start <= acked+1
+		usable := l.depot != nil && l.holding.Stuck == ""
+		return usable && (l.has(acked+1) || getsNext)
 	})
 	for _, l := range y.lines {
-		terms.Standby = y.mode == direct || able >= 0 && l != all[able] && slices.Index(used, l) != 0
+		anotherDelivers := able >= 0 && l != all[able] && slices.Index(used, l) != 0
+		terms.Standby = y.mode == direct || anotherDelivers
 		l.tell(terms)
 		r := RelayStatus{Name: l.name, Connected: l.depot != nil, InUse: slices.Contains(used, l), Err: l.err, Holding: l.holding}
 		switch {
