@@ -35,7 +35,7 @@ var breakages = map[string]breakage{
 	// An image is opened without a lock, and whoever else has it.
 	"lock": {"blockdev/alone.go", "func (im *Image) alone(written bool) error {", "func (im *Image) alone(written bool) error {\n\treturn nil"},
 	// The copy of a machine's disk lags behind while the definition names it.
-	"mirror": {"internal/vm/move/protect.go", "m.transfer(ctx, connect)", "m.transfer(ctx, func(context.Context) error { return nil })"},
+	"mirror": {"internal/vm/move/protect.go", "m.options.Limit, connect)", "m.options.Limit, func(context.Context) error { return nil })"},
 	// A relay begins each life with empty spools.
 	"spool": {"internal/relay/relay.go", "if k, ok := parseKey(e.Name()); ok {", "if k, ok := parseKey(e.Name()); ok && r.o.FS.RemoveAll(filepath.Join(r.o.Dir, e.Name())) == nil {"},
 	// The old source goes on writing.

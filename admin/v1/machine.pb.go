@@ -38,9 +38,12 @@ type Machine struct {
 	Agent    bool           `protobuf:"varint,7,opt,name=agent,proto3" json:"agent,omitempty"`       // the guest agent is connected
 	Disks    []*MachineDisk `protobuf:"bytes,8,rep,name=disks,proto3" json:"disks,omitempty"`
 	// Why its host would refuse to shut it down for a planned failover, and what to do. Only its host reports this.
-	Obstacle      string `protobuf:"bytes,20,opt,name=obstacle,proto3" json:"obstacle,omitempty"`
-	ObstacleHint  string `protobuf:"bytes,21,opt,name=obstacle_hint,json=obstacleHint,proto3" json:"obstacle_hint,omitempty"`
-	StartFailed   bool   `protobuf:"varint,22,opt,name=start_failed,json=startFailed,proto3" json:"start_failed,omitempty"` // the VM is off, and problem says why it cannot start; only its host reports this
+	Obstacle     string `protobuf:"bytes,20,opt,name=obstacle,proto3" json:"obstacle,omitempty"`
+	ObstacleHint string `protobuf:"bytes,21,opt,name=obstacle_hint,json=obstacleHint,proto3" json:"obstacle_hint,omitempty"`
+	StartFailed  bool   `protobuf:"varint,22,opt,name=start_failed,json=startFailed,proto3" json:"start_failed,omitempty"` // the VM is off, and problem says why it cannot start; only its host reports this
+	// What kind of problem it is: "half-merged", "stale-overlays" or "other". Only its host reports
+	// this, and version 0.3.0 does not.
+	ProblemKind   string `protobuf:"bytes,23,opt,name=problem_kind,json=problemKind,proto3" json:"problem_kind,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -150,6 +153,13 @@ func (x *Machine) GetStartFailed() bool {
 		return x.StartFailed
 	}
 	return false
+}
+
+func (x *Machine) GetProblemKind() string {
+	if x != nil {
+		return x.ProblemKind
+	}
+	return ""
 }
 
 // Capture describes the snapshots of a machine that keeps its own disks. The group's lag is the age
@@ -540,7 +550,7 @@ var File_admin_v1_machine_proto protoreflect.FileDescriptor
 
 const file_admin_v1_machine_proto_rawDesc = "" +
 	"\n" +
-	"\x16admin/v1/machine.proto\x12\x10redoubt.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xc0\x02\n" +
+	"\x16admin/v1/machine.proto\x12\x10redoubt.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xe3\x02\n" +
 	"\aMachine\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x12\x12\n" +
@@ -552,7 +562,8 @@ const file_admin_v1_machine_proto_rawDesc = "" +
 	"\x05disks\x18\b \x03(\v2\x1d.redoubt.admin.v1.MachineDiskR\x05disks\x12\x1a\n" +
 	"\bobstacle\x18\x14 \x01(\tR\bobstacle\x12#\n" +
 	"\robstacle_hint\x18\x15 \x01(\tR\fobstacleHint\x12!\n" +
-	"\fstart_failed\x18\x16 \x01(\bR\vstartFailed\"\xe6\x02\n" +
+	"\fstart_failed\x18\x16 \x01(\bR\vstartFailed\x12!\n" +
+	"\fproblem_kind\x18\x17 \x01(\tR\vproblemKind\"\xe6\x02\n" +
 	"\aCapture\x12)\n" +
 	"\x10interval_seconds\x18\x01 \x01(\x01R\x0fintervalSeconds\x12?\n" +
 	"\rnewest_stored\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\fnewestStored\x12\x18\n" +

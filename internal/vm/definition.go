@@ -9,6 +9,8 @@ import (
 	"io"
 	"maps"
 	"slices"
+
+	"github.com/redoubt-dr/redoubt"
 )
 
 const (
@@ -18,21 +20,25 @@ const (
 	DefinitionSize = 2 * slotSize
 )
 
-// Held is the state of a machine that home does not start, because its domain has other disks
-// than the definition that came back.
-const Held = "held"
+// A Kind says what sort of machine a definition describes, and so what can start it.
+type Kind string
 
-// Parts of a machine's status that the commands and the libvirt hook at home look for.
-const (
-	// HalfMerged is in the problem of a machine whose disk lost its overlay without a pivot.
-	HalfMerged = "a disk may be half merged"
-	// StaleOverlay is in the hint of a held machine whose disks the other site has written to.
-	StaleOverlay = "Do not start it before, and merge no overlay: that would overwrite what the other site wrote"
-)
+// Libvirt is the kind of a libvirt domain. It is stored as no kind at all, as it was before
+// definitions had one.
+const Libvirt Kind = ""
+
+// Check returns an error that wraps redoubt.ErrVersion unless this version knows the kind.
+func (k Kind) Check() error {
+	if k != Libvirt {
+		return fmt.Errorf("the machine is of the kind %.64q, which only a newer version of Redoubt can start or restore: %w", k, redoubt.ErrVersion)
+	}
+	return nil
+}
 
 // Definition is all but the disks that a machine needs to start. It may come from a host
 // that an intruder has: only its form has been checked.
 type Definition struct {
+	Kind  Kind   `json:"kind,omitempty"`
 	Name  string `json:"name"`  // of the domain at home
 	XML   string `json:"xml"`   // the persistent domain XML at home, without passwords
 	Disks []Disk `json:"disks"` // those that are protected

@@ -7,7 +7,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 )
 
-// Printable returns a text that a host has reported, fit for a terminal.
+// Printable makes one line for a terminal of a text from another host, which an intruder may have written.
 func Printable(text string) string {
 	return redoubt.Clip(strings.Join(strings.FieldsFunc(text, unicode.IsControl), " "), 1000)
 }

@@ -32,6 +32,25 @@ type Device interface {
 	io.WriterAt
 }
 
+// Volume is a disk that the daemon serves, such as a *blockdev.Volume.
+type Volume interface {
+	ReadAt(p []byte, off uint64) error
+	Write(p []byte, off uint64, fua bool) error
+}
+
+// OnVolume returns v as a Device.
+func OnVolume(v Volume) Device { return volumeDevice{v} }
+
+type volumeDevice struct{ v Volume }
+
+func (d volumeDevice) ReadAt(p []byte, off int64) (int, error) {
+	return len(p), d.v.ReadAt(p, uint64(off))
+}
+
+func (d volumeDevice) WriteAt(p []byte, off int64) (int, error) {
+	return len(p), d.v.Write(p, uint64(off), false)
+}
+
 // header begins a slot. Its zero value is that of a slot that was never written.
 type header struct {
 	Magic   [8]byte
@@ -243,7 +262,10 @@ func encode(d *Definition) (h header, body []byte, err error) {
 
 func decode(files, text []byte) (*Definition, error) {
 	var x index
-	if err := json.Unmarshal(text, &x); err != nil {
+	err := json.Unmarshal(text, &x)
+	if unknown := x.Kind.Check(); unknown != nil { // its other fields and files need not be valid here
+		return nil, unknown
+	} else if err != nil {
 		return nil, fmt.Errorf("%w: %w", err, redoubt.ErrCorrupt)
 	}
 	for _, f := range x.Files {

@@ -153,3 +153,24 @@ func FuzzDefinition(f *testing.F) {
 		}
 	})
 }
+
+func TestKinds(t *testing.T) {
+	// Version 0.3.0 stores exactly this index, and so can read it.
+	const stored = `{"name":"web","xml":"x","disks":[{"name":"root","target":"vda"}],"files":null}`
+	d, err := decode(nil, []byte(stored))
+	if err != nil || d.Kind != Libvirt {
+		t.Fatal(d, err)
+	}
+	if _, body, err := encode(d); err != nil || string(body) != stored {
+		t.Errorf("a libvirt definition is stored as %s, %v", body, err)
+	}
+
+	im := newImage(t)
+	must(t, Write(im, &Definition{Kind: "server"}))
+	if _, err := Read(im); !errors.Is(err, redoubt.ErrVersion) || !strings.Contains(err.Error(), `kind "server"`) {
+		t.Errorf("an unknown kind: %v", err)
+	}
+	if _, err := decode(nil, []byte(`{"disks":7,"kind":"server","files":[{"name":"new"}]}`)); !errors.Is(err, redoubt.ErrVersion) {
+		t.Errorf("an unknown kind with its own fields: %v", err)
+	}
+}

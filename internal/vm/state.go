@@ -75,7 +75,7 @@ func (p StatePaths) Store(s State) error {
 			continue
 		}
 		if f.Name != "nvram" {
-			if err := makePassable(p.TPM); err != nil {
+			if err := MakePassable(p.TPM); err != nil {
 				return err
 			}
 		} else if s.NamesOtherFiles() {
@@ -96,12 +96,12 @@ func (s State) NamesOtherFiles() bool {
 	return string(head[:4]) == "QFI\xfb" && ([8]byte(head[8:]) != [8]byte{} || head[79]&4 != 0)
 }
 
-// makePassable makes the folders that are missing so that swtpm gets through, whatever the umask.
-func makePassable(dir string) error {
+// MakePassable creates dir and its missing parents so that QEMU and swtpm can pass through them, whatever the umask.
+func MakePassable(dir string) error {
 	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return cmp.Or(makePassable(filepath.Dir(dir)), vfs.MakeDir(vfs.OS, dir, 1), os.Chmod(dir, 0o711))
+	return cmp.Or(MakePassable(filepath.Dir(dir)), vfs.MakeDir(vfs.OS, dir, 1), os.Chmod(dir, 0o711))
 }
 
 // replace is vfs.WriteAtomic for a folder in which others may have laid links.

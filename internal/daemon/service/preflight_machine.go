@@ -81,7 +81,7 @@ func (p *preflight) checkRunners(ctx context.Context) {
 	var err error
 	retryFor(ctx, reportWait, func() bool { // The definition of a new machine may be on its way.
 		fits, err = p.target.Dispatcher.Check(ctx, p.id)
-		return len(fits) != 1 || !slices.Contains(fits[0].Lacks, dispatch.NoDefinition)
+		return len(fits) != 1 || !fits[0].Undefined
 	})
 	var lacks []string
 	for _, f := range fits {

@@ -139,14 +139,14 @@ func (s *secondary) notePlacements(g *adminv1.Group) {
 
 // unfit is the reason to worry that no runner could start a machine.
 func (s *secondary) unfit(id redoubt.GroupID) []health.Reason {
-	why := s.target.Dispatcher.Unfit(id)
-	if why == "" || s.target.Dispatcher.Placement(id, "") != nil {
+	verdict := s.target.Dispatcher.Unfit(id)
+	if verdict.Why == "" || s.target.Dispatcher.Placement(id, "") != nil {
 		return nil
 	}
-	if why == dispatch.NoDefinition {
+	if verdict.Undefined {
 		return []health.Reason{health.MachineUndefined.For(id)}
 	}
-	return []health.Reason{health.MachineUnfit.For(id, why)}
+	return []health.Reason{health.MachineUnfit.For(id, verdict.Why)}
 }
 
 // domainNames has the name of each protected machine, and the runner that it is mapped to, if any.

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/blockdev"
 	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/internal/vm/runner"
 	"github.com/redoubt-dr/redoubt/target/export"
@@ -16,22 +15,12 @@ type readerAt func(p []byte, off uint64) error
 
 func (f readerAt) ReadAt(p []byte, off int64) (int, error) { return len(p), f(p, uint64(off)) }
 
-// device is a volume as a vm.Device.
-type device struct {
-	readerAt
-	volume *blockdev.Volume
-}
-
-func (d device) WriteAt(p []byte, off int64) (int, error) {
-	return len(p), d.volume.Write(p, uint64(off), false)
-}
-
 func definitionOf(in *export.Instance) (*vm.Definition, error) {
 	v, ok := in.Volume(vm.DefinitionDisk)
 	if !ok {
 		return nil, vm.ErrNoDefinition
 	}
-	return vm.Read(readerAt(v.ReadAt))
+	return vm.Read(vm.OnVolume(v))
 }
 
 func (d *Dispatcher) newestDefinition(ctx context.Context, id redoubt.GroupID) (*vm.Definition, error) {
@@ -86,7 +75,7 @@ func (d *Dispatcher) redefine(ctx context.Context, in *export.Instance, change f
 	}
 	change(def)
 	v, _ := in.Volume(vm.DefinitionDisk)
-	if err := vm.Write(device{v.ReadAt, v}, def); err != nil {
+	if err := vm.Write(vm.OnVolume(v), def); err != nil {
 		return err
 	}
 	return v.Flush(ctx)

@@ -13,7 +13,6 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/errtext"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
-	"github.com/redoubt-dr/redoubt/internal/document"
 	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/internal/vm/runner"
 )
@@ -23,14 +22,9 @@ type Fit struct {
 	Group  redoubt.GroupID
 	Runner string // empty: none could be asked
 	runner.Fit
-	Unsaved []string // how the running VM differs from the definition that the runner would use
+	Unsaved   []string // how the running VM differs from the definition that the runner would use
+	Undefined bool     // as in Verdict
 }
-
-var verdicts = document.Versioned[string]("machine-unfit") // why no runner could start it, by the group's UUID
-
-// NoDefinition is what Unfit returns for a machine that is being protected or has been released.
-// The catalog stores the text, so it must not change.
-const NoDefinition = "the newest point has no definition of the machine, whose disks were being moved at that time: choose another point, or take the disks alone with --no-machine"
 
 // How long a verdict stands while mappings and runners stay the same.
 const (
@@ -59,7 +53,7 @@ func (d *Dispatcher) try(ctx context.Context, id redoubt.GroupID, def *vm.Defini
 			} else if len(fit.Lacks) == 0 {
 				time.AfterFunc(silence, cancel) // one whose libvirt hangs holds up no failover
 			}
-			fits[i] = Fit{id, name, fit, unsaved(def)}
+			fits[i] = Fit{Group: id, Runner: name, Fit: fit, Unsaved: unsaved(def)}
 		})
 	}
 	wg.Wait()
@@ -110,7 +104,7 @@ func (d *Dispatcher) Check(ctx context.Context, id redoubt.GroupID) (all []Fit, 
 		_, err = d.machine(ctx, id)
 	}
 	for _, g := range d.catalog.Groups() {
-		if err == nil && (g.ID == id || id == "" && protected(g)) {
+		if wanted := g.ID == id || id == "" && protected(g); wanted && err == nil {
 			var fits []Fit
 			fits, err = d.check(ctx, g)
 			all = append(all, fits...)
@@ -130,7 +124,8 @@ func (d *Dispatcher) check(ctx context.Context, g catalog.Group) ([]Fit, error) 
 	}
 	var fits []Fit
 	if def, err := d.newestDefinition(ctx, g.ID); errors.Is(err, vm.ErrNoDefinition) {
-		fits = lacking(g.ID, NoDefinition)
+		fits = lacking(g.ID, noDefinition)
+		fits[0].Undefined = true
 	} else if err != nil {
 		fits = lacking(g.ID, errtext.WithHint(err))
 	} else {
@@ -142,26 +137,6 @@ func (d *Dispatcher) check(ctx context.Context, g catalog.Group) ([]Fit, error) 
 		verdict = &why
 	}
 	return fits, put(ctx, d, verdicts, g.UUID, verdict)
-}
-
-// Unfit says why no runner could start a group's machine when it was last tried; else nothing.
-func (d *Dispatcher) Unfit(id redoubt.GroupID) string {
-	if g, _ := d.catalog.Group(id); protected(g) {
-		if why, err := verdicts.Get(d.catalog, g.UUID); err != nil {
-			return err.Error()
-		} else if why != nil {
-			return readVerdict(*why)
-		}
-	}
-	return ""
-}
-
-// readVerdict returns a stored verdict, or NoDefinition if version 0.2.0 stored it with that meaning.
-func readVerdict(stored string) string {
-	if strings.Contains(stored, "the point has no definition of the machine") {
-		return NoDefinition
-	}
-	return stored
 }
 
 // survey checks the machines that this node owns: now and then, and when the site changes.
@@ -177,7 +152,7 @@ func (d *Dispatcher) survey(ctx context.Context) {
 			clear(checked)
 		}
 		for _, g := range groups {
-			if age := d.o.Now().Sub(checked[g.UUID]); age > fitFor || age > unfitFor && d.Unfit(g.ID) != "" {
+			if age := d.o.Now().Sub(checked[g.UUID]); age > fitFor || age > unfitFor && d.Unfit(g.ID).Why != "" {
 				checked[g.UUID] = d.o.Now()
 				_, err := d.check(ctx, g)
 				d.complain(ctx, g.ID, err)

@@ -37,7 +37,8 @@ func (d *Dispatcher) expect(ctx context.Context, id redoubt.GroupID, start, tent
 	p.Tentative = tentative
 	return amend(ctx, d, placements, p.name(), func(old *Placement) *Placement {
 		now, _ := d.catalog.Group(id)
-		if j, busy := d.catalog.RunningJob(id); now.Epoch != g.Epoch || busy && j.Kind == catalog.JobPlanned && !j.Promoted() {
+		j, busy := d.catalog.RunningJob(id)
+		if failingOver := busy && j.Kind == catalog.JobPlanned && !j.Promoted(); failingOver || now.Epoch != g.Epoch {
 			return old // another failover was first
 		}
 		if !start {
@@ -66,7 +67,7 @@ func (d *Dispatcher) Start(ctx context.Context, id redoubt.GroupID, name, at str
 	case d.failsBack(id):
 		return nil, refuse(opStart, id, redoubt.ErrState, "run redoubt job cancel "+string(id)+" to cancel the failback", "a failback of the group is in progress")
 	}
-	if old := d.Placement(id, in.ID); old != nil && old.Runner != "" && at != "" && at != old.Runner {
+	if old := d.Placement(id, in.ID); old != nil && old.Runner != "" && old.movesTo(at) {
 		if err := d.mayMove(ctx, old, in, at); err != nil {
 			return nil, err
 		}
@@ -75,7 +76,7 @@ func (d *Dispatcher) Start(ctx context.Context, id redoubt.GroupID, name, at str
 	var left Placement
 	err = amend(ctx, d, placements, fresh.name(), func(old *Placement) *Placement {
 		switch p, left = cmp.Or(old, fresh), (Placement{}); {
-		case at != "" && at != p.Runner:
+		case p.movesTo(at):
 			left, p.Pinned = *p, at
 			p.disown()
 			p.restart(d.o.Now())
@@ -89,6 +90,9 @@ func (d *Dispatcher) Start(ctx context.Context, id redoubt.GroupID, name, at str
 	}
 	return p, err
 }
+
+// movesTo reports whether an operator has named a runner other than the placement's.
+func (p *Placement) movesTo(runner string) bool { return runner != "" && runner != p.Runner }
 
 // mayMove refuses to give a machine up for a runner that could not start it.
 func (d *Dispatcher) mayMove(ctx context.Context, p *Placement, in *export.Instance, to string) error {

@@ -26,8 +26,11 @@ var hosts = document.Versioned[host]("runner") // by name
 func (d *Dispatcher) mayRun(peer pki.Identity) error {
 	n, known := d.catalog.Node(redoubt.NodeID(peer.Name))
 	key, revoked := d.o.Credentials.Trust().Revoked[peer.String()]
-	member := known && n.State.Member()
-	if (!revoked || key != "") && (peer.Role == pki.RoleRunner && !member || peer.Role == pki.RoleTarget && member) {
+	role := pki.RoleRunner
+	if known && n.State.Member() {
+		role = pki.RoleTarget
+	}
+	if peer.Role == role && (!revoked || key != "") {
 		return nil
 	}
 	return &redoubt.Error{Op: "run VMs as", Object: peer.String(), Err: redoubt.ErrDenied,

@@ -111,8 +111,8 @@ func (t *tender) step(ctx context.Context, p *Placement) error {
 // collects reports whether it is time for collect, when the runner says s.
 func (p *Placement) collects(s runner.State, since time.Duration) bool {
 	arrived := s != p.State && (s == runner.Ready || s == runner.Off)
-	runs := p.State == runner.Ready || p.State == runner.Unproven
-	return p.Epoch != 0 && (arrived || runs && since >= collectEvery)
+	due := (p.State == runner.Ready || p.State == runner.Unproven) && since >= collectEvery
+	return p.Epoch != 0 && (arrived || due)
 }
 
 // record is update that spares the cluster what is no news.
@@ -148,11 +148,18 @@ func (p *Placement) see(r runner.Report, now time.Time, limit time.Duration) {
 	case r.State == runner.Booting:
 		p.State, p.Problem = runner.Unproven, fmt.Sprintf("the VM did not pass its boot check (%s) within %s: %s", r.Proof, limit, p.Problem)
 		p.Hint = "to choose another boot check or allow more time, run redoubt vm map --group " + string(p.Group) + " ready=CHECK ready.limit=TIME"
-	case r.State == runner.Crashed && p.Epoch != 0 && !p.Halted && (p.ReadyAfter != 0 || now.Sub(p.Asked) >= limit):
+	case r.State == runner.Crashed && p.restartsAfterCrash(now, limit):
 		p.restart(now)
 	case r.State == runner.Crashed, r.State == runner.Off:
 		p.Hint = "to start the VM again, run " + p.startIt()
 	}
+}
+
+// restartsAfterCrash reports whether a VM that has crashed is started again now. Only production
+// is, and one that has never become ready only once within the limit for its boot.
+func (p *Placement) restartsAfterCrash(now time.Time, limit time.Duration) bool {
+	mayRetry := p.ReadyAfter != 0 || now.Sub(p.Asked) >= limit
+	return p.Epoch != 0 && !p.Halted && mayRetry
 }
 
 func (p *Placement) fail(s runner.State, err error) {

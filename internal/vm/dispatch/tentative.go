@@ -17,7 +17,7 @@ const startGrace = 25 * time.Second
 // that is impossible or would discard writes, the failover stands and the runner keeps trying.
 func (t *tender) settle(ctx context.Context) error {
 	p, err := placements.Get(t.catalog, nameOf(t.in))
-	if err != nil || p == nil || !p.Tentative || p.State == runner.Starting {
+	if failing := p != nil && p.Tentative && p.State != runner.Starting; !failing {
 		return err
 	}
 	if t.failing = cmp.Or(t.failing, t.o.Now()); t.o.Now().Sub(t.failing) < startGrace {

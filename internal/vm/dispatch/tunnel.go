@@ -46,8 +46,11 @@ func (d *Dispatcher) Tunnel(c net.Conn, peer pki.Identity) {
 }
 
 func (d *Dispatcher) admit(peer pki.Identity, id string) *export.Instance {
+	if d.mayRun(peer) != nil {
+		return nil
+	}
 	for _, p := range d.placed() {
-		if p.ID == id && p.Runner == peer.Name && p.Boot == d.o.Boot && d.mayRun(peer) == nil {
+		if p.ID == id && p.Runner == peer.Name && p.Boot == d.o.Boot {
 			return d.instance(p)
 		}
 	}

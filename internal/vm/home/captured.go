@@ -88,7 +88,7 @@ func (k *Reconciler) readyMachine(ctx context.Context) (*snapshot.Machine, error
 	if !k.capture.defined.Load() {
 		return nil, redoubt.NewRemoteError("the VM's definition has not been copied yet", capture.ErrBusy)
 	}
-	d, err := k.libvirt.Find(ctx, k.records.now().UUID)
+	d, err := k.domain(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -239,17 +239,18 @@ func (k *Reconciler) tendCaptured(ctx context.Context, d *libvirt.Domain, job ui
 // hasMigrated reports whether d is the definition that a migration has left behind. libvirt forgets
 // that when it restarts, so the record keeps it until the domain runs here, or a failback has written its disks.
 func (r record) hasMigrated(d *libvirt.Domain) bool {
-	if d.Starting { // the start may yet fail on the other host's locks
-		return r.Migrated
+	if d.State != libvirt.Off {
+		return r.Migrated && d.Starting // the start may yet fail on the other host's locks
 	}
-	return d.State == libvirt.Off && (r.Migrated || d.Migrated && !r.Returned)
+	return r.Migrated || d.Migrated && !r.Returned
 }
 
 // movedAway reports whether the VM is another host's, without a failover. d may be nil.
 func (k *Reconciler) movedAway(d *libvirt.Domain) bool {
 	role := k.group.Role()
 	migrated := d != nil && k.records.now().hasMigrated(d) && !k.records.now().FailedOver
-	return role.Moved || k.group.Captured() && role.Mode == source.ModeWriter && migrated
+	capturing := k.group.Captured() && role.Mode == source.ModeWriter
+	return role.Moved || capturing && migrated
 }
 
 // keepDefined makes a transient domain persistent before it is stopped. It would otherwise vanish,

@@ -87,8 +87,8 @@ func (k *Reconciler) noteCapture() {
 
 // ReportedCapture returns what the source of g last reported of its cuts, fit for a terminal, or nil.
 func ReportedCapture(c *catalog.Catalog, g catalog.Group) *adminv1.Capture {
-	r, _ := reports.Get(c, string(g.ID)) // the site's health reports a document that cannot be read
-	if r == nil || r.UUID != g.UUID || r.Capture == nil {
+	r := lastReport(c, g)
+	if r.Capture == nil {
 		return nil
 	}
 	return &adminv1.Capture{IntervalSeconds: r.Capture.IntervalSeconds, Problem: vm.Printable(r.Capture.Problem), Hint: vm.Printable(r.Capture.Hint), Postponed: r.Capture.Postponed}

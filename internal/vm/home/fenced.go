@@ -3,7 +3,6 @@ package home
 import (
 	"context"
 	"errors"
-	"strings"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
@@ -20,7 +19,8 @@ func (k *Reconciler) evict(ctx context.Context, d *libvirt.Domain) error {
 	// A journal that has failed must not keep the machine alive.
 	err := k.records.change(func(r *record) {
 		r.Autostart = r.Autostart || ours && d.Autostart
-		r.Idle = r.Migrated || r.Idle && (r.Evicted || d.State == libvirt.Off)
+		stayedOff := r.Evicted || d.State == libvirt.Off
+		r.Idle = r.Migrated || r.Idle && stayedOff
 	})
 	if ours && d.Autostart {
 		err = errors.Join(err, k.libvirt.SetAutostart(ctx, d.Name, false))
@@ -78,7 +78,7 @@ func (k *Reconciler) welcome(ctx context.Context, d *libvirt.Domain, role source
 		}
 	}
 	crashpoint.Here("home.welcome.state")
-	if r.Autostart && ours && (def != nil || cancelled) {
+	if complete := def != nil || cancelled; r.Autostart && ours && complete {
 		if err := k.libvirt.SetAutostart(ctx, d.Name, true); err != nil {
 			return err
 		}
@@ -125,7 +125,7 @@ func (k *Reconciler) inherit(d *libvirt.Domain) error {
 		return err
 	}
 	def, _ := k.read() // none, or a damaged one, is replaced
-	if def == nil || !strings.Contains(def.XML, "<uuid>"+d.Config.UUID+"</uuid>") {
+	if def == nil || domainOf(def).UUID != d.Config.UUID {
 		return nil
 	}
 	_, err := k.takeBack(d)

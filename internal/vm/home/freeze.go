@@ -3,7 +3,6 @@ package home
 import (
 	"context"
 	"errors"
-	"strings"
 	"sync"
 	"time"
 
@@ -24,14 +23,14 @@ type freezeState struct {
 
 // Answers implements freeze.Guest.
 func (k *Reconciler) Answers() bool {
-	r := k.records.now()
-	if r.Name == "" || !k.isMachine() {
+	if k.records.now().Name == "" || !k.isMachine() {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), agentTimeout)
 	defer cancel()
-	d, err := k.libvirt.Find(ctx, r.UUID)
-	return err == nil && d.State == libvirt.Running && d.HasAgent() && k.uses(d.Live)
+	d, err := k.domain(ctx)
+	running := err == nil && d.State == libvirt.Running
+	return running && d.HasAgent() && k.uses(d.Live)
 }
 
 // Freeze implements freeze.Guest.
@@ -56,7 +55,7 @@ func (k *Reconciler) Freeze(ctx context.Context) error {
 	k.freezing.wanted = true
 	_, err := k.libvirt.Freeze(ctx, k.records.now().Name)
 	crashpoint.Here("home.guest.frozen")
-	if err != nil && strings.Contains(err.Error(), "has been disabled") { // not ours to thaw
+	if errors.Is(err, libvirt.ErrFreezeDisabled) { // not ours to thaw
 		return &redoubt.Error{Op: "freeze the guest through its agent", Err: errors.Join(err, k.setFrozen(false)),
 			Hint: "another program has frozen the guest (virsh domfsthaw thaws it), or the guest agent's configuration forbids freezing"}
 	}

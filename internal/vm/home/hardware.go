@@ -16,6 +16,9 @@ import (
 // memorySlack is how much libvirt may add to a domain's memory when it aligns it at a start, in KiB.
 const memorySlack = 32 << 10
 
+// alignedFrom reports whether libvirt may have made the live size of memory from the defined one.
+func alignedFrom(live, defined uint) bool { return live >= defined && live <= defined+memorySlack }
+
 // unsavedHardware lists how the running domain differs from its persistent definition, which is
 // what a failover starts. libvirt fills in many details at each start, so only what an operator
 // can change in a running domain is compared: the set of devices, what drives and interfaces are
@@ -27,7 +30,7 @@ func unsavedHardware(d *libvirt.Domain) (lines []string) {
 	differs := func(what, live, defined string) {
 		lines = append(lines, fmt.Sprintf("%s: %s in the running VM, but %s in its persistent definition, which a failover uses", what, live, defined))
 	}
-	if live, defined := d.Live.Memory, d.Config.Memory; live != nil && defined != nil && (live.Value < defined.Value || live.Value > defined.Value+memorySlack) {
+	if live, defined := d.Live.Memory, d.Config.Memory; live != nil && defined != nil && !alignedFrom(live.Value, defined.Value) {
 		differs("memory", fmt.Sprintf("%d MiB", live.Value>>10), fmt.Sprintf("%d MiB", defined.Value>>10))
 	}
 	if live, defined := d.Live.VCPU, d.Config.VCPU; live != nil && defined != nil {
@@ -81,7 +84,7 @@ type connection struct{ device, kind, source string }
 
 func connections(d *libvirtxml.Domain) (out []connection) {
 	for _, disk := range d.Devices.Disks {
-		if !writable(disk) && disk.Target != nil {
+		if !libvirt.Writable(disk) && disk.Target != nil {
 			out = append(out, connection{"devices/disk/source (" + disk.Target.Dev + ")", "medium", libvirt.Address(disk.Source)})
 		}
 	}

@@ -18,7 +18,8 @@ import (
 )
 
 func hasWritable(d *libvirtxml.Domain, target string) bool {
-	return slices.ContainsFunc(d.Devices.Disks, func(disk libvirtxml.DomainDisk) bool { return disk.Target.Dev == target && writable(disk) })
+	disk := libvirt.DiskAt(d, target)
+	return disk.Target != nil && libvirt.Writable(disk)
 }
 
 // detached reports whether a captured disk is about to be removed from the group.
@@ -27,9 +28,8 @@ func (k *Reconciler) detached(d *libvirt.Domain, name string) bool {
 }
 
 func wantsDisk(d *libvirtxml.Domain, excluded libvirt.Exclusions, target string) bool {
-	return slices.ContainsFunc(d.Devices.Disks, func(disk libvirtxml.DomainDisk) bool {
-		return disk.Target.Dev == target && writable(disk) && !excluded.Covers(disk) && libvirt.CheckProtectable(disk) == nil
-	})
+	disk := libvirt.DiskAt(d, target)
+	return hasWritable(d, target) && !excluded.Covers(disk) && libvirt.CheckProtectable(disk) == nil
 }
 
 // diskChanges returns the targets that a group with these disks must add and remove. A group keeps
@@ -105,7 +105,7 @@ func (k *Reconciler) checkCapturedDisks(d *libvirt.Domain) error {
 	excluded := k.records.now().Exclusions
 	for _, disk := range d.Live.Devices.Disks {
 		target := disk.Target.Dev
-		if !writable(disk) || excluded.Covers(disk) {
+		if !libvirt.Writable(disk) || excluded.Covers(disk) {
 			continue
 		}
 		why := libvirt.CheckProtectable(disk)
@@ -136,14 +136,12 @@ func (k *Reconciler) checkCapturedDisks(d *libvirt.Domain) error {
 // pendingImage returns the image that replaces a disk at the VM's next start, or "". A layer of the
 // same disk does not count, because the two definitions may have been read during a snapshot.
 func pendingImage(d *libvirt.Domain, live libvirtxml.DomainDisk) string {
-	for _, next := range d.Config.Devices.Disks {
-		switch {
-		case next.Target.Dev != live.Target.Dev:
-		case d.Saved && d.State == libvirt.Off: // cuts read the defined layers, but the VM resumes on the saved ones
-			return differingLayer(next, live)
-		case !hasLayer(live, libvirt.Address(next.Source)) && !hasLayer(next, libvirt.Address(live.Source)):
-			return libvirt.Address(next.Source)
-		}
+	switch next := libvirt.DiskAt(d.Config, live.Target.Dev); {
+	case next.Target == nil:
+	case d.Saved && d.State == libvirt.Off: // cuts read the defined layers, but the VM resumes on the saved ones
+		return differingLayer(next, live)
+	case !libvirt.HasLayer(live, libvirt.Address(next.Source)) && !libvirt.HasLayer(next, libvirt.Address(live.Source)):
+		return libvirt.Address(next.Source)
 	}
 	return ""
 }
@@ -159,10 +157,6 @@ func differingLayer(defined, saved libvirtxml.DomainDisk) string {
 	return ""
 }
 
-func hasLayer(disk libvirtxml.DomainDisk, image string) bool {
-	return slices.ContainsFunc(libvirt.Layers(disk), func(s *libvirtxml.DomainDiskSource) bool { return libvirt.Address(s) == image })
-}
-
 // checkCopied returns an error while the VM has a disk that recovery points do not have yet.
 func (k *Reconciler) checkCopied(d *libvirt.Domain) error {
 	if add, _ := diskChanges(d.Live, k.records.now().Exclusions, k.group.Members()); k.group.Captured() && len(add) > 0 {
@@ -176,7 +170,7 @@ func (k *Reconciler) vetCapturedRemoval(ctx context.Context, disk string) error 
 	if disk == "" || !k.isMachine() || k.group.MayWrite() != nil {
 		return nil
 	}
-	d, err := k.libvirt.Find(ctx, k.records.now().UUID)
+	d, err := k.domain(ctx)
 	if err != nil || disk != vm.DefinitionDisk && k.detached(d, disk) {
 		return err
 	}

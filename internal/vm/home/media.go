@@ -17,7 +17,7 @@ import (
 // findMedia lists the CDs, floppies and read-only disks of a domain, without reading them.
 func (k *Reconciler) findMedia(ctx context.Context, d *libvirt.Domain) (media []vm.Medium, _ error) {
 	for _, disk := range d.Config.Devices.Disks {
-		if _, protected := libvirt.ExportOf(disk.Source, k.socket); protected || writable(disk) || disk.Source == nil {
+		if libvirt.IsExport(disk.Source, k.socket) || libvirt.Writable(disk) || disk.Source == nil {
 			continue
 		}
 		path, err := k.libvirt.PathOf(ctx, disk.Source)
@@ -31,7 +31,7 @@ func (k *Reconciler) findMedia(ctx context.Context, d *libvirt.Domain) (media []
 			continue // the drive is empty
 		case path == "":
 			m.Problem = "the medium is not a local file"
-		case disk.Driver != nil && disk.Driver.Type != "" && disk.Driver.Type != "raw":
+		case libvirt.Format(disk) != "raw":
 			m.Problem = "the medium is a " + disk.Driver.Type + " image, and only raw images are copied"
 		}
 		media = append(media, m)

@@ -34,8 +34,8 @@ func (k *Reconciler) noteObstacle(m *adminv1.Machine, d *libvirt.Domain) {
 // failover, as it last reported. It returns nil if there is no reason, or if the source is too old
 // to report one.
 func ReportedObstacle(c *catalog.Catalog, g catalog.Group) error {
-	r, _ := reports.Get(c, string(g.ID)) // the site's health reports a document that cannot be read
-	if r == nil || r.UUID != g.UUID || r.Machine.GetObstacle() == "" {
+	r := lastReport(c, g)
+	if r.Machine.GetObstacle() == "" {
 		return nil
 	}
 	return &redoubt.Error{Op: "start a planned failover of", Object: string(g.ID), Err: redoubt.NewRemoteError(vm.Printable(r.Machine.Obstacle), redoubt.ErrUnavailable), Hint: vm.Printable(r.Machine.ObstacleHint)}

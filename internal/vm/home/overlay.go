@@ -3,6 +3,7 @@ package home
 import (
 	"encoding/json"
 	"fmt"
+	"reflect"
 	"slices"
 
 	"libvirt.org/go/libvirtxml"
@@ -94,12 +95,12 @@ type overlayTracker struct {
 // observe updates the state with a poll, and reports whether the span has changed.
 func (t *overlayTracker) observe(p poll) bool {
 	was := t.overlayState
-	newEpoch := t.Epoch != p.epoch.Epoch
-	if newEpoch {
+	if t.Epoch != p.epoch.Epoch {
 		t.beginEpoch(p)
 	}
 	last := t.Consistent
-	missed := p.first && p.Run == last.Run && last.Layers != 0 && p.Layers > last.Layers && p.after > last.LSN
+	openedImages := p.Run == last.Run && last.Layers != 0 && p.Layers > last.Layers
+	missed := p.first && openedImages && p.after > last.LSN
 	away := t.divertedDisks(p.Disks)
 	t.noteUnmerged(p, away)
 	unsettled := len(away) > 0 || len(t.Unmerged) > 0
@@ -115,8 +116,8 @@ func (t *overlayTracker) observe(p poll) bool {
 			t.Until, t.Targets, t.Marked = p.after+1, nil, 0
 		}
 	}
-	return newEpoch || t.mark() != was.mark() || t.InSpan != was.InSpan || t.Run != was.Run || t.Replaced != was.Replaced ||
-		!slices.Equal(t.Targets, was.Targets) || !slices.Equal(t.Unmerged, was.Unmerged)
+	was.Consistent = t.Consistent // it changes with every write, and has its own schedule for saving
+	return !reflect.DeepEqual(was, t.overlayState)
 }
 
 // noteUnmerged records the disks that have lost their overlay since the last poll without a pivot,
@@ -126,16 +127,21 @@ func (t *overlayTracker) noteUnmerged(p poll, away []string) {
 		t.Unmerged = nil
 	}
 	running := p.Run > 0
-	for _, target := range t.Targets {
-		attached := slices.ContainsFunc(p.Disks, func(d libvirtxml.DomainDisk) bool { return d.Target != nil && d.Target.Dev == target })
-		pivoted := running && p.Run == t.Run && attached
-		if !pivoted && !t.Replaced && !slices.Contains(away, target) && !slices.Contains(t.Unmerged, target) {
+	add := func(target string) {
+		if !slices.Contains(t.Unmerged, target) {
 			t.Unmerged = append(slices.Clip(t.Unmerged), target)
 		}
 	}
+	for _, target := range t.Targets {
+		attached := slices.ContainsFunc(p.Disks, func(d libvirtxml.DomainDisk) bool { return d.Target != nil && d.Target.Dev == target })
+		pivoted := running && p.Run == t.Run && attached
+		if !pivoted && !t.Replaced && !slices.Contains(away, target) {
+			add(target)
+		}
+	}
 	for _, disk := range p.Disks {
-		if running && !p.first && t.switchedAway(disk) && !slices.Contains(t.Unmerged, disk.Target.Dev) {
-			t.Unmerged = append(slices.Clip(t.Unmerged), disk.Target.Dev)
+		if running && !p.first && t.switchedAway(disk) {
+			add(disk.Target.Dev)
 		}
 	}
 	if running || p.first || !slices.ContainsFunc(p.Disks, t.switchedAway) { // a definition alone loses no write
@@ -147,10 +153,9 @@ func (t *overlayTracker) noteUnmerged(p poll, away []string) {
 // switchedAway reports whether a disk was an export, and no longer has one at any layer.
 func (t *overlayTracker) switchedAway(disk libvirtxml.DomainDisk) bool {
 	exported := func(d libvirtxml.DomainDisk) bool {
-		_, ok := libvirt.ExportOf(d.Source, t.socket)
-		return ok && d.Target != nil && d.Target.Dev == disk.Target.Dev
+		return libvirt.IsExport(d.Source, t.socket) && d.Target != nil && d.Target.Dev == disk.Target.Dev
 	}
-	return disk.Target != nil && !exported(disk) && !libvirt.IsOverlay(disk, t.socket) && slices.ContainsFunc(t.previous, exported)
+	return disk.Target != nil && !libvirt.UsesExport(disk, t.socket) && slices.ContainsFunc(t.previous, exported)
 }
 
 // beginEpoch forgets the positions of an earlier epoch. An open span goes on from the first write
@@ -184,7 +189,7 @@ func (t *overlayTracker) open(targets []string) {
 // had an overlay stays among them if the overlay no longer names it, as after a block pull.
 func (t *overlayTracker) divertedDisks(disks []libvirtxml.DomainDisk) (targets []string) {
 	for _, disk := range disks {
-		if _, direct := libvirt.ExportOf(disk.Source, t.socket); direct || disk.Target == nil {
+		if libvirt.IsExport(disk.Source, t.socket) || disk.Target == nil {
 			continue
 		}
 		if slices.Contains(t.Targets, disk.Target.Dev) || libvirt.IsOverlay(disk, t.socket) {

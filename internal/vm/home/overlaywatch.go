@@ -16,7 +16,6 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
-	"github.com/redoubt-dr/redoubt/source"
 )
 
 const (
@@ -76,7 +75,7 @@ func (k *Reconciler) watchOverlays(ctx context.Context) {
 // domain returns the domain to watch, if there is one and this host has production.
 func (w *overlayWatcher) domain() (uuid.UUID, bool) {
 	r := w.k.records.now()
-	return r.UUID, r.Name != "" && w.k.group.Role().Mode == source.ModeWriter
+	return r.UUID, r.Name != "" && w.k.isWriter()
 }
 
 // follow polls the domain for as long as the connection lasts and the domain is to be watched.
@@ -143,7 +142,8 @@ func (w *overlayWatcher) record(ctx context.Context) error {
 // save makes the state durable if the span has changed, or if the saved checkpoint is outdated.
 func (w *overlayWatcher) save() error {
 	now, c := w.k.host.Now(), w.tracker.Consistent
-	outdated := c.Run != w.saved.Run || c.Layers != w.saved.Layers || c.LSN != w.saved.LSN && now.Sub(w.savedAt).Abs() >= checkpointEvery
+	behind := c.LSN != w.saved.LSN && now.Sub(w.savedAt).Abs() >= checkpointEvery
+	outdated := behind || c.Run != w.saved.Run || c.Layers != w.saved.Layers
 	if !w.dirty && !outdated {
 		return nil
 	}
@@ -203,7 +203,7 @@ var errNotCommitted = errors.New("the secondary site has not yet stored the writ
 func ServeMarks(hosts *rpc.Server, node *cluster.Node) {
 	rpc.HandleJSON(hosts, markMethod, func(_ context.Context, peer pki.Identity, q markQuestion) (markAnswer, error) {
 		c := node.Catalog()
-		if g, ok := c.Group(q.Group); !ok || g.UUID != q.UUID || g.Source != peer.Name {
+		if !isHostOf(c, peer, q.Group, q.UUID) {
 			return markAnswer{}, fmt.Errorf("%s is not the host of the requested group: %w", peer, redoubt.ErrDenied)
 		}
 		// Bookmarks are committed before their segments, so one that is missing now never comes.

@@ -31,7 +31,7 @@ func (k *Reconciler) checkOverwritable(ctx context.Context, targets []string) er
 		}
 		path, _ := k.libvirt.PathOf(ctx, disk.Source) // opening the disk reports the error
 		usesImage := func(o libvirtxml.DomainDisk) bool {
-			return writable(o) && (hasLayer(o, image) || files.Uses(ctx, o, path))
+			return libvirt.Writable(o) && (libvirt.HasLayer(o, image) || files.Uses(ctx, o, path))
 		}
 		for _, other := range all {
 			if other.Config.UUID != d.Config.UUID && slices.ContainsFunc(other.Config.Devices.Disks, usesImage) {

@@ -83,7 +83,8 @@ func (p *departure) answer(job uint64, gone bool, refusal error) {
 // unpublished is why its definition is out of date, if so.
 func (k *Reconciler) leave(ctx context.Context, d *libvirt.Domain, job uint64, unpublished error) error {
 	refusal := cmp.Or(k.obstacle(d), unpublished)
-	if refusal == nil && k.group.Captured() && d.State == libvirt.Running && k.records.now().Stopping != d.Run {
+	running, asked := d.State == libvirt.Running, k.records.now().Stopping == d.Run
+	if firstRequest := running && !asked; refusal == nil && k.group.Captured() && firstRequest {
 		if lacks := k.probeDisks(ctx, d).Lacks; len(lacks) > 0 {
 			refusal = trouble(d.Name, "the VM was not shut down; fix the problem on "+k.host.Config.Name, "%s", lacks[0])
 		}
@@ -92,7 +93,7 @@ func (k *Reconciler) leave(ctx context.Context, d *libvirt.Domain, job uint64, u
 		}
 	}
 	k.departure.answer(job, d.State == libvirt.Off, refusal)
-	if refusal != nil || d.State != libvirt.Running || k.records.now().Stopping == d.Run && k.host.Now().Sub(k.asked) < askEvery {
+	if justAsked := asked && k.host.Now().Sub(k.asked) < askEvery; refusal != nil || !running || justAsked {
 		return nil
 	}
 	if err := k.records.change(func(r *record) { r.Start, r.Stopping = true, d.Run }); err != nil {
@@ -131,7 +132,8 @@ func cannotStart(d *libvirt.Domain, problem error) bool {
 	}
 	_, failed := errors.AsType[startFailure](problem)
 	unanswered := errors.Is(problem, redoubt.ErrUnavailable) // libvirt may have started it
-	return d.State == libvirt.Off && !unanswered && (failed || errors.Is(problem, errHeld))
+	refused := failed || errors.Is(problem, errHeld)
+	return d.State == libvirt.Off && refused && !unanswered
 }
 
 // restart starts a machine that the reconciler has stopped. A guest that was asked to shut down

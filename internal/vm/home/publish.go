@@ -11,7 +11,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/blockdev"
 	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
@@ -152,7 +151,7 @@ func (k *Reconciler) read() (*vm.Definition, error) {
 	if !ok {
 		return nil, vm.ErrNoDefinition
 	}
-	return vm.Read(device{v})
+	return vm.Read(vm.OnVolume(v))
 }
 
 func (k *Reconciler) write(ctx context.Context, def *vm.Definition) error {
@@ -161,21 +160,12 @@ func (k *Reconciler) write(ctx context.Context, def *vm.Definition) error {
 		return fmt.Errorf("disk %s: %w", vm.DefinitionDisk, redoubt.ErrNotFound)
 	}
 	if k.group.Captured() { // each host of a cluster starts with an empty disk
-		if err := vm.Prefill(device{v}, def); err != nil {
+		if err := vm.Prefill(vm.OnVolume(v), def); err != nil {
 			return err
 		}
 	}
-	if err := vm.Write(device{v}, def); err != nil {
+	if err := vm.Write(vm.OnVolume(v), def); err != nil {
 		return err
 	}
 	return v.Flush(ctx)
-}
-
-// device is a volume as a vm.Device.
-type device struct{ v *blockdev.Volume }
-
-func (d device) ReadAt(p []byte, off int64) (int, error) { return len(p), d.v.ReadAt(p, uint64(off)) }
-
-func (d device) WriteAt(p []byte, off int64) (int, error) {
-	return len(p), d.v.Write(p, uint64(off), false)
 }

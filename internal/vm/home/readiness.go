@@ -1,6 +1,7 @@
 package home
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"reflect"
@@ -11,7 +12,6 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 	"github.com/redoubt-dr/redoubt/internal/vm/storage"
-	"github.com/redoubt-dr/redoubt/source"
 )
 
 // maxReadiness limits each list of a Readiness, so that it fits into a report.
@@ -34,7 +34,7 @@ func addLine(list *[]string, format string, v ...any) {
 // the round could not inspect the domain, for the reason in problem.
 func (k *Reconciler) noteReadiness(ctx context.Context, d *libvirt.Domain, problem error) {
 	var r Readiness
-	if k.group.Role().Mode != source.ModeWriter {
+	if !k.isWriter() {
 		r = k.probeStart(ctx, d, problem)
 	}
 	if before := k.readiness.Swap(&r); before == nil || !reflect.DeepEqual(*before, r) {
@@ -45,7 +45,7 @@ func (k *Reconciler) noteReadiness(ctx context.Context, d *libvirt.Domain, probl
 // Probe tries what the VM's next move needs on this host: a planned failover if the host has
 // production, and a failback otherwise.
 func (k *Reconciler) Probe(ctx context.Context) (r Readiness) {
-	writer := k.group.Role().Mode == source.ModeWriter
+	writer := k.isWriter()
 	if !k.isMachine() || writer && !k.group.Captured() {
 		return r
 	}
@@ -82,12 +82,8 @@ func (k *Reconciler) probeDisks(ctx context.Context, d *libvirt.Domain) (r Readi
 
 // ReportedReadiness returns the Readiness that the source of g last reported, fit for a terminal.
 // It is empty if the source is too old to report one.
-func ReportedReadiness(c *catalog.Catalog, g catalog.Group) (out Readiness) {
-	r, _ := reports.Get(c, string(g.ID)) // the site's health reports a document that cannot be read
-	if r == nil || r.UUID != g.UUID || r.Readiness == nil {
-		return out
-	}
-	return r.Readiness.Printable()
+func ReportedReadiness(c *catalog.Catalog, g catalog.Group) Readiness {
+	return cmp.Or(lastReport(c, g).Readiness, &Readiness{}).Printable()
 }
 
 // Printable returns what a host has reported, fit for a terminal.

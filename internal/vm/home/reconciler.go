@@ -93,6 +93,14 @@ func (k *Reconciler) isMachine() bool {
 	return ok
 }
 
+// isWriter reports whether this host has production.
+func (k *Reconciler) isWriter() bool { return k.group.Role().Mode == source.ModeWriter }
+
+// domain returns the domain that the record names.
+func (k *Reconciler) domain(ctx context.Context) (*libvirt.Domain, error) {
+	return k.libvirt.Find(ctx, k.records.now().UUID)
+}
+
 // Changed implements source.Tenant.
 func (k *Reconciler) Changed() {
 	if k.isMachine() {
@@ -162,7 +170,7 @@ func (k *Reconciler) round(ctx context.Context) error {
 		} else if unseen == nil {
 			k.clone = ""
 		}
-	case errors.Is(err, redoubt.ErrNotFound) && k.group.Role().Mode != source.ModeWriter:
+	case errors.Is(err, redoubt.ErrNotFound) && !k.isWriter():
 		err = errors.Join(err, k.stopClones(ctx, false))
 	case err == nil:
 		err = k.unnamed()
@@ -202,7 +210,8 @@ func (k *Reconciler) tend(ctx context.Context, d *libvirt.Domain, job uint64) er
 		if r.Untied() {
 			r.Exclusions = libvirt.Exclude(d, r.Targets)
 		}
-		r.Idle = d.State == libvirt.Off && !r.Start && (r.Idle || d.ShutDown || d.Destroyed)
+		turnedOff := r.Idle || d.ShutDown || d.Destroyed
+		r.Idle = d.State == libvirt.Off && !r.Start && turnedOff
 	})
 	err = errors.Join(err, k.publish(ctx, d))
 	if job != 0 {
@@ -249,7 +258,7 @@ func (k *Reconciler) keepConnected(ctx context.Context, d *libvirt.Domain) (err 
 	}
 	disks := fmt.Sprint(d.Run)
 	for _, disk := range d.Live.Devices.Disks {
-		if _, ok := libvirt.ExportOf(disk.Source, k.socket); ok {
+		if libvirt.IsExport(disk.Source, k.socket) {
 			disks += fmt.Sprint(" ", disk.Source.Index)
 		}
 	}
@@ -324,7 +333,7 @@ func (k *Reconciler) release(ctx context.Context) error {
 	if err := k.Thaw(ctx); err != nil {
 		return err
 	}
-	if k.isMachine() && k.group.Role().Mode == source.ModeWriter {
+	if k.isMachine() && k.isWriter() {
 		if err := k.write(ctx, nil); err != nil {
 			return err
 		}

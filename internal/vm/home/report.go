@@ -63,7 +63,7 @@ func ServeReports(hosts *rpc.Server, node *cluster.Node) {
 
 // file returns the documents that a report changes. Those of forgotten groups go with it.
 func (r report) file(c *catalog.Catalog, from pki.Identity) ([]catalog.Document, error) {
-	if g, ok := c.Group(r.Group); !ok || g.UUID != r.UUID || g.Source != from.Name || from.Role != pki.RoleSource && from.Role != pki.RoleTarget {
+	if !isHostOf(c, from, r.Group, r.UUID) || from.Role != pki.RoleSource && from.Role != pki.RoleTarget {
 		return nil, fmt.Errorf("%s is not the host of the requested group: %w", from, redoubt.ErrDenied)
 	}
 	body, err := reports.Encode(&r)
@@ -75,6 +75,20 @@ func (r report) file(c *catalog.Catalog, from pki.Identity) ([]catalog.Document,
 		return nil, err
 	}
 	return append(docs, reports.Orphans(c)...), nil
+}
+
+// isHostOf reports whether a peer has the name of the host of the group with this ID and UUID.
+func isHostOf(c *catalog.Catalog, peer pki.Identity, id redoubt.GroupID, uuid string) bool {
+	g, ok := c.Group(id)
+	return ok && g.UUID == uuid && g.Source == peer.Name
+}
+
+// lastReport returns the last report on g, which is empty if there is none.
+func lastReport(c *catalog.Catalog, g catalog.Group) report {
+	if r, _ := reports.Value(c, string(g.ID)); r.UUID == g.UUID { // the site's health reports a document that cannot be read
+		return r
+	}
+	return report{}
 }
 
 // Reported returns what the source of g said last of its machine, fit for a terminal; nil if

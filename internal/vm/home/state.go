@@ -127,7 +127,7 @@ func locateState(d *libvirt.Domain, last *lastRun, tpmDir string) (p vm.StatePat
 // expectedState returns those of the paths that must hold state. libvirt creates the files at a
 // domain's first start, so their absence is a problem only after the domain has run with them.
 func expectedState(d *libvirt.Domain, last *lastRun, p vm.StatePaths) vm.StatePaths {
-	if last == nil && (d.ShutDown || d.Destroyed || d.Saved) { // it ran before it was protected
+	if hasRun := d.ShutDown || d.Destroyed || d.Saved; last == nil && hasRun { // it ran before it was protected
 		return p
 	}
 	if last == nil || last.NVRAM != p.NVRAM {
@@ -143,7 +143,7 @@ func expectedState(d *libvirt.Domain, last *lastRun, p vm.StatePaths) vm.StatePa
 // as present: reading it reports the error.
 func anyExists(p vm.StatePaths) bool {
 	for _, path := range p.Files() {
-		if st, err := os.Stat(path); err == nil && st.Size() > 0 || err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if st, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) && (err != nil || st.Size() > 0) {
 			return true
 		}
 	}

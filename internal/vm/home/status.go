@@ -15,7 +15,6 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
-	"github.com/redoubt-dr/redoubt/source"
 )
 
 var errMoving = errors.New("redoubt vm protect or redoubt vm release has not finished moving the VM's disks, so a failover would not start the VM")
@@ -51,9 +50,10 @@ func (k *Reconciler) describe(d *libvirt.Domain, problem error) *adminv1.Machine
 	case d != nil:
 		m.State, m.Agent, m.Disks = string(d.State), d.HasAgent(), k.disks(d.Live)
 		k.noteObstacle(m, d)
+		startDue := r.Start && r.Stopping == 0 && d.State == libvirt.Off
 		if r.Start && r.Stopping == d.Run {
 			m.State = states.VMStopping
-		} else if d.Starting || r.Start && r.Stopping == 0 && d.State == libvirt.Off {
+		} else if d.Starting || startDue {
 			m.State = states.VMStarting
 		}
 		if errors.Is(problem, errHeld) {
@@ -68,14 +68,26 @@ func (k *Reconciler) describe(d *libvirt.Domain, problem error) *adminv1.Machine
 	case errors.Is(problem, errMoving):
 		m.State = states.VMMoving
 	case errors.Is(problem, redoubt.ErrNotFound):
-		m.State, m.Critical = states.VMMissing, k.group.Role().Mode == source.ModeWriter
+		m.State, m.Critical = states.VMMissing, k.isWriter()
 		problem = trouble(r.Name, "to restore the VM, pass the output of `redoubt vm definition` to virsh define; if it was removed on purpose, run redoubt group delete "+string(k.id),
 			"libvirt on %s no longer has this VM", m.Host)
 	}
 	if problem != nil {
 		m.Problem, m.Hint = redoubt.Clip(strings.ReplaceAll(problem.Error(), "\n", "; "), 1000), redoubt.Hint(problem)
+		m.ProblemKind = kindOf(problem)
 	}
 	return m
+}
+
+// kindOf returns the Machine.ProblemKind of an error.
+func kindOf(problem error) string {
+	switch {
+	case errors.Is(problem, errHalfMerged):
+		return vm.ProblemHalfMerged
+	case errors.Is(problem, errStaleOverlays):
+		return vm.ProblemStaleOverlays
+	}
+	return vm.ProblemOther
 }
 
 func trouble(machine, hint, format string, v ...any) error {
@@ -84,7 +96,7 @@ func trouble(machine, hint, format string, v ...any) error {
 
 // unnamed says why no domain is in the reconciler's care.
 func (k *Reconciler) unnamed() error {
-	if v, ok := k.group.Volume(vm.DefinitionDisk); ok && vm.Blank(device{v}) && k.group.Role().Mode == source.ModeWriter {
+	if v, ok := k.group.Volume(vm.DefinitionDisk); ok && vm.Blank(vm.OnVolume(v)) && k.isWriter() {
 		return trouble("of group "+string(k.id), "if `redoubt vm protect` or `redoubt vm release` was interrupted, run it again", "%w", errMoving)
 	}
 	return trouble("of group "+string(k.id), "run `redoubt vm protect` on the VM's host once the group's disks are writable there",
@@ -106,7 +118,7 @@ func (k *Reconciler) checkDisks(d *libvirt.Domain) error {
 	case !k.uses(d.Config):
 		return trouble(d.Name, back, "the VM would next start on disks other than those of group %s", k.id)
 	}
-	for _, disk := range slices.Concat(d.Live.Devices.Disks, d.Config.Devices.Disks) {
+	for _, disk := range d.Disks() {
 		if _, ours := k.nameOf(disk); ours && !libvirt.IsPlain(disk) {
 			return trouble(d.Name, "undo that change with virsh edit, or copy the disk to an ordinary image with virsh blockcopy and protect that",
 				"disk %s has a slice, encryption or a format other than raw, so the guest would see other data after a failover", disk.Target.Dev)
@@ -130,13 +142,11 @@ func errUndefinedDisk(d *libvirt.Domain, target string) error {
 // protectHint says how the unprotected disk at a target becomes protected.
 func (k *Reconciler) protectHint(d *libvirt.Domain, target string) string {
 	at := "on " + k.host.Config.Name
-	overlay := slices.ContainsFunc(slices.Concat(d.Live.Devices.Disks, d.Config.Devices.Disks), func(disk libvirtxml.DomainDisk) bool {
-		return disk.Target.Dev == target && libvirt.IsOverlay(disk, k.socket)
-	})
+	overlay := libvirt.IsOverlay(libvirt.DiskAt(d.Live, target), k.socket) || libvirt.IsOverlay(libvirt.DiskAt(d.Config, target), k.socket)
 	switch {
 	case !overlay:
 		return at + ", run redoubt vm protect " + d.Name
-	case k.group.Role().Mode != source.ModeWriter:
+	case !k.isWriter():
 		return "the disk is a snapshot overlay; do not merge it while the group is failed over"
 	}
 	return fmt.Sprintf("the disk is a snapshot overlay; unless it is an old one that was merged before, merge it %s while the VM is running: virsh blockcommit %s %s --active --pivot", at, d.Name, target)
@@ -146,26 +156,22 @@ func (k *Reconciler) protectHint(d *libvirt.Domain, target string) string {
 func (k *Reconciler) disks(d *libvirtxml.Domain) (out []*adminv1.MachineDisk) {
 	excluded := k.records.now().Exclusions
 	for _, disk := range d.Devices.Disks {
-		if name, ours := k.nameOf(disk); ours || writable(disk) {
+		if name, ours := k.nameOf(disk); ours || libvirt.Writable(disk) {
 			out = append(out, &adminv1.MachineDisk{Target: disk.Target.Dev, Disk: name, Missed: !ours && !excluded.Covers(disk)})
 		}
 	}
 	return out
 }
 
-func writable(disk libvirtxml.DomainDisk) bool {
-	return disk.ReadOnly == nil && (disk.Device == "disk" || disk.Device == "lun")
-}
-
 // nameOf returns the name that a disk of the domain has in the group.
 func (k *Reconciler) nameOf(disk libvirtxml.DomainDisk) (name string, ok bool) {
-	if !k.group.Captured() {
-		return libvirt.ExportOf(disk.Source, k.socket)
+	if !k.group.Captured() && libvirt.IsExport(disk.Source, k.socket) {
+		return disk.Source.Network.Name, true
 	}
-	if _, ok := k.group.Volume(disk.Target.Dev); !ok || !writable(disk) {
-		return "", false
+	if _, ok := k.group.Volume(disk.Target.Dev); ok && k.group.Captured() && libvirt.Writable(disk) {
+		return disk.Target.Dev, true
 	}
-	return disk.Target.Dev, true
+	return "", false
 }
 
 // uses reports whether the group's own domain has disks of the group.
@@ -177,8 +183,8 @@ func (k *Reconciler) uses(d *libvirtxml.Domain) bool {
 func (k *Reconciler) exports(d *libvirtxml.Domain) (names []string) {
 	for _, disk := range d.Devices.Disks {
 		for _, layer := range libvirt.Layers(disk) {
-			if name, ok := libvirt.ExportOf(layer, k.socket); ok {
-				names = append(names, name)
+			if libvirt.IsExport(layer, k.socket) {
+				names = append(names, layer.Network.Name)
 			}
 		}
 	}

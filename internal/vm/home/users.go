@@ -23,15 +23,21 @@ type census struct {
 	domains atomic.Pointer[[]*libvirt.Domain]
 }
 
+// claim reports whether a new census is due, and the caller is the one to take it.
+func (c *census) claim(now time.Time) bool {
+	last := c.began.Load()
+	return (last == nil || now.Sub(*last) >= censusEvery) && c.began.CompareAndSwap(last, &now)
+}
+
 // clones returns the other domains that have disks of the group. Unless fresh is set, it may
 // miss those that are newer than the census.
 func (k *Reconciler) clones(ctx context.Context, fresh bool) (out []*libvirt.Domain, _ error) {
 	if k.group.Captured() {
 		return nil, nil
 	}
-	c, now := &k.host.census, k.host.Now()
+	c := &k.host.census
 	all := cmp.Or(c.domains.Load(), new([]*libvirt.Domain))
-	if last := c.began.Load(); fresh || (last == nil || now.Sub(*last) >= censusEvery) && c.began.CompareAndSwap(last, &now) {
+	if fresh || c.claim(k.host.Now()) {
 		seen, err := k.libvirt.InspectAll(ctx)
 		if err != nil {
 			return nil, err
@@ -89,9 +95,10 @@ func (k *Reconciler) VetRemoval(ctx context.Context, disk string) error {
 	if err != nil && named {
 		return &redoubt.Error{Op: out.Op, Object: out.Object, Err: fmt.Errorf("cannot check whether a VM still uses the disks: %w", err)}
 	}
+	endsProtection := disk == "" || disk == vm.DefinitionDisk
 	for _, d := range all {
 		has := slices.Concat(k.exports(d.Live), k.exports(d.Config))
-		if slices.Contains(has, disk) || len(has) > 0 && (disk == "" || disk == vm.DefinitionDisk) {
+		if slices.Contains(has, disk) || len(has) > 0 && endsProtection {
 			out.Err = fmt.Errorf("the disk or group is still used by VM %s: %w", d.Name, redoubt.ErrState)
 			return out
 		}

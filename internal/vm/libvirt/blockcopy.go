@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
+	"io/fs"
 
 	golibvirt "github.com/digitalocean/go-libvirt"
 	"libvirt.org/go/libvirtxml"
@@ -12,6 +12,7 @@ import (
 
 // BeginCopy begins to mirror a disk onto one that exists, and holds the copy back until
 // PaceCopy. Once it is ready, the guest's writes are acknowledged when both disks have them.
+// Its error wraps fs.ErrPermission if QEMU may not open the other disk.
 func (c *Conn) BeginCopy(ctx context.Context, name, target string, to libvirtxml.DomainDisk) error {
 	text, err := to.Marshal()
 	if err != nil {
@@ -19,8 +20,9 @@ func (c *Conn) BeginCopy(ctx context.Context, name, target string, to libvirtxml
 	}
 	crawl := []golibvirt.TypedParam{{Field: golibvirt.DomainBlockCopyBandwidth, Value: *golibvirt.NewTypedParamValueUllong(1)}}
 	return c.onDomain(ctx, "copy disk "+target+" of VM", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {
-		return l.DomainBlockCopy(d, target, text, crawl,
+		err := l.DomainBlockCopy(d, target, text, crawl,
 			golibvirt.DomainBlockCopyReuseExt|golibvirt.DomainBlockCopyTransientJob|golibvirt.DomainBlockCopySynchronousWrites)
+		return classify(err, "Permission denied", fs.ErrPermission)
 	})
 }
 
@@ -74,30 +76,17 @@ func (c *Conn) BlockJob(ctx context.Context, name, target string) (busy, backup 
 // KeepHoles lets the mirror of a disk have holes, or takes that back. By itself QEMU
 // allocates all of it unless the guest may discard. The mirror must be raw, and have a format node:
 // see Versions.HasRawNodes.
-func (c *Conn) KeepHoles(ctx context.Context, name string, disk *libvirtxml.DomainDisk, keep bool) error {
-	var nodes []blockNode
-	if err := c.QMP(ctx, name, "query-named-block-nodes", map[string]any{"flat": true}, &nodes); err != nil {
+func (c *Conn) KeepHoles(ctx context.Context, name string, disk libvirtxml.DomainDisk, keep bool) error {
+	nodes, err := c.blockNodes(ctx, name)
+	format, ok := nodes[formatNode(disk.Mirror.Source)]
+	if err != nil || !ok {
 		return err
 	}
-	index := func(name string) int {
-		return slices.IndexFunc(nodes, func(n blockNode) bool { return n.Name == name })
-	}
-	stem := fmt.Sprintf("libvirt-%d-", disk.Mirror.Source.Index)
-	i := index(stem + "format")
-	if i < 0 {
-		return nil
-	}
-	format, below, discard := nodes[i], stem+"storage", cmp.Or(disk.Driver.Discard, "ignore")
-	for _, prefix := range []string{ownNode, patientNode} {
-		if index(prefix+format.Name) >= 0 {
-			below = prefix + format.Name
-		}
-	}
+	below, discard := fmt.Sprintf("libvirt-%d-storage", disk.Mirror.Source.Index), disk.Driver.Discard
+	below = cmp.Or(nodes[patientNode+format.Name].Name, nodes[ownNode+format.Name].Name, below)
 	if keep {
 		discard = "unmap"
 	}
-	return c.QMP(ctx, name, "blockdev-reopen", map[string]any{"options": []any{map[string]any{
-		"driver": "raw", "node-name": format.Name, "file": below, "read-only": false, "cache": format.Cache,
-		"discard": discard, "detect-zeroes": format.DetectZeroes,
-	}}}, nil)
+	format.ReadOnly = false
+	return c.reopenRaw(ctx, name, format, below, discard)
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -128,4 +129,13 @@ func (c *Conn) dial(ctx context.Context) (_ net.Conn, first error) {
 func hasCode(err error, code golibvirt.ErrorNumber) bool {
 	e, ok := errors.AsType[golibvirt.Error](err)
 	return ok && e.Code == uint32(code)
+}
+
+// classify makes err wrap kind if its message contains text. It is for errors of QEMU and of the
+// guest agent, all of which libvirt passes on with the same code.
+func classify(err error, text string, kind error) error {
+	if err != nil && strings.Contains(err.Error(), text) {
+		return redoubt.NewRemoteError(err.Error(), err, kind)
+	}
+	return err
 }

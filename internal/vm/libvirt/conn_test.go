@@ -3,6 +3,7 @@ package libvirt
 import (
 	"context"
 	"errors"
+	"io/fs"
 	"net"
 	"path/filepath"
 	"testing"
@@ -25,5 +26,17 @@ func TestADaemonThatDoesNotAnswerIsUnavailable(t *testing.T) {
 	defer cancel()
 	if _, err := New(socket).State(ctx, "a"); !errors.Is(err, redoubt.ErrUnavailable) {
 		t.Errorf("with a silent one: %v", err)
+	}
+}
+
+func TestClassify(t *testing.T) {
+	denied := errors.New("internal error: unable to execute QEMU command 'blockdev-add': Failed to connect to '/s': Permission denied")
+	if err := classify(denied, "Permission denied", fs.ErrPermission); !errors.Is(err, fs.ErrPermission) || err.Error() != denied.Error() {
+		t.Errorf("got %v", err)
+	}
+	for _, other := range []error{nil, errors.New("No space left on device")} {
+		if err := classify(other, "Permission denied", fs.ErrPermission); !errors.Is(err, other) || errors.Is(err, fs.ErrPermission) {
+			t.Errorf("%v became %v", other, err)
+		}
 	}
 }

@@ -32,6 +32,7 @@ type Domain struct {
 	ShutDown   bool  // it is off because its guest shut down; libvirt forgets that when it restarts
 	Destroyed  bool  // the same, because its plug was pulled through libvirt
 	Migrated   bool  // the same, because it has migrated to another host
+	Crashed    bool  // the same, because its QEMU has died
 	Asleep     bool  // it is Paused because its guest has suspended itself to RAM
 	Panicked   bool  // it is Paused because its guest has crashed
 	Persistent bool
@@ -50,11 +51,8 @@ func (c *Conn) Inspect(ctx context.Context, name string) (*Domain, error) {
 
 // Find is Inspect by UUID, which a domain keeps when it is renamed.
 func (c *Conn) Find(ctx context.Context, id uuid.UUID) (out *Domain, err error) {
-	err = c.call(ctx, "inspect VM", id.String(), func(l *golibvirt.Libvirt) error {
-		d, err := l.DomainLookupByUUID(golibvirt.UUID(id))
-		if err == nil {
-			out, err = inspect(l, d)
-		}
+	err = c.Session(ctx, "inspect VM", id, func(s *Session) (err error) {
+		out, err = inspect(s.l, s.d)
 		return err
 	})
 	return out, err
@@ -76,7 +74,7 @@ func inspect(l *golibvirt.Libvirt, d golibvirt.Domain) (_ *Domain, err error) {
 	if out.State = nameState(state, reason); out.State == Off {
 		why := golibvirt.DomainShutoffReason(reason)
 		out.ShutDown, out.Destroyed = why == golibvirt.DomainShutoffShutdown, why == golibvirt.DomainShutoffDestroyed
-		out.Migrated = why == golibvirt.DomainShutoffMigrated
+		out.Migrated, out.Crashed = why == golibvirt.DomainShutoffMigrated, why == golibvirt.DomainShutoffCrashed
 	}
 	persistent, err := l.DomainIsPersistent(d)
 	if err != nil {
@@ -120,8 +118,14 @@ func describe(l *golibvirt.Libvirt, d golibvirt.Domain, flags golibvirt.DomainXM
 	if err != nil {
 		return "", nil, err
 	}
-	parsed := &libvirtxml.Domain{Devices: &libvirtxml.DomainDeviceList{}, OS: &libvirtxml.DomainOS{}}
-	return text, parsed, parsed.Unmarshal(text)
+	parsed, err := Parse(text)
+	return text, parsed, err
+}
+
+// Parse parses a domain's XML. The result has Devices and OS, even after an error.
+func Parse(text string) (*libvirtxml.Domain, error) {
+	d := &libvirtxml.Domain{Devices: &libvirtxml.DomainDeviceList{}, OS: &libvirtxml.DomainOS{}}
+	return d, d.Unmarshal(text)
 }
 
 // State returns what a domain does.

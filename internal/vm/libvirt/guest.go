@@ -27,27 +27,14 @@ func (c *Conn) Addresses(ctx context.Context, name string) (out []string, err er
 // Written returns how many bytes a guest has written to its disks since its start.
 func (c *Conn) Written(ctx context.Context, name string) (n int64, err error) {
 	err = c.onDomain(ctx, "get the disk statistics of VM", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {
-		_, live, err := describe(l, d, 0)
-		if err != nil {
-			return err
-		}
-		for _, disk := range live.Devices.Disks {
+		disks, err := (&Session{l, d}).Disks()
+		for _, disk := range disks {
 			_, _, _, written, _, _ := l.DomainBlockStats(d, disk.Target.Dev) // an empty drive has none
 			n += max(0, written)
 		}
-		return nil
-	})
-	return n, err
-}
-
-// Crashed reports whether a domain is off because its QEMU has died.
-func (c *Conn) Crashed(ctx context.Context, name string) (crashed bool, err error) {
-	err = c.onDomain(ctx, "inspect VM", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {
-		state, reason, err := l.DomainGetState(d, 0)
-		crashed = state == int32(golibvirt.DomainShutoff) && reason == int32(golibvirt.DomainShutoffCrashed)
 		return err
 	})
-	return crashed, err
+	return n, err
 }
 
 // Undefine deletes a domain that is off, with its firmware variables, TPM and saved memory.

@@ -40,13 +40,6 @@ func (c *Conn) Runs(ctx context.Context) (map[uuid.UUID]int32, error) {
 	})
 }
 
-// WholeXML is Domain.XML with passwords: what can be edited and defined again.
-func (c *Conn) WholeXML(ctx context.Context, name string) (string, error) {
-	return fromDomain(ctx, c, "inspect VM", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) (string, error) {
-		return l.DomainGetXMLDesc(d, golibvirt.DomainXMLInactive|golibvirt.DomainXMLSecure)
-	})
-}
-
 // History names a domain's snapshots, and the checkpoints of its incremental backups.
 func (c *Conn) History(ctx context.Context, name string) (snapshots, checkpoints []string, err error) {
 	err = c.onDomain(ctx, "list the snapshots of VM", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {

@@ -66,18 +66,25 @@ func NBDDisk(socket, export string) libvirtxml.DomainDisk {
 	}
 }
 
-// ExportOf returns the name of the export if s, which may be nil, is one on socket.
-func ExportOf(s *libvirtxml.DomainDiskSource, socket string) (export string, ok bool) {
-	if s == nil || s.Network == nil || s.Network.Protocol != "nbd" || len(s.Network.Hosts) != 1 || s.Network.Hosts[0].Socket != socket {
-		return "", false
+// SocketOf returns the unix socket of s if s, which may be nil, is an NBD export on one, or else "".
+func SocketOf(s *libvirtxml.DomainDiskSource) string {
+	if s == nil || s.Network == nil {
+		return ""
 	}
-	return s.Network.Name, true
+	if n := s.Network; n.Protocol == "nbd" && len(n.Hosts) == 1 {
+		return n.Hosts[0].Socket
+	}
+	return ""
+}
+
+// IsExport reports whether s, which may be nil, is an export on socket.
+func IsExport(s *libvirtxml.DomainDiskSource, socket string) bool {
+	return socket != "" && SocketOf(s) == socket
 }
 
 // IsPlain reports whether the guest sees exactly the bytes of the disk's source.
 func IsPlain(k libvirtxml.DomainDisk) bool {
-	raw := k.Driver == nil || cmp.Or(k.Driver.Type, "raw") == "raw"
-	return raw && k.Source.Slices == nil && !Encrypted(k)
+	return Format(k) == "raw" && k.Source.Slices == nil && !Encrypted(k)
 }
 
 // KeepConnected makes a domain's disks on socket, and copies under way to it, outlive a restart
@@ -95,16 +102,13 @@ func (c *Conn) KeepConnected(ctx context.Context, name, socket string) error {
 	}
 	impatient, connected := impatientSources(d.Live, socket)
 	// QMP taints the domain. Avoid it unless there is a connection to add, or may be one to close.
-	if len(impatient) == 0 && v.HasReconnect() && (connected || !v.HasRawNodes()) {
+	noneToClose := v.HasReconnect() && (connected || !v.HasRawNodes())
+	if len(impatient) == 0 && noneToClose {
 		return nil
 	}
-	var list []blockNode
-	if err := c.QMP(ctx, name, "query-named-block-nodes", map[string]any{"flat": true}, &list); err != nil {
+	nodes, err := c.blockNodes(ctx, name)
+	if err != nil {
 		return err
-	}
-	nodes := map[string]blockNode{}
-	for _, n := range list {
-		nodes[n.Name] = n
 	}
 	for _, k := range impatient {
 		if _, ok := nodes[formatNode(k.Source)]; !ok && v.HasReconnect() {
@@ -137,7 +141,7 @@ func impatientSources(d *libvirtxml.Domain, socket string) (out []libvirtxml.Dom
 			sources = append(sources, disk.Mirror.Source)
 		}
 		for _, s := range sources {
-			if _, ok := ExportOf(s, socket); !ok {
+			if !IsExport(s, socket) {
 				continue
 			}
 			connected = true
@@ -160,6 +164,17 @@ type blockNode struct {
 	} `json:"cache"`
 }
 
+// blockNodes returns the block nodes of a running domain, by name.
+func (c *Conn) blockNodes(ctx context.Context, name string) (map[string]blockNode, error) {
+	var list []blockNode
+	err := c.QMP(ctx, name, "query-named-block-nodes", map[string]any{"flat": true}, &list)
+	nodes := map[string]blockNode{}
+	for _, n := range list {
+		nodes[n.Name] = n
+	}
+	return nodes, err
+}
+
 func formatNode(s *libvirtxml.DomainDiskSource) string {
 	return fmt.Sprintf("libvirt-%d-format", s.Index)
 }
@@ -180,8 +195,10 @@ func (c *Conn) reconnecting(ctx context.Context, name string, s *libvirtxml.Doma
 			"server": map[string]any{"type": "unix", "path": s.Network.Hosts[0].Socket}, "export": s.Network.Name,
 			"reconnect-delay": delay,
 		}, nil)
-		if err != nil && !strings.Contains(err.Error(), "Duplicate node") { // another caller was faster
-			return err
+		if err != nil {
+			if now, _ := c.blockNodes(ctx, name); now[own].Name == "" { // otherwise another caller was faster
+				return err
+			}
 		}
 	}
 	// A reopening stops QEMU's monitor until the disk's requests are answered, and those that
@@ -189,10 +206,15 @@ func (c *Conn) reconnecting(ctx context.Context, name string, s *libvirtxml.Doma
 	if below, err := c.nodeBelow(ctx, name, format.Name); err != nil || below == own {
 		return err
 	}
+	return c.reopenRaw(ctx, name, format, own, driver.Discard)
+}
+
+// reopenRaw puts a raw format node on the node below, and sets whether it passes discards on.
+func (c *Conn) reopenRaw(ctx context.Context, name string, format blockNode, below, discard string) error {
 	// What is not repeated here would fall back to QEMU's default.
 	return c.QMP(ctx, name, "blockdev-reopen", map[string]any{"options": []any{map[string]any{
-		"driver": "raw", "node-name": format.Name, "file": own, "read-only": format.ReadOnly, "cache": format.Cache,
-		"discard": cmp.Or(driver.Discard, "ignore"), "detect-zeroes": format.DetectZeroes,
+		"driver": "raw", "node-name": format.Name, "file": below, "read-only": format.ReadOnly, "cache": format.Cache,
+		"discard": cmp.Or(discard, "ignore"), "detect-zeroes": format.DetectZeroes,
 	}}}, nil)
 }
 

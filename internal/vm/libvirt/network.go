@@ -49,10 +49,10 @@ func (c *Conn) HasInterface(ctx context.Context, name string) bool {
 // such a network as active.
 func missingBridge(xml string, exists func(name string) bool) (problem string, _ error) {
 	var n libvirtxml.Network
-	if err := n.Unmarshal(xml); err != nil || n.Forward == nil || n.Forward.Mode != "bridge" || n.Bridge == nil || n.Bridge.Name == "" {
+	if err := n.Unmarshal(xml); err != nil || n.Forward == nil || n.Bridge == nil {
 		return "", err
 	}
-	if !exists(n.Bridge.Name) {
+	if n.Forward.Mode == "bridge" && n.Bridge.Name != "" && !exists(n.Bridge.Name) {
 		problem = "network " + n.Name + " uses the bridge " + n.Bridge.Name + ", which does not exist"
 	}
 	return problem, nil

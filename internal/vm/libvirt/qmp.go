@@ -15,9 +15,7 @@ const agentSeconds = 10
 // QMP runs a command in a domain's QEMU. arguments and result are as for JSON, and may be nil.
 func (c *Conn) QMP(ctx context.Context, name, command string, arguments, result any) error {
 	return c.onDomain(ctx, "run "+command+" in VM", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {
-		return execute(command, arguments, result, func(request string) (string, error) {
-			return l.QEMUDomainMonitorCommand(d, request, 0)
-		})
+		return (&Session{l, d}).QMP(command, arguments, result)
 	})
 }
 
@@ -53,20 +51,28 @@ func execute(command string, arguments, result any, send func(string) (string, e
 	return errors.New(reply.Error.Desc)
 }
 
+// AgentChannel names the virtio channel of the guest agent.
+const AgentChannel = "org.qemu.guest_agent.0"
+
 // HasAgent reports whether a program in the guest has the agent's channel open.
 func (d *Domain) HasAgent() bool {
 	for _, ch := range d.Live.Devices.Channels {
-		if t := ch.Target; t != nil && t.VirtIO != nil && t.VirtIO.Name == "org.qemu.guest_agent.0" {
+		if t := ch.Target; t != nil && t.VirtIO != nil && t.VirtIO.Name == AgentChannel {
 			return t.VirtIO.State == "connected"
 		}
 	}
 	return false
 }
 
+// ErrFreezeDisabled says that the guest agent has refused to freeze: the guest is frozen already,
+// or the agent's configuration forbids it.
+var ErrFreezeDisabled = errors.New("the guest agent has disabled freezing")
+
 // Freeze has the guest agent run its hooks and freeze the file systems, and returns how many.
 func (c *Conn) Freeze(ctx context.Context, name string) (int32, error) {
 	return fromDomain(ctx, c, "freeze VM", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) (int32, error) {
-		return l.DomainFsfreeze(d, nil, 0)
+		n, err := l.DomainFsfreeze(d, nil, 0)
+		return n, classify(err, "has been disabled", ErrFreezeDisabled)
 	})
 }
 

@@ -12,8 +12,7 @@ import (
 // LacksReconnect reports whether d has an export on socket without a <reconnect> element.
 func LacksReconnect(d *libvirtxml.Domain, socket string) bool {
 	return slices.ContainsFunc(d.Devices.Disks, func(k libvirtxml.DomainDisk) bool {
-		_, ours := ExportOf(k.Source, socket)
-		return ours && k.Source.Network.Reconnect == nil
+		return IsExport(k.Source, socket) && k.Source.Network.Reconnect == nil
 	})
 }
 
@@ -27,26 +26,12 @@ func (c *Conn) AddReconnect(ctx context.Context, name, socket string, exports []
 	if err != nil || !v.HasReconnect() {
 		return err
 	}
-	old, err := c.WholeXML(ctx, name)
-	if err != nil {
-		return err
-	}
-	text, err := withReconnect(old, socket, exports)
-	if err != nil || text == "" {
-		return err
-	}
-	return c.Redefine(ctx, name, old, text)
+	return c.Edit(ctx, name, func(doc *etree.Document) (bool, error) { return addReconnect(doc, socket, exports), nil })
 }
 
-// withReconnect returns the changed definition, or "" if it is to stay as it is.
-func withReconnect(text, socket string, exports []string) (string, error) {
-	doc := etree.NewDocument()
-	doc.WriteSettings.CanonicalText, doc.WriteSettings.CanonicalAttrVal = true, true // keeps line ends
-	if err := doc.ReadFromString(text); err != nil {
-		return "", err
-	}
+// addReconnect changes a definition, and reports whether the result is to replace it.
+func addReconnect(doc *etree.Document, socket string, exports []string) (changed bool) {
 	var found []string
-	changed := false
 	for _, source := range doc.FindElements("/domain/devices/disk/source[@protocol='nbd']") {
 		if host := source.SelectElement("host"); host == nil || host.SelectAttrValue("socket", "") != socket {
 			continue
@@ -58,8 +43,5 @@ func withReconnect(text, socket string, exports []string) (string, error) {
 		}
 	}
 	slices.Sort(found)
-	if !changed || !slices.Equal(found, slices.Sorted(slices.Values(exports))) {
-		return "", nil
-	}
-	return doc.WriteToString()
+	return changed && slices.Equal(found, slices.Sorted(slices.Values(exports)))
 }

@@ -24,20 +24,6 @@ func (c *Conn) Reload(ctx context.Context) error {
 	return errors.New("cannot find the process of libvirtd or virtqemud")
 }
 
-// Redefine replaces a domain's definition old, which WholeXML has returned.
-//
-// A reload that reads the domain's file while libvirt is saving the new definition puts the old one
-// back, without an error. Defining it again is safe from that, because the file is new by then.
-func (c *Conn) Redefine(ctx context.Context, name, old, xml string) error {
-	if err := c.Define(ctx, xml); err != nil {
-		return err
-	}
-	if now, err := c.WholeXML(ctx, name); err != nil || now != old {
-		return err
-	}
-	return c.Define(ctx, xml)
-}
-
 // peer returns the process that listens on libvirt's socket, or 0.
 func (c *Conn) peer(ctx context.Context) (pid int) {
 	conn, err := c.dial(ctx)

@@ -1,6 +1,7 @@
 package libvirt
 
 import (
+	"cmp"
 	"encoding/json"
 	"slices"
 
@@ -40,12 +41,44 @@ func Layers(k libvirtxml.DomainDisk) []*libvirtxml.DomainDiskSource {
 	return out
 }
 
+// HasLayer reports whether one of a disk's Layers has this Address.
+func HasLayer(k libvirtxml.DomainDisk, address string) bool {
+	return slices.ContainsFunc(Layers(k), func(s *libvirtxml.DomainDiskSource) bool { return Address(s) == address })
+}
+
+// Writable reports whether k is a hard disk that the guest can change.
+func Writable(k libvirtxml.DomainDisk) bool {
+	return k.ReadOnly == nil && k.Device != "cdrom" && k.Device != "floppy"
+}
+
+// Format returns the format of a disk. libvirt opens a volume without a driver type as raw.
+func Format(k libvirtxml.DomainDisk) string {
+	return cmp.Or(cmp.Or(k.Driver, &libvirtxml.DomainDiskDriver{}).Type, "raw")
+}
+
+// DiskAt returns the disk at a target, or an empty one if there is none.
+func DiskAt(d *libvirtxml.Domain, target string) libvirtxml.DomainDisk {
+	for _, k := range d.Devices.Disks {
+		if k.Target.Dev == target {
+			return k
+		}
+	}
+	return libvirtxml.DomainDisk{}
+}
+
+// Disks returns the disks that a domain has now, followed by those of its next start.
+func (d *Domain) Disks() []libvirtxml.DomainDisk {
+	return slices.Concat(d.Live.Devices.Disks, d.Config.Devices.Disks)
+}
+
+// UsesExport reports whether k is an export that is served at socket, or an overlay on one.
+func UsesExport(k libvirtxml.DomainDisk, socket string) bool {
+	return IsExport(k.Source, socket) || IsOverlay(k, socket)
+}
+
 // IsOverlay reports whether k is an overlay on an export that is served at socket.
 func IsOverlay(k libvirtxml.DomainDisk, socket string) bool {
-	return slices.ContainsFunc(Layers(k)[1:], func(s *libvirtxml.DomainDiskSource) bool {
-		_, ok := ExportOf(s, socket)
-		return ok
-	})
+	return slices.ContainsFunc(Layers(k)[1:], func(s *libvirtxml.DomainDiskSource) bool { return IsExport(s, socket) })
 }
 
 // identity is Address, extended to sources that are passed through to the guest.
@@ -67,7 +100,7 @@ type Exclusions struct {
 // Exclude returns the exclusions of the disks that d has at these targets, now or in its definition.
 func Exclude(d *Domain, targets []string) Exclusions {
 	e := Exclusions{Sources: map[string][]string{}}
-	for _, k := range slices.Concat(d.Live.Devices.Disks, d.Config.Devices.Disks) {
+	for _, k := range d.Disks() {
 		target, source := k.Target.Dev, identity(k.Source)
 		if !slices.Contains(targets, target) || slices.Contains(e.Sources[target], source) {
 			continue
@@ -107,8 +140,7 @@ func (e Exclusions) Covers(k libvirtxml.DomainDisk) bool {
 
 // Current returns the excluded targets at which d has no other disk than the excluded one.
 func (e Exclusions) Current(d *Domain) []string {
-	disks := slices.Concat(d.Live.Devices.Disks, d.Config.Devices.Disks)
 	return slices.DeleteFunc(slices.Clone(e.Targets), func(target string) bool {
-		return slices.ContainsFunc(disks, func(k libvirtxml.DomainDisk) bool { return k.Target.Dev == target && !e.Covers(k) })
+		return slices.ContainsFunc(d.Disks(), func(k libvirtxml.DomainDisk) bool { return k.Target.Dev == target && !e.Covers(k) })
 	})
 }

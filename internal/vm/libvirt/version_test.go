@@ -61,10 +61,12 @@ func TestMissingReconnectIsAdded(t *testing.T) {
 	if !LacksReconnect(d, "/s") || LacksReconnect(d, "/other") || LacksReconnect(complete, "/s") {
 		t.Error("LacksReconnect is wrong")
 	}
-	if got, err := withReconnect(before, "/s", []string{"vda"}); got != want || err != nil {
+	doc, _ := ParseTree(before)
+	changed := addReconnect(doc, "/s", []string{"vda"})
+	if got, err := doc.WriteToString(); !changed || got != want || err != nil {
 		t.Errorf("got %s, %v\nwant %s", got, err, want)
 	}
-	if got, err := withReconnect(before, "/s", []string{"vda", "vdb"}); got != "" || err != nil {
-		t.Errorf("the definition is changed while vdb is being moved: %s, %v", got, err)
+	if doc, _ = ParseTree(before); addReconnect(doc, "/s", []string{"vda", "vdb"}) {
+		t.Error("the definition is changed while vdb is being moved")
 	}
 }

@@ -82,11 +82,8 @@ func (w *Watch) Storage() (Storage, error) {
 	if err != nil {
 		return Storage{}, err
 	}
-	_, parsed, err := describe(w.l, d, 0)
-	if err != nil {
-		return Storage{}, err
-	}
-	return Storage{Run: d.ID, Disks: parsed.Devices.Disks, Layers: w.conn.layers(d.Name)}, nil
+	disks, err := (&Session{w.l, d}).Disks()
+	return Storage{Run: d.ID, Disks: disks, Layers: w.conn.layers(d.Name)}, err
 }
 
 // layers reads Storage.Layers from libvirt's status file of a running domain. The API does not

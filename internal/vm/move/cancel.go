@@ -14,7 +14,7 @@ import (
 // Cancel gives up a machine's unfinished move, if there is one, and deletes what that has made.
 // It is refused once the machine uses one of the new disks.
 func (h *Host) Cancel(ctx context.Context, name string) error {
-	return h.with(ctx, name, Options{}, func(m *mover, _ *libvirt.Domain) error {
+	return h.withMover(ctx, name, Options{}, func(m *mover, _ *libvirt.Domain) error {
 		if m.Plan == nil {
 			m.report.Say("VM %s has no unfinished disk move", name)
 			return nil
@@ -25,26 +25,20 @@ func (h *Host) Cancel(ctx context.Context, name string) error {
 
 func (m *mover) cancel(ctx context.Context) error {
 	if m.Plan.Paused != 0 { // the pause ends even if it is too late to cancel
-		d, err := m.align(ctx)
-		if err == nil {
-			err = m.resume(ctx, d)
-		}
-		if err != nil {
+		if _, err := m.align(ctx); err != nil {
 			return err
 		}
 	}
 	// The second look is for a machine that was started from the new disks just then.
-	for _, step := range []func(context.Context) error{m.reversible, m.fallBack, m.reversible} {
-		if err := step(ctx); err != nil {
-			return err
-		}
+	if err := inOrder(ctx, m.reversible, m.abortCopies, m.reversible); err != nil {
+		return err
 	}
 	m.Plan.Cancelled = true
 	if err := m.save(); err != nil {
 		return err
 	}
 	if m.Plan.Direction == protect {
-		if err := m.withdraw(ctx); err != nil {
+		if err := m.unserve(ctx); err != nil {
 			return err
 		}
 	}
@@ -61,23 +55,17 @@ func (m *mover) reversible(ctx context.Context) error {
 	if err != nil || !m.switched(d) {
 		return err
 	}
-	return refusal("finish the move with "+m.command()+"; after that, the disks can be moved back", "VM %s already uses its new disks, and the old ones are out of date", m.name)
+	return refusal("finish the move with "+m.Plan.command(m.name)+"; after that, the disks can be moved back", "VM %s already uses its new disks, and the old ones are out of date", m.name)
 }
 
-// switched reports whether the machine uses one of the new disks.
-func (m *mover) switched(d *libvirt.Domain) bool {
-	return slices.ContainsFunc(m.Plan.Disks, func(k disk) bool { return uses(d.Live, m.goal(k)) })
-}
-
-// fallBack ends the copies, once the definition names the disks that the machine runs from.
-func (m *mover) fallBack(ctx context.Context) error {
+// abortCopies ends the copies, once the definition names the disks that the machine runs from.
+func (m *mover) abortCopies(ctx context.Context) error {
 	d, err := m.align(ctx)
-	if err != nil {
+	if d == nil {
 		return err
 	}
-	err = m.resume(ctx, d)
 	for _, k := range m.Plan.Disks {
-		if m.mirror(d, k) != nil && !m.following(d, k) {
+		if m.copyState(d, k) != noCopy && !m.following(d, k) {
 			err = errors.Join(err, m.virt.AbortCopy(ctx, m.name, k.Target))
 		}
 	}
@@ -90,8 +78,8 @@ func (m *mover) fallBack(ctx context.Context) error {
 	return err
 }
 
-// withdraw takes the new images from the daemon.
-func (m *mover) withdraw(ctx context.Context) error {
+// unserve takes the new images from the daemon.
+func (m *mover) unserve(ctx context.Context) error {
 	c, err := ask(ctx, m.daemon.GetConfig, &adminv1.GetConfigRequest{Group: m.Plan.Group})
 	if errors.Is(err, redoubt.ErrNotFound) {
 		return nil
@@ -110,7 +98,7 @@ func (m *mover) withdraw(ctx context.Context) error {
 				return err
 			}
 		}
-		return m.removeDisks(ctx, ours)
+		return m.removeDisks(ctx, m.Plan.Group, ours)
 	}
 	r, err := ask(ctx, m.daemon.DeleteGroup, &adminv1.DeleteGroupRequest{Group: m.Plan.Group, Force: true})
 	m.report.Warn(r.GetWarnings()...)
@@ -118,13 +106,4 @@ func (m *mover) withdraw(ctx context.Context) error {
 		m.report.Say("to free the group's name, run at the secondary site: redoubt group forget %s", m.Plan.Group)
 	}
 	return err
-}
-
-func (m *mover) removeDisks(ctx context.Context, names []string) error {
-	for _, name := range names {
-		if _, err := ask(ctx, m.daemon.RemoveDisk, &adminv1.RemoveDiskRequest{Group: m.Plan.Group, Disk: name}); err != nil {
-			return err
-		}
-	}
-	return nil
 }

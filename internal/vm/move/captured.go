@@ -61,56 +61,60 @@ func hasDisk(disks []*adminv1.ConfiguredDisk, name string) bool {
 	return slices.ContainsFunc(disks, func(k *adminv1.ConfiguredDisk) bool { return k.Name == name })
 }
 
-func (m *mover) refuse(way direction, is error, hint, format string, v ...any) error {
-	return &redoubt.Error{Op: string(way) + " VM", Object: m.name, Err: redoubt.NewRemoteError(fmt.Sprintf(format, v...), is), Hint: hint}
+// capturer protects or releases a VM with snapshot capture.
+type capturer struct {
+	*planner
+	domain  *libvirt.Domain
+	groups  *adminv1.GetConfigResponse
+	own     *adminv1.ConfiguredGroup // that captures the VM; may be nil
+	waiting *adminv1.WaitingGroup    // see waitingFor; may be nil
 }
 
 // runCaptured protects or releases a VM with snapshot capture. It returns false for any other VM.
-func (m *mover) runCaptured(ctx context.Context, d *libvirt.Domain, way direction) (done bool, _ error) {
-	c, err := ask(ctx, m.daemon.GetConfig, &adminv1.GetConfigRequest{Labels: m.options.Labels, Vms: []string{d.Config.UUID}})
+func runCaptured(ctx context.Context, pl *planner, d *libvirt.Domain, way direction) (done bool, _ error) {
+	groups, err := ask(ctx, pl.daemon.GetConfig, &adminv1.GetConfigRequest{Labels: pl.options.Labels, Vms: []string{d.Config.UUID}})
 	if err != nil {
 		return false, err
 	}
-	if other := c.Elsewhere[d.Config.UUID]; other != nil {
-		return true, m.refuse(way, redoubt.ErrState, "run the command on "+other.Host+"; if the VM has just moved here, try again when its group has followed", "host %s protects the VM, in group %s", other.Host, other.Group)
-	}
-	own := capturing(c, d)
-	if len(m.options.Overwrite) > 0 {
-		return true, m.addForReverse(ctx, d, own)
-	}
-	if way == release && own == nil {
+	c := &capturer{pl, d, groups, capturing(groups, d), waitingFor(groups, d)}
+	switch other := groups.Elsewhere[d.Config.UUID]; {
+	case other != nil:
+		return true, c.refuse(way, redoubt.ErrState, "run the command on "+other.Host+"; if the VM has just moved here, try again when its group has followed", "host %s protects the VM, in group %s", other.Host, other.Group)
+	case len(c.options.Overwrite) > 0:
+		return true, c.addForReverse(ctx)
+	case way == release && c.own == nil:
 		return false, nil
 	}
-	if mode, err := m.chooseMode(c, d); err != nil || mode != config.CaptureSnapshot {
+	if mode, err := c.chooseMode(); err != nil || mode != config.CaptureSnapshot {
 		return false, err
 	}
-	switch flag := m.options.MoveFlag; {
+	switch flag := c.options.MoveFlag; {
 	case flag != "":
-		return true, m.refuse(way, redoubt.ErrInvalid, "omit --"+flag, "--%s does not apply to snapshot capture, which moves no disks", flag)
+		return true, c.refuse(way, redoubt.ErrInvalid, "omit --"+flag, "--%s does not apply to snapshot capture, which moves no disks", flag)
 	case way == release:
-		return true, m.releaseCaptured(ctx, own.Name)
+		return true, c.release(ctx, c.own.Name)
 	}
-	return true, m.protectCaptured(ctx, d, c)
+	return true, c.protect(ctx)
 }
 
 // chooseMode returns the VM's present capture mode, or else the one that the operator or a policy asks for.
-func (m *mover) chooseMode(c *adminv1.GetConfigResponse, d *libvirt.Domain) (string, error) {
-	o, present := m.options, ""
-	if served, err := m.groupOf(d); capturing(c, d) != nil || waitingFor(c, d) != nil {
+func (c *capturer) chooseMode() (string, error) {
+	o, present := c.options, ""
+	if served, err := c.groupOf(c.domain); c.own != nil || c.waiting != nil {
 		present = config.CaptureSnapshot
-	} else if served != "" || err != nil || m.Plan != nil {
+	} else if served != "" || err != nil || c.Plan != nil {
 		present = config.CaptureContinuous
 	}
 	asked := cmp.Or(o.Capture, o.Settings[config.KeyCaptureMode])
-	mode := cmp.Or(asked, present, c.Policy[config.KeyCaptureMode].GetValue(), config.CaptureContinuous)
+	mode := cmp.Or(asked, present, c.groups.Policy[config.KeyCaptureMode].GetValue(), config.CaptureContinuous)
 	if err := config.CheckSettings(o.captureSettings(mode)); err != nil {
 		return "", err
 	}
 	switch {
 	case present != "" && mode != present:
-		return "", m.refuse(protect, redoubt.ErrState, "to change the mode, run redoubt vm release "+shell.Word(m.name)+" and protect the VM again, which copies its disks again", "the VM is already protected with %s capture", present)
+		return "", c.refuse(protect, redoubt.ErrState, "to change the mode, run redoubt vm release "+shell.Word(c.name)+" and protect the VM again, which copies its disks again", "the VM is already protected with %s capture", present)
 	case mode == config.CaptureContinuous && o.Interval != "":
-		return "", m.refuse(protect, redoubt.ErrInvalid, "add --capture snapshot, or omit --interval", "--interval applies only to snapshot capture")
+		return "", c.refuse(protect, redoubt.ErrInvalid, "add --capture snapshot, or omit --interval", "--interval applies only to snapshot capture")
 	}
 	return mode, nil
 }
@@ -123,26 +127,29 @@ func (o Options) captureSettings(mode string) map[string]string {
 	return settings
 }
 
-func (m *mover) protectCaptured(ctx context.Context, d *libvirt.Domain, c *adminv1.GetConfigResponse) (err error) {
-	o, own, waiting := m.options, capturing(c, d), waitingFor(c, d)
+func (c *capturer) protect(ctx context.Context) (err error) {
+	o, d, own, waiting := c.options, c.domain, c.own, c.waiting
 	present := cmp.Or(own.GetName(), waiting.GetName())
-	p := &plan{Direction: protect, Group: cmp.Or(o.Group, present, plainName(m.name)), NewGroup: present == "", AnyName: o.Group == ""}
+	p := &plan{Direction: protect, Group: cmp.Or(o.Group, present, plainName(c.name)), NewGroup: present == "", AnyName: o.Group == ""}
 	if present != "" && p.Group != present {
-		return m.refuse(protect, redoubt.ErrState, "omit --group, or first end the VM's protection with redoubt vm release", "the VM is already in group %s", present)
+		return c.refuse(protect, redoubt.ErrState, "omit --group, or first end the VM's protection with redoubt vm release", "the VM is already in group %s", present)
 	}
-	if err := cmp.Or(redoubt.ValidName("group", p.Group), m.vetVersions(ctx, d, p), m.vetCaptured(ctx, d, own)); err != nil {
+	if err := cmp.Or(redoubt.ValidName("group", p.Group), c.checkVersions(ctx, d, p), c.checkDataIsHere(ctx)); err != nil {
 		return err
 	}
-	exclude, err := m.capturedExclusions(d, cmp.Or(own.GetSettings()[config.KeyCaptureExclude].GetValue(), waiting.GetSettings()[config.KeyCaptureExclude]))
-	if err != nil {
-		return err
+	exclude := splitList(cmp.Or(own.GetSettings()[config.KeyCaptureExclude].GetValue(), waiting.GetSettings()[config.KeyCaptureExclude]))
+	if o.Exclude != nil {
+		if err := c.exclude(d); err != nil {
+			return err
+		}
+		exclude = c.Targets
 	}
 	r := &adminv1.CreateGroupRequest{Labels: o.Labels, Settings: map[string]string{}, OrChange: own != nil, Adopt: waiting != nil}
 	maps.Copy(r.Settings, o.Settings)
 	maps.Copy(r.Settings, o.captureSettings(config.CaptureSnapshot))
 	r.Settings[config.KeyCaptureVM], r.Settings[config.KeyCaptureExclude] = d.Config.UUID, strings.Join(exclude, ",")
-	if r.Disks, err = m.capturedDisks(ctx, d, exclude); err == nil && waiting != nil {
-		r.Disks, err = m.fitToWaiting(r.Disks, waiting)
+	if r.Disks, err = c.disks(ctx, exclude); err == nil && waiting != nil {
+		r.Disks, err = c.fitToWaiting(r.Disks, waiting)
 	}
 	if err != nil || o.DryRun {
 		return err
@@ -150,117 +157,145 @@ func (m *mover) protectCaptured(ctx context.Context, d *libvirt.Domain, c *admin
 	if own != nil {
 		r.Disks = nil // the daemon adds and removes them
 	}
-	err = m.underFreeName(p, func() error {
-		if p.NewGroup && slices.ContainsFunc(c.Waiting, func(w *adminv1.WaitingGroup) bool { return w.Name == p.Group }) {
+	err = c.underFreeName(p, func() error {
+		if p.NewGroup && slices.ContainsFunc(c.groups.Waiting, func(w *adminv1.WaitingGroup) bool { return w.Name == p.Group }) {
 			return fmt.Errorf("the secondary site has a group %s for another VM: %w", p.Group, redoubt.ErrExists)
 		}
 		r.Group = p.Group
-		made, err := ask(ctx, m.daemon.CreateGroup, r)
-		m.report.Warn(made.GetWarnings()...)
-		return err
+		return c.createGroup(ctx, r)
 	})
 	if err != nil {
 		return err
 	}
-	if _, err := ask(ctx, m.daemon.SetMachine, &adminv1.SetMachineRequest{Group: p.Group, Name: m.name, Excluded: m.Targets}); err != nil {
-		m.report.Warn(err.Error()) // the daemon keeps trying
+	if _, err := ask(ctx, c.daemon.SetMachine, &adminv1.SetMachineRequest{Group: p.Group, Name: c.name, Excluded: c.Targets}); err != nil {
+		c.report.Warn(err.Error()) // the daemon keeps trying
 	}
 	// The daemon's unit hides some directories, so only its own attempt counts. An older daemon makes none.
-	probed, _ := ask(ctx, m.daemon.ProbeMachine, &adminv1.ProbeMachineRequest{Group: p.Group})
-	m.report.Warn(slices.Concat(probed.GetLacks(), probed.GetRisks())...)
-	m.adopted = waiting != nil
+	probed, _ := ask(ctx, c.daemon.ProbeMachine, &adminv1.ProbeMachineRequest{Group: p.Group})
+	c.report.Warn(slices.Concat(probed.GetLacks(), probed.GetRisks())...)
+	c.adopted = waiting != nil
 	return nil
 }
 
-// vetCaptured refuses a VM whose current data is elsewhere. own is its group, or nil.
-func (m *mover) vetCaptured(ctx context.Context, d *libvirt.Domain, own *adminv1.ConfiguredGroup) error {
-	switch why := blocked(m.records, d.Config.UUID); {
-	case d.Migrated:
-		return m.refuse(protect, redoubt.ErrState, "run the command on the host that runs the VM", "the VM has migrated to another host")
-	case own != nil:
-		_, err := m.production(ctx, own.Name)
+// checkDataIsHere refuses a VM whose current data is elsewhere.
+func (c *capturer) checkDataIsHere(ctx context.Context) error {
+	switch why := blocked(c.records, c.domain.Config.UUID); {
+	case c.domain.Migrated:
+		return c.refuse(protect, redoubt.ErrState, "run the command on the host that runs the VM", "the VM has migrated to another host")
+	case c.own != nil:
+		_, err := c.production(ctx, c.own.Name)
 		return err
 	case why != "":
-		return m.refuse(protect, redoubt.ErrState, "", "%s", why)
+		return c.refuse(protect, redoubt.ErrState, "", "%s", why)
 	}
-	return m.vetStray(ctx, d, protect)
+	return c.checkNewestDisks(ctx, c.domain, protect)
 }
 
-// capturedExclusions returns the targets that stay unprotected. before is the present capture.exclude.
-func (m *mover) capturedExclusions(d *libvirt.Domain, before string) ([]string, error) {
-	if m.options.Exclude == nil {
-		return splitList(before), nil
-	}
-	err := m.exclude(d)
-	return m.Targets, err
-}
-
-// capturedDisks returns the disks that the VM has now, except for the excluded ones.
-func (m *mover) capturedDisks(ctx context.Context, d *libvirt.Domain, exclude []string) (disks []*adminv1.ConfiguredDisk, _ error) {
-	id, err := uuid.Parse(d.Config.UUID)
+// disks returns the disks that the VM has now, except for the excluded ones.
+func (c *capturer) disks(ctx context.Context, exclude []string) (disks []*adminv1.ConfiguredDisk, _ error) {
+	id, err := uuid.Parse(c.domain.Config.UUID)
 	if err != nil {
 		return nil, err
 	}
-	machine := snapshot.New(snapshot.Options{Libvirt: m.virt, UUID: id})
+	machine := snapshot.New(snapshot.Options{Libvirt: c.virt, UUID: id})
 	if err := machine.CheckSupported(ctx); err != nil {
 		return nil, err
 	}
-	for _, k := range d.Live.Devices.Disks {
+	for _, k := range c.domain.Live.Devices.Disks {
 		target := k.Target.Dev
-		if !writable(k) || slices.Contains(exclude, target) {
+		if !libvirt.Writable(k) || slices.Contains(exclude, target) {
 			continue
 		}
 		if err := libvirt.CheckProtectable(k); err != nil {
-			return nil, m.refuse(protect, redoubt.ErrState, "protect the VM without this disk by adding --exclude "+target, "%v", err)
+			return nil, c.refuse(protect, redoubt.ErrState, "protect the VM without this disk by adding --exclude "+target, "%v", err)
 		}
 		size, err := machine.Size(ctx, target)
 		if err != nil {
 			return nil, err
 		}
-		if m.options.DryRun {
-			if err := cmp.Or(storage.NewHost(m.virt, "").CheckFailover(ctx, k)); err != nil {
-				m.report.Warn(errtext.WithHint(err))
+		if c.options.DryRun {
+			if err := cmp.Or(storage.NewHost(c.virt, "").CheckFailover(ctx, k)); err != nil {
+				c.report.Warn(errtext.WithHint(err))
 			}
 		}
 		size -= size % redoubt.SectorSize
-		m.report.Say("disk %s (%s) stays in %s, and is captured by snapshots", target, config.Size(size), libvirt.Address(k.Source))
+		c.report.Say("disk %s (%s) stays in %s, and is captured by snapshots", target, config.Size(size), libvirt.Address(k.Source))
 		disks = append(disks, &adminv1.ConfiguredDisk{Name: target, CapturedSize: size})
 	}
 	if len(disks) == 0 {
-		return nil, m.noDisk()
+		return nil, noDisk(c.domain)
 	}
 	return disks, nil
 }
 
 // fitToWaiting returns the disks of a group that waits for this host, if the VM can hold them.
-func (m *mover) fitToWaiting(have []*adminv1.ConfiguredDisk, w *adminv1.WaitingGroup) (disks []*adminv1.ConfiguredDisk, _ error) {
+func (c *capturer) fitToWaiting(have []*adminv1.ConfiguredDisk, w *adminv1.WaitingGroup) (disks []*adminv1.ConfiguredDisk, _ error) {
 	for _, want := range w.Disks {
 		if want.Name == vm.DefinitionDisk {
 			continue
 		}
 		if !slices.ContainsFunc(have, func(k *adminv1.ConfiguredDisk) bool { return k.Name == want.Name && k.CapturedSize >= want.Size }) {
-			return nil, m.refuse(protect, redoubt.ErrState, "create the disk and attach it to the VM", "group %s needs a disk %s of at least %d bytes", w.Name, want.Name, want.Size)
+			return nil, c.refuse(protect, redoubt.ErrState, "create the disk and attach it to the VM", "group %s needs a disk %s of at least %d bytes", w.Name, want.Name, want.Size)
 		}
 		disks = append(disks, &adminv1.ConfiguredDisk{Name: want.Name, CapturedSize: want.Size})
 	}
 	if w.FailedOver {
-		m.report.Say("the VM continues group %[1]s, which has failed over; to overwrite its disks with the current data, run at the secondary site: redoubt reverse %[1]s --wait", w.Name)
+		c.report.Say("the VM continues group %[1]s, which has failed over; to overwrite its disks with the current data, run at the secondary site: redoubt reverse %[1]s --wait", w.Name)
 	} else {
-		m.report.Say("the VM continues group %[1]s; if its disks hold the correct data, run at the secondary site: redoubt resync %[1]s", w.Name)
+		c.report.Say("the VM continues group %[1]s; if its disks hold the correct data, run at the secondary site: redoubt resync %[1]s", w.Name)
 	}
 	return disks, nil
 }
 
-func (m *mover) releaseCaptured(ctx context.Context, group string) error {
-	if _, err := m.production(ctx, group); err != nil {
+func (c *capturer) release(ctx context.Context, group string) error {
+	if _, err := c.production(ctx, group); err != nil {
 		return err
 	}
-	if err := m.vetBranches(ctx, group); err != nil {
+	if err := c.checkBranches(ctx, group); err != nil {
 		return err
 	}
-	m.report.Say("the VM keeps its definition and disks; only group %s and Redoubt's bitmaps are removed", group)
-	if m.options.DryRun {
+	c.report.Say("the VM keeps its definition and disks; only group %s and Redoubt's bitmaps are removed", group)
+	if c.options.DryRun {
 		return nil
 	}
-	return m.deleteGroup(ctx, group)
+	return c.deleteGroup(ctx, group)
+}
+
+// addForReverse gives a captured group back the disks that left it after the recovery point of its
+// failover. The daemon accepts only those that reverse replication has asked for.
+func (c *capturer) addForReverse(ctx context.Context) error {
+	own := c.own
+	if own == nil {
+		return c.refuse(protect, redoubt.ErrInvalid, "omit --overwrite", "--overwrite applies only to a VM that is protected with snapshot capture")
+	}
+	if g, err := c.group(ctx, own.Name); err != nil {
+		return err
+	} else if !g.GetReadOnly() {
+		return c.refuse(protect, redoubt.ErrState, "omit --overwrite", "the VM has not failed over")
+	}
+	chosen := func(target string) bool { return slices.Contains(c.options.Overwrite, target) }
+	var others []string
+	for _, k := range c.domain.Live.Devices.Disks {
+		if libvirt.Writable(k) {
+			others = append(others, k.Target.Dev)
+		}
+	}
+	for _, target := range c.options.Overwrite {
+		if !slices.Contains(others, target) {
+			return c.refuse(protect, redoubt.ErrState, "attach an empty image with virsh attach-disk --config", "the VM has no writable disk %s", target)
+		}
+	}
+	disks, err := c.disks(ctx, slices.DeleteFunc(others, chosen))
+	if err != nil {
+		return err
+	}
+	if !c.options.DryRun {
+		exclude := slices.DeleteFunc(splitList(own.Settings[config.KeyCaptureExclude].GetValue()), chosen)
+		settings := map[string]string{config.KeyCaptureExclude: strings.Join(exclude, ",")}
+		if _, err := ask(ctx, c.daemon.ChangeGroup, &adminv1.ChangeGroupRequest{Group: own.Name, Disks: disks, Settings: settings}); err != nil {
+			return err
+		}
+	}
+	c.report.Say("reverse replication overwrites %s", strings.Join(c.options.Overwrite, " and "))
+	return nil
 }

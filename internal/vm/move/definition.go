@@ -1,63 +1,15 @@
 package move
 
 import (
-	"context"
-	"fmt"
-
 	"github.com/beevik/etree"
 	"libvirt.org/go/libvirtxml"
 
-	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
 
-// definition is a domain's XML as a tree, which keeps what libvirtxml does not know.
-type definition struct{ *etree.Document }
-
-func parse(text string) (definition, error) {
-	doc := etree.NewDocument()
-	doc.WriteSettings.CanonicalText, doc.WriteSettings.CanonicalAttrVal = true, true // line ends stay
-	if err := doc.ReadFromString(text); err != nil || doc.Root() == nil {
-		return definition{}, fmt.Errorf("cannot parse the VM's XML (%v): %w", err, redoubt.ErrInvalid)
-	}
-	return definition{doc}, nil
-}
-
-func (m *mover) definition(ctx context.Context) (definition, error) {
-	text, err := m.virt.WholeXML(ctx, m.name)
-	if err != nil {
-		return definition{}, err
-	}
-	return parse(text)
-}
-
-// redefine changes the elements of some disks in the persistent definition, all or none.
-func (m *mover) redefine(ctx context.Context, disks []disk, change func(disk, *etree.Element) error) error {
-	old, err := m.virt.WholeXML(ctx, m.name)
-	if err != nil {
-		return err
-	}
-	def, err := parse(old)
-	if err != nil {
-		return err
-	}
-	for _, k := range disks {
-		e := def.element(k.Target)
-		if e == nil {
-			return m.changed(k)
-		}
-		if err := change(k, e); err != nil {
-			return err
-		}
-	}
-	text, err := def.WriteToString()
-	if err != nil {
-		return err
-	}
-	return m.virt.Redefine(ctx, m.name, old, text)
-}
-
-func (d definition) element(target string) *etree.Element {
-	for _, e := range d.FindElements("/domain/devices/disk/target") {
+// diskElement returns the element of a disk in a domain's XML, or nil.
+func diskElement(def *etree.Document, target string) *etree.Element {
+	for _, e := range def.FindElements("/domain/devices/disk/target") {
 		if e.SelectAttrValue("dev", "") == target {
 			return e.Parent()
 		}
@@ -65,9 +17,9 @@ func (d definition) element(target string) *etree.Element {
 	return nil
 }
 
-// disk returns the XML of a disk, "" if there is none.
-func (d definition) disk(target string) (text string) {
-	if e := d.element(target); e != nil {
+// diskXML returns the XML of a disk, "" if there is none.
+func diskXML(def *etree.Document, target string) (text string) {
+	if e := diskElement(def, target); e != nil {
 		text, _ = etree.NewDocumentWithRoot(e.Copy()).WriteToString() // into memory
 	}
 	return text
@@ -75,7 +27,7 @@ func (d definition) disk(target string) (text string) {
 
 // restore makes a disk's element what it was before the move.
 func restore(k disk, e *etree.Element) error {
-	was, err := parse(k.XML)
+	was, err := libvirt.ParseTree(k.XML)
 	if err == nil {
 		e.Parent().InsertChildAt(e.Index(), was.Root())
 		e.Parent().RemoveChild(e)
@@ -89,7 +41,7 @@ func repoint(e *etree.Element, to libvirtxml.DomainDisk) error {
 	if err != nil {
 		return err
 	}
-	next, err := parse(text)
+	next, err := libvirt.ParseTree(text)
 	if err != nil {
 		return err
 	}

@@ -15,51 +15,51 @@ import (
 
 // exclude records which disks the operator leaves unprotected. Without --exclude, an earlier
 // exclusion lasts for as long as its disk is attached.
-func (m *mover) exclude(d *libvirt.Domain) error {
-	if m.options.Exclude == nil {
-		current := m.Current(d)
-		for _, target := range m.Targets {
+func (pl *planner) exclude(d *libvirt.Domain) error {
+	if pl.options.Exclude == nil {
+		current := pl.Current(d)
+		for _, target := range pl.Targets {
 			if !slices.Contains(current, target) {
-				m.report.Say("the disk that was excluded as %s has been detached or replaced; any disk that now has this name will be protected", target)
+				pl.report.Say("the disk that was excluded as %s has been detached or replaced; any disk that now has this name will be protected", target)
 			}
 		}
-		m.Exclusions = libvirt.Exclude(d, current)
-		for _, target := range m.Targets {
-			m.report.Warn(fmt.Sprintf("disk %s stays unprotected, because it was excluded earlier; --exclude none protects it", target))
+		pl.Exclusions = libvirt.Exclude(d, current)
+		for _, target := range pl.Targets {
+			pl.report.Warn(fmt.Sprintf("disk %s stays unprotected, because it was excluded earlier; --exclude none protects it", target))
 		}
 		return nil
 	}
-	targets := slices.DeleteFunc(slices.Clone(m.options.Exclude), func(target string) bool { return target == "none" })
+	targets := slices.DeleteFunc(slices.Clone(pl.options.Exclude), func(target string) bool { return target == "none" })
 	for _, target := range targets {
-		switch s := cmp.Or(attached(d.Live, target).Source, attached(d.Config, target).Source); {
+		switch s := cmp.Or(libvirt.DiskAt(d.Live, target).Source, libvirt.DiskAt(d.Config, target).Source); {
 		case s == nil:
-			return &redoubt.Error{Op: "exclude disk", Object: target, Err: redoubt.ErrNotFound, Hint: "run virsh domblklist " + shell.Word(m.name) + " to see the VM's disks"}
-		case m.servedBy(s) != "":
+			return &redoubt.Error{Op: "exclude disk", Object: target, Err: redoubt.ErrNotFound, Hint: "run virsh domblklist " + shell.Word(pl.name) + " to see the VM's disks"}
+		case pl.servedBy(s) != "":
 			return refusal("release the VM with redoubt vm release, then protect it again without that disk", "disk %s is already protected", target)
 		}
 	}
-	m.Exclusions = libvirt.Exclude(d, targets)
+	pl.Exclusions = libvirt.Exclude(d, targets)
 	return nil
 }
 
 // tieExclusions completes the record of an earlier version, which has only targets. The daemon
 // has tied them to their disks since it was upgraded, and knows if one has been replaced.
-func (m *mover) tieExclusions(ctx context.Context, d *libvirt.Domain) error {
-	if !m.Untied() {
+func (v *lockedVM) tieExclusions(ctx context.Context, d *libvirt.Domain) error {
+	if !v.Untied() {
 		return nil
 	}
-	st, err := ask(ctx, m.daemon.GetStatus, &adminv1.GetStatusRequest{})
+	st, err := ask(ctx, v.daemon.GetStatus, &adminv1.GetStatusRequest{})
 	if err != nil {
 		return err
 	}
 	for _, g := range st.Groups {
-		if g.Role != states.RoleSource || g.GetMachine().GetName() != m.name {
+		if g.Role != states.RoleSource || g.GetMachine().GetName() != v.name {
 			continue
 		}
 		for _, k := range g.Machine.Disks {
-			m.Targets = slices.DeleteFunc(m.Targets, func(target string) bool { return k.Missed && k.Target == target })
+			v.Targets = slices.DeleteFunc(v.Targets, func(target string) bool { return k.Missed && k.Target == target })
 		}
 	}
-	m.Exclusions = libvirt.Exclude(d, m.Targets)
+	v.Exclusions = libvirt.Exclude(d, v.Targets)
 	return nil
 }

@@ -1,42 +1,31 @@
 package move
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
-
-	"libvirt.org/go/libvirtxml"
 )
 
 // Formats are the image formats that Release can write.
 var Formats = []string{"raw", "qcow2", "vmdk", "vdi"}
 
-// formatOf returns the format of a disk. libvirt opens a volume without a driver type as raw.
-func formatOf(k libvirtxml.DomainDisk) string {
-	if k.Driver == nil {
-		return "raw"
-	}
-	return cmp.Or(k.Driver.Type, "raw")
-}
-
 // releaseFormat returns the format of the image that a released disk gets, "" for raw. It tells the
 // operator if that may not be the format that the disk had before it was protected.
-func (m *mover) releaseFormat(k *disk) string {
-	format, known := m.Formats[k.Export]
+func (pl *planner) releaseFormat(k *disk) string {
+	format, known := pl.Formats[k.Export]
 	switch {
-	case m.options.Format != "":
-		format = m.options.Format
-	case m.options.VolumeGroup != "":
+	case pl.options.Format != "":
+		format = pl.options.Format
+	case pl.options.VolumeGroup != "":
 		if known && format != "raw" {
-			m.report.Warn(fmt.Sprintf("disk %s will be raw, not its original format %s, because it is moving to a logical volume", k.Target, format))
+			pl.report.Warn(fmt.Sprintf("disk %s will be raw, not its original format %s, because it is moving to a logical volume", k.Target, format))
 		}
 		format = "raw"
 	case !known:
-		m.report.Warn(fmt.Sprintf("the original format of %s was not recorded, so it becomes raw; --format qcow2 gives an image that can hold snapshots", k.Target))
+		pl.report.Warn(fmt.Sprintf("the original format of %s was not recorded, so it becomes raw; --format qcow2 gives an image that can hold snapshots", k.Target))
 		format = "raw"
 	case !slices.Contains(Formats, format):
-		m.report.Warn(fmt.Sprintf("disk %s had the format %s before it was protected; Redoubt cannot write that format, so the disk becomes qcow2", k.Target, format))
+		pl.report.Warn(fmt.Sprintf("disk %s had the format %s before it was protected; Redoubt cannot write that format, so the disk becomes qcow2", k.Target, format))
 		format = "qcow2"
 	}
 	if format == "raw" {

@@ -3,16 +3,17 @@ package move
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/beevik/etree"
 	"libvirt.org/go/libvirtxml"
 
+	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/shell"
@@ -31,25 +32,48 @@ type protection struct {
 	Left   []string `json:"left,omitempty"` // addresses of the volumes and network disks that the machine has left
 }
 
+// ended reports whether the daemon confirms that the group was deleted. Another group may have taken
+// its name since.
+func (p *protection) ended(ctx context.Context, daemon *admin.Client) bool {
+	c, err := ask(ctx, daemon.GetConfig, &adminv1.GetConfigRequest{Group: p.Group})
+	if err != nil || len(c.Groups) == 0 {
+		return errors.Is(err, redoubt.ErrNotFound)
+	}
+	return !slices.ContainsFunc(c.Groups[0].Disks, func(k *adminv1.ConfiguredDisk) bool { return slices.Contains(p.Images, k.Path) })
+}
+
+// hasStaleOverlays reports whether the daemon confirms that it holds the machine after a failback.
+func (p *protection) hasStaleOverlays(ctx context.Context, daemon *admin.Client) bool {
+	st, err := daemon.GetStatus(ctx, &adminv1.GetStatusRequest{})
+	return err == nil && slices.ContainsFunc(st.Groups, func(g *adminv1.Group) bool {
+		return g.Id == p.Group && g.GetMachine().GetState() == vm.Held && vm.ProblemKind(g.Machine) == vm.ProblemStaleOverlays
+	})
+}
+
+// sameGroup reports whether two protections, which may be nil, are on the same socket.
+func (p *protection) sameGroup(other *protection) bool {
+	return p != nil && other != nil && p.Socket == other.Socket
+}
+
 // recordProtection records the storage of the machine's group at the end of a protection.
-func (m *mover) recordProtection(ctx context.Context) error {
-	g, err := m.production(ctx, m.Plan.Group)
+func (v *lockedVM) recordProtection(ctx context.Context) error {
+	g, err := v.production(ctx, v.Plan.Group)
 	if err != nil {
 		return err
 	}
-	p := &protection{Group: g.Id, Socket: m.Plan.Socket}
+	p := &protection{Group: g.Id, Socket: v.Plan.Socket}
 	for _, k := range g.Disks {
 		p.Images = append(p.Images, k.Path)
 	}
-	if m.Protection != nil {
-		p.Left = m.Protection.Left
+	if v.Protection != nil {
+		p.Left = v.Protection.Left
 	}
-	for _, k := range m.Plan.Disks {
+	for _, k := range v.Plan.Disks {
 		if k.From != k.Original && !slices.Contains(p.Left, k.From) {
 			p.Left = append(p.Left, k.From)
 		}
 	}
-	m.Protection = p
+	v.Protection = p
 	return nil
 }
 
@@ -67,8 +91,8 @@ type Guard struct {
 
 // Refusal returns why the domain with this XML must not start, or "" if it may.
 func (g Guard) Refusal(ctx context.Context, xml string) (string, error) {
-	d := &libvirtxml.Domain{Devices: &libvirtxml.DomainDeviceList{}}
-	if err := d.Unmarshal(xml); err != nil {
+	d, err := libvirt.Parse(xml)
+	if err != nil {
 		return "", err
 	}
 	if why := blocked(g.Records, d.UUID); why != "" {
@@ -85,17 +109,17 @@ func (g Guard) Refusal(ctx context.Context, xml string) (string, error) {
 	own := records[d.UUID]
 	for uuid, r := range records {
 		// A machine that was defined again under another UUID has taken over the old record's group.
-		if uuid != d.UUID && r.Protection != nil && own.Protection != nil && own.Protection.Socket == r.Protection.Socket {
+		if uuid != d.UUID && own.Protection.sameGroup(r.Protection) {
 			continue
 		}
 		for _, k := range d.Devices.Disks {
-			if why := r.conflict(k, uuid == d.UUID); why != "" && (r.Plan != nil || !g.deleted(ctx, r.Protection)) {
+			if why := r.conflict(k, uuid == d.UUID); why != "" && (r.Plan != nil || !g.confirms(ctx, r.Protection.ended)) {
 				return fmt.Sprintf("disk %s %s", k.Target.Dev, why), nil
 			}
 		}
 	}
 	for _, k := range d.Devices.Disks {
-		if p := own.Protection; p != nil && libvirt.IsOverlay(k, p.Socket) && g.overlaysAreStale(ctx, p) {
+		if p := own.Protection; p != nil && libvirt.IsOverlay(k, p.Socket) && g.confirms(ctx, p.hasStaleOverlays) {
 			return fmt.Sprintf("disk %s is an overlay from before the failback. The secondary site has since changed the disk beneath the overlay, so using the overlay would corrupt data. "+
 				"Run redoubt vm definition %s to print the VM's definition with its current disks", k.Target.Dev, p.Group), nil
 		}
@@ -107,35 +131,21 @@ func (g Guard) Refusal(ctx context.Context, xml string) (string, error) {
 // move has left.
 func staleAfterRelease(records string, d *libvirtxml.Domain, stale func(record, string) bool) string {
 	r, err := readRecord(filepath.Join(records, d.UUID))
-	if err != nil || len(r.Originals) == 0 || r.guarded() || len(gateFiles(records, d.UUID+".")) == 0 {
+	if err != nil || len(r.Originals) == 0 {
+		return ""
+	}
+	if captured := len(gateFiles(records, d.UUID+".")) > 0; !captured || r.guarded() {
 		return ""
 	}
 	for _, k := range d.Devices.Disks {
 		for _, layer := range libvirt.Layers(k) {
-			if path := localPath(layer); writable(k) && stale(r, path) {
+			if path := localPath(layer); libvirt.Writable(k) && stale(r, path) {
 				return fmt.Sprintf("disk %s uses %s, which has been out of date since the VM's disks were moved. To use it anyway, run redoubt vm protect %s --forget-originals",
 					k.Target.Dev, path, shell.Word(d.Name))
 			}
 		}
 	}
 	return ""
-}
-
-// overlaysAreStale reports whether the daemon confirms that it holds the machine after a failback.
-func (g Guard) overlaysAreStale(ctx context.Context, p *protection) bool {
-	return g.confirms(ctx, func(ctx context.Context, daemon *admin.Client) bool {
-		st, err := daemon.GetStatus(ctx, &adminv1.GetStatusRequest{})
-		return err == nil && slices.ContainsFunc(st.Groups, func(g *adminv1.Group) bool {
-			return g.Id == p.Group && g.GetMachine().GetState() == vm.Held && strings.Contains(g.Machine.Hint, vm.StaleOverlay)
-		})
-	})
-}
-
-// deleted reports whether the daemon confirms that it no longer has the group.
-func (g Guard) deleted(ctx context.Context, p *protection) bool {
-	return g.confirms(ctx, func(ctx context.Context, daemon *admin.Client) bool {
-		return p.ended(daemon.GetConfig(ctx, &adminv1.GetConfigRequest{Group: p.Group}))
-	})
 }
 
 // confirms runs a query against the daemon. It returns false if the daemon cannot be reached.
@@ -167,14 +177,10 @@ func (r record) conflict(k libvirtxml.DomainDisk, own bool) string {
 	if own && r.Plan != nil && slices.ContainsFunc(r.Plan.Disks, func(moving disk) bool { return is(moving.Original) || is(moving.Image.Path) }) {
 		stale = false // during a move, the machine's definition always names disks that have every write
 	}
-	onExport := slices.ContainsFunc(libvirt.Layers(k), func(s *libvirtxml.DomainDiskSource) bool {
-		_, ok := libvirt.ExportOf(s, p.Socket)
-		return ok && p.Socket != ""
-	})
 	name := shell.Word(r.Name)
 	switch {
-	case !writable(k):
-	case onExport && !own:
+	case !libvirt.Writable(k):
+	case libvirt.UsesExport(k, p.Socket) && !own:
 		return fmt.Sprintf("belongs to the protected VM %s, and two VMs would corrupt it. Give this VM its own disk; "+
 			"if it replaces a VM that was undefined, run redoubt vm protect for it first", name)
 	case slices.ContainsFunc(p.Images, is):

@@ -7,13 +7,10 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
 
-	"github.com/redoubt-dr/redoubt"
-	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/shell"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
@@ -107,25 +104,4 @@ func removeFile(path string) error {
 		return nil
 	}
 	return errors.Join(os.Remove(path), vfs.OS.SyncDir(filepath.Dir(path)))
-}
-
-// ended reports whether the daemon's answer to GetConfig shows that the group was deleted. Another
-// group may have taken its name since.
-func (p *protection) ended(c *adminv1.GetConfigResponse, err error) bool {
-	if err != nil || len(c.Groups) == 0 {
-		return errors.Is(err, redoubt.ErrNotFound)
-	}
-	return !slices.ContainsFunc(c.Groups[0].Disks, func(k *adminv1.ConfiguredDisk) bool { return slices.Contains(p.Images, k.Path) })
-}
-
-// forgetDeletedGroup ends the guard of a machine whose group was deleted without a release.
-func (m *mover) forgetDeletedGroup(ctx context.Context) error {
-	if p := m.Protection; p != nil && p.ended(ask(ctx, m.daemon.GetConfig, &adminv1.GetConfigRequest{Group: p.Group})) {
-		m.Protection = nil
-		if err := m.save(); err != nil {
-			return err
-		}
-	}
-	m.updateHook(ctx)
-	return nil
 }

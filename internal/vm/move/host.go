@@ -14,13 +14,15 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
+
+	"libvirt.org/go/libvirtxml"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
-	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
 
@@ -58,47 +60,23 @@ func Open(ctx context.Context, daemon *admin.Client, report Reporter) (*Host, er
 	}, nil
 }
 
-// group returns the status of a group of this host, nil if there is none.
-func (h *Host) group(ctx context.Context, name string) (*adminv1.Group, error) {
-	st, err := ask(ctx, h.daemon.GetStatus, &adminv1.GetStatusRequest{})
-	for _, g := range st.GetGroups() {
-		if g.Id == name && g.Role == states.RoleSource {
-			return g, nil
-		}
-	}
-	return nil, err
-}
-
-// production is group for one whose disks must be served here, and be the newest.
-func (h *Host) production(ctx context.Context, name string) (*adminv1.Group, error) {
-	g, err := h.group(ctx, name)
-	switch {
-	case err != nil:
-		return nil, err
-	case g == nil:
-		return nil, &redoubt.Error{Op: "find group", Object: name, Err: redoubt.ErrNotFound, Hint: "run redoubt group list to see this host's groups; if the group was deleted, use virsh edit to point the VM at its images, which are raw"}
-	case g.Error != "":
-		return nil, refusal(g.Hint, "the disks of group %s are not being served: %s", name, g.Error)
-	case g.ReadOnly:
-		return nil, refusal("first return the group to this host with redoubt failback "+name+", or redoubt failover cancel "+name, "the disks of group %s are read-only on this host (state %s)", name, g.State)
-	}
-	return g, nil
-}
-
-// diskOf returns a disk of g, nil if either is not there.
-func diskOf(g *adminv1.Group, name string) *adminv1.Disk {
-	for _, d := range g.GetDisks() {
-		if d.Name == name {
-			return d
-		}
-	}
-	return nil
-}
-
 func ask[Req, Resp any](ctx context.Context, call func(context.Context, Req) (Resp, error), req Req) (Resp, error) {
 	ctx, cancel := context.WithTimeout(ctx, callLimit)
 	defer cancel()
 	return call(ctx, req)
+}
+
+// A step is a part of a move. It can be repeated.
+type step = func(context.Context) error
+
+// inOrder runs steps until one fails.
+func inOrder(ctx context.Context, steps ...step) error {
+	for _, do := range steps {
+		if err := do(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // until polls until done returns true or an error.
@@ -115,4 +93,12 @@ func until(ctx context.Context, done func() (bool, error)) error {
 
 func refusal(hint, format string, v ...any) error {
 	return &redoubt.Error{Op: "move the VM's disks", Err: redoubt.NewRemoteError(fmt.Sprintf(format, v...), redoubt.ErrState), Hint: hint}
+}
+
+// servedBy names the group of this host whose disk s is, "" if it is none's.
+func (h *Host) servedBy(s *libvirtxml.DomainDiskSource) string {
+	if socket := libvirt.SocketOf(s); strings.HasPrefix(socket, h.runDir+"/") {
+		return strings.TrimSuffix(filepath.Base(socket), ".sock")
+	}
+	return ""
 }

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"syscall"
 
+	"golang.org/x/sys/unix"
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
@@ -32,18 +33,18 @@ func (p *plan) newImages() (out []*image) {
 	return out
 }
 
-func (m *mover) makeImages(ctx context.Context) error {
-	if m.Plan.Made {
+func (v *lockedVM) makeImages(ctx context.Context) error {
+	if v.Plan.Made {
 		return nil
 	}
-	for _, im := range m.Plan.newImages() {
+	for _, im := range v.Plan.newImages() {
 		if err := im.create(ctx); err != nil {
 			return err
 		}
-		m.passed("made")
+		v.passed("made")
 	}
-	m.Plan.Made = true
-	return m.save()
+	v.Plan.Made = true
+	return v.save()
 }
 
 func (im image) create(ctx context.Context) error {
@@ -77,6 +78,15 @@ func (im image) reset(ctx context.Context) error {
 	return im.sync()
 }
 
+// isWhole reports whether the image exists and, if it is a raw file, has not been truncated.
+func (im image) isWhole() bool {
+	st, err := os.Stat(im.Path)
+	if err != nil {
+		return false
+	}
+	return im.Format != "" || !st.Mode().IsRegular() || uint64(st.Size()) >= im.Size
+}
+
 func (im image) sync() error {
 	f, err := os.Open(im.Path)
 	if err != nil {
@@ -101,4 +111,16 @@ func (im image) source() *libvirtxml.DomainDiskSource {
 		return &libvirtxml.DomainDiskSource{Block: &libvirtxml.DomainDiskSourceBlock{Dev: im.Path}}
 	}
 	return &libvirtxml.DomainDiskSource{File: &libvirtxml.DomainDiskSourceFile{File: im.Path}}
+}
+
+// sameFile reports whether two paths lead to one existing file or block device.
+func sameFile(a, b string) bool {
+	var x, y unix.Stat_t
+	if unix.Stat(a, &x) != nil || unix.Stat(b, &y) != nil {
+		return false
+	}
+	if x.Mode&unix.S_IFMT == unix.S_IFBLK && y.Mode&unix.S_IFMT == unix.S_IFBLK {
+		return x.Rdev == y.Rdev
+	}
+	return x.Dev == y.Dev && x.Ino == y.Ino
 }

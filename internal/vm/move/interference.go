@@ -3,7 +3,6 @@ package move
 import (
 	"context"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -30,13 +29,13 @@ type watchedFile struct {
 }
 
 // watchFiles starts to watch the new images, and the old ones unless the daemon serves them.
-func (m *mover) watchFiles(ctx context.Context, d *libvirt.Domain, todo []disk) {
-	m.watched = map[string]watchedFile{}
-	host := storage.NewHost(m.virt, "")
-	for _, k := range todo {
+func (c *copier) watchFiles(ctx context.Context) {
+	c.watched = map[string]watchedFile{}
+	host := storage.NewHost(c.virt, "")
+	for _, k := range c.todo {
 		written, all := []string{k.Image.Path}, []string(nil)
-		if m.Plan.Direction == protect {
-			original := *attached(d.Live, k.Target)
+		if c.Plan.Direction == protect {
+			original := libvirt.DiskAt(c.domain.Live, k.Target)
 			written = append(host.TopFiles(ctx, original), k.Image.Path, k.Original, localPath(original.Source))
 			all = host.Files(ctx, original)
 			for _, layer := range libvirt.Layers(original) { // Files lists none if a layer is on an NBD server
@@ -46,36 +45,35 @@ func (m *mover) watchFiles(ctx context.Context, d *libvirt.Domain, todo []disk) 
 		for _, path := range slices.Concat(written, all) {
 			seen, err := storage.Observe(path)
 			if err != nil {
-				m.report.Warn(fmt.Sprintf("writes by other programs during the copy may go unnoticed: %v", err))
+				c.report.Warn(fmt.Sprintf("writes by other programs during the copy may go unnoticed: %v", err))
 			}
 			if seen.File != "" {
-				m.watched[path] = watchedFile{seen, !slices.Contains(written, path)}
+				c.watched[path] = watchedFile{seen, !slices.Contains(written, path)}
 			}
 		}
 	}
 }
 
 // checkUndisturbed fails if another program has changed either side of a copy.
-func (m *mover) checkUndisturbed(ctx context.Context, d *libvirt.Domain, todo []disk) error {
-	for _, k := range todo {
-		st, err := os.Stat(k.Image.Path)
-		if err != nil || st.Mode().IsRegular() && k.Image.Format == "" && uint64(st.Size()) < k.Image.Size {
+func (c *copier) checkUndisturbed(ctx context.Context) error {
+	for _, k := range c.todo {
+		if !k.Image.isWhole() {
 			return refusal(startAgain, "image %s was deleted or truncated during the copy", k.Image.Path)
 		}
 	}
 	qemu := storage.NoWriter
-	if d.State != libvirt.Off {
-		qemu = libvirt.ProcessID(m.name, d.Config.UUID)
+	if c.domain.State != libvirt.Off {
+		qemu = libvirt.ProcessID(c.name, c.domain.Config.UUID)
 	}
 	var wait time.Duration
-	for path, file := range m.watched {
+	for path, file := range c.watched {
 		now, err := storage.Observe(path)
 		if err != nil && now.File == "" {
 			return err
 		}
 		var what string
 		switch {
-		case m.Plan.Direction == protect && slices.ContainsFunc(todo, func(k disk) bool { return k.Image.Path == path }):
+		case c.Plan.Direction == protect && slices.ContainsFunc(c.todo, func(k disk) bool { return k.Image.Path == path }):
 			if what = now.Interference(file.before, 0); now.ClosedSince(file.before) { // only the daemon can tell, because it may have restarted
 				wait = daemonNotices
 			}
@@ -88,20 +86,20 @@ func (m *mover) checkUndisturbed(ctx context.Context, d *libvirt.Domain, todo []
 			return refusal("stop other programs from using it; then "+startAgain, "image %s %s during the copy", path, what)
 		}
 	}
-	if m.Plan.Direction == release || m.switched(d) {
+	if c.Plan.Direction == release || c.switched(c.domain) {
 		return nil
 	}
-	return m.checkServedImages(ctx, todo, wait)
+	return c.checkServedImages(ctx, wait)
 }
 
 // checkServedImages fails if the daemon has noticed a change to a new image. Its first copy to the
 // secondary site would take that image as it is.
-func (m *mover) checkServedImages(ctx context.Context, todo []disk, wait time.Duration) error {
+func (c *copier) checkServedImages(ctx context.Context, wait time.Duration) error {
 	if err := uptime.Sleep(ctx, wait); err != nil {
 		return err
 	}
-	g, err := m.production(ctx, m.Plan.Group)
-	for _, k := range todo {
+	g, err := c.production(ctx, c.Plan.Group)
+	for _, k := range c.todo {
 		if suspicion := g.GetVerify().GetSuspicion(); strings.Contains(suspicion, k.Image.Path+" ") {
 			return refusal(startAgain, "during the copy, %s", suspicion)
 		}

@@ -9,8 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"libvirt.org/go/libvirtxml"
-
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/errtext"
@@ -58,17 +56,14 @@ func (r *Remote) Inventory(ctx context.Context) *adminv1.HostInventory {
 	}
 	for _, d := range all {
 		one := h.examine(ctx, d, versions, groups)
-		r.mu.Lock()
-		moving := r.running != nil && r.running.name == d.Name
-		r.mu.Unlock()
-		r.addAttempt(one, latest[d.Name], moving || running != nil && running.name == d.Name)
+		addAttempt(one, latest[d.Name], running.moves(d.Name) || r.current().moves(d.Name))
 		out.Machines = append(out.Machines, one)
 	}
 	return out
 }
 
 // addAttempt adds what is known of the latest attempt to protect a machine, which may be nil.
-func (r *Remote) addAttempt(out *adminv1.InventoryMachine, a *attempt, moving bool) {
+func addAttempt(out *adminv1.InventoryMachine, a *attempt, moving bool) {
 	var p progress
 	if a != nil {
 		p = a.snapshot()
@@ -94,20 +89,18 @@ func (h *Host) examine(ctx context.Context, d *libvirt.Domain, versions libvirt.
 	if out.Group != "" {
 		out.Capture = cmp.Or(described.Capture, config.CaptureContinuous)
 	}
-	m := &mover{Host: h, name: d.Name}
-	var obstacle error
-	m.record, obstacle = readRecord(h.recordPath(d))
+	r, obstacle := readRecord(h.recordPath(d))
 	for _, k := range described.Disks {
 		out.Disks = append(out.Disks, &adminv1.InventoryDisk{Target: k.Target, Source: k.Source, Protected: k.Protected, Excluded: k.Excluded})
 	}
 	missing := slices.DeleteFunc(slices.Clone(out.Disks), func(k *adminv1.InventoryDisk) bool { return k.Protected || k.Excluded })
 	switch {
-	case m.Plan != nil && m.Plan.By == "":
+	case r.Plan != nil && r.Plan.By == "":
 		out.Protection = states.MachineMoving
 		return out
-	case m.Plan != nil:
+	case r.Plan != nil:
 		out.Protection, out.Problem = states.MachineFailed, "the move of the VM's disks was interrupted"
-		out.Hint = m.command() + " continues the move; add --cancel to cancel it"
+		out.Hint = r.Plan.command(d.Name) + " continues the move; add --cancel to cancel it"
 		return out
 	case out.Group != "" && len(missing) == 0:
 		out.Protection = states.MachineProtected
@@ -116,14 +109,15 @@ func (h *Host) examine(ctx context.Context, d *libvirt.Domain, versions libvirt.
 		out.Protection = states.MachinePartial
 		return out
 	}
-	out.SnapshotPossible = out.Group == "" && versions.Check() == nil && !d.Migrated &&
-		slices.ContainsFunc(missing, func(k *adminv1.InventoryDisk) bool {
-			return libvirt.CheckProtectable(*attached(d.Live, k.Target)) == nil
-		})
+	protectable := func(k *adminv1.InventoryDisk) bool {
+		return libvirt.CheckProtectable(libvirt.DiskAt(d.Live, k.Target)) == nil
+	}
 	if err := versions.Check(); err != nil {
 		obstacle = tooOld(err)
+	} else {
+		out.SnapshotPossible = out.Group == "" && !d.Migrated && slices.ContainsFunc(missing, protectable)
 	}
-	obstacle = cmp.Or(obstacle, m.findObstacle(ctx, d, missing))
+	obstacle = cmp.Or(obstacle, h.findObstacle(ctx, d, missing))
 	switch {
 	case out.Group != "":
 		out.Protection = states.MachinePartial
@@ -140,32 +134,18 @@ func (h *Host) examine(ctx context.Context, d *libvirt.Domain, versions libvirt.
 
 // findObstacle returns the first reason for which Protect would refuse to move these disks, and
 // gives each disk its own reason. It reads no image, so it does not check for free space.
-func (m *mover) findObstacle(ctx context.Context, d *libvirt.Domain, disks []*adminv1.InventoryDisk) error {
+func (h *Host) findObstacle(ctx context.Context, d *libvirt.Domain, disks []*adminv1.InventoryDisk) error {
 	if len(disks) == 0 {
-		return m.noDisk()
+		return noDisk(d)
 	}
-	_, first := m.groupOf(d)
+	_, first := h.groupOf(d)
 	for _, k := range disks {
-		if err := onlyRefusal(m.vetSource(ctx, d, attached(d.Live, k.Target))); err != nil {
+		if err := onlyRefusal(h.checkSource(ctx, d, libvirt.DiskAt(d.Live, k.Target))); err != nil {
 			k.Problem, _ = explain(err)
 			first = cmp.Or(first, err)
 		}
 	}
-	return cmp.Or(first, onlyRefusal(m.vetMachine(ctx, d)))
-}
-
-func (m *mover) vetSource(ctx context.Context, d *libvirt.Domain, k *libvirtxml.DomainDisk) error {
-	if err := m.vetDisk(d, *k); err != nil {
-		return err
-	}
-	if d.State != libvirt.Off {
-		return m.vetJobs(ctx, d, k.Target.Dev)
-	}
-	path, err := m.virt.PathOf(ctx, k.Source)
-	if err != nil {
-		return err
-	}
-	return m.vetOffline(k, path)
+	return cmp.Or(first, onlyRefusal(h.checkMachine(ctx, d)))
 }
 
 // onlyRefusal drops an error that says nothing about the machine, such as a timeout.

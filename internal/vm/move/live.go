@@ -2,76 +2,69 @@ package move
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"strings"
+	"io/fs"
 	"time"
-
-	"libvirt.org/go/libvirtxml"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
 
-// mirror returns the copy of a disk to its destination, nil if none is under way.
-func (m *mover) mirror(d *libvirt.Domain, k disk) *libvirtxml.DomainDiskMirror {
-	if mirror := attached(d.Live, k.Target).Mirror; mirror != nil && libvirt.Address(mirror.Source) == m.goal(k) {
-		return mirror
-	}
-	return nil
-}
-
 // mirrorAll has a running machine copy disks, and returns when it writes to both sides of each.
 // Copies that an earlier command has begun go on.
-func (m *mover) mirrorAll(ctx context.Context, d *libvirt.Domain, todo []disk) error {
-	for _, k := range todo {
-		if m.mirror(d, k) != nil {
+func (c *copier) mirrorAll(ctx context.Context) error {
+	for _, k := range c.todo {
+		if c.copyState(c.domain, k) != noCopy {
 			continue
 		}
 		if err := k.Image.reset(ctx); err != nil {
 			return err
 		}
-		to := m.destination(k)
-		if m.Plan.Direction == protect {
-			to = libvirt.NBDMirror(m.Plan.Socket, k.Export, attached(d.Live, k.Target).Driver)
+		to := c.destination(k)
+		if c.Plan.Direction == protect {
+			to = libvirt.NBDMirror(c.Plan.Socket, k.Export, libvirt.DiskAt(c.domain.Live, k.Target).Driver)
 		}
 		// Not interrupted: libvirt would begin it behind the back of the cancellation.
-		if err := m.virt.BeginCopy(context.WithoutCancel(ctx), m.name, k.Target, to); err != nil {
-			return blameAccess(err)
+		if err := c.virt.BeginCopy(context.WithoutCancel(ctx), c.name, k.Target, to); errors.Is(err, fs.ErrPermission) {
+			return &redoubt.Error{Op: "open the new disk as QEMU's user", Err: err, Hint: "QEMU's user must be able to enter each directory on the path to the new disk; for the socket's group, AppArmor and SELinux, see docs/guides/hypervisors.md"}
+		} else if err != nil {
+			return err
 		}
-		m.passed("begun")
+		c.passed("begun")
 	}
-	m.watchFiles(ctx, d, todo)
-	if err := m.keepHoles(ctx, d, todo, true); err != nil {
+	c.watchFiles(ctx)
+	if err := c.keepHoles(ctx, true); err != nil {
 		return err
 	}
-	for _, k := range todo {
-		share := uint64(float64(m.options.Limit) * float64(k.Image.Size) / float64(sizeOf(todo)))
-		if err := m.virt.PaceCopy(ctx, m.name, k.Target, max(share, min(m.options.Limit, 1))); err != nil {
+	for _, k := range c.todo {
+		share := uint64(float64(c.limit) * float64(k.Image.Size) / float64(sizeOf(c.todo)))
+		if err := c.virt.PaceCopy(ctx, c.name, k.Target, max(share, min(c.limit, 1))); err != nil {
 			return err
 		}
 	}
-	m.passed("copying")
+	c.passed("copying")
 	progress := &stallDetector{since: time.Now()}
-	if err := until(ctx, func() (bool, error) { return m.mirrored(ctx, d, todo, progress) }); err != nil {
+	if err := until(ctx, func() (bool, error) { return c.mirrored(ctx, progress) }); err != nil {
 		return err
 	}
-	return m.keepHoles(ctx, d, todo, false)
+	return c.keepHoles(ctx, false)
 }
 
-func (m *mover) keepHoles(ctx context.Context, was *libvirt.Domain, todo []disk, keep bool) error {
-	d, err := m.watch(ctx, was, todo)
+func (c *copier) keepHoles(ctx context.Context, keep bool) error {
+	d, err := c.watch(ctx, c.domain, c.todo)
 	if err != nil {
 		return err
 	}
-	v, err := m.virt.Versions(ctx)
+	v, err := c.virt.Versions(ctx)
 	if err != nil || !v.HasRawNodes() {
 		return err
 	}
-	for _, k := range todo {
+	for _, k := range c.todo {
 		if k.Image.Format != "" {
 			continue
 		}
-		if err := m.virt.KeepHoles(ctx, m.name, attached(d.Live, k.Target), keep); err != nil {
+		if err := c.virt.KeepHoles(ctx, c.name, libvirt.DiskAt(d.Live, k.Target), keep); err != nil {
 			return err
 		}
 	}
@@ -79,25 +72,25 @@ func (m *mover) keepHoles(ctx context.Context, was *libvirt.Domain, todo []disk,
 }
 
 // mirrored tells how far the copies are, and reports whether all are ready.
-func (m *mover) mirrored(ctx context.Context, was *libvirt.Domain, todo []disk, progress *stallDetector) (bool, error) {
-	d, err := m.watch(ctx, was, todo)
+func (c *copier) mirrored(ctx context.Context, progress *stallDetector) (bool, error) {
+	d, err := c.watch(ctx, c.domain, c.todo)
 	if err != nil {
 		return false, err
 	}
 	ready, done := true, uint64(0)
-	for _, k := range todo {
+	for _, k := range c.todo {
 		part := 1.0
-		if m.mirror(d, k).Ready != "yes" {
+		if c.copyState(d, k) != inSync {
 			ready = false
-			if part, err = m.virt.Copied(ctx, m.name, k.Target); err != nil {
+			if part, err = c.virt.Copied(ctx, c.name, k.Target); err != nil {
 				return false, err
 			}
 		}
 		done += uint64(part * float64(k.Image.Size))
 	}
-	m.report.Progress("moving", done, sizeOf(todo))
-	if limited := m.options.Limit > 0 && m.options.Limit < 1<<20; progress.stalled(done, time.Now()) && !limited {
-		m.report.Warn(fmt.Sprintf("the copy has made no progress for %s; if the guest writes a lot, %s", stallAfter, m.stallHint()))
+	c.report.Progress("moving", done, sizeOf(c.todo))
+	if limited := c.limit > 0 && c.limit < 1<<20; progress.stalled(done, time.Now()) && !limited {
+		c.report.Warn(fmt.Sprintf("the copy has made no progress for %s; if the guest writes a lot, %s", stallAfter, stallHint(c.name)))
 	}
 	return ready, nil
 }
@@ -122,11 +115,4 @@ func (s *stallDetector) stalled(done uint64, now time.Time) bool {
 	}
 	s.reported = true
 	return true
-}
-
-func blameAccess(err error) error {
-	if !strings.Contains(err.Error(), "Permission denied") {
-		return err
-	}
-	return &redoubt.Error{Op: "open the new disk as QEMU's user", Err: err, Hint: "QEMU's user must be able to enter each directory on the path to the new disk; for the socket's group, AppArmor and SELinux, see docs/guides/hypervisors.md"}
 }

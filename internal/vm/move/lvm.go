@@ -44,25 +44,25 @@ func readVolumeGroup(ctx context.Context, name string) (*volumeGroup, error) {
 func (g *volumeGroup) has(volume string) bool { return slices.Contains(g.volumes, volume) }
 
 // placeInVolumeGroup gives each disk a logical volume.
-func (m *mover) placeInVolumeGroup(ctx context.Context, p *plan) error {
-	g, err := readVolumeGroup(ctx, m.options.VolumeGroup)
+func (pc *placer) placeInVolumeGroup(ctx context.Context) error {
+	g, err := readVolumeGroup(ctx, pc.volumeGroup)
 	if err != nil {
 		return err
 	}
-	if need := sizeOf(p.Disks); need > g.Free {
+	if need := sizeOf(pc.plan.Disks); need > g.Free {
 		return refusal("extend the volume group, or choose a directory with --to DIR", "the new disks need %s in volume group %s, which has only %s free", admin.FormatSize(need), g.Name, admin.FormatSize(g.Free))
 	}
-	for i := range p.Disks {
-		k := &p.Disks[i]
+	for i := range pc.plan.Disks {
+		k := &pc.plan.Disks[i]
 		if odd := k.Image.Size % g.Extent; odd != 0 {
-			grow := fmt.Sprintf("virsh blockresize %s %s %dB", shell.Word(m.name), k.Target, k.Image.Size-odd+g.Extent)
-			if p.Direction == release {
+			grow := fmt.Sprintf("virsh blockresize %s %s %dB", shell.Word(pc.domain.Name), k.Target, k.Image.Size-odd+g.Extent)
+			if pc.plan.Direction == release {
 				grow = "redoubt disk grow"
 			}
 			return refusal("choose a directory with --to DIR, or grow the disk with "+grow, "the size of disk %s is not a multiple of the extent size of volume group %s (%s)", k.Target, g.Name, admin.FormatSize(g.Extent))
 		}
-		k.Image.Path, k.Image.Volume = filepath.Join("/dev", g.Name, unused(m.stem(p, k.Target), g.has)), true
-		m.announce(k, k.Image.Size, g.Free)
+		k.Image.Path, k.Image.Volume = filepath.Join("/dev", g.Name, unused(pc.stem(k.Target), g.has)), true
+		pc.announce(k, k.Image.Size, g.Free)
 	}
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 	"github.com/redoubt-dr/redoubt/systest/guest"
 )
 
@@ -57,10 +58,9 @@ func TestVolumeGroup(t *testing.T) {
 
 func useVolumeGroup(t *testing.T, group string) {
 	ctx := t.Context()
-	m := &mover{Host: &Host{report: logged{t}}, name: "web", options: Options{VolumeGroup: group}}
 	place := func(size uint64) (image, error) {
 		p := &plan{Direction: protect, Disks: []disk{{Target: "vda", Image: image{Size: size}}}}
-		err := m.placeInVolumeGroup(ctx, p)
+		err := (&placer{Host: &Host{report: logged{t}}, domain: &libvirt.Domain{Name: "web"}, plan: p, volumeGroup: group}).placeInVolumeGroup(ctx)
 		return p.Disks[0].Image, err
 	}
 	for size, hint := range map[uint64]string{64 << 20: "extend", 5 << 20: "blockresize web vda 8388608B"} {

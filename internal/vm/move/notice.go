@@ -12,7 +12,7 @@ import (
 )
 
 // warnOfBackups says what stops working once disks have been moved onto the daemon's exports.
-func (m *mover) warnOfBackups(disks []libvirtxml.DomainDisk) {
+func (pl *planner) warnOfBackups(disks []libvirtxml.DomainDisk) {
 	if len(disks) == 0 {
 		return
 	}
@@ -22,55 +22,36 @@ func (m *mover) warnOfBackups(disks []libvirtxml.DomainDisk) {
 		"external snapshots and backup-begin, unless they name a target file for each disk",
 		"virt-clone, live migration and blockresize",
 	}
-	if slices.ContainsFunc(disks, func(k libvirtxml.DomainDisk) bool { return formatOf(k) == "qcow2" }) {
+	if slices.ContainsFunc(disks, func(k libvirtxml.DomainDisk) bool { return libvirt.Format(k) == "qcow2" }) {
 		lost = slices.Insert(lost, 0, "internal snapshots, such as those of virt-manager", "libvirt checkpoints, and the incremental backups that use them")
 	}
-	m.report.Warn(fmt.Sprintf("while %s is protected, its disks are raw NBD exports, and these backups and snapshots stop working:", m.name))
+	pl.report.Warn(fmt.Sprintf("while %s is protected, its disks are raw NBD exports, and these backups and snapshots stop working:", pl.name))
 	for _, item := range lost {
-		m.report.Warn("  - " + item)
+		pl.report.Warn("  - " + item)
 	}
-	m.report.Warn("use bookmarks and redoubt export instead (see docs/guides/virtual-machines.md); these tools work again after redoubt vm release")
+	pl.report.Warn("use bookmarks and redoubt export instead (see docs/guides/virtual-machines.md); these tools work again after redoubt vm release")
 }
 
 // warnOfSharers names the other machines that write to an image that the plan leaves behind.
-func (m *mover) warnOfSharers(ctx context.Context, paths []string, consequence string) error {
+func (pl *planner) warnOfSharers(ctx context.Context, paths []string, consequence string) error {
 	if len(paths) == 0 {
 		return nil
 	}
-	all, err := m.virt.InspectAll(ctx)
+	all, err := pl.virt.InspectAll(ctx)
 	for _, d := range all {
-		if d.Name == m.name {
+		if d.Name == pl.name {
 			continue
 		}
 		for _, k := range d.Config.Devices.Disks {
-			path, _ := m.virt.PathOf(ctx, k.Source) // a volume that cannot be found is none of these
-			if writable(k) && slices.ContainsFunc(paths, func(old string) bool { return sameFile(old, path) }) {
-				m.report.Warn(fmt.Sprintf("VM %s also uses the image %s, which VM %s no longer uses after this move: %s", d.Name, path, m.name, consequence))
+			path, _ := pl.virt.PathOf(ctx, k.Source) // a volume that cannot be found is none of these
+			if libvirt.Writable(k) && slices.ContainsFunc(paths, func(old string) bool { return sameFile(old, path) }) {
+				pl.report.Warn(fmt.Sprintf("VM %s also uses the image %s, which VM %s no longer uses after this move: %s", d.Name, path, pl.name, consequence))
 			}
 		}
 	}
 	return err
 }
 
-// vetVersions refuses a host that is too old for protection. A release is always attempted.
-func (m *mover) vetVersions(ctx context.Context, d *libvirt.Domain, p *plan) error {
-	v, err := m.virt.Versions(ctx)
-	if err != nil {
-		return err
-	}
-	if err := v.Check(); err != nil && p.Direction == protect {
-		return tooOld(err)
-	}
-	if len(p.Disks) > 0 && d.State == libvirt.Running && !v.CopiesUnderLoad() {
-		m.report.Warn(fmt.Sprintf("with QEMU %s, a disk copy makes no progress while the guest is writing; if the copy stalls, %s", v.QEMU, m.stallHint()))
-	}
-	return nil
-}
-
-func tooOld(err error) error {
-	return refusal("upgrade this host; docs/guides/hypervisors.md lists the supported versions", "%v", err)
-}
-
-func (m *mover) stallHint() string {
-	return fmt.Sprintf("pause the VM until the copy is done (virsh suspend %s), or move its disks while it is shut down", shell.Word(m.name))
+func stallHint(name string) string {
+	return fmt.Sprintf("pause the VM until the copy is done (virsh suspend %s), or move its disks while it is shut down", shell.Word(name))
 }

@@ -18,32 +18,31 @@ import (
 
 // convertAll copies the disks of a machine that is off, and compares them with their copies. It
 // fails if the machine is started meanwhile.
-func (m *mover) convertAll(ctx context.Context, d *libvirt.Domain, todo []disk) error {
-	for i, k := range todo {
-		err := m.convert(ctx, d, k, func(done uint64) { m.report.Progress("moving", sizeOf(todo[:i])+done, sizeOf(todo)) })
-		if err != nil {
+func (c *copier) convertAll(ctx context.Context) error {
+	if err := c.forEachDisk(ctx, "moving", c.convert); err != nil {
+		return err
+	}
+	c.watchFiles(ctx)
+	return c.forEachDisk(ctx, "comparing", c.compareCopy)
+}
+
+// forEachDisk calls do for one disk after another, and reports the progress of all under one name.
+func (c *copier) forEachDisk(ctx context.Context, name string, do func(context.Context, disk, func(done uint64)) error) error {
+	for i, k := range c.todo {
+		if err := do(ctx, k, func(done uint64) { c.report.Progress(name, sizeOf(c.todo[:i])+done, sizeOf(c.todo)) }); err != nil {
 			return err
 		}
-		m.passed("copying")
 	}
-	m.report.Progress("moving", sizeOf(todo), sizeOf(todo))
-	m.watchFiles(ctx, d, todo)
-	for i, k := range todo {
-		err := m.compareCopy(ctx, d, k, func(done uint64) { m.report.Progress("comparing", sizeOf(todo[:i])+done, sizeOf(todo)) })
-		if err != nil {
-			return err
-		}
-	}
-	m.report.Progress("comparing", sizeOf(todo), sizeOf(todo))
+	c.report.Progress(name, sizeOf(c.todo), sizeOf(c.todo))
 	return nil
 }
 
-func (m *mover) compareCopy(ctx context.Context, d *libvirt.Domain, k disk, progress func(done uint64)) error {
-	from, to, err := m.qemuNames(ctx, d, k)
+func (c *copier) compareCopy(ctx context.Context, k disk, progress func(done uint64)) error {
+	from, to, err := c.qemuNames(ctx, k)
 	if err != nil {
 		return err
 	}
-	err = m.runWhileOff(ctx, d, k, progress, "compare", "-p", from, to)
+	err = c.runWhileOff(ctx, k, progress, "compare", "-p", from, to)
 	if exit := (*exec.ExitError)(nil); errors.As(err, &exit) && exit.ExitCode() == 1 { // see qemu-img(1)
 		return refusal("stop other programs from using them, and check the storage", "disk %s or its new image changed during the copy", k.Target)
 	}
@@ -51,19 +50,18 @@ func (m *mover) compareCopy(ctx context.Context, d *libvirt.Domain, k disk, prog
 }
 
 // qemuNames names a disk and its copy for qemu-img.
-func (m *mover) qemuNames(ctx context.Context, d *libvirt.Domain, k disk) (from, to string, err error) {
-	if from, err = m.qemuName(ctx, *attached(d.Config, k.Target)); err == nil {
-		to, err = m.qemuName(ctx, m.destination(k))
+func (c *copier) qemuNames(ctx context.Context, k disk) (from, to string, err error) {
+	if from, err = c.qemuName(ctx, libvirt.DiskAt(c.domain.Config, k.Target)); err == nil {
+		to, err = c.qemuName(ctx, c.destination(k))
 	}
 	return from, to, err
 }
 
-func (m *mover) convert(ctx context.Context, d *libvirt.Domain, k disk, progress func(done uint64)) error {
-	old := attached(d.Config, k.Target)
-	if err := m.vetOffline(old, k.Original); err != nil {
+func (c *copier) convert(ctx context.Context, k disk, progress func(done uint64)) error {
+	if err := checkOffline(c.name, libvirt.DiskAt(c.domain.Config, k.Target), k.Original); err != nil {
 		return err
 	}
-	from, to, err := m.qemuNames(ctx, d, k)
+	from, to, err := c.qemuNames(ctx, k)
 	if err != nil {
 		return err
 	}
@@ -74,14 +72,17 @@ func (m *mover) convert(ctx context.Context, d *libvirt.Domain, k disk, progress
 		}
 		args = append(args, "--target-is-zero")
 	}
-	if m.options.Limit > 0 {
-		args = append(args, "-r", strconv.FormatUint(m.options.Limit, 10))
+	if c.limit > 0 {
+		args = append(args, "-r", strconv.FormatUint(c.limit, 10))
 	}
-	return m.runWhileOff(ctx, d, k, progress, append(args, from, to)...)
+	if err = c.runWhileOff(ctx, k, progress, append(args, from, to)...); err == nil {
+		c.passed("copying")
+	}
+	return err
 }
 
 // runWhileOff runs qemu-img on a disk, and stops it if the machine is started.
-func (m *mover) runWhileOff(ctx context.Context, d *libvirt.Domain, k disk, progress func(done uint64), args ...string) error {
+func (c *copier) runWhileOff(ctx context.Context, k disk, progress func(done uint64), args ...string) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var copied percentage
@@ -89,7 +90,7 @@ func (m *mover) runWhileOff(ctx context.Context, d *libvirt.Domain, k disk, prog
 	go func() { ended <- runTool(ctx, &copied, "qemu-img", args...) }()
 	if err := until(ctx, func() (bool, error) {
 		progress(k.Image.Size / 10000 * copied.hundredths.Load())
-		_, err := m.watch(ctx, d, nil)
+		_, err := c.watch(ctx, c.domain, nil)
 		return len(ended) > 0, err
 	}); err != nil {
 		cancel()
@@ -112,7 +113,7 @@ func (p *percentage) Write(b []byte) (int, error) {
 
 // qemuName names a disk for qemu-img, with the formats and backing files of its definition.
 func (h *Host) qemuName(ctx context.Context, k libvirtxml.DomainDisk) (string, error) {
-	node, err := h.qemuNode(ctx, formatOf(k), k.Source, k.BackingStore)
+	node, err := h.qemuNode(ctx, libvirt.Format(k), k.Source, k.BackingStore)
 	if err != nil {
 		return "", err
 	}

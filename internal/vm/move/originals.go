@@ -12,7 +12,6 @@ import (
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/redoubt-dr/redoubt"
-	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/shell"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
@@ -39,20 +38,20 @@ func (r record) hasUntouchedOriginal(path string) bool {
 	return err == nil && st.Mode().IsRegular() && slices.ContainsFunc(r.Originals, func(o original) bool { return o.is(path) && o.Modified == st.ModTime().UnixNano() })
 }
 
-// vetOutdated refuses to protect an image that this machine left before its release, or that
-// another protected machine has left. vetStray covers a machine that is still protected.
-func (m *mover) vetOutdated(ctx context.Context, d *libvirt.Domain) error {
-	records, err := guardedRecords(m.records)
-	if delete(records, d.Config.UUID); !m.guarded() && !m.options.ForgetOriginals {
-		records[d.Config.UUID] = m.record
+// checkOutdated refuses to protect an image that this machine left before its release, or that
+// another protected machine has left. checkNewestDisks covers a machine that is still protected.
+func (pl *planner) checkOutdated(ctx context.Context, d *libvirt.Domain) error {
+	records, err := guardedRecords(pl.records)
+	if delete(records, d.Config.UUID); !pl.guarded() && !pl.options.ForgetOriginals {
+		records[d.Config.UUID] = pl.record
 	}
-	for _, k := range everyDisk(d) {
-		if !writable(k) || m.Covers(k) || slices.Contains(m.options.Exclude, k.Target.Dev) {
+	for _, k := range d.Disks() {
+		if !pl.included(k) {
 			continue
 		}
 		path := localPath(k.Source)
 		for _, r := range records {
-			if p := r.Protection; r.hasUntouchedOriginal(path) && (p == nil || !p.ended(ask(ctx, m.daemon.GetConfig, &adminv1.GetConfigRequest{Group: p.Group}))) {
+			if p := r.Protection; r.hasUntouchedOriginal(path) && (p == nil || !p.ended(ctx, pl.daemon)) {
 				return refusal("to use it anyway, run redoubt vm protect "+shell.Word(r.Name)+" --forget-originals; if that VM is gone, delete its group",
 					"%s has been out of date since the disks of VM %s were moved", path, r.Name)
 			}
@@ -70,63 +69,63 @@ func birthTime(path string) int64 {
 	return st.Btime.Sec*1e9 + int64(st.Btime.Nsec)
 }
 
-func (m *mover) keepOriginals() {
-	for _, k := range m.Plan.Disks {
-		m.Originals = slices.DeleteFunc(m.Originals, func(o original) bool { return o.Path == k.Original || o.Path == k.Image.Path })
+func (r *record) keepOriginals() {
+	for _, k := range r.Plan.Disks {
+		r.Originals = slices.DeleteFunc(r.Originals, func(o original) bool { return o.Path == k.Original || o.Path == k.Image.Path })
 		if st, err := os.Stat(k.Original); err == nil {
-			m.Originals = append(m.Originals, original{k.Original, st.ModTime().UnixNano(), birthTime(k.Original)})
+			r.Originals = append(r.Originals, original{k.Original, st.ModTime().UnixNano(), birthTime(k.Original)})
 		}
 	}
 }
 
 // ForgetOriginals keeps the images that a machine has left, and lets other machines start on them.
 func (h *Host) ForgetOriginals(ctx context.Context, name string) error {
-	return h.with(ctx, name, Options{}, func(m *mover, _ *libvirt.Domain) error {
-		for _, o := range m.Originals {
-			m.report.Say("the old image %s is kept, and Redoubt no longer prevents VMs from starting on it", o.Path)
+	return h.with(ctx, name, func(v *lockedVM, _ *libvirt.Domain) error {
+		for _, o := range v.Originals {
+			v.report.Say("the old image %s is kept, and Redoubt no longer prevents VMs from starting on it", o.Path)
 		}
-		if m.Originals = nil; m.Protection != nil {
-			m.Protection.Left = nil
+		if v.Originals = nil; v.Protection != nil {
+			v.Protection.Left = nil
 		}
-		return m.save()
+		return v.save()
 	})
 }
 
 // DeleteOriginals deletes the images that a machine has left. It warns of those that it spares:
 // devices, and files that were changed since or that something on this host needs.
 func (h *Host) DeleteOriginals(ctx context.Context, name string) error {
-	return h.with(ctx, name, Options{}, func(m *mover, d *libvirt.Domain) error {
-		if len(m.Originals) == 0 {
+	return h.with(ctx, name, func(v *lockedVM, d *libvirt.Domain) error {
+		if len(v.Originals) == 0 {
 			return nil
 		}
-		if err := h.vetCurrentImages(ctx, d); err != nil {
+		if err := h.checkCurrentImages(ctx, d); err != nil {
 			return err
 		}
 		needed, err := h.neededFiles(ctx)
 		if err != nil {
 			return err
 		}
-		m.Originals = slices.DeleteFunc(m.Originals, func(o original) bool {
-			err := o.vet(needed)
+		v.Originals = slices.DeleteFunc(v.Originals, func(o original) bool {
+			err := o.checkDeletable(needed)
 			if errors.Is(err, fs.ErrNotExist) {
 				return true
 			} else if err == nil {
 				err = image{Path: o.Path}.remove(ctx)
 			}
 			if err != nil {
-				m.report.Warn(fmt.Sprintf("%s was not deleted: %v", o.Path, err))
+				v.report.Warn(fmt.Sprintf("%s was not deleted: %v", o.Path, err))
 				return false
 			}
-			m.report.Say("deleted %s", o.Path)
+			v.report.Say("deleted %s", o.Path)
 			return true
 		})
-		return m.save()
+		return v.save()
 	})
 }
 
-// vetCurrentImages fails if an image of the machine is gone, because an old one may be the last copy.
-func (h *Host) vetCurrentImages(ctx context.Context, d *libvirt.Domain) error {
-	for _, k := range everyDisk(d) {
+// checkCurrentImages fails if an image of the machine is gone, because an old one may be the last copy.
+func (h *Host) checkCurrentImages(ctx context.Context, d *libvirt.Domain) error {
+	for _, k := range d.Disks() {
 		if k.ReadOnly != nil || k.Source == nil {
 			continue
 		}
@@ -141,8 +140,8 @@ func (h *Host) vetCurrentImages(ctx context.Context, d *libvirt.Domain) error {
 	return nil
 }
 
-// vet returns why an original must stay.
-func (o original) vet(needed map[string]string) error {
+// checkDeletable returns why an original must stay.
+func (o original) checkDeletable(needed map[string]string) error {
 	f, err := os.Open(o.Path)
 	if err != nil {
 		return err
@@ -174,7 +173,7 @@ func (h *Host) neededFiles(ctx context.Context) (map[string]string, error) {
 	all, err := h.virt.InspectAll(ctx)
 	needed := map[string]string{}
 	for _, d := range all {
-		for _, k := range everyDisk(d) {
+		for _, k := range d.Disks() {
 			files, err := h.filesOf(ctx, k)
 			if err != nil {
 				return nil, &redoubt.Error{Op: "delete old images", Err: fmt.Errorf("cannot tell whether disk %s of VM %s uses an old image as its backing file: %w", k.Target.Dev, d.Name, err),
@@ -197,11 +196,11 @@ func (h *Host) filesOf(ctx context.Context, k libvirtxml.DomainDisk) (files []st
 		}
 		files = append(files, path)
 	}
-	if _, err := os.Stat(files[0]); err != nil || formatOf(k) == "raw" {
+	if _, err := os.Stat(files[0]); err != nil || libvirt.Format(k) == "raw" {
 		return files, nil
 	}
 	var chain []struct{ Filename string }
-	err := askTool(ctx, &chain, "qemu-img", "info", "--force-share", "--backing-chain", "--output=json", "-f", formatOf(k), files[0])
+	err := askTool(ctx, &chain, "qemu-img", "info", "--force-share", "--backing-chain", "--output=json", "-f", libvirt.Format(k), files[0])
 	for _, layer := range chain {
 		files = append(files, layer.Filename)
 	}

@@ -36,34 +36,42 @@ var (
 	plainLetters = strings.NewReplacer("ß", "ss", "æ", "ae", "Æ", "Ae", "œ", "oe", "Œ", "Oe", "ø", "o", "Ø", "O", "ł", "l", "Ł", "L", "đ", "d", "Đ", "D", "ı", "i")
 )
 
+// placer chooses the paths of a plan's new images.
+type placer struct {
+	*Host
+	domain           *libvirt.Domain
+	plan             *plan
+	dir, volumeGroup string // as in Options
+	taken            room
+}
+
 // place says where the plan's new images lie, and tells the operator.
-func (m *mover) place(ctx context.Context, d *libvirt.Domain, p *plan) (err error) {
-	taken := room{}
-	if m.options.VolumeGroup != "" {
-		err = m.placeInVolumeGroup(ctx, p)
+func (pc *placer) place(ctx context.Context) (err error) {
+	if pc.volumeGroup != "" {
+		err = pc.placeInVolumeGroup(ctx)
 	} else {
-		err = m.placeInFolders(ctx, d, p, taken)
+		err = pc.placeInFolders(ctx)
 	}
-	if err != nil || p.Direction != protect || p.Definition == nil {
+	if err != nil || pc.plan.Direction != protect || pc.plan.Definition == nil {
 		return err
 	}
 	beside := ""
-	if len(p.Disks) > 0 {
-		beside = p.Disks[0].Image.Path
+	if len(pc.plan.Disks) > 0 {
+		beside = pc.plan.Disks[0].Image.Path
 	}
-	dir, _, err := taken.find(m.folders(beside), "the VM's definition", 0)
+	dir, _, err := pc.taken.find(pc.folders(beside), "the VM's definition", 0)
 	if err == nil {
-		p.Definition.Path, err = m.newFile(ctx, p, dir, "definition", "")
+		pc.plan.Definition.Path, err = pc.newFile(ctx, dir, "definition", "")
 	}
 	return err
 }
 
 // newFile returns an unused path for an image in dir. A protected image goes into a subfolder,
 // unless the operator has chosen dir and it is not a pool.
-func (m *mover) newFile(ctx context.Context, p *plan, dir, target, format string) (string, error) {
-	hide := p.Direction == protect && filepath.Base(dir) != protectedFolder
-	if hide && m.options.Dir != "" {
-		pools, err := m.virt.PoolPaths(ctx)
+func (pc *placer) newFile(ctx context.Context, dir, target, format string) (string, error) {
+	hide := pc.plan.Direction == protect && filepath.Base(dir) != protectedFolder
+	if hide && pc.dir != "" {
+		pools, err := pc.virt.PoolPaths(ctx)
 		if err != nil {
 			return "", err
 		}
@@ -72,51 +80,54 @@ func (m *mover) newFile(ctx context.Context, p *plan, dir, target, format string
 	if hide {
 		dir = filepath.Join(dir, protectedFolder)
 	}
-	return unusedFile(dir, m.stem(p, target), "."+cmp.Or(format, "img")), nil
+	return unusedFile(dir, pc.stem(target), "."+cmp.Or(format, "img")), nil
 }
 
-func (m *mover) placeInFolders(ctx context.Context, d *libvirt.Domain, p *plan, taken room) error {
-	v, err := m.virt.Versions(ctx)
+func (pc *placer) placeInFolders(ctx context.Context) error {
+	v, err := pc.virt.Versions(ctx)
 	if err != nil {
 		return err
 	}
-	for i := range p.Disks {
-		k := &p.Disks[i]
+	for i := range pc.plan.Disks {
+		k := &pc.plan.Disks[i]
 		need := k.Image.Size
-		if old := attached(d.Live, k.Target); d.State == libvirt.Off || sparseMirror(v, old.Driver, k.Image.format()) {
-			need = allocated(ctx, k.Original, formatOf(*old), need)
+		if old := libvirt.DiskAt(pc.domain.Live, k.Target); pc.domain.State == libvirt.Off || sparseMirror(v, old.Driver, k.Image.format()) {
+			need = allocated(ctx, k.Original, libvirt.Format(old), need)
 		}
-		dir, free, err := taken.find(m.folders(k.Original), k.Target, need)
+		dir, free, err := pc.taken.find(pc.folders(k.Original), k.Target, need)
 		if err != nil {
 			return err
 		}
-		if k.Image.Path, err = m.newFile(ctx, p, dir, k.Target, k.Image.Format); err != nil {
+		if k.Image.Path, err = pc.newFile(ctx, dir, k.Target, k.Image.Format); err != nil {
 			return err
 		}
-		m.announce(k, need, free)
+		pc.announce(k, need, free)
 	}
 	return nil
 }
 
 // sparseMirror reports whether the live copy of a disk into an image of that format keeps its holes.
 func sparseMirror(v libvirt.Versions, driver *libvirtxml.DomainDiskDriver, format string) bool {
-	return format == "qcow2" || format == "raw" && (v.HasRawNodes() || driver.Discard == "unmap")
+	if format == "raw" {
+		return v.HasRawNodes() || driver.Discard == "unmap"
+	}
+	return format == "qcow2"
 }
 
-func (m *mover) announce(k *disk, need, free uint64) {
-	m.report.Say("%s: %s -> %s (%s; needs %s, %s free)", k.Target, cmp.Or(k.Original, k.From), k.Image.Path,
+func (pc *placer) announce(k *disk, need, free uint64) {
+	pc.report.Say("%s: %s -> %s (%s; needs %s, %s free)", k.Target, cmp.Or(k.Original, k.From), k.Image.Path,
 		admin.FormatSize(k.Image.Size), admin.FormatSize(need), admin.FormatSize(free))
 }
 
 // folders returns where an image may lie, the best place first.
-func (m *mover) folders(beside string) []string {
+func (pc *placer) folders(beside string) []string {
 	dir := filepath.Dir(beside)
 	if filepath.Base(dir) == protectedFolder {
 		dir = filepath.Dir(dir)
 	}
 	switch {
-	case m.options.Dir != "":
-		return []string{m.options.Dir}
+	case pc.dir != "":
+		return []string{pc.dir}
 	case noFolder.MatchString(beside), dir == defaultPool:
 		return []string{defaultPool}
 	default:
@@ -166,12 +177,12 @@ func plainName(machine string) string {
 	return cmp.Or(redoubt.Clip(strings.Trim(notInNames.ReplaceAllString(machine, "-"), ".-"), 58), "machine")
 }
 
-func (m *mover) stem(p *plan, target string) string {
-	stem := plainName(m.name)
-	if stem != m.name { // another machine's may be the same
-		stem += "-" + redoubt.Clip(filepath.Base(m.path), 8)
+func (pc *placer) stem(target string) string {
+	stem := plainName(pc.domain.Name)
+	if stem != pc.domain.Name { // another machine's may be the same
+		stem += "-" + redoubt.Clip(pc.domain.Config.UUID, 8)
 	}
-	if p.Direction == protect {
+	if pc.plan.Direction == protect {
 		target += "-protected"
 	}
 	return stem + "-" + target

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/shell"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
 
@@ -52,6 +53,11 @@ type plan struct {
 	Paused     int32             `json:"paused,omitempty"` // the run of the machine that the move may have paused
 	Cancelled  bool              `json:"cancelled,omitempty"`
 	By         string            `json:"by,omitempty"` // who asked through Remote, which continues the move after a restart
+}
+
+// command returns what the operator has typed to move the machine of that name.
+func (p *plan) command(name string) string {
+	return fmt.Sprintf("redoubt vm %s %s", p.Direction, shell.Word(name))
 }
 
 // disk is one that is moved.

@@ -171,6 +171,13 @@ func (r *Remote) begin(ctx context.Context, a *attempt, o Options) error {
 	}
 }
 
+// current returns the attempt that is running, or nil.
+func (r *Remote) current() *attempt {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.running
+}
+
 func (r *Remote) remember(a *attempt) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -211,10 +218,8 @@ func (r *Remote) start(a *attempt, do func(context.Context, *Host) error) error 
 
 // cancel interrupts the machine's move if it is running, and removes what the move has created.
 func (r *Remote) cancel(ctx context.Context, a *attempt) error {
-	r.mu.Lock()
-	running := r.running
-	r.mu.Unlock()
-	if running != nil && running.name == a.name {
+	running := r.current()
+	if running.moves(a.name) {
 		running.interrupt()
 		select {
 		case <-running.ended:
@@ -223,9 +228,9 @@ func (r *Remote) cancel(ctx context.Context, a *attempt) error {
 		}
 	}
 	err := r.withHost(a, func(h *Host) error {
-		return h.with(ctx, a.name, Options{}, func(m *mover, _ *libvirt.Domain) error {
+		return h.withMover(ctx, a.name, Options{}, func(m *mover, _ *libvirt.Domain) error {
 			switch {
-			case m.Plan == nil && running != nil && running.name == a.name && running.snapshot().err == nil:
+			case m.Plan == nil && running.moves(a.name) && running.snapshot().err == nil:
 				return refusal("to move its disks back, run redoubt vm release "+shell.Word(a.name)+" on its host", "VM %s already uses its protected disks", a.name)
 			case m.Plan == nil:
 				return nil
@@ -243,10 +248,6 @@ func (r *Remote) cancel(ctx context.Context, a *attempt) error {
 	return err
 }
 
-func (m *mover) startedLocally() error {
-	return refusal("on the VM's host, finish the move with "+m.command()+", or add --cancel to that command", "a disk move of VM %s that was started on its host is unfinished", m.name)
-}
-
 // Run continues the moves that were unfinished when the previous daemon ended. When ctx is done,
 // it suspends the running move and returns. The daemon's admin socket must be served meanwhile.
 func (r *Remote) Run(ctx context.Context) {
@@ -255,9 +256,7 @@ func (r *Remote) Run(ctx context.Context) {
 	}
 	<-ctx.Done()
 	r.suspend(errSuspended)
-	r.mu.Lock()
-	running := r.running
-	r.mu.Unlock()
+	running := r.current()
 	if running != nil {
 		select {
 		case <-running.ended:
@@ -294,7 +293,7 @@ func resume(ctx context.Context, h *Host, rec record) error {
 	delay := backoff.Delay{Min: time.Second, Max: time.Minute}
 	for failures := 0; ; {
 		unfinished := true
-		err := h.with(ctx, rec.Name, Options{by: rec.Plan.By}, func(m *mover, d *libvirt.Domain) (err error) {
+		err := h.withMover(ctx, rec.Name, Options{by: rec.Plan.By}, func(m *mover, d *libvirt.Domain) (err error) {
 			if m.Plan != nil { // It may have been finished or cancelled on the host meanwhile.
 				err = m.run(ctx, d, protect)
 			}
@@ -304,7 +303,7 @@ func resume(ctx context.Context, h *Host, rec record) error {
 		if !errors.Is(err, redoubt.ErrUnavailable) {
 			failures++
 		}
-		if err == nil || !unfinished || failures == resumeAttempts || delay.Wait(ctx) != nil {
+		if retry := err != nil && unfinished && failures < resumeAttempts; !retry || delay.Wait(ctx) != nil {
 			return err
 		}
 	}
@@ -327,6 +326,9 @@ type progress struct {
 }
 
 func newAttempt(name string) *attempt { return &attempt{name: name, ended: make(chan struct{})} }
+
+// moves reports whether a, which may be nil, is an attempt for the machine of that name.
+func (a *attempt) moves(name string) bool { return a != nil && a.name == name }
 
 func (a *attempt) update(change func(*progress)) {
 	a.mu.Lock()

@@ -68,7 +68,7 @@ func (h *Host) describe(ctx context.Context, d *libvirt.Domain, c *adminv1.GetCo
 		}
 	}
 	for _, k := range d.Live.Devices.Disks {
-		if !writable(k) {
+		if !libvirt.Writable(k) {
 			continue
 		}
 		group := h.servedBy(k.Source)
@@ -139,7 +139,7 @@ func (h *Host) AwaitPoint(ctx context.Context, name string) error {
 			}
 		}
 		h.report.Progress("first copy", done, total)
-		if why := holdUp(g); why == "" {
+		if why := whyNotShipping(g); why == "" {
 			underWay = time.Now()
 		} else if time.Since(underWay) > absence {
 			h.report.Warn("no recovery point contains the VM's current state yet: " + why + "; run redoubt status " + group + " for details")
@@ -157,15 +157,15 @@ func followsDisks(g *adminv1.Group) bool {
 // define has the daemon write the machine's definition now: an added disk enters it only when
 // it is copied.
 func (h *Host) define(ctx context.Context, group, name string) (at *adminv1.SetMachineResponse, _ error) {
-	err := h.with(ctx, name, Options{}, func(m *mover, d *libvirt.Domain) (err error) {
-		at, err = ask(ctx, h.daemon.SetMachine, &adminv1.SetMachineRequest{Group: group, Name: name, Excluded: m.Current(d)})
+	err := h.with(ctx, name, func(v *lockedVM, d *libvirt.Domain) (err error) {
+		at, err = ask(ctx, h.daemon.SetMachine, &adminv1.SetMachineRequest{Group: group, Name: name, Excluded: v.Current(d)})
 		return err
 	})
 	return at, err
 }
 
-// holdUp says why a group ships nothing, "" if it does.
-func holdUp(g *adminv1.Group) string {
+// whyNotShipping says why a group ships nothing, "" if it does.
+func whyNotShipping(g *adminv1.Group) string {
 	for _, r := range g.Health.GetReasons() {
 		if r.Code == "first-copy-waits" {
 			return r.Text

@@ -189,8 +189,8 @@ var flashFile = regexp.MustCompile(`"filename":"([^"]+)","node-name":"libvirt-pf
 // variables of the other size it does not boot.
 func (b *builder) checkFirmwareSize(command string) {
 	match := flashFile.FindStringSubmatch(command)
-	isRaw := attr(b.domain, "os/nvram", "format") != "qcow2"
-	if match == nil || b.nvramSize <= 0 || !isRaw || attr(b.domain, "os/type", "arch") != "x86_64" {
+	hasRawVariables := b.nvramSize > 0 && attr(b.domain, "os/nvram", "format") != "qcow2"
+	if match == nil || !hasRawVariables || attr(b.domain, "os/type", "arch") != "x86_64" {
 		return
 	}
 	if st, err := os.Stat(match[1]); err == nil && (st.Size()+int64(b.nvramSize))%(1<<20) != 0 {
@@ -213,9 +213,11 @@ func bootDevices(home *etree.Element) []*etree.Element {
 		}
 	}
 	return slices.DeleteFunc(devices, func(e *etree.Element) bool {
-		return e == nil || e.Tag == "interface" || e.Tag == "disk" && e.SelectElement("source") == nil
+		return e == nil || e.Tag == "interface" || isEmptyDrive(e)
 	})
 }
+
+func isEmptyDrive(e *etree.Element) bool { return e.Tag == "disk" && e.SelectElement("source") == nil }
 
 // checkBootDevice notes if the device that the machine boots from does not arrive. An
 // installation CD that was left in its drive does not count while there is a fixed disk.

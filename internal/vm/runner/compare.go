@@ -109,7 +109,7 @@ func (c *comparison) compare(home, here *etree.Element, at []string, label strin
 			counterpart, made[tag] = made[tag][0], made[tag][1:]
 		}
 		switch at := append(slices.Clip(at), tag); {
-		case c.expected[part{element: e}], listed(hostOnly, at):
+		case c.exempt(e, at):
 		case counterpart == nil:
 			c.report(at, cmp.Or(label, labelOf(e)), "left out", e)
 		case !listed(rewritten, at):
@@ -118,10 +118,15 @@ func (c *comparison) compare(home, here *etree.Element, at []string, label strin
 	}
 	for _, e := range here.ChildElements() {
 		at := append(slices.Clip(at), e.FullTag())
-		if slices.Contains(made[e.FullTag()], e) && !c.expected[part{element: e}] && !listed(hostOnly, at) && !listed(rewritten, at) {
+		if slices.Contains(made[e.FullTag()], e) && !c.exempt(e, at) && !listed(rewritten, at) {
 			c.report(at, cmp.Or(label, labelOf(e)), "added", nil)
 		}
 	}
+}
+
+// exempt reports whether the element at a path is left out of the comparison.
+func (c *comparison) exempt(e *etree.Element, at []string) bool {
+	return c.expected[part{element: e}] || listed(hostOnly, at)
 }
 
 // changes describes how the attributes and the text of two elements differ.

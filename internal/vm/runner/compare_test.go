@@ -171,7 +171,7 @@ func TestLibvirtValidatesTheDomain(t *testing.T) {
 
 	drop(b.domain, "devices/disk[@device='disk']") // its export does not exist
 	xml, _ := b.xml()
-	for _, err := range []error{r.makeDir(r.o.Dir), r.makeDir(b.dir), os.WriteFile(filepath.Join(b.dir, mediumFile(0)), def.Media[0].Data, 0o600), r.o.Libvirt.Define(t.Context(), xml)} {
+	for _, err := range []error{makeDir(r.o.Dir), makeDir(b.dir), os.WriteFile(filepath.Join(b.dir, mediumFile(0)), def.Media[0].Data, 0o600), r.o.Libvirt.Define(t.Context(), xml)} {
 		if err != nil {
 			t.Fatal(err, xml)
 		}

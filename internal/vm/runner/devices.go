@@ -13,8 +13,6 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
 
-const agentChannel = "org.qemu.guest_agent.0"
-
 // connect gives a device that was sifted its side at this host, or reports that it is left out.
 func (b *builder) connect(dev, home *etree.Element) (keep bool) {
 	typ := attr(home, ".", "type")
@@ -32,7 +30,7 @@ func (b *builder) connect(dev, home *etree.Element) (keep bool) {
 			b.expect(home) // this console is another name of the first serial port
 		}
 	case "channel":
-		if attr(dev, "target", "name") != agentChannel {
+		if attr(dev, "target", "name") != libvirt.AgentChannel {
 			return false
 		}
 		dev.CreateAttr("type", "unix")

@@ -7,7 +7,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"unicode"
 
 	"github.com/beevik/etree"
 
@@ -42,12 +41,20 @@ type need struct{ kind, name, key string }
 
 var uuidForm = regexp.MustCompile(`^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$`)
 
+// validName reports whether a domain's name is safe in messages and in paths.
+func validName(name string) bool {
+	return name != "" && name == vm.Printable(name) && !strings.Contains(name, "/")
+}
+
 func (b *builder) build() error {
+	if err := b.def.Kind.Check(); err != nil { // the node that has sent it may be newer than this runner
+		return &redoubt.Error{Op: "read the VM's definition", Err: err, Hint: "upgrade the runner"}
+	}
 	doc := etree.NewDocument()
 	err := doc.ReadFromString(b.def.XML)
 	home := doc.SelectElement("domain")
 	b.name, b.uuid = b.def.Name, text(home, "uuid")
-	if err != nil || !uuidForm.MatchString(b.uuid) || b.name == "" || b.name != printable(b.name) || strings.Contains(b.name, "/") {
+	if err != nil || !uuidForm.MatchString(b.uuid) || !validName(b.name) {
 		return malformed()
 	}
 	b.home, b.originals, b.reasons, b.expected = home, map[*etree.Element]*etree.Element{}, map[*etree.Element]string{}, map[part]bool{}
@@ -128,18 +135,13 @@ func (b *builder) leaveOut(format string, v ...any) { note(&b.LeftOut, fmt.Sprin
 func (b *builder) risk(format string, v ...any)     { note(&b.Risks, fmt.Sprintf(format, v...)) }
 
 func note(list *[]string, s string) {
-	switch s = printable(s); {
+	switch s = vm.Printable(s); {
 	case len(*list) > maxNotes, slices.Contains(*list, s):
 	case len(*list) == maxNotes:
 		*list = append(*list, fmt.Sprintf("this list is shortened to its first %d entries", maxNotes))
 	default:
 		*list = append(*list, s)
 	}
-}
-
-// printable makes one line for a terminal of text that may be an intruder's.
-func printable(s string) string {
-	return redoubt.Clip(strings.Join(strings.FieldsFunc(s, unicode.IsControl), " "), 1000)
 }
 
 // element has those of the attributes, as name and value, that are not empty.

@@ -1,11 +1,13 @@
 package runner
 
 import (
+	"errors"
 	"os"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 	"github.com/redoubt-dr/redoubt/systest/virt"
@@ -37,7 +39,7 @@ func TestNothingOfTheHostIsTakenOver(t *testing.T) {
 	if strings.Contains(xml, "HOST") {
 		t.Error(xml)
 	}
-	wantAll(t, xml, `protocol="nbd"`, agentChannel)
+	wantAll(t, xml, `protocol="nbd"`, libvirt.AgentChannel)
 	wantAll(t, strings.Join(b.differences(), ";"), "qemu:commandline", "devices/hostdev", "devices/filesystem", "devices/disk (vdb): left out", "interface/script", "fwcfg")
 	wantAll(t, strings.Join(b.Lacks, ";"), "not under /usr/share", "type ethernet", "refers to another file")
 }
@@ -63,7 +65,7 @@ func TestLacksAreNamedAndMendedByTheMapping(t *testing.T) {
 
 	// libvirt takes it and starts it, also with a firmware of its own choice.
 	def.Disks = nil
-	if err := r.makeDir(r.dir("id")); err != nil {
+	if err := makeDir(r.dir("id")); err != nil {
 		t.Fatal(err)
 	}
 	for _, def.XML = range []string{def.XML, strings.NewReplacer("<os>", "<os firmware='efi'>", "loader", "x", "nvram", "y").Replace(def.XML)} {
@@ -128,6 +130,14 @@ func TestMappingRefusesNonsense(t *testing.T) {
 		}
 	}
 	if err := (Mapping{"network.eth0.10": "none", "ready": "port:[2001:db8::1]:22", "test.subnet": "none"}).Check(); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestUnknownKindIsRefused(t *testing.T) {
+	b := &builder{def: sample(t, "installed")}
+	b.def.Kind = "server"
+	if err := b.build(); !errors.Is(err, redoubt.ErrVersion) {
 		t.Error(err)
 	}
 }

@@ -26,7 +26,7 @@ func (r *Runner) Fit(ctx context.Context, t Trial) (Fit, error) {
 	if err != nil {
 		return Fit{}, err
 	}
-	if err := r.makeDir(r.o.Dir); err != nil {
+	if err := makeDir(r.o.Dir); err != nil {
 		b.lack("the runner cannot create its directory for VMs: %v", err)
 	}
 	return b.Fit, nil
@@ -161,10 +161,12 @@ func (b *builder) checkCPU(caps *libvirtxml.DomainCaps) {
 	cpu := cpuOf(b.domain)
 	// Such a domain starts without some features of its model.
 	lenient := caps.Domain != "kvm" || attr(b.domain, "cpu", "check") == "none" || b.domain.FindElement("cpu/feature[@policy='disable']") != nil
-	if cpu != "" && !slices.ContainsFunc(caps.CPU.Modes, func(m libvirtxml.DomainCapsCPUMode) bool {
-		return m.Supported == "yes" && (m.Name == cpu || m.Name == "custom" &&
-			slices.ContainsFunc(m.Models, func(m libvirtxml.DomainCapsCPUModel) bool { return m.Name == cpu && (lenient || m.Usable != "no") }))
-	}) {
+	usable := func(m libvirtxml.DomainCapsCPUModel) bool { return m.Name == cpu && (lenient || m.Usable != "no") }
+	provides := func(m libvirtxml.DomainCapsCPUMode) bool {
+		asModel := m.Name == "custom" && slices.ContainsFunc(m.Models, usable)
+		return m.Supported == "yes" && (m.Name == cpu || asModel)
+	}
+	if cpu != "" && !slices.ContainsFunc(caps.CPU.Modes, provides) {
 		b.lack("the runner has no CPU model %s: choose another with %s", cpu, mapCommand("cpu."+cpu, "host-model"))
 	}
 }

@@ -97,7 +97,8 @@ func (m *machine) runOrder(ctx context.Context, o Order) (Report, error) {
 
 func (m *machine) start(ctx context.Context, d *libvirt.Domain) (err error) {
 	// A new mapping waits while the domain has disks that defining it again would drop.
-	if d == nil || m.Started == 0 || !maps.Equal(m.Mapping, m.Defined) && m.unprotectedDisk(d) == (Finding{}) {
+	remap := !maps.Equal(m.Mapping, m.Defined) && m.unprotectedDisk(d) == (Finding{})
+	if d == nil || m.Started == 0 || remap {
 		if err := m.define(ctx); err != nil {
 			return err
 		}
@@ -138,7 +139,7 @@ func (m *machine) define(ctx context.Context) error {
 		return errors.New("the VM of an earlier failover is still being removed")
 	}
 	xml, err := b.xml()
-	if err = errors.Join(err, m.r.makeDir(m.r.o.Dir), m.r.makeDir(b.dir), m.save()); err != nil {
+	if err = errors.Join(err, makeDir(m.r.o.Dir), makeDir(b.dir), m.save()); err != nil {
 		return err
 	}
 	// Before the TPM's state is stored by the UUID: libvirt refuses that of another domain.
@@ -169,7 +170,7 @@ func (m *machine) statePaths() vm.StatePaths {
 func (m *machine) observe(ctx context.Context, d *libvirt.Domain) (Report, error) {
 	if isOff(d) {
 		m.process = 0
-		if m.crashed(ctx) {
+		if m.crashed(d) {
 			return m.report(Crashed, errors.New("QEMU has crashed, or the runner was restarted")), nil
 		}
 		if m.offSince = cmp.Or(m.offSince, m.r.o.Now()); m.r.o.Now().Sub(m.offSince) < hostShutdown {
@@ -198,10 +199,10 @@ func (m *machine) observe(ctx context.Context, d *libvirt.Domain) (Report, error
 	return m.report(Ready, nil), nil
 }
 
-// crashed reports whether a machine that is off was not meant to be.
-func (m *machine) crashed(ctx context.Context) bool {
-	crashed, _ := m.libvirt.Crashed(ctx, m.Domain)
-	return crashed || m.Boot != "" && m.Boot != m.r.o.Boot
+// crashed reports whether a machine that is off was not meant to be. d may be nil.
+func (m *machine) crashed(d *libvirt.Domain) bool {
+	hostRestarted := m.Boot != "" && m.Boot != m.r.o.Boot
+	return hostRestarted || d != nil && d.Crashed
 }
 
 func (m *machine) runsIn(boot string) error {
@@ -215,7 +216,7 @@ func (m *machine) runsIn(boot string) error {
 func (m *machine) report(s State, problem error) Report {
 	r := Report{State: s, Domain: m.Domain, Proof: m.proof(), LeftOut: m.LeftOut}
 	if problem != nil {
-		r.Problem = printable(errtext.WithHint(problem))
+		r.Problem = vm.Printable(errtext.WithHint(problem))
 	}
 	return r
 }

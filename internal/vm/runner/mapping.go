@@ -23,11 +23,23 @@ const defaultLimit = 5 * time.Minute
 // Check refuses keys and values that mean nothing.
 func (m Mapping) Check() error {
 	for key, value := range m {
-		if ok, want := valid(key, value); !ok || value == "" || len(key+value) > 4096 || strings.ContainsFunc(key+value, unicode.IsControl) {
+		if ok, want := valid(key, value); !ok || value == "" || !isShortLine(key+value) {
 			return &redoubt.Error{Op: "set the mapping", Object: strconv.Quote(key + "=" + value), Err: redoubt.ErrInvalid, Hint: want}
 		}
 	}
 	return nil
+}
+
+func isShortLine(s string) bool { return len(s) <= 4096 && !strings.ContainsFunc(s, unicode.IsControl) }
+
+// validSubnet reports whether s is a host's address in an IPv4 network that has room for guests.
+func validSubnet(s string) bool {
+	p, err := netip.ParsePrefix(s)
+	if err != nil || !p.Addr().Is4() {
+		return false
+	}
+	isHost := p != p.Masked() && p.Contains(p.Addr().Next())
+	return isHost && p.Bits() >= 16 && p.Bits() <= 29
 }
 
 func valid(key, value string) (ok bool, want string) {
@@ -50,8 +62,7 @@ func valid(key, value string) (ok bool, want string) {
 		d, err := timeline.ParseSpan(value)
 		return err == nil && d > 0, "give a duration, such as 10m"
 	case key == "test.subnet":
-		p, err := netip.ParsePrefix(value)
-		return value == "none" || err == nil && p.Addr().Is4() && p.Bits() >= 16 && p.Bits() <= 29 && p != p.Masked() && p.Contains(p.Addr().Next()),
+		return value == "none" || validSubnet(value),
 			"give the runner's address in the test network with a prefix from /16 to /29, such as 10.0.0.1/24, or none"
 	}
 	return false, "the keys are network.NAME, path.PATH, cpu.MODEL, machine.TYPE, emulator, type, runner, ready, ready.limit, test.subnet"

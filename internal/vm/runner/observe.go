@@ -7,6 +7,7 @@ import (
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/redoubt-dr/redoubt/internal/base/shell"
+	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
 
@@ -33,9 +34,9 @@ func (m *machine) look(ctx context.Context) (Observation, error) {
 		if d.Saved { // Only the runner's own start is sure to serve the disks.
 			hint = "start the VM first: redoubt vm start " + m.group
 		}
-		s.Suspended = Finding{problem, printable(hint)}
+		s.Suspended = Finding{problem, vm.Printable(hint)}
 	}
-	if err == nil && m.Started > 0 && isOff(d) && !m.crashed(ctx) {
+	if err == nil && isOff(d) && !m.crashed(d) {
 		s.OffAfter = m.Started
 	}
 	return s, err
@@ -55,7 +56,7 @@ func (m *machine) unprotectedDisk(d *libvirt.Domain) Finding {
 		for _, disk := range domain.Devices.Disks {
 			what, hint := m.checkDisk(disk, scope)
 			if what != "" {
-				return Finding{printable(fmt.Sprintf("disk %s of VM %s %s, so writes to it are not replicated back to the protected host", disk.Target.Dev, d.Name, what)), printable(hint)}
+				return Finding{vm.Printable(fmt.Sprintf("disk %s of VM %s %s, so writes to it are not replicated back to the protected host", disk.Target.Dev, d.Name, what)), vm.Printable(hint)}
 			}
 		}
 	}
@@ -69,7 +70,7 @@ func isEmpty(s *libvirtxml.DomainDiskSource) bool {
 
 // checkDisk returns why the writes to a disk do not reach its export, and the fix.
 func (m *machine) checkDisk(disk libvirtxml.DomainDisk, scope string) (what, hint string) {
-	_, exported := libvirt.ExportOf(disk.Source, m.r.socket(m.id))
+	exported := libvirt.IsExport(disk.Source, m.r.socket(m.id))
 	name := shell.Quote(m.Domain)
 	which := name + " " + disk.Target.Dev
 	switch {

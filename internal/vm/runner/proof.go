@@ -33,9 +33,11 @@ func (p Proof) NeedsAgent() bool {
 func (p Proof) valid() bool {
 	switch kind, argument := p.split(); kind {
 	case "port":
-		to, _ := netip.ParseAddrPort(argument)
+		if to, err := netip.ParseAddrPort(argument); err == nil {
+			return to.Port() != 0 && to.Addr().IsGlobalUnicast()
+		}
 		port, err := strconv.ParseUint(argument, 10, 16)
-		return err == nil && port != 0 || to.Port() != 0 && to.Addr().IsGlobalUnicast()
+		return err == nil && port != 0
 	case "serial", "mount":
 		return argument != ""
 	}

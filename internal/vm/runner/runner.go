@@ -100,7 +100,7 @@ func (r *Runner) dir(id string) string    { return filepath.Join(r.o.Dir, id) }
 func (r *Runner) socket(id string) string { return filepath.Join(r.o.RunDir, "vm@"+id+".sock") }
 
 // makeDir makes a folder that QEMU can pass through; libvirt gives it the files.
-func (r *Runner) makeDir(dir string) error {
+func makeDir(dir string) error {
 	if err := vfs.MakeDir(vfs.OS, dir, 1); err != nil {
 		return err
 	}
@@ -173,7 +173,8 @@ func (r *Runner) Run(ctx context.Context) {
 			hello.Holds = append(hello.Holds, m.id)
 		}
 		unused := r.o.Optional && len(hello.Holds) == 0
-		if len(hello.Holds) == 0 && r.o.Now().Sub(heard) < helloIdle || unused && !r.o.Libvirt.Present() {
+		noNews := len(hello.Holds) == 0 && r.o.Now().Sub(heard) < helloIdle
+		if noNews || unused && !r.o.Libvirt.Present() {
 			continue
 		}
 		var over []string

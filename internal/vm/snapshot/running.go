@@ -15,6 +15,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/capture"
 	"github.com/redoubt-dr/redoubt/internal/nbdclient"
+	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
 
@@ -145,7 +146,7 @@ func (c *runningCut) checkSizes(s *libvirt.Session) error {
 // reserve creates the scratch files, and returns them by target.
 func (c *runningCut) reserve() (map[string]string, error) {
 	o, files := c.m.o, map[string]string{}
-	if err := makePassable(o.ScratchDir); err != nil {
+	if err := vm.MakePassable(o.ScratchDir); err != nil {
 		return nil, err
 	}
 	for _, k := range c.record.Disks {

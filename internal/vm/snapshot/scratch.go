@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 
 	"golang.org/x/sys/unix"
 )
@@ -66,20 +65,6 @@ func scratchEmptied(path string) bool {
 	var magic [len(qcow2Magic)]byte
 	_, err = f.ReadAt(magic[:], 0)
 	return err != nil || string(magic[:]) != qcow2Magic
-}
-
-// makePassable creates dir and its missing parents so that QEMU can pass through them, whatever the umask.
-func makePassable(dir string) error {
-	if _, err := os.Stat(dir); !errors.Is(err, os.ErrNotExist) {
-		return err
-	}
-	if err := makePassable(filepath.Dir(dir)); err != nil {
-		return err
-	}
-	if err := os.MkdirAll(dir, 0o711); err != nil {
-		return err
-	}
-	return os.Chmod(dir, 0o711)
 }
 
 // createScratch creates the scratch file for a disk of this size, with its first reservation.

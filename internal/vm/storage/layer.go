@@ -8,6 +8,8 @@ import (
 	"syscall"
 
 	"libvirt.org/go/libvirtxml"
+
+	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
 
 // object holds options of QEMU.
@@ -26,12 +28,9 @@ type layer struct {
 
 // resolve looks up the volumes and secrets of k, and returns its top layer.
 func (h *Host) resolve(ctx context.Context, k libvirtxml.DomainDisk) (*layer, error) {
-	source, format := *k.Source, "raw"
+	source := *k.Source
 	source.Encryption = cmp.Or(source.Encryption, k.Encryption)
-	if k.Driver != nil {
-		format = cmp.Or(k.Driver.Type, format)
-	}
-	return h.resolveLayer(ctx, &source, format, k.Auth, k.BackingStore)
+	return h.resolveLayer(ctx, &source, libvirt.Format(k), k.Auth, k.BackingStore)
 }
 
 func (h *Host) resolveLayer(ctx context.Context, s *libvirtxml.DomainDiskSource, format string, auth *libvirtxml.DomainDiskAuth, below *libvirtxml.DomainDiskBackingStore) (l *layer, err error) {

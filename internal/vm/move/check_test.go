@@ -1,9 +1,13 @@
 package move
 
 import (
+	"errors"
 	"testing"
 
 	"libvirt.org/go/libvirtxml"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
 
 // qemu-img would copy, and compare, the wrong range of the backing file.
@@ -15,8 +19,17 @@ func TestSlicedBackingImageIsNotCopiedOffline(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := new(mover).vetOffline(&k, "/top"); (err != nil) != (slice != "") {
+		if err := checkOffline("web", k, "/top"); (err != nil) != (slice != "") {
 			t.Errorf("with %q: %v", slice, err)
+		}
+	}
+}
+
+func TestDiskMustMatchItsDefinition(t *testing.T) {
+	d := &libvirt.Domain{Name: "web", Live: domainWith(t, "old old"), Config: domainWith(t, "old other")}
+	for target, refused := range map[string]bool{"vda": false, "vdb": true} {
+		if err := checkDisk(d, libvirt.DiskAt(d.Live, target)); errors.Is(err, redoubt.ErrState) != refused {
+			t.Errorf("%s: %v", target, err)
 		}
 	}
 }
