@@ -56,8 +56,9 @@ func spaced(method string) string {
 	return out.String()
 }
 
-// unserved reports whether err is that of a method which the handler does not override.
+// unserved reports whether err is that of a method which the handler does not override. An error
+// that the handler passes on from another server is not.
 func unserved(err error) bool {
 	var ce *connect.Error
-	return errors.As(err, &ce) && ce.Code() == connect.CodeUnimplemented && strings.HasSuffix(ce.Message(), "is not implemented")
+	return errors.As(err, &ce) && ce.Code() == connect.CodeUnimplemented && !connect.IsWireError(ce)
 }

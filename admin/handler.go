@@ -233,7 +233,8 @@ func subject(request any) slog.Attr {
 			path := m.ProtoReflect().Get(f).Bytes()
 			out = append(out, slog.String("path", string(path[:min(len(path), maxLoggedText)])))
 		}
-		if !m.ProtoReflect().Has(f) || f.IsList() || f.IsMap() || f.Kind() == protoreflect.BytesKind || f.Name() == "text" {
+		bulky := f.Cardinality() == protoreflect.Repeated || f.Kind() == protoreflect.BytesKind || f.Name() == "text"
+		if bulky || !m.ProtoReflect().Has(f) {
 			continue
 		}
 		v := m.ProtoReflect().Get(f)

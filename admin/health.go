@@ -2,7 +2,6 @@ package admin
 
 import (
 	"math"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -160,12 +159,10 @@ func (h *assessment) ships() bool {
 	return false
 }
 
-// follows reports whether the other site's writes should be on their way here.
-func (h *assessment) follows() bool { return h.g.GetState() == states.Replica }
-
 func (h *assessment) stream() {
 	g := h.g
-	if l := g.GetLink(); l != nil && !l.GetConnected() && (h.ships() || h.follows()) {
+	needsLink := h.ships() || g.GetState() == states.Replica
+	if l := g.GetLink(); l != nil && !l.GetConnected() && needsLink {
 		h.add(health.Silent.New())
 	}
 	if r := g.GetReverse(); r.GetLastError() != "" && !r.GetConnected() {
@@ -210,12 +207,8 @@ func (h *assessment) history() {
 	switch {
 	case r.GetLostSegments() > 0 && r.OnlyOldPointsLost && r.DegradedSegments == r.LostSegments:
 		h.add(health.OldSegmentsLost.For(h.id(), r.LostSegments, r.Segments))
-	case r.GetLostSegments() > 0 && h.g.GetState() == states.FailoverCommitPending:
-		h.add(health.SegmentsLostUncommitted.For(h.id(), r.LostSegments, r.Segments))
-	case r.GetLostSegments() > 0 && strings.HasPrefix(h.g.GetWriter(), "target/"): // This includes paused reverse replication.
-		h.add(health.SegmentsLostFailedOver.For(h.id(), r.LostSegments, r.Segments))
 	case r.GetLostSegments() > 0:
-		h.add(health.SegmentsLost.For(h.id(), r.GetLostSegments(), r.GetSegments()))
+		h.add(health.LostSegments(h.id(), h.g.GetState(), states.Writer(h.g.GetWriter()), r.LostSegments, r.Segments))
 	case r.GetBareSegments() > 0:
 		h.add(health.NoRedundancy.New(r.GetBareSegments(), r.GetSegments()))
 	case r.GetDegradedSegments() > 0:
@@ -234,7 +227,8 @@ func (h *assessment) gap() {
 		h.add(health.Gap.New(p.Cause, p.Epoch, p.AfterLsn, dated(p.GetSince())))
 	}
 	// An eighth of room is left: what comes next is failed writes.
-	if j := h.g.GetJournal(); h.g.GetRole() == states.RoleSource && !h.g.GetReadOnly() && holdsBack(j) && j.UsedBytes > j.MaxBytes/8*7 {
+	writesHere := h.g.GetRole() == states.RoleSource && !h.g.GetReadOnly()
+	if j := h.g.GetJournal(); writesHere && holdsBack(j) && j.UsedBytes > j.MaxBytes/8*7 {
 		h.add(health.WritesFail.New(time.Duration(j.FullWaitNs)))
 	}
 }

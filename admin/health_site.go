@@ -82,8 +82,9 @@ const NeededNodeHint = health.NeededNodeHint
 // away: while a node is silent, what it holds has one shard less.
 func (h *assessment) away(s Site) {
 	for _, n := range s.Nodes {
-		member := n.GetState() == states.NodeActive || n.GetState() == states.NodeDraining
-		if !member || n.GetAlive() || n.GetSelf() || s.NoMajority > 0 || n.LastContact != nil && s.Now.Sub(n.LastContact.AsTime()) < awayAfter {
+		recent := n.LastContact != nil && s.Now.Sub(n.LastContact.AsTime()) < awayAfter
+		responds := n.GetAlive() || n.GetSelf() || recent
+		if !isMember(n) || responds || s.NoMajority > 0 {
 			continue
 		}
 		since := "yet"
@@ -96,6 +97,10 @@ func (h *assessment) away(s Site) {
 		}
 		h.add(health.NodeAway.New(n.GetId(), since))
 	}
+}
+
+func isMember(n *adminv1.ClusterNode) bool {
+	return n.GetState() == states.NodeActive || n.GetState() == states.NodeDraining
 }
 
 // room: a node whose disk is full takes no shards.

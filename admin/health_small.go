@@ -3,7 +3,6 @@ package admin
 import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/health"
-	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
 // HealthNotice is the level of a notice: a lasting limitation of a supported setup. Status always
@@ -15,7 +14,7 @@ const HealthNotice = health.Notice
 func (h *assessment) size(nodes []*adminv1.ClusterNode) {
 	var members []string
 	for _, n := range nodes {
-		if n.GetState() == states.NodeActive || n.GetState() == states.NodeDraining {
+		if isMember(n) {
 			members = append(members, n.GetId())
 		}
 	}

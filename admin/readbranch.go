@@ -13,33 +13,17 @@ import (
 // order. It checks that each is what its client once sent, and that none is
 // missing at the end.
 func (c *Client) ReadBranch(ctx context.Context, group redoubt.GroupID, id string, fn func([]redoubt.Write) error) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	fail := func(err error) error {
-		return FromConnect(c.target, adminv1connect.AdminServiceStreamBranchProcedure, err)
-	}
-	st, err := c.StreamBranch(ctx, &adminv1.StreamBranchRequest{Group: string(group), Id: id})
-	if err != nil {
-		return fail(err)
-	}
-	defer st.Close()
-	for st.Receive() {
-		m := st.Msg()
+	request := &adminv1.StreamBranchRequest{Group: string(group), Id: id}
+	return receive(ctx, c, adminv1connect.AdminServiceStreamBranchProcedure, c.StreamBranch, request, 0, corruptBranch, func(m *adminv1.StreamBranchResponse) (bool, error) {
 		if m.GetEnd() {
-			return nil
+			return true, nil
 		}
 		ws, err := toWrites(m.GetWrites())
 		if err != nil {
-			return err
+			return false, err
 		}
-		if err := fn(ws); err != nil {
-			return err
-		}
-	}
-	if err := st.Err(); err != nil {
-		return fail(err)
-	}
-	return corruptBranch("the stream ended too early")
+		return false, fn(ws)
+	})
 }
 
 func toWrites(in []*adminv1.BranchWrite) ([]redoubt.Write, error) {

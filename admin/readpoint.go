@@ -23,19 +23,21 @@ type PointSink interface {
 // is what the node has verified, whole and in order. silence bounds the wait
 // for each message; 0: no bound.
 func (c *Client) ReadDisk(ctx context.Context, r *adminv1.ReadPointRequest, silence time.Duration, sink PointSink) error {
-	return receive(ctx, c, adminv1connect.AdminServiceReadPointProcedure, c.ReadPoint, r, silence, (&pointReader{sink: sink}).receive)
+	return receive(ctx, c, adminv1connect.AdminServiceReadPointProcedure, c.ReadPoint, r, silence, corruptStream, (&pointReader{sink: sink}).receive)
 }
 
 // CopyFile is ReadDisk for a file of a point.
 func (c *Client) CopyFile(ctx context.Context, r *adminv1.ReadFileRequest, silence time.Duration, sink PointSink) error {
-	return receive(ctx, c, adminv1connect.AdminServiceReadFileProcedure, c.ReadFile, r, silence, (&pointReader{sink: sink}).receive)
+	return receive(ctx, c, adminv1connect.AdminServiceReadFileProcedure, c.ReadFile, r, silence, corruptStream, (&pointReader{sink: sink}).receive)
 }
 
 // streamCall is a method that answers with a stream of messages of type M.
 type streamCall[R, M any] func(context.Context, R) (*connect.ServerStreamForClient[M], error)
 
-// receive passes the messages of a stream to handle, until that reports the last one.
-func receive[R, M any](ctx context.Context, c *Client, procedure string, call streamCall[R, M], r R, silence time.Duration, handle func(*M) (ended bool, err error)) error {
+// receive passes the messages of a stream to handle, until that reports the last one. corrupt
+// makes the error for a stream that ends before.
+func receive[R, M any](ctx context.Context, c *Client, procedure string, call streamCall[R, M], r R, silence time.Duration,
+	corrupt func(why string) error, handle func(*M) (ended bool, err error)) error {
 	caller := ctx
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -69,7 +71,7 @@ func receive[R, M any](ctx context.Context, c *Client, procedure string, call st
 		return fail(err)
 	}
 	if !ended {
-		return corruptStream("the stream ended too early")
+		return corrupt("the stream ended too early")
 	}
 	return nil
 }

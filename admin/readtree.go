@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"path"
+	"slices"
 	"strings"
 	"time"
 
@@ -31,13 +32,13 @@ type TreeSink interface {
 // each message; 0: no bound.
 func (c *Client) CopyTree(ctx context.Context, r *adminv1.ReadTreeRequest, silence time.Duration, sink TreeSink) error {
 	t := &treeReader{sink: sink}
-	return receive(ctx, c, adminv1connect.AdminServiceReadTreeProcedure, c.ReadTree, r, silence, t.message)
+	return receive(ctx, c, adminv1connect.AdminServiceReadTreeProcedure, c.ReadTree, r, silence, corruptStream, t.message)
 }
 
 // FileVersions searches the recovery points for the versions of a file, and calls progress meanwhile.
 // silence is as for CopyTree.
 func (c *Client) FileVersions(ctx context.Context, r *adminv1.ListFileVersionsRequest, silence time.Duration, progress func(string)) (out *adminv1.ListFileVersionsResponse, err error) {
-	err = receive(ctx, c, adminv1connect.AdminServiceListFileVersionsProcedure, c.ListFileVersions, r, silence, func(m *adminv1.ListFileVersionsResponse) (bool, error) {
+	err = receive(ctx, c, adminv1connect.AdminServiceListFileVersionsProcedure, c.ListFileVersions, r, silence, corruptStream, func(m *adminv1.ListFileVersionsResponse) (bool, error) {
 		if out = m; m.GetProgress() != "" {
 			progress(m.GetProgress())
 		}
@@ -76,7 +77,7 @@ func (t *treeReader) message(m *adminv1.ReadTreeResponse) (ended bool, err error
 	case *adminv1.ReadTreeResponse_Data:
 		d := part.Data
 		e := redoubt.Extent{Off: d.GetOff(), Len: uint64(len(d.GetData()))}
-		if e.Len == 0 || e.Off < t.at || !e.Within(t.size) || redoubt.Checksum(d.GetData()) != d.GetCrc32C() {
+		if expected := e.Len > 0 && e.Off >= t.at && e.Within(t.size); !expected || redoubt.Checksum(d.GetData()) != d.GetCrc32C() {
 			return false, corruptStream("received wrong data for the byte range " + e.String())
 		}
 		t.at, t.bytes = e.End(), t.bytes+e.Len
@@ -96,7 +97,7 @@ func (t *treeReader) message(m *adminv1.ReadTreeResponse) (ended bool, err error
 // accept reports whether the entry may come next, and makes it the current one.
 func (t *treeReader) accept(e *adminv1.TreeEntry) bool {
 	name, link := string(e.GetPath()), string(e.GetHardLink())
-	if t.entries++; t.entries == 1 && name != "." || t.entries > 1 && !t.follows(name) {
+	if t.entries++; !t.follows(name) {
 		return false
 	}
 	t.at, t.size = 0, 0
@@ -111,8 +112,11 @@ func (t *treeReader) accept(e *adminv1.TreeEntry) bool {
 	return t.size < 1<<63
 }
 
-// follows reports whether name is the next entry of a directory that is still open.
+// follows reports whether name is the top of the tree, or the next entry of a directory that is still open.
 func (t *treeReader) follows(name string) bool {
+	if t.entries == 1 {
+		return name == "."
+	}
 	for ; len(t.open) > 0 && isBelow(name); t.open = t.open[:len(t.open)-1] {
 		if dir := &t.open[len(t.open)-1]; dir.path == path.Dir(name) {
 			ascending := path.Base(name) > dir.lastName
@@ -126,7 +130,7 @@ func (t *treeReader) follows(name string) bool {
 // isBelow reports whether name is a plain relative path. Unlike fs.ValidPath, it accepts any encoding.
 func isBelow(name string) bool {
 	for part := range strings.SplitSeq(name, "/") {
-		if part == "" || part == "." || part == ".." || strings.Contains(part, "\x00") {
+		if slices.Contains([]string{"", ".", ".."}, part) || strings.Contains(part, "\x00") {
 			return false
 		}
 	}

@@ -28,7 +28,7 @@ func (t refusalTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	var handshakeDone atomic.Bool
 	trace := &httptrace.ClientTrace{TLSHandshakeDone: func(_ tls.ConnectionState, err error) { handshakeDone.Store(err == nil) }}
 	resp, err := t.tr.RoundTrip(r.WithContext(httptrace.WithClientTrace(r.Context(), trace)))
-	if err != nil && handshakeDone.Load() && r.Context().Err() == nil && !isRefusal(err) {
+	if unexplained := err != nil && r.Context().Err() == nil && !isRefusal(err); unexplained && handshakeDone.Load() {
 		if alert := t.readAlert(r.Context(), r.URL.Host); isRefusal(alert) {
 			return nil, alert
 		}

@@ -1,8 +1,6 @@
 package admin
 
 import (
-	"strings"
-
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/states"
 )
@@ -14,7 +12,7 @@ import (
 // After a failover Group.lag_seconds is not the RPO: it only says how far the secondary's own
 // history is behind the disks that the secondary serves.
 func RPO(g *adminv1.Group) (seconds *float64, oneSite bool) {
-	if g.GetRole() != states.RoleTarget || !strings.HasPrefix(g.GetWriter(), "target/") {
+	if g.GetRole() != states.RoleTarget || !states.Writer(g.GetWriter()).IsNode() {
 		return g.LagSeconds, false
 	}
 	switch r := g.GetReverse(); {

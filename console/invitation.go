@@ -31,10 +31,11 @@ func (p Person) String() string { return string(p.Role) + "/" + p.Name }
 
 func (p Person) check() error {
 	unprintable := func(r rune) bool { return !unicode.IsPrint(r) || r == utf8.RuneError }
+	plainText := p.Name == strings.TrimSpace(p.Name) && !strings.ContainsFunc(p.Name, unprintable)
 	switch {
 	case p.Role != pki.RoleViewer && p.Role != pki.RoleKeeper && p.Role != pki.RoleOperator:
 		return &redoubt.Error{Op: "check role", Object: string(p.Role), Err: redoubt.ErrInvalid, Hint: "the role must be viewer, keeper (a viewer who can also lock recovery points against deletion) or operator"}
-	case p.Name == "" || len(p.Name) > maxName || p.Name != strings.TrimSpace(p.Name) || strings.ContainsFunc(p.Name, unprintable):
+	case p.Name == "" || len(p.Name) > maxName || !plainText:
 		return &redoubt.Error{Op: "check name", Object: fmt.Sprintf("%.40q", p.Name), Err: redoubt.ErrInvalid,
 			Hint: fmt.Sprintf("a name must have 1 to %d bytes of printable characters, and must not begin or end with a space", maxName)}
 	}

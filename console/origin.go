@@ -2,6 +2,7 @@ package console
 
 import (
 	"net/http"
+	"slices"
 
 	"github.com/redoubt-dr/redoubt/internal/config"
 )
@@ -38,10 +39,10 @@ func (s *Server) isOrigin(address string) bool {
 // crossSite is stricter than http.CrossOriginProtection, which lets every GET pass: a download is one.
 func (s *Server) crossSite(r *http.Request) bool {
 	origin, site := r.Header.Get("Origin"), r.Header.Get("Sec-Fetch-Site")
-	return origin != "" && !s.isOrigin(origin) || site != "" && site != "same-origin" && site != "none"
+	return origin != "" && !s.isOrigin(origin) || !slices.Contains([]string{"", "same-origin", "none"}, site)
 }
 
 // entrance reports whether links of other sites may lead to r.
 func entrance(r *http.Request) bool {
-	return r.Method == http.MethodGet && (r.URL.Path == "/" || r.URL.Path == oidcPath || r.URL.Path == callbackPath)
+	return r.Method == http.MethodGet && slices.Contains([]string{"/", oidcPath, callbackPath}, r.URL.Path)
 }

@@ -107,7 +107,8 @@ func (all *passes) keys(p pass) (keys string, err error) {
 func (all *passes) valid(p pass) bool {
 	now := all.now()
 	keys, err := all.keys(p)
-	return err == nil && keys == p.Keys && now.Before(p.Expires) && p.Issued.Before(now.Add(clockLeeway))
+	current := now.Before(p.Expires) && p.Issued.Before(now.Add(clockLeeway))
+	return err == nil && keys == p.Keys && current
 }
 
 // find returns the pass of a secret, if it is valid in this browser.

@@ -10,6 +10,7 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/document"
 	"github.com/redoubt-dr/redoubt/internal/health"
+	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
 // An operator can give up the recovery points that need lost segments. That only records which
@@ -68,8 +69,8 @@ func (s *Store) AcceptLoss(ctx context.Context, id redoubt.GroupID) (segments ui
 		past, _ := c.Timeline(id)
 		if err := s.LostData(ctx, id, past.Visible(g.Committed)); err != nil {
 			hint := "if the host's disks are intact, first run redoubt resync " + string(id) + " --wait"
-			if g.Writer != catalog.SourceWriter(g.Source) {
-				hint = health.SegmentsLostFailedOver.For(id, 0, 0).Hint
+			if writer := states.Writer(g.Writer); writer.IsNode() {
+				hint = health.LostSegments(id, g.State.String(), writer, 0, 0).Hint
 			}
 			return nil, refuse(fmt.Errorf("the newest recovery point is unreadable too (%v): %w", err, redoubt.ErrState), hint)
 		}

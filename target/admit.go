@@ -108,7 +108,8 @@ func candidateOf(g *catalog.Group, w *ship.Welcome, h *ship.Hello, peer string, 
 		c.epoch = diverged
 	}
 	// A source that is in the epoch of the comparison already ships what it finds.
-	c.compare = w.Lost != "" || !w.Compare.IsZero() && (h.Epoch < g.Epoch || c.role == nameless)
+	outsideEpoch := h.Epoch < g.Epoch || c.role == nameless
+	c.compare = w.Lost != "" || !w.Compare.IsZero() && outsideEpoch
 	return c
 }
 

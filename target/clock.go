@@ -75,13 +75,13 @@ func (t *contactTable) Clocks(id redoubt.GroupID) (out []ship.Trouble) {
 		if skew < 0 {
 			word = "behind"
 		}
-		out = append(out, trouble(health.Clock.New(g.Writer, skew.Abs().Round(time.Second), word)))
+		out = append(out, AsTroubles(health.Clock.New(g.Writer, skew.Abs().Round(time.Second), word))...)
 	}
 	if lead := time.Duration(g.CommittedTime - t.now().UnixNano()); lead >= leadWarning {
-		out = append(out, trouble(health.FutureTimes.For(id, lead.Round(time.Second))))
+		out = append(out, AsTroubles(health.FutureTimes.For(id, lead.Round(time.Second)))...)
 	}
 	if behind := time.Duration(t.history.ClockNow(&g) - t.history.Clock(&g)); g.State != catalog.StateUnprotected && behind >= retainWarning {
-		out = append(out, trouble(health.RetentionClock.For(id, behind.Round(time.Minute))))
+		out = append(out, AsTroubles(health.RetentionClock.For(id, behind.Round(time.Minute)))...)
 	}
 	return out
 }
@@ -91,7 +91,10 @@ func (st *stream) Troubles() []ship.Trouble {
 	return append(st.in.contacts.Clocks(st.group), st.in.space.Share(st.group)...)
 }
 
-// trouble converts a reason for sending to a host.
-func trouble(r health.Reason) ship.Trouble {
-	return ship.Trouble{Critical: r.Level == health.Critical, Code: r.Code, Text: r.Text, Hint: r.Hint}
+// AsTroubles converts health reasons and notices for sending to a host.
+func AsTroubles(all ...health.Reason) (out []ship.Trouble) {
+	for _, r := range all {
+		out = append(out, ship.Trouble{Critical: r.Level == health.Critical, Notice: r.Level == health.Notice, Code: r.Code, Text: r.Text, Hint: r.Hint})
+	}
+	return out
 }

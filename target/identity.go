@@ -43,8 +43,11 @@ import (
 // lives are the hosts that have spoken as the source, and behind is what speaks against
 // this one.
 func mismatch(g *catalog.Group, known *catalog.Binding, lives *catalog.Lives, h *ship.Hello, behind string) string {
+	alreadyKnown := known.Lost != "" && resyncRequired(g)
+	stillApplies := behind != "" || h.Life == nil || lives.Lost == ""
+	justCreated := known.Journal == "" && g.Epoch == 1 && g.Committed.LSN == 0
 	switch {
-	case known.Lost != "" && resyncRequired(g) && (behind != "" || h.Life == nil || lives.Lost == ""):
+	case alreadyKnown && stillApplies:
 		return known.Lost
 	case h.UUID != g.UUID:
 		return "the host has lost its journal and its saved state for this group"
@@ -62,7 +65,7 @@ func mismatch(g *catalog.Group, known *catalog.Binding, lives *catalog.Lives, h 
 		return fmt.Sprintf("writes are missing: the host's journal begins at LSN %d, but the secondary site has stored writes only up to LSN %d", h.Tail, g.Committed.LSN)
 	case h.Acked > g.Committed.LSN:
 		return fmt.Sprintf("the secondary site has writes only up to LSN %d, although it had acknowledged LSN %d, and the host's journal has since discarded writes", g.Committed.LSN, h.Acked)
-	case h.DisksChanged && known.Journal == "" && g.Epoch == 1 && g.Committed.LSN == 0:
+	case h.DisksChanged && justCreated:
 		// The group was just created with today's disks, which the journal's early records do not fit.
 		return "the host's disks were changed before the secondary site learned of the group"
 	}
@@ -121,10 +124,11 @@ func relationOf(l *catalog.Lives, g *catalog.Group, h *ship.Hello, compares bool
 		return laterStart, ""
 	}
 	at := lastShipped(l, g, h.Epoch)
+	onlyAsks := k == sameStart && (h.Probe || h.Watch) // deltas come beside these
 	switch {
 	case k == olderCopy:
 		return olderCopy, "the host is a clone of the host that sent the stored writes, or was restored to an earlier state"
-	case compares || wasReplica(l, g, h) || k == sameStart && (h.Probe || h.Watch): // deltas come beside these
+	case compares || wasReplica(l, g, h) || onlyAsks:
 		return k, ""
 	case k == laterStart && predatesCopy(l, g, h):
 		return olderCopy, fmt.Sprintf("the host was restored to an earlier state: it is in epoch %d, but had reached epoch %d", h.Epoch, l.Epoch)
@@ -139,7 +143,8 @@ func relationOf(l *catalog.Lives, g *catalog.Group, h *ship.Hello, compares bool
 // way, and no copy of the old host has that epoch.
 func wasReplica(l *catalog.Lives, g *catalog.Group, h *ship.Hello) bool {
 	at, ok := g.Lineage.ForkFrom(h.Epoch)
-	return ok && h.Epoch > l.Epoch && (h.Epoch == g.Epoch || h.Head >= at)
+	complete := h.Epoch == g.Epoch || h.Head >= at
+	return ok && h.Epoch > l.Epoch && complete
 }
 
 // lastShipped returns the last LSN of which it is certain that the right life, or one

@@ -179,7 +179,7 @@ func (o *pointOpener) tryNewest(ctx context.Context, g *catalog.Group, t *trial)
 	}
 	defer func() { _ = v.Close() }()
 	if t.loss.segments > 0 && !t.spared {
-		if err := needsLost(g, v); err != nil {
+		if err := o.readCheck(*g).findLost(ctx, v); err != nil {
 			return err
 		}
 		t.spared = true
@@ -231,24 +231,5 @@ func (o *pointOpener) LostData(ctx context.Context, id redoubt.GroupID, p redoub
 		return err
 	}
 	defer v.Close()
-	return needsLost(&g, v)
-}
-
-// needsLost fails if any of the point's data lies in a segment that is lost.
-func needsLost(g *catalog.Group, v *view.View) error {
-	for _, d := range v.Disks() {
-		lost, err := v.Lost(d.ID, redoubt.Extent{Len: d.Size})
-		if err != nil {
-			return err
-		}
-		if !lost {
-			continue
-		}
-		hint := "an earlier recovery point may still be readable: try redoubt failover test " + string(g.ID) + " --at TIME"
-		if g.Permits(catalog.OpResynchronise) == nil {
-			hint = fmt.Sprintf("run redoubt resync %s to make the host send the missing data again; %s", g.ID, hint)
-		}
-		return &redoubt.Error{Op: "read disk", Object: d.Name, Err: fmt.Errorf("some of the disk's data is in segments that are lost (too few shards remain): %w", redoubt.ErrCorrupt), Hint: hint}
-	}
-	return nil
+	return o.readCheck(g).findLost(ctx, v)
 }

@@ -63,7 +63,7 @@ func (c *ReadCheck) Check(ctx context.Context, v *view.View) error {
 	}
 	var err error
 	if c.survey.AnyMissing() || !surveyed && c.degraded() {
-		err = c.findMissing(limited, v)
+		err = c.find(limited, v, c.survey.Missing)
 	}
 	if err == nil {
 		err = c.sample(limited, v)
@@ -85,10 +85,19 @@ func (c *ReadCheck) degraded() bool {
 	return c.store.catalog.Redundancy(c.group.ID).Lost > 0 || slices.ContainsFunc(c.store.catalog.Nodes(), silent)
 }
 
-func (c *ReadCheck) findMissing(ctx context.Context, v *view.View) error {
+// findLost fails if data of the point is in a segment that the catalog records as lost. It asks no node.
+func (c *ReadCheck) findLost(ctx context.Context, v *view.View) error {
+	return c.find(ctx, v, func(e redoubt.Epoch, ordinal uint64) bool {
+		sg, err := c.store.shards.Segment(shards.SeriesOf(c.group, e), ordinal)
+		return err != nil || sg.Lost() // describe reports the error.
+	})
+}
+
+// find describes the first data of the point that is in a segment for which missing is true.
+func (c *ReadCheck) find(ctx context.Context, v *view.View, missing func(redoubt.Epoch, uint64) bool) error {
 	for _, d := range v.Disks() {
 		for e := range c.Ranges(d) {
-			piece, err := v.Find(ctx, d.ID, e, c.survey.Missing)
+			piece, err := v.Find(ctx, d.ID, e, missing)
 			if err != nil {
 				return &redoubt.Error{Op: "find the data of disk", Object: d.Name, Err: err}
 			}
@@ -146,6 +155,8 @@ func (c *ReadCheck) describe(d redoubt.Disk, piece *index.Piece) error {
 		hint = "start redoubtd on " + strings.Join(silent, ", ")
 	case sg.Lost() && c.group.Permits(catalog.OpResynchronise) == nil:
 		hint = fmt.Sprintf("if the host is running, redoubt resync %s makes it send the missing data again", c.group.ID)
+	case sg.Lost():
+		hint = fmt.Sprintf("an earlier recovery point may still be readable: try redoubt failover test %s --at TIME", c.group.ID)
 	}
 	return &redoubt.Error{Op: "read disk", Object: d.Name, Err: &missingData{piece.Extent, sg}, Hint: hint}
 }

@@ -61,7 +61,8 @@ func (c *handshake) checkJournal(ctx context.Context, w *ship.Welcome) error {
 	known := c.catalog.Binding(g.ID)
 	lives := c.catalog.Lives(g.ID)
 	reason := mismatch(g, &known, &lives, h, c.behind)
-	if _, inGap := c.catalog.OpenGapOf(g.ID, g.Epoch); reason == "" && inGap && h.LacksGapList && h.Epoch == g.Epoch {
+	_, inGap := c.catalog.OpenGapOf(g.ID, g.Epoch)
+	if cannotCatchUp := inGap && h.LacksGapList && h.Epoch == g.Epoch; reason == "" && cannotCatchUp {
 		reason = "the secondary site is waiting for the end of a catch-up, but the host no longer has the list of changed blocks"
 	}
 	firstJournal := known.Journal == "" && h.Journal != "" && h.Epoch == g.Epoch
@@ -96,7 +97,8 @@ func (c *handshake) checkJournal(ctx context.Context, w *ship.Welcome) error {
 func resyncInterrupted(c *catalog.Catalog, g *catalog.Group) bool {
 	// A gap's end is known before the last writes within it have arrived.
 	unfinished := func(gap catalog.Gap) bool {
-		return gap.Epoch == g.Epoch && gap.Cause != catalog.GapReread && (gap.Open() || gap.Whole > g.Committed.LSN)
+		awaitsWrites := gap.Open() || gap.Whole > g.Committed.LSN
+		return gap.Epoch == g.Epoch && gap.Cause != catalog.GapReread && awaitsWrites
 	}
 	return g.State == catalog.StateResyncing && !copiesAgain(c, g) && !slices.ContainsFunc(c.Gaps(g.ID), unfinished)
 }

@@ -27,7 +27,8 @@ func orderUnused(c *catalog.Catalog, g *catalog.Group) bool {
 
 // mayCompare reports whether the pending resynchronisation covers the sender's disks.
 func (c *handshake) mayCompare() bool {
-	return c.behind == "" && !resyncRequired(&c.g) || orderUnused(c.catalog, &c.g) || c.g.State == catalog.StateUnprotected
+	noObjection := c.behind == "" && !resyncRequired(&c.g)
+	return noObjection || orderUnused(c.catalog, &c.g) || c.g.State == catalog.StateUnprotected
 }
 
 // predatesCopy reports whether a copy is unfinished, and the sender of h is from before its epoch.
@@ -42,7 +43,8 @@ func (c *handshake) mayStartAnew() bool {
 	g, h := &c.g, &c.h
 	anew, l := c.catalog.Standing(g.ID).Anew, c.catalog.Lives(g.ID)
 	begun := l.Epoch >= anew && c.catalog.Binding(g.ID).Journal != ""
-	restored := begun && g.UUID == h.UUID && g.State != catalog.StateUnprotected && predatesCopy(&l, g, h)
+	protected := g.UUID == h.UUID && g.State != catalog.StateUnprotected
+	restored := begun && protected && predatesCopy(&l, g, h)
 	return h.Epoch < anew && !restored
 }
 
@@ -58,7 +60,8 @@ func (c *handshake) unseenRestore() string {
 		return h.Life.ID == id || slices.ContainsFunc(h.Life.Before, func(p ship.PastLife) bool { return p.ID == id })
 	}
 	gap, open := c.catalog.OpenGapOf(g.ID, l.Epoch)
-	chosenByOrder := open && gap.Cause == catalog.GapResync && (l.Addr == "" || len(l.Others) > 0) // see chooseHost
+	resyncing := open && gap.Cause == catalog.GapResync
+	chosenByOrder := resyncing && (l.Addr == "" || len(l.Others) > 0) // see chooseHost
 	if descendsFrom(l.Lost) || chosenByOrder && descendsFrom(l.Life) {
 		return ""
 	}

@@ -85,7 +85,8 @@ func (r *resyncer) discardCorruptDocuments(ctx context.Context, id redoubt.Group
 // way, or its host was put back: nothing is concluded from it, and a host that is there comes again.
 func (c *handshake) overtaken() (w ship.Welcome, is bool) {
 	h := &c.h
-	if h.Run == 0 || h.Watch || !c.fromHost() || h.UUID != c.g.UUID || h.Epoch != c.g.Epoch {
+	beginsRun, current := h.Run != 0 && !h.Watch, h.UUID == c.g.UUID && h.Epoch == c.g.Epoch
+	if !beginsRun || !c.fromHost() || !current {
 		return w, false
 	}
 	r, _ := runsOf(c.catalog, &c.g)

@@ -135,7 +135,8 @@ func (c *handshake) identify(ctx context.Context) (w ship.Welcome, ok bool, err 
 	}
 	// A host to which a VM has moved starts with an empty journal, which is in epoch 1.
 	arriving := h.Cuts && !resyncFrom(c.catalog, g).IsZero()
-	c.primary = c.peer.Role == pki.RoleSource && c.peer.String() == g.Writer && (arriving || !c.mayStartAnew())
+	isWriter := c.peer.Role == pki.RoleSource && c.peer.String() == g.Writer
+	c.primary = isWriter && (arriving || !c.mayStartAnew())
 	if !c.primary || isSeeding(c.catalog, g) { // no host has shipped the writes of a seed
 		return w, true, nil
 	}

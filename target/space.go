@@ -2,7 +2,6 @@ package target
 
 import (
 	"fmt"
-	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -14,6 +13,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/health"
+	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/ship"
 	"github.com/redoubt-dr/redoubt/target/peers"
 	"github.com/redoubt-dr/redoubt/target/segment"
@@ -101,7 +101,7 @@ func overdrawn(bytes map[string]uint64, short bool, quota uint64) map[string]str
 // whyWaiting returns why the writes of the group's host must wait, or "".
 func (s *spaceGuard) whyWaiting(id redoubt.GroupID) string {
 	g, ok := s.catalog.Group(id)
-	if !ok || !strings.HasPrefix(g.Writer, "source/") {
+	if !ok || !states.Writer(g.Writer).IsHost() {
 		return "" // production at the secondary itself never waits
 	}
 	s.mu.Lock()
@@ -150,5 +150,5 @@ func (s *spaceGuard) Share(id redoubt.GroupID) []ship.Trouble {
 	if why == "" {
 		return nil
 	}
-	return []ship.Trouble{trouble(health.Share.New(why))}
+	return AsTroubles(health.Share.New(why))
 }

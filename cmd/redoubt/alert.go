@@ -12,6 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/alert"
 )
 
 func alertCommand(a *app) *cobra.Command {
@@ -78,12 +79,12 @@ func printDeliveries(w io.Writer, r *adminv1.ListAlertsResponse) {
 	}
 	t := newTable(w, "AGE", "CHANNEL", "STATE", "ATTEMPTS", "SUBJECT")
 	for _, d := range r.Deliveries {
-		t.row(age(timestamppb.Now(), d.Queued), d.Channel, d.State, number(uint64(d.Attempts)), strings.TrimPrefix(d.Subject, "[Redoubt] "))
+		t.row(age(timestamppb.Now(), d.Queued), d.Channel, d.State, number(uint64(d.Attempts)), strings.TrimPrefix(d.Subject, alert.SubjectPrefix))
 	}
 	t.flush()
 	for _, d := range r.Deliveries {
 		if d.Finished != nil && d.Error != "" {
-			fmt.Fprintf(w, "channel %s gave up on %q: %s\n", d.Channel, strings.TrimPrefix(d.Subject, "[Redoubt] "), d.Error)
+			fmt.Fprintf(w, "channel %s gave up on %q: %s\n", d.Channel, strings.TrimPrefix(d.Subject, alert.SubjectPrefix), d.Error)
 		}
 	}
 	printChannelErrors(w, r.Channels)

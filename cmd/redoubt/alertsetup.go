@@ -83,7 +83,8 @@ func (s *alertSetup) run(a *app, c *cobra.Command) error {
 	}
 	setsTiming, setsChannel := hold != nil || repeat != nil, false
 	c.LocalFlags().VisitAll(func(f *pflag.Flag) { setsChannel = setsChannel || f.Changed && f.Name != "hold" && f.Name != "repeat" })
-	if q := s.channel; len(q.Recipients) == 0 && q.Url+q.Script+q.HeartbeatUrl == "" && (setsChannel || !setsTiming) {
+	hasDestination := len(s.channel.Recipients) > 0 || s.channel.Url+s.channel.Script+s.channel.HeartbeatUrl != ""
+	if !hasDestination && (setsChannel || !setsTiming) {
 		return usage(c, "for example: redoubt alert setup --email ops@example.org --smtp mail.example.org", "one of --email, --webhook, --command and --heartbeat is needed")
 	}
 	if c.Flags().Changed("reports") {

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
 // warn says on stderr what an operator may not have meant. It stands in the answer
@@ -32,7 +33,7 @@ func (a *app) meantUnplanned(ctx context.Context, instead string, groups ...stri
 		if err != nil {
 			return nil // the failover itself says what is wrong
 		}
-		if writer, source := strings.CutPrefix(g.GetWriter(), "source/"); source && g.GetLink().GetConnected() {
+		if writer, source := states.Writer(g.GetWriter()).Host(); source && g.GetLink().GetConnected() {
 			there = append(there, fmt.Sprintf("host %s of group %s", writer, name))
 		}
 	}

@@ -25,6 +25,7 @@ type app struct {
 	json, wide               bool
 	out, err                 io.Writer
 	dialer                   func(ctx context.Context, addr string) (net.Conn, error) // nil: the sockets of this host
+	inProcess                *admin.Server                                            // answers instead of a daemon, unless it is nil
 	started                  bool                                                     // a command's own code ran: an error is no usage error
 	asked                    bool                                                     // a node was asked: it may go on with that
 	command                  string                                                   // the command that runs, such as "redoubt failback"
@@ -81,6 +82,9 @@ func (a *app) dial() (*admin.Client, error) {
 
 // connect is dial for a question that starts nothing at the node.
 func (a *app) connect() (*admin.Client, error) {
+	if a.inProcess != nil {
+		return a.inProcess.Client(), nil
+	}
 	target := a.server
 	if a.socket != "" {
 		target = "unix:" + a.socket
@@ -111,11 +115,8 @@ func ask[Req, Resp any](ctx context.Context, a *app, call func(*admin.Client, co
 		return none, err
 	}
 	defer c.Close()
-	if a.timeout > 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, a.timeout)
-		defer cancel()
-	}
+	ctx, cancel := within(ctx, a.timeout)
+	defer cancel()
 	stop := a.waitForAnswer(ctx, req)
 	r, err := call(c, ctx, req)
 	stop()
@@ -128,10 +129,37 @@ func ask[Req, Resp any](ctx context.Context, a *app, call func(*admin.Client, co
 	return r, because(ctx, c, err)
 }
 
-// show prints an answer: as JSON, or by the function text.
-func (a *app) show(m proto.Message, text func(w io.Writer)) error {
+// within is context.WithTimeout, except that 0 means no limit.
+func within(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
+	if limit <= 0 {
+		return context.WithCancel(ctx)
+	}
+	return context.WithTimeout(ctx, limit)
+}
+
+// query is ask for a call that starts nothing at the node. It prints nothing, and has a limit of its own.
+func query[Req, Resp any](ctx context.Context, a *app, limit time.Duration, call func(*admin.Client, context.Context, Req) (*Resp, error), req Req) (*Resp, error) {
+	c, err := a.connect()
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
+	ctx, cancel := within(ctx, limit)
+	defer cancel()
+	return call(c, ctx, req)
+}
+
+// lookUp is query for a request whose failure does not matter, because the command itself will
+// report the cause. It returns nil in that case.
+func lookUp[Req, Resp any](ctx context.Context, a *app, call func(*admin.Client, context.Context, Req) (*Resp, error), req Req) *Resp {
+	r, _ := query(ctx, a, 0, call, req)
+	return r
+}
+
+// show prints a result: as JSON, or by the function text.
+func (a *app) show(result any, text func(w io.Writer)) error {
 	if a.json {
-		return a.printMessage(m)
+		return a.printJSON(result)
 	}
 	text(a.out)
 	return nil

@@ -2,12 +2,11 @@ package main
 
 import (
 	"context"
-	"net"
-	"net/http"
-	"sync"
+	"os"
 
 	"github.com/spf13/cobra"
 
+	"github.com/redoubt-dr/redoubt/admin"
 	"github.com/redoubt-dr/redoubt/internal/daemon/service"
 )
 
@@ -27,14 +26,11 @@ ext2, ext3 and ext4 are built in. XFS, Btrfs, NTFS, FAT and LVM need root, and l
 			if err != nil {
 				return err
 			}
-			handler, stop := service.NewArchivedFiles(service.ArchivedPoint{Time: p.Time,
+			server, stop := service.NewArchivedFiles(service.ArchivedPoint{Time: p.Time,
 				Open: func(ctx context.Context) service.PointDisks { return p.Archive.Open(ctx, p.Point) }}, a.errorLogger())
 			defer stop()
-			l := &pipeListener{conns: make(chan net.Conn), closed: make(chan struct{})}
-			server := &http.Server{Handler: handler}
-			go func() { _ = server.Serve(l) }()   // it ends only with Close
-			defer func() { _ = server.Close() }() // closing pipes cannot fail
-			a.socket, a.dialer = "archive", l.dial
+			a.inProcess = server
+			c.SetContext(admin.WithPeer(c.Context(), admin.Peer{Local: true, UID: os.Getuid(), PID: os.Getpid()}))
 			err = run(c, args)
 			a.asked = false // no daemon continues after an interruption
 			return err
@@ -42,36 +38,3 @@ ext2, ext3 and ext4 are built in. XFS, Btrfs, NTFS, FAT and LVM need root, and l
 	}
 	return c
 }
-
-// A pipeListener accepts connections from its own process.
-type pipeListener struct {
-	conns  chan net.Conn
-	closed chan struct{}
-	once   sync.Once
-}
-
-func (l *pipeListener) dial(context.Context, string) (net.Conn, error) {
-	client, server := net.Pipe()
-	select {
-	case l.conns <- server:
-		return client, nil
-	case <-l.closed:
-		return nil, net.ErrClosed
-	}
-}
-
-func (l *pipeListener) Accept() (net.Conn, error) {
-	select {
-	case c := <-l.conns:
-		return c, nil
-	case <-l.closed:
-		return nil, net.ErrClosed
-	}
-}
-
-func (l *pipeListener) Close() error {
-	l.once.Do(func() { close(l.closed) })
-	return nil
-}
-
-func (*pipeListener) Addr() net.Addr { return &net.UnixAddr{Net: "pipe"} }

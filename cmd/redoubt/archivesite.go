@@ -166,7 +166,7 @@ func (a *app) awaitArchived(ctx context.Context, group string, queued *adminv1.A
 		// A copy from before the request counts only if it is locked for as long.
 		until := queued.Requested.AsTime().Add(queued.Keep.AsDuration())
 		for _, p := range r.Points {
-			if p.Point == queued.Point && !p.Damaged && (g.Error == "" || !p.LockedUntil.AsTime().Before(until)) {
+			if counts := g.Error == "" || !p.LockedUntil.AsTime().Before(until); p.Point == queued.Point && !p.Damaged && counts {
 				return p, nil
 			}
 		}

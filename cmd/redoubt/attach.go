@@ -1,8 +1,10 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -115,14 +117,12 @@ const mountOptions = "_netdev,nofail,x-systemd.after=redoubtd.service"
 // showAttached prints the device. A person is told, beside it, how to mount a disk of
 // this host's daemon at boot.
 func (a *app) showAttached(got attached, person bool) error {
-	if a.json {
-		return a.printJSON(got)
-	}
-	fmt.Fprintln(a.out, got.Device)
-	if person && got.Group != "" {
-		fmt.Fprintf(a.err, "note: to avoid losing writes at shutdown, mount this device with these options in /etc/fstab: %s\n", mountOptions)
-	}
-	return nil
+	return a.show(got, func(w io.Writer) {
+		fmt.Fprintln(w, got.Device)
+		if person && got.Group != "" {
+			fmt.Fprintf(a.err, "note: to avoid losing writes at shutdown, mount this device with these options in /etc/fstab: %s\n", mountOptions)
+		}
+	})
 }
 
 // chooseExport fills in which export is meant, and returns what is known of it.
@@ -187,7 +187,7 @@ func (a *app) findDisk(ctx context.Context, group, disk, export string) (*adminv
 	var ids []string
 	for _, e := range r.Exports {
 		for _, ed := range e.Disks {
-			if e.Group == group && ed.Name == disk && (export == "" || export == e.Id) {
+			if e.Group == group && ed.Name == disk && cmp.Or(export, e.Id) == e.Id {
 				x, d, ids = e, ed, append(ids, e.Id)
 			}
 		}

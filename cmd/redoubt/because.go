@@ -27,16 +27,20 @@ func because(ctx context.Context, c *admin.Client, err error) error {
 		return err
 	}
 	var why []string
+	hint := redoubt.Hint(err)
 	for _, r := range st.GetNode().GetHealth().GetReasons() {
 		if r.GetLevel() == admin.HealthCritical && r.GetReportedBy() == "" {
 			why = append(why, r.GetText()+" ("+r.GetHint()+")")
+			if r.GetHint() == hint {
+				hint = ""
+			}
 		}
 	}
 	if len(why) == 0 {
 		return err
 	}
-	if h := redoubt.Hint(err); !strings.Contains(strings.Join(why, "; "), h) { // This also skips an empty hint.
-		why = append(why, h)
+	if hint != "" {
+		why = append(why, hint)
 	}
 	out := redoubt.Error{Op: "get an answer from", Object: st.GetNode().GetName(), Err: err}
 	if e, ok := err.(*redoubt.Error); ok { // the outermost hint is the one that is shown

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"path/filepath"
 	"strings"
 	"time"
@@ -30,13 +31,11 @@ func (a *app) showFiles(f caFiles) error {
 	for i := range f.Files {
 		f.Files[i] = filepath.Join(f.Dir, f.Files[i])
 	}
-	if a.json {
-		return a.printJSON(f)
-	}
-	for _, p := range f.Files {
-		fmt.Fprintln(a.out, p)
-	}
-	return nil
+	return a.show(f, func(w io.Writer) {
+		for _, p := range f.Files {
+			fmt.Fprintln(w, p)
+		}
+	})
 }
 
 // onTokenSite reports whether this machine belongs to a site that gives out certificates for tokens.

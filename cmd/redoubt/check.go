@@ -145,18 +145,16 @@ certificate is needed. The exit code is 6 if the receipt is not genuine.`,
 			if err != nil {
 				return err
 			}
-			if a.json {
-				return a.printJSON(map[string]any{"signed_by": id.String(), "receipt": r})
-			}
-			script := r.Script
-			if r.Boot == nil {
-				script += " (SHA-256 " + r.ScriptSHA256 + ")"
-			}
-			fields(a.out, "signed by", id.String(), "group", string(r.Group)+" ("+r.GroupUUID+")", "point", r.Point.String()+", "+r.PointTime.Format(time.RFC3339Nano),
-				"script", script, "verdict", verdict(&adminv1.Check{Passed: r.Passed, NotRun: r.NotRun()}), "problem", r.Problem,
-				"finished", r.Finished.Format(time.RFC3339Nano), "RTO", fmt.Sprintf("%.4fs", r.RTOSeconds), "receipt hash", r.RootSHA256)
-			printBoot(a.out, r.Boot)
-			return nil
+			return a.show(map[string]any{"signed_by": id.String(), "receipt": r}, func(w io.Writer) {
+				script := r.Script
+				if r.Boot == nil {
+					script += " (SHA-256 " + r.ScriptSHA256 + ")"
+				}
+				fields(w, "signed by", id.String(), "group", string(r.Group)+" ("+r.GroupUUID+")", "point", r.Point.String()+", "+r.PointTime.Format(time.RFC3339Nano),
+					"script", script, "verdict", verdict(&adminv1.Check{Passed: r.Passed, NotRun: r.NotRun()}), "problem", r.Problem,
+					"finished", r.Finished.Format(time.RFC3339Nano), "RTO", fmt.Sprintf("%.4fs", r.RTOSeconds), "receipt hash", r.RootSHA256)
+				printBoot(w, r.Boot)
+			})
 		}),
 	}
 	c.Flags().StringVar(&screenshot, "screenshot", "", "also verify that this PNG file matches the screenshot hash in the receipt")

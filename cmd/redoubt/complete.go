@@ -66,7 +66,7 @@ func addCompletions(a *app, c *cobra.Command) {
 
 // listerOf returns the lister for the argument or flag name of c, which usually is of this kind.
 func listerOf(c *cobra.Command, name, kind string) lister {
-	if other, ok := otherMeanings[strings.TrimPrefix(c.CommandPath(), "redoubt ")+" "+name]; ok {
+	if other, ok := otherMeanings[commandName(c)+" "+name]; ok {
 		kind = other
 	}
 	return listers[kind]

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/setup"
@@ -104,7 +105,7 @@ func (p daemonPair) choose(a *app, c *cobra.Command, args []string, chosen strin
 		return []string{socket}, err
 	case !slices.Contains(overviews, name):
 		return []string{p.node}, nil
-	case a.json || given("watch") || given("bundle") || given("config"):
+	case a.json || slices.ContainsFunc([]string{"watch", "bundle", "config"}, given):
 		return nil, usage(c, daemonHint, "this computer runs two daemons, and this output can show only one")
 	}
 	return []string{p.node, p.host}, nil
@@ -135,14 +136,7 @@ func (p daemonPair) withGroup(c *cobra.Command, a *app, group string) (string, e
 // hasGroup reports whether the daemon at a socket has a group.
 func (a *app) hasGroup(ctx context.Context, socket, group string) (bool, error) {
 	a.socket = socket
-	c, err := a.connect()
-	if err != nil {
-		return false, err
-	}
-	defer c.Close()
-	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
-	defer cancel()
-	_, err = c.GetStatus(ctx, &adminv1.GetStatusRequest{Group: group})
+	_, err := query(ctx, a, 20*time.Second, (*admin.Client).GetStatus, &adminv1.GetStatusRequest{Group: group})
 	if errors.Is(err, redoubt.ErrNotFound) {
 		return false, nil
 	}

@@ -3,8 +3,6 @@ package main
 import (
 	"fmt"
 	"io"
-	"slices"
-	"strconv"
 
 	"github.com/spf13/cobra"
 
@@ -23,24 +21,13 @@ func diskCommand(a *app) *cobra.Command {
 }
 
 func printExportedDisks(w io.Writer, xs []*adminv1.Export) {
-	head := []string{"GROUP", "DISK", "SIZE", "KIND", "EXPORT", "CLIENTS", "ACCESS", "URI"}
-	remote := slices.ContainsFunc(xs, func(x *adminv1.Export) bool {
-		return slices.ContainsFunc(x.Disks, func(d *adminv1.Disk) bool { return d.RemoteUri != "" })
-	})
-	if remote {
-		head = append(head, "REMOTE URI")
-	}
-	t := newTable(w, head...)
+	var rows [][]string
 	for _, x := range xs {
 		for _, d := range x.Disks {
-			cells := []string{x.Group, d.Name, iec(d.Size), x.Kind, x.Id, strconv.FormatUint(uint64(d.Clients), 10), access(d), d.Uri}
-			if remote {
-				cells = append(cells, d.RemoteUri)
-			}
-			t.row(cells...)
+			rows = append(rows, []string{x.Group, d.Name, iec(d.Size), x.Kind, x.Id, fmt.Sprint(d.Clients), access(d), d.Uri, d.RemoteUri})
 		}
 	}
-	t.flush()
+	printTable(w, []string{"GROUP", "DISK", "SIZE", "KIND", "EXPORT", "CLIENTS", "ACCESS", "URI", "REMOTE URI"}, rows, []string{"REMOTE URI"})
 }
 
 func printDisks(w io.Writer, ds []*adminv1.Disk) {

@@ -187,7 +187,7 @@ func eventSummary(e *adminv1.Event) string {
 	case events.KindJob, events.KindPlan:
 		what, change = e.Action+" "+e.Id, e.NewValue
 	}
-	if e.Outcome != "" && e.Outcome != events.OK && e.Outcome != events.Started && e.Outcome != change {
+	if !slices.Contains([]string{"", events.OK, events.Started, change}, e.Outcome) {
 		what += " " + e.Outcome
 	}
 	details := slices.DeleteFunc([]string{change, strings.ReplaceAll(e.Text, "\n", "; ")}, func(s string) bool { return s == "" })

@@ -65,11 +65,7 @@ func eventsExportCommand(a *app) *cobra.Command {
 		if err := errors.Join(err, out.Close()); err != nil {
 			return err
 		}
-		if a.json {
-			return a.printJSON(map[string]string{"file": file, "anchor": anchor})
-		}
-		fields(a.out, "file", file, "anchor", anchor)
-		return nil
+		return a.show(map[string]string{"file": file, "anchor": anchor}, func(w io.Writer) { fields(w, "file", file, "anchor", anchor) })
 	})
 	return c
 }

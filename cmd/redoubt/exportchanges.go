@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"io"
 	"slices"
 
 	"github.com/redoubt-dr/redoubt"
@@ -31,16 +32,14 @@ func (x *exportTo) runChanges(ctx context.Context, a *app, group, disk string) e
 	if err != nil {
 		return err
 	}
-	if a.json {
-		return a.printJSON(map[string]any{"file": x.to, "group": group, "disk": disk, "branch": x.branch, "ranges": ranges})
-	}
-	fmt.Fprintf(a.out, "%s is not a complete disk; it holds only these byte ranges:\n\n", x.to)
-	t := newTable(a.out, "OFFSET", "LENGTH")
-	for _, e := range ranges {
-		t.row(fmt.Sprint(e.Off), fmt.Sprint(e.Len))
-	}
-	t.flush()
-	return nil
+	return a.show(map[string]any{"file": x.to, "group": group, "disk": disk, "branch": x.branch, "ranges": ranges}, func(w io.Writer) {
+		fmt.Fprintf(w, "%s is not a complete disk; it holds only these byte ranges:\n\n", x.to)
+		t := newTable(w, "OFFSET", "LENGTH")
+		for _, e := range ranges {
+			t.row(fmt.Sprint(e.Off), fmt.Sprint(e.Len))
+		}
+		t.flush()
+	})
 }
 
 // branchDisk returns the number that a disk has in a branch's writes.

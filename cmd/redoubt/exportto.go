@@ -3,6 +3,8 @@ package main
 import (
 	"context"
 	"fmt"
+	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -56,7 +58,7 @@ func (x *exportTo) run(ctx context.Context, a *app, name string) error {
 	if !ok || group == "" || disk == "" {
 		return &redoubt.Error{Op: "export", Object: name, Err: fmt.Errorf("the disk must be given as GROUP/DISK: %w", redoubt.ErrInvalid), Hint: "usage: redoubt export --to FILE GROUP/DISK"}
 	}
-	if x.format != "raw" && x.format != "sparse" || x.hash != "sha256" && x.hash != "none" {
+	if !slices.Contains([]string{"raw", "sparse"}, x.format) || !slices.Contains([]string{"sha256", "none"}, x.hash) {
 		return &redoubt.Error{Op: "export", Object: name, Err: fmt.Errorf("unknown value for --format or --hash: %w", redoubt.ErrInvalid), Hint: "--format takes raw or sparse, and --hash takes sha256 or none"}
 	}
 	if x.changesOnly {
@@ -87,12 +89,10 @@ func (x *exportTo) run(ctx context.Context, a *app, name string) error {
 	out := newExported(x.to, group, disk, image, start)
 	a.noteNoLeader(out.NoLeader)
 	a.warn(image.Header.Warnings)
-	if a.json {
-		return a.printJSON(out)
-	}
-	fields(a.out, "file", out.File, "point", join(out.Point, out.Time), "size", iec(out.Size), "data", iec(out.DataBytes), "sha256", out.SHA256,
-		"took", fmt.Sprintf("%.1fs, %s/s", out.Seconds, iec(uint64(float64(out.DataBytes)/out.Seconds))))
-	return nil
+	return a.show(out, func(w io.Writer) {
+		fields(w, "file", out.File, "point", join(out.Point, out.Time), "size", iec(out.Size), "data", iec(out.DataBytes), "sha256", out.SHA256,
+			"took", fmt.Sprintf("%.1fs, %s/s", out.Seconds, iec(uint64(float64(out.DataBytes)/out.Seconds))))
+	})
 }
 
 // showBytes returns what shows progress, every other second, on the error stream.

@@ -42,7 +42,7 @@ and holes, and with its owners if you are root. Existing files are kept, unless 
 			if g.group, g.path = args[0], path.Clean("/"+args[1]); g.path == "/" {
 				return usage(c, "run redoubt files ls "+g.group+" to list the volumes", "the path must begin with a volume name")
 			}
-			if g.tar && g.to == "-" && (a.json || isTerminal(os.Stdout)) {
+			if toStdout := g.tar && g.to == "-"; toStdout && (a.json || isTerminal(os.Stdout)) {
 				return usage(c, "redirect the output, or name a file with --to", "an archive cannot be written to a terminal or with --json")
 			}
 			return g.run(c.Context(), *at)

@@ -5,12 +5,13 @@ import (
 	"io"
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/health"
 )
 
 // overflowNotes says what a full journal has led to, in the words of the group's health.
 func overflowNotes(g *adminv1.Group) (out []string) {
 	for _, r := range g.GetHealth().GetReasons() {
-		if (r.Code == "overflow" || r.Code == "gap") && r.ReportedBy == "" {
+		if (r.Code == health.Overflow.Code || r.Code == health.Gap.Code) && r.ReportedBy == "" {
 			out = append(out, r.Text)
 		}
 	}

@@ -45,7 +45,7 @@ requires --overwrite. Otherwise, use the original disks of the lost host.`,
 				return a.withoutImages(created, err)
 			}
 			o, err := ask(c.Context(), a, (*admin.Client).CreateGroup, r)
-			if code := exitCode(err); code == exitState || code == exitUsage || code == exitNotFound || code == exitDenied {
+			if slices.Contains([]int{exitState, exitUsage, exitNotFound, exitDenied}, exitCode(err)) {
 				return a.withoutImages(created, err) // after other errors the daemon may be using them
 			} else if err != nil {
 				return err

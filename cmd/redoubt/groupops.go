@@ -11,6 +11,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/health"
 	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
@@ -128,14 +129,14 @@ func standing(g *adminv1.Group) (out []string) {
 
 // toldElsewhere are reasons for a group's health that concerns words by itself,
 // with figures.
-var toldElsewhere = map[string]bool{"failed": true, "silent": true, "redundancy": true, "kept": true, "fenced": true, "overflow": true, "check-failed": true, "gap": true}
+var toldElsewhere = []*health.Kind{health.Failed, health.Silent, health.Degraded, health.Kept, health.Fenced, health.Overflow, health.CheckFailed, health.Gap}
 
 // worries are the reasons for a group's health, but for those of the whole node n,
 // which are told once.
 func worries(n *adminv1.NodeInfo, g *adminv1.Group) (out []string) {
 	for _, r := range slices.Concat(g.GetHealth().GetReasons(), g.GetHealth().GetNotices()) {
 		ofNode := slices.ContainsFunc(slices.Concat(n.GetHealth().GetReasons(), n.GetHealth().GetNotices()), func(x *adminv1.HealthReason) bool { return x.Code == r.Code && x.Text == r.Text })
-		if told := toldElsewhere[r.Code] && r.ReportedBy == ""; !told && !ofNode {
+		if told := (health.Reason{Code: r.Code}).Is(toldElsewhere...) && r.ReportedBy == ""; !told && !ofNode {
 			out = append(out, worry(r))
 		}
 	}

@@ -121,6 +121,9 @@ func progress(j *adminv1.Job) string {
 	return fmt.Sprintf("%d of %d writes (%s)", j.Done, j.Total, percent(j.Done, j.Total))
 }
 
+// hintInProgress reports whether jobLine shows the job's hint as the progress of its step.
+func hintInProgress(j *adminv1.Job) bool { return j.Step != "" && (j.Total == 0 || j.Error == "") }
+
 // jobLine is what status says of a job that is under way.
 func jobLine(j *adminv1.Job) string {
 	line := fmt.Sprintf("job %d: %s, %s", j.Id, j.Kind, j.State)

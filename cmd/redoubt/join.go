@@ -96,11 +96,9 @@ redoubtd renews its own certificate automatically.`,
 				return err
 			}
 			ends := cred.Certificate().Leaf.NotAfter
-			if a.json {
-				return a.printJSON(map[string]any{"identity": cred.Identity().String(), "expires": ends})
-			}
-			fmt.Fprintf(a.out, "%s is valid until %s\n", cred.Identity(), ends.Format(time.DateOnly))
-			return nil
+			return a.show(map[string]any{"identity": cred.Identity().String(), "expires": ends}, func(w io.Writer) {
+				fmt.Fprintf(w, "%s is valid until %s\n", cred.Identity(), ends.Format(time.DateOnly))
+			})
 		}),
 	}
 	relayFlag(c, &relays)

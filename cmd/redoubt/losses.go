@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/policy"
 	"github.com/redoubt-dr/redoubt/timeline"
 )
@@ -125,10 +125,17 @@ func retentionLoss(a *app, c *cobra.Command, args []string) ([]string, error) {
 	return a.shorteningLoss(c.Context(), []*adminv1.PolicyChange{{Group: args[0], From: kept.Policy, To: args[1], Shortens: true}})
 }
 
-// policyLoss describes the changes of site policies that lock groups or shorten their retention.
-func (a *app) policyLoss(ctx context.Context, changes []*adminv1.PolicyChange) ([]string, error) {
-	locks := a.policyLockCosts(ctx, changes)
-	lines, err := a.shorteningLoss(ctx, changes)
+// policyLoss makes a dry run of a call, and describes its changes of site policies that lock groups
+// or shorten their retention.
+func policyLoss[Req any, Resp interface {
+	GetChanges() []*adminv1.PolicyChange
+}](ctx context.Context, a *app, call func(*admin.Client, context.Context, Req) (Resp, error), dryRun Req) ([]string, error) {
+	r, err := ask(ctx, a, call, dryRun)
+	if err != nil {
+		return nil, err
+	}
+	locks := a.policyLockCosts(ctx, r.GetChanges())
+	lines, err := a.shorteningLoss(ctx, r.GetChanges())
 	return append(locks, lines...), err
 }
 
@@ -177,33 +184,21 @@ func policyPutLoss(a *app, c *cobra.Command, args []string) ([]string, error) {
 	if err != nil {
 		return nil, nil // the command fails in the same way
 	}
-	r, err := ask(c.Context(), a, (*admin.Client).PreviewPolicy, &adminv1.PreviewPolicyRequest{Text: text})
-	if err != nil {
-		return nil, err
-	}
-	return a.policyLoss(c.Context(), r.Changes)
+	return policyLoss(c.Context(), a, (*admin.Client).PreviewPolicy, &adminv1.PreviewPolicyRequest{Text: text})
 }
 
 func policyDeleteLoss(a *app, c *cobra.Command, args []string) ([]string, error) {
 	if !mayShorten(c) {
 		return nil, nil
 	}
-	r, err := ask(c.Context(), a, (*admin.Client).DeletePolicy, &adminv1.DeletePolicyRequest{Name: args[0], DryRun: true})
-	if err != nil {
-		return nil, err
-	}
-	return a.policyLoss(c.Context(), r.Changes)
+	return policyLoss(c.Context(), a, (*admin.Client).DeletePolicy, &adminv1.DeletePolicyRequest{Name: args[0], DryRun: true})
 }
 
 func policyAcceptLoss(a *app, c *cobra.Command, args []string) ([]string, error) {
 	if flagIsTrue(c, "dry-run") {
 		return nil, nil
 	}
-	r, err := ask(c.Context(), a, (*admin.Client).AcceptPolicy, &adminv1.AcceptPolicyRequest{Groups: args, DryRun: true})
-	if err != nil {
-		return nil, err
-	}
-	return a.policyLoss(c.Context(), r.Changes)
+	return policyLoss(c.Context(), a, (*admin.Client).AcceptPolicy, &adminv1.AcceptPolicyRequest{Groups: args, DryRun: true})
 }
 
 func hostLabelLoss(a *app, c *cobra.Command, args []string) ([]string, error) {
@@ -211,11 +206,7 @@ func hostLabelLoss(a *app, c *cobra.Command, args []string) ([]string, error) {
 	if !mayShorten(c) || parseHostLabels(c, args, q) != nil {
 		return nil, nil
 	}
-	r, err := ask(c.Context(), a, (*admin.Client).LabelHost, q)
-	if err != nil {
-		return nil, err
-	}
-	return a.policyLoss(c.Context(), r.Changes)
+	return policyLoss(c.Context(), a, (*admin.Client).LabelHost, q)
 }
 
 func spoolLoss(a *app, c *cobra.Command, args []string) (lines []string, _ error) {
@@ -256,7 +247,7 @@ func failoverWritesLoss(a *app, c *cobra.Command, args []string) ([]string, erro
 	if err != nil {
 		return nil, err
 	}
-	if p := g.GetPromotion(); p != nil && !p.Committed && strings.HasPrefix(g.Writer, "target/") {
+	if p := g.GetPromotion(); p != nil && !p.Committed && states.Writer(g.Writer).IsNode() {
 		return []string{fmt.Sprintf("This discards what was written to %s on %s since the failover at %s.", args[0], p.Node, dated(p.Promoted))}, nil
 	}
 	return nil, nil

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -21,11 +22,7 @@ func manCommand(a *app) *cobra.Command {
 			if err := writeManPages(args[0]); err != nil {
 				return err
 			}
-			if a.json {
-				return a.printJSON(map[string]string{"dir": args[0]})
-			}
-			fmt.Fprintln(a.out, "wrote the man pages to", args[0])
-			return nil
+			return a.show(map[string]string{"dir": args[0]}, func(w io.Writer) { fmt.Fprintln(w, "wrote the man pages to", args[0]) })
 		}),
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 )
 
@@ -26,18 +27,8 @@ func (a *app) warnOfNamesakes(ctx context.Context, group, name string) {
 	if name == "" {
 		return
 	}
-	c, err := a.dial()
-	if err != nil {
-		return // the command itself will say why
-	}
-	defer c.Close()
-	ctx, cancel := context.WithTimeout(ctx, namesakesLimit)
-	defer cancel()
-	r, err := c.ListBookmarks(ctx, &adminv1.ListBookmarksRequest{Group: group, Limit: 10_000})
-	if err != nil {
-		return
-	}
-	if n := namesakes(r.Bookmarks)[name]; n > 1 {
+	r, _ := query(ctx, a, namesakesLimit, (*admin.Client).ListBookmarks, &adminv1.ListBookmarksRequest{Group: group, Limit: 10_000})
+	if n := namesakes(r.GetBookmarks())[name]; n > 1 {
 		a.warn([]string{fmt.Sprintf("%d bookmarks are named %s, and the newest is used; to choose another, run redoubt points %s --bookmarks and pass its POINT to --at", n, name, group)})
 	}
 }

@@ -65,7 +65,7 @@ func printNodes(w io.Writer, st *adminv1.GetStatusResponse) {
 	t.flush()
 	led := slices.ContainsFunc(st.Cluster, func(n *adminv1.ClusterNode) bool { return n.Leader })
 	for _, n := range st.Cluster {
-		if !led && !n.Alive && n.State != states.NodeRemoved && n.Address != "" {
+		if awaited := !n.Alive && n.State != states.NodeRemoved && n.Address != ""; awaited && !led {
 			fmt.Fprintf(w, "the cluster has no leader; trying to reach node %s at %s\n", n.Id, n.Address)
 		}
 		if n.Failed != "" {

@@ -14,6 +14,7 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/config"
+	"github.com/redoubt-dr/redoubt/internal/daemon/service"
 	"github.com/redoubt-dr/redoubt/plan"
 )
 
@@ -86,7 +87,7 @@ are reported with line and column, and make the exit code 2.`,
 				_, perr := plan.Parse(b, nil)
 				r.Name = p.Name
 				r.Unknown = []string{"whether the groups, nodes and scripts exist (--offline skips this check)"}
-				r.Faults = faultsOf(perr)
+				r.Faults = service.Faults(perr)
 			} else if r, err = ask(c.Context(), a, (*admin.Client).ValidatePlan, &adminv1.ValidatePlanRequest{Text: b}); err != nil {
 				return err
 			}
@@ -114,15 +115,6 @@ func printValidation(w io.Writer, path string, r *adminv1.ValidatePlanResponse) 
 
 func faultOf(f *adminv1.PlanFault) string {
 	return config.Fault{Line: int(f.Line), Column: int(f.Column), Key: f.Key, Message: f.Message, Hint: f.Hint}.String()
-}
-
-func faultsOf(err error) (out []*adminv1.PlanFault) {
-	if fs, ok := errors.AsType[config.Faults](err); ok {
-		for _, f := range fs {
-			out = append(out, &adminv1.PlanFault{Line: uint32(f.Line), Column: uint32(f.Column), Key: f.Key, Message: f.Message, Hint: f.Hint})
-		}
-	}
-	return out
 }
 
 func planListCommand(a *app) *cobra.Command {

@@ -112,7 +112,8 @@ func (a *app) waitJob(ctx context.Context, j *adminv1.Job) (*adminv1.Job, error)
 	name := fmt.Sprintf("%s/%d", j.Group, j.Id)
 	var failingSince, cancellingSince time.Time
 	active := func() bool {
-		return j.State == states.JobRunning || j.State == states.JobCancelling && (cancellingSince.IsZero() || time.Since(cancellingSince) < resumeWait)
+		mayResume := cancellingSince.IsZero() || time.Since(cancellingSince) < resumeWait
+		return j.State == states.JobRunning || j.State == states.JobCancelling && mayResume
 	}
 	said, line := 0, ""
 	for ctx := range a.poll(ctx, "job "+name, j.Group, jobPoll) {

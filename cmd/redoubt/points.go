@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -63,38 +62,17 @@ func printPoints(w io.Writer, r *adminv1.ListPointsResponse) {
 	}
 	printNote(w, "recovery points range from %s (%s) to %s (%s)", position(r.Earliest.GetPosition()), stamp(r.Earliest.GetTime()), position(r.Latest.Position), stamp(r.Latest.Time))
 	fmt.Fprintln(w)
-	columns := []string{"POINT", "TIME", "FROM LSN", "SPAN", "GAP", "STORED", "DEGRADED", "KEPT FOR", "BOOKMARK", "CHECKED"}
-	others := slices.ContainsFunc(r.Points, func(p *adminv1.Point) bool { return len(p.Disks) > 0 })
-	if others {
-		columns = append(columns, "DISKS")
-	}
-	overlays := slices.ContainsFunc(r.Points, (*adminv1.Point).GetInconsistent)
-	if overlays {
-		columns = append(columns, "INCONSISTENT")
-	}
-	suspects := slices.ContainsFunc(r.Points, (*adminv1.Point).GetSuspect)
-	if suspects {
-		columns = append(columns, "SUSPECT")
-	}
-	t := newTable(w, columns...).optional("FROM LSN", "SPAN", "GAP", "STORED", "KEPT FOR")
+	var rows [][]string
 	for i, p := range r.Points {
 		gap := ""
 		if i+1 < len(r.Points) {
 			gap = age(p.FirstTime, r.Points[i+1].Time)
 		}
-		cells := []string{position(p.Position), stamp(p.Time), number(p.FirstLsn), age(p.Time, p.FirstTime), gap, iec(p.StoredBytes), yes(p.Degraded), p.Tier, bookmarkName(p), p.Checked}
-		if others {
-			cells = append(cells, pointDisks(p))
-		}
-		if overlays {
-			cells = append(cells, yes(p.Inconsistent))
-		}
-		if suspects {
-			cells = append(cells, yes(p.Suspect))
-		}
-		t.row(cells...)
+		rows = append(rows, []string{position(p.Position), stamp(p.Time), number(p.FirstLsn), age(p.Time, p.FirstTime), gap, iec(p.StoredBytes),
+			yes(p.Degraded), p.Tier, bookmarkName(p), p.Checked, pointDisks(p), yes(p.Inconsistent), yes(p.Suspect)})
 	}
-	t.flush()
+	head := []string{"POINT", "TIME", "FROM LSN", "SPAN", "GAP", "STORED", "DEGRADED", "KEPT FOR", "BOOKMARK", "CHECKED", "DISKS", "INCONSISTENT", "SUSPECT"}
+	printTable(w, head, rows, []string{"DISKS", "INCONSISTENT", "SUSPECT"}, "FROM LSN", "SPAN", "GAP", "STORED", "KEPT FOR")
 	if len(r.Suspicions) > 0 {
 		fmt.Fprintln(w)
 		printSuspicions(w, r.Suspicions)

@@ -11,6 +11,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/daemon/service"
 	"github.com/redoubt-dr/redoubt/policy"
 )
 
@@ -49,7 +50,7 @@ func (a *app) previewPolicy(ctx context.Context, path string, offline bool, vali
 			return err
 		}
 	} else if p, err := policy.Parse(b); err != nil {
-		r.Faults = faultsOf(err)
+		r.Faults = service.Faults(err)
 	} else {
 		r.Name = p.Name
 	}

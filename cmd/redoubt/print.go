@@ -28,6 +28,9 @@ func (a *app) printMessage(m proto.Message) error {
 
 // printJSON writes v as indented JSON.
 func (a *app) printJSON(v any) error {
+	if m, ok := v.(proto.Message); ok {
+		return a.printMessage(m)
+	}
 	enc := json.NewEncoder(raw(a.out))
 	enc.SetEscapeHTML(false)
 	enc.SetIndent("", "  ")

@@ -11,6 +11,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/health"
 	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
@@ -54,7 +55,7 @@ func (a *app) warnIfWaiting(ctx context.Context, group string) {
 	}
 	_, g, _ := a.findGroup(ctx, group) // the next call reports an error
 	for _, r := range g.GetHealth().GetReasons() {
-		if r.Code == "group-waiting" {
+		if r.Code == health.GroupWaiting.Code {
 			a.warn([]string{r.Text + " (" + r.Hint + ")"})
 		}
 	}

@@ -70,7 +70,7 @@ change needs the agreement of two approvers. The command prints the settings tha
 
 // undoNote says whether a deletion that the operator is about to confirm can be undone.
 func (a *app) undoNote(c *cobra.Command) string {
-	if waitsForDelay[strings.TrimPrefix(c.CommandPath(), "redoubt ")] {
+	if waitsForDelay[commandName(c)] {
 		// A host or an older node answers with an error, and deletes at once.
 		s, _ := ask(c.Context(), a, (*admin.Client).GetSafeguards, &adminv1.GetSafeguardsRequest{})
 		if d := s.GetDelay().AsDuration(); d > 0 {

@@ -60,12 +60,10 @@ func (a *app) seedProgress() func(bytes uint64) {
 }
 
 func (a *app) showSeed(r *seed.Reader) error {
-	if a.json {
-		return a.printJSON(r)
-	}
-	fmt.Fprintf(a.out, "seed of group %s on host %s, written %s: %s, the file is complete\n", r.Group, r.Source, r.Written.Format(time.RFC3339), iec(r.Bytes))
-	for _, d := range r.Disks {
-		fmt.Fprintf(a.out, "  disk %s, %s\n", d.Name, iec(d.Size))
-	}
-	return nil
+	return a.show(r, func(w io.Writer) {
+		fmt.Fprintf(w, "seed of group %s on host %s, written %s: %s, the file is complete\n", r.Group, r.Source, r.Written.Format(time.RFC3339), iec(r.Bytes))
+		for _, d := range r.Disks {
+			fmt.Fprintf(w, "  disk %s, %s\n", d.Name, iec(d.Size))
+		}
+	})
 }

@@ -55,7 +55,7 @@ func checkSpools(dir string, dump io.Writer) (spoolReport, error) {
 		ofRelay = ofRelay || e.Name() == spool.InstanceFile
 		return nil
 	})
-	if errors.Is(err, fs.ErrNotExist) || err == nil && r.Files == 0 && !ofRelay {
+	if unrelated := err == nil && r.Files == 0 && !ofRelay; unrelated || errors.Is(err, fs.ErrNotExist) {
 		err = &redoubt.Error{Op: "read the relay's stored writes in", Object: dir, Err: redoubt.ErrNotFound, Hint: "give the DATA_DIR/relay directory of a stopped relay, or one of its subdirectories"}
 	}
 	return r, err

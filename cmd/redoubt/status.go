@@ -47,7 +47,7 @@ link.`,
 func (a *app) showStatus(ctx context.Context, group string) error {
 	return askAndShow(ctx, a, (*admin.Client).GetStatus, &adminv1.GetStatusRequest{Group: group}, func(w io.Writer, st *adminv1.GetStatusResponse) {
 		var r *adminv1.ListExportsResponse
-		if slices.ContainsFunc(st.Groups, func(g *adminv1.Group) bool { return g.Writer == "target/"+st.GetNode().GetName() }) {
+		if slices.ContainsFunc(st.Groups, func(g *adminv1.Group) bool { return g.Writer == states.NodeWriter(st.GetNode().GetName()) }) {
 			r, _ = ask(ctx, a, (*admin.Client).ListExports, &adminv1.ListExportsRequest{Group: group}) // the status is useful without it
 		}
 		printStatus(w, st, hydrationLines(r.GetExports())...)
@@ -85,20 +85,16 @@ func printNotes(w io.Writer, st *adminv1.GetStatusResponse, runs []string) {
 }
 
 func printGroups(w io.Writer, st *adminv1.GetStatusResponse) {
-	head := []string{"GROUP", "ROLE", "STATE", "HEALTH", "EPOCH", "WRITER", "OWNER", "HEAD", "SAFE", "LAG", "JOURNAL"}
-	if slices.ContainsFunc(st.Groups, func(g *adminv1.Group) bool { return g.RpoTargetSeconds != nil }) {
-		head = append(head, "RPO-TARGET")
-	}
-	t := newTable(w, head...).optional("EPOCH", "WRITER", "OWNER", "JOURNAL", "HEAD", "ROLE")
+	var rows [][]string
 	for _, g := range st.Groups {
 		journal := ""
 		if j := g.GetJournal(); j != nil {
 			journal = iec(j.UsedBytes) + " of " + iec(j.MaxBytes)
 		}
-		cells := []string{g.Id, g.Role, g.State, g.GetHealth().GetLevel(), number(g.Epoch), g.Writer, g.Owner, position(g.Head), position(g.Committed), rpo(g), journal, rpoTarget(g)}
-		t.row(cells[:len(head)]...)
+		rows = append(rows, []string{g.Id, g.Role, g.State, g.GetHealth().GetLevel(), number(g.Epoch), g.Writer, g.Owner, position(g.Head), position(g.Committed), rpo(g), journal, rpoTarget(g)})
 	}
-	t.flush()
+	head := []string{"GROUP", "ROLE", "STATE", "HEALTH", "EPOCH", "WRITER", "OWNER", "HEAD", "SAFE", "LAG", "JOURNAL", "RPO-TARGET"}
+	printTable(w, head, rows, []string{"RPO-TARGET"}, "EPOCH", "WRITER", "OWNER", "JOURNAL", "HEAD", "ROLE")
 }
 
 // rpo says how far the other site is behind, or that new writes are at one site only.
@@ -132,9 +128,8 @@ func concerns(n *adminv1.NodeInfo, g *adminv1.Group) []string {
 		}
 	}
 	if j := g.GetJob(); j != nil {
-		line := jobLine(j)
-		add("%s", line)
-		if !strings.HasSuffix(line, j.Hint) {
+		add("%s", jobLine(j))
+		if j.Hint != "" && !hintInProgress(j) {
 			add("hint: %s", j.Hint)
 		}
 	}

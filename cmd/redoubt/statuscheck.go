@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -80,21 +79,11 @@ func (a *app) checkStatus(c *cobra.Command, args []string) error {
 	if watch, _ := c.Flags().GetBool("watch"); watch || a.json {
 		return usageError("--check cannot be combined with --watch or --json")
 	}
-	ctx, timeout := c.Context(), pluginTimeout
+	timeout := pluginTimeout
 	if c.Flags().Changed("timeout") {
 		timeout = a.timeout
 	}
-	if timeout > 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, timeout)
-		defer cancel()
-	}
-	client, err := a.connect()
-	if err != nil {
-		return err
-	}
-	defer client.Close()
-	st, err := client.GetStatus(ctx, &adminv1.GetStatusRequest{Group: optional(args, 0)})
+	st, err := query(c.Context(), a, timeout, (*admin.Client).GetStatus, &adminv1.GetStatusRequest{Group: optional(args, 0)})
 	if err != nil {
 		return err
 	}

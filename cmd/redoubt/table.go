@@ -61,6 +61,26 @@ func (t *table) optional(heads ...string) *table {
 	return t
 }
 
+// printTable prints rows under a head. It leaves out the columns named in sparse if they are empty
+// in every row, and optional is as for the method of that name.
+func printTable(w io.Writer, head []string, rows [][]string, sparse []string, optional ...string) {
+	for _, name := range sparse {
+		c := slices.Index(head, name)
+		if slices.ContainsFunc(rows, func(row []string) bool { return row[c] != "" }) {
+			continue
+		}
+		head = slices.Delete(head, c, c+1)
+		for i := range rows {
+			rows[i] = slices.Delete(rows[i], c, c+1)
+		}
+	}
+	t := newTable(w, head...).optional(optional...)
+	for _, row := range rows {
+		t.row(row...)
+	}
+	t.flush()
+}
+
 func (t *table) row(cells ...string) {
 	for i, c := range cells {
 		cells[i] = cmp.Or(oneLine(c), emptyCell)

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"io"
 	"runtime"
 	"runtime/debug"
 
@@ -22,11 +23,7 @@ func versionCommand(a *app) *cobra.Command {
 		Use: "version", Short: "print the version of this program", Args: args(),
 		RunE: a.runE(func(*cobra.Command, []string) error {
 			v := thisVersion()
-			if a.json {
-				return a.printJSON(v)
-			}
-			fmt.Fprint(a.out, v.line())
-			return nil
+			return a.show(v, func(w io.Writer) { fmt.Fprint(w, v.line()) })
 		}),
 	}
 }

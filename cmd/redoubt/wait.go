@@ -13,6 +13,7 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/errtext"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+	"github.com/redoubt-dr/redoubt/internal/health"
 )
 
 // No command waits silently. A command that polls ranges over app.poll and reports its
@@ -132,7 +133,7 @@ func (w *wait) look(ctx context.Context) (activity string, obstacles []string) {
 		}
 		activity = cmp.Or(activity, groupActivity(g))
 		for _, r := range g.GetHealth().GetReasons() {
-			if !ofNode[worry(r)] && r.Code != "job" { // the job is the activity
+			if !ofNode[worry(r)] && r.Code != health.Job.Code { // the job is the activity
 				obstacles = append(obstacles, g.Id+": "+worry(r))
 			}
 		}
@@ -155,7 +156,8 @@ func (w *wait) show(out io.Writer, activity string, obstacles []string) {
 		holding[key] = true
 	}
 	line := cmp.Or(w.progress, activity)
-	if w.quiet++; w.shown == nil || line != w.line || news.Len() > 0 || w.quiet >= waitReminder {
+	changed := w.shown == nil || line != w.line || news.Len() > 0
+	if w.quiet++; changed || w.quiet >= waitReminder {
 		head := fmt.Sprintf("waiting for %s (%s)", w.what, time.Since(w.began).Round(time.Second))
 		if line != "" {
 			head += ": " + line

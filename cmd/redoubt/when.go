@@ -217,21 +217,6 @@ func (a *app) echo(format string, v ...any) {
 	fmt.Fprintln(a.err, note)
 }
 
-// lookUp makes a request whose failure does not matter, because the command itself will report the
-// cause. It returns nil in that case.
-func lookUp[Req, Resp any](ctx context.Context, a *app, call func(*admin.Client, context.Context, Req) (*Resp, error), req Req) *Resp {
-	c, err := a.connect()
-	if err != nil {
-		return nil
-	}
-	defer c.Close()
-	r, err := call(c, ctx, req)
-	if err != nil {
-		return nil
-	}
-	return r
-}
-
 // lacksEpoch reports whether the group is known not to have reached the epoch.
 func (r timeResolver) lacksEpoch(ctx context.Context, epoch redoubt.Epoch) bool {
 	if r.group == "" {

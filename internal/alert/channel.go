@@ -193,15 +193,17 @@ func (c *channel) setMailServer(server, mode string) error {
 		}
 	}
 	ip := net.ParseIP(host)
-	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 || host == "" || ip == nil && strings.ContainsAny(host, ":/@ ") {
+	validHost := ip != nil || host != "" && !strings.ContainsAny(host, ":/@ ")
+	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 || !validHost {
 		return invalid(hint, "the mail server is not a host name with an optional port") // It may be a URL with a password.
 	}
 	local := host == "localhost" || ip.IsLoopback()
+	anonymous := c.CA == "" && c.User == ""
 	c.SMTP, c.TLS = net.JoinHostPort(host, port), mode
 	switch {
 	case mode == "" && port == "465":
 		c.TLS = tlsImplicit
-	case mode == "" && local && c.CA == "" && c.User == "":
+	case mode == "" && local && anonymous:
 		c.TLS = tlsNone
 	case mode == "":
 		c.TLS = tlsStart
@@ -217,7 +219,7 @@ func (c *channel) setMailServer(server, mode string) error {
 func (c *channel) setURL(address string) (*url.URL, error) {
 	c.URL = strings.TrimSpace(address)
 	u, err := url.Parse(c.URL)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" { // err quotes the URL
+	if err != nil || !slices.Contains([]string{"http", "https"}, u.Scheme) || u.Hostname() == "" { // err quotes the URL
 		return nil, invalid("it must start with https:// or http://", "the %s's URL is not valid", c.Kind)
 	}
 	if u.User != nil {

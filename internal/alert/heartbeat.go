@@ -55,7 +55,8 @@ func (o *outbox) obstacle(channels []channel) string {
 	for _, ch := range channels {
 		covered := slices.ContainsFunc(channels, func(other channel) bool {
 			q := o.Queues[other.Name]
-			return other.carriesAlerts() && !q.down() && (other.Level == ch.Level || other.Level == admin.HealthWarning)
+			getsTheSame := other.Level == ch.Level || other.Level == admin.HealthWarning
+			return other.carriesAlerts() && !q.down() && getsTheSame
 		})
 		if ch.carriesAlerts() && !covered {
 			return "the channel " + ch.Name + " fails and no other channel delivers its alerts"

@@ -12,6 +12,9 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 )
 
+// SubjectPrefix begins the subject of every alert.
+const SubjectPrefix = "[Redoubt] "
+
 // The types of messages.
 const (
 	typeFiring    = "alert.firing"
@@ -133,7 +136,7 @@ func (m *message) headline() string {
 	if len(m.Items) > 1 {
 		what = fmt.Sprintf("%d incidents, such as %s", len(m.Items), first.Object)
 	}
-	return subjectLine(fmt.Sprintf("[Redoubt] %s: %s: %s", state, what, first.Text))
+	return subjectLine(SubjectPrefix + fmt.Sprintf("%s: %s: %s", state, what, first.Text))
 }
 
 func (m *message) body() string {

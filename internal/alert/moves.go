@@ -9,6 +9,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/events"
+	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
 // A move of production cannot flap, so it is not held. To give a recovery plan one message, it waits
@@ -76,7 +77,7 @@ func (t *tracker) whereProductionIs(object string) string {
 	if !isGroup || !exists {
 		return ""
 	}
-	if node, ok := strings.CutPrefix(g.Writer, catalog.TargetWriter("")); ok {
+	if node, ok := states.Writer(g.Writer).Node(); ok {
 		return "; the production disks are at the secondary site, on node " + node
 	}
 	return "; the production disks are on host " + g.Source

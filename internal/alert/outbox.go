@@ -154,7 +154,8 @@ func (q *queue) finish(i int, now time.Time, why string) {
 
 // failing reports whether messages do not reach all of the channel's recipients.
 func (q *queue) failing() bool {
-	return q.Error != "" && (q.Failing || q.Failures == 0 || q.Failures >= failingAfter)
+	mayBeTransient := !q.Failing && q.Failures > 0 && q.Failures < failingAfter
+	return q.Error != "" && !mayBeTransient
 }
 
 // down reports whether messages reach none of the channel's recipients.

@@ -112,7 +112,8 @@ func (a *attempt) applyTo(o *outbox, now time.Time) {
 	}
 	f, i := a.failure, indexOf(q.Waiting, a.id)
 	reached := f == nil || len(f.accepted) > 0
-	othersHaveIt := i >= 0 && len(q.Waiting[i].Done) > 0 && f != nil && f.scope != wholeChannel
+	partlyDelivered := i >= 0 && len(q.Waiting[i].Done) > 0
+	othersHaveIt := partlyDelivered && f != nil && f.scope != wholeChannel
 	q.Failing = q.failing()
 	if reached {
 		q.Failures = 0
@@ -196,14 +197,14 @@ func (a *attempt) updateError(q *queue, now time.Time) {
 
 // refusedNotice quotes neither the message nor the response, so that it is not refused for the same reason.
 func refusedNotice(a *attempt, now time.Time) *message {
-	return &message{ID: newID("msg_", 24), Type: typeDropped, Time: now.UTC(), Subject: "[Redoubt] A message was refused",
+	return &message{ID: newID("msg_", 24), Type: typeDropped, Time: now.UTC(), Subject: SubjectPrefix + "A message was refused",
 		Text: "The receiver of the channel " + a.channel.Name + " refused at least one message, which will not be sent again. " +
 			"To see which, run: redoubt alert deliveries\nTo see what is still wrong, run: redoubt alert incidents"}
 }
 
 func droppedNotice(name string, q queue) *message {
 	return &message{ID: q.LastDropped + "_dropped", Type: typeDropped, Time: q.Waiting[0].Queued,
-		Subject: fmt.Sprintf("[Redoubt] %d messages were dropped", q.Dropped),
+		Subject: SubjectPrefix + fmt.Sprintf("%d messages were dropped", q.Dropped),
 		Text: fmt.Sprintf("The channel %s failed for so long that its %d oldest messages were dropped. The newer ones follow. "+
 			"To see what happened, run: redoubt events\nTo see what is still wrong, run: redoubt alert incidents", name, q.Dropped)}
 }

@@ -153,7 +153,8 @@ func (t *tracker) observeEvent(e events.Event) {
 		t.observeCoded(e)
 		return
 	}
-	if in := t.incidents[e.Object]; e.Outcome != events.Failed || e.Kind == events.KindCheck && in != nil && in.announcedCheck() {
+	in := t.incidents[e.Object]
+	if announced := e.Kind == events.KindCheck && in != nil && in.announcedCheck(); e.Outcome != events.Failed || announced {
 		return
 	}
 	text := fmt.Sprintf("the %s %s failed", e.Kind, e.Action)

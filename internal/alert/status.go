@@ -146,7 +146,7 @@ func (v View) Test(ctx context.Context, t *Transport, name string) (*adminv1.Tes
 		out.Results = append(out.Results, result)
 		running.Go(func() {
 			m := newMessage(typeTest, time.Now())
-			m.Subject, m.Text = "[Redoubt] Test message", "This is a test of the alert channel "+ch.Name+". No action is needed."
+			m.Subject, m.Text = SubjectPrefix+"Test message", "This is a test of the alert channel "+ch.Name+". No action is needed."
 			if f := t.send(ctx, &ch, m); f != nil {
 				result.Error, result.Hint = f.cause, f.hint
 			}

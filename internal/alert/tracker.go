@@ -291,7 +291,8 @@ func (t *tracker) observe(s subject, at time.Time, p problem) {
 }
 
 func (t *tracker) isDue(n *news) bool {
-	return n != nil && (n.Present || n.Lasted > 0) && n.lasted(t.now) >= t.settings.Hold
+	occurred := n != nil && (n.Present || n.Lasted > 0)
+	return occurred && n.lasted(t.now) >= t.settings.Hold
 }
 
 // finish queues the messages that are due, and returns all changed documents.

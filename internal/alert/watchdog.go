@@ -198,8 +198,11 @@ func (w *Watchdog) Run(ctx context.Context) {
 			}
 			q.Have = a.Edition
 		}
-		if ctx.Err() != nil || result.problem == nil || quiet && result.problem.Level == "" && !w.store.unsaved.Load() {
+		if ctx.Err() != nil || result.problem == nil {
 			continue
+		}
+		if quiet && result.problem.Level == "" && !w.store.unsaved.Load() {
+			continue // There is nothing new to record.
 		}
 		err := w.store.Amend(ctx, func(c *catalog.Catalog) ([]catalog.Document, error) {
 			t, err := loadTracker(c, time.Now())

@@ -37,7 +37,9 @@ func (t *targetRole) enrolHosts(n *node) {
 func foundedBefore(n *node, dir string) error {
 	told := n.cred.Trust()
 	files, err := os.ReadDir(dir)
-	if gone := errors.Is(err, fs.ErrNotExist) || err == nil && len(files) == 0; !gone || len(n.cfg.Target.Bootstrap) != 1 || len(told.Nodes) == 0 && told.Lost == nil {
+	gone := errors.Is(err, fs.ErrNotExist) || err == nil && len(files) == 0
+	knowsSite := len(told.Nodes) > 0 || told.Lost != nil
+	if !gone || len(n.cfg.Target.Bootstrap) != 1 || !knowsSite {
 		return nil
 	}
 	return &redoubt.Error{Op: "start cluster node", Object: n.cfg.Name, Err: fmt.Errorf("this node has already created a secondary site, but the Raft log in %s is missing: %w", dir, redoubt.ErrNotFound),

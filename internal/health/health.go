@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
 // The levels of reasons. A notice is a lasting limitation that leaves the health Normal.
@@ -107,6 +108,17 @@ func (k *Kind) placeholders() (names []string) {
 		}
 	}
 	return names
+}
+
+// LostSegments returns the reason for a group's lost segments, with the hint that fits its state and writer.
+func LostSegments(group redoubt.GroupID, state string, writer states.Writer, lost, all uint64) Reason {
+	switch {
+	case state == states.FailoverCommitPending:
+		return SegmentsLostUncommitted.For(group, lost, all)
+	case writer.IsNode(): // This includes paused reverse replication.
+		return SegmentsLostFailedOver.For(group, lost, all)
+	}
+	return SegmentsLost.For(group, lost, all)
 }
 
 // Is reports whether r has the code of one of the kinds.

@@ -84,6 +84,13 @@ func TestCallsMatchPlaceholders(t *testing.T) {
 			t.Errorf("%s: want %s with the facts %v", files.Position(call.Pos()), want, k.placeholders())
 		}
 	}
+	for n := range ast.Preorder(parse("health.go")) {
+		if call, ok := n.(*ast.CallExpr); ok {
+			if kind, method, _ := strings.Cut(dottedName(call.Fun), "."); byName[kind] != nil {
+				check(call, byName[kind], method)
+			}
+		}
+	}
 	err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
 		if err == nil && d.IsDir() && (d.Name() == "node_modules" || d.Name() == ".git" || d.Name() == "bin") {
 			return fs.SkipDir

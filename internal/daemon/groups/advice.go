@@ -30,7 +30,8 @@ func (r *Registry) Warnings(g Group) (out []string) {
 	if err != nil {
 		return append(out, err.Error())
 	}
-	if st := served.Status(); st.Hold.State != "" || st.Lost != "" || st.Refused != nil || st.Role.Mode != source.ModeWriter {
+	st := served.Status()
+	if stopped := st.Hold.State != "" || st.Lost != "" || st.Refused != nil; stopped || st.Role.Mode != source.ModeWriter {
 		out = append(out, "this host is not replicating the group at the moment; for details, run redoubt status "+g.Name)
 	}
 	return out

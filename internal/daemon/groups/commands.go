@@ -238,7 +238,8 @@ func (r *Registry) commit(g *source.Group, was, rec record, c Change) error {
 // So do clients that are unset and would keep their access.
 func (c Change) refusal(unapplied []source.Unapplied) error {
 	for _, u := range unapplied {
-		if _, said := c.Settings[u.Key]; said || u.Key == "journal.dir" || u.Key == "nbd.clients" && slices.Contains(c.Unset, u.Key) {
+		keepsAccess := u.Key == "nbd.clients" && slices.Contains(c.Unset, u.Key)
+		if _, said := c.Settings[u.Key]; said || u.Key == "journal.dir" || keepsAccess {
 			return &redoubt.Error{Op: "set", Object: u.Key, Err: u.Err}
 		}
 	}

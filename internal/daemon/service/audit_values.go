@@ -28,7 +28,7 @@ import (
 // so may a URL that was mistaken for a syslog address. A valid one is recorded as the new setting.
 func isSecret(f protoreflect.FieldDescriptor) bool {
 	o, _ := f.Options().(*descriptorpb.FieldOptions)
-	return o.GetDebugRedact() || f.Name() == "args" || f.Name() == "env" || f.FullName() == "redoubt.admin.v1.ForwardEventsRequest.to"
+	return o.GetDebugRedact() || slices.Contains([]protoreflect.Name{"args", "env"}, f.Name()) || f.FullName() == "redoubt.admin.v1.ForwardEventsRequest.to"
 }
 
 // describe returns the fields that are set as NAME=VALUE, and reports whether it hid a secret.

@@ -88,7 +88,7 @@ func (s *branches) keptBranches(g *source.Group) (*adminv1.ListBranchesResponse,
 }
 
 func (s *branches) keptBranch(b source.Branch, disks []redoubt.Disk) *adminv1.Branch {
-	m := &adminv1.Branch{Id: b.ID, KeptBy: "source/" + s.node.Name, Epoch: uint64(b.After.Epoch), AfterLsn: uint64(b.After.LSN), HeadLsn: uint64(max(b.Last, b.After.LSN)),
+	m := &adminv1.Branch{Id: b.ID, KeptBy: states.HostWriter(s.node.Name), Epoch: uint64(b.After.Epoch), AfterLsn: uint64(b.After.LSN), HeadLsn: uint64(max(b.Last, b.After.LSN)),
 		Records: uint64(b.Records), Bytes: uint64(b.Bytes), FirstTime: admin.FromNanos(b.FirstTime), LastTime: admin.FromNanos(b.LastTime),
 		HostDisks: receipt.DiskNames(b.HostDisks)}
 	if b.Base.LSN != 0 {
@@ -131,7 +131,7 @@ func (s *branches) keeper(ctx context.Context, id redoubt.GroupID, branch string
 	if err == nil && len(former) > 0 {
 		all, _ := s.branchesAtSource(ctx, id) // the present host reports a branch that is not found
 		for _, b := range all {
-			if host := strings.TrimPrefix(b.KeptBy, "source/"); b.Id == branch && former[host] != "" {
+			if host, _ := states.Writer(b.KeptBy).Host(); b.Id == branch && former[host] != "" {
 				return s.peers.host(ctx, id, host, former[host])
 			}
 		}

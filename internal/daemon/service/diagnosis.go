@@ -112,7 +112,7 @@ func (s *diagnosis) diagnoseSite(ctx context.Context) (out doctor.Findings) {
 		out = doctor.Found(doctor.Daemon, doctor.Warning, "the protected hosts were not checked, because this node cannot list them: "+err.Error(), "run redoubt doctor on each host").On(s.node.Name)
 	}
 	members = append(members, slices.DeleteFunc(hosts, func(m member) bool { return m.Role == pki.RoleTarget })...)
-	return append(out, slices.Concat(askEach(members, func(m member) doctor.Findings { return s.diagnoseMember(ctx, m).On(m.Name) })...)...)
+	return append(out, slices.Concat(askEach(members, parallelHosts, func(m member) doctor.Findings { return s.diagnoseMember(ctx, m).On(m.Name) })...)...)
 }
 
 func (s *diagnosis) diagnoseMember(ctx context.Context, m member) doctor.Findings {

@@ -3,8 +3,6 @@ package service
 import (
 	"context"
 	"log/slog"
-	"net/http"
-	"os"
 	"time"
 
 	"connectrpc.com/connect"
@@ -29,16 +27,12 @@ type ArchivedPoint struct {
 	Open func(context.Context) PointDisks
 }
 
-// NewArchivedFiles answers the requests for the files of one archived point, as a node does for its
-// own points. It checks no caller's identity, so it must be reachable only from this process.
-func NewArchivedFiles(p ArchivedPoint, logger *slog.Logger) (_ http.Handler, stop func()) {
+// NewArchivedFiles returns a server for the files of one archived point, which answers as a node
+// does for its own points. Call it through its method Client.
+func NewArchivedFiles(p ArchivedPoint, logger *slog.Logger) (_ *admin.Server, stop func()) {
 	f := newFiles(nil, logger)
 	f.archived = &p
-	handler := admin.NewHandler(archivedFiles{files: f}, func(admin.Peer, string, bool) error { return nil }, logger)
-	self := admin.Peer{Local: true, UID: os.Getuid(), PID: os.Getpid()}
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		handler.ServeHTTP(w, r.WithContext(admin.WithPeer(r.Context(), self)))
-	}), f.appliances.Close
+	return admin.NewServer(admin.ServerOptions{Service: archivedFiles{files: f}, Logger: logger}), f.appliances.Close
 }
 
 type archivedFiles struct {

@@ -1,9 +1,9 @@
 package service
 
 import (
+	"cmp"
 	"errors"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -20,6 +20,8 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/ship"
 	"github.com/redoubt-dr/redoubt/source"
+	"github.com/redoubt-dr/redoubt/target"
+	"github.com/redoubt-dr/redoubt/target/export"
 )
 
 // assessor says how well this node, its site and its groups are, and why not better.
@@ -110,7 +112,7 @@ func (s *assessor) simulated(id redoubt.GroupID) []health.Reason {
 // groupHealth returns what this daemon itself finds wrong with a group, together with the reasons in more.
 func (s *assessor) groupHealth(g *adminv1.Group, relays []*adminv1.Relay, more []health.Reason) *adminv1.Health {
 	id := redoubt.GroupID(g.GetId())
-	b, first := admin.Beside{WriterDown: s.peers.silentWriter(g.GetWriter())}, append(s.speaker(g), s.simulated(id)...)
+	b, first := admin.Beside{WriterDown: s.peers.silentWriter(g.GetWriter())}, append(s.writerConflicts(g), s.simulated(id)...)
 	if g.GetRole() == states.RoleTarget {
 		first = append(s.target.suspicionReasons(id), first...)
 		b.Unreadable, b.WayOut = s.unreadable(id)
@@ -192,64 +194,68 @@ func (s *assessor) noNewPoints(id redoubt.GroupID) []health.Reason {
 	return nil
 }
 
-// speaker says what is wrong with who speaks as the group's source: two hosts do,
-// the secondary takes nothing from this one, or it is in an epoch that this site has forgotten.
-func (s *assessor) speaker(g *adminv1.Group) []health.Reason {
-	id := redoubt.GroupID(g.GetId())
-	var second *ship.Second
-	var refused, blocked, damage error
-	var later *ship.FencedError
-	var forgotten redoubt.Epoch // that this host follows, and the secondary does not know
-	var failedOver, noPoints, bothWrite, unfenced bool
-	if s.source != nil && g.GetRole() == states.RoleSource {
-		if sg, err := s.source.Group(id); err == nil {
-			st := sg.Status()
-			refused, blocked = st.Refused, sg.Blocked()
-			if st.Sender != nil {
-				damage = st.Sender.Damage
-			}
-			if st.Welcome != nil {
-				second = st.Welcome.Second
-				failedOver = strings.HasPrefix(st.Welcome.Writer, "target/")
-				noPoints = st.Welcome.State == states.InitialSync
-				forgotten = forgottenEpoch(sg.Role(), st.Welcome.Epoch, failedOver)
-				bothWrite = failedOver && st.Role.Mode == source.ModeWriter && st.Hold.State != "" && st.Role.Epoch >= st.Welcome.Epoch
-			}
-		}
-	} else if s.target != nil {
-		if tg, ok := s.target.Node.Catalog().Group(id); ok {
-			second, unfenced = s.target.Store.Second(&tg), s.target.Store.HostUnfenced(&tg)
-		}
-		if p, ok := s.target.Exports.Production(id); ok && p.Reverse != nil {
-			damage = p.Reverse.Damage
-			later, _ = errors.AsType[*ship.FencedError](p.Reverse.LastError)
-		}
+// writerConflicts reports the first problem with who writes the group: two hosts claim it, the
+// secondary site accepts nothing from its host, or the sites disagree about the epoch.
+func (s *assessor) writerConflicts(g *adminv1.Group) []health.Reason {
+	if g.GetRole() == states.RoleTarget {
+		return s.conflictsAtSite(g)
 	}
-	switch {
-	case second != nil && (second.Refused || refused == nil): // a refused host no longer hears when its clone is gone
-		return []health.Reason{health.SecondHost.New(second.Text()).WithHint(second.Hint(id))}
+	if sg := protectedHere(s.source, redoubt.GroupID(g.GetId())); sg != nil {
+		return conflictsAtHost(sg)
+	}
+	return nil
+}
+
+func conflictsAtHost(g *source.Group) []health.Reason {
+	st, blocked := g.Status(), g.Blocked()
+	site := cmp.Or(st.Welcome, &ship.Welcome{})
+	failedOver := states.Writer(site.Writer).IsNode()
+	writesUnreplicated := st.Role.Mode == source.ModeWriter && st.Hold.State != "" // a host that replicates is refused instead
+	switch forgotten := forgottenEpoch(g.Role(), site.Epoch, failedOver); {
+	case site.Second != nil && (site.Second.Refused || st.Refused == nil): // a refused host no longer hears when its clone is gone
+		return secondHost(st.ID, site.Second)
 	case blocked != nil:
 		return []health.Reason{health.Blocked.New(blocked)}
-	case refused != nil:
-		return []health.Reason{health.Refused.New(refused)}
-	case damage != nil && g.GetRole() == states.RoleSource:
-		return []health.Reason{health.JournalDamaged.For(id, damage.Error())}
-	case damage != nil:
-		return []health.Reason{health.ProductionJournalDamaged.For(id, damage.Error())}
-	case unfenced:
-		return []health.Reason{health.TwoWritersAtSite.For(id)}
-	case bothWrite: // a host that replicates is refused instead
-		return []health.Reason{health.TwoWritersAtHost.For(id)}
+	case st.Refused != nil:
+		return []health.Reason{health.Refused.New(st.Refused)}
+	case st.Sender != nil && st.Sender.Damage != nil:
+		return []health.Reason{health.JournalDamaged.For(st.ID, st.Sender.Damage.Error())}
+	case failedOver && writesUnreplicated && st.Role.Epoch >= site.Epoch:
+		return []health.Reason{health.TwoWritersAtHost.For(st.ID)}
 	case forgotten != 0 && failedOver:
-		return []health.Reason{health.AheadOfProduction.For(id, forgotten)}
-	case forgotten != 0 && noPoints:
-		return []health.Reason{health.NoWriterOrPoint.For(id, forgotten)}
+		return []health.Reason{health.AheadOfProduction.For(st.ID, forgotten)}
+	case forgotten != 0 && site.State == states.InitialSync:
+		return []health.Reason{health.NoWriterOrPoint.For(st.ID, forgotten)}
 	case forgotten != 0:
-		return []health.Reason{health.NoWriter.For(id, forgotten)}
-	case later != nil && uint64(later.Welcome.Epoch) >= g.GetEpoch() && strings.HasPrefix(g.GetWriter(), "target/"):
+		return []health.Reason{health.NoWriter.For(st.ID, forgotten)}
+	}
+	return nil
+}
+
+func (s *assessor) conflictsAtSite(g *adminv1.Group) []health.Reason {
+	id := redoubt.GroupID(g.GetId())
+	stored, exists := s.target.Node.Catalog().Group(id)
+	if !exists {
+		return nil
+	}
+	production, _ := s.target.Exports.Production(id)
+	reverse := cmp.Or(production.Reverse, &export.ReverseStatus{})
+	later, _ := errors.AsType[*ship.FencedError](reverse.LastError)
+	switch second := s.target.Store.Second(&stored); {
+	case second != nil:
+		return secondHost(id, second)
+	case reverse.Damage != nil:
+		return []health.Reason{health.ProductionJournalDamaged.For(id, reverse.Damage.Error())}
+	case s.target.Store.HostUnfenced(&stored):
+		return []health.Reason{health.TwoWritersAtSite.For(id)}
+	case later != nil && uint64(later.Welcome.Epoch) >= g.GetEpoch() && states.Writer(g.GetWriter()).IsNode():
 		return []health.Reason{health.Outdated.New(later.Welcome.Epoch)}
 	}
 	return nil
+}
+
+func secondHost(id redoubt.GroupID, second *ship.Second) []health.Reason {
+	return []health.Reason{health.SecondHost.New(second.Text()).WithHint(second.Hint(id))}
 }
 
 // forgottenEpoch returns the epoch that keeps a host from writing or following, if the secondary's
@@ -286,7 +292,7 @@ func (s *assessor) Troubles() []ship.Trouble {
 	if !t.at.IsZero() && time.Since(t.at) < troublesAge {
 		return t.last
 	}
-	t.at, t.last = time.Now(), asTroubles(allReasons(s.siteHealth(s.clusterNodes())))
+	t.at, t.last = time.Now(), target.AsTroubles(allReasons(s.siteHealth(s.clusterNodes()))...)
 	return t.last
 }
 
@@ -304,18 +310,10 @@ func (s *assessor) GroupTroubles(id redoubt.GroupID) []ship.Trouble {
 		r.Text = s.node.Name + " reports: " + r.Text
 		out = append(out, r)
 	}
-	return asTroubles(out)
+	return target.AsTroubles(out...)
 }
 
-// asTroubles converts reasons and notices for sending to a host.
-func asTroubles(all []health.Reason) (out []ship.Trouble) {
-	for _, r := range all {
-		out = append(out, ship.Trouble{Critical: r.Level == health.Critical, Notice: r.Level == health.Notice, Code: r.Code, Text: r.Text, Hint: r.Hint})
-	}
-	return out
-}
-
-// fromTroubles is the inverse of asTroubles.
+// fromTroubles is the inverse of target.AsTroubles.
 func fromTroubles(all []ship.Trouble) (out []health.Reason) {
 	for _, t := range all {
 		r := health.Reason{Level: health.Warning, Code: t.Code, Text: t.Text, Hint: t.Hint}

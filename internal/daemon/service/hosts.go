@@ -11,8 +11,6 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	"github.com/redoubt-dr/redoubt/cluster"
@@ -169,19 +167,4 @@ func (p *peers) connect(ctx context.Context, m member) (*admin.Client, error) {
 func causeText(err error) string {
 	_, cause := errtext.Split(err)
 	return errtext.Describe(cause)
-}
-
-// askEach calls ask for all members at about the same time, and returns the answers in their order.
-func askEach[A any](members []member, ask func(member) A) []A {
-	answers := make([]A, len(members))
-	var g errgroup.Group
-	g.SetLimit(parallelHosts)
-	for i, m := range members {
-		g.Go(func() error {
-			answers[i] = ask(m)
-			return nil
-		})
-	}
-	_ = g.Wait() // Failures are in the answers.
-	return answers
 }

@@ -38,7 +38,7 @@ func (s *inventory) ListMachines(ctx context.Context, r *adminv1.ListMachinesReq
 	if err != nil {
 		return nil, err
 	}
-	answers := askEach(hosts, func(m member) *adminv1.HostInventory { return s.inventoryOf(ctx, m) })
+	answers := askEach(hosts, parallelHosts, func(m member) *adminv1.HostInventory { return s.inventoryOf(ctx, m) })
 	return &adminv1.ListMachinesResponse{Hosts: slices.DeleteFunc(answers, func(h *adminv1.HostInventory) bool { return h == nil })}, nil
 }
 
@@ -64,10 +64,7 @@ func (s *inventory) inventoryOf(ctx context.Context, m member) *adminv1.HostInve
 	} else if err != nil {
 		return failure(states.InventoryUnreachable, err)
 	}
-	defer c.Close()
-	ctx, cancel := context.WithTimeout(ctx, move.ListLimit+connectLimit)
-	defer cancel()
-	r, err := c.ListMachines(ctx, &adminv1.ListMachinesRequest{Host: m.Name})
+	r, err := callOnce(ctx, c, move.ListLimit+connectLimit, client.ListMachines, &adminv1.ListMachinesRequest{Host: m.Name})
 	switch {
 	case isUnknownCall(err):
 		return &adminv1.HostInventory{Host: m.Name, State: states.InventoryOutdated, Problem: "this version of redoubtd cannot list its VMs for the site",

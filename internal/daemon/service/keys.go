@@ -4,14 +4,15 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/errtext"
-	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/doctor"
 	"github.com/redoubt-dr/redoubt/internal/health"
@@ -32,15 +33,12 @@ func (s *siteKeys) GetKeys(ctx context.Context, r *adminv1.GetKeysRequest) (*adm
 	st := s.target.Keys.Status()
 	out := &adminv1.GetKeysResponse{Encrypt: st.Encrypt, Generations: uint32(st.Generations), Recovery: recoveryKey(st.Recovery), Pending: recoveryKey(st.Pending),
 		Created: stamp(st.Created), Verified: stamp(st.Verified)}
-	var members []member
-	for _, n := range s.target.Node.Catalog().Nodes() {
-		if string(n.ID) == s.node.Name || n.State.Member() && !r.GetThisNode() {
-			members = append(members, member{Identity: pki.Identity{Role: pki.RoleTarget, Name: string(n.ID)}})
-		}
-	}
-	out.Nodes = askEach(members, func(m member) *adminv1.NodeKeys {
-		if m.Name != s.node.Name {
-			return s.keysOfNode(ctx, m.Name)
+	nodes := slices.DeleteFunc(s.target.Node.Catalog().Nodes(), func(n catalog.NodeInfo) bool {
+		return string(n.ID) != s.node.Name && (r.GetThisNode() || !n.State.Member())
+	})
+	out.Nodes = askEach(nodes, len(nodes), func(n catalog.NodeInfo) *adminv1.NodeKeys {
+		if string(n.ID) != s.node.Name {
+			return s.keysOfNode(ctx, n.ID)
 		}
 		return s.ownKeys(st)
 	})
@@ -69,17 +67,10 @@ func recoveryKey(w keyring.Wrapped) *adminv1.RecoveryKey {
 	return &adminv1.RecoveryKey{Fingerprint: w.Fingerprint(), PublicKey: w.Public, Wrapped: w.File}
 }
 
-func (s *siteKeys) keysOfNode(ctx context.Context, node string) *adminv1.NodeKeys {
-	ctx, cancel := context.WithTimeout(ctx, nodeKeysTimeout)
-	defer cancel()
-	var r *adminv1.GetKeysResponse
-	c, err := s.peers.any(redoubt.NodeID(node))
-	if err == nil {
-		defer c.Close()
-		r, err = c.GetKeys(ctx, &adminv1.GetKeysRequest{ThisNode: true})
-	}
+func (s *siteKeys) keysOfNode(ctx context.Context, node redoubt.NodeID) *adminv1.NodeKeys {
+	r, err := callDaemon(ctx, s.peers, node, nodeKeysTimeout, client.GetKeys, &adminv1.GetKeysRequest{ThisNode: true})
 	if len(r.GetNodes()) != 1 {
-		return &adminv1.NodeKeys{Node: node, Problem: "no answer: " + errorText(err), Hint: "check that the node is running, and has been upgraded"}
+		return &adminv1.NodeKeys{Node: string(node), Problem: "no answer: " + errorText(err), Hint: "check that the node is running, and has been upgraded"}
 	}
 	return r.Nodes[0]
 }

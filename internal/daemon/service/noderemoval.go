@@ -58,10 +58,11 @@ func replacedWhileDown(jobs []catalog.Job, id redoubt.NodeID, lastContact time.T
 		if !j.Promoted() && !cancelled {
 			continue
 		}
-		if serves && j.Node != id && j.Kind != catalog.JobFailback && lastContact.Before(time.Unix(0, j.Began)) {
+		failover := j.Kind != catalog.JobFailback
+		if takesOver := failover && j.Node != id; serves && takesOver && lastContact.Before(time.Unix(0, j.Began)) {
 			return true
 		}
-		serves = j.Node == id && j.Kind != catalog.JobFailback && !cancelled
+		serves = failover && j.Node == id && !cancelled
 	}
 	return false
 }

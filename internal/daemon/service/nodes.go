@@ -115,7 +115,7 @@ func (s *secondary) clusterNodes() []*adminv1.ClusterNode {
 			Domain: n.Domain, State: n.State.String(), Voter: n.Voter, Shards: n.Held.Shards, ShardBytes: n.Held.Bytes,
 			ShardsComing: n.Coming, ShardsGoing: n.Going, Successor: string(n.Successor), Holds: n.Holds,
 		}
-		if !n.Alive && (n.State == catalog.NodeDraining || n.State == catalog.NodeActive && s.growing()) {
+		if !n.Alive && s.shardsMustMove(n.State) {
 			c.NeededSegments = s.target.Node.Catalog().LostWithout(n.ID, func(redoubt.NodeID) bool { return true })
 		}
 		if r, ok := s.target.Store.Room(n.ID); ok {
@@ -133,6 +133,11 @@ func (t *Target) nodeFailure(n *adminv1.ClusterNode, all []*adminv1.ClusterNode)
 	}
 	anyWorks := slices.ContainsFunc(all, func(n *adminv1.ClusterNode) bool { return n.Voter && n.Failed == "" })
 	return []health.Reason{health.NodeFailed.New(n.Id, n.Failed).WithHint(n.FailedHint).CriticalIf(!anyWorks)}
+}
+
+// shardsMustMove reports whether the site is waiting to copy shards from a node in this state.
+func (s *secondary) shardsMustMove(state catalog.NodeState) bool {
+	return state == catalog.NodeDraining || state == catalog.NodeActive && s.growing()
 }
 
 // growing reports whether some segments from a smaller site still lack their copies.

@@ -3,16 +3,16 @@ package service
 import (
 	"context"
 	"fmt"
-	"strings"
+	"sync"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	"github.com/redoubt-dr/redoubt/admin/v1/adminv1connect"
 	"github.com/redoubt-dr/redoubt/cluster"
-	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
 // peers finds the nodes that know more than this one in the catalog of a master
@@ -48,7 +48,7 @@ func (p *peers) writer(ctx context.Context, id redoubt.GroupID) (*admin.Client, 
 	if !ok {
 		return nil, nil
 	}
-	at, ok := strings.CutPrefix(g.Writer, catalog.TargetWriter(""))
+	at, ok := states.Writer(g.Writer).Node()
 	if !ok || !p.cluster.Alive(redoubt.NodeID(at)) {
 		return nil, nil
 	}
@@ -58,8 +58,8 @@ func (p *peers) writer(ctx context.Context, id redoubt.GroupID) (*admin.Client, 
 // silentWriter returns the other master target that writes a group and does not
 // answer, or nothing.
 func (p *peers) silentWriter(writer string) string {
-	at, ok := strings.CutPrefix(writer, catalog.TargetWriter(""))
-	if !ok || p.cluster == nil || at == p.self || p.cluster.Alive(redoubt.NodeID(at)) {
+	at, _ := states.Writer(writer).Node()
+	if p.cluster == nil || at == p.self || p.cluster.Alive(redoubt.NodeID(at)) {
 		return ""
 	}
 	return at
@@ -87,12 +87,8 @@ type client = adminv1connect.AdminServiceClient
 // call is a method of the schema's client.
 type call[Q, A any] func(c client, ctx context.Context, request Q) (*A, error)
 
-// callHost sends a request to the host that protects its group. A timeout of 0 means no limit.
-func callHost[Q interface{ GetGroup() string }, A any](ctx context.Context, p *peers, timeout time.Duration, method call[Q, A], request Q) (*A, error) {
-	c, err := p.source(ctx, redoubt.GroupID(request.GetGroup()))
-	if err != nil {
-		return nil, err
-	}
+// callOnce makes one call with c, and closes it. A timeout of 0 means no limit.
+func callOnce[Q, A any](ctx context.Context, c *admin.Client, timeout time.Duration, method call[Q, A], request Q) (*A, error) {
 	defer c.Close()
 	if timeout > 0 {
 		var cancel context.CancelFunc
@@ -102,9 +98,27 @@ func callHost[Q interface{ GetGroup() string }, A any](ctx context.Context, p *p
 	return method(c, ctx, request)
 }
 
+// callHost sends a request to the host that protects its group.
+func callHost[Q interface{ GetGroup() string }, A any](ctx context.Context, p *peers, timeout time.Duration, method call[Q, A], request Q) (*A, error) {
+	c, err := p.source(ctx, redoubt.GroupID(request.GetGroup()))
+	if err != nil {
+		return nil, err
+	}
+	return callOnce(ctx, c, timeout, method, request)
+}
+
+// callDaemon sends a request of this node's own to a node or a host.
+func callDaemon[Q, A any](ctx context.Context, p *peers, name redoubt.NodeID, timeout time.Duration, method call[Q, A], request Q) (*A, error) {
+	c, err := p.any(name)
+	if err != nil {
+		return nil, err
+	}
+	return callOnce(ctx, c, timeout, method, request)
+}
+
 // writingSource is source for a group that its source writes.
 func (p *peers) writingSource(ctx context.Context, id redoubt.GroupID) (*admin.Client, error) {
-	if g, ok := p.cluster.Catalog().Group(id); ok && !strings.HasPrefix(g.Writer, catalog.SourceWriter("")) {
+	if g, ok := p.cluster.Catalog().Group(id); ok && !states.Writer(g.Writer).IsHost() {
 		return nil, &redoubt.Error{Op: "find the host that serves the disks of group", Object: string(id), Err: fmt.Errorf("the group has failed over, and its disks are now served by %s: %w", g.Writer, redoubt.ErrState),
 			Hint: "only groups that run on their protected hosts can be bookmarked"}
 	}
@@ -148,4 +162,20 @@ func (p *peers) dial(target string, peer pki.Identity) (*admin.Client, error) {
 
 func noGroup(id redoubt.GroupID) error {
 	return &redoubt.Error{Op: "find group", Object: string(id), Err: redoubt.ErrNotFound, Hint: "run `redoubt group list` to see the groups"}
+}
+
+// askEach calls ask for all items, for at most limit at a time, and returns the answers in their order.
+func askEach[T, A any](items []T, limit int, ask func(T) A) []A {
+	answers := make([]A, len(items))
+	var calls sync.WaitGroup
+	slots := make(chan struct{}, limit)
+	for i, item := range items {
+		slots <- struct{}{}
+		calls.Go(func() {
+			defer func() { <-slots }()
+			answers[i] = ask(item)
+		})
+	}
+	calls.Wait()
+	return answers
 }

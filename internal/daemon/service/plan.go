@@ -44,7 +44,7 @@ func (s *plans) PutPlan(ctx context.Context, r *adminv1.PutPlanRequest) (*adminv
 	if err != nil && !r.GetForce() {
 		return nil, &redoubt.Error{Op: "store plan", Object: p.Name, Err: err, Hint: "use --force to store the plan anyway"}
 	}
-	out := &adminv1.PutPlanResponse{Warnings: planFaults(err)}
+	out := &adminv1.PutPlanResponse{Warnings: Faults(err)}
 	if _, err := s.target.Node.Propose(ctx, catalog.PutRecoveryPlan{Name: p.Name, Text: r.GetText(), Replaces: r.GetReplaces(), By: caller(ctx), Now: time.Now().UnixNano()}); err != nil {
 		return nil, err
 	}
@@ -60,15 +60,13 @@ func (s *plans) ValidatePlan(ctx context.Context, r *adminv1.ValidatePlanRequest
 	p, _ := plan.Read(r.GetText())
 	w, unknown := s.planWorld(ctx, p)
 	_, err := plan.Parse(r.GetText(), w)
-	out.Name, out.Unknown, out.Faults = p.Name, unknown, planFaults(err)
+	out.Name, out.Unknown, out.Faults = p.Name, unknown, Faults(err)
 	return out, nil
 }
 
-func planFaults(err error) (out []*adminv1.PlanFault) {
-	var fs config.Faults
-	if !errors.As(err, &fs) {
-		return nil
-	}
+// Faults returns the faults of a plan or a policy that err lists, if it is such a list.
+func Faults(err error) (out []*adminv1.PlanFault) {
+	fs, _ := errors.AsType[config.Faults](err)
 	for _, f := range fs {
 		out = append(out, &adminv1.PlanFault{Line: uint32(f.Line), Column: uint32(f.Column), Key: f.Key, Message: f.Message, Hint: f.Hint})
 	}
@@ -122,14 +120,7 @@ func (s *plans) askScripts(ctx context.Context, node redoubt.NodeID, scripts []s
 	if node == redoubt.NodeID(s.node.Name) {
 		return s.scripts.checkScripts(scripts), nil
 	}
-	c, err := s.peers.any(node)
-	if err != nil {
-		return nil, err
-	}
-	defer c.Close()
-	ctx, cancel := context.WithTimeout(ctx, askScripts)
-	defer cancel()
-	r, err := c.CheckPlanScripts(ctx, &adminv1.CheckPlanScriptsRequest{Scripts: scripts})
+	r, err := callDaemon(ctx, s.peers, node, askScripts, client.CheckPlanScripts, &adminv1.CheckPlanScriptsRequest{Scripts: scripts})
 	if err != nil {
 		return nil, err
 	}

@@ -207,7 +207,7 @@ func (p planSite) production(ctx context.Context, m plan.Move, err error) ([]pla
 		if g, err = p.group(ctx, m.Group); err != nil {
 			break
 		}
-		at, ok := strings.CutPrefix(g.Writer, catalog.TargetWriter(""))
+		at, ok := states.Writer(g.Writer).Node()
 		if !ok {
 			return nil, &redoubt.Error{Op: "find the failed-over disks of", Object: string(m.Group), Err: fmt.Errorf("the group is no longer failed over, and its disks are now served by %s: %w", g.Writer, redoubt.ErrState), Hint: "another command has moved the group back to its host"}
 		}
@@ -302,7 +302,8 @@ func (p planSite) ready(ctx context.Context, x *adminv1.Export) (_ []plan.Disk, 
 // home, with its agent if that gave the proof.
 func (p planSite) goHome(ctx context.Context, m plan.Move) error {
 	here := p.target.Dispatcher.Placement(m.Group, "")
-	if err := p.failback(ctx, m); err != nil || m.NoMachine || here == nil || here.State != runner.Ready {
+	wasReady := here != nil && here.State == runner.Ready
+	if err := p.failback(ctx, m); err != nil || m.NoMachine || !wasReady {
 		return err
 	}
 	mapping, err := p.target.Dispatcher.Mapping(m.Group)

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -35,23 +34,12 @@ func (s *plans) preview(ctx context.Context, rp catalog.RecoveryPlan, p *plan.Pl
 	}
 	ctx, cancel := context.WithTimeout(ctx, previewLimit)
 	defer cancel()
-	var out []*adminv1.PredictedGroup
-	var wg sync.WaitGroup
-	slots := make(chan struct{}, previewParallel)
-	for _, step := range p.Steps(kind, direction) {
-		if step.Type != catalog.TaskGroup {
-			continue
-		}
+	steps := slices.DeleteFunc(p.Steps(kind, direction), func(step plan.Step) bool { return step.Type != catalog.TaskGroup })
+	return askEach(steps, previewParallel, func(step plan.Step) *adminv1.PredictedGroup {
 		v := groupPreview{&adminv1.PredictedGroup{Group: step.Group.Name}}
-		out = append(out, v.PredictedGroup)
-		slots <- struct{}{}
-		wg.Go(func() {
-			defer func() { <-slots }()
-			s.previewGroup(ctx, v, step, kind, direction, points[v.Group])
-		})
-	}
-	wg.Wait()
-	return out, nil
+		s.previewGroup(ctx, v, step, kind, direction, points[v.Group])
+		return v.PredictedGroup
+	}), nil
 }
 
 // groupPreview collects the checks of one group.

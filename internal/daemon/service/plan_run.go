@@ -272,7 +272,7 @@ func stepState(state catalog.TaskState, runState string) string {
 
 // awaitsCommit reports whether the failover that a step of the run made is neither committed nor cancelled.
 func (s *plans) awaitsCommit(r *catalog.Run, st *catalog.RunStep, group string) bool {
-	if r.Kind == catalog.RunTest || r.Direction != catalog.RunFailover || r.State == catalog.RunUndoing || st.Attempt == 0 {
+	if failsOver := r.Kind != catalog.RunTest && r.Direction == catalog.RunFailover; !failsOver || r.State == catalog.RunUndoing || st.Attempt == 0 {
 		return false
 	}
 	g, ok := s.target.Node.Catalog().Group(redoubt.GroupID(group))

@@ -12,6 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/plan"
 )
 
@@ -94,29 +95,17 @@ func (p planSite) Script(ctx context.Context, sc plan.Script) (plan.Output, erro
 	}
 	ctx, cancel := p.while(ctx, sc.Node)
 	defer cancel()
-	c, err := p.peers.any(sc.Node)
-	if err != nil {
-		return plan.Output{}, err
-	}
-	defer c.Close()
-	r, err := c.RunPlanScript(ctx, &adminv1.RunPlanScriptRequest{Run: sc.Run, Step: sc.Step, Script: sc.Name, Args: sc.Args, Env: sc.Env,
+	r, err := callDaemon(ctx, p.peers, sc.Node, 0, client.RunPlanScript, &adminv1.RunPlanScriptRequest{Run: sc.Run, Step: sc.Step, Script: sc.Name, Args: sc.Args, Env: sc.Env,
 		Limit: durationpb.New(sc.Limit), Leave: sc.Leave})
 	if err != nil {
 		return plan.Output{}, why(ctx, err)
 	}
 	out := plan.Output{Tail: r.Output, Bytes: r.OutputBytes, Digest: r.OutputSha256}
 	if r.Error != "" {
-		err = &redoubt.Error{Op: "run a script on " + string(sc.Node), Err: scriptError(r.Error), Hint: r.Hint}
+		err = &redoubt.Error{Op: "run a script on " + string(sc.Node), Err: redoubt.NewRemoteError(r.Error, redoubt.ErrScript), Hint: r.Hint}
 	}
 	return out, err
 }
-
-// scriptError is what another node says of its script.
-type scriptError string
-
-func (e scriptError) Error() string { return string(e) }
-
-func (e scriptError) Unwrap() error { return redoubt.ErrScript }
 
 // nodeSilent is how long a node may be silent that carries out a call. A source
 // is no node of the cluster: there the connection alone tells.
@@ -128,13 +117,8 @@ func (p planSite) while(ctx context.Context, node redoubt.NodeID) (context.Conte
 	ctx, cancel := context.WithCancelCause(ctx)
 	if _, ok := p.target.Node.Catalog().Node(node); ok {
 		go func() {
-			tick := time.NewTicker(nodeSilent / 5)
-			defer tick.Stop()
-			last := time.Now()
-			for time.Since(last) < nodeSilent {
-				select {
-				case <-tick.C:
-				case <-ctx.Done():
+			for last := time.Now(); time.Since(last) < nodeSilent; {
+				if uptime.Sleep(ctx, nodeSilent/5) != nil {
 					return
 				}
 				if p.target.Node.Alive(node) {

@@ -66,7 +66,7 @@ func (s *policies) PutPolicy(ctx context.Context, r *adminv1.PutPolicyRequest) (
 // PreviewPolicy says what is wrong with a policy, or what it would change.
 func (s *policies) PreviewPolicy(ctx context.Context, r *adminv1.PreviewPolicyRequest) (*adminv1.PreviewPolicyResponse, error) {
 	p, changes, err := s.target.Policies.Put(ctx, r.GetText(), 0, store.Order{DryRun: true})
-	if faults := planFaults(err); faults != nil {
+	if faults := Faults(err); faults != nil {
 		return &adminv1.PreviewPolicyResponse{Faults: faults}, nil
 	}
 	if err != nil {

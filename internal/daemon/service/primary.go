@@ -192,7 +192,7 @@ func sourceLink(st source.Status) *adminv1.Link {
 	asks := st.Role.Mode != source.ModeWriter || st.Hold.State != "" || st.Seeding
 	out := &adminv1.Link{Connected: asks && time.Since(st.ContactAt) < answerFresh, LastContact: stamp(st.ContactAt)}
 	if w := st.Welcome; w != nil && w.Owner != "" {
-		out.Peer = "target/" + w.Owner
+		out.Peer = states.NodeWriter(w.Owner)
 	}
 	return out
 }

@@ -77,8 +77,10 @@ func awaitQuorumLoss(ctx context.Context, node *cluster.Node) error {
 
 // quorumGone reports whether a call that has seen no leader for the given time should give up.
 func quorumGone(q cluster.Quorum, waited time.Duration) bool {
-	minority := 2*len(q.Silent) >= q.Voters
-	return waited >= electionWait || q.Lost && minority && waited >= minorityWait
+	if inMinority := 2*len(q.Silent) >= q.Voters; q.Lost && inMinority {
+		return waited >= minorityWait
+	}
+	return waited >= electionWait
 }
 
 const checkNodesHint = "check that the nodes are running and can reach each other"

@@ -105,8 +105,7 @@ func (s *assessor) ProbeHosts(ctx context.Context) {
 	for uptime.Sleep(ctx, probeTick) == nil {
 		heard := s.lastHeard()
 		maps.DeleteFunc(known, func(h hostAddress, _ *hostProbes) bool { return heard[h].IsZero() })
-		var wg sync.WaitGroup
-		slots := make(chan struct{}, parallelProbes)
+		var due []hostAddress
 		for h, last := range heard {
 			state := known[h]
 			if state == nil {
@@ -117,19 +116,18 @@ func (s *assessor) ProbeHosts(ctx context.Context) {
 				state.failures = 0
 				continue
 			}
-			if state.heard = last; time.Now().Before(state.next) {
-				continue
+			if state.heard = last; !time.Now().Before(state.next) {
+				due = append(due, h)
 			}
-			slots <- struct{}{}
-			wg.Go(func() {
-				defer func() { <-slots }()
-				state.failures++
-				if state.err = s.peers.probe(ctx, pki.Identity{Role: pki.RoleSource, Name: h.name}, h.addr); state.err == nil {
-					state.failures, state.next = 0, time.Now().Add(probeEvery)
-				}
-			})
 		}
-		wg.Wait()
+		askEach(due, parallelProbes, func(h hostAddress) error {
+			state := known[h]
+			state.failures++
+			if state.err = s.peers.probe(ctx, pki.Identity{Role: pki.RoleSource, Name: h.name}, h.addr); state.err == nil {
+				state.failures, state.next = 0, time.Now().Add(probeEvery)
+			}
+			return state.err
+		})
 		blocked := map[hostAddress]error{}
 		for h, state := range known {
 			if state.failures >= probeFailures {
@@ -209,18 +207,13 @@ func (s *reachability) CheckReachability(ctx context.Context, _ *adminv1.CheckRe
 	if s.site == nil {
 		return out, nil
 	}
-	addrs := s.nodes()
-	answers := make([]dialBack, len(addrs))
-	var wg sync.WaitGroup
-	for i := range addrs {
-		wg.Go(func() {
-			node := rpc.Any{Pool: s.site, Addrs: func() []string { return addrs[i : i+1] }, Patience: 5 * dialBackWait}
-			if err := node.Call(ctx, methodDialBack, s.node.Advertise, &answers[i]); err != nil {
-				s.node.Logger.Debug("a node did not run the requested connection test to this host", "node", addrs[i], "err", err)
-			}
-		})
-	}
-	wg.Wait()
+	answers := askEach(s.nodes(), parallelHosts, func(addr string) (answer dialBack) {
+		node := rpc.Any{Pool: s.site, Addrs: func() []string { return []string{addr} }, Patience: 5 * dialBackWait}
+		if err := node.Call(ctx, methodDialBack, s.node.Advertise, &answer); err != nil {
+			s.node.Logger.Debug("a node did not run the requested connection test to this host", "node", addr, "err", err)
+		}
+		return answer
+	})
 	var failed []string
 	for _, a := range answers {
 		if a.Node != "" && !a.Reached {

@@ -75,7 +75,8 @@ func (s *relays) listRelays(groups []*adminv1.Group, want string) []*adminv1.Rel
 		}
 	}
 	out := slices.DeleteFunc(s.board.Relays(), func(r *adminv1.Relay) bool {
-		return s.relay != nil && r.Name == s.name || (r.Silent || want != "") && !named[r.Name]
+		self, onlyIfUsed := s.relay != nil && r.Name == s.name, r.Silent || want != ""
+		return self || onlyIfUsed && !named[r.Name]
 	})
 	if s.relay != nil {
 		out = slices.Insert(out, 0, s.DescribeRelay())

@@ -62,8 +62,9 @@ func (s *heldRequests) matching(q *adminv1.ListRequestsRequest) ([]*requests.Req
 		if q.GetId() != "" {
 			return r.ID != q.GetId()
 		}
-		_, affects := r.Groups[q.GetGroup()]
-		return !r.State.Open() && !q.GetEnded() || q.GetGroup() != "" && !affects && r.Method != methodDefaultRetention
+		_, names := r.Groups[q.GetGroup()]
+		affects := names || q.GetGroup() == "" || r.Method == methodDefaultRetention
+		return !affects || !r.State.Open() && !q.GetEnded()
 	}), err
 }
 

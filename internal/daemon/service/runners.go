@@ -167,7 +167,7 @@ func (s *runners) domainNames() domainNames {
 // clashes names the machines that may take a machine's name at a runner.
 func (n domainNames) clashes(f dispatch.Fit) (out []string) {
 	for id, other := range n {
-		if id != f.Group && other.name == n[f.Group].name && (other.runner == "" || other.runner == f.Runner) {
+		if mayRunThere := cmp.Or(other.runner, f.Runner) == f.Runner; id != f.Group && other.name == n[f.Group].name && mayRunThere {
 			out = append(out, fmt.Sprintf("the VM of group %s is also named %s, and a runner can start only one of them: rename one on its host with virsh domrename, or give each its own runner with redoubt vm map --group GROUP runner=NAME", id, other.name))
 		}
 	}

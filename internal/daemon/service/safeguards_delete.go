@@ -25,7 +25,8 @@ func deletionKey(group string) string { return "points/" + group }
 func guardDeletePoints(ctx context.Context, c *guardedCall) (connect.AnyResponse, error) {
 	q := c.request.(*adminv1.UnprotectGroupRequest)
 	g, _ := c.catalog().Group(redoubt.GroupID(q.GetGroup()))
-	if !c.rules.On() || !q.GetDeletePoints() || q.GetAlone() || g.Baseline == 0 { // Without a baseline there are no points.
+	deletes := q.GetDeletePoints() && !q.GetAlone()   // The handler refuses --alone.
+	if !c.rules.On() || !deletes || g.Baseline == 0 { // Without a baseline there are no points.
 		return c.next(ctx)
 	}
 	if err := c.site.Exports.Erasable(ctx, g.ID); err != nil {
@@ -81,13 +82,18 @@ func guardForget(ctx context.Context, c *guardedCall) (connect.AnyResponse, erro
 }
 
 func deletionUndone(s *Service, r *requests.Request) string {
-	deletion, err := s.requestStore.Get(r.Subject["after"]) // first, because it ends after the group has changed
+	coming := s.mayStillRun(r.Subject["after"]) // first, because it ends after the group has changed
 	g, why := s.sameGroup(r)
-	coming := err != nil || deletion != nil && deletion.State.Open()
-	if why == "" && (g.State != catalog.StateUnprotected || g.Baseline != 0 && !coming) {
+	if pointsStay := g.Baseline != 0 && !coming; why == "" && (g.State != catalog.StateUnprotected || pointsStay) {
 		return "the group's recovery points were not deleted"
 	}
 	return why
+}
+
+// mayStillRun reports whether a request is open, or cannot be read.
+func (s *heldRequests) mayStillRun(id string) bool {
+	r, err := s.requestStore.Get(id)
+	return err != nil || r != nil && r.State.Open()
 }
 
 func stillHasPoints(s *Service, r *requests.Request) bool {
@@ -131,8 +137,8 @@ func guardRemoveHost(ctx context.Context, c *guardedCall) (connect.AnyResponse, 
 
 func hostStays(s *Service, r *requests.Request) string {
 	for name, uuid := range r.Groups {
-		forget, err := s.requestStore.Get(r.Subject["after/"+name])
-		if g, _ := s.router.target.Node.Catalog().Group(redoubt.GroupID(name)); g.UUID == uuid && err == nil && (forget == nil || !forget.State.Open()) {
+		coming := s.mayStillRun(r.Subject["after/"+name])
+		if g, _ := s.router.target.Node.Catalog().Group(redoubt.GroupID(name)); g.UUID == uuid && !coming {
 			return "group " + name + " was not forgotten"
 		}
 	}
@@ -154,7 +160,8 @@ func stillHasGroups(s *Service, r *requests.Request) bool {
 func guardDropBranch(ctx context.Context, c *guardedCall) (connect.AnyResponse, error) {
 	q := c.request.(*adminv1.DropBranchRequest)
 	_, ours := c.catalog().Group(redoubt.GroupID(q.GetGroup()))
-	if !c.rules.On() || !ours && c.router.protects(q.GetGroup()) || c.forwardedByExecutor(ctx) {
+	ofOtherSite := !ours && c.router.protects(q.GetGroup())
+	if !c.rules.On() || ofOtherSite || c.forwardedByExecutor(ctx) {
 		return c.next(ctx)
 	}
 	branch, err := c.droppable(ctx, q)

@@ -14,6 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/events"
 	"github.com/redoubt-dr/redoubt/internal/requests"
@@ -29,7 +30,7 @@ func guardSetRetention(ctx context.Context, c *guardedCall) (connect.AnyResponse
 	g, _ := c.catalog().Group(id)
 	from := c.catalog().Retention(id).Policy
 	to, err := catalog.ParsePolicy(q.GetPolicy())
-	if !c.rules.On() || err != nil || g.Baseline == 0 || !policy.Shortens(from, to) {
+	if losesPoints := err == nil && g.Baseline != 0 && policy.Shortens(from, to); !c.rules.On() || !losesPoints {
 		return c.supersede(ctx, key)
 	}
 	if both := policy.Lengthen(from, to); !both.Equal(from) {
@@ -135,7 +136,7 @@ const methodDefaultRetention = "SetDefaultRetention"
 func (s *Service) watchDefaultRetention(ctx context.Context) {
 	t, key := s.router.target, "default-retention/"+s.status.node.Name
 	configured, err := catalog.ParsePolicy(s.status.node.Config.Target.Retention)
-	r := requests.Request{Method: methodDefaultRetention, Key: key, Object: events.Site, By: "target/" + s.status.node.Name, Urgent: true}
+	r := requests.Request{Method: methodDefaultRetention, Key: key, Object: events.Site, By: pki.Identity{Role: pki.RoleTarget, Name: s.status.node.Name}.String(), Urgent: true}
 	if err == nil {
 		r.Subject = map[string]string{"policy": configured.String()}
 		r.Summary = fmt.Sprintf("shorten the default retention to %s, as target.retention says", configured)

@@ -186,7 +186,8 @@ func namesSameSetting(q *adminv1.SetSafeguardsRequest, pending *requests.Request
 		return true
 	}
 	namesApprovers := func(q *adminv1.SetSafeguardsRequest) bool { return q.GetNoApprovers() || len(q.GetApprovers()) > 0 }
-	return q.GetDelay() != nil && old.GetDelay() != nil || namesApprovers(q) && namesApprovers(old)
+	bothNameDelay := q.GetDelay() != nil && old.GetDelay() != nil
+	return bothNameDelay || namesApprovers(q) && namesApprovers(old)
 }
 
 // describeChange returns "" if there is none.

@@ -235,7 +235,7 @@ func reverseStatus(r *export.ReverseStatus, g catalog.Group) *adminv1.Reverse {
 		return nil
 	}
 	out := &adminv1.Reverse{
-		Connected: r.Connected, Peer: "source/" + g.Source, BytesToCopy: r.Plan.Bytes, BytesCopied: r.Copied, WireBytes: r.BytesWire, RawBytes: r.BytesRaw,
+		Connected: r.Connected, Peer: states.HostWriter(g.Source), BytesToCopy: r.Plan.Bytes, BytesCopied: r.Copied, WireBytes: r.BytesWire, RawBytes: r.BytesRaw,
 		Figures: shipFigures(r.SenderStatus), InSync: r.InSync, Committed: admin.FromPosition(redoubt.Position{Epoch: g.Epoch, LSN: r.Acked}),
 	}
 	out.Proof = &adminv1.Proof{Proven: stamp(r.Proof.Proven), DoneBlocks: r.Proof.Done, AllBlocks: r.Proof.All, RepairedBytes: r.Proof.Repaired, Branch: r.Proof.Branch}

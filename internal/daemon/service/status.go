@@ -98,7 +98,7 @@ func (s *status) ListExports(_ context.Context, r *adminv1.ListExportsRequest) (
 func (s *status) addReverse(ctx context.Context, groups []*adminv1.Group, only string) {
 	byWriter := map[string]map[string]*adminv1.Reverse{}
 	for _, g := range groups {
-		if g.Role != states.RoleTarget || g.Reverse != nil || only == "" && g.State != states.ReverseReplicating {
+		if worthAsking := only != "" || g.State == states.ReverseReplicating; g.Role != states.RoleTarget || g.Reverse != nil || !worthAsking {
 			continue
 		}
 		if _, asked := byWriter[g.Writer]; !asked {
@@ -115,10 +115,7 @@ func (s *status) reverseAtWriter(ctx context.Context, group, only string) map[st
 	if c == nil || err != nil {
 		return nil
 	}
-	defer c.Close()
-	ctx, cancel := context.WithTimeout(ctx, writerPatience)
-	defer cancel()
-	r, err := c.GetStatus(ctx, &adminv1.GetStatusRequest{Group: only})
+	r, err := callOnce(ctx, c, writerPatience, client.GetStatus, &adminv1.GetStatusRequest{Group: only})
 	if err != nil {
 		s.node.Logger.Debug("cannot get the progress of reverse replication from the node that serves the failed-over disks", "group", group, "err", err)
 	}
