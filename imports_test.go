@@ -19,7 +19,7 @@ type importRule struct {
 }
 
 // libraries are the bottom layer, which every other package may import.
-var libraries = []string{".", "internal/base", "internal/document", "internal/states", "internal/capture", "internal/health"}
+var libraries = []string{".", "internal/base", "internal/document", "internal/states", "internal/capture", "internal/health", "internal/trust"}
 
 // importTable holds the direction in which data flows. The longest path that
 // fits decides. See docs/internals/architecture.md.
@@ -27,7 +27,9 @@ var importTable = []importRule{
 	{".", nil},
 	{"internal/base", []string{"."}},
 	{"internal/states", nil},
-	{"internal/health", []string{"."}},
+	{"internal/trust", []string{"."}},
+	{"internal/calls", []string{".", "admin/v1"}},
+	{"internal/health", []string{".", "internal/states"}},
 	{"internal/health/healthpb", []string{"internal/health", "admin/v1"}},
 	{"internal/health/reporting", libraries},
 	{"internal/branchpin", nil},
@@ -68,10 +70,11 @@ var importTable = []importRule{
 	{"cluster/catalog", []string{".", "timeline"}},
 	{"cluster/operation", []string{".", "cluster/catalog", "internal/base"}},
 	{"compare", libraries},
+	{"internal/diskcopy", []string{".", "compare"}},
 	{"internal/dropped", with(libraries, "journal")},
 	{"internal/digest", with(libraries, "compare", "journal")},
-	{"target", with(libraries, "timeline", "journal", "blockdev", "ship", "seed", "compare", "internal/digest", "internal/branchpin", "cluster")},
-	{"source", with(libraries, "journal", "blockdev", "ship", "seed", "compare", "internal/digest", "internal/dropped")},
+	{"target", with(libraries, "timeline", "journal", "blockdev", "ship", "seed", "compare", "internal/diskcopy", "internal/digest", "internal/branchpin", "cluster")},
+	{"source", with(libraries, "journal", "blockdev", "ship", "seed", "compare", "internal/diskcopy", "internal/digest", "internal/dropped")},
 	{"target/barrier", []string{"."}},
 	{"target/pace", []string{"internal/base/meter", "internal/base/throttle", "internal/base/uptime"}},
 	{"target/peers", with(libraries, "cluster/catalog")},
@@ -89,7 +92,7 @@ var importTable = []importRule{
 	{"target/repair", with(libraries, "ship", "cluster/catalog", "target/pace", "target/segment", "target/index", "target/shards")},
 	{"internal/vm/runner", with(libraries, "timeline", "blockdev", "internal/vm")},
 	{"internal/vm/dispatch", with(libraries, "timeline", "blockdev", "cluster", "target", "internal/vm")},
-	{"admin", with(libraries, "timeline")},
+	{"admin", with(libraries, "timeline", "internal/calls")},
 	{"internal/report", with(libraries, "admin", "timeline", "cluster", "target/thin", "internal/events", "internal/alert")},
 	{"internal/archiver", with(libraries, "admin", "timeline", "cluster/catalog", "policy", "internal/archive", "internal/events")},
 	{"internal/doctor", with(libraries, "admin", "source", "internal/keyring", "internal/config", "internal/daemon/groups", "internal/relay/tunnel", "internal/vm/libvirt")},
@@ -99,7 +102,7 @@ var importTable = []importRule{
 	{"internal/archive", with(libraries, "target/cache")},
 	{"internal/archive/recovery", with(libraries, "admin/v1", "timeline", "journal", "blockdev", "internal/archive", "internal/imagefile", "internal/vm")},
 	{"internal/diskrescue", with(libraries, "internal/keyring", "admin", "timeline", "cluster", "target", "target/rescue", "internal/imagefile")},
-	{"console", with(libraries, "internal/filetree", "admin", "internal/config")},
+	{"console", with(libraries, "internal/calls", "internal/filetree", "admin", "internal/config")},
 	{"crashtest", []string{".", "internal/base/vfs", "journal", "blockdev"}},
 	{"internal/config", with(libraries, "timeline")},
 	{"plan", with(libraries, "internal/config", "internal/base/hook", "cluster")},
@@ -107,7 +110,7 @@ var importTable = []importRule{
 	{"policy/store", with(libraries, "policy", "timeline", "internal/config", "cluster")},
 	{"policy/follow", with(libraries, "policy")},
 	{"cmd", []string{"*"}},
-	{"internal/simulator", []string{".", "source", "internal/capture", "admin", "internal/daemon", "internal/config", "internal/oracle", "internal/base/pki", "internal/base/secret", "internal/newsite", "internal/states", "internal/health"}},
+	{"internal/simulator", []string{".", "internal/calls", "source", "internal/capture", "admin", "internal/daemon", "internal/config", "internal/oracle", "internal/base/pki", "internal/base/secret", "internal/newsite", "internal/states", "internal/health"}},
 	{"internal/receipt", with(libraries, "admin", "cluster/catalog", "ship", "source", "timeline")},
 	{"internal/daemon", []string{"*"}},
 	{"internal/daemon/metrics", with(libraries, "admin")},
@@ -134,7 +137,7 @@ var importers = map[string][]string{
 	"github.com/dgraph-io/badger":       {"journal", "target"},
 	"github.com/hashicorp/raft":         {"cluster"},
 	"github.com/klauspost/reedsolomon":  {"target/shards"},
-	"connectrpc.com/connect":            {"admin", "cmd", "console", "internal/daemon"},
+	"connectrpc.com/connect":            {"admin", "internal/calls", "cmd", "console", "internal/daemon"},
 	"github.com/coreos/go-oidc":         {"console"},
 	"github.com/zitadel/oidc":           nil, // tests only
 	"github.com/wneessen/go-mail":       {"internal/alert"},

@@ -190,7 +190,7 @@ var tiers = []*group{
 				TestSeedMishaps TestSeededDiskShipsAlmostNothing`,
 		},
 		code: []string{
-			"link/", "seed/", "ship/", "compare/", "source/cop", "source/overflow", "target/seed.go", "target/export/reverse",
+			"link/", "seed/", "ship/", "compare/", "internal/diskcopy/", "source/cop", "source/overflow", "target/seed.go", "target/export/reverse",
 			"internal/base/throttle/", "internal/daemon/link.go", "internal/daemon/service/link.go", "cmd/redoubt/seed", "systest/lan/",
 		},
 	},
@@ -233,7 +233,7 @@ var tiers = []*group{
 		tier:  system,
 		tests: map[string]string{"systest": `TestLockedPointsSurviveStolenCredentials TestUnlockedPointsFallToStolenCredentials`},
 		code: []string{
-			"admin/v1/", "cluster/catalog/", "cluster/lockclock.go", "internal/daemon/service/", "policy/", "target/gc/", "target/lock",
+			"admin/v1/", "cluster/catalog/", "cluster/lockclock.go", "internal/calls/", "internal/daemon/service/", "policy/", "target/gc/", "target/lock",
 			"target/thin/", "timeline/",
 		},
 	},
@@ -265,7 +265,7 @@ var tiers = []*group{
 				TestWritesOutgrowScratchSpace`,
 			"internal/vm/storage": `TestImagesOnAShareThatRefusesRoot TestSightingOfAMountedDevice TestSightings TestSightingsOfADevice`,
 		},
-		code: withLibvirt("internal/vm/snapshot/", "internal/vm/storage/"),
+		code: withLibvirt("internal/vm/snapshot/", "internal/vm/storage/", "internal/base/imagewatch/", "internal/base/sysfs/"),
 	},
 	// A protected VM at its host.
 	{
@@ -303,7 +303,7 @@ var tiers = []*group{
 			TestCaptureWatchesWithoutLibvirt TestCaptureReportsMisplacedDisks TestCaptureSparesAnExcludedImage TestCaptureSparesTheGuest`},
 		code: []string{
 			"source/capture", "internal/vm/hostcluster/", "internal/capture/", "internal/nbdclient/", "internal/vm/snapshot/",
-			"internal/vm/storage/", "internal/daemon/groups/follow", "systest/capture",
+			"internal/vm/storage/", "internal/daemon/groups/follow", "internal/base/imagewatch/", "internal/trust/", "systest/capture",
 		},
 		timeout: 20 * time.Minute,
 	},
