@@ -11,7 +11,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/compare"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
-	"github.com/redoubt-dr/redoubt/internal/states"
+	"github.com/redoubt-dr/redoubt/internal/branchid"
 )
 
 // noBranchFile, in the group's folder, lets Redoubt overwrite what only the disks have, once.
@@ -61,7 +61,7 @@ func (br *branches) saveDiffering(ctx context.Context, at redoubt.Position, exte
 	for _, x := range extents {
 		changed[x.Disk] = append(changed[x.Disk], x.Extent)
 	}
-	id := br.newID(at, states.DifferingBranch)
+	id := br.newID(at, branchid.Differing)
 	if err := br.saveBlocks(ctx, id, at, br.authority.identity().Disks, changed); err != nil {
 		return "", &redoubt.Error{Op: "save the differing blocks as branch", Object: br.dir(id), Err: err,
 			Hint: "nothing was overwritten. To continue without a copy of these blocks, " + br.howToWaive()}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
+	"github.com/redoubt-dr/redoubt/internal/branchid"
 	"github.com/redoubt-dr/redoubt/journal"
 	"github.com/redoubt-dr/redoubt/ship"
 )
@@ -19,7 +20,7 @@ import (
 // Branch is a tail of writes that only this side had when the secondary took
 // over. It is kept until it is dropped.
 type Branch struct {
-	ID string `json:"id"` // see branchID
+	ID string `json:"id"` // see package branchid
 	journal.BranchInfo
 	// Base identifies the recovery point that the branch begins at. It is zero if that is unknown.
 	Base ship.Fingerprint `json:"base,omitzero"`
@@ -73,7 +74,7 @@ func (br *branches) list() ([]Branch, error) {
 	}
 	var out []Branch
 	for _, e := range es {
-		if !e.IsDir() || !branchID.MatchString(e.Name()) {
+		if !e.IsDir() || !branchid.Parse(e.Name()).AtHost() {
 			continue
 		}
 		info, err := br.info(e.Name())

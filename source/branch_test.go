@@ -37,7 +37,7 @@ func TestBranches(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	id := branchName(3, 5)
+	id := "3-after-5"
 	for range 2 { // a crash behind the first makes a second
 		if g.authority.role.Branch, err = g.branches.save(id, 5); err != nil {
 			t.Fatal(err)

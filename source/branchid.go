@@ -1,21 +1,12 @@
 package source
 
 import (
-	"fmt"
 	"os"
-	"regexp"
+	"strconv"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/branchid"
 )
-
-// A branch's ID is EPOCH-after-LSN, and may go on with a kind and a number. The kinds are
-// states.DifferingBranch, states.PartialBranch and otherBranch.
-var branchID = regexp.MustCompile(`^[0-9]+-after-[0-9]+(-(differing|partial|other)-[0-9]+)?$`)
-
-// otherBranch is the kind of an ordinary branch. It shows only if the plain ID is taken.
-const otherBranch = "-other-"
-
-func branchName(e redoubt.Epoch, fork redoubt.LSN) string { return fmt.Sprintf("%d-after-%d", e, fork) }
 
 func (br *branches) exists(id string) bool {
 	_, err := os.Stat(br.dir(id))
@@ -23,15 +14,13 @@ func (br *branches) exists(id string) bool {
 }
 
 // newID returns an unused ID for a branch of this kind on the point at.
-func (br *branches) newID(at redoubt.Position, kind string) string {
-	plain := branchName(at.Epoch, at.LSN)
-	if kind == otherBranch && !br.exists(plain) {
-		return plain
-	}
+func (br *branches) newID(at redoubt.Position, kind branchid.Kind) string {
+	id := branchid.ID{Kind: kind, Epoch: at.Epoch, After: at.LSN}
 	for n := 1; ; n++ {
-		if id := fmt.Sprintf("%s%s%d", plain, kind, n); !br.exists(id) {
-			return id
+		if complete := id.Serial != "" || kind == branchid.Ordinary; complete && !br.exists(id.String()) {
+			return id.String()
 		}
+		id.Serial = strconv.Itoa(n)
 	}
 }
 
@@ -46,7 +35,7 @@ type tailBranch struct {
 
 // tailID is newID for the journal's lost writes, but gives a repeated attempt the same ID. The
 // journal remembers it, because after a restore a branch of the same name can hold other writes.
-func (br *branches) tailID(at redoubt.Position, kind string) (string, error) {
+func (br *branches) tailID(at redoubt.Position, kind branchid.Kind) (string, error) {
 	b, _, err := loadState[tailBranch](br.core, tailBranchKey)
 	if head := br.journal.Head(); err == nil && (b.At != at || b.Head != head || !br.exists(b.ID)) {
 		b = tailBranch{ID: br.newID(at, kind), At: at, Head: head}

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/states"
+	"github.com/redoubt-dr/redoubt/internal/branchid"
 )
 
 // What another program wrote to an image is in no journal, and reverse replication may overwrite it
@@ -36,7 +36,7 @@ func (r *reverse) keepForeignWrites() error {
 	if !r.holdsData() || g.branches.waived() {
 		return nil
 	}
-	id := g.branches.newID(at, states.DifferingBranch)
+	id := g.branches.newID(at, branchid.Differing)
 	changed, err := r.differing(g.running, at)
 	if err == nil && (r.grownWithData() || !r.allZeros(changed)) {
 		err = r.saveBlocks(g.running, id, at, changed)

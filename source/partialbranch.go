@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/states"
+	"github.com/redoubt-dr/redoubt/internal/branchid"
 )
 
 // After an image was replaced or changed, the journal has the only copy of its unreplicated writes. If they do
@@ -68,7 +68,7 @@ func (r *reverse) savePartial(ctx context.Context, role Role) (string, error) {
 	if err := eachWrite(func(redoubt.Write) error { return found }); !errors.Is(err, found) {
 		return "", err
 	}
-	id, err := g.branches.tailID(at, states.PartialBranch)
+	id, err := g.branches.tailID(at, branchid.Partial)
 	dir := g.branches.dir(id)
 	if err != nil || g.branches.exists(id) {
 		return dir, err

@@ -4,28 +4,27 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/compare"
-	"github.com/redoubt-dr/redoubt/internal/states"
+	"github.com/redoubt-dr/redoubt/internal/branchid"
 	"github.com/redoubt-dr/redoubt/journal"
 )
 
 // keepTail saves what this side has above the fork as a branch, and returns its folder, which
 // is empty if the operator wants none. The caller holds step.
 func (r *reverse) keepTail(role Role) (string, error) {
-	dir, err := r.keepTailAs(otherBranch, role)
+	dir, err := r.keepTailAs(branchid.Ordinary, role)
 	switch {
 	case errors.Is(err, errDoubtfulBlocks):
-		return r.keepTailAs(states.DifferingBranch, role)
+		return r.keepTailAs(branchid.Differing, role)
 	case errors.Is(err, errRecordsLackData):
-		return r.keepTailAs(states.PartialBranch, role)
+		return r.keepTailAs(branchid.Partial, role)
 	}
 	return dir, err
 }
 
-func (r *reverse) keepTailAs(kind string, role Role) (string, error) {
+func (r *reverse) keepTailAs(kind branchid.Kind, role Role) (string, error) {
 	g := r.group
 	var id string
 	var err error
@@ -72,7 +71,7 @@ var (
 // may stand for data in them, the branch's ID must say that it is partial.
 func (r *reverse) mayUseRecordsAlone(id string, l redoubt.LSN) error {
 	lacks, err := r.hasRecordAfter(l, redoubt.KindCopy, redoubt.KindResize)
-	if lacks && !strings.Contains(id, states.PartialBranch) {
+	if lacks && branchid.Parse(id).Kind != branchid.Partial {
 		return errRecordsLackData
 	}
 	return err
@@ -81,7 +80,7 @@ func (r *reverse) mayUseRecordsAlone(id string, l redoubt.LSN) error {
 // mayReadImages must be called before blocks without checksums are read for a branch. Images that are
 // in doubt may only go into a branch whose ID says so, because opening that gives a warning.
 func (r *reverse) mayReadImages(id string) error {
-	if !strings.Contains(id, states.DifferingBranch) && r.group.disksInDoubt() {
+	if branchid.Parse(id).Kind != branchid.Differing && r.group.disksInDoubt() {
 		return errDoubtfulBlocks
 	}
 	return nil

@@ -8,7 +8,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/internal/states"
+	"github.com/redoubt-dr/redoubt/internal/branchid"
 )
 
 // checkLosses looks for each acknowledged write that was neither overwritten nor given up. It must
@@ -47,7 +47,8 @@ func (s *site) checkBranch(node *host, b *adminv1.Branch) content {
 	c, err := s.readPoint(node, at, id)
 	s.logf("branch %s has %v, error %v", b.GetId(), c, err)
 	// Blocks that a comparison has saved may be damage, and lie on a point that is newer than they are.
-	mixed := strings.Contains(id, states.DifferingBranch) || strings.Contains(id, states.PartialBranch)
+	kind := branchid.Parse(id).Kind
+	mixed := kind == branchid.Differing || kind == branchid.Partial
 	if err == nil && !mixed && !c.matchesAny(s.model.seen, s.model.doubt) {
 		fail("wrong branch", "branch %s has %v, which the disks never had", b.GetId(), c)
 	}

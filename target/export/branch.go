@@ -9,6 +9,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/branchid"
 	"github.com/redoubt-dr/redoubt/internal/branchpin"
 	"github.com/redoubt-dr/redoubt/ship"
 	"github.com/redoubt-dr/redoubt/timeline"
@@ -81,14 +82,14 @@ func missingBaseHint(id redoubt.GroupID, branch string) string {
 }
 
 // baseOf returns the point under a tail. A cancelled failover carries unreplicated records into a new
-// epoch, but the host's journal keeps their old one. The branch's ID starts with the host's last epoch.
+// epoch, but the host's journal keeps their old one. The branch's ID has the host's last epoch.
 func (m *Manager) baseOf(g *catalog.Group, tail Tail) redoubt.Position {
 	stored, _ := m.o.Node.Catalog().Head(g.ID, tail.After.Epoch)
-	var last redoubt.Epoch
-	if _, err := fmt.Sscanf(tail.ID, "%d-after-", &last); err != nil || tail.After.LSN <= stored {
+	id := branchid.Parse(tail.ID)
+	if !id.AtHost() || tail.After.LSN <= stored {
 		return tail.After
 	}
-	for f, ok := g.Lineage.Find(last); ok && f.Epoch > tail.After.Epoch; f, ok = g.Lineage.Find(f.Parent) {
+	for f, ok := g.Lineage.Find(id.Epoch); ok && f.Epoch > tail.After.Epoch; f, ok = g.Lineage.Find(f.Parent) {
 		if f.At < tail.After.LSN {
 			return redoubt.Position{Epoch: f.Epoch, LSN: tail.After.LSN}
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/cryptfs"
 	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
+	"github.com/redoubt-dr/redoubt/internal/branchid"
 	"github.com/redoubt-dr/redoubt/internal/digest"
 	"github.com/redoubt-dr/redoubt/journal"
 	"github.com/redoubt-dr/redoubt/ship"
@@ -279,12 +280,23 @@ func loadSpec(dir string) (Spec, error) {
 		return s, nil
 	}
 	s = Spec{Version: specVersion, Kind: KindTest, Group: redoubt.GroupID(filepath.Base(filepath.Dir(dir))), ID: filepath.Base(dir), Opened: true}
-	for _, format := range []string{"epoch-%d", unstoredPrefix + "%d"} {
-		if _, bad := fmt.Sscanf(s.ID, format, &s.Epoch); bad == nil {
-			s.Kind = KindFailover
-		}
+	if s.Epoch = folderEpoch(s.ID); s.Epoch != 0 {
+		s.Kind = KindFailover
 	}
 	return s, asDamage(filepath.Join(dir, specFile), err)
+}
+
+// ProductionID returns Spec.ID of a group's production in an epoch.
+func ProductionID(e redoubt.Epoch) string { return "epoch-" + e.String() }
+
+// folderEpoch returns the epoch in the name of a present or former production's folder, or else 0.
+// It ignores whatever an operator has appended to the name.
+func folderEpoch(name string) (e redoubt.Epoch) {
+	if IsUnstored(name) {
+		return branchid.Parse(name).Epoch
+	}
+	_, _ = fmt.Sscanf(name, "epoch-%d", &e)
+	return e
 }
 
 func readSpec(dir string) (Spec, error) {

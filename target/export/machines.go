@@ -54,9 +54,6 @@ func (m *Manager) CancelUnused(ctx context.Context, in *Instance) error {
 	return err
 }
 
-// ProductionID returns Spec.ID of a group's production in an epoch.
-func ProductionID(e redoubt.Epoch) string { return "epoch-" + e.String() }
-
 // Volume returns a disk by its name.
 func (in *Instance) Volume(disk string) (*blockdev.Volume, bool) { return in.disks.Volume(disk) }
 

@@ -25,6 +25,7 @@ import (
 	"github.com/redoubt-dr/redoubt/compare"
 	"github.com/redoubt-dr/redoubt/internal/base/backoff"
 	"github.com/redoubt-dr/redoubt/internal/base/bell"
+	"github.com/redoubt-dr/redoubt/internal/branchid"
 )
 
 const (
@@ -186,8 +187,8 @@ func (r *reverse) compareWithOldPrimary() (equal bool, err error) {
 		return false, err
 	}
 	// The branch is named after the point under it, without which it cannot be opened.
-	var base redoubt.Position
-	if _, err := fmt.Sscanf(branch, "%d-after-%d", &base.Epoch, &base.LSN); err == nil {
+	if id := branchid.Parse(branch); id.AtHost() {
+		base := redoubt.Position{Epoch: id.Epoch, LSN: id.After}
 		if err := r.p.m.pinBranch(r.ctx, r.p.Group, branchPin(branch), base); err != nil {
 			r.p.log.Warn("cannot pin the recovery point that is needed to open the host's branch; the retention policy may delete that point", "point", base.String(), "err", err)
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+	"github.com/redoubt-dr/redoubt/internal/branchid"
 	"github.com/redoubt-dr/redoubt/internal/diskcopy"
 	"github.com/redoubt-dr/redoubt/journal"
 	"github.com/redoubt-dr/redoubt/ship"
@@ -315,7 +316,7 @@ func (r *reverse) onResync(ctx context.Context, w ship.Welcome, dirty map[redoub
 // keepBranch keeps the point under the tail that the old primary is about to
 // save. Without it the tail can be opened for as long as that point is retained.
 func (r *reverse) keepBranch(ctx context.Context, resync *Resync, after redoubt.LSN) {
-	name := branchPin(fmt.Sprintf("%d-after-%d", resync.OldHead.Epoch, resync.Fork.LSN))
+	name := branchPin(branchid.ID{Kind: branchid.Ordinary, Epoch: resync.OldHead.Epoch, After: resync.Fork.LSN}.String())
 	at := redoubt.Position{Epoch: resync.OldHead.Epoch, LSN: max(after, resync.Fork.LSN)}
 	err := r.p.m.pinBranch(ctx, r.p.Group, name, at)
 	if errors.Is(err, redoubt.ErrNotFound) && at != resync.Fork { // then the branch begins at the fork

@@ -14,6 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/cryptfs"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
+	"github.com/redoubt-dr/redoubt/internal/branchid"
 	"github.com/redoubt-dr/redoubt/internal/document"
 	"github.com/redoubt-dr/redoubt/journal"
 	"github.com/redoubt-dr/redoubt/ship"
@@ -51,23 +52,17 @@ type Unstored struct {
 }
 
 // Epoch returns the epoch of the writes. After is in an earlier one if none of them was stored.
-func (u *Unstored) Epoch() (e redoubt.Epoch) {
-	_, _ = fmt.Sscanf(u.ID, unstoredPrefix+"%d", &e) // 0 if the folder was renamed
-	return e
-}
+func (u *Unstored) Epoch() redoubt.Epoch { return branchid.Parse(u.ID).Epoch }
 
 // empty reports whether the history is known to have all the folder's writes.
 func (u *Unstored) empty() bool { return u.Writes == 0 && u.Problem == "" }
 
 var unstoredTable = document.Versioned[Unstored]("unstored-writes") // by ID
 
-const (
-	unstoredPrefix = "unstored-"
-	tailBatch      = 1 << 20 // bytes of writes that are passed on at a time
-)
+const tailBatch = 1 << 20 // bytes of writes that are passed on at a time
 
 // IsUnstored reports whether a branch's ID names Unstored writes.
-func IsUnstored(branch string) bool { return strings.HasPrefix(branch, unstoredPrefix) }
+func IsUnstored(branch string) bool { return branchid.Parse(branch).Kind == branchid.Unstored }
 
 // Unstored returns what all nodes of the site keep, sorted by ID.
 func (m *Manager) Unstored() []*Unstored {
@@ -108,7 +103,7 @@ func (m *Manager) keepAsBranch(dir string, s Spec, u *Unstored) error {
 	if err := vfs.MakeDir(vfs.OS, parent, 1); err != nil {
 		return err
 	}
-	kept := filepath.Join(parent, fmt.Sprintf("%s%d-%s", unstoredPrefix, s.Epoch, strings.ToLower(rand.Text()[:8])))
+	kept := filepath.Join(parent, branchid.ID{Kind: branchid.Unstored, Epoch: s.Epoch, Serial: strings.ToLower(rand.Text()[:8])}.String())
 	if err := os.Rename(dir, kept); err != nil {
 		return err
 	}
@@ -213,8 +208,11 @@ func (m *Manager) withJournal(dir string, fn func(*journal.Journal) error) error
 // publishUnstored describes in the catalog the kept folders that it does not know yet, and pins the
 // points that their writes follow.
 func (m *Manager) publishUnstored(ctx context.Context) error {
-	dirs, err := filepath.Glob(filepath.Join(m.o.Dir, "*", unstoredPrefix+"*"))
+	dirs, err := filepath.Glob(filepath.Join(m.o.Dir, "*", "*"))
 	for _, dir := range dirs {
+		if !IsUnstored(filepath.Base(dir)) {
+			continue
+		}
 		u, bad := unstoredTable.Get(m.o.Node.Catalog(), filepath.Base(dir))
 		due := u == nil && bad == nil
 		if u != nil && u.NeedsKey {

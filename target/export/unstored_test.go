@@ -43,7 +43,7 @@ func TestUnstoredWritesAreKept(t *testing.T) {
 			s.write(in, 1, 'b')
 			end(s, in)
 			s.until("the end of production", func() bool { _, err := os.Stat(in.dir); return err != nil })
-			if kept, _ := filepath.Glob(filepath.Join(s.options.Dir, "g", unstoredPrefix+"*")); len(kept) != 1 {
+			if kept, _ := filepath.Glob(filepath.Join(s.options.Dir, "g", "unstored-*")); len(kept) != 1 {
 				t.Fatalf("kept folders: %v", kept)
 			}
 			s.stop()

@@ -3,10 +3,8 @@ package service
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"connectrpc.com/connect"
@@ -16,6 +14,7 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/errtext"
+	"github.com/redoubt-dr/redoubt/internal/branchid"
 	"github.com/redoubt-dr/redoubt/internal/receipt"
 	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/internal/vm/hostcluster"
@@ -234,10 +233,9 @@ func (s *branches) savedWrites(ctx context.Context, g catalog.Group) (out []rece
 	}
 	atHost, _ := s.branchesAtSource(ctx, g.ID) // Without an answer, the receipt is still a lower bound.
 	for _, b := range atHost {
-		var epoch redoubt.Epoch // of the writes; b.Epoch is that of the point before them
-		_, err := fmt.Sscanf(b.Id, "%d-after-", &epoch)
-		if err == nil && !strings.Contains(b.Id, states.DifferingBranch) && s.baseProblem(ctx, g, tailOf(b)) == "" {
-			out = append(out, receipt.Branch{ID: b.Id, Epoch: epoch, Writes: b.Records})
+		id := branchid.Parse(b.Id) // It has the epoch of the writes; b.Epoch is that of the point before them.
+		if id.AtHost() && id.Kind != branchid.Differing && s.baseProblem(ctx, g, tailOf(b)) == "" {
+			out = append(out, receipt.Branch{ID: b.Id, Epoch: id.Epoch, Writes: b.Records})
 		}
 	}
 	return out

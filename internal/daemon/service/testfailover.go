@@ -7,14 +7,13 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
-	"github.com/redoubt-dr/redoubt/internal/states"
+	"github.com/redoubt-dr/redoubt/internal/branchid"
 	"github.com/redoubt-dr/redoubt/internal/vm/dispatch"
 	"github.com/redoubt-dr/redoubt/target/export"
 )
@@ -46,11 +45,11 @@ func (t *Target) testWarnings(ctx context.Context, in *export.Instance) []string
 		return slices.Concat(in.Warnings, t.contentWarnings(ctx, in.Group, in.Point))
 	}
 	warnings := t.pointWarnings(ctx, in.Group, in.Point)
-	if strings.Contains(in.Branch, states.PartialBranch) {
+	switch branchid.Parse(in.Branch).Kind {
+	case branchid.Partial:
 		warnings = append(warnings, "branch "+in.Branch+" may not be a state that the disks ever had: the host's image was replaced or changed, "+
 			"so the branch has only the writes that were left in its journal, on top of the failover's recovery point")
-	}
-	if strings.Contains(in.Branch, states.DifferingBranch) {
+	case branchid.Differing:
 		warnings = append(warnings, "branch "+in.Branch+" may contain damage: it has blocks of the host's images that may have been changed outside Redoubt")
 	}
 	return append(warnings, branchDiskWarnings(in)...)
