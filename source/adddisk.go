@@ -48,7 +48,7 @@ func (g *Group) AddDisks(disks []DiskConfig, commit func() error) (err error) {
 		if err := g.mayAdd(&id, dc.Name); err != nil {
 			return err
 		}
-		if dc.captured() && g.captured() {
+		if dc.captured() && g.copiesInCuts {
 			open = append(open, newDisk{DiskConfig: dc, disk: id.add(redoubt.Disk{Name: dc.Name, Size: dc.CapturedSize})})
 			continue
 		}
@@ -74,7 +74,7 @@ func (g *Group) AddDisks(disks []DiskConfig, commit func() error) (err error) {
 		d := open[0]
 		var backing blockdev.Backing = d.image
 		if d.image == nil {
-			backing = g.machine.backing(d.disk)
+			backing = g.kind.backing(d.disk)
 		} else if err := g.interference.watch(d.disk.ID, d.image); err != nil {
 			return err
 		}

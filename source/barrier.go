@@ -39,7 +39,7 @@ type Released struct {
 }
 
 func barrierError(name string, err error, hint string) error {
-	return &redoubt.Error{Op: "create the multi-group bookmark", Object: name, Err: err, Hint: hint}
+	return &redoubt.Error{Op: opJointMark, Object: name, Err: err, Hint: hint}
 }
 
 // over reports whether no peer waits for b any more.
@@ -53,8 +53,8 @@ func (ba *jointMarks) join(m redoubt.Bookmark) (*partOf, error) {
 	if err := redoubt.ValidName("bookmark", m.Name); err != nil {
 		return nil, err
 	}
-	if ba.captured() {
-		return nil, barrierError(m.Name, obstacle("group %s is captured by snapshots, so its writes cannot be held back", ba.cfg.Name), "leave the group out, and give it a bookmark of its own")
+	if err := ba.supports(opJointMark, m.Name); err != nil {
+		return nil, err
 	}
 	if m.Set.IsZero() {
 		return nil, barrierError(m.Name, redoubt.ErrInvalid, "the request has no ID for the multi-group bookmark")

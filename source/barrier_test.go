@@ -170,7 +170,7 @@ func (m *member) Freeze(ctx context.Context) error {
 func (m *member) Hold(ctx context.Context, limit time.Duration) (p redoubt.Position, err error) {
 	time.Sleep(m.slow)
 	if m.open {
-		b, err := m.g.bookmarks.mark(ctx, m.mark, nil)
+		b, err := m.g.bookmarks.place(ctx, m.mark, nil)
 		m.at = b.Position
 		return m.at, err
 	}

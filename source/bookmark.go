@@ -53,7 +53,6 @@ type bookmarks struct {
 	contact   *contact
 	exports   *exports
 	copy      *copier
-	capture   *capturer
 	freezer   *freeze.Freezer
 
 	mu     sync.Mutex
@@ -71,11 +70,11 @@ func (bm *bookmarks) add(ctx context.Context, name string, kind BookmarkKind) (B
 	var b Bookmarked
 	var err error
 	if kind != BookmarkCrash {
-		b, err = bm.markAtRest(ctx, redoubt.Bookmark{Name: name, App: true})
+		b, err = bm.kind.mark(ctx, redoubt.Bookmark{Name: name, App: true})
 	}
 	if kind == BookmarkCrash || kind == BookmarkAppOrCrash && err != nil {
 		why, hooks := err, b.Hooks
-		b, err = bm.mark(ctx, redoubt.Bookmark{Name: name}, nil)
+		b, err = bm.kind.mark(ctx, redoubt.Bookmark{Name: name})
 		b.Why, b.Hooks = why, hooks
 	}
 	bm.count(&b, err)
@@ -119,34 +118,14 @@ func (bm *bookmarks) awaitCopy(ctx context.Context, name string) error {
 // checkCopied fails while the disks are being copied, because a bookmark would be no recovery point.
 // With snapshot capture, the bookmark's own cut completes the copy.
 func (bm *bookmarks) checkCopied(name string) error {
-	if bm.captured() || len(bm.host.targets()) == 0 || bm.copy.complete() {
+	if bm.copiesInCuts || len(bm.host.targets()) == 0 || bm.copy.complete() {
 		return nil
 	}
 	return &redoubt.Error{Op: "add bookmark", Object: name, Err: fmt.Errorf("the disks are still being copied to the secondary site: %w", redoubt.ErrState),
 		Hint: "there are no new recovery points until the first copy or the resynchronisation is complete; redoubt status shows its progress"}
 }
 
-// markAtRest freezes, places b and thaws, whatever happens in between.
-func (bm *bookmarks) markAtRest(ctx context.Context, b redoubt.Bookmark) (out Bookmarked, err error) {
-	if bm.captured() {
-		return bm.markCut(ctx, b)
-	}
-	z, hooks, err := bm.freezer.Freeze(ctx, b.Name)
-	if err != nil {
-		return Bookmarked{Hooks: hooks}, err
-	}
-	defer func() { out.Hooks = z.Thaw() }() // also if what follows panics
-	return bm.mark(ctx, b, z.Check)
-}
-
-// mark places b, if ready still says so, and makes it durable.
-func (bm *bookmarks) mark(ctx context.Context, b redoubt.Bookmark, ready func() error) (Bookmarked, error) {
-	if bm.captured() {
-		return bm.markCut(ctx, b)
-	}
-	return bm.place(ctx, b, ready)
-}
-
+// place appends b, if ready is nil or still agrees, and makes it durable.
 func (bm *bookmarks) place(ctx context.Context, b redoubt.Bookmark, ready func() error) (Bookmarked, error) {
 	w, err := bm.disks.AppendMark(ctx, b, ready)
 	if err != nil {

@@ -11,14 +11,17 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/blockdev"
 	"github.com/redoubt-dr/redoubt/internal/capture"
 )
 
 // captured reports whether the group's machine keeps its own disks. See docs/internals/capture.md.
-func (c *core) captured() bool { return c.cfg.CaptureEvery > 0 }
+func (c *core) captured() bool { return c.cfg.captured() }
 
 // Captured reports whether the group takes cuts of a machine that keeps its own disks.
-func (g *Group) Captured() bool { return g.captured() }
+func (g *Group) Captured() bool { return g.cfg.captured() }
+
+func (c *GroupConfig) captured() bool { return c.CaptureEvery > 0 }
 
 func (d DiskConfig) captured() bool { return d.CapturedSize > 0 }
 
@@ -49,7 +52,11 @@ type machineDisks struct {
 	backings sync.Map // name to *capturedDisk
 }
 
+// hypervisor returns the group's own machine, or else its tenant.
 func (m *machineDisks) hypervisor() (capture.Machine, error) {
+	if m.cfg.Machine != nil {
+		return m.cfg.Machine, nil
+	}
 	if machine, ok := m.tenant().(capture.Machine); ok {
 		return machine, nil
 	}
@@ -61,6 +68,8 @@ func (m *machineDisks) owns(name string) bool {
 	_, ok := m.backings.Load(name)
 	return ok
 }
+
+func (m *machineDisks) readable() bool { return m.applying.Load() }
 
 // names lists the machine's disks that are in the group.
 func (m *machineDisks) names() (names []string) {
@@ -98,14 +107,6 @@ var errStarting = fmt.Errorf("the VM's disks are opened once redoubtd has starte
 
 var errNoCut = fmt.Errorf("no snapshot of the VM is open: %w", redoubt.ErrUnavailable)
 
-// checkCut returns an error if what was read from the open cut cannot be relied on.
-func (m *machineDisks) checkCut() error {
-	if cut := m.cut.Load(); cut != nil {
-		return unavailable((*cut).Check())
-	}
-	return nil
-}
-
 // unavailable marks an error of a cut as one that the next cut may not have.
 func unavailable(err error) error {
 	if err == nil {
@@ -115,7 +116,7 @@ func unavailable(err error) error {
 }
 
 // backing returns the backing for one of the machine's disks.
-func (m *machineDisks) backing(d redoubt.Disk) *capturedDisk {
+func (m *machineDisks) backing(d redoubt.Disk) blockdev.Backing {
 	b := &capturedDisk{machine: m, name: d.Name}
 	b.size.Store(d.Size)
 	m.backings.Store(d.Name, b)

@@ -14,7 +14,7 @@ import (
 // watch checks the machine's images until ctx is done: during reverse replication, and between cuts,
 // which may be paused or a day apart.
 func (c *capturer) watch(ctx context.Context) {
-	for c.captured() && uptime.Sleep(ctx, inspectEvery) == nil {
+	for uptime.Sleep(ctx, inspectEvery) == nil {
 		if c.needsReopening() {
 			if err := c.reopenStorage(); err != nil {
 				c.complain("cannot open the VM's disks for reverse replication", "err", err, "hint", redoubt.Hint(err))
@@ -33,7 +33,8 @@ func (c *capturer) watch(ctx context.Context) {
 // No comparison can prove such a write harmless, because the images hold the only copy of what the
 // guest has written since the last cut. For the same reason cuts go on. The caller holds turn.
 func (c *capturer) checkInterference(ctx context.Context) {
-	watcher, ok := c.tenant().(capture.Watcher)
+	machine, _ := c.hypervisor() // without one, the cuts report the error
+	watcher, ok := machine.(capture.Watcher)
 	if !ok || c.authority.Role().Mode != ModeWriter {
 		return
 	}

@@ -25,10 +25,10 @@ func TestFullReadOfADoubtedDisk(t *testing.T) {
 // The next check comes only when the full read is over.
 func TestDoubtDuringAFullRead(t *testing.T) {
 	withCaptureBed(t, &cutSite{}, func(b *captureBed) {
-		release, err := b.group.capture.take(b.Context())
+		release, err := b.capturer().take(b.Context())
 		b.must(err)
 		b.vm.LoseBitmaps()
-		err = b.group.capture.pointInTurn(b.Context(), cutSteps{})
+		err = b.capturer().pointInTurn(b.Context(), cutSteps{})
 		b.vm.Touch("vdb")
 		release()
 		b.must(err)

@@ -16,7 +16,6 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -66,8 +65,6 @@ type capturer struct {
 	leaves  *leaves
 	growth  *growth
 
-	clock atomic.Pointer[time.Time] // dates the records of a cut; nil between cuts
-
 	// Guarded by turn.
 	saved   captureState
 	epoch   redoubt.Epoch // that since and work belong to
@@ -98,14 +95,6 @@ type cutSteps struct {
 	opened func() error // the view is frozen
 	// journaled is called while the cut is open, once the journal has all of it and its baseline.
 	journaled func(capture.Cut) error
-}
-
-// now is the journal's clock.
-func (c *capturer) now() time.Time {
-	if t := c.clock.Load(); t != nil {
-		return *t
-	}
-	return c.host.Now()
 }
 
 // run takes a cut in every interval until ctx is done.
@@ -370,12 +359,6 @@ func (c *capturer) lastPointWaits() bool {
 	return len(c.unstored) > 0 && c.unstored[len(c.unstored)-1].at == c.journal.Head()
 }
 
-// behind reports whether the last cut has left work.
-func (c *capturer) behind() bool {
-	st := c.status()
-	return st.Pending+st.Unscanned > 0
-}
-
 func (c *capturer) status() CaptureStatus {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -383,20 +366,4 @@ func (c *capturer) status() CaptureStatus {
 	st := c.st
 	st.Every = c.settings().CaptureEvery
 	return st
-}
-
-// awaitStored returns the first recovery point that this start has made in the present epoch, once
-// the secondary site has stored it.
-func (c *capturer) awaitStored(ctx context.Context) (redoubt.LSN, error) {
-	for {
-		c.mu.Lock()
-		first := c.first
-		c.mu.Unlock()
-		if first.Epoch == c.journal.Epoch() && first.LSN <= c.shipped() {
-			return first.LSN, nil
-		}
-		if err := uptime.Sleep(ctx, settlePoll); err != nil {
-			return 0, err
-		}
-	}
 }

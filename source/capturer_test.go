@@ -92,6 +92,8 @@ func (b *captureBed) run(host *Host) {
 	}
 }
 
+func (b *captureBed) capturer() *capturer { return b.group.kind.(*capturedKind).capturer }
+
 func (b *captureBed) must(err error) {
 	b.Helper()
 	if err != nil {
@@ -203,7 +205,7 @@ func TestCaptureWithAFullJournal(t *testing.T) {
 			b.write("vdb", 0, n)
 			time.Sleep(cutEvery)
 		}
-		if st := b.group.Status().Capture; !errors.Is(st.Err, errWaiting) || b.group.machine.cut.Load() != nil {
+		if st := b.group.Status().Capture; !errors.Is(st.Err, errWaiting) || b.capturer().cut.Load() != nil {
 			b.Errorf("the full journal keeps a cut open: %+v", st)
 		}
 		b.network.Heal()
@@ -373,7 +375,7 @@ func TestLastCutWaitsForOtherComparisons(t *testing.T) {
 			time.AfterFunc(20*time.Second, func() { client.Close() })
 		}
 		b.vm.LoseBitmaps()
-		if err := b.group.capture.cutUntilPoint(b.Context()); err != nil {
+		if err := b.capturer().cutUntilPoint(b.Context()); err != nil {
 			b.Error(err)
 		}
 		b.settle()

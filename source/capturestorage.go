@@ -115,11 +115,8 @@ func (m *machineDisks) reopenStorage() error {
 }
 
 // beginApplying has the journal's writes go to the machine's storage from now on. What is in the
-// journal so far is settled first. It does nothing unless the group is captured.
+// journal so far is settled first.
 func (m *machineDisks) beginApplying() error {
-	if !m.captured() {
-		return nil
-	}
 	if m.host.starting {
 		return errStarting
 	}

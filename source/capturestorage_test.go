@@ -10,10 +10,10 @@ import (
 func TestImageReplacedAfterTheProof(t *testing.T) {
 	withCaptureBed(t, &cutSite{}, func(b *captureBed) {
 		b.vm.Stop()
-		b.must(b.group.machine.beginApplying())
+		b.must(b.capturer().beginApplying())
 		b.vm.Replace("vda")
-		_ = b.group.machine.endApplying()
-		b.must(b.group.machine.endApplying())
+		_ = b.capturer().endApplying()
+		b.must(b.capturer().endApplying())
 		b.settle()
 		if got := b.group.verify.status().Trust; got.State != trust.Damaged {
 			b.Errorf("the warning is %q", got)
@@ -25,31 +25,31 @@ func TestImageReplacedAfterTheProof(t *testing.T) {
 func TestImageReplacedBeforeReopening(t *testing.T) {
 	withCaptureBed(t, &cutSite{}, func(b *captureBed) {
 		b.vm.Stop()
-		b.must(b.group.machine.beginApplying())
+		b.must(b.capturer().beginApplying())
 		b.vm.Replace("vda")
-		b.must(b.group.machine.reopenStorage())
+		b.must(b.capturer().reopenStorage())
 		if !b.group.DiskInDoubt("vda") {
 			b.Error("the replaced disk is not in doubt")
 		}
-		b.must(b.group.machine.endApplying())
+		b.must(b.capturer().endApplying())
 	})
 }
 
 func TestProofEndsOnlyEarlierDoubts(t *testing.T) {
 	withCaptureBed(t, &cutSite{}, func(b *captureBed) {
 		b.vm.Stop()
-		b.must(b.group.machine.beginApplying())
+		b.must(b.capturer().beginApplying())
 		for _, changedAgain := range []bool{true, false} {
-			b.must(b.group.machine.doubtStorage("changed", "vda"))
+			b.must(b.capturer().doubtStorage("changed", "vda"))
 			proven := b.group.verify.beginProof()
 			if changedAgain {
-				b.must(b.group.machine.doubtStorage("changed again", "vda"))
+				b.must(b.capturer().doubtStorage("changed again", "vda"))
 			}
 			b.must(proven())
 			if got := b.group.DiskInDoubt("vda"); got != changedAgain {
 				b.Errorf("changed during the proof: %v; in doubt: %v", changedAgain, got)
 			}
 		}
-		b.must(b.group.machine.endApplying())
+		b.must(b.capturer().endApplying())
 	})
 }

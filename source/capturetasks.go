@@ -37,29 +37,29 @@ func (c *capturer) pointWithRetries(ctx context.Context, steps cutSteps) (err er
 	}
 }
 
-// markCut takes a cut and places b on it. For an application-consistent bookmark the guest is frozen
+// mark takes a cut and places b on it. For an application-consistent bookmark the guest is frozen
 // only while the cut is opened.
-func (bm *bookmarks) markCut(ctx context.Context, b redoubt.Bookmark) (out Bookmarked, err error) {
-	release, err := bm.capture.take(ctx)
+func (k *capturedKind) mark(ctx context.Context, b redoubt.Bookmark) (out Bookmarked, err error) {
+	release, err := k.take(ctx)
 	if err != nil {
 		return out, err
 	}
 	defer release()
 	steps := cutSteps{journaled: func(capture.Cut) error {
 		hooks := out.Hooks
-		out, err = bm.place(ctx, b, nil)
+		out, err = k.group.bookmarks.place(ctx, b, nil)
 		out.Hooks = hooks
 		return err
 	}}
 	if !b.App {
-		err = bm.capture.pointWithRetries(ctx, steps)
+		err = k.pointWithRetries(ctx, steps)
 		return out, err
 	}
 	// There is only one try with the guest frozen, so as little as possible is left for it.
-	if err := errors.Join(bm.capture.pointWithRetries(ctx, cutSteps{}), bm.capture.rest(ctx)); err != nil {
+	if err := errors.Join(k.pointWithRetries(ctx, cutSteps{}), k.rest(ctx)); err != nil {
 		return out, err
 	}
-	frozen, hooks, err := bm.freezer.Freeze(ctx, b.Name)
+	frozen, hooks, err := k.group.bookmarks.freezer.Freeze(ctx, b.Name)
 	if err != nil {
 		return Bookmarked{Hooks: hooks}, err
 	}
@@ -69,24 +69,25 @@ func (bm *bookmarks) markCut(ctx context.Context, b redoubt.Bookmark) (out Bookm
 		defer thaw()
 		return frozen.Check()
 	}
-	err = bm.capture.pointInTurn(ctx, steps)
+	err = k.pointInTurn(ctx, steps)
 	return out, err
 }
 
-// stopAtCut is stop for a machine that has shut down. Its last cut is the group's last write.
-func (sp *stopper) stopAtCut(ctx context.Context, o *ship.JobOrder) (*ship.JobReport, error) {
-	release, err := sp.capture.take(ctx)
+// stop is for a machine that has shut down. Its last cut is the group's last write.
+func (k *capturedKind) stop(ctx context.Context, o *ship.JobOrder) (*ship.JobReport, error) {
+	sp := k.group.stopper
+	release, err := k.take(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer release()
-	err = sp.capture.pointWithRetries(ctx, cutSteps{journaled: func(cut capture.Cut) error {
+	err = k.pointWithRetries(ctx, cutSteps{journaled: func(cut capture.Cut) error {
 		gone, err := sp.tenant().Leave(o.ID)
 		if err == nil && !gone {
 			err = obstacle("the VM was started again, or its last snapshot took too long")
 		}
 		if err == nil {
-			err = sp.stopClients(stopped{Job: o.ID, Epoch: sp.authority.Role().Epoch, Limit: o.Limit})
+			err = sp.stopClients(o, k.appendBaseline) // the definition may have been written since the cut's baseline
 		}
 		if err != nil {
 			return err
@@ -103,14 +104,15 @@ func (sp *stopper) stopAtCut(ctx context.Context, o *ship.JobOrder) (*ship.JobRe
 	return sp.report()
 }
 
-// readsCuts reports whether the disks can be read only while a cut is open.
-func (v *verifier) readsCuts() bool { return v.captured() && v.authority.Role().Mode == ModeWriter }
-
-// compareInCut takes a cut, and compares parts of a pass for as long as the cut may stay open.
-func (v *verifier) compareInCut(a *attempt) (wait time.Duration, err error) {
-	err = v.capture.point(a.ctx, cutSteps{journaled: func(cut capture.Cut) error {
+// compare takes a cut at a writer, and compares parts of a pass for as long as the cut may stay open.
+func (k *capturedKind) compare(a *attempt) (wait time.Duration, err error) {
+	v := k.verify
+	if !v.readsCuts() {
+		return v.compareOnce(a, nil)
+	}
+	err = k.point(a.ctx, cutSteps{journaled: func(cut capture.Cut) error {
 		for {
-			pause, err := v.compareOnce(a)
+			pause, err := v.compareOnce(a, func() error { return unavailable(cut.Check()) })
 			if err != nil || !v.underWay(a.pass) {
 				wait = 0
 				return err

@@ -188,11 +188,11 @@ func (c *capturer) noteChanges(ctx context.Context, cut capture.Cut, names []str
 
 // restartScan starts the scan of a disk again, because its changes are not known.
 func (c *capturer) restartScan(ctx context.Context, w *diskWork) error {
-	if err := c.verify.noteCopy(w.Disk.ID, "the VM's record of changed blocks was gone"); err != nil {
+	if err := c.verify.reportFullRead(w.Disk.ID, "the VM's record of changed blocks was gone"); err != nil {
 		return err
 	}
 	// Until they are drained, reads return the blocks of earlier cuts from memory.
-	if err := errors.Join(c.save(""), c.disks.Drain(ctx), c.verify.distrust(false, "")); err != nil {
+	if err := errors.Join(c.save(""), c.disks.Drain(ctx), c.verify.discardSums()); err != nil {
 		return err
 	}
 	switch {

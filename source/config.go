@@ -14,6 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/handover"
 	"github.com/redoubt-dr/redoubt/internal/base/hook"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/capture"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
@@ -96,9 +97,11 @@ type GroupConfig struct {
 	// Lease is after how long without an answer of the secondary this side takes no
 	// writes, until there is one; 0: it writes on.
 	Lease time.Duration
-	// CaptureEvery is the time between two cuts of a machine that keeps its own disks. The group's
-	// Tenant must then implement capture.Machine. 0: clients write through NBD.
+	// CaptureEvery is the time between two cuts of a machine that keeps its own disks.
+	// 0: clients write through NBD. An open group keeps its kind.
 	CaptureEvery time.Duration
+	// Machine takes those cuts. If it is nil, the group's Tenant must implement capture.Machine.
+	Machine capture.Machine
 	// BookmarkEvery is the time between two scheduled bookmarks; 0: none.
 	BookmarkEvery time.Duration
 	PollInterval  time.Duration // how often a fenced source asks; default 1 s
@@ -149,7 +152,7 @@ func (c *GroupConfig) validate() error {
 		if seen[d.Name] {
 			return &redoubt.Error{Op: "check group", Object: string(c.Name), Hint: "disk " + d.Name + " is listed twice", Err: redoubt.ErrInvalid}
 		}
-		if d.captured() && c.CaptureEvery <= 0 {
+		if d.captured() && !c.captured() {
 			return &redoubt.Error{Op: "check group", Object: string(c.Name), Hint: "disk " + d.Name + " is captured by snapshots, but the group has no capture interval", Err: redoubt.ErrInvalid}
 		}
 		seen[d.Name] = true

@@ -70,7 +70,7 @@ func (c *contact) hello() (h ship.Hello) {
 			Epoch: r.Epoch, Lineage: r.Lineage, Journal: c.journal.ID(),
 			Head: head.LSN, HeadTime: c.journal.HeadTime(), Tail: tail, GivenUp: gap.UpTo,
 			Disks: id.Disks, Joining: id.Joining, Gone: id.Gone, K: c.settings().K, M: c.settings().M,
-			Life: c.living(), Cuts: c.captured(), DisksChanged: id.DisksChanged,
+			Life: c.living(), Cuts: !c.journalsEveryWrite, DisksChanged: id.DisksChanged,
 		}
 		if last := c.receipts.last.Load(); last != nil && !last.Bound && r.Mode != ModeWriter { // what is told counts as exact
 			h.Receipt = last.summary()

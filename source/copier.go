@@ -20,7 +20,6 @@ type copier struct {
 	authority *authority
 	contact   *contact
 	leaves    *leaves               // what has left is said before the baseline
-	capture   *capturer             // does the copying if the group is captured
 	key       string                // of its state
 	lineup    func() []redoubt.Disk // what it copies, by rising number
 
@@ -86,7 +85,7 @@ func (c *copier) open() error {
 // goroutine uses the copier.
 func (c *copier) restart(zeros bool) error {
 	st := c.initial(c.lineup(), zeros)
-	st.Deferred = !zeros && !c.captured() && c.settings().Link.waitsFor(c.host.Now()) != ""
+	st.Deferred = !zeros && !c.copiesInCuts && c.settings().Link.waitsFor(c.host.Now()) != ""
 	return c.reset(st)
 }
 
@@ -160,25 +159,19 @@ func (c *copier) size() (n uint64) {
 }
 
 // Progress returns bytes copied, bytes to copy, and whether the baseline is complete. A comparison
-// and a capture count the bytes of the disks that they have passed.
+// counts the bytes of the disks that it has passed.
 func (c *copier) Progress() (done, total uint64, complete bool) {
-	st, byCuts := c.snapshot(), c.captured() && c.key == copyKey
-	if st.Resync == nil && !byCuts {
+	st := c.snapshot()
+	switch {
+	case st.Resync == nil:
 		return min(st.Copied, st.Total), st.Total, st.Done
-	}
-	switch total = c.size(); {
 	case st.Done:
-		done = total
-	case !byCuts:
-		for _, d := range c.lineup() {
-			done += st.Passed(d)
-		}
-	default:
-		if cuts := c.capture.status(); !cuts.LastCut.IsZero() {
-			done = total - min(total, cuts.Pending+cuts.Unscanned)
-		}
+		return c.size(), c.size(), true
 	}
-	return done, total, st.Done
+	for _, d := range c.lineup() {
+		done += st.Passed(d)
+	}
+	return done, c.size(), false
 }
 
 // baseline returns the last record of the copy, 0 until it is complete, and
@@ -215,19 +208,17 @@ func (c *copier) run(ctx context.Context) error {
 	if st.Done || cursor == nil || awaitsEpoch {
 		return nil
 	}
-	if c.captured() {
-		at, err := c.capture.awaitStored(ctx)
-		if err != nil {
-			return err
-		}
-		return c.finish(at)
-	}
+	return c.kind.firstCopy(ctx, cursor)
+}
+
+// copyAll does the copy with copy records, and waits until the secondary has it.
+func (c *copier) copyAll(ctx context.Context, cursor *journal.Cursor) error {
 	if err := c.start(ctx); err != nil {
 		return err
 	}
 	defer c.host.room.enter()()
 	q := c.newQueue(cursor)
-	if !st.Queued {
+	if !c.snapshot().Queued {
 		if err := c.send(ctx, q); err != nil {
 			return err
 		}

@@ -10,9 +10,11 @@ import (
 	"path/filepath"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/blockdev"
+	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/dropped"
 	"github.com/redoubt-dr/redoubt/journal"
@@ -39,6 +41,11 @@ type core struct {
 	watches map[*settingWatch]bool
 
 	lodger Tenant // see tenant
+	kind   kind
+	traits // of the kind
+
+	clock       atomic.Pointer[time.Time] // dates the records of a cut; nil between cuts
+	journalFull bell.Bell                 // rung when a write finds no room
 }
 
 // cursorName is the journal's cursor of the stream to the secondary site.
@@ -138,4 +145,12 @@ func loadState[T any](c *core, key string) (v T, ok bool, err error) {
 		return v, false, &redoubt.Error{Op: "read the journal's metadata entry", Object: key, Err: fmt.Errorf("%w: %v", redoubt.ErrCorrupt, err)}
 	}
 	return v, true, nil
+}
+
+// now is the journal's clock.
+func (c *core) now() time.Time {
+	if t := c.clock.Load(); t != nil {
+		return *t
+	}
+	return c.host.Now()
 }

@@ -61,7 +61,7 @@ func (m fenced) enter(w ship.Welcome) error {
 
 // movedAway reports whether the group belongs to another host of the cluster now.
 func (m fenced) movedAway(w ship.Welcome) bool {
-	return m.captured() && w.Source != "" && w.Source != m.host.Name
+	return m.movesBetweenHosts && w.Source != "" && w.Source != m.host.Name
 }
 
 // strangerTo reports whether the secondary has its history from another journal, and

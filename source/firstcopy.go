@@ -66,11 +66,11 @@ func (c *copier) start(ctx context.Context) error {
 
 // WriteSeed writes the disks as a seed while clients go on using them. It changes nothing.
 func (g *Group) WriteSeed(ctx context.Context, out io.Writer) error {
-	if g.captured() {
-		return &redoubt.Error{Op: "write a seed file (an offline first copy) of group", Object: string(g.cfg.Name), Err: obstacle("a VM that keeps its own disks cannot be seeded"), Hint: "let the first copy run over the network"}
+	if err := g.supports(opSeed, string(g.cfg.Name)); err != nil {
+		return err
 	}
 	if _, _, complete := g.copy.Progress(); complete && g.secondary() != nil {
-		return &redoubt.Error{Op: "write a seed file (an offline first copy) of group", Object: string(g.cfg.Name), Err: fmt.Errorf("the group's first copy is already complete: %w", redoubt.ErrState),
+		return &redoubt.Error{Op: opSeed, Object: string(g.cfg.Name), Err: fmt.Errorf("the group's first copy is already complete: %w", redoubt.ErrState),
 			Hint: "a seed only replaces the first copy; to write a recovery point as an image, use redoubt export --to"}
 	}
 	id := g.authority.identity()

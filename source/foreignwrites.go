@@ -13,7 +13,7 @@ import (
 
 // disksInDoubt reports whether the disks may hold data that did not come through the journal.
 func (g *Group) disksInDoubt() bool {
-	if g.captured() || g.host.DialCompare == nil {
+	if !g.watchesDisks || g.host.DialCompare == nil {
 		return false
 	}
 	if g.authority.Role().Mode == ModeFenced && slices.ContainsFunc(g.authority.identity().foreign(), g.holdsData) {
@@ -26,7 +26,7 @@ func (g *Group) disksInDoubt() bool {
 // mayHaveRunVM reports whether the group had an epoch that this host has no record of. If its data_dir
 // was restored, the VM may have run here in that epoch, and its own disks carry no trace of that.
 func (r *reverse) mayHaveRunVM(role Role) bool {
-	return r.group.captured() && r.epoch > role.Epoch+1
+	return !r.group.watchesDisks && r.epoch > role.Epoch+1
 }
 
 // keepForeignWrites saves what differs from the failover's point as a branch, unless that is all

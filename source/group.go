@@ -7,8 +7,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"golang.org/x/sync/semaphore"
-
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
@@ -30,21 +28,17 @@ type Group struct {
 	bookmarks *bookmarks
 	joint     *jointMarks
 	verify    *verifier
-	outlook   *outlook
 	tuner     *tuner
 
 	interference *interference
-	machine      *machineDisks // unused unless the group is captured
 
 	// Tasks of a writer.
-	copy     *copier
-	capture  *capturer
-	overflow *overflow
-	leaves   *leaves
-	roster   *roster
-	growth   *growth
-	lease    *lease
-	stopper  *stopper
+	copy    *copier
+	leaves  *leaves
+	roster  *roster
+	growth  *growth
+	lease   *lease
+	stopper *stopper
 
 	// Of a fenced source and a replica.
 	nudge    bell.Bell               // rung to make it ask who the writer is at once
@@ -56,32 +50,27 @@ type Group struct {
 
 // newGroup gives each part what it needs. Nothing is opened.
 func newGroup(host *Config, cfg GroupConfig) *Group {
-	c := &core{cfg: cfg, host: host, startID: rand.Uint32() | 1, log: host.Logger.With("group", string(cfg.Name))}
+	c := &core{cfg: cfg, host: host, startID: rand.Uint32() | 1, journalFull: bell.New(), log: host.Logger.With("group", string(cfg.Name))}
 	c.enforce(cfg)
 	g := &Group{core: c, authority: newAuthority(c), nudge: bell.New()}
 	g.running, g.end = context.WithCancel(context.Background())
 	a := g.authority
-	g.machine = &machineDisks{core: c, authority: a, turn: make(chan struct{}, 1), users: semaphore.NewWeighted(storageUsers)}
-	g.capture = &capturer{machineDisks: g.machine}
 	g.receipts = &receipts{core: c, authority: a}
 	g.exports = &exports{core: c, authority: a}
-	g.outlook = &outlook{core: c}
 	g.contact = newContact(a, g.receipts)
 	g.branches = &branches{core: c, authority: a, contact: g.contact}
 	g.leaves = &leaves{core: c, authority: a}
 	g.copy = newCopier(a, g.contact, g.leaves)
-	g.copy.capture = g.capture
-	g.bookmarks = &bookmarks{core: c, authority: a, contact: g.contact, exports: g.exports, copy: g.copy, capture: g.capture}
+	g.bookmarks = &bookmarks{core: c, authority: a, contact: g.contact, exports: g.exports, copy: g.copy}
 	g.joint = &jointMarks{core: c, bookmarks: g.bookmarks}
 	g.verify = newVerifier(g)
-	g.growth = &growth{core: c, machine: g.machine, authority: a, verify: g.verify, senderTurn: make(chan struct{}, 1)}
-	g.capture.contact, g.capture.copy, g.capture.leaves, g.capture.growth, g.machine.verify = g.contact, g.copy, g.leaves, g.growth, g.verify
+	g.growth = &growth{core: c, authority: a, verify: g.verify, senderTurn: make(chan struct{}, 1)}
 	g.interference = &interference{core: c, authority: a, exports: g.exports, verify: g.verify, images: map[redoubt.DiskID]*watchedImage{}}
-	g.overflow = &overflow{core: c, authority: a, contact: g.contact, copy: g.copy, growth: g.growth, verify: g.verify, kick: bell.New()}
 	g.roster = &roster{core: c, authority: a, contact: g.contact, exports: g.exports, leaves: g.leaves, verify: g.verify, copy: g.copy, adds: newJoiner(a, g.contact)}
 	g.lease = &lease{core: c, authority: a, contact: g.contact, handleNewerEpoch: g.handleNewerEpoch}
-	g.stopper = &stopper{core: c, authority: a, contact: g.contact, bookmarks: g.bookmarks, capture: g.capture, news: bell.New()}
+	g.stopper = &stopper{core: c, authority: a, contact: g.contact, bookmarks: g.bookmarks, news: bell.New()}
 	g.tuner = &tuner{Group: g, postponed: bell.New()}
+	c.kind, c.traits = chooseKind(g)
 	return g
 }
 
@@ -91,9 +80,8 @@ func (g *Group) run(ctx context.Context) {
 	context.AfterFunc(ctx, g.end)
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	wg.Go(func() { g.outlook.watch(ctx) })
 	wg.Go(func() { g.interference.run(ctx) })
-	wg.Go(func() { g.capture.watch(ctx) })
+	wg.Go(func() { g.kind.watch(ctx) })
 	wg.Go(func() { g.tuner.retry(ctx) })
 	wg.Go(func() { g.tenant().Run(ctx) })
 	for ctx.Err() == nil {
@@ -142,7 +130,7 @@ func (g *Group) close() error {
 		}
 		err = errors.Join(err, closed)
 	}
-	err = errors.Join(err, g.machine.closeStorage())
+	err = errors.Join(err, g.kind.closeStorage())
 	if g.journal != nil {
 		g.verify.close()
 		err = errors.Join(err, g.journal.Close())

@@ -29,7 +29,6 @@ const sizesKey = "sizes"
 type growth struct {
 	*core
 	authority *authority
-	machine   *machineDisks
 	verify    *verifier
 	declared  sync.Map   // DiskID to declaration: the sizes that the stream has told
 	sizing    sync.Mutex // held while a size is changed or declared: none follows a larger one
@@ -53,8 +52,8 @@ type Grown struct {
 
 // GrowWith is Grow with options.
 func (g *Group) GrowWith(ctx context.Context, name string, o GrowOptions) (out Grown, err error) {
-	if g.captured() {
-		return out, &redoubt.Error{Op: "grow disk", Object: name, Err: obstacle("the VM keeps its own disks"), Hint: "enlarge the disk in the hypervisor, for example with virsh blockresize; Redoubt follows at the next snapshot"}
+	if err := g.supports(opGrow, name); err != nil {
+		return out, err
 	}
 	// Noticed after the gap has opened, the operator's enlargement of the image could count as damage.
 	if err := g.verify.inspect(); err != nil {
@@ -91,14 +90,14 @@ func (gr *growth) grow(ctx context.Context, name string, o GrowOptions) (out Gro
 	gr.authority.step.Lock()
 	defer gr.authority.step.Unlock()
 	fail := func(err error, hint string) (Grown, error) {
-		return out, &redoubt.Error{Op: "grow disk", Object: name, Err: err, Hint: hint}
+		return out, &redoubt.Error{Op: opGrow, Object: name, Err: err, Hint: hint}
 	}
 	d, ok := gr.authority.identity().disk(name)
 	if !ok {
 		return fail(redoubt.ErrNotFound, "run `redoubt disk list` to see the disks")
 	}
 	out.Before, out.After = d, d
-	if err := gr.authority.onlyWriter("grow disk", name, "grow the disk after the group has failed back to this host"); err != nil {
+	if err := gr.authority.onlyWriter(opGrow, name, "grow the disk after the group has failed back to this host"); err != nil {
 		return out, err
 	}
 	if _, stopped := gr.authority.stopped(); stopped {
@@ -248,7 +247,7 @@ func (gr *growth) finish() error {
 		case first && !known:
 			told[d.ID] = d.Size
 		case known && from < d.Size:
-			if _, err := gr.enlarge(context.Background(), from, d, gr.captured()); err != nil {
+			if _, err := gr.enlarge(context.Background(), from, d, gr.copiesInCuts); err != nil {
 				return err
 			}
 		}

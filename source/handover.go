@@ -85,7 +85,7 @@ func (g *Group) trackToTheEnd() (stop func()) {
 	var wg sync.WaitGroup
 	ctx, cancel := context.WithCancel(context.Background())
 	if g.authority.Role().Mode == ModeWriter {
-		g.overflow.track(ctx, &wg)
+		g.kind.keepRoom(ctx, &wg)
 	}
 	return func() { cancel(); wg.Wait() }
 }

@@ -67,7 +67,7 @@ func (m writer) runHeld(ctx context.Context) {
 	defer wg.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	m.overflow.track(ctx, &wg) // a pause may be longer than the journal
+	m.kind.keepRoom(ctx, &wg) // a pause may be longer than the journal
 	for ctx.Err() == nil {
 		sent := m.authority.held().Ask
 		w, err := m.contact.askOf(ctx, sent, nil)

@@ -21,7 +21,7 @@ func TestOverflowWakesAfterIdling(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	opened := make(chan error, 1)
-	g.overflow.track(ctx, &wg)
+	g.kind.keepRoom(ctx, &wg)
 	wg.Go(func() { opened <- g.journal.WaitForGap(ctx) })
 	time.Sleep(3 * trackEvery)
 	if len(opened) > 0 {

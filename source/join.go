@@ -8,7 +8,6 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
-	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
 const joinKey = "join"
@@ -31,31 +30,6 @@ func (c *copier) only(id redoubt.DiskID) []redoubt.Disk {
 func (c *copier) load() (err error) {
 	c.state, _, err = loadCopyState(c.journal, c.key)
 	return err
-}
-
-// join copies a disk that is being added, says that it has joined, and sees
-// that the secondary knows it. It waits until the group itself is copied.
-func (ro *roster) join(ctx context.Context, id redoubt.DiskID) error {
-	if ro.captured() { // the capturer copies the disk and appends its join
-		_ = uptime.Sleep(ctx, ro.cfg.PollInterval)
-		return ro.confirm(ctx, ro.journal.Head().LSN)
-	}
-	if _, _, whole := ro.copy.Progress(); !whole {
-		return nil
-	}
-	c := ro.adds
-	st := c.snapshot()
-	if st.Disk != id || st.Epoch != ro.journal.Epoch() {
-		// A tail of an epoch before may hold its end: then it has joined.
-		if err := ro.confirm(ctx, ro.journal.Head().LSN); err != nil || !ro.authority.identity().joins(id) {
-			return err
-		}
-		if err := c.begin(id, ro.journal.Epoch() > 1); err != nil {
-			return err
-		}
-		crashpoint.Here("source.join.begun")
-	}
-	return ro.copyJoining(ctx)
 }
 
 // begin forgets what was copied. Holes must be shipped as zeros if an epoch before may
@@ -89,7 +63,7 @@ func (ro *roster) copyJoining(ctx context.Context) error {
 		if !ro.authority.identity().joins(disks[0].ID) {
 			return nil // removed meanwhile
 		}
-		if err := errors.Join(ro.verify.inspect(), ro.verify.noteIfDoubted(disks[0].ID)); err != nil {
+		if err := errors.Join(ro.verify.inspect(), ro.verify.reportRead(disks[0].ID)); err != nil {
 			return err
 		}
 		w := []redoubt.Write{{Disk: disks[0].ID, Kind: redoubt.KindJoin, Extent: redoubt.Extent{Off: disks[0].Size}}}

@@ -5,10 +5,8 @@ import (
 	"errors"
 	"time"
 
-	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/capture"
-	"github.com/redoubt-dr/redoubt/ship"
 )
 
 // busyWait is about how long a planned failover waits for a stopped machine that is busy.
@@ -24,15 +22,15 @@ type lastCut struct {
 	err    error // valid when done is closed
 }
 
-// poll starts the capture for a job, and reports whether it has finished.
-func (l *lastCut) poll(ctx context.Context, c *capturer, job uint64) (finished bool, err error) {
+func (k *capturedKind) readLastWrites(ctx context.Context, job uint64) (done bool, err error) {
+	l := &k.lastCut
 	if l.job != job {
-		l.stop()
+		k.cancelLastRead()
 		ctx, l.cancel = context.WithCancel(ctx)
 		l.job, l.done = job, make(chan struct{})
 		go func() {
 			defer close(l.done)
-			l.err = c.cutUntilPoint(ctx)
+			l.err = k.cutUntilPoint(ctx)
 		}()
 	}
 	if !isClosed(l.done) {
@@ -41,8 +39,8 @@ func (l *lastCut) poll(ctx context.Context, c *capturer, job uint64) (finished b
 	return true, l.err
 }
 
-func (l *lastCut) stop() {
-	if l.job != 0 {
+func (k *capturedKind) cancelLastRead() {
+	if l := &k.lastCut; l.job != 0 {
 		l.cancel()
 		<-l.done
 		l.job = 0
@@ -66,18 +64,5 @@ func (c *capturer) cutUntilPoint(ctx context.Context) error {
 		if err == nil || failures == cutTries || uptime.Sleep(ctx, pause) != nil {
 			return err
 		}
-	}
-}
-
-// describeProgress makes a progress report count the bytes of the disks, while they are being read.
-func (c *capturer) describeProgress(r *ship.JobReport) {
-	st, size := c.status(), c.copy.size()
-	if st.Pending+st.Unscanned == 0 && st.Err == nil {
-		return
-	}
-	r.Acked, r.Head = redoubt.LSN(size-min(size, st.Pending+st.Unscanned)), redoubt.LSN(size)
-	r.Hint = "the host is comparing the VM's disks with the secondary site"
-	if st.Err != nil && !errors.Is(st.Err, errWaiting) {
-		r.Hint = clip("the host cannot take a snapshot of the VM yet: " + st.Err.Error())
 	}
 }

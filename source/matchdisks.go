@@ -1,12 +1,10 @@
 package source
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/capture"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
@@ -62,24 +60,7 @@ func (g *Group) matchForReverse(disks []redoubt.Disk) error {
 	if err := g.roster.checkReverse(disks); err != nil {
 		return err
 	}
-	if !g.captured() || g.machine.fits(disks) {
-		return g.growth.catchUpSizes(disks)
-	}
-	g.replica().swap(nil)
-	if err := g.machine.endApplying(); err != nil { // a disk may have been added or enlarged since
-		return err
-	}
-	err := errors.Join(g.machine.beginApplying(), g.verify.distrustUnwatched())
-	if err == nil {
-		err = g.growth.catchUpSizes(disks)
-	}
-	if role := g.authority.Role(); err == nil && role.Mode == ModeFenced && g.journalIncomplete(role) {
-		err = g.growth.adoptStorageSizes()
-	}
-	if err != nil { // an operator cannot enlarge a disk that is locked
-		return errors.Join(err, g.machine.endApplying())
-	}
-	return nil
+	return g.kind.openReverse(disks)
 }
 
 // catchUpSizes enlarges the disks that are smaller here than at the secondary. An image file
@@ -105,35 +86,12 @@ func (gr *growth) catchUpSizes(there []redoubt.Disk) error {
 	return nil
 }
 
-// adoptStorageSizes follows a VM's disks that grew after its last cut, so that its branch has the
-// whole disks. The VM's storage is open, and the caller holds step.
-func (gr *growth) adoptStorageSizes() error {
-	for _, d := range gr.authority.identity().Disks {
-		v, open := gr.disks.Volume(d.Name)
-		if !open || !gr.machine.owns(d.Name) {
-			continue
-		}
-		err := gr.machine.use(d.Name, func(disk capture.Disk) error {
-			d.Size = min(disk.Size(), redoubt.MaxDiskSize)
-			d.Size -= d.Size % uint64(max(redoubt.SectorSize, d.Sector))
-			return nil
-		})
-		if from := v.Disk().Size; err == nil && d.Size > from {
-			err = gr.disks.Resize(d.ID, from, d.Size, func() error { return gr.storeToldSize(d) })
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // adoptSize stores a size that the secondary already knows. If the new range holds data, which
 // no journal describes, reverse replication is told to overwrite the whole disk.
 func (gr *growth) adoptSize(d redoubt.Disk, from uint64) error {
 	var data []redoubt.Extent
 	var err error
-	if !gr.captured() || gr.machine.applying.Load() { // otherwise the whole disk is compared
+	if gr.kind.readable() { // otherwise the whole disk is compared
 		data, err = gr.dataIn(d.ID, redoubt.Extent{Off: from, Len: d.Size - from})
 	}
 	if err == nil && len(data) > 0 && gr.authority.Role().Mode != ModeWriter {

@@ -48,7 +48,7 @@ func (x *exports) prepare() error {
 
 // add serves a disk, unless the group's machine keeps its own disks.
 func (x *exports) add(v *blockdev.Volume) error {
-	if x.captured() {
+	if !x.servesDisks {
 		return nil
 	}
 	return x.server.Add(x.export(v))

@@ -6,7 +6,6 @@ package source
 // it, so each group also keeps a spare trace outside data_dir.
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -16,7 +15,6 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/shell"
-	"github.com/redoubt-dr/redoubt/ship"
 )
 
 // checkJournalAge compares the journal, whose last start was lastStart, with the trace of an image. It
@@ -52,35 +50,6 @@ func (in *interference) checkJournalAge(o *opening, image string, lastStart uint
 	return nil
 }
 
-// skipOutdatedReplay keeps a replica's journal from being replayed over the disks of a captured VM
-// that may have run since. Those disks have no trace, so the secondary site is asked. If it does not
-// answer, the journal is replayed, because it may hold the only copy of its writes.
-func (o *opening) skipOutdatedReplay() error {
-	role, head := o.authority.Role(), o.journal.Head()
-	if !o.captured() || o.journal.Applied() == head.LSN || !o.mayHaveFailedBack(role.Epoch) {
-		return nil
-	}
-	o.log.Warn("the journal may be older than the VM's disks, and is not replayed; the disks must be compared", "head", head.String())
-	role.Replaced = true
-	if err := o.authority.amend(role); err != nil {
-		return err
-	}
-	return o.journal.SetApplied(head.LSN)
-}
-
-// mayHaveFailedBack reports whether the secondary site answers that a host may have written after epoch e.
-func (o *opening) mayHaveFailedBack(e redoubt.Epoch) bool {
-	question := ship.Hello{Group: o.cfg.Name, Source: o.host.Name} // see ship.Hello.Inquires
-	err := o.contact.anyTarget(context.Background(), question, func(_ string, w ship.Welcome) error {
-		hostTookOver := w.Cuts // an epoch is marked when its host connects as the writer
-		if w.Epoch > e+1 || w.Epoch > e && hostTookOver {
-			return nil
-		}
-		return redoubt.ErrNotFound
-	})
-	return err == nil
-}
-
 // copiedTrace returns the trace that a file has inherited from its original, or the zero trace.
 func copiedTrace(path string) (t trace) {
 	b := make([]byte, traceMost)
@@ -108,7 +77,7 @@ func (c *core) readSpareTrace() trace {
 // leaveSpareTrace records this start, and a position that the journal has reached.
 func (in *interference) leaveSpareTrace(at redoubt.Position) {
 	t := trace{Version: traceVersion, Device: in.folder(), Store: in.store, Start: in.start, StartID: in.startID, Epoch: at.Epoch, Applied: at.LSN}
-	if in.captured() || t == in.spare {
+	if !in.watchesDisks || t == in.spare {
 		return
 	}
 	in.spare = t

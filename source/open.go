@@ -243,7 +243,7 @@ func (g *Group) openJournal() (err error) {
 	g.enforce(g.cfg)
 	g.dropped = dropped.NewTable(filepath.Join(g.folder(), "dropped"), g.log)
 	g.journal, err = journal.Open(g.journalDir(), journal.Options{
-		Now: g.capture.now, Logger: g.log, MaxBytes: g.cfg.JournalMax, SegmentSize: g.cfg.SegmentSize, Preallocate: g.cfg.Preallocate,
+		Now: g.now, Logger: g.log, MaxBytes: g.cfg.JournalMax, SegmentSize: g.cfg.SegmentSize, Preallocate: g.cfg.Preallocate,
 		Create: true, Start: redoubt.Position{Epoch: 1}, BeforeTrim: g.dropped.BeforeTrim,
 	})
 	if err != nil {
@@ -293,14 +293,11 @@ func (g *Group) openDisks(o *opening) (err error) {
 	for i := range o.disks {
 		members[i] = blockdev.Member{Disk: o.disks[i], Backing: o.images[i]}
 		if o.images[i] == nil {
-			members[i].Backing = g.machine.backing(o.disks[i])
+			members[i].Backing = g.kind.backing(o.disks[i])
 		}
 	}
 	if g.authority.Role().Mode == ModeReplica {
-		if err := g.machine.beginApplying(); err != nil {
-			return err
-		}
-		if err := o.skipOutdatedReplay(); err != nil {
+		if err := g.kind.openReplica(o); err != nil {
 			return err
 		}
 	}
@@ -308,7 +305,7 @@ func (g *Group) openDisks(o *opening) (err error) {
 	// A writer with a lease waits for its first contact: while the host was down the
 	// secondary may have taken over.
 	g.authority.expire(g.cfg.Lease > 0)
-	opts := blockdev.GroupOptions{Logger: g.log, Now: g.host.Now, MemoryLimit: g.cfg.MemoryLimit, FullWait: g.cfg.fullWait(), OnFull: g.overflow.full, OnRecord: g.verify.digests.Note, ReadOnly: g.authority.mayWrite(), Gone: diskIDs(g.authority.identity().Gone)}
+	opts := blockdev.GroupOptions{Logger: g.log, Now: g.host.Now, MemoryLimit: g.cfg.MemoryLimit, FullWait: g.cfg.fullWait(), OnFull: g.journalFull.Ring, OnRecord: g.verify.digests.Note, ReadOnly: g.authority.mayWrite(), Gone: diskIDs(g.authority.identity().Gone)}
 	if g.disks, err = blockdev.OpenGroup(g.journal, members, opts); err != nil {
 		return g.explainCorruptJournal(err)
 	}

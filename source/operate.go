@@ -40,9 +40,9 @@ func (g *Group) Operate(ctx context.Context, op, by, reason string, alone bool) 
 			return Outcome{}, err
 		}
 	}
-	if op == ship.AskPause && g.captured() {
+	if op == ship.AskPause {
 		// Wait for an open cut, during which the hypervisor refuses to resize or detach disks.
-		release, err := g.machine.take(ctx)
+		release, err := g.kind.take(ctx)
 		if err != nil {
 			return Outcome{}, err
 		}

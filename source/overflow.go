@@ -5,12 +5,10 @@ import (
 	"errors"
 	"math"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/diskcopy"
 	"github.com/redoubt-dr/redoubt/journal"
@@ -18,7 +16,7 @@ import (
 )
 
 // overflow lets writes go on when the journal is full: what was not shipped is given up,
-// oldest first (track), and brought to the secondary later (run). That announces
+// oldest first (keepRoom), and brought to the secondary later (run). That announces
 // the dirty blocks by copy records, as the copier does, and the sender reads the
 // disks when it ships them. A baseline record behind the last of them ends the
 // gap: from there on there are points again.
@@ -28,9 +26,7 @@ type overflow struct {
 	contact   *contact
 	copy      *copier
 	growth    *growth
-	verify    *verifier
-	kick      bell.Bell                     // asks track for a round
-	sparedAt  time.Time                     // since when track waits for a relay; see sparing
+	sparedAt  time.Time                     // since when keepRoom waits for a relay; see sparing
 	failure   atomic.Pointer[redoubt.Error] // why damaged records cannot be dropped, or nil
 
 	queue   *diskcopy.Queue // the copy records since everything unshipped was last given up
@@ -56,17 +52,6 @@ const (
 	complainEvery = 30 * time.Second
 )
 
-// full asks track for a round now. It does not block.
-func (c *overflow) full() { c.kick.Ring() }
-
-// track frees space in a full journal until ctx is done. Replicated records go first. Unreplicated
-// ones are dropped only with journal.on_full: track.
-func (c *overflow) track(ctx context.Context, wg *sync.WaitGroup) {
-	if !c.captured() {
-		wg.Go(func() { c.keepRoom(ctx) })
-	}
-}
-
 // fullWait is how long a write waits that finds the journal full.
 func (c *GroupConfig) fullWait() time.Duration {
 	if c.Track {
@@ -75,10 +60,12 @@ func (c *GroupConfig) fullWait() time.Duration {
 	return c.FullWait
 }
 
+// keepRoom frees space in a full journal until ctx is done. Replicated records go first. Unreplicated
+// ones are dropped only with journal.on_full: track.
 func (c *overflow) keepRoom(ctx context.Context) {
 	var complained time.Time
 	defer c.noteFailure(nil)
-	for c.kick.Wait(ctx, time.After(trackEvery)) {
+	for c.journalFull.Wait(ctx, time.After(trackEvery)) {
 		appended := c.journal.NextAppend()
 		err := c.relieve()
 		if c.noteFailure(err); err != nil && !errors.Is(err, redoubt.ErrClosed) && time.Since(complained) > complainEvery {
@@ -91,8 +78,8 @@ func (c *overflow) keepRoom(ctx context.Context) {
 		c.sparedAt = time.Time{}
 		select {
 		case <-appended:
-		case <-c.kick:
-			c.kick.Ring() // for the wait above
+		case <-c.journalFull:
+			c.journalFull.Ring() // for the wait above
 		case <-ctx.Done():
 		}
 	}
@@ -135,7 +122,7 @@ func (c *overflow) relieve() error {
 		c.log.Warn("the journal overflowed: unreplicated writes are dropped from it, and the changed blocks are sent later; older recovery points are kept",
 			"after", gap.From, "up_to", gap.UpTo, "since", time.Unix(0, gap.Since), "dirty_bytes", gap.Dirty)
 	}
-	return c.verify.noteIfUnchecked(c.verify.doubt())
+	return nil
 }
 
 // releaseReplicated lets the journal trim records that it keeps only because a node lacks them. The

@@ -92,7 +92,7 @@ func TestASizeThatWasGivenUpIsToldAgain(t *testing.T) {
 	if _, _, err := g.Grow(t.Context(), "d1", 0); err != nil {
 		t.Fatal(err)
 	}
-	if err := g.overflow.fold(g.secondary()); err != nil {
+	if err := g.kind.(*servedKind).overflow.fold(g.secondary()); err != nil {
 		t.Fatal(err)
 	}
 	var told uint64
@@ -128,7 +128,7 @@ func TestDamagedRecordsThatCannotBeDroppedAreReported(t *testing.T) {
 	defer wg.Wait()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	wg.Go(func() { g.overflow.keepRoom(ctx) })
+	wg.Go(func() { g.kind.(*servedKind).overflow.keepRoom(ctx) })
 	eventually(t, "the error in the status", func() bool { return errors.Is(g.Status().Err, redoubt.ErrCorrupt) })
 }
 

@@ -18,7 +18,7 @@ import (
 // continue the secondary's history.
 func (r *reverse) lacksBase(ctx context.Context, role Role) bool {
 	g := r.group
-	if role.Mode != ModeFenced || g.captured() {
+	if role.Mode != ModeFenced || !g.watchesDisks {
 		return false
 	}
 	if !role.Replaced {

@@ -50,7 +50,6 @@ type planned struct {
 	verifying        uint64 // the job that waits for a verification, and until when
 	verifyUntil      time.Time
 	leaving          uint64 // the job for which the tenant was asked to leave
-	lastCut          lastCut
 	warned           time.Time
 	again            *time.Timer // asks for news without a notice
 }
@@ -60,7 +59,7 @@ func (p *planned) run(ctx context.Context) {
 	p.again = time.AfterFunc(secondAgain, p.noteNews)
 	p.again.Stop()
 	defer p.again.Stop()
-	defer p.lastCut.stop()
+	defer p.kind.cancelLastRead()
 	for ctx.Err() == nil {
 		if _, ok := p.authority.stopped(); !ok && p.report == nil {
 			if !p.news.Wait(ctx, nil) {
@@ -123,7 +122,7 @@ func (p *planned) act(ctx context.Context, o *ship.JobOrder) time.Duration {
 	s, held := p.authority.stopped()
 	if o == nil || o.Step == "resume" {
 		p.tenant().Stay()
-		p.lastCut.stop()
+		p.kind.cancelLastRead()
 	}
 	unverified := ""
 	if o != nil && !held {
@@ -254,12 +253,12 @@ func (p *planned) catchUp(ctx context.Context, o *ship.JobOrder) time.Duration {
 			lag = closeLagMost
 		}
 		// A machine runs until the link has caught up; what its shutdown writes is shipped, too.
-		if p.leaving == o.ID || p.closeBehind(lag) && !p.capture.behind() {
+		if p.leaving == o.ID || p.closeBehind(lag) && p.kind.backlog().bytes() == 0 {
 			p.leaving = o.ID
 			gone, err := p.tenant().Leave(o.ID)
 			shuttingDown = !gone
-			if gone && err == nil && p.captured() {
-				gone, err = p.lastCut.poll(ctx, p.capture, o.ID)
+			if gone && err == nil {
+				gone, err = p.kind.readLastWrites(ctx, o.ID)
 			}
 			if err != nil {
 				return p.refuse(o.ID, err.Error(), redoubt.Hint(err))
@@ -274,8 +273,9 @@ func (p *planned) catchUp(ctx context.Context, o *ship.JobOrder) time.Duration {
 	r.Head, r.Acked = p.journal.Head().LSN, p.shipped()
 	if shuttingDown {
 		r.Head, r.Acked, r.Hint = 0, 0, "the host is waiting for the VM to shut down"
-	} else if p.captured() && r.What == ship.JobProgress {
-		p.capture.describeProgress(r)
+	} else if b := p.kind.backlog(); b.activity != "" && r.What == ship.JobProgress { // count the bytes of the disks instead
+		size := p.verify.copy.size()
+		r.Acked, r.Head, r.Hint = redoubt.LSN(size-min(size, b.bytes())), redoubt.LSN(size), clip(b.activity)
 	}
 	p.report = r
 	return 0
@@ -302,7 +302,7 @@ func (p *planned) stop(ctx context.Context, o *ship.JobOrder, held bool) time.Du
 	} else if !gone { // it was started again, or this daemon was
 		p.noteNews()
 		return stopPoll
-	} else if p.report, err = p.stopper.stop(ctx, o); err == nil {
+	} else if p.report, err = p.kind.stop(ctx, o); err == nil {
 		return 0
 	}
 	return p.refuse(o.ID, "the host cannot stop writes to the disks: "+err.Error(), redoubt.Hint(err))

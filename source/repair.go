@@ -24,12 +24,11 @@ var errWrittenMeanwhile = fmt.Errorf("a client keeps writing to a range that dif
 // requestRepair does Group.StartRepair.
 func (v *verifier) requestRepair() error {
 	if v.authority.Role().Mode != ModeWriter {
-		return &redoubt.Error{Op: "repair group", Object: string(v.cfg.Name), Err: fmt.Errorf("this host is not the group's writer: %w", redoubt.ErrState),
+		return &redoubt.Error{Op: opRepair, Object: string(v.cfg.Name), Err: fmt.Errorf("this host is not the group's writer: %w", redoubt.ErrState),
 			Hint: "after a failover, reverse replication repairs this host's disks: run redoubt reverse " + string(v.cfg.Name) + " --wait"}
 	}
-	if v.captured() {
-		return &redoubt.Error{Op: "repair group", Object: string(v.cfg.Name), Err: obstacle("Redoubt writes to the disks of this VM only in a failback"),
-			Hint: "if the VM's disks are right, run redoubt resync " + string(v.cfg.Name) + "; otherwise fail over and fail back"}
+	if err := v.supports(opRepair, string(v.cfg.Name)); err != nil {
+		return err
 	}
 	return v.request(passRepair)
 }
@@ -43,7 +42,7 @@ func (v *verifier) confirmHistory(ctx context.Context) error {
 	}
 	unprotected := w.State == stateUnprotected || v.authority.held().State == stateUnprotected
 	if unprotected || w.Lost != "" || w.Epoch != v.authority.Role().Epoch {
-		return &redoubt.Error{Op: "repair group", Object: string(v.cfg.Name), Err: obstacle("this host is not replicating the history that the secondary site has stored"),
+		return &redoubt.Error{Op: opRepair, Object: string(v.cfg.Name), Err: obstacle("this host is not replicating the history that the secondary site has stored"),
 			Hint: "nothing was changed; to get data back, open a recovery point with redoubt export"}
 	}
 	return nil
@@ -61,7 +60,7 @@ func (v *verifier) repair(ctx context.Context, c *compare.Client, o compare.Opti
 		return err
 	}
 	if found.ChangedRemotely > 0 {
-		return &redoubt.Error{Op: "repair group", Object: string(v.cfg.Name), Err: fmt.Errorf("%d blocks differ because the secondary site's copy has changed, not this host's disks: %w", found.ChangedRemotely, redoubt.ErrState),
+		return &redoubt.Error{Op: opRepair, Object: string(v.cfg.Name), Err: fmt.Errorf("%d blocks differ because the secondary site's copy has changed, not this host's disks: %w", found.ChangedRemotely, redoubt.ErrState),
 			Hint: "nothing was changed; redoubt resync " + string(v.cfg.Name) + " sends this host's content to the secondary site"}
 	}
 	branch, err := v.branches.saveDiffering(ctx, found.At, differing)
@@ -101,7 +100,7 @@ func (v *verifier) restoreOnce(ctx context.Context, c *compare.Client, o compare
 		return err
 	}
 	if point.At.Epoch != o.Writes.Newest().Epoch {
-		return &redoubt.Error{Op: "repair group", Object: string(o.Group), Err: fmt.Errorf("a new epoch (%d) began during the operation: %w", point.At.Epoch, redoubt.ErrState)}
+		return &redoubt.Error{Op: opRepair, Object: string(o.Group), Err: fmt.Errorf("a new epoch (%d) began during the operation: %w", point.At.Epoch, redoubt.ErrState)}
 	}
 	data, err := c.Read(0, x)
 	if err != nil {

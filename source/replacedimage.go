@@ -29,7 +29,7 @@ func (in *interference) refuseReplaced(op string, d redoubt.Disk) error {
 
 // imagesAltered returns why the files at the images' paths may not hold what clients wrote, or nil.
 func (g *Group) imagesAltered() error {
-	if g.captured() {
+	if !g.watchesDisks {
 		return nil
 	}
 	err := g.interference.inspect()

@@ -74,7 +74,7 @@ func (m replica) open(peer pki.Identity, hello ship.Hello) (_ ship.Welcome, _ sh
 	if err := m.matchForReverse(hello.Disks); err != nil {
 		return ship.Welcome{}, nil, err
 	}
-	if m.captured() && !role.Unrelated && m.journalIncomplete(role) { // only a comparison finds what the machine wrote last
+	if !m.journalsEveryWrite && !role.Unrelated && m.journalIncomplete(role) { // only a comparison finds what the machine wrote last
 		m.receipts.ensure()
 		role.Unrelated = true
 		if err := m.authority.amend(role); err != nil {

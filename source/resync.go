@@ -100,7 +100,7 @@ func (m writer) resynchronise(ctx context.Context, w ship.Welcome) error {
 	if err := errors.Join(m.verify.checkDropped(ctx), m.verify.reportOrder(w, w.Compare)); err != nil {
 		return err
 	}
-	release, err := m.machine.take(ctx)
+	release, err := m.kind.take(ctx)
 	if err != nil {
 		return err
 	}
@@ -129,7 +129,7 @@ func (m writer) resynchronise(ctx context.Context, w ship.Welcome) error {
 		return err
 	}
 	m.replica().swap(nil)
-	if err := m.machine.endApplying(); err != nil {
+	if err := m.kind.endApplying(); err != nil {
 		return err
 	}
 	if err := m.forgetRecords(); err != nil {

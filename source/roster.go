@@ -65,13 +65,13 @@ func (ro *roster) remove(ctx context.Context, name string) (redoubt.Disk, error)
 		return fail(fmt.Errorf("a failover of the group is in progress: %w", redoubt.ErrState), "wait for the failover to finish, or cancel it")
 	case ro.secondary() == nil:
 		return fail(fmt.Errorf("the group is not protected: %w", redoubt.ErrState), "the secondary site would never learn that the disk was removed; first run: redoubt group protect "+string(ro.cfg.Name))
-	case !joining && copying && !ro.captured(): // no cut is complete while a disk is missing
+	case !joining && copying && !ro.copiesInCuts: // no cut is complete while a disk is missing
 		return fail(fmt.Errorf("the disks are being copied to the secondary site: %w", redoubt.ErrState), "wait until the group's state is Protected")
 	case !joining && len(ro.authority.identity().members()) == 1:
 		return fail(fmt.Errorf("the disk is the group's last disk: %w", redoubt.ErrState), "to end the group's protection, run redoubt group unprotect "+string(ro.cfg.Name))
 	}
 	v, _ := ro.disks.Volume(name)
-	if err := ro.exports.server.Remove(name); err != nil && !ro.captured() {
+	if err := ro.exports.server.Remove(name); err != nil && ro.servesDisks {
 		return d, err
 	}
 	err := ro.disks.RemoveWith(ctx, d.ID, func() error {
@@ -152,7 +152,7 @@ func (ro *roster) run(ctx context.Context) {
 		case len(id.Leaving) > 0: // first: its name may be another disk's
 			err = ro.leave(ctx)
 		case len(id.Joining) > 0:
-			err = ro.join(ctx, id.Joining[0])
+			err = ro.kind.join(ctx, id.Joining[0])
 		}
 		if err != nil && ctx.Err() == nil && time.Since(complained) > complainEvery {
 			complained = time.Now()
@@ -208,15 +208,9 @@ func (ro *roster) checkReverse(disks []redoubt.Disk) error {
 		if _, taken := id.disk(d.Name); taken {
 			steps = append(steps, fmt.Sprintf("this host uses that name for a different disk, which was not part of the failover; remove that disk first: redoubt disk remove %s %s", ro.cfg.Name, d.Name))
 		}
-		step := "add disk %s to the configuration, with an image of %d bytes"
-		if ro.captured() {
-			step = "give the VM a writable disk %[1]s of %[2]d bytes, and run redoubt vm protect with --overwrite %[1]s"
-		}
-		steps = append(steps, fmt.Sprintf(step, d.Name, d.Size))
+		steps = append(steps, fmt.Sprintf(ro.addDiskHint, d.Name, d.Size))
 	}
-	if !ro.captured() {
-		steps = append(steps, "then restart redoubtd. If the group was created by a command and not in the configuration file, use redoubt disk add instead")
-	}
+	steps = append(steps, ro.afterAddHints...)
 	return &redoubt.Error{Op: "start reverse replication of group", Object: string(ro.cfg.Name),
 		Err:  obstacle("the failover's recovery point has %s, which this host does not have", strings.Join(names, " and ")),
 		Hint: fmt.Sprintf("on %s: %s. The content of an added image will be overwritten", ro.host.Name, strings.Join(steps, "; "))}

@@ -47,7 +47,7 @@ func (c *core) spareDoubtsPath() string {
 
 // saveDoubts brings the list up to date, and removes it if it is empty. The caller holds inspecting.
 func (in *interference) saveDoubts() error {
-	if in.start == 0 || in.captured() || in.host.DeviceTraces == "" {
+	if in.start == 0 || !in.watchesDisks || in.host.DeviceTraces == "" {
 		return nil
 	}
 	d := spareDoubts{Version: spareDoubtsVersion, Start: in.start, StartID: in.startID, Uncompared: in.verify.trust().Worst().Doubt == trust.Observed}

@@ -107,15 +107,13 @@ func (g *Group) Status() Status {
 			s.AckedAt = ws[0].When()
 		}
 	}
-	s.Lasts, _ = g.outlook.lasts(s.Journal.MaxBytes - s.Journal.UsedBytes)
-	s.Track, s.FullWait = g.settings().Track, g.settings().FullWait
+	s.FullWait = g.settings().FullWait
 	if s.Gap, s.GapOn = g.custody.Gap(); s.GapOn {
 		s.AckedAt = time.Unix(0, s.Gap.Since)
 	}
-	switch stuck := g.overflow.failure.Load(); {
+	g.kind.describe(&s)
+	switch {
 	case s.Err != nil:
-	case stuck != nil:
-		s.Err = stuck
 	case g.disks.Err() != nil:
 		s.Err = g.disks.Err()
 	case g.disks.NoSpace() != nil:
@@ -126,10 +124,6 @@ func (g *Group) Status() Status {
 			hint = "free up space on the journal's file system, or lower journal.max to fit. Until then, unreplicated writes are dropped from the journal and their blocks are sent later; if there is no space to record those blocks, new writes wait for replication and may fail"
 		}
 		s.Err = &redoubt.Error{Op: "grow the journal of group", Object: string(s.ID), Err: s.Journal.NoSpace, Hint: hint}
-	}
-	if g.captured() {
-		capture := g.capture.status()
-		s.Capture, s.Track, s.Lasts = &capture, false, 0
 	}
 	s.Stopped = g.stopper.status()
 	s.Bookmarks = g.bookmarks.counted()

@@ -1,9 +1,7 @@
 package source
 
 import (
-	"context"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
@@ -37,34 +35,10 @@ type stopper struct {
 	authority *authority
 	contact   *contact
 	bookmarks *bookmarks
-	capture   *capturer
 	news      bell.Bell // rung when the secondary may ask for something
 
 	mu     sync.Mutex
 	frozen func() freeze.Report // thaws what was frozen for it; nil: nothing is; guarded by mu
-}
-
-// stop freezes the applications, stops the clients, and returns what the
-// secondary is told. On an error everything is as it was. Applications stay
-// frozen until it is known how the failover ends (for hooks.hold at most): if it
-// is called off they have seen no error.
-func (sp *stopper) stop(ctx context.Context, o *ship.JobOrder) (*ship.JobReport, error) {
-	if sp.captured() {
-		return sp.stopAtCut(ctx, o)
-	}
-	thaw, err := sp.bookmarks.freeze(ctx, "planned-failover-"+strconv.FormatUint(o.ID, 10))
-	if err != nil {
-		return nil, err
-	}
-	sp.mu.Lock()
-	sp.frozen = thaw
-	sp.mu.Unlock()
-	crashpoint.Here("source.stop.frozen")
-	if err := sp.stopClients(stopped{Job: o.ID, Epoch: sp.authority.Role().Epoch, Limit: o.Limit}); err != nil {
-		sp.thaw()
-		return nil, err
-	}
-	return sp.report()
 }
 
 // thaw lets go on what was frozen for a planned failover, if anything is.
@@ -82,7 +56,9 @@ func (sp *stopper) thaw() {
 }
 
 // stopClients stops the clients for good: the head is final, durable, and said to be so on disk.
-func (sp *stopper) stopClients(s stopped) error {
+// appendLast may add records once no client can.
+func (sp *stopper) stopClients(o *ship.JobOrder, appendLast func() error) error {
+	s := stopped{Job: o.ID, Epoch: sp.authority.Role().Epoch, Limit: o.Limit}
 	sp.authority.step.Lock()
 	defer sp.authority.step.Unlock()
 	if r := sp.authority.Role(); r.Mode != ModeWriter || r.Epoch != s.Epoch {
@@ -91,10 +67,7 @@ func (sp *stopper) stopClients(s stopped) error {
 	s.At = sp.host.Now().UnixNano()
 	sp.disks.SetReadOnly(sp.authority.stopError(s.Job))
 	crashpoint.Here("source.stop.held")
-	var err error
-	if sp.captured() { // the definition may have been written since the cut's baseline
-		err = sp.capture.appendBaseline()
-	}
+	err := appendLast()
 	if s.Held, s.Head = true, sp.journal.Head().LSN; err == nil {
 		err = sp.flush(s.Head)
 	}

@@ -46,7 +46,7 @@ func (m writer) takeOver(w ship.Welcome) error {
 		return err
 	}
 	m.replica().swap(nil)
-	if err := m.machine.endApplying(); err != nil {
+	if err := m.kind.endApplying(); err != nil {
 		return err
 	}
 	head := m.journal.Head().LSN
@@ -166,7 +166,7 @@ func (m writer) decide(in newHistory) error {
 
 // beginDecided does what was decided, if anything was. No mode runs.
 func (m writer) beginDecided() error {
-	release, err := m.machine.take(m.running)
+	release, err := m.kind.take(m.running)
 	if err != nil {
 		return err
 	}
@@ -183,7 +183,7 @@ func (m writer) beginDecided() error {
 // beginHistory does the steps; each may have been done before. The caller holds
 // step.
 func (m writer) beginHistory(in newHistory) error {
-	if err := m.machine.endApplying(); err != nil {
+	if err := m.kind.endApplying(); err != nil {
 		return err
 	}
 	if m.journal.Epoch() < in.Epoch {

@@ -17,7 +17,7 @@ func (p Premises) Mark(ctx context.Context, name string) (redoubt.Position, erro
 	if err := p.bookmarks.mayMark(name); err != nil {
 		return redoubt.Position{}, err
 	}
-	b, err := p.bookmarks.mark(ctx, redoubt.Bookmark{Name: name}, nil)
+	b, err := p.kind.mark(ctx, redoubt.Bookmark{Name: name})
 	return b.Position, err
 }
 

@@ -196,7 +196,7 @@ func (v *verifier) beginProof() (proven func() error) {
 	defer v.mu.Unlock()
 	trusted := v.state.Trusted
 	return func() error {
-		if !v.captured() || len(covered) == 0 {
+		if v.watchesDisks || len(covered) == 0 {
 			return nil
 		}
 		return v.change(func(s *verifyState) {

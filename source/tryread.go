@@ -5,7 +5,7 @@ import "github.com/redoubt-dr/redoubt"
 // TryRead reads the first and the last sector of each disk as a client would. It skips a group with
 // snapshot capture, whose disks the hypervisor serves.
 func (g *Group) TryRead() error {
-	if g.Captured() {
+	if !g.servesDisks {
 		return nil
 	}
 	sector := make([]byte, redoubt.SectorSize)

@@ -124,7 +124,7 @@ func (t *tuner) retry(ctx context.Context) {
 func (t *tuner) plan(cfg GroupConfig) *change {
 	c := &change{Group: t.Group, now: t.settings().GroupConfig, next: cfg}
 	c.next.Name, c.next.Disks = c.now.Name, c.now.Disks
-	if (cfg.CaptureEvery > 0) != t.captured() { // a group keeps its capture mode
+	if cfg.captured() != t.cfg.captured() { // a group keeps its kind
 		c.next.CaptureEvery = c.now.CaptureEvery
 	}
 	c.checkLayout()

@@ -109,7 +109,6 @@ type verifier struct {
 	authority *authority
 	contact   *contact
 	copy      *copier
-	capture   *capturer
 	branches  *branches
 	digests   *digest.Tracker
 	// inspect looks for interference at once. A decision that relies on the verifier calls it first.
@@ -132,7 +131,7 @@ type verifier struct {
 }
 
 func newVerifier(g *Group) *verifier {
-	return &verifier{core: g.core, authority: g.authority, contact: g.contact, copy: g.copy, capture: g.capture, branches: g.branches,
+	return &verifier{core: g.core, authority: g.authority, contact: g.contact, copy: g.copy, branches: g.branches,
 		inspect: func() error { return g.interference.inspect() },
 		wake:    bell.New(), news: bell.New()}
 }
@@ -185,7 +184,7 @@ func (v *verifier) distrustUnwatched() error {
 	if v.authority.Role().Replaced {
 		return v.hurry()
 	}
-	if v.captured() {
+	if !v.watchesDisks {
 		return v.discardSums()
 	}
 	for _, mark := range v.authority.identity().Images {
@@ -311,7 +310,7 @@ func (v *verifier) cannotCompare() error {
 		hint = "the group requires a resynchronisation; at the secondary site, run redoubt resync " + string(v.cfg.Name) + ", or fail over"
 	case !r.Whole(v.journal.Head().LSN):
 		hint = "the copy from the secondary site is not complete"
-	case r.Mode == ModeWriter && (!copied || v.capture.status().Unscanned > 0):
+	case r.Mode == ModeWriter && (!copied || v.kind.backlog().unscanned > 0):
 		hint = "the copy to the secondary site is not complete"
 	default:
 		return nil
@@ -327,7 +326,7 @@ func (v *verifier) request(kind passKind) error {
 	if err := v.inspect(); err != nil {
 		return err
 	}
-	if err := v.capture.reopenStorage(); err != nil {
+	if err := v.kind.reopenStorage(); err != nil {
 		return err
 	}
 	epoch := v.authority.Role().Epoch

@@ -123,11 +123,7 @@ func (v *verifier) work(a *attempt) (wait time.Duration, err error) {
 	}()
 	disks, shipped := v.authority.identity().members(), v.shipped()
 	run := func() (err error) {
-		if v.readsCuts() {
-			wait, err = v.compareInCut(a)
-		} else {
-			wait, err = v.compareOnce(a)
-		}
+		wait, err = v.kind.compare(a)
 		return err
 	}
 	switch a.pass.Kind {
@@ -168,7 +164,7 @@ func (v *verifier) noteOtherDisks(here []redoubt.Disk, shipped redoubt.LSN) erro
 		v.otherDisks = otherDisks{here, head}
 		return nil
 	}
-	if shipped < first.head.LSN || v.captured() || v.status().Suspicion != "" {
+	if shipped < first.head.LSN || !v.servesDisks || v.status().Suspicion != "" {
 		return nil
 	}
 	return v.report(trust.SuspectedChange, "the newest recovery point has other disks or disk sizes than the host; if this persists, run redoubt resync "+string(v.cfg.Name), diskIDs(here)...)
@@ -209,8 +205,9 @@ func (v *verifier) differingDisks(r *compare.Record) (ids []redoubt.DiskID) {
 	return ids
 }
 
-// compareOnce compares one part of a scheduled pass, or all of another.
-func (v *verifier) compareOnce(a *attempt) (wait time.Duration, err error) {
+// compareOnce compares one part of a scheduled pass, or all of another. Unless checkRead is nil, it
+// says afterwards whether what was read can be relied on.
+func (v *verifier) compareOnce(a *attempt, checkRead func() error) (wait time.Duration, err error) {
 	p := a.pass
 	writes := v.digests.Watch(v.journal)
 	defer writes.Close()
@@ -234,8 +231,8 @@ func (v *verifier) compareOnce(a *attempt) (wait time.Duration, err error) {
 	}
 	passedBefore, began := v.status().Done, time.Now()
 	part, err := compare.VerifyPart(a.ctx, c, o, p.Next, budget)
-	if err == nil {
-		err = v.capture.checkCut()
+	if err == nil && checkRead != nil {
+		err = checkRead()
 	}
 	if err == nil {
 		err = v.noteSkipped(part.Skipped)
@@ -411,4 +408,9 @@ func (d uncachedDisks) ReadCurrent(id redoubt.DiskID, p []byte, off uint64) erro
 		return readError{err, id}
 	}
 	return err
+}
+
+// readsCuts reports whether the disks can be read only while a cut is open.
+func (v *verifier) readsCuts() bool {
+	return !v.kind.readable() && v.authority.Role().Mode == ModeWriter
 }

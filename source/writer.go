@@ -46,10 +46,7 @@ func (m writer) ship(ctx context.Context) {
 	defer stopCopy()
 	failovers := &planned{stopper: m.stopper, handleNewerEpoch: m.handleNewerEpoch, verify: m.verify}
 	wg.Go(func() { failovers.run(ctx) })
-	m.overflow.track(ctx, &wg)
-	if !m.captured() {
-		m.overflow.entrust(ctx, &wg)
-	}
+	m.kind.keepRoom(ctx, &wg)
 	m.bookmarks.start(ctx, &wg)
 	for ctx.Err() == nil {
 		s := ship.NewSender(ship.SenderOptions{
@@ -107,12 +104,7 @@ func (m writer) runCopies(ctx context.Context) (stop func()) {
 			}
 		}
 	})
-	if m.captured() {
-		wg.Go(func() { m.capture.run(ctx) })
-	} else {
-		wg.Go(func() { m.overflow.run(ctx) })
-		m.overflow.coalesce(ctx, &wg)
-	}
+	m.kind.replicate(ctx, &wg)
 	wg.Go(func() { m.roster.run(ctx) })
 	return func() {
 		cancel()

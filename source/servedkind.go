@@ -1,0 +1,131 @@
+package source
+
+import (
+	"context"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/blockdev"
+	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
+	"github.com/redoubt-dr/redoubt/journal"
+	"github.com/redoubt-dr/redoubt/ship"
+)
+
+// servedKind is the kind of a group whose disks are images that the daemon serves over NBD.
+type servedKind struct {
+	group    *Group
+	overflow *overflow
+	outlook  *outlook
+}
+
+func newServedKind(g *Group) (kind, traits) {
+	k := &servedKind{g, &overflow{core: g.core, authority: g.authority, contact: g.contact, copy: g.copy, growth: g.growth}, &outlook{core: g.core}}
+	return k, traits{
+		journalsEveryWrite: true, servesDisks: true, watchesDisks: true,
+		addDiskHint:   "add disk %s to the configuration, with an image of %d bytes",
+		afterAddHints: []string{"then restart redoubtd. If the group was created by a command and not in the configuration file, use redoubt disk add instead"},
+	}
+}
+
+// All disks are images, which stay open with the group, and the journal has each write at once.
+
+func (*servedKind) backing(redoubt.Disk) blockdev.Backing                { return nil }
+func (*servedKind) readable() bool                                       { return true }
+func (*servedKind) take(context.Context) (func(), error)                 { return func() {}, nil }
+func (*servedKind) openReplica(*opening) error                           { return nil }
+func (*servedKind) reopenStorage() error                                 { return nil }
+func (*servedKind) endApplying() error                                   { return nil }
+func (*servedKind) closeStorage() error                                  { return nil }
+func (*servedKind) readLastWrites(context.Context, uint64) (bool, error) { return true, nil }
+func (*servedKind) cancelLastRead()                                      {}
+func (*servedKind) backlog() backlog                                     { return backlog{} }
+
+func (k *servedKind) openReverse(disks []redoubt.Disk) error {
+	return k.group.growth.catchUpSizes(disks)
+}
+
+func (k *servedKind) watch(ctx context.Context) { k.outlook.watch(ctx) }
+
+func (k *servedKind) keepRoom(ctx context.Context, wg *sync.WaitGroup) {
+	wg.Go(func() { k.overflow.keepRoom(ctx) })
+}
+
+func (k *servedKind) replicate(ctx context.Context, wg *sync.WaitGroup) {
+	wg.Go(func() { k.overflow.run(ctx) })
+	k.overflow.coalesce(ctx, wg)
+	k.overflow.entrust(ctx, wg)
+}
+
+func (k *servedKind) firstCopy(ctx context.Context, cursor *journal.Cursor) error {
+	return k.group.copy.copyAll(ctx, cursor)
+}
+
+// join copies a disk that is being added, says that it has joined, and sees
+// that the secondary knows it. It waits until the group itself is copied.
+func (k *servedKind) join(ctx context.Context, id redoubt.DiskID) error {
+	ro := k.group.roster
+	if _, _, whole := ro.copy.Progress(); !whole {
+		return nil
+	}
+	c := ro.adds
+	st := c.snapshot()
+	if st.Disk != id || st.Epoch != ro.journal.Epoch() {
+		// A tail of an epoch before may hold its end: then it has joined.
+		if err := ro.confirm(ctx, ro.journal.Head().LSN); err != nil || !ro.authority.identity().joins(id) {
+			return err
+		}
+		if err := c.begin(id, ro.journal.Epoch() > 1); err != nil {
+			return err
+		}
+		crashpoint.Here("source.join.begun")
+	}
+	return ro.copyJoining(ctx)
+}
+
+func (k *servedKind) mark(ctx context.Context, b redoubt.Bookmark) (out Bookmarked, err error) {
+	bm := k.group.bookmarks
+	if !b.App {
+		return bm.place(ctx, b, nil)
+	}
+	z, hooks, err := bm.freezer.Freeze(ctx, b.Name)
+	if err != nil {
+		return Bookmarked{Hooks: hooks}, err
+	}
+	defer func() { out.Hooks = z.Thaw() }() // also if what follows panics
+	return bm.place(ctx, b, z.Check)
+}
+
+func (k *servedKind) compare(a *attempt) (time.Duration, error) {
+	return k.group.verify.compareOnce(a, nil)
+}
+
+// stop freezes the applications, stops the clients, and returns what the
+// secondary is told. On an error everything is as it was. Applications stay
+// frozen until it is known how the failover ends (for hooks.hold at most): if it
+// is called off they have seen no error.
+func (k *servedKind) stop(ctx context.Context, o *ship.JobOrder) (*ship.JobReport, error) {
+	sp := k.group.stopper
+	thaw, err := sp.bookmarks.freeze(ctx, "planned-failover-"+strconv.FormatUint(o.ID, 10))
+	if err != nil {
+		return nil, err
+	}
+	sp.mu.Lock()
+	sp.frozen = thaw
+	sp.mu.Unlock()
+	crashpoint.Here("source.stop.frozen")
+	if err := sp.stopClients(o, func() error { return nil }); err != nil {
+		sp.thaw()
+		return nil, err
+	}
+	return sp.report()
+}
+
+func (k *servedKind) describe(s *Status) {
+	s.Track = k.group.settings().Track
+	s.Lasts, _ = k.outlook.lasts(s.Journal.MaxBytes - s.Journal.UsedBytes)
+	if stuck := k.overflow.failure.Load(); s.Err == nil && stuck != nil {
+		s.Err = stuck
+	}
+}
