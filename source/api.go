@@ -7,6 +7,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/blockdev"
+	"github.com/redoubt-dr/redoubt/internal/trust"
 	"github.com/redoubt-dr/redoubt/ship"
 	"github.com/redoubt-dr/redoubt/source/freeze"
 )
@@ -122,7 +123,15 @@ func (g *Group) AcceptDamage() error { return g.verify.acceptDamage() }
 func (g *Group) StopVerify() { g.verify.stop() }
 
 // VerifyStatus tells about the comparison that runs, or ran last.
-func (g *Group) VerifyStatus() VerifyStatus { return g.verify.status() }
+func (g *Group) VerifyStatus() VerifyStatus {
+	doubts, st := g.verify.trust().Disks, g.verify.status()
+	for _, d := range g.Disks() {
+		if t := doubts[d.ID]; t.Damaged || t.Doubt >= trust.Suspected {
+			st.Suspected = append(st.Suspected, d.Name)
+		}
+	}
+	return st
+}
 
 // ForceResume lets clients write although the catalog has not agreed. If the
 // secondary was promoted meanwhile, what is written here from now on is a tail

@@ -260,26 +260,27 @@ func (x *GetVerifyResponse) GetHistory() []*Verification {
 
 // VerifyStatus says how far a verification is, and what the last one found.
 type VerifyStatus struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Running       bool                   `protobuf:"varint,1,opt,name=running,proto3" json:"running,omitempty"` // a pass runs at full rate
-	Started       *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=started,proto3" json:"started,omitempty"`
-	DoneBlocks    uint64                 `protobuf:"varint,3,opt,name=done_blocks,json=doneBlocks,proto3" json:"done_blocks,omitempty"`
-	AllBlocks     uint64                 `protobuf:"varint,4,opt,name=all_blocks,json=allBlocks,proto3" json:"all_blocks,omitempty"`
-	Last          *Verification          `protobuf:"bytes,5,opt,name=last,proto3" json:"last,omitempty"`   // unset: there was none
-	Error         string                 `protobuf:"bytes,6,opt,name=error,proto3" json:"error,omitempty"` // why the last one came to no result
-	Hint          string                 `protobuf:"bytes,7,opt,name=hint,proto3" json:"hint,omitempty"`
-	EarlierRoot   string                 `protobuf:"bytes,8,opt,name=earlier_root,json=earlierRoot,proto3" json:"earlier_root,omitempty"`     // of the same point, by an earlier verification; empty: there was none
-	Background    bool                   `protobuf:"varint,9,opt,name=background,proto3" json:"background,omitempty"`                         // a scheduled pass is under way, with pauses
-	FullFinished  *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=full_finished,json=fullFinished,proto3" json:"full_finished,omitempty"` // when a pass last read all data; unset: never
-	OverdueAt     *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=overdue_at,json=overdueAt,proto3" json:"overdue_at,omitempty"`          // unset: there is no schedule
-	Overdue       bool                   `protobuf:"varint,12,opt,name=overdue,proto3" json:"overdue,omitempty"`
-	Suspicion     string                 `protobuf:"bytes,13,opt,name=suspicion,proto3" json:"suspicion,omitempty"`                               // why the disks may have changed behind the daemon's back
-	Obstacle      string                 `protobuf:"bytes,14,opt,name=obstacle,proto3" json:"obstacle,omitempty"`                                 // why an automatic pass cannot finish at present (source)
-	RepairedBytes uint64                 `protobuf:"varint,15,opt,name=repaired_bytes,json=repairedBytes,proto3" json:"repaired_bytes,omitempty"` // by the last repair since the daemon's start (source)
-	RepairBranch  string                 `protobuf:"bytes,16,opt,name=repair_branch,json=repairBranch,proto3" json:"repair_branch,omitempty"`     // has what these bytes were before
-	Trust         *Trust                 `protobuf:"bytes,17,opt,name=trust,proto3" json:"trust,omitempty"`                                       // unset by version 0.3.0, which has only suspicion
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Running        bool                   `protobuf:"varint,1,opt,name=running,proto3" json:"running,omitempty"` // a pass runs at full rate
+	Started        *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=started,proto3" json:"started,omitempty"`
+	DoneBlocks     uint64                 `protobuf:"varint,3,opt,name=done_blocks,json=doneBlocks,proto3" json:"done_blocks,omitempty"`
+	AllBlocks      uint64                 `protobuf:"varint,4,opt,name=all_blocks,json=allBlocks,proto3" json:"all_blocks,omitempty"`
+	Last           *Verification          `protobuf:"bytes,5,opt,name=last,proto3" json:"last,omitempty"`   // unset: there was none
+	Error          string                 `protobuf:"bytes,6,opt,name=error,proto3" json:"error,omitempty"` // why the last one came to no result
+	Hint           string                 `protobuf:"bytes,7,opt,name=hint,proto3" json:"hint,omitempty"`
+	EarlierRoot    string                 `protobuf:"bytes,8,opt,name=earlier_root,json=earlierRoot,proto3" json:"earlier_root,omitempty"`     // of the same point, by an earlier verification; empty: there was none
+	Background     bool                   `protobuf:"varint,9,opt,name=background,proto3" json:"background,omitempty"`                         // a scheduled pass is under way, with pauses
+	FullFinished   *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=full_finished,json=fullFinished,proto3" json:"full_finished,omitempty"` // when a pass last read all data; unset: never
+	OverdueAt      *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=overdue_at,json=overdueAt,proto3" json:"overdue_at,omitempty"`          // unset: there is no schedule
+	Overdue        bool                   `protobuf:"varint,12,opt,name=overdue,proto3" json:"overdue,omitempty"`
+	Suspicion      string                 `protobuf:"bytes,13,opt,name=suspicion,proto3" json:"suspicion,omitempty"`                                 // why the disks may have changed behind the daemon's back
+	Obstacle       string                 `protobuf:"bytes,14,opt,name=obstacle,proto3" json:"obstacle,omitempty"`                                   // why an automatic pass cannot finish at present (source)
+	RepairedBytes  uint64                 `protobuf:"varint,15,opt,name=repaired_bytes,json=repairedBytes,proto3" json:"repaired_bytes,omitempty"`   // by the last repair since the daemon's start (source)
+	RepairBranch   string                 `protobuf:"bytes,16,opt,name=repair_branch,json=repairBranch,proto3" json:"repair_branch,omitempty"`       // has what these bytes were before
+	Trust          *Trust                 `protobuf:"bytes,17,opt,name=trust,proto3" json:"trust,omitempty"`                                         // unset by version 0.3.0, which has only suspicion
+	SuspectedDisks []string               `protobuf:"bytes,18,rep,name=suspected_disks,json=suspectedDisks,proto3" json:"suspected_disks,omitempty"` // the names of the disks that suspicion is about; empty from version 0.3.0
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *VerifyStatus) Reset() {
@@ -427,6 +428,13 @@ func (x *VerifyStatus) GetRepairBranch() string {
 func (x *VerifyStatus) GetTrust() *Trust {
 	if x != nil {
 		return x.Trust
+	}
+	return nil
+}
+
+func (x *VerifyStatus) GetSuspectedDisks() []string {
+	if x != nil {
+		return x.SuspectedDisks
 	}
 	return nil
 }
@@ -855,7 +863,7 @@ const file_admin_v1_verify_proto_rawDesc = "" +
 	"\x02at\x18\x02 \x01(\tR\x02at\"\x85\x01\n" +
 	"\x11GetVerifyResponse\x126\n" +
 	"\x06status\x18\x01 \x01(\v2\x1e.redoubt.admin.v1.VerifyStatusR\x06status\x128\n" +
-	"\ahistory\x18\x02 \x03(\v2\x1e.redoubt.admin.v1.VerificationR\ahistory\"\x8a\x05\n" +
+	"\ahistory\x18\x02 \x03(\v2\x1e.redoubt.admin.v1.VerificationR\ahistory\"\xb3\x05\n" +
 	"\fVerifyStatus\x12\x18\n" +
 	"\arunning\x18\x01 \x01(\bR\arunning\x124\n" +
 	"\astarted\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\astarted\x12\x1f\n" +
@@ -879,7 +887,8 @@ const file_admin_v1_verify_proto_rawDesc = "" +
 	"\bobstacle\x18\x0e \x01(\tR\bobstacle\x12%\n" +
 	"\x0erepaired_bytes\x18\x0f \x01(\x04R\rrepairedBytes\x12#\n" +
 	"\rrepair_branch\x18\x10 \x01(\tR\frepairBranch\x12-\n" +
-	"\x05trust\x18\x11 \x01(\v2\x17.redoubt.admin.v1.TrustR\x05trust\"I\n" +
+	"\x05trust\x18\x11 \x01(\v2\x17.redoubt.admin.v1.TrustR\x05trust\x12'\n" +
+	"\x0fsuspected_disks\x18\x12 \x03(\tR\x0esuspectedDisks\"I\n" +
 	"\x05Trust\x12\x14\n" +
 	"\x05state\x18\x01 \x01(\tR\x05state\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\tR\x05after\x12\x14\n" +
