@@ -52,7 +52,7 @@ func (g *Group) AddDisks(disks []DiskConfig, commit func() error) (err error) {
 			open = append(open, newDisk{DiskConfig: dc, disk: id.add(redoubt.Disk{Name: dc.Name, Size: dc.CapturedSize})})
 			continue
 		}
-		im, err := blockdev.OpenImage(dc.Path, 0)
+		im, err := openImage(dc, false)
 		if err != nil {
 			return err
 		}
@@ -117,11 +117,6 @@ func (g *Group) failingOver() bool {
 
 // identify looks at the image, and gives the disk its number in id.
 func (d *newDisk) identify(id *identity) (err error) {
-	if !d.Raw {
-		if err := d.image.CheckRaw(); err != nil {
-			return err
-		}
-	}
 	d.disk = id.add(redoubt.Disk{Name: d.Name, Size: d.image.Size(), Sector: d.image.Sector()})
 	if d.disk.Size > d.image.Size() {
 		return &redoubt.Error{Op: "add disk", Object: d.Name, Err: redoubt.ErrInvalid, Hint: fmt.Sprintf("reverse replication needs an image of at least %d bytes for this disk", d.disk.Size)}

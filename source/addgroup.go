@@ -39,11 +39,8 @@ func (h *Host) Vet(ctx context.Context, cfg *GroupConfig) (fresh bool, err error
 // vetImages refuses an image for which another group has left a journal. That may have
 // writes which the image lacks, and would be replayed over newer ones.
 func (c *core) vetImages(disks []DiskConfig) error {
-	folders, _ := os.ReadDir(c.host.storeDir()) // none: no group was made yet
-	for _, f := range folders {
-		other := redoubt.GroupID(f.Name())
-		id, known, _ := readIdentity(c.host.groupDir(other)) // what cannot be read is not replayed
-		if !known || other == c.cfg.Name {
+	for other, id := range c.host.storedGroups {
+		if other == c.cfg.Name {
 			continue
 		}
 		for _, d := range withImages(disks) {

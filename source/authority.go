@@ -34,11 +34,7 @@ func newAuthority(c *core) *authority {
 }
 
 // Role returns the group's present role.
-func (a *authority) Role() Role {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.role
-}
+func (a *authority) Role() Role { return a.snapshot().role }
 
 // snapshot returns all of it, as it is at one moment.
 func (a *authority) snapshot() standing {
@@ -61,17 +57,9 @@ func (a *authority) currentRole() (Role, <-chan struct{}) {
 	return a.role, a.changed
 }
 
-func (a *authority) identity() identity {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.id
-}
+func (a *authority) identity() identity { return a.snapshot().id }
 
-func (a *authority) uuid() string {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.id.UUID
-}
+func (a *authority) uuid() string { return a.identity().UUID }
 
 // changeIdentity makes a change of the identity durable, then known. fn must not
 // change lists in place.
@@ -112,11 +100,7 @@ func (a *authority) adoptIdentity(uuid string) error {
 }
 
 // held returns why the writes are kept here; the zero value: they are shipped.
-func (a *authority) held() hold {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.hold
-}
+func (a *authority) held() hold { return a.snapshot().hold }
 
 // stopped returns what stopped the clients for a planned failover, if anything did.
 func (a *authority) stopped() (stopped, bool) {
@@ -126,11 +110,7 @@ func (a *authority) stopped() (stopped, bool) {
 }
 
 // lastStop is stopped, of an earlier epoch or failover too.
-func (a *authority) lastStop() stopped {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.stop
-}
+func (a *authority) lastStop() stopped { return a.snapshot().stop }
 
 // mayWrite is the one answer to whether clients may write now: nil, or what they get.
 func (a *authority) mayWrite() error {

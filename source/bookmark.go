@@ -172,11 +172,7 @@ func (bm *bookmarks) freeze(ctx context.Context, name string) (thaw func() freez
 	if bm.freezer.Empty() {
 		return func() freeze.Report { return freeze.Report{} }, nil
 	}
-	idle := true
-	for _, d := range bm.authority.identity().Disks {
-		idle = idle && bm.exports.server.Clients(d.Name) == 0
-	}
-	z, _, err := bm.freezer.FreezeUsed(ctx, name, idle)
+	z, _, err := bm.freezer.FreezeUsed(ctx, name, !bm.exports.inUse())
 	if err != nil {
 		return nil, err
 	}

@@ -2,7 +2,6 @@ package source
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"io/fs"
 	"os"
@@ -93,11 +92,7 @@ func (br *branches) list() ([]Branch, error) {
 
 func (br *branches) info(id string) (info journal.BranchInfo, err error) {
 	dir := br.dir(id)
-	b, err := os.ReadFile(dir + ".json")
-	if err == nil {
-		err = json.Unmarshal(b, &info)
-	}
-	if err == nil {
+	if found, _ := readJSON(dir+".json", &info, "read", ""); found {
 		return info, nil
 	}
 	// A crash came before the note, or an older redoubtd wrote none.

@@ -27,7 +27,7 @@ func TestBranches(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer g.journal.Close()
-	if g.authority.role, err = loadRole(g.journal); err != nil {
+	if err = g.authority.openRole(); err != nil {
 		t.Fatal(err)
 	}
 	for i := range byte(20) {
@@ -74,7 +74,7 @@ func TestBranches(t *testing.T) {
 	if _, err := g.DropBranch(id); err != nil {
 		t.Fatal(err)
 	}
-	if r, err := loadRole(g.journal); err != nil || r.Branch != "" || g.Role().Branch != "" {
+	if r, ok, err := loadState[Role](g.core, roleKey); err != nil || !ok || r.Branch != "" || g.Role().Branch != "" {
 		t.Error("the role still names the branch", r, err)
 	}
 	if err := os.Mkdir(g.branches.dir("3-after-7"+droppedMark), 0o700); err != nil {

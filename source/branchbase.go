@@ -2,10 +2,6 @@ package source
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
-	"fmt"
-	"io/fs"
 	"os"
 	"sort"
 	"time"
@@ -96,17 +92,7 @@ func (c *core) unconfirmed(l redoubt.LSN) bool {
 
 // base returns what noteBase has stored. Branches of released versions have none.
 func (br *branches) base(id string) (base baseFile, err error) {
-	path := br.dir(id) + baseSuffix
-	b, err := os.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return base, nil
-	}
-	if err != nil {
-		return base, err
-	}
-	if err := json.Unmarshal(b, &base); err != nil {
-		return base, &redoubt.Error{Op: "read", Object: path, Err: fmt.Errorf("%w: %w", redoubt.ErrCorrupt, err),
-			Hint: "delete the file; the branch then opens without the check that its starting recovery point still holds the same data as when the branch was saved"}
-	}
-	return base, nil
+	_, err = readJSON(br.dir(id)+baseSuffix, &base, "read",
+		"delete the file; the branch then opens without the check that its starting recovery point still holds the same data as when the branch was saved")
+	return base, err
 }

@@ -129,7 +129,7 @@ func (k *capturedKind) openReverse(disks []redoubt.Disk) error {
 	if err := k.endApplying(); err != nil { // a disk may have been added or enlarged since
 		return err
 	}
-	err := errors.Join(k.beginApplying(), k.verify.distrustUnwatched())
+	err := errors.Join(k.beginApplying(), k.verify.discardUnwatchedSums())
 	if err == nil {
 		err = k.growth.catchUpSizes(disks)
 	}

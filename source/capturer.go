@@ -134,7 +134,7 @@ func (c *capturer) run(ctx context.Context) {
 }
 
 func (c *capturer) untilDue(every time.Duration) time.Duration {
-	connected := c.connected()
+	connected := c.contact.stream().Connected
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	canContinue := connected && c.st.Pending+c.st.Unscanned > 0

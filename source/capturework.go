@@ -150,12 +150,7 @@ func (c *capturer) journalRoom() (writes int) {
 
 // mayScan reports whether the secondary site is close enough behind for a scan to continue.
 func (c *capturer) mayScan(w *diskWork) bool {
-	return c.connected() && c.shipped() >= max(w.after, c.scanned[0])
-}
-
-func (c *capturer) connected() bool {
-	sender := c.contact.sending()
-	return sender != nil && sender.Status().Connected
+	return c.contact.stream().Connected && c.shipped() >= max(w.after, c.scanned[0])
 }
 
 // noteChanges adds to the work what has changed in a cut. After an error it may be repeated with

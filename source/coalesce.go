@@ -29,14 +29,14 @@ func (c *overflow) coalesce(ctx context.Context, wg *sync.WaitGroup) {
 
 // behind reports whether nothing but writes keeps the secondary more than lag behind.
 func (c *overflow) behind(lag time.Duration) bool {
-	s := c.contact.sending()
 	_, _, copied := c.copy.Progress()
-	if s == nil || !copied || c.contact.limit.lifted() || len(c.authority.identity().Joining) > 0 {
+	if !copied || c.contact.limit.lifted() || len(c.authority.identity().Joining) > 0 {
 		return false
 	}
 	_, gap := c.custody.Gap()
-	st := s.Status()
-	return st.Connected && st.LagTime > lag && (!gap || c.custody.Entrusted(st.Acked.LSN).UpTo != 0)
+	st := c.contact.stream()
+	recordsComplete := !gap || c.custody.Entrusted(st.Acked.LSN).UpTo != 0
+	return st.Connected && st.LagTime > lag && recordsComplete
 }
 
 // leaveOut begins the gap if that saves at least half.

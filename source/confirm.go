@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -34,7 +33,7 @@ func (c *contact) confirmed(ctx context.Context, peer pki.Identity, epoch redoub
 // Belongs returns nil if the secondary that this host ships to counts the node of this
 // name among its members. Others with a node's certificate have nothing to say here.
 func (h *Host) Belongs(ctx context.Context, name string) error {
-	if h.members.fresh(name, h.cfg.Now()) {
+	if at, ok := h.members.Load(name); ok && h.cfg.Now().Sub(at.(time.Time)) < memberAge {
 		return nil
 	}
 	groups := h.Groups()
@@ -53,34 +52,12 @@ func (h *Host) Belongs(ctx context.Context, name string) error {
 	if err != nil {
 		return &redoubt.Error{Op: "authorise node", Object: name, Err: err, Hint: "source.targets on this host must list nodes of its secondary site"}
 	}
-	h.members.note(name, h.cfg.Now())
+	h.members.Store(name, h.cfg.Now())
 	return nil
-}
-
-// members are nodes that the secondary has confirmed to be of it lately.
-type members struct {
-	mu   sync.Mutex
-	seen map[string]time.Time
 }
 
 // memberAge is for how long a confirmation is good.
 const memberAge = time.Minute
-
-func (m *members) fresh(name string, now time.Time) bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	at, ok := m.seen[name]
-	return ok && now.Sub(at) < memberAge
-}
-
-func (m *members) note(name string, now time.Time) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.seen == nil {
-		m.seen = map[string]time.Time{}
-	}
-	m.seen[name] = now
-}
 
 // anyTarget says h to the nodes of source.targets, and returns nil as soon as the answer of one is taken. All
 // are asked at once, since after a disaster some do not answer.

@@ -180,6 +180,14 @@ func (c *contact) sending() *ship.Sender {
 	return c.sender
 }
 
+// stream returns the sender's status, which is the zero value unless this side ships.
+func (c *contact) stream() ship.SenderStatus {
+	if s := c.sending(); s != nil {
+		return s.Status()
+	}
+	return ship.SenderStatus{}
+}
+
 // heard returns what the secondary said last.
 func (c *contact) heard() heard {
 	c.mu.Lock()
@@ -230,17 +238,8 @@ func (c *contact) keepAskError(err error) {
 	c.mu.Unlock()
 }
 
-// noteAck tells the copier that the secondary has acknowledged something.
-func (c *contact) noteAck() { c.acked.Ring() }
-
 // awaitAck returns when there may be an acknowledgement.
-func (c *contact) awaitAck(ctx context.Context) {
-	select {
-	case <-c.acked:
-	case <-time.After(ackPoll):
-	case <-ctx.Done():
-	}
-}
+func (c *contact) awaitAck(ctx context.Context) { c.acked.Wait(ctx, time.After(ackPoll)) }
 
 // dialCompare connects to a master target: any node can answer.
 func (c *contact) dialCompare(ctx context.Context) (*compare.Client, error) {

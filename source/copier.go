@@ -174,13 +174,6 @@ func (c *copier) Progress() (done, total uint64, complete bool) {
 	return done, c.size(), false
 }
 
-// baseline returns the last record of the copy, 0 until it is complete, and
-// whether the copy follows an older history.
-func (c *copier) baseline() (at redoubt.LSN, again bool) {
-	st := c.snapshot()
-	return st.Baseline, st.Zeros
-}
-
 // complete reports whether nothing is left to be announced.
 func (c *copier) complete() bool {
 	c.mu.Lock()

@@ -16,13 +16,6 @@ func (c *copier) restartFrom(r resyncState) error {
 	return c.reset(copyState{Resync: &r})
 }
 
-// Differing returns the bytes that differed so far, and whether that is what
-// the copy is about.
-func (c *copier) Differing() (bytes uint64, comparing bool) {
-	st := c.snapshot()
-	return st.Copied, st.Resync != nil
-}
-
 // sendDiffering sends the blocks that differ, over as many connections as it takes.
 func (c *copier) sendDiffering(ctx context.Context, q *diskcopy.Queue) error {
 	for ; ctx.Err() == nil; _ = uptime.Sleep(ctx, retryAfter) {

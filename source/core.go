@@ -6,7 +6,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
+	"os"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -59,6 +61,13 @@ const keepName = "whole"
 // however often it is met.
 func (c *core) complain(msg string, args ...any) {
 	c.host.complaints.Warn(c.log, c.host.Now(), fmt.Sprint(c.cfg.Name, msg, args), msg, args...)
+}
+
+// newTasks returns a context and a wait group for background tasks. stop ends them and waits for them.
+func newTasks(parent context.Context) (ctx context.Context, wg *sync.WaitGroup, stop func()) {
+	ctx, cancel := context.WithCancel(parent)
+	wg = new(sync.WaitGroup)
+	return ctx, wg, func() { cancel(); wg.Wait() }
 }
 
 // folder is where the group keeps what is not on its disks.
@@ -134,6 +143,20 @@ func writeJSON(path string, v any) error {
 		return err
 	}
 	return vfs.WriteAtomic(vfs.OS, path, append(b, '\n'))
+}
+
+// readJSON decodes a file into v, and reports whether it exists. op and hint are for a damaged one.
+func readJSON(path string, v any, op, hint string) (found bool, err error) {
+	b, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	} else if err != nil {
+		return false, err
+	}
+	if err := json.Unmarshal(b, v); err != nil {
+		return false, &redoubt.Error{Op: op, Object: path, Err: fmt.Errorf("%w: %v", redoubt.ErrCorrupt, err), Hint: hint}
+	}
+	return true, nil
 }
 
 func loadState[T any](c *core, key string) (v T, ok bool, err error) {

@@ -1,14 +1,14 @@
 package source
 
 import (
-	"fmt"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/redoubt-dr/redoubt/internal/base/sysfs"
 )
 
 // deviceNames returns what tells a block device from another one, whatever /dev
@@ -21,20 +21,12 @@ func deviceNames(path string) []string {
 	if err := unix.Stat(path, &st); err != nil || st.Mode&unix.S_IFMT != unix.S_IFBLK {
 		return nil
 	}
-	dir, err := filepath.EvalSymlinks(fmt.Sprintf("/sys/dev/block/%d:%d", unix.Major(st.Rdev), unix.Minor(st.Rdev)))
-	if err != nil {
-		return nil
-	}
-	return namesIn(dir)
+	return namesIn(string(sysfs.Find(st.Rdev)))
 }
 
 func namesIn(dir string) (names []string) {
 	attr := func(name string) string {
-		b, err := os.ReadFile(filepath.Join(dir, name))
-		if err != nil {
-			return ""
-		}
-		return strings.Join(strings.Fields(strings.ToValidUTF8(string(b), "?")), " ")
+		return strings.Join(strings.Fields(strings.ToValidUTF8(sysfs.Device(dir).Attribute(name), "?")), " ")
 	}
 	if n := attr("partition"); n != "" {
 		for _, disk := range namesIn(filepath.Dir(dir)) {

@@ -99,8 +99,8 @@ func TestDevicesChangeNames(t *testing.T) {
 	}
 }
 
-// sysfs makes folders as sysfs has them, of files by their path below it.
-func sysfs(t *testing.T, files map[string]string) (root string) {
+// fakeSysfs makes folders as sysfs has them, of files by their path below it.
+func fakeSysfs(t *testing.T, files map[string]string) (root string) {
 	t.Helper()
 	root = filepath.Join(t.TempDir(), "sys")
 	for name, text := range files {
@@ -116,7 +116,7 @@ func sysfs(t *testing.T, files map[string]string) (root string) {
 // stored; by its place on the bus, however the kernel numbers it, if there is nothing better.
 func TestDeviceNames(t *testing.T) {
 	const slot = "devices/pci0000:00/0000:00:05.0/"
-	root := sysfs(t, map[string]string{
+	root := fakeSysfs(t, map[string]string{
 		slot + "virtio2/block/vdb/size": "8", slot + "virtio2/block/vdb/vdb1/partition": "1", slot + "virtio2/block/vdb/vdb1/start": "2048",
 		slot + "virtio3/block/vdc/size":                                                     "8",
 		"devices/pci0000:00/0000:00:06.0/virtio2/block/vdb/serial":                          "data",

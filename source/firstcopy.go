@@ -75,10 +75,8 @@ func (g *Group) WriteSeed(ctx context.Context, out io.Writer) error {
 	}
 	id := g.authority.identity()
 	h := seed.Header{Group: g.cfg.Name, UUID: id.UUID, Source: g.host.Name, Written: g.host.Now().UTC(), Disks: id.members()}
-	for _, d := range id.Disks {
-		if id.joins(d.ID) {
-			h.Without = append(h.Without, d.Name)
-		}
+	for _, d := range numbered(id.Disks, id.Joining...) {
+		h.Without = append(h.Without, d.Name)
 	}
 	return seed.Write(ctx, out, h, g.disks)
 }

@@ -30,30 +30,30 @@ func (m follower) run(ctx context.Context) {
 	if err := m.journal.RemoveCursor(keepName); err != nil && !errors.Is(err, redoubt.ErrNotFound) {
 		m.log.Warn("cannot release journal records that are no longer needed", "err", err)
 	}
-	for ctx.Err() == nil {
-		if w, err := m.contact.ask(ctx); err == nil {
-			m.contact.keepWelcome(w)
-			if m.resyncHere(&w) { // nothing else makes this side the writer of that epoch
-				if err := m.writer().resynchronise(ctx, w); err == nil {
-					return
-				} else {
-					m.complain("cannot start the resynchronisation", "err", err, "hint", redoubt.Hint(err))
-				}
-				m.waitToAsk(ctx)
-				continue
-			}
-			m.fenced().repeat(w)
-			_ = m.roster.checkNumbers(w.Disks, w.NextDisk) // Group.Blocked reports it before reverse replication is tried
-			if m.authority.Role().Mode == ModeReplica && strings.HasPrefix(w.Writer, "target/") {
-				m.authority.step.Lock()
-				m.receipts.overtaken(w.Lineage)
-				m.authority.step.Unlock()
-			}
-			if m.tryTakeover(w) {
+	// A master target that has been here ends the pause early.
+	for ; ctx.Err() == nil; m.nudge.Wait(ctx, time.After(m.cfg.PollInterval)) {
+		w, err := m.contact.ask(ctx)
+		if err != nil {
+			continue
+		}
+		m.contact.keepWelcome(w)
+		if m.resyncHere(&w) { // nothing else makes this side the writer of that epoch
+			if err = m.writer().resynchronise(ctx, w); err == nil {
 				return
 			}
+			m.complain("cannot start the resynchronisation", "err", err, "hint", redoubt.Hint(err))
+			continue
 		}
-		m.waitToAsk(ctx)
+		m.fenced().repeat(w)
+		_ = m.roster.checkNumbers(w.Disks, w.NextDisk) // Group.Blocked reports it before reverse replication is tried
+		if m.authority.Role().Mode == ModeReplica && strings.HasPrefix(w.Writer, "target/") {
+			m.authority.step.Lock()
+			m.receipts.overtaken(w.Lineage)
+			m.authority.step.Unlock()
+		}
+		if m.tryTakeover(w) {
+			return
+		}
 	}
 }
 
@@ -78,15 +78,6 @@ func (m follower) tryTakeover(w ship.Welcome) bool {
 	err = &redoubt.Error{Op: "become the writer of epoch", Object: w.Epoch.String(), Err: fmt.Errorf("neither site accepts writes: %w", err), Hint: fmt.Sprintf(hint, m.cfg.Name)}
 	m.stranded.Store(&err)
 	return false
-}
-
-// waitToAsk waits for the poll interval, or until a master target has been here.
-func (m follower) waitToAsk(ctx context.Context) {
-	select {
-	case <-time.After(m.cfg.PollInterval):
-	case <-m.nudge:
-	case <-ctx.Done():
-	}
 }
 
 // askSoon has a follower ask the secondary now instead of within a second.

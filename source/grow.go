@@ -150,7 +150,7 @@ func (gr *growth) setSize(d redoubt.Disk) error {
 	defer gr.sizing.Unlock()
 	return gr.authority.changeIdentity(func(id *identity) {
 		id.Disks, id.DisksChanged = slices.Clone(id.Disks), true
-		id.Disks[slices.IndexFunc(id.Disks, func(k redoubt.Disk) bool { return k.ID == d.ID })] = d
+		id.Disks[diskIndex(id.Disks, d.ID)] = d
 	})
 }
 
@@ -214,12 +214,10 @@ func (gr *growth) markTold(d redoubt.Disk) error {
 
 // noteSize remembers the size of a disk that has not grown yet.
 func (gr *growth) noteSize(d redoubt.Disk) error {
-	told, err := gr.told()
-	if err != nil || told[d.ID] != 0 {
+	if told, err := gr.told(); err != nil || told[d.ID] != 0 {
 		return err
 	}
-	told[d.ID] = d.Size
-	return gr.putState(sizesKey, told)
+	return gr.markTold(d)
 }
 
 func (gr *growth) told() (map[redoubt.DiskID]uint64, error) {
@@ -276,7 +274,7 @@ func (gr *growth) declare(w ship.Welcome) error {
 	gr.sizing.Lock()
 	defer gr.sizing.Unlock()
 	for _, d := range gr.authority.identity().Disks {
-		i := slices.IndexFunc(w.Disks, func(k redoubt.Disk) bool { return k.ID == d.ID })
+		i := diskIndex(w.Disks, d.ID)
 		told, _ := gr.declared.Load(d.ID)
 		if i < 0 || w.Disks[i].Size >= d.Size || told == (declaration{w.Epoch, d.Size}) {
 			continue

@@ -82,12 +82,11 @@ func (g *Group) handOver() ([]handover.Conn, error) {
 // trackToTheEnd keeps room in a writer's journal after its mode has ended: a client whose
 // write waits for room comes to no request boundary.
 func (g *Group) trackToTheEnd() (stop func()) {
-	var wg sync.WaitGroup
-	ctx, cancel := context.WithCancel(context.Background())
+	ctx, wg, stop := newTasks(context.Background())
 	if g.authority.Role().Mode == ModeWriter {
-		g.kind.keepRoom(ctx, &wg)
+		g.kind.keepRoom(ctx, wg)
 	}
-	return func() { cancel(); wg.Wait() }
+	return stop
 }
 
 // Adopt goes on with connections that HandOver returned in an earlier life. What

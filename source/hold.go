@@ -3,7 +3,6 @@ package source
 import (
 	"context"
 	"errors"
-	"sync"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
@@ -63,11 +62,9 @@ func (m writer) adoptHold(said *ship.Hold) (changed bool) {
 
 // runHeld keeps asking the secondary until something has changed or ctx is done.
 func (m writer) runHeld(ctx context.Context) {
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	m.kind.keepRoom(ctx, &wg) // a pause may be longer than the journal
+	ctx, wg, stop := newTasks(ctx)
+	defer stop()
+	m.kind.keepRoom(ctx, wg) // a pause may be longer than the journal
 	for ctx.Err() == nil {
 		sent := m.authority.held().Ask
 		w, err := m.contact.askOf(ctx, sent, nil)

@@ -22,7 +22,7 @@ import (
 // may be called concurrently.
 type Host struct {
 	cfg     Config
-	members members
+	members sync.Map // by the name of a node, when the secondary last confirmed that it belongs to it
 
 	mu      sync.Mutex
 	slots   []*slot         // never changed in place
@@ -88,10 +88,9 @@ func (h *Host) start(s *slot) {
 	if h.running == nil || h.running.Err() != nil {
 		return
 	}
-	var wg sync.WaitGroup
-	ctx, cancel := context.WithCancel(h.running)
+	ctx, wg, stop := newTasks(h.running)
 	wg.Go(func() { s.run(ctx, &h.cfg) })
-	s.stop = func() { cancel(); wg.Wait() }
+	s.stop = stop
 }
 
 func (h *Host) all() []*slot {

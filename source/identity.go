@@ -2,9 +2,7 @@ package source
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -61,22 +59,27 @@ const (
 // readIdentity reads dir/group.json; known is false if there is none.
 func readIdentity(dir string) (id identity, known bool, err error) {
 	path := filepath.Join(dir, identityFile)
-	b, err := os.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return identity{}, false, nil
-	}
-	if err != nil {
+	hint := "restore the file from a backup. Without one, stop redoubtd, move away everything in " + dir + ", create the file without-journal there, and start redoubtd; " +
+		"writes that only the journal holds are then missing from the disks"
+	if known, err = readJSON(path, &id, "read", hint); !known {
 		return identity{}, false, err
-	}
-	if err := json.Unmarshal(b, &id); err != nil {
-		return identity{}, false, &redoubt.Error{Op: "read", Object: path, Err: fmt.Errorf("%w: %v", redoubt.ErrCorrupt, err),
-			Hint: fmt.Sprintf("restore the file from a backup. Without one, stop redoubtd, move away everything in %s, create the file without-journal there, and start redoubtd; "+
-				"writes that only the journal holds are then missing from the disks", dir)}
 	}
 	if id.Version > identityVersion {
 		return identity{}, false, &redoubt.Error{Op: "read", Object: path, Hint: "reinstall the newer version of redoubtd that wrote this file", Err: redoubt.ErrVersion}
 	}
 	return id, true, nil
+}
+
+// storedGroups yields the groups that have a folder in DataDir. One whose identity cannot be read is
+// left out: its journal is not replayed, and it reports that itself.
+func (c *Config) storedGroups(yield func(redoubt.GroupID, identity) bool) {
+	folders, _ := os.ReadDir(c.storeDir()) // there is none before the first group
+	for _, f := range folders {
+		name := redoubt.GroupID(f.Name())
+		if id, known, _ := readIdentity(c.groupDir(name)); known && !yield(name, id) {
+			return
+		}
+	}
 }
 
 // settle gives the configured disks their numbers and sizes. changed: something is
@@ -114,7 +117,7 @@ func (id *identity) settle(dir string, known bool, want []redoubt.Disk) (changed
 		if d.Sector < want[i].Sector { // it was protected before they were noted
 			d.Sector = want[i].Sector
 			id.Disks = slices.Clone(id.Disks)
-			id.Disks[slices.IndexFunc(id.Disks, func(k redoubt.Disk) bool { return k.ID == d.ID })] = d
+			id.Disks[diskIndex(id.Disks, d.ID)] = d
 		}
 		want[i] = d // what a larger image has more is used after "redoubt disk grow"
 	}
@@ -174,13 +177,8 @@ func without(list []redoubt.DiskID, id redoubt.DiskID) []redoubt.DiskID {
 }
 
 // idsOf returns the IDs of the named disks, and skips unknown names.
-func (id identity) idsOf(names []string) (ids []redoubt.DiskID) {
-	for _, d := range id.Disks {
-		if slices.Contains(names, d.Name) {
-			ids = append(ids, d.ID)
-		}
-	}
-	return ids
+func (id identity) idsOf(names []string) []redoubt.DiskID {
+	return diskIDs(disksWhere(id.Disks, func(d redoubt.Disk) bool { return slices.Contains(names, d.Name) }))
 }
 
 func (id identity) disk(name string) (redoubt.Disk, bool) {
@@ -200,13 +198,8 @@ func (id *identity) settled(name string) bool {
 }
 
 // members are the disks that belong to points; those that are being added do not.
-func (id identity) members() (out []redoubt.Disk) {
-	for _, d := range id.Disks {
-		if !id.joins(d.ID) {
-			out = append(out, d)
-		}
-	}
-	return out
+func (id identity) members() []redoubt.Disk {
+	return disksWhere(id.Disks, func(d redoubt.Disk) bool { return !id.joins(d.ID) })
 }
 
 // joins reports whether the disk is being added.
@@ -223,13 +216,14 @@ func (id identity) added() string {
 }
 
 // foreign are the disks that are here for reverse replication alone.
-func (id identity) foreign() (out []redoubt.Disk) {
-	for _, d := range id.Disks {
-		if slices.Contains(id.Foreign, d.ID) {
-			out = append(out, d)
-		}
-	}
-	return out
+func (id identity) foreign() []redoubt.Disk { return numbered(id.Disks, id.Foreign...) }
+
+// leaving are the removed disks whose end the secondary may not know.
+func (id identity) leaving() []redoubt.Disk { return numbered(id.Gone, id.Leaving...) }
+
+// numbered returns the disks that have one of the numbers.
+func numbered(disks []redoubt.Disk, ids ...redoubt.DiskID) []redoubt.Disk {
+	return disksWhere(disks, func(d redoubt.Disk) bool { return slices.Contains(ids, d.ID) })
 }
 
 func writeIdentity(path string, id identity) error {
@@ -238,4 +232,19 @@ func writeIdentity(path string, id identity) error {
 		return err
 	}
 	return vfs.WriteAtomic(vfs.OS, path, append(b, '\n'))
+}
+
+// disksWhere returns the disks that match, in their order.
+func disksWhere(disks []redoubt.Disk, match func(redoubt.Disk) bool) (out []redoubt.Disk) {
+	for _, d := range disks {
+		if match(d) {
+			out = append(out, d)
+		}
+	}
+	return out
+}
+
+// diskIndex returns the index of the disk with a number, or -1.
+func diskIndex(disks []redoubt.Disk, id redoubt.DiskID) int {
+	return slices.IndexFunc(disks, func(d redoubt.Disk) bool { return d.ID == id })
 }

@@ -103,13 +103,10 @@ func (id *identity) markedAs(m imageMark) string {
 }
 
 // markedInOtherGroup returns GROUP/DISK of another group's disk whose image has the mark, if one has.
-// A group whose folder cannot be read is left out: it reports that itself.
 func (o *opening) markedInOtherGroup(m imageMark) string {
-	folders, _ := os.ReadDir(o.host.storeDir())
-	for _, f := range folders {
-		id, _, err := readIdentity(filepath.Join(o.host.storeDir(), f.Name()))
-		if name := id.markedAs(m); err == nil && name != "" {
-			return f.Name() + "/" + name
+	for group, id := range o.host.storedGroups {
+		if name := id.markedAs(m); name != "" {
+			return string(group) + "/" + name
 		}
 	}
 	return ""

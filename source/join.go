@@ -3,7 +3,6 @@ package source
 import (
 	"context"
 	"errors"
-	"slices"
 	"sync"
 
 	"github.com/redoubt-dr/redoubt"
@@ -17,13 +16,8 @@ const joinKey = "join"
 // place of a baseline: points are made of the other disks all the time.
 func newJoiner(a *authority, contact *contact) *copier {
 	c := &copier{core: a.core, authority: a, contact: contact, key: joinKey}
-	c.lineup = func() []redoubt.Disk { return c.only(c.snapshot().Disk) }
+	c.lineup = func() []redoubt.Disk { return numbered(a.identity().Disks, c.snapshot().Disk) }
 	return c
-}
-
-// only returns a list with that disk, which is empty if the group does not have it.
-func (c *copier) only(id redoubt.DiskID) []redoubt.Disk {
-	return slices.DeleteFunc(slices.Clone(c.authority.identity().Disks), func(d redoubt.Disk) bool { return d.ID != id })
 }
 
 // load reads how far the copy was when the host went down.
@@ -35,7 +29,7 @@ func (c *copier) load() (err error) {
 // begin forgets what was copied. Holes must be shipped as zeros if an epoch before may
 // have shipped anything of the disk, by a copy or as a write: no comparison covers it.
 func (c *copier) begin(id redoubt.DiskID, zeros bool) error {
-	st := c.initial(c.only(id), zeros)
+	st := c.initial(numbered(c.authority.identity().Disks, id), zeros)
 	st.Disk, st.Epoch = id, c.journal.Epoch()
 	return c.reset(st)
 }
@@ -124,13 +118,12 @@ func leaveRecord(d redoubt.Disk) []redoubt.Write {
 func (lv *leaves) tell() error {
 	lv.mu.Lock()
 	defer lv.mu.Unlock()
-	id := lv.authority.identity()
 	l, err := lv.told()
 	if err != nil {
 		return err
 	}
-	for _, d := range id.Gone {
-		if !slices.Contains(id.Leaving, d.ID) || l.Told[d.ID] != 0 {
+	for _, d := range lv.authority.identity().leaving() {
+		if l.Told[d.ID] != 0 {
 			continue
 		}
 		ws := leaveRecord(d)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 
@@ -37,17 +36,13 @@ func (c *Config) leftover(name redoubt.GroupID, id identity) error {
 // findLeftovers looks at the folders of groups that this host does not run.
 func (h *Host) findLeftovers() {
 	found := map[redoubt.GroupID]error{}
-	folders, _ := os.ReadDir(h.cfg.storeDir()) // there is none before the first group
-	for _, f := range folders {
-		name := redoubt.GroupID(f.Name())
+	for name, id := range h.cfg.storedGroups {
 		if _, err := h.slot(name); err == nil {
 			continue
 		}
-		if id, known, _ := readIdentity(h.cfg.groupDir(name)); known {
-			if err := h.cfg.leftover(name, id); err != nil {
-				found[name] = err
-				h.cfg.Logger.Error("the images of a group that is no longer configured may lack acknowledged writes", "err", err, "hint", redoubt.Hint(err))
-			}
+		if err := h.cfg.leftover(name, id); err != nil {
+			found[name] = err
+			h.cfg.Logger.Error("the images of a group that is no longer configured may lack acknowledged writes", "err", err, "hint", redoubt.Hint(err))
 		}
 	}
 	h.mu.Lock()
@@ -80,16 +75,13 @@ func (o *opening) checkLeftovers() error {
 		if err != nil {
 			return err
 		}
-		folders, _ := os.ReadDir(o.host.storeDir())
-		for _, f := range folders {
-			other := redoubt.GroupID(f.Name())
-			if !ok || other == o.cfg.Name || o.host.configured(other) {
+		for other, id := range o.host.storedGroups {
+			unconfigured := other != o.cfg.Name && !o.host.configured(other)
+			if !ok || !unconfigured || id.markedAs(m) == "" {
 				continue
 			}
-			if id, known, _ := readIdentity(o.host.groupDir(other)); known && id.markedAs(m) != "" {
-				if err := o.host.leftover(other, id); err != nil {
-					return &redoubt.Error{Op: "open disk", Object: d.Path, Err: err}
-				}
+			if err := o.host.leftover(other, id); err != nil {
+				return &redoubt.Error{Op: "open disk", Object: d.Path, Err: err}
 			}
 		}
 	}

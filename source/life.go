@@ -35,13 +35,15 @@ func (c *contact) beginLife() error {
 		}
 		st.Before = slices.Delete(st.Before, i, i+1)
 	}
-	var id [8]byte
-	if _, err := rand.Read(id[:]); err != nil {
-		return err
-	}
-	st.ID = hex.EncodeToString(id[:])
+	st.ID = randomID()
 	c.life = st
 	return c.putState(lifeKey, st)
+}
+
+func randomID() string {
+	var id [8]byte
+	_, _ = rand.Read(id[:]) // it never fails
+	return hex.EncodeToString(id[:])
 }
 
 // noteTaken keeps that the secondary has taken this life's stream.

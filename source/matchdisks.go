@@ -67,7 +67,7 @@ func (g *Group) matchForReverse(disks []redoubt.Disk) error {
 // is extended by a hole if need be. The caller holds step.
 func (gr *growth) catchUpSizes(there []redoubt.Disk) error {
 	for _, d := range gr.authority.identity().Disks {
-		i := slices.IndexFunc(there, func(k redoubt.Disk) bool { return k.ID == d.ID })
+		i := diskIndex(there, d.ID)
 		v, open := gr.disks.Volume(d.Name)
 		if i < 0 || !open || v.Disk().Size >= there[i].Size {
 			continue

@@ -54,6 +54,11 @@ func (x *exports) add(v *blockdev.Volume) error {
 	return x.server.Add(x.export(v))
 }
 
+// inUse reports whether any disk has a client.
+func (x *exports) inUse() bool {
+	return slices.ContainsFunc(x.authority.identity().Disks, func(d redoubt.Disk) bool { return x.server.Clients(d.Name) > 0 })
+}
+
 // serve begins to export the disks on the group's unix socket, and over TCP if
 // that is wanted: with TLS to the group's clients, or plain on the loopback.
 func (x *exports) serve() error {

@@ -128,7 +128,7 @@ func (g *Group) open(o *opening) (err error) {
 	if err := g.roster.adds.load(); err != nil {
 		return err
 	}
-	if err := g.verify.distrustUnwatched(); err != nil {
+	if err := g.verify.discardUnwatchedSums(); err != nil {
 		return err
 	}
 	if err := g.exports.prepare(); err != nil {
@@ -159,19 +159,28 @@ func (o *opening) openImages() error {
 			o.images, o.disks = append(o.images, nil), append(o.disks, o.capturedDisk(d))
 			continue
 		}
-		im, err := blockdev.OpenImage(d.Path, 0)
+		_, old := o.id.disk(d.Name)
+		im, err := openImage(d, old)
 		if err != nil {
 			return err
 		}
 		o.images = append(o.images, im)
-		if _, old := o.id.disk(d.Name); !old && !d.Raw { // later its clients may have written anything
-			if err := im.CheckRaw(); err != nil {
-				return err
-			}
-		}
 		o.disks = append(o.disks, redoubt.Disk{Name: d.Name, Size: im.Size(), Sector: im.Sector()})
 	}
 	return nil
+}
+
+// openImage opens the image of a disk. Only a new one must look raw, because later its clients may
+// have written anything.
+func openImage(d DiskConfig, old bool) (*blockdev.Image, error) {
+	im, err := blockdev.OpenImage(d.Path, 0)
+	if err != nil || old || d.Raw {
+		return im, err
+	}
+	if err := im.CheckRaw(); err != nil {
+		return nil, errors.Join(err, im.Close())
+	}
+	return im, nil
 }
 
 // capturedDisk describes a disk of the machine, which may have grown since it was configured.
@@ -371,13 +380,10 @@ func sizeOf(d DiskConfig, old bool) (uint64, error) {
 	if old {
 		return blockdev.SizeOf(d.Path)
 	}
-	im, err := blockdev.OpenImage(d.Path, 0)
+	im, err := openImage(d, false)
 	if err != nil {
 		return 0, err
 	}
 	defer im.Close()
-	if !d.Raw {
-		err = im.CheckRaw()
-	}
-	return im.Size(), err
+	return im.Size(), nil
 }

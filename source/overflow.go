@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"math"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -317,11 +316,7 @@ func (c *overflow) announce() error {
 // mark appends the record that ends the gap. Before it, disks that leave say so once more: that may
 // have been given up with their last writes, which announce has dropped.
 func (c *overflow) mark(gap journal.Gap) error {
-	id := c.authority.identity()
-	for _, d := range id.Gone {
-		if !slices.Contains(id.Leaving, d.ID) {
-			continue
-		}
+	for _, d := range c.authority.identity().leaving() {
 		if err := c.disks.AppendControl(leaveRecord(d)); err != nil {
 			return err
 		}

@@ -282,11 +282,7 @@ func (p *planned) catchUp(ctx context.Context, o *ship.JobOrder) time.Duration {
 }
 
 func (sp *stopper) closeBehind(lag time.Duration) bool {
-	s := sp.contact.sending()
-	if s == nil {
-		return false
-	}
-	st := s.Status()
+	st := sp.contact.stream()
 	return st.Connected && (st.LagWrites == 0 || st.LagTime <= lag)
 }
 

@@ -1,9 +1,7 @@
 package source
 
 import (
-	"encoding/json"
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -11,7 +9,6 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
@@ -201,14 +198,8 @@ func (rs *receipts) keep(r *Receipt) error {
 		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
-	} else {
-		b, err := json.Marshal(r)
-		if err != nil {
-			return err
-		}
-		if err := vfs.WriteAtomic(vfs.OS, path, b); err != nil {
-			return err
-		}
+	} else if err := writeJSON(path, r); err != nil {
+		return err
 	}
 	rs.last.Store(r)
 	return nil
@@ -216,21 +207,12 @@ func (rs *receipts) keep(r *Receipt) error {
 
 // load reads the receipt that an earlier run has kept, if there is one.
 func (rs *receipts) load() error {
-	path := filepath.Join(rs.folder(), receiptFile)
-	b, err := os.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
+	var r Receipt
+	found, err := readJSON(filepath.Join(rs.folder(), receiptFile), &r, "read loss receipt", "move the file elsewhere; the lost writes themselves are in the journal or in a branch")
+	if found {
+		rs.last.Store(&r)
 	}
-	if err != nil {
-		return err
-	}
-	r := new(Receipt)
-	if err := json.Unmarshal(b, r); err != nil {
-		return &redoubt.Error{Op: "read loss receipt", Object: path, Err: fmt.Errorf("%w: %v", redoubt.ErrCorrupt, err),
-			Hint: "move the file elsewhere; the lost writes themselves are in the journal or in a branch"}
-	}
-	rs.last.Store(r)
-	return nil
+	return err
 }
 
 func (r *Receipt) summary() *ship.LossSummary {

@@ -85,10 +85,8 @@ func (g *Group) addRelaying(s *Status) {
 
 // relays returns them as the sender sees them; none unless this side ships.
 func (c *contact) relays() []ship.RelayStatus {
-	if s := c.sending(); s != nil && c.host.Relays != nil {
-		if way := s.Status().Way; way != nil {
-			return way.Relays
-		}
+	if way := c.stream().Way; way != nil && c.host.Relays != nil {
+		return way.Relays
 	}
 	return nil
 }

@@ -35,7 +35,7 @@ func TestResyncIsLeftToTheSender(t *testing.T) {
 	if r := g.Role(); r.Epoch != 2 || r.Mode != ModeWriter || g.journal.Head() != (redoubt.Position{Epoch: 2, LSN: at.LSN}) {
 		t.Fatalf("%+v, head %s", r, g.journal.Head())
 	}
-	if _, comparing := g.copy.Differing(); !comparing {
+	if g.copy.snapshot().Resync == nil {
 		t.Error("nothing is compared")
 	}
 	if err := v.Write(make([]byte, 4096), 4096, true); err != nil {

@@ -1,11 +1,9 @@
 package source
 
 import (
-	"encoding/json"
 	"fmt"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/journal"
 )
 
 // Mode is what a source may do with its disks at present.
@@ -49,30 +47,6 @@ type Role struct {
 }
 
 const roleKey = "role"
-
-func loadRole(j *journal.Journal) (Role, error) {
-	b, ok, err := j.State(roleKey)
-	if err != nil {
-		return Role{}, err
-	}
-	if !ok {
-		e := j.Epoch()
-		return Role{Mode: ModeWriter, Epoch: e, Lineage: redoubt.Lineage{{Epoch: e}}}, nil
-	}
-	var r Role
-	if err := json.Unmarshal(b, &r); err != nil {
-		return Role{}, &redoubt.Error{Op: "read the group's role from the journal", Err: fmt.Errorf("%w: %v", redoubt.ErrCorrupt, err)}
-	}
-	return r, r.Lineage.Validate()
-}
-
-func (r Role) save(j *journal.Journal) error {
-	b, err := json.Marshal(r)
-	if err != nil {
-		return err
-	}
-	return j.PutState(roleKey, b)
-}
 
 // fenceError is what clients of a group in role r get for a write, or nil.
 func (r Role) fenceError() error {

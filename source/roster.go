@@ -48,7 +48,7 @@ func (ro *roster) remove(ctx context.Context, name string) (redoubt.Disk, error)
 	joining, follows := slices.Contains(id.Joining, d.ID), ro.authority.Role().Mode != ModeWriter
 	w := ro.contact.heard().welcome
 	job := w != nil && w.Job != nil
-	unknown := w != nil && len(w.Disks) > 0 && !slices.ContainsFunc(w.Disks, func(k redoubt.Disk) bool { return k.ID == d.ID })
+	unknown := w != nil && len(w.Disks) > 0 && diskIndex(w.Disks, d.ID) < 0
 	_, stopped := ro.authority.stopped()
 	_, gap := ro.custody.Gap()
 	_, _, copied := ro.copy.Progress()
@@ -99,23 +99,15 @@ func (ro *roster) learn(w ship.Welcome) {
 	if len(w.Disks) == 0 || w.Epoch != ro.authority.Role().Epoch {
 		return
 	}
-	there := func(id redoubt.DiskID) bool {
-		return slices.ContainsFunc(w.Disks, func(k redoubt.Disk) bool { return k.ID == id })
-	}
+	there := func(id redoubt.DiskID) bool { return diskIndex(w.Disks, id) >= 0 }
 	now := ro.authority.identity()
 	next := now
-	next.Next, next.Joining, next.Leaving, next.Foreign, next.Wanted = max(now.Next, w.NextDisk), nil, nil, nil, nil
+	next.Next, next.Foreign, next.Wanted = max(now.Next, w.NextDisk), nil, nil
 	for _, d := range now.Disks {
 		next.Next = max(next.Next, d.ID+1)
-		if !there(d.ID) {
-			next.Joining = append(next.Joining, d.ID)
-		}
 	}
-	for _, d := range now.Gone {
-		if there(d.ID) {
-			next.Leaving = append(next.Leaving, d.ID)
-		}
-	}
+	next.Joining = diskIDs(disksNotIn(now.Disks, w.Disks))
+	next.Leaving = diskIDs(numbered(now.Gone, diskIDs(w.Disks)...))
 	if fmt.Sprint(next) == fmt.Sprint(now) {
 		return
 	}

@@ -34,26 +34,6 @@ type settingWatch struct {
 	cancel  context.CancelFunc
 }
 
-// watchSetting returns the value of a setting, and a context that is cancelled when it changes.
-// The caller must call release.
-func watchSetting[T comparable](ctx context.Context, c *core, of func(*settings) T) (value T, holds context.Context, release func()) {
-	c.watchMu.Lock()
-	defer c.watchMu.Unlock()
-	value = of(c.settings())
-	holds, cancel := context.WithCancel(ctx)
-	w := &settingWatch{differs: func(s *settings) bool { return of(s) != value }, cancel: cancel}
-	if c.watches == nil {
-		c.watches = map[*settingWatch]bool{}
-	}
-	c.watches[w] = true
-	return value, holds, func() {
-		cancel()
-		c.watchMu.Lock()
-		defer c.watchMu.Unlock()
-		delete(c.watches, w)
-	}
-}
-
 // whileSet runs task in the background while a setting is not zero. When the setting changes, it
 // cancels the task and restarts it with the new value. wg is released once ctx is done and the task
 // has returned. A setting that is zero, as most are, needs no goroutine.
@@ -61,12 +41,22 @@ func whileSet[T comparable](ctx context.Context, wg *sync.WaitGroup, c *core, of
 	if ctx.Err() != nil {
 		return
 	}
-	value, holds, release := watchSetting(ctx, c, of)
+	holds, cancel := context.WithCancel(ctx)
+	c.watchMu.Lock()
+	value := of(c.settings())
+	w := &settingWatch{differs: func(s *settings) bool { return of(s) != value }, cancel: cancel}
+	if c.watches == nil {
+		c.watches = map[*settingWatch]bool{}
+	}
+	c.watches[w] = true
+	c.watchMu.Unlock()
 	wg.Add(1)
 	next := func() {
 		defer wg.Done()
 		<-holds.Done()
-		release()
+		c.watchMu.Lock()
+		delete(c.watches, w)
+		c.watchMu.Unlock()
 		whileSet(ctx, wg, c, of, task)
 	}
 	var zero T

@@ -2,7 +2,6 @@ package source
 
 import (
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/journal"
 )
 
 // standing is what an authority knows.
@@ -29,22 +28,25 @@ func (a *authority) load() (err error) {
 // openRole reads the role from the journal. In a new one, which group.json has not
 // noted yet, what that knows of a fence counts.
 func (a *authority) openRole() (err error) {
-	if a.role, err = loadRole(a.journal); err != nil {
+	var stored bool
+	if a.role, stored, err = loadState[Role](a.core, roleKey); err != nil {
 		return err
+	} else if stored {
+		return a.role.Lineage.Validate()
 	}
+	e := a.journal.Epoch()
+	a.role = Role{Mode: ModeWriter, Epoch: e, Lineage: redoubt.Lineage{{Epoch: e}}}
 	id := a.identity()
 	why := id.Barred
-	_, stored, err := a.journal.State(roleKey)
-	newJournal := !stored && id.Journal.ID != a.journal.ID()
-	if err != nil || !newJournal || why == nil {
-		return err
+	if id.Journal.ID == a.journal.ID() || why == nil {
+		return nil
 	}
 	if a.role, err = a.role.after(evFenced, cause{lineage: why.By, reason: why.Reason}); err != nil {
 		return err
 	}
 	a.role.Unrelated = true
 	a.log.Warn("the journal was lost while the group was read-only on this host; staying read-only", "why", why.Reason, "epoch", why.By.Current())
-	return a.role.save(a.journal)
+	return a.putState(roleKey, a.role)
 }
 
 // setRole makes r durable, then effective. The caller holds step.
@@ -87,7 +89,7 @@ func (a *authority) noteWhole(e redoubt.Epoch, at redoubt.LSN) (ok bool, err err
 		return false, nil
 	}
 	r.WholeAt = at
-	if err := r.save(a.journal); err != nil { // the mode stays, and mu is held
+	if err := a.putState(roleKey, r); err != nil { // the mode stays, and mu is held
 		return false, err
 	}
 	a.role = r
@@ -156,7 +158,7 @@ func (a *authority) endHold() error {
 
 // keepStop makes s durable, then visible.
 func (a *authority) keepStop(s stopped) error {
-	if err := a.saveBar(a.Role(), s, func(*journal.Journal) error { return a.putState(stopKey, s) }); err != nil {
+	if err := a.saveBar(a.Role(), s, stopKey, s); err != nil {
 		return err
 	}
 	a.mu.Lock()
@@ -171,16 +173,16 @@ func (a *authority) saveRole(r Role) error {
 	if r.Mode == ModeWriter && a.Role().Mode != ModeWriter {
 		a.expireWaiver()
 	}
-	return a.saveBar(r, a.lastStop(), r.save)
+	return a.saveBar(r, a.lastStop(), roleKey, r)
 }
 
-// saveBar makes a role or a stop durable by save, and the bar that follows from them.
-func (a *authority) saveBar(r Role, s stopped, save func(*journal.Journal) error) error {
+// saveBar makes a role or a stop, v, durable under key, and the bar that follows from them.
+func (a *authority) saveBar(r Role, s stopped, key string, v any) error {
 	why := whyBarred(r, s)
 	if why != nil {
 		a.noteBar(why)
 	}
-	if err := save(a.journal); err != nil {
+	if err := a.putState(key, v); err != nil {
 		return err
 	}
 	if why == nil {

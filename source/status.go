@@ -99,8 +99,8 @@ func (g *Group) Status() Status {
 	s.CopyDone, s.CopyTotal, s.CopyComplete = g.copy.Progress()
 	s.Joining = g.authority.identity().Joining
 	s.JoinDone, s.JoinTotal, _ = g.roster.adds.Progress()
-	s.CopyDiffering, s.Comparing = g.copy.Differing()
-	s.Baseline, s.CopyAgain = g.copy.baseline()
+	copied := g.copy.snapshot()
+	s.CopyDiffering, s.Comparing, s.Baseline, s.CopyAgain = copied.Copied, copied.Resync != nil, copied.Baseline, copied.Zeros
 	if c := g.secondary(); c != nil {
 		s.Acked = c.Acked()
 		if ws, err := c.Read(s.Acked+1, 1); s.Acked < s.Head.LSN && err == nil && len(ws) > 0 {

@@ -61,14 +61,7 @@ func (p Premises) Stopped() bool {
 func (p Premises) Members() []redoubt.Disk { return p.authority.identity().members() }
 
 // InUse reports whether any disk has a client.
-func (p Premises) InUse() bool {
-	for _, d := range p.Disks() {
-		if p.exports.server.Clients(d.Name) > 0 {
-			return true
-		}
-	}
-	return false
-}
+func (p Premises) InUse() bool { return p.exports.inUse() }
 
 // Keep makes up to 64 KiB durable, for as long as the group has its journal.
 func (p Premises) Keep(state []byte) error { return p.journal.PutState(tenantKey, state) }

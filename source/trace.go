@@ -1,12 +1,10 @@
 package source
 
 import (
-	"crypto/rand"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -183,19 +181,14 @@ type store struct {
 
 // readStore returns the ID of the folder of groups, empty if it has none.
 func readStore(dir string) (string, error) {
-	path := filepath.Join(dir, storeFile)
-	b, err := os.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return "", nil
-	}
-	if err != nil {
-		return "", err
-	}
+	const hint = "redoubtd uses this damaged file to recognise its data_dir. Check that the right file system is mounted at data_dir, then remove the file; redoubtd creates a new one"
 	var s store
-	if err := json.Unmarshal(b, &s); err != nil || s.ID == "" {
-		return "", &redoubt.Error{Op: "read", Object: path, Err: fmt.Errorf("%w: %v", redoubt.ErrCorrupt, err), Hint: "redoubtd uses this damaged file to recognise its data_dir. Check that the right file system is mounted at data_dir, then remove the file; redoubtd creates a new one"}
+	path := filepath.Join(dir, storeFile)
+	found, err := readJSON(path, &s, "read", hint)
+	if found && s.ID == "" {
+		err = &redoubt.Error{Op: "read", Object: path, Err: redoubt.ErrCorrupt, Hint: hint}
 	}
-	return s.ID, nil
+	return s.ID, err
 }
 
 // openStore is readStore, and gives the folder an ID at the first start. It is asked
@@ -207,9 +200,7 @@ func (c *Config) openStore() (string, error) {
 	if id, err := readStore(dir); err != nil || id != "" {
 		return id, err
 	}
-	var id [8]byte
-	_, _ = rand.Read(id[:]) // it never fails
-	s := store{Version: 1, ID: hex.EncodeToString(id[:])}
+	s := store{Version: 1, ID: randomID()}
 	if err := vfs.MakeDir(vfs.OS, dir, 1); err != nil {
 		return "", err
 	}

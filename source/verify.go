@@ -56,6 +56,8 @@ type VerifyStatus struct {
 	Repaired  Repair    // what the last repair since the start did
 
 	Trust trust.Status // of the worst disk; Suspicion is its text if health shows it
+	// Suspected names the disks that Suspicion is about: they are damaged, or at least trust.Suspected.
+	Suspected []string
 }
 
 // generation names the sums that were read from a moment on.
@@ -179,8 +181,8 @@ func (v *verifier) load() (err error) {
 // stamp changes with every write to the disks.
 func (v *verifier) stamp() string { return v.journal.ID() + " " + v.journal.Head().String() }
 
-// distrustUnwatched discards the trust in stored sums if the images may have changed unnoticed.
-func (v *verifier) distrustUnwatched() error {
+// discardUnwatchedSums discards the trust in stored sums if the images may have changed unnoticed.
+func (v *verifier) discardUnwatchedSums() error {
 	if v.authority.Role().Replaced {
 		return v.hurry()
 	}

@@ -3,7 +3,6 @@ package source
 import (
 	"context"
 	"errors"
-	"sync"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -22,13 +21,11 @@ func (g *Group) writer() writer { return writer{g} }
 
 // run serves the mode until ctx is done or the role has changed.
 func (m writer) run(ctx context.Context) {
-	ctx, cancel := context.WithCancel(ctx)
-	var wg sync.WaitGroup
-	m.lease.start(ctx, &wg)
+	ctx, wg, stop := newTasks(ctx)
+	defer stop()
+	m.lease.start(ctx, wg)
 	m.interference.refresh() // after a crash, a trace from an earlier epoch reveals no outside change
 	m.ship(ctx)
-	cancel()
-	wg.Wait()
 }
 
 // ship ships and copies until ctx is done or the group is fenced.
@@ -38,21 +35,19 @@ func (m writer) ship(ctx context.Context) {
 		m.runHeld(ctx)
 		return
 	}
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
+	ctx, wg, stop := newTasks(ctx)
+	defer stop()
 	stopCopy := m.runCopies(ctx)
 	defer stopCopy()
 	failovers := &planned{stopper: m.stopper, handleNewerEpoch: m.handleNewerEpoch, verify: m.verify}
 	wg.Go(func() { failovers.run(ctx) })
-	m.kind.keepRoom(ctx, &wg)
-	m.bookmarks.start(ctx, &wg)
+	m.kind.keepRoom(ctx, wg)
+	m.bookmarks.start(ctx, wg)
 	for ctx.Err() == nil {
 		s := ship.NewSender(ship.SenderOptions{
 			Journal: m.journal, Cursor: cursorName, Keep: keepName, Current: &replicatedDisks{verifier: m.verify, ctx: ctx}, Recent: m.disks, Hello: m.contact.hello,
 			Dial: m.host.Dial, Addrs: m.host.targets,
-			OnWelcome: m.onWelcome, OnNotice: m.stopper.noteNews, OnSend: m.contact.noteSent, OnAck: m.contact.noteAck, RateLimit: m.settings().ShipRate, Logger: m.log, Complaints: m.host.complaints, Now: m.host.Now,
+			OnWelcome: m.onWelcome, OnNotice: m.stopper.noteNews, OnSend: m.contact.noteSent, OnAck: m.contact.acked.Ring, RateLimit: m.settings().ShipRate, Logger: m.log, Complaints: m.host.complaints, Now: m.host.Now,
 			Pacer: m.contact.limit, Delays: m.delays, BeforeCopy: m.copy.deferred, Way: m.contact.way(),
 			BeforeGapEnds: m.verify.endCatchUp,
 		})
@@ -90,8 +85,7 @@ func (m writer) ship(ctx context.Context) {
 // for its end, so that nothing is announced while the journal is begun again,
 // and no copier takes the cursor that moves with it for an acknowledgement.
 func (m writer) runCopies(ctx context.Context) (stop func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	var wg sync.WaitGroup
+	ctx, wg, stop := newTasks(ctx)
 	wg.Go(func() {
 		for ; ctx.Err() == nil; _ = uptime.Sleep(ctx, retryAfter) {
 			err := m.copy.run(ctx)
@@ -104,12 +98,9 @@ func (m writer) runCopies(ctx context.Context) (stop func()) {
 			}
 		}
 	})
-	m.kind.replicate(ctx, &wg)
+	m.kind.replicate(ctx, wg)
 	wg.Go(func() { m.roster.run(ctx) })
-	return func() {
-		cancel()
-		wg.Wait()
-	}
+	return stop
 }
 
 // onWelcome takes what the secondary says before a stream begins.

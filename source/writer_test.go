@@ -45,7 +45,7 @@ func TestJoinRestsForResync(t *testing.T) {
 	})
 	h, g = openOne(t, cfg)
 	defer h.Close()
-	background(t, func() { g.contact.noteAck(); time.Sleep(50 * time.Microsecond) }) // who waits for the secondary looks at once
+	background(t, func() { g.contact.acked.Ring(); time.Sleep(50 * time.Microsecond) }) // who waits for the secondary looks at once
 	ctx, stop := context.WithCancel(t.Context())
 	ran := make(chan struct{})
 	go func() { h.Run(ctx); close(ran) }()
@@ -79,7 +79,7 @@ func TestCopyRestsForAnew(t *testing.T) {
 	for range copyAheadAll / copyAheadLeast { // others copy, too
 		defer g.host.room.enter()()
 	}
-	background(t, func() { g.contact.noteAck(); time.Sleep(50 * time.Microsecond) })
+	background(t, func() { g.contact.acked.Ring(); time.Sleep(50 * time.Microsecond) })
 	ctx, stop := context.WithCancel(t.Context())
 	ran := make(chan struct{})
 	go func() { h.Run(ctx); close(ran) }()
