@@ -15,9 +15,6 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/capture"
 )
 
-// captured reports whether the group's machine keeps its own disks. See docs/internals/capture.md.
-func (c *core) captured() bool { return c.cfg.captured() }
-
 // Captured reports whether the group takes cuts of a machine that keeps its own disks.
 func (g *Group) Captured() bool { return g.cfg.captured() }
 

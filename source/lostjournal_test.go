@@ -216,7 +216,7 @@ func TestFenceOutlivesTheJournal(t *testing.T) {
 			r.Mode = ModeReplica
 			return g.authority.setRole(r)
 		},
-		"stopped": func(g *Group) error { return g.stopper.stopClients(stopped{Job: 7, Epoch: 1}) },
+		"stopped": func(g *Group) error { return g.stopper.stopClients(&ship.JobOrder{ID: 7}, func() error { return nil }) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newLossBed(t)

@@ -46,7 +46,7 @@ func TestStopIsDurable(t *testing.T) {
 	if err := v.Write(data, 0, false); err != nil {
 		t.Fatal(err)
 	}
-	r, err := g.stopper.stop(t.Context(), &ship.JobOrder{ID: 7, Limit: int64(time.Minute)})
+	r, err := g.kind.stop(t.Context(), &ship.JobOrder{ID: 7, Limit: int64(time.Minute)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -115,7 +115,7 @@ func TestStopAfterADiskWasRemoved(t *testing.T) {
 	}
 	stops := func(job uint64) {
 		t.Helper()
-		r, err := g.stopper.stop(t.Context(), &ship.JobOrder{ID: job, Limit: int64(time.Minute)})
+		r, err := g.kind.stop(t.Context(), &ship.JobOrder{ID: job, Limit: int64(time.Minute)})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -151,7 +151,7 @@ func TestStopNeedsTheHook(t *testing.T) {
 			}
 			h, g := openOne(t, cfg)
 			defer h.Close()
-			_, err := g.stopper.stop(t.Context(), &ship.JobOrder{ID: 1})
+			_, err := g.kind.stop(t.Context(), &ship.JobOrder{ID: 1})
 			if err == nil || name == "fails" && !strings.Contains(redoubt.Hint(err), "no room") {
 				t.Errorf("%v, hint %q", err, redoubt.Hint(err))
 			}
@@ -172,7 +172,7 @@ func TestForcedSourceRefusesTheJob(t *testing.T) {
 	if _, err := g.ForceResume(); !errors.Is(err, redoubt.ErrState) {
 		t.Errorf("forced what is not stopped: %v", err)
 	}
-	if _, err := g.stopper.stop(t.Context(), &ship.JobOrder{ID: 3}); err != nil {
+	if _, err := g.kind.stop(t.Context(), &ship.JobOrder{ID: 3}); err != nil {
 		t.Fatal(err)
 	}
 	if job, err := g.ForceResume(); err != nil || job != 3 {
@@ -254,7 +254,7 @@ func TestUnprotectedWhilePlanned(t *testing.T) {
 	if r := p.report; r == nil || r.What != ship.JobProgress || r.Acked != 0 {
 		t.Errorf("report %+v", r)
 	}
-	if _, err := g.stopper.stop(t.Context(), &ship.JobOrder{ID: 7}); err != nil {
+	if _, err := g.kind.stop(t.Context(), &ship.JobOrder{ID: 7}); err != nil {
 		t.Error(err)
 	}
 }

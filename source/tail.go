@@ -97,7 +97,7 @@ func (c *core) journalIncomplete(role Role) bool {
 	if role.Unrelated || role.Mode != ModeFenced {
 		return role.Unrelated
 	}
-	if c.captured() { // the machine wrote after its last cut, unless a planned failover had stopped it there
+	if !c.journalsEveryWrite { // the machine wrote after its last cut, unless a planned failover had stopped it there
 		stop, _, err := loadState[stopped](c, stopKey)
 		fork, _ := role.FencedBy.PartsFrom(role.Epoch)
 		wasStopped := stop.Held && stop.Epoch == role.Epoch
