@@ -179,7 +179,7 @@ func (o *pointOpener) tryNewest(ctx context.Context, g *catalog.Group, t *trial)
 	}
 	defer func() { _ = v.Close() }()
 	if t.loss.segments > 0 && !t.spared {
-		if err := o.readCheck(*g).findLost(ctx, v); err != nil {
+		if err := o.readCheck(*g).findLost(v); err != nil {
 			return err
 		}
 		t.spared = true
@@ -231,5 +231,5 @@ func (o *pointOpener) LostData(ctx context.Context, id redoubt.GroupID, p redoub
 		return err
 	}
 	defer v.Close()
-	return o.readCheck(g).findLost(ctx, v)
+	return o.readCheck(g).findLost(v)
 }

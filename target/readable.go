@@ -40,6 +40,7 @@ type ReadCheck struct {
 	store  *Store
 	group  *catalog.Group
 	survey *shards.Survey
+	advice string // ends the hint, unless the caller searches for a readable point itself
 }
 
 // ReadCheck returns a new check for a group.
@@ -63,7 +64,9 @@ func (c *ReadCheck) Check(ctx context.Context, v *view.View) error {
 	}
 	var err error
 	if c.survey.AnyMissing() || !surveyed && c.degraded() {
-		err = c.find(limited, v, c.survey.Missing)
+		err = c.find(v, func(d redoubt.DiskID, e redoubt.Extent) (*index.Piece, error) {
+			return v.Find(limited, d, e, c.survey.Missing)
+		})
 	}
 	if err == nil {
 		err = c.sample(limited, v)
@@ -86,18 +89,16 @@ func (c *ReadCheck) degraded() bool {
 }
 
 // findLost fails if data of the point is in a segment that the catalog records as lost. It asks no node.
-func (c *ReadCheck) findLost(ctx context.Context, v *view.View) error {
-	return c.find(ctx, v, func(e redoubt.Epoch, ordinal uint64) bool {
-		sg, err := c.store.shards.Segment(shards.SeriesOf(c.group, e), ordinal)
-		return err != nil || sg.Lost() // describe reports the error.
-	})
+func (c *ReadCheck) findLost(v *view.View) error {
+	c.advice = fmt.Sprintf("; an earlier recovery point may still be readable: try redoubt failover test %s --at TIME", c.group.ID)
+	return c.find(v, v.FindLost)
 }
 
-// find describes the first data of the point that is in a segment for which missing is true.
-func (c *ReadCheck) find(ctx context.Context, v *view.View, missing func(redoubt.Epoch, uint64) bool) error {
+// find describes the first data of the point that search returns.
+func (c *ReadCheck) find(v *view.View, search func(redoubt.DiskID, redoubt.Extent) (*index.Piece, error)) error {
 	for _, d := range v.Disks() {
 		for e := range c.Ranges(d) {
-			piece, err := v.Find(ctx, d.ID, e, missing)
+			piece, err := search(d.ID, e)
 			if err != nil {
 				return &redoubt.Error{Op: "find the data of disk", Object: d.Name, Err: err}
 			}
@@ -155,9 +156,8 @@ func (c *ReadCheck) describe(d redoubt.Disk, piece *index.Piece) error {
 		hint = "start redoubtd on " + strings.Join(silent, ", ")
 	case sg.Lost() && c.group.Permits(catalog.OpResynchronise) == nil:
 		hint = fmt.Sprintf("if the host is running, redoubt resync %s makes it send the missing data again", c.group.ID)
-	case sg.Lost():
-		hint = fmt.Sprintf("an earlier recovery point may still be readable: try redoubt failover test %s --at TIME", c.group.ID)
 	}
+	hint += c.advice
 	return &redoubt.Error{Op: "read disk", Object: d.Name, Err: &missingData{piece.Extent, sg}, Hint: hint}
 }
 

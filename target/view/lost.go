@@ -1,6 +1,7 @@
 package view
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/redoubt-dr/redoubt"
@@ -10,35 +11,32 @@ import (
 // Lost reports whether any of the range lies in a segment of which too few shards are
 // left. It asks index and catalog, and reads no data.
 func (v *View) Lost(d redoubt.DiskID, e redoubt.Extent) (bool, error) {
-	for from := e.Off; from < e.End(); {
-		lost := false
-		err := v.read(d, e, func(ctx context.Context, _ redoubt.Disk) error {
+	piece, err := v.FindLost(d, e)
+	return piece != nil, err
+}
+
+// FindLost returns the first data in a range that lies in a lost segment, or nil. It skips holes, and
+// each step has the time limit of a read.
+func (v *View) FindLost(d redoubt.DiskID, e redoubt.Extent) (piece *index.Piece, err error) {
+	var unknown error
+	lost := func(epoch redoubt.Epoch, ordinal uint64) bool {
+		sg, err := v.r.o.Shards.Segment(v.series[epoch], ordinal)
+		unknown = err
+		return err != nil || sg.Lost()
+	}
+	for from := e.Off; from < e.End() && piece == nil; {
+		err = v.read(d, e, func(ctx context.Context, _ redoubt.Disk) error {
 			data, ok, err := v.prefix.NextData(ctx, d, from, e.End(), nextDataMax)
 			if from = e.End(); err != nil || !ok {
 				return err
 			}
 			from = data.End()
-			lost, err = v.anyLost(ctx, d, data)
-			return err
+			piece, err = v.Find(ctx, d, data, lost)
+			return cmp.Or(err, unknown)
 		})
-		if lost || err != nil {
-			return lost, err
+		if err != nil {
+			return nil, err
 		}
 	}
-	return false, nil
-}
-
-func (v *View) anyLost(ctx context.Context, d redoubt.DiskID, e redoubt.Extent) (bool, error) {
-	pieces, err := v.prefix.Lookup(ctx, d, e)
-	if err != nil {
-		return false, err
-	}
-	for i := range pieces {
-		if q := &pieces[i]; q.Kind == index.Data {
-			if sg, err := v.r.o.Shards.Segment(v.series[q.Ref.Epoch], q.Ref.Ordinal); err != nil || sg.Lost() {
-				return err == nil, err
-			}
-		}
-	}
-	return false, nil
+	return piece, nil
 }

@@ -9,6 +9,7 @@ import (
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/config"
+	"github.com/redoubt-dr/redoubt/internal/health"
 	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
@@ -167,7 +168,7 @@ func (h *Host) define(ctx context.Context, group, name string) (at *adminv1.SetM
 // whyNotShipping says why a group ships nothing, "" if it does.
 func whyNotShipping(g *adminv1.Group) string {
 	for _, r := range g.Health.GetReasons() {
-		if r.Code == "first-copy-waits" {
+		if r.Code == health.FirstCopyWaits.Code {
 			return r.Text
 		}
 	}
