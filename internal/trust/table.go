@@ -7,9 +7,10 @@ type Doubt int
 const (
 	NoDoubt    Doubt = 0
 	Unverified Doubt = 1 // nothing suggests a change, but one could have been missed
-	Possible   Doubt = 2 // the sign was weak, or a verification has listed the change or could not look for it
-	Suspected  Doubt = 3 // something has changed, perhaps because an operator restored the host
-	Observed   Doubt = 4 // another program has changed the disk, and nobody knows how
+	Overruled  Doubt = 2 // there was a sign, but a copy has taken the disk as it is, or is doing so
+	Possible   Doubt = 3 // the sign was weak, or a verification has listed the change or could not look for it
+	Suspected  Doubt = 4 // something has changed, perhaps because an operator restored the host
+	Observed   Doubt = 5 // another program has changed the disk, and nobody knows how
 )
 
 // Disk is the trust in one disk. A damaged disk keeps its doubt, which counts again once the damage is accepted.
@@ -77,14 +78,14 @@ func next(d Disk, e Event, c Copy) Disk {
 	case e.Raises() >= Possible && c != Safe:
 		return Disk{max(d.Doubt, e.Raises()), true}
 	case e == Copied && c == Unchecked && d.Doubt >= Possible:
-		return Disk{Unverified, true} // the damage replaces the doubt, or the next read would undo its acceptance
+		return Disk{Overruled, true} // otherwise the next read would undo the acceptance of the damage
 	case e == Copied && c == OrderedUnseen && d.Doubt >= Suspected:
 		return Disk{d.Doubt, true}
 	case e == Copied && c == Ordered && d.Doubt == Observed:
 		return Disk{d.Doubt, true}
 
 	case e == Approved && d.Doubt != Observed:
-		return Disk{min(d.Doubt, Unverified), d.Damaged}
+		return Disk{min(d.Doubt, Overruled), d.Damaged}
 	case e == Examined && d.Doubt >= Possible:
 		return Disk{Possible, d.Damaged}
 	case e == Examined, e == FoundEqual:
