@@ -2,6 +2,7 @@ package catalog
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"testing"
 	"time"
@@ -192,9 +193,7 @@ func FuzzDecodeCommand(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if len(b) > 4 { // a right checksum lets the fuzzer in
 			n := len(b) - 4
-			e := encoder{b: bytes.Clone(b[:n])}
-			e.u32(redoubt.Checksum(e.b))
-			b = e.b
+			b = binary.BigEndian.AppendUint32(bytes.Clone(b[:n]), redoubt.Checksum(b[:n]))
 		}
 		v, err := DecodeEnvelope(b)
 		if err != nil {
@@ -244,15 +243,13 @@ func fixSums(b []byte) []byte {
 	}
 	crc := redoubt.Checksum(b[:pre])
 	for at := pre; at+recordHead+4 <= len(b); {
-		d := decoder{b: b[at+1:]}
-		n := int(d.u32())
+		n := int(binary.BigEndian.Uint32(b[at+1:]))
 		if n > len(b)-at-recordHead-4 {
 			break
 		}
 		end := at + recordHead + n
 		crc = redoubt.ChecksumUpdate(crc, b[at:end])
-		e := encoder{b: b[:end]}
-		e.u32(crc)
+		binary.BigEndian.PutUint32(b[end:], crc)
 		at = end + 4
 	}
 	return b

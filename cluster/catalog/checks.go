@@ -35,9 +35,9 @@ type PutCheck struct {
 
 func (c PutCheck) kind() kind { return kindPutCheck }
 
-func (c PutCheck) encode(e *encoder) {
-	e.str(string(c.Group))
-	e.check(&c.Check)
+func (c *PutCheck) code(cd *coder) {
+	cd.groupID(&c.Group)
+	cd.check(&c.Check)
 }
 
 func (c PutCheck) check() error {
@@ -71,29 +71,25 @@ func (c PutCheck) apply(s *state) (any, error) {
 	return nil, nil
 }
 
-func (e *encoder) check(c *Check) {
-	e.str(c.ID)
-	e.pos(c.Position)
-	e.i64(c.Time)
-	e.str(c.Script)
-	e.str(string(c.Node))
-	e.bool(c.Passed)
-	e.i64(c.RTO)
-	e.bytes(c.Receipt)
+func (cd *coder) check(c *Check) {
+	cd.str(&c.ID, maxName, "check")
+	cd.pos(&c.Position)
+	cd.i64(&c.Time)
+	cd.str(&c.Script, maxName, "script")
+	cd.nodeID(&c.Node)
+	cd.bool(&c.Passed)
+	cd.i64(&c.RTO)
+	cd.bytes(&c.Receipt, MaxReceipt, "receipt")
 }
 
-func (d *decoder) checkValue() Check {
-	return Check{ID: d.str(maxName, "check"), Position: d.pos(), Time: d.i64(), Script: d.str(maxName, "script"), Node: d.nodeID(),
-		Passed: d.bool(), RTO: d.i64(), Receipt: d.bytes(MaxReceipt, "receipt")}
-}
-
-func (s *state) loadCheck(d *decoder) {
-	c := PutCheck{Group: d.groupID(), Check: d.checkValue()}
-	if d.err != nil {
+func (s *state) loadCheck(cd *coder) {
+	var c PutCheck
+	c.code(cd)
+	if cd.err != nil {
 		return
 	}
 	if s.groups[c.Group] == nil || c.check() != nil || len(s.checks[c.Group]) >= MaxChecks {
-		d.bad("a recovery check record is invalid")
+		cd.bad("a recovery check record is invalid")
 		return
 	}
 	s.checks[c.Group] = append(s.checks[c.Group], c.Check)

@@ -11,9 +11,11 @@ import (
 // the same one again changes nothing. ErrExists if it has another one.
 type NameCluster struct{ ID string }
 
-func (c NameCluster) kind() kind        { return kindNameCluster }
-func (c NameCluster) encode(e *encoder) { e.str(c.ID) }
-func (c NameCluster) check() error      { return redoubt.ValidName("cluster", c.ID) }
+func (c NameCluster) kind() kind      { return kindNameCluster }
+func (c *NameCluster) code(cd *coder) { cd.clusterID(&c.ID) }
+
+func (cd *coder) clusterID(id *string) { cd.str(id, maxName, "cluster") }
+func (c NameCluster) check() error     { return redoubt.ValidName("cluster", c.ID) }
 
 func (c NameCluster) apply(s *state) (any, error) {
 	if s.cluster != "" && s.cluster != c.ID {
@@ -48,14 +50,14 @@ func Waits(c Command) bool {
 // identity writes who the cluster is; nothing if it has no identity yet.
 func (w *snapshotWriter) identity(s *state) {
 	if s.cluster != "" {
-		w.record(recCluster, func(e *encoder) { e.str(s.cluster) })
+		w.record(recCluster, func(cd *coder) { cd.clusterID(&s.cluster) })
 	}
 }
 
-func (s *state) loadIdentity(d *decoder) {
-	id := d.str(maxName, "cluster")
+func (s *state) loadIdentity(cd *coder) {
+	id := read(cd.clusterID)
 	if s.cluster != "" || redoubt.ValidName("cluster", id) != nil {
-		d.bad("the cluster ID is invalid")
+		cd.bad("the cluster ID is invalid")
 		return
 	}
 	s.cluster = id

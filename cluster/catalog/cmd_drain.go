@@ -21,11 +21,11 @@ type DrainNode struct {
 
 func (c DrainNode) kind() kind { return kindDrainNode }
 
-func (c DrainNode) encode(e *encoder) {
-	e.str(string(c.ID))
-	e.str(string(c.Successor))
-	e.bool(c.Leave)
-	e.bool(c.Cancel)
+func (c *DrainNode) code(cd *coder) {
+	cd.nodeID(&c.ID)
+	cd.nodeID(&c.Successor)
+	cd.bool(&c.Leave)
+	cd.bool(&c.Cancel)
 }
 
 func (c DrainNode) check() error {
@@ -110,9 +110,9 @@ type RemoveNode struct {
 
 func (c RemoveNode) kind() kind { return kindRemoveNode }
 
-func (c RemoveNode) encode(e *encoder) {
-	e.str(string(c.ID))
-	e.bool(c.Force)
+func (c *RemoveNode) code(cd *coder) {
+	cd.nodeID(&c.ID)
+	cd.bool(&c.Force)
 }
 
 func (c RemoveNode) check() error { return redoubt.ValidName("node", string(c.ID)) }

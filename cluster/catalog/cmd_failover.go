@@ -16,10 +16,10 @@ type CommitFailover struct {
 func (c CommitFailover) kind() kind   { return kindCommitFailover }
 func (c CommitFailover) check() error { return redoubt.ValidName("group", string(c.Group)) }
 
-func (c CommitFailover) encode(e *encoder) {
-	e.str(string(c.Group))
-	e.uvar(uint64(c.Epoch))
-	e.i64(c.Now)
+func (c *CommitFailover) code(cd *coder) {
+	cd.groupID(&c.Group)
+	cd.epoch(&c.Epoch)
+	cd.i64(&c.Now)
 }
 
 func (c CommitFailover) apply(s *state) (any, error) {
@@ -49,10 +49,10 @@ type CancelFailover struct {
 
 func (c CancelFailover) kind() kind { return kindCancelFailover }
 
-func (c CancelFailover) encode(e *encoder) {
-	e.str(string(c.Group))
-	e.uvar(uint64(c.NewEpoch))
-	e.i64(c.Now)
+func (c *CancelFailover) code(cd *coder) {
+	cd.groupID(&c.Group)
+	cd.epoch(&c.NewEpoch)
+	cd.i64(&c.Now)
 }
 
 func (c CancelFailover) check() error {
@@ -95,10 +95,10 @@ type ReverseReplicate struct {
 func (c ReverseReplicate) kind() kind   { return kindReverseReplicate }
 func (c ReverseReplicate) check() error { return redoubt.ValidName("group", string(c.Group)) }
 
-func (c ReverseReplicate) encode(e *encoder) {
-	e.str(string(c.Group))
-	e.uvar(uint64(c.Epoch))
-	e.i64(c.Now)
+func (c *ReverseReplicate) code(cd *coder) {
+	cd.groupID(&c.Group)
+	cd.epoch(&c.Epoch)
+	cd.i64(&c.Now)
 }
 
 func (c ReverseReplicate) apply(s *state) (any, error) {
@@ -121,8 +121,16 @@ type RecordReceipt struct {
 	Receipt Receipt
 }
 
-func (c RecordReceipt) kind() kind        { return kindRecordReceipt }
-func (c RecordReceipt) encode(e *encoder) { e.str(string(c.Group)); e.receipt(&c.Receipt) }
+func (c RecordReceipt) kind() kind { return kindRecordReceipt }
+func (c *RecordReceipt) code(cd *coder) {
+	cd.groupID(&c.Group)
+	present := true // The format is that of a group's optional receipt.
+	cd.bool(&present)
+	if !present {
+		cd.bad("the loss receipt is missing")
+	}
+	cd.receipt(&c.Receipt)
+}
 
 func (c RecordReceipt) check() error {
 	r := c.Receipt

@@ -27,16 +27,12 @@ const maxAhead = 1 << 32
 
 func (c FollowEpoch) kind() kind { return kindFollowEpoch }
 
-func (c FollowEpoch) encode(e *encoder) {
-	e.str(string(c.Group))
-	e.uvar(uint64(c.Epoch))
-	e.uvar(uint64(c.Source))
-	e.str(c.Reason)
-	e.i64(c.Now)
-}
-
-func decodeFollowEpoch(d *decoder) Command {
-	return FollowEpoch{Group: d.groupID(), Epoch: d.epoch(), Source: d.epoch(), Reason: d.str(maxText, "reason"), Now: d.i64()}
+func (c *FollowEpoch) code(cd *coder) {
+	cd.groupID(&c.Group)
+	cd.epoch(&c.Epoch)
+	cd.epoch(&c.Source)
+	cd.str(&c.Reason, maxText, "reason")
+	cd.i64(&c.Now)
 }
 
 func (c FollowEpoch) check() error {

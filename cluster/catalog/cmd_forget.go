@@ -22,9 +22,9 @@ type ForgetGroup struct {
 
 func (c ForgetGroup) kind() kind { return kindForgetGroup }
 
-func (c ForgetGroup) encode(e *encoder) {
-	e.str(string(c.Group))
-	e.str(c.UUID)
+func (c *ForgetGroup) code(cd *coder) {
+	cd.groupID(&c.Group)
+	cd.str(&c.UUID, maxName, "uuid")
 }
 
 func (c ForgetGroup) check() error { return redoubt.ValidName("group", string(c.Group)) }
@@ -72,16 +72,24 @@ func (c *Catalog) Forgotten(uuid string) bool {
 	return c.s.forgotten[uuid] != 0
 }
 
+func (cd *coder) forgotten(uuid *string, last *redoubt.Epoch) {
+	cd.str(uuid, maxName, "uuid")
+	cd.epoch(last)
+}
+
 func (w *snapshotWriter) forgotten(s *state) {
 	for _, uuid := range slices.Sorted(maps.Keys(s.forgotten)) {
-		w.record(recForgotten, func(e *encoder) { e.str(uuid); e.uvar(uint64(s.forgotten[uuid])) })
+		had := s.forgotten[uuid]
+		w.record(recForgotten, func(cd *coder) { cd.forgotten(&uuid, &had) })
 	}
 }
 
-func (s *state) loadForgotten(d *decoder) {
-	uuid, had := d.str(maxName, "uuid"), d.epoch()
+func (s *state) loadForgotten(cd *coder) {
+	var uuid string
+	var had redoubt.Epoch
+	cd.forgotten(&uuid, &had)
 	if had == 0 || s.forgotten[uuid] != 0 || s.byUUID[uuid] != "" {
-		d.bad("the record of a group removed with redoubt group forget is invalid")
+		cd.bad("the record of a group removed with redoubt group forget is invalid")
 	}
 	s.forgotten[uuid] = had
 }

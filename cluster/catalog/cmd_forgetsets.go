@@ -5,9 +5,9 @@ package catalog
 // are; what it does in a log must not change. Result: nil.
 type ForgetSets struct{}
 
-func (c ForgetSets) kind() kind      { return kindForgetSets }
-func (c ForgetSets) encode(*encoder) {}
-func (c ForgetSets) check() error    { return nil }
+func (c ForgetSets) kind() kind   { return kindForgetSets }
+func (c *ForgetSets) code(*coder) {}
+func (c ForgetSets) check() error { return nil }
 
 func (c ForgetSets) apply(s *state) (any, error) {
 	s.dropSets(func(g *Group, m SetMember) bool { return known(g, m.Position.Epoch) })

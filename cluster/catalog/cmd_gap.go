@@ -24,17 +24,13 @@ type OpenGap struct {
 
 func (c OpenGap) kind() kind { return kindOpenGap }
 
-func (c OpenGap) encode(e *encoder) {
-	e.str(string(c.Group))
-	e.uvar(uint64(c.Epoch))
-	e.uvar(c.OwnerTerm)
-	e.lsn(c.After)
-	e.u8(uint8(c.Cause))
-	e.i64(c.Now)
-}
-
-func decodeOpenGap(d *decoder) Command {
-	return OpenGap{Group: d.groupID(), Epoch: d.epoch(), OwnerTerm: d.uvar(), After: d.lsn(), Cause: GapCause(d.u8()), Now: d.i64()}
+func (c *OpenGap) code(cd *coder) {
+	cd.groupID(&c.Group)
+	cd.epoch(&c.Epoch)
+	cd.uvar(&c.OwnerTerm)
+	cd.lsn(&c.After)
+	enum(cd, &c.Cause)
+	cd.i64(&c.Now)
 }
 
 func (c OpenGap) check() error {
@@ -76,30 +72,29 @@ func (g *Group) catchUp(from, to State) {
 	}
 }
 
-func (e *encoder) gaps(list []Gap) {
-	e.uvar(uint64(len(list)))
-	for _, g := range list {
-		e.uvar(uint64(g.Epoch))
-		e.lsn(g.After)
-		e.lsn(g.Whole)
-		e.i64(g.Since)
-		e.i64(g.Until)
-		e.i64(g.Opened)
-		e.u8(uint8(g.Cause))
-	}
+func (cd *coder) gaps(gaps *[]Gap) {
+	var last Gap
+	list(cd, gaps, maxLineage, "number of gaps", func(g *Gap) {
+		cd.epoch(&g.Epoch)
+		cd.lsn(&g.After)
+		cd.lsn(&g.Whole)
+		cd.i64(&g.Since)
+		cd.i64(&g.Until)
+		cd.i64(&g.Opened)
+		enum(cd, &g.Cause)
+		if !gapMayFollow(*g, last) {
+			cd.bad("a gap record is invalid")
+		}
+		last = *g
+	})
 }
 
-func (d *decoder) gaps() (out []Gap) {
-	var last redoubt.Position
-	for range d.count(maxLineage, "number of gaps") {
-		g := Gap{Epoch: d.epoch(), After: d.lsn(), Whole: d.lsn(), Since: d.i64(), Until: d.i64(), Opened: d.i64(), Cause: GapCause(d.u8())}
-		at := redoubt.Position{Epoch: g.Epoch, LSN: g.After}
-		afterOpen := len(out) > 0 && out[len(out)-1].Epoch == g.Epoch && out[len(out)-1].Open()
-		if g.Epoch == 0 || at.Compare(last) < 0 || g.Whole != 0 && g.Whole <= g.After || afterOpen && g.Cause != GapReread {
-			d.bad("a gap record is invalid")
-			return nil
-		}
-		out, last = append(out, g), at
+// gapMayFollow reports whether g is valid after last, which is zero before the first gap.
+func gapMayFollow(g, last Gap) bool {
+	wellFormed := g.Epoch != 0 && (g.Whole == 0 || g.Whole > g.After)
+	if g.Epoch != last.Epoch {
+		return wellFormed && g.Epoch > last.Epoch
 	}
-	return out
+	notInOpenGap := !last.Open() || g.Cause == GapReread
+	return wellFormed && g.After >= last.After && notInOpenGap
 }

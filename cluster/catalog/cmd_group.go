@@ -25,21 +25,15 @@ type CreateGroup struct {
 
 func (c CreateGroup) kind() kind { return kindCreateGroup }
 
-func (c CreateGroup) encode(e *encoder) {
-	e.str(string(c.ID))
-	e.str(c.UUID)
-	e.str(c.Source)
-	e.str(c.SourceAddr)
-	e.disks(c.Disks)
-	e.uvar(uint64(c.K))
-	e.uvar(uint64(c.M))
-	e.i64(c.Now)
-}
-
-func decodeCreateGroup(d *decoder) CreateGroup {
-	return CreateGroup{ID: d.groupID(), UUID: d.str(maxName, "uuid"), Source: d.str(maxName, "source"),
-		SourceAddr: d.str(maxAddr, "address"), Disks: d.disks(), K: int(d.uvarMax(MaxShards, "data shards")),
-		M: int(d.uvarMax(MaxShards, "parity shards")), Now: d.i64()}
+func (c *CreateGroup) code(cd *coder) {
+	cd.groupID(&c.ID)
+	cd.str(&c.UUID, maxName, "uuid")
+	cd.str(&c.Source, maxName, "source")
+	cd.str(&c.SourceAddr, maxAddr, "address")
+	cd.disks(&c.Disks)
+	bounded(cd, &c.K, MaxShards, "data shards")
+	bounded(cd, &c.M, MaxShards, "parity shards")
+	cd.i64(&c.Now)
 }
 
 func (c CreateGroup) check() error {
@@ -120,14 +114,10 @@ type UpdateGroup struct {
 
 func (c UpdateGroup) kind() kind { return kindUpdateGroup }
 
-func (c UpdateGroup) encode(e *encoder) {
-	e.str(string(c.Group))
-	e.str(c.SourceAddr)
-	e.disks(c.Disks)
-}
-
-func decodeUpdateGroup(d *decoder) Command {
-	return UpdateGroup{Group: d.groupID(), SourceAddr: d.str(maxAddr, "address"), Disks: d.disks()}
+func (c *UpdateGroup) code(cd *coder) {
+	cd.groupID(&c.Group)
+	cd.str(&c.SourceAddr, maxAddr, "address")
+	cd.disks(&c.Disks)
 }
 
 func (c UpdateGroup) check() error {
@@ -161,14 +151,10 @@ type SetOwner struct {
 
 func (c SetOwner) kind() kind { return kindSetOwner }
 
-func (c SetOwner) encode(e *encoder) {
-	e.str(string(c.Group))
-	e.str(string(c.Node))
-	e.uvar(c.Term)
-}
-
-func decodeSetOwner(d *decoder) Command {
-	return SetOwner{Group: d.groupID(), Node: redoubt.NodeID(d.str(maxName, "node")), Term: d.uvar()}
+func (c *SetOwner) code(cd *coder) {
+	cd.groupID(&c.Group)
+	cd.nodeID(&c.Node)
+	cd.uvar(&c.Term)
 }
 
 func (c SetOwner) check() error {

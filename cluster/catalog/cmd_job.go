@@ -27,23 +27,18 @@ type BeginJob struct {
 
 func (c BeginJob) kind() kind { return kindBeginJob }
 
-func (c BeginJob) encode(e *encoder) {
-	e.jobRef(c.Job)
-	e.u8(uint8(c.Kind))
-	e.str(c.By)
-	e.str(string(c.Node))
-	e.bool(c.Fixed)
-	e.uvar(uint64(c.Epoch))
-	e.i64(c.Limit)
-	e.bool(c.Hydrate)
-	e.effect(c.Do)
-	e.str(c.Note)
-	e.i64(c.Now)
-}
-
-func decodeBeginJob(d *decoder) Command {
-	return BeginJob{Job: d.jobRef(), Kind: JobKind(d.u8()), By: d.note("name"), Node: d.nodeID(), Fixed: d.bool(), Epoch: d.epoch(),
-		Limit: d.i64(), Hydrate: d.bool(), Do: d.effect(), Note: d.note("note"), Now: d.i64()}
+func (c *BeginJob) code(cd *coder) {
+	cd.jobRef(&c.Job)
+	enum(cd, &c.Kind)
+	cd.str(&c.By, MaxNote, "name")
+	cd.nodeID(&c.Node)
+	cd.bool(&c.Fixed)
+	cd.epoch(&c.Epoch)
+	cd.i64(&c.Limit)
+	cd.bool(&c.Hydrate)
+	cd.effect(&c.Do)
+	cd.str(&c.Note, MaxNote, "note")
+	cd.i64(&c.Now)
 }
 
 func (c BeginJob) check() error {
@@ -196,11 +191,11 @@ type ClaimJob struct {
 
 func (c ClaimJob) kind() kind { return kindClaimJob }
 
-func (c ClaimJob) encode(e *encoder) {
-	e.jobRef(c.Job)
-	e.str(string(c.Node))
-	e.uvar(c.Term)
-	e.i64(c.Now)
+func (c *ClaimJob) code(cd *coder) {
+	cd.jobRef(&c.Job)
+	cd.nodeID(&c.Node)
+	cd.uvar(&c.Term)
+	cd.i64(&c.Now)
 }
 
 func (c ClaimJob) check() error {

@@ -26,22 +26,17 @@ type StepJob struct {
 
 func (c StepJob) kind() kind { return kindStepJob }
 
-func (c StepJob) encode(e *encoder) {
-	e.jobRef(c.Job)
-	e.uvar(c.Term)
-	e.u8(uint8(c.Step))
-	e.bool(c.Finish)
-	e.effect(c.Do)
-	e.str(c.Note)
-	e.i64(c.Held)
-	e.uvar(c.Done)
-	e.uvar(c.Total)
-	e.i64(c.Now)
-}
-
-func decodeStepJob(d *decoder) Command {
-	return StepJob{Job: d.jobRef(), Term: d.uvar(), Step: JobStep(d.u8()), Finish: d.bool(), Do: d.effect(), Note: d.note("note"),
-		Held: d.i64(), Done: d.uvar(), Total: d.uvar(), Now: d.i64()}
+func (c *StepJob) code(cd *coder) {
+	cd.jobRef(&c.Job)
+	cd.uvar(&c.Term)
+	enum(cd, &c.Step)
+	cd.bool(&c.Finish)
+	cd.effect(&c.Do)
+	cd.str(&c.Note, MaxNote, "note")
+	cd.i64(&c.Held)
+	cd.uvar(&c.Done)
+	cd.uvar(&c.Total)
+	cd.i64(&c.Now)
 }
 
 func (c StepJob) check() error {
@@ -124,17 +119,13 @@ type EndJob struct {
 
 func (c EndJob) kind() kind { return kindEndJob }
 
-func (c EndJob) encode(e *encoder) {
-	e.jobRef(c.Job)
-	e.uvar(c.Term)
-	e.u8(uint8(c.State))
-	e.str(c.Error)
-	e.str(c.Hint)
-	e.i64(c.Now)
-}
-
-func decodeEndJob(d *decoder) Command {
-	return EndJob{Job: d.jobRef(), Term: d.uvar(), State: JobState(d.u8()), Error: d.note("error"), Hint: d.note("hint"), Now: d.i64()}
+func (c *EndJob) code(cd *coder) {
+	cd.jobRef(&c.Job)
+	cd.uvar(&c.Term)
+	enum(cd, &c.State)
+	cd.str(&c.Error, MaxNote, "error")
+	cd.str(&c.Hint, MaxNote, "hint")
+	cd.i64(&c.Now)
 }
 
 func (c EndJob) check() error {
@@ -204,22 +195,17 @@ type TellJob struct {
 
 func (c TellJob) kind() kind { return kindTellJob }
 
-func (c TellJob) encode(e *encoder) {
-	e.jobRef(c.Job)
-	e.u8(uint8(c.What))
-	e.lsn(c.Head)
-	e.lsn(c.Acked)
-	e.i64(c.Held)
-	e.bytes(c.Sum)
-	e.proof(c.Proof)
-	e.str(c.Why)
-	e.str(c.Hint)
-	e.i64(c.Now)
-}
-
-func decodeTellJob(d *decoder) Command {
-	return TellJob{Job: d.jobRef(), What: Told(d.u8()), Head: d.lsn(), Acked: d.lsn(), Held: d.i64(), Sum: d.bytes(sha256.Size, "hash"),
-		Proof: d.proof(), Why: d.note("reason"), Hint: d.note("hint"), Now: d.i64()}
+func (c *TellJob) code(cd *coder) {
+	cd.jobRef(&c.Job)
+	enum(cd, &c.What)
+	cd.lsn(&c.Head)
+	cd.lsn(&c.Acked)
+	cd.i64(&c.Held)
+	cd.bytes(&c.Sum, sha256.Size, "hash")
+	cd.proof(&c.Proof)
+	cd.str(&c.Why, MaxNote, "reason")
+	cd.str(&c.Hint, MaxNote, "hint")
+	cd.i64(&c.Now)
 }
 
 func (c TellJob) check() error {

@@ -24,17 +24,13 @@ type SetLives struct {
 
 func (c SetLives) kind() kind { return kindSetLives }
 
-func (c SetLives) encode(e *encoder) {
-	e.str(string(c.Group))
-	e.str(c.Was)
-	e.lives(&c.Lives)
-	e.bool(c.Found)
-	e.uvar(uint64(c.Resync))
-	e.i64(c.Now)
-}
-
-func decodeSetLives(d *decoder) Command {
-	return SetLives{Group: d.groupID(), Was: d.str(maxName, "life"), Lives: d.lives(), Found: d.bool(), Resync: d.epoch(), Now: d.i64()}
+func (c *SetLives) code(cd *coder) {
+	cd.groupID(&c.Group)
+	cd.str(&c.Was, maxName, "life")
+	cd.lives(&c.Lives)
+	cd.bool(&c.Found)
+	cd.epoch(&c.Resync)
+	cd.i64(&c.Now)
 }
 
 func (c SetLives) check() error {

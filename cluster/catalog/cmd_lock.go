@@ -25,10 +25,10 @@ const opSetLock = "lock the retention of group"
 
 func (c SetLock) kind() kind { return kindSetLock }
 
-func (c SetLock) encode(e *encoder) {
-	e.str(string(c.Group))
-	e.uvar(uint64(c.Period))
-	e.str(c.By)
+func (c *SetLock) code(cd *coder) {
+	cd.groupID(&c.Group)
+	cd.span(&c.Period)
+	cd.str(&c.By, maxAddr, "name")
 }
 
 func (c SetLock) check() error {
@@ -148,9 +148,9 @@ func (l *Lock) endGrace() {
 // ErrNotFound if the group has no lock. ErrState if all of it is firm.
 type WithdrawLock struct{ Group redoubt.GroupID }
 
-func (c WithdrawLock) kind() kind        { return kindWithdrawLock }
-func (c WithdrawLock) encode(e *encoder) { e.str(string(c.Group)) }
-func (c WithdrawLock) check() error      { return redoubt.ValidName("group", string(c.Group)) }
+func (c WithdrawLock) kind() kind      { return kindWithdrawLock }
+func (c *WithdrawLock) code(cd *coder) { cd.groupID(&c.Group) }
+func (c WithdrawLock) check() error    { return redoubt.ValidName("group", string(c.Group)) }
 
 func (c WithdrawLock) apply(s *state) (any, error) {
 	const op = "withdraw the retention lock of group"
@@ -183,8 +183,8 @@ func (c WithdrawLock) apply(s *state) (any, error) {
 // SetLockSettings changes the site's rules for locks that are set or grow from now on. Result: nil.
 type SetLockSettings struct{ Settings LockSettings }
 
-func (c SetLockSettings) kind() kind        { return kindSetLockSettings }
-func (c SetLockSettings) encode(e *encoder) { e.lockSettings(c.Settings) }
+func (c SetLockSettings) kind() kind      { return kindSetLockSettings }
+func (c *SetLockSettings) code(cd *coder) { cd.lockSettings(&c.Settings) }
 
 func (c SetLockSettings) check() error {
 	const op = "change the settings of retention locks"
@@ -215,10 +215,10 @@ type TickLockClock struct {
 
 func (c TickLockClock) kind() kind { return kindTickLockClock }
 
-func (c TickLockClock) encode(e *encoder) {
-	e.str(string(c.Node))
-	e.i64(int64(c.From))
-	e.i64(int64(c.Waited))
+func (c *TickLockClock) code(cd *coder) {
+	cd.nodeID(&c.Node)
+	cd.lockTime(&c.From)
+	cd.lockTime(&c.Waited)
 }
 
 func (c TickLockClock) check() error { return redoubt.ValidName("node", string(c.Node)) }

@@ -20,13 +20,9 @@ type AddMarks struct {
 
 func (c AddMarks) kind() kind { return kindAddMarks }
 
-func (c AddMarks) encode(e *encoder) {
-	e.str(string(c.Group))
-	e.bookmarks(c.Marks)
-}
-
-func decodeAddMarks(d *decoder) Command {
-	return AddMarks{Group: d.groupID(), Marks: d.bookmarks()}
+func (c *AddMarks) code(cd *coder) {
+	cd.groupID(&c.Group)
+	cd.bookmarks(&c.Marks)
 }
 
 func (c AddMarks) check() error {

@@ -10,9 +10,9 @@ import (
 // same as once. ErrExists if the ID is, or was, that of a member.
 type InviteNode struct{ ID redoubt.NodeID }
 
-func (c InviteNode) kind() kind        { return kindInviteNode }
-func (c InviteNode) encode(e *encoder) { e.str(string(c.ID)) }
-func (c InviteNode) check() error      { return redoubt.ValidName("node", string(c.ID)) }
+func (c InviteNode) kind() kind      { return kindInviteNode }
+func (c *InviteNode) code(cd *coder) { cd.nodeID(&c.ID) }
+func (c InviteNode) check() error    { return redoubt.ValidName("node", string(c.ID)) }
 
 func (c InviteNode) apply(s *state) (any, error) {
 	const op = "add node"
@@ -43,9 +43,9 @@ type AnnounceNode struct {
 
 func (c AnnounceNode) kind() kind { return kindAnnounceNode }
 
-func (c AnnounceNode) encode(e *encoder) {
-	e.node(c.Node)
-	e.str(c.Domain)
+func (c *AnnounceNode) code(cd *coder) {
+	cd.node(&c.Node)
+	cd.str(&c.Domain, maxName, "domain")
 }
 
 func (c AnnounceNode) check() error {
@@ -80,29 +80,26 @@ func (c AnnounceNode) apply(s *state) (any, error) {
 // EncodeAnnounce returns the command alone, as a node sends it that no leader
 // talks to.
 func EncodeAnnounce(c AnnounceNode) []byte {
-	var e encoder
-	c.encode(&e)
-	return e.b
+	var cd coder
+	c.code(&cd)
+	return cd.b
 }
 
 // DecodeAnnounce reads what EncodeAnnounce wrote. Damage is ErrCorrupt.
 func DecodeAnnounce(b []byte) (AnnounceNode, error) {
-	d := &decoder{b: b}
-	c := decodeAnnounce(d)
-	return c, d.done()
-}
-
-func decodeAnnounce(d *decoder) AnnounceNode {
-	return AnnounceNode{Node: d.node(), Domain: d.str(maxName, "domain")}
+	var c AnnounceNode
+	cd := newDecoder(b)
+	c.code(cd)
+	return c, cd.done()
 }
 
 // ActivateNode makes a joining node a full member: it gets shards and groups
 // from now on. Result: nil. ErrState if it is neither joining nor active.
 type ActivateNode struct{ ID redoubt.NodeID }
 
-func (c ActivateNode) kind() kind        { return kindActivateNode }
-func (c ActivateNode) encode(e *encoder) { e.str(string(c.ID)) }
-func (c ActivateNode) check() error      { return redoubt.ValidName("node", string(c.ID)) }
+func (c ActivateNode) kind() kind      { return kindActivateNode }
+func (c *ActivateNode) code(cd *coder) { cd.nodeID(&c.ID) }
+func (c ActivateNode) check() error    { return redoubt.ValidName("node", string(c.ID)) }
 
 func (c ActivateNode) apply(s *state) (any, error) {
 	n, err := s.node("activate node", c.ID)

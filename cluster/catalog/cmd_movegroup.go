@@ -20,11 +20,11 @@ const opMove = "change the host of group"
 
 func (c MoveGroup) kind() kind { return kindMoveGroup }
 
-func (c MoveGroup) encode(e *encoder) {
-	e.str(string(c.Group))
-	e.uvar(uint64(c.NewEpoch))
-	e.str(c.Source)
-	e.i64(c.Now)
+func (c *MoveGroup) code(cd *coder) {
+	cd.groupID(&c.Group)
+	cd.epoch(&c.NewEpoch)
+	cd.str(&c.Source, maxName, "source")
+	cd.i64(&c.Now)
 }
 
 func (c MoveGroup) check() error {

@@ -34,23 +34,11 @@ type PlanMoves struct{ Moves []ShardMove }
 
 func (c PlanMoves) kind() kind { return kindPlanMoves }
 
-func (c PlanMoves) encode(e *encoder) {
-	e.uvar(uint64(len(c.Moves)))
-	for _, m := range c.Moves {
-		e.shardRef(m.ShardRef)
-		e.str(string(m.To))
-	}
-}
-
-func decodePlanMoves(d *decoder) PlanMoves {
-	var c PlanMoves
-	for range d.count(MaxBatch, "number of moves") {
-		c.Moves = append(c.Moves, ShardMove{ShardRef: d.shardRef(), To: d.nodeID()})
-		if d.err != nil {
-			break
-		}
-	}
-	return c
+func (c *PlanMoves) code(cd *coder) {
+	list(cd, &c.Moves, MaxBatch, "number of moves", func(m *ShardMove) {
+		cd.shardRef(&m.ShardRef)
+		cd.nodeID(&m.To)
+	})
 }
 
 func (c PlanMoves) check() error {
@@ -124,13 +112,9 @@ type FinishMoves struct {
 
 func (c FinishMoves) kind() kind { return kindFinishMoves }
 
-func (c FinishMoves) encode(e *encoder) {
-	e.str(string(c.Node))
-	e.shardsOf(c.Shards)
-}
-
-func decodeFinishMoves(d *decoder) Command {
-	return FinishMoves{Node: d.nodeID(), Shards: d.shardsOf()}
+func (c *FinishMoves) code(cd *coder) {
+	cd.nodeID(&c.Node)
+	cd.shardsOf(&c.Shards)
 }
 
 func (c FinishMoves) check() error {

@@ -11,8 +11,8 @@ import (
 // node with another Instance, ErrState if the node was removed.
 type PutNode struct{ Node NodeInfo }
 
-func (c PutNode) kind() kind        { return kindPutNode }
-func (c PutNode) encode(e *encoder) { e.node(c.Node) }
+func (c PutNode) kind() kind      { return kindPutNode }
+func (c *PutNode) code(cd *coder) { cd.node(&c.Node) }
 
 func (c PutNode) check() error {
 	if err := redoubt.ValidName("node", string(c.Node.ID)); err != nil {

@@ -29,17 +29,13 @@ type Operate struct {
 
 func (c Operate) kind() kind { return kindOperate }
 
-func (c Operate) encode(e *encoder) {
-	e.str(string(c.Group))
-	e.uvar(uint64(c.Epoch))
-	e.u8(uint8(c.Op))
-	e.str(c.By)
-	e.str(c.Reason)
-	e.i64(c.Now)
-}
-
-func decodeOperate(d *decoder) Command {
-	return Operate{Group: d.groupID(), Epoch: d.epoch(), Op: Operation(d.u8()), By: d.str(maxAddr, "name"), Reason: d.str(maxReason, "reason"), Now: d.i64()}
+func (c *Operate) code(cd *coder) {
+	cd.groupID(&c.Group)
+	cd.epoch(&c.Epoch)
+	enum(cd, &c.Op)
+	cd.str(&c.By, maxAddr, "name")
+	cd.str(&c.Reason, maxReason, "reason")
+	cd.i64(&c.Now)
 }
 
 func (c Operate) check() error {
@@ -173,15 +169,11 @@ type EraseDone struct {
 
 func (c EraseDone) kind() kind { return kindEraseDone }
 
-func (c EraseDone) encode(e *encoder) {
-	e.str(string(c.Group))
-	e.str(c.UUID)
-	e.uvar(uint64(c.Erased))
-	e.str(string(c.Node))
-}
-
-func decodeEraseDone(d *decoder) Command {
-	return EraseDone{Group: d.groupID(), UUID: d.str(maxName, "uuid"), Erased: d.epoch(), Node: d.nodeID()}
+func (c *EraseDone) code(cd *coder) {
+	cd.groupID(&c.Group)
+	cd.str(&c.UUID, maxName, "uuid")
+	cd.epoch(&c.Erased)
+	cd.nodeID(&c.Node)
 }
 
 func (c EraseDone) check() error { return redoubt.ValidName("group", string(c.Group)) }

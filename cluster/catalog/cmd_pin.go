@@ -21,9 +21,9 @@ type SetPin struct {
 
 func (c SetPin) kind() kind { return kindSetPin }
 
-func (c SetPin) encode(e *encoder) {
-	e.str(string(c.Group))
-	e.pin(c.Pin)
+func (c *SetPin) code(cd *coder) {
+	cd.groupID(&c.Group)
+	cd.pin(&c.Pin)
 }
 
 func (c SetPin) check() error {
@@ -83,9 +83,9 @@ type RemovePin struct {
 
 func (c RemovePin) kind() kind { return kindRemovePin }
 
-func (c RemovePin) encode(e *encoder) {
-	e.str(string(c.Group))
-	e.str(c.Name)
+func (c *RemovePin) code(cd *coder) {
+	cd.groupID(&c.Group)
+	cd.str(&c.Name, maxName, "pin")
 }
 
 func (c RemovePin) check() error { return redoubt.ValidName("pin", c.Name) }

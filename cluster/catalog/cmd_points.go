@@ -45,9 +45,9 @@ type RevealEpoch struct {
 func (c RevealEpoch) kind() kind   { return kindRevealEpoch }
 func (c RevealEpoch) check() error { return redoubt.ValidName("group", string(c.Group)) }
 
-func (c RevealEpoch) encode(e *encoder) {
-	e.str(string(c.Group))
-	e.uvar(uint64(c.Epoch))
+func (c *RevealEpoch) code(cd *coder) {
+	cd.groupID(&c.Group)
+	cd.epoch(&c.Epoch)
 }
 
 func (c RevealEpoch) apply(s *state) (any, error) {
@@ -103,18 +103,14 @@ type HidePoints struct {
 
 func (c HidePoints) kind() kind { return kindHidePoints }
 
-func (c HidePoints) encode(e *encoder) {
-	e.str(string(c.Group))
-	e.uvar(uint64(c.Epoch))
-	e.uvar(c.OwnerTerm)
-	e.lsn(c.After)
-	e.lsn(c.Whole)
-	e.i64(c.Since)
-	e.i64(c.Now)
-}
-
-func decodeHidePoints(d *decoder) Command {
-	return HidePoints{Group: d.groupID(), Epoch: d.epoch(), OwnerTerm: d.uvar(), After: d.lsn(), Whole: d.lsn(), Since: d.i64(), Now: d.i64()}
+func (c *HidePoints) code(cd *coder) {
+	cd.groupID(&c.Group)
+	cd.epoch(&c.Epoch)
+	cd.uvar(&c.OwnerTerm)
+	cd.lsn(&c.After)
+	cd.lsn(&c.Whole)
+	cd.i64(&c.Since)
+	cd.i64(&c.Now)
 }
 
 const opHidePoints = "hide points of group"

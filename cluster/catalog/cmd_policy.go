@@ -18,10 +18,10 @@ type SetPolicy struct {
 
 func (c SetPolicy) kind() kind { return kindSetPolicy }
 
-func (c SetPolicy) encode(e *encoder) {
-	e.str(string(c.Group))
-	e.policy(c.Policy)
-	e.bool(c.Default)
+func (c *SetPolicy) code(cd *coder) {
+	cd.groupID(&c.Group)
+	cd.policy(&c.Policy)
+	cd.bool(&c.Default)
 }
 
 func (c SetPolicy) check() error { return c.Policy.Validate() }
@@ -52,10 +52,10 @@ type AdvanceClock struct {
 
 func (c AdvanceClock) kind() kind { return kindAdvanceClock }
 
-func (c AdvanceClock) encode(e *encoder) {
-	e.str(string(c.Group))
-	e.i64(c.To)
-	e.bool(c.Confirm)
+func (c *AdvanceClock) code(cd *coder) {
+	cd.groupID(&c.Group)
+	cd.i64(&c.To)
+	cd.bool(&c.Confirm)
 }
 
 func (c AdvanceClock) check() error { return redoubt.ValidName("group", string(c.Group)) }

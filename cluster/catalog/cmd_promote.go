@@ -77,21 +77,16 @@ type Promote struct {
 
 func (c Promote) kind() kind { return kindPromote }
 
-func (c Promote) encode(e *encoder) {
-	e.str(string(c.Group))
-	e.u8(uint8(c.Kind))
-	e.pos(c.Point)
-	e.uvar(uint64(c.NewEpoch))
-	e.str(c.Writer)
-	e.lsn(c.KnownHead)
-	e.i64(c.KnownHeadTime)
-	e.i64(c.LastContact)
-	e.i64(c.Now)
-}
-
-func decodePromote(d *decoder) Command {
-	return Promote{Group: d.groupID(), Kind: PromoteKind(d.u8()), Point: d.pos(), NewEpoch: d.epoch(),
-		Writer: d.str(maxAddr, "writer"), KnownHead: d.lsn(), KnownHeadTime: d.i64(), LastContact: d.i64(), Now: d.i64()}
+func (c *Promote) code(cd *coder) {
+	cd.groupID(&c.Group)
+	enum(cd, &c.Kind)
+	cd.pos(&c.Point)
+	cd.epoch(&c.NewEpoch)
+	cd.str(&c.Writer, maxAddr, "writer")
+	cd.lsn(&c.KnownHead)
+	cd.i64(&c.KnownHeadTime)
+	cd.i64(&c.LastContact)
+	cd.i64(&c.Now)
 }
 
 func (c Promote) check() error {

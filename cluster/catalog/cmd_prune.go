@@ -39,45 +39,27 @@ type TrackChange struct {
 
 func (c BeginPlan) kind() kind { return kindBeginPlan }
 
-func (c BeginPlan) encode(e *encoder) {
-	e.str(string(c.Group))
-	e.uvar(c.OwnerTerm)
-	e.uvar(c.ID)
-	e.uvar(c.Gen)
-	e.i64(c.Now)
-	e.uvar(uint64(len(c.Changes)))
-	for _, t := range c.Changes {
-		e.uvar(uint64(t.Epoch))
-		e.lsn(t.Horizon)
-		e.i64(t.HorizonTime)
-		e.kept(t.Keep)
-		e.uvar(uint64(len(t.Drop)))
-		last := redoubt.LSN(0)
-		for _, l := range t.Drop {
-			e.lsn(l - last)
-			last = l
-		}
-	}
-	e.marks(c.Marks)
-	e.work(c.Work)
+func (c *BeginPlan) code(cd *coder) {
+	cd.groupID(&c.Group)
+	cd.uvar(&c.OwnerTerm)
+	cd.uvar(&c.ID)
+	cd.uvar(&c.Gen)
+	cd.i64(&c.Now)
+	list(cd, &c.Changes, maxLineage, "number of epochs", cd.trackChange)
+	cd.marks(&c.Marks)
+	cd.work(&c.Work)
 }
 
-func decodeBeginPlan(d *decoder) Command {
-	c := BeginPlan{Group: d.groupID(), OwnerTerm: d.uvar(), ID: d.uvar(), Gen: d.uvar(), Now: d.i64()}
-	for range d.count(maxLineage, "number of epochs") {
-		t := TrackChange{Epoch: d.epoch(), Horizon: d.lsn(), HorizonTime: d.i64(), Keep: d.kept(MaxKept)}
-		last := redoubt.LSN(0)
-		for range d.count(MaxKept, "number of points") {
-			last += d.lsn()
-			t.Drop = append(t.Drop, last)
-		}
-		c.Changes = append(c.Changes, t)
-		if d.err != nil {
-			break
-		}
-	}
-	c.Marks, c.Work = d.marks(), d.work()
-	return c
+func (cd *coder) trackChange(t *TrackChange) {
+	cd.epoch(&t.Epoch)
+	cd.lsn(&t.Horizon)
+	cd.i64(&t.HorizonTime)
+	cd.kept(&t.Keep, MaxKept)
+	var last redoubt.LSN
+	list(cd, &t.Drop, MaxKept, "number of points", func(l *redoubt.LSN) {
+		delta(cd, l, last)
+		last = *l
+	})
 }
 
 func (c BeginPlan) check() error {
@@ -178,23 +160,14 @@ type OpenPoint struct {
 
 func (c AdvancePlan) kind() kind { return kindAdvancePlan }
 
-func (c AdvancePlan) encode(e *encoder) {
-	e.str(string(c.Group))
-	e.uvar(c.OwnerTerm)
-	e.uvar(c.ID)
-	e.uvar(uint64(len(c.Open)))
-	for _, o := range c.Open {
-		e.pos(o.Position)
-		e.i64(o.Time)
-	}
-}
-
-func decodeAdvancePlan(d *decoder) Command {
-	c := AdvancePlan{Group: d.groupID(), OwnerTerm: d.uvar(), ID: d.uvar()}
-	for range d.count(MaxBatch, "number of points") {
-		c.Open = append(c.Open, OpenPoint{Position: d.pos(), Time: d.i64()})
-	}
-	return c
+func (c *AdvancePlan) code(cd *coder) {
+	cd.groupID(&c.Group)
+	cd.uvar(&c.OwnerTerm)
+	cd.uvar(&c.ID)
+	list(cd, &c.Open, MaxBatch, "number of points", func(o *OpenPoint) {
+		cd.pos(&o.Position)
+		cd.i64(&o.Time)
+	})
 }
 
 func (c AdvancePlan) check() error { return redoubt.ValidName("group", string(c.Group)) }

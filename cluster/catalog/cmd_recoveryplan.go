@@ -19,16 +19,12 @@ type PutRecoveryPlan struct {
 
 func (c PutRecoveryPlan) kind() kind { return kindPutRecoveryPlan }
 
-func (c PutRecoveryPlan) encode(e *encoder) {
-	e.str(c.Name)
-	e.bytes(c.Text)
-	e.uvar(c.Replaces)
-	e.str(c.By)
-	e.i64(c.Now)
-}
-
-func decodePutRecoveryPlan(d *decoder) Command {
-	return PutRecoveryPlan{Name: d.str(maxName, "plan"), Text: d.bytes(MaxPlanText, "text"), Replaces: d.uvar(), By: d.str(maxAddr, "name"), Now: d.i64()}
+func (c *PutRecoveryPlan) code(cd *coder) {
+	cd.str(&c.Name, maxName, "plan")
+	cd.bytes(&c.Text, MaxPlanText, "text")
+	cd.uvar(&c.Replaces)
+	cd.str(&c.By, maxAddr, "name")
+	cd.i64(&c.Now)
 }
 
 func (c PutRecoveryPlan) check() error {

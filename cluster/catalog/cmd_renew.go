@@ -14,9 +14,9 @@ import (
 // ErrNotFound if there is no group of that name, and what CreateGroup refuses.
 type RenewGroup CreateGroup
 
-func (c RenewGroup) kind() kind        { return kindRenewGroup }
-func (c RenewGroup) encode(e *encoder) { CreateGroup(c).encode(e) }
-func (c RenewGroup) check() error      { return CreateGroup(c).check() }
+func (c RenewGroup) kind() kind      { return kindRenewGroup }
+func (c *RenewGroup) code(cd *coder) { (*CreateGroup)(c).code(cd) }
+func (c RenewGroup) check() error    { return CreateGroup(c).check() }
 
 func (c RenewGroup) apply(s *state) (any, error) { return c.renew(s, c.K+c.M) }
 

@@ -13,8 +13,8 @@ import (
 // Result: nil.
 type ReopenRun AdvanceRun
 
-func (c ReopenRun) kind() kind        { return kindReopenRun }
-func (c ReopenRun) encode(e *encoder) { AdvanceRun(c).encode(e) }
+func (c ReopenRun) kind() kind      { return kindReopenRun }
+func (c *ReopenRun) code(cd *coder) { (*AdvanceRun)(c).code(cd) }
 
 func (c ReopenRun) check() error {
 	if !AdvanceRun(c).Reopens() {

@@ -27,14 +27,10 @@ type ReportShards struct {
 
 func (c ReportShards) kind() kind { return kindReportShards }
 
-func (c ReportShards) encode(e *encoder) {
-	e.str(string(c.Node))
-	e.bool(c.Lost)
-	e.shardsOf(c.Shards)
-}
-
-func decodeReportShards(d *decoder) Command {
-	return ReportShards{Node: d.nodeID(), Lost: d.bool(), Shards: d.shardsOf()}
+func (c *ReportShards) code(cd *coder) {
+	cd.nodeID(&c.Node)
+	cd.bool(&c.Lost)
+	cd.shardsOf(&c.Shards)
 }
 
 func (c ReportShards) check() error {
@@ -61,31 +57,16 @@ func (c ReportShards) apply(s *state) (any, error) {
 	return nil, nil
 }
 
-func (e *encoder) shardRef(r ShardRef) {
-	e.str(string(r.Group))
-	e.uvar(uint64(r.Epoch))
-	e.uvar(r.Ordinal)
-	e.u8(r.Shard)
+func (cd *coder) shardRef(r *ShardRef) {
+	cd.groupID(&r.Group)
+	cd.epoch(&r.Epoch)
+	cd.uvar(&r.Ordinal)
+	cd.u8(&r.Shard)
 }
 
-func (d *decoder) shardRef() ShardRef {
-	return ShardRef{Group: d.groupID(), Epoch: d.epoch(), Ordinal: d.uvar(), Shard: d.u8()}
-}
-
-func (e *encoder) shardsOf(shards []ShardOf) {
-	e.uvar(uint64(len(shards)))
-	for _, of := range shards {
-		e.shardRef(of.ShardRef)
-		e.u32(of.CRC)
-	}
-}
-
-func (d *decoder) shardsOf() (out []ShardOf) {
-	for range d.count(MaxBatch, "number of shards") {
-		out = append(out, ShardOf{ShardRef: d.shardRef(), CRC: d.u32()})
-		if d.err != nil {
-			break
-		}
-	}
-	return out
+func (cd *coder) shardsOf(shards *[]ShardOf) {
+	list(cd, shards, MaxBatch, "number of shards", func(of *ShardOf) {
+		cd.shardRef(&of.ShardRef)
+		cd.u32(&of.CRC)
+	})
 }

@@ -9,8 +9,8 @@ const reservedPins = 256
 // beyond MaxPins. Result: nil.
 type SetReservedPin SetPin
 
-func (c SetReservedPin) kind() kind        { return kindSetReservedPin }
-func (c SetReservedPin) encode(e *encoder) { SetPin(c).encode(e) }
+func (c SetReservedPin) kind() kind      { return kindSetReservedPin }
+func (c *SetReservedPin) code(cd *coder) { (*SetPin)(c).code(cd) }
 
 func (c SetReservedPin) check() error {
 	if c.Pin.Kind == PinHold {

@@ -17,10 +17,10 @@ type BindJournal struct {
 
 func (c BindJournal) kind() kind { return kindBindJournal }
 
-func (c BindJournal) encode(e *encoder) {
-	e.str(string(c.Group))
-	e.uvar(uint64(c.Epoch))
-	e.str(c.Journal)
+func (c *BindJournal) code(cd *coder) {
+	cd.groupID(&c.Group)
+	cd.epoch(&c.Epoch)
+	cd.str(&c.Journal, maxName, "journal")
 }
 
 func (c BindJournal) check() error {
@@ -56,11 +56,11 @@ type RequireResync struct {
 
 func (c RequireResync) kind() kind { return kindRequireResync }
 
-func (c RequireResync) encode(e *encoder) {
-	e.str(string(c.Group))
-	e.uvar(uint64(c.Epoch))
-	e.str(c.Reason)
-	e.i64(c.Now)
+func (c *RequireResync) code(cd *coder) {
+	cd.groupID(&c.Group)
+	cd.epoch(&c.Epoch)
+	cd.str(&c.Reason, maxText, "reason")
+	cd.i64(&c.Now)
 }
 
 func (c RequireResync) check() error {
@@ -104,10 +104,10 @@ type BeginResync struct {
 
 func (c BeginResync) kind() kind { return kindBeginResync }
 
-func (c BeginResync) encode(e *encoder) {
-	e.str(string(c.Group))
-	e.uvar(uint64(c.NewEpoch))
-	e.i64(c.Now)
+func (c *BeginResync) code(cd *coder) {
+	cd.groupID(&c.Group)
+	cd.epoch(&c.NewEpoch)
+	cd.i64(&c.Now)
 }
 
 func (c BeginResync) check() error {

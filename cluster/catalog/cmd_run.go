@@ -40,32 +40,20 @@ type NewStep struct {
 
 func (c StartRun) kind() kind { return kindStartRun }
 
-func (c StartRun) encode(e *encoder) {
-	e.str(c.Plan)
-	e.uvar(c.Version)
-	e.uvar(c.Number)
-	e.u8(uint8(c.Kind))
-	e.u8(uint8(c.Direction))
-	e.str(c.Point)
-	e.str(c.By)
-	e.str(string(c.Holder))
-	e.i64(c.Now)
-	e.uvar(uint64(len(c.Steps)))
-	for _, s := range c.Steps {
-		e.str(s.Key)
-		e.u8(uint8(s.Type))
-	}
-}
-
-func decodeStartRun(d *decoder) Command {
-	c := StartRun{Plan: d.str(maxName, "plan"), Version: d.uvar(), Number: d.uvar(), Kind: d.runKind(), Direction: RunDirection(d.one(runDirections, "direction")),
-		Point: d.str(maxAddr, "point"), By: d.str(maxAddr, "name"), Holder: d.nodeID(), Now: d.i64()}
-	for range d.count(MaxRunSteps, "number of steps") {
-		if c.Steps = append(c.Steps, NewStep{Key: d.str(MaxStepKey, "step"), Type: TaskType(d.one(taskTypes, "type of step"))}); d.err != nil {
-			break
-		}
-	}
-	return c
+func (c *StartRun) code(cd *coder) {
+	cd.str(&c.Plan, maxName, "plan")
+	cd.uvar(&c.Version)
+	cd.uvar(&c.Number)
+	cd.runKind(&c.Kind)
+	knownEnum(cd, &c.Direction, runDirections, "direction")
+	cd.str(&c.Point, maxAddr, "point")
+	cd.str(&c.By, maxAddr, "name")
+	cd.nodeID(&c.Holder)
+	cd.i64(&c.Now)
+	list(cd, &c.Steps, MaxRunSteps, "number of steps", func(s *NewStep) {
+		cd.str(&s.Key, MaxStepKey, "step")
+		knownEnum(cd, &s.Type, taskTypes, "type of step")
+	})
 }
 
 func (c StartRun) check() error {
@@ -159,15 +147,11 @@ type ClaimRun struct {
 
 func (c ClaimRun) kind() kind { return kindClaimRun }
 
-func (c ClaimRun) encode(e *encoder) {
-	e.str(c.Plan)
-	e.uvar(c.Number)
-	e.str(string(c.Node))
-	e.uvar(c.Term)
-}
-
-func decodeClaimRun(d *decoder) Command {
-	return ClaimRun{Plan: d.str(maxName, "plan"), Number: d.uvar(), Node: d.nodeID(), Term: d.uvar()}
+func (c *ClaimRun) code(cd *coder) {
+	cd.str(&c.Plan, maxName, "plan")
+	cd.uvar(&c.Number)
+	cd.nodeID(&c.Node)
+	cd.uvar(&c.Term)
 }
 
 func (c ClaimRun) check() error { return redoubt.ValidName("node", string(c.Node)) }

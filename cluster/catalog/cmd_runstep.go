@@ -47,20 +47,15 @@ const (
 
 func (c AdvanceRun) kind() kind { return kindAdvanceRun }
 
-func (c AdvanceRun) encode(e *encoder) {
-	e.str(c.Plan)
-	e.uvar(c.Number)
-	e.uvar(c.Term)
-	e.u8(uint8(c.Event))
-	e.i64(c.Now)
-	e.str(c.By)
-	e.bool(c.Undo)
-	e.runStep(&c.Step)
-}
-
-func decodeAdvanceRun(d *decoder) AdvanceRun {
-	return AdvanceRun{Plan: d.str(maxName, "plan"), Number: d.uvar(), Term: d.uvar(), Event: RunEvent(d.u8()), Now: d.i64(), By: d.str(maxAddr, "name"),
-		Undo: d.bool(), Step: d.runStep()}
+func (c *AdvanceRun) code(cd *coder) {
+	cd.str(&c.Plan, maxName, "plan")
+	cd.uvar(&c.Number)
+	cd.uvar(&c.Term)
+	enum(cd, &c.Event)
+	cd.i64(&c.Now)
+	cd.str(&c.By, maxAddr, "name")
+	cd.bool(&c.Undo)
+	cd.runStep(&c.Step)
 }
 
 func (c AdvanceRun) check() error {

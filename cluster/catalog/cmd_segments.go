@@ -25,35 +25,15 @@ type SegmentBatch struct {
 
 func (c CommitSegments) kind() kind { return kindCommitSegments }
 
-func (c CommitSegments) encode(e *encoder) {
-	e.uvar(uint64(len(c.Batches)))
-	for _, b := range c.Batches {
-		e.str(string(b.Group))
-		e.uvar(uint64(b.Epoch))
-		e.uvar(b.OwnerTerm)
-		e.uvar(uint64(len(b.Segments)))
-		for i := range b.Segments {
-			e.segment(&b.Segments[i])
-		}
-	}
-}
-
-func decodeCommitSegments(d *decoder) Command {
-	var c CommitSegments
-	total := 0
-	for range d.count(MaxBatch, "number of batches") {
-		b := SegmentBatch{Group: d.groupID(), Epoch: d.epoch(), OwnerTerm: d.uvar()}
-		n := d.count(MaxBatch-total, "number of segments")
-		total += n
-		for range n {
-			b.Segments = append(b.Segments, d.segment())
-		}
-		c.Batches = append(c.Batches, b)
-		if d.err != nil {
-			break
-		}
-	}
-	return c
+func (c *CommitSegments) code(cd *coder) {
+	room := MaxBatch // for the segments of all batches together
+	list(cd, &c.Batches, MaxBatch, "number of batches", func(b *SegmentBatch) {
+		cd.groupID(&b.Group)
+		cd.epoch(&b.Epoch)
+		cd.uvar(&b.OwnerTerm)
+		list(cd, &b.Segments, room, "number of segments", cd.segment)
+		room -= len(b.Segments)
+	})
 }
 
 func (c CommitSegments) check() error {
@@ -211,24 +191,10 @@ type ShardRef struct {
 
 func (c ShardsStored) kind() kind { return kindShardsStored }
 
-func (c ShardsStored) encode(e *encoder) {
-	e.str(string(c.Node))
-	e.bool(c.Lost)
-	e.uvar(uint64(len(c.Shards)))
-	for _, r := range c.Shards {
-		e.shardRef(r)
-	}
-}
-
-func decodeShardsStored(d *decoder) Command {
-	c := ShardsStored{Node: redoubt.NodeID(d.str(maxName, "node")), Lost: d.bool()}
-	for range d.count(MaxBatch, "number of shards") {
-		c.Shards = append(c.Shards, d.shardRef())
-		if d.err != nil {
-			break
-		}
-	}
-	return c
+func (c *ShardsStored) code(cd *coder) {
+	cd.nodeID(&c.Node)
+	cd.bool(&c.Lost)
+	list(cd, &c.Shards, MaxBatch, "number of shards", cd.shardRef)
 }
 
 func (c ShardsStored) check() error {

@@ -16,7 +16,7 @@ type CommitSet struct{ Set Set }
 
 func (c CommitSet) kind() kind { return kindCommitSet }
 
-func (c CommitSet) encode(e *encoder) { e.set(&c.Set) }
+func (c *CommitSet) code(cd *coder) { cd.set(&c.Set) }
 
 func (c CommitSet) check() error {
 	const op = "commit set of bookmarks"

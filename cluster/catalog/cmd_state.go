@@ -16,11 +16,11 @@ type SetState struct {
 
 func (c SetState) kind() kind { return kindSetState }
 
-func (c SetState) encode(e *encoder) {
-	e.str(string(c.Group))
-	e.uvar(uint64(c.Epoch))
-	e.u8(uint8(c.Op))
-	e.i64(c.Now)
+func (c *SetState) code(cd *coder) {
+	cd.groupID(&c.Group)
+	cd.epoch(&c.Epoch)
+	enum(cd, &c.Op)
+	cd.i64(&c.Now)
 }
 
 func (c SetState) check() error {

@@ -31,33 +31,16 @@ type Replacement struct {
 
 func (c ThinSegments) kind() kind { return kindThinSegments }
 
-func (c ThinSegments) encode(e *encoder) {
-	e.str(string(c.Group))
-	e.uvar(c.OwnerTerm)
-	e.uvar(uint64(c.Epoch))
-	e.uvar(c.ID)
-	e.work([]Work{c.Done})
-	e.uvar(uint64(len(c.Segments)))
-	for i := range c.Segments {
-		e.u32(c.Segments[i].OldCRC)
-		e.segment(&c.Segments[i].Segment)
-	}
-}
-
-func decodeThinSegments(d *decoder) Command {
-	c := ThinSegments{Group: d.groupID(), OwnerTerm: d.uvar(), Epoch: d.epoch(), ID: d.uvar()}
-	if ws := d.work(); len(ws) == 1 {
-		c.Done = ws[0]
-	} else {
-		d.bad("an internal pruning request must name exactly one range of segments")
-	}
-	for range d.count(MaxBatch, "number of segments") {
-		c.Segments = append(c.Segments, Replacement{OldCRC: d.u32(), Segment: d.segment()})
-		if d.err != nil {
-			break
-		}
-	}
-	return c
+func (c *ThinSegments) code(cd *coder) {
+	cd.groupID(&c.Group)
+	cd.uvar(&c.OwnerTerm)
+	cd.epoch(&c.Epoch)
+	cd.uvar(&c.ID)
+	listOfOne(cd, &c.Done, cd.work, "an internal pruning request must name exactly one range of segments")
+	list(cd, &c.Segments, MaxBatch, "number of segments", func(r *Replacement) {
+		cd.u32(&r.OldCRC)
+		cd.segment(&r.Segment)
+	})
 }
 
 func (c ThinSegments) check() error {

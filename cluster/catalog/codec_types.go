@@ -1,205 +1,139 @@
 package catalog
 
 import (
+	"encoding/binary"
+	"math"
+
 	"github.com/redoubt-dr/redoubt"
 )
 
 const maxName = 64
 
-func (e *encoder) disks(ds []redoubt.Disk) {
-	e.uvar(uint64(len(ds)))
-	for _, d := range ds {
-		e.uvar(uint64(d.ID))
-		e.str(d.Name)
-		e.uvar(d.Size)
+func (cd *coder) groupID(v *redoubt.GroupID) { cd.str((*string)(v), maxName, "group") }
+func (cd *coder) nodeID(v *redoubt.NodeID)   { cd.str((*string)(v), maxName, "node") }
+func (cd *coder) diskID(v *redoubt.DiskID)   { bounded(cd, v, math.MaxUint16, "disk") }
+func (cd *coder) epoch(v *redoubt.Epoch)     { cd.uvar((*uint64)(v)) }
+func (cd *coder) lsn(v *redoubt.LSN)         { cd.uvar((*uint64)(v)) }
+
+func (cd *coder) pos(p *redoubt.Position) {
+	cd.epoch(&p.Epoch)
+	cd.lsn(&p.LSN)
+}
+
+func (cd *coder) extent(x *redoubt.Extent) {
+	cd.uvar(&x.Off)
+	cd.uvar(&x.Len)
+}
+
+func (cd *coder) disks(disks *[]redoubt.Disk) {
+	list(cd, disks, MaxDisks, "number of disks", func(d *redoubt.Disk) {
+		cd.diskID(&d.ID)
+		cd.str(&d.Name, maxName, "disk name")
+		cd.uvar(&d.Size)
+	})
+}
+
+func (cd *coder) fork(f *redoubt.Fork) {
+	cd.epoch(&f.Epoch)
+	cd.epoch(&f.Parent)
+	cd.lsn(&f.At)
+}
+
+func (cd *coder) receipt(r *Receipt) {
+	cd.epoch(&r.Epoch)
+	cd.lsn(&r.First)
+	cd.lsn(&r.Last)
+	cd.uvar(&r.Writes)
+	cd.uvar(&r.Bytes)
+	cd.i64(&r.FirstTime)
+	cd.i64(&r.LastTime)
+	cd.i64(&r.Time)
+}
+
+func (cd *coder) node(n *NodeInfo) {
+	cd.nodeID(&n.ID)
+	cd.str(&n.Addr, maxAddr, "address")
+	cd.str(&n.Instance, maxName, "instance")
+}
+
+func (cd *coder) group(g *Group) {
+	cd.groupID(&g.ID)
+	cd.str(&g.UUID, maxName, "uuid")
+	cd.str(&g.Source, maxName, "source")
+	cd.str(&g.SourceAddr, maxAddr, "address")
+	cd.disks(&g.Disks)
+	bounded(cd, &g.K, MaxShards, "data shards")
+	bounded(cd, &g.M, MaxShards, "parity shards")
+	cd.i64(&g.CreatedAt)
+	cd.groupState(&g.State)
+	cd.groupState(&g.Prior)
+	cd.epoch(&g.Epoch)
+	list(cd, &g.Lineage, maxLineage, "number of epochs", cd.fork)
+	cd.str(&g.Writer, maxAddr, "writer")
+	cd.str((*string)(&g.Owner), maxName, "owner")
+	cd.uvar(&g.OwnerTerm)
+	cd.pos(&g.Committed)
+	cd.i64(&g.CommittedTime)
+	cd.lsn(&g.Baseline)
+	cd.pos(&g.Promoted)
+	cd.i64(&g.PromotedAt)
+	cd.lsn(&g.KnownHead)
+	cd.i64(&g.KnownHeadTime)
+	cd.i64(&g.LastContact)
+	cd.pos(&g.Before)
+	optional(cd, &g.Receipt, cd.receipt)
+}
+
+func (cd *coder) groupState(s *State) {
+	enum(cd, s)
+	if *s > StateReverseReplicating {
+		cd.bad("the group's state is unknown")
 	}
 }
 
-func (d *decoder) disks() []redoubt.Disk {
-	n := d.count(MaxDisks, "number of disks")
-	if n == 0 {
-		return nil
-	}
-	out := make([]redoubt.Disk, 0, n)
-	for range n {
-		out = append(out, redoubt.Disk{ID: redoubt.DiskID(d.uvarMax(1<<16-1, "disk")), Name: d.str(maxName, "disk name"), Size: d.uvar()})
-	}
-	return out
-}
-
-func (e *encoder) lineage(l redoubt.Lineage) {
-	e.uvar(uint64(len(l)))
-	for _, f := range l {
-		e.uvar(uint64(f.Epoch))
-		e.uvar(uint64(f.Parent))
-		e.lsn(f.At)
-	}
-}
-
-func (d *decoder) lineage() redoubt.Lineage {
-	n := d.count(maxLineage, "number of epochs")
-	if n == 0 {
-		return nil
-	}
-	out := make(redoubt.Lineage, 0, n)
-	for range n {
-		out = append(out, redoubt.Fork{Epoch: redoubt.Epoch(d.uvar()), Parent: redoubt.Epoch(d.uvar()), At: d.lsn()})
-	}
-	return out
-}
-
-func (e *encoder) nodeIDs(ns []redoubt.NodeID) {
-	e.uvar(uint64(len(ns)))
-	for _, n := range ns {
-		e.str(string(n))
-	}
-}
-
-func (d *decoder) nodeIDs() []redoubt.NodeID {
-	n := d.count(MaxShards, "number of shards")
-	if n == 0 {
-		return nil
-	}
-	out := make([]redoubt.NodeID, 0, n)
-	for range n {
-		out = append(out, redoubt.NodeID(d.str(maxName, "node")))
-	}
-	return out
-}
-
-func (e *encoder) receipt(r *Receipt) {
-	e.bool(r != nil)
-	if r == nil {
+func (cd *coder) segment(s *Segment) {
+	if !cd.reading {
+		cd.b = appendSegment(cd.b, s)
 		return
 	}
-	e.uvar(uint64(r.Epoch))
-	e.lsn(r.First)
-	e.lsn(r.Last)
-	e.uvar(r.Writes)
-	e.uvar(r.Bytes)
-	e.i64(r.FirstTime)
-	e.i64(r.LastTime)
-	e.i64(r.Time)
+	cd.epoch(&s.Epoch)
+	cd.uvar(&s.Ordinal)
+	cd.lsn(&s.First)
+	cd.lsn(&s.Last)
+	cd.i64(&s.FirstTime)
+	cd.i64(&s.LastTime)
+	cd.u32(&s.Size)
+	cd.u32(&s.HeadLen)
+	cd.u32(&s.ShardSize)
+	cd.placement(&s.K, &s.M, &s.Nodes)
+	cd.uvar(&s.Stored)
+	cd.u32(&s.CRC)
+	cd.lsn(&s.Baseline)
 }
 
-func (d *decoder) receipt() *Receipt {
-	if !d.bool() {
-		return nil
+// appendSegment writes what segment reads. Segments are most of the log, and
+// writing them through the coder makes a large commit almost 50% slower to encode.
+func appendSegment(b []byte, s *Segment) []byte {
+	for _, v := range [...]uint64{uint64(s.Epoch), s.Ordinal, uint64(s.First), uint64(s.Last)} {
+		b = binary.AppendUvarint(b, v)
 	}
-	return &Receipt{Epoch: redoubt.Epoch(d.uvar()), First: d.lsn(), Last: d.lsn(), Writes: d.uvar(), Bytes: d.uvar(),
-		FirstTime: d.i64(), LastTime: d.i64(), Time: d.i64()}
-}
-
-func (e *encoder) node(n NodeInfo) {
-	e.str(string(n.ID))
-	e.str(n.Addr)
-	e.str(n.Instance)
-}
-
-func (d *decoder) node() NodeInfo {
-	return NodeInfo{ID: redoubt.NodeID(d.str(maxName, "node")), Addr: d.str(maxAddr, "address"), Instance: d.str(maxName, "instance")}
-}
-
-func (e *encoder) group(g *Group) {
-	e.str(string(g.ID))
-	e.str(g.UUID)
-	e.str(g.Source)
-	e.str(g.SourceAddr)
-	e.disks(g.Disks)
-	e.uvar(uint64(g.K))
-	e.uvar(uint64(g.M))
-	e.i64(g.CreatedAt)
-	e.u8(uint8(g.State))
-	e.u8(uint8(g.Prior))
-	e.uvar(uint64(g.Epoch))
-	e.lineage(g.Lineage)
-	e.str(g.Writer)
-	e.str(string(g.Owner))
-	e.uvar(g.OwnerTerm)
-	e.pos(g.Committed)
-	e.i64(g.CommittedTime)
-	e.lsn(g.Baseline)
-	e.pos(g.Promoted)
-	e.i64(g.PromotedAt)
-	e.lsn(g.KnownHead)
-	e.i64(g.KnownHeadTime)
-	e.i64(g.LastContact)
-	e.pos(g.Before)
-	e.receipt(g.Receipt)
-}
-
-func (d *decoder) group() *Group {
-	g := &Group{}
-	g.ID = redoubt.GroupID(d.str(maxName, "group"))
-	g.UUID = d.str(maxName, "uuid")
-	g.Source = d.str(maxName, "source")
-	g.SourceAddr = d.str(maxAddr, "address")
-	g.Disks = d.disks()
-	g.K = int(d.uvarMax(MaxShards, "data shards"))
-	g.M = int(d.uvarMax(MaxShards, "parity shards"))
-	g.CreatedAt = d.i64()
-	g.State = d.state()
-	g.Prior = d.state()
-	g.Epoch = redoubt.Epoch(d.uvar())
-	g.Lineage = d.lineage()
-	g.Writer = d.str(maxAddr, "writer")
-	g.Owner = redoubt.NodeID(d.str(maxName, "owner"))
-	g.OwnerTerm = d.uvar()
-	g.Committed = d.pos()
-	g.CommittedTime = d.i64()
-	g.Baseline = d.lsn()
-	g.Promoted = d.pos()
-	g.PromotedAt = d.i64()
-	g.KnownHead = d.lsn()
-	g.KnownHeadTime = d.i64()
-	g.LastContact = d.i64()
-	g.Before = d.pos()
-	g.Receipt = d.receipt()
-	return g
-}
-
-func (d *decoder) state() State {
-	s := State(d.u8())
-	if s > StateReverseReplicating {
-		d.bad("the group's state is unknown")
+	b = binary.BigEndian.AppendUint64(b, uint64(s.FirstTime))
+	b = binary.BigEndian.AppendUint64(b, uint64(s.LastTime))
+	for _, v := range [...]uint32{s.Size, s.HeadLen, s.ShardSize} {
+		b = binary.BigEndian.AppendUint32(b, v)
 	}
-	return s
+	b = binary.AppendUvarint(append(b, s.K, s.M), uint64(len(s.Nodes)))
+	for _, n := range s.Nodes {
+		b = appendString(b, string(n))
+	}
+	b = binary.AppendUvarint(b, s.Stored)
+	b = binary.BigEndian.AppendUint32(b, s.CRC)
+	return binary.AppendUvarint(b, uint64(s.Baseline))
 }
 
-func (e *encoder) segment(s *Segment) {
-	e.uvar(uint64(s.Epoch))
-	e.uvar(s.Ordinal)
-	e.lsn(s.First)
-	e.lsn(s.Last)
-	e.i64(s.FirstTime)
-	e.i64(s.LastTime)
-	e.u32(s.Size)
-	e.u32(s.HeadLen)
-	e.u32(s.ShardSize)
-	e.u8(s.K)
-	e.u8(s.M)
-	e.nodeIDs(s.Nodes)
-	e.uvar(s.Stored)
-	e.u32(s.CRC)
-	e.lsn(s.Baseline)
-}
-
-func (d *decoder) segment() Segment {
-	var s Segment
-	s.Epoch = redoubt.Epoch(d.uvar())
-	s.Ordinal = d.uvar()
-	s.First = d.lsn()
-	s.Last = d.lsn()
-	s.FirstTime = d.i64()
-	s.LastTime = d.i64()
-	s.Size = d.u32()
-	s.HeadLen = d.u32()
-	s.ShardSize = d.u32()
-	s.K = d.u8()
-	s.M = d.u8()
-	s.Nodes = d.nodeIDs()
-	s.Stored = d.uvar()
-	s.CRC = d.u32()
-	s.Baseline = d.lsn()
-	return s
+// placement codes the numbers of data and parity shards, and the node of each shard.
+func (cd *coder) placement(k, m *uint8, nodes *[]redoubt.NodeID) {
+	cd.u8(k)
+	cd.u8(m)
+	list(cd, nodes, MaxShards, "number of shards", cd.nodeID)
 }

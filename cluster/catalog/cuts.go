@@ -23,10 +23,10 @@ type SetCuts struct {
 func (c SetCuts) kind() kind   { return kindSetCuts }
 func (c SetCuts) check() error { return redoubt.ValidName("group", string(c.Group)) }
 
-func (c SetCuts) encode(e *encoder) {
-	e.str(string(c.Group))
-	e.uvar(uint64(c.Epoch))
-	e.bool(c.Only)
+func (c *SetCuts) code(cd *coder) {
+	cd.groupID(&c.Group)
+	cd.epoch(&c.Epoch)
+	cd.bool(&c.Only)
 }
 
 func (c SetCuts) apply(s *state) (any, error) {
@@ -105,14 +105,14 @@ func (s *state) trimCuts(id redoubt.GroupID, changes []TrackChange) {
 // cuts writes only the epochs. It follows the group's segments, in which loadCuts finds the cuts.
 func (w *snapshotWriter) cuts(s *state, id redoubt.GroupID) {
 	for _, epoch := range slices.Sorted(maps.Keys(s.cuts[id])) {
-		w.record(recCuts, func(e *encoder) { e.str(string(id)); e.uvar(uint64(epoch)) })
+		w.ofGroup(recCuts, id, func(cd *coder) { cd.epoch(&epoch) })
 	}
 }
 
-func (s *state) loadCuts(d *decoder) {
-	id, epoch := d.groupID(), d.epoch()
+func (s *state) loadCuts(cd *coder) {
+	id, epoch := read(cd.groupID), read(cd.epoch)
 	if s.groups[id] == nil || s.cuts[id].Only(epoch) {
-		d.bad("a record of snapshot capture is repeated or belongs to an unknown group")
+		cd.bad("a record of snapshot capture is repeated or belongs to an unknown group")
 		return
 	}
 	var points []Kept

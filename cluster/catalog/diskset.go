@@ -23,14 +23,10 @@ type ChangeDisks struct {
 
 func (c ChangeDisks) kind() kind { return kindChangeDisks }
 
-func (c ChangeDisks) encode(e *encoder) {
-	e.str(string(c.Group))
-	e.uvar(c.OwnerTerm)
-	e.diskEvents(c.Events)
-}
-
-func decodeChangeDisks(d *decoder) Command {
-	return ChangeDisks{Group: d.groupID(), OwnerTerm: d.uvar(), Events: d.diskEvents()}
+func (c *ChangeDisks) code(cd *coder) {
+	cd.groupID(&c.Group)
+	cd.uvar(&c.OwnerTerm)
+	cd.diskEvents(&c.Events)
 }
 
 func (c ChangeDisks) check() error {

@@ -7,5 +7,6 @@
 // once to the state (state.go, history.go), outcome.go encodes what it came to.
 // What each command checks stands with the command (cmd_*.go); what a failover
 // may do in which state stands in one table (transitions.go). Readers use Catalog
-// (catalog.go, and *_read.go). snapshot*.go write and load the whole.
+// (catalog.go, and *_read.go). snapshot*.go write and load the whole. Every
+// stored type has one description that both writes and reads it (codec.go).
 package catalog

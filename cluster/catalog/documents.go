@@ -72,19 +72,8 @@ type PutDocuments struct{ Documents []Document }
 
 func (c PutDocuments) kind() kind { return kindPutDocuments }
 
-func (c PutDocuments) encode(e *encoder) {
-	e.uvar(uint64(len(c.Documents)))
-	for _, d := range c.Documents {
-		e.document(d)
-	}
-}
-
-func decodePutDocuments(d *decoder) Command {
-	var c PutDocuments
-	for range d.count(MaxDocuments, "documents") {
-		c.Documents = append(c.Documents, d.document())
-	}
-	return c
+func (c *PutDocuments) code(cd *coder) {
+	list(cd, &c.Documents, MaxDocuments, "documents", cd.document)
 }
 
 func (c PutDocuments) check() error {
@@ -174,40 +163,37 @@ func (all documents) sorted() []Document {
 	return out
 }
 
-func (e *encoder) document(d Document) {
-	e.str(d.Kind)
-	e.str(d.Name)
-	e.uvar(d.Version)
-	e.bytes(d.Body)
-}
-
-func (d *decoder) document() Document {
-	return Document{Kind: d.str(maxName, "kind"), Name: d.str(maxDocumentName, "name"), Version: d.uvar(), Body: d.bytes(MaxDocument, "body")}
+func (cd *coder) document(d *Document) {
+	cd.str(&d.Kind, maxName, "kind")
+	cd.str(&d.Name, maxDocumentName, "name")
+	cd.uvar(&d.Version)
+	cd.bytes(&d.Body, MaxDocument, "body")
 }
 
 func (w *snapshotWriter) documents(s *state) {
 	if s.documents.revision == 0 {
 		return
 	}
-	w.record(recRevision, func(e *encoder) { e.uvar(s.documents.revision) })
+	w.record(recRevision, func(cd *coder) { cd.uvar(&s.documents.revision) })
 	for _, d := range s.documents.sorted() {
-		w.record(recDocument, func(e *encoder) { e.document(d) })
+		w.record(recDocument, func(cd *coder) { cd.document(&d) })
 	}
 }
 
-func (s *state) loadRevision(d *decoder) {
+func (s *state) loadRevision(cd *coder) {
 	before := s.documents.revision
-	if s.documents.revision = d.uvar(); before != 0 || s.documents.revision == 0 {
-		d.bad("the revision number of the stored settings (such as tokens, hosts and policies) is invalid")
+	if s.documents.revision = read(cd.uvar); before != 0 || s.documents.revision == 0 {
+		cd.bad("the revision number of the stored settings (such as tokens, hosts and policies) is invalid")
 	}
 	s.documents.settled = s.documents.revision
 }
 
-func (s *state) loadDocument(d *decoder) {
-	doc := d.document()
+func (s *state) loadDocument(cd *coder) {
+	doc := read(cd.document)
 	key := documentKey{doc.Kind, doc.Name}
-	if _, twice := s.documents.of(doc.Kind)[key]; twice || len(doc.Body) == 0 || doc.Version == 0 || doc.Version > s.documents.revision {
-		d.bad("the record of a stored setting (such as a token, host or policy) is invalid")
+	knownVersion := doc.Version > 0 && doc.Version <= s.documents.revision
+	if _, twice := s.documents.of(doc.Kind)[key]; twice || len(doc.Body) == 0 || !knownVersion {
+		cd.bad("the record of a stored setting (such as a token, host or policy) is invalid")
 	}
 	s.documents.of(doc.Kind)[key] = doc
 }

@@ -27,9 +27,9 @@ type BeginHandover struct{ ID, Successor redoubt.NodeID }
 func (c BeginHandover) kind() kind   { return kindBeginHandover }
 func (c BeginHandover) check() error { return DrainNode{ID: c.ID, Successor: c.Successor}.check() }
 
-func (c BeginHandover) encode(e *encoder) {
-	e.str(string(c.ID))
-	e.str(string(c.Successor))
+func (c *BeginHandover) code(cd *coder) {
+	cd.nodeID(&c.ID)
+	cd.nodeID(&c.Successor)
 }
 
 func (c BeginHandover) apply(s *state) (any, error) {
@@ -64,9 +64,9 @@ type HandOverLost struct {
 	Shards []ShardOf
 }
 
-func (c HandOverLost) kind() kind        { return kindHandOverLost }
-func (c HandOverLost) check() error      { return FinishMoves(c).check() }
-func (c HandOverLost) encode(e *encoder) { FinishMoves(c).encode(e) }
+func (c HandOverLost) kind() kind      { return kindHandOverLost }
+func (c HandOverLost) check() error    { return FinishMoves(c).check() }
+func (c *HandOverLost) code(cd *coder) { (*FinishMoves)(c).code(cd) }
 
 func (c HandOverLost) apply(s *state) (any, error) {
 	old := s.predecessor(c.Node)
@@ -127,9 +127,9 @@ func (c *Catalog) LostToHandOver(old, successor redoubt.NodeID) (out []Incoming)
 // still needs the node.
 type FinishHandover struct{ ID redoubt.NodeID }
 
-func (c FinishHandover) kind() kind        { return kindFinishHandover }
-func (c FinishHandover) check() error      { return redoubt.ValidName("node", string(c.ID)) }
-func (c FinishHandover) encode(e *encoder) { e.str(string(c.ID)) }
+func (c FinishHandover) kind() kind      { return kindFinishHandover }
+func (c FinishHandover) check() error    { return redoubt.ValidName("node", string(c.ID)) }
+func (c *FinishHandover) code(cd *coder) { cd.nodeID(&c.ID) }
 
 func (c FinishHandover) apply(s *state) (any, error) {
 	n := s.nodes[c.ID]

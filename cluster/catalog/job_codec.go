@@ -19,108 +19,72 @@ func (r JobRef) check() error {
 	return redoubt.ValidName("group", string(r.Group))
 }
 
-func (e *encoder) jobRef(r JobRef) { e.str(string(r.Group)); e.uvar(r.ID) }
-func (d *decoder) jobRef() JobRef  { return JobRef{Group: d.groupID(), ID: d.uvar()} }
-
-func (e *encoder) jobs(js *Jobs) {
-	e.uvar(js.Next)
-	e.uvar(uint64(js.Planned))
-	e.uvar(uint64(len(js.List)))
-	for i := range js.List {
-		e.job(&js.List[i])
-	}
+func (cd *coder) jobRef(r *JobRef) {
+	cd.groupID(&r.Group)
+	cd.uvar(&r.ID)
 }
 
-func (d *decoder) jobs(id redoubt.GroupID) *Jobs {
-	js := &Jobs{Next: d.uvar(), Planned: d.epoch()}
-	for range d.count(MaxJobs, "number of jobs") {
-		js.List = append(js.List, d.job(id))
-	}
-	return js
+func (cd *coder) jobs(js *Jobs) {
+	cd.uvar(&js.Next)
+	cd.epoch(&js.Planned)
+	list(cd, &js.List, MaxJobs, "number of jobs", cd.job)
 }
 
-func (e *encoder) job(j *Job) {
-	e.uvar(j.ID)
-	for _, v := range [...]uint8{uint8(j.Kind), uint8(j.State), uint8(j.Outcome), uint8(j.Step)} {
-		e.u8(v)
-	}
-	e.uvar(uint64(len(j.Steps)))
-	for _, s := range j.Steps {
-		e.u8(uint8(s.Step))
-		e.i64(s.At)
-		e.str(s.Note)
-	}
-	e.i64(j.Began)
-	e.i64(j.Ended)
-	for _, s := range [...]string{j.By, j.Error, j.Hint, string(j.Node)} {
-		e.str(s)
-	}
-	e.bool(j.Fixed)
-	e.bool(j.Hydrate)
-	for _, v := range [...]uint64{j.Done, j.Total, j.Term, uint64(j.Epoch), uint64(j.Head)} {
-		e.uvar(v)
-	}
-	e.i64(j.Limit)
-	e.i64(j.Held)
-	e.bytes(j.Sum)
-	e.proof(j.Proof)
+// job leaves out the group, which loadJobs fills in.
+func (cd *coder) job(j *Job) {
+	cd.uvar(&j.ID)
+	enum(cd, &j.Kind)
+	enum(cd, &j.State)
+	enum(cd, &j.Outcome)
+	enum(cd, &j.Step)
+	list(cd, &j.Steps, MaxJobSteps, "number of steps", func(s *JobDone) {
+		enum(cd, &s.Step)
+		cd.i64(&s.At)
+		cd.str(&s.Note, MaxNote, "note")
+	})
+	cd.i64(&j.Began)
+	cd.i64(&j.Ended)
+	cd.str(&j.By, MaxNote, "name")
+	cd.str(&j.Error, MaxNote, "error")
+	cd.str(&j.Hint, MaxNote, "hint")
+	cd.nodeID(&j.Node)
+	cd.bool(&j.Fixed)
+	cd.bool(&j.Hydrate)
+	cd.uvar(&j.Done)
+	cd.uvar(&j.Total)
+	cd.uvar(&j.Term)
+	cd.epoch(&j.Epoch)
+	cd.lsn(&j.Head)
+	cd.i64(&j.Limit)
+	cd.i64(&j.Held)
+	cd.bytes(&j.Sum, sha256.Size, "hash")
+	cd.proof(&j.Proof)
 }
 
-func (d *decoder) job(id redoubt.GroupID) Job {
-	j := Job{Group: id, ID: d.uvar(), Kind: JobKind(d.u8()), State: JobState(d.u8()), Outcome: JobState(d.u8()), Step: JobStep(d.u8())}
-	for range d.count(MaxJobSteps, "number of steps") {
-		j.Steps = append(j.Steps, JobDone{Step: JobStep(d.u8()), At: d.i64(), Note: d.note("note")})
-	}
-	j.Began, j.Ended = d.i64(), d.i64()
-	j.By, j.Error, j.Hint, j.Node = d.note("name"), d.note("error"), d.note("hint"), d.nodeID()
-	j.Fixed, j.Hydrate = d.bool(), d.bool()
-	j.Done, j.Total, j.Term, j.Epoch, j.Head = d.uvar(), d.uvar(), d.uvar(), d.epoch(), d.lsn()
-	j.Limit, j.Held = d.i64(), d.i64()
-	j.Sum, j.Proof = d.bytes(sha256.Size, "hash"), d.proof()
-	return j
-}
-
-func (d *decoder) note(what string) string { return d.str(MaxNote, what) }
-
-func (e *encoder) proof(p []ProofExtent) {
-	e.uvar(uint64(len(p)))
-	for _, x := range p {
-		e.uvar(uint64(x.Disk))
-		e.uvar(x.Extent.Off)
-		e.uvar(x.Extent.Len)
-	}
-}
-
-func (d *decoder) proof() []ProofExtent {
-	var out []ProofExtent
-	for range d.count(MaxProof, "number of extents") {
-		out = append(out, ProofExtent{Disk: redoubt.DiskID(d.uvarMax(1<<16-1, "disk")), Extent: redoubt.Extent{Off: d.uvar(), Len: d.uvar()}})
-	}
-	return out
+func (cd *coder) proof(p *[]ProofExtent) {
+	list(cd, p, MaxProof, "number of extents", func(x *ProofExtent) {
+		cd.diskID(&x.Disk)
+		cd.extent(&x.Extent)
+	})
 }
 
 // effect is a command that is part of a job's command: both happen or neither.
 // It is written as its kind, 0 for none, and its body.
-func (e *encoder) effect(c Command) {
-	if c == nil {
-		e.u8(0)
-		return
+func (cd *coder) effect(c *Command) {
+	var k kind
+	if *c != nil {
+		k = (*c).kind()
 	}
-	e.u8(uint8(c.kind()))
-	c.encode(e)
-}
-
-func (d *decoder) effect() Command {
-	k := kind(d.u8())
-	if k == 0 || d.err != nil {
-		return nil
+	enum(cd, &k)
+	switch {
+	case k == 0:
+	case !cd.reading:
+		cd.writeBody(*c)
+	case k.isEffect():
+		*c = commandTypes[k].read(cd)
+	default:
+		cd.bad("a job contains a command that jobs cannot run")
 	}
-	if !k.isEffect() {
-		d.bad("a job contains a command that jobs cannot run")
-		return nil
-	}
-	c, _ := decodeBody(k, d)
-	return c
 }
 
 // isEffect: those commands that change who may write. While a job is under
@@ -134,17 +98,18 @@ func (k kind) isEffect() bool {
 }
 
 // loadJobs is part of load.
-func (s *state) loadJobs(d *decoder) {
-	id := d.groupID()
-	js := d.jobs(id)
-	if _, twice := s.jobs[id]; twice || s.groups[id] == nil {
-		d.bad("a job record is invalid or belongs to an unknown group")
-		return
+func (s *state) loadJobs(cd *coder) {
+	id, js := read(cd.groupID), read(cd.jobs)
+	if !isFirstRecord(s, s.jobs, id) {
+		cd.bad("a job record is invalid or belongs to an unknown group")
 	}
+	var last uint64
 	for i := range js.List {
-		if js.List[i].ID == 0 || js.List[i].ID >= js.Next || i > 0 && js.List[i].ID <= js.List[i-1].ID {
-			d.bad("a job record is invalid")
+		j := &js.List[i]
+		if j.ID <= last || j.ID >= js.Next {
+			cd.bad("a job record is invalid")
 		}
+		j.Group, last = id, j.ID
 	}
-	s.jobs[id] = js
+	s.jobs[id] = &js
 }

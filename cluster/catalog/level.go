@@ -114,9 +114,9 @@ func (s *state) canLevel(k shardKey, to redoubt.NodeID) bool {
 // shard, and leaves out what does not fit the catalog any more. Result: nil.
 type LevelShards struct{ Moves []ShardMove }
 
-func (c LevelShards) kind() kind        { return kindLevelShards }
-func (c LevelShards) encode(e *encoder) { PlanMoves(c).encode(e) }
-func (c LevelShards) check() error      { return PlanMoves(c).check() }
+func (c LevelShards) kind() kind      { return kindLevelShards }
+func (c *LevelShards) code(cd *coder) { (*PlanMoves)(c).code(cd) }
+func (c LevelShards) check() error    { return PlanMoves(c).check() }
 
 func (c LevelShards) apply(s *state) (any, error) {
 	for _, m := range c.Moves {

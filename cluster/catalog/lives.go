@@ -62,39 +62,30 @@ func (l Lives) Note(o OtherLife) Lives {
 	return l
 }
 
-func (e *encoder) lives(l *Lives) {
-	e.str(l.Life)
-	e.uvar(uint64(l.Epoch))
-	e.str(l.Addr)
-	e.str(l.Lost)
-	e.uvar(uint64(len(l.Others)))
-	for _, o := range l.Others {
-		e.str(o.Life)
-		e.str(o.Addr)
-		e.i64(o.Since)
-		e.i64(o.Seen)
-	}
-}
-
-func (d *decoder) lives() Lives {
-	l := Lives{Life: d.str(maxName, "life"), Epoch: d.epoch(), Addr: d.str(maxAddr, "address"), Lost: d.str(maxName, "life")}
-	for range d.count(MaxOthers, "number of other daemon instances that claim to be the same host") {
-		l.Others = append(l.Others, OtherLife{Life: d.str(maxName, "life"), Addr: d.str(maxAddr, "address"), Since: d.i64(), Seen: d.i64()})
-	}
-	return l
+func (cd *coder) lives(l *Lives) {
+	cd.str(&l.Life, maxName, "life")
+	cd.epoch(&l.Epoch)
+	cd.str(&l.Addr, maxAddr, "address")
+	cd.str(&l.Lost, maxName, "life")
+	list(cd, &l.Others, MaxOthers, "number of other daemon instances that claim to be the same host", func(o *OtherLife) {
+		cd.str(&o.Life, maxName, "life")
+		cd.str(&o.Addr, maxAddr, "address")
+		cd.i64(&o.Since)
+		cd.i64(&o.Seen)
+	})
 }
 
 func (w *snapshotWriter) lives(s *state) {
 	for _, id := range slices.Sorted(maps.Keys(s.lives)) {
 		l := s.lives[id]
-		w.record(recLives, func(e *encoder) { e.str(string(id)); e.lives(&l) })
+		w.ofGroup(recLives, id, func(cd *coder) { cd.lives(&l) })
 	}
 }
 
-func (s *state) loadLives(d *decoder) {
-	id := d.groupID()
-	if _, twice := s.lives[id]; twice || s.groups[id] == nil {
-		d.bad("the record of the daemon instance that may write to a group is a duplicate, or its group is unknown")
+func (s *state) loadLives(cd *coder) {
+	id := read(cd.groupID)
+	if !isFirstRecord(s, s.lives, id) {
+		cd.bad("the record of the daemon instance that may write to a group is a duplicate, or its group is unknown")
 	}
-	s.lives[id] = d.lives()
+	s.lives[id] = read(cd.lives)
 }

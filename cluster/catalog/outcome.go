@@ -30,65 +30,65 @@ type CommitResult struct {
 	Err       error            // nil, or why nothing of the batch was taken
 }
 
-func (o outcome) encode() []byte {
-	var e encoder
-	switch v := o.value.(type) {
+// tag returns the type of the outcome. An error hides the value.
+func (o outcome) tag() uint8 {
+	if o.err != nil {
+		return tagError
+	}
+	switch o.value.(type) {
 	case Group:
-		if o.err == nil {
-			e.u8(tagGroup)
-			e.group(&v)
-		}
+		return tagGroup
 	case []CommitResult:
-		if o.err == nil {
-			e.u8(tagCommits)
-			e.uvar(uint64(len(v)))
-			for _, r := range v {
-				e.str(string(r.Group))
-				e.pos(r.Committed)
-				e.bool(r.Err != nil)
-				if r.Err != nil {
-					e.error(r.Err)
-				}
-			}
+		return tagCommits
+	}
+	return tagNone
+}
+
+func (o *outcome) code(cd *coder) {
+	tag := o.tag()
+	cd.u8(&tag)
+	switch tag {
+	case tagError:
+		cd.error(&o.err)
+	case tagNone:
+	case tagGroup:
+		g, _ := o.value.(Group)
+		if cd.group(&g); cd.reading {
+			o.value = g
+		}
+	case tagCommits:
+		results, ok := o.value.([]CommitResult)
+		if !ok {
+			results = []CommitResult{}
+		}
+		if list(cd, &results, MaxBatch, "number of results", cd.commitResult); cd.reading {
+			o.value = results
 		}
 	default:
-		if o.err == nil {
-			e.u8(tagNone)
-		}
+		cd.bad("the command's result has an unknown type")
 	}
-	if o.err != nil {
-		e.u8(tagError)
-		e.error(o.err)
+}
+
+func (cd *coder) commitResult(r *CommitResult) {
+	cd.groupID(&r.Group)
+	cd.pos(&r.Committed)
+	failed := r.Err != nil
+	if cd.bool(&failed); failed {
+		cd.error(&r.Err)
 	}
-	return e.b
+}
+
+func (o outcome) encode() []byte {
+	var cd coder
+	o.code(&cd)
+	return cd.b
 }
 
 func decodeOutcome(b []byte) (outcome, error) {
-	d := &decoder{b: b}
 	var o outcome
-	switch d.u8() {
-	case tagError:
-		o.err = d.error()
-	case tagNone:
-	case tagGroup:
-		if g := d.group(); d.err == nil {
-			o.value = *g
-		}
-	case tagCommits:
-		n := d.count(MaxBatch, "number of results")
-		rs := make([]CommitResult, 0, n)
-		for range n {
-			r := CommitResult{Group: redoubt.GroupID(d.str(maxName, "group")), Committed: d.pos()}
-			if d.bool() {
-				r.Err = d.error()
-			}
-			rs = append(rs, r)
-		}
-		o.value = rs
-	default:
-		d.bad("the command's result has an unknown type")
-	}
-	if err := d.done(); err != nil {
+	cd := newDecoder(b)
+	o.code(cd)
+	if err := cd.done(); err != nil {
 		return outcome{}, fail("decode a command's result", "", err, "")
 	}
 	return o, nil
@@ -121,7 +121,13 @@ var sentinels = func() (by [lastSentinel + 1]error) {
 
 const lastSentinel = 9
 
-func (e *encoder) error(err error) {
+// storedError is what an outcome keeps of an error.
+type storedError struct {
+	sentinel               uint8 // an index into sentinels
+	op, object, hint, text string
+}
+
+func storeError(err error) storedError {
 	var re *redoubt.Error
 	if !errors.As(err, &re) {
 		re = &redoubt.Error{Op: "apply command", Err: err}
@@ -132,23 +138,32 @@ func (e *encoder) error(err error) {
 	if re.Err != nil {
 		text = re.Err.Error()
 	}
-	e.u8(uint8(code))
-	for _, s := range []string{re.Op, re.Object, re.Hint, text} {
-		e.str(s[:min(len(s), maxText)])
-	}
+	clip := func(s string) string { return s[:min(len(s), maxText)] }
+	return storedError{uint8(code), clip(re.Op), clip(re.Object), clip(re.Hint), clip(text)}
 }
 
-func (d *decoder) error() error {
-	code := d.u8()
-	if code > lastSentinel {
-		d.bad("unknown error code")
-		code = 0
+func (e storedError) restore() error {
+	if e.text == "" && e.sentinel == 0 {
+		e.text = "unknown cause"
 	}
-	re := &redoubt.Error{Op: d.str(maxText, "text"), Object: d.str(maxText, "text"), Hint: d.str(maxText, "text")}
-	text := d.str(maxText, "text")
-	if text == "" && code == 0 {
-		text = "unknown cause"
+	return &redoubt.Error{Op: e.op, Object: e.object, Hint: e.hint, Err: redoubt.NewRemoteError(e.text, sentinels[e.sentinel])}
+}
+
+func (cd *coder) error(err *error) {
+	var e storedError
+	if !cd.reading {
+		e = storeError(*err)
 	}
-	re.Err = redoubt.NewRemoteError(text, sentinels[code])
-	return re
+	cd.u8(&e.sentinel)
+	if e.sentinel > lastSentinel {
+		cd.bad("unknown error code")
+		return
+	}
+	cd.str(&e.op, maxText, "text")
+	cd.str(&e.object, maxText, "text")
+	cd.str(&e.hint, maxText, "text")
+	cd.str(&e.text, maxText, "text")
+	if cd.reading {
+		*err = e.restore()
+	}
 }

@@ -1,122 +1,68 @@
 package catalog
 
 import (
+	"cmp"
 	"maps"
 	"slices"
-	"time"
-
-	"github.com/redoubt-dr/redoubt/timeline"
 )
 
-func (e *encoder) recoveryPlan(p *RecoveryPlan) {
-	e.str(p.Name)
-	e.uvar(p.Version)
-	e.bytes(p.Text)
-	e.str(p.By)
-	e.i64(p.At)
-	e.uvar(p.Runs)
-	e.uvar(uint64(len(p.Took)))
-	for _, key := range slices.Sorted(maps.Keys(p.Took)) {
-		e.str(key)
-		e.uvar(uint64(len(p.Took[key])))
-		for _, t := range p.Took[key] {
-			e.u8(uint8(t.Kind))
-			e.uvar(uint64(t.Took))
+func (cd *coder) recoveryPlan(p *RecoveryPlan) {
+	cd.str(&p.Name, maxName, "plan")
+	cd.uvar(&p.Version)
+	cd.bytes(&p.Text, MaxPlanText, "text")
+	cd.str(&p.By, maxAddr, "name")
+	cd.i64(&p.At)
+	cd.uvar(&p.Runs)
+	sortedMap(cd, &p.Took, cmp.Compare, maxTimed, "number of recovery plan steps with a recorded duration", func(key *string, times *[]Timing) {
+		cd.str(key, MaxStepKey, "step")
+		if _, twice := p.Took[*key]; twice {
+			cd.bad("a plan has two timing records for one step")
 		}
-	}
-}
-
-func (d *decoder) recoveryPlan() *RecoveryPlan {
-	p := &RecoveryPlan{Name: d.str(maxName, "plan"), Version: d.uvar(), Text: d.bytes(MaxPlanText, "text"), By: d.str(maxAddr, "name"), At: d.i64(),
-		Runs: d.uvar()}
-	for range d.count(maxTimed, "number of recovery plan steps with a recorded duration") {
-		key := d.str(MaxStepKey, "step")
-		if _, twice := p.Took[key]; twice {
-			d.bad("a plan has two timing records for one step")
-		}
-		var ts []Timing
-		for range d.count(keptTimes, "number of measurements") {
-			ts = append(ts, Timing{Kind: d.runKind(), Took: time.Duration(d.uvarMax(uint64(timeline.MaxSpan), "length of time"))})
-		}
-		if d.err != nil {
-			return p
-		}
-		if p.Took == nil {
-			p.Took = map[string][]Timing{}
-		}
-		p.Took[key] = ts
-	}
-	return p
+		list(cd, times, keptTimes, "number of measurements", func(t *Timing) {
+			cd.runKind(&t.Kind)
+			cd.span(&t.Took)
+		})
+	})
 }
 
 // maxTimed bounds the steps of a plan of which measurements are kept: those of
 // steps that the plan had once are among them.
 const maxTimed = 2 * MaxRunSteps
 
-func (d *decoder) one(names []string, what string) uint8 {
-	v := d.u8()
-	if !valid(names, v) {
-		d.bad("unknown " + what)
-	}
-	return v
+func (cd *coder) runKind(k *RunKind) { knownEnum(cd, k, runKinds, "kind of run") }
+
+func (cd *coder) run(r *Run) {
+	cd.str(&r.Plan, maxName, "plan")
+	cd.uvar(&r.Number)
+	cd.uvar(&r.Version)
+	cd.bytes(&r.Text, MaxPlanText, "text")
+	cd.runKind(&r.Kind)
+	knownEnum(cd, &r.Direction, runDirections, "direction")
+	cd.str(&r.Point, maxAddr, "point")
+	cd.str(&r.By, maxAddr, "name")
+	cd.i64(&r.Started)
+	cd.i64(&r.Ended)
+	knownEnum(cd, &r.State, runStates, "state of a run")
+	cd.nodeID(&r.Holder)
+	cd.uvar(&r.Term)
+	list(cd, &r.Steps, MaxRunSteps, "number of steps", cd.runStep)
 }
 
-func (d *decoder) runKind() RunKind { return RunKind(d.one(runKinds, "kind of run")) }
-
-func (e *encoder) run(r *Run) {
-	e.str(r.Plan)
-	e.uvar(r.Number)
-	e.uvar(r.Version)
-	e.bytes(r.Text)
-	e.u8(uint8(r.Kind))
-	e.u8(uint8(r.Direction))
-	e.str(r.Point)
-	e.str(r.By)
-	e.i64(r.Started)
-	e.i64(r.Ended)
-	e.u8(uint8(r.State))
-	e.str(string(r.Holder))
-	e.uvar(r.Term)
-	e.uvar(uint64(len(r.Steps)))
-	for i := range r.Steps {
-		e.runStep(&r.Steps[i])
-	}
-}
-
-func (d *decoder) run() *Run {
-	r := &Run{Plan: d.str(maxName, "plan"), Number: d.uvar(), Version: d.uvar(), Text: d.bytes(MaxPlanText, "text"), Kind: d.runKind(),
-		Direction: RunDirection(d.one(runDirections, "direction")), Point: d.str(maxAddr, "point"), By: d.str(maxAddr, "name"),
-		Started: d.i64(), Ended: d.i64(), State: RunState(d.one(runStates, "state of a run")), Holder: d.nodeID(), Term: d.uvar()}
-	for range d.count(MaxRunSteps, "number of steps") {
-		if r.Steps = append(r.Steps, d.runStep()); d.err != nil {
-			break
-		}
-	}
-	return r
-}
-
-func (e *encoder) runStep(s *RunStep) {
-	e.str(s.Key)
-	e.u8(uint8(s.Type))
-	e.u8(uint8(s.State))
-	e.uvar(s.Attempt)
-	e.str(string(s.Node))
-	e.uvar(s.Mark)
-	e.i64(s.Started)
-	e.i64(s.Ended)
-	e.str(s.By)
-	e.str(s.Error)
-	e.str(s.Hint)
-	e.uvar(s.Bytes)
-	e.bytes(s.Digest)
-	e.bytes(s.Output)
-}
-
-func (d *decoder) runStep() RunStep {
-	return RunStep{Key: d.str(MaxStepKey, "step"), Type: TaskType(d.one(taskTypes, "type of step")), State: TaskState(d.one(taskStates, "state of a step")),
-		Attempt: d.uvar(), Node: d.nodeID(), Mark: d.uvar(), Started: d.i64(), Ended: d.i64(), By: d.str(maxAddr, "name"),
-		Error: d.str(maxStepText, "error"), Hint: d.str(maxStepText, "hint"), Bytes: d.uvar(), Digest: d.bytes(maxDigest, "digest"),
-		Output: d.bytes(MaxStepOutput, "output")}
+func (cd *coder) runStep(s *RunStep) {
+	cd.str(&s.Key, MaxStepKey, "step")
+	knownEnum(cd, &s.Type, taskTypes, "type of step")
+	knownEnum(cd, &s.State, taskStates, "state of a step")
+	cd.uvar(&s.Attempt)
+	cd.nodeID(&s.Node)
+	cd.uvar(&s.Mark)
+	cd.i64(&s.Started)
+	cd.i64(&s.Ended)
+	cd.str(&s.By, maxAddr, "name")
+	cd.str(&s.Error, maxStepText, "error")
+	cd.str(&s.Hint, maxStepText, "hint")
+	cd.uvar(&s.Bytes)
+	cd.bytes(&s.Digest, maxDigest, "digest")
+	cd.bytes(&s.Output, MaxStepOutput, "output")
 }
 
 const maxDigest = 32
@@ -130,31 +76,31 @@ const (
 // recovery writes every plan with its runs behind it; nothing if there are none.
 func (w *snapshotWriter) recovery(s *state) {
 	for _, name := range slices.Sorted(maps.Keys(s.plans)) {
-		w.record(recPlan, func(e *encoder) { e.u8(planRecord); e.recoveryPlan(s.plans[name]) })
+		w.record(recPlan, func(cd *coder) { cd.put(planRecord); cd.recoveryPlan(s.plans[name]) })
 		for _, r := range s.runsOf(name) {
-			w.record(recPlan, func(e *encoder) { e.u8(runRecord); e.run(r) })
+			w.record(recPlan, func(cd *coder) { cd.put(runRecord); cd.run(r) })
 		}
 	}
 }
 
-func (s *state) loadRecovery(d *decoder) {
-	switch d.u8() {
+func (s *state) loadRecovery(cd *coder) {
+	switch read(cd.u8) {
 	case planRecord:
-		p := d.recoveryPlan()
+		p := read(cd.recoveryPlan)
 		if _, twice := s.plans[p.Name]; twice || len(s.plans) >= MaxRecoveryPlans {
-			d.bad("a plan record is invalid")
+			cd.bad("a plan record is invalid")
 			return
 		}
-		s.plans[p.Name] = p
+		s.plans[p.Name] = &p
 	case runRecord:
-		r := d.run()
+		r := read(cd.run)
 		p, ok := s.plans[r.Plan]
 		if _, twice := s.runs[r.key()]; twice || !ok || r.Number > p.Runs {
-			d.bad("the record of a recovery plan's run is invalid, or its plan is unknown")
+			cd.bad("the record of a recovery plan's run is invalid, or its plan is unknown")
 			return
 		}
-		s.runs[r.key()] = r
+		s.runs[r.key()] = &r
 	default:
-		d.bad("a recovery plan record has an unknown subtype")
+		cd.bad("a recovery plan record has an unknown subtype")
 	}
 }

@@ -20,26 +20,12 @@ type DiskEvent struct {
 // MaxDiskEvents is the largest number of events of one group.
 const MaxDiskEvents = 1 << 16
 
-func (e *encoder) diskEvents(list []DiskEvent) {
-	e.uvar(uint64(len(list)))
-	for _, v := range list {
-		e.uvar(uint64(v.Epoch))
-		e.lsn(v.LSN)
-		e.disks([]redoubt.Disk{v.Disk})
-	}
-}
-
-func (d *decoder) diskEvents() (out []DiskEvent) {
-	for range d.count(MaxDiskEvents, "number of disk additions, resizes and removals") {
-		v := DiskEvent{Epoch: d.epoch(), LSN: d.lsn()}
-		if disks := d.disks(); len(disks) == 1 {
-			v.Disk = disks[0]
-		} else {
-			d.bad("a record of an added, resized or removed disk must name exactly one disk")
-		}
-		out = append(out, v)
-	}
-	return out
+func (cd *coder) diskEvents(events *[]DiskEvent) {
+	list(cd, events, MaxDiskEvents, "number of disk additions, resizes and removals", func(v *DiskEvent) {
+		cd.epoch(&v.Epoch)
+		cd.lsn(&v.LSN)
+		listOfOne(cd, &v.Disk, cd.disks, "a record of an added, resized or removed disk must name exactly one disk")
+	})
 }
 
 // DisksAt returns the group's disks as they were at a position.
@@ -111,14 +97,10 @@ type NoteDisks struct {
 
 func (c NoteDisks) kind() kind { return kindNoteDisks }
 
-func (c NoteDisks) encode(e *encoder) {
-	e.str(string(c.Group))
-	e.uvar(c.OwnerTerm)
-	e.diskEvents(c.Events)
-}
-
-func decodeNoteDisks(d *decoder) Command {
-	return NoteDisks{Group: d.groupID(), OwnerTerm: d.uvar(), Events: d.diskEvents()}
+func (c *NoteDisks) code(cd *coder) {
+	cd.groupID(&c.Group)
+	cd.uvar(&c.OwnerTerm)
+	cd.diskEvents(&c.Events)
 }
 
 func (c NoteDisks) check() error {

@@ -27,26 +27,23 @@ func (c *Catalog) Binding(id redoubt.GroupID) Binding {
 // was made by what the secondary has sent.
 func (s *state) unbind(id redoubt.GroupID) { delete(s.bindings, id) }
 
-func (e *encoder) binding(b Binding) {
-	e.str(b.Journal)
-	e.str(b.Lost)
-	e.i64(b.Since)
-}
-
-func (d *decoder) binding() Binding {
-	return Binding{Journal: d.str(maxName, "journal"), Lost: d.str(maxText, "reason"), Since: d.i64()}
+func (cd *coder) binding(b *Binding) {
+	cd.str(&b.Journal, maxName, "journal")
+	cd.str(&b.Lost, maxText, "reason")
+	cd.i64(&b.Since)
 }
 
 func (w *snapshotWriter) bindings(s *state) {
 	for _, id := range slices.Sorted(maps.Keys(s.bindings)) {
-		w.record(recBinding, func(e *encoder) { e.str(string(id)); e.binding(s.bindings[id]) })
+		b := s.bindings[id]
+		w.ofGroup(recBinding, id, func(cd *coder) { cd.binding(&b) })
 	}
 }
 
-func (s *state) loadBinding(d *decoder) {
-	id := d.groupID()
-	if _, twice := s.bindings[id]; twice || s.groups[id] == nil {
-		d.bad("a journal record is invalid or belongs to an unknown group")
+func (s *state) loadBinding(cd *coder) {
+	id := read(cd.groupID)
+	if !isFirstRecord(s, s.bindings, id) {
+		cd.bad("a journal record is invalid or belongs to an unknown group")
 	}
-	s.bindings[id] = d.binding()
+	s.bindings[id] = read(cd.binding)
 }

@@ -238,10 +238,10 @@ func TestASnapshotThatCannotBeReadIsAnError(t *testing.T) {
 	m.must(putPlan("p", "text"))
 	for _, over := range []int{0, 1} {
 		m.s.plans["p"].Text = nil
-		e := encoder{}
-		e.u8(planRecord)
-		e.recoveryPlan(m.s.plans["p"])
-		m.s.plans["p"].Text = make([]byte, maxRecord-len(e.b)-3+over) // its length takes 4 bytes, not 1
+		var cd coder
+		cd.put(planRecord)
+		cd.recoveryPlan(m.s.plans["p"])
+		m.s.plans["p"].Text = make([]byte, maxRecord-len(cd.b)-3+over) // its length takes 4 bytes, not 1
 		if err := writeSnapshot(io.Discard, m.s.freeze()); (over == 0) != (err == nil) || over == 1 && !errors.Is(err, redoubt.ErrInvalid) {
 			t.Errorf("%d bytes too many: %v", over, err)
 		}

@@ -1,8 +1,10 @@
 package catalog
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
+	"math/bits"
 	"slices"
 
 	"github.com/redoubt-dr/redoubt"
@@ -42,26 +44,20 @@ func (s Sectors) Covers(more Sectors) bool {
 	return true
 }
 
-func (e *encoder) sectors(s Sectors) {
-	e.uvar(uint64(len(s)))
-	for _, id := range slices.Sorted(maps.Keys(s)) {
-		e.uvar(uint64(id))
-		e.u32(s[id])
+func (cd *coder) sectors(s *Sectors) {
+	if cd.reading {
+		*s = Sectors{}
 	}
-}
-
-func (d *decoder) sectors() Sectors {
-	out := Sectors{}
-	last := uint64(0)
-	for range d.count(MaxDiskEvents, "number of disks") {
-		id, n := d.uvarMax(1<<16-1, "disk"), d.u32()
-		if id <= last || n <= redoubt.SectorSize || n > maxSector || n&(n-1) != 0 {
-			d.bad("a stored sector size is invalid")
-			return nil
+	var last redoubt.DiskID
+	sortedMap(cd, s, cmp.Compare, MaxDiskEvents, "number of disks", func(id *redoubt.DiskID, size *uint32) {
+		cd.diskID(id)
+		cd.u32(size)
+		inRange := *size > redoubt.SectorSize && *size <= maxSector
+		if *id <= last || !inRange || bits.OnesCount32(*size) != 1 {
+			cd.bad("a stored sector size is invalid")
 		}
-		out[redoubt.DiskID(id)], last = n, id
-	}
-	return out
+		last = *id
+	})
 }
 
 // maxSector is the largest sector of a disk, in bytes.
@@ -69,13 +65,9 @@ const maxSector = 64 << 10
 
 func (c NoteSectors) kind() kind { return kindNoteSectors }
 
-func (c NoteSectors) encode(e *encoder) {
-	e.str(string(c.Group))
-	e.sectors(c.Sectors)
-}
-
-func decodeNoteSectors(d *decoder) Command {
-	return NoteSectors{Group: d.groupID(), Sectors: d.sectors()}
+func (c *NoteSectors) code(cd *coder) {
+	cd.groupID(&c.Group)
+	cd.sectors(&c.Sectors)
 }
 
 func (c NoteSectors) check() error {

@@ -54,9 +54,9 @@ type CreateSmallGroup struct {
 func (c CreateSmallGroup) kind() kind   { return kindCreateSmallGroup }
 func (c CreateSmallGroup) check() error { return c.Group.check() }
 
-func (c CreateSmallGroup) encode(e *encoder) {
-	c.Group.encode(e)
-	e.bool(c.Renew)
+func (c *CreateSmallGroup) code(cd *coder) {
+	c.Group.code(cd)
+	cd.bool(&c.Renew)
 }
 
 func (c CreateSmallGroup) apply(s *state) (any, error) {
@@ -89,8 +89,8 @@ type AddCopies struct {
 	Shards []ShardOf
 }
 
-func (c AddCopies) kind() kind        { return kindAddCopies }
-func (c AddCopies) encode(e *encoder) { FinishMoves(c).encode(e) }
+func (c AddCopies) kind() kind      { return kindAddCopies }
+func (c *AddCopies) code(cd *coder) { (*FinishMoves)(c).code(cd) }
 
 func (c AddCopies) check() error {
 	if len(c.Shards) == 0 || len(c.Shards) > MaxBatch {

@@ -2,6 +2,8 @@ package catalog
 
 import (
 	"bufio"
+	"cmp"
+	"encoding/binary"
 	"fmt"
 	"io"
 	"maps"
@@ -116,7 +118,7 @@ func (p *Snapshot) Write(w io.Writer) error { return writeSnapshot(w, p.s) }
 // snapshotWriter writes records and keeps the running checksum.
 type snapshotWriter struct {
 	w   *bufio.Writer
-	buf []byte // of one record, used again
+	cd  coder // holds one record, and is used again
 	crc uint32
 	n   uint64
 	err error
@@ -128,63 +130,66 @@ func (w *snapshotWriter) raw(b []byte) {
 	}
 }
 
-func (w *snapshotWriter) record(typ uint8, fill func(e *encoder)) {
-	e := encoder{b: append(w.buf[:0], make([]byte, recordHead)...)}
-	fill(&e)
-	if n := len(e.b) - recordHead; n > maxRecord && w.err == nil { // no node could read it: the log is kept instead
+func (w *snapshotWriter) record(typ uint8, fill func(cd *coder)) {
+	cd := &w.cd
+	cd.b = append(cd.b[:0], typ, 0, 0, 0, 0) // The length follows from the body.
+	fill(cd)
+	n := len(cd.b) - recordHead
+	if n > maxRecord && w.err == nil { // no node could read it: the log is kept instead
 		w.err = fail("write catalog snapshot", "", fmt.Errorf("a snapshot record of type %d has %d bytes, but the limit is %d: %w", typ, n, maxRecord, redoubt.ErrInvalid),
 			"the Raft log grows until a snapshot can be written; use a retention policy that keeps fewer recovery points")
 	}
-	head := encoder{}
-	head.u8(typ)
-	head.u32(uint32(len(e.b) - recordHead))
-	copy(e.b, head.b)
-	w.crc = redoubt.ChecksumUpdate(w.crc, e.b)
-	e.u32(w.crc)
-	w.raw(e.b)
-	w.buf = e.b
+	binary.BigEndian.PutUint32(cd.b[1:], uint32(n))
+	w.crc = redoubt.ChecksumUpdate(w.crc, cd.b)
+	cd.u32(&w.crc)
+	w.raw(cd.b)
 	w.n++
+}
+
+// ofGroup writes a record whose body starts with the name of a group.
+func (w *snapshotWriter) ofGroup(typ uint8, id redoubt.GroupID, fill func(cd *coder)) {
+	w.record(typ, func(cd *coder) { cd.groupID(&id); fill(cd) })
 }
 
 func writeSnapshot(out io.Writer, s *state) error {
 	w := &snapshotWriter{w: bufio.NewWriterSize(out, 256<<10)}
-	e := encoder{b: []byte(snapshotMagic)}
-	e.u32(snapshotVersion)
-	w.crc = redoubt.Checksum(e.b)
-	w.raw(e.b)
-	w.record(recHeader, func(e *encoder) { e.u64(s.index) })
+	preface := binary.BigEndian.AppendUint32([]byte(snapshotMagic), snapshotVersion)
+	w.crc = redoubt.Checksum(preface)
+	w.raw(preface)
+	w.record(recHeader, func(cd *coder) { cd.u64(&s.index) })
 	w.identity(s)
 	for _, id := range s.nodeIDs() {
-		w.record(recNode, func(e *encoder) { e.node(s.nodes[id]) })
-		w.member(s.nodes[id])
+		n := s.nodes[id]
+		w.record(recNode, func(cd *coder) { cd.node(&n) })
+		w.member(n)
 	}
 	for _, p := range s.places.list {
-		w.record(recPlace, func(e *encoder) { e.u8(p.k); e.u8(p.m); e.nodeIDs(p.nodes) })
+		w.record(recPlace, func(cd *coder) { cd.placement(&p.k, &p.m, &p.nodes) })
 	}
 	for _, id := range slices.Sorted(maps.Keys(s.groups)) {
 		g := s.groups[id]
-		w.record(recGroup, func(e *encoder) { e.group(g) })
+		w.record(recGroup, func(cd *coder) { cd.group(g) })
 		if r, ok := s.retain[id]; ok {
-			w.record(recRetain, func(e *encoder) { e.str(string(id)); e.retention(r) })
+			w.ofGroup(recRetain, id, func(cd *coder) { cd.retention(r) })
 		}
 		if js, ok := s.jobs[id]; ok {
-			w.record(recJobs, func(e *encoder) { e.str(string(id)); e.jobs(js) })
+			w.ofGroup(recJobs, id, func(cd *coder) { cd.jobs(js) })
 		}
 		if st, ok := s.stands[id]; ok {
-			w.record(recStands, func(e *encoder) { e.str(string(id)); e.standing(st) })
+			w.ofGroup(recStands, id, func(cd *coder) { cd.standing(st) })
 		}
-		if list := s.resized[id]; len(list) > 0 {
+		if events := s.resized[id]; len(events) > 0 {
 			typ := uint8(recResized)
-			if changedSet(list) {
+			if changedSet(events) {
 				typ = recDisks
 			}
-			w.record(typ, func(e *encoder) { e.str(string(id)); e.diskEvents(list) })
+			w.ofGroup(typ, id, func(cd *coder) { cd.diskEvents(&events) })
 		}
 		if sizes := s.sectors[id]; len(sizes) > 0 {
-			w.record(recSectors, func(e *encoder) { e.str(string(id)); e.sectors(sizes) })
+			w.ofGroup(recSectors, id, func(cd *coder) { cd.sectors(&sizes) })
 		}
 		if gaps := s.gaps[id]; len(gaps) > 0 {
-			w.record(recGaps, func(e *encoder) { e.str(string(id)); e.gaps(gaps) })
+			w.ofGroup(recGaps, id, func(cd *coder) { cd.gaps(&gaps) })
 		}
 		for _, f := range g.Lineage {
 			w.segments(epochKey{id, f.Epoch}, s.history(id, f.Epoch))
@@ -202,10 +207,10 @@ func writeSnapshot(out io.Writer, s *state) error {
 	w.locks(s)
 	ids := slices.SortedFunc(maps.Keys(s.clients), func(a, b ClientID) int { return slices.Compare(a[:], b[:]) })
 	for _, id := range ids {
-		w.client(id, s.clients[id])
+		w.record(recClient, func(cd *coder) { cd.client(&id, s.clients[id]) })
 	}
 	n := w.n
-	w.record(recEnd, func(e *encoder) { e.u64(n) })
+	w.record(recEnd, func(cd *coder) { cd.u64(&n) })
 	if w.err != nil {
 		return w.err
 	}
@@ -219,45 +224,52 @@ func (w *snapshotWriter) segments(k epochKey, h *history) {
 		if c.starts != nil {
 			typ = recJoined
 		}
-		w.record(typ, func(e *encoder) {
-			e.str(string(k.group))
-			e.uvar(uint64(k.epoch))
-			e.uvar(uint64(len(c.recs)))
+		w.ofGroup(typ, k.group, func(cd *coder) {
+			cd.epoch(&k.epoch)
+			cd.writeCount(len(c.recs))
 			for j := range c.recs {
 				if typ == recJoined {
-					e.uvar(c.span(j))
+					span := c.span(j)
+					cd.uvar(&span)
 				}
-				e.record(&c.recs[j])
+				cd.b = appendRecord(cd.b, &c.recs[j])
 			}
 		})
 	}
 }
 
-func (w *snapshotWriter) client(id ClientID, c *client) {
-	w.record(recClient, func(e *encoder) {
-		e.b = append(e.b, id[:]...)
-		e.u64(c.floor)
-		e.u64(c.last)
-		e.uvar(uint64(len(c.answers)))
-		for _, n := range slices.Sorted(maps.Keys(c.answers)) {
-			e.u64(n)
-			e.bytes(c.answers[n])
-		}
+func (cd *coder) client(id *ClientID, c *client) {
+	cd.array(id[:])
+	cd.u64(&c.floor)
+	cd.u64(&c.last)
+	sortedMap(cd, &c.answers, cmp.Compare, Window, "number of replies that the catalog keeps for retried requests", func(serial *uint64, answer *[]byte) {
+		cd.u64(serial)
+		cd.bytes(answer, maxRecord, "answer")
 	})
 }
 
-func (e *encoder) record(r *record) {
-	e.lsn(r.first)
-	e.lsn(r.last)
-	e.i64(r.firstTime)
-	e.i64(r.lastTime)
-	e.lsn(r.baseline)
+// appendRecord and readRecord are separate because records are nearly all of a
+// snapshot, and one description for both directions makes writing it 40% slower.
+func appendRecord(b []byte, r *record) []byte {
+	b = binary.AppendUvarint(b, uint64(r.first))
+	b = binary.AppendUvarint(b, uint64(r.last))
+	b = binary.BigEndian.AppendUint64(b, uint64(r.firstTime))
+	b = binary.BigEndian.AppendUint64(b, uint64(r.lastTime))
+	b = binary.AppendUvarint(b, uint64(r.baseline))
 	for _, v := range [...]uint32{r.size, r.headLen, r.shardSize, r.crc, r.stored, r.place} {
-		e.u32(v)
+		b = binary.BigEndian.AppendUint32(b, v)
 	}
+	return b
 }
 
-func (d *decoder) record() record {
-	return record{first: d.lsn(), last: d.lsn(), firstTime: d.i64(), lastTime: d.i64(), baseline: d.lsn(),
-		size: d.u32(), headLen: d.u32(), shardSize: d.u32(), crc: d.u32(), stored: d.u32(), place: d.u32()}
+func (cd *coder) readRecord(r *record) {
+	cd.lsn(&r.first)
+	cd.lsn(&r.last)
+	cd.i64(&r.firstTime)
+	cd.i64(&r.lastTime)
+	cd.lsn(&r.baseline)
+	if p := cd.take(6 * 4); p != nil {
+		u32 := func(i int) uint32 { return binary.BigEndian.Uint32(p[4*i:]) }
+		r.size, r.headLen, r.shardSize, r.crc, r.stored, r.place = u32(0), u32(1), u32(2), u32(3), u32(4), u32(5)
+	}
 }

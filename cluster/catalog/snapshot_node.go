@@ -1,65 +1,53 @@
 package catalog
 
-import (
-	"maps"
-	"slices"
-)
+import "github.com/redoubt-dr/redoubt"
 
 // member writes what recNode has no room for; nothing for a node without.
 func (w *snapshotWriter) member(n NodeInfo) {
 	bare := NodeInfo{ID: n.ID, Addr: n.Addr, Instance: n.Instance}
-	if n == bare {
-		return
+	if n != bare {
+		w.record(recMember, func(cd *coder) { cd.nodeID(&n.ID); cd.membership(&n) })
 	}
-	w.record(recMember, func(e *encoder) {
-		e.str(string(n.ID))
-		e.str(n.Domain)
-		e.u8(uint8(n.State))
-		e.str(string(n.Successor))
-		e.bool(n.Leave)
-		e.u64(n.Changed)
-		e.u64(n.Away)
-	})
 }
 
-func (s *state) loadMember(d *decoder) {
-	id := d.nodeID()
-	n, ok := s.nodes[id]
-	if !ok {
-		d.bad("a node state record belongs to an unknown node")
-	}
-	n.Domain, n.State = d.str(maxName, "domain"), NodeState(d.u8())
-	n.Successor, n.Leave, n.Changed, n.Away = d.nodeID(), d.bool(), d.u64(), d.u64()
+func (cd *coder) membership(n *NodeInfo) {
+	cd.str(&n.Domain, maxName, "domain")
+	enum(cd, &n.State)
+	cd.nodeID(&n.Successor)
+	cd.bool(&n.Leave)
+	cd.u64(&n.Changed)
+	cd.u64(&n.Away)
 	if n.State > NodeRemoved {
-		d.bad("a node record has an unknown state")
+		cd.bad("a node record has an unknown state")
 	}
-	if d.err == nil {
-		s.nodes[id] = n
+}
+
+func (s *state) loadMember(cd *coder) {
+	n, ok := s.nodes[read(cd.nodeID)]
+	if !ok {
+		cd.bad("a node state record belongs to an unknown node")
 	}
+	cd.membership(&n)
+	s.nodes[n.ID] = n
 }
 
 // moves writes the shards that are on their way; nothing if there are none.
 func (w *snapshotWriter) moves(s *state) {
-	if len(s.moves) == 0 {
-		return
+	if len(s.moves) > 0 {
+		w.record(recMoves, func(cd *coder) { cd.moves(&s.moves) })
 	}
-	w.record(recMoves, func(e *encoder) {
-		e.uvar(uint64(len(s.moves)))
-		for _, k := range slices.SortedFunc(maps.Keys(s.moves), compareShards) {
-			e.shardRef(k.ref())
-			e.str(string(s.moves[k]))
-		}
-	})
 }
 
-func (s *state) loadMoves(d *decoder) {
-	for range d.count(maxMoves, "number of moves") {
-		k := d.shardRef().key()
-		to := d.nodeID()
-		if _, twice := s.moves[k]; twice || d.err != nil {
-			d.bad("a shard move record is invalid")
-			return
+func (cd *coder) moves(moves *map[shardKey]redoubt.NodeID) {
+	sortedMap(cd, moves, compareShards, maxMoves, "number of moves", func(k *shardKey, to *redoubt.NodeID) {
+		ref := k.ref()
+		cd.shardRef(&ref)
+		cd.nodeID(to)
+		if cd.reading {
+			*k = ref.key()
+			if _, twice := (*moves)[*k]; twice {
+				cd.bad("a shard move record is invalid")
+			}
 		}
-		s.moves[k] = to
-	}
+	})
 }

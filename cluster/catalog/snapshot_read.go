@@ -18,7 +18,7 @@ func readSnapshot(in io.Reader) (*state, error) {
 	if err := r.preface(); err != nil {
 		return nil, err
 	}
-	s := newState()
+	s, cd := newState(), new(coder)
 	for {
 		typ, body, err := r.record()
 		if err != nil {
@@ -27,9 +27,9 @@ func readSnapshot(in io.Reader) (*state, error) {
 		if r.n == 1 && typ != recHeader {
 			return nil, fmt.Errorf("the snapshot has no header: %w", redoubt.ErrCorrupt)
 		}
-		d := &decoder{b: body}
+		*cd = *newDecoder(body)
 		if typ == recEnd {
-			if n := d.u64(); n != r.n-1 || d.done() != nil {
+			if n := read(cd.u64); n != r.n-1 || cd.done() != nil {
 				return nil, fmt.Errorf("the snapshot's end record is invalid: %w", redoubt.ErrCorrupt)
 			}
 			if _, err := r.r.ReadByte(); !errors.Is(err, io.EOF) {
@@ -37,8 +37,8 @@ func readSnapshot(in io.Reader) (*state, error) {
 			}
 			return s, nil
 		}
-		s.load(typ, d)
-		if err := d.done(); err != nil {
+		s.load(typ, cd)
+		if err := cd.done(); err != nil {
 			return nil, fmt.Errorf("snapshot record %d: %w", r.n, err)
 		}
 	}
@@ -115,111 +115,114 @@ func cut(err error) error {
 }
 
 // load adds one record to the state under construction.
-func (s *state) load(typ uint8, d *decoder) {
+func (s *state) load(typ uint8, cd *coder) {
 	switch typ {
 	case recHeader:
-		s.index = d.u64()
+		cd.u64(&s.index)
 	case recNode:
-		n := d.node()
+		n := read(cd.node)
 		s.nodes[n.ID] = n
 	case recPlace:
-		k, m, nodes := d.u8(), d.u8(), d.nodeIDs()
+		var p place
+		cd.placement(&p.k, &p.m, &p.nodes)
 		next := len(s.places.list)
-		if int(k)+int(m) != len(nodes) || int(s.places.intern(k, m, nodes)) != next {
-			d.bad("a shard placement record is invalid")
+		if int(p.k)+int(p.m) != len(p.nodes) || int(s.places.intern(p.k, p.m, p.nodes)) != next {
+			cd.bad("a shard placement record is invalid")
 		}
 	case recGroup:
-		s.loadGroup(d)
+		s.loadGroup(cd)
 	case recSegs, recJoined:
-		s.loadSegments(d, typ == recJoined)
+		s.loadSegments(cd, typ == recJoined)
 	case recClient:
-		s.loadClient(d)
+		s.loadClient(cd)
 	case recRetain:
-		id, r := d.groupID(), d.retention()
-		if _, twice := s.retain[id]; twice || s.groups[id] == nil {
-			d.bad("a retention record is invalid or belongs to an unknown group")
+		id, r := read(cd.groupID), read(cd.retention)
+		if !isFirstRecord(s, s.retain, id) {
+			cd.bad("a retention record is invalid or belongs to an unknown group")
 		}
-		s.retain[id] = r
+		s.retain[id] = &r
 	case recJobs:
-		s.loadJobs(d)
+		s.loadJobs(cd)
 	case recStands:
-		id, st := d.groupID(), d.standing()
-		if _, twice := s.stands[id]; twice || s.groups[id] == nil {
-			d.bad("a protection status record is invalid or belongs to an unknown group")
+		id, st := read(cd.groupID), read(cd.standing)
+		if !isFirstRecord(s, s.stands, id) {
+			cd.bad("a protection status record is invalid or belongs to an unknown group")
 		}
-		s.stands[id] = st
+		s.stands[id] = &st
 	case recResized, recDisks:
-		id, list := d.groupID(), d.diskEvents()
-		if _, twice := s.resized[id]; twice || s.groups[id] == nil || len(list) == 0 {
-			d.bad("a disk record is invalid or belongs to an unknown group")
+		id, events := read(cd.groupID), read(cd.diskEvents)
+		if !isFirstRecord(s, s.resized, id) || len(events) == 0 {
+			cd.bad("a disk record is invalid or belongs to an unknown group")
 		}
-		s.resized[id] = list
+		s.resized[id] = events
 	case recSectors:
-		id, sizes := d.groupID(), d.sectors()
-		if _, twice := s.sectors[id]; twice || s.groups[id] == nil || len(sizes) == 0 {
-			d.bad("a sector size record is invalid or belongs to an unknown group")
+		id, sizes := read(cd.groupID), read(cd.sectors)
+		if !isFirstRecord(s, s.sectors, id) || len(sizes) == 0 {
+			cd.bad("a sector size record is invalid or belongs to an unknown group")
 		}
 		s.sectors[id] = sizes
 	case recGaps:
-		id, list := d.groupID(), d.gaps()
-		if _, twice := s.gaps[id]; twice || s.groups[id] == nil || len(list) == 0 {
-			d.bad("a record of periods without recovery points is invalid or belongs to an unknown group")
+		id, gaps := read(cd.groupID), read(cd.gaps)
+		if !isFirstRecord(s, s.gaps, id) || len(gaps) == 0 {
+			cd.bad("a record of periods without recovery points is invalid or belongs to an unknown group")
 		}
-		s.gaps[id] = list
+		s.gaps[id] = gaps
 	case recCuts:
-		s.loadCuts(d)
+		s.loadCuts(cd)
 	case recMember:
-		s.loadMember(d)
+		s.loadMember(cd)
 	case recVerified:
-		s.loadVerified(d)
+		s.loadVerified(cd)
 	case recBinding:
-		s.loadBinding(d)
+		s.loadBinding(cd)
 	case recLives:
-		s.loadLives(d)
+		s.loadLives(cd)
 	case recForgotten:
-		s.loadForgotten(d)
+		s.loadForgotten(cd)
 	case recRevision:
-		s.loadRevision(d)
+		s.loadRevision(cd)
 	case recDocument:
-		s.loadDocument(d)
+		s.loadDocument(cd)
 	case recLockClock:
-		s.loadLockClock(d)
+		s.loadLockClock(cd)
 	case recLock:
-		s.loadLock(d)
+		s.loadLock(cd)
 	case recNamed:
-		s.loadNamed(d)
+		s.loadNamed(cd)
 	case recCluster:
-		s.loadIdentity(d)
+		s.loadIdentity(cd)
 	case recMoves:
-		s.loadMoves(d)
+		cd.moves(&s.moves)
 	case recPlan:
-		s.loadRecovery(d)
+		s.loadRecovery(cd)
 	default:
-		d.bad(fmt.Sprintf("unknown record type %d", typ))
+		cd.bad(fmt.Sprintf("unknown record type %d", typ))
 	}
 }
 
-func (s *state) loadGroup(d *decoder) {
-	g := d.group()
+func (s *state) loadGroup(cd *coder) {
+	g := read(cd.group)
 	if _, twice := s.groups[g.ID]; twice || g.Lineage.Validate() != nil || g.Lineage.Current() != g.Epoch {
-		d.bad("a group record is invalid")
+		cd.bad("a group record is invalid")
 	}
-	if d.err == nil {
-		s.groups[g.ID] = g
+	if cd.err == nil {
+		s.groups[g.ID] = &g
 		s.byUUID[g.UUID] = g.ID
 	}
 }
 
-func (s *state) loadSegments(d *decoder, joined bool) {
-	key := epochKey{d.groupID(), d.epoch()}
+func (s *state) loadSegments(cd *coder, joined bool) {
+	var key epochKey
+	cd.groupID(&key.group)
+	cd.epoch(&key.epoch)
 	g, ok := s.groups[key.group]
 	if !ok {
-		d.bad("a segment record belongs to an unknown group")
+		cd.bad("a segment record belongs to an unknown group")
 		return
 	}
 	f, ok := g.Lineage.Find(key.epoch)
 	if !ok {
-		d.bad("a segment record belongs to an unknown epoch")
+		cd.bad("a segment record belongs to an unknown epoch")
 		return
 	}
 	h, ok := s.epochs[key]
@@ -232,21 +235,24 @@ func (s *state) loadSegments(d *decoder, joined bool) {
 		last = h.at(n - 1).last
 	}
 	if joined && h.len()%chunkLen != 0 {
-		d.bad("a record of merged segments does not start at a multiple of 1024 segments")
+		cd.bad("a record of merged segments does not start at a multiple of 1024 segments")
 		return
 	}
 	var sum subtotals
 	defer func() { s.countAll(h, sum) }()
 	c, ordinals := chunk{gen: s.gen}, uint64(0)
-	for range d.count(chunkLen, "number of segments") {
+	for range cd.readCount(chunkLen, "number of segments") {
 		span := uint64(1)
 		if joined {
-			span = d.uvar()
+			cd.uvar(&span)
 		}
-		r := d.record()
+		var r record
+		cd.readRecord(&r)
 		alone := span == 1 && r.last >= r.first
-		if r.first != last+1 || !alone && (!joined || !r.hollow()) || int(r.place) >= len(s.places.list) || span == 0 || span > chunkLen-ordinals {
-			d.bad("a segment record is invalid")
+		wellFormed := alone || joined && r.hollow()
+		continues := r.first == last+1 && span > 0 && span <= chunkLen-ordinals
+		if !wellFormed || !continues || int(r.place) >= len(s.places.list) {
+			cd.bad("a segment record is invalid")
 			return
 		}
 		last = r.last
@@ -259,24 +265,26 @@ func (s *state) loadSegments(d *decoder, joined bool) {
 		ordinals += span
 	}
 	switch {
-	case !joined || d.err != nil:
+	case !joined || cd.err != nil:
 	case ordinals != chunkLen:
-		d.bad("the catalog snapshot has a block of merged segments that was not made from exactly 1024 segments")
+		cd.bad("the catalog snapshot has a block of merged segments that was not made from exactly 1024 segments")
 	default:
 		h.chunks = append(h.chunks, c)
 	}
 }
 
-func (s *state) loadClient(d *decoder) {
+func (s *state) loadClient(cd *coder) {
 	var id ClientID
-	copy(id[:], d.take(len(id)))
-	c := &client{floor: d.u64(), last: d.u64(), answers: map[uint64][]byte{}}
-	for range d.count(Window, "number of replies that the catalog keeps for retried requests") {
-		n := d.u64()
-		c.answers[n] = d.bytes(maxRecord, "answer")
-	}
+	c := &client{answers: map[uint64][]byte{}}
+	cd.client(&id, c)
 	if _, twice := s.clients[id]; twice || len(s.clients) >= maxClients {
-		d.bad("the catalog snapshot lists a client twice, or lists too many clients")
+		cd.bad("the catalog snapshot lists a client twice, or lists too many clients")
 	}
 	s.clients[id] = c
+}
+
+// isFirstRecord reports whether id is a group of s that has no entry in m yet.
+func isFirstRecord[V any](s *state, m map[redoubt.GroupID]V, id redoubt.GroupID) bool {
+	_, twice := m[id]
+	return !twice && s.groups[id] != nil
 }

@@ -31,29 +31,17 @@ type Standing struct {
 	Left []redoubt.NodeID `json:"left,omitempty"`
 }
 
-func (e *encoder) standing(st *Standing) {
-	e.str(st.By)
-	e.i64(st.Since)
-	e.str(st.Reason)
-	e.uvar(uint64(st.Anew))
-	e.bool(st.Gap)
-	e.uvar(uint64(st.Erased))
-	e.i64(st.ErasedAt)
-	e.uvar(st.ErasedSegments)
-	e.uvar(st.ErasedBytes)
-	e.uvar(uint64(len(st.Left)))
-	for _, id := range st.Left {
-		e.str(string(id))
-	}
-}
-
-func (d *decoder) standing() *Standing {
-	st := &Standing{By: d.str(maxAddr, "name"), Since: d.i64(), Reason: d.str(maxReason, "reason"), Anew: d.epoch(), Gap: d.bool(),
-		Erased: d.epoch(), ErasedAt: d.i64(), ErasedSegments: d.uvar(), ErasedBytes: d.uvar()}
-	for range d.count(maxNodes, "number of nodes") {
-		st.Left = append(st.Left, d.nodeID())
-	}
-	return st
+func (cd *coder) standing(st *Standing) {
+	cd.str(&st.By, maxAddr, "name")
+	cd.i64(&st.Since)
+	cd.str(&st.Reason, maxReason, "reason")
+	cd.epoch(&st.Anew)
+	cd.bool(&st.Gap)
+	cd.epoch(&st.Erased)
+	cd.i64(&st.ErasedAt)
+	cd.uvar(&st.ErasedSegments)
+	cd.uvar(&st.ErasedBytes)
+	list(cd, &st.Left, maxNodes, "number of nodes", cd.nodeID)
 }
 
 // maxReason bounds the words that an operator gives as a reason, in bytes.

@@ -3,6 +3,7 @@ package catalog
 import (
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 
 	"github.com/redoubt-dr/redoubt"
@@ -55,9 +56,9 @@ type RecordVerification struct {
 
 func (c RecordVerification) kind() kind { return kindRecordVerification }
 
-func (c RecordVerification) encode(e *encoder) {
-	e.str(string(c.Group))
-	e.verification(&c.Verification)
+func (c *RecordVerification) code(cd *coder) {
+	cd.groupID(&c.Group)
+	cd.verification(&c.Verification)
 }
 
 func (c RecordVerification) check() error {
@@ -82,55 +83,42 @@ func (c RecordVerification) apply(s *state) (any, error) {
 	return nil, nil
 }
 
-func (e *encoder) verification(v *Verification) {
-	e.pos(v.At)
-	e.b = append(e.b, v.Root[:]...)
-	e.i64(v.Started)
-	e.i64(v.Finished)
-	e.bool(v.Compared)
-	e.str(v.By)
-	for _, n := range [...]uint64{v.Blocks, v.Moved, v.Unsettled, v.Differing, uint64(v.Passes)} {
-		e.uvar(n)
-	}
-	e.uvar(uint64(len(v.Extents)))
-	for _, x := range v.Extents {
-		e.uvar(uint64(x.Disk))
-		e.uvar(x.Extent.Off)
-		e.uvar(x.Extent.Len)
-	}
+func (cd *coder) verification(v *Verification) {
+	cd.pos(&v.At)
+	cd.array(v.Root[:])
+	cd.i64(&v.Started)
+	cd.i64(&v.Finished)
+	cd.bool(&v.Compared)
+	cd.str(&v.By, maxAddr, "name")
+	cd.uvar(&v.Blocks)
+	cd.uvar(&v.Moved)
+	cd.uvar(&v.Unsettled)
+	cd.uvar(&v.Differing)
+	bounded(cd, &v.Passes, math.MaxUint32, "number of passes")
+	list(cd, &v.Extents, KeptDiffering, "number of extents", func(x *DiskExtent) {
+		cd.diskID(&x.Disk)
+		cd.extent(&x.Extent)
+	})
 }
 
-func (d *decoder) verification() Verification {
-	v := Verification{At: d.pos()}
-	copy(v.Root[:], d.take(len(v.Root)))
-	v.Started, v.Finished, v.Compared, v.By = d.i64(), d.i64(), d.bool(), d.str(maxAddr, "name")
-	v.Blocks, v.Moved, v.Unsettled, v.Differing = d.uvar(), d.uvar(), d.uvar(), d.uvar()
-	v.Passes = uint32(d.uvarMax(1<<32-1, "number of passes"))
-	for range d.count(KeptDiffering, "number of extents") {
-		v.Extents = append(v.Extents, DiskExtent{redoubt.DiskID(d.uvarMax(1<<16-1, "disk")), redoubt.Extent{Off: d.uvar(), Len: d.uvar()}})
-	}
-	return v
+func (cd *coder) verifications(vs *[]Verification) {
+	list(cd, vs, KeptVerifications, "number of verifications", cd.verification)
 }
 
 // verified writes one record for each group that was verified.
 func (w *snapshotWriter) verified(s *state) {
 	for _, id := range slices.Sorted(maps.Keys(s.verified)) {
-		w.record(recVerified, func(e *encoder) {
-			e.str(string(id))
-			e.uvar(uint64(len(s.verified[id])))
-			for i := range s.verified[id] {
-				e.verification(&s.verified[id][i])
-			}
-		})
+		vs := s.verified[id]
+		w.ofGroup(recVerified, id, func(cd *coder) { cd.verifications(&vs) })
 	}
 }
 
-func (s *state) loadVerified(d *decoder) {
-	id := d.groupID()
-	if s.groups[id] == nil || s.verified[id] != nil {
-		d.bad("a verification record is invalid or belongs to an unknown group")
+func (s *state) loadVerified(cd *coder) {
+	id := read(cd.groupID)
+	if !isFirstRecord(s, s.verified, id) {
+		cd.bad("a verification record is invalid or belongs to an unknown group")
 	}
-	for range d.count(KeptVerifications, "number of verifications") {
-		s.verified[id] = append(s.verified[id], d.verification())
+	if vs := read(cd.verifications); vs != nil {
+		s.verified[id] = vs
 	}
 }
