@@ -11,30 +11,22 @@ import (
 	"github.com/redoubt-dr/redoubt/compare"
 	"github.com/redoubt-dr/redoubt/internal/base/backoff"
 	"github.com/redoubt-dr/redoubt/internal/trust"
+	"github.com/redoubt-dr/redoubt/internal/verifyschedule"
 )
 
 const (
 	// requestTries is how often a requested pass is tried when the secondary is unavailable.
 	requestTries = 5
-	// maxVerifyRetry bounds the growing pause between the attempts of an automatic pass.
+	// maxVerifyRetry is the longest pause after a failure to begin a pass or to inform the secondary.
 	maxVerifyRetry = 30 * time.Second
-	// verifyIdle is the longest sleep of the loop. It bounds the effect of a step of the clock.
-	verifyIdle = time.Minute
-	// spareRate is the bytes a second that the scheduled passes of a host may read together
-	// beyond what their periods require. It lets small disks finish early.
-	spareRate = 2 << 20
-	// restFactor is how many times as long as a part took a scheduled pass pauses, if its period allows.
-	// The bytes read here do not show what a part costs on a busy host, or at the secondary site.
-	restFactor = 40
+	verifyIdle     = verifyschedule.Idle
 )
 
 // verifyLimits bound what the automatic passes of all groups of a host do at the same time.
 // Together they stay within the four connections that a master target allows a host.
 type verifyLimits struct {
 	scheduled, quick, standing gate
-
-	mu        sync.Mutex
-	spareUsed time.Time // spareRate is used up until then
+	pacer                      verifyschedule.Pacer
 }
 
 func newVerifyLimits() *verifyLimits {
@@ -54,18 +46,9 @@ func (g gate) do(ctx context.Context, fn func() error) error {
 	}
 }
 
-// pause returns how long a scheduled pass waits after a part that read cost bytes in the time
-// took: at most allowed, and less if the host has spare rate.
+// pause returns how long a scheduled pass waits after a part that has just ended.
 func (l *verifyLimits) pause(cost uint64, took, allowed time.Duration) time.Duration {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	now := time.Now()
-	spare := max(0, l.spareUsed.Sub(now)) + max(restFactor*took, time.Duration(float64(cost)/spareRate*float64(time.Second)))
-	if spare >= allowed {
-		return allowed
-	}
-	l.spareUsed = now.Add(spare)
-	return spare
+	return l.pacer.Pause(time.Now(), cost, took, allowed)
 }
 
 // run runs passes when they are due and keeps the secondary informed, until the mode ends.
@@ -120,8 +103,9 @@ func (v *verifier) nextAttempt(ctx context.Context) (*attempt, time.Duration) {
 		v.abandonLocked(obstacle)
 	}
 	kind, wait := v.dueLocked(role.Epoch)
+	mayRun := replicating && !v.host.Now().Before(v.notBefore)
 	switch {
-	case wait > 0 && len(v.state.Skipped) > 0 && replicating && !v.host.Now().Before(v.notBefore):
+	case wait > 0 && len(v.state.Skipped) > 0 && mayRun:
 		return v.retrySkippedLocked(ctx, role.Epoch, wait)
 	case wait > 0:
 		return nil, min(wait, verifyIdle)
@@ -143,27 +127,30 @@ func (v *verifier) replicating(role Role) bool {
 		return true
 	}
 	_, overflowed := v.journal.Gap()
+	return v.streamOpen() && !overflowed && v.authority.identity().added() == ""
+}
+
+func (v *verifier) streamOpen() bool {
 	sender := v.contact.sending()
-	return sender != nil && sender.Status().Connected && !overflowed && v.authority.identity().added() == ""
+	return sender != nil && sender.Status().Connected
 }
 
 // dueLocked returns the kind of the next automatic pass and the time until it is due.
 func (v *verifier) dueLocked(epoch redoubt.Epoch) (passKind, time.Duration) {
-	s, last, every, now := &v.state, v.st.Last, v.settings().VerifyEvery, v.host.Now()
+	s, last, every := &v.state, v.st.Last, v.settings().VerifyEvery
+	plan := verifyschedule.State{Every: every, UnderWay: s.Pass != nil, Urgent: s.needsQuickPass(), NotBefore: v.notBefore}
 	// A new epoch is a failback, a resynchronisation or a new history: it needs a proof of its own.
-	newEpoch := last != nil && last.At.Epoch != epoch && (every > 0 || last.Differing > 0)
-	switch {
-	case now.Before(v.notBefore):
-		return passQuick, v.notBefore.Sub(now)
-	case s.needsQuickPass() || newEpoch:
-		return passQuick, 0
-	case every == 0:
-		return passScheduled, verifyIdle
-	case s.Pass != nil || s.FullFinished == 0 || max(s.FullSince.Began, s.FullFinished) > now.UnixNano(): // or the clock was set back
-		return passScheduled, 0
+	if last != nil && last.At.Epoch != epoch {
+		plan.Urgent = plan.Urgent || every > 0 || last.Differing > 0
 	}
-	due := max(s.FullSince.Began+int64(every), s.FullFinished+int64(every/2))
-	return passScheduled, time.Unix(0, due).Sub(now)
+	if s.FullFinished != 0 {
+		plan.Began, plan.Finished = time.Unix(0, s.FullSince.Began), time.Unix(0, s.FullFinished)
+	}
+	wait, urgent := plan.Next(v.host.Now())
+	if urgent {
+		return passQuick, wait
+	}
+	return passScheduled, wait
 }
 
 // needsQuickPass reports whether a quick pass is owed or under way, or would settle a doubt.
@@ -190,7 +177,7 @@ func (v *verifier) noteFailure(p *pass, err error, failures int) time.Duration {
 	if v.st.Obstacle = err; failures >= requestTries {
 		v.complain("verification cannot continue; will retry", "err", err, "hint", redoubt.Hint(err))
 	}
-	return min(maxVerifyRetry, 250*time.Millisecond<<min(failures, 10))
+	return verifyschedule.HostRetry.After(failures)
 }
 
 // tellStandings sends the standing to the secondary whenever it may have changed, or the secondary
@@ -225,8 +212,8 @@ func (v *verifier) accepted() bool {
 	if mode := v.authority.Role().Mode; mode != ModeWriter {
 		return mode == ModeReplica
 	}
-	sender, hold := v.contact.sending(), v.authority.held()
-	return sender != nil && sender.Status().Connected || !hold.none()
+	hold := v.authority.held()
+	return v.streamOpen() || !hold.none()
 }
 
 func (v *verifier) tellStanding(ctx context.Context) error {

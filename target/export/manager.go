@@ -22,6 +22,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
+	"github.com/redoubt-dr/redoubt/internal/verifyschedule"
 	"github.com/redoubt-dr/redoubt/target"
 )
 
@@ -75,6 +76,7 @@ type Manager struct {
 	complaints complaint.Causes // of what is tried again every second
 	hydrating  chan struct{}    // see hydrateOptions.slots
 	keying     sync.Mutex       // keeps two openings of one instance from choosing different keys
+	pacer      verifyschedule.Pacer
 	monitor    blockdev.Monitor // of the data files of all productions
 
 	mu    sync.Mutex

@@ -15,6 +15,7 @@ package export
 // proof reads only what was written since. It is not durable: a restart makes a new one.
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,16 +24,16 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/compare"
-	"github.com/redoubt-dr/redoubt/internal/base/backoff"
 	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/branchid"
+	"github.com/redoubt-dr/redoubt/internal/verifyschedule"
 )
 
 const (
 	// proofRate is the most bytes a second of production that a proof reads.
 	proofRate = 256 << 20
-	// maxProofRetry bounds the growing pause after a proof that failed.
-	maxProofRetry = 30 * time.Second
+	// proofCatchUp bounds the wait for a copy that lags behind production.
+	proofCatchUp = 30 * time.Second
 )
 
 // ErrProductionDiffers is the cause of Proof.Err when production does not hold what its stored
@@ -55,7 +56,7 @@ type prover struct {
 	mu       sync.Mutex
 	proof    Proof
 	lapses   uint64 // counts the events that make a proof void
-	doubt    string // what verification last had against the copies
+	doubt    doubt  // the last one that heedDoubts saw
 	unproven bool   // the operator fails back without a proof
 }
 
@@ -91,20 +92,24 @@ func (pr *prover) require(proof bool) {
 	}
 }
 
+// doubt is what verification has against the copies. The zero value is nothing.
+type doubt struct {
+	suspicion string // the host's warning, which is only compared with its earlier value
+	differed  int64  // when the last pass ended, if it found differences
+	damaged   bool   // production differs from its stored history
+}
+
 // heedDoubts lets the proof lapse if verification has found a new difference or suspicion.
 func (r *reverse) heedDoubts() {
 	g, _ := r.p.m.o.Node.Catalog().Group(r.p.Group)
 	standing, _ := r.p.m.o.Store.Verified(&g) // health reports a document that cannot be read
-	doubt := standing.Suspicion
+	now := doubt{suspicion: standing.Suspicion, damaged: r.p.damaged.Load() != nil}
 	if last := standing.Last; last != nil && last.Differing > 0 {
-		doubt += fmt.Sprint(last.Finished)
-	}
-	if r.p.damaged.Load() != nil {
-		doubt += " production is damaged"
+		now.differed = cmp.Or(last.Finished, 1)
 	}
 	r.prover.mu.Lock()
-	news := doubt != "" && doubt != r.prover.doubt
-	r.prover.doubt = doubt
+	news := now != doubt{} && now != r.prover.doubt
+	r.prover.doubt = now
 	r.prover.mu.Unlock()
 	if news {
 		r.prover.lapse()
@@ -113,8 +118,7 @@ func (r *reverse) heedDoubts() {
 
 // keepProven makes a proof whenever there is none, until the stream ends.
 func (r *reverse) keepProven() {
-	retry := backoff.Delay{Min: 5 * poll, Max: maxProofRetry}
-	for r.ctx.Err() == nil {
+	for failures := 0; r.ctx.Err() == nil; {
 		r.heedDoubts()
 		wait := askEvery
 		switch s := r.p.reverseStatus(); {
@@ -122,10 +126,10 @@ func (r *reverse) keepProven() {
 			wait = 5 * poll
 		case s.Proof.Proven.IsZero():
 			if err := r.prove(); err != nil {
-				wait = retry.Next()
+				failures++
+				wait = verifyschedule.ProofRetry.After(failures)
 			} else {
-				retry.Reset()
-				wait = 0
+				failures, wait = 0, 0
 			}
 		}
 		r.prover.wake.Wait(r.ctx, time.After(wait))

@@ -1,6 +1,7 @@
 package export
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,8 +10,8 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/blockdev"
 	"github.com/redoubt-dr/redoubt/compare"
-	"github.com/redoubt-dr/redoubt/internal/base/backoff"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+	"github.com/redoubt-dr/redoubt/internal/verifyschedule"
 )
 
 // Production is a writer, and is verified as a source is: once in each period, the chunks that clients
@@ -21,13 +22,12 @@ import (
 const (
 	// defaultVerifyEvery is the period until the group's source has told its own.
 	defaultVerifyEvery = 7 * 24 * time.Hour
-	// firstVerification bounds the wait after a failover, and after a pass that failed.
+	// firstVerification bounds the wait after a failover.
 	firstVerification = time.Hour
 	// verifyPoll is how often production looks for a reason to start a pass.
 	verifyPoll = 5 * time.Second
-	// verifyBatch chunks are compared at a time, with a pause of at most verifyPause after them.
+	// verifyBatch chunks are compared at a time.
 	verifyBatch = 32
-	verifyPause = 16 * time.Second
 )
 
 // verifyEvery returns the group's period of verification, or 0 if it has none.
@@ -39,98 +39,122 @@ func (p *production) verifyEvery() time.Duration {
 	return defaultVerifyEvery
 }
 
-// fileWatches are the watches on production's data files.
-type fileWatches struct {
-	all     []*blockdev.FileWatch
-	touched bool // by another program, since the last pass began
-}
-
-// poll updates touched and returns it.
-func (ws *fileWatches) poll() bool {
-	for _, w := range ws.all {
-		ws.touched = w.Touched() || ws.touched
-	}
-	return ws.touched
-}
-
 // startVerifying watches the data files and verifies them until production ends.
-func (p *production) startVerifying() {
-	files, reopened := &fileWatches{}, false
+func (p *production) startVerifying(monitor *blockdev.Monitor, pacer *verifyschedule.Pacer) {
+	v := &verifier{p: p, pacer: pacer, first: true}
 	for _, o := range p.overlays {
-		reopened = reopened || o.bytesAt(written) > 0
 		for _, f := range o.data.files {
-			if w, err := p.m.monitor.WatchFile(f); err != nil {
+			if w, err := monitor.WatchFile(f); err != nil {
 				p.log.Warn("only the periodic verification will notice if another program writes to a production disk's file", "file", f.Name(), "err", err)
 			} else {
-				files.all = append(files.all, w)
+				v.watches = append(v.watches, w)
 			}
 		}
 	}
+	if p.writtenBytes() == 0 { // otherwise the files were reopened, and a pass is due
+		v.plan.Began, v.plan.Finished = time.Now(), time.Now()
+	}
 	p.wg.Go(func() {
-		p.keepVerified(files, reopened)
-		for _, w := range files.all {
+		for wait := verifyPoll; uptime.Sleep(p.ctx, min(wait, verifyPoll)) == nil; {
+			wait = v.step()
+		}
+		for _, w := range v.watches {
 			w.Close()
 		}
 	})
 }
 
-// keepVerified runs a paced pass in each period, and one at full speed when the files were touched.
-func (p *production) keepVerified(files *fileWatches, reopened bool) {
-	began, limit, urgent := time.Now(), firstVerification, false
-	if reopened {
-		limit = 0
+func (in *Instance) writtenBytes() (n uint64) {
+	for _, o := range in.overlays {
+		n += o.bytesAt(written)
 	}
-	retry := backoff.Delay{Min: 2 * verifyPoll, Max: firstVerification}
-	for uptime.Sleep(p.ctx, verifyPoll) == nil {
-		if files.poll() {
-			p.log.Warn("another program may have written to the files of the production disks; verifying them", "dir", p.dir)
-			files.touched, urgent, limit = false, true, 0
-		}
-		every := p.verifyEvery()
-		due, within := every > 0 && time.Since(began) >= min(every, limit), every/2
-		if urgent {
-			due, within = due || time.Since(began) >= limit, 0
-		}
-		if !due {
-			continue
-		}
-		began, limit = time.Now(), every
-		if err := p.verifyOwnChunks(within, files); err == nil {
-			urgent = false
-			retry.Reset()
-		} else if p.ctx.Err() == nil {
-			p.log.Warn("verification of the production disks failed", "err", err, "hint", redoubt.Hint(err))
-			limit = retry.Next()
-		}
-	}
+	return n
 }
 
-// verifyOwnChunks compares the chunks in production's files, spread over at most the given time.
-// It stops pausing once the files were touched.
-func (p *production) verifyOwnChunks(within time.Duration, files *fileWatches) error {
-	batches := time.Duration(1)
-	for _, o := range p.overlays {
-		batches += time.Duration(o.bytesAt(written) / (verifyBatch * compare.ChunkSize))
+// verifier runs the passes over one production's files. Only one goroutine uses it.
+type verifier struct {
+	p       *production
+	watches []*blockdev.FileWatch
+	pacer   *verifyschedule.Pacer
+
+	plan     verifyschedule.State
+	first    bool // no pass has begun yet
+	touched  bool // by another program, since the last pass began
+	failures int  // in a row
+	pass     ownPass
+}
+
+// ownPass is the progress of a pass.
+type ownPass struct {
+	began time.Time
+	disk  int    // index of the disk to continue with
+	chunk uint64 // to continue at
+}
+
+// step compares one batch if a pass is due, and returns the time until there is more to do.
+func (v *verifier) step() time.Duration {
+	v.pollWatches()
+	every, now := v.p.verifyEvery(), time.Now()
+	if v.plan.Every = every; v.first {
+		v.plan.Every = min(every, firstVerification)
 	}
-	for i, d := range p.Disks {
-		for from := uint64(0); ; {
-			var batch []compare.DiskExtent
-			for _, c := range p.overlays[i].ownChunks(from, verifyBatch) {
-				batch, from = append(batch, compare.DiskExtent{Disk: d.ID, Extent: redoubt.Extent{Off: c * compare.ChunkSize, Len: compare.ChunkSize}}), c+1
-			}
-			if len(batch) == 0 {
-				break
-			}
-			if err := p.compareWithHistory(p.ctx, compare.Options{Only: batch}); err != nil {
-				return err
-			}
-			if len(batch) == verifyBatch && !files.poll() && uptime.Sleep(p.ctx, min(verifyPause, within/batches)) != nil {
-				return p.ctx.Err()
-			}
+	wait, urgent := v.plan.Next(now)
+	if wait > 0 {
+		return wait
+	}
+	if !v.plan.UnderWay {
+		v.pass, v.plan.UnderWay, v.first, v.touched = ownPass{began: now}, true, false, false
+	}
+	batch := v.pass.nextBatch(v.p.Instance)
+	if len(batch) == 0 {
+		v.p.damaged.Store(nil)
+		v.plan, v.failures = verifyschedule.State{Began: v.pass.began, Finished: now, Urgent: v.touched}, 0
+		return verifyPoll
+	}
+	if err := v.p.compareWithHistory(v.p.ctx, compare.Options{Only: batch}); err != nil {
+		if v.p.ctx.Err() == nil {
+			v.p.log.Warn("verification of the production disks failed", "err", err, "hint", redoubt.Hint(err))
+		}
+		v.failures++
+		delay := verifyschedule.ProductionRetry.After(v.failures)
+		v.plan = verifyschedule.State{Urgent: urgent, NotBefore: time.Now().Add(min(delay, cmp.Or(every, delay)))}
+	} else if !urgent && len(batch) == verifyBatch {
+		const cost = verifyBatch * compare.ChunkSize
+		took, ended := time.Since(now), time.Now()
+		allowed := verifyschedule.Allowance(every, cost/float64(cost+v.p.writtenBytes()), took)
+		v.plan.NotBefore = ended.Add(v.pacer.Pause(ended, cost, took, allowed))
+	}
+	return 0
+}
+
+// pollWatches asks for an urgent pass if another program has had a file open for writing. An urgent
+// pass that is under way is finished first, so that repeated writes cannot keep it from ending.
+func (v *verifier) pollWatches() {
+	touched := false
+	for _, w := range v.watches {
+		touched = w.Touched() || touched
+	}
+	if !touched {
+		return
+	}
+	if !v.touched {
+		v.p.log.Warn("another program may have written to the files of the production disks; verifying them", "dir", v.p.dir)
+	}
+	v.touched, v.plan = true, verifyschedule.State{Urgent: true, UnderWay: v.plan.UnderWay && v.plan.Urgent}
+}
+
+// nextBatch returns the next chunks in which clients have written, or none at the end of the pass.
+func (s *ownPass) nextBatch(in *Instance) (batch []compare.DiskExtent) {
+	for ; s.disk < len(in.Disks); s.disk, s.chunk = s.disk+1, 0 {
+		for _, c := range in.overlays[s.disk].ownChunks(s.chunk, verifyBatch) {
+			batch = append(batch, compare.DiskExtent{Disk: in.Disks[s.disk].ID, Extent: redoubt.Extent{Off: c * compare.ChunkSize, Len: compare.ChunkSize}})
+			s.chunk = c + 1
+		}
+		if len(batch) > 0 {
+			break
 		}
 	}
-	p.damaged.Store(nil)
-	return nil
+	return batch
 }
 
 // ownChunks returns the first n chunks, at or after from, in which a client has written a block.
@@ -158,7 +182,7 @@ func (p *production) verify(ctx context.Context, c *compare.Client, o compare.Op
 	}
 	o.Group, o.UUID, o.Names, o.Common = p.Group, p.UUID, func() []redoubt.Disk { return p.Disks }, true
 	o.Disks, o.Writes, o.Digests, o.Stored = sparseDisks{p.disks, p.Instance}, writes, p.chunkSums(), true
-	o.Rate, o.Now, o.CatchUp = proofRate, p.m.o.Now, maxProofRetry
+	o.Rate, o.Now, o.CatchUp = proofRate, p.m.o.Now, proofCatchUp
 	part, err := compare.VerifyPart(ctx, c, o, compare.Place{}, 0)
 	all := uint64(0)
 	for _, d := range p.Disks {
