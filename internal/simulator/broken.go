@@ -33,7 +33,7 @@ var breakages = map[string][]edit{
 	},
 	// A failover just after a group was protected again leaves production without recovery points.
 	"no-points": {
-		{"target/export/failover.go", "point = m.o.Node.Catalog().FailoverPoint(&g, point)", ""},
+		{"target/export/failover.go", "point = fo.o.Node.Catalog().FailoverPoint(&g, point)", ""},
 		{"target/points.go", "if !o.catalog.ProductionHidden(g) {", "if true {"},
 	},
 	// A restored secondary gets the copy of an added disk again, and old points show later writes.

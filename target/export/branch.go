@@ -10,7 +10,6 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/branchid"
-	"github.com/redoubt-dr/redoubt/internal/branchpin"
 	"github.com/redoubt-dr/redoubt/ship"
 	"github.com/redoubt-dr/redoubt/timeline"
 )
@@ -28,22 +27,26 @@ type Tail struct {
 	Read func(ctx context.Context, fn func([]redoubt.Write) error) error
 }
 
+// branches opens the writes that a failover left behind as test failovers.
+type branches struct {
+	*node
+	points *pointChecks
+	tests  *testFailovers
+}
+
 // TestBranch is Test of the disks as the old primary had them: a point of the
 // history, and the tail on top of it.
-func (m *Manager) TestBranch(ctx context.Context, id redoubt.GroupID, tail Tail, hydrate bool) (*Instance, error) {
-	g, err := m.group(ctx, id)
+func (br *branches) TestBranch(ctx context.Context, id redoubt.GroupID, tail Tail, hydrate bool) (*Instance, error) {
+	g, err := br.group(ctx, id)
 	if err != nil {
 		return nil, err
 	}
-	point, when, err := m.BranchBase(ctx, g, tail)
+	point, when, err := br.BranchBase(ctx, g, tail)
 	if err != nil {
 		return nil, err
 	}
-	spec := Spec{
-		Version: specVersion, Kind: KindTest, Group: id, UUID: g.UUID, Disks: m.o.Node.Catalog().DisksAt(id, point), Branch: tail.ID, Filling: true,
-		Point: point, Epoch: point.Epoch, Time: when, Created: m.o.Now(), Hydrate: hydrate || m.o.Hydrate == HydrateAll, HostDisks: tail.HostDisks,
-	}
-	in, err := m.openBranch(ctx, spec, tail)
+	spec := br.specAt(g, point, when, Spec{Kind: KindTest, Hydrate: hydrate, Branch: tail.ID, Filling: true, HostDisks: tail.HostDisks})
+	in, err := br.openBranch(ctx, spec, tail)
 	if !errors.Is(err, redoubt.ErrOutOfRange) {
 		return in, err
 	}
@@ -60,14 +63,14 @@ func (m *Manager) TestBranch(ctx context.Context, id redoubt.GroupID, tail Tail,
 	if err != nil {
 		return nil, err
 	}
-	return m.openBranch(ctx, spec, tail)
+	return br.openBranch(ctx, spec, tail)
 }
 
 // BranchBase returns the recovery point on which a branch is opened, and its time.
-func (m *Manager) BranchBase(ctx context.Context, g catalog.Group, tail Tail) (redoubt.Position, time.Time, error) {
-	point, when, err := m.o.Store.History().Resolve(ctx, g.ID, timeline.PointSpec{Position: m.baseOf(&g, tail)})
+func (br *branches) BranchBase(ctx context.Context, g catalog.Group, tail Tail) (redoubt.Position, time.Time, error) {
+	point, when, err := br.o.Store.History().Resolve(ctx, g.ID, timeline.PointSpec{Position: br.baseOf(&g, tail)})
 	if err == nil {
-		return point, when, m.checkBase(ctx, &g, tail, point)
+		return point, when, br.checkBase(ctx, &g, tail, point)
 	}
 	hint := redoubt.Hint(err)
 	if errors.Is(err, redoubt.ErrNotFound) {
@@ -83,8 +86,8 @@ func missingBaseHint(id redoubt.GroupID, branch string) string {
 
 // baseOf returns the point under a tail. A cancelled failover carries unreplicated records into a new
 // epoch, but the host's journal keeps their old one. The branch's ID has the host's last epoch.
-func (m *Manager) baseOf(g *catalog.Group, tail Tail) redoubt.Position {
-	stored, _ := m.o.Node.Catalog().Head(g.ID, tail.After.Epoch)
+func (br *branches) baseOf(g *catalog.Group, tail Tail) redoubt.Position {
+	stored, _ := br.o.Node.Catalog().Head(g.ID, tail.After.Epoch)
 	id := branchid.Parse(tail.ID)
 	if !id.AtHost() || tail.After.LSN <= stored {
 		return tail.After
@@ -98,8 +101,8 @@ func (m *Manager) baseOf(g *catalog.Group, tail Tail) redoubt.Position {
 }
 
 // checkBase refuses a point that has the position of the tail's, but belongs to another history.
-func (m *Manager) checkBase(ctx context.Context, g *catalog.Group, tail Tail, point redoubt.Position) error {
-	if replaced, err := m.pointReplaced(ctx, g, point, tail.Base); !replaced {
+func (br *branches) checkBase(ctx context.Context, g *catalog.Group, tail Tail, point redoubt.Position) error {
+	if replaced, err := br.points.pointReplaced(ctx, g, point, tail.Base); !replaced {
 		return err
 	}
 	return &redoubt.Error{Op: "open branch", Object: string(g.ID) + "/" + tail.ID,
@@ -108,8 +111,8 @@ func (m *Manager) checkBase(ctx context.Context, g *catalog.Group, tail Tail, po
 }
 
 // openBranch opens the spec's point and writes the tail over it.
-func (m *Manager) openBranch(ctx context.Context, spec Spec, tail Tail) (*Instance, error) {
-	return m.openTest(ctx, &spec, func(in *Instance) error {
+func (br *branches) openBranch(ctx context.Context, spec Spec, tail Tail) (*Instance, error) {
+	return br.tests.openTest(ctx, &spec, func(in *Instance) error {
 		if err := tail.Read(ctx, func(ws []redoubt.Write) error { return in.disks.Replicate(spec.Epoch, onDisks(ws, spec.Disks)) }); err != nil {
 			return err
 		}
@@ -135,46 +138,6 @@ func onDisks(ws []redoubt.Write, disks []redoubt.Disk) []redoubt.Write {
 	}
 	return ws
 }
-
-// openTest makes a test failover of the spec, which gets its ID here. fill, if
-// not nil, brings it up to date before anybody else knows it.
-func (m *Manager) openTest(ctx context.Context, spec *Spec, fill func(*Instance) error) (*Instance, error) {
-	if err := m.reserve(spec); err != nil {
-		return nil, err
-	}
-	dir := m.dir(*spec)
-	if err := m.pin(ctx, spec); err != nil {
-		return nil, errors.Join(err, m.drop(dir, *spec)) // it may be pinned all the same
-	}
-	in, err := m.open(ctx, *spec, dir)
-	if err == nil && fill != nil {
-		if err = fill(in); err != nil {
-			err = errors.Join(err, in.close())
-		}
-	}
-	if err != nil {
-		return nil, errors.Join(err, m.drop(dir, *spec))
-	}
-	m.mu.Lock()
-	m.tests[spec.ID] = in
-	m.mu.Unlock()
-	m.o.Logger.Info("test failover started", "group", string(spec.Group), "export", spec.ID, "point", spec.Point.String(), "branch", spec.Branch)
-	return in, nil
-}
-
-// pinBranch keeps the point that an orphan tail begins at, so that the tail can
-// be opened for as long as the source keeps it.
-func (m *Manager) pinBranch(ctx context.Context, id redoubt.GroupID, name string, at redoubt.Position) error {
-	return m.setPin(ctx, catalog.SetPin{Group: id, Pin: catalog.Pin{Name: name, Kind: catalog.PinOperator, Position: at, Time: m.o.Now().UnixNano(), By: string(m.o.ID)}})
-}
-
-// UnpinBranch ends that, when the branch has been dropped.
-func (m *Manager) UnpinBranch(ctx context.Context, id redoubt.GroupID, branch string) error {
-	names := branchpin.Names(branch)
-	return errors.Join(m.removePin(ctx, id, names[0]), m.removePin(ctx, id, names[1]))
-}
-
-func branchPin(branch string) string { return branchpin.Names(branch)[0] }
 
 // EachData calls fn for everything of a disk that may hold anything but zeros,
 // in order, at most 1 MiB at a time. data is valid during the call only.

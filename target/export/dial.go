@@ -36,13 +36,13 @@ func (dial dialer) to(peer pki.Identity) dialer {
 
 // source is who the old primary of the group must prove to be.
 func (p *production) source() pki.Identity {
-	g, _ := p.m.o.Node.Catalog().Group(p.Group)
+	g, _ := p.node.o.Node.Catalog().Group(p.Group)
 	return pki.Identity{Role: pki.RoleSource, Name: g.Source}
 }
 
 // at returns what is dialled for the old primary that listens at addr.
 func (p *production) at(addr string) string {
-	if host := p.source(); p.m.o.Relayed != nil && p.m.o.Relayed(host) {
+	if host := p.source(); p.node.o.Relayed != nil && p.node.o.Relayed(host) {
 		return netmux.At(host.Name, addr)
 	}
 	return addr
@@ -50,10 +50,10 @@ func (p *production) at(addr string) string {
 
 // dialSource connects to the old primary's shipping port.
 func (p *production) dialSource(ctx context.Context, addr string) (net.Conn, error) {
-	return dialer(p.m.o.DialSource).to(p.source())(ctx, p.at(addr))
+	return dialer(p.node.o.DialSource).to(p.source())(ctx, p.at(addr))
 }
 
 // dialCompare connects to the old primary to compare hashes with it.
 func (p *production) dialCompare(ctx context.Context, addr string) (net.Conn, error) {
-	return dialer(p.m.o.DialCompare).to(p.source())(ctx, p.at(addr))
+	return dialer(p.node.o.DialCompare).to(p.source())(ctx, p.at(addr))
 }

@@ -8,6 +8,7 @@
 // into the group's history like those of any source, and reverse replication
 // is a second sender on the same journal.
 //
-// The Manager holds the instances of one node and runs the operations. Each is a job: who
-// drives it is in job.go, what its steps do in perform.go, planned.go and failback.go.
+// The Manager holds the instances of one node and runs the operations. It consists of parts with one
+// responsibility each, which DESIGN.md lists. Each operation is a job: job.go begins and awaits it,
+// and perform.go, planned.go and failback.go do its steps.
 package export

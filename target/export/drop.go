@@ -29,7 +29,7 @@ func drop(dir string, s Spec, unpin func(*Spec) error) error {
 	return os.RemoveAll(dir)
 }
 
-func (m *Manager) drop(dir string, s Spec) error { return drop(dir, s, m.unpin) }
+func (nd *node) drop(dir string, s Spec) error { return drop(dir, s, nd.unpin) }
 
 // sweep deletes the folders in root that a crash left before their spec was written. A folder that
 // has other files has lost its spec, and stays.

@@ -60,9 +60,9 @@ var errNoKey = errors.New("its key is not available")
 
 // prepareKey returns the key of the instance in dir. If the instance has no files yet, it decides
 // whether they are encrypted, and records that in s and in dir.
-func (m *Manager) prepareKey(s *Spec, dir string) (fileKey, error) {
-	m.keying.Lock()
-	defer m.keying.Unlock()
+func (op *opener) prepareKey(s *Spec, dir string) (fileKey, error) {
+	op.keying.Lock()
+	defer op.keying.Unlock()
 	stored, err := cryptfs.ReadParams(journalPath(dir))
 	if err != nil && (s.Encryption == nil || !errors.Is(err, redoubt.ErrCorrupt)) {
 		return fileKey{}, asDamage(journalPath(dir), err)
@@ -75,7 +75,7 @@ func (m *Manager) prepareKey(s *Spec, dir string) (fileKey, error) {
 	case stored != nil && (p == nil || *p != *stored):
 		return fileKey{}, damaged(journalPath(dir), "the journal and %s name different encryption keys", specFile)
 	case p == nil && unused:
-		if p, err = cryptfs.NewParams(m.o.Keys, s.UUID); err != nil {
+		if p, err = cryptfs.NewParams(op.o.Keys, s.UUID); err != nil {
 			return fileKey{}, err
 		}
 	}
@@ -90,14 +90,14 @@ func (m *Manager) prepareKey(s *Spec, dir string) (fileKey, error) {
 			return fileKey{}, err
 		}
 	}
-	return keyOf(dir, p, m.o.Keys)
+	return keyOf(dir, p, op.o.Keys)
 }
 
 // Unencrypted returns the directories of this node's exports and unstored writes that are not encrypted.
-func (m *Manager) Unencrypted() (dirs []string) {
-	files, _ := fs.Glob(os.DirFS(m.o.Dir), "*/*/"+specFile) // the pattern is valid
+func (op *opener) Unencrypted() (dirs []string) {
+	files, _ := fs.Glob(os.DirFS(op.o.Dir), "*/*/"+specFile) // the pattern is valid
 	for _, file := range files {
-		dir := filepath.Join(m.o.Dir, filepath.Dir(file))
+		dir := filepath.Join(op.o.Dir, filepath.Dir(file))
 		if s, err := readSpec(dir); err == nil && s.Encryption == nil && hasJournalFiles(dir) {
 			dirs = append(dirs, dir)
 		}

@@ -30,6 +30,13 @@ const (
 	poll            = 20 * time.Millisecond
 )
 
+// failbacks runs the commands for reverse replication and failback.
+type failbacks struct {
+	*node
+	registry *registry
+	jobs     *jobs
+}
+
 // Failback moves the writer back to the old primary without losing a write: it
 // waits until the primary is proven equal (see proof.go) and close behind, freezes the disks here,
 // ships what is left to the primary and into the history, and raises the epoch
@@ -37,18 +44,18 @@ const (
 // disks here are writable again and nothing has changed.
 //
 // It is a job: when ctx ends it goes on, and another call waits for the same one.
-func (m *Manager) Failback(ctx context.Context, id redoubt.GroupID) (Failback, error) {
-	return m.failback(ctx, id, true)
+func (fb *failbacks) Failback(ctx context.Context, id redoubt.GroupID) (Failback, error) {
+	return fb.failback(ctx, id, true)
 }
 
 // FailbackUnproven is Failback without the proof. It also releases a failback that waits for one.
-func (m *Manager) FailbackUnproven(ctx context.Context, id redoubt.GroupID) (Failback, error) {
-	return m.failback(ctx, id, false)
+func (fb *failbacks) FailbackUnproven(ctx context.Context, id redoubt.GroupID) (Failback, error) {
+	return fb.failback(ctx, id, false)
 }
 
 // requireProof sets whether the failback of the group needs a new proof or goes without.
-func (m *Manager) requireProof(ctx context.Context, g catalog.Group, proof bool) error {
-	p, err := m.production(g.ID)
+func (fb *failbacks) requireProof(ctx context.Context, g catalog.Group, proof bool) error {
+	p, err := fb.registry.production(g.ID)
 	if err != nil {
 		return err
 	}
@@ -62,36 +69,36 @@ func (m *Manager) requireProof(ctx context.Context, g catalog.Group, proof bool)
 	return err
 }
 
-func (m *Manager) failback(ctx context.Context, id redoubt.GroupID, proof bool) (Failback, error) {
-	g, err := m.group(ctx, id)
+func (fb *failbacks) failback(ctx context.Context, id redoubt.GroupID, proof bool) (Failback, error) {
+	g, err := fb.group(ctx, id)
 	if err != nil {
 		return Failback{}, err
 	}
-	j, running := m.o.Node.Catalog().RunningJob(id)
+	j, running := fb.o.Node.Catalog().RunningJob(id)
 	r := ref(j)
 	if !running || j.Kind != catalog.JobFailback {
-		if g, err = m.awaitReverse(ctx, g); err != nil {
+		if g, err = fb.awaitReverse(ctx, g); err != nil {
 			return Failback{}, err
 		}
-		m.idle(ctx, id)
+		fb.jobs.idle(ctx, id)
 		if g.State != catalog.StateReverseReplicating {
-			return Failback{}, refused("fail back group", g)
+			return Failback{}, refused("fail back group", g, g.Instead())
 		}
-		if err := m.requireProof(ctx, g, proof); err != nil {
+		if err := fb.requireProof(ctx, g, proof); err != nil {
 			return Failback{}, err
 		}
-		if r, _, err = m.start(ctx, g, catalog.BeginJob{Kind: catalog.JobFailback, Limit: int64(drainTimeout), Fixed: true}); err != nil {
+		if r, _, err = fb.jobs.start(ctx, g, catalog.BeginJob{Kind: catalog.JobFailback, Limit: int64(drainTimeout), Fixed: true}); err != nil {
 			return Failback{}, err
 		}
 	} else if !proof && g.State == catalog.StateReverseReplicating {
-		if err := m.requireProof(ctx, g, false); err != nil {
+		if err := fb.requireProof(ctx, g, false); err != nil {
 			return Failback{}, err
 		}
 	}
-	if j, err = m.Await(ctx, r); err != nil {
+	if j, err = fb.jobs.Await(ctx, r); err != nil {
 		return Failback{}, err
 	}
-	if g, err = m.group(ctx, id); err != nil {
+	if g, err = fb.group(ctx, id); err != nil {
 		return Failback{}, err
 	}
 	return Failback{Position: g.Promoted, Epoch: g.Epoch, Writer: g.Writer, Paused: time.Duration(j.Held)}, nil
@@ -99,86 +106,61 @@ func (m *Manager) failback(ctx context.Context, id redoubt.GroupID, proof bool) 
 
 // awaitReverse waits for the reverse replication that begins by itself after a planned
 // failover, and returns the group as it is then.
-func (m *Manager) awaitReverse(ctx context.Context, g catalog.Group) (catalog.Group, error) {
-	c := m.o.Node.Catalog()
-	epoch := g.Epoch
-	waits := func() bool { return g.Epoch == epoch && m.reversesByItself(g) }
+func (fb *failbacks) awaitReverse(ctx context.Context, g catalog.Group) (catalog.Group, error) {
+	if !fb.reversesByItself(g) {
+		return g, nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, takeoverTimeout)
 	defer cancel()
-	for waits() {
-		changed := c.Changed()
-		if g, _ = c.Group(g.ID); !waits() {
-			break
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return g, &redoubt.Error{Op: "fail back group", Object: string(g.ID), Err: fmt.Errorf("the host at %s does not respond: %w", g.SourceAddr, redoubt.ErrUnavailable),
-				Hint: "start redoubtd on the host, or open its port in the firewall; reverse replication then starts automatically, as `redoubt status` shows"}
+	for c := range fb.changes(ctx) {
+		if now, _ := c.Group(g.ID); now.Epoch != g.Epoch || !fb.reversesByItself(now) {
+			return now, nil
 		}
 	}
-	return g, nil
+	return g, &redoubt.Error{Op: "fail back group", Object: string(g.ID), Err: fmt.Errorf("the host at %s does not respond: %w", g.SourceAddr, redoubt.ErrUnavailable),
+		Hint: "start redoubtd on the host, or open its port in the firewall; reverse replication then starts automatically, as `redoubt status` shows"}
 }
 
 // caughtUp is the job's step catch-up.
-func (m *Manager) caughtUp(ctx context.Context, g catalog.Group) (done, error) {
-	p, err := m.awaitProduction(ctx, g)
+func (sp *steps) caughtUp(ctx context.Context, g catalog.Group) (done, error) {
+	p, err := sp.awaitCatchUp(ctx, g)
 	if err != nil {
 		return done{}, err
 	}
-	if err := p.catchUp(ctx, catchUpTimeout); err != nil {
-		return done{}, err
-	}
-	if p.reverseStatus().Proof.Proven.IsZero() {
+	if s := p.reverseStatus(); s == nil || s.Mending {
 		return done{note: "the host has a complete copy of the disks and has nearly caught up, but the copy is not verified"}, nil
 	}
 	return done{note: "the host's disks are verified and have nearly caught up"}, nil
 }
 
-// awaitProduction returns the group's production: after a restart it takes a
-// moment until it is open again.
-func (m *Manager) awaitProduction(ctx context.Context, g catalog.Group) (*production, error) {
-	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
+// awaitCatchUp returns the group's production once the old primary has caught up with it. After a
+// restart it takes a moment until the production is open again.
+func (sp *steps) awaitCatchUp(ctx context.Context, g catalog.Group) (*production, error) {
+	opening, cancel := context.WithTimeout(ctx, drainTimeout)
 	defer cancel()
-	for {
-		p, err := m.production(g.ID)
-		if err == nil && p.Epoch == g.Epoch || uptime.Sleep(ctx, poll) != nil {
-			return p, err
-		}
+	p, err := sp.registry.production(g.ID)
+	for (err != nil || p.Epoch != g.Epoch) && uptime.Sleep(opening, poll) == nil {
+		p, err = sp.registry.production(g.ID)
 	}
-}
-
-// outlive is asked before disks are opened again after a restart: they will be
-// writable, and the process before may have sent the word that gives them up. The
-// claim makes that word void, or the epoch shows that it was heard: then over is true.
-func (m *Manager) outlive(s Spec) (over bool, err error) {
-	j, ok := m.o.Node.Catalog().RunningJob(s.Group)
-	if !ok || s.Kind != KindFailover || j.Kind != catalog.JobFailback {
-		return false, nil
+	if err != nil {
+		return nil, err
 	}
-	_, err = m.o.Node.Propose(m.ctx, catalog.ClaimJob{Job: ref(j), Node: m.o.ID, Term: j.Term + 1, Now: m.o.Now().UnixNano()})
-	if err != nil && !errors.Is(err, redoubt.ErrState) && !errors.Is(err, redoubt.ErrFenced) {
-		return false, err
-	}
-	g, err := m.group(m.ctx, s.Group)
-	return err == nil && g.Epoch != s.Epoch, err
+	return p, p.catchUp(ctx, catchUpTimeout)
 }
 
 // switched is the job's step switch: the disks here are frozen, the rest is
 // shipped, and the epoch goes to the source. It is one step, because a crash
 // opens the disks writable again: then all of it is done again.
-func (m *Manager) switched(ctx context.Context, g catalog.Group) (done, error) {
-	p, err := m.awaitProduction(ctx, g)
+func (sp *steps) switched(ctx context.Context, g catalog.Group) (done, error) {
+	p, err := sp.awaitCatchUp(ctx, g)
 	if err != nil {
 		return done{}, err
 	}
-	if err := p.catchUp(ctx, catchUpTimeout); err != nil {
+	if err := sp.shutDownMachine(ctx, p.Instance); err != nil {
 		return done{}, err
 	}
-	if err := m.shutDownMachine(ctx, p.Instance); err != nil {
-		return done{}, err
-	}
-	p.frozenAt(m.o.Now())
+	frozen := sp.o.Now()
+	p.frozen.Store(&frozen)
 	head, err := p.drain(ctx)
 	if err != nil {
 		return done{}, err
@@ -186,24 +168,24 @@ func (m *Manager) switched(ctx context.Context, g catalog.Group) (done, error) {
 	if err := p.catchUp(ctx, drainTimeout); err != nil { // the proof may have lapsed meanwhile
 		return done{}, err
 	}
-	now := m.o.Now().UnixNano()
+	now := sp.o.Now().UnixNano()
 	return done{note: fmt.Sprintf("the last write to the production disks is at position %d:%d", g.Epoch, head), do: catalog.Promote{
 		Group: g.ID, Kind: catalog.PromoteFailback, Point: redoubt.Position{Epoch: g.Epoch, LSN: head}, NewEpoch: g.Epoch + 1,
 		Writer: catalog.SourceWriter(g.Source), KnownHead: head, KnownHeadTime: g.CommittedTime, LastContact: now, Now: now}}, nil
 }
 
 // written is the job's step writer.
-func (m *Manager) written(ctx context.Context, g catalog.Group) (done, error) {
-	p, err := m.production(g.ID)
+func (sp *steps) written(ctx context.Context, g catalog.Group) (done, error) {
+	p, err := sp.registry.production(g.ID)
 	if err != nil { // the node was restarted, and found the epoch gone
 		return done{note: g.Writer + " will accept writes again once it connects to the secondary site"}, nil
 	}
 	p.awaitWriter(ctx, g.SourceAddr, g.Epoch)
 	out := done{note: g.Writer + " accepts writes again"}
-	if at := p.frozenSince(); !at.IsZero() {
-		out.held = m.o.Now().Sub(at)
+	if at := p.frozen.Load(); at != nil {
+		out.held = sp.o.Now().Sub(*at)
 	}
-	m.o.Logger.Warn("failed back", "group", string(g.ID), "position", g.Promoted.String(), "epoch", g.Epoch, "paused", out.held)
+	sp.o.Logger.Warn("failed back", "group", string(g.ID), "position", g.Promoted.String(), "epoch", g.Epoch, "paused", out.held)
 	return out, nil
 }
 
@@ -265,13 +247,15 @@ func (s *ReverseStatus) whyNotReady(id redoubt.GroupID) string {
 func (p *production) drain(ctx context.Context) (redoubt.LSN, error) {
 	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
 	defer cancel()
-	head, err := p.freeze(ctx, redoubt.ErrReadOnly)
+	r := p.reverse.Load()
+	if r == nil { // the production was closed meanwhile
+		return 0, &redoubt.Error{Op: "fail back group", Object: string(p.Group), Err: redoubt.ErrClosed}
+	}
+	back := r.cursor
+	head, err := p.freeze(ctx)
 	if err != nil {
 		return 0, err
 	}
-	p.mu.Lock()
-	back := p.reverse.cursor
-	p.mu.Unlock()
 	for back.Acked() < head || p.store.Acked() < head {
 		if err := uptime.Sleep(ctx, poll); err != nil {
 			return 0, &redoubt.Error{Op: "fail back group", Object: string(p.Group), Err: redoubt.ErrUnavailable,

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"strings"
 
 	"github.com/redoubt-dr/redoubt"
@@ -13,92 +12,71 @@ import (
 	"github.com/redoubt-dr/redoubt/target/peers"
 )
 
+// faults reports what is wrong with the productions of this node and of the others.
+type faults struct {
+	*node
+	registry *registry
+}
+
 // Fault says what is wrong with the production of g at the master target that has
 // it; the zero value: nothing that is known. Of another node it is a second or so old.
-func (m *Manager) Fault(g catalog.Group) peers.Fault {
-	if at := exporter(g); at != m.o.ID {
-		if f := m.o.Store.Peers().Faults(at)[g.ID]; f.Epoch == g.Epoch {
+func (fl *faults) Fault(g catalog.Group) peers.Fault {
+	if at := exporter(g); at != fl.o.ID {
+		if f := fl.o.Store.Peers().Faults(at)[g.ID]; f.Epoch == g.Epoch {
 			return f
 		}
 		return peers.Fault{}
 	}
-	fault := func(err error, hint string, lost bool) peers.Fault {
-		return peers.Fault{Epoch: g.Epoch, Text: "node " + string(m.o.ID) + ": " + err.Error(), Hint: hint, Lost: lost}
-	}
-	if err := m.Missing(g); err != nil {
-		return fault(err, redoubt.Hint(err), true)
-	}
-	if p, err := m.production(g.ID); err == nil {
-		if err := p.checkFiles(); err != nil {
-			return fault(err, "stop the clients and wait until redoubt status shows no lag. Then restart redoubtd on that node, and "+wayOn(g), false)
-		}
-		if err := p.damaged.Load(); err != nil {
-			return fault(*err, redoubt.Hint(*err), false)
-		}
-		if err := cmp.Or(p.disks.Err(), p.journal.Err()); err != nil {
-			return fault(err, redoubt.Hint(err), false)
-		}
-		if err := p.parted(); err != nil {
-			return fault(err, redoubt.Hint(err), false)
-		}
-		if err := p.disks.NoSpace(); err != nil {
-			return fault(err, redoubt.Hint(err), false)
-		}
-		if err := p.journal.Stats().NoSpace; err != nil {
-			return fault(fmt.Errorf("the journal of the production disks cannot grow: %w", err), "free up space on that file system; no data is lost, and no restart is needed. Until then, new writes may wait and then fail", false)
-		}
-		return peers.Fault{}
-	}
-	err := m.whyClosed(m.dir(Spec{Group: g.ID, ID: ProductionID(g.Epoch)}))
+	hint, lost, err := fl.ownFault(g)
 	if err == nil {
 		return peers.Fault{}
 	}
-	if errors.Is(err, errOlder) {
-		return fault(err, "the production disks are not served. Check that data_dir is the right directory, restore the newest copy of that directory, and restart redoubtd. If the newest copy is lost, "+wayOn(g), true)
+	return peers.Fault{Epoch: g.Epoch, Text: "node " + string(fl.o.ID) + ": " + err.Error(), Hint: cmp.Or(hint, redoubt.Hint(err)), Lost: lost}
+}
+
+// ownFault returns what is wrong with this node's production of g, and a hint that replaces the error's.
+func (fl *faults) ownFault(g catalog.Group) (hint string, isLost bool, err error) {
+	if err := fl.Missing(g); err != nil {
+		return "", true, err
 	}
-	if errors.Is(err, errNoKey) {
-		return fault(fmt.Errorf("the production disks are not served: %w", err), redoubt.Hint(err), false)
+	if p, err := fl.registry.production(g.ID); err == nil {
+		hint, err = p.fault(g)
+		return hint, false, err
 	}
-	if errors.Is(err, errDamaged) {
-		return fault(fmt.Errorf("the production disks are not served: %w", err), "if you have a copy of the damaged file as it was when redoubtd stopped, restore it and restart redoubtd. Otherwise "+wayOn(g), true)
+	switch err = fl.registry.whyClosed(fl.dir(Spec{Group: g.ID, ID: ProductionID(g.Epoch)})); {
+	case err == nil:
+		return "", false, nil
+	case errors.Is(err, errOlder):
+		return "the production disks are not served. Check that data_dir is the right directory, restore the newest copy of that directory, and restart redoubtd. If the newest copy is lost, " + wayOn(g), true, err
+	case errors.Is(err, errNoKey):
+	case errors.Is(err, errDamaged):
+		hint, isLost = "if you have a copy of the damaged file as it was when redoubtd stopped, restore it and restart redoubtd. Otherwise "+wayOn(g), true
+	default:
+		hint = "see that node's log for details. If the problem cannot be fixed, stop redoubtd on that node, and on another node " + wayOn(g)
 	}
-	return fault(fmt.Errorf("the production disks are not served: %w", err), "see that node's log for details. If the problem cannot be fixed, stop redoubtd on that node, and on another node "+wayOn(g), false)
+	return hint, isLost, fmt.Errorf("the production disks are not served: %w", err)
+}
+
+// fault is ownFault for a production that is open.
+func (p *production) fault(g catalog.Group) (hint string, err error) {
+	if err := p.checkFiles(); err != nil {
+		return "stop the clients and wait until redoubt status shows no lag. Then restart redoubtd on that node, and " + wayOn(g), err
+	}
+	if err := p.damaged.Load(); err != nil {
+		return "", *err
+	}
+	if err := cmp.Or(p.disks.Err(), p.journal.Err(), p.parted(), p.disks.NoSpace()); err != nil {
+		return "", err
+	}
+	if err := p.journal.Stats().NoSpace; err != nil {
+		return "free up space on that file system; no data is lost, and no restart is needed. Until then, new writes may wait and then fail", fmt.Errorf("the journal of the production disks cannot grow: %w", err)
+	}
+	return "", nil
 }
 
 // lost reports whether an instance that failed to open with err stays closed until a restart. Another
 // node may take over such a production.
 func lost(err error) bool { return errors.Is(err, errOlder) || errors.Is(err, errDamaged) }
-
-// DamagedTests returns, by ID, why test failovers of the group could not be opened again on this node.
-func (m *Manager) DamagedTests(id redoubt.GroupID) map[string]error {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	out := map[string]error{}
-	for dir, err := range m.closed {
-		name := filepath.Base(dir)
-		if _, test := TestNode(name); test && dir == m.dir(Spec{Group: id, ID: name}) && errors.Is(err, errDamaged) {
-			out[name] = err
-		}
-	}
-	return out
-}
-
-// noteClosed keeps why the instance in dir could not be opened again; nil forgets it.
-func (m *Manager) noteClosed(dir string, why error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if why == nil {
-		delete(m.closed, dir)
-	} else {
-		m.closed[dir] = why
-	}
-}
-
-func (m *Manager) whyClosed(dir string) error {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.closed[dir]
-}
 
 // exporter returns the node that has the production of g, if one has.
 func exporter(g catalog.Group) redoubt.NodeID {
@@ -106,10 +84,10 @@ func exporter(g catalog.Group) redoubt.NodeID {
 }
 
 // ownFaults is what the other nodes are told.
-func (m *Manager) ownFaults() peers.Faults {
+func (fl *faults) ownFaults() peers.Faults {
 	out := peers.Faults{}
-	for _, g := range m.o.Node.Catalog().Groups() {
-		if f := m.Fault(g); f.Text != "" && exporter(g) == m.o.ID {
+	for _, g := range fl.o.Node.Catalog().Groups() {
+		if f := fl.Fault(g); f.Text != "" && exporter(g) == fl.o.ID {
 			out[g.ID] = f
 		}
 	}
@@ -118,14 +96,31 @@ func (m *Manager) ownFaults() peers.Faults {
 
 // gone reports whether the node that has the production of g is not there, or says
 // now that it has lost it.
-func (m *Manager) gone(ctx context.Context, g catalog.Group) bool {
+func (fl *faults) gone(ctx context.Context, g catalog.Group) bool {
 	at := exporter(g)
-	if at == m.o.ID {
-		return m.Fault(g).Lost
+	if at == fl.o.ID {
+		return fl.Fault(g).Lost
 	}
-	if !m.o.Node.Alive(at) {
+	if !fl.o.Node.Alive(at) {
 		return true
 	}
-	said, err := m.o.Store.Peers().AskFaults(ctx, at)
+	said, err := fl.o.Store.Peers().AskFaults(ctx, at)
 	return err == nil && said[g.ID].Lost && said[g.ID].Epoch == g.Epoch
+}
+
+// CheckProduction returns the damage that keeps this node's production of a group from being failed
+// back until an operator acts. A proof that has failed does not count, because a failback repeats it.
+func (fl *faults) CheckProduction(id redoubt.GroupID) error {
+	p, err := fl.registry.production(id)
+	if err != nil {
+		return err
+	}
+	if err := p.parted(); err != nil {
+		return err
+	}
+	s := p.reverseStatus()
+	if s != nil {
+		s.Proof.Err = nil
+	}
+	return s.lastingObstacle()
 }

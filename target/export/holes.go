@@ -14,10 +14,8 @@ type sparseDisks struct {
 
 // NextData implements compare.Disks.
 func (s sparseDisks) NextData(id redoubt.DiskID, from uint64) (redoubt.Extent, bool) {
-	for i, d := range s.in.Disks {
-		if d.ID == id {
-			return s.in.overlays[i].nextData(diskOf(s.in.view, id), from)
-		}
+	if o := s.in.overlay(id); o != nil {
+		return o.nextData(diskOf(s.in.view, id), from)
 	}
 	return s.Disks.NextData(id, from)
 }

@@ -79,14 +79,14 @@ type hydrateOptions struct {
 }
 
 // hydrateOptions returns nil if the instance in dir is not to be hydrated.
-func (m *Manager) hydrateOptions(s Spec, dir string) *hydrateOptions {
-	if !s.Hydrate && (s.Kind != KindFailover || m.o.Hydrate != HydrateAuto) {
+func (op *opener) hydrateOptions(s Spec, dir string) *hydrateOptions {
+	if !s.Hydrate && (s.Kind != KindFailover || op.o.Hydrate != HydrateAuto) {
 		return nil
 	}
 	return &hydrateOptions{
-		rate: m.o.HydrateRate, automatic: !s.Hydrate, keepReads: s.Kind == KindFailover, slots: m.hydrating,
+		rate: op.o.HydrateRate, automatic: !s.Hydrate, keepReads: s.Kind == KindFailover, slots: op.hydrating,
 		space:    func() (free, size uint64, err error) { return vfs.Space(dir) },
-		readable: func() bool { return m.historyReadable(s.Group) },
+		readable: func() bool { return op.historyReadable(s.Group) },
 	}
 }
 

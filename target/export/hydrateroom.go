@@ -57,8 +57,11 @@ func (h *hydrator) checkRoom() (room, error) {
 // evict gives some space back if the node needs it, and reports whether it did.
 func (h *hydrator) evict(r room) (bool, error) {
 	was := h.evicting
-	h.evicting = h.automatic && (r.free < r.reserve/2 || was && r.free < r.reserve/4*3)
-	if !h.evicting {
+	wanted := r.reserve / 2
+	if was {
+		wanted = r.reserve / 4 * 3
+	}
+	if h.evicting = h.automatic && r.free < wanted; !h.evicting {
 		return false, nil
 	}
 	for _, o := range h.overlays {
@@ -89,16 +92,17 @@ func (h *hydrator) rest(complete bool, r room) error {
 
 // historyReadable reports whether enough shards of the group's history are within reach. Otherwise
 // the hydrated blocks may be the only copy that is left.
-func (m *Manager) historyReadable(id redoubt.GroupID) bool {
-	c := m.o.Node.Catalog()
+func (op *opener) historyReadable(id redoubt.GroupID) bool {
+	c := op.o.Node.Catalog()
 	g, _ := c.Group(id)
 	down := 0
 	for _, n := range c.Nodes() {
-		if n.ID != m.o.ID && !m.o.Node.Alive(n.ID) {
+		if n.ID != op.o.ID && !op.o.Node.Alive(n.ID) {
 			down++
 		}
 	}
 	r := c.Redundancy(id)
 	_, parity := c.Code(g.K, g.M)
-	return r.Lost == 0 && (down == 0 || down <= parity && r.Bare+r.Uncopied == 0)
+	tolerated := down <= parity && r.Bare+r.Uncopied == 0
+	return r.Lost == 0 && (down == 0 || tolerated)
 }

@@ -9,13 +9,13 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/blockdev"
 	"github.com/redoubt-dr/redoubt/internal/base/cryptfs"
-	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/branchid"
 	"github.com/redoubt-dr/redoubt/internal/digest"
@@ -98,57 +98,12 @@ type Instance struct {
 	digests  *digest.Tracker // of what a proof has read since the instance was opened
 }
 
-// openInstance opens spec in dir over v, which it owns from then on, and
-// serves its disks on socket. hydrate is nil if they are not to be hydrated. vet may refuse it when
-// its journal is open.
-func openInstance(spec Spec, key fileKey, dir, socket string, listen func(string) (net.Listener, error), v *view.View, journalMax int64, hydrate *hydrateOptions, log *slog.Logger, vet func(*Instance) error) (_ *Instance, err error) {
-	in := &Instance{Spec: spec, Socket: socket, dir: dir, view: v}
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, in.close())
-		}
-	}()
-	if err := in.openFiles(func(d redoubt.DiskID) Base { return diskOf(v, d) }, key, journalMax, log); err != nil {
-		return nil, err
+// overlay returns the overlay of a disk, or nil if the instance has no such disk.
+func (in *Instance) overlay(id redoubt.DiskID) *Overlay {
+	if i := slices.IndexFunc(in.Disks, func(d redoubt.Disk) bool { return d.ID == id }); i >= 0 {
+		return in.overlays[i]
 	}
-	var members []blockdev.Member
-	for i, d := range spec.Disks {
-		members = append(members, blockdev.Member{Disk: d, Backing: in.overlays[i]})
-	}
-	if err := vet(in); err != nil {
-		return nil, err
-	}
-	if hydrate != nil {
-		var bases []hydrationBase
-		for _, d := range spec.Disks {
-			bases = append(bases, diskOf(v, d.ID))
-		}
-		hydrate.journalMax, hydrate.requests = uint64(in.journal.Stats().MaxBytes), in.requests
-		in.hydrator = newHydrator(in.overlays, bases, *hydrate, log)
-	} else {
-		discardCopies(in.overlays, log) // hydration may have been turned off since the last start
-	}
-	sums := filepath.Join(dir, "digests")
-	if err := os.RemoveAll(sums); err != nil {
-		return nil, err
-	}
-	in.digests = digest.NewTracker(sums, func() { _ = in.disks.Err() }) // Err takes the lock under which a record becomes visible
-	if spec.Encryption != nil {
-		in.digests.Encrypt(secret.NewKey()) // they are discarded at the next opening
-	}
-	in.loose = nil // OpenGroup owns them, also when it fails
-	if in.disks, err = blockdev.OpenGroup(in.journal, members, blockdev.GroupOptions{Logger: log, FullWait: fullWait, OnRecord: in.digests.Note}); errors.Is(err, redoubt.ErrCorrupt) {
-		return nil, asDamage(journalPath(dir), err)
-	} else if err != nil {
-		return nil, err
-	}
-	if err := in.serve(listen, log); err != nil {
-		return nil, err
-	}
-	if in.hydrator != nil {
-		in.hydrator.start()
-	}
-	return in, nil
+	return nil
 }
 
 // requests returns how many reads and writes clients have sent.
@@ -228,8 +183,8 @@ func (in *Instance) Journal() (journal.Stats, journal.Figures) {
 func (in *Instance) Head() redoubt.Position { return in.journal.Head() }
 
 // freeze stops new writes and returns the last one, durable in the journal.
-func (in *Instance) freeze(ctx context.Context, reason error) (redoubt.LSN, error) {
-	in.disks.SetReadOnly(reason)
+func (in *Instance) freeze(ctx context.Context) (redoubt.LSN, error) {
+	in.disks.SetReadOnly(redoubt.ErrReadOnly)
 	head := in.journal.Head().LSN
 	return head, in.journal.Sync(ctx, head)
 }

@@ -17,35 +17,35 @@ type Machines interface {
 	Remove(ctx context.Context, in *Instance)
 }
 
-func (m *Manager) shutDownMachine(ctx context.Context, in *Instance) error {
-	if m.o.Machines == nil {
+func (nd *node) shutDownMachine(ctx context.Context, in *Instance) error {
+	if nd.o.Machines == nil {
 		return nil
 	}
-	return m.o.Machines.ShutDown(ctx, in)
+	return nd.o.Machines.ShutDown(ctx, in)
 }
 
-func (m *Manager) removeMachine(in *Instance) {
-	if m.o.Machines != nil {
-		m.o.Machines.Remove(m.ctx, in)
+func (nd *node) removeMachine(in *Instance) {
+	if nd.o.Machines != nil {
+		nd.o.Machines.Remove(nd.ctx, in)
 	}
 }
 
 // CancelUnused cancels the planned failover that opened in, provided that nothing was written to
 // its disks and that the host responds.
-func (m *Manager) CancelUnused(ctx context.Context, in *Instance) error {
-	p, err := m.production(in.Group)
+func (fo *failovers) CancelUnused(ctx context.Context, in *Instance) error {
+	p, err := fo.registry.production(in.Group)
 	if err != nil {
 		return err
 	}
-	g, _ := m.o.Node.Catalog().Group(in.Group)
+	g, _ := fo.o.Node.Catalog().Group(in.Group)
 	limited, cancel := context.WithTimeout(ctx, takeoverTimeout)
 	defer cancel()
 	if _, err := p.askSource(limited, g.SourceAddr); err != nil {
 		return &redoubt.Error{Op: "return production to host", Object: g.Source, Err: err}
 	}
-	release := m.jobs.Reserve(string(in.Group), false) // Another command's job must not be interrupted.
-	_, err = m.cancelIf(By(ctx, "redoubtd, because the VM did not start"), in.Group, release, func(g catalog.Group) error {
-		pending := g.Epoch == in.Epoch && g.State == catalog.StateFailoverCommitPending && m.o.Node.Catalog().PlannedEpoch(g.ID) == g.Epoch
+	release := fo.jobs.driver.Reserve(string(in.Group), false) // Another command's job must not be interrupted.
+	_, err = fo.cancelIf(By(ctx, "redoubtd, because the VM did not start"), in.Group, release, func(g catalog.Group) error {
+		pending := g.Epoch == in.Epoch && g.State == catalog.StateFailoverCommitPending && fo.o.Node.Catalog().PlannedEpoch(g.ID) == g.Epoch
 		if !pending || in.Head().LSN != in.Point.LSN {
 			return &redoubt.Error{Op: "return production to host", Object: g.Source, Err: fmt.Errorf("the failover was committed or changed, or its disks have been written to: %w", redoubt.ErrState)}
 		}

@@ -11,7 +11,7 @@ func TestCloseWhileProductionTakesTheLock(t *testing.T) {
 	p.wg.Go(func() {
 		<-p.ctx.Done()
 		for range 100_000 {
-			if unlock, err := p.m.lock(p.ctx, "g"); err == nil {
+			if unlock, err := p.node.lock(p.ctx, "g"); err == nil {
 				unlock()
 			}
 		}

@@ -14,12 +14,12 @@ import (
 // Missing returns an error if this node has the production of g, and nothing of it is
 // on disk here: the folder of exports is not mounted, or lost. It is never made anew by itself:
 // what was written since the promotion may be nowhere else.
-func (m *Manager) Missing(g catalog.Group) error {
-	c := m.o.Node.Catalog()
+func (fl *faults) Missing(g catalog.Group) error {
+	c := fl.o.Node.Catalog()
 	if j, ok := c.RunningJob(g.ID); ok && j.Step == catalog.StepExport {
 		return nil // it is being opened
 	}
-	err := missing(m.o.Dir, m.o.ID, g)
+	err := missing(fl.o.Dir, fl.o.ID, g)
 	if now, _ := c.Group(g.ID); now.Epoch != g.Epoch {
 		return nil // it was ended meanwhile
 	}

@@ -43,15 +43,15 @@ func (in *Instance) older(end redoubt.LSN, who string, has redoubt.Position, las
 
 // vet refuses production whose journal is open, before anything is served, if it would show
 // an old state and give new writes LSNs that are taken. again: it was open before.
-func (m *Manager) vet(ctx context.Context, in *Instance, again bool) error {
+func (op *opener) vet(ctx context.Context, in *Instance, again bool) error {
 	if in.Kind != KindFailover {
 		return nil
 	}
-	g, _ := m.o.Node.Catalog().Group(in.Group)
+	g, _ := op.o.Node.Catalog().Group(in.Group)
 	head := in.journal.Head().LSN
 	var last ship.Fingerprint
 	if again {
-		last, _ = m.o.Store.History().LastFingerprint(ctx, &g, g.Committed) // if it is unknown, the stream checks it later
+		last, _ = op.o.Store.History().LastFingerprint(ctx, &g, g.Committed) // if it is unknown, the stream checks it later
 	}
 	if err := in.older(head, "the secondary site's storage", g.Committed, last, ""); err != nil || !again {
 		return err
@@ -62,7 +62,7 @@ func (m *Manager) vet(ctx context.Context, in *Instance, again bool) error {
 	if g.Moved() && g.State != catalog.StateFailedOver {
 		ctx, cancel := context.WithTimeout(ctx, reopenPatience)
 		defer cancel()
-		p := &production{Instance: in, m: m, lineage: g.Lineage}
+		p := &production{Instance: in, node: op.node, lineage: g.Lineage}
 		w, _ := p.askSource(ctx, g.SourceAddr) // production does not depend on an answer
 		if err := in.older(head, "the host", w.Committed, ship.Fingerprint{}, ""); err != nil {
 			return err
@@ -82,10 +82,10 @@ func (in *Instance) reopenedAt() (at redoubt.LSN, ok bool, err error) {
 
 // inherited returns the fingerprint of a record from before the failover, which only the history has.
 func (p *production) inherited(ctx context.Context, lsn redoubt.LSN) ship.Fingerprint {
-	g, _ := p.m.o.Node.Catalog().Group(p.Group)
+	g, _ := p.node.o.Node.Catalog().Group(p.Group)
 	for _, st := range g.Lineage.Path(redoubt.Position{Epoch: p.Epoch, LSN: p.Point.LSN}) {
 		if st.From < lsn && lsn <= st.To {
-			f, err := p.m.o.Store.History().LastFingerprint(ctx, &g, redoubt.Position{Epoch: st.Epoch, LSN: lsn})
+			f, err := p.node.o.Store.History().LastFingerprint(ctx, &g, redoubt.Position{Epoch: st.Epoch, LSN: lsn})
 			if err != nil {
 				p.log.Warn("cannot read the last write that the host and the production disks have in common", "lsn", lsn, "err", err)
 			}
@@ -124,14 +124,9 @@ func (p *production) vetFollower(ctx context.Context, addr string, reopened redo
 // parted returns why the history or the old primary cannot follow production, if one of them has
 // writes that production does not.
 func (p *production) parted() error {
-	p.mu.Lock()
-	toStore := p.sender
-	p.mu.Unlock()
-	if toStore != nil {
-		if err := toStore.Status().LastError; errors.Is(err, ship.ErrDiverged) {
-			return &redoubt.Error{Op: "store the writes to the production disks of group", Object: string(p.Group), Err: fmt.Errorf("the secondary site has stored different writes at the same positions: %w", errOlder),
-				Hint: "no new recovery points are created. If you need the latest writes, copy the production disks first. In any case, stop redoubtd on the node that serves them, and on another node run: redoubt failover unplanned " + string(p.Group)}
-		}
+	if err := p.storeStatus().LastError; errors.Is(err, ship.ErrDiverged) {
+		return &redoubt.Error{Op: "store the writes to the production disks of group", Object: string(p.Group), Err: fmt.Errorf("the secondary site has stored different writes at the same positions: %w", errOlder),
+			Hint: "no new recovery points are created. If you need the latest writes, copy the production disks first. In any case, stop redoubtd on the node that serves them, and on another node run: redoubt failover unplanned " + string(p.Group)}
 	}
 	if s := p.reverseStatus(); s != nil && !s.Connected && errors.Is(s.LastError, errOlder) {
 		return s.LastError
@@ -141,18 +136,18 @@ func (p *production) parted() error {
 
 // bindToPoint sets the Base of a new export, and refuses to reopen a test failover over different
 // writes at the same position. For production, vet decides.
-func (m *Manager) bindToPoint(ctx context.Context, spec *Spec, dir string) error {
-	g, _ := m.o.Node.Catalog().Group(spec.Group)
+func (op *opener) bindToPoint(ctx context.Context, spec *Spec, dir string) error {
+	g, _ := op.o.Node.Catalog().Group(spec.Group)
 	if !spec.Opened {
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
-		spec.Base, _ = m.o.Store.History().LastFingerprint(ctx, &g, spec.Point) // a failover must not depend on it
+		spec.Base, _ = op.o.Store.History().LastFingerprint(ctx, &g, spec.Point) // a failover must not depend on it
 		return nil
 	}
 	if spec.Kind != KindTest {
 		return nil
 	}
-	replaced, err := m.pointReplaced(ctx, &g, spec.Point, spec.Base)
+	replaced, err := op.points.pointReplaced(ctx, &g, spec.Point, spec.Base)
 	if replaced {
 		return damaged(dir, "recovery point %s now has different writes than when the test failover began", spec.Point)
 	}
@@ -160,7 +155,7 @@ func (m *Manager) bindToPoint(ctx context.Context, spec *Spec, dir string) error
 }
 
 // pointReplaced reports whether a point that had the fingerprint base is known to have other writes now.
-func (m *Manager) pointReplaced(ctx context.Context, g *catalog.Group, point redoubt.Position, base ship.Fingerprint) (bool, error) {
+func (pc *pointChecks) pointReplaced(ctx context.Context, g *catalog.Group, point redoubt.Position, base ship.Fingerprint) (bool, error) {
 	if base.LSN == 0 {
 		return false, nil
 	}
@@ -168,7 +163,7 @@ func (m *Manager) pointReplaced(ctx context.Context, g *catalog.Group, point red
 		if base.LSN <= stretch.From || base.LSN > stretch.To {
 			continue
 		}
-		last, err := m.o.Store.History().LastFingerprint(ctx, g, redoubt.Position{Epoch: stretch.Epoch, LSN: base.LSN})
+		last, err := pc.o.Store.History().LastFingerprint(ctx, g, redoubt.Position{Epoch: stretch.Epoch, LSN: base.LSN})
 		// Not every LSN has a stored record. But one writer cannot have made an earlier record at a later time.
 		writtenLater := last.LSN > stretch.From && base.Time != 0 && last.Time > base.Time
 		return writtenLater || last.Contradicts(base), err

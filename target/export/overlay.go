@@ -8,9 +8,10 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
-	"golang.org/x/sys/unix"
 )
 
 // overlayBlock is the unit of an Overlay, in bytes. A smaller write copies the
@@ -197,7 +198,8 @@ func (o *Overlay) prepare(op string, e redoubt.Extent) error {
 			return err
 		}
 	}
-	if e.End()%overlayBlock != 0 && e.End() != o.size && (last != first || e.Off%overlayBlock == 0) {
+	endsInBlock := e.End()%overlayBlock != 0 && e.End() != o.size
+	if copiedUp := last == first && e.Off%overlayBlock != 0; endsInBlock && !copiedUp {
 		return o.copyUp(last)
 	}
 	return nil

@@ -16,33 +16,6 @@ import (
 // planned failover is called off, unless the operator says otherwise.
 const DefaultLimit = 60 * time.Second
 
-// Planned begins a planned failover to this node and returns its job, which is
-// driven in the background. fixed: to no other node. limit bounds the time for
-// which the clients cannot write; 0 is DefaultLimit.
-func (m *Manager) Planned(ctx context.Context, id redoubt.GroupID, fixed bool, limit time.Duration, hydrate bool) (catalog.Job, error) {
-	limit = cmp.Or(limit, DefaultLimit)
-	g, err := m.group(ctx, id)
-	if err != nil {
-		return catalog.Job{}, err
-	}
-	if g.State == catalog.StateReverseReplicating {
-		return catalog.Job{}, plannedAllowed(g)
-	}
-	if err := m.CheckCopies(g); err != nil {
-		return catalog.Job{}, err
-	}
-	if err := m.o.Store.MakeRoom(m.o.Dir, exportRoom); err != nil {
-		return catalog.Job{}, err
-	}
-	m.idle(ctx, id)
-	r, _, err := m.start(ctx, g, catalog.BeginJob{Kind: catalog.JobPlanned, Fixed: fixed, Limit: int64(limit), Hydrate: hydrate})
-	if err != nil {
-		return catalog.Job{}, err
-	}
-	j, _ := m.o.Node.Catalog().Job(id, r.ID)
-	return j, nil
-}
-
 // left is how much of the limit of a step that began at began, Unix nanoseconds, is
 // left: never more than all of it, though the clock may have been set back since.
 func left(limit time.Duration, began int64, now time.Time) time.Duration {
@@ -51,19 +24,20 @@ func left(limit time.Duration, began int64, now time.Time) time.Duration {
 
 // waitSource waits until the source has ended the step, for as long as it may take. A host that
 // reads a captured VM's disks sets the job's Hint, and the limit then counts from its last progress.
-func (m *Manager) waitSource(ctx context.Context, j catalog.Job, limit time.Duration) (done, error) {
+func (sp *steps) waitSource(ctx context.Context, j catalog.Job, limit time.Duration) (done, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	wait := left(limit, j.StepBegan(), m.o.Now())
+	wait := left(limit, j.StepBegan(), sp.o.Now())
 	if j.Hint != "" {
 		wait = limit
 	}
 	timeout := time.AfterFunc(wait, cancel)
 	defer timeout.Stop()
-	for read := uint64(0); ; {
-		changed := m.o.Node.Catalog().Changed()
-		now, ok := m.o.Node.Catalog().Job(j.Group, j.ID)
-		if !ok || !now.Running() || now.Step != j.Step {
+	var read uint64
+	now := j
+	for c := range sp.changes(ctx) {
+		var ok bool
+		if now, ok = c.Job(j.Group, j.ID); !ok || !now.Running() || now.Step != j.Step {
 			return done{moved: true}, nil
 		}
 		if now.Hint != "" {
@@ -72,53 +46,44 @@ func (m *Manager) waitSource(ctx context.Context, j catalog.Job, limit time.Dura
 			}
 			read = now.Done
 		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			hint := "check that the host is running and can reach the secondary site: run redoubt status on the host"
-			if now.Total > now.Done {
-				hint = fmt.Sprintf("the network link does not keep up with the writes: the secondary site has stored %d of %d writes", now.Done, now.Total)
-			}
-			return done{}, &redoubt.Error{Op: "wait for the host of group", Object: string(j.Group), Err: fmt.Errorf("the failover step %s took longer than %s: %w", j.Step, limit, redoubt.ErrUnavailable), Hint: cmp.Or(now.Hint, hint)}
-		}
 	}
+	hint := "check that the host is running and can reach the secondary site: run redoubt status on the host"
+	if now.Total > now.Done {
+		hint = fmt.Sprintf("the network link does not keep up with the writes: the secondary site has stored %d of %d writes", now.Done, now.Total)
+	}
+	return done{}, &redoubt.Error{Op: "wait for the host of group", Object: string(j.Group), Err: fmt.Errorf("the failover step %s took longer than %s: %w", j.Step, limit, redoubt.ErrUnavailable), Hint: cmp.Or(now.Hint, hint)}
 }
 
 // drained waits until everything that the source wrote is stored.
-func (m *Manager) drained(ctx context.Context, j catalog.Job) (done, error) {
+func (sp *steps) drained(ctx context.Context, j catalog.Job) (done, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(j.Limit))
 	defer cancel()
 	want := redoubt.Position{Epoch: j.Epoch, LSN: j.Head}
-	for {
-		changed := m.o.Node.Catalog().Changed()
-		g, _ := m.o.Node.Catalog().Group(j.Group)
-		switch {
+	var g catalog.Group
+	for c := range sp.changes(ctx) {
+		switch g, _ = c.Group(j.Group); {
 		case g.Committed == want:
 			return done{note: "all writes up to position " + want.String() + " are stored"}, nil
 		case g.Epoch != j.Epoch || g.Committed.LSN > want.LSN:
 			return done{}, &redoubt.Error{Op: "replicate the last writes of group", Object: string(j.Group), Err: fmt.Errorf("writes are stored up to position %s, but the host reported its last write at position %s: %w", g.Committed, want, redoubt.ErrState),
 				Hint: "a client wrote to the disks after the host had stopped writes for the failover; the group stays on the host"}
 		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return done{}, &redoubt.Error{Op: "replicate the last writes of group", Object: string(j.Group), Err: fmt.Errorf("replication reached only position %s instead of %s within %s: %w", g.Committed, want, time.Duration(j.Limit), redoubt.ErrUnavailable),
-				Hint: "the network link is too slow or down; use --stop-limit to allow more time"}
-		}
 	}
+	return done{}, &redoubt.Error{Op: "replicate the last writes of group", Object: string(j.Group), Err: fmt.Errorf("replication reached only position %s instead of %s within %s: %w", g.Committed, want, time.Duration(j.Limit), redoubt.ErrUnavailable),
+		Hint: "the network link is too slow or down; use --stop-limit to allow more time"}
 }
 
 // compare reads what the source wrote last and holds it against the source's hash.
-func (m *Manager) compare(ctx context.Context, g catalog.Group, j catalog.Job) (done, error) {
+func (sp *steps) compare(ctx context.Context, g catalog.Group, j catalog.Job) (done, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(j.Limit))
 	defer cancel()
 	p := redoubt.Position{Epoch: j.Epoch, LSN: j.Head}
-	v, err := m.o.Store.View(ctx, j.Group, p)
+	v, err := sp.o.Store.View(ctx, j.Group, p)
 	if err != nil {
 		return done{}, err
 	}
 	defer func() { _ = v.Close() }()
-	if err := m.CheckNewest(ctx, g, true); err != nil { // A node may have failed, or taken the job over, since it began.
+	if err := sp.points.CheckNewest(ctx, g, true); err != nil { // A node may have failed, or taken the job over, since it began.
 		return done{}, err
 	}
 	var xs []ship.DiskExtent
@@ -138,19 +103,19 @@ func (m *Manager) compare(ctx context.Context, g catalog.Group, j catalog.Job) (
 }
 
 // promotion is the effect that makes this node the writer, at the source's last write.
-func (m *Manager) promotion(g catalog.Group, j catalog.Job) (done, error) {
-	now := m.o.Now().UnixNano()
-	return done{note: fmt.Sprintf("epoch %d starts with %s as the writer", g.Epoch+1, catalog.TargetWriter(m.o.ID)), do: catalog.Promote{
+func (sp *steps) promotion(g catalog.Group, j catalog.Job) (done, error) {
+	now := sp.o.Now().UnixNano()
+	return done{note: fmt.Sprintf("epoch %d starts with %s as the writer", g.Epoch+1, catalog.TargetWriter(sp.o.ID)), do: catalog.Promote{
 		Group: g.ID, Kind: catalog.PromotePlanned, Point: redoubt.Position{Epoch: j.Epoch, LSN: j.Head}, NewEpoch: g.Epoch + 1,
-		Writer: catalog.TargetWriter(m.o.ID), KnownHead: j.Head, KnownHeadTime: g.CommittedTime, LastContact: now, Now: now}}, nil
+		Writer: catalog.TargetWriter(sp.o.ID), KnownHead: j.Head, KnownHeadTime: g.CommittedTime, LastContact: now, Now: now}}, nil
 }
 
 // paused is the write downtime: until the source told, by its clock,
 // and since then by ours.
-func (m *Manager) paused(j catalog.Job) time.Duration {
+func (sp *steps) paused(j catalog.Job) time.Duration {
 	for _, d := range j.Steps {
 		if d.Step == catalog.StepQuiesce {
-			return time.Duration(j.Held) + max(0, m.o.Now().Sub(time.Unix(0, d.At)))
+			return time.Duration(j.Held) + max(0, sp.o.Now().Sub(time.Unix(0, d.At)))
 		}
 	}
 	return 0

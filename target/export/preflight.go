@@ -6,19 +6,18 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
-	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
 // CheckState returns why the state of a group, or a job that is under way, rules out a planned
 // failover, an unplanned failover or a failback. It changes nothing. A failback that is already
 // under way is no obstacle to another call of Failback, which waits for it.
-func (m *Manager) CheckState(ctx context.Context, id redoubt.GroupID, kind catalog.JobKind) error {
-	c := m.o.Node.Catalog()
+func (fo *failovers) CheckState(ctx context.Context, id redoubt.GroupID, kind catalog.JobKind) error {
+	c := fo.o.Node.Catalog()
 	if j, ok := c.RunningJob(id); ok && kind == catalog.JobFailback && j.Kind == kind {
 		return nil
 	}
-	m.idle(ctx, id)
-	g, err := m.group(ctx, id)
+	fo.jobs.idle(ctx, id)
+	g, err := fo.group(ctx, id)
 	if err != nil {
 		return err
 	}
@@ -26,15 +25,15 @@ func (m *Manager) CheckState(ctx context.Context, id redoubt.GroupID, kind catal
 	case catalog.JobPlanned:
 		err = plannedAllowed(g)
 	case catalog.JobUnplanned:
-		_, err = m.unplannedKind(ctx, g)
+		_, err = fo.unplannedKind(ctx, g)
 	default:
-		if m.reversesByItself(g) {
+		if fo.reversesByItself(g) {
 			return nil // Failback waits for that, and for its job
 		}
 		if g.State != catalog.StateReverseReplicating {
-			err = refused("fail back group", g)
+			err = refused("fail back group", g, g.Instead())
 		} else {
-			m.idle(ctx, id) // the job of reverse replication may have begun since the wait above
+			fo.jobs.idle(ctx, id) // the job of reverse replication may have begun since the wait above
 		}
 	}
 	if j, ok := c.RunningJob(id); ok && (err == nil || g.State == catalog.StateFailingOver) {
@@ -44,63 +43,37 @@ func (m *Manager) CheckState(ctx context.Context, id redoubt.GroupID, kind catal
 	return err
 }
 
+// refused returns the error of an operation that the group's state rules out.
+func refused(op string, g catalog.Group, hint string) error {
+	return &redoubt.Error{Op: op, Object: string(g.ID), Err: fmt.Errorf("the group is %s: %w", g.State, redoubt.ErrState), Hint: hint}
+}
+
 func plannedAllowed(g catalog.Group) error {
 	if g.State == catalog.StateReverseReplicating {
-		return &redoubt.Error{Op: "start a planned failover of group", Object: string(g.ID), Err: fmt.Errorf("the group is %s: %w", g.State, redoubt.ErrState), Hint: "to move the group back to its host, run redoubt failback " + string(g.ID)}
+		return refused("start a planned failover of group", g, "to move the group back to its host, run redoubt failback "+string(g.ID))
 	}
 	return g.Permits(catalog.OpPlannedFailover)
 }
 
 // unplannedKind returns the kind of promotion that an unplanned failover of g is, or why there can be none.
-func (m *Manager) unplannedKind(ctx context.Context, g catalog.Group) (catalog.PromoteKind, error) {
+func (fo *failovers) unplannedKind(ctx context.Context, g catalog.Group) (catalog.PromoteKind, error) {
 	if g.Moved() {
-		if !m.gone(ctx, g) {
-			return 0, &redoubt.Error{Op: "start an unplanned failover of group", Object: string(g.ID), Err: fmt.Errorf("the group is %s: %w", g.State, redoubt.ErrState),
-				Hint: "the group already runs at the secondary site, on " + g.Writer + "; run redoubt failback to move it back to its host"}
+		if !fo.faults.gone(ctx, g) {
+			return 0, refused("start an unplanned failover of group", g, "the group already runs at the secondary site, on "+g.Writer+"; run redoubt failback to move it back to its host")
 		}
 		return catalog.PromoteElsewhere, nil
 	}
-	if g.State == catalog.StateFailoverCommitPending && m.gone(ctx, g) {
-		return 0, &redoubt.Error{Op: "start an unplanned failover of group", Object: string(g.ID), Err: fmt.Errorf("the group is %s: %w", g.State, redoubt.ErrState),
-			Hint: "if the production disks on " + g.Writer + " are lost, " + wayOn(g) + "; " + g.Instead()}
+	if g.State == catalog.StateFailoverCommitPending && fo.faults.gone(ctx, g) {
+		return 0, refused("start an unplanned failover of group", g, "if the production disks on "+g.Writer+" are lost, "+wayOn(g)+"; "+g.Instead())
 	}
 	return catalog.PromoteUnplanned, g.Permits(catalog.OpUnplannedFailover)
 }
 
-// reversesByItself reports whether g waits for the reverse replication that follows a planned failover.
-func (m *Manager) reversesByItself(g catalog.Group) bool {
-	return g.State == catalog.StateFailedOver && m.o.Node.Catalog().PlannedEpoch(g.ID) == g.Epoch && g.SourceAddr != ""
-}
-
 // CheckCopies refuses a planned failover of a group whose last comparison found differences.
-func (m *Manager) CheckCopies(g catalog.Group) error {
-	if verified, _ := m.o.Store.Verified(&g); verified.Last != nil && verified.Last.Differing > 0 && g.State == catalog.StateProtected {
+func (fo *failovers) CheckCopies(g catalog.Group) error {
+	if verified, _ := fo.o.Store.Verified(&g); verified.Last != nil && verified.Last.Differing > 0 && g.State == catalog.StateProtected {
 		return &redoubt.Error{Op: "start a planned failover of group", Object: string(g.ID), Err: fmt.Errorf("%d blocks of 4 KiB differ between the sites: %w", verified.Last.Differing, redoubt.ErrState),
 			Hint: fmt.Sprintf("first make both copies equal: redoubt repair %[1]s keeps the secondary site's content, redoubt resync %[1]s keeps the host's. An unplanned failover does not require this", g.ID)}
 	}
 	return nil
-}
-
-// Room returns the bytes that are free for exports, and those that a failover needs. If too few are
-// free, a failover gives up the space that the shard log has reserved before it fails.
-func (m *Manager) Room() (free, needed uint64, err error) {
-	free, _, err = vfs.Space(m.o.Dir)
-	return free, exportRoom, err
-}
-
-// CheckProduction returns the damage that keeps this node's production of a group from being failed
-// back until an operator acts. A proof that has failed does not count, because a failback repeats it.
-func (m *Manager) CheckProduction(id redoubt.GroupID) error {
-	p, err := m.production(id)
-	if err != nil {
-		return err
-	}
-	if err := p.parted(); err != nil {
-		return err
-	}
-	s := p.reverseStatus()
-	if s != nil {
-		s.Proof.Err = nil
-	}
-	return s.lastingObstacle()
 }

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/journal"
 	"github.com/redoubt-dr/redoubt/ship"
@@ -28,9 +27,10 @@ const senderRetry = 2 * time.Second
 // with the senders that read its journal.
 type production struct {
 	*Instance
-	m     *Manager
-	log   *slog.Logger
-	store *journal.Cursor
+	node    *node
+	lineage redoubt.Lineage
+	log     *slog.Logger
+	store   *journal.Cursor
 
 	damaged atomic.Pointer[error] // how production differs from its stored history, if it does
 
@@ -40,32 +40,11 @@ type production struct {
 	end context.CancelFunc
 	wg  sync.WaitGroup
 
-	mu      sync.Mutex
-	lineage redoubt.Lineage
-	sender  *ship.Sender // to the store
-	reverse *reverse     // nil unless reverse replication is on
-	frozen  time.Time    // when a failback froze the disks last
-}
+	sender  atomic.Pointer[ship.Sender] // to the store; nil at first
+	reverse atomic.Pointer[reverse]     // nil unless reverse replication is on
+	frozen  atomic.Pointer[time.Time]   // when a failback froze the disks last
 
-// adopt makes in the production of g: its writes are shipped into the group's
-// history from now on, and to the old primary if the group's state says so.
-func (m *Manager) adopt(in *Instance, g catalog.Group) error {
-	cursor, err := in.journal.Cursor(storeCursor, in.Point.LSN)
-	if err != nil {
-		return errors.Join(err, in.close())
-	}
-	p := &production{Instance: in, m: m, log: m.o.Logger.With("group", string(g.ID)), store: cursor, lineage: g.Lineage}
-	p.ctx, p.end = context.WithCancel(m.ctx)
-	p.wg.Go(p.ship)
-	p.startVerifying(&m.monitor, &m.pacer)
-	p.wg.Go(p.follow)
-	m.mu.Lock()
-	m.prod[g.ID] = p
-	m.mu.Unlock()
-	if g.State == catalog.StateReverseReplicating {
-		_, err = p.startReverse(g)
-	}
-	return err
+	starting sync.Mutex // held while reverse is changed
 }
 
 // ship sends the instance's writes to the group's owner until the end.
@@ -74,11 +53,9 @@ func (p *production) ship() {
 		s := ship.NewSender(ship.SenderOptions{
 			Journal: p.journal, Cursor: storeCursor, Current: p.disks, Recent: p.disks, SkipCopies: true,
 			Hello: func() ship.Hello { return p.hello(false) },
-			Dial:  p.m.o.DialTarget, Addrs: p.targets, Logger: p.log, Now: p.m.o.Now,
+			Dial:  p.node.o.DialTarget, Addrs: p.targets, Logger: p.log, Now: p.node.o.Now,
 		})
-		p.mu.Lock()
-		p.sender = s
-		p.mu.Unlock()
+		p.sender.Store(s)
 		err := s.Run(p.ctx)
 		if p.ctx.Err() != nil {
 			return
@@ -93,7 +70,7 @@ func (p *production) ship() {
 
 // targets returns the addresses to try: the owner first.
 func (p *production) targets() []string {
-	c := p.m.o.Node.Catalog()
+	c := p.node.o.Node.Catalog()
 	g, _ := c.Group(p.Group)
 	var addrs []string
 	for _, n := range c.Nodes() {
@@ -107,50 +84,36 @@ func (p *production) targets() []string {
 }
 
 func (p *production) hello(reverse bool) ship.Hello {
-	p.mu.Lock()
-	defer p.mu.Unlock()
 	head := p.journal.Head()
 	return ship.Hello{
-		Group: p.Group, UUID: p.UUID, Source: string(p.m.o.ID), Epoch: p.Epoch, Lineage: p.lineage,
+		Group: p.Group, UUID: p.UUID, Source: string(p.node.o.ID), Epoch: p.Epoch, Lineage: p.lineage,
 		Head: head.LSN, HeadTime: p.journal.HeadTime(), Tail: p.journal.Tail(), Disks: p.Disks, Reverse: reverse,
 	}
 }
 
-func (p *production) frozenAt(t time.Time) {
-	p.mu.Lock()
-	p.frozen = t
-	p.mu.Unlock()
+// storeStatus returns the status of the stream into the history.
+func (p *production) storeStatus() ship.SenderStatus {
+	if s := p.sender.Load(); s != nil {
+		return s.Status()
+	}
+	return ship.SenderStatus{}
 }
 
-func (p *production) frozenSince() time.Time {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.frozen
+// stopReverse ends the reverse replication, if there is one.
+func (p *production) stopReverse() {
+	p.starting.Lock()
+	r := p.reverse.Swap(nil)
+	p.starting.Unlock()
+	if r != nil {
+		r.end()
+		r.wg.Wait()
+	}
 }
 
-// stop ends the senders. The disks stay open.
-func (p *production) stop() {
-	p.mu.Lock()
-	r := p.reverse
-	p.mu.Unlock()
+// close ends the senders, and then closes the disks.
+func (p *production) close() error {
 	p.end()
 	p.wg.Wait()
-	if r != nil {
-		r.stop()
-	}
-}
-
-func (p *production) close() error {
-	p.stop()
+	p.stopReverse()
 	return p.Instance.close()
-}
-
-// discard ends the production and deletes its folder, unless that has writes that are not stored.
-func (p *production) discard() error {
-	p.stop()
-	err := p.Instance.close()
-	if p.Head().LSN <= p.m.stored(&p.Spec, p.store.Acked()).LSN {
-		return errors.Join(err, p.m.drop(p.dir, p.Spec))
-	}
-	return errors.Join(err, p.m.retire(p.dir, p.Spec))
 }

@@ -101,8 +101,8 @@ type doubt struct {
 
 // heedDoubts lets the proof lapse if verification has found a new difference or suspicion.
 func (r *reverse) heedDoubts() {
-	g, _ := r.p.m.o.Node.Catalog().Group(r.p.Group)
-	standing, _ := r.p.m.o.Store.Verified(&g) // health reports a document that cannot be read
+	g, _ := r.p.node.o.Node.Catalog().Group(r.p.Group)
+	standing, _ := r.p.node.o.Store.Verified(&g) // health reports a document that cannot be read
 	now := doubt{suspicion: standing.Suspicion, damaged: r.p.damaged.Load() != nil}
 	if last := standing.Last; last != nil && last.Differing > 0 {
 		now.differed = cmp.Or(last.Finished, 1)
@@ -154,7 +154,7 @@ func (r *reverse) prove() error {
 	defer pr.mu.Unlock()
 	pr.proof.Done, pr.proof.All, pr.proof.Err = 0, 0, err
 	if equal && err == nil && lapses == pr.lapses {
-		pr.proof.Proven = r.p.m.o.Now()
+		pr.proof.Proven = r.p.node.o.Now()
 	}
 	return err
 }
@@ -193,8 +193,8 @@ func (r *reverse) compareWithOldPrimary() (equal bool, err error) {
 	// The branch is named after the point under it, without which it cannot be opened.
 	if id := branchid.Parse(branch); id.AtHost() {
 		base := redoubt.Position{Epoch: id.Epoch, LSN: id.After}
-		if err := r.p.m.pinBranch(r.ctx, r.p.Group, branchPin(branch), base); err != nil {
-			r.p.log.Warn("cannot pin the recovery point that is needed to open the host's branch; the retention policy may delete that point", "point", base.String(), "err", err)
+		if err := r.p.node.pinBranch(r.ctx, r.p.Group, branchPin(branch), base); err != nil {
+			r.p.log.Warn(cannotPinBranch, "point", base.String(), "err", err)
 		}
 	}
 	return false, nil

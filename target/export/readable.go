@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"slices"
 	"strings"
 	"time"
 
@@ -44,14 +43,17 @@ type CheckedPoint struct {
 	Warnings []string // if the check did not finish, or its failure was overridden
 }
 
+// pointChecks tests whether this node can serve a recovery point.
+type pointChecks struct{ *node }
+
 // CheckPoint finds a recovery point and tests whether this node can serve it. If not, the error's hint
 // names the newest point that it can. With quick, the test ends after half a second.
-func (m *Manager) CheckPoint(ctx context.Context, g catalog.Group, at timeline.PointSpec, quick bool) (CheckedPoint, error) {
-	if err := m.checkKey(g); err != nil {
+func (pc *pointChecks) CheckPoint(ctx context.Context, g catalog.Group, at timeline.PointSpec, quick bool) (CheckedPoint, error) {
+	if err := pc.checkKey(g); err != nil {
 		return CheckedPoint{}, err
 	}
-	check := m.readCheck(g, quick)
-	p, err := m.tryPoint(ctx, g, at, check)
+	check := readCheck(pc.o.Store, g, quick)
+	p, err := pc.tryPoint(ctx, g, at, check)
 	partly := errors.Is(err, ErrUnreadable)
 	if partly && unreadableAllowed(ctx) {
 		p.Warnings = []string{err.Error() + "; reads of the missing data will fail"}
@@ -73,16 +75,16 @@ func (m *Manager) CheckPoint(ctx context.Context, g catalog.Group, at timeline.P
 }
 
 // CheckNewest is CheckPoint for a planned failover, which has no choice of points and no override.
-func (m *Manager) CheckNewest(ctx context.Context, g catalog.Group, quick bool) error {
-	if err := m.checkKey(g); err != nil {
+func (pc *pointChecks) CheckNewest(ctx context.Context, g catalog.Group, quick bool) error {
+	if err := pc.checkKey(g); err != nil {
 		return err
 	}
-	_, err := m.tryPoint(ctx, g, timeline.PointSpec{}, m.readCheck(g, quick))
+	_, err := pc.tryPoint(ctx, g, timeline.PointSpec{}, readCheck(pc.o.Store, g, quick))
 	return err
 }
 
-func (m *Manager) readCheck(g catalog.Group, quick bool) *target.ReadCheck {
-	check := m.o.Store.ReadCheck(g)
+func readCheck(store *target.Store, g catalog.Group, quick bool) *target.ReadCheck {
+	check := store.ReadCheck(g)
 	if quick {
 		check.Limit = quickCheck
 	}
@@ -90,22 +92,22 @@ func (m *Manager) readCheck(g catalog.Group, quick bool) *target.ReadCheck {
 }
 
 // checkKey gets the key that a new export of the group would use.
-func (m *Manager) checkKey(g catalog.Group) error {
-	if m.o.Keys == nil {
+func (pc *pointChecks) checkKey(g catalog.Group) error {
+	if pc.o.Keys == nil {
 		return nil
 	}
-	if _, _, err := m.o.Keys.CurrentKey(g.UUID); err != nil {
+	if _, _, err := pc.o.Keys.CurrentKey(g.UUID); err != nil {
 		return withAdvice("open the disks of group", g.ID, err, "or use another node")
 	}
 	return nil
 }
 
 // tryPoint opens a recovery point and checks it. Every kind of failover and its dry run call it.
-func (m *Manager) tryPoint(ctx context.Context, g catalog.Group, at timeline.PointSpec, check *target.ReadCheck) (p CheckedPoint, err error) {
-	if p.Position, p.Time, err = m.o.Store.History().Resolve(ctx, g.ID, at); err != nil {
+func (pc *pointChecks) tryPoint(ctx context.Context, g catalog.Group, at timeline.PointSpec, check *target.ReadCheck) (p CheckedPoint, err error) {
+	if p.Position, p.Time, err = pc.o.Store.History().Resolve(ctx, g.ID, at); err != nil {
 		return p, err
 	}
-	v, err := m.o.Store.View(ctx, g.ID, p.Position)
+	v, err := pc.o.Store.View(ctx, g.ID, p.Position)
 	if err != nil {
 		return p, err
 	}
@@ -123,10 +125,8 @@ func (m *Manager) tryPoint(ctx context.Context, g catalog.Group, at timeline.Poi
 
 // checkReadable tests the parts of the production disks that still come from the recovery point.
 func (p *production) checkReadable(ctx context.Context, g catalog.Group, quick bool) error {
-	check := p.m.readCheck(g, quick)
-	check.Ranges = func(d redoubt.Disk) iter.Seq[redoubt.Extent] {
-		return p.overlays[slices.IndexFunc(p.Disks, func(k redoubt.Disk) bool { return k.ID == d.ID })].baseRanges
-	}
+	check := readCheck(p.node.o.Store, g, quick)
+	check.Ranges = func(d redoubt.Disk) iter.Seq[redoubt.Extent] { return p.overlay(d.ID).baseRanges }
 	err := check.Check(ctx, p.view)
 	if err == nil || errors.Is(err, target.ErrCheckUnfinished) || ctx.Err() != nil {
 		return ctx.Err()
@@ -137,9 +137,7 @@ func (p *production) checkReadable(ctx context.Context, g catalog.Group, quick b
 // baseRanges yields the ranges that have been neither written nor hydrated.
 func (o *Overlay) baseRanges(yield func(redoubt.Extent) bool) {
 	for rest := blocksOf(0, o.size); ; {
-		o.mu.RLock()
-		r, ok := o.blocks.find(inBase, rest)
-		o.mu.RUnlock()
+		r, ok := o.find(inBase, rest)
 		off := r.first * overlayBlock
 		if !ok || !yield(redoubt.Extent{Off: off, Len: min(r.end*overlayBlock, o.size) - off}) {
 			return
@@ -150,14 +148,14 @@ func (o *Overlay) baseRanges(yield func(redoubt.Extent) bool) {
 
 // checkCommit refuses to make a failover final while its disks cannot be read, because the host may
 // have the only good copy. A node that does not serve the disks checks their stored writes instead.
-func (m *Manager) checkCommit(ctx context.Context, g catalog.Group) error {
+func (fo *failovers) checkCommit(ctx context.Context, g catalog.Group) error {
 	if g.State != catalog.StateFailoverCommitPending || unreadableAllowed(ctx) {
 		return nil // The catalog refuses a commit in other states.
 	}
-	p, err := m.production(g.ID)
+	p, err := fo.registry.production(g.ID)
 	if err == nil && p.Epoch == g.Epoch {
 		err = p.checkReadable(ctx, g, false)
-	} else if _, err = m.tryPoint(ctx, g, timeline.PointSpec{}, m.readCheck(g, false)); err != nil && !errors.Is(err, ErrUnreadable) {
+	} else if _, err = fo.points.tryPoint(ctx, g, timeline.PointSpec{}, readCheck(fo.o.Store, g, false)); err != nil && !errors.Is(err, ErrUnreadable) {
 		err = fmt.Errorf("the newest recovery point %w: %w", ErrUnreadable, err)
 	}
 	if err == nil {
@@ -170,7 +168,7 @@ func (m *Manager) checkCommit(ctx context.Context, g catalog.Group) error {
 // checkRollback refuses to overwrite the host's disks while the production disks cannot be read. After
 // a planned failover the host has no writes to roll back.
 func (p *production) checkRollback(ctx context.Context, quick bool) error {
-	c := p.m.o.Node.Catalog()
+	c := p.node.o.Node.Catalog()
 	if p.allowUnreadable.Load() || c.PlannedEpoch(p.Group) == p.Epoch {
 		return nil
 	}

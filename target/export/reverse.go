@@ -11,7 +11,6 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/bell"
-	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/branchid"
 	"github.com/redoubt-dr/redoubt/internal/diskcopy"
@@ -61,46 +60,48 @@ type Resync struct {
 
 // Reverse begins reverse replication to the group's source and returns once
 // the old primary has answered and what differs is known.
-func (m *Manager) Reverse(ctx context.Context, id redoubt.GroupID) (Resync, error) {
+func (fb *failbacks) Reverse(ctx context.Context, id redoubt.GroupID) (Resync, error) {
 	// The override comes before the lock, which a job holds while checkRollback refuses its stream.
-	if p, err := m.production(id); err == nil && unreadableAllowed(ctx) {
-		if g, _ := m.o.Node.Catalog().Group(id); g.State == catalog.StateReverseReplicating {
+	if p, err := fb.registry.production(id); err == nil && unreadableAllowed(ctx) {
+		if g, _ := fb.o.Node.Catalog().Group(id); g.State == catalog.StateReverseReplicating {
 			p.allowUnreadable.Store(true)
 		}
 	}
-	g, unlock, err := m.begin(ctx, id)
+	g, unlock, err := fb.jobs.begin(ctx, id)
 	if err != nil {
 		return Resync{}, err
 	}
 	defer unlock()
-	begins := g.State != catalog.StateReverseReplicating // otherwise it is looked at
-	if begins {
-		if err := g.Permits(catalog.OpReverseReplicate); err != nil {
-			return Resync{}, err
-		}
-	}
-	p, err := m.production(id)
-	if err != nil {
+	running := g.State == catalog.StateReverseReplicating
+	if err := g.Permits(catalog.OpReverseReplicate); err != nil && !running {
 		return Resync{}, err
 	}
-	if begins {
-		if g.SourceAddr == "" {
-			return Resync{}, &redoubt.Error{Op: "start reverse replication of group", Object: string(id), Err: redoubt.ErrInvalid,
-				Hint: "the host has not reported an address to connect to; set listen and advertise in its redoubtd.yaml and restart redoubtd on the host"}
-		}
-		p.allowUnreadable.Store(unreadableAllowed(ctx))
-		if err := p.checkRollback(ctx, false); err != nil {
-			return Resync{}, err
-		}
-		release := m.hold(id)
-		var job catalog.JobRef
-		if job, g, err = m.start(ctx, g, catalog.BeginJob{Kind: catalog.JobReverse, Note: "replicating back to " + catalog.SourceWriter(g.Source),
-			Do: catalog.ReverseReplicate{Group: id, Epoch: g.Epoch, Now: m.o.Now().UnixNano()}}); err != nil {
-			release()
-			return Resync{}, err
-		}
-		return m.connect(ctx, p, g, job, release)
+	p, err := fb.registry.production(id)
+	switch {
+	case err != nil:
+		return Resync{}, err
+	case running:
+		return p.connectReverse(ctx, g)
+	case g.SourceAddr == "":
+		return Resync{}, &redoubt.Error{Op: "start reverse replication of group", Object: string(id), Err: redoubt.ErrInvalid,
+			Hint: "the host has not reported an address to connect to; set listen and advertise in its redoubtd.yaml and restart redoubtd on the host"}
 	}
+	p.allowUnreadable.Store(unreadableAllowed(ctx))
+	if err := p.checkRollback(ctx, false); err != nil {
+		return Resync{}, err
+	}
+	begin := catalog.BeginJob{Kind: catalog.JobReverse, Note: "replicating back to " + catalog.SourceWriter(g.Source),
+		Do: catalog.ReverseReplicate{Group: id, Epoch: g.Epoch, Now: fb.o.Now().UnixNano()}}
+	var resync Resync
+	err = fb.jobs.runHere(ctx, g, begin, catalog.StepConnect, fb.jobs.hold(id), func(after catalog.Group) (_ string, err error) {
+		resync, err = p.connectReverse(ctx, after)
+		return resync.String(), err
+	})
+	return resync, err
+}
+
+// connectReverse starts the stream if it is not running, and waits for the old primary's answer.
+func (p *production) connectReverse(ctx context.Context, g catalog.Group) (Resync, error) {
 	r, err := p.startReverse(g)
 	if err != nil {
 		return Resync{}, err
@@ -108,112 +109,80 @@ func (m *Manager) Reverse(ctx context.Context, id redoubt.GroupID) (Resync, erro
 	return r.await(ctx)
 }
 
-// connect is the job's second step, done for whoever asked. If that one does
-// not wait for the old primary's answer, the driver does.
-func (m *Manager) connect(ctx context.Context, p *production, g catalog.Group, job catalog.JobRef, release func()) (Resync, error) {
-	point := func(when string) {
-		crashpoint.Here(crashpoint.Step(catalog.JobReverse.String(), catalog.StepConnect.String(), when))
-	}
-	point("before")
-	r, err := p.startReverse(g)
-	if err != nil {
-		release()
-		return Resync{}, err
-	}
-	resync, err := r.await(ctx)
-	if err != nil {
-		release()
-		return resync, err
-	}
-	point("effect")
-	m.finish(job, catalog.StepConnect, resync.String(), release)
-	return resync, nil
-}
-
 // reverseByItself begins reverse replication after a planned failover that was
 // committed, as soon as the old primary answers, until Close.
-func (m *Manager) reverseByItself() {
-	for uptime.Sleep(m.ctx, uptime.UntilTick(askEvery)) == nil {
-		m.reverseReady()
+func (fb *failbacks) reverseByItself() {
+	var asking sync.Map // the groups whose old primary is being asked
+	for uptime.Sleep(fb.ctx, uptime.UntilTick(askEvery)) == nil {
+		for _, p := range fb.registry.productions() {
+			g, _ := fb.o.Node.Catalog().Group(p.Group)
+			if p.Epoch != g.Epoch || !fb.reversesByItself(g) {
+				continue
+			}
+			if _, busy := asking.LoadOrStore(g.ID, true); !busy {
+				fb.wg.Go(func() {
+					defer asking.Delete(g.ID)
+					fb.reverseIfReachable(p, g.SourceAddr)
+				})
+			}
+		}
 	}
 }
 
 // askEvery is how often an old primary is asked whether it is there.
 const askEvery = time.Second
 
-func (m *Manager) reverseReady() {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for id, p := range m.prod {
-		g, ok := m.o.Node.Catalog().Group(id)
-		if due := ok && p.Epoch == g.Epoch && m.reversesByItself(g); !due || m.asking[id] {
-			continue
-		}
-		m.asking[id] = true
-		m.wg.Go(func() {
-			defer func() {
-				m.mu.Lock()
-				delete(m.asking, id)
-				m.mu.Unlock()
-			}()
-			ctx, cancel := context.WithTimeout(m.ctx, takeoverTimeout)
-			defer cancel()
-			if _, err := p.askSource(ctx, g.SourceAddr); err != nil {
-				return // asked again at the next tick
-			}
-			if _, err := m.Reverse(By(ctx, "the planned failover"), id); err != nil && ctx.Err() == nil {
-				m.o.Logger.Warn("cannot start reverse replication automatically", "group", string(id), "err", err, "hint", redoubt.Hint(err))
-			}
-		})
+func (fb *failbacks) reverseIfReachable(p *production, addr string) {
+	ctx, cancel := context.WithTimeout(fb.ctx, takeoverTimeout)
+	defer cancel()
+	if _, err := p.askSource(ctx, addr); err != nil {
+		return // asked again at the next tick
+	}
+	if _, err := fb.Reverse(By(ctx, "the planned failover"), p.Group); err != nil && ctx.Err() == nil {
+		fb.o.Logger.Warn("cannot start reverse replication automatically", "group", string(p.Group), "err", err, "hint", redoubt.Hint(err))
 	}
 }
 
 // startReverse starts the stream, if it is not running.
 func (p *production) startReverse(g catalog.Group) (*reverse, error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.reverse != nil {
-		return p.reverse, nil
+	p.starting.Lock()
+	defer p.starting.Unlock()
+	if r := p.reverse.Load(); r != nil {
+		return r, nil
 	}
 	// The cursor must begin where the journal still is: below the store's.
 	cursor, err := p.journal.Cursor(reverseCursor, p.journal.Tail()-1)
 	if err != nil {
 		return nil, err
 	}
-	r := &reverse{p: p, addr: g.SourceAddr, cursor: cursor, begun: make(chan struct{}), peer: "source/" + g.Source}
+	r := &reverse{p: p, addr: g.SourceAddr, cursor: cursor, begun: make(chan struct{}), peer: catalog.SourceWriter(g.Source)}
 	r.prover.wake = bell.New()
 	if r.resync, err = p.loadResync(); err != nil {
 		return nil, err
 	}
-	ctx, end := context.WithCancel(p.ctx)
-	r.ctx, r.end = ctx, end
-	r.wg.Go(func() { r.run(ctx) })
+	r.ctx, r.end = context.WithCancel(p.ctx)
+	r.wg.Go(r.run)
 	r.wg.Go(r.keepProven)
-	p.reverse = r
+	p.reverse.Store(r)
 	return r, nil
 }
 
 // address is where the old primary listens: the catalog knows when that changes.
 func (r *reverse) address() string {
-	if g, ok := r.p.m.o.Node.Catalog().Group(r.p.Group); ok && g.SourceAddr != "" {
+	if g, ok := r.p.node.o.Node.Catalog().Group(r.p.Group); ok && g.SourceAddr != "" {
 		return g.SourceAddr
 	}
 	return r.addr
 }
 
-func (r *reverse) stop() {
-	r.end()
-	r.wg.Wait()
-}
-
-func (r *reverse) run(ctx context.Context) {
-	p := r.p
+func (r *reverse) run() {
+	p, ctx := r.p, r.ctx
 	for ctx.Err() == nil {
 		s := ship.NewSender(ship.SenderOptions{
 			Journal: p.journal, Cursor: reverseCursor, Current: p.disks, Recent: p.disks,
 			Hello: func() ship.Hello { return p.hello(true) }, Inherited: p.inherited,
 			Dial: r.dialFollower, Addrs: func() []string { return []string{r.address()} },
-			OnWelcome: r.onWelcome, OnResync: r.onResync, Logger: p.log, Now: p.m.o.Now,
+			OnWelcome: r.onWelcome, OnResync: r.onResync, Logger: p.log, Now: p.node.o.Now,
 		})
 		r.mu.Lock()
 		r.sender = s
@@ -313,27 +282,27 @@ func (r *reverse) onResync(ctx context.Context, w ship.Welcome, dirty map[redoub
 	return resync.Start, nil
 }
 
+const cannotPinBranch = "cannot pin the recovery point that is needed to open the host's branch; the retention policy may delete that point"
+
 // keepBranch keeps the point under the tail that the old primary is about to
 // save. Without it the tail can be opened for as long as that point is retained.
 func (r *reverse) keepBranch(ctx context.Context, resync *Resync, after redoubt.LSN) {
 	name := branchPin(branchid.ID{Kind: branchid.Ordinary, Epoch: resync.OldHead.Epoch, After: resync.Fork.LSN}.String())
 	at := redoubt.Position{Epoch: resync.OldHead.Epoch, LSN: max(after, resync.Fork.LSN)}
-	err := r.p.m.pinBranch(ctx, r.p.Group, name, at)
+	err := r.p.node.pinBranch(ctx, r.p.Group, name, at)
 	if errors.Is(err, redoubt.ErrNotFound) && at != resync.Fork { // then the branch begins at the fork
 		at = resync.Fork
-		err = r.p.m.pinBranch(ctx, r.p.Group, name, at)
+		err = r.p.node.pinBranch(ctx, r.p.Group, name, at)
 	}
 	if err != nil {
-		r.p.log.Warn("cannot pin the recovery point that is needed to open the host's branch; the retention policy may delete that point", "point", at.String(), "err", err)
+		r.p.log.Warn(cannotPinBranch, "point", at.String(), "err", err)
 	}
 }
 
 // parted returns a Resync that says where the histories part, and not yet what differs.
 func (r *reverse) parted(w ship.Welcome) (_ Resync, related bool) {
 	p, old := r.p, w.Committed
-	p.mu.Lock()
 	fork, ok := p.lineage.ForkFrom(old.Epoch)
-	p.mu.Unlock()
 	if !ok {
 		return Resync{}, false
 	}
@@ -344,18 +313,15 @@ func (r *reverse) parted(w ship.Welcome) (_ Resync, related bool) {
 // resyncByJournals adds what differs. dirty is what the old primary wrote above dirtyAfter.
 func (r *reverse) resyncByJournals(ctx context.Context, resync Resync, dirtyAfter redoubt.LSN, dirty map[redoubt.DiskID][]redoubt.Extent) (Resync, error) {
 	p, old, fork := r.p, resync.OldHead, resync.Fork.LSN
-	p.mu.Lock()
-	lineage := p.lineage
-	p.mu.Unlock()
 	union := extentSet{}
 	union.add(dirty)
 	if dirtyAfter > fork { // trimmed there
 		// The blocks of a gap's writes are known only from its copy records, which dirty leaves out.
-		at := timeline.Written(lineage, redoubt.Position{Epoch: old.Epoch, LSN: dirtyAfter})
-		if _, inGap := timeline.GapAt(p.m.o.Node.Catalog().Gaps(p.Group), at); inGap {
+		at := timeline.Written(p.lineage, redoubt.Position{Epoch: old.Epoch, LSN: dirtyAfter})
+		if _, inGap := timeline.GapAt(p.node.o.Node.Catalog().Gaps(p.Group), at); inGap {
 			return Resync{}, fmt.Errorf("the host's journal begins in a gap, after position %s: %w", at, redoubt.ErrNotFound)
 		}
-		known, err := p.m.o.Store.History().Changed(ctx, p.Group, redoubt.Stretch{Epoch: old.Epoch, From: fork, To: dirtyAfter})
+		known, err := p.node.o.Store.History().Changed(ctx, p.Group, redoubt.Stretch{Epoch: old.Epoch, From: fork, To: dirtyAfter})
 		if err != nil {
 			return Resync{}, err
 		}
@@ -365,14 +331,14 @@ func (r *reverse) resyncByJournals(ctx context.Context, resync Resync, dirtyAfte
 	// Everything up to head is in the union; later writes are in the stream.
 	head := p.journal.Head().LSN
 	stored := p.store.Acked()
-	for _, s := range lineage.Path(redoubt.Position{Epoch: p.Epoch, LSN: stored}) {
+	for _, s := range p.lineage.Path(redoubt.Position{Epoch: p.Epoch, LSN: stored}) {
 		if s.Epoch == old.Epoch {
 			s.From = fork
 		}
 		if s.Epoch < old.Epoch || s.From >= s.To {
 			break
 		}
-		known, err := p.m.o.Store.History().Changed(ctx, p.Group, s)
+		known, err := p.node.o.Store.History().Changed(ctx, p.Group, s)
 		if err != nil {
 			return Resync{}, err
 		}

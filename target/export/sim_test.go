@@ -202,7 +202,7 @@ func (s *sim) export(g catalog.Group) {
 	}
 }
 
-// leave is Manager.leave.
+// leave is steps.leave.
 func (s *sim) leave(redoubt.NodeID) {
 	if _, ok := s.running(); !ok && s.prod.open == s.group().Epoch {
 		s.prod.frozen = false

@@ -39,24 +39,16 @@ type Production struct {
 const inSyncLag = 1000
 
 // Production returns a snapshot of the group's production, if it is here.
-func (m *Manager) Production(id redoubt.GroupID) (Production, bool) {
-	p, err := m.production(id)
+func (reg *registry) Production(id redoubt.GroupID) (Production, bool) {
+	p, err := reg.production(id)
 	if err != nil {
 		return Production{}, false
 	}
-	out := Production{Instance: p.Instance, Head: p.journal.Head(), HeadTime: p.journal.HeadTime(), Stored: p.store.Acked(), Reverse: p.reverseStatus()}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.sender != nil {
-		out.Sender = p.sender.Status()
-	}
-	return out, true
+	return Production{Instance: p.Instance, Head: p.journal.Head(), HeadTime: p.journal.HeadTime(), Stored: p.store.Acked(), Sender: p.storeStatus(), Reverse: p.reverseStatus()}, true
 }
 
 func (p *production) reverseStatus() *ReverseStatus {
-	p.mu.Lock()
-	r := p.reverse
-	p.mu.Unlock()
+	r := p.reverse.Load()
 	if r == nil {
 		return nil
 	}
@@ -81,19 +73,20 @@ func (p *production) reverseStatus() *ReverseStatus {
 	}
 	s.resynced = whole
 	caughtUp := whole && s.Acked+inSyncLag >= p.journal.Head().LSN
-	s.InSync, s.mayFailBack = caughtUp && !s.Mending, caughtUp && s.Connected && (!s.Mending || !required)
+	awaitsProof := required && s.Mending
+	s.InSync, s.mayFailBack = caughtUp && !s.Mending, caughtUp && s.Connected && !awaitsProof
 	return s
 }
 
 // Instances returns what is open on this node, sorted by group and ID.
-func (m *Manager) Instances() []*Instance {
-	m.mu.Lock()
-	defer m.mu.Unlock()
+func (reg *registry) Instances() []*Instance {
+	reg.mu.Lock()
+	defer reg.mu.Unlock()
 	var out []*Instance
-	for _, p := range m.prod {
+	for _, p := range reg.prod {
 		out = append(out, p.Instance)
 	}
-	for _, in := range m.tests {
+	for _, in := range reg.tests {
 		out = append(out, in)
 	}
 	slices.SortFunc(out, func(a, b *Instance) int {

@@ -14,10 +14,10 @@ const undoneBy = "the failed planned failover"
 // undoPlanned returns the group to its host after a planned failover has failed to open the disks. No
 // client has written to them, so nothing is lost. The catalog lets only a cancellation end a job that
 // has already changed the writer.
-func (m *Manager) undoPlanned(ctx context.Context, g catalog.Group, cause error) (done, error) {
-	_, _, err := m.start(By(ctx, undoneBy), g, catalog.BeginJob{Kind: catalog.JobCancel,
-		Note: fmt.Sprintf("the group was returned to host %s, because node %s could not open the disks: %v", g.Source, m.o.ID, cause),
-		Do:   catalog.CancelFailover{Group: g.ID, NewEpoch: g.Epoch + 1, Now: m.o.Now().UnixNano()}})
+func (sp *steps) undoPlanned(ctx context.Context, g catalog.Group, cause error) (done, error) {
+	_, _, err := sp.jobs.start(By(ctx, undoneBy), g, catalog.BeginJob{Kind: catalog.JobCancel,
+		Note: fmt.Sprintf("the group was returned to host %s, because node %s could not open the disks: %v", g.Source, sp.o.ID, cause),
+		Do:   catalog.CancelFailover{Group: g.ID, NewEpoch: g.Epoch + 1, Now: sp.o.Now().UnixNano()}})
 	return done{moved: true}, err
 }
 
@@ -28,17 +28,17 @@ func mayUndo(g catalog.Group, j catalog.Job) bool {
 
 // overdue returns why the disks in dir do not open, if a restart has interrupted their first opening
 // and the job's limit has passed.
-func (m *Manager) overdue(dir string, j catalog.Job) error {
-	if s, err := readSpec(dir); err != nil || s.Opened || left(time.Duration(j.Limit), j.StepBegan(), m.o.Now()) > 0 {
+func (sp *steps) overdue(dir string, j catalog.Job) error {
+	if s, err := readSpec(dir); err != nil || s.Opened || left(time.Duration(j.Limit), j.StepBegan(), sp.o.Now()) > 0 {
 		return nil
 	}
-	return m.whyClosed(dir)
+	return sp.registry.whyClosed(dir)
 }
 
 // Explain returns a planned failover that was undone as a failed job with its cause, because the
 // catalog records only that another job replaced it. It returns other jobs unchanged.
-func (m *Manager) Explain(j catalog.Job) catalog.Job {
-	if next, ok := m.o.Node.Catalog().Job(j.Group, j.ID+1); ok && next.Kind == catalog.JobCancel && next.By == undoneBy {
+func (js *jobs) Explain(j catalog.Job) catalog.Job {
+	if next, ok := js.o.Node.Catalog().Job(j.Group, j.ID+1); ok && next.Kind == catalog.JobCancel && next.By == undoneBy {
 		j.State, j.Error = catalog.JobFailed, next.Steps[0].Note
 		j.Hint = "no write was lost; restart the applications on the host, and fix that node or choose another with --node"
 	}

@@ -64,18 +64,21 @@ const tailBatch = 1 << 20 // bytes of writes that are passed on at a time
 // IsUnstored reports whether a branch's ID names Unstored writes.
 func IsUnstored(branch string) bool { return branchid.Parse(branch).Kind == branchid.Unstored }
 
+// unstoredWrites keeps the folders of former productions whose writes are not all stored.
+type unstoredWrites struct{ *node }
+
 // Unstored returns what all nodes of the site keep, sorted by ID.
-func (m *Manager) Unstored() []*Unstored {
-	all, _ := unstoredTable.All(m.o.Node.Catalog()) // the site's health reports those that cannot be read
+func (uw *unstoredWrites) Unstored() []*Unstored {
+	all, _ := unstoredTable.All(uw.o.Node.Catalog()) // the site's health reports those that cannot be read
 	return all
 }
 
 // FindUnstored returns the group's Unstored writes with that ID.
-func (m *Manager) FindUnstored(ctx context.Context, group redoubt.GroupID, id string) (*Unstored, error) {
-	if err := m.o.Node.Barrier(ctx); err != nil {
+func (uw *unstoredWrites) FindUnstored(ctx context.Context, group redoubt.GroupID, id string) (*Unstored, error) {
+	if err := uw.o.Node.Barrier(ctx); err != nil {
 		return nil, err
 	}
-	u, err := unstoredTable.Get(m.o.Node.Catalog(), id)
+	u, err := unstoredTable.Get(uw.o.Node.Catalog(), id)
 	if err == nil && (u == nil || u.Group != group) {
 		err = &redoubt.Error{Op: "find branch", Object: string(group) + "/" + id, Err: redoubt.ErrNotFound, Hint: "run `redoubt branch list` to see the branches"}
 	}
@@ -83,23 +86,23 @@ func (m *Manager) FindUnstored(ctx context.Context, group redoubt.GroupID, id st
 }
 
 // retire disposes of the closed instance in dir, which is over.
-func (m *Manager) retire(dir string, s Spec) error {
+func (uw *unstoredWrites) retire(dir string, s Spec) error {
 	if s.Kind != KindFailover || s.Over {
-		return m.drop(dir, s)
+		return uw.drop(dir, s)
 	}
-	u := m.describe(dir, s)
+	u := uw.describe(dir, s)
 	if u.empty() {
-		return m.drop(dir, s)
+		return uw.drop(dir, s)
 	}
 	if u.Problem == "" { // otherwise an operator may need whatever the files hold
-		discardClosedCopies(dir, s.Disks, m.o.Logger)
+		discardClosedCopies(dir, s.Disks, uw.o.Logger)
 	}
-	return m.keepAsBranch(dir, s, u)
+	return uw.keepAsBranch(dir, s, u)
 }
 
 // keepAsBranch renames the folder that u describes, so that publishUnstored finds it.
-func (m *Manager) keepAsBranch(dir string, s Spec, u *Unstored) error {
-	parent := filepath.Dir(m.dir(s))
+func (uw *unstoredWrites) keepAsBranch(dir string, s Spec, u *Unstored) error {
+	parent := filepath.Dir(uw.dir(s))
 	if err := vfs.MakeDir(vfs.OS, parent, 1); err != nil {
 		return err
 	}
@@ -107,7 +110,7 @@ func (m *Manager) keepAsBranch(dir string, s Spec, u *Unstored) error {
 	if err := os.Rename(dir, kept); err != nil {
 		return err
 	}
-	m.o.Logger.Warn("production disks that are no longer in use have unreplicated writes; they are kept as a branch", "group", string(s.Group), "dir", kept, "writes", u.Writes, "problem", u.Problem)
+	uw.o.Logger.Warn("production disks that are no longer in use have unreplicated writes; they are kept as a branch", "group", string(s.Group), "dir", kept, "writes", u.Writes, "problem", u.Problem)
 	if err := vfs.OS.SyncDir(parent); err != nil || filepath.Dir(dir) == parent {
 		return err
 	}
@@ -116,18 +119,18 @@ func (m *Manager) keepAsBranch(dir string, s Spec, u *Unstored) error {
 
 // stored returns the last position of the production s that the history has, or had until an
 // operator deleted it. acked is what its journal knows to be stored.
-func (m *Manager) stored(s *Spec, acked redoubt.LSN) redoubt.Position {
-	c := m.o.Node.Catalog()
+func (uw *unstoredWrites) stored(s *Spec, acked redoubt.LSN) redoubt.Position {
+	c := uw.o.Node.Catalog()
 	g, ok := c.Group(s.Group)
 	sameGroup := ok && (g.UUID == s.UUID || s.UUID == "")
-	if sameGroup && c.Standing(g.ID).Erased > s.Epoch || !sameGroup && c.Forgotten(s.UUID) {
+	if erased := sameGroup && c.Standing(g.ID).Erased > s.Epoch; erased || !sameGroup && c.Forgotten(s.UUID) {
 		return redoubt.Position{Epoch: s.Epoch, LSN: max(acked, s.Point.LSN)}
 	}
 	// A catalog from a backup may not know the epoch, or may have given its number to another one.
 	f, known := g.Lineage.Find(s.Epoch)
-	sameFork := s.Point.IsZero() || s.Point == redoubt.Position{Epoch: f.Parent, LSN: f.At}
-	otherWriter := g.Epoch == s.Epoch && g.Writer != catalog.TargetWriter(m.o.ID)
-	if !sameGroup || !known || !sameFork || otherWriter {
+	sameFork := known && (s.Point.IsZero() || s.Point == redoubt.Position{Epoch: f.Parent, LSN: f.At})
+	otherWriter := g.Epoch == s.Epoch && g.Writer != catalog.TargetWriter(uw.o.ID)
+	if !sameGroup || !sameFork || otherWriter {
 		return s.Point
 	}
 	head, _ := c.Head(g.ID, s.Epoch)
@@ -136,15 +139,15 @@ func (m *Manager) stored(s *Spec, acked redoubt.LSN) redoubt.Position {
 
 // lastCommonWrite returns the position up to which the history has the journal's writes. Positions
 // alone do not prove that, because another copy of the folder may have used them for other writes.
-func (m *Manager) lastCommonWrite(s *Spec, j *journal.Journal) redoubt.Position {
+func (uw *unstoredWrites) lastCommonWrite(s *Spec, j *journal.Journal) redoubt.Position {
 	acked := max(j.Cursors()[storeCursor], s.Point.LSN)
-	stored := m.stored(s, acked)
+	stored := uw.stored(s, acked)
 	unconfirmed := redoubt.Position{Epoch: s.Epoch, LSN: min(stored.LSN, j.Head().LSN)}
 	if unconfirmed.LSN <= acked {
 		return stored
 	}
-	g, _ := m.o.Node.Catalog().Group(s.Group)
-	last, _ := m.o.Store.History().LastFingerprint(m.ctx, &g, unconfirmed) // zero if it is pruned or unreadable
+	g, _ := uw.o.Node.Catalog().Group(s.Group)
+	last, _ := uw.o.Store.History().LastFingerprint(uw.ctx, &g, unconfirmed) // zero if it is pruned or unreadable
 	if last.LSN <= acked || last.Contradicts(ship.JournalFingerprint(j, last.LSN)) {
 		return g.Written(redoubt.Position{Epoch: s.Epoch, LSN: acked})
 	}
@@ -152,10 +155,10 @@ func (m *Manager) lastCommonWrite(s *Spec, j *journal.Journal) redoubt.Position 
 }
 
 // describe counts the writes of the closed production in dir that are not stored.
-func (m *Manager) describe(dir string, s Spec) *Unstored {
-	u := &Unstored{ID: filepath.Base(dir), Group: s.Group, UUID: s.UUID, Node: m.o.ID, Dir: dir, After: m.stored(&s, 0)}
-	err := m.withJournal(dir, func(j *journal.Journal) error {
-		u.After, u.Head = m.lastCommonWrite(&s, j), j.Head().LSN
+func (uw *unstoredWrites) describe(dir string, s Spec) *Unstored {
+	u := &Unstored{ID: filepath.Base(dir), Group: s.Group, UUID: s.UUID, Node: uw.o.ID, Dir: dir, After: uw.stored(&s, 0)}
+	err := uw.withJournal(dir, func(j *journal.Journal) error {
+		u.After, u.Head = uw.lastCommonWrite(&s, j), j.Head().LSN
 		u.Base = cmp.Or(ship.JournalFingerprint(j, u.After.LSN), s.Base)
 		if seen := lastStampedLSN(dir, s.Disks); seen > max(u.Head, u.After.LSN) {
 			return fmt.Errorf("the journal ends at LSN %d, but the disk files have writes up to LSN %d", u.Head, seen)
@@ -192,13 +195,13 @@ func lastStampedLSN(dir string, disks []redoubt.Disk) (lsn redoubt.LSN) {
 }
 
 // withJournal calls fn with the journal of a closed instance.
-func (m *Manager) withJournal(dir string, fn func(*journal.Journal) error) error {
-	key, err := journalKey(dir, m.o.Keys)
+func (uw *unstoredWrites) withJournal(dir string, fn func(*journal.Journal) error) error {
+	key, err := journalKey(dir, uw.o.Keys)
 	if err != nil {
 		return err
 	}
 	// After a crash, only the index may know that records are missing at the journal's end.
-	j, err := journal.OpenBranch(journalPath(dir), journal.Options{FS: key.journalFS(), IndexDir: journalIndexPath(dir), MaxBytes: m.o.JournalMax, Logger: m.o.Logger})
+	j, err := journal.OpenBranch(journalPath(dir), journal.Options{FS: key.journalFS(), IndexDir: journalIndexPath(dir), MaxBytes: uw.o.JournalMax, Logger: uw.o.Logger})
 	if err != nil {
 		return err
 	}
@@ -207,27 +210,27 @@ func (m *Manager) withJournal(dir string, fn func(*journal.Journal) error) error
 
 // publishUnstored describes in the catalog the kept folders that it does not know yet, and pins the
 // points that their writes follow.
-func (m *Manager) publishUnstored(ctx context.Context) error {
-	dirs, err := filepath.Glob(filepath.Join(m.o.Dir, "*", "*"))
+func (uw *unstoredWrites) publishUnstored(ctx context.Context) error {
+	dirs, err := filepath.Glob(filepath.Join(uw.o.Dir, "*", "*"))
 	for _, dir := range dirs {
 		if !IsUnstored(filepath.Base(dir)) {
 			continue
 		}
-		u, bad := unstoredTable.Get(m.o.Node.Catalog(), filepath.Base(dir))
+		u, bad := unstoredTable.Get(uw.o.Node.Catalog(), filepath.Base(dir))
 		due := u == nil && bad == nil
 		if u != nil && u.NeedsKey {
-			_, missing := journalKey(dir, m.o.Keys)
+			_, missing := journalKey(dir, uw.o.Keys)
 			due = missing == nil
 		}
 		if due {
-			err = errors.Join(err, m.publish(ctx, dir))
+			err = errors.Join(err, uw.publish(ctx, dir))
 		}
 	}
 	return err
 }
 
-func (m *Manager) publish(ctx context.Context, dir string) error {
-	unlock, err := m.lock(ctx, redoubt.GroupID(dir)) // no group has such a name
+func (uw *unstoredWrites) publish(ctx context.Context, dir string) error {
+	unlock, err := uw.lock(ctx, redoubt.GroupID(dir)) // no group has such a name
 	if err != nil {
 		return err
 	}
@@ -236,27 +239,27 @@ func (m *Manager) publish(ctx context.Context, dir string) error {
 		return nil // it was dropped meanwhile
 	}
 	s, _ := loadSpec(dir) // without a spec, the journal still tells what there is
-	if filepath.Dir(dir) != filepath.Dir(m.dir(s)) {
+	if filepath.Dir(dir) != filepath.Dir(uw.dir(s)) {
 		return nil // it is in an operator's copy of the group's folder
 	}
-	if err := m.o.Node.Barrier(ctx); err != nil {
+	if err := uw.o.Node.Barrier(ctx); err != nil {
 		return err
 	}
-	u := m.describe(dir, s)
-	if g, ok := m.o.Node.Catalog().Group(u.Group); !ok || u.UUID != "" && g.UUID != u.UUID {
+	u := uw.describe(dir, s)
+	if g, ok := uw.o.Node.Catalog().Group(u.Group); !ok || u.UUID != "" && g.UUID != u.UUID {
 		u.Problem = cmp.Or(u.Problem, "the group no longer exists at the secondary site")
-	} else if err := m.pinBranch(ctx, u.Group, branchPin(u.ID), u.After); errors.Is(err, redoubt.ErrUnavailable) {
+	} else if err := uw.pinBranch(ctx, u.Group, branchPin(u.ID), u.After); errors.Is(err, redoubt.ErrUnavailable) {
 		return err
 	} else if err != nil {
-		m.o.Logger.Warn("cannot protect a recovery point from deletion; if the retention policy deletes it, the unreplicated writes saved in this branch can no longer be opened", "group", string(u.Group), "branch", u.ID, "err", err)
+		uw.o.Logger.Warn("cannot protect a recovery point from deletion; if the retention policy deletes it, the unreplicated writes saved in this branch can no longer be opened", "group", string(u.Group), "branch", u.ID, "err", err)
 	}
-	return m.o.Node.Amend(ctx, func(c *catalog.Catalog) ([]catalog.Document, error) { return unstoredTable.Put(c, u.ID, u) })
+	return uw.o.Node.Amend(ctx, func(c *catalog.Catalog) ([]catalog.Document, error) { return unstoredTable.Put(c, u.ID, u) })
 }
 
 // UnstoredTail returns u in the form that TestBranch opens. It can be read at u.Node only.
-func (m *Manager) UnstoredTail(u *Unstored) (Tail, error) {
+func (uw *unstoredWrites) UnstoredTail(u *Unstored) (Tail, error) {
 	problem := u.Problem
-	if g, _ := m.o.Node.Catalog().Group(u.Group); u.UUID != "" && g.UUID != u.UUID {
+	if g, _ := uw.o.Node.Catalog().Group(u.Group); u.UUID != "" && g.UUID != u.UUID {
 		problem = "the group no longer exists at the secondary site"
 	}
 	if problem != "" {
@@ -267,13 +270,13 @@ func (m *Manager) UnstoredTail(u *Unstored) (Tail, error) {
 		return Tail{}, &redoubt.Error{Op: "open branch", Object: string(u.Group) + "/" + u.ID, Err: fmt.Errorf("%s: %w", problem, redoubt.ErrState), Hint: hint}
 	}
 	return Tail{ID: u.ID, After: u.After, Head: u.Head, Base: u.Base, Read: func(ctx context.Context, fn func([]redoubt.Write) error) error {
-		dir := m.unstoredDir(u)
-		unlock, err := m.lock(ctx, redoubt.GroupID(dir))
+		dir := uw.unstoredDir(u)
+		unlock, err := uw.lock(ctx, redoubt.GroupID(dir))
 		if err != nil {
 			return err
 		}
 		defer unlock()
-		return m.withJournal(dir, func(j *journal.Journal) error {
+		return uw.withJournal(dir, func(j *journal.Journal) error {
 			var batch []redoubt.Write
 			size := 0
 			return j.Replay(u.After.LSN+1, func(w *redoubt.Write) error {
@@ -289,20 +292,20 @@ func (m *Manager) UnstoredTail(u *Unstored) (Tail, error) {
 	}}, nil
 }
 
-func (m *Manager) unstoredDir(u *Unstored) string {
-	return filepath.Join(m.o.Dir, filepath.Base(string(u.Group)), filepath.Base(u.ID))
+func (uw *unstoredWrites) unstoredDir(u *Unstored) string {
+	return filepath.Join(uw.o.Dir, filepath.Base(string(u.Group)), filepath.Base(u.ID))
 }
 
 // DropUnstored deletes u for good, on an operator's order. Call it at u.Node, or at any node if that
 // one is no longer a member.
-func (m *Manager) DropUnstored(ctx context.Context, u *Unstored) error {
-	dir := m.unstoredDir(u)
-	unlock, err := m.lock(ctx, redoubt.GroupID(dir))
+func (uw *unstoredWrites) DropUnstored(ctx context.Context, u *Unstored) error {
+	dir := uw.unstoredDir(u)
+	unlock, err := uw.lock(ctx, redoubt.GroupID(dir))
 	if err != nil {
 		return err
 	}
 	defer unlock()
-	if err := m.UnpinBranch(ctx, u.Group, u.ID); err != nil {
+	if err := uw.UnpinBranch(ctx, u.Group, u.ID); err != nil {
 		return err
 	}
 	if err := os.RemoveAll(dir); err != nil {
@@ -311,6 +314,6 @@ func (m *Manager) DropUnstored(ctx context.Context, u *Unstored) error {
 	if err := vfs.OS.SyncDir(filepath.Dir(dir)); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
-	m.o.Logger.Warn("deleted a branch of unreplicated writes at an operator's request", "group", string(u.Group), "branch", u.ID, "writes", u.Writes)
-	return m.o.Node.Amend(ctx, func(c *catalog.Catalog) ([]catalog.Document, error) { return unstoredTable.Put(c, u.ID, nil) })
+	uw.o.Logger.Warn("deleted a branch of unreplicated writes at an operator's request", "group", string(u.Group), "branch", u.ID, "writes", u.Writes)
+	return uw.o.Node.Amend(ctx, func(c *catalog.Catalog) ([]catalog.Document, error) { return unstoredTable.Put(c, u.ID, nil) })
 }

@@ -32,8 +32,8 @@ const (
 
 // verifyEvery returns the group's period of verification, or 0 if it has none.
 func (p *production) verifyEvery() time.Duration {
-	g, _ := p.m.o.Node.Catalog().Group(p.Group)
-	if standing, _ := p.m.o.Store.Verified(&g); standing.Every != nil {
+	g, _ := p.node.o.Node.Catalog().Group(p.Group)
+	if standing, _ := p.node.o.Store.Verified(&g); standing.Every != nil {
 		return *standing.Every
 	}
 	return defaultVerifyEvery
@@ -182,7 +182,7 @@ func (p *production) verify(ctx context.Context, c *compare.Client, o compare.Op
 	}
 	o.Group, o.UUID, o.Names, o.Common = p.Group, p.UUID, func() []redoubt.Disk { return p.Disks }, true
 	o.Disks, o.Writes, o.Digests, o.Stored = sparseDisks{p.disks, p.Instance}, writes, p.chunkSums(), true
-	o.Rate, o.Now, o.CatchUp = proofRate, p.m.o.Now, proofCatchUp
+	o.Rate, o.Now, o.CatchUp = proofRate, p.node.o.Now, proofCatchUp
 	part, err := compare.VerifyPart(ctx, c, o, compare.Place{}, 0)
 	all := uint64(0)
 	for _, d := range p.Disks {
@@ -202,7 +202,7 @@ func (p *production) verify(ctx context.Context, c *compare.Client, o compare.Op
 // compareWithHistory compares production with its newest recovery point. A difference is an
 // error, and a fault of production until a comparison of everything finds none.
 func (p *production) compareWithHistory(ctx context.Context, o compare.Options) error {
-	c := compare.NewDirectClient(ctx, p.m.o.Store.Comparisons(), p.source())
+	c := compare.NewDirectClient(ctx, p.node.o.Store.Comparisons(), p.source())
 	defer c.Close()
 	found, err := p.verify(ctx, c, o)
 	if err == nil && found.Differing > 0 {
@@ -227,7 +227,7 @@ type productionSums struct {
 }
 
 func (p *production) chunkSums() compare.Digests {
-	return productionSums{p.digests.Since(0), p.m.o.Store.Digests(p.Group, p.view), p.Instance}
+	return productionSums{p.digests.Since(0), p.node.o.Store.Digests(p.Group, p.view), p.Instance}
 }
 
 // Sum uses the sum of the underlying point for a chunk that production reads from that point.
@@ -236,14 +236,8 @@ func (s productionSums) Sum(d redoubt.Disk, chunk uint64) (compare.Sum, bool) {
 		return sum, ok
 	}
 	off := chunk * compare.ChunkSize
-	size := min(compare.ChunkSize, d.Size-off)
-	for i, k := range s.in.Disks {
-		if k.ID != d.ID {
-			continue
-		}
-		if !s.in.overlays[i].hasWritten(off, size) {
-			return s.base.Sum(d, chunk)
-		}
+	if o := s.in.overlay(d.ID); o != nil && !o.hasWritten(off, min(compare.ChunkSize, d.Size-off)) {
+		return s.base.Sum(d, chunk)
 	}
 	return compare.Sum{}, false
 }

@@ -1,0 +1,98 @@
+package export
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"sync"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/blockdev"
+	"github.com/redoubt-dr/redoubt/internal/base/secret"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
+	"github.com/redoubt-dr/redoubt/internal/digest"
+)
+
+// opener turns a spec into an open Instance, with its key and its hydration.
+type opener struct {
+	*node
+	points *pointChecks
+
+	keying    sync.Mutex    // keeps two openings of one instance from choosing different keys
+	hydrating chan struct{} // see hydrateOptions.slots
+}
+
+// open opens an instance whose spec is durable in dir. again says that it may have been open before.
+func (op *opener) open(ctx context.Context, spec Spec, dir string, again bool) (_ *Instance, err error) {
+	key, err := op.prepareKey(&spec, dir)
+	if err != nil {
+		return nil, err
+	}
+	if err := op.bindToPoint(ctx, &spec, dir); err != nil {
+		return nil, err
+	}
+	v, err := op.o.Store.View(ctx, spec.Group, spec.Point)
+	if err != nil {
+		return nil, err
+	}
+	name := string(spec.Group) + ".sock"
+	if spec.Kind == KindTest {
+		name = string(spec.Group) + "." + spec.ID + ".sock"
+	}
+	in := &Instance{Spec: spec, Socket: filepath.Join(op.o.RunDir, name), dir: dir, view: v}
+	log := op.o.Logger.With("group", string(spec.Group))
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, in.close())
+		}
+	}()
+	if err := in.openFiles(func(d redoubt.DiskID) Base { return diskOf(v, d) }, key, op.o.JournalMax, log); err != nil {
+		return nil, err
+	}
+	var members []blockdev.Member
+	for i, d := range spec.Disks {
+		members = append(members, blockdev.Member{Disk: d, Backing: in.overlays[i]})
+	}
+	if err := op.vet(ctx, in, again); err != nil {
+		return nil, err
+	}
+	if hydrate := op.hydrateOptions(spec, dir); hydrate != nil {
+		var bases []hydrationBase
+		for _, d := range spec.Disks {
+			bases = append(bases, diskOf(v, d.ID))
+		}
+		hydrate.journalMax, hydrate.requests = uint64(in.journal.Stats().MaxBytes), in.requests
+		in.hydrator = newHydrator(in.overlays, bases, *hydrate, log)
+	} else {
+		discardCopies(in.overlays, log) // hydration may have been turned off since the last start
+	}
+	sums := filepath.Join(dir, "digests")
+	if err := os.RemoveAll(sums); err != nil {
+		return nil, err
+	}
+	in.digests = digest.NewTracker(sums, func() { _ = in.disks.Err() }) // Err takes the lock under which a record becomes visible
+	if spec.Encryption != nil {
+		in.digests.Encrypt(secret.NewKey()) // they are discarded at the next opening
+	}
+	in.loose = nil // OpenGroup owns them, also when it fails
+	if in.disks, err = blockdev.OpenGroup(in.journal, members, blockdev.GroupOptions{Logger: log, FullWait: fullWait, OnRecord: in.digests.Note}); errors.Is(err, redoubt.ErrCorrupt) {
+		return nil, asDamage(journalPath(dir), err)
+	} else if err != nil {
+		return nil, err
+	}
+	if err := in.serve(op.o.Listen, log); err != nil {
+		return nil, err
+	}
+	if in.hydrator != nil {
+		in.hydrator.start()
+	}
+	return in, nil
+}
+
+// Room returns the bytes that are free for exports, and those that a failover needs. If too few are
+// free, a failover gives up the space that the shard log has reserved before it fails.
+func (op *opener) Room() (free, needed uint64, err error) {
+	free, _, err = vfs.Space(op.o.Dir)
+	return free, exportRoom, err
+}
