@@ -66,7 +66,7 @@ func (c *capturer) verifySoon(doubted []string) error {
 	const cause = "another program may have written to an image of the running VM"
 	c.log.Info(cause + "; the disks will be verified")
 	ids := c.authority.identity().idsOf(doubted)
-	err := c.verify.report(trust.PossibleChange, cause, ids...)
+	err := c.verify.record(trust.Report{Event: trust.PossibleChange, Cause: cause}, ids...)
 	for _, id := range ids {
 		if w := c.work[id]; w != nil && (w.compared || w.scan == scanCompare) {
 			err = errors.Join(err, c.verify.reportFullRead(id, "the disk was being read in full"))

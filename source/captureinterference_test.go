@@ -38,3 +38,17 @@ func TestDoubtDuringAFullRead(t *testing.T) {
 		}
 	})
 }
+
+// A program that only opens and closes an image is no reason for damage, unless the disk is being compared.
+func TestWeakSignDuringTheCopyAfterProtect(t *testing.T) {
+	withCaptureBed(t, &cutSite{}, func(b *captureBed) {
+		release, err := b.capturer().take(b.Context())
+		b.must(err)
+		defer release()
+		b.must(b.group.putState(copyKey, copyState{Zeros: true}))
+		b.must(b.capturer().verifySoon([]string{"vdb"}))
+		if got := b.group.VerifyStatus().Trust; got.State != trust.InDoubt {
+			b.Errorf("the trust is %+v", got)
+		}
+	})
+}

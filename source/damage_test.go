@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"os"
 	"strings"
 	"testing"
 
@@ -44,6 +45,37 @@ func TestChangeDuringAResyncIsPossibleDamage(t *testing.T) {
 		b.must(errors.Join(overwrite(b.image()), g.interference.inspect()))
 		if got := g.verify.status().Trust; got.State != trust.Damaged || got.After.String() != "1:5" {
 			t.Errorf("the trust is %+v", got)
+		}
+	})
+}
+
+// The catch-up would make the sites equal before a verification could look.
+func TestWeakSignIsDamageOnlyWithoutChecksums(t *testing.T) {
+	for _, checksums := range []bool{true, false} {
+		b := newVerifiedBed(t)
+		b.live(func(g *Group) {
+			b.write('a')(g)
+			b.must(errors.Join(g.disks.Drain(t.Context()), g.secondary().GiveUp(g.journal.Head().LSN), g.interference.inspect()))
+			if !checksums {
+				g.dropped.Close()
+			}
+			b.must(errors.Join(os.Truncate(b.image(), 2<<20), g.interference.inspect()))
+			if got := g.VerifyStatus().Trust; (got.State == trust.Damaged) == checksums {
+				t.Errorf("with checksums: %v; the trust is %+v", checksums, got)
+			}
+		})
+	}
+}
+
+// After a failover during the copy, the changed blocks must still be saved as suspect.
+func TestResyncKeepsTheSignOfAChange(t *testing.T) {
+	b := newVerifiedBed(t)
+	b.live(b.write('a'))
+	b.must(overwrite(b.image()))
+	b.live(func(g *Group) {
+		b.must(g.verify.beginResync(redoubt.Position{Epoch: 1}))
+		if st := g.VerifyStatus(); !g.verify.doubtsAny() || st.Suspicion != "" {
+			t.Errorf("the trust is %+v, and the warning %q", g.verify.trust(), st.Suspicion)
 		}
 	})
 }

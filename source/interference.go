@@ -184,7 +184,7 @@ func (in *interference) report(id redoubt.DiskID, im *watchedImage) error {
 		im.cause, im.reportedAt = "", in.host.Now()
 	}
 	if im.unsure {
-		if err := in.verify.hurry(); err != nil {
+		if err := in.verify.reportWeakSign("image "+im.Path()+" was enlarged or may have been written to by another program", id); err != nil {
 			return err
 		}
 		im.unsure = false

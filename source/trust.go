@@ -5,6 +5,7 @@ package source
 
 import (
 	"cmp"
+	"errors"
 	"maps"
 	"slices"
 
@@ -23,10 +24,10 @@ func (v *verifier) trust() trust.Group {
 // doubts reports whether there is evidence that a disk has changed.
 func (v *verifier) doubts(id redoubt.DiskID) bool { return v.trust().Disks[id].Doubt >= trust.Possible }
 
-// doubtsAny reports whether there is such evidence for any disk, or one is damaged.
+// doubtsAny reports whether a disk is damaged, or has shown a sign of a change that no verification has cleared.
 func (v *verifier) doubtsAny() bool {
 	worst := v.trust().Worst()
-	return worst.Damaged || worst.Doubt >= trust.Possible
+	return worst.Damaged || worst.Doubt >= trust.Overruled
 }
 
 // DiskInDoubt reports whether a disk's image was changed outside Redoubt or found to differ, and has
@@ -34,7 +35,7 @@ func (v *verifier) doubtsAny() bool {
 func (g *Group) DiskInDoubt(name string) bool {
 	err := g.verify.inspect()
 	d, ok := g.authority.identity().disk(name)
-	return ok && (err != nil || g.verify.doubts(d.ID))
+	return ok && (err != nil || g.verify.trust().Disks[d.ID].Doubt >= trust.Overruled)
 }
 
 func (v *verifier) allDisks() []redoubt.DiskID { return diskIDs(v.authority.identity().Disks) }
@@ -69,6 +70,16 @@ func (v *verifier) report(e trust.Event, cause string, ids ...redoubt.DiskID) er
 		return err
 	}
 	return v.record(c.report(e, cause), ids...)
+}
+
+// reportWeakSign takes a sign that is usually harmless. It only starts a verification, unless a copy
+// that nobody has cleared would hide the change from that.
+func (v *verifier) reportWeakSign(cause string, id redoubt.DiskID) error {
+	c, err := v.copyUnderWay()
+	if err == nil && c.kind == trust.Unchecked {
+		return v.record(c.report(trust.PossibleChange, cause), id)
+	}
+	return errors.Join(err, v.hurry())
 }
 
 // reportDamage takes the news that the recovery points after a position lack data for good.

@@ -59,11 +59,12 @@ func (r Released) Convert(disks []redoubt.DiskID) (g Group) {
 		}
 		g = g.Apply(Report{Event: event, Cause: r.Suspicion}, suspected...)
 	}
-	if whole := r.Damage.Or(r.Damage.Cause); whole.State == Damaged {
-		r.Damage = whole
+	damage := r.Damage
+	if whole := damage.Or(damage.Cause); whole.State == Damaged {
+		damage = whole
 	}
-	if r.Damage.Cause != "" {
-		g = g.Apply(Report{Event: FoundDamaged, After: r.Damage.After, Damage: r.Damage.Cause}, disks...)
+	if damage.Cause != "" {
+		g = g.Apply(Report{Event: FoundDamaged, After: damage.After, Damage: damage.Cause}, disks...)
 	}
 	return g
 }
