@@ -19,7 +19,7 @@ type importRule struct {
 }
 
 // libraries are the bottom layer, which every other package may import.
-var libraries = []string{".", "internal/base", "internal/document", "internal/states", "internal/capture", "internal/health", "internal/trust"}
+var libraries = []string{".", "internal/base", "internal/document", "internal/states", "internal/capture", "internal/health", "internal/trust", "internal/branchid"}
 
 // importTable holds the direction in which data flows. The longest path that
 // fits decides. See docs/internals/architecture.md.
@@ -28,6 +28,8 @@ var importTable = []importRule{
 	{"internal/base", []string{"."}},
 	{"internal/states", nil},
 	{"internal/trust", []string{"."}},
+	{"internal/branchid", []string{"."}},
+	{"internal/verifyschedule", nil},
 	{"internal/calls", []string{".", "admin/v1"}},
 	{"internal/health", []string{".", "internal/states"}},
 	{"internal/health/healthpb", []string{"internal/health", "admin/v1"}},
@@ -73,8 +75,8 @@ var importTable = []importRule{
 	{"internal/diskcopy", []string{".", "compare"}},
 	{"internal/dropped", with(libraries, "journal")},
 	{"internal/digest", with(libraries, "compare", "journal")},
-	{"target", with(libraries, "timeline", "journal", "blockdev", "ship", "seed", "compare", "internal/diskcopy", "internal/digest", "internal/branchpin", "cluster")},
-	{"source", with(libraries, "journal", "blockdev", "ship", "seed", "compare", "internal/diskcopy", "internal/digest", "internal/dropped")},
+	{"target", with(libraries, "timeline", "journal", "blockdev", "ship", "seed", "compare", "internal/diskcopy", "internal/verifyschedule", "internal/digest", "internal/branchpin", "cluster")},
+	{"source", with(libraries, "journal", "blockdev", "ship", "seed", "compare", "internal/diskcopy", "internal/verifyschedule", "internal/digest", "internal/dropped")},
 	{"target/barrier", []string{"."}},
 	{"target/pace", []string{"internal/base/meter", "internal/base/throttle", "internal/base/uptime"}},
 	{"target/peers", with(libraries, "cluster/catalog")},
@@ -110,7 +112,7 @@ var importTable = []importRule{
 	{"policy/store", with(libraries, "policy", "timeline", "internal/config", "cluster")},
 	{"policy/follow", with(libraries, "policy")},
 	{"cmd", []string{"*"}},
-	{"internal/simulator", []string{".", "internal/calls", "source", "internal/capture", "admin", "internal/daemon", "internal/config", "internal/oracle", "internal/base/pki", "internal/base/secret", "internal/newsite", "internal/states", "internal/health"}},
+	{"internal/simulator", []string{".", "internal/branchid", "internal/calls", "source", "internal/capture", "admin", "internal/daemon", "internal/config", "internal/oracle", "internal/base/pki", "internal/base/secret", "internal/newsite", "internal/states", "internal/health"}},
 	{"internal/receipt", with(libraries, "admin", "cluster/catalog", "ship", "source", "timeline")},
 	{"internal/daemon", []string{"*"}},
 	{"internal/daemon/metrics", with(libraries, "admin")},

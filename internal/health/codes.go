@@ -47,7 +47,7 @@ var (
 		"{cause}: there is no recovery point until the secondary site has caught up", "")
 	Kept = define("kept", Warning, "docs/guides/nodes.md",
 		"to free space, the journal discarded writes that the secondary site has stored but not yet with full redundancy", "")
-	ResyncRequired = define("resync-required", Critical, "docs/guides/verification.md",
+	ResyncRequired = define("resync-required", Critical, "docs/guides/resync.md",
 		"the host's journal was lost, or one of the sites was restored from a backup: there are no new recovery points until the group is resynchronised",
 		"at the secondary site, run `redoubt resync {group}` if the host's disks are intact; if they are lost, run redoubt failover unplanned {group}")
 	NoNewPoints = define("no-new-points", Critical, troubleshooting,
