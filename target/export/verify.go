@@ -28,6 +28,9 @@ const (
 	verifyPoll = 5 * time.Second
 	// verifyBatch chunks are compared at a time.
 	verifyBatch = 32
+	// maxVerifyPause bounds the pause after a batch. A pass reads whole chunks, so after scattered
+	// writes it has many more batches than the written bytes suggest.
+	maxVerifyPause = 16 * time.Second
 )
 
 // verifyEvery returns the group's period of verification, or 0 if it has none.
@@ -122,7 +125,7 @@ func (v *verifier) step() time.Duration {
 		const cost = verifyBatch * compare.ChunkSize
 		took, ended := time.Since(now), time.Now()
 		allowed := verifyschedule.Allowance(every, cost/float64(cost+v.p.writtenBytes()), took)
-		v.plan.NotBefore = ended.Add(v.pacer.Pause(ended, cost, took, allowed))
+		v.plan.NotBefore = ended.Add(v.pacer.Pause(ended, cost, took, min(allowed, maxVerifyPause)))
 	}
 	return 0
 }
