@@ -123,14 +123,17 @@ func (g *Group) AcceptDamage() error { return g.verify.acceptDamage() }
 func (g *Group) StopVerify() { g.verify.stop() }
 
 // VerifyStatus tells about the comparison that runs, or ran last.
-func (g *Group) VerifyStatus() VerifyStatus {
-	doubts, st := g.verify.trust().Disks, g.verify.status()
+func (g *Group) VerifyStatus() VerifyStatus { return g.verify.status() }
+
+// SuspectedDisks names the disks that VerifyStatus.Suspicion is about.
+func (g *Group) SuspectedDisks() (names []string) {
+	doubts := g.verify.trust().Disks
 	for _, d := range g.Disks() {
 		if t := doubts[d.ID]; t.Damaged || t.Doubt >= trust.Suspected {
-			st.Suspected = append(st.Suspected, d.Name)
+			names = append(names, d.Name)
 		}
 	}
-	return st
+	return names
 }
 
 // ForceResume lets clients write although the catalog has not agreed. If the

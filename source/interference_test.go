@@ -180,7 +180,7 @@ func TestRollbackOfDroppedWritesAfterACrash(t *testing.T) {
 			if rollBack && !strings.Contains(got, "rolled back") || !rollBack && got != "" {
 				t.Errorf("rolled back: %t, suspicion: %q", rollBack, got)
 			}
-			if disks := g.VerifyStatus().Suspected; rollBack != slices.Equal(disks, []string{"d1"}) {
+			if disks := g.SuspectedDisks(); rollBack != slices.Equal(disks, []string{"d1"}) {
 				t.Errorf("rolled back: %t, suspected disks: %q", rollBack, disks)
 			}
 		})

@@ -56,8 +56,6 @@ type VerifyStatus struct {
 	Repaired  Repair    // what the last repair since the start did
 
 	Trust trust.Status // of the worst disk; Suspicion is its text if health shows it
-	// Suspected names the disks that Suspicion is about: they are damaged, or at least trust.Suspected.
-	Suspected []string
 }
 
 // generation names the sums that were read from a moment on.

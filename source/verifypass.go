@@ -12,6 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt/blockdev"
 	"github.com/redoubt-dr/redoubt/compare"
 	"github.com/redoubt-dr/redoubt/internal/trust"
+	"github.com/redoubt-dr/redoubt/internal/verifyschedule"
 )
 
 // passKind says why a pass runs, and so how.
@@ -258,9 +259,8 @@ func (v *verifier) compareOnce(a *attempt, checkRead func() error) (wait time.Du
 	p.Found.Extents = p.Found.Extents[:min(len(p.Found.Extents), maxFound)]
 	every := v.settings().VerifyEvery
 	if p.Kind == passScheduled && v.host.Now().Before(v.state.overdue(every)) {
-		// A pass takes half a period, so that one that was held up still ends in time.
 		share := float64(part.Passed-min(passedBefore, part.Passed)) / float64(part.Blocks)
-		allowed := time.Duration(share*float64(every/2)) - time.Duration(part.Finished-part.Started)
+		allowed := verifyschedule.Allowance(every, share, time.Duration(part.Finished-part.Started))
 		wait = v.host.verifying.pause(part.Cost, time.Since(began), allowed)
 	}
 	return wait, v.putState(verifyStateKey, v.state)
@@ -412,5 +412,5 @@ func (d uncachedDisks) ReadCurrent(id redoubt.DiskID, p []byte, off uint64) erro
 
 // readsCuts reports whether the disks can be read only while a cut is open.
 func (v *verifier) readsCuts() bool {
-	return !v.kind.readable() && v.authority.Role().Mode == ModeWriter
+	return v.copiesInCuts && v.authority.Role().Mode == ModeWriter
 }

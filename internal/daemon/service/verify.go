@@ -82,7 +82,7 @@ func verifyStatus(g *source.Group) *adminv1.VerifyStatus {
 	st := g.VerifyStatus()
 	out := &adminv1.VerifyStatus{Running: st.Running, Started: stamp(st.Started), DoneBlocks: st.Done, AllBlocks: st.All,
 		Background: st.Background, FullFinished: stamp(st.Full), OverdueAt: stamp(st.Overdue), Overdue: !st.Overdue.IsZero() && time.Now().After(st.Overdue),
-		Suspicion: st.Suspicion, SuspectedDisks: st.Suspected, Trust: trustMessage(st.Trust), RepairedBytes: st.Repaired.Bytes, RepairBranch: st.Repaired.Branch}
+		Suspicion: st.Suspicion, SuspectedDisks: g.SuspectedDisks(), Trust: trustMessage(st.Trust), RepairedBytes: st.Repaired.Bytes, RepairBranch: st.Repaired.Branch}
 	out.Obstacle = errorText(st.Obstacle)
 	out.Error, out.Hint = errorText(st.Err), redoubt.Hint(st.Err)
 	if st.Last != nil {
