@@ -56,7 +56,7 @@ func DifferenceHint(group string, g *adminv1.Group, v *adminv1.Verification) str
 	if g.GetCapture() != nil { // Redoubt writes to such a VM's disks only in a failback
 		repair = "run `redoubt failover unplanned " + group + "` and then fail back"
 	}
-	resync := "run `redoubt resync " + group + "` to send the host's content to the secondary site"
+	resync := "run `redoubt resync " + group + "` on a node to send the host's content to the secondary site"
 	switch source, secondary := v.GetChangedAtSourceBlocks(), v.GetChangedAtSecondaryBlocks(); {
 	case source > 0 && secondary == 0:
 		return fmt.Sprintf("%d of the differing blocks were changed on the host outside Redoubt. If the change is damage, %s; if it was intended, %s", source, repair, resync)

@@ -196,7 +196,7 @@ func (p *planned) admit(ctx context.Context, o *ship.JobOrder) time.Duration {
 		}
 		return p.catchUp(ctx, o)
 	}
-	why, hint := "the disks must be verified first: "+st.Trust.Cause, "run redoubt verify "+string(p.cfg.Name)+" --changed, which waits for that verification, and then try again"
+	why, hint := "the disks must be verified first: "+st.Trust.Cause, "run redoubt verify "+string(p.cfg.Name)+" --changed, which waits for that verification, and then try again; verify.rate limits its speed"
 	if p.verifying != job {
 		p.verifying, p.verifyUntil = job, time.Now().Add(verifyWait)
 		if err := p.verify.prioritise(); err != nil {

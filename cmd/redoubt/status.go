@@ -14,6 +14,7 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/health"
 	"github.com/redoubt-dr/redoubt/internal/states"
+	"github.com/redoubt-dr/redoubt/internal/trust"
 )
 
 func statusCommand(a *app) *cobra.Command {
@@ -201,6 +202,9 @@ func concerns(n *adminv1.NodeInfo, g *adminv1.Group) []string {
 		add("verification: %s", verifyNote(v, n.GetNow().AsTime()))
 	} else if v.GetLast() != nil {
 		add("verified %s ago", span(n.GetNow().AsTime().Sub(v.Last.Finished.AsTime())))
+	}
+	if v := g.GetVerify(); v.GetTrust().GetState() == string(trust.InDoubt) && v.Suspicion == "" && v.GetLast().GetDifferingBlocks() == 0 {
+		add("the disks are in doubt until they are verified again: %s", v.Trust.Cause) // Health shows the other doubts.
 	}
 	if note := proofNote(g.GetReverse()); note != "" {
 		add("%s", note)

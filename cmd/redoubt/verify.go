@@ -14,7 +14,6 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/states"
-	"github.com/redoubt-dr/redoubt/internal/trust"
 )
 
 func verifyCommand(a *app) *cobra.Command {
@@ -190,8 +189,6 @@ func printVerification(w io.Writer, group string, v *adminv1.Verification) {
 func verifyNote(st *adminv1.VerifyStatus, now time.Time) string {
 	v := st.GetLast()
 	switch {
-	case st.GetRunning() && st.GetTrust().GetState() == string(trust.InDoubt):
-		return "verifying, " + percent(st.DoneBlocks, st.AllBlocks) + ", because " + st.Trust.Cause
 	case st.GetRunning():
 		return "verifying, " + percent(st.DoneBlocks, st.AllBlocks)
 	case st.GetError() != "":
