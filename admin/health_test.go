@@ -54,7 +54,7 @@ func TestHealth(t *testing.T) {
 		}, "Warning possible-damage"},
 		"overdue":                      {func(g *adminv1.Group) { g.Verify = &adminv1.VerifyStatus{Overdue: true} }, "Warning unverified"},
 		"differed":                     {func(g *adminv1.Group) { g.Verify = differing(0) }, "Normal"},
-		"is mended":                    {func(g *adminv1.Group) { g.Verify, g.State = differing(3), "Resyncing" }, "Warning copying"},
+		"differs while resyncing":      {func(g *adminv1.Group) { g.Verify, g.State = differing(3), "Resyncing" }, "Warning copying"},
 		"not protected":                {func(g *adminv1.Group) { g.State, g.Link, g.Journal = "Unprotected", nil, nil }, "Warning unprotected"},
 		"to be committed":              {func(g *adminv1.Group) { g.State = "FailoverCommitPending" }, "Warning commit-pending"},
 		"failed over":                  {func(g *adminv1.Group) { g.State = "FailedOver" }, "Warning failed-over"},

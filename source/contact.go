@@ -216,7 +216,7 @@ func (c *contact) keepWelcome(w ship.Welcome) {
 		c.seenUnprotected.Store(true)
 	}
 	orderWaits := !w.Compare.IsZero() || w.Anew > c.authority.Role().Epoch && w.State != states.Unprotected
-	namedWriter := w.Writer == "source/"+c.host.Name && w.Redirect == ""
+	namedWriter := w.Writer == states.HostWriter(c.host.Name) && w.Redirect == ""
 	if w.Accepted || namedWriter && !orderWaits {
 		c.unreported.Store(false)
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -46,7 +45,7 @@ func (m follower) run(ctx context.Context) {
 		}
 		m.fenced().repeat(w)
 		_ = m.roster.checkNumbers(w.Disks, w.NextDisk) // Group.Blocked reports it before reverse replication is tried
-		if m.authority.Role().Mode == ModeReplica && strings.HasPrefix(w.Writer, "target/") {
+		if m.authority.Role().Mode == ModeReplica && states.Writer(w.Writer).IsNode() {
 			m.authority.step.Lock()
 			m.receipts.overtaken(w.Lineage)
 			m.authority.step.Unlock()
@@ -60,7 +59,7 @@ func (m follower) run(ctx context.Context) {
 // tryTakeover makes this host the writer if w names it, and reports whether it has become the writer.
 // If it cannot, no site takes writes, and Group.Blocked says so.
 func (m follower) tryTakeover(w ship.Welcome) bool {
-	if w.Writer != "source/"+m.host.Name || w.Epoch <= m.authority.Role().Epoch {
+	if w.Writer != states.HostWriter(m.host.Name) || w.Epoch <= m.authority.Role().Epoch {
 		m.stranded.Store(nil)
 		return false
 	}

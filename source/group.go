@@ -10,6 +10,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
@@ -148,7 +149,7 @@ func (g *Group) handleNewerEpoch(w ship.Welcome) bool {
 	if g.resyncHere(&w) || g.authority.awaitsResync(w) {
 		return false
 	}
-	if w.Writer == "source/"+g.host.Name {
+	if w.Writer == states.HostWriter(g.host.Name) {
 		err := g.writer().enter(w)
 		if err == nil {
 			return true
@@ -164,5 +165,5 @@ func (g *Group) handleNewerEpoch(w ship.Welcome) bool {
 // resyncHere reports whether w says that this host begins w's epoch with a
 // comparison of its disks.
 func (g *Group) resyncHere(w *ship.Welcome) bool {
-	return !w.Compare.IsZero() && w.Writer == "source/"+g.host.Name && w.Epoch > g.authority.Role().Epoch
+	return !w.Compare.IsZero() && w.Writer == states.HostWriter(g.host.Name) && w.Epoch > g.authority.Role().Epoch
 }

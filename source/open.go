@@ -12,6 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt/blockdev"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/dropped"
+	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/journal"
 	"github.com/redoubt-dr/redoubt/ship"
 )
@@ -134,7 +135,7 @@ func (g *Group) open(o *opening) (err error) {
 	if err := g.exports.prepare(); err != nil {
 		return err
 	}
-	if w := g.cfg.earlier; w != nil && !o.known && w.Writer != "source/"+g.host.Name {
+	if w := g.cfg.earlier; w != nil && !o.known && w.Writer != states.HostWriter(g.host.Name) {
 		if err := g.fenced().enter(*w); err != nil {
 			return err
 		}

@@ -8,6 +8,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
@@ -46,7 +47,7 @@ func (h *Host) Hello(ctx context.Context, peer pki.Identity, hello ship.Hello) (
 		return ship.Welcome{}, nil, err
 	}
 	if role.Mode == ModeWriter {
-		if err := g.fenced().enter(ship.Welcome{Epoch: hello.Epoch, Lineage: hello.Lineage, Writer: "target/" + peer.Name, Reason: "reverse replication"}); err != nil {
+		if err := g.fenced().enter(ship.Welcome{Epoch: hello.Epoch, Lineage: hello.Lineage, Writer: states.NodeWriter(peer.Name), Reason: "reverse replication"}); err != nil {
 			return ship.Welcome{}, nil, err
 		}
 	}
@@ -109,7 +110,7 @@ func (m replica) open(peer pki.Identity, hello ship.Hello) (_ ship.Welcome, _ sh
 	go r.acknowledge()
 	// The stream is the sender's epoch; Committed says where this side is.
 	return ship.Welcome{
-		Epoch: hello.Epoch, Lineage: hello.Lineage, Committed: here.head, State: string(role.Mode), Writer: "target/" + peer.Name, Journal: m.journal.ID(),
+		Epoch: hello.Epoch, Lineage: hello.Lineage, Committed: here.head, State: string(role.Mode), Writer: states.NodeWriter(peer.Name), Journal: m.journal.ID(),
 		Resync: start.resync, Unknown: start.unknown, DirtyAfter: start.dirtyAfter, Last: m.lastShared(start, here),
 	}, r, nil
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
@@ -21,7 +22,7 @@ type resyncState struct {
 // awaitsResync reports whether w lets this host write on, but only in its present epoch. In a new
 // epoch, the secondary could no longer tell that the journal does not continue its history.
 func (a *authority) awaitsResync(w ship.Welcome) bool {
-	return w.Lost != "" && w.Writer == "source/"+a.host.Name && a.held().State != stateUnprotected
+	return w.Lost != "" && w.Writer == states.HostWriter(a.host.Name) && a.held().State != stateUnprotected
 }
 
 // awaitResync asks the secondary, again and again, whether the operator has

@@ -16,7 +16,8 @@ import (
 // to agree with: its points may be deleted, and it writes all the same.
 func (m writer) enter(w ship.Welcome) error {
 	unprotected := w.Hold != nil && w.Hold.State == stateUnprotected
-	if w.Anew > m.authority.Role().Epoch && awaitsCopy(w) || unprotected {
+	needsFullCopy := w.Anew > m.authority.Role().Epoch && awaitsCopy(w) // the group was protected again in a later epoch
+	if needsFullCopy || unprotected {
 		return m.protectAgain(w)
 	}
 	return m.takeOver(w)

@@ -127,12 +127,7 @@ func (v *verifier) replicating(role Role) bool {
 		return true
 	}
 	_, overflowed := v.journal.Gap()
-	return v.streamOpen() && !overflowed && v.authority.identity().added() == ""
-}
-
-func (v *verifier) streamOpen() bool {
-	sender := v.contact.sending()
-	return sender != nil && sender.Status().Connected
+	return v.contact.stream().Connected && !overflowed && v.authority.identity().added() == ""
 }
 
 // dueLocked returns the kind of the next automatic pass and the time until it is due.
@@ -213,7 +208,7 @@ func (v *verifier) accepted() bool {
 		return mode == ModeReplica
 	}
 	hold := v.authority.held()
-	return v.streamOpen() || !hold.none()
+	return v.contact.stream().Connected || !hold.none()
 }
 
 func (v *verifier) tellStanding(ctx context.Context) error {
