@@ -1,6 +1,7 @@
 package alert
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -36,7 +37,7 @@ const (
 	refusedInterval = time.Minute
 	// settingsTimeout is how long a node waits for an up-to-date catalog before it answers without.
 	settingsTimeout = time.Second
-	// statusInterval is how often a watchdog that has alerted looks for further problems.
+	// statusInterval is how often a watchdog that has an incident looks for further problems.
 	statusInterval = 6 * time.Second
 	watchdogKey    = "self"
 )
@@ -62,7 +63,13 @@ type Watchdog struct {
 	store  *fileStore
 	probe  func(context.Context, settingsQuestion) probeResult
 
-	others atomic.Pointer[[]events.Reason] // nil until they have been read during this incident
+	others atomic.Pointer[otherProblems] // nil until they have been read during this incident
+}
+
+// otherProblems are the daemon's Critical reasons, apart from the watchdog's own.
+type otherProblems struct {
+	reasons []events.Reason
+	since   map[string]time.Time // by code
 }
 
 type probeResult struct {
@@ -222,33 +229,43 @@ func (w *Watchdog) Run(ctx context.Context) {
 }
 
 func (w *Watchdog) observe(t *tracker, p problem, starting bool) {
-	in := t.incidents[watchdogKey]
+	in, at := t.incidents[watchdogKey], t.now
 	switch {
 	case in != nil && in.Announced == "" && starting: // Nothing is known about the time while the daemon was stopped.
 		delete(t.incidents, watchdogKey)
 	case in != nil && p.Level != "":
 		others := w.others.Load()
 		if others != nil && in.Announced != "" {
-			p = problemOf(slices.Concat(p.reasons, *others))
+			p = problemOf(slices.Concat(p.reasons, others.reasons))
+			for _, code := range in.newCodes(p) { // Their hold time has run alongside that of the first message.
+				if since, ok := others.since[code]; ok && since.Before(at) {
+					at = since
+				}
+			}
 		}
 		if others == nil || slices.Equal(p.Codes, in.Problem.Codes) { // The text varies between probes, and each change would be written to disk.
 			p = in.Problem
 		}
 	}
-	t.observe(subject{key: watchdogKey, object: w.object}, t.now, p)
+	t.observe(subject{key: watchdogKey, object: w.object}, at, p)
 	if in != nil && p.Level == "" { // The watchdog knows nothing about the rest of the daemon's health.
 		in.EndText = "it can reach the secondary site's nodes again, and the site reports any problem that remains"
 	}
 }
 
-// watchStatus reads the daemon's other problems once the watchdog's own has been announced. It has
+// watchStatus reads the daemon's other problems while the watchdog's own lasts. It has
 // its own goroutine, because a failing disk can block the status.
 func (w *Watchdog) watchStatus(ctx context.Context) {
 	for uptime.Sleep(ctx, uptime.UntilTick(statusInterval)) == nil {
-		if in, _ := incidentTable.Get(w.Catalog(), watchdogKey); in == nil || !in.firing() {
+		if in, _ := incidentTable.Get(w.Catalog(), watchdogKey); in == nil || !in.Ended.IsZero() {
 			w.others.Store(nil)
 		} else if status, err := w.o.Status(ctx, &adminv1.GetStatusRequest{}); err == nil {
-			w.others.Store(new(otherCriticalReasons(status)))
+			last := cmp.Or(w.others.Load(), &otherProblems{})
+			next := &otherProblems{otherCriticalReasons(status), map[string]time.Time{}}
+			for _, r := range next.reasons {
+				next.since[r.Code] = cmp.Or(last.since[r.Code], time.Now().UTC())
+			}
+			w.others.Store(next)
 		}
 	}
 }

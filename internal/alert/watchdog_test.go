@@ -54,9 +54,9 @@ func TestAHostAlertsByItselfAcrossARestart(t *testing.T) {
 		}
 		down.Store(true)
 		web.Set(inbox.Fail)
-		run(time.Minute)
+		run(defaultHold + 10*time.Second)
 		web.Set(inbox.Accept)
-		run(time.Minute)
+		run(10 * time.Second) // Both problems have already been held.
 		down.Store(false)
 		run(time.Minute)
 	})
