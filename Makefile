@@ -133,6 +133,10 @@ corpus: deps ## fail 21 VM definitions over and back, with three pairs of libvir
 capturetest: deps ## test snapshot capture on qcow2, raw and RBD, in a cluster and with faults: POINTS=200 MIGRATIONS=10 ONLY=REGEXP (root)
 	$(GO) test -count=1 -v -timeout 120m ./systest -run '^TestCapture$(ONLY)' -skip Benchmark -args -capture.every -capture.points=$(or $(POINTS),200) -capture.migrations=$(or $(MIGRATIONS),10)
 
+.PHONY: servertest
+servertest: deps ## protect an emulated Debian server, and fail it over and back under BIOS and UEFI: ONLY=REGEXP (root, 45 minutes)
+	$(GO) test -count=1 -v -timeout 120m ./systest -run '^TestServer($(or $(ONLY),StaysProtected|UnplannedFailover|PlannedFailover))'
+
 .PHONY: siteyear
 siteyear: deps ## run a year's administrative tasks in random order, 2 minutes per round: ROUNDS=10 SEED=n
 	$(call JUDGE,-timeout 120m -run '^TestSiteYear$$',-judge.rounds=$(or $(ROUNDS),10))
@@ -206,6 +210,10 @@ bench-proof: build ## measure repeated and background verification of a 1 TiB di
 .PHONY: bench-capture
 bench-capture: deps ## measure RPO, guest throughput, traffic and idle cost of snapshot capture; ROUNDS=3 (root, 5 minutes)
 	$(GO) test -count=1 -v -timeout 60m ./systest -run '^TestCaptureBenchmark$$' -args -capture.rounds=$(or $(ROUNDS),3)
+
+.PHONY: bench-server
+bench-server: deps ## measure lag, write rate, traffic and idle cost of an emulated protected server; ROUNDS=3 (root, 12 minutes)
+	$(GO) test -count=1 -v -timeout 60m ./systest -run '^TestServerBenchmark$$' -args -server.rounds=$(or $(ROUNDS),3)
 
 .PHONY: generate
 generate: ## regenerate the admin RPC code and the generated pages in docs/reference

@@ -58,6 +58,9 @@ var importTable = []importRule{
 	{"internal/vm/hostcluster", with(libraries, "internal/vm", "internal/groupspec", "cluster/catalog")},
 	{"internal/vm/move", with(libraries, "internal/vm", "internal/config", "admin")},
 	{"internal/vm/home", with(libraries, "timeline", "internal/vm", "internal/config", "admin/v1", "blockdev", "source", "cluster")},
+	{"internal/server", with(libraries, "internal/vm", "internal/config", "internal/groupspec", "admin", "source", "cluster/catalog")},
+	{"internal/server/services", with(libraries, "internal/server", "internal/config", "internal/setup")},
+	{"internal/server/rescue", with(libraries, "internal/server", "internal/vm", "internal/config", "internal/daemon/groups", "internal/enrol", "internal/setup", "admin", "source")},
 	{"journal", libraries},
 	{"blockdev", with(libraries, "journal")},
 	{"internal/attachment", with(libraries, "blockdev")},
@@ -92,7 +95,7 @@ var importTable = []importRule{
 	{"target/gc", with(libraries, "cluster/catalog", "target/pace", "target/segment")},
 	{"target/scrub", with(libraries, "cluster/catalog", "target/pace", "target/segment", "target/index", "target/gc")},
 	{"target/repair", with(libraries, "ship", "cluster/catalog", "target/pace", "target/segment", "target/index", "target/shards")},
-	{"internal/vm/runner", with(libraries, "timeline", "blockdev", "internal/vm")},
+	{"internal/vm/runner", with(libraries, "timeline", "internal/config", "blockdev", "internal/vm")},
 	{"internal/vm/dispatch", with(libraries, "timeline", "blockdev", "cluster", "target", "internal/vm")},
 	{"admin", with(libraries, "timeline", "internal/calls")},
 	{"internal/report", with(libraries, "admin", "timeline", "cluster", "target/thin", "internal/events", "internal/alert")},
@@ -126,7 +129,7 @@ var importTable = []importRule{
 	{"bench/proof", []string{"internal/oracle", "admin/v1", "demo/site", "bench/stats", "internal/states"}},
 	{"bench/target", []string{"admin/v1", "demo/site", "bench/coldcache", "bench/rig", "bench/stats"}},
 	{"bench/rto", with(libraries, "bench/coldcache", "bench/stats", "internal/oracle", "admin", "demo/site", "cluster", "ship", "target")},
-	{"systest", []string{".", "internal/base/loopback", "internal/oracle", "admin/v1", "demo"}},
+	{"systest", []string{".", "internal/base/cpio", "internal/base/loopback", "internal/oracle", "admin/v1", "demo"}},
 	{"scripts/apicheck", nil},
 	{"scripts/testrun", nil},
 }
@@ -150,6 +153,7 @@ var importers = map[string][]string{
 	"github.com/pojntfx/go-nbd":         {"blockdev", "internal/guestfs/appliance", "internal/oracle"},
 	"github.com/mdlayher":               {"blockdev"},
 	"github.com/digitalocean":           {"internal/vm/libvirt", "systest"},
+	"github.com/cilium/ebpf":            {"internal/server/track"},
 	"github.com/anishathalye/porcupine": nil, // tests only
 }
 

@@ -7,12 +7,8 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"os"
 	"path/filepath"
-	"runtime"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/redoubt-dr/redoubt/bench/rig"
 	"github.com/redoubt-dr/redoubt/demo/site"
@@ -119,38 +115,16 @@ func stream(sender, receiver net.Conn, data []byte) error {
 
 // connect returns both ends of a TCP connection between two hosts.
 func connect(from, to *lan.Host) (sender, receiver net.Conn, err error) {
-	l, err := inNamespace(to, func() (net.Listener, error) { return net.Listen("tcp", to.Addr+":0") })
+	l, err := lan.InNamespace(to.Namespace(), func() (net.Listener, error) { return net.Listen("tcp", to.Addr+":0") })
 	if err != nil {
 		return nil, nil, err
 	}
 	defer l.Close()
-	if sender, err = inNamespace(from, func() (net.Conn, error) { return net.Dial("tcp", l.Addr().String()) }); err != nil {
+	if sender, err = lan.InNamespace(from.Namespace(), func() (net.Conn, error) { return net.Dial("tcp", l.Addr().String()) }); err != nil {
 		return nil, nil, err
 	}
 	if receiver, err = l.Accept(); err != nil {
 		return nil, nil, errors.Join(err, sender.Close())
 	}
 	return sender, receiver, nil
-}
-
-// inNamespace creates a socket in a host's network namespace. The thread returns to its
-// own namespace instead of exiting, because that would kill the daemons that it started.
-func inNamespace[T any](h *lan.Host, create func() (T, error)) (socket T, err error) {
-	runtime.LockOSThread()
-	defer runtime.UnlockOSThread()
-	own, err := os.Open("/proc/thread-self/ns/net")
-	if err != nil {
-		return socket, err
-	}
-	defer own.Close()
-	other, err := os.Open(h.Namespace())
-	if err != nil {
-		return socket, err
-	}
-	defer other.Close()
-	if err := unix.Setns(int(other.Fd()), unix.CLONE_NEWNET); err != nil {
-		return socket, err
-	}
-	socket, err = create()
-	return socket, errors.Join(err, unix.Setns(int(own.Fd()), unix.CLONE_NEWNET))
 }

@@ -3,6 +3,8 @@ package blockdev
 import (
 	"sync/atomic"
 	"time"
+
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
 // pulse tells the watch what a connection is doing, at the cost of a store
@@ -41,13 +43,15 @@ func (s *Server) startWatch() {
 // higher price.
 func (s *Server) watch() {
 	defer s.wg.Done()
-	tick := time.NewTicker(max(min(s.o.StallTimeout, s.o.IdleAfter)/4, time.Millisecond))
+	every := max(min(s.o.StallTimeout, s.o.IdleAfter)/4, time.Millisecond)
+	tick := time.NewTimer(uptime.UntilTick(every))
 	defer tick.Stop()
 	for {
 		select {
 		case <-s.stop:
 			return
 		case now := <-tick.C:
+			tick.Reset(uptime.UntilTick(every))
 			s.mu.Lock()
 			for c := range s.conns {
 				if c.pulse.live.Load() {

@@ -16,6 +16,7 @@ type Differ struct {
 	UUID   string
 	Disks  Disks
 	Rate   int64 // bytes a second that are read here at most; 0: no limit
+	Urgent bool  // see Ask.Urgent
 
 	l     *scanner
 	at    redoubt.Position
@@ -28,7 +29,7 @@ func (f *Differ) Open() error { return f.OpenAt(redoubt.Position{}) }
 // OpenAt opens a recovery point instead, unless at is zero. redoubt.ErrNotFound: it is none.
 func (f *Differ) OpenAt(at redoubt.Position) error {
 	f.l = scanDisks(f.Disks, f.Rate)
-	o, err := f.Client.Open(Ask{Group: f.Group, UUID: f.UUID, Slot: slotBase, At: at, Torn: at.IsZero()})
+	o, err := f.Client.Open(Ask{Group: f.Group, UUID: f.UUID, Slot: slotBase, At: at, Torn: at.IsZero(), Urgent: f.Urgent})
 	f.at, f.there = o.At, o.Disks
 	return err
 }

@@ -81,6 +81,8 @@ type Ask struct {
 	Identify bool `json:"identify,omitempty"`
 	// Branch is the ID of a branch that the host is about to base on the point. The server pins the point.
 	Branch string `json:"branch,omitempty"`
+	// Urgent asks the server to read without its rate limit, because a machine is down meanwhile.
+	Urgent bool `json:"urgent,omitempty"`
 }
 
 // Opened answers an Ask.

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Unpacks libvirt and QEMU from Debian's backports into a cached folder, and prints its path.
 # Tests lay that folder over /usr in the mount namespace of a test host (systest/virt).
+# With arguments, it unpacks those packages instead, such as a kernel for systest/guest.
 # Nothing is installed: apt works on lists and sources of its own, with this machine's mirror.
 # Remove the folder to get newer packages.
 set -euo pipefail
@@ -8,6 +9,7 @@ set -euo pipefail
 suite=$(. /etc/os-release && echo "$VERSION_CODENAME")
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/redoubt/backports
 packages=(libvirt-{clients,daemon,daemon-log,daemon-driver-{qemu,network,nwfilter,secret,storage}} qemu-{system-x86,system-modules-spice,utils,block-extra})
+[ $# -eq 0 ] || packages=("$@")
 root=$cache/$suite-$(cksum <<<"${packages[*]}" | cut -d' ' -f1)
 mkdir -p "$cache"
 exec 9>"$cache/lock"

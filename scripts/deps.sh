@@ -21,6 +21,7 @@ declare -A platform=(
 	[guestfish]=libguestfs-tools [/usr/lib/x86_64-linux-gnu/guestfs/supermin.d/packages-xfs]=libguestfs-xfs
 	[mkfs.ntfs]=ntfs-3g [mkfs.vfat]=dosfstools [vgcreate]=lvm2 [depmod]=kmod [pgrep]=procps [zstd]=zstd [ar]=binutils
 	[ceph-mon]=ceph-mon [ceph-osd]=ceph-osd [/usr/lib/x86_64-linux-gnu/qemu/block-rbd.so]=qemu-block-extra [virtnbdbackup]=virtnbdbackup
+	[busybox]=busybox-static [/usr/lib/grub/i386-pc]=grub-pc-bin [/usr/lib/grub/x86_64-efi]=grub-efi-amd64-bin
 	[/usr/lib/python3/dist-packages/fusepy.py]=python3-fusepy
 )
 case ${1:-} in

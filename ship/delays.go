@@ -1,6 +1,8 @@
 package ship
 
 import (
+	"time"
+
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/wire"
 )
@@ -11,6 +13,14 @@ type Delays struct {
 	FirstCopy string `json:"first_copy,omitempty"` // what the first copy waits for, such as "for a seed"
 	Limit     string `json:"limit,omitempty"`      // which limit holds deltas back
 	Adding    uint32 `json:"adding,omitempty"`     // so many disks are copied, and in no point yet
+	Scan      Scan   `json:"scan,omitzero"`
+}
+
+// Scan is the progress of a comparison or copy of a captured machine's disks. It is zero if there is none.
+type Scan struct {
+	Done      uint64        `json:"done"` // bytes, including holes
+	Total     uint64        `json:"total"`
+	Remaining time.Duration `json:"remaining,omitempty"` // 0: not known
 }
 
 // sendDelays tells the receiver if they have changed.
@@ -33,7 +43,7 @@ func (x *session) sendDelays() error {
 func (in *inbound) takeDelays(body []byte) error {
 	d, err := wire.DecodeJSON[Delays](body)
 	if st, ok := in.stream.(interface{ Delayed(Delays) }); ok && err == nil {
-		st.Delayed(Delays{redoubt.Clip(d.FirstCopy, maxText), redoubt.Clip(d.Limit, maxText), d.Adding})
+		st.Delayed(Delays{redoubt.Clip(d.FirstCopy, maxText), redoubt.Clip(d.Limit, maxText), d.Adding, d.Scan})
 	}
 	return err
 }

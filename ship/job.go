@@ -32,6 +32,7 @@ type JobReport struct {
 	Head  redoubt.LSN  `json:"head,omitempty"`
 	Acked redoubt.LSN  `json:"acked,omitempty"`
 	Held  int64        `json:"held,omitempty"` // nanoseconds since the writers were stopped
+	Down  int64        `json:"down,omitempty"` // nanoseconds since a machine was asked to shut down; 0: not known
 	Sum   []byte       `json:"sum,omitempty"`
 	Proof []DiskExtent `json:"proof,omitempty"`
 	Why   string       `json:"why,omitempty"`

@@ -11,6 +11,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
 // answerTimeout bounds one frame to the sender; it reads them at once, always.
@@ -19,7 +20,7 @@ const answerTimeout = 10 * time.Second
 // sendAcks sends the newest ack when it has moved, and frameAlive at every
 // heartbeat. Acks that come close together become one.
 func (in *inbound) sendAcks() error {
-	t := time.NewTicker(in.r.o.Heartbeat)
+	t := time.NewTimer(uptime.UntilTick(in.r.o.Heartbeat))
 	defer t.Stop()
 	var broken <-chan error
 	if b, ok := in.stream.(interface{ Broken() <-chan error }); ok {
@@ -49,6 +50,7 @@ func (in *inbound) sendAcks() error {
 				err = in.sendWhole()
 			}
 		case <-t.C:
+			t.Reset(uptime.UntilTick(in.r.o.Heartbeat))
 			if !acked || !in.hello.Relayed { // an ack is a sign of life too; this makes up for the bytes of seals
 				err = in.conn.Send(frameAlive)
 			}

@@ -295,7 +295,7 @@ func (x *session) unavailable(err error) error {
 // sendHeartbeats sends the journal's head and the clock about once a second.
 func (x *session) sendHeartbeats() error {
 	j := x.s.o.Journal
-	for range uptime.NowAndEvery(x.ctx, x.s.o.Heartbeat) {
+	for range uptime.NowAndAligned(x.ctx, x.s.o.Heartbeat) {
 		if err := x.sendDelays(); err != nil {
 			return err
 		}

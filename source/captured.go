@@ -18,6 +18,9 @@ import (
 // Captured reports whether the group takes cuts of a machine that keeps its own disks.
 func (g *Group) Captured() bool { return g.cfg.captured() }
 
+// Server reports whether that machine is this host itself.
+func (g *Group) Server() bool { return g.cfg.Server }
+
 func (c *GroupConfig) captured() bool { return c.CaptureEvery > 0 }
 
 func (d DiskConfig) captured() bool { return d.CapturedSize > 0 }
@@ -102,7 +105,7 @@ func errShrunk(d redoubt.Disk, size uint64) error {
 // which the system starts only when this daemon is ready.
 var errStarting = fmt.Errorf("the VM's disks are opened once redoubtd has started: %w", redoubt.ErrUnavailable)
 
-var errNoCut = fmt.Errorf("no snapshot of the VM is open: %w", redoubt.ErrUnavailable)
+var errNoCut = fmt.Errorf("no snapshot of the machine is open: %w", redoubt.ErrUnavailable)
 
 // unavailable marks an error of a cut as one that the next cut may not have.
 func unavailable(err error) error {

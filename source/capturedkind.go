@@ -18,8 +18,8 @@ import (
 // See docs/internals/capture.md. The methods that take a cut of their own are in capturetasks.go.
 type capturedKind struct {
 	*capturer
-	group   *Group
-	lastCut lastCut // only the planned failover's goroutine uses it
+	group             *Group
+	earlyCut, lastCut jobCut // only the planned failover's goroutine uses them
 }
 
 func newCapturedKind(g *Group) (kind, traits) {
@@ -69,11 +69,16 @@ func (k *capturedKind) join(ctx context.Context, _ redoubt.DiskID) error {
 
 func (k *capturedKind) backlog() backlog {
 	st := k.status()
-	b := backlog{changed: st.Pending, unscanned: st.Unscanned}
+	b := backlog{changed: st.Pending, unscanned: st.Unscanned, scan: st.Scan}
 	if st.Err != nil && !errors.Is(st.Err, errWaiting) {
-		b.activity = "the host cannot take a snapshot of the VM yet: " + st.Err.Error()
-	} else if st.Err != nil || b.bytes() > 0 {
-		b.activity = "the host is comparing the VM's disks with the secondary site"
+		b.activity = "the host cannot take a snapshot of the machine yet: " + st.Err.Error()
+	} else if st.Unscanned > 0 {
+		b.activity = "the host is comparing the machine's disks with the secondary site"
+		if left := st.Scan.Remaining; left > 0 {
+			b.activity += "; about " + left.String() + " left"
+		}
+	} else if st.Err != nil || st.Pending > 0 {
+		b.activity = "the host is reading the machine's last changes"
 	}
 	return b
 }

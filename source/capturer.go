@@ -6,9 +6,7 @@ package source
 // diskWork says that something is pending or has yet to be scanned. A baseline, which makes a recovery
 // point, is appended only when nothing is left for any disk that the point has.
 //
-// That work is kept in memory. The only durable state is the ID of the last cut that left none,
-// and it is cleared before a scan begins. After a crash the machine either knows what has changed
-// since that cut, or the disks are compared.
+// capturestate.go describes how that work outlasts the daemon.
 
 import (
 	"cmp"
@@ -22,10 +20,10 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/capture"
+	"github.com/redoubt-dr/redoubt/ship"
 )
 
 const (
-	captureKey = "capture"
 	// cutRest is the pause after a cut that was open for as long as it may be. Snapshots, backups
 	// and migrations that wait for the machine start then.
 	cutRest = time.Second
@@ -37,15 +35,7 @@ const (
 )
 
 // errUnfinished ends a cut that has not become a recovery point because work is left.
-var errUnfinished = fmt.Errorf("the VM's disks are still being read or compared with the secondary site: %w", redoubt.ErrUnavailable)
-
-// captureState is the capturer's durable state.
-type captureState struct {
-	Epoch redoubt.Epoch `json:"epoch"`
-	Cut   string        `json:"cut,omitempty"`
-	// Stored is CaptureStatus.NewestStored when the rest last changed, or the capturer stopped.
-	Stored time.Time `json:"stored,omitzero"`
-}
+var errUnfinished = fmt.Errorf("the machine's disks are still being read or compared with the secondary site: %w", redoubt.ErrUnavailable)
 
 // CaptureStatus describes the cuts of a machine that keeps its own disks.
 type CaptureStatus struct {
@@ -55,6 +45,7 @@ type CaptureStatus struct {
 	NewestStored time.Time // of the last one that the secondary site has stored
 	Pending      uint64    // bytes that have changed and are not in the journal yet
 	Unscanned    uint64    // bytes that have yet to be compared or copied
+	Scan         ship.Scan // the progress of that
 	Err          error     // why the last cut failed or was not taken; it may wrap capture.ErrBusy
 }
 
@@ -76,12 +67,18 @@ type capturer struct {
 	// Also guarded by turn.
 	watchedAt  time.Time        // of the last check for interference
 	unaffected redoubt.Position // the journal's head at the last one that found nothing
+	urgent     bool             // the machine was down at the last cut, so there is no rate limit and no rest
+	speed      scanMeter
 
 	mu       sync.Mutex
 	st       CaptureStatus
 	began    time.Time        // of the last cut, by the monotonic clock
 	first    redoubt.Position // the first point of its epoch
 	unstored []cutPoint
+
+	// Also guarded by mu. See estimateLastRead.
+	openTime              time.Duration // of the last cut
+	changesCost, fullCost readCost
 }
 
 // cutPoint is a recovery point in the journal.
@@ -128,7 +125,7 @@ func (c *capturer) run(ctx context.Context) {
 			due = min(max(retry, cutRest), cutRetry)
 		default:
 			due = max(retry, cutRest)
-			c.complain("cannot take a snapshot of the VM; will retry", "err", err, "hint", redoubt.Hint(err))
+			c.complain("cannot take a snapshot of the machine; will retry", "err", err, "hint", redoubt.Hint(err))
 		}
 	}
 }
@@ -169,20 +166,28 @@ func (c *capturer) pointInTurn(ctx context.Context, steps cutSteps) error {
 	if isPoint && steps.journaled != nil {
 		err = steps.journaled(cut)
 	}
+	live, _ := cut.(capture.LiveCut) // nothing waits for such a cut to end
 	if cut != nil {
 		c.cut.Store(nil)
-		if isClosed(cut.Yield()) || errors.Is(err, errUnfinished) {
+		if endedEarly := isClosed(cut.Yield()) || errors.Is(err, errUnfinished); endedEarly && live == nil && !c.urgent {
 			c.restFor = time.Now().Add(cutRest)
 		}
 		if closeErr := cut.Close(); closeErr != nil {
-			c.complain("cannot end the snapshot of the VM", "err", closeErr, "hint", redoubt.Hint(closeErr))
+			c.complain("cannot end the snapshot of the machine", "err", closeErr, "hint", redoubt.Hint(closeErr))
 		}
 	}
 	c.clock.Store(nil)
+	if cut != nil && live == nil {
+		err = cmp.Or(c.saveUnfinished(), err)
+	}
 	if !isPoint {
 		return err
 	}
-	return cmp.Or(err, c.savePoint())
+	err = cmp.Or(err, c.savePoint())
+	if live != nil && c.saved.Cut == cut.ID() {
+		live.Saved()
+	}
+	return err
 }
 
 // rest waits until the next cut may begin. The caller holds turn.
@@ -235,14 +240,15 @@ func (c *capturer) cutOnce(ctx context.Context, steps cutSteps) (capture.Cut, er
 			return cut, err
 		}
 	}
+	since := c.since
 	if err := c.noteChanges(ctx, cut, names); err != nil {
 		return cut, err
 	}
-	err = c.readUntilYield(ctx, cut)
+	err = c.readUntilYield(ctx, cut, c.host.Now().Sub(now))
+	c.inexact(cut, func(id redoubt.DiskID, e redoubt.Extent) { c.work[id].Changed(e) })
 	crashpoint.Here("source.capture.read")
 	if torn := cut.Check(); torn != nil {
-		c.since = ""
-		return cut, errors.Join(torn, c.save(""))
+		return cut, errors.Join(torn, c.distrustReads(ctx, cut, since))
 	}
 	if err != nil {
 		return cut, err
@@ -302,31 +308,8 @@ func (c *capturer) appendBaseline() error {
 	return nil
 }
 
-// savePoint makes the last cut the one to continue from after a crash.
-func (c *capturer) savePoint() error {
-	if !c.idle() || c.saved.Cut == c.since {
-		return nil
-	}
-	if err := c.flush(c.journal.Head().LSN); err != nil {
-		return err
-	}
-	crashpoint.Here("source.capture.durable")
-	return c.save(c.since)
-}
-
-func (c *capturer) save(cut string) error {
-	if c.saved.Epoch == c.epoch && c.saved.Cut == cut {
-		return nil
-	}
-	next := captureState{Epoch: c.epoch, Cut: cut, Stored: c.status().NewestStored}
-	err := c.putState(captureKey, next)
-	if err == nil {
-		c.saved = next
-	}
-	return err
-}
-
 func (c *capturer) noteOutcome(began time.Time, err error) {
+	c.noteScan()
 	var pending, unscanned uint64
 	for _, w := range c.work {
 		pending, unscanned = pending+w.Pending(), unscanned+w.Unscanned()

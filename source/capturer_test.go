@@ -375,9 +375,26 @@ func TestLastCutWaitsForOtherComparisons(t *testing.T) {
 			time.AfterFunc(20*time.Second, func() { client.Close() })
 		}
 		b.vm.LoseBitmaps()
-		if err := b.capturer().cutUntilPoint(b.Context()); err != nil {
+		if err := b.capturer().cutUntilPoint(b.Context(), neverGiveUp); err != nil {
 			b.Error(err)
 		}
 		b.settle()
+	})
+}
+
+func TestSlowVerificationYields(t *testing.T) {
+	withCaptureBed(t, &cutSite{}, func(b *captureBed) {
+		b.stop()
+		b.cfg.Groups[0].CompareRate = 1 << 20
+		b.write("vda", 0, 8<<20)
+		b.start()
+		b.settle()
+		b.vm.SetFaults(capturetest.Faults{YieldAfter: 1})
+		before := b.vm.Stats().Cuts
+		b.must(b.group.StartVerify())
+		time.Sleep(time.Minute)
+		if cuts, st := b.vm.Stats().Cuts-before, b.group.VerifyStatus(); cuts < 4 || st.Running {
+			b.Errorf("nine seconds of reading have taken %d cuts: %+v", cuts, st)
+		}
 	})
 }

@@ -40,15 +40,25 @@ type reading struct {
 	cut    capture.Cut
 	differ *compare.Differ // nil until a disk is compared
 	steps  int             // taken so far
+	bytes  uint64          // read for the journal so far
 }
 
 // readUntilYield journals what is pending and continues the scans, for as long as the cut may stay
-// open and the journal has room.
-func (c *capturer) readUntilYield(ctx context.Context, cut capture.Cut) error {
+// open and the journal has room. openTime is how long the cut took to open.
+func (c *capturer) readUntilYield(ctx context.Context, cut capture.Cut, openTime time.Duration) error {
+	_, stopped := cut.(capture.StoppedCut)
+	c.urgent = stopped || c.tenantGone.Load()
+	c.noteScan()
+	began, scans := time.Now(), c.status().Scan.Total > 0
 	r := &reading{capturer: c, cut: cut}
 	defer func() {
 		if r.differ != nil {
 			r.differ.Client.Close()
+		}
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if c.openTime = max(0, openTime); !scans {
+			c.changesCost = readCost{r.bytes, time.Since(began), began}
 		}
 	}()
 	err := r.workOn(ctx, false)
@@ -88,6 +98,7 @@ func (r *reading) workOn(ctx context.Context, absent bool) error {
 			if err := r.scanOn(ctx, w); err != nil {
 				return err
 			}
+			r.noteScan()
 			copied += w.Pending()
 			if err := r.journalPending(ctx, w); err != nil {
 				return err
@@ -115,7 +126,7 @@ func (r *reading) proceed(ctx context.Context) error {
 func (r *reading) scanOn(ctx context.Context, w *diskWork) error {
 	switch w.scan {
 	case scanClear:
-		if err := r.save(""); err != nil {
+		if err := r.forgetSaved(); err != nil {
 			return err
 		}
 		if err := r.disks.AppendControl([]redoubt.Write{ship.ClearRecord(w.Disk)}); err != nil {
@@ -144,7 +155,9 @@ func (r *reading) compare(ctx context.Context, w *diskWork) error {
 		if err != nil {
 			return err
 		}
-		r.differ = differ
+		if r.differ = differ; r.urgent {
+			differ.Rate, differ.Urgent = 0, true
+		}
 	}
 	if err := r.differ.Open(); errors.Is(err, redoubt.ErrUnavailable) {
 		return fmt.Errorf("%w: %w", errSiteBusy, err)
@@ -160,7 +173,10 @@ func (r *reading) compare(ctx context.Context, w *diskWork) error {
 		return nil
 	}
 	w.compared = true
-	return w.Compare(ctx, r.differ, func() bool { return w.Pending() >= diskcopy.ScanStep || isClosed(r.cut.Yield()) })
+	return w.Compare(ctx, r.differ, func() bool {
+		r.noteScan()
+		return w.Pending() >= diskcopy.ScanStep || isClosed(r.cut.Yield())
+	})
 }
 
 // journalPending journals the pending blocks of a disk.
@@ -196,6 +212,7 @@ func (r *reading) journalPending(ctx context.Context, w *diskWork) error {
 		for i, e := range runs {
 			if errs[i] == nil {
 				w.Remove(e)
+				r.bytes += e.Len
 			}
 		}
 		if err != nil {

@@ -7,7 +7,9 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/compare"
@@ -19,7 +21,11 @@ import (
 
 // cutSite is a secondary site in memory that stores one epoch of one captured group.
 type cutSite struct {
-	released bool // it does not know of cuts
+	released bool          // it does not know of cuts
+	readTime time.Duration // of each read for a comparison
+
+	urgent atomic.Bool               // the last comparison was
+	scan   atomic.Pointer[ship.Scan] // as last reported
 
 	mu      sync.Mutex
 	copy    *capturetest.Machine
@@ -81,6 +87,8 @@ func (cutStream) Begin(redoubt.LSN) error             { return nil }
 func (cutStream) Heartbeat(redoubt.LSN, int64, int64) {}
 func (cutStream) Close()                              {}
 
+func (st cutStream) Delayed(d ship.Delays) { st.site.scan.Store(&d.Scan) }
+
 func (st cutStream) Append(delta *ship.Delta, done func(redoubt.Position, error)) {
 	s := st.site
 	s.mu.Lock()
@@ -111,10 +119,13 @@ func (s *cutSite) Note(context.Context, pki.Identity, redoubt.GroupID, compare.R
 	return nil
 }
 
-func (s *cutSite) OpenImage(context.Context, pki.Identity, compare.Ask) (compare.Image, error) {
+func (s *cutSite) OpenImage(_ context.Context, _ pki.Identity, a compare.Ask) (compare.Image, error) {
+	s.urgent.Store(a.Urgent)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.image(), nil
+	im := s.image()
+	im.readTime = s.readTime
+	return im, nil
 }
 
 func (s *cutSite) image() cutImage {
@@ -127,10 +138,11 @@ func (s *cutSite) image() cutImage {
 }
 
 type cutImage struct {
-	at      redoubt.Position
-	disks   []redoubt.Disk
-	byID    map[redoubt.DiskID]redoubt.Disk
-	content map[string]capturetest.Content
+	readTime time.Duration
+	at       redoubt.Position
+	disks    []redoubt.Disk
+	byID     map[redoubt.DiskID]redoubt.Disk
+	content  map[string]capturetest.Content
 }
 
 func (im cutImage) Position() redoubt.Position { return im.at }
@@ -143,5 +155,6 @@ func (im cutImage) NextData(d redoubt.DiskID, from uint64) (redoubt.Extent, bool
 }
 
 func (im cutImage) Read(_ context.Context, d redoubt.DiskID, p []byte, off uint64) error {
+	time.Sleep(im.readTime)
 	return im.content[im.byID[d].Name].ReadAt(p, off)
 }

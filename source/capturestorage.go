@@ -124,7 +124,7 @@ func (m *machineDisks) beginApplying() error {
 	case m.turn <- struct{}{}: // the caller may hold step, and so must not wait
 		defer func() { <-m.turn }()
 	default:
-		return fmt.Errorf("a snapshot of the VM is still being read: %w", redoubt.ErrUnavailable)
+		return fmt.Errorf("a snapshot of the machine is still being read: %w", redoubt.ErrUnavailable)
 	}
 	if m.disks != nil { // nil while a replica is being opened, whose whole journal is to be applied
 		if err := m.disks.Drain(context.Background()); err != nil {

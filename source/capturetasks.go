@@ -87,7 +87,8 @@ func (k *capturedKind) stop(ctx context.Context, o *ship.JobOrder) (*ship.JobRep
 			err = obstacle("the VM was started again, or its last snapshot took too long")
 		}
 		if err == nil {
-			err = sp.stopClients(o, k.appendBaseline) // the definition may have been written since the cut's baseline
+			// The definition may have been written since the cut's baseline.
+			err = sp.stopClients(o, k.appendBaseline, func() error { return k.checkExact(cut) })
 		}
 		if err != nil {
 			return err
@@ -112,7 +113,7 @@ func (k *capturedKind) compare(a *attempt) (wait time.Duration, err error) {
 	}
 	err = k.point(a.ctx, cutSteps{journaled: func(cut capture.Cut) error {
 		for {
-			pause, err := v.compareOnce(a, func() error { return unavailable(cut.Check()) })
+			pause, err := v.compareOnce(a, &reading{capturer: k.capturer, cut: cut})
 			if err != nil || !v.underWay(a.pass) {
 				wait = 0
 				return err

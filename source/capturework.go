@@ -40,6 +40,16 @@ type diskWork struct {
 	// outgrown says that the machine's disk is larger than Disk, which cannot grow until the secondary
 	// site has confirmed its join. A recovery point with the disk would lack the writes to the new range.
 	outgrown bool
+
+	// What the last cut has done: where its scan began, and the ranges that it has journaled.
+	scanFrom  uint64
+	journaled []redoubt.Extent
+}
+
+// Remove notes that the journal has the blocks of e.
+func (w *diskWork) Remove(e redoubt.Extent) {
+	w.Work.Remove(e)
+	w.journaled = append(w.journaled, e)
 }
 
 func (w *diskWork) done() bool { return w.scan == noScan && w.Pending() == 0 }
@@ -70,7 +80,7 @@ func (c *capturer) prepare() error {
 		return err
 	}
 	if c.journalRoom() == 0 {
-		return fmt.Errorf("the journal is full, and the VM tracks its changes until the secondary site catches up: %w", errWaiting)
+		return fmt.Errorf("the journal is full, and the machine tracks its changes until the secondary site catches up: %w", errWaiting)
 	}
 	for _, w := range c.work {
 		if w.scan != noScan && !w.absent && !c.mayScan(w) {
@@ -96,7 +106,7 @@ func (c *capturer) listDisks() (err error) {
 	}
 	for _, d := range id.Disks {
 		if c.work[d.ID] == nil {
-			if err := c.save(""); err != nil {
+			if err := c.forgetSaved(); err != nil {
 				return err
 			}
 			c.work[d.ID] = c.newWork(d, scanCompare)
@@ -106,33 +116,7 @@ func (c *capturer) listDisks() (err error) {
 }
 
 func (c *capturer) newWork(d redoubt.Disk, scan scanKind) *diskWork {
-	w := &diskWork{Work: diskcopy.Work{Disk: d}, scan: scan, after: c.journal.Head().LSN}
-	if scan == noScan {
-		w.Next = d.Size
-	}
-	return w
-}
-
-// beginEpoch sets the work up after a start of the daemon, or in a new epoch.
-func (c *capturer) beginEpoch(epoch redoubt.Epoch, id identity) (err error) {
-	if c.saved, _, err = loadState[captureState](c.core, captureKey); err != nil {
-		return err
-	}
-	scan, since := scanCompare, ""
-	switch copied := c.copy.snapshot(); {
-	case c.saved.Epoch == epoch && c.saved.Cut != "" && len(id.Joining) == 0:
-		scan, since = noScan, c.saved.Cut
-	case c.saved.Epoch != epoch && !copied.Done && copied.Resync == nil:
-		scan = scanClear
-	}
-	c.epoch, c.since, c.scanned, c.work = epoch, since, [2]redoubt.LSN{}, map[redoubt.DiskID]*diskWork{}
-	for _, d := range id.Disks {
-		c.work[d.ID] = c.newWork(d, scan)
-		if id.joins(d.ID) {
-			c.work[d.ID] = c.newWork(d, scanCompare) // which finds out whether the secondary site has it
-		}
-	}
-	return nil
+	return &diskWork{Work: diskcopy.Work{Disk: d}, scan: scan, after: c.journal.Head().LSN}
 }
 
 // journalRoom returns how many writes of the largest size a cut may append without waiting. A part
@@ -177,8 +161,40 @@ func (c *capturer) noteChanges(ctx context.Context, cut capture.Cut, names []str
 			return err
 		}
 	}
+	for _, w := range c.work {
+		w.scanFrom, w.journaled = w.Next, nil
+	}
 	c.since = cut.ID()
 	return nil
+}
+
+// distrustReads has the work of a cut done again, because its reads may be wrong. That is common: the
+// machine stops or starts while a cut is open. since is the cut before it.
+func (c *capturer) distrustReads(ctx context.Context, cut capture.Cut, since string) error {
+	c.since = ""
+	if _, live := cut.(capture.LiveCut); live { // its record of changes has failed too
+		return c.forgetSaved()
+	}
+	for _, w := range c.work {
+		if w.Next > w.scanFrom && w.absent {
+			w.scan = scanClear
+			w.Restart()
+		} else if w.Next > w.scanFrom {
+			w.scan, w.Next, w.after = scanCompare, w.scanFrom, c.journal.Head().LSN
+		}
+		for _, e := range w.journaled {
+			w.Changed(e)
+		}
+	}
+	// Reads return journaled blocks from memory until they are drained, and a comparison stores sums.
+	err := errors.Join(c.disks.Drain(ctx), c.verify.discardSums())
+	if err != nil || !c.idle() {
+		err = errors.Join(err, c.forgetSaved())
+	}
+	if err == nil {
+		c.since = since
+	}
+	return err
 }
 
 // restartScan starts the scan of a disk again, because its changes are not known.
@@ -187,7 +203,7 @@ func (c *capturer) restartScan(ctx context.Context, w *diskWork) error {
 		return err
 	}
 	// Until they are drained, reads return the blocks of earlier cuts from memory.
-	if err := errors.Join(c.save(""), c.disks.Drain(ctx), c.verify.discardSums()); err != nil {
+	if err := errors.Join(c.forgetSaved(), c.disks.Drain(ctx), c.verify.discardSums()); err != nil {
 		return err
 	}
 	switch {
@@ -195,7 +211,7 @@ func (c *capturer) restartScan(ctx context.Context, w *diskWork) error {
 		w.scan = scanClear
 	case w.scan != scanClear:
 		if w.scan == noScan {
-			c.log.Info("the VM's record of changed blocks is gone, so the disk is compared with the secondary site", "disk", w.Disk.Name)
+			c.log.Info("the machine's record of changed blocks is gone, so the disk is compared with the secondary site", "disk", w.Disk.Name)
 		}
 		w.scan, w.after = scanCompare, c.journal.Head().LSN
 	}
@@ -208,12 +224,12 @@ func (c *capturer) followSize(ctx context.Context, w *diskWork, size uint64) err
 	switch size -= size % redoubt.SectorSize; {
 	case size < w.Disk.Size:
 		c.since = "" // the bitmap forgets the range that was cut off
-		return cmp.Or(c.save(""), errShrunk(w.Disk, size))
+		return cmp.Or(c.forgetSaved(), errShrunk(w.Disk, size))
 	case size == w.Disk.Size, w.absent, c.authority.identity().joins(w.Disk.ID):
 		w.outgrown = size > w.Disk.Size
 		return nil
 	}
-	if err := c.save(""); err != nil {
+	if err := c.forgetSaved(); err != nil {
 		return err
 	}
 	grown, err := c.growth.grow(ctx, w.Disk.Name, GrowOptions{Size: size, Zero: true})

@@ -58,6 +58,8 @@ type Config struct {
 
 	// Tenant makes the Tenant of a group that is about to be opened. It may be nil.
 	Tenant func(redoubt.GroupID, Premises) Tenant
+	// CaptureProgress returns the result of Group.CaptureProgress on the host from which a group has moved here. It may be nil.
+	CaptureProgress func(redoubt.GroupID) []byte
 
 	Logger *slog.Logger
 	Now    func() time.Time
@@ -102,6 +104,11 @@ type GroupConfig struct {
 	CaptureEvery time.Duration
 	// Machine takes those cuts. If it is nil, the group's Tenant must implement capture.Machine.
 	Machine capture.Machine
+	// Server says that the machine is this host itself. The journal is then in memory, so a reboot loses
+	// it, and nothing is written to DataDir regularly, because each cut would contain that.
+	Server bool
+	// CaptureHold is for how long a cut of a server may hold back its writes.
+	CaptureHold time.Duration
 	// BookmarkEvery is the time between two scheduled bookmarks; 0: none.
 	BookmarkEvery time.Duration
 	PollInterval  time.Duration // how often a fenced source asks; default 1 s

@@ -48,6 +48,7 @@ type core struct {
 
 	clock       atomic.Pointer[time.Time] // dates the records of a cut; nil between cuts
 	journalFull bell.Bell                 // rung when a write finds no room
+	tenantGone  atomic.Bool               // a planned failover has shut the tenant down
 }
 
 // cursorName is the journal's cursor of the stream to the secondary site.

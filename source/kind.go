@@ -32,10 +32,14 @@ type kind interface {
 	// compare does one attempt of a verification, and returns the pause before the next.
 	compare(a *attempt) (time.Duration, error)
 
+	// readAhead is polled by a planned failover before its tenant is asked to leave, until little is left to read.
+	readAhead(ctx context.Context, job uint64) (done bool, err error)
 	// readLastWrites is polled by a planned failover whose tenant has left, until the journal has
-	// all that the tenant wrote. cancelLastRead ends that work, if there is any.
+	// all that the tenant wrote. cancelLastRead ends the work of both, if there is any.
 	readLastWrites(ctx context.Context, job uint64) (done bool, err error)
 	cancelLastRead()
+	// estimateLastRead returns the cost of that work, without the time on the link.
+	estimateLastRead(ctx context.Context, fullRead bool) (Estimate, error)
 	// stop ends all writes for a planned failover. On an error everything is as it was.
 	stop(ctx context.Context, o *ship.JobOrder) (*ship.JobReport, error)
 
@@ -61,6 +65,8 @@ type diskAccess interface {
 	// endApplying ends reverse replication's use of the disks. closeStorage does not drain them first.
 	endApplying() error
 	closeStorage() error
+	// failBack is endApplying for a host that becomes the writer of w's epoch. The caller holds step.
+	failBack(ctx context.Context, w ship.Welcome) error
 }
 
 // traits are the facts about a kind on which shared code depends.
@@ -98,6 +104,7 @@ func (t *traits) supports(op, object string) error {
 // backlog is what the disks are known to hold and the journal does not have yet, in bytes.
 type backlog struct {
 	changed, unscanned uint64
+	scan               ship.Scan
 	activity           string // what the host is doing about it; empty if there is nothing to do
 }
 

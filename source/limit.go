@@ -95,7 +95,7 @@ func (l *limit) holding() string {
 
 // delays says why the group ships less than it could.
 func (g *Group) delays() ship.Delays {
-	return ship.Delays{FirstCopy: g.copy.waitsFor(), Limit: g.contact.limit.holding(), Adding: uint32(len(g.authority.identity().Joining))}
+	return ship.Delays{FirstCopy: g.copy.waitsFor(), Limit: g.contact.limit.holding(), Adding: uint32(len(g.authority.identity().Joining)), Scan: g.kind.backlog().scan}
 }
 
 // lead returns how many bytes a copier may be ahead of the acknowledgements. Writes queue

@@ -87,7 +87,7 @@ func (o *opening) recall() (start uint64, until journalMark, err error) {
 	start = max(newest, number) + 1
 	making := !known || was.ID == "" && was.Start > 0 // a crash came before it was noted
 	switch {
-	case missing && (making || told):
+	case missing && (making || told), missing && o.cfg.Server:
 		return start, journalMark{Start: start}, nil
 	case missing:
 		return refuse("the group's journal is missing", redoubt.ErrNotFound, "check that the journal's file system is mounted. ")

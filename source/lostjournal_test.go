@@ -216,7 +216,9 @@ func TestFenceOutlivesTheJournal(t *testing.T) {
 			r.Mode = ModeReplica
 			return g.authority.setRole(r)
 		},
-		"stopped": func(g *Group) error { return g.stopper.stopClients(&ship.JobOrder{ID: 7}, func() error { return nil }) },
+		"stopped": func(g *Group) error {
+			return g.stopper.stopClients(&ship.JobOrder{ID: 7}, func() error { return nil }, nil)
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newLossBed(t)

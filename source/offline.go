@@ -47,6 +47,9 @@ func (r imageRecord) leftItsPath(closed bool) bool { return r.Detached || closed
 // open starts to watch the images, and reports what has happened to them since the group was
 // last open. It comes before anything changes the images, their traces or their marks.
 func (in *interference) open(o *opening) error {
+	if in.cfg.Server { // its only image has the definition, which is generated, and traces would be writes to a protected disk
+		return nil
+	}
 	state, noted, err := loadState[imageState](in.core, imageStateKey)
 	if err != nil {
 		return err

@@ -46,6 +46,11 @@ func openGroup(host *Config, cfg GroupConfig) (*Group, error) {
 	if host.Tenant != nil {
 		g.lodger = host.Tenant(cfg.Name, Premises{g})
 	}
+	if t, ok := g.lodger.(admitter); ok {
+		if err := t.Admit(); err != nil {
+			return nil, err
+		}
+	}
 	o := g.opening()
 	if err := g.open(o); err != nil {
 		for _, im := range o.images {

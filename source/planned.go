@@ -60,6 +60,7 @@ func (p *planned) run(ctx context.Context) {
 	p.again.Stop()
 	defer p.again.Stop()
 	defer p.kind.cancelLastRead()
+	defer p.tenantGone.Store(false)
 	for ctx.Err() == nil {
 		if _, ok := p.authority.stopped(); !ok && p.report == nil {
 			if !p.news.Wait(ctx, nil) {
@@ -122,6 +123,7 @@ func (p *planned) act(ctx context.Context, o *ship.JobOrder) time.Duration {
 	s, held := p.authority.stopped()
 	if o == nil || o.Step == "resume" {
 		p.tenant().Stay()
+		p.tenantGone.Store(false)
 		p.kind.cancelLastRead()
 	}
 	unverified := ""
@@ -252,10 +254,18 @@ func (p *planned) catchUp(ctx context.Context, o *ship.JobOrder) time.Duration {
 		if time.Since(p.since) > catchUpPatience {
 			lag = closeLagMost
 		}
-		// A machine runs until the link has caught up; what its shutdown writes is shipped, too.
-		if p.leaving == o.ID || p.closeBehind(lag) && p.kind.backlog().bytes() == 0 {
-			p.leaving = o.ID
-			gone, err := p.tenant().Leave(o.ID)
+		if p.leaving != o.ID {
+			ready, err := p.kind.readAhead(ctx, o.ID)
+			if err != nil {
+				return p.refuse(o.ID, err.Error(), redoubt.Hint(err))
+			}
+			// A machine runs until the link has caught up; what its shutdown writes is shipped, too.
+			if ready && p.closeBehind(lag) && p.kind.backlog().bytes() == 0 {
+				p.leaving = o.ID
+			}
+		}
+		if p.leaving == o.ID {
+			gone, err := p.leave(o.ID)
 			shuttingDown = !gone
 			if gone && err == nil {
 				gone, err = p.kind.readLastWrites(ctx, o.ID)
@@ -271,7 +281,9 @@ func (p *planned) catchUp(ctx context.Context, o *ship.JobOrder) time.Duration {
 		_ = uptime.Sleep(ctx, lookAgain)
 	}
 	r.Head, r.Acked = p.journal.Head().LSN, p.shipped()
-	if shuttingDown {
+	if shuttingDown && p.cfg.Server {
+		r.Head, r.Acked, r.Hint = 0, 0, "the server is stopping its services"
+	} else if shuttingDown {
 		r.Head, r.Acked, r.Hint = 0, 0, "the host is waiting for the VM to shut down"
 	} else if b := p.kind.backlog(); b.activity != "" && r.What == ship.JobProgress { // count the bytes of the disks instead
 		size := p.verify.copy.size()
@@ -293,7 +305,7 @@ func (p *planned) stop(ctx context.Context, o *ship.JobOrder, held bool) time.Du
 		if err == nil {
 			return lookAgain
 		}
-	} else if gone, refusal := p.tenant().Leave(o.ID); refusal != nil {
+	} else if gone, refusal := p.leave(o.ID); refusal != nil {
 		err = refusal
 	} else if !gone { // it was started again, or this daemon was
 		p.noteNews()

@@ -29,7 +29,9 @@ func (a *authority) awaitsResync(w ship.Welcome) bool {
 // begun the resynchronisation that it needs, and begins it then. Until then
 // writes go on, and nothing of the journal is worth keeping.
 func (m writer) awaitResync(ctx context.Context, w ship.Welcome) {
-	if w.Lost != "" && !w.Seeding {
+	if m.cfg.Server { // this follows every reboot, and the tenant orders the resynchronisation
+		m.tenant().Changed()
+	} else if w.Lost != "" && !w.Seeding {
 		m.log.Error("replication has stopped: the secondary site requires a resynchronisation", "why", w.Lost, "hint", "at the secondary site, run redoubt resync "+string(m.cfg.Name))
 	}
 	for err := error(nil); ctx.Err() == nil; w, err = m.contact.ask(ctx) {

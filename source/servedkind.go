@@ -39,8 +39,12 @@ func (*servedKind) reopenStorage() error                                 { retur
 func (*servedKind) endApplying() error                                   { return nil }
 func (*servedKind) closeStorage() error                                  { return nil }
 func (*servedKind) readLastWrites(context.Context, uint64) (bool, error) { return true, nil }
+func (*servedKind) failBack(context.Context, ship.Welcome) error         { return nil }
+func (*servedKind) readAhead(context.Context, uint64) (bool, error)      { return true, nil }
 func (*servedKind) cancelLastRead()                                      {}
 func (*servedKind) backlog() backlog                                     { return backlog{} }
+
+func (*servedKind) estimateLastRead(context.Context, bool) (Estimate, error) { return Estimate{}, nil }
 
 func (k *servedKind) openReverse(disks []redoubt.Disk) error {
 	return k.group.growth.catchUpSizes(disks)
@@ -115,7 +119,7 @@ func (k *servedKind) stop(ctx context.Context, o *ship.JobOrder) (*ship.JobRepor
 	sp.frozen = thaw
 	sp.mu.Unlock()
 	crashpoint.Here("source.stop.frozen")
-	if err := sp.stopClients(o, func() error { return nil }); err != nil {
+	if err := sp.stopClients(o, func() error { return nil }, nil); err != nil {
 		sp.thaw()
 		return nil, err
 	}

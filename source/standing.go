@@ -38,7 +38,7 @@ func (a *authority) openRole() (err error) {
 	a.role = Role{Mode: ModeWriter, Epoch: e, Lineage: redoubt.Lineage{{Epoch: e}}}
 	id := a.identity()
 	why := id.Barred
-	if id.Journal.ID == a.journal.ID() || why == nil {
+	if id.Journal.ID == a.journal.ID() || why == nil || a.cfg.Server { // a server's tenant keeps its fence
 		return nil
 	}
 	if a.role, err = a.role.after(evFenced, cause{lineage: why.By, reason: why.Reason}); err != nil {

@@ -229,6 +229,6 @@ func (o *outlook) watch(ctx context.Context) {
 			}
 			o.note(o.host.Now(), bytes) // the next rate must not include the idle time
 		}
-		_ = uptime.Sleep(ctx, outlookEvery)
+		_ = uptime.Sleep(ctx, uptime.UntilTick(outlookEvery))
 	}
 }

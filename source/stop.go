@@ -56,8 +56,8 @@ func (sp *stopper) thaw() {
 }
 
 // stopClients stops the clients for good: the head is final, durable, and said to be so on disk.
-// appendLast may add records once no client can.
-func (sp *stopper) stopClients(o *ship.JobOrder, appendLast func() error) error {
+// appendLast may add records once no client can. checkProof, unless nil, may reject what was read for the proof.
+func (sp *stopper) stopClients(o *ship.JobOrder, appendLast, checkProof func() error) error {
 	s := stopped{Job: o.ID, Epoch: sp.authority.Role().Epoch, Limit: o.Limit}
 	sp.authority.step.Lock()
 	defer sp.authority.step.Unlock()
@@ -73,6 +73,9 @@ func (sp *stopper) stopClients(o *ship.JobOrder, appendLast func() error) error 
 	}
 	if err == nil {
 		s.Proof, s.Sum, err = sp.proof(s.Head)
+	}
+	if err == nil && checkProof != nil {
+		err = checkProof()
 	}
 	if err == nil {
 		err = sp.authority.keepStop(s)
@@ -117,7 +120,7 @@ func (sp *stopper) report() (*ship.JobReport, error) {
 	if !ok {
 		return nil, &redoubt.Error{Op: "stop writes to group", Object: string(sp.cfg.Name), Err: redoubt.ErrState}
 	}
-	return &ship.JobReport{ID: s.Job, What: ship.JobStopped, Head: s.Head, Acked: sp.shipped(), Held: sp.heldFor(s), Sum: s.Sum, Proof: s.Proof}, nil
+	return &ship.JobReport{ID: s.Job, What: ship.JobStopped, Head: s.Head, Acked: sp.shipped(), Held: sp.heldFor(s), Down: int64(sp.downFor(s.Job)), Sum: s.Sum, Proof: s.Proof}, nil
 }
 
 func (sp *stopper) heldFor(s stopped) int64 { return max(0, sp.host.Now().UnixNano()-s.At) }

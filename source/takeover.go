@@ -47,7 +47,7 @@ func (m writer) takeOver(w ship.Welcome) error {
 		return err
 	}
 	m.replica().swap(nil)
-	if err := m.kind.endApplying(); err != nil {
+	if err := m.kind.failBack(m.running, w); err != nil {
 		return err
 	}
 	head := m.journal.Head().LSN

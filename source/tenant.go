@@ -3,6 +3,7 @@ package source
 import (
 	"cmp"
 	"context"
+	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/blockdev"
@@ -23,6 +24,9 @@ type Tenant interface {
 	// Stay says that no planned failover is under way.
 	Stay()
 }
+
+// admitter is a Tenant that can keep its group from being opened.
+type admitter interface{ Admit() error }
 
 // noTenant is that of a host without Config.Tenant.
 type noTenant struct{ freeze.Guest }
@@ -59,6 +63,9 @@ func (p Premises) Stopped() bool {
 
 // Members returns the disks that recovery points have: not those that are being added.
 func (p Premises) Members() []redoubt.Disk { return p.authority.identity().members() }
+
+// CaptureHold returns the GroupConfig.CaptureHold that is in force.
+func (p Premises) CaptureHold() time.Duration { return p.settings().CaptureHold }
 
 // InUse reports whether any disk has a client.
 func (p Premises) InUse() bool { return p.exports.inUse() }

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/compare"
@@ -200,13 +201,17 @@ func afterPass(t trust.Group, r *compare.Record, uncompared []redoubt.DiskID) tr
 
 // beginProof returns a function that ends the present doubts about a captured VM's disks, unless new
 // ones arise first. A failback does not wait for this host's own pass, and its first cut would turn
-// the doubts into damage.
+// the doubts into damage. The function also records the proof for provenIn.
 func (v *verifier) beginProof() (proven func() error) {
 	covered := slices.DeleteFunc(diskIDs(v.comparedDisks()), func(id redoubt.DiskID) bool { return !v.doubts(id) })
+	epoch := v.journal.Epoch()
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	trusted := v.state.Trusted
 	return func() error {
+		v.mu.Lock()
+		v.proof = storageProof{epoch, trusted, time.Now()}
+		v.mu.Unlock()
 		if v.watchesDisks || len(covered) == 0 {
 			return nil
 		}

@@ -122,6 +122,7 @@ type verifier struct {
 
 	mu        sync.Mutex
 	state     verifyState
+	proof     storageProof // the last one
 	st        VerifyStatus // Done, All, Last, Err, Obstacle and Repaired
 	attempt   *attempt     // nil unless the loop works on state.Pass
 	suspended bool

@@ -206,9 +206,9 @@ func (v *verifier) differingDisks(r *compare.Record) (ids []redoubt.DiskID) {
 	return ids
 }
 
-// compareOnce compares one part of a scheduled pass, or all of another. Unless checkRead is nil, it
-// says afterwards whether what was read can be relied on.
-func (v *verifier) compareOnce(a *attempt, checkRead func() error) (wait time.Duration, err error) {
+// compareOnce compares one part of a scheduled pass, or all of another. from is nil unless the disks
+// are read from a cut.
+func (v *verifier) compareOnce(a *attempt, from *reading) (wait time.Duration, err error) {
 	p := a.pass
 	writes := v.digests.Watch(v.journal)
 	defer writes.Close()
@@ -218,6 +218,9 @@ func (v *verifier) compareOnce(a *attempt, checkRead func() error) (wait time.Du
 	}
 	defer c.Close()
 	o := v.compareOptions(p, writes)
+	if from != nil {
+		o.Writes = cutWrites{writes, from}
+	}
 	if p.Kind == passSkipped {
 		return 0, v.compareSkipped(a.ctx, c, o)
 	}
@@ -230,10 +233,13 @@ func (v *verifier) compareOnce(a *attempt, checkRead func() error) (wait time.Du
 	if p.Kind == passScheduled || v.readsCuts() {
 		budget = partBytes
 	}
+	if from != nil && o.Rate > 0 { // a cut can end only between two parts
+		budget = min(budget, uint64(o.Rate))
+	}
 	passedBefore, began := v.status().Done, time.Now()
 	part, err := compare.VerifyPart(a.ctx, c, o, p.Next, budget)
-	if err == nil && checkRead != nil {
-		err = checkRead()
+	if err == nil && from != nil {
+		err = unavailable(from.cut.Check())
 	}
 	if err == nil {
 		err = v.noteSkipped(part.Skipped)

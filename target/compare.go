@@ -63,11 +63,15 @@ func (c comparisons) OpenImage(ctx context.Context, peer pki.Identity, a compare
 	if err != nil {
 		return nil, err
 	}
+	image := pacedImage{v, c.pace}
+	if a.Urgent {
+		image.pace = nil
+	}
 	if a.Torn && c.catalog.Redundancy(g.ID).Lost > 0 {
-		return lossyImage{pacedImage{v, c.pace}}, nil
+		return lossyImage{image}, nil
 	}
 	if a.Torn {
-		return pacedImage{v, c.pace}, nil
+		return image, nil
 	}
 	if a.Branch != "" {
 		if err := c.pinForHost(ctx, &g, a.Branch, at); err != nil {
@@ -78,7 +82,7 @@ func (c comparisons) OpenImage(ctx context.Context, peer pki.Identity, a compare
 	}
 	// The writer may read what its disks ought to hold now, and nothing of the past.
 	readable := at == g.Committed && g.Writer == catalog.SourceWriter(g.Source)
-	return pointImage{pacedImage{v, c.pace}, c.Digests(a.Group, v), readable, c.history, &g}, nil
+	return pointImage{image, c.Digests(a.Group, v), readable, c.history, &g}, nil
 }
 
 // comparedBy returns the group if peer is its source.
@@ -113,12 +117,16 @@ func verification(r compare.Record, by string) catalog.Verification {
 // pacedImage is a View that is read no faster than ingest leaves room for.
 type pacedImage struct {
 	*view.View
-	pace *pace.Pacer
+	pace *pace.Pacer // nil: no limit
 }
 
 // Read fills p with what the disk held.
 func (i pacedImage) Read(ctx context.Context, d redoubt.DiskID, p []byte, off uint64) error {
-	if err := i.pace.Wait(ctx, int64(len(p))); err != nil {
+	err := ctx.Err()
+	if i.pace != nil {
+		err = i.pace.Wait(ctx, int64(len(p)))
+	}
+	if err != nil {
 		return err
 	}
 	return i.ReadThrough(d, p, off)

@@ -1,9 +1,11 @@
 package target
 
 import (
+	"context"
 	"errors"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
@@ -11,6 +13,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/seeded"
 	"github.com/redoubt-dr/redoubt/ship"
+	"github.com/redoubt-dr/redoubt/target/pace"
 )
 
 // greet says hello to the group's owner as the source does, changed by change.
@@ -116,4 +119,19 @@ func TestNothingStoredIsZeros(t *testing.T) {
 		}
 	}
 	noErr(t, im.Close())
+
+	// At a byte a second, only an urgent comparison can read them.
+	slow := *s.nodes[0].store.comparer
+	slow.pace = pace.New(1)
+	for urgent, limit := range map[bool]time.Duration{true: time.Minute, false: 50 * time.Millisecond} {
+		im, err := slow.Comparisons().OpenImage(t.Context(), pki.Identity{Role: pki.RoleSource, Name: "host1"}, compare.Ask{Group: src.group, UUID: "u", Torn: true, Urgent: urgent})
+		noErr(t, err)
+		ctx, cancel := context.WithTimeout(t.Context(), limit)
+		read := func() error { return im.Read(ctx, im.Disks()[0].ID, make([]byte, 4096), 0) }
+		if err := errors.Join(read(), read()); (err == nil) != urgent {
+			t.Errorf("urgent %v: %v", urgent, err)
+		}
+		cancel()
+		noErr(t, im.Close())
+	}
 }

@@ -76,6 +76,7 @@ func (t *contactTable) Delays(id redoubt.GroupID) ship.Delays {
 	c := t.get(id)
 	if time.Since(c.heard) > contactFresh {
 		c.Delays.Limit = "" // the lack of contact is the limit now
+		c.Delays.Scan = ship.Scan{}
 	}
 	return c.Delays
 }

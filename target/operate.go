@@ -117,7 +117,7 @@ func (o *operator) recordJobReport(ctx context.Context, g catalog.Group, r *ship
 	case ship.JobReady:
 		c.What = catalog.ToldReady
 	case ship.JobStopped:
-		c.What = catalog.ToldStopped
+		c.What, c.Held = catalog.ToldStopped, o.downtimeAtHost(g.ID, r)
 	case ship.JobRefused:
 		c.What = catalog.ToldRefused
 	case ship.JobResumed:
@@ -131,4 +131,15 @@ func (o *operator) recordJobReport(ctx context.Context, g catalog.Group, r *ship
 		return g, err
 	}
 	return o.group(g.ID)
+}
+
+// downtimeAtHost returns the nanoseconds since a host stopped its writes, or began to shut their machine
+// down. A host of version 0.3.0 does not report the shutdown, although it may have read a captured VM's
+// disks for hours since, so the whole job counts then.
+func (o *operator) downtimeAtHost(id redoubt.GroupID, r *ship.JobReport) int64 {
+	_, captured := o.catalog.NewestCut(id)
+	if j, ok := o.catalog.Job(id, r.ID); ok && captured && r.Down == 0 {
+		return max(r.Held, o.now().UnixNano()-j.Began)
+	}
+	return max(r.Held, r.Down)
 }

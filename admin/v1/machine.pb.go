@@ -44,6 +44,7 @@ type Machine struct {
 	// What kind of problem it is: "half-merged", "stale-overlays" or "other". Only its host reports
 	// this, and version 0.3.0 does not.
 	ProblemKind   string `protobuf:"bytes,23,opt,name=problem_kind,json=problemKind,proto3" json:"problem_kind,omitempty"`
+	Server        bool   `protobuf:"varint,24,opt,name=server,proto3" json:"server,omitempty"` // the machine is the protected host itself, and not one of its VMs
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -162,6 +163,13 @@ func (x *Machine) GetProblemKind() string {
 	return ""
 }
 
+func (x *Machine) GetServer() bool {
+	if x != nil {
+		return x.Server
+	}
+	return false
+}
+
 // Capture describes the snapshots of a machine that keeps its own disks. The group's lag is the age
 // of the newest snapshot that the secondary site has stored.
 type Capture struct {
@@ -171,6 +179,7 @@ type Capture struct {
 	Problem         string                 `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"`                                          // why snapshots keep failing or stay postponed; empty: they do not
 	Hint            string                 `protobuf:"bytes,4,opt,name=hint,proto3" json:"hint,omitempty"`                                                // what to do about it
 	Postponed       bool                   `protobuf:"varint,5,opt,name=postponed,proto3" json:"postponed,omitempty"`                                     // the problem ends by itself, for example when a backup job does
+	Scan            *ScanProgress          `protobuf:"bytes,10,opt,name=scan,proto3" json:"scan,omitempty"`                                               // unset unless whole disks are being compared or copied
 	// Only the host reports the following.
 	LastSnapshot    *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=last_snapshot,json=lastSnapshot,proto3" json:"last_snapshot,omitempty"`           // unset: none since the daemon started
 	UnreadBytes     uint64                 `protobuf:"varint,7,opt,name=unread_bytes,json=unreadBytes,proto3" json:"unread_bytes,omitempty"`             // have changed, and are not in the journal yet
@@ -245,6 +254,13 @@ func (x *Capture) GetPostponed() bool {
 	return false
 }
 
+func (x *Capture) GetScan() *ScanProgress {
+	if x != nil {
+		return x.Scan
+	}
+	return nil
+}
+
 func (x *Capture) GetLastSnapshot() *timestamppb.Timestamp {
 	if x != nil {
 		return x.LastSnapshot
@@ -273,6 +289,67 @@ func (x *Capture) GetMoved() bool {
 	return false
 }
 
+// ScanProgress is the progress of a comparison or copy of a machine's disks. The sizes include holes.
+type ScanProgress struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	DoneBytes        uint64                 `protobuf:"varint,1,opt,name=done_bytes,json=doneBytes,proto3" json:"done_bytes,omitempty"`
+	TotalBytes       uint64                 `protobuf:"varint,2,opt,name=total_bytes,json=totalBytes,proto3" json:"total_bytes,omitempty"`
+	RemainingSeconds float64                `protobuf:"fixed64,3,opt,name=remaining_seconds,json=remainingSeconds,proto3" json:"remaining_seconds,omitempty"` // at the recent speed; 0: not known
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *ScanProgress) Reset() {
+	*x = ScanProgress{}
+	mi := &file_admin_v1_machine_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ScanProgress) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ScanProgress) ProtoMessage() {}
+
+func (x *ScanProgress) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_machine_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ScanProgress.ProtoReflect.Descriptor instead.
+func (*ScanProgress) Descriptor() ([]byte, []int) {
+	return file_admin_v1_machine_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ScanProgress) GetDoneBytes() uint64 {
+	if x != nil {
+		return x.DoneBytes
+	}
+	return 0
+}
+
+func (x *ScanProgress) GetTotalBytes() uint64 {
+	if x != nil {
+		return x.TotalBytes
+	}
+	return 0
+}
+
+func (x *ScanProgress) GetRemainingSeconds() float64 {
+	if x != nil {
+		return x.RemainingSeconds
+	}
+	return 0
+}
+
 // MachineDisk is a disk that a machine can write to.
 type MachineDisk struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -285,7 +362,7 @@ type MachineDisk struct {
 
 func (x *MachineDisk) Reset() {
 	*x = MachineDisk{}
-	mi := &file_admin_v1_machine_proto_msgTypes[2]
+	mi := &file_admin_v1_machine_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -297,7 +374,7 @@ func (x *MachineDisk) String() string {
 func (*MachineDisk) ProtoMessage() {}
 
 func (x *MachineDisk) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_machine_proto_msgTypes[2]
+	mi := &file_admin_v1_machine_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -310,7 +387,7 @@ func (x *MachineDisk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MachineDisk.ProtoReflect.Descriptor instead.
 func (*MachineDisk) Descriptor() ([]byte, []int) {
-	return file_admin_v1_machine_proto_rawDescGZIP(), []int{2}
+	return file_admin_v1_machine_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *MachineDisk) GetTarget() string {
@@ -347,7 +424,7 @@ type SetMachineRequest struct {
 
 func (x *SetMachineRequest) Reset() {
 	*x = SetMachineRequest{}
-	mi := &file_admin_v1_machine_proto_msgTypes[3]
+	mi := &file_admin_v1_machine_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -359,7 +436,7 @@ func (x *SetMachineRequest) String() string {
 func (*SetMachineRequest) ProtoMessage() {}
 
 func (x *SetMachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_machine_proto_msgTypes[3]
+	mi := &file_admin_v1_machine_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -372,7 +449,7 @@ func (x *SetMachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMachineRequest.ProtoReflect.Descriptor instead.
 func (*SetMachineRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_machine_proto_rawDescGZIP(), []int{3}
+	return file_admin_v1_machine_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *SetMachineRequest) GetGroup() string {
@@ -407,7 +484,7 @@ type SetMachineResponse struct {
 
 func (x *SetMachineResponse) Reset() {
 	*x = SetMachineResponse{}
-	mi := &file_admin_v1_machine_proto_msgTypes[4]
+	mi := &file_admin_v1_machine_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -419,7 +496,7 @@ func (x *SetMachineResponse) String() string {
 func (*SetMachineResponse) ProtoMessage() {}
 
 func (x *SetMachineResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_machine_proto_msgTypes[4]
+	mi := &file_admin_v1_machine_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -432,7 +509,7 @@ func (x *SetMachineResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMachineResponse.ProtoReflect.Descriptor instead.
 func (*SetMachineResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_machine_proto_rawDescGZIP(), []int{4}
+	return file_admin_v1_machine_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *SetMachineResponse) GetEpoch() uint64 {
@@ -452,13 +529,14 @@ func (x *SetMachineResponse) GetLsn() uint64 {
 type ProbeMachineRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Estimate      bool                   `protobuf:"varint,2,opt,name=estimate,proto3" json:"estimate,omitempty"` // also estimate the outage of a planned failover
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ProbeMachineRequest) Reset() {
 	*x = ProbeMachineRequest{}
-	mi := &file_admin_v1_machine_proto_msgTypes[5]
+	mi := &file_admin_v1_machine_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -470,7 +548,7 @@ func (x *ProbeMachineRequest) String() string {
 func (*ProbeMachineRequest) ProtoMessage() {}
 
 func (x *ProbeMachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_machine_proto_msgTypes[5]
+	mi := &file_admin_v1_machine_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -483,7 +561,7 @@ func (x *ProbeMachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProbeMachineRequest.ProtoReflect.Descriptor instead.
 func (*ProbeMachineRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_machine_proto_rawDescGZIP(), []int{5}
+	return file_admin_v1_machine_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ProbeMachineRequest) GetGroup() string {
@@ -493,18 +571,28 @@ func (x *ProbeMachineRequest) GetGroup() string {
 	return ""
 }
 
+func (x *ProbeMachineRequest) GetEstimate() bool {
+	if x != nil {
+		return x.Estimate
+	}
+	return false
+}
+
 // ProbeMachineResponse is about a planned failover while the host has production, and about a failback otherwise.
 type ProbeMachineResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Lacks         []string               `protobuf:"bytes,1,rep,name=lacks,proto3" json:"lacks,omitempty"` // why the operation would fail
-	Risks         []string               `protobuf:"bytes,2,rep,name=risks,proto3" json:"risks,omitempty"` // warnings
+	Lacks         []string               `protobuf:"bytes,1,rep,name=lacks,proto3" json:"lacks,omitempty"`                                // why the operation would fail
+	Risks         []string               `protobuf:"bytes,2,rep,name=risks,proto3" json:"risks,omitempty"`                                // warnings
+	FullRead      string                 `protobuf:"bytes,3,opt,name=full_read,json=fullRead,proto3" json:"full_read,omitempty"`          // why whole disks would be read while the machine is down; empty: only its last changes
+	Outage        *OutageEstimate        `protobuf:"bytes,4,opt,name=outage,proto3" json:"outage,omitempty"`                              // the host's parts of it, if they were requested
+	OutageError   string                 `protobuf:"bytes,5,opt,name=outage_error,json=outageError,proto3" json:"outage_error,omitempty"` // why there is no estimate
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ProbeMachineResponse) Reset() {
 	*x = ProbeMachineResponse{}
-	mi := &file_admin_v1_machine_proto_msgTypes[6]
+	mi := &file_admin_v1_machine_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -516,7 +604,7 @@ func (x *ProbeMachineResponse) String() string {
 func (*ProbeMachineResponse) ProtoMessage() {}
 
 func (x *ProbeMachineResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_machine_proto_msgTypes[6]
+	mi := &file_admin_v1_machine_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -529,7 +617,7 @@ func (x *ProbeMachineResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProbeMachineResponse.ProtoReflect.Descriptor instead.
 func (*ProbeMachineResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_machine_proto_rawDescGZIP(), []int{6}
+	return file_admin_v1_machine_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ProbeMachineResponse) GetLacks() []string {
@@ -546,11 +634,125 @@ func (x *ProbeMachineResponse) GetRisks() []string {
 	return nil
 }
 
+func (x *ProbeMachineResponse) GetFullRead() string {
+	if x != nil {
+		return x.FullRead
+	}
+	return ""
+}
+
+func (x *ProbeMachineResponse) GetOutage() *OutageEstimate {
+	if x != nil {
+		return x.Outage
+	}
+	return nil
+}
+
+func (x *ProbeMachineResponse) GetOutageError() string {
+	if x != nil {
+		return x.OutageError
+	}
+	return ""
+}
+
+// OutageEstimate is the expected time from a machine's shutdown to its start at the secondary site.
+type OutageEstimate struct {
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Seconds         float64                `protobuf:"fixed64,1,opt,name=seconds,proto3" json:"seconds,omitempty"`                                        // the sum of the three times below
+	ShutdownSeconds float64                `protobuf:"fixed64,2,opt,name=shutdown_seconds,json=shutdownSeconds,proto3" json:"shutdown_seconds,omitempty"` // as in the last planned failover; 0: not measured
+	TransferSeconds float64                `protobuf:"fixed64,3,opt,name=transfer_seconds,json=transferSeconds,proto3" json:"transfer_seconds,omitempty"` // to read and send the bytes below, at measured rates
+	StartSeconds    float64                `protobuf:"fixed64,4,opt,name=start_seconds,json=startSeconds,proto3" json:"start_seconds,omitempty"`          // to switch sites and start the machine, as in the last planned failover; 0: not measured
+	ReadBytes       uint64                 `protobuf:"varint,5,opt,name=read_bytes,json=readBytes,proto3" json:"read_bytes,omitempty"`
+	SendBytes       uint64                 `protobuf:"varint,6,opt,name=send_bytes,json=sendBytes,proto3" json:"send_bytes,omitempty"`
+	LeftOut         []string               `protobuf:"bytes,7,rep,name=left_out,json=leftOut,proto3" json:"left_out,omitempty"` // what the estimate does not include
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *OutageEstimate) Reset() {
+	*x = OutageEstimate{}
+	mi := &file_admin_v1_machine_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OutageEstimate) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OutageEstimate) ProtoMessage() {}
+
+func (x *OutageEstimate) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_machine_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OutageEstimate.ProtoReflect.Descriptor instead.
+func (*OutageEstimate) Descriptor() ([]byte, []int) {
+	return file_admin_v1_machine_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *OutageEstimate) GetSeconds() float64 {
+	if x != nil {
+		return x.Seconds
+	}
+	return 0
+}
+
+func (x *OutageEstimate) GetShutdownSeconds() float64 {
+	if x != nil {
+		return x.ShutdownSeconds
+	}
+	return 0
+}
+
+func (x *OutageEstimate) GetTransferSeconds() float64 {
+	if x != nil {
+		return x.TransferSeconds
+	}
+	return 0
+}
+
+func (x *OutageEstimate) GetStartSeconds() float64 {
+	if x != nil {
+		return x.StartSeconds
+	}
+	return 0
+}
+
+func (x *OutageEstimate) GetReadBytes() uint64 {
+	if x != nil {
+		return x.ReadBytes
+	}
+	return 0
+}
+
+func (x *OutageEstimate) GetSendBytes() uint64 {
+	if x != nil {
+		return x.SendBytes
+	}
+	return 0
+}
+
+func (x *OutageEstimate) GetLeftOut() []string {
+	if x != nil {
+		return x.LeftOut
+	}
+	return nil
+}
+
 var File_admin_v1_machine_proto protoreflect.FileDescriptor
 
 const file_admin_v1_machine_proto_rawDesc = "" +
 	"\n" +
-	"\x16admin/v1/machine.proto\x12\x10redoubt.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xe3\x02\n" +
+	"\x16admin/v1/machine.proto\x12\x10redoubt.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xfb\x02\n" +
 	"\aMachine\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x12\x12\n" +
@@ -563,17 +765,26 @@ const file_admin_v1_machine_proto_rawDesc = "" +
 	"\bobstacle\x18\x14 \x01(\tR\bobstacle\x12#\n" +
 	"\robstacle_hint\x18\x15 \x01(\tR\fobstacleHint\x12!\n" +
 	"\fstart_failed\x18\x16 \x01(\bR\vstartFailed\x12!\n" +
-	"\fproblem_kind\x18\x17 \x01(\tR\vproblemKind\"\xe6\x02\n" +
+	"\fproblem_kind\x18\x17 \x01(\tR\vproblemKind\x12\x16\n" +
+	"\x06server\x18\x18 \x01(\bR\x06server\"\x9a\x03\n" +
 	"\aCapture\x12)\n" +
 	"\x10interval_seconds\x18\x01 \x01(\x01R\x0fintervalSeconds\x12?\n" +
 	"\rnewest_stored\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\fnewestStored\x12\x18\n" +
 	"\aproblem\x18\x03 \x01(\tR\aproblem\x12\x12\n" +
 	"\x04hint\x18\x04 \x01(\tR\x04hint\x12\x1c\n" +
-	"\tpostponed\x18\x05 \x01(\bR\tpostponed\x12?\n" +
+	"\tpostponed\x18\x05 \x01(\bR\tpostponed\x122\n" +
+	"\x04scan\x18\n" +
+	" \x01(\v2\x1e.redoubt.admin.v1.ScanProgressR\x04scan\x12?\n" +
 	"\rlast_snapshot\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\flastSnapshot\x12!\n" +
 	"\funread_bytes\x18\a \x01(\x04R\vunreadBytes\x12)\n" +
 	"\x10uncompared_bytes\x18\b \x01(\x04R\x0funcomparedBytes\x12\x14\n" +
-	"\x05moved\x18\t \x01(\bR\x05moved\"Q\n" +
+	"\x05moved\x18\t \x01(\bR\x05moved\"{\n" +
+	"\fScanProgress\x12\x1d\n" +
+	"\n" +
+	"done_bytes\x18\x01 \x01(\x04R\tdoneBytes\x12\x1f\n" +
+	"\vtotal_bytes\x18\x02 \x01(\x04R\n" +
+	"totalBytes\x12+\n" +
+	"\x11remaining_seconds\x18\x03 \x01(\x01R\x10remainingSeconds\"Q\n" +
 	"\vMachineDisk\x12\x16\n" +
 	"\x06target\x18\x01 \x01(\tR\x06target\x12\x12\n" +
 	"\x04disk\x18\x02 \x01(\tR\x04disk\x12\x16\n" +
@@ -584,12 +795,26 @@ const file_admin_v1_machine_proto_rawDesc = "" +
 	"\bexcluded\x18\x03 \x03(\tR\bexcluded\"<\n" +
 	"\x12SetMachineResponse\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x10\n" +
-	"\x03lsn\x18\x02 \x01(\x04R\x03lsn\"+\n" +
+	"\x03lsn\x18\x02 \x01(\x04R\x03lsn\"G\n" +
 	"\x13ProbeMachineRequest\x12\x14\n" +
-	"\x05group\x18\x01 \x01(\tR\x05group\"B\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1a\n" +
+	"\bestimate\x18\x02 \x01(\bR\bestimate\"\xbc\x01\n" +
 	"\x14ProbeMachineResponse\x12\x14\n" +
 	"\x05lacks\x18\x01 \x03(\tR\x05lacks\x12\x14\n" +
-	"\x05risks\x18\x02 \x03(\tR\x05risksB0Z.github.com/redoubt-dr/redoubt/admin/v1;adminv1b\x06proto3"
+	"\x05risks\x18\x02 \x03(\tR\x05risks\x12\x1b\n" +
+	"\tfull_read\x18\x03 \x01(\tR\bfullRead\x128\n" +
+	"\x06outage\x18\x04 \x01(\v2 .redoubt.admin.v1.OutageEstimateR\x06outage\x12!\n" +
+	"\foutage_error\x18\x05 \x01(\tR\voutageError\"\xfe\x01\n" +
+	"\x0eOutageEstimate\x12\x18\n" +
+	"\aseconds\x18\x01 \x01(\x01R\aseconds\x12)\n" +
+	"\x10shutdown_seconds\x18\x02 \x01(\x01R\x0fshutdownSeconds\x12)\n" +
+	"\x10transfer_seconds\x18\x03 \x01(\x01R\x0ftransferSeconds\x12#\n" +
+	"\rstart_seconds\x18\x04 \x01(\x01R\fstartSeconds\x12\x1d\n" +
+	"\n" +
+	"read_bytes\x18\x05 \x01(\x04R\treadBytes\x12\x1d\n" +
+	"\n" +
+	"send_bytes\x18\x06 \x01(\x04R\tsendBytes\x12\x19\n" +
+	"\bleft_out\x18\a \x03(\tR\aleftOutB0Z.github.com/redoubt-dr/redoubt/admin/v1;adminv1b\x06proto3"
 
 var (
 	file_admin_v1_machine_proto_rawDescOnce sync.Once
@@ -603,26 +828,30 @@ func file_admin_v1_machine_proto_rawDescGZIP() []byte {
 	return file_admin_v1_machine_proto_rawDescData
 }
 
-var file_admin_v1_machine_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_admin_v1_machine_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_admin_v1_machine_proto_goTypes = []any{
 	(*Machine)(nil),               // 0: redoubt.admin.v1.Machine
 	(*Capture)(nil),               // 1: redoubt.admin.v1.Capture
-	(*MachineDisk)(nil),           // 2: redoubt.admin.v1.MachineDisk
-	(*SetMachineRequest)(nil),     // 3: redoubt.admin.v1.SetMachineRequest
-	(*SetMachineResponse)(nil),    // 4: redoubt.admin.v1.SetMachineResponse
-	(*ProbeMachineRequest)(nil),   // 5: redoubt.admin.v1.ProbeMachineRequest
-	(*ProbeMachineResponse)(nil),  // 6: redoubt.admin.v1.ProbeMachineResponse
-	(*timestamppb.Timestamp)(nil), // 7: google.protobuf.Timestamp
+	(*ScanProgress)(nil),          // 2: redoubt.admin.v1.ScanProgress
+	(*MachineDisk)(nil),           // 3: redoubt.admin.v1.MachineDisk
+	(*SetMachineRequest)(nil),     // 4: redoubt.admin.v1.SetMachineRequest
+	(*SetMachineResponse)(nil),    // 5: redoubt.admin.v1.SetMachineResponse
+	(*ProbeMachineRequest)(nil),   // 6: redoubt.admin.v1.ProbeMachineRequest
+	(*ProbeMachineResponse)(nil),  // 7: redoubt.admin.v1.ProbeMachineResponse
+	(*OutageEstimate)(nil),        // 8: redoubt.admin.v1.OutageEstimate
+	(*timestamppb.Timestamp)(nil), // 9: google.protobuf.Timestamp
 }
 var file_admin_v1_machine_proto_depIdxs = []int32{
-	2, // 0: redoubt.admin.v1.Machine.disks:type_name -> redoubt.admin.v1.MachineDisk
-	7, // 1: redoubt.admin.v1.Capture.newest_stored:type_name -> google.protobuf.Timestamp
-	7, // 2: redoubt.admin.v1.Capture.last_snapshot:type_name -> google.protobuf.Timestamp
-	3, // [3:3] is the sub-list for method output_type
-	3, // [3:3] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	3, // 0: redoubt.admin.v1.Machine.disks:type_name -> redoubt.admin.v1.MachineDisk
+	9, // 1: redoubt.admin.v1.Capture.newest_stored:type_name -> google.protobuf.Timestamp
+	2, // 2: redoubt.admin.v1.Capture.scan:type_name -> redoubt.admin.v1.ScanProgress
+	9, // 3: redoubt.admin.v1.Capture.last_snapshot:type_name -> google.protobuf.Timestamp
+	8, // 4: redoubt.admin.v1.ProbeMachineResponse.outage:type_name -> redoubt.admin.v1.OutageEstimate
+	5, // [5:5] is the sub-list for method output_type
+	5, // [5:5] is the sub-list for method input_type
+	5, // [5:5] is the sub-list for extension type_name
+	5, // [5:5] is the sub-list for extension extendee
+	0, // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_machine_proto_init() }
@@ -636,7 +865,7 @@ func file_admin_v1_machine_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_admin_v1_machine_proto_rawDesc), len(file_admin_v1_machine_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -795,6 +795,7 @@ type MachineFit struct {
 	Runner        string                 `protobuf:"bytes,2,opt,name=runner,proto3" json:"runner,omitempty"` // empty: none could be asked
 	Lacks         []string               `protobuf:"bytes,3,rep,name=lacks,proto3" json:"lacks,omitempty"`   // each with what helps; none: it could
 	LeftOut       []string               `protobuf:"bytes,4,rep,name=left_out,json=leftOut,proto3" json:"left_out,omitempty"`
+	CaptureLimits []string               `protobuf:"bytes,5,rep,name=capture_limits,json=captureLimits,proto3" json:"capture_limits,omitempty"` // what snapshot capture cannot prevent with the host's libvirt and QEMU
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -853,6 +854,13 @@ func (x *MachineFit) GetLacks() []string {
 func (x *MachineFit) GetLeftOut() []string {
 	if x != nil {
 		return x.LeftOut
+	}
+	return nil
+}
+
+func (x *MachineFit) GetCaptureLimits() []string {
+	if x != nil {
+		return x.CaptureLimits
 	}
 	return nil
 }
@@ -984,13 +992,14 @@ const file_admin_v1_runner_proto_rawDesc = "" +
 	"\x05group\x18\x01 \x01(\tR\x05group\"c\n" +
 	"\x15CheckMachinesResponse\x12\x18\n" +
 	"\arunners\x18\x01 \x03(\tR\arunners\x120\n" +
-	"\x04fits\x18\x02 \x03(\v2\x1c.redoubt.admin.v1.MachineFitR\x04fits\"k\n" +
+	"\x04fits\x18\x02 \x03(\v2\x1c.redoubt.admin.v1.MachineFitR\x04fits\"\x92\x01\n" +
 	"\n" +
 	"MachineFit\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x16\n" +
 	"\x06runner\x18\x02 \x01(\tR\x06runner\x12\x14\n" +
 	"\x05lacks\x18\x03 \x03(\tR\x05lacks\x12\x19\n" +
-	"\bleft_out\x18\x04 \x03(\tR\aleftOut\"\x9d\x01\n" +
+	"\bleft_out\x18\x04 \x03(\tR\aleftOut\x12%\n" +
+	"\x0ecapture_limits\x18\x05 \x03(\tR\rcaptureLimits\"\x9d\x01\n" +
 	"\x04Boot\x12\x16\n" +
 	"\x06runner\x18\x01 \x01(\tR\x06runner\x12\x14\n" +
 	"\x05proof\x18\x02 \x01(\tR\x05proof\x12:\n" +

@@ -22,7 +22,7 @@ import (
 // setup.Instance). The lists below say which of them gets a command. The node gets all others.
 var (
 	hostCommands = []string{"protect", "bookmark", "disk add", "disk grow", "disk remove", "group adopt", "group create", "group delete", "group set",
-		"seed export", "vm protect", "vm release"}
+		"seed export", "server release", "vm protect", "vm release"}
 
 	// groupCommands go to the daemon that has the group in their first argument.
 	groupCommands = []string{"branch drop", "branch list", "config show", "disk attach", "disk list", "export", "export list", "failover receipt",

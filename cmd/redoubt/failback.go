@@ -27,7 +27,8 @@ there, the command fails, and a VM that was running returns to the secondary sit
 			return &adminv1.FailbackRequest{Group: g, NoMachine: noMachine, Unproven: unproven, Force: force}
 		},
 		func(w io.Writer, r *adminv1.FailbackResponse) {
-			fmt.Fprintf(w, "%s accepts writes again from position %s, in epoch %d; write downtime %s\n", r.Writer, position(r.Position), r.Epoch, millis(r.PausedMs))
+			label, down := downtime(r.PausedMs, r.OutageMs)
+			fmt.Fprintf(w, "%s accepts writes again from position %s, in epoch %d; %s %s\n", r.Writer, position(r.Position), r.Epoch, label, down)
 		})
 	failBack := c.RunE
 	c.RunE = a.runE(func(c *cobra.Command, args []string) error {

@@ -80,7 +80,7 @@ func (a *app) findWaiting(ctx context.Context, group string) (*adminv1.WaitingGr
 // nameDisks checks that the disks are exactly those of w. The only disk of a group needs no name.
 func nameDisks(c *cobra.Command, disks []*adminv1.ConfiguredDisk, w *adminv1.WaitingGroup) error {
 	if spec := waitingSpec(w); spec.Captured() {
-		return usage(c, spec.CapturedHint(), "group %s captures a VM by snapshots, so its disks have no paths", w.Name)
+		return usage(c, spec.CapturedHint(), "group %s captures a VM or a server by snapshots, so its disks have no paths", w.Name)
 	}
 	if len(disks) == 1 && len(w.Disks) == 1 && disks[0].Name == "" {
 		disks[0].Name = w.Disks[0].Name

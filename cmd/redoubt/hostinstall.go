@@ -50,6 +50,8 @@ fails, the others continue. Run the command again to complete the remaining step
 	f.StringVar(&h.role, "role", "source", "the `ROLE`: source (protected host), target (secondary node), runner or relay")
 	relayFlag(c, (*setup.Relays)(&h.Relays))
 	f.StringArrayVar(&h.Protect, "protect", nil, "protect the disk `[NAME=]/PATH` on each host; repeatable")
+	f.BoolVar(&h.ProtectServer, "protect-server", false, "protect each whole host with redoubt server protect --yes, which may rebuild its initramfs")
+	c.MarkFlagsMutuallyExclusive("protect", "protect-server")
 	f.StringVar(&h.Group, "group", "", "`NAME` of the group for these disks, with a single host only (default: the host's name)")
 	f.StringToStringVar(&h.labels, "label", nil, "give the hosts the label `KEY=VALUE`; repeatable")
 	f.BoolVar(&h.AllowRemoteProtect, "allow-remote-protect", false, "let the secondary site protect the hosts' VMs (configuration key libvirt.allow_remote_protect)")
@@ -71,8 +73,10 @@ func (h *hostInstall) check(c *cobra.Command, hosts []string) error {
 		return usage(c, "omit --relay: a "+h.role+" must reach the nodes directly", "--relay requires --role source")
 	case h.role != "source" && h.AllowRemoteProtect:
 		return usage(c, "omit --allow-remote-protect", "--allow-remote-protect requires --role source")
-	case h.Group != "" && len(h.Protect) == 0:
-		return usage(c, "give the group's disks with --protect", "--group requires --protect")
+	case h.role != "source" && h.ProtectServer:
+		return usage(c, "omit --protect-server", "--protect-server requires --role source")
+	case h.Group != "" && !h.Protects():
+		return usage(c, "give the group's disks with --protect", "--group requires --protect or --protect-server")
 	case h.Group != "" && len(hosts) > 1:
 		return usage(c, "omit --group to name each group after its host", "--group works with only one host, because group names are unique within a site")
 	case h.Group != "" && redoubt.ValidName("group", h.Group) != nil:
@@ -126,7 +130,7 @@ func (h *hostInstall) withToken(ctx context.Context, a app, join func(token stri
 }
 
 func (h *hostInstall) run(ctx context.Context, a *app, hosts []string) error {
-	progress := newInstallProgress(a, hosts, len(h.Protect) > 0)
+	progress := newInstallProgress(a, hosts, h.Protects())
 	results, failed := h.RunAll(ctx, hosts, h.parallel, progress.begin, progress.end)
 	if a.json {
 		if err := a.printJSON(map[string]any{"hosts": results}); err != nil {

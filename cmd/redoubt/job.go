@@ -5,6 +5,7 @@ import (
 	"io"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -84,13 +85,21 @@ func jobID(c *cobra.Command, s string) (uint64, error) {
 	return id, nil
 }
 
+// downtime returns the label and text of a machine's outage, or else of the write downtime.
+func downtime(pausedMs, outageMs uint64) (label, text string) {
+	if outageMs > 0 {
+		return "outage", span(time.Duration(outageMs)*time.Millisecond) + " from the machine's shutdown to its start, without its boot"
+	}
+	return "write downtime", millis(pausedMs)
+}
+
 func printJob(w io.Writer, j *adminv1.Job) {
-	paused := ""
-	if j.PausedMs > 0 {
-		paused = millis(j.PausedMs)
+	label, down := downtime(j.PausedMs, j.OutageMs)
+	if j.PausedMs+j.OutageMs == 0 {
+		down = ""
 	}
 	fields(w, "job", fmt.Sprintf("%d, %s of %s", j.Id, j.Kind, j.Group), "state", j.State, "by", j.By, "node", j.Node, "began", stamp(j.Began), "ended", stamp(j.Ended), "took", tookFrom(j.Began, j.Ended),
-		"write downtime", paused, "error", j.Error, "hint", j.Hint)
+		label, down, "error", j.Error, "hint", j.Hint)
 	if len(j.Steps)+len(j.Step) > 0 {
 		fmt.Fprintln(w)
 	}

@@ -61,6 +61,10 @@ Ctrl-C does not cancel the job: use "redoubt failover cancel".`,
 				if r.Placement == nil && l.failure != nil { // The failover was cancelled.
 					return l.failure
 				}
+				if r.Placement != nil { // The outage has ended only now. The failover stands without the figure.
+					after, _ := ask(c.Context(), a, (*admin.Client).GetJob, &adminv1.GetJobRequest{Group: j.Group, Id: j.Id})
+					j.OutageMs = after.GetJob().GetOutageMs()
+				}
 			}
 			return l.end(a.show(r, func(w io.Writer) { a.printPlanned(c.Context(), w, j, r.Placement) }))
 		}),

@@ -45,7 +45,7 @@ unix:NANOSECONDS, lsn:N, EPOCH:LSN or bookmark:NAME. An LSN is the sequence numb
 		title    string
 		commands []*cobra.Command
 	}{
-		{"Everyday operation:", []*cobra.Command{statusCommand(a), doctorCommand(a), consoleCommand(a), protectDisksCommand(a), vmCommand(a), groupCommand(a), diskCommand(a), policyCommand(a), hostCommand(a), nodeCommand(a), jobCommand(a), eventsCommand(a), alertCommand(a), reportCommand(a)}},
+		{"Everyday operation:", []*cobra.Command{statusCommand(a), doctorCommand(a), consoleCommand(a), protectDisksCommand(a), vmCommand(a), serverCommand(a), groupCommand(a), diskCommand(a), policyCommand(a), hostCommand(a), nodeCommand(a), jobCommand(a), eventsCommand(a), alertCommand(a), reportCommand(a)}},
 		{"Recovery points:", []*cobra.Command{pointsCommand(a), suspicionCommand(a), bookmarkCommand(a), retentionCommand(a), checkCommand(a), exportCommand(a), filesCommand(a), archiveCommand(a), branchCommand(a)}},
 		{"Delayed deletion and approvals:", []*cobra.Command{requestCommand(a), approveCommand(a), safeguardsCommand(a)}},
 		{"Failover and failback:", []*cobra.Command{failoverCommand(a), reverseCommand(a), failbackCommand(a), planCommand(a)}},

@@ -113,11 +113,13 @@ func concerns(n *adminv1.NodeInfo, g *adminv1.Group) []string {
 	add := func(format string, v ...any) { out = append(out, fmt.Sprintf(format, v...)) }
 	out = append(append(out, worries(n, g)...), standing(g)...)
 	if m := g.GetMachine(); m.GetName() != "" && m.Host != "" {
-		add("VM %s on %s: %s", m.Name, m.Host, m.State)
+		add("%s %s on %s: %s", machineNoun(m), m.Name, m.Host, m.State)
 	} else if m.GetName() != "" {
-		add("VM %s", m.Name)
+		add("%s %s", machineNoun(m), m.Name)
 	}
-	if c := g.GetCapture(); c.GetUnreadBytes()+c.GetUncomparedBytes() > 0 {
+	if c := g.GetCapture(); c.GetScan() != nil {
+		add("capture: %s; reading the disks in full, %s", captureMode(c.IntervalSeconds), scanProgress(c.Scan))
+	} else if c.GetUnreadBytes()+c.GetUncomparedBytes() > 0 {
 		add("capture: %s; %s of changes remain to be read, and %s to be compared or copied", captureMode(c.IntervalSeconds), iec(c.UnreadBytes), iec(c.UncomparedBytes))
 	} else if c != nil {
 		add("capture: %s", captureMode(c.IntervalSeconds))
@@ -210,6 +212,15 @@ func concerns(n *adminv1.NodeInfo, g *adminv1.Group) []string {
 		add("%s", note)
 	}
 	return out
+}
+
+// scanProgress says how far a full read of a captured machine's disks is.
+func scanProgress(s *adminv1.ScanProgress) string {
+	text := fmt.Sprintf("%s of %s done (%s)", iec(s.DoneBytes), iec(s.TotalBytes), percent(s.DoneBytes, s.TotalBytes))
+	if s.RemainingSeconds > 0 {
+		text += ", about " + lag(&s.RemainingSeconds) + " left"
+	}
+	return text
 }
 
 func otherSide(g *adminv1.Group) string {

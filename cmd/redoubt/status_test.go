@@ -56,3 +56,15 @@ func TestStatusPrintsAJobsHintOnce(t *testing.T) {
 		}
 	}
 }
+
+func TestStatusShowsAFullRead(t *testing.T) {
+	scan := &adminv1.ScanProgress{DoneBytes: 1 << 39, TotalBytes: 2 << 40, RemainingSeconds: 8000}
+	var vm strings.Builder
+	vmStatus{Scan: scan}.print(&vm)
+	group := concerns(&adminv1.NodeInfo{}, &adminv1.Group{Capture: &adminv1.Capture{Scan: scan}})
+	for _, got := range []string{vm.String(), strings.Join(group, "\n")} {
+		if !strings.Contains(got, "of 2.0 TiB done (25 %), about 2h13m left") {
+			t.Errorf("no progress in %q", got)
+		}
+	}
+}

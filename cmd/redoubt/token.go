@@ -23,7 +23,10 @@ func tokenCreate(a *app) *cobra.Command {
 		Use: "create", Short: "create a token for \"redoubt join\"", Args: args(),
 		Long: `The token is a secret and is shown only once. You must run the command on a node to create a
 token for a new node (role target), for a user who may lock recovery points against deletion
-(role keeper), or for getting a new certificate in the name of another existing user.`,
+(role keeper), or for getting a new certificate in the name of another existing user.
+
+With --role rescue --name HOST, the token is for the image of "redoubt server rescue-image". It gives
+a certificate in the host's name for seven days, and the host's own key stays valid.`,
 		RunE: a.runE(func(c *cobra.Command, _ []string) error {
 			life, err := timeline.ParseSpan(ttl)
 			if err != nil || life <= 0 || q.Uses == 0 {

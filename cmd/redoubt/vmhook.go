@@ -1,8 +1,10 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"io"
+	"path/filepath"
 
 	"github.com/spf13/cobra"
 
@@ -18,11 +20,13 @@ func vmHookCommand(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			why, err := move.Guard{Records: args[0], Daemon: a.connect}.Refusal(c.Context(), string(xml))
+			guard := move.Guard{Records: args[0], Daemon: a.connect}
+			why, err := guard.Refusal(c.Context(), string(xml))
 			if why != "" {
 				fmt.Fprintln(a.out, move.RefusalPrefix+why)
+				return err
 			}
-			return err
+			return errors.Join(err, guard.AllowReverts(c.Context(), filepath.Dir(a.socket), string(xml)))
 		}),
 	}
 }

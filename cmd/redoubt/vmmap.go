@@ -29,6 +29,8 @@ run on the node itself, through redoubtd's local socket.
   machine.TYPE  replaces a QEMU machine type
   emulator      the path of QEMU
   type          kvm, or qemu for emulation
+  memory        the most memory that a VM gets, such as 16GiB
+  cpus          the largest number of CPUs that a VM gets
   runner        the only runner (hypervisor at the secondary site) to use
   ready         how to detect a finished boot: agent, port:[ADDRESS:]PORT, serial:TEXT,
                 mount:PATH, write or running
@@ -96,7 +98,7 @@ fails if there is a VM that no runner can start.`,
 
 func printFits(w io.Writer, r *adminv1.CheckMachinesResponse) {
 	fmt.Fprintln(w, "runners:", cmp.Or(strings.Join(r.Runners, ", "), "none"))
-	for _, f := range r.Fits {
+	for i, f := range r.Fits {
 		can := "can"
 		if len(f.Lacks) > 0 {
 			can = "cannot"
@@ -106,6 +108,9 @@ func printFits(w io.Writer, r *adminv1.CheckMachinesResponse) {
 			fmt.Fprintln(w, " ", lack)
 		}
 		printDifferences(w, "  ", f.LeftOut)
+		if lastOfGroup := i+1 == len(r.Fits) || r.Fits[i+1].Group != f.Group; lastOfGroup && len(f.CaptureLimits) > 0 {
+			fmt.Fprintf(w, "limits of snapshot capture on the host of %s:\n  %s\n", f.Group, strings.Join(f.CaptureLimits, "\n  "))
+		}
 	}
 }
 

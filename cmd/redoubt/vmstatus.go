@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -57,6 +58,8 @@ type vmStatus struct {
 	Lag        *float64 `json:"lag_seconds"`
 	Hint       string   `json:"hint"`
 	Interval   float64  `json:"interval_seconds,omitempty"` // between two snapshots
+
+	Scan *adminv1.ScanProgress `json:"scan,omitempty"`
 }
 
 func (a *app) vms(ctx context.Context) ([]vmStatus, error) {
@@ -94,14 +97,17 @@ func (a *app) vms(ctx context.Context) ([]vmStatus, error) {
 			v := &out[i]
 			v.Protection, v.Lag, v.Problem, v.Hint = g.State, g.LagSeconds, cmp.Or(v.Problem, g.Machine.GetProblem()), g.Machine.GetHint()
 			if c := g.Capture; c != nil {
-				v.Capture, v.Interval = config.CaptureSnapshot, c.IntervalSeconds
+				v.Capture, v.Interval, v.Scan = config.CaptureSnapshot, c.IntervalSeconds, c.Scan
 				if v.Problem == "" {
 					v.Problem, v.Hint = c.Problem, c.Hint
 				}
 			}
 		}
 	}
-	if err != nil && len(out) > 0 { // what the daemon knows is shown without libvirt
+	isServer := slices.ContainsFunc(st.Groups, func(g *adminv1.Group) bool { return g.Machine.GetServer() })
+	if isServer && errors.Is(err, redoubt.ErrUnavailable) { // a server need not have libvirt
+		err = nil
+	} else if err != nil && len(out) > 0 { // what the daemon knows is shown without libvirt
 		a.warn([]string{err.Error()})
 		err = nil
 	}
@@ -132,6 +138,9 @@ func (a *app) listVMs(ctx context.Context) error {
 	for _, v := range all {
 		if trouble := cmp.Or(v.unfinished(), v.Problem); trouble != "" {
 			fmt.Fprintf(a.out, "%s: %s\n", v.Name, trouble)
+		}
+		if v.Scan != nil {
+			fmt.Fprintf(a.out, "%s: reading the disks in full, %s\n", v.Name, scanProgress(v.Scan))
 		}
 	}
 	return nil
@@ -184,6 +193,9 @@ func (v vmStatus) print(w io.Writer) {
 	if v.Capture != "" {
 		pairs = append(pairs, "capture", captureMode(v.Interval))
 	}
+	if v.Scan != nil {
+		pairs = append(pairs, "full read", scanProgress(v.Scan))
+	}
 	for _, d := range v.Disks {
 		text := "unprotected"
 		switch {
@@ -210,4 +222,11 @@ func (v vmStatus) print(w io.Writer) {
 		}
 		fmt.Fprintf(w, "\nthe old images are out of date; to delete them, run redoubt vm %s %s --delete-originals\n", again, shell.Word(v.Name))
 	}
+}
+
+func machineNoun(m *adminv1.Machine) string {
+	if m.GetServer() {
+		return "server"
+	}
+	return "VM"
 }

@@ -17,6 +17,9 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/daemon"
 	"github.com/redoubt-dr/redoubt/internal/guestfs/appliance"
+	"github.com/redoubt-dr/redoubt/internal/server/hold"
+	"github.com/redoubt-dr/redoubt/internal/server/rescue"
+	"github.com/redoubt-dr/redoubt/internal/server/services"
 	"github.com/redoubt-dr/redoubt/internal/vm/snapshot"
 )
 
@@ -34,14 +37,16 @@ func run() int {
 	check := flag.Bool("check", false, "check the configuration, the disks, the freeze scripts, the certificate and a node's key file, and exit")
 	showVersion := flag.Bool("version", false, "print the version and exit")
 	guard := flag.String(snapshot.GuardFlag, "", "internal: end the VM snapshots of the daemon with this run `directory`")
+	holdDir := flag.String(hold.Flag, "", "internal: hold and release a protected server's writes, with records in this `directory`")
+	bootDir := flag.String(services.BootFlag, "", "internal: power off at boot if the protected server with this data `directory` has failed over")
 	flag.Parse()
 	switch {
 	case *guard != "":
-		if err := snapshot.Guard(*guard, newLogger(config.Log{})); err != nil {
-			complain(err)
-			return exitFailed
-		}
-		return exitOK
+		return exitCode(snapshot.Guard(*guard, newLogger(config.Log{})))
+	case *holdDir != "":
+		return exitCode(hold.Main(*holdDir))
+	case *bootDir != "":
+		return exitCode(daemon.CheckServerAtBoot(*path, *bootDir))
 	case *showVersion || flag.NArg() == 1 && flag.Arg(0) == "version":
 		fmt.Println("redoubtd", version.String())
 		return exitOK
@@ -51,6 +56,8 @@ func run() int {
 			return exitFailed
 		}
 		return exitOK
+	case flag.NArg() == 1 && flag.Arg(0) == rescue.Argument:
+		return exitCode(rescue.Main(daemon.RunRescue))
 	case flag.NArg() > 0:
 		fmt.Fprintf(os.Stderr, "error: unexpected argument %q\nhint: redoubtd --config FILE\n", flag.Arg(0))
 		return exitUsage
@@ -84,7 +91,12 @@ func run() int {
 		sayFlusher(log, flusher)
 	}
 	go feedWatchdog(context.Background()) // also while it stops
-	if err := l.Serve(cfg, log); err != nil {
+	return exitCode(l.Serve(cfg, log))
+}
+
+// exitCode also prints the error.
+func exitCode(err error) int {
+	if err != nil {
 		complain(err)
 		return exitFailed
 	}

@@ -1,6 +1,6 @@
 // Package capture is the interface between a group and a hypervisor whose machine keeps its own
 // disks. Package source turns the cuts of a Machine into recovery points, and internal/vm/snapshot
-// implements Machine for libvirt. See docs/internals/capture.md.
+// implements Machine for libvirt, as internal/server/rounds does for this host itself. See docs/internals/capture.md.
 package capture
 
 import (
@@ -14,6 +14,9 @@ import (
 // ErrBusy is wrapped by an error that ends without help: the machine is starting, stopping or
 // migrating, or another program has a job on it.
 var ErrBusy = errors.New("the VM is busy")
+
+// ErrOtherJob accompanies ErrBusy if a shutdown of the machine would end another program's job, or lose its result.
+var ErrOtherJob = errors.New("another program has a job on the VM")
 
 // Machine is a virtual machine on this host, running or off. Calls do not overlap, and at most
 // one Cut or Storage is open at a time.
@@ -63,6 +66,20 @@ type Cut interface {
 	Check() error
 	Close() error
 }
+
+// A LiveCut is a Cut of disks that cannot be frozen. A read may return data from after the cut's
+// instant, and the cut keeps a list of such reads.
+type LiveCut interface {
+	// Inexact calls fn for the ranges for which a read so far may have returned other data than that of
+	// the instant. They must be read again in a later cut, which need not report them as changed.
+	Inexact(fn func(disk string, e redoubt.Extent))
+	// Saved says that the caller will never again name an earlier cut, even after a crash. Until then
+	// the machine keeps the changes since the last saved cut. It is called after Close.
+	Saved()
+}
+
+// A StoppedCut is a Cut of a machine that is off, so reading it slows no guest down.
+type StoppedCut interface{ Stopped() }
 
 // Reader reads a disk as its guest sees it. Its methods may be called concurrently.
 type Reader interface {

@@ -19,6 +19,7 @@ const (
 	KeyCaptureInterval = "capture.interval"
 	KeyCaptureVM       = "capture.vm"
 	KeyCaptureExclude  = "capture.exclude"
+	KeyCaptureServer   = "capture.server"
 )
 
 // Capture says how a group learns of the changes to its disks.
@@ -27,6 +28,8 @@ type Capture struct {
 	Interval Duration `yaml:"interval"` // With `snapshot`: time between two recovery points, 1s to 24h.
 	VM       string   `yaml:"vm"`       // With `snapshot`: UUID of the libvirt domain. `redoubt vm protect` sets it.
 	Exclude  []string `yaml:"exclude"`  // With `snapshot`: targets of the VM's disks that are not added to the group.
+	Server   bool     `yaml:"server"`   // With `snapshot`: the group is this whole host. `redoubt server protect` sets it.
+	Hold     Duration `yaml:"hold"`     // For a server: the longest pause of its writes when a recovery point cannot be made without one, up to 10s. 0 never pauses them.
 }
 
 // Every returns the time between two cuts, or 0 with continuous capture.
@@ -45,6 +48,7 @@ var canonicalUUID = regexp.MustCompile(`^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{1
 func (k *checker) capture(key string, c Capture) {
 	k.oneOf(key+".mode", c.Mode, CaptureContinuous, CaptureSnapshot)
 	k.duration(key+".interval", c.Interval, Duration(time.Second), Duration(24*time.Hour))
+	k.duration(key+".hold", c.Hold, 0, Duration(10*time.Second))
 	if c.VM != "" && !canonicalUUID.MatchString(c.VM) {
 		k.Add(key+".vm", strconv.Quote(c.VM)+" is not a UUID in lower case", "use the output of virsh domuuid")
 	}
@@ -62,6 +66,9 @@ func (k *checker) captureFits(key string, g Group) {
 	}
 	if !snapshot && g.Capture.VM != "" {
 		k.Add(key+".capture.vm", "applies only to snapshot capture", "remove the key")
+	}
+	if g.Capture.Server && (!snapshot || g.Capture.VM != "") {
+		k.Add(key+".capture.server", "applies only to snapshot capture without capture.vm", "remove the key, and run redoubt server protect")
 	}
 	if snapshot && g.Lease != 0 {
 		k.Add(key+".lease", "does not apply to snapshot capture, which cannot hold back the VM's writes", "remove the key, or use continuous capture")

@@ -132,7 +132,7 @@ type Target struct {
 	KeyFile      string   `yaml:"key_file"`      // File with this node's key for encrypted data. If it is missing, it is created only on a node that has never had the site's keys. Keep it on another device than `data_dir`. Default: storage.key in `identity`.
 	Scrub        Scrub    `yaml:"scrub"`
 	Repair       Repair   `yaml:"repair"`
-	CompareRate  Size     `yaml:"compare_rate"` // Bytes per second that all comparisons with hosts may read on this node, 1MiB to 16GiB.
+	CompareRate  Size     `yaml:"compare_rate"` // Bytes per second that comparisons with hosts may read on this node, 1MiB to 16GiB. Those of a VM that is down are exempt.
 	Checks       Checks   `yaml:"checks"`
 }
 

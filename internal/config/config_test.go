@@ -37,7 +37,7 @@ func TestDefaults(t *testing.T) {
 			Disks: []Disk{{Name: "root", Path: "/srv/root.img"}, {Name: "007", Path: "/dev/sdb"}},
 			Hooks: Hooks{Time: Duration(30 * time.Second), Hold: Duration(time.Minute)},
 
-			Capture: Capture{Mode: CaptureContinuous, Interval: Duration(10 * time.Second)}, SafeAt: "secondary", RelayCopies: 1, RelayWait: Duration(15 * time.Minute),
+			Capture: Capture{Mode: CaptureContinuous, Interval: Duration(10 * time.Second), Hold: Duration(time.Second)}, SafeAt: "secondary", RelayCopies: 1, RelayWait: Duration(15 * time.Minute),
 		}}},
 	}
 	if !reflect.DeepEqual(c, want) {

@@ -30,7 +30,7 @@ func (g *Group) preset() {
 	g.Journal = Journal{Max: 4 * GiB, Segment: 64 * MiB, OnFull: "track", FullWait: Duration(30 * time.Second)}
 	g.Redundancy = Redundancy{Data: 2, Parity: 1}
 	g.SafeAt, g.RelayCopies, g.RelayWait = "secondary", 1, Duration(15*time.Minute)
-	g.Capture = Capture{Mode: CaptureContinuous, Interval: Duration(10 * time.Second)}
+	g.Capture = Capture{Mode: CaptureContinuous, Interval: Duration(10 * time.Second), Hold: Duration(time.Second)}
 	g.Memory = 256 * MiB
 	g.NBD.ReadMemory = 256 * MiB
 	g.Verify.Rate = 64 * MiB

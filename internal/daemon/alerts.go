@@ -28,7 +28,12 @@ func sendAlerts(n *node, svc *service.Service, src *sourceRole, tgt *targetRole)
 		watch(alert.WatchQuorum(o, tgt.node))
 	}
 	if src != nil {
-		watch(alert.WatchSite(o, src.site.Call))
+		watch(alert.WatchSite(o, func(ctx context.Context, method string, question, answer any) error {
+			if n.passive() != nil {
+				return nil // it stays away from the site on purpose
+			}
+			return src.site.Call(ctx, method, question, answer)
+		}))
 	}
 	svc.UseAlerts(view, o.Transport)
 	for _, w := range watchdogs { // They ask for the status, which includes the view.

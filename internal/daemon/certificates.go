@@ -7,6 +7,7 @@ import (
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
 const (
@@ -18,9 +19,7 @@ const (
 )
 
 func followCertificate(ctx context.Context, cred *pki.Credentials, log *slog.Logger) {
-	tick := time.NewTicker(certificateInterval)
-	defer tick.Stop()
-	cred.Follow(ctx, tick.C, log)
+	cred.Follow(ctx, uptime.AlignedTicks(ctx, certificateInterval), log)
 }
 
 // remindOfCertificates logs why certificates are a reason to worry: at once when

@@ -16,12 +16,14 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/handover"
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/daemon/groups"
 	"github.com/redoubt-dr/redoubt/internal/daemon/service"
 	"github.com/redoubt-dr/redoubt/internal/events"
 	"github.com/redoubt-dr/redoubt/internal/relay"
+	"github.com/redoubt-dr/redoubt/internal/server/agent"
 	"github.com/redoubt-dr/redoubt/internal/vm/hostcluster"
 	"github.com/redoubt-dr/redoubt/ship"
 )
@@ -44,6 +46,7 @@ type node struct {
 	groups  *groups.Registry    // nil without the role source
 	member  *hostcluster.Member // nil without that role
 	fence   *hostcluster.Fence  // nil without that role
+	agent   *agent.Host         // nil without the role source, or without Machine.Server
 	relay   *relay.Relay        // nil without that role
 	next    *handover.State     // not nil: this life ends so that another one goes on
 }
@@ -84,6 +87,7 @@ func (n *node) run(l *Process, in *handover.Inherited) (err error) {
 	var undo cleanup
 	defer func() { err = errors.Join(err, undo.run()) }()
 	undo.add(n.mux.Close)
+	n.openAgent(&undo)
 	n.openTunnels(&undo)
 
 	sinks, compared := &sinks{}, &compared{}
@@ -114,9 +118,7 @@ func (n *node) run(l *Process, in *handover.Inherited) (err error) {
 	svc := newService(n, src, tgt)
 	undo.add(svc.Close)
 	undo.add(sendAlerts(n, svc, src, tgt))
-	remind := time.NewTicker(certificateInterval)
-	defer remind.Stop()
-	go remindOfCertificates(ctx, remind.C, svc.Certificates, log)
+	go remindOfCertificates(ctx, uptime.AlignedTicks(ctx, certificateInterval), svc.Certificates, log)
 	if src != nil {
 		src.start()
 		undo.add(inBackground(src.policies.Run))
@@ -131,6 +133,7 @@ func (n *node) run(l *Process, in *handover.Inherited) (err error) {
 	inventory := shareInventory(n, svc, src, tgt)
 	if tgt != nil {
 		tgt.serveClusters(n)
+		tgt.serveServers()
 		tgt.serveHosts(n)
 		undo.add(inBackground(tgt.archiver.Run))
 	}
@@ -164,6 +167,9 @@ func (n *node) run(l *Process, in *handover.Inherited) (err error) {
 	}
 	log.Info("redoubtd is ready", "name", cfg.Name, "roles", cfg.Roles(), "listen", n.mux.Addr().String())
 	n.notify(daemon.SdNotifyReady)
+	if rescue := n.machine.rescue; rescue != nil {
+		undo.add(inBackground(func(ctx context.Context) { rescue(ctx, src) }))
+	}
 	return n.wait(l)
 }
 

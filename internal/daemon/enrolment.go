@@ -14,6 +14,7 @@ import (
 // followSite keeps this daemon's certificates as the secondary site wants them.
 func followSite(n *node, tgt *targetRole) (stop func() error) {
 	agent := &enrol.Agent{Credentials: n.cred, Direct: n.machine.Dial, Logger: n.log}
+	agent.NoRenewal = func() bool { return n.machine.rescue != nil || n.passive() != nil }
 	if tgt != nil {
 		agent.Registrar = tgt.registrar
 	} else if n.cfg.Runner != nil {

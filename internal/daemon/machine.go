@@ -18,11 +18,12 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/daemon/groups"
 	"github.com/redoubt-dr/redoubt/internal/health"
+	"github.com/redoubt-dr/redoubt/internal/server/agent"
 	"github.com/redoubt-dr/redoubt/source"
 )
 
 // Machine is what a daemon uses of the computer that it runs on, apart from the paths in
-// its configuration. All fields but Fstab, Tenant and Problems are required.
+// its configuration. All fields but Fstab, Tenant, Server and Problems are required.
 type Machine struct {
 	Dial        netmux.Way
 	ListenTCP   func(addr string) (net.Listener, error)
@@ -40,8 +41,12 @@ type Machine struct {
 	// Tenant replaces libvirt. For a group with snapshot capture, its result must implement
 	// capture.Machine. It may return nil for other groups.
 	Tenant func(redoubt.GroupID, source.Premises) source.Tenant
+	// Server returns the computer as the agent of a protected server sees it.
+	Server func(runDir string) agent.Computer
 	// Problems lets a simulation add health reasons to a group, or to the daemon if the ID is empty.
 	Problems func(redoubt.GroupID) []health.Reason
+
+	rescue func(context.Context, *sourceRole) // set in a rescue system; it runs once the daemon is ready
 }
 
 // thisMachine returns the computer that the process runs on.
@@ -49,7 +54,7 @@ func thisMachine() Machine {
 	return Machine{
 		Dial: netmux.Direct, ListenTCP: netmux.ListenTCP, ListenAdmin: admin.ListenUnix, ListenNBD: blockdev.ListenUnix,
 		Now: time.Now, Uptime: uptime.Now,
-		StateDir: groups.StateDir, Fstab: groups.Fstab,
+		StateDir: groups.StateDir, Fstab: groups.Fstab, Server: agent.ThisComputer,
 	}
 }
 

@@ -57,6 +57,7 @@ func (l *Process) Serve(cfg *config.Config, log *slog.Logger) error {
 		log.Error("cannot take over the connections of the previous redoubtd process; NBD clients must reconnect", "err", err, "hint", redoubt.Hint(err))
 	}
 	for {
+		continueWatches(in, log)
 		next, err := serve(l, cfg, log, in)
 		if next == nil {
 			return err
@@ -64,6 +65,7 @@ func (l *Process) Serve(cfg *config.Config, log *slog.Logger) error {
 		if err != nil {
 			log.Error("an error occurred while shutting down for the restart", "err", err, "hint", redoubt.Hint(err))
 		}
+		passWatches(next, log)
 		if l.end.Err() != nil {
 			return l.leave(next, log)
 		}

@@ -38,7 +38,7 @@ func openSource(n *node) (*sourceRole, error) {
 	site := &rpc.Any{Pool: rpc.NewPool(n.dialSite(netmux.ProtoSite)), Addrs: sc.TargetsNow, Patience: 10 * time.Second}
 	gate := move.NewGate(n.cfg, n.log)
 	vms := &home.Host{Config: n.cfg, Call: site.Call, Logger: n.log, Now: time.Now, Gate: gate}
-	sc.Tenant = vms.Tenant
+	sc.Tenant = n.tenants(vms)
 	if m.Tenant != nil {
 		sc.Tenant = m.Tenant
 	}

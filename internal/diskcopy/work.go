@@ -55,6 +55,27 @@ func (w *Work) Restart() { *w = Work{Disk: w.Disk} }
 // Pending returns the size of the pending blocks in bytes.
 func (w *Work) Pending() uint64 { return w.pending.GetCardinality() * BlockSize }
 
+// MarshalPending returns the numbers of the pending blocks as a portable Roaring bitmap.
+func (w *Work) MarshalPending() ([]byte, error) {
+	w.pending.RunOptimize()
+	return w.pending.MarshalBinary()
+}
+
+// UnmarshalPending sets the pending blocks to a result of MarshalPending. An error changes nothing.
+func (w *Work) UnmarshalPending(b []byte) error {
+	var blocks roaring.Bitmap
+	if err := blocks.UnmarshalBinary(b); err != nil {
+		return err
+	}
+	if err := blocks.Validate(); err != nil {
+		return err
+	}
+	_, end := blocksOf(redoubt.Extent{Len: w.Disk.Size})
+	blocks.RemoveRange(end, roaring.MaxRange)
+	w.pending = blocks
+	return nil
+}
+
 // Unscanned returns how many bytes the scan has yet to look at.
 func (w *Work) Unscanned() uint64 { return w.Disk.Size - w.Next }
 

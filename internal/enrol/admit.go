@@ -34,6 +34,11 @@ func (r *Registrar) apply(ctx context.Context, a application) (v verdict, err er
 			(*report)(Join{Host: h, From: a.from, Err: err})
 		}
 	}()
+	if a.Role == RoleRescue {
+		isNew = true
+		h, v, err = r.admitRescue(ctx, a)
+		return v, err
+	}
 	err = r.amend(ctx, func(b *book) (err error) {
 		key := pki.KeyOf(a.shown)
 		isNew = a.Secret != "" && !slices.ContainsFunc(r.view().hosts, func(h Host) bool { return h.Key == key })

@@ -25,7 +25,8 @@ type Agent struct {
 	Registrar   *Registrar // of this node; nil at a source
 	Direct      netmux.Way // to Targets; nil means netmux.Direct
 	Logger      *slog.Logger
-	Route       Route // in place of Targets, if the site may be behind relays
+	Route       Route       // in place of Targets, if the site may be behind relays
+	NoRenewal   func() bool // true in a rescue system and in the copy of a server; may be nil
 
 	// These wake listen and keepRenewed when the agent has changed the credentials. Run makes them.
 	relisten, recheck bell.Bell
@@ -203,6 +204,9 @@ func (a *Agent) refresh(ctx context.Context) error {
 	t := cred.Trust()
 	if err := cred.Install(t, nil); err != nil || len(t.Authorities) == 0 && t.Lost == nil {
 		return err
+	}
+	if a.NoRenewal != nil && a.NoRenewal() {
+		return nil
 	}
 	if r != nil {
 		own := cred.Certificate().Leaf

@@ -83,6 +83,7 @@ func (b *book) revoke(id pki.Identity, but pki.Fingerprint) {
 	}
 	b.site.Revoked[id.String()] = but
 	b.endTokensOf(id)
+	b.endRescues(id)
 }
 
 // hosts returns those that have joined, and the nodes and sources with certificates by

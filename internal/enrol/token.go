@@ -33,12 +33,23 @@ func (t Token) String() string {
 
 // ParseToken reads a token, also one that a mail or an editor has quoted or broken into lines.
 func ParseToken(s string) (Token, error) {
+	t, err := splitToken(s)
+	if err != nil {
+		return t, err
+	}
+	if t.Role == RoleRescue {
+		return Token{}, refuse("read token", "", redoubt.ErrInvalid, "enter it at the console of the image that redoubt server rescue-image builds", "the token is for a rescue system")
+	}
+	t.Role, err = pki.ParseRole(string(t.Role))
+	return t, err
+}
+
+func splitToken(s string) (Token, error) {
 	m := tokenText.FindStringSubmatch(strings.Trim(strings.Join(strings.Fields(s), ""), "\ufeff'\""))
 	if m == nil {
 		return Token{}, refuse("read token", "", redoubt.ErrInvalid, "copy the whole token, starting with redoubt1/; to create a token, run `redoubt token create` on a secondary node", "the token is incomplete or malformed")
 	}
-	role, err := pki.ParseRole(m[1])
-	return Token{role, strings.Split(m[2], ","), pki.Fingerprint(m[3]), m[4]}, err
+	return Token{pki.Role(m[1]), strings.Split(m[2], ","), pki.Fingerprint(m[3]), m[4]}, nil
 }
 
 // Grant is what the site remembers of a token: all but its secret.
@@ -100,13 +111,21 @@ func (r *Registrar) CreateToken(ctx context.Context, g Grant, life time.Duration
 				return err
 			}
 		}
+		role := g.Role
+		if role == RoleRescue {
+			h, err := b.checkRescueGrant(g, life)
+			if err != nil {
+				return err
+			}
+			role, g.Name = h.Role, h.Name
+		}
 		if b.pruneTokens() >= maxTokens {
 			return refuse(op, "", redoubt.ErrState, "delete some tokens (redoubt token list, redoubt token delete ID); with --uses one token serves many hosts",
 				"the site has %d usable tokens, which is the limit", maxTokens)
 		}
 		g.Signer = b.site.Signer
 		put(b, tokenTable, g.ID(), &g)
-		return s.MayIssue(g.Role, b.now)
+		return s.MayIssue(role, b.now)
 	})
 	return token, g, err
 }

@@ -64,11 +64,16 @@ func (w Waiting) DiskList(formatSize func(uint64) string) string {
 	return strings.Join(disks, ", ")
 }
 
-// Captured reports whether the group captures a VM by snapshots. Its disks then have no paths.
-func (s Spec) Captured() bool { return s.Settings["capture.vm"] != "" }
+// Captured reports whether the group captures a VM or a server by snapshots. Its disks then have no paths.
+func (s Spec) Captured() bool { return s.Settings["capture.vm"] != "" || s.isServer() }
+
+func (s Spec) isServer() bool { return s.Settings["capture.server"] == "true" }
 
 // CapturedHint says how a host gets a group with snapshot capture back.
 func (w Waiting) CapturedHint() string {
+	if w.isServer() {
+		return "boot the image from redoubt server rescue-image once the group has failed over, or run redoubt server protect --claim if the server is intact (see docs/guides/servers.md)"
+	}
 	return "define the VM with its old UUID and disks of the old sizes (see docs/guides/snapshot-capture.md), then run " + w.Command()
 }
 

@@ -219,9 +219,9 @@ var (
 			"removed at that time; choose another recovery point, or fail over only the disks with --no-machine",
 		MachineUnfit.hint)
 	SnapshotPostponed = define("snapshot-postponed", Warning, "docs/guides/snapshot-capture.md",
-		"there are no new recovery points, because the VM's next snapshot has to wait: {cause}", "")
+		"there are no new recovery points, because the machine's next snapshot has to wait: {cause}", "")
 	SnapshotFailed = define("snapshot-failed", Critical, "docs/guides/snapshot-capture.md",
-		"there are no new recovery points, because snapshots of the VM fail: {error}", "")
+		"there are no new recovery points, because snapshots of the machine fail: {error}", "")
 	HostCluster = define("host-cluster", Warning, "docs/guides/clusters.md",
 		"{error}", "")
 )

@@ -27,16 +27,20 @@ type Installation struct {
 	Packages  *Packages
 	Upgrade   bool          // replace an older version
 	Protect   []string      // disks, as [NAME=]/PATH
-	Group     string        // of those disks; empty: named after the host
+	Group     string        // of those disks or of the server; empty: named after the host
 	Relays    []string      // through which hosts reach the site, as NAME@HOST:PORT
 	SSHConfig string        // a file; empty: the user's own configuration
 	Timeout   time.Duration // of the survey, and of each redoubt command at a host; 0: none
 
 	AllowRemoteProtect bool // passed on to "redoubt join"
+	ProtectServer      bool // protect each whole host, and fix its boot configuration
 
 	// WithToken calls join with a token for one host, which is void afterwards.
 	WithToken func(ctx context.Context, join func(token string) error) error
 }
+
+// Protects reports whether the installation has the step Protect.
+func (in *Installation) Protects() bool { return len(in.Protect) > 0 || in.ProtectServer }
 
 // Step is a part of an installation.
 type Step string
@@ -184,11 +188,14 @@ func (v *visit) join(ctx context.Context) error {
 }
 
 func (v *visit) protect(ctx context.Context) error {
-	if len(v.Protect) == 0 {
+	if !v.Protects() {
 		return nil
 	}
 	v.begin(Protect)
 	args := []string{"protect"}
+	if v.ProtectServer {
+		args = []string{"server", "protect", "--yes"}
+	}
 	if v.Group != "" {
 		args = append(args, "--group="+v.Group)
 	}

@@ -114,6 +114,20 @@ func TestWhatAHostNeeds(t *testing.T) {
 	}
 }
 
+func TestProtectServerRunsWithoutQuestions(t *testing.T) {
+	dir := t.TempDir() // its ssh keeps what it is sent, and connects nowhere
+	if err := os.WriteFile(filepath.Join(dir, "ssh"), []byte("#!/bin/sh\nbase64 -d >\"$0.input\"; echo '"+begun+"'"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
+	v := visit{Installation: &Installation{ProtectServer: true, Group: "db"}, progress: func(Step) {}}
+	err := v.protect(t.Context())
+	sent, _ := os.ReadFile(filepath.Join(dir, "ssh.input"))
+	if err != nil || !strings.Contains(strings.ReplaceAll(string(sent), "'", ""), "server protect --yes --group=db") {
+		t.Errorf("%v: %s", err, sent)
+	}
+}
+
 func TestAHostCannotControlTheTerminal(t *testing.T) {
 	if got := loginFailure("banner\nfirst\r\n\x1b[2Jsecond\a\n", sshFailed).Message; got != "first [2Jsecond" {
 		t.Errorf("%q", got)

@@ -43,7 +43,7 @@ var commandsLeftOut = map[string][]string{
 	"needs libvirt":                         {"vm hook", "vm map", "vm protect", "vm release", "vm start"},
 	"needs a script or libvirt":             {"check run"},
 	"needs the kernel's NBD driver":         {"disk attach", "disk detach"},
-	"needs systemd or ssh":                  {"site init", "join", "host install"},
+	"needs systemd or ssh":                  {"site init", "join", "host install", "server check", "server protect", "server release", "server rescue-image"},
 	"starts processes of its own":           {"demo", "crashtest", "crashtest-worker"},
 	"is about people who use the console":   {"console", "console invite", "console sign-out"},
 	"is the same call as protect":           {"group create", "group adopt"},

@@ -266,7 +266,7 @@ func (h *host) machine(port *memnet.Port, ready chan<- struct{}) daemon.Machine 
 		ListenAdmin: func(path string) (net.Listener, error) {
 			defer close(ready)
 			l, err := port.Listen(path)
-			return adminListener{l}, err
+			return AdminListener{l}, err
 		},
 		Now:      func() time.Time { return time.Now().Add(skew) },
 		Uptime:   func() time.Duration { return time.Since(booted) },
@@ -277,11 +277,11 @@ func (h *host) machine(port *memnet.Port, ready chan<- struct{}) daemon.Machine 
 	}
 }
 
-// adminListener stands for an admin socket that root connects to.
-type adminListener struct{ net.Listener }
+// AdminListener stands for an admin socket that root connects to.
+type AdminListener struct{ net.Listener }
 
 // Accept implements net.Listener.
-func (l adminListener) Accept() (net.Conn, error) {
+func (l AdminListener) Accept() (net.Conn, error) {
 	c, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err

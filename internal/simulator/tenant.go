@@ -53,8 +53,8 @@ func (t *tenant) Cut(ctx context.Context, since string, disks []string) (capture
 		}
 	}
 	cut, err := t.Machine.Cut(ctx, since, disks)
-	if err != nil {
-		return nil, err
+	if endsFailback := t.group.Role().Mode == source.ModeReplica; err != nil || endsFailback { // such a cut is not journaled
+		return cut, err
 	}
 	return loggedCut{Cut: cut, tenant: t, record: t.cuts.add(t.group.Status().Head, shown)}, nil
 }

@@ -80,6 +80,8 @@ const (
 	VMMoving   = "moving"  // its disks are being moved
 	VMMissing  = "missing" // libvirt does not have the domain
 	VMUnknown  = "unknown"
+
+	VMRestarting = "restarting" // a server is leaving its rescue system, and cannot report until it has booted
 )
 
 // Placement.state: a VM on a runner.

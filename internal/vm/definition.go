@@ -63,6 +63,8 @@ type Observed struct {
 
 	// Differences says how the running machine differs from this definition.
 	Differences []string `json:"differences,omitzero"`
+	// CaptureLimits says what snapshot capture cannot prevent with the host's libvirt and QEMU.
+	CaptureLimits []string `json:"capture_limits,omitzero"`
 }
 
 // Firmware names the files of a UEFI firmware at home.

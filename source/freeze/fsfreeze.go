@@ -9,19 +9,14 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/redoubt-dr/redoubt"
-)
-
-// The requests of linux/fs.h: _IOWR('X', 119, int) and _IOWR('X', 120, int).
-const (
-	fiFreeze = 0xC0045877
-	fiThaw   = 0xC0045878
+	"github.com/redoubt-dr/redoubt/internal/base/sysfs"
 )
 
 // freezeMount writes the file system at path out and holds further writes back.
 // It blocks as long as the disk behind it needs. EBUSY: it is frozen already,
 // by somebody else.
 func freezeMount(path string) error {
-	err := request(path, fiFreeze)
+	err := request(path, sysfs.FIFREEZE)
 	switch {
 	case errors.Is(err, unix.EBUSY):
 		return mountError("freeze", path, err, "another program has frozen the file system; if that program has ended, run fsfreeze --unfreeze")
@@ -36,7 +31,7 @@ func freezeMount(path string) error {
 // thawMount lets the file system at path go on. One that is not frozen, or is
 // not mounted any more, is as good.
 func thawMount(path string) error {
-	err := request(path, fiThaw)
+	err := request(path, sysfs.FITHAW)
 	if err == nil || errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ENOENT) || errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.ENOTTY) {
 		return nil
 	}

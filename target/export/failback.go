@@ -17,7 +17,8 @@ type Failback struct {
 	Position redoubt.Position // the last write of the secondary
 	Epoch    redoubt.Epoch    // the primary's new epoch
 	Writer   string
-	Paused   time.Duration // from the freeze here to the primary's first contact as the writer
+	Job      uint64
+	Paused   time.Duration // from the freeze here, or a machine's shutdown, to the primary's first contact as the writer
 }
 
 const (
@@ -101,7 +102,7 @@ func (fb *failbacks) failback(ctx context.Context, id redoubt.GroupID, proof boo
 	if g, err = fb.group(ctx, id); err != nil {
 		return Failback{}, err
 	}
-	return Failback{Position: g.Promoted, Epoch: g.Epoch, Writer: g.Writer, Paused: time.Duration(j.Held)}, nil
+	return Failback{Position: g.Promoted, Epoch: g.Epoch, Writer: g.Writer, Job: j.ID, Paused: time.Duration(j.Held)}, nil
 }
 
 // awaitReverse waits for the reverse replication that begins by itself after a planned
@@ -156,10 +157,10 @@ func (sp *steps) switched(ctx context.Context, g catalog.Group) (done, error) {
 	if err != nil {
 		return done{}, err
 	}
+	frozen := sp.o.Now() // the downtime of a machine includes its shutdown
 	if err := sp.shutDownMachine(ctx, p.Instance); err != nil {
 		return done{}, err
 	}
-	frozen := sp.o.Now()
 	p.frozen.Store(&frozen)
 	head, err := p.drain(ctx)
 	if err != nil {

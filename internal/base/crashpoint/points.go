@@ -63,7 +63,7 @@ func GroupPoints() []string {
 
 // HomePoints are those of the daemon at a protected machine's host.
 func HomePoints() []string {
-	return []string{"home.guest.frozen", "home.shutdown.asked", "home.evict.autostart", "home.welcome.state", "home.started"}
+	return []string{"home.guest.frozen", "home.shutdown.asked", "home.evict.autostart", "home.welcome.state", "home.started", "home.shutdown.paused", "home.start.paused"}
 }
 
 // SnapshotPoints are those of the daemon in a cut of a running VM, in order.

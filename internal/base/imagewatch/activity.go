@@ -12,9 +12,10 @@ const UnknownProcess = 0
 
 // Activity is a snapshot of the notifications for a file. Only the difference of two has a meaning.
 type Activity struct {
-	writers, closers recentProcesses
-	overflows        uint64
-	opens            int // estimate of how many other programs have the file open
+	Writers   recentProcesses `json:"writers,omitzero"`
+	Closers   recentProcesses `json:"closers,omitzero"`
+	Overflows uint64          `json:"overflows,omitzero"`
+	opens     int             // estimate of how many other programs have the file open
 }
 
 // Events is the difference between two snapshots. The lists have process IDs, newest first.
@@ -27,7 +28,7 @@ type Events struct {
 
 // Since returns what has happened between before and a.
 func (a Activity) Since(before Activity) Events {
-	return Events{a.writers.since(before.writers), a.closers.since(before.closers), a.overflows > before.overflows, a.opens > 0}
+	return Events{a.Writers.since(before.Writers), a.Closers.since(before.Closers), a.Overflows > before.Overflows, a.opens > 0}
 }
 
 // MaybeClosed reports whether a program may have closed the file after opening it for writing.
@@ -46,12 +47,12 @@ func (e Events) WriterOtherThan(pids ...int) (pid int, ok bool) {
 // note records an event with fanotify's mask, which may be several of one process merged.
 func (a *Activity) note(mask uint64, e event) {
 	if mask&unix.FAN_MODIFY != 0 {
-		a.writers.add(e)
+		a.Writers.add(e)
 	}
 	if mask&unix.FAN_CLOSE_WRITE != 0 {
-		a.closers.add(e)
+		a.Closers.add(e)
 	}
-	if e.pid == os.Getpid() {
+	if e.PID == os.Getpid() {
 		return
 	}
 	if mask&unix.FAN_OPEN != 0 {
@@ -63,8 +64,8 @@ func (a *Activity) note(mask uint64, e event) {
 }
 
 type event struct {
-	pid    int
-	number uint64 // counts the events of all files, from 1
+	PID    int    `json:"pid,omitzero"`
+	Number uint64 `json:"number,omitzero"` // counts the events of all files, from 1
 }
 
 // recentProcesses has the latest event of each of the last few processes, newest first. There is
@@ -72,7 +73,7 @@ type event struct {
 type recentProcesses [8]event
 
 func (r *recentProcesses) add(e event) {
-	replaced := slices.IndexFunc(r[:], func(old event) bool { return old.pid == e.pid })
+	replaced := slices.IndexFunc(r[:], func(old event) bool { return old.PID == e.PID })
 	if replaced < 0 {
 		replaced = len(r) - 1
 	}
@@ -82,8 +83,8 @@ func (r *recentProcesses) add(e event) {
 
 func (r recentProcesses) since(before recentProcesses) (pids []int) {
 	for _, e := range r {
-		if e.number > before[0].number {
-			pids = append(pids, e.pid)
+		if e.Number > before[0].Number {
+			pids = append(pids, e.PID)
 		}
 	}
 	return pids

@@ -39,6 +39,44 @@ func withEachNotifier(t *testing.T, test func(*testing.T, *Monitor)) {
 	t.Run("inotify", func(t *testing.T) { test(t, &Monitor{InotifyOnly: true}) })
 }
 
+func TestWatchesPassToAnotherMonitor(t *testing.T) {
+	withEachNotifier(t, func(t *testing.T, m *Monitor) {
+		path, alias := newFile(t), newFile(t)
+		w, err := m.WatchPaths(path, alias)
+		before := w.Activity()
+		run(t, `echo x >>"$0"`, path)
+		outdated, errOutdated := m.Export()
+		read := w.Activity()
+		next := &Monitor{InotifyOnly: m.InotifyOnly}
+		if next.Import(outdated) == nil || next.ID() == m.ID() {
+			t.Fatal("a state that lacks an event was imported")
+		}
+		fds, errExport := m.Export()
+		noErrors(t, err, errOutdated, errExport)
+		stored := map[string]int{}
+		for name, fd := range fds {
+			noErrors(t, dupInto(stored, name, fd), unix.SetNonblock(fd, false)) // as systemd does
+		}
+		noErrors(t, next.Import(fds))
+		w, err = next.WatchPaths(path, alias)
+		if noErrors(t, err); next.ID() != m.ID() || w.Activity() != read || !read.Since(before).MaybeClosed() {
+			t.Fatal("the watch was not continued")
+		}
+		if new(Monitor).Import(stored) == nil {
+			t.Error("a state was imported twice")
+		}
+
+		fds, err = next.Export()
+		run(t, `echo x >>"$0"`, alias)
+		last := &Monitor{InotifyOnly: m.InotifyOnly}
+		noErrors(t, err, last.Import(fds))
+		w, err = last.WatchPaths(path, alias)
+		if noErrors(t, err); !w.Activity().Since(read).MaybeClosed() {
+			t.Error("a write between Export and Import was missed")
+		}
+	})
+}
+
 func TestWatchingByPath(t *testing.T) {
 	withEachNotifier(t, func(t *testing.T, m *Monitor) {
 		path, alias, other := newFile(t), newFile(t), newFile(t)
@@ -104,7 +142,7 @@ func TestWatchingAnOpenFile(t *testing.T) {
 func TestBusyWriterHidesNoOther(t *testing.T) {
 	var before, a Activity
 	for i := range 100 {
-		a.note(unix.FAN_MODIFY, event{pid: min(i, 2), number: uint64(i + 1)})
+		a.note(unix.FAN_MODIFY, event{PID: min(i, 2), Number: uint64(i + 1)})
 		if i == 0 {
 			before = a
 		}

@@ -6,6 +6,7 @@ package imagewatch
 import (
 	"errors"
 	"fmt"
+	"os"
 	"sync"
 
 	"golang.org/x/sys/unix"
@@ -25,6 +26,8 @@ type Monitor struct {
 	mu                sync.Mutex
 	fanotify, inotify queue
 	events            uint64
+	id                string
+	exported          *os.File // the state that Export has written, while it is current
 }
 
 // Watch is the registration of one file. It does not keep the file open. A nil *Watch reports nothing.
@@ -153,6 +156,7 @@ func (w *Watch) Close() {
 
 // readQueues hands the queued events to their files. The caller holds m.mu.
 func (m *Monitor) readQueues() {
+	m.voidExport()
 	m.fanotify.read(parseFanotify, &m.events)
 	m.inotify.read(parseInotify, &m.events)
 }

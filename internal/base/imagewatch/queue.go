@@ -51,7 +51,7 @@ func (q *queue) read(parse parser, counter *uint64) {
 			b = b[length:]
 			if mask&unix.FAN_Q_OVERFLOW != 0 {
 				for _, a := range q.files {
-					a.overflows++
+					a.Overflows++
 				}
 			} else if a := q.files[string(key)]; a != nil {
 				*counter++

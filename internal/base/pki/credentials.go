@@ -1,6 +1,7 @@
 package pki
 
 import (
+	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
@@ -24,6 +25,10 @@ type Credentials struct {
 	dir string
 	now atomic.Pointer[material]
 	mu  sync.Mutex // one Reload at a time
+
+	// Reload has found that files with this digest hold that material. Guarded by mu.
+	checkedFiles [sha256.Size]byte
+	checked      *material
 
 	trust   atomic.Pointer[Trust]
 	guarded guarded

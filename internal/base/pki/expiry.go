@@ -44,12 +44,20 @@ func (c *Credentials) Expiries() []Expiry {
 	c.guarded.mu.Lock()
 	defer c.guarded.mu.Unlock()
 	for id, p := range c.guarded.peers {
-		if id != c.id && c.Trust().Check(p.cert) == nil {
+		if id != c.id && c.Trust().Check(p.cert) == nil && !c.expiresAsPlanned(p.cert) {
 			out = append(out, Expiry{ExpiryPeer, id.String(), p.cert.NotAfter})
 		}
 	}
 	slices.SortFunc(out[2:], func(a, b Expiry) int { return strings.Compare(a.Holder, b.Holder) })
+	if c.expiresAsPlanned(m.cert.Leaf) {
+		return out[1:]
+	}
 	return out
+}
+
+// expiresAsPlanned reports whether cert is temporary and has more than a day left.
+func (c *Credentials) expiresAsPlanned(cert *x509.Certificate) bool {
+	return slices.Contains(cert.Subject.OrganizationalUnit, temporaryUnit) && cert.NotAfter.Sub(c.Now()) > 24*time.Hour
 }
 
 // OpenKey returns the file of the private key if everybody on this host may read

@@ -3,9 +3,12 @@ package pki
 import (
 	"bytes"
 	"context"
+	"crypto/sha256"
 	"crypto/x509"
 	"fmt"
 	"log/slog"
+	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -17,15 +20,22 @@ import (
 func (c *Credentials) Reload(now time.Time) (changed bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	old, files := c.now.Load(), digestFiles(c.dir)
+	if old == c.checked && files == c.checkedFiles { // An idle daemon should not keep verifying signatures.
+		c.believe(readTrust(c.dir, old))
+		return false, nil
+	}
 	id, m, err := read(c.dir)
 	if err != nil {
 		return false, err
 	}
-	old, stored := c.now.Load(), readTrust(c.dir, m)
+	stored := readTrust(c.dir, m)
 	c.believe(stored)
 	if bytes.Equal(m.cert.Leaf.Raw, old.cert.Leaf.Raw) && m.cas.equal(old.cas) {
 		if m.open != old.open {
 			c.now.Store(m)
+		} else if files == digestFiles(c.dir) {
+			c.checked, c.checkedFiles = old, files
 		}
 		return false, nil
 	}
@@ -41,6 +51,19 @@ func (c *Credentials) Reload(now time.Time) (changed bool, err error) {
 	}
 	c.now.Store(m)
 	return true, nil
+}
+
+// digestFiles covers the content of the certificates and the key, and the key's permissions.
+func digestFiles(dir string) [sha256.Size]byte {
+	var all []byte
+	for _, name := range []string{NodeCertFile, NodeKeyFile, CACertFile} {
+		b, _ := readFile(filepath.Join(dir, name)) // The digest changes, and read then reports the error.
+		all = fmt.Appendf(all, "%d %s", len(b), b)
+	}
+	if st, err := os.Stat(filepath.Join(dir, NodeKeyFile)); err == nil {
+		all = append(all, st.Mode().String()...)
+	}
+	return sha256.Sum256(all)
 }
 
 // Valid returns nil if the certificate and that of its authority are valid at now.

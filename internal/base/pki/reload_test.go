@@ -124,3 +124,28 @@ func follow(t *testing.T) {
 	}
 	cancel()
 }
+
+func TestReloadNoticesEachFileAfterAQuietPeriod(t *testing.T) {
+	now, host := time.Now(), Identity{RoleSource, "host1"}
+	dir := issued(t, authority(t), host, now)
+	c, err := Load(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	other, saved := issued(t, authority(t), host, now), t.TempDir()
+	replace(t, saved, dir, allFiles...)
+	for _, file := range allFiles {
+		_, before := c.Reload(now)
+		replace(t, dir, other, file)
+		if _, after := c.Reload(now); before != nil || after == nil {
+			t.Errorf("%v with the right %s, and %v with a wrong one", before, file, after)
+		}
+		replace(t, dir, saved, file)
+	}
+	if err := os.Chmod(filepath.Join(dir, NodeKeyFile), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := c.Reload(now); err != nil || c.OpenKey() == "" {
+		t.Errorf("a key that everyone can read is not reported: %v", err)
+	}
+}

@@ -139,6 +139,19 @@ func (s *Signer) Issue(holder *x509.Certificate, id Identity, hosts []string, no
 	return certify(leafTemplate(id, hosts, s.Certificate.NotBefore, now.Add(life)), holder.PublicKey, s.Certificate, s.key)
 }
 
+// temporaryUnit is the organisational unit of a certificate that is not meant to be renewed.
+const temporaryUnit = "temporary"
+
+// IssueTemporary is Issue for a certificate that Credentials.Expiries leaves out until its last day.
+func (s *Signer) IssueTemporary(holder *x509.Certificate, id Identity, now time.Time, life time.Duration) (*x509.Certificate, error) {
+	if err := s.MayIssue(id.Role, now); err != nil {
+		return nil, err
+	}
+	tmpl := leafTemplate(id, nil, s.Certificate.NotBefore, now.Add(life))
+	tmpl.Subject.OrganizationalUnit = []string{temporaryUnit}
+	return certify(tmpl, holder.PublicKey, s.Certificate, s.key)
+}
+
 func signerFile(dir string, key Fingerprint) string {
 	return filepath.Join(dir, filepath.Base("authority-"+string(key)+".key"))
 }

@@ -39,6 +39,8 @@ type Trust struct {
 	Next        Fingerprint            `json:"next,omitempty"`        // will issue when all trust it
 	Nodes       []string               `json:"nodes,omitempty"`       // HOST:PORT
 	Rotating    bool                   `json:"rotating,omitempty"`    // some of Authorities are to go
+	// Rescuers has one more accepted key for identities in Revoked: that of the host's rescue system.
+	Rescuers map[string]Fingerprint `json:"rescuers,omitempty"`
 
 	// Lost says why what the site has told is not known any more. Until it has told it again,
 	// only nodes are let in.
@@ -51,7 +53,7 @@ func (t Trust) Check(cert *x509.Certificate) error {
 	if t.Lost != nil && id.Role != RoleTarget {
 		return &redoubt.Error{Op: "check certificate of", Object: id.String(), Err: fmt.Errorf("the certificate may be revoked, because the revocation list cannot be read (%v): %w", t.Lost, redoubt.ErrDenied), Hint: lostHint}
 	}
-	if key, revoked := t.Revoked[id.String()]; revoked && key != KeyOf(cert) {
+	if key, revoked := t.Revoked[id.String()]; revoked && key != KeyOf(cert) && t.Rescuers[id.String()] != KeyOf(cert) {
 		return &redoubt.Error{Op: "check certificate of", Object: id.String(), Err: fmt.Errorf("the certificate is revoked: %w", redoubt.ErrDenied),
 			Hint: "the certificate's holder needs a new key; see docs/guides/certificates.md"}
 	}

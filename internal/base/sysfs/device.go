@@ -5,8 +5,8 @@ package sysfs
 
 import (
 	"fmt"
-	"os"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 
@@ -26,6 +26,12 @@ func Find(number uint64) Device {
 
 // Match returns the whole disks whose names match a valid pattern of filepath.Match.
 func Match(pattern string) []Device { return resolveAll("/sys/block/" + pattern) }
+
+var nvmePath = regexp.MustCompile(`^(nvme\d+)c\d+(n\d+)$`)
+
+// NVMeNamespace returns the disk that an NVMe path leads to, such as nvme0n2 for nvme0c1n2. It returns
+// any other name unchanged.
+func NVMeNamespace(name string) string { return nvmePath.ReplaceAllString(name, "$1$2") }
 
 // Name returns the kernel's name of the device, such as "sda1".
 func (d Device) Name() string { return filepath.Base(string(d)) }
@@ -107,7 +113,21 @@ func resolveAll(pattern string) (devices []Device) {
 	return devices
 }
 
+// read avoids package os, which would add the file to Go's poller. That doubles the system calls and
+// wakes another thread, and a protected server reads dozens of attributes for each cut.
 func read(path string) string {
-	text, _ := os.ReadFile(path)
-	return strings.TrimSuffix(string(text), "\n")
+	fd, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return ""
+	}
+	defer func() { _ = unix.Close(fd) }()
+	var text []byte
+	var part [512]byte
+	for {
+		if n, err := unix.Read(fd, part[:]); n > 0 {
+			text = append(text, part[:n]...)
+		} else if err != unix.EINTR {
+			return strings.TrimSuffix(string(text), "\n")
+		}
+	}
 }

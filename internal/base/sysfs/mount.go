@@ -9,6 +9,7 @@ import (
 // Mount is a line of mountinfo; see proc_pid_mountinfo(5).
 type Mount struct {
 	ID     string
+	Number string // MAJOR:MINOR of the file system
 	Point  string
 	Source string // such as a device node
 }
@@ -25,7 +26,7 @@ func parseMounts(mountinfo string) (mounts []Mount) {
 	for line := range strings.Lines(mountinfo) {
 		left, right, _ := strings.Cut(line, " - ")
 		if l, r := strings.Split(left, " "), strings.Split(right, " "); len(l) > 4 && len(r) > 1 {
-			mounts = append(mounts, Mount{ID: l[0], Point: unescaper.Replace(l[4]), Source: unescaper.Replace(r[1])})
+			mounts = append(mounts, Mount{ID: l[0], Number: l[2], Point: unescaper.Replace(l[4]), Source: unescaper.Replace(r[1])})
 		}
 	}
 	return mounts
@@ -58,3 +59,9 @@ func (d Device) MountedPart() string {
 	}
 	return ""
 }
+
+// The ioctl requests of linux/fs.h that freeze and thaw a mounted file system. Package unix lacks them.
+const (
+	FIFREEZE = 0xC0045877
+	FITHAW   = 0xC0045878
+)

@@ -40,3 +40,17 @@ func NowAndAligned(ctx context.Context, interval time.Duration) iter.Seq[int] {
 func Aligned(ctx context.Context, interval time.Duration) iter.Seq[int] {
 	return skipFirst(NowAndAligned(ctx, interval))
 }
+
+// AlignedTicks sends the time at each tick of Aligned. Like a time.Ticker, it drops ticks for a slow receiver.
+func AlignedTicks(ctx context.Context, interval time.Duration) <-chan time.Time {
+	ticks := make(chan time.Time, 1)
+	go func() {
+		for range Aligned(ctx, interval) {
+			select {
+			case ticks <- time.Now():
+			default:
+			}
+		}
+	}()
+	return ticks
+}

@@ -37,7 +37,7 @@ func (c *cut) Disk(name string) capture.View {
 func (c *cut) Check() error {
 	c.m.mu.Lock()
 	defer c.m.mu.Unlock()
-	if c.torn {
+	if c.torn || c.faults.WrongReads {
 		return errors.New("the disks were written while they were read")
 	}
 	return nil
@@ -69,6 +69,10 @@ func (v view) ReadAt(p []byte, off uint64) error {
 		close(c.yield)
 	}
 	m.stats.Read += uint64(len(p))
+	if c.faults.WrongReads {
+		copy(p, "wrong")
+		return nil
+	}
 	if c.torn {
 		return m.disks[v.name].ReadAt(p, off)
 	}

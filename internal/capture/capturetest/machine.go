@@ -33,9 +33,11 @@ type Machine struct {
 
 // Faults are the ways in which cuts go wrong.
 type Faults struct {
-	Busy       bool          // another program has a job on the machine
+	Busy       bool          // the machine is starting or migrating
+	Backup     bool          // another program has a job on it
 	YieldAfter int           // if not 0, a cut asks to be closed after so many reads
 	Delay      time.Duration // each cut takes so long to open
+	WrongReads bool          // a cut returns other data, and its Check fails
 	EndAfter   int           // if not 0, a cut ends by itself after so many reads
 }
 
@@ -218,6 +220,9 @@ func (m *Machine) Cut(_ context.Context, since string, names []string) (capture.
 	time.Sleep(delay)
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if m.faults.Backup {
+		return nil, errors.Join(capture.ErrBusy, capture.ErrOtherJob)
+	}
 	if m.faults.Busy || m.cut != nil || m.locked {
 		return nil, capture.ErrBusy
 	}

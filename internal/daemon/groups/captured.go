@@ -8,10 +8,12 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/config"
+	"github.com/redoubt-dr/redoubt/internal/server"
 	"github.com/redoubt-dr/redoubt/internal/vm"
 )
 
@@ -78,9 +80,23 @@ func checkSameCapture(was, next record) error {
 	case was.Settings[config.KeyCaptureVM] != next.Settings[config.KeyCaptureVM]:
 		return &redoubt.Error{Op: "set", Object: config.KeyCaptureVM, Err: fmt.Errorf("the VM of a group cannot be changed: %w", redoubt.ErrState),
 			Hint: "run redoubt vm protect for the other VM"}
+	case was.isServer() != next.isServer():
+		return &redoubt.Error{Op: "set", Object: config.KeyCaptureServer, Err: fmt.Errorf("the kind of a group cannot be changed: %w", redoubt.ErrState),
+			Hint: "use redoubt server protect and redoubt server release"}
 	}
 	return nil
 }
+
+func (s Spec) isServer() bool { return s.Settings[config.KeyCaptureServer] == "true" }
+
+// setServerDefaults gives a server a small journal in memory. Its comparisons are fast, because there is
+// no new recovery point after a reboot until one has finished.
+func setServerDefaults(g *config.Group, c *config.Config) {
+	g.Journal.Dir, g.Journal.Max, g.Journal.Segment = filepath.Join(server.MemoryDir(c.RunDir), "journal"), 128*config.MiB, 8*config.MiB
+	g.Memory, g.Verify.Rate, g.Capture.Interval = 32*config.MiB, 256*config.MiB, config.Duration(5*time.Second)
+}
+
+func (s Spec) hasDefinition() bool { return s.Settings[config.KeyCaptureVM] != "" || s.isServer() }
 
 // definitionPath is the image of a captured VM's definition disk, which the Registry creates and deletes.
 func (r *Registry) definitionPath(group string) string {
@@ -89,7 +105,7 @@ func (r *Registry) definitionPath(group string) string {
 
 // withDefinition returns the disks of a new group, with the definition disk if it captures a VM.
 func (r *Registry) withDefinition(s Spec) []Disk {
-	if s.Settings[config.KeyCaptureVM] == "" {
+	if !s.hasDefinition() {
 		return s.Disks
 	}
 	disks := slices.DeleteFunc(slices.Clone(s.Disks), func(d Disk) bool { return d.Name == vm.DefinitionDisk })
@@ -97,7 +113,7 @@ func (r *Registry) withDefinition(s Spec) []Disk {
 }
 
 func (r *Registry) makeDefinition(s Spec) error {
-	if s.Settings[config.KeyCaptureVM] == "" {
+	if !s.hasDefinition() {
 		return nil
 	}
 	path := r.definitionPath(s.Name)

@@ -34,6 +34,9 @@ func (c claims) take(g config.Group) (err error) {
 			claim(behind(d.Path), d.Path)
 		}
 	}
+	if g.Capture.Server {
+		claim("server", "this server")
+	}
 	if id := g.Capture.VM; id != "" {
 		claim("vm "+id, "the VM with the UUID "+id)
 	}

@@ -24,6 +24,7 @@ func (r *Registry) Captured() (out []hostcluster.Captured) {
 		c := hostcluster.Captured{Group: redoubt.GroupID(name), VM: id, Spec: groupspec.Spec{Labels: spec.Labels, Settings: spec.Settings}}
 		if g, err := r.served(name); err == nil {
 			c.GroupUUID = g.Status().UUID
+			c.CaptureProgress, c.Sending = g.CaptureProgress()
 		}
 		out = append(out, c)
 	}
@@ -53,6 +54,7 @@ func (r *Registry) Continue(ctx context.Context, e hostcluster.Entry) error {
 		s.Disks = append(s.Disks, Disk{Name: d.Name, CapturedSize: config.Size(d.Size)})
 	}
 	s.Disks = r.withDefinition(s)
+	r.arrivals.Store(e.Group, []byte(e.CaptureProgress))
 	how := Adoption{Required: true}
 	rec, notes := r.restore(record{Spec: s}, &groupspec.Waiting{Reported: true, Spec: e.Spec}, how)
 	if kept, ok := (*r.site.specs.Load())[s.Name]; ok && kept.Settings[config.KeyCaptureVM] == e.VM.String() {
@@ -65,6 +67,13 @@ func (r *Registry) Continue(ctx context.Context, e hostcluster.Entry) error {
 		r.at.Logger.Warn(note, "group", s.Name)
 	}
 	return nil
+}
+
+// captureProgress implements source.Config.CaptureProgress. A group that is created again must not get the value too.
+func (r *Registry) captureProgress(id redoubt.GroupID) []byte {
+	value, _ := r.arrivals.LoadAndDelete(id)
+	text, _ := value.([]byte)
+	return text
 }
 
 // updateKept gives a group that GiveUp has kept the labels and settings that it had on its last

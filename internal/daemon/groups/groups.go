@@ -22,7 +22,7 @@ func From(c *config.Source) (out []source.GroupConfig) {
 			BookmarkEvery: time.Duration(g.BookmarkEvery), Lease: time.Duration(g.Lease),
 		}
 		gc.CompareRate, gc.VerifyEvery = int64(g.Verify.Rate), time.Duration(g.Verify.Every)
-		gc.CaptureEvery = g.Capture.Every()
+		gc.CaptureEvery, gc.CaptureHold, gc.Server = g.Capture.Every(), g.Capture.Hold.Std(), g.Capture.Server
 		gc.Link = linkOf(g.Link)
 		gc.Relay = source.RelayConfig{Safe: g.SafeAt == "relay", Copies: g.RelayCopies, Wait: g.RelayWait.Std()}
 		for _, d := range g.Disks {

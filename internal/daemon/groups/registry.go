@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"path/filepath"
 	"slices"
+	"sync"
 	"sync/atomic"
 
 	"github.com/redoubt-dr/redoubt"
@@ -26,6 +27,8 @@ type Registry struct {
 	host  *source.Host
 	site  *siteCopy
 	vms   VMs // nil until UseVMs
+
+	arrivals sync.Map // by group, the capture progress that Continue was given
 
 	unread  error       // why the stored list is not known
 	clashes error       // why groups of the file are left out
@@ -72,7 +75,7 @@ func load(c *config.Config, at source.Config) (r *Registry, stale string) {
 func Open(c *config.Config, at source.Config, p Policy) (*Registry, error) {
 	at.Logger = cmp.Or(at.Logger, slog.New(slog.DiscardHandler))
 	r, stale := load(c, at)
-	r.policy = p
+	r.policy, at.CaptureProgress = p, r.captureProgress
 	var unfinished error
 	if stale == r.store.main {
 		at.Logger.Warn("the list of groups is missing, damaged or out of date; using its spare copy", "file", stale, "spare", r.store.spare, "hint", "check that data_dir is correct and mounted")

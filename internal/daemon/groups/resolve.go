@@ -4,6 +4,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/source"
@@ -63,6 +64,9 @@ func NodeSettings(c *config.Config) map[string]Setting {
 func (s Spec) said(c *config.Config) (g config.Group, err error) {
 	g = c.NewGroup(s.Name)
 	g.Labels = s.Labels
+	if s.isServer() {
+		setServerDefaults(&g, c)
+	}
 	for _, d := range s.Disks {
 		g.Disks = append(g.Disks, config.Disk(d))
 	}
@@ -98,6 +102,8 @@ func resolve(c *config.Config, rec record, p Policy) Group {
 		switch _, said := rec.Settings[key]; {
 		case config.HostOnly(key):
 			g.Unapplied[key] = Unapplied{s, "this setting can only be changed on the host itself"}
+		case rec.isServer() && (key == config.KeyCaptureMode || strings.HasPrefix(key, "journal.")):
+			// These do not apply. A server has one mode, and a journal that suits a disk would use up its memory.
 		case key == config.KeyCaptureMode && s.Value != g.config.Capture.Mode: // a group keeps the mode that it was created with
 			g.Deviations[key] = s
 		case !said:

@@ -36,6 +36,9 @@ func atNodeOnly(ctx context.Context, op string) error {
 // CreateToken makes a token by which a host or a person joins.
 func (s *enrolment) CreateToken(ctx context.Context, r *adminv1.CreateTokenRequest) (*adminv1.CreateTokenResponse, error) {
 	role, err := pki.ParseRole(r.GetRole())
+	if r.GetRole() == string(enrol.RoleRescue) {
+		role, err = enrol.RoleRescue, nil
+	}
 	if role == pki.RoleTarget || role == pki.RoleKeeper {
 		err = atNodeOnly(ctx, "create a token for the role "+string(role))
 	}

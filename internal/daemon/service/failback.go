@@ -51,10 +51,15 @@ func (s *failovers) Failback(ctx context.Context, r *adminv1.FailbackRequest) (*
 	if err != nil {
 		return nil, err
 	}
+	if start {
+		warnings = append(warnings, s.restartWarnings(ctx, redoubt.GroupID(r.GetGroup()))...)
+	}
 	if err := s.hostServes(ctx, redoubt.GroupID(r.GetGroup())); err != nil {
 		return nil, err
 	}
-	return &adminv1.FailbackResponse{Warnings: warnings, Position: admin.FromPosition(f.Position), Epoch: uint64(f.Epoch), PausedMs: uint64(f.Paused.Milliseconds()), Writer: f.Writer}, nil
+	j, _ := s.target.Node.Catalog().Job(redoubt.GroupID(r.GetGroup()), f.Job)
+	return &adminv1.FailbackResponse{Warnings: warnings, Position: admin.FromPosition(f.Position), Epoch: uint64(f.Epoch),
+		PausedMs: uint64(f.Paused.Milliseconds()), OutageMs: uint64(s.target.Dispatcher.Outage(j).Milliseconds()), Writer: f.Writer}, nil
 }
 
 // readAtHost has the host read from each of the group's disks, and returns them. An older host only

@@ -12,6 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/errtext"
 	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/internal/vm"
+	"github.com/redoubt-dr/redoubt/source"
 	"github.com/redoubt-dr/redoubt/target/export"
 )
 
@@ -36,7 +37,10 @@ func (s *failovers) withMachineStart(failback failbackFunc) failbackFunc {
 			if f, err = failback(ctx, id); err != nil {
 				return err
 			}
-			return s.confirmStart(ctx, id, startCheck{undo: ranHere, epoch: f.Epoch})
+			if err = s.confirmStart(ctx, id, startCheck{undo: ranHere, epoch: f.Epoch}); err == nil && ranHere {
+				s.target.Dispatcher.NoteArrival(ctx, id, f.Epoch)
+			}
+			return err
 		})
 		select {
 		case err := <-done:
@@ -57,13 +61,7 @@ type startCheck struct {
 
 // confirmStart waits for the VM after a failback.
 func (s *failovers) confirmStart(ctx context.Context, id redoubt.GroupID, check startCheck) error {
-	m, ok := awaitStart(ctx, check.mayStayOff, func() *adminv1.Machine {
-		r, err := callHost(ctx, s.peers, reconnectWait, client.GetStatus, &adminv1.GetStatusRequest{Group: string(id)})
-		if len(r.GetGroups()) == 0 {
-			return &adminv1.Machine{Problem: cmp.Or(err, noGroup(id)).Error()}
-		}
-		return r.Groups[0].Machine
-	})
+	m, ok := awaitStart(ctx, check.mayStayOff, func() *adminv1.Machine { return s.machineAtHost(ctx, id) })
 	if ok || ctx.Err() != nil {
 		return ctx.Err()
 	}
@@ -83,6 +81,14 @@ func (s *failovers) confirmStart(ctx context.Context, id redoubt.GroupID, check 
 	return failure
 }
 
+func (s *failovers) machineAtHost(ctx context.Context, id redoubt.GroupID) *adminv1.Machine {
+	r, err := callHost(ctx, s.peers, reconnectWait, client.GetStatus, &adminv1.GetStatusRequest{Group: string(id)})
+	if len(r.GetGroups()) == 0 {
+		return &adminv1.Machine{Problem: cmp.Or(err, noGroup(id)).Error()}
+	}
+	return r.Groups[0].Machine
+}
+
 // awaitStart polls a VM's status until the VM has started, keeps failing to, or is overdue. It
 // returns the last status. With mayStayOff, it also accepts a VM that its host makes no attempt to start.
 func awaitStart(ctx context.Context, mayStayOff bool, status func() *adminv1.Machine) (m *adminv1.Machine, ok bool) {
@@ -94,7 +100,8 @@ func awaitStart(ctx context.Context, mayStayOff bool, status func() *adminv1.Mac
 		if m.GetState() != states.VMOff || m.GetProblem() != "" {
 			active = time.Now()
 		}
-		ok = m.GetState() == states.VMRunning || mayStayOff && time.Since(active) >= homeStartGrace
+		started := m.GetState() == states.VMRunning || m.GetState() == states.VMRestarting
+		ok = started || mayStayOff && time.Since(active) >= homeStartGrace
 		return ok || time.Since(hopeful) >= homeStartGrace
 	})
 	return m, ok
@@ -130,4 +137,24 @@ func (s *failovers) undoFailback(ctx context.Context, id redoubt.GroupID, epoch 
 	}
 	_, err = s.target.Exports.Reverse(ctx, id)
 	return err
+}
+
+// restartWarnings says what a failback to a server's rescue system does not confirm.
+func (s *failovers) restartWarnings(ctx context.Context, id redoubt.GroupID) (warnings []string) {
+	m := s.machineAtHost(ctx, id)
+	if m.GetState() != states.VMRestarting {
+		return nil
+	}
+	if m.Problem != "" {
+		warnings = append(warnings, vm.Printable(m.Problem+"; "+m.Hint))
+	}
+	return append(warnings, fmt.Sprintf("the server is now restarting from its disks, which adds to the downtime; redoubt status %s shows when it runs and is protected again", id))
+}
+
+// releaseRescue tells a server's rescue system that hostServes, the last step of a failback, is
+// getting its answer. If the server restarted earlier, the failback would be reported as failed.
+func releaseRescue(g *source.Group) {
+	if t, ok := g.Tenant().(interface{ FailbackConfirmed() }); ok && (source.Premises{Group: g}).MayWrite() == nil {
+		t.FailbackConfirmed()
+	}
 }

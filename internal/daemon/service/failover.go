@@ -93,7 +93,7 @@ func (s *failovers) sinceNewestCut(id redoubt.GroupID) []string {
 		return nil
 	}
 	at := time.Unix(0, newest.Time)
-	return []string{fmt.Sprintf("the newest snapshot of the VM is from %s (%s ago); what the VM has written since is lost", at.UTC().Format(time.RFC3339), max(0, time.Since(at)).Round(time.Second))}
+	return []string{fmt.Sprintf("the newest snapshot is from %s (%s ago); what the machine has written since is lost", at.UTC().Format(time.RFC3339), max(0, time.Since(at)).Round(time.Second))}
 }
 
 // troubleAtHome warns of a machine whose recovery points do not have all of it.
@@ -198,7 +198,7 @@ func (s *failovers) ListJobs(ctx context.Context, r *adminv1.ListJobsRequest) (*
 	}
 	out := &adminv1.ListJobsResponse{}
 	for _, j := range s.target.Node.Catalog().Jobs(id) {
-		out.Jobs = append(out.Jobs, jobInfo(s.target.Exports.Explain(j)))
+		out.Jobs = append(out.Jobs, s.jobResult(j))
 	}
 	return out, nil
 }
@@ -209,7 +209,7 @@ func (s *failovers) GetJob(ctx context.Context, r *adminv1.GetJobRequest) (*admi
 	if !ok {
 		return nil, &redoubt.Error{Op: "show job", Object: fmt.Sprintf("%s/%d", r.GetGroup(), r.GetId()), Err: redoubt.ErrNotFound, Hint: "run `redoubt job list` to see the recorded jobs"}
 	}
-	return &adminv1.GetJobResponse{Job: jobInfo(s.target.Exports.Explain(j))}, nil
+	return &adminv1.GetJobResponse{Job: s.jobResult(j)}, nil
 }
 
 // CancelJob ends a job.
@@ -227,6 +227,13 @@ func asked(ctx context.Context) context.Context {
 		return export.By(ctx, who)
 	}
 	return ctx
+}
+
+// jobResult is jobInfo with what became known after the job's end.
+func (s *failovers) jobResult(j catalog.Job) *adminv1.Job {
+	out := jobInfo(s.target.Exports.Explain(j))
+	out.OutageMs = uint64(s.target.Dispatcher.Outage(j).Milliseconds())
+	return out
 }
 
 func jobInfo(j catalog.Job) *adminv1.Job {

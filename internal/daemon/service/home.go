@@ -39,16 +39,25 @@ func (h *hypervisor) ProbeMachine(ctx context.Context, r *adminv1.ProbeMachineRe
 		return nil, err
 	}
 	var found home.Readiness
-	if reconciler, ok := g.Tenant().(*home.Reconciler); ok {
-		found = reconciler.Probe(ctx)
+	if machine, ok := g.Tenant().(home.Machine); ok {
+		found = machine.Probe(ctx)
 	}
-	return &adminv1.ProbeMachineResponse{Lacks: found.Lacks, Risks: found.Risks}, nil
+	out := &adminv1.ProbeMachineResponse{Lacks: found.Lacks, Risks: found.Risks, FullRead: found.FullRead}
+	if r.GetEstimate() {
+		ctx, cancel := context.WithTimeout(ctx, estimateWait)
+		defer cancel()
+		e, err := g.EstimateFailover(ctx, found.FullRead != "")
+		if out.OutageError = errorText(err); err == nil {
+			out.Outage = hostEstimate(e)
+		}
+	}
+	return out, nil
 }
 
 // machineAtHome returns nil for a group that is no machine.
 func machineAtHome(g *source.Group) *adminv1.Machine {
-	if reconciler, ok := g.Tenant().(*home.Reconciler); ok {
-		return reconciler.Status()
+	if machine, ok := g.Tenant().(home.Machine); ok {
+		return machine.Status()
 	}
 	return nil
 }

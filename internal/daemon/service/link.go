@@ -86,6 +86,7 @@ func (s *links) ImportSeed(ctx context.Context, r *adminv1.ImportSeedRequest) (*
 
 // delays is nil if there are none.
 func delays(d ship.Delays, seeding bool) *adminv1.Delays {
+	d.Scan = ship.Scan{} // see noteScan
 	switch {
 	case seeding:
 		return &adminv1.Delays{Seeding: true}
@@ -93,6 +94,13 @@ func delays(d ship.Delays, seeding bool) *adminv1.Delays {
 		return nil
 	}
 	return &adminv1.Delays{FirstCopy: d.FirstCopy, Limit: d.Limit, AddingDisks: d.Adding}
+}
+
+// noteScan adds the progress of a comparison to the status of a captured group. c may be nil.
+func noteScan(c *adminv1.Capture, s ship.Scan) {
+	if c != nil && s.Done < s.Total {
+		c.Scan = &adminv1.ScanProgress{DoneBytes: s.Done, TotalBytes: s.Total, RemainingSeconds: s.Remaining.Seconds()}
+	}
 }
 
 // noteDelays adds to a group's status why it ships less than it could.

@@ -312,7 +312,8 @@ func (p planSite) goHome(ctx context.Context, m plan.Move) error {
 		for _, g := range p.groups(m.Group) {
 			home = g.Machine
 		}
-		if home.GetState() == states.VMRunning && (home.Agent || !here.Proof.NeedsAgent()) {
+		needsAgent := here.Proof.NeedsAgent() && !home.GetServer()
+		if home.GetState() == states.VMRunning && (home.Agent || !needsAgent) {
 			break
 		}
 		if limit := mapping.ReadyLimit(); time.Since(began) > limit {

@@ -37,8 +37,10 @@ type preflight struct {
 	id      redoubt.GroupID
 	g       catalog.Group // valid after checkState
 	joins   bool          // the request only waits for a failback that is already under way
+	dryRun  bool
 
 	results []*adminv1.FailoverCheck
+	outage  *adminv1.OutageEstimate
 	refusal error // of the first check that failed
 }
 
@@ -51,9 +53,10 @@ func (s *failovers) CheckFailover(ctx context.Context, r *adminv1.CheckFailoverR
 	if err != nil {
 		return nil, err
 	}
+	p.dryRun = true
 	err = withQuorum(ctx, s.target.Node, p.op(), r.GetGroup(), func(ctx context.Context) error {
 		p.pass("quorum", "the secondary site has a quorum")
-		return p.run(ctx, true)
+		return p.run(ctx)
 	})
 	if _, lost := errors.AsType[*noQuorum](err); lost {
 		p.results = nil // The other results cannot be trusted.
@@ -61,7 +64,7 @@ func (s *failovers) CheckFailover(ctx context.Context, r *adminv1.CheckFailoverR
 	} else if err != nil {
 		return nil, err
 	}
-	return &adminv1.CheckFailoverResponse{Checks: p.results, Ready: p.refusal == nil, Node: s.node.Name}, nil
+	return &adminv1.CheckFailoverResponse{Checks: p.results, Ready: p.refusal == nil, Node: s.node.Name, Outage: p.outage}, nil
 }
 
 // checkTest checks the recovery point of a test failover.
@@ -81,7 +84,7 @@ func (s *failovers) checkFirst(ctx context.Context, r *adminv1.CheckFailoverRequ
 	if err != nil {
 		return nil, err
 	}
-	if err := p.run(ctx, false); err != nil {
+	if err := p.run(ctx); err != nil {
 		return nil, err
 	}
 	for _, c := range p.results {
@@ -102,14 +105,14 @@ func (s *failovers) newPreflight(r *adminv1.CheckFailoverRequest) (*preflight, e
 		Hint: "the kinds are planned-failover, unplanned-failover and failback"}
 }
 
-// run runs the checks: all of them, or up to the first that fails. It returns an error if they
+// run runs the checks: all of them in a dry run, or else up to the first that fails. It returns an error if they
 // could not be run.
-func (p *preflight) run(ctx context.Context, all bool) error {
+func (p *preflight) run(ctx context.Context) error {
 	if err := p.checkState(ctx); err != nil || p.refusal != nil {
 		return err // The other checks mean nothing in the wrong state.
 	}
 	for _, check := range checkLists[p.kind] {
-		if check(p, ctx); p.refusal != nil && !all {
+		if check(p, ctx); p.refusal != nil && !p.dryRun {
 			break
 		}
 	}

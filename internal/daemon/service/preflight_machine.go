@@ -10,6 +10,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/server/register"
 	"github.com/redoubt-dr/redoubt/internal/vm/dispatch"
 	"github.com/redoubt-dr/redoubt/internal/vm/home"
 	"github.com/redoubt-dr/redoubt/internal/vm/runner"
@@ -22,6 +23,8 @@ const (
 	runnerWait = 45 * time.Second
 	// probeWait is how long a host may take to open what its VM needs.
 	probeWait = 45 * time.Second
+	// estimateWait is how much of that it may spend on estimating the outage.
+	estimateWait = 15 * time.Second
 )
 
 // checkMachineAtHome reports what the host would refuse. The host checks again before the shutdown.
@@ -29,8 +32,8 @@ func (p *preflight) checkMachineAtHome(ctx context.Context) {
 	if !dispatch.IsMachine(p.g.Disks) {
 		return
 	}
-	if _, captured := p.target.Node.Catalog().NewestCut(p.id); captured {
-		p.warn("downtime", "after the VM has shut down, its host reads all of its disks once, and the VM is down meanwhile", "the setting verify.rate limits the speed of that read")
+	if server, _ := register.Description(p.target.Node.Catalog(), p.g); server != nil {
+		p.warn("power", "the server powers itself off after the failover", "to fail back or to cancel the failover, you must be able to power it on again")
 	}
 	var obstacle error
 	retryFor(ctx, reportWait, func() bool {
@@ -41,7 +44,7 @@ func (p *preflight) checkMachineAtHome(ctx context.Context) {
 		p.fail("machine", obstacle)
 		return
 	}
-	r, _ := p.probeMachine(ctx) // checkSource reports a host that cannot be reached.
+	r, answer := p.probeMachine(ctx) // checkSource reports a host that cannot be reached.
 	switch trouble := append(p.troubleAtHome(p.id), r.Risks...); {
 	case len(r.Lacks) > 0:
 		p.refuse("machine", redoubt.ErrState, strings.Join(r.Lacks, "; "), "the VM was not shut down; fix the problem on "+p.g.Source)
@@ -50,20 +53,23 @@ func (p *preflight) checkMachineAtHome(ctx context.Context) {
 	default:
 		p.pass("machine", "%s reports nothing that prevents shutting down the VM", p.g.Source)
 	}
+	if _, captured := p.target.Node.Catalog().NewestCut(p.id); len(r.Lacks) == 0 {
+		p.checkOutage(answer, captured, p.target.Dispatcher.LastStart(p.id))
+	}
 }
 
-// probeMachine has the host open what the VM needs. It returns false if the host cannot be reached,
+// probeMachine has the host open what the VM needs. The answer is nil if the host cannot be reached,
 // or is too old for the request.
-func (p *preflight) probeMachine(ctx context.Context) (_ home.Readiness, ok bool) {
+func (p *preflight) probeMachine(ctx context.Context) (_ home.Readiness, answer *adminv1.ProbeMachineResponse) {
 	if p.peers.probeSource(ctx, p.g) != nil {
-		return home.Readiness{}, false
+		return home.Readiness{}, nil
 	}
 	began := time.Now()
-	r, err := callHost(ctx, p.peers, probeWait, client.ProbeMachine, &adminv1.ProbeMachineRequest{Group: string(p.id)})
+	r, err := callHost(ctx, p.peers, probeWait, client.ProbeMachine, &adminv1.ProbeMachineRequest{Group: string(p.id), Estimate: p.dryRun && p.kind == catalog.JobPlanned})
 	if err != nil && time.Since(began) > probeWait-time.Second { // The host has the same deadline, and may notice it first.
-		return home.Readiness{Lacks: []string{"libvirt or the VM's storage did not respond within " + probeWait.String()}}, true
+		r = &adminv1.ProbeMachineResponse{Lacks: []string{"libvirt or the VM's storage did not respond within " + probeWait.String()}}
 	}
-	return home.Readiness{Lacks: r.GetLacks(), Risks: r.GetRisks()}.Printable(), err == nil
+	return home.Readiness{Lacks: r.GetLacks(), Risks: r.GetRisks()}.Printable(), r
 }
 
 // checkRunners asks the runners whether one can start the VM.
@@ -128,8 +134,8 @@ func (p *preflight) checkMachineAtRunner(ctx context.Context) {
 // only if the failback would shut a machine down for nothing.
 func (p *preflight) checkStartAtHome(ctx context.Context, running bool) {
 	mayRefuse := running && !p.joins && !p.request.GetForce()
-	r, ok := p.probeMachine(ctx)
-	if !ok {
+	r, answer := p.probeMachine(ctx)
+	if answer == nil {
 		retryFor(ctx, reportWait, func() bool {
 			r = home.ReportedReadiness(p.target.Node.Catalog(), p.g)
 			return !mayRefuse || len(r.Lacks) == 0

@@ -39,7 +39,10 @@ func (s *primary) groups(want redoubt.GroupID) []*adminv1.Group {
 		if st := g.Status(); want == "" || st.ID == want {
 			group := s.group(st)
 			group.Machine = machineAtHome(g)
-			if group.Capture = home.CaptureOf(g, st, time.Now()); group.Capture != nil && group.LagSeconds != nil {
+			if group.Capture = home.CaptureOf(g, st, time.Now()); st.Role.Mode == source.ModeWriter {
+				noteScan(group.Capture, st.Delays.Scan)
+			}
+			if group.Capture != nil && group.LagSeconds != nil {
 				group.LagSeconds = home.CaptureLag(g, st, time.Now())
 			}
 			if s.policies != nil {

@@ -75,7 +75,7 @@ func (s *runners) CheckMachines(ctx context.Context, r *adminv1.CheckMachinesReq
 	names := s.domainNames()
 	for _, f := range fits {
 		f.Lacks = append(f.Lacks, names.clashes(f)...)
-		out.Fits = append(out.Fits, &adminv1.MachineFit{Group: string(f.Group), Runner: f.Runner, Lacks: f.Lacks, LeftOut: f.LeftOut})
+		out.Fits = append(out.Fits, &adminv1.MachineFit{Group: string(f.Group), Runner: f.Runner, Lacks: f.Lacks, LeftOut: f.LeftOut, CaptureLimits: f.CaptureLimits})
 	}
 	return out, err
 }

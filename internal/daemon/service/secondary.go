@@ -108,6 +108,7 @@ func (s *secondary) noteCapture(out *adminv1.Group, g catalog.Group) {
 		return
 	}
 	out.Capture = cmp.Or(home.ReportedCapture(c, g), &adminv1.Capture{})
+	noteScan(out.Capture, s.target.Store.Delays(g.ID).Scan)
 	if newest.Time == 0 {
 		out.LagSeconds = nil
 		return

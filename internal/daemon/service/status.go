@@ -90,6 +90,7 @@ func (s *status) ListExports(_ context.Context, r *adminv1.ListExportsRequest) (
 		if err := g.TryRead(); err != nil {
 			return nil, err
 		}
+		releaseRescue(g)
 	}
 	return &adminv1.ListExportsResponse{Exports: slices.Concat(s.primary.exports(want), s.secondary.exports(want))}, nil
 }

@@ -129,7 +129,7 @@ func (d *Dispatcher) instance(p *Placement) *export.Instance {
 // sweep deletes the documents of exports and groups that are gone.
 func (d *Dispatcher) sweep(ctx context.Context) error {
 	stale := func(c *catalog.Catalog) (docs []catalog.Document) {
-		for _, doc := range slices.Concat(c.Documents(placements.Kind), c.Documents(verdicts.Kind), c.Documents(screenshots.Kind)) {
+		for _, doc := range slices.Concat(c.Documents(placements.Kind), c.Documents(verdicts.Kind), c.Documents(screenshots.Kind), c.Documents(arrivals.Kind)) {
 			uuid, _, _ := strings.Cut(doc.Name, "/")
 			if !slices.ContainsFunc(c.Groups(), func(g catalog.Group) bool { return g.UUID == uuid }) ||
 				slices.ContainsFunc(d.placed(), func(p *Placement) bool { return p.name() == doc.Name && d.over(p) }) {

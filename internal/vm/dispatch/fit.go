@@ -22,8 +22,9 @@ type Fit struct {
 	Group  redoubt.GroupID
 	Runner string // empty: none could be asked
 	runner.Fit
-	Unsaved   []string // how the running VM differs from the definition that the runner would use
-	Undefined bool     // as in Verdict
+	Unsaved       []string // how the running VM differs from the definition that the runner would use
+	CaptureLimits []string // as in vm.Observed
+	Undefined     bool     // as in Verdict
 }
 
 // How long a verdict stands while mappings and runners stay the same.
@@ -53,7 +54,10 @@ func (d *Dispatcher) try(ctx context.Context, id redoubt.GroupID, def *vm.Defini
 			} else if len(fit.Lacks) == 0 {
 				time.AfterFunc(silence, cancel) // one whose libvirt hangs holds up no failover
 			}
-			fits[i] = Fit{Group: id, Runner: name, Fit: fit, Unsaved: unsaved(def)}
+			fits[i] = Fit{Group: id, Runner: name, Fit: fit}
+			if o := def.Observed; o != nil {
+				fits[i].Unsaved, fits[i].CaptureLimits = printable(o.Differences), printable(o.CaptureLimits)
+			}
 		})
 	}
 	wg.Wait()
@@ -63,13 +67,10 @@ func (d *Dispatcher) try(ctx context.Context, id redoubt.GroupID, def *vm.Defini
 	return fits
 }
 
-// unsaved returns the differences that the host has observed, fit for a terminal.
-func unsaved(def *vm.Definition) (lines []string) {
+// printable returns what the host has observed, fit for a terminal.
+func printable(observed []string) (lines []string) {
 	const maxLines = 20
-	if def.Observed == nil {
-		return nil
-	}
-	for _, line := range def.Observed.Differences[:min(maxLines, len(def.Observed.Differences))] {
+	for _, line := range observed[:min(maxLines, len(observed))] {
 		lines = append(lines, vm.Printable(line))
 	}
 	return lines

@@ -95,6 +95,9 @@ func (t *tender) step(ctx context.Context, p *Placement) error {
 	switch now := t.o.Now(); {
 	case err == nil:
 		t.heard = now
+		if seen := (&Placement{Report: report}); p.Tentative && seen.Runs() {
+			t.NoteArrival(ctx, p.Group, p.Epoch)
+		}
 		if p.collects(report.State, now.Sub(t.collected)) {
 			t.collected = now
 			t.complain(ctx, p.Group, t.collect(ctx, p, t.in)) // for a start at another runner

@@ -12,12 +12,10 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/google/uuid"
 
 	"github.com/redoubt-dr/redoubt"
-	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/capture"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 	"github.com/redoubt-dr/redoubt/internal/vm/snapshot"
@@ -33,15 +31,15 @@ type Groups interface {
 
 // captureState is the part of a Reconciler that only snapshot capture uses.
 type captureState struct {
-	opened   atomic.Pointer[time.Time] // when the group was opened, or last seen without production
-	machine  atomic.Pointer[snapshot.Machine]
-	defined  atomic.Bool // the definition has been written since this host became the writer
-	reported atomic.Pointer[adminv1.Capture]
-	gate     sync.Mutex // held by updateGate
+	machine atomic.Pointer[snapshot.Machine]
+	defined atomic.Bool // the definition has been written since this host became the writer
+	gate    sync.Mutex  // held by updateGate
 
 	// Guarded by Reconciler.turn.
 	changing  chan error // the result of the change of disks that is under way, or nil
 	changeErr error      // of the last one
+	shutdown  *shutdown  // nil unless one is under way
+	triedJob  uint64     // the last planned failover for which one was begun
 }
 
 var (
@@ -51,7 +49,8 @@ var (
 
 func (h *Host) machine(id uuid.UUID) *snapshot.Machine {
 	l := h.Config.Libvirt
-	return snapshot.New(snapshot.Options{Libvirt: libvirt.New(l.Socket), UUID: id, ScratchDir: l.ScratchDir(), RunDir: h.Config.RunDir, Group: l.Group, Logger: h.Logger.With("vm", id.String())})
+	return snapshot.New(snapshot.Options{Libvirt: libvirt.New(l.Socket), UUID: id, ScratchDir: l.ScratchDir(), RunDir: h.Config.RunDir, Group: l.Group,
+		InCluster: len(l.Cluster) > 0, Logger: h.Logger.With("vm", id.String())})
 }
 
 // Unblock lets the VM of a group that is being deleted start. It does not call libvirt.
@@ -65,7 +64,11 @@ func (h *Host) Forget(ctx context.Context, domain string) error {
 	if err != nil {
 		return err
 	}
-	if err = h.machine(id).Forget(ctx); errors.Is(err, redoubt.ErrNotFound) {
+	m := h.machine(id)
+	if err = m.Forget(ctx); err == nil {
+		err = m.ForgetStopped(ctx)
+	}
+	if errors.Is(err, redoubt.ErrNotFound) {
 		err = nil
 	}
 	return errors.Join(err, h.Gate.UpdateHook(ctx))
@@ -85,7 +88,7 @@ func (k *Reconciler) machine() (*snapshot.Machine, error) {
 
 // readyMachine returns the machine if a cut of it would be a recovery point that can be started.
 func (k *Reconciler) readyMachine(ctx context.Context) (*snapshot.Machine, error) {
-	if !k.capture.defined.Load() {
+	if !k.capture.defined.Load() && k.isWriter() { // the cut that ends a failback is not read
 		return nil, redoubt.NewRemoteError("the VM's definition has not been copied yet", capture.ErrBusy)
 	}
 	d, err := k.domain(ctx)
@@ -106,7 +109,7 @@ func (k *Reconciler) readyMachine(ctx context.Context) (*snapshot.Machine, error
 // and write counters are local, so a start on another host would go unnoticed. A planned failover
 // blocks that start.
 func (k *Reconciler) checkSharedDevices(ctx context.Context, d *libvirt.Domain) error {
-	if job, _ := k.departure.underWay(k.host.Now()); job != 0 || d.State != libvirt.Off || len(k.host.Config.Libvirt.Cluster) < 2 {
+	if job, _ := k.departure.UnderWay(k.host.Now()); job != 0 || d.State != libvirt.Off || len(k.host.Config.Libvirt.Cluster) < 2 {
 		return nil
 	}
 	for _, disk := range d.Config.Devices.Disks {
@@ -141,10 +144,10 @@ func (k *Reconciler) Cut(ctx context.Context, since string, disks []string) (cap
 		return nil, err
 	}
 	cut, err := m.Cut(ctx, since, disks)
-	if job, _ := k.departure.underWay(k.host.Now()); job != 0 && err == nil {
+	if job, _ := k.departure.UnderWay(k.host.Now()); job != 0 && err == nil {
 		// The VM may have been started since the last round saw it off.
 		if state, _ := k.libvirt.State(ctx, k.records.now().Name); state != libvirt.Off {
-			k.departure.answer(job, false, nil)
+			k.departure.Answer(job, false, nil)
 		}
 	}
 	return cut, err
@@ -217,16 +220,19 @@ func (k *Reconciler) setCaptured(ctx context.Context, renewExclusions bool) erro
 // tendCaptured is tend for snapshot capture. d may be nil, for the reason in unseen.
 func (k *Reconciler) tendCaptured(ctx context.Context, d *libvirt.Domain, job uint64, unseen error) error {
 	err := errors.Join(unseen, k.updateGate(), k.host.Gate.UpdateHook(ctx))
+	if d != nil {
+		err = errors.Join(err, k.undoLeftoverShutdown(ctx, d))
+	}
 	role := k.group.Role()
 	switch {
 	case role.Moved, d == nil:
 		return err
 	case k.movedAway(d):
-		k.departure.answer(job, false, trouble(d.Name, "try again when that host has taken over its protection", "the VM has migrated to another host"))
+		k.departure.Answer(job, false, trouble(d.Name, "try again when that host has taken over its protection", "the VM has migrated to another host"))
 		return err
 	}
 	if err != nil && job != 0 { // nothing would keep the VM from starting after the failover
-		k.departure.answer(job, false, err)
+		k.departure.Answer(job, false, err)
 		job = 0
 	}
 	err = errors.Join(err, k.tend(ctx, d, job), k.thawLeftover(ctx))

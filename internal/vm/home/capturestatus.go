@@ -37,8 +37,8 @@ func CaptureLag(g *source.Group, st source.Status, now time.Time) *float64 {
 }
 
 func openedAt(g *source.Group) time.Time {
-	if k, ok := g.Tenant().(*Reconciler); ok {
-		return *k.capture.opened.Load()
+	if k, ok := g.Tenant().(Machine); ok {
+		return k.openedAt()
 	}
 	return time.Time{}
 }
@@ -73,12 +73,12 @@ func describeCapture(st source.Status, opened, now time.Time) *adminv1.Capture {
 
 // noteCapture reports the interval, and the start and end of a problem. Each report is a change of
 // the catalog, so an error whose text merely varies is not reported again.
-func (k *Reconciler) noteCapture() {
+func (k *Reporter) noteCapture() {
 	if !k.group.Captured() {
 		return
 	}
-	c := describeCapture(k.group.Status(), *k.capture.opened.Load(), k.host.Now())
-	before := k.capture.reported.Swap(&adminv1.Capture{IntervalSeconds: c.IntervalSeconds, Problem: c.Problem, Hint: c.Hint, Postponed: c.Postponed})
+	c := describeCapture(k.group.Status(), *k.opened.Load(), k.host.Now())
+	before := k.cuts.Swap(&adminv1.Capture{IntervalSeconds: c.IntervalSeconds, Problem: c.Problem, Hint: c.Hint, Postponed: c.Postponed})
 	sameProblem := (before.GetProblem() == "") == (c.Problem == "") && before.GetPostponed() == c.Postponed
 	if !sameProblem || before.GetIntervalSeconds() != c.IntervalSeconds {
 		k.news.Ring()

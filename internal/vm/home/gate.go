@@ -47,7 +47,7 @@ func (k *Reconciler) updateGate() error {
 	stopped, role := k.group.Stopped(), k.group.Role()
 	if role.Mode != source.ModeWriter {
 		k.capture.defined.Store(false)
-		k.capture.opened.Store(new(k.host.Now()))
+		k.opened.Store(new(k.host.Now()))
 	}
 	// A journal that has failed must not keep the gate open.
 	err = k.records.change(func(r *record) { r.FailedOver = hasFailedOver(role, r.FailedOver) })

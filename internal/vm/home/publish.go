@@ -13,6 +13,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+	"github.com/redoubt-dr/redoubt/internal/vm/snapshot"
 )
 
 // refreshEvery is how often a definition is compared with its disk, and a status is reported,
@@ -58,6 +59,13 @@ func (k *Reconciler) publish(ctx context.Context, d *libvirt.Domain) (err error)
 	if !k.group.Captured() && k.hasLeft(d) {
 		k.published = mark
 		return nil
+	}
+	if k.group.Captured() {
+		versions, err := k.libvirt.Versions(ctx)
+		if err != nil {
+			return err
+		}
+		def.Observed.CaptureLimits = snapshot.Limits(versions, len(def.Disks))
 	}
 	def.State, err = state.Load()
 	for into, path := range map[*[]byte]string{&def.Kernel: boot.Kernel, &def.Initrd: boot.Initrd, &def.DTB: boot.DTB} {

@@ -22,6 +22,9 @@ const maxReadiness = 6
 type Readiness struct {
 	Lacks []string `json:"lacks,omitzero"` // the start would fail
 	Risks []string `json:"risks,omitzero"` // it may fail, or needs the operator
+	// FullRead says why a planned failover would read whole disks while the VM is down. It is empty
+	// if only the last changes would be read.
+	FullRead string `json:"-"`
 }
 
 func addLine(list *[]string, format string, v ...any) {
@@ -61,7 +64,9 @@ func (k *Reconciler) Probe(ctx context.Context) (r Readiness) {
 		addLine(&r.Lacks, "%v", err)
 		return r
 	}
-	return k.probeDisks(ctx, d)
+	r = k.probeDisks(ctx, d)
+	r.FullRead = k.fullReadCause(ctx, d)
+	return r
 }
 
 // probeDisks opens the disks of a VM with snapshot capture as they will be opened once it is off.

@@ -20,7 +20,6 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/redoubt-dr/redoubt"
-	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
@@ -53,18 +52,13 @@ type Host struct {
 // Reconciler is the source.Tenant of a group. It is idle while the group has no definition disk.
 // It is safe for concurrent use.
 type Reconciler struct {
-	host    *Host
-	id      redoubt.GroupID
-	group   source.Premises
+	*Reporter
 	socket  string
 	libvirt *libvirt.Conn
-	log     *slog.Logger
 
-	due, news bell.Bell // a round; a report to the secondary
-	status    atomic.Pointer[adminv1.Machine]
-	readiness atomic.Pointer[Readiness]
+	due       bell.Bell // a round
 	records   records
-	departure departure
+	departure *Departure
 	freezing  freezeState
 	capture   captureState
 
@@ -81,10 +75,9 @@ type Reconciler struct {
 
 // Tenant is source.Config.Tenant.
 func (h *Host) Tenant(id redoubt.GroupID, g source.Premises) source.Tenant {
-	k := &Reconciler{host: h, id: id, group: g, socket: h.Config.NBDSocket(string(id)), libvirt: libvirt.New(h.Config.Libvirt.Socket),
-		log: h.Logger.With("group", string(id)), due: bell.New(), news: bell.New(), records: records{group: g}}
-	k.capture.opened.Store(new(h.Now()))
-	k.departure.heard = h.Now() // a failover of the daemon's last life may go on
+	k := &Reconciler{Reporter: h.Reporter(id, g), socket: h.Config.NBDSocket(string(id)), libvirt: libvirt.New(h.Config.Libvirt.Socket),
+		due: bell.New(), records: records{group: g}}
+	k.departure = NewDeparture(k.due, h.Now())
 	return k
 }
 
@@ -121,17 +114,20 @@ func (k *Reconciler) admit() error {
 func (k *Reconciler) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	wg.Go(func() { k.report(ctx) })
+	wg.Go(func() { k.Report(ctx) })
 	watchOverlays := sync.OnceFunc(func() { wg.Go(func() { k.watchOverlays(ctx) }) })
 	for next := (<-chan time.Time)(nil); ; {
 		select {
 		case <-ctx.Done():
+			k.turn.Lock()
+			k.settleShutdown(0)
+			k.turn.Unlock()
 			return
 		case <-k.due:
 		case <-next:
 		}
 		if !k.isMachine() {
-			k.show(nil)
+			k.Show(nil)
 			continue
 		}
 		if !k.group.Captured() {
@@ -141,7 +137,7 @@ func (k *Reconciler) Run(ctx context.Context) {
 		_ = k.round(ctx) // the status has it
 		k.turn.Unlock()
 		next = time.After(roundEvery)
-		if _, leaving := k.departure.underWay(k.host.Now()); leaving && k.records.now().Start {
+		if _, leaving := k.departure.UnderWay(k.host.Now()); leaving && k.records.now().Start {
 			next = time.After(hurryEvery)
 		}
 	}
@@ -149,7 +145,8 @@ func (k *Reconciler) Run(ctx context.Context) {
 
 // round does what is due, and shows how that went. The caller holds turn.
 func (k *Reconciler) round(ctx context.Context) error {
-	job, _ := k.departure.underWay(k.host.Now())
+	job, _ := k.departure.UnderWay(k.host.Now())
+	k.settleShutdown(job)
 	var d *libvirt.Domain
 	r, err := k.records.load()
 	if err == nil && k.group.Captured() {
@@ -180,9 +177,8 @@ func (k *Reconciler) round(ctx context.Context) error {
 	}
 	err = errors.Join(err, k.admit())
 	if ctx.Err() == nil {
-		k.noteCapture()
 		k.noteReadiness(ctx, d, err)
-		k.show(k.describe(d, err))
+		k.Show(k.describe(d, err))
 	}
 	return err
 }
@@ -200,7 +196,7 @@ func (k *Reconciler) tend(ctx context.Context, d *libvirt.Domain, job uint64) er
 	case k.cameBack(role):
 		err := k.welcome(ctx, d, role)
 		if errors.Is(err, errHeld) || cannotStart(d, err) {
-			k.departure.answer(job, false, err)
+			k.departure.Answer(job, false, err)
 			_ = k.keepConnected(ctx, d) // if it was started by hand; the next round tries again
 		}
 		return err

@@ -37,6 +37,8 @@ type record struct {
 	FailedOver bool     `json:"failed_over,omitempty"` // the other site has had production since Tenure
 	Migrated   bool     `json:"migrated,omitempty"`    // the domain has left for another host
 	Returned   bool     `json:"returned,omitempty"`    // a failback has written the disks since the domain last ran here
+	PoweredOff bool     `json:"powered_off,omitempty"` // the guest of Stopping has shut down, and the reconciler ends its QEMU
+	Resume     bool     `json:"resume,omitempty"`      // the reconciler may have started the domain paused
 	Exclude    []string `json:"exclude,omitempty"`     // the capture.exclude that Exclusions were made from
 
 	LastRun *lastRun `json:"last_run,omitempty"` // nil until the reconciler has seen the domain run

@@ -3,17 +3,23 @@ package home
 import (
 	"context"
 	"fmt"
+	"log/slog"
+	"sync/atomic"
 	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
 	"github.com/redoubt-dr/redoubt/internal/document"
 	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/internal/vm"
+	"github.com/redoubt-dr/redoubt/source"
 )
 
 const (
@@ -34,8 +40,54 @@ type report struct {
 	Capture   *adminv1.Capture `json:"capture,omitempty"`
 }
 
-// report tells the secondary of each change of the status, until ctx ends.
-func (k *Reconciler) report(ctx context.Context) {
+// Machine is a source.Tenant that is a VM or a server. It embeds a Reporter.
+type Machine interface {
+	Status() *adminv1.Machine
+	Probe(context.Context) Readiness
+	openedAt() time.Time
+}
+
+// Reporter keeps the status of a group's machine, and sends it to the secondary site.
+type Reporter struct {
+	host  *Host
+	id    redoubt.GroupID
+	group source.Premises
+	log   *slog.Logger
+
+	news      bell.Bell
+	opened    atomic.Pointer[time.Time] // when the group was opened, or last seen without production
+	status    atomic.Pointer[adminv1.Machine]
+	readiness atomic.Pointer[Readiness]
+	cuts      atomic.Pointer[adminv1.Capture]
+}
+
+// Reporter returns the Reporter of a group that is about to be opened. It uses h's Call, Logger and Now.
+func (h *Host) Reporter(id redoubt.GroupID, g source.Premises) *Reporter {
+	k := &Reporter{host: h, id: id, group: g, log: h.Logger.With("group", string(id)), news: bell.New()}
+	k.opened.Store(new(h.Now()))
+	return k
+}
+
+func (k *Reporter) openedAt() time.Time { return *k.opened.Load() }
+
+// Status returns what Show was last given.
+func (k *Reporter) Status() *adminv1.Machine { return proto.CloneOf(k.status.Load()) }
+
+// Show sets the status, and notes how the cuts are going.
+func (k *Reporter) Show(m *adminv1.Machine) {
+	k.noteCapture()
+	before := k.status.Swap(m)
+	if proto.Equal(before, m) {
+		return
+	}
+	k.news.Ring()
+	if p := m.GetProblem(); p != "" && p != before.GetProblem() && m.GetState() != states.VMMoving {
+		k.log.Warn("the protected machine has a problem", "problem", p, "hint", m.GetHint())
+	}
+}
+
+// Report tells the secondary of each change of the status, until ctx ends.
+func (k *Reporter) Report(ctx context.Context) {
 	for again := (<-chan time.Time)(nil); ; {
 		select {
 		case <-ctx.Done():
@@ -48,7 +100,7 @@ func (k *Reconciler) report(ctx context.Context) {
 			continue
 		}
 		// That the site is away is told by the group's link.
-		if k.host.Call(ctx, reportMethod, report{k.id, k.group.Status().UUID, k.status.Load(), k.readiness.Load(), k.capture.reported.Load()}, new(any)) != nil {
+		if k.host.Call(ctx, reportMethod, report{k.id, k.group.Status().UUID, k.status.Load(), k.readiness.Load(), k.cuts.Load()}, new(any)) != nil {
 			again = time.After(roundEvery)
 		}
 	}
@@ -102,13 +154,13 @@ func Reported(c *catalog.Catalog, g *adminv1.Group) *adminv1.Machine {
 		return nil
 	}
 	m := r.Machine
-	out := &adminv1.Machine{Name: vm.Printable(m.Name), State: vm.Printable(m.State), Host: g.GetSource(), Problem: vm.Printable(m.Problem), Hint: vm.Printable(m.Hint), Critical: m.Critical, Agent: m.Agent}
+	out := &adminv1.Machine{Name: vm.Printable(m.Name), State: vm.Printable(m.State), Host: g.GetSource(), Problem: vm.Printable(m.Problem), Hint: vm.Printable(m.Hint), Critical: m.Critical, Agent: m.Agent, Server: m.Server}
 	for _, d := range m.Disks {
 		out.Disks = append(out.Disks, &adminv1.MachineDisk{Target: vm.Printable(d.GetTarget()), Disk: vm.Printable(d.GetDisk())})
 	}
 	switch l := g.GetLink(); {
 	case g.GetWriter() != catalog.SourceWriter(g.GetSource()), g.GetState() == catalog.StateUnprotected.String():
-		return &adminv1.Machine{Name: out.Name, State: states.VMUnknown}
+		return &adminv1.Machine{Name: out.Name, State: states.VMUnknown, Server: m.Server}
 	case l != nil && !l.Connected:
 		out.State, out.Agent = states.VMUnknown, false
 	}

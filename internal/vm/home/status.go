@@ -28,17 +28,6 @@ func (k *Reconciler) Status() *adminv1.Machine {
 	return proto.CloneOf(m)
 }
 
-func (k *Reconciler) show(m *adminv1.Machine) {
-	before := k.status.Swap(m)
-	if proto.Equal(before, m) {
-		return
-	}
-	k.news.Ring()
-	if p := m.GetProblem(); p != "" && p != before.GetProblem() && m.GetState() != states.VMMoving {
-		k.log.Warn("the protected VM has a problem", "problem", p, "hint", m.GetHint())
-	}
-}
-
 // describe makes a status of a round's domain and error. Both may be nil.
 func (k *Reconciler) describe(d *libvirt.Domain, problem error) *adminv1.Machine {
 	r := k.records.now()

@@ -60,6 +60,11 @@ func (m *Member) watch(ctx context.Context, e Entry, run int32, local map[redoub
 		return err
 	}
 	m.Logger.Info("the VM has moved to this host, which now captures it", "group", e.Group, "machine", d.Name, "from", e.Owner)
+	if m.fetch(ctx) == nil { // the report that let the claim succeed may be newer than e
+		if i := slices.IndexFunc(m.listed().Entries, func(now Entry) bool { return now.GroupUUID == e.GroupUUID }); i >= 0 {
+			e.CaptureProgress = m.listed().Entries[i].CaptureProgress
+		}
+	}
 	return m.Groups.Continue(ctx, e)
 }
 

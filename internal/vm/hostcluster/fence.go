@@ -27,7 +27,7 @@ type Fence struct {
 // Run works until ctx is done. While all groups are open, it calls neither the site nor libvirt.
 func (f *Fence) Run(ctx context.Context) {
 	var idle, failing bool
-	for ; ctx.Err() == nil; _ = uptime.Sleep(ctx, pollEvery) {
+	for ; ctx.Err() == nil; _ = uptime.Sleep(ctx, uptime.UntilTick(pollEvery)) {
 		vms := f.Unopened()
 		if idle && len(vms) == 0 {
 			continue

@@ -206,6 +206,12 @@ func (m *Member) report(ctx context.Context, c Captured, e Entry) error {
 	if d != nil && !d.Migrated { // the definition that a migration leaves behind may be out of date
 		r.Storage = storageOf(d, false)
 	}
+	if c.Sending && r.Presence != Running {
+		r.Presence = Moving // a claim waits for the last cut, which saves the next owner a comparison
+	}
+	if r.Presence == Running || r.Presence == Moving || len(r.CaptureProgress) > maxRecord*5/8 {
+		r.CaptureProgress = nil
+	}
 	if r.Presence == Running && !e.Arriving {
 		r.Clones = e.Claims
 	}

@@ -180,6 +180,16 @@ func TestGroupFollows(t *testing.T) {
 			c.Fatalf("groups: %v on a, %v on b; former hosts: %v", c.a.groups, c.b.groups, former)
 		}
 	})
+	inCluster(t, "a migration, with the last cut once the site has it", func(c *bed) {
+		c.b.start("/web")
+		c.a.vm, c.a.groups[0].CaptureProgress, c.a.groups[0].Sending = nil, json.RawMessage(`"cut"`), true
+		c.want("a", promptly, c.b, c.a)
+		c.a.groups[0].Sending = false
+		c.want("b", promptly, c.b, c.a)
+		if got := string(c.b.groups[0].CaptureProgress); got != `"cut"` {
+			c.Fatalf("b continues from %s", got)
+		}
+	})
 	inCluster(t, "a crash", func(c *bed) {
 		c.b.start("/web")
 		c.want("a", claimTimeout, c.b)

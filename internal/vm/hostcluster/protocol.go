@@ -11,17 +11,21 @@
 //  3. An owner that still runs the VM after it has seen a claim reports the other VM as a clone.
 //     That claim is refused for as long as the clone runs.
 //  4. A claim that the owner has not answered within claimTimeout succeeds: the owner has crashed.
-//  5. A successful claim is one catalog command, MoveGroup. The new owner then creates the group
-//     and compares the disks, and the previous one deletes its journal.
+//  5. A successful claim is one catalog command, MoveGroup. The new owner then creates the group,
+//     and the previous one deletes its journal.
 //
-// Only step 5 matters for the stored points. Its new epoch admits one writer, and that writer
-// assumes nothing about the disks. The other steps decide which of two VMs is the original.
+// Only step 5 matters for the stored points. Its new epoch admits one writer. That writer continues
+// from the last cut that the previous owner has reported, if the epoch begins after that cut and the
+// VM still has its bitmaps. Otherwise it compares the disks. The other steps decide which of two VMs
+// is the original.
 //
 // While a group is failed over, every host stops its VM and refuses to start it.
 // The calls and the document are described in docs/internals/formats/groups.md.
 package hostcluster
 
 import (
+	"encoding/json"
+
 	"github.com/google/uuid"
 
 	"github.com/redoubt-dr/redoubt"
@@ -54,6 +58,9 @@ type Captured struct {
 	GroupUUID string          `json:"group_uuid"`
 	VM        uuid.UUID       `json:"vm"`
 	Spec      groupspec.Spec  `json:"spec"`
+	// The results of source.Group.CaptureProgress. Only an owner that does not run the VM reports the first.
+	CaptureProgress json.RawMessage `json:"capture_progress,omitempty"`
+	Sending         bool            `json:"-"`
 }
 
 // Report is what the site knows of a VM from its owner.

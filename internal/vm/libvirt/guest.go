@@ -27,7 +27,7 @@ func (c *Conn) Addresses(ctx context.Context, name string) (out []string, err er
 // Written returns how many bytes a guest has written to its disks since its start.
 func (c *Conn) Written(ctx context.Context, name string) (n int64, err error) {
 	err = c.onDomain(ctx, "get the disk statistics of VM", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {
-		disks, err := (&Session{l, d}).Disks()
+		disks, err := (&Session{c, l, d}).Disks()
 		for _, disk := range disks {
 			_, _, _, written, _, _ := l.DomainBlockStats(d, disk.Target.Dev) // an empty drive has none
 			n += max(0, written)

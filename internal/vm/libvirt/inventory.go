@@ -62,6 +62,7 @@ func (c *Conn) History(ctx context.Context, name string) (snapshots, checkpoints
 // Capacity returns the bytes that the guest sees of a disk.
 func (c *Conn) Capacity(ctx context.Context, name, target string) (size uint64, err error) {
 	err = c.onDomain(ctx, "get the size of "+target+" of VM", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) (err error) {
+		_ = (&Session{c, l, d}).awaitMonitor() // fails if the domain is off
 		_, size, _, err = l.DomainGetBlockInfo(d, target, 0)
 		return err
 	})

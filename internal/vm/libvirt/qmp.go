@@ -15,7 +15,7 @@ const agentSeconds = 10
 // QMP runs a command in a domain's QEMU. arguments and result are as for JSON, and may be nil.
 func (c *Conn) QMP(ctx context.Context, name, command string, arguments, result any) error {
 	return c.onDomain(ctx, "run "+command+" in VM", name, func(l *golibvirt.Libvirt, d golibvirt.Domain) error {
-		return (&Session{l, d}).QMP(command, arguments, result)
+		return (&Session{c, l, d}).QMP(command, arguments, result)
 	})
 }
 

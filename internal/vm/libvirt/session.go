@@ -12,8 +12,9 @@ import (
 
 // Session is one connection for several calls on one domain.
 type Session struct {
-	l *golibvirt.Libvirt
-	d golibvirt.Domain
+	conn *Conn
+	l    *golibvirt.Libvirt
+	d    golibvirt.Domain
 }
 
 // Session connects to libvirt and calls f. op names the operation in errors.
@@ -23,7 +24,7 @@ func (c *Conn) Session(ctx context.Context, op string, id uuid.UUID, f func(*Ses
 		if err != nil {
 			return err
 		}
-		return f(&Session{l, d})
+		return f(&Session{c, l, d})
 	})
 }
 
@@ -64,6 +65,9 @@ func (s *Session) Activity() (Activity, error) {
 			return Changing, nil
 		}
 	}
+	if job, known := s.conn.jobStatus(s.d.Name); known {
+		return job.activity, nil
+	}
 	kind, stats, err := s.l.DomainGetJobStats(s.d, 0)
 	switch {
 	case hasCode(err, golibvirt.ErrOperationUnsupported): // an incoming migration has no statistics
@@ -72,11 +76,8 @@ func (s *Session) Activity() (Activity, error) {
 		return BackingUp, nil
 	case err != nil || golibvirt.DomainJobType(kind) == golibvirt.DomainJobNone:
 		return NoJob, err
-	}
-	for _, p := range stats {
-		if p.Field == "operation" && p.Value.I == int32(golibvirt.DomainJobOperationStrBackup) {
-			return BackingUp, nil
-		}
+	case isBackup(stats):
+		return BackingUp, nil
 	}
 	return Changing, nil
 }
@@ -96,6 +97,9 @@ func (s *Session) Run() int32 { return s.d.ID }
 // QMP is like Conn.QMP.
 func (s *Session) QMP(command string, arguments, result any) error {
 	return execute(command, arguments, result, func(request string) (string, error) {
+		if err := s.awaitMonitor(); err != nil {
+			return "", err
+		}
 		return s.l.QEMUDomainMonitorCommand(s.d, request, 0)
 	})
 }
@@ -151,14 +155,19 @@ func (s *Session) Backup() (socket string, exists bool, _ error) {
 	} else if err != nil {
 		return "", false, err
 	}
+	socket, err = backupSocket(text)
+	return socket, true, err
+}
+
+func backupSocket(text string) (socket string, _ error) {
 	var b libvirtxml.DomainBackup
 	if err := b.Unmarshal(text); err != nil {
-		return "", true, err
+		return "", err
 	}
 	if b.Pull != nil && b.Pull.Server != nil && b.Pull.Server.UNIX != nil {
 		socket = b.Pull.Server.UNIX.Socket
 	}
-	return socket, true, nil
+	return socket, nil
 }
 
 // AbortJob asks libvirt to end the domain's job, whichever that is. It does not wait.

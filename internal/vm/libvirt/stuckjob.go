@@ -18,11 +18,11 @@ var backupJobElement = regexp.MustCompile(`(?m)^  <job [^<>]*async='backup'[^<>]
 // If libvirt is not running and the domain's status file is in exactly that state, DropStuckBackup
 // removes the job from the file and returns true.
 func (c *Conn) DropStuckBackup(name string) bool {
-	dir := filepath.Join(filepath.Dir(c.sockets[0]), "qemu")
+	path := c.statusPath(name)
+	dir := filepath.Dir(path)
 	if !driverStopped(dir) {
 		return false
 	}
-	path := filepath.Join(dir, name+".xml")
 	text, err := os.ReadFile(path)
 	if err != nil || bytes.Contains(text, []byte("<domainbackup")) || !backupJobElement.Match(text) {
 		return false

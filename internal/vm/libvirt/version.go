@@ -60,3 +60,6 @@ func (v Versions) HasReconnect() bool { return v.Libvirt >= 9_002_000 }
 
 // HasRawNodes reports whether libvirt gives a raw disk a format node in QEMU, which KeepHoles needs.
 func (v Versions) HasRawNodes() bool { return v.Libvirt < 9_010_000 || v.QEMU < 9_000_000 }
+
+// UndoesBackupsSafely reports whether libvirt locks QEMU's monitor while it undoes a backup that has failed to begin.
+func (v Versions) UndoesBackupsSafely() bool { return v.Libvirt >= 10_008_000 }

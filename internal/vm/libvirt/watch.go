@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/xml"
 	"os"
-	"path/filepath"
 	"time"
 
 	golibvirt "github.com/digitalocean/go-libvirt"
@@ -82,7 +81,7 @@ func (w *Watch) Storage() (Storage, error) {
 	if err != nil {
 		return Storage{}, err
 	}
-	disks, err := (&Session{w.l, d}).Disks()
+	disks, err := (&Session{w.conn, w.l, d}).Disks()
 	return Storage{Run: d.ID, Disks: disks, Layers: w.conn.layers(d.Name)}, err
 }
 
@@ -94,7 +93,7 @@ func (c *Conn) layers(name string) uint64 {
 			Index uint64 `xml:"index,attr"`
 		} `xml:"nodename"`
 	}
-	text, err := os.ReadFile(filepath.Join(filepath.Dir(c.sockets[0]), "qemu", name+".xml"))
+	text, err := os.ReadFile(c.statusPath(name))
 	if err != nil || xml.Unmarshal(text, &status) != nil {
 		return 0
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/shell"
 	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+	"github.com/redoubt-dr/redoubt/internal/vm/snapshot"
 )
 
 // guardTimeout is how long the start of a conflicting domain waits for the daemon.
@@ -83,10 +84,19 @@ func (r record) guarded() bool {
 }
 
 // Guard decides whether a domain may start. libvirt waits for the decision while it holds the
-// domain's lock, so nothing here calls libvirt.
+// domain's lock, so nothing here asks libvirt about a domain.
 type Guard struct {
 	Records string                        // the folder with the records of moves
 	Daemon  func() (*admin.Client, error) // called only for a domain that conflicts with a record, or has an overlay
+}
+
+// AllowReverts calls snapshot.AllowReverts if the domain with this XML has snapshot capture.
+func (g Guard) AllowReverts(ctx context.Context, runDir, xml string) error {
+	d, err := libvirt.Parse(xml)
+	if err != nil || len(gateFiles(g.Records, d.UUID+".")) == 0 {
+		return err
+	}
+	return snapshot.AllowReverts(ctx, runDir, d)
 }
 
 // Refusal returns why the domain with this XML must not start, or "" if it may.

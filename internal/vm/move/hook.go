@@ -23,14 +23,16 @@ const hookPath = "/etc/libvirt/hooks/qemu.d/redoubt"
 const RefusalPrefix = "Redoubt refuses the start: "
 
 // hookScript returns the hook. It fails only on an explicit refusal, so a program that is missing,
-// crashes or hangs blocks no machine. It ignores all operations but "prepare", which precedes every
+// crashes or hangs blocks no machine. It can fail only on "prepare", which precedes every
 // start and restore: a hook that failed on "reconnect" would have libvirt kill a running machine.
 func hookScript(program, socket, records string) string {
 	return fmt.Sprintf(`#!/bin/sh
 # Written by "redoubt vm protect", and deleted when the last machine is released.
 # It keeps domains from starting on the disks of a protected machine, or on its old images.
-[ "$2" = prepare ] || exit 0
+# It also removes Redoubt's bitmaps from images where they would prevent a revert to a snapshot.
+[ "$2" = prepare ] || [ "$2" = release ] || exit 0
 answer=$(timeout -s KILL 20 %s --socket %s vm hook %s 2>/dev/null) || exit 0
+[ "$2" = prepare ] || exit 0
 case $answer in
 %s*)
 	printf '%%s\n' "$answer" >&2

@@ -17,6 +17,7 @@ func TestHookFailsOnlyOnARefusal(t *testing.T) {
 	}{
 		{"refusal", refuse, "prepare", true},
 		{"running machine", refuse, "reconnect", false},
+		{"stopped machine", refuse, "release", false},
 		{"restore filter", refuse, "restore", false},
 		{"consent", "true", "prepare", false},
 		{"crash", "kill -9 $$", "prepare", false},

@@ -23,6 +23,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
 
@@ -45,6 +46,7 @@ type Host struct {
 	report          Reporter
 	records, runDir string
 	program         func() (string, error) // finds the program redoubt, for libvirt's hook
+	serverGroup     string                 // the group that protects this whole host, if there is one
 	adopted         bool                   // Protect has taken over a lost host's group, which gets no point until the operator acts
 }
 
@@ -54,10 +56,16 @@ func Open(ctx context.Context, daemon *admin.Client, report Reporter) (*Host, er
 	if err != nil {
 		return nil, err
 	}
-	return &Host{
+	h := &Host{
 		daemon: daemon, virt: libvirt.New(c.Node["libvirt.socket"].GetValue()), report: report, program: os.Executable,
 		records: filepath.Join(c.Node["data_dir"].GetValue(), "moves"), runDir: filepath.Clean(c.Node["run_dir"].GetValue()),
-	}, nil
+	}
+	for _, g := range c.Groups {
+		if g.Settings[config.KeyCaptureServer].GetValue() == "true" {
+			h.serverGroup = g.Name
+		}
+	}
+	return h, nil
 }
 
 func ask[Req, Resp any](ctx context.Context, call func(context.Context, Req) (Resp, error), req Req) (Resp, error) {

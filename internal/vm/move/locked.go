@@ -53,7 +53,9 @@ func (h *Host) with(ctx context.Context, name string, do func(*lockedVM, *libvir
 
 func (h *Host) find(ctx context.Context, name string) (*libvirt.Domain, error) {
 	d, err := h.virt.Inspect(ctx, name)
-	if errors.Is(err, redoubt.ErrNotFound) {
+	if err != nil && name == h.serverGroup {
+		err = &redoubt.Error{Op: "find VM", Object: name, Err: redoubt.NewRemoteError("that is this server, and not one of its VMs", redoubt.ErrNotFound), Hint: "use redoubt server protect or redoubt server release"}
+	} else if errors.Is(err, redoubt.ErrNotFound) {
 		err = &redoubt.Error{Op: "find VM", Object: name, Err: redoubt.ErrNotFound, Hint: "run redoubt vm list to see this host's VMs"}
 	}
 	return d, err

@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/beevik/etree"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/vm"
 )
 
@@ -85,6 +87,7 @@ func (b *builder) build() error {
 	b.explain(home.FindElement("os/smbios[@mode='host']"), "the setting would show the runner's serial numbers to the guest")
 	b.explain(home.SelectElement("genid"), "a restored VM needs a new generation ID")
 	b.platform()
+	b.shrink()
 	b.boot(home)
 	b.checkBootDevice()
 	for _, line := range b.observed().Differences {
@@ -118,6 +121,22 @@ func (b *builder) platform() {
 		cpu.CreateAttr("mode", model)
 	} else {
 		add(cpu, "model").SetText(model)
+	}
+}
+
+// shrink applies the mapping's limits, and removes the layout that was made for the larger machine.
+func (b *builder) shrink() {
+	numa := []string{"cpu/numa", "maxMemory", "devices/memory", "devices/controller/target/node"}
+	if limit, err := config.ParseSize(b.Mapping["memory"]); err == nil && limit > 0 && b.memory() > int64(limit) {
+		find(b.domain, "memory").SetText(strconv.FormatInt(int64(limit)>>10, 10))
+		drop(b.domain, append(numa, "currentMemory")...)
+	}
+	vcpu := find(b.domain, "vcpu")
+	cpus, _ := strconv.Atoi(vcpu.Text()) // libvirt refuses any other text
+	if limit, err := strconv.Atoi(b.Mapping["cpus"]); err == nil && cpus > limit {
+		vcpu.SetText(strconv.Itoa(limit))
+		vcpu.RemoveAttr("current")
+		drop(b.domain, append(numa, "vcpus", "cpu/topology")...)
 	}
 }
 

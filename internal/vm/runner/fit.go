@@ -103,7 +103,7 @@ func (b *builder) checkNeeds(ctx context.Context, conn *libvirt.Conn, offer libv
 	b.Needs, b.Free = b.memory(), offer.Free
 	switch {
 	case b.Needs > offer.Memory:
-		b.lack("the VM needs %d MiB of memory, and the runner has only %d MiB", b.Needs>>20, offer.Memory>>20)
+		b.lack("the VM needs %d MiB of memory, and the runner has only %d MiB: give it less with %s", b.Needs>>20, offer.Memory>>20, mapCommand("memory", "SIZE"))
 	case b.Needs > offer.Free && b.Test != "":
 		b.lack("the VM needs %d MiB of memory, and running VMs leave only %d MiB for a test failover", b.Needs>>20, max(0, offer.Free>>20))
 	}
@@ -156,7 +156,7 @@ func (b *builder) checkPlatform(offer libvirt.Offer) (emulator string) {
 
 func (b *builder) checkCPU(caps *libvirtxml.DomainCaps) {
 	if n, _ := strconv.Atoi(text(b.domain, "vcpu")); n > int(caps.VCPU.Max) {
-		b.lack("the VM has %d CPUs, and the runner allows only %d", n, caps.VCPU.Max)
+		b.lack("the VM has %d CPUs, and the runner allows only %d: give it fewer with %s", n, caps.VCPU.Max, mapCommand("cpus", "NUMBER"))
 	}
 	cpu := cpuOf(b.domain)
 	// Such a domain starts without some features of its model.

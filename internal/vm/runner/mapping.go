@@ -11,6 +11,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/shell"
+	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/timeline"
 )
 
@@ -54,6 +55,12 @@ func valid(key, value string) (ok bool, want string) {
 		return path.IsAbs(value), "give the absolute path of QEMU on the runners"
 	case key == "type":
 		return value == "kvm" || value == "qemu", "the type must be kvm, or qemu for emulation"
+	case key == "memory":
+		size, err := config.ParseSize(value)
+		return err == nil && size >= config.MiB, "give the most memory that a VM gets, such as 16GiB"
+	case key == "cpus":
+		n, err := strconv.Atoi(value)
+		return err == nil && n > 0, "give the largest number of CPUs that a VM gets, such as 8"
 	case key == "runner":
 		return redoubt.ValidName("runner", value) == nil, "run redoubt vm check to list the runners (the hypervisors that can start the VM)"
 	case key == "ready":
@@ -65,7 +72,7 @@ func valid(key, value string) (ok bool, want string) {
 		return value == "none" || validSubnet(value),
 			"give the runner's address in the test network with a prefix from /16 to /29, such as 10.0.0.1/24, or none"
 	}
-	return false, "the keys are network.NAME, path.PATH, cpu.MODEL, machine.TYPE, emulator, type, runner, ready, ready.limit, test.subnet"
+	return false, "the keys are network.NAME, path.PATH, cpu.MODEL, machine.TYPE, emulator, type, memory, cpus, runner, ready, ready.limit, test.subnet"
 }
 
 // NamesFiles reports whether it has runners run a program, or show a file to a guest.

@@ -17,22 +17,20 @@
 //
 // A bitmap starts before its cut, never stops recording, and is copied after the next cut. No write
 // is therefore missed, wherever a cut is interrupted. Writes between steps 3 and 5 are reported
-// twice. The bitmaps are not persistent, so libvirt ignores them, and they vanish with their node.
-// After a restart, revert, migration, external snapshot or change of disk, the top node lacks the
-// bitmap, and the changes are unknown. They are also unknown once a backing image has left the chain.
+// twice. tracking.go explains when a bitmap is trusted after a restart, a migration or a snapshot.
 //
 // # The guard
 //
 // Only the guard ends cuts. It is a separate process, one for each run directory. libvirt can abort
 // only "the current job", so a daemon that was suspended just before that call could abort another
-// program's job. The guard ends a cut when its record is unlocked, when it is overdue, or when its
-// reservation cannot be kept ahead of the guest:
+// program's job. The guard ends a cut when its record is unlocked, when it is overdue, when its
+// reservation cannot be kept ahead of the guest, or when a write to its scratch file fails:
 //
 //  1. It revokes the cut by removing its marker. The daemon, which checks the marker after each read,
 //     discards the data. The guard lets a job that is beginning create its socket, and then removes
 //     the socket's directory, so that a daemon that was suspended cannot begin the job later.
 //  2. It aborts libvirt's job if that has the cut's socket, and removes whatever a crash of libvirt
-//     has left of the cut in QEMU.
+//     has left of the cut in QEMU. It then removes the job's result from libvirt.
 //  3. It removes the scratch files, and then the record.
 //
 // Step 2 waits for as long as libvirt is down. QEMU fails a guest's write if it cannot write to the
@@ -49,5 +47,6 @@
 // # A VM that is off
 //
 // Its disks are read without locks, through package storage. The ID of such a cut holds a stamp of
-// each disk. Equal stamps mean that nothing has changed; otherwise the changes are unknown.
+// each disk. Equal stamps mean that nothing has changed; otherwise the changes come from the bitmap
+// that QEMU has stored, or are unknown. No bitmap is added, because the lock for that could fail a start.
 package snapshot

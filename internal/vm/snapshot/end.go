@@ -20,10 +20,14 @@ const (
 )
 
 // end returns when neither libvirt nor QEMU has anything left of a revoked cut, or its record is gone.
-func (r *record) end(log *slog.Logger) {
+// Only a cut whose job began has a result in libvirt.
+func (r *record) end(log *slog.Logger, began bool) {
 	for try := 0; ; try++ {
 		ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
 		err := libvirt.At(r.Libvirt).Session(ctx, "end the snapshot of VM", r.UUID, r.endIn)
+		if began && (err == nil || noQEMU(err)) { // a result outlasts QEMU
+			err = libvirt.At(r.Libvirt).Session(ctx, "end the snapshot of VM", r.UUID, func(s *libvirt.Session) error { return discardOwnResult(s, try > 0) })
+		}
 		cancel()
 		if _, gone := os.Stat(r.path()); err == nil || noQEMU(err) || errors.Is(gone, os.ErrNotExist) {
 			return
@@ -48,9 +52,13 @@ func (r *record) endIn(s *libvirt.Session) error {
 	}
 	for began := time.Now(); ; time.Sleep(guardPoll) {
 		settled := time.Since(began) > settleTime
-		socket, anyBackup := "", false
 		activity, err := s.Activity()
-		if activity == libvirt.BackingUp || settled && err == nil { // libvirt logs an error if there is none
+		socket, anyBackup := libvirt.At(r.Libvirt).StartedBackup(r.Name)
+		unidentified := activity == libvirt.BackingUp && !anyBackup
+		if unidentified && time.Since(began) < collectAfter {
+			continue // it has just ended, or another one is beginning
+		}
+		if unidentified || settled && err == nil { // libvirt logs an error if there is none
 			socket, anyBackup, err = s.Backup()
 		}
 		switch {

@@ -1,31 +1,89 @@
 package snapshot
 
 import (
+	"cmp"
 	"context"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
+
+// resizeQuiet is how long a cut waits for further resizes after it has noticed one.
+const resizeQuiet = 2 * time.Second
 
 // giveWay returns an error if another program has a job on the domain, or is about to begin one.
 func (m *Machine) giveWay(ctx context.Context, d *domain) error {
 	if m.backups.running(d.name) {
-		return busy("virtnbdbackup is running")
+		return busyWithJob("virtnbdbackup is running")
 	}
-	if d.activity == libvirt.BackingUp {
-		return busy("another program is backing it up")
+	if err := m.awaitResized(ctx, d); err != nil {
+		return err
 	}
 	return m.o.Libvirt.Session(ctx, "take a snapshot of VM", m.o.UUID, func(s *libvirt.Session) error {
+		if err := m.checkNoBackup(s); err != nil {
+			return err
+		}
 		jobs, err := queryJobs(s)
 		if len(jobs) > 0 {
-			return busy("another program has a block job on it")
+			return busyWithJob("another program has a block job on it")
 		}
 		return err
 	})
+}
+
+// checkNoBackup returns an error while another program has a backup job, or may be waiting for its result.
+func (m *Machine) checkNoBackup(s *libvirt.Session) error {
+	activity, err := s.Activity()
+	if err != nil || activity == libvirt.BackingUp {
+		return cmp.Or(err, busyWithJob("another program is backing it up"))
+	}
+	if awaited, err := m.results.awaited(s); err != nil || awaited {
+		return cmp.Or(err, errUnreadResult)
+	}
+	return nil
+}
+
+// awaitResized waits if a disk was resized since the last call, and fails if one is resized meanwhile.
+// A resize as a job begins makes the job fail, and a second one can then crash libvirt before 10.8.
+func (m *Machine) awaitResized(ctx context.Context, d *domain) error {
+	if !m.noteSizes(d) {
+		return nil
+	}
+	if err := uptime.Sleep(ctx, resizeQuiet); err != nil {
+		return err
+	}
+	now, err := m.inspect(ctx, slices.Collect(maps.Keys(d.disks)))
+	if err == nil && (now.run != d.run || !maps.Equal(now.sizes(), m.sizes)) {
+		return errDisksChanged
+	}
+	return err
+}
+
+// noteSizes reports whether a disk was resized since the last call.
+func (m *Machine) noteSizes(d *domain) (resized bool) {
+	before := m.sizes
+	m.sizes = d.sizes()
+	for name, size := range m.sizes {
+		resized = resized || before[name] != 0 && before[name] != size
+	}
+	return resized
+}
+
+// sizes returns the sizes of the disks, by the names of their top nodes.
+func (d *domain) sizes() map[string]uint64 {
+	sizes := map[string]uint64{}
+	for _, k := range d.disks {
+		if top := d.nodes.top(k); top != nil {
+			sizes[top.Name] = top.Image.Size
+		}
+	}
+	return sizes
 }
 
 // backupWatch finds virtnbdbackup among the host's processes. Other programs wait in libvirt until a

@@ -3,7 +3,7 @@ package snapshot
 import (
 	"fmt"
 	"path/filepath"
-	"strconv"
+	"slices"
 	"strings"
 
 	"libvirt.org/go/libvirtxml"
@@ -13,8 +13,7 @@ import (
 )
 
 const (
-	// A bitmap is named bitmapPrefix + "CUT-LAYERS-SIZE", after its disk at the cut. The number of
-	// layers matters because removing one that is smaller than its base uncovers data without a write.
+	// A bitmap is named bitmapPrefix + "CUT-LAYERS-SIZE", after its disk at the cut.
 	bitmapPrefix = "redoubt-cut-"
 	// maxBits limits a bitmap to 64 MiB of QEMU's memory, which is 2 TiB in blocks of 4 KiB.
 	maxBits = 1 << 29
@@ -27,11 +26,12 @@ type object = map[string]any
 type graph []*node
 
 type node struct {
-	Name    string    `json:"node-name"`
-	Driver  string    `json:"drv"`
-	File    string    `json:"file"`
-	Image   image     `json:"image"`
-	Bitmaps []*bitmap `json:"dirty-bitmaps"`
+	Name     string    `json:"node-name"`
+	Driver   string    `json:"drv"`
+	File     string    `json:"file"`
+	ReadOnly bool      `json:"ro"`
+	Image    image     `json:"image"`
+	Bitmaps  []*bitmap `json:"dirty-bitmaps"`
 
 	// queryGraph learns the bitmaps only of the first node of each device.
 	bitmapsUnknown bool
@@ -39,15 +39,16 @@ type node struct {
 
 type image struct {
 	Filename, Format string
-	Size             uint64 `json:"virtual-size"`
-	Backing          *image `json:"backing-image"`
+	Size             uint64     `json:"virtual-size"`
+	Backing          *image     `json:"backing-image"`
+	Snapshots        []struct{} // internal ones
 	storage.Parts    `json:"format-specific"`
 }
 
 type bitmap struct {
-	Name                    string
-	Count, Granularity      uint64
-	Recording, Inconsistent bool
+	Name                                string
+	Count, Granularity                  uint64
+	Recording, Inconsistent, Persistent bool
 }
 
 func (g graph) named(name string) *node {
@@ -59,11 +60,15 @@ func (g graph) named(name string) *node {
 	return nil
 }
 
-// top returns the node that gets the guest's writes to k, or nil. Newer versions of libvirt give a
-// raw disk no format node.
-func (g graph) top(k libvirtxml.DomainDisk) *node {
-	for _, layer := range []string{"format", "slice-sto", "storage"} {
-		if n := g.named(fmt.Sprintf("libvirt-%d-%s", k.Source.Index, layer)); n != nil {
+func nodeName(index uint, part string) string { return fmt.Sprintf("libvirt-%d-%s", index, part) }
+
+// top returns the node that gets the guest's writes to k, or nil.
+func (g graph) top(k libvirtxml.DomainDisk) *node { return g.layer(k.Source.Index) }
+
+// layer returns the highest node of an image, or nil. Newer versions of libvirt give a raw image no format node.
+func (g graph) layer(index uint) *node {
+	for _, part := range []string{"format", "slice-sto", "storage"} {
+		if n := g.named(nodeName(index, part)); n != nil {
 			return n
 		}
 	}
@@ -72,10 +77,10 @@ func (g graph) top(k libvirtxml.DomainDisk) *node {
 
 // files returns the local files and devices of one layer of a disk.
 func (g graph) files(index uint) (paths []string) {
-	if n := g.named(fmt.Sprintf("libvirt-%d-storage", index)); n != nil && filepath.IsAbs(n.File) {
+	if n := g.named(nodeName(index, "storage")); n != nil && filepath.IsAbs(n.File) {
 		paths = append(paths, n.File)
 	}
-	if n := g.named(fmt.Sprintf("libvirt-%d-format", index)); n != nil {
+	if n := g.named(nodeName(index, "format")); n != nil {
 		paths = append(paths, n.Image.Paths()...)
 	}
 	return paths
@@ -91,25 +96,43 @@ func (g graph) scratch(path string) (format, file *node) {
 	return nil, nil
 }
 
-// bitmapStem returns the name of a cut's bitmap on k, up to the size.
-func bitmapStem(cut string, k libvirtxml.DomainDisk) string {
-	layers := 1
+// layersOf returns the indexes of a running domain's images for k, from the top.
+func layersOf(k libvirtxml.DomainDisk) []uint {
+	layers := []uint{k.Source.Index}
 	for below := k.BackingStore; below != nil && below.Format != nil; below = below.BackingStore {
-		layers++
+		layers = append(layers, below.Index)
 	}
-	return fmt.Sprintf("%s%s-%d-", bitmapPrefix, cut, layers)
+	return layers
 }
 
-// tracking returns the bitmap that has all writes since a cut, or nil, and the node's size at that cut.
-func (n *node) tracking(cut string, k libvirtxml.DomainDisk) (*bitmap, uint64) {
+// bitmapStem returns how the names of a cut's bitmaps begin.
+func bitmapStem(cut string) string { return bitmapPrefix + cut + "-" }
+
+// parseBitmapName returns what the name of a cut's bitmap says about its disk.
+func parseBitmapName(name, cut string) (layers int, size uint64) {
+	_, _ = fmt.Sscanf(strings.TrimPrefix(name, bitmapStem(cut)), "%d-%d", &layers, &size) // with size 0, all of it is new
+	return layers, size
+}
+
+// tracking returns the node's bitmap of a cut if it is valid, or nil.
+func (n *node) tracking(cut string) *bitmap {
 	for _, b := range n.Bitmaps {
-		if rest, ok := strings.CutPrefix(b.Name, bitmapStem(cut, k)); ok && b.Recording && !b.Inconsistent {
-			if size, err := strconv.ParseUint(rest, 10, 64); err == nil {
-				return b, size
-			}
+		if strings.HasPrefix(b.Name, bitmapStem(cut)) && b.Recording && !b.Inconsistent {
+			return b
 		}
 	}
-	return nil, 0
+	return nil
+}
+
+// storesBitmaps reports whether the node gets persistent bitmaps. See stored.go for the snapshots.
+func (n *node) storesBitmaps() bool {
+	able := n.Driver == "qcow2" && n.Image.Data.Compat == "1.1" && !n.ReadOnly
+	return able && len(n.Image.Snapshots) == 0
+}
+
+// blocksReverts reports whether the node has internal snapshots, and a persistent bitmap of Redoubt.
+func (n *node) blocksReverts() bool {
+	return len(n.Image.Snapshots) > 0 && slices.ContainsFunc(n.Bitmaps, func(b *bitmap) bool { return b.Persistent && strings.HasPrefix(b.Name, bitmapPrefix) })
 }
 
 // addBitmap returns the action that starts to track writes for a cut.
@@ -118,14 +141,17 @@ func (n *node) addBitmap(cut string, k libvirtxml.DomainDisk) object {
 	for n.Image.Size/granularity > maxBits {
 		granularity *= 2
 	}
-	return bitmapAction("add", object{"node": n.Name, "name": fmt.Sprint(bitmapStem(cut, k), n.Image.Size), "granularity": granularity})
+	name := fmt.Sprintf("%s%d-%d", bitmapStem(cut), len(layersOf(k)), n.Image.Size)
+	return bitmapAction("add", object{"node": n.Name, "name": name, "granularity": granularity, "persistent": n.storesBitmaps()})
 }
 
-// removeBitmaps returns the actions that remove Redoubt's bitmaps, except those of one cut.
+// removeBitmaps returns the actions that remove Redoubt's bitmaps, except those of one cut and those
+// that are stored in a read-only image.
 func (g graph) removeBitmaps(except string) (actions []object) {
 	for _, n := range g {
 		for _, b := range n.Bitmaps {
-			if strings.HasPrefix(b.Name, bitmapPrefix) && !strings.HasPrefix(b.Name, bitmapPrefix+except+"-") {
+			keep := strings.HasPrefix(b.Name, bitmapStem(except)) || b.Persistent && n.ReadOnly
+			if strings.HasPrefix(b.Name, bitmapPrefix) && !keep {
 				actions = append(actions, bitmapAction("remove", object{"node": n.Name, "name": b.Name}))
 			}
 		}

@@ -166,8 +166,11 @@ func guardCut(path string, log *slog.Logger) error {
 			log.Warn("libvirt crashed while a snapshot began; removed the unfinished job from its status file")
 		}
 		time.Sleep(guardPoll)
-		listened = listened || r.listening()
+		if listened = listened || r.listening(); !listened {
+			r.yieldToBackup()
+		}
 	}
+	go r.watchScratch(log)
 
 	for began := time.Now(); !r.revoked() && isLocked(f); pause() {
 		err := files.keepAhead(r, false)
@@ -196,19 +199,48 @@ func guardCut(path string, log *slog.Logger) error {
 			log.Warn("cannot empty a scratch file", "err", err)
 		}
 	}
-	ended := make(chan struct{})
+	ended, began := make(chan struct{}), listened
 	go func() {
-		r.end(log)
+		r.end(log, began)
+		if err := undoDenials(rulesPath(r.UUID), r.AppArmor); err != nil && !errors.Is(err, os.ErrNotExist) {
+			log.Warn("AppArmor may refuse to merge the VM's external snapshots; see docs/guides/hypervisors.md", "err", err)
+		}
 		close(ended)
 	}()
 	for ; !isClosed(ended); pause() {
 		_ = files.keepAhead(r, true) // there is nothing to do but try again
 	}
+	r.removeScratch()
+	files.close() // frees the space for the next cut
+	return os.Remove(path)
+}
+
+// yieldToBackup gives up a cut that has not begun if another program's backup has. The cut's job may
+// be waiting in libvirt, and would replace that backup's result. Without scratch files it fails instead,
+// before libvirt has added anything to QEMU that it would have to undo.
+func (r *record) yieldToBackup() {
+	if socket, exists := libvirt.At(r.Libvirt).StartedBackup(r.Name); exists && socket != r.socket() && r.revoke() == nil {
+		r.removeScratch()
+	}
+}
+
+func (r *record) removeScratch() {
 	for _, k := range r.Disks {
 		os.Remove(k.Scratch)
 	}
-	files.close() // frees the space for the next cut
-	return os.Remove(path)
+}
+
+// watchScratch revokes the cut as soon as the file system of its scratch files refuses a write, because
+// QEMU would fail the guest's writes. It has its own goroutine, since that file system may also hang.
+func (r *record) watchScratch(log *slog.Logger) {
+	for ; len(r.Disks) > 0 && !r.revoked(); time.Sleep(guardPoll) {
+		if !r.listening() {
+			continue // the daemon may still be creating the file
+		}
+		if err := probeScratch(r.Disks[0].Scratch); err != nil && os.Remove(r.marker()) == nil {
+			log.Warn("ending a snapshot early to protect the guest", "err", err)
+		}
+	}
 }
 
 // scratchFiles are those of one cut, by path.

@@ -94,6 +94,9 @@ func (m *Machine) inspectOrRecall(ctx context.Context, disks []string) (*domain,
 		return d, err
 	}
 	if last := m.watched; last.pid != 0 && libvirt.ProcessID(last.name, m.o.UUID.String()) == last.pid {
+		if m.o.Libvirt.DropStuckBackup(last.name) {
+			m.o.Logger.Warn("libvirt crashed while a backup began; removed the unfinished job from its status file")
+		}
 		return &last, nil
 	}
 	return nil, err
@@ -110,7 +113,11 @@ func (m *Machine) Interference(ctx context.Context, disks []string) (found captu
 		found.Possible = err != nil && !errors.Is(err, fs.ErrNotExist)
 	}
 	found.Certain, err = m.divertedDisk(ctx, d)
-	err = asBusy(err)
+	if err = asBusy(err); d.activity == libvirt.Inactive {
+		if err := m.allowReverts(ctx, d); err != nil {
+			m.o.Logger.Debug("cannot remove the bitmaps that prevent a revert", "err", err)
+		}
+	}
 	images, watched, seen := d.images(), m.watched.images(), map[string]storage.Sighting{}
 	for key, image := range images {
 		before, known := m.sightings[key]
@@ -140,15 +147,20 @@ func (m *Machine) Interference(ctx context.Context, disks []string) (found captu
 			found.Certain = "image " + image.path + " is not the file that the running VM has open" + replacedAdvice
 		}
 		// libvirt opens a backing file for writing whenever it starts any VM on it.
-		closed := image.role == topImage && watched[key].role == topImage && now.ClosedSince(before)
+		topClosed := image.role == topImage && now.ClosedSince(before)
+		closed := topClosed && watched[key].role == topImage
 		reopened := now.ClosedBy(d.pid, before) // as for an overlay that came and went between two checks
 		if closed && !reopened && now.DiscardedSince(before) {
 			found.Certain = cmp.Or(found.Certain, "blocks of image "+image.path+" were discarded while another program had it open for writing")
 		}
-		modified := image.role == backingImage && watched[key] == image && now.ModifiedAnonymously(before)
+		backingModified := image.role == backingImage && now.ModifiedAnonymously(before)
+		modified := backingModified && watched[key] == image
 		touched := closed || modified
 		if unexplained := touched && !reopened; unexplained && maps.Equal(images, watched) && !m.isCommitting(ctx) {
 			found.Doubted = append(found.Doubted, image.disk)
+		}
+		if m.watched.disks == nil { // the last check was before a restart, when the image may have had another role
+			touched = topClosed || backingModified
 		}
 		seen[key], found.Possible = now, found.Possible || touched || now.ChangedUnwatched(before)
 	}

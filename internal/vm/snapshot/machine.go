@@ -37,8 +37,10 @@ type Options struct {
 	// RunDir is the daemon's run directory. The sockets of cuts are in a directory below it.
 	RunDir string
 	// Group is the group that QEMU runs in, as for libvirt.Admit.
-	Group  string
-	Logger *slog.Logger
+	Group string
+	// InCluster says that other hosts may start the VM.
+	InCluster bool
+	Logger    *slog.Logger
 }
 
 // Machine is a libvirt domain, running or off. A program that cuts a running domain must call
@@ -47,6 +49,8 @@ type Machine struct {
 	o       Options
 	storage *storage.Host
 	backups backupWatch
+	results resultWatch
+	sizes   map[string]uint64      // as of the last attempt to cut the running domain
 	freeze  atomic.Pointer[record] // nil unless the guest is meant to be frozen
 
 	// As of the last call of Interference.
@@ -71,6 +75,10 @@ func New(o Options) *Machine {
 }
 
 func busy(why string) error { return fmt.Errorf("%w: %s", capture.ErrBusy, why) }
+
+func busyWithJob(why string) error {
+	return redoubt.NewRemoteError(busy(why).Error(), capture.ErrBusy, capture.ErrOtherJob)
+}
 
 // asBusy marks the errors that end without help.
 func asBusy(err error) error {
@@ -99,6 +107,7 @@ func (m *Machine) inspect(ctx context.Context, names []string) (*domain, error) 
 		if d.activity, err = s.Activity(); err != nil || d.activity == libvirt.Changing {
 			return err
 		}
+		_, _ = m.results.awaited(s) // only notes when a result has appeared
 		all, err := s.Disks()
 		if err != nil {
 			return err
@@ -156,7 +165,7 @@ func (m *Machine) Cut(ctx context.Context, since string, disks []string) (cut ca
 	switch {
 	case err != nil:
 	case d.activity == libvirt.Inactive || len(d.disks) == 0:
-		cut, err = m.cutStopped(ctx, d, since)
+		cut, err = m.cutStopped(ctx, d, parseCutID(since))
 	default:
 		cut, err = m.cutRunning(ctx, d, since)
 	}
@@ -176,21 +185,9 @@ func (m *Machine) Unchanged(ctx context.Context, since string, disks []string) b
 		return false
 	}
 	if d.activity == libvirt.Inactive {
-		return m.unchangedStopped(ctx, d, since)
+		return m.unchangedStopped(ctx, d, parseCutID(since))
 	}
-	if m.loadBitmaps(ctx, d) != nil {
-		return false
-	}
-	for _, k := range d.disks {
-		top := d.nodes.top(k)
-		if top == nil || !trackable(k) {
-			return false
-		}
-		if b, size := top.tracking(since, k); b == nil || b.Count > 0 || size != top.Image.Size {
-			return false
-		}
-	}
-	return true
+	return m.loadBitmaps(ctx, d) == nil && m.unchangedRunning(ctx, d, parseCutID(since))
 }
 
 // Size returns the bytes that the guest sees of a disk. It needs only the options Libvirt and UUID.
@@ -217,7 +214,7 @@ func (m *Machine) Forget(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := errors.Join(m.awaitEnded(ctx), os.RemoveAll(m.sightingsPath())); err != nil {
+	if err := errors.Join(m.awaitEnded(ctx), os.RemoveAll(m.sightingsPath()), m.removeRanges()); err != nil {
 		return err
 	}
 	err := m.o.Libvirt.Session(ctx, "remove Redoubt's bitmaps from VM", m.o.UUID, func(s *libvirt.Session) error {

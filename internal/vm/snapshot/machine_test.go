@@ -102,7 +102,11 @@ func (b *bed) testRunning() {
 	b.wantUnchanged(last, false)
 	b.start()
 	b.wantUnchanged(last, false)
-	b.finish(b.wantChanges(b.cut(last), false))
+	c = b.cut(last)
+	if known, err := c.Disk(b.names[len(b.names)-1]).Changed(func(redoubt.Extent) {}); known || err != nil {
+		b.Fatalf("the changes of a raw disk after a restart: %t, %v", known, err)
+	}
+	b.finish(c)
 	b.Virsh("destroy", b.vm)
 }
 
@@ -169,6 +173,8 @@ func TestCutsGiveWay(t *testing.T) {
 		b.must(snapshot.Wait())
 		b.write(block(0), 1)
 		id = b.finish(b.wantChanges(b.cut(id), true, block(0)))
+		b.wantUnchanged(id, false) // one more cut removes the bitmap from before the snapshot
+		id = b.finish(b.cut(id))
 		h.Virsh("snapshot-revert", b.vm, "inner")
 		b.wantUnchanged(id, false)
 		id = b.finish(b.wantChanges(b.cut(id), false))
@@ -179,7 +185,7 @@ func TestCutsGiveWay(t *testing.T) {
 		b.wantUnchanged(id, false)
 		id = b.finish(b.wantChanges(b.cut(id), true, redoubt.Extent{Off: diskSize, Len: diskSize}))
 
-		t.Log("an overlay comes and goes between two cuts, and another one stays")
+		t.Log("an overlay comes and goes between two cuts, and another one stays for a cut")
 		h.Virsh("snapshot-create-as", b.vm, "brief", "--disk-only", "--no-metadata")
 		b.write(block(0), 2)
 		b.wantUnchanged(id, false)
@@ -188,7 +194,8 @@ func TestCutsGiveWay(t *testing.T) {
 		h.Virsh("blockjob", b.vm, "vda", "--pivot")
 		id = b.finish(b.wantChanges(b.cut(id), true, redoubt.Extent{Len: 64 << 10}))
 		h.Virsh("snapshot-create-as", b.vm, "outer", "--disk-only", "--no-metadata")
-		id = b.finish(b.wantChanges(b.cut(id), false))
+		id = b.finish(b.wantChanges(b.cut(id), true))
+		h.Virsh("blockcommit", b.vm, "vda", "--active", "--pivot")
 
 		t.Log("virtnbdbackup starts during a cut")
 		for _, level := range []string{"full", "inc"} {

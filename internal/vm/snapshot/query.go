@@ -10,7 +10,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
 
-var errPulling = busy("virsh blockpull is running")
+var errPulling = busyWithJob("virsh blockpull is running")
 
 // listAllNodes returns every node with its bitmaps, or errPulling during a block pull.
 //

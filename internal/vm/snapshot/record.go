@@ -36,6 +36,8 @@ type record struct {
 	Disks   []recordedDisk `json:"disks"`
 	// ThawAfter is set in the record of a freeze.
 	ThawAfter time.Duration `json:"thaw_after,omitempty"`
+	// AppArmor holds the domain's rules from before the cut, if it is confined.
+	AppArmor string `json:"apparmor,omitempty"`
 
 	dir string // holds the cut's socket and its marker
 }
@@ -137,13 +139,14 @@ func (m *Machine) awaitEnded(ctx context.Context) error {
 				Err: fmt.Errorf("libvirt has not ended its job yet: %w", redoubt.ErrUnavailable), Hint: "start or restart libvirtd or virtqemud; VMs keep running meanwhile"}
 		}
 	}
-	for _, path := range filesIn(m.o.ScratchDir, m.scratchName("*", "*")) {
+	for _, path := range filesIn(m.o.ScratchDir, "*"+m.o.UUID.String()+"-*.scratch") { // the names of 0.3.0 have no prefix
 		m.o.Logger.Info("removing a leftover scratch file", "path", path)
 		os.Remove(path)
 	}
 	return nil
 }
 
+// scratchName begins with the name of the profile, by which packaging/libvirt/apparmor admits only this domain.
 func (m *Machine) scratchName(cut, target string) string {
-	return fmt.Sprintf("%s-%s-%s.scratch", m.o.UUID, cut, target)
+	return fmt.Sprintf("%s-%s-%s.scratch", profileName(m.o.UUID), cut, target)
 }

@@ -1,6 +1,7 @@
 package snapshot
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -26,12 +27,12 @@ var errEnded = fmt.Errorf("the snapshot has ended early: %w", redoubt.ErrUnavail
 
 // runningCut is a cut of a running VM.
 type runningCut struct {
-	m      *Machine
-	id     string
-	time   time.Time
-	record *record
-	lock   *os.File
-	views  map[string]*runningView
+	m         *Machine
+	id, since cutID
+	time      time.Time
+	record    *record
+	lock      *os.File
+	views     map[string]*runningView
 
 	yield     chan struct{}
 	stopWatch func()
@@ -48,23 +49,30 @@ func (m *Machine) cutRunning(ctx context.Context, d *domain, since string) (capt
 	if err := m.loadBitmaps(ctx, d); err != nil {
 		return nil, err
 	}
-	c := &runningCut{m: m, id: rand.Text()[:12], views: map[string]*runningView{}, yield: make(chan struct{})}
-	c.record = &record{Libvirt: m.o.Libvirt.Sockets(), UUID: m.o.UUID, Name: d.name, dir: filepath.Join(cutsDir(m.o.RunDir), c.id)}
-	track := d.nodes.removeBitmaps(since)
+	id, err := m.describe(ctx, d)
+	if err != nil {
+		return nil, err
+	}
+	id.Bitmap = rand.Text()[:12]
+	c := &runningCut{m: m, id: id, since: parseCutID(since), views: map[string]*runningView{}, yield: make(chan struct{})}
+	c.record = &record{Libvirt: m.o.Libvirt.Sockets(), UUID: m.o.UUID, Name: d.name, AppArmor: readRules(m.o.UUID), dir: filepath.Join(cutsDir(m.o.RunDir), id.Bitmap)}
+	track := d.nodes.removeBitmaps(c.since.Bitmap)
 	for name, k := range d.disks {
 		top, target := d.nodes.top(k), k.Target.Dev
 		if top == nil || !trackable(k) {
 			return nil, &redoubt.Error{Op: "take a snapshot of disk", Object: target, Err: errors.New("snapshot capture does not support this kind of disk"),
 				Hint: "exclude disks that are shareable, encrypted by QEMU, passed through as a LUN, or served by vhost-user"}
 		}
-		disk := recordedDisk{Target: target, Node: top.Name, Size: top.Image.Size, Scratch: filepath.Join(m.o.ScratchDir, m.scratchName(c.id, target))}
+		disk := recordedDisk{Target: target, Node: top.Name, Size: top.Image.Size, Scratch: filepath.Join(m.o.ScratchDir, m.scratchName(id.Bitmap, target))}
 		c.record.Disks = append(c.record.Disks, disk)
-		v := &runningView{record: c.record, disk: disk, opaque: k.Source.Network != nil}
-		v.changes, v.oldSize = top.tracking(since, k)
-		c.views[name] = v
-		track = append(track, top.addBitmap(c.id, k))
+		c.views[name] = &runningView{cut: c, disk: disk, opaque: k.Source.Network != nil, changes: m.findChanges(ctx, d, name, c.since, id)}
+		if c.views[name].changes == nil && top.Driver == "qcow2" {
+			if err := m.checkImagesLoaded(ctx); err != nil {
+				return nil, err
+			}
+		}
+		track = append(track, top.addBitmap(id.Bitmap, k))
 	}
-	var err error
 	if c.lock, err = c.record.publish(); err != nil {
 		return nil, err
 	}
@@ -103,7 +111,7 @@ func (c *runningCut) open(ctx context.Context, track []object) error {
 			return err
 		}
 		crashpoint.Here("snapshot.tracking")
-		if err := c.checkSizes(s); err != nil {
+		if err := cmp.Or(c.checkSizes(s), c.m.checkNoBackup(s)); err != nil {
 			return err
 		}
 		if c.record.revoked() {
@@ -111,7 +119,7 @@ func (c *runningCut) open(ctx context.Context, track []object) error {
 		}
 		c.time = time.Now()
 		if err := s.BeginBackup(c.record.socket(), files); err != nil {
-			return err
+			return c.record.suggestRules(err)
 		}
 		crashpoint.Here("snapshot.begun")
 		return c.export(s)
@@ -162,31 +170,17 @@ func (c *runningCut) reserve() (map[string]string, error) {
 	return files, nil
 }
 
-// export adds an export for each disk whose changes are known. The others use libvirt's export.
+// export adds an export for each disk whose changes are known.
 func (c *runningCut) export(s *libvirt.Session) error {
 	nodes, err := queryScratchNodes(s)
 	if err != nil {
 		return err
 	}
-	var copies, exports []object
 	for _, v := range c.views {
-		scratch, b := nodes[v.disk.Scratch], v.changes
-		if scratch == "" {
+		if nodes[v.disk.Scratch] == "" {
 			return errDisksChanged
 		}
-		if b == nil {
-			continue
-		}
-		copies = append(copies,
-			bitmapAction("add", object{"node": scratch, "name": changedBitmap, "granularity": b.Granularity, "disabled": true}),
-			bitmapAction("merge", object{"node": scratch, "target": changedBitmap, "bitmaps": []object{{"node": v.disk.Node, "name": b.Name}}}))
-		exports = append(exports, object{"type": "nbd", "id": v.export(), "name": v.export(), "node-name": scratch, "bitmaps": []string{changedBitmap}})
-	}
-	if err := transact(s, copies); err != nil {
-		return err
-	}
-	for _, export := range exports {
-		if err := s.QMP("block-export-add", export, nil); err != nil {
+		if err := v.exportChanges(s, nodes[v.disk.Scratch]); err != nil {
 			return err
 		}
 	}
@@ -222,7 +216,7 @@ func (c *runningCut) watchGuard(ctx context.Context) {
 	}
 }
 
-func (c *runningCut) ID() string             { return c.id }
+func (c *runningCut) ID() string             { return c.id.String() }
 func (c *runningCut) Time() time.Time        { return c.time }
 func (c *runningCut) Yield() <-chan struct{} { return c.yield }
 

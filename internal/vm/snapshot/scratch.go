@@ -67,6 +67,16 @@ func scratchEmptied(path string) bool {
 	return err != nil || string(magic[:]) != qcow2Magic
 }
 
+// probeScratch writes to an unused byte of a scratch file's header.
+func probeScratch(path string) error {
+	f, err := os.OpenFile(path, os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteAt([]byte{0}, cluster-1)
+	return errors.Join(err, f.Close())
+}
+
 // createScratch creates the scratch file for a disk of this size, with its first reservation.
 func createScratch(path string, size uint64) error {
 	s, err := openScratch(path, size, os.O_CREATE|os.O_EXCL)

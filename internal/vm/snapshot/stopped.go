@@ -5,9 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net/url"
 	"slices"
 	"time"
+
+	"libvirt.org/go/libvirtxml"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/capture"
@@ -51,28 +52,20 @@ func (m *Machine) inspectStopped(ctx context.Context, names []string) (*domain, 
 }
 
 // stamps returns the stamp of each disk, by name.
-func (m *Machine) stamps(ctx context.Context, d *domain) (url.Values, error) {
-	stamps := url.Values{}
+func (m *Machine) stamps(ctx context.Context, d *domain) (stamps map[string]string, err error) {
+	stamps = map[string]string{}
 	for name, k := range d.disks {
-		stamp, err := m.storage.Stamp(ctx, k)
-		if err != nil {
+		if stamps[name], err = m.storage.Stamp(ctx, k); err != nil {
 			return nil, err
 		}
-		stamps.Set(name, stamp)
 	}
 	return stamps, nil
 }
 
-// sameStamp reports whether a disk had the same stamp in the cut with this ID.
-func sameStamp(stamps url.Values, cut, name string) bool {
-	old, err := url.ParseQuery(cut)
-	return err == nil && old.Get(name) == stamps.Get(name)
-}
-
-func (m *Machine) unchangedStopped(ctx context.Context, d *domain, since string) bool {
+func (m *Machine) unchangedStopped(ctx context.Context, d *domain, since cutID) bool {
 	stamps, err := m.stamps(ctx, d)
-	for name := range stamps {
-		if !sameStamp(stamps, since, name) {
+	for name, stamp := range stamps {
+		if stamp != since.Disks[name].Stamp {
 			return false
 		}
 	}
@@ -82,16 +75,17 @@ func (m *Machine) unchangedStopped(ctx context.Context, d *domain, since string)
 // stoppedCut is a cut of a VM that is off.
 type stoppedCut struct {
 	m      *Machine
-	since  string
+	id     cutID
 	time   time.Time
-	stamps url.Values
+	stamps map[string]string
 	disks  openDisks
+	views  map[string]capture.View
 	yield  chan struct{}
 	timer  *time.Timer
 }
 
-func (m *Machine) cutStopped(ctx context.Context, d *domain, since string) (_ capture.Cut, err error) {
-	c := &stoppedCut{m: m, since: since, time: time.Now(), yield: make(chan struct{})}
+func (m *Machine) cutStopped(ctx context.Context, d *domain, since cutID) (_ capture.Cut, err error) {
+	c := &stoppedCut{m: m, id: cutID{Bitmap: since.Bitmap, Disks: map[string]diskAtCut{}}, time: time.Now(), views: map[string]capture.View{}, yield: make(chan struct{})}
 	if c.stamps, err = m.stamps(ctx, d); err != nil {
 		return nil, err
 	}
@@ -99,19 +93,43 @@ func (m *Machine) cutStopped(ctx context.Context, d *domain, since string) (_ ca
 		return nil, err
 	}
 	c.timer = time.AfterFunc(yieldStoppedAfter, func() { close(c.yield) })
+	for name, disk := range c.disks {
+		now := diskAtCut{Stamp: c.stamps[name], Chain: since.Disks[name].Chain}
+		v := stoppedView{Reader: disk, known: now.Stamp == since.Disks[name].Stamp}
+		if !v.known && now.Chain != "" {
+			if v.changed, v.known = m.storedChanges(ctx, d.disks[name], since, disk.Size()); !v.known {
+				// The bitmap is also invalid if the VM has just started, and that needs no comparison.
+				now.Chain, err = "", errors.Join(err, ctx.Err(), c.Check())
+			}
+		}
+		c.id.Disks[name], c.views[name] = now, v
+	}
+	if err != nil {
+		return nil, errors.Join(err, c.Close())
+	}
 	return c, nil
 }
 
-func (c *stoppedCut) ID() string             { return c.stamps.Encode() }
-func (c *stoppedCut) Time() time.Time        { return c.time }
-func (c *stoppedCut) Yield() <-chan struct{} { return c.yield }
-
-func (c *stoppedCut) Disk(name string) capture.View {
-	if d := c.disks[name]; d != nil {
-		return stoppedView{d, sameStamp(c.stamps, c.since, name)}
+// storedChanges returns the changes of a disk from the bitmap in its image, if that can be trusted.
+func (m *Machine) storedChanges(ctx context.Context, k libvirtxml.DomainDisk, since cutID, size uint64) (_ []redoubt.Extent, known bool) {
+	disk := k.Target.Dev
+	bitmap, ranges, err := m.storage.ReadBitmap(ctx, k, bitmapStem(since.Bitmap), since.Disks[disk].Chain)
+	if err != nil {
+		m.o.Logger.Info("cannot read the bitmap of changed blocks", "disk", disk, "err", err)
 	}
-	return nil
+	if err != nil || bitmap == "" {
+		return nil, false
+	}
+	return m.withEarlierRanges(withGrowth(ranges, bitmap, since, size), disk, since)
 }
+
+func (c *stoppedCut) ID() string                    { return c.id.String() }
+func (c *stoppedCut) Time() time.Time               { return c.time }
+func (c *stoppedCut) Yield() <-chan struct{}        { return c.yield }
+func (c *stoppedCut) Disk(name string) capture.View { return c.views[name] }
+
+// Stopped implements capture.StoppedCut.
+func (c *stoppedCut) Stopped() {}
 
 func (c *stoppedCut) Check() error {
 	if len(c.disks) == 0 {
@@ -123,7 +141,7 @@ func (c *stoppedCut) Check() error {
 		return asBusy(err)
 	}
 	stamps, err := c.m.stamps(ctx, d)
-	if err == nil && stamps.Encode() != c.ID() {
+	if err == nil && !maps.Equal(stamps, c.stamps) {
 		return busy("its disks were written while they were being read")
 	}
 	return asBusy(err)
@@ -136,7 +154,13 @@ func (c *stoppedCut) Close() error {
 
 type stoppedView struct {
 	capture.Reader
-	unchanged bool
+	known   bool
+	changed []redoubt.Extent
 }
 
-func (v stoppedView) Changed(func(redoubt.Extent)) (bool, error) { return v.unchanged, nil }
+func (v stoppedView) Changed(fn func(redoubt.Extent)) (bool, error) {
+	for _, e := range v.changed {
+		fn(e)
+	}
+	return v.known, nil
+}

@@ -54,3 +54,20 @@ func trackable(k libvirtxml.DomainDisk) bool {
 	encrypted := k.Encryption != nil || k.Source.Encryption != nil
 	return k.Shareable == nil && k.Device != "lun" && !encrypted
 }
+
+// Limits describes what cuts of this many disks cannot prevent with the given libvirt and QEMU.
+func Limits(v libvirt.Versions, disks int) []string {
+	limits := []string{fmt.Sprintf("libvirt %s does not set QEMU's on-cbw-error: if the file system of libvirt.scratch_dir fails, "+
+		"the guest's writes can fail until Redoubt has ended the snapshot", v.Libvirt)}
+	if !v.UndoesBackupsSafely() {
+		limits = append(limits, fmt.Sprintf("libvirt %s can, rarely, crash if another program's backup fails to begin or a disk is resized: "+
+			"upgrade to 10.8, or pause the group before virsh blockresize", v.Libvirt))
+	}
+	if disks > 1 {
+		limits = append(limits, fmt.Sprintf(`libvirt %s may log the harmless error "NBD server not running" after each snapshot, for every disk but one`, v.Libvirt))
+	}
+	if v.QEMU != 0 && v.QEMU < minIOThreadQEMU {
+		limits = append(limits, fmt.Sprintf("QEMU %s cannot take snapshots safely if you add <iothreads> to the VM: that needs %s", v.QEMU, minIOThreadQEMU))
+	}
+	return limits
+}

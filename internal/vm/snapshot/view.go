@@ -3,18 +3,18 @@ package snapshot
 import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/nbdclient"
+	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
 
 // runningView is one disk of a runningCut. It discards replies that arrive after the cut was revoked
 // or has lost its scratch data.
 type runningView struct {
-	record *record
+	cut    *runningCut
 	disk   recordedDisk
 	client *nbdclient.Client
 	// opaque is set for a network disk. QEMU holds up the guest while it asks Ceph for holes.
 	opaque  bool
-	changes *bitmap // exported as changedBitmap; nil if they are unknown
-	oldSize uint64  // at the previous cut
+	changes *changes // exported as changedBitmap; nil if they are unknown
 }
 
 func (v *runningView) export() string {
@@ -24,6 +24,29 @@ func (v *runningView) export() string {
 	return v.disk.Target
 }
 
+// exportChanges adds an export of the scratch node with a copy of the changes, unless they turn out
+// to be unknown. The view then uses libvirt's export.
+func (v *runningView) exportChanges(s *libvirt.Session, scratch string) error {
+	b := v.changes
+	if b == nil {
+		return nil
+	}
+	var parts []object
+	for _, node := range b.nodes {
+		parts = append(parts, object{"node": node, "name": b.Name})
+	}
+	err := transact(s, []object{
+		bitmapAction("add", object{"node": scratch, "name": changedBitmap, "granularity": b.Granularity, "disabled": true}),
+		bitmapAction("merge", object{"node": scratch, "target": changedBitmap, "bitmaps": parts})})
+	if err != nil && len(parts) > 1 { // a backing image lacks the bitmap
+		v.changes = nil
+		return nil
+	} else if err != nil {
+		return err
+	}
+	return s.QMP("block-export-add", object{"type": "nbd", "id": v.export(), "name": v.export(), "node-name": scratch, "bitmaps": []string{changedBitmap}}, nil)
+}
+
 func (v *runningView) Size() uint64 { return v.client.Size() }
 
 func (v *runningView) ReadAt(p []byte, off uint64) error {
@@ -31,7 +54,7 @@ func (v *runningView) ReadAt(p []byte, off uint64) error {
 }
 
 func (v *runningView) unlessEnded(err error) error {
-	if v.record.revoked() || scratchEmptied(v.disk.Scratch) {
+	if v.cut.record.revoked() || scratchEmptied(v.disk.Scratch) {
 		return errEnded
 	}
 	return err
@@ -51,13 +74,16 @@ func (v *runningView) Changed(fn func(redoubt.Extent)) (bool, error) {
 	if v.changes == nil {
 		return false, nil
 	}
-	err := v.client.Dirty(changedBitmap, func(e redoubt.Extent) {
-		if e = e.Intersect(redoubt.Extent{Len: v.oldSize}); !e.Empty() {
-			fn(e)
-		}
-	})
-	if err = v.unlessEnded(err); err == nil && v.oldSize < v.Size() {
-		fn(redoubt.Extent{Off: v.oldSize, Len: v.Size() - v.oldSize})
+	var ranges []redoubt.Extent
+	if err := v.unlessEnded(v.client.Dirty(changedBitmap, func(e redoubt.Extent) { ranges = append(ranges, e) })); err != nil {
+		return false, err
 	}
-	return err == nil, err
+	ranges, known := withGrowth(ranges, v.changes.Name, v.cut.since, v.Size()), true
+	if v.changes.stored {
+		ranges, known = v.cut.m.withEarlierRanges(ranges, v.disk.Target, v.cut.since)
+	}
+	for _, e := range ranges {
+		fn(e)
+	}
+	return known, nil
 }

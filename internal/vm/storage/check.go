@@ -21,7 +21,7 @@ func (h *Host) checkRead(ctx context.Context, k libvirtxml.DomainDisk) error {
 	if _, err := h.stampLayers(ctx, top, func(string) {}); err != nil && !errors.Is(err, ErrInUse) {
 		return err
 	}
-	d, err := h.serve(ctx, k, top, false)
+	d, err := h.serve(ctx, k, top, false, "")
 	if err != nil {
 		return err
 	}

@@ -28,6 +28,7 @@ type Disk struct {
 	image  *os.File            // of a writer of a file or device
 	user   *syscall.Credential // that opened image
 	files  []watchedFile
+	dirty  []redoubt.Extent // of the bitmap that serve was given
 	close  func() error
 }
 
@@ -68,16 +69,16 @@ func (h *Host) open(ctx context.Context, k libvirtxml.DomainDisk, writable bool)
 	if err := h.checkUnused(ctx, top); err != nil {
 		return nil, err
 	}
-	return h.serve(ctx, k, top, writable)
+	return h.serve(ctx, k, top, writable, "")
 }
 
-// serve starts qemu-nbd for k, whose top layer is top, and connects to it.
-func (h *Host) serve(ctx context.Context, k libvirtxml.DomainDisk, top *layer, writable bool) (*Disk, error) {
+// serve starts qemu-nbd for k, whose top layer is top, and connects to it. bitmap may be empty.
+func (h *Host) serve(ctx context.Context, k libvirtxml.DomainDisk, top *layer, writable bool, bitmap string) (*Disk, error) {
 	dir, err := os.MkdirTemp(h.runDir, "disk")
 	if err != nil {
 		return nil, err
 	}
-	defer os.RemoveAll(dir) // qemu-nbd serves one connection, and then exits
+	defer os.RemoveAll(dir) // qemu-nbd exits when its last connection ends
 	socket := filepath.Join(dir, "nbd")
 	t := newTool("qemu-nbd", "--socket", socket)
 	t.user = h.userFor(ctx, top, writable)
@@ -90,6 +91,9 @@ func (h *Host) serve(ctx context.Context, k libvirtxml.DomainDisk, top *layer, w
 		t.args, options["force-share"] = append(t.args, "--read-only"), true
 	} else if k.Driver != nil && k.Driver.Discard == "unmap" { // other images keep their preallocation
 		t.args = append(t.args, "--discard=unmap")
+	}
+	if bitmap != "" {
+		t.args = append(t.args, "--shared=2", "--bitmap="+bitmap)
 	}
 	text, err := json.Marshal(options)
 	if err != nil {
@@ -111,8 +115,14 @@ func (h *Host) serve(ctx context.Context, k libvirtxml.DomainDisk, top *layer, w
 		terminate()
 	}()
 	client, err := connect(ctx, socket, life.Done())
-	if err == nil && image != nil {
-		if err = excludeWriters(image); err != nil {
+	var dirty []redoubt.Extent
+	if err == nil {
+		if image != nil {
+			err = excludeWriters(image)
+		} else if bitmap != "" {
+			err = client.Dirty(bitmap, func(e redoubt.Extent) { dirty = append(dirty, e) })
+		}
+		if err != nil {
 			client.Close()
 		}
 	}
@@ -127,7 +137,7 @@ func (h *Host) serve(ctx context.Context, k libvirtxml.DomainDisk, top *layer, w
 	if writable {
 		files = h.watchFiles(ctx, top, <-t.started)
 	}
-	return &Disk{client, !writable && top.usesRBD(), image, user, files, sync.OnceValue(func() error {
+	return &Disk{client, !writable && top.usesRBD(), image, user, files, dirty, sync.OnceValue(func() error {
 		h.opened[address]--
 		defer image.Close()
 		client.Close()

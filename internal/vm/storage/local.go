@@ -122,17 +122,23 @@ func stampDevice(dev uint64) (string, error) {
 
 // header is what an image says about the other files that it consists of.
 type header struct {
-	stamp         string // of the image when the header was read
-	Backing       string `json:"full-backing-filename"`
-	BackingFormat string `json:"backing-filename-format"`
+	stamp         string     // of the image when the header was read
+	Backing       string     `json:"full-backing-filename"`
+	BackingFormat string     `json:"backing-filename-format"`
+	Snapshots     []struct{} // internal ones
 	Parts         `json:"format-specific"`
 }
 
-// Parts is QEMU's description of the files that hold an image's data.
+// Parts is QEMU's description of an image's data files and stored bitmaps.
 type Parts struct {
 	Data struct {
 		DataFile string                      `json:"data-file"`
 		Extents  []struct{ Filename string } // of a VMDK
+		Compat   string                      // the version of a qcow2 image
+		Bitmaps  []struct {
+			Name  string
+			Flags []string
+		}
 	}
 }
 

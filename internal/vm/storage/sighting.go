@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"reflect"
 	"slices"
 
 	"golang.org/x/sys/unix"
@@ -23,18 +24,19 @@ type Sighting struct {
 	File    string `json:"file"`    // differs between files; empty if nothing is at the path
 	Changed int64  `json:"changed"` // the ctime in nanoseconds; 0 for a device
 
-	watched   bool
-	stamp     imagewatch.Stamp
-	above     imagewatch.UpperWrites
-	discarded uint64 // sectors of a device
-	watch     *imagewatch.Watch
-	activity  imagewatch.Activity
-	loop      string
-	mounted   string // even a read-only mount replays the journal
+	MonitorID string                 `json:"monitor,omitempty"`
+	Stamp     imagewatch.Stamp       `json:"stamp"`
+	Above     imagewatch.UpperWrites `json:"above,omitempty"`
+	Discarded uint64                 `json:"discarded,omitempty"` // sectors of a device
+	Activity  imagewatch.Activity    `json:"activity"`
+
+	watch   *imagewatch.Watch
+	loop    string
+	mounted string // even a read-only mount replays the journal
 }
 
-// monitor is shared by all VMs.
-var monitor imagewatch.Monitor
+// Monitor watches the images of all VMs. The daemon passes it on when it restarts.
+var Monitor imagewatch.Monitor
 
 // Observe looks at the file or device at path, and watches it from then on.
 func Observe(path string) (s Sighting, err error) {
@@ -48,7 +50,7 @@ func Observe(path string) (s Sighting, err error) {
 	switch st.Mode & unix.S_IFMT {
 	case unix.S_IFBLK:
 		device := sysfs.Find(st.Rdev)
-		s.File, s.discarded, s.mounted = fmt.Sprint(st.Rdev), device.Sectors().Discarded, device.MountedPart()
+		s.File, s.Discarded, s.mounted = fmt.Sprint(st.Rdev), device.Sectors().Discarded, device.MountedPart()
 		var standard unix.Stat_t
 		if unix.Stat(device.Node(), &standard) == nil && standard.Rdev == st.Rdev {
 			paths = []string{device.Node(), path} // the kernel reports events by node, not by device
@@ -58,20 +60,23 @@ func Observe(path string) (s Sighting, err error) {
 	default:
 		return s, nil
 	}
-	s.watched, s.stamp, s.above = true, imagewatch.StampOf(&st), imagewatch.UpperWritesOf(&st)
-	s.watch, err = monitor.WatchPaths(paths...)
-	s.Changed, s.activity = s.stamp.Changed, s.watch.Activity()
+	s.MonitorID, s.Stamp, s.Above = Monitor.ID(), imagewatch.StampOf(&st), imagewatch.UpperWritesOf(&st)
+	s.watch, err = Monitor.WatchPaths(paths...)
+	s.Changed, s.Activity = s.Stamp.Changed, s.watch.Activity()
 	loops := sysfs.AttachedLoops()
 	s.loop = cmp.Or(loops.WritableOver(paths[0]), loops.WritableOver(path))
 	return s, err
 }
 
-// since returns the notifications between two sightings. There are none for one that was loaded from a file.
+// Watched reports whether the image has been watched without a gap since s, which another process may have saved.
+func (s Sighting) Watched() bool { return s.MonitorID == Monitor.ID() }
+
+// since returns the notifications between two sightings. There are none if the watch had a gap.
 func (s Sighting) since(before Sighting) imagewatch.Events {
-	if !before.watched {
+	if !before.Watched() {
 		return imagewatch.Events{}
 	}
-	return s.activity.Since(before.activity)
+	return s.Activity.Since(before.Activity)
 }
 
 // Interference describes what was done to the image since an earlier sighting, or returns "".
@@ -86,7 +91,7 @@ func (s Sighting) Interference(before Sighting, writer int) string {
 	if s.mounted != "" {
 		return "was mounted on the host as " + s.mounted
 	}
-	if name, _ := s.above.Since(before.above); before.watched && name != "" {
+	if name, _ := s.Above.Since(before.Above); before.Watched() && name != "" {
 		return "was written to through /dev/" + name
 	}
 	if pid, ok := s.since(before).WriterOtherThan(writer, imagewatch.UnknownProcess); ok && writer != 0 {
@@ -97,7 +102,7 @@ func (s Sighting) Interference(before Sighting, writer int) string {
 
 // LaterWrite describes another program's write to the file since s, wherever the file is now, or returns "".
 func (s Sighting) LaterWrite(writer int) string {
-	return Sighting{File: s.File, activity: s.watch.Activity()}.Interference(s, writer)
+	return Sighting{File: s.File, Activity: s.watch.Activity()}.Interference(s, writer)
 }
 
 // Intrusion is like Interference, for a time in which neither libvirt nor the writer reopens the image.
@@ -117,7 +122,7 @@ func (s Sighting) Intrusion(before Sighting, writer int) string {
 // ModifiedAnonymously reports whether an image has changed although no process was seen writing to it.
 func (s Sighting) ModifiedAnonymously(before Sighting) bool {
 	_, seen := s.since(before).WriterOtherThan(imagewatch.UnknownProcess)
-	return before.watched && s.stamp.WrittenSince(before.stamp) && !seen
+	return before.Watched() && s.Stamp.WrittenSince(before.Stamp) && !seen
 }
 
 // ClosedSince reports whether a program has closed the image after opening it for writing.
@@ -132,15 +137,16 @@ func (s Sighting) ClosedBy(pid int, before Sighting) bool {
 
 // DiscardedSince reports whether blocks of a device were discarded. The kernel does not tell by whom.
 func (s Sighting) DiscardedSince(before Sighting) bool {
-	return before.watched && s.discarded != before.discarded
+	return before.Watched() && s.Discarded != before.Discarded
 }
 
-// ChangedUnwatched reports whether the image may have changed since a sighting that was loaded from a file.
+// ChangedUnwatched reports whether the image may have changed during a gap in the watch.
 func (s Sighting) ChangedUnwatched(before Sighting) bool {
-	return !before.watched && (s.Changed == 0 || s.Changed != before.Changed)
+	return !before.Watched() && (s.Changed == 0 || s.Changed != before.Changed)
 }
 
 // SavesAs reports whether both sightings have the same exported fields.
 func (s Sighting) SavesAs(other Sighting) bool {
-	return s.File == other.File && s.Changed == other.Changed
+	s.watch, s.loop, s.mounted = other.watch, other.loop, other.mounted
+	return reflect.DeepEqual(s, other)
 }

@@ -1,14 +1,14 @@
 // The frame of a group's pages.
 import { useState } from "preact/hooks";
 import { condition, silentHosts } from "../contact";
-import { setting, who } from "../format";
+import { bytes, duration, setting, who } from "../format";
 import type { Group } from "../gen/admin/v1/admin_pb";
 import { allows, atOneSite, atSecondary, missesTarget, rpo, writer } from "../group";
 import { groups } from "../live";
 import { href, route } from "../router";
 import { GroupState } from "../states";
 import { Action } from "../ui/action";
-import { Heading, Tabs } from "../ui/layout";
+import { Heading, Progress, Tabs } from "../ui/layout";
 import { Notice } from "../ui/notice";
 import { Reasons, State } from "../ui/state";
 import { Ago } from "../ui/time";
@@ -65,7 +65,7 @@ export function GroupPage({ name, tab }: { name: string; tab?: string }) {
         <State of={group.health?.level} />
         <span>
           {condition(group)} · production on {writer(group)}, {atSecondary(group) ? "secondary" : "primary"} site
-          {group.machine && ` · VM ${group.machine.state}`}
+          {group.machine && ` · ${group.machine.server ? "server" : "VM"} ${group.machine.state}`}
         </span>
         {atOneSite(group) ? (
           <strong class="tinted warn">New writes are at one site only</strong>
@@ -84,6 +84,7 @@ export function GroupPage({ name, tab }: { name: string; tab?: string }) {
       ))}
       <Reasons of={group.health?.reasons.filter(({ code }) => !toldElsewhere.includes(code))} />
       <Standing group={group} />
+      <Scan group={group} />
       <Way group={group} />
       <Tabs
         label="Group"
@@ -113,6 +114,19 @@ function Standing({ group: { state, standing } }: { group: Group }) {
         </>
       )}
     </Notice>
+  );
+}
+
+/** The progress of a comparison or copy of a captured machine's disks. */
+function Scan({ group }: { group: Group }) {
+  const scan = group.capture?.scan;
+  if (!scan) return null;
+  return (
+    <p class="muted">
+      The host is reading the disks in full: {bytes(scan.doneBytes)} of {bytes(scan.totalBytes)}
+      {scan.remainingSeconds > 0 && `, about ${duration(scan.remainingSeconds)} left`}.{" "}
+      <Progress label="Disks read" done={scan.doneBytes} total={scan.totalBytes} />
+    </p>
   );
 }
 

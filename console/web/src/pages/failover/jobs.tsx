@@ -49,13 +49,15 @@ export function JobSteps({ job }: { job: Job }) {
       <p class="muted">
         Started <Ago at={job.began} />
         {job.by && ` by ${who(job.by)}`}.
-        {job.pausedMs > 0n && ` Write downtime: ${duration(Number(job.pausedMs) / 1000)}.`}
+        {job.outageMs > 0n
+          ? ` Outage from the machine's shutdown to its start: ${duration(Number(job.outageMs) / 1000)}.`
+          : job.pausedMs > 0n && ` Write downtime: ${duration(Number(job.pausedMs) / 1000)}.`}
       </p>
       <ol class="steps">
         {steps.map((step) => (
           <Step key={step} title={titles[step] ?? sentence(step)} state={stateOf(step)}>
-            <small>{done.get(step)}</small>
-            {step === job.step && job.total > 0n && <Progress label="Writes" done={job.done} total={job.total} />}
+            <small>{step === job.step && !job.error ? job.hint : done.get(step)}</small>
+            {step === job.step && job.total > 0n && <Progress label="Progress" done={job.done} total={job.total} />}
           </Step>
         ))}
       </ol>

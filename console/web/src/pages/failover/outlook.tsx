@@ -13,6 +13,8 @@ export type Kind = "test" | "planned" | "unplanned";
 export function Course({ group, kind, node, boots }: { group: Group; kind: Kind; node: string; boots: boolean }) {
   const from = writer(group);
   const there = boots ? `${node}, and the VM starts` : node;
+  const isServer = group.machine?.server;
+  const stops = isServer ? "stops its services" : group.machine ? "shuts the VM down" : "stops accepting writes";
   const steps = {
     test: [
       `The recovery point opens as writable disks on ${node}.`,
@@ -20,12 +22,12 @@ export function Course({ group, kind, node, boots }: { group: Group; kind: Kind;
       "You end the test, and its writes are discarded.",
     ],
     planned: [
-      `${from} ${group.machine ? "shuts the VM down" : "stops accepting writes"} and sends its last writes.`,
+      `${from} ${stops} and sends its last writes.`,
       `The disks open as production on ${there}.`,
       `You commit the failover, or cancel it and continue on ${from}.`,
     ],
     unplanned: [
-      `${from} is fenced: its disks become read-only.`,
+      `${from} is fenced: ${isServer ? "it powers off when it learns of the failover" : "its disks become read-only"}.`,
       `The recovery point opens as production on ${there}.`,
       atSecondary(group) ? "You cannot choose another point afterwards." : "You commit, try another point, or cancel.",
     ],
@@ -52,7 +54,7 @@ export function Loss({ group, kind, point }: { group: Group; kind: Kind; point?:
       <Notice tone="info">
         <strong>No writes are lost: if any would be, the failover is cancelled.</strong>{" "}
         {group.machine
-          ? "The VM is down from its shutdown until it has booted at the secondary site."
+          ? `The ${group.machine.server ? "server" : "VM"} is down from its shutdown until it has booted at the secondary site.`
           : `First stop the applications on ${from} and unmount the disks, unless a hook freezes them. They are disconnected, and data not yet flushed is lost.`}
       </Notice>
     );

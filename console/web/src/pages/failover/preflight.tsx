@@ -1,10 +1,12 @@
 // What the site finds when it checks a failover or a failback without starting it.
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import { api, explain } from "../../api";
+import { sentence } from "../../format";
 import type { CheckFailoverRequestSchema, CheckFailoverResponse, Group } from "../../gen/admin/v1/admin_pb";
 import { every, noMajority } from "../../live";
 import { type Loaded, useLoad } from "../../load";
 import { pointSpec } from "../../point";
+import { CheckResult } from "../../states";
 import { Checks } from "../../ui/checks";
 import { Loading, Notice } from "../../ui/notice";
 
@@ -28,5 +30,12 @@ export function Preflight({ of, shown = [] }: { of: Loaded<CheckFailoverResponse
       </Notice>
     );
   if (of.value === undefined) return <Loading what="Checking…" />;
-  return of.value && <Checks of={of.value.checks.filter(({ text }) => !shown.includes(text))} />;
+  if (!of.value) return null;
+  const estimate = of.value.checks.find(({ name, result }) => name === "downtime" && result === CheckResult.ok);
+  return (
+    <>
+      {estimate && <p>{sentence(estimate.text)}</p>}
+      <Checks of={of.value.checks.filter((check) => check !== estimate && !shown.includes(check.text))} />
+    </>
+  );
 }

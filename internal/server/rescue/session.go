@@ -1,0 +1,166 @@
+// Package rescue is the program that fails a server back from a rescue image. It has no state but in
+// memory, so a rescue that is interrupted is simply done again.
+//
+//  1. A rescue token gives it a second certificate in the server's name.
+//  2. It starts an ordinary daemon, and waits until the server's failover is committed.
+//  3. It chooses a local disk for each disk of the group, and the operator confirms that.
+//  4. It adopts the group as a replacement host does. Reverse replication compares the raw disks and
+//     writes what differs. Before that, the site is told that this computer is the server.
+//  5. The failback makes it the writer. It takes no cut, restores the boot entry, and restarts.
+package rescue
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"path/filepath"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/base/rpc"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+	"github.com/redoubt-dr/redoubt/internal/base/version"
+	"github.com/redoubt-dr/redoubt/internal/config"
+	"github.com/redoubt-dr/redoubt/internal/daemon/groups"
+	"github.com/redoubt-dr/redoubt/internal/enrol"
+	"github.com/redoubt-dr/redoubt/internal/server"
+	"github.com/redoubt-dr/redoubt/internal/setup"
+	"github.com/redoubt-dr/redoubt/source"
+)
+
+// Computer is the hardware that the rescue system runs on. hardware.System implements it.
+type Computer interface {
+	Disks() ([]server.Disk, error)
+	Hardware() (server.Hardware, error)
+	Path(string) string // where a file of /dev or /sys is
+}
+
+// Daemon is what a Session uses of its running daemon.
+type Daemon struct {
+	Groups *groups.Registry
+	Call   rpc.CallFunc // to the secondary site
+}
+
+// RunDaemon runs a daemon whose groups have the given tenants, for as long as work runs.
+type RunDaemon func(ctx context.Context, cfg *config.Config, log *slog.Logger,
+	tenant func(redoubt.GroupID, source.Premises) source.Tenant, work func(context.Context, Daemon) error) error
+
+// Session is one rescue.
+type Session struct {
+	Options
+	Computer Computer
+	Console  *Console
+	// Connect sets up the network so that it reaches one of the addresses.
+	Connect   func(context.Context, Network, []string) error
+	RunDaemon RunDaemon
+	Log       *slog.Logger
+	Dir       string // for all files of the daemon
+	Listen    string // empty selects the default
+}
+
+// Run returns once the server has failed back to this computer, and reports whether it is to start.
+func (s *Session) Run(ctx context.Context) (start bool, _ error) {
+	s.Console.print("\nRedoubt rescue system %s", version.String())
+	cfg, err := s.join(ctx)
+	if err != nil {
+		return false, err
+	}
+	s.Console.print("Joined the secondary site as %s, at %s.", cfg.Name, cfg.Advertise)
+	r := &restore{Session: s, cfg: cfg}
+	err = s.RunDaemon(ctx, cfg, s.Log, r.newTenant, func(ctx context.Context, d Daemon) (err error) {
+		r.Daemon = d
+		start, err = r.run(ctx)
+		return err
+	})
+	switch {
+	case err != nil:
+	case start:
+		s.Console.print("Restarting from the server's disks.")
+	default:
+		s.Console.print("Turning the computer off, because the failback did not ask to start the server.")
+	}
+	return start, err
+}
+
+// join gets a certificate, and returns the daemon's configuration. It asks again after each failure.
+func (s *Session) join(ctx context.Context) (*config.Config, error) {
+	for ask := s.Token == ""; ; ask = true {
+		var cfg *config.Config
+		token, err := s.readAnswers(ctx, ask)
+		if err == nil {
+			cfg, err = s.joinWith(ctx, token)
+		}
+		if err == nil || ctx.Err() != nil {
+			return cfg, err
+		}
+		if s.Console.printError(err); errors.Is(err, redoubt.ErrDenied) {
+			s.Console.print("If the server has already failed back, remove the rescue image and restart.")
+		}
+	}
+}
+
+// readAnswers returns the token. With ask, the operator may first change it and the network.
+func (s *Session) readAnswers(ctx context.Context, ask bool) (token enrol.Token, _ error) {
+	if !ask {
+		return enrol.ParseRescueToken(s.Token)
+	}
+	question := "Enter a token from: redoubt token create --role rescue --name HOST"
+	if s.Token != "" {
+		question += "\nor press Enter to try the same token again."
+	}
+	answer, err := s.Console.ask(ctx, question)
+	if err != nil {
+		return token, err
+	}
+	if answer != "" {
+		s.Token = answer
+	}
+	if token, err = enrol.ParseRescueToken(s.Token); err != nil {
+		return token, err
+	}
+	answer, err = s.Console.ask(ctx, fmt.Sprintf("Enter ADDRESS/PREFIX [GATEWAY [DNS]] or dhcp, or press Enter for %s.", s.Network))
+	if answer != "" {
+		s.Network, err = parseNetwork(answer)
+	}
+	return token, err
+}
+
+func (s *Session) joinWith(ctx context.Context, token enrol.Token) (*config.Config, error) {
+	m := setup.Member{Name: "rescue", Role: pki.RoleSource, Relays: s.Relays, Listen: s.Listen, RunDir: s.Dir,
+		DataDir: filepath.Join(s.Dir, "data"), Identity: filepath.Join(s.Dir, "identity"), ConfigPath: filepath.Join(s.Dir, "redoubtd.yaml"),
+		UsageError: func(hint, format string, v ...any) error { return refuse("join", hint, format, v...) }}
+	registrars := m.Relays.Or(token.Nodes)
+	s.Console.print("Connecting to the secondary site, using %s.", s.Network)
+	if err := s.Connect(ctx, s.Network, registrars); err != nil {
+		return nil, err
+	}
+	if err := m.Prepare(token); err != nil {
+		return nil, err
+	}
+	token.Nodes = registrars
+	if err := (enrol.Newcomer{Dir: m.Identity, Now: time.Now}).Join(ctx, token, func(string, pki.Fingerprint) {}); err != nil {
+		return nil, err
+	}
+	cred, err := pki.Load(m.Identity)
+	if err != nil {
+		return nil, err
+	}
+	m.Name = cred.Identity().Name
+	return m.WriteConfig()
+}
+
+// retry shows the errors of step, and repeats it until it succeeds. Giving up would cost a token.
+func (s *Session) retry(ctx context.Context, step func(context.Context) error) error {
+	for {
+		err := step(ctx)
+		if err == nil || ctx.Err() != nil {
+			return err
+		}
+		s.Console.printError(err)
+		if err := uptime.Sleep(ctx, time.Second); err != nil {
+			return err
+		}
+	}
+}

@@ -1,0 +1,143 @@
+package services
+
+import (
+	"context"
+	"embed"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"text/template"
+	"unicode"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
+	"github.com/redoubt-dr/redoubt/internal/config"
+	"github.com/redoubt-dr/redoubt/internal/server"
+	"github.com/redoubt-dr/redoubt/internal/server/hold"
+	"github.com/redoubt-dr/redoubt/internal/setup"
+)
+
+const (
+	bootUnit   = "redoubt-server-boot.service"
+	mountsUnit = "redoubt-server-mounts.service"
+	holdSocket = "redoubt-server-hold.socket"
+	// restartPending exists from the first change of a unit until the daemon has been restarted.
+	restartPending = "/run/redoubt-server.restart"
+)
+
+//go:embed units
+var templates embed.FS
+
+// Install prepares systemd and the daemon for protecting this server, and starts the daemon. It restarts
+// a running daemon only if a unit has changed.
+func Install(ctx context.Context, cfg *config.Config) error {
+	if err := requireSystemd(); err != nil {
+		return err
+	}
+	daemon := daemonUnit()
+	program, configPath, err := commandOf(ctx, daemon)
+	if err != nil {
+		return err
+	}
+	files, err := render(daemon, program, configPath, cfg)
+	if err != nil {
+		return err
+	}
+	for path, text := range files {
+		if old, _ := os.ReadFile(path); string(old) == text {
+			continue
+		}
+		if err = os.WriteFile(restartPending, nil, 0o600); err == nil {
+			err = writeUnit(path, text)
+		}
+		if err != nil {
+			return &redoubt.Error{Op: "write the systemd unit", Object: path, Err: err, Hint: "run the command as root"}
+		}
+	}
+	start := "start"
+	if exists(restartPending) {
+		start = "restart"
+	}
+	// "enable" also reloads the units.
+	for _, args := range [][]string{{"enable", bootUnit, daemon}, {"start", mountsUnit, holdSocket}, {start, daemon}} {
+		if err := systemctl(ctx, args...); err != nil {
+			return err
+		}
+	}
+	return errors.Join(vfs.OS.SyncDir(filepath.Join(unitDir, "sysinit.target.wants")), vfs.OS.SyncDir(unitDir), os.RemoveAll(restartPending))
+}
+
+// Uninstall undoes Install, which discards the journal and the tracker. The daemon keeps running.
+func Uninstall(ctx context.Context, cfg *config.Config) error {
+	if err := requireSystemd(); err != nil {
+		return err
+	}
+	files, err := render(daemonUnit(), "", "", cfg)
+	if err != nil {
+		return err
+	}
+	if err := systemctl(ctx, "stop", "redoubt-server-*"); err != nil {
+		return err
+	}
+	paths := append(slices.Collect(maps.Keys(files)), filepath.Join(unitDir, "sysinit.target.wants", bootUnit))
+	if err := errors.Join(removeUnits(paths...), vfs.OS.SyncDir(unitDir)); err != nil {
+		return &redoubt.Error{Op: "remove the systemd units", Err: err, Hint: "run the command as root"}
+	}
+	return systemctl(ctx, "daemon-reload")
+}
+
+// daemonUnit returns the unit of the daemon that protects this computer.
+func daemonUnit() string {
+	host, _, _ := setup.Pair()
+	return host.Unit() + ".service"
+}
+
+// commandOf returns the program and the configuration file of the daemon's unit.
+func commandOf(ctx context.Context, daemon string) (program, configPath string, err error) {
+	out, err := query(ctx, "show", "--property=ExecStart", "--value", daemon)
+	if err != nil {
+		return "", "", err
+	}
+	m := regexp.MustCompile(`path=(/.*?) ; argv.*? --?config[ =](.*?) ; `).FindStringSubmatch(out)
+	if m == nil {
+		return "", "", &redoubt.Error{Op: "read the systemd unit", Object: daemon, Err: fmt.Errorf("it is missing, or does not run redoubtd --config FILE: %w", redoubt.ErrNotFound),
+			Hint: "install Redoubt's package, or run make install"}
+	}
+	return m[1], m[2], nil
+}
+
+// render returns the files to install, by their paths.
+func render(daemon, program, configPath string, cfg *config.Config) (map[string]string, error) {
+	memory := server.MemoryDir(cfg.RunDir)
+	values := map[string]string{"Program": program, "Config": configPath, "DataDir": cfg.DataDir, "MemoryDir": memory, "PinDir": server.PinDir(cfg.RunDir),
+		"HoldSocket": hold.Socket(memory), "HoldFlag": hold.Flag, "BootFlag": BootFlag}
+	for _, v := range values {
+		if strings.ContainsFunc(v, unicode.IsControl) {
+			return nil, &redoubt.Error{Op: "write the systemd units", Err: fmt.Errorf("the path %q has a control character: %w", v, redoubt.ErrInvalid), Hint: "use another path"}
+		}
+	}
+	set := template.Must(template.New("").Funcs(template.FuncMap{
+		"path": strings.NewReplacer("%", "%%").Replace,
+		"word": func(s string) string { return strings.NewReplacer("%", "%%", "$", "$$").Replace(strconv.Quote(s)) },
+	}).ParseFS(templates, "units/*"))
+	files := map[string]string{}
+	for _, t := range set.Templates() {
+		var text strings.Builder
+		text.WriteString("# Made by \"redoubt server protect\". To remove it: redoubt server release\n")
+		if err := t.Execute(&text, values); err != nil {
+			return nil, err
+		}
+		name := t.Name()
+		if name == "daemon.conf" {
+			name = daemon + ".d/redoubt-server.conf"
+		}
+		files[filepath.Join(unitDir, name)] = text.String()
+	}
+	return files, nil
+}

@@ -1,0 +1,51 @@
+package services
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/prometheus/procfs"
+)
+
+func TestWhichUnitsAreApplications(t *testing.T) {
+	all := parseUnits(strings.NewReplacer("\n\t\t", "\n\nId=", "; ", "\n").Replace(`
+		redoubtd.service; Wants=tunnel.service network-online.target
+		tunnel.service; Requires="key\\x2dagent.service"; Wants=db.service
+		key\x2dagent.service; TriggeredBy=keys.socket
+		keys.socket
+		srv.mount; Requires=san.service
+		san.service
+		iscsid.service
+		firewall.service; Before=shutdown.target network-pre.target
+		db.service; SubState=exited; ConsistsOf=db@main.service
+		systemd-nspawn@web.service
+		nfs-server.service; SubState=exited; ExecStop={ path=/usr/sbin/rpc.nfsd }
+		rc-local.service; SubState=exited; TasksCurrent=2
+		setup.service; SubState=exited; TasksCurrent=[not set]
+		backup.service; Type=oneshot; RemainAfterExit=no
+		ftp.socket; Accept=yes
+		ftp@1.service; TriggeredBy=ftp.socket
+		session-1.scope; Transient=yes
+		off.service; ActiveState=inactive`))
+	stop, restart := all.applications(all.kept("redoubtd.service"))
+	short := func(names []string) string { return strings.ReplaceAll(strings.Join(names, " "), ".service", "") }
+	if got := short(stop); got != "backup db ftp.socket ftp@1 nfs-server rc-local session-1.scope systemd-nspawn@web" {
+		t.Error("stops", got)
+	}
+	if got := short(restart); got != "db ftp.socket nfs-server rc-local setup systemd-nspawn@web" {
+		t.Error("restarts", got)
+	}
+}
+
+func TestNestedProcessesBelongToTheOuterUnit(t *testing.T) {
+	for path, want := range map[string]string{
+		"/": "",
+		"/system.slice/system-ifup.slice/ifup@eth0.service": "ifup@eth0.service",
+		"/user.slice/user@0.service/app.slice/dbus.service": "user@0.service",
+		"/lxc.payload.web/init.scope":                       "lxc.payload.web",
+	} {
+		if got := unitOf([]procfs.Cgroup{{HierarchyID: 3, Controllers: []string{"cpu"}, Path: "/other"}, {Path: path}}); got != want {
+			t.Errorf("%s is in %q", path, got)
+		}
+	}
+}

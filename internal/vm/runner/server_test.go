@@ -1,0 +1,70 @@
+package runner
+
+import (
+	"errors"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/redoubt-dr/redoubt/internal/server"
+	"github.com/redoubt-dr/redoubt/internal/server/hardware"
+	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+	"github.com/redoubt-dr/redoubt/systest/virt"
+)
+
+// A BIOS server boots in a failover, and a UEFI server in a test, with only its fallback loader.
+func TestTheCopyOfAServerBoots(t *testing.T) {
+	h := virt.NewHost(t)
+	h.AddNetwork("dr")
+	r := Open(Options{Libvirt: libvirt.New(h.Socket), Dir: h.Dir + "/machines", RunDir: h.Dir})
+	guest := virt.BuildCounter(t)
+	must := func(err error) {
+		if t.Helper(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, uefi := range []bool{false, true} {
+		def, err := hardware.Definition(server.Description{Group: "srv",
+			Hardware: server.Hardware{CPUs: 384, Memory: 6 << 40, UEFI: uefi, BootDevice: "sdb", NICs: []server.NIC{{Name: "eth0", MAC: "00:50:56:00:00:01"}}},
+			Disks:    []server.Disk{{Name: "sda", Device: "sda", Sector: 4096, Serial: "<a>,b 6000c29f1a2b3c4d5e6f"}, {Name: "sdb", Device: "sdb", Sector: 512, PhysicalSector: 4096}}})
+		must(err)
+		images := []string{h.NewDisk("boot", "raw", virt.CounterDiskSize).Path, h.NewDisk("data", "raw", 1<<20).Path}
+		o := Order{ID: "id", Mapping: Mapping{"type": "qemu", "network.eth0": "dr", "memory": "128MiB", "cpus": "1"}}
+		must(errors.Join(makeDir(r.o.Dir), makeDir(r.dir(o.ID)), os.WriteFile(images[0], guest.DiskAt(uefi, 0), 0)))
+		if uefi {
+			o.Test = "test"
+			h.Run("mmd", "-i", images[0], "EFI/BOOT")
+			h.Run("mmove", "-i", images[0], "::EFI/counter/counter.efi", "::EFI/BOOT/BOOTX64.EFI")
+		}
+		b, err := r.draft(t.Context(), o, def, 0)
+		must(err)
+		if notes := slices.Concat(b.Lacks, b.Risks); len(notes) > 0 || strings.Contains(strings.Join(b.LeftOut, ";"), "left out") {
+			t.Fatal(notes, b.LeftOut)
+		}
+		for i, disk := range b.domain.FindElements("devices/disk") { // there is no node to serve them
+			drop(disk, "source")
+			add(disk, "source", "file", images[i])
+			disk.CreateAttr("type", "file")
+		}
+		xml, _ := b.xml()
+		h.DefineXML(xml)
+		wantAll(t, h.Virsh("domxml-to-native", "qemu-argv", "--domain", b.name), "family=Redoubt server copy", "00:50:56:00:00:01", `"_a__b_6000c29f1a2b3c"`, `"logical_block_size":4096`)
+		h.Virsh("start", b.name)
+		h.Until("the guest has booted", func() error {
+			disk, err := os.ReadFile(images[0])
+			return unless(err == nil && disk[virt.CountOffset] == 1, err, "it has not counted")
+		})
+		h.Virsh("destroy", b.name)
+	}
+}
+
+func TestLimitsOnlyReduceAMachine(t *testing.T) {
+	for want, m := range map[string]Mapping{"131072 2 2": {"memory": "1GiB", "cpus": "2"}, "65536 1 ": {"memory": "64MiB", "cpus": "1"}} {
+		b := &builder{def: sample(t, "installed"), Order: Order{Mapping: m}}
+		err := errors.Join(m.Check(), b.build())
+		if got := text(b.domain, "memory") + " " + text(b.domain, "vcpu") + " " + attr(b.domain, "cpu/topology", "cores"); err != nil || got != want {
+			t.Errorf("%v: %q, %v", m, got, err)
+		}
+	}
+}
