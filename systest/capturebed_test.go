@@ -40,6 +40,7 @@ type captureBed struct {
 	node   captureHost
 	ceph   *virt.Ceph
 	images []virt.Disk
+	data   []*dataDisk
 	sent   atomic.Int64 // bytes that the node has received since the count was last reset
 	captureModel
 }
@@ -139,7 +140,7 @@ func (b *captureBed) on(h captureHost, args ...string) string {
 }
 
 // boot starts the ledger guest on two disks. Each is "raw", "rbd", or "qcow2" with a backing file.
-func (b *captureBed) boot(vda, vdb string) {
+func (b *captureBed) boot(vda, vdb string, more ...virt.Disk) {
 	b.Helper()
 	for i, kind := range []string{vda, vdb} {
 		content := make([]byte, capturedSize)
@@ -147,7 +148,7 @@ func (b *captureBed) boot(vda, vdb string) {
 		b.images = append(b.images, b.newImage(capturedDisks[i], kind, content))
 		b.ballast = append(b.ballast, content[ledger.Size:])
 	}
-	b.at.Define(virt.Domain{Name: vmName, Guest: true, Ledger: "vda,vdb", Disks: b.images})
+	b.at.Define(virt.Domain{Name: vmName, Guest: true, Ledger: "vda,vdb", Disks: append(b.images, more...)})
 	b.at.Virsh("start", vmName)
 	b.runsAt(b.at)
 }

@@ -121,13 +121,13 @@ func (b *captureBed) measureLoad(title, flags string) {
 
 // watchRPO samples the age of the newest point at the secondary site. finish waits until all
 // writes so far are in a point, and returns the greatest age.
-func (b *captureBed) watchRPO() (finish func() time.Duration) {
+func (b *bed) watchRPO() (finish func() time.Duration) {
 	c, ended, done := b.dialNode(), make(chan time.Time, 1), make(chan error, 1)
 	var worst time.Duration
 	go func() {
 		defer c.Close()
 		for end := time.Now().Add(time.Hour); ; time.Sleep(100 * time.Millisecond) {
-			r, err := c.ListPoints(b.ctx, &adminv1.ListPointsRequest{Group: vmName, Limit: 1})
+			r, err := c.ListPoints(b.ctx, &adminv1.ListPointsRequest{Group: b.site.Group, Limit: 1})
 			newest := r.GetLatest().GetTime().AsTime()
 			worst = max(worst, time.Since(newest))
 			if len(ended) > 0 {

@@ -102,13 +102,14 @@ func TestCaptureCommands(t *testing.T) {
 		if points := b.points(); !bytes.Equal(b.readPoint(points[len(points)-1], "sda"), content) {
 			t.Fatal("the newest point has other data on the new disk")
 		}
-		h.Virsh("detach-disk", vmName, "sda", "--persistent")
+		b.administer("detach-disk", "sda", "--persistent")
 		b.settlesWith("vda", "vdb")
 	}
 	b.on(h, protect("--exclude", "vdb")...)
 	b.settlesWith("vda")
 	b.prints(h, "vda", "disk", "list")
 	b.prints(b.node, "can start at", "vm", "check", vmName)
+	b.prints(b.node, "does not set QEMU's on-cbw-error", "vm", "check", vmName)
 
 	hooks := h.Path("/etc/libvirt/hooks/qemu.d")
 	h.daemon.Kill()

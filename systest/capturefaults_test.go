@@ -88,14 +88,14 @@ func newCutFaultBed(t *testing.T, o virt.Options) *captureBed {
 	return b
 }
 
-// survives stops the daemon at a step of its next cut, and lets a fault strike.
-func (b *captureBed) survives(step, fault string, strike func(*captureBed)) {
+// stopAt starts the daemon, calls trigger, and waits until the daemon has suspended itself at a step.
+func (b *captureBed) stopAt(step string, trigger func()) {
 	b.Helper()
 	daemon := b.at.daemon
-	b.must(daemon.Stop(patience))
 	daemon.Env = []string{crashpoint.EnvStop + "=" + step}
 	b.must(daemon.Start())
 	daemon.Env = nil
+	trigger()
 	b.at.Until(step, func() error {
 		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", daemon.Pid()))
 		if b.must(errors.Join(daemon.Check(), err)); !bytes.Contains(stat, []byte(") T ")) {
@@ -103,6 +103,13 @@ func (b *captureBed) survives(step, fault string, strike func(*captureBed)) {
 		}
 		return nil
 	})
+}
+
+// survives stops the daemon at a step of its next cut, and lets a fault strike.
+func (b *captureBed) survives(step, fault string, strike func(*captureBed)) {
+	b.Helper()
+	b.must(b.at.daemon.Stop(patience))
+	b.stopAt(step, func() {})
 	if step == cutIsOpen && b.noCut() == nil {
 		b.Fatal("the test does not recognise an open cut")
 	}

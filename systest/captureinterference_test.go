@@ -49,6 +49,7 @@ func TestCaptureNoticesInterference(t *testing.T) {
 	accept()
 
 	b.at.Virsh("destroy", vmName)
+	b.at.Run("touch", backing) // so that the disk is compared
 	b.at.Virsh("start", vmName, "--paused")
 	b.on(b.at, "bookmark", vmName, "restarted")
 	b.awaitHealthWith("was copied as it is")
@@ -150,6 +151,15 @@ func TestCaptureNoticesADiscard(t *testing.T) {
 	b.at.Virsh("start", vmName, "--paused")
 	b.on(b.at, "vm", "protect", vmName, "--capture", "snapshot", "--interval", "1h")
 	b.on(b.at, "bookmark", vmName, "before")
+
+	// A device has no timestamps, so only an unbroken watch spares it a verification.
+	starts := strings.Count(b.at.daemon.LogTail(1000), "redoubtd is ready")
+	b.must(b.at.daemon.Signal(reloadSignal))
+	b.until(func() bool { return strings.Count(b.at.daemon.LogTail(1000), "redoubtd is ready") > starts })
+	b.at.Until("a bookmark", func() error { _, err := b.try(b.at, "bookmark", vmName, "reloaded"); return err })
+	if log := b.at.daemon.LogTail(1000); strings.Contains(log, "may have written") {
+		t.Error("a reload has started a verification:", log)
+	}
 	for range 2 { // a check may come between the discard and the close
 		b.at.Run("blkdiscard", "--force", device.Path)
 	}

@@ -77,8 +77,8 @@ func (b *captureBed) changeBallast(disk, off int, data []byte) {
 	b.ballast[disk] = changed
 }
 
-func (b *captureBed) dialNode() *admin.Client {
-	c, err := admin.Dial("unix:"+b.node.daemon.AdminSocket(), nil)
+func (b *bed) dialNode() *admin.Client {
+	c, err := admin.Dial("unix:"+b.site.Targets[0].AdminSocket(), nil)
 	b.must(err)
 	return c
 }
@@ -88,11 +88,11 @@ func pointPosition(p *adminv1.Point) redoubt.Position {
 }
 
 // points lists the recovery points, oldest first.
-func (b *captureBed) points() []*adminv1.Point {
+func (b *bed) points() []*adminv1.Point {
 	b.Helper()
 	c := b.dialNode()
 	defer c.Close()
-	r, err := c.ListPoints(b.ctx, &adminv1.ListPointsRequest{Group: vmName, Limit: 10000})
+	r, err := c.ListPoints(b.ctx, &adminv1.ListPointsRequest{Group: b.site.Group, Limit: 10000})
 	b.must(err)
 	slices.Reverse(r.Points)
 	return r.Points
@@ -154,12 +154,12 @@ func (b *captureBed) checkDisks(what string, vda, vdb []byte) []ledger.Entry {
 	return entries
 }
 
-func (b *captureBed) readPoint(p *adminv1.Point, disk string) []byte {
+func (b *bed) readPoint(p *adminv1.Point, disk string) []byte {
 	b.Helper()
-	return b.readDisk(&adminv1.ReadPointRequest{Group: vmName, Disk: disk, Point: &adminv1.PointSpec{At: &adminv1.PointSpec_Position{Position: p.Position}}})
+	return b.readDisk(&adminv1.ReadPointRequest{Group: b.site.Group, Disk: disk, Point: &adminv1.PointSpec{At: &adminv1.PointSpec_Position{Position: p.Position}}})
 }
 
-func (b *captureBed) readDisk(r *adminv1.ReadPointRequest) (content []byte) {
+func (b *bed) readDisk(r *adminv1.ReadPointRequest) (content []byte) {
 	b.Helper()
 	c := b.dialNode()
 	defer c.Close()

@@ -54,17 +54,8 @@ func TestFilesOfEveryFileSystem(t *testing.T) {
 		t.Skipf("no file system on an NBD export here: %v", err)
 	}
 	b := &bed{T: t, ctx: t.Context()}
-	env, err := guest.SuperminEnv(b.ctx)
-	b.must(err)
-	for _, dir := range []string{"/lib/modules", "/var/cache/redoubt-files"} {
-		if os.Mkdir(dir, 0o755) == nil {
-			t.Cleanup(func() { os.RemoveAll(dir) })
-		}
-	}
-	env["LIBGUESTFS_BACKEND_SETTINGS"] = "force_tcg" // the KVM of some test machines cannot boot Linux
-	for key, value := range env {
-		t.Setenv(key, value)
-	}
+	useGuestKernel(t)
+	var err error
 	b.dir, err = os.MkdirTemp("", "st")
 	b.must(err)
 	t.Cleanup(func() { os.RemoveAll(b.dir) })
@@ -205,4 +196,21 @@ func TestFilesOfEveryFileSystem(t *testing.T) {
 grep -q qemu /proc/$3/comm; readlink -n /proc/$2/cwd`, helpers...) // the helper, guestfish and QEMU
 	n.Kill()
 	await(`[ ! -e "$1" ] && ! grep -sP '^State:\t[^Z]' /proc/{$2,$3,$4}/status | grep .`, append([]string{dir}, helpers...)...)
+}
+
+// useGuestKernel lets the daemons that the test starts from now on run libguestfs.
+func useGuestKernel(t *testing.T) {
+	env, err := guest.SuperminEnv(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, dir := range []string{"/lib/modules", "/var/cache/redoubt-files"} {
+		if os.Mkdir(dir, 0o755) == nil {
+			t.Cleanup(func() { os.RemoveAll(dir) })
+		}
+	}
+	env["LIBGUESTFS_BACKEND_SETTINGS"] = "force_tcg" // the KVM of some test machines cannot boot Linux
+	for key, value := range env {
+		t.Setenv(key, value)
+	}
 }

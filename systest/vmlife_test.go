@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/oracle"
@@ -49,12 +50,17 @@ func TestLifeOfAMachine(t *testing.T) {
 	b.mark("restarted")
 
 	t.Log("planned failover and failback")
-	b.on(b.away, "failover", "planned", vmName, "--node", "t1")
+	began := time.Now()
+	b.checkOutage(b.on(b.away, "failover", "planned", vmName, "--node", "t1"), began)
 	b.movedTo(b.away)
 	b.on(b.away, "failover", "commit", vmName)
-	b.on(b.away, "failback", vmName)
+	began = time.Now()
+	b.checkOutage(b.on(b.away, "failback", vmName), began)
 	b.movedTo(b.home)
 	b.mark("back")
+	if out := b.on(b.away, "failover", "planned", vmName, "--dry-run"); !strings.Contains(out, "expect an outage of about") {
+		t.Errorf("the dry run does not use the times of the last failover: %s", out)
+	}
 
 	t.Log("unplanned failover, while the old machine waits for its daemon")
 	b.runsOn(b.home)
@@ -237,4 +243,18 @@ func (b *lifeBed) released() []ledger.Entry {
 	entries, err := ledger.Read(disks...)
 	b.must(err)
 	return entries
+}
+
+// checkOutage checks the result of a command that has moved a machine to the other site.
+func (b *bed) checkOutage(out string, began time.Time) {
+	b.Helper()
+	m := regexp.MustCompile(`outage:? +(\S+) from the machine's shutdown`).FindStringSubmatch(out)
+	if m == nil {
+		b.Fatalf("no outage is reported: %s", out)
+	}
+	took := time.Since(began)
+	b.Logf("the command took %s: %s", took, out)
+	if outage, err := time.ParseDuration(m[1]); err != nil || outage == 0 || outage > took+time.Second {
+		b.Errorf("an outage of %s is impossible", m[1])
+	}
 }

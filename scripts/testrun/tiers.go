@@ -259,7 +259,8 @@ var tiers = []*group{
 	{
 		tier: platform,
 		tests: map[string]string{
-			"internal/vm/snapshot": `TestCutNoticesAnEmptiedScratchFile TestCutsAbandonedAtTheirStart TestCutsAfterALayerHasLeft
+			"internal/vm/snapshot": `TestCutsContinueOnlyProvenBitmaps TestCutNoticesAnEmptiedScratchFile TestCutsAbandonedAtTheirStart TestCutsAfterALayerHasLeft
+				TestCutsDisturbNoOtherProgram
 				TestCutsBelowAFilter TestCutsGiveWay TestCutsLoseNoChannelEvent TestCutsOfLocalDisks TestCutsOfRBD
 				TestCutsUnderLoad TestCutsWithAnIOThread TestInspectionSparesBlockPulls TestNodesAreNotListedDuringAPull
 				TestWritesOutgrowScratchSpace`,
@@ -282,10 +283,10 @@ var tiers = []*group{
 	{
 		tier: platform,
 		tests: map[string]string{
-			"internal/vm/runner": `TestEveryScreenshotIsWhole TestLacksAreNamedAndMendedByTheMapping TestLibvirtValidatesTheDomain`,
+			"internal/vm/runner": `TestEveryScreenshotIsWhole TestLacksAreNamedAndMendedByTheMapping TestLibvirtValidatesTheDomain TestTheCopyOfAServerBoots`,
 			"systest":            `TestCorpusSample TestProofOfBoot`,
 		},
-		code: withLibvirt("internal/vm/runner/", "internal/daemon/runner.go", "systest/vmcorpus", "systest/testdata/machines/"),
+		code: withLibvirt("internal/vm/runner/", "internal/server/hardware/definition.go", "internal/daemon/runner.go", "systest/vmcorpus", "systest/testdata/machines/"),
 	},
 	// How the site chooses and instructs runners.
 	{
@@ -296,13 +297,13 @@ var tiers = []*group{
 	// Snapshot capture of a guest that keeps its own disks.
 	{
 		tier: platform,
-		tests: map[string]string{"systest": `TestCaptureCommands TestCaptureFencesWithoutItsJournal TestCaptureFollowsARenamedDisk TestCaptureFollowsTheVM
-			TestCaptureFollowsAnExtentFile TestCaptureNoticesInterference TestCaptureReportsAPendingChangeOfImage
+		tests: map[string]string{"systest": `TestCaptureAfterUntrackedChanges TestCaptureCommands TestCaptureFencesWithoutItsJournal TestCaptureFollowsARenamedDisk TestCaptureFollowsTheVM
+			TestCaptureMovesOnlyChanges TestCaptureFollowsAnExtentFile TestCaptureNoticesInterference TestCaptureReportsAPendingChangeOfImage
 			TestCaptureFailsBackARemovedDisk TestCaptureNoticesAnEarlierReplacement TestCaptureNoticesDamageToAMergedImage
 			TestCaptureNoticesADamagedCopy TestCaptureNoticesADiscard TestCaptureDoubtsAnUnverifiedChange TestCaptureTrustsAShortLivedOverlay TestCaptureNoticesAWriteBeforeAPivot TestCaptureNoticesDivertedDisks TestCaptureNoticesWritesDuringReverse
 			TestCaptureWatchesWithoutLibvirt TestCaptureReportsMisplacedDisks TestCaptureSparesAnExcludedImage TestCaptureSparesTheGuest`},
 		code: []string{
-			"source/capture", "internal/vm/hostcluster/", "internal/capture/", "internal/nbdclient/", "internal/vm/snapshot/",
+			"source/capture", "source/lastcut", "internal/vm/home/tracking", "internal/vm/libvirt/poweroff", "internal/vm/hostcluster/", "internal/capture/", "internal/nbdclient/", "internal/vm/snapshot/",
 			"internal/vm/storage/", "internal/daemon/groups/follow", "internal/base/imagewatch/", "internal/trust/", "systest/capture",
 		},
 		timeout: 20 * time.Minute,
@@ -319,6 +320,27 @@ var tiers = []*group{
 			"cmd/redoubt/attach", "cmd/redoubtd/flusher.go", "packaging/plans/", "systest/guest/",
 			"systest/guest_test.go",
 		},
+	},
+	// The rescue image of a server.
+	{
+		tier:    platform,
+		tests:   map[string]string{"systest": `TestServerRescueImage`},
+		code:    []string{"internal/server/rescue", "internal/daemon/rescue.go", "cmd/redoubt/serverrescue.go", "systest/serverrescue"},
+		timeout: 30 * time.Minute,
+	},
+	// The tracker, rounds and holds of a protected server, with a real kernel.
+	{
+		tier:  platform,
+		tests: map[string]string{"systest/serverkernel": `TestServerCuts TestServerTrack`},
+		code:  []string{"internal/server/hold/", "internal/server/rounds/", "internal/server/track/", "systest/guest/", "systest/serverkernel/"},
+	},
+	// The same at full size, and with the kernel from backports.
+	{
+		tier: long,
+		tests: map[string]string{
+			"systest/serverkernel": `TestServerCutsBackports TestServerCutsFull TestServerTrackBackports TestServerTrackFull`,
+		},
+		timeout: 60 * time.Minute,
 	},
 	// Pruning of a site that grows.
 	{
@@ -369,6 +391,13 @@ var tiers = []*group{
 		tier:    platform,
 		tests:   map[string]string{"systest": `TestRealBoot`},
 		code:    []string{"packaging/redoubt", "packaging/target.conf", "systest/boot/", "Makefile"},
+		timeout: 30 * time.Minute,
+	},
+	// The units of a protected server: stopping its applications, and the check at boot.
+	{
+		tier:    platform,
+		tests:   map[string]string{"internal/server/services": `TestUnderSystemd`},
+		code:    []string{"internal/server/services/", "internal/server/hold/", "packaging/redoubtd.service", "systest/boot/"},
 		timeout: 30 * time.Minute,
 	},
 	// The packages, from installation to removal.
@@ -426,11 +455,17 @@ var tiers = []*group{
 	{
 		tier: long,
 		tests: map[string]string{
-			"internal/vm/snapshot": `TestCutGivesWayToAResize TestGuardEndsCuts TestInterruptedLookupReturnsNoDomain`,
+			"internal/vm/snapshot": `TestCutsAfterAPausedMigration TestCutGivesWayToAResize TestGuardEndsCuts TestInterruptedLookupReturnsNoDomain`,
 			"systest": `TestCaptureBesideVirtnbdbackup TestCaptureFailsOverWhileTheVMMoves TestCaptureLifeCycle TestCaptureLifeCycleWithBackports TestCapturePoints
 				TestCaptureBenchmark TestCaptureSparesTheGuestAtEachStep TestCaptureFailsBackToANewHost TestCaptureSurvivesAdministration
-				TestCaptureThawsWithoutTheDaemon`,
+				TestCaptureFollowsTheChanges TestCaptureFollowsTheChangesWithBackports TestCaptureThawsWithoutTheDaemon TestCaptureUnderAppArmor TestCaptureMovesOnlyChangesOnEachStorage TestCaptureSurvivesAnInterruptedShutdown`,
 		},
+		timeout: 60 * time.Minute,
+	},
+	// Faults, failovers and failbacks of a whole server.
+	{
+		tier:    long,
+		tests:   map[string]string{"systest": `TestServerBenchmark TestServerCopyBoots TestServerPlannedFailover TestServerStaysProtected TestServerUnplannedFailover`},
 		timeout: 60 * time.Minute,
 	},
 	// Tests that skip without their flag.

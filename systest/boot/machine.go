@@ -56,8 +56,8 @@ func New(ctx context.Context, dir string) (*Machine, error) {
 	return m, nil
 }
 
-// Boot starts the system and returns when systemd has done what it wants at boot.
-func (m *Machine) Boot(ctx context.Context) error {
+// PowerOn starts the system, and returns when systemd runs.
+func (m *Machine) PowerOn(ctx context.Context) error {
 	console, err := os.Create(m.console)
 	if err != nil {
 		return err
@@ -91,6 +91,14 @@ func (m *Machine) Boot(ctx context.Context) error {
 			return err
 		}
 		m.init = m.first()
+	}
+	return nil
+}
+
+// Boot starts the system and returns when systemd has done what it wants at boot.
+func (m *Machine) Boot(ctx context.Context) error {
+	if err := m.PowerOn(ctx); err != nil {
+		return err
 	}
 	for {
 		out, _ := m.Run(ctx, "systemctl is-system-running --wait") // its exit code is that of the worst unit
@@ -147,6 +155,11 @@ func (m *Machine) PowerOff(ctx context.Context) error {
 	if err := m.nspawn.Process.Signal(syscall.SIGTERM); err != nil { // the power button
 		return err
 	}
+	return m.AwaitOff(ctx)
+}
+
+// AwaitOff waits until the system has powered off. It can be booted again.
+func (m *Machine) AwaitOff(ctx context.Context) error {
 	for {
 		select {
 		case <-m.ended:

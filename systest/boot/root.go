@@ -17,19 +17,25 @@ import (
 var ErrNoSystem = errors.New("no system can be booted here")
 
 // packages are what a node of the secondary site has, beside systemd, what a push
-// installation meets, and what a host with physical disks has.
-const packages = "systemd,systemd-sysv,dbus,iproute2,mount,e2fsprogs,libnbd-bin,fuse3,qemu-system-x86,openssh-server,sudo,rpm,udev,lvm2"
+// installation meets, what a host with physical disks has, and the usual ways to set up a network.
+const packages = "systemd,systemd-sysv,dbus,iproute2,mount,e2fsprogs,libnbd-bin,fuse3,qemu-system-x86,openssh-server,sudo,rpm,udev,lvm2,ifupdown,network-manager"
 
 // Root installs Debian into the user's cache folder, once, and returns its root,
 // which nobody writes to. Remove the folder for newer packages.
 func Root(ctx context.Context) (string, error) {
+	return RootWith(ctx, packages, `--customize-hook=chroot "$1" systemctl disable networking NetworkManager`)
+}
+
+// RootWith is like Root for other packages, separated by commas, and further options of mmdebstrap.
+func RootWith(ctx context.Context, packages string, options ...string) (string, error) {
 	cache, err := os.UserCacheDir()
 	if err != nil {
 		return "", err
 	}
 	root := filepath.Join(cache, "redoubt", "boot", fmt.Sprintf("root-%08x", crc32.ChecksumIEEE([]byte(packages))))
 	return root, once.Fill(root, func(dir string) error {
-		if err := run(ctx, "mmdebstrap", "--variant=minbase", "--include="+packages, `--aptopt=APT::Install-Recommends "false"`, "bookworm", dir); err != nil {
+		argv := append([]string{"mmdebstrap", "--variant=minbase", "--include=" + packages, `--aptopt=APT::Install-Recommends "false"`}, options...)
+		if err := run(ctx, append(argv, "bookworm", dir)...); err != nil {
 			return fmt.Errorf("%w: %w", ErrNoSystem, err)
 		}
 		return nil

@@ -100,7 +100,12 @@ func (d *Postgres) Create() error {
 	if err := d.Open(); err != nil {
 		return err
 	}
-	_, err = d.s.ask(fmt.Sprintf(`CREATE EXTENSION amcheck; CREATE TABLE moves (n integer PRIMARY KEY, pad text); CREATE INDEX pads ON moves (pad);
+	return d.CreateTables()
+}
+
+// CreateTables prepares an empty database for Commit.
+func (d *Postgres) CreateTables() error {
+	_, err := d.s.ask(fmt.Sprintf(`CREATE EXTENSION amcheck; CREATE TABLE moves (n integer PRIMARY KEY, pad text); CREATE INDEX pads ON moves (pad);
 CREATE TABLE accounts (id integer PRIMARY KEY, amount integer); INSERT INTO accounts SELECT i, 0 FROM generate_series(0, %d) i; SELECT 1;`, accounts-1))
 	return err
 }
@@ -143,6 +148,11 @@ func (d *Postgres) Open() error {
 			return fmt.Errorf("the server does not come up: %w\n%s", err, said)
 		}
 	}
+	return d.Connect()
+}
+
+// Connect connects to the socket in Run. It takes the place of Open if the server runs elsewhere.
+func (d *Postgres) Connect() (err error) {
 	if d.s, err = newSession(d.bin("psql"), "-X", "-q", "-A", "-t", "-v", "ON_ERROR_STOP=1", "-h", d.Run, "-U", "judge", "-d", "postgres"); err != nil {
 		return err
 	}
@@ -186,12 +196,20 @@ func (d *Postgres) end(sig syscall.Signal) error {
 // pg_checksums of the stopped server) and the transactions, and stops it. It
 // returns the number of the last transaction.
 func (d *Postgres) Check() (int, error) {
-	rows, err1 := d.s.ask("SELECT count(*), coalesce(max(n), 0), count(*) FILTER (WHERE pad <> lpad(n::text, 300, '0')) FROM moves;")
-	amounts, err2 := d.s.ask("SELECT string_agg(id || ':' || amount, ',' ORDER BY id) FROM accounts;")
-	err3 := d.run("pg_amcheck", "-h", d.Run, "-U", "judge", "-d", "postgres", "--heapallindexed")
-	if err := errors.Join(err1, err2, err3, d.Close()); err != nil {
+	n, err := d.CheckRunning()
+	if err := errors.Join(err, d.Close()); err != nil {
 		return 0, err
 	}
-	n, err := judge(rows, amounts)
-	return n, errors.Join(err, d.run("pg_checksums", "--check", "-D", d.Dir))
+	return n, d.run("pg_checksums", "--check", "-D", d.Dir)
+}
+
+// CheckRunning is the part of Check that needs only a connection. The flags are for pg_amcheck.
+func (d *Postgres) CheckRunning(flags ...string) (int, error) {
+	rows, err1 := d.s.ask("SELECT count(*), coalesce(max(n), 0), count(*) FILTER (WHERE pad <> lpad(n::text, 300, '0')) FROM moves;")
+	amounts, err2 := d.s.ask("SELECT string_agg(id || ':' || amount, ',' ORDER BY id) FROM accounts;")
+	err3 := d.run("pg_amcheck", append(flags, "-h", d.Run, "-U", "judge", "-d", "postgres", "--heapallindexed")...)
+	if err := errors.Join(err1, err2, err3); err != nil {
+		return 0, err
+	}
+	return judge(rows, amounts)
 }

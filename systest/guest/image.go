@@ -1,6 +1,7 @@
 package guest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -8,6 +9,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/redoubt-dr/redoubt/internal/base/cpio"
 )
 
 // Contents is what an initramfs has beside busybox.
@@ -16,6 +19,7 @@ type Contents struct {
 	Modules  []string          // the file /modules lists them, behind those that they need
 	Programs []string          // of the packages, such as sbin/mke2fs
 	Files    map[string]string // path in the guest: path on this host
+	Kernel   string            // an unpacked kernel package; by default, the cloud kernel of this Debian release
 }
 
 // Image makes an initramfs at path and returns the kernel's path. The error wraps
@@ -25,14 +29,15 @@ func Image(ctx context.Context, path string, c Contents) (kernel string, err err
 	if err != nil {
 		return "", err
 	}
-	kernel, mods, err := modules(root, c.Modules...)
+	c.Kernel = cmp.Or(c.Kernel, root)
+	kernel, mods, err := modules(c.Kernel, c.Modules...)
 	if err != nil {
 		return "", err
 	}
 	files := map[string]string{}
 	maps.Copy(files, c.Files)
 	for _, m := range mods {
-		files[m] = filepath.Join(root, m)
+		files[m] = filepath.Join(c.Kernel, m)
 	}
 	for _, p := range append([]string{"bin/busybox"}, c.Programs...) {
 		if err := program(files, root, p); err != nil {
@@ -70,24 +75,18 @@ func write(path string, files map[string]string, init []byte, mods string) error
 		return err
 	}
 	defer out.Close()
-	c := &cpio{w: out}
-	dirs := map[string]bool{"proc": true, "sys": true, "dev": true, "tmp": true, "mnt": true}
-	for _, to := range slices.Sorted(maps.Keys(files)) {
-		for d := filepath.Dir(to); d != "."; d = filepath.Dir(d) {
-			dirs[d] = true
-		}
+	c := cpio.NewWriter(out)
+	for _, d := range []string{"proc", "sys", "dev", "tmp", "mnt"} {
+		c.Dir(d)
 	}
-	for _, d := range slices.Sorted(maps.Keys(dirs)) { // parents sort before children
-		c.add(d, modeDir, nil)
-	}
-	c.add("init", modeFile, init)
-	c.add("modules", modeFile, []byte(mods))
+	c.File("init", init)
+	c.File("modules", []byte(mods))
 	for _, to := range slices.Sorted(maps.Keys(files)) {
-		b, err := os.ReadFile(files[to])
+		b, err := readFile(files[to])
 		if err != nil {
 			return err
 		}
-		c.add(to, modeFile, b)
+		c.File(to, b)
 	}
-	return errors.Join(c.close(), out.Close())
+	return errors.Join(c.Close(), out.Close())
 }

@@ -48,6 +48,12 @@ func Boot(ctx context.Context, dir, redoubt string) (*Machine, error) {
 	}, "-netdev", "user,id=n", "-device", "virtio-net-pci,netdev=n,romfile=")
 }
 
+// BootOffline is like Boot for a guest with the given contents and further arguments of QEMU. It has no network.
+func BootOffline(ctx context.Context, dir string, c Contents, qemu ...string) (*Machine, error) {
+	c.Init, c.Modules = initScript, append([]string{"virtio_pci", "virtio_console"}, c.Modules...)
+	return start(ctx, dir, c, append([]string{"-nic", "none"}, qemu...)...)
+}
+
 // start boots c, whose first process has /serve.sh run, with these further devices.
 func start(ctx context.Context, dir string, c Contents, devices ...string) (*Machine, error) {
 	qemu, err := exec.LookPath("qemu-system-x86_64")

@@ -23,7 +23,7 @@ func Cache() (string, error) {
 var ErrNoPackages = errors.New("the guest's Debian packages cannot be had")
 
 // packages hold the programs of all guests.
-var packages = []string{"busybox-static", "e2fsprogs", "lvm2", "nbd-client", "qemu-guest-agent"}
+var packages = []string{"busybox-static", "e2fsprogs", "lvm2", "mdadm", "nbd-client", "qemu-guest-agent", "xfsprogs"}
 
 // fetch downloads and unpacks what a guest is made of, once, and returns the
 // root of the unpacked tree. Remove the cache for newer packages.

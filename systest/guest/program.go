@@ -1,10 +1,12 @@
 package guest
 
 import (
+	"bytes"
 	"debug/elf"
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 )
@@ -70,6 +72,14 @@ func firstOf(root string, paths ...string) (string, error) {
 	return "", fmt.Errorf("none of %s is in the packages", strings.Join(paths, ", "))
 }
 
+// readFile decompresses a kernel module, which is slow in a guest.
+func readFile(path string) ([]byte, error) {
+	if strings.HasSuffix(path, ".ko.xz") {
+		return exec.Command("xz", "-dc", path).Output()
+	}
+	return os.ReadFile(path)
+}
+
 // modules returns the paths below root of kernel modules with those that they
 // depend on, in the order in which they can be loaded. Modules that the kernel
 // has built in are left out.
@@ -82,7 +92,7 @@ func modules(root string, names ...string) (kernel string, files []string, err e
 	have := map[string]string{}
 	for _, dir := range []string{"lib/modules", "usr/lib/modules"} {
 		err = errors.Join(err, filepath.WalkDir(filepath.Join(root, dir, version), func(p string, _ os.DirEntry, err error) error {
-			if name, ok := strings.CutSuffix(filepath.Base(p), ".ko"); ok {
+			if name, ok := strings.CutSuffix(strings.TrimSuffix(filepath.Base(p), ".xz"), ".ko"); ok {
 				have[strings.ReplaceAll(name, "-", "_")], _ = filepath.Rel(root, p)
 			}
 			if errors.Is(err, os.ErrNotExist) {
@@ -99,11 +109,14 @@ func modules(root string, names ...string) (kernel string, files []string, err e
 			return nil
 		}
 		done[name] = true
-		f, err := elf.Open(filepath.Join(root, path))
+		module, err := readFile(filepath.Join(root, path))
 		if err != nil {
 			return err
 		}
-		defer f.Close()
+		f, err := elf.NewFile(bytes.NewReader(module))
+		if err != nil {
+			return err
+		}
 		info, err := f.Section(".modinfo").Data()
 		if err != nil {
 			return err

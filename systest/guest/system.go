@@ -15,6 +15,7 @@ while read -r module; do insmod "/$module"; done </modules
 mount -t ext4 /dev/vda /mnt
 cp /bin/redoubt* /mnt/usr/bin/
 cp /serve.sh /mnt/
+[ ! -d /usr/share ] || cp -r /usr/share /mnt/usr/
 cp /*.service /mnt/etc/systemd/system/
 printf '[Unit]\nAfter=multi-user.target\n[Service]\nExecStart=/bin/sh /serve.sh\n' >/mnt/etc/systemd/system/serve.service
 for unit in ssh.service e2scrub_reap.service getty.target timers.target; do ln -sf /dev/null /mnt/etc/systemd/system/$unit; done
@@ -29,7 +30,8 @@ type System struct {
 	Dir   string            // a short path
 	Root  string            // the first disk is made of this Debian tree, at the first boot
 	Disks []string          // raw images: /dev/vdb and so on
-	Files map[string]string // as in Contents; bin/redoubt* and *.service are installed
+	Files map[string]string // as in Contents; bin/redoubt*, usr/share and *.service are installed
+	QEMU  []string          // further arguments
 }
 
 // Boot starts the system, without a network, and waits until it takes commands.
@@ -45,7 +47,7 @@ func (s System) Boot(ctx context.Context) (*Machine, error) {
 		drives = append(drives, "-drive", "if=virtio,format=raw,cache=unsafe,file="+d)
 	}
 	return start(ctx, s.Dir, Contents{Init: []byte(systemInit), Files: s.Files,
-		Modules: []string{"virtio_pci", "virtio_blk", "virtio_console", "nbd", "ext4", "crc32c_generic", "raid1", "dm_raid"}}, drives...)
+		Modules: []string{"virtio_pci", "virtio_blk", "virtio_console", "nbd", "ext4", "crc32c_generic", "raid1", "dm_raid"}}, append(drives, s.QEMU...)...)
 }
 
 // Shutdown ends a System properly.

@@ -3,6 +3,7 @@ package virt
 import (
 	"bufio"
 	_ "embed"
+	"encoding/json"
 	"fmt"
 	"os"
 	"os/exec"
@@ -60,6 +61,20 @@ func (c *Ceph) NewDisk(name string, size int64) Disk {
 	d := Disk{Path: "rbd/" + name, Format: "raw", Ceph: c}
 	run(c.t, exec.CommandContext(c.t.Context(), "qemu-img", "create", "-f", "raw", d.Source(), fmt.Sprint(size)))
 	return d
+}
+
+// BytesRead returns how much the cluster's clients have read from it.
+func (c *Ceph) BytesRead() int64 {
+	c.t.Helper()
+	var counters struct {
+		OSD struct {
+			Sent int64 `json:"op_out_bytes"`
+		}
+	}
+	cmd := exec.CommandContext(c.t.Context(), "ceph", "--conf", "ceph.conf", "--admin-daemon", "osd.sock", "perf", "dump")
+	cmd.Dir = c.dir // the whole path may be too long for a socket
+	must(c.t, json.Unmarshal([]byte(run(c.t, cmd)), &counters))
+	return counters.OSD.Sent
 }
 
 // Source returns the name under which qemu-img and qemu-io open the disk.

@@ -24,6 +24,7 @@ cat >ceph.conf <<-END
 	osd pool default size = 1
 	osd crush chooseleaf type = 0
 	[osd]
+	admin socket = osd.sock
 	public addr = $3
 	cluster addr = $3
 	osd data = $1/osd

@@ -30,10 +30,11 @@ type Domain struct {
 
 // Disk is an image or a device that exists.
 type Disk struct {
-	Path   string
-	Format string // empty: raw
-	Block  bool
-	Ceph   *Ceph // if set, Path is POOL/IMAGE there
+	Path     string
+	Format   string // empty: raw
+	Block    bool
+	Uncached bool  // QEMU bypasses the page cache
+	Ceph     *Ceph // if set, Path is POOL/IMAGE there
 }
 
 // NewDisk makes an empty image in the host's Dir.

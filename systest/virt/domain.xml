@@ -17,7 +17,7 @@
   <devices>
     {{- range $i, $d := .Disks}}
     <disk type='{{if .Ceph}}network{{else if .Block}}block{{else}}file{{end}}' device='disk'>
-      <driver name='qemu' type='{{or .Format "raw"}}'/>
+      <driver name='qemu' type='{{or .Format "raw"}}'{{if .Uncached}} cache='none'{{end}}/>
       {{- if .Ceph}}
       <source protocol='rbd' name='{{.Path}}'>
         <host name='{{.Ceph.Addr}}' port='{{.Ceph.Port}}'/>

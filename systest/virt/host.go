@@ -141,6 +141,9 @@ func (h *Host) Command(ctx context.Context, argv ...string) *exec.Cmd {
 // Path returns where the test sees a file of the host.
 func (h *Host) Path(path string) string { return filepath.Join("/proc", h.holder, "root", path) }
 
+// Namespace returns the path of the host's network namespace.
+func (h *Host) Namespace() string { return filepath.Join("/proc", h.holder, "ns/net") }
+
 // StartLibvirtd returns when libvirtd answers.
 func (h *Host) StartLibvirtd() {
 	h.t.Helper()

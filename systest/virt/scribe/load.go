@@ -13,10 +13,11 @@ import (
 	"time"
 )
 
-// load writes incompressible blocks all over vda, and repeats no block until it has written all.
+// load writes incompressible blocks all over a disk, and repeats no block until it has written all.
 // It prints the bytes written in total, and the bytes per second after the warm-up.
 func load(args []string) {
 	flags := flag.NewFlagSet("load", flag.ExitOnError)
+	name := flags.String("disk", "vda", "in /dev")
 	block := flags.Int64("block", 4096, "bytes in each write")
 	writers := flags.Int("writers", 1, "concurrent writers")
 	pause := flags.Duration("pause", 0, "after each write; lost time is not made up")
@@ -24,7 +25,7 @@ func load(args []string) {
 	period := flags.Duration("for", time.Second, "time of the measurement")
 	must(0, flags.Parse(args))
 
-	disk := must(os.OpenFile("/dev/vda", os.O_RDWR|syscall.O_DIRECT, 0))
+	disk := must(os.OpenFile("/dev/"+*name, os.O_RDWR|syscall.O_DIRECT, 0))
 	blocks := must(disk.Seek(0, io.SeekEnd)) / *block
 	order := rand.Perm(int(blocks))
 	var writes atomic.Int64
