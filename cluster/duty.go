@@ -5,6 +5,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/redoubt-dr/redoubt"
@@ -89,7 +90,8 @@ func fitness(members []catalog.Member, alive, steady, broken func(redoubt.NodeID
 // assignOwners gives the groups of nodes that must not own any (lost) to those
 // that may, spread evenly. If there are none such, and gentle is set, it moves
 // one group from the node with the most to the one with the fewest: its stream is
-// interrupted for a moment, so not more at once.
+// interrupted for a moment, so not more at once. A node that serves a group's production disks owns
+// that group if it may, so that their writes need not cross the network twice.
 func assignOwners(groups []catalog.Group, may, lost map[redoubt.NodeID]bool, gentle bool) []catalog.SetOwner {
 	load := map[redoubt.NodeID]int{}
 	for i := range groups {
@@ -106,9 +108,16 @@ func assignOwners(groups []catalog.Group, may, lost map[redoubt.NodeID]bool, gen
 	}
 	byLoad := func(a, b redoubt.NodeID) int { return cmp.Compare(load[a], load[b]) }
 	var changes []catalog.SetOwner
+	server := func(g *catalog.Group) (redoubt.NodeID, bool) {
+		id, failedOver := strings.CutPrefix(g.Writer, catalog.TargetWriter(""))
+		return redoubt.NodeID(id), failedOver && may[redoubt.NodeID(id)] && !lost[redoubt.NodeID(id)]
+	}
 	for i := range groups {
-		if g := &groups[i]; lost[g.Owner] {
-			to := slices.MinFunc(ids, byLoad)
+		g := &groups[i]
+		if to, serves := server(g); serves && to != g.Owner || lost[g.Owner] {
+			if !serves {
+				to = slices.MinFunc(ids, byLoad)
+			}
 			load[to]++
 			changes = append(changes, catalog.SetOwner{Group: g.ID, Node: to, Term: g.OwnerTerm})
 		}
@@ -117,6 +126,9 @@ func assignOwners(groups []catalog.Group, may, lost map[redoubt.NodeID]bool, gen
 	if len(changes) > 0 || !gentle || load[from]-load[to] < 2 {
 		return changes
 	}
-	i := slices.IndexFunc(groups, func(g catalog.Group) bool { return g.Owner == from })
+	i := slices.IndexFunc(groups, func(g catalog.Group) bool { return g.Owner == from && g.Writer != catalog.TargetWriter(from) })
+	if i < 0 {
+		return nil
+	}
 	return []catalog.SetOwner{{Group: groups[i].ID, Node: to, Term: groups[i].OwnerTerm}}
 }

@@ -67,6 +67,16 @@ func (n *Node) RequireUpgrade(ctx context.Context) error {
 	return n.requireCommandSet(ctx, captureCommandSet)
 }
 
+// RequireSupport returns an error unless all members know the command.
+func (n *Node) RequireSupport(ctx context.Context, cmd catalog.Command) error {
+	return n.requireCommandSet(ctx, catalog.CommandSet(cmd))
+}
+
+// AllSupport reports whether the command can be proposed even while a member is away.
+func (n *Node) AllSupport(cmd catalog.Command) bool {
+	return recordedCommandSet(n.catalog) >= catalog.CommandSet(cmd)
+}
+
 // RecordUpgrade records in the catalog that all members have this program's command set, if they
 // do. It returns at once if that is recorded already, or if this node is not the leader.
 func (n *Node) RecordUpgrade(ctx context.Context) error {

@@ -71,8 +71,10 @@ func (t *Timeline) Keep(p Policy, now int64, w Times) (map[redoubt.Epoch][]Stayi
 // pinned lists what stays whatever its age, with the times.
 func (t *Timeline) pinned(p Policy, now int64, w Times) (out []Pinned, err error) {
 	claims := t.Claims(p, now)
-	if !t.Production.IsZero() {
-		claims = append(claims, Claim{t.Production, ProductionReason})
+	for _, base := range []redoubt.Position{t.Production, t.Moved} {
+		if !base.IsZero() {
+			claims = append(claims, Claim{base, ProductionReason})
+		}
 	}
 	for _, c := range claims {
 		at, terr := t.TimeOf(c.Position, w)

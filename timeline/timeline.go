@@ -25,6 +25,9 @@ type Timeline struct {
 	// Production is the point over which production at the secondary lies; zero: it
 	// is at the primary.
 	Production redoubt.Position
+	// Moved is the point over which it lies instead since it has changed its node; zero if it has not.
+	// Production is then still needed for the host's unreplicated writes.
+	Moved redoubt.Position
 	// Exists reports whether a bookmark that belongs to a set exists: all of the
 	// set do, or none. nil: they do.
 	Exists func(*Bookmark) bool

@@ -9,7 +9,7 @@ import (
 
 // KnownCommandSet numbers the commands that this program knows. Raise it with each release that
 // adds commands, and list them in CommandSet.
-func KnownCommandSet() int { return 5 }
+func KnownCommandSet() int { return 6 }
 
 // NewestCommandSet is the command set of version 0.3.0.
 //
@@ -29,6 +29,8 @@ func CommandSet(c Command) int {
 		return 4
 	case BeginHandover, HandOverLost, FinishHandover:
 		return 5
+	case MoveProduction:
+		return 6
 	}
 	return 0
 }

@@ -84,6 +84,9 @@ func (v *verdict) verify(tracks []Track) error {
 	if err := stay(after.Production, timeline.ProductionReason); err != nil {
 		return err
 	}
+	if err := stay(after.Moved, timeline.ProductionReason); err != nil {
+		return err
+	}
 	for _, c := range after.Claims(v.r.Policy, v.c.Now) {
 		err := stay(c.Position, c.Reason)
 		if err != nil && c.Reason == timeline.LockReason { // it may have been locked since the pass was planned

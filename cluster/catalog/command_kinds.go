@@ -88,6 +88,8 @@ const (
 
 	kindMoveGroup kind = 150
 	kindSetCuts   kind = 151
+
+	kindMoveProduction kind = 160
 )
 
 // commandTypes has a row for each kind that this version knows. The names occur
@@ -167,6 +169,7 @@ var commandTypes = [256]commandType{
 	kindTickLockClock:      describe[TickLockClock]("TickLockClock"),
 	kindMoveGroup:          describe[MoveGroup]("MoveGroup"),
 	kindSetCuts:            describe[SetCuts]("SetCuts"),
+	kindMoveProduction:     describe[MoveProduction]("MoveProduction"),
 }
 
 // commandType names one kind of command, and writes and reads its body.

@@ -219,8 +219,8 @@ func (c *Catalog) NextJob(id redoubt.GroupID) uint64 {
 	return c.s.nextJob(id)
 }
 
-// PlannedEpoch is the epoch that the group's last planned failover began; 0 if
-// there was none.
+// PlannedEpoch is the epoch that the group's last planned failover began, or in which its production
+// continues on another node; 0 if there was none.
 func (c *Catalog) PlannedEpoch(id redoubt.GroupID) redoubt.Epoch {
 	c.mu.RLock()
 	defer c.mu.RUnlock()

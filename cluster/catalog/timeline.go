@@ -67,6 +67,9 @@ func (s *state) timeline(g *Group) timeline.Timeline {
 	}
 	if g.State == StateFailedOver || g.State == StateReverseReplicating {
 		t.Production = g.Written(g.Promoted)
+		if base := g.Written(g.Base()); base != t.Production {
+			t.Moved = base
+		}
 	}
 	for _, f := range g.Lineage {
 		t.Heads = append(t.Heads, s.head(g.ID, f))
