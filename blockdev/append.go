@@ -330,10 +330,16 @@ func (g *Group) flush(ctx context.Context, upTo redoubt.LSN) error {
 	if err := g.Err(); err != nil {
 		return err
 	}
+	var err error
 	if g.writeThrough.Load() {
-		return g.Drain(ctx)
+		err = g.Drain(ctx)
+	} else {
+		err = g.j.Sync(ctx, upTo)
 	}
-	return g.j.Sync(ctx, upTo)
+	if err != nil || g.o.AfterSync == nil {
+		return err
+	}
+	return g.o.AfterSync(ctx, upTo)
 }
 
 // SetWriteThrough sets whether a flush waits until the writes are durable in the backings. That is

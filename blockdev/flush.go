@@ -90,7 +90,7 @@ func (c *conn) settleAll() {
 		upTo := s.waiting[0].upTo
 		s.mu.Unlock()
 		errno := c.errno(c.vol.g.flush(c.ctx, upTo))
-		if !c.vol.g.writeThrough.Load() {
+		if !c.vol.g.writeThrough.Load() && c.vol.g.o.AfterSync == nil {
 			upTo = max(upTo, c.vol.g.j.Durable())
 		}
 		out = out[:0]

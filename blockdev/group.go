@@ -55,6 +55,12 @@ type GroupOptions struct {
 	// OnRecord, if not nil, is called for each record that enters the journal, before a read
 	// can see it and with the order held: it must not block or keep w.
 	OnRecord func(w *redoubt.Write)
+	// AfterSync, if not nil, is called by each flush once the writes up to upTo are durable in the
+	// journal. The flush waits for it, and returns its error.
+	AfterSync func(ctx context.Context, upTo redoubt.LSN) error
+	// BeforeReply, if not nil, is called before replies are sent to an NBD client. It may wait,
+	// and its error ends the connection.
+	BeforeReply func(ctx context.Context) error
 	// ReadOnly, if not nil, is what clients' writes fail with from the start.
 	ReadOnly error
 	// Gone are disks whose records the journal may still have, but that were

@@ -127,7 +127,7 @@ func openTarget(n *node) (t *targetRole, err error) {
 	t.undo.add(t.store.Close)
 	t.dispatcher = t.newDispatcher(n)
 	t.exports, err = export.Open(export.Options{
-		ID: id, Node: t.node, Store: t.store, Keys: t.keys, Machines: t.dispatcher,
+		ID: id, Node: t.node, Store: t.store, Keys: t.keys, Machines: t.dispatcher, Boot: bootID(),
 		Dir: filepath.Join(n.cfg.DataDir, "exports"), RunDir: filepath.Join(n.cfg.RunDir, "export"),
 		Hydrate: hydratePolicy(c.Hydrate), HydrateRate: int64(c.HydrateRate),
 		DialTarget: n.dial(netmux.ProtoShip, pki.RoleTarget), DialSource: n.dialHost(netmux.ProtoShip),

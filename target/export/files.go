@@ -85,7 +85,7 @@ func (in *Instance) openFiles(base func(redoubt.DiskID) Base, key fileKey, journ
 	create := !in.Opened && !hasAllocatedBlocks(in.dir) // the specs of older versions never say Opened
 	in.journal, err = journal.Open(journalPath(in.dir), journal.Options{
 		Create: create, Start: redoubt.Position{Epoch: in.Epoch, LSN: in.Point.LSN}, Logger: log,
-		SegmentSize: 16 << 20, MaxBytes: journalMax,
+		SegmentSize: journalSegment, MaxBytes: journalMax,
 		FS: key.journalFS(), IndexDir: journalIndexPath(in.dir), // the index has positions only
 	})
 	if err != nil {

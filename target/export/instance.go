@@ -1,6 +1,7 @@
 package export
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -69,13 +70,23 @@ type Spec struct {
 	Label string `json:"label,omitempty"`
 	// Encryption says which key encrypts the journal and the overlays; nil if none does.
 	Encryption *cryptfs.Params `json:"encryption,omitempty"`
+	// Generation replaces ID in the export generations of a production that has moved here, or whose
+	// node has rebooted since Boot.
+	Generation string `json:"generation,omitempty"`
+	Boot       string `json:"boot,omitempty"`
 }
+
+// ClientGeneration changes whenever the disks may lack a write that a client had been told of.
+func (s *Spec) ClientGeneration() string { return cmp.Or(s.Generation, s.ID) }
 
 const (
 	specVersion = 1
 	// encryptedSpecVersion keeps older nodes from opening files that they would misread.
 	encryptedSpecVersion = 2
 )
+
+// journalSegment is the size of the files of an instance's journal.
+const journalSegment = 16 << 20
 
 // fullWait is how long a write waits for space in the journal or the file system before it fails.
 const fullWait = 30 * time.Second
@@ -95,6 +106,7 @@ type Instance struct {
 	journal  *journal.Journal
 	disks    *blockdev.Group
 	server   *blockdev.Server
+	mirror   *mirror         // nil unless it is a production
 	digests  *digest.Tracker // of what a proof has read since the instance was opened
 }
 
@@ -168,7 +180,7 @@ func (in *Instance) Clients(disk string) int { return in.server.Clients(disk) }
 // era names what the clients of a disk know. The ID alone may be that of another
 // group of the same name.
 func (s *Spec) era(d redoubt.DiskID) string {
-	return fmt.Sprintf("%s.%s-%.6s", s.ID, d, s.UUID)
+	return fmt.Sprintf("%s.%s-%.6s", s.ClientGeneration(), d, s.UUID)
 }
 
 // Users says who on this node uses a disk.

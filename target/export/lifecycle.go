@@ -40,14 +40,15 @@ func (lc *lifecycle) outlive(s Spec) (over bool, err error) {
 	return err == nil && g.Epoch != s.Epoch, err
 }
 
-// openProduction opens the point that g was promoted at, whose last write was
+// openProduction opens the point at which g's epoch began, whose last write was
 // made at when, as g's production here. If that fails, it keeps trying in the
 // background if retry is set, and otherwise deletes what it has created.
 func (lc *lifecycle) openProduction(ctx context.Context, g catalog.Group, when time.Time, hydrate, retry bool) (*Instance, error) {
 	if err := lc.dropProduction(g.ID); err != nil {
 		lc.o.Logger.Error("cannot remove the disks that the previous failover opened", "group", string(g.ID), "err", err)
 	}
-	spec := lc.specAt(g, g.Promoted, when, Spec{Kind: KindFailover, ID: ProductionID(g.Epoch), Hydrate: hydrate})
+	generation := ServingOf(lc.o.Node.Catalog(), g).Generation
+	spec := lc.specAt(g, g.Base(), when, Spec{Kind: KindFailover, ID: ProductionID(g.Epoch), Hydrate: hydrate, Generation: generation, Boot: lc.o.Boot})
 	dir := lc.dir(spec)
 	if err := writeSpec(dir, spec); err != nil {
 		return nil, err
@@ -175,6 +176,7 @@ func (lc *lifecycle) adopt(in *Instance, g catalog.Group) error {
 	p := &production{Instance: in, node: lc.node, log: lc.o.Logger.With("group", string(g.ID)), store: cursor, lineage: g.Lineage}
 	p.ctx, p.end = context.WithCancel(lc.ctx)
 	p.wg.Go(p.ship)
+	p.wg.Go(func() { in.mirror.run(p.ctx) })
 	p.startVerifying(&lc.monitor, &lc.pacer)
 	p.wg.Go(p.follow)
 	lc.registry.addProduction(p)

@@ -13,6 +13,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/blockdev"
 	"github.com/redoubt-dr/redoubt/cluster"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/cluster/operation"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/secret"
@@ -54,6 +55,11 @@ type Options struct {
 
 	Machines Machines
 
+	// SiteFlush reports whether the policy asks that a group's flushes survive the loss of its node. It may be nil.
+	SiteFlush func(catalog.Group) bool
+	// Boot changes when the node reboots. It may be empty.
+	Boot string
+
 	Logger *slog.Logger
 	Now    func() time.Time
 }
@@ -67,6 +73,7 @@ type Manager struct {
 	*registry
 	*faults
 	*pointChecks
+	*standbyLogs
 	*opener
 	*unstoredWrites
 	*testFailovers
@@ -76,6 +83,7 @@ type Manager struct {
 	*steps
 	*failovers
 	*failbacks
+	*moves
 }
 
 func newManager(o Options) *Manager {
@@ -84,7 +92,8 @@ func newManager(o Options) *Manager {
 	m.registry = &registry{node: m.node, tests: map[string]*Instance{}, prod: map[redoubt.GroupID]*production{}, closed: map[string]error{}}
 	m.faults = &faults{node: m.node, registry: m.registry}
 	m.pointChecks = &pointChecks{node: m.node}
-	m.opener = &opener{node: m.node, points: m.pointChecks, hydrating: make(chan struct{}, hydrateSlots)}
+	m.standbyLogs = &standbyLogs{node: m.node}
+	m.opener = &opener{node: m.node, points: m.pointChecks, standby: m.standbyLogs, hydrating: make(chan struct{}, hydrateSlots)}
 	m.unstoredWrites = &unstoredWrites{node: m.node}
 	m.testFailovers = &testFailovers{node: m.node, registry: m.registry, points: m.pointChecks, opener: m.opener}
 	m.branches = &branches{node: m.node, points: m.pointChecks, tests: m.testFailovers}
@@ -93,6 +102,7 @@ func newManager(o Options) *Manager {
 	m.steps = &steps{node: m.node, registry: m.registry, points: m.pointChecks, lifecycle: m.lifecycle, jobs: m.jobs}
 	m.failovers = &failovers{node: m.node, registry: m.registry, faults: m.faults, points: m.pointChecks, lifecycle: m.lifecycle, jobs: m.jobs}
 	m.failbacks = &failbacks{node: m.node, registry: m.registry, jobs: m.jobs}
+	m.moves = &moves{node: m.node, registry: m.registry, faults: m.faults, points: m.pointChecks, standby: m.standbyLogs, lifecycle: m.lifecycle, jobs: m.jobs}
 	return m
 }
 
@@ -128,6 +138,8 @@ func Open(o Options) (*Manager, error) {
 	m.driver = operation.Open(m.ctx, operation.Options{ID: o.ID, Cluster: o.Node, Kind: m.jobKind(), Logger: o.Logger, Now: o.Now})
 	m.wg.Go(m.reverseByItself)
 	m.wg.Go(m.tidy)
+	m.wg.Go(m.watch)
+	o.Store.Peers().Handle(methodStandby, m.answer)
 	o.Store.Peers().TellFaults(m.ownFaults)
 	return m, nil
 }
@@ -138,7 +150,7 @@ func (m *Manager) Close() error {
 	m.end()
 	m.driver.Wait()
 	m.wg.Wait()
-	var err error
+	err := m.closeLogs()
 	for _, in := range m.Instances() {
 		if in.Kind == KindTest {
 			err = errors.Join(err, in.close())

@@ -16,7 +16,7 @@ import (
 // what was written since the promotion may be nowhere else.
 func (fl *faults) Missing(g catalog.Group) error {
 	c := fl.o.Node.Catalog()
-	if j, ok := c.RunningJob(g.ID); ok && j.Step == catalog.StepExport {
+	if j, ok := c.RunningJob(g.ID); ok && j.Step == catalog.StepExport || ServingOf(c, g).Pending {
 		return nil // it is being opened
 	}
 	err := missing(fl.o.Dir, fl.o.ID, g)

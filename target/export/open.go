@@ -3,6 +3,7 @@ package export
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"sync"
@@ -17,7 +18,8 @@ import (
 // opener turns a spec into an open Instance, with its key and its hydration.
 type opener struct {
 	*node
-	points *pointChecks
+	points  *pointChecks
+	standby *standbyLogs
 
 	keying    sync.Mutex    // keeps two openings of one instance from choosing different keys
 	hydrating chan struct{} // see hydrateOptions.slots
@@ -75,11 +77,22 @@ func (op *opener) open(ctx context.Context, spec Spec, dir string, again bool) (
 	if spec.Encryption != nil {
 		in.digests.Encrypt(secret.NewKey()) // they are discarded at the next opening
 	}
+	options := blockdev.GroupOptions{Logger: log, FullWait: fullWait, OnRecord: in.digests.Note}
+	if spec.Kind == KindFailover {
+		in.mirror = newMirror(op.node, in)
+		options.AfterSync, options.BeforeReply = in.mirror.flush, in.mirror.awaitLease
+		op.noteBoot(in)
+	}
 	in.loose = nil // OpenGroup owns them, also when it fails
-	if in.disks, err = blockdev.OpenGroup(in.journal, members, blockdev.GroupOptions{Logger: log, FullWait: fullWait, OnRecord: in.digests.Note}); errors.Is(err, redoubt.ErrCorrupt) {
+	if in.disks, err = blockdev.OpenGroup(in.journal, members, options); errors.Is(err, redoubt.ErrCorrupt) {
 		return nil, asDamage(journalPath(dir), err)
 	} else if err != nil {
 		return nil, err
+	}
+	if spec.Kind == KindFailover {
+		if err := op.claim(ctx, in); err != nil {
+			return nil, err
+		}
 	}
 	if err := in.serve(op.o.Listen, log); err != nil {
 		return nil, err
@@ -88,6 +101,18 @@ func (op *opener) open(ctx context.Context, spec Spec, dir string, again bool) (
 		in.hydrator.start()
 	}
 	return in, nil
+}
+
+// noteBoot starts a new generation if the node has rebooted, which loses writes that were not flushed.
+func (op *opener) noteBoot(in *Instance) {
+	switch in.Boot {
+	case op.o.Boot:
+	case "": // An older version has created the instance.
+		in.Boot = op.o.Boot
+		_ = writeSpec(in.dir, in.Spec) // A full disk must not keep it closed, and the next start tries again.
+	default:
+		in.Generation = fmt.Sprintf("%s-%.8s", in.ID, op.o.Boot)
+	}
 }
 
 // Room returns the bytes that are free for exports, and those that a failover needs. If too few are

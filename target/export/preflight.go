@@ -57,9 +57,12 @@ func plannedAllowed(g catalog.Group) error {
 
 // unplannedKind returns the kind of promotion that an unplanned failover of g is, or why there can be none.
 func (fo *failovers) unplannedKind(ctx context.Context, g catalog.Group) (catalog.PromoteKind, error) {
+	if hint := fo.expectedTakeover(g); hint != "" && fo.faults.gone(ctx, g) {
+		return 0, refused("start an unplanned failover of group", g, hint)
+	}
 	if g.Moved() {
 		if !fo.faults.gone(ctx, g) {
-			return 0, refused("start an unplanned failover of group", g, "the group already runs at the secondary site, on "+g.Writer+"; run redoubt failback to move it back to its host")
+			return 0, refused("start an unplanned failover of group", g, "the group already runs at the secondary site, on "+g.Writer+"; run redoubt failback to move it back to its host, or redoubt failover move to change its node")
 		}
 		return catalog.PromoteElsewhere, nil
 	}

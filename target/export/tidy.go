@@ -28,7 +28,7 @@ func (lc *lifecycle) tidy() {
 				err = errors.Join(err, lc.dropSuperseded(ctx, p.Group))
 			}
 		}
-		err = errors.Join(err, lc.unstored.publishUnstored(ctx))
+		err = errors.Join(err, lc.unstored.publishUnstored(ctx), lc.opener.standby.deleteUnusedLogs(ctx))
 		cancel()
 		if err != nil && lc.ctx.Err() == nil {
 			lc.complaints.Warn(lc.o.Logger, lc.o.Now(), "tidy", "cannot clean up after another node took over a group (close this node's old production disks and report their unreplicated writes); retrying", "err", err, "hint", redoubt.Hint(err))

@@ -91,7 +91,7 @@ func (uw *unstoredWrites) retire(dir string, s Spec) error {
 		return uw.drop(dir, s)
 	}
 	u := uw.describe(dir, s)
-	if u.empty() {
+	if u.empty() || u.Problem == "" && uw.recoveredByTakeover(s, u.Head) {
 		return uw.drop(dir, s)
 	}
 	if u.Problem == "" { // otherwise an operator may need whatever the files hold
@@ -167,7 +167,7 @@ func (uw *unstoredWrites) describe(dir string, s Spec) *Unstored {
 			return nil
 		}
 		return j.Replay(u.After.LSN+1, func(w *redoubt.Write) error {
-			if w.Kind == redoubt.KindWrite || w.Kind.Zeroes() {
+			if changesDisk(w) {
 				u.Writes, u.Bytes = u.Writes+1, u.Bytes+w.Extent.Len
 				u.FirstTime, u.LastTime = cmp.Or(u.FirstTime, w.Time), w.Time
 			}

@@ -1,0 +1,281 @@
+package export
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"io"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+	"github.com/redoubt-dr/redoubt/ship"
+	"github.com/redoubt-dr/redoubt/target/peers"
+)
+
+const (
+	renewEvery     = 500 * time.Millisecond
+	leaseTime      = 3 * time.Second
+	standbyTimeout = 2 * time.Second // for one call
+	standbyRetry   = 5 * time.Second // before a node that has failed as the standby is tried again
+	mirrorBatch    = 1 << 20         // bytes of writes in one call
+	mirrorRecords  = 4096            // records in one call
+)
+
+// mirror makes the flushes of a production survive the loss of this node, and holds its lease.
+// serving.go has the protocol.
+type mirror struct {
+	*node
+	in *Instance
+
+	on    atomic.Bool               // flushes wait for the site
+	lease atomic.Pointer[time.Time] // when it expires; nil if no node can take over
+	ended atomic.Bool               // the production is closed or fenced
+
+	turn    chan struct{} // held while the fields below are in use
+	log     *remoteLog    // nil unless the document is known to name it
+	flushed redoubt.LSN   // no later write has been flushed, unless the history has it
+	failed  map[redoubt.NodeID]time.Time
+}
+
+// remoteLog is a standby's log as the serving node knows it.
+type remoteLog struct {
+	node redoubt.NodeID
+	id   string
+	head redoubt.LSN // the log or the history has everything up to it
+}
+
+func newMirror(nd *node, in *Instance) *mirror {
+	return &mirror{node: nd, in: in, turn: make(chan struct{}, 1), failed: map[redoubt.NodeID]time.Time{}}
+}
+
+// resume continues with the standby that s names, if any. It is called before the disks are served.
+func (m *mirror) resume(ctx context.Context, g catalog.Group, s Serving) error {
+	m.on.Store(s.Standby != "" || m.FlushesOnSite(g))
+	m.flushed = m.in.journal.Durable()
+	if s.Standby == "" {
+		return nil
+	}
+	m.lease.Store(new(time.Time))
+	m.log = &remoteLog{node: s.Standby, id: s.Log}
+	if m.call(ctx, m.log, false, 0) != nil {
+		m.log = nil // run finds another standby
+		return nil
+	}
+	return m.in.older(m.flushed, "node "+string(s.Standby), redoubt.Position{Epoch: m.in.Epoch, LSN: m.log.head}, ship.Fingerprint{}, "")
+}
+
+// awaitLease returns nil as soon as this node may reply to a client.
+func (m *mirror) awaitLease(ctx context.Context) error {
+	for m.on.Load() {
+		if m.ended.Load() {
+			return redoubt.ErrClosed
+		}
+		// The monotonic clock stands still while the node is suspended, and the wall clock can be set back.
+		if until, now := m.lease.Load(), time.Now(); until == nil || now.Before(*until) && now.Round(0).Before(*until) {
+			break
+		}
+		if err := uptime.Sleep(ctx, poll); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// flush returns when the writes up to upTo, which are durable here, would survive this node.
+func (m *mirror) flush(ctx context.Context, upTo redoubt.LSN) error {
+	for m.on.Load() && m.stored() < upTo {
+		if m.ended.Load() {
+			return redoubt.ErrClosed
+		}
+		select {
+		case m.turn <- struct{}{}:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+		copied := m.log != nil && m.check(m.log, m.fill(m.log, upTo))
+		<-m.turn
+		if copied {
+			break
+		}
+		if err := uptime.Sleep(ctx, poll/4); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// stored returns the last LSN that the history has.
+func (m *mirror) stored() redoubt.LSN {
+	head, _ := m.o.Node.Catalog().Head(m.in.Group, m.in.Epoch)
+	return max(head, m.in.Point.LSN)
+}
+
+// fill copies to l what it lacks up to upTo. It returns ErrJournalFull if the history must take
+// some of that first: a large backlog is not worth sending twice.
+func (m *mirror) fill(l *remoteLog, upTo redoubt.LSN) error {
+	for has := max(l.head, m.stored()); has < upTo; has = max(l.head, m.stored()) {
+		if m.in.journal.Held(has, upTo) > journalSegment {
+			return redoubt.ErrJournalFull
+		}
+		if err := m.call(m.ctx, l, false, has+1); err != nil {
+			return err
+		}
+	}
+	m.flushed = max(m.flushed, upTo)
+	return nil
+}
+
+// call sends one request to a standby, with a batch of the durable writes that begins at from, unless that is 0.
+func (m *mirror) call(ctx context.Context, l *remoteLog, create bool, from redoubt.LSN) (err error) {
+	var batch []byte
+	if from > 0 {
+		if batch, err = m.encode(from); err != nil && m.stored() >= from { // The journal has trimmed them.
+			return nil
+		} else if err != nil {
+			return err
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, standbyTimeout)
+	defer cancel()
+	asked := time.Now()
+	request := standbyRequest{Group: m.in.Group, Epoch: m.in.Epoch, Log: l.id, Create: create, Head: l.head, Stored: m.stored()}
+	answer, err := m.o.Store.Peers().Call(ctx, l.node, methodStandby, peers.Encode(request), batch)
+	if err == nil {
+		_, err = peers.Decode(answer, &l.head)
+	}
+	if err == nil && l == m.log {
+		m.lease.Store(new(asked.Add(leaseTime)))
+	}
+	return err
+}
+
+// encode returns one batch of durable records, with entries only for those that change a disk.
+func (m *mirror) encode(from redoubt.LSN) ([]byte, error) {
+	b := ship.NewBuilder(m.in.Group, m.in.Epoch, ship.NewCompressor(ship.CodecNone))
+	last := min(m.in.journal.Durable(), from+mirrorRecords-1)
+	add := func(w *redoubt.Write) error {
+		switch {
+		case w.LSN > last || b.RawLen() >= mirrorBatch:
+			return io.EOF
+		case changesDisk(w):
+			return b.Add(w)
+		}
+		return b.Advance(w.LSN, w.Time)
+	}
+	var err error
+	if recent, done := m.in.disks.Recent(nil, from, mirrorBatch); done == nil {
+		err = m.in.journal.Visit(from, add)
+	} else {
+		for i := 0; i < len(recent) && err == nil; i++ {
+			err = add(&recent[i])
+		}
+		done()
+	}
+	if err != nil && !errors.Is(err, io.EOF) {
+		return nil, err
+	}
+	d, err := b.Finish()
+	if err != nil {
+		return nil, err
+	}
+	return d.Encoded(), nil
+}
+
+func changesDisk(w *redoubt.Write) bool { return w.Kind == redoubt.KindWrite || w.Kind.Zeroes() }
+
+// check reports whether err is nil, and gives up the log if err shows that its node has failed.
+func (m *mirror) check(l *remoteLog, err error) bool {
+	if errors.Is(err, redoubt.ErrFenced) {
+		m.ended.Store(true)
+	} else if err != nil && !errors.Is(err, redoubt.ErrJournalFull) && m.ctx.Err() == nil {
+		m.complaints.Warn(m.o.Logger, m.o.Now(), "standby "+string(l.node), "cannot copy flushed writes to a standby node; trying another node", "group", string(m.in.Group), "node", l.node, "err", err)
+		m.log, m.failed[l.node] = nil, time.Now()
+	}
+	return err == nil
+}
+
+// run renews the lease and keeps a standby as the policy says, until ctx is done or the epoch is over.
+func (m *mirror) run(ctx context.Context) {
+	defer m.ended.Store(true)
+	for range uptime.NowAndAligned(ctx, renewEvery) {
+		g, s, _, err := m.serving(m.in.Group, m.in.Epoch)
+		if errors.Is(err, redoubt.ErrFenced) {
+			return
+		}
+		if s.Standby != "" && cmp.Or(m.in.disks.Err(), m.in.journal.Err()) != nil {
+			return // The standby takes over.
+		}
+		m.turn <- struct{}{}
+		err = m.renew(ctx, g, s)
+		<-m.turn
+		if err != nil && ctx.Err() == nil {
+			m.complaints.Warn(m.o.Logger, m.o.Now(), "lease", "cannot change the standby node, so the clients of the production disks have to wait; retrying", "group", string(g.ID), "err", err, "hint", redoubt.Hint(err))
+		}
+	}
+}
+
+func (m *mirror) renew(ctx context.Context, g catalog.Group, s Serving) error {
+	wanted := m.FlushesOnSite(g)
+	if wanted && !m.on.Swap(true) {
+		m.flushed = m.in.journal.Durable()
+	}
+	if l := m.log; l != nil && wanted && l.id == s.Log {
+		if n, _ := m.o.Node.Catalog().Node(l.node); m.check(l, m.call(ctx, l, false, 0)) && n.State == catalog.NodeActive {
+			return nil
+		}
+	}
+	m.log = nil
+	next := &remoteLog{}
+	if wanted {
+		next = m.newLog(ctx, g)
+	}
+	if next.node != "" || s.Standby != "" || m.lease.Load() != nil {
+		if err := m.record(ctx, next); err != nil {
+			return err
+		}
+	}
+	m.on.Store(wanted)
+	return nil
+}
+
+// newLog returns a log that has all flushed writes, or an empty remoteLog if there is none for now.
+func (m *mirror) newLog(ctx context.Context, g catalog.Group) *remoteLog {
+	if m.in.journal.Held(m.stored(), m.flushed) > journalSegment {
+		return &remoteLog{}
+	}
+	failedLately := func(n redoubt.NodeID) bool { return time.Since(m.failed[n]) < standbyRetry }
+	for _, n := range slices.DeleteFunc(m.Candidates(g), failedLately) {
+		l := &remoteLog{node: n, id: strings.ToLower(rand.Text())}
+		if m.check(l, m.call(ctx, l, true, 0)) && m.check(l, m.fill(l, m.flushed)) {
+			return l
+		}
+	}
+	return &remoteLog{}
+}
+
+// record names l in the document. Without a standby no lease is needed, and flushes wait for the history.
+func (m *mirror) record(ctx context.Context, l *remoteLog) error {
+	// A standby waits for longer than a lease after it first sees its name.
+	lease := new(time.Now().Add(leaseTime))
+	m.lease.CompareAndSwap(nil, lease)
+	ctx, cancel := context.WithTimeout(ctx, leaseTime)
+	defer cancel()
+	err := m.amendServing(ctx, m.in.Group, m.in.Epoch, func(s *Serving) {
+		s.Standby, s.Log, s.Hydrate, s.TakeoverError = l.node, l.id, m.in.Hydrate, ""
+	})
+	if err != nil {
+		return err
+	}
+	if l.node == "" {
+		l, lease = nil, nil
+	}
+	m.log = l
+	m.lease.Store(lease)
+	return nil
+}

@@ -1,0 +1,303 @@
+package export
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+)
+
+const (
+	opMove = "move the production disks of group"
+
+	// moveTimeout is how long a move waits for the history to make progress, and for the catalog.
+	moveTimeout = 10 * time.Second
+	// slowdown is how long writes are held at a time while a move waits for a backlog to be stored.
+	slowdown = 200 * time.Millisecond
+	// hostWait is how long paused clients wait for the host to receive the last writes too.
+	hostWait = 300 * time.Millisecond
+)
+
+// Moved is the result of a move.
+type Moved struct {
+	From     redoubt.NodeID // this node, if it already served the disks
+	Instance *Instance
+	Paused   time.Duration // about how long the clients waited
+}
+
+// moves changes the node that serves a production. serving.go has the protocol.
+type moves struct {
+	*node
+	registry  *registry
+	faults    *faults
+	points    *pointChecks
+	standby   *standbyLogs
+	lifecycle *lifecycle
+	jobs      *jobs
+}
+
+// Move brings the production disks of a group to this node without losing a write.
+func (mv *moves) Move(ctx context.Context, id redoubt.GroupID) (Moved, error) {
+	mv.jobs.idle(ctx, id)
+	g, err := mv.group(ctx, id)
+	if err != nil {
+		return Moved{}, err
+	}
+	if exporter(g) != mv.o.ID {
+		if err := mv.checkMove(ctx, g); err != nil {
+			return Moved{}, err
+		}
+		if err := mv.requestMove(ctx, g); err != nil {
+			return Moved{}, err
+		}
+	}
+	for decided := time.Now(); ; {
+		now, _ := mv.o.Node.Catalog().Group(id)
+		s := ServingOf(mv.o.Node.Catalog(), now)
+		if p, err := mv.registry.production(id); err == nil && p.Epoch == now.Epoch {
+			moved := Moved{From: exporter(g), Instance: p.Instance}
+			if now.Epoch != g.Epoch && s.LastChange().Lost {
+				return moved, moveFailed(id, "its node failed first, and this node has taken over", "restart the clients, as after a power cut")
+			} else if now.Epoch != g.Epoch {
+				moved.Paused = s.LastChange().Paused + time.Since(decided)
+			}
+			return moved, nil
+		}
+		if exporter(now) != mv.o.ID {
+			return Moved{}, moveFailed(id, cmp.Or(s.Error, "another operation came first"), "the disks are now at "+now.Writer)
+		}
+		if f := mv.faults.Fault(now); f.Text != "" && !s.Pending {
+			return Moved{}, moveFailed(id, f.Text, f.Hint)
+		}
+		if err := uptime.Sleep(ctx, poll/4); err != nil {
+			return Moved{}, err
+		}
+	}
+}
+
+func moveFailed(id redoubt.GroupID, why, hint string) error {
+	return &redoubt.Error{Op: opMove, Object: string(id), Err: redoubt.NewRemoteError(why, redoubt.ErrUnavailable), Hint: hint}
+}
+
+func (mv *moves) checkMove(ctx context.Context, g catalog.Group) error {
+	if err := mv.o.Node.Catalog().PermitsProductionMove(&g, mv.o.ID); err != nil {
+		return err
+	}
+	if err := mv.o.Node.RequireSupport(ctx, catalog.MoveProduction{}); err != nil {
+		return withAdvice(opMove, g.ID, err, "upgrade all nodes first")
+	}
+	if mv.unreachable(ctx, exporter(g)) {
+		return mv.nodeLost(g)
+	}
+	return mv.prepare(ctx, g, false)
+}
+
+// unreachable reports whether a node has missed its pings and does not answer a call either.
+func (mv *moves) unreachable(ctx context.Context, id redoubt.NodeID) bool {
+	if mv.o.Node.Alive(id) {
+		return false
+	}
+	_, err := mv.o.Store.Peers().AskFaults(ctx, id)
+	return err != nil
+}
+
+func (mv *moves) nodeLost(g catalog.Group) error {
+	return moveFailed(g.ID, fmt.Sprintf("node %s, which serves them, does not respond", exporter(g)), cmp.Or(mv.expectedTakeover(g), "start that node again, or "+wayOn(g)))
+}
+
+// prepare tests whether this node can serve the group, and closes what is left of an earlier production.
+func (mv *moves) prepare(ctx context.Context, g catalog.Group, quick bool) error {
+	if err := mv.points.CheckNewest(ctx, g, quick); err != nil {
+		return err
+	}
+	if err := mv.lifecycle.dropSuperseded(ctx, g.ID); err != nil {
+		mv.o.Logger.Error("cannot remove the production disks that this node served before", "group", string(g.ID), "err", err)
+	}
+	return mv.o.Store.MakeRoom(mv.o.Dir, exportRoom)
+}
+
+// requestMove asks the serving node for the disks, and waits until it has given them up or refused.
+func (mv *moves) requestMove(ctx context.Context, g catalog.Group) error {
+	err := mv.amendServing(ctx, g.ID, g.Epoch, func(s *Serving) { s.MovingTo, s.Error = mv.o.ID, "" })
+	for err == nil {
+		if _, s, _, _ := mv.serving(g.ID, g.Epoch); s.Epoch != g.Epoch || s.MovingTo != mv.o.ID {
+			return nil
+		}
+		if err = uptime.Sleep(ctx, poll/4); mv.unreachable(ctx, exporter(g)) {
+			err = mv.nodeLost(g)
+		}
+	}
+	ctx, cancel := context.WithTimeout(mv.ctx, storeTimeout)
+	defer cancel()
+	_ = mv.endMove(ctx, g, mv.o.ID, err) // If this fails, the move may still happen.
+	return err
+}
+
+// endMove withdraws the request for a move to a node, and records why.
+func (mv *moves) endMove(ctx context.Context, g catalog.Group, to redoubt.NodeID, cause error) error {
+	return mv.amendServing(ctx, g.ID, g.Epoch, func(s *Serving) {
+		if s.MovingTo == to {
+			s.MovingTo, s.Error = "", clip(cause.Error())
+		}
+	})
+}
+
+// depart gives this node's production to the node that has asked for it.
+func (mv *moves) depart(g catalog.Group, to redoubt.NodeID) error {
+	p, err := mv.registry.production(g.ID)
+	if err != nil || p.Epoch != g.Epoch {
+		if f := mv.faults.Fault(g); f.Text != "" {
+			return mv.endMove(mv.ctx, g, to, errors.New(f.Text))
+		}
+		return nil // It is being opened.
+	}
+	if err := p.reduceBacklog(to); err != nil {
+		return mv.endMove(mv.ctx, g, to, err)
+	}
+	paused := time.Now()
+	defer p.pauseClients()()
+	cause := p.handOver(to, paused)
+	if cause == nil {
+		p.log.Warn("moved the production disks", "to", to, "epoch", g.Epoch+1)
+		return nil
+	}
+	// The command may still be in flight, so the disks stay read-only until it is known to be void.
+	for p.ctx.Err() == nil {
+		if err := mv.endMove(p.ctx, g, to, cause); errors.Is(err, redoubt.ErrFenced) {
+			return nil
+		} else if err == nil {
+			if j, running := mv.o.Node.Catalog().RunningJob(g.ID); !running || j.Step != catalog.StepSwitch {
+				p.disks.SetReadOnly(nil)
+			}
+			break
+		}
+		_ = uptime.Sleep(p.ctx, stepRetry)
+	}
+	return cause
+}
+
+// mayMove returns why the move to a node cannot continue.
+func (p *production) mayMove(g catalog.Group, s Serving, to redoubt.NodeID) error {
+	if err := p.damaged.Load(); err != nil {
+		return *err
+	}
+	if s.MovingTo != to {
+		return errors.New("the request was withdrawn")
+	}
+	return cmp.Or(p.parted(), p.node.o.Node.Catalog().PermitsProductionMove(&g, to))
+}
+
+// reduceBacklog slows the clients down until the history lacks so little that a short pause suffices.
+func (p *production) reduceBacklog(to redoubt.NodeID) error {
+	for stored, since := p.store.Acked(), time.Now(); ; {
+		g, s, _, err := p.node.serving(p.Group, p.Epoch)
+		if err := cmp.Or(err, p.ctx.Err(), p.mayMove(g, s, to), p.disks.ReadOnly()); err != nil {
+			return err
+		}
+		if now := p.store.Acked(); now > stored {
+			stored, since = now, time.Now()
+		}
+		if p.journal.Held(stored, p.Head().LSN) == 0 {
+			return nil
+		}
+		if time.Since(since) > moveTimeout {
+			return p.notStored()
+		}
+		if _, err := p.disks.Hold(slowdown); err != nil { // It ends by itself.
+			return err
+		}
+		_ = uptime.Sleep(p.ctx, slowdown+poll/4)
+	}
+}
+
+func (p *production) notStored() error {
+	return fmt.Errorf("the latest writes cannot be stored as recovery points: %w", cmp.Or(p.storeStatus().LastError, context.DeadlineExceeded))
+}
+
+// handOver makes the disks read-only, stores their last writes, and commits the move.
+func (p *production) handOver(to redoubt.NodeID, paused time.Time) error {
+	ctx, cancel := context.WithTimeout(p.ctx, moveTimeout)
+	defer cancel()
+	head, err := p.freeze(ctx)
+	if err != nil {
+		return err
+	}
+	hostFollows := func() bool {
+		r := p.reverseStatus()
+		return r != nil && r.Connected && r.Acked < head
+	}
+	for p.store.Acked() < head || time.Since(paused) < hostWait && hostFollows() {
+		if uptime.Sleep(ctx, poll/4) != nil {
+			return p.notStored()
+		}
+	}
+	for {
+		g, s, doc, err := p.node.serving(p.Group, p.Epoch)
+		if err := cmp.Or(err, p.mayMove(g, s, to)); err != nil {
+			return err
+		}
+		s.Standby, s.Log, s.Generation, s.Hydrate = p.node.o.ID, "", p.ClientGeneration(), p.Hydrate
+		cmd := catalog.MoveProduction{Group: g.ID, Head: redoubt.Position{Epoch: p.Epoch, LSN: head}, To: to, Document: doc}
+		if err := p.node.proposeMove(ctx, cmd, s, NodeChange{From: p.node.o.ID, Paused: time.Since(paused)}); !errors.Is(err, redoubt.ErrExists) {
+			return err
+		}
+	}
+}
+
+// arrive opens the production that a move or a takeover has given to this node.
+func (mv *moves) arrive(g catalog.Group) error {
+	unlock, err := mv.lock(mv.ctx, g.ID)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	_, s, _, err := mv.serving(g.ID, g.Epoch)
+	if err != nil || !s.Pending {
+		return err
+	}
+	dir := mv.dir(Spec{Group: g.ID, ID: ProductionID(g.Epoch)})
+	if _, err := os.Stat(filepath.Join(dir, specFile)); err == nil {
+		return nil // reopen is responsible for it
+	}
+	_, err = mv.lifecycle.openProduction(mv.ctx, g, time.Unix(0, g.CommittedTime), s.Hydrate, true)
+	mv.registry.noteClosed(dir, err)
+	return err
+}
+
+// claim is called before a production is served. It completes a move or a takeover, and voids any
+// command that an earlier process of this node may have left in flight.
+func (op *opener) claim(ctx context.Context, in *Instance) error {
+	g, s, _, err := op.serving(in.Group, in.Epoch)
+	if err != nil {
+		return err
+	}
+	var recovered redoubt.LSN
+	if s.Pending && s.Log != "" {
+		if recovered, err = op.standby.replay(ctx, s.Log, in); err != nil {
+			return err
+		}
+	}
+	if s.Pending || s.MovingTo != "" || s.Standby != "" {
+		err := op.amendServing(ctx, g.ID, in.Epoch, func(now *Serving) {
+			if now.Pending {
+				now.Pending, now.Standby, now.Log = false, "", ""
+				now.Changes[len(now.Changes)-1].Recovered = recovered
+			} else if now.MovingTo != "" {
+				now.MovingTo, now.Error = "", "node "+string(op.o.ID)+" was restarted"
+			}
+			now.TakeoverError = ""
+			s = *now
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return in.mirror.resume(ctx, g, s)
+}

@@ -1,0 +1,224 @@
+package export
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+)
+
+const (
+	// takeoverAfter is how long a standby waits without a request. It must exceed leaseTime.
+	takeoverAfter = 5 * time.Second
+	// openingTime replaces it while the node responds and reports no fault, as during its start.
+	openingTime = 30 * time.Second
+	// settleTime is how long a standby must have been running with a leader. Before that, the
+	// silence may have been its own fault, or that of the whole site.
+	settleTime = 3 * renewEvery
+	drainRetry = 5 * time.Second
+)
+
+// watcher starts this node's part of moves and takeovers when the catalog or a silence calls for it.
+type watcher struct {
+	*moves
+	busy sync.Map // the watcherTasks that are running
+
+	revision uint64
+	groups   map[redoubt.GroupID]watched // those with a Serving document
+	steady   time.Time                   // since when there has been a leader
+	looked   time.Time
+}
+
+type watched struct {
+	Serving
+	since time.Time // when this node first saw this epoch and log
+}
+
+type watcherTask struct {
+	group redoubt.GroupID
+	epoch redoubt.Epoch
+	name  string
+}
+
+// watch runs until the manager is closed.
+func (mv *moves) watch() {
+	w, c := &watcher{moves: mv}, mv.o.Node.Catalog()
+	tick := time.NewTimer(0)
+	defer tick.Stop()
+	for {
+		changed := c.Changed()
+		if revision := c.DocumentRevision(); revision != w.revision {
+			w.revision = revision
+			w.load(c)
+			w.look(c)
+		}
+		select {
+		case <-changed:
+		case <-tick.C:
+			w.look(c)
+			w.relieveDraining(c)
+			tick.Reset(uptime.UntilTick(renewEvery))
+		case <-mv.ctx.Done():
+			return
+		}
+	}
+}
+
+func (w *watcher) load(c *catalog.Catalog) {
+	before := w.groups
+	w.groups = map[redoubt.GroupID]watched{}
+	for _, doc := range c.Documents(servingTable.Kind) {
+		if g, ok := c.Group(redoubt.GroupID(doc.Name)); ok {
+			next := watched{ServingOf(c, g), time.Now()}
+			if old := before[g.ID]; old.Epoch == next.Epoch && old.Log == next.Log {
+				next.since = old.since
+			}
+			w.groups[g.ID] = next
+		}
+	}
+}
+
+func (w *watcher) look(c *catalog.Catalog) {
+	if _, led := w.o.Node.Leader(); !led || time.Since(w.looked) > settleTime {
+		w.steady = time.Now()
+	}
+	w.looked = time.Now()
+	for id, s := range w.groups {
+		switch g, _ := c.Group(id); {
+		case g.Epoch != s.Epoch:
+		case exporter(g) == w.o.ID && s.Pending:
+			w.start(g, "open", func() error { return w.arrive(g) })
+		case exporter(g) == w.o.ID && s.MovingTo != "":
+			w.start(g, "hand over", func() error { return w.depart(g, s.MovingTo) })
+		case s.Standby != w.o.ID:
+		case time.Since(w.steady) >= settleTime && w.overdue(g, s):
+			w.start(g, "take over", func() error { return w.takeOver(g, s) })
+		case s.TakeoverError != "" && s.Log != "" && w.standby.silence(s.Log) < renewEvery:
+			w.start(g, "watch", func() error { return w.noteTakeoverError(g, "") })
+		}
+	}
+}
+
+// start runs a task in the background, unless it is running already.
+func (w *watcher) start(g catalog.Group, name string, task func() error) {
+	key := watcherTask{g.ID, g.Epoch, name}
+	if _, running := w.busy.LoadOrStore(key, true); running {
+		return
+	}
+	w.wg.Go(func() {
+		defer w.busy.Delete(key)
+		if err := task(); err != nil && w.ctx.Err() == nil && !errors.Is(err, redoubt.ErrFenced) {
+			w.complaints.Warn(w.o.Logger, w.o.Now(), name+string(g.ID), "cannot "+name+" the production disks", "group", string(g.ID), "err", err, "hint", redoubt.Hint(err))
+		}
+	})
+}
+
+// relieveDraining moves here the productions of draining nodes whose groups the leader has given to this node.
+func (w *watcher) relieveDraining(c *catalog.Catalog) {
+	for _, n := range c.Nodes() {
+		if n.State != catalog.NodeDraining || n.ID == w.o.ID || !w.o.Node.Alive(n.ID) {
+			continue
+		}
+		for _, g := range c.Groups() {
+			if exporter(g) == n.ID && g.Owner == w.o.ID && w.groups[g.ID].MovingTo == "" {
+				w.start(g, "move", func() error { return w.moveForDrain(g) })
+			}
+		}
+	}
+}
+
+func (mv *moves) moveForDrain(g catalog.Group) error {
+	s := ServingOf(mv.o.Node.Catalog(), g)
+	if s.Error != "" { // Each attempt may pause the clients.
+		_ = uptime.Sleep(mv.ctx, drainRetry)
+	}
+	n, _ := mv.o.Node.Catalog().Node(exporter(g))
+	if _, _, _, err := mv.serving(g.ID, g.Epoch); err != nil || n.State != catalog.NodeDraining {
+		return err
+	}
+	_, err := mv.Move(mv.ctx, g.ID)
+	if err != nil {
+		_ = mv.endMove(mv.ctx, g, "", err) // This only tells the operator.
+	}
+	return err
+}
+
+// overdue reports whether this node, as the standby, has waited long enough for the serving node.
+func (mv *moves) overdue(g catalog.Group, s watched) bool {
+	silence := time.Since(s.since)
+	if s.Log != "" {
+		silence = min(silence, mv.standby.silence(s.Log))
+	}
+	if mv.o.Node.Alive(exporter(g)) && mv.faults.Fault(g).Text == "" {
+		return silence >= openingTime
+	}
+	return silence >= takeoverAfter
+}
+
+// takeOver fences the serving node, provided that this one has everything that was flushed.
+func (mv *moves) takeOver(g catalog.Group, seen watched) error {
+	ctx, cancel := context.WithTimeout(mv.ctx, openingTime)
+	defer cancel()
+	if err := mv.o.Node.Barrier(ctx); err != nil {
+		return err
+	}
+	g, s, doc, err := mv.serving(g.ID, g.Epoch)
+	if err != nil || s.Standby != mv.o.ID || s.Log != seen.Log {
+		return err
+	}
+	from := exporter(g)
+	if !mv.o.Node.Alive(from) { // Otherwise the first read would wait for it.
+		mv.o.Store.Peers().GiveUp(from, redoubt.ErrUnavailable)
+	}
+	if err = mv.prepare(ctx, g, true); err == nil && !s.Pending {
+		_, err = mv.standby.readLog(s.Log, g.Committed.LSN, func(*redoubt.Write) error { return nil })
+	}
+	if err != nil {
+		if s.TakeoverError != clip(err.Error()) {
+			_ = mv.noteTakeoverError(g, clip(err.Error())) // The next attempt repeats this.
+		}
+		_ = uptime.Sleep(ctx, stepRetry)
+		return err
+	}
+	if !mv.overdue(g, seen) {
+		return nil
+	}
+	why := cmp.Or(mv.faults.Fault(g).Text, fmt.Sprintf("node %s did not respond in time", from))
+	change := NodeChange{From: from, Lost: !s.Pending}
+	if s.Standby, s.Error = "", clip(why); change.Lost {
+		s.Generation, s.Error = "", ""
+	}
+	if err := mv.proposeMove(ctx, catalog.MoveProduction{Group: g.ID, Head: g.Committed, To: mv.o.ID, Force: true, Document: doc}, s, change); err != nil {
+		return err
+	}
+	mv.o.Logger.Warn("took over the production disks", "group", string(g.ID), "from", from, "epoch", g.Epoch+1, "why", why)
+	return nil
+}
+
+func (mv *moves) noteTakeoverError(g catalog.Group, text string) error {
+	return mv.amendServing(mv.ctx, g.ID, g.Epoch, func(s *Serving) { s.TakeoverError = text })
+}
+
+// expectedTakeover returns a hint if a standby will take over from the group's node should that have failed.
+func (nd *node) expectedTakeover(g catalog.Group) string {
+	s := ServingOf(nd.o.Node.Catalog(), g)
+	if s.Standby == "" || s.TakeoverError != "" || !nd.o.Node.Alive(s.Standby) {
+		return ""
+	}
+	return fmt.Sprintf("node %s has all flushed writes, and reopens the disks by itself within ten seconds after node %s has stopped; see redoubt status %s", s.Standby, exporter(g), g.ID)
+}
+
+// recoveredByTakeover reports whether a standby has kept all writes of the former production s, which end at head.
+func (nd *node) recoveredByTakeover(s Spec, head redoubt.LSN) bool {
+	serving, _ := servingTable.Value(nd.o.Node.Catalog(), string(s.Group)) // If in doubt, they are kept.
+	stored, _ := nd.o.Node.Catalog().Head(s.Group, s.Epoch+1)
+	return serving.UUID == s.UUID && stored >= head &&
+		slices.ContainsFunc(serving.Changes, func(c NodeChange) bool { return c.Epoch == s.Epoch+1 && c.Recovered >= head })
+}
