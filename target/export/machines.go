@@ -13,7 +13,7 @@ import (
 type Machines interface {
 	// ShutDown comes before a failback freezes the disks; its error calls the failback off.
 	ShutDown(ctx context.Context, in *Instance) error
-	// Remove comes before the disks are deleted.
+	// Remove comes before the disks are deleted, also when they have moved to another node.
 	Remove(ctx context.Context, in *Instance)
 }
 
@@ -28,6 +28,14 @@ func (nd *node) removeMachine(in *Instance) {
 	if nd.o.Machines != nil {
 		nd.o.Machines.Remove(nd.ctx, in)
 	}
+}
+
+// RestartsMachines reports whether the group's VM is restarted elsewhere when its runner fails. That
+// is the case if the group's flushes are, or are meant to be, stored on the site.
+func (fo *failovers) RestartsMachines(id redoubt.GroupID) bool {
+	c := fo.o.Node.Catalog()
+	g, _ := c.Group(id)
+	return ServingOf(c, g).Standby != "" || fo.o.SiteFlush != nil && fo.o.SiteFlush(g)
 }
 
 // CancelUnused cancels the planned failover that opened in, provided that nothing was written to
@@ -46,7 +54,7 @@ func (fo *failovers) CancelUnused(ctx context.Context, in *Instance) error {
 	release := fo.jobs.driver.Reserve(string(in.Group), false) // Another command's job must not be interrupted.
 	_, err = fo.cancelIf(By(ctx, "redoubtd, because the VM did not start"), in.Group, release, func(g catalog.Group) error {
 		pending := g.Epoch == in.Epoch && g.State == catalog.StateFailoverCommitPending && fo.o.Node.Catalog().PlannedEpoch(g.ID) == g.Epoch
-		if !pending || in.Head().LSN != in.Point.LSN {
+		if !pending || in.Head().LSN != g.Promoted.LSN {
 			return &redoubt.Error{Op: "return production to host", Object: g.Source, Err: fmt.Errorf("the failover was committed or changed, or its disks have been written to: %w", redoubt.ErrState)}
 		}
 		return nil
@@ -60,7 +68,7 @@ func (in *Instance) Volume(disk string) (*blockdev.Volume, bool) { return in.dis
 // Writable reports whether the disks take writes.
 func (in *Instance) Writable() bool { return in.disks.ReadOnly() == nil }
 
-// ExportNames returns, by disk, the NBD names that no later instance on the socket has.
+// ExportNames returns, by disk, the NBD names that only instances of the same generation have.
 func (in *Instance) ExportNames() map[string]string {
 	names := map[string]string{}
 	for _, d := range in.Disks {

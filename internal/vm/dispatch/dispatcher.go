@@ -91,7 +91,8 @@ func (d *Dispatcher) Run(ctx context.Context) {
 			d.complain(ctx, "", d.sweep(ctx))
 		}
 	})
-	for range uptime.Aligned(ctx, fastPoll) {
+	for ticks := uptime.AlignedTicks(ctx, fastPoll); ctx.Err() == nil; {
+		revision := d.catalog.DocumentRevision()
 		for _, p := range d.placed() {
 			if in := d.instance(p); in != nil {
 				t := &tender{Dispatcher: d, in: in, heard: d.o.Now()}
@@ -99,6 +100,24 @@ func (d *Dispatcher) Run(ctx context.Context) {
 					wg.Go(func() { t.tend(ctx) })
 				}
 			}
+		}
+		d.awaitDocuments(ctx, revision, ticks)
+	}
+}
+
+// awaitDocuments returns at the next tick, or as soon as the catalog's documents differ from a
+// revision. Each step of a move changes a document, and a guest is waiting meanwhile.
+func (d *Dispatcher) awaitDocuments(ctx context.Context, revision uint64, ticks <-chan time.Time) {
+	for changed := d.catalog.Changed(); d.catalog.DocumentRevision() == revision; changed = d.catalog.Changed() {
+		if len(d.placed()) == 0 {
+			changed = nil // A site without running VMs need not wake up for every commit.
+		}
+		select {
+		case <-changed:
+		case <-ticks:
+			return
+		case <-ctx.Done():
+			return
 		}
 	}
 }
@@ -114,16 +133,6 @@ func (d *Dispatcher) Detach(ctx context.Context, work func(context.Context) erro
 		done <- work(ctx)
 	}()
 	return done
-}
-
-// instance returns the placement's export if it is open here.
-func (d *Dispatcher) instance(p *Placement) *export.Instance {
-	for _, in := range d.exports.Instances() {
-		if in.UUID == p.UUID && in.ID == p.Export {
-			return in
-		}
-	}
-	return nil
 }
 
 // sweep deletes the documents of exports and groups that are gone.

@@ -45,7 +45,7 @@ func (d *Dispatcher) ExpectFailback(ctx context.Context, id redoubt.GroupID, shu
 
 // ShutDown implements export.Machines.
 func (d *Dispatcher) ShutDown(ctx context.Context, in *export.Instance) error {
-	p, err := placements.Get(d.catalog, nameOf(in))
+	p, err := placements.Get(d.catalog, d.nameOf(in))
 	if err != nil || p == nil {
 		return err
 	}

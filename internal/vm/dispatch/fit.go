@@ -33,12 +33,21 @@ const (
 	unfitFor = 30 * time.Second
 )
 
-// try asks the runners that the mapping allows, all at once.
-func (d *Dispatcher) try(ctx context.Context, id redoubt.GroupID, def *vm.Definition, m runner.Mapping, test bool) []Fit {
-	names := d.Runners()
+// allowedRunners returns the runners that a mapping allows.
+func (d *Dispatcher) allowedRunners(m runner.Mapping) []string {
 	if only := m["runner"]; only != "" {
-		names = []string{only}
+		return []string{only}
 	}
+	return d.Runners()
+}
+
+// try asks the runners that the mapping allows.
+func (d *Dispatcher) try(ctx context.Context, id redoubt.GroupID, def *vm.Definition, m runner.Mapping, test bool) []Fit {
+	return d.tryAt(ctx, d.allowedRunners(m), id, def, m, test)
+}
+
+// tryAt asks the named runners, all at once.
+func (d *Dispatcher) tryAt(ctx context.Context, names []string, id redoubt.GroupID, def *vm.Definition, m runner.Mapping, test bool) []Fit {
 	if len(names) == 0 {
 		return lacking(id, "the secondary site has no runner: install libvirt on a node, or add a hypervisor with a token from redoubt token create --role runner")
 	}

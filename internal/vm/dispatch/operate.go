@@ -55,15 +55,18 @@ func (d *Dispatcher) Start(ctx context.Context, id redoubt.GroupID, name, at str
 	if err != nil {
 		return nil, err
 	}
-	fresh := d.newPlacement(g, cmp.Or(name, export.ProductionID(g.Epoch)), g.Epoch)
+	fresh := d.newPlacement(g, name, 0)
+	if _, s := d.serving(id); d.isProductionID(id, name) {
+		fresh.Export, fresh.Epoch = export.ProductionID(s.First), s.First
+	}
 	in := d.instance(fresh)
 	switch {
-	case in == nil:
+	case in == nil, in.Kind == export.KindFailover && fresh.Epoch == 0:
 		return nil, refuse(opStart, id, redoubt.ErrState, "run redoubt failover test, planned or unplanned, which opens the disks and starts the VM", "the VM's disks are not open on this node")
 	case at != "" && !slices.Contains(d.Runners(), at):
 		return nil, noRunner(at)
 	case in.Kind == export.KindTest:
-		fresh.Epoch, fresh.Network = 0, testNetwork(cmp.Or(in.Label, nameOf(in)))
+		fresh.Network = testNetwork(cmp.Or(in.Label, fresh.name()))
 	case d.failsBack(id):
 		return nil, refuse(opStart, id, redoubt.ErrState, "run redoubt job cancel "+string(id)+" to cancel the failback", "a failback of the group is in progress")
 	}
@@ -80,15 +83,16 @@ func (d *Dispatcher) Start(ctx context.Context, id redoubt.GroupID, name, at str
 			left, p.Pinned = *p, at
 			p.disown()
 			p.restart(d.o.Now())
-		case p.State == runner.Off, p.State == runner.Crashed, p.State == runner.Failed:
+		case p.off(), p.State == runner.Crashed, p.State == runner.Failed:
 			p.restart(d.o.Now())
 		}
 		return p
 	})
-	if err == nil {
-		d.remove(ctx, &left)
+	if err != nil {
+		return nil, err
 	}
-	return p, err
+	d.remove(ctx, &left)
+	return p.inEpoch(in.Epoch), nil
 }
 
 // movesTo reports whether an operator has named a runner other than the placement's.
@@ -156,16 +160,20 @@ func (p *Placement) pending() bool {
 // removeTime bounds how long the end of an export waits for its runner.
 const removeTime = 30 * time.Second
 
-// Remove implements export.Machines.
+// Remove implements export.Machines. It leaves a VM alone whose disks have only moved.
 func (d *Dispatcher) Remove(ctx context.Context, in *export.Instance) {
-	p, err := placements.Get(d.catalog, nameOf(in))
-	if p == nil {
-		d.complain(ctx, in.Group, err)
+	if d.movedOn(in) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, removeTime)
 	defer cancel()
-	// First, so that an order that is on its way gets no definition.
-	d.complain(ctx, in.Group, amend(ctx, d, placements, p.name(), func(last *Placement) *Placement { p = cmp.Or(last, p); return nil }))
-	d.remove(ctx, p)
+	for _, p := range d.placed() {
+		// The catalog no longer says in which epoch an ended production began.
+		earlier := in.Kind == export.KindFailover && p.Epoch != 0 && p.Epoch < in.Epoch
+		if p.UUID == in.UUID && (p.Export == in.ID || earlier) {
+			// First, so that an order that is on its way gets no definition.
+			d.complain(ctx, in.Group, amend(ctx, d, placements, p.name(), func(last *Placement) *Placement { p = cmp.Or(last, p); return nil }))
+			d.remove(ctx, p)
+		}
+	}
 }

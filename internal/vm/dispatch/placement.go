@@ -22,13 +22,19 @@ type Placement struct {
 	Group  redoubt.GroupID `json:"group"`
 	UUID   string          `json:"uuid"`
 	Export string          `json:"export"`
-	Epoch  redoubt.Epoch   `json:"epoch,omitempty"` // of production; 0: a test
+	Epoch  redoubt.Epoch   `json:"epoch,omitempty"` // of the failover, also after the disks have moved; 0: a test
 
 	ID      string `json:"id"`
 	Runner  string `json:"runner,omitempty"`
 	Pinned  string `json:"pinned,omitempty"` // the runner that an operator has named
 	Boot    string `json:"boot,omitempty"`   // of the host that has the disks, when the runner was chosen
 	Network string `json:"network,omitempty"`
+	// Generation is that of the production disks when the runner was chosen. It is empty for tests
+	// and in placements of older versions, for which Boot decides. See mayContinue.
+	Generation string `json:"generation,omitempty"`
+	// LostRunner is the last runner that was replaced because it did not respond, and LostAt says when.
+	LostRunner string    `json:"lost_runner,omitempty"`
+	LostAt     time.Time `json:"lost_at,omitzero"`
 
 	Start int       `json:"start"` // runner.Order.Start
 	Asked time.Time `json:"asked"` // for this start
@@ -37,6 +43,8 @@ type Placement struct {
 	Abandoned bool `json:"abandoned,omitempty"`
 	// Tentative is set until the VM of a planned failover has started. See tender.settle.
 	Tentative bool `json:"tentative,omitempty"`
+	// WasOff says that the VM had been shut down when its runner became unreachable.
+	WasOff bool `json:"was_off,omitempty"`
 
 	runner.Report
 	Hint       string        `json:"hint,omitempty"`
@@ -46,8 +54,17 @@ type Placement struct {
 
 var placements = document.Versioned[Placement]("machine-placement") // by UUID/EXPORT
 
-func (p *Placement) name() string       { return p.UUID + "/" + p.Export }
-func nameOf(in *export.Instance) string { return in.UUID + "/" + in.ID }
+func (p *Placement) name() string {
+	if p.Epoch != 0 {
+		return p.UUID + "/" + export.ProductionID(p.Epoch)
+	}
+	return p.UUID + "/" + p.Export
+}
+
+// off reports whether the VM had been shut down when it was last seen.
+func (p *Placement) off() bool {
+	return p.State == runner.Off || p.State == runner.Unreachable && p.WasOff
+}
 
 // Runs reports whether the guest was running when it was last seen. p may be nil.
 func (p *Placement) Runs() bool {
@@ -87,11 +104,11 @@ func (d *Dispatcher) update(ctx context.Context, p *Placement, change func(*Plac
 
 // over reports whether the catalog shows that the export has ended.
 func (d *Dispatcher) over(p *Placement) bool {
-	switch g, _ := d.catalog.Group(p.Group); {
+	switch g, s := d.serving(p.Group); {
 	case g.UUID != p.UUID:
 		return true
 	case p.Epoch != 0:
-		return p.Epoch < g.Epoch || p.Epoch == g.Epoch && g.Writer == catalog.SourceWriter(g.Source)
+		return p.Epoch <= g.Epoch && (p.Epoch != s.First || g.Writer == catalog.SourceWriter(g.Source))
 	}
 	return !slices.ContainsFunc(d.catalog.Retention(p.Group).Pins, func(pin catalog.Pin) bool { return pin.Name == p.Export })
 }
@@ -108,22 +125,43 @@ func (d *Dispatcher) placed() []*Placement {
 }
 
 // Placements returns those of a group's open exports, as this node knows them. Do not change them.
+// Export is the current ID of the export, which differs from the stored one after a move.
 func (d *Dispatcher) Placements(id redoubt.GroupID) (out []*Placement) {
 	for _, p := range d.placed() {
 		if p.Group != id || d.over(p) {
 			continue
 		}
 		if g, _ := d.catalog.Group(id); p.Epoch <= g.Epoch {
-			out = append(out, p)
+			out = append(out, p.inEpoch(g.Epoch))
 		}
 	}
 	return out
 }
 
+// inEpoch returns a copy of p with the ID that its export has in an epoch of the group.
+func (p *Placement) inEpoch(e redoubt.Epoch) *Placement {
+	out := *p
+	if p.Epoch != 0 {
+		out.Export = export.ProductionID(e)
+	}
+	return &out
+}
+
+// isProductionID reports whether name is empty, or an ID that the group's production has had since its failover.
+func (d *Dispatcher) isProductionID(id redoubt.GroupID, name string) bool {
+	g, s := d.serving(id)
+	for e := s.First; name != "" && e <= g.Epoch; e++ {
+		if name == export.ProductionID(e) {
+			return true
+		}
+	}
+	return name == ""
+}
+
 // Placement returns that of an export, or of production if export is empty; nil if there is none.
 func (d *Dispatcher) Placement(id redoubt.GroupID, export string) *Placement {
 	for _, p := range d.Placements(id) {
-		if p.Export == export || export == "" && p.Epoch != 0 {
+		if p.Export == export || p.Epoch != 0 && d.isProductionID(id, export) {
 			return p
 		}
 	}

@@ -18,6 +18,8 @@ type host struct {
 	Role pki.Role `json:"role"`
 	Name string   `json:"name"`
 	Addr string   `json:"addr"`
+
+	StaysUp bool `json:"stays_up,omitempty"` // as in its last runner.Hello
 }
 
 var hosts = document.Versioned[host]("runner") // by name
@@ -45,7 +47,7 @@ func (d *Dispatcher) hello(ctx context.Context, peer pki.Identity, h runner.Hell
 	if _, _, err := net.SplitHostPort(h.Addr); err != nil || len(h.Addr) > 300 {
 		return nil, &redoubt.Error{Op: "register runner", Object: peer.Name, Err: redoubt.ErrInvalid, Hint: "set advertise in the runner's configuration to HOST:PORT"}
 	}
-	if err := put(ctx, d, hosts, peer.Name, &host{peer.Role, peer.Name, h.Addr}); err != nil {
+	if err := put(ctx, d, hosts, peer.Name, &host{peer.Role, peer.Name, h.Addr, h.StaysUp}); err != nil {
 		return nil, err
 	}
 	for _, doc := range d.catalog.Documents(placements.Kind) { // up to date since put

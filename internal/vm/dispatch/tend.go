@@ -3,6 +3,7 @@ package dispatch
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"reflect"
 	"slices"
@@ -32,6 +33,7 @@ type tender struct {
 	turn      sync.Mutex
 	looked    time.Time
 	heard     time.Time // from its runner
+	silent    time.Time // since when its runner has shown no sign of life; zero if it has
 	collected time.Time
 	failing   time.Time // when a tentative start was first seen to fail
 }
@@ -46,7 +48,7 @@ func (t *tender) tend(ctx context.Context) {
 func (t *tender) look(ctx context.Context) (goOn bool) {
 	t.turn.Lock()
 	defer t.turn.Unlock()
-	p, err := placements.Get(t.catalog, nameOf(t.in))
+	p, err := placements.Get(t.catalog, t.nameOf(t.in))
 	if err != nil {
 		t.complain(ctx, t.in.Group, err)
 		return true
@@ -79,36 +81,52 @@ func (t *tender) step(ctx context.Context, p *Placement) error {
 		return err
 	case p.Halted:
 		return t.resume(ctx, p)
-	case p.Runner != "" && p.Boot != t.o.Boot && p.State != runner.Off:
-		// Writes that the guest has not flushed are gone, so it needs a power cut too.
-		t.salvage(ctx, p, t.in)
-		t.remove(ctx, p)
-		return t.update(ctx, p, func(p *Placement) { p.disown(); p.restart(t.o.Now()) })
+	case p.Runner != "" && !p.mayContinue(t.in, t.o.Boot) && !p.off():
+		return t.powerCycle(ctx, p, m)
 	case p.Runner == "":
 		if err := t.place(ctx, p, m); err != nil {
 			return t.record(ctx, p, func(p *Placement) { p.fail(runner.Failed, err) })
 		}
 		return nil
 	}
-	report, err := call[runner.Report](ctx, t.Dispatcher, p.Runner, runner.MethodRun, runner.Order{
-		ID: p.ID, Start: p.Start, Group: string(p.Group), Node: netmux.At(t.o.Node.ID(), t.o.Advertise), Exports: t.in.ExportNames(), Test: p.test(), Network: p.Network, Mapping: m})
-	switch now := t.o.Now(); {
-	case err == nil:
-		t.heard = now
-		if seen := (&Placement{Report: report}); p.Tentative && seen.Runs() {
-			t.NoteArrival(ctx, p.Group, p.Epoch)
+	order := runner.Order{ID: p.ID, Start: p.Start, Group: string(p.Group), Node: netmux.At(t.o.Node.ID(), t.o.Advertise), Exports: t.in.ExportNames(), Test: p.test(), Network: p.Network, Mapping: m}
+	if p.Epoch != 0 {
+		order.Epoch = t.in.Epoch
+		if p.Generation == "" && p.mayContinue(t.in, t.o.Boot) { // An older version has placed the VM.
+			t.complain(ctx, p.Group, t.update(ctx, p, func(p *Placement) { p.bind(t.in, t.o.Boot) }))
 		}
-		if p.collects(report.State, now.Sub(t.collected)) {
-			t.collected = now
-			t.complain(ctx, p.Group, t.collect(ctx, p, t.in)) // for a start at another runner
-		}
-		return t.record(ctx, p, func(p *Placement) { p.see(report, now, m.ReadyLimit()) })
-	case now.Sub(t.heard) > silence:
-		return t.record(ctx, p, func(p *Placement) {
-			p.fail(runner.Unreachable, &redoubt.Error{Op: "contact runner", Object: p.Runner, Err: err, Hint: "if the runner has failed, start the VM on another one: " + p.startIt() + " --runner OTHER"})
-		})
 	}
-	return nil
+	report, err := call[runner.Report](ctx, t.Dispatcher, p.Runner, runner.MethodRun, order)
+	if err != nil {
+		return t.orderFailed(ctx, p, m, err)
+	}
+	now := t.o.Now()
+	t.heard, t.silent = now, time.Time{}
+	if seen := (&Placement{Report: report}); p.Tentative && seen.Runs() {
+		t.NoteArrival(ctx, p.Group, p.Epoch)
+	}
+	if p.collects(report.State, now.Sub(t.collected)) {
+		t.collected = now
+		t.complain(ctx, p.Group, t.collect(ctx, p, t.in)) // for a start at another runner
+	}
+	return t.record(ctx, p, func(p *Placement) { p.see(report, now, m.ReadyLimit()) })
+}
+
+func (t *tender) orderFailed(ctx context.Context, p *Placement, m runner.Mapping, cause error) error {
+	replaced, err := t.replaceIfLost(ctx, p, m)
+	if replaced || t.o.Now().Sub(t.heard) <= silence {
+		return err
+	}
+	return errors.Join(err, t.unreachable(ctx, p, cause))
+}
+
+// update is Dispatcher.update, but changes nothing after the disks have left this tender's export.
+func (t *tender) update(ctx context.Context, p *Placement, change func(*Placement)) error {
+	return t.Dispatcher.update(ctx, p, func(p *Placement) {
+		if !t.movedOn(t.in) {
+			change(p)
+		}
+	})
 }
 
 // collects reports whether it is time for collect, when the runner says s.
@@ -166,6 +184,7 @@ func (p *Placement) restartsAfterCrash(now time.Time, limit time.Duration) bool 
 }
 
 func (p *Placement) fail(s runner.State, err error) {
+	p.WasOff = p.off()
 	p.State, p.Problem, p.Hint = s, redoubt.Clip(err.Error(), maxProblem), redoubt.Hint(err)
 }
 
@@ -196,28 +215,47 @@ func (t *tender) place(ctx context.Context, p *Placement, m runner.Mapping) erro
 	if why := unfit(fits); why != "" {
 		return refuse(opStart, p.Group, redoubt.ErrState, "the VM's disks are open, and it starts automatically once the problem is fixed", "%s", why)
 	}
+	return t.assign(ctx, p, fits)
+}
+
+// assign gives the VM to the best of the runners, once nothing else uses its disks.
+func (t *tender) assign(ctx context.Context, p *Placement, fits []Fit) error {
 	if err := t.makeWay(ctx, p); err != nil {
 		return err
 	}
-	t.heard = t.o.Now()
+	t.heard, t.silent = t.o.Now(), time.Time{}
 	return t.o.Node.Amend(ctx, func(c *catalog.Catalog) ([]catalog.Document, error) {
 		turn := c.Documents(hosts.Kind)[:1] // put as it is: nodes choose one after the other
 		placed, err := placements.All(c)
 		if err != nil {
 			return nil, err
 		}
-		name, err := choose(p, fits, slices.DeleteFunc(placed, t.over), string(t.o.Node.ID()))
+		name, err := choose(p, t.avoidDraining(p, fits), slices.DeleteFunc(placed, t.over), string(t.o.Node.ID()))
 		if err != nil {
 			return nil, err
 		}
 		docs, err := placements.Edit(c, p.name(), func(now *Placement) *Placement {
-			if now != nil && now.ID == p.ID && !now.Halted {
-				now.Runner, now.Boot, now.Report, now.Hint = name, t.o.Boot, runner.Report{State: runner.Starting}, ""
+			// After a move, two nodes may be here at once. The second must not give the same ID to another runner.
+			if unassigned := now != nil && now.ID == p.ID && now.Runner == ""; unassigned && !now.Halted {
+				now.bind(t.in, t.o.Boot)
+				now.Runner, now.Report, now.Hint = name, runner.Report{State: runner.Starting}, ""
 			}
 			return now
 		})
 		return append(turn, docs...), err
 	})
+}
+
+// avoidDraining keeps a production VM off the nodes that are being drained, unless no other runner fits.
+func (d *Dispatcher) avoidDraining(p *Placement, fits []Fit) []Fit {
+	staying := slices.DeleteFunc(slices.Clone(fits), func(f Fit) bool {
+		n, known := d.catalog.Node(redoubt.NodeID(f.Runner))
+		return len(f.Lacks) > 0 || known && n.State == catalog.NodeDraining
+	})
+	if p.Epoch == 0 || len(staying) == 0 {
+		return fits
+	}
+	return staying
 }
 
 // makeWay ends the machine's predecessors, and refuses disks that still have a user.

@@ -16,7 +16,7 @@ const startGrace = 25 * time.Second
 // settle cancels a planned failover whose VM does not start, so that its host starts it again. If
 // that is impossible or would discard writes, the failover stands and the runner keeps trying.
 func (t *tender) settle(ctx context.Context) error {
-	p, err := placements.Get(t.catalog, nameOf(t.in))
+	p, err := placements.Get(t.catalog, t.nameOf(t.in))
 	if failing := p != nil && p.Tentative && p.State != runner.Starting; !failing {
 		return err
 	}

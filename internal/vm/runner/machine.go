@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -33,8 +32,8 @@ type machine struct {
 	r                  *Runner
 	libvirt            *libvirt.Conn
 	id, group, network string
-	node               atomic.Pointer[string] // Order.Node
-	left               bool                   // its network; under Runner.networks
+	router             router
+	left               bool // its network; under Runner.networks
 
 	mu sync.Mutex // held through each call
 	record
@@ -66,11 +65,15 @@ func isOff(d *libvirt.Domain) bool { return d == nil || d.State == libvirt.Off }
 
 // runOrder starts the VM unless the order has already been carried out, and reports its state.
 func (m *machine) runOrder(ctx context.Context, o Order) (Report, error) {
-	if o.Start != m.Start || !maps.Equal(o.Mapping, m.Mapping) || m.r.o.Now().Sub(m.failedAt) > retryStart {
+	changed := o.Start != m.Start || o.Epoch != m.Epoch || !maps.Equal(o.Mapping, m.Mapping)
+	if changed || m.r.o.Now().Sub(m.failedAt) > retryStart {
 		m.failure = nil
 	}
+	moved := o.Epoch != m.Epoch && m.Started != 0
 	m.Order = o
-	m.node.Store(&o.Node)
+	if moved { // The next order would also tell a restarted daemon where the disks are, but later.
+		m.r.complain(ctx, "cannot record which node serves the disks of a VM", m.save())
+	}
 	d, err := m.inspect(ctx)
 	switch {
 	case err != nil || m.Started >= o.Start:

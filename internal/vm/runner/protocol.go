@@ -4,7 +4,10 @@
 // domain is built from a list of what is allowed. docs/guides/runners.md is the manual.
 package runner
 
-import "github.com/redoubt-dr/redoubt/internal/vm"
+import (
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/vm"
+)
 
 // What a master target asks of a runner, and with the last two a runner of the site. Each
 // may be asked again.
@@ -24,6 +27,9 @@ const (
 type Hello struct {
 	Addr  string   `json:"addr"`
 	Holds []string `json:"holds"` // Order.ID of its machines
+	// StaysUp promises another Hello, without StaysUp, before the daemon stops on purpose. The site
+	// can then tell a failure from a restart or an upgrade. Older runners never set it.
+	StaysUp bool `json:"stays_up,omitempty"`
 }
 
 // Trial asks whether a machine could start.
@@ -52,6 +58,7 @@ type Order struct {
 	Start   int               `json:"start"` // it is started once for each value, from 1
 	Group   string            `json:"group"`
 	Node    string            `json:"node"`              // that has the disks, as NAME@HOST:PORT
+	Epoch   redoubt.Epoch     `json:"epoch,omitempty"`   // in which Node serves production; 0 for a test, and from older nodes
 	Exports map[string]string `json:"exports"`           // NBD names, by disk of the group
 	Test    string            `json:"test,omitempty"`    // the test failover; empty: production
 	Network string            `json:"network,omitempty"` // of the test
@@ -90,5 +97,6 @@ const IDLength = 16
 // A tunnel begins with one of these bytes and an Order.ID.
 const (
 	TunnelDisks      = 'N' // NBD follows
+	TunnelEpoch      = 'E' // Order.Epoch follows (8 bytes, little-endian), and then NBD
 	TunnelDefinition = 'D' // the answer is a vm.Definition by encoding/gob
 )

@@ -27,6 +27,9 @@ const (
 	helloIdle = time.Minute
 )
 
+// announceTimeout limits how long an unreachable site delays the stop of the daemon.
+const announceTimeout = 5 * time.Second
+
 // Options are what a Runner needs; all are required.
 type Options struct {
 	Libvirt   *libvirt.Conn
@@ -84,7 +87,7 @@ func Open(o Options) *Runner {
 // hold returns the machine of a record, which it takes unless there is one.
 func (r *Runner) hold(rec record) *machine {
 	m := &machine{r: r, libvirt: r.o.Libvirt, id: rec.ID, group: rec.Group, network: rec.Network, record: rec}
-	m.node.Store(&rec.Node)
+	m.router.follow(rec.Order)
 	held, _ := r.machines.LoadOrStore(m.id, m)
 	return held.(*machine)
 }
@@ -149,6 +152,10 @@ func (r *Runner) runOrder(ctx context.Context, o Order) (Report, error) {
 		return Report{}, &redoubt.Error{Op: "run the VM with the ID", Object: o.ID, Err: redoubt.ErrInvalid}
 	}
 	m := r.hold(record{Order: o})
+	// This comes before the lock, whose holder may be waiting for a QEMU that waits for its disks.
+	if !m.router.follow(o) {
+		return Report{}, &redoubt.Error{Op: "run a VM on the disks of node", Object: o.Node, Err: redoubt.ErrFenced}
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.broken != nil {
@@ -166,9 +173,10 @@ func (r *Runner) remove(ctx context.Context, id string) error {
 
 // Run tells the site of this runner, and removes the machines that are over, until ctx is done.
 func (r *Runner) Run(ctx context.Context) {
+	defer r.announceStop(ctx)
 	began, heard := r.o.Now(), time.Time{}
 	for pause := time.Duration(0); uptime.Sleep(ctx, pause) == nil; pause = min(2*pause+helloBusy/16, helloBusy) {
-		hello := Hello{Addr: r.o.Advertise}
+		hello := Hello{Addr: r.o.Advertise, StaysUp: true}
 		for _, m := range r.all() {
 			hello.Holds = append(hello.Holds, m.id)
 		}
@@ -186,6 +194,18 @@ func (r *Runner) Run(ctx context.Context) {
 		for _, id := range over {
 			r.complain(ctx, "cannot remove a VM whose failover or test has ended", r.remove(ctx, id))
 		}
+	}
+}
+
+// announceStop tells the site that the daemon is stopping on purpose, and that its VMs keep running.
+func (r *Runner) announceStop(ctx context.Context) {
+	if len(r.all()) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), announceTimeout)
+	defer cancel()
+	if err := r.o.Site(ctx, MethodHello, Hello{Addr: r.o.Advertise}, new([]string)); err != nil {
+		r.o.Logger.Warn("cannot tell the secondary site that this runner is stopping; its VMs may be restarted on other runners", "err", err)
 	}
 }
 
