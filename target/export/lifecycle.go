@@ -180,6 +180,7 @@ func (lc *lifecycle) adopt(in *Instance, g catalog.Group) error {
 	p.startVerifying(&lc.monitor, &lc.pacer)
 	p.wg.Go(p.follow)
 	lc.registry.addProduction(p)
+	lc.announceProduction()
 	if g.State == catalog.StateReverseReplicating {
 		_, err = p.startReverse(g)
 	}

@@ -30,6 +30,21 @@ func (nd *node) removeMachine(in *Instance) {
 	}
 }
 
+// announceProduction tells Machines of a new production, if it has the optional method Opened.
+func (nd *node) announceProduction() {
+	if m, ok := nd.o.Machines.(interface{ Opened() }); ok {
+		m.Opened()
+	}
+}
+
+// ProductionEnded reports whether the production of the failover that began an epoch has certainly
+// ended. Its VM is then destroyed, so a document that cannot be read does not count.
+func ProductionEnded(c *catalog.Catalog, g catalog.Group, first redoubt.Epoch) bool {
+	s, _, err := readServing(c, g)
+	replaced := err == nil && s.First != first
+	return first <= g.Epoch && (replaced || g.Writer == catalog.SourceWriter(g.Source))
+}
+
 // RestartsMachines reports whether the group's VM is restarted elsewhere when its runner fails. That
 // is the case if the group's flushes are, or are meant to be, stored on the site.
 func (fo *failovers) RestartsMachines(id redoubt.GroupID) bool {

@@ -14,6 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/base/complaint"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
@@ -53,6 +54,7 @@ type Dispatcher struct {
 	exports    *export.Manager
 	complaints complaint.Causes
 	tended     sync.Map // *tender, by *export.Instance
+	opened     bell.Bell
 	redefining sync.Mutex
 	tunnels    sync.Map        // *tunnel
 	life       context.Context // ends when Run returns
@@ -66,7 +68,7 @@ type Dispatcher struct {
 // New returns a Dispatcher that is good as export.Options.Machines. All else needs Attach.
 func New(o Options) *Dispatcher {
 	life, stop := context.WithCancel(context.Background())
-	return &Dispatcher{o: o, catalog: o.Node.Catalog(), life: life, stop: stop}
+	return &Dispatcher{o: o, catalog: o.Node.Catalog(), opened: bell.New(), life: life, stop: stop}
 }
 
 // Attach gives it this node's exports.
@@ -91,8 +93,7 @@ func (d *Dispatcher) Run(ctx context.Context) {
 			d.complain(ctx, "", d.sweep(ctx))
 		}
 	})
-	for ticks := uptime.AlignedTicks(ctx, fastPoll); ctx.Err() == nil; {
-		revision := d.catalog.DocumentRevision()
+	for ticks := uptime.AlignedTicks(ctx, fastPoll); d.opened.Wait(ctx, ticks); {
 		for _, p := range d.placed() {
 			if in := d.instance(p); in != nil {
 				t := &tender{Dispatcher: d, in: in, heard: d.o.Now()}
@@ -101,26 +102,11 @@ func (d *Dispatcher) Run(ctx context.Context) {
 				}
 			}
 		}
-		d.awaitDocuments(ctx, revision, ticks)
 	}
 }
 
-// awaitDocuments returns at the next tick, or as soon as the catalog's documents differ from a
-// revision. Each step of a move changes a document, and a guest is waiting meanwhile.
-func (d *Dispatcher) awaitDocuments(ctx context.Context, revision uint64, ticks <-chan time.Time) {
-	for changed := d.catalog.Changed(); d.catalog.DocumentRevision() == revision; changed = d.catalog.Changed() {
-		if len(d.placed()) == 0 {
-			changed = nil // A site without running VMs need not wake up for every commit.
-		}
-		select {
-		case <-changed:
-		case <-ticks:
-			return
-		case <-ctx.Done():
-			return
-		}
-	}
-}
+// Opened makes Run look at the exports at once, because after a move a guest is waiting for its disks.
+func (d *Dispatcher) Opened() { d.opened.Ring() }
 
 // Detach runs work in the background with the values of ctx, and cancels it only when the
 // Dispatcher stops. The channel receives its result.

@@ -104,11 +104,11 @@ func (d *Dispatcher) update(ctx context.Context, p *Placement, change func(*Plac
 
 // over reports whether the catalog shows that the export has ended.
 func (d *Dispatcher) over(p *Placement) bool {
-	switch g, s := d.serving(p.Group); {
+	switch g, _ := d.catalog.Group(p.Group); {
 	case g.UUID != p.UUID:
 		return true
 	case p.Epoch != 0:
-		return p.Epoch <= g.Epoch && (p.Epoch != s.First || g.Writer == catalog.SourceWriter(g.Source))
+		return export.ProductionEnded(d.catalog, g, p.Epoch)
 	}
 	return !slices.ContainsFunc(d.catalog.Retention(p.Group).Pins, func(pin catalog.Pin) bool { return pin.Name == p.Export })
 }

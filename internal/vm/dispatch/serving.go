@@ -49,7 +49,7 @@ func (d *Dispatcher) instance(p *Placement) *export.Instance {
 	id := p.Export
 	if p.Epoch != 0 {
 		_, s := d.serving(p.Group)
-		if s.First != p.Epoch || s.Pending {
+		if s.First != p.Epoch {
 			return nil
 		}
 		id = export.ProductionID(s.Epoch)
