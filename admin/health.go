@@ -98,13 +98,21 @@ func (h *assessment) add(r health.Reason) { h.reasons = append(h.reasons, health
 
 // writer: production is at a master target that is not there.
 func (h *assessment) writer(down string) {
-	switch {
-	case down == "":
-	case h.g.GetState() == states.FailoverCommitPending:
-		h.add(health.WriterDownUncommitted.For(h.id(), down))
-	default:
-		h.add(health.WriterDown.For(h.id(), down))
+	if down == "" {
+		return
 	}
+	p, r := h.g.GetProduction(), health.WriterDown.For(h.id(), down)
+	if h.g.GetState() == states.FailoverCommitPending {
+		r = health.WriterDownUncommitted.For(h.id(), down)
+	}
+	switch {
+	case p.GetStandby() == "":
+	case p.TakeoverError == "":
+		r = health.WriterDownWithStandby.For(h.id(), down)
+	default:
+		r.Text += "; standby " + p.Standby + " cannot take over: " + p.TakeoverError
+	}
+	h.add(r)
 }
 
 // broken: what failed and stays failed until an operator acts.

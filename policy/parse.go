@@ -61,6 +61,10 @@ type text struct {
 
 	RPO *config.Duration `yaml:"rpo"`
 
+	Production struct {
+		Flush *string `yaml:"flush"`
+	} `yaml:"production"`
+
 	DetectionOff []string `yaml:"detection_off"`
 
 	Archive *archiveText `yaml:"archive"`
@@ -136,6 +140,7 @@ func (r *reader) read() config.Faults {
 	r.take(config.CheckLabels("match.groups", r.Match.Groups))
 	r.settings()
 	r.rpo()
+	r.flush()
 	r.detection()
 	r.archive()
 	r.retention()

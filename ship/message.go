@@ -62,6 +62,9 @@ type Hello struct {
 	// DiffersAt, if not 0, says that the last Welcome showed a record with this LSN that is not the
 	// sender's: the disks must be compared. Set by the Sender.
 	DiffersAt redoubt.LSN `json:"differs_at,omitempty"`
+	// FirstEpoch is, with Reverse, the epoch that the failover began. The epochs after it only changed
+	// the node that serves the disks. An older version sends 0.
+	FirstEpoch redoubt.Epoch `json:"first_epoch,omitempty"`
 	// DisksChanged says that early records may have been written for other disks or sizes than Disks.
 	DisksChanged bool `json:"changed,omitempty"`
 	// LacksGapList says that the last Welcome showed a gap whose changed blocks the sender does not
@@ -137,6 +140,8 @@ type Welcome struct {
 	Answer     *Answer          `json:"answer,omitempty"`    // to Ask; a receiver that does not know Ask gives none
 	UUID       string           `json:"uuid,omitempty"`      // of the group, if the sender has another one
 	Journal    string           `json:"journal,omitempty"`   // of a replica: names its journal
+	// FirstEpoch is as in Hello, or Epoch if the group has not failed over. Only a node sends it.
+	FirstEpoch redoubt.Epoch `json:"first_epoch,omitempty"`
 	// Unknown says that this side does not know what its disks differ in: they hold
 	// a part of a copy, or are not those that its journal wrote to.
 	Unknown bool `json:"unknown,omitempty"`

@@ -74,7 +74,8 @@ func (c *contact) strangerTo(w ship.Welcome) bool {
 }
 
 // repeat notes that the lineage has gone on since the fence fell: another
-// recovery point was chosen, and the receipt is for that one.
+// recovery point was chosen, and the receipt is for that one. Or production has only
+// changed nodes, and the receipt stays.
 func (m fenced) repeat(w ship.Welcome) {
 	m.authority.step.Lock()
 	defer m.authority.step.Unlock()
@@ -82,11 +83,12 @@ func (m fenced) repeat(w ship.Welcome) {
 	if r.Mode != ModeFenced || w.Lineage.Current() <= r.FencedBy.Current() {
 		return
 	}
+	sameFailover := r.knowsFailover(w.FirstEpoch)
 	r, err := r.after(evRepeated, cause{lineage: w.Lineage, reason: w.Reason})
 	if r.Moved = m.movedAway(w); err == nil {
 		err = m.authority.amend(r)
 	}
-	if err == nil {
+	if err == nil && !sameFailover {
 		err = m.receipts.keep(nil)
 	}
 	if err != nil {

@@ -47,7 +47,7 @@ func (m follower) run(ctx context.Context) {
 		_ = m.roster.checkNumbers(w.Disks, w.NextDisk) // Group.Blocked reports it before reverse replication is tried
 		if m.authority.Role().Mode == ModeReplica && states.Writer(w.Writer).IsNode() {
 			m.authority.step.Lock()
-			m.receipts.overtaken(w.Lineage)
+			m.receipts.overtaken(w.Lineage, w.FirstEpoch)
 			m.authority.step.Unlock()
 		}
 		if m.tryTakeover(w) {

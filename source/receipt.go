@@ -128,11 +128,13 @@ func (rs *receipts) ensure() {
 }
 
 // overtaken is ensure for a replica too, when a master target writes the last epoch of l: if that
-// is a later one, the node that it followed was lost. The caller holds step.
-func (rs *receipts) overtaken(l redoubt.Lineage) {
+// is a later one, the node that it followed was lost. If production has only changed nodes since the
+// failover that began the epoch first, the receipt of that failover stays. The caller holds step.
+func (rs *receipts) overtaken(l redoubt.Lineage, first redoubt.Epoch) {
 	rs.ensure()
 	role, head := rs.authority.Role(), rs.journal.Head()
-	if role.wholeReplica(head.LSN) && l.Current() > role.Epoch && head.Epoch == role.Epoch {
+	newFailover := l.Current() > role.Epoch && !role.knowsFailover(first)
+	if role.wholeReplica(head.LSN) && newFailover && head.Epoch == role.Epoch {
 		rs.ensureFor(role, l)
 	}
 }

@@ -31,7 +31,7 @@ func (h *Host) Hello(ctx context.Context, peer pki.Identity, hello ship.Hello) (
 	if err := hello.Lineage.Validate(); err != nil {
 		return ship.Welcome{}, nil, err
 	}
-	if hello.Lineage.Current() != hello.Epoch {
+	if hello.Lineage.Current() != hello.Epoch || hello.FirstEpoch > hello.Epoch {
 		return deny(redoubt.ErrInvalid, "the reverse replication request is inconsistent: it gives two different numbers for the current epoch")
 	}
 	role := g.authority.Role()
@@ -105,7 +105,7 @@ func (m replica) open(peer pki.Identity, hello ship.Hello) (_ ship.Welcome, _ sh
 		}
 		here.head = m.journal.Head()
 	}
-	r := &reverse{group: m.Group, start: start, epoch: hello.Epoch, lineage: hello.Lineage, disks: hello.Disks, acks: make(chan reverseAck, 64), broken: make(chan error)}
+	r := &reverse{group: m.Group, start: start, epoch: hello.Epoch, first: hello.FirstEpoch, lineage: hello.Lineage, disks: hello.Disks, acks: make(chan reverseAck, 64), broken: make(chan error)}
 	m.swap(r)
 	go r.acknowledge()
 	// The stream is the sender's epoch; Committed says where this side is.
@@ -172,7 +172,7 @@ func (s side) meets(hello ship.Hello) (v reverseStart) {
 	_, leads := hello.Lineage.ForkFrom(mine)
 	v.unknown = r.Replaced || r.partialReplica(s.head.LSN) && mine == r.Epoch
 	v.mixture = v.unknown && r.Mode == ModeReplica
-	overtaken := r.Mode == ModeReplica && r.Epoch < hello.Epoch // its writer is lost: equal LSNs prove nothing
+	overtaken := r.Mode == ModeReplica && r.Epoch < hello.Epoch && !r.knowsFailover(hello.FirstEpoch) // its writer is lost: equal LSNs prove nothing
 	resumes := r.Mode == ModeReplica && r.Epoch == hello.Epoch && mine == hello.Epoch
 	known := !s.foreign && !s.inDoubt
 	switch {
@@ -229,7 +229,7 @@ func beginsAt(l redoubt.Lineage, e redoubt.Epoch, p redoubt.Position) bool {
 // caller holds step.
 func (m replica) follow(hello ship.Hello) error {
 	head := m.journal.Head().LSN
-	m.receipts.overtaken(hello.Lineage)
+	m.receipts.overtaken(hello.Lineage, hello.FirstEpoch)
 	if err := m.flush(head); err != nil {
 		return err
 	}

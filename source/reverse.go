@@ -15,6 +15,7 @@ type reverse struct {
 	group   *Group
 	start   reverseStart // resync ends with Begin
 	epoch   redoubt.Epoch
+	first   redoubt.Epoch // see ship.Hello.FirstEpoch
 	lineage redoubt.Lineage
 	disks   []redoubt.Disk // as the stream has them
 
@@ -74,7 +75,7 @@ func (r *reverse) Begin(start redoubt.LSN) error {
 		}
 		return g.secondary().Ack(start - 1)
 	}
-	g.receipts.overtaken(r.lineage)
+	g.receipts.overtaken(r.lineage, r.first)
 	role := g.authority.Role()
 	next, err := role.after(evCopied, cause{epoch: r.epoch, lineage: r.lineage})
 	if err != nil {
@@ -101,6 +102,9 @@ func (r *reverse) Begin(start redoubt.LSN) error {
 		if next.Branch, err = keep(role); err != nil {
 			g.roster.noteBlocked(err)
 			return err
+		}
+		if role.Mode == ModeReplica && role.Epoch < r.epoch && role.knowsFailover(r.first) {
+			next.Branch = role.Branch // The loss receipt still describes the failover.
 		}
 		inDoubt = inDoubt && (!hadWaiver || g.branches.hasWaiver()) // one waiver covers both branches
 	}

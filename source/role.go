@@ -71,6 +71,12 @@ func (r Role) Whole(head redoubt.LSN) bool {
 	return true
 }
 
+// knowsFailover reports whether this side is already fenced by, or a replica of, the failover that began
+// the epoch first. Later epochs then only changed the serving node. first is 0 if it is unknown.
+func (r Role) knowsFailover(first redoubt.Epoch) bool {
+	return first != 0 && first <= max(r.Epoch, r.FencedBy.Current())
+}
+
 // wholeReplica and partialReplica report whether this is a replica whose copy is complete, or is not.
 func (r Role) wholeReplica(head redoubt.LSN) bool   { return r.Mode == ModeReplica && r.Whole(head) }
 func (r Role) partialReplica(head redoubt.LSN) bool { return r.Mode == ModeReplica && !r.Whole(head) }

@@ -1,6 +1,7 @@
 package source
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -242,9 +243,9 @@ func (r *reverse) saveByComparing(ctx context.Context, id string, positions ...r
 	return r.saveDiffering(ctx, id, r.failoverPoint())
 }
 
-// failoverPoint returns the point at which the stream's epoch began.
+// failoverPoint returns the point that the group failed over to.
 func (r *reverse) failoverPoint() redoubt.Position {
-	f, _ := r.lineage.Find(r.epoch)
+	f, _ := r.lineage.Find(cmp.Or(r.first, r.epoch))
 	return redoubt.Position{Epoch: f.Parent, LSN: f.At}
 }
 

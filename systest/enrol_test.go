@@ -48,6 +48,15 @@ func (b *bed) enrol(n *site.Node, args ...string) string {
 	return out
 }
 
+// withoutTakeovers makes a site that "site init" has created behave like an upgraded one, for tests
+// that stop the serving node and expect production to stay there.
+func (b *bed) withoutTakeovers(at *site.Node) {
+	b.Helper()
+	file := b.dir + "/flush.yaml"
+	b.must(os.WriteFile(file, []byte("name: flush\nproduction: {flush: node}\n"), 0o600))
+	b.must(b.site.Call(b.ctx, at, nil, "policy", "put", file))
+}
+
 func (b *bed) token(at *site.Node, flags ...string) string {
 	b.Helper()
 	r := &adminv1.CreateTokenResponse{}

@@ -36,6 +36,7 @@ type drill struct {
 func TestFailoverRunbooks(t *testing.T) {
 	r := newReader(t, "planned-failover", "primary-lost", "failback", "production-node-lost", "replace-host", "replace-disk")
 	d := &drill{reader: r, t1: r.site.Targets[0], t2: r.site.Targets[1], image: r.setUpSite()}
+	d.withoutTakeovers(d.t1)
 	d.run(typed{"t1", "redoubt host label host1 env=prod"})
 	gold, err := os.ReadFile("../packaging/policies/gold.yaml")
 	d.must(errors.Join(err, os.WriteFile(d.dir+"/gold.yaml", gold, 0o600)))

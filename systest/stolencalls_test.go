@@ -64,6 +64,7 @@ CancelFailover {}
 UnplannedFailover {"point": {"latest": true}}
 ChangeRecoveryPoint {"point": {"position": $OLDEST}}
 CommitFailover {}
+MoveProduction {"node": "nowhere"}
 ReverseReplicate {}
 Failback {"unproven": true}
 Resynchronise {}

@@ -32,6 +32,9 @@ type Options struct {
 	// Uptime is a clock that cannot be set, by which Now is judged; default
 	// uptime.Now, or none where Now is set.
 	Uptime func() time.Duration
+	// FirstEpoch, if set, returns the epoch of the failover that a group's production has continued
+	// on other nodes, or else the group's epoch.
+	FirstEpoch func(catalog.Group) redoubt.Epoch
 	// SharesLink, if set, reports whether a source is under a limit with other hosts, by the
 	// documents of the catalog.
 	SharesLink func(host string) bool
@@ -91,6 +94,9 @@ func (o *Options) defaults() error {
 			free, _, err := vfs.Space(dir)
 			return free, err
 		}
+	}
+	if o.FirstEpoch == nil {
+		o.FirstEpoch = func(g catalog.Group) redoubt.Epoch { return g.Epoch }
 	}
 	if o.SharesLink == nil {
 		o.SharesLink = func(string) bool { return false }

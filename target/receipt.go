@@ -49,7 +49,7 @@ func (s *sink) withKnownLoss(ctx context.Context, g *catalog.Group, l *ship.Loss
 		return o != nil && o.Epoch == r.Epoch && o.First == l.Fork.LSN+1 && o.Last > l.Head.LSN
 	}
 	known, err := knownLossTable.Value(s.catalog, string(g.ID))
-	switch fork, _ := g.Lineage.Find(g.Epoch); {
+	switch fork, _ := g.Lineage.Find(s.firstEpoch(*g)); {
 	case err != nil, known.UUID == g.UUID && larger(&known.Receipt):
 		return known.Receipt, err
 	case larger(g.Receipt):

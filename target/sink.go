@@ -29,6 +29,8 @@ type sink struct {
 	operator  *operator
 	k, m      int // for a new group whose host asks for no number of shards
 	maxGroups int // per host
+
+	firstEpoch func(catalog.Group) redoubt.Epoch
 }
 
 // Hello answers a sender in four steps: identify finds its group and checks that it is not a copy
@@ -214,6 +216,7 @@ func (s *sink) welcome(g *catalog.Group) ship.Welcome {
 	w := ship.Welcome{Epoch: g.Epoch, Lineage: g.Lineage, Writer: g.Writer, Source: g.Source, Committed: g.Committed, Baseline: g.Baseline,
 		State: g.State.String(), Owner: string(g.Owner), Anew: st.Anew, Jobs: true, Job: jobOrder(s.catalog, g), Life: s.catalog.Lives(g.ID).Life}
 	w.Disks, w.NextDisk = g.Disks, s.catalog.NextDisk(g.ID)
+	w.FirstEpoch = s.firstEpoch(*g)
 	w.Cuts = s.catalog.OnlyCuts(g.ID, g.Epoch)
 	w.SharedLink = s.ingest.sharesLink(g.Source)
 	for _, n := range s.catalog.Nodes() {

@@ -182,7 +182,7 @@ func (s *Store) Close() error {
 
 // Sink accepts the streams of the groups that this node owns.
 func (s *Store) Sink() ship.Sink {
-	return &sink{localNode: s.localNode, streams: &s.streams, ingest: s.ingest, hosts: s.hostGuard, operator: s.operator, k: s.o.K, m: s.o.M, maxGroups: s.o.GroupsEach}
+	return &sink{localNode: s.localNode, streams: &s.streams, ingest: s.ingest, hosts: s.hostGuard, operator: s.operator, k: s.o.K, m: s.o.M, maxGroups: s.o.GroupsEach, firstEpoch: s.o.FirstEpoch}
 }
 
 // Scrub returns the progress of the scrub.

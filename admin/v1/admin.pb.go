@@ -989,8 +989,9 @@ type Group struct {
 	Link              *Link                  `protobuf:"bytes,25,opt,name=link,proto3" json:"link,omitempty"`
 	Redundancy        *Redundancy            `protobuf:"bytes,26,opt,name=redundancy,proto3" json:"redundancy,omitempty"`
 	Disks             []*Disk                `protobuf:"bytes,27,rep,name=disks,proto3" json:"disks,omitempty"`
-	Promotion         *Promotion             `protobuf:"bytes,28,opt,name=promotion,proto3" json:"promotion,omitempty"` // unset if the group was never failed over
-	Reverse           *Reverse               `protobuf:"bytes,29,opt,name=reverse,proto3" json:"reverse,omitempty"`     // unset if there is none; at a node that does not ship it, set if the request names the group
+	Promotion         *Promotion             `protobuf:"bytes,28,opt,name=promotion,proto3" json:"promotion,omitempty"`    // unset if the group was never failed over
+	Production        *Production            `protobuf:"bytes,190,opt,name=production,proto3" json:"production,omitempty"` // set at a target while a node serves the production disks
+	Reverse           *Reverse               `protobuf:"bytes,29,opt,name=reverse,proto3" json:"reverse,omitempty"`        // unset if there is none; at a node that does not ship it, set if the request names the group
 	HasLossReceipt    bool                   `protobuf:"varint,30,opt,name=has_loss_receipt,json=hasLossReceipt,proto3" json:"has_loss_receipt,omitempty"`
 	Error             string                 `protobuf:"bytes,31,opt,name=error,proto3" json:"error,omitempty"`                                   // latched failure of the group here; empty: none
 	Hint              string                 `protobuf:"bytes,32,opt,name=hint,proto3" json:"hint,omitempty"`                                     // what to do about error
@@ -1244,6 +1245,13 @@ func (x *Group) GetDisks() []*Disk {
 func (x *Group) GetPromotion() *Promotion {
 	if x != nil {
 		return x.Promotion
+	}
+	return nil
+}
+
+func (x *Group) GetProduction() *Production {
+	if x != nil {
+		return x.Production
 	}
 	return nil
 }
@@ -5538,6 +5546,7 @@ type ListExportsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`                            // empty: all
 	ReadDisks     bool                   `protobuf:"varint,20,opt,name=read_disks,json=readDisks,proto3" json:"read_disks,omitempty"` // at a host: read from each disk of the group, and fail if that fails
+	Forwarded     bool                   `protobuf:"varint,21,opt,name=forwarded,proto3" json:"forwarded,omitempty"`                  // at a node: also list the group's production disks if another node serves them, with this node's socket
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5582,6 +5591,13 @@ func (x *ListExportsRequest) GetGroup() string {
 func (x *ListExportsRequest) GetReadDisks() bool {
 	if x != nil {
 		return x.ReadDisks
+	}
+	return false
+}
+
+func (x *ListExportsRequest) GetForwarded() bool {
+	if x != nil {
+		return x.Forwarded
 	}
 	return false
 }
@@ -6879,6 +6895,244 @@ func (x *CommitFailoverResponse) GetEpoch() uint64 {
 	return 0
 }
 
+type MoveProductionRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Node          string                 `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"` // the destination; empty lets the site choose
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MoveProductionRequest) Reset() {
+	*x = MoveProductionRequest{}
+	mi := &file_admin_v1_admin_proto_msgTypes[78]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MoveProductionRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MoveProductionRequest) ProtoMessage() {}
+
+func (x *MoveProductionRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_admin_proto_msgTypes[78]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MoveProductionRequest.ProtoReflect.Descriptor instead.
+func (*MoveProductionRequest) Descriptor() ([]byte, []int) {
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{78}
+}
+
+func (x *MoveProductionRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *MoveProductionRequest) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+type MoveProductionResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	From          string                 `protobuf:"bytes,1,opt,name=from,proto3" json:"from,omitempty"` // the node that served the disks before
+	Export        *Export                `protobuf:"bytes,2,opt,name=export,proto3" json:"export,omitempty"`
+	Epoch         uint64                 `protobuf:"varint,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	PausedMs      uint64                 `protobuf:"varint,4,opt,name=paused_ms,json=pausedMs,proto3" json:"paused_ms,omitempty"` // how long the clients' requests waited
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MoveProductionResponse) Reset() {
+	*x = MoveProductionResponse{}
+	mi := &file_admin_v1_admin_proto_msgTypes[79]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MoveProductionResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MoveProductionResponse) ProtoMessage() {}
+
+func (x *MoveProductionResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_admin_proto_msgTypes[79]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MoveProductionResponse.ProtoReflect.Descriptor instead.
+func (*MoveProductionResponse) Descriptor() ([]byte, []int) {
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{79}
+}
+
+func (x *MoveProductionResponse) GetFrom() string {
+	if x != nil {
+		return x.From
+	}
+	return ""
+}
+
+func (x *MoveProductionResponse) GetExport() *Export {
+	if x != nil {
+		return x.Export
+	}
+	return nil
+}
+
+func (x *MoveProductionResponse) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *MoveProductionResponse) GetPausedMs() uint64 {
+	if x != nil {
+		return x.PausedMs
+	}
+	return 0
+}
+
+// Production describes the production disks at the secondary site.
+type Production struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`                                         // serves the disks
+	Flush         string                 `protobuf:"bytes,2,opt,name=flush,proto3" json:"flush,omitempty"`                                       // where a flush stores writes now: "site" or "node"
+	WantedFlush   string                 `protobuf:"bytes,3,opt,name=wanted_flush,json=wantedFlush,proto3" json:"wanted_flush,omitempty"`        // what the policies ask for
+	Standby       string                 `protobuf:"bytes,4,opt,name=standby,proto3" json:"standby,omitempty"`                                   // takes over if node fails; empty unless flush is "site"
+	MovingTo      string                 `protobuf:"bytes,5,opt,name=moving_to,json=movingTo,proto3" json:"moving_to,omitempty"`                 // the destination of a move in progress
+	MoveError     string                 `protobuf:"bytes,6,opt,name=move_error,json=moveError,proto3" json:"move_error,omitempty"`              // why the last move failed, or why the disks cannot leave a draining node
+	TakeoverError string                 `protobuf:"bytes,10,opt,name=takeover_error,json=takeoverError,proto3" json:"takeover_error,omitempty"` // why the standby does not take over, although node has failed
+	// The last change of node since the failover, if there was one.
+	From          string                 `protobuf:"bytes,7,opt,name=from,proto3" json:"from,omitempty"`
+	TakenOver     bool                   `protobuf:"varint,8,opt,name=taken_over,json=takenOver,proto3" json:"taken_over,omitempty"` // from had failed, so writes that were not flushed may be lost
+	Moved         *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=moved,proto3" json:"moved,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Production) Reset() {
+	*x = Production{}
+	mi := &file_admin_v1_admin_proto_msgTypes[80]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Production) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Production) ProtoMessage() {}
+
+func (x *Production) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_admin_proto_msgTypes[80]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Production.ProtoReflect.Descriptor instead.
+func (*Production) Descriptor() ([]byte, []int) {
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{80}
+}
+
+func (x *Production) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *Production) GetFlush() string {
+	if x != nil {
+		return x.Flush
+	}
+	return ""
+}
+
+func (x *Production) GetWantedFlush() string {
+	if x != nil {
+		return x.WantedFlush
+	}
+	return ""
+}
+
+func (x *Production) GetStandby() string {
+	if x != nil {
+		return x.Standby
+	}
+	return ""
+}
+
+func (x *Production) GetMovingTo() string {
+	if x != nil {
+		return x.MovingTo
+	}
+	return ""
+}
+
+func (x *Production) GetMoveError() string {
+	if x != nil {
+		return x.MoveError
+	}
+	return ""
+}
+
+func (x *Production) GetTakeoverError() string {
+	if x != nil {
+		return x.TakeoverError
+	}
+	return ""
+}
+
+func (x *Production) GetFrom() string {
+	if x != nil {
+		return x.From
+	}
+	return ""
+}
+
+func (x *Production) GetTakenOver() bool {
+	if x != nil {
+		return x.TakenOver
+	}
+	return false
+}
+
+func (x *Production) GetMoved() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Moved
+	}
+	return nil
+}
+
 type CancelFailoverRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Group string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -6891,7 +7145,7 @@ type CancelFailoverRequest struct {
 
 func (x *CancelFailoverRequest) Reset() {
 	*x = CancelFailoverRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[78]
+	mi := &file_admin_v1_admin_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6903,7 +7157,7 @@ func (x *CancelFailoverRequest) String() string {
 func (*CancelFailoverRequest) ProtoMessage() {}
 
 func (x *CancelFailoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[78]
+	mi := &file_admin_v1_admin_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6916,7 +7170,7 @@ func (x *CancelFailoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelFailoverRequest.ProtoReflect.Descriptor instead.
 func (*CancelFailoverRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{78}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *CancelFailoverRequest) GetGroup() string {
@@ -6944,7 +7198,7 @@ type CancelFailoverResponse struct {
 
 func (x *CancelFailoverResponse) Reset() {
 	*x = CancelFailoverResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[79]
+	mi := &file_admin_v1_admin_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6956,7 +7210,7 @@ func (x *CancelFailoverResponse) String() string {
 func (*CancelFailoverResponse) ProtoMessage() {}
 
 func (x *CancelFailoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[79]
+	mi := &file_admin_v1_admin_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6969,7 +7223,7 @@ func (x *CancelFailoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelFailoverResponse.ProtoReflect.Descriptor instead.
 func (*CancelFailoverResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{79}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *CancelFailoverResponse) GetState() string {
@@ -7003,7 +7257,7 @@ type ReverseReplicateRequest struct {
 
 func (x *ReverseReplicateRequest) Reset() {
 	*x = ReverseReplicateRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[80]
+	mi := &file_admin_v1_admin_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7015,7 +7269,7 @@ func (x *ReverseReplicateRequest) String() string {
 func (*ReverseReplicateRequest) ProtoMessage() {}
 
 func (x *ReverseReplicateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[80]
+	mi := &file_admin_v1_admin_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7028,7 +7282,7 @@ func (x *ReverseReplicateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReverseReplicateRequest.ProtoReflect.Descriptor instead.
 func (*ReverseReplicateRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{80}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *ReverseReplicateRequest) GetGroup() string {
@@ -7060,7 +7314,7 @@ type ReverseReplicateResponse struct {
 
 func (x *ReverseReplicateResponse) Reset() {
 	*x = ReverseReplicateResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[81]
+	mi := &file_admin_v1_admin_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7072,7 +7326,7 @@ func (x *ReverseReplicateResponse) String() string {
 func (*ReverseReplicateResponse) ProtoMessage() {}
 
 func (x *ReverseReplicateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[81]
+	mi := &file_admin_v1_admin_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7085,7 +7339,7 @@ func (x *ReverseReplicateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReverseReplicateResponse.ProtoReflect.Descriptor instead.
 func (*ReverseReplicateResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{81}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *ReverseReplicateResponse) GetDirtyBytes() uint64 {
@@ -7149,7 +7403,7 @@ type FailbackRequest struct {
 
 func (x *FailbackRequest) Reset() {
 	*x = FailbackRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[82]
+	mi := &file_admin_v1_admin_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7161,7 +7415,7 @@ func (x *FailbackRequest) String() string {
 func (*FailbackRequest) ProtoMessage() {}
 
 func (x *FailbackRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[82]
+	mi := &file_admin_v1_admin_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7174,7 +7428,7 @@ func (x *FailbackRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailbackRequest.ProtoReflect.Descriptor instead.
 func (*FailbackRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{82}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *FailbackRequest) GetGroup() string {
@@ -7219,7 +7473,7 @@ type FailbackResponse struct {
 
 func (x *FailbackResponse) Reset() {
 	*x = FailbackResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[83]
+	mi := &file_admin_v1_admin_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7231,7 +7485,7 @@ func (x *FailbackResponse) String() string {
 func (*FailbackResponse) ProtoMessage() {}
 
 func (x *FailbackResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[83]
+	mi := &file_admin_v1_admin_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7244,7 +7498,7 @@ func (x *FailbackResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailbackResponse.ProtoReflect.Descriptor instead.
 func (*FailbackResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{83}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *FailbackResponse) GetPosition() *Position {
@@ -7306,7 +7560,7 @@ type CheckFailoverRequest struct {
 
 func (x *CheckFailoverRequest) Reset() {
 	*x = CheckFailoverRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[84]
+	mi := &file_admin_v1_admin_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7318,7 +7572,7 @@ func (x *CheckFailoverRequest) String() string {
 func (*CheckFailoverRequest) ProtoMessage() {}
 
 func (x *CheckFailoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[84]
+	mi := &file_admin_v1_admin_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7331,7 +7585,7 @@ func (x *CheckFailoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckFailoverRequest.ProtoReflect.Descriptor instead.
 func (*CheckFailoverRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{84}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *CheckFailoverRequest) GetGroup() string {
@@ -7402,7 +7656,7 @@ type CheckFailoverResponse struct {
 
 func (x *CheckFailoverResponse) Reset() {
 	*x = CheckFailoverResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[85]
+	mi := &file_admin_v1_admin_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7414,7 +7668,7 @@ func (x *CheckFailoverResponse) String() string {
 func (*CheckFailoverResponse) ProtoMessage() {}
 
 func (x *CheckFailoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[85]
+	mi := &file_admin_v1_admin_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7427,7 +7681,7 @@ func (x *CheckFailoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckFailoverResponse.ProtoReflect.Descriptor instead.
 func (*CheckFailoverResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{85}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *CheckFailoverResponse) GetChecks() []*FailoverCheck {
@@ -7471,7 +7725,7 @@ type FailoverCheck struct {
 
 func (x *FailoverCheck) Reset() {
 	*x = FailoverCheck{}
-	mi := &file_admin_v1_admin_proto_msgTypes[86]
+	mi := &file_admin_v1_admin_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7483,7 +7737,7 @@ func (x *FailoverCheck) String() string {
 func (*FailoverCheck) ProtoMessage() {}
 
 func (x *FailoverCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[86]
+	mi := &file_admin_v1_admin_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7496,7 +7750,7 @@ func (x *FailoverCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailoverCheck.ProtoReflect.Descriptor instead.
 func (*FailoverCheck) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{86}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *FailoverCheck) GetName() string {
@@ -7535,7 +7789,7 @@ type CheckReachabilityRequest struct {
 
 func (x *CheckReachabilityRequest) Reset() {
 	*x = CheckReachabilityRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[87]
+	mi := &file_admin_v1_admin_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7547,7 +7801,7 @@ func (x *CheckReachabilityRequest) String() string {
 func (*CheckReachabilityRequest) ProtoMessage() {}
 
 func (x *CheckReachabilityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[87]
+	mi := &file_admin_v1_admin_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7560,7 +7814,7 @@ func (x *CheckReachabilityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckReachabilityRequest.ProtoReflect.Descriptor instead.
 func (*CheckReachabilityRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{87}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{90}
 }
 
 type CheckReachabilityResponse struct {
@@ -7572,7 +7826,7 @@ type CheckReachabilityResponse struct {
 
 func (x *CheckReachabilityResponse) Reset() {
 	*x = CheckReachabilityResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[88]
+	mi := &file_admin_v1_admin_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7584,7 +7838,7 @@ func (x *CheckReachabilityResponse) String() string {
 func (*CheckReachabilityResponse) ProtoMessage() {}
 
 func (x *CheckReachabilityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[88]
+	mi := &file_admin_v1_admin_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7597,7 +7851,7 @@ func (x *CheckReachabilityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckReachabilityResponse.ProtoReflect.Descriptor instead.
 func (*CheckReachabilityResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{88}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *CheckReachabilityResponse) GetWarnings() []string {
@@ -7616,7 +7870,7 @@ type AddNodeRequest struct {
 
 func (x *AddNodeRequest) Reset() {
 	*x = AddNodeRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[89]
+	mi := &file_admin_v1_admin_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7628,7 +7882,7 @@ func (x *AddNodeRequest) String() string {
 func (*AddNodeRequest) ProtoMessage() {}
 
 func (x *AddNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[89]
+	mi := &file_admin_v1_admin_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7641,7 +7895,7 @@ func (x *AddNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddNodeRequest.ProtoReflect.Descriptor instead.
 func (*AddNodeRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{89}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *AddNodeRequest) GetName() string {
@@ -7660,7 +7914,7 @@ type AddNodeResponse struct {
 
 func (x *AddNodeResponse) Reset() {
 	*x = AddNodeResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[90]
+	mi := &file_admin_v1_admin_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7672,7 +7926,7 @@ func (x *AddNodeResponse) String() string {
 func (*AddNodeResponse) ProtoMessage() {}
 
 func (x *AddNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[90]
+	mi := &file_admin_v1_admin_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7685,7 +7939,7 @@ func (x *AddNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddNodeResponse.ProtoReflect.Descriptor instead.
 func (*AddNodeResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{90}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *AddNodeResponse) GetNode() *ClusterNode {
@@ -7705,7 +7959,7 @@ type DrainNodeRequest struct {
 
 func (x *DrainNodeRequest) Reset() {
 	*x = DrainNodeRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[91]
+	mi := &file_admin_v1_admin_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7717,7 +7971,7 @@ func (x *DrainNodeRequest) String() string {
 func (*DrainNodeRequest) ProtoMessage() {}
 
 func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[91]
+	mi := &file_admin_v1_admin_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7730,7 +7984,7 @@ func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*DrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{91}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *DrainNodeRequest) GetName() string {
@@ -7756,7 +8010,7 @@ type DrainNodeResponse struct {
 
 func (x *DrainNodeResponse) Reset() {
 	*x = DrainNodeResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[92]
+	mi := &file_admin_v1_admin_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7768,7 +8022,7 @@ func (x *DrainNodeResponse) String() string {
 func (*DrainNodeResponse) ProtoMessage() {}
 
 func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[92]
+	mi := &file_admin_v1_admin_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7781,7 +8035,7 @@ func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeResponse.ProtoReflect.Descriptor instead.
 func (*DrainNodeResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{92}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *DrainNodeResponse) GetNode() *ClusterNode {
@@ -7802,7 +8056,7 @@ type ReplaceNodeRequest struct {
 
 func (x *ReplaceNodeRequest) Reset() {
 	*x = ReplaceNodeRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[93]
+	mi := &file_admin_v1_admin_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7814,7 +8068,7 @@ func (x *ReplaceNodeRequest) String() string {
 func (*ReplaceNodeRequest) ProtoMessage() {}
 
 func (x *ReplaceNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[93]
+	mi := &file_admin_v1_admin_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7827,7 +8081,7 @@ func (x *ReplaceNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceNodeRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceNodeRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{93}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *ReplaceNodeRequest) GetOld() string {
@@ -7860,7 +8114,7 @@ type ReplaceNodeResponse struct {
 
 func (x *ReplaceNodeResponse) Reset() {
 	*x = ReplaceNodeResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[94]
+	mi := &file_admin_v1_admin_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7872,7 +8126,7 @@ func (x *ReplaceNodeResponse) String() string {
 func (*ReplaceNodeResponse) ProtoMessage() {}
 
 func (x *ReplaceNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[94]
+	mi := &file_admin_v1_admin_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7885,7 +8139,7 @@ func (x *ReplaceNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceNodeResponse.ProtoReflect.Descriptor instead.
 func (*ReplaceNodeResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{94}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *ReplaceNodeResponse) GetNode() *ClusterNode {
@@ -7906,7 +8160,7 @@ type RemoveNodeRequest struct {
 
 func (x *RemoveNodeRequest) Reset() {
 	*x = RemoveNodeRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[95]
+	mi := &file_admin_v1_admin_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7918,7 +8172,7 @@ func (x *RemoveNodeRequest) String() string {
 func (*RemoveNodeRequest) ProtoMessage() {}
 
 func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[95]
+	mi := &file_admin_v1_admin_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7931,7 +8185,7 @@ func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeRequest.ProtoReflect.Descriptor instead.
 func (*RemoveNodeRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{95}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *RemoveNodeRequest) GetName() string {
@@ -7964,7 +8218,7 @@ type RemoveNodeResponse struct {
 
 func (x *RemoveNodeResponse) Reset() {
 	*x = RemoveNodeResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[96]
+	mi := &file_admin_v1_admin_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7976,7 +8230,7 @@ func (x *RemoveNodeResponse) String() string {
 func (*RemoveNodeResponse) ProtoMessage() {}
 
 func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[96]
+	mi := &file_admin_v1_admin_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7989,7 +8243,7 @@ func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeResponse.ProtoReflect.Descriptor instead.
 func (*RemoveNodeResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{96}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *RemoveNodeResponse) GetNode() *ClusterNode {
@@ -8009,7 +8263,7 @@ type GetLossReceiptRequest struct {
 
 func (x *GetLossReceiptRequest) Reset() {
 	*x = GetLossReceiptRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[97]
+	mi := &file_admin_v1_admin_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8021,7 +8275,7 @@ func (x *GetLossReceiptRequest) String() string {
 func (*GetLossReceiptRequest) ProtoMessage() {}
 
 func (x *GetLossReceiptRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[97]
+	mi := &file_admin_v1_admin_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8034,7 +8288,7 @@ func (x *GetLossReceiptRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLossReceiptRequest.ProtoReflect.Descriptor instead.
 func (*GetLossReceiptRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{97}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *GetLossReceiptRequest) GetGroup() string {
@@ -8060,7 +8314,7 @@ type GetLossReceiptResponse struct {
 
 func (x *GetLossReceiptResponse) Reset() {
 	*x = GetLossReceiptResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[98]
+	mi := &file_admin_v1_admin_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8072,7 +8326,7 @@ func (x *GetLossReceiptResponse) String() string {
 func (*GetLossReceiptResponse) ProtoMessage() {}
 
 func (x *GetLossReceiptResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[98]
+	mi := &file_admin_v1_admin_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8085,7 +8339,7 @@ func (x *GetLossReceiptResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLossReceiptResponse.ProtoReflect.Descriptor instead.
 func (*GetLossReceiptResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{98}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *GetLossReceiptResponse) GetReceipt() *LossReceipt {
@@ -8130,7 +8384,7 @@ type LossReceipt struct {
 
 func (x *LossReceipt) Reset() {
 	*x = LossReceipt{}
-	mi := &file_admin_v1_admin_proto_msgTypes[99]
+	mi := &file_admin_v1_admin_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8142,7 +8396,7 @@ func (x *LossReceipt) String() string {
 func (*LossReceipt) ProtoMessage() {}
 
 func (x *LossReceipt) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[99]
+	mi := &file_admin_v1_admin_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8155,7 +8409,7 @@ func (x *LossReceipt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LossReceipt.ProtoReflect.Descriptor instead.
 func (*LossReceipt) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{99}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *LossReceipt) GetGroup() string {
@@ -8311,7 +8565,7 @@ type LostWrite struct {
 
 func (x *LostWrite) Reset() {
 	*x = LostWrite{}
-	mi := &file_admin_v1_admin_proto_msgTypes[100]
+	mi := &file_admin_v1_admin_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8323,7 +8577,7 @@ func (x *LostWrite) String() string {
 func (*LostWrite) ProtoMessage() {}
 
 func (x *LostWrite) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[100]
+	mi := &file_admin_v1_admin_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8336,7 +8590,7 @@ func (x *LostWrite) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostWrite.ProtoReflect.Descriptor instead.
 func (*LostWrite) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{100}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *LostWrite) GetLsn() uint64 {
@@ -8387,7 +8641,7 @@ type DiskExtents struct {
 
 func (x *DiskExtents) Reset() {
 	*x = DiskExtents{}
-	mi := &file_admin_v1_admin_proto_msgTypes[101]
+	mi := &file_admin_v1_admin_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8399,7 +8653,7 @@ func (x *DiskExtents) String() string {
 func (*DiskExtents) ProtoMessage() {}
 
 func (x *DiskExtents) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[101]
+	mi := &file_admin_v1_admin_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8412,7 +8666,7 @@ func (x *DiskExtents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskExtents.ProtoReflect.Descriptor instead.
 func (*DiskExtents) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{101}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *DiskExtents) GetDisk() uint32 {
@@ -8468,7 +8722,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_admin_v1_admin_proto_msgTypes[102]
+	mi := &file_admin_v1_admin_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8480,7 +8734,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[102]
+	mi := &file_admin_v1_admin_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8493,7 +8747,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{102}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *ErrorDetail) GetReason() string {
@@ -8621,7 +8875,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\vCertificate\x12\x16\n" +
 	"\x06holder\x18\x01 \x01(\tR\x06holder\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x124\n" +
-	"\aexpires\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\"\xb3\x11\n" +
+	"\aexpires\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\"\xf2\x11\n" +
 	"\x05Group\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04uuid\x18\x02 \x01(\tR\x04uuid\x12\x12\n" +
@@ -8657,7 +8911,10 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"redundancy\x18\x1a \x01(\v2\x1c.redoubt.admin.v1.RedundancyR\n" +
 	"redundancy\x12,\n" +
 	"\x05disks\x18\x1b \x03(\v2\x16.redoubt.admin.v1.DiskR\x05disks\x129\n" +
-	"\tpromotion\x18\x1c \x01(\v2\x1b.redoubt.admin.v1.PromotionR\tpromotion\x123\n" +
+	"\tpromotion\x18\x1c \x01(\v2\x1b.redoubt.admin.v1.PromotionR\tpromotion\x12=\n" +
+	"\n" +
+	"production\x18\xbe\x01 \x01(\v2\x1c.redoubt.admin.v1.ProductionR\n" +
+	"production\x123\n" +
 	"\areverse\x18\x1d \x01(\v2\x19.redoubt.admin.v1.ReverseR\areverse\x12(\n" +
 	"\x10has_loss_receipt\x18\x1e \x01(\bR\x0ehasLossReceipt\x12\x14\n" +
 	"\x05error\x18\x1f \x01(\tR\x05error\x12\x12\n" +
@@ -9094,11 +9351,12 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x13ConfirmClockRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\"H\n" +
 	"\x14ConfirmClockResponse\x120\n" +
-	"\x05clock\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x05clock\"I\n" +
+	"\x05clock\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x05clock\"g\n" +
 	"\x12ListExportsRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1d\n" +
 	"\n" +
-	"read_disks\x18\x14 \x01(\bR\treadDisks\"I\n" +
+	"read_disks\x18\x14 \x01(\bR\treadDisks\x12\x1c\n" +
+	"\tforwarded\x18\x15 \x01(\bR\tforwarded\"I\n" +
 	"\x13ListExportsResponse\x122\n" +
 	"\aexports\x18\x01 \x03(\v2\x18.redoubt.admin.v1.ExportR\aexports\"\xeb\x03\n" +
 	"\x06Export\x12\x0e\n" +
@@ -9203,7 +9461,30 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x10allow_unreadable\x18\x14 \x01(\bR\x0fallowUnreadable\"f\n" +
 	"\x16CommitFailoverResponse\x126\n" +
 	"\bposition\x18\x01 \x01(\v2\x1a.redoubt.admin.v1.PositionR\bposition\x12\x14\n" +
-	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\"C\n" +
+	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\"A\n" +
+	"\x15MoveProductionRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
+	"\x04node\x18\x02 \x01(\tR\x04node\"\x91\x01\n" +
+	"\x16MoveProductionResponse\x12\x12\n" +
+	"\x04from\x18\x01 \x01(\tR\x04from\x120\n" +
+	"\x06export\x18\x02 \x01(\v2\x18.redoubt.admin.v1.ExportR\x06export\x12\x14\n" +
+	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\x12\x1b\n" +
+	"\tpaused_ms\x18\x04 \x01(\x04R\bpausedMs\"\xbb\x02\n" +
+	"\n" +
+	"Production\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
+	"\x05flush\x18\x02 \x01(\tR\x05flush\x12!\n" +
+	"\fwanted_flush\x18\x03 \x01(\tR\vwantedFlush\x12\x18\n" +
+	"\astandby\x18\x04 \x01(\tR\astandby\x12\x1b\n" +
+	"\tmoving_to\x18\x05 \x01(\tR\bmovingTo\x12\x1d\n" +
+	"\n" +
+	"move_error\x18\x06 \x01(\tR\tmoveError\x12%\n" +
+	"\x0etakeover_error\x18\n" +
+	" \x01(\tR\rtakeoverError\x12\x12\n" +
+	"\x04from\x18\a \x01(\tR\x04from\x12\x1d\n" +
+	"\n" +
+	"taken_over\x18\b \x01(\bR\ttakenOver\x120\n" +
+	"\x05moved\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\x05moved\"C\n" +
 	"\x15CancelFailoverRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05force\x18< \x01(\bR\x05force\"\\\n" +
@@ -9337,7 +9618,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x04hint\x18\x04 \x01(\tR\x04hint\x12\x18\n" +
 	"\amessage\x18\x05 \x01(\tR\amessage\x12\x14\n" +
 	"\x05steps\x18\x06 \x01(\tR\x05steps\x12 \n" +
-	"\vdescription\x18\a \x01(\tR\vdescription2\xc5j\n" +
+	"\vdescription\x18\a \x01(\tR\vdescription2\xaak\n" +
 	"\fAdminService\x12Y\n" +
 	"\tGetStatus\x12\".redoubt.admin.v1.GetStatusRequest\x1a#.redoubt.admin.v1.GetStatusResponse\"\x03\x90\x02\x01\x12\\\n" +
 	"\n" +
@@ -9395,6 +9676,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x11UnplannedFailover\x12*.redoubt.admin.v1.UnplannedFailoverRequest\x1a+.redoubt.admin.v1.UnplannedFailoverResponse\x12r\n" +
 	"\x13ChangeRecoveryPoint\x12,.redoubt.admin.v1.ChangeRecoveryPointRequest\x1a-.redoubt.admin.v1.ChangeRecoveryPointResponse\x12c\n" +
 	"\x0eCommitFailover\x12'.redoubt.admin.v1.CommitFailoverRequest\x1a(.redoubt.admin.v1.CommitFailoverResponse\x12c\n" +
+	"\x0eMoveProduction\x12'.redoubt.admin.v1.MoveProductionRequest\x1a(.redoubt.admin.v1.MoveProductionResponse\x12c\n" +
 	"\x0eCancelFailover\x12'.redoubt.admin.v1.CancelFailoverRequest\x1a(.redoubt.admin.v1.CancelFailoverResponse\x12i\n" +
 	"\x10ReverseReplicate\x12).redoubt.admin.v1.ReverseReplicateRequest\x1a*.redoubt.admin.v1.ReverseReplicateResponse\x12H\n" +
 	"\x05Scrub\x12\x1e.redoubt.admin.v1.ScrubRequest\x1a\x1f.redoubt.admin.v1.ScrubResponse\x12V\n" +
@@ -9520,7 +9802,7 @@ func file_admin_v1_admin_proto_rawDescGZIP() []byte {
 	return file_admin_v1_admin_proto_rawDescData
 }
 
-var file_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 105)
+var file_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 108)
 var file_admin_v1_admin_proto_goTypes = []any{
 	(*Position)(nil),                    // 0: redoubt.admin.v1.Position
 	(*Fork)(nil),                        // 1: redoubt.admin.v1.Fork
@@ -9600,748 +9882,756 @@ var file_admin_v1_admin_proto_goTypes = []any{
 	(*ChangeRecoveryPointResponse)(nil), // 75: redoubt.admin.v1.ChangeRecoveryPointResponse
 	(*CommitFailoverRequest)(nil),       // 76: redoubt.admin.v1.CommitFailoverRequest
 	(*CommitFailoverResponse)(nil),      // 77: redoubt.admin.v1.CommitFailoverResponse
-	(*CancelFailoverRequest)(nil),       // 78: redoubt.admin.v1.CancelFailoverRequest
-	(*CancelFailoverResponse)(nil),      // 79: redoubt.admin.v1.CancelFailoverResponse
-	(*ReverseReplicateRequest)(nil),     // 80: redoubt.admin.v1.ReverseReplicateRequest
-	(*ReverseReplicateResponse)(nil),    // 81: redoubt.admin.v1.ReverseReplicateResponse
-	(*FailbackRequest)(nil),             // 82: redoubt.admin.v1.FailbackRequest
-	(*FailbackResponse)(nil),            // 83: redoubt.admin.v1.FailbackResponse
-	(*CheckFailoverRequest)(nil),        // 84: redoubt.admin.v1.CheckFailoverRequest
-	(*CheckFailoverResponse)(nil),       // 85: redoubt.admin.v1.CheckFailoverResponse
-	(*FailoverCheck)(nil),               // 86: redoubt.admin.v1.FailoverCheck
-	(*CheckReachabilityRequest)(nil),    // 87: redoubt.admin.v1.CheckReachabilityRequest
-	(*CheckReachabilityResponse)(nil),   // 88: redoubt.admin.v1.CheckReachabilityResponse
-	(*AddNodeRequest)(nil),              // 89: redoubt.admin.v1.AddNodeRequest
-	(*AddNodeResponse)(nil),             // 90: redoubt.admin.v1.AddNodeResponse
-	(*DrainNodeRequest)(nil),            // 91: redoubt.admin.v1.DrainNodeRequest
-	(*DrainNodeResponse)(nil),           // 92: redoubt.admin.v1.DrainNodeResponse
-	(*ReplaceNodeRequest)(nil),          // 93: redoubt.admin.v1.ReplaceNodeRequest
-	(*ReplaceNodeResponse)(nil),         // 94: redoubt.admin.v1.ReplaceNodeResponse
-	(*RemoveNodeRequest)(nil),           // 95: redoubt.admin.v1.RemoveNodeRequest
-	(*RemoveNodeResponse)(nil),          // 96: redoubt.admin.v1.RemoveNodeResponse
-	(*GetLossReceiptRequest)(nil),       // 97: redoubt.admin.v1.GetLossReceiptRequest
-	(*GetLossReceiptResponse)(nil),      // 98: redoubt.admin.v1.GetLossReceiptResponse
-	(*LossReceipt)(nil),                 // 99: redoubt.admin.v1.LossReceipt
-	(*LostWrite)(nil),                   // 100: redoubt.admin.v1.LostWrite
-	(*DiskExtents)(nil),                 // 101: redoubt.admin.v1.DiskExtents
-	(*ErrorDetail)(nil),                 // 102: redoubt.admin.v1.ErrorDetail
-	nil,                                 // 103: redoubt.admin.v1.LossReceipt.MissingDisksEntry
-	nil,                                 // 104: redoubt.admin.v1.LossReceipt.BranchWritesEntry
-	(*timestamppb.Timestamp)(nil),       // 105: google.protobuf.Timestamp
-	(*JoinProgress)(nil),                // 106: redoubt.admin.v1.JoinProgress
-	(*Operation)(nil),                   // 107: redoubt.admin.v1.Operation
-	(*Relay)(nil),                       // 108: redoubt.admin.v1.Relay
-	(*Health)(nil),                      // 109: redoubt.admin.v1.Health
-	(*VerifyStatus)(nil),                // 110: redoubt.admin.v1.VerifyStatus
-	(*Job)(nil),                         // 111: redoubt.admin.v1.Job
-	(*Placement)(nil),                   // 112: redoubt.admin.v1.Placement
-	(*Delays)(nil),                      // 113: redoubt.admin.v1.Delays
-	(*Standing)(nil),                    // 114: redoubt.admin.v1.Standing
-	(*Overflow)(nil),                    // 115: redoubt.admin.v1.Overflow
-	(*Gap)(nil),                         // 116: redoubt.admin.v1.Gap
-	(*BookmarkFigures)(nil),             // 117: redoubt.admin.v1.BookmarkFigures
-	(*Check)(nil),                       // 118: redoubt.admin.v1.Check
-	(*Machine)(nil),                     // 119: redoubt.admin.v1.Machine
-	(*Capture)(nil),                     // 120: redoubt.admin.v1.Capture
-	(*GroupArchive)(nil),                // 121: redoubt.admin.v1.GroupArchive
-	(*Way)(nil),                         // 122: redoubt.admin.v1.Way
-	(*RetentionLock)(nil),               // 123: redoubt.admin.v1.RetentionLock
-	(*Proof)(nil),                       // 124: redoubt.admin.v1.Proof
-	(*OverlaySpan)(nil),                 // 125: redoubt.admin.v1.OverlaySpan
-	(*Suspicion)(nil),                   // 126: redoubt.admin.v1.Suspicion
-	(*ArchivedPoint)(nil),               // 127: redoubt.admin.v1.ArchivedPoint
-	(*PointDisk)(nil),                   // 128: redoubt.admin.v1.PointDisk
-	(BookmarkKind)(0),                   // 129: redoubt.admin.v1.BookmarkKind
-	(*durationpb.Duration)(nil),         // 130: google.protobuf.Duration
-	(*HookStep)(nil),                    // 131: redoubt.admin.v1.HookStep
-	(*HeldRequest)(nil),                 // 132: redoubt.admin.v1.HeldRequest
-	(*OutageEstimate)(nil),              // 133: redoubt.admin.v1.OutageEstimate
-	(*GetLagHistoryRequest)(nil),        // 134: redoubt.admin.v1.GetLagHistoryRequest
-	(*GetReportRequest)(nil),            // 135: redoubt.admin.v1.GetReportRequest
-	(*GetTimelineRequest)(nil),          // 136: redoubt.admin.v1.GetTimelineRequest
-	(*ListSuspicionsRequest)(nil),       // 137: redoubt.admin.v1.ListSuspicionsRequest
-	(*CloseSuspicionRequest)(nil),       // 138: redoubt.admin.v1.CloseSuspicionRequest
-	(*ResolvePointRequest)(nil),         // 139: redoubt.admin.v1.ResolvePointRequest
-	(*ListFilesRequest)(nil),            // 140: redoubt.admin.v1.ListFilesRequest
-	(*ReadFileRequest)(nil),             // 141: redoubt.admin.v1.ReadFileRequest
-	(*ReadTreeRequest)(nil),             // 142: redoubt.admin.v1.ReadTreeRequest
-	(*ListFileVersionsRequest)(nil),     // 143: redoubt.admin.v1.ListFileVersionsRequest
-	(*ListEventsRequest)(nil),           // 144: redoubt.admin.v1.ListEventsRequest
-	(*VerifyEventsRequest)(nil),         // 145: redoubt.admin.v1.VerifyEventsRequest
-	(*AcceptEventsRequest)(nil),         // 146: redoubt.admin.v1.AcceptEventsRequest
-	(*ForwardEventsRequest)(nil),        // 147: redoubt.admin.v1.ForwardEventsRequest
-	(*GetEventForwardingRequest)(nil),   // 148: redoubt.admin.v1.GetEventForwardingRequest
-	(*StartMachineRequest)(nil),         // 149: redoubt.admin.v1.StartMachineRequest
-	(*GetPlacementRequest)(nil),         // 150: redoubt.admin.v1.GetPlacementRequest
-	(*GetScreenshotRequest)(nil),        // 151: redoubt.admin.v1.GetScreenshotRequest
-	(*MapMachinesRequest)(nil),          // 152: redoubt.admin.v1.MapMachinesRequest
-	(*ListMachineMappingsRequest)(nil),  // 153: redoubt.admin.v1.ListMachineMappingsRequest
-	(*CheckMachinesRequest)(nil),        // 154: redoubt.admin.v1.CheckMachinesRequest
-	(*AddBookmarkSetRequest)(nil),       // 155: redoubt.admin.v1.AddBookmarkSetRequest
-	(*BarrierRequest)(nil),              // 156: redoubt.admin.v1.BarrierRequest
-	(*ListBookmarksRequest)(nil),        // 157: redoubt.admin.v1.ListBookmarksRequest
-	(*LockRetentionRequest)(nil),        // 158: redoubt.admin.v1.LockRetentionRequest
-	(*UnlockRetentionRequest)(nil),      // 159: redoubt.admin.v1.UnlockRetentionRequest
-	(*GetLockSettingsRequest)(nil),      // 160: redoubt.admin.v1.GetLockSettingsRequest
-	(*SetLockSettingsRequest)(nil),      // 161: redoubt.admin.v1.SetLockSettingsRequest
-	(*GetSafeguardsRequest)(nil),        // 162: redoubt.admin.v1.GetSafeguardsRequest
-	(*SetSafeguardsRequest)(nil),        // 163: redoubt.admin.v1.SetSafeguardsRequest
-	(*ListRequestsRequest)(nil),         // 164: redoubt.admin.v1.ListRequestsRequest
-	(*ApproveRequestRequest)(nil),       // 165: redoubt.admin.v1.ApproveRequestRequest
-	(*CancelRequestRequest)(nil),        // 166: redoubt.admin.v1.CancelRequestRequest
-	(*ResynchroniseRequest)(nil),        // 167: redoubt.admin.v1.ResynchroniseRequest
-	(*SetLinkRequest)(nil),              // 168: redoubt.admin.v1.SetLinkRequest
-	(*DeleteLinkRequest)(nil),           // 169: redoubt.admin.v1.DeleteLinkRequest
-	(*ListLinksRequest)(nil),            // 170: redoubt.admin.v1.ListLinksRequest
-	(*ListAlertsRequest)(nil),           // 171: redoubt.admin.v1.ListAlertsRequest
-	(*PutAlertChannelRequest)(nil),      // 172: redoubt.admin.v1.PutAlertChannelRequest
-	(*DeleteAlertChannelRequest)(nil),   // 173: redoubt.admin.v1.DeleteAlertChannelRequest
-	(*SetAlertTimingRequest)(nil),       // 174: redoubt.admin.v1.SetAlertTimingRequest
-	(*TestAlertsRequest)(nil),           // 175: redoubt.admin.v1.TestAlertsRequest
-	(*SetArchiveRequest)(nil),           // 176: redoubt.admin.v1.SetArchiveRequest
-	(*RemoveArchiveRequest)(nil),        // 177: redoubt.admin.v1.RemoveArchiveRequest
-	(*GetArchiveRequest)(nil),           // 178: redoubt.admin.v1.GetArchiveRequest
-	(*ArchivePointRequest)(nil),         // 179: redoubt.admin.v1.ArchivePointRequest
-	(*DropSpoolRequest)(nil),            // 180: redoubt.admin.v1.DropSpoolRequest
-	(*ExportSeedRequest)(nil),           // 181: redoubt.admin.v1.ExportSeedRequest
-	(*ImportSeedRequest)(nil),           // 182: redoubt.admin.v1.ImportSeedRequest
-	(*VerifyRequest)(nil),               // 183: redoubt.admin.v1.VerifyRequest
-	(*GetVerifyRequest)(nil),            // 184: redoubt.admin.v1.GetVerifyRequest
-	(*PlannedFailoverRequest)(nil),      // 185: redoubt.admin.v1.PlannedFailoverRequest
-	(*DiagnoseRequest)(nil),             // 186: redoubt.admin.v1.DiagnoseRequest
-	(*ListJobsRequest)(nil),             // 187: redoubt.admin.v1.ListJobsRequest
-	(*GetJobRequest)(nil),               // 188: redoubt.admin.v1.GetJobRequest
-	(*CancelJobRequest)(nil),            // 189: redoubt.admin.v1.CancelJobRequest
-	(*ListBranchesRequest)(nil),         // 190: redoubt.admin.v1.ListBranchesRequest
-	(*DropBranchRequest)(nil),           // 191: redoubt.admin.v1.DropBranchRequest
-	(*StreamBranchRequest)(nil),         // 192: redoubt.admin.v1.StreamBranchRequest
-	(*PauseGroupRequest)(nil),           // 193: redoubt.admin.v1.PauseGroupRequest
-	(*ResumeGroupRequest)(nil),          // 194: redoubt.admin.v1.ResumeGroupRequest
-	(*UnprotectGroupRequest)(nil),       // 195: redoubt.admin.v1.UnprotectGroupRequest
-	(*ProtectGroupRequest)(nil),         // 196: redoubt.admin.v1.ProtectGroupRequest
-	(*ForgetGroupRequest)(nil),          // 197: redoubt.admin.v1.ForgetGroupRequest
-	(*RunCheckRequest)(nil),             // 198: redoubt.admin.v1.RunCheckRequest
-	(*ListChecksRequest)(nil),           // 199: redoubt.admin.v1.ListChecksRequest
-	(*GrowDiskRequest)(nil),             // 200: redoubt.admin.v1.GrowDiskRequest
-	(*RemoveDiskRequest)(nil),           // 201: redoubt.admin.v1.RemoveDiskRequest
-	(*SetMachineRequest)(nil),           // 202: redoubt.admin.v1.SetMachineRequest
-	(*ProbeMachineRequest)(nil),         // 203: redoubt.admin.v1.ProbeMachineRequest
-	(*ListMachinesRequest)(nil),         // 204: redoubt.admin.v1.ListMachinesRequest
-	(*ProtectMachineRequest)(nil),       // 205: redoubt.admin.v1.ProtectMachineRequest
-	(*CreateGroupRequest)(nil),          // 206: redoubt.admin.v1.CreateGroupRequest
-	(*ChangeGroupRequest)(nil),          // 207: redoubt.admin.v1.ChangeGroupRequest
-	(*DeleteGroupRequest)(nil),          // 208: redoubt.admin.v1.DeleteGroupRequest
-	(*GetConfigRequest)(nil),            // 209: redoubt.admin.v1.GetConfigRequest
-	(*CreateTokenRequest)(nil),          // 210: redoubt.admin.v1.CreateTokenRequest
-	(*ListTokensRequest)(nil),           // 211: redoubt.admin.v1.ListTokensRequest
-	(*DeleteTokenRequest)(nil),          // 212: redoubt.admin.v1.DeleteTokenRequest
-	(*ListHostsRequest)(nil),            // 213: redoubt.admin.v1.ListHostsRequest
-	(*ApproveHostRequest)(nil),          // 214: redoubt.admin.v1.ApproveHostRequest
-	(*HostRequest)(nil),                 // 215: redoubt.admin.v1.HostRequest
-	(*RenameHostRequest)(nil),           // 216: redoubt.admin.v1.RenameHostRequest
-	(*RotateAuthorityRequest)(nil),      // 217: redoubt.admin.v1.RotateAuthorityRequest
-	(*GetKeysRequest)(nil),              // 218: redoubt.admin.v1.GetKeysRequest
-	(*InitKeysRequest)(nil),             // 219: redoubt.admin.v1.InitKeysRequest
-	(*VerifyRecoveryKeyRequest)(nil),    // 220: redoubt.admin.v1.VerifyRecoveryKeyRequest
-	(*RotateKeysRequest)(nil),           // 221: redoubt.admin.v1.RotateKeysRequest
-	(*InviteToConsoleRequest)(nil),      // 222: redoubt.admin.v1.InviteToConsoleRequest
-	(*SignOutOfConsoleRequest)(nil),     // 223: redoubt.admin.v1.SignOutOfConsoleRequest
-	(*PutPolicyRequest)(nil),            // 224: redoubt.admin.v1.PutPolicyRequest
-	(*PreviewPolicyRequest)(nil),        // 225: redoubt.admin.v1.PreviewPolicyRequest
-	(*GetPolicyRequest)(nil),            // 226: redoubt.admin.v1.GetPolicyRequest
-	(*ListPoliciesRequest)(nil),         // 227: redoubt.admin.v1.ListPoliciesRequest
-	(*DeletePolicyRequest)(nil),         // 228: redoubt.admin.v1.DeletePolicyRequest
-	(*ExplainPolicyRequest)(nil),        // 229: redoubt.admin.v1.ExplainPolicyRequest
-	(*AcceptPolicyRequest)(nil),         // 230: redoubt.admin.v1.AcceptPolicyRequest
-	(*LabelHostRequest)(nil),            // 231: redoubt.admin.v1.LabelHostRequest
-	(*PutPlanRequest)(nil),              // 232: redoubt.admin.v1.PutPlanRequest
-	(*ValidatePlanRequest)(nil),         // 233: redoubt.admin.v1.ValidatePlanRequest
-	(*ListPlansRequest)(nil),            // 234: redoubt.admin.v1.ListPlansRequest
-	(*GetPlanRequest)(nil),              // 235: redoubt.admin.v1.GetPlanRequest
-	(*DeletePlanRequest)(nil),           // 236: redoubt.admin.v1.DeletePlanRequest
-	(*StartPlanRequest)(nil),            // 237: redoubt.admin.v1.StartPlanRequest
-	(*GetPlanRunRequest)(nil),           // 238: redoubt.admin.v1.GetPlanRunRequest
-	(*ConfirmPlanStepRequest)(nil),      // 239: redoubt.admin.v1.ConfirmPlanStepRequest
-	(*CancelPlanRunRequest)(nil),        // 240: redoubt.admin.v1.CancelPlanRunRequest
-	(*ResumePlanRunRequest)(nil),        // 241: redoubt.admin.v1.ResumePlanRunRequest
-	(*CleanupPlanRunRequest)(nil),       // 242: redoubt.admin.v1.CleanupPlanRunRequest
-	(*PredictPlanRequest)(nil),          // 243: redoubt.admin.v1.PredictPlanRequest
-	(*RunPlanScriptRequest)(nil),        // 244: redoubt.admin.v1.RunPlanScriptRequest
-	(*CheckPlanScriptsRequest)(nil),     // 245: redoubt.admin.v1.CheckPlanScriptsRequest
-	(*GetLagHistoryResponse)(nil),       // 246: redoubt.admin.v1.GetLagHistoryResponse
-	(*GetReportResponse)(nil),           // 247: redoubt.admin.v1.GetReportResponse
-	(*GetTimelineResponse)(nil),         // 248: redoubt.admin.v1.GetTimelineResponse
-	(*ListSuspicionsResponse)(nil),      // 249: redoubt.admin.v1.ListSuspicionsResponse
-	(*CloseSuspicionResponse)(nil),      // 250: redoubt.admin.v1.CloseSuspicionResponse
-	(*ResolvePointResponse)(nil),        // 251: redoubt.admin.v1.ResolvePointResponse
-	(*ListFilesResponse)(nil),           // 252: redoubt.admin.v1.ListFilesResponse
-	(*ReadTreeResponse)(nil),            // 253: redoubt.admin.v1.ReadTreeResponse
-	(*ListFileVersionsResponse)(nil),    // 254: redoubt.admin.v1.ListFileVersionsResponse
-	(*ListEventsResponse)(nil),          // 255: redoubt.admin.v1.ListEventsResponse
-	(*VerifyEventsResponse)(nil),        // 256: redoubt.admin.v1.VerifyEventsResponse
-	(*AcceptEventsResponse)(nil),        // 257: redoubt.admin.v1.AcceptEventsResponse
-	(*ForwardEventsResponse)(nil),       // 258: redoubt.admin.v1.ForwardEventsResponse
-	(*GetEventForwardingResponse)(nil),  // 259: redoubt.admin.v1.GetEventForwardingResponse
-	(*StartMachineResponse)(nil),        // 260: redoubt.admin.v1.StartMachineResponse
-	(*GetPlacementResponse)(nil),        // 261: redoubt.admin.v1.GetPlacementResponse
-	(*GetScreenshotResponse)(nil),       // 262: redoubt.admin.v1.GetScreenshotResponse
-	(*MapMachinesResponse)(nil),         // 263: redoubt.admin.v1.MapMachinesResponse
-	(*ListMachineMappingsResponse)(nil), // 264: redoubt.admin.v1.ListMachineMappingsResponse
-	(*CheckMachinesResponse)(nil),       // 265: redoubt.admin.v1.CheckMachinesResponse
-	(*AddBookmarkSetResponse)(nil),      // 266: redoubt.admin.v1.AddBookmarkSetResponse
-	(*BarrierResponse)(nil),             // 267: redoubt.admin.v1.BarrierResponse
-	(*ListBookmarksResponse)(nil),       // 268: redoubt.admin.v1.ListBookmarksResponse
-	(*LockRetentionResponse)(nil),       // 269: redoubt.admin.v1.LockRetentionResponse
-	(*UnlockRetentionResponse)(nil),     // 270: redoubt.admin.v1.UnlockRetentionResponse
-	(*LockSettings)(nil),                // 271: redoubt.admin.v1.LockSettings
-	(*GetSafeguardsResponse)(nil),       // 272: redoubt.admin.v1.GetSafeguardsResponse
-	(*SetSafeguardsResponse)(nil),       // 273: redoubt.admin.v1.SetSafeguardsResponse
-	(*ListRequestsResponse)(nil),        // 274: redoubt.admin.v1.ListRequestsResponse
-	(*ApproveRequestResponse)(nil),      // 275: redoubt.admin.v1.ApproveRequestResponse
-	(*CancelRequestResponse)(nil),       // 276: redoubt.admin.v1.CancelRequestResponse
-	(*ResynchroniseResponse)(nil),       // 277: redoubt.admin.v1.ResynchroniseResponse
-	(*SetLinkResponse)(nil),             // 278: redoubt.admin.v1.SetLinkResponse
-	(*DeleteLinkResponse)(nil),          // 279: redoubt.admin.v1.DeleteLinkResponse
-	(*ListLinksResponse)(nil),           // 280: redoubt.admin.v1.ListLinksResponse
-	(*ListAlertsResponse)(nil),          // 281: redoubt.admin.v1.ListAlertsResponse
-	(*PutAlertChannelResponse)(nil),     // 282: redoubt.admin.v1.PutAlertChannelResponse
-	(*DeleteAlertChannelResponse)(nil),  // 283: redoubt.admin.v1.DeleteAlertChannelResponse
-	(*SetAlertTimingResponse)(nil),      // 284: redoubt.admin.v1.SetAlertTimingResponse
-	(*TestAlertsResponse)(nil),          // 285: redoubt.admin.v1.TestAlertsResponse
-	(*SetArchiveResponse)(nil),          // 286: redoubt.admin.v1.SetArchiveResponse
-	(*RemoveArchiveResponse)(nil),       // 287: redoubt.admin.v1.RemoveArchiveResponse
-	(*GetArchiveResponse)(nil),          // 288: redoubt.admin.v1.GetArchiveResponse
-	(*ArchivePointResponse)(nil),        // 289: redoubt.admin.v1.ArchivePointResponse
-	(*DropSpoolResponse)(nil),           // 290: redoubt.admin.v1.DropSpoolResponse
-	(*ExportSeedResponse)(nil),          // 291: redoubt.admin.v1.ExportSeedResponse
-	(*ImportSeedResponse)(nil),          // 292: redoubt.admin.v1.ImportSeedResponse
-	(*VerifyResponse)(nil),              // 293: redoubt.admin.v1.VerifyResponse
-	(*GetVerifyResponse)(nil),           // 294: redoubt.admin.v1.GetVerifyResponse
-	(*PlannedFailoverResponse)(nil),     // 295: redoubt.admin.v1.PlannedFailoverResponse
-	(*DiagnoseResponse)(nil),            // 296: redoubt.admin.v1.DiagnoseResponse
-	(*ListJobsResponse)(nil),            // 297: redoubt.admin.v1.ListJobsResponse
-	(*GetJobResponse)(nil),              // 298: redoubt.admin.v1.GetJobResponse
-	(*CancelJobResponse)(nil),           // 299: redoubt.admin.v1.CancelJobResponse
-	(*ListBranchesResponse)(nil),        // 300: redoubt.admin.v1.ListBranchesResponse
-	(*DropBranchResponse)(nil),          // 301: redoubt.admin.v1.DropBranchResponse
-	(*StreamBranchResponse)(nil),        // 302: redoubt.admin.v1.StreamBranchResponse
-	(*PauseGroupResponse)(nil),          // 303: redoubt.admin.v1.PauseGroupResponse
-	(*ResumeGroupResponse)(nil),         // 304: redoubt.admin.v1.ResumeGroupResponse
-	(*UnprotectGroupResponse)(nil),      // 305: redoubt.admin.v1.UnprotectGroupResponse
-	(*ProtectGroupResponse)(nil),        // 306: redoubt.admin.v1.ProtectGroupResponse
-	(*ForgetGroupResponse)(nil),         // 307: redoubt.admin.v1.ForgetGroupResponse
-	(*RunCheckResponse)(nil),            // 308: redoubt.admin.v1.RunCheckResponse
-	(*ListChecksResponse)(nil),          // 309: redoubt.admin.v1.ListChecksResponse
-	(*GrowDiskResponse)(nil),            // 310: redoubt.admin.v1.GrowDiskResponse
-	(*RemoveDiskResponse)(nil),          // 311: redoubt.admin.v1.RemoveDiskResponse
-	(*SetMachineResponse)(nil),          // 312: redoubt.admin.v1.SetMachineResponse
-	(*ProbeMachineResponse)(nil),        // 313: redoubt.admin.v1.ProbeMachineResponse
-	(*ListMachinesResponse)(nil),        // 314: redoubt.admin.v1.ListMachinesResponse
-	(*ProtectMachineResponse)(nil),      // 315: redoubt.admin.v1.ProtectMachineResponse
-	(*CreateGroupResponse)(nil),         // 316: redoubt.admin.v1.CreateGroupResponse
-	(*ChangeGroupResponse)(nil),         // 317: redoubt.admin.v1.ChangeGroupResponse
-	(*DeleteGroupResponse)(nil),         // 318: redoubt.admin.v1.DeleteGroupResponse
-	(*GetConfigResponse)(nil),           // 319: redoubt.admin.v1.GetConfigResponse
-	(*CreateTokenResponse)(nil),         // 320: redoubt.admin.v1.CreateTokenResponse
-	(*ListTokensResponse)(nil),          // 321: redoubt.admin.v1.ListTokensResponse
-	(*DeleteTokenResponse)(nil),         // 322: redoubt.admin.v1.DeleteTokenResponse
-	(*ListHostsResponse)(nil),           // 323: redoubt.admin.v1.ListHostsResponse
-	(*HostResponse)(nil),                // 324: redoubt.admin.v1.HostResponse
-	(*RotateAuthorityResponse)(nil),     // 325: redoubt.admin.v1.RotateAuthorityResponse
-	(*GetKeysResponse)(nil),             // 326: redoubt.admin.v1.GetKeysResponse
-	(*InitKeysResponse)(nil),            // 327: redoubt.admin.v1.InitKeysResponse
-	(*VerifyRecoveryKeyResponse)(nil),   // 328: redoubt.admin.v1.VerifyRecoveryKeyResponse
-	(*RotateKeysResponse)(nil),          // 329: redoubt.admin.v1.RotateKeysResponse
-	(*InviteToConsoleResponse)(nil),     // 330: redoubt.admin.v1.InviteToConsoleResponse
-	(*SignOutOfConsoleResponse)(nil),    // 331: redoubt.admin.v1.SignOutOfConsoleResponse
-	(*PutPolicyResponse)(nil),           // 332: redoubt.admin.v1.PutPolicyResponse
-	(*PreviewPolicyResponse)(nil),       // 333: redoubt.admin.v1.PreviewPolicyResponse
-	(*GetPolicyResponse)(nil),           // 334: redoubt.admin.v1.GetPolicyResponse
-	(*ListPoliciesResponse)(nil),        // 335: redoubt.admin.v1.ListPoliciesResponse
-	(*DeletePolicyResponse)(nil),        // 336: redoubt.admin.v1.DeletePolicyResponse
-	(*ExplainPolicyResponse)(nil),       // 337: redoubt.admin.v1.ExplainPolicyResponse
-	(*AcceptPolicyResponse)(nil),        // 338: redoubt.admin.v1.AcceptPolicyResponse
-	(*LabelHostResponse)(nil),           // 339: redoubt.admin.v1.LabelHostResponse
-	(*PutPlanResponse)(nil),             // 340: redoubt.admin.v1.PutPlanResponse
-	(*ValidatePlanResponse)(nil),        // 341: redoubt.admin.v1.ValidatePlanResponse
-	(*ListPlansResponse)(nil),           // 342: redoubt.admin.v1.ListPlansResponse
-	(*GetPlanResponse)(nil),             // 343: redoubt.admin.v1.GetPlanResponse
-	(*DeletePlanResponse)(nil),          // 344: redoubt.admin.v1.DeletePlanResponse
-	(*StartPlanResponse)(nil),           // 345: redoubt.admin.v1.StartPlanResponse
-	(*GetPlanRunResponse)(nil),          // 346: redoubt.admin.v1.GetPlanRunResponse
-	(*ConfirmPlanStepResponse)(nil),     // 347: redoubt.admin.v1.ConfirmPlanStepResponse
-	(*CancelPlanRunResponse)(nil),       // 348: redoubt.admin.v1.CancelPlanRunResponse
-	(*ResumePlanRunResponse)(nil),       // 349: redoubt.admin.v1.ResumePlanRunResponse
-	(*CleanupPlanRunResponse)(nil),      // 350: redoubt.admin.v1.CleanupPlanRunResponse
-	(*PredictPlanResponse)(nil),         // 351: redoubt.admin.v1.PredictPlanResponse
-	(*RunPlanScriptResponse)(nil),       // 352: redoubt.admin.v1.RunPlanScriptResponse
-	(*CheckPlanScriptsResponse)(nil),    // 353: redoubt.admin.v1.CheckPlanScriptsResponse
+	(*MoveProductionRequest)(nil),       // 78: redoubt.admin.v1.MoveProductionRequest
+	(*MoveProductionResponse)(nil),      // 79: redoubt.admin.v1.MoveProductionResponse
+	(*Production)(nil),                  // 80: redoubt.admin.v1.Production
+	(*CancelFailoverRequest)(nil),       // 81: redoubt.admin.v1.CancelFailoverRequest
+	(*CancelFailoverResponse)(nil),      // 82: redoubt.admin.v1.CancelFailoverResponse
+	(*ReverseReplicateRequest)(nil),     // 83: redoubt.admin.v1.ReverseReplicateRequest
+	(*ReverseReplicateResponse)(nil),    // 84: redoubt.admin.v1.ReverseReplicateResponse
+	(*FailbackRequest)(nil),             // 85: redoubt.admin.v1.FailbackRequest
+	(*FailbackResponse)(nil),            // 86: redoubt.admin.v1.FailbackResponse
+	(*CheckFailoverRequest)(nil),        // 87: redoubt.admin.v1.CheckFailoverRequest
+	(*CheckFailoverResponse)(nil),       // 88: redoubt.admin.v1.CheckFailoverResponse
+	(*FailoverCheck)(nil),               // 89: redoubt.admin.v1.FailoverCheck
+	(*CheckReachabilityRequest)(nil),    // 90: redoubt.admin.v1.CheckReachabilityRequest
+	(*CheckReachabilityResponse)(nil),   // 91: redoubt.admin.v1.CheckReachabilityResponse
+	(*AddNodeRequest)(nil),              // 92: redoubt.admin.v1.AddNodeRequest
+	(*AddNodeResponse)(nil),             // 93: redoubt.admin.v1.AddNodeResponse
+	(*DrainNodeRequest)(nil),            // 94: redoubt.admin.v1.DrainNodeRequest
+	(*DrainNodeResponse)(nil),           // 95: redoubt.admin.v1.DrainNodeResponse
+	(*ReplaceNodeRequest)(nil),          // 96: redoubt.admin.v1.ReplaceNodeRequest
+	(*ReplaceNodeResponse)(nil),         // 97: redoubt.admin.v1.ReplaceNodeResponse
+	(*RemoveNodeRequest)(nil),           // 98: redoubt.admin.v1.RemoveNodeRequest
+	(*RemoveNodeResponse)(nil),          // 99: redoubt.admin.v1.RemoveNodeResponse
+	(*GetLossReceiptRequest)(nil),       // 100: redoubt.admin.v1.GetLossReceiptRequest
+	(*GetLossReceiptResponse)(nil),      // 101: redoubt.admin.v1.GetLossReceiptResponse
+	(*LossReceipt)(nil),                 // 102: redoubt.admin.v1.LossReceipt
+	(*LostWrite)(nil),                   // 103: redoubt.admin.v1.LostWrite
+	(*DiskExtents)(nil),                 // 104: redoubt.admin.v1.DiskExtents
+	(*ErrorDetail)(nil),                 // 105: redoubt.admin.v1.ErrorDetail
+	nil,                                 // 106: redoubt.admin.v1.LossReceipt.MissingDisksEntry
+	nil,                                 // 107: redoubt.admin.v1.LossReceipt.BranchWritesEntry
+	(*timestamppb.Timestamp)(nil),       // 108: google.protobuf.Timestamp
+	(*JoinProgress)(nil),                // 109: redoubt.admin.v1.JoinProgress
+	(*Operation)(nil),                   // 110: redoubt.admin.v1.Operation
+	(*Relay)(nil),                       // 111: redoubt.admin.v1.Relay
+	(*Health)(nil),                      // 112: redoubt.admin.v1.Health
+	(*VerifyStatus)(nil),                // 113: redoubt.admin.v1.VerifyStatus
+	(*Job)(nil),                         // 114: redoubt.admin.v1.Job
+	(*Placement)(nil),                   // 115: redoubt.admin.v1.Placement
+	(*Delays)(nil),                      // 116: redoubt.admin.v1.Delays
+	(*Standing)(nil),                    // 117: redoubt.admin.v1.Standing
+	(*Overflow)(nil),                    // 118: redoubt.admin.v1.Overflow
+	(*Gap)(nil),                         // 119: redoubt.admin.v1.Gap
+	(*BookmarkFigures)(nil),             // 120: redoubt.admin.v1.BookmarkFigures
+	(*Check)(nil),                       // 121: redoubt.admin.v1.Check
+	(*Machine)(nil),                     // 122: redoubt.admin.v1.Machine
+	(*Capture)(nil),                     // 123: redoubt.admin.v1.Capture
+	(*GroupArchive)(nil),                // 124: redoubt.admin.v1.GroupArchive
+	(*Way)(nil),                         // 125: redoubt.admin.v1.Way
+	(*RetentionLock)(nil),               // 126: redoubt.admin.v1.RetentionLock
+	(*Proof)(nil),                       // 127: redoubt.admin.v1.Proof
+	(*OverlaySpan)(nil),                 // 128: redoubt.admin.v1.OverlaySpan
+	(*Suspicion)(nil),                   // 129: redoubt.admin.v1.Suspicion
+	(*ArchivedPoint)(nil),               // 130: redoubt.admin.v1.ArchivedPoint
+	(*PointDisk)(nil),                   // 131: redoubt.admin.v1.PointDisk
+	(BookmarkKind)(0),                   // 132: redoubt.admin.v1.BookmarkKind
+	(*durationpb.Duration)(nil),         // 133: google.protobuf.Duration
+	(*HookStep)(nil),                    // 134: redoubt.admin.v1.HookStep
+	(*HeldRequest)(nil),                 // 135: redoubt.admin.v1.HeldRequest
+	(*OutageEstimate)(nil),              // 136: redoubt.admin.v1.OutageEstimate
+	(*GetLagHistoryRequest)(nil),        // 137: redoubt.admin.v1.GetLagHistoryRequest
+	(*GetReportRequest)(nil),            // 138: redoubt.admin.v1.GetReportRequest
+	(*GetTimelineRequest)(nil),          // 139: redoubt.admin.v1.GetTimelineRequest
+	(*ListSuspicionsRequest)(nil),       // 140: redoubt.admin.v1.ListSuspicionsRequest
+	(*CloseSuspicionRequest)(nil),       // 141: redoubt.admin.v1.CloseSuspicionRequest
+	(*ResolvePointRequest)(nil),         // 142: redoubt.admin.v1.ResolvePointRequest
+	(*ListFilesRequest)(nil),            // 143: redoubt.admin.v1.ListFilesRequest
+	(*ReadFileRequest)(nil),             // 144: redoubt.admin.v1.ReadFileRequest
+	(*ReadTreeRequest)(nil),             // 145: redoubt.admin.v1.ReadTreeRequest
+	(*ListFileVersionsRequest)(nil),     // 146: redoubt.admin.v1.ListFileVersionsRequest
+	(*ListEventsRequest)(nil),           // 147: redoubt.admin.v1.ListEventsRequest
+	(*VerifyEventsRequest)(nil),         // 148: redoubt.admin.v1.VerifyEventsRequest
+	(*AcceptEventsRequest)(nil),         // 149: redoubt.admin.v1.AcceptEventsRequest
+	(*ForwardEventsRequest)(nil),        // 150: redoubt.admin.v1.ForwardEventsRequest
+	(*GetEventForwardingRequest)(nil),   // 151: redoubt.admin.v1.GetEventForwardingRequest
+	(*StartMachineRequest)(nil),         // 152: redoubt.admin.v1.StartMachineRequest
+	(*GetPlacementRequest)(nil),         // 153: redoubt.admin.v1.GetPlacementRequest
+	(*GetScreenshotRequest)(nil),        // 154: redoubt.admin.v1.GetScreenshotRequest
+	(*MapMachinesRequest)(nil),          // 155: redoubt.admin.v1.MapMachinesRequest
+	(*ListMachineMappingsRequest)(nil),  // 156: redoubt.admin.v1.ListMachineMappingsRequest
+	(*CheckMachinesRequest)(nil),        // 157: redoubt.admin.v1.CheckMachinesRequest
+	(*AddBookmarkSetRequest)(nil),       // 158: redoubt.admin.v1.AddBookmarkSetRequest
+	(*BarrierRequest)(nil),              // 159: redoubt.admin.v1.BarrierRequest
+	(*ListBookmarksRequest)(nil),        // 160: redoubt.admin.v1.ListBookmarksRequest
+	(*LockRetentionRequest)(nil),        // 161: redoubt.admin.v1.LockRetentionRequest
+	(*UnlockRetentionRequest)(nil),      // 162: redoubt.admin.v1.UnlockRetentionRequest
+	(*GetLockSettingsRequest)(nil),      // 163: redoubt.admin.v1.GetLockSettingsRequest
+	(*SetLockSettingsRequest)(nil),      // 164: redoubt.admin.v1.SetLockSettingsRequest
+	(*GetSafeguardsRequest)(nil),        // 165: redoubt.admin.v1.GetSafeguardsRequest
+	(*SetSafeguardsRequest)(nil),        // 166: redoubt.admin.v1.SetSafeguardsRequest
+	(*ListRequestsRequest)(nil),         // 167: redoubt.admin.v1.ListRequestsRequest
+	(*ApproveRequestRequest)(nil),       // 168: redoubt.admin.v1.ApproveRequestRequest
+	(*CancelRequestRequest)(nil),        // 169: redoubt.admin.v1.CancelRequestRequest
+	(*ResynchroniseRequest)(nil),        // 170: redoubt.admin.v1.ResynchroniseRequest
+	(*SetLinkRequest)(nil),              // 171: redoubt.admin.v1.SetLinkRequest
+	(*DeleteLinkRequest)(nil),           // 172: redoubt.admin.v1.DeleteLinkRequest
+	(*ListLinksRequest)(nil),            // 173: redoubt.admin.v1.ListLinksRequest
+	(*ListAlertsRequest)(nil),           // 174: redoubt.admin.v1.ListAlertsRequest
+	(*PutAlertChannelRequest)(nil),      // 175: redoubt.admin.v1.PutAlertChannelRequest
+	(*DeleteAlertChannelRequest)(nil),   // 176: redoubt.admin.v1.DeleteAlertChannelRequest
+	(*SetAlertTimingRequest)(nil),       // 177: redoubt.admin.v1.SetAlertTimingRequest
+	(*TestAlertsRequest)(nil),           // 178: redoubt.admin.v1.TestAlertsRequest
+	(*SetArchiveRequest)(nil),           // 179: redoubt.admin.v1.SetArchiveRequest
+	(*RemoveArchiveRequest)(nil),        // 180: redoubt.admin.v1.RemoveArchiveRequest
+	(*GetArchiveRequest)(nil),           // 181: redoubt.admin.v1.GetArchiveRequest
+	(*ArchivePointRequest)(nil),         // 182: redoubt.admin.v1.ArchivePointRequest
+	(*DropSpoolRequest)(nil),            // 183: redoubt.admin.v1.DropSpoolRequest
+	(*ExportSeedRequest)(nil),           // 184: redoubt.admin.v1.ExportSeedRequest
+	(*ImportSeedRequest)(nil),           // 185: redoubt.admin.v1.ImportSeedRequest
+	(*VerifyRequest)(nil),               // 186: redoubt.admin.v1.VerifyRequest
+	(*GetVerifyRequest)(nil),            // 187: redoubt.admin.v1.GetVerifyRequest
+	(*PlannedFailoverRequest)(nil),      // 188: redoubt.admin.v1.PlannedFailoverRequest
+	(*DiagnoseRequest)(nil),             // 189: redoubt.admin.v1.DiagnoseRequest
+	(*ListJobsRequest)(nil),             // 190: redoubt.admin.v1.ListJobsRequest
+	(*GetJobRequest)(nil),               // 191: redoubt.admin.v1.GetJobRequest
+	(*CancelJobRequest)(nil),            // 192: redoubt.admin.v1.CancelJobRequest
+	(*ListBranchesRequest)(nil),         // 193: redoubt.admin.v1.ListBranchesRequest
+	(*DropBranchRequest)(nil),           // 194: redoubt.admin.v1.DropBranchRequest
+	(*StreamBranchRequest)(nil),         // 195: redoubt.admin.v1.StreamBranchRequest
+	(*PauseGroupRequest)(nil),           // 196: redoubt.admin.v1.PauseGroupRequest
+	(*ResumeGroupRequest)(nil),          // 197: redoubt.admin.v1.ResumeGroupRequest
+	(*UnprotectGroupRequest)(nil),       // 198: redoubt.admin.v1.UnprotectGroupRequest
+	(*ProtectGroupRequest)(nil),         // 199: redoubt.admin.v1.ProtectGroupRequest
+	(*ForgetGroupRequest)(nil),          // 200: redoubt.admin.v1.ForgetGroupRequest
+	(*RunCheckRequest)(nil),             // 201: redoubt.admin.v1.RunCheckRequest
+	(*ListChecksRequest)(nil),           // 202: redoubt.admin.v1.ListChecksRequest
+	(*GrowDiskRequest)(nil),             // 203: redoubt.admin.v1.GrowDiskRequest
+	(*RemoveDiskRequest)(nil),           // 204: redoubt.admin.v1.RemoveDiskRequest
+	(*SetMachineRequest)(nil),           // 205: redoubt.admin.v1.SetMachineRequest
+	(*ProbeMachineRequest)(nil),         // 206: redoubt.admin.v1.ProbeMachineRequest
+	(*ListMachinesRequest)(nil),         // 207: redoubt.admin.v1.ListMachinesRequest
+	(*ProtectMachineRequest)(nil),       // 208: redoubt.admin.v1.ProtectMachineRequest
+	(*CreateGroupRequest)(nil),          // 209: redoubt.admin.v1.CreateGroupRequest
+	(*ChangeGroupRequest)(nil),          // 210: redoubt.admin.v1.ChangeGroupRequest
+	(*DeleteGroupRequest)(nil),          // 211: redoubt.admin.v1.DeleteGroupRequest
+	(*GetConfigRequest)(nil),            // 212: redoubt.admin.v1.GetConfigRequest
+	(*CreateTokenRequest)(nil),          // 213: redoubt.admin.v1.CreateTokenRequest
+	(*ListTokensRequest)(nil),           // 214: redoubt.admin.v1.ListTokensRequest
+	(*DeleteTokenRequest)(nil),          // 215: redoubt.admin.v1.DeleteTokenRequest
+	(*ListHostsRequest)(nil),            // 216: redoubt.admin.v1.ListHostsRequest
+	(*ApproveHostRequest)(nil),          // 217: redoubt.admin.v1.ApproveHostRequest
+	(*HostRequest)(nil),                 // 218: redoubt.admin.v1.HostRequest
+	(*RenameHostRequest)(nil),           // 219: redoubt.admin.v1.RenameHostRequest
+	(*RotateAuthorityRequest)(nil),      // 220: redoubt.admin.v1.RotateAuthorityRequest
+	(*GetKeysRequest)(nil),              // 221: redoubt.admin.v1.GetKeysRequest
+	(*InitKeysRequest)(nil),             // 222: redoubt.admin.v1.InitKeysRequest
+	(*VerifyRecoveryKeyRequest)(nil),    // 223: redoubt.admin.v1.VerifyRecoveryKeyRequest
+	(*RotateKeysRequest)(nil),           // 224: redoubt.admin.v1.RotateKeysRequest
+	(*InviteToConsoleRequest)(nil),      // 225: redoubt.admin.v1.InviteToConsoleRequest
+	(*SignOutOfConsoleRequest)(nil),     // 226: redoubt.admin.v1.SignOutOfConsoleRequest
+	(*PutPolicyRequest)(nil),            // 227: redoubt.admin.v1.PutPolicyRequest
+	(*PreviewPolicyRequest)(nil),        // 228: redoubt.admin.v1.PreviewPolicyRequest
+	(*GetPolicyRequest)(nil),            // 229: redoubt.admin.v1.GetPolicyRequest
+	(*ListPoliciesRequest)(nil),         // 230: redoubt.admin.v1.ListPoliciesRequest
+	(*DeletePolicyRequest)(nil),         // 231: redoubt.admin.v1.DeletePolicyRequest
+	(*ExplainPolicyRequest)(nil),        // 232: redoubt.admin.v1.ExplainPolicyRequest
+	(*AcceptPolicyRequest)(nil),         // 233: redoubt.admin.v1.AcceptPolicyRequest
+	(*LabelHostRequest)(nil),            // 234: redoubt.admin.v1.LabelHostRequest
+	(*PutPlanRequest)(nil),              // 235: redoubt.admin.v1.PutPlanRequest
+	(*ValidatePlanRequest)(nil),         // 236: redoubt.admin.v1.ValidatePlanRequest
+	(*ListPlansRequest)(nil),            // 237: redoubt.admin.v1.ListPlansRequest
+	(*GetPlanRequest)(nil),              // 238: redoubt.admin.v1.GetPlanRequest
+	(*DeletePlanRequest)(nil),           // 239: redoubt.admin.v1.DeletePlanRequest
+	(*StartPlanRequest)(nil),            // 240: redoubt.admin.v1.StartPlanRequest
+	(*GetPlanRunRequest)(nil),           // 241: redoubt.admin.v1.GetPlanRunRequest
+	(*ConfirmPlanStepRequest)(nil),      // 242: redoubt.admin.v1.ConfirmPlanStepRequest
+	(*CancelPlanRunRequest)(nil),        // 243: redoubt.admin.v1.CancelPlanRunRequest
+	(*ResumePlanRunRequest)(nil),        // 244: redoubt.admin.v1.ResumePlanRunRequest
+	(*CleanupPlanRunRequest)(nil),       // 245: redoubt.admin.v1.CleanupPlanRunRequest
+	(*PredictPlanRequest)(nil),          // 246: redoubt.admin.v1.PredictPlanRequest
+	(*RunPlanScriptRequest)(nil),        // 247: redoubt.admin.v1.RunPlanScriptRequest
+	(*CheckPlanScriptsRequest)(nil),     // 248: redoubt.admin.v1.CheckPlanScriptsRequest
+	(*GetLagHistoryResponse)(nil),       // 249: redoubt.admin.v1.GetLagHistoryResponse
+	(*GetReportResponse)(nil),           // 250: redoubt.admin.v1.GetReportResponse
+	(*GetTimelineResponse)(nil),         // 251: redoubt.admin.v1.GetTimelineResponse
+	(*ListSuspicionsResponse)(nil),      // 252: redoubt.admin.v1.ListSuspicionsResponse
+	(*CloseSuspicionResponse)(nil),      // 253: redoubt.admin.v1.CloseSuspicionResponse
+	(*ResolvePointResponse)(nil),        // 254: redoubt.admin.v1.ResolvePointResponse
+	(*ListFilesResponse)(nil),           // 255: redoubt.admin.v1.ListFilesResponse
+	(*ReadTreeResponse)(nil),            // 256: redoubt.admin.v1.ReadTreeResponse
+	(*ListFileVersionsResponse)(nil),    // 257: redoubt.admin.v1.ListFileVersionsResponse
+	(*ListEventsResponse)(nil),          // 258: redoubt.admin.v1.ListEventsResponse
+	(*VerifyEventsResponse)(nil),        // 259: redoubt.admin.v1.VerifyEventsResponse
+	(*AcceptEventsResponse)(nil),        // 260: redoubt.admin.v1.AcceptEventsResponse
+	(*ForwardEventsResponse)(nil),       // 261: redoubt.admin.v1.ForwardEventsResponse
+	(*GetEventForwardingResponse)(nil),  // 262: redoubt.admin.v1.GetEventForwardingResponse
+	(*StartMachineResponse)(nil),        // 263: redoubt.admin.v1.StartMachineResponse
+	(*GetPlacementResponse)(nil),        // 264: redoubt.admin.v1.GetPlacementResponse
+	(*GetScreenshotResponse)(nil),       // 265: redoubt.admin.v1.GetScreenshotResponse
+	(*MapMachinesResponse)(nil),         // 266: redoubt.admin.v1.MapMachinesResponse
+	(*ListMachineMappingsResponse)(nil), // 267: redoubt.admin.v1.ListMachineMappingsResponse
+	(*CheckMachinesResponse)(nil),       // 268: redoubt.admin.v1.CheckMachinesResponse
+	(*AddBookmarkSetResponse)(nil),      // 269: redoubt.admin.v1.AddBookmarkSetResponse
+	(*BarrierResponse)(nil),             // 270: redoubt.admin.v1.BarrierResponse
+	(*ListBookmarksResponse)(nil),       // 271: redoubt.admin.v1.ListBookmarksResponse
+	(*LockRetentionResponse)(nil),       // 272: redoubt.admin.v1.LockRetentionResponse
+	(*UnlockRetentionResponse)(nil),     // 273: redoubt.admin.v1.UnlockRetentionResponse
+	(*LockSettings)(nil),                // 274: redoubt.admin.v1.LockSettings
+	(*GetSafeguardsResponse)(nil),       // 275: redoubt.admin.v1.GetSafeguardsResponse
+	(*SetSafeguardsResponse)(nil),       // 276: redoubt.admin.v1.SetSafeguardsResponse
+	(*ListRequestsResponse)(nil),        // 277: redoubt.admin.v1.ListRequestsResponse
+	(*ApproveRequestResponse)(nil),      // 278: redoubt.admin.v1.ApproveRequestResponse
+	(*CancelRequestResponse)(nil),       // 279: redoubt.admin.v1.CancelRequestResponse
+	(*ResynchroniseResponse)(nil),       // 280: redoubt.admin.v1.ResynchroniseResponse
+	(*SetLinkResponse)(nil),             // 281: redoubt.admin.v1.SetLinkResponse
+	(*DeleteLinkResponse)(nil),          // 282: redoubt.admin.v1.DeleteLinkResponse
+	(*ListLinksResponse)(nil),           // 283: redoubt.admin.v1.ListLinksResponse
+	(*ListAlertsResponse)(nil),          // 284: redoubt.admin.v1.ListAlertsResponse
+	(*PutAlertChannelResponse)(nil),     // 285: redoubt.admin.v1.PutAlertChannelResponse
+	(*DeleteAlertChannelResponse)(nil),  // 286: redoubt.admin.v1.DeleteAlertChannelResponse
+	(*SetAlertTimingResponse)(nil),      // 287: redoubt.admin.v1.SetAlertTimingResponse
+	(*TestAlertsResponse)(nil),          // 288: redoubt.admin.v1.TestAlertsResponse
+	(*SetArchiveResponse)(nil),          // 289: redoubt.admin.v1.SetArchiveResponse
+	(*RemoveArchiveResponse)(nil),       // 290: redoubt.admin.v1.RemoveArchiveResponse
+	(*GetArchiveResponse)(nil),          // 291: redoubt.admin.v1.GetArchiveResponse
+	(*ArchivePointResponse)(nil),        // 292: redoubt.admin.v1.ArchivePointResponse
+	(*DropSpoolResponse)(nil),           // 293: redoubt.admin.v1.DropSpoolResponse
+	(*ExportSeedResponse)(nil),          // 294: redoubt.admin.v1.ExportSeedResponse
+	(*ImportSeedResponse)(nil),          // 295: redoubt.admin.v1.ImportSeedResponse
+	(*VerifyResponse)(nil),              // 296: redoubt.admin.v1.VerifyResponse
+	(*GetVerifyResponse)(nil),           // 297: redoubt.admin.v1.GetVerifyResponse
+	(*PlannedFailoverResponse)(nil),     // 298: redoubt.admin.v1.PlannedFailoverResponse
+	(*DiagnoseResponse)(nil),            // 299: redoubt.admin.v1.DiagnoseResponse
+	(*ListJobsResponse)(nil),            // 300: redoubt.admin.v1.ListJobsResponse
+	(*GetJobResponse)(nil),              // 301: redoubt.admin.v1.GetJobResponse
+	(*CancelJobResponse)(nil),           // 302: redoubt.admin.v1.CancelJobResponse
+	(*ListBranchesResponse)(nil),        // 303: redoubt.admin.v1.ListBranchesResponse
+	(*DropBranchResponse)(nil),          // 304: redoubt.admin.v1.DropBranchResponse
+	(*StreamBranchResponse)(nil),        // 305: redoubt.admin.v1.StreamBranchResponse
+	(*PauseGroupResponse)(nil),          // 306: redoubt.admin.v1.PauseGroupResponse
+	(*ResumeGroupResponse)(nil),         // 307: redoubt.admin.v1.ResumeGroupResponse
+	(*UnprotectGroupResponse)(nil),      // 308: redoubt.admin.v1.UnprotectGroupResponse
+	(*ProtectGroupResponse)(nil),        // 309: redoubt.admin.v1.ProtectGroupResponse
+	(*ForgetGroupResponse)(nil),         // 310: redoubt.admin.v1.ForgetGroupResponse
+	(*RunCheckResponse)(nil),            // 311: redoubt.admin.v1.RunCheckResponse
+	(*ListChecksResponse)(nil),          // 312: redoubt.admin.v1.ListChecksResponse
+	(*GrowDiskResponse)(nil),            // 313: redoubt.admin.v1.GrowDiskResponse
+	(*RemoveDiskResponse)(nil),          // 314: redoubt.admin.v1.RemoveDiskResponse
+	(*SetMachineResponse)(nil),          // 315: redoubt.admin.v1.SetMachineResponse
+	(*ProbeMachineResponse)(nil),        // 316: redoubt.admin.v1.ProbeMachineResponse
+	(*ListMachinesResponse)(nil),        // 317: redoubt.admin.v1.ListMachinesResponse
+	(*ProtectMachineResponse)(nil),      // 318: redoubt.admin.v1.ProtectMachineResponse
+	(*CreateGroupResponse)(nil),         // 319: redoubt.admin.v1.CreateGroupResponse
+	(*ChangeGroupResponse)(nil),         // 320: redoubt.admin.v1.ChangeGroupResponse
+	(*DeleteGroupResponse)(nil),         // 321: redoubt.admin.v1.DeleteGroupResponse
+	(*GetConfigResponse)(nil),           // 322: redoubt.admin.v1.GetConfigResponse
+	(*CreateTokenResponse)(nil),         // 323: redoubt.admin.v1.CreateTokenResponse
+	(*ListTokensResponse)(nil),          // 324: redoubt.admin.v1.ListTokensResponse
+	(*DeleteTokenResponse)(nil),         // 325: redoubt.admin.v1.DeleteTokenResponse
+	(*ListHostsResponse)(nil),           // 326: redoubt.admin.v1.ListHostsResponse
+	(*HostResponse)(nil),                // 327: redoubt.admin.v1.HostResponse
+	(*RotateAuthorityResponse)(nil),     // 328: redoubt.admin.v1.RotateAuthorityResponse
+	(*GetKeysResponse)(nil),             // 329: redoubt.admin.v1.GetKeysResponse
+	(*InitKeysResponse)(nil),            // 330: redoubt.admin.v1.InitKeysResponse
+	(*VerifyRecoveryKeyResponse)(nil),   // 331: redoubt.admin.v1.VerifyRecoveryKeyResponse
+	(*RotateKeysResponse)(nil),          // 332: redoubt.admin.v1.RotateKeysResponse
+	(*InviteToConsoleResponse)(nil),     // 333: redoubt.admin.v1.InviteToConsoleResponse
+	(*SignOutOfConsoleResponse)(nil),    // 334: redoubt.admin.v1.SignOutOfConsoleResponse
+	(*PutPolicyResponse)(nil),           // 335: redoubt.admin.v1.PutPolicyResponse
+	(*PreviewPolicyResponse)(nil),       // 336: redoubt.admin.v1.PreviewPolicyResponse
+	(*GetPolicyResponse)(nil),           // 337: redoubt.admin.v1.GetPolicyResponse
+	(*ListPoliciesResponse)(nil),        // 338: redoubt.admin.v1.ListPoliciesResponse
+	(*DeletePolicyResponse)(nil),        // 339: redoubt.admin.v1.DeletePolicyResponse
+	(*ExplainPolicyResponse)(nil),       // 340: redoubt.admin.v1.ExplainPolicyResponse
+	(*AcceptPolicyResponse)(nil),        // 341: redoubt.admin.v1.AcceptPolicyResponse
+	(*LabelHostResponse)(nil),           // 342: redoubt.admin.v1.LabelHostResponse
+	(*PutPlanResponse)(nil),             // 343: redoubt.admin.v1.PutPlanResponse
+	(*ValidatePlanResponse)(nil),        // 344: redoubt.admin.v1.ValidatePlanResponse
+	(*ListPlansResponse)(nil),           // 345: redoubt.admin.v1.ListPlansResponse
+	(*GetPlanResponse)(nil),             // 346: redoubt.admin.v1.GetPlanResponse
+	(*DeletePlanResponse)(nil),          // 347: redoubt.admin.v1.DeletePlanResponse
+	(*StartPlanResponse)(nil),           // 348: redoubt.admin.v1.StartPlanResponse
+	(*GetPlanRunResponse)(nil),          // 349: redoubt.admin.v1.GetPlanRunResponse
+	(*ConfirmPlanStepResponse)(nil),     // 350: redoubt.admin.v1.ConfirmPlanStepResponse
+	(*CancelPlanRunResponse)(nil),       // 351: redoubt.admin.v1.CancelPlanRunResponse
+	(*ResumePlanRunResponse)(nil),       // 352: redoubt.admin.v1.ResumePlanRunResponse
+	(*CleanupPlanRunResponse)(nil),      // 353: redoubt.admin.v1.CleanupPlanRunResponse
+	(*PredictPlanResponse)(nil),         // 354: redoubt.admin.v1.PredictPlanResponse
+	(*RunPlanScriptResponse)(nil),       // 355: redoubt.admin.v1.RunPlanScriptResponse
+	(*CheckPlanScriptsResponse)(nil),    // 356: redoubt.admin.v1.CheckPlanScriptsResponse
 }
 var file_admin_v1_admin_proto_depIdxs = []int32{
-	105, // 0: redoubt.admin.v1.PointSpec.time:type_name -> google.protobuf.Timestamp
+	108, // 0: redoubt.admin.v1.PointSpec.time:type_name -> google.protobuf.Timestamp
 	0,   // 1: redoubt.admin.v1.PointSpec.position:type_name -> redoubt.admin.v1.Position
 	28,  // 2: redoubt.admin.v1.Disk.figures:type_name -> redoubt.admin.v1.DiskFigures
-	106, // 3: redoubt.admin.v1.Disk.joining:type_name -> redoubt.admin.v1.JoinProgress
+	109, // 3: redoubt.admin.v1.Disk.joining:type_name -> redoubt.admin.v1.JoinProgress
 	9,   // 4: redoubt.admin.v1.GetStatusResponse.node:type_name -> redoubt.admin.v1.NodeInfo
 	11,  // 5: redoubt.admin.v1.GetStatusResponse.groups:type_name -> redoubt.admin.v1.Group
 	25,  // 6: redoubt.admin.v1.GetStatusResponse.cluster:type_name -> redoubt.admin.v1.ClusterNode
 	17,  // 7: redoubt.admin.v1.GetStatusResponse.healing:type_name -> redoubt.admin.v1.Healing
-	107, // 8: redoubt.admin.v1.GetStatusResponse.operations:type_name -> redoubt.admin.v1.Operation
-	108, // 9: redoubt.admin.v1.GetStatusResponse.relays:type_name -> redoubt.admin.v1.Relay
-	105, // 10: redoubt.admin.v1.WatchSiteResponse.now:type_name -> google.protobuf.Timestamp
+	110, // 8: redoubt.admin.v1.GetStatusResponse.operations:type_name -> redoubt.admin.v1.Operation
+	111, // 9: redoubt.admin.v1.GetStatusResponse.relays:type_name -> redoubt.admin.v1.Relay
+	108, // 10: redoubt.admin.v1.WatchSiteResponse.now:type_name -> google.protobuf.Timestamp
 	6,   // 11: redoubt.admin.v1.WatchSiteResponse.site:type_name -> redoubt.admin.v1.GetStatusResponse
 	11,  // 12: redoubt.admin.v1.WatchSiteResponse.groups:type_name -> redoubt.admin.v1.Group
-	105, // 13: redoubt.admin.v1.NodeInfo.started:type_name -> google.protobuf.Timestamp
-	105, // 14: redoubt.admin.v1.NodeInfo.now:type_name -> google.protobuf.Timestamp
-	109, // 15: redoubt.admin.v1.NodeInfo.health:type_name -> redoubt.admin.v1.Health
+	108, // 13: redoubt.admin.v1.NodeInfo.started:type_name -> google.protobuf.Timestamp
+	108, // 14: redoubt.admin.v1.NodeInfo.now:type_name -> google.protobuf.Timestamp
+	112, // 15: redoubt.admin.v1.NodeInfo.health:type_name -> redoubt.admin.v1.Health
 	10,  // 16: redoubt.admin.v1.NodeInfo.certificates:type_name -> redoubt.admin.v1.Certificate
-	105, // 17: redoubt.admin.v1.Certificate.expires:type_name -> google.protobuf.Timestamp
+	108, // 17: redoubt.admin.v1.Certificate.expires:type_name -> google.protobuf.Timestamp
 	1,   // 18: redoubt.admin.v1.Group.lineage:type_name -> redoubt.admin.v1.Fork
 	0,   // 19: redoubt.admin.v1.Group.head:type_name -> redoubt.admin.v1.Position
-	105, // 20: redoubt.admin.v1.Group.head_time:type_name -> google.protobuf.Timestamp
+	108, // 20: redoubt.admin.v1.Group.head_time:type_name -> google.protobuf.Timestamp
 	0,   // 21: redoubt.admin.v1.Group.committed:type_name -> redoubt.admin.v1.Position
-	105, // 22: redoubt.admin.v1.Group.committed_time:type_name -> google.protobuf.Timestamp
+	108, // 22: redoubt.admin.v1.Group.committed_time:type_name -> google.protobuf.Timestamp
 	13,  // 23: redoubt.admin.v1.Group.copy:type_name -> redoubt.admin.v1.CopyProgress
 	14,  // 24: redoubt.admin.v1.Group.journal:type_name -> redoubt.admin.v1.Journal
 	15,  // 25: redoubt.admin.v1.Group.link:type_name -> redoubt.admin.v1.Link
 	16,  // 26: redoubt.admin.v1.Group.redundancy:type_name -> redoubt.admin.v1.Redundancy
 	4,   // 27: redoubt.admin.v1.Group.disks:type_name -> redoubt.admin.v1.Disk
 	23,  // 28: redoubt.admin.v1.Group.promotion:type_name -> redoubt.admin.v1.Promotion
-	24,  // 29: redoubt.admin.v1.Group.reverse:type_name -> redoubt.admin.v1.Reverse
-	30,  // 30: redoubt.admin.v1.Group.figures:type_name -> redoubt.admin.v1.GroupFigures
-	12,  // 31: redoubt.admin.v1.Group.retention:type_name -> redoubt.admin.v1.RetentionStatus
-	110, // 32: redoubt.admin.v1.Group.verify:type_name -> redoubt.admin.v1.VerifyStatus
-	111, // 33: redoubt.admin.v1.Group.job:type_name -> redoubt.admin.v1.Job
-	109, // 34: redoubt.admin.v1.Group.health:type_name -> redoubt.admin.v1.Health
-	112, // 35: redoubt.admin.v1.Group.placements:type_name -> redoubt.admin.v1.Placement
-	113, // 36: redoubt.admin.v1.Group.delays:type_name -> redoubt.admin.v1.Delays
-	114, // 37: redoubt.admin.v1.Group.standing:type_name -> redoubt.admin.v1.Standing
-	115, // 38: redoubt.admin.v1.Group.overflow:type_name -> redoubt.admin.v1.Overflow
-	116, // 39: redoubt.admin.v1.Group.gap:type_name -> redoubt.admin.v1.Gap
-	117, // 40: redoubt.admin.v1.Group.bookmarks:type_name -> redoubt.admin.v1.BookmarkFigures
-	118, // 41: redoubt.admin.v1.Group.last_check:type_name -> redoubt.admin.v1.Check
-	119, // 42: redoubt.admin.v1.Group.machine:type_name -> redoubt.admin.v1.Machine
-	120, // 43: redoubt.admin.v1.Group.capture:type_name -> redoubt.admin.v1.Capture
-	121, // 44: redoubt.admin.v1.Group.archive:type_name -> redoubt.admin.v1.GroupArchive
-	122, // 45: redoubt.admin.v1.Group.way:type_name -> redoubt.admin.v1.Way
-	123, // 46: redoubt.admin.v1.RetentionStatus.lock:type_name -> redoubt.admin.v1.RetentionLock
-	31,  // 47: redoubt.admin.v1.Journal.figures:type_name -> redoubt.admin.v1.JournalFigures
-	105, // 48: redoubt.admin.v1.Link.last_contact:type_name -> google.protobuf.Timestamp
-	33,  // 49: redoubt.admin.v1.Link.figures:type_name -> redoubt.admin.v1.ShipFigures
-	18,  // 50: redoubt.admin.v1.Healing.repair:type_name -> redoubt.admin.v1.Repair
-	19,  // 51: redoubt.admin.v1.Healing.scrub:type_name -> redoubt.admin.v1.Scrub
-	105, // 52: redoubt.admin.v1.Scrub.started:type_name -> google.protobuf.Timestamp
-	105, // 53: redoubt.admin.v1.Scrub.finished:type_name -> google.protobuf.Timestamp
-	105, // 54: redoubt.admin.v1.Scrub.next:type_name -> google.protobuf.Timestamp
-	20,  // 55: redoubt.admin.v1.Scrub.found:type_name -> redoubt.admin.v1.ScrubFindings
-	20,  // 56: redoubt.admin.v1.Scrub.last_found:type_name -> redoubt.admin.v1.ScrubFindings
-	19,  // 57: redoubt.admin.v1.ScrubResponse.scrub:type_name -> redoubt.admin.v1.Scrub
-	18,  // 58: redoubt.admin.v1.ScrubResponse.repair:type_name -> redoubt.admin.v1.Repair
-	0,   // 59: redoubt.admin.v1.Promotion.position:type_name -> redoubt.admin.v1.Position
-	105, // 60: redoubt.admin.v1.Promotion.point_time:type_name -> google.protobuf.Timestamp
-	105, // 61: redoubt.admin.v1.Promotion.promoted:type_name -> google.protobuf.Timestamp
-	105, // 62: redoubt.admin.v1.Promotion.known_head_time:type_name -> google.protobuf.Timestamp
-	105, // 63: redoubt.admin.v1.Promotion.unknown_since:type_name -> google.protobuf.Timestamp
-	0,   // 64: redoubt.admin.v1.Reverse.committed:type_name -> redoubt.admin.v1.Position
-	33,  // 65: redoubt.admin.v1.Reverse.figures:type_name -> redoubt.admin.v1.ShipFigures
-	124, // 66: redoubt.admin.v1.Reverse.proof:type_name -> redoubt.admin.v1.Proof
-	105, // 67: redoubt.admin.v1.ClusterNode.last_contact:type_name -> google.protobuf.Timestamp
-	27,  // 68: redoubt.admin.v1.Histogram.buckets:type_name -> redoubt.admin.v1.HistogramBucket
-	26,  // 69: redoubt.admin.v1.DiskFigures.read_latency_ns:type_name -> redoubt.admin.v1.Histogram
-	26,  // 70: redoubt.admin.v1.DiskFigures.write_latency_ns:type_name -> redoubt.admin.v1.Histogram
-	26,  // 71: redoubt.admin.v1.DiskFigures.flush_latency_ns:type_name -> redoubt.admin.v1.Histogram
-	29,  // 72: redoubt.admin.v1.DiskFigures.rates:type_name -> redoubt.admin.v1.DiskRates
-	26,  // 73: redoubt.admin.v1.JournalFigures.fdatasync_ns:type_name -> redoubt.admin.v1.Histogram
-	26,  // 74: redoubt.admin.v1.JournalFigures.commit_records:type_name -> redoubt.admin.v1.Histogram
-	26,  // 75: redoubt.admin.v1.JournalFigures.commit_callers:type_name -> redoubt.admin.v1.Histogram
-	32,  // 76: redoubt.admin.v1.JournalFigures.rates:type_name -> redoubt.admin.v1.JournalRates
-	34,  // 77: redoubt.admin.v1.ShipFigures.rates:type_name -> redoubt.admin.v1.ShipRates
-	105, // 78: redoubt.admin.v1.ListPointsRequest.around:type_name -> google.protobuf.Timestamp
-	37,  // 79: redoubt.admin.v1.ListPointsResponse.points:type_name -> redoubt.admin.v1.Point
-	37,  // 80: redoubt.admin.v1.ListPointsResponse.earliest:type_name -> redoubt.admin.v1.Point
-	37,  // 81: redoubt.admin.v1.ListPointsResponse.latest:type_name -> redoubt.admin.v1.Point
-	40,  // 82: redoubt.admin.v1.ListPointsResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
-	116, // 83: redoubt.admin.v1.ListPointsResponse.gaps:type_name -> redoubt.admin.v1.Gap
-	125, // 84: redoubt.admin.v1.ListPointsResponse.overlay_spans:type_name -> redoubt.admin.v1.OverlaySpan
-	126, // 85: redoubt.admin.v1.ListPointsResponse.suspicions:type_name -> redoubt.admin.v1.Suspicion
-	127, // 86: redoubt.admin.v1.ListPointsResponse.archived:type_name -> redoubt.admin.v1.ArchivedPoint
-	0,   // 87: redoubt.admin.v1.Point.position:type_name -> redoubt.admin.v1.Position
-	105, // 88: redoubt.admin.v1.Point.time:type_name -> google.protobuf.Timestamp
-	105, // 89: redoubt.admin.v1.Point.first_time:type_name -> google.protobuf.Timestamp
-	128, // 90: redoubt.admin.v1.Point.disks:type_name -> redoubt.admin.v1.PointDisk
-	129, // 91: redoubt.admin.v1.AddBookmarkRequest.kind:type_name -> redoubt.admin.v1.BookmarkKind
-	0,   // 92: redoubt.admin.v1.AddBookmarkResponse.position:type_name -> redoubt.admin.v1.Position
-	105, // 93: redoubt.admin.v1.AddBookmarkResponse.time:type_name -> google.protobuf.Timestamp
-	130, // 94: redoubt.admin.v1.AddBookmarkResponse.frozen:type_name -> google.protobuf.Duration
-	131, // 95: redoubt.admin.v1.AddBookmarkResponse.steps:type_name -> redoubt.admin.v1.HookStep
-	105, // 96: redoubt.admin.v1.RetentionTier.oldest:type_name -> google.protobuf.Timestamp
-	105, // 97: redoubt.admin.v1.RetentionTier.newest:type_name -> google.protobuf.Timestamp
-	0,   // 98: redoubt.admin.v1.Pin.position:type_name -> redoubt.admin.v1.Position
-	105, // 99: redoubt.admin.v1.Pin.time:type_name -> google.protobuf.Timestamp
-	105, // 100: redoubt.admin.v1.Pin.until:type_name -> google.protobuf.Timestamp
-	105, // 101: redoubt.admin.v1.GetRetentionResponse.clock:type_name -> google.protobuf.Timestamp
-	41,  // 102: redoubt.admin.v1.GetRetentionResponse.pins:type_name -> redoubt.admin.v1.Pin
-	40,  // 103: redoubt.admin.v1.GetRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
-	123, // 104: redoubt.admin.v1.GetRetentionResponse.lock:type_name -> redoubt.admin.v1.RetentionLock
-	132, // 105: redoubt.admin.v1.GetRetentionResponse.requests:type_name -> redoubt.admin.v1.HeldRequest
-	105, // 106: redoubt.admin.v1.RetentionReason.oldest:type_name -> google.protobuf.Timestamp
-	105, // 107: redoubt.admin.v1.RetentionReason.newest:type_name -> google.protobuf.Timestamp
-	105, // 108: redoubt.admin.v1.PlanRetentionResponse.now:type_name -> google.protobuf.Timestamp
-	45,  // 109: redoubt.admin.v1.PlanRetentionResponse.keep:type_name -> redoubt.admin.v1.RetentionReason
-	45,  // 110: redoubt.admin.v1.PlanRetentionResponse.drop:type_name -> redoubt.admin.v1.RetentionReason
-	40,  // 111: redoubt.admin.v1.PlanRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
-	105, // 112: redoubt.admin.v1.PlanRetentionResponse.short_at:type_name -> google.protobuf.Timestamp
-	132, // 113: redoubt.admin.v1.SetRetentionResponse.held:type_name -> redoubt.admin.v1.HeldRequest
-	3,   // 114: redoubt.admin.v1.PinPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	105, // 115: redoubt.admin.v1.PinPointRequest.until:type_name -> google.protobuf.Timestamp
-	41,  // 116: redoubt.admin.v1.PinPointResponse.pin:type_name -> redoubt.admin.v1.Pin
-	132, // 117: redoubt.admin.v1.PinPointResponse.held:type_name -> redoubt.admin.v1.HeldRequest
-	132, // 118: redoubt.admin.v1.UnpinPointResponse.held:type_name -> redoubt.admin.v1.HeldRequest
-	3,   // 119: redoubt.admin.v1.HoldPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	105, // 120: redoubt.admin.v1.HoldPointRequest.until:type_name -> google.protobuf.Timestamp
-	41,  // 121: redoubt.admin.v1.HoldPointResponse.pin:type_name -> redoubt.admin.v1.Pin
-	105, // 122: redoubt.admin.v1.ConfirmClockResponse.clock:type_name -> google.protobuf.Timestamp
-	61,  // 123: redoubt.admin.v1.ListExportsResponse.exports:type_name -> redoubt.admin.v1.Export
-	0,   // 124: redoubt.admin.v1.Export.position:type_name -> redoubt.admin.v1.Position
-	105, // 125: redoubt.admin.v1.Export.time:type_name -> google.protobuf.Timestamp
-	4,   // 126: redoubt.admin.v1.Export.disks:type_name -> redoubt.admin.v1.Disk
-	105, // 127: redoubt.admin.v1.Export.created:type_name -> google.protobuf.Timestamp
-	62,  // 128: redoubt.admin.v1.Export.hydration:type_name -> redoubt.admin.v1.Hydration
-	112, // 129: redoubt.admin.v1.Export.placement:type_name -> redoubt.admin.v1.Placement
-	3,   // 130: redoubt.admin.v1.ReadPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	65,  // 131: redoubt.admin.v1.ReadPointResponse.header:type_name -> redoubt.admin.v1.PointHeader
-	66,  // 132: redoubt.admin.v1.ReadPointResponse.data:type_name -> redoubt.admin.v1.PointData
-	67,  // 133: redoubt.admin.v1.ReadPointResponse.end:type_name -> redoubt.admin.v1.PointEnd
-	0,   // 134: redoubt.admin.v1.PointHeader.position:type_name -> redoubt.admin.v1.Position
-	105, // 135: redoubt.admin.v1.PointHeader.time:type_name -> google.protobuf.Timestamp
-	3,   // 136: redoubt.admin.v1.TestFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	61,  // 137: redoubt.admin.v1.TestFailoverResponse.export:type_name -> redoubt.admin.v1.Export
-	3,   // 138: redoubt.admin.v1.UnplannedFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	23,  // 139: redoubt.admin.v1.UnplannedFailoverResponse.promotion:type_name -> redoubt.admin.v1.Promotion
-	61,  // 140: redoubt.admin.v1.UnplannedFailoverResponse.export:type_name -> redoubt.admin.v1.Export
-	110, // 141: redoubt.admin.v1.UnplannedFailoverResponse.verify:type_name -> redoubt.admin.v1.VerifyStatus
-	3,   // 142: redoubt.admin.v1.ChangeRecoveryPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	23,  // 143: redoubt.admin.v1.ChangeRecoveryPointResponse.promotion:type_name -> redoubt.admin.v1.Promotion
-	61,  // 144: redoubt.admin.v1.ChangeRecoveryPointResponse.export:type_name -> redoubt.admin.v1.Export
-	0,   // 145: redoubt.admin.v1.CommitFailoverResponse.position:type_name -> redoubt.admin.v1.Position
-	0,   // 146: redoubt.admin.v1.ReverseReplicateResponse.fork:type_name -> redoubt.admin.v1.Position
-	101, // 147: redoubt.admin.v1.ReverseReplicateResponse.disks:type_name -> redoubt.admin.v1.DiskExtents
-	0,   // 148: redoubt.admin.v1.FailbackResponse.position:type_name -> redoubt.admin.v1.Position
-	3,   // 149: redoubt.admin.v1.CheckFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	86,  // 150: redoubt.admin.v1.CheckFailoverResponse.checks:type_name -> redoubt.admin.v1.FailoverCheck
-	133, // 151: redoubt.admin.v1.CheckFailoverResponse.outage:type_name -> redoubt.admin.v1.OutageEstimate
-	25,  // 152: redoubt.admin.v1.AddNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	25,  // 153: redoubt.admin.v1.DrainNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	25,  // 154: redoubt.admin.v1.ReplaceNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	25,  // 155: redoubt.admin.v1.RemoveNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	99,  // 156: redoubt.admin.v1.GetLossReceiptResponse.receipt:type_name -> redoubt.admin.v1.LossReceipt
-	0,   // 157: redoubt.admin.v1.LossReceipt.fork:type_name -> redoubt.admin.v1.Position
-	105, // 158: redoubt.admin.v1.LossReceipt.fork_time:type_name -> google.protobuf.Timestamp
-	0,   // 159: redoubt.admin.v1.LossReceipt.old_head:type_name -> redoubt.admin.v1.Position
-	105, // 160: redoubt.admin.v1.LossReceipt.old_head_time:type_name -> google.protobuf.Timestamp
-	105, // 161: redoubt.admin.v1.LossReceipt.unknown_since:type_name -> google.protobuf.Timestamp
-	105, // 162: redoubt.admin.v1.LossReceipt.first_time:type_name -> google.protobuf.Timestamp
-	105, // 163: redoubt.admin.v1.LossReceipt.last_time:type_name -> google.protobuf.Timestamp
-	100, // 164: redoubt.admin.v1.LossReceipt.writes:type_name -> redoubt.admin.v1.LostWrite
-	101, // 165: redoubt.admin.v1.LossReceipt.disks:type_name -> redoubt.admin.v1.DiskExtents
-	103, // 166: redoubt.admin.v1.LossReceipt.missing_disks:type_name -> redoubt.admin.v1.LossReceipt.MissingDisksEntry
-	104, // 167: redoubt.admin.v1.LossReceipt.branch_writes:type_name -> redoubt.admin.v1.LossReceipt.BranchWritesEntry
-	105, // 168: redoubt.admin.v1.LostWrite.time:type_name -> google.protobuf.Timestamp
-	2,   // 169: redoubt.admin.v1.LostWrite.extent:type_name -> redoubt.admin.v1.Extent
-	2,   // 170: redoubt.admin.v1.DiskExtents.extents:type_name -> redoubt.admin.v1.Extent
-	5,   // 171: redoubt.admin.v1.AdminService.GetStatus:input_type -> redoubt.admin.v1.GetStatusRequest
-	35,  // 172: redoubt.admin.v1.AdminService.ListPoints:input_type -> redoubt.admin.v1.ListPointsRequest
-	7,   // 173: redoubt.admin.v1.AdminService.WatchSite:input_type -> redoubt.admin.v1.WatchSiteRequest
-	134, // 174: redoubt.admin.v1.AdminService.GetLagHistory:input_type -> redoubt.admin.v1.GetLagHistoryRequest
-	135, // 175: redoubt.admin.v1.AdminService.GetReport:input_type -> redoubt.admin.v1.GetReportRequest
-	136, // 176: redoubt.admin.v1.AdminService.GetTimeline:input_type -> redoubt.admin.v1.GetTimelineRequest
-	137, // 177: redoubt.admin.v1.AdminService.ListSuspicions:input_type -> redoubt.admin.v1.ListSuspicionsRequest
-	138, // 178: redoubt.admin.v1.AdminService.CloseSuspicion:input_type -> redoubt.admin.v1.CloseSuspicionRequest
-	139, // 179: redoubt.admin.v1.AdminService.ResolvePoint:input_type -> redoubt.admin.v1.ResolvePointRequest
-	140, // 180: redoubt.admin.v1.AdminService.ListFiles:input_type -> redoubt.admin.v1.ListFilesRequest
-	141, // 181: redoubt.admin.v1.AdminService.ReadFile:input_type -> redoubt.admin.v1.ReadFileRequest
-	142, // 182: redoubt.admin.v1.AdminService.ReadTree:input_type -> redoubt.admin.v1.ReadTreeRequest
-	143, // 183: redoubt.admin.v1.AdminService.ListFileVersions:input_type -> redoubt.admin.v1.ListFileVersionsRequest
-	144, // 184: redoubt.admin.v1.AdminService.ListEvents:input_type -> redoubt.admin.v1.ListEventsRequest
-	145, // 185: redoubt.admin.v1.AdminService.VerifyEvents:input_type -> redoubt.admin.v1.VerifyEventsRequest
-	146, // 186: redoubt.admin.v1.AdminService.AcceptEvents:input_type -> redoubt.admin.v1.AcceptEventsRequest
-	147, // 187: redoubt.admin.v1.AdminService.ForwardEvents:input_type -> redoubt.admin.v1.ForwardEventsRequest
-	148, // 188: redoubt.admin.v1.AdminService.GetEventForwarding:input_type -> redoubt.admin.v1.GetEventForwardingRequest
-	59,  // 189: redoubt.admin.v1.AdminService.ListExports:input_type -> redoubt.admin.v1.ListExportsRequest
-	97,  // 190: redoubt.admin.v1.AdminService.GetLossReceipt:input_type -> redoubt.admin.v1.GetLossReceiptRequest
-	149, // 191: redoubt.admin.v1.AdminService.StartMachine:input_type -> redoubt.admin.v1.StartMachineRequest
-	150, // 192: redoubt.admin.v1.AdminService.GetPlacement:input_type -> redoubt.admin.v1.GetPlacementRequest
-	151, // 193: redoubt.admin.v1.AdminService.GetScreenshot:input_type -> redoubt.admin.v1.GetScreenshotRequest
-	152, // 194: redoubt.admin.v1.AdminService.MapMachines:input_type -> redoubt.admin.v1.MapMachinesRequest
-	153, // 195: redoubt.admin.v1.AdminService.ListMachineMappings:input_type -> redoubt.admin.v1.ListMachineMappingsRequest
-	154, // 196: redoubt.admin.v1.AdminService.CheckMachines:input_type -> redoubt.admin.v1.CheckMachinesRequest
-	38,  // 197: redoubt.admin.v1.AdminService.AddBookmark:input_type -> redoubt.admin.v1.AddBookmarkRequest
-	155, // 198: redoubt.admin.v1.AdminService.AddBookmarkSet:input_type -> redoubt.admin.v1.AddBookmarkSetRequest
-	156, // 199: redoubt.admin.v1.AdminService.Barrier:input_type -> redoubt.admin.v1.BarrierRequest
-	157, // 200: redoubt.admin.v1.AdminService.ListBookmarks:input_type -> redoubt.admin.v1.ListBookmarksRequest
-	42,  // 201: redoubt.admin.v1.AdminService.GetRetention:input_type -> redoubt.admin.v1.GetRetentionRequest
-	44,  // 202: redoubt.admin.v1.AdminService.PlanRetention:input_type -> redoubt.admin.v1.PlanRetentionRequest
-	47,  // 203: redoubt.admin.v1.AdminService.SetRetention:input_type -> redoubt.admin.v1.SetRetentionRequest
-	158, // 204: redoubt.admin.v1.AdminService.LockRetention:input_type -> redoubt.admin.v1.LockRetentionRequest
-	159, // 205: redoubt.admin.v1.AdminService.UnlockRetention:input_type -> redoubt.admin.v1.UnlockRetentionRequest
-	160, // 206: redoubt.admin.v1.AdminService.GetLockSettings:input_type -> redoubt.admin.v1.GetLockSettingsRequest
-	161, // 207: redoubt.admin.v1.AdminService.SetLockSettings:input_type -> redoubt.admin.v1.SetLockSettingsRequest
-	49,  // 208: redoubt.admin.v1.AdminService.PinPoint:input_type -> redoubt.admin.v1.PinPointRequest
-	51,  // 209: redoubt.admin.v1.AdminService.UnpinPoint:input_type -> redoubt.admin.v1.UnpinPointRequest
-	53,  // 210: redoubt.admin.v1.AdminService.HoldPoint:input_type -> redoubt.admin.v1.HoldPointRequest
-	57,  // 211: redoubt.admin.v1.AdminService.ConfirmClock:input_type -> redoubt.admin.v1.ConfirmClockRequest
-	55,  // 212: redoubt.admin.v1.AdminService.AcceptLoss:input_type -> redoubt.admin.v1.AcceptLossRequest
-	162, // 213: redoubt.admin.v1.AdminService.GetSafeguards:input_type -> redoubt.admin.v1.GetSafeguardsRequest
-	163, // 214: redoubt.admin.v1.AdminService.SetSafeguards:input_type -> redoubt.admin.v1.SetSafeguardsRequest
-	164, // 215: redoubt.admin.v1.AdminService.ListRequests:input_type -> redoubt.admin.v1.ListRequestsRequest
-	165, // 216: redoubt.admin.v1.AdminService.ApproveRequest:input_type -> redoubt.admin.v1.ApproveRequestRequest
-	166, // 217: redoubt.admin.v1.AdminService.CancelRequest:input_type -> redoubt.admin.v1.CancelRequestRequest
-	68,  // 218: redoubt.admin.v1.AdminService.TestFailover:input_type -> redoubt.admin.v1.TestFailoverRequest
-	70,  // 219: redoubt.admin.v1.AdminService.CleanupTest:input_type -> redoubt.admin.v1.CleanupTestRequest
-	72,  // 220: redoubt.admin.v1.AdminService.UnplannedFailover:input_type -> redoubt.admin.v1.UnplannedFailoverRequest
-	74,  // 221: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:input_type -> redoubt.admin.v1.ChangeRecoveryPointRequest
-	76,  // 222: redoubt.admin.v1.AdminService.CommitFailover:input_type -> redoubt.admin.v1.CommitFailoverRequest
-	78,  // 223: redoubt.admin.v1.AdminService.CancelFailover:input_type -> redoubt.admin.v1.CancelFailoverRequest
-	80,  // 224: redoubt.admin.v1.AdminService.ReverseReplicate:input_type -> redoubt.admin.v1.ReverseReplicateRequest
-	21,  // 225: redoubt.admin.v1.AdminService.Scrub:input_type -> redoubt.admin.v1.ScrubRequest
-	63,  // 226: redoubt.admin.v1.AdminService.ReadPoint:input_type -> redoubt.admin.v1.ReadPointRequest
-	167, // 227: redoubt.admin.v1.AdminService.Resynchronise:input_type -> redoubt.admin.v1.ResynchroniseRequest
-	168, // 228: redoubt.admin.v1.AdminService.SetLink:input_type -> redoubt.admin.v1.SetLinkRequest
-	169, // 229: redoubt.admin.v1.AdminService.DeleteLink:input_type -> redoubt.admin.v1.DeleteLinkRequest
-	170, // 230: redoubt.admin.v1.AdminService.ListLinks:input_type -> redoubt.admin.v1.ListLinksRequest
-	171, // 231: redoubt.admin.v1.AdminService.ListAlerts:input_type -> redoubt.admin.v1.ListAlertsRequest
-	172, // 232: redoubt.admin.v1.AdminService.PutAlertChannel:input_type -> redoubt.admin.v1.PutAlertChannelRequest
-	173, // 233: redoubt.admin.v1.AdminService.DeleteAlertChannel:input_type -> redoubt.admin.v1.DeleteAlertChannelRequest
-	174, // 234: redoubt.admin.v1.AdminService.SetAlertTiming:input_type -> redoubt.admin.v1.SetAlertTimingRequest
-	175, // 235: redoubt.admin.v1.AdminService.TestAlerts:input_type -> redoubt.admin.v1.TestAlertsRequest
-	176, // 236: redoubt.admin.v1.AdminService.SetArchive:input_type -> redoubt.admin.v1.SetArchiveRequest
-	177, // 237: redoubt.admin.v1.AdminService.RemoveArchive:input_type -> redoubt.admin.v1.RemoveArchiveRequest
-	178, // 238: redoubt.admin.v1.AdminService.GetArchive:input_type -> redoubt.admin.v1.GetArchiveRequest
-	179, // 239: redoubt.admin.v1.AdminService.ArchivePoint:input_type -> redoubt.admin.v1.ArchivePointRequest
-	180, // 240: redoubt.admin.v1.AdminService.DropSpool:input_type -> redoubt.admin.v1.DropSpoolRequest
-	181, // 241: redoubt.admin.v1.AdminService.ExportSeed:input_type -> redoubt.admin.v1.ExportSeedRequest
-	182, // 242: redoubt.admin.v1.AdminService.ImportSeed:input_type -> redoubt.admin.v1.ImportSeedRequest
-	183, // 243: redoubt.admin.v1.AdminService.Verify:input_type -> redoubt.admin.v1.VerifyRequest
-	184, // 244: redoubt.admin.v1.AdminService.GetVerify:input_type -> redoubt.admin.v1.GetVerifyRequest
-	82,  // 245: redoubt.admin.v1.AdminService.Failback:input_type -> redoubt.admin.v1.FailbackRequest
-	185, // 246: redoubt.admin.v1.AdminService.PlannedFailover:input_type -> redoubt.admin.v1.PlannedFailoverRequest
-	84,  // 247: redoubt.admin.v1.AdminService.CheckFailover:input_type -> redoubt.admin.v1.CheckFailoverRequest
-	186, // 248: redoubt.admin.v1.AdminService.Diagnose:input_type -> redoubt.admin.v1.DiagnoseRequest
-	87,  // 249: redoubt.admin.v1.AdminService.CheckReachability:input_type -> redoubt.admin.v1.CheckReachabilityRequest
-	187, // 250: redoubt.admin.v1.AdminService.ListJobs:input_type -> redoubt.admin.v1.ListJobsRequest
-	188, // 251: redoubt.admin.v1.AdminService.GetJob:input_type -> redoubt.admin.v1.GetJobRequest
-	189, // 252: redoubt.admin.v1.AdminService.CancelJob:input_type -> redoubt.admin.v1.CancelJobRequest
-	190, // 253: redoubt.admin.v1.AdminService.ListBranches:input_type -> redoubt.admin.v1.ListBranchesRequest
-	191, // 254: redoubt.admin.v1.AdminService.DropBranch:input_type -> redoubt.admin.v1.DropBranchRequest
-	192, // 255: redoubt.admin.v1.AdminService.StreamBranch:input_type -> redoubt.admin.v1.StreamBranchRequest
-	193, // 256: redoubt.admin.v1.AdminService.PauseGroup:input_type -> redoubt.admin.v1.PauseGroupRequest
-	194, // 257: redoubt.admin.v1.AdminService.ResumeGroup:input_type -> redoubt.admin.v1.ResumeGroupRequest
-	195, // 258: redoubt.admin.v1.AdminService.UnprotectGroup:input_type -> redoubt.admin.v1.UnprotectGroupRequest
-	196, // 259: redoubt.admin.v1.AdminService.ProtectGroup:input_type -> redoubt.admin.v1.ProtectGroupRequest
-	197, // 260: redoubt.admin.v1.AdminService.ForgetGroup:input_type -> redoubt.admin.v1.ForgetGroupRequest
-	198, // 261: redoubt.admin.v1.AdminService.RunCheck:input_type -> redoubt.admin.v1.RunCheckRequest
-	199, // 262: redoubt.admin.v1.AdminService.ListChecks:input_type -> redoubt.admin.v1.ListChecksRequest
-	200, // 263: redoubt.admin.v1.AdminService.GrowDisk:input_type -> redoubt.admin.v1.GrowDiskRequest
-	201, // 264: redoubt.admin.v1.AdminService.RemoveDisk:input_type -> redoubt.admin.v1.RemoveDiskRequest
-	202, // 265: redoubt.admin.v1.AdminService.SetMachine:input_type -> redoubt.admin.v1.SetMachineRequest
-	203, // 266: redoubt.admin.v1.AdminService.ProbeMachine:input_type -> redoubt.admin.v1.ProbeMachineRequest
-	204, // 267: redoubt.admin.v1.AdminService.ListMachines:input_type -> redoubt.admin.v1.ListMachinesRequest
-	205, // 268: redoubt.admin.v1.AdminService.ProtectMachine:input_type -> redoubt.admin.v1.ProtectMachineRequest
-	206, // 269: redoubt.admin.v1.AdminService.CreateGroup:input_type -> redoubt.admin.v1.CreateGroupRequest
-	207, // 270: redoubt.admin.v1.AdminService.ChangeGroup:input_type -> redoubt.admin.v1.ChangeGroupRequest
-	208, // 271: redoubt.admin.v1.AdminService.DeleteGroup:input_type -> redoubt.admin.v1.DeleteGroupRequest
-	209, // 272: redoubt.admin.v1.AdminService.GetConfig:input_type -> redoubt.admin.v1.GetConfigRequest
-	210, // 273: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
-	211, // 274: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
-	212, // 275: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
-	213, // 276: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
-	214, // 277: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
-	215, // 278: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
-	216, // 279: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
-	215, // 280: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
-	215, // 281: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
-	217, // 282: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
-	218, // 283: redoubt.admin.v1.AdminService.GetKeys:input_type -> redoubt.admin.v1.GetKeysRequest
-	219, // 284: redoubt.admin.v1.AdminService.InitKeys:input_type -> redoubt.admin.v1.InitKeysRequest
-	220, // 285: redoubt.admin.v1.AdminService.VerifyRecoveryKey:input_type -> redoubt.admin.v1.VerifyRecoveryKeyRequest
-	221, // 286: redoubt.admin.v1.AdminService.RotateKeys:input_type -> redoubt.admin.v1.RotateKeysRequest
-	222, // 287: redoubt.admin.v1.AdminService.InviteToConsole:input_type -> redoubt.admin.v1.InviteToConsoleRequest
-	223, // 288: redoubt.admin.v1.AdminService.SignOutOfConsole:input_type -> redoubt.admin.v1.SignOutOfConsoleRequest
-	89,  // 289: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
-	91,  // 290: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
-	93,  // 291: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
-	95,  // 292: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
-	224, // 293: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
-	225, // 294: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
-	226, // 295: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
-	227, // 296: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
-	228, // 297: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
-	229, // 298: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
-	230, // 299: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
-	231, // 300: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
-	232, // 301: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
-	233, // 302: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
-	234, // 303: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
-	235, // 304: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
-	236, // 305: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
-	237, // 306: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
-	238, // 307: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
-	239, // 308: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
-	240, // 309: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
-	241, // 310: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
-	242, // 311: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
-	243, // 312: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
-	244, // 313: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
-	245, // 314: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
-	6,   // 315: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
-	36,  // 316: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
-	8,   // 317: redoubt.admin.v1.AdminService.WatchSite:output_type -> redoubt.admin.v1.WatchSiteResponse
-	246, // 318: redoubt.admin.v1.AdminService.GetLagHistory:output_type -> redoubt.admin.v1.GetLagHistoryResponse
-	247, // 319: redoubt.admin.v1.AdminService.GetReport:output_type -> redoubt.admin.v1.GetReportResponse
-	248, // 320: redoubt.admin.v1.AdminService.GetTimeline:output_type -> redoubt.admin.v1.GetTimelineResponse
-	249, // 321: redoubt.admin.v1.AdminService.ListSuspicions:output_type -> redoubt.admin.v1.ListSuspicionsResponse
-	250, // 322: redoubt.admin.v1.AdminService.CloseSuspicion:output_type -> redoubt.admin.v1.CloseSuspicionResponse
-	251, // 323: redoubt.admin.v1.AdminService.ResolvePoint:output_type -> redoubt.admin.v1.ResolvePointResponse
-	252, // 324: redoubt.admin.v1.AdminService.ListFiles:output_type -> redoubt.admin.v1.ListFilesResponse
-	64,  // 325: redoubt.admin.v1.AdminService.ReadFile:output_type -> redoubt.admin.v1.ReadPointResponse
-	253, // 326: redoubt.admin.v1.AdminService.ReadTree:output_type -> redoubt.admin.v1.ReadTreeResponse
-	254, // 327: redoubt.admin.v1.AdminService.ListFileVersions:output_type -> redoubt.admin.v1.ListFileVersionsResponse
-	255, // 328: redoubt.admin.v1.AdminService.ListEvents:output_type -> redoubt.admin.v1.ListEventsResponse
-	256, // 329: redoubt.admin.v1.AdminService.VerifyEvents:output_type -> redoubt.admin.v1.VerifyEventsResponse
-	257, // 330: redoubt.admin.v1.AdminService.AcceptEvents:output_type -> redoubt.admin.v1.AcceptEventsResponse
-	258, // 331: redoubt.admin.v1.AdminService.ForwardEvents:output_type -> redoubt.admin.v1.ForwardEventsResponse
-	259, // 332: redoubt.admin.v1.AdminService.GetEventForwarding:output_type -> redoubt.admin.v1.GetEventForwardingResponse
-	60,  // 333: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
-	98,  // 334: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
-	260, // 335: redoubt.admin.v1.AdminService.StartMachine:output_type -> redoubt.admin.v1.StartMachineResponse
-	261, // 336: redoubt.admin.v1.AdminService.GetPlacement:output_type -> redoubt.admin.v1.GetPlacementResponse
-	262, // 337: redoubt.admin.v1.AdminService.GetScreenshot:output_type -> redoubt.admin.v1.GetScreenshotResponse
-	263, // 338: redoubt.admin.v1.AdminService.MapMachines:output_type -> redoubt.admin.v1.MapMachinesResponse
-	264, // 339: redoubt.admin.v1.AdminService.ListMachineMappings:output_type -> redoubt.admin.v1.ListMachineMappingsResponse
-	265, // 340: redoubt.admin.v1.AdminService.CheckMachines:output_type -> redoubt.admin.v1.CheckMachinesResponse
-	39,  // 341: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
-	266, // 342: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
-	267, // 343: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
-	268, // 344: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
-	43,  // 345: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
-	46,  // 346: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
-	48,  // 347: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
-	269, // 348: redoubt.admin.v1.AdminService.LockRetention:output_type -> redoubt.admin.v1.LockRetentionResponse
-	270, // 349: redoubt.admin.v1.AdminService.UnlockRetention:output_type -> redoubt.admin.v1.UnlockRetentionResponse
-	271, // 350: redoubt.admin.v1.AdminService.GetLockSettings:output_type -> redoubt.admin.v1.LockSettings
-	271, // 351: redoubt.admin.v1.AdminService.SetLockSettings:output_type -> redoubt.admin.v1.LockSettings
-	50,  // 352: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
-	52,  // 353: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
-	54,  // 354: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
-	58,  // 355: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
-	56,  // 356: redoubt.admin.v1.AdminService.AcceptLoss:output_type -> redoubt.admin.v1.AcceptLossResponse
-	272, // 357: redoubt.admin.v1.AdminService.GetSafeguards:output_type -> redoubt.admin.v1.GetSafeguardsResponse
-	273, // 358: redoubt.admin.v1.AdminService.SetSafeguards:output_type -> redoubt.admin.v1.SetSafeguardsResponse
-	274, // 359: redoubt.admin.v1.AdminService.ListRequests:output_type -> redoubt.admin.v1.ListRequestsResponse
-	275, // 360: redoubt.admin.v1.AdminService.ApproveRequest:output_type -> redoubt.admin.v1.ApproveRequestResponse
-	276, // 361: redoubt.admin.v1.AdminService.CancelRequest:output_type -> redoubt.admin.v1.CancelRequestResponse
-	69,  // 362: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
-	71,  // 363: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
-	73,  // 364: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
-	75,  // 365: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
-	77,  // 366: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
-	79,  // 367: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
-	81,  // 368: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
-	22,  // 369: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
-	64,  // 370: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
-	277, // 371: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
-	278, // 372: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
-	279, // 373: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
-	280, // 374: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
-	281, // 375: redoubt.admin.v1.AdminService.ListAlerts:output_type -> redoubt.admin.v1.ListAlertsResponse
-	282, // 376: redoubt.admin.v1.AdminService.PutAlertChannel:output_type -> redoubt.admin.v1.PutAlertChannelResponse
-	283, // 377: redoubt.admin.v1.AdminService.DeleteAlertChannel:output_type -> redoubt.admin.v1.DeleteAlertChannelResponse
-	284, // 378: redoubt.admin.v1.AdminService.SetAlertTiming:output_type -> redoubt.admin.v1.SetAlertTimingResponse
-	285, // 379: redoubt.admin.v1.AdminService.TestAlerts:output_type -> redoubt.admin.v1.TestAlertsResponse
-	286, // 380: redoubt.admin.v1.AdminService.SetArchive:output_type -> redoubt.admin.v1.SetArchiveResponse
-	287, // 381: redoubt.admin.v1.AdminService.RemoveArchive:output_type -> redoubt.admin.v1.RemoveArchiveResponse
-	288, // 382: redoubt.admin.v1.AdminService.GetArchive:output_type -> redoubt.admin.v1.GetArchiveResponse
-	289, // 383: redoubt.admin.v1.AdminService.ArchivePoint:output_type -> redoubt.admin.v1.ArchivePointResponse
-	290, // 384: redoubt.admin.v1.AdminService.DropSpool:output_type -> redoubt.admin.v1.DropSpoolResponse
-	291, // 385: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
-	292, // 386: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
-	293, // 387: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
-	294, // 388: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
-	83,  // 389: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
-	295, // 390: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
-	85,  // 391: redoubt.admin.v1.AdminService.CheckFailover:output_type -> redoubt.admin.v1.CheckFailoverResponse
-	296, // 392: redoubt.admin.v1.AdminService.Diagnose:output_type -> redoubt.admin.v1.DiagnoseResponse
-	88,  // 393: redoubt.admin.v1.AdminService.CheckReachability:output_type -> redoubt.admin.v1.CheckReachabilityResponse
-	297, // 394: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
-	298, // 395: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
-	299, // 396: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
-	300, // 397: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
-	301, // 398: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
-	302, // 399: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
-	303, // 400: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
-	304, // 401: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
-	305, // 402: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
-	306, // 403: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
-	307, // 404: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
-	308, // 405: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
-	309, // 406: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
-	310, // 407: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
-	311, // 408: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
-	312, // 409: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
-	313, // 410: redoubt.admin.v1.AdminService.ProbeMachine:output_type -> redoubt.admin.v1.ProbeMachineResponse
-	314, // 411: redoubt.admin.v1.AdminService.ListMachines:output_type -> redoubt.admin.v1.ListMachinesResponse
-	315, // 412: redoubt.admin.v1.AdminService.ProtectMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
-	316, // 413: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
-	317, // 414: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
-	318, // 415: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
-	319, // 416: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
-	320, // 417: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
-	321, // 418: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
-	322, // 419: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
-	323, // 420: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
-	324, // 421: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
-	324, // 422: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
-	324, // 423: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
-	324, // 424: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
-	324, // 425: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
-	325, // 426: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
-	326, // 427: redoubt.admin.v1.AdminService.GetKeys:output_type -> redoubt.admin.v1.GetKeysResponse
-	327, // 428: redoubt.admin.v1.AdminService.InitKeys:output_type -> redoubt.admin.v1.InitKeysResponse
-	328, // 429: redoubt.admin.v1.AdminService.VerifyRecoveryKey:output_type -> redoubt.admin.v1.VerifyRecoveryKeyResponse
-	329, // 430: redoubt.admin.v1.AdminService.RotateKeys:output_type -> redoubt.admin.v1.RotateKeysResponse
-	330, // 431: redoubt.admin.v1.AdminService.InviteToConsole:output_type -> redoubt.admin.v1.InviteToConsoleResponse
-	331, // 432: redoubt.admin.v1.AdminService.SignOutOfConsole:output_type -> redoubt.admin.v1.SignOutOfConsoleResponse
-	90,  // 433: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
-	92,  // 434: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
-	94,  // 435: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
-	96,  // 436: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
-	332, // 437: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
-	333, // 438: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
-	334, // 439: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
-	335, // 440: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
-	336, // 441: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
-	337, // 442: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
-	338, // 443: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
-	339, // 444: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
-	340, // 445: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
-	341, // 446: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
-	342, // 447: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
-	343, // 448: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
-	344, // 449: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
-	345, // 450: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
-	346, // 451: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
-	347, // 452: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
-	348, // 453: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
-	349, // 454: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
-	350, // 455: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
-	351, // 456: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
-	352, // 457: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
-	353, // 458: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
-	315, // [315:459] is the sub-list for method output_type
-	171, // [171:315] is the sub-list for method input_type
-	171, // [171:171] is the sub-list for extension type_name
-	171, // [171:171] is the sub-list for extension extendee
-	0,   // [0:171] is the sub-list for field type_name
+	80,  // 29: redoubt.admin.v1.Group.production:type_name -> redoubt.admin.v1.Production
+	24,  // 30: redoubt.admin.v1.Group.reverse:type_name -> redoubt.admin.v1.Reverse
+	30,  // 31: redoubt.admin.v1.Group.figures:type_name -> redoubt.admin.v1.GroupFigures
+	12,  // 32: redoubt.admin.v1.Group.retention:type_name -> redoubt.admin.v1.RetentionStatus
+	113, // 33: redoubt.admin.v1.Group.verify:type_name -> redoubt.admin.v1.VerifyStatus
+	114, // 34: redoubt.admin.v1.Group.job:type_name -> redoubt.admin.v1.Job
+	112, // 35: redoubt.admin.v1.Group.health:type_name -> redoubt.admin.v1.Health
+	115, // 36: redoubt.admin.v1.Group.placements:type_name -> redoubt.admin.v1.Placement
+	116, // 37: redoubt.admin.v1.Group.delays:type_name -> redoubt.admin.v1.Delays
+	117, // 38: redoubt.admin.v1.Group.standing:type_name -> redoubt.admin.v1.Standing
+	118, // 39: redoubt.admin.v1.Group.overflow:type_name -> redoubt.admin.v1.Overflow
+	119, // 40: redoubt.admin.v1.Group.gap:type_name -> redoubt.admin.v1.Gap
+	120, // 41: redoubt.admin.v1.Group.bookmarks:type_name -> redoubt.admin.v1.BookmarkFigures
+	121, // 42: redoubt.admin.v1.Group.last_check:type_name -> redoubt.admin.v1.Check
+	122, // 43: redoubt.admin.v1.Group.machine:type_name -> redoubt.admin.v1.Machine
+	123, // 44: redoubt.admin.v1.Group.capture:type_name -> redoubt.admin.v1.Capture
+	124, // 45: redoubt.admin.v1.Group.archive:type_name -> redoubt.admin.v1.GroupArchive
+	125, // 46: redoubt.admin.v1.Group.way:type_name -> redoubt.admin.v1.Way
+	126, // 47: redoubt.admin.v1.RetentionStatus.lock:type_name -> redoubt.admin.v1.RetentionLock
+	31,  // 48: redoubt.admin.v1.Journal.figures:type_name -> redoubt.admin.v1.JournalFigures
+	108, // 49: redoubt.admin.v1.Link.last_contact:type_name -> google.protobuf.Timestamp
+	33,  // 50: redoubt.admin.v1.Link.figures:type_name -> redoubt.admin.v1.ShipFigures
+	18,  // 51: redoubt.admin.v1.Healing.repair:type_name -> redoubt.admin.v1.Repair
+	19,  // 52: redoubt.admin.v1.Healing.scrub:type_name -> redoubt.admin.v1.Scrub
+	108, // 53: redoubt.admin.v1.Scrub.started:type_name -> google.protobuf.Timestamp
+	108, // 54: redoubt.admin.v1.Scrub.finished:type_name -> google.protobuf.Timestamp
+	108, // 55: redoubt.admin.v1.Scrub.next:type_name -> google.protobuf.Timestamp
+	20,  // 56: redoubt.admin.v1.Scrub.found:type_name -> redoubt.admin.v1.ScrubFindings
+	20,  // 57: redoubt.admin.v1.Scrub.last_found:type_name -> redoubt.admin.v1.ScrubFindings
+	19,  // 58: redoubt.admin.v1.ScrubResponse.scrub:type_name -> redoubt.admin.v1.Scrub
+	18,  // 59: redoubt.admin.v1.ScrubResponse.repair:type_name -> redoubt.admin.v1.Repair
+	0,   // 60: redoubt.admin.v1.Promotion.position:type_name -> redoubt.admin.v1.Position
+	108, // 61: redoubt.admin.v1.Promotion.point_time:type_name -> google.protobuf.Timestamp
+	108, // 62: redoubt.admin.v1.Promotion.promoted:type_name -> google.protobuf.Timestamp
+	108, // 63: redoubt.admin.v1.Promotion.known_head_time:type_name -> google.protobuf.Timestamp
+	108, // 64: redoubt.admin.v1.Promotion.unknown_since:type_name -> google.protobuf.Timestamp
+	0,   // 65: redoubt.admin.v1.Reverse.committed:type_name -> redoubt.admin.v1.Position
+	33,  // 66: redoubt.admin.v1.Reverse.figures:type_name -> redoubt.admin.v1.ShipFigures
+	127, // 67: redoubt.admin.v1.Reverse.proof:type_name -> redoubt.admin.v1.Proof
+	108, // 68: redoubt.admin.v1.ClusterNode.last_contact:type_name -> google.protobuf.Timestamp
+	27,  // 69: redoubt.admin.v1.Histogram.buckets:type_name -> redoubt.admin.v1.HistogramBucket
+	26,  // 70: redoubt.admin.v1.DiskFigures.read_latency_ns:type_name -> redoubt.admin.v1.Histogram
+	26,  // 71: redoubt.admin.v1.DiskFigures.write_latency_ns:type_name -> redoubt.admin.v1.Histogram
+	26,  // 72: redoubt.admin.v1.DiskFigures.flush_latency_ns:type_name -> redoubt.admin.v1.Histogram
+	29,  // 73: redoubt.admin.v1.DiskFigures.rates:type_name -> redoubt.admin.v1.DiskRates
+	26,  // 74: redoubt.admin.v1.JournalFigures.fdatasync_ns:type_name -> redoubt.admin.v1.Histogram
+	26,  // 75: redoubt.admin.v1.JournalFigures.commit_records:type_name -> redoubt.admin.v1.Histogram
+	26,  // 76: redoubt.admin.v1.JournalFigures.commit_callers:type_name -> redoubt.admin.v1.Histogram
+	32,  // 77: redoubt.admin.v1.JournalFigures.rates:type_name -> redoubt.admin.v1.JournalRates
+	34,  // 78: redoubt.admin.v1.ShipFigures.rates:type_name -> redoubt.admin.v1.ShipRates
+	108, // 79: redoubt.admin.v1.ListPointsRequest.around:type_name -> google.protobuf.Timestamp
+	37,  // 80: redoubt.admin.v1.ListPointsResponse.points:type_name -> redoubt.admin.v1.Point
+	37,  // 81: redoubt.admin.v1.ListPointsResponse.earliest:type_name -> redoubt.admin.v1.Point
+	37,  // 82: redoubt.admin.v1.ListPointsResponse.latest:type_name -> redoubt.admin.v1.Point
+	40,  // 83: redoubt.admin.v1.ListPointsResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
+	119, // 84: redoubt.admin.v1.ListPointsResponse.gaps:type_name -> redoubt.admin.v1.Gap
+	128, // 85: redoubt.admin.v1.ListPointsResponse.overlay_spans:type_name -> redoubt.admin.v1.OverlaySpan
+	129, // 86: redoubt.admin.v1.ListPointsResponse.suspicions:type_name -> redoubt.admin.v1.Suspicion
+	130, // 87: redoubt.admin.v1.ListPointsResponse.archived:type_name -> redoubt.admin.v1.ArchivedPoint
+	0,   // 88: redoubt.admin.v1.Point.position:type_name -> redoubt.admin.v1.Position
+	108, // 89: redoubt.admin.v1.Point.time:type_name -> google.protobuf.Timestamp
+	108, // 90: redoubt.admin.v1.Point.first_time:type_name -> google.protobuf.Timestamp
+	131, // 91: redoubt.admin.v1.Point.disks:type_name -> redoubt.admin.v1.PointDisk
+	132, // 92: redoubt.admin.v1.AddBookmarkRequest.kind:type_name -> redoubt.admin.v1.BookmarkKind
+	0,   // 93: redoubt.admin.v1.AddBookmarkResponse.position:type_name -> redoubt.admin.v1.Position
+	108, // 94: redoubt.admin.v1.AddBookmarkResponse.time:type_name -> google.protobuf.Timestamp
+	133, // 95: redoubt.admin.v1.AddBookmarkResponse.frozen:type_name -> google.protobuf.Duration
+	134, // 96: redoubt.admin.v1.AddBookmarkResponse.steps:type_name -> redoubt.admin.v1.HookStep
+	108, // 97: redoubt.admin.v1.RetentionTier.oldest:type_name -> google.protobuf.Timestamp
+	108, // 98: redoubt.admin.v1.RetentionTier.newest:type_name -> google.protobuf.Timestamp
+	0,   // 99: redoubt.admin.v1.Pin.position:type_name -> redoubt.admin.v1.Position
+	108, // 100: redoubt.admin.v1.Pin.time:type_name -> google.protobuf.Timestamp
+	108, // 101: redoubt.admin.v1.Pin.until:type_name -> google.protobuf.Timestamp
+	108, // 102: redoubt.admin.v1.GetRetentionResponse.clock:type_name -> google.protobuf.Timestamp
+	41,  // 103: redoubt.admin.v1.GetRetentionResponse.pins:type_name -> redoubt.admin.v1.Pin
+	40,  // 104: redoubt.admin.v1.GetRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
+	126, // 105: redoubt.admin.v1.GetRetentionResponse.lock:type_name -> redoubt.admin.v1.RetentionLock
+	135, // 106: redoubt.admin.v1.GetRetentionResponse.requests:type_name -> redoubt.admin.v1.HeldRequest
+	108, // 107: redoubt.admin.v1.RetentionReason.oldest:type_name -> google.protobuf.Timestamp
+	108, // 108: redoubt.admin.v1.RetentionReason.newest:type_name -> google.protobuf.Timestamp
+	108, // 109: redoubt.admin.v1.PlanRetentionResponse.now:type_name -> google.protobuf.Timestamp
+	45,  // 110: redoubt.admin.v1.PlanRetentionResponse.keep:type_name -> redoubt.admin.v1.RetentionReason
+	45,  // 111: redoubt.admin.v1.PlanRetentionResponse.drop:type_name -> redoubt.admin.v1.RetentionReason
+	40,  // 112: redoubt.admin.v1.PlanRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
+	108, // 113: redoubt.admin.v1.PlanRetentionResponse.short_at:type_name -> google.protobuf.Timestamp
+	135, // 114: redoubt.admin.v1.SetRetentionResponse.held:type_name -> redoubt.admin.v1.HeldRequest
+	3,   // 115: redoubt.admin.v1.PinPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	108, // 116: redoubt.admin.v1.PinPointRequest.until:type_name -> google.protobuf.Timestamp
+	41,  // 117: redoubt.admin.v1.PinPointResponse.pin:type_name -> redoubt.admin.v1.Pin
+	135, // 118: redoubt.admin.v1.PinPointResponse.held:type_name -> redoubt.admin.v1.HeldRequest
+	135, // 119: redoubt.admin.v1.UnpinPointResponse.held:type_name -> redoubt.admin.v1.HeldRequest
+	3,   // 120: redoubt.admin.v1.HoldPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	108, // 121: redoubt.admin.v1.HoldPointRequest.until:type_name -> google.protobuf.Timestamp
+	41,  // 122: redoubt.admin.v1.HoldPointResponse.pin:type_name -> redoubt.admin.v1.Pin
+	108, // 123: redoubt.admin.v1.ConfirmClockResponse.clock:type_name -> google.protobuf.Timestamp
+	61,  // 124: redoubt.admin.v1.ListExportsResponse.exports:type_name -> redoubt.admin.v1.Export
+	0,   // 125: redoubt.admin.v1.Export.position:type_name -> redoubt.admin.v1.Position
+	108, // 126: redoubt.admin.v1.Export.time:type_name -> google.protobuf.Timestamp
+	4,   // 127: redoubt.admin.v1.Export.disks:type_name -> redoubt.admin.v1.Disk
+	108, // 128: redoubt.admin.v1.Export.created:type_name -> google.protobuf.Timestamp
+	62,  // 129: redoubt.admin.v1.Export.hydration:type_name -> redoubt.admin.v1.Hydration
+	115, // 130: redoubt.admin.v1.Export.placement:type_name -> redoubt.admin.v1.Placement
+	3,   // 131: redoubt.admin.v1.ReadPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	65,  // 132: redoubt.admin.v1.ReadPointResponse.header:type_name -> redoubt.admin.v1.PointHeader
+	66,  // 133: redoubt.admin.v1.ReadPointResponse.data:type_name -> redoubt.admin.v1.PointData
+	67,  // 134: redoubt.admin.v1.ReadPointResponse.end:type_name -> redoubt.admin.v1.PointEnd
+	0,   // 135: redoubt.admin.v1.PointHeader.position:type_name -> redoubt.admin.v1.Position
+	108, // 136: redoubt.admin.v1.PointHeader.time:type_name -> google.protobuf.Timestamp
+	3,   // 137: redoubt.admin.v1.TestFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	61,  // 138: redoubt.admin.v1.TestFailoverResponse.export:type_name -> redoubt.admin.v1.Export
+	3,   // 139: redoubt.admin.v1.UnplannedFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	23,  // 140: redoubt.admin.v1.UnplannedFailoverResponse.promotion:type_name -> redoubt.admin.v1.Promotion
+	61,  // 141: redoubt.admin.v1.UnplannedFailoverResponse.export:type_name -> redoubt.admin.v1.Export
+	113, // 142: redoubt.admin.v1.UnplannedFailoverResponse.verify:type_name -> redoubt.admin.v1.VerifyStatus
+	3,   // 143: redoubt.admin.v1.ChangeRecoveryPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	23,  // 144: redoubt.admin.v1.ChangeRecoveryPointResponse.promotion:type_name -> redoubt.admin.v1.Promotion
+	61,  // 145: redoubt.admin.v1.ChangeRecoveryPointResponse.export:type_name -> redoubt.admin.v1.Export
+	0,   // 146: redoubt.admin.v1.CommitFailoverResponse.position:type_name -> redoubt.admin.v1.Position
+	61,  // 147: redoubt.admin.v1.MoveProductionResponse.export:type_name -> redoubt.admin.v1.Export
+	108, // 148: redoubt.admin.v1.Production.moved:type_name -> google.protobuf.Timestamp
+	0,   // 149: redoubt.admin.v1.ReverseReplicateResponse.fork:type_name -> redoubt.admin.v1.Position
+	104, // 150: redoubt.admin.v1.ReverseReplicateResponse.disks:type_name -> redoubt.admin.v1.DiskExtents
+	0,   // 151: redoubt.admin.v1.FailbackResponse.position:type_name -> redoubt.admin.v1.Position
+	3,   // 152: redoubt.admin.v1.CheckFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	89,  // 153: redoubt.admin.v1.CheckFailoverResponse.checks:type_name -> redoubt.admin.v1.FailoverCheck
+	136, // 154: redoubt.admin.v1.CheckFailoverResponse.outage:type_name -> redoubt.admin.v1.OutageEstimate
+	25,  // 155: redoubt.admin.v1.AddNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	25,  // 156: redoubt.admin.v1.DrainNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	25,  // 157: redoubt.admin.v1.ReplaceNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	25,  // 158: redoubt.admin.v1.RemoveNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	102, // 159: redoubt.admin.v1.GetLossReceiptResponse.receipt:type_name -> redoubt.admin.v1.LossReceipt
+	0,   // 160: redoubt.admin.v1.LossReceipt.fork:type_name -> redoubt.admin.v1.Position
+	108, // 161: redoubt.admin.v1.LossReceipt.fork_time:type_name -> google.protobuf.Timestamp
+	0,   // 162: redoubt.admin.v1.LossReceipt.old_head:type_name -> redoubt.admin.v1.Position
+	108, // 163: redoubt.admin.v1.LossReceipt.old_head_time:type_name -> google.protobuf.Timestamp
+	108, // 164: redoubt.admin.v1.LossReceipt.unknown_since:type_name -> google.protobuf.Timestamp
+	108, // 165: redoubt.admin.v1.LossReceipt.first_time:type_name -> google.protobuf.Timestamp
+	108, // 166: redoubt.admin.v1.LossReceipt.last_time:type_name -> google.protobuf.Timestamp
+	103, // 167: redoubt.admin.v1.LossReceipt.writes:type_name -> redoubt.admin.v1.LostWrite
+	104, // 168: redoubt.admin.v1.LossReceipt.disks:type_name -> redoubt.admin.v1.DiskExtents
+	106, // 169: redoubt.admin.v1.LossReceipt.missing_disks:type_name -> redoubt.admin.v1.LossReceipt.MissingDisksEntry
+	107, // 170: redoubt.admin.v1.LossReceipt.branch_writes:type_name -> redoubt.admin.v1.LossReceipt.BranchWritesEntry
+	108, // 171: redoubt.admin.v1.LostWrite.time:type_name -> google.protobuf.Timestamp
+	2,   // 172: redoubt.admin.v1.LostWrite.extent:type_name -> redoubt.admin.v1.Extent
+	2,   // 173: redoubt.admin.v1.DiskExtents.extents:type_name -> redoubt.admin.v1.Extent
+	5,   // 174: redoubt.admin.v1.AdminService.GetStatus:input_type -> redoubt.admin.v1.GetStatusRequest
+	35,  // 175: redoubt.admin.v1.AdminService.ListPoints:input_type -> redoubt.admin.v1.ListPointsRequest
+	7,   // 176: redoubt.admin.v1.AdminService.WatchSite:input_type -> redoubt.admin.v1.WatchSiteRequest
+	137, // 177: redoubt.admin.v1.AdminService.GetLagHistory:input_type -> redoubt.admin.v1.GetLagHistoryRequest
+	138, // 178: redoubt.admin.v1.AdminService.GetReport:input_type -> redoubt.admin.v1.GetReportRequest
+	139, // 179: redoubt.admin.v1.AdminService.GetTimeline:input_type -> redoubt.admin.v1.GetTimelineRequest
+	140, // 180: redoubt.admin.v1.AdminService.ListSuspicions:input_type -> redoubt.admin.v1.ListSuspicionsRequest
+	141, // 181: redoubt.admin.v1.AdminService.CloseSuspicion:input_type -> redoubt.admin.v1.CloseSuspicionRequest
+	142, // 182: redoubt.admin.v1.AdminService.ResolvePoint:input_type -> redoubt.admin.v1.ResolvePointRequest
+	143, // 183: redoubt.admin.v1.AdminService.ListFiles:input_type -> redoubt.admin.v1.ListFilesRequest
+	144, // 184: redoubt.admin.v1.AdminService.ReadFile:input_type -> redoubt.admin.v1.ReadFileRequest
+	145, // 185: redoubt.admin.v1.AdminService.ReadTree:input_type -> redoubt.admin.v1.ReadTreeRequest
+	146, // 186: redoubt.admin.v1.AdminService.ListFileVersions:input_type -> redoubt.admin.v1.ListFileVersionsRequest
+	147, // 187: redoubt.admin.v1.AdminService.ListEvents:input_type -> redoubt.admin.v1.ListEventsRequest
+	148, // 188: redoubt.admin.v1.AdminService.VerifyEvents:input_type -> redoubt.admin.v1.VerifyEventsRequest
+	149, // 189: redoubt.admin.v1.AdminService.AcceptEvents:input_type -> redoubt.admin.v1.AcceptEventsRequest
+	150, // 190: redoubt.admin.v1.AdminService.ForwardEvents:input_type -> redoubt.admin.v1.ForwardEventsRequest
+	151, // 191: redoubt.admin.v1.AdminService.GetEventForwarding:input_type -> redoubt.admin.v1.GetEventForwardingRequest
+	59,  // 192: redoubt.admin.v1.AdminService.ListExports:input_type -> redoubt.admin.v1.ListExportsRequest
+	100, // 193: redoubt.admin.v1.AdminService.GetLossReceipt:input_type -> redoubt.admin.v1.GetLossReceiptRequest
+	152, // 194: redoubt.admin.v1.AdminService.StartMachine:input_type -> redoubt.admin.v1.StartMachineRequest
+	153, // 195: redoubt.admin.v1.AdminService.GetPlacement:input_type -> redoubt.admin.v1.GetPlacementRequest
+	154, // 196: redoubt.admin.v1.AdminService.GetScreenshot:input_type -> redoubt.admin.v1.GetScreenshotRequest
+	155, // 197: redoubt.admin.v1.AdminService.MapMachines:input_type -> redoubt.admin.v1.MapMachinesRequest
+	156, // 198: redoubt.admin.v1.AdminService.ListMachineMappings:input_type -> redoubt.admin.v1.ListMachineMappingsRequest
+	157, // 199: redoubt.admin.v1.AdminService.CheckMachines:input_type -> redoubt.admin.v1.CheckMachinesRequest
+	38,  // 200: redoubt.admin.v1.AdminService.AddBookmark:input_type -> redoubt.admin.v1.AddBookmarkRequest
+	158, // 201: redoubt.admin.v1.AdminService.AddBookmarkSet:input_type -> redoubt.admin.v1.AddBookmarkSetRequest
+	159, // 202: redoubt.admin.v1.AdminService.Barrier:input_type -> redoubt.admin.v1.BarrierRequest
+	160, // 203: redoubt.admin.v1.AdminService.ListBookmarks:input_type -> redoubt.admin.v1.ListBookmarksRequest
+	42,  // 204: redoubt.admin.v1.AdminService.GetRetention:input_type -> redoubt.admin.v1.GetRetentionRequest
+	44,  // 205: redoubt.admin.v1.AdminService.PlanRetention:input_type -> redoubt.admin.v1.PlanRetentionRequest
+	47,  // 206: redoubt.admin.v1.AdminService.SetRetention:input_type -> redoubt.admin.v1.SetRetentionRequest
+	161, // 207: redoubt.admin.v1.AdminService.LockRetention:input_type -> redoubt.admin.v1.LockRetentionRequest
+	162, // 208: redoubt.admin.v1.AdminService.UnlockRetention:input_type -> redoubt.admin.v1.UnlockRetentionRequest
+	163, // 209: redoubt.admin.v1.AdminService.GetLockSettings:input_type -> redoubt.admin.v1.GetLockSettingsRequest
+	164, // 210: redoubt.admin.v1.AdminService.SetLockSettings:input_type -> redoubt.admin.v1.SetLockSettingsRequest
+	49,  // 211: redoubt.admin.v1.AdminService.PinPoint:input_type -> redoubt.admin.v1.PinPointRequest
+	51,  // 212: redoubt.admin.v1.AdminService.UnpinPoint:input_type -> redoubt.admin.v1.UnpinPointRequest
+	53,  // 213: redoubt.admin.v1.AdminService.HoldPoint:input_type -> redoubt.admin.v1.HoldPointRequest
+	57,  // 214: redoubt.admin.v1.AdminService.ConfirmClock:input_type -> redoubt.admin.v1.ConfirmClockRequest
+	55,  // 215: redoubt.admin.v1.AdminService.AcceptLoss:input_type -> redoubt.admin.v1.AcceptLossRequest
+	165, // 216: redoubt.admin.v1.AdminService.GetSafeguards:input_type -> redoubt.admin.v1.GetSafeguardsRequest
+	166, // 217: redoubt.admin.v1.AdminService.SetSafeguards:input_type -> redoubt.admin.v1.SetSafeguardsRequest
+	167, // 218: redoubt.admin.v1.AdminService.ListRequests:input_type -> redoubt.admin.v1.ListRequestsRequest
+	168, // 219: redoubt.admin.v1.AdminService.ApproveRequest:input_type -> redoubt.admin.v1.ApproveRequestRequest
+	169, // 220: redoubt.admin.v1.AdminService.CancelRequest:input_type -> redoubt.admin.v1.CancelRequestRequest
+	68,  // 221: redoubt.admin.v1.AdminService.TestFailover:input_type -> redoubt.admin.v1.TestFailoverRequest
+	70,  // 222: redoubt.admin.v1.AdminService.CleanupTest:input_type -> redoubt.admin.v1.CleanupTestRequest
+	72,  // 223: redoubt.admin.v1.AdminService.UnplannedFailover:input_type -> redoubt.admin.v1.UnplannedFailoverRequest
+	74,  // 224: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:input_type -> redoubt.admin.v1.ChangeRecoveryPointRequest
+	76,  // 225: redoubt.admin.v1.AdminService.CommitFailover:input_type -> redoubt.admin.v1.CommitFailoverRequest
+	78,  // 226: redoubt.admin.v1.AdminService.MoveProduction:input_type -> redoubt.admin.v1.MoveProductionRequest
+	81,  // 227: redoubt.admin.v1.AdminService.CancelFailover:input_type -> redoubt.admin.v1.CancelFailoverRequest
+	83,  // 228: redoubt.admin.v1.AdminService.ReverseReplicate:input_type -> redoubt.admin.v1.ReverseReplicateRequest
+	21,  // 229: redoubt.admin.v1.AdminService.Scrub:input_type -> redoubt.admin.v1.ScrubRequest
+	63,  // 230: redoubt.admin.v1.AdminService.ReadPoint:input_type -> redoubt.admin.v1.ReadPointRequest
+	170, // 231: redoubt.admin.v1.AdminService.Resynchronise:input_type -> redoubt.admin.v1.ResynchroniseRequest
+	171, // 232: redoubt.admin.v1.AdminService.SetLink:input_type -> redoubt.admin.v1.SetLinkRequest
+	172, // 233: redoubt.admin.v1.AdminService.DeleteLink:input_type -> redoubt.admin.v1.DeleteLinkRequest
+	173, // 234: redoubt.admin.v1.AdminService.ListLinks:input_type -> redoubt.admin.v1.ListLinksRequest
+	174, // 235: redoubt.admin.v1.AdminService.ListAlerts:input_type -> redoubt.admin.v1.ListAlertsRequest
+	175, // 236: redoubt.admin.v1.AdminService.PutAlertChannel:input_type -> redoubt.admin.v1.PutAlertChannelRequest
+	176, // 237: redoubt.admin.v1.AdminService.DeleteAlertChannel:input_type -> redoubt.admin.v1.DeleteAlertChannelRequest
+	177, // 238: redoubt.admin.v1.AdminService.SetAlertTiming:input_type -> redoubt.admin.v1.SetAlertTimingRequest
+	178, // 239: redoubt.admin.v1.AdminService.TestAlerts:input_type -> redoubt.admin.v1.TestAlertsRequest
+	179, // 240: redoubt.admin.v1.AdminService.SetArchive:input_type -> redoubt.admin.v1.SetArchiveRequest
+	180, // 241: redoubt.admin.v1.AdminService.RemoveArchive:input_type -> redoubt.admin.v1.RemoveArchiveRequest
+	181, // 242: redoubt.admin.v1.AdminService.GetArchive:input_type -> redoubt.admin.v1.GetArchiveRequest
+	182, // 243: redoubt.admin.v1.AdminService.ArchivePoint:input_type -> redoubt.admin.v1.ArchivePointRequest
+	183, // 244: redoubt.admin.v1.AdminService.DropSpool:input_type -> redoubt.admin.v1.DropSpoolRequest
+	184, // 245: redoubt.admin.v1.AdminService.ExportSeed:input_type -> redoubt.admin.v1.ExportSeedRequest
+	185, // 246: redoubt.admin.v1.AdminService.ImportSeed:input_type -> redoubt.admin.v1.ImportSeedRequest
+	186, // 247: redoubt.admin.v1.AdminService.Verify:input_type -> redoubt.admin.v1.VerifyRequest
+	187, // 248: redoubt.admin.v1.AdminService.GetVerify:input_type -> redoubt.admin.v1.GetVerifyRequest
+	85,  // 249: redoubt.admin.v1.AdminService.Failback:input_type -> redoubt.admin.v1.FailbackRequest
+	188, // 250: redoubt.admin.v1.AdminService.PlannedFailover:input_type -> redoubt.admin.v1.PlannedFailoverRequest
+	87,  // 251: redoubt.admin.v1.AdminService.CheckFailover:input_type -> redoubt.admin.v1.CheckFailoverRequest
+	189, // 252: redoubt.admin.v1.AdminService.Diagnose:input_type -> redoubt.admin.v1.DiagnoseRequest
+	90,  // 253: redoubt.admin.v1.AdminService.CheckReachability:input_type -> redoubt.admin.v1.CheckReachabilityRequest
+	190, // 254: redoubt.admin.v1.AdminService.ListJobs:input_type -> redoubt.admin.v1.ListJobsRequest
+	191, // 255: redoubt.admin.v1.AdminService.GetJob:input_type -> redoubt.admin.v1.GetJobRequest
+	192, // 256: redoubt.admin.v1.AdminService.CancelJob:input_type -> redoubt.admin.v1.CancelJobRequest
+	193, // 257: redoubt.admin.v1.AdminService.ListBranches:input_type -> redoubt.admin.v1.ListBranchesRequest
+	194, // 258: redoubt.admin.v1.AdminService.DropBranch:input_type -> redoubt.admin.v1.DropBranchRequest
+	195, // 259: redoubt.admin.v1.AdminService.StreamBranch:input_type -> redoubt.admin.v1.StreamBranchRequest
+	196, // 260: redoubt.admin.v1.AdminService.PauseGroup:input_type -> redoubt.admin.v1.PauseGroupRequest
+	197, // 261: redoubt.admin.v1.AdminService.ResumeGroup:input_type -> redoubt.admin.v1.ResumeGroupRequest
+	198, // 262: redoubt.admin.v1.AdminService.UnprotectGroup:input_type -> redoubt.admin.v1.UnprotectGroupRequest
+	199, // 263: redoubt.admin.v1.AdminService.ProtectGroup:input_type -> redoubt.admin.v1.ProtectGroupRequest
+	200, // 264: redoubt.admin.v1.AdminService.ForgetGroup:input_type -> redoubt.admin.v1.ForgetGroupRequest
+	201, // 265: redoubt.admin.v1.AdminService.RunCheck:input_type -> redoubt.admin.v1.RunCheckRequest
+	202, // 266: redoubt.admin.v1.AdminService.ListChecks:input_type -> redoubt.admin.v1.ListChecksRequest
+	203, // 267: redoubt.admin.v1.AdminService.GrowDisk:input_type -> redoubt.admin.v1.GrowDiskRequest
+	204, // 268: redoubt.admin.v1.AdminService.RemoveDisk:input_type -> redoubt.admin.v1.RemoveDiskRequest
+	205, // 269: redoubt.admin.v1.AdminService.SetMachine:input_type -> redoubt.admin.v1.SetMachineRequest
+	206, // 270: redoubt.admin.v1.AdminService.ProbeMachine:input_type -> redoubt.admin.v1.ProbeMachineRequest
+	207, // 271: redoubt.admin.v1.AdminService.ListMachines:input_type -> redoubt.admin.v1.ListMachinesRequest
+	208, // 272: redoubt.admin.v1.AdminService.ProtectMachine:input_type -> redoubt.admin.v1.ProtectMachineRequest
+	209, // 273: redoubt.admin.v1.AdminService.CreateGroup:input_type -> redoubt.admin.v1.CreateGroupRequest
+	210, // 274: redoubt.admin.v1.AdminService.ChangeGroup:input_type -> redoubt.admin.v1.ChangeGroupRequest
+	211, // 275: redoubt.admin.v1.AdminService.DeleteGroup:input_type -> redoubt.admin.v1.DeleteGroupRequest
+	212, // 276: redoubt.admin.v1.AdminService.GetConfig:input_type -> redoubt.admin.v1.GetConfigRequest
+	213, // 277: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
+	214, // 278: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
+	215, // 279: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
+	216, // 280: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
+	217, // 281: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
+	218, // 282: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
+	219, // 283: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
+	218, // 284: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
+	218, // 285: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
+	220, // 286: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
+	221, // 287: redoubt.admin.v1.AdminService.GetKeys:input_type -> redoubt.admin.v1.GetKeysRequest
+	222, // 288: redoubt.admin.v1.AdminService.InitKeys:input_type -> redoubt.admin.v1.InitKeysRequest
+	223, // 289: redoubt.admin.v1.AdminService.VerifyRecoveryKey:input_type -> redoubt.admin.v1.VerifyRecoveryKeyRequest
+	224, // 290: redoubt.admin.v1.AdminService.RotateKeys:input_type -> redoubt.admin.v1.RotateKeysRequest
+	225, // 291: redoubt.admin.v1.AdminService.InviteToConsole:input_type -> redoubt.admin.v1.InviteToConsoleRequest
+	226, // 292: redoubt.admin.v1.AdminService.SignOutOfConsole:input_type -> redoubt.admin.v1.SignOutOfConsoleRequest
+	92,  // 293: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
+	94,  // 294: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
+	96,  // 295: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
+	98,  // 296: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
+	227, // 297: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
+	228, // 298: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
+	229, // 299: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
+	230, // 300: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
+	231, // 301: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
+	232, // 302: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
+	233, // 303: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
+	234, // 304: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
+	235, // 305: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
+	236, // 306: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
+	237, // 307: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
+	238, // 308: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
+	239, // 309: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
+	240, // 310: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
+	241, // 311: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
+	242, // 312: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
+	243, // 313: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
+	244, // 314: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
+	245, // 315: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
+	246, // 316: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
+	247, // 317: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
+	248, // 318: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
+	6,   // 319: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
+	36,  // 320: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
+	8,   // 321: redoubt.admin.v1.AdminService.WatchSite:output_type -> redoubt.admin.v1.WatchSiteResponse
+	249, // 322: redoubt.admin.v1.AdminService.GetLagHistory:output_type -> redoubt.admin.v1.GetLagHistoryResponse
+	250, // 323: redoubt.admin.v1.AdminService.GetReport:output_type -> redoubt.admin.v1.GetReportResponse
+	251, // 324: redoubt.admin.v1.AdminService.GetTimeline:output_type -> redoubt.admin.v1.GetTimelineResponse
+	252, // 325: redoubt.admin.v1.AdminService.ListSuspicions:output_type -> redoubt.admin.v1.ListSuspicionsResponse
+	253, // 326: redoubt.admin.v1.AdminService.CloseSuspicion:output_type -> redoubt.admin.v1.CloseSuspicionResponse
+	254, // 327: redoubt.admin.v1.AdminService.ResolvePoint:output_type -> redoubt.admin.v1.ResolvePointResponse
+	255, // 328: redoubt.admin.v1.AdminService.ListFiles:output_type -> redoubt.admin.v1.ListFilesResponse
+	64,  // 329: redoubt.admin.v1.AdminService.ReadFile:output_type -> redoubt.admin.v1.ReadPointResponse
+	256, // 330: redoubt.admin.v1.AdminService.ReadTree:output_type -> redoubt.admin.v1.ReadTreeResponse
+	257, // 331: redoubt.admin.v1.AdminService.ListFileVersions:output_type -> redoubt.admin.v1.ListFileVersionsResponse
+	258, // 332: redoubt.admin.v1.AdminService.ListEvents:output_type -> redoubt.admin.v1.ListEventsResponse
+	259, // 333: redoubt.admin.v1.AdminService.VerifyEvents:output_type -> redoubt.admin.v1.VerifyEventsResponse
+	260, // 334: redoubt.admin.v1.AdminService.AcceptEvents:output_type -> redoubt.admin.v1.AcceptEventsResponse
+	261, // 335: redoubt.admin.v1.AdminService.ForwardEvents:output_type -> redoubt.admin.v1.ForwardEventsResponse
+	262, // 336: redoubt.admin.v1.AdminService.GetEventForwarding:output_type -> redoubt.admin.v1.GetEventForwardingResponse
+	60,  // 337: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
+	101, // 338: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
+	263, // 339: redoubt.admin.v1.AdminService.StartMachine:output_type -> redoubt.admin.v1.StartMachineResponse
+	264, // 340: redoubt.admin.v1.AdminService.GetPlacement:output_type -> redoubt.admin.v1.GetPlacementResponse
+	265, // 341: redoubt.admin.v1.AdminService.GetScreenshot:output_type -> redoubt.admin.v1.GetScreenshotResponse
+	266, // 342: redoubt.admin.v1.AdminService.MapMachines:output_type -> redoubt.admin.v1.MapMachinesResponse
+	267, // 343: redoubt.admin.v1.AdminService.ListMachineMappings:output_type -> redoubt.admin.v1.ListMachineMappingsResponse
+	268, // 344: redoubt.admin.v1.AdminService.CheckMachines:output_type -> redoubt.admin.v1.CheckMachinesResponse
+	39,  // 345: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
+	269, // 346: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
+	270, // 347: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
+	271, // 348: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
+	43,  // 349: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
+	46,  // 350: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
+	48,  // 351: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
+	272, // 352: redoubt.admin.v1.AdminService.LockRetention:output_type -> redoubt.admin.v1.LockRetentionResponse
+	273, // 353: redoubt.admin.v1.AdminService.UnlockRetention:output_type -> redoubt.admin.v1.UnlockRetentionResponse
+	274, // 354: redoubt.admin.v1.AdminService.GetLockSettings:output_type -> redoubt.admin.v1.LockSettings
+	274, // 355: redoubt.admin.v1.AdminService.SetLockSettings:output_type -> redoubt.admin.v1.LockSettings
+	50,  // 356: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
+	52,  // 357: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
+	54,  // 358: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
+	58,  // 359: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
+	56,  // 360: redoubt.admin.v1.AdminService.AcceptLoss:output_type -> redoubt.admin.v1.AcceptLossResponse
+	275, // 361: redoubt.admin.v1.AdminService.GetSafeguards:output_type -> redoubt.admin.v1.GetSafeguardsResponse
+	276, // 362: redoubt.admin.v1.AdminService.SetSafeguards:output_type -> redoubt.admin.v1.SetSafeguardsResponse
+	277, // 363: redoubt.admin.v1.AdminService.ListRequests:output_type -> redoubt.admin.v1.ListRequestsResponse
+	278, // 364: redoubt.admin.v1.AdminService.ApproveRequest:output_type -> redoubt.admin.v1.ApproveRequestResponse
+	279, // 365: redoubt.admin.v1.AdminService.CancelRequest:output_type -> redoubt.admin.v1.CancelRequestResponse
+	69,  // 366: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
+	71,  // 367: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
+	73,  // 368: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
+	75,  // 369: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
+	77,  // 370: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
+	79,  // 371: redoubt.admin.v1.AdminService.MoveProduction:output_type -> redoubt.admin.v1.MoveProductionResponse
+	82,  // 372: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
+	84,  // 373: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
+	22,  // 374: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
+	64,  // 375: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
+	280, // 376: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
+	281, // 377: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
+	282, // 378: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
+	283, // 379: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
+	284, // 380: redoubt.admin.v1.AdminService.ListAlerts:output_type -> redoubt.admin.v1.ListAlertsResponse
+	285, // 381: redoubt.admin.v1.AdminService.PutAlertChannel:output_type -> redoubt.admin.v1.PutAlertChannelResponse
+	286, // 382: redoubt.admin.v1.AdminService.DeleteAlertChannel:output_type -> redoubt.admin.v1.DeleteAlertChannelResponse
+	287, // 383: redoubt.admin.v1.AdminService.SetAlertTiming:output_type -> redoubt.admin.v1.SetAlertTimingResponse
+	288, // 384: redoubt.admin.v1.AdminService.TestAlerts:output_type -> redoubt.admin.v1.TestAlertsResponse
+	289, // 385: redoubt.admin.v1.AdminService.SetArchive:output_type -> redoubt.admin.v1.SetArchiveResponse
+	290, // 386: redoubt.admin.v1.AdminService.RemoveArchive:output_type -> redoubt.admin.v1.RemoveArchiveResponse
+	291, // 387: redoubt.admin.v1.AdminService.GetArchive:output_type -> redoubt.admin.v1.GetArchiveResponse
+	292, // 388: redoubt.admin.v1.AdminService.ArchivePoint:output_type -> redoubt.admin.v1.ArchivePointResponse
+	293, // 389: redoubt.admin.v1.AdminService.DropSpool:output_type -> redoubt.admin.v1.DropSpoolResponse
+	294, // 390: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
+	295, // 391: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
+	296, // 392: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
+	297, // 393: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
+	86,  // 394: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
+	298, // 395: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
+	88,  // 396: redoubt.admin.v1.AdminService.CheckFailover:output_type -> redoubt.admin.v1.CheckFailoverResponse
+	299, // 397: redoubt.admin.v1.AdminService.Diagnose:output_type -> redoubt.admin.v1.DiagnoseResponse
+	91,  // 398: redoubt.admin.v1.AdminService.CheckReachability:output_type -> redoubt.admin.v1.CheckReachabilityResponse
+	300, // 399: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
+	301, // 400: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
+	302, // 401: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
+	303, // 402: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
+	304, // 403: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
+	305, // 404: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
+	306, // 405: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
+	307, // 406: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
+	308, // 407: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
+	309, // 408: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
+	310, // 409: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
+	311, // 410: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
+	312, // 411: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
+	313, // 412: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
+	314, // 413: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
+	315, // 414: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
+	316, // 415: redoubt.admin.v1.AdminService.ProbeMachine:output_type -> redoubt.admin.v1.ProbeMachineResponse
+	317, // 416: redoubt.admin.v1.AdminService.ListMachines:output_type -> redoubt.admin.v1.ListMachinesResponse
+	318, // 417: redoubt.admin.v1.AdminService.ProtectMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
+	319, // 418: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
+	320, // 419: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
+	321, // 420: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
+	322, // 421: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
+	323, // 422: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
+	324, // 423: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
+	325, // 424: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
+	326, // 425: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
+	327, // 426: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
+	327, // 427: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
+	327, // 428: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
+	327, // 429: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
+	327, // 430: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
+	328, // 431: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
+	329, // 432: redoubt.admin.v1.AdminService.GetKeys:output_type -> redoubt.admin.v1.GetKeysResponse
+	330, // 433: redoubt.admin.v1.AdminService.InitKeys:output_type -> redoubt.admin.v1.InitKeysResponse
+	331, // 434: redoubt.admin.v1.AdminService.VerifyRecoveryKey:output_type -> redoubt.admin.v1.VerifyRecoveryKeyResponse
+	332, // 435: redoubt.admin.v1.AdminService.RotateKeys:output_type -> redoubt.admin.v1.RotateKeysResponse
+	333, // 436: redoubt.admin.v1.AdminService.InviteToConsole:output_type -> redoubt.admin.v1.InviteToConsoleResponse
+	334, // 437: redoubt.admin.v1.AdminService.SignOutOfConsole:output_type -> redoubt.admin.v1.SignOutOfConsoleResponse
+	93,  // 438: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
+	95,  // 439: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
+	97,  // 440: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
+	99,  // 441: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
+	335, // 442: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
+	336, // 443: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
+	337, // 444: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
+	338, // 445: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
+	339, // 446: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
+	340, // 447: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
+	341, // 448: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
+	342, // 449: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
+	343, // 450: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
+	344, // 451: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
+	345, // 452: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
+	346, // 453: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
+	347, // 454: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
+	348, // 455: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
+	349, // 456: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
+	350, // 457: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
+	351, // 458: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
+	352, // 459: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
+	353, // 460: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
+	354, // 461: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
+	355, // 462: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
+	356, // 463: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
+	319, // [319:464] is the sub-list for method output_type
+	174, // [174:319] is the sub-list for method input_type
+	174, // [174:174] is the sub-list for extension type_name
+	174, // [174:174] is the sub-list for extension extendee
+	0,   // [0:174] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_admin_proto_init() }
@@ -10408,7 +10698,7 @@ func file_admin_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_admin_v1_admin_proto_rawDesc), len(file_admin_v1_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   105,
+			NumMessages:   108,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -39,7 +39,7 @@ var listers = map[string]lister{
 // otherMeanings lists the arguments and flags whose name misleads. "" stands for a new name or free text.
 var otherMeanings = map[string]string{
 	"group create GROUP": "", "retention set POLICY": "", "retention plan --policy": "", "ca issue --host": "", "resync --host": "",
-	"node add NAME": "", "node replace OLD": "NODE",
+	"node add NAME": "", "node replace OLD": "NODE", "failover move --to": "NODE",
 }
 
 // addCompletions sets up completion for c and its subcommands. Call it only when the shell asks,

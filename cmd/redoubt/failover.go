@@ -14,7 +14,7 @@ import (
 
 func failoverCommand(a *app) *cobra.Command {
 	return parent("failover", "open a recovery point for a test, or move production to the secondary site",
-		failoverTestCommand(a), cleanupCommand(a), plannedCommand(a), unplannedCommand(a), changeCommand(a), commitCommand(a), cancelCommand(a), receiptCommand(a))
+		failoverTestCommand(a), cleanupCommand(a), plannedCommand(a), unplannedCommand(a), changeCommand(a), commitCommand(a), cancelCommand(a), failoverMoveCommand(a), receiptCommand(a))
 }
 
 // pointCommand returns a command about a group and a point in its past.

@@ -13,9 +13,11 @@ import (
 func nodeDrainCommand(a *app) *cobra.Command {
 	var noWait, cancel bool
 	c := &cobra.Command{
-		Use: "drain NAME", Short: "move a node's shards and groups to the other nodes", Args: args("NAME"),
+		Use: "drain NAME", Short: "move a node's shards, groups and production disks to the other nodes", Args: args("NAME"),
 		Long: `Prepares a node for removal. All recovery points stay readable and keep their redundancy meanwhile. The drain
-is refused if too few active nodes would remain for the shards of a segment. Ctrl-C does not cancel it.`,
+is refused if too few active nodes would remain for the shards of a segment. Ctrl-C does not cancel it.
+
+Production disks move as with "failover move", which also works at a site that is too small for a drain.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			r, err := ask(c.Context(), a, (*admin.Client).DrainNode, &adminv1.DrainNodeRequest{Name: args[0], Cancel: cancel})
 			if err != nil {

@@ -29,9 +29,26 @@ func (a *app) waitNode(ctx context.Context, name string, done func(*adminv1.Clus
 		if n.GetNeededSegments() > 0 {
 			progress = fmt.Sprintf("the node is not responding, and %d segments cannot be rebuilt without it; %s", n.NeededSegments, admin.NeededNodeHint)
 		}
+		for _, g := range st.Groups {
+			if p := g.GetProduction(); p.GetNode() == name {
+				progress += leavingNote(n, g)
+			}
+		}
 		w.report("%s", progress)
 	}
 	return nil, ctx.Err()
+}
+
+// leavingNote returns a clause about a group whose production disks are still on node n.
+func leavingNote(n *adminv1.ClusterNode, g *adminv1.Group) string {
+	note := moveNote(g.Production)
+	if !n.GetAlive() && g.Production.Standby == "" {
+		note = "the production disks cannot move while the node is down; start it, or run redoubt failover unplanned " + g.Id
+	}
+	if note == "" {
+		return ""
+	}
+	return "; " + g.Id + ": " + note
 }
 
 func findNode(st *adminv1.GetStatusResponse, name string) *adminv1.ClusterNode {

@@ -136,7 +136,7 @@ func concerns(n *adminv1.NodeInfo, g *adminv1.Group) []string {
 			add("hint: %s", j.Hint)
 		}
 	}
-	out = append(out, overflowNotes(g)...)
+	out = slices.Concat(out, productionNotes(n, g.GetProduction()), overflowNotes(g))
 	if g.ResyncReason != "" {
 		add("RESYNCHRONISATION NEEDED: %s; new writes are not replicated until you run redoubt resync %s on a secondary node", g.ResyncReason, g.Id)
 	}

@@ -23,7 +23,7 @@ func (s *Site) encrypt(ctx context.Context) error {
 		return err
 	}
 	for _, n := range s.Targets {
-		if err := newsite.Write(filepath.Join(n.Dir, "id"), newsite.Settings{Recovery: id.Recipient()}); err != nil {
+		if err := newsite.Write(filepath.Join(n.Dir, "id"), newsite.Settings{Recovery: id.Recipient(), SiteFlush: s.SiteFlush}); err != nil {
 			return err
 		}
 	}

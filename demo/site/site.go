@@ -55,6 +55,9 @@ type Options struct {
 	Loopback string
 	// Unencrypted leaves encryption at rest off, as on an upgraded site.
 	Unencrypted bool
+	// SiteFlush makes "site" the default of production.flush, as "redoubt site init" does, so that a
+	// standby takes over from a serving node that is stopped. It has no effect with Unencrypted.
+	SiteFlush bool
 }
 
 // Host is a place with a network of its own.

@@ -2,6 +2,7 @@ package alert
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -46,14 +47,27 @@ func (t *tracker) observeMove(e events.Event) {
 		if e.Text != "" {
 			r.Text += ": " + e.Text
 		}
-		s := subject{key: fmt.Sprint("event ", e.Seq), object: e.Object}
-		t.observe(s, e.Time, problemOf([]events.Reason{r}))
-		in := t.incidents[s.key]
-		in.Once, in.Move = true, true
+		in := t.addMove(e, r)
 		if m.outcome == events.OK { // Everyone needs to know where production is.
 			in.Audience = admin.HealthCritical
 		}
 	}
+}
+
+// observeTakeover announces that a standby has taken over. A move between running nodes loses nothing,
+// and is not announced.
+func (t *tracker) observeTakeover(e events.Event) {
+	if slices.Contains(e.Codes, events.CodeTakenOver) {
+		t.addMove(e, events.Reason{Level: admin.HealthCritical, Code: events.CodeTakenOver, Text: e.Text, Hint: e.Hint})
+	}
+}
+
+func (t *tracker) addMove(e events.Event, r events.Reason) *incident {
+	s := subject{key: fmt.Sprint("event ", e.Seq), object: e.Object}
+	t.observe(s, e.Time, problemOf([]events.Reason{r}))
+	in := t.incidents[s.key]
+	in.Once, in.Move = true, true
+	return in
 }
 
 // dueMoves returns the keys of the moves to announce now.

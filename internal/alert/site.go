@@ -105,7 +105,7 @@ func (t *tracker) readLog() (caughtUp bool) {
 		t.progress.Cursor = head
 	}
 	if t.progress.Cursor < head {
-		r := events.Read(t.catalog, events.Query{After: t.progress.Cursor, Kinds: slices.Concat([]string{events.KindHealth}, notifyingKinds, codedKinds), Limit: eventsPerCommit})
+		r := events.Read(t.catalog, events.Query{After: t.progress.Cursor, Kinds: slices.Concat([]string{events.KindHealth, events.KindProduction}, notifyingKinds, codedKinds), Limit: eventsPerCommit})
 		for _, e := range r.Events {
 			t.observeEvent(e)
 		}
@@ -147,6 +147,10 @@ func (t *tracker) observeEvent(e events.Event) {
 	}
 	if e.Kind == events.KindJob && e.Outcome != events.Failed {
 		t.observeMove(e)
+		return
+	}
+	if e.Kind == events.KindProduction {
+		t.observeTakeover(e)
 		return
 	}
 	if slices.Contains(codedKinds, e.Kind) {

@@ -64,6 +64,7 @@ var table = map[string]Call{
 	"UnplannedFailover":   {By: node, Op: "start the unplanned failover of", Forward: forward(ToNamedNode, client.UnplannedFailover), Safeguard: PartOfFailover, Urgent: true, Command: "failover unplanned"},
 	"ChangeRecoveryPoint": {By: node, Op: "change the recovery point of", Forward: forward(ToWriter, client.ChangeRecoveryPoint), Safeguard: PartOfFailover, Urgent: true, Command: "failover change"},
 	"CommitFailover":      {By: node, Op: "commit the failover of", Safeguard: PartOfFailover, Urgent: true, Command: "failover commit"},
+	"MoveProduction":      {By: node, Op: "move the production disks of", Forward: forward(ToNamedNode, client.MoveProduction), Safeguard: PartOfFailover, Command: "failover move"},
 	"CancelFailover": {By: node, Op: "cancel the failover of", Forward: forward(ToWriter, client.CancelFailover), Safeguard: PartOfFailover, Urgent: true, Command: "failover cancel",
 		Variant: &Variant{When: forced, By: stoppedHost, Op: "re-enable writes to group"}},
 	"ReverseReplicate":  {By: node, Op: "start reverse replication of", Forward: forward(ToWriter, client.ReverseReplicate), Safeguard: PartOfFailover, Command: "reverse"},

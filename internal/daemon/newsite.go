@@ -10,6 +10,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/backoff"
 	"github.com/redoubt-dr/redoubt/internal/newsite"
 	"github.com/redoubt-dr/redoubt/internal/requests"
+	"github.com/redoubt-dr/redoubt/policy/store"
 )
 
 // startNewSite commits the settings of a new site, and removes their file. Until then, the node
@@ -43,6 +44,13 @@ func (t *targetRole) newSiteDocuments(c *catalog.Catalog, s *newsite.Settings) (
 	docs, err := t.keys.Create(c, s.Recovery, true)
 	if len(docs) == 0 {
 		return nil, err
+	}
+	if s.SiteFlush {
+		flush, err := store.DefaultToSiteFlush(c)
+		if err != nil {
+			return nil, err
+		}
+		docs = append(docs, flush...)
 	}
 	if !s.DelayDeletion {
 		return docs, nil

@@ -11,12 +11,26 @@ import (
 	"github.com/redoubt-dr/redoubt/policy"
 	"github.com/redoubt-dr/redoubt/policy/store"
 	"github.com/redoubt-dr/redoubt/target/check"
+	"github.com/redoubt-dr/redoubt/target/export"
 	"github.com/redoubt-dr/redoubt/timeline"
 )
 
+func (t *targetRole) newPolicies(n *node, retention *timeline.Policy) *store.Store {
+	return store.New(store.Options{Cluster: t.node, Retention: retention, Delays: requests.Guarded, Check: t.check, Logger: n.log, Now: time.Now})
+}
+
+// siteFlush implements export.Options.SiteFlush. While the policies cannot be read, which health
+// reports, a flush keeps its present meaning.
+func (t *targetRole) siteFlush(g catalog.Group) bool {
+	on, err := t.policies.SiteFlush(&g)
+	if err != nil {
+		return export.ServingOf(t.node.Catalog(), g).Standby != ""
+	}
+	return on
+}
+
 // keepPolicies has a master target give site policies out, and carry its part of them out.
-func (t *targetRole) keepPolicies(n *node, retention *timeline.Policy) {
-	t.policies = store.New(store.Options{Cluster: t.node, Retention: retention, Delays: requests.Guarded, Check: t.check, Logger: n.log, Now: time.Now})
+func (t *targetRole) keepPolicies() {
 	t.policies.Serve(t.hosts)
 	t.undo.add(inBackground(t.policies.Run))
 }

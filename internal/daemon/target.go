@@ -116,6 +116,7 @@ func openTarget(n *node) (t *targetRole, err error) {
 	t.store, err = target.Open(target.Options{
 		Node: t.node, ID: id, Dir: filepath.Join(n.cfg.DataDir, "target"), FS: vfs.OS, RPC: calls, Pool: pool, Keys: t.keys, KeysMissing: t.keys.Missing,
 		Logger: n.log, Now: n.machine.Now, Uptime: n.machine.Uptime, Policy: policy, Allotted: allotted(policy), Quota: int64(c.Quota), SharesLink: t.sharesLink,
+		FirstEpoch:      func(g catalog.Group) redoubt.Epoch { return export.ServingOf(t.node.Catalog(), g).First },
 		OnLockViolation: n.recordLockViolation,
 		LogFileSize:     n.machine.ShardFileSize,
 		CacheBytes:      int64(c.Cache) * 10 / 16, IndexBytes: int64(c.Cache) * 4 / 16, HeadBytes: int64(c.Cache) / 16, ListBytes: int64(c.Cache) / 16,
@@ -125,11 +126,12 @@ func openTarget(n *node) (t *targetRole, err error) {
 		return t, err
 	}
 	t.undo.add(t.store.Close)
+	t.policies = t.newPolicies(n, policy)
 	t.dispatcher = t.newDispatcher(n)
 	t.exports, err = export.Open(export.Options{
 		ID: id, Node: t.node, Store: t.store, Keys: t.keys, Machines: t.dispatcher, Boot: bootID(),
 		Dir: filepath.Join(n.cfg.DataDir, "exports"), RunDir: filepath.Join(n.cfg.RunDir, "export"),
-		Hydrate: hydratePolicy(c.Hydrate), HydrateRate: int64(c.HydrateRate),
+		Hydrate: hydratePolicy(c.Hydrate), HydrateRate: int64(c.HydrateRate), SiteFlush: t.siteFlush,
 		DialTarget: n.dial(netmux.ProtoShip, pki.RoleTarget), DialSource: n.dialHost(netmux.ProtoShip),
 		DialCompare: n.dialHost(netmux.ProtoCompare), Relayed: n.relayed,
 		Listen: n.machine.ListenNBD, Now: n.machine.Now, Logger: n.log,
@@ -150,7 +152,7 @@ func openTarget(n *node) (t *targetRole, err error) {
 	t.openGateway(n, t.lendShares(n))
 	home.ServeReports(t.hosts, t.node)
 	home.ServeMarks(t.hosts, t.node)
-	t.keepPolicies(n, policy)
+	t.keepPolicies()
 	t.archiver = t.newArchiver(n)
 	t.keepGroupSpecs()
 	t.detectEncryption(n)

@@ -33,6 +33,8 @@ const (
 	// KindJob is the start or a change of state of a group's job. Action is the job's kind, such as
 	// planned-failover, ID is GROUP/NUMBER, and Old and New are states.
 	KindJob = "job"
+	// KindProduction says that another node, New, now serves a failed-over group. Action is move or takeover.
+	KindProduction = "production"
 	// KindPlan is like KindJob for a run of a recovery plan. Action is, for example, "test failover".
 	KindPlan = "plan"
 	// KindCheck is a finished recovery check. Action is its script, and New the position checked.
@@ -60,7 +62,7 @@ const (
 
 // Kinds returns all kinds of events.
 func Kinds() []string {
-	return []string{KindHealth, KindAction, KindJob, KindPlan, KindCheck, KindVerification, KindLock, KindDetection, KindQuorum, KindRequest, KindAlert, KindArchive, KindLog}
+	return []string{KindHealth, KindAction, KindJob, KindProduction, KindPlan, KindCheck, KindVerification, KindLock, KindDetection, KindQuorum, KindRequest, KindAlert, KindArchive, KindLog}
 }
 
 // Actions of KindHealth.
@@ -73,6 +75,7 @@ const (
 const (
 	CodeDeletionPending   = "deletion-pending"   // a new request deletes many recovery points, or changes the safeguards
 	CodeRequestPending    = "request-pending"    // any other new request
+	CodeTakenOver         = "taken-over"         // a standby has taken over the production disks of a node that failed
 	CodeLockViolated      = "lock-violated"      // the catalog contradicts a retention lock
 	CodeLockRecordLost    = "lock-record-lost"   // a node cannot read its own record of locks
 	CodeCommandRefused    = "command-refused"    // the leader has refused another node's command to protect locks

@@ -121,6 +121,12 @@ var (
 		"start redoubtd on that node: its journal still holds the writes. If the node is lost, continue from the stored recovery points: run `redoubt failover "+
 			"commit {group}`, then `redoubt failover unplanned {group}` on another node. To discard the writes since the failover instead, run redoubt failover "+
 			"change {group}")
+	WriterDownWithStandby = WriterDown.variant(Critical,
+		WriterDown.text,
+		"wait: the standby takes over within ten seconds, provided that the site has a quorum")
+	NoStandby = define("no-standby", Warning, "docs/guides/production.md",
+		"the production disks have no standby, so flushes are slow, and no node takes over if {node} fails",
+		"check that the other nodes are running and have free space; the log of {node} has the cause")
 	UnstoredWrites = define("unstored-writes", Warning, "docs/emergency/production-node-lost.md",
 		"node {node} has the only copy of acknowledged writes to {group} that are in no recovery point: {count} writes after position {position} ({size}), in branch {branch}",
 		"to open the disks with these writes, run redoubt failover test {group} --branch {branch}; to delete the writes, run redoubt branch drop {group} {branch}")

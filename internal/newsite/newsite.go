@@ -24,6 +24,7 @@ var format = jsonfile.Format{Name: "redoubt-new-site", Version: 1}
 type Settings struct {
 	Recovery      secret.Recipient `json:"recovery"` // the site's first recovery key
 	DelayDeletion bool             `json:"delay_deletion,omitempty"`
+	SiteFlush     bool             `json:"site_flush,omitempty"` // production.flush is "site" unless a policy sets it
 }
 
 // Write leaves the settings in an identity directory.

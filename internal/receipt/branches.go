@@ -13,12 +13,25 @@ type Branch struct {
 	Writes uint64
 }
 
+// Moves says that the failover that began the epoch First was continued on other nodes, up to the epoch Last.
+type Moves struct{ First, Last redoubt.Epoch }
+
+// ended reports whether a host's receipt is about an epoch that a move ended, and not a failover.
+func (m Moves) ended(r *adminv1.LossReceipt) bool {
+	e := redoubt.Epoch(r.GetOldHead().GetEpoch())
+	return m.First <= e && e < m.Last
+}
+
 // failoverEpoch returns the epoch that the group's last failover started.
-func failoverEpoch(g catalog.Group) redoubt.Epoch {
+func (s Site) failoverEpoch(g catalog.Group) redoubt.Epoch {
+	e := g.Epoch
 	if hostWrites(g) {
-		return g.Promoted.Epoch // The failback's point is the last write of that epoch.
+		e = g.Promoted.Epoch // The failback's point is the last write of that epoch.
 	}
-	return g.Epoch
+	if e == s.Moves.Last {
+		return s.Moves.First
+	}
+	return e
 }
 
 // countBranches raises the lower bound of an incomplete receipt by the branches of the epochs that it

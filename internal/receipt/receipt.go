@@ -8,6 +8,7 @@ package receipt
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
@@ -34,7 +35,9 @@ type Site struct {
 	AskHost func(context.Context, *adminv1.GetLossReceiptRequest) (*adminv1.GetLossReceiptResponse, error)
 	// Branches lists the writes that hosts and nodes have saved. It may be nil.
 	Branches func(context.Context, catalog.Group) []Branch
-	Logger   *slog.Logger
+	// Moves are the epochs that only moved the group's production to another node.
+	Moves  Moves
+	Logger *slog.Logger
 }
 
 // defaultLostWrites is how many writes a receipt lists unless more are asked for.
@@ -82,11 +85,11 @@ func (s Site) Receipt(ctx context.Context, g catalog.Group, maxWrites uint32) (*
 	if g.PromotedAt == 0 {
 		return nil, &redoubt.Error{Op: "get the loss receipt of", Object: string(id), Err: redoubt.ErrNotFound, Hint: "the group was never failed over"}
 	}
-	failover := failoverEpoch(g)
+	failover := s.failoverEpoch(g)
 	if r := g.Receipt; r != nil && !hostWrites(g) && r.Epoch < g.Written(g.Promoted).Epoch {
 		g.Receipt = nil // of an earlier failover: this one took over from another node
 	}
-	replaced := g.Receipt != nil && nodeWasReplaced(g, g.Receipt.Epoch)
+	replaced := g.Receipt != nil && nodeWasReplaced(g, failover, g.Receipt.Epoch)
 	if r := g.Receipt; r != nil && hostWrites(g) && r.Epoch < g.Promoted.Epoch {
 		g.Promoted = forkPoint(g, r.Epoch) // not the failback's point, which lost nothing
 	}
@@ -130,11 +133,8 @@ func hostWrites(g catalog.Group) bool { return g.Writer == catalog.SourceWriter(
 
 // nodeWasReplaced reports whether production may have failed over from one node to another since the
 // host wrote in hostEpoch. The host's receipt does not count what the first node lost.
-func nodeWasReplaced(g catalog.Group, hostEpoch redoubt.Epoch) bool {
-	last, _ := g.Lineage.Find(g.Epoch)
-	if hostWrites(g) {
-		last, _ = g.Lineage.Find(g.Promoted.Epoch)
-	}
+func nodeWasReplaced(g catalog.Group, failover, hostEpoch redoubt.Epoch) bool {
+	last, _ := g.Lineage.Find(failover)
 	before, _ := g.Lineage.Find(last.Parent)
 	// The host may have missed the epoch of a cancelled failover. That is empty and skips a number.
 	cancelled := before.At == last.At && before.Epoch > before.Parent+1
@@ -267,6 +267,9 @@ func (s Site) hostReceipt(ctx context.Context, g catalog.Group, limit int) (*adm
 	request := &adminv1.GetLossReceiptRequest{Group: string(g.ID), MaxWrites: uint32(limit)}
 	if g.Receipt != nil {
 		answer, err := s.AskHost(ctx, request)
+		if s.Moves.ended(answer.GetReceipt()) {
+			return nil, fmt.Errorf("the host runs an older redoubtd, which replaced its list when production changed nodes: %w", redoubt.ErrVersion)
+		}
 		return answer.GetReceipt(), err
 	}
 	if g.Epoch <= 2 && !s.Catalog.OnlyCuts(g.ID, 1) { // there was no replica yet, and the host would announce its own
@@ -277,7 +280,7 @@ func (s Site) hostReceipt(ctx context.Context, g catalog.Group, limit int) (*adm
 	answer, _ := s.AskHost(ctx, request) // without an answer, the lower bound is returned
 	r := answer.GetReceipt()
 	further := r.GetFork().GetLsn() == uint64(g.Promoted.LSN) && r.GetOldHead().GetLsn() >= uint64(g.KnownHead)
-	if r.GetComplete() || !further && !hostWrites(g) {
+	if r.GetComplete() || s.Moves.ended(r) || !further && !hostWrites(g) {
 		return nil, nil
 	}
 	return r, nil

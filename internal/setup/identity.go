@@ -45,7 +45,7 @@ func (m *Member) CreateSite(authority string) error {
 	// The settings come first, so that no interruption leaves a new site without them.
 	key, err := secret.NewIdentity()
 	if err == nil {
-		err = newsite.Write(m.Identity, newsite.Settings{Recovery: key.Recipient(), DelayDeletion: true})
+		err = newsite.Write(m.Identity, newsite.Settings{Recovery: key.Recipient(), DelayDeletion: true, SiteFlush: true})
 	}
 	if err == nil {
 		err = m.newcomer().Found(signer)

@@ -69,6 +69,9 @@ func (s *site) checkServed(h *host) bool {
 		s.model.unproven = s.model.silent // the proof for a failback comes after all mishaps that leave a signal
 	}
 	s.model.served(h.name, g.Head, got)
+	if from := s.model.continued(g); from != nil {
+		s.model.current(h.name).continues = from
+	}
 	s.groupDisks = g.Disks
 	return true
 }
@@ -87,6 +90,8 @@ func (s *site) expected(h *host, g *adminv1.Group) (want []content, doubt stamp,
 			doubt = m.doubt
 		}
 		return own.now, doubt, "its clients wrote"
+	case m.continued(g) != nil:
+		return s.expectedAfterMove(m.continued(g), g)
 	case h.role == pki.RoleTarget:
 		return m.at(written(g, g.GetPromotion().GetPosition())), m.doubt, "the promoted point had"
 	}

@@ -31,6 +31,15 @@ const (
 	atSecondary = "FailoverCommitPending FailedOver ReverseReplicating"
 )
 
+// takeoverTheme is part of every run that stores flushes on the site.
+var takeoverTheme = theme{"takeovers", true, []move{
+	{18, atSecondary, "wait 2s; lose-serving-node crash|freeze|cut PLACE"},
+	{6, atSecondary, "redoubt NODE failover move g --to t1|t2|t3"},
+	{4, atSecondary, "interrupt COUNT crash t1|t2|t3; redoubt NODE failover move g; wait 1s|10s; start all"},
+	{4, atSecondary, "interrupt COUNT cut t1|t2|t3 all; redoubt NODE failover move g; write DISK PLACE; wait 1s|10s; heal"},
+	{2, atSecondary, "redoubt NODE policy put node.yaml; wait 2s; write DISK PLACE; redoubt NODE policy put site.yaml"},
+}}
+
 var themes = []theme{
 	{"clients", true, []move{
 		{6, "", "write DISK PLACE PLACE2"},
@@ -50,6 +59,7 @@ var themes = []theme{
 		{20, "FailedOver", "start s1; redoubt NODE reverse g --wait"},
 		{15, "ReverseReplicating", "start s1; redoubt NODE failback g"},
 		{6, "ResyncRequired", "redoubt NODE resync g"},
+		{4, atSecondary, "redoubt NODE failover move g"},
 	}},
 	{"other points", false, []move{
 		{6, atPrimary, "redoubt NODE failover unplanned g --at POINT"},
@@ -290,6 +300,9 @@ func pick[T any](s *site, from []T) T { return from[s.rand.IntN(len(from))] }
 func (s *site) drawThemes() (chosen []theme) {
 	if s.vm != nil {
 		chosen = append(chosen, captureTheme)
+	}
+	if s.siteFlush {
+		chosen = append(chosen, takeoverTheme)
 	}
 	var optional []theme
 	for _, i := range s.rand.Perm(len(themes)) {

@@ -16,7 +16,7 @@ func (s *site) encryptSite() {
 	must(err)
 	must(os.WriteFile(recoveryKeyFile, []byte(id.Text()), 0o600))
 	for _, h := range s.named("secondary") {
-		must(newsite.Write(h.path("identity"), newsite.Settings{Recovery: id.Recipient()}))
+		must(newsite.Write(h.path("identity"), newsite.Settings{Recovery: id.Recipient(), SiteFlush: s.siteFlush}))
 	}
 }
 

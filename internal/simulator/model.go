@@ -59,6 +59,9 @@ type history struct {
 	// forgotten: the secondary was restored to before it, and may give its epoch to another history.
 	forgotten bool
 	recent    []content // all that the disks have held since the last note
+
+	sinceFlush []content // all that they have held since the last acknowledged write, which was flushed
+	continues  *history  // of the node that served the disks before a move or a takeover
 }
 
 // note says what the disks held when the head was at lsn, and since the note before.
@@ -101,9 +104,11 @@ func (m *model) wrote(h *history, w write, acknowledged bool) {
 	m.seen = append(m.seen, next...)
 	h.recent = append(h.recent, next...)
 	if !acknowledged {
-		h.now = append(h.now, next...)
+		h.now, h.sinceFlush = append(h.now, next...), append(h.sinceFlush, next...)
 		return
 	}
+	m.checkAcknowledged(h)
+	h.sinceFlush = slices.Clone(next)
 	if h.now = next; w.stamp != zeros {
 		m.owed[w.stamp] = w
 	}
@@ -113,7 +118,7 @@ func (m *model) wrote(h *history, w write, acknowledged bool) {
 func (m *model) served(host string, head *adminv1.Position, c content) {
 	h := m.current(host)
 	if h == nil || m.rolledBack[host] || h.epoch != head.GetEpoch() || head.GetLsn() < h.last().lsn {
-		h = &history{host: host, epoch: head.GetEpoch()}
+		h = &history{host: host, epoch: head.GetEpoch(), sinceFlush: []content{c}}
 		m.histories = append(m.histories, h)
 	}
 	delete(m.rolledBack, host)
@@ -139,6 +144,8 @@ func (m *model) at(p *adminv1.Position) (possible []content) {
 			possible = append(possible, h.notes[i].content)
 		case i > 0:
 			possible = append(append(possible, h.notes[i].before...), h.notes[i].content)
+		case h.continues != nil: // a standby first replays the last writes of the lost node
+			possible = append(append(possible, h.notes[0].content), m.at(&adminv1.Position{Epoch: h.continues.epoch, Lsn: p.GetLsn()})...)
 		default: // nobody wrote between the start of the epoch and the first note
 			possible = append(append(possible, h.notes[0].content), m.carriedOver(h, p.GetLsn())...)
 		}

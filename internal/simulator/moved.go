@@ -7,7 +7,7 @@ import (
 )
 
 var (
-	movesProduction = regexp.MustCompile(`^(failover (planned|unplanned|change)|failback) `)
+	movesProduction = regexp.MustCompile(`^(failover (planned|unplanned|change|move)|failback) `)
 	// promiseNothing are the flags with which such a command may succeed although no disk can be read.
 	promiseNothing = []string{"--dry-run", "--no-wait", "--allow-unreadable"}
 )

@@ -46,9 +46,18 @@ const (
 	captureShare = 4
 )
 
+// withSiteFlush is a first step too: flushes are stored on the site by default, as at a new site. That
+// holds for the runs whose seed is a multiple of siteFlushShare.
+const (
+	withSiteFlush  = "with-site-flush"
+	siteFlushShare = 3
+)
+
 // Files that commands of the steps read.
 var inputFiles = map[string]string{
 	"plan.yaml":   "version: 1\nname: shop\nnode: t1\nunattended: [test, planned, unplanned]\nstages: [{name: all, groups: [{name: g}]}]\n",
+	"site.yaml":   "name: flush\nproduction: {flush: site}\n",
+	"node.yaml":   "name: flush\nproduction: {flush: node}\n",
 	"policy.yaml": "name: gold\npriority: 10\nmatch: {}\nretention: every=1h,1m=7d\nbookmark_every: 1m\n",
 }
 
@@ -78,6 +87,9 @@ func RunJob(t *testing.T, command Command) {
 		go dog.feed()
 		s := &site{root: root, net: memnet.New(), command: command, mounts: j.Mounts, rand: rand.New(rand.NewPCG(j.Seed, 0)), log: os.Stderr,
 			successors: map[string]string{}, model: newModel()}
+		if s.siteFlush = slices.Contains(j.Steps, withSiteFlush) || j.Steps == nil && j.Seed%siteFlushShare == 0; s.siteFlush {
+			fmt.Println(stepPrefix + withSiteFlush)
+		}
 		if j.Steps != nil {
 			s.replay(j.Steps)
 		} else {
@@ -132,7 +144,7 @@ func (s *site) replay(steps []string) {
 	}
 	s.build(relay, small)
 	for _, step := range steps {
-		if step != withRelay && step != fromOneNode && step != withCapture {
+		if !slices.Contains([]string{withRelay, fromOneNode, withCapture, withSiteFlush}, step) {
 			s.take(step)
 		}
 	}

@@ -46,6 +46,8 @@ type site struct {
 	log     io.Writer
 	model   model
 
+	siteFlush bool // see withSiteFlush
+
 	vm     *capturetest.Machine   // nil unless the run uses snapshot capture
 	tenant atomic.Pointer[tenant] // the newest; the daemon sets it
 

@@ -86,6 +86,8 @@ func (s *site) do(words []string) {
 		s.crash(s.named(args[0])...)
 	case "cut": // HOSTS HOSTS
 		s.each(args[0], func(a *host) { s.each(args[1], func(b *host) { s.net.Cut(a.name, b.name) }) })
+	case "lose-serving-node": // crash|freeze|cut PLACE
+		s.loseServingNode(args[0], number(args[1]))
 	case "resend-same-data":
 		s.resendSameData()
 	case "heal":

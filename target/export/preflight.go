@@ -52,6 +52,9 @@ func plannedAllowed(g catalog.Group) error {
 	if g.State == catalog.StateReverseReplicating {
 		return refused("start a planned failover of group", g, "to move the group back to its host, run redoubt failback "+string(g.ID))
 	}
+	if g.State == catalog.StateFailedOver {
+		return refused("start a planned failover of group", g, "to move the group to another node, run redoubt failover move "+string(g.ID)+"; "+g.Instead())
+	}
 	return g.Permits(catalog.OpPlannedFailover)
 }
 

@@ -27,6 +27,7 @@ type reverse struct {
 	p      *production
 	addr   string
 	peer   string
+	first  redoubt.Epoch // see Serving.First
 	cursor *journal.Cursor
 	end    context.CancelFunc
 	ctx    context.Context // ends with stop
@@ -156,6 +157,7 @@ func (p *production) startReverse(g catalog.Group) (*reverse, error) {
 		return nil, err
 	}
 	r := &reverse{p: p, addr: g.SourceAddr, cursor: cursor, begun: make(chan struct{}), peer: catalog.SourceWriter(g.Source)}
+	r.first = ServingOf(p.node.o.Node.Catalog(), g).First
 	r.prover.wake = bell.New()
 	if r.resync, err = p.loadResync(); err != nil {
 		return nil, err
@@ -180,7 +182,7 @@ func (r *reverse) run() {
 	for ctx.Err() == nil {
 		s := ship.NewSender(ship.SenderOptions{
 			Journal: p.journal, Cursor: reverseCursor, Current: p.disks, Recent: p.disks,
-			Hello: func() ship.Hello { return p.hello(true) }, Inherited: p.inherited,
+			Hello: r.hello, Inherited: p.inherited,
 			Dial: r.dialFollower, Addrs: func() []string { return []string{r.address()} },
 			OnWelcome: r.onWelcome, OnResync: r.onResync, Logger: p.log, Now: p.node.o.Now,
 		})
@@ -197,6 +199,12 @@ func (r *reverse) run() {
 		p.log.Error("reverse replication stopped", "err", err, "hint", redoubt.Hint(err))
 		_ = uptime.Sleep(p.ctx, senderRetry)
 	}
+}
+
+func (r *reverse) hello() ship.Hello {
+	h := r.p.hello(true)
+	h.FirstEpoch = r.first
+	return h
 }
 
 func (r *reverse) onWelcome(w ship.Welcome) {
@@ -255,8 +263,9 @@ func (r *reverse) onResync(ctx context.Context, w ship.Welcome, dirty map[redoub
 	if parted.Orphans > 0 {
 		r.keepBranch(ctx, &parted, w.DirtyAfter)
 	}
-	// A replica is of a node that is lost, and may have been an older copy that used LSNs twice.
-	if w.State == "replica" {
+	// A replica of an earlier failover followed a node that is lost, and that may have been an older
+	// copy that used LSNs twice. One that only lags behind a move lacks what the history lists.
+	if lags := w.Committed.Epoch >= r.first && parted.Orphans == 0; w.State == "replica" && !lags {
 		return byHashes(parted)
 	}
 	resync, err := r.resyncByJournals(ctx, parted, w.DirtyAfter, dirty)

@@ -189,6 +189,9 @@ const (
 	// AdminServiceCommitFailoverProcedure is the fully-qualified name of the AdminService's
 	// CommitFailover RPC.
 	AdminServiceCommitFailoverProcedure = "/redoubt.admin.v1.AdminService/CommitFailover"
+	// AdminServiceMoveProductionProcedure is the fully-qualified name of the AdminService's
+	// MoveProduction RPC.
+	AdminServiceMoveProductionProcedure = "/redoubt.admin.v1.AdminService/MoveProduction"
 	// AdminServiceCancelFailoverProcedure is the fully-qualified name of the AdminService's
 	// CancelFailover RPC.
 	AdminServiceCancelFailoverProcedure = "/redoubt.admin.v1.AdminService/CancelFailover"
@@ -527,6 +530,8 @@ type AdminServiceClient interface {
 	ChangeRecoveryPoint(context.Context, *v1.ChangeRecoveryPointRequest) (*v1.ChangeRecoveryPointResponse, error)
 	// CommitFailover makes the chosen point final (target).
 	CommitFailover(context.Context, *v1.CommitFailoverRequest) (*v1.CommitFailoverResponse, error)
+	// MoveProduction moves the production disks of a failed-over group to another node (target).
+	MoveProduction(context.Context, *v1.MoveProductionRequest) (*v1.MoveProductionResponse, error)
 	// CancelFailover gives the group back to the source, before the commit (target).
 	CancelFailover(context.Context, *v1.CancelFailoverRequest) (*v1.CancelFailoverResponse, error)
 	// ReverseReplicate ships to the old primary what differs, and follows (target).
@@ -1066,6 +1071,12 @@ func NewAdminServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 			httpClient,
 			baseURL+AdminServiceCommitFailoverProcedure,
 			connect.WithSchema(adminServiceMethods.ByName("CommitFailover")),
+			connect.WithClientOptions(opts...),
+		),
+		moveProduction: connect.NewClient[v1.MoveProductionRequest, v1.MoveProductionResponse](
+			httpClient,
+			baseURL+AdminServiceMoveProductionProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("MoveProduction")),
 			connect.WithClientOptions(opts...),
 		),
 		cancelFailover: connect.NewClient[v1.CancelFailoverRequest, v1.CancelFailoverResponse](
@@ -1704,6 +1715,7 @@ type adminServiceClient struct {
 	unplannedFailover   *connect.Client[v1.UnplannedFailoverRequest, v1.UnplannedFailoverResponse]
 	changeRecoveryPoint *connect.Client[v1.ChangeRecoveryPointRequest, v1.ChangeRecoveryPointResponse]
 	commitFailover      *connect.Client[v1.CommitFailoverRequest, v1.CommitFailoverResponse]
+	moveProduction      *connect.Client[v1.MoveProductionRequest, v1.MoveProductionResponse]
 	cancelFailover      *connect.Client[v1.CancelFailoverRequest, v1.CancelFailoverResponse]
 	reverseReplicate    *connect.Client[v1.ReverseReplicateRequest, v1.ReverseReplicateResponse]
 	scrub               *connect.Client[v1.ScrubRequest, v1.ScrubResponse]
@@ -2244,6 +2256,15 @@ func (c *adminServiceClient) ChangeRecoveryPoint(ctx context.Context, req *v1.Ch
 // CommitFailover calls redoubt.admin.v1.AdminService.CommitFailover.
 func (c *adminServiceClient) CommitFailover(ctx context.Context, req *v1.CommitFailoverRequest) (*v1.CommitFailoverResponse, error) {
 	response, err := c.commitFailover.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// MoveProduction calls redoubt.admin.v1.AdminService.MoveProduction.
+func (c *adminServiceClient) MoveProduction(ctx context.Context, req *v1.MoveProductionRequest) (*v1.MoveProductionResponse, error) {
+	response, err := c.moveProduction.CallUnary(ctx, connect.NewRequest(req))
 	if response != nil {
 		return response.Msg, err
 	}
@@ -3174,6 +3195,8 @@ type AdminServiceHandler interface {
 	ChangeRecoveryPoint(context.Context, *v1.ChangeRecoveryPointRequest) (*v1.ChangeRecoveryPointResponse, error)
 	// CommitFailover makes the chosen point final (target).
 	CommitFailover(context.Context, *v1.CommitFailoverRequest) (*v1.CommitFailoverResponse, error)
+	// MoveProduction moves the production disks of a failed-over group to another node (target).
+	MoveProduction(context.Context, *v1.MoveProductionRequest) (*v1.MoveProductionResponse, error)
 	// CancelFailover gives the group back to the source, before the commit (target).
 	CancelFailover(context.Context, *v1.CancelFailoverRequest) (*v1.CancelFailoverResponse, error)
 	// ReverseReplicate ships to the old primary what differs, and follows (target).
@@ -3709,6 +3732,12 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 		AdminServiceCommitFailoverProcedure,
 		svc.CommitFailover,
 		connect.WithSchema(adminServiceMethods.ByName("CommitFailover")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceMoveProductionHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceMoveProductionProcedure,
+		svc.MoveProduction,
+		connect.WithSchema(adminServiceMethods.ByName("MoveProduction")),
 		connect.WithHandlerOptions(opts...),
 	)
 	adminServiceCancelFailoverHandler := connect.NewUnaryHandlerSimple(
@@ -4396,6 +4425,8 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 			adminServiceChangeRecoveryPointHandler.ServeHTTP(w, r)
 		case AdminServiceCommitFailoverProcedure:
 			adminServiceCommitFailoverHandler.ServeHTTP(w, r)
+		case AdminServiceMoveProductionProcedure:
+			adminServiceMoveProductionHandler.ServeHTTP(w, r)
 		case AdminServiceCancelFailoverProcedure:
 			adminServiceCancelFailoverHandler.ServeHTTP(w, r)
 		case AdminServiceReverseReplicateProcedure:
@@ -4795,6 +4826,10 @@ func (UnimplementedAdminServiceHandler) ChangeRecoveryPoint(context.Context, *v1
 
 func (UnimplementedAdminServiceHandler) CommitFailover(context.Context, *v1.CommitFailoverRequest) (*v1.CommitFailoverResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.CommitFailover is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) MoveProduction(context.Context, *v1.MoveProductionRequest) (*v1.MoveProductionResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.MoveProduction is not implemented"))
 }
 
 func (UnimplementedAdminServiceHandler) CancelFailover(context.Context, *v1.CancelFailoverRequest) (*v1.CancelFailoverResponse, error) {

@@ -60,3 +60,9 @@ export interface GroupProps {
   group: Group;
   query: URLSearchParams;
 }
+
+/** Where a flush stores the writes of a failed-over group. */
+export function flushedTo({ production: p }: Group) {
+  if (p?.standby) return `Stored on the site; standby ${p.standby} takes over if ${p.node} fails`;
+  return p && (p.flush === "site" ? "Stored on the site; no standby yet" : `Stored on ${p.node} only`);
+}

@@ -221,6 +221,7 @@ func (s *branches) GetLossReceipt(ctx context.Context, r *adminv1.GetLossReceipt
 		return callHost(ctx, s.peers, sourcePatience, client.GetLossReceipt, r)
 	}
 	site := receipt.Site{Catalog: s.target.Node.Catalog(), Writes: s.target.Store.History().Writes, AskHost: askHost, Branches: s.savedWrites, Logger: s.node.Logger}
+	site.Moves = movesOf(site.Catalog, g)
 	return site.Receipt(ctx, g, r.GetMaxWrites())
 }
 

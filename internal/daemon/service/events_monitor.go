@@ -120,7 +120,7 @@ func (s *Service) observeHealth(own reporting.Report) map[string]events.Observat
 	return view
 }
 
-// activities returns the jobs, runs, checks, verifications, locks and exemptions from detection, by object.
+// activities returns the jobs, runs, checks, verifications, locks, moves and exemptions from detection, by object.
 func activities(c *catalog.Catalog, detectionOff func(*catalog.Group) bool) map[string][]events.Activity {
 	all := map[string][]events.Activity{}
 	for _, o := range c.Operations(catalog.OperationFilter{}) {
@@ -156,6 +156,9 @@ func activities(c *catalog.Catalog, detectionOff func(*catalog.Group) bool) map[
 		}
 		if lock := lockActivities(c, g.ID); lock != nil {
 			all[object] = append(all[object], lock...)
+		}
+		if moves := productionActivities(c, g); moves != nil {
+			all[object] = append(all[object], moves...)
 		}
 		if detectionOff(&g) {
 			all[object] = append(all[object], detectionOffActivity(g.ID))

@@ -38,10 +38,11 @@ func (s *nodes) losesWrites(ctx context.Context, op string, id redoubt.NodeID, a
 	}
 	c := s.target.Node.Catalog()
 	for _, g := range c.Groups() {
+		movedTo := func(e redoubt.Epoch) redoubt.NodeID { return servingIn(c, g, e).LastChange().To }
 		switch {
 		case g.Writer == catalog.TargetWriter(id):
 			return refuse("start the node again if you can", "the node serves the failed-over disks of group %s, and may have the only copy of their last writes", g.ID)
-		case replacedWhileDown(c.Jobs(g.ID), id, lastContact):
+		case replacedWhileDown(c.Jobs(g.ID), movedTo, id, lastContact):
 			return refuse("start the node again if you can, so that it saves them as a branch",
 				"the node served the failed-over disks of group %s when it went down, and may have the only copy of their last writes", g.ID)
 		}
@@ -51,12 +52,16 @@ func (s *nodes) losesWrites(ctx context.Context, op string, id redoubt.NodeID, a
 
 // replacedWhileDown reports whether one of a group's jobs took the production disks away from the
 // node after the last contact with it. A failback does not count, because it sends all writes first.
-func replacedWhileDown(jobs []catalog.Job, id redoubt.NodeID, lastContact time.Time) bool {
+// movedTo returns the node that the disks had moved to by the end of an epoch, if they had moved.
+func replacedWhileDown(jobs []catalog.Job, movedTo func(redoubt.Epoch) redoubt.NodeID, id redoubt.NodeID, lastContact time.Time) bool {
 	serves := false
 	for _, j := range jobs {
 		cancelled := slices.ContainsFunc(j.Steps, func(d catalog.JobDone) bool { return d.Step == catalog.StepCancel })
 		if !j.Promoted() && !cancelled {
 			continue
+		}
+		if to := movedTo(j.Epoch); to != "" {
+			serves = to == id
 		}
 		failover := j.Kind != catalog.JobFailback
 		if takesOver := failover && j.Node != id; serves && takesOver && lastContact.Before(time.Unix(0, j.Began)) {

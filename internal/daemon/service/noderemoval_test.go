@@ -14,6 +14,9 @@ func TestReplacedWhileDown(t *testing.T) {
 	}
 	opened := job(catalog.JobUnplanned, "t1", 10, catalog.StepPromote)
 	elsewhere := job(catalog.JobUnplanned, "t2", 30, catalog.StepPromote)
+	movedTo := func(e redoubt.Epoch) redoubt.NodeID { return map[redoubt.Epoch]redoubt.NodeID{3: "t1", 4: "t3"}[e] }
+	afterMoveHere, afterMoveAway := elsewhere, elsewhere
+	afterMoveHere.Epoch, afterMoveAway.Epoch = 3, 4
 	for name, c := range map[string]struct {
 		jobs        []catalog.Job
 		lastContact int64
@@ -24,9 +27,11 @@ func TestReplacedWhileDown(t *testing.T) {
 		"returned since":      {[]catalog.Job{opened, elsewhere}, 40, false},
 		"failed back before":  {[]catalog.Job{opened, job(catalog.JobFailback, "t1", 15, catalog.StepSwitch), elsewhere}, 20, false},
 		"cancelled before":    {[]catalog.Job{opened, job(catalog.JobCancel, "t1", 15, catalog.StepCancel), elsewhere}, 20, false},
+		"moved here":          {[]catalog.Job{afterMoveHere}, 20, true},
+		"moved away":          {[]catalog.Job{opened, afterMoveAway}, 20, false},
 		"never served":        {[]catalog.Job{elsewhere}, 20, false},
 	} {
-		if got := replacedWhileDown(c.jobs, "t1", time.Unix(0, c.lastContact)); got != c.want {
+		if got := replacedWhileDown(c.jobs, movedTo, "t1", time.Unix(0, c.lastContact)); got != c.want {
 			t.Errorf("%s: got %v, want %v", name, got, c.want)
 		}
 	}

@@ -31,6 +31,9 @@ func (s *nodes) AddNode(ctx context.Context, r *adminv1.AddNodeRequest) (*adminv
 // DrainNode begins or calls off a drain.
 func (s *nodes) DrainNode(ctx context.Context, r *adminv1.DrainNodeRequest) (*adminv1.DrainNodeResponse, error) {
 	if err := s.target.Node.Drain(ctx, redoubt.NodeID(r.GetName()), r.GetCancel()); err != nil {
+		if !r.GetCancel() {
+			err = s.suggestMoves(err, redoubt.NodeID(r.GetName()))
+		}
 		return nil, err
 	}
 	return &adminv1.DrainNodeResponse{Node: s.clusterNode(r.GetName())}, nil

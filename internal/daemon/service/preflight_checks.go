@@ -56,7 +56,8 @@ func (p *preflight) checkNode(context.Context) {
 	case n.State != catalog.NodeDraining:
 		p.refuse("node", redoubt.ErrState, "node "+name+" is not active", "run `redoubt node list` to see the node's state")
 	case p.kind == catalog.JobFailback:
-		p.refuse("node", redoubt.ErrState, "node "+name+" serves the production disks and is draining, so it cannot start reverse replication or a failback of these failed-over disks", undrain)
+		p.refuse("node", redoubt.ErrState, "node "+name+" serves the production disks and is draining, so it cannot start reverse replication or a failback of these failed-over disks",
+			"wait until the drain has moved the disks to another node, or "+undrain)
 	default:
 		p.refuse("node", redoubt.ErrState, "node "+name+" is draining", "choose another node with --node, or "+undrain)
 	}

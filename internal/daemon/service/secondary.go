@@ -74,6 +74,7 @@ func (s *secondary) group(g catalog.Group) *adminv1.Group {
 	} else if contact.IsZero() && g.State == catalog.StateProtected && time.Since(s.node.Started) > firstContact {
 		out.Link = &adminv1.Link{Peer: g.Writer}
 	}
+	out.Production = s.productionStatus(g)
 	s.noteCapture(out, g)
 	s.noteDelays(out, &g)
 	if g.PromotedAt != 0 {
@@ -167,7 +168,7 @@ func gaps(list []catalog.Gap) (out []*adminv1.Gap) {
 
 func promotion(c *catalog.Catalog, g catalog.Group) *adminv1.Promotion {
 	return &adminv1.Promotion{
-		Position: admin.FromPosition(g.Promoted), Epoch: uint64(g.Epoch), Promoted: admin.FromNanos(g.PromotedAt),
+		Position: admin.FromPosition(g.Promoted), Epoch: uint64(export.ServingOf(c, g).First), Promoted: admin.FromNanos(g.PromotedAt),
 		Node: g.Writer, Committed: g.State != catalog.StateFailoverCommitPending,
 		KnownHeadLsn: uint64(g.KnownHead), KnownHeadTime: admin.FromNanos(g.KnownHeadTime), UnknownSince: admin.FromNanos(g.LastContact),
 		SnapshotCapture: c.OnlyCuts(g.ID, g.Written(g.Promoted).Epoch),

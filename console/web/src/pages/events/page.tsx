@@ -20,6 +20,7 @@ const kinds = anyOf([
   "health",
   "action",
   "job",
+  "production",
   "plan",
   "check",
   "verification",

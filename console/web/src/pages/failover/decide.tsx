@@ -3,7 +3,7 @@ import { useState } from "preact/hooks";
 import { api } from "../../api";
 import { position } from "../../format";
 import type { Group } from "../../gen/admin/v1/admin_pb";
-import { placed, writer } from "../../group";
+import { flushedTo, placed, writer } from "../../group";
 import { useLoad } from "../../load";
 import { pointSpec, pointText } from "../../point";
 import { Action } from "../../ui/action";
@@ -51,6 +51,7 @@ export function Decide({ group, at, planned }: { group: Group; at: string | null
       <Facts
         of={{
           "Production on": writer(group),
+          "Flushed writes": flushedTo(group),
           "Recovery point": point,
           "Disks as of": <Time at={opened?.time} exact />,
           "Lost writes": planned && "None, except unflushed data",

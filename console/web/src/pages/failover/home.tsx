@@ -2,9 +2,9 @@
 import { api } from "../../api";
 import { bytes } from "../../format";
 import type { Group, Reverse } from "../../gen/admin/v1/admin_pb";
-import { allows, placed, writer } from "../../group";
+import { allows, flushedTo, placed, writer } from "../../group";
 import { Action } from "../../ui/action";
-import { Card, Progress } from "../../ui/layout";
+import { Card, Facts, Progress } from "../../ui/layout";
 import { Hint, Notice } from "../../ui/notice";
 import { Disks } from "./disks";
 import { Preflight, usePreflight } from "./preflight";
@@ -14,6 +14,7 @@ export function Home({ group, warn }: { group: Group; warn: (warnings: string[])
   return (
     <Card title="Return to the primary site">
       <p>Production is on {writer(group)}, at the secondary site.</p>
+      <Facts of={{ "Flushed writes": flushedTo(group) }} />
       <Disks disks={group.disks} node={writer(group)} />
       {allows(group, "ReverseReplicate") ? (
         <Notice tone="warn">
