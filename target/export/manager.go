@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"sync"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -147,6 +148,11 @@ func Open(o Options) (*Manager, error) {
 // Close closes all instances; what was written in them is kept. Production
 // instances open again when the node starts.
 func (m *Manager) Close() error {
+	var stopping sync.WaitGroup
+	for _, p := range m.productions() {
+		stopping.Go(p.mirror.stop)
+	}
+	stopping.Wait()
 	m.end()
 	m.driver.Wait()
 	m.wg.Wait()

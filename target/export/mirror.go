@@ -33,9 +33,10 @@ type mirror struct {
 	*node
 	in *Instance
 
-	on    atomic.Bool               // flushes wait for the site
-	lease atomic.Pointer[time.Time] // when it expires; nil if no node can take over
-	ended atomic.Bool               // the production is closed or fenced
+	on       atomic.Bool               // flushes wait for the site
+	lease    atomic.Pointer[time.Time] // when it expires; nil if no node can take over
+	ended    atomic.Bool               // the production is closed or fenced
+	silenced atomic.Bool               // the daemon is shutting down
 
 	turn    chan struct{} // held while the fields below are in use
 	log     *remoteLog    // nil unless the document is known to name it
@@ -73,7 +74,7 @@ func (m *mirror) resume(ctx context.Context, g catalog.Group, s Serving) error {
 // awaitLease returns nil as soon as this node may reply to a client.
 func (m *mirror) awaitLease(ctx context.Context) error {
 	for m.on.Load() {
-		if m.ended.Load() {
+		if m.ended.Load() || m.silenced.Load() {
 			return redoubt.ErrClosed
 		}
 		// The monotonic clock stands still while the node is suspended, and the wall clock can be set back.
@@ -278,4 +279,17 @@ func (m *mirror) record(ctx context.Context, l *remoteLog) error {
 	m.log = l
 	m.lease.Store(lease)
 	return nil
+}
+
+// stop ends all replies when the daemon shuts down, and tries to tell the standby that it lacks nothing.
+func (m *mirror) stop() {
+	if m.lease.Load() == nil || m.silenced.Swap(true) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(m.ctx, standbyTimeout)
+	defer cancel()
+	if head := m.in.Head().LSN; m.in.journal.Sync(ctx, head) == nil && m.flush(ctx, head) == nil {
+		// If this fails, a takeover treats the clients as after a power cut.
+		_ = m.amendServing(ctx, m.in.Group, m.in.Epoch, func(s *Serving) { s.Stopped, s.Generation = true, m.in.ClientGeneration() })
+	}
 }

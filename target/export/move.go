@@ -292,7 +292,7 @@ func (op *opener) claim(ctx context.Context, in *Instance) error {
 			} else if now.MovingTo != "" {
 				now.MovingTo, now.Error = "", "node "+string(op.o.ID)+" was restarted"
 			}
-			now.TakeoverError = ""
+			now.Stopped, now.TakeoverError = false, ""
 			s = *now
 		})
 		if err != nil {

@@ -42,6 +42,9 @@ type Serving struct {
 
 	Standby redoubt.NodeID `json:"standby,omitempty"` // takes over if the serving node fails
 	Log     string         `json:"log,omitempty"`     // the ID of the standby's log
+	// Stopped says that the serving daemon has shut down, and has flushed every acknowledged write.
+	// A takeover then loses nothing, and the clients can continue.
+	Stopped bool `json:"stopped,omitempty"`
 
 	MovingTo redoubt.NodeID `json:"moving_to,omitempty"`
 	Pending  bool           `json:"pending,omitempty"` // the disks have not been served in this epoch yet
@@ -64,7 +67,8 @@ type NodeChange struct {
 	At    time.Time      `json:"at"`
 	// Paused is how long a move had paused the clients when it was proposed.
 	Paused time.Duration `json:"paused,omitempty"`
-	// Lost marks a takeover, and Recovered is the last LSN of the previous epoch that it has kept.
+	// Lost marks a takeover that may have lost writes that were not flushed. Recovered is the last LSN
+	// of the previous epoch that a takeover has kept.
 	Lost      bool        `json:"lost,omitempty"`
 	Recovered redoubt.LSN `json:"recovered,omitempty"`
 }

@@ -191,9 +191,11 @@ func (mv *moves) takeOver(g catalog.Group, seen watched) error {
 		return nil
 	}
 	why := cmp.Or(mv.faults.Fault(g).Text, fmt.Sprintf("node %s did not respond in time", from))
-	change := NodeChange{From: from, Lost: !s.Pending}
-	if s.Standby, s.Error = "", clip(why); change.Lost {
-		s.Generation, s.Error = "", ""
+	change := NodeChange{From: from, Lost: !s.Pending && !s.Stopped}
+	if s.Standby, s.Error = "", ""; change.Lost {
+		s.Generation = ""
+	} else if s.Pending {
+		s.Error = clip(why)
 	}
 	if err := mv.proposeMove(ctx, catalog.MoveProduction{Group: g.ID, Head: g.Committed, To: mv.o.ID, Force: true, Document: doc}, s, change); err != nil {
 		return err
