@@ -104,6 +104,16 @@ func TestPlanOwners(t *testing.T) {
 	if got := assignOwners(groups("n1", "n1", "n2"), may, lost, true); len(got) != 0 {
 		t.Errorf("moving what is even: %+v", got)
 	}
+	served := groups("n1", "n1", "n2")
+	for i := range served {
+		served[i].Writer = catalog.TargetWriter("n1")
+	}
+	if got := assignOwners(served, may, lost, false); len(got) != 1 || got[0] != (catalog.SetOwner{Group: "g2", Node: "n1", Term: 7}) {
+		t.Errorf("following the production disks: %+v", got)
+	}
+	if got := assignOwners(served[:2], may, lost, true); len(got) != 0 {
+		t.Errorf("evening out what a node serves: %+v", got)
+	}
 }
 
 // Who leaves, is silent or cannot store loses its groups, and nobody gets any who

@@ -30,6 +30,7 @@ func TestEncrypted(t *testing.T) {
 	t.Run("damaged copy", TestDamagedCopyIsNeverServed)
 	t.Run("eviction", TestReadsDuringEviction)
 	t.Run("damaged production", TestDamagedProductionIsNotServed)
+	t.Run("standby", TestStandbyLogHasWhatTheHistoryLacks)
 	t.Run("unstored", TestUnstoredWritesAreKept)
 }
 
