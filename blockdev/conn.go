@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"fmt"
 	"io"
 	"log/slog"
 	"net"
@@ -67,6 +66,7 @@ type conn struct {
 	who      guest          // the process at the other end; zero: not remembered
 	goodbye  bool           // the client has said that it leaves
 	taken    *handover.Conn // from another life of the daemon; nil: through a handshake
+	session  *session       // that a Gateway has lent; nil if the server owns the socket
 
 	reads   uint64 // calls, as pulse counts them
 	inSince int64  // when in was taken, of the group's clock
@@ -145,9 +145,12 @@ func (c *conn) parse() error {
 		if c.w-c.r < requestLen {
 			return nil
 		}
+		if c.session != nil && c.retiring.Load() {
+			return nil // the session takes back any number of requests
+		}
 		req, ok := parseRequest(c.in.b[c.r:])
 		if !ok {
-			return fmt.Errorf("the NBD request has the wrong magic number %#x: %w", c.in.b[c.r:c.r+4], redoubt.ErrInvalid)
+			return wrongMagic(c.in.b[c.r:])
 		}
 		c.r += requestLen
 		req.at = c.now

@@ -122,7 +122,7 @@ func (c *conn) option(id uint32, data []byte, noZeroes bool) (out []byte, next s
 		if err := c.choose(string(data), true); err != nil {
 			return nil, leave, err
 		}
-		out = binary.BigEndian.AppendUint64(nil, c.export.Volume.Disk().Size)
+		out = binary.BigEndian.AppendUint64(nil, c.export.diskInfo().Size)
 		out = binary.BigEndian.AppendUint16(out, c.flags())
 		if !noZeroes {
 			out = append(out, make([]byte, 124)...)
@@ -233,13 +233,14 @@ func (c *conn) metaContext(id uint32, data []byte) []byte {
 // flags returns the transmission flags of the export.
 func (c *conn) flags() uint16 {
 	f := protocol.NEGOTIATION_REPLY_FLAGS_HAS_FLAGS | flagFlush | flagFUA | flagWriteZeroes | flagCache | flagMultiConn
-	if c.export.Volume.disk.zeroesFast() {
+	d := c.export.diskInfo()
+	if d.FastZero {
 		f |= flagTrim | flagFastZero
 	}
 	if c.structured {
 		f |= flagDF
 	}
-	if c.export.ReadOnly || c.export.Volume.Group().ReadOnly() != nil {
+	if d.ReadOnly {
 		f |= flagReadOnly
 	}
 	return f

@@ -19,15 +19,32 @@ func (c *conn) run() {
 			c.release()
 		}
 	}()
-	if c.taken == nil {
-		if err := c.handshake(); err != nil {
-			if !left(err) {
-				c.complain("NBD handshake failed", "err", err, "hint", redoubt.Hint(err))
-			}
-			c.bye()
-			return
-		}
+	if g := c.srv.gateway; g != nil {
+		g.serve(c)
+		return
 	}
+	if c.taken == nil && !c.greet() {
+		return
+	}
+	if err := c.serveRequests(); err != nil && !left(err) {
+		c.complain("NBD connection closed", "err", err)
+	}
+}
+
+// greet performs the handshake, and reports whether requests follow.
+func (c *conn) greet() bool {
+	err := c.handshake()
+	if err != nil {
+		if !left(err) {
+			c.complain("NBD handshake failed", "err", err, "hint", redoubt.Hint(err))
+		}
+		c.bye()
+	}
+	return err == nil
+}
+
+// serveRequests returns why the connection has ended, or nil if it was handed over.
+func (c *conn) serveRequests() error {
 	c.vol = c.export.Volume
 	c.log = c.log.With("export", c.export.Name)
 	c.in, c.resting = &chunk{b: make([]byte, restChunk)}, true
@@ -50,9 +67,8 @@ func (c *conn) run() {
 	if err == nil || left(err) {
 		c.log.Info("NBD client disconnected", "handed_over", err == nil, "sent_away", c.sentAway.Load())
 		c.bye()
-	} else {
-		c.complain("NBD connection closed", "err", err)
 	}
+	return err
 }
 
 // left reports whether a connection ended in an orderly way.
@@ -62,6 +78,15 @@ func left(err error) bool {
 
 // giveUp ends the connection from any goroutine.
 func (c *conn) giveUp() {
+	cut(c.raw) // first, so that no interrupted request is answered with an error
 	c.cancel()
-	c.raw.Close()
+}
+
+// cut closes a connection without waiting for the peer, as closing a TLS connection would.
+func cut(nc net.Conn) {
+	if c, ok := nc.(interface{ Cut() error }); ok {
+		_ = c.Cut()
+		return
+	}
+	nc.Close()
 }

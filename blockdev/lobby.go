@@ -10,8 +10,9 @@ import (
 
 // lobby holds the connections of one listener whose handshake is not over.
 type lobby struct {
-	netmux.Lobby[*conn]           // guarded by Server.mu
-	sec                 *Security // nil: plain
+	netmux.Lobby[*conn]               // guarded by Server.mu
+	sec                 *Security     // nil: plain
+	lastEpoch           redoubt.Epoch // see Gateway.ServeInEpoch; 0: no limit
 }
 
 // enter gives c a place in the lobby. The caller holds s.mu.

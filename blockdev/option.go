@@ -106,9 +106,9 @@ func infoReplies(id uint32, c *conn, wants []uint16) []byte {
 		return reply(id, protocol.NEGOTIATION_TYPE_REPLY_INFO, b, []byte(tail))
 	}
 	out := info(protocol.NegotiationReplyInfo{Type: protocol.NEGOTIATION_TYPE_INFO_EXPORT,
-		Size: c.export.Volume.Disk().Size, TransmissionFlags: c.flags()}, "")
+		Size: c.export.diskInfo().Size, TransmissionFlags: c.flags()}, "")
 	out = append(out, info(protocol.NegotiationReplyBlockSize{Type: protocol.NEGOTIATION_TYPE_INFO_BLOCKSIZE,
-		MinimumBlockSize: max(1, c.export.Volume.Disk().Sector), PreferredBlockSize: 4096, MaximumBlockSize: MaxPayload}, "")...)
+		MinimumBlockSize: max(1, c.export.diskInfo().Sector), PreferredBlockSize: 4096, MaximumBlockSize: MaxPayload}, "")...)
 	// Once each, however often the client asks: an option of 16 KiB may do so 8,000 times.
 	if w := protocol.NEGOTIATION_TYPE_INFO_NAME; slices.Contains(wants, w) {
 		out = append(out, info(protocol.NegotiationReplyNameHeader{Type: w}, c.exportName())...)

@@ -28,3 +28,14 @@ func (p *peek) more() bool {
 	p.n = 0
 	return p.raw != nil && p.raw.Control(p.ask) == nil && p.n > 0
 }
+
+// hungUp reports whether the peer is known to have closed a socket in both directions.
+func hungUp(nc net.Conn) (closed bool) {
+	if raw := newPeek(nc).raw; raw != nil {
+		_ = raw.Control(func(fd uintptr) {
+			n, _ := unix.Poll([]unix.PollFd{{Fd: int32(fd)}}, 0)
+			closed = n > 0
+		})
+	}
+	return closed
+}

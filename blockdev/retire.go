@@ -98,13 +98,17 @@ func (c *conn) retire() {
 	c.raw.SetReadDeadline(time.Now())
 }
 
-// handOver gives the connection to the server's list. Nothing of it runs any more.
+// handOver gives the connection to the server's list, or back to its Gateway. Nothing of it runs any more.
 func (c *conn) handOver() error {
 	if c.tls != nil || c.sentAway.Load() {
 		return errLeft
 	}
 	if err := c.vol.g.Err(); err != nil {
 		return fmt.Errorf("the NBD connection cannot be kept across the restart: %w", err)
+	}
+	if c.session != nil {
+		c.giveBack()
+		return nil
 	}
 	sock, ok := c.raw.(syscall.Conn)
 	if !ok {

@@ -28,6 +28,24 @@ type Export struct {
 	// demand it by connecting to NAME@ERA, and say with NAME@ that they remember
 	// nothing. Empty: there is only one.
 	Era string
+
+	described diskInfo // stands in for Volume in a Gateway
+}
+
+// diskInfo is what a handshake tells a client about a disk.
+type diskInfo struct {
+	Size     uint64 `json:"size"`
+	Sector   uint32 `json:"sector,omitempty"`
+	FastZero bool   `json:"fast_zero,omitempty"`
+	ReadOnly bool   `json:"read_only,omitempty"`
+}
+
+func (e Export) diskInfo() diskInfo {
+	v := e.Volume
+	if v == nil {
+		return e.described
+	}
+	return diskInfo{Size: v.Disk().Size, Sector: v.Disk().Sector, FastZero: v.disk.zeroesFast(), ReadOnly: e.ReadOnly || v.g.ReadOnly() != nil}
 }
 
 // ServerOptions bounds what clients can do. The zero value is usable.
@@ -84,6 +102,8 @@ type Server struct {
 
 	reads  *budget
 	guests *guests // nil: nobody is remembered
+
+	gateway *Gateway // if not nil, it serves the clients
 
 	beginning sync.Mutex // held by Begin; taken before mu
 

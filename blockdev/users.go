@@ -19,18 +19,24 @@ type Users struct {
 }
 
 // Users says who uses an export now.
-func (s *Server) Users(export string) (u Users) {
+func (s *Server) Users(export string) Users {
 	s.mu.Lock()
 	e := s.exports[export]
+	s.mu.Unlock()
+	return s.usersOf(e)
+}
+
+func (s *Server) usersOf(e Export) (u Users) {
+	s.mu.Lock()
 	for c := range s.conns {
-		if c.joined && c.export.Name == export && c.who.PID == 0 {
+		if c.joined && c.export.Name == e.Name && c.who.PID == 0 {
 			u.Unknown++
 		}
 	}
 	s.mu.Unlock()
 	devices := kernelDevicesOf(e)
 	u.Programs = append(u.Programs, devices...)
-	for _, who := range s.guests.inside(export) {
+	for _, who := range s.guests.inside(e.Name) {
 		u.Programs = append(u.Programs, who.String())
 		devices = append(devices, loopsOver(who.arguments())...)
 	}

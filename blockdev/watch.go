@@ -31,7 +31,7 @@ type watched struct {
 
 // startWatch starts the watch unless it runs. The caller holds s.mu.
 func (s *Server) startWatch() {
-	if !s.watching {
+	if !s.watching && s.gateway == nil {
 		s.watching = true
 		s.wg.Add(1)
 		go s.watch()

@@ -2,8 +2,11 @@ package blockdev
 
 import (
 	"encoding/binary"
+	"fmt"
 
 	"github.com/pojntfx/go-nbd/pkg/protocol"
+
+	"github.com/redoubt-dr/redoubt"
 )
 
 // The NBD protocol, https://github.com/NetworkBlockDevice/nbd/blob/master/doc/proto.md.
@@ -26,6 +29,7 @@ const (
 	requestLen    = 28
 	simpleLen     = 16
 	structuredLen = 20
+	replyCookie   = 8 // offset in both kinds of reply
 
 	magicStructured = uint32(0x668e33ef)
 
@@ -109,6 +113,27 @@ func parseRequest(b []byte) (request, bool) {
 		off:    binary.BigEndian.Uint64(b[16:]),
 		len:    binary.BigEndian.Uint32(b[24:]),
 	}, binary.BigEndian.Uint32(b) == protocol.TRANSMISSION_MAGIC_REQUEST
+}
+
+func wrongMagic(header []byte) error {
+	return fmt.Errorf("the NBD request has the wrong magic number %#x: %w", header[:4], redoubt.ErrInvalid)
+}
+
+// payload returns the number of bytes that follow the header.
+func (r request) payload() int64 {
+	if r.typ != cmdWrite {
+		return 0
+	}
+	return int64(r.len)
+}
+
+func appendRequest(b []byte, r request) []byte {
+	b = binary.BigEndian.AppendUint32(b, protocol.TRANSMISSION_MAGIC_REQUEST)
+	b = binary.BigEndian.AppendUint16(b, r.flags)
+	b = binary.BigEndian.AppendUint16(b, r.typ)
+	b = binary.BigEndian.AppendUint64(b, r.cookie)
+	b = binary.BigEndian.AppendUint64(b, r.off)
+	return binary.BigEndian.AppendUint32(b, r.len)
 }
 
 func appendSimple(b []byte, cookie uint64, errno uint32) []byte {
