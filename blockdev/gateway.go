@@ -62,7 +62,7 @@ type Route struct {
 	// Epoch grows whenever the disks change nodes.
 	Epoch redoubt.Epoch
 	// Since is the last epoch that is known to have begun a new export generation. When it grows,
-	// all clients are disconnected, even if no node can be reached.
+	// all clients are disconnected, even if no node can be reached. A lower value is ignored.
 	Since  redoubt.Epoch
 	Server *Server        // serves the disks on this node
 	Node   redoubt.NodeID // the other node that serves them

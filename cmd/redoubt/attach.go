@@ -1,12 +1,12 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -26,6 +26,8 @@ type attached struct {
 	Export string `json:"export"`
 	Socket string `json:"socket"`
 	Size   uint64 `json:"size"`
+
+	lastingID string
 }
 
 func attachCommand(a *app) *cobra.Command {
@@ -94,7 +96,10 @@ func (a *app) attachPersistent(c *cobra.Command, got attached) error {
 		return err
 	}
 	argv := []string{self, "--socket", socket, "disk", "attach", "--keep"}
-	for _, name := range []string{"export", "device", "io-timeout", "dead-timeout", "block-size", "connections"} {
+	if c.Flags().Changed("export") {
+		argv = append(argv, "--export="+got.lastingID)
+	}
+	for _, name := range []string{"device", "io-timeout", "dead-timeout", "block-size", "connections"} {
 		if f := c.Flags().Lookup(name); f.Changed {
 			argv = append(argv, "--"+name+"="+f.Value.String())
 		}
@@ -145,7 +150,7 @@ func (a *app) chooseExport(c *cobra.Command, args []string, export string, o *bl
 		return attached{}, err
 	}
 	o.Socket, o.Export = d.Socket, d.Export
-	return attached{Group: x.Group, Disk: d.Name, Export: x.Id, Socket: d.Socket, Size: d.Size}, nil
+	return attached{Group: x.Group, Disk: d.Name, Export: x.Id, Socket: d.Socket, Size: d.Size, lastingID: lastingID(x)}, nil
 }
 
 func detachCommand(a *app) *cobra.Command {
@@ -172,13 +177,21 @@ func detachCommand(a *app) *cobra.Command {
 	return c
 }
 
+// lastingID returns a value for --export that stays valid. The ID of the production disks changes with each move.
+func lastingID(x *adminv1.Export) string {
+	if x.Kind == "failover" {
+		return x.Kind
+	}
+	return x.Id
+}
+
 // findDisk returns the one export of group that serves disk; with several, the
 // operator has to say which.
 func (a *app) findDisk(ctx context.Context, group, disk, export string) (*adminv1.Export, *adminv1.Disk, error) {
 	fail := func(err error, hint string) (*adminv1.Export, *adminv1.Disk, error) {
 		return nil, nil, &redoubt.Error{Op: "find disk", Object: group + "/" + disk, Err: err, Hint: hint}
 	}
-	r, err := ask(ctx, a, (*admin.Client).ListExports, &adminv1.ListExportsRequest{Group: group})
+	r, err := ask(ctx, a, (*admin.Client).ListExports, &adminv1.ListExportsRequest{Group: group, Forwarded: true})
 	if err != nil {
 		return nil, nil, err
 	}
@@ -187,7 +200,7 @@ func (a *app) findDisk(ctx context.Context, group, disk, export string) (*adminv
 	var ids []string
 	for _, e := range r.Exports {
 		for _, ed := range e.Disks {
-			if e.Group == group && ed.Name == disk && cmp.Or(export, e.Id) == e.Id {
+			if e.Group == group && ed.Name == disk && slices.Contains([]string{"", e.Id, lastingID(e)}, export) {
 				x, d, ids = e, ed, append(ids, e.Id)
 			}
 		}

@@ -133,13 +133,16 @@ func openTarget(n *node) (t *targetRole, err error) {
 		Dir: filepath.Join(n.cfg.DataDir, "exports"), RunDir: filepath.Join(n.cfg.RunDir, "export"),
 		Hydrate: hydratePolicy(c.Hydrate), HydrateRate: int64(c.HydrateRate), SiteFlush: t.siteFlush,
 		DialTarget: n.dial(netmux.ProtoShip, pki.RoleTarget), DialSource: n.dialHost(netmux.ProtoShip),
-		DialCompare: n.dialHost(netmux.ProtoCompare), Relayed: n.relayed,
+		DialCompare: n.dialHost(netmux.ProtoCompare), Relayed: n.relayed, DialNBD: n.dial(netmux.ProtoNBD, pki.RoleTarget),
 		Listen: n.machine.ListenNBD, Now: n.machine.Now, Logger: n.log,
 	})
 	if err != nil {
 		return t, err
 	}
 	t.undo.add(t.exports.Close)
+	forwarded := n.mux.Listener(netmux.ProtoNBD, pki.RoleTarget)
+	exports := t.exports // t is nil after an error
+	go n.report("forwarded NBD clients", func() error { return exports.ServeNBD(forwarded) })
 	t.dispatcher.Attach(t.exports)
 	t.checker, err = openChecker(n, t)
 	if err != nil {

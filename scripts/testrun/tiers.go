@@ -71,7 +71,7 @@ var tiers = []*group{
 	{
 		tier: system,
 		tests: map[string]string{
-			"blockdev": `TestAnImageGivesUpDirectWritesThatAreRefused TestDirectWritesBesideReadAhead TestFioVerify
+			"blockdev": `TestAnImageGivesUpDirectWritesThatAreRefused TestDirectWritesBesideReadAhead TestFioVerify TestQEMUFollowsMoves
 				TestFormats TestTwoLoopDevicesOverOneFile
 				TestLoopDeviceOverAWatchedImage TestWatchedBlockDevice TestWriteToPartitionOfWatchedDevice
 				TestImageBehindALoopDevice TestImageOfAVirtualMachine TestNbdcopyBothWays TestNbdinfo
@@ -142,6 +142,7 @@ var tiers = []*group{
 				TestNamesOfTestFailoversAreUsedOnce TestNewHostWithDevices TestNodesComeAndGo TestNothingIsLeftBehind
 				TestOfflineTools TestOldClientsAfterAFailback TestOlderProductionIsLostToo TestOneNodeFailsOverAndBack
 				TestOneNodeGrowsToThree TestOneNodeIsReplaced
+				TestClientsFollowProduction TestForwardedClientOutlivesARestart TestTakeoverDisconnectsClientsOnAllNodes
 				TestHintsNameThePendingRequest TestOrdersWithoutAQuorum TestOverflowBesideDisksThatComeAndGo TestOverflowCostsNoPoint
 				TestOverflowDuringTheFirstCopy TestOwnerDrained TestOwnerHangs TestPauseAndResume TestPlanSurvivesItsNode
 				TestPlannedFailoverCalledOff TestPlannedRunAndFailback TestPolicyReachesAllGroups
@@ -312,11 +313,11 @@ var tiers = []*group{
 	{
 		tier: platform,
 		tests: map[string]string{
-			"systest": `TestDaemonIsKnownToServeDisks TestKernelClientInGuest TestKernelClientReconnects TestMirrorOfRawQEMU
+			"systest": `TestDaemonIsKnownToServeDisks TestKernelClientFollowsProduction TestKernelClientInGuest TestKernelClientReconnects TestMirrorOfRawQEMU
 				TestPlanStartsMachine`,
 		},
 		code: []string{
-			"blockdev/attach.go", "blockdev/kernel.go", "blockdev/netlink.go", "internal/attachment/",
+			"blockdev/attach.go", "blockdev/forward.go", "blockdev/kernel.go", "blockdev/netlink.go", "internal/attachment/",
 			"cmd/redoubt/attach", "cmd/redoubtd/flusher.go", "packaging/plans/", "systest/guest/",
 			"systest/guest_test.go",
 		},

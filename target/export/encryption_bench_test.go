@@ -35,7 +35,7 @@ func serveForBenchmark(b *testing.B, key fileKey) (*Instance, *oracle.Client) {
 	var err error
 	in.disks, err = blockdev.OpenGroup(in.journal, []blockdev.Member{{Disk: disk, Backing: in.overlays[0]}}, blockdev.GroupOptions{Logger: log})
 	check(err)
-	check(in.serve(blockdev.ListenUnix, log))
+	check(in.serve(&addresses{node: &node{o: Options{Listen: blockdev.ListenUnix}}}, log))
 	client, err := oracle.Dial(context.Background(), in.Socket, disk.Name)
 	check(err)
 	b.Cleanup(func() {

@@ -6,12 +6,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"log/slog"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -108,6 +105,8 @@ type Instance struct {
 	server   *blockdev.Server
 	mirror   *mirror         // nil unless it is a production
 	digests  *digest.Tracker // of what a proof has read since the instance was opened
+
+	addresses *addresses // nil unless it is a production
 }
 
 // overlay returns the overlay of a disk, or nil if the instance has no such disk.
@@ -134,34 +133,6 @@ func (in *Instance) Hydration() (h Hydration, ok bool) {
 	return in.hydrator.status(), true
 }
 
-// boundaryWait is what a client gets to come to a request boundary when the
-// export is closed.
-const boundaryWait = 2 * time.Second
-
-func (in *Instance) serve(listen func(string) (net.Listener, error), log *slog.Logger) error {
-	l, err := listen(in.Socket)
-	if err != nil {
-		return err
-	}
-	o := blockdev.ServerOptions{Logger: log}
-	if in.Kind == KindFailover { // the next point is served on the same socket; a test's name is never used again
-		o.Guests = strings.TrimSuffix(in.Socket, ".sock") + ".clients"
-	}
-	in.server = blockdev.NewServer(o)
-	for _, v := range in.disks.Volumes() {
-		desc := fmt.Sprintf("%s of %s at %s", in.Kind, in.Group, in.Point)
-		if err := in.server.Add(blockdev.Export{Name: v.Disk().Name, Volume: v, Description: desc, Era: in.era(v.Disk().ID)}); err != nil {
-			return errors.Join(err, l.Close())
-		}
-	}
-	go func() {
-		if err := in.server.Serve(l); err != nil && !errors.Is(err, net.ErrClosed) && !errors.Is(err, redoubt.ErrClosed) {
-			log.Error("the NBD server stopped", "socket", in.Socket, "err", err)
-		}
-	}()
-	return nil
-}
-
 // Bytes returns how much the instance's overlays hold, hydrated bytes included.
 func (in *Instance) Bytes() uint64 {
 	var n uint64
@@ -174,17 +145,11 @@ func (in *Instance) Bytes() uint64 {
 // Stats returns the figures of the disks.
 func (in *Instance) Stats() blockdev.Stats { return in.disks.Stats() }
 
-// Clients returns the number of NBD connections to a disk.
-func (in *Instance) Clients(disk string) int { return in.server.Clients(disk) }
-
 // era names what the clients of a disk know. The ID alone may be that of another
 // group of the same name.
 func (s *Spec) era(d redoubt.DiskID) string {
 	return fmt.Sprintf("%s.%s-%.6s", s.ClientGeneration(), d, s.UUID)
 }
-
-// Users says who on this node uses a disk.
-func (in *Instance) Users(disk string) blockdev.Users { return in.server.Users(disk) }
 
 // Journal returns the figures of the journal of the writes made here.
 func (in *Instance) Journal() (journal.Stats, journal.Figures) {
@@ -207,9 +172,7 @@ func (in *Instance) close() error {
 		in.hydrator.end()
 		defer in.hydrator.stop() // closing the view interrupts its read
 	}
-	if in.server != nil {
-		in.server.Shutdown(boundaryWait)
-	}
+	in.stopServing()
 	if in.disks != nil {
 		err = errors.Join(err, in.disks.Close())
 	}

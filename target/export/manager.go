@@ -47,6 +47,8 @@ type Options struct {
 	DialTarget, DialSource func(ctx context.Context, addr string) (net.Conn, error)
 	// DialCompare connects to a source to compare hashes with it.
 	DialCompare func(ctx context.Context, addr string) (net.Conn, error)
+	// DialNBD connects to Manager.ServeNBD of another node. If it is nil, no client is forwarded.
+	DialNBD func(ctx context.Context, addr string) (net.Conn, error)
 
 	// Listen opens the NBD socket of an instance; default blockdev.ListenUnix.
 	Listen func(path string) (net.Listener, error)
@@ -75,6 +77,7 @@ type Manager struct {
 	*faults
 	*pointChecks
 	*standbyLogs
+	*addresses
 	*opener
 	*unstoredWrites
 	*testFailovers
@@ -94,7 +97,8 @@ func newManager(o Options) *Manager {
 	m.faults = &faults{node: m.node, registry: m.registry}
 	m.pointChecks = &pointChecks{node: m.node}
 	m.standbyLogs = &standbyLogs{node: m.node}
-	m.opener = &opener{node: m.node, points: m.pointChecks, standby: m.standbyLogs, hydrating: make(chan struct{}, hydrateSlots)}
+	m.addresses = &addresses{node: m.node, sockets: map[redoubt.GroupID]*address{}, offered: map[redoubt.GroupID]*Instance{}}
+	m.opener = &opener{node: m.node, addresses: m.addresses, points: m.pointChecks, standby: m.standbyLogs, hydrating: make(chan struct{}, hydrateSlots)}
 	m.unstoredWrites = &unstoredWrites{node: m.node}
 	m.testFailovers = &testFailovers{node: m.node, registry: m.registry, points: m.pointChecks, opener: m.opener}
 	m.branches = &branches{node: m.node, points: m.pointChecks, tests: m.testFailovers}
@@ -139,6 +143,7 @@ func Open(o Options) (*Manager, error) {
 	m.driver = operation.Open(m.ctx, operation.Options{ID: o.ID, Cluster: o.Node, Kind: m.jobKind(), Logger: o.Logger, Now: o.Now})
 	m.wg.Go(m.reverseByItself)
 	m.wg.Go(m.tidy)
+	m.wg.Go(m.followCatalog)
 	m.wg.Go(m.watch)
 	o.Store.Peers().Handle(methodStandby, m.answer)
 	o.Store.Peers().TellFaults(m.ownFaults)

@@ -18,8 +18,9 @@ import (
 // opener turns a spec into an open Instance, with its key and its hydration.
 type opener struct {
 	*node
-	points  *pointChecks
-	standby *standbyLogs
+	points    *pointChecks
+	standby   *standbyLogs
+	addresses *addresses
 
 	keying    sync.Mutex    // keeps two openings of one instance from choosing different keys
 	hydrating chan struct{} // see hydrateOptions.slots
@@ -38,11 +39,11 @@ func (op *opener) open(ctx context.Context, spec Spec, dir string, again bool) (
 	if err != nil {
 		return nil, err
 	}
-	name := string(spec.Group) + ".sock"
+	socket := op.addresses.productionSocket(spec.Group)
 	if spec.Kind == KindTest {
-		name = string(spec.Group) + "." + spec.ID + ".sock"
+		socket = filepath.Join(op.o.RunDir, string(spec.Group)+"."+spec.ID+".sock")
 	}
-	in := &Instance{Spec: spec, Socket: filepath.Join(op.o.RunDir, name), dir: dir, view: v}
+	in := &Instance{Spec: spec, Socket: socket, dir: dir, view: v}
 	log := op.o.Logger.With("group", string(spec.Group))
 	defer func() {
 		if err != nil {
@@ -94,7 +95,7 @@ func (op *opener) open(ctx context.Context, spec Spec, dir string, again bool) (
 			return nil, err
 		}
 	}
-	if err := in.serve(op.o.Listen, log); err != nil {
+	if err := in.serve(op.addresses, log); err != nil {
 		return nil, err
 	}
 	if in.hydrator != nil {

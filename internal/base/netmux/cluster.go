@@ -14,7 +14,9 @@ import (
 const clusterName = "redoubt-cluster/"
 
 // amongNodes reports whether a protocol is spoken within one cluster only.
-func amongNodes(proto string) bool { return proto == ProtoRaft || proto == ProtoPeer }
+func amongNodes(proto string) bool {
+	return proto == ProtoRaft || proto == ProtoPeer || proto == ProtoNBD
+}
 
 // offer returns the ALPN names for a connection of this protocol.
 func offer(proto, cluster string) []string {

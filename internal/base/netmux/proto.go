@@ -12,6 +12,7 @@ const (
 	ProtoRaft = "redoubt-raft/1" // Raft transport, package cluster
 	ProtoPeer = "redoubt-peer/1" // calls between nodes, package rpc
 	ProtoSite = "redoubt-site/1" // calls of hosts to the secondary site, package rpc
+	ProtoNBD  = "redoubt-nbd/1"  // NBD clients that one node forwards to another, package blockdev
 
 	ProtoRunner = "redoubt-runner/1" // orders for machines, package rpc
 	ProtoTunnel = "redoubt-tunnel/1" // disks of machines, package runner

@@ -92,7 +92,11 @@ func (s *status) ListExports(_ context.Context, r *adminv1.ListExportsRequest) (
 		}
 		releaseRescue(g)
 	}
-	return &adminv1.ListExportsResponse{Exports: slices.Concat(s.primary.exports(want), s.secondary.exports(want))}, nil
+	atNode := s.secondary.exports(want)
+	if r.GetForwarded() {
+		atNode = s.secondary.withForwarded(atNode, want)
+	}
+	return &adminv1.ListExportsResponse{Exports: slices.Concat(s.primary.exports(want), atNode)}, nil
 }
 
 // addReverse fills in the reverse replication that other nodes run, asking each of them once.

@@ -78,7 +78,7 @@ func (d *Dispatcher) Tunnel(c net.Conn, peer pki.Identity) {
 			_ = gob.NewEncoder(c).Encode(def) // the runner misses it, and says so
 		}
 	case request.kind == runner.TunnelDisks, request.kind == runner.TunnelEpoch && request.epoch == in.Epoch:
-		if disks, err := net.Dial("unix", in.Socket); err == nil {
+		if disks, err := in.Connect(); err == nil {
 			runner.Splice(t, disks)
 		}
 	}

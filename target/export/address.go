@@ -1,0 +1,205 @@
+package export
+
+import (
+	"context"
+	"maps"
+	"net"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/blockdev"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/netmux"
+	"github.com/redoubt-dr/redoubt/internal/base/pki"
+)
+
+// addresses keeps a socket open on this node for each group that runs at the secondary site, and
+// routes its clients to the node that the catalog names.
+type addresses struct {
+	*node
+	peers   netmux.Acceptor
+	closing sync.WaitGroup
+
+	mu      sync.Mutex
+	sockets map[redoubt.GroupID]*address
+	offered map[redoubt.GroupID]*Instance // this node's productions that may run requests
+}
+
+type address struct {
+	*blockdev.Gateway
+	listener net.Listener
+	uuid     string
+	epoch    redoubt.Epoch // of its route
+}
+
+func atSecondary(g catalog.Group) bool { return g.Writer == catalog.TargetWriter(exporter(g)) }
+
+func (ad *addresses) productionSocket(id redoubt.GroupID) string {
+	return filepath.Join(ad.o.RunDir, string(id)+".sock")
+}
+
+// offer lets clients use a production for as long as its epoch is the current one.
+func (ad *addresses) offer(in *Instance) error {
+	ad.mu.Lock()
+	defer ad.mu.Unlock()
+	if g, _ := ad.o.Node.Catalog().Group(in.Group); in.isCurrent(g) {
+		ad.offered[in.Group] = in
+	}
+	return ad.reroute(in.Group)
+}
+
+func (in *Instance) isCurrent(g catalog.Group) bool { return in.UUID == g.UUID && in.Epoch == g.Epoch }
+
+// withdraw undoes offer. It does not wait for the running requests.
+func (ad *addresses) withdraw(in *Instance) {
+	ad.mu.Lock()
+	defer ad.mu.Unlock()
+	if ad.offered[in.Group] == in {
+		delete(ad.offered, in.Group)
+	}
+	_ = ad.reroute(in.Group) // followCatalog reports a socket that cannot be opened.
+}
+
+// followCatalog updates the addresses after each change of the catalog, until the manager is closed.
+func (ad *addresses) followCatalog() {
+	for ad.ctx.Err() == nil {
+		changed := ad.o.Node.Catalog().Changed()
+		var retry <-chan time.Time
+		if !ad.rerouteAll() {
+			retry = time.After(time.Second)
+		}
+		select {
+		case <-changed:
+		case <-retry:
+		case <-ad.ctx.Done():
+		}
+	}
+	ad.rerouteAll() // closes all sockets
+	ad.peers.Close()
+	ad.peers.Wait()
+	ad.closing.Wait()
+}
+
+func (ad *addresses) rerouteAll() (ok bool) {
+	ad.mu.Lock()
+	defer ad.mu.Unlock()
+	ids := slices.Sorted(maps.Keys(ad.sockets))
+	for _, g := range ad.o.Node.Catalog().Groups() {
+		if atSecondary(g) && ad.sockets[g.ID] == nil {
+			ids = append(ids, g.ID)
+		}
+	}
+	ok = true
+	for _, id := range ids {
+		if err := ad.reroute(id); err != nil {
+			ok = false
+			ad.complaints.Warn(ad.o.Logger, ad.o.Now(), "socket "+string(id), "cannot open this node's socket for the production disks; retrying", "group", string(id), "err", err, "hint", redoubt.Hint(err))
+		}
+	}
+	return ok
+}
+
+// reroute opens, redirects or closes the address of a group. The caller holds ad.mu.
+func (ad *addresses) reroute(id redoubt.GroupID) error {
+	g, _ := ad.o.Node.Catalog().Group(id)
+	a, wanted := ad.sockets[id], atSecondary(g) && ad.ctx.Err() == nil
+	if a != nil && (!wanted || a.uuid != g.UUID) {
+		ad.closeSocket(id)
+		a = nil
+	}
+	if !wanted {
+		return nil
+	}
+	route := blockdev.Route{Epoch: g.Epoch}
+	if in := ad.offered[id]; in != nil && in.isCurrent(g) {
+		route.Server = in.server
+	} else if exporter(g) != ad.o.ID && ad.o.DialNBD != nil {
+		route.Node = exporter(g)
+	}
+	if a == nil && route.Server == nil && route.Node == "" {
+		return nil // There is no socket until the disks have been opened.
+	}
+	if a == nil || a.epoch != g.Epoch { // Most changes of the catalog need no look at the document.
+		route.Since = generationStart(ServingOf(ad.o.Node.Catalog(), g), g.Epoch)
+	}
+	if a == nil {
+		return ad.openSocket(g, route)
+	}
+	a.epoch = g.Epoch
+	a.SetRoute(route)
+	return nil
+}
+
+// generationStart returns the last epoch up to now that began with a failover or a takeover.
+func generationStart(s Serving, now redoubt.Epoch) redoubt.Epoch {
+	for _, c := range slices.Backward(s.Changes) {
+		if c.Lost && c.Epoch <= now {
+			return c.Epoch
+		}
+	}
+	return s.First
+}
+
+func (ad *addresses) openSocket(g catalog.Group, route blockdev.Route) error {
+	l, err := ad.o.Listen(ad.productionSocket(g.ID))
+	if err != nil {
+		return err
+	}
+	o := blockdev.GatewayOptions{Name: g.UUID, Dial: ad.dialNode, Guests: filepath.Join(ad.o.RunDir, string(g.ID)+".clients"), Logger: ad.o.Logger.With("group", string(g.ID))}
+	a := &address{Gateway: blockdev.NewGateway(o, route), listener: l, uuid: g.UUID, epoch: g.Epoch}
+	ad.sockets[g.ID] = a
+	go accept(l, a.Serve, o.Logger)
+	return nil
+}
+
+// closeSocket removes the socket at once, and disconnects its clients in the background.
+func (ad *addresses) closeSocket(id redoubt.GroupID) {
+	a := ad.sockets[id]
+	delete(ad.sockets, id)
+	_ = a.listener.Close()
+	a.Stop()
+	ad.closing.Go(func() { _ = a.Close() })
+}
+
+func (ad *addresses) dialNode(ctx context.Context, id redoubt.NodeID) (net.Conn, error) {
+	n, ok := ad.o.Node.Catalog().Node(id)
+	if !ok {
+		return nil, &redoubt.Error{Op: "connect to node", Object: string(id), Err: redoubt.ErrNotFound}
+	}
+	return dialer(ad.o.DialNBD).to(pki.Identity{Role: pki.RoleTarget, Name: string(id)})(ctx, n.Addr)
+}
+
+// gateway returns the gateway of the group with a UUID, or nil.
+func (ad *addresses) gateway(uuid string) *blockdev.Gateway {
+	ad.mu.Lock()
+	defer ad.mu.Unlock()
+	for _, a := range ad.sockets {
+		if a.uuid == uuid {
+			return a.Gateway
+		}
+	}
+	return nil
+}
+
+// ServeNBD accepts the connections that other nodes make with Options.DialNBD, until the manager is closed.
+func (ad *addresses) ServeNBD(l net.Listener) error {
+	return ad.peers.Serve("accept forwarded NBD clients", l, func(c net.Conn, peer pki.Identity) {
+		n, known := ad.o.Node.Catalog().Node(redoubt.NodeID(peer.Name))
+		if peer.Role != pki.RoleTarget || !known || n.State == catalog.NodeRemoved {
+			_ = c.Close()
+			return
+		}
+		blockdev.ServeGatewayPeer(ad.ctx, c, n.ID, ad.gateway)
+	})
+}
+
+// Address returns this node's socket for the production disks of a group, and the node that serves
+// them. ok is false if there is no such socket.
+func (ad *addresses) Address(g catalog.Group) (socket string, serving redoubt.NodeID, ok bool) {
+	ad.mu.Lock()
+	defer ad.mu.Unlock()
+	return ad.productionSocket(g.ID), exporter(g), atSecondary(g) && ad.reroute(g.ID) == nil && ad.sockets[g.ID] != nil
+}
