@@ -217,6 +217,9 @@ var (
 var (
 	Machine = define("machine", Rising, troubleshooting,
 		"{problem}", "")
+	RunnerLost = define("runner-lost", Warning, "docs/guides/runners.md",
+		"runner {runner} stopped responding, so the VM was given to another runner, where it starts as after a power cut",
+		"power off {runner} or restart redoubtd there, because its copy of the VM may still use the network")
 	MachineUnfit = define("machine-unfit", Critical, "docs/guides/runners.md",
 		"a failover would not start the VM: {cause}",
 		"fix the problem, then run redoubt vm check {group}")

@@ -42,6 +42,10 @@ var breakages = map[string][]edit{
 	"overlay-recreated": {{"target/export/overlay.go", "create = create && want == progress{}", "create, want = true, progress{}"}},
 	// A node that has lost production deletes the writes that only it has.
 	"unstored-deleted": {{"target/export/unstored.go", "if u.empty() {", "if true {"}},
+	// A flush returns before the standby has its writes.
+	"standby-log": {{"target/export/mirror.go", "for m.on.Load() && m.stored() < upTo {", "for false {"}},
+	// A node answers its clients after its lease from the standby has expired.
+	"serving-lease": {{"target/export/mirror.go", "until == nil || ", "true || "}},
 	// Positions between two cuts are offered as recovery points.
 	"between-cuts": {{"timeline/cuts.go", "if gap.Hides(p) {", "if false {"}},
 	// A VM that has lost its bitmaps is taken to be unchanged.

@@ -186,6 +186,10 @@ func (s *site) healthStep(verb string, args []string) {
 		if slices.Sort(got); !slices.Equal(got, args) {
 			fail("wrong output", "the alerts had the codes %v", got)
 		}
+	case "alerted": // CODE: it has been in an alert
+		if _, ok := s.paged.Load(args[0]); !ok {
+			fail("hidden problem", "no alert had the code %s", args[0])
+		}
 	case "plant": // HOST CODE...
 		s.plant(s.host(args[0]), "", args[1:])
 	case "plant-in-group": // HOST CODE...

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
@@ -135,6 +136,14 @@ func (s *secondary) notePlacements(g *adminv1.Group) {
 		}
 		g.Machine = m
 	}
+}
+
+// lostRunner warns for an hour after a VM was taken from a runner that did not respond.
+func (s *secondary) lostRunner(id redoubt.GroupID) []health.Reason {
+	if p := s.target.Dispatcher.Placement(id, ""); p != nil && p.LostRunner != "" && time.Since(p.LostAt) < time.Hour {
+		return []health.Reason{health.RunnerLost.For(id, p.LostRunner)}
+	}
+	return nil
 }
 
 // unfit is the reason to worry that no runner could start a machine.
