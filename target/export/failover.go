@@ -63,6 +63,9 @@ func (fo *failovers) promote(ctx context.Context, g catalog.Group, job catalog.J
 	if err != nil {
 		return nil, err
 	}
+	if s := ServingOf(fo.o.Node.Catalog(), g); s.Log != "" && kind == catalog.PromoteElsewhere {
+		checked.Warnings = append(checked.Warnings, "the standby node could not take over, so the last flushed writes may be missing")
+	}
 	if job == catalog.JobChange {
 		defer fo.lifecycle.storeLastWrites(ctx, g.ID)()
 	}

@@ -37,6 +37,7 @@ type mirror struct {
 	lease    atomic.Pointer[time.Time] // when it expires; nil if no node can take over
 	ended    atomic.Bool               // the production is closed or fenced
 	silenced atomic.Bool               // the daemon is shutting down
+	copied   atomic.Uint64             // the last LSN that was sent to a standby
 
 	turn    chan struct{} // held while the fields below are in use
 	log     *remoteLog    // nil unless the document is known to name it
@@ -64,7 +65,7 @@ func (m *mirror) resume(ctx context.Context, g catalog.Group, s Serving) error {
 	}
 	m.lease.Store(new(time.Time))
 	m.log = &remoteLog{node: s.Standby, id: s.Log}
-	if m.call(ctx, m.log, false, 0) != nil {
+	if m.call(ctx, m.log, standbyRequest{Probe: true}, 0) != nil {
 		m.log = nil // run finds another standby
 		return nil
 	}
@@ -90,25 +91,40 @@ func (m *mirror) awaitLease(ctx context.Context) error {
 
 // flush returns when the writes up to upTo, which are durable here, would survive this node.
 func (m *mirror) flush(ctx context.Context, upTo redoubt.LSN) error {
-	for m.on.Load() && m.stored() < upTo {
+	for stored, since := m.stored(), time.Now(); m.on.Load() && stored < upTo; {
 		if m.ended.Load() {
 			return redoubt.ErrClosed
 		}
-		select {
-		case m.turn <- struct{}{}:
-		case <-ctx.Done():
-			return ctx.Err()
+		// A large backlog is not worth sending twice, unless the history has stalled.
+		pause := poll / 4
+		if stalled := time.Since(since) > stepRetry; stalled || !m.backlogged(max(stored, redoubt.LSN(m.copied.Load())), upTo) {
+			if m.copyToStandby(upTo) {
+				break
+			}
+			pause = min(pause+time.Since(since)/4, stepRetry)
 		}
-		copied := m.log != nil && m.check(m.log, m.fill(m.log, upTo))
-		<-m.turn
-		if copied {
-			break
-		}
-		if err := uptime.Sleep(ctx, poll/4); err != nil {
+		if err := uptime.Sleep(ctx, pause); err != nil {
 			return err
+		}
+		if now := m.stored(); now > stored {
+			stored, since = now, time.Now()
 		}
 	}
 	return nil
+}
+
+func (m *mirror) backlogged(after, upTo redoubt.LSN) bool {
+	return m.in.journal.Held(after, upTo) > journalSegment
+}
+
+func (m *mirror) copyToStandby(upTo redoubt.LSN) (ok bool) {
+	select {
+	case m.turn <- struct{}{}:
+	case <-time.After(poll): // While a standby is being replaced, the history may be faster.
+		return false
+	}
+	defer func() { <-m.turn }()
+	return m.log != nil && m.check(m.log, m.fill(m.log, upTo))
 }
 
 // stored returns the last LSN that the history has.
@@ -117,23 +133,20 @@ func (m *mirror) stored() redoubt.LSN {
 	return max(head, m.in.Point.LSN)
 }
 
-// fill copies to l what it lacks up to upTo. It returns ErrJournalFull if the history must take
-// some of that first: a large backlog is not worth sending twice.
+// fill copies to l what it lacks up to upTo.
 func (m *mirror) fill(l *remoteLog, upTo redoubt.LSN) error {
 	for has := max(l.head, m.stored()); has < upTo; has = max(l.head, m.stored()) {
-		if m.in.journal.Held(has, upTo) > journalSegment {
-			return redoubt.ErrJournalFull
-		}
-		if err := m.call(m.ctx, l, false, has+1); err != nil {
+		if err := m.call(m.ctx, l, standbyRequest{}, has+1); err != nil {
 			return err
 		}
 	}
 	m.flushed = max(m.flushed, upTo)
+	m.copied.Store(uint64(l.head))
 	return nil
 }
 
-// call sends one request to a standby, with a batch of the durable writes that begins at from, unless that is 0.
-func (m *mirror) call(ctx context.Context, l *remoteLog, create bool, from redoubt.LSN) (err error) {
+// call completes a request and sends it to a standby, with a batch of the durable writes that begins at from, unless that is 0.
+func (m *mirror) call(ctx context.Context, l *remoteLog, r standbyRequest, from redoubt.LSN) (err error) {
 	var batch []byte
 	if from > 0 {
 		if batch, err = m.encode(from); err != nil && m.stored() >= from { // The journal has trimmed them.
@@ -145,12 +158,12 @@ func (m *mirror) call(ctx context.Context, l *remoteLog, create bool, from redou
 	ctx, cancel := context.WithTimeout(ctx, standbyTimeout)
 	defer cancel()
 	asked := time.Now()
-	request := standbyRequest{Group: m.in.Group, Epoch: m.in.Epoch, Log: l.id, Create: create, Head: l.head, Stored: m.stored()}
-	answer, err := m.o.Store.Peers().Call(ctx, l.node, methodStandby, peers.Encode(request), batch)
+	r.Group, r.Epoch, r.Log, r.Head, r.Stored = m.in.Group, m.in.Epoch, l.id, l.head, m.stored()
+	answer, err := m.o.Store.Peers().Call(ctx, l.node, methodStandby, peers.Encode(r), batch)
 	if err == nil {
 		_, err = peers.Decode(answer, &l.head)
 	}
-	if err == nil && l == m.log {
+	if err == nil && l == m.log && !r.Probe {
 		m.lease.Store(new(asked.Add(leaseTime)))
 	}
 	return err
@@ -227,7 +240,7 @@ func (m *mirror) renew(ctx context.Context, g catalog.Group, s Serving) error {
 		m.flushed = m.in.journal.Durable()
 	}
 	if l := m.log; l != nil && wanted && l.id == s.Log {
-		if n, _ := m.o.Node.Catalog().Node(l.node); m.check(l, m.call(ctx, l, false, 0)) && n.State == catalog.NodeActive {
+		if n, _ := m.o.Node.Catalog().Node(l.node); m.check(l, m.call(ctx, l, standbyRequest{}, 0)) && n.State == catalog.NodeActive {
 			return nil
 		}
 	}
@@ -247,13 +260,13 @@ func (m *mirror) renew(ctx context.Context, g catalog.Group, s Serving) error {
 
 // newLog returns a log that has all flushed writes, or an empty remoteLog if there is none for now.
 func (m *mirror) newLog(ctx context.Context, g catalog.Group) *remoteLog {
-	if m.in.journal.Held(m.stored(), m.flushed) > journalSegment {
+	if m.backlogged(m.stored(), m.flushed) {
 		return &remoteLog{}
 	}
 	failedLately := func(n redoubt.NodeID) bool { return time.Since(m.failed[n]) < standbyRetry }
 	for _, n := range slices.DeleteFunc(m.Candidates(g), failedLately) {
 		l := &remoteLog{node: n, id: strings.ToLower(rand.Text())}
-		if m.check(l, m.call(ctx, l, true, 0)) && m.check(l, m.fill(l, m.flushed)) {
+		if m.check(l, m.call(ctx, l, standbyRequest{Create: true}, 0)) && m.check(l, m.fill(l, m.flushed)) {
 			return l
 		}
 	}
@@ -269,6 +282,7 @@ func (m *mirror) record(ctx context.Context, l *remoteLog) error {
 	defer cancel()
 	err := m.amendServing(ctx, m.in.Group, m.in.Epoch, func(s *Serving) {
 		s.Standby, s.Log, s.Hydrate, s.TakeoverError = l.node, l.id, m.in.Hydrate, ""
+		s.Stopped = s.Stopped && m.silenced.Load() // An earlier process may have set it late.
 	})
 	if err != nil {
 		return err

@@ -25,6 +25,8 @@ const (
 	hostWait = 300 * time.Millisecond
 )
 
+var errMoving = fmt.Errorf("the disks are moving to another node: %w", redoubt.ErrReadOnly)
+
 // Moved is the result of a move.
 type Moved struct {
 	From     redoubt.NodeID // this node, if it already served the disks
@@ -95,6 +97,9 @@ func (mv *moves) checkMove(ctx context.Context, g catalog.Group) error {
 	}
 	if mv.unreachable(ctx, exporter(g)) {
 		return mv.nodeLost(g)
+	}
+	if f := mv.faults.Fault(g); f.Text != "" && ServingOf(mv.o.Node.Catalog(), g).Pending {
+		return moveFailed(g.ID, f.Text, f.Hint)
 	}
 	return mv.prepare(ctx, g, false)
 }
@@ -173,7 +178,7 @@ func (mv *moves) depart(g catalog.Group, to redoubt.NodeID) error {
 		if err := mv.endMove(p.ctx, g, to, cause); errors.Is(err, redoubt.ErrFenced) {
 			return nil
 		} else if err == nil {
-			if j, running := mv.o.Node.Catalog().RunningJob(g.ID); !running || j.Step != catalog.StepSwitch {
+			if errors.Is(p.disks.ReadOnly(), errMoving) { // Otherwise a failback has frozen them meanwhile.
 				p.disks.SetReadOnly(nil)
 			}
 			break
@@ -196,6 +201,7 @@ func (p *production) mayMove(g catalog.Group, s Serving, to redoubt.NodeID) erro
 
 // reduceBacklog slows the clients down until the history lacks so little that a short pause suffices.
 func (p *production) reduceBacklog(to redoubt.NodeID) error {
+	first := p.Head().LSN // Once that is stored, the history is known to work.
 	for stored, since := p.store.Acked(), time.Now(); ; {
 		g, s, _, err := p.node.serving(p.Group, p.Epoch)
 		if err := cmp.Or(err, p.ctx.Err(), p.mayMove(g, s, to), p.disks.ReadOnly()); err != nil {
@@ -204,16 +210,20 @@ func (p *production) reduceBacklog(to redoubt.NodeID) error {
 		if now := p.store.Acked(); now > stored {
 			stored, since = now, time.Now()
 		}
-		if p.journal.Held(stored, p.Head().LSN) == 0 {
+		small := p.journal.Held(stored, p.Head().LSN) == 0
+		if small && stored >= first {
 			return nil
 		}
 		if time.Since(since) > moveTimeout {
 			return p.notStored()
 		}
-		if _, err := p.disks.Hold(slowdown); err != nil { // It ends by itself.
-			return err
+		if !small && time.Since(since) < stepRetry {
+			if _, err := p.disks.Hold(slowdown); err != nil { // It ends by itself.
+				return err
+			}
+			_ = uptime.Sleep(p.ctx, slowdown)
 		}
-		_ = uptime.Sleep(p.ctx, slowdown+poll/4)
+		_ = uptime.Sleep(p.ctx, poll/4)
 	}
 }
 
@@ -225,10 +235,8 @@ func (p *production) notStored() error {
 func (p *production) handOver(to redoubt.NodeID, paused time.Time) error {
 	ctx, cancel := context.WithTimeout(p.ctx, moveTimeout)
 	defer cancel()
-	head, err := p.freeze(ctx)
-	if err != nil {
-		return err
-	}
+	p.disks.SetReadOnly(cmp.Or(p.disks.ReadOnly(), errMoving)) // The daemon itself writes a VM's definition.
+	head := p.Head().LSN
 	hostFollows := func() bool {
 		r := p.reverseStatus()
 		return r != nil && r.Connected && r.Acked < head
@@ -284,7 +292,7 @@ func (op *opener) claim(ctx context.Context, in *Instance) error {
 			return err
 		}
 	}
-	if s.Pending || s.MovingTo != "" || s.Standby != "" {
+	if mayLeave := s.MovingTo != "" || s.Standby != ""; mayLeave || s.Pending || s.Stopped {
 		err := op.amendServing(ctx, g.ID, in.Epoch, func(now *Serving) {
 			if now.Pending {
 				now.Pending, now.Standby, now.Log = false, "", ""

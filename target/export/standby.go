@@ -36,19 +36,22 @@ type standbyRequest struct {
 	Epoch  redoubt.Epoch   `json:"epoch"`
 	Log    string          `json:"log"`
 	Create bool            `json:"create,omitempty"`
-	Head   redoubt.LSN     `json:"head"`   // what the log has confirmed before
-	Stored redoubt.LSN     `json:"stored"` // the history has everything up to it
+	Probe  bool            `json:"probe,omitempty"` // the disks are not served yet, so no lease is wanted
+	Head   redoubt.LSN     `json:"head"`            // what the log has confirmed before
+	Stored redoubt.LSN     `json:"stored"`          // the history has everything up to it
 }
 
 // standbyLogs keeps the flushed writes of other nodes' productions until the history has them. Each
 // log is a journal with the production's LSNs. Empty records stand for those that it does not need.
 type standbyLogs struct {
 	*node
-	logs sync.Map // *standbyLog, by ID
+	logs       sync.Map    // *standbyLog, by ID
+	leaderless atomic.Bool // for longer than an election takes
 }
 
 type standbyLog struct {
-	heard atomic.Pointer[time.Time] // the last request, or the log's first use by this process
+	heard   atomic.Pointer[time.Time] // the last request, or the log's first use by this process
+	renewed atomic.Bool               // this process has had a request
 
 	mu      waitlock.Mutex
 	journal *journal.Journal // nil until it is opened
@@ -141,7 +144,18 @@ func (sl *standbyLogs) answer(ctx context.Context, body []byte) ([]byte, error) 
 		if err := current(); err != nil { // The log must not change between two attempts to replay it.
 			return err
 		}
-		sl.standbyLog(r.Log).heard.Store(new(time.Now()))
+		if l := sl.standbyLog(r.Log); !r.Probe {
+			l.heard.Store(new(time.Now()))
+			l.renewed.Store(true)
+		}
+		if sl.leaderless.Load() { // The majority may have failed over without this node.
+			return fmt.Errorf("the standby has no contact with a quorum: %w", redoubt.ErrState)
+		}
+		if len(batch) == 0 { // A takeover writes the log to a journal and to an overlay.
+			if err := sl.o.Store.MakeRoom(sl.o.Dir, exportRoom+2*uint64(j.Stats().UsedBytes)); err != nil {
+				return err
+			}
+		}
 		if j.Head().LSN < r.Head || len(batch) == 0 && j.Detached() {
 			return damaged(sl.logDir(r.Log), "the standby log was deleted, or replaced by an older copy")
 		}

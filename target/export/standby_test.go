@@ -120,3 +120,12 @@ func FuzzStandbyBatch(f *testing.F) {
 		}
 	})
 }
+
+func TestRestartClearsTheRecordOfAnOrderlyStop(t *testing.T) {
+	s := newOneNode(t)
+	s.check(s.m.amendServing(t.Context(), "g", s.failOver().Epoch, func(s *Serving) { s.Stopped = true }))
+	s.restart()
+	if ServingOf(s.options.Node.Catalog(), s.group()).Stopped {
+		t.Error("a takeover would let the clients continue without their unflushed writes")
+	}
+}

@@ -17,7 +17,8 @@ import (
 const (
 	// takeoverAfter is how long a standby waits without a request. It must exceed leaseTime.
 	takeoverAfter = 5 * time.Second
-	// openingTime replaces it while the node responds and reports no fault, as during its start.
+	// openingTime replaces it while the node responds and reports no fault, as during its start, and
+	// after the standby itself has started.
 	openingTime = 30 * time.Second
 	// settleTime is how long a standby must have been running with a leader. Before that, the
 	// silence may have been its own fault, or that of the whole site.
@@ -33,6 +34,7 @@ type watcher struct {
 	revision uint64
 	groups   map[redoubt.GroupID]watched // those with a Serving document
 	steady   time.Time                   // since when there has been a leader
+	led      time.Time                   // when there last was one
 	looked   time.Time
 }
 
@@ -49,7 +51,7 @@ type watcherTask struct {
 
 // watch runs until the manager is closed.
 func (mv *moves) watch() {
-	w, c := &watcher{moves: mv}, mv.o.Node.Catalog()
+	w, c := &watcher{moves: mv, led: time.Now()}, mv.o.Node.Catalog()
 	tick := time.NewTimer(0)
 	defer tick.Stop()
 	for {
@@ -86,7 +88,12 @@ func (w *watcher) load(c *catalog.Catalog) {
 }
 
 func (w *watcher) look(c *catalog.Catalog) {
-	if _, led := w.o.Node.Leader(); !led || time.Since(w.looked) > settleTime {
+	_, led := w.o.Node.Leader()
+	if led {
+		w.led = time.Now()
+	}
+	w.standby.leaderless.Store(time.Since(w.led) > takeoverAfter)
+	if !led || time.Since(w.looked) > settleTime {
 		w.steady = time.Now()
 	}
 	w.looked = time.Now()
@@ -156,7 +163,8 @@ func (mv *moves) overdue(g catalog.Group, s watched) bool {
 	if s.Log != "" {
 		silence = min(silence, mv.standby.silence(s.Log))
 	}
-	if mv.o.Node.Alive(exporter(g)) && mv.faults.Fault(g).Text == "" {
+	siteIsStarting := s.Log != "" && !mv.standby.standbyLog(s.Log).renewed.Load()
+	if siteIsStarting || mv.o.Node.Alive(exporter(g)) && mv.faults.Fault(g).Text == "" {
 		return silence >= openingTime
 	}
 	return silence >= takeoverAfter
@@ -177,7 +185,8 @@ func (mv *moves) takeOver(g catalog.Group, seen watched) error {
 	if !mv.o.Node.Alive(from) { // Otherwise the first read would wait for it.
 		mv.o.Store.Peers().GiveUp(from, redoubt.ErrUnavailable)
 	}
-	if err = mv.prepare(ctx, g, true); err == nil && !s.Pending {
+	redundant := mv.o.Node.Catalog().Redundancy(g.ID).Degraded == 0 // Otherwise some data may need that node.
+	if err = mv.prepare(ctx, g, redundant); err == nil && !s.Pending {
 		_, err = mv.standby.readLog(s.Log, g.Committed.LSN, func(*redoubt.Write) error { return nil })
 	}
 	if err != nil {
