@@ -132,7 +132,7 @@ func openTarget(n *node) (t *targetRole, err error) {
 		ID: id, Node: t.node, Store: t.store, Keys: t.keys, Machines: t.dispatcher, Boot: bootID(),
 		Dir: filepath.Join(n.cfg.DataDir, "exports"), RunDir: filepath.Join(n.cfg.RunDir, "export"),
 		Hydrate: hydratePolicy(c.Hydrate), HydrateRate: int64(c.HydrateRate), SiteFlush: t.siteFlush,
-		DialTarget: n.dial(netmux.ProtoShip, pki.RoleTarget), DialSource: n.dialHost(netmux.ProtoShip),
+		DialTarget: n.dialOwner, DialSource: n.dialHost(netmux.ProtoShip),
 		DialCompare: n.dialHost(netmux.ProtoCompare), Relayed: n.relayed, DialNBD: n.dial(netmux.ProtoNBD, pki.RoleTarget),
 		Listen: n.machine.ListenNBD, Now: n.machine.Now, Logger: n.log,
 	})
@@ -201,4 +201,12 @@ func shippedChecks() hook.Dir {
 		return ""
 	}
 	return hook.Dir(filepath.Join(filepath.Dir(self), "..", "share", "redoubt", "checks"))
+}
+
+// dialOwner connects to the node that stores the writes of production disks, which is usually this one.
+func (n *node) dialOwner(ctx context.Context, addr string) (net.Conn, error) {
+	if addr == n.cfg.Advertise {
+		return n.mux.DialSelf(ctx, netmux.ProtoShip)
+	}
+	return n.dial(netmux.ProtoShip, pki.RoleTarget)(ctx, addr)
 }
