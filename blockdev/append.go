@@ -251,7 +251,7 @@ func (g *Group) check(w *redoubt.Write, data int) error {
 }
 
 // replicaBatch bounds the data that Replicate gives to the journal at once.
-const replicaBatch = 4 << 20
+const replicaBatch = largeChunk
 
 // Replicate takes writes that another writer ordered: they keep LSN and time,
 // continue the journal's head and belong to epoch e. Data is copied. A copy
@@ -270,20 +270,35 @@ func (g *Group) Replicate(e redoubt.Epoch, ws []redoubt.Write) error {
 			bytes += len(ws[n].Data)
 			n++
 		}
-		own, buf := slices.Clone(ws[:n]), make([]byte, 0, bytes)
-		for i := range own {
-			at := len(buf)
-			buf = append(buf, own[i].Data...)
-			if own[i].Data != nil {
-				own[i].Data = buf[at:len(buf):len(buf)]
-			}
-		}
-		if err := g.submit(submission{ws: own, replica: true, epoch: e}); err != nil {
+		if err := g.replicateBatch(e, slices.Clone(ws[:n]), bytes); err != nil {
 			return err
 		}
 		ws = ws[n:]
 	}
 	return nil
+}
+
+// replicateBatch replaces the data of ws, which has that many bytes, with a copy and submits them.
+// Only a batch that nearly fills a chunk gets one, because MemoryLimit counts just the data.
+func (g *Group) replicateBatch(e redoubt.Epoch, ws []redoubt.Write, bytes int) error {
+	var c *chunk
+	if bytes > largeChunk/4*3 && bytes <= largeChunk {
+		c = g.chunks.get()
+		defer g.chunks.retire(c)
+	} else {
+		c = &chunk{b: make([]byte, bytes)}
+	}
+	rest := c.b
+	for i := range ws {
+		if n := copy(rest, ws[i].Data); n > 0 {
+			ws[i].Data, rest = rest[:n:n], rest[n:]
+		}
+	}
+	err := g.submit(submission{ws: ws, replica: true, epoch: e})
+	if err == nil {
+		c.last = ws[len(ws)-1].LSN
+	}
+	return err
 }
 
 // AppendControl puts records that change no disk (KindCopy, KindBaseline,

@@ -126,7 +126,7 @@ func InflateBlock(ref BlockRef, comp, dst []byte) ([]byte, error) {
 	if redoubt.Checksum(comp) != ref.CRC {
 		return fail("the data block has a wrong checksum")
 	}
-	if cap(dst) < int(ref.RawLen) {
+	if ref.Codec != CodecNone && cap(dst) < int(ref.RawLen) {
 		dst = make([]byte, 0, ref.RawLen)
 	}
 	switch ref.Codec {

@@ -1,6 +1,7 @@
 package ship
 
 import (
+	"bytes"
 	"fmt"
 
 	"github.com/redoubt-dr/redoubt"
@@ -71,7 +72,7 @@ func directorySum(head []byte, blocks []BlockRef) uint32 {
 func (d *Delta) VerifyAll() error { return d.Each(func(*Entry, []byte) error { return nil }) }
 
 // Each calls fn for every entry in order with its data, which was checked; data
-// is nil without, and valid only during the call. Entries that follow one
+// is nil without, and valid until Release. Entries that follow one
 // another in a block inflate it once.
 func (d *Delta) Each(fn func(e *Entry, data []byte) error) error {
 	block, have := []byte(nil), NoBlock
@@ -100,13 +101,19 @@ func (d *Delta) Each(fn func(e *Entry, data []byte) error) error {
 
 // Writes returns the entries as writes, with data of their own, checked.
 func (d *Delta) Writes() ([]redoubt.Write, error) {
+	ws, err := d.SharedWrites()
+	for i := range ws {
+		ws[i].Data = bytes.Clone(ws[i].Data)
+	}
+	return ws, err
+}
+
+// SharedWrites is like Writes, but does not copy the data. The caller must not change it, or use it
+// after Release.
+func (d *Delta) SharedWrites() ([]redoubt.Write, error) {
 	out := make([]redoubt.Write, 0, len(d.Entries))
 	err := d.Each(func(e *Entry, data []byte) error {
-		w := redoubt.Write{LSN: e.LSN, Time: e.Time, Disk: e.Disk, Kind: e.Kind, Extent: e.Extent, CRC: e.CRC}
-		if data != nil {
-			w.Data = append([]byte(nil), data...)
-		}
-		out = append(out, w)
+		out = append(out, redoubt.Write{LSN: e.LSN, Time: e.Time, Disk: e.Disk, Kind: e.Kind, Extent: e.Extent, CRC: e.CRC, Data: data})
 		return nil
 	})
 	return out, err

@@ -139,7 +139,8 @@ func (r *reverse) Append(d *ship.Delta, done func(redoubt.Position, error)) {
 		done(redoubt.Position{}, &redoubt.Error{Op: "receive reverse replication of group", Object: string(d.Group), Err: redoubt.ErrFenced})
 		return
 	}
-	ws, err := d.Writes()
+	defer d.Release() // replicate copies the data
+	ws, err := d.SharedWrites()
 	if err == nil && d.Baseline != 0 { // first: a record that is in the journal does not come again
 		err = r.noteBaseline(d.Baseline)
 	}

@@ -26,14 +26,6 @@ func newRawBlock(ref ship.BlockRef, data []byte) *rawBlock {
 	return &rawBlock{ref: ref, data: data, checked: map[uint64]bool{}}
 }
 
-// inflate is ship.InflateBlock, but allocates nothing for a block that is not compressed.
-func inflate(ref ship.BlockRef, stored, dst []byte) ([]byte, error) {
-	if ref.Codec == ship.CodecNone {
-		dst = stored
-	}
-	return ship.InflateBlock(ref, stored, dst)
-}
-
 // entry returns the data of an entry after checking it against the checksum
 // that was made where the data entered Redoubt.
 func (b *rawBlock) entry(r index.Ref) ([]byte, error) {
@@ -112,7 +104,7 @@ func (r *Reader) loadBlockOf(ctx context.Context, sr index.Series, sg catalog.Se
 	if err != nil {
 		return nil, err
 	}
-	raw, err := inflate(ref, b, nil)
+	raw, err := ship.InflateBlock(ref, b, nil)
 	if errors.Is(err, redoubt.ErrCorrupt) {
 		raw, err = r.blockWithout(ctx, sr, &sg, ref, err)
 	}
@@ -129,7 +121,7 @@ func (r *Reader) blockWithout(ctx context.Context, sr index.Series, sg *catalog.
 		if err != nil {
 			continue
 		}
-		if raw, err := inflate(ref, b, nil); err == nil {
+		if raw, err := ship.InflateBlock(ref, b, nil); err == nil {
 			return raw, nil
 		}
 	}

@@ -142,7 +142,7 @@ func (r *Reader) fetchOf(ctx context.Context, st *stretch, use func(i int, b *ra
 			slab.Put(dst)
 			dst = slab.Get(int(ref.RawLen))
 		}
-		raw, err := inflate(ref, b.Data[ref.Off-off:][:ref.Len], dst)
+		raw, err := ship.InflateBlock(ref, b.Data[ref.Off-off:][:ref.Len], dst)
 		if errors.Is(err, redoubt.ErrCorrupt) {
 			raw, err = r.blockWithout(ctx, st.sr, &st.sg, ref, err)
 		}
