@@ -194,6 +194,7 @@ func (sp *steps) written(ctx context.Context, g catalog.Group) (done, error) {
 // second's worth of writes behind. While clients can write, the timeout counts from the proof's last
 // progress, because that reads all of a captured VM's disks.
 func (p *production) catchUp(ctx context.Context, timeout time.Duration) error {
+	p.proofAwaited.Store(true)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	timer := time.AfterFunc(timeout, cancel)

@@ -35,6 +35,7 @@ type production struct {
 	damaged atomic.Pointer[error] // how production differs from its stored history, if it does
 
 	allowUnreadable atomic.Bool // an operator has overridden checkRollback
+	proofAwaited    atomic.Bool // an operator has asked for reverse replication or a failback
 
 	ctx context.Context // ends with stop
 	end context.CancelFunc
@@ -53,6 +54,7 @@ func (p *production) ship() {
 		s := ship.NewSender(ship.SenderOptions{
 			Journal: p.journal, Cursor: storeCursor, Current: p.disks, Recent: p.disks, SkipCopies: true,
 			Hello: func() ship.Hello { return p.hello(false) },
+			Codec: ship.CodecS2, // within a site, a slow stream means busy nodes, and zstd would add to their work
 			Dial:  p.node.o.DialTarget, Addrs: p.targets, Logger: p.log, Now: p.node.o.Now,
 		})
 		p.sender.Store(s)

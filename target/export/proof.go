@@ -139,13 +139,13 @@ func (r *reverse) keepProven() {
 // prove runs both comparisons once and records the result. It returns nil without a proof if it
 // had to repair something.
 func (r *reverse) prove() error {
-	pr := &r.prover
+	pr, progress := &r.prover, r.paceProof()
 	pr.mu.Lock()
 	lapses, failedBefore := pr.lapses, pr.proof.Err != nil
 	pr.mu.Unlock()
-	equal, err := false, r.p.compareWithHistory(r.ctx, compare.Options{Progress: r.proofProgress})
+	equal, err := false, r.p.compareWithHistory(r.ctx, compare.Options{Progress: progress})
 	if err == nil {
-		equal, err = r.compareWithOldPrimary()
+		equal, err = r.compareWithOldPrimary(progress)
 	}
 	if err != nil && r.ctx.Err() == nil && !failedBefore {
 		r.p.log.Warn("cannot verify yet that the host's disks match the production disks", "err", err, "hint", redoubt.Hint(err))
@@ -159,18 +159,31 @@ func (r *reverse) prove() error {
 	return err
 }
 
-func (r *reverse) proofProgress(done, all uint64) {
-	r.prover.change(func(pr *Proof) { pr.Done, pr.All = done, all })
+// paceProof waits until a proof may begin. It returns the function that records its progress and
+// pauses it. Disks that are compared in a single step are not worth a pause.
+func (r *reverse) paceProof() func(done, all uint64) {
+	var size uint64
+	for _, d := range r.p.Disks {
+		size += d.Size
+	}
+	pacer := &proofPacer{requests: r.p.requests, urgent: func() bool {
+		return size <= compare.WindowChunks*compare.ChunkSize || r.p.proofAwaited.Load()
+	}}
+	pacer.begin(r.ctx)
+	return func(done, all uint64) {
+		r.prover.change(func(pr *Proof) { pr.Done, pr.All = done, all })
+		pacer.step(r.ctx)
+	}
 }
 
-func (r *reverse) compareWithOldPrimary() (equal bool, err error) {
+func (r *reverse) compareWithOldPrimary(progress func(done, all uint64)) (equal bool, err error) {
 	c, err := r.connectToCompare(r.ctx)
 	if err != nil {
 		return false, err
 	}
 	defer c.Close()
 	var differing []compare.DiskExtent
-	found, err := r.p.verify(r.ctx, c, compare.Options{Progress: r.proofProgress,
+	found, err := r.p.verify(r.ctx, c, compare.Options{Progress: progress,
 		OnDiffer: func(x compare.DiskExtent) { differing = compare.AppendExtent(differing, x, compare.MaxSaved) }})
 	if err != nil {
 		return false, err

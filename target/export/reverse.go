@@ -60,8 +60,16 @@ type Resync struct {
 }
 
 // Reverse begins reverse replication to the group's source and returns once
-// the old primary has answered and what differs is known.
+// the old primary has answered and what differs is known. The comparison that follows
+// no longer gives way to clients.
 func (fb *failbacks) Reverse(ctx context.Context, id redoubt.GroupID) (Resync, error) {
+	if p, err := fb.registry.production(id); err == nil {
+		p.proofAwaited.Store(true)
+	}
+	return fb.beginReverse(ctx, id)
+}
+
+func (fb *failbacks) beginReverse(ctx context.Context, id redoubt.GroupID) (Resync, error) {
 	// The override comes before the lock, which a job holds while checkRollback refuses its stream.
 	if p, err := fb.registry.production(id); err == nil && unreadableAllowed(ctx) {
 		if g, _ := fb.o.Node.Catalog().Group(id); g.State == catalog.StateReverseReplicating {
@@ -139,7 +147,7 @@ func (fb *failbacks) reverseIfReachable(p *production, addr string) {
 	if _, err := p.askSource(ctx, addr); err != nil {
 		return // asked again at the next tick
 	}
-	if _, err := fb.Reverse(By(ctx, "the planned failover"), p.Group); err != nil && ctx.Err() == nil {
+	if _, err := fb.beginReverse(By(ctx, "the planned failover"), p.Group); err != nil && ctx.Err() == nil {
 		fb.o.Logger.Warn("cannot start reverse replication automatically", "group", string(p.Group), "err", err, "hint", redoubt.Hint(err))
 	}
 }
