@@ -2,9 +2,15 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"path/filepath"
 	"regexp"
 	"slices"
+	"syscall"
+
+	"github.com/redoubt-dr/redoubt/bench/rig"
+	"github.com/redoubt-dr/redoubt/demo/site"
 )
 
 // This file has the sections that run fio.
@@ -52,7 +58,32 @@ func measureUnhydrated(ctx context.Context, o options, r *results) error {
 	if err := p.failOver(ctx, o); err != nil {
 		return err
 	}
+	if err := p.awaitSteadyState(ctx); err != nil {
+		return err
+	}
 	return r.runJobs(ctx, o, append(rivalsNamed(o, nbdkit), p.rival()), goals{singleRead: 0.3, randomRead: 0.4, seqRead: 0.6})
+}
+
+// measureFirstReads needs a new site for each round, because reading hydrates the disk and fills the nodes' caches.
+func measureFirstReads(ctx context.Context, o options, r *results) error {
+	r.Conditions = fmt.Sprintf("The first %d s after %s, on a disk of %s that had only its first copy. Each round has a new site.", o.seconds, o.failoverText(), size(o.size))
+	o.seconds *= 2 // runJobs halves it
+	image := filepath.Join(o.dir, "protected")
+	if err := rig.RandomImage(image, o.size); err != nil {
+		return err
+	}
+	failedOver := rival{product, func(ctx context.Context, _ job) (*target, error) {
+		p, err := protect(ctx, o, image, site.Options{})
+		if err != nil {
+			return nil, err
+		}
+		syscall.Sync()
+		if err := p.failOver(ctx, o); err != nil {
+			return nil, errors.Join(err, p.remove())
+		}
+		return &target{engine: nbdEngine(p.disk.Socket, p.disk.Export), stop: p.remove}, nil
+	}}
+	return r.runJobs(ctx, o, append(rivalsNamed(o, nbdkit), failedOver), goals{singleRead: 0.3})
 }
 
 func measureFailover(ctx context.Context, o options, r *results) error {
@@ -70,17 +101,20 @@ func measureFailover(ctx context.Context, o options, r *results) error {
 	if _, err := measure(ctx, whole, load{job: readAll}, &target{engine: nbdEngine(p.disk.Socket, p.disk.Export)}); err != nil {
 		return err
 	}
+	if err := p.awaitSteadyState(ctx); err != nil {
+		return err
+	}
 	hydrated, err := p.hydrated(ctx)
 	if err != nil {
 		return err
 	}
-	r.Conditions = fmt.Sprintf("A disk of %s, read once after %s. When the rounds began, %.0f %% of it was hydrated. Sequential writes cover %s once.",
+	r.Conditions = fmt.Sprintf("A disk of %s, read once after %s. When the rounds began, %.0f %% of it was hydrated. Sequential writes cover %s once. Flushes are stored on the site.",
 		size(o.size), o.failoverText(), hydrated, size(o.long))
 	rivals := append(rivalsNamed(o, nbdkit), p.rival())
 	if err := r.runJobs(ctx, o, rivals, goals{singleRead: 1, randomRead: 1, seqRead: 1}); err != nil {
 		return err
 	}
-	return r.runJobs(ctx, o, rivals, goals{randomWrite: 0.6, seqWrite: 0.6})
+	return r.runJobs(ctx, o, rivals, goals{flushedWrite: 0.4, randomWrite: 0.6, seqWrite: 0.5})
 }
 
 func measureUnreplicated(ctx context.Context, o options, r *results) error {

@@ -39,7 +39,7 @@ func parse(args []string) (options, error) {
 	var quick bool
 	var only, match, names string
 	fs := flag.NewFlagSet("bench", flag.ContinueOnError)
-	fs.StringVar(&names, "sections", "", "comma-separated sections to run, out of "+sectionNames()+" (default: all but matrix)")
+	fs.StringVar(&names, "sections", "", "comma-separated sections to run, out of "+sectionNames()+" (default: all but unreplicated and matrix)")
 	fs.BoolVar(&o.unplanned, "unplanned", false, "kill the source and use an unplanned failover, instead of a planned one")
 	fs.IntVar(&o.groups, "groups", 1000, "number of groups in the section groups")
 	fs.IntVar(&o.pgbenchSeconds, "pgbench-seconds", 60, "length of pgbench's run after the failover; its other runs take a twentieth")
@@ -48,7 +48,7 @@ func parse(args []string) (options, error) {
 	fs.StringVar(&o.journalDir, "journal-dir", "", "folder on a second disk for redoubt's journal (default: beside the image, the hard case)")
 	fs.StringVar(&o.jobs, "jobs", "bench/jobs", "folder of fio job files")
 	fs.StringVar(&o.results, "results", "bench/results", "folder for the results")
-	fs.IntVar(&o.rounds, "rounds", 5, "rounds; rivals take turns in each")
+	fs.IntVar(&o.rounds, "rounds", 5, "rounds; rivals take turns in each (3 in a run of all default sections)")
 	fs.IntVar(&o.seconds, "seconds", 2, "length of one measurement (matrix: 3)")
 	fs.IntVar(&o.rpoSeconds, "rpo-seconds", 2, "length of a run at half rate, which measures the lag (matrix: 15)")
 	fs.Int64Var(&o.size, "mib", defaultMiB, "size of the disk in MiB (matrix: 512)")
@@ -56,7 +56,7 @@ func parse(args []string) (options, error) {
 	fs.Int64Var(&o.vast, "vast-mib", 0, "size in MiB of the disk that the sustained rows write once (default: twice the long one)")
 	fs.StringVar(&o.with, "with", "", "redoubt of this revision of git as a further rival")
 	fs.BoolVar(&o.cold, "cold", false, "each measurement begins with none of its image in the page cache, instead of all")
-	fs.BoolVar(&quick, "quick", false, "3 shorter rounds on smaller disks, without the section unreplicated")
+	fs.BoolVar(&quick, "quick", false, "3 shorter rounds on smaller disks")
 	fs.StringVar(&only, "only", "", "only rivals whose name matches this expression")
 	fs.StringVar(&match, "match", "", "only jobs whose name matches this expression")
 	fs.BoolVar(&o.replicate, "replicate", false, "measure with replication to three targets on this machine, and the RPO")
@@ -74,7 +74,7 @@ func parse(args []string) (options, error) {
 		}
 		names = sectionMatrix
 	}
-	if err := o.selectSections(names, quick); err != nil {
+	if err := o.selectSections(names); err != nil {
 		return o, err
 	}
 	o.presets(given, quick, names == sectionMatrix)
@@ -96,10 +96,10 @@ func sectionNames() string {
 	return strings.Join(names, ",")
 }
 
-func (o *options) selectSections(names string, quick bool) error {
+func (o *options) selectSections(names string) error {
 	if names == "" {
 		o.sections = slices.DeleteFunc(slices.Clone(sections), func(s section) bool {
-			return s.name == sectionMatrix || quick && s.name == sectionUnreplicated
+			return s.name == sectionMatrix || s.name == sectionUnreplicated
 		})
 		return nil
 	}
@@ -118,7 +118,7 @@ func (o *options) selectSections(names string, quick bool) error {
 
 // presets sets the defaults that depend on other flags.
 func (o *options) presets(given map[string]bool, quick, matrix bool) {
-	if quick {
+	if whole := !matrix && !given["sections"]; quick || whole {
 		preset(given, "rounds", &o.rounds, 3)
 	}
 	if matrix {

@@ -7,9 +7,9 @@ import (
 )
 
 func TestFlagsSelectSectionsAndDefaults(t *testing.T) {
-	const standard = "replicated unhydrated failover pgbench copy link idle groups"
+	const standard = "replicated unhydrated first failover pgbench copy link idle groups"
 	for args, want := range map[string]string{
-		"":                    standard + " unreplicated: 5 x 2 s, 1 GiB, long 512 MiB",
+		"":                    standard + ": 3 x 2 s, 1 GiB, long 512 MiB",
 		"-quick -seconds 7":   standard + ": 3 x 7 s, 256 MiB, long 128 MiB",
 		"-sections idle,copy": "idle copy: 5 x 2 s, 1 GiB, long 512 MiB",
 		"-sections matrix":    "matrix: 5 x 3 s, 512 MiB, long 4 GiB",

@@ -22,14 +22,16 @@ const groupName, diskName = "bench", "disk"
 // protected is a source with a protected disk, and three nodes.
 type protected struct {
 	*site.Site
-	server *site.Node    // serves the disk: the source, or a node after a failover
-	disk   *adminv1.Disk // as the server reports it
+	server  *site.Node    // serves the disk: the source, or a node after a failover
+	disk    *adminv1.Disk // as the server reports it
+	reverse bool          // the server replicates back to the source
 }
 
 // newProtected prepares a site for an image, with default settings except for those
 // in so. It starts nothing.
 func newProtected(ctx context.Context, o options, image string, so site.Options) (*protected, error) {
 	so.BinDir, so.Group, so.Disks = o.bin, groupName, []site.Disk{{Name: diskName, Path: image}}
+	so.SiteFlush = true                // as at a new site
 	so.Dir = filepath.Join(o.dir, "s") // a section has one site at a time
 	if err := errors.Join(os.Mkdir(so.Dir, 0o700), site.Reuse(image)); err != nil {
 		return nil, err
@@ -57,7 +59,10 @@ func protect(ctx context.Context, o options, image string, so site.Options, node
 			return nil, err
 		}
 	}
-	if err := p.start(ctx, true); err != nil {
+	if err = p.start(ctx, true); err == nil {
+		err = p.checkEncryption(ctx)
+	}
+	if err != nil {
 		p.Close()
 		return nil, err
 	}
@@ -106,7 +111,7 @@ func (p *protected) findDisk(ctx context.Context) error {
 // failOver moves the disk to the first node and commits the failover. After a planned
 // failover the source keeps running, and receives the writes by reverse replication.
 func (p *protected) failOver(ctx context.Context, o options) error {
-	p.server = p.Targets[0]
+	p.server, p.reverse = p.Targets[0], !o.unplanned
 	if o.unplanned {
 		p.Source.Kill()
 	}
@@ -117,6 +122,43 @@ func (p *protected) failOver(ctx context.Context, o options) error {
 		return err
 	}
 	return p.findDisk(ctx)
+}
+
+func (p *protected) checkEncryption(ctx context.Context) error {
+	var keys adminv1.GetKeysResponse
+	err := p.Call(ctx, p.Targets[0], &keys, "key", "status")
+	if err == nil && !keys.Encrypt {
+		err = errors.New("the site does not encrypt its data")
+	}
+	return err
+}
+
+// checkSiteFlush fails if the disk is failed over, and a flush would not survive its server.
+func (p *protected) checkSiteFlush(ctx context.Context) error {
+	if p.server == p.Source {
+		return nil
+	}
+	_, g, err := p.Status(ctx, p.server)
+	if err == nil && !flushesOnSite(g) {
+		err = fmt.Errorf("flushes are not stored on the site: %v", g.GetProduction())
+	}
+	return err
+}
+
+func flushesOnSite(g *adminv1.Group) bool {
+	return g.GetProduction().GetFlush() == "site" && g.GetProduction().GetStandby() != ""
+}
+
+// awaitSteadyState waits for a standby, and for the end of the comparison that follows a planned
+// failover. That gives way only to Redoubt's clients, so it would run in the rivals' turns.
+func (p *protected) awaitSteadyState(ctx context.Context) error {
+	_, err := p.Wait(ctx, p.server, rig.Timeout, "a standby and the comparison of the sites", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
+		if !flushesOnSite(g) || p.reverse && !g.GetReverse().GetInSync() {
+			return fmt.Errorf("production: %v; comparison: %v", g.GetProduction(), g.GetReverse().GetProof())
+		}
+		return nil
+	})
+	return err
 }
 
 // hydrated returns the percentage of the disk that has been copied to its server.
@@ -133,7 +175,7 @@ func (p *protected) hydrated(ctx context.Context) (float64, error) {
 	return 0, nil
 }
 
-// drain waits until all writes are committed at the secondary site.
+// drain waits until all writes are committed at the secondary site, and have reached the source.
 func (p *protected) drain(ctx context.Context) error {
 	if p.server == p.Source {
 		_, err := rig.AwaitReplicated(ctx, p.Site)
@@ -142,6 +184,9 @@ func (p *protected) drain(ctx context.Context) error {
 	_, err := p.Wait(ctx, p.server, rig.Timeout, "the last writes to be committed", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
 		if g == nil || g.GetCommitted().GetLsn() < g.GetHead().GetLsn() {
 			return fmt.Errorf("committed %v of %v", g.GetCommitted(), g.GetHead())
+		}
+		if has := g.GetReverse().GetCommitted(); p.reverse && has.GetLsn() < g.GetHead().GetLsn() {
+			return fmt.Errorf("the source has %v of %v", has, g.GetHead())
 		}
 		return nil
 	})
@@ -173,14 +218,17 @@ func (p *protected) settle(ctx context.Context) error {
 
 // rival returns the running site as a rival that is not restarted between measurements.
 func (p *protected) rival() rival {
-	return rival{product, func(context.Context, job) (*target, error) {
+	return rival{product, func(ctx context.Context, _ job) (*target, error) {
+		if err := p.checkSiteFlush(ctx); err != nil {
+			return nil, err
+		}
 		syscall.Sync()
 		if p.server == p.Source { // like the rivals' images
 			if err := setCache(p.Disks[0].Path, false); err != nil {
 				return nil, err
 			}
 		}
-		return &target{engine: nbdEngine(p.disk.Socket, p.disk.Export), replicated: p, stop: func() error { return nil }}, nil
+		return &target{engine: nbdEngine(p.disk.Socket, p.disk.Export), replicated: p, stop: func() error { return p.checkSiteFlush(ctx) }}, nil
 	}}
 }
 

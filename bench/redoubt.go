@@ -50,7 +50,7 @@ func startRedoubt(ctx context.Context, o options, j job, replicate bool) (*targe
 		return os.RemoveAll(dir)
 	}
 	p, err := newProtected(ctx, o, img, site.Options{JournalMax: fmt.Sprintf("%dMiB", o.journalMax(j)>>20), JournalDir: journal,
-		Preallocate: true, Unencrypted: o.unencrypted, SiteFlush: true})
+		Preallocate: true, Unencrypted: o.unencrypted})
 	if err != nil {
 		return nil, errors.Join(err, clean())
 	}

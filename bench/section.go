@@ -26,6 +26,7 @@ const (
 var sections = []section{
 	{"replicated", "With replication on", measureReplicated},
 	{"unhydrated", "After a failover, nothing local yet", measureUnhydrated},
+	{"first", "Right after a failover, with default settings", measureFirstReads},
 	{"failover", "After a failover, with default settings", measureFailover},
 	{"pgbench", "PostgreSQL", measurePgbench},
 	{"copy", "First copy", measureFirstCopy},

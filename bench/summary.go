@@ -1,0 +1,32 @@
+package main
+
+import "slices"
+
+// mainTargets are the rows that a report repeats at its top.
+var mainTargets = []struct{ section, job, name string }{
+	{"failover", seqWrite, "After a failover: 128 KiB sequential write"},
+	{"failover", randomWrite, "After a failover: 4 KiB random write, depth 16"},
+	{"first", singleRead, "After a failover: first random reads, depth 1"},
+	{"unhydrated", seqRead, "Nothing local: sequential read"},
+	{"failover", flushedWrite, "Flushed 4 KiB writes, stored on the site"},
+	{"replicated", seqWrite, "Host with replication on: 128 KiB sequential write"},
+}
+
+// summary returns the table of those main targets whose jobs have run.
+func (rep *report) summary() string {
+	var all results
+	for _, t := range mainTargets {
+		for _, r := range rep.Sections {
+			if i := slices.IndexFunc(r.jobs, func(j job) bool { return j.name == t.job }); i >= 0 && r.Name == t.section {
+				w := all.addRow(*r.jobRows(r.jobs[i])[0]) // the first row has the target
+				if w.Name = t.name; r.Incomplete != "" {
+					w.Invalid = "the section failed"
+				}
+			}
+		}
+	}
+	if len(all.Rows) == 0 {
+		return ""
+	}
+	return "## Main targets\n\n" + all.table() + "\n"
+}
