@@ -43,9 +43,27 @@ func (s *site) expectedAfterMove(from *history, g *adminv1.Group) (want []conten
 	return from.sinceFlush, m.doubt, "before the takeover " + from.host + " had flushed"
 }
 
+// writtenTo returns the history that a request to h has just changed. A node that has learnt of a move
+// in the meantime has forwarded the request.
+func (s *site) writtenTo(h *host) *history {
+	own := s.model.current(h.name)
+	for {
+		next := s.model.successor(own)
+		if next == nil || s.refresh(h).GetEpoch() < next.epoch {
+			return own
+		}
+		own = next
+	}
+}
+
+// successor returns the history that continues h on another node, or nil.
+func (m *model) successor(h *history) *history {
+	return m.newest(func(o *history) bool { return o.continues == h })
+}
+
 // checkAcknowledged follows a write that was acknowledged in h. No other node may have continued h by then.
 func (m *model) checkAcknowledged(h *history) {
-	if next := m.newest(func(o *history) bool { return o.continues == h }); next != nil && !m.secondaryRestored {
+	if next := m.successor(h); next != nil && !m.secondaryRestored {
 		fail("two writers", "%s acknowledged a write in epoch %d, although %s serves epoch %d", h.host, h.epoch, next.host, next.epoch)
 	}
 }

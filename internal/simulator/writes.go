@@ -52,7 +52,7 @@ func (s *site) writeStamp(verb, name string, place int, next func() stamp) (ackn
 			return c.Write(w.stamp.block(), w.off, true)
 		})
 		s.logf("%s at %s: %s place %d, stamp %d, error %v", verb, h.name, name, w.off/placeSize, w.stamp, err)
-		s.model.wrote(s.model.current(h.name), w, err == nil)
+		s.model.wrote(s.writtenTo(h), w, err == nil)
 		acknowledged = acknowledged || err == nil
 	}
 	return acknowledged

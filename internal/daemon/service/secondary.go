@@ -86,7 +86,7 @@ func (s *secondary) group(g catalog.Group) *adminv1.Group {
 	for _, d := range g.Disks {
 		out.Disks = append(out.Disks, &adminv1.Disk{Id: uint32(d.ID), Name: d.Name, Size: d.Size})
 	}
-	if p, ok := s.target.Exports.Production(g.ID); ok {
+	if p, ok := s.target.Exports.Production(g.ID); ok && !movedSince(out, p.Instance.Epoch) {
 		out.Disks = exportDisks(p.Instance)
 		out.Head, out.HeadTime = admin.FromPosition(p.Head), admin.FromNanos(p.HeadTime)
 		out.Link = link(p.Sender)
