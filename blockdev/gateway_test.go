@@ -14,9 +14,11 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/simulator/memnet"
 )
 
 const movingSize = 8 << 20
@@ -281,6 +283,71 @@ func TestDelayedWriteDoesNotFollowItsRepetition(t *testing.T) {
 	if got := d.content()[:7]; string(got) != "current" {
 		t.Errorf("the disk has %q", got)
 	}
+}
+
+func TestRestartedGatewayEndsItsOldConnections(t *testing.T) {
+	d := newMovingDisk(t)
+	var conns []net.Conn
+	for i, id := range []string{"before", "after"} {
+		nc, _, err := d.nodes["b"].connect(t.Context(), "a", peerRequest{Op: opForward, Epoch: 1, terms: terms{Export: "d1", Era: d.era, Gateway: id, Client: uint64(i)}})
+		d.check(err)
+		t.Cleanup(func() { nc.Close() })
+		conns = append(conns, nc)
+	}
+	_, _ = conns[0].Write(header(0, cmdFlush, 1, 0, 0))
+	if n, _ := conns[0].Read(make([]byte, 1)); n > 0 {
+		t.Error("the old connection is still served")
+	}
+}
+
+// TestGatewayWaitsOutAPartition uses the simulator's network and clock.
+func TestGatewayWaitsOutAPartition(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d, network := &movingDisk{T: t, nodes: map[redoubt.NodeID]*gatewayNode{}, era: "one"}, memnet.New()
+		for _, name := range nodeNames {
+			port := network.Attach(string(name))
+			g := NewGateway(GatewayOptions{Dial: func(ctx context.Context, to redoubt.NodeID) (net.Conn, error) { return port.Dial(ctx, string(to)+":1") }}, Route{})
+			d.nodes[name] = &gatewayNode{Gateway: g}
+			peers, err := port.Listen(string(name) + ":1")
+			d.check(err)
+			clients, err := port.Listen("/" + string(name))
+			d.check(err)
+			go func() { _ = g.Serve(clients) }()
+			go func() {
+				for nc, err := peers.Accept(); err == nil; nc, err = peers.Accept() {
+					go ServeGatewayPeer(t.Context(), nc, "a", func(string) *Gateway { return g })
+				}
+			}()
+			t.Cleanup(func() {
+				d.check(peers.Close())
+				d.check(g.Close())
+			})
+		}
+		d.open("a", nil)
+		defer d.closeServer()
+		connect := func() (*client, error) {
+			nc, err := network.Attach("a").Dial(t.Context(), "/a")
+			d.check(err)
+			_, err = negotiate(nc, "d1")
+			return &client{t: t, nc: nc}, err
+		}
+		c, err := connect()
+		d.check(err)
+		c.do(0, cmdWrite, 0, 3, []byte("one"))
+		network.Cut("a", "b")
+		d.move("b")
+		c.send(header(0, cmdWrite, 1, 3, 3), []byte("two"))
+		if _, err := connect(); err == nil {
+			t.Error("a new client is accepted although the disks are unreachable")
+		}
+		time.Sleep(10 * time.Minute)
+		network.Heal()
+		c.answer(0)
+		d.move("a")
+		if _, got := c.do(0, cmdRead, 0, 6, nil); string(got) != "onetwo" {
+			t.Errorf("the disk has %q", got)
+		}
+	})
 }
 
 func TestTakeoverDisconnectsWithoutAnyServer(t *testing.T) {

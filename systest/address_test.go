@@ -66,6 +66,10 @@ func TestClientsFollowProduction(t *testing.T) {
 	defer stop.Store(true)
 	for i, n := range nodes {
 		idle = append(idle, b.qemuIO(b.addressOn(n, "b")))
+		// Without --device, the command fails after it has found the disk, and before it uses the kernel.
+		if err := b.site.Call(b.ctx, n, nil, "disk", "attach", groupName, "a", "--export", "failover", "--reconnect"); err == nil || !strings.Contains(err.Error(), "specify the NBD device") {
+			t.Errorf("disk attach on %s: %v", n.Name, err)
+		}
 		uri := b.addressOn(n, "a").Uri
 		load.Go(func() {
 			for seed := 1; !stop.Load() && !t.Failed(); seed++ {

@@ -38,6 +38,14 @@ func (c *Catalog) Index() uint64 {
 	return c.s.index
 }
 
+// WriterRevision rises whenever a group is added or removed, or changes its epoch or writer. It is
+// cheap to ask, and differs between nodes.
+func (c *Catalog) WriterRevision() uint64 {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	return c.s.writers
+}
+
 // Group returns the group with this ID.
 func (c *Catalog) Group(id redoubt.GroupID) (Group, bool) {
 	c.mu.RLock()

@@ -49,6 +49,7 @@ func (c ForgetGroup) apply(s *state) (any, error) {
 	delete(s.sectors, g.ID)
 	s.forgetPast(g.ID)
 	delete(s.groups, g.ID)
+	s.writers++
 	s.forgotten[g.UUID] = g.Epoch
 	return nil, nil
 }

@@ -45,6 +45,7 @@ func (m *StateMachine) Restore(r io.Reader) error {
 	}
 	m.catalog.mu.Lock()
 	defer m.catalog.mu.Unlock()
+	s.writers = m.catalog.s.writers + 1
 	m.catalog.s = s
 	m.catalog.notify()
 	return nil

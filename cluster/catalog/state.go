@@ -15,6 +15,7 @@ import (
 type state struct {
 	index   uint64 // of the last Raft entry that was applied
 	gen     uint64 // rises with every snapshot; see history
+	writers uint64 // see WriterRevision; not stored
 	cluster string // who the cluster is; see NameCluster
 	nodes   map[redoubt.NodeID]NodeInfo
 	groups  map[redoubt.GroupID]*Group
@@ -106,6 +107,9 @@ func (s *state) groupAt(op string, id redoubt.GroupID, e redoubt.Epoch) (*Group,
 }
 
 func (s *state) put(g *Group) Group {
+	if old := s.groups[g.ID]; old == nil || old.Epoch != g.Epoch || old.Writer != g.Writer {
+		s.writers++
+	}
 	s.groups[g.ID] = g
 	return *g
 }

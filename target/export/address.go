@@ -63,17 +63,23 @@ func (ad *addresses) withdraw(in *Instance) {
 	_ = ad.reroute(in.Group) // followCatalog reports a socket that cannot be opened.
 }
 
-// followCatalog updates the addresses after each change of the catalog, until the manager is closed.
+// followCatalog updates the addresses whenever a group changes its writer, until the manager is closed.
 func (ad *addresses) followCatalog() {
-	for ad.ctx.Err() == nil {
-		changed := ad.o.Node.Catalog().Changed()
-		var retry <-chan time.Time
-		if !ad.rerouteAll() {
-			retry = time.After(time.Second)
+	var seen uint64
+	var retry <-chan time.Time
+	for due := true; ad.ctx.Err() == nil; {
+		c := ad.o.Node.Catalog()
+		changed := c.Changed()
+		if revision := c.WriterRevision(); due || revision != seen {
+			seen, due = revision, false
+			if !ad.rerouteAll() {
+				retry = time.After(time.Second)
+			}
 		}
 		select {
 		case <-changed:
 		case <-retry:
+			due = true
 		case <-ad.ctx.Done():
 		}
 	}
@@ -122,7 +128,7 @@ func (ad *addresses) reroute(id redoubt.GroupID) error {
 	if a == nil && route.Server == nil && route.Node == "" {
 		return nil // There is no socket until the disks have been opened.
 	}
-	if a == nil || a.epoch != g.Epoch { // Most changes of the catalog need no look at the document.
+	if a == nil || a.epoch != g.Epoch {
 		route.Since = generationStart(ServingOf(ad.o.Node.Catalog(), g), g.Epoch)
 	}
 	if a == nil {
