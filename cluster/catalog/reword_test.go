@@ -81,7 +81,7 @@ func TestEachRewordingMatchesAStringOfTheSource(t *testing.T) {
 
 // Reworded text in an outcome would make the catalogs of different versions differ.
 func TestOnlyEntryPointsReword(t *testing.T) {
-	entryPoints := []string{"DecodeOutcome", "Validate", "Permits", "Instead", "Erasable", "Vacant", "ShownJobNote"}
+	entryPoints := []string{"DecodeOutcome", "Validate", "Permits", "PermitsProductionMove", "Instead", "Erasable", "Vacant", "ShownJobNote"}
 	inspectSource(t, func(n ast.Node) {
 		fn, ok := n.(*ast.FuncDecl)
 		if !ok || slices.Contains(entryPoints, fn.Name.Name) || fn.Name.Name == "Propose" {

@@ -96,7 +96,7 @@ func (a *app) attachPersistent(c *cobra.Command, got attached) error {
 		return err
 	}
 	argv := []string{self, "--socket", socket, "disk", "attach", "--keep"}
-	if c.Flags().Changed("export") {
+	if production := got.lastingID != got.Export; production || c.Flags().Changed("export") {
 		argv = append(argv, "--export="+got.lastingID)
 	}
 	for _, name := range []string{"device", "io-timeout", "dead-timeout", "block-size", "connections"} {
@@ -186,23 +186,28 @@ func lastingID(x *adminv1.Export) string {
 }
 
 // findDisk returns the one export of group that serves disk; with several, the
-// operator has to say which.
+// operator has to say which. Production disks on another node count only if this node has no such export.
 func (a *app) findDisk(ctx context.Context, group, disk, export string) (*adminv1.Export, *adminv1.Disk, error) {
 	fail := func(err error, hint string) (*adminv1.Export, *adminv1.Disk, error) {
 		return nil, nil, &redoubt.Error{Op: "find disk", Object: group + "/" + disk, Err: err, Hint: hint}
 	}
-	r, err := ask(ctx, a, (*admin.Client).ListExports, &adminv1.ListExportsRequest{Group: group, Forwarded: true})
-	if err != nil {
-		return nil, nil, err
-	}
 	var x *adminv1.Export
 	var d *adminv1.Disk
 	var ids []string
-	for _, e := range r.Exports {
-		for _, ed := range e.Disks {
-			if e.Group == group && ed.Name == disk && slices.Contains([]string{"", e.Id, lastingID(e)}, export) {
-				x, d, ids = e, ed, append(ids, e.Id)
+	for _, forwarded := range []bool{false, true} {
+		r, err := ask(ctx, a, (*admin.Client).ListExports, &adminv1.ListExportsRequest{Group: group, Forwarded: forwarded})
+		if err != nil {
+			return nil, nil, err
+		}
+		for _, e := range r.Exports {
+			for _, ed := range e.Disks {
+				if e.Group == group && ed.Name == disk && slices.Contains([]string{"", e.Id, lastingID(e)}, export) {
+					x, d, ids = e, ed, append(ids, e.Id)
+				}
 			}
+		}
+		if len(ids) > 0 {
+			break
 		}
 	}
 	switch {
