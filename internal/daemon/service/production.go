@@ -80,10 +80,10 @@ func (s *secondary) productionStatus(g catalog.Group) *adminv1.Production {
 	return p
 }
 
-// movedSince reports whether the production of epoch e now continues in a later one. The old node
+// movedSince reports whether a node serves the production disks in a later epoch than e. The old node
 // keeps its instance open for a moment, but only forwards requests.
 func movedSince(g *adminv1.Group, e redoubt.Epoch) bool {
-	return g.Production != nil && g.GetPromotion().GetEpoch() <= uint64(e) && uint64(e) < g.Epoch
+	return g.Production != nil && uint64(e) < g.Epoch
 }
 
 // standbyGrace is how long newly opened production disks may lack a standby.
