@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -20,23 +21,23 @@ import (
 // runnerBed is a hypervisorBed whose failovers are looked at.
 type runnerBed struct{ *hypervisorBed }
 
-// enrolledWithRunner founds a site by tokens. Its host t4, on kvm, is a runner and no node.
-func enrolledWithRunner(t *testing.T) (b runnerBed, kvm *virt.Host) {
+// enrolledWithRunner founds a site by tokens. The host after its nodes, on kvm, is a runner and no node.
+func enrolledWithRunner(t *testing.T, nodes int) (b runnerBed, kvm *virt.Host) {
 	b = runnerBed{&hypervisorBed{bed: &bed{T: t, ctx: t.Context()}, home: virt.NewHost(t), away: virt.NewHost(t)}}
 	kvm = virt.NewHost(t)
 	b.dir = filepath.Join(kvm.Dir, "st")
 	b.must(os.Mkdir(b.dir, 0o755))
 	var err error
-	b.site, err = site.New(b.ctx, site.Options{BinDir: binDir, Dir: b.dir, Group: vmName, Targets: 4,
-		Hosts: []site.Host{{In: b.home.In()}, {In: b.away.In()}, {}, {}, {In: kvm.In()}}})
+	b.site, err = site.New(b.ctx, site.Options{BinDir: binDir, Dir: b.dir, Group: vmName, Targets: nodes + 1,
+		Hosts: slices.Concat([]site.Host{{In: b.home.In()}, {In: b.away.In()}}, make([]site.Host, nodes-1), []site.Host{{In: kvm.In()}})})
 	b.must(err)
 	t.Cleanup(b.end)
 	for _, n := range b.site.Nodes() {
 		b.must(errors.Join(os.RemoveAll(filepath.Join(n.Dir, "id")), os.Remove(n.Config()), os.Chmod(n.Dir, 0o755)))
 	}
-	hosts := append(b.site.Targets[1:4:4], b.site.Source)
+	hosts := append(slices.Clone(b.site.Targets[1:]), b.site.Source)
 	b.enrol(b.site.Targets[0], "site", "init")
-	for i, role := range []string{"target", "target", "runner", "source"} {
+	for i, role := range append(slices.Repeat([]string{"target"}, nodes-1), "runner", "source") {
 		b.enrol(hosts[i], "join", b.token(b.site.Targets[0], "--role", role, "--approved"))
 	}
 	return b, kvm
@@ -60,7 +61,7 @@ func (b runnerBed) prints(line string, texts ...string) {
 func (b runnerBed) placed(runner, state, problem string) (p *adminv1.Placement) {
 	b.Helper()
 	b.away.Until("a machine that is "+state, func() error {
-		_, g, err := b.site.Status(b.ctx, b.site.Targets[0])
+		_, g, err := b.site.Status(b.ctx, b.site.Targets[max(0, slices.IndexFunc(b.site.Targets, (*site.Node).Alive))])
 		for _, p = range g.GetPlacements() {
 			if p.Runner == runner && p.State == state && strings.Contains(p.Problem, problem) {
 				return nil
@@ -110,7 +111,8 @@ func (b runnerBed) getsDisks(as, at *site.Node, id string) bool {
 
 // A machine without a guest goes through what can happen to it at the secondary.
 func TestMachineAtRunners(t *testing.T) {
-	b, kvm := enrolledWithRunner(t)
+	b, kvm := enrolledWithRunner(t, 3)
+	b.withoutTakeovers(b.site.Targets[0])
 	t1, t2, t4 := b.site.Targets[0], b.site.Targets[1], b.site.Targets[3]
 	// The hook copies the variables that the VM starts with, before its firmware can change them.
 	hook, homeVars := b.home.Path("/etc/libvirt/hooks/qemu"), filepath.Join(b.home.Dir, vmName+".vars")

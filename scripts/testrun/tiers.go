@@ -293,7 +293,7 @@ var tiers = []*group{
 	// How the site chooses and instructs runners.
 	{
 		tier:  platform,
-		tests: map[string]string{"systest": `TestMachineAtRunners`},
+		tests: map[string]string{"systest": `TestMachineAtRunners TestGuestFollowsItsProductionDisks`},
 		code:  withLibvirt("internal/vm/dispatch/", "internal/vm/runner/", "internal/daemon/runner.go", "internal/daemon/service/runners.go"),
 	},
 	// Snapshot capture of a guest that keeps its own disks.
