@@ -108,7 +108,7 @@ func (h *assessment) writer(down string) {
 	switch {
 	case p.GetStandby() == "":
 	case p.TakeoverError == "":
-		r = health.WriterDownWithStandby.For(h.id(), down)
+		r = health.WriterDownWithStandby.New(down)
 	default:
 		r.Text += "; standby " + p.Standby + " cannot take over: " + p.TakeoverError
 	}

@@ -96,7 +96,7 @@ func missingStandby(g *adminv1.Group) []health.Reason {
 	if p.GetFlush() != policy.FlushSite || p.Standby != "" || open < standbyGrace {
 		return nil
 	}
-	return []health.Reason{health.NoStandby.For(redoubt.GroupID(g.Id), p.Node)}
+	return []health.Reason{health.NoStandby.New(p.Node)}
 }
 
 // servingIn is like export.ServingOf for an earlier epoch. Only the last production that had a standby

@@ -141,7 +141,7 @@ func (s *secondary) notePlacements(g *adminv1.Group) {
 // lostRunner warns for an hour after a VM was taken from a runner that did not respond.
 func (s *secondary) lostRunner(id redoubt.GroupID) []health.Reason {
 	if p := s.target.Dispatcher.Placement(id, ""); p != nil && p.LostRunner != "" && time.Since(p.LostAt) < time.Hour {
-		return []health.Reason{health.RunnerLost.For(id, p.LostRunner)}
+		return []health.Reason{health.RunnerLost.New(p.LostRunner)}
 	}
 	return nil
 }
