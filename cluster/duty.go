@@ -122,13 +122,16 @@ func assignOwners(groups []catalog.Group, may, lost map[redoubt.NodeID]bool, gen
 			changes = append(changes, catalog.SetOwner{Group: g.ID, Node: to, Term: g.OwnerTerm})
 		}
 	}
-	from, to := slices.MaxFunc(ids, byLoad), slices.MinFunc(ids, byLoad)
-	if len(changes) > 0 || !gentle || load[from]-load[to] < 2 {
+	if len(changes) > 0 || !gentle {
 		return changes
 	}
-	i := slices.IndexFunc(groups, func(g catalog.Group) bool { return g.Owner == from && g.Writer != catalog.TargetWriter(from) })
-	if i < 0 {
-		return nil
+	to := slices.MinFunc(ids, byLoad)
+	slices.SortStableFunc(ids, func(a, b redoubt.NodeID) int { return byLoad(b, a) })
+	for _, from := range ids {
+		movable := func(g catalog.Group) bool { return g.Owner == from && g.Writer != catalog.TargetWriter(from) }
+		if i := slices.IndexFunc(groups, movable); i >= 0 && load[from]-load[to] >= 2 {
+			return []catalog.SetOwner{{Group: groups[i].ID, Node: to, Term: groups[i].OwnerTerm}}
+		}
 	}
-	return []catalog.SetOwner{{Group: groups[i].ID, Node: to, Term: groups[i].OwnerTerm}}
+	return nil
 }

@@ -136,11 +136,15 @@ func TestChecksBeforeFailoverAndFailback(t *testing.T) {
 	})
 	do("plan", "cancel", "p/1")
 
-	t.Log("the node that serves production is draining")
+	t.Log("a drain of the serving node does not keep production from failing back")
 	do("node", "drain", prod.Name, "--no-wait")
 	wall.open.Store(true)
-	b.dryRun(other, "node failed", "failback", groupName)
-	b.refusal(other, "serves the production disks and is draining", "failback", groupName)
+	b.wait(other, "the drain to move production", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
+		if p := g.GetProduction(); p.GetFrom() != prod.Name || g.GetState() != "ReverseReplicating" {
+			return fmt.Errorf("%s, %v", g.GetState(), p)
+		}
+		return nil
+	})
 	do("node", "drain", prod.Name, "--cancel")
 	b.dryRun(other, "", "failback", groupName)
 	do("failback", groupName)

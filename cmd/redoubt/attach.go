@@ -149,6 +149,11 @@ func (a *app) chooseExport(c *cobra.Command, args []string, export string, o *bl
 	if err != nil {
 		return attached{}, err
 	}
+	if export == "" && x.Kind == "test" {
+		if _, _, err := a.findDisk(c.Context(), args[0], args[1], "failover"); err == nil {
+			a.warn([]string{"attaching the test failover " + x.Id + ", whose writes will be discarded; for the production disks, add --export failover"})
+		}
+	}
 	o.Socket, o.Export = d.Socket, d.Export
 	return attached{Group: x.Group, Disk: d.Name, Export: x.Id, Socket: d.Socket, Size: d.Size, lastingID: lastingID(x)}, nil
 }

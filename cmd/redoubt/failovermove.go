@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -48,7 +49,7 @@ func productionNotes(n *adminv1.NodeInfo, p *adminv1.Production) (out []string) 
 	default:
 		add("a flush stores writes only on %s, and no node takes over automatically (policy key %s)", p.Node, policy.KeyFlush)
 	}
-	if p.TakenOver {
+	if p.TakenOver && n.GetNow().AsTime().Sub(p.Moved.AsTime()) < 24*time.Hour {
 		add("%s took over from %s %s ago; clients from before then must be restarted, as after a power cut", p.Node, p.From, age(n.GetNow(), p.Moved))
 	}
 	if note := moveNote(p); note != "" {

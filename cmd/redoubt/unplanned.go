@@ -20,7 +20,7 @@ func unplannedCommand(a *app) *cobra.Command {
 		`Run it on a secondary node. It fences the host and opens a recovery point as the production disks. Writes that
 were not replicated are lost. Until you commit the failover, you can choose another point or cancel it.
 
-After the commit, use it again only if the node that serves the production disks is lost. Another node then
+After the commit, use it again only if the node that serves the production disks is lost and no standby takes over. Another node then
 opens the disks from the writes stored at the secondary site. This second failover needs no commit: it is final at once.`,
 		func(ctx context.Context, group string, at *adminv1.PointSpec) error {
 			if dryRun {

@@ -166,13 +166,13 @@ func (fo *failovers) checkCommit(ctx context.Context, g catalog.Group) error {
 }
 
 // checkRollback refuses to overwrite the host's disks while the production disks cannot be read. After
-// a planned failover the host has no writes to roll back.
+// a planned failover the host has no writes to roll back, unless production has changed its node since.
 func (p *production) checkRollback(ctx context.Context, quick bool) error {
 	c := p.node.o.Node.Catalog()
-	if p.allowUnreadable.Load() || c.PlannedEpoch(p.Group) == p.Epoch {
+	g, _ := c.Group(p.Group)
+	if p.allowUnreadable.Load() || c.PlannedEpoch(p.Group) == ServingOf(c, g).First {
 		return nil
 	}
-	g, _ := c.Group(p.Group)
 	if err := p.checkReadable(ctx, g, quick); err != nil {
 		return withAdvice("start reverse replication of group", p.Group, err,
 			"the host may have the only complete copy; to overwrite it anyway, first copy its images, then run redoubt reverse "+string(p.Group)+" --allow-unreadable")

@@ -99,6 +99,12 @@ func (t *tender) replaceRunner(ctx context.Context, p *Placement, fits []Fit) er
 // powerCycle restarts a VM whose disks may have lost writes that it had not flushed. The guest cannot
 // continue in any case, so a runner that has failed together with the node gets no time to return.
 func (t *tender) powerCycle(ctx context.Context, p *Placement, m runner.Mapping) error {
+	if problem := p.UnprotectedDisk.Problem; problem != "" { // A restart would leave those writes behind.
+		return t.record(ctx, p, func(p *Placement) {
+			p.fail(runner.Failed, refuse(opStart, p.Group, redoubt.ErrState, "save that data on runner "+p.Runner+", then start the VM without it: "+p.startIt(),
+				"the node that served its disks has failed, and %s", problem))
+		})
+	}
 	if t.replaceable(ctx, p) {
 		fits, err := t.alternatives(ctx, p, m)
 		if len(fits) == 0 {

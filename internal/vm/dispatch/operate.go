@@ -84,6 +84,7 @@ func (d *Dispatcher) Start(ctx context.Context, id redoubt.GroupID, name, at str
 			p.disown()
 			p.restart(d.o.Now())
 		case p.off(), p.State == runner.Crashed, p.State == runner.Failed:
+			p.UnprotectedDisk = runner.Finding{} // It no longer holds back powerCycle. The runner reports it again.
 			p.restart(d.o.Now())
 		}
 		return p
