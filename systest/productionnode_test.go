@@ -208,6 +208,10 @@ func TestProductionMovesUnderLoad(t *testing.T) {
 	b.stopWriters()
 	b.checkWrites(c, true)
 	b.must(errors.Join(c.Close(), stopped.Start()))
+	b.until(func() bool { // Writes that seemed lost would stay there as a branch.
+		left, err := filepath.Glob(filepath.Join(stopped.Dir, "data", "exports", groupName, "*"))
+		return err == nil && len(left) == 0
+	})
 
 	want := b.hash(b.served(b.prod))
 	b.must(b.site.Call(b.ctx, b.prod, nil, "failback", groupName))

@@ -14,7 +14,7 @@ func diskCommand(a *app) *cobra.Command {
 	list := &cobra.Command{
 		Use: "list [GROUP]", Short: "list the disks that this daemon serves, with their NBD URIs", Args: args("[GROUP]"),
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
-			return askAndShow(c.Context(), a, (*admin.Client).ListExports, &adminv1.ListExportsRequest{Group: optional(args, 0)}, func(w io.Writer, r *adminv1.ListExportsResponse) { printExportedDisks(w, r.Exports) })
+			return askAndShow(c.Context(), a, (*admin.Client).ListExports, &adminv1.ListExportsRequest{Group: optional(args, 0), Forwarded: !a.json}, func(w io.Writer, r *adminv1.ListExportsResponse) { printExportedDisks(w, r.Exports) })
 		}),
 	}
 	return parent("disk", "list, add, attach, grow and remove disks", list, addDiskCommand(a), attachCommand(a), detachCommand(a), growCommand(a), removeDiskCommand(a))

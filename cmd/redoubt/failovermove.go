@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -19,7 +20,7 @@ func failoverMoveCommand(a *app) *cobra.Command {
 attached with "disk attach" keep running.`,
 		(*admin.Client).MoveProduction,
 		func(g string) *adminv1.MoveProductionRequest {
-			return &adminv1.MoveProductionRequest{Group: g, Node: to}
+			return &adminv1.MoveProductionRequest{Group: g, Node: strings.TrimPrefix(to, "target/")} // as status prints it
 		},
 		func(w io.Writer, r *adminv1.MoveProductionResponse) {
 			if to := r.Export.GetNode(); to == r.From {
@@ -40,6 +41,8 @@ func productionNotes(n *adminv1.NodeInfo, p *adminv1.Production) (out []string) 
 	switch {
 	case p == nil:
 		return nil
+	case p.Standby != "" && p.TakeoverError != "":
+		add("a flush stores writes on the site, so all requests wait while it has no quorum; standby %s cannot take over: %s", p.Standby, p.TakeoverError)
 	case p.Standby != "":
 		add("a flush stores writes on the site; standby %s takes over if %s fails", p.Standby, p.Node)
 	case p.Flush == policy.FlushSite:

@@ -300,6 +300,8 @@ func (m *mirror) stop() {
 	if m.lease.Load() == nil || m.silenced.Swap(true) {
 		return
 	}
+	m.in.addresses.withdraw(m.in)
+	m.in.disks.SetReadOnly(redoubt.ErrClosed) // Later writes would be reported as lost, although their clients repeat them.
 	ctx, cancel := context.WithTimeout(m.ctx, standbyTimeout)
 	defer cancel()
 	if head := m.in.Head().LSN; m.in.journal.Sync(ctx, head) == nil && m.flush(ctx, head) == nil {

@@ -66,7 +66,7 @@ func (mv *moves) Move(ctx context.Context, id redoubt.GroupID) (Moved, error) {
 		if p, err := mv.registry.production(id); err == nil && p.Epoch == now.Epoch {
 			moved := Moved{From: exporter(g), Instance: p.Instance}
 			if now.Epoch != g.Epoch && s.LastChange().Lost {
-				return moved, moveFailed(id, "its node failed first, and this node has taken over", "restart the clients, as after a power cut")
+				return moved, moveFailed(id, "the serving node failed before the move, and its standby has taken over", "restart the clients, as after a power cut")
 			} else if now.Epoch != g.Epoch {
 				moved.Paused = s.LastChange().Paused + time.Since(decided)
 			}
@@ -114,7 +114,7 @@ func (mv *moves) unreachable(ctx context.Context, id redoubt.NodeID) bool {
 }
 
 func (mv *moves) nodeLost(g catalog.Group) error {
-	return moveFailed(g.ID, fmt.Sprintf("node %s, which serves them, does not respond", exporter(g)), cmp.Or(mv.expectedTakeover(g), "start that node again, or "+wayOn(g)))
+	return moveFailed(g.ID, fmt.Sprintf("node %s, which serves the disks, does not respond", exporter(g)), cmp.Or(mv.expectedTakeover(g), "start that node again, or "+wayOn(g)))
 }
 
 // prepare tests whether this node can serve the group, and closes what is left of an earlier production.

@@ -230,6 +230,8 @@ func (nd *node) expectedTakeover(g catalog.Group) string {
 func (nd *node) recoveredByTakeover(s Spec, head redoubt.LSN) bool {
 	serving, _ := servingTable.Value(nd.o.Node.Catalog(), string(s.Group)) // If in doubt, they are kept.
 	stored, _ := nd.o.Node.Catalog().Head(s.Group, s.Epoch+1)
-	return serving.UUID == s.UUID && stored >= head &&
-		slices.ContainsFunc(serving.Changes, func(c NodeChange) bool { return c.Epoch == s.Epoch+1 && c.Recovered >= head })
+	return serving.UUID == s.UUID && slices.ContainsFunc(serving.Changes, func(c NodeChange) bool {
+		complete := c.Recovered >= head || c.Recovered > 0 && !c.Lost // After an orderly stop, later records change no disk.
+		return c.Epoch == s.Epoch+1 && complete && stored >= c.Recovered
+	})
 }
