@@ -82,7 +82,7 @@ func TestClientsFollowProduction(t *testing.T) {
 		})
 	}
 	at := nodes[0]
-	for i := 1; i <= 20; i++ {
+	for i := 1; i <= sized(20, 5); i++ {
 		at = nodes[i%len(nodes)]
 		b.moveDisksTo(at)
 		for j, q := range idle {
@@ -135,7 +135,7 @@ func TestTakeoverDisconnectsClientsOnAllNodes(t *testing.T) {
 	}
 	b.until(func() bool {
 		_, g, _ := b.site.Status(b.ctx, frozen)
-		return g.GetProduction().GetStandby() != ""
+		return g.GetProduction().GetStandby() != "" && g.GetRedundancy().GetDegradedSegments() == 0
 	})
 	b.must(frozen.Signal(syscall.SIGSTOP))
 	b.until(func() bool {
@@ -177,7 +177,7 @@ func TestKernelClientFollowsProduction(t *testing.T) {
 	b.guest(attach + " && /sbin/mke2fs -F -q -t ext4 /dev/nbd1")
 	b.mount("a", "nbd1")
 	b.guest(`(n=0; until [ -e /tmp/stop ]; do n=$((n+1)); echo $n >>/mnt/a/count; sync; echo $n >/tmp/n.new; mv /tmp/n.new /tmp/n; done; touch /tmp/stopped) </dev/null >/dev/null 2>&1 &`)
-	for i := 1; i <= 20; i++ {
+	for i := 1; i <= sized(20, 5); i++ {
 		b.moveDisksTo(nodes[i%len(nodes)])
 		b.guest("echo >/mnt/a/moved && sync")
 	}

@@ -50,7 +50,7 @@ func (b *followBed) serveFrom(n *site.Node) {
 		p := g.GetProduction()
 		if p.GetNode() != n.Name {
 			err = b.site.Call(b.ctx, n, nil, "failover", "move", vmName, "--to", n.Name)
-		} else if standby, _ := b.site.Node(p.GetStandby()); standby != nil && standby.Alive() {
+		} else if standby, _ := b.site.Node(p.GetStandby()); standby != nil && standby.Alive() && g.GetRedundancy().GetDegradedSegments() == 0 {
 			return nil
 		}
 		return fmt.Errorf("%v, %v", p, err)

@@ -293,7 +293,7 @@ var tiers = []*group{
 	// How the site chooses and instructs runners.
 	{
 		tier:  platform,
-		tests: map[string]string{"systest": `TestMachineAtRunners TestGuestFollowsItsProductionDisks`},
+		tests: map[string]string{"systest": `TestMachineAtRunners`},
 		code:  withLibvirt("internal/vm/dispatch/", "internal/vm/runner/", "internal/daemon/runner.go", "internal/daemon/service/runners.go"),
 	},
 	// Snapshot capture of a guest that keeps its own disks.
@@ -463,6 +463,12 @@ var tiers = []*group{
 				TestCaptureFollowsTheChanges TestCaptureFollowsTheChangesWithBackports TestCaptureThawsWithoutTheDaemon TestCaptureUnderAppArmor TestCaptureMovesOnlyChangesOnEachStorage TestCaptureSurvivesAnInterruptedShutdown`,
 		},
 		timeout: 60 * time.Minute,
+	},
+	// A guest through a drain, and the loss of its node and its runner.
+	{
+		tier:    long,
+		tests:   map[string]string{"systest": `TestGuestFollowsItsProductionDisks`},
+		timeout: 30 * time.Minute,
 	},
 	// Faults, failovers and failbacks of a whole server.
 	{

@@ -302,7 +302,7 @@ func (m *mirror) stop() {
 	}
 	m.in.addresses.withdraw(m.in)
 	m.in.disks.SetReadOnly(redoubt.ErrClosed) // Later writes would be reported as lost, although their clients repeat them.
-	ctx, cancel := context.WithTimeout(m.ctx, standbyTimeout)
+	ctx, cancel := context.WithTimeout(m.ctx, takeoverAfter)
 	defer cancel()
 	if head := m.in.Head().LSN; m.in.journal.Sync(ctx, head) == nil && m.flush(ctx, head) == nil {
 		// If this fails, a takeover treats the clients as after a power cut.
