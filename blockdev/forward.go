@@ -75,7 +75,7 @@ func (f *forwarder) run(ctx context.Context) error {
 	})
 	<-ctx.Done()
 	cut(f.node)
-	f.client.SetReadDeadline(time.Now())
+	_ = f.client.SetReadDeadline(time.Now())
 	wg.Wait()
 	if err := cmp.Or(requestErr, replyErr); err != nil {
 		return err

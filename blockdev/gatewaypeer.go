@@ -115,7 +115,7 @@ func ServeGatewayPeer(ctx context.Context, nc net.Conn, from redoubt.NodeID, fin
 		closed()
 	})()
 	c := peerConn(nc)
-	nc.SetDeadline(time.Now().Add(peerTimeout))
+	_ = nc.SetDeadline(time.Now().Add(peerTimeout))
 	if c.AnswerGreeting() != nil {
 		return
 	}
@@ -164,7 +164,7 @@ func (g *Gateway) awaitServer(ctx context.Context, epoch redoubt.Epoch) (serving
 
 // serveForwarded lends a connection from another gateway to the server of r.
 func (g *Gateway) serveForwarded(ctx context.Context, c *wire.Conn, r *route, s *session) error {
-	s.SetDeadline(time.Time{})
+	_ = s.SetDeadline(time.Time{})
 	accepted := false
 	err := r.Server.borrow(r.ctx, s, func() error {
 		accepted = true

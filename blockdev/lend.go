@@ -115,7 +115,7 @@ func (s *Server) borrow(ctx context.Context, from *session, accepted func() erro
 		defer s.mu.Unlock()
 		if s.conns[c] { // otherwise the socket may have its next user
 			c.retire()
-			c.raw.SetWriteDeadline(time.Now().Add(replyGrace))
+			_ = c.raw.SetWriteDeadline(time.Now().Add(replyGrace))
 		}
 	})()
 	if accepted != nil {
