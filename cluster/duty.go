@@ -90,8 +90,8 @@ func fitness(members []catalog.Member, alive, steady, broken func(redoubt.NodeID
 // assignOwners gives the groups of nodes that must not own any (lost) to those
 // that may, spread evenly. If there are none such, and gentle is set, it moves
 // one group from the node with the most to the one with the fewest: its stream is
-// interrupted for a moment, so not more at once. A node that serves a group's production disks owns
-// that group if it may, so that their writes need not cross the network twice.
+// interrupted for a moment, so not more at once. Before that, it gives a group to the node that
+// serves its production disks, so that their writes need not cross the network twice.
 func assignOwners(groups []catalog.Group, may, lost map[redoubt.NodeID]bool, gentle bool) []catalog.SetOwner {
 	load := map[redoubt.NodeID]int{}
 	for i := range groups {
@@ -114,7 +114,8 @@ func assignOwners(groups []catalog.Group, may, lost map[redoubt.NodeID]bool, gen
 	}
 	for i := range groups {
 		g := &groups[i]
-		if to, serves := server(g); serves && to != g.Owner || lost[g.Owner] {
+		to, serves := server(g)
+		if follows := gentle && serves && to != g.Owner; follows || lost[g.Owner] {
 			if !serves {
 				to = slices.MinFunc(ids, byLoad)
 			}

@@ -108,7 +108,7 @@ func TestPlanOwners(t *testing.T) {
 	for i := range served {
 		served[i].Writer = catalog.TargetWriter("n1")
 	}
-	if got := assignOwners(served, may, lost, false); len(got) != 1 || got[0] != (catalog.SetOwner{Group: "g2", Node: "n1", Term: 7}) {
+	if got := assignOwners(served, may, lost, true); len(got) != 1 || got[0] != (catalog.SetOwner{Group: "g2", Node: "n1", Term: 7}) {
 		t.Errorf("following the production disks: %+v", got)
 	}
 	if got := assignOwners(served[:2], may, lost, true); len(got) != 0 {
