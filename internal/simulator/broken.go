@@ -24,7 +24,7 @@ var breakages = map[string][]edit{
 	// Nodes do not show what hosts report of their groups.
 	"host-health": {{"internal/health/reporting/board.go", "{{Host, g.Host}}", "{}"}},
 	// A failback trusts the journals, and does not compare the old primary with production.
-	"failback-proof": {{"target/export/proof.go", "equal, err = r.compareWithOldPrimary()", "equal = true"}},
+	"failback-proof": {{"target/export/proof.go", "equal, err = r.compareWithOldPrimary(progress)", "equal = true"}},
 	// Nothing compares the sites unless an operator asks, so a changed image goes unnoticed.
 	"offline-change": {
 		{"source/verifyschedule.go", "kind, wait := v.dueLocked(role.Epoch)", "kind, wait := passScheduled, verifyIdle"},
@@ -41,9 +41,9 @@ var breakages = map[string][]edit{
 	// A missing file of production at the secondary is created again, and served as zeros.
 	"overlay-recreated": {{"target/export/overlay.go", "create = create && want == progress{}", "create, want = true, progress{}"}},
 	// A node that has lost production deletes the writes that only it has.
-	"unstored-deleted": {{"target/export/unstored.go", "if u.empty() {", "if true {"}},
+	"unstored-deleted": {{"target/export/unstored.go", "if u.empty() ||", "if true ||"}},
 	// A flush returns before the standby has its writes.
-	"standby-log": {{"target/export/mirror.go", "for m.on.Load() && m.stored() < upTo {", "for false {"}},
+	"standby-log": {{"target/export/mirror.go", "m.on.Load() && stored < upTo;", "false;"}},
 	// A node answers its clients after its lease from the standby has expired.
 	"serving-lease": {{"target/export/mirror.go", "until == nil || ", "true || "}},
 	// Positions between two cuts are offered as recovery points.
