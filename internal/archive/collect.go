@@ -58,8 +58,11 @@ func (a *Archive) Collect(ctx context.Context, keep func(Point) bool) (Collected
 			return Collected{}, err
 		}
 	}
+	if err := c.markDocuments(ctx); err != nil {
+		return Collected{}, err
+	}
 	// Manifests go first, so that no listed point lacks its data.
-	for _, prefix := range []string{a.pointPrefix(""), a.checkpointPrefix(""), a.packPrefix(), probePrefix} {
+	for _, prefix := range []string{a.pointPrefix(""), a.checkpointPrefix(""), a.packPrefix(), a.documentPrefix(""), probePrefix} {
 		if err := c.sweep(ctx, prefix); err != nil {
 			return c.Collected, err
 		}

@@ -98,23 +98,26 @@ func (a *Archive) storeKey(ctx context.Context, r secret.Recipient, until time.T
 		// The points need not be listed again, but the file may be gone, and nothing can be read without it.
 		return a.lockKeyFile(ctx, r, a.keyLocked)
 	}
-	points, _, err := a.bucket.originals(ctx, a.pointPrefix(""), a.nameKey)
+	until, err := a.lastLock(ctx, until)
 	if err != nil {
 		return err
-	}
-	if err := a.bucket.checkClock(); err != nil {
-		return err
-	}
-	for _, p := range points {
-		if end := p.until(); end.After(until) {
-			until = end
-		}
 	}
 	if err := a.lockKeyFile(ctx, r, until); err != nil {
 		return err
 	}
 	a.keyFor, a.keyLocked = r.Public, until
 	return nil
+}
+
+// lastLock returns the end of the longest lock of any point, or until if that is later.
+func (a *Archive) lastLock(ctx context.Context, until time.Time) (time.Time, error) {
+	points, _, err := a.bucket.originals(ctx, a.pointPrefix(""), a.nameKey)
+	for _, p := range points {
+		if end := p.until(); end.After(until) {
+			until = end
+		}
+	}
+	return until, cmp.Or(err, a.bucket.checkClock())
 }
 
 // lockKeyFile extends the lock of the recipient's key file, or writes one.

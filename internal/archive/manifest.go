@@ -97,7 +97,7 @@ func (o original) until() time.Time { return time.Unix(int64(o.number(2)), 0) }
 func (a *Archive) putJSON(ctx context.Context, name string, value any, until time.Time) (object, int64, error) {
 	text, err := json.Marshal(value)
 	if err == nil && len(text) > maxBlob/2 {
-		err = fmt.Errorf("the description of the point is too large: %w", redoubt.ErrInvalid)
+		err = fmt.Errorf("%s would be larger than %d bytes: %w", name, maxBlob/2, redoubt.ErrInvalid)
 	}
 	if err != nil {
 		return object{}, 0, err
