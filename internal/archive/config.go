@@ -89,15 +89,22 @@ func parseProfile(lines []string, profile string) map[string]string {
 
 // Config says how to reach a bucket.
 type Config struct {
-	URL         string // https://HOST[:PORT]/BUCKET[/PREFIX]
+	URL         string // https://HOST[:PORT]/BUCKET[/PREFIX], or the absolute path of a folder
 	Region      string // if empty, the server is asked
 	CA          []byte // PEM certificates to trust instead of the system's
 	Credentials Credentials
 	Attempts    int           // of each request; 10 by default
 	Stall       time.Duration // without traffic, after which an attempt fails; a minute by default
 
+	Addressing   string // where requests name the bucket: "path", "host", or "auto", which is the default
+	StorageClass string // of new objects; if empty, the server chooses
+	FolderID     string // what Prepare returned; without it, a folder can only be read
+
 	Dial func(ctx context.Context, address string) (net.Conn, error) // nil means TCP
 }
+
+// IsFolder reports whether a Config.URL names a folder. Nothing in a folder is locked.
+func IsFolder(url string) bool { return strings.HasPrefix(url, "/") }
 
 // Connect checks the configuration and returns the bucket. It sends no request.
 func Connect(c Config) (*Bucket, error) {

@@ -16,6 +16,9 @@ import (
 )
 
 var (
+	// ErrFull means that a quota or a lack of space prevents writing. Reading and deleting may still work.
+	ErrFull = redoubt.NewRemoteError("the archive's storage is full", redoubt.ErrState)
+
 	// errDamaged tells damage in the bucket apart from damage at a source.
 	errDamaged = fmt.Errorf("the archive is damaged: %w", redoubt.ErrCorrupt)
 	errMissing = fmt.Errorf("an object is missing, so %w", errDamaged)
