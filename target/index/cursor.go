@@ -160,7 +160,7 @@ func (x *Index) stream(r *run) stream {
 			if err != nil {
 				return flat{}, false, err
 			}
-			b, err := decodeBlock(buf[:n], r.file, place)
+			b, err := x.openBlock(r, buf[:n], place)
 			if err != nil {
 				return flat{}, false, err
 			}

@@ -50,7 +50,9 @@ func verifyRun(x *Index, r *run) (uint64, error) {
 	if _, err := x.readHeader(known{runKey{r.Series, r.start, r.count}, r.spot()}); err != nil {
 		return 0, err
 	}
-	s := x.stream(r)
+	stored := *r
+	stored.key = 0 // the order can be checked without unmasking
+	s := x.stream(&stored)
 	var n uint64
 	var prev flat
 	for {

@@ -7,6 +7,7 @@ import (
 	"os"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
@@ -75,7 +76,7 @@ func (x *Index) block(r *run, at uint64, n uint32) (*block, error) {
 		if err := x.readAt(r.file, b, place); err != nil {
 			return nil, 0, err
 		}
-		d, err := decodeBlock(b, r.file, place)
+		d, err := x.openBlock(r, b, place)
 		if err != nil {
 			return nil, 0, err
 		}
@@ -179,6 +180,8 @@ type file struct {
 	sealed bool   // no run comes any more
 	weight uint64 // of all runs in it, also of those that another one has replaced
 	stale  uint64 // of this, for entries of segments that were gone when it was scrubbed
+
+	key secret.KeyID // of its first run, and so the oldest that it uses
 }
 
 // lane appends runs to files of its own. One goroutine uses it.
@@ -205,13 +208,22 @@ func (l *lane) add(r *run, s stream) error {
 
 // write writes the run r of the entries of s.
 func (l *lane) write(r *run, s stream) error {
+	if err := l.x.chooseKey(r); err != nil {
+		return err
+	}
+	if len(l.runs) > 0 && l.runs[0].key != r.key { // only sealed files are rewritten with the new key
+		if err := l.seal(); err != nil {
+			l.x.latch(err)
+			return err
+		}
+	}
 	if l.f == nil {
-		if err := l.begin(); err != nil {
+		if err := l.begin(r.key); err != nil {
 			return err
 		}
 	}
 	r.file, r.off = l.file, l.end
-	if err := writeRun(l.f, r, s); err != nil {
+	if err := l.x.writeRun(l.f, r, s); err != nil {
 		// What was written of it stays behind l.end and is overwritten.
 		return err
 	}
@@ -224,7 +236,7 @@ func (l *lane) write(r *run, s stream) error {
 	return nil
 }
 
-func (l *lane) begin() error {
+func (l *lane) begin(key secret.KeyID) error {
 	n := l.x.newNumber()
 	name := runFiles.Name(l.x.dir, n)
 	f, err := l.x.o.FS.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
@@ -239,7 +251,7 @@ func (l *lane) begin() error {
 	}
 	l.f, l.file, l.end, l.runs = f, n, sector, nil
 	l.x.mu.Lock()
-	l.x.files[n] = &file{File: f}
+	l.x.files[n] = &file{File: f, key: key}
 	l.x.mu.Unlock()
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
@@ -17,7 +18,7 @@ import (
 //	             epoch 8 | first ordinal 8 | number of ordinals 8
 //	             file number 8 | offset in the file 8 | length of the blocks 8
 //	             place of the root block in the run 8 | its length 4 | tag 4
-//	             entries 8 | group g | UUID u | CRC32C 4 | zeros
+//	             entries 8 | group g | UUID u | in version 2: key 8, nonce 8 | CRC32C 4 | zeros
 //	footer       magic "RDIF" 4 | version 2 | zero 2 | count 4 | run headers without their zeros | CRC32C 4
 //	trailer      magic "RDISEAL\n" 8 | footer offset 8 | footer length 8 | CRC32C 4   (the last 28 bytes)
 //
@@ -29,9 +30,11 @@ const (
 	footerMagic  = "RDIF"
 	trailerMagic = "RDISEAL\n"
 	version      = 1
+	maskedRun    = 2 // the version of a run header with a key
+	keyFields    = 16
 	sector       = 512
 	runFixed     = 80
-	maxRunHeader = runFixed + 2*255 + 4
+	maxRunHeader = runFixed + 2*255 + keyFields + 4
 	trailerLen   = 28
 	maxFooter    = 256 << 20
 	runFiles     = vfs.Numbered(".runs")
@@ -48,6 +51,8 @@ type run struct {
 	rootLen      uint32
 	tag          uint32 // Options.Tag of the last ordinal when the run was built
 	entries      uint64
+	key          secret.KeyID // masks the checksums of writes, unless it is zero
+	nonce        [8]byte
 }
 
 func (r *run) total() int64 { return roundUp(sector + int64(r.bodyLen)) }
@@ -67,6 +72,10 @@ func (r *run) encode() []byte {
 	b = le.AppendUint64(b, r.entries)
 	b = append(b, r.Group...)
 	b = append(b, r.UUID...)
+	if r.key != 0 {
+		le.PutUint16(b[4:], maskedRun)
+		b = append(le.AppendUint64(b, uint64(r.key)), r.nonce[:]...)
+	}
 	return le.AppendUint32(b, redoubt.Checksum(b))
 }
 
@@ -98,6 +107,9 @@ func runLen(b []byte) (int, error) {
 		return 0, corrupt("no index section starts at this offset")
 	}
 	n := runFixed + int(b[6]) + int(b[7])
+	if binary.LittleEndian.Uint16(b[4:]) == maskedRun {
+		n += keyFields
+	}
 	if len(b) < n+4 {
 		return 0, corrupt("the header of an index section is damaged")
 	}
@@ -108,7 +120,16 @@ func runLen(b []byte) (int, error) {
 func (r *run) decodeChecked(b []byte, n int) ([]byte, error) {
 	le := binary.LittleEndian
 	g := int(b[6])
-	if v := le.Uint16(b[4:]); v != version {
+	rest := b[n+4:]
+	switch v := le.Uint16(b[4:]); v {
+	case version:
+		r.key, r.nonce = 0, [8]byte{}
+	case maskedRun:
+		n -= keyFields
+		if r.key, r.nonce = secret.KeyID(le.Uint64(b[n:])), [8]byte(b[n+8:]); r.key == 0 {
+			return nil, corrupt("the header of an index section names no key")
+		}
+	default:
 		return nil, fmt.Errorf("an index section has format version %d: %w", v, redoubt.ErrVersion)
 	}
 	if string(b[runFixed:runFixed+g]) != string(r.Group) {
@@ -123,7 +144,7 @@ func (r *run) decodeChecked(b []byte, n int) ([]byte, error) {
 	if r.bodyLen > 1<<50 || r.off < 0 || r.rootLen > maxBlock || r.rootAt > r.bodyLen+sector || r.count == 0 {
 		return nil, corrupt("the header of an index section has invalid lengths")
 	}
-	return b[n+4:], nil
+	return rest, nil
 }
 
 func encodeFileHeader(n uint64) []byte {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/bell"
+	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/target/cache"
 )
@@ -28,7 +29,8 @@ type Heads interface {
 type Options struct {
 	FS    vfs.FS
 	Heads Heads
-	Gone  Gone // nil: something is left of every segment
+	Keys  secret.GroupKeys // nil if the site does not encrypt
+	Gone  Gone             // nil: something is left of every segment
 	// Applied returns the Raft index of the catalog's last change, and LogEnd is where the node's
 	// Raft log ended at its start. If Applied is nil, only Tag exposes a restored catalog.
 	Applied func() uint64
@@ -186,6 +188,7 @@ type listed struct {
 	number map[Series]int // of a series in it
 	last   int
 	runs   []listedRun
+	key    secret.KeyID // of the first run
 }
 
 type listedRun struct {
@@ -199,6 +202,9 @@ type listedRun struct {
 func (l *listed) begin(n int) { *l = listed{runs: make([]listedRun, 0, n)} }
 
 func (l *listed) add(r *run) {
+	if len(l.runs) == 0 {
+		l.key = r.key
+	}
 	at, ok := l.last, l.last < len(l.series) && l.series[l.last] == r.Series
 	if !ok {
 		at, ok = l.number[r.Series]
@@ -236,7 +242,7 @@ func (x *Index) load(n uint64, out *listed) error {
 		f.Close()
 		return err
 	}
-	h := &file{File: f, sealed: true}
+	h := &file{File: f, sealed: true, key: out.key}
 	for _, r := range out.runs {
 		h.weight += r.weight()
 	}

@@ -372,7 +372,7 @@ func TestExtents(t *testing.T) {
 func TestNewerVersionIsNotDamage(t *testing.T) {
 	r := &run{Series: Series{"g", "u", 1}, count: 4}
 	b := r.encode()
-	b[4] = 2
+	b[4] = maskedRun + 1
 	b = b[:len(b)-4]
 	s := redoubt.Checksum(b)
 	b = append(b, byte(s), byte(s>>8), byte(s>>16), byte(s>>24))
@@ -404,6 +404,7 @@ func FuzzBlock(f *testing.F) {
 
 func FuzzRunHeader(f *testing.F) {
 	f.Add((&run{Series: Series{"g", "u", 1}, count: 4}).encode())
+	f.Add((&run{Series: Series{"g", "u", 1}, count: 4, key: 1}).encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if r, rest, err := decodeRun(b); err == nil {
 			if string(r.encode()) != string(b[:len(b)-len(rest)]) && b[68]|b[69]|b[70]|b[71] == 0 {

@@ -44,7 +44,7 @@ func (x *Index) reclaimer() {
 }
 
 // reclaim lets go of runs of which nothing is left and writes the emptiest file
-// anew, if less than half of it is needed.
+// anew, if less than half of it is needed, or else a file with an old key.
 func (x *Index) reclaim(l *lane) error {
 	x.mu.Lock()
 	failed := x.failed
@@ -53,6 +53,9 @@ func (x *Index) reclaim(l *lane) error {
 		return failed
 	}
 	n, ok := x.emptiest(x.letGo())
+	if !ok {
+		n, ok = x.outdated()
+	}
 	if !ok {
 		return nil
 	}

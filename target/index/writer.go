@@ -6,8 +6,9 @@ import (
 
 // writeRun writes the entries of s as a run at off of f. r names it; the
 // lengths are filled in. Memory is one block per level and a write buffer.
-func writeRun(f vfs.File, r *run, s stream) error {
+func (x *Index) writeRun(f vfs.File, r *run, s stream) error {
 	w := &runWriter{f: f, r: r, at: sector, leaf: blockBuilder{kind: kindLeaf}}
+	var m *mask
 	for {
 		e, ok, err := s()
 		if err != nil {
@@ -16,6 +17,12 @@ func writeRun(f vfs.File, r *run, s stream) error {
 		if !ok {
 			break
 		}
+		if w.leaf.count == 0 {
+			if m, err = x.maskOf(r, w.at); err != nil {
+				return err
+			}
+		}
+		m.apply(&e)
 		w.leaf.addLeaf(&e)
 		r.entries++
 		if w.leaf.full() {
