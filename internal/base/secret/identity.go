@@ -2,6 +2,7 @@ package secret
 
 import (
 	"bytes"
+	"crypto/fips140"
 	"crypto/hmac"
 	"crypto/sha256"
 	"errors"
@@ -18,8 +19,17 @@ import (
 // were wrapped for its Recipient.
 type Identity struct{ age *age.X25519Identity }
 
+// ErrFIPS means that the process may not use X25519. age ignores that refusal, and would call every key wrong.
+var ErrFIPS = fmt.Errorf("keys cannot be used with GODEBUG=fips140=only, because Redoubt does not support FIPS 140: %w", redoubt.ErrInvalid)
+
+// FIPSHint says what to do about ErrFIPS.
+const FIPSHint = "keep the key, and remove fips140=only from GODEBUG"
+
 // NewIdentity returns a random identity.
 func NewIdentity() (Identity, error) {
+	if fips140.Enforced() {
+		return Identity{}, ErrFIPS
+	}
 	id, err := age.GenerateX25519Identity()
 	return Identity{id}, err
 }
@@ -41,6 +51,9 @@ func ParseIdentity(text []byte) (Identity, error) {
 		if !bytes.Equal(other[1], found[0][1]) {
 			return Identity{}, fmt.Errorf("found several different keys instead of one: %w", redoubt.ErrInvalid)
 		}
+	}
+	if fips140.Enforced() {
+		return Identity{}, ErrFIPS
 	}
 	id, err := age.ParseX25519Identity("AGE-SECRET-KEY-" + string(found[0][1]))
 	if err != nil {
