@@ -3,14 +3,13 @@ package daemon
 import (
 	"context"
 	"net"
-	"os"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
+	"github.com/redoubt-dr/redoubt/internal/base/sysfs"
 	"github.com/redoubt-dr/redoubt/internal/enrol"
 	"github.com/redoubt-dr/redoubt/internal/vm/dispatch"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
@@ -41,7 +40,7 @@ func runMachines(n *node, t *targetRole) (stop func() error) {
 			go t.dispatcher.Tunnel(far, n.cred.Identity())
 			return near, nil
 		},
-		Site: site.Call, Advertise: n.cfg.Advertise, Boot: bootID(), Optional: t != nil, Logger: n.log, Now: time.Now,
+		Site: site.Call, Advertise: n.cfg.Advertise, Boot: sysfs.BootID(), Optional: t != nil, Logger: n.log, Now: time.Now,
 	})
 	undo.add(r.Close)
 	orders := rpc.NewServer(n.log)
@@ -58,7 +57,7 @@ func (t *targetRole) newDispatcher(n *node) *dispatch.Dispatcher {
 	runners := rpc.NewPool(n.dial(netmux.ProtoRunner, pki.RoleRunner, pki.RoleTarget))
 	t.undo.add(runners.Close)
 	return dispatch.New(dispatch.Options{Node: t.node, Store: t.store, Keys: t.keys, Credentials: n.cred, Runners: runners, Advertise: n.cfg.Advertise,
-		Boot: bootID(), Shutdown: n.cfg.Libvirt.ShutdownTimeout(), Logger: n.log, Now: time.Now})
+		Boot: sysfs.BootID(), Shutdown: n.cfg.Libvirt.ShutdownTimeout(), Logger: n.log, Now: time.Now})
 }
 
 // dispatchMachines has the machines of this node's exports run.
@@ -68,9 +67,4 @@ func (t *targetRole) dispatchMachines(n *node) {
 	go n.report("tunnels", func() error { return new(netmux.Acceptor).Serve("serve runners", l, t.dispatcher.Tunnel) })
 	t.undo.add(l.Close)
 	t.undo.add(inBackground(t.dispatcher.Run))
-}
-
-func bootID() string {
-	b, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // always there
-	return strings.TrimSpace(string(b))
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
+	"github.com/redoubt-dr/redoubt/internal/base/sysfs"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/detect"
 	"github.com/redoubt-dr/redoubt/internal/enrol"
@@ -129,7 +130,7 @@ func openTarget(n *node) (t *targetRole, err error) {
 	t.policies = t.newPolicies(n, policy)
 	t.dispatcher = t.newDispatcher(n)
 	t.exports, err = export.Open(export.Options{
-		ID: id, Node: t.node, Store: t.store, Keys: t.keys, Machines: t.dispatcher, Boot: bootID(),
+		ID: id, Node: t.node, Store: t.store, Keys: t.keys, Machines: t.dispatcher, Boot: sysfs.BootID(),
 		Dir: filepath.Join(n.cfg.DataDir, "exports"), RunDir: filepath.Join(n.cfg.RunDir, "export"),
 		Hydrate: hydratePolicy(c.Hydrate), HydrateRate: int64(c.HydrateRate), SiteFlush: t.siteFlush,
 		DialTarget: n.dialOwner, DialSource: n.dialHost(netmux.ProtoShip),
