@@ -28,11 +28,16 @@ type Collected struct {
 type collector struct {
 	Collected
 	a *Archive
-	// needed has the hashes of the versions that remaining points name, and is true for those that
-	// should be locked and were not yet listed. Locks alone would protect them, but asking costs a request each.
-	needed  map[uint64]bool
+	// needed has the objects that remaining points use, by the hashes of their names. Locks alone would
+	// protect them, but asking costs a request each.
+	needed  map[uint64]neededObject
 	seed    maphash.Seed
 	problem error // the first one that did not stop the collection
+}
+
+type neededObject struct {
+	version uint64 // its hash
+	unseen  bool   // it should be locked, and was not yet listed
 }
 
 // Collect deletes the archive's versions whose lock has expired, except those of each group's last
@@ -43,7 +48,7 @@ func (a *Archive) Collect(ctx context.Context, keep func(Point) bool) (Collected
 	if err := cmp.Or(err, l.Refusal); err != nil { // the unread manifest could be that of a last point
 		return Collected{}, err
 	}
-	c := &collector{a: a, needed: map[uint64]bool{}, seed: maphash.MakeSeed(), problem: l.Damage}
+	c := &collector{a: a, needed: map[uint64]neededObject{}, seed: maphash.MakeSeed(), problem: l.Damage}
 	now, last := a.bucket.now(), lastPoints(l.Points)
 	var lastLock time.Time
 	for _, p := range l.Points {
@@ -73,8 +78,8 @@ func (a *Archive) Collect(ctx context.Context, keep func(Point) bool) (Collected
 			return c.Collected, err
 		}
 	}
-	for _, unseen := range c.needed {
-		if unseen {
+	for _, n := range c.needed {
+		if n.unseen {
 			c.Missing++
 		}
 	}
@@ -103,10 +108,32 @@ func lastPoints(points []Point) map[string]bool {
 
 // need notes a needed version, and reports whether that is news.
 func (c *collector) need(o object, locked bool) bool {
-	hash := maphash.Comparable(c.seed, o)
-	wasLocked, known := c.needed[hash]
-	c.needed[hash] = wasLocked || locked
-	return !known || locked && !wasLocked
+	hash := maphash.String(c.seed, o.Name)
+	was, known := c.needed[hash]
+	c.needed[hash] = neededObject{maphash.String(c.seed, o.Version), was.unseen || locked}
+	return !known || locked && !was.unseen
+}
+
+// unneeded returns those versions of one name that no point needs. Copying a bucket changes the
+// version IDs, so all versions are kept if none has the expected one.
+func (c *collector) unneeded(versions []listed) []listed {
+	if len(versions) == 0 {
+		return nil
+	}
+	hash := maphash.String(c.seed, versions[0].Name)
+	n, needed := c.needed[hash]
+	expected := func(v listed) bool { return maphash.String(c.seed, v.Version) == n.version }
+	copied := !slices.ContainsFunc(versions, expected)
+	return slices.DeleteFunc(versions, func(v listed) bool {
+		if !needed || v.marker {
+			return false
+		}
+		keep := copied || expected(v)
+		if c.needed[hash] = (neededObject{version: n.version}); keep && v.cold {
+			c.Cold++
+		}
+		return keep
+	})
 }
 
 func (c *collector) mark(ctx context.Context, m *manifest, locked bool) error {
@@ -130,21 +157,18 @@ func (c *collector) mark(ctx context.Context, m *manifest, locked bool) error {
 }
 
 func (c *collector) sweep(ctx context.Context, prefix string) error {
-	var candidates []listed
+	var candidates, sameName []listed
 	err := c.a.bucket.list(ctx, prefix, func(v listed) (err error) {
 		if strings.HasSuffix(v.Name, "/") { // some servers list their directories
 			return nil
 		}
 		c.StoredBytes += uint64(v.size)
-		hash := maphash.Comparable(c.seed, v.object)
-		if _, ok := c.needed[hash]; ok {
-			if c.needed[hash] = false; v.cold {
-				c.Cold++
-			}
-			return nil
+		if len(sameName) > 0 && sameName[0].Name != v.Name {
+			candidates, sameName = append(candidates, c.unneeded(sameName)...), nil
 		}
+		sameName = append(sameName, v)
 		// The listing continues from a version of its current page, so those must not be deleted yet.
-		if candidates = append(candidates, v); len(candidates) == 2*listPage {
+		if len(candidates) >= 2*listPage {
 			err = c.remove(ctx, candidates[:listPage])
 			candidates = slices.Delete(candidates, 0, listPage)
 		}
@@ -153,7 +177,7 @@ func (c *collector) sweep(ctx context.Context, prefix string) error {
 	if err != nil {
 		return err
 	}
-	return c.remove(ctx, candidates)
+	return c.remove(ctx, append(candidates, c.unneeded(sameName)...))
 }
 
 func (c *collector) remove(ctx context.Context, candidates []listed) error {

@@ -93,9 +93,7 @@ func (c *collector) markDocuments(ctx context.Context) error {
 	for _, d := range all {
 		if name := d.stored.field(0); !seen[name] {
 			seen[name] = true
-			for _, v := range d.stored.versions {
-				c.need(v.object, false)
-			}
+			c.need(object{Name: d.stored.name}, false)
 		}
 	}
 	return err
