@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -18,18 +20,23 @@ import (
 )
 
 // bucketFlags say how to reach a bucket. Credentials are never on the command line, where other users could see them.
-type bucketFlags struct{ url, credentials, region, ca string }
+type bucketFlags struct{ url, credentials, region, ca, addressing string }
 
 func (b *bucketFlags) add(f *pflag.FlagSet) {
-	f.StringVar(&b.url, "bucket", os.Getenv("REDOUBT_BUCKET"), "`URL` of the bucket: https://HOST/BUCKET or https://HOST/BUCKET/PREFIX; also read from REDOUBT_BUCKET")
+	f.StringVar(&b.url, "bucket", os.Getenv("REDOUBT_BUCKET"), "`URL` of the bucket: https://HOST/BUCKET[/PREFIX], or the path of a folder, starting with / or ./; also read from REDOUBT_BUCKET")
 	f.StringVar(&b.credentials, "credentials", "", "`FILE` in the format of ~/.aws/credentials (default: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY)")
 	f.StringVar(&b.region, "region", "", "region of the bucket (default: ask the server)")
+	f.StringVar(&b.addressing, "addressing", "", "`STYLE` of requests: path, host (the bucket is part of the host name) or auto, the default")
 	f.StringVar(&b.ca, "ca", "", "`FILE` with the certificate of the server's private certificate authority")
 }
 
 func (b *bucketFlags) config() (c archive.Config, err error) {
-	if c.URL, c.Region = b.url, b.region; b.url == "" {
+	if c.URL, c.Region, c.Addressing = b.url, b.region, b.addressing; b.url == "" {
 		return c, &redoubt.Error{Op: "use the bucket", Err: fmt.Errorf("--bucket is missing: %w", redoubt.ErrInvalid), Hint: "add --bucket https://HOST/BUCKET"}
+	}
+	if path := strings.TrimPrefix(b.url, "file://"); archive.IsFolder(path) || strings.HasPrefix(path, ".") {
+		c.URL, err = filepath.Abs(path)
+		return c, err
 	}
 	if b.ca != "" {
 		if c.CA, err = os.ReadFile(b.ca); err != nil {
@@ -75,7 +82,7 @@ func (b *bucketCommand) define(c *cobra.Command, run func(c *cobra.Command, args
 
 func (b *bucketCommand) atFlag(f *pflag.FlagSet) {
 	b.at = "latest"
-	timeFlag(f, &b.at, groupPoint, "at", `archived point to use: latest, latest-app, the newest one before a time such as "yesterday 14:00", EPOCH:LSN or bookmark:NAME`)
+	timeFlag(f, &b.at, groupPoint, "at", `archived point to use: latest, latest-app, latest-clean, the newest one before a time such as "yesterday 14:00", EPOCH:LSN or bookmark:NAME`)
 }
 
 // list returns the points of a group, or of all. With redoubt.ErrCorrupt, it returns those that are intact.

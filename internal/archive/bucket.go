@@ -1,23 +1,14 @@
 package archive
 
 import (
-	"bytes"
-	"cmp"
 	"context"
-	"crypto/md5"
-	"crypto/sha256"
-	"encoding/base64"
-	"encoding/hex"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
-	"net/http"
-	"strings"
+	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/minio/minio-go/v7"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/backoff"
@@ -28,21 +19,43 @@ const (
 	parallelRequests = 16
 	listPage         = 1000             // versions in one page of a listing, the most that S3 returns
 	maxSkew          = 15 * time.Minute // as for S3's signatures
+	noVersion        = "null"           // the version ID where no versions are kept
 )
 
-// A Bucket is an S3 bucket, or the part of one under a prefix. It may be used concurrently.
+// A Bucket is where archives are stored: an S3 bucket, the part of one under a prefix, or a folder.
+// It may be used concurrently.
 type Bucket struct {
-	s3                *minio.Core
-	transport         *http.Transport
-	url, name, prefix string
-	attempts          int
-	skew              atomic.Int64 // how far the server's clock is ahead, in nanoseconds
+	*endpoint
+	backend
+	substitutes sync.Map // for an object that could not be read, the version that was read instead
+}
+
+// A backend stores objects. The methods of s3Bucket describe the contract.
+type backend interface {
+	Probe(ctx context.Context) error
+	put(ctx context.Context, name string, data []byte, until time.Time) (object, error)
+	get(ctx context.Context, o object, off, size int64) ([]byte, error)
+	list(ctx context.Context, prefix string, fn func(listed) error) error
+	lockedUntil(ctx context.Context, o object) (time.Time, error)
+	extend(ctx context.Context, o object, until time.Time) error
+	removeExpired(ctx context.Context, v listed) (bool, error)
+	findArchives(ctx context.Context) (urls []string)
+}
+
+// An endpoint is what all backends need: an address, a clock, and a way to repeat requests.
+type endpoint struct {
+	url      string
+	attempts int
+	retryFor time.Duration
+	retrying func(error)  // may be nil
+	skew     atomic.Int64 // how far the server's clock is ahead, in nanoseconds
 }
 
 // object is one version of an object. Its name excludes the bucket's prefix.
 type object struct {
 	Name    string `json:"name"`
 	Version string `json:"version"`
+	ETag    string `json:"etag,omitempty"` // as the storage reported it
 }
 
 // listed is an entry of a listing.
@@ -56,14 +69,24 @@ type listed struct {
 func (b *Bucket) String() string { return b.url }
 
 // Close closes idle connections.
-func (b *Bucket) Close() { b.transport.CloseIdleConnections() }
+func (b *Bucket) Close() {
+	if s, ok := b.backend.(*s3Bucket); ok {
+		s.transport.CloseIdleConnections()
+	}
+}
+
+// RetryFor makes each request outlast an outage of the given length, instead of counting attempts.
+// report is called, possibly concurrently, before each repetition. No request may be running.
+func (b *Bucket) RetryFor(d time.Duration, report func(error)) {
+	b.attempts, b.retryFor, b.retrying = 1, d, report
+}
 
 // now returns the earlier of this computer's time and the server's.
-func (b *Bucket) now() time.Time { return time.Now().Add(min(0, time.Duration(b.skew.Load()))) }
+func (b *endpoint) now() time.Time { return time.Now().Add(min(0, time.Duration(b.skew.Load()))) }
 
 // checkClock fails if the server's last response had a very different time. Locks cannot be
 // shortened, so they must not be computed from a wrong clock.
-func (b *Bucket) checkClock() error {
+func (b *endpoint) checkClock() error {
 	if skew := time.Duration(b.skew.Load()).Abs(); skew > maxSkew {
 		return &redoubt.Error{Op: "use the bucket", Object: b.url, Hint: clockHint,
 			Err: fmt.Errorf("the clocks of this computer and the server differ by %s: %w", skew.Round(time.Minute), redoubt.ErrState)}
@@ -72,8 +95,9 @@ func (b *Bucket) checkClock() error {
 }
 
 // do repeats a request while it fails for a reason that may pass. permission names the S3 action.
-func (b *Bucket) do(ctx context.Context, op, permission string, request func() error) error {
+func (b *endpoint) do(ctx context.Context, op, permission string, request func() error) error {
 	delay := backoff.Delay{Min: 100 * time.Millisecond, Max: 8 * time.Second}
+	deadline := time.Now().Add(b.retryFor)
 	for attempt := 1; ; attempt++ {
 		err := request()
 		switch {
@@ -81,8 +105,10 @@ func (b *Bucket) do(ctx context.Context, op, permission string, request func() e
 			return ctx.Err()
 		case err == nil:
 			return nil
-		case attempt >= b.attempts || !temporary(err):
+		case attempt >= b.attempts && !time.Now().Before(deadline), !temporary(err):
 			return b.explain(op, permission, err)
+		case b.retrying != nil:
+			b.retrying(b.explain(op, permission, err))
 		}
 		d := delay.Next()
 		if uptime.Sleep(ctx, d/2+rand.N(d/2)) != nil {
@@ -91,112 +117,44 @@ func (b *Bucket) do(ctx context.Context, op, permission string, request func() e
 	}
 }
 
-// put stores an object in one request, and locks it unless until is zero. If a response is lost,
-// the earlier version stays in the bucket until it is collected.
-func (b *Bucket) put(ctx context.Context, name string, data []byte, until time.Time) (object, error) {
-	options := minio.PutObjectOptions{DisableContentSha256: true} // this turns off chunked signatures; the hash is passed below
-	if !until.IsZero() {
-		options.Mode, options.RetainUntilDate = minio.Compliance, until
-	}
-	sumMD5, sumSHA := md5.Sum(data), sha256.Sum256(data) // S3 requires Content-MD5 for a locked object
-	o := object{Name: name}
-	err := b.do(ctx, "write "+name+" to", "s3:PutObject and s3:PutObjectRetention", func() error {
-		info, err := b.s3.PutObject(ctx, b.name, b.prefix+name, bytes.NewReader(data), int64(len(data)),
-			base64.StdEncoding.EncodeToString(sumMD5[:]), hex.EncodeToString(sumSHA[:]), options)
-		o.Version = info.VersionID
-		return err
-	})
-	if err == nil && (o.Version == "" || o.Version == "null") {
-		err = b.unsafe("the bucket does not keep versions", lockHint)
-	}
-	return o, err
-}
-
-// get reads a range of a version.
-func (b *Bucket) get(ctx context.Context, o object, off, size int64) ([]byte, error) {
-	options := minio.GetObjectOptions{VersionID: o.Version}
-	if err := options.SetRange(off, off+size-1); err != nil {
-		return nil, err
-	}
-	data := make([]byte, size)
-	return data, b.do(ctx, "read "+o.Name+" from", "s3:GetObject and s3:GetObjectVersion", func() error {
-		body, info, _, err := b.s3.GetObject(ctx, b.name, b.prefix+o.Name, options)
-		if err != nil {
-			return err
+// read passes a range of an object to open, which must authenticate it. If the named version fails,
+// any other version of the name will do, because copying a bucket changes all version IDs.
+func (b *Bucket) read(ctx context.Context, o object, off, size int64, open func([]byte) error) error {
+	try := func(v object) error {
+		data, err := b.get(ctx, v, off, size)
+		if err == nil {
+			err = open(data)
 		}
-		defer func() { _ = body.Close() }() // it was only read
-		if info.Size >= 0 && info.Size != size {
-			return minio.ErrorResponse{StatusCode: http.StatusRequestedRangeNotSatisfiable, Code: "InvalidRange", Message: fmt.Sprintf("got %d bytes instead of %d", info.Size, size)}
-		}
-		_, err = io.ReadFull(body, data)
 		return err
-	})
-}
-
-// list calls fn for all versions and delete markers under a prefix, by name and then newest first.
-func (b *Bucket) list(ctx context.Context, prefix string, fn func(listed) error) error {
-	const op, permission = "list", "s3:ListBucketVersions"
-	var failed error
-	err := b.do(ctx, op, permission, func() error {
-		started := false
-		for v := range b.s3.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: b.prefix + prefix, Recursive: true, WithVersions: true, MaxKeys: listPage}) {
-			switch {
-			case v.Err != nil && !started:
-				return v.Err
-			case v.Err != nil: // the transport has already repeated the request
-				failed = b.explain(op, permission, v.Err)
-			default:
-				failed = fn(listed{object{strings.TrimPrefix(v.Key, b.prefix), v.VersionID}, v.Size, v.IsDeleteMarker, isCold(v.StorageClass)})
-			}
-			if started = true; failed != nil {
-				break
-			}
+	}
+	known := o
+	if v, ok := b.substitutes.Load(o); ok {
+		known = v.(object)
+	}
+	failure := try(known)
+	if failure == nil || interrupted(failure) || IsFolder(b.url) {
+		return failure
+	}
+	var oldest []object
+	err := b.list(ctx, o.Name, func(v listed) error {
+		if v.Name == o.Name && !v.marker {
+			oldest = slices.Insert(oldest[:min(len(oldest), maxCandidates-1)], 0, v.object)
 		}
 		return nil
 	})
-	return cmp.Or(err, failed)
-}
-
-// isCold reports whether objects of a storage class must be restored before they can be read.
-func isCold(class string) bool { return class == "GLACIER" || class == "DEEP_ARCHIVE" }
-
-// lockedUntil returns the end of a version's lock, or the zero time if it has none in compliance mode.
-func (b *Bucket) lockedUntil(ctx context.Context, o object) (until time.Time, err error) {
-	err = b.do(ctx, "read the lock of "+o.Name+" in", "s3:GetObjectRetention", func() error {
-		mode, date, err := b.s3.GetObjectRetention(ctx, b.name, b.prefix+o.Name, o.Version)
-		if err == nil && *mode == minio.Compliance && date != nil {
-			until = *date
-		}
-		if code := minio.ToErrorResponse(err).Code; code == "NoSuchObjectLockConfiguration" || code == "ObjectLockConfigurationNotFoundError" {
-			return nil
-		}
-		return err
-	})
-	return until, err
-}
-
-func (b *Bucket) setLock(ctx context.Context, o object, mode minio.RetentionMode, until time.Time, bypass bool) error {
-	return b.do(ctx, "lock "+o.Name+" in", "s3:PutObjectRetention", func() error {
-		return b.s3.PutObjectRetention(ctx, b.name, b.prefix+o.Name, minio.PutObjectRetentionOptions{VersionID: o.Version, Mode: &mode, RetainUntilDate: new(until.UTC()), GovernanceBypass: bypass})
-	})
-}
-
-// extend makes a version's lock last at least until the given time.
-func (b *Bucket) extend(ctx context.Context, o object, until time.Time) error {
-	if has, err := b.lockedUntil(ctx, o); err != nil || !has.Before(until) {
+	if err != nil {
 		return err
 	}
-	err := b.setLock(ctx, o, minio.Compliance, until, false)
-	if errors.Is(err, redoubt.ErrDenied) { // another writer may have just set a later time
-		if has, _ := b.lockedUntil(ctx, o); !has.Before(until) {
+	for _, v := range oldest {
+		switch err := try(v); {
+		case err == nil:
+			b.substitutes.Store(o, v)
 			return nil
+		case interrupted(err):
+			return err
+		case errors.Is(failure, errMissing):
+			failure = err
 		}
 	}
-	return err
-}
-
-func (b *Bucket) remove(ctx context.Context, o object, bypass bool) error {
-	return b.do(ctx, "delete "+o.Name+" from", "s3:DeleteObjectVersion", func() error {
-		return b.s3.RemoveObject(ctx, b.name, b.prefix+o.Name, minio.RemoveObjectOptions{VersionID: o.Version, GovernanceBypass: bypass})
-	})
+	return failure
 }

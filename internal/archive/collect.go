@@ -209,24 +209,3 @@ func (c *collector) remove(ctx context.Context, candidates []listed) error {
 	}
 	return err
 }
-
-// removeExpired deletes a version unless it is locked, and reports whether it did.
-func (b *Bucket) removeExpired(ctx context.Context, v listed) (bool, error) {
-	locked := func() (bool, error) {
-		if v.marker {
-			return false, nil
-		}
-		until, err := b.lockedUntil(ctx, v.object)
-		return !until.Before(b.now()), err
-	}
-	isLocked, err := locked()
-	if err == nil && !isLocked {
-		if err = b.remove(ctx, v.object, false); errors.Is(err, redoubt.ErrDenied) {
-			isLocked, _ = locked() // a writer may have just extended the lock
-		}
-	}
-	if isLocked || errors.Is(err, errMissing) {
-		return false, nil
-	}
-	return err == nil, err
-}

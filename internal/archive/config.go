@@ -111,7 +111,20 @@ func Connect(c Config) (*Bucket, error) {
 	invalid := func(problem string) error {
 		// The URL is left out, because it may contain a password.
 		return &redoubt.Error{Op: "use the bucket", Err: fmt.Errorf("%s: %w", problem, redoubt.ErrInvalid),
-			Hint: "a bucket is written as https://HOST/BUCKET or https://HOST/BUCKET/PREFIX, as in https://s3.eu-west-1.amazonaws.com/my-archive"}
+			Hint: "a bucket is written as https://HOST/BUCKET or https://HOST/BUCKET/PREFIX, as in https://s3.eu-west-1.amazonaws.com/my-archive; a folder is written as its absolute path"}
+	}
+	e := &endpoint{url: strings.TrimRight(c.URL, "/"), attempts: cmp.Or(c.Attempts, 10)}
+	lookup, known := map[string]minio.BucketLookupType{"auto": minio.BucketLookupAuto, "path": minio.BucketLookupPath, "host": minio.BucketLookupDNS}[cmp.Or(c.Addressing, "auto")]
+	class := strings.ToUpper(c.StorageClass)
+	switch {
+	case !known:
+		return nil, &redoubt.Error{Op: "use the addressing style", Object: c.Addressing, Err: redoubt.ErrInvalid, Hint: "use auto, path or host"}
+	case isCold(class):
+		return nil, &redoubt.Error{Op: "use the storage class", Object: class, Err: fmt.Errorf("its objects cannot be read at once: %w", redoubt.ErrInvalid), Hint: "use a class such as STANDARD_IA or GLACIER_IR"}
+	case IsFolder(e.url) && (class != "" || lookup != minio.BucketLookupAuto):
+		return nil, invalid("a folder has no storage class or addressing style")
+	case IsFolder(e.url):
+		return &Bucket{endpoint: e, backend: &folder{endpoint: e, id: c.FolderID}}, nil
 	}
 	u, err := url.Parse(c.URL)
 	switch {
@@ -119,10 +132,12 @@ func Connect(c Config) (*Bucket, error) {
 		return nil, invalid("the URL must start with https:// or http:// and the server's name")
 	case u.User != nil || u.RawQuery != "" || u.Fragment != "":
 		return nil, invalid("the URL must not contain credentials or a query")
+	case lookup == minio.BucketLookupDNS && net.ParseIP(u.Hostname()) != nil:
+		return nil, invalid("the addressing style host needs the server's name instead of its IP address")
 	case c.Credentials.AccessKey == "" || c.Credentials.SecretKey == "":
 		return nil, invalid("the credentials are missing")
 	}
-	b := &Bucket{url: strings.TrimRight(c.URL, "/"), attempts: cmp.Or(c.Attempts, 10)}
+	b := &s3Bucket{endpoint: e, class: class}
 	if b.name, b.prefix, _ = strings.Cut(strings.Trim(u.Path, "/"), "/"); b.prefix != "" {
 		b.prefix += "/"
 	}
@@ -152,11 +167,11 @@ func Connect(c Config) (*Bucket, error) {
 			return nil, &redoubt.Error{Op: "use the bucket", Err: fmt.Errorf("the CA file contains no certificate in PEM format: %w", redoubt.ErrInvalid)}
 		}
 	}
-	// minio-go does not retry a response that breaks off, so Bucket.do retries in its place.
-	b.s3, err = minio.NewCore(u.Host, &minio.Options{Secure: u.Scheme == "https", Region: c.Region, Transport: roundTripper{b}, MaxRetries: 1,
+	// minio-go does not retry a response that breaks off, so endpoint.do retries in its place.
+	b.s3, err = minio.NewCore(u.Host, &minio.Options{Secure: u.Scheme == "https", Region: c.Region, Transport: roundTripper{b}, MaxRetries: 1, BucketLookup: lookup,
 		Creds: credentials.NewStaticV4(c.Credentials.AccessKey, c.Credentials.SecretKey, c.Credentials.SessionToken)})
 	if err != nil {
 		return nil, invalid(err.Error())
 	}
-	return b, nil
+	return &Bucket{endpoint: e, backend: b}, nil
 }

@@ -25,9 +25,11 @@ var (
 )
 
 const (
-	clockHint = "correct the clock of this computer or of the server, for example with NTP"
-	lockHint  = "use a bucket with versioning and Object Lock; most servers can enable Object Lock only when a bucket is created"
-	coldHint  = "remove the lifecycle rules that move objects to GLACIER or DEEP_ARCHIVE, and restore the objects that were moved"
+	fullHint    = "raise the quota or add space, and keep fewer points; expired points are deleted once a day"
+	missingHint = "the point may have expired, or the storage has lost data or is an incomplete copy; try another point"
+	clockHint   = "correct the clock of this computer or of the server, for example with NTP"
+	lockHint    = "use a bucket with versioning and Object Lock; most servers can enable Object Lock only when a bucket is created"
+	coldHint    = "remove the lifecycle rules that move objects to GLACIER or DEEP_ARCHIVE, and restore the objects that were moved"
 )
 
 func damaged(format string, args ...any) error {
@@ -35,7 +37,7 @@ func damaged(format string, args ...any) error {
 }
 
 // unsafe reports that the bucket would not protect an archive.
-func (b *Bucket) unsafe(problem, hint string) error {
+func (b *endpoint) unsafe(problem, hint string) error {
 	return &redoubt.Error{Op: "use the bucket", Object: b.url, Err: redoubt.NewRemoteError(problem, redoubt.ErrState), Hint: hint}
 }
 
@@ -49,8 +51,16 @@ func untrusted(err error) bool {
 	return ok
 }
 
+// isFull recognises the responses of several servers, because S3 itself has no quotas.
+func isFull(r minio.ErrorResponse) bool {
+	return r.StatusCode == http.StatusInsufficientStorage || strings.HasSuffix(r.Code, "QuotaExceeded")
+}
+
 // temporary reports whether a request that failed with err may succeed when it is repeated.
 func temporary(err error) bool {
+	if explained, ok := errors.AsType[*redoubt.Error](err); ok {
+		return errors.Is(explained, redoubt.ErrUnavailable)
+	}
 	r := minio.ToErrorResponse(err)
 	switch r.StatusCode {
 	case 0:
@@ -64,7 +74,10 @@ func temporary(err error) bool {
 }
 
 // explain turns the error of a request into a condition and a hint.
-func (b *Bucket) explain(op, permission string, err error) error {
+func (b *endpoint) explain(op, permission string, err error) error {
+	if explained, ok := errors.AsType[*redoubt.Error](err); ok {
+		return explained
+	}
 	r := minio.ToErrorResponse(err)
 	text := err.Error()
 	if r.Code != "" {
@@ -76,10 +89,14 @@ func (b *Bucket) explain(op, permission string, err error) error {
 	switch {
 	case untrusted(err):
 		condition, hint = redoubt.ErrDenied, "if the server has a private certificate authority, give its certificate with --ca"
+	case isFull(r):
+		condition, hint = ErrFull, fullHint
+	case is("InvalidStorageClass"):
+		condition, hint = redoubt.ErrInvalid, "give --storage-class a class that the server offers, such as STANDARD"
 	case is("NoSuchBucket"):
-		condition, hint = redoubt.ErrNotFound, "check the bucket's name, which follows the host in the URL; a new bucket must be created with Object Lock"
+		condition, hint = redoubt.ErrNotFound, "check the bucket's name, which follows the host in the URL, and whether the provider needs --addressing host; a new bucket must be created with Object Lock"
 	case is("NoSuchKey", "NoSuchVersion"):
-		condition, hint = errMissing, "the point may have expired; otherwise, check that the server enforces Object Lock, and try another point"
+		condition, hint = errMissing, missingHint
 	case is("InvalidRange"):
 		condition, hint = errDamaged, "try another point"
 	case is("InvalidObjectState"):

@@ -53,7 +53,7 @@ func Keys(ctx context.Context, b *Bucket, id secret.Identity) ([]secret.Key, err
 		failure.Err = fmt.Errorf("the recovery key with the fingerprint %s does not open it: %w", id.Recipient().Fingerprint(), secret.ErrWrongKey)
 		failure.Hint = "use the recovery key of the site that wrote the archive; if the key was rotated, try the newer and the older one"
 	default:
-		failure.Err, failure.Hint = fmt.Errorf("there is no archive: %w", redoubt.ErrNotFound), "check the URL, including the prefix after the bucket's name"
+		failure.Err, failure.Hint = fmt.Errorf("there is no archive: %w", redoubt.ErrNotFound), b.searchHint(ctx)
 	}
 	return nil, failure
 }

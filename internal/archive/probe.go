@@ -6,10 +6,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 	"time"
 
 	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/lifecycle"
 
 	"github.com/redoubt-dr/redoubt"
 )
@@ -22,7 +24,7 @@ const (
 // Probe proves that the server enforces Object Lock, and that the credentials allow everything
 // that an archive needs. Some servers accept locks and ignore them, so it tries to delete an object
 // of its own and to shorten its lock. That object stays until a later collection.
-func (b *Bucket) Probe(ctx context.Context) error {
+func (b *s3Bucket) Probe(ctx context.Context) error {
 	name, content := probePrefix+randomHex(16), []byte("Redoubt tests Object Lock with this object.\n")
 	if err := b.list(ctx, name, func(listed) error { return nil }); err != nil {
 		return err
@@ -64,30 +66,59 @@ func (b *Bucket) Probe(ctx context.Context) error {
 			return b.unsafe("Object Lock is not enforced: the server "+step.failure, "upgrade the server, or use another one that enforces Object Lock in compliance mode")
 		}
 	}
-	return b.checkLifecycle(ctx)
+	return b.checkLifecycle(ctx, name)
 }
 
 // overwrite puts an unlocked version on top of an object, and deletes it again. This shows that the
 // locked version was kept because of its lock, and not for lack of permission.
-func (b *Bucket) overwrite(ctx context.Context, name string) error {
+func (b *s3Bucket) overwrite(ctx context.Context, name string) error {
 	o, err := b.put(ctx, name, []byte("overwritten\n"), time.Time{})
-	if err == nil {
-		_, err = b.removeExpired(ctx, listed{object: o}) // the bucket's default retention may have locked it
+	if err != nil {
+		return err
 	}
-	return err
+	if removed, err := b.removeExpired(ctx, listed{object: o}); removed || err != nil {
+		return err
+	}
+	// The bucket's default retention has locked it, so a version that does not exist tests the permission.
+	if err := b.remove(ctx, object{Name: name + "-absent", Version: o.Version}, false); !errors.Is(err, errMissing) {
+		return err
+	}
+	return nil
 }
 
-// checkLifecycle looks for rules that would make the archive unreadable. Reading the rules needs a
-// permission that is optional, because Collect also notices objects that were moved.
-func (b *Bucket) checkLifecycle(ctx context.Context) error {
-	config, err := b.s3.GetBucketLifecycle(ctx, b.name)
+// archivePrefix matches the prefixes of rules that select the keys or the data of an archive.
+var archivePrefix = regexp.MustCompile(`^(keys|[0-9a-f]{16})(/|$)`)
+
+// checkLifecycle looks for rules that would hide or delete objects, or make them unreadable. The
+// permission to read the rules is optional; without it, the named object shows whether it will expire.
+func (b *s3Bucket) checkLifecycle(ctx context.Context, name string) error {
+	expires := func(rule string) error {
+		return b.unsafe(fmt.Sprintf("the lifecycle rule %q expires the archive's objects", rule),
+			"remove the rule, or limit it to another prefix; new points share old objects, and Redoubt itself deletes what is no longer needed")
+	}
+	var config *lifecycle.Configuration
+	err := b.do(ctx, "read the lifecycle rules of", "s3:GetLifecycleConfiguration", func() (err error) {
+		config, err = b.s3.GetBucketLifecycle(ctx, b.name)
+		return err
+	})
+	if errors.Is(err, redoubt.ErrDenied) {
+		if info, _ := b.s3.StatObject(ctx, b.name, b.prefix+name, minio.StatObjectOptions{}); !info.Expiration.IsZero() {
+			return expires(info.ExpirationRuleID)
+		}
+	}
 	if err != nil {
 		return ctx.Err()
 	}
 	for _, r := range config.Rules {
 		prefix := cmp.Or(r.Prefix, r.RuleFilter.Prefix, r.RuleFilter.And.Prefix)
-		applies := r.Status == "Enabled" && strings.HasPrefix(b.prefix, prefix)
-		if applies && (isCold(r.Transition.StorageClass) || isCold(r.NoncurrentVersionTransition.StorageClass)) {
+		rest, inside := strings.CutPrefix(prefix, b.prefix)
+		selects := strings.HasPrefix(b.prefix, prefix) || inside && archivePrefix.MatchString(rest)
+		needsTag := !r.RuleFilter.Tag.IsEmpty() || len(r.RuleFilter.And.Tags) > 0
+		switch {
+		case r.Status != "Enabled" || !selects || needsTag:
+		case !r.Expiration.IsDaysNull() || !r.Expiration.IsDateNull():
+			return expires(r.ID)
+		case isCold(r.Transition.StorageClass) || isCold(r.NoncurrentVersionTransition.StorageClass):
 			return b.unsafe(fmt.Sprintf("the lifecycle rule %q moves objects to a storage class that cannot be read directly", r.ID), coldHint)
 		}
 	}

@@ -2,7 +2,9 @@ package archive
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"sync"
 
@@ -18,15 +20,33 @@ const (
 // A Reader reads the disks of a point. It fetches only what is needed, and checks every block
 // against its hash. It may be used concurrently.
 type Reader struct {
-	point  Point
-	store  *store
-	ctx    context.Context
-	cancel context.CancelFunc
+	point   Point
+	store   *store
+	ctx     context.Context
+	cancel  context.CancelFunc
+	options ReadOptions
 
 	mu          sync.Mutex
 	streams     map[redoubt.DiskID]stream
 	prefetching int
 	prefetches  sync.WaitGroup
+}
+
+// ReadOptions make a Reader suitable for restoring one disk.
+type ReadOptions struct {
+	// Have holds earlier copies of the disk. Their blocks that match their hashes are not downloaded.
+	Have []io.ReaderAt
+	// Missing makes EachData skip damage. It receives the ranges that were skipped, in any order.
+	Missing func(redoubt.Extent)
+}
+
+// With returns a reader for EachData that uses the options. It shares the caches of r, and ends with r.
+func (r *Reader) With(o ReadOptions) *Reader {
+	s := *r.store
+	if o.Missing != nil {
+		s.lost = &losses{manifest: r.point.manifest.object}
+	}
+	return &Reader{point: r.point, store: &s, ctx: r.ctx, cancel: r.cancel, options: o, streams: map[redoubt.DiskID]stream{}}
 }
 
 // A stream is a run of consecutive reads from one disk.
@@ -96,14 +116,26 @@ func (r *Reader) read(ctx context.Context, d redoubt.Disk, p []byte, off uint64)
 	if entries, err = r.entries(ctx, d, 0, redoubt.Extent{Off: off, Len: uint64(len(p))}); err != nil {
 		return nil, err
 	}
-	chunks, err := r.store.blobs(ctx, refsOf(entries))
+	refs, local := refsOf(entries), make([][]byte, len(entries))
+	for _, have := range r.options.Have {
+		old := make([]byte, len(entries)*blockSize)
+		_, _ = have.ReadAt(old, int64(off-off%blockSize)) // what cannot be read does not match
+		for i, e := range entries {
+			if block := old[i*blockSize:][:blockSize]; !refs[i].empty() && keyedHash(r.store.a.blockKey, block) == e.sum {
+				refs[i], local[i] = ref{}, block
+			}
+		}
+	}
+	chunks, err := r.store.blobs(ctx, refs)
 	if err != nil {
 		return nil, err
 	}
 	skip := off % blockSize
-	for _, e := range entries {
+	for i, e := range entries {
 		block := zeroBlock[:]
-		if !e.empty() {
+		if local[i] != nil {
+			block = local[i]
+		} else if !e.empty() {
 			chunk, at := chunks[e.ref], int(e.block)*blockSize
 			if len(chunk) < at+blockSize || keyedHash(r.store.a.blockKey, chunk[at:at+blockSize]) != e.sum {
 				return nil, damaged("a block does not match its hash")
@@ -152,7 +184,34 @@ func (r *Reader) EachData(ctx context.Context, id redoubt.DiskID, fn func(off ui
 	if err != nil {
 		return err
 	}
-	return r.eachData(ctx, d, redoubt.Extent{Len: d.Size}, fn)
+	for off := uint64(0); off < d.Size && err == nil; off += spans[rootLevel] {
+		err = r.eachData(ctx, d, redoubt.Extent{Off: off, Len: min(spans[rootLevel], d.Size-off)}, fn)
+	}
+	return err
+}
+
+// RegionSize is the size and alignment of the parts of a disk that DataRegions counts: the leaves of its tree.
+const RegionSize = 256 << 10
+
+// DataRegions returns how many regions of a disk hold data. It leaves out damaged parts of the block map.
+func (r *Reader) DataRegions(ctx context.Context, id redoubt.DiskID) (uint64, error) {
+	return r.countLeaves(ctx, rootLevel, []ref{r.point.manifest.Roots[id]})
+}
+
+func (r *Reader) countLeaves(ctx context.Context, level int, refs []ref) (count uint64, _ error) {
+	if refs = slices.DeleteFunc(refs, ref.empty); level == 0 {
+		return uint64(len(refs)), nil
+	}
+	nodes, err := r.store.nodes(ctx, level, refs...)
+	if errors.Is(err, errDamaged) {
+		return 0, nil
+	}
+	for i := 0; i < len(nodes) && err == nil; i++ {
+		var n uint64
+		n, err = r.countLeaves(ctx, level-1, refsOf(nodes[i].entries))
+		count += n
+	}
+	return count, err
 }
 
 // A load is a window that is being read.
@@ -160,6 +219,7 @@ type load struct {
 	off     uint64
 	data    []byte
 	entries []entry
+	missing []redoubt.Extent
 	err     error
 	done    chan struct{}
 }
@@ -176,18 +236,20 @@ func (r *Reader) eachData(ctx context.Context, d redoubt.Disk, e redoubt.Extent,
 		l := &load{off: w.Off, data: make([]byte, w.Len), done: make(chan struct{})}
 		running.Go(func() {
 			defer close(l.done)
-			l.entries, l.err = r.read(ctx, d, l.data, l.off)
+			if l.entries, l.err = r.read(ctx, d, l.data, l.off); r.skips(l.err) {
+				l.err = r.salvage(ctx, d, l, w, RegionSize)
+			}
 		})
 		if queue = append(queue, l); len(queue) <= windowsAhead {
 			return nil
 		}
 		oldest := queue[0]
 		queue = slices.Delete(queue, 0, 1)
-		return oldest.deliver(fn)
+		return oldest.deliver(fn, r.options.Missing)
 	})
 	for _, l := range queue {
 		if err == nil {
-			err = l.deliver(fn)
+			err = l.deliver(fn, r.options.Missing)
 		}
 	}
 	return err
@@ -199,6 +261,10 @@ func (r *Reader) eachWindow(ctx context.Context, d redoubt.Disk, level int, e re
 		return nil
 	}
 	entries, err := r.entries(ctx, d, level, e)
+	if r.skips(err) {
+		r.options.Missing(e)
+		return nil
+	}
 	step := max(window, spans[level])
 	for group := range slices.Chunk(entries, int(step/spans[level])) {
 		part := redoubt.Extent{Off: e.Off, Len: min(step, e.Len)}
@@ -217,9 +283,12 @@ func (r *Reader) eachWindow(ctx context.Context, d redoubt.Disk, level int, e re
 }
 
 // deliver waits for the load, and calls fn for its runs of blocks that are not zeros.
-func (l *load) deliver(fn func(off uint64, data []byte) error) error {
+func (l *load) deliver(fn func(off uint64, data []byte) error, missing func(redoubt.Extent)) error {
 	if <-l.done; l.err != nil {
 		return l.err
+	}
+	for _, e := range l.missing {
+		missing(e)
 	}
 	for to := 0; to < len(l.entries); to++ {
 		from := to

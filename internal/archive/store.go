@@ -41,15 +41,28 @@ type store struct {
 	pages  []page
 	tables *cache.Cache[object, []pack]
 	cache  *cache.Cache[ref, []byte]
+	lost   *losses // nil unless damage is skipped
 }
 
 func (a *Archive) newStore(pages []page, cacheBytes int64) *store {
-	return &store{a, pages, cache.New[object, []pack](16 << 20), cache.New[ref, []byte](cacheBytes)}
+	return &store{a, pages, cache.New[object, []pack](16 << 20), cache.New[ref, []byte](cacheBytes), nil}
+}
+
+// read passes the bytes from off to end of an object to open, which must authenticate them.
+func (s *store) read(ctx context.Context, o object, off, end int64, open func([]byte) error) error {
+	if s.lost != nil {
+		return s.lost.read(ctx, s.a.bucket, objectRange{o, off, end}, open)
+	}
+	return s.a.bucket.read(ctx, o, off, end-off, open)
 }
 
 func (s *store) packs(ctx context.Context, p page) ([]pack, error) {
 	return s.tables.Load(p.object, func() (packs []pack, _ int64, err error) {
-		text, err := s.a.getJSON(ctx, p.object, p.Size)
+		var text []byte
+		err = s.read(ctx, p.object, int64(len(header)), p.Size, func(blob []byte) (err error) {
+			text, err = s.a.openBlob(s.a.objectKey(p.Name), uint32(len(header)), blob)
+			return err
+		})
 		if err == nil && json.Unmarshal(text, &packs) != nil {
 			err = damaged("the pack table %s is invalid", p.Name)
 		}
@@ -161,20 +174,18 @@ func (s *store) fetch(ctx context.Context, refs []ref, out [][]byte) error {
 	if end > int64(p.Size) || end-start > maxBlob {
 		return damaged("the block map points beyond the end of %s", p.Name)
 	}
-	data, err := s.a.bucket.get(ctx, p.object, start, end-start)
-	if err != nil {
-		return err
-	}
 	key := s.a.objectKey(p.Name)
-	for i, r := range refs {
-		if out[i], err = s.a.openBlob(key, r.Off, data[int64(r.Off)-start:][:r.Len]); err != nil {
-			return fmt.Errorf("read %s: %w", p.Name, err)
+	return s.read(ctx, p.object, start, end, func(data []byte) (err error) {
+		for i, r := range refs {
+			if out[i], err = s.a.openBlob(key, r.Off, data[int64(r.Off)-start:][:r.Len]); err != nil {
+				return fmt.Errorf("read %s: %w", p.Name, err)
+			}
+			if len(out[i]) > chunkBlocks*blockSize {
+				return damaged("%s contains a blob of %d bytes", p.Name, len(out[i]))
+			}
 		}
-		if len(out[i]) > chunkBlocks*blockSize {
-			return damaged("%s contains a blob of %d bytes", p.Name, len(out[i]))
-		}
-	}
-	return nil
+		return nil
+	})
 }
 
 // nodes returns nodes of one level. An empty ref gives a node without content.

@@ -27,7 +27,7 @@ func (c stallConn) Write(p []byte) (int, error) {
 }
 
 // roundTripper sends the requests of minio-go.
-type roundTripper struct{ b *Bucket }
+type roundTripper struct{ b *s3Bucket }
 
 // RoundTrip repeats failed requests for the later pages of a listing, because minio-go cannot
 // resume a listing among the versions of one name.
