@@ -61,7 +61,7 @@ func (all *passes) issue(p *pass, life time.Duration) (secret string, err error)
 
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	all.makeRoom(p.Name)
+	all.makeRoom(p.Person)
 	if len(all.by) >= maxPasses {
 		return "", &redoubt.Error{Op: "sign in", Object: p.Name, Err: fmt.Errorf("the limit of %d sessions and sign-in links is reached: %w", maxPasses, redoubt.ErrUnavailable),
 			Hint: "end some sessions with `redoubt console sign-out NAME`, or run `redoubt console`, which does not count towards this limit"}
@@ -72,12 +72,13 @@ func (all *passes) issue(p *pass, life time.Duration) (secret string, err error)
 	return secret, nil
 }
 
-func (all *passes) makeRoom(name string) {
+// makeRoom counts each role separately, because any operator may invite a viewer of any name.
+func (all *passes) makeRoom(who Person) {
 	var own []string
 	for key, p := range all.by {
 		if !all.valid(p) {
 			delete(all.by, key)
-		} else if p.Name == name {
+		} else if p.Person == who {
 			own = append(own, key)
 		}
 	}

@@ -131,3 +131,69 @@ func TestHintsNameThePendingRequest(t *testing.T) {
 	run("request", "cancel", "--all")
 	b.healthSays(n, "unprotected", "this site delays deletions")
 }
+
+func TestSafeguardsDoNotLockTheOwnerOut(t *testing.T) {
+	b := bareBed(t)
+	t1, host := b.site.Targets[0], b.site.Source
+	b.enrol(t1, "site", "init")
+	for _, n := range b.site.Targets[1:] {
+		b.enrol(n, "join", b.token(t1, "--role", "target", "--name", n.Name))
+	}
+	root := func(args ...string) (string, error) {
+		return b.site.Run(b.ctx, append(args, "--socket", t1.AdminSocket())...)
+	}
+	as := func(name string, args ...string) (string, error) {
+		return b.site.Run(b.ctx, append(args, "--server", t1.Addr, "--identity", filepath.Join(b.dir, name))...)
+	}
+	ok := func(out string, err error) string { b.Helper(); b.must(err); return out }
+	pending := func() string { return b.heldRequests(t1)[0].Id }
+	for _, name := range []string{"alice", "bob", "carol", "dave"} {
+		ok(as(name, "join", b.token(t1, "--role", "operator", "--name", name)))
+	}
+	b.enrol(host, "join", b.token(t1, "--name", host.Name))
+	image := filepath.Join(b.dir, "image")
+	b.must(site.MakeRaw(image, 1<<20, 1))
+	b.must(b.site.Call(b.ctx, host, nil, "protect", image, "--group", groupName))
+	b.inStateAt(t1, "Protected")
+	ok(as("alice", "safeguards", "set", "--approvers", "alice,bob,carol"))
+	ok(as("bob", "approve", pending()))
+	b.requestsEnd(t1, "SetSafeguards done")
+
+	ok(as("dave", "host", "rename", "bob", "robert"))
+	for _, command := range []string{"host revoke bob", "host revoke operator/robert", "host remove carol", "host revoke t3", "console sign-out bob"} {
+		b.failsWith("waits for approval by two")(as("dave", strings.Fields(command)...))
+	}
+	ok(as("bob", "host", "revoke", "dave"))
+	b.requestsEnd(t1, "RevokeHost cancelled", "RemoveHost cancelled", "RevokeHost cancelled", "SignOutOfConsole cancelled")
+
+	// Two approvers revoke the third, who cannot prevent it.
+	b.failsWith("as root on a node")(as("alice", "host", "revoke", "carol"))
+	b.failsWith("its own access")(as("carol", "request", "cancel", pending()))
+	ok(as("carol", "request", "cancel", "--all"))
+	ok(as("bob", "approve", pending()))
+	b.requestsEnd(t1, "RevokeHost done")
+	b.eventually("the revocation", func() bool { _, err := as("carol", "host", "list"); return err != nil })
+
+	// They skip a delay, but not a lock.
+	skip := func(want string) {
+		b.Helper()
+		ok(as("alice", "approve", pending(), "--skip-delay"))
+		ok(as("bob", "approve", pending(), "--skip-delay"))
+		b.requestsEnd(t1, want)
+	}
+	ok(as("alice", "retention", "set", groupName, "every=10m,1h=1d"))
+	skip("SetRetention done")
+	ok(as("alice", "group", "unprotect", groupName, "--delete-points"))
+	ok(root("retention", "lock", groupName, "1d"))
+	skip("UnprotectGroup failed")
+	ok(root("failover", "test", groupName))
+
+	// Root revokes at once, and every later message names the way out.
+	warning := ok(root("--json", "host", "revoke", "bob"))
+	b.failsWith("--approvers-lost")(root("site", "rotate"))
+	for _, text := range []string{warning, ok(as("alice", "approve", pending()))} {
+		if !strings.Contains(text, "--approvers-lost") {
+			t.Errorf("the output does not say what to do: %s", text)
+		}
+	}
+}

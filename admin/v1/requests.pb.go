@@ -45,8 +45,11 @@ type HeldRequest struct {
 	Repeat           bool                   `protobuf:"varint,14,opt,name=repeat,proto3" json:"repeat,omitempty"`                          // it does not run by itself: its author repeats the call after the approval
 	Ended            *timestamppb.Timestamp `protobuf:"bytes,15,opt,name=ended,proto3" json:"ended,omitempty"`
 	Result           string                 `protobuf:"bytes,16,opt,name=result,proto3" json:"result,omitempty"` // why it failed or was cancelled
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Two approvers can skip the delay of a pending request, which then has no due time.
+	AgreedToSkip  []string `protobuf:"bytes,17,rep,name=agreed_to_skip,json=agreedToSkip,proto3" json:"agreed_to_skip,omitempty"`
+	MaySkipDelay  []string `protobuf:"bytes,18,rep,name=may_skip_delay,json=maySkipDelay,proto3" json:"may_skip_delay,omitempty"` // the approvers who have not agreed to that yet
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HeldRequest) Reset() {
@@ -189,6 +192,20 @@ func (x *HeldRequest) GetResult() string {
 		return x.Result
 	}
 	return ""
+}
+
+func (x *HeldRequest) GetAgreedToSkip() []string {
+	if x != nil {
+		return x.AgreedToSkip
+	}
+	return nil
+}
+
+func (x *HeldRequest) GetMaySkipDelay() []string {
+	if x != nil {
+		return x.MaySkipDelay
+	}
+	return nil
 }
 
 type GetSafeguardsRequest struct {
@@ -515,6 +532,7 @@ func (x *ListRequestsResponse) GetRequests() []*HeldRequest {
 type ApproveRequestRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	SkipDelay     bool                   `protobuf:"varint,2,opt,name=skip_delay,json=skipDelay,proto3" json:"skip_delay,omitempty"` // also agree that it runs without its delay; retention locks still apply
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -554,6 +572,13 @@ func (x *ApproveRequestRequest) GetId() string {
 		return x.Id
 	}
 	return ""
+}
+
+func (x *ApproveRequestRequest) GetSkipDelay() bool {
+	if x != nil {
+		return x.SkipDelay
+	}
+	return false
 }
 
 type ApproveRequestResponse struct {
@@ -716,7 +741,7 @@ var File_admin_v1_requests_proto protoreflect.FileDescriptor
 
 const file_admin_v1_requests_proto_rawDesc = "" +
 	"\n" +
-	"\x17admin/v1/requests.proto\x12\x10redoubt.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x89\x04\n" +
+	"\x17admin/v1/requests.proto\x12\x10redoubt.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xd5\x04\n" +
 	"\vHeldRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06method\x18\x02 \x01(\tR\x06method\x12\x16\n" +
@@ -735,7 +760,9 @@ const file_admin_v1_requests_proto_rawDesc = "" +
 	"\x06agreed\x18\r \x03(\tR\x06agreed\x12\x16\n" +
 	"\x06repeat\x18\x0e \x01(\bR\x06repeat\x120\n" +
 	"\x05ended\x18\x0f \x01(\v2\x1a.google.protobuf.TimestampR\x05ended\x12\x16\n" +
-	"\x06result\x18\x10 \x01(\tR\x06result\"\x16\n" +
+	"\x06result\x18\x10 \x01(\tR\x06result\x12$\n" +
+	"\x0eagreed_to_skip\x18\x11 \x03(\tR\fagreedToSkip\x12$\n" +
+	"\x0emay_skip_delay\x18\x12 \x03(\tR\fmaySkipDelay\"\x16\n" +
 	"\x14GetSafeguardsRequest\"f\n" +
 	"\x15GetSafeguardsResponse\x12/\n" +
 	"\x05delay\x18\x01 \x01(\v2\x19.google.protobuf.DurationR\x05delay\x12\x1c\n" +
@@ -756,9 +783,11 @@ const file_admin_v1_requests_proto_rawDesc = "" +
 	"\x05ended\x18\x02 \x01(\bR\x05ended\x12\x14\n" +
 	"\x05group\x18\x03 \x01(\tR\x05group\"Q\n" +
 	"\x14ListRequestsResponse\x129\n" +
-	"\brequests\x18\x01 \x03(\v2\x1d.redoubt.admin.v1.HeldRequestR\brequests\"'\n" +
+	"\brequests\x18\x01 \x03(\v2\x1d.redoubt.admin.v1.HeldRequestR\brequests\"F\n" +
 	"\x15ApproveRequestRequest\x12\x0e\n" +
-	"\x02id\x18\x01 \x01(\tR\x02id\"Q\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1d\n" +
+	"\n" +
+	"skip_delay\x18\x02 \x01(\bR\tskipDelay\"Q\n" +
 	"\x16ApproveRequestResponse\x127\n" +
 	"\arequest\x18\x01 \x01(\v2\x1d.redoubt.admin.v1.HeldRequestR\arequest\"P\n" +
 	"\x14CancelRequestRequest\x12\x0e\n" +

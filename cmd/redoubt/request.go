@@ -7,8 +7,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/requests"
 )
 
 func requestCommand(a *app) *cobra.Command {
@@ -68,6 +70,7 @@ func requestLines(r *adminv1.HeldRequest) (lines []string) {
 	add("agreed", strings.Join(r.Agreed, ", "), len(r.Agreed) > 0)
 	add("approvers", strings.Join(r.MayApprove, ", "), len(r.MayApprove) > 0)
 	add("due", stamp(r.Due), r.Due != nil)
+	add("skip", strings.Join(r.AgreedToSkip, ", ")+" agreed to skip the delay", len(r.AgreedToSkip) > 0)
 	add("expires", stamp(r.Expires), r.ApprovalsMissing > 0 || r.Repeat && r.Expires != nil)
 	add("ended", stamp(r.Ended), r.Ended != nil)
 	add("result", r.Result, r.Result != "")
@@ -91,7 +94,7 @@ func requestCancel(a *app) *cobra.Command {
 	q := &adminv1.CancelRequestRequest{}
 	c := &cobra.Command{
 		Use: "cancel [ID]", Short: "undo a pending deletion, or refuse a request for approval", Args: args("[ID]"),
-		Long: "Any operator or keeper can cancel any request. Cancelling never waits and never needs approval.",
+		Long: "Any operator or keeper can cancel any request, except one to revoke or sign out that person.\nCancelling never waits and never needs approval.",
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			if q.Id = optional(args, 0); q.All == (q.Id != "") {
 				return usage(c, "to see the IDs, run redoubt request list", "give either an ID or --all")
@@ -112,27 +115,41 @@ func requestCancel(a *app) *cobra.Command {
 }
 
 func approveCommand(a *app) *cobra.Command {
-	return &cobra.Command{
+	var skip bool
+	c := &cobra.Command{
 		Use: "approve ID", Short: "approve another person's request", Args: args("ID"),
 		Long: `You must be one of the site's approvers, and use your own certificate (--server and --identity).
 On a terminal, the command first shows the request and asks for confirmation. The approval is valid
 for this request only, and only once. To refuse a request, run "redoubt request cancel ID".`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
-			return askAndShow(c.Context(), a, (*admin.Client).ApproveRequest, &adminv1.ApproveRequestRequest{Id: args[0]}, func(w io.Writer, r *adminv1.ApproveRequestResponse) {
-				x := r.GetRequest()
-				next := "It will run in a few seconds."
-				switch {
-				case x.ApprovalsMissing > 0:
-					next = "It also needs the approval of one of " + strings.Join(x.MayApprove, ", ") + "."
-				case x.Repeat:
-					next = "Its author can now run the command again."
-				case x.Due != nil:
-					next = "It is due at " + stamp(x.Due) + "."
-				}
+			r, err := ask(c.Context(), a, (*admin.Client).ApproveRequest, &adminv1.ApproveRequestRequest{Id: args[0], SkipDelay: skip})
+			if err != nil {
+				return err
+			}
+			x := r.GetRequest()
+			if skip && len(x.AgreedToSkip) == 0 {
+				return &redoubt.Error{Op: "skip the delay of request", Object: x.Id, Err: fmt.Errorf("the node is too old, and has only approved the request: %w", redoubt.ErrVersion), Hint: "upgrade all nodes first"}
+			}
+			next := "It will run in a few seconds."
+			switch {
+			case int(x.ApprovalsMissing) > len(x.MayApprove):
+				next = "Too few approvers are left for it to run; " + requests.ApproversLostHint + "."
+			case skip && x.Due != nil:
+				next = "To skip its delay, one of " + strings.Join(x.MaySkipDelay, ", ") + " must also approve it with --skip-delay."
+			case x.ApprovalsMissing > 0:
+				next = "It also needs the approval of one of " + strings.Join(x.MayApprove, ", ") + "."
+			case x.Repeat:
+				next = "Its author can now run the command again."
+			case x.Due != nil:
+				next = "It is due at " + stamp(x.Due) + "."
+			}
+			return a.show(r, func(w io.Writer) {
 				fmt.Fprintf(w, "Approved request %s of %s to %s. %s\n", x.Id, x.By, x.Summary, next)
 			})
 		}),
 	}
+	c.Flags().BoolVar(&skip, "skip-delay", false, "also agree to run the request without its delay; two approvers must do so, and retention locks still apply")
+	return c
 }
 
 // approvalLoss shows the request that is about to be approved.

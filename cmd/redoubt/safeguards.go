@@ -77,6 +77,9 @@ func (a *app) undoNote(c *cobra.Command) string {
 			return "Recovery points and branches are deleted only after " + timeline.FormatSpan(d) + "; until then you can undo this."
 		}
 	}
+	if skip, _ := c.Flags().GetBool("skip-delay"); skip {
+		return "Once two approvers have agreed to skip its delay, this request runs and cannot be undone."
+	}
 	if c.Name() == "approve" {
 		return "You are about to approve this request."
 	}

@@ -143,7 +143,7 @@ var table = map[string]Call{
 	"ApproveHost":     {By: node, Op: "approve host", Safeguard: NeedsApproval, Object: "host", Command: "host approve"},
 	"DenyHost":        {By: node, Op: "deny host", Safeguard: Restricts, Object: "host", Command: "host deny"},
 	"RenameHost":      {By: node, Op: "rename host", Safeguard: Harmless, Object: "host", Command: "host rename"}, // A certificate keeps its name, and an applicant still needs ApproveHost.
-	"RevokeHost":      {By: node, Op: "revoke host", Safeguard: Restricts, Object: "host", Command: "host revoke"},
+	"RevokeHost":      {By: node, Op: "revoke host", Safeguard: NeedsApproval, Object: "host", Command: "host revoke"},
 	"RemoveHost":      {By: node, Op: "remove host", Safeguard: Delayed, Object: "host", Command: "host remove"},
 	"RotateAuthority": {By: node, Op: "rotate the CA", Safeguard: NeedsApproval, Command: "site rotate"},
 
@@ -153,7 +153,7 @@ var table = map[string]Call{
 	"RotateKeys":        {By: node, Op: "rotate the site's keys", Safeguard: NeedsApproval, Command: "key rotate"},
 
 	"InviteToConsole":  {By: node, Op: "create a sign-in link for", Quorum: QuorumUnused, Safeguard: NeedsApproval, IssuesCredential: true, Object: "person", Command: "console invite"},
-	"SignOutOfConsole": {By: node, Op: "sign out", Quorum: QuorumUnused, Safeguard: Restricts, Object: "person", Command: "console sign-out"},
+	"SignOutOfConsole": {By: node, Op: "sign out", Quorum: QuorumUnused, Safeguard: NeedsApproval, Object: "person", Command: "console sign-out"},
 
 	"AddNode": {By: node, Op: "add node", Safeguard: NeedsApproval, Object: "node", Command: "node add",
 		Summary: "add the node %s"},

@@ -64,7 +64,7 @@ func TestApproval(t *testing.T) {
 	w.must(w.site().amend(t.Context(), func(b *book) error { put(b, labelTable, "shop", &map[string]string{"env": "prod"}); return nil }))
 	w.ok(w.site().Deny(t.Context(), "shop"))
 	w.refused(w.use(n, token), "has denied this host")
-	w.ok(w.site().Approve(t.Context(), "shop", nil))
+	w.ok(w.site().Approve(t.Context(), "shop", nil, "uid 0"))
 	w.must(w.use(n, token)) // although it is used up
 	cred := w.load(n.Dir)
 	hosts, _, err := w.site().Hosts(t.Context())

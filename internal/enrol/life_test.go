@@ -177,13 +177,13 @@ func TestOfflineRootBoundsTheSite(t *testing.T) {
 	// Of a name that is revoked, only a certificate from afterwards is let in.
 	w.pass(time.Minute)
 	w.ok(w.site().Revoke(t.Context(), "operator/alice"))
-	_, err = w.site().Approve(t.Context(), "alice", w.load(root+"/alice").Certificate().Leaf)
+	_, err = w.site().Approve(t.Context(), "alice", w.load(root+"/alice").Certificate().Leaf, "uid 0")
 	w.refused(err, "after the revocation")
 	w.pass(-time.Minute)
 	w.ok(w.site().Revoke(t.Context(), "alice"))
 	w.must(pki.Issue(root, root+"/again", alice, nil, day))
 	again := w.load(root + "/again")
-	w.ok(w.site().Approve(t.Context(), "alice", again.Certificate().Leaf))
+	w.ok(w.site().Approve(t.Context(), "alice", again.Certificate().Leaf, "uid 0"))
 	w.until("the new key alone is let in", func() bool { return !w.reaches(w.load(root+"/alice"), host) && w.reaches(again, host) })
 
 	// Hosts hold to the bound also if a node does not.

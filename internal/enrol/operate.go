@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/x509"
 	"errors"
+	"slices"
 	"strings"
 
 	"github.com/redoubt-dr/redoubt"
@@ -48,8 +49,8 @@ func (r *Registrar) operate(ctx context.Context, name string, change func(*book,
 }
 
 // Approve lets a host in that waits, or was denied. One that was revoked needs cert: a
-// certificate of a new key that was issued by hand.
-func (r *Registrar) Approve(ctx context.Context, name string, cert *x509.Certificate) (Host, error) {
+// certificate of a new key that was issued by hand. by is who asks, as in Grant.By.
+func (r *Registrar) Approve(ctx context.Context, name string, cert *x509.Certificate, by string) (Host, error) {
 	return r.operate(ctx, name, func(b *book, h *Host) error {
 		const op = "approve host"
 		if cert != nil {
@@ -59,6 +60,9 @@ func (r *Registrar) Approve(ctx context.Context, name string, cert *x509.Certifi
 			}
 			// The key is not entered as the host's: it gets in by that certificate, or not at all.
 			*h = Host{Role: h.Role, Name: h.Name, Alias: h.Alias, State: Approved, RevokedAt: h.RevokedAt}
+			if ca := b.site.IssuerOf(cert); ca != nil && pki.OfSite(ca) {
+				h.InvitedBy = by // The certificate may come from the caller's own token.
+			}
 			b.revoke(id, pki.KeyOf(cert))
 			b.putHost(*h)
 			return nil
@@ -114,8 +118,23 @@ type Revocation struct {
 	Invited     []Host // joined with its tokens, and are not revoked with it
 }
 
+// A ProtectedError says that Revoke or Remove changed nothing, because the name means a protected identity.
+type ProtectedError struct{ Host Host }
+
+func (e *ProtectedError) Error() string {
+	return e.Host.ID().String() + " is protected from revocation"
+}
+
+func checkProtected(h Host, protected []string) error {
+	if h.State != Revoked && slices.Contains(protected, h.ID().String()) {
+		return &ProtectedError{h}
+	}
+	return nil
+}
+
 // Revoke refuses all certificates of a host, and ends a person's tokens. As ROLE/NAME it need not be known.
-func (r *Registrar) Revoke(ctx context.Context, name string) (out Revocation, err error) {
+// protected lists the identities, as ROLE/NAME, that the caller may not revoke.
+func (r *Registrar) Revoke(ctx context.Context, name string, protected ...string) (out Revocation, err error) {
 	err = r.amend(ctx, func(b *book) error {
 		h, err := b.find(name)
 		if role, short, whole := strings.Cut(name, "/"); whole && errors.Is(err, redoubt.ErrNotFound) {
@@ -125,11 +144,12 @@ func (r *Registrar) Revoke(ctx context.Context, name string) (out Revocation, er
 		if err != nil {
 			return err
 		}
+		refusal := checkProtected(h, protected)
 		h.State, h.RevokedAt = Revoked, b.now
 		b.revoke(h.ID(), "")
 		b.putHost(h)
 		out = Revocation{Host: h, EndedTokens: b.endedTokens, Invited: b.invitedBy(h.ID())}
-		return r.canSpare(b, h)
+		return cmp.Or(r.canSpare(b, h), refusal)
 	})
 	return out, err
 }
@@ -168,8 +188,8 @@ func (b *book) member(h Host) bool {
 }
 
 // Remove forgets a host that has no groups and is no member. Its certificates are revoked,
-// and its name is free.
-func (r *Registrar) Remove(ctx context.Context, name string) (Host, error) {
+// and its name is free. protected is as in Revoke.
+func (r *Registrar) Remove(ctx context.Context, name string, protected ...string) (Host, error) {
 	return r.operate(ctx, name, func(b *book, h *Host) error {
 		const op = "remove host"
 		switch {
@@ -185,6 +205,6 @@ func (r *Registrar) Remove(ctx context.Context, name string) (Host, error) {
 		if h.Role == pki.RoleSource {
 			put(b, labelTable, h.Name, nil)
 		}
-		return nil
+		return checkProtected(*h, protected)
 	})
 }

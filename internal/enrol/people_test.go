@@ -87,3 +87,16 @@ func TestTokensAreLimited(t *testing.T) {
 		t.Fatalf("%d tokens are kept: %v", len(tokens), err)
 	}
 }
+
+func TestReadmissionDoesNotHideTheInviter(t *testing.T) {
+	w := newWorld(t, 1, nil)
+	const eve = "operator/eve"
+	w.must(w.use(w.newcomer("twin"), w.token(Grant{Role: pki.RoleOperator, Name: "twin", By: eve})))
+	again := w.newcomer("twin")
+	w.must(w.use(again, w.token(Grant{Role: pki.RoleOperator, Name: "twin", By: "operator/twin"})))
+	h, err := w.site().Approve(t.Context(), "twin", w.load(again.Dir).Certificate().Leaf, eve)
+	w.must(err)
+	if by, err := w.site().InvitingPerson(h.ID()); by != eve {
+		t.Errorf("the inviter is %q: %v", by, err)
+	}
+}

@@ -11,7 +11,8 @@
 //
 // A request is approved when two of the site's approvers have agreed to it. Its author counts as
 // one of them only if the author is on that list. So a call over the local socket, from a node, or
-// under a second name gains nothing: it needs two approvals instead of one.
+// under a second name gains nothing: it needs two approvals instead of one. Two approvers can also
+// skip the delay. Each must say so: making or approving the request does not count for that.
 //
 // This package does not know what a request does. See service/safeguards.go in internal/daemon.
 package requests

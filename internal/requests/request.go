@@ -56,7 +56,8 @@ type Request struct {
 	SkipsApproval bool          `json:"skips_approval,omitempty"` // even if the site requires it
 	Approvers     []string      `json:"approvers,omitempty"`      // if the site has none yet
 	Agreed        []string      `json:"agreed,omitempty"`
-	Repeat        bool          `json:"repeat,omitempty"` // it runs when its author makes the call again
+	AgreedToSkip  []string      `json:"agreed_to_skip,omitempty"` // the approvers who want it to run without its delay
+	Repeat        bool          `json:"repeat,omitempty"`         // it runs when its author makes the call again
 
 	State  State     `json:"state"`
 	Ended  time.Time `json:"ended,omitzero"`
@@ -110,11 +111,46 @@ func (u Rules) Missing(r *Request) (n int, from []string) {
 	if len(approvers) == 0 {
 		approvers = r.Approvers
 	}
+	return u.missingOf(approvers, r.Agreed)
+}
+
+// MissingToSkip returns how many more approvers must agree to skip r's delay, and who can. Only the
+// approvers in force count, and not those that r itself would appoint.
+func (u Rules) MissingToSkip(r *Request) (n int, from []string) {
+	return u.missingOf(u.Approvers, r.AgreedToSkip)
+}
+
+// Delays reports whether r has a delay that has not been skipped.
+func (u Rules) Delays(r *Request) bool {
+	n, _ := u.MissingToSkip(r)
+	return r.Delay > 0 && n > 0
+}
+
+// TooFewApprovers reports whether the site requires approvals that can no longer be given.
+func (u Rules) TooFewApprovers() bool {
+	n, from := u.Missing(&Request{})
+	return n > len(from)
+}
+
+// ApproversLostHint says what a site with too few approvers can do.
+const ApproversLostHint = "to turn approvals off after at least 7 days, run `redoubt safeguards set --approvers-lost` as root on a node"
+
+// SkipHint says how the delay of a request can be skipped.
+func (u Rules) SkipHint(id string) string {
+	hint := "two approvers can skip the delay, but no retention lock, with `redoubt approve " + id + " --skip-delay`"
+	if len(u.Approvers) == 0 {
+		hint += "; first name them with `redoubt safeguards set --approvers NAME,NAME`"
+	}
+	return hint
+}
+
+// missingOf returns how many of two agreements are missing, and who can give one.
+func (u Rules) missingOf(approvers, agreed []string) (n int, from []string) {
 	n = 2
 	for _, person := range approvers {
 		switch {
 		case u.Revoked(person):
-		case slices.Contains(r.Agreed, person):
+		case slices.Contains(agreed, person):
 			n--
 		default:
 			from = append(from, person)

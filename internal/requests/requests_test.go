@@ -262,3 +262,30 @@ func TestLimits(t *testing.T) {
 		t.Errorf("%d requests were cancelled, and %d are remembered", len(ended), len(all))
 	}
 }
+
+func TestTwoApproversSkipTheDelay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const alice, bob, carol = "operator/alice", "operator/bob", "keeper/carol"
+		s := newSite(t, Settings{Delay: time.Hour})
+		store, stop := s.start("t1")
+		defer stop()
+		id := s.submit(store, Request{Delay: time.Hour, By: alice, Agreed: []string{alice, bob}, NeedsApproval: true, Approvers: []string{alice, bob}})
+		skip := func(person string, want error) {
+			t.Helper()
+			s.expect(store, id, Pending, 0)
+			if _, err := store.SkipDelay(t.Context(), id, person); !errors.Is(err, want) {
+				t.Fatalf("%s: got %v, want %v", person, err, want)
+			}
+			time.Sleep(2 * tick)
+		}
+		skip(bob, redoubt.ErrState) // The approvers that the request names do not count.
+		s.set(Settings{Approvers: []string{alice, bob}})
+		skip(bob, nil)
+		skip(bob, redoubt.ErrDenied)
+		skip(carol, redoubt.ErrDenied)
+		s.set(Settings{Approvers: []string{alice, carol}}) // Bob's agreement no longer counts.
+		skip(carol, nil)
+		skip(alice, nil)
+		s.expect(store, id, Done, 1)
+	})
+}

@@ -84,7 +84,8 @@ func (s *Store) save(ctx context.Context) error {
 // Ready reports whether r has had its delay and its approvals.
 func (s *Store) Ready(u Rules, r *Request) bool {
 	missing, _ := u.Missing(r)
-	return r.State == Pending && missing == 0 && s.Waited(r) >= r.Delay && !s.expired(r) && !u.Revoked(r.By)
+	due := !u.Delays(r) || s.Waited(r) >= r.Delay
+	return r.State == Pending && missing == 0 && due && !s.expired(r) && !u.Revoked(r.By)
 }
 
 // Use calls do if the request is ready, and records the result. No request is used twice.

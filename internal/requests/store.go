@@ -239,18 +239,21 @@ func (ch *change) announce(r *Request) {
 func (u Rules) Describe(r *Request, due time.Time) (text, hint string) {
 	var waits []string
 	hint = "to undo it, run redoubt request cancel " + r.ID
-	if r.Delay > 0 {
+	if u.Delays(r) {
 		waits = append(waits, "until "+due.UTC().Format(time.RFC3339))
 	}
 	switch n, from := u.Missing(r); {
 	case n > len(from):
 		waits = append(waits, "for approvals, but too few approvers are left")
+		if u.TooFewApprovers() {
+			hint = ApproversLostHint
+		}
 	case n > 0:
 		waits = append(waits, "for approval by "+[]string{"one", "two"}[n-1]+" of "+strings.Join(from, ", "))
 		hint = fmt.Sprintf("approve it with `redoubt approve %[1]s`, or refuse it with `redoubt request cancel %[1]s`", r.ID)
 	case r.Repeat:
 		waits = append(waits, "for its author to repeat the command")
-	case r.Delay == 0:
+	case !u.Delays(r):
 		waits = append(waits, "for the leader to run it")
 	}
 	return fmt.Sprintf("request %s of %s to %s waits %s", r.ID, r.By, r.Summary, strings.Join(waits, " and ")), hint
@@ -268,7 +271,10 @@ func (s *Store) Approve(ctx context.Context, id, person string) (r *Request, err
 			return err
 		}
 		n, from := ch.Missing(r)
-		ask := "ask one of these people: " + cmp.Or(strings.Join(from, ", "), "no approver is left; see docs/guides/approvals.md")
+		ask := "ask one of these people: " + strings.Join(from, ", ")
+		if n > len(from) {
+			_, ask = ch.Describe(r, time.Time{})
+		}
 		switch {
 		case s.expired(r):
 			return refuse(redoubt.ErrState, "its author must run the command again", "the request has expired")
@@ -284,6 +290,42 @@ func (s *Store) Approve(ctx context.Context, id, person string) (r *Request, err
 		r.Agreed = append(r.Agreed, person)
 		save()
 		ch.record(r, person, events.OK, "approved the request to "+r.Summary)
+		return nil
+	})
+	return r, err
+}
+
+// SkipDelay adds a person's agreement that a request runs without its delay. That also approves it.
+func (s *Store) SkipDelay(ctx context.Context, id, person string) (r *Request, err error) {
+	const op = "skip the delay of request"
+	refuse := func(is error, hint, why string) error {
+		return &redoubt.Error{Op: op, Object: id, Err: fmt.Errorf("%s: %w", why, is), Hint: hint}
+	}
+	err = s.amend(ctx, func(ch *change) (err error) {
+		var save func()
+		if r, save, err = ch.edit(op, id, Pending); err != nil {
+			return err
+		}
+		_, from := ch.MissingToSkip(r)
+		ask := "ask one of these people: " + strings.Join(from, ", ")
+		switch {
+		case !ch.Delays(r):
+			return refuse(redoubt.ErrState, "for details, run redoubt request show "+id, "the request has no delay")
+		case len(ch.Approvers) == 0:
+			return refuse(redoubt.ErrState, ch.SkipHint(id), "the site has no approvers")
+		case ch.TooFewApprovers():
+			return refuse(redoubt.ErrState, ApproversLostHint, "too few approvers are left")
+		case slices.Contains(r.AgreedToSkip, person):
+			return refuse(redoubt.ErrDenied, ask, person+" has already agreed to skip it, so another person must agree")
+		case !slices.Contains(from, person):
+			return refuse(redoubt.ErrDenied, ask, person+" is not an approver of this site")
+		}
+		r.AgreedToSkip = append(r.AgreedToSkip, person)
+		if !slices.Contains(r.Agreed, person) {
+			r.Agreed = append(r.Agreed, person)
+		}
+		save()
+		ch.record(r, person, events.OK, "agreed to skip the delay of the request to "+r.Summary)
 		return nil
 	})
 	return r, err

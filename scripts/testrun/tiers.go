@@ -122,6 +122,7 @@ var tiers = []*group{
 				TestBothSitesLostRunbook TestBranchAfterACatchUp TestBranchAfterAResync TestBranchAfterAResyncWithoutTheImage
 				TestBranchAfterOverflow TestBranchKeepsAGrownSize TestBranchOfADiskGrownWithData
 				TestBranchOfADiskWhoseGrowthWasForgotten TestBranchOfAForgottenEpoch TestBranchOfAGrownDisk
+				TestSafeguardsDoNotLockTheOwnerOut
 				TestCallsThatNeedApprovalAreHeld TestCatchUpGoesOn TestCatchUpResumes TestCatchUpSurvivesKills TestChaos
 				TestChecksBeforeFailoverAndFailback TestCleanupReachesOtherNodes TestCommitSurvivesKillsAtEachStep
 				TestConsoleOfATeam TestDeletedPointsAreGone TestDeletionsWaitAndCanBeUndone TestDeliveredWritesAreNotLost

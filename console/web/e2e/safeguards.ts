@@ -116,6 +116,7 @@ test("a deletion waits and is undone, and a second person approves", async ({ pa
     await site.invite("vera", "viewer"),
   ];
   const alice = await site.invite("alice", "operator");
+  const bobAgain = await site.invite("bob", "operator");
   async function become(link: string) {
     await page.goto("about:blank");
     await page.goto(link);
@@ -167,4 +168,13 @@ test("a deletion waits and is undone, and a second person approves", async ({ pa
   await act(page, "Approve");
   await expect.poll(async () => (await retention()).lock).toBeFalsy();
   await expect(page.getByRole("link", { name: "Requests", exact: true })).toBeVisible();
+
+  await site.run("t1", "retention", "set", "mail", "every=5m");
+  await act(page, "Skip delay");
+  await expect(pending).toContainText("Agreed to skip the delay: keeper/carol");
+  await expect(button(pending, "Skip delay")).toHaveCount(0);
+  expect((await retention()).policy).toBe(before);
+  await become(bobAgain);
+  await act(page, "Skip delay");
+  await expect.poll(async () => (await retention()).policy).not.toBe(before);
 });

@@ -85,7 +85,7 @@ func (s *enrolment) ApproveHost(ctx context.Context, r *adminv1.ApproveHostReque
 	if err != nil && len(r.GetCertificate()) > 0 {
 		return nil, &redoubt.Error{Op: "read certificate", Err: fmt.Errorf("%w: %w", redoubt.ErrInvalid, err)}
 	}
-	return hostResponse(s.target.Registrar.Approve(ctx, r.GetName(), cert))
+	return hostResponse(s.target.Registrar.Approve(ctx, r.GetName(), cert, caller(ctx)))
 }
 
 // DenyHost refuses a host that waits.
@@ -100,7 +100,7 @@ func (s *enrolment) RenameHost(ctx context.Context, r *adminv1.RenameHostRequest
 
 // RevokeHost shuts a host out.
 func (s *enrolment) RevokeHost(ctx context.Context, r *adminv1.HostRequest) (*adminv1.HostResponse, error) {
-	h, err := s.target.Registrar.Revoke(ctx, r.GetName())
+	h, err := s.target.Registrar.Revoke(ctx, r.GetName(), protectedIdentities(ctx)...)
 	out := &adminv1.HostResponse{Host: fromHost(h.Host)}
 	if h.EndedTokens > 0 {
 		out.Warnings = append(out.Warnings, fmt.Sprintf("also deleted the unused tokens created by or for %s (%d in total)", h.ID(), h.EndedTokens))
@@ -122,7 +122,7 @@ func (s *enrolment) RevokeHost(ctx context.Context, r *adminv1.HostRequest) (*ad
 
 // RemoveHost shuts a host out, and forgets it.
 func (s *enrolment) RemoveHost(ctx context.Context, r *adminv1.HostRequest) (*adminv1.HostResponse, error) {
-	return hostResponse(s.target.Registrar.Remove(ctx, r.GetName()))
+	return hostResponse(s.target.Registrar.Remove(ctx, r.GetName(), protectedIdentities(ctx)...))
 }
 
 // RotateAuthority begins to replace the site's authority, or has that go on without some hosts.

@@ -82,9 +82,12 @@ func (s *heldRequests) adviseOn(m remedy, hint string) string {
 		if m.call != nil || m.group != "" {
 			return "the deletion is already requested: " + text + "; " + next
 		}
+		if rules.Delays(r) {
+			text += "; " + rules.SkipHint(r.ID)
+		}
 		return hint + "; " + text // It may not be enough, or not come soon enough.
 	case rules.Delay > 0:
-		return hint + "; this site delays deletions by " + catalog.FormatSpan(rules.Delay)
+		return hint + "; this site delays deletions by " + catalog.FormatSpan(rules.Delay) + "; " + rules.SkipHint("ID")
 	}
 	return hint
 }

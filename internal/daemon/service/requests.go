@@ -9,6 +9,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/health"
 	"github.com/redoubt-dr/redoubt/internal/requests"
 )
@@ -40,8 +41,10 @@ func (s *heldRequests) heldRequest(u requests.Rules, r *requests.Request) *admin
 	if r.State == requests.Pending {
 		missing, from := u.Missing(r)
 		m.ApprovalsMissing, m.MayApprove, m.Expires = uint32(missing), from, stamp(s.due(r).Add(requests.Life))
-		if r.Delay > 0 {
+		m.AgreedToSkip = r.AgreedToSkip
+		if u.Delays(r) {
 			m.Due = stamp(s.due(r))
+			_, m.MaySkipDelay = u.MissingToSkip(r)
 		}
 	}
 	return m
@@ -102,7 +105,15 @@ func (s *heldRequests) ApproveRequest(ctx context.Context, q *adminv1.ApproveReq
 		return nil, &redoubt.Error{Op: "approve request", Object: q.GetId(), Err: fmt.Errorf("the local socket and the certificates of nodes do not identify a person: %w", redoubt.ErrDenied),
 			Hint: "use the console, or your own certificate with --server https://HOST:PORT --identity DIR"}
 	}
-	r, err := s.requestStore.Approve(ctx, q.GetId(), who)
+	approve := s.requestStore.Approve
+	if q.GetSkipDelay() {
+		// A node that is too old for this command would also drop the agreement.
+		if err := s.site.Node.RequireSupport(ctx, catalog.MoveProduction{}); err != nil {
+			return nil, &redoubt.Error{Op: "skip the delay of request", Object: q.GetId(), Err: err, Hint: "upgrade and start all nodes first"}
+		}
+		approve = s.requestStore.SkipDelay
+	}
+	r, err := approve(ctx, q.GetId(), who)
 	if err != nil {
 		return nil, err
 	}
@@ -115,11 +126,15 @@ func (s *heldRequests) CancelRequest(ctx context.Context, q *adminv1.CancelReque
 	by := s.author(ctx)
 	reason := strings.TrimSuffix("cancelled by "+by+": "+q.GetReason(), ": ")
 	list := make([]*requests.Request, 1)
+	mayCancel := func(r *requests.Request) bool { return r.Subject[revokedSubject] != by }
+	named, _ := s.requestStore.Get(q.GetId()) // Cancel reports an unreadable request.
 	switch {
 	case q.GetAll() == (q.GetId() != ""):
 		err = &redoubt.Error{Op: "cancel request", Err: redoubt.ErrInvalid, Hint: "give either an ID or --all"}
 	case q.GetAll():
-		list, err = s.requestStore.CancelAll(ctx, func(*requests.Request) bool { return true }, by, reason)
+		list, err = s.requestStore.CancelAll(ctx, mayCancel, by, reason)
+	case named != nil && !mayCancel(named):
+		err = &redoubt.Error{Op: "cancel request", Object: q.GetId(), Err: fmt.Errorf("%s may not cancel a request to end its own access: %w", by, redoubt.ErrDenied), Hint: "ask another operator"}
 	default:
 		list[0], err = s.requestStore.Cancel(ctx, q.GetId(), by, reason)
 	}
@@ -127,6 +142,9 @@ func (s *heldRequests) CancelRequest(ctx context.Context, q *adminv1.CancelReque
 		return nil, err
 	}
 	out := &adminv1.CancelRequestResponse{}
+	if left, _ := s.requestStore.Find(func(r *requests.Request) bool { return r.State == requests.Pending && !mayCancel(r) }); left != nil && q.GetAll() {
+		out.Warnings = []string{fmt.Sprintf("only another person can cancel request %s to %s", left.ID, left.Summary)}
+	}
 	for _, r := range list {
 		if note := s.afterCancel(ctx, r); note != "" {
 			out.Warnings = append(out.Warnings, note)

@@ -40,6 +40,8 @@ var safeguards = map[string]safeguard{
 	"CreateToken":          {guard: guardCreateToken},
 	"InviteToConsole":      {guard: guardInvite},
 	"ApproveHost":          {guard: guardApproveHost, obsolete: applicantChanged},
+	"RevokeHost":           {guard: guardRevoke, obsolete: keyReplaced},
+	"SignOutOfConsole":     {guard: guardSignOut},
 	"RotateAuthority":      {guard: guardRotateAuthority},
 	"UnlockRetention":      {guard: guardUnlock, obsolete: lockIsFirm},
 	"InitKeys":             {guard: guardNewRecoveryKey},

@@ -110,7 +110,7 @@ func stillHasPoints(s *Service, r *requests.Request) bool {
 func guardRemoveHost(ctx context.Context, c *guardedCall) (connect.AnyResponse, error) {
 	h, err := c.site.Registrar.Find(subject(c.request))
 	if err != nil || len(h.Groups) == 0 {
-		return c.next(ctx)
+		return guardRevoke(ctx, c)
 	}
 	r := requests.Request{Summary: fmt.Sprintf("remove the host %s after its groups", h.ID()), SkipsApproval: true,
 		Groups: map[string]string{}, Subject: map[string]string{"host": h.ID().String(), "key": string(h.Key)}}

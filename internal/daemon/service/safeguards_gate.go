@@ -182,11 +182,14 @@ func (c *guardedCall) approved(ctx context.Context, r requests.Request) (out con
 		return out, err
 	}
 	text, hint := c.describeRequest(c.rules, stored)
-	then := "after the approval, the request runs by itself"
-	if stored.Repeat {
-		then = "after the approval, run the same command again"
+	switch missing, from := c.rules.Missing(stored); {
+	case missing == 0 || missing > len(from):
+	case stored.Repeat:
+		hint = "after the approval, run the same command again; an approver can " + hint
+	default:
+		hint = "after the approval, the request runs by itself; an approver can " + hint
 	}
-	return nil, &redoubt.Error{Op: cmp.Or(calls.Named(c.method).Op, c.method), Object: subject(c.request), Err: fmt.Errorf("%s: %w", text, redoubt.ErrState), Hint: then + "; an approver can " + hint}
+	return nil, &redoubt.Error{Op: cmp.Or(calls.Named(c.method).Op, c.method), Object: subject(c.request), Err: fmt.Errorf("%s: %w", text, redoubt.ErrState), Hint: hint}
 }
 
 // RunRequests carries out the requests that have waited, until ctx is done. It is for nodes.

@@ -94,11 +94,15 @@ function Status({ of: request }: { of: HeldRequest }) {
           {missing > mayApprove.length ? ", but too few approvers are left" : ` from: ${mayApprove.join(", ")}`}.
         </p>
       )}
+      {missing > mayApprove.length && (
+        <Hint text="To turn approvals off after at least 7 days, run `redoubt safeguards set --approvers-lost` as root on a node." />
+      )}
       {due && (
         <p>
           {missing ? "Runs no earlier than" : "Runs at"} <Time at={due} />.
         </p>
       )}
+      {request.agreedToSkip.length > 0 && <p>Agreed to skip the delay: {request.agreedToSkip.join(", ")}.</p>}
       {repeat && <p>Once it is approved, its author must repeat the action with the same values.</p>}
       {!missing && !due && !repeat && <p>About to run.</p>}
       {(missing > 0 || repeat) && (
@@ -131,6 +135,12 @@ function Decision({ request, onCancelled }: { request: HeldRequest; onCancelled:
         >
           {about}
           <p>Someone may have stolen the author's credentials. Ask the author directly before you approve.</p>
+        </Action>
+      )}
+      {request.maySkipDelay.includes(`${person?.role}/${person?.name}`) && (
+        <Action label="Skip delay" right="review" run={() => api.approveRequest({ id, skipDelay: true })}>
+          {about}
+          <p>Once two approvers have agreed to this, the request runs and cannot be undone. Locked points are kept.</p>
         </Action>
       )}
       <Action
