@@ -26,13 +26,20 @@ var samplePackages = flag.String("detection.packages", "emacs-common locales man
 // attackRate is how many bytes of files the encryptor goes through between two syncs, which are a second apart.
 const attackRate = 4 << 20
 
-// TestDetectionOnFileSystems measures the delay and the false alarms that docs/guides/ransomware.md
+// TestDetectionOnFileSystems measures the delay and the false alarms that docs/plan/performance.md
 // reports. Each case has a site of its own, with the default limits and no baseline.
 func TestDetectionOnFileSystems(t *testing.T) {
 	if err := site.CanMount(); err != nil {
 		t.Skip(err)
 	}
 	samples := sampleFiles(t)
+	photos := t.TempDir()
+	for seed, name := range []string{"old", "new"} {
+		if _, err := writePhotosAndDocuments(filepath.Join(photos, name), 400, uint64(seed)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	oldPhotos := fmt.Sprintf("cp -a '%s/old' data", photos)
 	for _, k := range fileSystems[:2] {
 		run := func(name string, test func(*detectionBed)) {
 			t.Run(k.kind+"/"+name, func(t *testing.T) {
@@ -58,7 +65,10 @@ func TestDetectionOnFileSystems(t *testing.T) {
 			defer func() { _, _ = load.Process.Kill(), load.Wait() }()
 			b.attack(inPlace)
 		})
-		attack("first-4KiB", files, func(e *encryptor, path string, b []byte) { e.overwrite(path, b[:min(len(b), 4096)], 4096, 4096) })
+		first4KiB := func(e *encryptor, path string, b []byte) { e.overwrite(path, b[:min(len(b), 4096)], 4096, 4096) }
+		attack("first-4KiB", files, first4KiB)
+		attack("photos-in-place", oldPhotos, inPlace)
+		attack("photos-first-4KiB", oldPhotos, first4KiB)
 		attack("16-of-32-bytes", files, func(e *encryptor, path string, b []byte) { e.overwrite(path, b, 16, 32) })
 		attack("new-then-delete", files, func(e *encryptor, path string, b []byte) {
 			e.overwrite(path+".locked", b, len(b), len(b))
@@ -71,14 +81,19 @@ func TestDetectionOnFileSystems(t *testing.T) {
 		}
 		const (
 			install = `dpkg --root="$PWD" --log="$PWD/dpkg.log" --path-include='/*' --force-depends --force-overwrite -i "$S"/plain/*.deb`
-			fill    = files + `; sync -f .; fallocate -l $(($(df -B1 --output=avail . | tail -1) - 8000000)) filler; `
+			thin    = `find data -type f | sort | awk 'NR%4' | xargs -d '\n' rm`
+			fill    = `; sync -f .; fallocate -l $(($(df -B1 --output=avail . | tail -1) - 8000000)) filler; `
 			copyAll = `for f in "$S"/archives/*; do [ $(stat -c %s "$f") -gt $(($(df -B1 --output=avail . | tail -1) - 4000000)) ] || cp "$f" .; sync -f .; sleep 1; done`
 		)
 		work("package-upgrade", `mkdir -p var/lib/dpkg/info var/lib/dpkg/updates; touch var/lib/dpkg/status; `+install,
 			`for i in 1 2; do cp "$S"/archives/*.deb var; `+install+`; rm var/*.deb; sync -f .; sleep 5; done`)
 		work("archives-to-new-space", "", copyAll)
-		work("archives-over-deleted-files", fill+`rm -r data`, copyAll)
-		work("archives-between-files", fill+`find data -type f | sort | awk 'NR%4' | xargs -d '\n' rm`, copyAll)
+		work("archives-over-deleted-files", files+fill+`rm -r data`, copyAll)
+		work("archives-between-files", files+fill+thin, copyAll)
+		copyPhotos := fmt.Sprintf(`for f in '%s'/new/0[01]*; do cp "$f" .; done`, photos)
+		work("archives-over-deleted-photos", oldPhotos+fill+`rm -r data`, copyAll)
+		work("archives-between-photos", oldPhotos+fill+thin, copyAll)
+		work("photos-between-photos", oldPhotos+fill+thin, copyPhotos)
 		run("pgbench", func(b *detectionBed) {
 			b.protect("")
 			b.must(b.pgbench("30").Run())
@@ -170,8 +185,8 @@ func (b *detectionBed) expectCalm() {
 	b.shell("")
 	r := b.examined()
 	d := r.GetDetection()
-	b.Logf("RESULT %s: %d false alarms; %.0f%% of the byte limit and %.0f%% of the file limit", b.Name(), len(r.Suspicions),
-		100*float64(d.ReplacedBytes)/float64(d.ReplacedBytesLimit), 100*float64(d.RandomFiles)/float64(d.RandomFilesLimit))
+	b.Logf("RESULT %s: %d false alarms; %.0f%% of the byte limit, %.0f%% of the file limit, %d lost headers", b.Name(), len(r.Suspicions),
+		100*float64(d.ReplacedBytes)/float64(d.ReplacedBytesLimit), 100*float64(d.RandomFiles)/float64(d.RandomFilesLimit), d.LostHeaders)
 	if len(r.Suspicions) > 0 {
 		b.Errorf("false alarm: %v", r.Suspicions)
 	}

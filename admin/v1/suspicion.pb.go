@@ -34,13 +34,14 @@ type Suspicion struct {
 	State         string                 `protobuf:"bytes,3,opt,name=state,proto3" json:"state,omitempty"`
 	Detected      *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=detected,proto3" json:"detected,omitempty"` // by the node's clock
 	DetectedPoint string                 `protobuf:"bytes,5,opt,name=detected_point,json=detectedPoint,proto3" json:"detected_point,omitempty"`
-	CleanPoint    string                 `protobuf:"bytes,6,opt,name=clean_point,json=cleanPoint,proto3" json:"clean_point,omitempty"`           // from before the first suspicious write
+	CleanPoint    string                 `protobuf:"bytes,6,opt,name=clean_point,json=cleanPoint,proto3" json:"clean_point,omitempty"`           // an estimate: from before the first suspicious write
 	CleanTime     *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=clean_time,json=cleanTime,proto3" json:"clean_time,omitempty"`              // by the host's clock
 	KeptUntil     *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=kept_until,json=keptUntil,proto3" json:"kept_until,omitempty"`              // unset: no pin keeps the clean point
 	ReplacedBytes uint64                 `protobuf:"varint,9,opt,name=replaced_bytes,json=replacedBytes,proto3" json:"replaced_bytes,omitempty"` // estimate of the structured data that random data replaced
 	RandomFiles   uint64                 `protobuf:"varint,10,opt,name=random_files,json=randomFiles,proto3" json:"random_files,omitempty"`      // estimate of the small files that were written with random content
 	ClosedBy      string                 `protobuf:"bytes,11,opt,name=closed_by,json=closedBy,proto3" json:"closed_by,omitempty"`
 	Closed        *timestamppb.Timestamp `protobuf:"bytes,12,opt,name=closed,proto3" json:"closed,omitempty"`
+	LostHeaders   uint64                 `protobuf:"varint,13,opt,name=lost_headers,json=lostHeaders,proto3" json:"lost_headers,omitempty"` // photos and other compressed files whose header random data replaced
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -159,6 +160,13 @@ func (x *Suspicion) GetClosed() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *Suspicion) GetLostHeaders() uint64 {
+	if x != nil {
+		return x.LostHeaders
+	}
+	return 0
+}
+
 type ListSuspicionsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"` // empty: all groups
@@ -267,6 +275,9 @@ type Detection struct {
 	ReplacedBytesLimit uint64 `protobuf:"varint,4,opt,name=replaced_bytes_limit,json=replacedBytesLimit,proto3" json:"replaced_bytes_limit,omitempty"`
 	RandomFiles        uint64 `protobuf:"varint,5,opt,name=random_files,json=randomFiles,proto3" json:"random_files,omitempty"`
 	RandomFilesLimit   uint64 `protobuf:"varint,6,opt,name=random_files_limit,json=randomFilesLimit,proto3" json:"random_files_limit,omitempty"`
+	LostHeaders        uint64 `protobuf:"varint,7,opt,name=lost_headers,json=lostHeaders,proto3" json:"lost_headers,omitempty"`
+	LostHeadersLimit   uint64 `protobuf:"varint,8,opt,name=lost_headers_limit,json=lostHeadersLimit,proto3" json:"lost_headers_limit,omitempty"`
+	Skipped            string `protobuf:"bytes,9,opt,name=skipped,proto3" json:"skipped,omitempty"` // a sentence about the most recent writes that were not examined; empty if there are none
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -341,6 +352,27 @@ func (x *Detection) GetRandomFilesLimit() uint64 {
 		return x.RandomFilesLimit
 	}
 	return 0
+}
+
+func (x *Detection) GetLostHeaders() uint64 {
+	if x != nil {
+		return x.LostHeaders
+	}
+	return 0
+}
+
+func (x *Detection) GetLostHeadersLimit() uint64 {
+	if x != nil {
+		return x.LostHeadersLimit
+	}
+	return 0
+}
+
+func (x *Detection) GetSkipped() string {
+	if x != nil {
+		return x.Skipped
+	}
+	return ""
 }
 
 type CloseSuspicionRequest struct {
@@ -469,7 +501,7 @@ var File_admin_v1_suspicion_proto protoreflect.FileDescriptor
 
 const file_admin_v1_suspicion_proto_rawDesc = "" +
 	"\n" +
-	"\x18admin/v1/suspicion.proto\x12\x10redoubt.admin.v1\x1a\x17admin/v1/requests.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xe0\x03\n" +
+	"\x18admin/v1/suspicion.proto\x12\x10redoubt.admin.v1\x1a\x17admin/v1/requests.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x83\x04\n" +
 	"\tSuspicion\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x12\x14\n" +
@@ -486,21 +518,25 @@ const file_admin_v1_suspicion_proto_rawDesc = "" +
 	"\frandom_files\x18\n" +
 	" \x01(\x04R\vrandomFiles\x12\x1b\n" +
 	"\tclosed_by\x18\v \x01(\tR\bclosedBy\x122\n" +
-	"\x06closed\x18\f \x01(\v2\x1a.google.protobuf.TimestampR\x06closed\"-\n" +
+	"\x06closed\x18\f \x01(\v2\x1a.google.protobuf.TimestampR\x06closed\x12!\n" +
+	"\flost_headers\x18\r \x01(\x04R\vlostHeaders\"-\n" +
 	"\x15ListSuspicionsRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\"\x90\x01\n" +
 	"\x16ListSuspicionsResponse\x12;\n" +
 	"\n" +
 	"suspicions\x18\x01 \x03(\v2\x1b.redoubt.admin.v1.SuspicionR\n" +
 	"suspicions\x129\n" +
-	"\tdetection\x18\x02 \x01(\v2\x1b.redoubt.admin.v1.DetectionR\tdetection\"\xee\x01\n" +
+	"\tdetection\x18\x02 \x01(\v2\x1b.redoubt.admin.v1.DetectionR\tdetection\"\xd9\x02\n" +
 	"\tDetection\x12\x10\n" +
 	"\x03off\x18\x01 \x01(\bR\x03off\x12%\n" +
 	"\x0eexamined_point\x18\x02 \x01(\tR\rexaminedPoint\x12%\n" +
 	"\x0ereplaced_bytes\x18\x03 \x01(\x04R\rreplacedBytes\x120\n" +
 	"\x14replaced_bytes_limit\x18\x04 \x01(\x04R\x12replacedBytesLimit\x12!\n" +
 	"\frandom_files\x18\x05 \x01(\x04R\vrandomFiles\x12,\n" +
-	"\x12random_files_limit\x18\x06 \x01(\x04R\x10randomFilesLimit\"f\n" +
+	"\x12random_files_limit\x18\x06 \x01(\x04R\x10randomFilesLimit\x12!\n" +
+	"\flost_headers\x18\a \x01(\x04R\vlostHeaders\x12,\n" +
+	"\x12lost_headers_limit\x18\b \x01(\x04R\x10lostHeadersLimit\x12\x18\n" +
+	"\askipped\x18\t \x01(\tR\askipped\"f\n" +
 	"\x15CloseSuspicionRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\rR\x06number\x12\x1f\n" +

@@ -25,9 +25,10 @@ func suspicionCommand(a *app) *cobra.Command {
 func suspicionListCommand(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "list [GROUP]", Short: "list suspicions of mass encryption", Args: args("[GROUP]"),
-		Long: `REPLACED estimates the structured data that was overwritten with random data, and FILES the small files that
-were written with random content. Both are lower bounds. A suspicion is "bypassed" once a failover has left
-its writes behind. With GROUP, the command also shows how close the group is to its limits.`,
+		Long: `REPLACED estimates the structured data that was overwritten with random data, FILES the small files that
+were written with random content, and HEADERS the photos and other compressed files whose header became random.
+All are lower bounds. A suspicion is "bypassed" once a failover has left its writes behind.
+With GROUP, the command also shows how close the group is to its limits.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			req := &adminv1.ListSuspicionsRequest{}
 			if len(args) > 0 {
@@ -68,12 +69,13 @@ func printSuspicions(w io.Writer, all []*adminv1.Suspicion) {
 	if len(all) == 0 {
 		return
 	}
-	t := newTable(w, "GROUP", "SUSPICION", "STATE", "DETECTED", "CLEAN POINT", "CLEAN AT", "KEPT UNTIL", "REPLACED", "FILES").optional("REPLACED", "FILES", "CLEAN AT")
+	t := newTable(w, "GROUP", "SUSPICION", "STATE", "DETECTED", "CLEAN POINT", "CLEAN AT", "KEPT UNTIL", "REPLACED", "FILES", "HEADERS").optional("HEADERS", "REPLACED", "FILES", "CLEAN AT")
 	for _, s := range all {
 		t.row(s.GetGroup(), fmt.Sprint(s.GetNumber()), s.GetState(), stamp(s.GetDetected()), s.GetCleanPoint(), stamp(s.GetCleanTime()), stamp(s.GetKeptUntil()),
-			iec(s.GetReplacedBytes()), fmt.Sprint(s.GetRandomFiles()))
+			iec(s.GetReplacedBytes()), fmt.Sprint(s.GetRandomFiles()), fmt.Sprint(s.GetLostHeaders()))
 	}
 	t.flush()
+	fmt.Fprintln(w, "A clean point is an estimate. Check its files before you rely on it.")
 }
 
 func printDetection(w io.Writer, d *adminv1.Detection) {
@@ -86,7 +88,11 @@ func printDetection(w io.Writer, d *adminv1.Detection) {
 		fields(w,
 			"examined up to", cmp.Or(d.ExaminedPoint, "nothing yet"),
 			"recently replaced", fmt.Sprintf("%s (limit %s)", iec(d.ReplacedBytes), iec(d.ReplacedBytesLimit)),
-			"recent random files", fmt.Sprintf("%d (limit %d)", d.RandomFiles, d.RandomFilesLimit))
+			"recent random files", fmt.Sprintf("%d (limit %d)", d.RandomFiles, d.RandomFilesLimit),
+			"recently lost headers", fmt.Sprintf("%d (limit %d)", d.LostHeaders, d.LostHeadersLimit))
+		if d.Skipped != "" {
+			fmt.Fprintln(w, d.Skipped)
+		}
 	}
 }
 

@@ -12,8 +12,8 @@ import (
 	"github.com/redoubt-dr/redoubt/timeline"
 )
 
-// A lease ends with its node. So once the level reaches earlyPinShare of the limit, the pin named
-// earlyPin keeps the clean point, until the episode fades or becomes a suspicion.
+// A lease ends with its node. So once the level reaches earlyPinShare of the limit, or a header is
+// lost, the pin named earlyPin keeps the clean point, until the episode fades or becomes a suspicion.
 const (
 	earlyPin      = "before-unusual-writes"
 	earlyPinShare = 0.25
@@ -22,6 +22,8 @@ const (
 
 // judge raises or updates a suspicion if the level is over the limit, and pins clean points.
 func (w *Watcher) judge(ctx context.Context, g *catalog.Group, t *track, all suspicion.List) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
 	now := w.o.Now()
 	level, limit, current := t.level(now), t.limit(all, now), all.Current(g, now)
 	over := t.inEpisode() && level.Exceeds(limit)
@@ -43,7 +45,7 @@ func (w *Watcher) judge(ctx context.Context, g *catalog.Group, t *track, all sus
 			return err
 		}
 	}
-	return w.pinEarly(ctx, g, t, t.inEpisode() && all.Current(g, now) == nil, level.Exceeds(limit.Scale(earlyPinShare)))
+	return w.pinEarly(ctx, g, t, t.inEpisode() && all.Current(g, now) == nil, level.Exceeds(limit.Scale(earlyPinShare)) || now.Before(t.EpisodeUntil))
 }
 
 // raise records the track's episode as a suspicion, or adds its evidence to the current one.

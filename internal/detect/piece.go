@@ -33,6 +33,16 @@ func (h *histogram) add(b []byte) {
 	}
 }
 
+// addChanged adds the bytes of b that differ from those of other.
+func (h *histogram) addChanged(other, b []byte) {
+	for i, c := range b {
+		if other[i] != c {
+			h.counts[c]++
+			h.n++
+		}
+	}
+}
+
 func (h *histogram) chiSquare() float64 {
 	squares := 0
 	for _, c := range h.counts {
@@ -60,16 +70,20 @@ func (h *histogram) varied() bool {
 	return missing <= 16
 }
 
-// signatures begin files whose content is compressed.
+// signatures begin files whose content is compressed. Each has at least four bytes, because one
+// block of ciphertext that passes for an archive hides all the writes around it.
 var signatures = []string{
-	"\x1f\x8b\x08", "\xfd7zXZ", "\x28\xb5\x2f\xfd", "BZh", "\x04\x22\x4d\x18", "LZIP", "\x5d\x00\x00", "\x89LZO", // compressors
+	"\x1f\x8b\x08\x00", "\x1f\x8b\x08\x04", "\x1f\x8b\x08\x08", "\x5d\x00\x00\x00", "\x5d\x00\x00\x80", // gzip and LZMA
+	"\xfd7zXZ", "\x28\xb5\x2f\xfd", "\x04\x22\x4d\x18", "LZIP", "\x89LZO", // other compressors
 	"PK\x03\x04", "7z\xbc\xaf", "Rar!", "!<arch>\ndebian", "\xed\xab\xee\xdb", "MSCF", "MSWIM", "hsqs", "PACK\x00", "PGDMP", "PAR1", // archives
-	"\xff\xd8\xff", "\x89PNG", "GIF8", "RIFF", "OggS", "fLaC", "ID3", "\x1a\x45\xdf\xa3", "wOF", "%PDF", // media
+	"\xff\xd8\xff\xe0", "\xff\xd8\xff\xe1", "\xff\xd8\xff\xe2", "\xff\xd8\xff\xed", "\xff\xd8\xff\xee", "\xff\xd8\xff\xdb", "\xff\xd8\xff\xfe", // JPEG
+	"\x89PNG", "GIF8", "II*\x00", "MM\x00*", "RIFF", "OggS", "fLaC", "ID3\x02\x00", "ID3\x03\x00", "ID3\x04\x00", "\x1a\x45\xdf\xa3", "wOFF", "wOF2", "%PDF", // other media
 }
 
 // isArchive reports whether a block begins a file in a known compressed format.
 func isArchive(block []byte) bool {
 	return string(block[4:8]) == "ftyp" || string(block[257:262]) == "ustar" || // MP4, and tar, which often holds compressed files
+		string(block[4:10]) == "1AY&SY" || // bzip2
 		slices.ContainsFunc(signatures, func(s string) bool { return string(block[:len(s)]) == s })
 }
 
@@ -94,6 +108,8 @@ type findings struct {
 	restored int // bytes that were random, and are structured now
 	files    int // files that lie within the piece and are random from their first byte
 	archives int // compressed files that begin in the piece
+
+	overCompressed bool // Random data has replaced a part of a compressed file.
 }
 
 // mayBeEncrypted reports whether compare could find replaced bytes or random files in this content.
@@ -108,7 +124,7 @@ func mayBeEncrypted(piece []byte) bool {
 
 // compare examines whole blocks. previous is the block that now precedes them on the disk.
 func compare(old, now, previous []byte) (f findings) {
-	var all histogram // of the random blocks
+	var all, compressed histogram // of the random blocks, and of the unstructured ones that they replaced
 	_, startsFile := unpadded(previous)
 	randomFile := false // The current file has been new and random from its start.
 	for i := 0; i < len(now); i += blockSize {
@@ -137,7 +153,13 @@ func compare(old, now, previous []byte) (f findings) {
 		startsFile = ends
 
 		// Only the changed bytes are tested, because some ransomware skips every other 16 bytes.
-		before, after := changedBytes(was, is)
+		var before, after histogram
+		before.addChanged(is, was)
+		after.addChanged(was, is)
+		if after.random() && before.varied() && before.counts[0] < before.n/16 {
+			compressed.addChanged(is, was)
+		}
+		f.overCompressed = f.overCompressed || after.random() && isArchive(was)
 		if after.random() && before.structured() {
 			f.replaced += after.n
 		} else if before.random() && after.structured() {
@@ -146,19 +168,9 @@ func compare(old, now, previous []byte) (f findings) {
 	}
 	// Single blocks of deflate or JPEG data often pass the test, but several together do not.
 	if f.random = all.n; all.n > 0 && !all.random() {
-		f.replaced, f.files = 0, 0
+		f.replaced, f.files, f.overCompressed = 0, 0, false
+	} else if compressed.n > 0 && !compressed.random() {
+		f.overCompressed = true
 	}
 	return f
-}
-
-func changedBytes(was, is []byte) (before, after histogram) {
-	for i, c := range is {
-		if was[i] != c {
-			before.counts[was[i]]++
-			after.counts[c]++
-			after.n++
-		}
-	}
-	before.n = after.n
-	return before, after
 }

@@ -1,6 +1,7 @@
 package detect
 
 import (
+	"fmt"
 	"math"
 	"time"
 
@@ -13,8 +14,9 @@ import (
 const (
 	halfLife = 5 * time.Minute
 	// No group's limits are lower than these.
-	minBytesLimit = 16 << 20
-	minFilesLimit = 100
+	minBytesLimit   = 16 << 20
+	minFilesLimit   = 100
+	minHeadersLimit = 20
 	// A limit is usualFactor times what the group usually reaches, or dismissedFactor times the peak
 	// of a false alarm that was dismissed within dismissedFor.
 	usualFactor     = 3
@@ -26,19 +28,41 @@ const (
 	archiveFlow  = 512 << 10
 )
 
-var minLimit = suspicion.Evidence{Bytes: minBytesLimit, Files: minFilesLimit}
+var minLimit = suspicion.Evidence{Bytes: minBytesLimit, Files: minFilesLimit, Headers: minHeadersLimit}
 
 // progress is what a group's owner saves for its successor.
 type progress struct {
 	UUID     string           `json:"uuid"`
 	Examined redoubt.Position `json:"examined"`
-	// Episode is set while the level is above its usual range.
+	// Episode is set while the level is above its usual range, and at least until EpisodeUntil.
 	Episode      timeline.Suspicion `json:"episode,omitzero"`
+	EpisodeUntil time.Time          `json:"episode_until,omitzero"`
 	Level        suspicion.Evidence `json:"level"`
 	LevelAt      time.Time          `json:"level_at,omitzero"`
 	ArchiveUntil time.Time          `json:"archive_until,omitzero"`
 	Closed       uint32             `json:"closed,omitempty"` // the newest closed suspicion that the level no longer includes
 	Baseline     baseline           `json:"baseline"`
+	Skipped      Skipped            `json:"skipped,omitzero"`
+}
+
+// Skipped describes the most recent writes that could not be examined.
+type Skipped struct {
+	First      redoubt.LSN `json:"first"`
+	Last       redoubt.LSN `json:"last"`
+	Unreadable time.Time   `json:"unreadable,omitzero"` // when reading them last failed, if that is the cause
+	Lost       bool        `json:"lost,omitempty"`      // The group had lost segments then.
+}
+
+// String returns a sentence about the writes, or nothing if there are none.
+func (s Skipped) String() string {
+	if s.Last == 0 {
+		return ""
+	}
+	cause := "detection was off or their history was pruned"
+	if !s.Unreadable.IsZero() {
+		cause = "stored data could not be read"
+	}
+	return fmt.Sprintf("writes between LSN %d and %d were not examined, because %s", s.First, s.Last, cause)
 }
 
 var progressTable = document.Versioned[progress]("log-detection")
@@ -60,7 +84,7 @@ func (b *baseline) learn(level suspicion.Evidence, suspected bool, now time.Time
 	if now.Sub(b.DayBegan) >= timeline.Day {
 		*b = baseline{Usual: b.Usual.Scale(0.9).Max(b.Yesterday), Yesterday: b.Today, DayBegan: now}
 	}
-	b.Today = b.Today.Max(suspicion.Evidence{Bytes: min(level.Bytes, minBytesLimit), Files: min(level.Files, minFilesLimit)})
+	b.Today = b.Today.Max(suspicion.Evidence{Bytes: min(level.Bytes, minBytesLimit), Files: min(level.Files, minFilesLimit), Headers: min(level.Headers, minHeadersLimit)})
 }
 
 func (p *progress) level(now time.Time) suspicion.Evidence {
@@ -73,10 +97,10 @@ func (p *progress) add(e estimate, now time.Time) {
 		p.ArchiveUntil = now.Add(archivePause)
 	}
 	if now.Before(p.ArchiveUntil) {
-		e.Bytes = min(e.Bytes, 0)
+		e.Bytes, e.likelyHeaders = min(e.Bytes, 0), 0
 	}
 	l := p.level(now)
-	p.Level, p.LevelAt = suspicion.Evidence{Bytes: max(l.Bytes+e.Bytes, 0), Files: max(l.Files+e.Files, 0)}, now
+	p.Level, p.LevelAt = suspicion.Evidence{Bytes: max(l.Bytes+e.Bytes, 0), Files: max(l.Files+e.Files, 0), Headers: l.Headers + e.Headers + e.likelyHeaders}, now
 }
 
 // unusual reports whether the level is high enough to be the start of an attack.

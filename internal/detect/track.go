@@ -13,6 +13,10 @@ import (
 // first few encrypted files.
 const margin = 30 * time.Second
 
+// headerMemory is how long an episode lasts after its first lost header. Ordinary work hardly ever
+// loses one, so it marks the onset even if the rest of the attack comes hours later.
+const headerMemory = timeline.Day
+
 // A track follows one group on its owner.
 type track struct {
 	progress
@@ -20,11 +24,14 @@ type track struct {
 	// held are the points that may become the clean point, oldest first. The last is Examined.
 	held []heldPoint
 
-	seen     redoubt.Position // the group's committed position when it was last examined
-	unsaved  bool
-	urgent   bool // The progress is saved in this round.
-	pending  bool // The group needs a step even without new writes.
-	failures int
+	seen        redoubt.Position // the group's committed position when it was last examined
+	unsaved     bool
+	urgent      bool // The progress is saved in this round.
+	pending     bool // The group needs a step even without new writes.
+	failures    int
+	stalled     bool      // The next window is late, and the evidence does not fade until it was examined.
+	timeouts    int       // Each recent timeout makes the windows smaller.
+	behindSince time.Time // since when every window has ended before the newest point
 }
 
 type heldPoint struct {
@@ -46,7 +53,10 @@ func (t *track) moveTo(p redoubt.Position, now time.Time) {
 
 // expire ends an episode that has faded, and releases the points that are no longer needed.
 func (t *track) expire(now time.Time) {
-	if t.inEpisode() && !t.unusual(now) {
+	if t.stalled {
+		t.LevelAt = now
+	}
+	if t.inEpisode() && !t.unusual(now) && !now.Before(t.EpisodeUntil) {
 		t.Episode, t.unsaved, t.pending = timeline.Suspicion{}, true, true
 	}
 	t.held = slices.DeleteFunc(t.held, func(h heldPoint) bool {
@@ -62,10 +72,22 @@ func (t *track) expire(now time.Time) {
 func (t *track) record(e estimate, first, last redoubt.Position, now time.Time) {
 	t.add(e, now)
 	if !t.inEpisode() && t.unusual(now) {
-		t.Episode = timeline.Suspicion{Clean: t.held[0].Position, Onset: first}
+		t.Episode, t.EpisodeUntil = timeline.Suspicion{Clean: t.held[0].Position, Onset: first}, time.Time{}
 	}
-	t.urgent = t.urgent || t.inEpisode()
+	if t.EpisodeUntil.IsZero() && t.Level.Headers >= 1+t.Baseline.Usual.Headers/2 {
+		t.EpisodeUntil = now.Add(headerMemory)
+	}
+	t.urgent = t.urgent || t.unusual(now)
 	t.moveTo(last, now)
+}
+
+// skip moves on to p, and records that the writes from first on were not examined.
+func (t *track) skip(first redoubt.LSN, p redoubt.Position, now time.Time) {
+	if t.Skipped.Last+1 != first {
+		t.Skipped = Skipped{First: first}
+	}
+	t.Skipped.Last, t.urgent = p.LSN, true
+	t.moveTo(p, now)
 }
 
 // forgetEvidence starts again from a level of zero.

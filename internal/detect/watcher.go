@@ -25,10 +25,15 @@ const (
 	// The groups that have new writes share the samples of a round, within the bounds for one group.
 	roundSamples           = 1024
 	minSamples, maxSamples = 2, 16
-	// stepTimeout bounds the work for one group, and the saving.
+	// stepTimeout bounds examining a window, acting on it, and saving, each on its own.
 	stepTimeout = 20 * time.Second
-	// maxFailures is how often a window is tried before its writes are passed over.
-	maxFailures = 12
+	// maxFailures is how often a window is tried before health reports it. If its data is lost, it is
+	// then skipped, which health reports for reportSkipped.
+	maxFailures   = 12
+	reportSkipped = time.Hour
+	maxTimeouts   = 4
+	// maxBacklog is how long detection may be behind before health reports it.
+	maxBacklog = 10 * time.Minute
 )
 
 // Options of a Watcher. All are required.
@@ -47,6 +52,7 @@ type Watcher struct {
 	catalog    *catalog.Catalog
 	tracks     map[redoubt.GroupID]*track // only Run uses them, and window
 	window     window
+	wasOff     map[string]bool // by the UUID of the group, until it has been examined again
 	complaints complaint.Causes
 
 	latest  sync.Map // the progress of each track after its last step, by group
@@ -55,7 +61,7 @@ type Watcher struct {
 
 // New returns a Watcher, which does nothing until Run is called.
 func New(o Options) *Watcher {
-	w := &Watcher{o: o, catalog: o.Node.Catalog(), tracks: map[redoubt.GroupID]*track{}}
+	w := &Watcher{o: o, catalog: o.Node.Catalog(), tracks: map[redoubt.GroupID]*track{}, wasOff: map[string]bool{}}
 	w.window.rand = rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64()))
 	return w
 }
@@ -65,6 +71,7 @@ type Status struct {
 	Off          bool
 	Examined     redoubt.Position // zero if no point was examined yet
 	Level, Limit suspicion.Evidence
+	Skipped      Skipped
 }
 
 // Status returns what this node knows of a group that has these suspicions.
@@ -77,13 +84,20 @@ func (w *Watcher) Status(g *catalog.Group, all suspicion.List) (Status, error) {
 		p = progress{}
 	}
 	now := w.o.Now()
-	return Status{Off: w.o.Exempt()(g), Examined: p.Examined, Level: p.level(now), Limit: p.limit(all, now)}, err
+	return Status{Off: w.o.Exempt()(g), Examined: p.Examined, Level: p.level(now), Limit: p.limit(all, now), Skipped: p.Skipped}, err
 }
 
-// Failing returns an error if this node owns the group, and keeps failing to examine its writes.
+// Failing returns an error if this node owns the group, and keeps failing to examine its writes
+// or has recently skipped unreadable ones.
 func (w *Watcher) Failing(id redoubt.GroupID) error {
 	v, _ := w.failing.Load(id)
 	err, _ := v.(error)
+	v, _ = w.latest.Load(id)
+	p, _ := v.(progress)
+	lossAccepted := p.Skipped.Lost && w.catalog.Redundancy(id).Lost == 0
+	if err == nil && !lossAccepted && w.o.Now().Sub(p.Skipped.Unreadable) < reportSkipped {
+		return errors.New(p.Skipped.String())
+	}
 	return err
 }
 
@@ -93,14 +107,28 @@ func (w *Watcher) Run(ctx context.Context) {
 		groups := w.due()
 		samples := min(max(roundSamples/max(len(groups), 1), minSamples), maxSamples)
 		for i := 0; i < len(groups) && ctx.Err() == nil; i++ {
-			g := &groups[i]
-			if err := w.step(ctx, g, w.tracks[g.ID], samples); err != nil && ctx.Err() == nil {
-				w.failed(g, w.tracks[g.ID], err)
-			}
+			w.catchUp(ctx, &groups[i], samples)
 		}
 		if err := w.save(ctx, round%saveRounds == 0); err != nil {
 			w.o.Logger.Debug("cannot save the progress of encryption detection", "err", err)
 		}
+	}
+}
+
+// catchUp takes steps until the group has no backlog, or it is time for the other groups.
+func (w *Watcher) catchUp(ctx context.Context, g *catalog.Group, samples int) {
+	t, began := w.tracks[g.ID], w.o.Now()
+	err := w.step(ctx, g, t, samples)
+	for err == nil && !t.behindSince.IsZero() && w.o.Now().Sub(began) < interval {
+		err = w.step(ctx, g, t, samples)
+	}
+	switch {
+	case err != nil && !errors.Is(ctx.Err(), context.Canceled):
+		w.failed(g, t, err)
+	case !t.behindSince.IsZero() && began.Sub(t.behindSince) > maxBacklog:
+		w.failing.Store(g.ID, errors.New("writes arrive faster than this node can examine them"))
+	default:
+		w.failing.Delete(g.ID)
 	}
 }
 
@@ -109,7 +137,11 @@ func (w *Watcher) due() (due []catalog.Group) {
 	exempt, now := w.o.Exempt(), w.o.Now()
 	tracks := make(map[redoubt.GroupID]*track, len(w.tracks))
 	for _, g := range w.catalog.Groups() {
-		if g.Owner != w.o.Node.ID() || g.Baseline == 0 || exempt(&g) {
+		if g.Owner != w.o.Node.ID() || g.Baseline == 0 {
+			continue
+		}
+		if exempt(&g) {
+			w.wasOff[g.UUID] = true
 			continue
 		}
 		t := w.tracks[g.ID]
@@ -151,14 +183,12 @@ func (w *Watcher) resume(g *catalog.Group, now time.Time) (*track, error) {
 			t.moveTo(held, now)
 		}
 	}
-	t.unsaved = false
+	t.unsaved, t.stalled = false, t.unusual(p.LevelAt) && t.inEpisode() && t.Examined != g.Committed
 	return t, nil
 }
 
-// step examines a group's new writes, and acts on the evidence.
+// step examines a group's next window, and acts on the evidence.
 func (w *Watcher) step(ctx context.Context, g *catalog.Group, t *track, samples int) error {
-	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
-	defer cancel()
 	defer func() { w.latest.Store(g.ID, t.progress) }()
 	all, err := suspicion.Of(w.catalog, g)
 	if err != nil {
@@ -174,22 +204,31 @@ func (w *Watcher) step(ctx context.Context, g *catalog.Group, t *track, samples 
 	}
 	// Writes that cannot be read must not keep a suspicion from being raised or pinned.
 	unexamined := w.advance(ctx, g, t, samples)
-	t.pending = true
+	t.pending, t.stalled = true, unexamined != nil
 	if err := errors.Join(unexamined, w.judge(ctx, g, t, all)); err != nil {
 		return err
 	}
-	t.seen, t.pending, t.failures = g.Committed, false, 0
-	w.failing.Delete(g.ID)
+	t.pending, t.failures = false, 0
 	return nil
 }
 
-// advance moves the track to the group's newest point.
+// advance moves the track one window towards the group's newest point.
 func (w *Watcher) advance(ctx context.Context, g *catalog.Group, t *track, samples int) error {
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
 	past, _ := w.catalog.Timeline(g.ID)
 	newest := past.Visible(g.Committed)
-	if newest == t.Examined || past.Check(newest) != nil {
+	if past.Check(newest) != nil {
+		t.behindSince = time.Time{}
 		return nil
 	}
+	defer func() {
+		if t.Examined.LSN >= newest.LSN {
+			t.seen, t.behindSince = g.Committed, time.Time{}
+		} else if t.behindSince.IsZero() {
+			t.behindSince = w.o.Now()
+		}
+	}()
 	if !t.Examined.IsZero() && !g.Lineage.Contains(t.Examined) { // A failover went back to an earlier point.
 		fork, _ := g.Lineage.Find(g.Epoch)
 		t.releaseAll()
@@ -203,24 +242,56 @@ func (w *Watcher) advance(ctx context.Context, g *catalog.Group, t *track, sampl
 		p, err = w.pointUpTo(ctx, g, old)
 		old = p.Position
 	}
-	if err != nil && !errors.Is(err, redoubt.ErrNotFound) && t.failures < maxFailures {
+	if err != nil && !errors.Is(err, redoubt.ErrNotFound) && !w.givesUp(ctx, g, t, err) {
 		return err
 	}
-	if old.IsZero() { // There is nothing to compare with.
-		t.moveTo(newest, w.o.Now())
-		t.urgent = true
+	if w.wasOff[g.UUID] || old.IsZero() {
+		w.begin(g, &past, t, newest)
 		return nil
 	}
-	stretches := stretchesAfter(g, t.Examined, newest)
+	end := w.windowEnd(g, &past, t, newest)
+	stretches := stretchesAfter(g, t.Examined, end)
 	if len(stretches) == 0 {
 		return nil
 	}
-	defer w.o.Store.Lease(g.ID, newest)()
-	e, err := w.examine(ctx, g, old, newest, stretches, samples, t.inEpisode())
-	if err == nil || t.failures >= maxFailures {
-		t.record(e, redoubt.Position{Epoch: stretches[0].Epoch, LSN: stretches[0].From + 1}, newest, w.o.Now())
+	defer w.o.Store.Lease(g.ID, end)()
+	first := redoubt.Position{Epoch: stretches[0].Epoch, LSN: stretches[0].From + 1}
+	e, err := w.examine(ctx, g, t, old, end, stretches, samples)
+	switch {
+	case err == nil:
+		t.record(e, first, end, w.o.Now())
+		t.timeouts = max(t.timeouts-1, 0)
+	case ctx.Err() != nil:
+		t.timeouts = min(t.timeouts+1, maxTimeouts)
+	case w.givesUp(ctx, g, t, err):
+		t.skip(first.LSN, end, w.o.Now())
+		t.Skipped.Unreadable, t.Skipped.Lost = w.o.Now(), w.catalog.Redundancy(g.ID).Lost > 0
 	}
 	return err
+}
+
+// begin moves a track that has nothing to compare with to the oldest point that is of use.
+func (w *Watcher) begin(g *catalog.Group, past *timeline.Timeline, t *track, newest redoubt.Position) {
+	from, p := max(t.Examined.LSN, g.Baseline), newest
+	// A group that is older than detection would pile up the evidence of its whole history.
+	first, _ := w.catalog.FindSegment(g.ID, g.Lineage[0].Epoch, g.Baseline)
+	predates := t.Examined.IsZero() && w.o.Now().Sub(time.Unix(0, first.LastTime)) > timeline.Day
+	if !w.wasOff[g.UUID] && !predates {
+		p = pointFrom(g, past, max(t.Examined.LSN+1, g.Baseline), newest)
+	}
+	if t.urgent = true; p.LSN > from {
+		t.skip(from+1, p, w.o.Now())
+	} else {
+		t.moveTo(p, w.o.Now())
+	}
+	delete(w.wasOff, g.UUID)
+}
+
+// givesUp reports whether to stop retrying after err. Slow and absent nodes are waited for.
+func (w *Watcher) givesUp(ctx context.Context, g *catalog.Group, t *track, err error) bool {
+	slow := ctx.Err() != nil || errors.Is(err, context.DeadlineExceeded)
+	absent := errors.Is(err, redoubt.ErrUnavailable) && !errors.Is(err, redoubt.ErrCorrupt) && w.catalog.Redundancy(g.ID).Lost == 0
+	return t.failures >= maxFailures && !slow && !absent
 }
 
 func (w *Watcher) failed(g *catalog.Group, t *track, err error) {
@@ -266,7 +337,7 @@ func (w *Watcher) save(ctx context.Context, all bool) error {
 	})
 	for _, id := range ids {
 		t := w.tracks[id]
-		t.unsaved, t.urgent = err != nil, false
+		t.unsaved, t.urgent = err != nil, t.urgent && err != nil
 	}
 	return err
 }

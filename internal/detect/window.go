@@ -35,6 +35,7 @@ type run struct {
 	disk redoubt.DiskID
 	redoubt.Extent
 	archive bool // It holds the start of a compressed file.
+	suspect bool // It may have overwritten compressed files with random data.
 }
 
 // mergeRuns sorts runs, joins those that touch, and drops those shorter than a block.
@@ -51,11 +52,19 @@ func mergeRuns(runs []run) []run {
 	return slices.DeleteFunc(out, func(r run) bool { return r.Len < blockSize })
 }
 
+func totalLength(runs []run) (total uint64) {
+	for _, r := range runs {
+		total += r.Len
+	}
+	return total
+}
+
 // A window is the writes between two recovery points.
 type window struct {
 	old, now reader
 	runs     []run
 	rand     *rand.Rand
+	timeouts int // of the track
 
 	unfinishedArchive bool
 	buf               [2*pieceSize + blockSize]byte
@@ -65,12 +74,13 @@ type window struct {
 type estimate struct {
 	suspicion.Evidence // may be negative
 	random             float64
+	likelyHeaders      float64 // lost headers that an unfinished archive would explain
 	unfinishedArchive  bool
 }
 
 // examine takes n samples, and more if they look suspicious or if closely is set.
 func (w *window) examine(n int, closely bool) (e estimate, err error) {
-	if err := w.findArchives(n); err != nil {
+	if err := w.checkStarts(n); err != nil {
 		return e, err
 	}
 	if !closely {
@@ -80,20 +90,30 @@ func (w *window) examine(n int, closely bool) (e estimate, err error) {
 		e.Evidence = suspicion.Evidence{}
 	}
 	if closely {
-		e, _, err = w.sample(n*closerLook, blockSize, false)
+		if e, _, err = w.sample(n*closerLook, blockSize, false); err != nil {
+			return e, err
+		}
 	}
+	lost, err := w.countHeaders(maxWindow >> (2 * w.timeouts))
+	e.Headers, e.likelyHeaders = float64(lost.certain), float64(max(lost.likely-lost.reused, 0))
 	e.unfinishedArchive = w.unfinishedArchive
 	return e, err
 }
 
-// findArchives looks for a header at the start of the n longest runs.
-func (w *window) findArchives(n int) error {
+// checkStarts looks for a new or a lost header at the start of the n longest runs, and of more once
+// it has found a lost one. A node that is short of samples leaves the short runs to sampling.
+func (w *window) checkStarts(n int) error {
 	slices.SortStableFunc(w.runs, func(a, b run) int { return cmp.Compare(b.Len, a.Len) })
-	for i := 0; i < min(n, len(w.runs)) && w.runs[i].Len > pieceSize; i++ {
+	for i, most := 0, n; i < min(most, len(w.runs)) && (n >= maxSamples || w.runs[i].Len > pieceSize); i++ {
 		r, block := &w.runs[i], w.buf[:blockSize]
 		err := w.now.ReadThrough(r.disk, block, r.Off)
-		if err == nil && isArchive(block) {
+		if err == nil && isArchive(block) && r.Len > pieceSize {
 			err = w.noteArchive(r)
+		} else if err == nil && !isArchive(block) && mayBeEncrypted(block) {
+			err = w.old.ReadThrough(r.disk, block, r.Off)
+			if r.suspect = isArchive(block); r.suspect {
+				most = n * closerLook
+			}
 		}
 		if err != nil {
 			return err
@@ -119,11 +139,7 @@ func (w *window) noteArchive(r *run) error {
 // sample examines at most n pieces, evenly spaced among the written bytes from a random start. A
 // quick look does not read the old content of pieces that cannot be encrypted.
 func (w *window) sample(n int, minStride uint64, quick bool) (e estimate, suspicious bool, err error) {
-	var total uint64
-	for _, r := range w.runs {
-		total += r.Len
-	}
-	stride := max(total/uint64(n)+1, minStride)
+	stride := max(totalLength(w.runs)/uint64(n)+1, minStride)
 	next := w.rand.Uint64N(stride) // counted from the start of the run
 	for i := range w.runs {
 		r, replaced := &w.runs[i], 0.0
@@ -146,7 +162,8 @@ func (w *window) sample(n int, minStride uint64, quick bool) (e estimate, suspic
 			e.Bytes -= capped * float64(restoredWeight*f.restored)
 			e.Files += min(weight, maxFileWeight) * float64(f.files-f.archives)
 			e.random += weight * float64(f.random)
-			suspicious = suspicious || f.files > 0
+			r.suspect = r.suspect || f.overCompressed
+			suspicious = suspicious || f.files > 0 || f.overCompressed && !r.archive
 		}
 		if next -= r.Len; !r.archive && replaced > 0 {
 			e.Bytes, suspicious = e.Bytes+replaced, true

@@ -83,7 +83,7 @@ func TestWhatCountsAsEncryption(t *testing.T) {
 		{"small files in new space", empty, asFiles(cipher, ""), true},
 		{"an archive over deleted files", plain, slices.Concat([]byte("\xfd7zXZ"), cipher[5:]), false},
 		{"deflate data without its header", plain, bytes.Repeat(deflated.Bytes(), size/deflated.Len()+1)[:size], false},
-		{"small compressed files", asFiles(plain, ""), asFiles(cipher, "\x1f\x8b\x08"), false},
+		{"small compressed files", asFiles(plain, ""), asFiles(cipher, "\x1f\x8b\x08\x00"), false},
 		{"an encrypted volume fills", empty, cipher, false},
 		{"an encrypted volume changes", randomBytes(2, size), cipher, false},
 		{"encrypted files are sent again", asFiles(cipher, ""), asFiles(cipher, ""), false},

@@ -2,21 +2,54 @@ package detect
 
 import (
 	"context"
+	"fmt"
 	"slices"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/target/shards"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
-// Of a window with more segments or separate writes than this, an even share is examined.
+// A window ends with the first recovery point after maxSegments segments or maxWindow stored bytes.
+// If it still has more segments than that, or more separate writes than maxRuns, an even share is examined.
 const (
+	maxWindow   = maxSamples * minBytesLimit
 	maxSegments = 4096
 	maxRuns     = 1 << 16
 )
 
+// windowEnd returns the point up to which the next window reaches, so that a backlog is sampled as
+// densely as current writes.
+func (w *Watcher) windowEnd(g *catalog.Group, past *timeline.Timeline, t *track, newest redoubt.Position) redoubt.Position {
+	room := maxWindow >> (2 * t.timeouts)
+	for _, st := range stretchesAfter(g, t.Examined, newest) {
+		for sg, ok := w.catalog.FindSegment(g.ID, st.Epoch, st.From+1); ok && sg.Last < st.To; sg, ok = w.catalog.FindSegment(g.ID, st.Epoch, sg.Last+1) {
+			if room -= max(int(sg.Size), maxWindow/maxSegments); room <= 0 {
+				return pointFrom(g, past, sg.Last, newest)
+			}
+		}
+	}
+	return newest
+}
+
+// pointFrom returns the first recovery point at or after an LSN on the history of the point newest.
+func pointFrom(g *catalog.Group, past *timeline.Timeline, from redoubt.LSN, newest redoubt.Position) redoubt.Position {
+	for _, st := range stretchesAfter(g, redoubt.Position{LSN: from - 1}, newest) {
+		kept := past.Tracks.Of(st.Epoch)
+		p := redoubt.Position{Epoch: st.Epoch, LSN: kept.Next(st.From + 1)}
+		if gap, hidden := past.Hidden(p); hidden {
+			p.LSN = gap.Whole
+		}
+		if p.LSN <= st.To && past.Check(p) == nil {
+			return p
+		}
+	}
+	return newest
+}
+
 // examine estimates the evidence in the stretches, which lead from the point old to the point now.
-func (w *Watcher) examine(ctx context.Context, g *catalog.Group, old, now redoubt.Position, stretches []redoubt.Stretch, samples int, closely bool) (estimate, error) {
+func (w *Watcher) examine(ctx context.Context, g *catalog.Group, t *track, old, now redoubt.Position, stretches []redoubt.Stretch, samples int) (estimate, error) {
 	runs, err := w.written(ctx, g, stretches)
 	if err != nil {
 		return estimate{}, err
@@ -47,7 +80,10 @@ func (w *Watcher) examine(ctx context.Context, g *catalog.Group, old, now redoub
 	}
 	w.window.old, w.window.now, w.window.runs, w.window.unfinishedArchive = open(old), open(now), runs, false
 	defer func() { w.window.old, w.window.now, w.window.runs = nil, nil, nil }()
-	return w.window.examine(samples, closely)
+	// However many groups share the samples, an attack of the size of the limit should get one.
+	samples = max(samples, min(int(totalLength(runs)/minBytesLimit), roundSamples>>(2*t.timeouts)))
+	w.window.timeouts = t.timeouts
+	return w.window.examine(samples, t.unusual(w.o.Now()))
 }
 
 // lazyView opens its point for the first read, because most small windows need none.
@@ -73,7 +109,7 @@ func (w *Watcher) written(ctx context.Context, g *catalog.Group, stretches []red
 		first, ok1 := w.catalog.FindSegment(g.ID, st.Epoch, st.From+1)
 		last, ok2 := w.catalog.FindSegment(g.ID, st.Epoch, st.To)
 		if !ok1 || !ok2 {
-			continue
+			return nil, fmt.Errorf("the catalog lacks segments of epoch %d: %w", st.Epoch, redoubt.ErrNotFound)
 		}
 		step := (last.Ordinal-first.Ordinal)/maxSegments + 1
 		for ordinal := first.Ordinal; ordinal <= last.Ordinal; ordinal += step {

@@ -309,7 +309,7 @@ var (
 		"the newest recovery point cannot be opened on this node: {error}",
 		Degraded.hint+"; to try an earlier recovery point, run redoubt failover test {group} --at TIME")
 	MassEncryption = define("mass-encryption", Critical, "docs/guides/ransomware.md",
-		"the disks may be under attack by ransomware: writes that look like mass encryption were detected at {time}, and the last clean recovery point is {position}",
+		"the disks may be under attack by ransomware: writes that look like mass encryption were detected at {time}, and the last clean recovery point is estimated to be {position}",
 		"check the files on the host; to open the disks as they were before, run `redoubt failover test {group} --at latest-clean`; for details, run redoubt suspicion list {group}")
 	DetectionFailing = define("detection-failing", Warning, "docs/guides/ransomware.md",
 		"the detection of mass encryption keeps failing, and may miss an attack: {error}", "")

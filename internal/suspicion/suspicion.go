@@ -39,20 +39,23 @@ const (
 
 // Evidence measures how much of a group's recent writes looks like encryption.
 type Evidence struct {
-	Bytes float64 `json:"bytes,omitempty"` // of structured data that random data replaced
-	Files float64 `json:"files,omitempty"` // small files with random content and no header
+	Bytes   float64 `json:"bytes,omitempty"`   // of structured data that random data replaced
+	Files   float64 `json:"files,omitempty"`   // small files with random content and no header
+	Headers float64 `json:"headers,omitempty"` // of compressed files, which random data replaced
 }
 
 // Max returns the larger of each measure.
 func (e Evidence) Max(o Evidence) Evidence {
-	return Evidence{max(e.Bytes, o.Bytes), max(e.Files, o.Files)}
+	return Evidence{max(e.Bytes, o.Bytes), max(e.Files, o.Files), max(e.Headers, o.Headers)}
 }
 
 // Scale multiplies each measure by f.
-func (e Evidence) Scale(f float64) Evidence { return Evidence{e.Bytes * f, e.Files * f} }
+func (e Evidence) Scale(f float64) Evidence { return Evidence{e.Bytes * f, e.Files * f, e.Headers * f} }
 
-// Exceeds reports whether either measure is above its limit.
-func (e Evidence) Exceeds(limit Evidence) bool { return e.Bytes > limit.Bytes || e.Files > limit.Files }
+// Exceeds reports whether any measure is above its limit.
+func (e Evidence) Exceeds(limit Evidence) bool {
+	return e.Bytes > limit.Bytes || e.Files > limit.Files || e.Headers > limit.Headers
+}
 
 // A Suspicion says that a group's writes looked like mass encryption.
 type Suspicion struct {

@@ -70,7 +70,8 @@ func (s *points) CloseSuspicion(ctx context.Context, r *adminv1.CloseSuspicionRe
 func (t *Target) detection(g *catalog.Group, all suspicion.List) (*adminv1.Detection, error) {
 	st, err := t.Detector.Status(g, all)
 	d := &adminv1.Detection{Off: st.Off, ReplacedBytes: uint64(st.Level.Bytes), ReplacedBytesLimit: uint64(st.Limit.Bytes),
-		RandomFiles: uint64(st.Level.Files), RandomFilesLimit: uint64(st.Limit.Files)}
+		RandomFiles: uint64(st.Level.Files), RandomFilesLimit: uint64(st.Limit.Files),
+		LostHeaders: uint64(st.Level.Headers), LostHeadersLimit: uint64(st.Limit.Headers), Skipped: st.Skipped.String()}
 	if !st.Examined.IsZero() {
 		d.ExaminedPoint = st.Examined.String()
 	}
@@ -79,7 +80,8 @@ func (t *Target) detection(g *catalog.Group, all suspicion.List) (*adminv1.Detec
 
 func (t *Target) suspicion(g *catalog.Group, s *suspicion.Suspicion) *adminv1.Suspicion {
 	out := &adminv1.Suspicion{Group: string(g.ID), Number: s.Number, State: s.State, Detected: stamp(s.Detected), DetectedPoint: s.At.String(),
-		CleanPoint: s.Clean.String(), CleanTime: admin.FromNanos(s.CleanTime), ReplacedBytes: uint64(s.Peak.Bytes), RandomFiles: uint64(s.Peak.Files), ClosedBy: s.ClosedBy}
+		CleanPoint: s.Clean.String(), CleanTime: admin.FromNanos(s.CleanTime), ReplacedBytes: uint64(s.Peak.Bytes), RandomFiles: uint64(s.Peak.Files),
+		LostHeaders: uint64(s.Peak.Headers), ClosedBy: s.ClosedBy}
 	if s.State != suspicion.Open {
 		out.Closed = stamp(s.Closed)
 	} else if !s.Affects(g) {
@@ -166,20 +168,27 @@ func (t *Target) suspicionOf(id redoubt.GroupID, p redoubt.Position) *suspicion.
 	return nil
 }
 
-// cleanReason explains why latest-clean chose the point p among those up to base.
+// cleanReason explains why latest-clean chose the point p among those up to base, and how far to trust it.
 func (t *Target) cleanReason(id redoubt.GroupID, base, p redoubt.Position) string {
+	st, _ := t.Detector.Status(t.suspicionsOf(id))
+	caution := "; this is an estimate, so check the files"
+	if st.Skipped.Last != 0 && st.Skipped.First <= p.LSN {
+		caution += "; " + st.Skipped.String()
+	}
 	if s := t.suspicionOf(id, base); s != nil {
 		why := fmt.Sprintf("it precedes the writes that raised suspicion %d at %s", s.Number, s.Detected.UTC().Format(time.RFC3339))
 		if p != s.Clean {
 			why += fmt.Sprintf(", whose clean point %s is no longer kept", s.Clean)
 		}
-		return why
+		return why + caution
 	}
-	switch st, _ := t.Detector.Status(t.suspicionsOf(id)); {
+	switch {
 	case st.Off:
 		return "it is the latest point, and was not examined because a policy turns detection off for this group"
 	case st.Examined.IsZero():
 		return "it is the latest point, and detection has not examined this group yet"
+	case st.Examined.LSN < p.LSN:
+		return fmt.Sprintf("it is the latest point, and no open suspicion concerns it, but detection has only reached %s%s", st.Examined, caution)
 	}
-	return "it is the latest point, and no open suspicion of mass encryption concerns it"
+	return "it is the latest point, and no open suspicion of mass encryption concerns it" + caution
 }

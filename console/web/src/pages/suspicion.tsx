@@ -20,7 +20,7 @@ export function useSuspicions(group: string): Suspicion[] {
 }
 
 export function SuspicionBanner({ suspicion }: { suspicion: Suspicion }) {
-  const { group, number, cleanPoint, keptUntil, replacedBytes, randomFiles } = suspicion;
+  const { group, number, cleanPoint, keptUntil, replacedBytes, randomFiles, lostHeaders } = suspicion;
   const open = suspicion.state === SuspicionState.open;
   const close = (falseAlarm: boolean) => api.closeSuspicion({ group, number, falseAlarm });
   return (
@@ -34,9 +34,10 @@ export function SuspicionBanner({ suspicion }: { suspicion: Suspicion }) {
         Writes that look like mass encryption were detected at <Time at={suspicion.detected} />.
         {replacedBytes > 0n && ` Random data replaced about ${bytes(replacedBytes)}.`}
         {randomFiles > 0n && ` Random data filled about ${plural(randomFiles, "small file")}.`}
+        {lostHeaders > 0n && ` Random data replaced the headers of about ${plural(lostHeaders, "file")}.`}
       </p>
       <p>
-        The last clean point is {cleanPoint}, from <Time at={suspicion.cleanTime} />.{" "}
+        The last clean point is estimated to be {cleanPoint}, from <Time at={suspicion.cleanTime} />.{" "}
         {keptUntil ? (
           <>
             It is pinned until <Time at={keptUntil} />.
@@ -86,7 +87,7 @@ export function SuspectPoints({ of }: { of: { group: string; point?: string }[] 
   const warnings = of.flatMap(({ group, point }) => {
     const found = point && suspicions.find((suspicion) => suspicion.group === group && isSuspect(point, suspicion));
     return found
-      ? `this point of ${group} may contain files that ransomware has encrypted. The last clean point is ${found.cleanPoint}.`
+      ? `this point of ${group} may contain files that ransomware has encrypted. The last clean point is estimated to be ${found.cleanPoint}.`
       : [];
   });
   return <Warnings of={warnings} />;

@@ -92,7 +92,7 @@ export function Events({
 }
 
 const meanings: Record<string, string> = {
-  suspicion: "Writes after this clean point looked like mass encryption",
+  suspicion: "Writes after this estimated clean point looked like mass encryption",
   archived: "A copy is in the archive",
   "archived-damaged": "The copy in the archive has failed its verification",
   branch: "Writes that were saved separately, because a failover returned the disks to an earlier point",
