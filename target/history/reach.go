@@ -5,6 +5,7 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/target/index"
 	"github.com/redoubt-dr/redoubt/target/shards"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // Reach says which retained point is the first to show a write: what is
@@ -38,10 +39,7 @@ func (h *History) Reach(g *catalog.Group, r *catalog.Retention) *Reach {
 		if _, ok := x.First(b.Epoch, b.From+1, b.To); !ok {
 			continue
 		}
-		at := redoubt.Position{Epoch: b.Epoch, LSN: b.From}
-		if f, _ := g.Lineage.Find(b.Epoch); f.At == b.From {
-			at.Epoch = f.Parent
-		}
+		at := timeline.Written(past.Lineage, redoubt.Position{Epoch: b.Epoch, LSN: b.From}) // its parent may have no writes
 		x.forks[at.Epoch] = append(x.forks[at.Epoch], at.LSN)
 	}
 	return x
