@@ -47,12 +47,12 @@ func TestWhatIsNotAllowedIsRefused(t *testing.T) {
 	do("failover", "unplanned", groupName)
 	b.refuses(tgt, "FailoverCommitPending")
 	do("failover", "commit", groupName)
-	b.refuses(tgt, "FailedOver")
+	b.refuses(tgt, "FailedOver", "ChangeRecoveryPoint")
 	b.inStateAt(b.site.Source, "Fenced")
 	do("reverse", groupName)
-	b.refuses(tgt, "ReverseReplicating", "UnplannedFailover", "ReverseReplicate")
+	b.refuses(tgt, "ReverseReplicating", "UnplannedFailover", "ReverseReplicate", "ChangeRecoveryPoint")
 	do("group", "pause", groupName)
-	b.refuses(tgt, "Paused", "UnplannedFailover")
+	b.refuses(tgt, "Paused", "UnplannedFailover", "ChangeRecoveryPoint")
 	do("group", "resume", groupName)
 	do("failback", groupName)
 	b.refuses(tgt, "Protected")
@@ -60,7 +60,7 @@ func TestWhatIsNotAllowedIsRefused(t *testing.T) {
 
 // refuses asks for all that the state does not allow. special are operations
 // that the table allows and this node refuses, or the other way round: a failover
-// away from the secondary, and reverse again, which only looks.
+// away from the secondary, a change without a point, and reverse again, which only looks.
 func (b *bed) refuses(n *site.Node, state string, special ...string) {
 	b.Helper()
 	b.inStateAt(n, state)

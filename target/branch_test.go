@@ -94,3 +94,33 @@ func TestBranchesAgeAndGo(t *testing.T) {
 	_, err := n.owner.store.View(ctx, n.group, redoubt.Position{Epoch: 1, LSN: fork + 1})
 	isErr(t, err, redoubt.ErrNotFound)
 }
+
+// A rollback leaves an epoch without writes. A branch that begins after it still needs the writes
+// before it, and can become production again after pruning.
+func TestBranchAfterAnEmptyEpochSurvivesPruning(t *testing.T) {
+	f := aged(t, seeded.Rand(t).Uint64())
+	propose := func(c catalog.Command) {
+		t.Helper()
+		_, err := f.owner.node.Propose(t.Context(), c)
+		noErr(t, err)
+	}
+	n := f.promoted(redoubt.LSN(len(f.all) - 7))
+	n.burst(1, 300*time.Millisecond)
+	last := redoubt.LSN(len(n.all))
+	propose(catalog.SetPin{Group: f.group, Pin: catalog.Pin{Name: "wanted", Kind: catalog.PinOperator, Position: n.position(last)}})
+	n.c.add(48 * time.Hour)
+	n.burst(1, 300*time.Millisecond)
+	_, err := f.owner.store.Retention().ConfirmClock(t.Context(), f.group)
+	noErr(t, err)
+	propose(catalog.Promote{Group: f.group, Kind: catalog.PromoteUnplanned, Point: f.position(n.fork - 60), NewEpoch: 4, Writer: "target/n1"})
+	propose(catalog.CommitFailover{Group: f.group, Epoch: 4})
+	noErr(t, f.owner.store.Retention().Retain(t.Context(), f.group))
+	n.synced()
+	if slices.Contains(f.retained(), n.fork) {
+		t.Fatal("the point under the branch was not pruned")
+	}
+	propose(catalog.PromoteAny{Group: f.group, Kind: catalog.PromoteChange, Point: n.position(last), NewEpoch: 5, Writer: "target/n1"})
+	noErr(t, f.owner.store.Retention().Retain(t.Context(), f.group))
+	n.synced()
+	n.check([]redoubt.LSN{last}, 1)
+}

@@ -49,12 +49,14 @@ func (s *sink) withKnownLoss(ctx context.Context, g *catalog.Group, l *ship.Loss
 		return o != nil && o.Epoch == r.Epoch && o.First == l.Fork.LSN+1 && o.Last > l.Head.LSN
 	}
 	known, err := knownLossTable.Value(s.catalog, string(g.ID))
+	// KnownHead is that of a node if the failover replaced a later production than the host's.
+	replacedHost := g.Written(s.catalog.ReplacedHead(g)).Epoch <= r.Epoch
 	switch fork, _ := g.Lineage.Find(s.firstEpoch(*g)); {
 	case err != nil, known.UUID == g.UUID && larger(&known.Receipt):
 		return known.Receipt, err
 	case larger(g.Receipt):
 		r = *g.Receipt
-	case fork.Parent <= r.Epoch && g.KnownHead > l.Head.LSN:
+	case replacedHost && fork.Parent <= r.Epoch && g.KnownHead > l.Head.LSN:
 		r.First, r.Last, r.LastTime = l.Fork.LSN+1, g.KnownHead, g.KnownHeadTime
 		r.Writes += uint64(g.KnownHead - l.Head.LSN)
 	default:

@@ -7547,9 +7547,9 @@ func (x *FailbackResponse) GetWarnings() []string {
 type CheckFailoverRequest struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Group           string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
-	Kind            string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`   // as in Job: "planned-failover", "unplanned-failover" or "failback"; or "test-failover"
+	Kind            string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`   // as in Job: "planned-failover", "unplanned-failover" or "failback"; or "test-failover" or "rollback"
 	Node            string                 `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`   // of a failover: the node to export on; empty: the node that is asked
-	Point           *PointSpec             `protobuf:"bytes,4,opt,name=point,proto3" json:"point,omitempty"` // of an unplanned failover
+	Point           *PointSpec             `protobuf:"bytes,4,opt,name=point,proto3" json:"point,omitempty"` // of an unplanned failover; of a rollback, as a position
 	NoMachine       bool                   `protobuf:"varint,5,opt,name=no_machine,json=noMachine,proto3" json:"no_machine,omitempty"`
 	Unproven        bool                   `protobuf:"varint,6,opt,name=unproven,proto3" json:"unproven,omitempty"`                                       // of a failback
 	Force           bool                   `protobuf:"varint,30,opt,name=force,proto3" json:"force,omitempty"`                                            // of a failback

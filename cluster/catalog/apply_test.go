@@ -175,6 +175,7 @@ func FuzzDecodeCommand(f *testing.F) {
 		HandOverLost{Node: "n2", Shards: []ShardOf{{ShardRef{Group: "g", Epoch: 1}, 5}}},
 		FinishHandover{ID: "n1"},
 		SetCuts{Group: "g", Epoch: 1, Only: true},
+		PromoteAny{Group: "g", Kind: PromoteUnplanned, Point: at(1, 8), NewEpoch: 2, Writer: "target/n1"},
 		MoveProduction{Group: "g", Head: at(1, 10), To: "n2", Document: Document{Kind: "k", Name: "n", Body: []byte("b")}},
 		MoveGroup{Group: "g", NewEpoch: 2, Source: "host2", Now: 5},
 		BeginResync{Group: "g", NewEpoch: 2, Now: 5}, RequireResync{Group: "g", Epoch: 1, Reason: "why", Now: 5}, BindJournal{Group: "g", Epoch: 1, Journal: "j"},

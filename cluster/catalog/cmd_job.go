@@ -69,6 +69,8 @@ func groupOf(c Command) redoubt.GroupID {
 	switch c := c.(type) {
 	case Promote:
 		return c.Group
+	case PromoteAny:
+		return c.Group
 	case CommitFailover:
 		return c.Group
 	case CancelFailover:
@@ -142,7 +144,11 @@ func (s *state) enter(j *Job, g *Group, do Command, now int64) error {
 
 // supersedes: what only opens disks gives way to an operator who wants another
 // point, or none. Nothing else ends such a job: what is promoted must be exported.
+// PromoteAny also ends the wait for a host, which may never return.
 func (c BeginJob) supersedes(old *Job) bool {
+	if _, ok := c.Do.(PromoteAny); ok && old.Kind == JobReverse {
+		return true
+	}
 	return old.Step == StepExport && (c.Kind == JobChange || c.Kind == JobCancel)
 }
 

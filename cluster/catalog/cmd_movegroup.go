@@ -50,7 +50,7 @@ func (c MoveGroup) apply(s *state) (any, error) {
 
 // PermitsMove returns ErrState unless the group is in a state in which it can change its host.
 func (g *Group) PermitsMove() error {
-	_, mayResync := g.leads(OpResynchronise)
+	_, mayResync := g.leads(originalTransitions, OpResynchronise)
 	if !mayResync && g.State != StateInitialSync || g.Writer != SourceWriter(g.Source) {
 		return fail(opMove, string(g.ID), fmt.Errorf("the group is %s: %w", g.State, redoubt.ErrState), "")
 	}

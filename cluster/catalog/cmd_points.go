@@ -18,7 +18,7 @@ const NewestCommandSet = 4
 
 // CommandSet returns the command set that every node must have before c is proposed.
 func CommandSet(c Command) int {
-	switch c.(type) {
+	switch c := c.(type) {
 	case RevealEpoch, HidePoints, SetReservedPin:
 		return 1
 	case CreateSmallGroup, AddCopies:
@@ -29,8 +29,10 @@ func CommandSet(c Command) int {
 		return 4
 	case BeginHandover, HandOverLost, FinishHandover:
 		return 5
-	case MoveProduction:
+	case MoveProduction, PromoteAny:
 		return 6
+	case BeginJob:
+		return CommandSet(c.Do)
 	}
 	return 0
 }

@@ -114,13 +114,22 @@ func (c Promote) apply(s *state) (any, error) {
 	if err := c.checkWriter(s, g, back); err != nil {
 		return nil, err
 	}
-	base := g.Committed
-	if c.Kind == PromoteChange {
-		base = g.Before
-	}
-	if err := c.checkPoint(g, base); err != nil {
+	if err := c.checkPoint(g, c.base(g)); err != nil {
 		return nil, err
 	}
+	return c.beginEpoch(s, g, from, next)
+}
+
+// base returns the end of the history from which the point is chosen.
+func (c Promote) base(g *Group) redoubt.Position {
+	if c.Kind == PromoteChange {
+		return g.Before
+	}
+	return g.Committed
+}
+
+// beginEpoch promotes the point, if it is retained and lies in no gap.
+func (c Promote) beginEpoch(s *state, g *Group, from, next State) (any, error) {
 	if err := s.retained("promote group", g, g.Written(c.Point)); err != nil {
 		return nil, err
 	}
@@ -134,10 +143,11 @@ func (c Promote) apply(s *state) (any, error) {
 	n.begin(s, redoubt.Fork{Epoch: c.NewEpoch, Parent: c.Point.Epoch, At: c.Point.LSN}, c.Writer, next)
 	n.Promoted, n.PromotedAt = c.Point, c.Now
 	n.Receipt = nil // it was for another point
-	if back {
+	if from == StateReverseReplicating {
 		s.unbind(g.ID)
 	}
 	if c.Kind != PromoteChange {
+		base := g.Committed
 		n.KnownHead, n.KnownHeadTime, n.LastContact = c.KnownHead, c.KnownHeadTime, c.LastContact
 		if base.LSN > c.KnownHead { // more was committed while this was on its way
 			n.KnownHead, n.KnownHeadTime, n.LastContact = base.LSN, g.CommittedTime, max(c.LastContact, g.CommittedTime)

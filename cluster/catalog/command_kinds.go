@@ -90,6 +90,7 @@ const (
 	kindSetCuts   kind = 151
 
 	kindMoveProduction kind = 160
+	kindPromoteAny     kind = 161
 )
 
 // commandTypes has a row for each kind that this version knows. The names occur
@@ -170,6 +171,7 @@ var commandTypes = [256]commandType{
 	kindMoveGroup:          describe[MoveGroup]("MoveGroup"),
 	kindSetCuts:            describe[SetCuts]("SetCuts"),
 	kindMoveProduction:     describe[MoveProduction]("MoveProduction"),
+	kindPromoteAny:         describe[PromoteAny]("PromoteAny"),
 }
 
 // commandType names one kind of command, and writes and reads its body.

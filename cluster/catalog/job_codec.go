@@ -91,7 +91,7 @@ func (cd *coder) effect(c *Command) {
 // way, only the job may give them.
 func (k kind) isEffect() bool {
 	switch k {
-	case kindPromote, kindCommitFailover, kindCancelFailover, kindReverseReplicate:
+	case kindPromote, kindPromoteAny, kindCommitFailover, kindCancelFailover, kindReverseReplicate:
 		return true
 	}
 	return false

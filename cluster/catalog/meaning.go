@@ -9,7 +9,7 @@ var stateMeanings = map[State]string{
 	StateResyncing:             "the blocks that differ between the sites (or all blocks) are being copied, in a resynchronisation or after a journal overflow; older recovery points can be used",
 	StateFailingOver:           "a failover or failback job is running",
 	StateFailoverCommitPending: "the production disks are writable at the secondary site; you can still choose another recovery point",
-	StateFailedOver:            "the failover is final: the disks in use at the secondary site get recovery points, but are not replicated to the primary site",
+	StateFailedOver:            "the failover is committed: the disks in use at the secondary site get recovery points, but are not replicated to the primary site",
 	StateReverseReplicating:    "the production disks are at the secondary site and are replicated back to the host",
 }
 
@@ -23,8 +23,8 @@ var operationTexts = map[Operation]struct{ command, meaning string }{
 	OpTestFailover:        {"redoubt failover test", "opens a disposable copy of a recovery point; several can be open at once"},
 	OpPlannedFailover:     {"redoubt failover planned, redoubt failback", "moves production to the other site without losing writes; in the state ReverseReplicating, this is the failback"},
 	OpUnplannedFailover:   {"redoubt failover unplanned", "opens a recovery point as the production disks, even if the host is unreachable"},
-	OpChangeRecoveryPoint: {"redoubt failover change", "switches a failover that is not committed to another recovery point"},
-	OpCommit:              {"redoubt failover commit", "makes the chosen recovery point final"},
+	OpChangeRecoveryPoint: {"redoubt failover change", "replaces the production disks at the secondary site with another recovery point"},
+	OpCommit:              {"redoubt failover commit", "confirms the failover, which can then no longer be cancelled"},
 	OpCancel:              {"redoubt failover cancel", "returns production to where it was before the failover"},
 	OpReverseReplicate:    {"redoubt reverse", "sends the blocks that differ back to the host, and then each new write"},
 	OpResynchronise:       {"redoubt resync", "compares the disks at both sites and sends the blocks that differ; older recovery points are kept"},

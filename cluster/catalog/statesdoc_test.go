@@ -88,6 +88,7 @@ PlannedFailover is the failback.
 - Committing a planned failover starts reverse replication automatically.
 - If the node with the production disks fails, UnplannedFailover is also allowed in FailedOver and
   ReverseReplicating. Another node opens a stored recovery point, and the group becomes FailedOver.
+- After the commit, ChangeRecoveryPoint needs a point other than the latest, and stops reverse replication.
 - InitialSync and Resyncing change to Protected when the copy is complete. A group that is paused
   at that moment stays paused, and resumes as Protected.
 - A cancelled failover returns the group to its previous state, but a paused group resumes.

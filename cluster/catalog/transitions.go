@@ -2,7 +2,6 @@ package catalog
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/redoubt-dr/redoubt"
@@ -21,6 +20,31 @@ type Transition struct {
 // and where they lead. This table is the only place that knows; docs/reference/states.md
 // is made from it.
 func Transitions(s State) []Transition {
+	row := originalTransitions(s)
+	switch s {
+	case StateUnprotected:
+		return append(row, Transition{Op: OpUnplannedFailover, Next: StateFailoverCommitPending})
+	case StateFailedOver, StateReverseReplicating, StatePaused:
+		return append(row, Transition{Op: OpChangeRecoveryPoint, Next: StateFailedOver})
+	}
+	return row
+}
+
+// stateTable is Transitions or originalTransitions.
+type stateTable func(State) []Transition
+
+func (table stateTable) find(s State, op Operation) (Transition, bool) {
+	for _, t := range table(s) {
+		if t.Op == op {
+			return t, true
+		}
+	}
+	return Transition{}, false
+}
+
+// originalTransitions is the table without the transitions that only PromoteAny makes. All other commands
+// use it, also for the text of their refusals, so that every version applies a log in the same way.
+func originalTransitions(s State) []Transition {
 	to := func(op Operation, next State) Transition { return Transition{Op: op, Next: next} }
 	switch s {
 	case StateUnprotected:
@@ -53,12 +77,8 @@ func Transitions(s State) []Transition {
 // Allowed reports whether op may be asked for in state s, and where it leads.
 // Group.Permits knows more: what is under a pause, and whether there are points.
 func Allowed(s State, op Operation) (next State, ok bool) {
-	for _, t := range Transitions(s) {
-		if t.Op == op {
-			return t.Next, true
-		}
-	}
-	return StateNone, false
+	t, ok := stateTable(Transitions).find(s, op)
+	return t.Next, ok
 }
 
 // NeedsPoint reports whether op opens a point of the past, so that a group
@@ -69,10 +89,12 @@ func NeedsPoint(op Operation) bool {
 
 // AllowedOperations lists the operations of g's present state, in the order of
 // the table.
-func (g *Group) AllowedOperations() []Operation {
+func (g *Group) AllowedOperations() []Operation { return g.allowedBy(Transitions) }
+
+func (g *Group) allowedBy(table stateTable) []Operation {
 	var out []Operation
-	for _, t := range Transitions(g.State) {
-		if _, ok := g.leads(t.Op); ok {
+	for _, t := range table(g.State) {
+		if _, ok := g.leads(table, t.Op); ok {
 			out = append(out, t.Op)
 		}
 	}
@@ -82,37 +104,38 @@ func (g *Group) AllowedOperations() []Operation {
 // Permits returns nil if op may be asked for now, or else ErrState with a hint
 // that names the operations that may.
 func (g *Group) Permits(op Operation) error {
-	_, err := g.step(op)
+	_, err := g.stepBy(Transitions, op)
 	return reword(err)
 }
 
 // step finds where op leads from g's present state, or ErrState.
-func (g *Group) step(op Operation) (State, error) {
-	if next, ok := g.leads(op); ok {
+func (g *Group) step(op Operation) (State, error) { return g.stepBy(originalTransitions, op) }
+
+func (g *Group) stepBy(table stateTable, op Operation) (State, error) {
+	if next, ok := g.leads(table, op); ok {
 		return next, nil
 	}
-	return StateNone, g.refuse(op)
+	return StateNone, g.refuseBy(table, op)
 }
 
 // leads is where op leads, if it is allowed. A paused group does what the
 // state allows in which it was paused.
-func (g *Group) leads(op Operation) (next State, ok bool) {
-	row := Transitions(g.State)
-	i := slices.IndexFunc(row, func(t Transition) bool { return t.Op == op })
-	if i < 0 || NeedsPoint(op) && g.Baseline == 0 {
+func (g *Group) leads(table stateTable, op Operation) (next State, ok bool) {
+	t, ok := table.find(g.State, op)
+	if !ok || NeedsPoint(op) && g.Baseline == 0 {
 		return StateNone, false
 	}
-	next = row[i].Next
-	if row[i].WithPoints != StateNone && g.Baseline != 0 {
-		next = row[i].WithPoints
+	next = t.Next
+	if t.WithPoints != StateNone && g.Baseline != 0 {
+		next = t.WithPoints
 	}
 	if g.State == StatePaused && op != OpResume {
-		under, ok := Allowed(g.Prior, op)
+		under, ok := table.find(g.Prior, op)
 		if !ok {
 			return StateNone, false
 		}
 		if op != OpTestFailover {
-			next = under
+			next = under.Next
 		}
 	}
 	if next == StateNone {
@@ -124,19 +147,21 @@ func (g *Group) leads(op Operation) (next State, ok bool) {
 	return next, true
 }
 
-func (g *Group) refuse(op Operation) error {
+func (g *Group) refuse(op Operation) error { return g.refuseBy(originalTransitions, op) }
+
+func (g *Group) refuseBy(table stateTable, op Operation) error {
 	did := g.command(op)
 	if did == "" {
 		did = op.String()
 	}
 	return fail(did+" of group", string(g.ID),
-		fmt.Errorf("the group is %s: %w", g.State, redoubt.ErrState), g.instead(op))
+		fmt.Errorf("the group is %s: %w", g.State, redoubt.ErrState), g.instead(table, op))
 }
 
 // instead says what may be done in place of op.
-func (g *Group) instead(op Operation) string {
-	hint := g.allowedNow()
-	switch _, listed := Allowed(g.State, op); {
+func (g *Group) instead(table stateTable, op Operation) string {
+	hint := g.allowedNow(table)
+	switch _, listed := table.find(g.State, op); {
 	case listed && NeedsPoint(op) && g.Baseline == 0:
 		return "it has no recovery point; " + hint
 	case g.State == StatePaused && op != OpResume:
@@ -146,11 +171,11 @@ func (g *Group) instead(op Operation) string {
 }
 
 // Instead is the hint that names the commands that g's present state allows.
-func (g *Group) Instead() string { return rewordText(g.allowedNow(), string(g.ID)) }
+func (g *Group) Instead() string { return rewordText(g.allowedNow(Transitions), string(g.ID)) }
 
-func (g *Group) allowedNow() string {
+func (g *Group) allowedNow(table stateTable) string {
 	var cmds []string
-	for _, op := range g.AllowedOperations() {
+	for _, op := range g.allowedBy(table) {
 		if c := g.command(op); c != "" {
 			cmds = append(cmds, c)
 		}

@@ -15,16 +15,16 @@ import (
 // in brackets takes the place of the one before it for a group that has points;
 // "back" is the state that the group came from.
 const designTable = `
-Unprotected: Protect->InitialSync[Resyncing] TestFailover->Unprotected DeletePoints->Unprotected
+Unprotected: Protect->InitialSync[Resyncing] TestFailover->Unprotected DeletePoints->Unprotected UnplannedFailover->FailoverCommitPending
 InitialSync: Pause->Paused Unprotect->Unprotected
 Protected: Bookmark->Protected TestFailover->Protected PlannedFailover->FailoverCommitPending UnplannedFailover->FailoverCommitPending Pause->Paused Unprotect->Unprotected Resynchronise->Resyncing
-Paused: Resume->back TestFailover->Paused UnplannedFailover->FailoverCommitPending Unprotect->Unprotected
+Paused: Resume->back TestFailover->Paused UnplannedFailover->FailoverCommitPending Unprotect->Unprotected ChangeRecoveryPoint->FailedOver
 ResyncRequired: Resynchronise->Resyncing TestFailover->ResyncRequired UnplannedFailover->FailoverCommitPending Pause->Paused Unprotect->Unprotected
 Resyncing: Resynchronise->Resyncing TestFailover->Resyncing UnplannedFailover->FailoverCommitPending Pause->Paused Unprotect->Unprotected
 FailingOver: TestFailover->FailingOver Cancel->back
 FailoverCommitPending: TestFailover->FailoverCommitPending ChangeRecoveryPoint->FailoverCommitPending Commit->FailedOver Cancel->back
-FailedOver: ReverseReplicate->ReverseReplicating TestFailover->FailedOver
-ReverseReplicating: TestFailover->ReverseReplicating PlannedFailover->Protected UnplannedFailover->Protected Pause->Paused`
+FailedOver: ReverseReplicate->ReverseReplicating TestFailover->FailedOver ChangeRecoveryPoint->FailedOver
+ReverseReplicating: TestFailover->ReverseReplicating PlannedFailover->Protected UnplannedFailover->Protected Pause->Paused ChangeRecoveryPoint->FailedOver`
 
 func TestTableIsThatOfTheDesign(t *testing.T) {
 	var b strings.Builder
@@ -197,9 +197,9 @@ func carryOut(g Group, op Operation) Command {
 		if back {
 			return Promote{Group: g.ID, Kind: PromoteUnplanned, Point: head, NewEpoch: g.Epoch + 1, Writer: "source/host1"}
 		}
-		return Promote{Group: g.ID, Kind: PromoteUnplanned, Point: redoubt.Position{Epoch: 1, LSN: 8}, NewEpoch: g.Epoch + 1, Writer: "target/n1"}
+		return Promote{Group: g.ID, Kind: PromoteUnplanned, Point: redoubt.Position{Epoch: 1, LSN: 8}, NewEpoch: g.Epoch + 1, Writer: "target/n1"}.For(&g)
 	case OpChangeRecoveryPoint:
-		return Promote{Group: g.ID, Kind: PromoteChange, Point: redoubt.Position{Epoch: 1, LSN: 6}, NewEpoch: g.Epoch + 1, Writer: "target/n1"}
+		return Promote{Group: g.ID, Kind: PromoteChange, Point: redoubt.Position{Epoch: 1, LSN: 6}, NewEpoch: g.Epoch + 1, Writer: "target/n1"}.For(&g)
 	case OpCommit:
 		return CommitFailover{Group: g.ID, Epoch: g.Epoch}
 	case OpCancel:
@@ -350,8 +350,8 @@ func TestRefusalsNameCommands(t *testing.T) {
 	const allowed = `in this state you can run "redoubt COMMAND g" with one of these commands: `
 	for s, want := range map[State]string{
 		StateFailoverCommitPending: allowed + "failover test, failover change, failover commit, failover cancel",
-		StateFailedOver:            allowed + "reverse, failover test",
-		StateReverseReplicating:    allowed + "failover test, failback, group pause",
+		StateFailedOver:            allowed + "reverse, failover test, failover change",
+		StateReverseReplicating:    allowed + "failover test, failback, group pause, failover change",
 	} {
 		m := newMachine(t, 3)
 		inState(m, s)

@@ -13,7 +13,7 @@ import (
 func commitCommand(a *app) *cobra.Command {
 	var group string
 	var unreadable bool
-	c := groupCall(a, "commit GROUP", "make a failover final, so that its recovery point can no longer be changed", "After the commit, the failover cannot be changed or cancelled, and reverse replication can start.",
+	c := groupCall(a, "commit GROUP", "confirm a failover, so that it can no longer be cancelled", `After the commit, reverse replication can start. "redoubt failover change" can still choose another recovery point.`,
 		(*admin.Client).CommitFailover,
 		func(g string) *adminv1.CommitFailoverRequest {
 			group = g

@@ -35,8 +35,10 @@ var destructive = map[string]lossFunc{
 	"relay drop":        spoolLoss,
 	"plan delete":       planLoss,
 	"failover cancel":   failoverWritesLoss,
-	"failover change":   failoverWritesLoss,
+	"failover change":   changeLoss,
 }
+
+const yesUsage = "do not ask for confirmation (the command asks only on a terminal)"
 
 // addConfirmations gives each destructive command its question, and the flag --yes.
 func addConfirmations(a *app, root *cobra.Command) {
@@ -45,7 +47,7 @@ func addConfirmations(a *app, root *cobra.Command) {
 		if err != nil || len(rest) > 0 {
 			panic("no command " + name)
 		}
-		yes := c.Flags().Bool("yes", false, "do not ask for confirmation (the command asks only on a terminal)")
+		yes := c.Flags().Bool("yes", false, yesUsage)
 		run := c.RunE
 		c.RunE = a.runE(func(c *cobra.Command, args []string) error {
 			if !*yes && a.interactive() {

@@ -26,6 +26,7 @@ func examples() map[string]string {
 		"failover planned":    "redoubt failover planned shop\nredoubt failover commit shop",
 		"failover unplanned":  "redoubt failover unplanned shop --at latest\nredoubt failover change shop --at bookmark:before-upgrade\nredoubt failover commit shop",
 		"failover move":       "redoubt failover move shop --to t2",
+		"rollback":            "redoubt rollback shop --at latest-clean --dry-run\nredoubt rollback shop --at bookmark:before-upgrade",
 		"reverse":             "redoubt reverse shop --wait\nredoubt failback shop",
 		"check run":           "redoubt check run shop --script e2fsck",
 		"retention set":       "redoubt retention plan shop --policy every=1h,1m=7d\nredoubt retention set shop every=1h,1m=7d",

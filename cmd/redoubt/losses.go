@@ -252,3 +252,12 @@ func failoverWritesLoss(a *app, c *cobra.Command, args []string) ([]string, erro
 	}
 	return nil, nil
 }
+
+// changeLoss describes the production disks that a change of the recovery point replaces.
+func changeLoss(a *app, c *cobra.Command, args []string) ([]string, error) {
+	_, g, err := a.findGroup(c.Context(), args[0])
+	if err != nil || !states.Writer(g.Writer).IsNode() {
+		return nil, err
+	}
+	return []string{fmt.Sprintf("This disconnects the clients of %s on %s, and replaces the disks that are in use since the failover at %s.", args[0], g.Writer, dated(g.GetPromotion().GetPromoted()))}, nil
+}

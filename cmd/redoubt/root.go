@@ -48,7 +48,7 @@ unix:NANOSECONDS, lsn:N, EPOCH:LSN or bookmark:NAME. An LSN is the sequence numb
 		{"Everyday operation:", []*cobra.Command{statusCommand(a), doctorCommand(a), consoleCommand(a), protectDisksCommand(a), vmCommand(a), serverCommand(a), groupCommand(a), diskCommand(a), policyCommand(a), hostCommand(a), nodeCommand(a), jobCommand(a), eventsCommand(a), alertCommand(a), reportCommand(a)}},
 		{"Recovery points:", []*cobra.Command{pointsCommand(a), suspicionCommand(a), bookmarkCommand(a), retentionCommand(a), checkCommand(a), exportCommand(a), filesCommand(a), archiveCommand(a), branchCommand(a)}},
 		{"Delayed deletion and approvals:", []*cobra.Command{requestCommand(a), approveCommand(a), safeguardsCommand(a)}},
-		{"Failover and failback:", []*cobra.Command{failoverCommand(a), reverseCommand(a), failbackCommand(a), planCommand(a)}},
+		{"Failover and failback:", []*cobra.Command{failoverCommand(a), reverseCommand(a), failbackCommand(a), rollbackCommand(a), planCommand(a)}},
 		{"Verification and repair:", []*cobra.Command{verifyCommand(a), repairCommand(a), resyncCommand(a)}},
 		{"Bandwidth, relays and seeds:", []*cobra.Command{linkCommand(a), relayCommand(a), seedCommand(a)}},
 		{"Offline tools:", []*cobra.Command{rescueCommand(a), journalCommand(a), segmentCommand(a), indexCommand(a), catalogCommand(a), spoolCommand(a)}},

@@ -83,6 +83,9 @@ func (a *app) undoNote(c *cobra.Command) string {
 	if c.Name() == "approve" {
 		return "You are about to approve this request."
 	}
+	if name := commandName(c); name == "rollback" || name == "failover change" {
+		return "The replaced data is kept as a branch."
+	}
 	return "This cannot be undone."
 }
 

@@ -18,10 +18,11 @@ func unplannedCommand(a *app) *cobra.Command {
 	l, relays := &launch{app: a}, &relayWait{app: a}
 	c := pointCommand(a, "unplanned GROUP", "move production to the secondary site when the protected host is lost",
 		`Run it on a secondary node. It fences the host and opens a recovery point as the production disks. Writes that
-were not replicated are lost. Until you commit the failover, you can choose another point or cancel it.
+were not replicated are lost. Any retained point will do, also of a branch or an unprotected group. Until you commit
+the failover, you can cancel it.
 
 After the commit, use it again only if the node that serves the production disks is lost and no standby takes over. Another node then
-opens the disks from the writes stored at the secondary site. This second failover needs no commit: it is final at once.`,
+opens the disks from the writes stored at the secondary site. This second failover needs no commit, and cannot be cancelled.`,
 		func(ctx context.Context, group string, at *adminv1.PointSpec) error {
 			if dryRun {
 				return a.checkFailover(ctx, &adminv1.CheckFailoverRequest{Group: group, Kind: catalog.JobUnplanned.String(), Node: node, Point: at, NoMachine: l.noMachine, AllowUnreadable: unreadable})
@@ -63,8 +64,9 @@ opens the disks from the writes stored at the secondary site. This second failov
 func changeCommand(a *app) *cobra.Command {
 	var hydrate, unreadable bool
 	l := &launch{app: a}
-	c := pointCommand(a, "change GROUP", "switch an uncommitted failover to another recovery point",
-		"Opens another recovery point as the production disks. Everything written since the failover is discarded.",
+	c := pointCommand(a, "change GROUP", "switch a failed-over group to another recovery point",
+		`Opens any retained recovery point as the production disks. Clients are disconnected, and the replaced data is kept
+as a branch. After the commit, --at is required, and reverse replication stops until you run "redoubt reverse".`,
 		func(ctx context.Context, group string, at *adminv1.PointSpec) error {
 			r, err := ask(ctx, a, (*admin.Client).ChangeRecoveryPoint, &adminv1.ChangeRecoveryPointRequest{Group: group, Point: at, Hydrate: hydrate, NoMachine: l.noMachine, AllowUnreadable: unreadable})
 			if err != nil {

@@ -89,13 +89,23 @@ func (s Site) Receipt(ctx context.Context, g catalog.Group, maxWrites uint32) (*
 	if r := g.Receipt; r != nil && !hostWrites(g) && r.Epoch < g.Written(g.Promoted).Epoch {
 		g.Receipt = nil // of an earlier failover: this one took over from another node
 	}
-	replaced := g.Receipt != nil && nodeWasReplaced(g, failover, g.Receipt.Epoch)
+	oldHead := s.Catalog.ReplacedHead(&g)
+	replaced := g.Receipt != nil && (nodeWasReplaced(g, failover, g.Receipt.Epoch) || g.Written(oldHead).Epoch > g.Receipt.Epoch)
 	if r := g.Receipt; r != nil && hostWrites(g) && r.Epoch < g.Promoted.Epoch {
 		g.Promoted = forkPoint(g, r.Epoch) // not the failback's point, which lost nothing
 	}
+	oldEpoch := g.Promoted.Epoch
+	if g.Receipt != nil {
+		oldEpoch = g.Receipt.Epoch
+	} else if !hostWrites(g) && !oldHead.IsZero() && g.Written(oldHead) != g.Written(g.Promoted) {
+		oldEpoch = oldHead.Epoch
+	}
+	if fork := forkPoint(g, oldEpoch); !hostWrites(g) && fork.LSN < g.Promoted.LSN {
+		g.Promoted = fork // The point was on a branch, so the loss begins where that branch does.
+	}
 	out := &adminv1.LossReceipt{
 		Group: string(id), Fork: admin.FromPosition(g.Promoted),
-		OldHead:      &adminv1.Position{Epoch: uint64(g.Promoted.Epoch), Lsn: uint64(g.KnownHead)},
+		OldHead:      &adminv1.Position{Epoch: uint64(oldEpoch), Lsn: uint64(g.KnownHead)},
 		UnknownSince: admin.FromNanos(g.LastContact),
 		Records:      uint64(max(g.KnownHead, g.Promoted.LSN) - g.Promoted.LSN),
 	}

@@ -164,6 +164,17 @@ func written(g *adminv1.Group, p *adminv1.Position) *adminv1.Position {
 	return p
 }
 
+// checkRolledBack compares the source's disks with the point that they were rolled back to.
+func (s *site) checkRolledBack(node *host, at string) {
+	want, err := s.readPoint(node, at, "")
+	if err != nil || !s.checkServed(s.source()) {
+		return
+	}
+	if got := s.model.current(sourceName).last().content; !got.matchesAny([]content{want}, s.model.doubt) {
+		fail("wrong production", "after the rollback the source serves %v\nbut point %s has %v", got, at, want)
+	}
+}
+
 // checkLossless follows a planned failover from the history before.
 func (s *site) checkLossless(before *history) {
 	s.checkProduction()

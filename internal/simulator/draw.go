@@ -62,8 +62,11 @@ var themes = []theme{
 		{4, atSecondary, "redoubt NODE failover move g"},
 	}},
 	{"other points", false, []move{
-		{6, atPrimary, "redoubt NODE failover unplanned g --at POINT"},
-		{10, "FailoverCommitPending", "redoubt NODE failover change g --at POINT"},
+		{6, atPrimary + " Unprotected", "redoubt NODE failover unplanned g --at POINT"},
+		{5, "", "redoubt NODE rollback g --at POINT"},
+		{2, "", "interrupt COUNT crash s1|t1|t2|t3; redoubt NODE rollback g --at POINT; start all"},
+		{12, atSecondary + " Paused", "redoubt NODE failover change g --at POINT"},
+		{3, atSecondary, "write DISK PLACE; interrupt COUNT crash s1|t1|t2|t3; redoubt NODE failover change g --at POINT; start all"},
 		{10, "FailoverCommitPending FailingOver", "redoubt NODE failover cancel g"},
 		{3, "Protected", "redoubt NODE failover planned g --no-wait; redoubt NODE job cancel g"},
 		{3, "", "redoubt NODE failover test g --at POINT"},
@@ -81,6 +84,7 @@ var themes = []theme{
 		{8, atPrimary, "redoubt ANY group unprotect g"},
 		{20, "Unprotected", "redoubt ANY group protect g"},
 		{15, "Unprotected", "stop s1; redoubt NODE group protect g"},
+		{8, "Unprotected", "write DISK PLACE; redoubt NODE failover unplanned g"},
 		{3, "Unprotected", "redoubt NODE group unprotect g --delete-points"},
 		{2, "Unprotected", "redoubt NODE group forget g"},
 		{1, "Unprotected", "redoubt s1 group delete g"},
@@ -406,6 +410,11 @@ func (s *site) drawPoint() string {
 		list, _ := ask(s, node, (*admin.Client).ListPoints, &adminv1.ListPointsRequest{Group: group}) // else only latest
 		for _, p := range list.GetPoints() {
 			points = append(points, position(p.GetPosition()))
+		}
+		for _, f := range node.group.GetLineage() { // The write after a fork is on a branch, if it exists.
+			if f.GetParent() != 0 {
+				points = append(points, fmt.Sprintf("%d:%d", f.GetParent(), f.GetAt()+1), fmt.Sprintf("%d:%d", f.GetEpoch(), f.GetAt()+1))
+			}
 		}
 	}
 	return pick(s, points)

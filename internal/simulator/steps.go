@@ -192,7 +192,7 @@ func (s *site) each(hosts string, do func(*host)) {
 
 // destructive are the commands by which an operator gives up writes.
 var destructive = []string{
-	"failover cancel", "failover change", "job cancel", "plan cancel", "branch drop", "relay drop", "disk remove",
+	"failover cancel", "job cancel", "plan cancel", "branch drop", "relay drop", "disk remove",
 	"group delete", "group forget", "--delete-points", "retention set", "policy put", "repair", "--host",
 }
 
@@ -205,6 +205,9 @@ func (s *site) operate(hostName string, args []string) (ok bool) {
 	line := strings.Join(args, " ")
 	if slices.ContainsFunc(destructive, func(order string) bool { return strings.Contains(line, order) }) {
 		s.model.forgive() // also if it fails: the answer may have been lost
+	}
+	if node := s.answeringNode(); node != nil && args[0] == "rollback" {
+		s.model.failovers = append(s.model.failovers, s.refresh(node).GetEpoch()+1) // no status may ever show it
 	}
 	if slices.Contains(args, "--unproven") {
 		if s.model.unproven = true; s.model.needsProof {
@@ -223,6 +226,9 @@ func (s *site) operate(hostName string, args []string) (ok bool) {
 	}
 	if ok && alone && strings.HasPrefix(line, "failover planned") && !strings.Contains(line, "--no-wait") {
 		s.checkLossless(before)
+	}
+	if ok && undisturbed && args[0] == "rollback" {
+		s.checkRolledBack(h, args[len(args)-1])
 	}
 	if ok && alone && s.vm == nil {
 		s.checkReleasedImages(before)

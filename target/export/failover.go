@@ -8,6 +8,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/suspicion"
 	"github.com/redoubt-dr/redoubt/timeline"
 )
 
@@ -39,7 +40,8 @@ func (fo *failovers) Failover(ctx context.Context, id redoubt.GroupID, at timeli
 }
 
 // Change opens another point instead of the one that was failed over to. What
-// was written since the failover stays in the history, as a branch.
+// was written since the failover stays in the history, as a branch. After the
+// commit, the point must be named, and reverse replication stops.
 func (fo *failovers) Change(ctx context.Context, id redoubt.GroupID, at timeline.PointSpec, hydrate bool) (*Instance, error) {
 	defer fo.jobs.hold(id)()
 	g, unlock, err := fo.jobs.begin(ctx, id)
@@ -47,12 +49,30 @@ func (fo *failovers) Change(ctx context.Context, id redoubt.GroupID, at timeline
 		return nil, err
 	}
 	defer unlock()
-	if err := g.Permits(catalog.OpChangeRecoveryPoint); err != nil {
+	if err := fo.changeAllowed(ctx, g); err != nil {
 		return nil, err
 	}
-	// The points to choose from are those of the history before the failover.
+	if g.Moved() && fo.meansLatest(g, at) { // A repeated command must not replace running production.
+		return nil, refused("change the recovery point of group", g, "the failover is committed, so name the point with --at, as a time, a bookmark or EPOCH:LSN; "+
+			"latest-clean works only while a suspicion of the current history is open")
+	}
+	// Until the commit, times and bookmarks refer to the history before the failover.
 	at.Before = g.Before
 	return fo.promote(ctx, g, catalog.JobChange, catalog.PromoteChange, at, hydrate)
+}
+
+// meansLatest reports whether at selects whichever point of g is the newest.
+func (fo *failovers) meansLatest(g catalog.Group, at timeline.PointSpec) bool {
+	if !at.Clean {
+		return at == timeline.PointSpec{Crash: at.Crash}
+	}
+	all, err := suspicion.Of(fo.o.Node.Catalog(), &g)
+	if err != nil {
+		return false // Resolving the point reports the error.
+	}
+	past := timeline.Timeline{Suspicions: all.Open()}
+	_, suspected := past.Suspected(g.Lineage.Path(g.Committed))
+	return !suspected
 }
 
 func (fo *failovers) promote(ctx context.Context, g catalog.Group, job catalog.JobKind, kind catalog.PromoteKind, at timeline.PointSpec, hydrate bool) (*Instance, error) {
@@ -67,6 +87,9 @@ func (fo *failovers) promote(ctx context.Context, g catalog.Group, job catalog.J
 		checked.Warnings = append(checked.Warnings, "the standby node could not take over, so the last flushed writes may be missing")
 	}
 	if job == catalog.JobChange {
+		if g.Moved() && g.State != catalog.StateFailedOver {
+			checked.Warnings = append(checked.Warnings, "reverse replication has stopped, and the host still has the replaced data; to overwrite it, run redoubt reverse "+string(g.ID))
+		}
 		defer fo.lifecycle.storeLastWrites(ctx, g.ID)()
 	}
 	point := checked.Position
@@ -78,7 +101,7 @@ func (fo *failovers) promote(ctx context.Context, g catalog.Group, job catalog.J
 	begin := catalog.BeginJob{Kind: job, Hydrate: hydrate, Note: fmt.Sprintf("recovery point %s starts epoch %d", point, g.Epoch+1), Do: catalog.Promote{
 		Group: g.ID, Kind: kind, Point: point, NewEpoch: g.Epoch + 1, Writer: catalog.TargetWriter(fo.o.ID),
 		KnownHead: head, KnownHeadTime: headTime, LastContact: contact, Now: fo.o.Now().UnixNano(),
-	}}
+	}.For(&g)}
 	var in *Instance
 	err = fo.jobs.runHere(ctx, g, begin, catalog.StepExport, fo.jobs.hold(g.ID), func(after catalog.Group) (_ string, err error) {
 		g = after
@@ -108,7 +131,7 @@ func (fo *failovers) known(g catalog.Group) (head redoubt.LSN, headTime, contact
 	return head, headTime, max(contact, headTime)
 }
 
-// Commit makes the chosen point final: other points can no longer be chosen.
+// Commit confirms the failover, which can then no longer be cancelled.
 func (fo *failovers) Commit(ctx context.Context, id redoubt.GroupID) (catalog.Group, error) {
 	g, unlock, err := fo.jobs.begin(ctx, id)
 	if err != nil {

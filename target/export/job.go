@@ -85,11 +85,11 @@ func (js *jobs) runHere(ctx context.Context, g catalog.Group, c catalog.BeginJob
 }
 
 // hold keeps the job that the caller is about to begin from being driven here
-// until release: the caller does its steps. What only opens disks, again and
-// again if need be, is interrupted: the caller may want other ones.
+// until release: the caller does its steps. A job that only opens disks, or waits
+// for the host, is interrupted: the caller may want other disks.
 func (js *jobs) hold(id redoubt.GroupID) (release func()) {
 	j, running := js.o.Node.Catalog().RunningJob(id)
-	return js.driver.Reserve(string(id), running && j.Step == catalog.StepExport)
+	return js.driver.Reserve(string(id), running && (j.Step == catalog.StepExport || j.Step == catalog.StepConnect))
 }
 
 // idle waits a moment for a job that only has to be recorded as done.

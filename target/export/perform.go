@@ -150,7 +150,7 @@ func (sp *steps) connected(ctx context.Context, g catalog.Group) (done, error) {
 	if err != nil {
 		return done{}, err
 	}
-	resync, err := p.connectReverse(ctx, g)
+	resync, err := p.connectReverse(ctx, g, func() {})
 	return done{note: resync.String()}, err
 }
 

@@ -9,7 +9,7 @@ import (
 )
 
 // CheckState returns why the state of a group, or a job that is under way, rules out a planned
-// failover, an unplanned failover or a failback. It changes nothing. A failback that is already
+// failover, an unplanned failover, a change or a failback. It changes nothing. A failback that is already
 // under way is no obstacle to another call of Failback, which waits for it.
 func (fo *failovers) CheckState(ctx context.Context, id redoubt.GroupID, kind catalog.JobKind) error {
 	c := fo.o.Node.Catalog()
@@ -26,6 +26,11 @@ func (fo *failovers) CheckState(ctx context.Context, id redoubt.GroupID, kind ca
 		err = plannedAllowed(g)
 	case catalog.JobUnplanned:
 		_, err = fo.unplannedKind(ctx, g)
+	case catalog.JobChange:
+		err = fo.changeAllowed(ctx, g)
+		if j, _ := c.RunningJob(id); j.Kind == catalog.JobReverse || j.Step == catalog.StepExport {
+			return err // The change ends that job.
+		}
 	default:
 		if fo.reversesByItself(g) {
 			return nil // Failback waits for that, and for its job
@@ -65,7 +70,7 @@ func (fo *failovers) unplannedKind(ctx context.Context, g catalog.Group) (catalo
 	}
 	if g.Moved() {
 		if !fo.faults.gone(ctx, g) {
-			return 0, refused("start an unplanned failover of group", g, "the group already runs at the secondary site, on "+g.Writer+"; run redoubt failback to move it back to its host, or redoubt failover move to change its node")
+			return 0, refused("start an unplanned failover of group", g, "the group already runs at the secondary site, on "+g.Writer+"; run redoubt failback to move it back to its host, redoubt failover move to change its node, or redoubt failover change --at POINT to use another recovery point")
 		}
 		return catalog.PromoteElsewhere, nil
 	}
@@ -73,6 +78,23 @@ func (fo *failovers) unplannedKind(ctx context.Context, g catalog.Group) (catalo
 		return 0, refused("start an unplanned failover of group", g, "if the production disks on "+g.Writer+" are lost, "+wayOn(g)+"; "+g.Instead())
 	}
 	return catalog.PromoteUnplanned, g.Permits(catalog.OpUnplannedFailover)
+}
+
+// changeAllowed returns why the production disks of g cannot be replaced with another point now.
+func (fo *failovers) changeAllowed(ctx context.Context, g catalog.Group) error {
+	const op = "change the recovery point of group"
+	if err := g.Permits(catalog.OpChangeRecoveryPoint); err != nil {
+		return err
+	}
+	// A new epoch would discard the standby's log, which may have the only copy of flushed writes.
+	gone := fo.faults.gone(ctx, g)
+	if hint := fo.expectedTakeover(g); hint != "" && gone {
+		return refused(op, g, hint)
+	}
+	if opening := ServingOf(fo.o.Node.Catalog(), g).Pending && !gone; opening && fo.faults.Fault(g).Text == "" {
+		return refused(op, g, "the production disks are moving to "+g.Writer+"; try again when they are open, or stop redoubtd on that node")
+	}
+	return nil
 }
 
 // CheckCopies refuses a planned failover of a group whose last comparison found differences.

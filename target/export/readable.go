@@ -54,6 +54,11 @@ func (pc *pointChecks) CheckPoint(ctx context.Context, g catalog.Group, at timel
 	}
 	check := readCheck(pc.o.Store, g, quick)
 	p, err := pc.tryPoint(ctx, g, at, check)
+	if hint := pc.o.Store.History().BranchHint(ctx, &g, at, p.Time); hint != "" && err == nil {
+		p.Warnings = append(p.Warnings, hint)
+	} else if hint != "" && errors.Is(err, redoubt.ErrNotFound) {
+		err = withAdvice("open the disks of group", g.ID, err, hint)
+	}
 	partly := errors.Is(err, ErrUnreadable)
 	if partly && unreadableAllowed(ctx) {
 		p.Warnings = []string{err.Error() + "; reads of the missing data will fail"}

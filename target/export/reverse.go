@@ -80,6 +80,7 @@ func (fb *failbacks) beginReverse(ctx context.Context, id redoubt.GroupID) (Resy
 	if err != nil {
 		return Resync{}, err
 	}
+	unlock = sync.OnceFunc(unlock)
 	defer unlock()
 	running := g.State == catalog.StateReverseReplicating
 	if err := g.Permits(catalog.OpReverseReplicate); err != nil && !running {
@@ -90,7 +91,7 @@ func (fb *failbacks) beginReverse(ctx context.Context, id redoubt.GroupID) (Resy
 	case err != nil:
 		return Resync{}, err
 	case running:
-		return p.connectReverse(ctx, g)
+		return p.connectReverse(ctx, g, unlock)
 	case g.SourceAddr == "":
 		return Resync{}, &redoubt.Error{Op: "start reverse replication of group", Object: string(id), Err: redoubt.ErrInvalid,
 			Hint: "the host has not reported an address to connect to; set listen and advertise in its redoubtd.yaml and restart redoubtd on the host"}
@@ -103,15 +104,17 @@ func (fb *failbacks) beginReverse(ctx context.Context, id redoubt.GroupID) (Resy
 		Do: catalog.ReverseReplicate{Group: id, Epoch: g.Epoch, Now: fb.o.Now().UnixNano()}}
 	var resync Resync
 	err = fb.jobs.runHere(ctx, g, begin, catalog.StepConnect, fb.jobs.hold(id), func(after catalog.Group) (_ string, err error) {
-		resync, err = p.connectReverse(ctx, after)
+		resync, err = p.connectReverse(ctx, after, unlock)
 		return resync.String(), err
 	})
 	return resync, err
 }
 
 // connectReverse starts the stream if it is not running, and waits for the old primary's answer.
-func (p *production) connectReverse(ctx context.Context, g catalog.Group) (Resync, error) {
+// It calls unlock before it waits, so that a host that is away does not hold up a change of the point.
+func (p *production) connectReverse(ctx context.Context, g catalog.Group, unlock func()) (Resync, error) {
 	r, err := p.startReverse(g)
+	unlock()
 	if err != nil {
 		return Resync{}, err
 	}
@@ -389,6 +392,9 @@ func (r *reverse) await(ctx context.Context) (Resync, error) {
 				return Resync{Peer: r.peer}, nil
 			}
 			return *r.resync, nil
+		case <-r.p.ctx.Done():
+			return Resync{}, &redoubt.Error{Op: "start reverse replication of group", Object: string(r.p.Group), Err: fmt.Errorf("the production disks were closed or replaced: %w", redoubt.ErrUnavailable),
+				Hint: "run redoubt status " + string(r.p.Group)}
 		case <-ctx.Done():
 			r.mu.Lock()
 			err := r.err

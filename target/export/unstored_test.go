@@ -26,6 +26,12 @@ func TestUnstoredWritesAreKept(t *testing.T) {
 			cancel(s)
 			s.start()
 		},
+		"by a change after the commit": func(s *oneNode, in *Instance) {
+			_, err := s.m.Commit(s.Context(), "g")
+			s.check(err)
+			_, err = s.m.Change(s.Context(), "g", timeline.PointSpec{Position: in.Point}, false)
+			s.check(err)
+		},
 		"by a change of the point": func(s *oneNode, _ *Instance) {
 			_, err := s.m.Change(s.Context(), "g", timeline.PointSpec{}, false)
 			s.check(err)

@@ -2,6 +2,8 @@ package history
 
 import (
 	"context"
+	"fmt"
+	"slices"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -35,6 +37,29 @@ func (h *History) Resolve(ctx context.Context, id redoubt.GroupID, spec timeline
 		return none(err)
 	}
 	return p.Position, time.Unix(0, p.Time), nil
+}
+
+// branchSearch limits BranchHint, because a failover may be waiting for it.
+const branchSearch = 500 * time.Millisecond
+
+// BranchHint names the point of a branch that fits the time or bookmark in spec better than the
+// result of Resolve, which was written at found. It returns "" if it finds none.
+func (h *History) BranchHint(ctx context.Context, g *catalog.Group, spec timeline.PointSpec, found time.Time) (hint string) {
+	if spec.Time.IsZero() && spec.Bookmark == "" {
+		return ""
+	}
+	ctx, cancel := context.WithTimeout(ctx, branchSearch)
+	defer cancel()
+	past, _ := h.o.Catalog.Timeline(g.ID)
+	_, branches := past.Lines()
+	for _, b := range slices.Backward(branches) {
+		spec.Before = redoubt.Position{Epoch: b.Epoch, LSN: b.To}
+		if p, err := past.Resolve(spec, h.o.Now(), h.Times(ctx, g)); err == nil && time.Unix(0, p.Time).After(found) {
+			found = time.Unix(0, p.Time)
+			hint = fmt.Sprintf("a branch that a failover left behind has a better match for %s, written at %s; to use it, give --at %s", spec, found.UTC().Format(time.RFC3339), p.Position)
+		}
+	}
+	return hint
 }
 
 // Check refuses what is no recovery point.

@@ -528,7 +528,7 @@ type AdminServiceClient interface {
 	UnplannedFailover(context.Context, *v1.UnplannedFailoverRequest) (*v1.UnplannedFailoverResponse, error)
 	// ChangeRecoveryPoint opens another point instead, before the commit (target).
 	ChangeRecoveryPoint(context.Context, *v1.ChangeRecoveryPointRequest) (*v1.ChangeRecoveryPointResponse, error)
-	// CommitFailover makes the chosen point final (target).
+	// CommitFailover confirms the failover, which can then no longer be cancelled (target).
 	CommitFailover(context.Context, *v1.CommitFailoverRequest) (*v1.CommitFailoverResponse, error)
 	// MoveProduction moves the production disks of a failed-over group to another node (target).
 	MoveProduction(context.Context, *v1.MoveProductionRequest) (*v1.MoveProductionResponse, error)
@@ -3193,7 +3193,7 @@ type AdminServiceHandler interface {
 	UnplannedFailover(context.Context, *v1.UnplannedFailoverRequest) (*v1.UnplannedFailoverResponse, error)
 	// ChangeRecoveryPoint opens another point instead, before the commit (target).
 	ChangeRecoveryPoint(context.Context, *v1.ChangeRecoveryPointRequest) (*v1.ChangeRecoveryPointResponse, error)
-	// CommitFailover makes the chosen point final (target).
+	// CommitFailover confirms the failover, which can then no longer be cancelled (target).
 	CommitFailover(context.Context, *v1.CommitFailoverRequest) (*v1.CommitFailoverResponse, error)
 	// MoveProduction moves the production disks of a failed-over group to another node (target).
 	MoveProduction(context.Context, *v1.MoveProductionRequest) (*v1.MoveProductionResponse, error)

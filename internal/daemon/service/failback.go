@@ -133,8 +133,8 @@ func (s *failovers) Resynchronise(ctx context.Context, r *adminv1.ResynchroniseR
 	return &adminv1.ResynchroniseResponse{Warnings: warnings, Epoch: uint64(g.Epoch), FromEpoch: uint64(f.Parent), FromLsn: uint64(f.At), State: g.State.String()}, nil
 }
 
-// inUseWarning says who uses a disk at a node, what a move does to them, and what to do instead.
-func inUseWarning(d *adminv1.Disk, node, instead string) string {
+// describeUsers says who uses a disk at a node.
+func describeUsers(d *adminv1.Disk, node string) string {
 	users := slices.Clone(d.GetPrograms())
 	unknown := d.GetUnknownClients()
 	switch {
@@ -149,8 +149,13 @@ func inUseWarning(d *adminv1.Disk, node, instead string) string {
 	if len(d.GetMounts()) > 0 {
 		text += ", and is mounted at " + strings.Join(d.GetMounts(), ", ")
 	}
-	text += ": a failover or failback disconnects these clients, and data that they have not yet written to the disk is lost; " + instead
-	if unknown > 0 {
+	return text
+}
+
+// inUseWarning says who uses a disk at a node, what a move does to them, and what to do instead.
+func inUseWarning(d *adminv1.Disk, node, instead string) string {
+	text := describeUsers(d, node) + ": a failover or failback disconnects these clients, and data that they have not yet written to the disk is lost; " + instead
+	if d.GetUnknownClients() > 0 {
 		text += "; clients that use TCP or run in a container reconnect automatically after the failback unless you stop them"
 	}
 	return text

@@ -74,7 +74,17 @@ func (s *failovers) UnplannedFailover(ctx context.Context, r *adminv1.UnplannedF
 
 // possibleLoss warns of writes that an unplanned failover may leave behind.
 func (s *failovers) possibleLoss(id redoubt.GroupID) []string {
-	return slices.Concat(s.sourceAnswers(id), s.troubleAtHome(id), s.sinceNewestCut(id), s.leftAtRelays(id), s.disksBeingAdded(id))
+	return slices.Concat(s.sinceUnprotected(id), s.sourceAnswers(id), s.troubleAtHome(id), s.sinceNewestCut(id), s.leftAtRelays(id), s.disksBeingAdded(id))
+}
+
+// sinceUnprotected warns that the points of an unprotected group may be old.
+func (s *failovers) sinceUnprotected(id redoubt.GroupID) []string {
+	c := s.target.Node.Catalog()
+	if g, _ := c.Group(id); g.State != catalog.StateUnprotected {
+		return nil
+	}
+	since := time.Unix(0, c.Standing(id).Since).UTC().Format(time.RFC3339)
+	return []string{"the group has been unprotected since " + since + ": no recovery point has later writes, and the host may not notice the failover, so stop its applications yourself"}
 }
 
 // disksBeingAdded warns of disks that the host was still copying at its last contact.
@@ -110,7 +120,7 @@ func (s *failovers) troubleAtHome(id redoubt.GroupID) []string {
 // is there. It is asked before that.
 func (s *failovers) sourceAnswers(id redoubt.GroupID) []string {
 	g, ok := s.target.Node.Catalog().Group(id)
-	if !ok || g.Writer != catalog.SourceWriter(g.Source) {
+	if !ok || g.Writer != catalog.SourceWriter(g.Source) || g.State == catalog.StateUnprotected {
 		return nil
 	}
 	_, _, heard := s.target.Store.Head(id)
@@ -139,7 +149,7 @@ func (s *failovers) ChangeRecoveryPoint(ctx context.Context, r *adminv1.ChangeRe
 		Warnings: slices.Concat(in.Warnings, s.target.contentWarnings(ctx, id, in.Point))}, nil
 }
 
-// CommitFailover makes the chosen point final.
+// CommitFailover confirms the failover, which can then no longer be cancelled.
 func (s *failovers) CommitFailover(ctx context.Context, r *adminv1.CommitFailoverRequest) (*adminv1.CommitFailoverResponse, error) {
 	g, err := s.target.Exports.Commit(export.AllowUnreadable(asked(ctx), r.GetAllowUnreadable()), redoubt.GroupID(r.GetGroup()))
 	if errors.Is(err, export.ErrUnreadable) { // The node that serves the disks may have a complete copy of its own.

@@ -34,6 +34,7 @@ type preflight struct {
 	*failovers
 	request *adminv1.CheckFailoverRequest
 	kind    catalog.JobKind
+	checks  []func(*preflight, context.Context)
 	id      redoubt.GroupID
 	g       catalog.Group // valid after checkState
 	joins   bool          // the request only waits for a failback that is already under way
@@ -96,13 +97,16 @@ func (s *failovers) checkFirst(ctx context.Context, r *adminv1.CheckFailoverRequ
 }
 
 func (s *failovers) newPreflight(r *adminv1.CheckFailoverRequest) (*preflight, error) {
-	for kind := range checkLists {
+	if r.GetKind() == rollbackKind {
+		return s.rollbackPreflight(r), nil
+	}
+	for kind, checks := range checkLists {
 		if kind.String() == r.GetKind() {
-			return &preflight{failovers: s, request: r, kind: kind, id: redoubt.GroupID(r.GetGroup())}, nil
+			return &preflight{failovers: s, request: r, kind: kind, checks: checks, id: redoubt.GroupID(r.GetGroup())}, nil
 		}
 	}
 	return nil, &redoubt.Error{Op: "check a failover of", Object: r.GetGroup(), Err: fmt.Errorf("unknown kind of failover %q: %w", r.GetKind(), redoubt.ErrInvalid),
-		Hint: "the kinds are planned-failover, unplanned-failover and failback"}
+		Hint: "the kinds are planned-failover, unplanned-failover, failback and rollback"}
 }
 
 // run runs the checks: all of them in a dry run, or else up to the first that fails. It returns an error if they
@@ -111,7 +115,7 @@ func (p *preflight) run(ctx context.Context) error {
 	if err := p.checkState(ctx); err != nil || p.refusal != nil {
 		return err // The other checks mean nothing in the wrong state.
 	}
-	for _, check := range checkLists[p.kind] {
+	for _, check := range p.checks {
 		if check(p, ctx); p.refusal != nil && !p.dryRun {
 			break
 		}

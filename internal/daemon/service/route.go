@@ -151,7 +151,7 @@ func (r *router) destination(ctx context.Context, to calls.Destination, request 
 		}
 		return r.peers.writer(ctx, group)
 	case calls.ToFailoverNode:
-		if request.(*adminv1.CheckFailoverRequest).GetKind() == catalog.JobFailback.String() {
+		if kind := request.(*adminv1.CheckFailoverRequest).GetKind(); kind == catalog.JobFailback.String() || kind == rollbackKind {
 			return r.peers.writer(ctx, group)
 		}
 		return r.destination(ctx, calls.ToNamedNode, request)

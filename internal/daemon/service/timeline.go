@@ -104,6 +104,9 @@ func (s *points) ResolvePoint(ctx context.Context, r *adminv1.ResolvePointReques
 	last, shared := g.Written(pos), sharedWrites(g.Lineage.Path(pos), g.Lineage.Path(g.Committed))
 	out := &adminv1.ResolvePointResponse{Point: pos.String(), Time: stamp(at), Disks: point(history.Point{Disks: c.DisksAt(id, pos)}, g.Disks).Disks,
 		OnBranch: shared < pos.LSN, LaterWrites: uint64(g.Committed.LSN - shared), NoLeader: read.NoLeader(), Warnings: s.target.pointWarnings(ctx, id, pos)}
+	if hint := s.target.Store.History().BranchHint(ctx, &g, spec, at); hint != "" {
+		out.Warnings = append(out.Warnings, hint)
+	}
 	if spec.Clean {
 		out.Reason = s.target.cleanReason(id, cmp.Or(spec.Before, g.Committed), pos)
 	}
