@@ -99,7 +99,7 @@ var importTable = []importRule{
 	{"internal/vm/dispatch", with(libraries, "timeline", "blockdev", "cluster", "target", "internal/vm")},
 	{"admin", with(libraries, "timeline", "internal/calls")},
 	{"internal/report", with(libraries, "admin", "timeline", "cluster", "target/thin", "internal/events", "internal/alert")},
-	{"internal/archiver", with(libraries, "admin", "timeline", "cluster/catalog", "policy", "internal/archive", "internal/events")},
+	{"internal/archiver", with(libraries, "admin", "timeline", "cluster/catalog", "policy", "internal/archive", "internal/suspicion", "internal/events")},
 	{"internal/doctor", with(libraries, "admin", "source", "internal/keyring", "internal/config", "internal/daemon/groups", "internal/relay/tunnel", "internal/vm/libvirt")},
 	{"internal/support", with(libraries, "admin", "internal/config")},
 	{"internal/rates", with(libraries, "admin")},

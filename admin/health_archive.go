@@ -25,6 +25,9 @@ func (h *assessment) archive() {
 	case a.GetLate():
 		h.add(health.ArchiveLate.For(h.id(), a.Schedule))
 	}
+	if a.GetAbandoned() != "" {
+		h.add(health.ArchiveAbandoned.For(h.id(), a.Abandoned, a.AbandonedError))
+	}
 	if a.GetDamage() != "" {
 		h.add(health.ArchiveDamaged.For(h.id(), a.Damage))
 	}

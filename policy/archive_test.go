@@ -20,8 +20,8 @@ func TestArchiveScheduleOfTheStrongestPolicy(t *testing.T) {
 		s.Policies = append(s.Policies, *p)
 	}
 	for tier, want := range map[string]Archive{
-		"other":   {"latest", 24 * time.Hour, 90 * 24 * time.Hour},
-		"gold":    {"latest-app", 90 * time.Minute, 36 * time.Hour},
+		"other":   {At: "latest", Every: 24 * time.Hour, Keep: 90 * 24 * time.Hour},
+		"gold":    {At: "latest-app", Every: 90 * time.Minute, Keep: 36 * time.Hour},
 		"scratch": {},
 	} {
 		if got := s.Archive(Labels{"tier": tier}); got != want {
@@ -32,12 +32,18 @@ func TestArchiveScheduleOfTheStrongestPolicy(t *testing.T) {
 
 func TestArchiveScheduleIsChecked(t *testing.T) {
 	for value, want := range map[string]string{
-		"{every: 1d}":             "needs the time",
-		"{every: 7d, keep: 10d}":  "archive.keep",
-		"{keep: 9000d}":           "archive.keep",
-		"{keep: 90}":              "archive.keep",
-		"{every: 1s, keep: 1d}":   "archive.every",
-		"{at: newest, keep: 30d}": "archive.at",
+		"{every: 1d}":                           "needs the time",
+		"{every: 7d, keep: 10d}":                "archive.keep",
+		"{keep: 9000d}":                         "archive.keep",
+		"{keep_yearly: 11}":                     "archive.keep_yearly",
+		"{keep_daily: -1}":                      "archive.keep_daily",
+		"{keep_daily: 7d}":                      "archive.keep_daily",
+		"{keep-daily: 7}":                       "keep_daily",
+		"{every: 1h, keep_daily: 7}":            "needs the time",
+		"{every: 7d, keep: 30d, keep_daily: 7}": "archive.every",
+		"{keep: 90}":                            "archive.keep",
+		"{every: 1s, keep: 1d}":                 "archive.every",
+		"{at: newest, keep: 30d}":               "archive.at",
 	} {
 		if _, err := Parse([]byte("name: p\narchive: " + value)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want an error with %q", value, err, want)

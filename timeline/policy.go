@@ -1,6 +1,7 @@
 package timeline
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -54,11 +55,14 @@ func (p Policy) Validate() error { return p.validate(false) }
 // validate describes a problem in the stored wording, or in the one for operators.
 func (p Policy) validate(forOperator bool) error {
 	bad := func(stored, shown string, a ...any) error {
-		format, hint := stored, "such as "
+		format, hint, example := stored, "such as ", DefaultPolicy()
 		if forOperator {
 			format, hint = shown, "write a policy such as "
+			if near := p.rounded(); near.Validate() == nil {
+				example = near
+			}
 		}
-		return &redoubt.Error{Op: "check retention policy", Object: p.String(), Err: fmt.Errorf(format+": %w", append(a, redoubt.ErrInvalid)...), Hint: hint + DefaultPolicy().String()}
+		return &redoubt.Error{Op: "check retention policy", Object: p.String(), Err: fmt.Errorf(format+": %w", append(a, redoubt.ErrInvalid)...), Hint: hint + example.String()}
 	}
 	if p.Every < time.Second || p.Every > MaxSpan || p.Bookmarks < 0 || p.Bookmarks > MaxSpan {
 		return bad("every write is kept for at least a second, at most a century", "the duration of every= must be from 1 second to 100 years, and that of bookmarks= at most 100 years")
@@ -79,6 +83,16 @@ func (p Policy) validate(forOperator bool) error {
 		last = t
 	}
 	return nil
+}
+
+// rounded makes each step a multiple of the one before, as a tier can keep only points that the
+// previous one has kept. It also supplies a missing Every.
+func (p Policy) rounded() Policy {
+	p.Every, p.Tiers = cmp.Or(p.Every, DefaultPolicy().Every), slices.Clone(p.Tiers)
+	for i := 1; i < len(p.Tiers); i++ {
+		p.Tiers[i].Step = p.Tiers[i].Step.Truncate(p.Tiers[i-1].Step)
+	}
+	return p
 }
 
 // String returns the form that ParsePolicy reads: "every=15m,1s=1d,1m=3d,bookmarks=60d".

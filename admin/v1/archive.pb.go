@@ -34,15 +34,19 @@ type SetArchiveRequest struct {
 	AccessKey    string `protobuf:"bytes,4,opt,name=access_key,json=accessKey,proto3" json:"access_key,omitempty"`
 	SecretKey    string `protobuf:"bytes,5,opt,name=secret_key,json=secretKey,proto3" json:"secret_key,omitempty"`
 	SessionToken string `protobuf:"bytes,6,opt,name=session_token,json=sessionToken,proto3" json:"session_token,omitempty"`
-	// The key of an archive that is already in the bucket, to continue it. Empty: the site's present
-	// archive if the URL is the same, otherwise a new one.
+	// The key of an archive that is already in the bucket, to continue it. Empty: an archive that the
+	// site has used before if it is there, otherwise a new one.
 	ArchiveKey []byte `protobuf:"bytes,7,opt,name=archive_key,json=archiveKey,proto3" json:"archive_key,omitempty"`
 	// Each of these keeps its present value or its default if it is unset.
-	MaxKeep       *durationpb.Duration `protobuf:"bytes,8,opt,name=max_keep,json=maxKeep,proto3" json:"max_keep,omitempty"`             // the longest lock that a point may get
-	VerifyEvery   *durationpb.Duration `protobuf:"bytes,9,opt,name=verify_every,json=verifyEvery,proto3" json:"verify_every,omitempty"` // in which each group's newest point is read back; 0: never
-	Rate          uint64               `protobuf:"varint,10,opt,name=rate,proto3" json:"rate,omitempty"`                                // bytes a second that each node may archive or verify
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	MaxKeep      *durationpb.Duration `protobuf:"bytes,8,opt,name=max_keep,json=maxKeep,proto3" json:"max_keep,omitempty"`             // the longest lock that a point may get
+	VerifyEvery  *durationpb.Duration `protobuf:"bytes,9,opt,name=verify_every,json=verifyEvery,proto3" json:"verify_every,omitempty"` // in which each group's newest point is read back; 0: never
+	Rate         uint64               `protobuf:"varint,10,opt,name=rate,proto3" json:"rate,omitempty"`                                // bytes a second that each node may archive or verify
+	Addressing   string               `protobuf:"bytes,11,opt,name=addressing,proto3" json:"addressing,omitempty"`                     // as --addressing takes it
+	StorageClass string               `protobuf:"bytes,12,opt,name=storage_class,json=storageClass,proto3" json:"storage_class,omitempty"`
+	// The keys of further archives in the bucket. They are not continued, but the site's recovery key will open them.
+	OtherArchiveKeys [][]byte `protobuf:"bytes,13,rep,name=other_archive_keys,json=otherArchiveKeys,proto3" json:"other_archive_keys,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *SetArchiveRequest) Reset() {
@@ -145,9 +149,32 @@ func (x *SetArchiveRequest) GetRate() uint64 {
 	return 0
 }
 
+func (x *SetArchiveRequest) GetAddressing() string {
+	if x != nil {
+		return x.Addressing
+	}
+	return ""
+}
+
+func (x *SetArchiveRequest) GetStorageClass() string {
+	if x != nil {
+		return x.StorageClass
+	}
+	return ""
+}
+
+func (x *SetArchiveRequest) GetOtherArchiveKeys() [][]byte {
+	if x != nil {
+		return x.OtherArchiveKeys
+	}
+	return nil
+}
+
 type SetArchiveResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Archive       *Archive               `protobuf:"bytes,1,opt,name=archive,proto3" json:"archive,omitempty"`
+	MonthlyCost   *ArchiveCost           `protobuf:"bytes,2,opt,name=monthly_cost,json=monthlyCost,proto3" json:"monthly_cost,omitempty"`
+	OtherArchives uint32                 `protobuf:"varint,3,opt,name=other_archives,json=otherArchives,proto3" json:"other_archives,omitempty"` // how many of other_archive_keys were stored
 	Warnings      []string               `protobuf:"bytes,100,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -190,11 +217,94 @@ func (x *SetArchiveResponse) GetArchive() *Archive {
 	return nil
 }
 
+func (x *SetArchiveResponse) GetMonthlyCost() *ArchiveCost {
+	if x != nil {
+		return x.MonthlyCost
+	}
+	return nil
+}
+
+func (x *SetArchiveResponse) GetOtherArchives() uint32 {
+	if x != nil {
+		return x.OtherArchives
+	}
+	return 0
+}
+
 func (x *SetArchiveResponse) GetWarnings() []string {
 	if x != nil {
 		return x.Warnings
 	}
 	return nil
+}
+
+// ArchiveCost estimates the traffic of 30 days for full, incompressible disks, without the upload of changed data.
+type ArchiveCost struct {
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Requests        uint64                 `protobuf:"varint,1,opt,name=requests,proto3" json:"requests,omitempty"`
+	DownloadedBytes uint64                 `protobuf:"varint,2,opt,name=downloaded_bytes,json=downloadedBytes,proto3" json:"downloaded_bytes,omitempty"`
+	DiskBytes       uint64                 `protobuf:"varint,3,opt,name=disk_bytes,json=diskBytes,proto3" json:"disk_bytes,omitempty"`
+	AssumedSchedule string                 `protobuf:"bytes,4,opt,name=assumed_schedule,json=assumedSchedule,proto3" json:"assumed_schedule,omitempty"` // for all groups, if none has a schedule
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *ArchiveCost) Reset() {
+	*x = ArchiveCost{}
+	mi := &file_admin_v1_archive_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ArchiveCost) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ArchiveCost) ProtoMessage() {}
+
+func (x *ArchiveCost) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_archive_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ArchiveCost.ProtoReflect.Descriptor instead.
+func (*ArchiveCost) Descriptor() ([]byte, []int) {
+	return file_admin_v1_archive_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ArchiveCost) GetRequests() uint64 {
+	if x != nil {
+		return x.Requests
+	}
+	return 0
+}
+
+func (x *ArchiveCost) GetDownloadedBytes() uint64 {
+	if x != nil {
+		return x.DownloadedBytes
+	}
+	return 0
+}
+
+func (x *ArchiveCost) GetDiskBytes() uint64 {
+	if x != nil {
+		return x.DiskBytes
+	}
+	return 0
+}
+
+func (x *ArchiveCost) GetAssumedSchedule() string {
+	if x != nil {
+		return x.AssumedSchedule
+	}
+	return ""
 }
 
 type RemoveArchiveRequest struct {
@@ -205,7 +315,7 @@ type RemoveArchiveRequest struct {
 
 func (x *RemoveArchiveRequest) Reset() {
 	*x = RemoveArchiveRequest{}
-	mi := &file_admin_v1_archive_proto_msgTypes[2]
+	mi := &file_admin_v1_archive_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -217,7 +327,7 @@ func (x *RemoveArchiveRequest) String() string {
 func (*RemoveArchiveRequest) ProtoMessage() {}
 
 func (x *RemoveArchiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_archive_proto_msgTypes[2]
+	mi := &file_admin_v1_archive_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -230,7 +340,7 @@ func (x *RemoveArchiveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveArchiveRequest.ProtoReflect.Descriptor instead.
 func (*RemoveArchiveRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_archive_proto_rawDescGZIP(), []int{2}
+	return file_admin_v1_archive_proto_rawDescGZIP(), []int{3}
 }
 
 type RemoveArchiveResponse struct {
@@ -242,7 +352,7 @@ type RemoveArchiveResponse struct {
 
 func (x *RemoveArchiveResponse) Reset() {
 	*x = RemoveArchiveResponse{}
-	mi := &file_admin_v1_archive_proto_msgTypes[3]
+	mi := &file_admin_v1_archive_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -254,7 +364,7 @@ func (x *RemoveArchiveResponse) String() string {
 func (*RemoveArchiveResponse) ProtoMessage() {}
 
 func (x *RemoveArchiveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_archive_proto_msgTypes[3]
+	mi := &file_admin_v1_archive_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -267,7 +377,7 @@ func (x *RemoveArchiveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveArchiveResponse.ProtoReflect.Descriptor instead.
 func (*RemoveArchiveResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_archive_proto_rawDescGZIP(), []int{3}
+	return file_admin_v1_archive_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *RemoveArchiveResponse) GetUrl() string {
@@ -286,7 +396,7 @@ type GetArchiveRequest struct {
 
 func (x *GetArchiveRequest) Reset() {
 	*x = GetArchiveRequest{}
-	mi := &file_admin_v1_archive_proto_msgTypes[4]
+	mi := &file_admin_v1_archive_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -298,7 +408,7 @@ func (x *GetArchiveRequest) String() string {
 func (*GetArchiveRequest) ProtoMessage() {}
 
 func (x *GetArchiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_archive_proto_msgTypes[4]
+	mi := &file_admin_v1_archive_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -311,7 +421,7 @@ func (x *GetArchiveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetArchiveRequest.ProtoReflect.Descriptor instead.
 func (*GetArchiveRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_archive_proto_rawDescGZIP(), []int{4}
+	return file_admin_v1_archive_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *GetArchiveRequest) GetGroup() string {
@@ -332,7 +442,7 @@ type GetArchiveResponse struct {
 
 func (x *GetArchiveResponse) Reset() {
 	*x = GetArchiveResponse{}
-	mi := &file_admin_v1_archive_proto_msgTypes[5]
+	mi := &file_admin_v1_archive_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -344,7 +454,7 @@ func (x *GetArchiveResponse) String() string {
 func (*GetArchiveResponse) ProtoMessage() {}
 
 func (x *GetArchiveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_archive_proto_msgTypes[5]
+	mi := &file_admin_v1_archive_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -357,7 +467,7 @@ func (x *GetArchiveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetArchiveResponse.ProtoReflect.Descriptor instead.
 func (*GetArchiveResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_archive_proto_rawDescGZIP(), []int{5}
+	return file_admin_v1_archive_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *GetArchiveResponse) GetArchive() *Archive {
@@ -386,13 +496,14 @@ type ArchivePointRequest struct {
 	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	Point         string                 `protobuf:"bytes,2,opt,name=point,proto3" json:"point,omitempty"` // as --at takes it
 	Keep          *durationpb.Duration   `protobuf:"bytes,3,opt,name=keep,proto3" json:"keep,omitempty"`   // unset: that of the group's policy
+	Full          bool                   `protobuf:"varint,4,opt,name=full,proto3" json:"full,omitempty"`  // upload all data again
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ArchivePointRequest) Reset() {
 	*x = ArchivePointRequest{}
-	mi := &file_admin_v1_archive_proto_msgTypes[6]
+	mi := &file_admin_v1_archive_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -404,7 +515,7 @@ func (x *ArchivePointRequest) String() string {
 func (*ArchivePointRequest) ProtoMessage() {}
 
 func (x *ArchivePointRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_archive_proto_msgTypes[6]
+	mi := &file_admin_v1_archive_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -417,7 +528,7 @@ func (x *ArchivePointRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchivePointRequest.ProtoReflect.Descriptor instead.
 func (*ArchivePointRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_archive_proto_rawDescGZIP(), []int{6}
+	return file_admin_v1_archive_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ArchivePointRequest) GetGroup() string {
@@ -441,12 +552,20 @@ func (x *ArchivePointRequest) GetKeep() *durationpb.Duration {
 	return nil
 }
 
+func (x *ArchivePointRequest) GetFull() bool {
+	if x != nil {
+		return x.Full
+	}
+	return false
+}
+
 // ArchivePointResponse says that the point is queued. GetArchive shows the outcome.
 type ArchivePointResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Point         string                 `protobuf:"bytes,1,opt,name=point,proto3" json:"point,omitempty"` // EPOCH:LSN
 	Keep          *durationpb.Duration   `protobuf:"bytes,2,opt,name=keep,proto3" json:"keep,omitempty"`
 	Requested     *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=requested,proto3" json:"requested,omitempty"` // by the node's clock
+	Full          bool                   `protobuf:"varint,4,opt,name=full,proto3" json:"full,omitempty"`
 	Warnings      []string               `protobuf:"bytes,100,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -454,7 +573,7 @@ type ArchivePointResponse struct {
 
 func (x *ArchivePointResponse) Reset() {
 	*x = ArchivePointResponse{}
-	mi := &file_admin_v1_archive_proto_msgTypes[7]
+	mi := &file_admin_v1_archive_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -466,7 +585,7 @@ func (x *ArchivePointResponse) String() string {
 func (*ArchivePointResponse) ProtoMessage() {}
 
 func (x *ArchivePointResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_archive_proto_msgTypes[7]
+	mi := &file_admin_v1_archive_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -479,7 +598,7 @@ func (x *ArchivePointResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchivePointResponse.ProtoReflect.Descriptor instead.
 func (*ArchivePointResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_archive_proto_rawDescGZIP(), []int{7}
+	return file_admin_v1_archive_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ArchivePointResponse) GetPoint() string {
@@ -503,6 +622,13 @@ func (x *ArchivePointResponse) GetRequested() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *ArchivePointResponse) GetFull() bool {
+	if x != nil {
+		return x.Full
+	}
+	return false
+}
+
 func (x *ArchivePointResponse) GetWarnings() []string {
 	if x != nil {
 		return x.Warnings
@@ -524,13 +650,16 @@ type Archive struct {
 	Points        uint64                 `protobuf:"varint,9,opt,name=points,proto3" json:"points,omitempty"`                              // in the bucket at that time, of all groups and earlier sites
 	Error         string                 `protobuf:"bytes,10,opt,name=error,proto3" json:"error,omitempty"`                                // why the daily upkeep of the bucket fails
 	Hint          string                 `protobuf:"bytes,11,opt,name=hint,proto3" json:"hint,omitempty"`
+	Folder        bool                   `protobuf:"varint,12,opt,name=folder,proto3" json:"folder,omitempty"` // url is a path, and nothing is locked
+	Addressing    string                 `protobuf:"bytes,13,opt,name=addressing,proto3" json:"addressing,omitempty"`
+	StorageClass  string                 `protobuf:"bytes,14,opt,name=storage_class,json=storageClass,proto3" json:"storage_class,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Archive) Reset() {
 	*x = Archive{}
-	mi := &file_admin_v1_archive_proto_msgTypes[8]
+	mi := &file_admin_v1_archive_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -542,7 +671,7 @@ func (x *Archive) String() string {
 func (*Archive) ProtoMessage() {}
 
 func (x *Archive) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_archive_proto_msgTypes[8]
+	mi := &file_admin_v1_archive_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -555,7 +684,7 @@ func (x *Archive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Archive.ProtoReflect.Descriptor instead.
 func (*Archive) Descriptor() ([]byte, []int) {
-	return file_admin_v1_archive_proto_rawDescGZIP(), []int{8}
+	return file_admin_v1_archive_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Archive) GetUrl() string {
@@ -635,33 +764,56 @@ func (x *Archive) GetHint() string {
 	return ""
 }
 
+func (x *Archive) GetFolder() bool {
+	if x != nil {
+		return x.Folder
+	}
+	return false
+}
+
+func (x *Archive) GetAddressing() string {
+	if x != nil {
+		return x.Addressing
+	}
+	return ""
+}
+
+func (x *Archive) GetStorageClass() string {
+	if x != nil {
+		return x.StorageClass
+	}
+	return ""
+}
+
 // GroupArchive says how well one group is archived.
 type GroupArchive struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
-	Schedule      string                 `protobuf:"bytes,2,opt,name=schedule,proto3" json:"schedule,omitempty"`                           // as its policy has it, such as "latest every 1d for 90d"; empty: none
-	NotSetUp      bool                   `protobuf:"varint,3,opt,name=not_set_up,json=notSetUp,proto3" json:"not_set_up,omitempty"`        // it has a schedule, but the site has no archive
-	KeepLimited   bool                   `protobuf:"varint,4,opt,name=keep_limited,json=keepLimited,proto3" json:"keep_limited,omitempty"` // the site's max_keep is shorter than the schedule's period
-	Newest        *ArchivedPoint         `protobuf:"bytes,5,opt,name=newest,proto3" json:"newest,omitempty"`                               // unset if there is none
-	Points        uint32                 `protobuf:"varint,6,opt,name=points,proto3" json:"points,omitempty"`
-	Current       *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=current,proto3" json:"current,omitempty"`    // when the archive last had the point that the schedule selects
-	Late          bool                   `protobuf:"varint,8,opt,name=late,proto3" json:"late,omitempty"`         // that was more than two intervals ago
-	Failures      uint32                 `protobuf:"varint,9,opt,name=failures,proto3" json:"failures,omitempty"` // attempts in a row that have failed
-	Failing       bool                   `protobuf:"varint,10,opt,name=failing,proto3" json:"failing,omitempty"`  // there were enough of them to affect health
-	Error         string                 `protobuf:"bytes,11,opt,name=error,proto3" json:"error,omitempty"`       // of the last one
-	Hint          string                 `protobuf:"bytes,12,opt,name=hint,proto3" json:"hint,omitempty"`
-	Verified      *timestamppb.Timestamp `protobuf:"bytes,13,opt,name=verified,proto3" json:"verified,omitempty"`                          // when a share of the archived data was last read back
-	Damage        string                 `protobuf:"bytes,14,opt,name=damage,proto3" json:"damage,omitempty"`                              // what that verification found; empty: nothing
-	VerifyError   string                 `protobuf:"bytes,17,opt,name=verify_error,json=verifyError,proto3" json:"verify_error,omitempty"` // why several verifications in a row have reached no verdict
-	Queued        []string               `protobuf:"bytes,15,rep,name=queued,proto3" json:"queued,omitempty"`                              // points that operators have requested, as EPOCH:LSN
-	Upload        *ArchiveUpload         `protobuf:"bytes,16,opt,name=upload,proto3" json:"upload,omitempty"`                              // unset if none has been running for long
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Group          string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Schedule       string                 `protobuf:"bytes,2,opt,name=schedule,proto3" json:"schedule,omitempty"`                           // as its policy has it, such as "latest every 1d for 90d"; empty: none
+	NotSetUp       bool                   `protobuf:"varint,3,opt,name=not_set_up,json=notSetUp,proto3" json:"not_set_up,omitempty"`        // it has a schedule, but the site has no archive
+	KeepLimited    bool                   `protobuf:"varint,4,opt,name=keep_limited,json=keepLimited,proto3" json:"keep_limited,omitempty"` // the site's max_keep is shorter than the schedule's period
+	Newest         *ArchivedPoint         `protobuf:"bytes,5,opt,name=newest,proto3" json:"newest,omitempty"`                               // unset if there is none
+	Points         uint32                 `protobuf:"varint,6,opt,name=points,proto3" json:"points,omitempty"`
+	Current        *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=current,proto3" json:"current,omitempty"`    // when the archive last had the point that the schedule selects
+	Late           bool                   `protobuf:"varint,8,opt,name=late,proto3" json:"late,omitempty"`         // that was more than two intervals ago
+	Failures       uint32                 `protobuf:"varint,9,opt,name=failures,proto3" json:"failures,omitempty"` // attempts in a row that have failed
+	Failing        bool                   `protobuf:"varint,10,opt,name=failing,proto3" json:"failing,omitempty"`  // there were enough of them to affect health
+	Error          string                 `protobuf:"bytes,11,opt,name=error,proto3" json:"error,omitempty"`       // of the last one
+	Hint           string                 `protobuf:"bytes,12,opt,name=hint,proto3" json:"hint,omitempty"`
+	Verified       *timestamppb.Timestamp `protobuf:"bytes,13,opt,name=verified,proto3" json:"verified,omitempty"`                          // when a share of the archived data was last read back
+	Damage         string                 `protobuf:"bytes,14,opt,name=damage,proto3" json:"damage,omitempty"`                              // what that verification found; empty: nothing
+	VerifyError    string                 `protobuf:"bytes,17,opt,name=verify_error,json=verifyError,proto3" json:"verify_error,omitempty"` // why several verifications in a row have reached no verdict
+	Queued         []string               `protobuf:"bytes,15,rep,name=queued,proto3" json:"queued,omitempty"`                              // points that operators have requested, as EPOCH:LSN
+	Upload         *ArchiveUpload         `protobuf:"bytes,16,opt,name=upload,proto3" json:"upload,omitempty"`                              // unset if none has been running for long
+	Abandoned      string                 `protobuf:"bytes,18,opt,name=abandoned,proto3" json:"abandoned,omitempty"`                        // a requested point that was given up in the last 7 days, unless a later request has succeeded
+	AbandonedError string                 `protobuf:"bytes,19,opt,name=abandoned_error,json=abandonedError,proto3" json:"abandoned_error,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *GroupArchive) Reset() {
 	*x = GroupArchive{}
-	mi := &file_admin_v1_archive_proto_msgTypes[9]
+	mi := &file_admin_v1_archive_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -673,7 +825,7 @@ func (x *GroupArchive) String() string {
 func (*GroupArchive) ProtoMessage() {}
 
 func (x *GroupArchive) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_archive_proto_msgTypes[9]
+	mi := &file_admin_v1_archive_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -686,7 +838,7 @@ func (x *GroupArchive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupArchive.ProtoReflect.Descriptor instead.
 func (*GroupArchive) Descriptor() ([]byte, []int) {
-	return file_admin_v1_archive_proto_rawDescGZIP(), []int{9}
+	return file_admin_v1_archive_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *GroupArchive) GetGroup() string {
@@ -808,6 +960,20 @@ func (x *GroupArchive) GetUpload() *ArchiveUpload {
 	return nil
 }
 
+func (x *GroupArchive) GetAbandoned() string {
+	if x != nil {
+		return x.Abandoned
+	}
+	return ""
+}
+
+func (x *GroupArchive) GetAbandonedError() string {
+	if x != nil {
+		return x.AbandonedError
+	}
+	return ""
+}
+
 // ArchiveUpload is the progress of an upload, at most half a minute old.
 type ArchiveUpload struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -821,7 +987,7 @@ type ArchiveUpload struct {
 
 func (x *ArchiveUpload) Reset() {
 	*x = ArchiveUpload{}
-	mi := &file_admin_v1_archive_proto_msgTypes[10]
+	mi := &file_admin_v1_archive_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -833,7 +999,7 @@ func (x *ArchiveUpload) String() string {
 func (*ArchiveUpload) ProtoMessage() {}
 
 func (x *ArchiveUpload) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_archive_proto_msgTypes[10]
+	mi := &file_admin_v1_archive_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -846,7 +1012,7 @@ func (x *ArchiveUpload) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveUpload.ProtoReflect.Descriptor instead.
 func (*ArchiveUpload) Descriptor() ([]byte, []int) {
-	return file_admin_v1_archive_proto_rawDescGZIP(), []int{10}
+	return file_admin_v1_archive_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ArchiveUpload) GetPoint() string {
@@ -886,14 +1052,16 @@ type ArchivedPoint struct {
 	Archived      *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=archived,proto3" json:"archived,omitempty"`
 	LockedUntil   *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=locked_until,json=lockedUntil,proto3" json:"locked_until,omitempty"`
 	UploadedBytes uint64                 `protobuf:"varint,6,opt,name=uploaded_bytes,json=uploadedBytes,proto3" json:"uploaded_bytes,omitempty"`
-	Damaged       bool                   `protobuf:"varint,7,opt,name=damaged,proto3" json:"damaged,omitempty"` // a verification has failed
+	Damaged       bool                   `protobuf:"varint,7,opt,name=damaged,proto3" json:"damaged,omitempty"`   // a verification has failed, or an object is missing or altered
+	Suspect       bool                   `protobuf:"varint,8,opt,name=suspect,proto3" json:"suspect,omitempty"`   // ransomware may have encrypted its data; set only in lists of points
+	Unlocked      bool                   `protobuf:"varint,9,opt,name=unlocked,proto3" json:"unlocked,omitempty"` // it is in a folder, and only kept until locked_until; likewise
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ArchivedPoint) Reset() {
 	*x = ArchivedPoint{}
-	mi := &file_admin_v1_archive_proto_msgTypes[11]
+	mi := &file_admin_v1_archive_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -905,7 +1073,7 @@ func (x *ArchivedPoint) String() string {
 func (*ArchivedPoint) ProtoMessage() {}
 
 func (x *ArchivedPoint) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_archive_proto_msgTypes[11]
+	mi := &file_admin_v1_archive_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -918,7 +1086,7 @@ func (x *ArchivedPoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchivedPoint.ProtoReflect.Descriptor instead.
 func (*ArchivedPoint) Descriptor() ([]byte, []int) {
-	return file_admin_v1_archive_proto_rawDescGZIP(), []int{11}
+	return file_admin_v1_archive_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ArchivedPoint) GetId() string {
@@ -970,11 +1138,25 @@ func (x *ArchivedPoint) GetDamaged() bool {
 	return false
 }
 
+func (x *ArchivedPoint) GetSuspect() bool {
+	if x != nil {
+		return x.Suspect
+	}
+	return false
+}
+
+func (x *ArchivedPoint) GetUnlocked() bool {
+	if x != nil {
+		return x.Unlocked
+	}
+	return false
+}
+
 var File_admin_v1_archive_proto protoreflect.FileDescriptor
 
 const file_admin_v1_archive_proto_rawDesc = "" +
 	"\n" +
-	"\x16admin/v1/archive.proto\x12\x10redoubt.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xf2\x02\n" +
+	"\x16admin/v1/archive.proto\x12\x10redoubt.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xea\x03\n" +
 	"\x11SetArchiveRequest\x12\x15\n" +
 	"\x03url\x18\x01 \x01(\tB\x03\x80\x01\x01R\x03url\x12\x16\n" +
 	"\x06region\x18\x02 \x01(\tR\x06region\x12\x0e\n" +
@@ -989,10 +1171,23 @@ const file_admin_v1_archive_proto_rawDesc = "" +
 	"\bmax_keep\x18\b \x01(\v2\x19.google.protobuf.DurationR\amaxKeep\x12<\n" +
 	"\fverify_every\x18\t \x01(\v2\x19.google.protobuf.DurationR\vverifyEvery\x12\x12\n" +
 	"\x04rate\x18\n" +
-	" \x01(\x04R\x04rate\"e\n" +
+	" \x01(\x04R\x04rate\x12\x1e\n" +
+	"\n" +
+	"addressing\x18\v \x01(\tR\n" +
+	"addressing\x12#\n" +
+	"\rstorage_class\x18\f \x01(\tR\fstorageClass\x121\n" +
+	"\x12other_archive_keys\x18\r \x03(\fB\x03\x80\x01\x01R\x10otherArchiveKeys\"\xce\x01\n" +
 	"\x12SetArchiveResponse\x123\n" +
-	"\aarchive\x18\x01 \x01(\v2\x19.redoubt.admin.v1.ArchiveR\aarchive\x12\x1a\n" +
-	"\bwarnings\x18d \x03(\tR\bwarnings\"\x16\n" +
+	"\aarchive\x18\x01 \x01(\v2\x19.redoubt.admin.v1.ArchiveR\aarchive\x12@\n" +
+	"\fmonthly_cost\x18\x02 \x01(\v2\x1d.redoubt.admin.v1.ArchiveCostR\vmonthlyCost\x12%\n" +
+	"\x0eother_archives\x18\x03 \x01(\rR\rotherArchives\x12\x1a\n" +
+	"\bwarnings\x18d \x03(\tR\bwarnings\"\x9e\x01\n" +
+	"\vArchiveCost\x12\x1a\n" +
+	"\brequests\x18\x01 \x01(\x04R\brequests\x12)\n" +
+	"\x10downloaded_bytes\x18\x02 \x01(\x04R\x0fdownloadedBytes\x12\x1d\n" +
+	"\n" +
+	"disk_bytes\x18\x03 \x01(\x04R\tdiskBytes\x12)\n" +
+	"\x10assumed_schedule\x18\x04 \x01(\tR\x0fassumedSchedule\"\x16\n" +
 	"\x14RemoveArchiveRequest\")\n" +
 	"\x15RemoveArchiveResponse\x12\x10\n" +
 	"\x03url\x18\x01 \x01(\tR\x03url\")\n" +
@@ -1001,16 +1196,18 @@ const file_admin_v1_archive_proto_rawDesc = "" +
 	"\x12GetArchiveResponse\x123\n" +
 	"\aarchive\x18\x01 \x01(\v2\x19.redoubt.admin.v1.ArchiveR\aarchive\x126\n" +
 	"\x06groups\x18\x02 \x03(\v2\x1e.redoubt.admin.v1.GroupArchiveR\x06groups\x127\n" +
-	"\x06points\x18\x03 \x03(\v2\x1f.redoubt.admin.v1.ArchivedPointR\x06points\"p\n" +
+	"\x06points\x18\x03 \x03(\v2\x1f.redoubt.admin.v1.ArchivedPointR\x06points\"\x84\x01\n" +
 	"\x13ArchivePointRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05point\x18\x02 \x01(\tR\x05point\x12-\n" +
-	"\x04keep\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x04keep\"\xb1\x01\n" +
+	"\x04keep\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x04keep\x12\x12\n" +
+	"\x04full\x18\x04 \x01(\bR\x04full\"\xc5\x01\n" +
 	"\x14ArchivePointResponse\x12\x14\n" +
 	"\x05point\x18\x01 \x01(\tR\x05point\x12-\n" +
 	"\x04keep\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x04keep\x128\n" +
-	"\trequested\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\trequested\x12\x1a\n" +
-	"\bwarnings\x18d \x03(\tR\bwarnings\"\xfd\x02\n" +
+	"\trequested\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\trequested\x12\x12\n" +
+	"\x04full\x18\x04 \x01(\bR\x04full\x12\x1a\n" +
+	"\bwarnings\x18d \x03(\tR\bwarnings\"\xda\x03\n" +
 	"\aArchive\x12\x10\n" +
 	"\x03url\x18\x01 \x01(\tR\x03url\x12\x16\n" +
 	"\x06region\x18\x02 \x01(\tR\x06region\x124\n" +
@@ -1023,7 +1220,12 @@ const file_admin_v1_archive_proto_rawDesc = "" +
 	"\x06points\x18\t \x01(\x04R\x06points\x12\x14\n" +
 	"\x05error\x18\n" +
 	" \x01(\tR\x05error\x12\x12\n" +
-	"\x04hint\x18\v \x01(\tR\x04hint\"\xc0\x04\n" +
+	"\x04hint\x18\v \x01(\tR\x04hint\x12\x16\n" +
+	"\x06folder\x18\f \x01(\bR\x06folder\x12\x1e\n" +
+	"\n" +
+	"addressing\x18\r \x01(\tR\n" +
+	"addressing\x12#\n" +
+	"\rstorage_class\x18\x0e \x01(\tR\fstorageClass\"\x87\x05\n" +
 	"\fGroupArchive\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1a\n" +
 	"\bschedule\x18\x02 \x01(\tR\bschedule\x12\x1c\n" +
@@ -1043,13 +1245,15 @@ const file_admin_v1_archive_proto_rawDesc = "" +
 	"\x06damage\x18\x0e \x01(\tR\x06damage\x12!\n" +
 	"\fverify_error\x18\x11 \x01(\tR\vverifyError\x12\x16\n" +
 	"\x06queued\x18\x0f \x03(\tR\x06queued\x127\n" +
-	"\x06upload\x18\x10 \x01(\v2\x1f.redoubt.admin.v1.ArchiveUploadR\x06upload\"\x7f\n" +
+	"\x06upload\x18\x10 \x01(\v2\x1f.redoubt.admin.v1.ArchiveUploadR\x06upload\x12\x1c\n" +
+	"\tabandoned\x18\x12 \x01(\tR\tabandoned\x12'\n" +
+	"\x0fabandoned_error\x18\x13 \x01(\tR\x0eabandonedError\"\x7f\n" +
 	"\rArchiveUpload\x12\x14\n" +
 	"\x05point\x18\x01 \x01(\tR\x05point\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x1d\n" +
 	"\n" +
 	"read_bytes\x18\x03 \x01(\x04R\treadBytes\x12%\n" +
-	"\x0euploaded_bytes\x18\x04 \x01(\x04R\ruploadedBytes\"\x9d\x02\n" +
+	"\x0euploaded_bytes\x18\x04 \x01(\x04R\ruploadedBytes\"\xd3\x02\n" +
 	"\rArchivedPoint\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05point\x18\x02 \x01(\tR\x05point\x12.\n" +
@@ -1057,7 +1261,9 @@ const file_admin_v1_archive_proto_rawDesc = "" +
 	"\barchived\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\barchived\x12=\n" +
 	"\flocked_until\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\vlockedUntil\x12%\n" +
 	"\x0euploaded_bytes\x18\x06 \x01(\x04R\ruploadedBytes\x12\x18\n" +
-	"\adamaged\x18\a \x01(\bR\adamagedB0Z.github.com/redoubt-dr/redoubt/admin/v1;adminv1b\x06proto3"
+	"\adamaged\x18\a \x01(\bR\adamaged\x12\x18\n" +
+	"\asuspect\x18\b \x01(\bR\asuspect\x12\x1a\n" +
+	"\bunlocked\x18\t \x01(\bR\bunlockedB0Z.github.com/redoubt-dr/redoubt/admin/v1;adminv1b\x06proto3"
 
 var (
 	file_admin_v1_archive_proto_rawDescOnce sync.Once
@@ -1071,48 +1277,50 @@ func file_admin_v1_archive_proto_rawDescGZIP() []byte {
 	return file_admin_v1_archive_proto_rawDescData
 }
 
-var file_admin_v1_archive_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_admin_v1_archive_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_admin_v1_archive_proto_goTypes = []any{
 	(*SetArchiveRequest)(nil),     // 0: redoubt.admin.v1.SetArchiveRequest
 	(*SetArchiveResponse)(nil),    // 1: redoubt.admin.v1.SetArchiveResponse
-	(*RemoveArchiveRequest)(nil),  // 2: redoubt.admin.v1.RemoveArchiveRequest
-	(*RemoveArchiveResponse)(nil), // 3: redoubt.admin.v1.RemoveArchiveResponse
-	(*GetArchiveRequest)(nil),     // 4: redoubt.admin.v1.GetArchiveRequest
-	(*GetArchiveResponse)(nil),    // 5: redoubt.admin.v1.GetArchiveResponse
-	(*ArchivePointRequest)(nil),   // 6: redoubt.admin.v1.ArchivePointRequest
-	(*ArchivePointResponse)(nil),  // 7: redoubt.admin.v1.ArchivePointResponse
-	(*Archive)(nil),               // 8: redoubt.admin.v1.Archive
-	(*GroupArchive)(nil),          // 9: redoubt.admin.v1.GroupArchive
-	(*ArchiveUpload)(nil),         // 10: redoubt.admin.v1.ArchiveUpload
-	(*ArchivedPoint)(nil),         // 11: redoubt.admin.v1.ArchivedPoint
-	(*durationpb.Duration)(nil),   // 12: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 13: google.protobuf.Timestamp
+	(*ArchiveCost)(nil),           // 2: redoubt.admin.v1.ArchiveCost
+	(*RemoveArchiveRequest)(nil),  // 3: redoubt.admin.v1.RemoveArchiveRequest
+	(*RemoveArchiveResponse)(nil), // 4: redoubt.admin.v1.RemoveArchiveResponse
+	(*GetArchiveRequest)(nil),     // 5: redoubt.admin.v1.GetArchiveRequest
+	(*GetArchiveResponse)(nil),    // 6: redoubt.admin.v1.GetArchiveResponse
+	(*ArchivePointRequest)(nil),   // 7: redoubt.admin.v1.ArchivePointRequest
+	(*ArchivePointResponse)(nil),  // 8: redoubt.admin.v1.ArchivePointResponse
+	(*Archive)(nil),               // 9: redoubt.admin.v1.Archive
+	(*GroupArchive)(nil),          // 10: redoubt.admin.v1.GroupArchive
+	(*ArchiveUpload)(nil),         // 11: redoubt.admin.v1.ArchiveUpload
+	(*ArchivedPoint)(nil),         // 12: redoubt.admin.v1.ArchivedPoint
+	(*durationpb.Duration)(nil),   // 13: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 14: google.protobuf.Timestamp
 }
 var file_admin_v1_archive_proto_depIdxs = []int32{
-	12, // 0: redoubt.admin.v1.SetArchiveRequest.max_keep:type_name -> google.protobuf.Duration
-	12, // 1: redoubt.admin.v1.SetArchiveRequest.verify_every:type_name -> google.protobuf.Duration
-	8,  // 2: redoubt.admin.v1.SetArchiveResponse.archive:type_name -> redoubt.admin.v1.Archive
-	8,  // 3: redoubt.admin.v1.GetArchiveResponse.archive:type_name -> redoubt.admin.v1.Archive
-	9,  // 4: redoubt.admin.v1.GetArchiveResponse.groups:type_name -> redoubt.admin.v1.GroupArchive
-	11, // 5: redoubt.admin.v1.GetArchiveResponse.points:type_name -> redoubt.admin.v1.ArchivedPoint
-	12, // 6: redoubt.admin.v1.ArchivePointRequest.keep:type_name -> google.protobuf.Duration
-	12, // 7: redoubt.admin.v1.ArchivePointResponse.keep:type_name -> google.protobuf.Duration
-	13, // 8: redoubt.admin.v1.ArchivePointResponse.requested:type_name -> google.protobuf.Timestamp
-	12, // 9: redoubt.admin.v1.Archive.max_keep:type_name -> google.protobuf.Duration
-	12, // 10: redoubt.admin.v1.Archive.verify_every:type_name -> google.protobuf.Duration
-	13, // 11: redoubt.admin.v1.Archive.collected:type_name -> google.protobuf.Timestamp
-	11, // 12: redoubt.admin.v1.GroupArchive.newest:type_name -> redoubt.admin.v1.ArchivedPoint
-	13, // 13: redoubt.admin.v1.GroupArchive.current:type_name -> google.protobuf.Timestamp
-	13, // 14: redoubt.admin.v1.GroupArchive.verified:type_name -> google.protobuf.Timestamp
-	10, // 15: redoubt.admin.v1.GroupArchive.upload:type_name -> redoubt.admin.v1.ArchiveUpload
-	13, // 16: redoubt.admin.v1.ArchivedPoint.time:type_name -> google.protobuf.Timestamp
-	13, // 17: redoubt.admin.v1.ArchivedPoint.archived:type_name -> google.protobuf.Timestamp
-	13, // 18: redoubt.admin.v1.ArchivedPoint.locked_until:type_name -> google.protobuf.Timestamp
-	19, // [19:19] is the sub-list for method output_type
-	19, // [19:19] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	13, // 0: redoubt.admin.v1.SetArchiveRequest.max_keep:type_name -> google.protobuf.Duration
+	13, // 1: redoubt.admin.v1.SetArchiveRequest.verify_every:type_name -> google.protobuf.Duration
+	9,  // 2: redoubt.admin.v1.SetArchiveResponse.archive:type_name -> redoubt.admin.v1.Archive
+	2,  // 3: redoubt.admin.v1.SetArchiveResponse.monthly_cost:type_name -> redoubt.admin.v1.ArchiveCost
+	9,  // 4: redoubt.admin.v1.GetArchiveResponse.archive:type_name -> redoubt.admin.v1.Archive
+	10, // 5: redoubt.admin.v1.GetArchiveResponse.groups:type_name -> redoubt.admin.v1.GroupArchive
+	12, // 6: redoubt.admin.v1.GetArchiveResponse.points:type_name -> redoubt.admin.v1.ArchivedPoint
+	13, // 7: redoubt.admin.v1.ArchivePointRequest.keep:type_name -> google.protobuf.Duration
+	13, // 8: redoubt.admin.v1.ArchivePointResponse.keep:type_name -> google.protobuf.Duration
+	14, // 9: redoubt.admin.v1.ArchivePointResponse.requested:type_name -> google.protobuf.Timestamp
+	13, // 10: redoubt.admin.v1.Archive.max_keep:type_name -> google.protobuf.Duration
+	13, // 11: redoubt.admin.v1.Archive.verify_every:type_name -> google.protobuf.Duration
+	14, // 12: redoubt.admin.v1.Archive.collected:type_name -> google.protobuf.Timestamp
+	12, // 13: redoubt.admin.v1.GroupArchive.newest:type_name -> redoubt.admin.v1.ArchivedPoint
+	14, // 14: redoubt.admin.v1.GroupArchive.current:type_name -> google.protobuf.Timestamp
+	14, // 15: redoubt.admin.v1.GroupArchive.verified:type_name -> google.protobuf.Timestamp
+	11, // 16: redoubt.admin.v1.GroupArchive.upload:type_name -> redoubt.admin.v1.ArchiveUpload
+	14, // 17: redoubt.admin.v1.ArchivedPoint.time:type_name -> google.protobuf.Timestamp
+	14, // 18: redoubt.admin.v1.ArchivedPoint.archived:type_name -> google.protobuf.Timestamp
+	14, // 19: redoubt.admin.v1.ArchivedPoint.locked_until:type_name -> google.protobuf.Timestamp
+	20, // [20:20] is the sub-list for method output_type
+	20, // [20:20] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_archive_proto_init() }
@@ -1126,7 +1334,7 @@ func file_admin_v1_archive_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_admin_v1_archive_proto_rawDesc), len(file_admin_v1_archive_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   12,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

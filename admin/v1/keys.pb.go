@@ -521,6 +521,9 @@ type VerifyRecoveryKeyResponse struct {
 	Fingerprint     string                 `protobuf:"bytes,1,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
 	DecryptedShards uint32                 `protobuf:"varint,2,opt,name=decrypted_shards,json=decryptedShards,proto3" json:"decrypted_shards,omitempty"` // 0 if the node stores no encrypted data yet
 	Rotated         bool                   `protobuf:"varint,3,opt,name=rotated,proto3" json:"rotated,omitempty"`                                        // the key was the pending one, and has replaced its predecessor
+	Archive         string                 `protobuf:"bytes,4,opt,name=archive,proto3" json:"archive,omitempty"`                                         // the URL of the site's archive, if it has one
+	ArchiveError    string                 `protobuf:"bytes,5,opt,name=archive_error,json=archiveError,proto3" json:"archive_error,omitempty"`           // why the key is not known to open it
+	Warnings        []string               `protobuf:"bytes,100,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -574,6 +577,27 @@ func (x *VerifyRecoveryKeyResponse) GetRotated() bool {
 		return x.Rotated
 	}
 	return false
+}
+
+func (x *VerifyRecoveryKeyResponse) GetArchive() string {
+	if x != nil {
+		return x.Archive
+	}
+	return ""
+}
+
+func (x *VerifyRecoveryKeyResponse) GetArchiveError() string {
+	if x != nil {
+		return x.ArchiveError
+	}
+	return ""
+}
+
+func (x *VerifyRecoveryKeyResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 type RotateKeysRequest struct {
@@ -638,6 +662,7 @@ func (x *RotateKeysRequest) GetLost() bool {
 
 type RotateKeysResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	Warnings      []string               `protobuf:"bytes,100,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -670,6 +695,13 @@ func (x *RotateKeysResponse) ProtoReflect() protoreflect.Message {
 // Deprecated: Use RotateKeysResponse.ProtoReflect.Descriptor instead.
 func (*RotateKeysResponse) Descriptor() ([]byte, []int) {
 	return file_admin_v1_keys_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *RotateKeysResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 var File_admin_v1_keys_proto protoreflect.FileDescriptor
@@ -715,16 +747,20 @@ const file_admin_v1_keys_proto_rawDesc = "" +
 	"\x18VerifyRecoveryKeyRequest\x12\x1d\n" +
 	"\n" +
 	"public_key\x18\x01 \x01(\tR\tpublicKey\x12\x1e\n" +
-	"\bsite_key\x18\x02 \x01(\fB\x03\x80\x01\x01R\asiteKey\"\x82\x01\n" +
+	"\bsite_key\x18\x02 \x01(\fB\x03\x80\x01\x01R\asiteKey\"\xdd\x01\n" +
 	"\x19VerifyRecoveryKeyResponse\x12 \n" +
 	"\vfingerprint\x18\x01 \x01(\tR\vfingerprint\x12)\n" +
 	"\x10decrypted_shards\x18\x02 \x01(\rR\x0fdecryptedShards\x12\x18\n" +
-	"\arotated\x18\x03 \x01(\bR\arotated\"\x85\x01\n" +
+	"\arotated\x18\x03 \x01(\bR\arotated\x12\x18\n" +
+	"\aarchive\x18\x04 \x01(\tR\aarchive\x12#\n" +
+	"\rarchive_error\x18\x05 \x01(\tR\farchiveError\x12\x1a\n" +
+	"\bwarnings\x18d \x03(\tR\bwarnings\"\x85\x01\n" +
 	"\x11RotateKeysRequest\x12<\n" +
 	"\brecovery\x18\x01 \x01(\v2 .redoubt.admin.v1.NewRecoveryKeyR\brecovery\x12\x1e\n" +
 	"\bsite_key\x18\x02 \x01(\fB\x03\x80\x01\x01R\asiteKey\x12\x12\n" +
-	"\x04lost\x18\x03 \x01(\bR\x04lost\"\x14\n" +
-	"\x12RotateKeysResponseB0Z.github.com/redoubt-dr/redoubt/admin/v1;adminv1b\x06proto3"
+	"\x04lost\x18\x03 \x01(\bR\x04lost\"0\n" +
+	"\x12RotateKeysResponse\x12\x1a\n" +
+	"\bwarnings\x18d \x03(\tR\bwarningsB0Z.github.com/redoubt-dr/redoubt/admin/v1;adminv1b\x06proto3"
 
 var (
 	file_admin_v1_keys_proto_rawDescOnce sync.Once

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -44,12 +45,18 @@ func archivePointsCommand(a *app) *cobra.Command {
 		if err != nil && len(points) == 0 {
 			return err
 		}
-		return errors.Join(a.printBucketPoints(points), err)
+		return errors.Join(b.printBucketPoints(points), err)
 	})
 }
 
-func (a *app) printBucketPoints(points []recovery.Point) error {
-	if a.json {
+func (b *bucketCommand) printBucketPoints(points []recovery.Point) error {
+	var warnings []string
+	for _, p := range points {
+		warnings = append(warnings, p.MarkWarnings("at least one point of "+string(p.Group))...)
+	}
+	slices.Sort(warnings)
+	defer b.warn(slices.Compact(warnings))
+	if b.json {
 		type row struct {
 			archivedPoint
 			Consistency string         `json:"consistency"`
@@ -57,22 +64,25 @@ func (a *app) printBucketPoints(points []recovery.Point) error {
 			Archived    string         `json:"archived"`
 			LockedUntil string         `json:"locked_until"`
 			Disks       []redoubt.Disk `json:"disks"`
+			Unlocked    bool           `json:"unlocked,omitempty"`
+			archive.Marks
 		}
 		rows := []row{}
 		for _, p := range points {
-			rows = append(rows, row{newArchivedPoint(p), p.Consistency, p.Bookmark, timeStamp(p.Archived), timeStamp(p.Until), p.Disks})
+			rows = append(rows, row{newArchivedPoint(p), p.Consistency, p.Bookmark, timeStamp(p.Archived), timeStamp(p.Until), p.Disks, archive.IsFolder(b.bucket.String()), p.Marks})
 		}
-		return a.printJSON(map[string]any{"points": rows})
+		return b.printJSON(map[string]any{"points": rows})
 	}
-	t := newTable(a.out, "GROUP", "POINT", "TIME", "CONSISTENCY", "LOCKED UNTIL", "DISKS", "BOOKMARK")
+	var rows [][]string
 	for _, p := range points {
 		var disks []string
 		for _, d := range p.Disks {
 			disks = append(disks, d.Name)
 		}
-		t.row(string(p.Group), p.Position.String(), timeStamp(p.Time), p.Consistency, timeStamp(p.Until), strings.Join(disks, ","), p.Bookmark)
+		rows = append(rows, []string{string(p.Group), p.Position.String(), timeStamp(p.Time), p.Consistency, timeStamp(p.Until), strings.Join(disks, ","), p.Bookmark, yes(p.Suspect), yes(p.Damaged)})
 	}
-	t.flush()
+	until := strings.ToUpper(archive.LockedOrKept(b.bucket.String())) + " UNTIL"
+	printTable(b.out, []string{"GROUP", "POINT", "TIME", "CONSISTENCY", until, "DISKS", "BOOKMARK", "SUSPECT", "DAMAGED"}, rows, []string{"SUSPECT", "DAMAGED"})
 	return nil
 }
 

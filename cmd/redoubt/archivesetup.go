@@ -17,16 +17,17 @@ import (
 
 // archiveSetup holds the flags of archive setup.
 type archiveSetup struct {
-	bucket                          bucketFlags
-	key, maxKeep, verifyEvery, rate string
+	bucket                                 bucketFlags
+	key, maxKeep, verifyEvery, rate, class string
 }
 
 func archiveSetupCommand(a *app) *cobra.Command {
 	var s archiveSetup
 	c := &cobra.Command{
-		Use: "setup", Short: "make a bucket with Object Lock the site's archive, or change its credentials or limits", Args: args(),
+		Use: "setup", Short: "make a bucket with Object Lock or a folder the site's archive, or change its credentials or limits", Args: args(),
 		Long: `The node tests that the server enforces Object Lock, and stores the credentials encrypted. Every node must be
 able to reach the bucket. The site needs a recovery key, which is all that opens the archive if the site is lost.
+A folder has no lock, and every node must have the same one mounted at that path.
 
 Run the command again with the same URL to replace the credentials. Options that you omit keep their values.`,
 		Example: "  redoubt archive setup --bucket https://s3.example.org/vault --credentials s3.ini",
@@ -35,20 +36,45 @@ Run the command again with the same URL to replace the credentials. Options that
 			if err != nil {
 				return err
 			}
-			return askAndShow(c.Context(), a, (*admin.Client).SetArchive, r, func(w io.Writer, r *adminv1.SetArchiveResponse) {
-				fmt.Fprintln(w, "the server enforces Object Lock, and the archive is set up")
-				printArchive(w, r.Archive)
-				fmt.Fprintln(w, "to choose what is archived, add a key such as \"archive: {every: 1d, keep: 90d}\" to a policy")
-			})
+			out, err := ask(c.Context(), a, (*admin.Client).SetArchive, r)
+			if err != nil {
+				return err
+			}
+			if int(out.OtherArchives) != len(r.OtherArchiveKeys) || r.Addressing+r.StorageClass != "" && out.MonthlyCost == nil {
+				return ignoredByNode("--addressing, --storage-class, and all but the newest archive of --key")
+			}
+			return a.show(out, func(w io.Writer) { printArchiveSetup(w, out) })
 		}),
 	}
 	f := c.Flags()
 	s.bucket.add(f)
 	f.StringVar(&s.key, "key", "", "continue the archive of an earlier site, whose recovery key is in this `FILE`; the recovery key is not sent to the node")
+	f.StringVar(&s.class, "storage-class", "", "storage `CLASS` of the data, such as STANDARD_IA (default: that of the bucket)")
 	f.StringVar(&s.maxKeep, "max-keep", "", "longest `PERIOD` for which a policy or an operator may lock a point (at first 400d)")
 	f.StringVar(&s.verifyEvery, "verify-every", "", "`PERIOD` in which each group's newest point is read back, a share each day; 0s means never (at first 30d)")
 	f.StringVar(&s.rate, "rate", "", "`SIZE` of the data that each node may archive or verify in a second (at first 64MiB)")
 	return c
+}
+
+func ignoredByNode(what string) error {
+	return &redoubt.Error{Op: "complete the command", Err: fmt.Errorf("the node has an older version, which ignores %s: %w", what, redoubt.ErrState), Hint: "upgrade all nodes, and repeat the command"}
+}
+
+func printArchiveSetup(w io.Writer, r *adminv1.SetArchiveResponse) {
+	if r.Archive.Folder {
+		fmt.Fprintln(w, "the archive is set up")
+	} else {
+		fmt.Fprintln(w, "the server enforces Object Lock, and the archive is set up")
+	}
+	printArchive(w, r.Archive)
+	if c := r.MonthlyCost; c != nil && !r.Archive.Folder {
+		fmt.Fprintf(w, "monthly cost: about %d requests and %s of downloads for %s of full disks, plus the upload of changes; a longer --verify-every lowers it\n",
+			(c.Requests+50)/100*100, iec(c.DownloadedBytes), iec(c.DiskBytes))
+		if c.AssumedSchedule != "" {
+			fmt.Fprintf(w, "this estimate assumes the schedule %q for all groups\n", c.AssumedSchedule)
+		}
+	}
+	fmt.Fprintln(w, "to choose what is archived, add a key such as \"archive: {keep_daily: 14, keep_monthly: 12}\" to a policy")
 }
 
 func (s *archiveSetup) request(c *cobra.Command) (*adminv1.SetArchiveRequest, error) {
@@ -56,7 +82,7 @@ func (s *archiveSetup) request(c *cobra.Command) (*adminv1.SetArchiveRequest, er
 	if err != nil {
 		return nil, err
 	}
-	r := &adminv1.SetArchiveRequest{Url: bucket.URL, Region: bucket.Region, Ca: bucket.CA,
+	r := &adminv1.SetArchiveRequest{Url: bucket.URL, Region: bucket.Region, Ca: bucket.CA, Addressing: bucket.Addressing, StorageClass: s.class,
 		AccessKey: bucket.Credentials.AccessKey, SecretKey: bucket.Credentials.SecretKey, SessionToken: bucket.Credentials.SessionToken}
 	if r.MaxKeep, err = optionalSpan(s.maxKeep); err != nil {
 		return nil, err
@@ -72,32 +98,32 @@ func (s *archiveSetup) request(c *cobra.Command) (*adminv1.SetArchiveRequest, er
 		r.Rate = uint64(rate)
 	}
 	if s.key != "" {
-		r.ArchiveKey, err = newestArchiveKey(c, bucket, s.key)
+		r.ArchiveKey, r.OtherArchiveKeys, err = archiveKeys(c, bucket, s.key)
 	}
 	return r, err
 }
 
-// newestArchiveKey returns the key of the archive that a recovery key opens. Of several, it chooses
-// the one that was written last.
-func newestArchiveKey(c *cobra.Command, bucket archive.Config, keyFile string) ([]byte, error) {
+// archiveKeys returns the keys of the archives that a recovery key opens: that of the one that was
+// written last, and the others.
+func archiveKeys(c *cobra.Command, bucket archive.Config, keyFile string) (newest []byte, others [][]byte, _ error) {
 	id, err := readKey(c, keyFile)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	b, err := archive.Connect(bucket)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	defer b.Close()
 	keys, err := archive.Keys(c.Context(), b, id)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	chosen, written := keys[0], time.Time{}
 	for _, key := range keys {
 		points, err := archive.New(b, key).Points(c.Context(), "")
 		if err != nil && !errors.Is(err, redoubt.ErrCorrupt) {
-			return nil, err
+			return nil, nil, err
 		}
 		for _, p := range points {
 			if p.Archived.After(written) {
@@ -105,5 +131,10 @@ func newestArchiveKey(c *cobra.Command, bucket archive.Config, keyFile string) (
 			}
 		}
 	}
-	return chosen[:], nil
+	for _, key := range keys {
+		if key != chosen {
+			others = append(others, key[:])
+		}
+	}
+	return chosen[:], others, nil
 }

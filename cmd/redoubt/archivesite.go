@@ -15,6 +15,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/archive"
 	"github.com/redoubt-dr/redoubt/timeline"
 )
 
@@ -43,13 +44,13 @@ func printArchiveStatus(w io.Writer, r *adminv1.GetArchiveResponse) {
 		fmt.Fprintln(w, "nothing is archived yet; add the key archive to a policy, or see redoubt archive now --help")
 		return
 	}
-	t := newTable(w, "GROUP", "SCHEDULE", "POINTS", "NEWEST", "LOCKED UNTIL", "VERIFIED", "STATE").optional("POINTS", "VERIFIED")
+	t := newTable(w, "GROUP", "SCHEDULE", "POINTS", "NEWEST", strings.ToUpper(archive.LockedOrKept(r.Archive.Url))+" UNTIL", "VERIFIED", "STATE").optional("POINTS", "VERIFIED")
 	for _, g := range r.Groups {
 		t.row(g.Group, g.Schedule, number(uint64(g.Points)), stamp(g.Newest.GetTime()), stamp(g.Newest.GetLockedUntil()), stamp(g.Verified), archiveState(g))
 	}
 	t.flush()
 	for _, g := range r.Groups {
-		for _, problem := range []string{g.Error, g.Damage, g.VerifyError} {
+		for _, problem := range []string{cmp.Or(g.Error, g.AbandonedError), g.Damage, g.VerifyError} {
 			if problem != "" {
 				printNote(w, "%s: %s", g.Group, problem)
 			}
@@ -66,7 +67,11 @@ func printArchive(w io.Writer, r *adminv1.Archive) {
 	if r.Points > 0 {
 		stored = fmt.Sprintf("%s in %d points, as of %s", iec(r.StoredBytes), r.Points, stamp(r.Collected))
 	}
-	fields(w, "archive", r.Url, "recovery key", r.RecoveryKey, "longest lock", timeline.FormatSpan(r.MaxKeep.AsDuration()),
+	lock, longest := "", "longest lock"
+	if r.Folder {
+		lock, longest = "none; anyone who can write to the folder can delete the archive", "longest keep"
+	}
+	fields(w, "archive", r.Url, "lock", lock, "addressing", r.Addressing, "storage class", r.StorageClass, "recovery key", r.RecoveryKey, longest, timeline.FormatSpan(r.MaxKeep.AsDuration()),
 		"rate", iec(r.Rate)+"/s for each node", "verification", verification, "stored", stored)
 	if r.Error != "" {
 		printNote(w, "the daily check of the bucket fails: %s", r.Error)
@@ -79,7 +84,7 @@ func archiveState(g *adminv1.GroupArchive) string {
 		return fmt.Sprintf("uploading %s: %s read, %s sent", u.Point, iec(u.ReadBytes), iec(u.UploadedBytes))
 	case len(g.Queued) > 0:
 		return "queued: " + strings.Join(g.Queued, ", ")
-	case g.Failures > 0:
+	case g.Failures > 0, g.Failing, g.Abandoned != "":
 		return "failed"
 	case g.Damage != "":
 		return "damaged"
@@ -93,21 +98,28 @@ func archiveState(g *adminv1.GroupArchive) string {
 	return "ok"
 }
 
+func lockedOrKept(p *adminv1.ArchivedPoint) string {
+	if p.Unlocked {
+		return "kept"
+	}
+	return "locked"
+}
+
 func printArchivedPoints(w io.Writer, points []*adminv1.ArchivedPoint) {
 	if len(points) == 0 {
 		return
 	}
 	fmt.Fprintln(w)
-	t := newTable(w, "ARCHIVED POINT", "TIME", "LOCKED UNTIL", "UPLOADED", "DAMAGED").optional("UPLOADED")
+	t := newTable(w, "ARCHIVED POINT", "TIME", strings.ToUpper(lockedOrKept(points[0]))+" UNTIL", "UPLOADED", "DAMAGED", "SUSPECT").optional("UPLOADED")
 	for _, p := range points {
-		t.row(p.Point, stamp(p.Time), stamp(p.LockedUntil), iec(p.UploadedBytes), yes(p.Damaged))
+		t.row(p.Point, stamp(p.Time), stamp(p.LockedUntil), iec(p.UploadedBytes), yes(p.Damaged), yes(p.Suspect))
 	}
 	t.flush()
 }
 
 func archiveNowCommand(a *app) *cobra.Command {
 	var at, keep string
-	var wait bool
+	var wait, full bool
 	c := &cobra.Command{
 		Use: "now GROUP", Short: "archive a recovery point now", Args: args("GROUP"),
 		Long: `The node that receives the group's writes uploads the point, and continues after a restart.
@@ -120,13 +132,16 @@ The request is given up after three failed attempts. The point's lock cannot be 
 			if period != nil && period.AsDuration() == 0 {
 				return usage(c, "omit --keep to use the period of the group's policy", "--keep must be at least 1m")
 			}
-			queued, err := ask(c.Context(), a, (*admin.Client).ArchivePoint, &adminv1.ArchivePointRequest{Group: args[0], Point: at, Keep: period})
+			queued, err := ask(c.Context(), a, (*admin.Client).ArchivePoint, &adminv1.ArchivePointRequest{Group: args[0], Point: at, Keep: period, Full: full})
 			if err != nil {
 				return err
 			}
+			if full && !queued.Full {
+				return ignoredByNode("--full")
+			}
 			if !wait {
 				return a.show(queued, func(w io.Writer) {
-					fmt.Fprintf(w, "point %s is queued, and will be locked for %s; to watch it, run redoubt archive status %s\n", queued.Point, timeline.FormatSpan(queued.Keep.AsDuration()), args[0])
+					fmt.Fprintf(w, "point %s is queued, and will be kept for %s; to watch it, run redoubt archive status %s\n", queued.Point, timeline.FormatSpan(queued.Keep.AsDuration()), args[0])
 				})
 			}
 			p, err := a.awaitArchived(c.Context(), args[0], queued)
@@ -134,12 +149,13 @@ The request is given up after three failed attempts. The point's lock cannot be 
 				return err
 			}
 			return a.show(p, func(w io.Writer) {
-				fmt.Fprintf(w, "point %s is archived, and locked until %s; %s were uploaded\n", p.Point, stamp(p.LockedUntil), iec(p.UploadedBytes))
+				fmt.Fprintf(w, "point %s is archived, and %s until %s; %s were uploaded\n", p.Point, lockedOrKept(p), stamp(p.LockedUntil), iec(p.UploadedBytes))
 			})
 		}),
 	}
 	atFlag(c.Flags(), &at)
 	c.Flags().StringVar(&keep, "keep", "", "lock the point for this `PERIOD`, such as 90d, instead of that of the group's policy")
+	c.Flags().BoolVar(&full, "full", false, "upload all data again, and share none with earlier points")
 	c.Flags().BoolVar(&wait, "wait", false, "wait until the point is archived")
 	return c
 }
@@ -166,11 +182,12 @@ func (a *app) awaitArchived(ctx context.Context, group string, queued *adminv1.A
 		// A copy from before the request counts only if it is locked for as long.
 		until := queued.Requested.AsTime().Add(queued.Keep.AsDuration())
 		for _, p := range r.Points {
-			if counts := g.Error == "" || !p.LockedUntil.AsTime().Before(until); p.Point == queued.Point && !p.Damaged && counts {
+			counts := g.Abandoned != queued.Point && (g.Error == "" || !p.LockedUntil.AsTime().Before(until))
+			if p.Point == queued.Point && !p.Damaged && counts {
 				return p, nil
 			}
 		}
-		return nil, &redoubt.Error{Op: "archive point " + queued.Point + " of group", Object: group, Err: errors.New(cmp.Or(g.Error, "the upload was given up; see redoubt events")), Hint: g.Hint}
+		return nil, &redoubt.Error{Op: "archive point " + queued.Point + " of group", Object: group, Err: errors.New(cmp.Or(g.Error, g.AbandonedError, "the upload was given up; see redoubt events")), Hint: g.Hint}
 	}
 	return nil, ctx.Err()
 }

@@ -24,13 +24,16 @@ func keyCommand(a *app) *cobra.Command {
 
 // readKey reads the key that --key names. A key is never an argument, which other users could see.
 func readKey(c *cobra.Command, path string) (id secret.Identity, err error) {
-	if _, err := secret.ParseIdentity([]byte(path)); err == nil {
+	if _, err := secret.ParseIdentity([]byte(path)); err == nil || errors.Is(err, secret.ErrFIPS) {
 		return id, usage(c, "save the key in a file, or use --key - and enter it", "--key takes the name of a file, not the key itself")
 	}
 	if path == "-" {
 		id, err = keyring.ReadKey(c.InOrStdin())
 	} else {
 		id, err = keyring.ReadKeyFile(path)
+	}
+	if errors.Is(err, secret.ErrFIPS) {
+		return id, &redoubt.Error{Op: "read a key from", Object: path, Err: err, Hint: secret.FIPSHint}
 	}
 	if err != nil {
 		return id, &redoubt.Error{Op: "read a key from", Object: path, Err: err, Hint: "give a file that contains the line AGE-SECRET-KEY-1..., or - for standard input"}
@@ -196,7 +199,8 @@ func keyVerify(a *app) *cobra.Command {
 		Use: "verify --key FILE", Short: "prove that a saved recovery key works", Args: args(),
 		Long: `Unwraps the site's key with the recovery key, and has the node decrypt stored data with the result.
 The recovery key does not leave this computer. Verifying a new key completes its rotation. Nodes
-that have lost their key files get the site's keys back.`,
+that have lost their key files get the site's keys back. If the site's archive cannot be checked, all this
+still happens, but the command fails.`,
 		RunE: a.runE(func(c *cobra.Command, _ []string) error {
 			if path == "" {
 				return usage(c, "give the file in which you saved the recovery key, or - to enter it", "--key is required")
@@ -206,16 +210,28 @@ that have lost their key files get the site's keys back.`,
 				return err
 			}
 			q := &adminv1.VerifyRecoveryKeyRequest{PublicKey: public, SiteKey: siteKey}
-			return askAndShow(c.Context(), a, (*admin.Client).VerifyRecoveryKey, q, func(w io.Writer, r *adminv1.VerifyRecoveryKeyResponse) {
+			r, err := ask(c.Context(), a, (*admin.Client).VerifyRecoveryKey, q)
+			if err != nil {
+				return err
+			}
+			verdict := "works"
+			if r.ArchiveError != "" {
+				verdict, err = "works for the nodes", &redoubt.Error{Op: "check that the key opens the archive", Object: r.Archive, Err: redoubt.NewRemoteError(r.ArchiveError, redoubt.ErrUnavailable),
+					Hint: "keep any previous recovery key, and repeat this command when the archive can be reached"}
+			}
+			return cmp.Or(a.show(r, func(w io.Writer) {
 				sample := fmt.Sprintf("decrypted a sample of this node's shards (%d)", r.DecryptedShards)
 				if r.DecryptedShards == 0 {
 					sample = "this node has no encrypted data to test yet"
 				}
-				fmt.Fprintf(w, "Recovery key %s works: it unwrapped the site's keys, and %s.\n", r.Fingerprint, sample)
+				fmt.Fprintf(w, "Recovery key %s %s: it unwrapped the site's keys, and %s.\n", r.Fingerprint, verdict, sample)
+				if r.Archive != "" && err == nil {
+					fmt.Fprintf(w, "The archive in %s has a key file for it.\n", r.Archive)
+				}
 				if r.Rotated {
 					fmt.Fprintln(w, "It has replaced the previous key. The nodes now rewrite their data; to follow that, run: redoubt key status")
 				}
-			})
+			}), err)
 		}),
 	}
 	c.Flags().StringVar(&path, "key", "", "read the recovery key from `FILE`; - means standard input")
@@ -229,7 +245,7 @@ func keyRotate(a *app) *cobra.Command {
 		Use: "rotate", Short: "replace the recovery key and the keys of all groups", Args: args(),
 		Long: `Prints a new recovery key. Nothing else changes until "redoubt key verify" has proven that you saved
 it. Then the old recovery key stops working, all groups get new keys, and the nodes rewrite their
-stored recovery points in the background.`,
+stored recovery points in the background. Archives that the site no longer uses still need the old key.`,
 		RunE: a.runE(func(c *cobra.Command, _ []string) (err error) {
 			if (path != "") == q.Lost {
 				return usage(c, "give the current recovery key with --key FILE; if it is lost, use --lost as root on a node", "either --key or --lost is required")

@@ -38,6 +38,7 @@ type Archive struct {
 	encoder           *zstd.Encoder
 	decoder           *zstd.Decoder
 	manifests         *cache.Cache[object, *manifest]
+	compared          *cache.Cache[object, bool] // the results of comparePack
 
 	keyMu     waitlock.Mutex
 	keyFor    string    // the recipient whose key file was last locked
@@ -47,7 +48,7 @@ type Archive struct {
 // New returns the archive that has this key. It sends no request.
 func New(b *Bucket, key secret.Key) *Archive {
 	a := &Archive{bucket: b, key: key, nameKey: key.Derive("archive names"), blockKey: key.Derive("archive blocks"), id: archiveID(key),
-		manifests: cache.New[object, *manifest](64 << 20)}
+		manifests: cache.New[object, *manifest](64 << 20), compared: cache.New[object, bool](64 << 20)}
 	// Both fail only for invalid options.
 	a.encoder, _ = zstd.NewWriter(nil, zstd.WithEncoderConcurrency(2), zstd.WithWindowSize(1<<17), zstd.WithEncoderCRC(false))
 	a.decoder, _ = zstd.NewReader(nil, zstd.WithDecoderMaxMemory(maxBlob))

@@ -30,7 +30,7 @@ func TestWithServer(t *testing.T) {
 		"history": testHistory, "scattered": testScatteredWrites, "dedup": testDeduplication, "huge": testHugeDisk,
 		"hidden": testHiddenObjectsAndFaults, "keys": testKeys, "resume": testResume, "verify": testVerify, "stall": testStall,
 		"collect": testCollect, "lost-parent": testLostParent, "renew": testRenewal, "probe": testProbe, "lax": testProbeOfLaxServers,
-		"emptied": testEmptiedBucket,
+		"emptied": testEmptiedBucket, "replaced": testReplacedPack, "revisions": testDocuments,
 	} {
 		t.Run(name, func(t *testing.T) {
 			if name != "huge" { // it measures the heap

@@ -48,7 +48,11 @@ func (a *Archive) Collect(ctx context.Context, keep func(Point) bool) (Collected
 	if err := cmp.Or(err, l.Refusal); err != nil { // the unread manifest could be that of a last point
 		return Collected{}, err
 	}
-	c := &collector{a: a, needed: map[uint64]neededObject{}, seed: maphash.MakeSeed(), problem: l.Damage}
+	unmarked := a.ReadMarks(ctx, l.Points)
+	if unmarked != nil && !errors.Is(unmarked, errDamaged) {
+		return Collected{}, unmarked
+	}
+	c := &collector{a: a, needed: map[uint64]neededObject{}, seed: maphash.MakeSeed(), problem: cmp.Or(l.Damage, unmarked)}
 	now, last := a.bucket.now(), lastPoints(l.Points)
 	var lastLock time.Time
 	for _, p := range l.Points {
@@ -88,12 +92,15 @@ func (a *Archive) Collect(ctx context.Context, keep func(Point) bool) (Collected
 
 // lastPoints returns the IDs of each group's newest consistent point, and of the point that was
 // archived last. They differ if a host's clock was wrong, or if a group went back to an earlier point.
-// points must be sorted.
+// It adds the newest consistent point without marks. points must be sorted.
 func lastPoints(points []Point) map[string]bool {
 	newest, archivedLast := map[redoubt.GroupID]string{}, map[redoubt.GroupID]*manifest{}
+	clean := map[redoubt.GroupID]string{}
 	for _, p := range points {
 		if p.Consistency != Inconsistent {
-			newest[p.Group] = p.ID
+			if newest[p.Group] = p.ID; p.Marks == (Marks{}) {
+				clean[p.Group] = p.ID
+			}
 		}
 		if m := archivedLast[p.Group]; m == nil || p.manifest.Sequence >= m.Sequence {
 			archivedLast[p.Group] = p.manifest
@@ -101,7 +108,7 @@ func lastPoints(points []Point) map[string]bool {
 	}
 	ids := map[string]bool{}
 	for group, m := range archivedLast {
-		ids[m.ID], ids[newest[group]] = true, true
+		ids[m.ID], ids[newest[group]], ids[clean[group]] = true, true, true
 	}
 	return ids
 }
@@ -146,7 +153,7 @@ func (c *collector) mark(ctx context.Context, m *manifest, locked bool) error {
 		if err != nil && !errors.Is(err, errDamaged) {
 			return err
 		}
-		if locked {
+		if locked && !errors.Is(err, errMissing) { // A missing page is counted.
 			c.problem = cmp.Or(c.problem, err)
 		}
 		for _, p := range packs {

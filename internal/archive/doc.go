@@ -7,7 +7,7 @@
 // credentials can put newer versions and delete markers on top of it, but cannot create an older
 // version. A reader therefore finds manifests and key files by listing versions, skips names that
 // lack a valid authentication tag, and tries the oldest versions first. All other objects are read
-// by the version ID that the manifest names.
+// by the version ID that the manifest names, or by their name if the bucket was copied.
 //
 // # Points
 //

@@ -64,6 +64,12 @@ func (b *Bucket) HasOtherKeys(ctx context.Context, r secret.Recipient) (bool, er
 	return others, err
 }
 
+// HasArchive reports whether a bucket has key files of the archive with this key.
+func (b *Bucket) HasArchive(ctx context.Context, key secret.Key) (found bool, _ error) {
+	err := b.list(ctx, keyPrefix+archiveID(key), func(listed) error { found = true; return nil })
+	return found, err
+}
+
 // keyFileSum lets the site, which cannot unwrap a key file, recognise its own.
 func keyFileSum(key secret.Key, name string, body []byte) []byte {
 	sum := keyedHash(key.Derive("archive key file "+name), body)

@@ -27,6 +27,9 @@ type Description struct {
 	Labels      map[string]string `json:"labels,omitempty"` // for the writer's own use
 	// PossibleDamage says that the host had warned of replicated damage when the point was archived.
 	PossibleDamage bool `json:"possible_damage,omitempty"`
+	// CleanPoint says that the point was archived because it precedes suspicious writes.
+	CleanPoint bool `json:"clean_point,omitempty"`
+	Marks
 }
 
 // Inconsistent is the Consistency of a point that is not even crash-consistent.
@@ -199,18 +202,6 @@ func (a *Archive) Points(ctx context.Context, group redoubt.GroupID) ([]Point, e
 	return l.Points, cmp.Or(err, l.Damage)
 }
 
-// PointIDs returns the IDs of the group's points that the bucket lists. It reads no manifest.
-func (a *Archive) PointIDs(ctx context.Context, group redoubt.GroupID) (map[string]bool, error) {
-	names, _, err := a.bucket.originals(ctx, a.pointPrefix(group), a.nameKey)
-	ids := map[string]bool{}
-	for _, name := range names {
-		if len(name.versions) > 0 {
-			ids[name.field(3)] = true
-		}
-	}
-	return ids, err
-}
-
 // A Listing is the result of Points, for callers that draw conclusions from the absence of a point.
 type Listing struct {
 	Points []Point
@@ -259,4 +250,12 @@ func (a *Archive) List(ctx context.Context, group redoubt.GroupID) (l Listing, _
 // Compare orders points by their time, and copies of the same point by when they were archived.
 func (p Point) Compare(q Point) int {
 	return cmp.Or(p.Time.Compare(q.Time), p.Position.Compare(q.Position), p.Archived.Compare(q.Archived))
+}
+
+// LockedOrKept returns the word for what happens to a point until its Until. A folder has no locks.
+func LockedOrKept(url string) string {
+	if IsFolder(url) {
+		return "kept"
+	}
+	return "locked"
 }

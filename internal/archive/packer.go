@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/secret"
 )
 
@@ -28,12 +29,13 @@ type openPack struct {
 
 // A packer collects blobs in packs, uploads them in the background, and adds them to a pack table.
 type packer struct {
-	a     *Archive
-	ctx   context.Context
-	fail  context.CancelCauseFunc // ends ctx
-	until time.Time               // the end of the lock of new objects
-	table *store
-	next  uint32 // the number of the next pack
+	a      *Archive
+	ctx    context.Context
+	fail   context.CancelCauseFunc // ends ctx
+	until  time.Time               // the end of the lock of new objects
+	table  *store
+	prefix string // of the names of new packs
+	next   uint32 // the number of the next pack
 
 	// Nodes have their own packs, so that a walk of the tree reads few ranges.
 	chunks, nodes openPack
@@ -46,7 +48,12 @@ type packer struct {
 
 func (a *Archive) packPrefix() string { return a.id + "/packs/" }
 
-func (p *packer) newName() string { return p.a.packPrefix() + randomHex(32) }
+// groupPackPrefix lets an audit list the packs of one group without those of all others.
+func (a *Archive) groupPackPrefix(group redoubt.GroupID) string {
+	return a.packPrefix() + a.groupTag(group)[:4]
+}
+
+func (p *packer) newName() string { return p.prefix + randomHex(28) }
 
 func (p *packer) add(to *openPack, data []byte) ref {
 	if to.data == nil {
@@ -77,7 +84,7 @@ func (p *packer) upload(open *openPack) {
 			p.fail(err)
 			return err
 		}
-		full.Size = uint32(len(full.data))
+		full.Size, full.Sum = uint32(len(full.data)), p.a.packSum(full.data)
 		p.uploaded.Add(uint64(full.Size))
 		p.mu.Lock()
 		defer p.mu.Unlock()

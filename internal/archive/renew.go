@@ -13,7 +13,6 @@ const sparseRatio = 4
 
 // findSparse notes the packs that the last renewal found mostly dead.
 func (w *writer) findSparse() error {
-	w.sparse = map[uint32]bool{}
 	return w.table.eachPack(w.ctx, func(p pack) error {
 		if p.Sparse {
 			w.sparse[p.Number] = true

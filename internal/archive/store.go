@@ -25,6 +25,7 @@ type pack struct {
 	Number uint32 `json:"number"`
 	Size   uint32 `json:"size"`
 	Sparse bool   `json:"sparse,omitempty"` // mostly dead at the last renewal
+	Sum    string `json:"sum,omitempty"`    // see packSum
 }
 
 // A page is an object with consecutive rows of the pack table.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -32,13 +33,15 @@ func (o VerifyOptions) includes(n uint64) bool {
 func (a *Archive) Verify(ctx context.Context, p Point, o VerifyOptions) (checked uint64, err error) {
 	r := a.Open(ctx, p)
 	defer func() { _ = r.Close() }() // never fails
-	err = r.verifyLocks(o)
 	for _, d := range p.Disks {
 		c := &comparison{source: o.Source, disk: d}
 		for off := uint64(0); off < d.Size && err == nil; off += spans[rootLevel] {
 			err = r.verifyRange(redoubt.Extent{Off: off, Len: min(spans[rootLevel], d.Size-off)}, o, c)
 		}
 		checked += c.checked
+	}
+	if err == nil && !IsFolder(a.bucket.url) {
+		err = r.verifyLocks(o)
 	}
 	if err != nil {
 		err = &redoubt.Error{Op: "verify archived point " + p.Position.String() + " of", Object: string(p.Group), Err: err}
@@ -81,7 +84,7 @@ func (r *Reader) verifyLocks(o VerifyOptions) error {
 	check := func(v object) {
 		checks.Go(func() error {
 			until, err := b.lockedUntil(ctx, v)
-			if err == nil && until.Before(m.Until) {
+			if errors.Is(err, errMissing) || err == nil && until.Before(m.Until) { // A copied bucket has other versions.
 				err = damaged("%s is not locked until %s", v.Name, m.Until.Format(time.RFC3339))
 			}
 			return err

@@ -103,7 +103,7 @@ func (r Request) validate() error {
 }
 
 func (w *writer) run(ctx context.Context, a *Archive) (_ Point, err error) {
-	w.packer = packer{a: a, until: wholeSecond(w.Until.Add(w.Generation)), table: a.newStore(w.parent.Pages, 16<<20), next: w.parent.NextPack}
+	w.packer = packer{a: a, prefix: a.groupPackPrefix(w.Group), until: wholeSecond(w.Until.Add(w.Generation)), table: a.newStore(w.parent.Pages, 16<<20), next: w.parent.NextPack}
 	w.ctx, w.fail = context.WithCancelCause(ctx)
 	w.uploads.SetLimit(parallelUploads)
 	defer func() {
@@ -113,7 +113,14 @@ func (w *writer) run(ctx context.Context, a *Archive) (_ Point, err error) {
 		w.fail(context.Canceled)
 		_ = w.uploads.Wait() // they are still running only after another error
 	}()
-	renew := len(w.parent.Pages) > 0 && w.parent.Locked.Before(w.Until)
+	// A renewal uploads the blocks of lost packs again, like those of sparse ones, and drops the packs from the table.
+	audit := a.newAudit(w.Group)
+	state, err := audit.table(w.ctx, w.table)
+	if err != nil {
+		return Point{}, err
+	}
+	w.sparse = audit.unusable
+	renew := state != objectIntact || len(w.parent.Pages) > 0 && w.parent.Locked.Before(w.Until)
 	if renew {
 		if err := w.findSparse(); err != nil {
 			return Point{}, err
@@ -144,6 +151,9 @@ func (w *writer) run(ctx context.Context, a *Archive) (_ Point, err error) {
 		if err := w.renew(); err != nil {
 			return Point{}, err
 		}
+	}
+	if state, err := a.newAudit(w.Group).table(w.ctx, w.table); state != objectIntact {
+		return Point{}, cmp.Or(err, damaged("the server has lost or altered an object during the upload"))
 	}
 	m := w.manifest(w.until)
 	err = a.putManifest(w.ctx, a.pointPrefix(w.Group), m)

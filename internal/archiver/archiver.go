@@ -25,6 +25,7 @@ type Cluster interface {
 	ID() redoubt.NodeID
 	Catalog() *catalog.Catalog
 	IsLeader() bool
+	RequireSupport(ctx context.Context, cmd catalog.Command) error
 	Barrier(ctx context.Context) error
 	Amend(ctx context.Context, decide func(*catalog.Catalog) ([]catalog.Document, error)) error
 }
@@ -70,9 +71,10 @@ type Archiver struct {
 	o     Options
 	limit throttle.Limiter // shared by all tasks of this node
 
-	mu       sync.Mutex
-	settings document.Entry[settings]
-	records  document.Cache[record] // by the group's UUID
+	mu        sync.Mutex
+	settings  document.Entry[settings]
+	records   document.Cache[record] // by the group's UUID
+	folderErr error                  // why this node cannot use the archive's folder
 }
 
 // New returns the Archiver of a node.
@@ -85,6 +87,14 @@ const (
 	// an operator's request is given up.
 	maxFailures = 3
 )
+
+// RequireUpgrade refuses a feature while a node has a version that would ignore it.
+func (a *Archiver) RequireUpgrade(ctx context.Context, feature string) error {
+	if err := a.o.Cluster.RequireSupport(ctx, catalog.MoveProduction{}); err != nil { // a command of the same release
+		return &redoubt.Error{Op: "use " + feature, Err: err, Hint: "upgrade and start all nodes first"}
+	}
+	return nil
+}
 
 // A failure describes the attempts that have failed since the last success.
 type failure struct {

@@ -196,7 +196,7 @@ func testRequests(s *site) {
 	s.schedule = policy.Archive{}
 	s.write("g")
 	request := func(lsn int, keep time.Duration) error {
-		_, err := s.a.Request(s.Context(), "g", redoubt.Position{Epoch: 1, LSN: redoubt.LSN(lsn)}, s.now(), keep, "operator/ann")
+		_, err := s.a.Request(s.Context(), "g", redoubt.Position{Epoch: 1, LSN: redoubt.LSN(lsn)}, s.now(), keep, "operator/ann", false)
 		return err
 	}
 	for _, keep := range []time.Duration{0, -day, defaultMaxKeep + day} {
@@ -221,6 +221,10 @@ func testRequests(s *site) {
 	if st := s.status("g"); len(st.Queued) != 0 || st.Error == "" {
 		s.Errorf("a failing request was not given up: %v", st)
 	}
+	s.warns("g", "abandoned")
+	s.set(func() { s.broken = "" })
+	s.must(request(21, day))
+	s.after(0)
 	s.warns("g")
 }
 
@@ -229,7 +233,9 @@ func testDamage(s *site) {
 	s.write("g")
 	s.after(0)
 	s.proxy.Inject(func(r *http.Request) s3test.Fault {
-		if r.Method == http.MethodGet && strings.Contains(r.URL.Path, "/packs/") && r.Header.Get("Range") != "" {
+		var from, to int
+		_, _ = fmt.Sscanf(r.Header.Get("Range"), "bytes=%d-%d", &from, &to)  // Many requests have no range.
+		if strings.Contains(r.URL.Path, "/packs/") && to-from > diskSize/8 { // Only a verification reads the data.
 			return s3test.Corrupt
 		}
 		return s3test.None
@@ -286,7 +292,7 @@ func testExpiry(s *site) {
 	s.write("g")
 	for lsn := range redoubt.LSN(2) {
 		s.set(func() { s.offset = 20*time.Second - time.Minute })
-		_, err := s.a.Request(s.Context(), "g", redoubt.Position{Epoch: 1, LSN: lsn + 1}, s.written[lsn+1], time.Minute, "")
+		_, err := s.a.Request(s.Context(), "g", redoubt.Position{Epoch: 1, LSN: lsn + 1}, s.written[lsn+1], time.Minute, "", false)
 		s.must(err)
 		s.after(0)
 	}
@@ -295,6 +301,12 @@ func testExpiry(s *site) {
 		s.Fatalf("the bucket has %d points, want 2: %v", len(points), s.status("g"))
 	}
 	s.must(uptime.Sleep(s.Context(), time.Until(points[1].Until)+2*time.Second))
+	s.proxy.Inject(func(r *http.Request) s3test.Fault { // The bucket is full.
+		if r.Method == http.MethodPut && !r.URL.Query().Has("retention") {
+			return s3test.Denied
+		}
+		return s3test.None
+	})
 	s.after(2 * day)
 	if _, points = s.stored(); len(points) != 1 || points[0].Position.LSN != 2 || s.status("g").Points != 1 {
 		s.Errorf("want only the newest point, got %+v", points)

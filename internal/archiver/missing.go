@@ -3,10 +3,12 @@ package archiver
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/archive"
 	"github.com/redoubt-dr/redoubt/internal/events"
 	"github.com/redoubt-dr/redoubt/timeline"
 )
@@ -19,15 +21,16 @@ const (
 	expiryMargin = time.Hour
 )
 
-// findMissing marks the group's locked points that the bucket no longer lists, for example because
-// it was replaced by an empty one. It removes the mark from points that are back.
-func (a *Archiver) findMissing(ctx context.Context, c *connection, g *catalog.Group) error {
+// findMissing marks the group's locked points that have lost an object, and removes the mark from
+// points that are whole again. Unless thorough is set, it checks the packs of older points only if
+// the newest has lost any.
+func (a *Archiver) findMissing(ctx context.Context, c *connection, g *catalog.Group, thorough bool) error {
 	// The record is read first, so that the listing includes every upload that it names.
 	r, err := a.readRecord(&c.settings, g.UUID)
 	if err != nil || len(r.Points) == 0 {
 		return err
 	}
-	stored, err := c.PointIDs(ctx, g.ID)
+	stored, err := c.wholePoints(ctx, g.ID, r, thorough)
 	if err != nil {
 		return err
 	}
@@ -59,8 +62,35 @@ func (a *Archiver) findMissing(ctx context.Context, c *connection, g *catalog.Gr
 	return err
 }
 
+// wholePoints returns the IDs of the points in the bucket that are not known to be incomplete.
+func (c *connection) wholePoints(ctx context.Context, id redoubt.GroupID, r *record, thorough bool) (map[string]bool, error) {
+	l, err := c.List(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	var incomplete map[string]bool
+	newest := slices.IndexFunc(l.Points, func(p archive.Point) bool { return p.ID == r.newest().ID })
+	if thorough = thorough || newest < 0; !thorough {
+		incomplete, err = c.Incomplete(ctx, id, l.Points[newest:newest+1])
+		thorough = len(incomplete) > 0
+	}
+	if thorough {
+		incomplete, err = c.Incomplete(ctx, id, l.Points)
+	}
+	whole := map[string]bool{}
+	for _, p := range l.Points {
+		whole[p.ID] = !incomplete[p.ID]
+	}
+	for _, p := range r.Points {
+		if _, listed := whole[p.ID]; listed && !thorough || !listed && l.Refusal != nil { // There is no new verdict.
+			whole[p.ID] = !p.Missing
+		}
+	}
+	return whole, err
+}
+
 func missingText(n int) string {
-	return fmt.Sprintf("locked points are missing from the bucket (%d)", n)
+	return fmt.Sprintf("locked points are missing from the bucket, or depend on missing or altered objects (%d)", n)
 }
 
 // missing counts the points that should still be in the bucket, and are not.

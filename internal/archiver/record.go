@@ -21,18 +21,23 @@ var recordTable = document.Versioned[record](catalog.LogPrefix + "archive")
 
 // A record is what the site remembers about one group's archive.
 type record struct {
-	Archive  string    `json:"archive"`            // settings.ID
-	Points   []point   `json:"points,omitempty"`   // by the time of their last writes, oldest first
-	Requests []request `json:"requests,omitempty"` // oldest first
-	Progress *progress `json:"progress,omitempty"`
-	Failure  failure   `json:"failure,omitzero"` // of uploads
+	Archive   string    `json:"archive"`            // settings.ID
+	Points    []point   `json:"points,omitempty"`   // by the time of their last writes, oldest first
+	Requests  []request `json:"requests,omitempty"` // oldest first
+	Progress  *progress `json:"progress,omitempty"`
+	Failure   failure   `json:"failure,omitzero"` // of uploads
+	Abandoned abandoned `json:"abandoned,omitzero"`
+
+	Marked      string  `json:"marked,omitempty"` // the marksState for which marks were last stored
+	MarkFailure failure `json:"mark_failure,omitzero"`
 
 	Scheduled time.Time `json:"scheduled,omitzero"` // since when the group has a schedule; zero: it has none
 	Current   time.Time `json:"current,omitzero"`   // when the last successful scheduled upload chose its point
 
 	// The schedule that the policies last asked for, from which the next one may fall short.
-	Every time.Duration `json:"every,omitempty"`
-	Keep  time.Duration `json:"keep,omitempty"`
+	Every  time.Duration `json:"every,omitempty"`
+	Keep   time.Duration `json:"keep,omitempty"`
+	Counts [4]int        `json:"counts,omitzero"`
 
 	Verification verification `json:"verification,omitzero"`
 	FoundMissing time.Time    `json:"found_missing,omitzero"` // when a point was last marked as missing
@@ -47,7 +52,8 @@ type point struct {
 	Until    time.Time        `json:"until"`
 	Uploaded uint64           `json:"uploaded"`
 	Damaged  bool             `json:"damaged,omitempty"`
-	Missing  bool             `json:"missing,omitempty"` // the bucket does not list it
+	Missing  bool             `json:"missing,omitempty"` // an object of it is missing or altered
+	Chosen   time.Time        `json:"chosen,omitzero"`   // when the schedule chose it
 }
 
 // sound reports whether nothing is known to be wrong with the point.
@@ -59,7 +65,14 @@ type request struct {
 	Time      time.Time        `json:"time"`
 	Keep      time.Duration    `json:"keep"`
 	Requested time.Time        `json:"requested"`
-	By        string           `json:"by,omitempty"` // empty for a scheduled upload
+	By        string           `json:"by,omitempty"`   // empty for a scheduled upload
+	Full      bool             `json:"full,omitempty"` // share no data with earlier points
+}
+
+// abandoned is the last request that was given up.
+type abandoned struct {
+	Position redoubt.Position `json:"position"`
+	failure
 }
 
 type progress struct {
@@ -92,7 +105,8 @@ func (r *record) add(p point, now time.Time) {
 	switch {
 	case i < 0:
 		r.Points = append(r.Points, p)
-	case !r.Points[i].sound() || p.Until.After(r.Points[i].Until):
+	case !r.Points[i].sound() || !p.Until.Before(r.Points[i].Until):
+		p.Chosen = latest(p.Chosen, r.Points[i].Chosen)
 		r.Points[i] = p
 	}
 	slices.SortStableFunc(r.Points, func(a, b point) int { return a.Time.Compare(b.Time) })
@@ -101,6 +115,11 @@ func (r *record) add(p point, now time.Time) {
 		first := slices.MinFunc(r.Points[:len(r.Points)-1], func(a, b point) int { return a.Until.Compare(b.Until) })
 		r.Points = slices.DeleteFunc(r.Points, func(q point) bool { return q.ID == first.ID })
 	}
+}
+
+// has reports whether a sound copy of a point is locked at least until the given time.
+func (r *record) has(at redoubt.Position, until time.Time) bool {
+	return slices.ContainsFunc(r.Points, func(p point) bool { return p.Position == at && p.sound() && !p.Until.Before(until) })
 }
 
 // kept returns the points that are still locked, and the newest, which is never deleted.

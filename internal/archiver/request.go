@@ -13,11 +13,16 @@ import (
 )
 
 // Request queues a recovery point for the group's owner to archive. If keep is 0, the group's
-// schedule says how long the point is locked. It returns that period.
-func (a *Archiver) Request(ctx context.Context, id redoubt.GroupID, at redoubt.Position, written time.Time, keep time.Duration, by string) (time.Duration, error) {
+// schedule says how long the point is locked. It returns that period. With rewrite, all data is uploaded again.
+func (a *Archiver) Request(ctx context.Context, id redoubt.GroupID, at redoubt.Position, written time.Time, keep time.Duration, by string, rewrite bool) (time.Duration, error) {
 	const op = "archive a recovery point of"
 	refuse := func(cause string, is error, hint string) error {
 		return &redoubt.Error{Op: op, Object: string(id), Err: fmt.Errorf("%s: %w", cause, is), Hint: hint}
+	}
+	if rewrite {
+		if err := a.RequireUpgrade(ctx, "--full"); err != nil {
+			return 0, err
+		}
 	}
 	err := a.o.Cluster.Amend(ctx, func(c *catalog.Catalog) ([]catalog.Document, error) {
 		s, err := settingsTable.Value(c, single)
@@ -44,11 +49,14 @@ func (a *Archiver) Request(ctx context.Context, id redoubt.GroupID, at redoubt.P
 		}
 		var full bool
 		docs, err := editRecord(c, s.ID, g.UUID, func(r *record) {
-			if slices.ContainsFunc(r.Requests, func(q request) bool { return q.Position == at && q.Keep >= keep }) {
+			if slices.ContainsFunc(r.Requests, func(q request) bool { return q.Position == at && q.Keep >= keep && q.Full == rewrite }) {
 				return // The command was repeated.
 			}
 			full = len(r.Requests) >= maxRequests
-			r.Requests = append(r.Requests, request{at, written, keep, a.o.Now(), by})
+			r.Requests = append(r.Requests, request{at, written, keep, a.o.Now(), by, rewrite})
+			if r.Abandoned.Position == at {
+				r.Abandoned = abandoned{}
+			}
 			r.Failure.Time = time.Time{} // The operator does not wait for the next retry.
 		})
 		if full {

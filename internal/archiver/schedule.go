@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/archive"
 	"github.com/redoubt-dr/redoubt/internal/base/complaint"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/events"
@@ -30,7 +32,9 @@ type taskKind int
 const (
 	uploadTask taskKind = iota
 	verifyTask
+	markTask
 	upkeepTask
+	folderTask
 )
 
 // A task is one run of some work on a group, or on the whole bucket.
@@ -49,11 +53,12 @@ type taskKey struct {
 // scheduler starts and cancels the tasks of this node. Only Run's goroutine uses it.
 type scheduler struct {
 	*Archiver
-	version    uint64      // of the settings
-	conn       *connection // nil until a task needs it
-	running    map[taskKey]context.CancelFunc
-	done       chan taskResult
-	complaints complaint.Causes
+	version       uint64      // of the settings
+	conn          *connection // nil until a task needs it
+	running       map[taskKey]context.CancelFunc
+	done          chan taskResult
+	complaints    complaint.Causes
+	folderChecked time.Time
 }
 
 type taskResult struct {
@@ -119,7 +124,8 @@ func (s *scheduler) round(ctx context.Context) error {
 	}
 	if current.Version != s.version {
 		s.stop()
-		s.version = current.Version
+		s.version, s.folderChecked = current.Version, time.Time{}
+		s.setFolderError(nil)
 	}
 	set := &current.Value
 	if !set.active() {
@@ -143,7 +149,7 @@ func (s *scheduler) round(ctx context.Context) error {
 		mine[g.UUID] = true
 		wanted := schedules(&g)
 		schedule := effective(wanted, &g, set)
-		if r.Scheduled.IsZero() != (schedule.Every == 0) || r.Every != wanted.Every || r.Keep != wanted.Keep {
+		if r.Scheduled.IsZero() != (schedule.Every == 0) || wanted != (policy.Archive{At: wanted.At, Every: r.Every, Keep: r.Keep, Counts: r.Counts}) {
 			changed = append(changed, g)
 		}
 		due = append(due, s.dueTasks(&g, r, schedule, set)...)
@@ -151,8 +157,11 @@ func (s *scheduler) round(ctx context.Context) error {
 	if mine[""] && s.upkeepDue(set) {
 		due = append(due, task{kind: upkeepTask, run: s.upkeep})
 	}
+	if now := s.o.Now(); archive.IsFolder(set.URL) && now.Sub(s.folderChecked).Abs() >= time.Minute {
+		s.folderChecked, due = now, append(due, task{kind: folderTask, run: s.checkFolder})
+	}
 	for key, cancel := range s.running {
-		if !mine[key.uuid] {
+		if !mine[key.uuid] && key.kind != folderTask {
 			cancel()
 		}
 	}
@@ -167,6 +176,10 @@ func effective(schedule policy.Archive, g *catalog.Group, s *settings) policy.Ar
 	if g.Baseline == 0 || g.State == catalog.StateUnprotected {
 		return policy.Archive{}
 	}
+	return limited(schedule, s)
+}
+
+func limited(schedule policy.Archive, s *settings) policy.Archive {
 	if schedule.Keep > s.MaxKeep { // The interval shrinks too if the newest point would otherwise expire.
 		schedule.Keep, schedule.Every = s.MaxKeep, min(schedule.Every, s.MaxKeep/2)
 	}
@@ -184,6 +197,9 @@ func (s *scheduler) dueTasks(g *catalog.Group, r *record, schedule policy.Archiv
 	case r.due(schedule, now):
 		due = append(due, task{uploadTask, g.UUID, latest(r.Current, r.Failure.Time), func(ctx context.Context, c *connection) error { return s.uploadScheduled(ctx, c, g, schedule) }})
 	}
+	if all := s.suspicions(g); len(r.Points) > 0 && r.marksState(all) != r.Marked && !r.MarkFailure.waits(now, set) {
+		due = append(due, task{markTask, g.UUID, r.MarkFailure.Time, func(ctx context.Context, c *connection) error { return s.mark(ctx, c, g, r, all, schedule) }})
+	}
 	if v := r.Verification; set.VerifyEvery != 0 && len(r.Points) > 0 && now.Sub(v.Time).Abs() >= timeline.Day && !v.Failure.waits(now, set) {
 		due = append(due, task{verifyTask, g.UUID, latest(v.Time, v.Failure.Time), func(ctx context.Context, c *connection) error { return s.verify(ctx, c, g) }})
 	}
@@ -193,6 +209,14 @@ func (s *scheduler) dueTasks(g *catalog.Group, r *record, schedule policy.Archiv
 // due reports whether an interval has begun since the last scheduled upload. Intervals are aligned
 // to the clock, so a daily one begins at midnight UTC.
 func (r *record) due(schedule policy.Archive, now time.Time) bool {
+	for _, t := range schedule.Tiers() {
+		if !t.Start(now).Equal(t.Start(r.Current)) {
+			return true
+		}
+		if t.Every == schedule.Every { // The calendar takes the place of the interval.
+			schedule.Every = 0
+		}
+	}
 	return schedule.Every != 0 && !now.Truncate(schedule.Every).Equal(r.Current.Truncate(schedule.Every))
 }
 
@@ -207,8 +231,8 @@ func (s *scheduler) noteSchedules(ctx context.Context, set *settings, groups []c
 		var stopped bool
 		err := s.update(ctx, set, g.UUID, func(r *record) {
 			scheduled := effective(wanted, &g, set).Every != 0
-			was, stopped = policy.Archive{Every: r.Every, Keep: r.Keep}, !scheduled && !r.Scheduled.IsZero()
-			if r.Every, r.Keep = wanted.Every, wanted.Keep; !scheduled {
+			was, stopped = policy.Archive{Every: r.Every, Keep: r.Keep, Counts: r.Counts}, !scheduled && !r.Scheduled.IsZero()
+			if r.Every, r.Keep, r.Counts = wanted.Every, wanted.Keep, wanted.Counts; !scheduled {
 				r.Scheduled = time.Time{}
 			} else if r.Scheduled.IsZero() {
 				r.Scheduled = s.o.Now()
@@ -221,7 +245,7 @@ func (s *scheduler) noteSchedules(ctx context.Context, set *settings, groups []c
 		if wanted.WeakerThan(was) {
 			e.Codes, e.Hint = []string{events.CodeProtectionReduced}, "to see which policies and labels apply, run redoubt policy explain "+string(g.ID)
 			if wanted.Every != 0 {
-				e.Action, e.Text = "reduce", fmt.Sprintf("the group's archive schedule is now %q, and was every %s for %s", wanted, timeline.FormatSpan(was.Every), timeline.FormatSpan(was.Keep))
+				e.Action, e.Text = "reduce", fmt.Sprintf("the group's archive schedule is now %q, and was %s", wanted, strings.TrimSpace(was.String()))
 			}
 		}
 		if stopped || e.Codes != nil {
@@ -233,7 +257,7 @@ func (s *scheduler) noteSchedules(ctx context.Context, set *settings, groups []c
 
 // start starts as many of the tasks as the limits allow.
 func (s *scheduler) start(ctx context.Context, set *settings, due []task) error {
-	room := map[taskKind]int{uploadTask: maxUploads, verifyTask: maxVerifications, upkeepTask: 1}
+	room := map[taskKind]int{uploadTask: maxUploads, verifyTask: maxVerifications, markTask: maxUploads, upkeepTask: 1, folderTask: 1}
 	for key := range s.running {
 		room[key.kind]--
 	}
@@ -244,11 +268,8 @@ func (s *scheduler) start(ctx context.Context, set *settings, due []task) error 
 			continue
 		}
 		if s.conn == nil {
-			x, err := s.unseal(set)
-			if err != nil {
-				return err
-			}
-			if s.conn, err = s.connect(*set, x, 0); err != nil {
+			var err error
+			if s.conn, err = s.reconnect(set, 0); err != nil {
 				return err
 			}
 		}

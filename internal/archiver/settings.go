@@ -3,9 +3,9 @@ package archiver
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -37,12 +37,16 @@ var settingsTable = document.Versioned[settings]("archive" + catalog.SecretSuffi
 
 // settings say where the archive is, and limit its use.
 type settings struct {
-	ID      string `json:"id"` // changes with the URL or the key; records of another ID do not count
+	ID      string `json:"id"` // changes with the key; records of another ID do not count
 	URL     string `json:"url"`
 	Region  string `json:"region,omitempty"`
 	CA      []byte `json:"ca,omitempty"`
 	Sealed  []byte `json:"sealed"`
 	Removed bool   `json:"removed,omitempty"` // only the key is kept, so that a later setup can continue the archive
+
+	Addressing   string `json:"addressing,omitempty"`
+	StorageClass string `json:"storage_class,omitempty"`
+	FolderID     string `json:"folder_id,omitempty"`
 
 	Changed     time.Time     `json:"changed"`
 	MaxKeep     time.Duration `json:"max_keep"`
@@ -96,11 +100,21 @@ type connection struct {
 
 // connect does no I/O. The caller closes the bucket. attempts is that of archive.Config.
 func (a *Archiver) connect(s settings, x secrets, attempts int) (*connection, error) {
-	b, err := archive.Connect(archive.Config{URL: s.URL, Region: s.Region, CA: s.CA, Credentials: x.Credentials, Attempts: attempts, Dial: a.o.Dial})
+	b, err := archive.Connect(archive.Config{URL: s.URL, Region: s.Region, CA: s.CA, Credentials: x.Credentials, Attempts: attempts, Dial: a.o.Dial,
+		Addressing: s.Addressing, StorageClass: s.StorageClass, FolderID: s.FolderID})
 	if err != nil {
 		return nil, err
 	}
 	return &connection{archive.New(b, x.Key), b, s}, nil
+}
+
+// reconnect is connect with the stored secrets.
+func (a *Archiver) reconnect(s *settings, attempts int) (*connection, error) {
+	x, err := a.unseal(s)
+	if err != nil {
+		return nil, err
+	}
+	return a.connect(*s, x, attempts)
 }
 
 // Set checks that the bucket is fit for an archive, and makes it the site's archive.
@@ -118,7 +132,13 @@ func (a *Archiver) Set(ctx context.Context, r *adminv1.SetArchiveRequest) (*admi
 		return nil, err
 	}
 	x := secrets{Credentials: archive.Credentials{AccessKey: r.GetAccessKey(), SecretKey: r.GetSecretKey(), SessionToken: r.GetSessionToken()}}
-	if s.ID, x.Key, err = a.chooseKey(&old.Value, s.URL, r.GetArchiveKey()); err != nil {
+	if archive.IsFolder(s.URL) || s.Addressing != "" || s.StorageClass != "" {
+		if err := a.RequireUpgrade(ctx, "a folder, --addressing or --storage-class"); err != nil {
+			return nil, err
+		}
+	}
+	known, err := a.knownArchives(&old.Value)
+	if err != nil {
 		return nil, err
 	}
 	c, err := a.connect(s, x, setupAttempts)
@@ -126,6 +146,15 @@ func (a *Archiver) Set(ctx context.Context, r *adminv1.SetArchiveRequest) (*admi
 		return nil, err
 	}
 	defer c.bucket.Close()
+	if s.FolderID, err = c.bucket.Prepare(ctx); err != nil {
+		return nil, err
+	}
+	chosen, err := chooseArchive(ctx, c.bucket, s.URL, known, r.GetArchiveKey())
+	if err != nil {
+		return nil, err
+	}
+	s.ID, x.Key = chosen.ID, chosen.key
+	c.Archive, c.settings = archive.New(c.bucket, x.Key), s
 	if err := a.seal(&s, x); err != nil {
 		return nil, err
 	}
@@ -133,12 +162,15 @@ func (a *Archiver) Set(ctx context.Context, r *adminv1.SetArchiveRequest) (*admi
 		return nil, err
 	}
 	var besideOther bool
-	if s.ID != old.Value.ID && len(r.GetArchiveKey()) == 0 {
+	if chosen.URL == "" && len(r.GetArchiveKey()) == 0 {
 		if besideOther, err = c.bucket.HasOtherKeys(ctx, recipient); err != nil {
 			return nil, err
 		}
 	}
 	if err := c.StoreKey(ctx, recipient); err != nil {
+		return nil, err
+	}
+	if known, err = a.leaveOthers(ctx, c, known, r.GetOtherArchiveKeys(), recipient); err != nil {
 		return nil, err
 	}
 	err = a.o.Cluster.Amend(ctx, func(cat *catalog.Catalog) ([]catalog.Document, error) {
@@ -150,15 +182,22 @@ func (a *Archiver) Set(ctx context.Context, r *adminv1.SetArchiveRequest) (*admi
 		if err != nil {
 			return nil, err
 		}
+		left, err := earlierTable.Put(cat, single, &known)
+		if err != nil {
+			return nil, err
+		}
 		more, err := editUpkeep(cat, s.ID, func(u *upkeep) { u.Recovery, u.Failure = recipient.Fingerprint(), failure{} })
-		return append(docs, more...), err
+		return slices.Concat(docs, left, more), err
 	})
 	if err != nil {
 		return nil, err
 	}
-	out := &adminv1.SetArchiveResponse{Archive: a.describeArchive(&s)}
+	out := &adminv1.SetArchiveResponse{Archive: a.describeArchive(&s), MonthlyCost: a.monthlyCost(&s), OtherArchives: uint32(len(r.GetOtherArchiveKeys()))}
 	if old.Value.active() && old.Value.ID != s.ID {
-		out.Warnings = append(out.Warnings, "the site no longer extends the locks of its earlier archive in "+old.Value.URL+", or deletes expired data there")
+		out.Warnings = append(out.Warnings, "the site no longer extends the locks of its earlier archive in "+old.Value.URL+", or deletes expired data there; keep the current recovery key for it, even after a rotation")
+	}
+	if n := out.OtherArchives; n > 0 {
+		out.Warnings = append(out.Warnings, fmt.Sprintf("this URL has %d archives of that recovery key; the site's key now opens them all, but the site continues and cleans only the one that was written last", n+1))
 	}
 	if besideOther {
 		out.Warnings = append(out.Warnings, "this URL already has an archive of another recovery key, and the site has started a separate one; "+
@@ -178,9 +217,13 @@ func changed(old settings, r *adminv1.SetArchiveRequest) (settings, error) {
 	if old.ID == "" {
 		old = settings{MaxKeep: defaultMaxKeep, VerifyEvery: defaultVerifyEvery, Rate: defaultRate}
 	}
-	s := settings{URL: strings.TrimRight(r.GetUrl(), "/"), Region: r.GetRegion(), CA: r.GetCa(),
+	s := settings{URL: strings.TrimRight(r.GetUrl(), "/"), Region: r.GetRegion(), CA: r.GetCa(), Addressing: r.GetAddressing(), StorageClass: r.GetStorageClass(),
 		MaxKeep: old.MaxKeep, VerifyEvery: old.VerifyEvery, Rate: cmp.Or(int64(r.GetRate()), old.Rate)}
 	if s.URL == old.URL {
+		s.Addressing, s.StorageClass = cmp.Or(s.Addressing, old.Addressing), cmp.Or(s.StorageClass, old.StorageClass)
+		if !old.Removed {
+			s.FolderID = old.FolderID
+		}
 		if s.Region = cmp.Or(s.Region, old.Region); len(s.CA) == 0 {
 			s.CA = old.CA
 		}
@@ -205,25 +248,6 @@ func changed(old settings, r *adminv1.SetArchiveRequest) (settings, error) {
 		return s, nil
 	}
 	return s, &redoubt.Error{Op: "set up the archive", Err: fmt.Errorf("%s: %w", problem, redoubt.ErrInvalid), Hint: hint}
-}
-
-// chooseKey returns the ID and key of the archive at url: the given key, otherwise the key that the
-// site already uses there, otherwise a new one.
-func (a *Archiver) chooseKey(old *settings, url string, given []byte) (id string, key secret.Key, err error) {
-	if len(given) != 0 && len(given) != len(key) {
-		return "", key, &redoubt.Error{Op: "set up the archive", Err: fmt.Errorf("an archive key has %d bytes: %w", len(key), redoubt.ErrInvalid)}
-	}
-	var known secrets
-	if old.URL == url {
-		known, err = a.unseal(old)
-	}
-	switch {
-	case len(given) != 0 && secret.Key(given) != known.Key:
-		return rand.Text(), secret.Key(given), nil
-	case old.URL == url:
-		return old.ID, known.Key, err
-	}
-	return rand.Text(), secret.NewKey(), nil
 }
 
 // Remove stops archiving and forgets the credentials. It changes nothing in the bucket.

@@ -43,6 +43,7 @@ type site struct {
 	sealing   secret.Key
 	scheduler *scheduler
 	a         *Archiver
+	outdated  error // a node has an older version
 
 	mu       sync.Mutex
 	recovery secret.Identity
@@ -55,8 +56,11 @@ type site struct {
 }
 
 func newSite(t *testing.T, server *s3test.Server, bucket string) *site {
-	s := &site{T: t, Local: catalog.NewLocal(), server: server, proxy: server.Proxy(t), bucket: bucket, sealing: secret.NewKey(),
+	s := &site{T: t, Local: catalog.NewLocal(), server: server, bucket: bucket, sealing: secret.NewKey(),
 		schedule: policy.Archive{At: "latest", Every: day, Keep: 90 * day}, written: map[redoubt.LSN]time.Time{}}
+	if server != nil { // Otherwise the bucket is a folder.
+		s.proxy = server.Proxy(t)
+	}
 	s.rotate()
 	s.propose(catalog.PutNode{Node: catalog.NodeInfo{ID: s.ID(), Addr: "127.0.0.1:1", Instance: "i"}})
 	s.a = New(Options{Cluster: s, Keys: s, History: s, Open: s.open, Dial: netmux.Direct, Logger: slog.New(slog.DiscardHandler), Now: s.now,
@@ -93,6 +97,8 @@ func (s *site) now() (t time.Time) {
 
 func (s *site) ID() redoubt.NodeID { return "t1" }
 func (s *site) IsLeader() bool     { return true }
+
+func (s *site) RequireSupport(context.Context, catalog.Command) error { return s.outdated }
 
 func (s *site) Amend(ctx context.Context, decide func(*catalog.Catalog) ([]catalog.Document, error)) error {
 	for ctx.Err() == nil {

@@ -2,6 +2,7 @@ package archiver
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/archive"
 	"github.com/redoubt-dr/redoubt/policy"
 )
 
@@ -48,9 +50,17 @@ func (a *Archiver) Archive() *adminv1.Archive {
 func (a *Archiver) describeArchive(s *settings) *adminv1.Archive {
 	u, _ := a.readUpkeep(s)
 	out := &adminv1.Archive{Url: s.URL, Region: s.Region, MaxKeep: durationpb.New(s.MaxKeep), VerifyEvery: durationpb.New(s.VerifyEvery), Rate: uint64(s.Rate),
+		Folder: archive.IsFolder(s.URL), Addressing: s.Addressing, StorageClass: s.StorageClass,
 		RecoveryKey: u.Recovery, Collected: stamp(u.Collected), StoredBytes: u.Stored, Points: uint64(u.Points)}
-	if u.Failure.Count >= maxFailures {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	switch {
+	case a.folderErr != nil:
+		out.Error, out.Hint = fmt.Sprintf("on node %s: %s", a.o.Cluster.ID(), describe(a.folderErr)), redoubt.Hint(a.folderErr)
+	case u.Failure.Count >= maxFailures:
 		out.Error, out.Hint = u.Failure.Text, u.Failure.Hint
+	case u.Missing > 0 && a.o.Now().Sub(u.FoundMissing) < missingWarning:
+		out.Error, out.Hint = fmt.Sprintf("objects that archived points need are missing (%d)", u.Missing), lifecycleHint
 	}
 	return out
 }
@@ -63,8 +73,11 @@ func (a *Archiver) Points(id redoubt.GroupID) (out []*adminv1.ArchivedPoint) {
 		return nil
 	}
 	r, _ := a.readRecord(&s.Value, g.UUID)
+	suspicions := a.suspicions(&g)
 	for _, p := range slices.Backward(r.kept(a.o.Now())) {
-		out = append(out, p.message())
+		m := p.message()
+		m.Suspect, m.Unlocked = suspect(&g, suspicions, p.Position, p.Time), archive.IsFolder(s.Value.URL)
+		out = append(out, m)
 	}
 	return out
 }
@@ -105,11 +118,16 @@ func (r *record) status(g *catalog.Group, wanted policy.Archive, s *settings, no
 		Failures: uint32(r.Failure.Count), Error: r.Failure.Text, Hint: r.Failure.Hint}
 	if schedule := effective(wanted, g, s); schedule.Every != 0 {
 		out.Late = !r.Scheduled.IsZero() && now.Sub(latest(r.Current, r.Scheduled)) > 2*schedule.Every
-		// A request that was given up does not count, because nothing would clear its failure.
 		out.Failing = r.Failure.Count >= maxFailures && r.due(schedule, now)
 	}
+	if f := r.MarkFailure; f.Count >= maxFailures && !out.Failing {
+		out.Failing, out.Error, out.Hint = true, "cannot mark suspect or damaged points: "+f.Text, f.Hint
+	}
+	if now.Sub(r.Abandoned.Time) < missingWarning {
+		out.Abandoned, out.AbandonedError = r.Abandoned.Position.String(), r.Abandoned.Text
+	}
 	if wanted.Every != 0 {
-		out.Schedule, out.KeepLimited = wanted.String(), wanted.Keep > s.MaxKeep
+		out.Schedule, out.KeepLimited = wanted.String(), wanted.LongestKeep() > s.MaxKeep
 	}
 	if f := r.Verification.Failure; f.Count >= maxFailures && s.VerifyEvery != 0 {
 		out.VerifyError = f.Text

@@ -1,7 +1,9 @@
 package archiver
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -24,7 +26,12 @@ type upkeep struct {
 	Stored    uint64    `json:"stored"`
 	Points    int       `json:"points"`
 	Failure   failure   `json:"failure,omitzero"`
+
+	Missing      int       `json:"missing,omitempty"`      // objects of locked points
+	FoundMissing time.Time `json:"found_missing,omitzero"` // when their number last rose
 }
+
+const lifecycleHint = "remove any lifecycle rules from the bucket, and see which points are affected with redoubt archive verify --help"
 
 func (a *Archiver) readUpkeep(s *settings) (upkeep, error) {
 	u, err := upkeepTable.Value(a.o.Cluster.Catalog(), single)
@@ -67,8 +74,12 @@ func (a *Archiver) upkeep(ctx context.Context, c *connection) error {
 	if keyStored {
 		failed = c.bucket.Probe(ctx)
 	}
-	if failed == nil {
-		collected, failed = a.collect(ctx, c)
+	// A full bucket refuses these writes, with one of many codes, and needs cleaning most. Nothing is
+	// deleted from a server that fails the test, because only their locks protect the key files.
+	if errors.Is(failed, archive.ErrFull) || keyStored && !errors.Is(failed, redoubt.ErrState) {
+		var err error
+		collected, err = a.collect(ctx, c)
+		failed = cmp.Or(err, failed)
 	}
 	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
 	defer cancel()
@@ -85,6 +96,10 @@ func (a *Archiver) upkeep(ctx context.Context, c *connection) error {
 				u.Failure.add(a.o.Now(), failed)
 			} else {
 				u.Collected, u.Stored, u.Points, u.Failure = a.o.Now(), collected.StoredBytes, collected.Points, failure{}
+				if collected.Missing > u.Missing {
+					u.FoundMissing = u.Collected
+				}
+				u.Missing = collected.Missing
 			}
 			failures = u.Failure.Count
 		})
@@ -108,11 +123,23 @@ func (a *Archiver) collect(ctx context.Context, c *connection) (archive.Collecte
 		_, exists := cat.Group(p.Group)
 		return exists || p.Labels[siteLabel] != cat.Cluster()
 	})
-	if err == nil && collected.Missing+collected.Cold > 0 {
-		err = &redoubt.Error{Op: "check the archive", Object: c.URL, Hint: "remove any lifecycle rules from the bucket, and see which points are affected with redoubt archive verify --help",
-			Err: fmt.Errorf("of the objects that archived points need, %d are missing and %d are in cold storage: %w", collected.Missing, collected.Cold, redoubt.ErrCorrupt)}
+	if err == nil && collected.Cold > 0 {
+		err = &redoubt.Error{Op: "check the archive", Object: c.URL, Hint: lifecycleHint,
+			Err: fmt.Errorf("objects that archived points need are in cold storage (%d): %w", collected.Cold, redoubt.ErrCorrupt)}
 	}
 	return collected, err
+}
+
+// checkFolder runs on every node, because any of them may have to write the next point.
+func (a *Archiver) checkFolder(ctx context.Context, c *connection) error {
+	a.setFolderError(c.bucket.CheckFolder(ctx))
+	return nil
+}
+
+func (a *Archiver) setFolderError(err error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.folderErr = err
 }
 
 // orphans returns the deletions of the records of groups that no longer exist.

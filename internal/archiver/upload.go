@@ -14,6 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/archive"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/events"
+	"github.com/redoubt-dr/redoubt/internal/suspicion"
 	"github.com/redoubt-dr/redoubt/policy"
 	"github.com/redoubt-dr/redoubt/timeline"
 )
@@ -23,6 +24,8 @@ const (
 	maxGeneration    = 10 * timeline.Day
 	// siteLabel names the cluster that archived a point.
 	siteLabel = "site"
+	// groupLabel has the UUID of its group.
+	groupLabel = "uuid"
 )
 
 // generation is the time by which data is locked for longer than its point, so that its locks need
@@ -33,13 +36,18 @@ func generation(keep time.Duration) time.Duration { return min(keep/10, maxGener
 func (a *Archiver) uploadRequested(ctx context.Context, c *connection, g *catalog.Group, q request) error {
 	var p *point
 	var rewritten bool
-	err := a.findMissing(ctx, c, g)
+	err := a.findMissing(ctx, c, g, false)
 	if err == nil {
 		p, rewritten, err = a.upload(ctx, c, g, q)
 	}
 	return a.finishUpload(ctx, c, g, q, p, err, func(r *record) {
 		if r.note(p, rewritten, err, a.o.Now()); err == nil || r.Failure.Count >= maxFailures {
 			r.Requests = slices.DeleteFunc(r.Requests, func(x request) bool { return x.Position == q.Position && x.Requested.Equal(q.Requested) })
+			if err != nil {
+				r.Abandoned = abandoned{q.Position, r.Failure}
+			} else if q.By != suspicion.PinnedBy || q.Position == r.Abandoned.Position {
+				r.Abandoned = abandoned{}
+			}
 		}
 	})
 }
@@ -50,13 +58,19 @@ func (a *Archiver) uploadScheduled(ctx context.Context, c *connection, g *catalo
 	var rewritten bool
 	q, err := a.choose(ctx, g, schedule)
 	if err == nil {
-		err = a.findMissing(ctx, c, g)
+		err = a.findMissing(ctx, c, g, false)
+	}
+	var r *record
+	if err == nil {
+		r, err = a.readRecord(&c.settings, g.UUID)
 	}
 	if err == nil {
-		var r *record
-		if r, err = a.readRecord(&c.settings, g.UUID); err == nil && !r.covers(q, schedule.Every) {
+		if q.Keep = r.keepFor(q, schedule, c.MaxKeep, g, a.suspicions(g)); !r.covers(q, schedule.Every) {
 			p, rewritten, err = a.upload(ctx, c, g, q)
 		}
+	}
+	if p != nil {
+		p.Chosen = q.Requested
 	}
 	if err == nil {
 		err = staleBookmark(g, q, schedule)
@@ -77,13 +91,26 @@ func (a *Archiver) choose(ctx context.Context, g *catalog.Group, schedule policy
 	return q, err
 }
 
+// keepFor returns the longest lock among the tiers that have no point in their current period yet.
+// A point that turns out to be damaged or suspect is thus replaced by the next better one.
+func (r *record) keepFor(q request, schedule policy.Archive, limit time.Duration, g *catalog.Group, all suspicion.List) time.Duration {
+	for _, t := range schedule.Tiers() {
+		start, keep := t.Start(q.Requested), min(t.Keep, limit)
+		if !slices.ContainsFunc(r.Points, func(p point) bool {
+			good := p.sound() && (!suspect(g, all, p.Position, p.Time) || suspect(g, all, q.Position, q.Time))
+			return good && !p.Chosen.Before(start) && !p.Until.Before(start.Add(keep))
+		}) {
+			q.Keep = max(q.Keep, keep)
+		}
+	}
+	return q.Keep
+}
+
 // covers reports whether the point of an idle group is still locked for long enough. Otherwise it
 // is archived again, which extends its locks and uploads no data.
 func (r *record) covers(q request, every time.Duration) bool {
 	needed := q.Requested.Add(max(q.Keep-generation(q.Keep), 2*every))
-	return !r.Verification.Rewrite && slices.ContainsFunc(r.Points, func(p point) bool {
-		return p.Position == q.Position && p.sound() && !p.Until.Before(needed)
-	})
+	return !r.Verification.Rewrite && r.has(q.Position, needed)
 }
 
 // staleBookmark returns an error if the selected point is no longer advancing with the group's writes.
@@ -92,7 +119,7 @@ func staleBookmark(g *catalog.Group, q request, schedule policy.Archive) error {
 	if behind <= 2*schedule.Every {
 		return nil
 	}
-	return &redoubt.Error{Op: "archive group", Object: string(g.ID), Hint: "check the group's health, and for latest-app its bookmark_every and hooks",
+	return &redoubt.Error{Op: "archive group", Object: string(g.ID), Hint: "check the group's health, for latest-app its bookmark_every and hooks, and for latest-clean its suspicions",
 		Err: fmt.Errorf("the point %s is %s older than the group's newest write: %w", schedule.At, timeline.FormatSpan(behind.Round(time.Second)), redoubt.ErrState)}
 }
 
@@ -125,7 +152,7 @@ func (a *Archiver) finishUpload(ctx context.Context, c *connection, g *catalog.G
 		e.New = q.Position.String()
 	}
 	if p != nil {
-		e.ID, e.Text = p.ID, fmt.Sprintf("uploaded %s; locked until %s", admin.FormatSize(p.Uploaded), p.Until.UTC().Format(time.RFC3339))
+		e.ID, e.Text = p.ID, fmt.Sprintf("uploaded %s; %s until %s", admin.FormatSize(p.Uploaded), archive.LockedOrKept(c.URL), p.Until.UTC().Format(time.RFC3339))
 	}
 	if p != nil || failed != nil && failures <= maxFailures { // After that, health reports the failure.
 		a.report(e, failed)
@@ -152,9 +179,15 @@ func (a *Archiver) upload(ctx context.Context, c *connection, g *catalog.Group, 
 	onProgress, stop := a.publishProgress(ctx, c, g, q.Position)
 	defer stop()
 	keep := min(q.Keep, c.MaxKeep)
+	until, full := a.o.Now().Add(keep), q.Full || r.Verification.Rewrite
+	for _, p := range r.Points {
+		if p.Position == q.Position && (full || !p.sound()) { // The new copy replaces this one.
+			until = latest(until, p.Until)
+		}
+	}
 	p, err := c.Write(ctx, archive.Request{
 		Description: a.describePoint(ctx, g, q), Source: &source{View: v, pace: a.pacer(ctx, c)}, Recipient: recipient,
-		Until: a.o.Now().Add(keep), Generation: generation(keep), Full: r.Verification.Rewrite, Progress: onProgress,
+		Until: until, Generation: generation(keep), Full: full, Progress: onProgress,
 	})
 	if err != nil {
 		return nil, false, err
@@ -164,8 +197,9 @@ func (a *Archiver) upload(ctx context.Context, c *connection, g *catalog.Group, 
 
 func (a *Archiver) describePoint(ctx context.Context, g *catalog.Group, q request) archive.Description {
 	c := a.o.Cluster.Catalog()
-	d := archive.Description{Group: g.ID, Position: q.Position, Time: q.Time, Consistency: "crash", Labels: map[string]string{siteLabel: c.Cluster(), "host": g.Source}}
+	d := archive.Description{Group: g.ID, Position: q.Position, Time: q.Time, Consistency: "crash", Labels: map[string]string{siteLabel: c.Cluster(), groupLabel: g.UUID, "host": g.Source}}
 	d.PossibleDamage = a.o.PossibleDamage(g.ID, q.Position)
+	d.Suspect, d.CleanPoint = suspect(g, a.suspicions(g), q.Position, q.Time), q.By == suspicion.PinnedBy
 	last := g.Written(q.Position)
 	for _, b := range c.Bookmarks(g.ID, redoubt.Stretch{Epoch: last.Epoch, From: last.LSN - 1, To: last.LSN}, 1, nil) {
 		if d.Bookmark = b.Name; b.App {

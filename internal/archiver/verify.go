@@ -28,7 +28,7 @@ type verdict struct {
 
 // verify reads back the day's share of a group's newest point, and samples one older point.
 func (a *Archiver) verify(ctx context.Context, c *connection, g *catalog.Group) error {
-	failed := a.findMissing(ctx, c, g)
+	failed := a.findMissing(ctx, c, g, true)
 	r, err := a.readRecord(&c.settings, g.UUID)
 	if err != nil || len(r.Points) == 0 {
 		return err
@@ -76,6 +76,9 @@ func (a *Archiver) readBack(ctx context.Context, c *connection, g *catalog.Group
 		return v, err
 	}
 	check := func(p point, o archive.VerifyOptions) error {
+		if p.Missing { // Health reports it, and the next upload sends only what was lost.
+			return nil
+		}
 		// A refusal is no verdict, because damage makes the site upload the whole group again.
 		err := cmp.Or(stored.Refusal, fmt.Errorf("its manifest is missing from the bucket or damaged: %w", redoubt.ErrCorrupt))
 		if i := slices.IndexFunc(stored.Points, func(s archive.Point) bool { return s.ID == p.ID }); i >= 0 {

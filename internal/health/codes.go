@@ -336,18 +336,21 @@ var (
 		"see redoubt archive setup --help")
 	ArchiveFailing = define("archive-failing", Warning, "docs/guides/archive.md",
 		"archiving fails: {error}", "")
+	ArchiveAbandoned = define("archive-abandoned", Warning, "docs/guides/archive.md",
+		"the request to archive point {point} was given up: {error}",
+		"fix the cause, and repeat the request with redoubt archive now {group}")
 	ArchiveLate = define("archive-late", Warning, "docs/guides/archive.md",
 		"no point has been archived for more than two intervals of the schedule \"{schedule}\"",
 		"if uploads are too slow, raise the archive's --rate or the policy's interval; see redoubt archive status {group}")
 	ArchiveDamaged = define("archive-damaged", Warning, "docs/guides/archive.md",
 		"the archive is damaged: {damage}",
-		"if the newest point is damaged, the next upload sends all data again; to start it now, run redoubt archive now {group}")
+		"if the newest point is damaged, the next upload sends the lost data again; to start it now, run redoubt archive now {group}")
 	ArchiveUnverified = define("archive-unverified", Warning, "docs/guides/archive.md",
 		"the archive cannot be verified: {error}",
 		"check that the archive's credentials may list and read the bucket")
 	ArchiveLimited = define("archive-limited", Warning, "docs/guides/archive.md",
 		"archived points are kept for less time than the schedule \"{schedule}\" asks, because the site's maximum is shorter",
-		"shorten the policy's archive.keep, or set up the archive again with a longer --max-keep")
+		"shorten the policy's archive.keep or its tiers, or set up the archive again with a longer --max-keep")
 	ArchiveUpkeep = define("archive-upkeep", Warning, "docs/guides/archive.md",
 		"the daily check of the archive's bucket fails: {error}", "")
 )

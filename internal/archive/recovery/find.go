@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/archive"
@@ -19,6 +20,8 @@ import (
 type Point struct {
 	archive.Point
 	Archive *archive.Archive `json:"-"`
+	// MarksError says why the point's marks may be out of date.
+	MarksError error `json:"-"`
 }
 
 // List returns the points of a group, or of all groups, from all archives that a recovery key opens,
@@ -36,8 +39,9 @@ func List(ctx context.Context, b *archive.Bucket, id secret.Identity, group redo
 		if damage = cmp.Or(damage, err); err != nil && !errors.Is(err, redoubt.ErrCorrupt) {
 			return nil, err
 		}
+		unmarked := a.ReadMarks(ctx, points)
 		for _, p := range points {
-			all = append(all, Point{p, a})
+			all = append(all, Point{p, a, unmarked})
 		}
 	}
 	slices.SortFunc(all, func(p, q Point) int { return cmp.Or(cmp.Compare(p.Group, q.Group), p.Compare(q.Point)) })
@@ -46,35 +50,58 @@ func List(ctx context.Context, b *archive.Bucket, id secret.Identity, group redo
 
 // Choose returns the newest of a group's points that matches spec.
 func Choose(points []Point, spec timeline.PointSpec) (Point, error) {
-	if spec.Clean {
-		return Point{}, fmt.Errorf("%s needs the site's records of suspected encryption, which are not archived: %w", spec, redoubt.ErrInvalid)
-	}
 	for _, p := range slices.Backward(points) {
-		var match bool
-		switch {
-		case !spec.Time.IsZero():
-			match = !p.Time.After(spec.Time)
-		case !spec.Position.IsZero():
-			match = p.Position == spec.Position
-		case spec.LSN != 0:
-			match = p.Position.LSN == spec.LSN
-		case spec.Bookmark != "":
-			match = p.Bookmark == spec.Bookmark
-		case spec.App:
-			match = p.Consistency == "app"
-		default:
-			match = true
-		}
-		if match {
+		if p.matches(spec) {
 			return p, nil
 		}
 	}
 	return Point{}, fmt.Errorf("no archived point matches %s: %w", spec, redoubt.ErrNotFound)
 }
 
+func (p Point) matches(spec timeline.PointSpec) bool {
+	switch {
+	case spec.Clean:
+		return !p.Suspect && p.Consistency != archive.Inconsistent
+	case !spec.Time.IsZero():
+		return !p.Time.After(spec.Time)
+	case !spec.Position.IsZero():
+		return p.Position == spec.Position
+	case spec.LSN != 0:
+		return p.Position.LSN == spec.LSN
+	case spec.Bookmark != "":
+		return p.Bookmark == spec.Bookmark
+	}
+	return !spec.App || p.Consistency == "app"
+}
+
+// MarkWarnings explains the marks of a point, which it calls name.
+func (p Point) MarkWarnings(name string) (warnings []string) {
+	if p.Suspect {
+		warnings = append(warnings, name+" is under suspicion: ransomware may have encrypted its data; for an earlier one, use --at latest-clean")
+	}
+	if p.Damaged {
+		warnings = append(warnings, name+" is damaged: the site found objects of it missing or altered; check it with redoubt archive verify")
+	}
+	if p.MarksError != nil {
+		warnings = append(warnings, "cannot read which points the site suspected of ransomware: "+p.MarksError.Error())
+	}
+	return warnings
+}
+
 // Warnings returns the reasons to prefer another point to the one that Choose has returned.
 func Warnings(points []Point, spec timeline.PointSpec, chosen Point) (warnings []string) {
 	name := "the point " + chosen.Position.String()
+	warnings = chosen.MarkWarnings(name)
+	if spec.Clean {
+		warnings = append(warnings, "latest-clean is an estimate: "+name+" is the newest that the site did not suspect of ransomware; check the data before you use it")
+	}
+	byPosition, seen := !spec.Position.IsZero() || spec.LSN != 0, chosen.Time
+	for _, p := range slices.Backward(points) {
+		if byPosition && p.matches(spec) && !p.Time.Equal(seen) {
+			seen = p.Time
+			warnings = append(warnings, fmt.Sprintf("several points match %s, for example because the site was rebuilt; this is the newest, and --at %s selects an earlier one", spec, seen.UTC().Format(time.RFC3339Nano)))
+		}
+	}
 	if chosen.Consistency == archive.Inconsistent {
 		warnings = append(warnings, name+" is not crash-consistent; prefer another one")
 	}
@@ -83,7 +110,8 @@ func Warnings(points []Point, spec timeline.PointSpec, chosen Point) (warnings [
 	}
 	// A restored site does not know the points that it archived after its backup. They may be the ones to keep.
 	last := slices.MaxFunc(points, func(p, q Point) int { return p.Archived.Compare(q.Archived) })
-	if spec == (timeline.PointSpec{}) && last.Time.Before(chosen.Time) && last.Position != chosen.Position {
+	wentBack := last.Time.Before(chosen.Time) && last.Position != chosen.Position && !last.CleanPoint
+	if spec == (timeline.PointSpec{}) && wentBack {
 		warnings = append(warnings, fmt.Sprintf("%s has the newest writes, but %s was archived after it; if the sites were restored to an earlier state, you may want --at %[2]s", name, last.Position))
 	}
 	return warnings

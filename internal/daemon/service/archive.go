@@ -49,11 +49,11 @@ func (s archives) ArchivePoint(ctx context.Context, r *adminv1.ArchivePointReque
 	if err != nil {
 		return nil, err
 	}
-	keep, err := s.target.Archiver.Request(ctx, id, at, written, r.GetKeep().AsDuration(), caller(ctx))
+	keep, err := s.target.Archiver.Request(ctx, id, at, written, r.GetKeep().AsDuration(), caller(ctx), r.GetFull())
 	if err != nil {
 		return nil, err
 	}
-	return &adminv1.ArchivePointResponse{Point: at.String(), Keep: durationpb.New(keep), Requested: requested, Warnings: s.target.pointWarnings(ctx, id, at)}, nil
+	return &adminv1.ArchivePointResponse{Point: at.String(), Keep: durationpb.New(keep), Requested: requested, Full: r.GetFull(), Warnings: s.target.pointWarnings(ctx, id, at)}, nil
 }
 
 // archiveHealth returns the reasons that concern the whole archive. t may be nil.

@@ -96,7 +96,13 @@ func (s *siteKeys) VerifyRecoveryKey(ctx context.Context, r *adminv1.VerifyRecov
 		out.DecryptedShards = uint32(n)
 		return err
 	})
-	return out, err
+	if err != nil {
+		return nil, err
+	}
+	// A rotation is complete by now, so a problem with the archive is a part of the answer.
+	out.Archive, err = s.target.Archiver.VerifyKey(ctx)
+	out.ArchiveError, out.Warnings = errorText(err), s.target.Archiver.OldKeys(out.Fingerprint)
+	return out, nil
 }
 
 // RotateKeys starts a rotation. A certificate alone is not enough, or its thief could replace the
@@ -106,8 +112,9 @@ func (s *siteKeys) RotateKeys(ctx context.Context, r *adminv1.RotateKeysRequest)
 	if err != nil {
 		return nil, err
 	}
+	out := &adminv1.RotateKeysResponse{Warnings: s.target.Archiver.OldKeys(next.Fingerprint())}
 	if p, _ := admin.PeerFrom(ctx); r.GetLost() && p.Local {
-		return &adminv1.RotateKeysResponse{}, s.target.Keys.Rotate(ctx, nil, next)
+		return out, s.target.Keys.Rotate(ctx, nil, next)
 	}
 	if r.GetLost() || len(r.GetSiteKey()) == 0 {
 		return nil, &redoubt.Error{Op: "replace the recovery key", Err: fmt.Errorf("a certificate is not enough without the current recovery key: %w", redoubt.ErrDenied),
@@ -117,7 +124,7 @@ func (s *siteKeys) RotateKeys(ctx context.Context, r *adminv1.RotateKeysRequest)
 	if err != nil {
 		return nil, err
 	}
-	return &adminv1.RotateKeysResponse{}, s.target.Keys.Rotate(ctx, &siteKey, next)
+	return out, s.target.Keys.Rotate(ctx, &siteKey, next)
 }
 
 func recipientOf(k *adminv1.NewRecoveryKey) (r secret.Recipient, err error) {

@@ -56,6 +56,11 @@ func (s *Service) CreateGroup(ctx context.Context, r *adminv1.CreateGroupRequest
 
 // PutPolicy stores a policy.
 func (s *policies) PutPolicy(ctx context.Context, r *adminv1.PutPolicyRequest) (*adminv1.PutPolicyResponse, error) {
+	if p, err := policy.Parse([]byte(r.GetText())); err == nil && len(p.Archive().Tiers()) > 0 {
+		if err := s.target.Archiver.RequireUpgrade(ctx, "tiers in the archive"); err != nil {
+			return nil, err
+		}
+	}
 	p, changes, err := s.target.Policies.Put(ctx, r.GetText(), r.GetReplaces(), store.Order{By: caller(ctx), Shorten: r.GetShorten(), RefuseReductions: lacksApproval(ctx)})
 	if err != nil {
 		return nil, err
@@ -87,6 +92,10 @@ func (s *policies) lacks(p *policy.Policy) (out []string) {
 	if limit := s.target.Node.Catalog().LockSettings().Max; lock > limit {
 		out = append(out, fmt.Sprintf("%s is %s, but the site allows at most %s, so this policy locks nothing; shorten it, or raise the maximum with redoubt retention lock-settings",
 			policy.KeyRetentionLock, timeline.FormatSpan(lock), timeline.FormatSpan(limit)))
+	}
+	if a, keep := s.target.Archiver.Archive(), p.Archive().LongestKeep(); a != nil && keep > a.MaxKeep.AsDuration() {
+		out = append(out, fmt.Sprintf("the archive keeps points for at most %s, which is less than this policy asks; run redoubt archive setup again with --max-keep %s",
+			timeline.FormatSpan(a.MaxKeep.AsDuration()), timeline.FormatSpan(keep)))
 	}
 	for _, c := range p.Checks {
 		if !s.target.Checker.Has(c.Script) {

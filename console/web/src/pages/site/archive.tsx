@@ -13,6 +13,7 @@ function condition(group: GroupArchive): [Tone, label: string, detail?: string] 
   if (group.notSetUp) return ["warn", "No archive"];
   if (group.damage) return ["bad", "Damaged", group.damage];
   if (group.error) return [group.failing ? "bad" : "warn", "Failing", group.error];
+  if (group.abandoned) return ["warn", "Given up", group.abandonedError];
   if (group.late) return ["warn", "Late"];
   if (group.verifyError) return ["warn", "Not verified", group.verifyError];
   if (group.keepLimited) return ["warn", "Limited", "The site's longest lock is shorter than the schedule asks for."];
@@ -32,8 +33,9 @@ export function Archive() {
             {archive ? (
               <Facts
                 of={{
-                  Bucket: <span class="verbatim">{archive.url}</span>,
-                  "Longest lock": setting(seconds(archive.maxKeep)),
+                  [archive.folder ? "Folder" : "Bucket"]: <span class="verbatim">{archive.url}</span>,
+                  "Longest lock": archive.folder ? "None: a folder has no lock" : setting(seconds(archive.maxKeep)),
+                  "Storage class": archive.storageClass,
                   Stored: archive.collected && (
                     <>
                       {bytes(archive.storedBytes)} in {plural(archive.points, "point")}
