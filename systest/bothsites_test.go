@@ -158,6 +158,7 @@ func TestBothSitesLostRunbook(t *testing.T) {
 	server.MakeBucket(t, "vault", true)
 	m := spareMachine{t, t.TempDir(), server.URL + "/vault"}
 	image := m.archiveShop()
+	server.Rclone(t, "copy", "s3:vault/", m.dir+"/usb/copy")
 	server.HideAll(t, "vault")
 
 	for _, b := range readBlocks(t, "../docs/emergency/both-sites-lost.md") {
@@ -207,6 +208,17 @@ func TestBothSitesLostRunbook(t *testing.T) {
 	m.run(6, "redoubt archive points --key other.key", "wrong key", "fingerprint")
 	m.run(4, "redoubt archive restore shop --to restored"+key, "--force")
 	m.run(0, "redoubt archive restore shop --to restored --force --json"+key, fmt.Sprintf("%x", sha256.Sum256(image)))
+
+	m.run(3, "redoubt archive points --bucket ./usb"+key, m.dir+"/usb/copy")
+	m.run(0, "redoubt archive restore shop --to copied --bucket ./usb/copy"+key)
+	m.has("copied/data.img", image)
+	packs, _ := filepath.Glob(m.dir + "/usb/copy/*/packs")
+	m.must(os.RemoveAll(packs[0]))
+	const salvage = "redoubt archive restore shop --to salvaged --disk data" + key
+	m.run(7, salvage+" --bucket ./usb/copy", "--skip-damaged")
+	m.run(7, salvage+" --bucket ./usb/copy --skip-damaged", "lacks 16.0 MiB", "salvaged/data.img.missing")
+	m.run(0, salvage+" --force")
+	m.has("salvaged/data.img", image)
 
 	used := bytes.Repeat([]byte{0xff}, len(image)+4096)
 	m.write("device", used)

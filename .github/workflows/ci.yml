@@ -30,7 +30,7 @@ jobs:
         with:
           fetch-depth: 0 # the upgrade test and the API check build released commits
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - uses: mamba-org/setup-micromamba@v2 # the archive's tests install SeaweedFS with it
+      - uses: mamba-org/setup-micromamba@v2 # the archive's tests install SeaweedFS and MinIO with it
         with:
           init-shell: none
       - uses: actions/cache@v4

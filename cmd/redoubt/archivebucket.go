@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -50,10 +51,11 @@ func (b *bucketFlags) config() (c archive.Config, err error) {
 // bucketCommand is what the commands share that read an archive without a site.
 type bucketCommand struct {
 	*app
-	flags   bucketFlags
-	key, at string
-	bucket  *archive.Bucket
-	id      secret.Identity
+	flags    bucketFlags
+	key, at  string
+	retryFor string // empty if the command lacks the flag
+	bucket   *archive.Bucket
+	id       secret.Identity
 }
 
 // define adds the shared flags to c, and makes it call run with the bucket and the key.
@@ -83,6 +85,29 @@ func (b *bucketCommand) define(c *cobra.Command, run func(c *cobra.Command, args
 func (b *bucketCommand) atFlag(f *pflag.FlagSet) {
 	b.at = "latest"
 	timeFlag(f, &b.at, groupPoint, "at", `archived point to use: latest, latest-app, latest-clean, the newest one before a time such as "yesterday 14:00", EPOCH:LSN or bookmark:NAME`)
+}
+
+func (b *bucketCommand) retryFlag(f *pflag.FlagSet) {
+	f.StringVar(&b.retryFor, "retry-for", "1h", "`PERIOD` for which a failed download is repeated")
+}
+
+// outlastOutages applies --retry-for. It follows the first requests, so that a wrong URL fails early.
+func (b *bucketCommand) outlastOutages() error {
+	limit, err := optionalSpan(b.retryFor)
+	if limit == nil || err != nil {
+		return err
+	}
+	var mu sync.Mutex
+	var shown time.Time
+	b.bucket.RetryFor(limit.AsDuration(), func(err error) {
+		mu.Lock()
+		defer mu.Unlock()
+		if b.showsWaits() && time.Since(shown) > 30*time.Second {
+			shown = time.Now()
+			b.warn([]string{fmt.Sprintf("retrying for up to %s: %v", b.retryFor, err)})
+		}
+	})
+	return nil
 }
 
 // list returns the points of a group, or of all. With redoubt.ErrCorrupt, it returns those that are intact.
@@ -123,5 +148,5 @@ func (b *bucketCommand) choose(ctx context.Context, group string) (recovery.Poin
 		return p, &redoubt.Error{Op: "choose a point of", Object: group, Err: err, Hint: "give --at a position or time that is listed by redoubt archive points"}
 	}
 	b.warn(recovery.Warnings(points, spec, p))
-	return p, nil
+	return p, b.outlastOutages()
 }

@@ -21,6 +21,7 @@ ext2, ext3 and ext4 are built in. XFS, Btrfs, NTFS, FAT and LVM need root, and l
 		b, run := &bucketCommand{app: a}, child.RunE
 		child.Example = ""
 		b.atFlag(child.Flags())
+		b.retryFlag(child.Flags())
 		c.AddCommand(b.define(child, func(c *cobra.Command, args []string) error {
 			p, err := b.choose(c.Context(), args[0])
 			if err != nil {

@@ -24,9 +24,11 @@ import (
 const mib = 1 << 20
 
 // TestWithServer shares one server, which takes seconds to start.
-func TestWithServer(t *testing.T) {
-	server := s3test.Start(t)
+func TestWithServer(t *testing.T) { s3test.Each(t, testWithServer) }
+
+func testWithServer(t *testing.T, server *s3test.Server) {
 	for name, test := range map[string]func(*rig){
+		"copies": testCopies, "search": testSearch, "retention": testDefaultRetention, "lifecycle": testLifecycle, "options": testOptions, "outage": testOutage,
 		"history": testHistory, "scattered": testScatteredWrites, "dedup": testDeduplication, "huge": testHugeDisk,
 		"hidden": testHiddenObjectsAndFaults, "keys": testKeys, "resume": testResume, "verify": testVerify, "stall": testStall,
 		"collect": testCollect, "lost-parent": testLostParent, "renew": testRenewal, "probe": testProbe, "lax": testProbeOfLaxServers,

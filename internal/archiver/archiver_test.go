@@ -21,8 +21,9 @@ import (
 )
 
 // The subtests share one server, because it takes long to start.
-func TestArchiver(t *testing.T) {
-	server := s3test.Start(t)
+func TestArchiver(t *testing.T) { s3test.Each(t, testArchiver) }
+
+func testArchiver(t *testing.T, server *s3test.Server) {
 	server.MakeBucket(t, "locked", true)
 	server.MakeBucket(t, "unlocked", false)
 	for name, test := range map[string]func(*site){

@@ -10,7 +10,7 @@ import (
 // with the last changed byte. It returns the changed ranges, sorted and merged, because the file
 // cannot tell a zeroed range from an unchanged one. If it fails, no file is left.
 func WriteChanges(path string, replace bool, disk redoubt.DiskID, read func(apply func([]redoubt.Write) error) error) ([]redoubt.Extent, error) {
-	out, err := createOutput(path, replace)
+	out, err := createOutput(path, Options{Replace: replace})
 	if err != nil {
 		return nil, err
 	}

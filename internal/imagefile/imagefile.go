@@ -7,10 +7,12 @@
 package imagefile
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
 	"hash"
+	"io"
 	"io/fs"
 	"sync"
 	"sync/atomic"
@@ -28,6 +30,7 @@ type Options struct {
 	Sparse  bool // leave holes for zeros instead of reserving the whole size
 	Hash    bool // compute the SHA-256 of the whole image
 	Replace bool // replace an existing file
+	Resume  bool // keep the unfinished file after a failure, and write into it next time
 }
 
 // Result describes a finished image.
@@ -41,6 +44,8 @@ type Result struct {
 type File struct {
 	// Progress is called after each piece of data with its end, the bytes so far, and the image's size.
 	Progress func(at, data, size uint64)
+	// Earlier is what an interrupted run has left, or nil. Nothing in it is proven, and Data overwrites it.
+	Earlier io.ReaderAt
 
 	path      string
 	sparse    bool
@@ -57,6 +62,7 @@ type File struct {
 	wrote     sync.WaitGroup
 	failed    atomic.Pointer[error] // the first write error
 	hashedEnd uint64                // end of the range that was sent to the hasher
+	end       uint64                // of the last data
 	data      uint64
 	synced    uint64 // value of data when write-back was last started
 }
@@ -79,13 +85,15 @@ const (
 // zeros is hashed in place of holes.
 var zeros [1 << 20]byte
 
-// Write creates the image at path. fill must call Begin and then Data. If it fails, no file is left.
+// Write creates the image at path. fill must call Begin and then Data. If it fails, no file is left at path.
 func Write(path string, o Options, fill func(*File) error) (Result, error) {
 	im, err := create(path, o)
 	if err != nil {
 		return Result{}, err
 	}
-	err = fill(im)
+	if err = fill(im); err == nil && im.Earlier != nil {
+		err = im.clearUntil(im.head.Size)
+	}
 	if drained := im.drain(); err == nil {
 		err = drained
 	}
@@ -106,8 +114,8 @@ func writeError(path string, cause error, hint string) error {
 	return &redoubt.Error{Op: "export to", Object: path, Err: cause, Hint: hint}
 }
 
-func createOutput(path string, replace bool) (*vfs.Output, error) {
-	if err := vfs.CheckOutput(path, replace); errors.Is(err, redoubt.ErrExists) {
+func createOutput(path string, o Options) (*vfs.Output, error) {
+	if err := vfs.CheckOutput(path, o.Replace); errors.Is(err, redoubt.ErrExists) {
 		return nil, writeError(path, err, "choose another file name, or add --force to replace a regular file")
 	}
 	if old, err := blockdev.OpenImage(path, 0); err == nil {
@@ -115,7 +123,11 @@ func createOutput(path string, replace bool) (*vfs.Output, error) {
 	} else if errors.Is(err, redoubt.ErrState) { // its users would keep writing to a deleted file
 		return nil, writeError(path, err, "a disk image that is in use cannot be replaced; choose another file name")
 	}
-	f, err := vfs.CreateOutput(path, 0o600, replace)
+	open := vfs.CreateOutput
+	if o.Resume {
+		open = vfs.ResumeOutput
+	}
+	f, err := open(path, 0o600, o.Replace)
 	if err != nil {
 		return nil, writeError(path, err, "the file is created where this command runs; its directory must exist and be writable")
 	}
@@ -123,11 +135,15 @@ func createOutput(path string, replace bool) (*vfs.Output, error) {
 }
 
 func create(path string, o Options) (*File, error) {
-	f, err := createOutput(path, o.Replace)
+	f, err := createOutput(path, o)
 	if err != nil {
 		return nil, err
 	}
 	im := &File{path: path, sparse: o.Sparse, f: f, out: openWriter(f), Progress: func(uint64, uint64, uint64) {}}
+	if info, err := f.Stat(); err != nil || info.Size() > 0 {
+		im.Earlier = f
+		im.out.cached.Store(true) // direct writes must not be mixed with cached reads
+	}
 	im.free, im.writes = make(chan *block, maxBlocks), make(chan *block, maxBlocks)
 	if o.Hash {
 		im.sum, im.hashed, im.done = sha256.New(), make(chan hashPart, hashBehind), make(chan struct{})
@@ -256,6 +272,10 @@ func (im *File) Data(off uint64, b []byte) error {
 	if err := im.failure(); err != nil {
 		return err
 	}
+	if err := im.clearUntil(off); err != nil {
+		return err
+	}
+	im.end = off + uint64(len(b))
 	im.data += uint64(len(b))
 	for len(b) > 0 {
 		if im.block != nil && im.block.at != off/blockBytes*blockBytes {
@@ -274,6 +294,27 @@ func (im *File) Data(off uint64, b []byte) error {
 		_ = unix.SyncFileRange(int(im.f.Fd()), 0, 0, unix.SYNC_FILE_RANGE_WRITE)
 	}
 	im.Progress(off, im.data, im.head.Size)
+	return nil
+}
+
+// clearUntil zeroes what an earlier run has left between the last data and end. Holes stay holes.
+func (im *File) clearUntil(end uint64) error {
+	for off := int64(im.end); im.Earlier != nil && off < int64(end); off += int64(len(zeros)) {
+		data, err := im.f.Seek(off, unix.SEEK_DATA)
+		if err == nil {
+			off = data
+		}
+		if off >= int64(end) || errors.Is(err, unix.ENXIO) {
+			break
+		}
+		old := make([]byte, min(int64(len(zeros)), int64(end)-off))
+		if _, err = im.f.ReadAt(old, off); err == nil && !bytes.Equal(old, zeros[:len(old)]) {
+			_, err = im.f.WriteAt(zeros[:len(old)], off)
+		}
+		if err != nil {
+			return err
+		}
+	}
 	return nil
 }
 

@@ -2,6 +2,7 @@ package s3test
 
 import (
 	"io"
+	"os/exec"
 	"strings"
 	"testing"
 
@@ -53,4 +54,17 @@ func (s *Server) HideAll(t testing.TB, bucket string) int {
 		must(t, s.Client.RemoveObject(t.Context(), bucket, v.Key, minio.RemoveObjectOptions{}))
 	}
 	return len(hidden)
+}
+
+// Rclone runs rclone, to which this server is the remote "s3:".
+func (s *Server) Rclone(t testing.TB, args ...string) {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), program(t, "rclone", "rclone", "1.73.3"), args...)
+	cmd.Env = []string{"HOME=" + t.TempDir(), "AWS_EC2_METADATA_DISABLED=true"}
+	for key, value := range map[string]string{"TYPE": "s3", "PROVIDER": "Other", "ENDPOINT": s.URL, "REGION": Region, "ACCESS_KEY_ID": AccessKey, "SECRET_ACCESS_KEY": SecretKey} {
+		cmd.Env = append(cmd.Env, "RCLONE_CONFIG_S3_"+key+"="+value)
+	}
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("rclone %v: %v\n%s", args, err, out)
+	}
 }

@@ -1,8 +1,9 @@
-// Package s3test gives tests a real S3 server with Object Lock (SeaweedFS), and a proxy that
+// Package s3test gives tests a real S3 server with Object Lock (SeaweedFS or MinIO), and a proxy that
 // injects faults in front of it. Both listen only on loopback addresses.
 package s3test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -29,16 +30,33 @@ const (
 	SecretKey = "test-secret-key"
 )
 
+// Domain is the name under which the server accepts a bucket in the host name.
+const Domain = "s3.localhost"
+
 const startTimeout = 3 * time.Minute
 
-// A Server is a running SeaweedFS.
+// A Server is a running S3 server.
 type Server struct {
+	Kind   string        // seaweedfs or minio
 	URL    string        // http://HOST:PORT
 	Client *minio.Client // the administrator's client, which bypasses all proxies
 }
 
-// Start starts a server that stops when the test ends. It installs SeaweedFS if necessary.
+// Start starts a server that stops when the test ends, and installs it if necessary. The variable
+// REDOUBT_TEST_S3 chooses it: seaweedfs, the default, or minio.
 func Start(t testing.TB) *Server {
+	t.Helper()
+	return start(t, cmp.Or(os.Getenv("REDOUBT_TEST_S3"), "seaweedfs"))
+}
+
+// Each runs a subtest with each kind of server.
+func Each(t *testing.T, test func(*testing.T, *Server)) {
+	for _, kind := range []string{"seaweedfs", "minio"} {
+		t.Run(kind, func(t *testing.T) { test(t, start(t, kind)) })
+	}
+}
+
+func start(t testing.TB, kind string) *Server {
 	t.Helper()
 	dir, host := t.TempDir(), loopback.NewHost()
 	identities := fmt.Sprintf(`{"identities":[{"name":"test","credentials":[{"accessKey":%q,"secretKey":%q}],"actions":["Admin"]}]}`, AccessKey, SecretKey)
@@ -47,7 +65,7 @@ func Start(t testing.TB) *Server {
 	args := []string{
 		"server", "-dir=.", "-ip=" + host, "-ip.bind=" + host, "-master.telemetry=false",
 		"-master.peers=none", "-master.volumeSizeLimitMB=1024", "-volume.max=1000", "-volume.minFreeSpace=64MiB",
-		"-s3", "-s3.config=s3.json", "-s3.port.iceberg=0", "-filer.localSocket=filer.sock", "-s3.localSocket=s3.sock",
+		"-s3", "-s3.domainName=" + Domain, "-s3.config=s3.json", "-s3.port.iceberg=0", "-filer.localSocket=filer.sock", "-s3.localSocket=s3.sock",
 	}
 	// SeaweedFS also listens on 127.0.0.1, so an address of its own does not prevent conflicts.
 	var ports []int
@@ -62,9 +80,19 @@ func Start(t testing.TB) *Server {
 	}
 	log, err := os.Create(filepath.Join(dir, "log"))
 	must(t, err)
-	cmd := exec.Command(program(t), args...)
+	addr := net.JoinHostPort(host, strconv.Itoa(ports[0]))
+	var cmd *exec.Cmd
+	switch kind {
+	case "seaweedfs":
+		cmd = exec.Command(program(t, "weed", "seaweedfs", "4.18"), args...)
+	case "minio":
+		cmd = exec.Command(program(t, "minio", "minio-server", "2025.01.20.14.49.07"), "server", "data", "--address", addr)
+		cmd.Env = []string{"MINIO_ROOT_USER=" + AccessKey, "MINIO_ROOT_PASSWORD=" + SecretKey, "MINIO_DOMAIN=" + Domain, "MINIO_UPDATE=off", "MINIO_BROWSER=off"}
+	default:
+		t.Fatalf("unknown S3 server %q", kind)
+	}
 	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, log, log
-	cmd.Env = []string{"HOME=" + dir, "TMPDIR=" + dir}
+	cmd.Env = append(cmd.Env, "HOME="+dir, "TMPDIR="+dir)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	must(t, cmd.Start())
 	must(t, log.Close())
@@ -79,15 +107,14 @@ func Start(t testing.TB) *Server {
 		removeSockets(ports)
 	})
 
-	addr := net.JoinHostPort(host, strconv.Itoa(ports[0]))
-	s := &Server{URL: "http://" + addr}
+	s := &Server{Kind: kind, URL: "http://" + addr}
 	s.Client, err = minio.New(addr, &minio.Options{Region: Region, Creds: credentials.NewStaticV4(AccessKey, SecretKey, ""), MaxRetries: 1})
 	must(t, err)
 	ctx, cancel := context.WithTimeout(running, startTimeout)
 	defer cancel()
 	if err := s.awaitWrites(ctx); err != nil {
 		text, _ := os.ReadFile(log.Name())
-		t.Fatalf("SeaweedFS did not start: %v\n%s", err, text)
+		t.Fatalf("%s did not start: %v\n%s", kind, err, text)
 	}
 	return s
 }
@@ -102,7 +129,7 @@ func removeSockets(ports []int) {
 	}
 }
 
-// awaitWrites returns when the server stores objects promptly. It accepts its first object at once,
+// awaitWrites returns when the server stores objects promptly. SeaweedFS accepts its first object at once,
 // but holds the second one back until it has run for 15 seconds.
 func (s *Server) awaitWrites(ctx context.Context) (err error) {
 	const bucket = "s3test-ready"

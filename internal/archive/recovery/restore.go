@@ -21,21 +21,31 @@ import (
 
 // Options says where a point is restored.
 type Options struct {
-	Dir      string            // receives DISK.img, and a VM's definition in the directory "machine"
-	Disks    []string          // the disks to restore; empty means all
-	Devices  map[string]string // by disk, the block devices to overwrite instead of writing an image
-	Hash     bool              // compute the SHA-256 of each image, and read back what was written
-	Replace  bool              // replace existing files, and overwrite the devices
-	Progress func(at, data, size uint64)
+	Dir         string            // receives DISK.img, and a VM's definition in the directory "machine"
+	Disks       []string          // the disks to restore; empty means all
+	Devices     map[string]string // by disk, the block devices to overwrite instead of writing an image
+	Hash        bool              // compute the SHA-256 of each image, and read back what was written
+	Replace     bool              // replace existing files, and overwrite the devices
+	SkipDamaged bool              // write zeros where the archive is damaged, instead of failing
+	// Progress receives estimates of the bytes of data that were restored, and of all. It may be nil.
+	Progress func(done, total uint64)
 }
 
 // A RestoredDisk is an image file or a device that was written.
 type RestoredDisk struct {
-	Disk      string `json:"disk"`
-	File      string `json:"file"`
-	Size      uint64 `json:"size"`
-	DataBytes uint64 `json:"data_bytes"`
-	SHA256    string `json:"sha256,omitempty"`
+	Disk        string  `json:"disk"`
+	File        string  `json:"file"`
+	Size        uint64  `json:"size"`
+	DataBytes   uint64  `json:"data_bytes"`
+	SHA256      string  `json:"sha256,omitempty"`
+	Missing     []Range `json:"missing,omitempty"`      // skipped as damaged, and filled with zeros
+	MissingList string  `json:"missing_list,omitempty"` // the file that lists them
+}
+
+// A Range is a part of a disk, in bytes.
+type Range struct {
+	Off uint64 `json:"offset"`
+	Len uint64 `json:"length"`
 }
 
 // Restored is the result of Restore.
@@ -45,8 +55,22 @@ type Restored struct {
 	Warnings []string       `json:"warnings,omitempty"`
 }
 
-// Restore writes the disks of a point. It checks all destinations before it downloads anything.
-func Restore(ctx context.Context, r *archive.Reader, o Options) (out Restored, err error) {
+// unfinishedFile is in the directory from the start of a restore until nothing is missing.
+const unfinishedFile = "redoubt-restore-unfinished"
+
+// A restore is one run of Restore.
+type restore struct {
+	Options
+	reader      *archive.Reader
+	resumed     bool
+	done, total uint64 // regions with data
+}
+
+// Restore writes the disks of a point. It checks all destinations before it downloads anything. After
+// an unfinished run, it reuses the blocks at the destination that match the point's hashes.
+func Restore(ctx context.Context, r *archive.Reader, options Options) (out Restored, err error) {
+	unfinished := filepath.Join(options.Dir, unfinishedFile)
+	o := &restore{Options: options, reader: r, resumed: isFile(unfinished)}
 	disks, err := o.selectDisks(r.Disks())
 	if err != nil {
 		return out, err
@@ -71,26 +95,50 @@ func Restore(ctx context.Context, r *archive.Reader, o Options) (out Restored, e
 	if err := vfs.MakeDir(vfs.OS, o.Dir, 1); err != nil {
 		return out, err
 	}
+	if err := vfs.WriteOutput(unfinished, nil, 0o600, true); err != nil {
+		return out, err
+	}
+	if err := o.measure(ctx, disks); err != nil {
+		return out, err
+	}
+	definition, complete := "", true
 	for _, d := range disks {
 		done := RestoredDisk{Disk: d.Name, File: o.imagePath(d), Size: d.Size}
-		if device := devices[d.Name]; device != nil {
+		switch device := devices[d.Name]; {
+		case device != nil:
 			done.File = device.Path()
-			err = o.writeDevice(ctx, r, d, device, &done)
-		} else if err = o.writeImage(ctx, r, d, &done); err == nil && d.Name == vm.DefinitionDisk {
-			// The disks are worth having even if the definition is unusable.
-			if err := o.unpackMachine(done.File); err != nil {
-				out.Warnings = append(out.Warnings, "cannot restore the definition of the VM: "+err.Error())
-			} else {
-				out.Machine = o.machineDir()
-			}
+			err = o.writeDevice(ctx, d, device, &done)
+		case o.isFinished(d):
+			err = o.compareImage(ctx, d, &done)
+		default:
+			err = o.writeImage(ctx, d, &done)
+		}
+		if err == nil && done.Missing == nil {
+			err = removeIfPresent(o.missingPath(d))
 		}
 		if err != nil {
 			return out, err
 		}
-		out.Disks = append(out.Disks, done)
+		if d.Name == vm.DefinitionDisk && devices[d.Name] == nil {
+			definition = done.File
+		}
+		out.Disks, complete = append(out.Disks, done), complete && done.Missing == nil
 	}
-	return out, nil
+	if definition != "" {
+		// The disks are worth having even if the definition is unusable.
+		if err := o.unpackMachine(definition); err != nil {
+			out.Warnings = append(out.Warnings, "cannot restore the definition of the VM: "+err.Error())
+		} else {
+			out.Machine = o.machineDir()
+		}
+	}
+	if complete {
+		err = removeIfPresent(unfinished)
+	}
+	return out, err
 }
+
+func (o Options) missingPath(d redoubt.Disk) string { return o.imagePath(d) + ".missing" }
 
 func (o Options) imagePath(d redoubt.Disk) string { return filepath.Join(o.Dir, d.Name+".img") }
 
@@ -115,31 +163,34 @@ func (o Options) selectDisks(all []redoubt.Disk) (disks []redoubt.Disk, _ error)
 	return disks, nil
 }
 
-func (o Options) checkFiles(d redoubt.Disk) error {
+func (o *restore) checkFiles(d redoubt.Disk) error {
 	path := o.imagePath(d)
-	err := vfs.CheckOutput(path, o.Replace)
+	err := vfs.CheckOutput(path, o.Replace || o.isFinished(d))
 	if _, statErr := os.Lstat(o.machineDir()); d.Name == vm.DefinitionDisk && statErr == nil && !o.Replace {
 		path, err = o.machineDir(), redoubt.ErrExists
 	}
 	if errors.Is(err, redoubt.ErrExists) {
-		return &redoubt.Error{Op: "restore to", Object: path, Err: err, Hint: "choose another directory, restore only the missing disks with --disk, or add --force to replace regular files"}
+		return existsError(path, err)
 	}
 	return nil // writing reports other problems
 }
 
-func (o Options) writeImage(ctx context.Context, r *archive.Reader, d redoubt.Disk, done *RestoredDisk) error {
+func existsError(path string, err error) error {
+	return &redoubt.Error{Op: "restore to", Object: path, Err: err, Hint: "choose another directory, restore only the missing disks with --disk, or add --force to replace regular files"}
+}
+
+func (o *restore) writeImage(ctx context.Context, d redoubt.Disk, done *RestoredDisk) error {
 	sum := newContentSum(o.Hash)
-	image, err := imagefile.Write(done.File, imagefile.Options{Sparse: true, Hash: o.Hash, Replace: o.Replace}, func(im *imagefile.File) error {
-		im.Progress = o.Progress
+	image, err := imagefile.Write(done.File, imagefile.Options{Sparse: true, Hash: o.Hash, Replace: o.Replace, Resume: true}, func(im *imagefile.File) error {
 		if err := im.Begin(&adminv1.PointHeader{Size: d.Size}); err != nil {
 			return err
 		}
-		return r.EachData(ctx, d.ID, func(off uint64, data []byte) error {
+		return o.eachData(ctx, d, done, im.Earlier, func(off uint64, data []byte) error {
 			sum.add(off, data)
 			return im.Data(off, data)
 		})
 	})
-	if done.DataBytes, done.SHA256 = image.DataBytes, image.SHA256; err != nil {
+	if done.SHA256 = image.SHA256; err != nil {
 		return err
 	}
 	if err = sum.check(ctx, done.File, d.Size); errors.Is(err, redoubt.ErrCorrupt) {
@@ -161,16 +212,15 @@ func openDevice(path string, d redoubt.Disk, overwrite bool) (*blockdev.Image, e
 	return device, err
 }
 
-func (o Options) writeDevice(ctx context.Context, r *archive.Reader, d redoubt.Disk, device *blockdev.Image, done *RestoredDisk) error {
+func (o *restore) writeDevice(ctx context.Context, d redoubt.Disk, device *blockdev.Image, done *RestoredDisk) error {
 	var end uint64
 	sum := newContentSum(o.Hash)
 	zeroUntil := func(off uint64) error { return device.Zero(redoubt.Extent{Off: end, Len: off - end}, true) }
-	err := r.EachData(ctx, d.ID, func(off uint64, data []byte) error {
+	err := o.eachData(ctx, d, done, nil, func(off uint64, data []byte) error {
 		if err := zeroUntil(off); err != nil {
 			return err
 		}
-		end, done.DataBytes = off+uint64(len(data)), done.DataBytes+uint64(len(data))
-		o.Progress(end, done.DataBytes, d.Size)
+		end = off + uint64(len(data))
 		sum.add(off, data)
 		return device.WriteAt(data, off)
 	})

@@ -26,6 +26,7 @@ type Output struct {
 	path    string
 	replace bool
 	temp    string // its present name, if it has a temporary one
+	keep    bool   // Close leaves the temporary file
 }
 
 // CheckOutput returns redoubt.ErrExists if CreateOutput would refuse the path: something is there,
@@ -70,6 +71,43 @@ func CreateOutput(path string, perm fs.FileMode, replace bool) (*Output, error) 
 		o.File.Close()
 	}
 	return o, o.createNamed(perm)
+}
+
+// ResumeOutput is like CreateOutput, but the unfinished file is path.redoubt-partial, which survives
+// Close and a crash. It may hold anything that an earlier run has left.
+func ResumeOutput(path string, perm fs.FileMode, replace bool) (_ *Output, err error) {
+	o := &Output{path: path, replace: replace, temp: path + ".redoubt-partial", keep: true}
+	if err := CheckOutput(path, replace); err != nil {
+		return nil, err
+	}
+	const flags = os.O_RDWR | unix.O_NOFOLLOW
+	o.File, err = os.OpenFile(o.temp, flags|os.O_CREATE|os.O_EXCL, perm)
+	existed := errors.Is(err, fs.ErrExist)
+	if existed {
+		o.File, err = os.OpenFile(o.temp, flags, 0)
+	}
+	switch {
+	case err != nil:
+		return nil, err
+	case errors.Is(unix.Flock(int(o.Fd()), unix.LOCK_EX|unix.LOCK_NB), unix.EWOULDBLOCK):
+		err = fmt.Errorf("another command is writing %s: %w", o.temp, redoubt.ErrState)
+	case existed && !o.isOwn():
+		err = fmt.Errorf("%s, which is not this user's own file, %w", o.temp, redoubt.ErrExists)
+	default:
+		return o, nil
+	}
+	return nil, errors.Join(err, o.Close())
+}
+
+// isOwn reports whether the temporary file is a regular one that nobody else can have put there. The
+// folder's owner counts as this user, because a share may map root to another user.
+func (o *Output) isOwn() bool {
+	var file, named, dir unix.Stat_t
+	if errors.Join(unix.Fstat(int(o.Fd()), &file), unix.Lstat(o.temp, &named), unix.Stat(o.dir(), &dir)) != nil {
+		return false
+	}
+	plain := file.Mode&unix.S_IFMT == unix.S_IFREG && file.Nlink == 1 && file.Ino == named.Ino
+	return plain && (int(file.Uid) == os.Geteuid() || file.Uid == dir.Uid)
 }
 
 // dir returns the folder as it was written: cleaning "link/../" would name another one.
@@ -147,7 +185,7 @@ func (o *Output) rename() error {
 // Close closes the file, and discards it unless it was committed.
 func (o *Output) Close() error {
 	err := o.File.Close()
-	if o.temp != "" {
+	if o.temp != "" && !o.keep {
 		err = errors.Join(err, os.Remove(o.temp))
 		o.temp = ""
 	}
