@@ -51,6 +51,9 @@ func testCopies(r *rig) {
 		r.server.Rclone(r, "copy", from, "s3:"+name+"/other")
 		r.expectAt(r.proxy.URL+"/"+name+"/other", d)
 	}
+	r.refuse(s3test.Unsupported, func(q *http.Request) bool { return q.URL.Query().Has("versions") || q.URL.Query().Has("versionId") })
+	r.expectAt(r.proxy.URL+"/copy-plain/other", d)
+	r.proxy.Inject(nil)
 	dir := r.TempDir()
 	r.server.Rclone(r, "copy", from, dir)
 	r.expectAt(dir, d)

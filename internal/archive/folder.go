@@ -54,7 +54,7 @@ func inFolder[T any](ctx context.Context, f *folder, op string, run func(*os.Roo
 	done, id := make(chan error, 1), f.id
 	go func() {
 		done <- f.do(ctx, op, "", func() error {
-			root, err := os.OpenRoot(f.url)
+			root, err := os.OpenRoot(f.url + "/") // the slash prevents opening anything but a directory
 			if err == nil {
 				defer func() { _ = root.Close() }() // nothing is buffered
 				if id != "" {
@@ -63,7 +63,7 @@ func inFolder[T any](ctx context.Context, f *folder, op string, run func(*os.Roo
 			}
 			if err == nil {
 				result, err = run(root)
-			} else if errors.Is(err, fs.ErrNotExist) {
+			} else if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
 				err = errNotMounted
 			}
 			return f.explainFile(op, err)
@@ -95,7 +95,7 @@ func (f *folder) explainFile(op string, err error) error {
 	case vfs.IsNoSpace(err):
 		condition, hint = ErrFull, fullHint
 	case errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.EROFS):
-		condition, hint = redoubt.ErrDenied, `the folder must belong to the daemon's user, with the same user ID on every node, and needs a ReadWritePaths line in "systemctl edit redoubtd"`
+		condition, hint = redoubt.ErrDenied, `check the folder's owner; on nodes, it must be the daemon's user, with the same user ID everywhere, and the folder needs a ReadWritePaths line in "systemctl edit redoubtd"`
 	case errors.Is(err, redoubt.ErrFailed):
 		condition = redoubt.ErrFailed
 	}

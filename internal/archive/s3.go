@@ -79,12 +79,19 @@ func unknownVersion(err error) error {
 
 // list calls fn for all versions and delete markers under a prefix, by name and then newest first.
 func (b *s3Bucket) list(ctx context.Context, prefix string, fn func(listed) error) error {
+	return b.listObjects(ctx, prefix, true, fn)
+}
+
+func (b *s3Bucket) listObjects(ctx context.Context, prefix string, versions bool, fn func(listed) error) error {
 	const op, permission = "list", "s3:ListBucketVersions"
 	var failed error
 	err := b.do(ctx, op, permission, func() error {
 		started := false
-		for v := range b.s3.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: b.prefix + prefix, Recursive: true, WithVersions: true, MaxKeys: listPage}) {
+		for v := range b.s3.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: b.prefix + prefix, Recursive: true, WithVersions: versions, MaxKeys: listPage}) {
 			switch {
+			case versions && !started && minio.ToErrorResponse(v.Err).StatusCode == http.StatusNotImplemented:
+				failed = b.listObjects(ctx, prefix, false, fn) // a server without versions can still hold a copy
+				return nil
 			case v.Err != nil && !started:
 				return v.Err
 			case v.Err != nil: // the transport has already repeated the request

@@ -31,6 +31,7 @@ const (
 	LoseResponse               // forward, and reset the connection after the server has acted
 	Corrupt                    // forward, and flip one bit in the middle of the response's body
 	Hang                       // neither forward nor answer until the client gives up
+	Unsupported                // answer 501 NotImplemented without forwarding
 )
 
 // Transient lists the faults that a client must overcome by retrying at once.
@@ -131,6 +132,8 @@ func (p *Proxy) serve(w http.ResponseWriter, r *http.Request) {
 		refuse(w, http.StatusInternalServerError, "InternalError")
 	case Denied:
 		refuse(w, http.StatusForbidden, "AccessDenied")
+	case Unsupported:
+		refuse(w, http.StatusNotImplemented, "NotImplemented")
 	case Reset:
 		reset(w)
 	case Hang:
