@@ -102,6 +102,7 @@ var importTable = []importRule{
 	{"internal/archiver", with(libraries, "admin", "timeline", "cluster/catalog", "policy", "internal/archive", "internal/suspicion", "internal/events")},
 	{"internal/doctor", with(libraries, "admin", "source", "internal/keyring", "internal/config", "internal/daemon/groups", "internal/relay/tunnel", "internal/vm/libvirt")},
 	{"internal/support", with(libraries, "admin", "internal/config")},
+	{"internal/sitesettings", with(libraries, "admin", "timeline", "cluster/catalog", "plan", "policy", "policy/store", "internal/alert", "internal/archive", "internal/requests")},
 	{"internal/rates", with(libraries, "admin")},
 	{"internal/imagefile", with(libraries, "admin/v1", "blockdev")},
 	{"internal/archive", with(libraries, "target/cache")},

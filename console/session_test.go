@@ -163,6 +163,7 @@ func TestOnePersonCannotCrowdOthersOut(t *testing.T) {
 	v := b.signedIn(alice)
 	for range 2 * maxPerName {
 		b.invite(Person{"bob", pki.RoleViewer})
+		b.invite(Person{alice.Name, pki.RoleViewer})
 	}
 	if n := b.server.Load().SignOut("bob"); n != maxPerName {
 		t.Errorf("bob had %d links", n)

@@ -597,10 +597,11 @@ type GetStatusResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          *NodeInfo              `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
 	Groups        []*Group               `protobuf:"bytes,2,rep,name=groups,proto3" json:"groups,omitempty"`
-	Cluster       []*ClusterNode         `protobuf:"bytes,3,rep,name=cluster,proto3" json:"cluster,omitempty"`        // empty at a node without the role target
-	Healing       *Healing               `protobuf:"bytes,20,opt,name=healing,proto3" json:"healing,omitempty"`       // of this node's store; unset at a node without the role target
-	Operations    []*Operation           `protobuf:"bytes,21,rep,name=operations,proto3" json:"operations,omitempty"` // under way, on the group if one is named; empty at a node without the role target
-	Relays        []*Relay               `protobuf:"bytes,22,rep,name=relays,proto3" json:"relays,omitempty"`         // this node if it is one, and those that report to it
+	Cluster       []*ClusterNode         `protobuf:"bytes,3,rep,name=cluster,proto3" json:"cluster,omitempty"`              // empty at a node without the role target
+	Healing       *Healing               `protobuf:"bytes,20,opt,name=healing,proto3" json:"healing,omitempty"`             // of this node's store; unset at a node without the role target
+	Operations    []*Operation           `protobuf:"bytes,21,rep,name=operations,proto3" json:"operations,omitempty"`       // under way, on the group if one is named; empty at a node without the role target
+	Relays        []*Relay               `protobuf:"bytes,22,rep,name=relays,proto3" json:"relays,omitempty"`               // this node if it is one, and those that report to it
+	SiteId        string                 `protobuf:"bytes,23,opt,name=site_id,json=siteId,proto3" json:"site_id,omitempty"` // changes when the site is rebuilt; empty at a node without the role target
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -675,6 +676,13 @@ func (x *GetStatusResponse) GetRelays() []*Relay {
 		return x.Relays
 	}
 	return nil
+}
+
+func (x *GetStatusResponse) GetSiteId() string {
+	if x != nil {
+		return x.SiteId
+	}
+	return ""
 }
 
 type WatchSiteRequest struct {
@@ -8846,7 +8854,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\bunfrozen\x18\x10 \x01(\bR\bunfrozen\x12'\n" +
 	"\x0funknown_clients\x18\x11 \x01(\rR\x0eunknownClients\"(\n" +
 	"\x10GetStatusRequest\x12\x14\n" +
-	"\x05group\x18\x01 \x01(\tR\x05group\"\xd0\x02\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\"\xe9\x02\n" +
 	"\x11GetStatusResponse\x12.\n" +
 	"\x04node\x18\x01 \x01(\v2\x1a.redoubt.admin.v1.NodeInfoR\x04node\x12/\n" +
 	"\x06groups\x18\x02 \x03(\v2\x17.redoubt.admin.v1.GroupR\x06groups\x127\n" +
@@ -8855,7 +8863,8 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"operations\x18\x15 \x03(\v2\x1b.redoubt.admin.v1.OperationR\n" +
 	"operations\x12/\n" +
-	"\x06relays\x18\x16 \x03(\v2\x17.redoubt.admin.v1.RelayR\x06relays\"\x12\n" +
+	"\x06relays\x18\x16 \x03(\v2\x17.redoubt.admin.v1.RelayR\x06relays\x12\x17\n" +
+	"\asite_id\x18\x17 \x01(\tR\x06siteId\"\x12\n" +
 	"\x10WatchSiteRequest\"\xec\x01\n" +
 	"\x11WatchSiteResponse\x12,\n" +
 	"\x03now\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x03now\x127\n" +

@@ -2,6 +2,7 @@ package archiver
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"log/slog"
 	"net"
@@ -50,7 +51,7 @@ type View interface {
 	Close() error
 }
 
-// Options of an Archiver. All are required.
+// Options of an Archiver. All but SiteSettings are required.
 type Options struct {
 	Cluster Cluster
 	Keys    Keys
@@ -64,6 +65,9 @@ type Options struct {
 	Record    func(events.Event)
 	Logger    *slog.Logger
 	Now       func() time.Time
+
+	// SiteSettings returns the site's settings as they are to be archived. It is called in every round.
+	SiteSettings func() (json.RawMessage, error)
 }
 
 // An Archiver is one node's part in the archive. Its methods may be called concurrently.

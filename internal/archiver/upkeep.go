@@ -20,6 +20,8 @@ var upkeepTable = document.Versioned[upkeep]("archive-upkeep")
 
 // upkeep is the state of the leader's work on the bucket.
 type upkeep struct {
+	SiteSettings string `json:"site_settings,omitempty"` // the digest of those that were last stored
+
 	Archive   string    `json:"archive"`            // settings.ID
 	Recovery  string    `json:"recovery"`           // the fingerprint of the last recovery key for which the archive's key was stored
 	Collected time.Time `json:"collected,omitzero"` // when the daily work last succeeded
@@ -51,8 +53,8 @@ func editUpkeep(c *catalog.Catalog, archiveID string, change func(*upkeep)) ([]c
 	})
 }
 
-// upkeepDue reports whether a day has passed, or the recovery key has been rotated.
-func (a *Archiver) upkeepDue(s *settings) bool {
+// dailyWorkDue reports whether a day has passed, or the recovery key has been rotated.
+func (a *Archiver) dailyWorkDue(s *settings) bool {
 	u, err := a.readUpkeep(s)
 	if now := a.o.Now(); err != nil || u.Failure.waits(now, s) {
 		return false
@@ -63,8 +65,13 @@ func (a *Archiver) upkeepDue(s *settings) bool {
 	return err == nil && recipient.Fingerprint() != u.Recovery
 }
 
-// upkeep stores the key, tests Object Lock, deletes expired data, and forgets deleted groups.
+// upkeep stores the site's settings. When that fails or the daily work is due, it also
+// stores the key, tests Object Lock, deletes expired data, and forgets deleted groups.
 func (a *Archiver) upkeep(ctx context.Context, c *connection) error {
+	unstored := a.storeSiteSettings(ctx, c)
+	if unstored == nil && !a.dailyWorkDue(&c.settings) {
+		return nil
+	}
 	var collected archive.Collected
 	recipient, failed := a.o.Keys.Recovery()
 	if failed == nil {
@@ -83,6 +90,9 @@ func (a *Archiver) upkeep(ctx context.Context, c *connection) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
 	defer cancel()
+	if failed == nil {
+		failed = unstored
+	}
 	var failures int
 	err := a.o.Cluster.Amend(ctx, func(cat *catalog.Catalog) ([]catalog.Document, error) {
 		if s, err := settingsTable.Value(cat, single); err != nil || s.ID != c.ID {

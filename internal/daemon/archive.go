@@ -7,6 +7,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/archiver"
 	"github.com/redoubt-dr/redoubt/internal/events"
+	"github.com/redoubt-dr/redoubt/internal/sitesettings"
 	"github.com/redoubt-dr/redoubt/target"
 )
 
@@ -21,5 +22,6 @@ func (t *targetRole) newArchiver(n *node) *archiver.Archiver {
 			return target.DamageWarning(t.node.Catalog(), id, p) != ""
 		},
 		Dial: n.machine.Dial, Record: func(e events.Event) { n.events.Record(e) }, Logger: n.log, Now: time.Now,
+		SiteSettings: (&sitesettings.Reader{Catalog: t.node.Catalog, Policies: t.policies, Recovery: t.keys.Recovery}).Read,
 	})
 }

@@ -38,7 +38,7 @@ var commandsLeftOut = map[string][]string{
 	"needs megabytes of encrypted writes":   {"suspicion dismiss", "suspicion resolve"},
 	"is done when the site is created":      {"key init"},
 	"needs the certificates of people":      {"approve"},
-	"needs an S3 server and a site":         {"archive setup", "archive now", "archive remove"},
+	"needs an S3 server and a site":         {"archive setup", "archive now", "archive remove", "archive restore-settings"},
 	"needs a syslog server":                 {"events forward"},
 	"needs libvirt":                         {"vm hook", "vm map", "vm protect", "vm release", "vm start"},
 	"needs a script or libvirt":             {"check run"},

@@ -382,7 +382,7 @@ var tiers = []*group{
 	// The archive of real daemons, in a real S3 server.
 	{
 		tier:  platform,
-		tests: map[string]string{"systest": `TestArchiveOutlivesBothSites`},
+		tests: map[string]string{"systest": `TestARebuiltSiteGetsItsSettingsBack TestArchiveOutlivesBothSites`},
 		code: []string{
 			"internal/archive", "internal/s3test/", "internal/daemon/archive.go", "internal/daemon/service/archive",
 			"policy/archive.go", "cmd/redoubt/archive", "systest/archive",

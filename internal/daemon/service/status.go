@@ -50,6 +50,7 @@ func (s *status) describe(r *adminv1.GetStatusRequest, addReverse func([]*adminv
 	out.Groups = slices.Concat(s.primary.groups(want), s.secondary.groups(want))
 	if t := s.secondary.target; t != nil {
 		out.Cluster, out.Healing = s.secondary.clusterNodes(), healing(t.Store)
+		out.SiteId = t.Node.Catalog().Cluster()
 		out.Operations = s.secondary.operations(catalog.OperationFilter{Group: want, UnderWay: true})
 	}
 	out.Node.Health, out.Node.Certificates = s.health.siteHealth(out.Cluster), s.health.certificates()
