@@ -138,6 +138,7 @@ func (w *Watcher) due() (due []catalog.Group) {
 	tracks := make(map[redoubt.GroupID]*track, len(w.tracks))
 	for _, g := range w.catalog.Groups() {
 		if g.Owner != w.o.Node.ID() || g.Baseline == 0 {
+			delete(w.wasOff, g.UUID)
 			continue
 		}
 		if exempt(&g) {
@@ -272,12 +273,12 @@ func (w *Watcher) advance(ctx context.Context, g *catalog.Group, t *track, sampl
 
 // begin moves a track that has nothing to compare with to the oldest point that is of use.
 func (w *Watcher) begin(g *catalog.Group, past *timeline.Timeline, t *track, newest redoubt.Position) {
-	from, p := max(t.Examined.LSN, g.Baseline), newest
+	from, p := max(t.Examined.LSN, g.Baseline), pointFrom(g, past, max(t.Examined.LSN+1, g.Baseline), newest)
 	// A group that is older than detection would pile up the evidence of its whole history.
-	first, _ := w.catalog.FindSegment(g.ID, g.Lineage[0].Epoch, g.Baseline)
+	first, _ := w.catalog.FindSegment(g.ID, p.Epoch, p.LSN)
 	predates := t.Examined.IsZero() && w.o.Now().Sub(time.Unix(0, first.LastTime)) > timeline.Day
-	if !w.wasOff[g.UUID] && !predates {
-		p = pointFrom(g, past, max(t.Examined.LSN+1, g.Baseline), newest)
+	if w.wasOff[g.UUID] || predates {
+		p = newest
 	}
 	if t.urgent = true; p.LSN > from {
 		t.skip(from+1, p, w.o.Now())
