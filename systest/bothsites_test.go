@@ -203,7 +203,7 @@ func TestBothSitesLostRunbook(t *testing.T) {
 	m.has("old/march.csv", []byte("old orders"))
 	m.run(3, "redoubt archive files get shop /data/absent"+key, "redoubt archive files ls shop")
 	m.run(3, "redoubt archive restore shop --to early --at 1:99"+key, "no archived point matches")
-	m.run(2, "redoubt archive restore shop --to clean --at latest-clean"+key, "not archived")
+	m.run(0, "redoubt archive restore shop --to clean --at latest-clean"+key, "1:101")
 	m.run(0, "redoubt archive verify --all --json"+key, `"1:100"`, `"1:101"`)
 	m.run(6, "redoubt archive points --key other.key", "wrong key", "fingerprint")
 	m.run(4, "redoubt archive restore shop --to restored"+key, "--force")
