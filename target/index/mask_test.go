@@ -55,6 +55,9 @@ func TestChecksumsOfWritesAreMasked(t *testing.T) {
 		prefix, err := x.Prefix(t.Context(), []Span{{Series: s, Full: segments}})
 		must(err)
 		pieces, err := prefix.Lookup(t.Context(), 1, redoubt.Extent{Len: segments * writes * 512})
+		if err == nil && len(pieces) != segments*writes {
+			t.Fatalf("the lookup found %d writes", len(pieces))
+		}
 		for _, p := range pieces {
 			if p.Ref.CRC != crc {
 				t.Fatalf("with the keys %v, %v has the checksum %x", keys, p.Extent, p.Ref.CRC)
