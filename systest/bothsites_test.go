@@ -209,7 +209,7 @@ func TestBothSitesLostRunbook(t *testing.T) {
 	m.run(4, "redoubt archive restore shop --to restored"+key, "--force")
 	m.run(0, "redoubt archive restore shop --to restored --force --json"+key, fmt.Sprintf("%x", sha256.Sum256(image)))
 
-	m.run(3, "redoubt archive points --bucket ./usb"+key, m.dir+"/usb/copy")
+	m.run(3, "redoubt archive points --bucket ./usb"+key, "there is no archive")
 	m.run(0, "redoubt archive restore shop --to copied --bucket ./usb/copy"+key)
 	m.has("copied/data.img", image)
 	packs, _ := filepath.Glob(m.dir + "/usb/copy/*/packs")

@@ -39,7 +39,6 @@ type backend interface {
 	lockedUntil(ctx context.Context, o object) (time.Time, error)
 	extend(ctx context.Context, o object, until time.Time) error
 	removeExpired(ctx context.Context, v listed) (bool, error)
-	findArchives(ctx context.Context) (urls []string)
 }
 
 // An endpoint is what all backends need: an address, a clock, and a way to repeat requests.
@@ -94,10 +93,16 @@ func (b *endpoint) checkClock() error {
 	return nil
 }
 
+// attemptLimit is the key of a context value that overrides how often a request is tried.
+type attemptLimit struct{}
+
 // do repeats a request while it fails for a reason that may pass. permission names the S3 action.
 func (b *endpoint) do(ctx context.Context, op, permission string, request func() error) error {
 	delay := backoff.Delay{Min: 100 * time.Millisecond, Max: 8 * time.Second}
-	deadline := time.Now().Add(b.retryFor)
+	attempts, deadline := b.attempts, time.Now().Add(b.retryFor)
+	if n, ok := ctx.Value(attemptLimit{}).(int); ok {
+		attempts, deadline = n, time.Time{}
+	}
 	for attempt := 1; ; attempt++ {
 		err := request()
 		switch {
@@ -105,7 +110,7 @@ func (b *endpoint) do(ctx context.Context, op, permission string, request func()
 			return ctx.Err()
 		case err == nil:
 			return nil
-		case attempt >= b.attempts && !time.Now().Before(deadline), !temporary(err):
+		case attempt >= attempts && !time.Now().Before(deadline), !temporary(err):
 			return b.explain(op, permission, err)
 		case b.retrying != nil:
 			b.retrying(b.explain(op, permission, err))

@@ -117,7 +117,7 @@ func testLifecycle(r *rig) {
 	must(r, probe("logs/"))
 	must(r, probe("site a/logs/"))
 	for _, prefix := range []string{"site a/" + r.a.packPrefix(), "site a/", ""} {
-		r.fails(probe(prefix), redoubt.ErrState, "expires the archive's objects")
+		r.fails(probe(prefix), ErrExpiring, "expires the archive's objects")
 	}
 	if r.server.Kind == "minio" { // SeaweedFS does not announce the expiry of an object
 		r.refuse(s3test.Denied, func(q *http.Request) bool { return q.URL.Query().Has("lifecycle") })
@@ -147,7 +147,7 @@ func testOptions(r *rig) {
 	}
 }
 
-// testOutage checks that an outage is never skipped as damage, but an object that always fails is.
+// testOutage checks that an outage is never skipped as damage, but a range that always fails is.
 func testOutage(r *rig) {
 	d := newDisk(mib)
 	d.scramble(0, mib)
@@ -167,11 +167,14 @@ func testOutage(r *rig) {
 	r.fails(salvage(), redoubt.ErrUnavailable, "")
 	for _, v := range r.server.Versions(r, r.name) {
 		if v.Size > mib {
-			r.refuse(s3test.InternalError, func(q *http.Request) bool { return strings.HasSuffix(q.URL.Path, v.Key) })
+			r.refuse(s3test.InternalError, func(q *http.Request) bool {
+				return strings.HasSuffix(q.URL.Path, v.Key) && strings.HasPrefix(q.Header.Get("Range"), "bytes=8-")
+			})
 		}
 	}
+	r.a.bucket.RetryFor(time.Hour, nil)
 	before := r.proxy.Traffic().Requests
-	if must(r, salvage()); lost != mib || r.proxy.Traffic().Requests > before+20 {
+	if must(r, salvage()); lost != chunkBlocks*blockSize || r.proxy.Traffic().Requests > before+60 {
 		r.Errorf("%d bytes were lost after %d requests", lost, r.proxy.Traffic().Requests-before)
 	}
 }

@@ -18,6 +18,8 @@ import (
 var (
 	// ErrFull means that a quota or a lack of space prevents writing. Reading and deleting may still work.
 	ErrFull = redoubt.NewRemoteError("the archive's storage is full", redoubt.ErrState)
+	// ErrExpiring means that a lifecycle rule expires objects. Probe returns it only if Object Lock works.
+	ErrExpiring = redoubt.NewRemoteError("the bucket expires objects", redoubt.ErrState)
 
 	// errDamaged tells damage in the bucket apart from damage at a source.
 	errDamaged = fmt.Errorf("the archive is damaged: %w", redoubt.ErrCorrupt)

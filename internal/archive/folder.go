@@ -16,6 +16,8 @@ import (
 	"syscall"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
@@ -84,7 +86,8 @@ func (f *folder) explainFile(op string, err error) error {
 	condition, hint := redoubt.ErrUnavailable, "check the folder's file system"
 	switch {
 	case errors.Is(err, errNotMounted):
-		hint = "check that the folder exists and is mounted; every node must see the same folder at this path, and the service cannot see /tmp or /home"
+		hint = "check that the folder exists and is mounted; every node must see the same folder at this path, and the service cannot see /tmp or /home; " +
+			"to replace a folder that is lost, first run redoubt archive remove"
 		if f.id == "" && f.retrying == nil { // probably a wrong path, so nobody should wait
 			condition = redoubt.ErrNotFound
 		}
@@ -137,20 +140,29 @@ func (b *Bucket) Prepare(ctx context.Context) (id string, err error) {
 func (b *Bucket) CheckFolder(ctx context.Context) (err error) {
 	if f, ok := b.backend.(*folder); ok {
 		once := &folder{endpoint: &endpoint{url: f.url}, id: f.id}
-		_, err = inFolder(ctx, once, "open", func(root *os.Root) (any, error) {
-			marker, err := root.OpenFile(markerPrefix+f.id, os.O_RDWR, 0)
-			if err != nil {
-				return nil, err
-			}
-			return nil, marker.Close()
-		})
+		_, err = inFolder(ctx, once, "open", func(root *os.Root) (any, error) { return nil, f.readClock(root) })
+	}
+	return err
+}
+
+// readClock touches the marker to learn whether this computer's clock is ahead of a file server's.
+// Such a clock would expire objects early.
+func (f *folder) readClock(root *os.Root) error {
+	marker, err := root.OpenFile(markerPrefix+f.id, os.O_WRONLY, 0)
+	if err != nil {
+		return err
+	}
+	touchErr := unix.Futimes(int(marker.Fd()), nil) // without a time, the server uses its own
+	info, err := marker.Stat()
+	if err = cmp.Or(touchErr, err, marker.Close()); err == nil {
+		f.skew.Store(int64(min(0, time.Until(info.ModTime()))))
 	}
 	return err
 }
 
 // Probe writes, reads and deletes a file.
 func (f *folder) Probe(ctx context.Context) error {
-	o, err := f.put(ctx, markerPrefix+randomHex(16), []byte(header), time.Now().Add(-time.Minute))
+	o, err := f.put(ctx, markerPrefix+randomHex(16), []byte(header), f.now().Add(-maxSkew))
 	if err != nil {
 		return err
 	}
@@ -238,6 +250,11 @@ func (f *folder) get(ctx context.Context, o object, off, size int64) ([]byte, er
 
 func (f *folder) list(ctx context.Context, prefix string, fn func(listed) error) error {
 	all, err := inFolder(ctx, f, "list", func(root *os.Root) (all []listed, _ error) {
+		if f.id != "" {
+			if err := f.readClock(root); err != nil {
+				return nil, err
+			}
+		}
 		err := fs.WalkDir(root.FS(), path.Dir(prefix), func(name string, e fs.DirEntry, err error) error {
 			wanted := strings.HasPrefix(name, prefix) && objectName.MatchString(name)
 			if err == nil && wanted && e.Type().IsRegular() {
@@ -289,9 +306,8 @@ func (f *folder) withExpiry(ctx context.Context, op string, o object, fn func(*o
 	})
 }
 
-func (f *folder) lockedUntil(ctx context.Context, o object) (time.Time, error) {
-	return f.withExpiry(ctx, "read the expiry of "+o.Name+" in", o, func(*os.Root, *os.File, time.Time) error { return nil })
-}
+// lockedUntil returns the zero time, because nothing in a folder is locked.
+func (*folder) lockedUntil(context.Context, object) (time.Time, error) { return time.Time{}, nil }
 
 func (f *folder) extend(ctx context.Context, o object, until time.Time) error {
 	_, err := f.withExpiry(ctx, "keep "+o.Name+" in", o, func(root *os.Root, file *os.File, has time.Time) error {

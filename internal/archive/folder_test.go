@@ -73,7 +73,7 @@ func TestFolderMustBeMounted(t *testing.T) {
 		d.scramble(0, blockSize)
 		p := r.writeToFolder(d)
 		_, err := Keys(r.Context(), r.connect(Config{URL: filepath.Dir(dir)}), r.id)
-		r.fails(err, redoubt.ErrNotFound, dir)
+		r.fails(err, redoubt.ErrNotFound, "is mounted")
 		r.fails(r.connect(Config{URL: newFolder(r.T).url, FolderID: r.a.bucket.backend.(*folder).id}).CheckFolder(r.Context()), redoubt.ErrUnavailable, "same folder")
 
 		must(r, errors.Join(os.Rename(dir, dir+"-away"), os.Mkdir(dir, 0o700)))
@@ -101,4 +101,17 @@ func TestFolderMustExistAndBeUnused(t *testing.T) {
 	r.fails(err, redoubt.ErrState, "used for other files")
 	_, err = r.connect(Config{URL: dir + "/absent"}).Prepare(t.Context())
 	r.fails(err, redoubt.ErrNotFound, "exists")
+}
+
+// The simulated clock runs ahead of the file system's, as a wrong clock does of an NFS server's.
+func TestFolderSurvivesAWrongClock(t *testing.T) {
+	now := time.Now()
+	inFolderRig(t, func(r *rig, _ string) {
+		time.Sleep(time.Until(now))
+		r.writeToFolder(newDisk(mib))
+		time.Sleep(365 * 24 * time.Hour)
+		if c := r.collect(nil); c.Deleted > 0 {
+			r.Errorf("collected %+v", c)
+		}
+	})
 }

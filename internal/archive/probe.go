@@ -93,8 +93,8 @@ var archivePrefix = regexp.MustCompile(`^(keys|[0-9a-f]{16})(/|$)`)
 // permission to read the rules is optional; without it, the named object shows whether it will expire.
 func (b *s3Bucket) checkLifecycle(ctx context.Context, name string) error {
 	expires := func(rule string) error {
-		return b.unsafe(fmt.Sprintf("the lifecycle rule %q expires the archive's objects", rule),
-			"remove the rule, or limit it to another prefix; new points share old objects, and Redoubt itself deletes what is no longer needed")
+		return &redoubt.Error{Op: "use the bucket", Object: b.url, Err: redoubt.NewRemoteError(fmt.Sprintf("the lifecycle rule %q expires the archive's objects", rule), ErrExpiring),
+			Hint: "remove the rule, or limit it to another prefix; new points share old objects, and Redoubt itself deletes what is no longer needed"}
 	}
 	var config *lifecycle.Configuration
 	err := b.do(ctx, "read the lifecycle rules of", "s3:GetLifecycleConfiguration", func() (err error) {

@@ -28,17 +28,18 @@ func (l *losses) read(ctx context.Context, b *Bucket, part objectRange, open fun
 			return err.(error)
 		}
 	}
-	read := func() error { return b.read(ctx, part.object, part.off, part.end-part.off, open) }
-	reachable := func() bool {
+	brief := context.WithValue(ctx, attemptLimit{}, 4)
+	read := func() error { return b.read(brief, part.object, part.off, part.end-part.off, open) }
+	reachable := func(ctx context.Context) bool {
 		_, err := b.get(ctx, l.manifest, 0, 1)
 		return err == nil
 	}
-	// A server with a failed disk answers as in an outage, but only for some objects. The second
-	// attempt tells this from an outage that has just ended.
+	// A failed disk looks like an outage, but only for some ranges. Reading the manifest waits for the
+	// end of a real outage. A range is lost if it fails between two successful reads of the manifest.
 	err := read()
-	if errors.Is(err, redoubt.ErrUnavailable) && reachable() {
-		if err = read(); errors.Is(err, redoubt.ErrUnavailable) && reachable() {
-			err = errMissing
+	for errors.Is(err, redoubt.ErrUnavailable) && reachable(ctx) {
+		if err = read(); errors.Is(err, redoubt.ErrUnavailable) && reachable(brief) {
+			err = errDamaged
 		}
 	}
 	if errors.Is(err, errMissing) {

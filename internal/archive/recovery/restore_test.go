@@ -177,5 +177,10 @@ func TestRestoreSkipsDamage(t *testing.T) {
 		}
 		b.must(os.WriteFile(b.packs[c.pack], intact, 0o600))
 		b.restore(Options{Replace: true}, nil)
+		c.harm(b.packs[c.pack])
+		if lost := b.restore(Options{SkipDamaged: true, Replace: true}, nil); c.pack == 2 && lost > 0 {
+			t.Errorf("damage to %s cost %d bytes that the image already had", c.name, lost)
+		}
+		b.must(os.WriteFile(b.packs[c.pack], intact, 0o600))
 	}
 }

@@ -19,9 +19,13 @@ import (
 
 // measure counts the data of all disks, if progress is wanted.
 func (o *restore) measure(ctx context.Context, disks []redoubt.Disk) error {
+	r := o.reader
+	if o.SkipDamaged {
+		r = r.With(archive.ReadOptions{Missing: func(redoubt.Extent) {}})
+	}
 	for i := 0; i < len(disks) && o.Progress != nil; i++ {
-		n, err := o.reader.DataRegions(ctx, disks[i].ID)
-		if o.total += n; err != nil && !o.SkipDamaged {
+		n, err := r.DataRegions(ctx, disks[i].ID)
+		if o.total += n; err != nil {
 			return err
 		}
 	}
@@ -37,7 +41,7 @@ func (o *restore) eachData(ctx context.Context, d redoubt.Disk, done *RestoredDi
 	}
 	if old, err := os.Open(done.File); err == nil {
 		defer func() { _ = old.Close() }() // it was only read
-		if o.resumed {
+		if o.resumed || o.SkipDamaged || isFile(o.missingPath(d)) {
 			options.Have = append(options.Have, old)
 		}
 	}
@@ -54,8 +58,8 @@ func (o *restore) eachData(ctx context.Context, d redoubt.Disk, done *RestoredDi
 		}
 		return write(off, data)
 	})
-	if errors.Is(err, redoubt.ErrCorrupt) {
-		return &redoubt.Error{Op: "restore to", Object: done.File, Err: err, Hint: "try another point or another copy of the archive, or add --skip-damaged to restore what is intact"}
+	if errors.Is(err, redoubt.ErrCorrupt) || errors.Is(err, redoubt.ErrUnavailable) {
+		return &redoubt.Error{Op: "restore to", Object: done.File, Err: err, Hint: "repeat the command to resume; if the same data fails again, try another point or copy of the archive, or add --skip-damaged to restore what is intact"}
 	}
 	if err != nil || missing == nil {
 		return err
