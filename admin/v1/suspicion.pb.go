@@ -277,7 +277,7 @@ type Detection struct {
 	RandomFilesLimit   uint64 `protobuf:"varint,6,opt,name=random_files_limit,json=randomFilesLimit,proto3" json:"random_files_limit,omitempty"`
 	LostHeaders        uint64 `protobuf:"varint,7,opt,name=lost_headers,json=lostHeaders,proto3" json:"lost_headers,omitempty"`
 	LostHeadersLimit   uint64 `protobuf:"varint,8,opt,name=lost_headers_limit,json=lostHeadersLimit,proto3" json:"lost_headers_limit,omitempty"`
-	Skipped            string `protobuf:"bytes,9,opt,name=skipped,proto3" json:"skipped,omitempty"` // a sentence about the most recent writes that were not examined; empty if there are none
+	Skipped            string `protobuf:"bytes,9,opt,name=skipped,proto3" json:"skipped,omitempty"` // a sentence about the writes that were not examined; empty if there are none
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }

@@ -45,7 +45,7 @@ type progress struct {
 	Skipped      Skipped            `json:"skipped,omitzero"`
 }
 
-// Skipped describes the most recent writes that could not be examined.
+// Skipped is a range that includes all the writes that could not be examined.
 type Skipped struct {
 	First      redoubt.LSN `json:"first"`
 	Last       redoubt.LSN `json:"last"`
@@ -62,7 +62,7 @@ func (s Skipped) String() string {
 	if !s.Unreadable.IsZero() {
 		cause = "stored data could not be read"
 	}
-	return fmt.Sprintf("writes between LSN %d and %d were not examined, because %s", s.First, s.Last, cause)
+	return fmt.Sprintf("some writes between LSN %d and %d were not examined, because %s", s.First, s.Last, cause)
 }
 
 var progressTable = document.Versioned[progress]("log-detection")

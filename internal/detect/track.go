@@ -1,6 +1,7 @@
 package detect
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -51,11 +52,22 @@ func (t *track) moveTo(p redoubt.Position, now time.Time) {
 	t.Examined, t.unsaved = p, true
 }
 
+// restartAt makes p the examined point, and holds only that and the clean point.
+func (t *track) restartAt(p redoubt.Position, now time.Time) {
+	t.releaseAll()
+	t.Examined = p
+	for _, held := range slices.DeleteFunc([]redoubt.Position{t.Episode.Clean, p}, redoubt.Position.IsZero) {
+		t.moveTo(held, now)
+	}
+}
+
 // expire ends an episode that has faded, and releases the points that are no longer needed.
 func (t *track) expire(now time.Time) {
-	if t.stalled {
-		t.LevelAt = now
+	if !t.stalled { // The fading is saved, because the next owner may begin stalled.
+		t.unsaved = t.unsaved || t.unusual(t.LevelAt)
+		t.Level = t.level(now)
 	}
+	t.LevelAt = now
 	if t.inEpisode() && !t.unusual(now) && !now.Before(t.EpisodeUntil) {
 		t.Episode, t.unsaved, t.pending = timeline.Suspicion{}, true, true
 	}
@@ -83,10 +95,8 @@ func (t *track) record(e estimate, first, last redoubt.Position, now time.Time) 
 
 // skip moves on to p, and records that the writes from first on were not examined.
 func (t *track) skip(first redoubt.LSN, p redoubt.Position, now time.Time) {
-	if t.Skipped.Last+1 != first {
-		t.Skipped = Skipped{First: first}
-	}
-	t.Skipped.Last, t.urgent = p.LSN, true
+	t.Skipped.First = min(cmp.Or(t.Skipped.First, first), first)
+	t.Skipped.Last, t.urgent = max(t.Skipped.Last, p.LSN), true
 	t.moveTo(p, now)
 }
 

@@ -75,3 +75,13 @@ func TestAnAttackCannotTrainTheBaseline(t *testing.T) {
 		t.Errorf("the limit is %v after a false alarm, and %v three months later", got, later)
 	}
 }
+
+func TestALaterSkipKeepsTheEarlierOne(t *testing.T) {
+	tr := &track{lease: func(redoubt.Position) func() { return nil }}
+	for _, first := range []redoubt.LSN{10, 50, 30} { // The last follows a failover to an earlier point.
+		tr.skip(first, redoubt.Position{Epoch: 1, LSN: first + 5}, time.Time{})
+	}
+	if want := (Skipped{First: 10, Last: 55}); tr.Skipped != want {
+		t.Errorf("got %q, want %q", tr.Skipped, want)
+	}
+}

@@ -179,11 +179,7 @@ func (w *Watcher) resume(g *catalog.Group, now time.Time) (*track, error) {
 	}
 	id := g.ID
 	t := &track{progress: p, pending: true, lease: func(p redoubt.Position) func() { return w.o.Store.Lease(id, p) }}
-	for _, held := range []redoubt.Position{p.Episode.Clean, p.Examined} {
-		if !held.IsZero() {
-			t.moveTo(held, now)
-		}
-	}
+	t.restartAt(p.Examined, now)
 	t.unsaved, t.stalled = false, t.unusual(p.LevelAt) && t.inEpisode() && t.Examined != g.Committed
 	return t, nil
 }
@@ -230,11 +226,11 @@ func (w *Watcher) advance(ctx context.Context, g *catalog.Group, t *track, sampl
 			t.behindSince = w.o.Now()
 		}
 	}()
-	if !t.Examined.IsZero() && !g.Lineage.Contains(t.Examined) { // A failover went back to an earlier point.
-		fork, _ := g.Lineage.Find(g.Epoch)
-		t.releaseAll()
-		t.forgetEvidence()
-		t.moveTo(g.Written(redoubt.Position{Epoch: g.Epoch, LSN: fork.At}), w.o.Now())
+	if !t.Examined.IsZero() && !g.Lineage.Contains(t.Examined) { // A failover chose an earlier point or a branch.
+		if !g.Lineage.Contains(t.Episode.Onset) {
+			t.forgetEvidence()
+		}
+		t.restartAt(lastShared(g.Lineage, t.Examined), w.o.Now())
 	}
 	old := t.Examined
 	var err error
@@ -260,6 +256,9 @@ func (w *Watcher) advance(ctx context.Context, g *catalog.Group, t *track, sampl
 	e, err := w.examine(ctx, g, t, old, end, stretches, samples)
 	switch {
 	case err == nil:
+		if end != newest && e.random < archiveFlow { // A backlog can pass hours of writes within archivePause.
+			t.ArchiveUntil = time.Time{}
+		}
 		t.record(e, first, end, w.o.Now())
 		t.timeouts = max(t.timeouts-1, 0)
 	case ctx.Err() != nil:

@@ -21,6 +21,7 @@ import (
 	"github.com/redoubt-dr/redoubt/journal"
 	"github.com/redoubt-dr/redoubt/ship"
 	"github.com/redoubt-dr/redoubt/target"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 const textSize = 24 << 20
@@ -219,4 +220,70 @@ func TestABacklogIsExaminedInWindows(t *testing.T) {
 	if s.rounds(t.Context(), 1); tr.Examined != last {
 		t.Errorf("examined up to %s, want %s", tr.Examined, last)
 	}
+}
+
+func TestAnArchiveDoesNotHideTheRestOfABacklog(t *testing.T) {
+	s := newOneNode(t, text(2<<20))
+	s.rounds(t.Context(), 1)
+	tr := s.w.tracks["g"]
+	tr.add(estimate{unfinishedArchive: true}, s.now)
+	notRandom := randomBytes(1, 2<<20) // Text would compress too well to fill a window.
+	for i := range notRandom {
+		notRandom[i] &= 0x7f
+	}
+	s.write(0, notRandom)
+	s.write(0, text(2<<20))
+	tr.timeouts = maxTimeouts // The first window has 1 MiB.
+	s.rounds(t.Context(), 1)
+	s.write(0, randomBytes(2, 2<<20))
+	if s.rounds(t.Context(), 1); tr.Level.Bytes == 0 {
+		t.Error("the encryption counts as a part of the archive")
+	}
+}
+
+func TestADelayRevivesNoFadedEvidence(t *testing.T) {
+	const size = 40 << 10
+	s := newOneNode(t, layOut(randomBytes(1, size), size, jpegHeader))
+	s.write(0, layOut(randomBytes(2, size), size, ""))
+	s.rounds(t.Context(), int(time.Hour/interval))
+	s.check(s.w.save(t.Context(), true))
+	s.write(0, randomBytes(3, size))
+	s.check(s.w.o.Store.Close())
+	for _, delay := range []string{"failed window", "restart"} {
+		s.rounds(t.Context(), 2)
+		if tr := s.w.tracks["g"]; !tr.stalled || !tr.inEpisode() || tr.unusual(s.now) {
+			t.Errorf("after a %s: stalled %v, episode %+v, level %+v", delay, tr.stalled, tr.Episode, tr.level(s.now))
+		}
+		s.w = New(s.w.o)
+	}
+}
+
+func (s *oneNode) failOver(kind catalog.PromoteKind, p redoubt.Position) {
+	s.Helper()
+	_, err := s.w.o.Node.Propose(s.Context(), catalog.Promote{Group: "g", Kind: kind, Point: p,
+		NewEpoch: s.group().Epoch + 1, Writer: catalog.TargetWriter("n1"), Now: s.now.UnixNano()})
+	s.check(err)
+}
+
+func TestAFailoverToAnInfectedPointKeepsTheCleanPoint(t *testing.T) {
+	s := newOneNode(t, text(8<<20))
+	infected := s.write(0, randomBytes(1, 6<<20))
+	s.write(6<<20, randomBytes(2, 2<<20))
+	s.rounds(t.Context(), 1)
+	s.failOver(catalog.PromoteUnplanned, infected)
+	s.rounds(t.Context(), 10)
+	pinned := slices.ContainsFunc(s.w.catalog.Retention("g").Pins, func(p timeline.Pin) bool { return p.Name == earlyPin && p.Position == s.first })
+	if tr := s.w.tracks["g"]; !pinned || tr.held[0].Position != s.first || tr.Examined != infected {
+		t.Errorf("pinned %v, episode %+v, examined up to %s", pinned, tr.Episode, tr.Examined)
+	}
+}
+
+func TestAFailoverToABranchExaminesIt(t *testing.T) {
+	s := newOneNode(t, text(textSize))
+	s.rounds(t.Context(), 1)
+	infected := s.write(0, randomBytes(1, textSize))
+	s.failOver(catalog.PromoteUnplanned, s.first)
+	s.w.tracks["g"].moveTo(redoubt.Position{Epoch: 2, LSN: s.first.LSN + 1}, s.now) // as after a write in the new epoch
+	s.failOver(catalog.PromoteChange, infected)
+	s.expectSuspicion()
 }

@@ -133,6 +133,16 @@ func (w *Watcher) written(ctx context.Context, g *catalog.Group, stretches []red
 	return runs, nil
 }
 
+// lastShared returns the last write on the history of p that the current epoch contains, if any.
+func lastShared(l redoubt.Lineage, p redoubt.Position) redoubt.Position {
+	for _, st := range l.Path(p) {
+		if at, _ := l.ForkFrom(st.Epoch); at > st.From {
+			return redoubt.Position{Epoch: st.Epoch, LSN: min(at, st.To)}
+		}
+	}
+	return redoubt.Position{}
+}
+
 // stretchesAfter returns the writes that follow old on the history of now, oldest first.
 func stretchesAfter(g *catalog.Group, old, now redoubt.Position) (out []redoubt.Stretch) {
 	for _, st := range slices.Backward(g.Lineage.Path(now)) {
