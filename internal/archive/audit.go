@@ -29,10 +29,11 @@ type audit struct {
 	listing  map[uint64]bool        // results of hash
 	pages    map[object]objectState // the worst state of each page and its packs
 	unusable map[uint32]bool        // the numbers of the packs that are not intact
+	versions map[string][]listed    // by name; listed only after a mismatch, because it takes more memory
 }
 
 func (a *Archive) newAudit(group redoubt.GroupID) *audit {
-	return &audit{a, group, maphash.MakeSeed(), map[string]bool{}, map[uint64]bool{}, map[object]objectState{}, map[uint32]bool{}}
+	return &audit{a, group, maphash.MakeSeed(), map[string]bool{}, map[uint64]bool{}, map[object]objectState{}, map[uint32]bool{}, nil}
 }
 
 // Incomplete returns the IDs of those of a group's points whose pack tables name a missing or altered object.
@@ -102,15 +103,21 @@ func (u *audit) pack(ctx context.Context, p pack) (objectState, error) {
 	case u.listing[u.hash(p.Name, "", p.ETag, int64(p.Size))]:
 		return objectCopied, nil
 	}
-	return u.a.comparePack(ctx, p)
+	return u.comparePack(ctx, p)
 }
 
 // comparePack decides by the content, because an ETag can also change when a server encrypts or moves an object.
-func (a *Archive) comparePack(ctx context.Context, p pack) (objectState, error) {
-	state := objectLost
-	err := a.bucket.list(ctx, p.Name, func(v listed) error {
-		if v.Name != p.Name || v.size != int64(p.Size) {
-			return nil
+func (u *audit) comparePack(ctx context.Context, p pack) (objectState, error) {
+	a, state := u.a, objectLost
+	if u.versions == nil {
+		u.versions = map[string][]listed{}
+		if err := a.bucket.list(ctx, a.packPrefix(), func(v listed) error { u.versions[v.Name] = append(u.versions[v.Name], v); return nil }); err != nil {
+			return state, err
+		}
+	}
+	for _, v := range u.versions[p.Name] {
+		if v.size != int64(p.Size) {
+			continue
 		}
 		equal, err := a.compared.Load(v.object, func() (bool, int64, error) {
 			data, err := a.bucket.get(ctx, v.object, 0, v.size)
@@ -121,12 +128,11 @@ func (a *Archive) comparePack(ctx context.Context, p pack) (objectState, error) 
 		} else if equal {
 			state = min(state, objectCopied)
 		}
-		if errors.Is(err, errDamaged) {
-			return nil
+		if err != nil && !errors.Is(err, errDamaged) {
+			return state, err
 		}
-		return err
-	})
-	return state, err
+	}
+	return state, nil
 }
 
 func (a *Archive) packSum(data []byte) string {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"hash/maphash"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -30,9 +31,10 @@ type collector struct {
 	a *Archive
 	// needed has the objects that remaining points use, by the hashes of their names. Locks alone would
 	// protect them, but asking costs a request each.
-	needed  map[uint64]neededObject
-	seed    maphash.Seed
-	problem error // the first one that did not stop the collection
+	needed     map[uint64]neededObject
+	seed       maphash.Seed
+	problem    error // the first one that did not stop the collection
+	unreadPage bool
 }
 
 type neededObject struct {
@@ -67,6 +69,12 @@ func (a *Archive) Collect(ctx context.Context, keep func(Point) bool) (Collected
 			return Collected{}, err
 		}
 	}
+	// Only their locks protect the packs of a point whose manifest or pack table cannot be read.
+	if l.Damage != nil || c.unreadPage {
+		if locked, err := a.Locked(ctx); !locked {
+			return Collected{}, cmp.Or(err, damaged("nothing is deleted from this unlocked copy while the packs of a point are unknown"))
+		}
+	}
 	if err := c.markDocuments(ctx); err != nil {
 		return Collected{}, err
 	}
@@ -88,6 +96,25 @@ func (a *Archive) Collect(ctx context.Context, keep func(Point) bool) (Collected
 		}
 	}
 	return c.Collected, c.problem
+}
+
+// Locked reports whether the manifests of all unexpired points are locked. Those in a copy are not.
+func (a *Archive) Locked(ctx context.Context) (bool, error) {
+	expiry := a.bucket.lockedUntil
+	if f, ok := a.bucket.backend.(*folder); ok { // Its expiry times protect against collection as locks do.
+		expiry = func(ctx context.Context, o object) (time.Time, error) {
+			return f.withExpiry(ctx, "read "+o.Name+" from", o, func(*os.Root, *os.File, time.Time) error { return nil })
+		}
+	}
+	names, _, err := a.bucket.originals(ctx, a.pointPrefix(""), a.nameKey)
+	for _, o := range names {
+		if len(o.versions) > 0 && time.Until(o.until()) > maxSkew {
+			if until, err := expiry(ctx, o.versions[0].object); err != nil || until.Before(o.until()) {
+				return false, err
+			}
+		}
+	}
+	return err == nil, err
 }
 
 // lastPoints returns the IDs of each group's newest consistent point, and of the point that was
@@ -153,6 +180,7 @@ func (c *collector) mark(ctx context.Context, m *manifest, locked bool) error {
 		if err != nil && !errors.Is(err, errDamaged) {
 			return err
 		}
+		c.unreadPage = c.unreadPage || locked && err != nil
 		if locked && !errors.Is(err, errMissing) { // A missing page is counted.
 			c.problem = cmp.Or(c.problem, err)
 		}

@@ -74,7 +74,9 @@ func (a *Archive) PutDocument(ctx context.Context, name string, value any) error
 	if len(revisions) > 0 {
 		old, o, err := a.documentText(ctx, revisions[0])
 		if err == nil && bytes.Equal(old, text) {
-			return a.bucket.extend(ctx, o, until)
+			if err = a.bucket.extend(ctx, o, until); err == nil {
+				return nil
+			}
 		}
 		if err != nil && !errors.Is(err, errDamaged) {
 			return err

@@ -16,6 +16,9 @@ type Marks struct {
 	Damaged bool `json:"damaged,omitempty"` // the site has found data of it missing or altered
 }
 
+// GroupLabel is the label with the UUID of a point's group. Versions that knew no marks did not write it.
+const GroupLabel = "uuid"
+
 func marksDocument(group redoubt.GroupID) string { return "marks " + string(group) }
 
 // ReadMarks brings the marks of points up to date. If a document cannot be read, it uses the

@@ -99,7 +99,7 @@ func TestFullUpload(t *testing.T) {
 }
 
 func TestSuspicionIsArchived(t *testing.T) {
-	for state, want := range map[string]string{suspicion.Dismissed: "1:1, 1:2, 1:3, 1:4", suspicion.Resolved: "1:1, 1:2 suspect, 1:3 suspect, 1:4"} {
+	for state, want := range map[string]string{"forgotten": "1:1, 1:2 suspect, 1:3 suspect, 1:4", suspicion.Dismissed: "1:1, 1:2, 1:3, 1:4", suspicion.Resolved: "1:1, 1:2 suspect, 1:3 suspect, 1:4"} {
 		s := newFolderSite(t)
 		s.write("g")
 		s.write("g")
@@ -118,6 +118,9 @@ func TestSuspicionIsArchived(t *testing.T) {
 			t.Errorf("latest-clean is %s, or is not called an estimate", p.Position)
 		}
 		_, err = suspicion.Close(s.Context(), s, &g, 1, state, "ann", s.now())
+		if s.must(err); state == "forgotten" {
+			err = suspicion.Update(s.Context(), s, &g, func(suspicion.List) (suspicion.List, error) { return nil, nil })
+		}
 		s.must(err)
 		s.write("g")
 		s.after(day)
@@ -153,7 +156,7 @@ func TestTiersOverYears(t *testing.T) {
 		schedule, end := p.Archive(), time.Date(2032, time.March, 20, 18, 0, 0, 0, time.UTC)
 		for now := end.AddDate(-3, 0, 0); now.Before(end); now = now.Add(12 * time.Hour) {
 			if r.due(schedule, now) {
-				keep := r.keepFor(request{Keep: schedule.Keep, Requested: now}, schedule, policy.MaxArchiveKeep, nil, nil)
+				keep := r.keepFor(request{Keep: schedule.Keep, Requested: now}, schedule, policy.MaxArchiveKeep, func(point) bool { return false })
 				r.add(point{ID: now.Format("060102"), Position: position(redoubt.LSN(now.Unix())), Time: now, Chosen: now, Until: now.Add(keep)}, now)
 				r.Current = now
 			}
@@ -220,5 +223,35 @@ func TestSeveralArchivesOfOneKey(t *testing.T) {
 	first.must(err)
 	if p, _ := recovery.Choose(points, spec); p.ID != points[0].ID {
 		t.Errorf("--at %s does not select the earlier point with the same position", at)
+	}
+}
+
+// A copy has no locks, so cleaning must neither rely on them nor delete the newest marks.
+func TestCopiedArchive(t *testing.T) {
+	s := newFolderSite(t)
+	s.write("g")
+	s.after(0)
+	for _, suspect := range []bool{false, true} {
+		s.must(s.scheduler.conn.UpdateMarks(s.Context(), "g", func(p *archive.Point) { p.Suspect = suspect }))
+	}
+	copied := t.TempDir()
+	s.must(os.CopyFS(copied, os.DirFS(s.bucket)))
+	files := func(kind string) []string {
+		all, err := filepath.Glob(copied + "/*/" + kind + "/*")
+		s.must(err)
+		return all
+	}
+	for _, f := range files("*") {
+		s.must(os.Chtimes(f, time.Time{}, time.Now().Add(-day)))
+	}
+	s.bucket, s.schedule = copied, policy.Archive{}
+	s.setUp(folderRequest(copied))
+	s.after(0)
+	if s.lists("1:1 suspect"); len(files("documents")) != 1 || len(s.a.Points("g")) != 0 {
+		t.Errorf("the copy has the documents %q, and the site counts %v as its points", files("documents"), s.a.Points("g"))
+	}
+	s.must(os.Truncate(files("points")[0], 20))
+	if s.after(day); len(files("packs")) != 3 {
+		t.Error("the packs of an unreadable point were deleted")
 	}
 }

@@ -73,9 +73,9 @@ func chooseArchive(ctx context.Context, b *archive.Bucket, url string, known []e
 
 // leaveOthers returns the earlier archives of a site that moves to c. It lets the recovery key open
 // the bucket's other archives, whose keys are given.
-func (a *Archiver) leaveOthers(ctx context.Context, c *connection, known []earlier, others [][]byte, r secret.Recipient) ([]earlier, error) {
-	remove := func(id string) {
-		known = slices.DeleteFunc(known, func(e earlier) bool { return e.ID == id && e.URL == c.URL })
+func (a *Archiver) leaveOthers(ctx context.Context, c *connection, own secret.Key, known []earlier, others [][]byte, r secret.Recipient) ([]earlier, error) {
+	remove := func(key secret.Key) {
+		known = slices.DeleteFunc(known, func(e earlier) bool { return e.key == key && e.URL == c.URL })
 	}
 	for _, key := range others {
 		e, err := chooseArchive(ctx, c.bucket, c.URL, known, key)
@@ -85,10 +85,10 @@ func (a *Archiver) leaveOthers(ctx context.Context, c *connection, known []earli
 		if err != nil {
 			return nil, err
 		}
-		remove(e.ID)
+		remove(e.key)
 		known = slices.Insert(known, 0, earlier{ID: e.ID, URL: c.URL, Recovery: r.Fingerprint(), key: e.key})
 	}
-	remove(c.ID)
+	remove(own)
 	for i, e := range known {
 		s := settings{URL: e.URL}
 		if err := a.seal(&s, secrets{Key: e.key}); err != nil {

@@ -20,17 +20,22 @@ func (a *Archiver) suspicions(g *catalog.Group) suspicion.List {
 	return all
 }
 
-// suspect reports whether a point follows the clean point of a suspicion, on the history of the
-// suspicious writes. A resolved suspicion was a real attack, so the points before its end stay suspect.
-func suspect(g *catalog.Group, all suspicion.List, p redoubt.Position, written time.Time) bool {
+// follows reports whether a point is later than the clean point of s, on the history of the suspicious writes.
+func follows(g *catalog.Group, s suspicion.Suspicion, p redoubt.Position) bool {
 	includes := func(point, write redoubt.Position) bool {
 		return slices.ContainsFunc(g.Lineage.Path(point), func(s redoubt.Stretch) bool {
 			return s.Epoch == write.Epoch && write.LSN > s.From && write.LSN <= s.To
 		})
 	}
+	return p.LSN > s.Clean.LSN && (includes(p, s.Onset) || includes(s.Onset, p))
+}
+
+// suspect reports whether a point may be encrypted. A resolved suspicion was a real attack, so the
+// points before its end stay suspect.
+func suspect(g *catalog.Group, all suspicion.List, p redoubt.Position, written time.Time) bool {
 	return slices.ContainsFunc(all, func(s suspicion.Suspicion) bool {
 		counts := s.State == suspicion.Open || s.State == suspicion.Resolved && !written.After(s.Closed)
-		return counts && p.LSN > s.Clean.LSN && (includes(p, s.Onset) || includes(s.Onset, p))
+		return counts && follows(g, s, p)
 	})
 }
 
@@ -57,8 +62,10 @@ func (a *Archiver) mark(ctx context.Context, c *connection, g *catalog.Group, r 
 		i := slices.IndexFunc(r.Points, func(q point) bool { return q.ID == p.ID })
 		p.Damaged = p.Damaged || i >= 0 && r.Points[i].Damaged
 		// An earlier site or group has used the same positions for other data. Its marks stay.
-		if i >= 0 || p.Labels[groupLabel] == g.UUID && p.Labels[siteLabel] == a.o.Cluster.Catalog().Cluster() {
-			p.Suspect = suspect(g, all, p.Position, p.Time)
+		if i >= 0 || p.Labels[archive.GroupLabel] == g.UUID && p.Labels[siteLabel] == a.o.Cluster.Catalog().Cluster() {
+			// Only a dismissal removes the mark, because a restored catalog may lack the suspicion.
+			dismissed := slices.ContainsFunc(all, func(s suspicion.Suspicion) bool { return s.State == suspicion.Dismissed && follows(g, s, p.Position) })
+			p.Suspect = p.Suspect && !dismissed || suspect(g, all, p.Position, p.Time)
 		}
 	})
 	state, now, keep := r.marksState(all), a.o.Now(), min(max(schedule.Keep, suspicion.KeepFor), c.MaxKeep)

@@ -52,8 +52,9 @@ type point struct {
 	Until    time.Time        `json:"until"`
 	Uploaded uint64           `json:"uploaded"`
 	Damaged  bool             `json:"damaged,omitempty"`
-	Missing  bool             `json:"missing,omitempty"` // an object of it is missing or altered
-	Chosen   time.Time        `json:"chosen,omitzero"`   // when the schedule chose it
+	Missing  bool             `json:"missing,omitempty"`  // an object of it is missing or altered
+	Chosen   time.Time        `json:"chosen,omitzero"`    // when the schedule chose it
+	Doubtful bool             `json:"doubtful,omitempty"` // it is inconsistent, or its host reported possible damage
 }
 
 // sound reports whether nothing is known to be wrong with the point.

@@ -209,6 +209,9 @@ func (s *scheduler) dueTasks(g *catalog.Group, r *record, schedule policy.Archiv
 // due reports whether an interval has begun since the last scheduled upload. Intervals are aligned
 // to the clock, so a daily one begins at midnight UTC.
 func (r *record) due(schedule policy.Archive, now time.Time) bool {
+	if found := latest(r.FoundMissing, r.Verification.Time); !r.newest().sound() && found.After(r.Current) && !found.After(now) {
+		return schedule.Every != 0 // A repair does not wait for the next interval.
+	}
 	for _, t := range schedule.Tiers() {
 		if !t.Start(now).Equal(t.Start(r.Current)) {
 			return true

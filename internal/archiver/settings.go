@@ -3,7 +3,9 @@ package archiver
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -37,7 +39,7 @@ var settingsTable = document.Versioned[settings]("archive" + catalog.SecretSuffi
 
 // settings say where the archive is, and limit its use.
 type settings struct {
-	ID      string `json:"id"` // changes with the key; records of another ID do not count
+	ID      string `json:"id"` // changes with the key, and on a move to a copy; records of another ID do not count
 	URL     string `json:"url"`
 	Region  string `json:"region,omitempty"`
 	CA      []byte `json:"ca,omitempty"`
@@ -153,13 +155,28 @@ func (a *Archiver) Set(ctx context.Context, r *adminv1.SetArchiveRequest) (*admi
 	if err != nil {
 		return nil, err
 	}
-	s.ID, x.Key = chosen.ID, chosen.key
-	c.Archive, c.settings = archive.New(c.bucket, x.Key), s
+	s.ID, x.Key, c.Archive = chosen.ID, chosen.key, archive.New(c.bucket, chosen.key)
 	if err := a.seal(&s, x); err != nil {
 		return nil, err
 	}
-	if err := c.bucket.Probe(ctx); err != nil {
+	var warnings []string
+	if err := c.bucket.Probe(ctx); errors.Is(err, archive.ErrExpiring) && s.URL == old.Value.URL {
+		warnings = append(warnings, describe(err))
+	} else if err != nil {
 		return nil, err
+	}
+	if chosen.URL != s.URL {
+		locked, err := c.Locked(ctx)
+		if err == nil && (!locked || chosen.URL != "") { // An older node would delete the packs of a copy.
+			err = a.RequireUpgrade(ctx, "an archive under another address")
+		}
+		if err != nil {
+			return nil, err
+		}
+		if !locked {
+			s.ID = rand.Text() // The site's records describe the original.
+			warnings = append(warnings, "this is a copy of an archive, whose points can be restored but are not locked; only redoubt archive points lists them, and the site archives its groups again")
+		}
 	}
 	var besideOther bool
 	if chosen.URL == "" && len(r.GetArchiveKey()) == 0 {
@@ -170,7 +187,7 @@ func (a *Archiver) Set(ctx context.Context, r *adminv1.SetArchiveRequest) (*admi
 	if err := c.StoreKey(ctx, recipient); err != nil {
 		return nil, err
 	}
-	if known, err = a.leaveOthers(ctx, c, known, r.GetOtherArchiveKeys(), recipient); err != nil {
+	if known, err = a.leaveOthers(ctx, c, x.Key, known, r.GetOtherArchiveKeys(), recipient); err != nil {
 		return nil, err
 	}
 	err = a.o.Cluster.Amend(ctx, func(cat *catalog.Catalog) ([]catalog.Document, error) {
@@ -192,7 +209,7 @@ func (a *Archiver) Set(ctx context.Context, r *adminv1.SetArchiveRequest) (*admi
 	if err != nil {
 		return nil, err
 	}
-	out := &adminv1.SetArchiveResponse{Archive: a.describeArchive(&s), MonthlyCost: a.monthlyCost(&s), OtherArchives: uint32(len(r.GetOtherArchiveKeys()))}
+	out := &adminv1.SetArchiveResponse{Archive: a.describeArchive(&s), Warnings: warnings, MonthlyCost: a.monthlyCost(&s), OtherArchives: uint32(len(r.GetOtherArchiveKeys()))}
 	if old.Value.active() && old.Value.ID != s.ID {
 		out.Warnings = append(out.Warnings, "the site no longer extends the locks of its earlier archive in "+old.Value.URL+", or deletes expired data there; keep the current recovery key for it, even after a rotation")
 	}

@@ -83,7 +83,7 @@ func (a *Archiver) upkeep(ctx context.Context, c *connection) error {
 	}
 	// A full bucket refuses these writes, with one of many codes, and needs cleaning most. Nothing is
 	// deleted from a server that fails the test, because only their locks protect the key files.
-	if errors.Is(failed, archive.ErrFull) || keyStored && !errors.Is(failed, redoubt.ErrState) {
+	if errors.Is(failed, archive.ErrFull) || errors.Is(failed, archive.ErrExpiring) || keyStored && !errors.Is(failed, redoubt.ErrState) {
 		var err error
 		collected, err = a.collect(ctx, c)
 		failed = cmp.Or(err, failed)

@@ -24,8 +24,6 @@ const (
 	maxGeneration    = 10 * timeline.Day
 	// siteLabel names the cluster that archived a point.
 	siteLabel = "site"
-	// groupLabel has the UUID of its group.
-	groupLabel = "uuid"
 )
 
 // generation is the time by which data is locked for longer than its point, so that its locks need
@@ -65,7 +63,11 @@ func (a *Archiver) uploadScheduled(ctx context.Context, c *connection, g *catalo
 		r, err = a.readRecord(&c.settings, g.UUID)
 	}
 	if err == nil {
-		if q.Keep = r.keepFor(q, schedule, c.MaxKeep, g, a.suspicions(g)); !r.covers(q, schedule.Every) {
+		next, all := a.describePoint(ctx, g, q), a.suspicions(g)
+		worse := func(p point) bool {
+			return p.Doubtful && !doubtful(next) || !next.Suspect && suspect(g, all, p.Position, p.Time)
+		}
+		if q.Keep = r.keepFor(q, schedule, c.MaxKeep, worse); !r.covers(q, schedule.Every) {
 			p, rewritten, err = a.upload(ctx, c, g, q)
 		}
 	}
@@ -91,14 +93,17 @@ func (a *Archiver) choose(ctx context.Context, g *catalog.Group, schedule policy
 	return q, err
 }
 
+func doubtful(d archive.Description) bool {
+	return d.PossibleDamage || d.Consistency == archive.Inconsistent
+}
+
 // keepFor returns the longest lock among the tiers that have no point in their current period yet.
-// A point that turns out to be damaged or suspect is thus replaced by the next better one.
-func (r *record) keepFor(q request, schedule policy.Archive, limit time.Duration, g *catalog.Group, all suspicion.List) time.Duration {
+// A point does not count if it is damaged, or worse than the requested one.
+func (r *record) keepFor(q request, schedule policy.Archive, limit time.Duration, worse func(point) bool) time.Duration {
 	for _, t := range schedule.Tiers() {
 		start, keep := t.Start(q.Requested), min(t.Keep, limit)
 		if !slices.ContainsFunc(r.Points, func(p point) bool {
-			good := p.sound() && (!suspect(g, all, p.Position, p.Time) || suspect(g, all, q.Position, q.Time))
-			return good && !p.Chosen.Before(start) && !p.Until.Before(start.Add(keep))
+			return p.sound() && !worse(p) && !p.Chosen.Before(start) && !p.Until.Before(start.Add(keep))
 		}) {
 			q.Keep = max(q.Keep, keep)
 		}
@@ -192,12 +197,12 @@ func (a *Archiver) upload(ctx context.Context, c *connection, g *catalog.Group, 
 	if err != nil {
 		return nil, false, err
 	}
-	return &point{ID: p.ID, Position: q.Position, Time: q.Time, Archived: p.Archived, Until: p.Until, Uploaded: p.Uploaded}, r.Verification.Rewrite, nil
+	return &point{ID: p.ID, Position: q.Position, Time: q.Time, Archived: p.Archived, Until: p.Until, Uploaded: p.Uploaded, Doubtful: doubtful(p.Description)}, r.Verification.Rewrite, nil
 }
 
 func (a *Archiver) describePoint(ctx context.Context, g *catalog.Group, q request) archive.Description {
 	c := a.o.Cluster.Catalog()
-	d := archive.Description{Group: g.ID, Position: q.Position, Time: q.Time, Consistency: "crash", Labels: map[string]string{siteLabel: c.Cluster(), groupLabel: g.UUID, "host": g.Source}}
+	d := archive.Description{Group: g.ID, Position: q.Position, Time: q.Time, Consistency: "crash", Labels: map[string]string{siteLabel: c.Cluster(), archive.GroupLabel: g.UUID, "host": g.Source}}
 	d.PossibleDamage = a.o.PossibleDamage(g.ID, q.Position)
 	d.Suspect, d.CleanPoint = suspect(g, a.suspicions(g), q.Position, q.Time), q.By == suspicion.PinnedBy
 	last := g.Written(q.Position)

@@ -22,7 +22,8 @@ const olderShare = 10
 // A verdict is the outcome of one day's verification.
 type verdict struct {
 	read    uint64
-	damaged point // the zero value if all is well
+	damaged point    // the last one found, or the zero value if all is well
+	ids     []string // of all that were found
 	damage  error
 }
 
@@ -51,7 +52,10 @@ func (a *Archiver) verify(ctx context.Context, c *connection, g *catalog.Group) 
 		if !v.Rewrite { // Until the data is uploaded again, another share that is sound changes nothing.
 			v.Damage = ""
 		}
-		if i := slices.IndexFunc(r.Points, func(p point) bool { return p.ID == found.damaged.ID }); i >= 0 {
+		for i, p := range r.Points {
+			if !slices.Contains(found.ids, p.ID) {
+				continue
+			}
 			r.Points[i].Damaged, v.Damage = true, fmt.Sprintf("archived point %s: %s", found.damaged.Position, describe(found.damage))
 			v.Rewrite = v.Rewrite || found.damaged.ID == newest.ID
 		}
@@ -88,7 +92,7 @@ func (a *Archiver) readBack(ctx context.Context, c *connection, g *catalog.Group
 			v.read += n
 		}
 		if errors.Is(err, redoubt.ErrCorrupt) {
-			v.damaged, v.damage, err = p, err, nil
+			v.damaged, v.ids, v.damage, err = p, append(v.ids, p.ID), err, nil
 		}
 		return err
 	}
@@ -105,7 +109,10 @@ func (a *Archiver) readBack(ctx context.Context, c *connection, g *catalog.Group
 	// A point that expires during its verification could be deleted meanwhile.
 	older := slices.DeleteFunc(r.kept(a.o.Now().Add(timeline.Day)), func(p point) bool { return p.ID == newest.ID || !p.sound() })
 	if len(older) > 0 {
-		err = check(older[r.Verification.Count%len(older)], archive.VerifyOptions{Parts: olderShare * parts})
+		o = archive.VerifyOptions{Parts: olderShare * parts}
+		if err = check(older[r.Verification.Count%len(older)], o); v.damage != nil {
+			err = check(newest, o) // It may share the damaged data.
+		}
 		return v, err
 	}
 	return v, nil

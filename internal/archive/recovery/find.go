@@ -92,7 +92,9 @@ func (p Point) MarkWarnings(name string) (warnings []string) {
 func Warnings(points []Point, spec timeline.PointSpec, chosen Point) (warnings []string) {
 	name := "the point " + chosen.Position.String()
 	warnings = chosen.MarkWarnings(name)
-	if spec.Clean {
+	if spec.Clean && chosen.Labels[archive.GroupLabel] == "" {
+		warnings = append(warnings, name+" may not be clean: it was archived by an older version, which recorded no suspicions of ransomware; check the data")
+	} else if spec.Clean {
 		warnings = append(warnings, "latest-clean is an estimate: "+name+" is the newest that the site did not suspect of ransomware; check the data before you use it")
 	}
 	byPosition, seen := !spec.Position.IsZero() || spec.LSN != 0, chosen.Time
