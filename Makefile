@@ -34,7 +34,7 @@ demo-relay: build ## demonstrate a relay, with outages of the relay and of the s
 
 .PHONY: crashtest
 crashtest: build ## check that crashes lose no flushed write: SECONDS=60 SEED=n; BROKEN=1 checks that deliberate bugs are detected
-	bin/redoubt crashtest --seconds $(or $(SECONDS),60) --dir $(or $(DIR),bin) $(if $(SEED),--seed $(SEED)) $(if $(filter-out 0,$(BROKEN)),--broken all)
+	bin/redoubt debug crashtest --seconds $(or $(SECONDS),60) --dir $(or $(DIR),bin) $(if $(SEED),--seed $(SEED)) $(if $(filter-out 0,$(BROKEN)),--broken all)
 
 .PHONY: powercut
 powercut: deps ## simulate power cuts of a real file system under redoubtd, about 1 s each: ROUNDS=200 (root)

@@ -43,5 +43,5 @@ func toWrites(in []*adminv1.BranchWrite) ([]redoubt.Write, error) {
 }
 
 func corruptBranch(why string) error {
-	return &redoubt.Error{Op: "read branch", Err: fmt.Errorf("the stream of writes is damaged: %s: %w", why, redoubt.ErrCorrupt), Hint: "try again; to check the branch, run `redoubt journal verify` on its directory on the protected host"}
+	return &redoubt.Error{Op: "read branch", Err: fmt.Errorf("the stream of writes is damaged: %s: %w", why, redoubt.ErrCorrupt), Hint: "try again; to check the branch, run `redoubt debug journal verify` on its directory on the protected host"}
 }

@@ -22,7 +22,7 @@ func (s *store) start(cfg *raft.Config, f raft.FSM, trans raft.Transport, log *s
 	}
 	if err != nil {
 		return nil, fail("start Raft on node", string(cfg.LocalID), err,
-			"run `redoubt catalog verify` on the cluster directory to find the damaged file; if other nodes still have the catalog, run: redoubt node replace "+string(cfg.LocalID)+" NEW")
+			"run `redoubt debug catalog verify` on the cluster directory to find the damaged file; if other nodes still have the catalog, run: redoubt node replace "+string(cfg.LocalID)+" NEW")
 	}
 	used, err := strconv.ParseUint(r.Stats()["last_snapshot_index"], 10, 64)
 	if err == nil {

@@ -58,7 +58,7 @@ func openStore(dir string, log *slog.Logger, dog *watchdog, appended func([]*raf
 	}
 	w, err := openRaftLog(filepath.Join(dir, walDir), raftLogger)
 	if err != nil {
-		return nil, fail("open raft log", dir, err, "run `redoubt catalog verify` on this directory; a node that has lost its Raft log must join again under a new name")
+		return nil, fail("open raft log", dir, err, "run `redoubt debug catalog verify` on this directory; a node that has lost its Raft log must join again under a new name")
 	}
 	s.checked = newCheckedLog(coveredLog{w, s.snapshots}, reporter(log, lying))
 	s.stable = watchedStable{w, dog}

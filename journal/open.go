@@ -12,7 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
-const hintCorrupt = "do not change the journal's directory; run 'redoubt journal verify' on it, and check its disk for errors"
+const hintCorrupt = "do not change the journal's directory; run 'redoubt debug journal verify' on it, and check its disk for errors"
 
 // Open opens the journal in the folder dir, or makes it if o.Create is set. It
 // holds the folder's lock until Close (redoubt.ErrState if another has it). It

@@ -131,7 +131,7 @@ func (r *reader) next(withData bool) (h batchHead, payload []byte, ok bool, err 
 	}
 	fail := func(err error) (batchHead, []byte, bool, error) {
 		return h, nil, false, &redoubt.Error{Op: "read journal", Object: fmt.Sprintf("%s at %d", r.seg.file.Name(), r.off), Err: err,
-			Hint: "run 'redoubt journal verify', and check the journal's disk for errors"}
+			Hint: "run 'redoubt debug journal verify', and check the journal's disk for errors"}
 	}
 	p, err := r.load(pageSize)
 	if err != nil {

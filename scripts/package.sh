@@ -30,7 +30,7 @@ lay_out() {
 	install -m 0755 -t "$usr/share/redoubt/libvirt" packaging/libvirt/allow-qemu
 	install -D -m 0755 -t "$usr/share/redoubt/checks" packaging/checks/e2fsck
 	install -D -m 0644 -t "$usr/share/man/man8" packaging/package/redoubtd.8
-	"$1" man "$usr/share/man/man1" >/dev/null
+	"$1" debug man "$usr/share/man/man1" >/dev/null
 	gzip -9nr "$usr/share/man"
 	mkdir -p "$usr"/share/{bash-completion/completions,fish/vendor_completions.d}
 	"$1" completion bash >"$usr/share/bash-completion/completions/redoubt"

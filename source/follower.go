@@ -72,7 +72,7 @@ func (m follower) tryTakeover(w ship.Welcome) bool {
 	}
 	hint := "at the secondary site: if this host's disks hold the right data, run redoubt resync %[1]s; otherwise run redoubt failover unplanned %[1]s, commit the failover, and start reverse replication"
 	if w.State == states.InitialSync {
-		hint = "the secondary site has no recovery point, and this host's disks may be inconsistent. Run redoubt group delete %[1]s --force, check or restore the disks, and protect them under another group name"
+		hint = "the secondary site has no recovery point, and this host's disks may be inconsistent. Run redoubt group remove %[1]s --force, check or restore the disks, and protect them under another group name"
 	}
 	err = &redoubt.Error{Op: "become the writer of epoch", Object: w.Epoch.String(), Err: fmt.Errorf("neither site accepts writes: %w", err), Hint: fmt.Sprintf(hint, m.cfg.Name)}
 	m.stranded.Store(&err)

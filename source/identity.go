@@ -102,7 +102,7 @@ func (id *identity) settle(dir string, known bool, want []redoubt.Disk) (changed
 		if !slices.ContainsFunc(want, func(w redoubt.Disk) bool { return w.Name == d.Name }) {
 			return false, &redoubt.Error{Op: "open group", Object: path, Err: fmt.Errorf("disk %s belongs to the group, but is missing from the configuration: %w", d.Name, redoubt.ErrInvalid),
 				Hint: "put the disk back into the configuration; to remove it, start redoubtd with the disk and run `redoubt disk remove GROUP " + d.Name + "` first. " +
-					"If a command created the group, run `redoubt group delete " + filepath.Base(dir) + " --force`, which keeps the journal, and protect all of its disks again under the same names"}
+					"If a command created the group, run `redoubt group remove " + filepath.Base(dir) + " --force`, which keeps the journal, and protect all of its disks again under the same names"}
 		}
 	}
 	for i := range want {

@@ -109,7 +109,7 @@ func (g *Group) mayResign(force bool) error {
 	case err != nil:
 		return err
 	case len(branches) > 0:
-		return refuseRemoval(id, obstacle("the group has branches, which are the only copy of writes that a failover lost"), "list the branches with redoubt branch list, and delete them with redoubt branch drop")
+		return refuseRemoval(id, obstacle("the group has branches, which are the only copy of writes that a failover lost"), "list the branches with redoubt branch list, and delete them with redoubt branch remove")
 	case frozen:
 		return refuseRemoval(id, obstacle("the group's file systems or applications are frozen right now"), "try again in a moment")
 	case force:

@@ -57,7 +57,7 @@ func (ro *roster) remove(ctx context.Context, name string) (redoubt.Disk, error)
 	case follows && unknown && len(id.Disks) > 1:
 	case follows && unknown:
 		return fail(fmt.Errorf("the disk is the group's last disk on this host: %w", redoubt.ErrState),
-			"first add one of the other disks that redoubt status names. If there is none, run redoubt group delete "+string(ro.cfg.Name)+
+			"first add one of the other disks that redoubt status names. If there is none, run redoubt group remove "+string(ro.cfg.Name)+
 				" --force, and protect a new image under the same group and disk name, as on a reinstalled host")
 	case follows:
 		return d, ro.authority.onlyWriter("remove disk", name, "remove the disk after the group has failed back to this host")

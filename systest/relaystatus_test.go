@@ -75,7 +75,7 @@ func TestStatusAndFailoverTellOfTheRelay(t *testing.T) {
 	patient.judge(r.Export.Disks, patient.head())
 
 	left := "s1/" + hasty.site.Group
-	f.statusMatches(relay, "redoubt relay drop "+left)
+	f.statusMatches(relay, "redoubt relay remove "+left)
 	f.refusal(t1, "not a relay", "relay", "drop", left)
 	dropped := &adminv1.DropSpoolResponse{}
 	f.must(f.site.Call(f.ctx, relay, dropped, "relay", "drop", left, "--force"))

@@ -170,7 +170,7 @@ func (d *drill) leave() {
 	branches := &adminv1.ListBranchesResponse{}
 	d.must(d.site.Call(d.ctx, d.host, branches, "branch", "list", "shop"))
 	for _, b := range branches.Branches {
-		d.run(typed{"host1", "redoubt branch drop shop " + b.Id})
+		d.run(typed{"host1", "redoubt branch remove shop " + b.Id})
 	}
 	page, err := os.ReadFile("../docs/guides/remove.md")
 	d.must(err)
@@ -181,7 +181,7 @@ func (d *drill) leave() {
 	d.refuses(forget, "the group is still in use (Protected)")
 	for _, c := range readBlocks(d.T, d.dir+"/leave.md")[0].commands {
 		d.run(c)
-		if strings.Contains(c.line, "group delete") {
+		if strings.Contains(c.line, "group remove") || strings.Contains(c.line, "group delete") {
 			d.refuses(forget, "the group still has recovery points")
 			d.shows(d.run(typed{"t1", "redoubt status"}), "to remove the group, run redoubt group unprotect shop --delete-points")
 		}

@@ -85,7 +85,7 @@ func TestLifeOfAMachine(t *testing.T) {
 
 	t.Log("release")
 	said, _ := b.typed(b.home, "vm", "release", vmName).CombinedOutput()
-	_, branch, refused := strings.Cut(string(said), "redoubt branch drop "+vmName)
+	_, branch, refused := strings.Cut(string(said), "redoubt branch remove "+vmName)
 	if !refused {
 		t.Fatalf("the lost writes do not hold the release up: %s", said)
 	}

@@ -37,7 +37,7 @@ func (c *handshake) findGroup(ctx context.Context) error {
 	}
 	if foreign() && c.fromHost() {
 		return c.fail(fmt.Errorf("the secondary site has a group of that name with different disks, or with the disks in a different order: %w", redoubt.ErrExists),
-			fmt.Sprintf("to keep using the secondary site's group, recreate the host's group to match it. Run on the host: redoubt group delete %[1]s --force, then redoubt protect --group %[1]s with the original disks (in redoubtd.yaml, list them in their old order); or choose another group name", g.ID))
+			fmt.Sprintf("to keep using the secondary site's group, recreate the host's group to match it. Run on the host: redoubt group remove %[1]s --force, then redoubt protect --group %[1]s with the original disks (in redoubtd.yaml, list them in their old order); or choose another group name", g.ID))
 	}
 	if foreign() {
 		return c.fail(fmt.Errorf("the secondary site has a group of that name that belongs to another host: %w", redoubt.ErrExists), "choose another group name")

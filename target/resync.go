@@ -140,7 +140,7 @@ func (c *handshake) followEpoch(ctx context.Context, e redoubt.Epoch, reason str
 	g, was := &c.g, c.g.Epoch
 	if g.Moved() { // both sites may have written since, so the host alone cannot end the failover
 		return &redoubt.Error{Op: "update the secondary site's outdated records to the host's epoch for group", Object: string(g.ID), Err: fmt.Errorf("%s; according to the site's record, the group is failed over and %s serves the production disks: %w", reason, g.Writer, redoubt.ErrState),
-			Hint: "if this host's disks are the right ones, protect them under another name (redoubt group delete " + string(g.ID) + " --force, then redoubt protect --group NAME; " +
+			Hint: "if this host's disks are the right ones, protect them under another name (redoubt group remove " + string(g.ID) + " --force, then redoubt protect --group NAME; " +
 				"or rename the group in the configuration file and restart redoubtd); the old name keeps its recovery points. " +
 				"If the secondary site's disks are the right ones, stop redoubtd on this host, move the directory named journal out of DATA_DIR/groups/" + string(g.ID) +
 				", create the file without-journal in the group's directory, and start redoubtd; the data that differs is saved as a branch"}

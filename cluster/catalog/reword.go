@@ -166,7 +166,7 @@ var rewordings = []struct{ stored, shown string }{
 	{"it was changed meanwhile", "the stored setting (such as a token, host or policy) was changed in the meantime"},
 	{"the site keeps at most %d", "the catalog can hold at most $1 settings (such as tokens, hosts and policies)"},
 	{"there are %d plans", "the limit of $1 recovery plans is reached"},
-	{"delete one: redoubt plan delete NAME", `delete a plan with "redoubt plan delete NAME"`},
+	{"delete one: redoubt plan delete NAME", `delete a plan with "redoubt plan remove NAME"`},
 	{"see it with redoubt plan status %s; resume or cancel it", `check the run with "redoubt plan status $1", then resume or cancel it`},
 	{"%d bytes of text; at most %d", "the plan has $1 bytes, but the limit is $2"},
 	{"%d bytes; at most %d", "the record {object} is too large to store: it has $1 bytes, but the limit is $2"},

@@ -44,7 +44,7 @@ func statesDoc() string {
 
 A group is always in one state, which determines the operations that it allows.
 ` + "`redoubt group show`" + ` lists them. Any other operation fails with the error code ` + "`state`" + ` and
-changes nothing. Host commands such as disk add and group delete are not listed here.
+changes nothing. Host commands such as disk add and group remove are not listed here.
 
 <!-- Generated from cluster/catalog/transitions.go by: go generate ./cluster/catalog -->
 

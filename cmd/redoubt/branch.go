@@ -43,7 +43,7 @@ points, which the secondary site still stores: open it with --at ID.`,
 
 func branchDropCommand(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "drop GROUP ID", Short: "permanently delete a branch that a host or node keeps", Args: args("GROUP", "ID"),
+		Use: "remove GROUP ID", Aliases: []string{"drop"}, Short: "permanently remove a branch that a host or node keeps", Args: args("GROUP", "ID"),
 		Long: `Deletes the branch and unpins the recovery point where it starts. You cannot drop a branch
 that "redoubt branch list" shows as KEPT BY "history". Such a branch consists of ordinary recovery
 points, which expire under the retention policy.`,

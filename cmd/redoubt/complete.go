@@ -33,7 +33,7 @@ type lister func(completer, context.Context) []string
 var listers = map[string]lister{
 	"GROUP": completer.groups, "DISK": completer.disks, "GROUP/DISK": completer.groupDisks, "NODE": completer.nodes,
 	"HOST": completer.hosts, "PLAN": completer.plans, "RUN": completer.runs, "POLICY": completer.policies,
-	"LINK": completer.links, "POINT": completer.points,
+	"LINK": completer.links, "POINT": completer.points, "CHANNEL": completer.channels,
 }
 
 // otherMeanings lists the arguments and flags whose name misleads. "" stands for a new name or free text.
@@ -171,6 +171,10 @@ func (c completer) policies(ctx context.Context) []string {
 
 func (c completer) links(ctx context.Context) []string {
 	return namesOf(lookUp(ctx, c.app, (*admin.Client).ListLinks, &adminv1.ListLinksRequest{}).GetLinks(), (*adminv1.LinkLimit).GetName)
+}
+
+func (c completer) channels(ctx context.Context) []string {
+	return namesOf(lookUp(ctx, c.app, (*admin.Client).ListAlerts, &adminv1.ListAlertsRequest{}).GetChannels(), (*adminv1.AlertChannel).GetName)
 }
 
 func (c completer) plans(ctx context.Context) []string {

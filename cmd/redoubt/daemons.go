@@ -21,11 +21,11 @@ import (
 // A computer that is a node of one site and a protected host of another runs two daemons (see
 // setup.Instance). The lists below say which of them gets a command. The node gets all others.
 var (
-	hostCommands = []string{"protect", "bookmark", "disk add", "disk grow", "disk remove", "group adopt", "group create", "group delete", "group set",
+	hostCommands = []string{"protect", "bookmark", "disk add", "disk grow", "disk remove", "group adopt", "group create", "group remove", "group set",
 		"seed export", "server release", "vm protect", "vm release"}
 
 	// groupCommands go to the daemon that has the group in their first argument.
-	groupCommands = []string{"branch drop", "branch list", "config show", "disk attach", "disk list", "export", "export list", "failover receipt",
+	groupCommands = []string{"branch remove", "branch list", "config show", "disk attach", "disk list", "export", "export list", "failover receipt",
 		"group list", "group pause", "group protect", "group resume", "group show", "group unprotect", "policy explain", "repair",
 		"status", "verify", "vm list", "vm status"}
 

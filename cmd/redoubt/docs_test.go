@@ -83,7 +83,7 @@ func TestManualChecksFindPlantedErrors(t *testing.T) {
 		{"links", page, "| a |\n|---|\n| [B](#none) |", "has no heading #none"},
 		{"links", page, "[B](#comment)\n\n" + fence + "\n# comment\n" + fence, "has no heading #comment"},
 		{"commands", page, "`redoubt stauts`", `unknown command "stauts"`},
-		{"commands", page, "`redoubt group\nremove`", `unknown command "remove"`},
+		{"commands", page, "`redoubt group\nerase`", `unknown command "erase"`},
 		{"commands", page, "`redoubt status [--none]`", "unknown flag: --none"},
 		{"commands", page, block("t1# redoubt group show"), "GROUP is missing"},
 		{"commands", page, block("$ cat token | sudo redoubt join - extra"), "unexpected argument"},

@@ -131,7 +131,14 @@ func (a *app) writeBundle(ctx context.Context, archive *vfs.Output, file string,
 
 // printFindings prints one line for each check that passed, and every other finding with its fix.
 func printFindings(w io.Writer, all doctor.Findings) {
-	const format = "%-8s %-14s %s"
+	row := func(level, check, text string) {
+		label, text := fmt.Sprintf("%-8s %-14s ", oneLine(level), oneLine(check)), oneLine(text)
+		if s := screenOf(w); s != nil {
+			fmt.Fprintln(w, wrapAfter(label, localTimes(text), s.columns()))
+		} else {
+			fmt.Fprintln(w, label+text)
+		}
+	}
 	for rest := all; len(rest) > 0; {
 		n := slices.IndexFunc(rest, func(f *adminv1.Finding) bool { return f.Check != rest[0].Check })
 		if n < 0 {
@@ -149,8 +156,8 @@ func printFindings(w io.Writer, all doctor.Findings) {
 			if len(f.Groups) > 0 {
 				where += ", group " + someOf(f.Groups)
 			}
-			printNote(w, format, oneLine(f.Level), oneLine(f.Check), oneLine(where+": "+f.Text))
-			printNote(w, format, "", "", "fix: "+oneLine(f.Fix))
+			row(f.Level, f.Check, where+": "+f.Text)
+			row("", "", "fix: "+f.Fix)
 		}
 		if len(texts) == 0 || check.Count(doctor.Problem)+check.Count(doctor.Warning) > 0 {
 			continue
@@ -159,7 +166,7 @@ func printFindings(w io.Writer, all doctor.Findings) {
 		if hosts = slices.Compact(slices.Sorted(slices.Values(hosts))); len(hosts) > 1 {
 			text = someOf(hosts)
 		}
-		printNote(w, format, doctor.OK, oneLine(check[0].Check), oneLine(text))
+		row(doctor.OK, check[0].Check, text)
 	}
 	fmt.Fprintf(w, "\nproblems: %d, warnings: %d\n", all.Count(doctor.Problem), all.Count(doctor.Warning))
 }

@@ -28,6 +28,7 @@ func examples() map[string]string {
 		"failover move":       "redoubt failover move shop --to t2",
 		"rollback":            "redoubt rollback shop --at latest-clean --dry-run\nredoubt rollback shop --at bookmark:before-upgrade",
 		"reverse":             "redoubt reverse shop --wait\nredoubt failback shop",
+		"failback":            "redoubt failback shop --all-steps",
 		"check run":           "redoubt check run shop --script e2fsck",
 		"retention set":       "redoubt retention plan shop --policy every=1h,1m=7d\nredoubt retention set shop every=1h,1m=7d",
 		"retention lock":      "redoubt retention lock shop 14d --dry-run\nredoubt retention lock shop 14d",

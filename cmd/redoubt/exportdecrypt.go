@@ -19,7 +19,7 @@ func exportDecrypt(a *app) *cobra.Command {
 		Use: "decrypt DIR NEWDIR", Short: "make an unencrypted copy of the directory of an open recovery point, offline", Args: args("DIR", "NEWDIR"),
 		Long: `DIR is DATA_DIR/exports/GROUP/ID on a stopped node, such as a branch of unreplicated writes that cannot be
 opened. In NEWDIR, each disk-N.data has the written blocks at their offsets on the disk, and journal can be read with
-redoubt journal dump. Anyone who can read NEWDIR can read the data, so delete it afterwards.`,
+redoubt debug journal dump. Anyone who can read NEWDIR can read the data, so delete it afterwards.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			id, err := readKey(c, cmp.Or(keyFile, filepath.Join(a.identity, keyring.FileName)))
 			if err != nil {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
 
@@ -9,12 +10,13 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
 func failbackCommand(a *app) *cobra.Command {
-	var noMachine, unproven, force, dryRun bool
+	var noMachine, unproven, force, dryRun, allSteps bool
 	c := groupCall(a, "failback GROUP", "move production back to the protected host without losing writes",
-		`Run it on a secondary node while reverse replication is running. It first verifies by checksums, while clients
+		`Run it on a secondary node while reverse replication is running, or with --all-steps. It first verifies by checksums, while clients
 keep writing, that the host's disks match the production disks and the newest recovery point. Then it stops writes at
 the secondary site, replicates the rest, and makes the host's disks writable. After a planned failover it
 waits for reverse replication to start automatically. Ctrl-C does not cancel the job.
@@ -35,11 +37,48 @@ there, the command fails, and a VM that was running returns to the secondary sit
 		if dryRun {
 			return a.checkFailover(c.Context(), &adminv1.CheckFailoverRequest{Group: args[0], Kind: catalog.JobFailback.String(), NoMachine: noMachine, Unproven: unproven, Force: force})
 		}
+		if allSteps {
+			if err := a.prepareFailback(c.Context(), args[0]); err != nil {
+				return err
+			}
+		}
 		return failBack(c, args)
 	})
 	dryRunChecksFlag(c, &dryRun)
 	c.Flags().BoolVar(&noMachine, "no-machine", false, "move only the disks: do not shut the VM down first, and do not start it on the host")
 	c.Flags().BoolVar(&unproven, "unproven", false, "skip the verification; the host's disks may then differ from the production disks")
 	c.Flags().BoolVar(&force, "force", false, "shut the VM down even if the host seems to lack something that the VM needs to start")
+	c.Flags().BoolVar(&allSteps, "all-steps", false, "first commit the failover, start reverse replication and wait for it, as far as needed; the commit stays even if a later step fails")
+	c.MarkFlagsMutuallyExclusive("all-steps", "dry-run")
+	c.MarkFlagsMutuallyExclusive("all-steps", "unproven")
 	return c
+}
+
+// prepareFailback does what remains of "failover commit" and "reverse --wait".
+func (a *app) prepareFailback(ctx context.Context, group string) error {
+	_, g, err := a.findGroup(ctx, group)
+	if err != nil {
+		return err
+	}
+	switch g.State {
+	case states.FailoverCommitPending:
+		if _, err := ask(ctx, a, (*admin.Client).CommitFailover, &adminv1.CommitFailoverRequest{Group: group}); err != nil {
+			return err
+		}
+		if !a.json {
+			fmt.Fprintln(a.out, "committed the failover")
+		}
+	case states.FailedOver, states.ReverseReplicating:
+	default:
+		return nil // the failback itself reports what the state allows
+	}
+	a.warnIfWaiting(ctx, group)
+	r, err := ask(ctx, a, (*admin.Client).ReverseReplicate, &adminv1.ReverseReplicateRequest{Group: group})
+	if err != nil {
+		return err
+	}
+	if r.OrphanRecords > 0 {
+		a.warn([]string{fmt.Sprintf("%d writes that only the host had are saved as a branch; to list them, run redoubt failover receipt %s", r.OrphanRecords, group)})
+	}
+	return a.waitInSync(ctx, group)
 }

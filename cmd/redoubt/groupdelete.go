@@ -14,7 +14,7 @@ import (
 func deleteGroupCommand(a *app) *cobra.Command {
 	r := &adminv1.DeleteGroupRequest{}
 	c := &cobra.Command{
-		Use: "delete GROUP", Short: "delete a group on its host, keeping its images and recovery points", Args: args("GROUP"),
+		Use: "remove GROUP", Aliases: []string{"delete"}, Short: "remove a group on its host, keeping its images and recovery points", Args: args("GROUP"),
 		Long: `Applies all writes to the images, which you can then use without Redoubt, and deletes the
 journal. The secondary site keeps the group as unprotected, with its name and recovery points.
 The command does not work for groups in the configuration file.`,

@@ -43,7 +43,7 @@ func linkListCommand(a *app) *cobra.Command {
 
 func linkDeleteCommand(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "delete NAME", Short: "delete a bandwidth limit", Args: args("NAME"),
+		Use: "remove NAME", Aliases: []string{"delete"}, Short: "remove a bandwidth limit", Args: args("NAME"),
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			return askAndShow(c.Context(), a, (*admin.Client).DeleteLink, &adminv1.DeleteLinkRequest{Name: args[0]}, func(w io.Writer, _ *adminv1.DeleteLinkResponse) { fmt.Fprintf(w, "link %s is deleted\n", args[0]) })
 		}),

@@ -163,7 +163,7 @@ func planShowCommand(a *app) *cobra.Command {
 
 func planDeleteCommand(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "delete NAME", Short: "delete a recovery plan and the records of its runs, unless a run has not ended", Args: args("NAME"),
+		Use: "remove NAME", Aliases: []string{"delete"}, Short: "remove a recovery plan and the records of its runs, unless a run has not ended", Args: args("NAME"),
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			return askAndShow(c.Context(), a, (*admin.Client).DeletePlan, &adminv1.DeletePlanRequest{Name: args[0]},
 				func(w io.Writer, r *adminv1.DeletePlanResponse) { fmt.Fprintf(w, "plan %s is deleted\n", args[0]) })

@@ -161,7 +161,7 @@ func policyVersionsCommand(a *app) *cobra.Command {
 func policyDeleteCommand(a *app) *cobra.Command {
 	q := &adminv1.DeletePolicyRequest{}
 	c := &cobra.Command{
-		Use: "delete NAME", Short: "delete a policy, keeping its version history", Args: args("NAME"),
+		Use: "remove NAME", Aliases: []string{"delete"}, Short: "remove a policy, keeping its version history", Args: args("NAME"),
 		Long: `The groups that it matched then follow the other policies that match them, or the defaults.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			q.Name = args[0]

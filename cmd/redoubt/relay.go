@@ -40,7 +40,7 @@ func relayListCommand(a *app) *cobra.Command {
 func relayDropCommand(a *app) *cobra.Command {
 	var force bool
 	c := &cobra.Command{
-		Use: "drop HOST/GROUP", Short: "delete the writes that a relay holds for a group", Args: args("HOST/GROUP"),
+		Use: "remove HOST/GROUP", Aliases: []string{"drop"}, Short: "remove the writes that a relay holds for a group", Args: args("HOST/GROUP"),
 		Long: `Run it on the relay, for writes that the secondary site will never accept, for example after a
 failover.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {

@@ -25,7 +25,8 @@ func newRoot(a *app) *cobra.Command {
 Write a recovery point (--at) as latest, latest-app (the newest application-consistent
 bookmark), latest-clean (the newest from before any suspected ransomware attack),
 latest-crash (same as latest), an RFC 3339 time such as 2026-11-22T22:15:03.25Z,
-unix:NANOSECONDS, lsn:N, EPOCH:LSN or bookmark:NAME. An LSN is the sequence number of a write.`,
+unix:NANOSECONDS, lsn:N, EPOCH:LSN or bookmark:NAME. An LSN is the sequence number of a write.
+Times can also be local or relative: yesterday, -1h, "2026-12-26 06:40".`,
 		Version:       thisVersion().Version,
 		SilenceUsage:  true,
 		SilenceErrors: true,
@@ -51,8 +52,8 @@ unix:NANOSECONDS, lsn:N, EPOCH:LSN or bookmark:NAME. An LSN is the sequence numb
 		{"Failover and failback:", []*cobra.Command{failoverCommand(a), reverseCommand(a), failbackCommand(a), rollbackCommand(a), planCommand(a)}},
 		{"Verification and repair:", []*cobra.Command{verifyCommand(a), repairCommand(a), resyncCommand(a)}},
 		{"Bandwidth, relays and seeds:", []*cobra.Command{linkCommand(a), relayCommand(a), seedCommand(a)}},
-		{"Offline tools:", []*cobra.Command{rescueCommand(a), journalCommand(a), segmentCommand(a), indexCommand(a), catalogCommand(a), spoolCommand(a)}},
-		{setUp, []*cobra.Command{siteCommand(a), keyCommand(a), joinCommand(a), tokenCommand(a), renewCommand(a), caCommand(a), configCommand(a), demoCommand(a), crashtestCommand(a), crashtestWorkerCommand(a), manCommand(a), versionCommand(a)}},
+		{"Offline tools:", []*cobra.Command{rescueCommand(a), parent("debug", "inspect a daemon's files offline, run a crash test, or write man pages", debugCommands(a)...)}},
+		{setUp, []*cobra.Command{siteCommand(a), keyCommand(a), joinCommand(a), tokenCommand(a), renewCommand(a), caCommand(a), configCommand(a), demoCommand(a), crashtestWorkerCommand(a), versionCommand(a)}},
 	} {
 		root.AddGroup(&cobra.Group{ID: g.title, Title: g.title})
 		for _, c := range g.commands {
@@ -60,14 +61,23 @@ unix:NANOSECONDS, lsn:N, EPOCH:LSN or bookmark:NAME. An LSN is the sequence numb
 		}
 		root.AddCommand(g.commands...)
 	}
+	for _, c := range debugCommands(a) { // version 0.3.0 had them at the top level
+		c.Hidden = true
+		root.AddCommand(c)
+	}
 	root.SetHelpCommandGroupID(setUp)
 	root.SetCompletionCommandGroupID(setUp)
+	setUpHelp(root)
 	showExamples(root)
 	setUpTerminal(a, root)
 	addConfirmations(a, root)
 	addStatusCheck(a, root)
 	addDaemonChoice(a, root) // last, so that it runs before the other wrappers
 	return root
+}
+
+func debugCommands(a *app) []*cobra.Command {
+	return []*cobra.Command{catalogCommand(a), indexCommand(a), journalCommand(a), segmentCommand(a), spoolCommand(a), crashtestCommand(a), manCommand(a)}
 }
 
 func env(name, otherwise string) string { return cmp.Or(os.Getenv(name), otherwise) }
@@ -87,6 +97,9 @@ func needsSubcommand(c *cobra.Command, args []string) error {
 	}
 	c.SuggestionsMinimumDistance = 2
 	hint := "run " + c.CommandPath() + " --help to list the commands"
+	if !c.HasParent() {
+		hint = "run redoubt help --all to list the commands"
+	}
 	if s := c.SuggestionsFor(args[0]); len(s) > 0 {
 		hint = "did you mean " + s[0] + "?"
 	}

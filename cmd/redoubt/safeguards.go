@@ -89,5 +89,5 @@ func (a *app) undoNote(c *cobra.Command) string {
 	return "This cannot be undone."
 }
 
-var waitsForDelay = map[string]bool{"group unprotect": true, "retention set": true, "retention unpin": true, "branch drop": true,
-	"policy put": true, "policy delete": true, "policy accept": true, "host label": true}
+var waitsForDelay = map[string]bool{"group unprotect": true, "retention set": true, "retention unpin": true, "branch remove": true,
+	"policy put": true, "policy remove": true, "policy accept": true, "host label": true}

@@ -149,6 +149,12 @@ func wrapWords(text string, limit int) []string {
 	return lines
 }
 
+// wrapAfter returns label and text in lines of at most limit columns, with the text aligned after the label.
+func wrapAfter(label, text string, limit int) string {
+	n := displayWidth(label)
+	return label + strings.Join(wrapWords(text, limit-n), "\n"+strings.Repeat(" ", n))
+}
+
 // printNote prints a line of prose next to a table. On a screen, it wraps the line between words.
 func printNote(w io.Writer, format string, v ...any) {
 	text := fmt.Sprintf(format, v...)

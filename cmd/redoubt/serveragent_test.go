@@ -353,7 +353,7 @@ func TestServerAgentIsPassiveOnOtherHardware(t *testing.T) {
 func TestServerAgentContinuesAReleasedGroup(t *testing.T) {
 	withAgentBed(t, func(b *agentBed) {
 		disks, _ := b.DisksWithoutReading(nil)
-		b.run("srv", "group delete srv")
+		b.run("srv", "group remove srv")
 		b.reboot(func() { b.Write("sda", 4) })
 		b.run("t1", "group protect srv")
 		b.must((&server.Record{Group: "srv", Hardware: b.HardwareID, Claim: true, BootProblem: "no drivers"}).Write(b.path("srv/data")))

@@ -74,6 +74,9 @@ func TestSimulatorKnowsEveryCommand(t *testing.T) {
 	var commands []string
 	var visit func(c *cobra.Command)
 	visit = func(c *cobra.Command) {
+		if _, rest, _ := c.Root().Find([]string{"debug", c.Name()}); c.Hidden && len(rest) == 0 {
+			return // the former spelling of a debug command
+		}
 		if onlyHoldsOthers := c.HasSubCommands() && c.Use == c.Name() && !c.HasLocalFlags(); c.HasParent() && !onlyHoldsOthers {
 			commands = append(commands, strings.TrimPrefix(c.CommandPath(), "redoubt "))
 		}

@@ -45,21 +45,11 @@ func (s safeWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-const gettingStarted = `Start with these three commands:
-  redoubt site init      create the secondary site, on its first server
-  redoubt join TOKEN     connect a host to it, with the token that it printed
-  redoubt protect PATH   replicate a disk of that host
-
-Then "redoubt status" shows whether the disk is protected.
-
-`
-
-// setUpTerminal adds what only people need: screens, --wide, completion and the introduction.
+// setUpTerminal adds what only people need: screens, --wide and completion.
 func setUpTerminal(a *app, root *cobra.Command) {
 	a.out = safeWriter{w: raw(a.out), json: &a.json, screen: newScreen(a.out, &a.wide)}
 	a.err = safeWriter{w: raw(a.err), screen: newScreen(a.err, &a.wide)}
 	root.PersistentFlags().BoolVar(&a.wide, "wide", false, "show all columns of tables, even if the terminal is too narrow")
-	root.Long = gettingStarted + root.Long + "\n" + `Times can also be local or relative: yesterday, -1h, "2026-12-26 06:40".`
 	root.PersistentPreRun = func(c *cobra.Command, _ []string) {
 		if c.Name() == cobra.ShellCompRequestCmd {
 			addCompletions(a, root)

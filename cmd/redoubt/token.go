@@ -63,7 +63,7 @@ func tokenList(a *app) *cobra.Command {
 
 func tokenDelete(a *app) *cobra.Command {
 	return &cobra.Command{
-		Use: "delete ID", Short: "delete a token; hosts that joined with it are not affected", Args: args("ID"),
+		Use: "remove ID", Aliases: []string{"delete"}, Short: "remove a token; hosts that joined with it are not affected", Args: args("ID"),
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			return askAndShow(c.Context(), a, (*admin.Client).DeleteToken, &adminv1.DeleteTokenRequest{Id: args[0]}, func(w io.Writer, _ *adminv1.DeleteTokenResponse) { fmt.Fprintf(w, "token %s is deleted\n", args[0]) })
 		}),

@@ -85,7 +85,7 @@ var table = map[string]Call{
 
 	"GetLossReceipt": {By: groupHostOrNode, Op: "get the loss receipt of"},
 	"ListBranches":   {By: groupHostOrNode, Op: "list the branches of"},
-	"DropBranch":     {By: groupHostOrNode, Op: "drop a branch of", Safeguard: Delayed, Command: "branch drop"},
+	"DropBranch":     {By: groupHostOrNode, Op: "drop a branch of", Safeguard: Delayed, Command: "branch remove"},
 	"StreamBranch":   {By: branchHolder, Op: "read a branch of", Safeguard: Harmless, Command: "export"},
 
 	"Verify": {By: verifier, Op: "verify group", Forward: forward(ToGroupHost, client.Verify), Quorum: QuorumOptional, Safeguard: Harmless, Command: "verify",
@@ -103,15 +103,15 @@ var table = map[string]Call{
 	"RemoveDisk":  {By: host, Op: "remove a disk from", Safeguard: ActsOnHost, Command: "disk remove"},
 
 	"SetLink":    {By: node, Op: "set the bandwidth limit", Safeguard: Harmless, Object: "link", Command: "link set"},
-	"DeleteLink": {By: node, Op: "delete the bandwidth limit", Safeguard: Harmless, Object: "link", Command: "link delete"},
+	"DeleteLink": {By: node, Op: "delete the bandwidth limit", Safeguard: Harmless, Object: "link", Command: "link remove"},
 	"ListLinks":  {By: node, Op: "list link limits"},
-	"DropSpool":  {By: relay, Op: "drop the spool of group", Safeguard: ActsOnHost, Command: "relay drop"},
+	"DropSpool":  {By: relay, Op: "drop the spool of group", Safeguard: ActsOnHost, Command: "relay remove"},
 	"ExportSeed": {By: host, Op: "export a seed of group", Safeguard: Harmless, Command: "seed export"},
 	"ImportSeed": {By: node, Op: "import the seed file (offline first copy) of group", Forward: forward(ToOwner, client.ImportSeed), Safeguard: Harmless, Command: "seed import"},
 
 	"CreateGroup": {By: host, Op: "create group", Safeguard: ActsOnHost, Command: "protect"},
 	"ChangeGroup": {By: host, Op: "change group", Safeguard: ActsOnHost, Command: "group set"},
-	"DeleteGroup": {By: host, Op: "delete group", Safeguard: ActsOnHost, Command: "group delete"},
+	"DeleteGroup": {By: host, Op: "delete group", Safeguard: ActsOnHost, Command: "group remove"},
 	"SetMachine":  {By: host, Op: "record which VM uses the disks of group", Safeguard: ActsOnHost, Command: "vm protect"},
 	"GetConfig":   {By: anyDaemon},
 
@@ -138,7 +138,7 @@ var table = map[string]Call{
 
 	"CreateToken":     {By: node, Op: "create token", Safeguard: NeedsApproval, IssuesCredential: true, Object: "token", Command: "token create"},
 	"ListTokens":      {By: node, Op: "list tokens"},
-	"DeleteToken":     {By: node, Op: "delete token", Safeguard: Restricts, Object: "token", Command: "token delete"},
+	"DeleteToken":     {By: node, Op: "delete token", Safeguard: Restricts, Object: "token", Command: "token remove"},
 	"ListHosts":       {By: node, Op: "list hosts"},
 	"ApproveHost":     {By: node, Op: "approve host", Safeguard: NeedsApproval, Object: "host", Command: "host approve"},
 	"DenyHost":        {By: node, Op: "deny host", Safeguard: Restricts, Object: "host", Command: "host deny"},
@@ -168,7 +168,7 @@ var table = map[string]Call{
 	"PreviewPolicy": {By: node, Op: "validate policy"},
 	"GetPolicy":     {By: node, Op: "show policy"},
 	"ListPolicies":  {By: node, Op: "list policies"},
-	"DeletePolicy":  {By: node, Op: "delete policy", Safeguard: Delayed, Object: "policy", Command: "policy delete"},
+	"DeletePolicy":  {By: node, Op: "delete policy", Safeguard: Delayed, Object: "policy", Command: "policy remove"},
 	"ExplainPolicy": {By: groupHostOrNode, Op: "explain the policies of group"},
 	"AcceptPolicy":  {By: node, Op: "accept policy", Safeguard: Delayed, Command: "policy accept"},
 	"LabelHost":     {By: node, Op: "label host", Safeguard: Delayed, Object: "host", Command: "host label"},
@@ -177,7 +177,7 @@ var table = map[string]Call{
 	"ValidatePlan":     {By: node, Op: "validate plan"},
 	"ListPlans":        {By: node, Op: "list plans"},
 	"GetPlan":          {By: node, Op: "show plan"},
-	"DeletePlan":       {By: node, Op: "delete plan", Safeguard: Harmless, Object: "plan", Command: "plan delete"}, // The event log keeps the text.
+	"DeletePlan":       {By: node, Op: "delete plan", Safeguard: Harmless, Object: "plan", Command: "plan remove"}, // The event log keeps the text.
 	"PredictPlan":      {By: node, Op: "preview plan"},
 	"StartPlan":        {By: node, Op: "start plan", Safeguard: PartOfFailover, Urgent: true, Object: "plan", Command: "plan run"},
 	"GetPlanRun":       {By: node, Op: "show run"},

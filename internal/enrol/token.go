@@ -120,7 +120,7 @@ func (r *Registrar) CreateToken(ctx context.Context, g Grant, life time.Duration
 			role, g.Name = h.Role, h.Name
 		}
 		if b.pruneTokens() >= maxTokens {
-			return refuse(op, "", redoubt.ErrState, "delete some tokens (redoubt token list, redoubt token delete ID); with --uses one token serves many hosts",
+			return refuse(op, "", redoubt.ErrState, "delete some tokens (redoubt token list, redoubt token remove ID); with --uses one token serves many hosts",
 				"the site has %d usable tokens, which is the limit", maxTokens)
 		}
 		g.Signer = b.site.Signer

@@ -81,7 +81,7 @@ var (
 		"to continue, run redoubt group resume {group}")
 	Unprotected = define("unprotected", Warning, "docs/guides/remove.md",
 		"the group is unprotected, so its writes are not replicated",
-		"to remove the group, run redoubt group delete {group}; to protect it again, run redoubt group protect {group}")
+		"to remove the group, run redoubt group remove {group}; to protect it again, run redoubt group protect {group}")
 	UnprotectedAtSite = Unprotected.variant(Warning,
 		Unprotected.text,
 		"to remove the group, run redoubt group unprotect {group} --delete-points, then redoubt group forget {group}; to protect it again, run redoubt group protect {group}")
@@ -129,10 +129,10 @@ var (
 		"check that the other nodes are running and have free space; the log of {node} has the cause")
 	UnstoredWrites = define("unstored-writes", Warning, "docs/emergency/production-node-lost.md",
 		"node {node} has the only copy of acknowledged writes to {group} that are in no recovery point: {count} writes after position {position} ({size}), in branch {branch}",
-		"to open the disks with these writes, run redoubt failover test {group} --branch {branch}; to delete the writes, run redoubt branch drop {group} {branch}")
+		"to open the disks with these writes, run redoubt failover test {group} --branch {branch}; to delete the writes, run redoubt branch remove {group} {branch}")
 	UnstoredWritesDamaged = UnstoredWrites.variant(Warning,
 		"node {node} may have the only copy of acknowledged writes to {group}, in branch {branch}, which cannot be opened: {error}",
-		"the branch's files are in {directory} on that node; to delete the writes, run redoubt branch drop {group} {branch}")
+		"the branch's files are in {directory} on that node; to delete the writes, run redoubt branch remove {group} {branch}")
 	TestDamaged = define("test-damaged", Warning, "docs/guides/test-failovers.md",
 		"the disks of test failover {test} are unavailable: {error}",
 		"to delete the test failover, run redoubt failover cleanup {group} {test}")
@@ -392,7 +392,7 @@ var (
 		"start the relay, or shorten relay_wait; when the wait is over, the host sends the changed blocks, and these writes get no recovery points")
 	RelayStranded = define("relay-stranded", Warning, "docs/guides/relays.md",
 		"relay {relay} holds {size} of writes to {name} that the secondary site will not accept{cause}",
-		"if you do not need these writes, run this on the relay: redoubt relay drop {host}/{name}")
+		"if you do not need these writes, run this on the relay: redoubt relay remove {host}/{name}")
 )
 
 // Clocks, certificates and keys.

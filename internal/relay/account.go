@@ -109,7 +109,7 @@ func (r *Relay) account(k key) (a *account, err error) {
 	}
 	if a.usage = r.hosts[k.host]; a.usage.accounts >= maxAccounts {
 		return nil, &redoubt.Error{Op: "open the spool of", Object: k.String(), Err: fmt.Errorf("the host already has %d spools at this relay, which is the limit: %w", maxAccounts, redoubt.ErrDenied),
-			Hint: "on the relay, run redoubt relay drop to delete the spools (queued writes) that can no longer be delivered"}
+			Hint: "on the relay, run redoubt relay remove to delete the spools (queued writes) that can no longer be delivered"}
 	}
 	a.ctx, a.close = context.WithCancel(r.ctx)
 	r.accounts[k] = a

@@ -15,7 +15,7 @@ var commandsOfSteps = []string{"protect", "disk add", "disk grow", "node add", "
 
 // readOnlyCommands change nothing that a daemon uses.
 var readOnlyCommands = []string{
-	"status", "report", "points", "version", "man", "doctor", "config check", "config show", "disk list", "group list", "group show",
+	"status", "report", "points", "version", "help", "debug man", "doctor", "config check", "config show", "disk list", "group list", "group show",
 	"host list", "job list", "job show", "node list", "branch list", "link list", "relay list", "token list",
 	"export", "export list", "export decrypt", "files get", "files ls", "files versions", "failover receipt", "retention plan", "retention show",
 	"suspicion list",
@@ -28,8 +28,8 @@ var readOnlyCommands = []string{
 	"archive status", "alert list", "alert incidents", "alert deliveries",
 	"vm check", "vm definition", "vm list", "vm screenshot", "vm status",
 	"archive points", "archive restore", "archive serve", "archive files ls", "archive files get", "archive verify",
-	"catalog dump", "catalog verify", "index dump", "index verify", "journal dump", "journal verify",
-	"segment dump", "segment verify", "spool dump", "spool verify",
+	"debug catalog dump", "debug catalog verify", "debug index dump", "debug index verify", "debug journal dump", "debug journal verify",
+	"debug segment dump", "debug segment verify", "debug spool dump", "debug spool verify",
 }
 
 // commandsLeftOut lists the other commands, by the reason.
@@ -44,10 +44,10 @@ var commandsLeftOut = map[string][]string{
 	"needs a script or libvirt":             {"check run"},
 	"needs the kernel's NBD driver":         {"disk attach", "disk detach"},
 	"needs systemd or ssh":                  {"site init", "join", "host install", "server check", "server protect", "server release", "server rescue-image"},
-	"starts processes of its own":           {"demo", "crashtest", "crashtest-worker"},
+	"starts processes of its own":           {"demo", "debug crashtest", "crashtest-worker"},
 	"is about people who use the console":   {"console", "console invite", "console sign-out"},
 	"is the same call as protect":           {"group create", "group adopt"},
-	"changes certificates, and not content": {"ca init", "ca issue", "ca delegate", "site rotate", "renew", "token create", "token delete", "host approve", "host deny", "host remove", "host rename", "host revoke"},
+	"changes certificates, and not content": {"ca init", "ca issue", "ca delegate", "site rotate", "renew", "token create", "token remove", "host approve", "host deny", "host remove", "host rename", "host revoke"},
 }
 
 // callsLeftOut lists the calls that no simulated command reaches, with the reason.

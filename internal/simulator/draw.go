@@ -71,7 +71,7 @@ var themes = []theme{
 		{3, "Protected", "redoubt NODE failover planned g --no-wait; redoubt NODE job cancel g"},
 		{3, "", "redoubt NODE failover test g --at POINT"},
 		{2, "", "redoubt NODE failover cleanup g"},
-		{2, "", "redoubt NODE branch drop g BRANCH"},
+		{2, "", "redoubt NODE branch remove g BRANCH"},
 		{3, "FailedOver ReverseReplicating", "recover-without-branch; cut s1 all; write DISK PLACE; redoubt NODE failover unplanned g; recover"},
 	}},
 	{"lost production", false, []move{
@@ -87,7 +87,7 @@ var themes = []theme{
 		{8, "Unprotected", "write DISK PLACE; redoubt NODE failover unplanned g"},
 		{3, "Unprotected", "redoubt NODE group unprotect g --delete-points"},
 		{2, "Unprotected", "redoubt NODE group forget g"},
-		{1, "Unprotected", "redoubt s1 group delete g"},
+		{1, "Unprotected", "redoubt s1 group remove g"},
 	}},
 	{"comparisons", false, []move{
 		{5, "", "redoubt ANY verify g"},
@@ -115,10 +115,10 @@ var themes = []theme{
 		{1, "", "redoubt NODE retention confirm g"},
 		{1, "", "redoubt NODE retention accept-loss g"},
 		{2, "", "redoubt NODE link set wan 256KiB|1MiB"},
-		{1, "", "redoubt NODE link delete wan"},
+		{1, "", "redoubt NODE link remove wan"},
 		{2, "", "redoubt NODE policy put policy.yaml --shorten"},
 		{1, "", "redoubt NODE policy accept g"},
-		{1, "", "redoubt NODE policy delete gold --shorten"},
+		{1, "", "redoubt NODE policy remove gold --shorten"},
 		{1, "", "redoubt NODE host label s1 env=prod"},
 		{2, "Protected", "redoubt NODE bookmark NAME --groups g"},
 		{2, "", "redoubt s1 seed export g NAME.seed; redoubt NODE seed import NAME.seed"},
@@ -144,7 +144,7 @@ var themes = []theme{
 		{3, "", "redoubt NODE plan cancel|cleanup|resume|commit shop/1|shop/2"},
 		{2, "", "redoubt NODE plan cancel shop/1 --undo"},
 		{1, "", "redoubt NODE plan confirm shop/1 done"},
-		{1, "", "redoubt NODE plan delete shop"},
+		{1, "", "redoubt NODE plan remove shop"},
 	}},
 	{"nodes", false, []move{
 		{2, "", "add-node"},
@@ -167,7 +167,7 @@ var themes = []theme{
 		{8, "", "heal"},
 		{2, "Protected Paused", "cut s1 all; burst 20"},
 		{4, "FailedOver", "redoubt s1 group set g journal.max=4MiB; burst 4; interrupt COUNT crash s1; redoubt NODE reverse g --wait; start s1"},
-		{1, "", "redoubt r1 relay drop s1/g"},
+		{1, "", "redoubt r1 relay remove s1/g"},
 	}},
 	{"slow link", false, []move{
 		{20, "", "redoubt s1 group set g link.limit=32KiB; noise"},
@@ -250,7 +250,7 @@ var themes = []theme{
 		{4, "FailoverCommitPending FailedOver", "change-image DISK PLACE; write DISK PLACE; recover"},
 		{1, "", "replace-image DISK"},
 		{1, "Protected", "lose-image-with-backlog PLACE plain|overflowed|restored"},
-		{1, "Protected", "replace-image DISK; write DISK PLACE; redoubt s1 group delete g"},
+		{1, "Protected", "replace-image DISK; write DISK PLACE; redoubt s1 group remove g"},
 		{1, "", "delete-file|truncate-file s1 images/data"},
 	}},
 	{"new host", false, []move{

@@ -174,7 +174,7 @@ var (
 	shrunkHint  = regexp.MustCompile(`failed: open disk (\w+): .*it was protected with (\d+) bytes`)
 	touchHint   = regexp.MustCompile(`touch (/[^\s,;]+)`)
 	hostHint    = regexp.MustCompile(`if s1 \(.*(resync g --host \w+)`) // the source is the refused one, not its clone
-	commandHint = regexp.MustCompile(`redoubt (relay drop \S+|disk (?:grow|remove) g \w+|retention (?:confirm|accept-loss) g)`)
+	commandHint = regexp.MustCompile(`redoubt (relay remove \S+|disk (?:grow|remove) g \w+|retention (?:confirm|accept-loss) g)`)
 )
 
 // lastResort applies the first remedy that fits a problem that does not go away.
@@ -217,7 +217,7 @@ func (s *site) lastResort(node *host) {
 			s.groupDisks = node.group.GetDisks()
 		}
 		s.reinstall("same")
-	case node != nil && hinted(source.group, "group delete g --force"):
+	case node != nil && hinted(source.group, "group remove g --force"):
 		s.groupDisks = node.group.GetDisks()
 		s.reinstall("same")
 	case s.putBack(source):

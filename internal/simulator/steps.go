@@ -192,8 +192,8 @@ func (s *site) each(hosts string, do func(*host)) {
 
 // destructive are the commands by which an operator gives up writes.
 var destructive = []string{
-	"failover cancel", "job cancel", "plan cancel", "branch drop", "relay drop", "disk remove",
-	"group delete", "group forget", "--delete-points", "retention set", "policy put", "repair", "--host",
+	"failover cancel", "job cancel", "plan cancel", "branch remove", "relay remove", "disk remove",
+	"group remove", "group forget", "--delete-points", "retention set", "policy put", "repair", "--host",
 }
 
 // operate runs a command, and records in the model what it was asked to do.

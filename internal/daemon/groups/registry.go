@@ -54,7 +54,7 @@ func load(c *config.Config, at source.Config) (r *Registry, stale string) {
 		if len(s.Groups) > 0 {
 			if err := taken.take(g); err != nil {
 				r.clashes = errors.Join(r.clashes, &redoubt.Error{Op: "use the configuration", Err: err,
-					Hint: "remove the group from the configuration file and reload redoubtd, or first delete the conflicting group with redoubt group delete"})
+					Hint: "remove the group from the configuration file and reload redoubtd, or first delete the conflicting group with redoubt group remove"})
 				continue
 			}
 		}

@@ -78,7 +78,7 @@ func (s *nodes) holdsOnlyCopy(op, name string) error {
 	for _, u := range s.target.Exports.Unstored() {
 		if string(u.Node) == name && s.target.Node.Alive(u.Node) {
 			return &redoubt.Error{Op: op, Object: name, Err: fmt.Errorf("the node has the only copy of writes to %s, in branch %s: %w", u.Group, u.ID, redoubt.ErrState),
-				Hint: s.held.adviseOn(dropOf(u), fmt.Sprintf("save what you need with redoubt export --to FILE %[1]s/DISK --branch %[2]s, then run redoubt branch drop %[1]s %[2]s", u.Group, u.ID))}
+				Hint: s.held.adviseOn(dropOf(u), fmt.Sprintf("save what you need with redoubt export --to FILE %[1]s/DISK --branch %[2]s, then run redoubt branch remove %[1]s %[2]s", u.Group, u.ID))}
 		}
 	}
 	return nil

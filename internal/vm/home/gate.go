@@ -55,7 +55,7 @@ func (k *Reconciler) updateGate() error {
 	switch {
 	case hasFailedOver(role, r.FailedOver):
 		return errors.Join(err, gate.Block(owner, id, fmt.Sprintf("the VM has failed over to the secondary site, so its disks on this host are out of date. "+
-			"Bring it back with redoubt failback %[1]s. Until you run redoubt reverse, you can instead end its protection and allow its start with redoubt group delete %[1]s --force", k.id)))
+			"Bring it back with redoubt failback %[1]s. Until you run redoubt reverse, you can instead end its protection and allow its start with redoubt group remove %[1]s --force", k.id)))
 	case stopped:
 		return errors.Join(err, gate.Block(owner, id, fmt.Sprintf("a planned failover of the VM is in progress; see redoubt status %s", k.id)))
 	}

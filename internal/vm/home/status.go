@@ -58,7 +58,7 @@ func (k *Reconciler) describe(d *libvirt.Domain, problem error) *adminv1.Machine
 		m.State = states.VMMoving
 	case errors.Is(problem, redoubt.ErrNotFound):
 		m.State, m.Critical = states.VMMissing, k.isWriter()
-		problem = trouble(r.Name, "to restore the VM, pass the output of `redoubt vm definition` to virsh define; if it was removed on purpose, run redoubt group delete "+string(k.id),
+		problem = trouble(r.Name, "to restore the VM, pass the output of `redoubt vm definition` to virsh define; if it was removed on purpose, run redoubt group remove "+string(k.id),
 			"libvirt on %s no longer has this VM", m.Host)
 	}
 	if problem != nil {

@@ -52,7 +52,7 @@ func (im image) create(ctx context.Context) error {
 		return createVolume(ctx, im)
 	}
 	if dir := filepath.Dir(im.Path); filepath.Base(dir) == protectedFolder {
-		// After `group delete` an operator may lead QEMU to the images, so its user can enter.
+		// After `group remove` an operator may lead QEMU to the images, so its user can enter.
 		if err := errors.Join(vfs.MakeDir(vfs.OS, dir, 1), os.Chmod(dir, 0o711)); err != nil {
 			return err
 		}

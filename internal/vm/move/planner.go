@@ -204,7 +204,7 @@ func (pl *planner) checkNewestDisks(ctx context.Context, d *libvirt.Domain, way 
 		case way == protect && !pl.options.AcceptDisks && vm.ProblemKind(kept) == vm.ProblemHalfMerged:
 			return refusal(kept.Hint, "%s", kept.Problem)
 		case way == protect && pl.hasLeft(ctx, d, g.Id):
-			return refusal(fmt.Sprintf("shut the VM down, and pass the output of `redoubt vm definition %[1]s` to virsh define; to stop using the group's disks instead, run redoubt group delete %[1]s", g.Id),
+			return refusal(fmt.Sprintf("shut the VM down, and pass the output of `redoubt vm definition %[1]s` to virsh define; to stop using the group's disks instead, run redoubt group remove %[1]s", g.Id),
 				"VM %s uses images that may be out of date: its current disks are those of group %s", pl.name, g.Id)
 		case g.ReadOnly: // before any advice to merge an overlay
 			_, err = pl.production(ctx, g.Id)
@@ -237,7 +237,7 @@ func (pl *planner) checkBranches(ctx context.Context, group string) error {
 	r, err := ask(ctx, pl.daemon.ListBranches, &adminv1.ListBranchesRequest{Group: group})
 	for _, b := range r.GetBranches() {
 		if states.Writer(b.KeptBy).IsHost() {
-			return refusal(fmt.Sprintf("to inspect the writes, run redoubt failover test %[1]s --branch %[2]s; to discard them, run redoubt branch drop %[1]s %[2]s at the secondary site, and wait until redoubt request list no longer shows it as pending", group, b.Id),
+			return refusal(fmt.Sprintf("to inspect the writes, run redoubt failover test %[1]s --branch %[2]s; to discard them, run redoubt branch remove %[1]s %[2]s at the secondary site, and wait until redoubt request list no longer shows it as pending", group, b.Id),
 				"a failover lost some writes of VM %s, and this host has the only copy of them", pl.name)
 		}
 	}

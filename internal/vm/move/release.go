@@ -74,7 +74,7 @@ func (m *mover) leaveGroup(ctx context.Context) error {
 		}
 	}
 	if len(others) > 0 {
-		m.report.Warn(fmt.Sprintf("group %[1]s is kept, because it has disks that the VM does not use (%[2]s); to remove it, run redoubt group delete %[1]s", g.Id, strings.Join(others, ", ")))
+		m.report.Warn(fmt.Sprintf("group %[1]s is kept, because it has disks that the VM does not use (%[2]s); to remove it, run redoubt group remove %[1]s", g.Id, strings.Join(others, ", ")))
 		return m.removeDisks(ctx, m.Plan.Group, ours)
 	}
 	return m.deleteGroup(ctx, g.Id)
