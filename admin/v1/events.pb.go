@@ -319,13 +319,15 @@ type ListEventsResponse struct {
 	Events []*Event               `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`
 	// The search is unfinished, even if events is short or empty. To continue, pass cursor as before,
 	// or as after with oldest_first. With oldest_first, cursor is always the place to continue from.
-	More          bool     `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`
-	Cursor        uint64   `protobuf:"varint,3,opt,name=cursor,proto3" json:"cursor,omitempty"`
-	FirstSeq      uint64   `protobuf:"varint,4,opt,name=first_seq,json=firstSeq,proto3" json:"first_seq,omitempty"` // the oldest event that the log still has; 0 if it is empty
-	LastSeq       uint64   `protobuf:"varint,5,opt,name=last_seq,json=lastSeq,proto3" json:"last_seq,omitempty"`
-	LastHash      string   `protobuf:"bytes,6,opt,name=last_hash,json=lastHash,proto3" json:"last_hash,omitempty"`
-	Warnings      []string `protobuf:"bytes,7,rep,name=warnings,proto3" json:"warnings,omitempty"`                  // about damaged events that were skipped
-	NoLeader      bool     `protobuf:"varint,8,opt,name=no_leader,json=noLeader,proto3" json:"no_leader,omitempty"` // read from the node's own copy: newer events may be missing
+	More     bool     `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`
+	Cursor   uint64   `protobuf:"varint,3,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	FirstSeq uint64   `protobuf:"varint,4,opt,name=first_seq,json=firstSeq,proto3" json:"first_seq,omitempty"` // the oldest event that the log still has; 0 if it is empty
+	LastSeq  uint64   `protobuf:"varint,5,opt,name=last_seq,json=lastSeq,proto3" json:"last_seq,omitempty"`
+	LastHash string   `protobuf:"bytes,6,opt,name=last_hash,json=lastHash,proto3" json:"last_hash,omitempty"`
+	Warnings []string `protobuf:"bytes,7,rep,name=warnings,proto3" json:"warnings,omitempty"`                  // about damaged events that were skipped
+	NoLeader bool     `protobuf:"varint,8,opt,name=no_leader,json=noLeader,proto3" json:"no_leader,omitempty"` // read from the node's own copy: newer events may be missing
+	// Each event in words, by its seq. The wording may change, and is not covered by the hashes.
+	Sentences     map[uint64]string `protobuf:"bytes,9,rep,name=sentences,proto3" json:"sentences,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -414,6 +416,13 @@ func (x *ListEventsResponse) GetNoLeader() bool {
 		return x.NoLeader
 	}
 	return false
+}
+
+func (x *ListEventsResponse) GetSentences() map[uint64]string {
+	if x != nil {
+		return x.Sentences
+	}
+	return nil
 }
 
 type VerifyEventsRequest struct {
@@ -867,7 +876,7 @@ const file_admin_v1_events_proto_rawDesc = "" +
 	"\x06person\x18\t \x01(\tR\x06person\x12\x18\n" +
 	"\aoutcome\x18\n" +
 	" \x01(\tR\aoutcome\x12-\n" +
-	"\x04wait\x18\v \x01(\v2\x19.google.protobuf.DurationR\x04wait\"\xff\x01\n" +
+	"\x04wait\x18\v \x01(\v2\x19.google.protobuf.DurationR\x04wait\"\x90\x03\n" +
 	"\x12ListEventsResponse\x12/\n" +
 	"\x06events\x18\x01 \x03(\v2\x17.redoubt.admin.v1.EventR\x06events\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\bR\x04more\x12\x16\n" +
@@ -876,7 +885,11 @@ const file_admin_v1_events_proto_rawDesc = "" +
 	"\blast_seq\x18\x05 \x01(\x04R\alastSeq\x12\x1b\n" +
 	"\tlast_hash\x18\x06 \x01(\tR\blastHash\x12\x1a\n" +
 	"\bwarnings\x18\a \x03(\tR\bwarnings\x12\x1b\n" +
-	"\tno_leader\x18\b \x01(\bR\bnoLeader\"/\n" +
+	"\tno_leader\x18\b \x01(\bR\bnoLeader\x12Q\n" +
+	"\tsentences\x18\t \x03(\v23.redoubt.admin.v1.ListEventsResponse.SentencesEntryR\tsentences\x1a<\n" +
+	"\x0eSentencesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"/\n" +
 	"\x13VerifyEventsRequest\x12\x18\n" +
 	"\aanchors\x18\x01 \x03(\tR\aanchors\"\xae\x01\n" +
 	"\x14VerifyEventsResponse\x12\x1b\n" +
@@ -915,7 +928,7 @@ func file_admin_v1_events_proto_rawDescGZIP() []byte {
 	return file_admin_v1_events_proto_rawDescData
 }
 
-var file_admin_v1_events_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_admin_v1_events_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_admin_v1_events_proto_goTypes = []any{
 	(*Event)(nil),                      // 0: redoubt.admin.v1.Event
 	(*ListEventsRequest)(nil),          // 1: redoubt.admin.v1.ListEventsRequest
@@ -928,20 +941,22 @@ var file_admin_v1_events_proto_goTypes = []any{
 	(*ForwardEventsResponse)(nil),      // 8: redoubt.admin.v1.ForwardEventsResponse
 	(*GetEventForwardingRequest)(nil),  // 9: redoubt.admin.v1.GetEventForwardingRequest
 	(*GetEventForwardingResponse)(nil), // 10: redoubt.admin.v1.GetEventForwardingResponse
-	(*timestamppb.Timestamp)(nil),      // 11: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),        // 12: google.protobuf.Duration
+	nil,                                // 11: redoubt.admin.v1.ListEventsResponse.SentencesEntry
+	(*timestamppb.Timestamp)(nil),      // 12: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),        // 13: google.protobuf.Duration
 }
 var file_admin_v1_events_proto_depIdxs = []int32{
-	11, // 0: redoubt.admin.v1.Event.time:type_name -> google.protobuf.Timestamp
-	11, // 1: redoubt.admin.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
-	11, // 2: redoubt.admin.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
-	12, // 3: redoubt.admin.v1.ListEventsRequest.wait:type_name -> google.protobuf.Duration
+	12, // 0: redoubt.admin.v1.Event.time:type_name -> google.protobuf.Timestamp
+	12, // 1: redoubt.admin.v1.ListEventsRequest.since:type_name -> google.protobuf.Timestamp
+	12, // 2: redoubt.admin.v1.ListEventsRequest.until:type_name -> google.protobuf.Timestamp
+	13, // 3: redoubt.admin.v1.ListEventsRequest.wait:type_name -> google.protobuf.Duration
 	0,  // 4: redoubt.admin.v1.ListEventsResponse.events:type_name -> redoubt.admin.v1.Event
-	5,  // [5:5] is the sub-list for method output_type
-	5,  // [5:5] is the sub-list for method input_type
-	5,  // [5:5] is the sub-list for extension type_name
-	5,  // [5:5] is the sub-list for extension extendee
-	0,  // [0:5] is the sub-list for field type_name
+	11, // 5: redoubt.admin.v1.ListEventsResponse.sentences:type_name -> redoubt.admin.v1.ListEventsResponse.SentencesEntry
+	6,  // [6:6] is the sub-list for method output_type
+	6,  // [6:6] is the sub-list for method input_type
+	6,  // [6:6] is the sub-list for extension type_name
+	6,  // [6:6] is the sub-list for extension extendee
+	0,  // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_events_proto_init() }
@@ -955,7 +970,7 @@ func file_admin_v1_events_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_admin_v1_events_proto_rawDesc), len(file_admin_v1_events_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

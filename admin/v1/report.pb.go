@@ -85,6 +85,8 @@ type GetReportResponse struct {
 	// Set if the event log begins within or after the period. Earlier incidents, jobs and tests are missing.
 	EventsSince   *timestamppb.Timestamp `protobuf:"bytes,12,opt,name=events_since,json=eventsSince,proto3" json:"events_since,omitempty"`
 	Capacity      *ReportCapacity        `protobuf:"bytes,13,opt,name=capacity,proto3" json:"capacity,omitempty"`
+	Site          string                 `protobuf:"bytes,14,opt,name=site,proto3" json:"site,omitempty"`           // the site's name
+	Intervals     []*ReportInterval      `protobuf:"bytes,15,rep,name=intervals,proto3" json:"intervals,omitempty"` // those that were measured, the oldest first
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -210,6 +212,97 @@ func (x *GetReportResponse) GetCapacity() *ReportCapacity {
 	return nil
 }
 
+func (x *GetReportResponse) GetSite() string {
+	if x != nil {
+		return x.Site
+	}
+	return ""
+}
+
+func (x *GetReportResponse) GetIntervals() []*ReportInterval {
+	if x != nil {
+		return x.Intervals
+	}
+	return nil
+}
+
+// ReportInterval is all groups during an hour or, if that hour is not stored yet, during a minute.
+type ReportInterval struct {
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Start           *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=start,proto3" json:"start,omitempty"`
+	Seconds         uint32                 `protobuf:"varint,2,opt,name=seconds,proto3" json:"seconds,omitempty"`                                   // its length
+	WorstLagGroup   string                 `protobuf:"bytes,3,opt,name=worst_lag_group,json=worstLagGroup,proto3" json:"worst_lag_group,omitempty"` // empty if no lag was known
+	WorstLagSeconds float64                `protobuf:"fixed64,4,opt,name=worst_lag_seconds,json=worstLagSeconds,proto3" json:"worst_lag_seconds,omitempty"`
+	StoredBytes     uint64                 `protobuf:"varint,5,opt,name=stored_bytes,json=storedBytes,proto3" json:"stored_bytes,omitempty"` // the most at any time
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *ReportInterval) Reset() {
+	*x = ReportInterval{}
+	mi := &file_admin_v1_report_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportInterval) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportInterval) ProtoMessage() {}
+
+func (x *ReportInterval) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_report_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportInterval.ProtoReflect.Descriptor instead.
+func (*ReportInterval) Descriptor() ([]byte, []int) {
+	return file_admin_v1_report_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ReportInterval) GetStart() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Start
+	}
+	return nil
+}
+
+func (x *ReportInterval) GetSeconds() uint32 {
+	if x != nil {
+		return x.Seconds
+	}
+	return 0
+}
+
+func (x *ReportInterval) GetWorstLagGroup() string {
+	if x != nil {
+		return x.WorstLagGroup
+	}
+	return ""
+}
+
+func (x *ReportInterval) GetWorstLagSeconds() float64 {
+	if x != nil {
+		return x.WorstLagSeconds
+	}
+	return 0
+}
+
+func (x *ReportInterval) GetStoredBytes() uint64 {
+	if x != nil {
+		return x.StoredBytes
+	}
+	return 0
+}
+
 // ReportGroup is one group during the period. Durations are sums of samples, taken every five seconds.
 type ReportGroup struct {
 	state              protoimpl.MessageState `protogen:"open.v1"`
@@ -237,7 +330,7 @@ type ReportGroup struct {
 
 func (x *ReportGroup) Reset() {
 	*x = ReportGroup{}
-	mi := &file_admin_v1_report_proto_msgTypes[2]
+	mi := &file_admin_v1_report_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -249,7 +342,7 @@ func (x *ReportGroup) String() string {
 func (*ReportGroup) ProtoMessage() {}
 
 func (x *ReportGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_report_proto_msgTypes[2]
+	mi := &file_admin_v1_report_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -262,7 +355,7 @@ func (x *ReportGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportGroup.ProtoReflect.Descriptor instead.
 func (*ReportGroup) Descriptor() ([]byte, []int) {
-	return file_admin_v1_report_proto_rawDescGZIP(), []int{2}
+	return file_admin_v1_report_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ReportGroup) GetName() string {
@@ -402,7 +495,7 @@ type ReportLapse struct {
 
 func (x *ReportLapse) Reset() {
 	*x = ReportLapse{}
-	mi := &file_admin_v1_report_proto_msgTypes[3]
+	mi := &file_admin_v1_report_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -414,7 +507,7 @@ func (x *ReportLapse) String() string {
 func (*ReportLapse) ProtoMessage() {}
 
 func (x *ReportLapse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_report_proto_msgTypes[3]
+	mi := &file_admin_v1_report_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -427,7 +520,7 @@ func (x *ReportLapse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportLapse.ProtoReflect.Descriptor instead.
 func (*ReportLapse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_report_proto_rawDescGZIP(), []int{3}
+	return file_admin_v1_report_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ReportLapse) GetReason() string {
@@ -459,7 +552,7 @@ type ReportIncident struct {
 
 func (x *ReportIncident) Reset() {
 	*x = ReportIncident{}
-	mi := &file_admin_v1_report_proto_msgTypes[4]
+	mi := &file_admin_v1_report_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -471,7 +564,7 @@ func (x *ReportIncident) String() string {
 func (*ReportIncident) ProtoMessage() {}
 
 func (x *ReportIncident) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_report_proto_msgTypes[4]
+	mi := &file_admin_v1_report_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -484,7 +577,7 @@ func (x *ReportIncident) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportIncident.ProtoReflect.Descriptor instead.
 func (*ReportIncident) Descriptor() ([]byte, []int) {
-	return file_admin_v1_report_proto_rawDescGZIP(), []int{4}
+	return file_admin_v1_report_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ReportIncident) GetSubject() string {
@@ -542,7 +635,7 @@ type ReportJob struct {
 
 func (x *ReportJob) Reset() {
 	*x = ReportJob{}
-	mi := &file_admin_v1_report_proto_msgTypes[5]
+	mi := &file_admin_v1_report_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -554,7 +647,7 @@ func (x *ReportJob) String() string {
 func (*ReportJob) ProtoMessage() {}
 
 func (x *ReportJob) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_report_proto_msgTypes[5]
+	mi := &file_admin_v1_report_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -567,7 +660,7 @@ func (x *ReportJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportJob.ProtoReflect.Descriptor instead.
 func (*ReportJob) Descriptor() ([]byte, []int) {
-	return file_admin_v1_report_proto_rawDescGZIP(), []int{5}
+	return file_admin_v1_report_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ReportJob) GetTime() *timestamppb.Timestamp {
@@ -614,7 +707,7 @@ type ReportCapacity struct {
 
 func (x *ReportCapacity) Reset() {
 	*x = ReportCapacity{}
-	mi := &file_admin_v1_report_proto_msgTypes[6]
+	mi := &file_admin_v1_report_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -626,7 +719,7 @@ func (x *ReportCapacity) String() string {
 func (*ReportCapacity) ProtoMessage() {}
 
 func (x *ReportCapacity) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_report_proto_msgTypes[6]
+	mi := &file_admin_v1_report_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -639,7 +732,7 @@ func (x *ReportCapacity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportCapacity.ProtoReflect.Descriptor instead.
 func (*ReportCapacity) Descriptor() ([]byte, []int) {
-	return file_admin_v1_report_proto_rawDescGZIP(), []int{6}
+	return file_admin_v1_report_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ReportCapacity) GetStoredBytes() uint64 {
@@ -697,7 +790,7 @@ const file_admin_v1_report_proto_rawDesc = "" +
 	"\n" +
 	"\x15admin/v1/report.proto\x12\x10redoubt.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"B\n" +
 	"\x10GetReportRequest\x12.\n" +
-	"\x04week\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04week\"\xf1\x04\n" +
+	"\x04week\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04week\"\xc5\x05\n" +
 	"\x11GetReportResponse\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x128\n" +
 	"\tgenerated\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\tgenerated\x12.\n" +
@@ -712,7 +805,15 @@ const file_admin_v1_report_proto_rawDesc = "" +
 	" \x03(\v2\x1b.redoubt.admin.v1.ReportJobR\x04jobs\x12\x1b\n" +
 	"\tjob_count\x18\v \x01(\rR\bjobCount\x12=\n" +
 	"\fevents_since\x18\f \x01(\v2\x1a.google.protobuf.TimestampR\veventsSince\x12<\n" +
-	"\bcapacity\x18\r \x01(\v2 .redoubt.admin.v1.ReportCapacityR\bcapacity\"\xe3\x05\n" +
+	"\bcapacity\x18\r \x01(\v2 .redoubt.admin.v1.ReportCapacityR\bcapacity\x12\x12\n" +
+	"\x04site\x18\x0e \x01(\tR\x04site\x12>\n" +
+	"\tintervals\x18\x0f \x03(\v2 .redoubt.admin.v1.ReportIntervalR\tintervals\"\xd3\x01\n" +
+	"\x0eReportInterval\x120\n" +
+	"\x05start\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x05start\x12\x18\n" +
+	"\aseconds\x18\x02 \x01(\rR\aseconds\x12&\n" +
+	"\x0fworst_lag_group\x18\x03 \x01(\tR\rworstLagGroup\x12*\n" +
+	"\x11worst_lag_seconds\x18\x04 \x01(\x01R\x0fworstLagSeconds\x12!\n" +
+	"\fstored_bytes\x18\x05 \x01(\x04R\vstoredBytes\"\xe3\x05\n" +
 	"\vReportGroup\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x18\n" +
@@ -771,38 +872,41 @@ func file_admin_v1_report_proto_rawDescGZIP() []byte {
 	return file_admin_v1_report_proto_rawDescData
 }
 
-var file_admin_v1_report_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_admin_v1_report_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_admin_v1_report_proto_goTypes = []any{
 	(*GetReportRequest)(nil),      // 0: redoubt.admin.v1.GetReportRequest
 	(*GetReportResponse)(nil),     // 1: redoubt.admin.v1.GetReportResponse
-	(*ReportGroup)(nil),           // 2: redoubt.admin.v1.ReportGroup
-	(*ReportLapse)(nil),           // 3: redoubt.admin.v1.ReportLapse
-	(*ReportIncident)(nil),        // 4: redoubt.admin.v1.ReportIncident
-	(*ReportJob)(nil),             // 5: redoubt.admin.v1.ReportJob
-	(*ReportCapacity)(nil),        // 6: redoubt.admin.v1.ReportCapacity
-	(*timestamppb.Timestamp)(nil), // 7: google.protobuf.Timestamp
+	(*ReportInterval)(nil),        // 2: redoubt.admin.v1.ReportInterval
+	(*ReportGroup)(nil),           // 3: redoubt.admin.v1.ReportGroup
+	(*ReportLapse)(nil),           // 4: redoubt.admin.v1.ReportLapse
+	(*ReportIncident)(nil),        // 5: redoubt.admin.v1.ReportIncident
+	(*ReportJob)(nil),             // 6: redoubt.admin.v1.ReportJob
+	(*ReportCapacity)(nil),        // 7: redoubt.admin.v1.ReportCapacity
+	(*timestamppb.Timestamp)(nil), // 8: google.protobuf.Timestamp
 }
 var file_admin_v1_report_proto_depIdxs = []int32{
-	7,  // 0: redoubt.admin.v1.GetReportRequest.week:type_name -> google.protobuf.Timestamp
-	7,  // 1: redoubt.admin.v1.GetReportResponse.generated:type_name -> google.protobuf.Timestamp
-	7,  // 2: redoubt.admin.v1.GetReportResponse.from:type_name -> google.protobuf.Timestamp
-	7,  // 3: redoubt.admin.v1.GetReportResponse.until:type_name -> google.protobuf.Timestamp
-	2,  // 4: redoubt.admin.v1.GetReportResponse.groups:type_name -> redoubt.admin.v1.ReportGroup
-	4,  // 5: redoubt.admin.v1.GetReportResponse.incidents:type_name -> redoubt.admin.v1.ReportIncident
-	5,  // 6: redoubt.admin.v1.GetReportResponse.jobs:type_name -> redoubt.admin.v1.ReportJob
-	7,  // 7: redoubt.admin.v1.GetReportResponse.events_since:type_name -> google.protobuf.Timestamp
-	6,  // 8: redoubt.admin.v1.GetReportResponse.capacity:type_name -> redoubt.admin.v1.ReportCapacity
-	3,  // 9: redoubt.admin.v1.ReportGroup.lapses:type_name -> redoubt.admin.v1.ReportLapse
-	7,  // 10: redoubt.admin.v1.ReportGroup.verified:type_name -> google.protobuf.Timestamp
-	7,  // 11: redoubt.admin.v1.ReportIncident.began:type_name -> google.protobuf.Timestamp
-	7,  // 12: redoubt.admin.v1.ReportIncident.ended:type_name -> google.protobuf.Timestamp
-	7,  // 13: redoubt.admin.v1.ReportJob.time:type_name -> google.protobuf.Timestamp
-	7,  // 14: redoubt.admin.v1.ReportCapacity.full_at:type_name -> google.protobuf.Timestamp
-	15, // [15:15] is the sub-list for method output_type
-	15, // [15:15] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	8,  // 0: redoubt.admin.v1.GetReportRequest.week:type_name -> google.protobuf.Timestamp
+	8,  // 1: redoubt.admin.v1.GetReportResponse.generated:type_name -> google.protobuf.Timestamp
+	8,  // 2: redoubt.admin.v1.GetReportResponse.from:type_name -> google.protobuf.Timestamp
+	8,  // 3: redoubt.admin.v1.GetReportResponse.until:type_name -> google.protobuf.Timestamp
+	3,  // 4: redoubt.admin.v1.GetReportResponse.groups:type_name -> redoubt.admin.v1.ReportGroup
+	5,  // 5: redoubt.admin.v1.GetReportResponse.incidents:type_name -> redoubt.admin.v1.ReportIncident
+	6,  // 6: redoubt.admin.v1.GetReportResponse.jobs:type_name -> redoubt.admin.v1.ReportJob
+	8,  // 7: redoubt.admin.v1.GetReportResponse.events_since:type_name -> google.protobuf.Timestamp
+	7,  // 8: redoubt.admin.v1.GetReportResponse.capacity:type_name -> redoubt.admin.v1.ReportCapacity
+	2,  // 9: redoubt.admin.v1.GetReportResponse.intervals:type_name -> redoubt.admin.v1.ReportInterval
+	8,  // 10: redoubt.admin.v1.ReportInterval.start:type_name -> google.protobuf.Timestamp
+	4,  // 11: redoubt.admin.v1.ReportGroup.lapses:type_name -> redoubt.admin.v1.ReportLapse
+	8,  // 12: redoubt.admin.v1.ReportGroup.verified:type_name -> google.protobuf.Timestamp
+	8,  // 13: redoubt.admin.v1.ReportIncident.began:type_name -> google.protobuf.Timestamp
+	8,  // 14: redoubt.admin.v1.ReportIncident.ended:type_name -> google.protobuf.Timestamp
+	8,  // 15: redoubt.admin.v1.ReportJob.time:type_name -> google.protobuf.Timestamp
+	8,  // 16: redoubt.admin.v1.ReportCapacity.full_at:type_name -> google.protobuf.Timestamp
+	17, // [17:17] is the sub-list for method output_type
+	17, // [17:17] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_report_proto_init() }
@@ -816,7 +920,7 @@ func file_admin_v1_report_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_admin_v1_report_proto_rawDesc), len(file_admin_v1_report_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
