@@ -244,3 +244,31 @@ func TestMachineAtRunners(t *testing.T) {
 		tool(b.bed, "qemu-io", "-r", "-f", "raw", "-c", fmt.Sprintf("read -P %d %dM 4k", pattern, mib), "nbd+unix:///vda?socket="+b.site.Source.Dir+"/run/vm1.sock")
 	}
 }
+
+// A rollback is refused while the VM runs at either site, and starts it at neither.
+func TestMachineIsRolledBack(t *testing.T) {
+	b, kvm := enrolledWithRunner(t, 3)
+	t4 := b.site.Targets[3]
+	b.home.AddNetwork("lan")
+	kvm.AddNetwork("lan")
+	b.home.Define(virt.Domain{Name: vmName, Network: "lan", Disks: []virt.Disk{b.home.NewDisk("a", "raw", 16<<20)}})
+	b.on(b.home, "vm", "protect", vmName)
+	b.on(b.away, "vm", "map", "ready=running")
+	b.on(b.home, "bookmark", vmName, "clean")
+	b.home.Virsh("start", vmName)
+	b.prints("rollback vm1 --at bookmark:clean --dry-run", "does not report that the machine is off")
+	b.home.Virsh("destroy", vmName)
+
+	b.on(b.away, "failover", "unplanned", vmName)
+	b.on(b.away, "failover", "commit", vmName)
+	b.placed(t4.Name, "ready", "")
+	startedAgain(kvm, func() { b.on(b.away, "failover", "change", vmName, "--at", "bookmark:clean") })
+	b.prints("rollback vm1 --at bookmark:clean --dry-run", "the VM runs at the secondary site")
+	kvm.Virsh("destroy", vmName)
+	b.prints("rollback vm1 --at bookmark:clean --dry-run", "no check has failed")
+	for range 2 { // while failed over, and then from the host
+		b.on(b.away, "rollback", vmName, "--at", "bookmark:clean")
+		b.clean(kvm, t4)
+	}
+	b.home.Virsh("start", vmName) // This fails if it runs already.
+}

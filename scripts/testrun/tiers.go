@@ -149,7 +149,7 @@ var tiers = []*group{
 				TestPlannedFailoverCalledOff TestPlannedRunAndFailback TestPolicyReachesAllGroups
 				TestProductionLostBeforeTheCommit TestProductionMissedAtAnotherNode TestProductionOlderThanStored
 				TestProductionMovesUnderLoad TestProductionSurvivesItsNode
-				TestProductionOlderThanTheOldPrimary TestProductionsNodeIsDead TestQuorumLostRunbook
+				TestProductionOlderThanTheOldPrimary TestProductionsNodeIsDead TestQuorumLostRunbook TestRansomwareRunbook
 				TestReceiptOfAForgottenEpoch TestReconnectAfterKill TestRelayCarriesFailovers TestRelayIsBypassed
 				TestReloadWithAnotherConfiguration TestReloadWithoutAProgram TestRemovingTheProductionNodeNeedsConsent
 				TestReopenedTestFailoverIsPinned TestRepairOfTheSource TestReplicaAheadOfWhatIsStored TestRestartKeepsTheOrder
@@ -294,7 +294,7 @@ var tiers = []*group{
 	// How the site chooses and instructs runners.
 	{
 		tier:  platform,
-		tests: map[string]string{"systest": `TestMachineAtRunners`},
+		tests: map[string]string{"systest": `TestMachineAtRunners TestMachineIsRolledBack`},
 		code:  withLibvirt("internal/vm/dispatch/", "internal/vm/runner/", "internal/daemon/runner.go", "internal/daemon/service/runners.go"),
 	},
 	// Snapshot capture of a guest that keeps its own disks.

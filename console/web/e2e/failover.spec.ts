@@ -77,9 +77,15 @@ test("an unplanned failover loses what the page has said", async ({ page, site }
   await page.goto(`/#/groups/ledger/failover?at=1:${head - 3}`);
   await expect(page.getByText(`The failover has already opened point 1:${head - 7}`)).toBeVisible();
   await act(page, "Change point", "ledger");
-  await expect(card(page, "Check the disks, then decide")).toContainText(`Point 1:${head - 3} becomes final`);
+  await expect(card(page, "Check the disks, then decide")).toContainText(`Point 1:${head - 3} stays in production`);
   await expect(card(page, "Loss receipt")).toContainText("At least 3 writes lost");
   await act(page, "Commit", "ledger");
+  for (const point of [`1:${head - 5}`, `1:${head - 3}`]) {
+    await page.goto(`/#/groups/ledger/failover?at=${point}`);
+    await expect(card(page, "Is the data bad?")).toBeVisible();
+    await act(page, "Change point", "ledger");
+    await expect(page).toHaveURL(/failover$/);
+  }
 
   await site.start("s1");
   await expect(card(page, "Loss receipt")).toContainText("Exactly 3 writes lost, 12.0 KiB");

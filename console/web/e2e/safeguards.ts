@@ -87,7 +87,7 @@ test("a suspicion has a banner, and its clean point is chosen for a failover", a
   await button(page, "Change point").click();
   const dialog = page.getByRole("dialog");
   await expect(dialog.locator(warning)).toBeVisible();
-  await dialog.getByLabel("Recovery point").selectOption("Last clean point");
+  await dialog.getByLabel("Recovery point").selectOption("Last clean point (estimate)");
   await confirm(page, "Change point", "ledger");
   await expect(card(page, "Check the disks, then decide")).toContainText(`Recovery point${clean}`);
   await expect(banner).toContainText("left the suspicious writes behind");

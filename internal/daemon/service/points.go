@@ -118,7 +118,7 @@ func (t *Target) contentWarnings(ctx context.Context, id redoubt.GroupID, p redo
 		warnings = append(warnings, errtext.WithHint(err))
 	}
 	if s := t.suspicionOf(id, p); s != nil {
-		warnings = append(warnings, fmt.Sprintf("recovery point %s contains writes that look like mass encryption (suspicion %d); the last clean point is %s", p, s.Number, s.Clean))
+		warnings = append(warnings, fmt.Sprintf("recovery point %s contains writes that look like mass encryption (suspicion %d); the last clean point is estimated to be %s", p, s.Number, s.Clean))
 	}
 	if warning := target.DamageWarning(t.Node.Catalog(), id, p); warning != "" {
 		warnings = append(warnings, warning)

@@ -8,6 +8,7 @@ import { allows } from "../group";
 import { changed } from "../live";
 import { useLoad } from "../load";
 import { href } from "../router";
+import { GroupState } from "../states";
 import { Ago, Time } from "../ui/time";
 
 /** How many plans, and how many groups outside of them, get a button of their own. */
@@ -23,7 +24,9 @@ export function SilentHosts({ host }: { host?: string }) {
 function Banner({ hosts, groups }: { hosts: string[]; groups: Group[] }) {
   const stored = useLoad((o) => api.listPlans({}, o), [], [changed.plans.value]).value?.plans ?? [];
   const names = (of: Group[]) => of.map(({ id }) => id).toSorted();
-  const movable = names(groups.filter((group) => allows(group, "UnplannedFailover")));
+  const movable = names(
+    groups.filter((group) => group.state !== GroupState.unprotected && allows(group, "UnplannedFailover")),
+  );
   const plans = stored
     .map((plan) => ({ name: plan.name, groups: plan.groups.filter((name) => movable.includes(name)) }))
     .filter((plan) => plan.groups.length)

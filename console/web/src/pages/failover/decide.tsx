@@ -1,39 +1,24 @@
 // After a failover: keep the point, try another, or give production back.
-import { useState } from "preact/hooks";
 import { api } from "../../api";
 import { position } from "../../format";
 import type { Group } from "../../gen/admin/v1/admin_pb";
 import { flushedTo, placed, writer } from "../../group";
 import { useLoad } from "../../load";
-import { pointSpec, pointText } from "../../point";
 import { Action } from "../../ui/action";
 import { Card, Facts } from "../../ui/layout";
 import { Notice } from "../../ui/notice";
 import { Warnings } from "../../ui/point";
 import { Time } from "../../ui/time";
 import { SuspectPoints } from "../suspicion";
+import { ChangePoint } from "./change";
 import { Disks } from "./disks";
-import { PointPicker } from "./picker";
-
-/** Warns if the point that Change point would open is under suspicion. */
-function OtherPoint({ group, at }: { group: string; at: string }) {
-  const other = useLoad((o) => api.resolvePoint({ group, point: at, beforeFailover: true }, o), [group, at]);
-  return <SuspectPoints of={[{ group, point: other.value?.point }]} />;
-}
 
 export function Decide({ group, at, planned }: { group: Group; at: string | null; planned: boolean }) {
   const { id, source, promotion } = group;
   const point = position(promotion?.position);
   const opened = useLoad((o) => api.resolvePoint({ group: id, point }, o), [id, point]).value;
-  const [other, setOther] = useState(at ?? "latest");
-  const commit = <p>Point {point} becomes final: you cannot choose another, and only a failback undoes this.</p>;
+  const commit = <p>Point {point} stays in production, and the failover can no longer be cancelled.</p>;
   const off = placed(group) && " The VM at the secondary site will be powered off.";
-  const change = (
-    <p>
-      Another recovery point is opened instead. Production loses everything that {source} wrote after that point, and
-      everything written on {writer(group)} since the failover.{off}
-    </p>
-  );
   const cancel = (
     <p>
       {source} continues with its own data. Writes made on {writer(group)} are removed from production, but are kept and
@@ -73,28 +58,7 @@ export function Decide({ group, at, planned }: { group: Group; at: string | null
           {commit}
         </Action>
         {commit}
-        <Action
-          label="Change point"
-          name={id}
-          disabled={!!group.job}
-          run={(fields) =>
-            api.changeRecoveryPoint({
-              group: id,
-              noMachine: !!group.machine && !fields.has("boot"),
-              point: pointSpec(pointText(other, group.epoch)),
-            })
-          }
-        >
-          {change}
-          <PointPicker group={id} at={other} onChange={setOther} />
-          <OtherPoint group={id} at={pointText(other, group.epoch)} />
-          {group.machine && (
-            <label>
-              <input type="checkbox" name="boot" defaultChecked={placed(group)} /> Start the VM from that point
-            </label>
-          )}
-        </Action>
-        {change}
+        <ChangePoint group={group} at={at ?? "latest"} />
         <Action label="Cancel failover" name={id} run={() => api.cancelFailover({ group: id })}>
           {cancel}
         </Action>

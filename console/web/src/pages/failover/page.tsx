@@ -11,9 +11,11 @@ import { changed } from "../../live";
 import { useLoad } from "../../load";
 import { href, replace } from "../../router";
 import { GroupState, WorkState } from "../../states";
+import { Card } from "../../ui/layout";
 import { Notice, Problem } from "../../ui/notice";
 import { Warnings } from "../../ui/point";
 import { Begin } from "./begin";
+import { ChangePoint } from "./change";
 import { Decide } from "./decide";
 import { Home } from "./home";
 import { History, JobSteps } from "./jobs";
@@ -78,6 +80,13 @@ export function Failover({ group, query }: GroupProps) {
         {committed && <Home group={group} warn={warn} />}
         {job && <JobSteps job={job} />}
       </div>
+      {committed && allows(group, "ChangeRecoveryPoint") && (
+        <Card title="Is the data bad?">
+          <div class="ways" key={`${group.epoch} ${query.get("at")}`}>
+            <ChangePoint group={group} at={query.get("at") ?? "latest-clean"} />
+          </div>
+        </Card>
+      )}
       {answer.value && group.promotion && !planned && !cancelled && <Receipt group={group} />}
       {group.machine && <BootProof group={group} />}
       <Problem error={answer.error} />

@@ -12,7 +12,7 @@ export function PointPicker({ group, at, onChange }: { group: string; at: string
   const known = new Map([
     ["latest", "Latest"],
     ["latest-app", "Latest application-consistent"],
-    ["latest-clean", "Last clean point"],
+    ["latest-clean", "Last clean point (estimate)"],
   ]);
   for (const { name, epoch, lsn, time } of bookmarks)
     known.set(`${epoch}:${lsn}`, `Bookmark ${name}${time ? `, ${dateTime(millis(time))}` : ""}`);

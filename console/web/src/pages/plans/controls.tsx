@@ -113,8 +113,8 @@ export function Uncommitted({ run }: { run: PlanRun }) {
             run={() => commitAll(names)}
           >
             <p>
-              The failover of <strong>{names.join(", ")}</strong> becomes final: you cannot choose another recovery
-              point or undo the run. Only a failback moves the groups back.
+              The failover of <strong>{names.join(", ")}</strong> becomes final: you cannot undo the run. Only a
+              failback moves the groups back.
             </p>
           </Action>
         </div>

@@ -1,0 +1,55 @@
+// Replaces the production disks with another recovery point, before or after the commit.
+import { useState } from "preact/hooks";
+import { api } from "../../api";
+import type { Group } from "../../gen/admin/v1/admin_pb";
+import { placed, writer } from "../../group";
+import { useLoad } from "../../load";
+import { pointSpec, pointText } from "../../point";
+import { Action } from "../../ui/action";
+import { SuspectPoints } from "../suspicion";
+import { PointPicker } from "./picker";
+
+/** Warns if the point that Change point would open is under suspicion. */
+function OtherPoint({ group, at }: { group: string; at: string }) {
+  const other = useLoad((o) => api.resolvePoint({ group, point: at, beforeFailover: true }, o), [group, at]);
+  return <SuspectPoints of={[{ group, point: other.value?.point }]} />;
+}
+
+export function ChangePoint({ group, at }: { group: Group; at: string }) {
+  const { id } = group;
+  const [other, setOther] = useState(at);
+  const change = (
+    <p>
+      Another recovery point replaces the disks on {writer(group)}. Writes made after that point are removed from
+      production, but are kept as a branch.
+      {group.reverse && " Reverse replication stops."}
+      {placed(group) && " The VM at the secondary site will be powered off."}
+    </p>
+  );
+  return (
+    <>
+      <Action
+        label="Change point"
+        name={id}
+        disabled={!!group.job && group.job.kind !== "reverse"}
+        run={(fields) =>
+          api.changeRecoveryPoint({
+            group: id,
+            noMachine: !!group.machine && !fields.has("boot"),
+            point: pointSpec(pointText(other, group.epoch)),
+          })
+        }
+      >
+        {change}
+        <PointPicker group={id} at={other} onChange={setOther} />
+        <OtherPoint group={id} at={pointText(other, group.epoch)} />
+        {group.machine && (
+          <label>
+            <input type="checkbox" name="boot" defaultChecked={placed(group)} /> Start the VM from that point
+          </label>
+        )}
+      </Action>
+      {change}
+    </>
+  );
+}
