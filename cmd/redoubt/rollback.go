@@ -68,7 +68,8 @@ func (a *app) newRollback(ctx context.Context, group string, at *adminv1.PointSp
 	if _, r.group, err = a.findGroup(ctx, group); err != nil {
 		return nil, err
 	}
-	if isLatest := r.point.LaterWrites == 0 && !r.point.OnBranch; at.LatestClean && isLatest {
+	latest, _ := query(ctx, a, a.timeout, (*admin.Client).ResolvePoint, &adminv1.ResolvePointRequest{Group: group, BeforeFailover: true}) // It may be unreadable.
+	if at.LatestClean && latest.GetPoint() == r.point.Point {
 		return nil, &redoubt.Error{Op: opRollback, Object: group, Err: fmt.Errorf("no open suspicion concerns the latest recovery point, so latest-clean would undo nothing: %w", redoubt.ErrState),
 			Hint: "give the point's position, also to finish an interrupted rollback; redoubt suspicion list " + group + " shows the clean points"}
 	}

@@ -62,7 +62,7 @@ func timeOf(value string) *timestamppb.Timestamp {
 
 // resolveTimes rewrites the flags that take a time, and an argument named POINT.
 func (a *app) resolveTimes(c *cobra.Command, args []string) error {
-	r := timeResolver{app: a, now: time.Now(), group: groupOf(c, args), changesFailover: c.Name() == "change"}
+	r := timeResolver{app: a, now: time.Now(), group: groupOf(c, args), changesFailover: c.Name() == "change" || c.Name() == "rollback"}
 	if c.Flags().Lookup("bucket") != nil {
 		r.group = "" // the group is in an archive, so there is no daemon to ask about it
 	}

@@ -43,6 +43,8 @@ func TestChangeAfterTheCommit(t *testing.T) {
 	}
 	s.store(in, 2, 'c')
 	replaced := in.Head()
+	_, err = s.options.Node.Propose(t.Context(), catalog.SetPolicy{Group: "g", Policy: catalog.Policy{Every: time.Hour}})
+	s.check(err)
 
 	checked, err := s.m.CheckPoint(t.Context(), s.group(), timeline.PointSpec{Time: lateTime}, false)
 	if err != nil || !strings.Contains(strings.Join(checked.Warnings, ""), "--at "+late.String()) {
@@ -53,6 +55,9 @@ func TestChangeAfterTheCommit(t *testing.T) {
 	s.expect(s.restart(), "ab.")
 	if got := s.options.Node.Catalog().ReplacedHead(new(s.group())); got != replaced {
 		t.Errorf("the replaced head is %s, want %s", got, replaced)
+	}
+	if pins := s.options.Node.Catalog().Retention("g").Pins; len(pins) != 1 || pins[0].Position != replaced {
+		t.Errorf("the pins are %+v, want one of %s, which the policy keeps for only an hour", pins, replaced)
 	}
 	branch, err := s.m.Test(t.Context(), "g", timeline.PointSpec{Position: replaced}, false)
 	s.check(err)

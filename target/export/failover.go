@@ -8,7 +8,6 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
-	"github.com/redoubt-dr/redoubt/internal/suspicion"
 	"github.com/redoubt-dr/redoubt/timeline"
 )
 
@@ -52,27 +51,13 @@ func (fo *failovers) Change(ctx context.Context, id redoubt.GroupID, at timeline
 	if err := fo.changeAllowed(ctx, g); err != nil {
 		return nil, err
 	}
-	if g.Moved() && fo.meansLatest(g, at) { // A repeated command must not replace running production.
+	if g.Moved() && fo.o.Store.History().MeansLatest(&g, at) { // A repeated command must not replace running production.
 		return nil, refused("change the recovery point of group", g, "the failover is committed, so name the point with --at, as a time, a bookmark or EPOCH:LSN; "+
 			"latest-clean works only while a suspicion of the current history is open")
 	}
 	// Until the commit, times and bookmarks refer to the history before the failover.
 	at.Before = g.Before
 	return fo.promote(ctx, g, catalog.JobChange, catalog.PromoteChange, at, hydrate)
-}
-
-// meansLatest reports whether at selects whichever point of g is the newest.
-func (fo *failovers) meansLatest(g catalog.Group, at timeline.PointSpec) bool {
-	if !at.Clean {
-		return at == timeline.PointSpec{Crash: at.Crash}
-	}
-	all, err := suspicion.Of(fo.o.Node.Catalog(), &g)
-	if err != nil {
-		return false // Resolving the point reports the error.
-	}
-	past := timeline.Timeline{Suspicions: all.Open()}
-	_, suspected := past.Suspected(g.Lineage.Path(g.Committed))
-	return !suspected
 }
 
 func (fo *failovers) promote(ctx context.Context, g catalog.Group, job catalog.JobKind, kind catalog.PromoteKind, at timeline.PointSpec, hydrate bool) (*Instance, error) {
@@ -86,16 +71,22 @@ func (fo *failovers) promote(ctx context.Context, g catalog.Group, job catalog.J
 	if s := ServingOf(fo.o.Node.Catalog(), g); s.Log != "" && kind == catalog.PromoteElsewhere {
 		checked.Warnings = append(checked.Warnings, "the standby node could not take over, so the last flushed writes may be missing")
 	}
+	point := checked.Position
+	point = fo.o.Node.Catalog().FailoverPoint(&g, point)
+	if err := fo.o.Node.RequireSupport(ctx, catalog.Promote{Kind: kind, Point: point}.For(&g)); err != nil { // before writes are stopped
+		return nil, withAdvice("use this recovery point for group", g.ID, err, "upgrade all secondary nodes, and start or remove the nodes that are down")
+	}
 	if job == catalog.JobChange {
 		if g.Moved() && g.State != catalog.StateFailedOver {
 			checked.Warnings = append(checked.Warnings, "reverse replication has stopped, and the host still has the replaced data; to overwrite it, run redoubt reverse "+string(g.ID))
 		}
 		defer fo.lifecycle.storeLastWrites(ctx, g.ID)()
 	}
-	point := checked.Position
-	point = fo.o.Node.Catalog().FailoverPoint(&g, point)
 	if err := fo.o.Store.MakeRoom(fo.o.Dir, exportRoom); err != nil {
 		return nil, err // before anybody's writer changes
+	}
+	if err := fo.pinReplaced(ctx, g.ID, g.Written(point)); err != nil { // A failover must not depend on it.
+		checked.Warnings = append(checked.Warnings, "the retention policy may soon delete the replaced data, because it cannot be pinned: "+err.Error())
 	}
 	head, headTime, contact := fo.known(g)
 	begin := catalog.BeginJob{Kind: job, Hydrate: hydrate, Note: fmt.Sprintf("recovery point %s starts epoch %d", point, g.Epoch+1), Do: catalog.Promote{

@@ -3,11 +3,13 @@ package export
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/branchpin"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 const unpinTimeout = 10 * time.Second
@@ -60,3 +62,24 @@ func (nd *node) UnpinBranch(ctx context.Context, id redoubt.GroupID, branch stri
 }
 
 func branchPin(branch string) string { return branchpin.Names(branch)[0] }
+
+// keepReplaced is how long the last point of a replaced history is kept at least.
+const keepReplaced = 7 * timeline.Day
+
+// pinReplaced pins the group's newest point before another one is promoted, unless the policy keeps
+// it long enough. A branch ages by the time of its writes, which may be long past.
+func (nd *node) pinReplaced(ctx context.Context, id redoubt.GroupID, promoted redoubt.Position) error {
+	c, until := nd.o.Node.Catalog(), nd.o.Now().Add(keepReplaced)
+	g, _ := c.Group(id)
+	if g.Written(g.Committed) == promoted {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, searchLimit)
+	defer cancel()
+	newest, written, err := nd.o.Store.History().Resolve(ctx, id, timeline.PointSpec{})
+	if keptUntil := written.Add(c.Retention(id).Policy.Longest()); err != nil || g.Written(newest) == promoted || keptUntil.After(until) {
+		return err
+	}
+	return nd.setPin(ctx, catalog.SetPin{Group: id, Pin: catalog.Pin{Name: fmt.Sprintf("replaced-%d-%d", newest.Epoch, newest.LSN), Kind: catalog.PinOperator,
+		Position: newest, Time: written.UnixNano(), Until: until.UnixNano(), By: string(nd.o.ID)}})
+}

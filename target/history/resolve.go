@@ -39,6 +39,20 @@ func (h *History) Resolve(ctx context.Context, id redoubt.GroupID, spec timeline
 	return p.Position, time.Unix(0, p.Time), nil
 }
 
+// MeansLatest reports whether spec selects whichever point of g is the newest.
+func (h *History) MeansLatest(g *catalog.Group, spec timeline.PointSpec) bool {
+	if !spec.Clean {
+		return spec == timeline.PointSpec{Crash: spec.Crash}
+	}
+	all, err := suspicion.Of(h.o.Catalog, g)
+	if err != nil {
+		return false // Resolve reports the error.
+	}
+	past := timeline.Timeline{Suspicions: all.Open()}
+	_, suspected := past.Suspected(g.Lineage.Path(g.Committed))
+	return !suspected
+}
+
 // branchSearch limits BranchHint, because a failover may be waiting for it.
 const branchSearch = 500 * time.Millisecond
 
