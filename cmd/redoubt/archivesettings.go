@@ -37,7 +37,7 @@ none. The usual rights, delays and approvals apply. If it exits with code 4, som
 	f.StringVar(&b.site, "site", "", "use the settings of the site with this `ID` (default: the last site other than this one)")
 	f.BoolVar(&b.listOnly, "list", false, "only list the archived versions; this needs no site")
 	f.BoolVar(&b.dryRun, "dry-run", false, "only show what would be applied")
-	f.BoolVar(&b.shorten, "shorten", false, "also apply policies and labels that shorten the retention of existing groups")
+	f.BoolVar(&b.shorten, "shorten", false, "also apply settings that shorten the retention of existing groups")
 	f.BoolVar(&b.yes, "yes", false, "do not ask for confirmation (the command asks only on a terminal)")
 	return b.define(c, b.run)
 }
@@ -63,6 +63,9 @@ func (b *settingsRestore) run(c *cobra.Command, _ []string) error {
 	}
 	if b.listOnly {
 		return b.showVersions(all)
+	}
+	if len(warnings) > 0 && b.at == "" {
+		return &redoubt.Error{Op: "restore settings", Err: fmt.Errorf("an unreadable document may hold the newest settings: %w", redoubt.ErrCorrupt), Hint: "see the readable versions with --list, and choose one with --at"}
 	}
 	status, err := ask(c.Context(), b.app, (*admin.Client).GetStatus, &adminv1.GetStatusRequest{})
 	if err != nil {

@@ -132,10 +132,10 @@ func TestPointGetsItsLongestKeep(t *testing.T) {
 	s := newFolderSite(t)
 	s.schedule = policy.Archive{At: "latest", Every: day, Keep: 7 * day, Counts: [4]int{7, 0, 2, 3}}
 	s.offset = time.Until(time.Date(time.Now().Year()+1, time.January, 30, 12, 0, 0, 0, time.UTC))
-	for i, days := range []time.Duration{1000, 7, 62, 7} {
+	for i, days := range []int{1000, 7, 62, 7} {
 		s.write("g")
 		s.after(time.Duration(min(i, 1)) * day)
-		if got := s.status("g").Newest.LockedUntil.AsTime().Sub(s.now()).Round(day); got != days*day {
+		if got := s.status("g").Newest.LockedUntil.AsTime().Sub(s.now()).Round(day); got != time.Duration(days)*day {
 			t.Errorf("point %d is locked for %d days, want %d", i+1, got/day, days)
 		}
 	}

@@ -79,8 +79,7 @@ func newOneNode(t *testing.T, disk []byte) *oneNode {
 	ended := make(chan error)
 	go func() { ended <- sender.Run(t.Context()) }()
 	t.Cleanup(func() {
-		<-ended
-		_ = errors.Join(s.journal.Close(), mux.Close(), receiver.Close(), store.Close(), node.Close(), server.Close(), pool.Close())
+		_ = errors.Join(<-ended, s.journal.Close(), mux.Close(), receiver.Close(), store.Close(), node.Close(), server.Close(), pool.Close())
 	})
 	s.write(0, disk)
 	s.check(s.journal.Append([]redoubt.Write{{Kind: redoubt.KindBaseline}}))

@@ -289,3 +289,17 @@ func TestTwoApproversSkipTheDelay(t *testing.T) {
 		s.expect(store, id, Done, 1)
 	})
 }
+
+func TestFollowerWaitsOnlyForItsPredecessor(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t, Settings{Delay: time.Hour})
+		store, stop := s.start("t1")
+		defer stop()
+		first := s.submit(store, Request{Digest: "first", Delay: 10 * time.Minute})
+		second := s.submit(store, Request{Digest: "second", Delay: time.Hour, Subject: map[string]string{"after": first}})
+		time.Sleep(9 * time.Minute)
+		s.expect(store, second, Pending, 0)
+		time.Sleep(2 * time.Minute)
+		s.expect(store, second, Done, 2)
+	})
+}

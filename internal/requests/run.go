@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -84,8 +85,22 @@ func (s *Store) save(ctx context.Context) error {
 // Ready reports whether r has had its delay and its approvals.
 func (s *Store) Ready(u Rules, r *Request) bool {
 	missing, _ := u.Missing(r)
-	due := !u.Delays(r) || s.Waited(r) >= r.Delay
+	due := !u.Delays(r) || s.Waited(r) >= r.Delay || s.followsDone(r)
 	return r.State == Pending && missing == 0 && due && !s.expired(r) && !u.Revoked(r.By)
+}
+
+// followsDone reports whether r took its delay from other requests, and all of those are done. Its
+// Subject names them under "after" or "after/GROUP".
+func (s *Store) followsDone(r *Request) (follows bool) {
+	for key, id := range r.Subject {
+		if kind, _, _ := strings.Cut(key, "/"); kind == "after" {
+			if earlier, _ := s.Get(id); earlier == nil || earlier.State != Done {
+				return false
+			}
+			follows = true
+		}
+	}
+	return follows
 }
 
 // Use calls do if the request is ready, and records the result. No request is used twice.

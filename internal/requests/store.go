@@ -309,6 +309,8 @@ func (s *Store) SkipDelay(ctx context.Context, id, person string) (r *Request, e
 		_, from := ch.MissingToSkip(r)
 		ask := "ask one of these people: " + strings.Join(from, ", ")
 		switch {
+		case s.expired(r):
+			return refuse(redoubt.ErrState, "its author must run the command again", "the request has expired")
 		case !ch.Delays(r):
 			return refuse(redoubt.ErrState, "for details, run redoubt request show "+id, "the request has no delay")
 		case len(ch.Approvers) == 0:

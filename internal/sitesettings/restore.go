@@ -69,6 +69,11 @@ func (s *Settings) Steps(ctx context.Context, c *admin.Client, id secret.Identit
 	}
 	for _, group := range slices.Sorted(maps.Keys(s.Retention)) {
 		now, err := retentionOf(ctx, c, group)
+		from, _ := timeline.ParsePolicy(now.GetPolicy())
+		to, _ := timeline.ParsePolicy(s.Retention[group]) // SetRetention validates it.
+		if err == nil && !shorten && policy.Shortens(from, to) {
+			err = errors.New("it keeps fewer points than the group does now; to apply it, add --shorten")
+		}
 		steps = append(steps, Step{Setting: "retention of " + group, Value: s.Retention[group], Unchanged: now.GetChosen() && now.Policy == s.Retention[group], Err: err,
 			Apply: call(c.SetRetention, &adminv1.SetRetentionRequest{Group: group, Policy: s.Retention[group]})})
 	}

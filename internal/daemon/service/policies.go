@@ -56,7 +56,7 @@ func (s *Service) CreateGroup(ctx context.Context, r *adminv1.CreateGroupRequest
 
 // PutPolicy stores a policy.
 func (s *policies) PutPolicy(ctx context.Context, r *adminv1.PutPolicyRequest) (*adminv1.PutPolicyResponse, error) {
-	if p, err := policy.Parse([]byte(r.GetText())); err == nil && len(p.Archive().Tiers()) > 0 {
+	if p, err := policy.Parse(r.GetText()); err == nil && len(p.Archive().Tiers()) > 0 {
 		if err := s.target.Archiver.RequireUpgrade(ctx, "tiers in the archive"); err != nil {
 			return nil, err
 		}

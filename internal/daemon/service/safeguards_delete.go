@@ -119,7 +119,7 @@ func guardRemoveHost(ctx context.Context, c *guardedCall) (connect.AnyResponse, 
 			return r.State.Open() && r.Method == "ForgetGroup" && r.Groups[string(id)] != ""
 		})
 		if forget == nil {
-			return c.next(ctx) // It refuses.
+			return guardRevoke(ctx, c) // The handler refuses.
 		}
 		r.Groups[string(id)], r.Subject["after/"+string(id)] = forget.Groups[string(id)], forget.ID
 		r.Delay = max(r.Delay, forget.Delay-c.requestStore.Waited(forget))

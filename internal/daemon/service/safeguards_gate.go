@@ -38,6 +38,9 @@ func (s *Service) Gate() connect.Interceptor {
 				next: func(ctx context.Context) (connect.AnyResponse, error) { return next(ctx, req) }}
 			var err error
 			if c.rules, err = requests.GetRules(c.catalog()); err != nil {
+				if revokes := method == "RevokeHost" || method == "SignOutOfConsole"; revokes && atNodeOnly(ctx, "") == nil {
+					return next(ctx, req) // No rule keeps root from stopping stolen credentials.
+				}
 				return nil, err
 			}
 			if guard := safeguards[method].guard; guard != nil {

@@ -43,7 +43,11 @@ func guardRevoke(ctx context.Context, c *guardedCall) (connect.AnyResponse, erro
 	if refused, ok := errors.AsType[*enrol.ProtectedError](err); ok {
 		id := refused.Host.ID().String()
 		c.request = &adminv1.HostRequest{Name: id}
-		return c.approvedOrByRoot(ctx, requests.Request{Summary: "revoke " + id,
+		summary := "revoke " + id
+		if c.method == "RemoveHost" {
+			summary = "revoke and remove " + id
+		}
+		return c.approvedOrByRoot(ctx, requests.Request{Summary: summary,
 			Subject: map[string]string{revokedSubject: id, "host": id, "key": string(refused.Host.Key)}})
 	}
 	if now, _ := requests.GetRules(c.catalog()); err == nil && now.TooFewApprovers() {

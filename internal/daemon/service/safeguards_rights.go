@@ -11,6 +11,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/archive"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/events"
 	"github.com/redoubt-dr/redoubt/internal/requests"
@@ -167,7 +168,10 @@ func guardNewRecoveryKey(ctx context.Context, c *guardedCall) (connect.AnyRespon
 
 func guardSetArchive(ctx context.Context, c *guardedCall) (connect.AnyResponse, error) {
 	summary := "change the settings of the archive"
-	if u, err := url.Parse(c.request.(*adminv1.SetArchiveRequest).GetUrl()); err == nil && u.Host != "" {
+	destination := c.request.(*adminv1.SetArchiveRequest).GetUrl()
+	if archive.IsFolder(destination) {
+		summary = fmt.Sprintf("archive recovery points to the folder %q, where nothing is locked", destination)
+	} else if u, err := url.Parse(destination); err == nil && u.Host != "" {
 		summary = fmt.Sprintf("archive recovery points to %s://%s%s", u.Scheme, u.Host, u.EscapedPath()) // without a password
 	}
 	return c.approved(ctx, requests.Request{Summary: summary, Repeat: true})
