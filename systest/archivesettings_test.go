@@ -19,7 +19,11 @@ type settingsBed struct{ *archiveBed }
 func newSettingsBed(t *testing.T, server *s3test.Server, proxy *s3test.Proxy) settingsBed {
 	b := settingsBed{&archiveBed{bed: bareBed(t), server: server, proxy: proxy}}
 	b.enrol(b.site.Targets[0], "site", "init")
-	b.key = b.file("recovery.key", b.ok("key", "rotate", "--lost"))
+	b.eventually("the site's keys", func() bool { // The node creates them after it has started.
+		printed, err := b.try("key", "rotate", "--lost")
+		b.key = b.file("recovery.key", printed)
+		return err == nil
+	})
 	b.ok("key", "verify", "--key", b.key)
 	return b
 }

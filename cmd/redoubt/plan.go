@@ -146,7 +146,7 @@ func planShowCommand(a *app) *cobra.Command {
 				func(w io.Writer, r *adminv1.GetPlanResponse) {
 					p := r.Plan
 					fmt.Fprintf(w, "# version %d, stored by %s, %s\n", p.Version, p.By, stamp(p.At))
-					fmt.Fprint(verbatim(w), p.Text)
+					fmt.Fprint(verbatim(w), string(p.Text))
 					if len(p.Runs) == 0 {
 						return
 					}
