@@ -91,6 +91,7 @@ func TestCallsThatNeedApprovalAreHeld(t *testing.T) {
 	if held := b.heldRequests(t1); len(held) != len(calls) {
 		t.Errorf("%d calls left the requests %v", len(calls), held)
 	}
+	b.failsWith("where nothing is locked")("", callOf(c.SetArchive, &adminv1.SetArchiveRequest{Url: b.dir})(b.ctx))
 }
 
 func TestABranchIsDroppedAfterTheDelay(t *testing.T) {

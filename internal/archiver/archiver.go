@@ -66,12 +66,14 @@ type Options struct {
 	Logger    *slog.Logger
 	Now       func() time.Time
 
-	// SiteSettings returns the site's settings as they are to be archived. It is called in every round.
+	// SiteSettings returns the site's settings as they are to be archived.
 	SiteSettings func() (json.RawMessage, error)
 }
 
 // An Archiver is one node's part in the archive. Its methods may be called concurrently.
 type Archiver struct {
+	siteSettingsCompared time.Time // only the scheduler uses it
+
 	o     Options
 	limit throttle.Limiter // shared by all tasks of this node
 

@@ -11,6 +11,9 @@ import (
 	"github.com/redoubt-dr/redoubt/timeline"
 )
 
+// compareEvery is how often the leader looks for changes of the site's settings.
+const compareEvery = 10 * time.Second
+
 // siteSettings returns the site's settings, and a digest that changes when they must be stored again.
 // It covers the day on which the last lock ends, so that they stay locked for as long as the points.
 func (a *Archiver) siteSettings(s *settings) (text json.RawMessage, digest string, err error) {
@@ -31,9 +34,11 @@ func (a *Archiver) siteSettings(s *settings) (text json.RawMessage, digest strin
 // upkeepDue reports whether the daily work is due, or the site's settings have changed.
 func (a *Archiver) upkeepDue(s *settings) bool {
 	u, err := a.readUpkeep(s)
-	if err != nil || u.Failure.waits(a.o.Now(), s) {
-		return false
+	now := a.o.Now()
+	if err != nil || u.Failure.waits(now, s) || now.Sub(a.siteSettingsCompared).Abs() < compareEvery {
+		return a.dailyWorkDue(s)
 	}
+	a.siteSettingsCompared = now
 	_, digest, _ := a.siteSettings(s) // After an error the digest differs, so upkeep reports it.
 	return digest != u.SiteSettings || a.dailyWorkDue(s)
 }
