@@ -226,7 +226,7 @@ func (x *GetReportResponse) GetIntervals() []*ReportInterval {
 	return nil
 }
 
-// ReportInterval is all groups during an hour or, if that hour is not stored yet, during a minute.
+// ReportInterval is all groups during an hour, or during less if only a short time was measured.
 type ReportInterval struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Start           *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=start,proto3" json:"start,omitempty"`

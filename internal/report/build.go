@@ -29,12 +29,15 @@ func (r *Reporter) Build(ctx context.Context, week time.Time) (*adminv1.GetRepor
 	if until.After(now) {
 		until = now
 	}
-	total, err := r.total(from)
+	total, intervals, err := r.total(from)
 	if err != nil {
 		return nil, err
 	}
-	out := &adminv1.GetReportResponse{Node: string(r.o.Cluster.ID()), Generated: timestamppb.New(now), From: timestamppb.New(from), Until: timestamppb.New(until),
+	out := &adminv1.GetReportResponse{Site: r.o.Site, Node: string(r.o.Cluster.ID()), Generated: timestamppb.New(now), From: timestamppb.New(from), Until: timestamppb.New(until),
 		MeasuredSeconds: min(total.Observed, uint32(until.Sub(from).Seconds()))}
+	for _, v := range intervals {
+		out.Intervals = append(out.Intervals, v.proto())
+	}
 	for name, t := range total.Groups {
 		out.Groups = append(out.Groups, groupReport(name, t))
 	}
@@ -55,19 +58,24 @@ func (r *Reporter) Build(ctx context.Context, week time.Time) (*adminv1.GetRepor
 }
 
 // total adds up seven days, including the minutes that only this node has so far.
-func (r *Reporter) total(from time.Time) (*summary, error) {
+func (r *Reporter) total(from time.Time) (_ *summary, intervals []interval, _ error) {
 	minutes := r.recorder.all() // first, because a minute is forgotten only once the catalog has it
-	stored, total := storedDays(r.o.Cluster.Catalog().Documents(dayTable.Kind)), &summary{}
+	c := r.o.Cluster.Catalog()
+	stored, total := storedDays(c.Documents(dayTable.Kind)), &summary{}
 	for i := range 7 {
 		date := dateOf(from.AddDate(0, 0, i))
 		d, err := stored.read(date)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
-		d.include(date, minutes)
+		earlier, err := intervalTable.Value(c, date)
+		if err != nil {
+			return nil, nil, err
+		}
+		intervals = slices.Concat(intervals, earlier, d.include(date, minutes))
 		total.add(&d.summary)
 	}
-	return total, nil
+	return total, merge(intervals), nil
 }
 
 func groupReport(name string, t *tally) *adminv1.ReportGroup {
@@ -93,9 +101,14 @@ func (r *Reporter) capacity(ctx context.Context) (*adminv1.ReportCapacity, error
 	}
 	c := &adminv1.ReportCapacity{FreeBytes: f.Free, GrowthBytesPerDay: f.Rate, NeedsBytes: f.Needs, FullAt: admin.FromNanos(f.End), YoungGroups: uint32(f.Young)}
 	groups := r.o.Groups()
-	for _, g := range groups {
-		c.StoredBytes += g.GetRedundancy().GetStoredBytes()
-	}
+	c.StoredBytes = storedBytes(groups)
 	c.Forecast = forecastText(c, len(groups))
 	return c, nil
+}
+
+func storedBytes(groups []*adminv1.Group) (sum uint64) {
+	for _, g := range groups {
+		sum += g.GetRedundancy().GetStoredBytes()
+	}
+	return sum
 }

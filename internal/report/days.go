@@ -119,14 +119,14 @@ func (s storedDays) expired() (deletions []catalog.Document) {
 	return deletions
 }
 
-// include adds those minutes of the date that d does not contain yet, and reports whether there were any.
-func (d *day) include(date string, minutes []*minute) (changed bool) {
+// include adds those minutes of the date that d does not contain yet, and returns their intervals.
+func (d *day) include(date string, minutes []*minute) (added []interval) {
 	for _, m := range minutes {
 		if dateOf(m.start) == date && !d.Minutes.has(m.start) {
 			d.Minutes.add(m.start)
 			d.add(&m.summary)
-			changed = true
+			added = append(added, m.peak)
 		}
 	}
-	return changed
+	return added
 }

@@ -18,6 +18,7 @@ const maxMinutes = 3 * 60
 type minute struct {
 	start      time.Time
 	leaderless bool // this node knew no leader, so it may have been cut off from hosts that were fine
+	peak       interval
 	summary
 }
 
@@ -49,15 +50,20 @@ func (r *recorder) record(now time.Time, hasLeader bool, groups []*adminv1.Group
 			r.ended = append(r.ended, r.open)
 			r.ended = slices.Delete(r.ended, 0, max(0, len(r.ended)-maxMinutes))
 		}
-		r.open = &minute{start: start}
+		r.open = &minute{start: start, peak: interval{Start: start.Unix()}}
 	}
 	r.open.leaderless = r.open.leaderless || !hasLeader
 	r.open.Observed += sampleSeconds
+	r.open.peak.add(interval{Stored: storedBytes(groups)})
 	for _, g := range groups {
 		if g.GetState() == states.Protected && g.GetLink() == nil {
 			continue // this node has only just started, and knows nothing about the host yet
 		}
-		r.open.group(g.GetId()).add(new(sample(g)))
+		t := sample(g)
+		r.open.group(g.GetId()).add(&t)
+		if t.Measured > 0 {
+			r.open.peak.add(interval{Group: g.GetId(), Lag: t.WorstLag})
+		}
 	}
 }
 
@@ -68,7 +74,7 @@ func (r *recorder) all() []*minute {
 	if r.open == nil {
 		return nil
 	}
-	open := &minute{start: r.open.start}
+	open := &minute{start: r.open.start, peak: r.open.peak}
 	open.add(&r.open.summary)
 	return append(slices.Clone(r.ended), open)
 }
@@ -101,17 +107,27 @@ func additions(c *catalog.Catalog, minutes []*minute) (docs []catalog.Document, 
 		if err != nil {
 			return nil, err
 		}
-		if !d.include(date, minutes) {
+		added := d.include(date, minutes)
+		if len(added) == 0 {
 			continue
 		}
 		parts, err := stored.write(date, d)
 		if err != nil {
 			return nil, err
 		}
-		docs = append(docs, parts...)
+		earlier, err := intervalTable.Value(c, date)
+		if err != nil {
+			return nil, err
+		}
+		intervals, err := intervalTable.Put(c, date, new(merge(append(earlier, added...))))
+		if err != nil {
+			return nil, err
+		}
+		docs = slices.Concat(docs, parts, intervals)
 	}
 	if len(docs) == 0 {
 		return nil, nil
 	}
-	return append(docs, slices.DeleteFunc(stored.expired(), func(d catalog.Document) bool { return dates[dateOfPart(d)] })...), nil
+	expired := append(stored.expired(), storedDays(c.Documents(intervalTable.Kind)).expired()...)
+	return append(docs, slices.DeleteFunc(expired, func(d catalog.Document) bool { return dates[dateOfPart(d)] })...), nil
 }

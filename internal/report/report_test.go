@@ -69,7 +69,8 @@ func (s *site) reporter(id redoubt.NodeID) *Reporter {
 
 // run has the nodes sample a group with this lag, and do their rounds.
 func (s *site) run(d time.Duration, lag float64, nodes ...*Reporter) {
-	g := &adminv1.Group{Id: "db", Source: "<s1>", State: "Protected", Link: &adminv1.Link{Connected: true}, LagSeconds: &lag, RpoTargetSeconds: new(30.0)}
+	g := &adminv1.Group{Id: "db", Source: "<s1>", State: "Protected", Link: &adminv1.Link{Connected: true}, LagSeconds: &lag, RpoTargetSeconds: new(30.0),
+		Redundancy: &adminv1.Redundancy{StoredBytes: uint64(1000 * lag)}}
 	for range d / Interval {
 		for _, r := range nodes {
 			r.Record([]*adminv1.Group{g})
@@ -116,6 +117,14 @@ func TestFiguresSurviveTheLossOfNodes(t *testing.T) {
 		if n := s.writes[dayTable.Kind]; n != 2 {
 			t.Errorf("%d writes in two hours", n)
 		}
+		if len(r.Intervals) != 12 {
+			t.Errorf("%d intervals in two hours", len(r.Intervals))
+		}
+		for i, v := range r.Intervals {
+			if lag := 1 + 44*one(i == 7); v.Seconds != 600 || v.WorstLagSeconds != float64(lag) || v.WorstLagGroup != "db" || v.StoredBytes != uint64(1000*lag) {
+				t.Errorf("interval %d: %v", i, v)
+			}
+		}
 		var page strings.Builder
 		if err := WriteHTML(&page, r, 10); err != nil {
 			t.Fatal(err)
@@ -124,6 +133,21 @@ func TestFiguresSurviveTheLossOfNodes(t *testing.T) {
 			if !strings.Contains(page.String(), want) {
 				t.Errorf("the page lacks %q:\n%s", want, &page)
 			}
+		}
+	})
+}
+
+func TestIntervalsGrowWithTheSite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t)
+		t1 := s.reporter("t1")
+		for _, want := range []struct{ count, seconds int }{{3, 60}, {2, 3600}} {
+			s.run(3*time.Minute, 1, t1)
+			r, err := t1.Build(t.Context(), time.Time{})
+			if err != nil || len(r.Intervals) != want.count || int(r.Intervals[0].Seconds) != want.seconds {
+				t.Fatalf("want %v, got %v: %v", want, r.GetIntervals(), err)
+			}
+			time.Sleep(oneDay) // The time without samples gets no intervals.
 		}
 	})
 }

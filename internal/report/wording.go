@@ -14,10 +14,14 @@ import (
 	"github.com/redoubt-dr/redoubt/timeline"
 )
 
-// Title names the report by the days that it covers.
+// Title names the report by the days that it covers, and by its site.
 func Title(r *adminv1.GetReportResponse) string {
 	from := r.GetFrom().AsTime()
-	return fmt.Sprintf("Redoubt report, %s to %s", dateOf(from), dateOf(from.AddDate(0, 0, 6)))
+	title := fmt.Sprintf("Redoubt report, %s to %s", dateOf(from), dateOf(from.AddDate(0, 0, 6)))
+	if r.GetSite() != "" {
+		title += ", " + r.GetSite()
+	}
+	return title
 }
 
 // summarise returns the report in a few sentences.

@@ -19,7 +19,7 @@ func newReports(here *secondary) reports {
 		return reports{}
 	}
 	return reports{report.New(report.Options{
-		Cluster: t.Node, Logger: here.node.Logger,
+		Cluster: t.Node, Logger: here.node.Logger, Site: here.node.Credentials.Certificate().Leaf.Issuer.CommonName,
 		Groups:   func() []*adminv1.Group { return here.groups("") },
 		Forecast: t.Store.Retention().ForecastSite,
 	})}
