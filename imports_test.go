@@ -41,7 +41,7 @@ var importTable = []importRule{
 	{"internal/push", libraries},
 	{"internal/relay/tunnel", libraries},
 	{"internal/document", []string{".", "cluster/catalog"}},
-	{"internal/events", with(libraries, "cluster/catalog", "admin/v1")},
+	{"internal/events", with(libraries, "cluster/catalog", "admin/v1", "internal/calls")},
 	{"internal/groupspec", with(libraries, "cluster/catalog")},
 	{"internal/alert", with(libraries, "admin", "cluster", "internal/events")},
 	{"internal/suspicion", with(libraries, "timeline", "cluster/catalog")},

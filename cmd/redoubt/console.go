@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"os/user"
 	"slices"
 	"strconv"
 	"strings"
@@ -109,7 +110,11 @@ func (l *localConsole) checkNode(ctx context.Context) error {
 // person is whom the page shows as signed in. The node goes by the certificate or the socket.
 func (l *localConsole) person(node *admin.Client) (console.Person, error) {
 	if strings.HasPrefix(node.Target(), "unix:") {
-		return console.Person{Name: admin.Peer{Local: true, UID: os.Getuid()}.String(), Role: pki.RoleOperator}, nil
+		name := fmt.Sprint("local user ", os.Getuid())
+		if u, err := user.Current(); err == nil {
+			name = u.Username
+		}
+		return console.Person{Name: name, Role: pki.RoleOperator}, nil
 	}
 	cred, err := pki.Load(l.identity)
 	if err != nil {

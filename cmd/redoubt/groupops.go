@@ -11,6 +11,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/events"
 	"github.com/redoubt-dr/redoubt/internal/health"
 	"github.com/redoubt-dr/redoubt/internal/states"
 )
@@ -109,7 +110,7 @@ func printOutcome(w io.Writer, o *adminv1.GroupOutcome) {
 func standing(g *adminv1.Group) (out []string) {
 	s := g.GetStanding()
 	if s.GetSince() != nil {
-		line := fmt.Sprintf("%s since %s by %s", g.State, stamp(s.Since), s.By)
+		line := fmt.Sprintf("%s since %s by %s", g.State, stamp(s.Since), events.Name(s.By))
 		if s.Reason != "" {
 			line += ": " + s.Reason
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/events"
 )
 
 func jobCommand(a *app) *cobra.Command {
@@ -30,7 +31,7 @@ func jobListCommand(a *app) *cobra.Command {
 					}
 					t := newTable(w, "JOB", "KIND", "STATE", "STEP", "BEGAN", "TOOK", "BY", "NODE", "ERROR")
 					for _, j := range r.Jobs {
-						t.row(number(j.Id), j.Kind, j.State, j.Step, stamp(j.Began), tookFrom(j.Began, j.Ended), j.By, j.Node, j.Error)
+						t.row(number(j.Id), j.Kind, j.State, j.Step, stamp(j.Began), tookFrom(j.Began, j.Ended), events.Name(j.By), j.Node, j.Error)
 					}
 					t.flush()
 				})
@@ -98,7 +99,7 @@ func printJob(w io.Writer, j *adminv1.Job) {
 	if j.PausedMs+j.OutageMs == 0 {
 		down = ""
 	}
-	fields(w, "job", fmt.Sprintf("%d, %s of %s", j.Id, j.Kind, j.Group), "state", j.State, "by", j.By, "node", j.Node, "began", stamp(j.Began), "ended", stamp(j.Ended), "took", tookFrom(j.Began, j.Ended),
+	fields(w, "job", fmt.Sprintf("%d, %s of %s", j.Id, j.Kind, j.Group), "state", j.State, "by", events.Name(j.By), "node", j.Node, "began", stamp(j.Began), "ended", stamp(j.Ended), "took", tookFrom(j.Began, j.Ended),
 		label, down, "error", j.Error, "hint", j.Hint)
 	if len(j.Steps)+len(j.Step) > 0 {
 		fmt.Fprintln(w)

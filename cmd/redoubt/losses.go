@@ -13,6 +13,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/events"
 	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/policy"
 	"github.com/redoubt-dr/redoubt/timeline"
@@ -164,7 +165,7 @@ func unpinLoss(a *app, c *cobra.Command, args []string) ([]string, error) {
 	kept, err := ask(c.Context(), a, (*admin.Client).GetRetention, &adminv1.GetRetentionRequest{Group: args[0]})
 	for _, p := range kept.GetPins() {
 		if p.Name == args[1] && p.Kind != "hold" {
-			return []string{fmt.Sprintf("This pin was set by %s. Once it is removed, the retention policy may delete recovery point %s, written at %s.", p.By, position(p.Position), dated(p.Time))}, nil
+			return []string{fmt.Sprintf("This pin was set by %s. Once it is removed, the retention policy may delete recovery point %s, written at %s.", events.Name(p.By), position(p.Position), dated(p.Time))}, nil
 		}
 	}
 	return nil, err

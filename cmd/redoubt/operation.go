@@ -16,6 +16,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/events"
 	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
@@ -57,7 +58,7 @@ func (a *app) findOperation(c *cobra.Command, args []string) (group string, job 
 func printOperations(w io.Writer, list []*adminv1.Operation) {
 	t := newTable(w, "JOB", "KIND", "STATE", "STEP", "BEGAN", "TOOK", "BY", "NODE", "ERROR")
 	for _, o := range list {
-		t.row(operationName(o), o.Kind, o.State, strings.Join(stepsIn(o, states.StepRunning, states.StepWaiting), ", "), stamp(o.Began), tookFrom(o.Began, o.Ended), o.By, o.Node, o.Error)
+		t.row(operationName(o), o.Kind, o.State, strings.Join(stepsIn(o, states.StepRunning, states.StepWaiting), ", "), stamp(o.Began), tookFrom(o.Began, o.Ended), events.Name(o.By), o.Node, o.Error)
 	}
 	t.flush()
 }

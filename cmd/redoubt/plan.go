@@ -15,6 +15,7 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/daemon/service"
+	"github.com/redoubt-dr/redoubt/internal/events"
 	"github.com/redoubt-dr/redoubt/plan"
 )
 
@@ -145,7 +146,7 @@ func planShowCommand(a *app) *cobra.Command {
 			return askAndShow(c.Context(), a, (*admin.Client).GetPlan, &adminv1.GetPlanRequest{Name: args[0]},
 				func(w io.Writer, r *adminv1.GetPlanResponse) {
 					p := r.Plan
-					fmt.Fprintf(w, "# version %d, stored by %s, %s\n", p.Version, p.By, stamp(p.At))
+					fmt.Fprintf(w, "# version %d, stored by %s, %s\n", p.Version, events.Name(p.By), stamp(p.At))
 					fmt.Fprint(verbatim(w), string(p.Text))
 					if len(p.Runs) == 0 {
 						return
@@ -153,7 +154,7 @@ func planShowCommand(a *app) *cobra.Command {
 					fmt.Fprintln(w)
 					t := newTable(w, "RUN", "VERSION", "KIND", "DIRECTION", "STATE", "DONE", "FAILED", "STARTED", "BY")
 					for _, x := range p.Runs {
-						t.row(x.Id, number(x.Version), x.Kind, x.Direction, runState(x), fmt.Sprintf("%d/%d", x.Done, x.Total), number(uint64(x.Failed)), stamp(x.Started), x.By)
+						t.row(x.Id, number(x.Version), x.Kind, x.Direction, runState(x), fmt.Sprintf("%d/%d", x.Done, x.Total), number(uint64(x.Failed)), stamp(x.Started), events.Name(x.By))
 					}
 					t.flush()
 				})

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/events"
 	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
@@ -17,7 +18,7 @@ func printRun(w io.Writer, r *adminv1.PlanRun) {
 		"state", fmt.Sprintf("%s, %d of %d steps", runState(r), r.Done, r.Total),
 		"failed", number(uint64(r.Failed)),
 		"run by node", fmt.Sprintf("%s, Raft term %d", r.Node, r.Term),
-		"started", join(stamp(r.Started), "by "+r.By),
+		"started", join(stamp(r.Started), "by "+events.Name(r.By)),
 		"ended", stamp(r.Ended),
 	)
 	fmt.Fprintln(w)
@@ -26,7 +27,7 @@ func printRun(w io.Writer, r *adminv1.PlanRun) {
 		if undoing(s) && s.State == states.StepPending {
 			continue
 		}
-		t.row(s.Key, s.Type, s.State, s.Node, tookFrom(s.Started, s.Ended), number(s.Attempt), s.By)
+		t.row(s.Key, s.Type, s.State, s.Node, tookFrom(s.Started, s.Ended), number(s.Attempt), events.Name(s.By))
 	}
 	t.flush()
 	for _, s := range r.Steps {
@@ -63,7 +64,7 @@ func printStep(w io.Writer, s *adminv1.PlanStep) {
 		}
 	}
 	if s.State == states.StepSkipped {
-		fmt.Fprintf(w, "  skipped by %s\n", s.By)
+		fmt.Fprintf(w, "  skipped by %s\n", events.Name(s.By))
 	}
 	for _, warning := range s.Warnings {
 		fmt.Fprintf(w, "\n%s: warning: %s\n", s.Key, warning)

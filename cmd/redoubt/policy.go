@@ -12,6 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/daemon/service"
+	"github.com/redoubt-dr/redoubt/internal/events"
 	"github.com/redoubt-dr/redoubt/policy"
 )
 
@@ -150,7 +151,7 @@ func policyVersionsCommand(a *app) *cobra.Command {
 			return askAndShow(c.Context(), a, (*admin.Client).GetPolicy, &adminv1.GetPolicyRequest{Name: args[0]}, func(w io.Writer, r *adminv1.GetPolicyResponse) {
 				t := newTable(w, "VERSION", "TIME", "BY", "DELETED")
 				for _, v := range r.Versions {
-					t.row(number(v.Version), stamp(v.At), v.By, yes(v.Deleted))
+					t.row(number(v.Version), stamp(v.At), events.Name(v.By), yes(v.Deleted))
 				}
 				t.flush()
 			})

@@ -10,6 +10,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/events"
 	"github.com/redoubt-dr/redoubt/internal/requests"
 )
 
@@ -39,7 +40,7 @@ func requestList(a *app) *cobra.Command {
 func printRequests(w io.Writer, list []*adminv1.HeldRequest) {
 	t := newTable(w, "REQUEST", "STATE", "DUE", "BY", "ACTION")
 	for _, r := range list {
-		t.row(r.Id, requestState(r), stamp(r.Due), r.By, r.Summary)
+		t.row(r.Id, requestState(r), stamp(r.Due), events.Name(r.By), r.Summary)
 	}
 	t.flush()
 }
@@ -66,7 +67,7 @@ func requestLines(r *adminv1.HeldRequest) (lines []string) {
 	add("request", r.Id+" ("+requestState(r)+")", true)
 	add("action", r.Summary, true)
 	add("call", strings.TrimSpace(r.Method+" "+r.Details), true)
-	add("by", r.By+", "+stamp(r.Created), true)
+	add("by", events.Name(r.By)+", "+stamp(r.Created), true)
 	add("agreed", strings.Join(r.Agreed, ", "), len(r.Agreed) > 0)
 	add("approvers", strings.Join(r.MayApprove, ", "), len(r.MayApprove) > 0)
 	add("due", stamp(r.Due), r.Due != nil)
@@ -144,7 +145,7 @@ for this request only, and only once. To refuse a request, run "redoubt request 
 				next = "It is due at " + stamp(x.Due) + "."
 			}
 			return a.show(r, func(w io.Writer) {
-				fmt.Fprintf(w, "Approved request %s of %s to %s. %s\n", x.Id, x.By, x.Summary, next)
+				fmt.Fprintf(w, "Approved request %s of %s to %s. %s\n", x.Id, events.Name(x.By), x.Summary, next)
 			})
 		}),
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/events"
 )
 
 func retentionCommand(a *app) *cobra.Command {
@@ -57,7 +58,7 @@ func printRetention(w io.Writer, r *adminv1.GetRetentionResponse) {
 	fmt.Fprintln(w)
 	t := newTable(w, "PIN", "KIND", "POINT", "TIME", "UNTIL", "BY")
 	for _, p := range r.Pins {
-		t.row(p.Name, p.Kind, position(p.Position), stamp(p.Time), stamp(p.Until), p.By)
+		t.row(p.Name, p.Kind, position(p.Position), stamp(p.Time), stamp(p.Until), events.Name(p.By))
 	}
 	t.flush()
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/errtext"
+	"github.com/redoubt-dr/redoubt/internal/events"
 	"github.com/redoubt-dr/redoubt/policy"
 	"github.com/redoubt-dr/redoubt/timeline"
 )
@@ -79,7 +80,7 @@ func printLock(w io.Writer, l *adminv1.RetentionLock) {
 	if l == nil {
 		return
 	}
-	printNote(w, "lock     %s (%s), set by %s", lockSpan(l.Period), l.Policy, l.By)
+	printNote(w, "lock     %s (%s), set by %s", lockSpan(l.Period), l.Policy, events.Name(l.By))
 	switch {
 	case l.GraceLeft == nil:
 		printNote(w, "         firm: no one can withdraw it")

@@ -9,6 +9,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/events"
 	"github.com/redoubt-dr/redoubt/timeline"
 )
 
@@ -53,7 +54,7 @@ func tokenList(a *app) *cobra.Command {
 			return askAndShow(c.Context(), a, (*admin.Client).ListTokens, &adminv1.ListTokensRequest{}, func(w io.Writer, r *adminv1.ListTokensResponse) {
 				t := newTable(w, "ID", "ROLE", "USED", "EXPIRES", "APPROVED", "NAME", "LABELS", "BY")
 				for _, k := range r.GetTokens() {
-					t.row(k.Id, k.Role, fmt.Sprintf("%d of %d", k.Used, k.Uses), stampFor(w, k.Expires.AsTime(), "2006-01-02T15:04Z"), yes(k.Approved), k.Name, labelsOr(k.Labels, ""), k.By)
+					t.row(k.Id, k.Role, fmt.Sprintf("%d of %d", k.Used, k.Uses), stampFor(w, k.Expires.AsTime(), "2006-01-02T15:04Z"), yes(k.Approved), k.Name, labelsOr(k.Labels, ""), events.Name(k.By))
 				}
 				t.flush()
 			})

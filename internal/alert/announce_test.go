@@ -155,7 +155,7 @@ func TestMovesOfProductionAreAnnounced(t *testing.T) {
 		catalog.JobChange: "Critical: group/db: the failover was changed",
 	} {
 		wantSent(t, job(kind, events.Started, time.Minute), events.Warning)
-		wantText(t, wantSent(t, job(kind, events.OK, 15*time.Second), events.Critical, want), "operator/ann")
+		wantText(t, wantSent(t, job(kind, events.OK, 15*time.Second), events.Critical, want), "requested by ann")
 	}
 	sent := job(catalog.JobPlanned, events.Cancelled, time.Minute)
 	wantSent(t, sent, events.Warning, "Warning: group/db: a planned failover was cancelled")

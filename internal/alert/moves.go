@@ -42,7 +42,7 @@ func (t *tracker) observeMove(e events.Event) {
 		}
 		r := events.Reason{Level: m.level, Code: m.code, Text: m.text, Hint: "for details, run redoubt job show " + e.ID}
 		if e.Person != "" {
-			r.Text += " (requested by " + e.Person + ")"
+			r.Text += " (requested by " + events.Name(e.Person) + ")"
 		}
 		if e.Text != "" {
 			r.Text += ": " + e.Text

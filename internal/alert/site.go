@@ -162,8 +162,11 @@ func (t *tracker) observeEvent(e events.Event) {
 		return
 	}
 	text := fmt.Sprintf("the %s %s failed", e.Kind, e.Action)
+	if e.Kind != events.KindCheck {
+		text = "the " + events.JobName(e.Action) + " failed"
+	}
 	if e.Text != "" {
-		text += ": " + e.Text
+		text += ": " + events.Name(e.Text)
 	}
 	s := subject{key: fmt.Sprint("event ", e.Seq), object: e.Object}
 	t.observe(s, e.Time, *critical(e.Kind+"-failed", text, oneLine(cmp.Or(e.Hint, "for details, run redoubt events"), maxHint)))
@@ -177,7 +180,7 @@ func (t *tracker) observeCoded(e events.Event) {
 	if len(e.Codes) == 0 || codeLevels[e.Codes[0]] == "" {
 		return
 	}
-	r := events.Reason{Text: e.Text, Hint: e.Hint}
+	r := events.Reason{Text: events.Name(e.Text), Hint: e.Hint}
 	r.Level, r.Code = codeLevels[e.Codes[0]], e.Codes[0]
 	s := subject{key: clip(strings.Join([]string{"event", e.Kind, r.Code, e.ID, e.Object}, " "), maxKey), object: e.Object}
 	t.observe(s, e.Time, problemOf([]events.Reason{r}))

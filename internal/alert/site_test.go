@@ -224,7 +224,7 @@ func TestAFailedJobIsAnnouncedOnce(t *testing.T) {
 		}))
 		s.pass(repeat + time.Minute)
 	})
-	wantSubjects(t, web, "Critical: group/db: the job failback failed: no room")
+	wantSubjects(t, web, "Critical: group/db: the failback failed: no room")
 }
 
 func TestEventsWithACodeAreAnnouncedOnce(t *testing.T) {

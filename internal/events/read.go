@@ -30,7 +30,7 @@ type Query struct {
 	Since, Until time.Time // Since is inclusive and Until exclusive; zero is no limit
 	Kinds        []string  // any of them; empty: all
 	Object       string    // TYPE/NAME, or NAME of any type
-	Person       string    // ROLE/NAME, or NAME of any role
+	Person       string    // ROLE/NAME, NAME of any role, or a local user as Sentence names them
 	Outcome      string
 }
 
@@ -170,7 +170,7 @@ func (q *Query) searchKeys() (sets [][]uint32) {
 	if kinds != nil {
 		sets = append(sets, kinds)
 	}
-	if q.Person != "" {
+	if q.Person != "" && !isLocalName(q.Person) {
 		sets = append(sets, []uint32{searchKey("person", objectName(q.Person)), searchKey("person", q.Person)})
 	}
 	if q.Outcome != "" {
@@ -199,7 +199,8 @@ func (q *Query) matches(e Event) bool {
 	case len(q.Kinds) > 0 && !slices.Contains(q.Kinds, e.Kind), q.Outcome != "" && q.Outcome != e.Outcome:
 		return false
 	}
-	return named(q.Object, e.Object) && named(q.Person, e.Person)
+	shown := isLocalName(q.Person) && strings.HasPrefix(actor(e.Person, e.Node)+" on ", q.Person+" on ")
+	return named(q.Object, e.Object) && (shown || named(q.Person, e.Person))
 }
 
 // waitPause keeps a waiter from waking for every change of a busy catalog.

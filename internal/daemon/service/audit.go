@@ -194,7 +194,7 @@ func objectOf(method string, request any) string {
 // resultOf names the recovery point that a call used, because its request may only say "latest".
 func resultOf(response any) string {
 	if r, ok := response.(interface{ GetHeld() *adminv1.HeldRequest }); ok && r.GetHeld() != nil {
-		return "waits as request " + r.GetHeld().GetId()
+		return events.HeldPrefix + r.GetHeld().GetId()
 	}
 	var at *adminv1.Position
 	switch r := response.(type) {

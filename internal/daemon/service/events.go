@@ -60,9 +60,10 @@ func (s *eventLog) ListEvents(ctx context.Context, r *adminv1.ListEventsRequest)
 	}
 	found := events.Read(c, q)
 	out := &adminv1.ListEventsResponse{More: found.More, Cursor: found.Cursor, FirstSeq: found.First, LastSeq: found.Head.Seq, LastHash: found.Head.Hash.String(),
-		Warnings: found.Damaged, NoLeader: noLeader}
+		Warnings: found.Damaged, NoLeader: noLeader, Sentences: map[uint64]string{}}
 	for i := range found.Events {
-		out.Events = append(out.Events, found.Events[i].Proto())
+		e := found.Events[i].Proto()
+		out.Events, out.Sentences[e.Seq] = append(out.Events, e), events.Sentence(e)
 	}
 	return out, nil
 }
