@@ -21,13 +21,14 @@ test("events are filtered, followed, paged, verified and saved as text", async (
     await site.run("t1", "retention", "unpin", "audited", `pin-${i}`);
   }
   await site.run("t1", "group", "pause", "audited", "--reason", markup);
-  const rows = card(page, "Log").locator("tbody tr");
-  await expect(rows.first()).toContainText("PauseGroup");
+  const rows = card(page, "Log").getByRole("listitem");
+  await expect(rows.first()).toContainText(`on t1 paused group audited: ${markup}`);
   await expect(rows).toHaveCount(50);
   await button(page, "Older").click();
   await expect(rows).not.toHaveCount(50);
-  await expect(rows.first()).toContainText(/pinPoint/i);
+  await expect(rows.first()).toContainText(/pinned a recovery point|removed the pin/);
   await rows.first().locator("summary").click();
+  await expect(rows.first()).toContainText(/pinPoint.*uid \d/i);
   await button(page, "Verify the log").click();
   await expect(card(page, "Integrity")).toContainText("The log is intact");
   await presentable(page);
@@ -39,7 +40,7 @@ test("events are filtered, followed, paged, verified and saved as text", async (
   await page.getByLabel("Name", { exact: true }).fill("signed");
   await confirm(page, "Add bookmark");
   await page.getByRole("link", { name: "Event log" }).click();
-  await expect(card(page, "Log")).toContainText(markup);
+  await expect(card(page, "Log")).toContainText(`${markup} added the bookmark signed to group audited`);
   expect((await download(page)).match(/,UnpinPoint,.*,ok,/g)).toHaveLength(26);
 });
 
@@ -48,7 +49,7 @@ test("the CSV file is the one that the command writes, and no cell is a formula"
   await site.run("t1", "policy", "put", site.file("sheet.yaml", policy));
   await site.run("t1", "policy", "delete", "sheet");
   await page.goto("/#/events?kind=action&object=policy/sheet");
-  await expect(card(page, "Log").locator("tbody tr")).toContainText(["DeletePolicy", "PutPolicy"]);
+  await expect(card(page, "Log").getByRole("listitem")).toContainText(["removed policy sheet", "saved policy sheet"]);
   const csv = await download(page);
   expect(csv).toContain(`,"'---\nname: sheet\ndescription: ""=1+1, Zoë""\n`);
   expect(csv).toBe(await site.run("t1", "events", "export", "--format=csv", "--kind=action", "--object=policy/sheet"));

@@ -3,7 +3,7 @@ import { expect, test } from "./bed";
 import { card, presentable } from "./operator";
 
 test("the way is drawn through the relay, and past it when it has died", async ({ page, site }) => {
-  await page.goto("/#/site");
+  await page.goto("/#/site/hosts");
   await expect(card(page, "Relays").getByRole("row", { name: "relay1" })).toContainText(/1 host.*lag .*B\/s/);
 
   await page.goto("/#/groups/shop");

@@ -23,13 +23,14 @@ test("the site's page shows encryption and the archive", async ({ page, site }) 
     "--set=journal.segment=4MiB",
   );
 
-  await page.goto("/#/site");
+  await page.goto("/#/site/archive");
   await expect(card(page, "Archive")).toContainText(/no archive.*redoubt archive setup/);
   await site.run("t1", "archive", "setup", "--bucket", `${process.env.SITE_BUCKET}`);
   await site.run("t1", "archive", "now", "wiki", "--keep", "2d", "--wait");
   archived = (await site.json("t1", "archive", "status", "wiki")).points[0].point;
   await page.reload();
   await expect(card(page, "Archive")).toContainText(/vault.*wikiNone1.*OK/);
+  await page.getByRole("link", { name: "Security", exact: true }).click();
   await expect(card(page, "Encryption")).toContainText(/New dataEncrypted.*Never.*t3.*redoubt key verify/);
   await accessible(page);
 });
@@ -138,7 +139,7 @@ test("a deletion waits and is undone, and a second person approves", async ({ pa
   await button(pending, "Cancel request").click();
   await page.getByLabel("Reason").fill("<b>typo</b>");
   await confirm(page, "Cancel request");
-  await expect(card(page, "Earlier requests")).toContainText("cancelled by operator/alice: <b>typo</b>");
+  await expect(card(page, "Earlier requests")).toContainText("cancelled by alice: <b>typo</b>");
   await expect(notice).toContainText("Your request has ended");
 
   await expect(await call(page, "SetSafeguards", { approvers: ["alice", "bob", "keeper/carol"] })).toBeOK();
@@ -158,7 +159,7 @@ test("a deletion waits and is undone, and a second person approves", async ({ pa
   expect(await (await call(page, "ApproveRequest", { id })).text()).toContain("another person must approve");
 
   await become(vera);
-  await expect(pending).toContainText("operator/alice");
+  await expect(pending).toContainText("alice");
   await expect(pending.getByRole("button")).toHaveCount(0);
   expect((await retention()).lock).toBeTruthy();
 

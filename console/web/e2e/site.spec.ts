@@ -4,13 +4,26 @@ import { button, card, presentable } from "./operator";
 test("the site's page follows nodes, links and policies", async ({ page, site }) => {
   await page.getByRole("link", { name: "Site", exact: true }).click();
   await expect(card(page, "Node t1")).toContainText(/Active.*free of.*Repair/);
+  await page.getByRole("link", { name: "Policies", exact: true }).click();
   await expect(card(page, "Policies")).toContainText(/gold.*1 of 1 group/);
+  await page.getByRole("link", { name: "Security", exact: true }).click();
   await expect(card(page, "Certificates")).toContainText(/Authorityin [\d,]+ days/);
+  await presentable(page);
+  await page.getByRole("link", { name: "Nodes", exact: true }).click();
   await button(card(page, "Node t2"), "Scrub now").click();
   await expect(card(page, "Node t2")).toContainText(/Repair.*Updated/);
 
   await site.run("t2", "link", "set", "wan", "100MiB");
+  await page.getByRole("link", { name: "Hosts", exact: true }).click();
   await expect(card(page, "Link usage")).toContainText(/100MiB[1-9][\d.]* \w*B\/s of 100 MiB\/s/);
   await presentable(page);
   await site.run("t2", "link", "delete", "wan");
+});
+
+test("the console greets the person, and its navigation takes one row on a phone", async ({ page }) => {
+  await expect(page.getByText("Hello, alice.")).toBeVisible();
+  await page.setViewportSize({ width: 390, height: 844 });
+  const links = page.getByRole("navigation", { name: "Console" }).getByRole("link");
+  await expect(links.last()).toBeInViewport({ ratio: 1 });
+  expect((await links.last().boundingBox())?.y).toBe((await links.first().boundingBox())?.y);
 });

@@ -34,6 +34,7 @@ test("a lost host comes first, and leads to the plan with what it would lose", a
   await expect(wiki.getByRole("link", { name: "Fail over" })).toBeVisible();
   await presentable(page);
   await page.getByRole("link", { name: "Site", exact: true }).click();
+  await page.getByRole("link", { name: "Hosts", exact: true }).click();
   await expect(card(page, "Hosts").getByRole("row", { name: /^s1/ })).toContainText("No contact");
   await expect(page.getByText("Normal", { exact: true })).toBeHidden();
 
@@ -51,7 +52,7 @@ test("a lost host comes first, and leads to the plan with what it would lose", a
 
   await site.start("s1");
   await page.goto("/#/groups/wiki");
-  await expect(page.getByText(/Paused by local user/)).toBeVisible();
+  await expect(page.getByText(/Paused by (root|local user)/)).toBeVisible();
   await expect(banner).toBeHidden();
   await site.run("t1", "group", "resume", "wiki");
 });
@@ -77,6 +78,7 @@ test("without a majority no failover is offered, and nothing waits silently", as
   await button(dialog, "Back").click();
   await expect(button(page, "Start unplanned failover")).toBeDisabled();
   await page.getByRole("link", { name: "Site", exact: true }).click();
+  await page.getByRole("link", { name: "Policies", exact: true }).click();
   await expect(card(page, "Policies")).toContainText("while the secondary site has no quorum");
   await expect(page.getByText("Loading…")).toHaveCount(0);
   await expect(card(page, "Unreachable hosts")).toBeHidden();

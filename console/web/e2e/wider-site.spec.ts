@@ -11,7 +11,7 @@ test("a host is added, approved and revoked, and another is denied", async ({ pa
     const { key, rotation_step } = (await site.json("t1", "host", "list")).authority;
     expect(key && !rotation_step).toBe(true);
   }).toPass();
-  await page.goto("/#/site");
+  await page.goto("/#/site/hosts");
   const hosts = card(page, "Hosts");
   const row = (name: string) => hosts.getByRole("row", { name: new RegExp(`^${name}`) });
   const stored = async (name: string) =>

@@ -4,9 +4,14 @@ import type { Duration } from "@bufbuild/protobuf/wkt";
 export const count = (n: number | bigint) => n.toLocaleString("en");
 export const plural = (n: number | bigint, noun: string) => `${count(n)} ${noun}${Number(n) === 1 ? "" : "s"}`;
 export const sentence = (text: string) => text.charAt(0).toUpperCase() + text.slice(1);
-/** Replaces "uid 0", which is how the site records a command that was typed on one of its nodes. */
-export const who = (by: string) =>
-  by.replace(/(^|started by )uid (\d+)/, (_, before, uid) => `${before}local user ${uid === "0" ? "root" : uid}`);
+/** Rewrites the identities in a text for display, as events.Name does in Go. */
+export const who = (text: string) =>
+  text
+    .replace(
+      /(?<=^| )uid (\d+)( at )?/g,
+      (_, uid: string, at?: string) => (uid === "0" ? "root" : `local user ${uid}`) + (at ? " on " : ""),
+    )
+    .replace(/(?<=^| )(operator|keeper|viewer)\//g, "");
 
 /** "a, b, c, d, e and 7 more". */
 export function list(names: string[], most = 5): string {

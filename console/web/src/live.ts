@@ -14,6 +14,8 @@ export const groups = signal<ReadonlyMap<string, Group>>();
 /** The status without the groups. */
 export const site = signal<GetStatusResponse>();
 
+export const siteName = computed(() => site.value?.node?.certificates.find(({ kind }) => kind === "authority")?.holder);
+
 /** Whether most nodes of this site are missing, so that it can change nothing. */
 export const noMajority = computed(
   () =>

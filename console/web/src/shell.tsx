@@ -1,6 +1,6 @@
 // What stands around every page: navigation, the person, and whether the page is live.
 import { useEffect, useErrorBoundary, useLayoutEffect, useRef } from "preact/hooks";
-import { follow, groups, heard, lost, noMajority, requestsPending } from "./live";
+import { follow, groups, heard, lost, noMajority, requestsPending, siteName } from "./live";
 import { useAction } from "./load";
 import { Alerts } from "./pages/alerts/page";
 import { Events } from "./pages/events/page";
@@ -49,7 +49,9 @@ export function Shell({ person }: { person: Person }) {
       <header class="bar">
         <p class="brand">
           <img src="/icon.svg" alt="" />
-          Redoubt
+          <span>
+            Redoubt<small title={siteName.value}>{siteName}</small>
+          </span>
         </p>
         <Tabs
           label="Console"
@@ -150,7 +152,7 @@ function Page() {
   if (section === "alerts") return <Alerts />;
   if (section === "requests") return <Requests />;
   if (section === "reports") return <Reports />;
-  if (section === "site") return <Site />;
+  if (section === "site") return <Site tab={name} />;
   if (section === "policies") return name ? <Policy name={name} /> : <NewPolicy />;
   if (section === "machines") return <Machines />;
   return (

@@ -41,7 +41,7 @@ export function Machines() {
               {hosts.map((host) => !others.includes(host) && <Host key={host.host} host={host} />)}
               {!hosts.length && (
                 <Empty>
-                  No host has joined yet. <a href="#/site">Add a host</a>
+                  No host has joined yet. <a href="#/site/hosts">Add a host</a>
                 </Empty>
               )}
               {others.length > 0 && (

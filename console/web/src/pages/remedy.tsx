@@ -8,7 +8,7 @@ import { href } from "../router";
 import { GroupState } from "../states";
 import { Action } from "../ui/action";
 
-const siteTroubles = ["no-majority", "node-away", "no-room", "redundancy", "certificate"];
+const siteTroubles = ["no-majority", "node-away", "no-room", "redundancy"];
 
 /** The buttons that get replication going again, or undefined if no single action does. */
 export function fixButtons(group: Group) {
@@ -70,6 +70,7 @@ function nextPage(group: Group): [label: string, address: string] | undefined {
   if (group.state === GroupState.reverseReplicating) return ["Fail back", href(failover)];
   const worst = worstReason(group);
   if (!worst) return undefined;
+  if (worst.code === "certificate") return ["See certificates", "#/site/security"];
   return siteTroubles.includes(worst.code)
     ? ["See the nodes", "#/site"]
     : ["See what to do", href(["groups", group.id])];
@@ -77,8 +78,9 @@ function nextPage(group: Group): [label: string, address: string] | undefined {
 
 export function Remedy({ group }: { group: Group }) {
   const [label, address] = nextPage(group) ?? [];
+  // Differing disks have two opposite fixes, which the group's page explains.
   return (
-    (mayBeLost(group) || noMajority.value ? undefined : fixButtons(group)) ??
+    (mayBeLost(group) || noMajority.value || suffers(group, "differs") ? undefined : fixButtons(group)) ??
     (label ? (
       <a class="button" href={address}>
         {label}

@@ -3,9 +3,10 @@ import { timestampFromMs } from "@bufbuild/protobuf/wkt";
 import { api } from "../api";
 import { millis, now } from "../clock";
 import { bytes, count, duration, setting } from "../format";
-import type { GetReportResponse, ReportGroup } from "../gen/admin/v1/report_pb";
+import type { GetReportResponse, ReportGroup, ReportInterval } from "../gen/admin/v1/report_pb";
 import { useLoad } from "../load";
 import { href, replace, route } from "../router";
+import { Chart } from "../ui/chart";
 import { Card, Facts, Heading, Table } from "../ui/layout";
 import { Answer, Badge } from "../ui/notice";
 import { State } from "../ui/state";
@@ -56,8 +57,8 @@ export function Reports() {
       <Heading title="Weekly report" actions={actions}>
         {report?.from && (
           <p>
-            {date(millis(report.from))} to {date(millis(report.from) + 6 * day)} (UTC) · written by {report.node} on{" "}
-            <Time at={report.generated} />
+            {report.site} · {date(millis(report.from))} to {date(millis(report.from) + 6 * day)} (UTC) · written by{" "}
+            {report.node} on <Time at={report.generated} />
           </p>
         )}
       </Heading>
@@ -84,7 +85,7 @@ function Omitted({ listed, total }: { listed: number; total: number }) {
 
 // The tables have no limit, because a printed report must be complete.
 function Report({ report }: { report: GetReportResponse }) {
-  const { summary, groups, incidents, jobs, capacity } = report;
+  const { summary, groups, incidents, jobs } = report;
   const ofGroups = { rows: groups, id: (group: ReportGroup) => group.name, empty: "No group was protected." };
   return (
     <>
@@ -95,6 +96,7 @@ function Report({ report }: { report: GetReportResponse }) {
           ))}
         </ul>
       </Card>
+      <Charts report={report} />
       <Card title="Protection and RPO">
         <Table
           {...ofGroups}
@@ -166,20 +168,44 @@ function Report({ report }: { report: GetReportResponse }) {
         />
         <Omitted listed={jobs.length} total={report.jobCount} />
       </Card>
-      {capacity && (
-        <Card title="Capacity">
+    </>
+  );
+}
+
+function period({ start, seconds }: ReportInterval) {
+  const ms = start ? millis(start) : 0;
+  return { start: ms, end: ms + 1000 * seconds };
+}
+
+function Charts({ report: { intervals, capacity } }: { report: GetReportResponse }) {
+  const lags = intervals
+    .filter((v) => v.worstLagGroup)
+    .map((v) => ({
+      ...period(v),
+      value: v.worstLagSeconds,
+      text: `${duration(v.worstLagSeconds)} (${v.worstLagGroup})`,
+    }));
+  const stored = intervals.map((v) => ({ ...period(v), value: Number(v.storedBytes), text: bytes(v.storedBytes) }));
+  return (
+    <div class="columns">
+      <Card title="Replication lag">
+        <Chart name="Worst lag" columns={lags} units={{ ms: 0.001, s: 1, min: 60, h: 3600 }} />
+      </Card>
+      <Card title="Capacity">
+        <Chart name="Stored data" columns={stored} units={{ MiB: 2 ** 20, GiB: 2 ** 30, TiB: 2 ** 40 }} />
+        {capacity && (
           <Facts
             of={{
-              Stored: bytes(capacity.storedBytes),
-              Free: bytes(capacity.freeBytes),
+              "Stored now": bytes(capacity.storedBytes),
+              "Free now": bytes(capacity.freeBytes),
               Growth: capacity.growthBytesPerDay > 0 && `${bytes(capacity.growthBytesPerDay)} a day`,
               "Still needed": capacity.needsBytes > 0n && bytes(capacity.needsBytes),
               "Full on": capacity.fullAt && <span class="tinted bad">{date(millis(capacity.fullAt))}</span>,
             }}
           />
-        </Card>
-      )}
-    </>
+        )}
+      </Card>
+    </div>
   );
 }
 

@@ -83,7 +83,7 @@ function Status({ of: request }: { of: HeldRequest }) {
     return (
       <div>
         <State of={request.state} /> {request.ended && <Ago at={request.ended} />}
-        {request.result && <small>{request.result}</small>}
+        {request.result && <small>{who(request.result)}</small>}
       </div>
     );
   return (

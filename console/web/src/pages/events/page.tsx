@@ -1,19 +1,19 @@
 // The site's event log, which is also its audit trail.
+import "./events.css";
 import { useMemo, useState } from "preact/hooks";
-import { dateTime, sentence, who } from "../../format";
-import type { Event } from "../../gen/admin/v1/events_pb";
+import { dateTime, sentence } from "../../format";
 import { every, groups } from "../../live";
 import { useAction, useLoad } from "../../load";
 import { href, replace, route } from "../../router";
 import { Field, Select } from "../../ui/field";
-import { Card, Facts, Heading, Table } from "../../ui/layout";
+import { Card, Facts, Heading } from "../../ui/layout";
 import { Answer, Hint, Notice, Problem } from "../../ui/notice";
 import { Warnings } from "../../ui/point";
 import { State } from "../../ui/state";
 import { Time } from "../../ui/time";
 import { saveCSV } from "./csv";
 import { Integrity } from "./integrity";
-import { type Filter, type Found, pageSize, search } from "./search";
+import { type Entry, type Filter, type Found, pageSize, search } from "./search";
 
 const anyOf = (values: string[]) => ({ "": "Any", ...Object.fromEntries(values.map((v) => [v, sentence(v)])) });
 const kinds = anyOf([
@@ -137,25 +137,17 @@ function Log({ filter }: { filter: Filter }) {
               <Notice tone="warn">The nodes have no elected leader, so recent events may be missing.</Notice>
             )}
             <Warnings of={warnings} />
-            <Table
-              rows={events}
-              id={({ seq }) => String(seq)}
-              empty={Object.keys(filter).length ? "No event matches the filter." : "Nothing has happened yet."}
-              columns={{
-                Time: ({ time }) => <Time at={time} />,
-                Event: ({ kind, action }) => (
-                  <>
-                    {sentence(kind)}
-                    <small>{action}</small>
-                  </>
-                ),
-                Object: ({ object }) => <Subject of={object} />,
-                Person: ({ person }) => who(person),
-                Outcome: ({ kind, outcome, newValue }) =>
-                  (outcome || (kind === "health" && newValue)) && <State of={outcome || newValue} />,
-                Details: (event) => <Details event={event} />,
-              }}
-            />
+            {events.length ? (
+              <ol class="log">
+                {events.map((event) => (
+                  <Line key={String(event.seq)} event={event} />
+                ))}
+              </ol>
+            ) : (
+              <p class="empty">
+                {Object.keys(filter).length ? "No event matches the filter." : "Nothing has happened yet."}
+              </p>
+            )}
           </>
         )}
       </Answer>
@@ -169,19 +161,23 @@ function Subject({ of }: { of: string }) {
   return name !== of && groups.value?.has(name) ? <a href={href(["groups", name])}>{of}</a> : <>{of}</>;
 }
 
-function Details({ event }: { event: Event }) {
+function Line({ event }: { event: Entry }) {
   const [open, setOpen] = useState(false);
-  const { seq, text, hint, oldValue, newValue, node, codes, hash } = event;
+  const { seq, time, kind, action, object, person, outcome, text, hint, oldValue, newValue, node, codes, hash } = event;
+  const state = kind === "health" ? newValue : outcome;
   return (
-    <>
-      {text && <p class="verbatim">{text}</p>}
+    <li>
+      <Time at={time} />
       <details onToggle={({ currentTarget }) => setOpen(currentTarget.open)}>
-        <summary>Event {String(seq)}</summary>
+        <summary>{event.sentence ?? `${kind} ${action} ${object} ${text}` /* from an older node */}</summary>
         {open && (
-          <>
+          <div class="stack">
             <Hint text={hint} />
             <Facts
               of={{
+                Event: `${seq} (${kind}, ${action})`,
+                Object: <Subject of={object} />,
+                Identity: person,
                 "Old value": oldValue && <code class="verbatim">{oldValue}</code>,
                 "New value": newValue && <code class="verbatim">{newValue}</code>,
                 Codes: codes.join(", "),
@@ -189,9 +185,10 @@ function Details({ event }: { event: Event }) {
                 Hash: <code>{hash}</code>,
               }}
             />
-          </>
+          </div>
         )}
       </details>
-    </>
+      {state && state !== "ok" && <State of={state} />}
+    </li>
   );
 }

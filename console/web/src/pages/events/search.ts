@@ -1,16 +1,21 @@
 // Finds the events that match the filter in the page's address.
 import { timestampFromMs } from "@bufbuild/protobuf/wkt";
 import { api } from "../../api";
-import type { Event } from "../../gen/admin/v1/events_pb";
+import type { Event, ListEventsResponse } from "../../gen/admin/v1/events_pb";
 
 export const pageSize = 50;
 
 /** The keys of the address. Times are in ISO 8601 with a zone. */
 export type Filter = Partial<Record<"kind" | "outcome" | "object" | "person" | "since" | "until", string>>;
 
+export type Entry = Event & { sentence?: string };
+
+const entries = ({ events, sentences }: ListEventsResponse): Entry[] =>
+  events.map((event) => ({ ...event, sentence: sentences[String(event.seq)] }));
+
 export interface Found {
   /** The newest first. One more than pageSize tells that there is another page. */
-  events: Event[];
+  events: Entry[];
   /** The end of the log at the time of the search. */
   lastSeq: bigint;
   warnings: string[];
@@ -32,10 +37,11 @@ export async function search(filter: Filter, before: bigint, signal: AbortSignal
   const read = (cursor: bigint) =>
     api.listEvents({ ...requestOf(filter), after: earlier?.lastSeq, before: cursor, limit: pageSize + 1 }, { signal });
   let answer = await read(before);
-  const { events, warnings, lastSeq, noLeader } = answer;
+  const events = entries(answer);
+  const { warnings, lastSeq, noLeader } = answer;
   while (answer.more && events.length <= pageSize) {
     answer = await read(answer.cursor);
-    events.push(...answer.events);
+    events.push(...entries(answer));
     warnings.push(...answer.warnings);
   }
   if (earlier && lastSeq < earlier.lastSeq) return search(filter, before, signal); // the log was cut or restored

@@ -7,7 +7,7 @@ import { bytes, count, list, plural } from "../../format";
 import type { Group } from "../../gen/admin/v1/admin_pb";
 import { atOneSite, atSecondary, lag, rpo, writer } from "../../group";
 import { groups, site } from "../../live";
-import { may } from "../../session";
+import { may, session } from "../../session";
 import { Health, NodeState } from "../../states";
 import { Card, Heading } from "../../ui/layout";
 import { Empty, type Tone } from "../../ui/notice";
@@ -56,7 +56,8 @@ export function Overview() {
           </a>
         }
       >
-        {plural(all.length, "protection group")} on {plural(new Set(all.map((group) => group.source)).size, "host")}
+        Hello, {session.value?.person?.name}. This site has {plural(all.length, "protection group")} on{" "}
+        {plural(new Set(all.map((group) => group.source)).size, "host")}.
       </Heading>
       <SilentHosts />
       <Reasons of={site.value?.node?.health?.reasons} />
@@ -87,7 +88,7 @@ export function Overview() {
           <Empty>No group matches “{search}”.</Empty>
         ) : (
           <Empty>
-            Nothing is protected yet. <a href="#/site">Add a host</a>, then{" "}
+            Nothing is protected yet. <a href="#/site/hosts">Add a host</a>, then{" "}
             <a href="#/machines">protect a virtual machine</a> or run <code>redoubt protect PATH</code> on the host.
           </Empty>
         )}

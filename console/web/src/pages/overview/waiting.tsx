@@ -37,7 +37,9 @@ export function Waiting() {
       {requestsPending.value && (
         <Call text="Deletions or other changes are waiting" label="See the requests" address="#/requests" />
       )}
-      {pending > 0 && <Call text={`${plural(pending, "host")} waiting for approval`} label="Review" address="#/site" />}
+      {pending > 0 && (
+        <Call text={`${plural(pending, "host")} waiting for approval`} label="Review" address="#/site/hosts" />
+      )}
     </>
   );
 }

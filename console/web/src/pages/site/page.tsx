@@ -1,8 +1,9 @@
 // The secondary site itself.
 import { silentHosts } from "../../contact";
 import { site } from "../../live";
+import { href } from "../../router";
 import { Health, NodeState } from "../../states";
-import { Heading } from "../../ui/layout";
+import { Heading, Tabs } from "../../ui/layout";
 import { Reasons, State } from "../../ui/state";
 import { Ago } from "../../ui/time";
 import { SilentHosts } from "../silent";
@@ -14,7 +15,10 @@ import { Nodes } from "./nodes";
 import { Policies } from "./policies";
 import { Relays } from "./relays";
 
-export function Site() {
+const tabs = ["Nodes", "Hosts", "Policies", "Archive", "Security"] as const;
+
+export function Site({ tab }: { tab?: string }) {
+  const current = tabs.find((title) => title.toLowerCase() === tab) ?? "Nodes";
   const { node, cluster = [], relays = [] } = site.value ?? {};
   const levels = [node, ...[...silentHosts.value.values()].flat()].map((each) => each?.health?.level);
   const level = [Health.critical, Health.warning, Health.normal].find((each) => levels.includes(each));
@@ -28,16 +32,27 @@ export function Site() {
       </Heading>
       <SilentHosts />
       <Reasons of={node?.health?.reasons} />
-      <Nodes nodes={cluster.filter(({ state }) => state !== NodeState.removed)} />
-      <Relays relays={relays} />
-      <Hosts />
-      <div class="columns">
-        <Links />
-        <Certificates certificates={node?.certificates ?? []} />
-      </div>
-      <Policies />
-      <Archive />
-      <Encryption />
+      <Tabs
+        label="Site"
+        current={current}
+        links={Object.fromEntries(tabs.map((title) => [title, href(["site", title.toLowerCase()])]))}
+      />
+      {current === "Nodes" && <Nodes nodes={cluster.filter(({ state }) => state !== NodeState.removed)} />}
+      {current === "Hosts" && (
+        <>
+          <Hosts />
+          <Relays relays={relays} />
+          <Links />
+        </>
+      )}
+      {current === "Policies" && <Policies />}
+      {current === "Archive" && <Archive />}
+      {current === "Security" && (
+        <>
+          <Encryption />
+          <Certificates certificates={node?.certificates ?? []} />
+        </>
+      )}
     </>
   );
 }

@@ -1,7 +1,7 @@
 // Site policies, and where they are not in force.
 import { api } from "../../api";
 import { count, labels, plural } from "../../format";
-import type { PolicySetting, SitePolicy } from "../../gen/admin/v1/policy_pb";
+import type { PolicySetting } from "../../gen/admin/v1/policy_pb";
 import { changed, every } from "../../live";
 import { useLoad } from "../../load";
 import { href } from "../../router";
@@ -45,7 +45,7 @@ export function Policies() {
                 Hosts: (policy) => labels(policy.hostLabels) || "All",
                 Groups: (policy) => labels(policy.groupLabels) || "All",
                 "Applied to": (policy) => `${count(policy.applied)} of ${plural(policy.groups, "group")}`,
-                Definition: (policy) => <PolicyText policy={policy} />,
+                Version: (policy) => String(policy.version),
               }}
             />
             <Exceptions settings={exceptions} />
@@ -53,16 +53,6 @@ export function Policies() {
         )}
       </Answer>
     </Card>
-  );
-}
-
-function PolicyText({ policy: { name, version } }: { policy: SitePolicy }) {
-  const answer = useLoad((o) => api.getPolicy({ name, version }, o), [name, version]);
-  return (
-    <details>
-      <summary>Version {String(version)}</summary>
-      <Answer of={answer}>{({ text }) => <pre>{new TextDecoder().decode(text)}</pre>}</Answer>
-    </details>
   );
 }
 
