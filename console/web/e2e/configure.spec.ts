@@ -1,5 +1,5 @@
 import { accessible, expect, test } from "./bed";
-import { button, card, confirm, presentable } from "./operator";
+import { button, card, confirm, keepOnlyOneSecond, part, presentable } from "./operator";
 
 test("a policy is written, shortened after a warning, and deleted; a host is labelled", async ({ page, site }) => {
   await site.protect("archive");
@@ -7,8 +7,9 @@ test("a policy is written, shortened after a warning, and deleted; a host is lab
   await site.run("s1", "group", "set", "archive", "--label", "tier=tin");
   const policy = (days: number) =>
     `name: tin\nmatch: {hosts: {env: lab}, groups: {tier: tin}}\nretention: every=15m,1s=${days}d\n`;
-  await page.goto("/#/site");
+  await page.goto("/#/site/policies");
   await page.getByRole("link", { name: "New policy" }).click();
+  await button(page, "YAML").click();
   const text = page.getByLabel("The policy in YAML");
   await text.fill("name: tin\nretension: 1d\n");
   await expect(button(page, "Go to line 2")).toBeVisible();
@@ -21,14 +22,14 @@ test("a policy is written, shortened after a warning, and deleted; a host is lab
   await button(page.getByRole("row", { name: /^s1.*Source/ }), "Edit labels").click();
   await page.getByRole("textbox", { name: "Labels" }).fill("env=lab");
   await page.keyboard.press("Enter");
-  await expect(page.getByRole("dialog")).toContainText(/archiveretention.*1s=90d/);
+  await expect(page.getByRole("dialog")).toContainText(/archiveRetention.*every second for 90 days/);
   await presentable(page);
   await confirm(page, "Save labels");
   await expect.poll(retention).toContain("1s=90d");
 
   await page.getByRole("link", { name: "tin", exact: true }).click();
   await button(page, "Edit").click();
-  await text.fill(policy(2));
+  await part(page, "Interval 1").getByLabel("for", { exact: true }).fill("2");
   await expect(card(page, "Definition")).toContainText("shortens the retention of 1 group: archive");
   await presentable(page);
   await button(page, "Save and shorten retention").click();
@@ -71,15 +72,31 @@ test("a group is bookmarked, checked and verified, and its retention is changed"
   await site.write("sales", 1);
   await page.getByRole("link", { name: "Retention" }).click();
   await button(page, "Change retention").click();
-  await page.getByLabel("Retention policy").fill("every=1s");
+  await keepOnlyOneSecond(page);
   await button(page, "Preview").click();
   await expect(page.getByRole("dialog")).toContainText("will be deleted permanently");
   await presentable(page);
-  await page.getByLabel("Retention policy").fill("every=2h, 1h=30d"); // this discards the preview
+  await page.getByLabel("Keep every write for", { exact: true }).fill("2h"); // this discards the preview
+  for (const [i, step, days] of [
+    [1, "1d", "90"],
+    [2, "1h", "30"],
+    [3, "1m", "1.5"],
+  ] as const) {
+    await button(page, "Add interval").click();
+    await part(page, `Interval ${i}`).getByRole("textbox").first().fill(step);
+    await part(page, `Interval ${i}`).getByRole("textbox").last().fill(days);
+  }
+  await button(page, "Preview").click();
+  await expect(page.getByRole("dialog")).toContainText("one point every minute for 36 hours");
+  await presentable(page);
+  await button(part(page, "Interval 3"), "Remove").click(); // and so does this
   await button(page, "Preview").click();
   await expect(page.getByRole("dialog")).toContainText("No recovery point is deleted now");
   await confirm(page, "Change retention", "sales");
-  expect((await site.json("t1", "retention", "show", "sales")).policy).toContain("every=2h,1h=30d");
+  expect((await site.json("t1", "retention", "show", "sales")).policy).toBe("every=2h,1h=30d,1d=90d,bookmarks=60d");
+  await expect(card(page, "Retention")).toContainText(
+    "Keeps every write for 2 hours, one point every hour for 30 days, and one point every day for 90 days. Keeps bookmarks for 60 days.",
+  );
 });
 
 test("several groups are acted on, with a result for each", async ({ page, site }) => {
@@ -108,7 +125,7 @@ test("a viewer sees no control that configures", async ({ page, site }) => {
   await expect(page.getByRole("checkbox")).toHaveCount(0);
   const pages = {
     site: "Approved",
-    "policies/gold": "bookmark_every",
+    "policies/gold": "Add a bookmark every",
     "groups/shop/checks": "Passed",
     "groups/shop/retention": "The default",
     machines: "machine",

@@ -126,7 +126,7 @@ test.describe("in another time zone", () => {
     const { head } = await status(site, "s1", "stock");
     const between = new Date(Date.now() + 9 * 3600_000).toISOString().replace("T", " ").replace("Z", "");
     await page.goto("/#/groups/stock/failover?at=yesterday");
-    await expect(card(page, "Start a failover").getByRole("alert")).toContainText("bookmark yesterday");
+    await expect(card(page, "Start a failover").getByRole("alert")).toContainText("before the oldest recovery point");
     await expect(button(page, "Start unplanned failover")).toBeDisabled();
 
     await site.write("stock", 5);

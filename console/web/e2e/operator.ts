@@ -4,6 +4,7 @@ import { accessible, expect } from "./bed";
 
 export const card = (page: Page, name: string) => page.getByRole("region", { name, exact: true });
 export const button = (within: Page | Locator, name: string) => within.getByRole("button", { name, exact: true });
+export const part = (within: Page | Locator, name: string) => within.getByRole("group", { name, exact: true });
 
 /** Confirms the open dialog, typing the name that it asks for, and waits until the action has succeeded. */
 export async function confirm(page: Page, label: string, name?: string): Promise<void> {
@@ -31,4 +32,12 @@ export async function presentable(page: Page): Promise<void> {
   await accessible(page);
   await page.emulateMedia({ colorScheme: "light" });
   await page.setViewportSize(desk);
+}
+
+/** Fills in the dialog "Change retention". */
+export async function keepOnlyOneSecond(page: Page): Promise<void> {
+  await page.getByLabel("Keep every write for", { exact: true }).fill("1");
+  await page.getByLabel("Keep every write for: unit").selectOption("s");
+  const remove = button(page.getByRole("dialog"), "Remove");
+  while (await remove.count()) await remove.first().click();
 }

@@ -31,6 +31,7 @@ test("a plan is written, run, confirmed from a phone and printed", async ({ page
   await expect(page.getByRole("link", { name: "webshop" })).toBeVisible();
   await presentable(page);
   await page.getByRole("link", { name: "New plan" }).click();
+  await button(page, "YAML").click();
   const text = page.getByLabel("The plan in YAML");
   await text.fill(plan("drill", "wikki"));
   await expect(page.locator(".editor li").nth(5)).toContainText("wikki");
@@ -129,6 +130,7 @@ test("an edit does not overwrite that of another operator", async ({ page, site 
   await put("wiki");
   await page.goto("/#/plans/both");
   await button(page, "Edit").click();
+  await button(page, "YAML").click();
   const text = page.getByLabel("The plan in YAML");
   await expect(text).toHaveValue(plan("both", "wiki"));
   await text.fill(plan("both", "shop"));

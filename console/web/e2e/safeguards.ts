@@ -1,7 +1,7 @@
 // Locks, the archive, suspicions and approvals. The tests share one site, and each builds on those before it.
 import type { Page } from "@playwright/test";
 import { accessible, expect, test } from "./bed";
-import { act, button, card, confirm, presentable } from "./operator";
+import { act, button, card, confirm, keepOnlyOneSecond, presentable } from "./operator";
 
 test.describe.configure({ mode: "serial" });
 
@@ -60,7 +60,9 @@ test("a lock is set after a preview of its cost, extended and withdrawn", async 
   expect(await lock()).toBeFalsy();
 
   await page.goto("/#/policies");
-  await page.getByLabel("The policy in YAML").fill("name: vault\nretention_lock: 7d\n");
+  await page.getByLabel("Host labels").clear();
+  await page.getByText("Ransomware protection").click();
+  await page.getByRole("textbox", { name: "Lock recovery points for" }).fill("7");
   await expect(card(page, "Definition")).toContainText(/asks to lock the retention.*The group takes/);
   expect(await lock()).toBeFalsy();
 });
@@ -129,7 +131,7 @@ test("a deletion waits and is undone, and a second person approves", async ({ pa
   const before = (await retention()).policy;
   await page.goto("/#/groups/mail/retention");
   await button(page, "Change retention").click();
-  await page.getByLabel("Retention policy").fill("every=1s");
+  await keepOnlyOneSecond(page);
   await button(page, "Preview").click();
   await expect(page.getByRole("dialog")).toContainText("waits for 7 d");
   await confirm(page, "Change retention", "mail");

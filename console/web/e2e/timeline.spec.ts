@@ -39,6 +39,10 @@ test("zoom to a second, step through single writes, and use one", async ({ page,
   await expect(page.getByText("in 30 min from")).toBeVisible();
   await goTo(page, "2001-01-01 14:03:07");
   await expect(page.getByRole("alert")).toContainText("before the oldest recovery point");
+  await goTo(page, "yesterday");
+  await expect(page).toHaveURL(/T23%3A59%3A59.999999999Z/);
+  await goTo(page, "today");
+  await expect(page).not.toHaveURL(/at=/);
   await goTo(page, "00:00");
   await expect(page).toHaveURL(/at=[\d-]+T00%3A00%3A00/);
   await goTo(page, `1:${mark.position.lsn - 1}`);
@@ -54,7 +58,9 @@ test("zoom to a second, step through single writes, and use one", async ({ page,
   await expect(event(page, "evidence")).toContainText("alice");
   await button(page, "Hold").click();
   await page.getByRole("dialog").getByLabel("Name", { exact: true }).fill("lawsuit");
-  await page.getByLabel("Last day").fill(`${new Date().getFullYear() + 1}-06-30`);
+  await page.getByLabel("Keep until").fill("for ever");
+  await expect(page.getByRole("dialog").locator("input:invalid")).toHaveAccessibleDescription(/Write a time such as/);
+  await page.getByLabel("Keep until").fill(`${new Date().getFullYear() + 1}-06-30`);
   await confirm(page, "Hold", "past");
   await expect(event(page, "lawsuit")).toContainText("-06-30 23:59:59");
   const { pins } = await site.json<{ pins: { position: unknown }[] }>("t1", "retention", "show", "past");

@@ -1,6 +1,9 @@
 package when
 
 import (
+	"cmp"
+	_ "embed"
+	"encoding/json"
 	"errors"
 	"strings"
 	"testing"
@@ -9,6 +12,9 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 )
+
+//go:embed testdata/cases.json
+var casesJSON []byte
 
 func in(t testing.TB, zone, utc string) time.Time {
 	t.Helper()
@@ -23,108 +29,37 @@ func in(t testing.TB, zone, utc string) time.Time {
 	return at.In(loc)
 }
 
+// TestParse shares its cases with the console's parser: see console/web/e2e/when.spec.ts.
 func TestParse(t *testing.T) {
-	const (
-		berlin, newYork = "Europe/Berlin", "America/New_York"
-		sunday          = "2026-12-27T09:00:00Z"
-		exact           = time.Nanosecond
-		day             = 24 * time.Hour
-	)
-	for _, c := range []struct {
-		zone, now, text, first string
-		length                 time.Duration
-	}{
-		{berlin, sunday, "now", sunday, exact},
-		{berlin, sunday, "-1h", "2026-12-27T08:00:00Z", exact},
-		{berlin, sunday, "24h", "2026-12-26T09:00:00Z", exact},
-		{berlin, sunday, "+90m", "2026-12-27T10:30:00Z", exact},
-		{berlin, sunday, " 2  Hours ago ", "2026-12-27T07:00:00Z", exact},
-		{berlin, sunday, "an hour ago", "2026-12-27T08:00:00Z", exact},
-		{berlin, sunday, "1 day 2 hours ago", "2026-12-26T07:00:00Z", exact},
-		{berlin, "2026-03-31T12:00:00Z", "1 month ago", "2026-02-28T13:00:00Z", exact},
-		{berlin, sunday, "yesterday", "2026-12-25T23:00:00Z", day},
-		{berlin, sunday, "yesterday 14:00", "2026-12-26T13:00:00Z", exact},
-		{berlin, sunday, "Yesterday at 2pm", "2026-12-26T13:00:00Z", exact},
-		{berlin, sunday, "today 12:05 am", "2026-12-26T23:05:00Z", exact},
-		{berlin, sunday, "tuesday 9:30", "2026-12-22T08:30:00Z", exact},
-		{berlin, sunday, "last sunday", "2026-12-19T23:00:00Z", day},
-		{berlin, sunday, "2026-12-25", "2026-12-24T23:00:00Z", day},
-		{berlin, sunday, "2026-12-25 UTC", "2026-12-25T00:00:00Z", day},
-		{berlin, sunday, "2026-12-26 06:40", "2026-12-26T05:40:00Z", exact},
-		{berlin, sunday, "2026-12-26T06:40:16", "2026-12-26T05:40:16Z", time.Second},
-		{berlin, sunday, "09:15", "2026-12-27T08:15:00Z", exact},
-		{berlin, sunday, "14:30", "2026-12-26T13:30:00Z", exact},
-		{newYork, "2026-12-27T03:00:00Z", "yesterday", "2026-12-25T05:00:00Z", day}, // it is still the 26th there
+	var cases []struct {
+		Text, Zone, Now string
+		Future          bool
 
-		// What commands print.
-		{berlin, sunday, "2026-12-26T06:40:16Z", "2026-12-26T06:40:16Z", exact},
-		{berlin, sunday, "2026-12-26T06:40:16.25-02:00", "2026-12-26T08:40:16.25Z", exact},
-		{berlin, sunday, "2026-12-26T06:40Z", "2026-12-26T06:40:00Z", exact},
-		{berlin, sunday, "2026-12-26 06:40:16 -05:00", "2026-12-26T11:40:16Z", time.Second},
-		{berlin, sunday, "2026-12-26 06:40:16.5 +0000 UTC", "2026-12-26T06:40:16.5Z", 100 * time.Millisecond},
-		{berlin, sunday, "20261226T064016Z", "2026-12-26T06:40:16Z", time.Second},
-		{berlin, sunday, "10:00:20", "2026-12-27T09:00:20Z", time.Second}, // from a clock that is ahead
-		{berlin, sunday, "3d4h ago", "2026-12-24T05:00:00Z", exact},
-		{berlin, sunday, "0.4s ago", "2026-12-27T08:59:59.6Z", exact},
-		{berlin, sunday, "unix:1000000001", "1970-01-01T00:00:01.000000001Z", exact},
-
-		// What the console prints.
-		{newYork, sunday, "2026-07-01 06:40:16 CEST", "2026-07-01T04:40:16Z", time.Second},
-		{berlin, sunday, "2026-12-26 06:40:16.333 GMT-5", "2026-12-26T11:40:16.333Z", time.Millisecond},
-		{berlin, sunday, "2026-12-26 06:40:16 GMT+5:30", "2026-12-26T01:10:16Z", time.Second},
-		{berlin, sunday, "5 min ago", "2026-12-27T08:55:00Z", exact},
-		{berlin, sunday, "1,000 days ago", "2024-04-01T09:00:00Z", exact},
-		{berlin, sunday, "in 2 h", "2026-12-27T11:00:00Z", exact},
-
-		// Daylight saving time.
-		{berlin, sunday, "2026-03-29", "2026-03-28T23:00:00Z", 23 * time.Hour},
-		{berlin, sunday, "2026-10-25", "2026-10-24T22:00:00Z", 25 * time.Hour},
-		{berlin, "2026-10-25T01:30:00Z", "-10m", "2026-10-25T01:20:00Z", exact},
-		{berlin, "2026-10-25T12:00:00Z", "yesterday 14:00", "2026-10-24T12:00:00Z", exact},
-		{newYork, sunday, "2026-11-01 01:30 EDT", "2026-11-01T05:30:00Z", exact},
-		{newYork, sunday, "2026-11-01 01:30 EST", "2026-11-01T06:30:00Z", exact},
-		{"America/Sao_Paulo", sunday, "2018-11-04", "2018-11-04T03:00:00Z", 23 * time.Hour}, // it had no midnight
-	} {
-		got, err := Parse(c.text, in(t, c.zone, c.now))
-		if first := in(t, "UTC", c.first); err != nil || !got.First.Equal(first) || !got.Last.Equal(first.Add(c.length-1)) {
-			t.Errorf("%q in %s is %v, %v; want %v from %s", c.text, c.zone, got, err, c.length, c.first)
-		}
+		First       string
+		Millis      int64 // the length of the period, or 0 for an instant
+		Error, Hint string
+		Unknown     bool
 	}
-}
-
-func TestParseFuture(t *testing.T) {
-	now := in(t, "UTC", "2026-12-27T09:00:00Z")
-	for text, want := range map[string]string{
-		"30d": "2027-01-26T09:00:00Z", "7 years": "2033-12-27T09:00:00Z", "-1h": "2026-12-27T08:00:00Z",
-		"08:00": "2026-12-28T08:00:00Z", "friday": "2027-01-01T00:00:00Z",
-	} {
-		if got, err := ParseFuture(text, now); err != nil || !got.First.Equal(in(t, "UTC", want)) {
-			t.Errorf("%q is %v, %v; want %s", text, got, err, want)
-		}
+	if err := json.Unmarshal(casesJSON, &cases); err != nil {
+		t.Fatal(err)
 	}
-}
-
-func TestParseRefuses(t *testing.T) {
-	now := in(t, "Europe/Berlin", "2026-12-27T09:00:00Z")
-	for text, want := range map[string]string{
-		"2026-03-29 02:30":     `after "2026-03-29 01:59:59 +01:00" is "2026-03-29 03:00:00 +02:00"`,
-		"2026-10-25 02:30":     `"2026-10-25 02:30:00 +02:00" for the first or "2026-10-25 02:30:00 +01:00" for the second`,
-		"2026-12-26 06:40 EST": "EST is not the local time zone",
-		"2026-02-30":           "no such date",
-		"today 24:00":          "no such time of day",
-		"13pm":                 "no such time of day",
-		"06:40 +25":            "no such offset",
-		"-1M":                  "minutes or months",
-		"1026-12-26":           "too far",
-		"-99999999999999999h":  "too far",
-	} {
-		if p, err := Parse(text, now); !errors.Is(err, redoubt.ErrInvalid) || !strings.Contains(err.Error()+redoubt.Hint(err), want) {
-			t.Errorf("%q is %v, %v, hint %q; want %q", text, p, err, redoubt.Hint(err), want)
+	for _, c := range cases {
+		parse := Parse
+		if c.Future {
+			parse = ParseFuture
 		}
-	}
-	for _, text := range []string{"", "14", "4711", "1:4711", "utc", "monitor", "before-upgrade", "2026-12-25-1", "today 14", "12/25/2026", "-1h ago", "1.5 years"} {
-		if p, err := Parse(text, now); !errors.Is(err, ErrUnknown) {
-			t.Errorf("%q is %v, %v", text, p, err)
+		got, err := parse(c.Text, in(t, cmp.Or(c.Zone, "Europe/Berlin"), cmp.Or(c.Now, "2026-12-27T09:00:00Z")))
+		var ok bool
+		switch {
+		case c.Unknown:
+			ok = errors.Is(err, ErrUnknown)
+		case c.Error != "":
+			ok = errors.Is(err, redoubt.ErrInvalid) && strings.Contains(err.Error(), c.Error) && strings.Contains(redoubt.Hint(err), c.Hint)
+		default:
+			ok = err == nil && got.First.Equal(in(t, "UTC", c.First)) && got.Last.Sub(got.First) == max(time.Duration(c.Millis)*time.Millisecond-1, 0)
+		}
+		if !ok {
+			t.Errorf("got %v, %v, hint %q; want %+v", got, err, redoubt.Hint(err), c)
 		}
 	}
 }

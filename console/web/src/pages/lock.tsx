@@ -3,6 +3,7 @@ import { api } from "../api";
 import { bytes, count, duration, seconds, setting, who } from "../format";
 import type { LockCost, RetentionLock } from "../gen/admin/v1/lock_pb";
 import { useLoad } from "../load";
+import { retentionText } from "../retention";
 import { may } from "../session";
 import { Action } from "../ui/action";
 import { Field, text } from "../ui/field";
@@ -49,7 +50,7 @@ function LockFacts({ lock }: { lock: RetentionLock }) {
             <small>No one can withdraw it</small>
           </>
         ),
-        Locks: <code>{lock.policy}</code>,
+        Locks: retentionText(lock.policy),
         "Locked points": (
           <>
             {count(lock.points)}

@@ -5,12 +5,14 @@ import type { PlanRetentionResponse, RetentionReason } from "../gen/admin/v1/adm
 import type { GroupProps } from "../group";
 import { changed, every } from "../live";
 import { useLoad } from "../load";
+import { retentionText, spanText } from "../retention";
 import { may } from "../session";
-import { Field, text } from "../ui/field";
+import { text } from "../ui/field";
 import { Card, Facts, Table } from "../ui/layout";
 import { Answer, Hint, Notice } from "../ui/notice";
 import { Previewed } from "../ui/previewed";
 import { DeletionWaits } from "../ui/safeguards";
+import { RetentionFields } from "../ui/span";
 import { Time } from "../ui/time";
 import { Lock } from "./lock";
 
@@ -34,9 +36,9 @@ export function Retention({ group: { id: group } }: GroupProps) {
                   <strong>A request is pending:</strong> {summary}. <a href="#/requests">See all requests</a>
                 </Notice>
               ))}
+              <p>{retentionText(retention.policy)}</p>
               <Facts
                 of={{
-                  Policy: <code>{retention.policy}</code>,
                   Origin: retention.chosen
                     ? "Set for this group"
                     : retention.bySitePolicy
@@ -51,7 +53,7 @@ export function Retention({ group: { id: group } }: GroupProps) {
                 id={({ name }) => name}
                 empty="There are no recovery points yet."
                 columns={{
-                  Keeps: ({ name }) => sentence(name),
+                  Keeps: ({ name }) => sentence(name.split(" ").map(spanText).join(" ")),
                   Points: ({ points }) => count(points),
                   Stored: ({ storedBytes }) => bytes(storedBytes),
                   Oldest: ({ oldest }) => <Time at={oldest} />,
@@ -72,18 +74,12 @@ function Change({ group, policy }: { group: string; policy: string }) {
     <Previewed
       label="Change retention"
       title={`Change the retention of ${group}`}
-      preview={(fields) => api.planRetention({ group, policy: text(fields, "policy").replace(/\s+/g, "") })}
+      preview={(fields) => api.planRetention({ group, policy: text(fields, "policy") })}
       show={(plan) => <Effects plan={plan} />}
       name={() => group}
       run={(_, plan) => api.setRetention({ group, policy: plan.policy })}
     >
-      <Field
-        label="Retention policy"
-        name="policy"
-        required
-        defaultValue={policy}
-        help="For example, every=1h,1m=7d,1d=90d keeps every write for an hour, one point per minute for 7 days, and one per day for 90 days."
-      />
+      <RetentionFields initial={policy} />
       <p>From then on, this group ignores the retention in site policies.</p>
     </Previewed>
   );
@@ -95,6 +91,7 @@ function Effects({ plan }: { plan: PlanRetentionResponse }) {
   const dropped = total(plan.drop);
   return (
     <>
+      <p>{retentionText(plan.policy)}</p>
       {dropped ? (
         <Notice tone="bad">
           <strong>{plural(dropped, "recovery point")} will be deleted permanently</strong>, which frees up to{" "}

@@ -1,9 +1,12 @@
-// The text of a plan or a policy, with the faults that the site finds beside their lines.
+// Edits a plan or a policy in a form or as YAML, and shows the faults that the site finds.
 import "./editor.css";
-import { useRef } from "preact/hooks";
+import type { ComponentChildren } from "preact";
+import { useRef, useState } from "preact/hooks";
+import { Definition } from "../definition";
 import { plural } from "../format";
 import type { PlanFault } from "../gen/admin/v1/plan_pb";
 import { may } from "../session";
+import { FormContext } from "./form";
 import { Badge, Hint, Notice } from "./notice";
 
 /** What an edit begins with. A new document has neither name nor version. */
@@ -14,6 +17,18 @@ export interface Draft {
 }
 
 export const encode = (text: string) => new TextEncoder().encode(text);
+
+/** The site stores a file as it was given, which may have comments in a Windows code page. */
+export function decode(text: Uint8Array): string {
+  try {
+    return new TextDecoder("utf-8", { fatal: true }).decode(text);
+  } catch {
+    // Only the lines that are not UTF-8 are in the code page.
+    const end = text.indexOf(10) + 1;
+    if (!end || end === text.length) return new TextDecoder("windows-1252").decode(text);
+    return decode(text.subarray(0, end)) + decode(text.subarray(end));
+  }
+}
 
 export function Verdict({ checked, faults }: { checked: boolean; faults: PlanFault[] }) {
   const verdict = !checked ? (
@@ -33,7 +48,52 @@ interface Props {
   onInput: (text: string) => void;
 }
 
-export function Lines({ label, text, faults, onInput }: Props) {
+/** The form calls stages[0] "Stage 1". */
+const countFromOne = (key: string) =>
+  key.replace(/s?\[(\d+)](\.?)/g, (_, i: string, more: string) => ` ${+i + 1}${more && ", "}`);
+
+/** The children are the form. The text stays exactly as it is until a field is changed. */
+export function FormOrYAML({ children, ...props }: Props & { children: ComponentChildren }) {
+  const { text, faults, onInput } = props;
+  const [{ doc }, setForm] = useState(() => ({ doc: Definition.parse(text) }));
+  const unreadable = !doc && !Definition.parse(text);
+
+  function changed() {
+    setForm({ doc }); // Some changes show in the form but not in the text.
+    onInput(String(doc));
+  }
+
+  return (
+    <>
+      <div class="tabs views">
+        <button
+          type="button"
+          aria-pressed={!!doc}
+          disabled={unreadable}
+          onClick={() => setForm({ doc: doc ?? Definition.parse(text) })}
+        >
+          Form
+        </button>
+        <button type="button" aria-pressed={!doc} onClick={() => setForm({ doc: undefined })}>
+          YAML
+        </button>
+      </div>
+      {doc ? (
+        <FormContext.Provider value={{ doc, faults, changed }}>
+          <fieldset class="stack form" disabled={!may("operate")}>
+            {children}
+          </fieldset>
+          <Faults of={faults.map((fault) => ({ ...fault, key: countFromOne(fault.key) }))} />
+        </FormContext.Provider>
+      ) : (
+        <Lines {...props} />
+      )}
+      {unreadable && <p class="muted">The form is unavailable, because it cannot read this YAML.</p>}
+    </>
+  );
+}
+
+function Lines({ label, text, faults, onInput }: Props) {
   const area = useRef<HTMLTextAreaElement>(null);
   const lines = text.split(/\r\n?|\n/);
   const beside = (line: number) =>
@@ -69,7 +129,15 @@ export function Lines({ label, text, faults, onInput }: Props) {
           onInput={(event) => onInput(event.currentTarget.value)}
         />
       </div>
-      {faults.map((fault, i) => (
+      <Faults of={faults} jump={jump} />
+    </>
+  );
+}
+
+function Faults({ of, jump }: { of: PlanFault[]; jump?: (fault: PlanFault) => void }) {
+  return (
+    <>
+      {of.map((fault, i) => (
         <Notice key={i} tone="bad">
           <div class="heading">
             <div>
@@ -79,7 +147,7 @@ export function Lines({ label, text, faults, onInput }: Props) {
               </strong>
               <Hint text={fault.hint} />
             </div>
-            {fault.line > 0 && (
+            {jump && fault.line > 0 && (
               <button type="button" onClick={() => jump(fault)}>
                 Go to line {fault.line}
               </button>

@@ -6,7 +6,7 @@ import type { Group } from "../../gen/admin/v1/admin_pb";
 import { allows, atSecondary, type GroupProps, stateName, writer } from "../../group";
 import { noMajority, site } from "../../live";
 import { useLoad } from "../../load";
-import { pointSpec, pointText } from "../../point";
+import { pointSpec, usePoint } from "../../point";
 import { NodeState } from "../../states";
 import { Action, NoMajority } from "../../ui/action";
 import { Choice } from "../../ui/choice";
@@ -49,8 +49,9 @@ export function Begin({ group, query, warn }: GroupProps & { warn: (warnings: st
   const [node, setNode] = useState("");
   const [hydrate, setHydrate] = useState(false);
   const [boot, setBoot] = useState(true);
+  const typed = usePoint(at, group.epoch);
   const point = useLoad(
-    (o) => api.resolvePoint({ group: group.id, point: pointText(at, group.epoch) }, o),
+    (o) => api.resolvePoint({ group: group.id, point: typed() }, o),
     [group.id, at],
     [group.committed?.lsn],
   );

@@ -4,20 +4,31 @@ import { api } from "../../api";
 import type { Group } from "../../gen/admin/v1/admin_pb";
 import { placed, writer } from "../../group";
 import { useLoad } from "../../load";
-import { pointSpec, pointText } from "../../point";
+import { pointSpec, usePoint } from "../../point";
 import { Action } from "../../ui/action";
+import { StateOf } from "../../ui/point";
 import { SuspectPoints } from "../suspicion";
 import { PointPicker } from "./picker";
 
-/** Warns if the point that Change point would open is under suspicion. */
-function OtherPoint({ group, at }: { group: string; at: string }) {
-  const other = useLoad((o) => api.resolvePoint({ group, point: at, beforeFailover: true }, o), [group, at]);
-  return <SuspectPoints of={[{ group, point: other.value?.point }]} />;
+/** Shows the point that Change point would open, and warns if it is under suspicion. */
+function OtherPoint({ group, at }: { group: string; at: () => string }) {
+  const other = useLoad((o) => api.resolvePoint({ group, point: at(), beforeFailover: true }, o), [group, at]);
+  return (
+    <>
+      {other.value && (
+        <p>
+          <StateOf time={other.value.time} point={other.value.point} />.
+        </p>
+      )}
+      <SuspectPoints of={[{ group, point: other.value?.point }]} />
+    </>
+  );
 }
 
 export function ChangePoint({ group, at }: { group: Group; at: string }) {
   const { id } = group;
   const [other, setOther] = useState(at);
+  const typed = usePoint(other, group.epoch);
   const change = (
     <p>
       Another recovery point replaces the disks on {writer(group)}. Writes made after that point are removed from
@@ -36,13 +47,13 @@ export function ChangePoint({ group, at }: { group: Group; at: string }) {
           api.changeRecoveryPoint({
             group: id,
             noMachine: !!group.machine && !fields.has("boot"),
-            point: pointSpec(pointText(other, group.epoch)),
+            point: pointSpec(typed()),
           })
         }
       >
         {change}
         <PointPicker group={id} at={other} onChange={setOther} />
-        <OtherPoint group={id} at={pointText(other, group.epoch)} />
+        <OtherPoint group={id} at={typed} />
         {group.machine && (
           <label>
             <input type="checkbox" name="boot" defaultChecked={placed(group)} /> Start the VM from that point

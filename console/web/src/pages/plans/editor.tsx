@@ -4,9 +4,10 @@ import { api } from "../../api";
 import { sentence } from "../../format";
 import { useLoad, useSettled } from "../../load";
 import { Action } from "../../ui/action";
-import { type Draft, encode, Lines, Verdict } from "../../ui/editor";
+import { type Draft, encode, FormOrYAML, Verdict } from "../../ui/editor";
 import { Card } from "../../ui/layout";
 import { Notice, Problem } from "../../ui/notice";
+import { PlanForm } from "./form";
 
 export function Editor({ draft, onClose }: { draft: Draft; onClose: (saved?: string) => void }) {
   const [text, setText] = useState(draft.text);
@@ -28,7 +29,9 @@ export function Editor({ draft, onClose }: { draft: Draft; onClose: (saved?: str
 
   return (
     <Card title="Definition" actions={<Verdict checked={checked} faults={faults} />}>
-      <Lines label="The plan in YAML" text={text} faults={faults} onInput={setText} />
+      <FormOrYAML label="The plan in YAML" text={text} faults={faults} onInput={setText}>
+        <PlanForm />
+      </FormOrYAML>
       {unknown.map((what) => (
         <Notice key={what} tone="warn">
           {sentence(what)}

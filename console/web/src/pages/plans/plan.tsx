@@ -8,7 +8,7 @@ import { useLoad } from "../../load";
 import { go, href } from "../../router";
 import { may } from "../../session";
 import { Action } from "../../ui/action";
-import type { Draft } from "../../ui/editor";
+import { decode, type Draft } from "../../ui/editor";
 import { Card, Heading, Table } from "../../ui/layout";
 import { Answer } from "../../ui/notice";
 import { Ago, Time, took } from "../../ui/time";
@@ -28,10 +28,7 @@ export function Plan({ name }: { name: string }) {
 
   const actions = plan && !draft && (
     <>
-      <button
-        type="button"
-        onClick={() => setDraft({ name, version: plan.version, text: new TextDecoder().decode(plan.text) })}
-      >
+      <button type="button" onClick={() => setDraft({ name, version: plan.version, text: decode(plan.text) })}>
         {may("operate") ? "Edit" : "Show definition"}
       </button>
       <Action

@@ -5,7 +5,7 @@ import { duration, plural, seconds } from "../../format";
 import type { PredictedGroup, PredictPlanResponse, RecoveryPlan } from "../../gen/admin/v1/plan_pb";
 import { changed, every, groups } from "../../live";
 import { useLoad } from "../../load";
-import { pointText } from "../../point";
+import { usePoint } from "../../point";
 import { go, route } from "../../router";
 import { Action } from "../../ui/action";
 import { Checks } from "../../ui/checks";
@@ -52,15 +52,16 @@ export function Start({ plan }: { plan: RecoveryPlan }) {
   const [typed, setTyped] = useState("");
   const { kind, direction, text } = ways[way];
   const { name } = plan;
-  const request = { name, kind, direction, point: kind === "planned" ? "" : pointText(typed) };
+  const at = usePoint(kind === "planned" ? "" : typed);
+  const request = () => ({ name, kind, direction, point: at() });
   const prediction = useLoad(
-    (o) => api.predictPlan(request, o),
-    [name, way, plan.version, request.point],
+    (o) => api.predictPlan(request(), o),
+    [name, way, plan.version, at],
     [plan.runs[0]?.state, changed.jobs.value, every(10)],
   );
 
   async function start() {
-    const { run } = await api.startPlan(request);
+    const { run } = await api.startPlan(request());
     if (run) go(runAddress(run));
   }
 

@@ -8,6 +8,7 @@ import { Table } from "../../ui/layout";
 import { Answer, Notice } from "../../ui/notice";
 import { DeletionWaits } from "../../ui/safeguards";
 import { Cost } from "../lock";
+import { settingName, settingText } from "./settings";
 
 export const shortens = (changes: PolicyChange[]) => changes.some((change) => change.shortens);
 
@@ -51,11 +52,11 @@ export function Changes({ of }: { of: PolicyChange[] }) {
         empty="No setting of any group changes."
         columns={{
           Group: ({ group }) => group,
-          Setting: ({ key }) => key,
-          From: ({ from }) => (from ? <code>{from}</code> : "The default"),
-          To: ({ to, noEffect }) => (
+          Setting: ({ key }) => settingName(key),
+          From: ({ key, from }) => settingText(key, from),
+          To: ({ key, to, noEffect }) => (
             <>
-              {to ? <code>{to}</code> : "The default"}
+              {settingText(key, to)}
               {noEffect && <small>No effect: {noEffect}</small>}
             </>
           ),

@@ -8,30 +8,33 @@ import { useLoad, useSettled } from "../../load";
 import { go, href } from "../../router";
 import { may } from "../../session";
 import { Action } from "../../ui/action";
-import { type Draft, encode, Lines, Verdict } from "../../ui/editor";
+import { decode, type Draft, encode, FormOrYAML, Verdict } from "../../ui/editor";
+import { exampleRetention } from "../../ui/form";
 import { Card, Heading, Table } from "../../ui/layout";
 import { Answer, Empty, Problem } from "../../ui/notice";
 import { Warnings } from "../../ui/point";
 import { Previewed } from "../../ui/previewed";
 import { Time } from "../../ui/time";
 import { Changes, shortens } from "./changes";
+import { PolicyForm, Summary } from "./form";
 
 const example = `name: silver
 description: Production servers
 match:
   hosts: {env: prod}
-retention: every=15m,1s=1d,1m=3d,1h=14d,1d=90d
+retention: ${exampleRetention}
 bookmark_every: 1h
 rpo: 5m
 `;
-
-const decode = (text: Uint8Array) => new TextDecoder().decode(text);
 
 export function NewPolicy() {
   return (
     <>
       <Heading title="New policy">A policy applies settings to every group that matches its labels</Heading>
-      <Editor draft={{ text: example }} onClose={(saved) => go(saved ? href(["policies", saved]) : "#/site")} />
+      <Editor
+        draft={{ text: example }}
+        onClose={(saved) => go(saved ? href(["policies", saved]) : "#/site/policies")}
+      />
     </>
   );
 }
@@ -60,7 +63,7 @@ export function Policy({ name }: { name: string }) {
   return (
     <>
       <Heading title={`Policy ${name}`} actions={actions}>
-        <a href="#/site">See all policies</a>
+        <a href="#/site/policies">See all policies</a>
       </Heading>
       {draft ? (
         <Editor draft={draft} onClose={close} />
@@ -75,7 +78,7 @@ function Stored({ policy, edit }: { policy: GetPolicyResponse; edit: (version: b
   return (
     <>
       <Card title="Definition">
-        {policy.text.length ? <pre>{decode(policy.text)}</pre> : <Empty>This policy has been deleted.</Empty>}
+        {policy.text.length ? <Summary text={decode(policy.text)} /> : <Empty>This policy has been deleted.</Empty>}
       </Card>
       <Card title="Versions">
         <Table
@@ -104,7 +107,7 @@ function Delete({ name }: { name: string }) {
       preview={async () => (await api.deletePolicy({ name, dryRun: true })).changes}
       show={(changes) => <Changes of={changes} />}
       name={() => name}
-      run={(_, changes) => api.deletePolicy({ name, shorten: shortens(changes) }).then(() => go("#/site"))}
+      run={(_, changes) => api.deletePolicy({ name, shorten: shortens(changes) }).then(() => go("#/site/policies"))}
     >
       <p>Its groups take their settings from other policies, or return to the defaults.</p>
     </Previewed>
@@ -135,7 +138,9 @@ function Editor({ draft, onClose }: { draft: Draft; onClose: (saved?: string) =>
   const disabled = !checked || faults.length > 0;
   return (
     <Card title="Definition" actions={<Verdict checked={checked} faults={faults} />}>
-      <Lines label="The policy in YAML" text={text} faults={faults} onInput={setText} />
+      <FormOrYAML label="The policy in YAML" text={text} faults={faults} onInput={setText}>
+        <PolicyForm />
+      </FormOrYAML>
       <Problem error={preview.error} />
       <Warnings of={warnings} />
       {preview.value && !faults.length && (

@@ -1,4 +1,5 @@
 // The chosen point, and what can be done with it.
+import { useState } from "preact/hooks";
 import { api } from "../../api";
 import { now } from "../../clock";
 import { bytes, dateTime, plural, sentence } from "../../format";
@@ -7,23 +8,28 @@ import { pointSpec, pointText, timeOf } from "../../point";
 import { go, href } from "../../router";
 import { may } from "../../session";
 import { Action } from "../../ui/action";
-import { NameField } from "../../ui/field";
-import { Badge } from "../../ui/notice";
+import { NameField, text, TimeField } from "../../ui/field";
+import { Badge, Problem } from "../../ui/notice";
 import { StateOf, Warnings } from "../../ui/point";
 import { SuspectPoints } from "../suspicion";
-import { day, timestamp } from "./scale";
+import { timestamp } from "./scale";
 
 export function GoTo({ epochs, choose }: { epochs: bigint; choose: (at: string) => void }) {
+  const [error, setError] = useState<unknown>();
   function submit(event: SubmitEvent & { currentTarget: HTMLFormElement }) {
     event.preventDefault();
-    choose(pointText(new FormData(event.currentTarget).get("at") as string, epochs) || "latest");
+    try {
+      choose(pointText(text(new FormData(event.currentTarget), "at"), epochs, now()) || "latest");
+    } catch (impossible) {
+      setError(impossible);
+    }
   }
   return (
-    <form class="row" onSubmit={submit}>
+    <form class="row" onSubmit={submit} onInput={() => setError(undefined)} onClick={() => setError(undefined)}>
       <input
         name="at"
         aria-label="Time, position or bookmark"
-        placeholder="06:10, date and time, bookmark"
+        placeholder="-1h, yesterday, a bookmark"
         autocomplete="off"
         required
       />
@@ -34,6 +40,7 @@ export function GoTo({ epochs, choose }: { epochs: bigint; choose: (at: string) 
       <button type="button" onClick={() => choose("latest-clean")}>
         Last clean point
       </button>
+      <Problem error={error} />
     </form>
   );
 }
@@ -121,20 +128,17 @@ export function Point({ group, at, point, wanted, choose }: Props) {
             api.holdPoint({
               ...request,
               name: fields.get("name") as string,
-              until: timestamp(Date.parse(`${fields.get("until") as string}T23:59:59`)),
+              until: timestamp(Date.parse(text(fields, "until"))),
             })
           }
         >
           {state}
           <p>
-            The recovery point is kept until the end of the day you choose.{" "}
+            The recovery point is kept until the time you choose.{" "}
             <strong>No one can remove this hold or make it end earlier.</strong>
           </p>
           {name}
-          <label class="field">
-            Last day
-            <input name="until" type="date" required min={dateTime(now() + day).slice(0, 10)} max="2200-01-01" />
-          </label>
+          <TimeField label="Keep until" name="until" future end />
         </Action>
         {may("operate") && (
           <a class="button" href={stale ? undefined : page("files")}>
