@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Builds a .deb and an .rpm for each architecture, with SBOMs and SHA256SUMS:
 # scripts/package.sh [ARCH...], by default amd64 and arm64. One commit and one version
-# of Go give the same bytes. OUT, VERSION, MAINTAINER: see docs/start/install.md.
+# of Go give the same bytes. OUT, VERSION, MAINTAINER: see docs/reference/packages.md.
 # With ARCHIVES=1 it also builds archives of the programs and of the source.
 set -euo pipefail
 cd "$(dirname "$0")/.."

@@ -6,7 +6,7 @@ import (
 	"unicode"
 )
 
-// Reason is the kind of a Failure. Scripts read it: docs/start/install.md lists them.
+// Reason is the kind of a Failure. Scripts read it: docs/reference/packages.md lists them.
 type Reason string
 
 // Why a host was not finished.
