@@ -9,54 +9,82 @@ import (
 	"time"
 )
 
-// The first deployments of the README and the tutorial, typed as it is printed into four clean machines.
+// The first steps of the README and the tutorial, typed as they are printed into clean machines.
 func TestFiveMinutes(t *testing.T) {
-	for _, way := range []struct {
-		name     string
-		page     deploymentPage
-		commands int
-	}{{"through ssh", readme, 4}, {"by hand", tutorial, 9}} {
-		t.Run(way.name, func(t *testing.T) {
-			commands := firstDeployment(t, way.page)
-			if len(commands) != way.commands {
-				t.Errorf("the page has %d commands, want %d", len(commands), way.commands)
-			}
-			f := newFleet(t, "host1")
-			host := f["host1"]
-			sum := host.image("/srv/images/data.img")
-			start := time.Now()
-			f.typeIn(commands)
-			f.recovers("host1", sum)
-			t.Logf("%d commands and a test failover took %v", len(commands), time.Since(start).Round(time.Second))
-			f["t1"].await("test $(redoubt node list | grep -cw active) = 3")
+	t.Run("through ssh", followReadme)
+	t.Run("by hand", followTutorial)
+}
 
-			f.atOnce(func(m packaged) error { return m.PowerOff(m.ctx) })
-			f.atOnce(func(m packaged) error { return m.Boot(m.ctx) })
-			for _, m := range f {
-				m.await("systemctl is-active redoubtd")
-			}
-			f.recovers("host1", sum)
-			group, disk := host.onlyDisk()
-			if group != "shop" {
-				t.Errorf("the README's group is %s, and the other pages call it shop", group)
-			}
-			f["t1"].do("redoubt policy dry-run /usr/share/doc/redoubt/packaging/policies/gold.yaml >/tmp/said 2>&1 && ! grep 'cannot run the check' /tmp/said")
-			sum = host.image("/srv/later")
-			host.do("nbdcopy --flush /srv/later '" + disk + "'")
-			host.await("redoubt bookmark " + group + " later")
-			f.recovers("host1", sum, "--at", "bookmark:later")
-			f["t1"].await("redoubt status | grep -E '" + group + " +target +Protected +Normal'")
-
-			// A purge keeps the recovery points, and therefore the key that decrypts them.
-			f["t3"].says("dpkg --purge redoubt && test \"$(find /etc/redoubt -type f)\" = /etc/redoubt/identity/storage.key", "deleting /etc/redoubt/identity/authority-")
-		})
+// followReadme protects a disk, restores a file, and fails over and back, with one node and one host.
+func followReadme(t *testing.T) {
+	block := func(heading string) []typed { return firstDeployment(t, deploymentPage{readme.path, heading}) }
+	setUp, mount, restore, move := block(readme.heading), block("Mount the disk"), block("Restore a file"), block("Fail over and back")
+	if n := len(setUp) + len(mount) + len(restore) + len(move); n > 14 {
+		t.Errorf("the README needs %d commands, want at most 14", n)
 	}
+	f := bootFleet(t, "t1", "host1")
+	t1, host := f["t1"], f["host1"]
+	host.do("mkdir -p /srv/images && mkfs.ext4 -q /srv/images/data.img 32M")
+	// A container starts without the device files for FUSE and loop devices.
+	host.do("{ test -e /dev/fuse || mknod /dev/fuse c 10 229; } && mknod /dev/loop-control c 10 237 && for i in $(seq 0 63); do mknod /dev/loop$i b 7 $i; done")
+	mountDisk := func() {
+		f.typeIn(mount[:len(mount)-1])
+		host.await("test -e /media/data")
+		f.typeIn(mount[len(mount)-1:])
+	}
+
+	f.typeIn(setUp)
+	mountDisk()
+	host.await("redoubt status shop | grep -w Protected")
+	f.typeIn(restore)
+	host.says("cat /mnt/hello.txt", "hello")
+	f.typeIn(move)
+	mountDisk()
+	host.says("cat /mnt/hello.txt && touch /mnt/writable", "hello")
+	f.typeIn(move[:1])
+	t1.await("redoubt status | grep -E 'shop +target +Protected +Normal'")
+}
+
+// followTutorial sets up three nodes and a host, which must keep working after a reboot.
+func followTutorial(t *testing.T) {
+	commands := firstDeployment(t, tutorial)
+	if len(commands) != 9 {
+		t.Errorf("the page has %d commands, want 9", len(commands))
+	}
+	f := newFleet(t, "host1")
+	host := f["host1"]
+	sum := host.image("/srv/images/data.img")
+	start := time.Now()
+	f.typeIn(commands)
+	f.recovers("host1", sum)
+	t.Logf("%d commands and a test failover took %v", len(commands), time.Since(start).Round(time.Second))
+	f["t1"].await("test $(redoubt node list | grep -cw active) = 3")
+
+	f.atOnce(func(m packaged) error { return m.PowerOff(m.ctx) })
+	f.atOnce(func(m packaged) error { return m.Boot(m.ctx) })
+	for _, m := range f {
+		m.await("systemctl is-active redoubtd")
+	}
+	f.recovers("host1", sum)
+	group, disk := host.onlyDisk()
+	if group != "shop" {
+		t.Errorf("the tutorial's group is %s, and the other pages call it shop", group)
+	}
+	f["t1"].do("redoubt policy dry-run /usr/share/doc/redoubt/packaging/policies/gold.yaml >/tmp/said 2>&1 && ! grep 'cannot run the check' /tmp/said")
+	sum = host.image("/srv/later")
+	host.do("nbdcopy --flush /srv/later '" + disk + "'")
+	host.await("redoubt bookmark " + group + " later")
+	f.recovers("host1", sum, "--at", "bookmark:later")
+	f["t1"].await("redoubt status | grep -E '" + group + " +target +Protected +Normal'")
+
+	// A purge keeps the recovery points, and therefore the key that decrypts them.
+	f["t3"].says("dpkg --purge redoubt && test \"$(find /etc/redoubt -type f)\" = /etc/redoubt/identity/storage.key", "deleting /etc/redoubt/identity/authority-")
 }
 
 // typed is a command at a machine's prompt.
 type typed struct{ machine, line string }
 
-// deploymentPage is a section of the manual whose first code block sets up a site.
+// deploymentPage is a section of the manual whose first code block a test runs.
 type deploymentPage struct{ path, heading string }
 
 var (
@@ -70,8 +98,8 @@ func firstDeployment(t *testing.T, page deploymentPage) (commands []typed) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, section, _ := strings.Cut(string(text), "\n## "+page.heading+"\n")
-	section, _, _ = strings.Cut(section, "\n## ")
+	_, section, _ := strings.Cut(string(text), "## "+page.heading+"\n")
+	section, _, _ = strings.Cut(section, "\n##")
 	parts := strings.Split(section, "```\n")
 	if len(parts) < 3 {
 		t.Fatalf("%s has no code block under %q", page.path, page.heading)
@@ -94,6 +122,9 @@ func (f fleet) typeIn(commands []typed) {
 		m := f[c.machine]
 		if _, err := os.Stat(m.Path("/srv/new")); err != nil {
 			m.build("1.0.1", "new")
+		}
+		if job, ok := strings.CutSuffix(c.line, " &"); ok {
+			c.line = "{ " + job + " >/tmp/background.log 2>&1 & }" // Otherwise do would wait for the end of its output.
 		}
 		out := m.do("cd /srv/new && " + strings.NewReplacer(fill...).Replace(c.line))
 		m.t.Logf("%s# %s\n%s", c.machine, c.line, out)

@@ -21,10 +21,14 @@ type fleet map[string]packaged
 
 // newFleet boots t1, t2, t3 and the hosts, or skips the test.
 func newFleet(t *testing.T, hosts ...string) fleet {
+	return bootFleet(t, append([]string{"t1", "t2", "t3"}, hosts...)...)
+}
+
+// bootFleet boots the named machines, which must include t1, or skips the test.
+func bootFleet(t *testing.T, names ...string) fleet {
 	if err := lan.Can(); err != nil {
 		t.Skip(err)
 	}
-	names := append([]string{"t1", "t2", "t3"}, hosts...)
 	network, err := lan.New(len(names), 9000)
 	if err != nil {
 		t.Fatal(err)

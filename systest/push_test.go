@@ -45,7 +45,7 @@ func TestPushInstallation(t *testing.T) {
 	}
 	f := newFleet(t, hosts...)
 	t1 := f["t1"]
-	f.typeIn(firstDeployment(t, readme)[:3])
+	f.typeIn(append(firstDeployment(t, readme)[:2], typed{"t1", "redoubt host install root@t2 root@t3 --role target"}))
 	sums := map[string]string{}
 	for _, h := range hosts {
 		sums[h] = f[h].image(disk)
