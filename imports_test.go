@@ -143,7 +143,7 @@ var importers = map[string][]string{
 	"github.com/dgraph-io/badger":       {"journal", "target"},
 	"github.com/hashicorp/raft":         {"cluster"},
 	"github.com/klauspost/reedsolomon":  {"target/shards"},
-	"connectrpc.com/connect":            {"admin", "internal/calls", "cmd", "console", "internal/daemon"},
+	"connectrpc.com/connect":            {"admin", "internal/calls", "cmd", "console", "demo", "internal/daemon"},
 	"github.com/coreos/go-oidc":         {"console"},
 	"github.com/zitadel/oidc":           nil, // tests only
 	"github.com/wneessen/go-mail":       {"internal/alert"},

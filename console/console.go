@@ -37,6 +37,10 @@ type Options struct {
 	Now    func() time.Time // nil: time.Now
 	Audit  func(Access)     // is told of sign-ins and sign-outs, and must not block; may be nil
 	Logger *slog.Logger
+
+	// Demo holds the routes of the guided demo, by their pattern for http.ServeMux. They require a
+	// session. Only "redoubt demo --console" sets it; the daemon does not contain their code.
+	Demo map[string]http.Handler
 }
 
 // Server is one console. Its methods may be called concurrently.
@@ -79,6 +83,9 @@ func New(o Options) (*Server, error) {
 	mux.Handle("GET /download/", s.signedIn(downloads(o.Admin)))
 	mux.Handle("POST "+adminv1connect.AdminServiceCreateTokenProcedure, s.signedIn(hostTokens(o.Admin)))
 	mux.Handle("POST /"+adminv1connect.AdminServiceName+"/", s.signedIn(noCredentials(o.Admin.Proxy())))
+	for pattern, handler := range o.Demo {
+		mux.Handle(pattern, s.signedIn(handler))
+	}
 
 	s.http = &http.Server{Handler: s.sameOrigin(mux), ReadTimeout: 30 * time.Second, MaxHeaderBytes: 64 << 10,
 		ErrorLog: slog.NewLogLogger(o.Logger.Handler(), slog.LevelDebug)}

@@ -74,5 +74,5 @@ func (s *Server) acceptInvitation(w http.ResponseWriter, r *http.Request) {
 		s.unauthenticated(w, refusal{Message: err.Error(), Hint: redoubt.Hint(err)})
 		return
 	}
-	describe(w, session)
+	s.describe(w, session)
 }

@@ -100,7 +100,7 @@ func (s *Server) showSession(w http.ResponseWriter, r *http.Request) {
 	session, ok := s.session(r)
 	switch failure := s.cookie(r, failureCookie); {
 	case ok:
-		describe(w, session)
+		s.describe(w, session)
 	case failure != "":
 		s.setCookie(w, failureCookie, "")
 		message, hint, _ := strings.Cut(failure, "\n")
@@ -112,8 +112,12 @@ func (s *Server) showSession(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func describe(w http.ResponseWriter, session pass) {
-	reply(w, http.StatusOK, map[string]any{"name": session.Name, "role": session.Role, "expires": session.Expires})
+func (s *Server) describe(w http.ResponseWriter, session pass) {
+	body := map[string]any{"name": session.Name, "role": session.Role, "expires": session.Expires}
+	if s.o.Demo != nil {
+		body["demo"] = true
+	}
+	reply(w, http.StatusOK, body)
 }
 
 // refusal is the answer without a session. A client of the RPC reads it as an error of Connect.

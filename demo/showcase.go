@@ -19,6 +19,7 @@ import (
 type Showcase struct {
 	*site.Site
 	Relay     *site.Node // nil without one
+	second    *site.Node // if set, the host of all groups but shop
 	temporary bool       // the folder goes with Close
 	stop      context.CancelFunc
 	writers   sync.WaitGroup
@@ -57,18 +58,21 @@ exec e2fsck -fn "$REDOUBT_SCRATCH/disk"
 
 // OpenShowcase starts the site. Of o it takes the folders, Keep, Seed and Relay. Close it after use.
 func OpenShowcase(ctx context.Context, o Options) (_ *Showcase, err error) {
-	dir, err := o.folder()
+	s, load, err := newShowcase(ctx, o)
 	if err != nil {
 		return nil, err
 	}
-	load, stop := context.WithCancel(ctx)
-	s := &Showcase{Site: &site.Site{Options: site.Options{BinDir: o.BinDir, Dir: dir}}, temporary: o.WorkDir == "" && !o.Keep, stop: stop}
 	defer func() {
 		if err != nil {
 			s.Close()
 		}
 	}()
 	others := []string{"billing", "mail", "wiki"}
+	for _, name := range append(others, group) {
+		if err := s.makeDisk(ctx, name); err != nil {
+			return nil, err
+		}
+	}
 	if err := s.start(ctx, others, o.Relay); err != nil {
 		return nil, err
 	}
@@ -76,9 +80,28 @@ func OpenShowcase(ctx context.Context, o Options) (_ *Showcase, err error) {
 		if err := s.Replicated(ctx, name); err != nil {
 			return nil, err
 		}
-		s.writers.Go(func() { s.keepWriting(load, name, o.Seed+uint64(i)) })
+		s.writers.Go(func() { s.keepWriting(load, name, o.Seed+uint64(i), time.Second) })
 	}
 	return s, s.furnish(ctx)
+}
+
+// newShowcase starts nothing. The context that it returns ends with Close.
+func newShowcase(ctx context.Context, o Options) (*Showcase, context.Context, error) {
+	dir, err := o.folder()
+	if err != nil {
+		return nil, nil, err
+	}
+	ctx, stop := context.WithCancel(ctx)
+	options := site.Options{BinDir: o.BinDir, Dir: dir, Group: group, JournalMax: "256MiB", Segment: "4MiB", Checks: filepath.Join(dir, "checks"), CheckTime: "2m"}
+	return &Showcase{Site: &site.Site{Options: options}, temporary: o.WorkDir == "" && !o.Keep, stop: stop}, ctx, nil
+}
+
+// host returns the protected host of a group.
+func (s *Showcase) host(name string) *site.Node {
+	if s.second != nil && name != group {
+		return s.second
+	}
+	return s.Source
 }
 
 // Node returns the node of this name, which may be the relay.
@@ -89,26 +112,29 @@ func (s *Showcase) Node(name string) (*site.Node, error) {
 	return s.Site.Node(name)
 }
 
+// configure returns groups for a configuration file. A command would list them outside the site's folder.
+func (s *Showcase) configure(names ...string) (groups []string) {
+	for _, name := range names {
+		groups = append(groups, fmt.Sprintf("{name: %s, labels: {service: %[1]s}, journal: {max: %s, segment: %s}, disks: [{name: %s, path: %q}]}",
+			name, s.JournalMax, s.Segment, showcaseDisk, s.image(name)))
+	}
+	return groups
+}
+
+// start starts the nodes, and the host of shop and these other groups. Their images must exist.
 func (s *Showcase) start(ctx context.Context, others []string, relay bool) error {
-	image, err := s.makeDisk(ctx, group)
-	if err != nil {
-		return err
-	}
-	o := site.Options{BinDir: s.BinDir, Dir: s.Dir, Group: group, Disks: []site.Disk{{Name: showcaseDisk, Path: image}},
-		JournalMax: "256MiB", Segment: "4MiB", Checks: filepath.Join(s.Dir, "checks"), CheckTime: "2m"}
-	for _, name := range others { // in the file: a command would leave a list outside of the folder
-		if image, err = s.makeDisk(ctx, name); err != nil {
-			return err
-		}
-		o.Others = append(o.Others, fmt.Sprintf("{name: %s, labels: {service: %[1]s}, journal: {max: %s, segment: %s}, disks: [{name: %s, path: %q}]}",
-			name, o.JournalMax, o.Segment, showcaseDisk, image))
-	}
+	o := s.Options
+	o.Disks, o.Others = []site.Disk{{Name: showcaseDisk, Path: s.image(group)}}, s.configure(others...)
 	made, err := site.New(ctx, o)
 	if err != nil {
 		return err
 	}
 	s.Site = made
-	if err := errors.Join(s.ServeConsole(s.Targets[0]), os.MkdirAll(s.Checks, 0o700)); err != nil {
+	command, err := filepath.Abs(filepath.Join(s.BinDir, "redoubt"))
+	err = errors.Join(err, s.ServeConsole(s.Targets[0]), os.MkdirAll(s.Checks, 0o700),
+		os.Symlink(command, filepath.Join(s.Dir, "command")),
+		os.WriteFile(filepath.Join(s.Checks, "e2fsck"), []byte(showcaseCheck), 0o700))
+	if err != nil {
 		return err
 	}
 	if relay {
@@ -126,11 +152,10 @@ func (s *Showcase) start(ctx context.Context, others []string, relay bool) error
 
 // Protect makes a further group at the source, and waits for its first recovery point.
 func (s *Showcase) Protect(ctx context.Context, name string) error {
-	image, err := s.makeDisk(ctx, name)
-	if err != nil {
+	if err := s.makeDisk(ctx, name); err != nil {
 		return err
 	}
-	if err := s.Call(ctx, s.Source, nil, "group", "create", name, showcaseDisk+"="+image, "--set", "journal.max="+s.JournalMax, "--set", "journal.segment="+s.Segment); err != nil {
+	if err := s.Call(ctx, s.Source, nil, "group", "create", name, showcaseDisk+"="+s.image(name), "--set", "journal.max="+s.JournalMax, "--set", "journal.segment="+s.Segment); err != nil {
 		return err
 	}
 	return s.Replicated(ctx, name)
@@ -143,7 +168,7 @@ func (s *Showcase) Replicated(ctx context.Context, name string) error {
 		return err
 	}
 	var head uint64
-	for _, n := range []*site.Node{s.Source, target} {
+	for _, n := range []*site.Node{s.host(name), target} {
 		_, err := s.Wait(ctx, n, 4*patience, "the replication of "+name, func(st *adminv1.GetStatusResponse, _ *adminv1.Group) error {
 			i := slices.IndexFunc(st.Groups, func(g *adminv1.Group) bool { return g.Id == name })
 			if i < 0 {
@@ -166,10 +191,7 @@ func (s *Showcase) Replicated(ctx context.Context, name string) error {
 // furnish does what the operators of a site would have done by now.
 func (s *Showcase) furnish(ctx context.Context) error {
 	plan, policy := filepath.Join(s.Dir, "webshop.yaml"), filepath.Join(s.Dir, "gold.yaml")
-	command, err := filepath.Abs(filepath.Join(s.BinDir, "redoubt"))
-	err = errors.Join(err,
-		os.Symlink(command, filepath.Join(s.Dir, "command")),
-		os.WriteFile(filepath.Join(s.Checks, "e2fsck"), []byte(showcaseCheck), 0o700),
+	err := errors.Join(
 		os.WriteFile(plan, []byte(showcasePlan), 0o600),
 		os.WriteFile(policy, []byte(showcasePolicy), 0o600))
 	if err != nil {
@@ -203,6 +225,9 @@ func (s *Showcase) Close() {
 	s.stop()
 	if s.Source != nil {
 		s.Site.Close()
+	}
+	if s.second != nil {
+		s.second.Kill()
 	}
 	s.writers.Wait()
 	if s.Relay != nil {

@@ -23,10 +23,12 @@ const (
 	showcaseBlocks = 1024
 )
 
-func (s *Showcase) makeDisk(ctx context.Context, name string) (image string, err error) {
-	tree, image := filepath.Join(s.Dir, name+".files"), filepath.Join(s.Dir, name+".img")
+func (s *Showcase) image(name string) string { return filepath.Join(s.Dir, name+".img") }
+
+func (s *Showcase) makeDisk(ctx context.Context, name string) error {
+	tree, image := filepath.Join(s.Dir, name+".files"), s.image(name)
 	if _, err := os.Lstat(image); err == nil {
-		return "", errors.New(image + " already exists; use a new directory")
+		return errors.New(image + " already exists; use a new directory")
 	}
 	for path, text := range map[string]string{
 		"etc/hostname":        name + "\n",
@@ -34,13 +36,13 @@ func (s *Showcase) makeDisk(ctx context.Context, name string) (image string, err
 	} {
 		path = filepath.Join(tree, path)
 		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(text), 0o644)); err != nil {
-			return "", err
+			return err
 		}
 	}
 	if err := site.MakeExt4(ctx, image, tree, showcaseFS); err != nil {
-		return "", err
+		return err
 	}
-	return image, os.Truncate(image, showcaseFS+showcaseBlocks*showcaseBlock)
+	return os.Truncate(image, showcaseFS+showcaseBlocks*showcaseBlock)
 }
 
 // Write makes n writes to a group at the source, and waits until they are replicated.
@@ -56,7 +58,7 @@ func (s *Showcase) Write(ctx context.Context, name string, n int) error {
 }
 
 func (s *Showcase) dial(ctx context.Context, name string) (*oracle.Client, error) {
-	return oracle.Dial(ctx, filepath.Join(s.Source.Dir, "run", name+".sock"), showcaseDisk)
+	return oracle.Dial(ctx, filepath.Join(s.host(name).Dir, "run", name+".sock"), showcaseDisk)
 }
 
 // burst writes what compresses well, so that a showcase may run for days.
@@ -72,10 +74,10 @@ func burst(disk *oracle.Client, n int) error {
 
 // keepWriting writes in waves until ctx is done. The disk refuses that while the group is
 // failed over; after a failback it goes on.
-func (s *Showcase) keepWriting(ctx context.Context, name string, seed uint64) {
+func (s *Showcase) keepWriting(ctx context.Context, name string, seed uint64, maxPause time.Duration) {
 	rng := rand.New(rand.NewPCG(seed, 0))
 	pause := func() bool {
-		return uptime.Sleep(ctx, time.Duration(100+rng.IntN(900))*time.Millisecond) == nil
+		return uptime.Sleep(ctx, maxPause*time.Duration(100+rng.IntN(900))/1000) == nil
 	}
 	for pause() {
 		disk, err := s.dial(ctx, name)

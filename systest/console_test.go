@@ -24,10 +24,24 @@ import (
 
 var playwrightArgs = flag.String("console.args", "--project=specs", "arguments of `playwright test`")
 
-// TestConsole runs the specs of console/web/e2e in Chromium, on the site of `redoubt demo --console`.
+// TestConsole runs the specs of console/web/e2e in Chromium. The screenshots show the guided demo's site.
 // Those that fail leave a trace in console/web/test-results.
 func TestConsole(t *testing.T) {
-	runPlaywright(t, openShowcase(t), strings.Fields(*playwrightArgs)...)
+	open := openShowcase
+	if strings.Contains(*playwrightArgs, "--project=screenshots") {
+		open = openGuided
+	}
+	runPlaywright(t, open(t), strings.Fields(*playwrightArgs)...)
+}
+
+// TestConsoleTour does the guided tasks. The spec itself runs `redoubt demo --console`, without root.
+func TestConsoleTour(t *testing.T) {
+	cmd := exec.CommandContext(t.Context(), "bash", "../scripts/console.sh", "test", "--config=e2e/tour.config.ts")
+	cmd.Env = append(os.Environ(), "SITE_BIN="+binDir)
+	cmd.Stdout, cmd.Stderr = t.Output(), t.Output()
+	if err := cmd.Run(); err != nil {
+		t.Fatal(err)
+	}
 }
 
 // TestConsoleWithSafeguards has a site of its own, because locks, keys and approvers change a site for good.
@@ -61,6 +75,15 @@ func openShowcase(t *testing.T) *demo.Showcase {
 	t.Cleanup(s.Close)
 	t.Cleanup((&bed{T: t, dir: s.Dir, site: s.Site}).end)
 	return s
+}
+
+func openGuided(t *testing.T) *demo.Showcase {
+	g, err := demo.OpenGuided(t.Context(), demo.Options{BinDir: binDir, Seed: newSeed(t), Out: t.Output()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(g.Close)
+	return g.Showcase
 }
 
 // siteControl does for a spec what no command does; see console/web/e2e/site.ts.

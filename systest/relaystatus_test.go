@@ -101,7 +101,7 @@ func (b *bed) undelivered(n *site.Node) (bytes uint64) {
 	return bytes
 }
 
-// TestConsoleWithARelay runs console/web/e2e/relay.ts on the site of `redoubt demo --console --relay`.
+// TestConsoleWithARelay runs console/web/e2e/relay.ts on a showcase with a relay.
 func TestConsoleWithARelay(t *testing.T) {
 	s, err := demo.OpenShowcase(t.Context(), demo.Options{BinDir: binDir, Seed: newSeed(t), Relay: true})
 	if err != nil {

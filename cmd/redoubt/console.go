@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"net/http"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -30,8 +31,9 @@ import (
 // localConsole is the console on an operator's machine: it asks a node with the rights of this command.
 type localConsole struct {
 	*app
-	port      uint16
-	noBrowser bool
+	port       uint16
+	noBrowser  bool
+	demoRoutes map[string]http.Handler
 }
 
 func consoleCommand(a *app) *cobra.Command {
@@ -75,7 +77,7 @@ func (l *localConsole) run(ctx context.Context) error {
 		return &redoubt.Error{Op: "serve the console", Err: err, Hint: "omit --port to use a free port"}
 	}
 	defer func() { _ = port.Close() }()
-	srv, err := console.New(console.Options{Console: config.Console{URL: "http://" + port.Addr().String()}, Admin: node, Logger: slog.New(slog.DiscardHandler)})
+	srv, err := console.New(console.Options{Console: config.Console{URL: "http://" + port.Addr().String()}, Admin: node, Demo: l.demoRoutes, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		return err
 	}

@@ -4,7 +4,9 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"os/signal"
 	"path/filepath"
+	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -18,7 +20,11 @@ func demoCommand(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "demo",
 		Short: "demonstrate protection, failover and failback on this computer",
-		Long: `Starts one host and three nodes as local processes, protects two disks, kills daemons, fails
+		Long: `With --console, it runs a small site on this computer and guides you through three tasks in the
+browser: get a deleted file back, fail over, and recover from ransomware. It needs no root, and
+Ctrl-C removes its temporary directory.
+
+Otherwise, it starts one host and three nodes, protects two disks, kills daemons, fails
 over to several recovery points and fails back. It compares each disk with an independent record
 of all writes, and stops at the first mismatch. It needs redoubtd and e2fsprogs. As root with
 FUSE, it also mounts the protected file system.`,
@@ -44,20 +50,26 @@ FUSE, it also mounts the protected file system.`,
 	f.BoolVar(&o.Keep, "keep", false, "keep the temporary directory afterwards")
 	f.Uint64Var(&o.Seed, "seed", 0, "random seed of the workload (default: from the clock)")
 	f.BoolVar(&o.Relay, "relay", false, "replicate through a relay, and demonstrate outages of the relay and the secondary site")
-	f.BoolVar(&showcase, "console", false, "run a site with four groups until Ctrl-C, and open its web console")
+	f.BoolVar(&showcase, "console", false, "run a site with four groups until Ctrl-C, and open its web console with guided tasks")
 	local.flags(c)
 	return c
 }
 
 // demo serves the console of a site that runs as long as it does.
 func (l *localConsole) demo(ctx context.Context, o demo.Options) error {
-	fmt.Fprintln(l.err, "Starting one host and three nodes, and protecting four groups…")
-	s, err := demo.OpenShowcase(ctx, o)
+	if !signal.Ignored(syscall.SIGHUP) { // Closing the terminal cleans up too, except under nohup.
+		var stop context.CancelFunc
+		ctx, stop = signal.NotifyContext(ctx, syscall.SIGHUP)
+		defer stop()
+	}
+	o.Out = l.err
+	s, err := demo.OpenGuided(ctx, o)
 	if err != nil {
 		return err
 	}
 	defer s.Close()
-	l.socket = s.Targets[0].AdminSocket()
-	fmt.Fprintf(l.err, "You can also run commands on this site: redoubt --socket %s status\n", l.socket)
+	l.server, l.identity = s.Guest()
+	l.socket, l.demoRoutes = "", s.Routes()
+	fmt.Fprintf(l.err, "You can also run commands on this site: redoubt --socket %s status\n", s.Targets[0].AdminSocket())
 	return l.run(ctx)
 }

@@ -71,12 +71,17 @@ func (m *Mount) Close() error {
 // command runs a program of the system and returns what it prints; the error
 // holds what it complained about.
 func command(ctx context.Context, argv ...string) (string, error) {
-	cmd := exec.CommandContext(ctx, tool(argv[0]), argv[1:]...)
+	cmd := Command(ctx, argv[0], argv[1:]...)
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		return string(out), fmt.Errorf("%s: %w: %s", strings.Join(argv, " "), err, strings.TrimSpace(string(out)))
 	}
 	return string(out), nil
+}
+
+// Command prepares a system program, which may be in a directory that is only on root's path.
+func Command(ctx context.Context, name string, args ...string) *exec.Cmd {
+	return exec.CommandContext(ctx, tool(name), args...)
 }
 
 // tool finds a program, also in the folders that are on root's path only.

@@ -46,6 +46,7 @@ type Options struct {
 	Clients []string
 	Hooks   string // folder of the group's freeze hooks
 	Checks  string // folder of the targets' check scripts
+	Scripts string // folder of the targets' scripts for plans and alerts
 	// CheckTime is the limit of a check script; empty: 8s.
 	CheckTime string
 	// Hosts are where the nodes live, the source first; empty: all on loopback.
@@ -293,6 +294,9 @@ func (s *Site) config(n *Node) error {
 	b.WriteString(n.common())
 	if n.Console != "" {
 		fmt.Fprintf(&b, "console: {listen: %q}\n", n.Console)
+	}
+	if n != s.Source && s.Scripts != "" {
+		fmt.Fprintf(&b, "scripts: %q\n", s.Scripts)
 	}
 	switch {
 	case n.join != "":

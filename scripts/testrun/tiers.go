@@ -431,10 +431,10 @@ var tiers = []*group{
 	{
 		tier: platform,
 		tests: map[string]string{
-			"systest": `TestConsole TestConsoleWithAMachine TestConsoleWithARelay TestConsoleWithSafeguards`,
+			"systest": `TestConsole TestConsoleTour TestConsoleWithAMachine TestConsoleWithARelay TestConsoleWithSafeguards`,
 		},
 		code: []string{
-			"console/", "admin/v1/", "internal/daemon/console.go", "demo/showcase", "scripts/console.sh",
+			"console/", "admin/v1/", "internal/daemon/console.go", "demo/showcase", "demo/guided", "cmd/redoubt/demo.go", "scripts/console.sh",
 		},
 		timeout: 30 * time.Minute,
 	},

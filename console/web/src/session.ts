@@ -4,6 +4,8 @@ import { signal } from "@preact/signals";
 export interface Person {
   name: string;
   role: string;
+  /** Set only by the console of `redoubt demo --console`. */
+  demo?: boolean;
 }
 
 /** Undefined until the node has said whether there is a session. */

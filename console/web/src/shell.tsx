@@ -14,6 +14,7 @@ import { NewPolicy, Policy } from "./pages/policy/page";
 import { Reports } from "./pages/reports";
 import { HeldNotice, Requests } from "./pages/requests";
 import { Site } from "./pages/site/page";
+import { Tour } from "./pages/tour/tour";
 import { route } from "./router";
 import { may, type Person, signOut } from "./session";
 import { NoMajority } from "./ui/action";
@@ -89,6 +90,7 @@ export function Shell({ person }: { person: Person }) {
           </div>
         )}
         {noMajority.value && sections[path[0] ?? ""] === "Plans" && <NoMajority />}
+        {person.demo && <Tour />}
         <Page key={address} />
       </main>
     </>
