@@ -249,7 +249,7 @@ package: ## build .deb and .rpm packages in dist/, with checksums and SBOMs: ARC
 release: ## build the packages, archives, checksums and SBOMs of the last commit in dist/: ARCH="amd64 arm64"
 	bash scripts/release.sh $(ARCH)
 
-UNITS := redoubtd.service redoubtd@.service redoubtd.socket redoubt-files@.service redoubt-files.socket
+UNITS := redoubtd.service redoubtd@.service redoubtd.socket redoubt-files@.service redoubt-files.socket redoubt-restore@.service redoubt-restore.socket
 
 # It does not build: sudo has neither Go in its PATH nor a right to the checkout.
 .PHONY: install

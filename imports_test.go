@@ -38,6 +38,7 @@ var importTable = []importRule{
 	{"internal/capture", []string{"."}},
 	{"internal/guestfs", libraries},
 	{"internal/filetree", with(libraries, "admin/v1")},
+	{"internal/filerestore", with(libraries, "admin", "internal/filetree")},
 	{"internal/push", libraries},
 	{"internal/relay/tunnel", libraries},
 	{"internal/document", []string{".", "cluster/catalog"}},

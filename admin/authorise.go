@@ -32,7 +32,7 @@ func (p Peer) String() string {
 // (nodes forward to each other) may call everything; operator all but confirming the clock,
 // which is what holds end by, and changing the settings of retention locks; keeper those two,
 // holds, approving and cancelling requests, and what changes nothing; viewer what changes nothing.
-// A source may call nothing: an intruder on a protected host must not reach its recovery points. It
+// A source may call nothing, although a node makes an exception for the files of its own groups. It
 // returns an error that wraps redoubt.ErrDenied.
 func Authorise(p Peer, procedure string, readOnly bool) error {
 	call, _ := calls.AtPath(procedure)

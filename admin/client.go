@@ -78,6 +78,19 @@ func DialPeer(target string, peer pki.Identity, cred *pki.Credentials) (*Client,
 	return c, err
 }
 
+// DialSite returns a client of the first node that one of the ways leads to. They choose their own addresses.
+func DialSite(ways netmux.Ways, cred *pki.Credentials) (*Client, error) {
+	if len(ways) == 0 {
+		return nil, fmt.Errorf("no address of the secondary site is known: %w", redoubt.ErrUnavailable)
+	}
+	c, err := Dial("https://site.invalid:443", cred)
+	if err == nil {
+		c.target, c.tr.TLSClientConfig = "the secondary site", cred.ClientTLS("", pki.RoleTarget)
+		c.UseWays(ways)
+	}
+	return c, err
+}
+
 // expect refuses a node of another name before anything is asked.
 func (c *Client) expect(target string, meant func(pki.Identity) bool, who string) {
 	cfg := c.tr.TLSClientConfig

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/redoubt-dr/redoubt/internal/base/sysfs"
 )
@@ -16,6 +17,7 @@ type Users struct {
 	Programs []string // such as "nbdfuse (process 812)" or "/dev/nbd0"
 	Unknown  int      // connections over TCP or from a container: nobody here can tell such a program when it comes back
 	Mounts   []string // of file systems on the disk, also through the kernel's client or nbdfuse and a loop device
+	Devices  []string // the kernel's devices, and the paths at which nbdfuse may show the disk
 }
 
 // Users says who uses an export now.
@@ -36,9 +38,11 @@ func (s *Server) usersOf(e Export) (u Users) {
 	s.mu.Unlock()
 	devices := kernelDevicesOf(e)
 	u.Programs = append(u.Programs, devices...)
+	u.Devices = slices.Clone(devices)
 	for _, who := range s.guests.inside(e.Name) {
 		u.Programs = append(u.Programs, who.String())
 		devices = append(devices, loopsOver(who.arguments())...)
+		u.Devices = append(u.Devices, who.fuseFiles()...)
 	}
 	slices.Sort(u.Programs)
 	u.Mounts = sysfs.MountPoints(devices...)
@@ -67,6 +71,26 @@ func (who guest) arguments() (out []string) {
 		if filepath.IsAbs(string(a)) {
 			out = append(out, filepath.Clean(string(a)))
 		}
+	}
+	return out
+}
+
+// fuseFiles returns where the process may show its disk as a file, if it is nbdfuse. That program
+// takes the file, or a directory in which it calls the file "nbd".
+func (who guest) fuseFiles() (out []string) {
+	b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", who.PID))
+	args := strings.Split(string(b), "\x00")
+	if filepath.Base(args[0]) != "nbdfuse" {
+		return nil
+	}
+	for _, a := range args[1:] {
+		if a == "" || a[0] == '-' || strings.Contains(a, "://") || !utf8.ValidString(a) {
+			continue
+		}
+		if !filepath.IsAbs(a) {
+			a = fmt.Sprintf("/proc/%d/cwd/%s", who.PID, a)
+		}
+		out = append(out, a, a+"/nbd")
 	}
 	return out
 }

@@ -112,6 +112,8 @@ func TestRealBoot(t *testing.T) {
 	do("findmnt /var/lib/redoubt && systemctl is-active redoubtd")
 	m.await("redoubt status | grep -E 'web +target +Protected'")
 	do("redoubt check run web --script e2fsck")
+	do("redoubt files restore web /data/lost+found 2>&1 | grep 'not mounted on its host'") // the answer of the helper's unit
+	do("systemctl stop redoubt-restore.socket && redoubt files restore web /data/lost+found 2>&1 | grep 'start redoubt-restore.socket'")
 	do("redoubt plan put /srv/plan.yaml && redoubt plan test shop")
 	machine := do("pidof qemu-system-x86_64")
 	do("systemctl restart redoubtd")

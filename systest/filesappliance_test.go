@@ -41,11 +41,12 @@ ln large a/b/hard; ln -s ../large a/link; ln -s /etc/passwd absolute; echo data 
 if [ $1 != ntfs ]; then
 	echo x >$'caf\xe9'; mkfifo fifo; mknod char c 1 3; mknod block b 259 70000; truncate -s 100G hole; cp a/nothing setuid
 	chown -h 100000:70000 a/link setuid a/b; chmod 4751 setuid; chmod 3770 a/b; touch -d '1969-07-20 20:17:40.25' a/nothing
+	setfacl -m u:1001:rw,g::- large; setfacl -m d:g:1002:rx empty
 fi
 if [ $1 = btrfs ]; then btrfs subvolume create sub; echo x >sub/inside; touch many/{1..1100}; fi`
 
 // describeTree prints what must be equal in two trees. Its argument lists the attributes.
-const describeTree = `{ find . -printf "%P %y %l $1\n" ! -type d -printf '%P %s %n\n'; find . -type f ! -name hole -exec sha256sum {} +
+const describeTree = `{ find . -printf "%P %y %l $1\n" ! -type d -printf '%P %s %n\n'; find . -type f ! -name hole -exec sha256sum {} +; getfacl -sn large empty
 find . \( -type b -o -type c \) -exec stat -c '%n %t %T' {} +; find . -size +10M -printf '%P %b\n' | awk '{print $1, $2 < 1000}'; } | LC_ALL=C sort`
 
 // Trees that were recorded on the mounted file systems are restored from a point that was taken under load.
@@ -157,7 +158,7 @@ func TestFilesOfEveryFileSystem(t *testing.T) {
 		trees := []string{"got-" + v.name}
 		if v.name == "xfs" || v.name == "plain" {
 			get(v.path, v.name+".tar", "--tar")
-			sh("mkdir $1.x; tar -C $1.x -xf $1", v.name+".tar")
+			sh("mkdir $1.x; tar --acls -C $1.x -xf $1", v.name+".tar")
 			trees = append(trees, v.name+".tar.x/tree")
 		}
 		for _, tree := range trees {

@@ -396,6 +396,7 @@ type Disk struct {
 	Mounts         []string               `protobuf:"bytes,15,rep,name=mounts,proto3" json:"mounts,omitempty"`                                        // where this host has file systems of the disk, as far as that is known; in answers of ListExports
 	Unfrozen       bool                   `protobuf:"varint,16,opt,name=unfrozen,proto3" json:"unfrozen,omitempty"`                                   // it is in use, and no hook freezes it for a planned failover; in answers of ListExports
 	UnknownClients uint32                 `protobuf:"varint,17,opt,name=unknown_clients,json=unknownClients,proto3" json:"unknown_clients,omitempty"` // those of clients whose program is not known, over TCP or from a container; in answers of ListExports
+	Devices        []string               `protobuf:"bytes,18,rep,name=devices,proto3" json:"devices,omitempty"`                                      // block devices and files of nbdfuse that may show the disk on a protected host; in answers of ListExports
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -547,6 +548,13 @@ func (x *Disk) GetUnknownClients() uint32 {
 		return x.UnknownClients
 	}
 	return 0
+}
+
+func (x *Disk) GetDevices() []string {
+	if x != nil {
+		return x.Devices
+	}
+	return nil
 }
 
 type GetStatusRequest struct {
@@ -5656,22 +5664,24 @@ func (x *ListExportsResponse) GetExports() []*Export {
 
 // Export is a set of disks of one group, opened at one point, on one socket.
 type Export struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Group         string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
-	Kind          string                 `protobuf:"bytes,3,opt,name=kind,proto3" json:"kind,omitempty"`         // "production", "failover" or "test"
-	Position      *Position              `protobuf:"bytes,4,opt,name=position,proto3" json:"position,omitempty"` // unset for production at the source
-	Time          *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=time,proto3" json:"time,omitempty"`
-	Socket        string                 `protobuf:"bytes,6,opt,name=socket,proto3" json:"socket,omitempty"`
-	Disks         []*Disk                `protobuf:"bytes,7,rep,name=disks,proto3" json:"disks,omitempty"`
-	Node          string                 `protobuf:"bytes,8,opt,name=node,proto3" json:"node,omitempty"`
-	Created       *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=created,proto3" json:"created,omitempty"`
-	OverlayBytes  uint64                 `protobuf:"varint,10,opt,name=overlay_bytes,json=overlayBytes,proto3" json:"overlay_bytes,omitempty"` // written since it was opened, and hydrated
-	Hydration     *Hydration             `protobuf:"bytes,11,opt,name=hydration,proto3" json:"hydration,omitempty"`                            // unset if the point is not copied to the node
-	Label         string                 `protobuf:"bytes,85,opt,name=label,proto3" json:"label,omitempty"`                                    // the run of a recovery plan that opened it
-	Placement     *Placement             `protobuf:"bytes,120,opt,name=placement,proto3" json:"placement,omitempty"`                           // unset if no machine is to run on it
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Id              string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Group           string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
+	Kind            string                 `protobuf:"bytes,3,opt,name=kind,proto3" json:"kind,omitempty"`         // "production", "failover" or "test"
+	Position        *Position              `protobuf:"bytes,4,opt,name=position,proto3" json:"position,omitempty"` // unset for production at the source
+	Time            *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=time,proto3" json:"time,omitempty"`
+	Socket          string                 `protobuf:"bytes,6,opt,name=socket,proto3" json:"socket,omitempty"`
+	Disks           []*Disk                `protobuf:"bytes,7,rep,name=disks,proto3" json:"disks,omitempty"`
+	Node            string                 `protobuf:"bytes,8,opt,name=node,proto3" json:"node,omitempty"`
+	Created         *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=created,proto3" json:"created,omitempty"`
+	OverlayBytes    uint64                 `protobuf:"varint,10,opt,name=overlay_bytes,json=overlayBytes,proto3" json:"overlay_bytes,omitempty"`          // written since it was opened, and hydrated
+	Hydration       *Hydration             `protobuf:"bytes,11,opt,name=hydration,proto3" json:"hydration,omitempty"`                                     // unset if the point is not copied to the node
+	Label           string                 `protobuf:"bytes,85,opt,name=label,proto3" json:"label,omitempty"`                                             // the run of a recovery plan that opened it
+	Placement       *Placement             `protobuf:"bytes,120,opt,name=placement,proto3" json:"placement,omitempty"`                                    // unset if no machine is to run on it
+	MountCommands   []string               `protobuf:"bytes,121,rep,name=mount_commands,json=mountCommands,proto3" json:"mount_commands,omitempty"`       // lines for a root shell on the node that mount the disks
+	UnmountCommands []string               `protobuf:"bytes,122,rep,name=unmount_commands,json=unmountCommands,proto3" json:"unmount_commands,omitempty"` // lines that undo them
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Export) Reset() {
@@ -5791,6 +5801,20 @@ func (x *Export) GetLabel() string {
 func (x *Export) GetPlacement() *Placement {
 	if x != nil {
 		return x.Placement
+	}
+	return nil
+}
+
+func (x *Export) GetMountCommands() []string {
+	if x != nil {
+		return x.MountCommands
+	}
+	return nil
+}
+
+func (x *Export) GetUnmountCommands() []string {
+	if x != nil {
+		return x.UnmountCommands
 	}
 	return nil
 }
@@ -8832,7 +8856,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"latest_app\x18P \x01(\bH\x00R\tlatestApp\x12#\n" +
 	"\flatest_crash\x18Q \x01(\bH\x00R\vlatestCrash\x12\"\n" +
 	"\flatest_clean\x18\x82\x01 \x01(\bR\vlatestCleanB\x04\n" +
-	"\x02at\"\x80\x04\n" +
+	"\x02at\"\x9a\x04\n" +
 	"\x04Disk\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -8852,7 +8876,8 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\bprograms\x18\x0e \x03(\tR\bprograms\x12\x16\n" +
 	"\x06mounts\x18\x0f \x03(\tR\x06mounts\x12\x1a\n" +
 	"\bunfrozen\x18\x10 \x01(\bR\bunfrozen\x12'\n" +
-	"\x0funknown_clients\x18\x11 \x01(\rR\x0eunknownClients\"(\n" +
+	"\x0funknown_clients\x18\x11 \x01(\rR\x0eunknownClients\x12\x18\n" +
+	"\adevices\x18\x12 \x03(\tR\adevices\"(\n" +
 	"\x10GetStatusRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\"\xe9\x02\n" +
 	"\x11GetStatusResponse\x12.\n" +
@@ -9367,7 +9392,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"read_disks\x18\x14 \x01(\bR\treadDisks\x12\x1c\n" +
 	"\tforwarded\x18\x15 \x01(\bR\tforwarded\"I\n" +
 	"\x13ListExportsResponse\x122\n" +
-	"\aexports\x18\x01 \x03(\v2\x18.redoubt.admin.v1.ExportR\aexports\"\xeb\x03\n" +
+	"\aexports\x18\x01 \x03(\v2\x18.redoubt.admin.v1.ExportR\aexports\"\xbd\x04\n" +
 	"\x06Export\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x12\n" +
@@ -9382,7 +9407,9 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	" \x01(\x04R\foverlayBytes\x129\n" +
 	"\thydration\x18\v \x01(\v2\x1b.redoubt.admin.v1.HydrationR\thydration\x12\x14\n" +
 	"\x05label\x18U \x01(\tR\x05label\x129\n" +
-	"\tplacement\x18x \x01(\v2\x1b.redoubt.admin.v1.PlacementR\tplacement\"\x91\x01\n" +
+	"\tplacement\x18x \x01(\v2\x1b.redoubt.admin.v1.PlacementR\tplacement\x12%\n" +
+	"\x0emount_commands\x18y \x03(\tR\rmountCommands\x12)\n" +
+	"\x10unmount_commands\x18z \x03(\tR\x0funmountCommands\"\x91\x01\n" +
 	"\tHydration\x12\x1d\n" +
 	"\n" +
 	"done_bytes\x18\x01 \x01(\x04R\tdoneBytes\x12\x1f\n" +
@@ -9627,7 +9654,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x04hint\x18\x04 \x01(\tR\x04hint\x12\x18\n" +
 	"\amessage\x18\x05 \x01(\tR\amessage\x12\x14\n" +
 	"\x05steps\x18\x06 \x01(\tR\x05steps\x12 \n" +
-	"\vdescription\x18\a \x01(\tR\vdescription2\xaak\n" +
+	"\vdescription\x18\a \x01(\tR\vdescription2\x89l\n" +
 	"\fAdminService\x12Y\n" +
 	"\tGetStatus\x12\".redoubt.admin.v1.GetStatusRequest\x1a#.redoubt.admin.v1.GetStatusResponse\"\x03\x90\x02\x01\x12\\\n" +
 	"\n" +
@@ -9642,7 +9669,8 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\tListFiles\x12\".redoubt.admin.v1.ListFilesRequest\x1a#.redoubt.admin.v1.ListFilesResponse\x12T\n" +
 	"\bReadFile\x12!.redoubt.admin.v1.ReadFileRequest\x1a#.redoubt.admin.v1.ReadPointResponse0\x01\x12S\n" +
 	"\bReadTree\x12!.redoubt.admin.v1.ReadTreeRequest\x1a\".redoubt.admin.v1.ReadTreeResponse0\x01\x12k\n" +
-	"\x10ListFileVersions\x12).redoubt.admin.v1.ListFileVersionsRequest\x1a*.redoubt.admin.v1.ListFileVersionsResponse0\x01\x12\\\n" +
+	"\x10ListFileVersions\x12).redoubt.admin.v1.ListFileVersionsRequest\x1a*.redoubt.admin.v1.ListFileVersionsResponse0\x01\x12]\n" +
+	"\fRestoreFiles\x12%.redoubt.admin.v1.RestoreFilesRequest\x1a&.redoubt.admin.v1.RestoreFilesResponse\x12\\\n" +
 	"\n" +
 	"ListEvents\x12#.redoubt.admin.v1.ListEventsRequest\x1a$.redoubt.admin.v1.ListEventsResponse\"\x03\x90\x02\x01\x12b\n" +
 	"\fVerifyEvents\x12%.redoubt.admin.v1.VerifyEventsRequest\x1a&.redoubt.admin.v1.VerifyEventsResponse\"\x03\x90\x02\x01\x12]\n" +
@@ -9960,216 +9988,218 @@ var file_admin_v1_admin_proto_goTypes = []any{
 	(*ReadFileRequest)(nil),             // 144: redoubt.admin.v1.ReadFileRequest
 	(*ReadTreeRequest)(nil),             // 145: redoubt.admin.v1.ReadTreeRequest
 	(*ListFileVersionsRequest)(nil),     // 146: redoubt.admin.v1.ListFileVersionsRequest
-	(*ListEventsRequest)(nil),           // 147: redoubt.admin.v1.ListEventsRequest
-	(*VerifyEventsRequest)(nil),         // 148: redoubt.admin.v1.VerifyEventsRequest
-	(*AcceptEventsRequest)(nil),         // 149: redoubt.admin.v1.AcceptEventsRequest
-	(*ForwardEventsRequest)(nil),        // 150: redoubt.admin.v1.ForwardEventsRequest
-	(*GetEventForwardingRequest)(nil),   // 151: redoubt.admin.v1.GetEventForwardingRequest
-	(*StartMachineRequest)(nil),         // 152: redoubt.admin.v1.StartMachineRequest
-	(*GetPlacementRequest)(nil),         // 153: redoubt.admin.v1.GetPlacementRequest
-	(*GetScreenshotRequest)(nil),        // 154: redoubt.admin.v1.GetScreenshotRequest
-	(*MapMachinesRequest)(nil),          // 155: redoubt.admin.v1.MapMachinesRequest
-	(*ListMachineMappingsRequest)(nil),  // 156: redoubt.admin.v1.ListMachineMappingsRequest
-	(*CheckMachinesRequest)(nil),        // 157: redoubt.admin.v1.CheckMachinesRequest
-	(*AddBookmarkSetRequest)(nil),       // 158: redoubt.admin.v1.AddBookmarkSetRequest
-	(*BarrierRequest)(nil),              // 159: redoubt.admin.v1.BarrierRequest
-	(*ListBookmarksRequest)(nil),        // 160: redoubt.admin.v1.ListBookmarksRequest
-	(*LockRetentionRequest)(nil),        // 161: redoubt.admin.v1.LockRetentionRequest
-	(*UnlockRetentionRequest)(nil),      // 162: redoubt.admin.v1.UnlockRetentionRequest
-	(*GetLockSettingsRequest)(nil),      // 163: redoubt.admin.v1.GetLockSettingsRequest
-	(*SetLockSettingsRequest)(nil),      // 164: redoubt.admin.v1.SetLockSettingsRequest
-	(*GetSafeguardsRequest)(nil),        // 165: redoubt.admin.v1.GetSafeguardsRequest
-	(*SetSafeguardsRequest)(nil),        // 166: redoubt.admin.v1.SetSafeguardsRequest
-	(*ListRequestsRequest)(nil),         // 167: redoubt.admin.v1.ListRequestsRequest
-	(*ApproveRequestRequest)(nil),       // 168: redoubt.admin.v1.ApproveRequestRequest
-	(*CancelRequestRequest)(nil),        // 169: redoubt.admin.v1.CancelRequestRequest
-	(*ResynchroniseRequest)(nil),        // 170: redoubt.admin.v1.ResynchroniseRequest
-	(*SetLinkRequest)(nil),              // 171: redoubt.admin.v1.SetLinkRequest
-	(*DeleteLinkRequest)(nil),           // 172: redoubt.admin.v1.DeleteLinkRequest
-	(*ListLinksRequest)(nil),            // 173: redoubt.admin.v1.ListLinksRequest
-	(*ListAlertsRequest)(nil),           // 174: redoubt.admin.v1.ListAlertsRequest
-	(*PutAlertChannelRequest)(nil),      // 175: redoubt.admin.v1.PutAlertChannelRequest
-	(*DeleteAlertChannelRequest)(nil),   // 176: redoubt.admin.v1.DeleteAlertChannelRequest
-	(*SetAlertTimingRequest)(nil),       // 177: redoubt.admin.v1.SetAlertTimingRequest
-	(*TestAlertsRequest)(nil),           // 178: redoubt.admin.v1.TestAlertsRequest
-	(*SetArchiveRequest)(nil),           // 179: redoubt.admin.v1.SetArchiveRequest
-	(*RemoveArchiveRequest)(nil),        // 180: redoubt.admin.v1.RemoveArchiveRequest
-	(*GetArchiveRequest)(nil),           // 181: redoubt.admin.v1.GetArchiveRequest
-	(*ArchivePointRequest)(nil),         // 182: redoubt.admin.v1.ArchivePointRequest
-	(*DropSpoolRequest)(nil),            // 183: redoubt.admin.v1.DropSpoolRequest
-	(*ExportSeedRequest)(nil),           // 184: redoubt.admin.v1.ExportSeedRequest
-	(*ImportSeedRequest)(nil),           // 185: redoubt.admin.v1.ImportSeedRequest
-	(*VerifyRequest)(nil),               // 186: redoubt.admin.v1.VerifyRequest
-	(*GetVerifyRequest)(nil),            // 187: redoubt.admin.v1.GetVerifyRequest
-	(*PlannedFailoverRequest)(nil),      // 188: redoubt.admin.v1.PlannedFailoverRequest
-	(*DiagnoseRequest)(nil),             // 189: redoubt.admin.v1.DiagnoseRequest
-	(*ListJobsRequest)(nil),             // 190: redoubt.admin.v1.ListJobsRequest
-	(*GetJobRequest)(nil),               // 191: redoubt.admin.v1.GetJobRequest
-	(*CancelJobRequest)(nil),            // 192: redoubt.admin.v1.CancelJobRequest
-	(*ListBranchesRequest)(nil),         // 193: redoubt.admin.v1.ListBranchesRequest
-	(*DropBranchRequest)(nil),           // 194: redoubt.admin.v1.DropBranchRequest
-	(*StreamBranchRequest)(nil),         // 195: redoubt.admin.v1.StreamBranchRequest
-	(*PauseGroupRequest)(nil),           // 196: redoubt.admin.v1.PauseGroupRequest
-	(*ResumeGroupRequest)(nil),          // 197: redoubt.admin.v1.ResumeGroupRequest
-	(*UnprotectGroupRequest)(nil),       // 198: redoubt.admin.v1.UnprotectGroupRequest
-	(*ProtectGroupRequest)(nil),         // 199: redoubt.admin.v1.ProtectGroupRequest
-	(*ForgetGroupRequest)(nil),          // 200: redoubt.admin.v1.ForgetGroupRequest
-	(*RunCheckRequest)(nil),             // 201: redoubt.admin.v1.RunCheckRequest
-	(*ListChecksRequest)(nil),           // 202: redoubt.admin.v1.ListChecksRequest
-	(*GrowDiskRequest)(nil),             // 203: redoubt.admin.v1.GrowDiskRequest
-	(*RemoveDiskRequest)(nil),           // 204: redoubt.admin.v1.RemoveDiskRequest
-	(*SetMachineRequest)(nil),           // 205: redoubt.admin.v1.SetMachineRequest
-	(*ProbeMachineRequest)(nil),         // 206: redoubt.admin.v1.ProbeMachineRequest
-	(*ListMachinesRequest)(nil),         // 207: redoubt.admin.v1.ListMachinesRequest
-	(*ProtectMachineRequest)(nil),       // 208: redoubt.admin.v1.ProtectMachineRequest
-	(*CreateGroupRequest)(nil),          // 209: redoubt.admin.v1.CreateGroupRequest
-	(*ChangeGroupRequest)(nil),          // 210: redoubt.admin.v1.ChangeGroupRequest
-	(*DeleteGroupRequest)(nil),          // 211: redoubt.admin.v1.DeleteGroupRequest
-	(*GetConfigRequest)(nil),            // 212: redoubt.admin.v1.GetConfigRequest
-	(*CreateTokenRequest)(nil),          // 213: redoubt.admin.v1.CreateTokenRequest
-	(*ListTokensRequest)(nil),           // 214: redoubt.admin.v1.ListTokensRequest
-	(*DeleteTokenRequest)(nil),          // 215: redoubt.admin.v1.DeleteTokenRequest
-	(*ListHostsRequest)(nil),            // 216: redoubt.admin.v1.ListHostsRequest
-	(*ApproveHostRequest)(nil),          // 217: redoubt.admin.v1.ApproveHostRequest
-	(*HostRequest)(nil),                 // 218: redoubt.admin.v1.HostRequest
-	(*RenameHostRequest)(nil),           // 219: redoubt.admin.v1.RenameHostRequest
-	(*RotateAuthorityRequest)(nil),      // 220: redoubt.admin.v1.RotateAuthorityRequest
-	(*GetKeysRequest)(nil),              // 221: redoubt.admin.v1.GetKeysRequest
-	(*InitKeysRequest)(nil),             // 222: redoubt.admin.v1.InitKeysRequest
-	(*VerifyRecoveryKeyRequest)(nil),    // 223: redoubt.admin.v1.VerifyRecoveryKeyRequest
-	(*RotateKeysRequest)(nil),           // 224: redoubt.admin.v1.RotateKeysRequest
-	(*InviteToConsoleRequest)(nil),      // 225: redoubt.admin.v1.InviteToConsoleRequest
-	(*SignOutOfConsoleRequest)(nil),     // 226: redoubt.admin.v1.SignOutOfConsoleRequest
-	(*PutPolicyRequest)(nil),            // 227: redoubt.admin.v1.PutPolicyRequest
-	(*PreviewPolicyRequest)(nil),        // 228: redoubt.admin.v1.PreviewPolicyRequest
-	(*GetPolicyRequest)(nil),            // 229: redoubt.admin.v1.GetPolicyRequest
-	(*ListPoliciesRequest)(nil),         // 230: redoubt.admin.v1.ListPoliciesRequest
-	(*DeletePolicyRequest)(nil),         // 231: redoubt.admin.v1.DeletePolicyRequest
-	(*ExplainPolicyRequest)(nil),        // 232: redoubt.admin.v1.ExplainPolicyRequest
-	(*AcceptPolicyRequest)(nil),         // 233: redoubt.admin.v1.AcceptPolicyRequest
-	(*LabelHostRequest)(nil),            // 234: redoubt.admin.v1.LabelHostRequest
-	(*PutPlanRequest)(nil),              // 235: redoubt.admin.v1.PutPlanRequest
-	(*ValidatePlanRequest)(nil),         // 236: redoubt.admin.v1.ValidatePlanRequest
-	(*ListPlansRequest)(nil),            // 237: redoubt.admin.v1.ListPlansRequest
-	(*GetPlanRequest)(nil),              // 238: redoubt.admin.v1.GetPlanRequest
-	(*DeletePlanRequest)(nil),           // 239: redoubt.admin.v1.DeletePlanRequest
-	(*StartPlanRequest)(nil),            // 240: redoubt.admin.v1.StartPlanRequest
-	(*GetPlanRunRequest)(nil),           // 241: redoubt.admin.v1.GetPlanRunRequest
-	(*ConfirmPlanStepRequest)(nil),      // 242: redoubt.admin.v1.ConfirmPlanStepRequest
-	(*CancelPlanRunRequest)(nil),        // 243: redoubt.admin.v1.CancelPlanRunRequest
-	(*ResumePlanRunRequest)(nil),        // 244: redoubt.admin.v1.ResumePlanRunRequest
-	(*CleanupPlanRunRequest)(nil),       // 245: redoubt.admin.v1.CleanupPlanRunRequest
-	(*PredictPlanRequest)(nil),          // 246: redoubt.admin.v1.PredictPlanRequest
-	(*RunPlanScriptRequest)(nil),        // 247: redoubt.admin.v1.RunPlanScriptRequest
-	(*CheckPlanScriptsRequest)(nil),     // 248: redoubt.admin.v1.CheckPlanScriptsRequest
-	(*GetLagHistoryResponse)(nil),       // 249: redoubt.admin.v1.GetLagHistoryResponse
-	(*GetReportResponse)(nil),           // 250: redoubt.admin.v1.GetReportResponse
-	(*GetTimelineResponse)(nil),         // 251: redoubt.admin.v1.GetTimelineResponse
-	(*ListSuspicionsResponse)(nil),      // 252: redoubt.admin.v1.ListSuspicionsResponse
-	(*CloseSuspicionResponse)(nil),      // 253: redoubt.admin.v1.CloseSuspicionResponse
-	(*ResolvePointResponse)(nil),        // 254: redoubt.admin.v1.ResolvePointResponse
-	(*ListFilesResponse)(nil),           // 255: redoubt.admin.v1.ListFilesResponse
-	(*ReadTreeResponse)(nil),            // 256: redoubt.admin.v1.ReadTreeResponse
-	(*ListFileVersionsResponse)(nil),    // 257: redoubt.admin.v1.ListFileVersionsResponse
-	(*ListEventsResponse)(nil),          // 258: redoubt.admin.v1.ListEventsResponse
-	(*VerifyEventsResponse)(nil),        // 259: redoubt.admin.v1.VerifyEventsResponse
-	(*AcceptEventsResponse)(nil),        // 260: redoubt.admin.v1.AcceptEventsResponse
-	(*ForwardEventsResponse)(nil),       // 261: redoubt.admin.v1.ForwardEventsResponse
-	(*GetEventForwardingResponse)(nil),  // 262: redoubt.admin.v1.GetEventForwardingResponse
-	(*StartMachineResponse)(nil),        // 263: redoubt.admin.v1.StartMachineResponse
-	(*GetPlacementResponse)(nil),        // 264: redoubt.admin.v1.GetPlacementResponse
-	(*GetScreenshotResponse)(nil),       // 265: redoubt.admin.v1.GetScreenshotResponse
-	(*MapMachinesResponse)(nil),         // 266: redoubt.admin.v1.MapMachinesResponse
-	(*ListMachineMappingsResponse)(nil), // 267: redoubt.admin.v1.ListMachineMappingsResponse
-	(*CheckMachinesResponse)(nil),       // 268: redoubt.admin.v1.CheckMachinesResponse
-	(*AddBookmarkSetResponse)(nil),      // 269: redoubt.admin.v1.AddBookmarkSetResponse
-	(*BarrierResponse)(nil),             // 270: redoubt.admin.v1.BarrierResponse
-	(*ListBookmarksResponse)(nil),       // 271: redoubt.admin.v1.ListBookmarksResponse
-	(*LockRetentionResponse)(nil),       // 272: redoubt.admin.v1.LockRetentionResponse
-	(*UnlockRetentionResponse)(nil),     // 273: redoubt.admin.v1.UnlockRetentionResponse
-	(*LockSettings)(nil),                // 274: redoubt.admin.v1.LockSettings
-	(*GetSafeguardsResponse)(nil),       // 275: redoubt.admin.v1.GetSafeguardsResponse
-	(*SetSafeguardsResponse)(nil),       // 276: redoubt.admin.v1.SetSafeguardsResponse
-	(*ListRequestsResponse)(nil),        // 277: redoubt.admin.v1.ListRequestsResponse
-	(*ApproveRequestResponse)(nil),      // 278: redoubt.admin.v1.ApproveRequestResponse
-	(*CancelRequestResponse)(nil),       // 279: redoubt.admin.v1.CancelRequestResponse
-	(*ResynchroniseResponse)(nil),       // 280: redoubt.admin.v1.ResynchroniseResponse
-	(*SetLinkResponse)(nil),             // 281: redoubt.admin.v1.SetLinkResponse
-	(*DeleteLinkResponse)(nil),          // 282: redoubt.admin.v1.DeleteLinkResponse
-	(*ListLinksResponse)(nil),           // 283: redoubt.admin.v1.ListLinksResponse
-	(*ListAlertsResponse)(nil),          // 284: redoubt.admin.v1.ListAlertsResponse
-	(*PutAlertChannelResponse)(nil),     // 285: redoubt.admin.v1.PutAlertChannelResponse
-	(*DeleteAlertChannelResponse)(nil),  // 286: redoubt.admin.v1.DeleteAlertChannelResponse
-	(*SetAlertTimingResponse)(nil),      // 287: redoubt.admin.v1.SetAlertTimingResponse
-	(*TestAlertsResponse)(nil),          // 288: redoubt.admin.v1.TestAlertsResponse
-	(*SetArchiveResponse)(nil),          // 289: redoubt.admin.v1.SetArchiveResponse
-	(*RemoveArchiveResponse)(nil),       // 290: redoubt.admin.v1.RemoveArchiveResponse
-	(*GetArchiveResponse)(nil),          // 291: redoubt.admin.v1.GetArchiveResponse
-	(*ArchivePointResponse)(nil),        // 292: redoubt.admin.v1.ArchivePointResponse
-	(*DropSpoolResponse)(nil),           // 293: redoubt.admin.v1.DropSpoolResponse
-	(*ExportSeedResponse)(nil),          // 294: redoubt.admin.v1.ExportSeedResponse
-	(*ImportSeedResponse)(nil),          // 295: redoubt.admin.v1.ImportSeedResponse
-	(*VerifyResponse)(nil),              // 296: redoubt.admin.v1.VerifyResponse
-	(*GetVerifyResponse)(nil),           // 297: redoubt.admin.v1.GetVerifyResponse
-	(*PlannedFailoverResponse)(nil),     // 298: redoubt.admin.v1.PlannedFailoverResponse
-	(*DiagnoseResponse)(nil),            // 299: redoubt.admin.v1.DiagnoseResponse
-	(*ListJobsResponse)(nil),            // 300: redoubt.admin.v1.ListJobsResponse
-	(*GetJobResponse)(nil),              // 301: redoubt.admin.v1.GetJobResponse
-	(*CancelJobResponse)(nil),           // 302: redoubt.admin.v1.CancelJobResponse
-	(*ListBranchesResponse)(nil),        // 303: redoubt.admin.v1.ListBranchesResponse
-	(*DropBranchResponse)(nil),          // 304: redoubt.admin.v1.DropBranchResponse
-	(*StreamBranchResponse)(nil),        // 305: redoubt.admin.v1.StreamBranchResponse
-	(*PauseGroupResponse)(nil),          // 306: redoubt.admin.v1.PauseGroupResponse
-	(*ResumeGroupResponse)(nil),         // 307: redoubt.admin.v1.ResumeGroupResponse
-	(*UnprotectGroupResponse)(nil),      // 308: redoubt.admin.v1.UnprotectGroupResponse
-	(*ProtectGroupResponse)(nil),        // 309: redoubt.admin.v1.ProtectGroupResponse
-	(*ForgetGroupResponse)(nil),         // 310: redoubt.admin.v1.ForgetGroupResponse
-	(*RunCheckResponse)(nil),            // 311: redoubt.admin.v1.RunCheckResponse
-	(*ListChecksResponse)(nil),          // 312: redoubt.admin.v1.ListChecksResponse
-	(*GrowDiskResponse)(nil),            // 313: redoubt.admin.v1.GrowDiskResponse
-	(*RemoveDiskResponse)(nil),          // 314: redoubt.admin.v1.RemoveDiskResponse
-	(*SetMachineResponse)(nil),          // 315: redoubt.admin.v1.SetMachineResponse
-	(*ProbeMachineResponse)(nil),        // 316: redoubt.admin.v1.ProbeMachineResponse
-	(*ListMachinesResponse)(nil),        // 317: redoubt.admin.v1.ListMachinesResponse
-	(*ProtectMachineResponse)(nil),      // 318: redoubt.admin.v1.ProtectMachineResponse
-	(*CreateGroupResponse)(nil),         // 319: redoubt.admin.v1.CreateGroupResponse
-	(*ChangeGroupResponse)(nil),         // 320: redoubt.admin.v1.ChangeGroupResponse
-	(*DeleteGroupResponse)(nil),         // 321: redoubt.admin.v1.DeleteGroupResponse
-	(*GetConfigResponse)(nil),           // 322: redoubt.admin.v1.GetConfigResponse
-	(*CreateTokenResponse)(nil),         // 323: redoubt.admin.v1.CreateTokenResponse
-	(*ListTokensResponse)(nil),          // 324: redoubt.admin.v1.ListTokensResponse
-	(*DeleteTokenResponse)(nil),         // 325: redoubt.admin.v1.DeleteTokenResponse
-	(*ListHostsResponse)(nil),           // 326: redoubt.admin.v1.ListHostsResponse
-	(*HostResponse)(nil),                // 327: redoubt.admin.v1.HostResponse
-	(*RotateAuthorityResponse)(nil),     // 328: redoubt.admin.v1.RotateAuthorityResponse
-	(*GetKeysResponse)(nil),             // 329: redoubt.admin.v1.GetKeysResponse
-	(*InitKeysResponse)(nil),            // 330: redoubt.admin.v1.InitKeysResponse
-	(*VerifyRecoveryKeyResponse)(nil),   // 331: redoubt.admin.v1.VerifyRecoveryKeyResponse
-	(*RotateKeysResponse)(nil),          // 332: redoubt.admin.v1.RotateKeysResponse
-	(*InviteToConsoleResponse)(nil),     // 333: redoubt.admin.v1.InviteToConsoleResponse
-	(*SignOutOfConsoleResponse)(nil),    // 334: redoubt.admin.v1.SignOutOfConsoleResponse
-	(*PutPolicyResponse)(nil),           // 335: redoubt.admin.v1.PutPolicyResponse
-	(*PreviewPolicyResponse)(nil),       // 336: redoubt.admin.v1.PreviewPolicyResponse
-	(*GetPolicyResponse)(nil),           // 337: redoubt.admin.v1.GetPolicyResponse
-	(*ListPoliciesResponse)(nil),        // 338: redoubt.admin.v1.ListPoliciesResponse
-	(*DeletePolicyResponse)(nil),        // 339: redoubt.admin.v1.DeletePolicyResponse
-	(*ExplainPolicyResponse)(nil),       // 340: redoubt.admin.v1.ExplainPolicyResponse
-	(*AcceptPolicyResponse)(nil),        // 341: redoubt.admin.v1.AcceptPolicyResponse
-	(*LabelHostResponse)(nil),           // 342: redoubt.admin.v1.LabelHostResponse
-	(*PutPlanResponse)(nil),             // 343: redoubt.admin.v1.PutPlanResponse
-	(*ValidatePlanResponse)(nil),        // 344: redoubt.admin.v1.ValidatePlanResponse
-	(*ListPlansResponse)(nil),           // 345: redoubt.admin.v1.ListPlansResponse
-	(*GetPlanResponse)(nil),             // 346: redoubt.admin.v1.GetPlanResponse
-	(*DeletePlanResponse)(nil),          // 347: redoubt.admin.v1.DeletePlanResponse
-	(*StartPlanResponse)(nil),           // 348: redoubt.admin.v1.StartPlanResponse
-	(*GetPlanRunResponse)(nil),          // 349: redoubt.admin.v1.GetPlanRunResponse
-	(*ConfirmPlanStepResponse)(nil),     // 350: redoubt.admin.v1.ConfirmPlanStepResponse
-	(*CancelPlanRunResponse)(nil),       // 351: redoubt.admin.v1.CancelPlanRunResponse
-	(*ResumePlanRunResponse)(nil),       // 352: redoubt.admin.v1.ResumePlanRunResponse
-	(*CleanupPlanRunResponse)(nil),      // 353: redoubt.admin.v1.CleanupPlanRunResponse
-	(*PredictPlanResponse)(nil),         // 354: redoubt.admin.v1.PredictPlanResponse
-	(*RunPlanScriptResponse)(nil),       // 355: redoubt.admin.v1.RunPlanScriptResponse
-	(*CheckPlanScriptsResponse)(nil),    // 356: redoubt.admin.v1.CheckPlanScriptsResponse
+	(*RestoreFilesRequest)(nil),         // 147: redoubt.admin.v1.RestoreFilesRequest
+	(*ListEventsRequest)(nil),           // 148: redoubt.admin.v1.ListEventsRequest
+	(*VerifyEventsRequest)(nil),         // 149: redoubt.admin.v1.VerifyEventsRequest
+	(*AcceptEventsRequest)(nil),         // 150: redoubt.admin.v1.AcceptEventsRequest
+	(*ForwardEventsRequest)(nil),        // 151: redoubt.admin.v1.ForwardEventsRequest
+	(*GetEventForwardingRequest)(nil),   // 152: redoubt.admin.v1.GetEventForwardingRequest
+	(*StartMachineRequest)(nil),         // 153: redoubt.admin.v1.StartMachineRequest
+	(*GetPlacementRequest)(nil),         // 154: redoubt.admin.v1.GetPlacementRequest
+	(*GetScreenshotRequest)(nil),        // 155: redoubt.admin.v1.GetScreenshotRequest
+	(*MapMachinesRequest)(nil),          // 156: redoubt.admin.v1.MapMachinesRequest
+	(*ListMachineMappingsRequest)(nil),  // 157: redoubt.admin.v1.ListMachineMappingsRequest
+	(*CheckMachinesRequest)(nil),        // 158: redoubt.admin.v1.CheckMachinesRequest
+	(*AddBookmarkSetRequest)(nil),       // 159: redoubt.admin.v1.AddBookmarkSetRequest
+	(*BarrierRequest)(nil),              // 160: redoubt.admin.v1.BarrierRequest
+	(*ListBookmarksRequest)(nil),        // 161: redoubt.admin.v1.ListBookmarksRequest
+	(*LockRetentionRequest)(nil),        // 162: redoubt.admin.v1.LockRetentionRequest
+	(*UnlockRetentionRequest)(nil),      // 163: redoubt.admin.v1.UnlockRetentionRequest
+	(*GetLockSettingsRequest)(nil),      // 164: redoubt.admin.v1.GetLockSettingsRequest
+	(*SetLockSettingsRequest)(nil),      // 165: redoubt.admin.v1.SetLockSettingsRequest
+	(*GetSafeguardsRequest)(nil),        // 166: redoubt.admin.v1.GetSafeguardsRequest
+	(*SetSafeguardsRequest)(nil),        // 167: redoubt.admin.v1.SetSafeguardsRequest
+	(*ListRequestsRequest)(nil),         // 168: redoubt.admin.v1.ListRequestsRequest
+	(*ApproveRequestRequest)(nil),       // 169: redoubt.admin.v1.ApproveRequestRequest
+	(*CancelRequestRequest)(nil),        // 170: redoubt.admin.v1.CancelRequestRequest
+	(*ResynchroniseRequest)(nil),        // 171: redoubt.admin.v1.ResynchroniseRequest
+	(*SetLinkRequest)(nil),              // 172: redoubt.admin.v1.SetLinkRequest
+	(*DeleteLinkRequest)(nil),           // 173: redoubt.admin.v1.DeleteLinkRequest
+	(*ListLinksRequest)(nil),            // 174: redoubt.admin.v1.ListLinksRequest
+	(*ListAlertsRequest)(nil),           // 175: redoubt.admin.v1.ListAlertsRequest
+	(*PutAlertChannelRequest)(nil),      // 176: redoubt.admin.v1.PutAlertChannelRequest
+	(*DeleteAlertChannelRequest)(nil),   // 177: redoubt.admin.v1.DeleteAlertChannelRequest
+	(*SetAlertTimingRequest)(nil),       // 178: redoubt.admin.v1.SetAlertTimingRequest
+	(*TestAlertsRequest)(nil),           // 179: redoubt.admin.v1.TestAlertsRequest
+	(*SetArchiveRequest)(nil),           // 180: redoubt.admin.v1.SetArchiveRequest
+	(*RemoveArchiveRequest)(nil),        // 181: redoubt.admin.v1.RemoveArchiveRequest
+	(*GetArchiveRequest)(nil),           // 182: redoubt.admin.v1.GetArchiveRequest
+	(*ArchivePointRequest)(nil),         // 183: redoubt.admin.v1.ArchivePointRequest
+	(*DropSpoolRequest)(nil),            // 184: redoubt.admin.v1.DropSpoolRequest
+	(*ExportSeedRequest)(nil),           // 185: redoubt.admin.v1.ExportSeedRequest
+	(*ImportSeedRequest)(nil),           // 186: redoubt.admin.v1.ImportSeedRequest
+	(*VerifyRequest)(nil),               // 187: redoubt.admin.v1.VerifyRequest
+	(*GetVerifyRequest)(nil),            // 188: redoubt.admin.v1.GetVerifyRequest
+	(*PlannedFailoverRequest)(nil),      // 189: redoubt.admin.v1.PlannedFailoverRequest
+	(*DiagnoseRequest)(nil),             // 190: redoubt.admin.v1.DiagnoseRequest
+	(*ListJobsRequest)(nil),             // 191: redoubt.admin.v1.ListJobsRequest
+	(*GetJobRequest)(nil),               // 192: redoubt.admin.v1.GetJobRequest
+	(*CancelJobRequest)(nil),            // 193: redoubt.admin.v1.CancelJobRequest
+	(*ListBranchesRequest)(nil),         // 194: redoubt.admin.v1.ListBranchesRequest
+	(*DropBranchRequest)(nil),           // 195: redoubt.admin.v1.DropBranchRequest
+	(*StreamBranchRequest)(nil),         // 196: redoubt.admin.v1.StreamBranchRequest
+	(*PauseGroupRequest)(nil),           // 197: redoubt.admin.v1.PauseGroupRequest
+	(*ResumeGroupRequest)(nil),          // 198: redoubt.admin.v1.ResumeGroupRequest
+	(*UnprotectGroupRequest)(nil),       // 199: redoubt.admin.v1.UnprotectGroupRequest
+	(*ProtectGroupRequest)(nil),         // 200: redoubt.admin.v1.ProtectGroupRequest
+	(*ForgetGroupRequest)(nil),          // 201: redoubt.admin.v1.ForgetGroupRequest
+	(*RunCheckRequest)(nil),             // 202: redoubt.admin.v1.RunCheckRequest
+	(*ListChecksRequest)(nil),           // 203: redoubt.admin.v1.ListChecksRequest
+	(*GrowDiskRequest)(nil),             // 204: redoubt.admin.v1.GrowDiskRequest
+	(*RemoveDiskRequest)(nil),           // 205: redoubt.admin.v1.RemoveDiskRequest
+	(*SetMachineRequest)(nil),           // 206: redoubt.admin.v1.SetMachineRequest
+	(*ProbeMachineRequest)(nil),         // 207: redoubt.admin.v1.ProbeMachineRequest
+	(*ListMachinesRequest)(nil),         // 208: redoubt.admin.v1.ListMachinesRequest
+	(*ProtectMachineRequest)(nil),       // 209: redoubt.admin.v1.ProtectMachineRequest
+	(*CreateGroupRequest)(nil),          // 210: redoubt.admin.v1.CreateGroupRequest
+	(*ChangeGroupRequest)(nil),          // 211: redoubt.admin.v1.ChangeGroupRequest
+	(*DeleteGroupRequest)(nil),          // 212: redoubt.admin.v1.DeleteGroupRequest
+	(*GetConfigRequest)(nil),            // 213: redoubt.admin.v1.GetConfigRequest
+	(*CreateTokenRequest)(nil),          // 214: redoubt.admin.v1.CreateTokenRequest
+	(*ListTokensRequest)(nil),           // 215: redoubt.admin.v1.ListTokensRequest
+	(*DeleteTokenRequest)(nil),          // 216: redoubt.admin.v1.DeleteTokenRequest
+	(*ListHostsRequest)(nil),            // 217: redoubt.admin.v1.ListHostsRequest
+	(*ApproveHostRequest)(nil),          // 218: redoubt.admin.v1.ApproveHostRequest
+	(*HostRequest)(nil),                 // 219: redoubt.admin.v1.HostRequest
+	(*RenameHostRequest)(nil),           // 220: redoubt.admin.v1.RenameHostRequest
+	(*RotateAuthorityRequest)(nil),      // 221: redoubt.admin.v1.RotateAuthorityRequest
+	(*GetKeysRequest)(nil),              // 222: redoubt.admin.v1.GetKeysRequest
+	(*InitKeysRequest)(nil),             // 223: redoubt.admin.v1.InitKeysRequest
+	(*VerifyRecoveryKeyRequest)(nil),    // 224: redoubt.admin.v1.VerifyRecoveryKeyRequest
+	(*RotateKeysRequest)(nil),           // 225: redoubt.admin.v1.RotateKeysRequest
+	(*InviteToConsoleRequest)(nil),      // 226: redoubt.admin.v1.InviteToConsoleRequest
+	(*SignOutOfConsoleRequest)(nil),     // 227: redoubt.admin.v1.SignOutOfConsoleRequest
+	(*PutPolicyRequest)(nil),            // 228: redoubt.admin.v1.PutPolicyRequest
+	(*PreviewPolicyRequest)(nil),        // 229: redoubt.admin.v1.PreviewPolicyRequest
+	(*GetPolicyRequest)(nil),            // 230: redoubt.admin.v1.GetPolicyRequest
+	(*ListPoliciesRequest)(nil),         // 231: redoubt.admin.v1.ListPoliciesRequest
+	(*DeletePolicyRequest)(nil),         // 232: redoubt.admin.v1.DeletePolicyRequest
+	(*ExplainPolicyRequest)(nil),        // 233: redoubt.admin.v1.ExplainPolicyRequest
+	(*AcceptPolicyRequest)(nil),         // 234: redoubt.admin.v1.AcceptPolicyRequest
+	(*LabelHostRequest)(nil),            // 235: redoubt.admin.v1.LabelHostRequest
+	(*PutPlanRequest)(nil),              // 236: redoubt.admin.v1.PutPlanRequest
+	(*ValidatePlanRequest)(nil),         // 237: redoubt.admin.v1.ValidatePlanRequest
+	(*ListPlansRequest)(nil),            // 238: redoubt.admin.v1.ListPlansRequest
+	(*GetPlanRequest)(nil),              // 239: redoubt.admin.v1.GetPlanRequest
+	(*DeletePlanRequest)(nil),           // 240: redoubt.admin.v1.DeletePlanRequest
+	(*StartPlanRequest)(nil),            // 241: redoubt.admin.v1.StartPlanRequest
+	(*GetPlanRunRequest)(nil),           // 242: redoubt.admin.v1.GetPlanRunRequest
+	(*ConfirmPlanStepRequest)(nil),      // 243: redoubt.admin.v1.ConfirmPlanStepRequest
+	(*CancelPlanRunRequest)(nil),        // 244: redoubt.admin.v1.CancelPlanRunRequest
+	(*ResumePlanRunRequest)(nil),        // 245: redoubt.admin.v1.ResumePlanRunRequest
+	(*CleanupPlanRunRequest)(nil),       // 246: redoubt.admin.v1.CleanupPlanRunRequest
+	(*PredictPlanRequest)(nil),          // 247: redoubt.admin.v1.PredictPlanRequest
+	(*RunPlanScriptRequest)(nil),        // 248: redoubt.admin.v1.RunPlanScriptRequest
+	(*CheckPlanScriptsRequest)(nil),     // 249: redoubt.admin.v1.CheckPlanScriptsRequest
+	(*GetLagHistoryResponse)(nil),       // 250: redoubt.admin.v1.GetLagHistoryResponse
+	(*GetReportResponse)(nil),           // 251: redoubt.admin.v1.GetReportResponse
+	(*GetTimelineResponse)(nil),         // 252: redoubt.admin.v1.GetTimelineResponse
+	(*ListSuspicionsResponse)(nil),      // 253: redoubt.admin.v1.ListSuspicionsResponse
+	(*CloseSuspicionResponse)(nil),      // 254: redoubt.admin.v1.CloseSuspicionResponse
+	(*ResolvePointResponse)(nil),        // 255: redoubt.admin.v1.ResolvePointResponse
+	(*ListFilesResponse)(nil),           // 256: redoubt.admin.v1.ListFilesResponse
+	(*ReadTreeResponse)(nil),            // 257: redoubt.admin.v1.ReadTreeResponse
+	(*ListFileVersionsResponse)(nil),    // 258: redoubt.admin.v1.ListFileVersionsResponse
+	(*RestoreFilesResponse)(nil),        // 259: redoubt.admin.v1.RestoreFilesResponse
+	(*ListEventsResponse)(nil),          // 260: redoubt.admin.v1.ListEventsResponse
+	(*VerifyEventsResponse)(nil),        // 261: redoubt.admin.v1.VerifyEventsResponse
+	(*AcceptEventsResponse)(nil),        // 262: redoubt.admin.v1.AcceptEventsResponse
+	(*ForwardEventsResponse)(nil),       // 263: redoubt.admin.v1.ForwardEventsResponse
+	(*GetEventForwardingResponse)(nil),  // 264: redoubt.admin.v1.GetEventForwardingResponse
+	(*StartMachineResponse)(nil),        // 265: redoubt.admin.v1.StartMachineResponse
+	(*GetPlacementResponse)(nil),        // 266: redoubt.admin.v1.GetPlacementResponse
+	(*GetScreenshotResponse)(nil),       // 267: redoubt.admin.v1.GetScreenshotResponse
+	(*MapMachinesResponse)(nil),         // 268: redoubt.admin.v1.MapMachinesResponse
+	(*ListMachineMappingsResponse)(nil), // 269: redoubt.admin.v1.ListMachineMappingsResponse
+	(*CheckMachinesResponse)(nil),       // 270: redoubt.admin.v1.CheckMachinesResponse
+	(*AddBookmarkSetResponse)(nil),      // 271: redoubt.admin.v1.AddBookmarkSetResponse
+	(*BarrierResponse)(nil),             // 272: redoubt.admin.v1.BarrierResponse
+	(*ListBookmarksResponse)(nil),       // 273: redoubt.admin.v1.ListBookmarksResponse
+	(*LockRetentionResponse)(nil),       // 274: redoubt.admin.v1.LockRetentionResponse
+	(*UnlockRetentionResponse)(nil),     // 275: redoubt.admin.v1.UnlockRetentionResponse
+	(*LockSettings)(nil),                // 276: redoubt.admin.v1.LockSettings
+	(*GetSafeguardsResponse)(nil),       // 277: redoubt.admin.v1.GetSafeguardsResponse
+	(*SetSafeguardsResponse)(nil),       // 278: redoubt.admin.v1.SetSafeguardsResponse
+	(*ListRequestsResponse)(nil),        // 279: redoubt.admin.v1.ListRequestsResponse
+	(*ApproveRequestResponse)(nil),      // 280: redoubt.admin.v1.ApproveRequestResponse
+	(*CancelRequestResponse)(nil),       // 281: redoubt.admin.v1.CancelRequestResponse
+	(*ResynchroniseResponse)(nil),       // 282: redoubt.admin.v1.ResynchroniseResponse
+	(*SetLinkResponse)(nil),             // 283: redoubt.admin.v1.SetLinkResponse
+	(*DeleteLinkResponse)(nil),          // 284: redoubt.admin.v1.DeleteLinkResponse
+	(*ListLinksResponse)(nil),           // 285: redoubt.admin.v1.ListLinksResponse
+	(*ListAlertsResponse)(nil),          // 286: redoubt.admin.v1.ListAlertsResponse
+	(*PutAlertChannelResponse)(nil),     // 287: redoubt.admin.v1.PutAlertChannelResponse
+	(*DeleteAlertChannelResponse)(nil),  // 288: redoubt.admin.v1.DeleteAlertChannelResponse
+	(*SetAlertTimingResponse)(nil),      // 289: redoubt.admin.v1.SetAlertTimingResponse
+	(*TestAlertsResponse)(nil),          // 290: redoubt.admin.v1.TestAlertsResponse
+	(*SetArchiveResponse)(nil),          // 291: redoubt.admin.v1.SetArchiveResponse
+	(*RemoveArchiveResponse)(nil),       // 292: redoubt.admin.v1.RemoveArchiveResponse
+	(*GetArchiveResponse)(nil),          // 293: redoubt.admin.v1.GetArchiveResponse
+	(*ArchivePointResponse)(nil),        // 294: redoubt.admin.v1.ArchivePointResponse
+	(*DropSpoolResponse)(nil),           // 295: redoubt.admin.v1.DropSpoolResponse
+	(*ExportSeedResponse)(nil),          // 296: redoubt.admin.v1.ExportSeedResponse
+	(*ImportSeedResponse)(nil),          // 297: redoubt.admin.v1.ImportSeedResponse
+	(*VerifyResponse)(nil),              // 298: redoubt.admin.v1.VerifyResponse
+	(*GetVerifyResponse)(nil),           // 299: redoubt.admin.v1.GetVerifyResponse
+	(*PlannedFailoverResponse)(nil),     // 300: redoubt.admin.v1.PlannedFailoverResponse
+	(*DiagnoseResponse)(nil),            // 301: redoubt.admin.v1.DiagnoseResponse
+	(*ListJobsResponse)(nil),            // 302: redoubt.admin.v1.ListJobsResponse
+	(*GetJobResponse)(nil),              // 303: redoubt.admin.v1.GetJobResponse
+	(*CancelJobResponse)(nil),           // 304: redoubt.admin.v1.CancelJobResponse
+	(*ListBranchesResponse)(nil),        // 305: redoubt.admin.v1.ListBranchesResponse
+	(*DropBranchResponse)(nil),          // 306: redoubt.admin.v1.DropBranchResponse
+	(*StreamBranchResponse)(nil),        // 307: redoubt.admin.v1.StreamBranchResponse
+	(*PauseGroupResponse)(nil),          // 308: redoubt.admin.v1.PauseGroupResponse
+	(*ResumeGroupResponse)(nil),         // 309: redoubt.admin.v1.ResumeGroupResponse
+	(*UnprotectGroupResponse)(nil),      // 310: redoubt.admin.v1.UnprotectGroupResponse
+	(*ProtectGroupResponse)(nil),        // 311: redoubt.admin.v1.ProtectGroupResponse
+	(*ForgetGroupResponse)(nil),         // 312: redoubt.admin.v1.ForgetGroupResponse
+	(*RunCheckResponse)(nil),            // 313: redoubt.admin.v1.RunCheckResponse
+	(*ListChecksResponse)(nil),          // 314: redoubt.admin.v1.ListChecksResponse
+	(*GrowDiskResponse)(nil),            // 315: redoubt.admin.v1.GrowDiskResponse
+	(*RemoveDiskResponse)(nil),          // 316: redoubt.admin.v1.RemoveDiskResponse
+	(*SetMachineResponse)(nil),          // 317: redoubt.admin.v1.SetMachineResponse
+	(*ProbeMachineResponse)(nil),        // 318: redoubt.admin.v1.ProbeMachineResponse
+	(*ListMachinesResponse)(nil),        // 319: redoubt.admin.v1.ListMachinesResponse
+	(*ProtectMachineResponse)(nil),      // 320: redoubt.admin.v1.ProtectMachineResponse
+	(*CreateGroupResponse)(nil),         // 321: redoubt.admin.v1.CreateGroupResponse
+	(*ChangeGroupResponse)(nil),         // 322: redoubt.admin.v1.ChangeGroupResponse
+	(*DeleteGroupResponse)(nil),         // 323: redoubt.admin.v1.DeleteGroupResponse
+	(*GetConfigResponse)(nil),           // 324: redoubt.admin.v1.GetConfigResponse
+	(*CreateTokenResponse)(nil),         // 325: redoubt.admin.v1.CreateTokenResponse
+	(*ListTokensResponse)(nil),          // 326: redoubt.admin.v1.ListTokensResponse
+	(*DeleteTokenResponse)(nil),         // 327: redoubt.admin.v1.DeleteTokenResponse
+	(*ListHostsResponse)(nil),           // 328: redoubt.admin.v1.ListHostsResponse
+	(*HostResponse)(nil),                // 329: redoubt.admin.v1.HostResponse
+	(*RotateAuthorityResponse)(nil),     // 330: redoubt.admin.v1.RotateAuthorityResponse
+	(*GetKeysResponse)(nil),             // 331: redoubt.admin.v1.GetKeysResponse
+	(*InitKeysResponse)(nil),            // 332: redoubt.admin.v1.InitKeysResponse
+	(*VerifyRecoveryKeyResponse)(nil),   // 333: redoubt.admin.v1.VerifyRecoveryKeyResponse
+	(*RotateKeysResponse)(nil),          // 334: redoubt.admin.v1.RotateKeysResponse
+	(*InviteToConsoleResponse)(nil),     // 335: redoubt.admin.v1.InviteToConsoleResponse
+	(*SignOutOfConsoleResponse)(nil),    // 336: redoubt.admin.v1.SignOutOfConsoleResponse
+	(*PutPolicyResponse)(nil),           // 337: redoubt.admin.v1.PutPolicyResponse
+	(*PreviewPolicyResponse)(nil),       // 338: redoubt.admin.v1.PreviewPolicyResponse
+	(*GetPolicyResponse)(nil),           // 339: redoubt.admin.v1.GetPolicyResponse
+	(*ListPoliciesResponse)(nil),        // 340: redoubt.admin.v1.ListPoliciesResponse
+	(*DeletePolicyResponse)(nil),        // 341: redoubt.admin.v1.DeletePolicyResponse
+	(*ExplainPolicyResponse)(nil),       // 342: redoubt.admin.v1.ExplainPolicyResponse
+	(*AcceptPolicyResponse)(nil),        // 343: redoubt.admin.v1.AcceptPolicyResponse
+	(*LabelHostResponse)(nil),           // 344: redoubt.admin.v1.LabelHostResponse
+	(*PutPlanResponse)(nil),             // 345: redoubt.admin.v1.PutPlanResponse
+	(*ValidatePlanResponse)(nil),        // 346: redoubt.admin.v1.ValidatePlanResponse
+	(*ListPlansResponse)(nil),           // 347: redoubt.admin.v1.ListPlansResponse
+	(*GetPlanResponse)(nil),             // 348: redoubt.admin.v1.GetPlanResponse
+	(*DeletePlanResponse)(nil),          // 349: redoubt.admin.v1.DeletePlanResponse
+	(*StartPlanResponse)(nil),           // 350: redoubt.admin.v1.StartPlanResponse
+	(*GetPlanRunResponse)(nil),          // 351: redoubt.admin.v1.GetPlanRunResponse
+	(*ConfirmPlanStepResponse)(nil),     // 352: redoubt.admin.v1.ConfirmPlanStepResponse
+	(*CancelPlanRunResponse)(nil),       // 353: redoubt.admin.v1.CancelPlanRunResponse
+	(*ResumePlanRunResponse)(nil),       // 354: redoubt.admin.v1.ResumePlanRunResponse
+	(*CleanupPlanRunResponse)(nil),      // 355: redoubt.admin.v1.CleanupPlanRunResponse
+	(*PredictPlanResponse)(nil),         // 356: redoubt.admin.v1.PredictPlanResponse
+	(*RunPlanScriptResponse)(nil),       // 357: redoubt.admin.v1.RunPlanScriptResponse
+	(*CheckPlanScriptsResponse)(nil),    // 358: redoubt.admin.v1.CheckPlanScriptsResponse
 }
 var file_admin_v1_admin_proto_depIdxs = []int32{
 	108, // 0: redoubt.admin.v1.PointSpec.time:type_name -> google.protobuf.Timestamp
@@ -10359,285 +10389,287 @@ var file_admin_v1_admin_proto_depIdxs = []int32{
 	144, // 184: redoubt.admin.v1.AdminService.ReadFile:input_type -> redoubt.admin.v1.ReadFileRequest
 	145, // 185: redoubt.admin.v1.AdminService.ReadTree:input_type -> redoubt.admin.v1.ReadTreeRequest
 	146, // 186: redoubt.admin.v1.AdminService.ListFileVersions:input_type -> redoubt.admin.v1.ListFileVersionsRequest
-	147, // 187: redoubt.admin.v1.AdminService.ListEvents:input_type -> redoubt.admin.v1.ListEventsRequest
-	148, // 188: redoubt.admin.v1.AdminService.VerifyEvents:input_type -> redoubt.admin.v1.VerifyEventsRequest
-	149, // 189: redoubt.admin.v1.AdminService.AcceptEvents:input_type -> redoubt.admin.v1.AcceptEventsRequest
-	150, // 190: redoubt.admin.v1.AdminService.ForwardEvents:input_type -> redoubt.admin.v1.ForwardEventsRequest
-	151, // 191: redoubt.admin.v1.AdminService.GetEventForwarding:input_type -> redoubt.admin.v1.GetEventForwardingRequest
-	59,  // 192: redoubt.admin.v1.AdminService.ListExports:input_type -> redoubt.admin.v1.ListExportsRequest
-	100, // 193: redoubt.admin.v1.AdminService.GetLossReceipt:input_type -> redoubt.admin.v1.GetLossReceiptRequest
-	152, // 194: redoubt.admin.v1.AdminService.StartMachine:input_type -> redoubt.admin.v1.StartMachineRequest
-	153, // 195: redoubt.admin.v1.AdminService.GetPlacement:input_type -> redoubt.admin.v1.GetPlacementRequest
-	154, // 196: redoubt.admin.v1.AdminService.GetScreenshot:input_type -> redoubt.admin.v1.GetScreenshotRequest
-	155, // 197: redoubt.admin.v1.AdminService.MapMachines:input_type -> redoubt.admin.v1.MapMachinesRequest
-	156, // 198: redoubt.admin.v1.AdminService.ListMachineMappings:input_type -> redoubt.admin.v1.ListMachineMappingsRequest
-	157, // 199: redoubt.admin.v1.AdminService.CheckMachines:input_type -> redoubt.admin.v1.CheckMachinesRequest
-	38,  // 200: redoubt.admin.v1.AdminService.AddBookmark:input_type -> redoubt.admin.v1.AddBookmarkRequest
-	158, // 201: redoubt.admin.v1.AdminService.AddBookmarkSet:input_type -> redoubt.admin.v1.AddBookmarkSetRequest
-	159, // 202: redoubt.admin.v1.AdminService.Barrier:input_type -> redoubt.admin.v1.BarrierRequest
-	160, // 203: redoubt.admin.v1.AdminService.ListBookmarks:input_type -> redoubt.admin.v1.ListBookmarksRequest
-	42,  // 204: redoubt.admin.v1.AdminService.GetRetention:input_type -> redoubt.admin.v1.GetRetentionRequest
-	44,  // 205: redoubt.admin.v1.AdminService.PlanRetention:input_type -> redoubt.admin.v1.PlanRetentionRequest
-	47,  // 206: redoubt.admin.v1.AdminService.SetRetention:input_type -> redoubt.admin.v1.SetRetentionRequest
-	161, // 207: redoubt.admin.v1.AdminService.LockRetention:input_type -> redoubt.admin.v1.LockRetentionRequest
-	162, // 208: redoubt.admin.v1.AdminService.UnlockRetention:input_type -> redoubt.admin.v1.UnlockRetentionRequest
-	163, // 209: redoubt.admin.v1.AdminService.GetLockSettings:input_type -> redoubt.admin.v1.GetLockSettingsRequest
-	164, // 210: redoubt.admin.v1.AdminService.SetLockSettings:input_type -> redoubt.admin.v1.SetLockSettingsRequest
-	49,  // 211: redoubt.admin.v1.AdminService.PinPoint:input_type -> redoubt.admin.v1.PinPointRequest
-	51,  // 212: redoubt.admin.v1.AdminService.UnpinPoint:input_type -> redoubt.admin.v1.UnpinPointRequest
-	53,  // 213: redoubt.admin.v1.AdminService.HoldPoint:input_type -> redoubt.admin.v1.HoldPointRequest
-	57,  // 214: redoubt.admin.v1.AdminService.ConfirmClock:input_type -> redoubt.admin.v1.ConfirmClockRequest
-	55,  // 215: redoubt.admin.v1.AdminService.AcceptLoss:input_type -> redoubt.admin.v1.AcceptLossRequest
-	165, // 216: redoubt.admin.v1.AdminService.GetSafeguards:input_type -> redoubt.admin.v1.GetSafeguardsRequest
-	166, // 217: redoubt.admin.v1.AdminService.SetSafeguards:input_type -> redoubt.admin.v1.SetSafeguardsRequest
-	167, // 218: redoubt.admin.v1.AdminService.ListRequests:input_type -> redoubt.admin.v1.ListRequestsRequest
-	168, // 219: redoubt.admin.v1.AdminService.ApproveRequest:input_type -> redoubt.admin.v1.ApproveRequestRequest
-	169, // 220: redoubt.admin.v1.AdminService.CancelRequest:input_type -> redoubt.admin.v1.CancelRequestRequest
-	68,  // 221: redoubt.admin.v1.AdminService.TestFailover:input_type -> redoubt.admin.v1.TestFailoverRequest
-	70,  // 222: redoubt.admin.v1.AdminService.CleanupTest:input_type -> redoubt.admin.v1.CleanupTestRequest
-	72,  // 223: redoubt.admin.v1.AdminService.UnplannedFailover:input_type -> redoubt.admin.v1.UnplannedFailoverRequest
-	74,  // 224: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:input_type -> redoubt.admin.v1.ChangeRecoveryPointRequest
-	76,  // 225: redoubt.admin.v1.AdminService.CommitFailover:input_type -> redoubt.admin.v1.CommitFailoverRequest
-	78,  // 226: redoubt.admin.v1.AdminService.MoveProduction:input_type -> redoubt.admin.v1.MoveProductionRequest
-	81,  // 227: redoubt.admin.v1.AdminService.CancelFailover:input_type -> redoubt.admin.v1.CancelFailoverRequest
-	83,  // 228: redoubt.admin.v1.AdminService.ReverseReplicate:input_type -> redoubt.admin.v1.ReverseReplicateRequest
-	21,  // 229: redoubt.admin.v1.AdminService.Scrub:input_type -> redoubt.admin.v1.ScrubRequest
-	63,  // 230: redoubt.admin.v1.AdminService.ReadPoint:input_type -> redoubt.admin.v1.ReadPointRequest
-	170, // 231: redoubt.admin.v1.AdminService.Resynchronise:input_type -> redoubt.admin.v1.ResynchroniseRequest
-	171, // 232: redoubt.admin.v1.AdminService.SetLink:input_type -> redoubt.admin.v1.SetLinkRequest
-	172, // 233: redoubt.admin.v1.AdminService.DeleteLink:input_type -> redoubt.admin.v1.DeleteLinkRequest
-	173, // 234: redoubt.admin.v1.AdminService.ListLinks:input_type -> redoubt.admin.v1.ListLinksRequest
-	174, // 235: redoubt.admin.v1.AdminService.ListAlerts:input_type -> redoubt.admin.v1.ListAlertsRequest
-	175, // 236: redoubt.admin.v1.AdminService.PutAlertChannel:input_type -> redoubt.admin.v1.PutAlertChannelRequest
-	176, // 237: redoubt.admin.v1.AdminService.DeleteAlertChannel:input_type -> redoubt.admin.v1.DeleteAlertChannelRequest
-	177, // 238: redoubt.admin.v1.AdminService.SetAlertTiming:input_type -> redoubt.admin.v1.SetAlertTimingRequest
-	178, // 239: redoubt.admin.v1.AdminService.TestAlerts:input_type -> redoubt.admin.v1.TestAlertsRequest
-	179, // 240: redoubt.admin.v1.AdminService.SetArchive:input_type -> redoubt.admin.v1.SetArchiveRequest
-	180, // 241: redoubt.admin.v1.AdminService.RemoveArchive:input_type -> redoubt.admin.v1.RemoveArchiveRequest
-	181, // 242: redoubt.admin.v1.AdminService.GetArchive:input_type -> redoubt.admin.v1.GetArchiveRequest
-	182, // 243: redoubt.admin.v1.AdminService.ArchivePoint:input_type -> redoubt.admin.v1.ArchivePointRequest
-	183, // 244: redoubt.admin.v1.AdminService.DropSpool:input_type -> redoubt.admin.v1.DropSpoolRequest
-	184, // 245: redoubt.admin.v1.AdminService.ExportSeed:input_type -> redoubt.admin.v1.ExportSeedRequest
-	185, // 246: redoubt.admin.v1.AdminService.ImportSeed:input_type -> redoubt.admin.v1.ImportSeedRequest
-	186, // 247: redoubt.admin.v1.AdminService.Verify:input_type -> redoubt.admin.v1.VerifyRequest
-	187, // 248: redoubt.admin.v1.AdminService.GetVerify:input_type -> redoubt.admin.v1.GetVerifyRequest
-	85,  // 249: redoubt.admin.v1.AdminService.Failback:input_type -> redoubt.admin.v1.FailbackRequest
-	188, // 250: redoubt.admin.v1.AdminService.PlannedFailover:input_type -> redoubt.admin.v1.PlannedFailoverRequest
-	87,  // 251: redoubt.admin.v1.AdminService.CheckFailover:input_type -> redoubt.admin.v1.CheckFailoverRequest
-	189, // 252: redoubt.admin.v1.AdminService.Diagnose:input_type -> redoubt.admin.v1.DiagnoseRequest
-	90,  // 253: redoubt.admin.v1.AdminService.CheckReachability:input_type -> redoubt.admin.v1.CheckReachabilityRequest
-	190, // 254: redoubt.admin.v1.AdminService.ListJobs:input_type -> redoubt.admin.v1.ListJobsRequest
-	191, // 255: redoubt.admin.v1.AdminService.GetJob:input_type -> redoubt.admin.v1.GetJobRequest
-	192, // 256: redoubt.admin.v1.AdminService.CancelJob:input_type -> redoubt.admin.v1.CancelJobRequest
-	193, // 257: redoubt.admin.v1.AdminService.ListBranches:input_type -> redoubt.admin.v1.ListBranchesRequest
-	194, // 258: redoubt.admin.v1.AdminService.DropBranch:input_type -> redoubt.admin.v1.DropBranchRequest
-	195, // 259: redoubt.admin.v1.AdminService.StreamBranch:input_type -> redoubt.admin.v1.StreamBranchRequest
-	196, // 260: redoubt.admin.v1.AdminService.PauseGroup:input_type -> redoubt.admin.v1.PauseGroupRequest
-	197, // 261: redoubt.admin.v1.AdminService.ResumeGroup:input_type -> redoubt.admin.v1.ResumeGroupRequest
-	198, // 262: redoubt.admin.v1.AdminService.UnprotectGroup:input_type -> redoubt.admin.v1.UnprotectGroupRequest
-	199, // 263: redoubt.admin.v1.AdminService.ProtectGroup:input_type -> redoubt.admin.v1.ProtectGroupRequest
-	200, // 264: redoubt.admin.v1.AdminService.ForgetGroup:input_type -> redoubt.admin.v1.ForgetGroupRequest
-	201, // 265: redoubt.admin.v1.AdminService.RunCheck:input_type -> redoubt.admin.v1.RunCheckRequest
-	202, // 266: redoubt.admin.v1.AdminService.ListChecks:input_type -> redoubt.admin.v1.ListChecksRequest
-	203, // 267: redoubt.admin.v1.AdminService.GrowDisk:input_type -> redoubt.admin.v1.GrowDiskRequest
-	204, // 268: redoubt.admin.v1.AdminService.RemoveDisk:input_type -> redoubt.admin.v1.RemoveDiskRequest
-	205, // 269: redoubt.admin.v1.AdminService.SetMachine:input_type -> redoubt.admin.v1.SetMachineRequest
-	206, // 270: redoubt.admin.v1.AdminService.ProbeMachine:input_type -> redoubt.admin.v1.ProbeMachineRequest
-	207, // 271: redoubt.admin.v1.AdminService.ListMachines:input_type -> redoubt.admin.v1.ListMachinesRequest
-	208, // 272: redoubt.admin.v1.AdminService.ProtectMachine:input_type -> redoubt.admin.v1.ProtectMachineRequest
-	209, // 273: redoubt.admin.v1.AdminService.CreateGroup:input_type -> redoubt.admin.v1.CreateGroupRequest
-	210, // 274: redoubt.admin.v1.AdminService.ChangeGroup:input_type -> redoubt.admin.v1.ChangeGroupRequest
-	211, // 275: redoubt.admin.v1.AdminService.DeleteGroup:input_type -> redoubt.admin.v1.DeleteGroupRequest
-	212, // 276: redoubt.admin.v1.AdminService.GetConfig:input_type -> redoubt.admin.v1.GetConfigRequest
-	213, // 277: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
-	214, // 278: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
-	215, // 279: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
-	216, // 280: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
-	217, // 281: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
-	218, // 282: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
-	219, // 283: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
-	218, // 284: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
-	218, // 285: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
-	220, // 286: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
-	221, // 287: redoubt.admin.v1.AdminService.GetKeys:input_type -> redoubt.admin.v1.GetKeysRequest
-	222, // 288: redoubt.admin.v1.AdminService.InitKeys:input_type -> redoubt.admin.v1.InitKeysRequest
-	223, // 289: redoubt.admin.v1.AdminService.VerifyRecoveryKey:input_type -> redoubt.admin.v1.VerifyRecoveryKeyRequest
-	224, // 290: redoubt.admin.v1.AdminService.RotateKeys:input_type -> redoubt.admin.v1.RotateKeysRequest
-	225, // 291: redoubt.admin.v1.AdminService.InviteToConsole:input_type -> redoubt.admin.v1.InviteToConsoleRequest
-	226, // 292: redoubt.admin.v1.AdminService.SignOutOfConsole:input_type -> redoubt.admin.v1.SignOutOfConsoleRequest
-	92,  // 293: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
-	94,  // 294: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
-	96,  // 295: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
-	98,  // 296: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
-	227, // 297: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
-	228, // 298: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
-	229, // 299: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
-	230, // 300: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
-	231, // 301: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
-	232, // 302: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
-	233, // 303: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
-	234, // 304: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
-	235, // 305: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
-	236, // 306: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
-	237, // 307: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
-	238, // 308: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
-	239, // 309: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
-	240, // 310: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
-	241, // 311: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
-	242, // 312: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
-	243, // 313: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
-	244, // 314: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
-	245, // 315: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
-	246, // 316: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
-	247, // 317: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
-	248, // 318: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
-	6,   // 319: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
-	36,  // 320: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
-	8,   // 321: redoubt.admin.v1.AdminService.WatchSite:output_type -> redoubt.admin.v1.WatchSiteResponse
-	249, // 322: redoubt.admin.v1.AdminService.GetLagHistory:output_type -> redoubt.admin.v1.GetLagHistoryResponse
-	250, // 323: redoubt.admin.v1.AdminService.GetReport:output_type -> redoubt.admin.v1.GetReportResponse
-	251, // 324: redoubt.admin.v1.AdminService.GetTimeline:output_type -> redoubt.admin.v1.GetTimelineResponse
-	252, // 325: redoubt.admin.v1.AdminService.ListSuspicions:output_type -> redoubt.admin.v1.ListSuspicionsResponse
-	253, // 326: redoubt.admin.v1.AdminService.CloseSuspicion:output_type -> redoubt.admin.v1.CloseSuspicionResponse
-	254, // 327: redoubt.admin.v1.AdminService.ResolvePoint:output_type -> redoubt.admin.v1.ResolvePointResponse
-	255, // 328: redoubt.admin.v1.AdminService.ListFiles:output_type -> redoubt.admin.v1.ListFilesResponse
-	64,  // 329: redoubt.admin.v1.AdminService.ReadFile:output_type -> redoubt.admin.v1.ReadPointResponse
-	256, // 330: redoubt.admin.v1.AdminService.ReadTree:output_type -> redoubt.admin.v1.ReadTreeResponse
-	257, // 331: redoubt.admin.v1.AdminService.ListFileVersions:output_type -> redoubt.admin.v1.ListFileVersionsResponse
-	258, // 332: redoubt.admin.v1.AdminService.ListEvents:output_type -> redoubt.admin.v1.ListEventsResponse
-	259, // 333: redoubt.admin.v1.AdminService.VerifyEvents:output_type -> redoubt.admin.v1.VerifyEventsResponse
-	260, // 334: redoubt.admin.v1.AdminService.AcceptEvents:output_type -> redoubt.admin.v1.AcceptEventsResponse
-	261, // 335: redoubt.admin.v1.AdminService.ForwardEvents:output_type -> redoubt.admin.v1.ForwardEventsResponse
-	262, // 336: redoubt.admin.v1.AdminService.GetEventForwarding:output_type -> redoubt.admin.v1.GetEventForwardingResponse
-	60,  // 337: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
-	101, // 338: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
-	263, // 339: redoubt.admin.v1.AdminService.StartMachine:output_type -> redoubt.admin.v1.StartMachineResponse
-	264, // 340: redoubt.admin.v1.AdminService.GetPlacement:output_type -> redoubt.admin.v1.GetPlacementResponse
-	265, // 341: redoubt.admin.v1.AdminService.GetScreenshot:output_type -> redoubt.admin.v1.GetScreenshotResponse
-	266, // 342: redoubt.admin.v1.AdminService.MapMachines:output_type -> redoubt.admin.v1.MapMachinesResponse
-	267, // 343: redoubt.admin.v1.AdminService.ListMachineMappings:output_type -> redoubt.admin.v1.ListMachineMappingsResponse
-	268, // 344: redoubt.admin.v1.AdminService.CheckMachines:output_type -> redoubt.admin.v1.CheckMachinesResponse
-	39,  // 345: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
-	269, // 346: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
-	270, // 347: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
-	271, // 348: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
-	43,  // 349: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
-	46,  // 350: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
-	48,  // 351: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
-	272, // 352: redoubt.admin.v1.AdminService.LockRetention:output_type -> redoubt.admin.v1.LockRetentionResponse
-	273, // 353: redoubt.admin.v1.AdminService.UnlockRetention:output_type -> redoubt.admin.v1.UnlockRetentionResponse
-	274, // 354: redoubt.admin.v1.AdminService.GetLockSettings:output_type -> redoubt.admin.v1.LockSettings
-	274, // 355: redoubt.admin.v1.AdminService.SetLockSettings:output_type -> redoubt.admin.v1.LockSettings
-	50,  // 356: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
-	52,  // 357: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
-	54,  // 358: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
-	58,  // 359: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
-	56,  // 360: redoubt.admin.v1.AdminService.AcceptLoss:output_type -> redoubt.admin.v1.AcceptLossResponse
-	275, // 361: redoubt.admin.v1.AdminService.GetSafeguards:output_type -> redoubt.admin.v1.GetSafeguardsResponse
-	276, // 362: redoubt.admin.v1.AdminService.SetSafeguards:output_type -> redoubt.admin.v1.SetSafeguardsResponse
-	277, // 363: redoubt.admin.v1.AdminService.ListRequests:output_type -> redoubt.admin.v1.ListRequestsResponse
-	278, // 364: redoubt.admin.v1.AdminService.ApproveRequest:output_type -> redoubt.admin.v1.ApproveRequestResponse
-	279, // 365: redoubt.admin.v1.AdminService.CancelRequest:output_type -> redoubt.admin.v1.CancelRequestResponse
-	69,  // 366: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
-	71,  // 367: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
-	73,  // 368: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
-	75,  // 369: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
-	77,  // 370: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
-	79,  // 371: redoubt.admin.v1.AdminService.MoveProduction:output_type -> redoubt.admin.v1.MoveProductionResponse
-	82,  // 372: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
-	84,  // 373: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
-	22,  // 374: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
-	64,  // 375: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
-	280, // 376: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
-	281, // 377: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
-	282, // 378: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
-	283, // 379: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
-	284, // 380: redoubt.admin.v1.AdminService.ListAlerts:output_type -> redoubt.admin.v1.ListAlertsResponse
-	285, // 381: redoubt.admin.v1.AdminService.PutAlertChannel:output_type -> redoubt.admin.v1.PutAlertChannelResponse
-	286, // 382: redoubt.admin.v1.AdminService.DeleteAlertChannel:output_type -> redoubt.admin.v1.DeleteAlertChannelResponse
-	287, // 383: redoubt.admin.v1.AdminService.SetAlertTiming:output_type -> redoubt.admin.v1.SetAlertTimingResponse
-	288, // 384: redoubt.admin.v1.AdminService.TestAlerts:output_type -> redoubt.admin.v1.TestAlertsResponse
-	289, // 385: redoubt.admin.v1.AdminService.SetArchive:output_type -> redoubt.admin.v1.SetArchiveResponse
-	290, // 386: redoubt.admin.v1.AdminService.RemoveArchive:output_type -> redoubt.admin.v1.RemoveArchiveResponse
-	291, // 387: redoubt.admin.v1.AdminService.GetArchive:output_type -> redoubt.admin.v1.GetArchiveResponse
-	292, // 388: redoubt.admin.v1.AdminService.ArchivePoint:output_type -> redoubt.admin.v1.ArchivePointResponse
-	293, // 389: redoubt.admin.v1.AdminService.DropSpool:output_type -> redoubt.admin.v1.DropSpoolResponse
-	294, // 390: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
-	295, // 391: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
-	296, // 392: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
-	297, // 393: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
-	86,  // 394: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
-	298, // 395: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
-	88,  // 396: redoubt.admin.v1.AdminService.CheckFailover:output_type -> redoubt.admin.v1.CheckFailoverResponse
-	299, // 397: redoubt.admin.v1.AdminService.Diagnose:output_type -> redoubt.admin.v1.DiagnoseResponse
-	91,  // 398: redoubt.admin.v1.AdminService.CheckReachability:output_type -> redoubt.admin.v1.CheckReachabilityResponse
-	300, // 399: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
-	301, // 400: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
-	302, // 401: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
-	303, // 402: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
-	304, // 403: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
-	305, // 404: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
-	306, // 405: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
-	307, // 406: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
-	308, // 407: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
-	309, // 408: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
-	310, // 409: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
-	311, // 410: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
-	312, // 411: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
-	313, // 412: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
-	314, // 413: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
-	315, // 414: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
-	316, // 415: redoubt.admin.v1.AdminService.ProbeMachine:output_type -> redoubt.admin.v1.ProbeMachineResponse
-	317, // 416: redoubt.admin.v1.AdminService.ListMachines:output_type -> redoubt.admin.v1.ListMachinesResponse
-	318, // 417: redoubt.admin.v1.AdminService.ProtectMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
-	319, // 418: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
-	320, // 419: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
-	321, // 420: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
-	322, // 421: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
-	323, // 422: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
-	324, // 423: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
-	325, // 424: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
-	326, // 425: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
-	327, // 426: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
-	327, // 427: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
-	327, // 428: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
-	327, // 429: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
-	327, // 430: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
-	328, // 431: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
-	329, // 432: redoubt.admin.v1.AdminService.GetKeys:output_type -> redoubt.admin.v1.GetKeysResponse
-	330, // 433: redoubt.admin.v1.AdminService.InitKeys:output_type -> redoubt.admin.v1.InitKeysResponse
-	331, // 434: redoubt.admin.v1.AdminService.VerifyRecoveryKey:output_type -> redoubt.admin.v1.VerifyRecoveryKeyResponse
-	332, // 435: redoubt.admin.v1.AdminService.RotateKeys:output_type -> redoubt.admin.v1.RotateKeysResponse
-	333, // 436: redoubt.admin.v1.AdminService.InviteToConsole:output_type -> redoubt.admin.v1.InviteToConsoleResponse
-	334, // 437: redoubt.admin.v1.AdminService.SignOutOfConsole:output_type -> redoubt.admin.v1.SignOutOfConsoleResponse
-	93,  // 438: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
-	95,  // 439: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
-	97,  // 440: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
-	99,  // 441: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
-	335, // 442: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
-	336, // 443: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
-	337, // 444: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
-	338, // 445: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
-	339, // 446: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
-	340, // 447: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
-	341, // 448: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
-	342, // 449: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
-	343, // 450: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
-	344, // 451: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
-	345, // 452: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
-	346, // 453: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
-	347, // 454: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
-	348, // 455: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
-	349, // 456: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
-	350, // 457: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
-	351, // 458: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
-	352, // 459: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
-	353, // 460: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
-	354, // 461: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
-	355, // 462: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
-	356, // 463: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
-	319, // [319:464] is the sub-list for method output_type
-	174, // [174:319] is the sub-list for method input_type
+	147, // 187: redoubt.admin.v1.AdminService.RestoreFiles:input_type -> redoubt.admin.v1.RestoreFilesRequest
+	148, // 188: redoubt.admin.v1.AdminService.ListEvents:input_type -> redoubt.admin.v1.ListEventsRequest
+	149, // 189: redoubt.admin.v1.AdminService.VerifyEvents:input_type -> redoubt.admin.v1.VerifyEventsRequest
+	150, // 190: redoubt.admin.v1.AdminService.AcceptEvents:input_type -> redoubt.admin.v1.AcceptEventsRequest
+	151, // 191: redoubt.admin.v1.AdminService.ForwardEvents:input_type -> redoubt.admin.v1.ForwardEventsRequest
+	152, // 192: redoubt.admin.v1.AdminService.GetEventForwarding:input_type -> redoubt.admin.v1.GetEventForwardingRequest
+	59,  // 193: redoubt.admin.v1.AdminService.ListExports:input_type -> redoubt.admin.v1.ListExportsRequest
+	100, // 194: redoubt.admin.v1.AdminService.GetLossReceipt:input_type -> redoubt.admin.v1.GetLossReceiptRequest
+	153, // 195: redoubt.admin.v1.AdminService.StartMachine:input_type -> redoubt.admin.v1.StartMachineRequest
+	154, // 196: redoubt.admin.v1.AdminService.GetPlacement:input_type -> redoubt.admin.v1.GetPlacementRequest
+	155, // 197: redoubt.admin.v1.AdminService.GetScreenshot:input_type -> redoubt.admin.v1.GetScreenshotRequest
+	156, // 198: redoubt.admin.v1.AdminService.MapMachines:input_type -> redoubt.admin.v1.MapMachinesRequest
+	157, // 199: redoubt.admin.v1.AdminService.ListMachineMappings:input_type -> redoubt.admin.v1.ListMachineMappingsRequest
+	158, // 200: redoubt.admin.v1.AdminService.CheckMachines:input_type -> redoubt.admin.v1.CheckMachinesRequest
+	38,  // 201: redoubt.admin.v1.AdminService.AddBookmark:input_type -> redoubt.admin.v1.AddBookmarkRequest
+	159, // 202: redoubt.admin.v1.AdminService.AddBookmarkSet:input_type -> redoubt.admin.v1.AddBookmarkSetRequest
+	160, // 203: redoubt.admin.v1.AdminService.Barrier:input_type -> redoubt.admin.v1.BarrierRequest
+	161, // 204: redoubt.admin.v1.AdminService.ListBookmarks:input_type -> redoubt.admin.v1.ListBookmarksRequest
+	42,  // 205: redoubt.admin.v1.AdminService.GetRetention:input_type -> redoubt.admin.v1.GetRetentionRequest
+	44,  // 206: redoubt.admin.v1.AdminService.PlanRetention:input_type -> redoubt.admin.v1.PlanRetentionRequest
+	47,  // 207: redoubt.admin.v1.AdminService.SetRetention:input_type -> redoubt.admin.v1.SetRetentionRequest
+	162, // 208: redoubt.admin.v1.AdminService.LockRetention:input_type -> redoubt.admin.v1.LockRetentionRequest
+	163, // 209: redoubt.admin.v1.AdminService.UnlockRetention:input_type -> redoubt.admin.v1.UnlockRetentionRequest
+	164, // 210: redoubt.admin.v1.AdminService.GetLockSettings:input_type -> redoubt.admin.v1.GetLockSettingsRequest
+	165, // 211: redoubt.admin.v1.AdminService.SetLockSettings:input_type -> redoubt.admin.v1.SetLockSettingsRequest
+	49,  // 212: redoubt.admin.v1.AdminService.PinPoint:input_type -> redoubt.admin.v1.PinPointRequest
+	51,  // 213: redoubt.admin.v1.AdminService.UnpinPoint:input_type -> redoubt.admin.v1.UnpinPointRequest
+	53,  // 214: redoubt.admin.v1.AdminService.HoldPoint:input_type -> redoubt.admin.v1.HoldPointRequest
+	57,  // 215: redoubt.admin.v1.AdminService.ConfirmClock:input_type -> redoubt.admin.v1.ConfirmClockRequest
+	55,  // 216: redoubt.admin.v1.AdminService.AcceptLoss:input_type -> redoubt.admin.v1.AcceptLossRequest
+	166, // 217: redoubt.admin.v1.AdminService.GetSafeguards:input_type -> redoubt.admin.v1.GetSafeguardsRequest
+	167, // 218: redoubt.admin.v1.AdminService.SetSafeguards:input_type -> redoubt.admin.v1.SetSafeguardsRequest
+	168, // 219: redoubt.admin.v1.AdminService.ListRequests:input_type -> redoubt.admin.v1.ListRequestsRequest
+	169, // 220: redoubt.admin.v1.AdminService.ApproveRequest:input_type -> redoubt.admin.v1.ApproveRequestRequest
+	170, // 221: redoubt.admin.v1.AdminService.CancelRequest:input_type -> redoubt.admin.v1.CancelRequestRequest
+	68,  // 222: redoubt.admin.v1.AdminService.TestFailover:input_type -> redoubt.admin.v1.TestFailoverRequest
+	70,  // 223: redoubt.admin.v1.AdminService.CleanupTest:input_type -> redoubt.admin.v1.CleanupTestRequest
+	72,  // 224: redoubt.admin.v1.AdminService.UnplannedFailover:input_type -> redoubt.admin.v1.UnplannedFailoverRequest
+	74,  // 225: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:input_type -> redoubt.admin.v1.ChangeRecoveryPointRequest
+	76,  // 226: redoubt.admin.v1.AdminService.CommitFailover:input_type -> redoubt.admin.v1.CommitFailoverRequest
+	78,  // 227: redoubt.admin.v1.AdminService.MoveProduction:input_type -> redoubt.admin.v1.MoveProductionRequest
+	81,  // 228: redoubt.admin.v1.AdminService.CancelFailover:input_type -> redoubt.admin.v1.CancelFailoverRequest
+	83,  // 229: redoubt.admin.v1.AdminService.ReverseReplicate:input_type -> redoubt.admin.v1.ReverseReplicateRequest
+	21,  // 230: redoubt.admin.v1.AdminService.Scrub:input_type -> redoubt.admin.v1.ScrubRequest
+	63,  // 231: redoubt.admin.v1.AdminService.ReadPoint:input_type -> redoubt.admin.v1.ReadPointRequest
+	171, // 232: redoubt.admin.v1.AdminService.Resynchronise:input_type -> redoubt.admin.v1.ResynchroniseRequest
+	172, // 233: redoubt.admin.v1.AdminService.SetLink:input_type -> redoubt.admin.v1.SetLinkRequest
+	173, // 234: redoubt.admin.v1.AdminService.DeleteLink:input_type -> redoubt.admin.v1.DeleteLinkRequest
+	174, // 235: redoubt.admin.v1.AdminService.ListLinks:input_type -> redoubt.admin.v1.ListLinksRequest
+	175, // 236: redoubt.admin.v1.AdminService.ListAlerts:input_type -> redoubt.admin.v1.ListAlertsRequest
+	176, // 237: redoubt.admin.v1.AdminService.PutAlertChannel:input_type -> redoubt.admin.v1.PutAlertChannelRequest
+	177, // 238: redoubt.admin.v1.AdminService.DeleteAlertChannel:input_type -> redoubt.admin.v1.DeleteAlertChannelRequest
+	178, // 239: redoubt.admin.v1.AdminService.SetAlertTiming:input_type -> redoubt.admin.v1.SetAlertTimingRequest
+	179, // 240: redoubt.admin.v1.AdminService.TestAlerts:input_type -> redoubt.admin.v1.TestAlertsRequest
+	180, // 241: redoubt.admin.v1.AdminService.SetArchive:input_type -> redoubt.admin.v1.SetArchiveRequest
+	181, // 242: redoubt.admin.v1.AdminService.RemoveArchive:input_type -> redoubt.admin.v1.RemoveArchiveRequest
+	182, // 243: redoubt.admin.v1.AdminService.GetArchive:input_type -> redoubt.admin.v1.GetArchiveRequest
+	183, // 244: redoubt.admin.v1.AdminService.ArchivePoint:input_type -> redoubt.admin.v1.ArchivePointRequest
+	184, // 245: redoubt.admin.v1.AdminService.DropSpool:input_type -> redoubt.admin.v1.DropSpoolRequest
+	185, // 246: redoubt.admin.v1.AdminService.ExportSeed:input_type -> redoubt.admin.v1.ExportSeedRequest
+	186, // 247: redoubt.admin.v1.AdminService.ImportSeed:input_type -> redoubt.admin.v1.ImportSeedRequest
+	187, // 248: redoubt.admin.v1.AdminService.Verify:input_type -> redoubt.admin.v1.VerifyRequest
+	188, // 249: redoubt.admin.v1.AdminService.GetVerify:input_type -> redoubt.admin.v1.GetVerifyRequest
+	85,  // 250: redoubt.admin.v1.AdminService.Failback:input_type -> redoubt.admin.v1.FailbackRequest
+	189, // 251: redoubt.admin.v1.AdminService.PlannedFailover:input_type -> redoubt.admin.v1.PlannedFailoverRequest
+	87,  // 252: redoubt.admin.v1.AdminService.CheckFailover:input_type -> redoubt.admin.v1.CheckFailoverRequest
+	190, // 253: redoubt.admin.v1.AdminService.Diagnose:input_type -> redoubt.admin.v1.DiagnoseRequest
+	90,  // 254: redoubt.admin.v1.AdminService.CheckReachability:input_type -> redoubt.admin.v1.CheckReachabilityRequest
+	191, // 255: redoubt.admin.v1.AdminService.ListJobs:input_type -> redoubt.admin.v1.ListJobsRequest
+	192, // 256: redoubt.admin.v1.AdminService.GetJob:input_type -> redoubt.admin.v1.GetJobRequest
+	193, // 257: redoubt.admin.v1.AdminService.CancelJob:input_type -> redoubt.admin.v1.CancelJobRequest
+	194, // 258: redoubt.admin.v1.AdminService.ListBranches:input_type -> redoubt.admin.v1.ListBranchesRequest
+	195, // 259: redoubt.admin.v1.AdminService.DropBranch:input_type -> redoubt.admin.v1.DropBranchRequest
+	196, // 260: redoubt.admin.v1.AdminService.StreamBranch:input_type -> redoubt.admin.v1.StreamBranchRequest
+	197, // 261: redoubt.admin.v1.AdminService.PauseGroup:input_type -> redoubt.admin.v1.PauseGroupRequest
+	198, // 262: redoubt.admin.v1.AdminService.ResumeGroup:input_type -> redoubt.admin.v1.ResumeGroupRequest
+	199, // 263: redoubt.admin.v1.AdminService.UnprotectGroup:input_type -> redoubt.admin.v1.UnprotectGroupRequest
+	200, // 264: redoubt.admin.v1.AdminService.ProtectGroup:input_type -> redoubt.admin.v1.ProtectGroupRequest
+	201, // 265: redoubt.admin.v1.AdminService.ForgetGroup:input_type -> redoubt.admin.v1.ForgetGroupRequest
+	202, // 266: redoubt.admin.v1.AdminService.RunCheck:input_type -> redoubt.admin.v1.RunCheckRequest
+	203, // 267: redoubt.admin.v1.AdminService.ListChecks:input_type -> redoubt.admin.v1.ListChecksRequest
+	204, // 268: redoubt.admin.v1.AdminService.GrowDisk:input_type -> redoubt.admin.v1.GrowDiskRequest
+	205, // 269: redoubt.admin.v1.AdminService.RemoveDisk:input_type -> redoubt.admin.v1.RemoveDiskRequest
+	206, // 270: redoubt.admin.v1.AdminService.SetMachine:input_type -> redoubt.admin.v1.SetMachineRequest
+	207, // 271: redoubt.admin.v1.AdminService.ProbeMachine:input_type -> redoubt.admin.v1.ProbeMachineRequest
+	208, // 272: redoubt.admin.v1.AdminService.ListMachines:input_type -> redoubt.admin.v1.ListMachinesRequest
+	209, // 273: redoubt.admin.v1.AdminService.ProtectMachine:input_type -> redoubt.admin.v1.ProtectMachineRequest
+	210, // 274: redoubt.admin.v1.AdminService.CreateGroup:input_type -> redoubt.admin.v1.CreateGroupRequest
+	211, // 275: redoubt.admin.v1.AdminService.ChangeGroup:input_type -> redoubt.admin.v1.ChangeGroupRequest
+	212, // 276: redoubt.admin.v1.AdminService.DeleteGroup:input_type -> redoubt.admin.v1.DeleteGroupRequest
+	213, // 277: redoubt.admin.v1.AdminService.GetConfig:input_type -> redoubt.admin.v1.GetConfigRequest
+	214, // 278: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
+	215, // 279: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
+	216, // 280: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
+	217, // 281: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
+	218, // 282: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
+	219, // 283: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
+	220, // 284: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
+	219, // 285: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
+	219, // 286: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
+	221, // 287: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
+	222, // 288: redoubt.admin.v1.AdminService.GetKeys:input_type -> redoubt.admin.v1.GetKeysRequest
+	223, // 289: redoubt.admin.v1.AdminService.InitKeys:input_type -> redoubt.admin.v1.InitKeysRequest
+	224, // 290: redoubt.admin.v1.AdminService.VerifyRecoveryKey:input_type -> redoubt.admin.v1.VerifyRecoveryKeyRequest
+	225, // 291: redoubt.admin.v1.AdminService.RotateKeys:input_type -> redoubt.admin.v1.RotateKeysRequest
+	226, // 292: redoubt.admin.v1.AdminService.InviteToConsole:input_type -> redoubt.admin.v1.InviteToConsoleRequest
+	227, // 293: redoubt.admin.v1.AdminService.SignOutOfConsole:input_type -> redoubt.admin.v1.SignOutOfConsoleRequest
+	92,  // 294: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
+	94,  // 295: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
+	96,  // 296: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
+	98,  // 297: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
+	228, // 298: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
+	229, // 299: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
+	230, // 300: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
+	231, // 301: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
+	232, // 302: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
+	233, // 303: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
+	234, // 304: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
+	235, // 305: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
+	236, // 306: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
+	237, // 307: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
+	238, // 308: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
+	239, // 309: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
+	240, // 310: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
+	241, // 311: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
+	242, // 312: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
+	243, // 313: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
+	244, // 314: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
+	245, // 315: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
+	246, // 316: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
+	247, // 317: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
+	248, // 318: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
+	249, // 319: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
+	6,   // 320: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
+	36,  // 321: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
+	8,   // 322: redoubt.admin.v1.AdminService.WatchSite:output_type -> redoubt.admin.v1.WatchSiteResponse
+	250, // 323: redoubt.admin.v1.AdminService.GetLagHistory:output_type -> redoubt.admin.v1.GetLagHistoryResponse
+	251, // 324: redoubt.admin.v1.AdminService.GetReport:output_type -> redoubt.admin.v1.GetReportResponse
+	252, // 325: redoubt.admin.v1.AdminService.GetTimeline:output_type -> redoubt.admin.v1.GetTimelineResponse
+	253, // 326: redoubt.admin.v1.AdminService.ListSuspicions:output_type -> redoubt.admin.v1.ListSuspicionsResponse
+	254, // 327: redoubt.admin.v1.AdminService.CloseSuspicion:output_type -> redoubt.admin.v1.CloseSuspicionResponse
+	255, // 328: redoubt.admin.v1.AdminService.ResolvePoint:output_type -> redoubt.admin.v1.ResolvePointResponse
+	256, // 329: redoubt.admin.v1.AdminService.ListFiles:output_type -> redoubt.admin.v1.ListFilesResponse
+	64,  // 330: redoubt.admin.v1.AdminService.ReadFile:output_type -> redoubt.admin.v1.ReadPointResponse
+	257, // 331: redoubt.admin.v1.AdminService.ReadTree:output_type -> redoubt.admin.v1.ReadTreeResponse
+	258, // 332: redoubt.admin.v1.AdminService.ListFileVersions:output_type -> redoubt.admin.v1.ListFileVersionsResponse
+	259, // 333: redoubt.admin.v1.AdminService.RestoreFiles:output_type -> redoubt.admin.v1.RestoreFilesResponse
+	260, // 334: redoubt.admin.v1.AdminService.ListEvents:output_type -> redoubt.admin.v1.ListEventsResponse
+	261, // 335: redoubt.admin.v1.AdminService.VerifyEvents:output_type -> redoubt.admin.v1.VerifyEventsResponse
+	262, // 336: redoubt.admin.v1.AdminService.AcceptEvents:output_type -> redoubt.admin.v1.AcceptEventsResponse
+	263, // 337: redoubt.admin.v1.AdminService.ForwardEvents:output_type -> redoubt.admin.v1.ForwardEventsResponse
+	264, // 338: redoubt.admin.v1.AdminService.GetEventForwarding:output_type -> redoubt.admin.v1.GetEventForwardingResponse
+	60,  // 339: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
+	101, // 340: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
+	265, // 341: redoubt.admin.v1.AdminService.StartMachine:output_type -> redoubt.admin.v1.StartMachineResponse
+	266, // 342: redoubt.admin.v1.AdminService.GetPlacement:output_type -> redoubt.admin.v1.GetPlacementResponse
+	267, // 343: redoubt.admin.v1.AdminService.GetScreenshot:output_type -> redoubt.admin.v1.GetScreenshotResponse
+	268, // 344: redoubt.admin.v1.AdminService.MapMachines:output_type -> redoubt.admin.v1.MapMachinesResponse
+	269, // 345: redoubt.admin.v1.AdminService.ListMachineMappings:output_type -> redoubt.admin.v1.ListMachineMappingsResponse
+	270, // 346: redoubt.admin.v1.AdminService.CheckMachines:output_type -> redoubt.admin.v1.CheckMachinesResponse
+	39,  // 347: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
+	271, // 348: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
+	272, // 349: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
+	273, // 350: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
+	43,  // 351: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
+	46,  // 352: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
+	48,  // 353: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
+	274, // 354: redoubt.admin.v1.AdminService.LockRetention:output_type -> redoubt.admin.v1.LockRetentionResponse
+	275, // 355: redoubt.admin.v1.AdminService.UnlockRetention:output_type -> redoubt.admin.v1.UnlockRetentionResponse
+	276, // 356: redoubt.admin.v1.AdminService.GetLockSettings:output_type -> redoubt.admin.v1.LockSettings
+	276, // 357: redoubt.admin.v1.AdminService.SetLockSettings:output_type -> redoubt.admin.v1.LockSettings
+	50,  // 358: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
+	52,  // 359: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
+	54,  // 360: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
+	58,  // 361: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
+	56,  // 362: redoubt.admin.v1.AdminService.AcceptLoss:output_type -> redoubt.admin.v1.AcceptLossResponse
+	277, // 363: redoubt.admin.v1.AdminService.GetSafeguards:output_type -> redoubt.admin.v1.GetSafeguardsResponse
+	278, // 364: redoubt.admin.v1.AdminService.SetSafeguards:output_type -> redoubt.admin.v1.SetSafeguardsResponse
+	279, // 365: redoubt.admin.v1.AdminService.ListRequests:output_type -> redoubt.admin.v1.ListRequestsResponse
+	280, // 366: redoubt.admin.v1.AdminService.ApproveRequest:output_type -> redoubt.admin.v1.ApproveRequestResponse
+	281, // 367: redoubt.admin.v1.AdminService.CancelRequest:output_type -> redoubt.admin.v1.CancelRequestResponse
+	69,  // 368: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
+	71,  // 369: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
+	73,  // 370: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
+	75,  // 371: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
+	77,  // 372: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
+	79,  // 373: redoubt.admin.v1.AdminService.MoveProduction:output_type -> redoubt.admin.v1.MoveProductionResponse
+	82,  // 374: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
+	84,  // 375: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
+	22,  // 376: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
+	64,  // 377: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
+	282, // 378: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
+	283, // 379: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
+	284, // 380: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
+	285, // 381: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
+	286, // 382: redoubt.admin.v1.AdminService.ListAlerts:output_type -> redoubt.admin.v1.ListAlertsResponse
+	287, // 383: redoubt.admin.v1.AdminService.PutAlertChannel:output_type -> redoubt.admin.v1.PutAlertChannelResponse
+	288, // 384: redoubt.admin.v1.AdminService.DeleteAlertChannel:output_type -> redoubt.admin.v1.DeleteAlertChannelResponse
+	289, // 385: redoubt.admin.v1.AdminService.SetAlertTiming:output_type -> redoubt.admin.v1.SetAlertTimingResponse
+	290, // 386: redoubt.admin.v1.AdminService.TestAlerts:output_type -> redoubt.admin.v1.TestAlertsResponse
+	291, // 387: redoubt.admin.v1.AdminService.SetArchive:output_type -> redoubt.admin.v1.SetArchiveResponse
+	292, // 388: redoubt.admin.v1.AdminService.RemoveArchive:output_type -> redoubt.admin.v1.RemoveArchiveResponse
+	293, // 389: redoubt.admin.v1.AdminService.GetArchive:output_type -> redoubt.admin.v1.GetArchiveResponse
+	294, // 390: redoubt.admin.v1.AdminService.ArchivePoint:output_type -> redoubt.admin.v1.ArchivePointResponse
+	295, // 391: redoubt.admin.v1.AdminService.DropSpool:output_type -> redoubt.admin.v1.DropSpoolResponse
+	296, // 392: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
+	297, // 393: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
+	298, // 394: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
+	299, // 395: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
+	86,  // 396: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
+	300, // 397: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
+	88,  // 398: redoubt.admin.v1.AdminService.CheckFailover:output_type -> redoubt.admin.v1.CheckFailoverResponse
+	301, // 399: redoubt.admin.v1.AdminService.Diagnose:output_type -> redoubt.admin.v1.DiagnoseResponse
+	91,  // 400: redoubt.admin.v1.AdminService.CheckReachability:output_type -> redoubt.admin.v1.CheckReachabilityResponse
+	302, // 401: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
+	303, // 402: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
+	304, // 403: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
+	305, // 404: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
+	306, // 405: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
+	307, // 406: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
+	308, // 407: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
+	309, // 408: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
+	310, // 409: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
+	311, // 410: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
+	312, // 411: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
+	313, // 412: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
+	314, // 413: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
+	315, // 414: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
+	316, // 415: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
+	317, // 416: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
+	318, // 417: redoubt.admin.v1.AdminService.ProbeMachine:output_type -> redoubt.admin.v1.ProbeMachineResponse
+	319, // 418: redoubt.admin.v1.AdminService.ListMachines:output_type -> redoubt.admin.v1.ListMachinesResponse
+	320, // 419: redoubt.admin.v1.AdminService.ProtectMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
+	321, // 420: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
+	322, // 421: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
+	323, // 422: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
+	324, // 423: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
+	325, // 424: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
+	326, // 425: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
+	327, // 426: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
+	328, // 427: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
+	329, // 428: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
+	329, // 429: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
+	329, // 430: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
+	329, // 431: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
+	329, // 432: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
+	330, // 433: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
+	331, // 434: redoubt.admin.v1.AdminService.GetKeys:output_type -> redoubt.admin.v1.GetKeysResponse
+	332, // 435: redoubt.admin.v1.AdminService.InitKeys:output_type -> redoubt.admin.v1.InitKeysResponse
+	333, // 436: redoubt.admin.v1.AdminService.VerifyRecoveryKey:output_type -> redoubt.admin.v1.VerifyRecoveryKeyResponse
+	334, // 437: redoubt.admin.v1.AdminService.RotateKeys:output_type -> redoubt.admin.v1.RotateKeysResponse
+	335, // 438: redoubt.admin.v1.AdminService.InviteToConsole:output_type -> redoubt.admin.v1.InviteToConsoleResponse
+	336, // 439: redoubt.admin.v1.AdminService.SignOutOfConsole:output_type -> redoubt.admin.v1.SignOutOfConsoleResponse
+	93,  // 440: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
+	95,  // 441: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
+	97,  // 442: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
+	99,  // 443: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
+	337, // 444: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
+	338, // 445: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
+	339, // 446: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
+	340, // 447: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
+	341, // 448: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
+	342, // 449: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
+	343, // 450: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
+	344, // 451: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
+	345, // 452: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
+	346, // 453: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
+	347, // 454: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
+	348, // 455: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
+	349, // 456: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
+	350, // 457: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
+	351, // 458: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
+	352, // 459: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
+	353, // 460: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
+	354, // 461: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
+	355, // 462: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
+	356, // 463: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
+	357, // 464: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
+	358, // 465: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
+	320, // [320:466] is the sub-list for method output_type
+	174, // [174:320] is the sub-list for method input_type
 	174, // [174:174] is the sub-list for extension type_name
 	174, // [174:174] is the sub-list for extension extendee
 	0,   // [0:174] is the sub-list for field type_name

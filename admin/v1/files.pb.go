@@ -30,7 +30,7 @@ const (
 type ListFilesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Group string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
-	Point string                 `protobuf:"bytes,2,opt,name=point,proto3" json:"point,omitempty"` // as --at takes it
+	Point string                 `protobuf:"bytes,2,opt,name=point,proto3" json:"point,omitempty"` // as --at takes it, or branch:ID
 	Path  []byte                 `protobuf:"bytes,3,opt,name=path,proto3" json:"path,omitempty"`   // empty or "/": the volumes
 	After []byte                 `protobuf:"bytes,4,opt,name=after,proto3" json:"after,omitempty"` // only names behind this one
 	// If libguestfs is still starting after so many seconds, the response has no entries and
@@ -107,7 +107,7 @@ func (x *ListFilesRequest) GetWaitSeconds() uint32 {
 
 type ListFilesResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Point         string                 `protobuf:"bytes,1,opt,name=point,proto3" json:"point,omitempty"` // EPOCH:LSN
+	Point         string                 `protobuf:"bytes,1,opt,name=point,proto3" json:"point,omitempty"` // EPOCH:LSN or branch:ID
 	Time          *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=time,proto3" json:"time,omitempty"`
 	Entries       []*FileEntry           `protobuf:"bytes,3,rep,name=entries,proto3" json:"entries,omitempty"`                    // by name; of a path that is no directory: itself
 	Truncated     bool                   `protobuf:"varint,4,opt,name=truncated,proto3" json:"truncated,omitempty"`               // ask again, after the last name
@@ -371,6 +371,7 @@ type ReadTreeRequest struct {
 	Point         string                 `protobuf:"bytes,2,opt,name=point,proto3" json:"point,omitempty"`
 	Path          []byte                 `protobuf:"bytes,3,opt,name=path,proto3" json:"path,omitempty"`
 	Extents       bool                   `protobuf:"varint,4,opt,name=extents,proto3" json:"extents,omitempty"` // list where sparse files have data, which means reading them twice
+	Only          []byte                 `protobuf:"bytes,5,opt,name=only,proto3" json:"only,omitempty"`        // if set, a path below path: the tree has only that, and the directories that lead to it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -431,6 +432,13 @@ func (x *ReadTreeRequest) GetExtents() bool {
 		return x.Extents
 	}
 	return false
+}
+
+func (x *ReadTreeRequest) GetOnly() []byte {
+	if x != nil {
+		return x.Only
+	}
+	return nil
 }
 
 // A tree is a header, then the entries, each followed by its data, and an end. A directory
@@ -583,9 +591,10 @@ func (*ReadTreeResponse_Progress) isReadTreeResponse_Part() {}
 
 type TreeHeader struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Point         string                 `protobuf:"bytes,1,opt,name=point,proto3" json:"point,omitempty"` // EPOCH:LSN
+	Point         string                 `protobuf:"bytes,1,opt,name=point,proto3" json:"point,omitempty"` // EPOCH:LSN or branch:ID
 	Time          *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=time,proto3" json:"time,omitempty"`
 	Warnings      []string               `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	HasAttributes bool                   `protobuf:"varint,4,opt,name=has_attributes,json=hasAttributes,proto3" json:"has_attributes,omitempty"` // false if the node is too old to send ACLs and extended attributes
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -641,6 +650,13 @@ func (x *TreeHeader) GetWarnings() []string {
 	return nil
 }
 
+func (x *TreeHeader) GetHasAttributes() bool {
+	if x != nil {
+		return x.HasAttributes
+	}
+	return false
+}
+
 type TreeEntry struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Path          []byte                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`  // relative to the requested path, which is "."
@@ -656,6 +672,7 @@ type TreeEntry struct {
 	Minor         uint32                 `protobuf:"varint,11,opt,name=minor,proto3" json:"minor,omitempty"`
 	Sparse        bool                   `protobuf:"varint,12,opt,name=sparse,proto3" json:"sparse,omitempty"` // extents were requested, and all data lies within them
 	Extents       []*TreeExtent          `protobuf:"bytes,13,rep,name=extents,proto3" json:"extents,omitempty"`
+	Attributes    []*TreeAttribute       `protobuf:"bytes,14,rep,name=attributes,proto3" json:"attributes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -781,6 +798,66 @@ func (x *TreeEntry) GetExtents() []*TreeExtent {
 	return nil
 }
 
+func (x *TreeEntry) GetAttributes() []*TreeAttribute {
+	if x != nil {
+		return x.Attributes
+	}
+	return nil
+}
+
+// TreeAttribute is an extended attribute or an ACL, as getxattr(2) returns it on Linux.
+type TreeAttribute struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          []byte                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Value         []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TreeAttribute) Reset() {
+	*x = TreeAttribute{}
+	mi := &file_admin_v1_files_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TreeAttribute) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TreeAttribute) ProtoMessage() {}
+
+func (x *TreeAttribute) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_files_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TreeAttribute.ProtoReflect.Descriptor instead.
+func (*TreeAttribute) Descriptor() ([]byte, []int) {
+	return file_admin_v1_files_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *TreeAttribute) GetName() []byte {
+	if x != nil {
+		return x.Name
+	}
+	return nil
+}
+
+func (x *TreeAttribute) GetValue() []byte {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
 type TreeExtent struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Off           uint64                 `protobuf:"varint,1,opt,name=off,proto3" json:"off,omitempty"`
@@ -791,7 +868,7 @@ type TreeExtent struct {
 
 func (x *TreeExtent) Reset() {
 	*x = TreeExtent{}
-	mi := &file_admin_v1_files_proto_msgTypes[8]
+	mi := &file_admin_v1_files_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -803,7 +880,7 @@ func (x *TreeExtent) String() string {
 func (*TreeExtent) ProtoMessage() {}
 
 func (x *TreeExtent) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_files_proto_msgTypes[8]
+	mi := &file_admin_v1_files_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -816,7 +893,7 @@ func (x *TreeExtent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeExtent.ProtoReflect.Descriptor instead.
 func (*TreeExtent) Descriptor() ([]byte, []int) {
-	return file_admin_v1_files_proto_rawDescGZIP(), []int{8}
+	return file_admin_v1_files_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *TreeExtent) GetOff() uint64 {
@@ -845,7 +922,7 @@ type TreeData struct {
 
 func (x *TreeData) Reset() {
 	*x = TreeData{}
-	mi := &file_admin_v1_files_proto_msgTypes[9]
+	mi := &file_admin_v1_files_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -857,7 +934,7 @@ func (x *TreeData) String() string {
 func (*TreeData) ProtoMessage() {}
 
 func (x *TreeData) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_files_proto_msgTypes[9]
+	mi := &file_admin_v1_files_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -870,7 +947,7 @@ func (x *TreeData) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeData.ProtoReflect.Descriptor instead.
 func (*TreeData) Descriptor() ([]byte, []int) {
-	return file_admin_v1_files_proto_rawDescGZIP(), []int{9}
+	return file_admin_v1_files_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *TreeData) GetOff() uint64 {
@@ -899,13 +976,14 @@ type TreeDamage struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Path          []byte                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
 	Problem       string                 `protobuf:"bytes,2,opt,name=problem,proto3" json:"problem,omitempty"`
+	TooLong       bool                   `protobuf:"varint,3,opt,name=too_long,json=tooLong,proto3" json:"too_long,omitempty"` // the file may be intact, but its path exceeds the limit
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TreeDamage) Reset() {
 	*x = TreeDamage{}
-	mi := &file_admin_v1_files_proto_msgTypes[10]
+	mi := &file_admin_v1_files_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -917,7 +995,7 @@ func (x *TreeDamage) String() string {
 func (*TreeDamage) ProtoMessage() {}
 
 func (x *TreeDamage) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_files_proto_msgTypes[10]
+	mi := &file_admin_v1_files_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -930,7 +1008,7 @@ func (x *TreeDamage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeDamage.ProtoReflect.Descriptor instead.
 func (*TreeDamage) Descriptor() ([]byte, []int) {
-	return file_admin_v1_files_proto_rawDescGZIP(), []int{10}
+	return file_admin_v1_files_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *TreeDamage) GetPath() []byte {
@@ -947,6 +1025,13 @@ func (x *TreeDamage) GetProblem() string {
 	return ""
 }
 
+func (x *TreeDamage) GetTooLong() bool {
+	if x != nil {
+		return x.TooLong
+	}
+	return false
+}
+
 type TreeEnd struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Entries       uint64                 `protobuf:"varint,1,opt,name=entries,proto3" json:"entries,omitempty"`
@@ -957,7 +1042,7 @@ type TreeEnd struct {
 
 func (x *TreeEnd) Reset() {
 	*x = TreeEnd{}
-	mi := &file_admin_v1_files_proto_msgTypes[11]
+	mi := &file_admin_v1_files_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -969,7 +1054,7 @@ func (x *TreeEnd) String() string {
 func (*TreeEnd) ProtoMessage() {}
 
 func (x *TreeEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_files_proto_msgTypes[11]
+	mi := &file_admin_v1_files_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -982,7 +1067,7 @@ func (x *TreeEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeEnd.ProtoReflect.Descriptor instead.
 func (*TreeEnd) Descriptor() ([]byte, []int) {
-	return file_admin_v1_files_proto_rawDescGZIP(), []int{11}
+	return file_admin_v1_files_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *TreeEnd) GetEntries() uint64 {
@@ -1006,13 +1091,14 @@ type ListFileVersionsRequest struct {
 	Since         string                 `protobuf:"bytes,3,opt,name=since,proto3" json:"since,omitempty"`      // as --at takes it; empty: the oldest recovery point
 	Until         string                 `protobuf:"bytes,4,opt,name=until,proto3" json:"until,omitempty"`      // empty: the newest
 	Samples       uint32                 `protobuf:"varint,5,opt,name=samples,proto3" json:"samples,omitempty"` // how many points to examine before changes are narrowed down; 0: the default
+	Newest        bool                   `protobuf:"varint,6,opt,name=newest,proto3" json:"newest,omitempty"`   // find only the newest point that has the file
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListFileVersionsRequest) Reset() {
 	*x = ListFileVersionsRequest{}
-	mi := &file_admin_v1_files_proto_msgTypes[12]
+	mi := &file_admin_v1_files_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1024,7 +1110,7 @@ func (x *ListFileVersionsRequest) String() string {
 func (*ListFileVersionsRequest) ProtoMessage() {}
 
 func (x *ListFileVersionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_files_proto_msgTypes[12]
+	mi := &file_admin_v1_files_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1037,7 +1123,7 @@ func (x *ListFileVersionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFileVersionsRequest.ProtoReflect.Descriptor instead.
 func (*ListFileVersionsRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_files_proto_rawDescGZIP(), []int{12}
+	return file_admin_v1_files_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ListFileVersionsRequest) GetGroup() string {
@@ -1075,6 +1161,13 @@ func (x *ListFileVersionsRequest) GetSamples() uint32 {
 	return 0
 }
 
+func (x *ListFileVersionsRequest) GetNewest() bool {
+	if x != nil {
+		return x.Newest
+	}
+	return false
+}
+
 // The last message of the stream has no progress, and carries the result.
 type ListFileVersionsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1091,7 +1184,7 @@ type ListFileVersionsResponse struct {
 
 func (x *ListFileVersionsResponse) Reset() {
 	*x = ListFileVersionsResponse{}
-	mi := &file_admin_v1_files_proto_msgTypes[13]
+	mi := &file_admin_v1_files_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1103,7 +1196,7 @@ func (x *ListFileVersionsResponse) String() string {
 func (*ListFileVersionsResponse) ProtoMessage() {}
 
 func (x *ListFileVersionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_files_proto_msgTypes[13]
+	mi := &file_admin_v1_files_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1116,7 +1209,7 @@ func (x *ListFileVersionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListFileVersionsResponse.ProtoReflect.Descriptor instead.
 func (*ListFileVersionsResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_files_proto_rawDescGZIP(), []int{13}
+	return file_admin_v1_files_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ListFileVersionsResponse) GetProgress() string {
@@ -1181,7 +1274,7 @@ type FileVersion struct {
 
 func (x *FileVersion) Reset() {
 	*x = FileVersion{}
-	mi := &file_admin_v1_files_proto_msgTypes[14]
+	mi := &file_admin_v1_files_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1193,7 +1286,7 @@ func (x *FileVersion) String() string {
 func (*FileVersion) ProtoMessage() {}
 
 func (x *FileVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_files_proto_msgTypes[14]
+	mi := &file_admin_v1_files_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1206,7 +1299,7 @@ func (x *FileVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FileVersion.ProtoReflect.Descriptor instead.
 func (*FileVersion) Descriptor() ([]byte, []int) {
-	return file_admin_v1_files_proto_rawDescGZIP(), []int{14}
+	return file_admin_v1_files_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *FileVersion) GetEntry() *FileEntry {
@@ -1244,6 +1337,166 @@ func (x *FileVersion) GetTime() *timestamppb.Timestamp {
 	return nil
 }
 
+type RestoreFilesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Point         string                 `protobuf:"bytes,2,opt,name=point,proto3" json:"point,omitempty"` // as for ListFiles; empty: the newest point that has the path
+	Path          []byte                 `protobuf:"bytes,3,opt,name=path,proto3" json:"path,omitempty"`   // /VOLUME/PATH, or the path on the host
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoreFilesRequest) Reset() {
+	*x = RestoreFilesRequest{}
+	mi := &file_admin_v1_files_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoreFilesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoreFilesRequest) ProtoMessage() {}
+
+func (x *RestoreFilesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_files_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoreFilesRequest.ProtoReflect.Descriptor instead.
+func (*RestoreFilesRequest) Descriptor() ([]byte, []int) {
+	return file_admin_v1_files_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *RestoreFilesRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *RestoreFilesRequest) GetPoint() string {
+	if x != nil {
+		return x.Point
+	}
+	return ""
+}
+
+func (x *RestoreFilesRequest) GetPath() []byte {
+	if x != nil {
+		return x.Path
+	}
+	return nil
+}
+
+type RestoreFilesResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Host          string                 `protobuf:"bytes,1,opt,name=host,proto3" json:"host,omitempty"`
+	Restored      []byte                 `protobuf:"bytes,2,opt,name=restored,proto3" json:"restored,omitempty"` // where the copy is on the host
+	Original      []byte                 `protobuf:"bytes,3,opt,name=original,proto3" json:"original,omitempty"` // where the original was on the host
+	Point         string                 `protobuf:"bytes,4,opt,name=point,proto3" json:"point,omitempty"`
+	Time          *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=time,proto3" json:"time,omitempty"`
+	Entries       uint64                 `protobuf:"varint,6,opt,name=entries,proto3" json:"entries,omitempty"`
+	Size          uint64                 `protobuf:"varint,7,opt,name=size,proto3" json:"size,omitempty"`
+	Warnings      []string               `protobuf:"bytes,8,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestoreFilesResponse) Reset() {
+	*x = RestoreFilesResponse{}
+	mi := &file_admin_v1_files_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoreFilesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoreFilesResponse) ProtoMessage() {}
+
+func (x *RestoreFilesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_files_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoreFilesResponse.ProtoReflect.Descriptor instead.
+func (*RestoreFilesResponse) Descriptor() ([]byte, []int) {
+	return file_admin_v1_files_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *RestoreFilesResponse) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *RestoreFilesResponse) GetRestored() []byte {
+	if x != nil {
+		return x.Restored
+	}
+	return nil
+}
+
+func (x *RestoreFilesResponse) GetOriginal() []byte {
+	if x != nil {
+		return x.Original
+	}
+	return nil
+}
+
+func (x *RestoreFilesResponse) GetPoint() string {
+	if x != nil {
+		return x.Point
+	}
+	return ""
+}
+
+func (x *RestoreFilesResponse) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
+func (x *RestoreFilesResponse) GetEntries() uint64 {
+	if x != nil {
+		return x.Entries
+	}
+	return 0
+}
+
+func (x *RestoreFilesResponse) GetSize() uint64 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
+func (x *RestoreFilesResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
 var File_admin_v1_files_proto protoreflect.FileDescriptor
 
 const file_admin_v1_files_proto_rawDesc = "" +
@@ -1276,12 +1529,13 @@ const file_admin_v1_files_proto_rawDesc = "" +
 	"\x0fReadFileRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05point\x18\x02 \x01(\tR\x05point\x12\x12\n" +
-	"\x04path\x18\x03 \x01(\fR\x04path\"k\n" +
+	"\x04path\x18\x03 \x01(\fR\x04path\"\x7f\n" +
 	"\x0fReadTreeRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05point\x18\x02 \x01(\tR\x05point\x12\x12\n" +
 	"\x04path\x18\x03 \x01(\fR\x04path\x12\x18\n" +
-	"\aextents\x18\x04 \x01(\bR\aextents\"\xbe\x02\n" +
+	"\aextents\x18\x04 \x01(\bR\aextents\x12\x12\n" +
+	"\x04only\x18\x05 \x01(\fR\x04only\"\xbe\x02\n" +
 	"\x10ReadTreeResponse\x126\n" +
 	"\x06header\x18\x01 \x01(\v2\x1c.redoubt.admin.v1.TreeHeaderH\x00R\x06header\x123\n" +
 	"\x05entry\x18\x02 \x01(\v2\x1b.redoubt.admin.v1.TreeEntryH\x00R\x05entry\x120\n" +
@@ -1289,12 +1543,13 @@ const file_admin_v1_files_proto_rawDesc = "" +
 	"\x06damage\x18\x04 \x01(\v2\x1c.redoubt.admin.v1.TreeDamageH\x00R\x06damage\x12-\n" +
 	"\x03end\x18\x05 \x01(\v2\x19.redoubt.admin.v1.TreeEndH\x00R\x03end\x12\x1c\n" +
 	"\bprogress\x18\x06 \x01(\tH\x00R\bprogressB\x06\n" +
-	"\x04part\"n\n" +
+	"\x04part\"\x95\x01\n" +
 	"\n" +
 	"TreeHeader\x12\x14\n" +
 	"\x05point\x18\x01 \x01(\tR\x05point\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1a\n" +
-	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"\xec\x02\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\x12%\n" +
+	"\x0ehas_attributes\x18\x04 \x01(\bR\rhasAttributes\"\xad\x03\n" +
 	"\tTreeEntry\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\fR\x04path\x12\x12\n" +
 	"\x04mode\x18\x02 \x01(\rR\x04mode\x12\x10\n" +
@@ -1309,7 +1564,13 @@ const file_admin_v1_files_proto_rawDesc = "" +
 	" \x01(\rR\x05major\x12\x14\n" +
 	"\x05minor\x18\v \x01(\rR\x05minor\x12\x16\n" +
 	"\x06sparse\x18\f \x01(\bR\x06sparse\x126\n" +
-	"\aextents\x18\r \x03(\v2\x1c.redoubt.admin.v1.TreeExtentR\aextents\"6\n" +
+	"\aextents\x18\r \x03(\v2\x1c.redoubt.admin.v1.TreeExtentR\aextents\x12?\n" +
+	"\n" +
+	"attributes\x18\x0e \x03(\v2\x1f.redoubt.admin.v1.TreeAttributeR\n" +
+	"attributes\"9\n" +
+	"\rTreeAttribute\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\fR\x04name\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value\"6\n" +
 	"\n" +
 	"TreeExtent\x12\x10\n" +
 	"\x03off\x18\x01 \x01(\x04R\x03off\x12\x16\n" +
@@ -1317,21 +1578,23 @@ const file_admin_v1_files_proto_rawDesc = "" +
 	"\bTreeData\x12\x10\n" +
 	"\x03off\x18\x01 \x01(\x04R\x03off\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x12\x16\n" +
-	"\x06crc32c\x18\x03 \x01(\rR\x06crc32c\":\n" +
+	"\x06crc32c\x18\x03 \x01(\rR\x06crc32c\"U\n" +
 	"\n" +
 	"TreeDamage\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\fR\x04path\x12\x18\n" +
-	"\aproblem\x18\x02 \x01(\tR\aproblem\"B\n" +
+	"\aproblem\x18\x02 \x01(\tR\aproblem\x12\x19\n" +
+	"\btoo_long\x18\x03 \x01(\bR\atooLong\"B\n" +
 	"\aTreeEnd\x12\x18\n" +
 	"\aentries\x18\x01 \x01(\x04R\aentries\x12\x1d\n" +
 	"\n" +
-	"data_bytes\x18\x02 \x01(\x04R\tdataBytes\"\x89\x01\n" +
+	"data_bytes\x18\x02 \x01(\x04R\tdataBytes\"\xa1\x01\n" +
 	"\x17ListFileVersionsRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\fR\x04path\x12\x14\n" +
 	"\x05since\x18\x03 \x01(\tR\x05since\x12\x14\n" +
 	"\x05until\x18\x04 \x01(\tR\x05until\x12\x18\n" +
-	"\asamples\x18\x05 \x01(\rR\asamples\"\xf4\x01\n" +
+	"\asamples\x18\x05 \x01(\rR\asamples\x12\x16\n" +
+	"\x06newest\x18\x06 \x01(\bR\x06newest\"\xf4\x01\n" +
 	"\x18ListFileVersionsResponse\x12\x1a\n" +
 	"\bprogress\x18\x01 \x01(\tR\bprogress\x129\n" +
 	"\bversions\x18\x02 \x03(\v2\x1d.redoubt.admin.v1.FileVersionR\bversions\x12\x1a\n" +
@@ -1347,7 +1610,20 @@ const file_admin_v1_files_proto_rawDesc = "" +
 	"\n" +
 	"first_time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\tfirstTime\x12\x14\n" +
 	"\x05point\x18\x04 \x01(\tR\x05point\x12.\n" +
-	"\x04time\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x04timeB0Z.github.com/redoubt-dr/redoubt/admin/v1;adminv1b\x06proto3"
+	"\x04time\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"U\n" +
+	"\x13RestoreFilesRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
+	"\x05point\x18\x02 \x01(\tR\x05point\x12\x12\n" +
+	"\x04path\x18\x03 \x01(\fR\x04path\"\xf2\x01\n" +
+	"\x14RestoreFilesResponse\x12\x12\n" +
+	"\x04host\x18\x01 \x01(\tR\x04host\x12\x1a\n" +
+	"\brestored\x18\x02 \x01(\fR\brestored\x12\x1a\n" +
+	"\boriginal\x18\x03 \x01(\fR\boriginal\x12\x14\n" +
+	"\x05point\x18\x04 \x01(\tR\x05point\x12.\n" +
+	"\x04time\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x18\n" +
+	"\aentries\x18\x06 \x01(\x04R\aentries\x12\x12\n" +
+	"\x04size\x18\a \x01(\x04R\x04size\x12\x1a\n" +
+	"\bwarnings\x18\b \x03(\tR\bwarningsB0Z.github.com/redoubt-dr/redoubt/admin/v1;adminv1b\x06proto3"
 
 var (
 	file_admin_v1_files_proto_rawDescOnce sync.Once
@@ -1361,7 +1637,7 @@ func file_admin_v1_files_proto_rawDescGZIP() []byte {
 	return file_admin_v1_files_proto_rawDescData
 }
 
-var file_admin_v1_files_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_admin_v1_files_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_admin_v1_files_proto_goTypes = []any{
 	(*ListFilesRequest)(nil),         // 0: redoubt.admin.v1.ListFilesRequest
 	(*ListFilesResponse)(nil),        // 1: redoubt.admin.v1.ListFilesResponse
@@ -1371,36 +1647,41 @@ var file_admin_v1_files_proto_goTypes = []any{
 	(*ReadTreeResponse)(nil),         // 5: redoubt.admin.v1.ReadTreeResponse
 	(*TreeHeader)(nil),               // 6: redoubt.admin.v1.TreeHeader
 	(*TreeEntry)(nil),                // 7: redoubt.admin.v1.TreeEntry
-	(*TreeExtent)(nil),               // 8: redoubt.admin.v1.TreeExtent
-	(*TreeData)(nil),                 // 9: redoubt.admin.v1.TreeData
-	(*TreeDamage)(nil),               // 10: redoubt.admin.v1.TreeDamage
-	(*TreeEnd)(nil),                  // 11: redoubt.admin.v1.TreeEnd
-	(*ListFileVersionsRequest)(nil),  // 12: redoubt.admin.v1.ListFileVersionsRequest
-	(*ListFileVersionsResponse)(nil), // 13: redoubt.admin.v1.ListFileVersionsResponse
-	(*FileVersion)(nil),              // 14: redoubt.admin.v1.FileVersion
-	(*timestamppb.Timestamp)(nil),    // 15: google.protobuf.Timestamp
+	(*TreeAttribute)(nil),            // 8: redoubt.admin.v1.TreeAttribute
+	(*TreeExtent)(nil),               // 9: redoubt.admin.v1.TreeExtent
+	(*TreeData)(nil),                 // 10: redoubt.admin.v1.TreeData
+	(*TreeDamage)(nil),               // 11: redoubt.admin.v1.TreeDamage
+	(*TreeEnd)(nil),                  // 12: redoubt.admin.v1.TreeEnd
+	(*ListFileVersionsRequest)(nil),  // 13: redoubt.admin.v1.ListFileVersionsRequest
+	(*ListFileVersionsResponse)(nil), // 14: redoubt.admin.v1.ListFileVersionsResponse
+	(*FileVersion)(nil),              // 15: redoubt.admin.v1.FileVersion
+	(*RestoreFilesRequest)(nil),      // 16: redoubt.admin.v1.RestoreFilesRequest
+	(*RestoreFilesResponse)(nil),     // 17: redoubt.admin.v1.RestoreFilesResponse
+	(*timestamppb.Timestamp)(nil),    // 18: google.protobuf.Timestamp
 }
 var file_admin_v1_files_proto_depIdxs = []int32{
-	15, // 0: redoubt.admin.v1.ListFilesResponse.time:type_name -> google.protobuf.Timestamp
+	18, // 0: redoubt.admin.v1.ListFilesResponse.time:type_name -> google.protobuf.Timestamp
 	2,  // 1: redoubt.admin.v1.ListFilesResponse.entries:type_name -> redoubt.admin.v1.FileEntry
-	15, // 2: redoubt.admin.v1.FileEntry.modified:type_name -> google.protobuf.Timestamp
+	18, // 2: redoubt.admin.v1.FileEntry.modified:type_name -> google.protobuf.Timestamp
 	6,  // 3: redoubt.admin.v1.ReadTreeResponse.header:type_name -> redoubt.admin.v1.TreeHeader
 	7,  // 4: redoubt.admin.v1.ReadTreeResponse.entry:type_name -> redoubt.admin.v1.TreeEntry
-	9,  // 5: redoubt.admin.v1.ReadTreeResponse.data:type_name -> redoubt.admin.v1.TreeData
-	10, // 6: redoubt.admin.v1.ReadTreeResponse.damage:type_name -> redoubt.admin.v1.TreeDamage
-	11, // 7: redoubt.admin.v1.ReadTreeResponse.end:type_name -> redoubt.admin.v1.TreeEnd
-	15, // 8: redoubt.admin.v1.TreeHeader.time:type_name -> google.protobuf.Timestamp
-	15, // 9: redoubt.admin.v1.TreeEntry.modified:type_name -> google.protobuf.Timestamp
-	8,  // 10: redoubt.admin.v1.TreeEntry.extents:type_name -> redoubt.admin.v1.TreeExtent
-	14, // 11: redoubt.admin.v1.ListFileVersionsResponse.versions:type_name -> redoubt.admin.v1.FileVersion
-	2,  // 12: redoubt.admin.v1.FileVersion.entry:type_name -> redoubt.admin.v1.FileEntry
-	15, // 13: redoubt.admin.v1.FileVersion.first_time:type_name -> google.protobuf.Timestamp
-	15, // 14: redoubt.admin.v1.FileVersion.time:type_name -> google.protobuf.Timestamp
-	15, // [15:15] is the sub-list for method output_type
-	15, // [15:15] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	10, // 5: redoubt.admin.v1.ReadTreeResponse.data:type_name -> redoubt.admin.v1.TreeData
+	11, // 6: redoubt.admin.v1.ReadTreeResponse.damage:type_name -> redoubt.admin.v1.TreeDamage
+	12, // 7: redoubt.admin.v1.ReadTreeResponse.end:type_name -> redoubt.admin.v1.TreeEnd
+	18, // 8: redoubt.admin.v1.TreeHeader.time:type_name -> google.protobuf.Timestamp
+	18, // 9: redoubt.admin.v1.TreeEntry.modified:type_name -> google.protobuf.Timestamp
+	9,  // 10: redoubt.admin.v1.TreeEntry.extents:type_name -> redoubt.admin.v1.TreeExtent
+	8,  // 11: redoubt.admin.v1.TreeEntry.attributes:type_name -> redoubt.admin.v1.TreeAttribute
+	15, // 12: redoubt.admin.v1.ListFileVersionsResponse.versions:type_name -> redoubt.admin.v1.FileVersion
+	2,  // 13: redoubt.admin.v1.FileVersion.entry:type_name -> redoubt.admin.v1.FileEntry
+	18, // 14: redoubt.admin.v1.FileVersion.first_time:type_name -> google.protobuf.Timestamp
+	18, // 15: redoubt.admin.v1.FileVersion.time:type_name -> google.protobuf.Timestamp
+	18, // 16: redoubt.admin.v1.RestoreFilesResponse.time:type_name -> google.protobuf.Timestamp
+	17, // [17:17] is the sub-list for method output_type
+	17, // [17:17] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_files_proto_init() }
@@ -1422,7 +1703,7 @@ func file_admin_v1_files_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_admin_v1_files_proto_rawDesc), len(file_admin_v1_files_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   15,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

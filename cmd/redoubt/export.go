@@ -95,4 +95,8 @@ func printExport(w io.Writer, x *adminv1.Export) {
 	}
 	fields(w, "export", x.GetId(), "node", x.GetNode(), "socket", x.GetSocket())
 	printDisks(w, x.GetDisks())
+	if len(x.GetMountCommands()) > 0 {
+		fmt.Fprintf(w, "\nto mount the disks, run this as root on %s:\n  %s\nto unmount them:\n  %s\n",
+			x.Node, strings.Join(x.MountCommands, "\n  "), strings.Join(x.UnmountCommands, "\n  "))
+	}
 }

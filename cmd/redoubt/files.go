@@ -20,12 +20,27 @@ func filesCommand(a *app) *cobra.Command {
 	ls, get := filesListCommand(a, &at), filesGetCommand(a, &at)
 	atFlag(ls.Flags(), &at)
 	atFlag(get.Flags(), &at)
-	c := parent("files", "list and restore files and directories from a recovery point without mounting it", ls, get, fileVersionsCommand(a))
-	c.Long = `PATH starts with a volume: a disk, as in /data/orders.db, or a GPT or MBR partition, as in /system:1/etc/fstab.
+	restore, versions := filesRestoreCommand(a), fileVersionsCommand(a)
+	for _, c := range []*cobra.Command{restore, ls, get, versions} {
+		if c.ValidArgsFunction = a.completeFiles; c != versions {
+			branchFlag(c, new(string))
+		}
+	}
+	c := parent("files", "list and restore files and directories from a recovery point without mounting it", restore, ls, get, versions)
+	c.Long = `On the protected host, PATH can be the path under the mount point, such as /srv/shop/orders.db.
+Otherwise it starts with a volume: a disk, as in /data/orders.db, or a GPT or MBR partition, as in /system:1/etc/fstab.
 With LVM, the logical volume follows, as in /system:2/root/etc/fstab.
 ext2, ext3 and ext4 are built in. XFS, Btrfs, NTFS, FAT and LVM need libguestfs on the node.
-Symbolic links are not followed. These commands ask a secondary node and require the operator role.`
+Symbolic links are not followed. A host can read its own groups; elsewhere, you need the operator role.`
 	return c
+}
+
+// filePoint returns the point of a request for files: the branch, if the command names one, or else at.
+func filePoint(c *cobra.Command, at string) string {
+	if c.Flags().Changed("branch") {
+		return "branch:" + c.Flag("branch").Value.String()
+	}
+	return at
 }
 
 func filesListCommand(a *app, at *string) *cobra.Command {
@@ -33,7 +48,7 @@ func filesListCommand(a *app, at *string) *cobra.Command {
 		Use: "ls GROUP [PATH]", Short: "list a directory in a recovery point, or its volumes if PATH is omitted", Args: args("GROUP", "[PATH]"),
 		Example: "  redoubt files ls shop\n  redoubt files ls shop /system:1/etc --at bookmark:before-upgrade",
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
-			return a.listFiles(c.Context(), &adminv1.ListFilesRequest{Group: args[0], Point: *at, Path: []byte(optional(args, 1))})
+			return a.listFiles(c.Context(), &adminv1.ListFilesRequest{Group: args[0], Point: filePoint(c, *at), Path: []byte(a.volumePath(c.Context(), args[0], optional(args, 1)))})
 		}),
 	}
 }
@@ -103,7 +118,7 @@ func fileVersionsCommand(a *app) *cobra.Command {
 owner or mode. It can miss a file that was created and deleted between two samples.`,
 		Example: "  redoubt files versions shop /data/orders.db\n  redoubt files versions shop /data/orders.db --since 2026-03-01T00:00:00Z --samples 200",
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
-			r.Group, r.Path = args[0], []byte(args[1])
+			r.Group, r.Path = args[0], []byte(a.volumePath(c.Context(), args[0], args[1]))
 			return a.listVersions(c.Context(), r)
 		}),
 	}

@@ -18,14 +18,12 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/imagefile"
 )
 
-// maxFileNotes is how many files that were not restored as they were are named on standard error.
-const maxFileNotes = 100
-
-// fileCopy is one run of "files get".
+// fileCopy is one run of "files get" or "files restore".
 type fileCopy struct {
 	*app
 	group, path, to              string
 	force, recursive, tar, trust bool
+	only                         string // see ReadTreeRequest
 
 	client *admin.Client
 	found  *adminv1.ListFilesResponse
@@ -35,17 +33,18 @@ func filesGetCommand(a *app, at *string) *cobra.Command {
 	g := &fileCopy{app: a}
 	c := &cobra.Command{
 		Use: "get GROUP PATH", Short: "copy a file or a directory from a recovery point", Args: args("GROUP", "PATH"),
-		Long: `A single file gets mode 0600, unless --recursive is given. A directory is restored with its modes, times, links
-and holes, and with its owners if you are root. Existing files are kept, unless --force is given.`,
+		Long: `A single file gets mode 0600, unless --recursive is given. A directory is restored with its modes, ACLs, extended
+attributes, times, links and holes, and with its owners if you are root.
+Existing files are kept, unless --force is given.`,
 		Example: "  redoubt files get shop /data/orders.db --at 2026-03-01T12:00:00Z\n  redoubt files get shop /system:2/root/etc --to old-etc\n  redoubt files get shop /data/orders --tar --to orders.tar",
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
-			if g.group, g.path = args[0], path.Clean("/"+args[1]); g.path == "/" {
+			if g.group, g.path = args[0], a.volumePath(c.Context(), args[0], args[1]); g.path == "/" {
 				return usage(c, "run redoubt files ls "+g.group+" to list the volumes", "the path must begin with a volume name")
 			}
 			if toStdout := g.tar && g.to == "-"; toStdout && (a.json || isTerminal(os.Stdout)) {
 				return usage(c, "redirect the output, or name a file with --to", "an archive cannot be written to a terminal or with --json")
 			}
-			return g.run(c.Context(), *at)
+			return g.run(c.Context(), filePoint(c, *at))
 		}),
 	}
 	f := c.Flags()
@@ -53,16 +52,21 @@ and holes, and with its owners if you are root. Existing files are kept, unless 
 	f.BoolVar(&g.force, "force", false, "replace local files that exist")
 	f.BoolVarP(&g.recursive, "recursive", "r", false, "restore owners, modes, times and links (the default for a directory)")
 	f.BoolVar(&g.tar, "tar", false, "write a tar archive; with --to -, to standard output")
-	f.BoolVar(&g.trust, "trust", false, "also restore devices and setuid and setgid files, which can give the guest control of this computer")
+	f.BoolVar(&g.trust, "trust", false, "also restore devices, setuid and setgid files, and privileged attributes, which can give the guest control of this computer")
 	return c
 }
 
+// find lists the path, which fixes the point, waits for libguestfs, and shows the warnings of the file system.
+func (g *fileCopy) find(ctx context.Context, at string) (err error) {
+	g.found, err = g.listPage(ctx, &adminv1.ListFilesRequest{Group: g.group, Point: at, Path: []byte(g.path)})
+	g.noteNoLeader(g.found.GetNoLeader())
+	return err
+}
+
 func (g *fileCopy) run(ctx context.Context, at string) (err error) {
-	// The listing fixes the point, waits for libguestfs, and brings the warnings of the file system.
-	if g.found, err = g.listPage(ctx, &adminv1.ListFilesRequest{Group: g.group, Point: at, Path: []byte(g.path)}); err != nil {
+	if err := g.find(ctx, at); err != nil {
 		return err
 	}
-	g.noteNoLeader(g.found.NoLeader)
 	if g.client, err = g.dial(); err != nil {
 		return err
 	}
@@ -73,7 +77,11 @@ func (g *fileCopy) run(ctx context.Context, at string) (err error) {
 	}
 	g.to = cmp.Or(g.to, path.Base(g.path))
 	if g.found.Directory || g.recursive {
-		return g.extract(ctx)
+		x, err := filetree.NewExtractor(g.to, filetree.Options{Replace: g.force, Trust: g.trust})
+		if err != nil {
+			return err
+		}
+		return g.extract(ctx, x)
 	}
 	image, err := imagefile.Write(g.to, imagefile.Options{Sparse: true, Replace: g.force}, func(im *imagefile.File) error {
 		ctx, w := g.waitFor(ctx, "the data of "+g.path, g.group)
@@ -108,7 +116,7 @@ func (g *fileCopy) copyTree(ctx context.Context, sink admin.TreeSink) (uint64, e
 	ctx, w := g.waitFor(ctx, "the files of "+fileName([]byte(g.path)), g.group)
 	defer w.end()
 	p := &treeProgress{TreeSink: sink, wait: w}
-	err := g.client.CopyTree(ctx, &adminv1.ReadTreeRequest{Group: g.group, Point: g.found.Point, Path: []byte(g.path), Extents: g.tar}, g.timeout, p)
+	err := g.client.CopyTree(ctx, &adminv1.ReadTreeRequest{Group: g.group, Point: g.found.Point, Path: []byte(g.path), Only: []byte(g.only), Extents: g.tar}, g.timeout, p)
 	return p.size, err
 }
 
@@ -154,41 +162,21 @@ func (g *fileCopy) archive(ctx context.Context) error {
 	return g.print(size, nil)
 }
 
-func (g *fileCopy) extract(ctx context.Context) error {
-	var notes []string
-	x, err := filetree.NewExtractor(g.to, filetree.Options{Replace: g.force, Trust: g.trust, Note: func(name, why string) {
-		if len(notes) < maxFileNotes {
-			notes = append(notes, fileName([]byte(name))+" "+oneLine(why))
-		}
-	}})
-	if err != nil {
-		return err
-	}
+func (g *fileCopy) extract(ctx context.Context, x *filetree.Extractor) error {
 	size, err := g.copyTree(ctx, x)
 	if closeErr := x.Close(); closeErr != nil {
 		err = errors.Join(err, closeErr)
 	}
-	if unnamed := x.Existing + x.Damaged + x.Untrusted - uint64(len(notes)); unnamed > 0 {
-		notes = append(notes, fmt.Sprintf("%d more files were not restored as they were", unnamed))
-	}
+	notes := x.Notes()
 	if x.Untrusted > 0 && !g.trust {
-		notes = append(notes, "to restore devices and setuid files from a guest that you trust, add --trust")
+		notes = append(notes, "to restore devices, setuid files and privileged attributes from a recovery point that you trust, add --trust")
 	}
 	if x.Unowned > 0 {
 		notes = append(notes, fmt.Sprintf("the owners of %d entries could not be set; run the command as root, or write an archive with --tar", x.Unowned))
 	}
 	g.warn(notes)
-	incomplete := func(text string, count uint64, condition error, hint string) error {
-		return &redoubt.Error{Op: "restore to", Object: g.to, Hint: hint,
-			Err: redoubt.NewRemoteError(fmt.Sprintf("%d entries were restored, but not %d that %s", x.Restored, count, text), condition)}
-	}
-	switch {
-	case err != nil:
+	if err := cmp.Or(err, x.Incomplete()); err != nil {
 		return err
-	case x.Damaged > 0:
-		return incomplete("cannot be read", x.Damaged, redoubt.ErrCorrupt, "try an earlier recovery point for these files")
-	case x.Existing > 0:
-		return incomplete("already exist", x.Existing, redoubt.ErrExists, "choose another directory with --to, or add --force to replace files")
 	}
 	return g.print(size, &x.Counts)
 }

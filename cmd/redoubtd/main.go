@@ -16,6 +16,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/version"
 	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/daemon"
+	"github.com/redoubt-dr/redoubt/internal/filerestore"
 	"github.com/redoubt-dr/redoubt/internal/guestfs/appliance"
 	"github.com/redoubt-dr/redoubt/internal/server/hold"
 	"github.com/redoubt-dr/redoubt/internal/server/rescue"
@@ -58,6 +59,8 @@ func run() int {
 		return exitOK
 	case flag.NArg() == 1 && flag.Arg(0) == rescue.Argument:
 		return exitCode(rescue.Main(daemon.RunRescue))
+	case flag.NArg() == 1 && flag.Arg(0) == filerestore.HelperArgument:
+		return exitCode(filerestore.ServeHelper(os.Stdin))
 	case flag.NArg() > 0:
 		fmt.Fprintf(os.Stderr, "error: unexpected argument %q\nhint: redoubtd --config FILE\n", flag.Arg(0))
 		return exitUsage

@@ -50,12 +50,14 @@ type Variant struct {
 // viewers only the read-only ones.
 type Rights struct {
 	Keepers      bool   // keepers may make the call
+	OwnHost      bool   // a protected host may ask a node, whose handler must check that the group is the host's own
 	NotOperators string // if set, operators may not, and this completes "the role operator ..."
 }
 
 // No credential that can delete points can bring a hold nearer to its end, and none that can lock
 // points can raise the limit of locks.
 var (
+	hostsToo      = Rights{OwnHost: true}
 	keepersToo    = Rights{Keepers: true}
 	confirmsClock = Rights{Keepers: true,
 		NotOperators: "may not confirm that a clock change is correct (redoubt retention confirm), because that could make holds on recovery points expire early"}

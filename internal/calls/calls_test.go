@@ -49,7 +49,8 @@ func TestEveryMethodHasACompleteRow(t *testing.T) {
 // A change of rights must be made twice, so that none is an accident.
 func TestRights(t *testing.T) {
 	want := map[string]Rights{"HoldPoint": keepersToo, "ApproveRequest": keepersToo, "CancelRequest": keepersToo,
-		"ConfirmClock": confirmsClock, "SetLockSettings": limitsLocks}
+		"ConfirmClock": confirmsClock, "SetLockSettings": limitsLocks,
+		"ListFiles": hostsToo, "ReadFile": hostsToo, "ReadTree": hostsToo, "ListFileVersions": hostsToo}
 	got := map[string]Rights{}
 	for name, c := range All() {
 		if c.Rights != (Rights{}) {

@@ -19,14 +19,15 @@ var table = map[string]Call{
 	"GetReport":     {By: node, Op: "write the report"},
 	"GetTimeline":   {By: node, Op: "show the timeline of"},
 	"ResolvePoint":  {By: node, Op: "find a recovery point of"},
-	"ListFiles":     {By: node, Op: "list the files of", Quorum: QuorumOptional, Safeguard: Harmless, Command: "files ls"},
-	"ReadFile":      {By: node, Op: "read a file of", Safeguard: Harmless, Command: "files get"},
-	"ReadTree":      {By: node, Op: "read a directory of", Safeguard: Harmless, Command: "files get"},
+	"ListFiles":     {By: groupHostOrNode, Op: "list the files of", Rights: hostsToo, Quorum: QuorumOptional, Safeguard: Harmless, Command: "files ls"},
+	"ReadFile":      {By: groupHostOrNode, Op: "read a file of", Rights: hostsToo, Safeguard: Harmless, Command: "files get"},
+	"ReadTree":      {By: groupHostOrNode, Op: "read a directory of", Rights: hostsToo, Safeguard: Harmless, Command: "files get"},
 
 	"ListSuspicions": {By: node, Op: "list suspicions"},
 	"CloseSuspicion": {By: node, Op: "close a suspicion of", Safeguard: Delayed, Command: "suspicion dismiss"},
 
-	"ListFileVersions": {By: node, Op: "find the versions of a file of", Safeguard: Harmless, Command: "files versions"},
+	"ListFileVersions": {By: groupHostOrNode, Op: "find the versions of a file of", Rights: hostsToo, Safeguard: Harmless, Command: "files versions"},
+	"RestoreFiles":     {By: groupHostOrNode, Op: "restore files of", Forward: forward(ToWritingHost, client.RestoreFiles), Quorum: QuorumUnused, Safeguard: ActsOnHost, Command: "files restore"},
 
 	"ListEvents":   {By: node, Op: "list events"},
 	"VerifyEvents": {By: node, Op: "verify the event log"},

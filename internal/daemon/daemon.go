@@ -18,6 +18,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
+	"github.com/redoubt-dr/redoubt/internal/calls"
 	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/daemon/groups"
 	"github.com/redoubt-dr/redoubt/internal/daemon/service"
@@ -260,7 +261,7 @@ func newService(n *node, src *sourceRole, tgt *targetRole) *service.Service {
 	s := service.New(service.Node{
 		Config: n.cfg, Groups: n.groups, Member: n.member, Relay: n.relay, Events: n.events,
 		Name: n.cfg.Name, Roles: n.cfg.Roles(), Advertise: n.cfg.Advertise, Scripts: n.cfg.Scripts,
-		Started: n.started, Credentials: n.cred, Dial: n.machine.Dial, Problems: n.machine.Problems, Logger: n.log,
+		Started: n.started, Credentials: n.cred, Dial: n.machine.Dial, SiteWays: n.tunnels.source.SiteWays, Problems: n.machine.Problems, Logger: n.log,
 	}, host, t)
 	if src != nil {
 		s.FollowPolicies(src.policies)
@@ -275,6 +276,9 @@ func newService(n *node, src *sourceRole, tgt *targetRole) *service.Service {
 // the cluster only. A source asks its secondary who they are.
 func members(t *targetRole, src *sourceRole) admin.AuthoriseFunc {
 	return func(p admin.Peer, procedure string, readOnly bool) error {
+		if call, _ := calls.AtPath(procedure); call.Rights.OwnHost && p.Role == pki.RoleSource && t != nil {
+			return nil
+		}
 		err := admin.Authorise(p, procedure, readOnly)
 		switch {
 		case err != nil || p.Role != pki.RoleTarget:

@@ -28,6 +28,7 @@ var phrases = map[string]string{
 	"StreamBranch":     "export[ branch {id} of] <group>",
 	"ListFiles":        "list files[ in {path}] of <group>",
 	"ReadFile":         "download a file of <group>[: {path}]",
+	"RestoreFiles":     "restore files of <group> onto its host[: {path}]",
 	"ReadTree":         "download files of <group>[: {path}]",
 	"ListFileVersions": "list the versions of a file of <group>[: {path}]",
 	"RunCheck":         "start the recovery check[ {script}] of <group>",

@@ -1,6 +1,7 @@
 package filetree
 
 import (
+	"cmp"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"path"
 	"path/filepath"
 	"strconv"
+	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -19,9 +21,8 @@ import (
 // Options says how files are extracted.
 type Options struct {
 	Replace bool // replace existing files, but never a directory
-	Trust   bool // restore devices, and the setuid and setgid bits of files
-	// Note is called for each path that is not restored as it was.
-	Note func(path, why string)
+	Trust   bool // restore devices, the setuid and setgid bits of files, and privileged extended attributes
+	Labels  bool // restore the attributes security.*, such as SELinux labels, but no capabilities
 }
 
 // Counts says how many entries were restored, and what happened to the others.
@@ -29,8 +30,9 @@ type Counts struct {
 	Restored  uint64 `json:"restored"`
 	Existing  uint64 `json:"existing"`  // something else has that name, and was kept
 	Damaged   uint64 `json:"damaged"`   // the node cannot read them
-	Untrusted uint64 `json:"untrusted"` // devices that were left out, and files that lost setuid or setgid
+	Untrusted uint64 `json:"untrusted"` // devices that were left out, and files that lost setuid, setgid or a privileged attribute
 	Unowned   uint64 `json:"unowned"`   // restored, but without their owner
+	Reduced   uint64 `json:"reduced"`   // permissions, ACLs or extended attributes that could not be kept
 }
 
 // Extractor is an admin.TreeSink that writes files to a local path. Each operation is confined to one
@@ -38,14 +40,19 @@ type Counts struct {
 // private until then. Directories that exist already keep their owner and mode.
 type Extractor struct {
 	Counts
+	Header *adminv1.TreeHeader
+	Size   uint64 // of the restored files
 
-	o      Options
-	to     string
-	dirs   []directory     // the parent of the destination, then the directories that are being filled
-	linked map[string]bool // the paths of restored files that have further hard links
-	file   *os.File        // the regular file that is being written, under the name temp
-	entry  *adminv1.TreeEntry
-	temp   string
+	o       Options
+	to      string
+	top     string // the name of the tree in dirs[0]
+	notes   []string
+	tooLong uint64          // of the damaged paths
+	dirs    []directory     // the parent of the destination, then the directories that are being filled
+	linked  map[string]bool // the paths of restored files that have further hard links
+	file    *os.File        // the regular file that is being written, under the name temp
+	entry   *adminv1.TreeEntry
+	temp    string
 }
 
 // directory has no root if it was skipped, and no entry if it existed before.
@@ -54,6 +61,8 @@ type directory struct {
 	root  *os.Root
 	self  *os.File // for the system calls that os.Root lacks
 	entry *adminv1.TreeEntry
+	// private says why only their owners may access the files that are restored here. It is usually empty.
+	private string
 }
 
 // NewExtractor returns an extractor that gives the top of the tree the name to. It must be closed.
@@ -62,15 +71,22 @@ func NewExtractor(to string, o Options) (*Extractor, error) {
 	if err != nil {
 		return nil, err
 	}
-	x := &Extractor{o: o, to: to, linked: map[string]bool{}, temp: "redoubt-" + rand.Text() + ".partial"}
-	root, err := os.OpenRoot(filepath.Dir(to))
-	if err == nil {
-		err = x.push(directory{root: root})
-	}
+	dir, err := os.OpenFile(filepath.Dir(to), os.O_RDONLY|unix.O_DIRECTORY, 0)
 	if err != nil {
 		return nil, &redoubt.Error{Op: "restore to", Object: to, Err: err, Hint: "the files are created where this command runs; the parent directory must exist"}
 	}
-	return x, nil
+	defer dir.Close()
+	return NewExtractorIn(dir, path.Clean("./"+filepath.Base(to)), o)
+}
+
+// NewExtractorIn is NewExtractor for a name in an open directory.
+func NewExtractorIn(dir *os.File, name string, o Options) (*Extractor, error) {
+	x := &Extractor{o: o, to: filepath.Join(dir.Name(), name), top: name, linked: map[string]bool{}, temp: "redoubt-" + rand.Text() + ".partial"}
+	root, err := os.OpenRoot(PathOf(dir))
+	if err != nil {
+		return nil, err
+	}
+	return x, x.push(directory{root: root})
 }
 
 func (x *Extractor) push(d directory) (err error) {
@@ -88,12 +104,41 @@ func (x *Extractor) name(e *adminv1.TreeEntry) string {
 	if string(e.GetPath()) != "." {
 		return path.Base(string(e.GetPath()))
 	}
-	return path.Base(path.Clean("./" + filepath.Base(x.to)))
+	return x.top
 }
 
 func (x *Extractor) note(count *uint64, name []byte, why string) {
-	*count++
-	x.o.Note(filepath.Join(x.to, string(name)), why)
+	const maxNotes = 100
+	if *count++; len(x.notes) < maxNotes {
+		x.notes = append(x.notes, fmt.Sprintf("%q %s", filepath.Join(x.to, string(name)), strings.Join(strings.Fields(why), " ")))
+	}
+}
+
+// Notes describes the first paths that were not restored as they were.
+func (x *Extractor) Notes() []string {
+	if unnamed := x.Existing + x.Damaged + x.Untrusted + x.Reduced - uint64(len(x.notes)); unnamed > 0 {
+		return append(x.notes, fmt.Sprintf("%d more files were not restored as they were", unnamed))
+	}
+	return x.notes
+}
+
+const longPathHint = "to copy files whose paths are too long, run `redoubt failover test` and mount the disk"
+
+// Incomplete returns an error if files were unreadable, or were left out because their names are taken.
+func (x *Extractor) Incomplete() error {
+	incomplete := func(text string, count uint64, condition error, hint string) error {
+		return &redoubt.Error{Op: "restore to", Object: x.to, Hint: hint,
+			Err: redoubt.NewRemoteError(fmt.Sprintf("%d entries were restored, but not %d that %s", x.Restored, count, text), condition)}
+	}
+	switch {
+	case x.Damaged > x.tooLong:
+		return incomplete("cannot be read", x.Damaged, redoubt.ErrCorrupt, "try an earlier recovery point for these files")
+	case x.Damaged > 0:
+		return incomplete("cannot be read", x.Damaged, redoubt.ErrCorrupt, longPathHint)
+	case x.Existing > 0:
+		return incomplete("already exist", x.Existing, redoubt.ErrExists, "choose another directory with --to, or add --force to replace files")
+	}
+	return nil
 }
 
 // failed describes an error of the local file system.
@@ -105,11 +150,16 @@ func (x *Extractor) failed(e *adminv1.TreeEntry, err error) error {
 		err = errno // without the temporary name
 	}
 	return &redoubt.Error{Op: "restore", Object: strconv.Quote(filepath.Join(x.to, string(e.GetPath()))), Err: err,
-		Hint: "the copy is incomplete; fix the cause and repeat it with --force, or write an archive with --tar"}
+		Hint: "the copy is incomplete; fix the cause and repeat it with --force, or write an archive with `redoubt files get --tar`"}
 }
 
-// Begin does nothing.
-func (x *Extractor) Begin(*adminv1.TreeHeader) error { return nil }
+// Begin keeps the header.
+func (x *Extractor) Begin(h *adminv1.TreeHeader) error {
+	if x.Header = h; !h.GetHasAttributes() {
+		x.dirs[0].private = "the node runs an older version, which does not read ACLs"
+	}
+	return nil
+}
 
 // Entry finishes what precedes e, and creates e.
 func (x *Extractor) Entry(e *adminv1.TreeEntry) error {
@@ -158,7 +208,19 @@ func (x *Extractor) enter(e, attributes *adminv1.TreeEntry) error {
 	if err != nil {
 		return err
 	}
-	return x.push(directory{path: string(e.GetPath()), root: root, entry: attributes})
+	parent := x.current()
+	if err := x.push(directory{path: string(e.GetPath()), root: root, private: x.dirs[0].private}); err != nil {
+		return err
+	}
+	d := &x.dirs[len(x.dirs)-1]
+	named, err := parent.root.Lstat(x.name(e))
+	if opened, _ := d.self.Stat(); err != nil || !os.SameFile(named, opened) { // OpenRoot follows links
+		return errReplaced
+	}
+	if d.entry = attributes; attributes == nil && (parent.private != "" || admitsMore(d.self, e)) {
+		d.private = cmp.Or(parent.private, "its directory exists, and is open to more people than the original was")
+	}
+	return nil
 }
 
 // create makes anything but a directory.
@@ -172,6 +234,10 @@ func (x *Extractor) create(e *adminv1.TreeEntry) (err error) {
 		x.note(&x.Existing, e.GetPath(), "is a hard link to a file that was not restored, and was left out")
 		return nil
 	case link != "":
+		if dir.private != x.dirs[0].private && e.GetMode()&0o077 != 0 && path.Dir(link) != dir.path {
+			x.note(&x.Existing, e.GetPath(), "is a hard link, and was left out because "+dir.private)
+			return nil
+		}
 		if err := x.dirs[1].root.Link(link, path.Join(dir.path, x.temp)); err != nil {
 			return err
 		}
@@ -185,10 +251,19 @@ func (x *Extractor) create(e *adminv1.TreeEntry) (err error) {
 	default:
 		err = unix.Mknodat(int(dir.self.Fd()), x.temp, kind|0o600, int(unix.Mkdev(e.GetMajor(), e.GetMinor())))
 	}
-	if err == nil {
-		err = x.setAttributes(x.temp, e)
-	}
 	if err != nil {
+		return err
+	}
+	fd, err := unix.Openat(int(dir.self.Fd()), x.temp, unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return err
+	}
+	f := os.NewFile(uintptr(fd), x.temp)
+	defer f.Close()
+	if is := new(unix.Stat_t); unix.Fstat(fd, is) != nil || (is.Mode^e.GetMode())&unix.S_IFMT != 0 || is.Nlink > 1 {
+		return errReplaced
+	}
+	if err := x.setAttributes(f, e); err != nil {
 		return err
 	}
 	return x.publish(e)
@@ -207,40 +282,11 @@ func (x *Extractor) publish(e *adminv1.TreeEntry) error {
 	if err != nil {
 		return err
 	}
+	x.Size += e.GetSize()
 	if x.Restored++; e.GetLinked() {
 		x.linked[string(e.GetPath())] = true
 	}
 	return nil
-}
-
-// setAttributes gives a file of the current directory the owner, mode and time of e.
-func (x *Extractor) setAttributes(name string, e *adminv1.TreeEntry) error {
-	dir, kind := x.current(), e.GetMode()&unix.S_IFMT
-	err := dir.root.Lchown(name, int(e.GetUid()), int(e.GetGid()))
-	owned := err == nil && e.GetUid() != 1<<32-1 && e.GetGid() != 1<<32-1 // chown ignores that ID
-	if err != nil && !errors.Is(err, unix.EPERM) && !errors.Is(err, unix.EINVAL) {
-		return err
-	}
-	if !owned {
-		x.Unowned++
-	}
-	mode := fs.FileMode(e.GetMode()).Perm()
-	for bit, flag := range map[uint32]fs.FileMode{unix.S_ISUID: fs.ModeSetuid, unix.S_ISGID: fs.ModeSetgid, unix.S_ISVTX: fs.ModeSticky} {
-		if e.GetMode()&bit != 0 {
-			mode |= flag
-		}
-	}
-	if privileged := mode & (fs.ModeSetuid | fs.ModeSetgid); privileged != 0 && kind != unix.S_IFDIR && (!x.o.Trust || !owned) {
-		mode &^= privileged
-		x.note(&x.Untrusted, e.GetPath(), "was restored without its setuid and setgid bits")
-	}
-	if kind != unix.S_IFLNK {
-		if err := dir.root.Chmod(name, mode); err != nil {
-			return err
-		}
-	}
-	t := unix.Timespec{Sec: e.GetModified().GetSeconds(), Nsec: int64(min(e.GetModified().GetNanos(), 999_999_999))}
-	return unix.UtimesNanoAt(int(dir.self.Fd()), name, []unix.Timespec{t, t}, unix.AT_SYMLINK_NOFOLLOW)
 }
 
 // Data writes content of the current file, unless that was skipped.
@@ -254,6 +300,9 @@ func (x *Extractor) Data(off uint64, b []byte) (err error) {
 // Damage notes the path, and discards the current file if that is the damaged one.
 func (x *Extractor) Damage(d *adminv1.TreeDamage) error {
 	x.note(&x.Damaged, d.GetPath(), "cannot be read: "+d.GetProblem())
+	if d.GetTooLong() {
+		x.tooLong++
+	}
 	if x.file == nil || string(x.entry.GetPath()) != string(d.GetPath()) {
 		return nil
 	}
@@ -267,13 +316,13 @@ func (x *Extractor) finishFile() error {
 		return nil
 	}
 	err := x.file.Truncate(int64(x.entry.GetSize()))
+	if err == nil {
+		err = x.setAttributes(x.file, x.entry)
+	}
 	if err == nil && x.o.Replace { // a power cut must not leave an empty file in place of the old one
 		err = x.file.Sync()
 	}
 	err, x.file = errors.Join(err, x.file.Close()), nil
-	if err == nil {
-		err = x.setAttributes(x.temp, x.entry)
-	}
 	if err == nil {
 		err = x.publish(x.entry)
 	}
@@ -298,7 +347,7 @@ func (x *Extractor) leave() (err error) {
 	x.dirs = x.dirs[:len(x.dirs)-1]
 	if d.entry != nil {
 		x.Restored++
-		err = x.failed(d.entry, x.setAttributes(x.name(d.entry), d.entry))
+		err = x.failed(d.entry, x.setAttributes(d.self, d.entry))
 	}
 	return errors.Join(err, d.close())
 }

@@ -20,13 +20,13 @@ func must(t *testing.T, errs ...error) {
 }
 
 func entry(path string, mode uint32) *adminv1.TreeEntry {
-	return &adminv1.TreeEntry{Path: []byte(path), Mode: mode, Size: 3}
+	return &adminv1.TreeEntry{Path: []byte(path), Mode: mode, Size: 3, Uid: uint32(os.Geteuid()), Gid: uint32(os.Getegid())}
 }
 
 // extract sends entries to an extractor, and finishes the tree unless it is interrupted.
 func extract(t *testing.T, to string, replace, interrupted bool, entries ...*adminv1.TreeEntry) Counts {
 	t.Helper()
-	x, err := NewExtractor(to, Options{Replace: replace, Note: func(string, string) {}})
+	x, err := NewExtractor(to, Options{Replace: replace})
 	must(t, err)
 	for _, e := range entries {
 		must(t, x.Entry(e), x.Data(0, []byte("new")))

@@ -29,6 +29,8 @@ type Tar struct {
 	top  string
 	left []redoubt.Extent // the parts of the current file that are still to be written
 	pad  uint64           // the zeros that follow them
+
+	unknownACLs bool // the node does not send them
 }
 
 // NewTar returns an archive in which the top of the tree has the given name. The tree should be
@@ -37,13 +39,35 @@ func NewTar(w io.Writer, top string) *Tar {
 	return &Tar{out: bufio.NewWriterSize(w, 256<<10), top: top}
 }
 
-// Begin does nothing.
-func (t *Tar) Begin(*adminv1.TreeHeader) error { return nil }
+// Begin notes whether the node sends ACLs. If it does not, all files become private.
+func (t *Tar) Begin(h *adminv1.TreeHeader) error {
+	t.unknownACLs = !h.GetHasAttributes()
+	return nil
+}
+
+var paxKey = strings.NewReplacer("%", "%25", "=", "%3D", "\x00", "%00")
+
+// attributeRecords encodes ACLs and extended attributes as GNU tar and bsdtar do.
+func attributeRecords(e *adminv1.TreeEntry) string {
+	var records strings.Builder
+	for _, a := range e.GetAttributes() {
+		if name := string(a.GetName()); name == accessACL || name == defaultACL {
+			records.WriteString(paxRecord("SCHILY.acl."+strings.TrimPrefix(name, "system.posix_acl_"), aclText(a.GetValue())))
+		} else {
+			records.WriteString(paxRecord("SCHILY.xattr."+paxKey.Replace(name), string(a.GetValue())))
+		}
+	}
+	return records.String()
+}
 
 // Damage fails, because an archive with missing data must not look complete.
 func (t *Tar) Damage(d *adminv1.TreeDamage) error {
+	hint := "copy the directory with `redoubt files get` and without --tar, which skips damaged files, or choose another recovery point"
+	if d.GetTooLong() {
+		hint = longPathHint
+	}
 	return &redoubt.Error{Op: "archive", Object: strconv.Quote(path.Join(t.top, string(d.GetPath()))), Err: redoubt.NewRemoteError(d.GetProblem(), redoubt.ErrCorrupt),
-		Hint: "copy the directory with `redoubt files get` and without --tar, which skips damaged files, or choose another recovery point"}
+		Hint: hint}
 }
 
 // Entry finishes the previous file, and writes the headers of the next.
@@ -56,7 +80,11 @@ func (t *Tar) Entry(e *adminv1.TreeEntry) error {
 		return nil
 	}
 	name, link := path.Join(t.top, string(e.GetPath())), string(e.GetTarget())
-	records := paxRecord("mtime", paxTime(e.GetModified().GetSeconds(), e.GetModified().GetNanos()))
+	records := paxRecord("mtime", paxTime(e.GetModified().GetSeconds(), e.GetModified().GetNanos())) + attributeRecords(e)
+	mode := modeWithoutACL(e) // tar ignores ACLs unless it is told otherwise
+	if t.unknownACLs {
+		mode &^= 0o077
+	}
 	var sparseMap string
 	switch {
 	case len(e.GetHardLink()) > 0:
@@ -81,7 +109,7 @@ func (t *Tar) Entry(e *adminv1.TreeEntry) error {
 	h := header{kind: kind}
 	h.text(0, "path", name)
 	h.text(157, "linkpath", link)
-	h.number(100, 8, "", uint64(e.GetMode()&0o7777))
+	h.number(100, 8, "", uint64(mode))
 	h.number(108, 8, "uid", uint64(e.GetUid()))
 	h.number(116, 8, "gid", uint64(e.GetGid()))
 	h.number(124, 12, "size", size)

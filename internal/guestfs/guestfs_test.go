@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/redoubt-dr/redoubt"
@@ -92,7 +93,7 @@ func same(t *testing.T, f *File, path string) {
 
 const smallTree = `mkdir -p tree/etc; cd tree
 echo db1 >etc/hostname; seq 35 >inline; : >empty; echo latin >$'caf\xe9 <b>'; seq 5000 >numbers; chmod 640 numbers
-ln -s etc short; ln -s $(seq -s/ 90) long
+setfacl -m u:1001:r numbers; ln -s etc short; ln -s $(seq -s/ 90) long
 for i in $(seq 9); do echo $i | dd of=holes bs=16k seek=$i status=none; done; cd ..
 `
 
@@ -109,6 +110,29 @@ func TestFilesAreThoseThatWentIn(t *testing.T) {
 			sh(t, dir, "rm -f img; mke2fs -qF "+options+" -d tree img 64M; e2fsck -fyD img || [ $? = 1 ]") // -D: hash indexes
 			same(t, must(must(Open(Volume{0, image(t, dir)})).Lookup("/")), filepath.Join(dir, "tree"))
 		})
+	}
+}
+
+func TestAttributesAreThoseThatLinuxShows(t *testing.T) {
+	dir := t.TempDir()
+	sh(t, dir, "mkdir -p tree/d; setfacl -m u:70000:rx,d:g:5:r tree/d")
+	want := map[string]string{}
+	for _, name := range []string{"system.posix_acl_access", "system.posix_acl_default"} {
+		b := make([]byte, 100)
+		want[name] = string(b[:must(syscall.Getxattr(dir+"/tree/d", name, b))])
+	}
+	for options, size := range map[string]int{"-I 128": 1, "-I 1024 -O inline_data": 1, "-I 256": 700, "-O ea_inode": 1024} {
+		want["user.x"] = strings.Repeat("x", size)
+		sh(t, dir, "mke2fs -qF -t ext4 -b 1024 "+options+" -d tree img 1M; debugfs -w -R 'ea_set d user.x "+want["user.x"]+"' img")
+		got := map[string]string{}
+		for _, a := range must(must(must(Open(Volume{0, image(t, dir)})).Lookup("d")).Attributes()) {
+			got[a.Name] = string(a.Value)
+		}
+		for name, value := range want {
+			if got[name] != value {
+				t.Errorf("%s: %s is %q, want %q", options, name, got[name], value)
+			}
+		}
 	}
 }
 
@@ -191,7 +215,8 @@ func (m *metered) readAll() error {
 			return err
 		}
 		if !f.Mode.IsDir() {
-			return f.EachData(func(uint64, []byte) error { return nil })
+			_, err := f.Attributes()
+			return errors.Join(err, f.EachData(func(uint64, []byte) error { return nil }))
 		}
 		entries, _, err := f.List("", 20)
 		for _, e := range entries {

@@ -21,6 +21,8 @@ type Node interface {
 	// EachData calls fn with the content of a regular file by rising offset, leaving out holes.
 	// fn must not keep data, which may be empty while a long hole is being skipped.
 	EachData(fn func(off uint64, data []byte) error) error
+	// Attributes returns the extended attributes, including ACLs.
+	Attributes() ([]Attribute, error)
 }
 
 // The types of files that can be opened, as Info.Type returns them.
@@ -42,6 +44,7 @@ type Info struct {
 	Major, Minor      uint32 // of a device
 	Target            string // of a symbolic link
 	Sparse            bool   // the file occupies less space than its size
+	NoAttributes      bool   // the file is known to have no extended attributes
 
 	Volume bool   // the entry is an LVM volume, not a file
 	Format string // of a volume, as Volume.Format names it
@@ -85,6 +88,28 @@ func Lookup(at Node, path string) (Node, error) {
 	return at, nil
 }
 
+// Only returns dir as if it contained nothing but the given relative path. An empty path hides nothing.
+func Only(dir Node, path string) Node {
+	if path == "" {
+		return dir
+	}
+	return only{dir, path}
+}
+
+type only struct {
+	Node
+	path string
+}
+
+func (o only) List(string, int) ([]Node, bool, error) {
+	name, rest, _ := strings.Cut(o.path, "/")
+	child, err := o.Child(name)
+	if err != nil {
+		return nil, false, err
+	}
+	return []Node{Only(child, rest)}, false, nil
+}
+
 // Root returns the root directory of the file system.
 func (f *FS) Root() (Node, error) {
 	root, err := f.inode(rootInode)
@@ -116,6 +141,8 @@ func (f *File) node(name string) *ext4Node {
 	var err error
 	if i.Target, err = f.Target(); err != nil {
 		i.Problem = err.Error()
+	} else if i.Links == 0 { // without a journal, a point can lie between the writes of a deletion
+		i.Problem = "the name belongs to a deleted file"
 	}
 	return &ext4Node{f, i}
 }

@@ -40,6 +40,35 @@ func Versions(samples []int, limit int, examine func(point int) (*Info, error)) 
 	return versions, len(next) == 0, nil
 }
 
+// Newest is like Versions, but only looks for the newest point in which the file is readable. Most
+// losses are recent, so it also examines the points at doubling distances from the last sample.
+func Newest(samples []int, examine func(point int) (*Info, error)) (versions []Version, err error) {
+	first, last := slices.Min(samples), slices.Max(samples)
+	for back := 1; last-back > first; back *= 2 {
+		samples = append(samples, last-back)
+	}
+	samples = slices.Compact(slices.Sorted(slices.Values(samples)))
+	for has, lacks := -1, last+1; lacks > max(has+1, first); {
+		point := (has + lacks) / 2
+		if has < 0 {
+			point, samples = samples[len(samples)-1], samples[:len(samples)-1]
+		}
+		i, err := examine(point)
+		if err != nil {
+			return nil, err
+		}
+		if versions = append(versions, Version{i, point, point}); i != nil && i.Problem == "" {
+			has = point
+		} else {
+			lacks = point
+		}
+	}
+	slices.SortFunc(versions, func(a, b Version) int { return b.Last - a.Last })
+	versions = slices.CompactFunc(versions, func(a, b Version) bool { return sameVersion(a.Info, b.Info) })
+	slices.Reverse(versions)
+	return versions, nil
+}
+
 // sameVersion ignores inode numbers, which FAT invents at each mount, and the text of problems,
 // which may name the point.
 func sameVersion(a, b *Info) bool {

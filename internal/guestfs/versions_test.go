@@ -26,3 +26,19 @@ func TestVersionsNarrowsChangesDown(t *testing.T) {
 		t.Errorf("with a limit of 10: %d calls, exact: %t", calls, exact)
 	}
 }
+
+func TestNewestFindsTheLastPointWithTheFile(t *testing.T) {
+	for _, life := range [][2]int{{0, 1000}, {0, 0}, {400, 777}, {990, 995}, {-1, -1}} {
+		got := -1
+		for _, v := range must(Newest([]int{0, 500, 1000}, func(point int) (*Info, error) {
+			return map[bool]*Info{true: {}}[point >= life[0] && point <= life[1]], nil
+		})) {
+			if v.Info != nil {
+				got = v.Last
+			}
+		}
+		if got != life[1] {
+			t.Errorf("a file in the points %v was last found in %d", life, got)
+		}
+	}
+}

@@ -15,12 +15,14 @@ import (
 // Limits of a walk. They bound its memory, whatever the file system contains.
 const (
 	walkPage    = 10000     // entries of a directory that are listed at a time
-	maxPath     = 4000      // bytes, which leaves room for a prefix below PATH_MAX
 	maxListed   = 128 << 20 // bytes of entries that are listed and not yet visited
 	maxLinked   = 128 << 20 // bytes of the table of hard links
 	listedBytes = 1024      // the memory of a listed entry, without its name and target
 	linkedBytes = 64        // the memory of an entry in the table of hard links, without its path
 )
+
+// MaxPath bounds the bytes of a path in a walk. It leaves room for a prefix below PATH_MAX.
+const MaxPath = 4000
 
 // Item is a file that Walk has found.
 type Item struct {
@@ -80,8 +82,8 @@ func (w *walk) problem(i Info, name string) string {
 	switch {
 	case i.Problem != "":
 		return i.Problem
-	case len(name) > maxPath:
-		return fmt.Sprintf("the path is longer than %d bytes", maxPath)
+	case len(name) > MaxPath:
+		return fmt.Sprintf("the path is longer than %d bytes", MaxPath)
 	case !slices.Contains(fileTypes, i.Type()):
 		return "the file has an unknown type"
 	case i.Type() == Symlink && (i.Target == "" || strings.Contains(i.Target, "\x00")):

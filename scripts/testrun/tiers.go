@@ -129,7 +129,7 @@ var tiers = []*group{
 				TestDemoOpensTheConsole TestDiskGrows TestDisksComeAndGo TestDoctor TestEncryptionIsDetectedAndUndone
 				TestEveryCallIsTriedAgainstALock TestExportSparesAServedImage TestExportSurvivesKill TestExportToFile
 				TestFailbackFromDamagedProduction TestFailbackIsProven TestFailbackToAHostThatDies TestFailoverDuringCatchUp TestFailoverRunbooks
-				TestFilesOfAMountedFileSystem TestFioVerifies TestFirstCopyAndLimitAtRunTime TestFirstCopyAtATime
+				TestFilesComeBackToTheHost TestFilesOfAMountedFileSystem TestFioVerifies TestFirstCopyAndLimitAtRunTime TestFirstCopyAtATime
 				TestForeignWriteIsSavedBeforeReversing TestForgottenGroupIsProtectedAgain TestFourGiBOfZeros
 				TestFullDiskUnderTheJournal TestFullJournalBlocks TestFullNode TestGroupChangesGoUnnoticed
 				TestGroupCommandsAreKilled TestHealthOfARefusedHost TestHealthOfChecksAtBothSites TestHealthWithoutAMajority

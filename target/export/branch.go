@@ -162,3 +162,13 @@ func (in *Instance) EachData(ctx context.Context, disk string, fn func(off uint6
 		off = e.Off + uint64(len(b))
 	}
 }
+
+// ReadDisk fills p from one of the disks. The range need not be aligned.
+func (in *Instance) ReadDisk(id redoubt.DiskID, p []byte, off uint64) error {
+	for _, d := range in.Disks {
+		if v, ok := in.disks.Volume(d.Name); ok && d.ID == id {
+			return v.ReadAt(p, off)
+		}
+	}
+	return &redoubt.Error{Op: "read export", Object: in.ID + "/" + id.String(), Err: redoubt.ErrNotFound}
+}

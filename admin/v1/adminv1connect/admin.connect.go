@@ -78,6 +78,9 @@ const (
 	// AdminServiceListFileVersionsProcedure is the fully-qualified name of the AdminService's
 	// ListFileVersions RPC.
 	AdminServiceListFileVersionsProcedure = "/redoubt.admin.v1.AdminService/ListFileVersions"
+	// AdminServiceRestoreFilesProcedure is the fully-qualified name of the AdminService's RestoreFiles
+	// RPC.
+	AdminServiceRestoreFilesProcedure = "/redoubt.admin.v1.AdminService/RestoreFiles"
 	// AdminServiceListEventsProcedure is the fully-qualified name of the AdminService's ListEvents RPC.
 	AdminServiceListEventsProcedure = "/redoubt.admin.v1.AdminService/ListEvents"
 	// AdminServiceVerifyEventsProcedure is the fully-qualified name of the AdminService's VerifyEvents
@@ -450,6 +453,9 @@ type AdminServiceClient interface {
 	ReadTree(context.Context, *v1.ReadTreeRequest) (*connect.ServerStreamForClient[v1.ReadTreeResponse], error)
 	// ListFileVersions finds the points at which a file changed (target). It is not for viewers.
 	ListFileVersions(context.Context, *v1.ListFileVersionsRequest) (*connect.ServerStreamForClient[v1.ListFileVersionsResponse], error)
+	// RestoreFiles copies a file or directory of a point into a new, private directory on the protected
+	// volume (source; a target forwards it).
+	RestoreFiles(context.Context, *v1.RestoreFilesRequest) (*v1.RestoreFilesResponse, error)
 	// ListEvents returns a page of the site's event log (target).
 	ListEvents(context.Context, *v1.ListEventsRequest) (*v1.ListEventsResponse, error)
 	// VerifyEvents has every node check its copy of the event log (target).
@@ -822,6 +828,12 @@ func NewAdminServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 			httpClient,
 			baseURL+AdminServiceListFileVersionsProcedure,
 			connect.WithSchema(adminServiceMethods.ByName("ListFileVersions")),
+			connect.WithClientOptions(opts...),
+		),
+		restoreFiles: connect.NewClient[v1.RestoreFilesRequest, v1.RestoreFilesResponse](
+			httpClient,
+			baseURL+AdminServiceRestoreFilesProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("RestoreFiles")),
 			connect.WithClientOptions(opts...),
 		),
 		listEvents: connect.NewClient[v1.ListEventsRequest, v1.ListEventsResponse](
@@ -1676,6 +1688,7 @@ type adminServiceClient struct {
 	readFile            *connect.Client[v1.ReadFileRequest, v1.ReadPointResponse]
 	readTree            *connect.Client[v1.ReadTreeRequest, v1.ReadTreeResponse]
 	listFileVersions    *connect.Client[v1.ListFileVersionsRequest, v1.ListFileVersionsResponse]
+	restoreFiles        *connect.Client[v1.RestoreFilesRequest, v1.RestoreFilesResponse]
 	listEvents          *connect.Client[v1.ListEventsRequest, v1.ListEventsResponse]
 	verifyEvents        *connect.Client[v1.VerifyEventsRequest, v1.VerifyEventsResponse]
 	acceptEvents        *connect.Client[v1.AcceptEventsRequest, v1.AcceptEventsResponse]
@@ -1909,6 +1922,15 @@ func (c *adminServiceClient) ReadTree(ctx context.Context, req *v1.ReadTreeReque
 // ListFileVersions calls redoubt.admin.v1.AdminService.ListFileVersions.
 func (c *adminServiceClient) ListFileVersions(ctx context.Context, req *v1.ListFileVersionsRequest) (*connect.ServerStreamForClient[v1.ListFileVersionsResponse], error) {
 	return c.listFileVersions.CallServerStream(ctx, connect.NewRequest(req))
+}
+
+// RestoreFiles calls redoubt.admin.v1.AdminService.RestoreFiles.
+func (c *adminServiceClient) RestoreFiles(ctx context.Context, req *v1.RestoreFilesRequest) (*v1.RestoreFilesResponse, error) {
+	response, err := c.restoreFiles.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // ListEvents calls redoubt.admin.v1.AdminService.ListEvents.
@@ -3115,6 +3137,9 @@ type AdminServiceHandler interface {
 	ReadTree(context.Context, *v1.ReadTreeRequest, *connect.ServerStream[v1.ReadTreeResponse]) error
 	// ListFileVersions finds the points at which a file changed (target). It is not for viewers.
 	ListFileVersions(context.Context, *v1.ListFileVersionsRequest, *connect.ServerStream[v1.ListFileVersionsResponse]) error
+	// RestoreFiles copies a file or directory of a point into a new, private directory on the protected
+	// volume (source; a target forwards it).
+	RestoreFiles(context.Context, *v1.RestoreFilesRequest) (*v1.RestoreFilesResponse, error)
 	// ListEvents returns a page of the site's event log (target).
 	ListEvents(context.Context, *v1.ListEventsRequest) (*v1.ListEventsResponse, error)
 	// VerifyEvents has every node check its copy of the event log (target).
@@ -3483,6 +3508,12 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 		AdminServiceListFileVersionsProcedure,
 		svc.ListFileVersions,
 		connect.WithSchema(adminServiceMethods.ByName("ListFileVersions")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceRestoreFilesHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceRestoreFilesProcedure,
+		svc.RestoreFiles,
+		connect.WithSchema(adminServiceMethods.ByName("RestoreFiles")),
 		connect.WithHandlerOptions(opts...),
 	)
 	adminServiceListEventsHandler := connect.NewUnaryHandlerSimple(
@@ -4347,6 +4378,8 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 			adminServiceReadTreeHandler.ServeHTTP(w, r)
 		case AdminServiceListFileVersionsProcedure:
 			adminServiceListFileVersionsHandler.ServeHTTP(w, r)
+		case AdminServiceRestoreFilesProcedure:
+			adminServiceRestoreFilesHandler.ServeHTTP(w, r)
 		case AdminServiceListEventsProcedure:
 			adminServiceListEventsHandler.ServeHTTP(w, r)
 		case AdminServiceVerifyEventsProcedure:
@@ -4670,6 +4703,10 @@ func (UnimplementedAdminServiceHandler) ReadTree(context.Context, *v1.ReadTreeRe
 
 func (UnimplementedAdminServiceHandler) ListFileVersions(context.Context, *v1.ListFileVersionsRequest, *connect.ServerStream[v1.ListFileVersionsResponse]) error {
 	return connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.ListFileVersions is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) RestoreFiles(context.Context, *v1.RestoreFilesRequest) (*v1.RestoreFilesResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.RestoreFiles is not implemented"))
 }
 
 func (UnimplementedAdminServiceHandler) ListEvents(context.Context, *v1.ListEventsRequest) (*v1.ListEventsResponse, error) {

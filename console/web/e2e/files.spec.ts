@@ -1,5 +1,5 @@
 import { execFileSync } from "node:child_process";
-import { readFileSync } from "node:fs";
+import { existsSync, readFileSync } from "node:fs";
 import { accessible, expect, test } from "./bed";
 
 test("walk to a file and download it, whatever its name", async ({ page, site }) => {
@@ -34,6 +34,25 @@ test("walk to a file and download it, whatever its name", async ({ page, site })
   const unpacked = execFileSync("tar", ["-xOf", await archive.path()]);
   expect(unpacked.equals(readFileSync(`${site.dir}/odd.want`))).toBe(true);
   await accessible(page);
+
+  await page.getByRole("button", { name: "Restore" }).click();
+  const restore = page.getByRole("button", { name: "Restore to s1" });
+  await restore.click();
+  await expect(page.getByRole("alert")).toContainText("not mounted on its host");
+  await accessible(page);
+  if (process.getuid?.() === 0 && existsSync("/dev/fuse")) {
+    const sh = (script: string) => execFileSync("bash", ["-ec", script], { cwd: site.dir, stdio: "ignore" });
+    sh(`mkdir odd.fuse odd.mount; nbdfuse odd.fuse "nbd+unix:///data?socket=$PWD/s1/run/odd.sock" &
+      until [ -e odd.fuse/nbd ]; do kill -0 $!; sleep .1; done; mount odd.fuse/nbd odd.mount`);
+    try {
+      await restore.click();
+      await expect(page.getByText("Restored to")).toContainText("odd.mount/redoubt-restored-");
+      sh("cmp odd.want odd.mount/redoubt-restored-*/*.html");
+      await accessible(page);
+    } finally {
+      sh("umount odd.mount; umount -l odd.fuse");
+    }
+  }
 
   await page.goto("/#/groups/odd/files?path=data/many");
   await page.getByText("Next page").click();

@@ -86,10 +86,13 @@ func (d Device) Above() (devices []Device) {
 	return devices
 }
 
+// Below returns the devices that d is directly mapped onto.
+func (d Device) Below() []Device { return resolveAll(string(d) + "/slaves/*") }
+
 // Disks follows d through partitions, LVM and RAID down to whole disks. A device that sysfs does not
 // list counts as a disk.
 func (d Device) Disks() (disks []Device) {
-	for _, lower := range resolveAll(string(d.Whole()) + "/slaves/*") {
+	for _, lower := range d.Whole().Below() {
 		disks = append(disks, lower.Disks()...)
 	}
 	if disks == nil {

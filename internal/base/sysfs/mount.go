@@ -12,6 +12,9 @@ type Mount struct {
 	Number string // MAJOR:MINOR of the file system
 	Point  string
 	Source string // such as a device node
+
+	Root          string // the directory of the file system that Point shows
+	Type, Options string // of the file system
 }
 
 // Mounts returns the mounts in this process's namespace, oldest first.
@@ -25,8 +28,9 @@ var unescaper = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\1
 func parseMounts(mountinfo string) (mounts []Mount) {
 	for line := range strings.Lines(mountinfo) {
 		left, right, _ := strings.Cut(line, " - ")
-		if l, r := strings.Split(left, " "), strings.Split(right, " "); len(l) > 4 && len(r) > 1 {
-			mounts = append(mounts, Mount{ID: l[0], Number: l[2], Point: unescaper.Replace(l[4]), Source: unescaper.Replace(r[1])})
+		if l, r := strings.Split(left, " "), strings.Split(right, " "); len(l) > 4 && len(r) > 2 {
+			mounts = append(mounts, Mount{ID: l[0], Number: l[2], Point: unescaper.Replace(l[4]), Source: unescaper.Replace(r[1]),
+				Root: unescaper.Replace(l[3]), Type: r[0], Options: strings.TrimSpace(r[2])})
 		}
 	}
 	return mounts

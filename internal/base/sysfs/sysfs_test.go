@@ -86,7 +86,7 @@ func TestMountsOfDevices(t *testing.T) {
 	if got := mountPoints(mounts, nil); len(got) != 0 {
 		t.Errorf("of no device: %q", got)
 	}
-	if got := mounts[len(mounts)-1]; got != (Mount{ID: "44", Number: "0:50", Point: "/nameless"}) {
+	if got := mounts[len(mounts)-1]; got != (Mount{ID: "44", Number: "0:50", Point: "/nameless", Root: "/", Type: "tmpfs", Options: "rw"}) {
 		t.Errorf("without a source: %+v", got)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"connectrpc.com/connect"
@@ -38,6 +39,10 @@ type files struct {
 	archived   *ArchivedPoint // replaces the points of target
 	slots      chan struct{}
 	appliances *appliance.Pool
+
+	host        Node
+	hostSlots   sync.Map // a channel like slots for each host, by name
+	branchTests *tests
 }
 
 func newFiles(t *Target, logger *slog.Logger) *files {
@@ -50,11 +55,14 @@ type openPoint struct {
 	ctx      context.Context
 	group    redoubt.GroupID
 	view     PointDisks
+	branch   string // the ID, if view shows a branch
 	time     time.Time
 	noLeader bool
 	warnings []string  // about the point, and about the file system once lookup has opened one
 	deadline time.Time // for reads; zero: none
 	path     string    // VOLUME/PATH
+
+	volumeHint string // set by lookup if the point has no such volume
 
 	// appliance is set once the request has needed libguestfs.
 	appliance *appliance.Appliance
@@ -69,11 +77,16 @@ type fileRequest interface {
 }
 
 // takeSlot admits a request, which must call release when it ends.
-func (s *files) takeSlot(group string) (release func(), err error) {
+func (s *files) takeSlot(ctx context.Context, group string) (release func(), err error) {
+	releaseHost, err := s.admitHost(ctx, group)
+	if err != nil {
+		return nil, err
+	}
 	select {
 	case s.slots <- struct{}{}:
-		return func() { <-s.slots }, nil
+		return func() { <-s.slots; releaseHost() }, nil
 	default:
+		releaseHost()
 		return nil, &redoubt.Error{Op: "read files of", Object: group, Err: fmt.Errorf("this node is already serving %d file requests, which is its limit: %w", fileReaders, redoubt.ErrUnavailable),
 			Hint: "try again later, or use another node"}
 	}
@@ -81,7 +94,7 @@ func (s *files) takeSlot(group string) (release func(), err error) {
 
 // browse has fn read the point of a request.
 func (s *files) browse(ctx context.Context, r fileRequest, fn func(*openPoint) error) error {
-	release, err := s.takeSlot(r.GetGroup())
+	release, err := s.takeSlot(ctx, r.GetGroup())
 	if err != nil {
 		return err
 	}
@@ -91,20 +104,21 @@ func (s *files) browse(ctx context.Context, r fileRequest, fn func(*openPoint) e
 	if err := p.open(r.GetPoint()); err != nil {
 		return err
 	}
-	defer func() { _ = p.view.Close() }() // never fails
-	pos := p.view.Position()
+	defer func() { _ = p.view.Close() }() // a branch that fails to close stays listed as a test failover
+	pos := p.name()
 	p.extendDeadline()
 	defer p.releaseAppliance()
 	if err = fn(p); err == nil {
 		return nil
 	}
-	hint := fmt.Sprintf("run `redoubt failover test %s --at %s` to open the recovery point as disks that you can mount", id, pos)
-	list := fmt.Sprintf("`redoubt files ls %s`", id)
+	hint := fmt.Sprintf("run `redoubt failover test %s %s` to open the recovery point as disks that you can mount", id, strings.Replace("--at "+pos, "--at "+branchPrefix, "--branch ", 1))
+	missing := fmt.Sprintf("choose an earlier recovery point: `redoubt files versions %s PATH` shows which ones have the file", id)
 	if s.archived != nil {
-		hint, list = fmt.Sprintf("to open the point as disks that you can mount, use `redoubt archive serve %s`", id), fmt.Sprintf("`redoubt archive files ls %s`", id)
+		hint, missing = fmt.Sprintf("to open the point as disks that you can mount, use `redoubt archive serve %s`", id),
+			fmt.Sprintf("check the name with `redoubt archive files ls %s DIRECTORY`, or choose an earlier recovery point", id)
 	}
 	if errors.Is(err, redoubt.ErrNotFound) {
-		hint = fmt.Sprintf("a path must begin with a volume name (%s lists the volumes); to find a deleted file, choose an earlier recovery point", list)
+		hint = cmp.Or(p.volumeHint, missing)
 	}
 	// A warning may be the reason why the file is missing or damaged.
 	hint = strings.Join(append(p.warnings, cmp.Or(redoubt.Hint(err), hint)), "; ")
@@ -116,6 +130,15 @@ func (p *openPoint) open(spec string) error {
 	if p.archived != nil {
 		p.view, p.time = p.archived.Open(p.ctx), p.archived.Time
 		return nil
+	}
+	spec, isBranch := strings.CutPrefix(spec, branchPrefix)
+	if stored := strings.Contains(spec, ":"); isBranch && !stored { // the ID of a stored branch is its last point
+		p.branch = spec
+		b, err := p.openBranch(p.ctx)
+		if err == nil {
+			p.view, p.time, p.warnings = b, b.in.Time, p.target.testWarnings(p.ctx, b.in)
+		}
+		return err
 	}
 	ctx, read := cluster.ReadOnly(p.ctx)
 	pos, at, err := p.target.resolve(ctx, p.group, spec)
@@ -130,14 +153,29 @@ func (p *openPoint) open(spec string) error {
 	return nil
 }
 
+// name returns the text that selects the same point in another request.
+func (p *openPoint) name() string {
+	if p.branch != "" {
+		return branchPrefix + p.branch
+	}
+	return p.view.Position().String()
+}
+
 func (p *openPoint) extendDeadline() { p.deadline = time.Now().Add(filePatience) }
 
 var errStillStarting = errors.New("libguestfs is still starting")
 
 // ListFiles lists the volumes of a point, a directory, or one file.
 func (s *files) ListFiles(ctx context.Context, r *adminv1.ListFilesRequest) (out *adminv1.ListFilesResponse, err error) {
+	if s.atHost() {
+		c, err := s.dialSite(ctx, r.GetGroup())
+		if err != nil {
+			return nil, err
+		}
+		return callOnce(ctx, c, 0, client.ListFiles, r)
+	}
 	err = s.browse(ctx, r, func(p *openPoint) error {
-		out = &adminv1.ListFilesResponse{Point: p.view.Position().String(), Time: stamp(p.time), NoLeader: p.noLeader, Directory: true, Warnings: p.warnings}
+		out = &adminv1.ListFilesResponse{Point: p.name(), Time: stamp(p.time), NoLeader: p.noLeader, Directory: true, Warnings: p.warnings}
 		if p.path == "" {
 			out.Entries = p.volumeEntries()
 			return nil
@@ -173,6 +211,9 @@ func (s *files) ListFiles(ctx context.Context, r *adminv1.ListFilesRequest) (out
 
 // ReadFile streams a regular file, without its holes.
 func (s *files) ReadFile(ctx context.Context, r *adminv1.ReadFileRequest, out *connect.ServerStream[adminv1.ReadPointResponse]) error {
+	if s.atHost() {
+		return streamFromSite(ctx, s, client.ReadFile, r, out)
+	}
 	return s.browse(ctx, r, func(p *openPoint) error {
 		f, err := p.lookup(p.sharedAppliance)
 		if err != nil {
@@ -201,6 +242,11 @@ func (p *openPoint) lookup(acquire func() error) (_ guestfs.Node, err error) {
 	}
 	i := slices.IndexFunc(all, func(v guestfs.Volume) bool { return volumeName(name, v) == volume })
 	if i < 0 {
+		var names []string
+		for _, e := range p.volumeEntries() {
+			names = append(names, "/"+string(e.Name))
+		}
+		p.volumeHint = "a path must begin with a volume name (" + strings.Join(names, ", ") + "); on the protected host, it can also begin with the volume's mount point"
 		return nil, cmp.Or(err, fmt.Errorf("volume %q: %w", volume, redoubt.ErrNotFound))
 	}
 	format, err := all[i].Format()

@@ -56,7 +56,7 @@ func (p *openPoint) sharedAppliance() (err error) {
 		return err
 	}
 	// The UUID changes if a group is forgotten and its name is used again.
-	p.appliance, err = p.appliances.Acquire(fmt.Sprintf("%s %s %s", g.ID, g.UUID, p.view.Position()), p.reopen)
+	p.appliance, err = p.appliances.Acquire(fmt.Sprintf("%s %s %s %s", g.ID, g.UUID, p.view.Position(), p.branch), p.reopen)
 	return err
 }
 
@@ -73,6 +73,10 @@ func (p *openPoint) reopen(ctx context.Context) (_ appliance.Point, err error) {
 	var v PointDisks
 	if p.archived != nil {
 		v = p.archived.Open(ctx)
+	} else if p.branch != "" {
+		if v, err = p.openBranch(ctx); err != nil {
+			return appliance.Point{}, err
+		}
 	} else if v, err = p.target.Store.View(ctx, p.group, p.view.Position()); err != nil {
 		return appliance.Point{}, err
 	}

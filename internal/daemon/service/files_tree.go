@@ -2,6 +2,7 @@ package service
 
 import (
 	"context"
+	"path"
 	"slices"
 	"time"
 
@@ -18,6 +19,9 @@ const maxTreeExtents = 1 << 15
 
 // ReadTree streams a file, or a directory with everything in it.
 func (s *files) ReadTree(ctx context.Context, r *adminv1.ReadTreeRequest, out *connect.ServerStream[adminv1.ReadTreeResponse]) error {
+	if s.atHost() {
+		return streamFromSite(ctx, s, client.ReadTree, r, out)
+	}
 	return s.browse(ctx, r, func(p *openPoint) error {
 		t := &treeSender{point: p, out: out, extents: r.GetExtents()}
 		p.starting = t.progress
@@ -25,11 +29,11 @@ func (s *files) ReadTree(ctx context.Context, r *adminv1.ReadTreeRequest, out *c
 		if err != nil {
 			return err
 		}
-		header := &adminv1.TreeHeader{Point: p.view.Position().String(), Time: stamp(p.time), Warnings: p.warnings}
+		header := &adminv1.TreeHeader{Point: p.name(), Time: stamp(p.time), Warnings: p.warnings, HasAttributes: true}
 		if err := t.send(&adminv1.ReadTreeResponse{Part: &adminv1.ReadTreeResponse_Header{Header: header}}); err != nil {
 			return err
 		}
-		if err := guestfs.Walk(top, t); err != nil {
+		if err := guestfs.Walk(guestfs.Only(top, path.Clean("/" + string(r.GetOnly()))[1:]), t); err != nil {
 			return err
 		}
 		return t.send(&adminv1.ReadTreeResponse{Part: &adminv1.ReadTreeResponse_End{End: &t.total}})
@@ -60,14 +64,21 @@ func (t *treeSender) progress(text string) error {
 	return t.send(&adminv1.ReadTreeResponse{Part: &adminv1.ReadTreeResponse_Progress{Progress: text}})
 }
 
-func (t *treeSender) Damaged(path, text string) error {
-	return t.send(&adminv1.ReadTreeResponse{Part: &adminv1.ReadTreeResponse_Damage{Damage: &adminv1.TreeDamage{Path: []byte(path), Problem: problem(text)}}})
+func (t *treeSender) Damaged(name, text string) error {
+	return t.send(&adminv1.ReadTreeResponse{Part: &adminv1.ReadTreeResponse_Damage{Damage: &adminv1.TreeDamage{Path: []byte(name), Problem: problem(text), TooLong: len(name) > guestfs.MaxPath}}})
 }
 
 func (t *treeSender) Visit(item guestfs.Item) error {
 	i := item.Info()
 	e := &adminv1.TreeEntry{Path: []byte(item.Path), Mode: i.Mode, Uid: i.UID, Gid: i.GID, Modified: timestamppb.New(i.Modified),
 		Target: []byte(i.Target), HardLink: []byte(item.HardLink), Linked: item.Linked, Major: i.Major, Minor: i.Minor}
+	attributes, err := item.Attributes()
+	if err != nil {
+		return err
+	}
+	for _, a := range attributes {
+		e.Attributes = append(e.Attributes, &adminv1.TreeAttribute{Name: []byte(a.Name), Value: a.Value})
+	}
 	hasData := i.Type() == guestfs.Regular && item.HardLink == ""
 	if hasData {
 		e.Size = uint64(i.Size)

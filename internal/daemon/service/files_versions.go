@@ -39,12 +39,16 @@ type versionSearch struct {
 	examined  map[int]history.Point
 	appliance *appliance.Appliance // private, and switched from point to point
 	warnings  []string
+	hint      string // for a path that is not found
 	progress  func(string) error
 }
 
 // ListFileVersions finds the recovery points at which a file changed or vanished.
 func (s *files) ListFileVersions(ctx context.Context, r *adminv1.ListFileVersionsRequest, out *connect.ServerStream[adminv1.ListFileVersionsResponse]) error {
-	release, err := s.takeSlot(r.GetGroup())
+	if s.atHost() {
+		return streamFromSite(ctx, s, client.ListFileVersions, r, out)
+	}
+	release, err := s.takeSlot(ctx, r.GetGroup())
 	if err != nil {
 		return err
 	}
@@ -74,13 +78,19 @@ func (v *versionSearch) run(r *adminv1.ListFileVersionsRequest) (*adminv1.ListFi
 	if err != nil {
 		return nil, err
 	}
-	versions, exact, err := guestfs.Versions(samples, count*pointsPerSample, v.examine)
+	var versions []guestfs.Version
+	var exact bool
+	if r.GetNewest() {
+		versions, err = guestfs.Newest(samples, v.examine)
+	} else {
+		versions, exact, err = guestfs.Versions(samples, count*pointsPerSample, v.examine)
+	}
 	if err != nil {
 		return nil, err
 	}
 	if len(versions) == 1 && versions[0].Info == nil {
 		return nil, &redoubt.Error{Op: "look up the path", Err: fmt.Errorf("it is in none of the %d recovery points that were examined, out of %d: %w", len(v.examined), last-first+1, redoubt.ErrNotFound),
-			Hint: "a path must begin with a volume name (`redoubt files ls` lists them); for a short-lived file, narrow the search with --since and --until, or raise --samples"}
+			Hint: v.hint}
 	}
 	out := &adminv1.ListFileVersionsResponse{Examined: uint32(len(v.examined)), Points: uint32(last - first + 1), Exact: exact, Warnings: v.warnings}
 	for _, version := range versions {
@@ -172,6 +182,9 @@ func (v *versionSearch) examine(number int) (*guestfs.Info, error) {
 	defer view.Close()
 	p := &openPoint{files: v.files, ctx: v.ctx, group: v.group, view: view, path: v.path, starting: v.progress, deadline: time.Now().Add(filePatience)}
 	f, err := p.lookup(func() error { return v.switchTo(p) })
+	if v.hint = cmp.Or(v.hint, p.volumeHint); p.volumeHint == "" {
+		v.hint = "check the name with `redoubt files ls --at TIME`; for a short-lived file, run `redoubt files versions` with --since and --until, or more --samples; for a file that a failover lost, see `redoubt branch list`"
+	}
 	for _, w := range p.warnings {
 		if !slices.Contains(v.warnings, w) {
 			v.warnings = append(v.warnings, w)

@@ -120,7 +120,7 @@ func callDaemon[Q, A any](ctx context.Context, p *peers, name redoubt.NodeID, ti
 func (p *peers) writingSource(ctx context.Context, id redoubt.GroupID) (*admin.Client, error) {
 	if g, ok := p.cluster.Catalog().Group(id); ok && !states.Writer(g.Writer).IsHost() {
 		return nil, &redoubt.Error{Op: "find the host that serves the disks of group", Object: string(id), Err: fmt.Errorf("the group has failed over, and its disks are now served by %s: %w", g.Writer, redoubt.ErrState),
-			Hint: "only groups that run on their protected hosts can be bookmarked"}
+			Hint: "only groups that run on their protected hosts can be bookmarked or have files restored there; `redoubt files get` copies files to any computer"}
 	}
 	return p.source(ctx, id)
 }

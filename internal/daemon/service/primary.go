@@ -15,6 +15,7 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/relay/report"
+	"github.com/redoubt-dr/redoubt/internal/server"
 	"github.com/redoubt-dr/redoubt/internal/states"
 	"github.com/redoubt-dr/redoubt/internal/vm/home"
 	"github.com/redoubt-dr/redoubt/ship"
@@ -260,11 +261,26 @@ func (s *primary) exports(want redoubt.GroupID) []*adminv1.Export {
 			u, unfrozen := g.Users(d.Name)
 			unfrozen = unfrozen && machineAtHome(g).GetName() == "" // a guest is shut down
 			d.Programs, d.Mounts, d.UnknownClients, d.Unfrozen = u.Programs, u.Mounts, uint32(u.Unknown), unfrozen
+			if d.Devices = u.Devices; st.Capture != nil {
+				d.Devices = s.serverDevices(st.ID, d.Name)
+			}
 		}
 		out = append(out, &adminv1.Export{Id: string(st.ID), Group: string(st.ID), Kind: "production", Socket: st.Socket,
 			Disks: disks, Node: s.node.Name, Created: timestamppb.New(s.node.Started)})
 	}
 	return out
+}
+
+// serverDevices returns the device of a disk, if the group is this whole server.
+func (s *primary) serverDevices(id redoubt.GroupID, disk string) (devices []string) {
+	if r, _ := server.ReadRecord(s.node.Config.DataDir); r != nil && r.Group == id { // the group's health reports an error
+		for _, d := range r.Disks {
+			if d.Name == disk {
+				devices = append(devices, "/dev/"+d.Device)
+			}
+		}
+	}
+	return devices
 }
 
 func (s *primary) disks(st source.Status) []*adminv1.Disk {

@@ -279,6 +279,7 @@ func (s *secondary) exportInfo(in *export.Instance) *adminv1.Export {
 		u := in.Users(d.Name)
 		d.Programs, d.Mounts, d.UnknownClients, d.Unfrozen = u.Programs, u.Mounts, uint32(u.Unknown), d.Clients > 0
 	}
+	addMountCommands(x)
 	if h, ok := in.Hydration(); ok {
 		x.Hydration = &adminv1.Hydration{DoneBytes: h.Done, TotalBytes: h.Total, Complete: h.Complete}
 		x.Hydration.Error = strings.ReplaceAll(errorText(h.Err), "\n", "; ") // each unreadable shard adds a line

@@ -53,6 +53,7 @@ type Node struct {
 	Member *hostcluster.Member // nil without the role source
 	Relay  *relay.Relay        // nil without that role
 
+	SiteWays func() netmux.Ways                    // to the nodes; only for the role source
 	Problems func(redoubt.GroupID) []health.Reason // see daemon.Machine; may be nil
 }
 
@@ -185,6 +186,7 @@ func New(n Node, src Source, t *Target) *Service {
 		reachability:  &h.reach,
 	}
 	s.heldRequests = here.held
+	s.files.host, s.files.branchTests = n, ts
 	st.requests = s.heldRequests
 	s.eventLog = &eventLog{roles: both, life: s.watch.life}
 	if t != nil && t.Registrar != nil {

@@ -76,6 +76,8 @@ func (a *agent) answer(r request) (reply, error) {
 		return reply{Entries: []guestfs.Info{{Mode: guestfs.Directory, Volume: true, Format: "LVM"}}}, nil
 	case r.Op == opList:
 		out, err = a.list(at, r.After)
+	case r.Op == opAttributes:
+		out.Attributes, err = a.attributes(at)
 	case r.Op == opRead:
 		out, err = a.read(at, r.Offset)
 	default:
@@ -89,8 +91,8 @@ func (a *agent) answer(r request) (reply, error) {
 func fileError(name string, err error) error {
 	errno, _ := errors.AsType[unix.Errno](err)
 	switch {
-	case err == nil:
-		return nil
+	case err == nil, errors.Is(err, guestfs.ErrTooManyAttributes):
+		return err
 	case errors.Is(err, fs.ErrNotExist):
 		return fmt.Errorf("%q: %w", path.Base(name), redoubt.ErrNotFound)
 	case errno == 0:
@@ -109,10 +111,11 @@ func stat(name string) (guestfs.Info, error) {
 	i := guestfs.Info{Name: path.Base(name), Mode: s.Mode, UID: s.Uid, GID: s.Gid, Size: s.Size,
 		Modified: time.Unix(s.Mtim.Unix()), Changed: time.Unix(s.Ctim.Unix()), ID: guestfs.FileID{Device: s.Dev, Inode: s.Ino},
 		Links: uint32(s.Nlink), Major: unix.Major(s.Rdev), Minor: unix.Minor(s.Rdev), Sparse: s.Blocks*512 < s.Size}
+	size, err := unix.Llistxattr(name, nil)
+	i.NoAttributes = err == nil && size == 0 || errors.Is(err, unix.ENOTSUP)
 	if i.Type() != guestfs.Symlink {
 		return i, nil
 	}
-	var err error
 	if i.Target, err = os.Readlink(name); err != nil {
 		return i, err
 	}
@@ -121,6 +124,29 @@ func stat(name string) (guestfs.Info, error) {
 		err = translateReparsePoint(name, &i)
 	}
 	return i, err
+}
+
+func (a *agent) attributes(name string) (out []guestfs.Attribute, err error) {
+	size, err := unix.Llistxattr(name, a.buffer)
+	if err != nil {
+		return nil, err
+	}
+	for key := range strings.SplitSeq(string(a.buffer[:size]), "\x00") {
+		if key == "" || strings.HasPrefix(key, "trusted.SGI_ACL_") { // XFS lists each ACL twice
+			continue
+		}
+		n, err := unix.Lgetxattr(name, key, a.buffer)
+		if errors.Is(err, unix.E2BIG) { // a stream of NTFS that is too large to be an attribute
+			continue
+		} else if err != nil {
+			return nil, err
+		}
+		if size += n; size > guestfs.MaxAttributeBytes {
+			return nil, guestfs.ErrTooManyAttributes
+		}
+		out = append(out, guestfs.Attribute{Name: key, Value: bytes.Clone(a.buffer[:n])})
+	}
+	return out, nil
 }
 
 // translateReparsePoint corrects the symbolic links that ntfs-3g invents. It shows a file whose content

@@ -27,7 +27,7 @@ const (
 	exitTimeout = 5 * time.Second
 
 	// Packages says what to install.
-	Packages = "libguestfs-tools and libguestfs-xfs (Debian, Ubuntu) or libguestfs (RHEL, SUSE)"
+	Packages = "libguestfs-tools and libguestfs-xfs (Debian, Ubuntu) or libguestfs (RHEL, SUSE; RHEL needs libguestfs-winsupport for NTFS, and cannot read Btrfs)"
 )
 
 // ErrNotInstalled means that this node has no libguestfs.

@@ -77,3 +77,14 @@ func (n *node) EachData(fn func(off uint64, data []byte) error) error {
 	}
 	return nil
 }
+
+func (n *node) Attributes() ([]guestfs.Attribute, error) {
+	if n.info.NoAttributes {
+		return nil, nil
+	}
+	r, err := n.appliance.ask(n.ctx, request{Op: opAttributes, Drive: n.drive, Path: n.path})
+	if err != nil {
+		return nil, err
+	}
+	return r.Attributes, nil
+}

@@ -22,11 +22,12 @@ const (
 type operation int
 
 const (
-	opStat    operation = iota + 1
-	opList              // list the entries after request.After
-	opRead              // read from request.Offset on
-	opUnmount           // stop using all drives
-	opRefresh           // forget what was read from the drives
+	opStat       operation = iota + 1
+	opList                 // list the entries after request.After
+	opRead                 // read from request.Offset on
+	opUnmount              // stop using all drives
+	opRefresh              // forget what was read from the drives
+	opAttributes           // return the extended attributes
 )
 
 type request struct {
@@ -42,6 +43,8 @@ type reply struct {
 	More    bool
 	Pieces  []piece
 	Next    int64 // the offset at which reading continues
+
+	Attributes []guestfs.Attribute
 
 	Error     string
 	Condition int // an index into conditions

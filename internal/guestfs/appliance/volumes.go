@@ -131,7 +131,7 @@ func mountAt(dir, device, format string) error {
 	case err == nil:
 		return logAllErrors()
 	case strings.Contains(err.Error(), "unknown filesystem type"):
-		return fmt.Errorf("the libguestfs appliance of this node has no driver for %s: %w", format, redoubt.ErrInvalid)
+		return fmt.Errorf("the libguestfs appliance of this node has no driver for %s (RHEL needs libguestfs-winsupport for NTFS, and cannot read Btrfs): %w", format, redoubt.ErrInvalid)
 	}
 	details := kernelMessages()
 	if details == "" {

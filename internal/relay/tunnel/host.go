@@ -95,6 +95,17 @@ func (h *Host) Dial(ctx context.Context, addr, proto string) (net.Conn, error) {
 	return h.ways(anyNode).Dial(ctx, addr, proto, h.cred, pki.RoleTarget)
 }
 
+// SiteWays returns every way to every node. They ignore the address that they are given.
+func (h *Host) SiteWays() (all netmux.Ways) {
+	for _, addr := range h.Nodes() {
+		_, hostPort := netmux.Split(addr)
+		for _, way := range h.ways(len(h.listed) == 0 && strings.HasPrefix(addr, netmux.RelayPrefix)) {
+			all = append(all, func(ctx context.Context, _ string) (net.Conn, error) { return way(ctx, hostPort) })
+		}
+	}
+	return all
+}
+
 func (h *Host) ways(anyNode bool) netmux.Ways {
 	h.mu.Lock()
 	defer h.mu.Unlock()

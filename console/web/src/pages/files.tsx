@@ -2,14 +2,15 @@
 import { useState } from "preact/hooks";
 import { api } from "../api";
 import { bytes, sentence } from "../format";
-import type { FileEntry, ListFilesResponse } from "../gen/admin/v1/files_pb";
+import type { FileEntry, ListFilesResponse, RestoreFilesResponse } from "../gen/admin/v1/files_pb";
 import type { GroupProps } from "../group";
 import { useLoad } from "../load";
 import { go, href } from "../router";
 import { may } from "../session";
+import { Action } from "../ui/action";
 import { Card, Table } from "../ui/layout";
 import { Answer, Empty, Notice } from "../ui/notice";
-import { StateOf } from "../ui/point";
+import { StateOf, Warnings } from "../ui/point";
 import { Time } from "../ui/time";
 import { GoTo } from "./timeline/point";
 
@@ -30,7 +31,21 @@ export function Files(props: GroupProps) {
   );
 }
 
-function Browser({ group: { id: group, epoch }, query }: GroupProps) {
+const reveal = (element: HTMLElement | null) => element?.scrollIntoView({ block: "center" });
+
+function Restored({ result }: { result: RestoreFilesResponse }) {
+  return (
+    <div class="stack" role="status" ref={reveal}>
+      <Notice tone="good">
+        Restored to <code>{text(result.restored)}</code> on {result.host}. Check the copy as root, and move it to{" "}
+        <code>{text(result.original)}</code>.
+      </Notice>
+      <Warnings of={result.warnings} />
+    </div>
+  );
+}
+
+function Browser({ group: { id: group, epoch, source }, query }: GroupProps) {
   const [at, after] = [query.get("at") || "latest", query.get("after") ?? ""];
   const parts = (query.get("path") ?? "")
     .split("/")
@@ -38,6 +53,7 @@ function Browser({ group: { id: group, epoch }, query }: GroupProps) {
     .map((part) => encode(decode(part)));
   const path = parts.join("/");
   const [waiting, setWaiting] = useState("");
+  const [restored, setRestored] = useState<RestoreFilesResponse>();
   const listing = useLoad(
     async (options) => {
       const request = { group, point: at, path: decode(path), after: decode(after), waitSeconds: 1 };
@@ -55,8 +71,29 @@ function Browser({ group: { id: group, epoch }, query }: GroupProps) {
   const link = (change: Record<string, string>) =>
     href(["groups", group, "files"], { at: listing.value?.point ?? at, path, ...change });
 
+  const pathOf = (entry: FileEntry, directory: boolean) =>
+    directory ? [...parts, encode(entry.name)].join("/") : path;
+
+  function restore(entry: FileEntry, { point, directory }: ListFilesResponse) {
+    if (entry.problem || !["file", "directory", "link"].includes(entry.kind)) return null;
+    return (
+      <Action
+        local
+        label="Restore"
+        title={`Restore ${text(entry.name)}`}
+        submit={`Restore to ${source}`}
+        run={async () => setRestored(await api.restoreFiles({ group, point, path: decode(pathOf(entry, directory)) }))}
+      >
+        <p>
+          The host puts a copy into a new directory on the same volume, which only root can enter. Nothing is
+          overwritten. Keep this page open until the copy is complete.
+        </p>
+      </Action>
+    );
+  }
+
   function name(entry: FileEntry, { point, directory }: ListFilesResponse) {
-    const own = directory ? [...parts, encode(entry.name)].join("/") : path;
+    const own = pathOf(entry, directory);
     const shown = <bdi>{text(entry.name)}</bdi>;
     if (entry.problem)
       return (
@@ -100,6 +137,7 @@ function Browser({ group: { id: group, epoch }, query }: GroupProps) {
         ))}
       </nav>
       <p role="status">{waiting && !listing.error && `${sentence(waiting)}…`}</p>
+      {restored && <Restored key={text(restored.restored)} result={restored} />}
       <Answer of={listing}>
         {(value) => (
           <>
@@ -117,6 +155,7 @@ function Browser({ group: { id: group, epoch }, query }: GroupProps) {
               rows={value.entries}
               id={(entry) => encode(entry.name)}
               empty="This directory is empty."
+              actions={holdsFiles || !value.directory ? (entry) => restore(entry, value) : undefined}
               columns={{
                 Name: (entry) => name(entry, value),
                 Kind: (entry) => entry.format || sentence(entry.kind),

@@ -1,0 +1,123 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"path"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/redoubt-dr/redoubt/admin"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/filerestore"
+	"github.com/redoubt-dr/redoubt/internal/filetree"
+)
+
+func filesRestoreCommand(a *app) *cobra.Command {
+	g := &fileCopy{app: a}
+	var at string
+	c := &cobra.Command{
+		Use: "restore GROUP PATH", Short: "put a file or a directory back onto the protected host", Args: args("GROUP", "PATH"),
+		Long: `On the protected host, the copy gets the original's name, or NAME.restored-TIME if that is taken. Owners, modes,
+ACLs and extended attributes are kept. If you run the command elsewhere, the host puts the copy into a new
+directory on the same volume, which only root can enter.`,
+		Example: "  redoubt files restore shop /srv/shop/orders/march.csv\n  redoubt files restore shop /srv/shop/orders --at yesterday --force",
+		RunE: a.runE(func(c *cobra.Command, args []string) error {
+			host, err := a.localHost(c.Context(), args[0])
+			switch g.group, g.path = args[0], host.VolumePath(args[1]); {
+			case err != nil:
+				return err
+			case g.path == "/":
+				return usage(c, "run redoubt files ls "+g.group+" to list the volumes", "the path must name a file, a directory or a volume")
+			case g.force && filePoint(c, at) == "":
+				return usage(c, "run redoubt files versions to choose a version", "--force needs --at or --branch, because the newest recovery point has the files that it would replace")
+			case host != nil:
+				return g.restoreHere(c.Context(), host, filePoint(c, at))
+			case g.to != "" || g.force || g.trust:
+				return usage(c, "to copy files to this computer, use redoubt files get", "--to, --force and --trust work only on the host that protects %s", g.group)
+			}
+			return g.orderRestore(c.Context(), filePoint(c, at))
+		}),
+	}
+	f := c.Flags()
+	timeFlag(f, &at, groupPoint, "at", `recovery point to use, such as -1h, "yesterday 14:00" or bookmark:NAME (default: the newest that has PATH)`)
+	f.StringVar(&g.to, "to", "", "restore to this path instead, for example if a VM uses the disk")
+	f.BoolVar(&g.force, "force", false, "replace files that exist")
+	f.BoolVar(&g.trust, "trust", false, "also restore devices, setuid and setgid files, and capabilities")
+	return c
+}
+
+// localHost returns nil unless the command runs on the host that protects the group.
+func (a *app) localHost(ctx context.Context, group string) (*filerestore.Host, error) {
+	c, err := a.connect()
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
+	if !strings.HasPrefix(c.Target(), "unix:") {
+		return nil, nil
+	}
+	ctx, cancel := within(ctx, a.timeout)
+	defer cancel()
+	return filerestore.FindHost(ctx, c, group)
+}
+
+// volumePath returns /VOLUME/PATH for a path that may be one on the protected host.
+func (a *app) volumePath(ctx context.Context, group, typed string) string {
+	host, _ := a.localHost(ctx, group) // the request for the path reports the cause
+	return host.VolumePath(typed)
+}
+
+func (g *fileCopy) restoreHere(ctx context.Context, host *filerestore.Host, at string) (err error) {
+	var place *filerestore.Place
+	if g.to == "" {
+		if place, err = host.Locate(g.path); err != nil {
+			return err
+		}
+		defer place.Dir.Close()
+	}
+	if g.client, err = g.dial(); err != nil {
+		return err
+	}
+	defer g.client.Close()
+	if at == "" {
+		var warnings []string
+		ctx, w := g.waitFor(ctx, "the newest version of "+fileName([]byte(g.path)), g.group)
+		at, warnings, err = filerestore.NewestPoint(ctx, g.client, g.group, g.path, g.timeout, func(text string) { w.report("%s", text) })
+		if w.end(); err != nil {
+			return err
+		}
+		g.warn(warnings)
+	}
+	if err := g.find(ctx, at); err != nil {
+		return err
+	}
+	var x *filetree.Extractor
+	if o := (filetree.Options{Replace: g.force, Trust: g.trust, Labels: place != nil}); place == nil {
+		x, err = filetree.NewExtractor(g.to, o)
+	} else {
+		name, below := place.Name(g.found.Time.AsTime(), g.force)
+		g.to, g.path, g.only = path.Join(place.Dir.Name(), name, below), strings.TrimSuffix(g.path, "/"+below), below
+		x, err = filetree.NewExtractorIn(place.Dir, name, o)
+	}
+	if err != nil {
+		return err
+	}
+	return g.extract(ctx, x)
+}
+
+// orderRestore has no time limit, because the answer comes when all files are copied.
+func (g *fileCopy) orderRestore(ctx context.Context, at string) error {
+	ctx, w := g.waitFor(ctx, "the host to restore "+fileName([]byte(g.path)), g.group)
+	r, err := query(ctx, g.app, 0, (*admin.Client).RestoreFiles, &adminv1.RestoreFilesRequest{Group: g.group, Point: at, Path: []byte(g.path)})
+	if w.end(); err != nil {
+		return err
+	}
+	if g.warn(r.Warnings); g.json {
+		return g.printJSON(map[string]any{"host": r.Host, "file": string(r.Restored), "point": r.Point, "time": stamp(r.Time), "size": r.Size})
+	}
+	fields(g.out, "host", oneLine(r.Host), "file", fileName(r.Restored), "point", join(oneLine(r.Point), stamp(r.Time)), "size", iec(r.Size), "entries", fmt.Sprint(r.Entries))
+	fmt.Fprintf(g.out, "only root can reach the copy; check it, and move it to %s\n", fileName(r.Original))
+	return nil
+}
