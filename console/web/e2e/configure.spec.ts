@@ -18,7 +18,7 @@ test("a policy is written, shortened after a warning, and deleted; a host is lab
   await expect(page.getByRole("heading", { name: "Policy tin" })).toBeVisible();
   expect(await site.run("t1", "policy", "show", "tin")).toBe(policy(90));
 
-  await page.goto("/#/site");
+  await page.goto("/#/site/hosts");
   await button(page.getByRole("row", { name: /^s1.*Source/ }), "Edit labels").click();
   await page.getByRole("textbox", { name: "Labels" }).fill("env=lab");
   await page.keyboard.press("Enter");
@@ -27,6 +27,7 @@ test("a policy is written, shortened after a warning, and deleted; a host is lab
   await confirm(page, "Save labels");
   await expect.poll(retention).toContain("1s=90d");
 
+  await page.goto("/#/site/policies");
   await page.getByRole("link", { name: "tin", exact: true }).click();
   await button(page, "Edit").click();
   await part(page, "Interval 1").getByLabel("for", { exact: true }).fill("2");
@@ -124,7 +125,7 @@ test("a viewer sees no control that configures", async ({ page, site }) => {
   await expect(page.getByRole("row", { name: /^shop/ })).toBeVisible();
   await expect(page.getByRole("checkbox")).toHaveCount(0);
   const pages = {
-    site: "Approved",
+    "site/hosts": "Approved",
     "policies/gold": "Add a bookmark every",
     "groups/shop/checks": "Passed",
     "groups/shop/retention": "The default",
