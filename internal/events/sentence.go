@@ -65,7 +65,7 @@ func describe(e *adminv1.Event) (what, detail string) {
 	case e.Kind == KindJob, e.Kind == KindPlan:
 		job := JobName(e.Action) + " of " + object
 		if e.OldValue == "" && e.Outcome == Started {
-			return who + " started the " + job, e.Text
+			return "The " + job + " began, requested by " + who, e.Text
 		}
 		return "The " + job + " " + JobState(e.NewValue), Name(e.Text)
 	case e.Kind == KindHealth && e.Action == ActionRemove:

@@ -50,6 +50,9 @@ test("the CSV file is the one that the command writes, and no cell is a formula"
   await site.run("t1", "policy", "delete", "sheet");
   await page.goto("/#/events?kind=action&object=policy/sheet");
   await expect(card(page, "Log").getByRole("listitem")).toContainText(["removed policy sheet", "saved policy sheet"]);
+  await page.getByLabel("From").fill("yesterday");
+  await page.keyboard.press("Enter");
+  await expect(page).toHaveURL(/since=\d{4}-/);
   const csv = await download(page);
   expect(csv).toContain(`,"'---\nname: sheet\ndescription: ""=1+1, Zoë""\n`);
   expect(csv).toBe(await site.run("t1", "events", "export", "--format=csv", "--kind=action", "--object=policy/sheet"));

@@ -9,18 +9,18 @@ test("the weekly report has the groups of the command's report, and prints witho
   const { groups } = await site.json("t1", "report");
   await page.getByRole("link", { name: "Reports" }).click();
   for (const { name } of groups) await expect(card(page, "Protection and RPO")).toContainText(name);
-  await expect(card(page, "Replication lag").getByRole("img", { name: /^Worst lag per/ })).toContainText(
+  await expect(card(page, "Replication lag").getByRole("img", { name: /^Worst lag, by/ })).toContainText(
     /\d (m?s|min)/,
   );
   const capacity = card(page, "Capacity");
   await expect(
     capacity
-      .getByRole("img", { name: /^Stored data per/ })
+      .getByRole("img", { name: /^Space in use, by/ })
       .locator("rect")
       .last(),
   ).toBeVisible();
   await capacity.getByText("Show as a table").click();
-  await expect(capacity.getByRole("cell").last()).toHaveText(/^[1-9][\d.]* [MG]iB$/);
+  await expect(capacity.getByRole("cell").last()).toHaveText(/^[1-9][\d.]* [KMG]iB$/);
   await presentable(page);
   await page.emulateMedia({ media: "print" });
   await expect(page.getByRole("button")).toHaveCount(0);

@@ -72,8 +72,8 @@ export function GroupPage({ name, tab }: { name: string; tab?: string }) {
         ) : (
           <strong class={missesTarget(group) ? "tinted warn" : undefined}>RPO {rpo(group)}</strong>
         )}
-        {!!group.rpoTargetSeconds && <span>target {setting(group.rpoTargetSeconds)} ·</span>}
-        {!!group.capture?.intervalSeconds && <span>snapshot every {setting(group.capture.intervalSeconds)} ·</span>}
+        {!!group.rpoTargetSeconds && <span>target {setting(group.rpoTargetSeconds)}</span>}
+        {!!group.capture?.intervalSeconds && <span>snapshot every {setting(group.capture.intervalSeconds)}</span>}
         <Verified group={group} />
         <a href={href(["events"], { object: `group/${name}` })}>Event log</a>
       </Heading>

@@ -192,7 +192,7 @@ function Charts({ report: { intervals, capacity } }: { report: GetReportResponse
         <Chart name="Worst lag" columns={lags} units={{ ms: 0.001, s: 1, min: 60, h: 3600 }} />
       </Card>
       <Card title="Capacity">
-        <Chart name="Stored data" columns={stored} units={{ MiB: 2 ** 20, GiB: 2 ** 30, TiB: 2 ** 40 }} />
+        <Chart name="Space in use" columns={stored} units={{ KiB: 1024, MiB: 2 ** 20, GiB: 2 ** 30, TiB: 2 ** 40 }} />
         {capacity && (
           <Facts
             of={{

@@ -39,7 +39,7 @@ export function Chart({ name, columns, units }: ChartProps) {
   const span = Math.max(last.end - first.start, minColumns * step);
   const peak = columns.reduce((a, b) => (b.value > a.value ? b : a));
   const { top, labels } = axis(peak.value, units);
-  const caption = `${name} per ${{ 1: "minute", 60: "hour" }[step / 60_000] ?? `${step / 60_000} minutes`}`;
+  const caption = `${name}, by ${{ 1: "minute", 60: "hour" }[step / 60_000] ?? `${step / 60_000}-minute period`}`;
   return (
     <>
       <p class="muted">

@@ -1,11 +1,11 @@
 // The site's event log, which is also its audit trail.
 import "./events.css";
 import { useMemo, useState } from "preact/hooks";
-import { dateTime, sentence } from "../../format";
+import { sentence } from "../../format";
 import { every, groups } from "../../live";
 import { useAction, useLoad } from "../../load";
 import { href, replace, route } from "../../router";
-import { Field, Select } from "../../ui/field";
+import { Field, Select, TimeField } from "../../ui/field";
 import { Card, Facts, Heading } from "../../ui/layout";
 import { Answer, Hint, Notice, Problem } from "../../ui/notice";
 import { Warnings } from "../../ui/point";
@@ -67,35 +67,21 @@ function Filters({ filter }: { filter: Filter }) {
   function set(key: keyof Filter, value: string) {
     replace(href(["events"], Object.fromEntries(Object.entries({ ...filter, [key]: value }).filter(([, v]) => v))));
   }
-  const select = (key: keyof Filter) => ({ name: key, value: filter[key] ?? "", onChange: (v: string) => set(key, v) });
+  const bound = (key: keyof Filter) => ({ value: filter[key] ?? "", onChange: (v: string) => set(key, v) });
   const words = (key: keyof Filter) => ({
     value: filter[key] ?? "",
     onChange: (event: { currentTarget: HTMLInputElement }) => set(key, event.currentTarget.value.trim()),
   });
-  const time = (key: keyof Filter) => ({
-    type: "datetime-local" as const,
-    max: "9999-12-31T23:59",
-    value: local(filter[key]),
-    onChange({ currentTarget: { value } }: { currentTarget: HTMLInputElement }) {
-      set(key, value && new Date(value).toISOString());
-    },
-  });
   return (
-    <div class="filters">
-      <Select label="Kind" options={kinds} {...select("kind")} />
-      <Select label="Outcome" options={outcomes} {...select("outcome")} />
+    <div class="filters log-filters">
+      <Select label="Kind" options={kinds} name="kind" {...bound("kind")} />
+      <Select label="Outcome" options={outcomes} name="outcome" {...bound("outcome")} />
       <Field label="Object" type="search" placeholder="Group, host or node" {...words("object")} />
       <Field label="Person" type="search" placeholder="Name" {...words("person")} />
-      <Field label="From" {...time("since")} />
-      <Field label="Until" {...time("until")} />
+      <TimeField label="From" {...bound("since")} />
+      <TimeField label="Until" end {...bound("until")} />
     </div>
   );
-}
-
-/** The value of a datetime-local field for a time of the address. */
-function local(time = ""): string {
-  const ms = Date.parse(time);
-  return Number.isNaN(ms) ? "" : dateTime(ms).slice(0, 16).replace(" ", "T");
 }
 
 function Log({ filter }: { filter: Filter }) {
@@ -188,7 +174,7 @@ function Line({ event }: { event: Entry }) {
           </div>
         )}
       </details>
-      {state && state !== "ok" && <State of={state} />}
+      {!["", "ok", "started"].includes(state) && <State of={state} />}
     </li>
   );
 }

@@ -29,10 +29,14 @@ export function Encryption() {
                 ) : (
                   <Badge tone="warn">Not encrypted</Badge>
                 ),
-                "Recovery key": keys.recovery ? <code class="verbatim">{keys.recovery.fingerprint}</code> : "None",
+                "Recovery key's fingerprint": keys.recovery ? (
+                  <code class="verbatim">{keys.recovery.fingerprint}</code>
+                ) : (
+                  "None"
+                ),
                 "Key last verified":
                   keys.recovery && (keys.verified ? <Ago at={keys.verified} /> : <Badge tone="warn">Never</Badge>),
-                "New recovery key": keys.pending && <code class="verbatim">{keys.pending.fingerprint}</code>,
+                "New key's fingerprint": keys.pending && <code class="verbatim">{keys.pending.fingerprint}</code>,
               }}
             />
             <Table

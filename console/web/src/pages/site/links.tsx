@@ -36,7 +36,7 @@ export function Links() {
   const rates = useRates();
   const hosts = [...new Set([...(groups.value?.values() ?? [])].map((group) => group.source))];
   const rate = (...names: string[]) => names.reduce((sum, name) => sum + (rates?.get(name) ?? 0), 0);
-  const use = (...names: string[]) => (rates ? `${bytes(rate(...names))}/s` : "…");
+  const use = (...names: string[]) => (rates ? `${bytes(rate(...names))}/s` : "Measuring…");
   return (
     <Card title="Link usage">
       <Table

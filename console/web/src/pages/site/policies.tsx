@@ -11,6 +11,7 @@ import { Card, Table } from "../../ui/layout";
 import { Answer } from "../../ui/notice";
 import { DeletionWaits } from "../../ui/safeguards";
 import { State } from "../../ui/state";
+import { settingName, settingText } from "../policy/settings";
 
 export function Policies() {
   const answer = useLoad((o) => api.listPolicies({}, o), [], [changed.policies.value, every(10)]);
@@ -66,18 +67,18 @@ function Exceptions({ settings }: { settings: PolicySetting[] }) {
         "Not applied to": ({ group }) => group,
         Setting: ({ key, policy }) => (
           <>
-            {key}
+            {settingName(key)}
             <small>{policy}</small>
           </>
         ),
-        "Policy value": ({ wanted }) => wanted || "The default",
+        "Policy value": ({ key, wanted }) => (wanted ? settingText(key, wanted) : "The default"),
         Reason: ({ state, note }) => (
           <>
             <State of={state} />
             <small>{note}</small>
           </>
         ),
-        Action: ({ state, group, wanted }) =>
+        Action: ({ state, group, key, wanted }) =>
           state === "held" && (
             <Action
               label="Accept"
@@ -86,7 +87,10 @@ function Exceptions({ settings }: { settings: PolicySetting[] }) {
               name={group}
               run={() => api.acceptPolicy({ groups: [group] })}
             >
-              <p>Recovery points outside the new retention ({wanted || "the default"}) are deleted permanently.</p>
+              <p>
+                Recovery points outside the new retention ({wanted ? settingText(key, wanted) : "the default"}) are
+                deleted permanently.
+              </p>
               <DeletionWaits what="The deletion" />
             </Action>
           ),
