@@ -16,6 +16,8 @@ test("test failover, planned failover, commit and failback", async ({ page, site
 
   await button(page, "Start test failover").click();
   await expect(card(page, "Open tests")).toContainText("nbd+unix:///data");
+  await page.getByText("How to mount the disks").click();
+  await expect(card(page, "Open tests")).toContainText(/as root on t1.*\/mnt\/orders-data.*umount/s);
   expect((await status(site, "t1", "orders")).writer).toBe("source/s1");
   await presentable(page);
   await act(page, "End test");

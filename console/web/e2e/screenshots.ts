@@ -9,6 +9,8 @@ test("screenshots", async ({ page, site }) => {
     await page.screenshot({ path: `../../docs/images/console-${name}.png` });
   }
 
+  await site.run("t1", "request", "cancel", "--all");
+
   // A past to look at.
   for (const bookmark of ["price-import", "release-4.2"]) {
     await page.waitForTimeout(40_000);
@@ -18,7 +20,7 @@ test("screenshots", async ({ page, site }) => {
   }
   await site.run("t1", "group", "pause", "wiki", "--reason", "storage maintenance");
   await page.waitForTimeout(12_000);
-  await shoot("overview", "Paused", 700);
+  await shoot("overview", "Paused", 790);
   await site.run("t1", "group", "resume", "wiki");
 
   await page.goto("/#/groups/shop?at=bookmark:release-4.2");
@@ -28,12 +30,16 @@ test("screenshots", async ({ page, site }) => {
 
   await page.emulateMedia({ colorScheme: "dark" });
   await page.goto("/#/site");
-  await shoot("site", "gold", 920);
+  await shoot("site", "Node t3", 680);
 
   await page.emulateMedia({ colorScheme: "light" });
-  const start = { name: "webshop", kind: "test" };
+  const plan =
+    (await site.run("t1", "plan", "show", "back-office")) +
+    "    post: [{name: check, manual: Can the staff read their mail?}]\n";
+  await site.run("t1", "plan", "put", site.file("plan.yaml", plan));
+  const start = { name: "back-office", kind: "test" };
   await expect(await page.request.post("/redoubt.admin.v1.AdminService/StartPlan", { data: start })).toBeOK();
-  await page.goto("/#/runs/webshop/1");
+  await page.goto("/#/runs/back-office/2");
   await expect(page.getByRole("button", { name: "Confirm", exact: true })).toBeVisible();
-  await shoot("plan", "Does the shop respond?", 920);
+  await shoot("plan", "Can the staff read their mail?", 920);
 });

@@ -112,12 +112,12 @@ export function Begin({ group, query, warn }: GroupProps & { warn: (warnings: st
               ))}
             </select>
           </label>
-          <label>
+          <label class="option">
             <input type="checkbox" checked={hydrate} onChange={(event) => setHydrate(event.currentTarget.checked)} />{" "}
             Copy the disks to that node in the background
           </label>
           {group.machine && (
-            <label>
+            <label class="option">
               <input type="checkbox" checked={boot} onChange={(event) => setBoot(event.currentTarget.checked)} /> Start
               the VM
             </label>

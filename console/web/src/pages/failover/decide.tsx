@@ -11,7 +11,7 @@ import { Warnings } from "../../ui/point";
 import { Time } from "../../ui/time";
 import { SuspectPoints } from "../suspicion";
 import { ChangePoint } from "./change";
-import { Disks } from "./disks";
+import { ProductionDisks } from "./disks";
 
 export function Decide({ group, at, planned }: { group: Group; at: string | null; planned: boolean }) {
   const { id, source, promotion } = group;
@@ -44,7 +44,7 @@ export function Decide({ group, at, planned }: { group: Group; at: string | null
       />
       <Warnings of={opened?.warnings ?? []} />
       <SuspectPoints of={[{ group: id, point }]} />
-      <Disks disks={group.disks} node={writer(group)} />
+      <ProductionDisks group={group} />
       {/* A dialog about one point closes when another operator opens another. */}
       <div class="ways" key={String(group.epoch)}>
         <Action

@@ -1,8 +1,31 @@
+import { api } from "../../api";
 import { bytes, plural } from "../../format";
-import type { Disk } from "../../gen/admin/v1/admin_pb";
+import type { Disk, Export, Group } from "../../gen/admin/v1/admin_pb";
+import { writer } from "../../group";
+import { changed } from "../../live";
+import { useLoad } from "../../load";
+
+export function ProductionDisks({ group }: { group: Group }) {
+  const here = useLoad(
+    (o) => api.listExports({ group: group.id }, o),
+    [group.id, group.epoch],
+    [changed.exports.value],
+  );
+  return (
+    <Disks disks={group.disks} opened={here.value?.exports.find(({ kind }) => kind !== "test")} node={writer(group)} />
+  );
+}
 
 /** Where clients reach the disks that a node serves. Only that node knows the addresses. */
-export function Disks({ disks = [], node }: { disks?: Disk[]; node: string }) {
+export function Disks({
+  opened,
+  disks = opened?.disks ?? [],
+  node,
+}: {
+  opened?: Export;
+  disks?: Disk[];
+  node: string;
+}) {
   if (!disks.some((disk) => disk.uri))
     return (
       <small>
@@ -19,6 +42,15 @@ export function Disks({ disks = [], node }: { disks?: Disk[]; node: string }) {
           <pre class="address">{disk.remoteUri || disk.uri}</pre>
         </div>
       ))}
+      {!!opened?.mountCommands.length && (
+        <details>
+          <summary>How to mount the disks</summary>
+          <p>Run as root on {node}:</p>
+          <pre class="address">{opened.mountCommands.join("\n")}</pre>
+          <p>To unmount them:</p>
+          <pre class="address">{opened.unmountCommands.join("\n")}</pre>
+        </details>
+      )}
     </>
   );
 }

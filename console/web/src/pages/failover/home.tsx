@@ -6,7 +6,7 @@ import { allows, flushedTo, placed, writer } from "../../group";
 import { Action } from "../../ui/action";
 import { Card, Facts, Progress } from "../../ui/layout";
 import { Hint, Notice } from "../../ui/notice";
-import { Disks } from "./disks";
+import { ProductionDisks } from "./disks";
 import { Preflight, usePreflight } from "./preflight";
 
 export function Home({ group, warn }: { group: Group; warn: (warnings: string[]) => void }) {
@@ -15,7 +15,7 @@ export function Home({ group, warn }: { group: Group; warn: (warnings: string[])
     <Card title="Return to the primary site">
       <p>Production is on {writer(group)}, at the secondary site.</p>
       <Facts of={{ "Flushed writes": flushedTo(group) }} />
-      <Disks disks={group.disks} node={writer(group)} />
+      <ProductionDisks group={group} />
       {allows(group, "ReverseReplicate") ? (
         <Notice tone="warn">
           <strong>New writes exist only at this site.</strong> Replicate back as soon as {source} is running.

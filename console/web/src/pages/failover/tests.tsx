@@ -35,7 +35,7 @@ export function Tests({ group: { id: group, retention } }: { group: Group }) {
               </small>
             </>
           ),
-          Disks: (test) => <Disks disks={here?.find(({ id }) => id === test.name)?.disks} node={test.by} />,
+          Disks: (test) => <Disks opened={here?.find(({ id }) => id === test.name)} node={test.by} />,
           Action: (test) => (
             <Action label="End test" local run={() => api.cleanupTest({ group, id: test.name })}>
               <p>
