@@ -13,7 +13,8 @@ import (
 func cancelCommand(a *app) *cobra.Command {
 	var force bool
 	c := groupCall(a, "cancel GROUP", "cancel an uncommitted failover and return the group to its host",
-		`Closes the production disks at the secondary site and discards everything written to them. The protected host
+		`Closes the production disks at the secondary site. The writes made since the failover are removed from
+production, and remain as recovery points until retention prunes them. The protected host
 takes over again, with its disks as they were when it stopped writing. It also cancels a planned failover that is in progress.
 
 Use --force on a host whose writes were stopped by a planned failover and that cannot reach the secondary

@@ -82,7 +82,7 @@ func TestImageSparesItsNeighbours(t *testing.T) {
 
 func TestCAOnASiteWithTokens(t *testing.T) {
 	dir := t.TempDir()
-	signer, err := pki.NewSigner(time.Now())
+	signer, err := pki.NewSigner("dr", time.Now())
 	if err == nil {
 		err = enrol.Newcomer{Dir: dir + "/id", Name: "t1", Now: time.Now}.Found(signer)
 	}

@@ -70,13 +70,17 @@ func printHelp(w io.Writer, c *cobra.Command) {
 	}
 }
 
-// joinProse makes one line of each paragraph. Indented lines, such as those of a list, stay apart.
+// joinProse makes one line of each paragraph. Indented lines, such as those of a list, stay apart,
+// unless they continue the second column of the line before.
 func joinProse(text string) string {
 	var lines []string
-	isProse := func(line string) bool { return line != "" && line[0] != ' ' }
+	continues := func(before, line string) bool {
+		isProse := line != "" && line[0] != ' ' && before != "" && before[0] != ' '
+		return isProse || strings.HasPrefix(line, "        ")
+	}
 	for line := range strings.SplitSeq(text, "\n") {
-		if last := len(lines) - 1; last >= 0 && isProse(lines[last]) && isProse(line) {
-			lines[last] += " " + line
+		if last := len(lines) - 1; last >= 0 && continues(lines[last], line) {
+			lines[last] += " " + strings.TrimSpace(line)
 		} else {
 			lines = append(lines, line)
 		}

@@ -46,7 +46,7 @@ fails, the others continue. Run the command again to complete the remaining step
 		}),
 	}
 	f := c.Flags()
-	f.StringVar(&h.folder, "packages", ".", "`DIR` that holds the .deb and .rpm files and their SHA256SUMS")
+	f.StringVar(&h.folder, "packages", ".", "`DIR` that holds the .deb and .rpm files; they are checked against its SHA256SUMS, if it has one")
 	f.StringVar(&h.role, "role", "source", "the `ROLE`: source (protected host), target (secondary node), runner or relay")
 	relayFlag(c, (*setup.Relays)(&h.Relays))
 	f.StringArrayVar(&h.Protect, "protect", nil, "protect the disk `[NAME=]/PATH` on each host; repeatable")

@@ -249,7 +249,7 @@ func failoverWritesLoss(a *app, c *cobra.Command, args []string) ([]string, erro
 		return nil, err
 	}
 	if p := g.GetPromotion(); p != nil && !p.Committed && states.Writer(g.Writer).IsNode() {
-		return []string{fmt.Sprintf("This discards what was written to %s on %s since the failover at %s.", args[0], p.Node, dated(p.Promoted))}, nil
+		return []string{fmt.Sprintf("This removes from production what was written to %s on %s since the failover at %s. Those writes remain as recovery points until retention prunes them.", args[0], p.Node, dated(p.Promoted))}, nil
 	}
 	return nil, nil
 }

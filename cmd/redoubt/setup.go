@@ -27,7 +27,7 @@ type memberSetup struct {
 func (m *memberSetup) flags(c *cobra.Command) {
 	f := c.Flags()
 	f.StringVar(&m.Name, "name", "", "this computer's `NAME` at the site (default: its short host name)")
-	f.StringVar(&m.Advertise, "advertise", "", "the `HOST[:PORT]` at which both sites reach this computer (default: one of its IP addresses)")
+	f.StringVar(&m.Advertise, "advertise", "", "the `HOST[:PORT]` at which both sites reach this computer (default: its address on the route to the site, or for a new site on the default route)")
 	f.StringVar(&m.Listen, "listen", "", "the `ADDRESS` for redoubtd to listen on (configuration key listen)")
 	f.StringVar(&m.DataDir, "data-dir", "", "`DIR` for redoubtd's data (configuration key data_dir)")
 	f.StringVar(&m.RunDir, "run-dir", "", "`DIR` for redoubtd's sockets (configuration key run_dir)")

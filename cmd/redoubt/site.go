@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
@@ -30,7 +31,10 @@ func siteInit(a *app) *cobra.Command {
 		Long: `Creates the site's CA and this node's certificate and configuration, enables and starts
 redoubtd, and prints the join commands for two more nodes and the first host. One node is enough
 to start, but has no redundancy. Run it again to complete an interrupted setup or to get new
-tokens. The site encrypts its data, and only the first run prints its recovery key.`,
+tokens. The site encrypts its data, and only the first run prints its recovery key.
+
+If the printed address is wrong, run it again with --advertise. This restarts redoubtd. Hosts that
+have already joined need the new address in source.targets, unless the old one still works.`,
 		RunE: a.runE(func(c *cobra.Command, _ []string) (err error) {
 			defer func() { m.showRecoveryKey(err) }()
 			if err := m.prepare(c, enrol.Token{Role: pki.RoleTarget}); err != nil {
@@ -46,12 +50,44 @@ tokens. The site encrypts its data, and only the first run prints its recovery k
 			if !runs {
 				return m.report(c.Context(), false)
 			}
+			if c.Flags().Changed("advertise") {
+				if err := m.applyAddress(c.Context()); err != nil {
+					return err
+				}
+			}
 			return m.invite(c.Context())
 		}),
 	}
 	m.flags(c)
 	c.Flags().StringVar(&authority, "authority", "", authorityFlag)
+	c.Flags().StringVar(&m.SiteName, "site-name", "", "the site's `NAME` in alerts, reports and the console (default: this computer's name, or with --authority that of the root CA)")
+	c.MarkFlagsMutuallyExclusive("authority", "site-name")
 	return c
+}
+
+// applyAddress restarts a daemon that runs with an earlier address, and waits until new tokens
+// would have the configured one.
+func (m *memberSetup) applyAddress(ctx context.Context) error {
+	st, err := ask(ctx, m.app, (*admin.Client).GetStatus, &adminv1.GetStatusRequest{})
+	if err != nil {
+		return err
+	}
+	if old := st.GetNode().GetAdvertise(); old != m.Advertise {
+		if !m.HasUnit() || m.noStart {
+			return &redoubt.Error{Op: "change the site's address", Err: fmt.Errorf("the configuration now has %s, but the running daemon still uses %s: %w", m.Advertise, old, redoubt.ErrState),
+				Hint: "restart redoubtd, and run this command again"}
+		}
+		if err := m.Instance.Restart(ctx); err != nil {
+			return err
+		}
+	}
+	return m.await(ctx, func(ctx context.Context, c *admin.Client) error {
+		st, err := c.GetStatus(ctx, &adminv1.GetStatusRequest{})
+		if err == nil && findNode(st, m.Name).GetAddress() != m.Advertise {
+			return fmt.Errorf("the site has not recorded the address %s yet: %w", m.Advertise, redoubt.ErrUnavailable)
+		}
+		return err
+	})
 }
 
 // printResult prints the JSON of a setup, with the recovery key of a new site.
@@ -96,6 +132,7 @@ func (m *memberSetup) invite(ctx context.Context) error {
 		return m.printResult(map[string]any{"name": m.Name, "advertise": m.Advertise, "node_token": node, "host_token": host})
 	}
 	fmt.Fprintf(m.out, `%s runs the secondary site at %s.
+If hosts cannot reach this address, repeat the command with --advertise ADDRESS.
 
 One node has no redundancy. For redundancy, run on two more nodes, now or later:
   redoubt join %s
@@ -109,7 +146,7 @@ Keep these tokens secret. They expire in one hour. For more tokens, run redoubt 
 }
 
 func siteRotate(a *app) *cobra.Command {
-	var authority string
+	var authority, name string
 	q := &adminv1.RotateAuthorityRequest{}
 	c := &cobra.Command{
 		Use: "rotate", Short: "replace the site's certificate authority without an outage", Args: args(),
@@ -117,12 +154,18 @@ func siteRotate(a *app) *cobra.Command {
 old CA. "redoubt host list" shows which hosts a step is waiting for. Users who have their own
 certificate must run "redoubt renew" whenever that list shows that a step is waiting for them.`,
 		RunE: a.runE(func(c *cobra.Command, _ []string) error {
+			var next *pki.Signer
+			var err error
 			if authority != "" {
-				s, err := pki.ReadSigner(authority)
-				if err != nil {
-					return err
-				}
-				q.Authority = s.Encode()
+				next, err = pki.ReadSigner(authority)
+			} else if name != "" {
+				next, err = pki.NewSigner(name, time.Now())
+			}
+			if err != nil {
+				return err
+			}
+			if next != nil {
+				q.Authority = next.Encode()
 			}
 			return askAndShow(c.Context(), a, (*admin.Client).RotateAuthority, q, func(w io.Writer, r *adminv1.RotateAuthorityResponse) {
 				fmt.Fprintf(w, "%s\nThe rotation continues automatically. Run redoubt host list to see its progress.\n", rotation(r.GetAuthority()))
@@ -131,7 +174,8 @@ certificate must run "redoubt renew" whenever that list shows that a step is wai
 	}
 	c.Flags().StringVar(&authority, "authority", "", authorityFlag)
 	c.Flags().StringSliceVar(&q.Without, "without", nil, "continue replacing the certificate authority without these `HOSTS`, which must then join again")
-	c.MarkFlagsMutuallyExclusive("authority", "without")
+	c.Flags().StringVar(&name, "site-name", "", "also rename the site to `NAME`")
+	c.MarkFlagsMutuallyExclusive("authority", "without", "site-name")
 	return c
 }
 

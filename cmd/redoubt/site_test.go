@@ -319,3 +319,7 @@ func (s *site) ProtectGroup(context.Context, *adminv1.ProtectGroupRequest) (*adm
 	o, err := s.move("protect", "Unprotected", "InitialSync")
 	return &adminv1.ProtectGroupResponse{Outcome: o}, err
 }
+
+func (*site) ListAlerts(context.Context, *adminv1.ListAlertsRequest) (*adminv1.ListAlertsResponse, error) {
+	return &adminv1.ListAlertsResponse{Channels: []*adminv1.AlertChannel{{Name: "email"}, {Name: "pager"}}}, nil
+}

@@ -15,5 +15,5 @@ var otherNames = map[string]string{
 
 const (
 	logsHint    = "for the site's history, run redoubt events; for this daemon's log, run journalctl -u redoubtd"
-	restoreHint = "to restore files, run redoubt files get; for a disk image, redoubt export --to; to run a group at the secondary site, redoubt failover"
+	restoreHint = "to restore files, run redoubt files restore; for a disk image, redoubt export --to; to run a group at the secondary site, redoubt failover"
 )

@@ -40,7 +40,7 @@ func must(t testing.TB, err error) {
 }
 
 func newTransport() *Transport {
-	return &Transport{Site: "dr", Sender: "t1", Dial: func(ctx context.Context, addr string) (net.Conn, error) {
+	return &Transport{Site: func() string { return "dr" }, Sender: "t1", Dial: func(ctx context.Context, addr string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "tcp", addr)
 	}}
 }

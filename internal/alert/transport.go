@@ -25,8 +25,8 @@ const (
 
 // A Transport delivers messages from one daemon.
 type Transport struct {
-	Site    string // the name of the secondary site
-	Sender  string // the name of this daemon
+	Site    func() string // returns the name of the secondary site, which can change
+	Sender  string        // the name of this daemon
 	Scripts hook.Dir
 	Dial    func(ctx context.Context, hostPort string) (net.Conn, error)
 
@@ -66,7 +66,7 @@ func (t *Transport) send(ctx context.Context, ch *channel, m *message) *failure 
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	signed := *m
-	signed.Text += fmt.Sprintf("\n\nSent by %s for the Redoubt site %s.\n", t.Sender, t.Site)
+	signed.Text += fmt.Sprintf("\n\nSent by %s for the Redoubt site %s.\n", t.Sender, t.Site())
 	var err error
 	switch ch.Kind {
 	case kindEmail:
@@ -127,7 +127,7 @@ func (t *Transport) payload(m *message, withItems bool) ([]byte, error) {
 		Count     int    `json:"count"`
 		Incidents []item `json:"incidents"`
 	}
-	d := data{m.ID, t.Site, t.Sender, m.level(), m.Subject, m.Text, len(m.Items), []item{}}
+	d := data{m.ID, t.Site(), t.Sender, m.level(), m.Subject, m.Text, len(m.Items), []item{}}
 	if withItems {
 		d.Incidents = append(d.Incidents, m.Items...)
 	} else {

@@ -13,7 +13,7 @@ import (
 // asks svc for its status.
 func sendAlerts(n *node, svc *service.Service, src *sourceRole, tgt *targetRole) (stop func() error) {
 	o := alert.Options{Logger: n.log, Record: n.events.Record, FS: vfs.OS, Dir: n.cfg.DataDir, HealthRounds: svc.HealthRounds, Status: svc.GetStatus, Transport: &alert.Transport{
-		Site: n.cred.Certificate().Leaf.Issuer.CommonName, Sender: n.cfg.Name, Scripts: hook.Dir(n.cfg.Scripts), Dial: n.machine.Dial}}
+		Site: n.cred.SiteName, Sender: n.cfg.Name, Scripts: hook.Dir(n.cfg.Scripts), Dial: n.machine.Dial}}
 	var undo cleanup
 	var view alert.View
 	var watchdogs []*alert.Watchdog

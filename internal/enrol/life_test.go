@@ -195,7 +195,7 @@ func TestOfflineRootBoundsTheSite(t *testing.T) {
 	if w.must(key.Settle(cert, host.cred.Trust())); w.reaches(w.load(root+"/forged"), host) {
 		t.Fatal("the site's key has made an operator")
 	}
-	free, err := pki.NewSigner(w.now())
+	free, err := pki.NewSigner("dr", w.now())
 	w.must(err)
 	w.refused(host.cred.Install(pki.Trust{Serial: 1 << 62, Authorities: [][]byte{free.Certificate.Raw}}, nil), "not signed by any root")
 }

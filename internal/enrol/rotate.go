@@ -28,7 +28,7 @@ type Authority struct {
 // nil: one is made. A rotation that is under way begins again.
 func (r *Registrar) Rotate(ctx context.Context, next *pki.Signer) (a Authority, err error) {
 	if next == nil {
-		if next, err = pki.NewSigner(r.cred.Now()); err != nil {
+		if next, err = pki.NewSigner(r.cred.SiteName(), r.cred.Now()); err != nil {
 			return a, err
 		}
 	}

@@ -47,7 +47,7 @@ func newWorld(t *testing.T, nodes int, s *pki.Signer) *world {
 	w := &world{T: t}
 	if s == nil {
 		var err error
-		s, err = pki.NewSigner(w.now())
+		s, err = pki.NewSigner("dr", w.now())
 		w.must(err)
 	}
 	founder := w.newcomer("t1")

@@ -28,22 +28,42 @@ type packageFile struct {
 	size         int64
 }
 
-// sumLine is a package in SHA256SUMS: checksum, file, version, architecture, format.
-var sumLine = regexp.MustCompile(`(?m)([[:xdigit:]]{64})[ \t]+\*?(?:\./)?(redoubt[-_]([0-9][\w.+~]*)-\d+[_.](\w+)\.(deb|rpm))[ \t\r]*$`)
+// packageName captures a package's file name, version, architecture and format.
+const packageName = `(redoubt[-_]([0-9][\w.+~]*)-\d+[_.](\w+)\.(deb|rpm))`
 
-// OpenPackages verifies the packages in dir against its SHA256SUMS. One that is listed
-// but absent is missed only by a host that needs it.
+// Both expressions capture the checksum first. A file name has none.
+var (
+	sumLine  = regexp.MustCompile(`(?m)([[:xdigit:]]{64})[ \t]+\*?(?:\./)?` + packageName + `[ \t\r]*$`)
+	fileName = regexp.MustCompile(`^()` + packageName + `$`)
+)
+
+// listPackages returns the packages in dir's SHA256SUMS, or without that file those in dir. The
+// file is not signed, so it only reveals damage, which dpkg and rpm detect too.
+func listPackages(dir string) (matches [][]string, err error) {
+	sums, err := os.ReadFile(filepath.Join(dir, "SHA256SUMS"))
+	if !errors.Is(err, fs.ErrNotExist) {
+		return sumLine.FindAllStringSubmatch(string(sums), -1), err
+	}
+	entries, err := os.ReadDir(dir)
+	for _, e := range entries {
+		matches = append(matches, fileName.FindAllStringSubmatch(e.Name(), 1)...)
+	}
+	return matches, err
+}
+
+// OpenPackages finds the packages in dir, and verifies them against its SHA256SUMS if it has one.
+// A package that is listed but absent is missed only by a host that needs it.
 func OpenPackages(dir string) (*Packages, error) {
-	const where = `set --packages to a directory with the packages and their SHA256SUMS; "make package" builds them in dist/`
+	const where = `set --packages to a directory with the packages; "make package" builds them in dist/`
 	refuse := func(err error, hint string) (*Packages, error) {
 		return nil, &redoubt.Error{Op: "read packages in", Object: dir, Err: err, Hint: hint}
 	}
-	sums, err := os.ReadFile(filepath.Join(dir, "SHA256SUMS"))
+	listed, err := listPackages(dir)
 	if err != nil {
 		return refuse(err, where)
 	}
 	p := &Packages{files: map[platform]packageFile{}}
-	for _, m := range sumLine.FindAllStringSubmatch(string(sums), -1) {
+	for _, m := range listed {
 		sum, name, version, arch, format := m[1], m[2], m[3], m[4], m[5]
 		f, err := measure(filepath.Join(dir, name))
 		switch {
@@ -51,7 +71,7 @@ func OpenPackages(dir string) (*Packages, error) {
 			continue
 		case err != nil:
 			return refuse(err, "")
-		case !strings.EqualFold(f.sha256, sum):
+		case sum != "" && !strings.EqualFold(f.sha256, sum):
 			return refuse(fmt.Errorf("%w: %s does not match SHA256SUMS", redoubt.ErrCorrupt, name), "download or build the package again")
 		case p.Version != "" && p.Version != version:
 			return refuse(fmt.Errorf("%w: the directory has packages of two versions, %s and %s", redoubt.ErrInvalid, p.Version, version), "keep only one version in the directory")
@@ -59,7 +79,7 @@ func OpenPackages(dir string) (*Packages, error) {
 		p.Version, p.files[platform{format, arch}] = version, f
 	}
 	if len(p.files) == 0 {
-		return refuse(fmt.Errorf("%w: the directory has no .deb or .rpm file that is listed in SHA256SUMS", redoubt.ErrNotFound), where)
+		return refuse(fmt.Errorf("%w: the directory has no .deb or .rpm file of Redoubt, or has a SHA256SUMS that lists none of them", redoubt.ErrNotFound), where)
 	}
 	return p, nil
 }

@@ -5,7 +5,6 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -50,7 +49,7 @@ func TestACopyThatIsCutShortIsNotInstalled(t *testing.T) {
 func TestOpenPackages(t *testing.T) {
 	const deb, rpm, later = "redoubt_1.0.0~rc1+git7.ab-1_arm64.deb", "redoubt-1.0.0~rc1+git7.ab-1.x86_64.rpm", "redoubt_2-1_amd64.deb"
 	dir := t.TempDir()
-	if _, err := OpenPackages(dir); !errors.Is(err, fs.ErrNotExist) || redoubt.Hint(err) == "" {
+	if _, err := OpenPackages(dir); !errors.Is(err, redoubt.ErrNotFound) || redoubt.Hint(err) == "" {
 		t.Errorf("an empty folder: %v", err)
 	}
 	write := func(name, text string) {
@@ -58,7 +57,12 @@ func TestOpenPackages(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for _, name := range []string{deb, rpm, later} {
+	write(deb, "content")
+	write(later+".part", "")
+	if p, err := OpenPackages(dir); err != nil || len(p.files) != 1 {
+		t.Errorf("a package without SHA256SUMS: %+v, %v", p, err)
+	}
+	for _, name := range []string{rpm, later} {
 		write(name, "content")
 	}
 	sum := fmt.Sprintf("%x ", sha256.Sum256([]byte("content")))

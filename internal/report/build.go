@@ -33,7 +33,7 @@ func (r *Reporter) Build(ctx context.Context, week time.Time) (*adminv1.GetRepor
 	if err != nil {
 		return nil, err
 	}
-	out := &adminv1.GetReportResponse{Site: r.o.Site, Node: string(r.o.Cluster.ID()), Generated: timestamppb.New(now), From: timestamppb.New(from), Until: timestamppb.New(until),
+	out := &adminv1.GetReportResponse{Site: r.o.Site(), Node: string(r.o.Cluster.ID()), Generated: timestamppb.New(now), From: timestamppb.New(from), Until: timestamppb.New(until),
 		MeasuredSeconds: min(total.Observed, uint32(until.Sub(from).Seconds()))}
 	for _, v := range intervals {
 		out.Intervals = append(out.Intervals, v.proto())

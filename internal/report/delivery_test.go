@@ -37,7 +37,7 @@ func TestTheWeeklyReportReachesAMailServer(t *testing.T) {
 		dial := func(ctx context.Context, addr string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, "tcp", addr)
 		}
-		o := alert.Options{Transport: &alert.Transport{Dial: dial}, Logger: slog.New(slog.DiscardHandler), Record: func(events.Event) {}}
+		o := alert.Options{Transport: &alert.Transport{Site: func() string { return "dr" }, Dial: dial}, Logger: slog.New(slog.DiscardHandler), Record: func(events.Event) {}}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		alert.RunSite(ctx, o, leadingSite{s})

@@ -63,7 +63,7 @@ func (s *site) Amend(_ context.Context, decide func(*catalog.Catalog) ([]catalog
 }
 
 func (s *site) reporter(id redoubt.NodeID) *Reporter {
-	return New(Options{Cluster: node{s, id}, Logger: slog.New(slog.DiscardHandler), Groups: func() []*adminv1.Group { return nil },
+	return New(Options{Site: func() string { return "" }, Cluster: node{s, id}, Logger: slog.New(slog.DiscardHandler), Groups: func() []*adminv1.Group { return nil },
 		Forecast: func(context.Context) (thin.SiteForecast, error) { return thin.SiteForecast{}, nil }})
 }
 

@@ -24,7 +24,7 @@ type Cluster interface {
 
 // Options of a Reporter. All are required.
 type Options struct {
-	Site     string // its name
+	Site     func() string // returns its name
 	Cluster  Cluster
 	Groups   func() []*adminv1.Group // the status of all groups at this node
 	Forecast func(context.Context) (thin.SiteForecast, error)

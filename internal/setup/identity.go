@@ -1,6 +1,7 @@
 package setup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,6 +28,12 @@ func (m *Member) CreateSite(authority string) error {
 		return err
 	case cred != nil && cred.Identity().Role == pki.RoleTarget && cred.Trust().Signer != "":
 		m.Name = cred.Identity().Name
+		if m.SiteName != "" && m.SiteName != cred.SiteName() {
+			return m.UsageError("to rename it, run redoubt site rotate --site-name NAME", "the site already has the name %q", cred.SiteName())
+		}
+		if m.newConfig != nil {
+			return m.changeAddress(cred)
+		}
 		return nil
 	case cred != nil || m.configured:
 		return &redoubt.Error{Op: "create the secondary site", Err: fmt.Errorf("this computer already has a certificate in %s or the configuration file %s: %w", m.Identity, m.ConfigPath, redoubt.ErrExists),
@@ -35,7 +42,7 @@ func (m *Member) CreateSite(authority string) error {
 	if err := m.checkDataDir(""); err != nil {
 		return err
 	}
-	signer, err := pki.NewSigner(time.Now())
+	signer, err := pki.NewSigner(cmp.Or(m.SiteName, m.Name), time.Now())
 	if authority != "" {
 		signer, err = pki.ReadSigner(authority)
 	}

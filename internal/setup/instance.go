@@ -72,7 +72,14 @@ func (i Instance) Start(ctx context.Context, reload bool) error {
 	if reload {
 		start = "reload-or-restart"
 	}
-	for _, verb := range []string{"enable", start} {
+	return i.systemctl(ctx, "enable", start)
+}
+
+// Restart makes the instance use settings that a reload does not apply.
+func (i Instance) Restart(ctx context.Context) error { return i.systemctl(ctx, "restart") }
+
+func (i Instance) systemctl(ctx context.Context, verbs ...string) error {
+	for _, verb := range verbs {
 		if out, err := exec.CommandContext(ctx, "systemctl", verb, i.Unit()+".service").CombinedOutput(); err != nil {
 			return &redoubt.Error{Op: "run systemctl " + verb, Object: i.Unit(), Err: fmt.Errorf("%w: %s", err, bytes.TrimSpace(out)), Hint: i.StartHint()}
 		}

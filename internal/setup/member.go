@@ -3,8 +3,8 @@
 //
 // The steps are Prepare, then CreateSite or Join, then WriteConfig and Start. Prepare
 // changes nothing, and finds what it can before a single-use token is spent. Every step can
-// be repeated, so a second run completes an interrupted one. An existing configuration is
-// never changed, and an existing certificate is replaced only on request.
+// be repeated, so a second run completes an interrupted one. An existing configuration or
+// certificate is changed only on request.
 package setup
 
 import (
@@ -12,12 +12,10 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
@@ -34,6 +32,7 @@ type Member struct {
 	Name, Advertise, Listen string
 	DataDir, RunDir         string
 	ConfigPath              string
+	SiteName                string // for CreateSite; the default is Name
 	Identity                string // the directory of its key and certificate
 	Relays                  Relays
 	Role                    pki.Role
@@ -50,6 +49,7 @@ type Member struct {
 	nodes        []string // of the site; empty if this member creates the site
 	registrars   []string // the nodes or relays from which it requests its certificate
 	configured   bool     // ConfigPath existed before
+	newConfig    []byte   // replaces that file, if the first node's address is being corrected
 	dataDirInUse string   // data_dir of the configuration, with its default
 }
 
@@ -68,6 +68,9 @@ func (m *Member) Prepare(token enrol.Token) (err error) {
 	if !m.Role.RunsDaemon() {
 		m.Name = cmp.Or(m.Name, host)
 		return nil
+	}
+	if strings.ContainsAny(m.Advertise, "/, \t\r\n") {
+		return m.UsageError("give one host name or IP address, with an optional :PORT", "--advertise %q is not an address", m.Advertise)
 	}
 	if err := m.chooseInstance(token.Authority); err != nil {
 		return err
@@ -94,10 +97,16 @@ func (m *Member) Prepare(token enrol.Token) (err error) {
 	return nil
 }
 
-// useConfig takes the settings from an existing configuration. Flags must not contradict it.
-func (m *Member) useConfig(cfg *config.Config) error {
+// useConfig takes the settings from an existing configuration. Flags must not contradict it,
+// except to correct the address of a site's first node.
+func (m *Member) useConfig(cfg *config.Config) (err error) {
 	if !slices.Contains(cfg.Roles(), string(m.Role)) || m.Role == pki.RoleRelay && len(cfg.Roles()) > 1 {
 		return otherRole(m.Role, m.ConfigPath+" configures a "+strings.Join(cfg.Roles(), " and "))
+	}
+	if m.Role == pki.RoleTarget && len(m.nodes) == 0 && m.Advertise != "" {
+		if cfg, err = m.withNewAddress(cfg); err != nil {
+			return err
+		}
 	}
 	for _, f := range []struct{ name, given, configured string }{
 		{"name", m.Name, cfg.Name}, {"advertise", m.Advertise, cfg.Advertise}, {"listen", m.Listen, cfg.Listen},
@@ -116,46 +125,6 @@ func (m *Member) useConfig(cfg *config.Config) error {
 		return m.useConfiguredRelays(cfg.Source.Targets)
 	}
 	return nil
-}
-
-// findAddress completes Advertise with a host and a port.
-func (m *Member) findAddress() error {
-	if _, port, err := net.SplitHostPort(m.Advertise); err == nil {
-		if m.Listen == "" && port != config.DefaultPort {
-			m.Listen = "0.0.0.0:" + port
-		}
-		return nil
-	}
-	host, port, _ := net.SplitHostPort(m.Listen)
-	if net.ParseIP(host).IsUnspecified() {
-		host = ""
-	}
-	if host = cmp.Or(m.Advertise, host); host == "" {
-		host = ownAddress(m.registrars)
-	}
-	if host == "" {
-		return &redoubt.Error{Op: "find this computer's IP address", Err: redoubt.ErrNotFound, Hint: "give the address with --advertise HOST"}
-	}
-	m.Advertise = net.JoinHostPort(host, cmp.Or(port, config.DefaultPort))
-	return nil
-}
-
-// ownAddress returns the local address that routes to the nodes, or else the first global one.
-func ownAddress(nodes []string) string {
-	for _, node := range nodes {
-		_, node = netmux.Split(node)
-		if c, err := net.DialTimeout("udp", node, 5*time.Second); err == nil { // asks for a route, and sends nothing
-			defer c.Close()
-			return c.LocalAddr().(*net.UDPAddr).IP.String()
-		}
-	}
-	all, _ := net.InterfaceAddrs()
-	for _, a := range all {
-		if n, ok := a.(*net.IPNet); ok && n.IP.IsGlobalUnicast() {
-			return n.IP.String()
-		}
-	}
-	return ""
 }
 
 // configuration returns the text of redoubtd.yaml.

@@ -167,7 +167,7 @@ var tiers = []*group{
 				TestUpgradeThirdReleaseRelayFirst TestUpgradeThirdReleaseSourceFirst TestUpgradeThirdReleaseTargetsFirst
 				TestVerify TestVerifyContinuesAfterARestart TestWatchSite TestWayBackAfterOverflow TestWayBackSurvivesKills
 				TestWayBackToADamagedDisk TestWayBackToAJournalThatLooksEqual TestWayBackToALostJournal TestWayBackToANewDisk
-				TestWayHomeFromAnOlderEpoch TestWhatIsNotAllowedIsRefused TestWhoMayChangeGroups`,
+				TestWayHomeFromAnOlderEpoch TestWhatIsNotAllowedIsRefused TestWhoMayChangeGroups TestSiteInitCorrectsItsAddress`,
 		},
 	},
 	// Faults and limits of relays. The scenarios above cover replication and failovers through one.

@@ -7,7 +7,10 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
+	"unicode"
+	"unicode/utf8"
 
 	"github.com/redoubt-dr/redoubt"
 )
@@ -36,16 +39,26 @@ type Signer struct {
 
 // NewSigner makes an authority without a root. It outlasts every site, so that one that
 // was switched off for years can still renew its certificates.
-func NewSigner(now time.Time) (*Signer, error) {
-	return newSigner(now, now.AddDate(100, 0, 0), nil, nil)
+func NewSigner(site string, now time.Time) (*Signer, error) {
+	const longest = 64 // X.509's limit for a common name
+	printable := utf8.ValidString(site) && !strings.ContainsFunc(site, func(r rune) bool { return !unicode.IsPrint(r) })
+	if !printable || strings.TrimSpace(site) == "" || len(site) > longest {
+		return nil, &redoubt.Error{Op: "name the site", Err: fmt.Errorf("the name %q must be printable text of 1 to %d bytes: %w", site, longest, redoubt.ErrInvalid), Hint: "give another name with --site-name"}
+	}
+	return newSigner(site, now, now.AddDate(100, 0, 0), nil, nil)
 }
 
-func newSigner(now, end time.Time, root *x509.Certificate, rootKey *ecdsa.PrivateKey) (*Signer, error) {
+// SiteName returns the name of the secondary site. It is the name of the site's CA, so that hosts
+// know it even while the site is unreachable.
+func (c *Credentials) SiteName() string { return c.now.Load().issuer.Subject.CommonName }
+
+func newSigner(site string, now, end time.Time, root *x509.Certificate, rootKey *ecdsa.PrivateKey) (*Signer, error) {
 	key, err := newKey()
 	if err != nil {
 		return nil, err
 	}
-	tmpl := authorityTemplate("site-"+now.UTC().Format("20060102T150405Z"), now, end)
+	tmpl := authorityTemplate(site, now, end)
+	tmpl.Subject.SerialNumber = now.UTC().Format("20060102T150405Z") // tells the CAs of a rotation apart
 	tmpl.Subject.OrganizationalUnit = []string{siteUnit}
 	tmpl.NotBefore = now.AddDate(-1, 0, 0) // a clock that is wrong, here or at a host, shuts no host out
 	parent, parentKey := tmpl, key
@@ -67,7 +80,7 @@ func Delegate(caDir, out string, now time.Time) error {
 	if err != nil {
 		return err
 	}
-	s, err := newSigner(now, root.NotAfter, root, key)
+	s, err := newSigner(root.Subject.CommonName, now, root.NotAfter, root, key)
 	if err != nil {
 		return err
 	}

@@ -86,7 +86,15 @@ func (s *policies) lacks(p *policy.Policy) (out []string) {
 	m, _ := strconv.Atoi(p.Values["redundancy.parity"])
 	active := slices.DeleteFunc(s.target.Node.Catalog().Nodes(), func(n catalog.NodeInfo) bool { return n.State != catalog.NodeActive })
 	if len(active) < k+m {
-		out = append(out, fmt.Sprintf("redundancy %d+%d needs %d nodes, but the site has %d: new groups are not replicated until there are enough nodes", k, m, k+m, len(active)))
+		effect := "new groups are not replicated"
+		switch len(active) { // see catalog.Creation
+		case 1:
+			effect = "groups are stored without redundancy"
+		case 2:
+			data, parity := s.target.Node.Catalog().Code(k, m)
+			effect = fmt.Sprintf("groups are stored with redundancy %d+%d", data, parity)
+		}
+		out = append(out, fmt.Sprintf("redundancy %d+%d needs %d nodes, but the site has %d: %s until there are enough nodes", k, m, k+m, len(active), effect))
 	}
 	lock, _ := timeline.ParseSpan(p.Values[policy.KeyRetentionLock]) // empty means no lock
 	if limit := s.target.Node.Catalog().LockSettings().Max; lock > limit {

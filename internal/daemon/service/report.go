@@ -19,7 +19,7 @@ func newReports(here *secondary) reports {
 		return reports{}
 	}
 	return reports{report.New(report.Options{
-		Cluster: t.Node, Logger: here.node.Logger, Site: here.node.Credentials.Certificate().Leaf.Issuer.CommonName,
+		Cluster: t.Node, Logger: here.node.Logger, Site: here.node.Credentials.SiteName,
 		Groups:   func() []*adminv1.Group { return here.groups("") },
 		Forecast: t.Store.Retention().ForecastSite,
 	})}
