@@ -83,7 +83,7 @@ func (g *Guided) Close() {
 }
 
 func (g *Guided) startDaemons(ctx context.Context, relay bool) (err error) {
-	g.Scripts = filepath.Join(g.Dir, "scripts")
+	g.Scripts = filepath.Join(g.Dir, "alert-scripts")
 	if err := errors.Join(os.Mkdir(g.Scripts, 0o700), os.WriteFile(filepath.Join(g.Scripts, "write-to-log"), []byte(sampleAlertScript), 0o700)); err != nil {
 		return err
 	}
@@ -95,7 +95,11 @@ func (g *Guided) startDaemons(ctx context.Context, relay bool) (err error) {
 			return err
 		}
 	}
-	g.second, err = g.NewHost(ctx, "s2", "wiki", []site.Disk{{Name: showcaseDisk, Path: g.image("wiki")}}, g.configure("billing", "mail"))
+	var relays []*site.Node
+	if relay {
+		relays = append(relays, g.Relay)
+	}
+	g.second, err = g.NewHost(ctx, "s2", "wiki", []site.Disk{{Name: showcaseDisk, Path: g.image("wiki")}}, g.configure("billing", "mail"), relays...)
 	if err != nil {
 		return err
 	}
@@ -136,7 +140,7 @@ func (g *Guided) save(name, path string, content []byte) action {
 func (g *Guided) setUp(ctx context.Context) error {
 	put := func(person, kind, text string, flags ...string) action {
 		return func(ctx context.Context) error {
-			file := filepath.Join(g.Dir, kind+".yaml")
+			file := filepath.Join(g.Dir, "sample-"+kind+".yaml")
 			if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 				return err
 			}
@@ -165,6 +169,7 @@ func (g *Guided) makeHistory(ctx context.Context) error {
 		g.save("wiki", pricesFile, prices(2)),
 		g.as("bob", "bookmark", "wiki", "price-review"),
 		g.save("wiki", pricesFile, prices(3)),
+		g.as("bob", "bookmark", "wiki", "new-prices"), // The bookmarks keep the versions from being pruned.
 		g.as("carol", "bookmark", "billing", "month-end"),
 		g.as("bob", "retention", "set", "mail", "every=5m,1h=7d"), // becomes a pending request
 	}, {

@@ -102,7 +102,7 @@ export const tasks: Task[] = [
         },
         {
           title: "Put it back",
-          text: "Click prices.csv below to download it, then choose the download here. A real host can restore files directly, but the demo's disks are not mounted.",
+          text: "Click prices.csv below to download it, then choose the download here. On a real host, “Restore” does this for you; it needs a mounted disk, which the demo does not have.",
           control: <PutBack />,
           done: intact(state),
         },
@@ -113,7 +113,7 @@ export const tasks: Task[] = [
     group: "shop",
     title: "Lose the primary and fail over",
     summary: "Kill the shop's host, and bring its orders back at the secondary site.",
-    result: "The shop is back on its own host with all its orders, and is protected again.",
+    result: "The shop is back on its own host, and is protected again.",
     steps: (state, group) => [
       {
         title: "Lose the host",
@@ -123,7 +123,7 @@ export const tasks: Task[] = [
       },
       {
         title: "Fail over",
-        text: "The host is down. The failover page shows what would be lost. There, choose “Start unplanned failover”.",
+        text: "The host is down. The failover page shows what would be lost. Choose “Start unplanned failover” at its end.",
         control: visit("Go to the failover", group, "failover", { kind: "unplanned" }),
         done: atSecondary(group),
       },
@@ -143,7 +143,7 @@ export const tasks: Task[] = [
         title: "Fail back",
         text: "Choose “Replicate back”, which sends only the changes. When s1 is in sync, choose “Fail back”.",
         control: visit("Go to the failover", group, "failover"),
-        done: !atSecondary(group) && intact(state),
+        done: !atSecondary(group) && state.hostUp,
       },
     ],
   },
@@ -168,7 +168,7 @@ export const tasks: Task[] = [
       },
       {
         title: "Recover",
-        text: `Redoubt has noticed the attack, and found the last clean point. Go there, and choose “${allows(group, "Commit") ? "Change point" : "Start unplanned failover"}”.`,
+        text: `Redoubt has noticed the attack, and found the last clean point. Go there, and choose “${allows(group, "Commit") ? "Change point" : "Start unplanned failover"}” further down the page.`,
         control: visit("Go to the clean point", group, "failover", { at: suspicion?.cleanPoint ?? "" }),
         done: intact(state),
       },

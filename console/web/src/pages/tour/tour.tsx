@@ -14,7 +14,7 @@ import { askDemo, intact, type Task, tasks, type TaskState } from "./tasks";
 const notes: Record<string, string> = {
   machines: "These machines are sample data, because the demo has no hypervisor.",
   alerts: "These alerts are real. The channel on-call only writes them to a file in the demo's directory.",
-  requests: "Bob, a sample operator, wants to keep less history. Deletions wait for a week, so you can cancel his.",
+  requests: "Bob, a sample operator, wants to keep less history. His request waits for a week, and you can cancel it.",
   reports: "The report is real, so it covers only the time since the demo started.",
 };
 
