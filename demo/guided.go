@@ -83,6 +83,7 @@ func (g *Guided) Close() {
 }
 
 func (g *Guided) startDaemons(ctx context.Context, relay bool) (err error) {
+	g.env = []string{"REDOUBT_DEMO_STATE=" + filepath.Join(g.Dir, "state")}
 	g.Scripts = filepath.Join(g.Dir, "alert-scripts")
 	if err := errors.Join(os.Mkdir(g.Scripts, 0o700), os.WriteFile(filepath.Join(g.Scripts, "write-to-log"), []byte(sampleAlertScript), 0o700)); err != nil {
 		return err
@@ -103,6 +104,7 @@ func (g *Guided) startDaemons(ctx context.Context, relay bool) (err error) {
 	if err != nil {
 		return err
 	}
+	g.second.Env = g.env
 	return g.second.Start()
 }
 

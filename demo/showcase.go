@@ -20,6 +20,7 @@ type Showcase struct {
 	*site.Site
 	Relay     *site.Node // nil without one
 	second    *site.Node // if set, the host of all groups but shop
+	env       []string   // of the daemons
 	temporary bool       // the folder goes with Close
 	stop      context.CancelFunc
 	writers   sync.WaitGroup
@@ -143,6 +144,7 @@ func (s *Showcase) start(ctx context.Context, others []string, relay bool) error
 		}
 	}
 	for _, n := range s.Nodes() {
+		n.Env = s.env
 		if err := n.Start(); err != nil {
 			return err
 		}

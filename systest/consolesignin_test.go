@@ -121,4 +121,10 @@ func TestDemoOpensTheConsole(t *testing.T) {
 	if _, err := os.Stat(dir); !named || err == nil {
 		t.Errorf("its folder is left: %s", said.String())
 	}
+	traces, _ := filepath.Glob("/var/lib/redoubt-devices/*")
+	for _, path := range traces {
+		if text, _ := os.ReadFile(path); strings.Contains(string(text), dir+"/") {
+			t.Errorf("the demo left %s behind", path)
+		}
+	}
 }

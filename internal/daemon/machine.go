@@ -7,6 +7,7 @@ import (
 	"context"
 	"log/slog"
 	"net"
+	"os"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -51,11 +52,16 @@ type Machine struct {
 
 // thisMachine returns the computer that the process runs on.
 func thisMachine() Machine {
-	return Machine{
+	m := Machine{
 		Dial: netmux.Direct, ListenTCP: netmux.ListenTCP, ListenAdmin: admin.ListenUnix, ListenNBD: blockdev.ListenUnix,
 		Now: time.Now, Uptime: uptime.Now,
 		StateDir: groups.StateDir, Fstab: groups.Fstab, Server: agent.ThisComputer,
 	}
+	// The daemons of "redoubt demo --console" keep everything in one directory, which may be in memory.
+	if dir := os.Getenv("REDOUBT_DEMO_STATE"); dir != "" {
+		m.StateDir, m.ShardFileSize = dir, 16<<20
+	}
+	return m
 }
 
 // Run runs a daemon on m until ctx is done or a fatal error occurs. It handles no signals,

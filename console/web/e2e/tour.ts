@@ -166,6 +166,7 @@ test("the three tasks recover their files, even when they overlap", async ({ pag
     expect((await page.request.post(new URL("/demo/shop/start", page.url()).href)).status()).toBe(405);
   });
 
+  expect(parseInt(spawnSync("du", ["-sm", dir], { encoding: "utf8" }).stdout), "MiB in use").toBeLessThan(600);
   demo.kill("SIGINT");
   expect(await exited).toEqual([0, null]);
   expect([daemons(), readdirSync(home), faults]).toEqual(["0", programs, []]);
