@@ -102,7 +102,9 @@ func (m *memberSetup) await(ctx context.Context, try func(context.Context, *admi
 		if m.timeout > 0 && time.Since(began) > m.timeout {
 			break
 		}
-		w.report("%v", err)
+		if time.Since(began) > 15*time.Second { // a healthy daemon also refuses calls while it starts
+			w.report("%v", err)
+		}
 	}
 	return &redoubt.Error{Op: "wait for", Object: "redoubtd", Err: err, Hint: m.Instance.StartHint()}
 }
