@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"regexp"
 	"strings"
+	"time"
 
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/calls"
 )
 
@@ -209,6 +211,8 @@ func requestFields(e *adminv1.Event) map[string]string {
 		}
 		if fields.Get(i).Kind() == protoreflect.BoolKind {
 			value = ""
+		} else if d, err := time.ParseDuration(value); err == nil && d > 0 && fields.Get(i).Message() != nil {
+			value = catalog.FormatSpan(d)
 		}
 		values[string(fields.Get(i).Name())] = value
 	}

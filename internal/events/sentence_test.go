@@ -46,6 +46,7 @@ func TestSentences(t *testing.T) {
 		{call("operator/al", "ForgetGroup", "group/db", "", OK, "waits as request 7"), "al asked to remove group db from the site (waits as request 7)"},
 		{call("operator/al", "UnprotectGroup", "group/db", "reason=x alone=true delete_points=true", OK, ""), "al deleted the recovery points of group db, ending its protection: x"},
 		{call("operator/al", "CommitFailover", "group/db", "", Failed, "no quorum"), "al could not commit the failover of group db: no quorum"},
+		{call("operator/al", "SetSafeguards", Site, "delay=168h0m0s", OK, ""), "al changed the safeguards, with a delay of 7d"},
 		{call("viewer/vi", "PauseGroup", Site, "", Denied, ""), "vi was not allowed to pause a group"},
 		{call("source/s1", "GetStatus", Site, "", Denied, ""), "host s1 was not allowed to view the site"},
 		{call("", "Join", Site, "", Denied, ""), "An unknown visitor was not allowed to join the site"},
