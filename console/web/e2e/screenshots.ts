@@ -24,7 +24,7 @@ test("screenshots", async ({ page, site }) => {
   await site.run("t1", "group", "resume", "wiki");
 
   await page.goto("/#/groups/shop?at=bookmark:release-4.2");
-  await shoot("timeline", "(recovery point", 920);
+  await shoot("timeline", "(recovery point", 940);
   await page.goto("/#/groups/shop/failover?at=bookmark:release-4.2");
   await shoot("failover", "(recovery point", 920);
 
@@ -33,9 +33,12 @@ test("screenshots", async ({ page, site }) => {
   await shoot("site", "Node t3", 680);
 
   await page.emulateMedia({ colorScheme: "light" });
-  const plan =
-    (await site.run("t1", "plan", "show", "back-office")) +
-    "    post: [{name: check, manual: Can the staff read their mail?}]\n";
+  const plan = `version: 1
+name: back-office
+stages:
+  - {name: accounts, groups: [{name: billing}]}
+  - {name: staff, groups: [{name: mail}, {name: wiki}], post: [{name: ask, confirm: "Can the staff read their mail?"}]}
+`;
   await site.run("t1", "plan", "put", site.file("plan.yaml", plan));
   const start = { name: "back-office", kind: "test" };
   await expect(await page.request.post("/redoubt.admin.v1.AdminService/StartPlan", { data: start })).toBeOK();
