@@ -114,9 +114,11 @@ func (g *fileCopy) print(size uint64, counts *filetree.Counts) error {
 // copyTree returns the total size of the files.
 func (g *fileCopy) copyTree(ctx context.Context, sink admin.TreeSink) (uint64, error) {
 	ctx, w := g.waitFor(ctx, "the files of "+fileName([]byte(g.path)), g.group)
-	defer w.end()
 	p := &treeProgress{TreeSink: sink, wait: w}
 	err := g.client.CopyTree(ctx, &adminv1.ReadTreeRequest{Group: g.group, Point: g.found.Point, Path: []byte(g.path), Only: []byte(g.only), Extents: g.tar}, g.timeout, p)
+	if w.end(); p.oldNode && g.tar {
+		g.warn([]string{"only their owners can access the files in the archive, because the node runs an older version, which does not read ACLs"})
+	}
 	return p.size, err
 }
 
@@ -125,6 +127,12 @@ type treeProgress struct {
 	admin.TreeSink
 	wait                *wait
 	entries, size, data uint64
+	oldNode             bool
+}
+
+func (p *treeProgress) Begin(h *adminv1.TreeHeader) error {
+	p.oldNode = !h.HasAttributes
+	return p.TreeSink.Begin(h)
 }
 
 func (p *treeProgress) Entry(e *adminv1.TreeEntry) error {

@@ -217,6 +217,9 @@ func (x *Extractor) enter(e, attributes *adminv1.TreeEntry) error {
 	if opened, _ := d.self.Stat(); err != nil || !os.SameFile(named, opened) { // OpenRoot follows links
 		return errReplaced
 	}
+	if content, _ := d.self.Readdirnames(1); attributes != nil && len(content) > 0 { // a new directory is empty
+		return errReplaced
+	}
 	if d.entry = attributes; attributes == nil && (parent.private != "" || admitsMore(d.self, e)) {
 		d.private = cmp.Or(parent.private, "its directory exists, and is open to more people than the original was")
 	}
