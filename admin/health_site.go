@@ -18,9 +18,10 @@ type Site struct {
 	NoMajority time.Duration // for how long the nodes of the secondary have had no leader; 0: they have one, or it is an election
 	Silent     []string      // voters that do not answer, then
 	Nodes      []*adminv1.ClusterNode
-	Unlisted   error   // why this host may have groups that it does not list
-	Leftovers  []error // groups that it no longer runs, with writes that their images may lack
-	Documents  []error // one for each document of the catalog that this node cannot decode
+	Revoked    []string // the IDs of the nodes whose certificates are revoked
+	Unlisted   error    // why this host may have groups that it does not list
+	Leftovers  []error  // groups that it no longer runs, with writes that their images may lack
+	Documents  []error  // one for each document of the catalog that this node cannot decode
 
 	Others []*adminv1.HealthReason // reasons that the caller has found
 
@@ -84,6 +85,10 @@ func (h *assessment) away(s Site) {
 	for _, n := range s.Nodes {
 		recent := n.LastContact != nil && s.Now.Sub(n.LastContact.AsTime()) < awayAfter
 		responds := n.GetAlive() || n.GetSelf() || recent
+		if isMember(n) && n.GetNeededSegments() == 0 && slices.Contains(s.Revoked, n.GetId()) {
+			h.add(health.NodeRevoked.New(n.GetId()))
+			continue
+		}
 		if !isMember(n) || responds || s.NoMajority > 0 {
 			continue
 		}

@@ -44,6 +44,7 @@ func TestSiteHealth(t *testing.T) {
 		"full":                      {Site{Nodes: node("none", "active")}, "Critical no-room the disk of node t2 is full and cannot store more shards: 5 MiB of 9 MiB are free"},
 		"a node restarts":           {silent("active", 14*time.Second), "Normal"},
 		"a node is away":            {silent("active", time.Minute), "Warning node-away node t3 has not responded since 2026-12-31T23:59:00Z"},
+		"a node is revoked":         {Site{Nodes: silent("active", time.Minute).Nodes, Revoked: []string{"t3"}}, "Warning node-away node t3 is revoked"},
 		"a needed node leaves":      {Site{Nodes: []*adminv1.ClusterNode{{Id: "t3", State: "draining", NeededSegments: 2}}}, "Critical node-away cannot be removed: 2 segments cannot be read or rebuilt"},
 		"a removed node is away":    {silent("removed", time.Minute), "Normal"},
 		"full and gone":             {Site{Nodes: node("none", "removed")}, "Normal"},

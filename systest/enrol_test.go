@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -133,6 +134,7 @@ func TestEnrolment(t *testing.T) {
 		st := &adminv1.GetStatusResponse{}
 		return b.site.Call(b.ctx, t2, st, "status") == nil && voters(st) == 3
 	})
+	b.revokeAndReadmit(t1, b.site.Targets[2], alice)
 	t1.Kill()
 	b.must(os.RemoveAll(t1.Dir + "/data"))
 	_ = t1.Start()
@@ -143,6 +145,27 @@ func TestEnrolment(t *testing.T) {
 		return err != nil
 	})
 	b.failsWith("revoked")(alice(t2, "renew"))
+}
+
+// revokeAndReadmit follows the advice that an operator gets after revoking the node n.
+func (b *bed) revokeAndReadmit(at, n *site.Node, operator func(*site.Node, ...string) (string, error)) {
+	b.must(b.site.Call(b.ctx, at, nil, "safeguards", "set", "--delay", "2d"))
+	advice := "redoubt token create --role target --name " + n.Name
+	out, err := operator(at, "host", "revoke", "target/"+n.Name, "--json")
+	if b.must(err); !strings.Contains(out, advice) {
+		b.Errorf("the command names no way back: %s", out)
+	}
+	await := func(revoked bool) {
+		b.until(func() bool {
+			st := &adminv1.GetStatusResponse{}
+			return b.site.Call(b.ctx, at, st, "status") == nil && strings.Contains(st.String(), advice) == revoked &&
+				slices.ContainsFunc(st.Cluster, func(c *adminv1.ClusterNode) bool { return c.Id == n.Name && c.Alive != revoked })
+		})
+	}
+	await(true)
+	_, err = b.setUp(n, "join", b.token(at, strings.Fields(advice)[3:]...), "--replace")
+	b.must(err)
+	await(false)
 }
 
 func voters(st *adminv1.GetStatusResponse) (n int) {

@@ -62,6 +62,9 @@ func TestRansomwareRunbook(t *testing.T) {
 		"branch list":     func(out string) { d.shows(out, infected+" history") },
 	}, 3)
 	d.followedAll()
+	if out := d.run(typed{"t1", "redoubt branch list shop"}); regexp.MustCompile(`history.*\s0 B`).MatchString(out) {
+		t.Errorf("a replaced history is shown as empty:\n%s", out)
+	}
 	d.refuses(typed{"t1", "redoubt failover change shop --at latest-clean"}, "name the point")
 	d.opened(d.run(typed{"t1", "redoubt failover test shop --at " + infected}), d.encrypted)
 	d.rolledBack(d.run(typed{"t2", "redoubt rollback shop --at " + suspicions[0].CleanPoint}))

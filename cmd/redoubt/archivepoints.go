@@ -130,7 +130,8 @@ func archiveVerifyCommand(a *app) *cobra.Command {
 // verify checks points, and returns the first damage, which may have been found before.
 func (b *bucketCommand) verify(c *cobra.Command, points []recovery.Point, damage error) error {
 	var results []verifiedPoint
-	for _, p := range points {
+	var intact archive.Point
+	for _, p := range slices.Backward(points) { // Of the copies of a point, a restore uses the last.
 		var done uint64
 		shown := time.Now()
 		n, err := p.Archive.Verify(c.Context(), p.Point, archive.VerifyOptions{Pace: func(n int) error {
@@ -141,12 +142,19 @@ func (b *bucketCommand) verify(c *cobra.Command, points []recovery.Point, damage
 			return nil
 		}})
 		result := verifiedPoint{archivedPoint: newArchivedPoint(p), DataBytes: n}
-		if errors.Is(err, redoubt.ErrCorrupt) {
-			result.Problem, damage = err.Error(), cmp.Or(damage, err)
-		} else if err != nil {
+		switch {
+		case err == nil:
+			if !intact.Covers(p.Point) {
+				intact = p.Point
+			}
+		case !errors.Is(err, redoubt.ErrCorrupt):
 			return err
+		case intact.Covers(p.Point):
+			continue
+		default:
+			result.Problem, damage = err.Error(), cmp.Or(damage, err)
 		}
-		results = append(results, result)
+		results = slices.Insert(results, 0, result)
 	}
 	if b.json {
 		return errors.Join(b.printJSON(map[string]any{"points": results}), damage)

@@ -27,7 +27,11 @@ points, which the secondary site still stores: open it with --at ID.`,
 		func(w io.Writer, r *adminv1.ListBranchesResponse) {
 			t := newTable(w, "ID", "KEPT BY", "EPOCH", "AFTER", "UP TO", "WRITES", "BYTES", "FROM", "TO")
 			for _, b := range r.Branches {
-				t.row(b.Id, b.KeptBy, number(b.Epoch), number(b.AfterLsn), number(b.HeadLsn), number(b.Records), iec(b.Bytes), stamp(b.FirstTime), stamp(b.LastTime))
+				size := iec(b.Bytes)
+				if b.KeptBy == "history" { // Its size is not known.
+					size = ""
+				}
+				t.row(b.Id, b.KeptBy, number(b.Epoch), number(b.AfterLsn), number(b.HeadLsn), number(b.Records), size, stamp(b.FirstTime), stamp(b.LastTime))
 			}
 			t.flush()
 			for _, b := range r.Branches {

@@ -39,6 +39,7 @@ type backend interface {
 	lockedUntil(ctx context.Context, o object) (time.Time, error)
 	extend(ctx context.Context, o object, until time.Time) error
 	removeExpired(ctx context.Context, v listed) (bool, error)
+	findArchives(ctx context.Context) (urls []string)
 }
 
 // An endpoint is what all backends need: an address, a clock, and a way to repeat requests.

@@ -65,7 +65,7 @@ func (a *Archive) Collect(ctx context.Context, keep func(Point) bool) (Collected
 			lastLock = p.Until
 		}
 		// Another node may collect a point that is about to expire, so its objects do not count as missing.
-		if err := c.mark(ctx, p.manifest, p.Until.After(now.Add(maxSkew))); err != nil {
+		if err := c.mark(ctx, p.manifest, p.Until.After(now.Add(maxSkew)) && !p.Replaced); err != nil {
 			return Collected{}, err
 		}
 	}

@@ -27,8 +27,8 @@ type Description struct {
 	Labels      map[string]string `json:"labels,omitempty"` // for the writer's own use
 	// PossibleDamage says that the host had warned of replicated damage when the point was archived.
 	PossibleDamage bool `json:"possible_damage,omitempty"`
-	// CleanPoint says that the point was archived because it precedes suspicious writes.
-	CleanPoint bool `json:"clean_point,omitempty"`
+	// OutOfOrder says that the site itself chose an earlier point: as a repair, or because it precedes suspicious writes.
+	OutOfOrder bool `json:"out_of_order,omitempty"`
 	Marks
 }
 
@@ -43,6 +43,7 @@ type Point struct {
 	Until    time.Time      `json:"until"` // the end of its lock
 	Disks    []redoubt.Disk `json:"disks"`
 	Uploaded uint64         `json:"uploaded"` // bytes of the packs that it added
+	Replaced bool           `json:"-"`        // set by ReadMarks: it is damaged, and an intact copy covers it
 
 	manifest *manifest
 }

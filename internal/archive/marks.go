@@ -16,8 +16,16 @@ type Marks struct {
 	Damaged bool `json:"damaged,omitempty"` // the site has found data of it missing or altered
 }
 
-// GroupLabel is the label with the UUID of a point's group. Versions that knew no marks did not write it.
-const GroupLabel = "uuid"
+// Labels of a point.
+const (
+	SiteLabel  = "site" // the cluster that archived it
+	GroupLabel = "uuid" // of its group; versions that knew no marks did not write it
+)
+
+// Covers reports whether p is a copy of the same recovery point as q, and is kept at least as long.
+func (p Point) Covers(q Point) bool {
+	return p.Group == q.Group && p.Position == q.Position && p.Time.Equal(q.Time) && !p.Until.Before(q.Until)
+}
 
 func marksDocument(group redoubt.GroupID) string { return "marks " + string(group) }
 
@@ -40,6 +48,9 @@ func (a *Archive) ReadMarks(ctx context.Context, points []Point) (problem error)
 			points[i].Marks = m
 		}
 	}
+	for i, p := range points {
+		points[i].Replaced = p.Damaged && slices.ContainsFunc(points, func(q Point) bool { return !q.Damaged && q.Covers(p) })
+	}
 	return problem
 }
 
@@ -60,7 +71,8 @@ func (a *Archive) UpdateMarks(ctx context.Context, group redoubt.GroupID, change
 	}
 	marks := map[string]Marks{}
 	for i, p := range points {
-		p.Damaged = incomplete[p.ID]
+		p.Damaged = incomplete[p.ID] || p.Replaced
+		p.Suspect = p.Suspect || i > 0 && points[i-1].Suspect && p.Covers(points[i-1]) // A repair does not make it clean.
 		if change(&p); p.Marks != l.Points[i].Marks {
 			marks[p.ID] = p.Marks
 		}

@@ -3,6 +3,8 @@ package archive
 import (
 	"context"
 	"fmt"
+	"io/fs"
+	"os"
 	"path"
 	"regexp"
 	"slices"
@@ -22,20 +24,19 @@ var keyFileName = regexp.MustCompile(`(^|/)keys/[0-9a-f]{16}-[0-9a-f]{16}-[0-9a-
 
 // searchHint returns the advice for a URL that has no archive.
 func (b *Bucket) searchHint(ctx context.Context) string {
-	s, ok := b.backend.(*s3Bucket)
-	if !ok {
-		return `give the path of the folder that contains "keys", and check that its file system is mounted`
-	}
-	if urls := s.findArchives(ctx); len(urls) > 0 {
+	ctx, cancel := context.WithTimeout(ctx, searchTime)
+	defer cancel()
+	if urls := b.findArchives(ctx); len(urls) > 0 {
 		return fmt.Sprintf("give --bucket one of the archives that were found: %q", urls[:min(len(urls), 10)])
+	}
+	if IsFolder(b.url) {
+		return `give the path of the folder that contains "keys", and check that its file system is mounted`
 	}
 	return "check the URL, including the prefix after the bucket's name"
 }
 
 // findArchives looks for key files under all prefixes, shortest first. It skips what it cannot list.
 func (b *s3Bucket) findArchives(ctx context.Context) (urls []string) {
-	ctx, cancel := context.WithTimeout(ctx, searchTime)
-	defer cancel()
 	children := func(prefix string) (names []string) {
 		for v := range b.s3.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: prefix, WithVersions: true}) {
 			if v.Err != nil || len(names) == listPage {
@@ -56,5 +57,21 @@ func (b *s3Bucket) findArchives(ctx context.Context) (urls []string) {
 		}
 		queue = append(queue, slices.DeleteFunc(names, func(name string) bool { return name == queue[i] || !strings.HasSuffix(name, "/") })...)
 	}
+	return urls
+}
+
+// findArchives looks three levels down.
+func (f *folder) findArchives(ctx context.Context) []string {
+	urls, _ := inFolder(ctx, f, "search", func(root *os.Root) (urls []string, _ error) {
+		for depth := 1; depth <= 3 && urls == nil; depth++ {
+			names, _ := fs.Glob(root.FS(), strings.Repeat("*/", depth)+keyPrefix+"*") // the pattern is valid
+			for _, name := range names {
+				if keyFileName.MatchString(name) {
+					urls = append(urls, path.Join(f.url, name, "../.."))
+				}
+			}
+		}
+		return slices.Compact(urls), nil
+	})
 	return urls
 }

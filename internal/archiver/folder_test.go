@@ -74,13 +74,63 @@ func TestLostObjectIsUploadedAgain(t *testing.T) {
 				info, err := os.Stat(files[i])
 				s.must(errors.Join(err, os.Chmod(files[i], 0o600)))
 				s.must(damage(files[i], info.Size()))
+				s.pruned = 1
 				s.archiveNow(257, false) // It has the content of the first point.
 				p := s.lists("1:1 damaged, 1:257")[1]
 				_, err = p.Archive.Verify(s.Context(), p.Point, archive.VerifyOptions{})
 				s.must(err)
-				s.warns("g", "damaged")
+				if s.warns("g", "damaged"); strings.Contains(s.status("g").Damage, "locked") {
+					t.Errorf("a folder has no locks: %s", s.status("g").Damage)
+				}
 			})
 		}
+	}
+}
+
+func TestOlderPointIsRepaired(t *testing.T) {
+	for _, silent := range []bool{false, true} {
+		s := newFolderSite(t)
+		s.schedule.Keep = 900 * day
+		s.write("g")
+		s.after(0)
+		first := s.lists("1:1")[0]
+		files, err := filepath.Glob(s.bucket + "/*/packs/*")
+		s.must(err)
+		s.schedule = policy.Archive{}
+		s.write("g")
+		s.archiveNow(2, true)
+		for _, file := range files {
+			info, err := os.Stat(file)
+			if s.must(err); !silent {
+				s.must(os.Remove(file))
+			} else if info.Size() > diskSize { // Only reading the data finds this.
+				s.must(errors.Join(os.WriteFile(file, make([]byte, info.Size()), 0o600), os.Chtimes(file, time.Time{}, info.ModTime())))
+			}
+		}
+		r := folderRequest(s.bucket)
+		r.VerifyEvery, s.broken = durationpb.New(day), "g"
+		s.setUp(r)
+		s.after(0)
+		s.after(day)
+		s.lists("1:1 damaged, 1:2")
+		s.broken = ""
+		s.after(day)
+		points := s.lists("1:1, 1:2")
+		_, err = points[0].Archive.Verify(s.Context(), points[0].Point, archive.VerifyOptions{})
+		if warnings := recovery.Warnings(points, timeline.PointSpec{}, points[1]); err != nil || !points[0].Until.Equal(first.Until) || warnings != nil {
+			t.Errorf("the point is kept until %s, want %s; %v, %q", points[0].Until, first.Until, err, warnings)
+		}
+		s.after(day)
+		s.warns("g")
+	}
+}
+
+func TestArchiveInSubfolderIsNamed(t *testing.T) {
+	s := newFolderSite(t)
+	b, err := archive.Connect(archive.Config{URL: filepath.Dir(s.bucket)})
+	s.must(err)
+	if _, err = archive.Keys(t.Context(), b, s.recovery); !strings.Contains(redoubt.Hint(err), s.bucket) {
+		t.Errorf("%v; %s", err, redoubt.Hint(err))
 	}
 }
 

@@ -62,7 +62,7 @@ func (a *Archiver) mark(ctx context.Context, c *connection, g *catalog.Group, r 
 		i := slices.IndexFunc(r.Points, func(q point) bool { return q.ID == p.ID })
 		p.Damaged = p.Damaged || i >= 0 && r.Points[i].Damaged
 		// An earlier site or group has used the same positions for other data. Its marks stay.
-		if i >= 0 || p.Labels[archive.GroupLabel] == g.UUID && p.Labels[siteLabel] == a.o.Cluster.Catalog().Cluster() {
+		if i >= 0 || p.Labels[archive.GroupLabel] == g.UUID && p.Labels[archive.SiteLabel] == a.o.Cluster.Catalog().Cluster() {
 			// Only a dismissal removes the mark, because a restored catalog may lack the suspicion.
 			dismissed := slices.ContainsFunc(all, func(s suspicion.Suspicion) bool { return s.State == suspicion.Dismissed && follows(g, s, p.Position) })
 			p.Suspect = p.Suspect && !dismissed || suspect(g, all, p.Position, p.Time)

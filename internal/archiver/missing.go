@@ -15,7 +15,7 @@ import (
 
 const (
 	// missingWarning is how long health reports that older points are missing. Nothing can replace
-	// them, so the warning would otherwise stay until their locks end.
+	// pruned ones, so the warning would otherwise stay until their locks end.
 	missingWarning = 7 * timeline.Day
 	// expiryMargin allows for the clock of the node that deletes expired points.
 	expiryMargin = time.Hour
@@ -57,7 +57,7 @@ func (a *Archiver) findMissing(ctx context.Context, c *connection, g *catalog.Gr
 	})
 	if err == nil && lost > 0 {
 		a.report(events.Event{Action: "verify", Object: "group/" + string(g.ID)}, &redoubt.Error{Op: "check the archive", Object: c.URL,
-			Err: fmt.Errorf("%s: %w", missingText(lost), redoubt.ErrCorrupt), Hint: "find out what changed the bucket; to see the points, run redoubt archive status " + string(g.ID)})
+			Err: fmt.Errorf("%s: %w", missingText(lost), redoubt.ErrCorrupt), Hint: "find out what changed the archive; to see the points, run redoubt archive status " + string(g.ID)})
 	}
 	return err
 }
@@ -90,7 +90,7 @@ func (c *connection) wholePoints(ctx context.Context, id redoubt.GroupID, r *rec
 }
 
 func missingText(n int) string {
-	return fmt.Sprintf("locked points are missing from the bucket, or depend on missing or altered objects (%d)", n)
+	return fmt.Sprintf("archived points are missing, or depend on missing or altered objects (%d)", n)
 }
 
 // missing counts the points that should still be in the bucket, and are not.

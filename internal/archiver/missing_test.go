@@ -25,6 +25,7 @@ func testEmptiedBucket(s *site) {
 		s.scheduler.conn, err = s.a.connect(set, x, 0)
 		s.must(err)
 	}
+	s.pruned = 1
 	moveTo(s.bucket + "-emptied")
 	s.after(day) // The group is idle, and must be uploaded all the same.
 	s.warns("g", "damaged")

@@ -11,7 +11,7 @@ import (
 // count as newer than the history that was given up, because the newest is restored by default, verified and kept.
 func (r *record) pointTime(g *catalog.Group, q request) time.Time {
 	t := q.Time
-	if q.Position.Epoch != g.Epoch {
+	if q.Position.Epoch != g.Epoch || q.repair {
 		return t
 	}
 	if g.PromotedAt != 0 {

@@ -55,6 +55,8 @@ type point struct {
 	Missing  bool             `json:"missing,omitempty"`  // an object of it is missing or altered
 	Chosen   time.Time        `json:"chosen,omitzero"`    // when the schedule chose it
 	Doubtful bool             `json:"doubtful,omitempty"` // it is inconsistent, or its host reported possible damage
+
+	RepairAfter time.Time `json:"repair_after,omitzero"` // set when a repair fails
 }
 
 // sound reports whether nothing is known to be wrong with the point.
@@ -68,6 +70,8 @@ type request struct {
 	Requested time.Time        `json:"requested"`
 	By        string           `json:"by,omitempty"`   // empty for a scheduled upload
 	Full      bool             `json:"full,omitempty"` // share no data with earlier points
+
+	repair bool
 }
 
 // abandoned is the last request that was given up.

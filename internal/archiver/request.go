@@ -53,7 +53,7 @@ func (a *Archiver) Request(ctx context.Context, id redoubt.GroupID, at redoubt.P
 				return // The command was repeated.
 			}
 			full = len(r.Requests) >= maxRequests
-			r.Requests = append(r.Requests, request{at, written, keep, a.o.Now(), by, rewrite})
+			r.Requests = append(r.Requests, request{at, written, keep, a.o.Now(), by, rewrite, false})
 			if r.Abandoned.Position == at {
 				r.Abandoned = abandoned{}
 			}

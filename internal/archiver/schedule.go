@@ -188,16 +188,19 @@ func limited(schedule policy.Archive, s *settings) policy.Archive {
 
 // dueTasks returns what is to be done now for one group.
 func (s *scheduler) dueTasks(g *catalog.Group, r *record, schedule policy.Archive, set *settings) (due []task) {
-	now := s.o.Now()
-	switch {
+	now, all := s.o.Now(), s.suspicions(g)
+	marked := len(r.Points) == 0 || r.marksState(all) == r.Marked
+	switch i := r.nextRepair(now); {
 	case r.Failure.waits(now, set):
 	case len(r.Requests) > 0:
 		q := r.Requests[0]
 		due = append(due, task{uploadTask, g.UUID, time.Time{}, func(ctx context.Context, c *connection) error { return s.uploadRequested(ctx, c, g, q) }})
 	case r.due(schedule, now):
 		due = append(due, task{uploadTask, g.UUID, latest(r.Current, r.Failure.Time), func(ctx context.Context, c *connection) error { return s.uploadScheduled(ctx, c, g, schedule) }})
+	case i >= 0 && marked: // The record forgets the damaged copy, so the bucket must have its mark first.
+		due = append(due, task{uploadTask, g.UUID, now, func(ctx context.Context, c *connection) error { return s.repair(ctx, c, g, r.Points[i]) }})
 	}
-	if all := s.suspicions(g); len(r.Points) > 0 && r.marksState(all) != r.Marked && !r.MarkFailure.waits(now, set) {
+	if !marked && !r.MarkFailure.waits(now, set) {
 		due = append(due, task{markTask, g.UUID, r.MarkFailure.Time, func(ctx context.Context, c *connection) error { return s.mark(ctx, c, g, r, all, schedule) }})
 	}
 	if v := r.Verification; set.VerifyEvery != 0 && len(r.Points) > 0 && now.Sub(v.Time).Abs() >= timeline.Day && !v.Failure.waits(now, set) {

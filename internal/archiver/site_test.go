@@ -50,6 +50,7 @@ type site struct {
 	offset   time.Duration
 	schedule policy.Archive
 	broken   redoubt.GroupID // its points cannot be opened
+	pruned   redoubt.LSN     // the site no longer has this point
 	app      redoubt.LSN     // of the newest application-consistent bookmark
 	written  map[redoubt.LSN]time.Time
 	events   []events.Event
@@ -134,6 +135,9 @@ func (s *site) rotate() {
 func (s *site) Inconsistency(context.Context, redoubt.GroupID, redoubt.Position) error { return nil }
 
 func (s *site) Resolve(_ context.Context, id redoubt.GroupID, at timeline.PointSpec) (p redoubt.Position, t time.Time, _ error) {
+	if at.Position == position(s.pruned) {
+		return p, t, redoubt.ErrNotFound
+	}
 	g, _ := s.Catalog().Group(id)
 	s.set(func() {
 		if p, t = g.Committed, time.Unix(0, g.CommittedTime); at.App {
@@ -147,6 +151,8 @@ func (s *site) open(_ context.Context, id redoubt.GroupID, p redoubt.Position) (
 	s.set(func() {
 		if id == s.broken {
 			err = redoubt.ErrUnavailable
+		} else if p.LSN == s.pruned {
+			err = redoubt.ErrNotFound
 		}
 	})
 	v := make(disk, diskSize)

@@ -33,7 +33,7 @@ type upkeep struct {
 	FoundMissing time.Time `json:"found_missing,omitzero"` // when their number last rose
 }
 
-const lifecycleHint = "remove any lifecycle rules from the bucket, and see which points are affected with redoubt archive verify --help"
+const lifecycleHint = "find out what changed the archive, such as a bucket's lifecycle rule, and see which points are affected with redoubt archive verify --help"
 
 func (a *Archiver) readUpkeep(s *settings) (upkeep, error) {
 	u, err := upkeepTable.Value(a.o.Cluster.Catalog(), single)
@@ -131,7 +131,7 @@ func (a *Archiver) collect(ctx context.Context, c *connection) (archive.Collecte
 	cat := a.o.Cluster.Catalog()
 	collected, err := c.Collect(ctx, func(p archive.Point) bool {
 		_, exists := cat.Group(p.Group)
-		return exists || p.Labels[siteLabel] != cat.Cluster()
+		return exists || p.Labels[archive.SiteLabel] != cat.Cluster()
 	})
 	if err == nil && collected.Cold > 0 {
 		err = &redoubt.Error{Op: "check the archive", Object: c.URL, Hint: lifecycleHint,

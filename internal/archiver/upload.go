@@ -22,8 +22,6 @@ import (
 const (
 	progressInterval = 30 * time.Second
 	maxGeneration    = 10 * timeline.Day
-	// siteLabel names the cluster that archived a point.
-	siteLabel = "site"
 )
 
 // generation is the time by which data is locked for longer than its point, so that its locks need
@@ -202,9 +200,9 @@ func (a *Archiver) upload(ctx context.Context, c *connection, g *catalog.Group, 
 
 func (a *Archiver) describePoint(ctx context.Context, g *catalog.Group, q request) archive.Description {
 	c := a.o.Cluster.Catalog()
-	d := archive.Description{Group: g.ID, Position: q.Position, Time: q.Time, Consistency: "crash", Labels: map[string]string{siteLabel: c.Cluster(), archive.GroupLabel: g.UUID, "host": g.Source}}
+	d := archive.Description{Group: g.ID, Position: q.Position, Time: q.Time, Consistency: "crash", Labels: map[string]string{archive.SiteLabel: c.Cluster(), archive.GroupLabel: g.UUID, "host": g.Source}}
 	d.PossibleDamage = a.o.PossibleDamage(g.ID, q.Position)
-	d.Suspect, d.CleanPoint = suspect(g, a.suspicions(g), q.Position, q.Time), q.By == suspicion.PinnedBy
+	d.Suspect, d.OutOfOrder = suspect(g, a.suspicions(g), q.Position, q.Time), q.repair || q.By == suspicion.PinnedBy
 	last := g.Written(q.Position)
 	for _, b := range c.Bookmarks(g.ID, redoubt.Stretch{Epoch: last.Epoch, From: last.LSN - 1, To: last.LSN}, 1, nil) {
 		if d.Bookmark = b.Name; b.App {

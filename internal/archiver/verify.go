@@ -84,7 +84,7 @@ func (a *Archiver) readBack(ctx context.Context, c *connection, g *catalog.Group
 			return nil
 		}
 		// A refusal is no verdict, because damage makes the site upload the whole group again.
-		err := cmp.Or(stored.Refusal, fmt.Errorf("its manifest is missing from the bucket or damaged: %w", redoubt.ErrCorrupt))
+		err := cmp.Or(stored.Refusal, fmt.Errorf("its manifest is missing or damaged: %w", redoubt.ErrCorrupt))
 		if i := slices.IndexFunc(stored.Points, func(s archive.Point) bool { return s.ID == p.ID }); i >= 0 {
 			var n uint64
 			o.Part, o.Pace = r.Verification.Count%o.Parts, a.pacer(ctx, c)

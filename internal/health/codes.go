@@ -254,6 +254,10 @@ var (
 	NodeAway = define("node-away", Warning, "docs/guides/nodes.md",
 		"node {node} has not responded {since}, so the data that it stores is not fully redundant",
 		"start redoubtd on that node, or replace it with redoubt node replace")
+	NodeRevoked = NodeAway.variant(Warning,
+		"node {node} is revoked, so the data that it stores is not fully redundant",
+		"to readmit it, run `redoubt token create --role target --name {node}` as root on another node, and `redoubt join TOKEN --replace` on {node}; "+
+			"if it was stolen, or its certificate was issued by hand, see docs/guides/certificates.md")
 	NeededNodeAway = NodeAway.variant(Critical,
 		"node {node} has not responded {since} and cannot be removed: {count} segments cannot be read or rebuilt without it",
 		NeededNodeHint)

@@ -54,10 +54,10 @@ func (pc *pointChecks) CheckPoint(ctx context.Context, g catalog.Group, at timel
 	}
 	check := readCheck(pc.o.Store, g, quick)
 	p, err := pc.tryPoint(ctx, g, at, check)
-	if hint := pc.o.Store.History().BranchHint(ctx, &g, at, p.Time); hint != "" && err == nil {
-		p.Warnings = append(p.Warnings, hint)
-	} else if hint != "" && errors.Is(err, redoubt.ErrNotFound) {
-		err = withAdvice("open the disks of group", g.ID, err, hint)
+	if err == nil {
+		if hint := pc.o.Store.History().BranchHint(ctx, &g, at, p.Time); hint != "" {
+			p.Warnings = append(p.Warnings, hint)
+		}
 	}
 	partly := errors.Is(err, ErrUnreadable)
 	if partly && unreadableAllowed(ctx) {

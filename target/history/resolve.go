@@ -2,6 +2,7 @@ package history
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -33,6 +34,11 @@ func (h *History) Resolve(ctx context.Context, id redoubt.GroupID, spec timeline
 		past.Suspicions = all.Open()
 	}
 	p, err := past.Resolve(spec, h.o.Now(), h.Times(ctx, &g))
+	if e, ok := errors.AsType[*redoubt.Error](err); ok && errors.Is(err, redoubt.ErrNotFound) {
+		if hint := h.BranchHint(ctx, &g, spec, time.Time{}); hint != "" {
+			e.Hint = hint
+		}
+	}
 	if err != nil {
 		return none(err)
 	}
@@ -70,7 +76,7 @@ func (h *History) BranchHint(ctx context.Context, g *catalog.Group, spec timelin
 		spec.Before = redoubt.Position{Epoch: b.Epoch, LSN: b.To}
 		if p, err := past.Resolve(spec, h.o.Now(), h.Times(ctx, g)); err == nil && time.Unix(0, p.Time).After(found) {
 			found = time.Unix(0, p.Time)
-			hint = fmt.Sprintf("a branch that a failover left behind has a better match for %s, written at %s; to use it, give --at %s", spec, found.UTC().Format(time.RFC3339), p.Position)
+			hint = fmt.Sprintf("a branch that a failover or rollback left behind has a better match for %s, written at %s; to use it, give --at %s", spec, found.UTC().Format(time.RFC3339), p.Position)
 		}
 	}
 	return hint

@@ -25,7 +25,8 @@ type Point struct {
 }
 
 // List returns the points of a group, or of all groups, from all archives that a recovery key opens,
-// oldest first. If some manifests are damaged, it returns the other points and redoubt.ErrCorrupt.
+// oldest first, without damaged copies that were replaced. If some manifests are damaged, it returns the
+// other points and redoubt.ErrCorrupt.
 func List(ctx context.Context, b *archive.Bucket, id secret.Identity, group redoubt.GroupID) ([]Point, error) {
 	keys, err := archive.Keys(ctx, b, id)
 	if err != nil {
@@ -41,7 +42,9 @@ func List(ctx context.Context, b *archive.Bucket, id secret.Identity, group redo
 		}
 		unmarked := a.ReadMarks(ctx, points)
 		for _, p := range points {
-			all = append(all, Point{p, a, unmarked})
+			if !p.Replaced {
+				all = append(all, Point{p, a, unmarked})
+			}
 		}
 	}
 	slices.SortFunc(all, func(p, q Point) int { return cmp.Or(cmp.Compare(p.Group, q.Group), p.Compare(q.Point)) })
@@ -104,6 +107,12 @@ func Warnings(points []Point, spec timeline.PointSpec, chosen Point) (warnings [
 			warnings = append(warnings, fmt.Sprintf("several points match %s, for example because the site was rebuilt; this is the newest, and --at %s selects an earlier one", spec, seen.UTC().Format(time.RFC3339Nano)))
 		}
 	}
+	for _, p := range slices.Backward(points) {
+		if !byPosition && spec.Time.IsZero() && p.Time.Before(chosen.Time) && !p.sameGroup(chosen) {
+			warnings = append(warnings, fmt.Sprintf("%s belongs to a newer group named %s, for example of a rebuilt site; for the older group's newest point, %s, use --at %s", name, p.Group, p.Position, p.Time.UTC().Format(time.RFC3339Nano)))
+			break
+		}
+	}
 	if chosen.Consistency == archive.Inconsistent {
 		warnings = append(warnings, name+" is not crash-consistent; prefer another one")
 	}
@@ -112,9 +121,15 @@ func Warnings(points []Point, spec timeline.PointSpec, chosen Point) (warnings [
 	}
 	// A restored site does not know the points that it archived after its backup. They may be the ones to keep.
 	last := slices.MaxFunc(points, func(p, q Point) int { return p.Archived.Compare(q.Archived) })
-	wentBack := last.Time.Before(chosen.Time) && last.Position != chosen.Position && !last.CleanPoint
+	wentBack := last.Time.Before(chosen.Time) && last.Position != chosen.Position && !last.OutOfOrder
 	if spec == (timeline.PointSpec{}) && wentBack {
 		warnings = append(warnings, fmt.Sprintf("%s has the newest writes, but %s was archived after it; if the sites were restored to an earlier state, you may want --at %[2]s", name, last.Position))
 	}
 	return warnings
+}
+
+// sameGroup tells apart groups that had the same name.
+func (p Point) sameGroup(q Point) bool {
+	a, b := p.Labels[archive.GroupLabel], q.Labels[archive.GroupLabel]
+	return p.Labels[archive.SiteLabel] == q.Labels[archive.SiteLabel] && (a == b || a == "" || b == "")
 }

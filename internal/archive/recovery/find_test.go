@@ -17,11 +17,14 @@ func TestWarnings(t *testing.T) {
 	}
 	damaged := []Point{point(5, 20, false), point(13, 30, true)}
 	restored := []Point{point(5, 40, false), point(13, 30, false)}
+	rebuilt, upgraded := []Point{point(5, 20, false), point(7, 25, false), point(13, 30, false)}, []Point{point(5, 20, false), point(13, 30, false)}
+	rebuilt[2].Labels, upgraded[1].Labels = map[string]string{"site": "new"}, map[string]string{"uuid": "u"}
 	for _, c := range []struct {
 		points   []Point
 		at, want string
 	}{
 		{damaged, "latest", "possible-damage"}, {damaged, "1:5", ""}, {damaged[:1], "latest", ""},
+		{rebuilt, "latest", "1:7, use --at 1970-01-01T00:00:07Z"}, {rebuilt, "1:7", ""}, {upgraded, "latest", ""},
 		{restored, "latest", "--at 1:5"}, {restored, "1:13", ""},
 	} {
 		spec, err := timeline.ParsePoint(c.at)

@@ -18,6 +18,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/enrol"
 	"github.com/redoubt-dr/redoubt/internal/events"
+	"github.com/redoubt-dr/redoubt/internal/health"
 	"github.com/redoubt-dr/redoubt/internal/requests"
 	"github.com/redoubt-dr/redoubt/plan"
 )
@@ -102,6 +103,10 @@ func (s *enrolment) RenameHost(ctx context.Context, r *adminv1.RenameHostRequest
 func (s *enrolment) RevokeHost(ctx context.Context, r *adminv1.HostRequest) (*adminv1.HostResponse, error) {
 	h, err := s.target.Registrar.Revoke(ctx, r.GetName(), protectedIdentities(ctx)...)
 	out := &adminv1.HostResponse{Host: fromHost(h.Host)}
+	if n, ok := s.target.Node.Catalog().Node(redoubt.NodeID(h.Name)); ok && h.Role == pki.RoleTarget && n.State.Member() {
+		reason := health.NodeRevoked.New(h.Name)
+		out.Warnings = append(out.Warnings, reason.Text+"; "+reason.Hint)
+	}
 	if h.EndedTokens > 0 {
 		out.Warnings = append(out.Warnings, fmt.Sprintf("also deleted the unused tokens created by or for %s (%d in total)", h.ID(), h.EndedTokens))
 	}
@@ -118,6 +123,16 @@ func (s *enrolment) RevokeHost(ctx context.Context, r *adminv1.HostRequest) (*ad
 		}
 	}
 	return out, err
+}
+
+func (t *Target) revokedNodes() (ids []string) {
+	rules, _ := requests.GetRules(t.Node.Catalog()) // Health reports an unreadable document.
+	for _, n := range t.Node.Catalog().Nodes() {
+		if rules.Revoked(pki.Identity{Role: pki.RoleTarget, Name: string(n.ID)}.String()) {
+			ids = append(ids, string(n.ID))
+		}
+	}
+	return ids
 }
 
 // RemoveHost shuts a host out, and forgets it.

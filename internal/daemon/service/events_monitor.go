@@ -90,9 +90,9 @@ func (s *Service) observeHealth(own reporting.Report) map[string]events.Observat
 	}
 	add(events.Site, h.target.archiveHealth().GetReasons())
 	nodes := slices.DeleteFunc(h.clusterNodes(), func(n *adminv1.ClusterNode) bool { return n.State == states.NodeRemoved })
-	restarting := map[string]bool{}
+	restarting, revoked := map[string]bool{}, h.target.revokedNodes()
 	for _, n := range nodes {
-		found := admin.SiteHealth(admin.Site{Now: now, Nodes: []*adminv1.ClusterNode{n}, Others: healthpb.Messages(h.target.nodeFailure(n, nodes)...)}).Reasons
+		found := admin.SiteHealth(admin.Site{Now: now, Nodes: []*adminv1.ClusterNode{n}, Revoked: revoked, Others: healthpb.Messages(h.target.nodeFailure(n, nodes)...)}).Reasons
 		add("node/"+n.Id, found)
 		restarting["node/"+n.Id] = !n.Alive && len(found) == 0
 	}

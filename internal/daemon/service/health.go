@@ -85,7 +85,7 @@ func (s *assessor) siteHealth(nodes []*adminv1.ClusterNode) *adminv1.Health {
 		}
 	}
 	if s.target != nil {
-		site.Founding = s.target.Node.Founding()
+		site.Founding, site.Revoked = s.target.Node.Founding(), s.target.revokedNodes()
 		others = slices.Concat(others, s.unstoredWithoutGroup(), s.target.missingKeys())
 		for _, n := range nodes {
 			others = append(others, s.target.nodeFailure(n, nodes)...)
