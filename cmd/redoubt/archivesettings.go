@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
@@ -38,7 +37,7 @@ none. The usual rights, delays and approvals apply. If it exits with code 4, som
 	f.BoolVar(&b.listOnly, "list", false, "only list the archived versions; this needs no site")
 	f.BoolVar(&b.dryRun, "dry-run", false, "only show what would be applied")
 	f.BoolVar(&b.shorten, "shorten", false, "also apply settings that shorten the retention of existing groups")
-	f.BoolVar(&b.yes, "yes", false, "do not ask for confirmation (the command asks only on a terminal)")
+	f.BoolVar(&b.yes, "yes", false, yesUsage)
 	return b.define(c, b.run)
 }
 
@@ -108,7 +107,7 @@ func (b *settingsRestore) run(c *cobra.Command, _ []string) error {
 
 // apply goes on after an error, and returns how many settings are left.
 func (b *settingsRestore) apply(ctx context.Context, v sitesettings.Version, steps []sitesettings.Step, dryRun bool) (out restoredSettings, left int) {
-	out = restoredSettings{Site: v.Site, Time: stamp(timestamppb.New(v.Written)), Manual: v.Manual()}
+	out = restoredSettings{Site: v.Site, Time: timeStamp(v.Written), Manual: v.Manual()}
 	for _, s := range steps {
 		r := restoredSetting{Setting: s.Setting, Value: s.Value, Result: "would restore"}
 		if s.Unchanged {
@@ -162,12 +161,12 @@ func (r restoredSettings) print(w io.Writer) {
 func (b *settingsRestore) showVersions(all []sitesettings.Version) error {
 	rows := []map[string]any{}
 	for _, v := range all {
-		rows = append(rows, map[string]any{"site": v.Site, "time": stamp(timestamppb.New(v.Written)), "policies": len(v.Policies), "plans": len(v.Plans), "locks": len(v.Locks), "channels": v.Channels.Count})
+		rows = append(rows, map[string]any{"site": v.Site, "time": timeStamp(v.Written), "policies": len(v.Policies), "plans": len(v.Plans), "locks": len(v.Locks), "channels": v.Channels.Count})
 	}
 	return b.show(map[string]any{"versions": rows}, func(w io.Writer) {
 		t := newTable(w, "TIME", "SITE", "POLICIES", "PLANS", "LOCKS", "CHANNELS")
 		for _, v := range all {
-			t.row(stamp(timestamppb.New(v.Written)), v.Site, fmt.Sprint(len(v.Policies)), fmt.Sprint(len(v.Plans)), fmt.Sprint(len(v.Locks)), fmt.Sprint(v.Channels.Count))
+			t.row(timeStamp(v.Written), v.Site, fmt.Sprint(len(v.Policies)), fmt.Sprint(len(v.Plans)), fmt.Sprint(len(v.Locks)), fmt.Sprint(v.Channels.Count))
 		}
 		t.flush()
 	})

@@ -77,8 +77,6 @@ func (a *app) newRollback(ctx context.Context, group string, at *adminv1.PointSp
 	return r, err
 }
 
-func (r *rollback) failedOver() bool { return states.Writer(r.group.Writer).IsNode() }
-
 func (r *rollback) checks() *adminv1.CheckFailoverRequest {
 	return &adminv1.CheckFailoverRequest{Group: r.group.Id, Kind: "rollback", Point: r.at}
 }
@@ -124,7 +122,7 @@ func (r *rollback) progress(text string) {
 // replacing a host that is running.
 func (r *rollback) promote(ctx context.Context) (*adminv1.Promotion, error) {
 	return ask(ctx, r.app, func(c *admin.Client, ctx context.Context, req *adminv1.UnplannedFailoverRequest) (*adminv1.Promotion, error) {
-		if r.failedOver() {
+		if states.Writer(r.group.Writer).IsNode() {
 			out, err := c.ChangeRecoveryPoint(ctx, &adminv1.ChangeRecoveryPointRequest{Group: req.Group, Point: req.Point, NoMachine: true})
 			return out.GetPromotion(), err
 		}

@@ -90,9 +90,7 @@ func (a *Archiver) upkeep(ctx context.Context, c *connection) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, commitTimeout)
 	defer cancel()
-	if failed == nil {
-		failed = unstored
-	}
+	failed = cmp.Or(failed, unstored)
 	var failures int
 	err := a.o.Cluster.Amend(ctx, func(cat *catalog.Catalog) ([]catalog.Document, error) {
 		if s, err := settingsTable.Value(cat, single); err != nil || s.ID != c.ID {

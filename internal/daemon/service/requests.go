@@ -9,7 +9,6 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/health"
 	"github.com/redoubt-dr/redoubt/internal/requests"
 )
@@ -107,9 +106,8 @@ func (s *heldRequests) ApproveRequest(ctx context.Context, q *adminv1.ApproveReq
 	}
 	approve := s.requestStore.Approve
 	if q.GetSkipDelay() {
-		// A node that is too old for this command would also drop the agreement.
-		if err := s.site.Node.RequireSupport(ctx, catalog.MoveProduction{}); err != nil {
-			return nil, &redoubt.Error{Op: "skip the delay of request", Object: q.GetId(), Err: err, Hint: "upgrade and start all nodes first"}
+		if err := s.site.Archiver.RequireUpgrade(ctx, "--skip-delay"); err != nil {
+			return nil, err
 		}
 		approve = s.requestStore.SkipDelay
 	}
