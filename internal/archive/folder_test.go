@@ -73,7 +73,7 @@ func TestFolderMustBeMounted(t *testing.T) {
 		d.scramble(0, blockSize)
 		p := r.writeToFolder(d)
 		_, err := Keys(r.Context(), r.connect(Config{URL: filepath.Dir(dir)}), r.id)
-		r.fails(err, redoubt.ErrNotFound, "is mounted")
+		r.fails(err, redoubt.ErrNotFound, "archives that were found")
 		r.fails(r.connect(Config{URL: newFolder(r.T).url, FolderID: r.a.bucket.backend.(*folder).id}).CheckFolder(r.Context()), redoubt.ErrUnavailable, "same folder")
 
 		must(r, errors.Join(os.Rename(dir, dir+"-away"), os.Mkdir(dir, 0o700)))
