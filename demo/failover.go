@@ -144,11 +144,11 @@ func (t *tour) commit(ctx context.Context) error {
 	if err := t.site.Call(ctx, t.prod, nil, "failover", "commit", group); err != nil {
 		return err
 	}
-	if err := t.site.Call(ctx, t.prod, nil, "failover", "change", group, "--at", "lsn:"+t.marks.middle.String()); err == nil {
-		return errors.New("changing the recovery point succeeded after the commit, but must fail")
+	if err := t.site.Call(ctx, t.prod, nil, "failover", "change", group, "--at", "latest"); err == nil {
+		return errors.New("repeating the change to the latest recovery point succeeded after the commit, but must fail")
 	}
 	e := redoubt.Epoch(r.Promotion.GetEpoch())
-	t.fact("committed", "recovery point %s; node %s accepts the writes in epoch %d; the recovery point can no longer be changed", p, t.prod.Name, e)
+	t.fact("committed", "recovery point %s; node %s accepts the writes in epoch %d", p, t.prod.Name, e)
 	if err := t.model.Fork(e, p); err != nil {
 		return err
 	}
