@@ -2,7 +2,6 @@ package blockdev
 
 import (
 	"errors"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -93,14 +92,13 @@ func TestImageOfAVirtualMachine(t *testing.T) {
 	needTool(t, "qemu-system-common", "qemu-storage-daemon")
 	path, sock := newImage(t, 1<<20), filepath.Join(t.TempDir(), "nbd")
 	vm := exec.Command("qemu-storage-daemon", "--blockdev", "driver=file,node-name=f,filename="+path,
-		"--nbd-server", "addr.type=unix,addr.path="+sock, "--export", "type=nbd,id=x,node-name=f,name=x,writable=on")
+		"--nbd-server", "addr.type=unix,addr.path="+sock, "--export", "type=nbd,id=x,node-name=f,name=x,writable=on", "--pidfile", sock+".pid")
 	if err := vm.Start(); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { vm.Process.Kill(); vm.Wait() })
 	for end := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
-		if c, err := net.Dial("unix", sock); err == nil { // it has the file by now
-			c.Close()
+		if _, err := os.Stat(sock + ".pid"); err == nil { // It listens earlier, before the export locks the file.
 			break
 		}
 		if time.Now().After(end) {
