@@ -119,7 +119,7 @@ test("a planned run warns of a client, records a skipped step, and commits all g
     await page.goto(`/#/groups/${group}/failover`);
     await expect(card(page, "History").getByRole("row")).toContainText([
       /CommitDone.*alice/,
-      /Planned failoverDone.*run pair\/1, started by operator\/alice/,
+      /Planned failoverDone.*run pair\/1, started by alice/,
     ]);
   }
 });
