@@ -31,7 +31,7 @@ type TreeSink interface {
 // CopyTree streams a file or a directory with everything in it into sink. silence bounds the wait for
 // each message; 0: no bound.
 func (c *Client) CopyTree(ctx context.Context, r *adminv1.ReadTreeRequest, silence time.Duration, sink TreeSink) error {
-	t := &treeReader{sink: sink}
+	t := &treeReader{sink: sink, only: string(r.GetOnly())}
 	return receive(ctx, c, adminv1connect.AdminServiceReadTreeProcedure, c.ReadTree, r, silence, corruptStream, t.message)
 }
 
@@ -50,6 +50,7 @@ func (c *Client) FileVersions(ctx context.Context, r *adminv1.ListFileVersionsRe
 // treeReader checks the stream of a tree, whose names come from a guest.
 type treeReader struct {
 	sink           TreeSink
+	only           string // as in the request
 	begun          bool
 	open           []openDirectory
 	at, size       uint64 // of the last entry's data
@@ -97,7 +98,7 @@ func (t *treeReader) message(m *adminv1.ReadTreeResponse) (ended bool, err error
 // accept reports whether the entry may come next, and makes it the current one.
 func (t *treeReader) accept(e *adminv1.TreeEntry) bool {
 	name, link := string(e.GetPath()), string(e.GetHardLink())
-	if t.entries++; !t.follows(name) {
+	if t.entries++; !t.follows(name) || !t.requested(name) {
 		return false
 	}
 	t.at, t.size = 0, 0
@@ -110,6 +111,12 @@ func (t *treeReader) accept(e *adminv1.TreeEntry) bool {
 		t.size = e.GetSize()
 	}
 	return t.size < 1<<63
+}
+
+// requested reports whether name leads to the requested path, or lies below it.
+func (t *treeReader) requested(name string) bool {
+	related := strings.HasPrefix(t.only+"/", name+"/") || strings.HasPrefix(name, t.only+"/")
+	return related || t.only == "" || name == "."
 }
 
 // follows reports whether name is the top of the tree, or the next entry of a directory that is still open.

@@ -94,7 +94,7 @@ func (g *fileCopy) restoreHere(ctx context.Context, host *filerestore.Host, at s
 		return err
 	}
 	var x *filetree.Extractor
-	if o := (filetree.Options{Replace: g.force, Trust: g.trust, Labels: place != nil}); place == nil {
+	if o := (filetree.Options{Replace: g.force, Trust: g.trust, InPlace: place != nil}); place == nil {
 		x, err = filetree.NewExtractor(g.to, o)
 	} else {
 		name, below := place.Name(g.found.Time.AsTime(), g.force)

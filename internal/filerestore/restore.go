@@ -135,6 +135,9 @@ func restoreForSite(ctx context.Context, c *admin.Client, r *adminv1.RestoreFile
 	}
 	err = c.CopyTree(ctx, &adminv1.ReadTreeRequest{Group: r.Group, Point: point, Path: []byte(name)}, silence, x)
 	if err = cmp.Or(err, x.Close(), x.Incomplete()); err != nil {
+		if errors.Is(err, unix.ENOSPC) { // Applications need the space more than an incomplete copy does.
+			_ = os.RemoveAll(path.Join(filetree.PathOf(dir), path.Base(name))) // If this fails, the hint below names the copy.
+		}
 		if empty := unix.Unlinkat(int(p.Dir.Fd()), path.Base(dir.Name()), unix.AT_REMOVEDIR) == nil; empty {
 			return nil, err
 		}

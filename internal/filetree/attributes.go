@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -47,7 +48,14 @@ func (x *Extractor) setAttributes(f *os.File, e *adminv1.TreeEntry) error {
 
 func (x *Extractor) allows(attribute string) bool {
 	label := strings.HasPrefix(attribute, "security.") && attribute != "security.capability"
-	return x.o.Trust || strings.HasPrefix(attribute, "user.") || label && x.o.Labels
+	return x.o.Trust || strings.HasPrefix(attribute, "user.") || label && x.o.InPlace
+}
+
+// losesPrivileges reports whether e is a file that would be restored without its setuid bit, setgid bit or capabilities.
+func (x *Extractor) losesPrivileges(e *adminv1.TreeEntry) bool {
+	privileged := e.GetMode()&(unix.S_ISUID|unix.S_ISGID) != 0 ||
+		slices.ContainsFunc(e.GetAttributes(), func(a *adminv1.TreeAttribute) bool { return string(a.GetName()) == "security.capability" })
+	return privileged && !x.o.Trust && e.GetMode()&unix.S_IFMT == unix.S_IFREG
 }
 
 func (x *Extractor) setExtended(name string, e *adminv1.TreeEntry, a *adminv1.TreeAttribute) {
@@ -112,7 +120,13 @@ func admitsMore(dir *os.File, e *adminv1.TreeEntry) bool {
 	if unix.Fstat(int(dir.Fd()), &is) != nil {
 		return true
 	}
-	if modeWithoutACL(e)&enter == enter || is.Mode&enter == 0 {
+	if modeWithoutACL(e)&enter == enter {
+		return false
+	}
+	if !slices.Contains([]uint32{e.GetUid(), 0, uint32(os.Geteuid())}, is.Uid) {
+		return true
+	}
+	if is.Mode&enter == 0 {
 		return false
 	}
 	acl := make([]byte, 64<<10)

@@ -22,7 +22,9 @@ import (
 type Options struct {
 	Replace bool // replace existing files, but never a directory
 	Trust   bool // restore devices, the setuid and setgid bits of files, and privileged extended attributes
-	Labels  bool // restore the attributes security.*, such as SELinux labels, but no capabilities
+	// InPlace means that the files return to the volume that they came from. They keep their SELinux
+	// labels, and other mounts and privileged programs are left alone.
+	InPlace bool
 }
 
 // Counts says how many entries were restored, and what happened to the others.
@@ -175,6 +177,9 @@ func (x *Extractor) Entry(e *adminv1.TreeEntry) error {
 	switch {
 	case !exists && !errors.Is(err, fs.ErrNotExist):
 		return x.failed(e, err)
+	case exists && x.o.InPlace && isMountPoint(x.current().self, x.name(e)):
+		x.note(&x.Existing, e.GetPath(), "is a mount point, and was left alone")
+		return x.skip(e)
 	case exists && isDir && old.IsDir():
 		return x.failed(e, x.enter(e, nil))
 	case exists && len(x.dirs) == 1 && (isDir || old.IsDir()):
@@ -182,6 +187,9 @@ func (x *Extractor) Entry(e *adminv1.TreeEntry) error {
 	case exists && (old.IsDir() || !x.o.Replace):
 		x.note(&x.Existing, e.GetPath(), "already exists, and was kept")
 		return x.skip(e)
+	case exists && x.o.InPlace && x.losesPrivileges(e):
+		x.note(&x.Existing, e.GetPath(), "is a privileged program, and was kept; to replace it, add --trust")
+		return nil
 	case !isDir:
 		return x.failed(e, x.create(e))
 	case exists:
@@ -193,6 +201,13 @@ func (x *Extractor) Entry(e *adminv1.TreeEntry) error {
 		return x.failed(e, err)
 	}
 	return x.failed(e, x.enter(e, e))
+}
+
+// isMountPoint reports whether name belongs to another mount than its directory.
+func isMountPoint(dir *os.File, name string) bool {
+	var is unix.Statx_t
+	err := unix.Statx(int(dir.Fd()), name, unix.AT_SYMLINK_NOFOLLOW|unix.AT_NO_AUTOMOUNT, 0, &is)
+	return err == nil && name != "." && is.Attributes&unix.STATX_ATTR_MOUNT_ROOT != 0
 }
 
 // skip leaves out an entry, and everything in it.
@@ -336,7 +351,7 @@ func (x *Extractor) finishFile() error {
 func (x *Extractor) finishUpTo(dir string) error {
 	err := x.finishFile()
 	for err == nil && len(x.dirs) > 1 && x.current().path != dir {
-		if d := x.current(); d.path == "." { // the destination may be a mount point
+		if d := x.current(); d.path == "." && d.root != nil { // the destination may be a mount point
 			err = x.failed(nil, unix.Syncfs(int(d.self.Fd())))
 		}
 		err = errors.Join(err, x.leave())

@@ -74,3 +74,28 @@ func TestLinksInTheDestinationAreNotFollowed(t *testing.T) {
 		}
 	}
 }
+
+func TestRestoreInPlaceSparesMountsAndPrivilegedPrograms(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("this test mounts a file system, which needs root")
+	}
+	to := t.TempDir()
+	must(t, os.Mkdir(to+"/db", 0o755), unix.Mount("tmpfs", to+"/db", "tmpfs", 0, "size=1m"))
+	defer func() { must(t, unix.Unmount(to+"/db", 0)) }()
+	want := map[string]string{"/db/table": "live", "/plain": "\x00\x00\x00", "/sudo": "live"}
+	for name := range want {
+		must(t, os.WriteFile(to+name, []byte("live"), 0o644))
+	}
+	x, err := NewExtractor(to, Options{Replace: true, InPlace: true})
+	must(t, err)
+	must(t, x.Entry(entry(".", unix.S_IFDIR|0o755)), x.Entry(entry("db", unix.S_IFDIR|0o755)), x.Entry(entry("db/table", unix.S_IFREG|0o644)),
+		x.Entry(entry("plain", unix.S_IFREG|0o644)), x.Entry(entry("sudo", unix.S_IFREG|0o4755)), x.End(), x.Close())
+	for name, content := range want {
+		if got, err := os.ReadFile(to + name); err != nil || string(got) != content {
+			t.Errorf("%s has %q (%v), want %q", name, got, err, content)
+		}
+	}
+	if x.Incomplete() == nil {
+		t.Error("the restore counts as complete")
+	}
+}

@@ -167,7 +167,7 @@ func (fo *failovers) checkCommit(ctx context.Context, g catalog.Group) error {
 		return nil
 	}
 	return withAdvice("commit the failover of", g.ID, err, fmt.Sprintf("the host may have the only complete copy: return to it with redoubt failover cancel %[1]s, "+
-		"choose another point with redoubt failover change %[1]s, or commit anyway with --allow-unreadable", g.ID))
+		"choose another point with redoubt failover change %[1]s, or commit anyway with redoubt failover commit %[1]s --allow-unreadable", g.ID))
 }
 
 // checkRollback refuses to overwrite the host's disks while the production disks cannot be read. After
