@@ -211,7 +211,7 @@ func (a *Archiver) Set(ctx context.Context, r *adminv1.SetArchiveRequest) (*admi
 	}
 	out := &adminv1.SetArchiveResponse{Archive: a.describeArchive(&s), Warnings: warnings, MonthlyCost: a.monthlyCost(&s), OtherArchives: uint32(len(r.GetOtherArchiveKeys()))}
 	if old.Value.active() && old.Value.ID != s.ID {
-		out.Warnings = append(out.Warnings, "the site no longer extends the locks of its earlier archive in "+old.Value.URL+", or deletes expired data there; keep the current recovery key for it, even after a rotation")
+		out.Warnings = append(out.Warnings, "the site has stopped maintaining its earlier archive in "+old.Value.URL+": locks are not extended, and expired data is not deleted; keep the current recovery key to read that archive, even after a rotation")
 	}
 	if n := out.OtherArchives; n > 0 {
 		out.Warnings = append(out.Warnings, fmt.Sprintf("this URL has %d archives of that recovery key; the site's key now opens them all, but the site continues and cleans only the one that was written last", n+1))

@@ -119,7 +119,7 @@ var (
 	WriterDownUncommitted = WriterDown.variant(Critical,
 		WriterDown.text,
 		"start redoubtd on that node: its journal still holds the writes. If the node is lost, continue from the stored recovery points: run `redoubt failover "+
-			"commit {group}`, then `redoubt failover unplanned {group}` on another node. To discard the writes since the failover instead, run redoubt failover "+
+			"commit {group}`, then `redoubt failover unplanned {group}` on another node. To continue without the writes since the failover instead, run redoubt failover "+
 			"change {group}")
 	WriterDownWithStandby = WriterDown.variant(Critical,
 		WriterDown.text,
@@ -301,7 +301,7 @@ var (
 			"points, or protect the disks under a new group name")
 	SegmentsLostUncommitted = Degraded.variant(Critical, SegmentsLost.text,
 		"if the production disks cannot be read, choose a readable recovery point with `redoubt failover change {group} --at TIME`, "+
-			"or return to the host's disks with `redoubt failover cancel {group}`. Both discard the writes made since the failover")
+			"or return to the host's disks with `redoubt failover cancel {group}`. Both continue without the writes made since the failover")
 	SegmentsLostFailedOver = Degraded.variant(Critical, SegmentsLost.text,
 		"the group is failed over, so the host cannot send the data again, but its disks may still have it: see docs/emergency/quorum-lost.md. "+
 			"Otherwise restore the unreadable files from a backup, or from an earlier recovery point that you open with `redoubt failover test {group} --at TIME`. "+

@@ -63,7 +63,7 @@ func branchDiskWarnings(in *export.Instance) (warnings []string) {
 	missing := maps.Clone(in.HostDisks)
 	for _, d := range in.Disks {
 		if _, atHost := missing[uint32(d.ID)]; !atHost {
-			warnings = append(warnings, "branch "+in.Branch+" may show an outdated disk "+d.Name+": the host had removed or replaced that disk")
+			warnings = append(warnings, "the disk named "+d.Name+" may be out of date in branch "+in.Branch+", because the host had removed or replaced it")
 		}
 		delete(missing, uint32(d.ID))
 	}
