@@ -90,7 +90,7 @@ var tiers = []*group{
 			"internal/push":      `TestACopyThatIsCutShortIsNotInstalled TestArgumentsAndInputArriveAsTheyAre`,
 			"journal":            `TestIndexClosesWithoutRoom TestLieAndCutRecovery TestReservedOnBtrfs`,
 			"internal/imagefile": `TestImageFile`,
-			"internal/filetree":  `TestRestoreInPlaceSparesMountsAndPrivilegedPrograms`,
+			"internal/filetree":  `TestNobodyGainsAccess TestRestoreInPlaceSparesMountsAndPrivilegedPrograms`,
 			"target":             `TestHistory`,
 			"source": `TestAppBookmarkOfAFileSystem TestDataDirIsMissed TestDeviceGetsABetterName TestDevicesChangeNames
 				TestDeviceChangedWhileStopped TestNBDClients TestSecondaryRemembersTheGroup`,
