@@ -94,7 +94,7 @@ func (a *app) printPlanned(ctx context.Context, w io.Writer, j *adminv1.Job, mac
 		fmt.Fprintf(w, "\nnode %s serves the disks; to see them, run redoubt export list %s on that node\n", j.Node, j.Group)
 		printPlacement(w, machine)
 	}
-	fmt.Fprintf(w, "\nnext: redoubt failover commit|change|cancel %s\n", j.Group)
+	fmt.Fprintf(w, "\nnext: redoubt failover commit|change|cancel %s\nto commit and return to the host: redoubt failback %[1]s --all-steps\n", j.Group)
 }
 
 func (a *app) exportOf(ctx context.Context, group string) (*adminv1.Export, error) {

@@ -186,7 +186,7 @@ func (h *Host) Locate(name string) (*Place, error) {
 		}
 	}
 	if points := h.MountPoints(); failed == nil && len(points) > 0 {
-		failed = fmt.Errorf("the path is on no mounted volume of group %s, which the host has mounted at %s: %w", h.group, strings.Join(points, ", "), redoubt.ErrState)
+		failed = fmt.Errorf("the host has mounted group %s at %s, so the path must begin there: %w", h.group, strings.Join(points, ", "), redoubt.ErrState)
 	}
 	return nil, &redoubt.Error{Op: "restore", Object: fmt.Sprintf("%q", name),
 		Err:  cmp.Or(failed, fmt.Errorf("the disks of group %s are not mounted on its host, for example because a VM uses them: %w", h.group, redoubt.ErrState)),
