@@ -61,9 +61,9 @@ func eventsCommand(a *app) *cobra.Command {
 			return a.followEvents(c.Context(), request, newest)
 		}
 		return a.show(newest, func(w io.Writer) {
-			t := newTable(w, "SEQ", "TIME", "EVENT").optional("SEQ")
+			t := newTable(w, "SEQ", "TIME", "OBJECT", "PERSON", "EVENT").optional("SEQ")
 			for _, e := range newest.Events {
-				t.row(number(e.Seq), stamp(e.Time), events.Sentence(e))
+				t.row(number(e.Seq), stamp(e.Time), e.Object, e.Person, eventSummary(e))
 			}
 			t.flush()
 			if newest.More {
@@ -123,7 +123,6 @@ func (a *app) newestEvents(ctx context.Context, r *adminv1.ListEventsRequest, li
 	if all.GetNoLeader() {
 		a.warn([]string{"the cluster has no leader, so newer events may be missing"})
 	}
-	all.Sentences = nil // They cover only the first page, and --json shows the events as they are stored.
 	slices.Reverse(all.Events)
 	return all, nil
 }
@@ -158,7 +157,7 @@ func (a *app) followEvents(ctx context.Context, r *adminv1.ListEventsRequest, fi
 
 func (a *app) printEventLines(list []*adminv1.Event) error {
 	for _, e := range list {
-		line := []byte(oneLine(stamp(e.Time) + "  " + events.Sentence(e)))
+		line := []byte(oneLine(strings.Join([]string{stamp(e.Time), e.Object, cmp.Or(e.Person, "-"), eventSummary(e)}, "  ")))
 		var err error
 		if a.json {
 			line, err = events.JSONLine(e)
@@ -171,4 +170,26 @@ func (a *app) printEventLines(list []*adminv1.Event) error {
 		}
 	}
 	return nil
+}
+
+// eventSummary describes an event in one line. Long values are cut; --json has them whole.
+func eventSummary(e *adminv1.Event) string {
+	short := func(s string) string { return redoubt.Clip(strings.Join(strings.Fields(s), " "), 120) }
+	what, change := e.Kind+" "+e.Action, short(e.NewValue)
+	if e.OldValue != "" {
+		change = short(e.OldValue) + " -> " + cmp.Or(change, "(none)")
+	}
+	switch e.Kind {
+	case events.KindHealth:
+		what = "health"
+	case events.KindAction:
+		what = e.Action
+	case events.KindJob, events.KindPlan:
+		what, change = e.Action+" "+e.Id, e.NewValue
+	}
+	if !slices.Contains([]string{"", events.OK, events.Started, change}, e.Outcome) {
+		what += " " + e.Outcome
+	}
+	details := slices.DeleteFunc([]string{change, strings.ReplaceAll(e.Text, "\n", "; ")}, func(s string) bool { return s == "" })
+	return strings.TrimSuffix(what+": "+strings.Join(details, "; "), ": ")
 }

@@ -1,6 +1,7 @@
 import type { Locator, Page } from "@playwright/test";
 import { writeFileSync } from "node:fs";
 import { parse } from "yaml";
+import { Definition } from "../src/definition";
 import { expect, test } from "./bed";
 import { act, button, card, part, presentable } from "./operator";
 
@@ -246,4 +247,12 @@ test("a relative time does not move between the preview and the run", async ({ p
     button(page.getByRole("dialog"), "Start test run").click(),
   ]);
   expect(started).toBe(previewed);
+});
+
+test("an undone edit keeps an empty list, which overrides other policies", () => {
+  const doc = Definition.parse("name: a\ndetection_off: []\n")!;
+  doc.setWords(["detection_off"], ["x"]);
+  expect(parse(doc.toString()).detection_off).toEqual(["x"]);
+  doc.setWords(["detection_off"], []);
+  expect(parse(doc.toString()).detection_off).toEqual([]);
 });

@@ -23,7 +23,13 @@ const plain = /^(?!null$)\w[\w.,=/?-]*( \w[\w.,=/?-]*)*$/i;
 const isCleared = (node: unknown) => isScalar(node) && node.value === undefined;
 
 export class Definition {
-  private constructor(private readonly doc: Document) {}
+  /** The keys that were given an empty list. It overrides other policies, so an undone edit must bring it back. */
+  private readonly emptyLists: string[];
+
+  private constructor(private readonly doc: Document) {
+    const pairs = isMap(doc.contents) ? doc.contents.items : [];
+    this.emptyLists = pairs.filter(({ value }) => isSeq(value) && !value.items.length).map(({ key }) => String(key));
+  }
 
   /** Returns undefined for a text that a form could not edit without loss. */
   static parse(text: string): Definition | undefined {
@@ -109,6 +115,7 @@ export class Definition {
     const doc = this.doc.clone();
     const comments = [doc.comment];
     prune(doc.contents, comments);
+    for (const key of this.emptyLists) if (!doc.has(key)) doc.set(key, new YAMLSeq());
     doc.comment = comments.filter(Boolean).join("\n") || null;
     return doc.toString({ lineWidth: 0, flowCollectionPadding: false, doubleQuotedAsJSON: true });
   }

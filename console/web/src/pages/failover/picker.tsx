@@ -38,7 +38,7 @@ export function PointPicker({ group, at, onChange }: { group: string; at: string
       </label>
       {other && (
         <label class="field">
-          Time ({zone(now())}), bookmark or EPOCH:LSN
+          Time ({zone(now())}), bookmark:NAME or EPOCH:LSN
           <input
             required
             value={at}
