@@ -128,6 +128,14 @@ func TestTerminal(t *testing.T) {
 		t.Errorf("JSON on a terminal has lost its times:\n%s", out)
 	}
 
+	b.wait(node.node, "the event of the test failover", func(*adminv1.GetStatusResponse, *adminv1.Group) error {
+		piped, shown := node.piped("events"), wideTerminal.redoubt("events")
+		if !regexp.MustCompile(`uid 0 +TestFailover`).MatchString(piped) || !strings.Contains(shown, "root on t1") {
+			return fmt.Errorf("want the stored fields in a pipe, and sentences on a terminal:\n%s\n%s", piped, shown)
+		}
+		return nil
+	})
+
 	printedTimesOpen(node)
 	shellsComplete(node, longGroup, longDisk)
 }

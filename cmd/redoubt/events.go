@@ -61,11 +61,7 @@ func eventsCommand(a *app) *cobra.Command {
 			return a.followEvents(c.Context(), request, newest)
 		}
 		return a.show(newest, func(w io.Writer) {
-			t := newTable(w, "SEQ", "TIME", "OBJECT", "PERSON", "EVENT").optional("SEQ")
-			for _, e := range newest.Events {
-				t.row(number(e.Seq), stamp(e.Time), e.Object, e.Person, eventSummary(e))
-			}
-			t.flush()
+			a.printEventTable(w, newest.Events)
 			if newest.More {
 				fmt.Fprintln(a.err, "there may be older events; raise --limit to see them")
 			}
@@ -123,6 +119,7 @@ func (a *app) newestEvents(ctx context.Context, r *adminv1.ListEventsRequest, li
 	if all.GetNoLeader() {
 		a.warn([]string{"the cluster has no leader, so newer events may be missing"})
 	}
+	all.Sentences = nil // They cover only the first page, and --json shows the events as they are stored.
 	slices.Reverse(all.Events)
 	return all, nil
 }
@@ -155,12 +152,33 @@ func (a *app) followEvents(ctx context.Context, r *adminv1.ListEventsRequest, fi
 	return err
 }
 
+// showsSentences is false for pipes, whose columns scripts rely on, and for --wide, which shows the stored values.
+func (a *app) showsSentences() bool { return screenOf(a.out) != nil && !a.wide }
+
+func (a *app) printEventTable(w io.Writer, list []*adminv1.Event) {
+	if a.showsSentences() {
+		t := newTable(w, "SEQ", "TIME", "EVENT").optional("SEQ")
+		for _, e := range list {
+			t.row(number(e.Seq), stamp(e.Time), events.Sentence(e))
+		}
+		t.flush()
+		return
+	}
+	t := newTable(w, "SEQ", "TIME", "OBJECT", "PERSON", "EVENT")
+	for _, e := range list {
+		t.row(number(e.Seq), stamp(e.Time), e.Object, e.Person, eventSummary(e))
+	}
+	t.flush()
+}
+
 func (a *app) printEventLines(list []*adminv1.Event) error {
 	for _, e := range list {
 		line := []byte(oneLine(strings.Join([]string{stamp(e.Time), e.Object, cmp.Or(e.Person, "-"), eventSummary(e)}, "  ")))
 		var err error
 		if a.json {
 			line, err = events.JSONLine(e)
+		} else if a.showsSentences() {
+			line = []byte(oneLine(stamp(e.Time) + "  " + events.Sentence(e)))
 		}
 		if err == nil {
 			_, err = a.out.Write(append(line, '\n'))

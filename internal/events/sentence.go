@@ -67,7 +67,7 @@ func describe(e *adminv1.Event) (what, detail string) {
 		if e.OldValue == "" && e.Outcome == Started {
 			return "The " + job + " began, requested by " + who, e.Text
 		}
-		return "The " + job + " " + JobState(e.NewValue), Name(e.Text)
+		return "The " + job + " " + jobState(e.NewValue), Name(e.Text)
 	case e.Kind == KindHealth && e.Action == ActionRemove:
 		return "The problems of " + object + " are no longer reported", ""
 	case e.Kind == KindHealth && e.OldValue == e.NewValue:
@@ -102,7 +102,7 @@ func describeRequest(e *adminv1.Event, who string) (what, detail string) {
 	case e.NewValue == "cancelled":
 		return who + " cancelled request " + e.Id + " to " + e.Text, ""
 	}
-	return "Request " + e.Id + " " + JobState(e.NewValue), e.Text
+	return "Request " + e.Id + " " + jobState(e.NewValue), e.Text
 }
 
 // JobName returns a noun for the Action of a job's or a plan's event.
@@ -111,8 +111,8 @@ func JobName(action string) string {
 	return cmp.Or(names[action], strings.ReplaceAll(action, "-", " "))
 }
 
-// JobState completes a sentence about a job, a run or a request that has reached a state.
-func JobState(state string) string {
+// jobState completes a sentence about a job, a run or a request that has reached a state.
+func jobState(state string) string {
 	verbs := map[string]string{"done": "finished", "failed": "failed", "stopped": "stopped", "expired": "expired",
 		"cancelled": "was cancelled", "cancelling": "is being cancelled", "undoing": "is being undone", "undone": "was undone"}
 	return cmp.Or(verbs[state], "is "+state)

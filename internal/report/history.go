@@ -97,7 +97,7 @@ func (h *history) addCheck(e *events.Event) {
 // addJob keeps the newest jobs.
 func (h *history) addJob(e *events.Event) {
 	h.out.JobCount++
-	jobs := append(h.out.Jobs, &adminv1.ReportJob{Time: timestamppb.New(e.Time), Subject: subject(e), Text: events.JobName(e.Action) + " " + events.JobState(e.New), Failed: e.Outcome == events.Failed})
+	jobs := append(h.out.Jobs, &adminv1.ReportJob{Time: timestamppb.New(e.Time), Subject: subject(e), Text: e.Action + ": " + e.New, Failed: e.Outcome == events.Failed})
 	h.out.Jobs = jobs[max(0, len(jobs)-maxListed):]
 }
 
