@@ -52,7 +52,7 @@ func listPackages(dir string) (matches [][]string, err error) {
 }
 
 // OpenPackages finds the packages in dir, and verifies them against its SHA256SUMS if it has one.
-// A package that is listed but absent is missed only by a host that needs it.
+// If a listed package is absent, the installation fails only on the hosts that need it.
 func OpenPackages(dir string) (*Packages, error) {
 	const where = `set --packages to a directory with the packages; "make package" builds them in dist/`
 	refuse := func(err error, hint string) (*Packages, error) {

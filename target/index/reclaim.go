@@ -43,8 +43,8 @@ func (x *Index) reclaimer() {
 	}
 }
 
-// reclaim lets go of runs of which nothing is left and writes the emptiest file
-// anew, if less than half of it is needed, or else a file with an old key.
+// reclaim drops the runs whose segments are all deleted, and rewrites at most one file. It chooses the
+// emptiest file if less than half of that is in use, and otherwise a file with an old key.
 func (x *Index) reclaim(l *lane) error {
 	x.mu.Lock()
 	failed := x.failed
