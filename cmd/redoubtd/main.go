@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/archive"
 	"github.com/redoubt-dr/redoubt/internal/base/errtext"
 	"github.com/redoubt-dr/redoubt/internal/base/version"
 	"github.com/redoubt-dr/redoubt/internal/config"
@@ -61,6 +62,8 @@ func run() int {
 		return exitCode(rescue.Main(daemon.RunRescue))
 	case flag.NArg() == 1 && flag.Arg(0) == filerestore.HelperArgument:
 		return exitCode(filerestore.ServeHelper(os.Stdin))
+	case flag.NArg() == 1 && flag.Arg(0) == archive.HelperArgument:
+		return exitCode(archive.ServeHelper(os.Stdin))
 	case flag.NArg() > 0:
 		fmt.Fprintf(os.Stderr, "error: unexpected argument %q\nhint: redoubtd --config FILE\n", flag.Arg(0))
 		return exitUsage

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"hash/maphash"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -103,7 +102,8 @@ func (a *Archive) Locked(ctx context.Context) (bool, error) {
 	expiry := a.bucket.lockedUntil
 	if f, ok := a.bucket.backend.(*folder); ok { // Its expiry times protect against collection as locks do.
 		expiry = func(ctx context.Context, o object) (time.Time, error) {
-			return f.withExpiry(ctx, "read "+o.Name+" from", o, func(*os.Root, *os.File, time.Time) error { return nil })
+			r, err := f.call(ctx, folderRequest{Action: readExpiry, Op: "read " + o.Name + " from", Name: o.Name})
+			return r.Until, err
 		}
 	}
 	names, _, err := a.bucket.originals(ctx, a.pointPrefix(""), a.nameKey)

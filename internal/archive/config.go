@@ -96,9 +96,10 @@ type Config struct {
 	Attempts    int           // of each request; 10 by default
 	Stall       time.Duration // without traffic, after which an attempt fails; a minute by default
 
-	Addressing   string // where requests name the bucket: "path", "host", or "auto", which is the default
-	StorageClass string // of new objects; if empty, the server chooses
-	FolderID     string // what Prepare returned; without it, a folder can only be read
+	Addressing   string  // where requests name the bucket: "path", "host", or "auto", which is the default
+	StorageClass string  // of new objects; if empty, the server chooses
+	FolderID     string  // what Prepare returned; without it, a folder can only be read
+	Helper       *Helper // accesses a folder; if nil, this process does
 
 	Dial func(ctx context.Context, address string) (net.Conn, error) // nil means TCP
 }
@@ -124,7 +125,7 @@ func Connect(c Config) (*Bucket, error) {
 	case IsFolder(e.url) && (class != "" || lookup != minio.BucketLookupAuto):
 		return nil, invalid("a folder has no storage class or addressing style")
 	case IsFolder(e.url):
-		return &Bucket{endpoint: e, backend: &folder{endpoint: e, id: c.FolderID}}, nil
+		return &Bucket{endpoint: e, backend: &folder{endpoint: e, id: c.FolderID, helper: c.Helper}}, nil
 	}
 	u, err := url.Parse(c.URL)
 	switch {

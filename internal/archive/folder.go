@@ -46,40 +46,114 @@ var (
 type folder struct {
 	*endpoint
 	id     string     // empty if the folder is only read
+	helper *Helper    // may be nil
 	expiry sync.Mutex // avoids waiting for the marker's lock, which is slow on NFS
 }
 
-// inFolder runs an operation with retries. If ctx ends first, the operation is left running, because
+type folderAction int
+
+const (
+	prepareFolder folderAction = iota
+	checkFolder
+	searchFolder
+	listFiles
+	writeFile
+	readFile
+	readExpiry
+	extendFile
+	removeExpiredFile
+)
+
+// A folderRequest describes an access to the folder, so that a Helper can make it.
+type folderRequest struct {
+	Action     folderAction
+	Op         string // for errors
+	ID         string // of the folder
+	AwaitMount bool   // a missing folder is expected to return
+	Name       string // of a file, or the prefix of a listing
+	Data       []byte
+	Off, Size  int64
+	Time       time.Time // the new expiry time, or the present time for a removal
+}
+
+type folderResult struct {
+	ID    string
+	Data  []byte
+	Files []folderFile
+	URLs  []string
+	Until time.Time
+	Skew  time.Duration
+}
+
+type folderFile struct {
+	Name, Tag string
+	Size      int64
+}
+
+// call executes a request with retries. If ctx ends first, the request is left running, because
 // a call to an unreachable NFS server cannot be interrupted.
-func inFolder[T any](ctx context.Context, f *folder, op string, run func(*os.Root) (T, error)) (none T, _ error) {
-	var result T
-	done, id := make(chan error, 1), f.id
+func (f *folder) call(ctx context.Context, q folderRequest) (folderResult, error) {
+	var result folderResult
+	done := make(chan error, 1)
+	q.ID, q.AwaitMount = f.id, f.id != "" || f.retrying != nil
 	go func() {
-		done <- f.do(ctx, op, "", func() error {
-			root, err := os.OpenRoot(f.url + "/") // the slash prevents opening anything but a directory
-			if err == nil {
-				defer func() { _ = root.Close() }() // nothing is buffered
-				if id != "" {
-					_, err = root.Lstat(markerPrefix + id)
-				}
+		done <- f.do(ctx, q.Op, "", func() (err error) {
+			if f.helper != nil {
+				result, err = f.helper.execute(f, q)
+			} else {
+				result, err = f.execute(q)
 			}
-			if err == nil {
-				result, err = run(root)
-			} else if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
-				err = errNotMounted
-			}
-			return f.explainFile(op, err)
+			return err
 		})
 	}()
 	select {
 	case err := <-done:
 		return result, err
 	case <-ctx.Done():
-		return none, ctx.Err()
+		return folderResult{}, ctx.Err()
 	}
 }
 
-func (f *folder) explainFile(op string, err error) error {
+// execute makes one attempt. All access to the file system starts here.
+func (f *folder) execute(q folderRequest) (r folderResult, err error) {
+	root, err := os.OpenRoot(f.url + "/") // the slash prevents opening anything but a directory
+	if err == nil {
+		defer func() { _ = root.Close() }() // nothing is buffered
+		if q.ID != "" {
+			_, err = root.Lstat(markerPrefix + q.ID)
+		}
+	}
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
+		err = errNotMounted
+	}
+	if err != nil {
+		return r, f.explainFile(q, err)
+	}
+	switch q.Action {
+	case prepareFolder:
+		r.ID, err = f.prepare(root)
+	case checkFolder:
+		r.Skew, err = readClock(root, q.ID)
+	case searchFolder:
+		r.URLs = f.search(root)
+	case listFiles:
+		if q.ID != "" {
+			r.Skew, err = readClock(root, q.ID)
+		}
+		if err == nil {
+			r.Files, err = filesUnder(root, q.Name)
+		}
+	case writeFile:
+		err = f.write(root, q.Name, q.Data, q.Time)
+	case readFile:
+		r.Data, err = readRange(root, q)
+	case readExpiry, extendFile, removeExpiredFile:
+		r.Until, err = f.useExpiry(root, q)
+	}
+	return r, f.explainFile(q, err)
+}
+
+func (f *folder) explainFile(q folderRequest, err error) error {
 	if _, explained := errors.AsType[*redoubt.Error](err); explained || err == nil {
 		return err
 	}
@@ -88,7 +162,7 @@ func (f *folder) explainFile(op string, err error) error {
 	case errors.Is(err, errNotMounted):
 		hint = "check that the folder exists and is mounted; every node must see the same folder at this path, and the service cannot see /tmp or /home; " +
 			"to replace a folder that is lost, first run redoubt archive remove"
-		if f.id == "" && f.retrying == nil { // probably a wrong path, so nobody should wait
+		if !q.AwaitMount { // probably a wrong path, so nobody should wait
 			condition = redoubt.ErrNotFound
 		}
 	case errors.Is(err, fs.ErrNotExist):
@@ -102,7 +176,7 @@ func (f *folder) explainFile(op string, err error) error {
 	case errors.Is(err, redoubt.ErrFailed):
 		condition = redoubt.ErrFailed
 	}
-	return &redoubt.Error{Op: op, Object: f.url, Err: redoubt.NewRemoteError(err.Error(), condition), Hint: hint}
+	return &redoubt.Error{Op: q.Op, Object: f.url, Err: redoubt.NewRemoteError(err.Error(), condition), Hint: hint}
 }
 
 // Prepare marks a folder as a site's archive, and returns the value for Config.FolderID. The folder
@@ -116,48 +190,54 @@ func (b *Bucket) Prepare(ctx context.Context) (id string, err error) {
 	case f.id != "":
 		return f.id, b.CheckFolder(ctx)
 	}
-	f.id, err = inFolder(ctx, f, "set up", func(root *os.Root) (string, error) {
-		info, statErr := root.Stat(".")
-		entries, err := fs.ReadDir(root.FS(), ".")
-		if err := cmp.Or(statErr, err); err != nil {
-			return "", err
-		}
-		keys, _ := fs.Glob(root.FS(), keyPrefix+"*") // the pattern is valid
-		inUse := !slices.ContainsFunc(keys, keyFileName.MatchString) && slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
-			return !preparedName.MatchString(e.Name())
-		})
-		if inUse || info.Mode()&fs.ModeSticky != 0 {
-			return "", f.unsafe("the folder is used for other files", "create an empty folder for the archive")
-		}
-		// A copy of a folder has the original's marker, so each setup adds its own.
-		id := randomHex(16)
-		return id, f.write(root, markerPrefix+id, nil, time.Now())
-	})
+	r, err := f.call(ctx, folderRequest{Action: prepareFolder, Op: "set up"})
+	f.id = r.ID
 	return f.id, err
+}
+
+func (f *folder) prepare(root *os.Root) (string, error) {
+	info, statErr := root.Stat(".")
+	entries, err := fs.ReadDir(root.FS(), ".")
+	if err := cmp.Or(statErr, err); err != nil {
+		return "", err
+	}
+	keys, _ := fs.Glob(root.FS(), keyPrefix+"*") // the pattern is valid
+	inUse := !slices.ContainsFunc(keys, keyFileName.MatchString) && slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
+		return !preparedName.MatchString(e.Name())
+	})
+	if inUse || info.Mode()&fs.ModeSticky != 0 {
+		return "", f.unsafe("the folder is used for other files", "create an empty folder for the archive")
+	}
+	// A copy of a folder has the original's marker, so each setup adds its own.
+	id := randomHex(16)
+	return id, f.write(root, markerPrefix+id, nil, time.Now())
 }
 
 // CheckFolder fails unless this computer sees the folder that Prepare has marked. For S3 it does nothing.
 func (b *Bucket) CheckFolder(ctx context.Context) (err error) {
 	if f, ok := b.backend.(*folder); ok {
-		once := &folder{endpoint: &endpoint{url: f.url}, id: f.id}
-		_, err = inFolder(ctx, once, "open", func(root *os.Root) (any, error) { return nil, f.readClock(root) })
+		once := &folder{endpoint: &endpoint{url: f.url}, id: f.id, helper: f.helper}
+		var r folderResult
+		if r, err = once.call(ctx, folderRequest{Action: checkFolder, Op: "open"}); err == nil {
+			f.skew.Store(int64(r.Skew))
+		}
 	}
 	return err
 }
 
 // readClock touches the marker to learn whether this computer's clock is ahead of a file server's.
 // Such a clock would expire objects early.
-func (f *folder) readClock(root *os.Root) error {
-	marker, err := root.OpenFile(markerPrefix+f.id, os.O_WRONLY, 0)
+func readClock(root *os.Root, id string) (skew time.Duration, _ error) {
+	marker, err := root.OpenFile(markerPrefix+id, os.O_WRONLY, 0)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	touchErr := unix.Futimes(int(marker.Fd()), nil) // without a time, the server uses its own
 	info, err := marker.Stat()
 	if err = cmp.Or(touchErr, err, marker.Close()); err == nil {
-		f.skew.Store(int64(min(0, time.Until(info.ModTime()))))
+		skew = min(0, time.Until(info.ModTime()))
 	}
-	return err
+	return skew, err
 }
 
 // Probe writes, reads and deletes a file.
@@ -175,9 +255,8 @@ func (f *folder) put(ctx context.Context, name string, data []byte, until time.T
 	if f.id == "" {
 		return object{}, &redoubt.Error{Op: "write to", Object: f.url, Err: redoubt.ErrReadOnly}
 	}
-	return inFolder(ctx, f, "write "+name+" to", func(root *os.Root) (object, error) {
-		return object{name, noVersion, fileTag(until)}, f.write(root, name, data, until)
-	})
+	_, err := f.call(ctx, folderRequest{Action: writeFile, Op: "write " + name + " to", Name: name, Data: data, Time: until})
+	return object{name, noVersion, fileTag(until)}, err
 }
 
 // fileTag returns a file's ETag. Expiry times are whole seconds, so the tag survives an extension,
@@ -233,102 +312,102 @@ func (f *folder) setExpiry(root *os.Root, name string, file *os.File, until time
 }
 
 func (f *folder) get(ctx context.Context, o object, off, size int64) ([]byte, error) {
-	return inFolder(ctx, f, "read "+o.Name+" from", func(root *os.Root) ([]byte, error) {
-		file, err := root.OpenFile(o.Name, os.O_RDONLY|syscall.O_NONBLOCK, 0) // a pipe would block
-		if err != nil {
-			if _, absent := root.Stat(keyPrefix); f.id == "" && absent != nil {
-				err = errNotMounted
-			}
-			return nil, err
+	r, err := f.call(ctx, folderRequest{Action: readFile, Op: "read " + o.Name + " from", Name: o.Name, Off: off, Size: size})
+	return r.Data, err
+}
+
+func readRange(root *os.Root, q folderRequest) ([]byte, error) {
+	file, err := root.OpenFile(q.Name, os.O_RDONLY|syscall.O_NONBLOCK, 0) // a pipe would block
+	if err != nil {
+		if _, absent := root.Stat(keyPrefix); q.ID == "" && absent != nil {
+			err = errNotMounted
 		}
-		defer func() { _ = file.Close() }() // it was only read
-		data := make([]byte, size)
-		_, err = file.ReadAt(data, off)
-		return data, err
-	})
+		return nil, err
+	}
+	defer func() { _ = file.Close() }() // it was only read
+	data := make([]byte, q.Size)
+	_, err = file.ReadAt(data, q.Off)
+	return data, err
 }
 
 func (f *folder) list(ctx context.Context, prefix string, fn func(listed) error) error {
-	all, err := inFolder(ctx, f, "list", func(root *os.Root) (all []listed, _ error) {
-		if f.id != "" {
-			if err := f.readClock(root); err != nil {
-				return nil, err
-			}
-		}
-		err := fs.WalkDir(root.FS(), path.Dir(prefix), func(name string, e fs.DirEntry, err error) error {
-			wanted := strings.HasPrefix(name, prefix) && objectName.MatchString(name)
-			if err == nil && wanted && e.Type().IsRegular() {
-				var info fs.FileInfo
-				if info, err = e.Info(); err == nil {
-					all = append(all, listed{object: object{name, noVersion, fileTag(info.ModTime())}, size: info.Size()})
-				}
-			}
-			if errors.Is(err, fs.ErrNotExist) {
-				return nil
-			}
-			return err
-		})
-		return all, err
-	})
-	for i := 0; i < len(all) && err == nil; i++ {
-		err = fn(all[i])
+	r, err := f.call(ctx, folderRequest{Action: listFiles, Op: "list", Name: prefix})
+	if err != nil {
+		return err
 	}
-	return err
+	f.skew.Store(int64(r.Skew))
+	for _, file := range r.Files {
+		if err := fn(listed{object: object{file.Name, noVersion, file.Tag}, size: file.Size}); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
-// withExpiry calls fn with an open file and the time when it expires, and returns that time. The lock
-// on the marker keeps one node from deleting a file while another extends it.
-func (f *folder) withExpiry(ctx context.Context, op string, o object, fn func(*os.Root, *os.File, time.Time) error) (time.Time, error) {
-	return inFolder(ctx, f, op, func(root *os.Root) (until time.Time, _ error) {
-		f.expiry.Lock()
-		defer f.expiry.Unlock()
-		marker, err := root.OpenFile(markerPrefix+f.id, os.O_RDWR, 0)
-		if err != nil {
-			return until, err
+func filesUnder(root *os.Root, prefix string) (all []folderFile, _ error) {
+	err := fs.WalkDir(root.FS(), path.Dir(prefix), func(name string, e fs.DirEntry, err error) error {
+		wanted := strings.HasPrefix(name, prefix) && objectName.MatchString(name)
+		if err == nil && wanted && e.Type().IsRegular() {
+			var info fs.FileInfo
+			if info, err = e.Info(); err == nil {
+				all = append(all, folderFile{name, fileTag(info.ModTime()), info.Size()})
+			}
 		}
-		defer func() { _ = marker.Close() }() // nothing was written
-		if err := syscall.Flock(int(marker.Fd()), syscall.LOCK_EX); err != nil {
-			return until, err
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil
 		}
-		file, err := root.OpenFile(o.Name, os.O_RDONLY|syscall.O_NONBLOCK, 0) // NFS refreshes the times of a file that is opened
-		if err != nil {
-			return until, err
-		}
-		defer func() { _ = file.Close() }() // nothing was written
-		info, err := file.Stat()
-		if err != nil {
-			return until, err
-		}
-		if until = info.ModTime(); strings.HasSuffix(o.Name, partialSuffix) {
-			until = until.Add(partialLife)
-		}
-		return until, fn(root, file, until)
+		return err
 	})
+	return all, err
+}
+
+// useExpiry returns the time when a file expires, and extends or removes the file as requested. The lock
+// on the marker keeps one node from deleting a file while another extends it.
+func (f *folder) useExpiry(root *os.Root, q folderRequest) (until time.Time, _ error) {
+	f.expiry.Lock()
+	defer f.expiry.Unlock()
+	marker, err := root.OpenFile(markerPrefix+q.ID, os.O_RDWR, 0)
+	if err != nil {
+		return until, err
+	}
+	defer func() { _ = marker.Close() }() // nothing was written
+	if err := syscall.Flock(int(marker.Fd()), syscall.LOCK_EX); err != nil {
+		return until, err
+	}
+	file, err := root.OpenFile(q.Name, os.O_RDONLY|syscall.O_NONBLOCK, 0) // NFS refreshes the times of a file that is opened
+	if err != nil {
+		return until, err
+	}
+	defer func() { _ = file.Close() }() // nothing was written
+	info, err := file.Stat()
+	if err != nil {
+		return until, err
+	}
+	if until = info.ModTime(); strings.HasSuffix(q.Name, partialSuffix) {
+		until = until.Add(partialLife)
+	}
+	switch {
+	case q.Action == extendFile && until.Before(q.Time):
+		err = f.setExpiry(root, q.Name, file, q.Time)
+	case q.Action == removeExpiredFile && until.Before(q.Time):
+		err = root.Remove(q.Name)
+	}
+	return until, err
 }
 
 // lockedUntil returns the zero time, because nothing in a folder is locked.
 func (*folder) lockedUntil(context.Context, object) (time.Time, error) { return time.Time{}, nil }
 
 func (f *folder) extend(ctx context.Context, o object, until time.Time) error {
-	_, err := f.withExpiry(ctx, "keep "+o.Name+" in", o, func(root *os.Root, file *os.File, has time.Time) error {
-		if has.Before(until) {
-			return f.setExpiry(root, o.Name, file, until)
-		}
-		return nil
-	})
+	_, err := f.call(ctx, folderRequest{Action: extendFile, Op: "keep " + o.Name + " in", Name: o.Name, Time: until})
 	return err
 }
 
 func (f *folder) removeExpired(ctx context.Context, v listed) (bool, error) {
 	now := f.now()
-	until, err := f.withExpiry(ctx, "delete "+v.Name+" from", v.object, func(root *os.Root, _ *os.File, until time.Time) error {
-		if until.Before(now) {
-			return root.Remove(v.Name)
-		}
-		return nil
-	})
+	r, err := f.call(ctx, folderRequest{Action: removeExpiredFile, Op: "delete " + v.Name + " from", Name: v.Name, Time: now})
 	if errors.Is(err, errMissing) {
 		return false, nil
 	}
-	return err == nil && until.Before(now), err
+	return err == nil && r.Until.Before(now), err
 }

@@ -62,16 +62,18 @@ func (b *s3Bucket) findArchives(ctx context.Context) (urls []string) {
 
 // findArchives looks three levels down.
 func (f *folder) findArchives(ctx context.Context) []string {
-	urls, _ := inFolder(ctx, f, "search", func(root *os.Root) (urls []string, _ error) {
-		for depth := 1; depth <= 3 && urls == nil; depth++ {
-			names, _ := fs.Glob(root.FS(), strings.Repeat("*/", depth)+keyPrefix+"*") // the pattern is valid
-			for _, name := range names {
-				if keyFileName.MatchString(name) {
-					urls = append(urls, path.Join(f.url, name, "../.."))
-				}
+	r, _ := f.call(ctx, folderRequest{Action: searchFolder, Op: "search"})
+	return r.URLs
+}
+
+func (f *folder) search(root *os.Root) (urls []string) {
+	for depth := 1; depth <= 3 && urls == nil; depth++ {
+		names, _ := fs.Glob(root.FS(), strings.Repeat("*/", depth)+keyPrefix+"*") // the pattern is valid
+		for _, name := range names {
+			if keyFileName.MatchString(name) {
+				urls = append(urls, path.Join(f.url, name, "../.."))
 			}
 		}
-		return slices.Compact(urls), nil
-	})
-	return urls
+	}
+	return slices.Compact(urls)
 }

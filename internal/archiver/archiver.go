@@ -62,6 +62,7 @@ type Options struct {
 	// Schedules returns a function that gives a group's schedule under the present policies.
 	Schedules func() (func(*catalog.Group) policy.Archive, error)
 	Dial      func(ctx context.Context, address string) (net.Conn, error)
+	Folders   *archive.Helper // may be nil
 	Record    func(events.Event)
 	Logger    *slog.Logger
 	Now       func() time.Time

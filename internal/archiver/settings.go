@@ -103,7 +103,7 @@ type connection struct {
 // connect does no I/O. The caller closes the bucket. attempts is that of archive.Config.
 func (a *Archiver) connect(s settings, x secrets, attempts int) (*connection, error) {
 	b, err := archive.Connect(archive.Config{URL: s.URL, Region: s.Region, CA: s.CA, Credentials: x.Credentials, Attempts: attempts, Dial: a.o.Dial,
-		Addressing: s.Addressing, StorageClass: s.StorageClass, FolderID: s.FolderID})
+		Addressing: s.Addressing, StorageClass: s.StorageClass, FolderID: s.FolderID, Helper: a.o.Folders})
 	if err != nil {
 		return nil, err
 	}

@@ -21,7 +21,7 @@ func (t *targetRole) newArchiver(n *node) *archiver.Archiver {
 		PossibleDamage: func(id redoubt.GroupID, p redoubt.Position) bool {
 			return target.DamageWarning(t.node.Catalog(), id, p) != ""
 		},
-		Dial: n.machine.Dial, Record: func(e events.Event) { n.events.Record(e) }, Logger: n.log, Now: time.Now,
+		Dial: n.machine.Dial, Folders: n.folders, Record: func(e events.Event) { n.events.Record(e) }, Logger: n.log, Now: time.Now,
 		SiteSettings: (&sitesettings.Reader{Catalog: t.node.Catalog, Policies: t.policies, Recovery: t.keys.Recovery}).Read,
 	})
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
+	"github.com/redoubt-dr/redoubt/internal/archive"
 	"github.com/redoubt-dr/redoubt/internal/base/handover"
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
@@ -41,7 +42,6 @@ type node struct {
 	tunnels tunnels
 	log     *slog.Logger
 	started time.Time
-	fatal   chan error // an error that ends the daemon
 	sockets *handover.Sockets
 	events  *events.Recorder
 	groups  *groups.Registry    // nil without the role source
@@ -49,15 +49,29 @@ type node struct {
 	fence   *hostcluster.Fence  // nil without that role
 	agent   *agent.Host         // nil without the role source, or without Machine.Server
 	relay   *relay.Relay        // nil without that role
+	folders *archive.Helper     // nil if the daemon shares its process
 	next    *handover.State     // not nil: this life ends so that another one goes on
+
+	shutdown  shutdown
+	online    context.Context // done when the daemon may no longer use the network
+	goOffline context.CancelFunc
+}
+
+func newNode(l *Process, cfg *config.Config, log *slog.Logger, in *handover.Inherited) *node {
+	n := &node{cfg: cfg, machine: l.machine, log: log, started: time.Now(), shutdown: newShutdown(l.end), sockets: handover.NewSockets(in.Listeners)}
+	n.online, n.goOffline = context.WithCancel(context.Background())
+	n.machine.Dial = dialWhile(n.online, n.machine.Dial)
+	return n
 }
 
 // serve runs the daemon, with what an earlier life left for it, until it is told
 // to end or something that it cannot go on without has failed. It returns what
 // the next life goes on with, or nil if there shall be none.
 func serve(l *Process, cfg *config.Config, log *slog.Logger, in *handover.Inherited) (*handover.State, error) {
-	n := &node{cfg: cfg, machine: l.machine, log: log, started: time.Now(), fatal: make(chan error, 1), sockets: handover.NewSockets(in.Listeners)}
+	n := newNode(l, cfg, log, in)
+	stopLimiting := inBackground(func(ctx context.Context) { n.limitShutdown(ctx, l.exclusive) })
 	err := n.run(l, in)
+	_ = stopLimiting() // it cannot fail
 	if n.next == nil {
 		n.sockets.Close()
 		return nil, err
@@ -86,7 +100,15 @@ func (n *node) run(l *Process, in *handover.Inherited) (err error) {
 	}
 	n.mux = netmux.Serve(port, n.cred, log, netmux.Limits{})
 	var undo cleanup
-	defer func() { err = errors.Join(err, undo.run()) }()
+	defer context.AfterFunc(n.online, n.disconnect)()
+	defer func() {
+		n.shutdown.begin()
+		err = errors.Join(err, undo.run())
+	}()
+	if l.exclusive {
+		n.folders = &archive.Helper{}
+		undo.add(n.folders.Close)
+	}
 	undo.add(n.mux.Close)
 	n.openAgent(&undo)
 	n.openTunnels(&undo)

@@ -65,7 +65,8 @@ func thisMachine() Machine {
 }
 
 // Run runs a daemon on m until ctx is done or a fatal error occurs. It handles no signals,
-// so one process can run several daemons.
+// so one process can run several daemons. If the shutdown hangs, the daemon goes offline instead of
+// exiting, and Run returns only when the daemon has closed its files.
 func Run(ctx context.Context, m Machine, cfg *config.Config, log *slog.Logger) error {
 	_, err := serve(&Process{machine: m, end: ctx}, cfg, log, &handover.Inherited{})
 	return err

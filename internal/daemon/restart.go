@@ -32,11 +32,13 @@ type Process struct {
 	bin     string
 	end     context.Context
 	next    chan os.Signal
+
+	exclusive bool // the process is redoubtd, and runs only this daemon
 }
 
 // NewProcess begins to catch the signals.
 func NewProcess() *Process {
-	l := &Process{machine: thisMachine(), next: make(chan os.Signal, 1)}
+	l := &Process{machine: thisMachine(), next: make(chan os.Signal, 1), exclusive: true}
 	signal.Notify(l.next, syscall.SIGHUP)
 	l.end, _ = signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
 	// Not os.Executable: it names what a link meant when this life began.
@@ -99,9 +101,9 @@ func (n *node) wait(l *Process) error {
 				n.handOver()
 			}
 			return nil
-		case err := <-n.fatal:
+		case <-n.shutdown.failed.Done():
 			n.notify(daemon.SdNotifyStopping)
-			return err
+			return context.Cause(n.shutdown.failed)
 		case <-l.next:
 			n.notify(reloading())
 			err := l.checkNext()
@@ -116,6 +118,7 @@ func (n *node) wait(l *Process) error {
 }
 
 func (n *node) handOver() {
+	n.shutdown.begin()
 	if n.groups != nil {
 		n.groups.Host().ApplyAhead()
 	}

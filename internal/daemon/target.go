@@ -87,12 +87,7 @@ func openTarget(n *node) (t *targetRole, err error) {
 		RaftListener: n.mux.Listener(netmux.ProtoRaft, pki.RoleTarget),
 		RPC:          calls, Pool: pool, Logger: n.log, Timeouts: cluster.Timeouts{Owner: time.Duration(c.OwnerTimeout)},
 		OnRefusal: n.recordRefusal,
-		OnFatal: func(err error) {
-			select {
-			case n.fatal <- err:
-			default:
-			}
-		},
+		OnFatal:   n.onFatal,
 	})
 	if err != nil {
 		return t, err

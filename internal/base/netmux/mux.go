@@ -273,7 +273,9 @@ func hangUpIfEarly(cfg *tls.Config, offered []string, c net.Conn) {
 // guard ends the connection when its peer would not get in any more.
 func (m *Mux) guard(t *trackedConn, state tls.ConnectionState, peer pki.Identity) {
 	release := m.cred.Guard(state, func(why error) {
-		m.log.Warn("closing a connection, because the peer's certificate is no longer accepted", "peer", peer.String(), "addr", t.RemoteAddr().String(), "err", why, "hint", redoubt.Hint(why))
+		if !errors.Is(why, net.ErrClosed) {
+			m.log.Warn("closing a connection, because the peer's certificate is no longer accepted", "peer", peer.String(), "addr", t.RemoteAddr().String(), "err", why, "hint", redoubt.Hint(why))
+		}
 		t.Close()
 	})
 	m.mu.Lock()

@@ -10,8 +10,9 @@ import (
 // guarded are the connections that end when their peers may not open them any
 // more. TLS itself asks at the handshake only, and connections last for months.
 type guarded struct {
-	mu   sync.Mutex
-	open map[*guard]struct{}
+	mu    sync.Mutex
+	open  map[*guard]struct{}
+	ended error // the argument of EndAll
 
 	peers map[Identity]peerExpiry
 }
@@ -52,7 +53,9 @@ func (c *Credentials) Guard(s tls.ConnectionState, end func(why error)) (release
 	}
 	c.guarded.open[g] = struct{}{}
 	c.guarded.note(s.PeerCertificates[0], c.Now())
-	if c.Trust().Check(g.peer[0]) != nil { // since the handshake
+	if why := c.guarded.ended; why != nil {
+		go c.EndAll(why)
+	} else if c.Trust().Check(g.peer[0]) != nil { // since the handshake
 		go c.endRevoked()
 	}
 	return func() {
@@ -60,6 +63,14 @@ func (c *Credentials) Guard(s tls.ConnectionState, end func(why error)) (release
 		defer c.guarded.mu.Unlock()
 		delete(c.guarded.open, g)
 	}
+}
+
+// EndAll ends all guarded connections, including future ones.
+func (c *Credentials) EndAll(why error) {
+	c.guarded.mu.Lock()
+	c.guarded.ended = why
+	c.guarded.mu.Unlock()
+	c.guarded.end(func(*guard) error { return why })
 }
 
 // patrol ends the connections whose peers were refused at this look and at the one
