@@ -41,6 +41,10 @@ type conn struct {
 
 	ctx    context.Context // ends when the server gives the connection up
 	cancel context.CancelFunc
+	// recalled ends when a Gateway wants its session back, and with ctx. It is nil without a session.
+	recalled context.Context
+	// The writes that were waiting then: whole requests, and the part of cur's payload that had been parsed.
+	unwritten, unwrittenPart []byte
 
 	// Agreed in the handshake.
 	export     Export // set under srv.mu
@@ -100,6 +104,7 @@ type ack struct {
 	errno  uint32
 	sync   bool        // after a sync
 	upTo   redoubt.LSN // that makes everything up to here durable
+	writes int         // the length of conn.ws after its request
 	class  class
 	at     int64 // when the request came
 }
@@ -188,7 +193,12 @@ func (c *conn) serve(req request) {
 		e := redoubt.Extent{Off: req.off, Len: uint64(req.len)}
 		if !aligned(e) {
 			c.commit()
-			errno = c.errno(c.vol.submitUnaligned(c.ctx, kind, e, nil))
+			err := c.vol.submitUnaligned(c.writeContext(), kind, e, nil)
+			if c.interrupted(err) {
+				c.r -= requestLen
+				return
+			}
+			errno = c.errno(err)
 		} else if !e.Empty() {
 			c.ws = append(c.ws, redoubt.Write{Disk: c.vol.disk.info.ID, Kind: kind, Extent: e})
 		}
@@ -212,8 +222,15 @@ func (c *conn) payload() bool {
 				Extent: e, CRC: redoubt.Checksum(data), Data: data})
 		} else {
 			c.commit()
+			if c.unwrittenPart != nil {
+				return false
+			}
 			if u.errno == 0 {
-				u.errno = c.errno(c.vol.submitUnaligned(c.ctx, redoubt.KindWrite, e, data))
+				err := c.vol.submitUnaligned(c.writeContext(), redoubt.KindWrite, e, data)
+				if c.interrupted(err) {
+					return false
+				}
+				u.errno = c.errno(err)
 			}
 		}
 		c.r, u.off, u.left = c.r+int(n), u.off+n, u.left-n
@@ -232,6 +249,7 @@ func (u *incoming) piece() uint64 { return min(u.left, pieceMax-u.off%pieceMax) 
 
 // ack notes an answer; it is given by commit.
 func (c *conn) ack(a ack) {
+	a.writes = len(c.ws)
 	c.acks = append(c.acks, a)
 	if len(c.acks) >= batchWrites || len(c.ws) >= batchWrites {
 		c.commit()
@@ -245,8 +263,10 @@ func (c *conn) commit() {
 	var last redoubt.LSN
 	if len(c.ws) > 0 {
 		c.habit.wrote = true
-		errno = c.errno(c.vol.g.submit(submission{ws: c.ws, ctx: c.ctx}))
-		if errno == 0 {
+		err := c.vol.g.submit(submission{ws: c.ws, ctx: c.writeContext()})
+		if c.interrupted(err) {
+			c.unparse()
+		} else if errno = c.errno(err); errno == 0 {
 			last = c.ws[len(c.ws)-1].LSN
 			c.in.last = max(c.in.last, last)
 		} else if c.cur.on && c.cur.errno == 0 {

@@ -1,6 +1,7 @@
 package blockdev
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -100,6 +101,9 @@ func (s *Server) borrow(ctx context.Context, from *session, accepted func() erro
 		log: s.log.With("peer", peerName(from)), done: make(chan struct{})}
 	c.ctx, c.cancel = context.WithCancel(from.ctx)
 	defer c.cancel()
+	var recall context.CancelFunc
+	c.recalled, recall = context.WithCancel(c.ctx)
+	defer recall()
 	if ok, err := s.admitSession(ctx, c); !ok {
 		return err
 	}
@@ -115,6 +119,7 @@ func (s *Server) borrow(ctx context.Context, from *session, accepted func() erro
 		defer s.mu.Unlock()
 		if s.conns[c] { // otherwise the socket may have its next user
 			c.retire()
+			recall()
 			_ = c.raw.SetWriteDeadline(time.Now().Add(replyGrace))
 		}
 	})()
@@ -162,6 +167,46 @@ func (s *Server) replacedBy(next *session) *conn {
 	return nil
 }
 
+// writeContext ends when a write should stop waiting for memory or free space.
+func (c *conn) writeContext() context.Context { return cmp.Or(c.recalled, c.ctx) }
+
+// interrupted reports whether a write that has failed with err is left to the session's next server.
+func (c *conn) interrupted(err error) bool {
+	return err != nil && c.writeContext().Err() != nil && c.ctx.Err() == nil
+}
+
+// unparse turns the writes of an interrupted batch back into requests, and removes their replies.
+func (c *conn) unparse() {
+	others, done := c.acks[:0], 0
+	for _, a := range c.acks {
+		pieces := c.ws[done:a.writes]
+		if done = a.writes; len(pieces) == 0 {
+			others = append(others, a)
+			continue
+		}
+		first, last := pieces[0].Extent, pieces[len(pieces)-1].Extent
+		req := request{typ: cmdWrite, cookie: a.cookie, off: first.Off, len: uint32(last.Off + last.Len - first.Off)}
+		switch pieces[0].Kind {
+		case redoubt.KindTrim:
+			req.typ = cmdWriteZeroes
+		case redoubt.KindZero:
+			req.typ, req.flags = cmdWriteZeroes, cmdFlagNoHole
+		}
+		if a.sync {
+			req.flags |= cmdFlagFUA
+		}
+		c.unwritten = appendRequest(c.unwritten, req)
+		for _, w := range pieces {
+			c.unwritten = append(c.unwritten, w.Data...)
+		}
+	}
+	for _, w := range c.ws[done:] {
+		c.unwrittenPart = append(c.unwrittenPart, w.Data...)
+		c.cur.off, c.cur.left = c.cur.off-w.Extent.Len, c.cur.left+w.Extent.Len
+	}
+	c.acks = others
+}
+
 // giveBack returns the input that c has not served to its session. The rest of a partly served WRITE
 // becomes a request of its own.
 func (c *conn) giveBack() {
@@ -176,7 +221,7 @@ func (c *conn) giveBack() {
 		}
 		header = appendRequest(nil, rest)
 	}
-	c.session.putBack(header, c.in.b[c.r:c.w])
+	c.session.putBack(c.unwritten, header, c.unwrittenPart, c.in.b[c.r:c.w])
 }
 
 // AwaitIdle waits until the current connections have ended or have returned to their Gateway.
