@@ -177,6 +177,7 @@ func FuzzDecodeCommand(f *testing.F) {
 		SetCuts{Group: "g", Epoch: 1, Only: true},
 		PromoteAny{Group: "g", Kind: PromoteUnplanned, Point: at(1, 8), NewEpoch: 2, Writer: "target/n1"},
 		MoveProduction{Group: "g", Head: at(1, 10), To: "n2", Document: Document{Kind: "k", Name: "n", Body: []byte("b")}},
+		ResumeProduction{Group: "g", Head: at(1, 10), To: "n2", Document: Document{Kind: "k", Name: "n", Body: []byte("b")}},
 		MoveGroup{Group: "g", NewEpoch: 2, Source: "host2", Now: 5},
 		BeginResync{Group: "g", NewEpoch: 2, Now: 5}, RequireResync{Group: "g", Epoch: 1, Reason: "why", Now: 5}, BindJournal{Group: "g", Epoch: 1, Journal: "j"},
 		SetLives{Group: "g", Lives: Lives{Life: "a", Epoch: 1, Addr: "10.0.0.1", Lost: "b", Others: []OtherLife{{"c", "10.0.0.2", 5, 6}}}, Resync: 2, Now: 7}, FollowEpoch{Group: "g", Epoch: 1, Source: 3, Reason: "why", Now: 7}, ForgetGroup{Group: "g", UUID: "uuid-g"},

@@ -1,7 +1,11 @@
 package catalog
 
 import (
+	"cmp"
 	"fmt"
+	"math/bits"
+	"slices"
+	"strings"
 
 	"github.com/redoubt-dr/redoubt"
 )
@@ -48,7 +52,20 @@ func (c MoveProduction) check() error {
 	return redoubt.ValidName("group", string(c.Group))
 }
 
-func (c MoveProduction) apply(s *state) (any, error) {
+func (c MoveProduction) apply(s *state) (any, error) { return c.move(s, false) }
+
+// ResumeProduction is a MoveProduction to a node that has the writes after Head in a log of its own.
+// The new epoch begins at the SafeHead after Head, and the points after that become a branch.
+//
+// ErrNotFound if that position is no longer a recovery point.
+type ResumeProduction MoveProduction
+
+func (c ResumeProduction) kind() kind                  { return kindResumeProduction }
+func (c *ResumeProduction) code(cd *coder)             { (*MoveProduction)(c).code(cd) }
+func (c ResumeProduction) check() error                { return MoveProduction(c).check() }
+func (c ResumeProduction) apply(s *state) (any, error) { return MoveProduction(c).move(s, true) }
+
+func (c MoveProduction) move(s *state, fromSafe bool) (any, error) {
 	g, err := s.groupAt(opMoveProduction, c.Group, c.Head.Epoch)
 	if err != nil {
 		return nil, err
@@ -58,6 +75,15 @@ func (c MoveProduction) apply(s *state) (any, error) {
 	}
 	if g.Committed.LSN < c.Head.LSN {
 		return nil, fail(opMoveProduction, string(g.ID), fmt.Errorf("the writes up to %s are not stored: %w", c.Head, redoubt.ErrState), "")
+	}
+	at := g.Committed
+	if fromSafe {
+		at.LSN = s.safeHead(g.ID, redoubt.Position{Epoch: g.Epoch, LSN: max(c.Head.LSN, g.Base().LSN)}, redoubt.NodeID(strings.TrimPrefix(g.Writer, TargetWriter(""))))
+	}
+	if at != g.Committed {
+		if err := cmp.Or(s.retained(opMoveProduction, g, g.Written(at)), s.visible(opMoveProduction, g, at)); err != nil {
+			return nil, err
+		}
 	}
 	if _, err := c.put().apply(s); err != nil {
 		return nil, err
@@ -69,11 +95,36 @@ func (c MoveProduction) apply(s *state) (any, error) {
 		s.jobs[g.ID] = &Jobs{Next: js.Next, Planned: g.Epoch + 1, List: js.List}
 	}
 	n := *g
-	n.begin(s, redoubt.Fork{Epoch: g.Epoch + 1, Parent: g.Epoch, At: g.Committed.LSN}, TargetWriter(c.To), g.State)
+	n.begin(s, redoubt.Fork{Epoch: g.Epoch + 1, Parent: g.Epoch, At: at.LSN}, TargetWriter(c.To), g.State)
 	if s.nodes[c.To].State == NodeActive {
 		n.Owner, n.OwnerTerm = c.To, g.OwnerTerm+1
 	}
 	return s.put(&n), nil
+}
+
+// SafeHead returns the last LSN up to which the stored writes that follow a position in its epoch can
+// be read without a node. Segments that are lost or have no parity do not count, because no repair
+// will change them.
+func (c *Catalog) SafeHead(id redoubt.GroupID, after redoubt.Position, without redoubt.NodeID) redoubt.LSN {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	return c.s.safeHead(id, after, without)
+}
+
+func (s *state) safeHead(id redoubt.GroupID, after redoubt.Position, without redoubt.NodeID) redoubt.LSN {
+	h := s.history(id, after.Epoch)
+	if h.len() == 0 {
+		return after.LSN
+	}
+	for i, _ := h.find(after.LSN + 1); i < h.len() && h.tally.bare > 0; i++ {
+		r := h.at(i)
+		if p := &s.places.list[r.place]; p.m > 0 && bits.OnesCount32(r.stored) == int(p.k) {
+			if shard := slices.Index(p.nodes, without); shard >= 0 && r.stored&(1<<shard) != 0 {
+				return max(after.LSN, r.first-1)
+			}
+		}
+	}
+	return max(after.LSN, h.at(h.len()-1).last)
 }
 
 // PermitsProductionMove returns why the production disks of g cannot move to a node now.

@@ -9,7 +9,7 @@ import (
 
 // KnownCommandSet numbers the commands that this program knows. Raise it with each release that
 // adds commands, and list them in CommandSet.
-func KnownCommandSet() int { return 6 }
+func KnownCommandSet() int { return 7 }
 
 // NewestCommandSet is the command set of version 0.3.0.
 //
@@ -31,6 +31,8 @@ func CommandSet(c Command) int {
 		return 5
 	case MoveProduction, PromoteAny:
 		return 6
+	case ResumeProduction:
+		return 7
 	case BeginJob:
 		return CommandSet(c.Do)
 	}

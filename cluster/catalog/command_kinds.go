@@ -91,6 +91,8 @@ const (
 
 	kindMoveProduction kind = 160
 	kindPromoteAny     kind = 161
+
+	kindResumeProduction kind = 170
 )
 
 // commandTypes has a row for each kind that this version knows. The names occur
@@ -172,6 +174,7 @@ var commandTypes = [256]commandType{
 	kindSetCuts:            describe[SetCuts]("SetCuts"),
 	kindMoveProduction:     describe[MoveProduction]("MoveProduction"),
 	kindPromoteAny:         describe[PromoteAny]("PromoteAny"),
+	kindResumeProduction:   describe[ResumeProduction]("ResumeProduction"),
 }
 
 // commandType names one kind of command, and writes and reads its body.

@@ -74,6 +74,7 @@ func TestNoCommandHarmsLockedPoints(t *testing.T) {
 			PromoteAny{Group: "g", Kind: PromoteUnplanned, Point: redoubt.Position{Epoch: 1, LSN: g.Baseline}, NewEpoch: g.Epoch + 1, Writer: "target/n1"},
 			PromoteAny{Group: "g", Kind: PromoteChange, Point: redoubt.Position{Epoch: 1, LSN: g.Baseline}, NewEpoch: g.Epoch + 1, Writer: "target/n1"},
 			MoveProduction{Group: "g", Head: g.Committed, To: "n2", Force: true, Document: Document{Kind: "k", Name: "n"}},
+			ResumeProduction{Group: "g", Head: g.Committed, To: "n2", Force: true, Document: Document{Kind: "k", Name: "n"}},
 			MoveGroup{Group: "g", NewEpoch: next, Source: "host2"},
 			BeginResync{Group: "g", NewEpoch: next}, RequireResync{Group: "g", Epoch: g.Epoch, Reason: "r"}, SetLives{Group: "g", Resync: next},
 			FollowEpoch{Group: "g", Epoch: g.Epoch, Source: g.Epoch + 5, Reason: "r"},

@@ -49,3 +49,26 @@ func TestMoveProduction(t *testing.T) {
 		t.Errorf("retention keeps %s and %s, want the points of the failover and of the move", past.Production, past.Moved)
 	}
 }
+
+func TestResumeProductionBeginsAfterTheLastSafeWrite(t *testing.T) {
+	m := newMachine(t, 3)
+	m.protected("g")
+	m.must(Promote{Group: "g", Kind: PromoteUnplanned, Point: at(1, 10), NewEpoch: 2, Writer: "target/n1"})
+	for i, stored := range []uint64{0b111, 0b110, 0b011, 0b011, 0b111} { // LSNs 11 to 15; the lowest bit is n1
+		g := m.group("g")
+		s := seg(g, uint64(i), g.Committed.LSN+1, g.Committed.LSN+1)
+		s.Stored = stored
+		m.must(batch(g, s))
+	}
+	for node, want := range map[redoubt.NodeID]redoubt.LSN{"n1": 12, "n2": 11, "n4": 15} {
+		if got := m.s.safeHead("g", at(2, 10), node); got != want {
+			t.Errorf("safe without %s up to %d, want %d", node, got, want)
+		}
+	}
+	// The standby may be told to drop write 13 while its command is in flight.
+	m.must(ShardsStored{Node: "n3", Shards: []ShardRef{{Group: "g", Epoch: 2, Ordinal: 2, Shard: 2}}})
+	m.must(ResumeProduction{Group: "g", Head: at(2, 12), To: "n2", Document: Document{Kind: "serving", Name: "g"}})
+	if g := m.group("g"); g.Base() != at(2, 13) {
+		t.Errorf("the epoch begins at %s, want 2:13", g.Base())
+	}
+}
