@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"encoding/binary"
+	"encoding/json"
 	"sync"
 	"time"
 
@@ -27,6 +28,9 @@ type contact struct {
 	last    time.Time // zero: never in this run
 	role    string
 	applied uint64
+
+	since     time.Time  // the first answer after the last failed call; zero until then
+	condition *condition // nil for an older version
 }
 
 func newHealth(now func() time.Time) *health {
@@ -78,16 +82,61 @@ func (h *health) heard(id redoubt.NodeID, pong []byte) {
 	defer h.mu.Unlock()
 	c := h.peer(id)
 	c.calling = false
-	if role, applied, ok := readPong(pong); ok {
-		c.last, c.role, c.applied = h.now(), role, applied
+	pong, reported := cutCondition(pong)
+	role, applied, ok := readPong(pong)
+	if !ok {
+		c.since = time.Time{}
+		return
 	}
+	c.last, c.role, c.applied, c.condition = h.now(), role, applied, reported
+	if c.since.IsZero() {
+		c.since = c.last
+	}
+}
+
+// answering returns for how long the node has answered every call.
+func (h *health) answering(id redoubt.NodeID) time.Duration {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if c := h.peer(id); !c.since.IsZero() {
+		return c.last.Sub(c.since)
+	}
+	return 0
+}
+
+func (h *health) condition(id redoubt.NodeID) *condition {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.peer(id).condition
 }
 
 // maxRole bounds the name of a role in a pong, in bytes.
 const maxRole = 64
 
+// withCondition is the body of a ping whose sender accepts a condition after the pong.
+const withCondition = "c"
+
 // pong is this node's answer to a ping.
-func (n *Node) pong() []byte { return writePong(n.raft.State().String(), n.catalog.Index()) }
+func (n *Node) pong(ping []byte) []byte {
+	b := writePong(n.raft.State().String(), n.catalog.Index())
+	if string(ping) == withCondition {
+		own, _ := json.Marshal(n.conditions()[n.o.ID]) // These types always encode.
+		b = append(b, own...)
+	}
+	return b
+}
+
+// cutCondition separates a pong from the condition that may follow it.
+func cutCondition(b []byte) (pong []byte, c *condition) {
+	if len(b) == 0 {
+		return nil, nil
+	}
+	end := min(len(b), 1+int(b[0])+8)
+	if json.Unmarshal(b[end:], &c) != nil {
+		c = nil
+	}
+	return b[:end], c
+}
 
 // writePong encodes a role, with its length as a varint in front, and the index
 // of the catalog, 8 bytes, big endian.
@@ -112,6 +161,7 @@ func (n *Node) pingAll() {
 		if _, ok := n.Leader(); ok {
 			n.health.led()
 		}
+		n.updateConditions()
 		for _, p := range n.roster() {
 			if p.State.Member() && p.ID != n.o.ID && n.health.claim(p.ID) {
 				n.run(func() { n.ping(p.NodeInfo) })
@@ -123,15 +173,14 @@ func (n *Node) pingAll() {
 func (n *Node) ping(p catalog.NodeInfo) {
 	ctx, cancel := context.WithTimeout(n.ctx, max(time.Second, n.o.Timeouts.Ping))
 	defer cancel()
-	b, err := n.o.Pool.Call(ctx, netmux.At(p.ID, p.Addr), methodPing)
+	b, err := n.o.Pool.Call(ctx, netmux.At(p.ID, p.Addr), methodPing, []byte(withCondition))
 	if err != nil {
 		b = nil
 	}
 	n.health.heard(p.ID, b)
 }
 
-// steady is Alive without haste: work is given to and taken from a node by it,
-// so a short silence does not count.
+// steady is like Alive, but tolerates a longer silence, because it decides which nodes get work.
 func (n *Node) steady(id redoubt.NodeID) bool {
 	return id == n.o.ID || n.health.silent(id) < n.o.Timeouts.Owner
 }

@@ -22,6 +22,7 @@ func FuzzReadPong(f *testing.F) {
 	f.Add(writePong("Follower", 1<<40))
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, b []byte) {
+		b, _ = cutCondition(b)
 		if role, applied, ok := readPong(b); ok && !bytes.Equal(writePong(role, applied), b) {
 			t.Fatalf("%x reads as %q, %d", b, role, applied)
 		}

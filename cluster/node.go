@@ -42,6 +42,10 @@ type Node struct {
 	waits   atomic.Pointer[string] // why this node takes no part yet
 	leader  *leaderWatch
 
+	dog     *watchdog
+	unfit   atomic.Bool // see condition
+	reports atomic.Pointer[conditions]
+
 	leaderless atomic.Bool // the last read found no leader
 
 	appliedBefore uint64 // the last entry that an earlier run is known to have applied
@@ -75,8 +79,8 @@ func Open(o Options) (_ *Node, err error) {
 			n.stop()
 		}
 	}()
-	dog := newWatchdog(o.Timeouts.Hang, n.fatal)
-	if n.store, err = openStore(o.Dir, o.Logger, dog, n.appended, n.fatal); err != nil {
+	n.dog = newWatchdog(o.Timeouts.Hang, n.fatal)
+	if n.store, err = openStore(o.Dir, o.Logger, n.dog, n.appended, n.fatal); err != nil {
 		return nil, err
 	}
 	if n.self, err = loadIdentity(o.Dir, o.ID); err != nil {
@@ -87,7 +91,7 @@ func Open(o Options) (_ *Node, err error) {
 	var client catalog.ClientID
 	_, _ = rand.Read(client[:])
 	n.session, n.life = newSession(client), hex.EncodeToString(client[:])
-	n.run(func() { dog.run(n.ctx.Done()) })
+	n.run(func() { n.dog.run(n.ctx.Done()) })
 	members, err := n.comeIn()
 	if err != nil {
 		return nil, err
@@ -104,6 +108,8 @@ func Open(o Options) (_ *Node, err error) {
 		n.run(func() { n.register() })
 	}
 	n.run(n.pingAll)
+	n.run(n.probeStorage)
+	n.run(n.yieldDuty)
 	n.run(n.duty)
 	n.run(n.memberDuty)
 	n.run(n.moveDuty)

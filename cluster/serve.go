@@ -72,7 +72,7 @@ func (n *Node) serve() {
 	command(methodBarrier, func(ctx context.Context, _ redoubt.NodeID, _ []byte) ([]byte, error) {
 		return lead(ctx, n.barrierHere)
 	})
-	handle(methodPing, func(context.Context, []byte) ([]byte, error) { return n.pong(), nil })
+	handle(methodPing, func(_ context.Context, body []byte) ([]byte, error) { return n.pong(body), nil })
 	handle(methodKnown, n.known)
 	n.handle(methodAnnounce, n.announce)
 }

@@ -31,3 +31,12 @@ func (n *Node) broken(id redoubt.NodeID) string {
 
 // storing reports whether shards may move to the node.
 func (n *Node) storing(id redoubt.NodeID) bool { return n.steady(id) && n.takes(id) }
+
+// full reports whether the node has no room for shards, if the Storage can tell.
+func (n *Node) full(id redoubt.NodeID) bool {
+	if s := n.storage.Load(); s != nil {
+		rooms, ok := (*s).(interface{ Full(redoubt.NodeID) bool })
+		return ok && rooms.Full(id)
+	}
+	return false
+}

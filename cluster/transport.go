@@ -114,6 +114,7 @@ type transport struct {
 	log       raft.LogStore // see divergence.go
 	screened  chan raft.RPC
 	followers *idleFollowers
+	mayLead   func() error
 }
 
 var (
@@ -124,10 +125,21 @@ var (
 // AppendEntries implements raft.Transport. See idle.go and divergence.go for what it adds.
 func (t transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	t.followers.delay(id, req)
+	if err := t.mayLead(); err != nil {
+		return err
+	}
 	due := t.followers.nextHeartbeat()
 	err := t.NetworkTransport.AppendEntries(id, to, t.withFingerprint(req), resp)
 	t.followers.finished(id, req, err == nil && resp.Success, due)
 	return err
+}
+
+// RequestPreVote implements raft.WithPreVote. A node that must not lead does not stand for election.
+func (t transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	if err := t.mayLead(); err != nil {
+		return err
+	}
+	return t.NetworkTransport.RequestPreVote(id, to, req, resp)
 }
 
 // SetHeartbeatHandler ignores the fast path that Raft offers.
@@ -143,7 +155,7 @@ func (t transport) EncodePeer(_ raft.ServerID, addr raft.ServerAddress) []byte {
 func newTransport(n *Node) transport {
 	o := &n.o
 	return transport{advertise: raft.ServerAddress(o.Advertise), log: n.store.log, screened: make(chan raft.RPC),
-		followers: newIdleFollowers(n.ctx, o.Timeouts.Heartbeat),
+		followers: newIdleFollowers(n.ctx, o.Timeouts.Heartbeat), mayLead: n.mayLead,
 		NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 			Stream: &streams{Listener: o.RaftListener, dial: n.dialNode, gate: &n.gate, may: n.mayTalk, gone: n.hasLeft, log: o.Logger, running: n.ctx},
 

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -10,8 +11,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 )
 
-// watchdog notices operations that do not end. Raft's leader keeps sending
-// heartbeats while its disk hangs, so without it a hung leader leads for ever.
+// watchdog times disk operations, and ends the node if one of Raft's does not finish.
 //
 // It counts looks, not time: a process that was stopped, or a machine that
 // slept, finds its operations as old as the pause, and its disk is sound.
@@ -19,18 +19,27 @@ type watchdog struct {
 	limit time.Duration
 	fatal func(error)
 
-	mu   sync.Mutex
-	next uint64
-	open map[uint64]*operation
+	mu      sync.Mutex
+	next    uint64
+	open    map[uint64]*operation
+	longest [10]time.Duration // the longest operation before each of the latest looks; the first entry is for the next look
+}
+
+// diskTimes describes how a node's storage has responded lately.
+type diskTimes struct {
+	Stall time.Duration `json:"stall,omitempty"` // the age of the oldest unfinished operation
+	Usual time.Duration `json:"usual,omitempty"` // the median of watchdog.longest
+	Worst time.Duration `json:"worst,omitempty"` // its maximum
 }
 
 type operation struct {
-	name  string
+	name  string // empty if the operation may take any time
+	begun time.Time
 	looks int // how often it was seen under way
 }
 
 // looks is how often the watchdog looks within its limit.
-const looks = 8
+const looks = 20
 
 func newWatchdog(limit time.Duration, fatal func(error)) *watchdog {
 	return &watchdog{limit: limit, fatal: fatal, open: map[uint64]*operation{}}
@@ -42,10 +51,11 @@ func (w *watchdog) begin(name string) (end func()) {
 	defer w.mu.Unlock()
 	w.next++
 	id := w.next
-	w.open[id] = &operation{name: name}
+	w.open[id] = &operation{name: name, begun: time.Now()}
 	return func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
+		w.longest[0] = max(w.longest[0], time.Since(w.open[id].begun))
 		delete(w.open, id)
 	}
 }
@@ -55,12 +65,27 @@ func (w *watchdog) look() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, op := range w.open {
-		if op.looks++; op.looks > looks {
+		w.longest[0] = max(w.longest[0], time.Since(op.begun))
+		if op.looks++; op.looks > looks && op.name != "" {
 			return fail("complete the Raft disk operation", op.name, fmt.Errorf("the disk has not responded for %v: %w", w.limit, redoubt.ErrFailed),
 				"check this node's disk; the node shuts down so that other nodes can take over")
 		}
 	}
+	copy(w.longest[1:], w.longest[:])
+	w.longest[0] = 0
 	return nil
+}
+
+func (w *watchdog) times() (t diskTimes) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, op := range w.open {
+		t.Stall = max(t.Stall, min(time.Since(op.begun), time.Duration(op.looks)*w.limit/looks))
+	}
+	sorted := w.longest
+	slices.Sort(sorted[:])
+	t.Usual, t.Worst = sorted[len(sorted)/2], sorted[len(sorted)-1]
+	return t
 }
 
 // run looks until done is closed or the limit was exceeded once.

@@ -86,7 +86,7 @@ func (s *Store) openStorage(ctx context.Context, o *Options) (err error) {
 		return err
 	}
 	s.peers = peers.New(ctx, peers.Options{Self: o.ID, Catalog: s.catalog, Pool: o.Pool, RPC: o.RPC, Logger: o.Logger, Now: o.Now, Tick: o.Tick,
-		Back: func() { s.repair.SweepSoon() }, Failed: s.cannotStore, Room: func() *peers.Room { return s.freeSpace() }, Belongs: o.Node.Belongs})
+		Back: func() { s.repair.SweepSoon() }, Failed: s.cannotStore, Room: func() *peers.Room { return s.freeSpace() }, Belongs: o.Node.Belongs, Hung: o.Node.Hung})
 	s.shards = shards.New(shards.Options{Self: o.ID, Log: s.log, Peers: s.peers, Catalog: s.catalog, Cluster: s.node, Logger: o.Logger, HeadBytes: o.HeadBytes,
 		Rotten: func(id segment.ID, forget func() error) error { return s.repair.Rotten(id, forget) },
 		Help:   func(ctx context.Context, n int64) (func(), error) { return s.repair.Help(ctx, n) }})

@@ -45,8 +45,11 @@ type failure struct {
 }
 
 // Failed says why the node takes no shards although it may answer: its log has
-// failed. "": it has not, as far as this node knows.
+// failed, or its disk hangs. "": neither, as far as this node knows.
 func (p *Peers) Failed(n redoubt.NodeID) string {
+	if p.o.Hung(n) {
+		return "its disk does not respond"
+	}
 	if n == p.o.Self {
 		if err := p.o.Failed(); err != nil {
 			return reason(err.Error())

@@ -12,6 +12,7 @@ type Fault struct {
 	Text  string        `json:"text"`
 	Hint  string        `json:"hint,omitempty"`
 	Lost  bool          `json:"lost,omitempty"` // the node will not serve it
+	Full  bool          `json:"full,omitempty"` // its writes wait for free space
 }
 
 // Faults are those of one node.

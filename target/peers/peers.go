@@ -33,6 +33,8 @@ type Options struct {
 	Belongs func(ctx context.Context, name string) error
 	Failed  func() error // why this node takes no shards until it is restarted; nil: it does
 	Room    func() *Room // what this node's file system has left; may be nil, as may its answer: unknown
+	// Hung reports whether a node's storage does not respond. It may be nil.
+	Hung func(redoubt.NodeID) bool
 }
 
 // Peers calls the other nodes and remembers which of them do not answer, so
@@ -59,6 +61,9 @@ func New(ctx context.Context, o Options) *Peers {
 	if o.Failed == nil {
 		o.Failed = func() error { return nil }
 	}
+	if o.Hung == nil {
+		o.Hung = func(redoubt.NodeID) bool { return false }
+	}
 	if o.Room == nil {
 		o.Room = func() *Room { return nil }
 	}
@@ -78,7 +83,7 @@ func (p *Peers) Answers(n redoubt.NodeID) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	_, down := p.down[n]
-	return !down
+	return !down && !p.o.Hung(n)
 }
 
 // GiveUp marks the node as down until it answers a probe.

@@ -27,6 +27,12 @@ func (p *Peers) Room(n redoubt.NodeID) (Room, bool) {
 	return r, ok
 }
 
+// Full reports whether the node is known to have no room for shards.
+func (p *Peers) Full(n redoubt.NodeID) bool {
+	r, _ := p.Room(n)
+	return r.Needed > 0
+}
+
 // learnRoom notes what a node has said of its room; nil: nothing.
 func (p *Peers) learnRoom(n redoubt.NodeID, r *Room) {
 	p.mu.Lock()
