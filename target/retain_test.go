@@ -126,3 +126,19 @@ func number(env string, otherwise int) int {
 	}
 	return otherwise
 }
+
+func TestPruningKeepsThePointsThatATakeoverMayNeed(t *testing.T) {
+	c := &clock{}
+	c.set(day1())
+	f := newFeed(t, newSiteAt(t, 3, c.now), c, seeded.Rand(t))
+	f.policy(catalog.Policy{Every: time.Second})
+	f.baseline()
+	f.burst(20, time.Second)
+	c.add(time.Minute)
+	floor := redoubt.LSN(len(f.all) - 5)
+	f.owner.store.Retention().KeepFrom(func(catalog.Group) (redoubt.LSN, bool) { return floor, true })
+	noErr(t, f.owner.store.Retention().Retain(t.Context(), f.group))
+	if r := f.owner.node.Catalog().Retention(f.group); r.Track(1).Horizon != floor {
+		t.Errorf("every point is kept from LSN %d on, want %d", r.Track(1).Horizon, floor)
+	}
+}

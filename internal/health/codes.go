@@ -127,6 +127,12 @@ var (
 	NoStandby = define("no-standby", Warning, "docs/guides/production.md",
 		"the production disks have no standby, so flushes are slow, and no node takes over if {node} fails",
 		"check that the other nodes are running and have free space; the log of {node} has the cause")
+	StandbyIncomplete = NoStandby.variant(Warning,
+		"some flushed writes can be read only with node {node}, because they lack a shard and the standby could not keep them; no node can take over if {node} fails",
+		"start or replace the node that is down or full (see redoubt node list), and keep {node} running until the shards are rebuilt")
+	SlowProduction = define("slow-production", Warning, "docs/guides/production.md",
+		"flushes are slow, because the storage of node {node} is much slower than that of {other}",
+		"check the disks of {node}; if it serves the production disks, run: redoubt failover move {group}")
 	UnstoredWrites = define("unstored-writes", Warning, "docs/emergency/production-node-lost.md",
 		"node {node} has the only copy of acknowledged writes to {group} that are in no recovery point: {count} writes after position {position} ({size}), in branch {branch}",
 		"to open the disks with these writes, run redoubt failover test {group} --branch {branch}; to delete the writes, run redoubt branch remove {group} {branch}")

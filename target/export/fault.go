@@ -9,6 +9,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/target/peers"
 )
 
@@ -31,7 +32,11 @@ func (fl *faults) Fault(g catalog.Group) peers.Fault {
 	if err == nil {
 		return peers.Fault{}
 	}
-	return peers.Fault{Epoch: g.Epoch, Text: "node " + string(fl.o.ID) + ": " + err.Error(), Hint: cmp.Or(hint, redoubt.Hint(err)), Lost: lost}
+	f := peers.Fault{Epoch: g.Epoch, Text: "node " + string(fl.o.ID) + ": " + err.Error(), Hint: cmp.Or(hint, redoubt.Hint(err)), Lost: lost, Full: vfs.IsNoSpace(err)}
+	if f.Full && len(fl.Candidates(g)) > 0 {
+		f.Hint += ". If another node has room, you can also run: redoubt failover move " + string(g.ID)
+	}
+	return f
 }
 
 // ownFault returns what is wrong with this node's production of g, and a hint that replaces the error's.

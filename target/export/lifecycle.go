@@ -177,6 +177,7 @@ func (lc *lifecycle) adopt(in *Instance, g catalog.Group) error {
 	p.ctx, p.end = context.WithCancel(lc.ctx)
 	p.wg.Go(p.ship)
 	p.wg.Go(func() { in.mirror.run(p.ctx) })
+	p.wg.Go(func() { in.mirror.keepUnsafe(p.ctx) })
 	p.startVerifying(&lc.monitor, &lc.pacer)
 	p.wg.Go(p.follow)
 	lc.registry.addProduction(p)

@@ -96,7 +96,7 @@ func newManager(o Options) *Manager {
 	m.registry = &registry{node: m.node, tests: map[string]*Instance{}, prod: map[redoubt.GroupID]*production{}, closed: map[string]error{}}
 	m.faults = &faults{node: m.node, registry: m.registry}
 	m.pointChecks = &pointChecks{node: m.node}
-	m.standbyLogs = &standbyLogs{node: m.node}
+	m.standbyLogs = &standbyLogs{node: m.node, fs: fileKey.journalFS}
 	m.addresses = &addresses{node: m.node, sockets: map[redoubt.GroupID]*address{}, offered: map[redoubt.GroupID]*Instance{}}
 	m.opener = &opener{node: m.node, addresses: m.addresses, points: m.pointChecks, standby: m.standbyLogs, hydrating: make(chan struct{}, hydrateSlots)}
 	m.unstoredWrites = &unstoredWrites{node: m.node}
@@ -146,6 +146,7 @@ func Open(o Options) (*Manager, error) {
 	m.wg.Go(m.followCatalog)
 	m.wg.Go(m.watch)
 	o.Store.Peers().Handle(methodStandby, m.answer)
+	o.Store.Retention().KeepFrom(m.takeoverFloor)
 	o.Store.Peers().TellFaults(m.ownFaults)
 	return m, nil
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/backoff"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/ship"
 	"github.com/redoubt-dr/redoubt/target/peers"
@@ -37,29 +38,50 @@ type mirror struct {
 	lease    atomic.Pointer[time.Time] // when it expires; nil if no node can take over
 	ended    atomic.Bool               // the production is closed or fenced
 	silenced atomic.Bool               // the daemon is shutting down
-	copied   atomic.Uint64             // the last LSN that was sent to a standby
 
-	turn    chan struct{} // held while the fields below are in use
-	log     *remoteLog    // nil unless the document is known to name it
-	flushed redoubt.LSN   // no later write has been flushed, unless the history has it
-	failed  map[redoubt.NodeID]time.Time
+	safeMark, settledMark lsnMark // the latest results of safe and settled
+	flushed               lsnMark // no later write has been flushed
+	copied                lsnMark // a flush up to here is complete
+
+	turn   chan struct{} // held while the fields below are in use
+	log    *remoteLog    // nil unless the document is known to name it
+	failed map[redoubt.NodeID]time.Time
+	// A slow standby is not replaced before keepSlow. The pause grows, in case the load makes every standby slow.
+	keepSlow  time.Time
+	slowPause backoff.Delay
+}
+
+// lsnMark is an LSN that only grows. It may be used concurrently.
+type lsnMark struct{ v atomic.Uint64 }
+
+func (k *lsnMark) get() redoubt.LSN { return redoubt.LSN(k.v.Load()) }
+
+func (k *lsnMark) raise(to redoubt.LSN) redoubt.LSN {
+	for {
+		if old := k.get(); old >= to || k.v.CompareAndSwap(uint64(old), uint64(to)) {
+			return max(old, to)
+		}
+	}
 }
 
 // remoteLog is a standby's log as the serving node knows it.
 type remoteLog struct {
 	node redoubt.NodeID
 	id   string
-	head redoubt.LSN // the log or the history has everything up to it
+	head redoubt.LSN // the log has every write up to it that is not settled
 }
 
 func newMirror(nd *node, in *Instance) *mirror {
-	return &mirror{node: nd, in: in, turn: make(chan struct{}, 1), failed: map[redoubt.NodeID]time.Time{}}
+	return &mirror{node: nd, in: in, turn: make(chan struct{}, 1), failed: map[redoubt.NodeID]time.Time{},
+		slowPause: backoff.Delay{Min: time.Minute, Max: 24 * time.Hour}}
 }
 
 // resume continues with the standby that s names, if any. It is called before the disks are served.
 func (m *mirror) resume(ctx context.Context, g catalog.Group, s Serving) error {
 	m.on.Store(s.Standby != "" || m.FlushesOnSite(g))
-	m.flushed = m.in.journal.Durable()
+	m.flushed.raise(m.in.journal.Durable())
+	m.settledMark.raise(max(m.safeMark.raise(m.in.Point.LSN), s.Released))
+	_ = m.holdJournal(ctx) // keepUnsafe repeats this, and reports a failure.
 	if s.Standby == "" {
 		return nil
 	}
@@ -69,7 +91,7 @@ func (m *mirror) resume(ctx context.Context, g catalog.Group, s Serving) error {
 		m.log = nil // run finds another standby
 		return nil
 	}
-	return m.in.older(m.flushed, "node "+string(s.Standby), redoubt.Position{Epoch: m.in.Epoch, LSN: m.log.head}, ship.Fingerprint{}, "")
+	return m.in.older(m.flushed.get(), "node "+string(s.Standby), redoubt.Position{Epoch: m.in.Epoch, LSN: m.log.head}, ship.Fingerprint{}, "")
 }
 
 // awaitLease returns nil as soon as this node may reply to a client.
@@ -91,13 +113,20 @@ func (m *mirror) awaitLease(ctx context.Context) error {
 
 // flush returns when the writes up to upTo, which are durable here, would survive this node.
 func (m *mirror) flush(ctx context.Context, upTo redoubt.LSN) error {
-	for stored, since := m.stored(), time.Now(); m.on.Load() && stored < upTo; {
+	for settled, since := redoubt.LSN(0), time.Now(); m.on.Load() && m.copied.get() < upTo; {
 		if m.ended.Load() {
 			return redoubt.ErrClosed
 		}
+		if now := m.settled(); now > settled {
+			settled, since = now, time.Now()
+		}
+		if settled >= upTo && m.lease.Load() == nil {
+			m.flushed.raise(upTo)
+			break
+		}
 		// A large backlog is not worth sending twice, unless the history has stalled.
 		pause := poll / 4
-		if stalled := time.Since(since) > stepRetry; stalled || !m.backlogged(max(stored, redoubt.LSN(m.copied.Load())), upTo) {
+		if stalled := time.Since(since) > stepRetry; stalled || m.in.journal.Held(max(settled, m.copied.get()), upTo) <= journalSegment {
 			if m.copyToStandby(upTo) {
 				break
 			}
@@ -106,42 +135,42 @@ func (m *mirror) flush(ctx context.Context, upTo redoubt.LSN) error {
 		if err := uptime.Sleep(ctx, pause); err != nil {
 			return err
 		}
-		if now := m.stored(); now > stored {
-			stored, since = now, time.Now()
-		}
 	}
 	return nil
 }
 
-func (m *mirror) backlogged(after, upTo redoubt.LSN) bool {
-	return m.in.journal.Held(after, upTo) > journalSegment
+func (m *mirror) syncAndFlush(ctx context.Context, upTo redoubt.LSN) error {
+	if err := m.in.journal.Sync(ctx, upTo); err != nil {
+		return err
+	}
+	return m.flush(ctx, upTo)
 }
 
 func (m *mirror) copyToStandby(upTo redoubt.LSN) (ok bool) {
 	select {
 	case m.turn <- struct{}{}:
-	case <-time.After(poll): // While a standby is being replaced, the history may be faster.
+	case <-time.After(poll): // While a standby is being looked for, the writes may become safe.
 		return false
 	}
 	defer func() { <-m.turn }()
-	return m.log != nil && m.check(m.log, m.fill(m.log, upTo))
+	if m.log == nil || !m.check(m.log, m.fill(m.log, upTo)) {
+		return false
+	}
+	m.copied.raise(m.flushed.raise(upTo))
+	return true
 }
 
-// stored returns the last LSN that the history has.
-func (m *mirror) stored() redoubt.LSN {
-	head, _ := m.o.Node.Catalog().Head(m.in.Group, m.in.Epoch)
-	return max(head, m.in.Point.LSN)
-}
-
-// fill copies to l what it lacks up to upTo.
+// fill makes l reach upTo. It copies only the writes that are not settled.
 func (m *mirror) fill(l *remoteLog, upTo redoubt.LSN) error {
-	for has := max(l.head, m.stored()); has < upTo; has = max(l.head, m.stored()) {
-		if err := m.call(m.ctx, l, standbyRequest{}, has+1); err != nil {
+	for l.head < upTo {
+		from := max(l.head, m.settled()) + 1
+		if from > upTo {
+			return m.call(m.ctx, l, standbyRequest{Flushed: upTo}, 0)
+		}
+		if err := m.call(m.ctx, l, standbyRequest{}, from); err != nil {
 			return err
 		}
 	}
-	m.flushed = max(m.flushed, upTo)
-	m.copied.Store(uint64(l.head))
 	return nil
 }
 
@@ -149,7 +178,7 @@ func (m *mirror) fill(l *remoteLog, upTo redoubt.LSN) error {
 func (m *mirror) call(ctx context.Context, l *remoteLog, r standbyRequest, from redoubt.LSN) (err error) {
 	var batch []byte
 	if from > 0 {
-		if batch, err = m.encode(from); err != nil && m.stored() >= from { // The journal has trimmed them.
+		if batch, err = m.encode(from); err != nil && m.settled() >= from { // The journal has trimmed them.
 			return nil
 		} else if err != nil {
 			return err
@@ -158,7 +187,7 @@ func (m *mirror) call(ctx context.Context, l *remoteLog, r standbyRequest, from 
 	ctx, cancel := context.WithTimeout(ctx, standbyTimeout)
 	defer cancel()
 	asked := time.Now()
-	r.Group, r.Epoch, r.Log, r.Head, r.Stored = m.in.Group, m.in.Epoch, l.id, l.head, m.stored()
+	r.Group, r.Epoch, r.Log, r.Head, r.Stored = m.in.Group, m.in.Epoch, l.id, l.head, m.settled()
 	answer, err := m.o.Store.Peers().Call(ctx, l.node, methodStandby, peers.Encode(r), batch)
 	if err == nil {
 		_, err = peers.Decode(answer, &l.head)
@@ -209,7 +238,9 @@ func (m *mirror) check(l *remoteLog, err error) bool {
 		m.ended.Store(true)
 	} else if err != nil && !errors.Is(err, redoubt.ErrJournalFull) && m.ctx.Err() == nil {
 		m.complaints.Warn(m.o.Logger, m.o.Now(), "standby "+string(l.node), "cannot copy flushed writes to a standby node; trying another node", "group", string(m.in.Group), "node", l.node, "err", err)
-		m.log, m.failed[l.node] = nil, time.Now()
+		if m.failed[l.node] = time.Now(); l == m.log {
+			m.log = nil
+		}
 	}
 	return err == nil
 }
@@ -237,17 +268,18 @@ func (m *mirror) run(ctx context.Context) {
 func (m *mirror) renew(ctx context.Context, g catalog.Group, s Serving) error {
 	wanted := m.FlushesOnSite(g)
 	if wanted && !m.on.Swap(true) {
-		m.flushed = m.in.journal.Durable()
+		m.flushed.raise(m.in.journal.Durable())
 	}
 	if l := m.log; l != nil && wanted && l.id == s.Log {
-		if n, _ := m.o.Node.Catalog().Node(l.node); m.check(l, m.call(ctx, l, standbyRequest{}, 0)) && n.State == catalog.NodeActive {
-			return nil
+		n, _ := m.o.Node.Catalog().Node(l.node)
+		if m.check(l, m.call(ctx, l, standbyRequest{Flushed: m.flushed.get()}, 0)) && n.State == catalog.NodeActive {
+			return m.replaceSlow(ctx, g, l)
 		}
 	}
 	m.log = nil
 	next := &remoteLog{}
 	if wanted {
-		next = m.newLog(ctx, g)
+		next = m.newLog(ctx, m.Candidates(g))
 	}
 	if next.node != "" || s.Standby != "" || m.lease.Load() != nil {
 		if err := m.record(ctx, next); err != nil {
@@ -258,22 +290,37 @@ func (m *mirror) renew(ctx context.Context, g catalog.Group, s Serving) error {
 	return nil
 }
 
-// newLog returns a log that has all flushed writes, or an empty remoteLog if there is none for now.
-func (m *mirror) newLog(ctx context.Context, g catalog.Group) *remoteLog {
-	if m.backlogged(m.stored(), m.flushed) {
-		return &remoteLog{}
+// replaceSlow replaces a standby that works, if another node has much faster storage.
+func (m *mirror) replaceSlow(ctx context.Context, g catalog.Group, old *remoteLog) error {
+	if time.Now().Before(m.keepSlow) {
+		return nil
 	}
+	faster := func(n catalog.NodeInfo) bool { return m.o.Node.Slower(old.node, n.ID) }
+	if !slices.ContainsFunc(m.o.Node.Catalog().Nodes(), faster) { // Candidates would list all groups.
+		return nil
+	}
+	next := m.newLog(ctx, slices.DeleteFunc(m.Candidates(g), func(n redoubt.NodeID) bool { return !m.o.Node.Slower(old.node, n) }))
+	if next.node == "" {
+		return nil
+	}
+	m.o.Logger.Warn("replacing the standby node, because its storage is slow", "group", string(g.ID), "old", old.node, "new", next.node)
+	m.log, m.keepSlow = nil, time.Now().Add(m.slowPause.Next())
+	return m.record(ctx, next)
+}
+
+// newLog returns a log on one of the nodes that has all flushed writes, or an empty remoteLog if there is none for now.
+func (m *mirror) newLog(ctx context.Context, nodes []redoubt.NodeID) *remoteLog {
 	failedLately := func(n redoubt.NodeID) bool { return time.Since(m.failed[n]) < standbyRetry }
-	for _, n := range slices.DeleteFunc(m.Candidates(g), failedLately) {
+	for _, n := range slices.DeleteFunc(nodes, failedLately) {
 		l := &remoteLog{node: n, id: strings.ToLower(rand.Text())}
-		if m.check(l, m.call(ctx, l, standbyRequest{Create: true}, 0)) && m.check(l, m.fill(l, m.flushed)) {
+		if m.check(l, m.call(ctx, l, standbyRequest{Create: true}, 0)) && m.check(l, m.fill(l, m.flushed.get())) {
 			return l
 		}
 	}
 	return &remoteLog{}
 }
 
-// record names l in the document. Without a standby no lease is needed, and flushes wait for the history.
+// record names l in the document. Without a standby no lease is needed, and flushes wait until their writes are safe.
 func (m *mirror) record(ctx context.Context, l *remoteLog) error {
 	// A standby waits for longer than a lease after it first sees its name.
 	lease := new(time.Now().Add(leaseTime))
@@ -304,7 +351,7 @@ func (m *mirror) stop() {
 	m.in.disks.SetReadOnly(redoubt.ErrClosed) // Later writes would be reported as lost, although their clients repeat them.
 	ctx, cancel := context.WithTimeout(m.ctx, takeoverAfter)
 	defer cancel()
-	if head := m.in.Head().LSN; m.in.journal.Sync(ctx, head) == nil && m.flush(ctx, head) == nil {
+	if m.syncAndFlush(ctx, m.in.Head().LSN) == nil {
 		// If this fails, a takeover treats the clients as after a power cut.
 		_ = m.amendServing(ctx, m.in.Group, m.in.Epoch, func(s *Serving) { s.Stopped, s.Generation = true, m.in.ClientGeneration() })
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 const (
@@ -19,6 +20,8 @@ const (
 
 	// moveTimeout is how long a move waits for the history to make progress, and for the catalog.
 	moveTimeout = 10 * time.Second
+	// safeWait replaces it if the new node is the standby, whose log can take the writes instead.
+	safeWait = 2 * time.Second
 	// slowdown is how long writes are held at a time while a move waits for a backlog to be stored.
 	slowdown = 200 * time.Millisecond
 	// hostWait is how long paused clients wait for the host to receive the last writes too.
@@ -47,16 +50,21 @@ type moves struct {
 
 // Move brings the production disks of a group to this node without losing a write.
 func (mv *moves) Move(ctx context.Context, id redoubt.GroupID) (Moved, error) {
+	return mv.move(ctx, id, "")
+}
+
+// move is Move with a NodeChange.Reason.
+func (mv *moves) move(ctx context.Context, id redoubt.GroupID, reason string) (Moved, error) {
 	mv.jobs.idle(ctx, id)
 	g, err := mv.group(ctx, id)
 	if err != nil {
 		return Moved{}, err
 	}
 	if exporter(g) != mv.o.ID {
-		if err := mv.checkMove(ctx, g); err != nil {
+		if err := mv.checkMove(ctx, g, reason != ""); err != nil {
 			return Moved{}, err
 		}
-		if err := mv.requestMove(ctx, g); err != nil {
+		if err := mv.requestMove(ctx, g, reason); err != nil {
 			return Moved{}, err
 		}
 	}
@@ -88,7 +96,7 @@ func moveFailed(id redoubt.GroupID, why, hint string) error {
 	return &redoubt.Error{Op: opMove, Object: string(id), Err: redoubt.NewRemoteError(why, redoubt.ErrUnavailable), Hint: hint}
 }
 
-func (mv *moves) checkMove(ctx context.Context, g catalog.Group) error {
+func (mv *moves) checkMove(ctx context.Context, g catalog.Group, quick bool) error {
 	if err := mv.o.Node.Catalog().PermitsProductionMove(&g, mv.o.ID); err != nil {
 		return err
 	}
@@ -101,7 +109,7 @@ func (mv *moves) checkMove(ctx context.Context, g catalog.Group) error {
 	if f := mv.faults.Fault(g); f.Text != "" && ServingOf(mv.o.Node.Catalog(), g).Pending {
 		return moveFailed(g.ID, f.Text, f.Hint)
 	}
-	return mv.prepare(ctx, g, false)
+	return mv.prepare(ctx, g, g.Committed, quick)
 }
 
 // unreachable reports whether a node has missed its pings and does not answer a call either.
@@ -117,9 +125,13 @@ func (mv *moves) nodeLost(g catalog.Group) error {
 	return moveFailed(g.ID, fmt.Sprintf("node %s, which serves the disks, does not respond", exporter(g)), cmp.Or(mv.expectedTakeover(g), "start that node again, or "+wayOn(g)))
 }
 
-// prepare tests whether this node can serve the group, and closes what is left of an earlier production.
-func (mv *moves) prepare(ctx context.Context, g catalog.Group, quick bool) error {
-	if err := mv.points.CheckNewest(ctx, g, quick); err != nil {
+// prepare tests whether this node can serve the group from a position, and closes what is left of an earlier production.
+func (mv *moves) prepare(ctx context.Context, g catalog.Group, from redoubt.Position, quick bool) error {
+	var at timeline.PointSpec
+	if from != g.Committed {
+		at.Before = g.Written(from)
+	}
+	if err := mv.points.checkStrictly(ctx, g, at, quick); err != nil {
 		return err
 	}
 	if err := mv.lifecycle.dropSuperseded(ctx, g.ID); err != nil {
@@ -129,8 +141,8 @@ func (mv *moves) prepare(ctx context.Context, g catalog.Group, quick bool) error
 }
 
 // requestMove asks the serving node for the disks, and waits until it has given them up or refused.
-func (mv *moves) requestMove(ctx context.Context, g catalog.Group) error {
-	err := mv.amendServing(ctx, g.ID, g.Epoch, func(s *Serving) { s.MovingTo, s.Error = mv.o.ID, "" })
+func (mv *moves) requestMove(ctx context.Context, g catalog.Group, reason string) error {
+	err := mv.amendServing(ctx, g.ID, g.Epoch, func(s *Serving) { s.MovingTo, s.Reason, s.Error = mv.o.ID, reason, "" })
 	for err == nil {
 		if _, s, _, _ := mv.serving(g.ID, g.Epoch); s.Epoch != g.Epoch || s.MovingTo != mv.o.ID {
 			return nil
@@ -163,12 +175,13 @@ func (mv *moves) depart(g catalog.Group, to redoubt.NodeID) error {
 		}
 		return nil // It is being opened.
 	}
-	if err := p.reduceBacklog(to); err != nil {
+	throughLog, err := p.reduceBacklog(to)
+	if err != nil {
 		return mv.endMove(mv.ctx, g, to, err)
 	}
 	paused := time.Now()
 	defer p.pauseClients()()
-	cause := p.handOver(to, paused)
+	cause := p.handOver(to, paused, throughLog)
 	if cause == nil {
 		p.log.Warn("moved the production disks", "to", to, "epoch", g.Epoch+1)
 		return nil
@@ -199,27 +212,35 @@ func (p *production) mayMove(g catalog.Group, s Serving, to redoubt.NodeID) erro
 	return cmp.Or(p.parted(), p.node.o.Node.Catalog().PermitsProductionMove(&g, to))
 }
 
-// reduceBacklog slows the clients down until the history lacks so little that a short pause suffices.
-func (p *production) reduceBacklog(to redoubt.NodeID) error {
-	first := p.Head().LSN // Once that is stored, the history is known to work.
-	for stored, since := p.store.Acked(), time.Now(); ; {
+// logCanCarry reports whether the log of a node can take all writes that are not safe.
+func (p *production) logCanCarry(to redoubt.NodeID) bool {
+	_, s, _, err := p.node.serving(p.Group, p.Epoch)
+	return err == nil && s.Standby == to && s.Released == 0 && p.node.canResume()
+}
+
+// reduceBacklog slows the clients down until so few writes are unsafe that a short pause suffices.
+// throughLog says that it has given up on that, and has copied them to the new node's log.
+func (p *production) reduceBacklog(to redoubt.NodeID) (throughLog bool, err error) {
+	first := p.Head().LSN // Once that is safe, the history is known to work.
+	for safe, since := p.mirror.safe(), time.Now(); ; {
 		g, s, _, err := p.node.serving(p.Group, p.Epoch)
 		if err := cmp.Or(err, p.ctx.Err(), p.mayMove(g, s, to), p.disks.ReadOnly()); err != nil {
-			return err
+			return false, err
 		}
-		if now := p.store.Acked(); now > stored {
-			stored, since = now, time.Now()
+		if now := p.mirror.safe(); now > safe {
+			safe, since = now, time.Now()
 		}
-		small := p.journal.Held(stored, p.Head().LSN) == 0
-		if small && stored >= first {
-			return nil
-		}
-		if time.Since(since) > moveTimeout {
-			return p.notStored()
-		}
-		if !small && time.Since(since) < stepRetry {
+		small := p.journal.Held(safe, p.Head().LSN) == 0
+		switch {
+		case small && safe >= first:
+			return false, nil
+		case time.Since(since) > safeWait && p.logCanCarry(to):
+			return true, p.flushUpTo(p.Head().LSN)
+		case time.Since(since) > moveTimeout:
+			return false, p.notSafe()
+		case !small && time.Since(since) < stepRetry:
 			if _, err := p.disks.Hold(slowdown); err != nil { // It ends by itself.
-				return err
+				return false, err
 			}
 			_ = uptime.Sleep(p.ctx, slowdown)
 		}
@@ -227,23 +248,42 @@ func (p *production) reduceBacklog(to redoubt.NodeID) error {
 	}
 }
 
-func (p *production) notStored() error {
+func (p *production) flushUpTo(lsn redoubt.LSN) error {
+	ctx, cancel := context.WithTimeout(p.ctx, moveTimeout)
+	defer cancel()
+	if err := p.mirror.syncAndFlush(ctx, lsn); err != nil {
+		return fmt.Errorf("the latest writes cannot be copied to the standby: %w", err)
+	}
+	return nil
+}
+
+func (p *production) notSafe() error {
+	if p.mirror.safe() < p.store.Acked() {
+		return fmt.Errorf("some writes cannot be read without node %s until their missing shards are rebuilt; start or replace the node that is down or full", p.node.o.ID)
+	}
 	return fmt.Errorf("the latest writes cannot be stored as recovery points: %w", cmp.Or(p.storeStatus().LastError, context.DeadlineExceeded))
 }
 
-// handOver makes the disks read-only, stores their last writes, and commits the move.
-func (p *production) handOver(to redoubt.NodeID, paused time.Time) error {
+// handOver makes the disks read-only, waits until the new node can get their last writes, and commits the move.
+func (p *production) handOver(to redoubt.NodeID, paused time.Time, throughLog bool) error {
 	ctx, cancel := context.WithTimeout(p.ctx, moveTimeout)
 	defer cancel()
 	p.disks.SetReadOnly(cmp.Or(p.disks.ReadOnly(), errMoving)) // The daemon itself writes a VM's definition.
 	head := p.Head().LSN
-	hostFollows := func() bool {
+	othersFollow := func() bool { // What they lack would remain here as a branch, or be copied again.
 		r := p.reverseStatus()
-		return r != nil && r.Connected && r.Acked < head
+		return p.store.Acked() < head || r != nil && r.Connected && r.Acked < head
 	}
-	for p.store.Acked() < head || time.Since(paused) < hostWait && hostFollows() {
+	for !throughLog && p.mirror.safe() < head || time.Since(paused) < hostWait && othersFollow() {
 		if uptime.Sleep(ctx, poll/4) != nil {
-			return p.notStored()
+			return p.notSafe()
+		}
+		throughLog = throughLog || time.Since(paused) > safeWait && p.logCanCarry(to)
+	}
+	safe := min(head, p.mirror.safe())
+	if safe < head {
+		if err := p.flushUpTo(head); err != nil {
+			return err
 		}
 	}
 	for {
@@ -251,9 +291,17 @@ func (p *production) handOver(to redoubt.NodeID, paused time.Time) error {
 		if err := cmp.Or(err, p.mayMove(g, s, to)); err != nil {
 			return err
 		}
-		s.Standby, s.Log, s.Generation, s.Hydrate = p.node.o.ID, "", p.ClientGeneration(), p.Hydrate
-		cmd := catalog.MoveProduction{Group: g.ID, Head: redoubt.Position{Epoch: p.Epoch, LSN: head}, To: to, Document: doc}
-		if err := p.node.proposeMove(ctx, cmd, s, NodeChange{From: p.node.o.ID, Paused: time.Since(paused)}); !errors.Is(err, redoubt.ErrExists) {
+		switch {
+		case safe == head:
+			s.Standby, s.Log = p.node.o.ID, ""
+		case p.logCanCarry(to): // If it has read a later document, the command is void.
+			s.Standby = ""
+		default:
+			return p.notSafe()
+		}
+		s.Generation, s.Hydrate = p.ClientGeneration(), p.Hydrate
+		cmd := catalog.MoveProduction{Group: g.ID, Head: redoubt.Position{Epoch: p.Epoch, LSN: safe}, To: to, Document: doc}
+		if err := p.node.proposeMove(ctx, cmd, s, NodeChange{From: p.node.o.ID, Reason: s.Reason, Paused: time.Since(paused)}); !errors.Is(err, redoubt.ErrExists) {
 			return err
 		}
 	}
@@ -290,6 +338,11 @@ func (op *opener) claim(ctx context.Context, in *Instance) error {
 	if s.Pending && s.Log != "" {
 		if recovered, err = op.standby.replay(ctx, s.Log, in); err != nil {
 			return err
+		}
+		if s.LastChange().Lost { // The old node may reply until its lease has expired.
+			if err := uptime.Sleep(ctx, leaseTime+renewEvery-op.standby.silence(s.Log)); err != nil {
+				return err
+			}
 		}
 	}
 	if mayLeave := s.MovingTo != "" || s.Standby != ""; mayLeave || s.Pending || s.Stopped {

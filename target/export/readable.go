@@ -81,10 +81,14 @@ func (pc *pointChecks) CheckPoint(ctx context.Context, g catalog.Group, at timel
 
 // CheckNewest is CheckPoint for a planned failover, which has no choice of points and no override.
 func (pc *pointChecks) CheckNewest(ctx context.Context, g catalog.Group, quick bool) error {
+	return pc.checkStrictly(ctx, g, timeline.PointSpec{}, quick)
+}
+
+func (pc *pointChecks) checkStrictly(ctx context.Context, g catalog.Group, at timeline.PointSpec, quick bool) error {
 	if err := pc.checkKey(g); err != nil {
 		return err
 	}
-	_, err := pc.tryPoint(ctx, g, timeline.PointSpec{}, readCheck(pc.o.Store, g, quick))
+	_, err := pc.tryPoint(ctx, g, at, readCheck(pc.o.Store, g, quick))
 	return err
 }
 

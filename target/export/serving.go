@@ -12,23 +12,26 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/document"
 )
 
-// Production changes its node in two ways. Both commit catalog.MoveProduction, which starts an epoch
-// and replaces the group's Serving document. Any other change of that document voids such a command
-// while it is in flight.
+// Production changes its node in two ways. Both commit a command that starts an epoch and replaces the
+// group's Serving document. Any other change of that document voids such a command while it is in
+// flight. The new epoch begins after the last write that is safe (safe.go).
 //
 // A move (move.go) loses nothing:
 //
 //  1. The new node checks that it can serve the disks, and sets MovingTo.
-//  2. The serving node pauses its clients, stores its last writes, and commits the command. If it
-//     gives up or restarts instead, it clears MovingTo before it serves again.
+//  2. The serving node pauses its clients, waits until its writes are safe, and commits the command.
+//     If it gives up or restarts instead, it clears MovingTo before it serves again.
 //  3. The new node opens the disks, and clears Pending before it serves them. Until then the old node
 //     is its standby, and can take the disks back.
 //
+// If the writes do not become safe, a move to the standby flushes them to its log instead, and ends
+// like a takeover.
+//
 // A takeover (takeover.go) loses only writes that were not flushed. It relies on three rules:
 //
-//   - While the document names a Standby, every flushed write is in the history or in that node's
-//     Log. So the serving node fills a log before it records it, and relies on no log while a change
-//     of the document is undecided (mirror.go).
+//   - While the document names a Standby, that node's Log reaches the last flushed write, and omits
+//     only writes that are safe or Released. So the serving node fills a log before it records it, and
+//     relies on no log while a change of the standby is undecided (mirror.go).
 //   - The standby confirms a request only if, after the sync, its catalog still has the request's
 //     epoch. So the log that it replays after the command has every write that it confirmed (standby.go).
 //   - Each confirmation is also a lease, without which the serving node sends no reply to a client.
@@ -42,11 +45,14 @@ type Serving struct {
 
 	Standby redoubt.NodeID `json:"standby,omitempty"` // takes over if the serving node fails
 	Log     string         `json:"log,omitempty"`     // the ID of the standby's log
+	// Released, unless it is 0, says that some writes up to this LSN are neither safe nor in the log.
+	Released redoubt.LSN `json:"released,omitempty"`
 	// Stopped says that the serving daemon has shut down, and has flushed every acknowledged write.
 	// A takeover then loses nothing, and the clients can continue.
 	Stopped bool `json:"stopped,omitempty"`
 
 	MovingTo redoubt.NodeID `json:"moving_to,omitempty"`
+	Reason   string         `json:"reason,omitempty"`  // for the NodeChange of that move
 	Pending  bool           `json:"pending,omitempty"` // the disks have not been served in this epoch yet
 	Error    string         `json:"error,omitempty"`   // why the last move failed
 
@@ -65,6 +71,8 @@ type NodeChange struct {
 	From  redoubt.NodeID `json:"from"`
 	To    redoubt.NodeID `json:"to"`
 	At    time.Time      `json:"at"`
+	// Reason says why production has left a running node by itself. It is empty for other changes.
+	Reason string `json:"reason,omitempty"`
 	// Paused is how long a move had paused the clients when it was proposed.
 	Paused time.Duration `json:"paused,omitempty"`
 	// Lost marks a takeover that may have lost writes that were not flushed. Recovered is the last LSN
@@ -129,19 +137,28 @@ func (nd *node) amendServing(ctx context.Context, id redoubt.GroupID, epoch redo
 }
 
 // proposeMove commits a change of node. s becomes the new epoch's document, in place of cmd.Document.
+// If s names a log, that log has the writes after cmd.Head.
 func (nd *node) proposeMove(ctx context.Context, cmd catalog.MoveProduction, s Serving, change NodeChange) (err error) {
-	s.Epoch, s.Pending, s.MovingTo = s.Epoch+1, true, ""
+	s.Epoch, s.Pending, s.MovingTo, s.Reason, s.Released = s.Epoch+1, true, "", "", 0
 	change.Epoch, change.To, change.At = s.Epoch, cmd.To, nd.o.Now()
 	s.Changes = append(s.Changes[max(0, len(s.Changes)-keptChanges+1):], change)
 	cmd.Now = change.At.UnixNano()
-	if cmd.Document.Body, err = servingTable.Encode(&s); err == nil {
-		_, err = nd.o.Node.Propose(ctx, cmd)
+	if cmd.Document.Body, err = servingTable.Encode(&s); err != nil {
+		return err
 	}
+	var command catalog.Command = cmd
+	if s.Log != "" && nd.canResume() {
+		command = catalog.ResumeProduction(cmd)
+	}
+	_, err = nd.o.Node.Propose(ctx, command)
 	return err
 }
 
-// Candidates returns the other nodes that could serve the production disks of g. Those in another
-// failure domain come first, and among them those that serve the fewest groups.
+// canResume reports whether all nodes can begin an epoch before the last stored write.
+func (nd *node) canResume() bool { return nd.o.Node.AllSupport(catalog.ResumeProduction{}) }
+
+// Candidates returns the other nodes that could serve the production disks of g. Those with sound
+// storage come first, then those in another failure domain, then those that serve the fewest groups.
 func (nd *node) Candidates(g catalog.Group) (ids []redoubt.NodeID) {
 	c := nd.o.Node.Catalog()
 	groups, load := c.Groups(), map[redoubt.NodeID]int{}
@@ -152,6 +169,9 @@ func (nd *node) Candidates(g catalog.Group) (ids []redoubt.NodeID) {
 	for _, n := range c.Nodes() {
 		if responds := nd.o.Node.Alive(n.ID) && nd.o.Store.Peers().Up(n.ID); responds && n.ID != from.ID && n.State == catalog.NodeActive {
 			ids = append(ids, n.ID)
+		}
+		if !nd.o.Node.Sound(n.ID) || nd.o.Node.Slower(n.ID, from.ID) {
+			load[n.ID] += 2 * len(groups)
 		}
 		if n.Domain != "" && n.Domain == from.Domain {
 			load[n.ID] += len(groups)

@@ -13,7 +13,6 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/cryptfs"
-	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/base/waitlock"
 	"github.com/redoubt-dr/redoubt/journal"
@@ -25,26 +24,29 @@ const (
 	methodStandby = "export.standby" // standbyRequest and perhaps a delta -> the log's last LSN
 
 	standbySegment = 4 << 20
-	standbyMax     = 256 << 20
+	standbyMax     = 4 * unsafeMax // beyond that, flushes wait
 	// unusedLogTime is how long a log that no document names is kept after its last request.
 	unusedLogTime = 10 * time.Second
 )
 
 // standbyRequest renews a lease, and may bring writes for a log.
 type standbyRequest struct {
-	Group  redoubt.GroupID `json:"group"`
-	Epoch  redoubt.Epoch   `json:"epoch"`
-	Log    string          `json:"log"`
-	Create bool            `json:"create,omitempty"`
-	Probe  bool            `json:"probe,omitempty"` // the disks are not served yet, so no lease is wanted
-	Head   redoubt.LSN     `json:"head"`            // what the log has confirmed before
-	Stored redoubt.LSN     `json:"stored"`          // the history has everything up to it
+	Group   redoubt.GroupID `json:"group"`
+	Epoch   redoubt.Epoch   `json:"epoch"`
+	Log     string          `json:"log"`
+	Create  bool            `json:"create,omitempty"`
+	Probe   bool            `json:"probe,omitempty"`   // the disks are not served yet, so no lease is wanted
+	Head    redoubt.LSN     `json:"head"`              // what the log has confirmed before
+	Stored  redoubt.LSN     `json:"stored"`            // all writes up to it are safe or released
+	Flushed redoubt.LSN     `json:"flushed,omitempty"` // the log must reach it, as far as Stored allows
 }
 
-// standbyLogs keeps the flushed writes of other nodes' productions until the history has them. Each
-// log is a journal with the production's LSNs. Empty records stand for those that it does not need.
+// standbyLogs keeps the flushed writes of other nodes' productions until they are safe. Each log is a
+// journal with the production's LSNs. A baseline record stands for a record that changes no disk if it
+// has data, and otherwise for one that was skipped because it was safe.
 type standbyLogs struct {
 	*node
+	fs         func(fileKey) vfs.FS
 	logs       sync.Map    // *standbyLog, by ID
 	leaderless atomic.Bool // for longer than an election takes
 }
@@ -108,7 +110,7 @@ func (sl *standbyLogs) openLog(r standbyRequest) (*journal.Journal, error) {
 		return nil, err
 	}
 	return journal.Open(dir, journal.Options{Create: r.Create, Start: redoubt.Position{Epoch: r.Epoch, LSN: r.Stored},
-		SegmentSize: standbySegment, MaxBytes: standbyMax, FS: key.journalFS(), Logger: sl.o.Logger})
+		SegmentSize: standbySegment, MaxBytes: standbyMax, FS: sl.fs(key), Logger: sl.o.Logger})
 }
 
 func (sl *standbyLogs) createLogDir(dir string, id redoubt.GroupID) (*cryptfs.Params, error) {
@@ -159,11 +161,14 @@ func (sl *standbyLogs) answer(ctx context.Context, body []byte) ([]byte, error) 
 		if j.Head().LSN < r.Head || len(batch) == 0 && j.Detached() {
 			return damaged(sl.logDir(r.Log), "the standby log was deleted, or replaced by an older copy")
 		}
-		if err := appendBatch(j, batch, r.Stored); err != nil {
+		if err := errors.Join(j.SetApplied(min(r.Stored, j.Durable())), appendBatch(j, batch, r.Stored)); err != nil {
+			return err
+		}
+		if err := skipTo(j, min(r.Flushed, r.Stored)); err != nil {
 			return err
 		}
 		head = j.Head().LSN
-		return errors.Join(j.Sync(ctx, head), j.SetApplied(min(r.Stored, head)), current())
+		return errors.Join(j.Sync(ctx, head), current())
 	})
 	return peers.Encode(head), err
 }
@@ -185,15 +190,13 @@ func appendBatch(j *journal.Journal, batch []byte, stored redoubt.LSN) error {
 	if d.First > max(next, stored+1) || d.Last-d.First >= mirrorRecords {
 		return fmt.Errorf("the writes %d to %d do not continue the standby log at %d: %w", d.First, d.Last, next, redoubt.ErrGap)
 	}
-	if d.First > next+mirrorRecords {
-		next = d.First
-		if err := j.Reset(redoubt.Position{Epoch: j.Epoch(), LSN: next - 1}); err != nil {
-			return err
-		}
+	if err := skipTo(j, max(d.First, 1)-1); err != nil {
+		return err
 	}
+	next = j.Head().LSN + 1
 	var records []redoubt.Write
 	for lsn := next; lsn-1 < d.Last; lsn++ {
-		records = append(records, redoubt.Write{LSN: lsn, Time: d.FirstTime, Kind: redoubt.KindBaseline})
+		records = append(records, redoubt.Write{LSN: lsn, Time: d.FirstTime, Kind: redoubt.KindBaseline, Data: []byte{0}})
 	}
 	for _, w := range writes {
 		if w.LSN >= next {
@@ -201,6 +204,36 @@ func appendBatch(j *journal.Journal, batch []byte, stored redoubt.LSN) error {
 		}
 	}
 	return j.AppendReplica(d.Epoch, records)
+}
+
+// skipTo extends the log to an LSN without the writes in between.
+func skipTo(j *journal.Journal, to redoubt.LSN) error {
+	head := j.Head()
+	if to <= head.LSN {
+		return nil
+	}
+	if to-head.LSN > mirrorRecords {
+		return j.Reset(redoubt.Position{Epoch: head.Epoch, LSN: to})
+	}
+	records, at := make([]redoubt.Write, to-head.LSN), j.HeadTime()
+	for i := range records {
+		records[i] = redoubt.Write{LSN: head.LSN + 1 + redoubt.LSN(i), Time: at, Kind: redoubt.KindBaseline}
+	}
+	return j.AppendReplica(head.Epoch, records)
+}
+
+// checkLog reads a log, and returns the LSN after which it omits no write.
+func (sl *standbyLogs) checkLog(id string) (after redoubt.LSN, err error) {
+	err = sl.withLog(standbyRequest{Log: id}, func(j *journal.Journal) error {
+		after = max(j.Applied(), j.Tail()-1)
+		return j.Visit(after+1, func(w *redoubt.Write) error {
+			if w.Kind == redoubt.KindBaseline && len(w.Data) == 0 {
+				after = w.LSN
+			}
+			return nil
+		})
+	})
+	return after, err
 }
 
 // readLog calls fn with the log's writes after an LSN, and returns the last LSN that it covers.
@@ -219,10 +252,17 @@ func (sl *standbyLogs) readLog(id string, after redoubt.LSN, fn func(*redoubt.Wr
 	return head, err
 }
 
-// replay makes the log's writes the first ones of a production that this node has taken over, and
-// waits until the previous node's lease has expired. It continues an attempt that was interrupted.
+// replay makes the log's writes the first ones of a production that this node has taken over.
+// It continues an attempt that was interrupted.
 func (sl *standbyLogs) replay(ctx context.Context, id string, in *Instance) (recovered redoubt.LSN, err error) {
 	lsn := in.Point.LSN
+	// Nothing stores the writes yet, so the journal has to keep all of them.
+	if _, err := in.journal.Cursor(storeCursor, lsn); err != nil {
+		return 0, err
+	}
+	limit := in.journal.Stats().MaxBytes
+	in.journal.SetMaxBytes(max(limit, 2*standbyMax))
+	defer in.journal.SetMaxBytes(limit)
 	recovered, err = sl.readLog(id, in.Point.LSN, func(w *redoubt.Write) error {
 		if lsn++; lsn <= in.Head().LSN {
 			return nil
@@ -234,7 +274,7 @@ func (sl *standbyLogs) replay(ctx context.Context, id string, in *Instance) (rec
 	if err != nil {
 		return 0, err
 	}
-	return recovered, errors.Join(in.journal.Sync(ctx, lsn), uptime.Sleep(ctx, leaseTime+renewEvery-sl.silence(id)))
+	return recovered, in.journal.Sync(ctx, lsn)
 }
 
 // deleteUnusedLogs deletes the logs that no current document names.

@@ -23,7 +23,14 @@ const (
 	// settleTime is how long a standby must have been running with a leader. Before that, the
 	// silence may have been its own fault, or that of the whole site.
 	settleTime = 3 * renewEvery
-	drainRetry = 5 * time.Second
+	moveRetry  = 5 * time.Second
+	// fullTime is how long a move away from a full node may take before the standby takes over. It
+	// must be less than fullWait.
+	fullTime = 20 * time.Second
+	// Production leaves running nodes at most restlessChanges times within restlessTime, unless they are
+	// full. A fault that follows it from node to node is probably caused by its load.
+	restlessChanges = 3
+	restlessTime    = 10 * time.Minute
 )
 
 // watcher starts this node's part of moves and takeovers when the catalog or a silence calls for it.
@@ -41,6 +48,7 @@ type watcher struct {
 type watched struct {
 	Serving
 	since time.Time // when this node first saw this epoch and log
+	full  time.Time // since when the serving node has been full; zero if it is not
 }
 
 type watcherTask struct {
@@ -78,9 +86,9 @@ func (w *watcher) load(c *catalog.Catalog) {
 	w.groups = map[redoubt.GroupID]watched{}
 	for _, doc := range c.Documents(servingTable.Kind) {
 		if g, ok := c.Group(redoubt.GroupID(doc.Name)); ok {
-			next := watched{ServingOf(c, g), time.Now()}
+			next := watched{Serving: ServingOf(c, g), since: time.Now()}
 			if old := before[g.ID]; old.Epoch == next.Epoch && old.Log == next.Log {
-				next.since = old.since
+				next.since, next.full = old.since, old.full
 			}
 			w.groups[g.ID] = next
 		}
@@ -98,7 +106,13 @@ func (w *watcher) look(c *catalog.Catalog) {
 	}
 	w.looked = time.Now()
 	for id, s := range w.groups {
-		switch g, _ := c.Group(id); {
+		g, _ := c.Group(id)
+		if s.Standby != w.o.ID || !w.faults.Fault(g).Full {
+			s.full = time.Time{}
+		} else if s.full.IsZero() {
+			s.full = time.Now()
+		}
+		switch w.groups[id] = s; {
 		case g.Epoch != s.Epoch:
 		case exporter(g) == w.o.ID && s.Pending:
 			w.start(g, "open", func() error { return w.arrive(g) })
@@ -109,6 +123,10 @@ func (w *watcher) look(c *catalog.Catalog) {
 			w.start(g, "take over", func() error { return w.takeOver(g, s) })
 		case s.TakeoverError != "" && s.Log != "" && w.standby.silence(s.Log) < renewEvery:
 			w.start(g, "watch", func() error { return w.noteTakeoverError(g, "") })
+		default:
+			if reason := w.reasonToMove(g, s); reason != "" {
+				w.start(g, "move", func() error { return w.relieve(g, reason) })
+			}
 		}
 	}
 }
@@ -144,7 +162,7 @@ func (w *watcher) relieveDraining(c *catalog.Catalog) {
 func (mv *moves) moveForDrain(g catalog.Group) error {
 	s := ServingOf(mv.o.Node.Catalog(), g)
 	if s.Error != "" { // Each attempt may pause the clients.
-		_ = uptime.Sleep(mv.ctx, drainRetry)
+		_ = uptime.Sleep(mv.ctx, moveRetry)
 	}
 	n, _ := mv.o.Node.Catalog().Node(exporter(g))
 	if _, _, _, err := mv.serving(g.ID, g.Epoch); err != nil || n.State != catalog.NodeDraining {
@@ -157,14 +175,66 @@ func (mv *moves) moveForDrain(g catalog.Group) error {
 	return err
 }
 
+// reasonToMove returns why this node, as the standby, should ask for the disks, or "".
+func (mv *moves) reasonToMove(g catalog.Group, s watched) string {
+	from := exporter(g)
+	moving := s.Pending || s.MovingTo != ""
+	switch {
+	case moving || !mv.o.Node.Sound(mv.o.ID) || !mv.o.Node.Alive(from):
+	case !s.full.IsZero():
+		return fmt.Sprintf("node %s had no free space", from)
+	case s.restless(mv.o.Now()):
+	case mv.o.Store.Failed(from) != "":
+		return fmt.Sprintf("node %s could not store shards", from)
+	case mv.o.Node.WorseConnected(from, mv.o.ID):
+		return fmt.Sprintf("node %s had lost its link to another node", from)
+	}
+	return ""
+}
+
+func (s Serving) restless(now time.Time) bool {
+	recent := 0
+	for _, c := range s.Changes {
+		if c.Reason != "" && now.Sub(c.At) < restlessTime {
+			recent++
+		}
+	}
+	return recent >= restlessChanges
+}
+
+func (mv *moves) relieve(g catalog.Group, reason string) error {
+	ctx, cancel := context.WithTimeout(mv.ctx, 2*openingTime)
+	defer cancel()
+	_, err := mv.move(ctx, g.ID, reason)
+	if err != nil { // Each attempt may pause the clients.
+		_ = uptime.Sleep(mv.ctx, moveRetry)
+	}
+	return err
+}
+
+// stuck returns why the serving node can neither work nor move the disks although it responds, or "".
+func (mv *moves) stuck(g catalog.Group, s watched) string {
+	switch {
+	case !mv.o.Node.Sound(mv.o.ID):
+	case mv.o.Node.Hung(exporter(g)) && !s.restless(mv.o.Now()):
+		return fmt.Sprintf("the disk of node %s stopped responding", exporter(g))
+	case !s.full.IsZero() && time.Since(s.full) > fullTime:
+		return fmt.Sprintf("node %s had no free space", exporter(g))
+	}
+	return ""
+}
+
 // overdue reports whether this node, as the standby, has waited long enough for the serving node.
 func (mv *moves) overdue(g catalog.Group, s watched) bool {
+	if mv.stuck(g, s) != "" {
+		return true
+	}
 	silence := time.Since(s.since)
 	if s.Log != "" {
 		silence = min(silence, mv.standby.silence(s.Log))
 	}
 	siteIsStarting := s.Log != "" && !mv.standby.standbyLog(s.Log).renewed.Load()
-	if siteIsStarting || mv.o.Node.Alive(exporter(g)) && mv.faults.Fault(g).Text == "" {
+	if siteIsStarting || mv.o.Node.Connected(exporter(g)) && mv.faults.Fault(g).Text == "" {
 		return silence >= openingTime
 	}
 	return silence >= takeoverAfter
@@ -185,9 +255,9 @@ func (mv *moves) takeOver(g catalog.Group, seen watched) error {
 	if !mv.o.Node.Alive(from) { // Otherwise the first read would wait for it.
 		mv.o.Store.Peers().GiveUp(from, redoubt.ErrUnavailable)
 	}
-	redundant := mv.o.Node.Catalog().Redundancy(g.ID).Degraded == 0 // Otherwise some data may need that node.
-	if err = mv.prepare(ctx, g, redundant); err == nil && !s.Pending {
-		_, err = mv.standby.readLog(s.Log, g.Committed.LSN, func(*redoubt.Write) error { return nil })
+	base, err := mv.takeoverBase(g, s)
+	if err == nil {
+		err = mv.prepare(ctx, g, base, mv.allSafe(g, base))
 	}
 	if err != nil {
 		if s.TakeoverError != clip(err.Error()) {
@@ -199,18 +269,35 @@ func (mv *moves) takeOver(g catalog.Group, seen watched) error {
 	if !mv.overdue(g, seen) {
 		return nil
 	}
-	why := cmp.Or(mv.faults.Fault(g).Text, fmt.Sprintf("node %s did not respond in time", from))
-	change := NodeChange{From: from, Lost: !s.Pending && !s.Stopped}
+	why := cmp.Or(mv.stuck(g, seen), mv.faults.Fault(g).Text, fmt.Sprintf("node %s did not respond in time", from))
+	change := NodeChange{From: from, Reason: mv.stuck(g, seen), Lost: !s.Pending && !s.Stopped}
 	if s.Standby, s.Error = "", ""; change.Lost {
 		s.Generation = ""
 	} else if s.Pending {
 		s.Error = clip(why)
 	}
-	if err := mv.proposeMove(ctx, catalog.MoveProduction{Group: g.ID, Head: g.Committed, To: mv.o.ID, Force: true, Document: doc}, s, change); err != nil {
+	if err := mv.proposeMove(ctx, catalog.MoveProduction{Group: g.ID, Head: base, To: mv.o.ID, Force: true, Document: doc}, s, change); err != nil {
 		return err
 	}
 	mv.o.Logger.Warn("took over the production disks", "group", string(g.ID), "from", from, "epoch", g.Epoch+1, "why", why)
 	return nil
+}
+
+// takeoverBase reads the standby's log, and returns the position from which it is replayed.
+func (mv *moves) takeoverBase(g catalog.Group, s Serving) (redoubt.Position, error) {
+	base := g.Committed
+	if s.Pending {
+		return base, nil
+	}
+	after, err := mv.standby.checkLog(s.Log)
+	if mv.canResume() {
+		c := mv.o.Node.Catalog()
+		stored, _ := c.Head(g.ID, g.Epoch)
+		// Version 0.4.0 recorded everything that changes no disk as skipped, even beyond the history.
+		base.LSN = max(min(after, stored), s.Released, g.Base().LSN)
+		base.LSN = c.SafeHead(g.ID, base, exporter(g))
+	}
+	return base, err
 }
 
 func (mv *moves) noteTakeoverError(g catalog.Group, text string) error {

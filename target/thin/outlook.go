@@ -78,8 +78,14 @@ func (o *outlook) changes(ctx context.Context, th *Thinner) (out []catalog.Track
 		if err != nil {
 			return nil, err
 		}
+		keepFrom := timeline.NoPoint
+		if floor := th.floor.Load(); floor != nil && f.Epoch == o.g.Epoch {
+			if from, ok := (*floor)(o.g); ok && from < head {
+				keepFrom = from
+			}
+		}
 		if found {
-			c.Horizon = max(c.Horizon, lsn+1)
+			c.Horizon = max(c.Horizon, min(lsn+1, keepFrom))
 		}
 		_, c.HorizonTime, _, err = times.LastWrite(f.Epoch, min(c.Horizon, head), math.MaxInt64)
 		if err != nil {
@@ -93,7 +99,7 @@ func (o *outlook) changes(ctx context.Context, th *Thinner) (out []catalog.Track
 			}
 		}
 		for _, p := range old.Points { // of a policy before there may be some that are younger than dense
-			if p.Time < o.dense && !stays[p.LSN] {
+			if p.Time < o.dense && !stays[p.LSN] && p.LSN < keepFrom {
 				c.Drop = append(c.Drop, p.LSN)
 			}
 		}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -72,6 +73,8 @@ type Thinner struct {
 
 	retaining waitlock.Mutex // one pass at a time
 
+	floor atomic.Pointer[func(catalog.Group) (redoubt.LSN, bool)] // see KeepFrom
+
 	mu    sync.Mutex
 	stuck map[redoubt.GroupID]error // why a group's history is not thinned
 }
@@ -81,6 +84,9 @@ func New(ctx context.Context, o Options) *Thinner {
 	o.Batch = cmp.Or(o.Batch, 256)
 	return &Thinner{o: o, ctx: ctx, stuck: map[redoubt.GroupID]error{}}
 }
+
+// KeepFrom makes pruning keep the points of a group's current epoch from the LSN on that floor returns, if any.
+func (th *Thinner) KeepFrom(floor func(catalog.Group) (redoubt.LSN, bool)) { th.floor.Store(&floor) }
 
 // Serve registers what other nodes may call.
 func (th *Thinner) Serve() {

@@ -116,7 +116,7 @@ func (s *assessor) groupHealth(g *adminv1.Group, relays []*adminv1.Relay, more [
 	if g.GetRole() == states.RoleTarget {
 		first = append(s.target.suspicionReasons(id), first...)
 		b.Unreadable, b.WayOut = s.unreadable(id)
-		more = slices.Concat(more, s.target.detectionReasons(id), s.waitingForHost(g), s.leftovers(id), s.noNewPoints(id), s.unfit(id), s.lostRunner(id), missingStandby(g),
+		more = slices.Concat(more, s.target.detectionReasons(id), s.waitingForHost(g), s.leftovers(id), s.noNewPoints(id), s.unfit(id), s.lostRunner(id), missingStandby(g), s.weakStandby(id),
 			fromTroubles(s.target.Store.Clocks(id)), fromTroubles(s.target.Store.Share(id)), s.unreachable(id))
 	} else if sg := protectedHere(s.source, id); sg != nil {
 		if g.GetReadOnly() && onlyLeaseExpired(sg.Status()) {

@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -99,6 +100,26 @@ func missingStandby(g *adminv1.Group) []health.Reason {
 	return []health.Reason{health.NoStandby.New(p.Node)}
 }
 
+// weakStandby warns of a standby that lacks writes, and of a node that slows the flushes down.
+func (s *assessor) weakStandby(id redoubt.GroupID) (reasons []health.Reason) {
+	c := s.target.Node.Catalog()
+	g, _ := c.Group(id)
+	node, served := states.Writer(g.Writer).Node()
+	if !served {
+		return nil
+	}
+	v := export.ServingOf(c, g)
+	if v.Released > 0 {
+		reasons = append(reasons, health.StandbyIncomplete.New(node))
+	}
+	for _, pair := range [][2]redoubt.NodeID{{redoubt.NodeID(node), v.Standby}, {v.Standby, redoubt.NodeID(node)}} {
+		if s.target.Node.Slower(pair[0], pair[1]) {
+			reasons = append(reasons, health.SlowProduction.For(id, pair[0], pair[1]))
+		}
+	}
+	return reasons
+}
+
 // servingIn is like export.ServingOf for an earlier epoch. Only the last production that had a standby
 // or moved is remembered.
 func servingIn(c *catalog.Catalog, g catalog.Group, e redoubt.Epoch) export.Serving {
@@ -129,8 +150,11 @@ func productionActivities(c *catalog.Catalog, g catalog.Group) (out []events.Act
 			New: string(change.To), Outcome: events.OK, Text: fmt.Sprintf("the production disks moved from node %s to %s", change.From, change.To)}
 		if change.Lost {
 			e.Action, e.Codes = "takeover", []string{events.CodeTakenOver}
-			e.Text = fmt.Sprintf("node %s stopped responding, and %s took over the production disks; writes that were not flushed may be lost, so clients must be restarted as after a power cut", change.From, change.To)
+			e.Text = fmt.Sprintf("%s, and %s took over the production disks; writes that were not flushed may be lost, so clients must be restarted as after a power cut",
+				cmp.Or(change.Reason, "node "+string(change.From)+" stopped responding"), change.To)
 			e.Hint = "attach and mount the disks again, and restart the applications; VMs at a runner restart automatically"
+		} else if change.Reason != "" {
+			e.Text += ", because " + change.Reason
 		}
 		out = append(out, events.Activity{Key: fmt.Sprint("production ", change.Epoch), Event: e})
 	}
