@@ -236,7 +236,7 @@ func (n *Node) removeDrained(ctx context.Context, m catalog.Member) error {
 	if !n.storing(m.Successor) {
 		return fmt.Errorf("its successor %s is down or cannot store shards: %w", m.Successor, redoubt.ErrUnavailable)
 	}
-	if err := n.mayRemove(ctx, m.ID, false); err != nil {
+	if err := n.mayRemove(ctx, m.ID, false, false); err != nil {
 		return err
 	}
 	_, err := n.Propose(ctx, catalog.FinishHandover{ID: m.ID})

@@ -36,15 +36,27 @@ func (n *Node) Replace(ctx context.Context, old, with redoubt.NodeID) error {
 // that still has shards, if the live ones can rebuild them. ErrState if it
 // must stay.
 func (n *Node) Remove(ctx context.Context, id redoubt.NodeID, force bool) error {
-	if err := n.mayRemove(ctx, id, force); err != nil {
+	if err := n.mayRemove(ctx, id, force, false); err != nil {
 		return err
 	}
 	_, err := n.Propose(ctx, catalog.RemoveNode{ID: id, Force: force})
 	return err
 }
 
+// Abandon is a forced Remove that also gives up the recovery points on branches that need the node.
+func (n *Node) Abandon(ctx context.Context, id redoubt.NodeID) error {
+	if n.catalog.LostWithout(id, n.Alive) == 0 {
+		return n.Remove(ctx, id, true) // Older nodes know this command too.
+	}
+	if err := n.mayRemove(ctx, id, true, true); err != nil {
+		return err
+	}
+	_, err := n.Propose(ctx, catalog.AbandonNode{ID: id})
+	return err
+}
+
 // mayRemove makes the checks of a removal that depend on which nodes are running.
-func (n *Node) mayRemove(ctx context.Context, id redoubt.NodeID, force bool) error {
+func (n *Node) mayRemove(ctx context.Context, id redoubt.NodeID, force, loseBranches bool) error {
 	const op = "remove node"
 	if err := n.keepsMajority(ctx, op, id); err != nil {
 		return err
@@ -55,8 +67,14 @@ func (n *Node) mayRemove(ctx context.Context, id redoubt.NodeID, force bool) err
 			return fail(op, string(id), fmt.Errorf("the node is still running: %w", redoubt.ErrState), "run `redoubt node drain "+string(id)+"` first; --force is only for nodes that have failed")
 		}
 		if lost := n.catalog.LostWithout(id, n.Alive); lost > 0 {
-			return fail(op, string(id), fmt.Errorf("removing this node would leave %d segments with too few shards to be rebuilt: %w", lost, redoubt.ErrState),
-				"start this node or the other failed nodes again, or wait until the running nodes have rebuilt their missing shards")
+			hint := "start this node or the other failed nodes again, or wait until the running nodes have rebuilt their missing shards"
+			if n.catalog.OnlyBranchesNeed(id, n.Alive) {
+				if loseBranches {
+					return nil
+				}
+				hint = "only recovery points on branches need these segments; if the node is lost for good, give them up with: redoubt node remove " + string(id) + " --force --accept-loss"
+			}
+			return fail(op, string(id), fmt.Errorf("removing this node would leave %d segments with too few shards to be rebuilt: %w", lost, redoubt.ErrState), hint)
 		}
 	}
 	return nil

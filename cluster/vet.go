@@ -47,16 +47,19 @@ func (n *Node) vetForLocks(ctx context.Context, caller redoubt.NodeID, cmd catal
 			return deny("only the leader prunes group %s, because it has a retention lock", group)
 		}
 	}
+	removal := func(err error) error {
+		if errors.Is(err, redoubt.ErrState) {
+			return deny("%v", err) // ErrDenied keeps the caller from retrying.
+		}
+		return err
+	}
 	switch c := cmd.(type) {
 	case catalog.PlanMoves, catalog.LevelShards, catalog.ActivateNode, catalog.FinishHandover:
 		return deny("only the leader proposes this command")
 	case catalog.RemoveNode:
-		// ErrDenied keeps the caller from retrying.
-		if err := n.mayRemove(ctx, c.ID, c.Force); errors.Is(err, redoubt.ErrState) {
-			return deny("%v", err)
-		} else if err != nil {
-			return err
-		}
+		return removal(n.mayRemove(ctx, c.ID, c.Force, false))
+	case catalog.AbandonNode:
+		return removal(n.mayRemove(ctx, c.ID, true, true))
 	case catalog.AnnounceNode:
 		// Any member forwards this for a node that the leader cannot reach.
 		if m, ok := n.catalog.Node(c.Node.ID); ok && m.State.Member() && m.ID != caller && m.Addr != c.Node.Addr {

@@ -191,20 +191,23 @@ func (s *state) holdsWith(id redoubt.NodeID, shards uint64) (out []string) {
 // live nodes other than id.
 func (s *state) lostWithout(id redoubt.NodeID, live func(redoubt.NodeID) bool) (lost uint64) {
 	s.each(func(n redoubt.NodeID) bool { return n == id }, func(_ epochKey, h *history, i uint64) bool {
-		r := h.at(i)
-		p := &s.places.list[r.place]
-		have := 0
-		for shard, n := range p.nodes {
-			if r.stored&(1<<shard) != 0 && n != id && live(n) {
-				have++
-			}
-		}
-		if have < int(p.k) {
+		if s.needs(h.at(i), id, live) {
 			lost++
 		}
 		return true
 	})
 	return lost
+}
+
+// needs reports whether the live nodes other than id have too few shards of a segment.
+func (s *state) needs(r *record, id redoubt.NodeID, live func(redoubt.NodeID) bool) bool {
+	p, have := &s.places.list[r.place], 0
+	for shard, n := range p.nodes {
+		if r.stored&(1<<shard) != 0 && n != id && live(n) {
+			have++
+		}
+	}
+	return have < int(p.k)
 }
 
 // forgetShards notes that nothing of what the node held is stored any more.

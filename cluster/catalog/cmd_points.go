@@ -31,7 +31,7 @@ func CommandSet(c Command) int {
 		return 5
 	case MoveProduction, PromoteAny:
 		return 6
-	case ResumeProduction:
+	case ResumeProduction, AbandonNode:
 		return 7
 	case BeginJob:
 		return CommandSet(c.Do)

@@ -93,6 +93,7 @@ const (
 	kindPromoteAny     kind = 161
 
 	kindResumeProduction kind = 170
+	kindAbandonNode      kind = 171
 )
 
 // commandTypes has a row for each kind that this version knows. The names occur
@@ -175,6 +176,7 @@ var commandTypes = [256]commandType{
 	kindMoveProduction:     describe[MoveProduction]("MoveProduction"),
 	kindPromoteAny:         describe[PromoteAny]("PromoteAny"),
 	kindResumeProduction:   describe[ResumeProduction]("ResumeProduction"),
+	kindAbandonNode:        describe[AbandonNode]("AbandonNode"),
 }
 
 // commandType names one kind of command, and writes and reads its body.

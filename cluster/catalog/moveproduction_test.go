@@ -51,7 +51,7 @@ func TestMoveProduction(t *testing.T) {
 }
 
 func TestResumeProductionBeginsAfterTheLastSafeWrite(t *testing.T) {
-	m := newMachine(t, 3)
+	m := newMachine(t, 4)
 	m.protected("g")
 	m.must(Promote{Group: "g", Kind: PromoteUnplanned, Point: at(1, 10), NewEpoch: 2, Writer: "target/n1"})
 	for i, stored := range []uint64{0b111, 0b110, 0b011, 0b011, 0b111} { // LSNs 11 to 15; the lowest bit is n1
@@ -67,8 +67,15 @@ func TestResumeProductionBeginsAfterTheLastSafeWrite(t *testing.T) {
 	}
 	// The standby may be told to drop write 13 while its command is in flight.
 	m.must(ShardsStored{Node: "n3", Shards: []ShardRef{{Group: "g", Epoch: 2, Ordinal: 2, Shard: 2}}})
+	m.refused(AbandonNode{ID: "n1"}, redoubt.ErrState)
 	m.must(ResumeProduction{Group: "g", Head: at(2, 12), To: "n2", Document: Document{Kind: "serving", Name: "g"}})
 	if g := m.group("g"); g.Base() != at(2, 13) {
 		t.Errorf("the epoch begins at %s, want 2:13", g.Base())
+	}
+
+	m.refused(RemoveNode{ID: "n1", Force: true}, redoubt.ErrState)
+	m.must(AbandonNode{ID: "n1"})
+	if moves := m.s.leavingMoves(func(id redoubt.NodeID) bool { return id != "n1" }, 100); len(moves) != 6 {
+		t.Errorf("planned %v, want the shards of all segments but the lost one", moves)
 	}
 }

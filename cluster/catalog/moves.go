@@ -68,7 +68,7 @@ func (s *state) leavingMoves(live func(redoubt.NodeID) bool, room int) []ShardMo
 		s.each(leaving, func(key epochKey, h *history, i uint64) bool {
 			for shard, from := range s.places.list[h.at(i).place].nodes {
 				k := shardKey{key, i, uint8(shard)}
-				if _, planned := p.moves[k]; planned || !leaving(from) {
+				if _, planned := p.moves[k]; planned || !leaving(from) || p.impossible(h.at(i), from) {
 					continue
 				}
 				if to := p.newHome(k, h.at(i), from); to != "" {
@@ -96,12 +96,18 @@ type planner struct {
 // stillGood reports whether a move that was planned earlier should go on: its
 // node leaves, or holds more than the new home even without the shard.
 func (p *planner) stillGood(k shardKey, to redoubt.NodeID) bool {
-	_, at, ok := p.s.shard(k)
+	r, at, ok := p.s.shard(k)
 	if !ok || !p.takes(to) || slices.Contains(at.nodes, to) {
 		return false
 	}
 	from := at.nodes[k.shard]
-	return p.s.nodes[from].State.leaving() || p.load[from] > p.load[to]
+	return !p.impossible(r, from) && (p.s.nodes[from].State.leaving() || p.load[from] > p.load[to])
+}
+
+// impossible reports whether a node's shard can be neither copied nor rebuilt. Such moves would fill
+// the plan, and keep all later shards from being rebuilt.
+func (p *planner) impossible(r *record, from redoubt.NodeID) bool {
+	return p.s.nodes[from].State == NodeRemoved && p.s.needs(r, from, anyNode)
 }
 
 func (p *planner) takes(id redoubt.NodeID) bool {

@@ -34,7 +34,7 @@ A dead node that served failed-over disks may have the only copy of their last w
 		}),
 	}
 	c.Flags().BoolVar(&force, "force", false, "remove a dead node that still holds shards, if the other nodes can rebuild them")
-	c.Flags().BoolVar(&acceptLoss, "accept-loss", false, "with --force, give up writes to failed-over disks that only this node may have")
+	c.Flags().BoolVar(&acceptLoss, "accept-loss", false, "with --force, give up writes to failed-over disks and points on branches that only this node may have")
 	noWaitFlag(c, &noWait)
 	return c
 }

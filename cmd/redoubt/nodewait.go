@@ -8,6 +8,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/health"
 	"github.com/redoubt-dr/redoubt/internal/states"
 )
 
@@ -27,7 +28,7 @@ func (a *app) waitNode(ctx context.Context, name string, done func(*adminv1.Clus
 			return n, nil
 		}
 		if n.GetNeededSegments() > 0 {
-			progress = fmt.Sprintf("the node is not responding, and %d segments cannot be rebuilt without it; %s", n.NeededSegments, admin.NeededNodeHint)
+			progress = fmt.Sprintf("the node is not responding, and %d segments cannot be rebuilt without it; %s", n.NeededSegments, admin.NeededNodeHint+health.AbandonNodeHint)
 		}
 		for _, g := range st.Groups {
 			if p := g.GetProduction(); p.GetNode() == name {

@@ -266,7 +266,7 @@ var (
 			"if it was stolen, or its certificate was issued by hand, see docs/guides/certificates.md")
 	NeededNodeAway = NodeAway.variant(Critical,
 		"node {node} has not responded {since} and cannot be removed: {count} segments cannot be read or rebuilt without it",
-		NeededNodeHint)
+		NeededNodeHint+AbandonNodeHint)
 	NodeNearlyFull = define("no-room", Warning, "docs/guides/nodes.md",
 		"the disk of node {node} is nearly full: {free} MiB of {size} MiB are free",
 		"enlarge the node's file system, keep fewer recovery points (redoubt retention), or add a node (redoubt node add)")
@@ -430,6 +430,9 @@ var (
 	KeyFile = define("key-file", Warning, "docs/guides/encryption.md",
 		"this node would be unable to open its keys after a restart: {error}", "")
 )
+
+// AbandonNodeHint follows NeededNodeHint.
+const AbandonNodeHint = ". If only branches need them, as after a takeover, it is enough to run: redoubt node remove NODE --force --accept-loss"
 
 // NeededNodeHint says what to do about a silent node whose shards the others cannot rebuild.
 const NeededNodeHint = "start redoubtd on that node. If only its disk is left, read it with redoubt rescue. If the disk is lost too, the recovery points that need these segments cannot be recovered: " +

@@ -20,12 +20,13 @@ import (
 )
 
 const (
-	renewEvery     = 500 * time.Millisecond
-	leaseTime      = 3 * time.Second
-	standbyTimeout = 2 * time.Second // for one call
-	standbyRetry   = 5 * time.Second // before a node that has failed as the standby is tried again
-	mirrorBatch    = 1 << 20         // bytes of writes in one call
-	mirrorRecords  = 4096            // records in one call
+	renewEvery         = 500 * time.Millisecond
+	leaseTime          = 3 * time.Second
+	standbyTimeout     = 2 * time.Second  // for one call
+	lastStandbyTimeout = 10 * time.Second // the same if no other node is running
+	standbyRetry       = 5 * time.Second  // before a node that has failed as the standby is tried again
+	mirrorBatch        = 1 << 20          // bytes of writes in one call
+	mirrorRecords      = 4096             // records in one call
 )
 
 // mirror makes the flushes of a production survive the loss of this node, and holds its lease.
@@ -184,7 +185,7 @@ func (m *mirror) call(ctx context.Context, l *remoteLog, r standbyRequest, from 
 			return err
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, standbyTimeout)
+	ctx, cancel := context.WithTimeout(ctx, m.callTimeout(l, r))
 	defer cancel()
 	asked := time.Now()
 	r.Group, r.Epoch, r.Log, r.Head, r.Stored = m.in.Group, m.in.Epoch, l.id, l.head, m.settled()
@@ -196,6 +197,16 @@ func (m *mirror) call(ctx context.Context, l *remoteLog, r standbyRequest, from 
 		m.lease.Store(new(asked.Add(leaseTime)))
 	}
 	return err
+}
+
+// callTimeout is short only if giving up would help. A new log has to be filled from the start, and
+// no flush can do without a log while writes do not become safe.
+func (m *mirror) callTimeout(l *remoteLog, r standbyRequest) time.Duration {
+	spare := func(n catalog.NodeInfo) bool { return n.ID != m.o.ID && n.ID != l.node && m.o.Node.Alive(n.ID) }
+	if r.Probe || slices.ContainsFunc(m.o.Node.Catalog().Nodes(), spare) {
+		return standbyTimeout
+	}
+	return lastStandbyTimeout
 }
 
 // encode returns one batch of durable records, with entries only for those that change a disk.

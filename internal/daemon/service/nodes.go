@@ -66,7 +66,13 @@ func (s *nodes) RemoveNode(ctx context.Context, r *adminv1.RemoveNodeRequest) (*
 		}
 	}
 	before := s.clusterNode(r.GetName())
-	if err := s.target.Node.Remove(ctx, redoubt.NodeID(r.GetName()), r.GetForce()); err != nil {
+	var err error
+	if id := redoubt.NodeID(r.GetName()); r.GetForce() && r.GetAcceptLoss() {
+		err = s.target.Node.Abandon(ctx, id)
+	} else {
+		err = s.target.Node.Remove(ctx, id, r.GetForce())
+	}
+	if err != nil {
 		return nil, err
 	}
 	return &adminv1.RemoveNodeResponse{Node: before}, nil
