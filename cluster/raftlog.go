@@ -73,6 +73,7 @@ func (l *raftLog) StoreLog(e *raft.Log) error { return l.StoreLogs([]*raft.Log{e
 
 // StoreLogs implements raft.LogStore.
 func (l *raftLog) StoreLogs(es []*raft.Log) error {
+	vfs.BeforeSync(l.dir) // raft-wal does not use vfs.
 	l.room.keep()
 	err := l.append(es)
 	if vfs.IsNoSpace(err) && l.room.spend() {
@@ -134,6 +135,7 @@ func (l *raftLog) IsMonotonic() bool { return true }
 
 // Set implements raft.StableStore.
 func (l *raftLog) Set(k, v []byte) error {
+	vfs.BeforeSync(l.dir)
 	return l.with(func(w *wal.WAL) error { return w.Set(k, v) })
 }
 
@@ -145,6 +147,7 @@ func (l *raftLog) Get(k []byte) (v []byte, err error) {
 
 // SetUint64 implements raft.StableStore.
 func (l *raftLog) SetUint64(k []byte, v uint64) error {
+	vfs.BeforeSync(l.dir)
 	return l.with(func(w *wal.WAL) error { return w.SetUint64(k, v) })
 }
 

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/waitlock"
 )
 
 // gapFact is what the facts say of a gap.
@@ -40,7 +41,7 @@ func (g *Gap) Ends(l redoubt.LSN) bool {
 
 // gapKeeper holds the gap, if there is one.
 type gapKeeper struct {
-	work sync.Mutex // one change at a time; taken before factsMu
+	work waitlock.Mutex // one change at a time; taken before factsMu
 
 	mu     sync.Mutex // guards what follows; held for moments
 	fact   *gapFact   // nil: there is no gap; never changed in place

@@ -12,6 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
+	"github.com/redoubt-dr/redoubt/internal/base/waitlock"
 )
 
 // Journal is the ordered, durable log of one protection group's writes. All
@@ -30,7 +31,7 @@ type Journal struct {
 	appendMu sync.Mutex // one append, epoch change or reset at a time
 	wr       writer     // guarded by appendMu
 
-	factsMu sync.Mutex
+	factsMu waitlock.Mutex
 	facts   *facts
 	ff      *factsFile
 

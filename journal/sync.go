@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/waitlock"
 )
 
 // groupCommit elects one of the goroutines that wait for a sync to do it for
@@ -14,7 +15,7 @@ import (
 type groupCommit struct {
 	// one holds back a second fdatasync beside a first: the kernel reports a
 	// failed write-back to one of them only, and the other would say "durable".
-	one   sync.Mutex
+	one   waitlock.Mutex
 	mu    sync.Mutex    // guards what follows
 	round chan struct{} // closed when the sync under way is over; nil if there is none
 	wants []redoubt.LSN // of the callers that no sync has served yet

@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"sync"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/blockdev"
 	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
+	"github.com/redoubt-dr/redoubt/internal/base/waitlock"
 	"github.com/redoubt-dr/redoubt/internal/digest"
 )
 
@@ -22,8 +22,8 @@ type opener struct {
 	standby   *standbyLogs
 	addresses *addresses
 
-	keying    sync.Mutex    // keeps two openings of one instance from choosing different keys
-	hydrating chan struct{} // see hydrateOptions.slots
+	keying    waitlock.Mutex // keeps two openings of one instance from choosing different keys
+	hydrating chan struct{}  // see hydrateOptions.slots
 }
 
 // open opens an instance whose spec is durable in dir. again says that it may have been open before.

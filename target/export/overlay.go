@@ -12,6 +12,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
+	"github.com/redoubt-dr/redoubt/internal/base/waitlock"
 )
 
 // overlayBlock is the unit of an Overlay, in bytes. A smaller write copies the
@@ -49,8 +50,8 @@ type Overlay struct {
 	syncs    atomic.Uint64
 
 	// The locks are taken in this order. None is held during a read of the base.
-	syncing sync.Mutex // one Sync at a time: the log has one end
-	writing sync.Mutex // held by who changes the data file
+	syncing waitlock.Mutex // one Sync at a time: the log has one end
+	writing sync.Mutex     // held by who changes the data file
 
 	writers atomic.Int32 // writes of clients that hold or wait for writing
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+	"github.com/redoubt-dr/redoubt/internal/base/waitlock"
 	"github.com/redoubt-dr/redoubt/journal"
 	"github.com/redoubt-dr/redoubt/ship"
 )
@@ -45,7 +46,7 @@ type production struct {
 	reverse atomic.Pointer[reverse]     // nil unless reverse replication is on
 	frozen  atomic.Pointer[time.Time]   // when a failback froze the disks last
 
-	starting sync.Mutex // held while reverse is changed
+	starting waitlock.Mutex // held while reverse is changed
 }
 
 // ship sends the instance's writes to the group's owner until the end.

@@ -70,6 +70,7 @@ func (osFS) ReadDir(name string) ([]fs.DirEntry, error)   { return os.ReadDir(na
 func (osFS) Stat(name string) (fs.FileInfo, error)        { return os.Stat(name) }
 
 func (osFS) SyncDir(name string) error {
+	BeforeSync(name)
 	d, err := os.Open(name)
 	if err != nil {
 		return err
@@ -133,7 +134,10 @@ func (f *osFile) Size() (int64, error) {
 	return st.Size(), nil
 }
 
-func (f *osFile) Sync() error { return f.control("fdatasync", syscall.Fdatasync) }
+func (f *osFile) Sync() error {
+	BeforeSync(f.Name())
+	return f.control("fdatasync", syscall.Fdatasync)
+}
 
 func (f *osFile) Allocate(off, n int64) error {
 	return f.control("fallocate", func(fd int) error { return syscall.Fallocate(fd, 0, off, n) })
