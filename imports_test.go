@@ -117,7 +117,7 @@ var importTable = []importRule{
 	{"policy/store", with(libraries, "policy", "timeline", "internal/config", "cluster")},
 	{"policy/follow", with(libraries, "policy")},
 	{"cmd", []string{"*"}},
-	{"internal/simulator", []string{".", "internal/branchid", "internal/calls", "source", "internal/capture", "admin", "internal/daemon", "internal/config", "internal/oracle", "internal/base/pki", "internal/base/secret", "internal/newsite", "internal/states", "internal/health"}},
+	{"internal/simulator", []string{".", "internal/branchid", "internal/calls", "source", "internal/capture", "admin", "internal/daemon", "internal/config", "internal/oracle", "internal/base/pki", "internal/base/secret", "internal/base/vfs", "internal/newsite", "internal/states", "internal/health"}},
 	{"internal/receipt", with(libraries, "admin", "cluster/catalog", "ship", "source", "timeline")},
 	{"internal/daemon", []string{"*"}},
 	{"internal/daemon/metrics", with(libraries, "admin")},

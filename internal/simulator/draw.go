@@ -34,6 +34,9 @@ const (
 // takeoverTheme is part of every run that stores flushes on the site.
 var takeoverTheme = theme{"takeovers", true, []move{
 	{18, atSecondary, "wait 2s; lose-serving-node crash|freeze|cut PLACE"},
+	{16, atSecondary, "impair IMPAIRMENT"},
+	{8, atSecondary, "crash s1; impair IMPAIRMENT"},
+	{8, "Protected", "crash s1; redoubt NODE failover unplanned g; impair IMPAIRMENT"},
 	{6, atSecondary, "redoubt NODE failover move g --to t1|t2|t3"},
 	{4, atSecondary, "interrupt COUNT crash t1|t2|t3; redoubt NODE failover move g; wait 1s|10s; start all"},
 	{4, atSecondary, "interrupt COUNT cut t1|t2|t3 all; redoubt NODE failover move g; write DISK PLACE; wait 1s|10s; heal"},
@@ -295,6 +298,8 @@ var placeholders = map[string]func(*site) string{
 	"NAME":   func(s *site) string { return fmt.Sprintf("n%04x", s.rand.IntN(1<<16)) },
 	"POINT":  (*site).drawPoint,
 	"BRANCH": (*site).drawBranch,
+
+	"IMPAIRMENT": (*site).drawImpairment,
 }
 
 func pick[T any](s *site, from []T) T { return from[s.rand.IntN(len(from))] }
@@ -402,6 +407,16 @@ func (s *site) drawWriter() string {
 		return node.name
 	}
 	return s.drawNode()
+}
+
+// drawImpairment returns the arguments of an "impair" step. It prefers the serving node.
+func (s *site) drawImpairment() string {
+	oneOf := func(words ...string) string { return pick(s, words) }
+	role := oneOf("serving", "serving", "standby", "third")
+	peer := pick(s, slices.DeleteFunc([]string{"serving", "standby", "third"}, func(r string) bool { return r == role }))
+	fault := oneOf("cut:"+peer, "drop-to:"+peer, "drop-from:"+peer, "slow:"+oneOf("100ms", "400ms", "1s", "5s"), "hung", "hung", "full")
+	death := fmt.Sprint(100*s.rand.IntN(60<<s.rand.IntN(3)), "ms")
+	return strings.Join([]string{role, oneOf("any", "any", "leader"), fault, oneOf(death, "never")}, " ")
 }
 
 func (s *site) drawPoint() string {

@@ -122,6 +122,11 @@ func writable(g *adminv1.Group) bool {
 func (s *site) withDisk(h *host, d *adminv1.Disk, use func(*oracle.Client) error) error {
 	ctx, cancel := context.WithTimeout(context.Background(), writeTimeout)
 	defer cancel()
+	return s.withDiskUntil(ctx, h, d, use)
+}
+
+// withDiskUntil is like withDisk, but hangs up when ctx is done. Any goroutine may call it.
+func (s *site) withDiskUntil(ctx context.Context, h *host, d *adminv1.Disk, use func(*oracle.Client) error) error {
 	port := s.net.Attach(h.name)
 	defer context.AfterFunc(ctx, port.Close)()
 	conn, err := port.Dial(ctx, d.GetSocket())

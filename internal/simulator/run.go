@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/simulator/memnet"
 )
 
@@ -87,6 +88,7 @@ func RunJob(t *testing.T, command Command) {
 		go dog.feed()
 		s := &site{root: root, net: memnet.New(), command: command, mounts: j.Mounts, rand: rand.New(rand.NewPCG(j.Seed, 0)), log: os.Stderr,
 			successors: map[string]string{}, model: newModel()}
+		vfs.BeforeSync = s.awaitDisk
 		if s.siteFlush = slices.Contains(j.Steps, withSiteFlush) || j.Steps == nil && j.Seed%siteFlushShare == 0; s.siteFlush {
 			fmt.Println(stepPrefix + withSiteFlush)
 		}

@@ -46,7 +46,8 @@ type site struct {
 	log     io.Writer
 	model   model
 
-	siteFlush bool // see withSiteFlush
+	siteFlush bool                        // see withSiteFlush
+	stalled   atomic.Pointer[stalledDisk] // nil while all disks work; the daemons read it
 
 	vm     *capturetest.Machine   // nil unless the run uses snapshot capture
 	tenant atomic.Pointer[tenant] // the newest; the daemon sets it
@@ -324,6 +325,7 @@ func (s *site) crash(hosts ...*host) {
 	for _, h := range hosts {
 		copies[h] = readFolder(h.dir)
 	}
+	s.repairDisk()
 	s.stop(hosts...)
 	for h, files := range copies {
 		s.makeRoom(h)

@@ -88,6 +88,8 @@ func (s *site) do(words []string) {
 		s.each(args[0], func(a *host) { s.each(args[1], func(b *host) { s.net.Cut(a.name, b.name) }) })
 	case "lose-serving-node": // crash|freeze|cut PLACE
 		s.loseServingNode(args[0], number(args[1]))
+	case "impair": // serving|standby|third leader|follower|any FAULT DURATION|never
+		s.impair(args[0], args[1], args[2], args[3])
 	case "resend-same-data":
 		s.resendSameData()
 	case "heal":

@@ -25,9 +25,10 @@ type conn struct {
 
 func newConn(p *Port) *conn { return &conn{port: p, arrived: sync.NewCond(&p.net.mu)} }
 
-func (c *conn) hosts() pair { return pairOf(c.port.host, c.peer.port.host) }
+// incoming returns the link on which c receives.
+func (c *conn) incoming() link { return link{c.peer.port.host, c.port.host} }
 
-func (c *conn) partitioned() bool { return c.port.net.cuts[c.hosts()] != nil }
+func (c *conn) partitioned() bool { return c.port.net.cuts[c.incoming()] != nil }
 
 // Read implements net.Conn.
 func (c *conn) Read(p []byte) (int, error) {
@@ -65,7 +66,7 @@ func (c *conn) Write(p []byte) (int, error) {
 		return 0, net.ErrClosed
 	case c.broken != nil:
 		return 0, &net.OpError{Op: "write", Net: "tcp", Err: c.broken}
-	case c.peer.closed && !c.partitioned():
+	case c.peer.closed && !c.partitioned() && !c.peer.partitioned():
 		if c.refused {
 			return 0, &net.OpError{Op: "write", Net: "tcp", Err: syscall.EPIPE}
 		}

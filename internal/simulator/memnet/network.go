@@ -22,47 +22,56 @@ type Network struct {
 	mu        sync.Mutex
 	listeners map[string]*listener
 	conns     map[*conn]struct{} // the dialling ends
-	cuts      map[pair]*time.Timer
+	cuts      map[link]*time.Timer
 	healed    chan struct{} // closed and replaced by Heal
 
 	countdown int
 	alarm     chan struct{}
 }
 
-// pair is two host names in sorted order.
-type pair [2]string
-
-func pairOf(a, b string) pair { return pair{min(a, b), max(a, b)} }
+// link is one direction between two hosts.
+type link struct{ from, to string }
 
 // New returns a network without hosts.
 func New() *Network {
-	return &Network{listeners: map[string]*listener{}, conns: map[*conn]struct{}{}, cuts: map[pair]*time.Timer{}, healed: make(chan struct{})}
+	return &Network{listeners: map[string]*listener{}, conns: map[*conn]struct{}{}, cuts: map[link]*time.Timer{}, healed: make(chan struct{})}
 }
 
 // Cut separates two hosts until Heal.
 func (n *Network) Cut(a, b string) {
+	n.Drop(a, b)
+	n.Drop(b, a)
+}
+
+// Drop stops the packets from one host to another until Heal. Open connections still carry data the
+// other way until they time out. Neither host can open a new one, because a handshake needs both directions.
+func (n *Network) Drop(from, to string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	p := pairOf(a, b)
-	if a == b || n.cuts[p] != nil {
+	p := link{from, to}
+	if from == to || n.cuts[p] != nil {
 		return
 	}
 	n.cuts[p] = time.AfterFunc(keepAlive, func() {
 		n.mu.Lock()
 		defer n.mu.Unlock()
 		for c := range n.conns {
-			if c.hosts() == p {
+			if c.incoming() == p || c.peer.incoming() == p {
 				n.reset(c, syscall.ETIMEDOUT)
 			}
 		}
 	})
 }
 
-// IsCut reports whether there is a partition between two hosts.
+// IsCut reports whether there is a partition between two hosts, in either direction.
 func (n *Network) IsCut(a, b string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.cuts[pairOf(a, b)] != nil
+	return n.isCut(a, b)
+}
+
+func (n *Network) isCut(a, b string) bool {
+	return n.cuts[link{a, b}] != nil || n.cuts[link{b, a}] != nil
 }
 
 // Heal ends all partitions.
@@ -168,7 +177,7 @@ func (p *Port) connect(addr string) (*conn, <-chan struct{}, error) {
 	if l == nil || p.closed {
 		return nil, nil, syscall.ECONNREFUSED
 	}
-	if n.cuts[pairOf(p.host, l.port.host)] != nil {
+	if n.isCut(p.host, l.port.host) {
 		return nil, n.healed, nil
 	}
 	near, far := newConn(p), newConn(l.port)

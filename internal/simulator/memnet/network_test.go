@@ -75,3 +75,22 @@ func TestClosedPortIsSilent(t *testing.T) {
 		}
 	})
 }
+
+func TestDropStopsOneDirection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := New()
+		_, near, far := connect(t, n)
+		n.Drop("a", "b")
+		for _, c := range []net.Conn{near, far} {
+			if _, err := c.Write([]byte{1}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if _, err := near.Read(make([]byte, 1)); err != nil {
+			t.Errorf("read from b: %v", err)
+		}
+		if _, err := far.Read(make([]byte, 1)); !errors.Is(err, syscall.ETIMEDOUT) {
+			t.Errorf("read from a: %v", err)
+		}
+	})
+}
