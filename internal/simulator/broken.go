@@ -43,7 +43,7 @@ var breakages = map[string][]edit{
 	// A node that has lost production deletes the writes that only it has.
 	"unstored-deleted": {{"target/export/unstored.go", "if u.empty() ||", "if true ||"}},
 	// A flush returns before the standby has its writes.
-	"standby-log": {{"target/export/mirror.go", "m.on.Load() && stored < upTo;", "false;"}},
+	"standby-log": {{"target/export/mirror.go", "m.on.Load() && m.copied.get() < upTo;", "false;"}},
 	// A node answers its clients after its lease from the standby has expired.
 	"serving-lease": {{"target/export/mirror.go", "until == nil || ", "true || "}},
 	// Positions between two cuts are offered as recovery points.
