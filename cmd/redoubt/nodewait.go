@@ -27,7 +27,7 @@ func (a *app) waitNode(ctx context.Context, name string, done func(*adminv1.Clus
 		if ok {
 			return n, nil
 		}
-		if n.GetNeededSegments() > 0 {
+		if n.GetNeededSegments() > 0 && n.State != states.NodeRemoved {
 			progress = fmt.Sprintf("the node is not responding, and %d segments cannot be rebuilt without it; %s", n.NeededSegments, admin.NeededNodeHint+health.AbandonNodeHint)
 		}
 		for _, g := range st.Groups {
@@ -73,6 +73,8 @@ func drained(n *adminv1.ClusterNode) (bool, string) {
 func gone(n *adminv1.ClusterNode) (bool, string) {
 	switch {
 	case n == nil, n.Self && n.State == states.NodeRemoved: // A removed node shuts down.
+		return true, ""
+	case n.State == states.NodeRemoved && n.Shards > 0 && n.Shards == n.NeededSegments: // They were given up.
 		return true, ""
 	case n.Shards > 0:
 		return false, fmt.Sprintf("%d shards are still assigned to the node; %d are being moved", n.Shards, n.ShardsGoing)

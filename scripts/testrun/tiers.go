@@ -149,7 +149,7 @@ var tiers = []*group{
 				TestOverflowDuringTheFirstCopy TestOwnerDrained TestOwnerHangs TestPauseAndResume TestPlanSurvivesItsNode
 				TestPlannedFailoverCalledOff TestPlannedRunAndFailback TestPolicyReachesAllGroups
 				TestProductionLostBeforeTheCommit TestProductionMissedAtAnotherNode TestProductionOlderThanStored
-				TestProductionMovesUnderLoad TestProductionSurvivesItsNode
+				TestProductionMovesUnderLoad TestProductionOutlastsMissingShards TestProductionSurvivesItsNode
 				TestProductionOlderThanTheOldPrimary TestProductionsNodeIsDead TestQuorumLostRunbook TestRansomwareRunbook
 				TestReceiptOfAForgottenEpoch TestReconnectAfterKill TestRelayCarriesFailovers TestRelayIsBypassed
 				TestReloadWithAnotherConfiguration TestReloadWithoutAProgram TestRemovingTheProductionNodeNeedsConsent

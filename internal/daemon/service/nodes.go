@@ -124,7 +124,8 @@ func (s *secondary) clusterNodes() []*adminv1.ClusterNode {
 			Domain: n.Domain, State: n.State.String(), Voter: n.Voter, Shards: n.Held.Shards, ShardBytes: n.Held.Bytes,
 			ShardsComing: n.Coming, ShardsGoing: n.Going, Successor: string(n.Successor), Holds: n.Holds,
 		}
-		if !n.Alive && s.shardsMustMove(n.State) {
+		abandoned := n.State == catalog.NodeRemoved && n.Going == 0 // Its remaining shards may be lost.
+		if abandoned || !n.Alive && s.shardsMustMove(n.State) {
 			c.NeededSegments = s.target.Node.Catalog().LostWithout(n.ID, func(redoubt.NodeID) bool { return true })
 		}
 		if r, ok := s.target.Store.Room(n.ID); ok {
