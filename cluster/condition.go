@@ -41,6 +41,8 @@ const (
 	// steadyLink is how long a link must have worked to count as good. It exceeds the time that
 	// the other nodes need to reconnect to a node that has returned.
 	steadyLink = 8 * time.Second
+	// linkGap is the longest silence of a link that works. A busy node may miss one ping.
+	linkGap = 2 * time.Second
 )
 
 // condition is what a node reports of itself.

@@ -29,7 +29,7 @@ type contact struct {
 	role    string
 	applied uint64
 
-	since     time.Time  // the first answer after the last failed call; zero until then
+	since     time.Time  // the first answer after the last silence of linkGap
 	condition *condition // nil for an older version
 }
 
@@ -83,25 +83,20 @@ func (h *health) heard(id redoubt.NodeID, pong []byte) {
 	c := h.peer(id)
 	c.calling = false
 	pong, reported := cutCondition(pong)
-	role, applied, ok := readPong(pong)
-	if !ok {
-		c.since = time.Time{}
-		return
-	}
-	c.last, c.role, c.applied, c.condition = h.now(), role, applied, reported
-	if c.since.IsZero() {
-		c.since = c.last
+	if role, applied, ok := readPong(pong); ok {
+		if h.now().Sub(c.last) > linkGap {
+			c.since = h.now()
+		}
+		c.last, c.role, c.applied, c.condition = h.now(), role, applied, reported
 	}
 }
 
-// answering returns for how long the node has answered every call.
+// answering returns for how long the node has answered without a gap.
 func (h *health) answering(id redoubt.NodeID) time.Duration {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if c := h.peer(id); !c.since.IsZero() {
-		return c.last.Sub(c.since)
-	}
-	return 0
+	c := h.peer(id)
+	return c.last.Sub(c.since)
 }
 
 func (h *health) condition(id redoubt.NodeID) *condition {

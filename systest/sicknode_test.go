@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"testing"
 
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/demo/site"
 )
 
@@ -13,6 +14,9 @@ func TestProductionOutlastsMissingShards(t *testing.T) {
 	b := newProductionBed(t, site.Options{})
 	b.site.Source.Kill()
 	b.must(b.site.Call(b.ctx, b.prod, nil, "failover", "commit", groupName))
+	status := func(n *site.Node) *adminv1.Group {
+		return b.wait(n, "its status", func(*adminv1.GetStatusResponse, *adminv1.Group) error { return nil })
+	}
 	killThird := func() (standby, third *site.Node) {
 		standby = b.awaitStandby()
 		for _, n := range b.otherNodes() {
@@ -33,11 +37,11 @@ func TestProductionOutlastsMissingShards(t *testing.T) {
 	b.healthSays(standby, "no-standby", "could not keep them")
 	b.refusal(standby, "cannot be read without node "+b.prod.Name, "failover", "move", groupName)
 	b.must(third.Start())
-	b.until(func() bool { return !hasReason(b.record(standby), "no-standby") })
+	b.until(func() bool { return !hasReason(status(standby), "no-standby") })
 
 	standby, third = killThird()
 	b.startWriters(b.prod)
-	b.until(func() bool { return b.record(standby).GetRedundancy().GetDegradedSegments() > 2 })
+	b.until(func() bool { return status(standby).GetRedundancy().GetDegradedSegments() > 2 })
 	dead := b.prod
 	dead.Kill()
 	b.must(third.Start())

@@ -23,7 +23,7 @@ const (
 	renewEvery         = 500 * time.Millisecond
 	leaseTime          = 3 * time.Second
 	standbyTimeout     = 2 * time.Second  // for one call
-	lastStandbyTimeout = 10 * time.Second // the same if no other node is running
+	lastStandbyTimeout = 10 * time.Second // the same if no other node is sound
 	standbyRetry       = 5 * time.Second  // before a node that has failed as the standby is tried again
 	mirrorBatch        = 1 << 20          // bytes of writes in one call
 	mirrorRecords      = 4096             // records in one call
@@ -46,6 +46,7 @@ type mirror struct {
 
 	turn   chan struct{} // held while the fields below are in use
 	log    *remoteLog    // nil unless the document is known to name it
+	named  *remoteLog    // log, even after a call has failed, as long as it may be intact
 	failed map[redoubt.NodeID]time.Time
 	// A slow standby is not replaced before keepSlow. The pause grows, in case the load makes every standby slow.
 	keepSlow  time.Time
@@ -92,6 +93,7 @@ func (m *mirror) resume(ctx context.Context, g catalog.Group, s Serving) error {
 		m.log = nil // run finds another standby
 		return nil
 	}
+	m.named = m.log
 	return m.in.older(m.flushed.get(), "node "+string(s.Standby), redoubt.Position{Epoch: m.in.Epoch, LSN: m.log.head}, ship.Fingerprint{}, "")
 }
 
@@ -164,6 +166,9 @@ func (m *mirror) copyToStandby(upTo redoubt.LSN) (ok bool) {
 // fill makes l reach upTo. It copies only the writes that are not settled.
 func (m *mirror) fill(l *remoteLog, upTo redoubt.LSN) error {
 	for l.head < upTo {
+		if m.log != nil && m.log != l && time.Until(*m.lease.Load()) < leaseTime/2 { // l is to replace it.
+			m.check(m.log, m.call(m.ctx, m.log, standbyRequest{}, 0))
+		}
 		from := max(l.head, m.settled()) + 1
 		if from > upTo {
 			return m.call(m.ctx, l, standbyRequest{Flushed: upTo}, 0)
@@ -202,7 +207,7 @@ func (m *mirror) call(ctx context.Context, l *remoteLog, r standbyRequest, from 
 // callTimeout is short only if giving up would help. A new log has to be filled from the start, and
 // no flush can do without a log while writes do not become safe.
 func (m *mirror) callTimeout(l *remoteLog, r standbyRequest) time.Duration {
-	spare := func(n catalog.NodeInfo) bool { return n.ID != m.o.ID && n.ID != l.node && m.o.Node.Alive(n.ID) }
+	spare := func(n catalog.NodeInfo) bool { return n.ID != m.o.ID && n.ID != l.node && m.o.Node.Sound(n.ID) }
 	if r.Probe || slices.ContainsFunc(m.o.Node.Catalog().Nodes(), spare) {
 		return standbyTimeout
 	}
@@ -252,6 +257,9 @@ func (m *mirror) check(l *remoteLog, err error) bool {
 		if m.failed[l.node] = time.Now(); l == m.log {
 			m.log = nil
 		}
+		if l == m.named && (errors.Is(err, redoubt.ErrCorrupt) || errors.Is(err, redoubt.ErrFailed)) {
+			m.named = nil
+		}
 	}
 	return err == nil
 }
@@ -291,6 +299,10 @@ func (m *mirror) renew(ctx context.Context, g catalog.Group, s Serving) error {
 	next := &remoteLog{}
 	if wanted {
 		next = m.newLog(ctx, m.Candidates(g))
+		if next.node == "" && m.worthRetrying(s) {
+			m.log = m.named
+			return nil
+		}
 	}
 	if next.node != "" || s.Standby != "" || m.lease.Load() != nil {
 		if err := m.record(ctx, next); err != nil {
@@ -299,6 +311,15 @@ func (m *mirror) renew(ctx context.Context, g catalog.Group, s Serving) error {
 	}
 	m.on.Store(wanted)
 	return nil
+}
+
+// worthRetrying reports whether a log that has failed is better than none, because it has flushed
+// writes that are not safe, and has worked until recently.
+func (m *mirror) worthRetrying(s Serving) bool {
+	if m.named == nil || m.named.id != s.Log {
+		return false
+	}
+	return m.settled() < m.flushed.get() && time.Since(*m.lease.Load()) < releaseDelay
 }
 
 // replaceSlow replaces a standby that works, if another node has much faster storage.
@@ -315,7 +336,7 @@ func (m *mirror) replaceSlow(ctx context.Context, g catalog.Group, old *remoteLo
 		return nil
 	}
 	m.o.Logger.Warn("replacing the standby node, because its storage is slow", "group", string(g.ID), "old", old.node, "new", next.node)
-	m.log, m.keepSlow = nil, time.Now().Add(m.slowPause.Next())
+	m.keepSlow = time.Now().Add(m.slowPause.Next())
 	return m.record(ctx, next)
 }
 
@@ -333,6 +354,7 @@ func (m *mirror) newLog(ctx context.Context, nodes []redoubt.NodeID) *remoteLog 
 
 // record names l in the document. Without a standby no lease is needed, and flushes wait until their writes are safe.
 func (m *mirror) record(ctx context.Context, l *remoteLog) error {
+	m.log, m.named = nil, nil
 	// A standby waits for longer than a lease after it first sees its name.
 	lease := new(time.Now().Add(leaseTime))
 	m.lease.CompareAndSwap(nil, lease)
@@ -348,7 +370,7 @@ func (m *mirror) record(ctx context.Context, l *remoteLog) error {
 	if l.node == "" {
 		l, lease = nil, nil
 	}
-	m.log = l
+	m.log, m.named = l, l
 	m.lease.Store(lease)
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -212,10 +213,17 @@ func (p *production) mayMove(g catalog.Group, s Serving, to redoubt.NodeID) erro
 	return cmp.Or(p.parted(), p.node.o.Node.Catalog().PermitsProductionMove(&g, to))
 }
 
-// logCanCarry reports whether the log of a node can take all writes that are not safe.
+// logCanCarry reports whether the log of a node can take all writes that are not safe. Such a move
+// cannot be taken back, so the fault must be known to lie with another node.
 func (p *production) logCanCarry(to redoubt.NodeID) bool {
 	_, s, _, err := p.node.serving(p.Group, p.Epoch)
-	return err == nil && s.Standby == to && s.Released == 0 && p.node.canResume()
+	if err != nil || s.Standby != to || s.Released > 0 {
+		return false
+	}
+	site := p.node.o.Node
+	faulty := func(n catalog.NodeInfo) bool { return n.ID != to && !site.Sound(n.ID) }
+	explained := s.Reason != "" || slices.ContainsFunc(site.Catalog().Nodes(), faulty)
+	return explained && site.Sound(to) && p.node.canResume()
 }
 
 // reduceBacklog slows the clients down until so few writes are unsafe that a short pause suffices.

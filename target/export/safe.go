@@ -24,7 +24,7 @@ const (
 	safeCursor = "safe"
 	// unsafeMax is how many bytes of writes are kept although the history has them.
 	unsafeMax = 256 << 20
-	// releaseDelay is how long a release is put off for a move or a new standby.
+	// releaseDelay is how long production waits for a standby while writes are not safe.
 	releaseDelay = 15 * time.Second
 )
 
@@ -54,9 +54,9 @@ func (m *mirror) keepUnsafe(ctx context.Context) {
 		}
 		m.settledMark.raise(s.Released)
 		err = m.holdJournal(ctx)
-		needed, urgent := m.needsRelease(g, s)
+		needed, delay := m.needsRelease(g, s)
 		switch {
-		case needed && (urgent || time.Since(fine) > releaseDelay):
+		case needed && (s.Released > 0 || time.Since(fine) > delay):
 			m.complaints.Warn(m.o.Logger, m.o.Now(), "release "+string(g.ID), "no standby keeps some flushed writes, so they depend on this node until their missing shards are rebuilt", "group", string(g.ID), "up_to", g.Committed.String())
 			err = errors.Join(err, m.amendServing(ctx, g.ID, m.in.Epoch, func(s *Serving) { s.Released = g.Committed.LSN }))
 		case s.Released > 0 && m.safe() >= s.Released:
@@ -84,24 +84,29 @@ func (m *mirror) holdJournal(ctx context.Context) error {
 	if err == nil && cursor.Acked() < m.settled() {
 		err = cursor.Ack(m.settled())
 	}
-	// Err waits for a write that is being appended.
-	return errors.Join(err, m.in.disks.Err(), j.Sync(ctx, j.Head().LSN))
+	return errors.Join(err, j.Sync(ctx, j.Head().LSN))
 }
 
-// needsRelease reports whether production cannot continue while the unsafe writes are kept. That is
-// urgent unless waiting may solve it.
-func (m *mirror) needsRelease(g catalog.Group, s Serving) (needed, urgent bool) {
+// needsRelease reports whether production cannot continue while the unsafe writes are kept. The first
+// release waits for delay, in which a move or a new standby may make it unnecessary.
+func (m *mirror) needsRelease(g catalog.Group, s Serving) (needed bool, delay time.Duration) {
 	j := m.in.journal
 	tail, settled := j.Tail(), m.settled()
+	limit := min(unsafeMax, j.Stats().MaxBytes/4)
+	if !m.canResume() { // The log of an older standby is full at unsafeMax.
+		limit /= 2
+	}
 	switch {
 	case !m.on.Load() || settled >= g.Committed.LSN:
-		return false, false
+		return false, 0
 	case tail > settled+1: // They were deleted before the policy asked for a standby.
-		return true, true
-	case j.Held(settled, g.Committed.LSN) >= min(unsafeMax, j.Stats().MaxBytes/4):
-		return true, s.Released > 0 || !m.o.Node.WorseConnected(m.o.ID, s.Standby)
+		return true, 0
+	case j.Held(settled, g.Committed.LSN) < limit:
+		return s.Standby == "", releaseDelay
+	case m.o.Node.WorseConnected(m.o.ID, s.Standby):
+		return true, fullTime
 	}
-	return s.Standby == "", s.Released > 0
+	return true, takeoverAfter // By then, a lost link is known.
 }
 
 // takeoverFloor returns the earliest LSN of the current epoch from which a takeover may have to continue.

@@ -47,8 +47,9 @@ type watcher struct {
 
 type watched struct {
 	Serving
-	since time.Time // when this node first saw this epoch and log
-	full  time.Time // since when the serving node has been full; zero if it is not
+	since    time.Time // when this node first saw this epoch and log
+	full     time.Time // since when the serving node has been full; zero if it is not
+	lastFull time.Time
 }
 
 type watcherTask struct {
@@ -88,7 +89,7 @@ func (w *watcher) load(c *catalog.Catalog) {
 		if g, ok := c.Group(redoubt.GroupID(doc.Name)); ok {
 			next := watched{Serving: ServingOf(c, g), since: time.Now()}
 			if old := before[g.ID]; old.Epoch == next.Epoch && old.Log == next.Log {
-				next.since, next.full = old.since, old.full
+				next.since, next.full, next.lastFull = old.since, old.full, old.lastFull
 			}
 			w.groups[g.ID] = next
 		}
@@ -107,10 +108,10 @@ func (w *watcher) look(c *catalog.Catalog) {
 	w.looked = time.Now()
 	for id, s := range w.groups {
 		g, _ := c.Group(id)
-		if s.Standby != w.o.ID || !w.faults.Fault(g).Full {
+		if s.Standby == w.o.ID && w.faults.Fault(g).Full {
+			s.full, s.lastFull = cmp.Or(s.full, time.Now()), time.Now()
+		} else if time.Since(s.lastFull) > settleTime { // A single report can be late.
 			s.full = time.Time{}
-		} else if s.full.IsZero() {
-			s.full = time.Now()
 		}
 		switch w.groups[id] = s; {
 		case g.Epoch != s.Epoch:
@@ -215,6 +216,7 @@ func (mv *moves) relieve(g catalog.Group, reason string) error {
 // stuck returns why the serving node can neither work nor move the disks although it responds, or "".
 func (mv *moves) stuck(g catalog.Group, s watched) string {
 	switch {
+	case time.Since(s.since) <= leaseTime: // The serving node has given itself a first lease.
 	case !mv.o.Node.Sound(mv.o.ID):
 	case mv.o.Node.Hung(exporter(g)) && !s.restless(mv.o.Now()):
 		return fmt.Sprintf("the disk of node %s stopped responding", exporter(g))
@@ -269,8 +271,9 @@ func (mv *moves) takeOver(g catalog.Group, seen watched) error {
 	if !mv.overdue(g, seen) {
 		return nil
 	}
-	why := cmp.Or(mv.stuck(g, seen), mv.faults.Fault(g).Text, fmt.Sprintf("node %s did not respond in time", from))
-	change := NodeChange{From: from, Reason: mv.stuck(g, seen), Lost: !s.Pending && !s.Stopped}
+	reason := mv.stuck(g, seen)
+	why := cmp.Or(reason, mv.faults.Fault(g).Text, fmt.Sprintf("node %s did not respond in time", from))
+	change := NodeChange{From: from, Reason: reason, Lost: !s.Pending && !s.Stopped}
 	if s.Standby, s.Error = "", ""; change.Lost {
 		s.Generation = ""
 	} else if s.Pending {
