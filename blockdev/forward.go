@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
 const (
@@ -27,6 +28,8 @@ const (
 	forwardWindow = MaxPayload + requestCost
 	requestCost   = 4 << 10
 	forwardBuffer = 64 << 10
+	// probeEvery is how often a node that sends no replies is checked.
+	probeEvery = time.Second
 )
 
 // forward sends the session's requests to the node of r, until ctx ends or the connection to that
@@ -40,9 +43,35 @@ func (g *Gateway) forward(ctx context.Context, r *route, s *session) error {
 		g.front.log.Debug("cannot forward an NBD client; retrying", "node", string(r.Node), "err", err)
 		return nil
 	}
-	err = newForwarder(s, node).run(ctx)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	f := newForwarder(s, node)
+	go func() {
+		defer cancel()
+		g.awaitEndOfOutage(ctx, r, f)
+	}()
+	err = f.run(ctx)
 	s.lastServed = time.Now()
 	return err
+}
+
+// awaitEndOfOutage returns when ctx ends, or when the node of r was unreachable and responds again
+// while f still gets no reply. TCP doubles its pauses, so the old connection could stay silent for
+// as long again as the outage lasted. Silence alone is no reason to reconnect: a slow node would
+// have to start its requests again, and might never finish them.
+func (g *Gateway) awaitEndOfOutage(ctx context.Context, r *route, f *forwarder) {
+	unreachable := false
+	for range uptime.Aligned(ctx, probeEvery) {
+		if !f.stalled() {
+			unreachable = false
+			continue
+		}
+		_, err := g.ask(ctx, r.Node, peerRequest{Op: opDescribe, Epoch: r.Epoch})
+		if err == nil && unreachable && f.stalled() {
+			return
+		}
+		unreachable = err != nil
+	}
 }
 
 // forwarder relays one session over one connection to another node. It keeps each request until the
@@ -54,10 +83,19 @@ type forwarder struct {
 
 	mu         sync.Mutex
 	unanswered map[uint64][]byte // by sequence number, which is the cookie that the node sees
+	waiting    bool              // requests were unanswered at the last call of stalled, and no reply has arrived since
 }
 
 func newForwarder(client *session, node net.Conn) *forwarder {
 	return &forwarder{client: client, node: node, window: semaphore.NewWeighted(forwardWindow), unanswered: map[uint64][]byte{}}
+}
+
+// stalled reports whether requests have been waiting since its last call, without any reply.
+func (f *forwarder) stalled() (stalled bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	stalled, f.waiting = f.waiting, len(f.unanswered) > 0
+	return stalled
 }
 
 // run closes the connection to the node before it returns.
@@ -167,6 +205,7 @@ func (f *forwarder) relayReplies() error {
 		}
 		f.mu.Lock()
 		delete(f.unanswered, seq)
+		f.waiting = false
 		f.mu.Unlock()
 		f.window.Release(req.payload() + requestCost)
 		if n > 2*largeChunk {

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/simulator/memnet"
 )
 
@@ -27,10 +28,11 @@ const movingSize = 8 << 20
 // old server accepts too late is lost.
 type movingDisk struct {
 	*testing.T
-	nodes map[redoubt.NodeID]*gatewayNode
-	route Route
-	era   string
-	rig   *rig
+	nodes   map[redoubt.NodeID]*gatewayNode
+	route   Route
+	era     string
+	rig     *rig
+	options GroupOptions // of the next rig
 	// wrap, if set, replaces the connections that gateways dial.
 	wrap atomic.Pointer[func(net.Conn) net.Conn]
 }
@@ -113,7 +115,7 @@ func (d *movingDisk) closeServer() {
 }
 
 func (d *movingDisk) open(at redoubt.NodeID, data []byte) {
-	d.rig = newRig(d, GroupOptions{}, nil, movingSize)
+	d.rig = newRig(d, d.options, nil, movingSize)
 	d.check(d.rig.disks[0].WriteAt(data, 0))
 	d.route = Route{Epoch: d.route.Epoch + 1, Node: at, Server: NewServer(ServerOptions{})}
 	d.check(d.route.Server.Add(Export{Name: "d1", Volume: d.rig.g.Volumes()[0], Description: "disk", Era: d.era}))
@@ -300,37 +302,100 @@ func TestRestartedGatewayEndsItsOldConnections(t *testing.T) {
 	}
 }
 
-// TestGatewayWaitsOutAPartition uses the simulator's network and clock.
+// newSimulatedDisk uses the simulator's network. connect returns a client on node a.
+func newSimulatedDisk(t *testing.T) (d *movingDisk, network *memnet.Network, connect func() (*client, error)) {
+	d, network = &movingDisk{T: t, nodes: map[redoubt.NodeID]*gatewayNode{}, era: "one"}, memnet.New()
+	for _, name := range nodeNames {
+		port := network.Attach(string(name))
+		g := NewGateway(GatewayOptions{Dial: func(ctx context.Context, to redoubt.NodeID) (net.Conn, error) {
+			nc, err := port.Dial(ctx, string(to)+":1")
+			if wrap := d.wrap.Load(); wrap != nil && err == nil {
+				nc = (*wrap)(nc)
+			}
+			return nc, err
+		}}, Route{})
+		d.nodes[name] = &gatewayNode{Gateway: g}
+		peers, err := port.Listen(string(name) + ":1")
+		d.check(err)
+		clients, err := port.Listen("/" + string(name))
+		d.check(err)
+		go func() { _ = g.Serve(clients) }()
+		go func() {
+			for nc, err := peers.Accept(); err == nil; nc, err = peers.Accept() {
+				go ServeGatewayPeer(t.Context(), nc, "a", func(string) *Gateway { return g })
+			}
+		}()
+		t.Cleanup(func() {
+			d.check(peers.Close())
+			d.check(g.Close())
+		})
+	}
+	d.open("a", nil)
+	t.Cleanup(d.closeServer)
+	return d, network, func() (*client, error) {
+		nc, err := network.Attach("a").Dial(t.Context(), "/a")
+		d.check(err)
+		_, err = negotiate(nc, "d1")
+		return &client{t: t, nc: nc}, err
+	}
+}
+
+func TestForwardedClientResumesAfterAnOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d, network, connect := newSimulatedDisk(t)
+		d.move("b")
+		held := make(chan delayed, 1)
+		d.wrap.Store(new(func(nc net.Conn) net.Conn { return delayingConn{nc, held} }))
+		c, err := connect()
+		d.check(err)
+		c.send(header(0, cmdWrite, 1, 0, 7), []byte("delayed"))
+		<-held // TCP does not retransmit it during the test.
+		d.wrap.Store(nil)
+
+		time.Sleep(time.Minute)
+		if d.rig.j.Head().LSN > 0 {
+			t.Fatal("the write was repeated although the node was only slow")
+		}
+		network.Cut("a", "b")
+		time.Sleep(peerTimeout + 2*probeEvery)
+		network.Heal()
+		time.Sleep(peerTimeout + 2*probeEvery)
+		if d.rig.j.Head().LSN == 0 {
+			t.Fatal("the write still waits although the node responds again")
+		}
+		c.want(0, 1)
+	})
+}
+
+// The node is so slow that it fails some probes, so the gateway reconnects while the flush is running.
+func TestOverloadedNodeFailsNoForwardedRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d, _, connect := newSimulatedDisk(t)
+		end := time.Now().Add(10 * time.Minute)
+		d.options.AfterSync = func(ctx context.Context, _ redoubt.LSN) error { return uptime.Sleep(ctx, time.Until(end)) }
+		d.move("b")
+		c, err := connect()
+		d.check(err)
+		c.do(0, cmdWrite, 0, 3, []byte("one"))
+		var dials atomic.Int32
+		d.wrap.Store(new(func(nc net.Conn) net.Conn {
+			if dials.Add(1)%5 < 2 {
+				time.Sleep(2 * peerTimeout)
+			}
+			return nc
+		}))
+		c.request(flush1)
+		time.Sleep(time.Until(end) + time.Minute)
+		c.want(0, flush1)
+		if _, got := c.do(0, cmdRead, 0, 3, nil); string(got) != "one" { // fails on a surplus reply
+			t.Errorf("the disk has %q", got)
+		}
+	})
+}
+
 func TestGatewayWaitsOutAPartition(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d, network := &movingDisk{T: t, nodes: map[redoubt.NodeID]*gatewayNode{}, era: "one"}, memnet.New()
-		for _, name := range nodeNames {
-			port := network.Attach(string(name))
-			g := NewGateway(GatewayOptions{Dial: func(ctx context.Context, to redoubt.NodeID) (net.Conn, error) { return port.Dial(ctx, string(to)+":1") }}, Route{})
-			d.nodes[name] = &gatewayNode{Gateway: g}
-			peers, err := port.Listen(string(name) + ":1")
-			d.check(err)
-			clients, err := port.Listen("/" + string(name))
-			d.check(err)
-			go func() { _ = g.Serve(clients) }()
-			go func() {
-				for nc, err := peers.Accept(); err == nil; nc, err = peers.Accept() {
-					go ServeGatewayPeer(t.Context(), nc, "a", func(string) *Gateway { return g })
-				}
-			}()
-			t.Cleanup(func() {
-				d.check(peers.Close())
-				d.check(g.Close())
-			})
-		}
-		d.open("a", nil)
-		defer d.closeServer()
-		connect := func() (*client, error) {
-			nc, err := network.Attach("a").Dial(t.Context(), "/a")
-			d.check(err)
-			_, err = negotiate(nc, "d1")
-			return &client{t: t, nc: nc}, err
-		}
+		d, network, connect := newSimulatedDisk(t)
 		c, err := connect()
 		d.check(err)
 		c.do(0, cmdWrite, 0, 3, []byte("one"))
