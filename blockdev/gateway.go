@@ -126,6 +126,9 @@ func (g *Gateway) ServeInEpoch(nc net.Conn, epoch redoubt.Epoch) {
 	g.front.start(nc, &lobby{lastEpoch: epoch})
 }
 
+// Clients returns the number of connections to an export on this node's address, wherever they are served.
+func (g *Gateway) Clients(export string) int { return g.front.Clients(export) }
+
 // Stop begins to disconnect all clients, at a request boundary if possible.
 func (g *Gateway) Stop() { g.cancel() }
 

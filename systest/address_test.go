@@ -5,6 +5,7 @@ import (
 	"net"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -94,6 +95,12 @@ func TestClientsFollowProduction(t *testing.T) {
 	}
 	stop.Store(true)
 	load.Wait()
+	for _, n := range nodes { // The package reads this table before it reloads a node.
+		out, err := b.site.Run(b.ctx, "--socket", n.AdminSocket(), "disk", "list")
+		if b.must(err); !regexp.MustCompile(`  b  .*  failover +\S+ +[1-9]`).MatchString(out) {
+			t.Errorf("node %s does not list its client of disk b:\n%s", n.Name, out)
+		}
+	}
 
 	host, err := pki.Load(filepath.Join(b.site.Source.Dir, "id"))
 	b.must(err)

@@ -209,3 +209,11 @@ func (ad *addresses) Address(g catalog.Group) (socket string, serving redoubt.No
 	defer ad.mu.Unlock()
 	return ad.productionSocket(g.ID), exporter(g), atSecondary(g) && ad.reroute(g.ID) == nil && ad.sockets[g.ID] != nil
 }
+
+// AddressClients returns the number of NBD connections to a production disk on this node's socket.
+func (ad *addresses) AddressClients(g catalog.Group, disk string) int {
+	if gateway := ad.gateway(g.UUID); gateway != nil {
+		return gateway.Clients(disk)
+	}
+	return 0
+}
