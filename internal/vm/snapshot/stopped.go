@@ -97,7 +97,7 @@ func (m *Machine) cutStopped(ctx context.Context, d *domain, since cutID) (_ cap
 		now := diskAtCut{Stamp: c.stamps[name], Chain: since.Disks[name].Chain}
 		v := stoppedView{Reader: disk, known: now.Stamp == since.Disks[name].Stamp}
 		if !v.known && now.Chain != "" {
-			if v.changed, v.known = m.storedChanges(ctx, d.disks[name], since, disk.Size()); !v.known {
+			if v.changed, v.known = m.storedChanges(ctx, d.disks[name], since, disk); !v.known {
 				// The bitmap is also invalid if the VM has just started, and that needs no comparison.
 				now.Chain, err = "", errors.Join(err, ctx.Err(), c.Check())
 			}
@@ -111,16 +111,19 @@ func (m *Machine) cutStopped(ctx context.Context, d *domain, since cutID) (_ cap
 }
 
 // storedChanges returns the changes of a disk from the bitmap in its image, if that can be trusted.
-func (m *Machine) storedChanges(ctx context.Context, k libvirtxml.DomainDisk, since cutID, size uint64) (_ []redoubt.Extent, known bool) {
+func (m *Machine) storedChanges(ctx context.Context, k libvirtxml.DomainDisk, since cutID, content capture.Reader) (_ []redoubt.Extent, known bool) {
 	disk := k.Target.Dev
 	bitmap, ranges, err := m.storage.ReadBitmap(ctx, k, bitmapStem(since.Bitmap), since.Disks[disk].Chain)
+	if err == nil && bitmap != "" {
+		ranges, err = withZeroTail(withGrowth(ranges, bitmap, since, content.Size()), content)
+	}
 	if err != nil {
 		m.o.Logger.Info("cannot read the bitmap of changed blocks", "disk", disk, "err", err)
 	}
 	if err != nil || bitmap == "" {
 		return nil, false
 	}
-	return m.withEarlierRanges(withGrowth(ranges, bitmap, since, size), disk, since)
+	return m.withEarlierRanges(ranges, disk, since)
 }
 
 func (c *stoppedCut) ID() string                    { return c.id.String() }

@@ -16,7 +16,8 @@ package snapshot
 //
 // In cases 2 and 3 the bitmap has been stored, so an administrator can bring back an older copy of it
 // together with its image. The ranges that were read from it are therefore kept in a file, and
-// reported again for as long as that bitmap is used.
+// reported again for as long as that bitmap is used. The image may also have been shrunk and enlarged
+// again, so the zeros at its end count as changed (tail.go).
 
 import (
 	"context"

@@ -39,7 +39,12 @@ func (f *follower) follow(event string, wantKnown bool) {
 	if unchanged && !bytes.Equal(now, f.copy) {
 		f.Errorf("after %s, the disk counts as unchanged", event)
 	}
-	known, err := c.Disk("vda").Changed(func(e redoubt.Extent) { read += uint64(copy(f.copy[e.Off:], now[e.Off:e.End()])) })
+	known, err := c.Disk("vda").Changed(func(e redoubt.Extent) {
+		data := now[e.Off:e.End()]
+		if read += uint64(copy(f.copy[e.Off:], data)); e.End() == diskSize { // see withZeroTail
+			read -= uint64(bytes.Count(data, []byte{0}))
+		}
+	})
 	if f.must(err); known && !bytes.Equal(now, f.copy) {
 		f.Errorf("after %s, changes are missing", event)
 	}
@@ -118,6 +123,18 @@ func TestCutsContinueOnlyProvenBitmaps(t *testing.T) {
 				f.start()
 				f.follow(event+" and a start", false)
 			}
+			f.write(block(12<<20), 203)
+			f.follow("a write near the end", true)
+			stop()
+			h.Run("qemu-img", "resize", "--shrink", disk.Path, "10M")
+			h.Run("qemu-img", "resize", disk.Path, fmt.Sprint(diskSize))
+			h.Run("qemu-io", "-c", fmt.Sprintf("write -P 204 %d 512", diskSize-512), disk.Path) // as when a GPT is repaired
+			if stayOff {
+				f.follow("shrinking and enlarging", true)
+			}
+			f.start()
+			f.follow("shrinking, enlarging and a start", true)
+
 			stop()
 			f.start() // so that the image has the bitmap
 			f.change()
@@ -165,6 +182,7 @@ func TestCutsAfterAPausedMigration(t *testing.T) {
 		f := &follower{bed: newBed(t, h, disk)}
 		f.must(os.Chmod(disk.Path, 0o666)) // the first host does not know that the file is shared, and takes it back
 		f.virsh("start")
+		f.write(block(diskSize-4096), 1) // Zeros at the end would count as changed.
 		f.follow("the start", false)
 		f.change()
 		h.Migrate(f.vm, other, "--suspend")

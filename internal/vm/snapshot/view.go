@@ -80,7 +80,11 @@ func (v *runningView) Changed(fn func(redoubt.Extent)) (bool, error) {
 	}
 	ranges, known := withGrowth(ranges, v.changes.Name, v.cut.since, v.Size()), true
 	if v.changes.stored {
-		ranges, known = v.cut.m.withEarlierRanges(ranges, v.disk.Target, v.cut.since)
+		all, err := withZeroTail(ranges, v)
+		if err != nil {
+			return false, err
+		}
+		ranges, known = v.cut.m.withEarlierRanges(all, v.disk.Target, v.cut.since)
 	}
 	for _, e := range ranges {
 		fn(e)
