@@ -91,11 +91,16 @@ func (r *rollback) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	var warnings []string
 	for _, c := range checked.Checks {
+		if c.Result == states.CheckWarning {
+			warnings = append(warnings, strings.TrimSuffix(c.Text+"; "+c.Hint, "; "))
+		}
 		if c.Result == states.CheckFailed {
 			return &redoubt.Error{Op: opRollback, Object: id, Err: redoubt.NewRemoteError(c.Text, redoubt.ErrState), Hint: strings.TrimSuffix("nothing was changed; "+c.Hint, "; ")}
 		}
 	}
+	a.warn(warnings)
 	r.progress("opening recovery point " + r.point.Point)
 	var result *adminv1.FailbackResponse
 	promotion, err := r.promote(ctx)
@@ -106,6 +111,7 @@ func (r *rollback) run(ctx context.Context) error {
 		advice := fmt.Sprintf("%s; to finish the rollback, run redoubt rollback %s --at %s", redoubt.Hint(err), id, r.point.Point)
 		return &redoubt.Error{Op: opRollback, Object: id, Err: err, Hint: strings.TrimPrefix(advice, "; ")}
 	}
+	result.Warnings = append(result.Warnings, warnings...)
 	return a.show(result, func(w io.Writer) {
 		fmt.Fprintf(w, "rolled %s back to recovery point %s (%s); %s accepts writes again\n", id, r.point.Point, stamp(r.point.Time), r.group.Source)
 		fmt.Fprintf(w, "\nnext: attach the disks or start the VM on the host; redoubt branch list %s shows the replaced data\n", id)
@@ -119,7 +125,7 @@ func (r *rollback) progress(text string) {
 }
 
 // promote opens the point at the secondary site. It does not print the failover's warnings, which advise against
-// replacing a host that is running.
+// replacing a host that is running. The checks have reported those about the point.
 func (r *rollback) promote(ctx context.Context) (*adminv1.Promotion, error) {
 	return ask(ctx, r.app, func(c *admin.Client, ctx context.Context, req *adminv1.UnplannedFailoverRequest) (*adminv1.Promotion, error) {
 		if states.Writer(r.group.Writer).IsNode() {

@@ -40,7 +40,8 @@ func (p *preflight) checkRollbackHost(ctx context.Context) {
 			"start redoubtd on the host, and open its port to the nodes; if the host has lost the group, fail over and commit, then run redoubt group adopt there")
 		return
 	}
-	for _, d := range p.target.Node.Catalog().DisksAt(p.id, admin.ToPosition(p.request.GetPoint().GetPosition())) {
+	atPoint := p.target.Node.Catalog().DisksAt(p.id, admin.ToPosition(p.request.GetPoint().GetPosition()))
+	for _, d := range atPoint {
 		if !slices.ContainsFunc(disks, func(k *adminv1.Disk) bool { return k.Name == d.Name }) {
 			p.refuse("host", redoubt.ErrState, "the recovery point has the disk "+d.Name+", which the host no longer has",
 				"fail over to the point and commit, add the disk on the host, and repeat the rollback")
@@ -48,6 +49,12 @@ func (p *preflight) checkRollbackHost(ctx context.Context) {
 		}
 	}
 	p.pass("host", "%s has the disks of the recovery point", p.g.Source)
+	for _, k := range disks {
+		if !slices.ContainsFunc(atPoint, func(d redoubt.Disk) bool { return d.Name == k.Name }) {
+			p.warn("host", "the recovery point does not have disk "+k.Name+", so the rollback leaves that disk as it is",
+				"check its data before you use it, or choose a later point")
+		}
+	}
 	var users []string
 	if !retryFor(ctx, disconnectWait, func() bool { users = p.diskUsers(ctx); return len(users) == 0 }) {
 		p.refuse("clients", redoubt.ErrState, strings.Join(users, "; "),
