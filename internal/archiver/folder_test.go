@@ -14,6 +14,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/archive"
 	"github.com/redoubt-dr/redoubt/internal/archive/recovery"
 	"github.com/redoubt-dr/redoubt/internal/suspicion"
@@ -205,7 +206,7 @@ func TestTiersOverYears(t *testing.T) {
 		var r record
 		schedule, end := p.Archive(), time.Date(2032, time.March, 20, 18, 0, 0, 0, time.UTC)
 		for now := end.AddDate(-3, 0, 0); now.Before(end); now = now.Add(12 * time.Hour) {
-			if r.due(schedule, now) {
+			if r.due(&catalog.Group{}, schedule, now) {
 				keep := r.keepFor(request{Keep: schedule.Keep, Requested: now}, schedule, policy.MaxArchiveKeep, func(point) bool { return false })
 				r.add(point{ID: now.Format("060102"), Position: position(redoubt.LSN(now.Unix())), Time: now, Chosen: now, Until: now.Add(keep)}, now)
 				r.Current = now

@@ -11,7 +11,7 @@ import (
 // count as newer than the history that was given up, because the newest is restored by default, verified and kept.
 func (r *record) pointTime(g *catalog.Group, q request) time.Time {
 	t := q.Time
-	if q.Position.Epoch != g.Epoch || q.repair {
+	if q.Position.Epoch < g.Epoch || q.repair { // g may be older than q.
 		return t
 	}
 	if g.PromotedAt != 0 {
@@ -23,4 +23,10 @@ func (r *record) pointTime(g *catalog.Group, q request) time.Time {
 		}
 	}
 	return t
+}
+
+// rolledBack reports whether the newest archived point, which a restore uses by default, has left the
+// group's history since the last scheduled upload.
+func (r *record) rolledBack(g *catalog.Group) bool {
+	return len(r.Points) > 0 && r.Epoch != g.Epoch && !g.Lineage.Contains(r.newest().Position)
 }

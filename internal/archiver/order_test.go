@@ -2,6 +2,7 @@ package archiver
 
 import (
 	"strings"
+	"testing"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
@@ -26,6 +27,25 @@ func testRollback(s *site) {
 	newestIs("2:1")
 	s.propose(catalog.CancelFailover{Group: "g", NewEpoch: 3, Now: s.now().UnixNano()})
 	newestIs("3:2")
+}
+
+func TestRollbackIsArchivedAtOnce(t *testing.T) {
+	s := newFolderSite(t)
+	for range 2 {
+		s.write("g")
+		s.after(day)
+	}
+	promote := func(p redoubt.Position) {
+		s.propose(catalog.Promote{Group: "g", Kind: catalog.PromoteUnplanned, Point: p, NewEpoch: p.Epoch + 1, Writer: catalog.TargetWriter(s.ID()), Now: s.now().UnixNano()})
+		s.after(0)
+	}
+	promote(position(1))
+	s.lists("1:1, 1:2, 2:1")
+	s.propose(catalog.CancelFailover{Group: "g", NewEpoch: 3, Now: s.now().UnixNano()})
+	s.after(0)
+	s.lists("1:1, 1:2, 2:1, 3:2")
+	promote(redoubt.Position{Epoch: 3, LSN: 2}) // It discards nothing.
+	s.lists("1:1, 1:2, 2:1, 3:2")
 }
 
 func testArchiveOfOtherSite(old *site) {

@@ -31,8 +31,9 @@ type record struct {
 	Marked      string  `json:"marked,omitempty"` // the marksState for which marks were last stored
 	MarkFailure failure `json:"mark_failure,omitzero"`
 
-	Scheduled time.Time `json:"scheduled,omitzero"` // since when the group has a schedule; zero: it has none
-	Current   time.Time `json:"current,omitzero"`   // when the last successful scheduled upload chose its point
+	Scheduled time.Time     `json:"scheduled,omitzero"` // since when the group has a schedule; zero: it has none
+	Current   time.Time     `json:"current,omitzero"`   // when the last successful scheduled upload chose its point
+	Epoch     redoubt.Epoch `json:"epoch,omitempty"`    // of the group at that time
 
 	// The schedule that the policies last asked for, from which the next one may fall short.
 	Every  time.Duration `json:"every,omitempty"`

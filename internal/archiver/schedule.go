@@ -195,7 +195,10 @@ func (s *scheduler) dueTasks(g *catalog.Group, r *record, schedule policy.Archiv
 	case len(r.Requests) > 0:
 		q := r.Requests[0]
 		due = append(due, task{uploadTask, g.UUID, time.Time{}, func(ctx context.Context, c *connection) error { return s.uploadRequested(ctx, c, g, q) }})
-	case r.due(schedule, now):
+	case r.due(g, schedule, now):
+		if r.rolledBack(g) {
+			schedule.At = "latest" // An earlier bookmark would not become the archive's newest point.
+		}
 		due = append(due, task{uploadTask, g.UUID, latest(r.Current, r.Failure.Time), func(ctx context.Context, c *connection) error { return s.uploadScheduled(ctx, c, g, schedule) }})
 	case i >= 0 && marked: // The record forgets the damaged copy, so the bucket must have its mark first.
 		due = append(due, task{uploadTask, g.UUID, now, func(ctx context.Context, c *connection) error { return s.repair(ctx, c, g, r.Points[i]) }})
@@ -211,9 +214,10 @@ func (s *scheduler) dueTasks(g *catalog.Group, r *record, schedule policy.Archiv
 
 // due reports whether an interval has begun since the last scheduled upload. Intervals are aligned
 // to the clock, so a daily one begins at midnight UTC.
-func (r *record) due(schedule policy.Archive, now time.Time) bool {
-	if found := latest(r.FoundMissing, r.Verification.Time); !r.newest().sound() && found.After(r.Current) && !found.After(now) {
-		return schedule.Every != 0 // A repair does not wait for the next interval.
+func (r *record) due(g *catalog.Group, schedule policy.Archive, now time.Time) bool {
+	found := latest(r.FoundMissing, r.Verification.Time)
+	if damaged := !r.newest().sound() && found.After(r.Current) && !found.After(now); damaged || r.rolledBack(g) {
+		return schedule.Every != 0 // The newest point is replaced without waiting for the next interval.
 	}
 	for _, t := range schedule.Tiers() {
 		if !t.Start(now).Equal(t.Start(r.Current)) {

@@ -118,7 +118,7 @@ func (r *record) status(g *catalog.Group, wanted policy.Archive, s *settings, no
 		Failures: uint32(r.Failure.Count), Error: r.Failure.Text, Hint: r.Failure.Hint}
 	if schedule := effective(wanted, g, s); schedule.Every != 0 {
 		out.Late = !r.Scheduled.IsZero() && now.Sub(latest(r.Current, r.Scheduled)) > 2*schedule.Every
-		out.Failing = r.Failure.Count >= maxFailures && r.due(schedule, now)
+		out.Failing = r.Failure.Count >= maxFailures && r.due(g, schedule, now)
 	}
 	if f := r.MarkFailure; f.Count >= maxFailures && !out.Failing {
 		out.Failing, out.Error, out.Hint = true, "cannot mark suspect or damaged points: "+f.Text, f.Hint

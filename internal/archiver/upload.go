@@ -77,7 +77,7 @@ func (a *Archiver) uploadScheduled(ctx context.Context, c *connection, g *catalo
 	}
 	return a.finishUpload(ctx, c, g, q, p, err, func(r *record) {
 		if r.note(p, rewritten, err, a.o.Now()); err == nil {
-			r.Current = q.Requested
+			r.Current, r.Epoch = q.Requested, g.Epoch
 		}
 	})
 }
