@@ -22,6 +22,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/enrol"
 	"github.com/redoubt-dr/redoubt/internal/groupspec"
 	"github.com/redoubt-dr/redoubt/internal/keyring"
+	"github.com/redoubt-dr/redoubt/internal/requests"
 	"github.com/redoubt-dr/redoubt/internal/vm/dispatch"
 	"github.com/redoubt-dr/redoubt/internal/vm/home"
 	"github.com/redoubt-dr/redoubt/policy/store"
@@ -127,7 +128,7 @@ func openTarget(n *node) (t *targetRole, err error) {
 	t.exports, err = export.Open(export.Options{
 		ID: id, Node: t.node, Store: t.store, Keys: t.keys, Machines: t.dispatcher, Boot: sysfs.BootID(),
 		Dir: filepath.Join(n.cfg.DataDir, "exports"), RunDir: filepath.Join(n.cfg.RunDir, "export"),
-		Hydrate: hydratePolicy(c.Hydrate), HydrateRate: int64(c.HydrateRate), SiteFlush: t.siteFlush,
+		Hydrate: hydratePolicy(c.Hydrate), HydrateRate: int64(c.HydrateRate), SiteFlush: t.siteFlush, DeletionDelay: t.deletionDelay,
 		DialTarget: n.dialOwner, DialSource: n.dialHost(netmux.ProtoShip),
 		DialCompare: n.dialHost(netmux.ProtoCompare), Relayed: n.relayed, DialNBD: n.dial(netmux.ProtoNBD, pki.RoleTarget),
 		Listen: n.machine.ListenNBD, Now: n.machine.Now, Logger: n.log,
@@ -205,4 +206,9 @@ func (n *node) dialOwner(ctx context.Context, addr string) (net.Conn, error) {
 		return n.mux.DialSelf(ctx, netmux.ProtoShip)
 	}
 	return n.dial(netmux.ProtoShip, pki.RoleTarget)(ctx, addr)
+}
+
+func (t *targetRole) deletionDelay() time.Duration {
+	s, _ := requests.GetSettings(t.node.Catalog()) // Health reports an unreadable document.
+	return s.Delay
 }

@@ -63,13 +63,18 @@ func (nd *node) UnpinBranch(ctx context.Context, id redoubt.GroupID, branch stri
 
 func branchPin(branch string) string { return branchpin.Names(branch)[0] }
 
-// keepReplaced is how long the last point of a replaced history is kept at least.
+// keepReplaced is how long the last point of a replaced history is kept at least. A longer deletion
+// delay takes its place, or a rollback would be a faster way to delete data.
 const keepReplaced = 7 * timeline.Day
 
 // pinReplaced pins the group's newest point before another one is promoted, unless the policy keeps
 // it long enough. A branch ages by the time of its writes, which may be long past.
 func (nd *node) pinReplaced(ctx context.Context, id redoubt.GroupID, promoted redoubt.Position) error {
-	c, until := nd.o.Node.Catalog(), nd.o.Now().Add(keepReplaced)
+	keep := keepReplaced
+	if nd.o.DeletionDelay != nil {
+		keep = max(keep, nd.o.DeletionDelay())
+	}
+	c, until := nd.o.Node.Catalog(), nd.o.Now().Add(keep)
 	g, _ := c.Group(id)
 	if g.Written(g.Committed) == promoted {
 		return nil
