@@ -2,6 +2,7 @@ package blockdev
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"os"
 	"runtime"
@@ -13,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
@@ -65,10 +67,15 @@ func (f *barredFile) Sync() error {
 func barred(t *testing.T) (*served, *barrier) {
 	t.Helper()
 	b := new(barrier)
-	r := &rig{fs: vfs.NewMem(), o: GroupOptions{ApplyInterval: time.Hour}, disks: []*memBacking{newMemBacking(64<<10, nil)},
+	return b.serve(t, GroupOptions{ApplyInterval: time.Hour}), b
+}
+
+func (b *barrier) serve(t *testing.T, o GroupOptions) *served {
+	t.Helper()
+	r := &rig{fs: vfs.NewMem(), o: o, disks: []*memBacking{newMemBacking(64<<10, nil)},
 		over: func(fs vfs.FS) vfs.FS { b.FS = fs; return b }}
 	r.open(t)
-	return serve(t, ServerOptions{}, r), b
+	return serve(t, ServerOptions{}, r)
 }
 
 const (
@@ -159,6 +166,44 @@ func TestFlushWaitsForOneSync(t *testing.T) {
 	if n := b.entered.Load() - was; n != 2 || sv.j.Durable() == sv.j.Head().LSN {
 		t.Errorf("%d syncs, durable up to %d of %d", n, sv.j.Durable(), sv.j.Head().LSN)
 	}
+}
+
+// A write that is durable in the journal may not have reached the site, so one flush does not answer for a later one.
+func TestQueuedFlushWaitsForTheSite(t *testing.T) {
+	const confirmed = 3 // the site never gets a later write
+	b, release := new(barrier), make(chan struct{})
+	afterSync := func(ctx context.Context, upTo redoubt.LSN) error {
+		if upTo > confirmed {
+			return syscall.EIO
+		}
+		if upTo == confirmed {
+			select {
+			case <-release:
+			case <-ctx.Done():
+			}
+		}
+		return nil
+	}
+	sv := b.serve(t, GroupOptions{ApplyInterval: time.Hour, AfterSync: afterSync})
+	c := sv.client(t, "d1")
+	queue := &sv.only(t).syncs
+	c.busy(b) // two writes
+	for i, pair := range [][2]uint64{{write1, flush1}, {write2, flush2}} {
+		c.request(pair[0])
+		c.want(0, pair[0])
+		c.request(pair[1])
+		eventually(t, "the flush is queued", func() bool {
+			queue.mu.Lock()
+			defer queue.mu.Unlock()
+			return len(queue.waiting) == i+1
+		})
+	}
+	if err := sv.j.Sync(t.Context(), confirmed+1); err != nil {
+		t.Fatal(err)
+	}
+	close(release)
+	c.want(0, flush1)
+	c.want(uint32(syscall.EIO), flush2)
 }
 
 // A client that does not wait for its flush gets its other answers meanwhile,

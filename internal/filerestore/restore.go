@@ -91,11 +91,17 @@ func (p *Place) newPrivateDir() (*os.File, error) {
 	if err := unix.Mkdirat(int(p.Dir.Fd()), name, 0o700); err != nil {
 		return nil, &fs.PathError{Op: "create a directory in", Path: p.Dir.Name(), Err: err}
 	}
+	return p.openPrivateDir(name)
+}
+
+// openPrivateDir opens a directory in p.Dir, provided that no other user can enter it.
+func (p *Place) openPrivateDir(name string) (*os.File, error) {
 	dir, err := p.mount.open(p.Dir, name)
 	if err != nil {
 		return nil, err
 	}
 	// The owner of the parent can replace the directory, and some file systems ignore its mode.
+	var st unix.Stat_t
 	if err := unix.Fstat(int(dir.Fd()), &st); err != nil || int(st.Uid) != os.Geteuid() || st.Mode&0o077 != 0 {
 		return nil, errors.Join(fmt.Errorf("other users can enter the new directory %q: %w", dir.Name(), redoubt.ErrState), dir.Close())
 	}
