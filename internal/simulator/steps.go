@@ -45,6 +45,8 @@ func (s *site) do(words []string) {
 		if text := strings.Join(args, " "); strings.Contains(s.lastOutput, text) {
 			fail("wrong output", "%q is in:\n%s", text, s.lastOutput)
 		}
+	case "remove-branch": // NODE: for fixed lists of steps
+		s.operate(args[0], []string{"branch", "remove", group, s.drawBranch()})
 	case "add-disk": // DISK
 		s.addDisk(args[0])
 	case "grow-disk": // DISK empty|written

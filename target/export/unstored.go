@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/redoubt-dr/redoubt"
@@ -49,6 +50,8 @@ type Unstored struct {
 	// lacks their key; the writes are described again when it has the key.
 	Encrypted bool `json:"encrypted,omitempty"`
 	NeedsKey  bool `json:"needs_key,omitempty"`
+	// Unflushed is true if it is certain that no flush has confirmed any of the writes.
+	Unflushed bool `json:"unflushed,omitempty"`
 }
 
 // Epoch returns the epoch of the writes. After is in an earlier one if none of them was stored.
@@ -180,7 +183,18 @@ func (uw *unstoredWrites) describe(dir string, s Spec) *Unstored {
 	}
 	params, _ := cryptfs.ReadParams(journalPath(dir)) // err has reported any damage that matters
 	u.Encrypted, u.NeedsKey = params != nil || s.Encryption != nil, errors.Is(err, errNoKey)
+	serving, _ := servingTable.Value(uw.o.Node.Catalog(), string(s.Group)) // If in doubt, they count as flushed.
+	u.Unflushed = u.followsTakeover(serving)
 	return u
+}
+
+// followsTakeover reports whether all writes of u come after those that a standby has recovered from
+// their epoch. The standby had every flushed write.
+func (u *Unstored) followsTakeover(s Serving) bool {
+	return u.Problem == "" && s.UUID == u.UUID && slices.ContainsFunc(s.Changes, func(c NodeChange) bool {
+		endedIt := c.Epoch == u.Epoch()+1 && c.From == u.Node
+		return endedIt && c.Recovered > 0 && c.Recovered <= u.After.LSN
+	})
 }
 
 // lastStampedLSN returns the highest LSN in the stamps of the data files that can be read.

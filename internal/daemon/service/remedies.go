@@ -15,9 +15,10 @@ import (
 // A remedy is a deletion that a hint recommends. The site may delay it, and the operator may have
 // asked for it already. Both change what the hint should say: see adviseOn.
 type remedy struct {
-	methods []string      // any of these calls helps
-	group   string        // the group that it must affect; "" for any
-	call    proto.Message // if set, only this very call helps
+	methods   []string      // any of these calls helps
+	group     string        // the group that it must affect; "" for any
+	call      proto.Message // if set, only this very call helps
+	undelayed bool          // the site's delay does not apply
 }
 
 var freesSpace = []string{"SetRetention", "AcceptPolicy", methodDefaultRetention, "UnprotectGroup"}
@@ -35,7 +36,7 @@ func remedyFor(code, group string) (remedy, bool) {
 }
 
 func dropOf(u *export.Unstored) remedy {
-	return remedy{methods: []string{"DropBranch"}, call: &adminv1.DropBranchRequest{Group: string(u.Group), Id: u.ID}}
+	return remedy{methods: []string{"DropBranch"}, call: &adminv1.DropBranchRequest{Group: string(u.Group), Id: u.ID}, undelayed: u.Unflushed}
 }
 
 func (m remedy) matches(r *requests.Request) bool {
@@ -79,14 +80,14 @@ func (s *heldRequests) adviseOn(m remedy, hint string) string {
 	switch {
 	case r != nil:
 		text, next := s.describeRequest(rules, r)
-		if m.call != nil || m.group != "" {
-			return "the deletion is already requested: " + text + "; " + next
-		}
 		if rules.Delays(r) {
 			text += "; " + rules.SkipHint(r.ID)
 		}
+		if m.call != nil || m.group != "" {
+			return "the deletion is already requested: " + text + "; " + next
+		}
 		return hint + "; " + text // It may not be enough, or not come soon enough.
-	case rules.Delay > 0:
+	case rules.Delay > 0 && !m.undelayed:
 		return hint + "; this site delays deletions by " + catalog.FormatSpan(rules.Delay) + "; " + rules.SkipHint("ID")
 	}
 	return hint

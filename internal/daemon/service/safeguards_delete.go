@@ -161,6 +161,11 @@ func guardDropBranch(ctx context.Context, c *guardedCall) (connect.AnyResponse, 
 	q := c.request.(*adminv1.DropBranchRequest)
 	_, ours := c.catalog().Group(redoubt.GroupID(q.GetGroup()))
 	ofOtherSite := !ours && c.router.protects(q.GetGroup())
+	for _, u := range c.site.Exports.Unstored() {
+		if u.ID == q.GetId() && u.Unflushed { // A power cut could have lost these writes too. Approvals still apply.
+			c.rules.Delay = 0
+		}
+	}
 	if !c.rules.On() || ofOtherSite || c.forwardedByExecutor(ctx) {
 		return c.next(ctx)
 	}
