@@ -50,7 +50,7 @@ type Unstored struct {
 	// lacks their key; the writes are described again when it has the key.
 	Encrypted bool `json:"encrypted,omitempty"`
 	NeedsKey  bool `json:"needs_key,omitempty"`
-	// Unflushed is true if it is certain that no flush has confirmed any of the writes.
+	// Unflushed is true if it is certain that no flush has confirmed any of the writes that the history lacks.
 	Unflushed bool `json:"unflushed,omitempty"`
 }
 
@@ -184,16 +184,17 @@ func (uw *unstoredWrites) describe(dir string, s Spec) *Unstored {
 	params, _ := cryptfs.ReadParams(journalPath(dir)) // err has reported any damage that matters
 	u.Encrypted, u.NeedsKey = params != nil || s.Encryption != nil, errors.Is(err, errNoKey)
 	serving, _ := servingTable.Value(uw.o.Node.Catalog(), string(s.Group)) // If in doubt, they count as flushed.
-	u.Unflushed = u.followsTakeover(serving)
+	replayed, _ := uw.o.Node.Catalog().Head(s.Group, s.Epoch+1)
+	u.Unflushed = u.followsTakeover(serving, replayed)
 	return u
 }
 
-// followsTakeover reports whether all writes of u come after those that a standby has recovered from
-// their epoch. The standby had every flushed write.
-func (u *Unstored) followsTakeover(s Serving) bool {
+// followsTakeover reports whether the history has all writes that a standby has recovered from the
+// epoch of u, which include every flushed one. replayed is the last stored LSN of the next epoch.
+func (u *Unstored) followsTakeover(s Serving, replayed redoubt.LSN) bool {
 	return u.Problem == "" && s.UUID == u.UUID && slices.ContainsFunc(s.Changes, func(c NodeChange) bool {
 		endedIt := c.Epoch == u.Epoch()+1 && c.From == u.Node
-		return endedIt && c.Recovered > 0 && c.Recovered <= u.After.LSN
+		return endedIt && c.Recovered > 0 && c.Recovered <= max(u.After.LSN, replayed)
 	})
 }
 

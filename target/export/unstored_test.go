@@ -131,6 +131,7 @@ func TestOnlyWritesAfterATakeoverAreUnflushed(t *testing.T) {
 	for name, change := range map[string]func(*Unstored, *NodeChange){
 		"":                             func(*Unstored, *NodeChange) {},
 		"a write that the standby had": func(u *Unstored, _ *NodeChange) { u.After.LSN-- },
+		"a replayed write":             func(u *Unstored, c *NodeChange) { u.After.LSN, c.Recovered = 4, 5 },
 		"a damaged journal":            func(u *Unstored, _ *NodeChange) { u.Problem = "damaged" },
 		"another group":                func(u *Unstored, _ *NodeChange) { u.UUID = "other" },
 		"another node":                 func(u *Unstored, _ *NodeChange) { u.Node = "t3" },
@@ -140,7 +141,7 @@ func TestOnlyWritesAfterATakeoverAreUnflushed(t *testing.T) {
 		u := Unstored{ID: "unstored-2-k7q2mx4a", UUID: "id", Node: "t1", After: redoubt.Position{Epoch: 2, LSN: 7}}
 		c := NodeChange{Epoch: 3, From: "t1", Lost: true, Recovered: 7}
 		change(&u, &c)
-		if got := u.followsTakeover(Serving{UUID: "id", Changes: []NodeChange{c}}); got != (name == "") {
+		if got := u.followsTakeover(Serving{UUID: "id", Changes: []NodeChange{c}}, 5); got != (name == "" || name == "a replayed write") {
 			t.Errorf("with %q, unflushed is %t", name, got)
 		}
 	}
