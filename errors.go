@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"syscall"
 )
 
 // The conditions that callers test for with errors.Is. Each is wrapped in an
@@ -105,8 +106,31 @@ func (e *Error) Error() string {
 // Unwrap returns the cause.
 func (e *Error) Unwrap() error { return e.Err }
 
-// Hint returns the hint of the outermost Error in err's chain that has one.
+// IsExhausted reports whether err is a lack of file descriptors or memory. Such an error says nothing
+// about the disk or the data, and must never be taken for damage.
+func IsExhausted(err error) bool { return exhaustionHint(err) != "" }
+
+func exhaustionHint(err error) string {
+	switch {
+	case errors.Is(err, syscall.EMFILE):
+		return "the process has run out of file descriptors, which harms no stored data; if this continues, raise its limit (LimitNOFILE in its systemd unit, or ulimit -n)"
+	case errors.Is(err, syscall.ENFILE):
+		return "the computer has run out of file descriptors, which harms no stored data; if this continues, raise the sysctl fs.file-max"
+	case errors.Is(err, syscall.ENOMEM):
+		return "the process has run out of memory, which harms no stored data; if this continues, free some memory or raise the process's limit"
+	}
+	return ""
+}
+
+// Hint returns the hint of the outermost Error in err's chain that has one. Those hints assume a
+// fault of their object, so an error for which IsExhausted is true gets its own hint instead.
 func Hint(err error) string {
+	if hint := exhaustionHint(err); hint != "" {
+		if errors.Is(err, ErrFailed) {
+			hint += "; then restart redoubtd"
+		}
+		return hint
+	}
 	for err != nil {
 		var e *Error
 		if !errors.As(err, &e) {

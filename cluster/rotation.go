@@ -72,10 +72,10 @@ func checkMetaLength(path string) error {
 			return nil
 		}), db.Close())
 	}
-	if err != nil {
+	if err != nil && !redoubt.IsExhausted(err) {
 		return fmt.Errorf("%s: %w: %w", path, err, redoubt.ErrCorrupt)
 	}
-	return nil
+	return err
 }
 
 // Close does nothing: the database stays open while a log is opened again.

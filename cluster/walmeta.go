@@ -153,6 +153,9 @@ func (m *walMeta) compare(dir string) error {
 		if errors.Is(err, fs.ErrNotExist) && s.SealTime.IsZero() {
 			continue // raft-wal makes a file after it has named it
 		}
+		if redoubt.IsExhausted(err) {
+			return err
+		}
 		if err != nil {
 			return fmt.Errorf("%w: %w", err, redoubt.ErrCorrupt)
 		}

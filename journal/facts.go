@@ -152,9 +152,9 @@ func loadFacts(fsys vfs.FS, dir string) (*facts, int, error) {
 	a, errA := readFacts(fsys, names[0])
 	b, errB := readFacts(fsys, names[1])
 	switch {
-	case errors.Is(errA, redoubt.ErrVersion):
+	case errors.Is(errA, redoubt.ErrVersion), redoubt.IsExhausted(errA):
 		return nil, 0, errA
-	case errors.Is(errB, redoubt.ErrVersion):
+	case errors.Is(errB, redoubt.ErrVersion), redoubt.IsExhausted(errB):
 		return nil, 0, errB
 	case errA == nil && (errB != nil || a.Serial >= b.Serial):
 		return a, 0, nil

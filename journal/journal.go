@@ -59,7 +59,7 @@ type Journal struct {
 	want      int       // spares that an append waits for
 	taken     int       // segments that an append has and that are not in chain yet
 	preparing int       // files that the keeper works on
-	noSpace   error     // the last attempt to make a file found the disk full
+	noSpace   error     // the last attempt to make a file lacked space, descriptors or memory
 	noSpaceAt time.Time // of that attempt; zero once a file was made
 	applied   redoubt.LSN
 	released  redoubt.LSN // given up: no cursor holds it back; 0 if there is no gap

@@ -191,11 +191,11 @@ func (j *Journal) prepareOne() bool {
 	default:
 		j.files--
 	}
-	full := err != nil && s.file == nil && vfs.IsNoSpace(err)
+	full := err != nil && s.file == nil && (vfs.IsNoSpace(err) || redoubt.IsExhausted(err))
 	switch {
 	case full:
 		if j.noSpaceAt.IsZero() {
-			j.log.Warn("no free space for another journal segment", "dir", j.dir, "err", err)
+			j.log.Warn("cannot create another journal segment for now", "dir", j.dir, "err", err)
 		}
 		j.noSpace, j.noSpaceAt = err, time.Now()
 	case err == nil:

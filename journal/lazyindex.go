@@ -61,7 +61,7 @@ func (x *lazyIndex) save(c *checkpoint) error {
 	if err == nil || errors.Is(err, errNoReserve) {
 		err = x.saveProgress(c)
 	}
-	if vfs.IsNoSpace(err) {
+	if vfs.IsNoSpace(err) || redoubt.IsExhausted(err) {
 		return nil // an old checkpoint is as good as none; try again with the next
 	}
 	return err

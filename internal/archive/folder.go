@@ -169,6 +169,8 @@ func (f *folder) explainFile(q folderRequest, err error) error {
 		condition, hint = errMissing, missingHint
 	case errors.Is(err, io.EOF):
 		condition, hint = errDamaged, missingHint
+	case redoubt.IsExhausted(err) && !errors.Is(err, redoubt.ErrFailed):
+		hint = redoubt.Hint(err)
 	case vfs.IsNoSpace(err):
 		condition, hint = ErrFull, fullHint
 	case errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.EROFS):

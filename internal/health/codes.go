@@ -257,6 +257,8 @@ var (
 		"start redoubtd on the other nodes in target.bootstrap; if the cluster existed before, check that data_dir is correct and mounted")
 	NodeFailed = define("node-failed", Rising, "docs/guides/nodes.md",
 		"node {node} cannot store shards: {error}", "")
+	Exhausted = define("exhausted", Warning, "docs/reference/limits.md",
+		"redoubtd on {name} cannot open files or connections: {error}", "")
 	NodeAway = define("node-away", Warning, "docs/guides/nodes.md",
 		"node {node} has not responded {since}, so the data that it stores is not fully redundant",
 		"start redoubtd on that node, or replace it with redoubt node replace")

@@ -130,7 +130,9 @@ func CheckStart(o Options) (warning string, _ error) {
 // keyFileError explains that the key file cannot be read or created.
 func (o Options) keyFileError(cause error) error {
 	hint := "restore the file, or delete it so that the node creates a new one; if redoubtd cannot write there, set target.key_file"
-	if errors.Is(cause, secret.ErrFIPS) {
+	if redoubt.IsExhausted(cause) {
+		hint = redoubt.Hint(cause)
+	} else if errors.Is(cause, secret.ErrFIPS) {
 		hint = secret.FIPSHint
 	} else if o.External {
 		hint = o.externalHint()

@@ -46,6 +46,7 @@ type Unstored struct {
 	Base ship.Fingerprint `json:"base,omitzero"`
 	// Problem says why the writes cannot be counted or opened as a branch; empty if they can.
 	Problem string `json:"problem,omitempty"`
+	cause   error  // of Problem, on the node that found it
 	// Encrypted is true if the folder's files are. NeedsKey is true if the Problem is that the node
 	// lacks their key; the writes are described again when it has the key.
 	Encrypted bool `json:"encrypted,omitempty"`
@@ -179,7 +180,7 @@ func (uw *unstoredWrites) describe(dir string, s Spec) *Unstored {
 	})
 	neverServed := errors.Is(err, redoubt.ErrNotFound) && !s.Opened && !hasAllocatedBlocks(dir)
 	if err != nil && !neverServed {
-		u.Problem = err.Error()
+		u.Problem, u.cause = err.Error(), err
 	}
 	params, _ := cryptfs.ReadParams(journalPath(dir)) // err has reported any damage that matters
 	u.Encrypted, u.NeedsKey = params != nil || s.Encryption != nil, errors.Is(err, errNoKey)
@@ -261,6 +262,9 @@ func (uw *unstoredWrites) publish(ctx context.Context, dir string) error {
 		return err
 	}
 	u := uw.describe(dir, s)
+	if redoubt.IsExhausted(u.cause) {
+		return u.cause
+	}
 	if g, ok := uw.o.Node.Catalog().Group(u.Group); !ok || u.UUID != "" && g.UUID != u.UUID {
 		u.Problem = cmp.Or(u.Problem, "the group no longer exists at the secondary site")
 	} else if err := uw.pinBranch(ctx, u.Group, branchPin(u.ID), u.After); errors.Is(err, redoubt.ErrUnavailable) {

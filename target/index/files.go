@@ -37,6 +37,9 @@ func (x *Index) readAt(file uint64, b []byte, off int64) error {
 		if f == nil {
 			return x.absent() // it was removed meanwhile
 		}
+		if errors.Is(err, os.ErrNotExist) {
+			return corrupt("an index file is missing")
+		}
 	}
 	return err
 }
@@ -174,12 +177,12 @@ func findFooter(f vfs.File, size int64) (foot *io.SectionReader, ok bool, err er
 	return io.NewSectionReader(f, int64(off), int64(n)), true, nil
 }
 
-// file is one that is open. Index.mu guards the rest.
+// file is an index file. Index.mu guards the rest.
 type file struct {
-	vfs.File
-	sealed bool   // no run comes any more
-	weight uint64 // of all runs in it, also of those that another one has replaced
-	stale  uint64 // of this, for entries of segments that were gone when it was scrubbed
+	*vfs.Pooled        // held until it is sealed
+	sealed      bool   // no run comes any more
+	weight      uint64 // of all runs in it, also of those that another one has replaced
+	stale       uint64 // of this, for entries of segments that were gone when it was scrubbed
 
 	key secret.KeyID // of its first run, and so the oldest that it uses
 }
@@ -187,7 +190,7 @@ type file struct {
 // lane appends runs to files of its own. One goroutine uses it.
 type lane struct {
 	x     *Index
-	f     vfs.File
+	f     *vfs.Pooled
 	file  uint64
 	end   int64
 	dirty bool
@@ -249,9 +252,9 @@ func (l *lane) begin(key secret.KeyID) error {
 	if err != nil {
 		return errors.Join(err, f.Close(), l.x.o.FS.Remove(name))
 	}
-	l.f, l.file, l.end, l.runs = f, n, sector, nil
+	l.f, l.file, l.end, l.runs = l.x.pool.Add(f), n, sector, nil
 	l.x.mu.Lock()
-	l.x.files[n] = &file{File: f, key: key}
+	l.x.files[n] = &file{Pooled: l.f, key: key}
 	l.x.mu.Unlock()
 	return nil
 }
@@ -274,6 +277,7 @@ func (l *lane) seal() error {
 	if vfs.CanRetry(err) { // the file stays open, and is sealed after its next run
 		return nil
 	}
+	l.f.Release()
 	l.f, l.dirty = nil, false
 	if err != nil {
 		return err

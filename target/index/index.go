@@ -51,8 +51,9 @@ type Options struct {
 // Index is the point-in-time index of one node over all groups. All methods may
 // be called concurrently.
 type Index struct {
-	o   Options
-	dir string
+	o    Options
+	dir  string
+	pool *vfs.Pool
 
 	mu     sync.Mutex
 	files  map[uint64]*file
@@ -115,7 +116,7 @@ func Open(dir string, o Options) (*Index, error) {
 	o.RetryAfter = cmp.Or(o.RetryAfter, 2*time.Second)
 	o.Reclaim = cmp.Or(o.Reclaim, 10*time.Minute)
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
-	x := &Index{o: o, dir: dir, files: map[uint64]*file{}, runs: newTable(o.FanBits), series: map[Series]*state{},
+	x := &Index{o: o, dir: dir, pool: vfs.NewPool(o.FS, os.O_RDWR), files: map[uint64]*file{}, runs: newTable(o.FanBits), series: map[Series]*state{},
 		blocks: cache.New[blockKey, *block](o.CacheBytes * 5 / 8), heads: cache.New[headKey, []flat](o.CacheBytes / 4), headers: cache.New[spot, *run](o.CacheBytes / 8)}
 	x.idle = sync.NewCond(&x.mu)
 	x.ctx, x.cancel = context.WithCancel(context.Background())
@@ -242,7 +243,8 @@ func (x *Index) load(n uint64, out *listed) error {
 		f.Close()
 		return err
 	}
-	h := &file{File: f, sealed: true, key: out.key}
+	h := &file{Pooled: x.pool.Add(f), sealed: true, key: out.key}
+	h.Release()
 	for _, r := range out.runs {
 		h.weight += r.weight()
 	}

@@ -110,12 +110,7 @@ func (x *Index) uncache(file uint64, off, n int64) {
 	x.mu.Lock()
 	f := x.files[file]
 	x.mu.Unlock()
-	if f == nil {
-		return
-	}
-	if u, ok := f.File.(interface {
-		Uncache(off, n int64) error
-	}); ok {
-		_ = u.Uncache(off, n)
+	if f != nil {
+		_ = f.Uncache(off, n)
 	}
 }

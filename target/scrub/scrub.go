@@ -229,7 +229,9 @@ func (c *Scrubber) file(ctx context.Context, n uint64, off int64) error {
 		if err := c.wait(ctx, i.Length()); err != nil {
 			return err
 		}
-		c.shard(ctx, &i)
+		if err := c.shard(ctx, &i); err != nil {
+			return err
+		}
 		c.change(func(st *State) {
 			st.File, st.Off = n, i.Offset+1
 			st.Done += i.Length()
@@ -246,18 +248,21 @@ func (c *Scrubber) file(ctx context.Context, n uint64, off int64) error {
 	return nil
 }
 
-// shard verifies one shard and asks whose it is.
-func (c *Scrubber) shard(ctx context.Context, i *segment.Info) {
+// shard verifies one shard and asks whose it is. It fails if the shard cannot be checked now.
+func (c *Scrubber) shard(ctx context.Context, i *segment.Info) error {
 	err := c.o.Log.Scrub(i.ID)
 	if errors.Is(err, redoubt.ErrNotFound) || errors.Is(err, redoubt.ErrClosed) {
-		return
+		return nil
+	}
+	if redoubt.IsExhausted(err) {
+		return err
 	}
 	owner := gc.ClaimOf(c.o.Catalog, c.o.Self, i.ID)
 	if err != nil {
 		// A sector that cannot be read is as lost as one that lies.
 		c.o.Rotten(i.ID, err)
 		c.change(func(st *State) { st.Found.Rotten++ })
-		return
+		return nil
 	}
 	switch owner {
 	case gc.Claimed:
@@ -269,6 +274,7 @@ func (c *Scrubber) shard(ctx context.Context, i *segment.Info) {
 			c.stale[i.ID] = time.Now()
 		}
 	}
+	return nil
 }
 
 func (c *Scrubber) correctLeftover(ctx context.Context, id segment.ID) {

@@ -11,12 +11,15 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
-// errNoRoom: the file system is full. What was asked for is refused, what is
-// stored is as it was, and nothing is latched.
+// errNoRoom: the file system is full, or descriptors or memory have run out. What was asked for
+// is refused, what is stored is as it was, and nothing is latched.
 var errNoRoom = errors.New("no free space")
 
 // noRoom refuses what needs so many bytes more than there are.
 func noRoom(op, name string, bytes int64, err error) error {
+	if redoubt.IsExhausted(err) {
+		return &redoubt.Error{Op: op, Object: name, Err: redoubt.NewRemoteError(err.Error(), err, errNoRoom)}
+	}
 	return &redoubt.Error{Op: op, Object: name, Err: fmt.Errorf("%w: %w", errNoRoom, err),
 		Hint: fmt.Sprintf("free up %d bytes on the node's file system; the node then continues automatically and rebuilds the missing shards", bytes)}
 }
@@ -53,10 +56,15 @@ func (w *writer) begin(least int64, freeing bool) error {
 		}
 		w.lent = true
 	}
+	if redoubt.IsExhausted(err) {
+		if rerr := w.l.o.FS.Remove(name); rerr == nil || errors.Is(rerr, fs.ErrNotExist) { // nothing is in it
+			return noRoom("create shard log file", name, size, err)
+		}
+	}
 	if err != nil {
 		return err
 	}
-	w.f, w.number, w.end, w.room, w.listed = &logFile{File: f, number: n, key: w.key}, n, sector, size, nil
+	w.f, w.number, w.end, w.room, w.listed = &logFile{Pooled: w.l.pool.Add(f), number: n, key: w.key}, n, sector, size, nil
 	w.durable.Store(sector)
 	w.openDirect(name)
 	w.l.mu.Lock()

@@ -6,14 +6,13 @@ import (
 	"slices"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
 // maxRecent is how many records of a file one call of CheckFiles looks for.
 const maxRecent = 8
 
 // CheckFiles makes the log fail if another program has deleted, moved, replaced or rolled back one of
-// its files. The node would otherwise count on shards that are lost. Shards can still be read.
+// its files. The node would otherwise count on shards that are lost. The other files can still be read.
 func (l *Log) CheckFiles() {
 	file := func(n uint64) *logFile {
 		l.mu.RLock()
@@ -23,7 +22,7 @@ func (l *Log) CheckFiles() {
 	for _, n := range l.Numbers() {
 		path := logFiles.Name(l.dir, n)
 		// removeFile may have come in between. It forgets a file before it deletes it.
-		if f := file(n); f != nil && (vfs.Detached(f.File, path) || l.rolledBack(f)) && file(n) == f {
+		if f := file(n); f != nil && (f.Detached() || l.rolledBack(f)) && file(n) == f {
 			l.fail(fmt.Errorf("%s was deleted, moved or replaced while in use", path))
 			return
 		}

@@ -6,18 +6,19 @@ import (
 	"sort"
 	"sync/atomic"
 
+	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
 // logFile is one file of the log. The Log's mutex guards bytes and list.
 type logFile struct {
-	vfs.File
-	number uint64
-	key    secret.KeyID // of its shards; zero if they are unencrypted, or if its header was damaged
-	bytes  int64
-	list   *listing // nil: it is open for writing, the Log's map knows its records
-	recent []int64  // offsets of records for CheckFiles
+	*vfs.Pooled // held while it is written
+	number      uint64
+	key         secret.KeyID // of its shards; zero if they are unencrypted, or if its header was damaged
+	bytes       int64
+	list        *listing // nil: it is open for writing, the Log's map knows its records
+	recent      []int64  // offsets of records for CheckFiles
 }
 
 // listing is what a sealed file lists: on disk, read through the Log's caches,
@@ -223,6 +224,13 @@ func (l *Log) recover(t *listing, reason error) error {
 	if t.mem != nil {
 		return fmt.Errorf("internal error: the in-memory record list of a shard log file is invalid: %w", reason) // a bug: it was made here
 	}
+	if redoubt.IsExhausted(reason) {
+		return reason
+	}
+	if err := t.file.Hold(); err != nil {
+		return err
+	}
+	defer t.file.Release()
 	s := &scan{end: sector}
 	if err := s.records(t.file, t.file.number, t.off, t.off); err != nil {
 		return errors.Join(reason, err)

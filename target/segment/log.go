@@ -33,8 +33,9 @@ type Options struct {
 // Memory: CacheBytes, a record of some hundred bytes for each file, the list of the file
 // that is written, and a bit for each record of a file of which some are forgotten.
 type Log struct {
-	o   Options
-	dir string
+	o    Options
+	dir  string
+	pool *vfs.Pool
 
 	mu      sync.RWMutex
 	open    map[key]record // of the file that is written; keys with the Log's numbers

@@ -36,7 +36,7 @@ func Open(dir string, o Options) (*Log, error) {
 	if err != nil {
 		return fail(err)
 	}
-	l := &Log{o: o, dir: dir, open: map[key]record{}, series: map[seriesName]uint32{}, files: map[uint64]*logFile{}, ranges: newRanges(o.CacheBytes / 8),
+	l := &Log{o: o, dir: dir, pool: vfs.NewPool(o.FS, o.openFlag()), open: map[key]record{}, series: map[seriesName]uint32{}, files: map[uint64]*logFile{}, ranges: newRanges(o.CacheBytes / 8),
 		pages: cache.New[pageKey, []byte](o.CacheBytes / 2), directories: cache.New[uint64, *directory](o.CacheBytes / 4),
 		headers: cache.New[place, *header](o.CacheBytes / 8), queue: make(chan *request, 256), done: make(chan struct{})}
 	if err := l.loadAll(numbers); err != nil {
@@ -52,6 +52,13 @@ func Open(dir string, o Options) (*Log, error) {
 	l.stopped.Add(1)
 	go w.run()
 	return l, nil
+}
+
+func (o *Options) openFlag() int {
+	if o.ReadOnly {
+		return os.O_RDONLY
+	}
+	return os.O_RDWR
 }
 
 // loadAll opens the files, some at once, and enters what they list.
@@ -90,15 +97,12 @@ type loaded struct {
 
 func (l *Log) load(n uint64, out *loaded) error {
 	name := logFiles.Name(l.dir, n)
-	flag := os.O_RDWR
-	if l.o.ReadOnly {
-		flag = os.O_RDONLY
-	}
-	f, err := l.o.FS.OpenFile(name, flag, 0)
+	f, err := l.o.FS.OpenFile(name, l.o.openFlag(), 0)
 	if err != nil {
 		return err
 	}
-	out.file = &logFile{File: f, number: n}
+	out.file = &logFile{Pooled: l.pool.Add(f), number: n}
+	defer out.file.Release()
 	size, err := f.Size()
 	if err != nil {
 		return err
@@ -215,7 +219,7 @@ func (s *scan) records(f vfs.File, n uint64, size, known int64) error {
 	pos := int64(sector)
 	for pos+fixedLen <= size {
 		h, err := readHeader(f, n, pos, size)
-		if errors.Is(err, redoubt.ErrVersion) {
+		if errors.Is(err, redoubt.ErrVersion) || redoubt.IsExhausted(err) {
 			return err
 		}
 		if err != nil {
@@ -343,8 +347,8 @@ func findRecord(f vfs.File, n uint64, pos, size int64) (int64, *header, error) {
 			if string(b[i:i+4]) != recordMagic {
 				continue
 			}
-			if h, err := readHeader(f, n, pos+int64(i), size); err == nil {
-				return pos + int64(i), h, nil
+			if h, err := readHeader(f, n, pos+int64(i), size); err == nil || redoubt.IsExhausted(err) {
+				return pos + int64(i), h, err
 			}
 		}
 		pos += int64(len(b))

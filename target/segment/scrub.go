@@ -26,15 +26,10 @@ func (i *Info) Length() int64 {
 	return roundUp(h + int64(i.HeadLen) + int64(i.ShardLen))
 }
 
-// uncacher is a file whose cached pages can be dropped, so that the next read
-// asks the disk.
-type uncacher interface {
-	Uncache(off, n int64) error
-}
-
 // Scrub reads the whole record of a shard from the disk and verifies all of it;
 // nothing that is in memory is believed. ErrNotFound if the shard is not stored
-// (any more), ErrCorrupt if it does not hold. Any other error is the disk's.
+// (any more), ErrCorrupt if it does not hold. Any other error is the disk's,
+// unless redoubt.IsExhausted is true for it.
 func (l *Log) Scrub(id ID) error {
 	p, ok, err := l.find(id)
 	if err == nil && !ok {
@@ -77,11 +72,8 @@ func (l *Log) uncache(file uint64, off, n int64) {
 	l.mu.RLock()
 	f := l.files[file]
 	l.mu.RUnlock()
-	if f == nil {
-		return
-	}
-	if u, ok := f.File.(uncacher); ok {
-		_ = u.Uncache(off, n) // best effort: then memory is verified
+	if f != nil {
+		_ = f.Uncache(off, n) // best effort: then memory is verified
 	}
 }
 
@@ -112,6 +104,10 @@ func (l *Log) scrubFile(n uint64) (reason error, err error) {
 	if t == nil {
 		return nil, nil
 	}
+	if err := f.Hold(); err != nil {
+		return nil, err
+	}
+	defer f.Release()
 	size, err := f.Size()
 	if err != nil {
 		return nil, err

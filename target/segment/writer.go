@@ -181,7 +181,7 @@ func (w *writer) write(rs []*request) error {
 		}
 		end += roundUp(raw)
 	}
-	if err := w.append(bufs, end-w.end); vfs.IsNoSpace(err) { // the file system does not keep what it has promised
+	if err := w.append(bufs, end-w.end); vfs.IsNoSpace(err) || redoubt.IsExhausted(err) { // a file system may not keep what it has promised
 		return noRoom("write to shard log file", w.f.Name(), end-w.end, err) // the next batch overwrites it
 	} else if err != nil {
 		return err
@@ -206,7 +206,7 @@ func (w *writer) makeRoom(rs []*request) error {
 	}
 	freeing := frees(rs)
 	if w.lent && !freeing {
-		if err := w.l.keepSpare(); vfs.IsNoSpace(err) {
+		if err := w.l.keepSpare(); vfs.IsNoSpace(err) || redoubt.IsExhausted(err) {
 			return noRoom("reserve space for compacting the shard log in", w.l.dir, w.l.o.FileSize, err)
 		} else if err != nil {
 			return err
@@ -276,6 +276,7 @@ func (w *writer) seal() error {
 	w.l.ranges.settle()
 	clear(w.l.open)
 	w.l.mu.Unlock()
+	w.f.Release()
 	w.f, w.listed = nil, nil
 	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"syscall"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
@@ -112,6 +113,10 @@ func (s *Site) asUnavailable(sr index.Series, sg *catalog.Segment, err error) er
 	}
 	if now, lookup := s.Segment(sr, sg.Ordinal); lookup != nil || now.Gone() || now.CRC != sg.CRC {
 		return err
+	}
+	if redoubt.IsExhausted(err) { // The shards that could not be opened may be enough.
+		errno, _ := errors.AsType[syscall.Errno](err)
+		return redoubt.NewRemoteError(err.Error(), redoubt.ErrUnavailable, errno)
 	}
 	missing := fmt.Errorf("%w: %s", ErrMissing, err.Error())
 	if errors.Is(err, secret.ErrNoKey) { // on another of the segment's nodes

@@ -149,8 +149,9 @@ func (v *Survey) nextBatch(ctx context.Context, e redoubt.Epoch) (missing []bool
 	for left := len(held); left > 0 && slices.Max(needed) > 0; left-- {
 		a := <-answers
 		_, member := v.site.o.Catalog.Node(a.node)
-		older := member && errors.Is(a.err, redoubt.ErrNotFound) // It responds, so its manifests are trusted.
-		if a.err != nil && !older {
+		// A node that is too old for the question, or cannot open files now, has lost nothing.
+		trustManifest := member && (errors.Is(a.err, redoubt.ErrNotFound) || redoubt.IsExhausted(a.err))
+		if a.err != nil && !trustManifest {
 			v.failed[a.node]++
 			continue
 		}
@@ -158,7 +159,7 @@ func (v *Survey) nextBatch(ctx context.Context, e redoubt.Epoch) (missing []bool
 		for j, name := range held[a.node] {
 			i := name.Ordinal - from
 			has := segments[i].Stored&(1<<name.Shard) != 0
-			if !older {
+			if !trustManifest {
 				has = a.has[j] == 1
 			}
 			if has {
@@ -212,6 +213,9 @@ func (s *Site) have(ctx context.Context, r haveRequest) ([]byte, error) {
 			s.noticeRot(id, err)
 			lacksKey = lacksKey || errors.Is(err, secret.ErrNoKey) // Some shards may be unencrypted.
 			proven = err == nil && !lacksKey
+		}
+		if redoubt.IsExhausted(err) {
+			return nil, err
 		}
 		if found && err == nil {
 			has[i] = 1

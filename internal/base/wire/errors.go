@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"syscall"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/secret"
@@ -20,7 +21,8 @@ const maxErrorText = 4 << 10
 
 // conditions are those that have a code in an error body.
 var conditions = append(slices.DeleteFunc(redoubt.Conditions(), func(c redoubt.Condition) bool { return c.Wire == 0 }),
-	redoubt.Condition{Err: secret.ErrNoKey, Wire: codeNoKey})
+	redoubt.Condition{Err: secret.ErrNoKey, Wire: codeNoKey},
+	redoubt.Condition{Err: syscall.EMFILE, Wire: 17}, redoubt.Condition{Err: syscall.ENFILE, Wire: 18}, redoubt.Condition{Err: syscall.ENOMEM, Wire: 19})
 
 const codeNoKey = 16
 

@@ -3,6 +3,7 @@ package service
 import (
 	"cmp"
 	"errors"
+	"os"
 	"slices"
 	"sync"
 	"time"
@@ -98,8 +99,19 @@ func (s *assessor) siteHealth(nodes []*adminv1.ClusterNode) *adminv1.Health {
 			}
 		}
 	}
-	site.Others = healthpb.Messages(slices.Concat(others, s.waitingHere(), s.simulated(""))...)
+	site.Others = healthpb.Messages(slices.Concat(others, s.exhausted(), s.waitingHere(), s.simulated(""))...)
 	return s.held.adviseOnHealth(admin.SiteHealth(site), "")
+}
+
+// exhausted reports that this daemon cannot open files.
+func (s *assessor) exhausted() []health.Reason {
+	f, err := os.Open(os.DevNull)
+	if err == nil {
+		_ = f.Close() // nothing was written
+	} else if redoubt.IsExhausted(err) {
+		return []health.Reason{health.Exhausted.New(s.node.Name, errors.Unwrap(err))}
+	}
+	return nil
 }
 
 func (s *assessor) simulated(id redoubt.GroupID) []health.Reason {
@@ -178,7 +190,7 @@ func allReasons(h *adminv1.Health) []health.Reason {
 // unreadable says why the group's newest point cannot be opened here; empty if it can.
 func (s *assessor) unreadable(id redoubt.GroupID) (why, wayOut string) {
 	switch err := s.target.Store.Unreadable(id); {
-	case errors.Is(err, redoubt.ErrCorrupt):
+	case errors.Is(err, redoubt.ErrCorrupt), redoubt.IsExhausted(err):
 		return err.Error(), redoubt.Hint(err)
 	case err != nil:
 		return err.Error(), ""

@@ -150,7 +150,7 @@ func (t *Target) missingKeys() []health.Reason {
 	if err := t.Keys.Status().Problem; err != nil {
 		return []health.Reason{health.KeyMissing.New(err)}
 	}
-	if err := t.Keys.CheckKeyFile(); err != nil {
+	if err := t.Keys.CheckKeyFile(); err != nil && !redoubt.IsExhausted(err) {
 		return []health.Reason{health.KeyFile.New(errtext.Describe(err)).WithHint(redoubt.Hint(err))}
 	}
 	return nil
