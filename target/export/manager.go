@@ -137,6 +137,7 @@ func Open(o Options) (*Manager, error) {
 	if err != nil {
 		return nil, err
 	}
+	m.opener.reserve.makeRoom()
 	for _, dir := range dirs {
 		if fi, err := os.Stat(dir); err == nil && fi.IsDir() && !IsUnstored(filepath.Base(dir)) {
 			m.wg.Go(func() { m.reopen(dir) })
@@ -164,6 +165,7 @@ func (m *Manager) Close() error {
 	m.end()
 	m.driver.Wait()
 	m.wg.Wait()
+	m.opener.reserve.close()
 	err := m.closeLogs()
 	for _, in := range m.Instances() {
 		if in.Kind == KindTest {

@@ -24,10 +24,14 @@ type opener struct {
 
 	keying    waitlock.Mutex // keeps two openings of one instance from choosing different keys
 	hydrating chan struct{}  // see hydrateOptions.slots
+	reserve   descriptorReserve
 }
 
 // open opens an instance whose spec is durable in dir. again says that it may have been open before.
 func (op *opener) open(ctx context.Context, spec Spec, dir string, again bool) (_ *Instance, err error) {
+	if spec.Kind == KindFailover {
+		op.reserve.makeRoom()
+	}
 	key, err := op.prepareKey(&spec, dir)
 	if err != nil {
 		return nil, err
