@@ -75,7 +75,8 @@ func (lc *lifecycle) dropProduction(id redoubt.GroupID) error {
 	}
 	lc.removeMachine(p.Instance)
 	err := p.close()
-	if p.Head().LSN <= lc.unstored.stored(&p.Spec, p.store.Acked()).LSN {
+	allStored := p.Head().LSN <= lc.unstored.stored(&p.Spec, p.store.Acked()).LSN
+	if allStored && !lc.replayOutcome(id, p.UUID, p.Epoch).awaited {
 		return errors.Join(err, lc.drop(p.dir, p.Spec))
 	}
 	return errors.Join(err, lc.unstored.retire(p.dir, p.Spec))

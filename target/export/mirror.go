@@ -252,7 +252,9 @@ func changesDisk(w *redoubt.Write) bool { return w.Kind == redoubt.KindWrite || 
 func (m *mirror) check(l *remoteLog, err error) bool {
 	if errors.Is(err, redoubt.ErrFenced) {
 		m.ended.Store(true)
-	} else if err != nil && !errors.Is(err, redoubt.ErrJournalFull) && m.ctx.Err() == nil {
+	} else if errors.Is(err, redoubt.ErrJournalFull) {
+		m.complaints.Warn(m.o.Logger, m.o.Now(), "full "+string(l.node), "the standby's log is full, so flushes wait until more writes are stored as recovery points", "group", string(m.in.Group), "node", l.node, "err", err)
+	} else if err != nil && m.ctx.Err() == nil {
 		m.complaints.Warn(m.o.Logger, m.o.Now(), "standby "+string(l.node), "cannot copy flushed writes to a standby node; trying another node", "group", string(m.in.Group), "node", l.node, "err", err)
 		if m.failed[l.node] = time.Now(); l == m.log {
 			m.log = nil
@@ -342,6 +344,9 @@ func (m *mirror) replaceSlow(ctx context.Context, g catalog.Group, old *remoteLo
 
 // newLog returns a log on one of the nodes that has all flushed writes, or an empty remoteLog if there is none for now.
 func (m *mirror) newLog(ctx context.Context, nodes []redoubt.NodeID) *remoteLog {
+	if m.in.journal.Held(m.settled(), m.flushed.get()) > standbyMax/2 { // The log would be full too soon.
+		return &remoteLog{}
+	}
 	failedLately := func(n redoubt.NodeID) bool { return time.Since(m.failed[n]) < standbyRetry }
 	for _, n := range slices.DeleteFunc(nodes, failedLately) {
 		l := &remoteLog{node: n, id: strings.ToLower(rand.Text())}

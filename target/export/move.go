@@ -282,7 +282,8 @@ func (p *production) handOver(to redoubt.NodeID, paused time.Time, throughLog bo
 		r := p.reverseStatus()
 		return p.store.Acked() < head || r != nil && r.Connected && r.Acked < head
 	}
-	for !throughLog && p.mirror.safe() < head || time.Since(paused) < hostWait && othersFollow() {
+	unsafe := func() bool { return !throughLog && p.mirror.safe() < head }
+	for unsafe() || time.Since(paused) < hostWait && othersFollow() {
 		if uptime.Sleep(ctx, poll/4) != nil {
 			return p.notSafe()
 		}
@@ -302,7 +303,7 @@ func (p *production) handOver(to redoubt.NodeID, paused time.Time, throughLog bo
 		switch {
 		case safe == head:
 			s.Standby, s.Log = p.node.o.ID, ""
-		case p.logCanCarry(to): // If it has read a later document, the command is void.
+		case p.logCanCarry(to): // If the document has changed since it was read, the command is void.
 			s.Standby = ""
 		default:
 			return p.notSafe()

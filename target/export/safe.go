@@ -46,7 +46,7 @@ func (m *mirror) settled() redoubt.LSN { return m.settledMark.raise(m.safeAfter(
 
 // keepUnsafe keeps the writes that are not safe yet, within their limit, until ctx is done.
 func (m *mirror) keepUnsafe(ctx context.Context) {
-	fine := time.Now() // when there last was no reason for a release
+	lastUnneeded := time.Now() // when a release was last found unnecessary
 	for range uptime.Aligned(ctx, renewEvery) {
 		g, s, _, err := m.serving(m.in.Group, m.in.Epoch)
 		if err != nil {
@@ -56,13 +56,13 @@ func (m *mirror) keepUnsafe(ctx context.Context) {
 		err = m.holdJournal(ctx)
 		needed, delay := m.needsRelease(g, s)
 		switch {
-		case needed && (s.Released > 0 || time.Since(fine) > delay):
+		case needed && (s.Released > 0 || time.Since(lastUnneeded) > delay):
 			m.complaints.Warn(m.o.Logger, m.o.Now(), "release "+string(g.ID), "no standby keeps some flushed writes, so they depend on this node until their missing shards are rebuilt", "group", string(g.ID), "up_to", g.Committed.String())
 			err = errors.Join(err, m.amendServing(ctx, g.ID, m.in.Epoch, func(s *Serving) { s.Released = g.Committed.LSN }))
 		case s.Released > 0 && m.safe() >= s.Released:
 			err = errors.Join(err, m.amendServing(ctx, g.ID, m.in.Epoch, func(s *Serving) { s.Released = 0 }))
 		case !needed:
-			fine = time.Now()
+			lastUnneeded = time.Now()
 		}
 		if err != nil && ctx.Err() == nil && !errors.Is(err, redoubt.ErrFenced) {
 			m.complaints.Warn(m.o.Logger, m.o.Now(), "unsafe", "cannot update which writes are kept for a standby; retrying", "group", string(g.ID), "err", err)

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"time"
 
@@ -27,10 +26,10 @@ const (
 	// fullTime is how long a move away from a full node may take before the standby takes over. It
 	// must be less than fullWait.
 	fullTime = 20 * time.Second
-	// Production leaves running nodes at most restlessChanges times within restlessTime, unless they are
-	// full. A fault that follows it from node to node is probably caused by its load.
-	restlessChanges = 3
-	restlessTime    = 10 * time.Minute
+	// Production leaves running nodes at most maxAutomaticChanges times within automaticChangesTime,
+	// unless they are full. A fault that follows it from node to node is probably caused by its load.
+	maxAutomaticChanges  = 3
+	automaticChangesTime = 10 * time.Minute
 )
 
 // watcher starts this node's part of moves and takeovers when the catalog or a silence calls for it.
@@ -126,7 +125,7 @@ func (w *watcher) look(c *catalog.Catalog) {
 			w.start(g, "watch", func() error { return w.noteTakeoverError(g, "") })
 		default:
 			if reason := w.reasonToMove(g, s); reason != "" {
-				w.start(g, "move", func() error { return w.relieve(g, reason) })
+				w.start(g, "move", func() error { return w.moveFromFaultyNode(g, reason) })
 			}
 		}
 	}
@@ -184,7 +183,7 @@ func (mv *moves) reasonToMove(g catalog.Group, s watched) string {
 	case moving || !mv.o.Node.Sound(mv.o.ID) || !mv.o.Node.Alive(from):
 	case !s.full.IsZero():
 		return fmt.Sprintf("node %s had no free space", from)
-	case s.restless(mv.o.Now()):
+	case s.changedTooOften(mv.o.Now()):
 	case mv.o.Store.Failed(from) != "":
 		return fmt.Sprintf("node %s could not store shards", from)
 	case mv.o.Node.WorseConnected(from, mv.o.ID):
@@ -193,17 +192,17 @@ func (mv *moves) reasonToMove(g catalog.Group, s watched) string {
 	return ""
 }
 
-func (s Serving) restless(now time.Time) bool {
+func (s Serving) changedTooOften(now time.Time) bool {
 	recent := 0
 	for _, c := range s.Changes {
-		if c.Reason != "" && now.Sub(c.At) < restlessTime {
+		if c.Reason != "" && now.Sub(c.At) < automaticChangesTime {
 			recent++
 		}
 	}
-	return recent >= restlessChanges
+	return recent >= maxAutomaticChanges
 }
 
-func (mv *moves) relieve(g catalog.Group, reason string) error {
+func (mv *moves) moveFromFaultyNode(g catalog.Group, reason string) error {
 	ctx, cancel := context.WithTimeout(mv.ctx, 2*openingTime)
 	defer cancel()
 	_, err := mv.move(ctx, g.ID, reason)
@@ -213,12 +212,12 @@ func (mv *moves) relieve(g catalog.Group, reason string) error {
 	return err
 }
 
-// stuck returns why the serving node can neither work nor move the disks although it responds, or "".
-func (mv *moves) stuck(g catalog.Group, s watched) string {
+// reasonToTakeOver returns why the serving node can neither work nor move the disks although it responds, or "".
+func (mv *moves) reasonToTakeOver(g catalog.Group, s watched) string {
 	switch {
 	case time.Since(s.since) <= leaseTime: // The serving node has given itself a first lease.
 	case !mv.o.Node.Sound(mv.o.ID):
-	case mv.o.Node.Hung(exporter(g)) && !s.restless(mv.o.Now()):
+	case mv.o.Node.Hung(exporter(g)) && !s.changedTooOften(mv.o.Now()):
 		return fmt.Sprintf("the disk of node %s stopped responding", exporter(g))
 	case !s.full.IsZero() && time.Since(s.full) > fullTime:
 		return fmt.Sprintf("node %s had no free space", exporter(g))
@@ -228,7 +227,7 @@ func (mv *moves) stuck(g catalog.Group, s watched) string {
 
 // overdue reports whether this node, as the standby, has waited long enough for the serving node.
 func (mv *moves) overdue(g catalog.Group, s watched) bool {
-	if mv.stuck(g, s) != "" {
+	if mv.reasonToTakeOver(g, s) != "" {
 		return true
 	}
 	silence := time.Since(s.since)
@@ -271,7 +270,7 @@ func (mv *moves) takeOver(g catalog.Group, seen watched) error {
 	if !mv.overdue(g, seen) {
 		return nil
 	}
-	reason := mv.stuck(g, seen)
+	reason := mv.reasonToTakeOver(g, seen)
 	why := cmp.Or(reason, mv.faults.Fault(g).Text, fmt.Sprintf("node %s did not respond in time", from))
 	change := NodeChange{From: from, Reason: reason, Lost: !s.Pending && !s.Stopped}
 	if s.Standby, s.Error = "", ""; change.Lost {
@@ -314,14 +313,4 @@ func (nd *node) expectedTakeover(g catalog.Group) string {
 		return ""
 	}
 	return fmt.Sprintf("node %s has all flushed writes, and reopens the disks by itself within ten seconds after node %s has stopped; see redoubt status %s", s.Standby, exporter(g), g.ID)
-}
-
-// recoveredByTakeover reports whether a standby has kept all writes of the former production s, which end at head.
-func (nd *node) recoveredByTakeover(s Spec, head redoubt.LSN) bool {
-	serving, _ := servingTable.Value(nd.o.Node.Catalog(), string(s.Group)) // If in doubt, they are kept.
-	stored, _ := nd.o.Node.Catalog().Head(s.Group, s.Epoch+1)
-	return serving.UUID == s.UUID && slices.ContainsFunc(serving.Changes, func(c NodeChange) bool {
-		complete := c.Recovered >= head || c.Recovered > 0 && !c.Lost // After an orderly stop, later records change no disk.
-		return c.Epoch == s.Epoch+1 && complete && stored >= c.Recovered
-	})
 }

@@ -123,10 +123,10 @@ func TestStandbyLogKnowsWhatItOmits(t *testing.T) {
 func TestProductionDoesNotMoveInCircles(t *testing.T) {
 	now := time.Now()
 	s := Serving{Changes: []NodeChange{{At: now}, {At: now, Reason: "link"}, {At: now, Reason: "link"}}}
-	if s.restless(now) {
+	if s.changedTooOften(now) {
 		t.Error("an operator's move was counted")
 	}
-	if s.Changes[0].Reason = "link"; !s.restless(now) || s.restless(now.Add(restlessTime)) {
+	if s.Changes[0].Reason = "link"; !s.changedTooOften(now) || s.changedTooOften(now.Add(automaticChangesTime)) {
 		t.Error("three automatic moves must prevent a fourth, for a limited time")
 	}
 }

@@ -8,12 +8,12 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/cryptfs"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/branchid"
 	"github.com/redoubt-dr/redoubt/internal/document"
@@ -51,7 +51,7 @@ type Unstored struct {
 	// lacks their key; the writes are described again when it has the key.
 	Encrypted bool `json:"encrypted,omitempty"`
 	NeedsKey  bool `json:"needs_key,omitempty"`
-	// Unflushed is true if it is certain that no flush has confirmed any of the writes that the history lacks.
+	// Unflushed is true if it is certain that the next epoch has all flushed writes, and would keep them if its node failed.
 	Unflushed bool `json:"unflushed,omitempty"`
 }
 
@@ -94,14 +94,29 @@ func (uw *unstoredWrites) retire(dir string, s Spec) error {
 	if s.Kind != KindFailover || s.Over {
 		return uw.drop(dir, s)
 	}
+	replay := uw.replayOutcome(s.Group, s.UUID, s.Epoch)
+	if replay.awaited && uw.o.Now().Sub(replay.At).Abs() < replayWait {
+		uw.wg.Go(func() { uw.retireLater(dir, s) })
+		return nil
+	}
 	u := uw.describe(dir, s)
-	if u.empty() || u.Problem == "" && uw.recoveredByTakeover(s, u.Head) {
+	if u.empty() || u.Problem == "" && replay.replaces(u.Head) {
 		return uw.drop(dir, s)
 	}
 	if u.Problem == "" { // otherwise an operator may need whatever the files hold
 		discardClosedCopies(dir, s.Disks, uw.o.Logger)
 	}
 	return uw.keepAsBranch(dir, s, u)
+}
+
+// retireLater repeats retire after a moment. If the daemon stops first, its next start does.
+func (uw *unstoredWrites) retireLater(dir string, s Spec) {
+	if uptime.Sleep(uw.ctx, renewEvery) != nil {
+		return
+	}
+	if err := uw.retire(dir, s); err != nil {
+		uw.o.Logger.Error("cannot delete an export that is no longer in use", "dir", dir, "err", err)
+	}
 }
 
 // keepAsBranch renames the folder that u describes, so that publishUnstored finds it.
@@ -161,8 +176,12 @@ func (uw *unstoredWrites) lastCommonWrite(s *Spec, j *journal.Journal) redoubt.P
 // describe counts the writes of the closed production in dir that are not stored.
 func (uw *unstoredWrites) describe(dir string, s Spec) *Unstored {
 	u := &Unstored{ID: filepath.Base(dir), Group: s.Group, UUID: s.UUID, Node: uw.o.ID, Dir: dir, After: uw.stored(&s, 0)}
+	replay := uw.replayOutcome(s.Group, s.UUID, s.Epoch)
 	err := uw.withJournal(dir, func(j *journal.Journal) error {
 		u.After, u.Head = uw.lastCommonWrite(&s, j), j.Head().LSN
+		if from := replay.base.LSN; replay.awaited && from < u.After.LSN && j.Tail() <= from+1 {
+			u.After = replay.base // The later points may need a shard of the new node.
+		}
 		u.Base = cmp.Or(ship.JournalFingerprint(j, u.After.LSN), s.Base)
 		if seen := lastStampedLSN(dir, s.Disks); seen > max(u.Head, u.After.LSN) {
 			return fmt.Errorf("the journal ends at LSN %d, but the disk files have writes up to LSN %d", u.Head, seen)
@@ -184,19 +203,8 @@ func (uw *unstoredWrites) describe(dir string, s Spec) *Unstored {
 	}
 	params, _ := cryptfs.ReadParams(journalPath(dir)) // err has reported any damage that matters
 	u.Encrypted, u.NeedsKey = params != nil || s.Encryption != nil, errors.Is(err, errNoKey)
-	serving, _ := servingTable.Value(uw.o.Node.Catalog(), string(s.Group)) // If in doubt, they count as flushed.
-	replayed, _ := uw.o.Node.Catalog().Head(s.Group, s.Epoch+1)
-	u.Unflushed = u.followsTakeover(serving, replayed)
+	u.Unflushed = u.Problem == "" && replay.survives
 	return u
-}
-
-// followsTakeover reports whether the history has all writes that a standby has recovered from the
-// epoch of u, which include every flushed one. replayed is the last stored LSN of the next epoch.
-func (u *Unstored) followsTakeover(s Serving, replayed redoubt.LSN) bool {
-	return u.Problem == "" && s.UUID == u.UUID && slices.ContainsFunc(s.Changes, func(c NodeChange) bool {
-		endedIt := c.Epoch == u.Epoch()+1 && c.From == u.Node
-		return endedIt && c.Recovered > 0 && c.Recovered <= max(u.After.LSN, replayed)
-	})
 }
 
 // lastStampedLSN returns the highest LSN in the stamps of the data files that can be read.
@@ -240,6 +248,8 @@ func (uw *unstoredWrites) publishUnstored(ctx context.Context) error {
 		}
 		if due {
 			err = errors.Join(err, uw.publish(ctx, dir))
+		} else if u != nil {
+			err = errors.Join(err, uw.markUnflushed(ctx, u))
 		}
 	}
 	return err

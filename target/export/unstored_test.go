@@ -126,23 +126,3 @@ func TestTestFailoverNeedsItsOwnBase(t *testing.T) {
 	s.start()
 	s.until("the report", func() bool { return s.m.DamagedTests("g")[in.ID] != nil })
 }
-
-func TestOnlyWritesAfterATakeoverAreUnflushed(t *testing.T) {
-	for name, change := range map[string]func(*Unstored, *NodeChange){
-		"":                             func(*Unstored, *NodeChange) {},
-		"a write that the standby had": func(u *Unstored, _ *NodeChange) { u.After.LSN-- },
-		"a replayed write":             func(u *Unstored, c *NodeChange) { u.After.LSN, c.Recovered = 4, 5 },
-		"a damaged journal":            func(u *Unstored, _ *NodeChange) { u.Problem = "damaged" },
-		"another group":                func(u *Unstored, _ *NodeChange) { u.UUID = "other" },
-		"another node":                 func(u *Unstored, _ *NodeChange) { u.Node = "t3" },
-		"another epoch":                func(_ *Unstored, c *NodeChange) { c.Epoch++ },
-		"no replayed log":              func(_ *Unstored, c *NodeChange) { c.Recovered = 0 },
-	} {
-		u := Unstored{ID: "unstored-2-k7q2mx4a", UUID: "id", Node: "t1", After: redoubt.Position{Epoch: 2, LSN: 7}}
-		c := NodeChange{Epoch: 3, From: "t1", Lost: true, Recovered: 7}
-		change(&u, &c)
-		if got := u.followsTakeover(Serving{UUID: "id", Changes: []NodeChange{c}}, 5); got != (name == "" || name == "a replayed write") {
-			t.Errorf("with %q, unflushed is %t", name, got)
-		}
-	}
-}
