@@ -46,6 +46,14 @@ var breakages = map[string][]edit{
 	"standby-log": {{"target/export/mirror.go", "m.on.Load() && m.copied.get() < upTo;", "false;"}},
 	// A node answers its clients after its lease from the standby has expired.
 	"serving-lease": {{"target/export/mirror.go", "until == nil || ", "true || "}},
+	// The standby lets go of writes that can be read only with the serving node.
+	"unsafe-writes": {{"cluster/catalog/cmd_moveproduction.go", "h.tally.bare > 0;", "false;"}},
+	// A node whose disk hangs keeps leading, and waits for that disk when it shuts down.
+	"hung-leader": {
+		{"cluster/condition.go", "all[id].Stall < limit {", "true {"},
+		{"cluster/condition.go", "if !n.IsLeader() {", "if true {"},
+		{"internal/daemon/shutdown.go", "if !errors.Is(err, redoubt.ErrState) {", "if false {"},
+	},
 	// Positions between two cuts are offered as recovery points.
 	"between-cuts": {{"timeline/cuts.go", "if gap.Hides(p) {", "if false {"}},
 	// A VM that has lost its bitmaps is taken to be unchanged.

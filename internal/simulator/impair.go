@@ -31,6 +31,7 @@ type roles map[string]*host
 // docs/internals/testing.md describes the arguments.
 //
 // It leaves "survived" as the last output, unless it did nothing because the site was not sound.
+// "and was replaced" follows if a node that did not die is neither serving nor the standby in the end.
 func (s *site) impair(role, rank, fault, death string) {
 	s.lastOutput = ""
 	nodes := s.arrangeRoles(role, rank)
@@ -44,8 +45,12 @@ func (s *site) impair(role, rank, fault, death string) {
 	h := nodes[role]
 	s.logf("impairing %s: serving %s, standby %s, leader %s", h.name, nodes["serving"].name, nodes["standby"].name, nodes["leader"].name)
 	s.injectFault(h, nodes, fault)
+	outcome := "survived"
 	if death == "never" {
 		client.run(faultLimit, time.Time{})
+		if now := s.servingNode(); now != nil && now != h && now.group.GetProduction().GetStandby() != h.name {
+			outcome += " and was replaced"
+		}
 		s.repairDisk()
 	} else {
 		// A crash takes simulated time, so until the client is done, the node only loses its network and its disk.
@@ -62,7 +67,7 @@ func (s *site) impair(role, rank, fault, death string) {
 	s.makeRoom(h)
 	time.Sleep(6 * time.Second) // A daemon that has had a fatal error finishes its shutdown.
 	s.start(h)
-	s.lastOutput = "survived"
+	s.lastOutput = outcome
 }
 
 func (s *site) injectFault(h *host, nodes roles, fault string) {
