@@ -48,13 +48,14 @@ const (
 // condition is what a node reports of itself.
 type condition struct {
 	diskTimes
-	Unfit  bool             `json:"unfit,omitempty"`  // its storage has failed or is full
-	Hears  []redoubt.NodeID `json:"hears,omitempty"`  // have answered it for steadyLink
-	Misses []redoubt.NodeID `json:"misses,omitempty"` // have not answered it for Timeouts.Owner
+	Unfit     bool             `json:"unfit,omitempty"`     // its storage has failed or is full
+	Exhausted bool             `json:"exhausted,omitempty"` // it is unfit because it lacks descriptors or memory
+	Hears     []redoubt.NodeID `json:"hears,omitempty"`     // have answered it for steadyLink
+	Misses    []redoubt.NodeID `json:"misses,omitempty"`    // have not answered it for Timeouts.Owner
 }
 
 func (n *Node) measureCondition() *condition {
-	c := &condition{diskTimes: n.dog.times(), Unfit: n.unfit.Load()}
+	c := &condition{diskTimes: n.dog.times(), Unfit: n.unfit.Load(), Exhausted: n.exhausted.Load()}
 	for _, p := range n.catalog.Nodes() {
 		switch {
 		case p.ID == n.o.ID:
@@ -145,6 +146,12 @@ func (all conditions) betterLeader(next, leader redoubt.NodeID) bool {
 // Hung reports whether a node's storage has not responded for ten seconds, while that of a majority has.
 func (n *Node) Hung(id redoubt.NodeID) bool { return n.conditions().stalled(id, hungStall) }
 
+// Exhausted reports whether a node is known to lack file descriptors or memory.
+func (n *Node) Exhausted(id redoubt.NodeID) bool {
+	c := n.conditions()[id]
+	return c != nil && c.Exhausted
+}
+
 // Sound reports whether a node's storage is known to respond, to work and to have room.
 func (n *Node) Sound(id redoubt.NodeID) bool { return n.conditions().sound(id) }
 
@@ -179,7 +186,9 @@ func (n *Node) probeStorage() {
 			continue // The others could not continue without this node.
 		}
 		end := n.WatchStorage()
-		n.unfit.Store(writeProbe(n.o.Dir) != nil || n.broken(n.o.ID) != "" || n.full(n.o.ID))
+		err := writeProbe(n.o.Dir)
+		n.exhausted.Store(redoubt.IsExhausted(err))
+		n.unfit.Store(err != nil || n.broken(n.o.ID) != "" || n.full(n.o.ID))
 		end()
 	}
 }

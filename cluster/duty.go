@@ -62,7 +62,10 @@ func (n *Node) replaceOwners() {
 
 // ownerChanges says which groups need which new owner now.
 func (n *Node) ownerChanges() []catalog.SetOwner {
-	may, lost := fitness(n.catalog.Members(), n.Alive, n.steady, func(id redoubt.NodeID) bool { return n.broken(id) != "" })
+	cannotOwn := func(id redoubt.NodeID) bool { // An exhausted node accepts no connection from a host or a new leader.
+		return n.broken(id) != "" || n.Exhausted(id)
+	}
+	may, lost := fitness(n.catalog.Members(), n.Alive, n.steady, cannotOwn)
 	now := n.o.Now()
 	gentle := now.Sub(n.rebalanced) >= n.o.Timeouts.Rebalance
 	changes := assignOwners(n.catalog.Groups(), may, lost, gentle)

@@ -42,9 +42,10 @@ type Node struct {
 	waits   atomic.Pointer[string] // why this node takes no part yet
 	leader  *leaderWatch
 
-	dog     *watchdog
-	unfit   atomic.Bool // see condition
-	reports atomic.Pointer[conditions]
+	dog       *watchdog
+	unfit     atomic.Bool // see condition
+	exhausted atomic.Bool // see condition.Exhausted
+	reports   atomic.Pointer[conditions]
 
 	leaderless atomic.Bool // the last read found no leader
 

@@ -259,6 +259,9 @@ var (
 		"node {node} cannot store shards: {error}", "")
 	Exhausted = define("exhausted", Warning, "docs/reference/limits.md",
 		"redoubtd on {name} cannot open files or connections: {error}", "")
+	NodeExhausted = Exhausted.variant(Warning,
+		"redoubtd on {node} cannot open files or connections, because it has run out of file descriptors or memory",
+		"no stored data is harmed; if this continues, see the log of {node}, and raise its limit (LimitNOFILE in its systemd unit) or free some memory")
 	NodeAway = define("node-away", Warning, "docs/guides/nodes.md",
 		"node {node} has not responded {since}, so the data that it stores is not fully redundant",
 		"start redoubtd on that node, or replace it with redoubt node replace")

@@ -150,6 +150,7 @@ var tiers = []*group{
 				TestPlannedFailoverCalledOff TestPlannedRunAndFailback TestPolicyReachesAllGroups
 				TestProductionLostBeforeTheCommit TestProductionMissedAtAnotherNode TestProductionOlderThanStored
 				TestProductionMovesUnderLoad TestProductionOutlastsMissingShards TestProductionSurvivesItsNode
+				TestNodeOutlastsALackOfDescriptors TestProductionLeavesAHungDisk TestReloadBesideAHungArchive
 				TestProductionOlderThanTheOldPrimary TestProductionsNodeIsDead TestQuorumLostRunbook TestRansomwareRunbook
 				TestReceiptOfAForgottenEpoch TestReconnectAfterKill TestRelayCarriesFailovers TestRelayIsBypassed
 				TestReloadWithAnotherConfiguration TestReloadWithoutAProgram TestRemovingTheProductionNodeNeedsConsent

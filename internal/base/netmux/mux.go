@@ -144,7 +144,7 @@ func (m *Mux) accept() {
 		}
 		if err != nil {
 			// Out of descriptors, most likely: wait for some to be given back.
-			m.log.Error("cannot accept connections", "addr", m.l.Addr().String(), "err", err)
+			m.complaints.handshakes.Warn(m.log, time.Now(), "cannot accept connections", "addr", m.l.Addr().String(), "err", err, "hint", redoubt.Hint(err))
 			select {
 			case <-time.After(100 * time.Millisecond):
 			case <-m.closing:

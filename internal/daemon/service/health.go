@@ -90,6 +90,9 @@ func (s *assessor) siteHealth(nodes []*adminv1.ClusterNode) *adminv1.Health {
 		others = slices.Concat(others, s.unstoredWithoutGroup(), s.target.missingKeys())
 		for _, n := range nodes {
 			others = append(others, s.target.nodeFailure(n, nodes)...)
+			if !n.Self && s.target.Node.Exhausted(redoubt.NodeID(n.Id)) { // Its own report may need a new connection.
+				others = append(others, health.NodeExhausted.New(n.Id))
+			}
 		}
 		site.Documents = s.documents.Errors(s.target.Node.Catalog())
 		if q := s.target.Node.Quorum(); q.Lost {

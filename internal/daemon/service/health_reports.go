@@ -76,8 +76,10 @@ func (s *Service) exchangeHealth(ctx context.Context, rounds chan<- reporting.Re
 		groups := h.groups("")
 		h.reported.Forget(h.neededDaemons(groups))
 		own := s.status.assessGroups(groups)
-		// A node without a quorum alerts by itself, and to the others it is away.
-		own.Own = slices.DeleteFunc(healthpb.Reasons(h.siteHealth(nil).Reasons), func(r health.Reason) bool { return r.Is(health.NoQuorum) })
+		// A node without a quorum alerts by itself, and to the others it is away. Pings show that it is exhausted.
+		own.Own = slices.DeleteFunc(healthpb.Reasons(h.siteHealth(nil).Reasons), func(r health.Reason) bool {
+			return r.Is(health.NoQuorum) || r.Is(health.Exhausted) && h.target.Node.Exhausted(redoubt.NodeID(h.node.Name))
+		})
 		h.reported.SetOwn(own)
 		select {
 		case rounds <- own:
