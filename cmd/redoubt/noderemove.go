@@ -16,7 +16,8 @@ func nodeRemoveCommand(a *app) *cobra.Command {
 		Use: "remove NAME", Short: "permanently remove a drained or dead node from the cluster", Args: args("NAME"),
 		Long: `Removes a drained node, or one that was added but never joined. With --force it also removes a dead node,
 whose shards are rebuilt on the other nodes. The name of a removed node can never be used again.
-A dead node that served failed-over disks may have the only copy of their last writes, so its removal also needs --accept-loss.`,
+A dead node that served failed-over disks may have the only copy of their last writes, so its removal also needs --accept-loss.
+That flag also gives up the recovery points on branches that cannot be read without the node, even if they are locked.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			if acceptLoss && !force {
 				return usage(c, "add --force to remove a dead node", "--accept-loss needs --force")
