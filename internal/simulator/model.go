@@ -145,7 +145,7 @@ func (m *model) at(p *adminv1.Position) (possible []content) {
 		case i > 0:
 			possible = append(append(possible, h.notes[i].before...), h.notes[i].content)
 		case h.continues != nil: // a standby first replays the last writes of the lost node
-			possible = append(append(possible, h.notes[0].content), m.at(&adminv1.Position{Epoch: h.continues.epoch, Lsn: p.GetLsn()})...)
+			possible = append(append(possible, h.notes[0].content), m.replayed(h.continues, p.GetLsn())...)
 		default: // nobody wrote between the start of the epoch and the first note
 			possible = append(append(possible, h.notes[0].content), m.carriedOver(h, p.GetLsn())...)
 		}
@@ -161,6 +161,18 @@ func (m *model) at(p *adminv1.Position) (possible []content) {
 		possible = m.seen
 	}
 	return append(cuts, possible...)
+}
+
+// replayed returns what the replay of old's writes may have produced at lsn. It leaves out the records
+// that change no disk, so a write can get a lower LSN than it had, but never a higher one.
+func (m *model) replayed(old *history, lsn uint64) []content {
+	possible := m.at(&adminv1.Position{Epoch: old.epoch, Lsn: lsn})
+	for _, n := range old.notes {
+		if n.lsn > lsn {
+			possible = append(append(possible, n.before...), n.content)
+		}
+	}
+	return append(possible, old.recent...)
 }
 
 // carriedOver returns what h's host held at lsn in its earlier epochs. After a cancelled failover,
