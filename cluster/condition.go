@@ -49,7 +49,7 @@ const (
 type condition struct {
 	diskTimes
 	Unfit     bool             `json:"unfit,omitempty"`     // its storage has failed or is full
-	Exhausted bool             `json:"exhausted,omitempty"` // it is unfit because it lacks descriptors or memory
+	Exhausted bool             `json:"exhausted,omitempty"` // it lacks descriptors or memory
 	Hears     []redoubt.NodeID `json:"hears,omitempty"`     // have answered it for steadyLink
 	Misses    []redoubt.NodeID `json:"misses,omitempty"`    // have not answered it for Timeouts.Owner
 }
@@ -105,7 +105,7 @@ func (all conditions) stalled(id redoubt.NodeID, limit time.Duration) bool {
 }
 
 func (all conditions) sound(id redoubt.NodeID) bool {
-	return all[id] != nil && !all[id].Unfit && all[id].Stall < leaderStall
+	return all[id] != nil && !all[id].Unfit && !all[id].Exhausted && all[id].Stall < leaderStall
 }
 
 func (all conditions) slower(a, b redoubt.NodeID) bool {
@@ -188,7 +188,9 @@ func (n *Node) probeStorage() {
 		end := n.WatchStorage()
 		err := writeProbe(n.o.Dir)
 		n.exhausted.Store(redoubt.IsExhausted(err))
-		n.unfit.Store(err != nil || n.broken(n.o.ID) != "" || n.full(n.o.ID))
+		// An exhausted leader keeps leading, because it could not accept the next leader's connections.
+		failed := err != nil && !redoubt.IsExhausted(err)
+		n.unfit.Store(failed || n.broken(n.o.ID) != "" || n.full(n.o.ID))
 		end()
 	}
 }

@@ -71,16 +71,22 @@ func (b *bed) hang(mount string) {
 	b.Cleanup(func() { b.must(exec.Command("fsfreeze", "--unfreeze", mount).Run()) })
 }
 
-func TestProductionLeavesAHungDisk(t *testing.T) {
+func TestProductionLeavesAHungLeader(t *testing.T) {
 	if err := site.CanMount(); err != nil {
 		t.Skip(err)
 	}
 	b := newBedOf(t, site.Options{SiteFlush: true})
-	hung := b.site.Targets[0]
 	last := b.safe()
-	b.onOwnDisk(hung)
-	b.must(hung.Start())
-	b.healthIs(hung, "Normal", "")
+	for _, n := range b.site.Targets {
+		b.onOwnDisk(n)
+		b.must(n.Start())
+		b.healthIs(n, "Normal", "")
+	}
+	var hung *site.Node
+	b.wait(b.site.Targets[0], "a leader", func(st *adminv1.GetStatusResponse, _ *adminv1.Group) (err error) {
+		hung, err = b.site.Node(leader(st))
+		return err
+	})
 	b.failover(hung, last)
 	p := &productionBed{abroad: &abroad{bed: b, prod: hung}}
 	standby := p.awaitStandby()
@@ -142,13 +148,8 @@ func TestNodeOutlastsALackOfDescriptors(t *testing.T) {
 	n, err := b.site.Node(g.GetOwner())
 	b.must(err)
 	witness := b.site.Targets[(slices.Index(b.site.Targets, n)+1)%3]
-	var normal unix.Rlimit
-	b.must(unix.Prlimit(n.Pid(), unix.RLIMIT_NOFILE, nil, &normal))
-	limit := func(descriptors uint64) {
-		b.must(unix.Prlimit(n.Pid(), unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: descriptors, Max: normal.Max}, nil))
-	}
 
-	limit(3)
+	normal := b.limitDescriptors(n, 3)
 	b.healthSays(witness, "exhausted", "run out of file descriptors")
 	b.change(50)
 	b.safe()
@@ -156,12 +157,28 @@ func TestNodeOutlastsALackOfDescriptors(t *testing.T) {
 	if b.must(err); strings.Contains(status.String(), "delete") {
 		t.Errorf("a hint advises a deletion: %v", status)
 	}
-	limit(normal.Cur)
+	b.limitDescriptors(n, normal)
 	b.healthIs(n, "Normal", "")
 	last := b.safe()
 
 	open, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", n.Pid()))
 	b.must(err)
-	limit(uint64(len(open)) + 6) // A failover opens about twice as many.
+	b.limitDescriptors(n, uint64(len(open))+6) // A failover opens about twice as many.
 	b.failover(n, last)
+}
+
+func TestProductionLeavesAnExhaustedNode(t *testing.T) {
+	b := newProductionBed(t, site.Options{})
+	standby := b.awaitStandby()
+	b.startWriters(b.prod)
+	b.limitDescriptors(b.prod, 3)
+	b.checkWrites(b.awaitTakeover(standby), false)
+}
+
+// limitDescriptors changes the limit of a running daemon, and returns the old one.
+func (b *bed) limitDescriptors(n *site.Node, descriptors uint64) uint64 {
+	var old unix.Rlimit
+	b.must(unix.Prlimit(n.Pid(), unix.RLIMIT_NOFILE, nil, &old))
+	b.must(unix.Prlimit(n.Pid(), unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: descriptors, Max: old.Max}, nil))
+	return old.Cur
 }

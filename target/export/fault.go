@@ -74,7 +74,10 @@ func (p *production) fault(g catalog.Group) (hint string, err error) {
 		return "", err
 	}
 	if err := p.journal.Stats().NoSpace; err != nil {
-		return "free up space on that file system; no data is lost, and no restart is needed. Until then, new writes may wait and then fail", fmt.Errorf("the journal of the production disks cannot grow: %w", err)
+		if !redoubt.IsExhausted(err) {
+			hint = "free up space on that file system; no data is lost, and no restart is needed. Until then, new writes may wait and then fail"
+		}
+		return hint, fmt.Errorf("the journal of the production disks cannot grow: %w", err)
 	}
 	return "", nil
 }

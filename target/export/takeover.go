@@ -47,7 +47,7 @@ type watcher struct {
 type watched struct {
 	Serving
 	since    time.Time // when this node first saw this epoch and log
-	full     time.Time // since when the serving node has been full; zero if it is not
+	full     time.Time // since when the serving node has been full or exhausted; zero if it is not
 	lastFull time.Time
 }
 
@@ -107,7 +107,7 @@ func (w *watcher) look(c *catalog.Catalog) {
 	w.looked = time.Now()
 	for id, s := range w.groups {
 		g, _ := c.Group(id)
-		if s.Standby == w.o.ID && w.faults.Fault(g).Full {
+		if s.Standby == w.o.ID && (w.faults.Fault(g).Full || w.o.Node.Exhausted(exporter(g))) {
 			s.full, s.lastFull = cmp.Or(s.full, time.Now()), time.Now()
 		} else if time.Since(s.lastFull) > settleTime { // A single report can be late.
 			s.full = time.Time{}
@@ -182,7 +182,7 @@ func (mv *moves) reasonToMove(g catalog.Group, s watched) string {
 	switch {
 	case moving || !mv.o.Node.Sound(mv.o.ID) || !mv.o.Node.Alive(from):
 	case !s.full.IsZero():
-		return fmt.Sprintf("node %s had no free space", from)
+		return mv.shortage(from, s)
 	case s.changedTooOften(mv.o.Now()):
 	case mv.o.Store.Failed(from) != "":
 		return fmt.Sprintf("node %s could not store shards", from)
@@ -190,6 +190,17 @@ func (mv *moves) reasonToMove(g catalog.Group, s watched) string {
 		return fmt.Sprintf("node %s had lost its link to another node", from)
 	}
 	return ""
+}
+
+// shortage returns what a full node lacks, or "" if production should stay there all the same.
+func (mv *moves) shortage(id redoubt.NodeID, s watched) string {
+	switch {
+	case !mv.o.Node.Exhausted(id):
+		return fmt.Sprintf("node %s had no free space", id)
+	case s.changedTooOften(mv.o.Now()):
+		return ""
+	}
+	return fmt.Sprintf("node %s had run out of file descriptors or memory", id)
 }
 
 func (s Serving) changedTooOften(now time.Time) bool {
@@ -220,7 +231,7 @@ func (mv *moves) reasonToTakeOver(g catalog.Group, s watched) string {
 	case mv.o.Node.Hung(exporter(g)) && !s.changedTooOften(mv.o.Now()):
 		return fmt.Sprintf("the disk of node %s stopped responding", exporter(g))
 	case !s.full.IsZero() && time.Since(s.full) > fullTime:
-		return fmt.Sprintf("node %s had no free space", exporter(g))
+		return mv.shortage(exporter(g), s)
 	}
 	return ""
 }
