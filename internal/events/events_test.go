@@ -18,6 +18,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -406,5 +407,17 @@ func TestCSVHasNoFormulaAfterAnySeparator(t *testing.T) {
 	_, err := WriteCSV(&out, func(yield func(*adminv1.Event, error) bool) { yield(e.Proto(), nil) })
 	if want := "x;'=1+1;' \"\"@a\t'+b;\n'-c; d=e"; err != nil || !strings.Contains(out.String(), want) {
 		t.Errorf("got %q, %v", out.String(), err)
+	}
+}
+
+// noDescriptors is a file system that opens no file.
+type noDescriptors struct{ vfs.FS }
+
+func (noDescriptors) OpenFile(string, int, os.FileMode) (vfs.File, error) { return nil, syscall.EMFILE }
+
+func TestLackOfDescriptorsIsNoMismatch(t *testing.T) {
+	w := &Witness{Cluster: newSite(), FS: noDescriptors{vfs.OS}, Path: t.TempDir() + "/anchor"}
+	if w.advance(); w.reported {
+		t.Error("the witness has reported a mismatch")
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"time"
 
+	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/base/waitlock"
@@ -63,7 +64,7 @@ func (w *Witness) advance() {
 		if end := log.end(); end != a {
 			_ = writeFile(w.FS, w.Path, end) // The older anchor stays valid, and the next event tries again.
 		}
-	case !w.reported:
+	case !w.reported && !redoubt.IsExhausted(err):
 		w.reported = true
 		w.Recorder.Record(Event{Kind: KindLog, Action: "mismatch", Object: Site, Outcome: Failed, Old: a.String(),
 			Text: "the log lacks an event that this node has seen, or the node's anchor is unreadable", Hint: "run redoubt events verify"})
