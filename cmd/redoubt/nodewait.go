@@ -28,7 +28,7 @@ func (a *app) waitNode(ctx context.Context, name string, done func(*adminv1.Clus
 			return n, nil
 		}
 		if n.GetNeededSegments() > 0 && n.State != states.NodeRemoved {
-			progress = fmt.Sprintf("the node is not responding, and %d segments cannot be rebuilt without it; %s", n.NeededSegments, admin.NeededNodeHint+health.AbandonNodeHint)
+			progress = fmt.Sprintf("the node is not responding, and %d segments cannot be rebuilt without it; %s", n.NeededSegments, health.AbandonNodeHint+admin.NeededNodeHint)
 		}
 		for _, g := range st.Groups {
 			if p := g.GetProduction(); p.GetNode() == name {

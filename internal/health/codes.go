@@ -136,6 +136,9 @@ var (
 	UnstoredWrites = define("unstored-writes", Warning, "docs/emergency/production-node-lost.md",
 		"node {node} has the only copy of acknowledged writes to {group} that are in no recovery point: {count} writes after position {position} ({size}), in branch {branch}",
 		"to open the disks with these writes, run redoubt failover test {group} --branch {branch}; to delete the writes, run redoubt branch remove {group} {branch}")
+	UnflushedWrites = UnstoredWrites.variant(Warning,
+		"node {node} has kept {count} writes to {group} from before a takeover, in branch {branch}; the production disks already have every flushed write",
+		"unless an application relies on writes that it did not flush, run redoubt branch remove {group} {branch}")
 	UnstoredWritesDamaged = UnstoredWrites.variant(Warning,
 		"node {node} may have the only copy of acknowledged writes to {group}, in branch {branch}, which cannot be opened: {error}",
 		"the branch's files are in {directory} on that node; to delete the writes, run redoubt branch remove {group} {branch}")
@@ -264,14 +267,14 @@ var (
 		"no stored data is harmed; if this continues, see the log of {node}, and raise its limit (LimitNOFILE in its systemd unit) or free some memory")
 	NodeAway = define("node-away", Warning, "docs/guides/nodes.md",
 		"node {node} has not responded {since}, so the data that it stores is not fully redundant",
-		"start redoubtd on that node, or replace it with redoubt node replace")
+		"start redoubtd on that node, or replace it with redoubt node replace; if it is running, check the network between the nodes")
 	NodeRevoked = NodeAway.variant(Warning,
 		"node {node} is revoked, so the data that it stores is not fully redundant",
 		"to readmit it, run `redoubt token create --role target --name {node}` as root on another node, and `redoubt join TOKEN --replace` on {node}; "+
 			"if it was stolen, or its certificate was issued by hand, see docs/guides/certificates.md")
 	NeededNodeAway = NodeAway.variant(Critical,
 		"node {node} has not responded {since} and cannot be removed: {count} segments cannot be read or rebuilt without it",
-		NeededNodeHint+AbandonNodeHint)
+		AbandonNodeHint+NeededNodeHint)
 	NodeNearlyFull = define("no-room", Warning, "docs/guides/nodes.md",
 		"the disk of node {node} is nearly full: {free} MiB of {size} MiB are free",
 		"enlarge the node's file system, keep fewer recovery points (redoubt retention), or add a node (redoubt node add)")
@@ -436,8 +439,8 @@ var (
 		"this node would be unable to open its keys after a restart: {error}", "")
 )
 
-// AbandonNodeHint follows NeededNodeHint.
-const AbandonNodeHint = ". If only branches need them, as after a takeover, it is enough to run: redoubt node remove NODE --force --accept-loss"
+// AbandonNodeHint precedes NeededNodeHint.
+const AbandonNodeHint = "if the node is lost for good after a takeover, run `redoubt node remove NODE --force --accept-loss`, which succeeds if only branches need it. Otherwise "
 
 // NeededNodeHint says what to do about a silent node whose shards the others cannot rebuild.
 const NeededNodeHint = "start redoubtd on that node. If only its disk is left, read it with redoubt rescue. If the disk is lost too, the recovery points that need these segments cannot be recovered: " +

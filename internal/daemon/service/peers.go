@@ -62,6 +62,9 @@ func (p *peers) silentWriter(writer string) string {
 	if p.cluster == nil || at == p.self || p.cluster.Alive(redoubt.NodeID(at)) {
 		return ""
 	}
+	if p.cluster.Connected(redoubt.NodeID(at)) { // Only this node's link to it is down.
+		return ""
+	}
 	return at
 }
 

@@ -128,5 +128,8 @@ func unstoredReason(u *export.Unstored) health.Reason {
 	if u.Problem != "" {
 		return health.UnstoredWritesDamaged.For(u.Group, u.Node, u.ID, u.Problem, u.Dir)
 	}
+	if u.Unflushed {
+		return health.UnflushedWrites.For(u.Group, u.Node, u.Writes, u.ID)
+	}
 	return health.UnstoredWrites.For(u.Group, u.Node, u.Writes, u.After, admin.FormatSize(u.Bytes), u.ID)
 }
