@@ -74,7 +74,7 @@ func TestFatalErrorClosesTheNetworkFirst(t *testing.T) {
 	case err := <-ended:
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { <-ended })
+	t.Cleanup(func() { t.Log("the daemon ended with:", <-ended) })
 
 	cred, err := pki.Load(cfg.Identity)
 	check(err)
