@@ -11,7 +11,7 @@ import (
 
 // Shards that have vanished without the catalog's knowledge rule out exactly the points that need them.
 func TestReadCheckAsksForShards(t *testing.T) {
-	s := newSite(t, 3)
+	s := newSiteWith(t, 3, func(o *Options) { o.Tick = 2 * time.Second }) // A repair sweep would record the loss.
 	src := newSource(t, s, seeded.Rand(t))
 	stop := src.run()
 	src.copyAll()
