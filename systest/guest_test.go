@@ -97,7 +97,8 @@ func bootGuest(t *testing.T) *guestBed {
 	b.dir, err = os.MkdirTemp("", "st")
 	b.must(err)
 	t.Cleanup(func() { os.RemoveAll(b.dir) })
-	b.vm, err = guest.Boot(b.patient(), b.dir, b.static("redoubt"))
+	program := b.static("redoubt") // With a cold cache, this takes longer than the boot may.
+	b.vm, err = guest.Boot(b.patient(), b.dir, program)
 	if errors.Is(err, guest.ErrNoPackages) {
 		t.Skipf("no guest: %v (it needs qemu-system-x86, and apt-get to download a Debian kernel, busybox, e2fsprogs and nbd-client)", err)
 	}
