@@ -196,7 +196,7 @@ func (b *bed) scribble() (stop func() error) {
 			case <-time.After(time.Millisecond):
 			}
 			p[0], p[1] = byte(i), byte(i>>8)
-			if err := c.Write(p, i%2000*4096, false); err != nil {
+			if err := c.Write(p, i%min(2000, x.GetSize()/4096)*4096, false); err != nil {
 				done <- err
 				return
 			}
