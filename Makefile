@@ -219,7 +219,7 @@ bench-server: deps ## measure lag, write rate, traffic and idle cost of an emula
 generate: ## regenerate the admin RPC code and the generated pages in docs/reference
 	bash scripts/generate.sh
 	$(GO) test -trimpath ./cmd/redoubt -run '^TestCommandReferenceIsCurrent$$' -update-reference
-	$(GO) generate ./cluster/catalog ./internal/config ./internal/daemon/metrics
+	$(GO) generate ./cluster/catalog ./internal/site/config ./internal/daemon/metrics
 
 .PHONY: console
 console: ## build console/dist from console/web; commit the result

@@ -7,7 +7,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
-	"github.com/redoubt-dr/redoubt/internal/calls"
+	"github.com/redoubt-dr/redoubt/internal/site/calls"
 )
 
 // Peer is who calls.

@@ -8,5 +8,5 @@
 // at the client, so that errors.Is works across the wire. What an RPC does is
 // decided by the handler: internal/daemon/service, or one that embeds Elsewhere.
 //
-// The rights of each call are in the table of internal/calls.
+// The rights of each call are in the table of internal/site/calls.
 package admin

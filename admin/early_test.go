@@ -9,7 +9,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt/admin/v1/adminv1connect"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
-	"github.com/redoubt-dr/redoubt/internal/calls"
+	"github.com/redoubt-dr/redoubt/internal/site/calls"
 )
 
 // A caller without the right is refused before the daemon reads the body.

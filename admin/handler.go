@@ -19,7 +19,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/admin/v1/adminv1connect"
-	"github.com/redoubt-dr/redoubt/internal/calls"
+	"github.com/redoubt-dr/redoubt/internal/site/calls"
 )
 
 // maxMessage bounds a request and an answer, in bytes. The longest honest

@@ -8,9 +8,9 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/internal/health"
-	"github.com/redoubt-dr/redoubt/internal/health/healthpb"
-	"github.com/redoubt-dr/redoubt/internal/states"
+	"github.com/redoubt-dr/redoubt/internal/site/health"
+	"github.com/redoubt-dr/redoubt/internal/site/health/healthpb"
+	"github.com/redoubt-dr/redoubt/internal/site/states"
 	"github.com/redoubt-dr/redoubt/timeline"
 )
 

@@ -2,7 +2,7 @@ package admin
 
 import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/internal/health"
+	"github.com/redoubt-dr/redoubt/internal/site/health"
 )
 
 // ArchiveHealth is the part of a node's health that concerns the archive as a whole. a may be nil.

@@ -2,7 +2,7 @@ package admin
 
 import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/internal/health"
+	"github.com/redoubt-dr/redoubt/internal/site/health"
 )
 
 // HealthNotice is the level of a notice: a lasting limitation of a supported setup. Status always

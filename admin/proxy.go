@@ -12,7 +12,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/calls"
+	"github.com/redoubt-dr/redoubt/internal/site/calls"
 )
 
 // Proxy returns a handler that makes calls of the Connect protocol, streams included, as calls

@@ -2,7 +2,7 @@ package admin
 
 import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/internal/states"
+	"github.com/redoubt-dr/redoubt/internal/site/states"
 )
 
 // RPO returns how far the other site is behind the site that has a group's production, in seconds,

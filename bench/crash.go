@@ -7,7 +7,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt/bench/rig"
 	"github.com/redoubt-dr/redoubt/demo/site"
-	"github.com/redoubt-dr/redoubt/internal/oracle"
+	"github.com/redoubt-dr/redoubt/internal/testkit/oracle"
 )
 
 // restart is what follows a kill -9 at the end of a job.

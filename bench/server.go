@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/redoubt-dr/redoubt/internal/oracle"
+	"github.com/redoubt-dr/redoubt/internal/testkit/oracle"
 )
 
 // serverArgs returns the command line of an NBD server that serves an image as

@@ -19,7 +19,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
-	"github.com/redoubt-dr/redoubt/internal/simulator/memnet"
+	"github.com/redoubt-dr/redoubt/internal/testkit/simulator/memnet"
 )
 
 const movingSize = 8 << 20

@@ -7,7 +7,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
-	"github.com/redoubt-dr/redoubt/internal/document"
+	"github.com/redoubt-dr/redoubt/internal/site/document"
 )
 
 // A node stops at a command that it does not know. So a command of a later command set (see

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
-	"github.com/redoubt-dr/redoubt/internal/config"
+	"github.com/redoubt-dr/redoubt/internal/site/config"
 )
 
 // claims are what an identity provider says of a person.

@@ -20,8 +20,8 @@ import (
 	"github.com/redoubt-dr/redoubt/admin/v1/adminv1connect"
 	"github.com/redoubt-dr/redoubt/internal/base/complaint"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
-	"github.com/redoubt-dr/redoubt/internal/calls"
-	"github.com/redoubt-dr/redoubt/internal/config"
+	"github.com/redoubt-dr/redoubt/internal/site/calls"
+	"github.com/redoubt-dr/redoubt/internal/site/config"
 )
 
 // maxConns is how many connections are served at once; more wait unaccepted.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/internal/filetree"
+	"github.com/redoubt-dr/redoubt/internal/restore/filetree"
 )
 
 // downloadPatience is how long a browser may take no data: it keeps a point open meanwhile.

@@ -10,8 +10,8 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/demo/site"
-	"github.com/redoubt-dr/redoubt/internal/oracle"
-	"github.com/redoubt-dr/redoubt/internal/states"
+	"github.com/redoubt-dr/redoubt/internal/site/states"
+	"github.com/redoubt-dr/redoubt/internal/testkit/oracle"
 )
 
 func (t *tour) path(elem ...string) string { return filepath.Join(append([]string{t.dir}, elem...)...) }

@@ -12,7 +12,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt/demo/site"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
-	"github.com/redoubt-dr/redoubt/internal/oracle"
+	"github.com/redoubt-dr/redoubt/internal/testkit/oracle"
 )
 
 // A disk of the showcase has a file system, and behind it blocks for the load: that needs no mount.

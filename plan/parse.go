@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
-	"github.com/redoubt-dr/redoubt/internal/config"
+	"github.com/redoubt-dr/redoubt/internal/site/config"
 )
 
 // Parse reads a plan and checks everything that can be checked without

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
-	"github.com/redoubt-dr/redoubt/internal/config"
+	"github.com/redoubt-dr/redoubt/internal/site/config"
 )
 
 // Plan is a recovery plan. docs/guides/recovery-plans.md explains every key.

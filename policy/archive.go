@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/redoubt-dr/redoubt/internal/config"
+	"github.com/redoubt-dr/redoubt/internal/site/config"
 	"github.com/redoubt-dr/redoubt/timeline"
 )
 

@@ -11,7 +11,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/compare"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
-	"github.com/redoubt-dr/redoubt/internal/branchid"
+	"github.com/redoubt-dr/redoubt/internal/disk/branchid"
 )
 
 // noBranchFile, in the group's folder, lets Redoubt overwrite what only the disks have, once.

@@ -5,7 +5,7 @@ import (
 	"strconv"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/branchid"
+	"github.com/redoubt-dr/redoubt/internal/disk/branchid"
 )
 
 func (br *branches) exists(id string) bool {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
-	"github.com/redoubt-dr/redoubt/internal/capture/capturetest"
+	"github.com/redoubt-dr/redoubt/internal/disk/capture/capturetest"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 

@@ -3,7 +3,7 @@ package source
 import (
 	"testing"
 
-	"github.com/redoubt-dr/redoubt/internal/trust"
+	"github.com/redoubt-dr/redoubt/internal/disk/trust"
 )
 
 func TestFullReadOfADoubtedDisk(t *testing.T) {

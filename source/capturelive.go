@@ -8,7 +8,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/compare"
-	"github.com/redoubt-dr/redoubt/internal/capture"
+	"github.com/redoubt-dr/redoubt/internal/disk/capture"
 )
 
 var errInexact = fmt.Errorf("blocks were written while they were being read: %w", redoubt.ErrUnavailable)

@@ -17,8 +17,8 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/capture/capturetest"
-	"github.com/redoubt-dr/redoubt/internal/simulator/memnet"
+	"github.com/redoubt-dr/redoubt/internal/disk/capture/capturetest"
+	"github.com/redoubt-dr/redoubt/internal/testkit/simulator/memnet"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 

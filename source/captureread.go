@@ -12,8 +12,8 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/compare"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
-	"github.com/redoubt-dr/redoubt/internal/capture"
-	"github.com/redoubt-dr/redoubt/internal/diskcopy"
+	"github.com/redoubt-dr/redoubt/internal/disk/capture"
+	"github.com/redoubt-dr/redoubt/internal/disk/diskcopy"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 

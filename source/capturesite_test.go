@@ -14,8 +14,8 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/compare"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
-	"github.com/redoubt-dr/redoubt/internal/capture/capturetest"
-	"github.com/redoubt-dr/redoubt/internal/simulator/memnet"
+	"github.com/redoubt-dr/redoubt/internal/disk/capture/capturetest"
+	"github.com/redoubt-dr/redoubt/internal/testkit/simulator/memnet"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/capture/capturetest"
+	"github.com/redoubt-dr/redoubt/internal/disk/capture/capturetest"
 )
 
 // cutWith takes one cut that has these faults, and must not become a point.

@@ -9,8 +9,8 @@ import (
 	"slices"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/capture"
-	"github.com/redoubt-dr/redoubt/internal/trust"
+	"github.com/redoubt-dr/redoubt/internal/disk/capture"
+	"github.com/redoubt-dr/redoubt/internal/disk/trust"
 )
 
 // storageUsers is how many requests may use the storage at the same time.

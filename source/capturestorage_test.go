@@ -3,7 +3,7 @@ package source
 import (
 	"testing"
 
-	"github.com/redoubt-dr/redoubt/internal/trust"
+	"github.com/redoubt-dr/redoubt/internal/disk/trust"
 )
 
 // The end of a failback is repeated after an error, and the VM then starts on what its definition names.

@@ -8,8 +8,8 @@ import (
 	"slices"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/capture"
-	"github.com/redoubt-dr/redoubt/internal/diskcopy"
+	"github.com/redoubt-dr/redoubt/internal/disk/capture"
+	"github.com/redoubt-dr/redoubt/internal/disk/diskcopy"
 )
 
 // errWaiting is wrapped by the reasons for which no cut is taken, and that other parts report.

@@ -7,7 +7,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/compare"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
-	"github.com/redoubt-dr/redoubt/internal/diskcopy"
+	"github.com/redoubt-dr/redoubt/internal/disk/diskcopy"
 )
 
 // restartFrom begins a copy of what differs from r's base. It runs as soon as

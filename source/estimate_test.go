@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/capture"
-	"github.com/redoubt-dr/redoubt/internal/capture/capturetest"
+	"github.com/redoubt-dr/redoubt/internal/disk/capture"
+	"github.com/redoubt-dr/redoubt/internal/disk/capture/capturetest"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 

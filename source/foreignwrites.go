@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/branchid"
+	"github.com/redoubt-dr/redoubt/internal/disk/branchid"
 )
 
 // What another program wrote to an image is in no journal, and reverse replication may overwrite it

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/branchid"
+	"github.com/redoubt-dr/redoubt/internal/disk/branchid"
 )
 
 // After an image was replaced or changed, the journal has the only copy of its unreplicated writes. If they do

@@ -8,7 +8,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/compare"
-	"github.com/redoubt-dr/redoubt/internal/branchid"
+	"github.com/redoubt-dr/redoubt/internal/disk/branchid"
 	"github.com/redoubt-dr/redoubt/journal"
 )
 

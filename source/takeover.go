@@ -6,8 +6,8 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
-	"github.com/redoubt-dr/redoubt/internal/states"
-	"github.com/redoubt-dr/redoubt/internal/trust"
+	"github.com/redoubt-dr/redoubt/internal/disk/trust"
+	"github.com/redoubt-dr/redoubt/internal/site/states"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 

@@ -30,8 +30,8 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/compare"
 	"github.com/redoubt-dr/redoubt/internal/base/bell"
-	"github.com/redoubt-dr/redoubt/internal/digest"
-	"github.com/redoubt-dr/redoubt/internal/trust"
+	"github.com/redoubt-dr/redoubt/internal/disk/digest"
+	"github.com/redoubt-dr/redoubt/internal/disk/trust"
 )
 
 // Keys of the journal's state.

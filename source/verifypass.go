@@ -11,8 +11,8 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/blockdev"
 	"github.com/redoubt-dr/redoubt/compare"
-	"github.com/redoubt-dr/redoubt/internal/trust"
-	"github.com/redoubt-dr/redoubt/internal/verifyschedule"
+	"github.com/redoubt-dr/redoubt/internal/disk/trust"
+	"github.com/redoubt-dr/redoubt/internal/disk/verifyschedule"
 )
 
 // passKind says why a pass runs, and so how.

@@ -10,8 +10,8 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/compare"
 	"github.com/redoubt-dr/redoubt/internal/base/backoff"
-	"github.com/redoubt-dr/redoubt/internal/trust"
-	"github.com/redoubt-dr/redoubt/internal/verifyschedule"
+	"github.com/redoubt-dr/redoubt/internal/disk/trust"
+	"github.com/redoubt-dr/redoubt/internal/disk/verifyschedule"
 )
 
 const (

@@ -16,7 +16,7 @@ import (
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/demo/site"
-	"github.com/redoubt-dr/redoubt/internal/alert/inbox"
+	"github.com/redoubt-dr/redoubt/internal/monitor/alert/inbox"
 )
 
 // alertBed is a site that sends its alerts to a mail server and a web server.

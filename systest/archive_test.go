@@ -21,8 +21,8 @@ import (
 	"github.com/redoubt-dr/redoubt/demo/site"
 	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
-	"github.com/redoubt-dr/redoubt/internal/oracle"
-	"github.com/redoubt-dr/redoubt/internal/s3test"
+	"github.com/redoubt-dr/redoubt/internal/testkit/oracle"
+	"github.com/redoubt-dr/redoubt/internal/testkit/s3test"
 )
 
 // The archive is written through a faulty network by nodes that are killed. Then an intruder hides

@@ -15,8 +15,8 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/demo/site"
-	"github.com/redoubt-dr/redoubt/internal/oracle"
-	"github.com/redoubt-dr/redoubt/internal/s3test"
+	"github.com/redoubt-dr/redoubt/internal/testkit/oracle"
+	"github.com/redoubt-dr/redoubt/internal/testkit/s3test"
 	"github.com/redoubt-dr/redoubt/internal/vm"
 )
 

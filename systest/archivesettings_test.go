@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt/demo/site"
-	"github.com/redoubt-dr/redoubt/internal/alert/inbox"
-	"github.com/redoubt-dr/redoubt/internal/s3test"
+	"github.com/redoubt-dr/redoubt/internal/monitor/alert/inbox"
+	"github.com/redoubt-dr/redoubt/internal/testkit/s3test"
 )
 
 // settingsBed is a new site with one node, which uses the bucket of other beds.

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/redoubt-dr/redoubt/internal/oracle"
+	"github.com/redoubt-dr/redoubt/internal/testkit/oracle"
 )
 
 // What a broken or hostile NBD client may send: the daemon lives on and other

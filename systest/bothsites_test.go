@@ -16,7 +16,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/archive"
 	"github.com/redoubt-dr/redoubt/internal/base/secret"
-	"github.com/redoubt-dr/redoubt/internal/s3test"
+	"github.com/redoubt-dr/redoubt/internal/testkit/s3test"
 	"github.com/redoubt-dr/redoubt/internal/vm"
 )
 

@@ -18,8 +18,8 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/demo"
-	"github.com/redoubt-dr/redoubt/internal/oracle"
-	"github.com/redoubt-dr/redoubt/internal/s3test"
+	"github.com/redoubt-dr/redoubt/internal/testkit/oracle"
+	"github.com/redoubt-dr/redoubt/internal/testkit/s3test"
 )
 
 var playwrightArgs = flag.String("console.args", "--project=specs", "arguments of `playwright test`")

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/redoubt-dr/redoubt/demo/site"
-	"github.com/redoubt-dr/redoubt/internal/oracle"
+	"github.com/redoubt-dr/redoubt/internal/testkit/oracle"
 )
 
 // S7: zeroes and trims of nearly 4 GiB, the most that a request can have, are one

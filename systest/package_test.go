@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/redoubt-dr/redoubt/internal/oracle"
+	"github.com/redoubt-dr/redoubt/internal/testkit/oracle"
 	"github.com/redoubt-dr/redoubt/systest/once"
 )
 

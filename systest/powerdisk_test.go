@@ -13,7 +13,7 @@ import (
 
 	"github.com/pojntfx/go-nbd/pkg/protocol"
 
-	"github.com/redoubt-dr/redoubt/internal/oracle"
+	"github.com/redoubt-dr/redoubt/internal/testkit/oracle"
 )
 
 // powerDisk is a disk with a volatile cache, served over NBD on a unix socket:

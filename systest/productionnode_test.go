@@ -14,7 +14,7 @@ import (
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/demo/site"
-	"github.com/redoubt-dr/redoubt/internal/nbdclient"
+	"github.com/redoubt-dr/redoubt/internal/disk/nbdclient"
 	"github.com/redoubt-dr/redoubt/systest/lan"
 )
 

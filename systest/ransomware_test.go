@@ -18,8 +18,8 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/demo/site"
-	"github.com/redoubt-dr/redoubt/internal/alert/inbox"
-	"github.com/redoubt-dr/redoubt/internal/oracle"
+	"github.com/redoubt-dr/redoubt/internal/monitor/alert/inbox"
+	"github.com/redoubt-dr/redoubt/internal/testkit/oracle"
 )
 
 const ledgerSize = 96 << 20

@@ -12,7 +12,7 @@ import (
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/demo/site"
-	"github.com/redoubt-dr/redoubt/internal/alert/inbox"
+	"github.com/redoubt-dr/redoubt/internal/monitor/alert/inbox"
 )
 
 // eventually is like until, for a condition that runs a command.

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/redoubt-dr/redoubt/internal/oracle"
+	"github.com/redoubt-dr/redoubt/internal/testkit/oracle"
 )
 
 // steady is a client that cannot connect again. It writes, reads and flushes

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/internal/oracle"
+	"github.com/redoubt-dr/redoubt/internal/testkit/oracle"
 	"github.com/redoubt-dr/redoubt/systest/virt"
 	"github.com/redoubt-dr/redoubt/systest/virt/ledger"
 )

@@ -6,7 +6,7 @@ import (
 	"sync"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/oracle"
+	"github.com/redoubt-dr/redoubt/internal/testkit/oracle"
 )
 
 // writeOrder is what one client wrote to its disks, one write after the other,

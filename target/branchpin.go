@@ -7,7 +7,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
-	"github.com/redoubt-dr/redoubt/internal/branchpin"
+	"github.com/redoubt-dr/redoubt/internal/disk/branchpin"
 )
 
 // hostPinLimit is the number of a group's pins from which its host can add none. It leaves room for

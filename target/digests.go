@@ -11,7 +11,7 @@ import (
 	"github.com/redoubt-dr/redoubt/compare"
 	"github.com/redoubt-dr/redoubt/internal/base/cryptfs"
 	"github.com/redoubt-dr/redoubt/internal/base/secret"
-	"github.com/redoubt-dr/redoubt/internal/digest"
+	"github.com/redoubt-dr/redoubt/internal/disk/digest"
 	"github.com/redoubt-dr/redoubt/target/view"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
-	"github.com/redoubt-dr/redoubt/internal/document"
+	"github.com/redoubt-dr/redoubt/internal/site/document"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 

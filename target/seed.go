@@ -7,7 +7,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
-	"github.com/redoubt-dr/redoubt/internal/document"
+	"github.com/redoubt-dr/redoubt/internal/site/document"
 	"github.com/redoubt-dr/redoubt/seed"
 	"github.com/redoubt-dr/redoubt/ship"
 )

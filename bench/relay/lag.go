@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt/demo/site"
-	"github.com/redoubt-dr/redoubt/internal/oracle"
+	"github.com/redoubt-dr/redoubt/internal/testkit/oracle"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/internal/alert"
+	"github.com/redoubt-dr/redoubt/internal/monitor/alert"
 )
 
 func alertCommand(a *app) *cobra.Command {

@@ -13,8 +13,8 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/archive/sitesettings"
 	"github.com/redoubt-dr/redoubt/internal/base/errtext"
-	"github.com/redoubt-dr/redoubt/internal/sitesettings"
 )
 
 type settingsRestore struct {

@@ -16,7 +16,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/blockdev"
-	"github.com/redoubt-dr/redoubt/internal/attachment"
+	"github.com/redoubt-dr/redoubt/internal/restore/attachment"
 )
 
 type attached struct {

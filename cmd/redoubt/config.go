@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
-	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/daemon/groups"
+	"github.com/redoubt-dr/redoubt/internal/site/config"
 )
 
 func configCommand(a *app) *cobra.Command {

@@ -14,8 +14,8 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/internal/config"
-	"github.com/redoubt-dr/redoubt/internal/setup"
+	"github.com/redoubt-dr/redoubt/internal/install/setup"
+	"github.com/redoubt-dr/redoubt/internal/site/config"
 )
 
 // A computer that is a node of one site and a protected host of another runs two daemons (see

@@ -105,7 +105,7 @@ func redoubtCommands(line string) (commands [][]string) {
 func badCommandsInCode(files tree) (problems []string) {
 	root := documentedRoot()
 	for _, name := range files.matching(`\.go$`) {
-		isTool := strings.HasPrefix(name, "bench/") || strings.HasPrefix(name, "internal/simulator/")
+		isTool := strings.HasPrefix(name, "bench/") || strings.HasPrefix(name, "internal/testkit/simulator/")
 		if isTool || strings.HasSuffix(name, "_test.go") || !strings.Contains(files[name], "redoubt ") {
 			continue
 		}

@@ -15,9 +15,9 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
-	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/doctor"
-	"github.com/redoubt-dr/redoubt/internal/support"
+	"github.com/redoubt-dr/redoubt/internal/doctor/support"
+	"github.com/redoubt-dr/redoubt/internal/site/config"
 )
 
 type doctorFlags struct {

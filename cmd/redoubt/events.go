@@ -18,7 +18,7 @@ import (
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
-	"github.com/redoubt-dr/redoubt/internal/events"
+	"github.com/redoubt-dr/redoubt/internal/monitor/events"
 )
 
 // eventFilters declares the flags that select events. The result returns them as a request.

@@ -9,7 +9,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/internal/imagefile"
+	"github.com/redoubt-dr/redoubt/internal/restore/imagefile"
 )
 
 // runChanges saves the blocks that a branch changed. It does not need the recovery point under the branch.

@@ -8,8 +8,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/diskrescue"
-	"github.com/redoubt-dr/redoubt/internal/keyring"
+	"github.com/redoubt-dr/redoubt/internal/restore/diskrescue"
+	"github.com/redoubt-dr/redoubt/internal/safeguard/keyring"
 	"github.com/redoubt-dr/redoubt/target/export"
 )
 

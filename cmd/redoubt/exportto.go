@@ -13,7 +13,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/internal/imagefile"
+	"github.com/redoubt-dr/redoubt/internal/restore/imagefile"
 )
 
 // exported is what an export to a file prints.

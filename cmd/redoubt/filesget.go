@@ -14,8 +14,8 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
-	"github.com/redoubt-dr/redoubt/internal/filetree"
-	"github.com/redoubt-dr/redoubt/internal/imagefile"
+	"github.com/redoubt-dr/redoubt/internal/restore/filetree"
+	"github.com/redoubt-dr/redoubt/internal/restore/imagefile"
 )
 
 // fileCopy is one run of "files get" or "files restore".

@@ -10,8 +10,8 @@ import (
 
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/internal/filerestore"
-	"github.com/redoubt-dr/redoubt/internal/filetree"
+	"github.com/redoubt-dr/redoubt/internal/restore/filerestore"
+	"github.com/redoubt-dr/redoubt/internal/restore/filetree"
 )
 
 func filesRestoreCommand(a *app) *cobra.Command {

@@ -5,7 +5,7 @@ import (
 	"io"
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/internal/health"
+	"github.com/redoubt-dr/redoubt/internal/site/health"
 )
 
 // overflowNotes says what a full journal has led to, in the words of the group's health.

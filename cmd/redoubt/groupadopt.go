@@ -12,8 +12,8 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/internal/groupspec"
-	"github.com/redoubt-dr/redoubt/internal/setup"
+	"github.com/redoubt-dr/redoubt/internal/install/setup"
+	"github.com/redoubt-dr/redoubt/internal/site/groupspec"
 )
 
 func adoptGroupCommand(a *app) *cobra.Command {

@@ -11,9 +11,9 @@ import (
 
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/internal/events"
-	"github.com/redoubt-dr/redoubt/internal/health"
-	"github.com/redoubt-dr/redoubt/internal/states"
+	"github.com/redoubt-dr/redoubt/internal/monitor/events"
+	"github.com/redoubt-dr/redoubt/internal/site/health"
+	"github.com/redoubt-dr/redoubt/internal/site/states"
 )
 
 func pauseCommand(a *app) *cobra.Command {

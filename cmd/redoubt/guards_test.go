@@ -11,8 +11,8 @@ import (
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
-	"github.com/redoubt-dr/redoubt/internal/enrol"
-	"github.com/redoubt-dr/redoubt/internal/imagefile"
+	"github.com/redoubt-dr/redoubt/internal/install/enrol"
+	"github.com/redoubt-dr/redoubt/internal/restore/imagefile"
 )
 
 // The following methods serve testdata/confirm.txtar and testdata/escapes.txtar.

@@ -14,8 +14,8 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
-	"github.com/redoubt-dr/redoubt/internal/push"
-	"github.com/redoubt-dr/redoubt/internal/setup"
+	"github.com/redoubt-dr/redoubt/internal/install/push"
+	"github.com/redoubt-dr/redoubt/internal/install/setup"
 )
 
 // installTokenLife need only last from a token's creation until its host has asked.

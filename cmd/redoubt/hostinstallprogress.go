@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/redoubt-dr/redoubt/internal/push"
+	"github.com/redoubt-dr/redoubt/internal/install/push"
 )
 
 // installProgress prints a line for each host that has ended. Below them, on a

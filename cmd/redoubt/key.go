@@ -15,7 +15,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/secret"
-	"github.com/redoubt-dr/redoubt/internal/keyring"
+	"github.com/redoubt-dr/redoubt/internal/safeguard/keyring"
 )
 
 func keyCommand(a *app) *cobra.Command {

@@ -11,7 +11,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/histogram"
-	"github.com/redoubt-dr/redoubt/internal/rates"
+	"github.com/redoubt-dr/redoubt/internal/monitor/rates"
 )
 
 // live is a source with a group live under load. Two seconds pass between two

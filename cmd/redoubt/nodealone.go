@@ -10,7 +10,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster"
-	"github.com/redoubt-dr/redoubt/internal/keyring"
+	"github.com/redoubt-dr/redoubt/internal/safeguard/keyring"
 )
 
 func nodeAloneCommand(a *app) *cobra.Command {

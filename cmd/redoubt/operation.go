@@ -16,8 +16,8 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/internal/events"
-	"github.com/redoubt-dr/redoubt/internal/states"
+	"github.com/redoubt-dr/redoubt/internal/monitor/events"
+	"github.com/redoubt-dr/redoubt/internal/site/states"
 )
 
 // operationArg is the usage of what findOperation reads.

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/internal/events"
-	"github.com/redoubt-dr/redoubt/internal/states"
+	"github.com/redoubt-dr/redoubt/internal/monitor/events"
+	"github.com/redoubt-dr/redoubt/internal/site/states"
 )
 
 func printRun(w io.Writer, r *adminv1.PlanRun) {

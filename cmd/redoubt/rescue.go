@@ -16,9 +16,9 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/errtext"
 	"github.com/redoubt-dr/redoubt/internal/base/secret"
-	"github.com/redoubt-dr/redoubt/internal/diskrescue"
-	"github.com/redoubt-dr/redoubt/internal/imagefile"
-	"github.com/redoubt-dr/redoubt/internal/keyring"
+	"github.com/redoubt-dr/redoubt/internal/restore/diskrescue"
+	"github.com/redoubt-dr/redoubt/internal/restore/imagefile"
+	"github.com/redoubt-dr/redoubt/internal/safeguard/keyring"
 	"github.com/redoubt-dr/redoubt/target/rescue"
 	"github.com/redoubt-dr/redoubt/timeline"
 )

@@ -19,13 +19,13 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
-	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/daemon"
 	"github.com/redoubt-dr/redoubt/internal/server"
 	"github.com/redoubt-dr/redoubt/internal/server/agent"
 	"github.com/redoubt-dr/redoubt/internal/server/servertest"
-	"github.com/redoubt-dr/redoubt/internal/simulator"
-	"github.com/redoubt-dr/redoubt/internal/simulator/memnet"
+	"github.com/redoubt-dr/redoubt/internal/site/config"
+	"github.com/redoubt-dr/redoubt/internal/testkit/simulator"
+	"github.com/redoubt-dr/redoubt/internal/testkit/simulator/memnet"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 

@@ -12,9 +12,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/doctor"
 	"github.com/redoubt-dr/redoubt/internal/server/protect"
+	"github.com/redoubt-dr/redoubt/internal/site/config"
 )
 
 func serverCheckCommand(a *app) *cobra.Command {

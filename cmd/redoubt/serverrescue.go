@@ -14,10 +14,10 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
-	"github.com/redoubt-dr/redoubt/internal/enrol"
+	"github.com/redoubt-dr/redoubt/internal/install/enrol"
+	"github.com/redoubt-dr/redoubt/internal/install/setup"
 	"github.com/redoubt-dr/redoubt/internal/server/rescue"
 	"github.com/redoubt-dr/redoubt/internal/server/rescueimage"
-	"github.com/redoubt-dr/redoubt/internal/setup"
 )
 
 func serverRescueImage(a *app) *cobra.Command {

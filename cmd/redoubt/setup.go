@@ -11,10 +11,10 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
-	"github.com/redoubt-dr/redoubt/internal/config"
-	"github.com/redoubt-dr/redoubt/internal/enrol"
-	"github.com/redoubt-dr/redoubt/internal/setup"
-	"github.com/redoubt-dr/redoubt/internal/states"
+	"github.com/redoubt-dr/redoubt/internal/install/enrol"
+	"github.com/redoubt-dr/redoubt/internal/install/setup"
+	"github.com/redoubt-dr/redoubt/internal/site/config"
+	"github.com/redoubt-dr/redoubt/internal/site/states"
 )
 
 // memberSetup is the command line and the output of "site init" and "join".

@@ -16,7 +16,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/redoubt-dr/redoubt/internal/simulator"
+	"github.com/redoubt-dr/redoubt/internal/testkit/simulator"
 )
 
 // The simulator starts from here because it runs the code of this command, which no other package

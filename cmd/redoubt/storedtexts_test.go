@@ -11,8 +11,8 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/secret"
-	"github.com/redoubt-dr/redoubt/internal/requests"
-	"github.com/redoubt-dr/redoubt/internal/trust"
+	"github.com/redoubt-dr/redoubt/internal/disk/trust"
+	"github.com/redoubt-dr/redoubt/internal/safeguard/requests"
 	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/plan"
 )

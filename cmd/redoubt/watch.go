@@ -13,7 +13,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
-	"github.com/redoubt-dr/redoubt/internal/rates"
+	"github.com/redoubt-dr/redoubt/internal/monitor/rates"
 )
 
 // watchStatus shows rates between two looks. It goes on when the node does not

@@ -15,13 +15,13 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/archive"
 	"github.com/redoubt-dr/redoubt/internal/base/errtext"
 	"github.com/redoubt-dr/redoubt/internal/base/version"
-	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/daemon"
-	"github.com/redoubt-dr/redoubt/internal/filerestore"
-	"github.com/redoubt-dr/redoubt/internal/guestfs/appliance"
+	"github.com/redoubt-dr/redoubt/internal/restore/filerestore"
+	"github.com/redoubt-dr/redoubt/internal/restore/guestfs/appliance"
 	"github.com/redoubt-dr/redoubt/internal/server/hold"
 	"github.com/redoubt-dr/redoubt/internal/server/rescue"
 	"github.com/redoubt-dr/redoubt/internal/server/services"
+	"github.com/redoubt-dr/redoubt/internal/site/config"
 	"github.com/redoubt-dr/redoubt/internal/vm/snapshot"
 )
 

@@ -2,7 +2,7 @@ package main
 
 import (
 	"github.com/redoubt-dr/redoubt/internal/base/hook"
-	"github.com/redoubt-dr/redoubt/internal/config"
+	"github.com/redoubt-dr/redoubt/internal/site/config"
 )
 
 // checkScripts refuses freeze scripts that a freeze would refuse.

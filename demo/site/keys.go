@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 
 	"github.com/redoubt-dr/redoubt/internal/base/secret"
-	"github.com/redoubt-dr/redoubt/internal/newsite"
+	"github.com/redoubt-dr/redoubt/internal/install/newsite"
 )
 
 // RecoveryKey returns the path of the saved recovery key of an encrypted site.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
-	"github.com/redoubt-dr/redoubt/internal/s3test"
+	"github.com/redoubt-dr/redoubt/internal/testkit/s3test"
 )
 
 // A pack is replaced by junk of the same size. The server allows that only after its lock has ended.

@@ -12,7 +12,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/lifecycle"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/s3test"
+	"github.com/redoubt-dr/redoubt/internal/testkit/s3test"
 )
 
 // expectAt fails unless the newest point at a URL has the disk's content.

@@ -3,10 +3,10 @@ package daemon
 import (
 	"context"
 
-	"github.com/redoubt-dr/redoubt/internal/alert"
 	"github.com/redoubt-dr/redoubt/internal/base/hook"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/daemon/service"
+	"github.com/redoubt-dr/redoubt/internal/monitor/alert"
 )
 
 // sendAlerts runs the alerts of each role. It comes before serveHosts, and before anything that

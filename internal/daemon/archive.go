@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/archiver"
-	"github.com/redoubt-dr/redoubt/internal/events"
-	"github.com/redoubt-dr/redoubt/internal/sitesettings"
+	"github.com/redoubt-dr/redoubt/internal/archive/archiver"
+	"github.com/redoubt-dr/redoubt/internal/archive/sitesettings"
+	"github.com/redoubt-dr/redoubt/internal/monitor/events"
 	"github.com/redoubt-dr/redoubt/target"
 )
 

@@ -10,7 +10,7 @@ import (
 	"github.com/redoubt-dr/redoubt/console"
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
 	"github.com/redoubt-dr/redoubt/internal/daemon/service"
-	"github.com/redoubt-dr/redoubt/internal/events"
+	"github.com/redoubt-dr/redoubt/internal/monitor/events"
 )
 
 // serveConsole serves the console if the configuration has one. A console that cannot be

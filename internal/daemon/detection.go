@@ -1,6 +1,6 @@
 package daemon
 
-import "github.com/redoubt-dr/redoubt/internal/detect"
+import "github.com/redoubt-dr/redoubt/internal/safeguard/detect"
 
 // detectEncryption has a node look for mass encryption in the groups that it owns.
 func (t *targetRole) detectEncryption(n *node) {

@@ -5,7 +5,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/daemon/service"
 	"github.com/redoubt-dr/redoubt/internal/doctor"
-	"github.com/redoubt-dr/redoubt/internal/enrol"
+	"github.com/redoubt-dr/redoubt/internal/install/enrol"
 )
 
 // serveDiagnosis sets up this daemon's part in "redoubt doctor". It comes before serveHosts.

@@ -8,7 +8,7 @@ import (
 	"os"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/enrol"
+	"github.com/redoubt-dr/redoubt/internal/install/enrol"
 )
 
 // followSite keeps this daemon's certificates as the secondary site wants them.

@@ -10,8 +10,8 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/daemon/service"
-	"github.com/redoubt-dr/redoubt/internal/enrol"
-	"github.com/redoubt-dr/redoubt/internal/events"
+	"github.com/redoubt-dr/redoubt/internal/install/enrol"
+	"github.com/redoubt-dr/redoubt/internal/monitor/events"
 )
 
 // keepEventLog starts a node's background work on the event log. It comes before serveHosts.

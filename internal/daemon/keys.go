@@ -5,9 +5,9 @@ import (
 	"context"
 	"path/filepath"
 
-	"github.com/redoubt-dr/redoubt/internal/config"
-	"github.com/redoubt-dr/redoubt/internal/keyring"
-	"github.com/redoubt-dr/redoubt/internal/newsite"
+	"github.com/redoubt-dr/redoubt/internal/install/newsite"
+	"github.com/redoubt-dr/redoubt/internal/safeguard/keyring"
+	"github.com/redoubt-dr/redoubt/internal/site/config"
 )
 
 // keyFiles returns the options that say where a node keeps its keys.

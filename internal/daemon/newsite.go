@@ -8,8 +8,8 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/backoff"
-	"github.com/redoubt-dr/redoubt/internal/newsite"
-	"github.com/redoubt-dr/redoubt/internal/requests"
+	"github.com/redoubt-dr/redoubt/internal/install/newsite"
+	"github.com/redoubt-dr/redoubt/internal/safeguard/requests"
 	"github.com/redoubt-dr/redoubt/policy/store"
 )
 

@@ -5,7 +5,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
 	"github.com/redoubt-dr/redoubt/internal/daemon/service"
-	"github.com/redoubt-dr/redoubt/internal/enrol"
+	"github.com/redoubt-dr/redoubt/internal/install/enrol"
 )
 
 // checkReachability sets up this daemon's part in checking that the site can connect to its hosts.

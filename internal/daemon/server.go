@@ -10,10 +10,10 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
-	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/relay/tunnel"
 	"github.com/redoubt-dr/redoubt/internal/server/agent"
 	"github.com/redoubt-dr/redoubt/internal/server/register"
+	"github.com/redoubt-dr/redoubt/internal/site/config"
 	"github.com/redoubt-dr/redoubt/internal/vm/home"
 	"github.com/redoubt-dr/redoubt/source"
 )

@@ -7,9 +7,9 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
-	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/server/hardware"
 	"github.com/redoubt-dr/redoubt/internal/server/services"
+	"github.com/redoubt-dr/redoubt/internal/site/config"
 )
 
 // CheckServerAtBoot powers off a protected server that has failed over. dataDir is used if the

@@ -15,8 +15,8 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/handover"
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
-	"github.com/redoubt-dr/redoubt/internal/enrol"
-	"github.com/redoubt-dr/redoubt/internal/setup"
+	"github.com/redoubt-dr/redoubt/internal/install/enrol"
+	"github.com/redoubt-dr/redoubt/internal/install/setup"
 )
 
 func TestShutdownLimits(t *testing.T) {

@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/redoubt-dr/redoubt/internal/base/sysfs"
-	"github.com/redoubt-dr/redoubt/internal/config"
-	"github.com/redoubt-dr/redoubt/internal/keyring"
+	"github.com/redoubt-dr/redoubt/internal/safeguard/keyring"
+	"github.com/redoubt-dr/redoubt/internal/site/config"
 )
 
 // maxKeyFile is the size of the largest file that is searched for a key.

@@ -5,8 +5,8 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/redoubt-dr/redoubt/internal/config"
-	"github.com/redoubt-dr/redoubt/internal/keyring"
+	"github.com/redoubt-dr/redoubt/internal/safeguard/keyring"
+	"github.com/redoubt-dr/redoubt/internal/site/config"
 )
 
 func TestKeysNearTheDataAreReported(t *testing.T) {

@@ -82,16 +82,16 @@ var tiers = []*group{
 			"cmd/redoubtd":            `TestAllowQEMUKeepsTheAdministratorsRules TestEaseScheduler TestUninstall`,
 			"demo":                    `TestModelFollowsAKernelFileSystem`,
 			"internal/daemon/metrics": `TestPromtoolAcceptsTheRules TestPromtoolFindsDataForTheDashboard`,
-			"internal/guestfs": `FuzzDamage TestFilesAreThoseThatWentIn TestFullAndUnwrittenExtents TestPartitions
+			"internal/restore/guestfs": `FuzzDamage TestFilesAreThoseThatWentIn TestFullAndUnwrittenExtents TestPartitions
 				TestTheJournalIsReplayedAsByE2fsck`,
-			"internal/oracle": `TestJudgeSeesOneFlippedByte TestKilledUpstreamLeavesOneUnknown TestLongWriteIsSeveralChanges
+			"internal/testkit/oracle": `TestJudgeSeesOneFlippedByte TestKilledUpstreamLeavesOneUnknown TestLongWriteIsSeveralChanges
 				TestModelFollowsARealDisk TestStandardClientsPassTheRelay`,
-			"internal/nbdclient": `TestQemuBlockStatus TestQemuHangs TestQemuReadsAndWrites`,
-			"internal/push":      `TestACopyThatIsCutShortIsNotInstalled TestArgumentsAndInputArriveAsTheyAre`,
-			"journal":            `TestIndexClosesWithoutRoom TestLieAndCutRecovery TestReservedOnBtrfs`,
-			"internal/imagefile": `TestImageFile`,
-			"internal/filetree":  `TestNobodyGainsAccess TestRestoreInPlaceSparesMountsAndPrivilegedPrograms`,
-			"target":             `TestHistory`,
+			"internal/disk/nbdclient":    `TestQemuBlockStatus TestQemuHangs TestQemuReadsAndWrites`,
+			"internal/install/push":      `TestACopyThatIsCutShortIsNotInstalled TestArgumentsAndInputArriveAsTheyAre`,
+			"journal":                    `TestIndexClosesWithoutRoom TestLieAndCutRecovery TestReservedOnBtrfs`,
+			"internal/restore/imagefile": `TestImageFile`,
+			"internal/restore/filetree":  `TestNobodyGainsAccess TestRestoreInPlaceSparesMountsAndPrivilegedPrograms`,
+			"target":                     `TestHistory`,
 			"source": `TestAppBookmarkOfAFileSystem TestDataDirIsMissed TestDeviceGetsABetterName TestDevicesChangeNames
 				TestDeviceChangedWhileStopped TestNBDClients TestSecondaryRemembersTheGroup`,
 			"source/freeze": `TestMountsThatAreNeverFrozen TestRootUnderAnotherName
@@ -182,9 +182,9 @@ var tiers = []*group{
 				TestRelaysAreTrusted TestStatusAndFailoverTellOfTheRelay`,
 		},
 		code: []string{
-			"internal/relay/", "ship/", "source/relaying.go", "link/relayed.go", "internal/base/netmux/", "internal/setup/relays.go",
+			"internal/relay/", "ship/", "source/relaying.go", "link/relayed.go", "internal/base/netmux/", "internal/install/setup/relays.go",
 			"internal/daemon/relay.go", "internal/daemon/service/relays.go", "admin/health_relay.go", "cmd/redoubt/relay",
-			"internal/config/relay.go", "admin/v1/relay", "demo/site/relay.go", "systest/relay",
+			"internal/site/config/relay.go", "admin/v1/relay", "demo/site/relay.go", "systest/relay",
 		},
 	},
 	// Network traffic as the kernel counts it, bandwidth limits and seeds.
@@ -195,7 +195,7 @@ var tiers = []*group{
 				TestSeedMishaps TestSeededDiskShipsAlmostNothing`,
 		},
 		code: []string{
-			"link/", "seed/", "ship/", "compare/", "internal/diskcopy/", "source/cop", "source/overflow", "target/seed.go", "target/export/reverse",
+			"link/", "seed/", "ship/", "compare/", "internal/disk/diskcopy/", "source/cop", "source/overflow", "target/seed.go", "target/export/reverse",
 			"internal/base/throttle/", "internal/daemon/link.go", "internal/daemon/service/link.go", "cmd/redoubt/seed", "systest/lan/",
 		},
 	},
@@ -203,11 +203,11 @@ var tiers = []*group{
 	{
 		tier: system,
 		tests: map[string]string{
-			"internal/archive":  `TestWithServer`,
-			"internal/archiver": `TestArchiver`,
-			"internal/s3test":   `TestFaultsReachTheClient`,
+			"internal/archive":          `TestWithServer`,
+			"internal/archive/archiver": `TestArchiver`,
+			"internal/testkit/s3test":   `TestFaultsReachTheClient`,
 		},
-		code: []string{"internal/archive", "internal/s3test/", "internal/base/secret/", "policy/archive.go", "admin/health"},
+		code: []string{"internal/archive", "internal/testkit/s3test/", "internal/base/secret/", "policy/archive.go", "admin/health"},
 	},
 	// The slow tests of the shard store.
 	{
@@ -238,7 +238,7 @@ var tiers = []*group{
 		tier:  system,
 		tests: map[string]string{"systest": `TestLockedPointsSurviveStolenCredentials TestUnlockedPointsFallToStolenCredentials`},
 		code: []string{
-			"admin/v1/", "cluster/catalog/", "cluster/lockclock.go", "internal/calls/", "internal/daemon/service/", "policy/", "target/gc/", "target/lock",
+			"admin/v1/", "cluster/catalog/", "cluster/lockclock.go", "internal/site/calls/", "internal/daemon/service/", "policy/", "target/gc/", "target/lock",
 			"target/thin/", "timeline/",
 		},
 	},
@@ -308,8 +308,8 @@ var tiers = []*group{
 			TestCaptureNoticesADamagedCopy TestCaptureNoticesADiscard TestCaptureDoubtsAnUnverifiedChange TestCaptureTrustsAShortLivedOverlay TestCaptureNoticesAWriteBeforeAPivot TestCaptureNoticesDivertedDisks TestCaptureNoticesWritesDuringReverse
 			TestCaptureWatchesWithoutLibvirt TestCaptureReportsMisplacedDisks TestCaptureSparesAnExcludedImage TestCaptureSparesTheGuest`},
 		code: []string{
-			"source/capture", "source/lastcut", "internal/vm/home/tracking", "internal/vm/libvirt/poweroff", "internal/vm/hostcluster/", "internal/capture/", "internal/nbdclient/", "internal/vm/snapshot/",
-			"internal/vm/storage/", "internal/daemon/groups/follow", "internal/base/imagewatch/", "internal/trust/", "systest/capture",
+			"source/capture", "source/lastcut", "internal/vm/home/tracking", "internal/vm/libvirt/poweroff", "internal/vm/hostcluster/", "internal/disk/capture/", "internal/disk/nbdclient/", "internal/vm/snapshot/",
+			"internal/vm/storage/", "internal/daemon/groups/follow", "internal/base/imagewatch/", "internal/disk/trust/", "systest/capture",
 		},
 		timeout: 20 * time.Minute,
 	},
@@ -321,7 +321,7 @@ var tiers = []*group{
 				TestPlanStartsMachine`,
 		},
 		code: []string{
-			"blockdev/attach.go", "blockdev/forward.go", "blockdev/kernel.go", "blockdev/netlink.go", "internal/attachment/",
+			"blockdev/attach.go", "blockdev/forward.go", "blockdev/kernel.go", "blockdev/netlink.go", "internal/restore/attachment/",
 			"cmd/redoubt/attach", "cmd/redoubtd/flusher.go", "packaging/plans/", "systest/guest/",
 			"systest/guest_test.go",
 		},
@@ -363,21 +363,21 @@ var tiers = []*group{
 	{
 		tier:    platform,
 		tests:   map[string]string{"systest": `TestCleanPointSurvivesPruningAndItsOwner TestDetectionOnFileSystems`},
-		code:    []string{"internal/detect/", "internal/suspicion/", "systest/ransomware"},
+		code:    []string{"internal/safeguard/detect/", "internal/safeguard/suspicion/", "systest/ransomware"},
 		timeout: 20 * time.Minute,
 	},
 	// File systems that libguestfs reads.
 	{
 		tier:  platform,
 		tests: map[string]string{"systest": `TestFilesOfEveryFileSystem`},
-		code:  []string{"internal/guestfs/", "internal/filetree/", "internal/daemon/service/files", "admin/readtree.go", "cmd/redoubt/files"},
+		code:  []string{"internal/restore/guestfs/", "internal/restore/filetree/", "internal/daemon/service/files", "admin/readtree.go", "cmd/redoubt/files"},
 	},
 	// Alerts of real daemons, which mostly wait for hold times and elections.
 	{
 		tier:  platform,
 		tests: map[string]string{"systest": `TestAlertsSurviveKillsAndBadReceivers`},
 		code: []string{
-			"internal/alert/", "internal/events/", "internal/daemon/alerts.go", "internal/daemon/service/alerts.go",
+			"internal/monitor/alert/", "internal/monitor/events/", "internal/daemon/alerts.go", "internal/daemon/service/alerts.go",
 			"internal/daemon/service/events_monitor.go", "cmd/redoubt/alert", "systest/alerts_test.go",
 		},
 	},
@@ -386,7 +386,7 @@ var tiers = []*group{
 		tier:  platform,
 		tests: map[string]string{"systest": `TestARebuiltSiteGetsItsSettingsBack TestArchiveOutlivesBothSites`},
 		code: []string{
-			"internal/archive", "internal/s3test/", "internal/daemon/archive.go", "internal/daemon/service/archive",
+			"internal/archive", "internal/testkit/s3test/", "internal/daemon/archive.go", "internal/daemon/service/archive",
 			"policy/archive.go", "cmd/redoubt/archive", "systest/archive",
 		},
 	},
@@ -417,7 +417,7 @@ var tiers = []*group{
 		tier:  platform,
 		tests: map[string]string{"systest": `TestFiveMinutes TestPushInstallation TestSmallSites`},
 		code: []string{
-			"packaging/redoubt", "packaging/target.conf", "internal/push/", "internal/setup/", "cmd/redoubt/hostinstall",
+			"packaging/redoubt", "packaging/target.conf", "internal/install/push/", "internal/install/setup/", "cmd/redoubt/hostinstall",
 			"cmd/redoubt/join.go", "cmd/redoubt/site.go", "cmd/redoubt/setup.go", "cmd/redoubt/daemons.go", "systest/fleet_test.go",
 		},
 		timeout: 30 * time.Minute,

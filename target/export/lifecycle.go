@@ -10,7 +10,7 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
-	"github.com/redoubt-dr/redoubt/internal/verifyschedule"
+	"github.com/redoubt-dr/redoubt/internal/disk/verifyschedule"
 )
 
 // lifecycle opens and closes productions, and after a restart reopens or removes every instance.

@@ -12,7 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/base/waitlock"
-	"github.com/redoubt-dr/redoubt/internal/digest"
+	"github.com/redoubt-dr/redoubt/internal/disk/digest"
 )
 
 // opener turns a spec into an open Instance, with its key and its hydration.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
-	"github.com/redoubt-dr/redoubt/internal/branchpin"
+	"github.com/redoubt-dr/redoubt/internal/disk/branchpin"
 	"github.com/redoubt-dr/redoubt/timeline"
 )
 

@@ -25,8 +25,8 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/compare"
 	"github.com/redoubt-dr/redoubt/internal/base/bell"
-	"github.com/redoubt-dr/redoubt/internal/branchid"
-	"github.com/redoubt-dr/redoubt/internal/verifyschedule"
+	"github.com/redoubt-dr/redoubt/internal/disk/branchid"
+	"github.com/redoubt-dr/redoubt/internal/disk/verifyschedule"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 	"github.com/redoubt-dr/redoubt/blockdev"
 	"github.com/redoubt-dr/redoubt/compare"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
-	"github.com/redoubt-dr/redoubt/internal/verifyschedule"
+	"github.com/redoubt-dr/redoubt/internal/disk/verifyschedule"
 )
 
 // Production is a writer, and is verified as a source is: once in each period, the chunks that clients

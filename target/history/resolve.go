@@ -9,7 +9,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
-	"github.com/redoubt-dr/redoubt/internal/suspicion"
+	"github.com/redoubt-dr/redoubt/internal/safeguard/suspicion"
 	"github.com/redoubt-dr/redoubt/timeline"
 )
 

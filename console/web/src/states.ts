@@ -1,4 +1,4 @@
-// The states that the RPC carries as strings. The Go side has them in internal/states.
+// The states that the RPC carries as strings. The Go side has them in internal/site/states.
 
 export const GroupState = {
   unprotected: "Unprotected",

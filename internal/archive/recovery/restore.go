@@ -15,7 +15,7 @@ import (
 	"github.com/redoubt-dr/redoubt/blockdev"
 	"github.com/redoubt-dr/redoubt/internal/archive"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
-	"github.com/redoubt-dr/redoubt/internal/imagefile"
+	"github.com/redoubt-dr/redoubt/internal/restore/imagefile"
 	"github.com/redoubt-dr/redoubt/internal/vm"
 )
 

@@ -6,8 +6,8 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/config"
-	"github.com/redoubt-dr/redoubt/internal/groupspec"
+	"github.com/redoubt-dr/redoubt/internal/site/config"
+	"github.com/redoubt-dr/redoubt/internal/site/groupspec"
 	"github.com/redoubt-dr/redoubt/internal/vm/hostcluster"
 )
 

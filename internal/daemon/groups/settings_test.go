@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
-	"github.com/redoubt-dr/redoubt/internal/oracle"
+	"github.com/redoubt-dr/redoubt/internal/testkit/oracle"
 )
 
 var many = flag.Int("groups", 10, "how many groups TestAPolicyReachesRunningGroups has")

@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/internal/alert"
+	"github.com/redoubt-dr/redoubt/internal/monitor/alert"
 )
 
 // alerts answers the requests about alert channels.

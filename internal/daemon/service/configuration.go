@@ -13,8 +13,8 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/backoff"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
-	"github.com/redoubt-dr/redoubt/internal/config"
 	registry "github.com/redoubt-dr/redoubt/internal/daemon/groups"
+	"github.com/redoubt-dr/redoubt/internal/site/config"
 )
 
 // configuration creates, changes and deletes the groups of this host, and says what is in force.

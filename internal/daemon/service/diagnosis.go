@@ -10,7 +10,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
 	"github.com/redoubt-dr/redoubt/internal/doctor"
-	"github.com/redoubt-dr/redoubt/internal/guestfs/appliance"
+	"github.com/redoubt-dr/redoubt/internal/restore/guestfs/appliance"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
-	"github.com/redoubt-dr/redoubt/internal/receipt"
+	"github.com/redoubt-dr/redoubt/internal/restore/receipt"
 	"github.com/redoubt-dr/redoubt/target/export"
 )
 

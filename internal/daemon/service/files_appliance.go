@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt/cluster"
-	"github.com/redoubt-dr/redoubt/internal/guestfs"
-	"github.com/redoubt-dr/redoubt/internal/guestfs/appliance"
+	"github.com/redoubt-dr/redoubt/internal/restore/guestfs"
+	"github.com/redoubt-dr/redoubt/internal/restore/guestfs/appliance"
 	"github.com/redoubt-dr/redoubt/internal/vm"
 )
 

@@ -10,8 +10,8 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
-	"github.com/redoubt-dr/redoubt/internal/filerestore"
-	"github.com/redoubt-dr/redoubt/internal/states"
+	"github.com/redoubt-dr/redoubt/internal/restore/filerestore"
+	"github.com/redoubt-dr/redoubt/internal/site/states"
 )
 
 // hostReaders is how many file requests of one host a node serves at a time. Further ones wait.

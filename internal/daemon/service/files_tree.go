@@ -11,7 +11,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/internal/guestfs"
+	"github.com/redoubt-dr/redoubt/internal/restore/guestfs"
 )
 
 // maxTreeExtents bounds the extents of one file. The last one includes any further holes.

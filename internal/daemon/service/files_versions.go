@@ -16,8 +16,8 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster"
-	"github.com/redoubt-dr/redoubt/internal/guestfs"
-	"github.com/redoubt-dr/redoubt/internal/guestfs/appliance"
+	"github.com/redoubt-dr/redoubt/internal/restore/guestfs"
+	"github.com/redoubt-dr/redoubt/internal/restore/guestfs/appliance"
 	"github.com/redoubt-dr/redoubt/target/history"
 	"github.com/redoubt-dr/redoubt/timeline"
 )

@@ -16,11 +16,11 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
-	"github.com/redoubt-dr/redoubt/internal/events"
-	"github.com/redoubt-dr/redoubt/internal/health"
-	"github.com/redoubt-dr/redoubt/internal/health/healthpb"
-	"github.com/redoubt-dr/redoubt/internal/health/reporting"
-	"github.com/redoubt-dr/redoubt/internal/states"
+	"github.com/redoubt-dr/redoubt/internal/monitor/events"
+	"github.com/redoubt-dr/redoubt/internal/site/health"
+	"github.com/redoubt-dr/redoubt/internal/site/health/healthpb"
+	"github.com/redoubt-dr/redoubt/internal/site/health/reporting"
+	"github.com/redoubt-dr/redoubt/internal/site/states"
 )
 
 // ReportHealth sends the reasons of a host, relay or runner to its site until ctx is done.

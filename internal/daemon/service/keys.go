@@ -15,8 +15,8 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/errtext"
 	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/doctor"
-	"github.com/redoubt-dr/redoubt/internal/health"
-	"github.com/redoubt-dr/redoubt/internal/keyring"
+	"github.com/redoubt-dr/redoubt/internal/safeguard/keyring"
+	"github.com/redoubt-dr/redoubt/internal/site/health"
 )
 
 // nodeKeysTimeout bounds the wait for another node's figures.

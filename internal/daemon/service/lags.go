@@ -12,7 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
-	"github.com/redoubt-dr/redoubt/internal/report"
+	"github.com/redoubt-dr/redoubt/internal/monitor/report"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/internal/report"
+	"github.com/redoubt-dr/redoubt/internal/monitor/report"
 )
 
 // reports answers for the weekly report.

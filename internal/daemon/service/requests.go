@@ -9,8 +9,8 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/internal/health"
-	"github.com/redoubt-dr/redoubt/internal/requests"
+	"github.com/redoubt-dr/redoubt/internal/safeguard/requests"
+	"github.com/redoubt-dr/redoubt/internal/site/health"
 )
 
 // heldRequests answers about the calls that wait for a delay or for approval.

@@ -13,7 +13,7 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
-	"github.com/redoubt-dr/redoubt/internal/calls"
+	"github.com/redoubt-dr/redoubt/internal/site/calls"
 	"github.com/redoubt-dr/redoubt/target/export"
 )
 

@@ -16,7 +16,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/internal/calls"
+	"github.com/redoubt-dr/redoubt/internal/site/calls"
 )
 
 // methods returns the schema's methods, each with an empty request.

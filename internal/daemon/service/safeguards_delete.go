@@ -14,7 +14,7 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
-	"github.com/redoubt-dr/redoubt/internal/requests"
+	"github.com/redoubt-dr/redoubt/internal/safeguard/requests"
 )
 
 // This file delays the deletion of a group's recovery points and branches.

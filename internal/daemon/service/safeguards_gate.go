@@ -19,8 +19,8 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
-	"github.com/redoubt-dr/redoubt/internal/calls"
-	"github.com/redoubt-dr/redoubt/internal/requests"
+	"github.com/redoubt-dr/redoubt/internal/safeguard/requests"
+	"github.com/redoubt-dr/redoubt/internal/site/calls"
 )
 
 // Gate returns the interceptor that holds calls back as the table in package calls says. It comes

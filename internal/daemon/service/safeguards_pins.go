@@ -12,8 +12,8 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
-	"github.com/redoubt-dr/redoubt/internal/requests"
-	"github.com/redoubt-dr/redoubt/internal/suspicion"
+	"github.com/redoubt-dr/redoubt/internal/safeguard/requests"
+	"github.com/redoubt-dr/redoubt/internal/safeguard/suspicion"
 )
 
 // A call that removes or shortens a pin takes effect at once, because scripts reuse the names of

@@ -11,8 +11,8 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
-	"github.com/redoubt-dr/redoubt/internal/enrol"
-	"github.com/redoubt-dr/redoubt/internal/requests"
+	"github.com/redoubt-dr/redoubt/internal/install/enrol"
+	"github.com/redoubt-dr/redoubt/internal/safeguard/requests"
 )
 
 // Readmitting a node or an approver needs approval, so revoking one over the network needs it too.

@@ -13,8 +13,8 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/archive"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
-	"github.com/redoubt-dr/redoubt/internal/events"
-	"github.com/redoubt-dr/redoubt/internal/requests"
+	"github.com/redoubt-dr/redoubt/internal/monitor/events"
+	"github.com/redoubt-dr/redoubt/internal/safeguard/requests"
 )
 
 // This file has the calls that need approval, but no delay. A call whose response holds a secret

@@ -17,8 +17,8 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/console"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
-	"github.com/redoubt-dr/redoubt/internal/calls"
-	"github.com/redoubt-dr/redoubt/internal/requests"
+	"github.com/redoubt-dr/redoubt/internal/safeguard/requests"
+	"github.com/redoubt-dr/redoubt/internal/site/calls"
 	"github.com/redoubt-dr/redoubt/timeline"
 )
 

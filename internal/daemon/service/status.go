@@ -13,8 +13,8 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/version"
-	"github.com/redoubt-dr/redoubt/internal/health/healthpb"
-	"github.com/redoubt-dr/redoubt/internal/states"
+	"github.com/redoubt-dr/redoubt/internal/site/health/healthpb"
+	"github.com/redoubt-dr/redoubt/internal/site/states"
 )
 
 // status says what this node knows: itself, its groups, the cluster, the disks that it

@@ -10,7 +10,7 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/compare"
-	"github.com/redoubt-dr/redoubt/internal/trust"
+	"github.com/redoubt-dr/redoubt/internal/disk/trust"
 	"github.com/redoubt-dr/redoubt/source"
 )
 

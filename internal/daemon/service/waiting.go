@@ -5,8 +5,8 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
-	"github.com/redoubt-dr/redoubt/internal/groupspec"
-	"github.com/redoubt-dr/redoubt/internal/health"
+	"github.com/redoubt-dr/redoubt/internal/site/groupspec"
+	"github.com/redoubt-dr/redoubt/internal/site/health"
 )
 
 // waitingHere reports the groups that the secondary site protects for this host, and that the

@@ -11,8 +11,8 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/admin/v1/adminv1connect"
-	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/server/hardware"
+	"github.com/redoubt-dr/redoubt/internal/site/config"
 )
 
 // Operator is the person or script that has run a command.

@@ -3,11 +3,11 @@ package protect
 import (
 	"context"
 
-	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/server"
 	"github.com/redoubt-dr/redoubt/internal/server/bootcheck"
 	"github.com/redoubt-dr/redoubt/internal/server/services"
 	"github.com/redoubt-dr/redoubt/internal/server/track"
+	"github.com/redoubt-dr/redoubt/internal/site/config"
 )
 
 // Local returns the Installer of this computer.

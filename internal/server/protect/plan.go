@@ -9,10 +9,10 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/errtext"
-	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/server"
 	"github.com/redoubt-dr/redoubt/internal/server/bootcheck"
 	"github.com/redoubt-dr/redoubt/internal/server/hardware"
+	"github.com/redoubt-dr/redoubt/internal/site/config"
 )
 
 // Tracking is the kind of a problem that prevents protection altogether.

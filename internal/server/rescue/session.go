@@ -22,11 +22,11 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/base/version"
-	"github.com/redoubt-dr/redoubt/internal/config"
 	"github.com/redoubt-dr/redoubt/internal/daemon/groups"
-	"github.com/redoubt-dr/redoubt/internal/enrol"
+	"github.com/redoubt-dr/redoubt/internal/install/enrol"
+	"github.com/redoubt-dr/redoubt/internal/install/setup"
 	"github.com/redoubt-dr/redoubt/internal/server"
-	"github.com/redoubt-dr/redoubt/internal/setup"
+	"github.com/redoubt-dr/redoubt/internal/site/config"
 	"github.com/redoubt-dr/redoubt/source"
 )
 

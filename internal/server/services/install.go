@@ -17,10 +17,10 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
-	"github.com/redoubt-dr/redoubt/internal/config"
+	"github.com/redoubt-dr/redoubt/internal/install/setup"
 	"github.com/redoubt-dr/redoubt/internal/server"
 	"github.com/redoubt-dr/redoubt/internal/server/hold"
-	"github.com/redoubt-dr/redoubt/internal/setup"
+	"github.com/redoubt-dr/redoubt/internal/site/config"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"maps"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/document"
+	"github.com/redoubt-dr/redoubt/internal/site/document"
 	"github.com/redoubt-dr/redoubt/internal/vm/runner"
 )
 

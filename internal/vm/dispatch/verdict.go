@@ -4,7 +4,7 @@ import (
 	"strings"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/document"
+	"github.com/redoubt-dr/redoubt/internal/site/document"
 )
 
 // A Verdict says why no runner could start a machine. The zero value means that one could.

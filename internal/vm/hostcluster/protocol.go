@@ -29,7 +29,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/groupspec"
+	"github.com/redoubt-dr/redoubt/internal/site/groupspec"
 )
 
 const (

@@ -14,8 +14,8 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
-	"github.com/redoubt-dr/redoubt/internal/document"
-	"github.com/redoubt-dr/redoubt/internal/groupspec"
+	"github.com/redoubt-dr/redoubt/internal/site/document"
+	"github.com/redoubt-dr/redoubt/internal/site/groupspec"
 )
 
 const maxRecord = 64 << 10 // bytes

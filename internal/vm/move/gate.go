@@ -13,7 +13,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
-	"github.com/redoubt-dr/redoubt/internal/config"
+	"github.com/redoubt-dr/redoubt/internal/site/config"
 )
 
 // gateSuffix ends the name of a Gate's file, UUID.OWNER.start, which lies beside the records of

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/redoubt-dr/redoubt/internal/config"
+	"github.com/redoubt-dr/redoubt/internal/site/config"
 )
 
 func TestGateBlocksUntilEveryOwnerAllows(t *testing.T) {

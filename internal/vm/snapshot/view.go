@@ -2,7 +2,7 @@ package snapshot
 
 import (
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/nbdclient"
+	"github.com/redoubt-dr/redoubt/internal/disk/nbdclient"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
 

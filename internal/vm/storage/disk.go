@@ -16,7 +16,7 @@ import (
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/internal/nbdclient"
+	"github.com/redoubt-dr/redoubt/internal/disk/nbdclient"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
 

@@ -1,0 +1,186 @@
+package alert
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/redoubt-dr/redoubt"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/site/document"
+)
+
+const (
+	defaultHold   = 30 * time.Second
+	defaultRepeat = 4 * time.Hour
+	maxHold       = time.Hour
+	maxChannels   = 8
+
+	// single is the name of a document that is the only one of its kind.
+	single = "site"
+)
+
+// The formats are described in docs/internals/formats/alerts.md.
+var (
+	settingsTable = document.Versioned[settings]("alert" + catalog.SecretSuffix)
+	progressTable = document.Versioned[progress]("alert-progress")
+	incidentTable = document.Versioned[incident]("alert-incident")
+	outboxTable   = document.Versioned[outbox]("alert-outbox")
+	messageTable  = document.Versioned[message]("alert-message")
+)
+
+// A Store holds the documents of alerts. *cluster.Node is one.
+type Store interface {
+	Catalog() *catalog.Catalog
+	Amend(ctx context.Context, decide func(*catalog.Catalog) ([]catalog.Document, error)) error
+}
+
+type settings struct {
+	Channels []channel     `json:"channels"`
+	Hold     time.Duration `json:"hold"`
+	Repeat   time.Duration `json:"repeat"`
+}
+
+func loadSettings(c *catalog.Catalog) (*settings, error) {
+	s, err := settingsTable.Get(c, single)
+	if s == nil {
+		s = &settings{Hold: defaultHold, Repeat: defaultRepeat}
+	}
+	return s, err
+}
+
+// find returns the index of a channel, or -1.
+func (s *settings) find(name string) int {
+	return slices.IndexFunc(s.Channels, func(c channel) bool { return c.Name == name })
+}
+
+// save returns the documents that store s, with a queue for each of its channels and no other.
+func (s *settings) save(c *catalog.Catalog) ([]catalog.Document, error) {
+	docs, err := settingsTable.Put(c, single, s)
+	if err != nil || len(docs) == 0 {
+		return nil, err
+	}
+	old, _ := loadSettings(c) // Put has decoded them.
+	queues, err := editOutbox(c, func(o *outbox) {
+		before := o.Queues
+		o.Queues = map[string]queue{}
+		for _, ch := range s.Channels {
+			q := before[ch.Name]
+			if i := old.find(ch.Name); i >= 0 && old.Channels[i].Revision != ch.Revision {
+				q.NotBefore = time.Time{}
+				if len(q.Waiting) == 0 { // No attempt is due that would clear the error.
+					q.Error, q.Failures, q.Failing = "", 0, false
+				}
+			}
+			o.Queues[ch.Name] = q
+		}
+	})
+	if len(s.Channels) == 0 { // Incidents are not tracked without a channel, so they would become stale.
+		for _, d := range slices.Concat(c.Documents(incidentTable.Kind), c.Documents(progressTable.Kind)) {
+			d.Body = nil
+			docs = append(docs, d)
+		}
+	}
+	return append(docs, queues...), err
+}
+
+// PutChannel adds a channel, or replaces the one with its name. Waiting messages stay queued.
+func PutChannel(ctx context.Context, store Store, r *adminv1.PutAlertChannelRequest) (out *adminv1.PutAlertChannelResponse, _ error) {
+	requested, err := newChannel(r)
+	if err != nil {
+		return nil, err
+	}
+	err = store.Amend(ctx, func(c *catalog.Catalog) ([]catalog.Document, error) {
+		s, err := loadSettings(c)
+		if err != nil {
+			return nil, err
+		}
+		ch := requested
+		out = &adminv1.PutAlertChannelResponse{Channel: ch.describe()}
+		if i := s.find(ch.Name); i >= 0 {
+			if ch.Key == nil && ch.Format == s.Channels[i].Format { // The key of another format was never shown.
+				ch.Key = s.Channels[i].Key
+			}
+			ch.Revision = s.Channels[i].Revision + 1
+			s.Channels, out.Replaced = slices.Delete(s.Channels, i, i+1), true
+		}
+		if len(s.Channels) >= maxChannels {
+			return nil, invalid("remove one with redoubt alert remove", "a site can have at most %d alert channels", maxChannels)
+		}
+		if ch.Kind == kindWebhook && ch.Key == nil {
+			out.Key = ch.generateKey()
+		}
+		if ch.Kind == kindWebhook && r.GetFormat() == "" && mayBeTeams(ch.URL) {
+			out.Warnings = append(out.Warnings, "if this URL posts to Microsoft Teams, repeat the command with --format teams: Teams accepts other formats, but shows nothing")
+		}
+		if ch.Kind == kindHeartbeat && !slices.ContainsFunc(s.Channels, channel.carriesAlerts) {
+			out.Warnings = append(out.Warnings, "no heartbeat is sent until the site has a channel for alerts; add one with --email, --webhook or --command")
+		}
+		s.Channels = append(s.Channels, ch)
+		slices.SortFunc(s.Channels, func(a, b channel) int { return strings.Compare(a.Name, b.Name) })
+		return s.save(c)
+	})
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// DeleteChannel removes a channel, and returns the number of messages that were waiting for it.
+func DeleteChannel(ctx context.Context, store Store, name string) (discarded int, err error) {
+	err = store.Amend(ctx, func(c *catalog.Catalog) ([]catalog.Document, error) {
+		s, err := loadSettings(c)
+		if err != nil {
+			return nil, err
+		}
+		i := s.find(name)
+		if i < 0 {
+			return nil, noChannel(name)
+		}
+		o, err := outboxTable.Value(c, single)
+		if err != nil {
+			return nil, err
+		}
+		discarded, s.Channels = len(o.Queues[name].Waiting), slices.Delete(s.Channels, i, i+1)
+		return s.save(c)
+	})
+	return discarded, err
+}
+
+func noChannel(name string) error {
+	return &redoubt.Error{Op: "find alert channel", Object: name, Err: redoubt.ErrNotFound, Hint: "run redoubt alert list to see the channels"}
+}
+
+// SetTiming changes the hold time and the time between reminders.
+func SetTiming(ctx context.Context, store Store, r *adminv1.SetAlertTimingRequest) (out *adminv1.SetAlertTimingResponse, _ error) {
+	hold, repeat := r.GetHold().AsDuration(), r.GetRepeat().AsDuration()
+	if hold < 0 || hold > maxHold {
+		return nil, invalid(fmt.Sprintf("the default is %s", defaultHold), "the hold time must be between 0s and 1h")
+	}
+	if repeat != 0 && (repeat < time.Second || repeat > 365*24*time.Hour) {
+		return nil, invalid("0 turns reminders off", "the time between reminders must be between a second and a year")
+	}
+	err := store.Amend(ctx, func(c *catalog.Catalog) ([]catalog.Document, error) {
+		s, err := loadSettings(c)
+		if err != nil {
+			return nil, err
+		}
+		if r.GetHold() != nil {
+			s.Hold = hold
+		}
+		if r.GetRepeat() != nil {
+			s.Repeat = repeat
+		}
+		out = &adminv1.SetAlertTimingResponse{Hold: durationpb.New(s.Hold), Repeat: durationpb.New(s.Repeat)}
+		return s.save(c)
+	})
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}

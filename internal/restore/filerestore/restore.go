@@ -1,0 +1,155 @@
+// Package filerestore puts the files of a recovery point back onto the protected host.
+//
+// An administrator on the host restores files under their own names. The secondary site is trusted
+// less, because it chooses both the path and the content. A restore that it orders only creates a
+// new directory that nobody but root can enter, without devices, setuid files or capabilities.
+// Programs that run as root may load code from new subdirectories, so that directory is beside the
+// original only among an ordinary user's files, and otherwise at the top of the volume.
+//
+// The daemon leaves such a restore to a helper process. Its own sandbox forbids setting owners and
+// writing to /home, and it could not exit while one of its threads waits for a disk that it serves.
+package filerestore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/admin"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/restore/filetree"
+)
+
+// NewestPoint returns the newest recovery point that has /VOLUME/PATH.
+func NewestPoint(ctx context.Context, c *admin.Client, group, name string, silence time.Duration, progress func(string)) (point string, warnings []string, err error) {
+	r, err := c.FileVersions(ctx, &adminv1.ListFileVersionsRequest{Group: group, Path: []byte(name), Newest: true}, silence, progress)
+	for i, v := range r.GetVersions() {
+		switch {
+		case v.Entry == nil:
+		case v.Entry.Problem != "":
+			point = cmp.Or(point, v.Point) // if there is no other, reading it reports the problem
+			warnings = append(warnings, fmt.Sprintf("the path cannot be read at recovery point %s: %s", v.Point, v.Entry.Problem))
+		case v.Entry.Kind == "directory" && i < len(r.Versions)-1:
+			point, warnings = v.Point, []string{"this is the last state of the directory; if it was emptied before it was deleted, choose an earlier time with --at"}
+		default:
+			point, warnings = v.Point, nil
+		}
+	}
+	return point, warnings, err
+}
+
+// Name returns the name in p.Dir for a copy from the given time: the original's, if that is free or
+// is to be replaced. If parents of the original are missing too, it returns the name of the highest
+// one, and in below the path from there.
+func (p *Place) Name(at time.Time, replace bool) (name, below string) {
+	name, below, _ = strings.Cut(p.Rest, "/")
+	switch {
+	case replace || below != "":
+		return cmp.Or(name, "."), below
+	case name == "":
+		return freeName(p.Dir, "redoubt-", at), ""
+	case exists(p.Dir, name):
+		return freeName(p.Dir, strings.ToValidUTF8(name[:min(len(name), 220)], "_")+".", at), "" // at most 255 bytes
+	}
+	return name, ""
+}
+
+func exists(dir *os.File, name string) bool {
+	return unix.Fstatat(int(dir.Fd()), name, new(unix.Stat_t), unix.AT_SYMLINK_NOFOLLOW) == nil
+}
+
+func freeName(dir *os.File, prefix string, at time.Time) string {
+	first := prefix + at.UTC().Format("restored-20060102T150405Z")
+	name := first
+	for i := 2; exists(dir, name); i++ {
+		name = fmt.Sprint(first, "-", i)
+	}
+	return name
+}
+
+// newPrivateDir creates the directory for a restore that the site has ordered. It may change p.Dir,
+// which is the parent of the result.
+func (p *Place) newPrivateDir() (*os.File, error) {
+	var st unix.Stat_t
+	if err := unix.Fstat(int(p.Dir.Fd()), &st); err != nil || st.Uid == 0 {
+		top, err := p.mount.open(nil, p.mount.Point)
+		if err != nil {
+			return nil, err
+		}
+		_, p.Dir = p.Dir.Close(), top
+	}
+	name := freeName(p.Dir, "redoubt-", time.Now())
+	if err := unix.Mkdirat(int(p.Dir.Fd()), name, 0o700); err != nil {
+		return nil, &fs.PathError{Op: "create a directory in", Path: p.Dir.Name(), Err: err}
+	}
+	return p.openPrivateDir(name)
+}
+
+// openPrivateDir opens a directory in p.Dir, provided that no other user can enter it.
+func (p *Place) openPrivateDir(name string) (*os.File, error) {
+	dir, err := p.mount.open(p.Dir, name)
+	if err != nil {
+		return nil, err
+	}
+	// The owner of the parent can replace the directory, and some file systems ignore its mode.
+	var st unix.Stat_t
+	if err := unix.Fstat(int(dir.Fd()), &st); err != nil || int(st.Uid) != os.Geteuid() || st.Mode&0o077 != 0 {
+		return nil, errors.Join(fmt.Errorf("other users can enter the new directory %q: %w", dir.Name(), redoubt.ErrState), dir.Close())
+	}
+	return dir, nil
+}
+
+// restoreForSite carries out an order of the site. c is a client of this host's daemon.
+func restoreForSite(ctx context.Context, c *admin.Client, r *adminv1.RestoreFilesRequest) (*adminv1.RestoreFilesResponse, error) {
+	const silence = 10 * time.Minute
+	h, err := FindHost(ctx, c, r.Group)
+	if h == nil || err != nil {
+		return nil, cmp.Or(err, fmt.Errorf("the host does not protect group %s: %w", r.Group, redoubt.ErrNotFound))
+	}
+	name := path.Clean("/" + string(r.Path))
+	if !h.startsWithDisk(name) {
+		name = h.VolumePath(name)
+	}
+	p, err := h.Locate(name)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = p.Dir.Close() }()
+	point, warnings := r.Point, []string(nil)
+	if point == "" {
+		if point, warnings, err = NewestPoint(ctx, c, r.Group, name, silence, func(string) {}); err != nil {
+			return nil, err
+		}
+	}
+	dir, err := p.newPrivateDir()
+	if err != nil {
+		return nil, err
+	}
+	defer dir.Close()
+	x, err := filetree.NewExtractorIn(dir, path.Base(name), filetree.Options{})
+	if err != nil {
+		return nil, err
+	}
+	err = c.CopyTree(ctx, &adminv1.ReadTreeRequest{Group: r.Group, Point: point, Path: []byte(name)}, silence, x)
+	if err = cmp.Or(err, x.Close(), x.Incomplete()); err != nil {
+		if errors.Is(err, unix.ENOSPC) { // Applications need the space more than an incomplete copy does.
+			_ = os.RemoveAll(path.Join(filetree.PathOf(dir), path.Base(name))) // If this fails, the hint below names the copy.
+		}
+		if empty := unix.Unlinkat(int(p.Dir.Fd()), path.Base(dir.Name()), unix.AT_REMOVEDIR) == nil; empty {
+			return nil, err
+		}
+		return nil, &redoubt.Error{Op: "restore files of", Object: r.Group, Err: err,
+			Hint: fmt.Sprintf("the incomplete copy is in %q on the host; `redoubt files restore` on the host names the files that fail", dir.Name())}
+	}
+	return &adminv1.RestoreFilesResponse{Restored: []byte(path.Join(dir.Name(), path.Base(name))), Original: []byte(p.Original), Point: x.Header.Point,
+		Time: x.Header.Time, Entries: x.Restored, Size: x.Size, Warnings: append(append(warnings, x.Header.Warnings...), x.Notes()...)}, nil
+}
