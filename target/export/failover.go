@@ -21,11 +21,10 @@ type failovers struct {
 	jobs      *jobs
 }
 
-// Failover makes a point of the group the production of this node: the epoch
+// FailoverWith makes a point of the group the production of this node: the epoch
 // is raised in the catalog first, then the disks are opened writable. The old
-// writer is refused from that moment on. hydrate has the disks copied to this
-// node, whatever the policy says.
-func (fo *failovers) Failover(ctx context.Context, id redoubt.GroupID, at timeline.PointSpec, hydrate bool) (*Instance, error) {
+// writer is refused from that moment on.
+func (fo *failovers) FailoverWith(ctx context.Context, id redoubt.GroupID, at timeline.PointSpec, c Choices) (*Instance, error) {
 	g, unlock, err := fo.jobs.begin(ctx, id)
 	if err != nil {
 		return nil, err
@@ -35,13 +34,13 @@ func (fo *failovers) Failover(ctx context.Context, id redoubt.GroupID, at timeli
 	if err != nil {
 		return nil, err
 	}
-	return fo.promote(ctx, g, catalog.JobUnplanned, kind, at, hydrate)
+	return fo.promote(ctx, g, catalog.JobUnplanned, kind, at, c)
 }
 
-// Change opens another point instead of the one that was failed over to. What
+// ChangeWith opens another point instead of the one that was failed over to. What
 // was written since the failover stays in the history, as a branch. After the
 // commit, the point must be named, and reverse replication stops.
-func (fo *failovers) Change(ctx context.Context, id redoubt.GroupID, at timeline.PointSpec, hydrate bool) (*Instance, error) {
+func (fo *failovers) ChangeWith(ctx context.Context, id redoubt.GroupID, at timeline.PointSpec, c Choices) (*Instance, error) {
 	defer fo.jobs.hold(id)()
 	g, unlock, err := fo.jobs.begin(ctx, id)
 	if err != nil {
@@ -57,14 +56,14 @@ func (fo *failovers) Change(ctx context.Context, id redoubt.GroupID, at timeline
 	}
 	// Until the commit, times and bookmarks refer to the history before the failover.
 	at.Before = g.Before
-	return fo.promote(ctx, g, catalog.JobChange, catalog.PromoteChange, at, hydrate)
+	return fo.promote(ctx, g, catalog.JobChange, catalog.PromoteChange, at, c)
 }
 
-func (fo *failovers) promote(ctx context.Context, g catalog.Group, job catalog.JobKind, kind catalog.PromoteKind, at timeline.PointSpec, hydrate bool) (*Instance, error) {
+func (fo *failovers) promote(ctx context.Context, g catalog.Group, job catalog.JobKind, kind catalog.PromoteKind, at timeline.PointSpec, c Choices) (*Instance, error) {
 	if err := fo.o.Store.RevealProduction(ctx, &g); err != nil { // a failover does not wait for an upgrade
 		fo.o.Logger.Error("the group was already failed over, and the writes to its production disks cannot be turned into recovery points; the new failover continues without those writes", "group", string(g.ID), "err", err, "hint", redoubt.Hint(err))
 	}
-	checked, err := fo.points.CheckPoint(ctx, g, at, true)
+	checked, err := fo.points.CheckPointWith(ctx, g, at, true, c)
 	if err != nil {
 		return nil, err
 	}
@@ -89,14 +88,14 @@ func (fo *failovers) promote(ctx context.Context, g catalog.Group, job catalog.J
 		checked.Warnings = append(checked.Warnings, "the retention policy may soon delete the replaced data, because it cannot be pinned: "+err.Error())
 	}
 	head, headTime, contact := fo.known(g)
-	begin := catalog.BeginJob{Kind: job, Hydrate: hydrate, Note: fmt.Sprintf("recovery point %s starts epoch %d", point, g.Epoch+1), Do: catalog.Promote{
+	begin := catalog.BeginJob{Kind: job, Hydrate: c.Hydrate, Note: fmt.Sprintf("recovery point %s starts epoch %d", point, g.Epoch+1), Do: catalog.Promote{
 		Group: g.ID, Kind: kind, Point: point, NewEpoch: g.Epoch + 1, Writer: catalog.TargetWriter(fo.o.ID),
 		KnownHead: head, KnownHeadTime: headTime, LastContact: contact, Now: fo.o.Now().UnixNano(),
 	}.For(&g)}
 	var in *Instance
 	err = fo.jobs.runHere(ctx, g, begin, catalog.StepExport, fo.jobs.hold(g.ID), func(after catalog.Group) (_ string, err error) {
 		g = after
-		in, err = fo.lifecycle.openProduction(ctx, g, checked.Time, hydrate, true)
+		in, err = fo.lifecycle.openProduction(ctx, g, checked.Time, c.Hydrate, true)
 		return servedNote(fo.o.ID), err
 	})
 	if err != nil {
@@ -122,14 +121,14 @@ func (fo *failovers) known(g catalog.Group) (head redoubt.LSN, headTime, contact
 	return head, headTime, max(contact, headTime)
 }
 
-// Commit confirms the failover, which can then no longer be cancelled.
-func (fo *failovers) Commit(ctx context.Context, id redoubt.GroupID) (catalog.Group, error) {
+// CommitWith confirms the failover, which can then no longer be cancelled.
+func (fo *failovers) CommitWith(ctx context.Context, id redoubt.GroupID, c Choices) (catalog.Group, error) {
 	g, unlock, err := fo.jobs.begin(ctx, id)
 	if err != nil {
 		return catalog.Group{}, err
 	}
 	defer unlock()
-	if err := fo.checkCommit(ctx, g); err != nil {
+	if err := fo.checkCommit(ctx, g, c); err != nil {
 		return catalog.Group{}, err
 	}
 	_, after, err := fo.jobs.start(ctx, g, catalog.BeginJob{Kind: catalog.JobCommit, Note: "the failover to recovery point " + g.Promoted.String() + " is final",

@@ -63,7 +63,7 @@ type Spec struct {
 	Opened bool `json:"opened,omitempty"`
 	// Over: it is being deleted, and is not opened again.
 	Over bool `json:"over,omitempty"`
-	// Label of a test failover: see LabelledTest.
+	// Label of a test failover: see Choices.
 	Label string `json:"label,omitempty"`
 	// Encryption says which key encrypts the journal and the overlays; nil if none does.
 	Encryption *cryptfs.Params `json:"encryption,omitempty"`

@@ -6,27 +6,7 @@ import (
 	"path/filepath"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/timeline"
 )
-
-// LabelledTest is Test for a caller that may ask again, because it does not
-// know whether it has asked: with the same label the group is opened only once
-// on this node, and that instance is returned.
-func (tf *testFailovers) LabelledTest(ctx context.Context, id redoubt.GroupID, at timeline.PointSpec, hydrate bool, label string) (*Instance, error) {
-	unlock, err := tf.lock(ctx, id)
-	if err != nil {
-		return nil, err
-	}
-	defer unlock()
-	ins, err := tf.labelled(ctx, id, label)
-	if err != nil {
-		return nil, err
-	}
-	if len(ins) > 0 {
-		return ins[0], nil
-	}
-	return tf.test(ctx, id, at, Spec{Hydrate: hydrate, Label: label})
-}
 
 // CleanupLabel ends the group's test failovers with this label on this node, if
 // there are any.

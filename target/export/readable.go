@@ -23,18 +23,19 @@ const (
 )
 
 // ErrUnreadable is wrapped by the error of an operation that was refused because parts of the disks
-// cannot be read. AllowUnreadable overrides the refusal.
+// cannot be read. Choices.AllowUnreadable overrides the refusal.
 var ErrUnreadable = errors.New("cannot be read completely")
 
-type allowUnreadableKey struct{}
-
-// AllowUnreadable returns a context that, if allow is set, lets a test failover, an unplanned failover,
-// a change of its point, a commit or reverse replication continue although parts of the disks cannot be read.
-func AllowUnreadable(ctx context.Context, allow bool) context.Context {
-	return context.WithValue(ctx, allowUnreadableKey{}, allow)
+// Choices are what an operator decides about one command. A command ignores those that do not apply to it.
+type Choices struct {
+	// AllowUnreadable continues although parts of the disks cannot be read.
+	AllowUnreadable bool
+	// Hydrate has the disks copied to this node, whatever the policy says.
+	Hydrate bool
+	// Label is for a caller that may repeat a test failover because it does not know whether it has
+	// asked. With the same label, the group is opened only once on this node, and that instance is returned.
+	Label string
 }
-
-func unreadableAllowed(ctx context.Context) bool { return ctx.Value(allowUnreadableKey{}) == true }
 
 // CheckedPoint is a recovery point that this node can open.
 type CheckedPoint struct {
@@ -46,9 +47,9 @@ type CheckedPoint struct {
 // pointChecks tests whether this node can serve a recovery point.
 type pointChecks struct{ *node }
 
-// CheckPoint finds a recovery point and tests whether this node can serve it. If not, the error's hint
+// CheckPointWith finds a recovery point and tests whether this node can serve it. If not, the error's hint
 // names the newest point that it can. With quick, the test ends after half a second.
-func (pc *pointChecks) CheckPoint(ctx context.Context, g catalog.Group, at timeline.PointSpec, quick bool) (CheckedPoint, error) {
+func (pc *pointChecks) CheckPointWith(ctx context.Context, g catalog.Group, at timeline.PointSpec, quick bool, c Choices) (CheckedPoint, error) {
 	if err := pc.checkKey(g); err != nil {
 		return CheckedPoint{}, err
 	}
@@ -60,7 +61,7 @@ func (pc *pointChecks) CheckPoint(ctx context.Context, g catalog.Group, at timel
 		}
 	}
 	partly := errors.Is(err, ErrUnreadable)
-	if partly && unreadableAllowed(ctx) {
+	if partly && c.AllowUnreadable {
 		p.Warnings = []string{err.Error() + "; reads of the missing data will fail"}
 		return p, nil
 	}
@@ -79,7 +80,7 @@ func (pc *pointChecks) CheckPoint(ctx context.Context, g catalog.Group, at timel
 	return p, withAdvice("open the disks of group", g.ID, err, advice)
 }
 
-// CheckNewest is CheckPoint for a planned failover, which has no choice of points and no override.
+// CheckNewest is CheckPointWith for a planned failover, which has no choice of points and no override.
 func (pc *pointChecks) CheckNewest(ctx context.Context, g catalog.Group, quick bool) error {
 	return pc.checkStrictly(ctx, g, timeline.PointSpec{}, quick)
 }
@@ -157,8 +158,8 @@ func (o *Overlay) baseRanges(yield func(redoubt.Extent) bool) {
 
 // checkCommit refuses to make a failover final while its disks cannot be read, because the host may
 // have the only good copy. A node that does not serve the disks checks their stored writes instead.
-func (fo *failovers) checkCommit(ctx context.Context, g catalog.Group) error {
-	if g.State != catalog.StateFailoverCommitPending || unreadableAllowed(ctx) {
+func (fo *failovers) checkCommit(ctx context.Context, g catalog.Group, c Choices) error {
+	if g.State != catalog.StateFailoverCommitPending || c.AllowUnreadable {
 		return nil // The catalog refuses a commit in other states.
 	}
 	p, err := fo.registry.production(g.ID)

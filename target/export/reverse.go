@@ -59,19 +59,19 @@ type Resync struct {
 	Hashed   bool        // what differs is found by comparing hashes; Bytes is what was found
 }
 
-// Reverse begins reverse replication to the group's source and returns once
+// ReverseWith begins reverse replication to the group's source and returns once
 // the old primary has answered and what differs is known. The comparison that follows
 // no longer gives way to clients.
-func (fb *failbacks) Reverse(ctx context.Context, id redoubt.GroupID) (Resync, error) {
+func (fb *failbacks) ReverseWith(ctx context.Context, id redoubt.GroupID, c Choices) (Resync, error) {
 	if p, err := fb.registry.production(id); err == nil {
 		p.proofAwaited.Store(true)
 	}
-	return fb.beginReverse(ctx, id)
+	return fb.beginReverse(ctx, id, c)
 }
 
-func (fb *failbacks) beginReverse(ctx context.Context, id redoubt.GroupID) (Resync, error) {
+func (fb *failbacks) beginReverse(ctx context.Context, id redoubt.GroupID, c Choices) (Resync, error) {
 	// The override comes before the lock, which a job holds while checkRollback refuses its stream.
-	if p, err := fb.registry.production(id); err == nil && unreadableAllowed(ctx) {
+	if p, err := fb.registry.production(id); err == nil && c.AllowUnreadable {
 		if g, _ := fb.o.Node.Catalog().Group(id); g.State == catalog.StateReverseReplicating {
 			p.allowUnreadable.Store(true)
 		}
@@ -96,7 +96,7 @@ func (fb *failbacks) beginReverse(ctx context.Context, id redoubt.GroupID) (Resy
 		return Resync{}, &redoubt.Error{Op: "start reverse replication of group", Object: string(id), Err: redoubt.ErrInvalid,
 			Hint: "the host has not reported an address to connect to; set listen and advertise in its redoubtd.yaml and restart redoubtd on the host"}
 	}
-	p.allowUnreadable.Store(unreadableAllowed(ctx))
+	p.allowUnreadable.Store(c.AllowUnreadable)
 	if err := p.checkRollback(ctx, false); err != nil {
 		return Resync{}, err
 	}
@@ -150,7 +150,7 @@ func (fb *failbacks) reverseIfReachable(p *production, addr string) {
 	if _, err := p.askSource(ctx, addr); err != nil {
 		return // asked again at the next tick
 	}
-	if _, err := fb.beginReverse(By(ctx, "the planned failover"), p.Group); err != nil && ctx.Err() == nil {
+	if _, err := fb.beginReverse(By(ctx, "the planned failover"), p.Group, Choices{}); err != nil && ctx.Err() == nil {
 		fb.o.Logger.Warn("cannot start reverse replication automatically", "group", string(p.Group), "err", err, "hint", redoubt.Hint(err))
 	}
 }

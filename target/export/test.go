@@ -28,21 +28,35 @@ type testFailovers struct {
 	numbering sync.Mutex // held while an ID is chosen
 }
 
-// Test opens a point of the group beside production: writable, with an overlay
+// TestWith opens a point of the group beside production: writable, with an overlay
 // of its own. It changes nothing of the group's production, replication or
-// history. The caller ends it with Cleanup. hydrate has it copied to this node,
-// whatever the policy says.
-func (tf *testFailovers) Test(ctx context.Context, id redoubt.GroupID, at timeline.PointSpec, hydrate bool) (*Instance, error) {
-	return tf.test(ctx, id, at, Spec{Hydrate: hydrate})
+// history. The caller ends it with Cleanup.
+func (tf *testFailovers) TestWith(ctx context.Context, id redoubt.GroupID, at timeline.PointSpec, c Choices) (*Instance, error) {
+	if c.Label != "" {
+		unlock, err := tf.lock(ctx, id)
+		if err != nil {
+			return nil, err
+		}
+		defer unlock()
+		ins, err := tf.labelled(ctx, id, c.Label)
+		if err != nil {
+			return nil, err
+		}
+		if len(ins) > 0 {
+			return ins[0], nil
+		}
+	}
+	return tf.test(ctx, id, at, Spec{Hydrate: c.Hydrate, Label: c.Label}, c)
 }
 
-// TestFor is Test for a recovery check, which must have a name: whoever finds
+// TestFor is TestWith for a recovery check, which must have a name: whoever finds
 // the instance after a restart knows whose it is.
 func (tf *testFailovers) TestFor(ctx context.Context, check string, id redoubt.GroupID, at timeline.PointSpec) (*Instance, error) {
-	return tf.test(ctx, id, at, Spec{Check: check})
+	// A recovery check reads the disks itself, and records a failure in its receipt.
+	return tf.test(ctx, id, at, Spec{Check: check}, Choices{AllowUnreadable: true})
 }
 
-func (tf *testFailovers) test(ctx context.Context, id redoubt.GroupID, at timeline.PointSpec, spec Spec) (*Instance, error) {
+func (tf *testFailovers) test(ctx context.Context, id redoubt.GroupID, at timeline.PointSpec, spec Spec, c Choices) (*Instance, error) {
 	g, err := tf.group(ctx, id)
 	if err != nil {
 		return nil, err
@@ -50,8 +64,7 @@ func (tf *testFailovers) test(ctx context.Context, id redoubt.GroupID, at timeli
 	if err := g.Permits(catalog.OpTestFailover); err != nil {
 		return nil, err
 	}
-	// A recovery check reads the disks itself, and records a failure in its receipt.
-	checked, err := tf.points.CheckPoint(AllowUnreadable(ctx, unreadableAllowed(ctx) || spec.Check != ""), g, at, true)
+	checked, err := tf.points.CheckPointWith(ctx, g, at, true, c)
 	if err != nil {
 		return nil, err
 	}

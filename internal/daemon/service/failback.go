@@ -20,7 +20,7 @@ func (s *failovers) ReverseReplicate(ctx context.Context, r *adminv1.ReverseRepl
 	if err := s.writerAnswers(id); err != nil {
 		return nil, err
 	}
-	p, err := s.target.Exports.Reverse(export.AllowUnreadable(asked(ctx), r.GetAllowUnreadable()), id)
+	p, err := s.target.Exports.ReverseWith(asked(ctx), id, export.Choices{AllowUnreadable: r.GetAllowUnreadable()})
 	if err != nil {
 		return nil, err
 	}

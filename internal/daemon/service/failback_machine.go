@@ -132,10 +132,10 @@ func (s *failovers) undoFailback(ctx context.Context, id redoubt.GroupID, epoch 
 	if g, _ := s.target.Node.Catalog().Group(id); g.Epoch != epoch+1 {
 		return moved
 	}
-	if _, err := s.target.Exports.Commit(ctx, id); err != nil {
+	if _, err := s.target.Exports.CommitWith(ctx, id, export.Choices{}); err != nil {
 		return err
 	}
-	_, err = s.target.Exports.Reverse(ctx, id)
+	_, err = s.target.Exports.ReverseWith(ctx, id, export.Choices{})
 	return err
 }
 

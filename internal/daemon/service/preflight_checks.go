@@ -140,7 +140,7 @@ func (p *preflight) checkPoint(ctx context.Context) {
 		p.fail("point", err)
 		return
 	}
-	point, err := p.target.Exports.CheckPoint(export.AllowUnreadable(ctx, p.request.GetAllowUnreadable()), p.g, at, false)
+	point, err := p.target.Exports.CheckPointWith(ctx, p.g, at, false, export.Choices{AllowUnreadable: p.request.GetAllowUnreadable()})
 	if err != nil {
 		p.fail("point", err)
 		return

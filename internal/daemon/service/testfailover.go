@@ -29,7 +29,7 @@ type tests struct {
 // TestFailover opens a point alongside production.
 func (s *tests) TestFailover(ctx context.Context, r *adminv1.TestFailoverRequest) (*adminv1.TestFailoverResponse, error) {
 	start := time.Now()
-	in, err := s.testOf(export.AllowUnreadable(ctx, r.GetAllowUnreadable()), r)
+	in, err := s.testOf(ctx, r)
 	if err == nil && !r.GetNoMachine() && dispatch.IsMachine(in.Disks) {
 		_, err = s.target.Dispatcher.Start(ctx, in.Group, in.ID, "")
 	}
@@ -77,17 +77,18 @@ func branchDiskWarnings(in *export.Instance) (warnings []string) {
 func (s *tests) testOf(ctx context.Context, r *adminv1.TestFailoverRequest) (*export.Instance, error) {
 	id := redoubt.GroupID(r.GetGroup())
 	at, pointErr := admin.ToPoint(r.GetPoint())
-	if label := r.GetLabel(); label != "" { // a run opens one test failover, however often it asks
-		if _, _, err := catalog.ParseRunID(label); err != nil || pointErr != nil {
+	c := export.Choices{AllowUnreadable: r.GetAllowUnreadable(), Hydrate: r.GetHydrate(), Label: r.GetLabel()}
+	if c.Label != "" { // a run opens one test failover, however often it asks
+		if _, _, err := catalog.ParseRunID(c.Label); err != nil || pointErr != nil {
 			return nil, cmp.Or(err, pointErr)
 		}
-		return s.target.Exports.LabelledTest(ctx, id, at, r.GetHydrate(), label)
+		return s.target.Exports.TestWith(ctx, id, at, c)
 	}
 	if r.GetBranch() == "" {
 		if pointErr != nil {
 			return nil, pointErr
 		}
-		return s.target.Exports.Test(ctx, id, at, r.GetHydrate())
+		return s.target.Exports.TestWith(ctx, id, at, c)
 	}
 	if r.GetPoint().GetAt() != nil {
 		return nil, &redoubt.Error{Op: "open branch", Object: r.GetBranch(), Err: fmt.Errorf("both a branch and a recovery point were specified: %w", redoubt.ErrInvalid), Hint: "specify either a branch or a recovery point"}
