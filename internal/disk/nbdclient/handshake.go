@@ -5,25 +5,27 @@ import (
 	"errors"
 	"fmt"
 	"io"
+
+	"github.com/pojntfx/go-nbd/pkg/protocol"
 )
 
-// The numbers are those of the NBD protocol document.
+// The numbers that go-nbd lacks are those of the NBD protocol document.
 const (
-	greetingMagic    = 0x4e42444d41474943
-	optionMagic      = 0x49484156454f5054
-	optionReplyMagic = 0x3e889045565a9
-	fixedNewstyle    = 1
+	greetingMagic    = protocol.NEGOTIATION_MAGIC_OLDSTYLE
+	optionMagic      = protocol.NEGOTIATION_MAGIC_OPTION
+	optionReplyMagic = protocol.NEGOTIATION_MAGIC_REPLY
+	fixedNewstyle    = protocol.NEGOTIATION_HANDSHAKE_FLAG_FIXED_NEWSTYLE
 
-	optGo              = 7
+	optGo              = protocol.NEGOTIATION_ID_OPTION_GO
 	optStructuredReply = 8
 	optSetMetaContext  = 10
 
-	repAck         = 1
-	repInfo        = 3
+	repAck         = protocol.NEGOTIATION_TYPE_REPLY_ACK
+	repInfo        = protocol.NEGOTIATION_TYPE_REPLY_INFO
 	repMetaContext = 4
 	repError       = 1 << 31
 
-	infoExport = 0
+	infoExport = protocol.NEGOTIATION_TYPE_INFO_EXPORT
 
 	exportFlush        = 1 << 2
 	exportWriteZeroes  = 1 << 6
@@ -53,7 +55,7 @@ func handshake(conn io.ReadWriter, name, metaContext string) (e export, err erro
 	if be.Uint64(greeting[:]) != greetingMagic || be.Uint64(greeting[8:]) != optionMagic || be.Uint16(greeting[16:])&fixedNewstyle == 0 {
 		return e, errors.New("the server does not use the fixed newstyle NBD protocol")
 	}
-	if _, err := conn.Write(be.AppendUint32(nil, fixedNewstyle)); err != nil {
+	if _, err := conn.Write(be.AppendUint32(nil, uint32(fixedNewstyle))); err != nil {
 		return e, err
 	}
 	if err := option(conn, optStructuredReply, nil, func(uint32, []byte) {}); err != nil {

@@ -9,16 +9,18 @@ import (
 	"slices"
 	"syscall"
 
+	"github.com/pojntfx/go-nbd/pkg/protocol"
+
 	"github.com/redoubt-dr/redoubt"
 )
 
 const (
-	requestMagic         = 0x25609513
-	simpleReplyMagic     = 0x67446698
+	requestMagic         = protocol.TRANSMISSION_MAGIC_REQUEST
+	simpleReplyMagic     = protocol.TRANSMISSION_MAGIC_REPLY
 	structuredReplyMagic = 0x668e33ef
 
-	cmdRead        = 0
-	cmdWrite       = 1
+	cmdRead        = protocol.TRANSMISSION_TYPE_REQUEST_READ
+	cmdWrite       = protocol.TRANSMISSION_TYPE_REQUEST_WRITE
 	cmdFlush       = 3
 	cmdWriteZeroes = 6
 	cmdBlockStatus = 7

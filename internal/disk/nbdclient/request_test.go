@@ -41,7 +41,7 @@ var (
 		"overlap and gap": slices.Concat(dataChunk(0, 100, "ab"), dataChunk(chunkDone, 101, "bc")),
 		"before the read": dataChunk(chunkDone, 99, "abcd"),
 		"after the read":  dataChunk(chunkDone, 101, "abcd"),
-		"no data":         be.AppendUint64(be.AppendUint64(nil, simpleReplyMagic<<32), 1),
+		"no data":         be.AppendUint64(be.AppendUint64(nil, uint64(simpleReplyMagic)<<32), 1),
 		"unknown request": chunk(chunkDone, chunkNone, 3, nil),
 		"no status":       chunk(chunkDone, chunkNone, 2, nil),
 		"empty status":    chunk(chunkDone, chunkStatus, 2, make([]byte, 12)),
