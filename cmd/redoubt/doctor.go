@@ -15,6 +15,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
+	"github.com/redoubt-dr/redoubt/internal/daemon/groups"
 	"github.com/redoubt-dr/redoubt/internal/doctor"
 	"github.com/redoubt-dr/redoubt/internal/doctor/support"
 	"github.com/redoubt-dr/redoubt/internal/site/config"
@@ -84,7 +85,7 @@ func (a *app) doctor(ctx context.Context, f doctorFlags, file string) (err error
 		}
 		defer archive.Close()
 	}
-	v := &doctor.Visit{Site: !f.local}
+	v := &doctor.Visit{Site: !f.local, CheckGroups: groups.Check, Fstab: groups.Fstab}
 	a.findConfig(v, f.config)
 	if v.Daemon, err = a.connect(); err != nil {
 		return err

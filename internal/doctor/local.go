@@ -21,7 +21,6 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/version"
-	"github.com/redoubt-dr/redoubt/internal/daemon/groups"
 	"github.com/redoubt-dr/redoubt/internal/relay/tunnel"
 	"github.com/redoubt-dr/redoubt/internal/site/config"
 )
@@ -43,6 +42,10 @@ type Visit struct {
 	ConfigPath string
 	Config     *config.Config
 	ConfigErr  error
+
+	// CheckGroups returns what keeps the host's groups from being opened, as joined errors.
+	CheckGroups func(c *config.Config, except ...string) error
+	Fstab       string // as in Computer
 }
 
 // Run returns the findings, and the daemon's status if it has answered.
@@ -64,7 +67,7 @@ func (v *Visit) Run(ctx context.Context) (Findings, *adminv1.GetStatusResponse) 
 		}
 	}
 	if err != nil && v.Config != nil {
-		own = append(own, runner.Run(ctx, withoutDaemon(v.Config).Checks()...)...)
+		own = append(own, runner.Run(ctx, v.withoutDaemon().Checks()...)...)
 	}
 	return slices.Concat(slices.Concat(own, <-ofFiles).On(v.name(st)), reported).Merged(), st
 }
@@ -174,7 +177,7 @@ func (v *Visit) configuration(context.Context) (out Findings) {
 	for _, w := range v.Config.Warnings() {
 		out = append(out, Found(Configuration, Warning, w, reference)...)
 	}
-	if joined, ok := groups.Check(v.Config).(interface{ Unwrap() []error }); ok {
+	if joined, ok := v.CheckGroups(v.Config).(interface{ Unwrap() []error }); ok {
 		for _, err := range joined.Unwrap() {
 			out = append(out, Failed(Configuration, Problem, err, "check that the group's disks and directories exist, and that their file systems are mounted")...)
 		}
@@ -202,8 +205,9 @@ func nbdDriver(ctx context.Context) Findings {
 }
 
 // withoutDaemon returns this computer as far as its configuration file describes it.
-func withoutDaemon(cfg *config.Config) *Computer {
-	c := &Computer{Config: cfg, Fstab: groups.Fstab, Now: time.Now}
+func (v *Visit) withoutDaemon() *Computer {
+	cfg := v.Config
+	c := &Computer{Config: cfg, Fstab: v.Fstab, Now: time.Now}
 	var configured []string
 	switch {
 	case cfg.Target != nil:

@@ -28,6 +28,16 @@ type Adoption struct {
 	OnlyEmpty bool
 }
 
+// AdoptCaptured continues a waiting group whose disks have no paths, because they are captured.
+func (r *Registry) AdoptCaptured(ctx context.Context, name string, disks []redoubt.Disk, settings map[string]string) error {
+	spec := Spec{Name: name, Settings: settings}
+	for _, d := range disks {
+		spec.Disks = append(spec.Disks, Disk{Name: d.Name, CapturedSize: config.Size(d.Size)})
+	}
+	_, err := r.Create(ctx, Adoption{Required: true}, spec)
+	return err
+}
+
 // adoptable returns the waiting group that a new group of this name continues, or nil. A host
 // that still has the group's own folder is not a replacement, and continues with that folder.
 func (r *Registry) adoptable(ctx context.Context, name string, how Adoption) (*groupspec.Waiting, error) {

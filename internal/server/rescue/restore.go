@@ -8,7 +8,6 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
-	"github.com/redoubt-dr/redoubt/internal/daemon/groups"
 	"github.com/redoubt-dr/redoubt/internal/server"
 	"github.com/redoubt-dr/redoubt/internal/site/config"
 	"github.com/redoubt-dr/redoubt/internal/site/states"
@@ -92,15 +91,14 @@ func (r *restore) findServer(ctx context.Context) error {
 }
 
 func (r *restore) adopt(ctx context.Context) error {
-	spec := groups.Spec{Name: string(r.was.Group), Settings: map[string]string{
+	var disks []redoubt.Disk
+	for _, t := range r.targets {
+		disks = append(disks, redoubt.Disk{Name: t.want.Name, Size: t.want.Size})
+	}
+	return r.Groups.AdoptCaptured(ctx, string(r.was.Group), disks, map[string]string{
 		config.KeyCaptureMode: config.CaptureSnapshot, config.KeyCaptureServer: "true",
 		"verify.rate": "16GiB", // nothing else uses the disks
-	}}
-	for _, t := range r.targets {
-		spec.Disks = append(spec.Disks, groups.Disk{Name: t.want.Name, CapturedSize: config.Size(t.want.Size)})
-	}
-	_, err := r.Groups.Create(ctx, groups.Adoption{Required: true}, spec)
-	return err
+	})
 }
 
 // description returns the server as it will be on this computer.

@@ -22,11 +22,11 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/base/version"
-	"github.com/redoubt-dr/redoubt/internal/daemon/groups"
 	"github.com/redoubt-dr/redoubt/internal/install/enrol"
 	"github.com/redoubt-dr/redoubt/internal/install/setup"
 	"github.com/redoubt-dr/redoubt/internal/server"
 	"github.com/redoubt-dr/redoubt/internal/site/config"
+	"github.com/redoubt-dr/redoubt/internal/site/groupspec"
 	"github.com/redoubt-dr/redoubt/source"
 )
 
@@ -37,9 +37,18 @@ type Computer interface {
 	Path(string) string // where a file of /dev or /sys is
 }
 
+// Groups is the daemon's list of groups.
+type Groups interface {
+	// Sync asks the secondary site which groups wait for this host, and Waiting returns its answer.
+	Sync(context.Context) error
+	Waiting() []groupspec.Waiting
+	// AdoptCaptured continues a waiting group with snapshot capture. It uses the disks' names and sizes.
+	AdoptCaptured(ctx context.Context, name string, disks []redoubt.Disk, settings map[string]string) error
+}
+
 // Daemon is what a Session uses of its running daemon.
 type Daemon struct {
-	Groups *groups.Registry
+	Groups Groups
 	Call   rpc.CallFunc // to the secondary site
 }
 

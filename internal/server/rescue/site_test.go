@@ -172,15 +172,16 @@ func (s *site) protect(c *computer) {
 	}
 	d, stop := s.asServer(m)
 	defer stop()
-	must(d.Groups.Create(s.Context(), groups.Adoption{}, groups.Spec{Name: group, Disks: []groups.Disk{{Name: c.disks[0].Name, CapturedSize: config.Size(c.disks[0].Size)}},
+	registry := d.Groups.(*groups.Registry)
+	must(registry.Create(s.Context(), groups.Adoption{}, groups.Spec{Name: group, Disks: []groups.Disk{{Name: c.disks[0].Name, CapturedSize: config.Size(c.disks[0].Size)}},
 		Settings: map[string]string{config.KeyCaptureMode: config.CaptureSnapshot, config.KeyCaptureServer: "true", config.KeyCaptureInterval: "1s"}}))
 	s.until("the first copy", func() bool { return s.group().GetState() == states.Protected })
 	for _, disk := range c.disks[1:] {
-		check(d.Groups.AddCapturedDisk(group, disk.Name, disk.Size))
+		check(registry.AddCapturedDisk(group, disk.Name, disk.Size))
 	}
 	description := server.Description{Group: group, Hardware: c.hardware, Disks: c.disks}
 	check(description.Send(s.Context(), d.Call))
-	g := source.Premises{Group: must(d.Groups.Host().Group(group))}
+	g := source.Premises{Group: must(registry.Host().Group(group))}
 	v, _ := g.Volume(vm.DefinitionDisk)
 	check(vm.Write(vm.OnVolume(v), must(hardware.Definition(description))))
 	s.until("all disks", func() bool { return len(g.Status().Joining) == 0 })
