@@ -68,6 +68,7 @@ func newNode(l *Process, cfg *config.Config, log *slog.Logger, in *handover.Inhe
 // to end or something that it cannot go on without has failed. It returns what
 // the next life goes on with, or nil if there shall be none.
 func serve(l *Process, cfg *config.Config, log *slog.Logger, in *handover.Inherited) (*handover.State, error) {
+	warnOfTestSwitches(log)
 	n := newNode(l, cfg, log, in)
 	stopLimiting := inBackground(func(ctx context.Context) { n.limitShutdown(ctx, l.exclusive) })
 	err := n.run(l, in)

@@ -13,6 +13,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	"github.com/redoubt-dr/redoubt/blockdev"
+	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
 	"github.com/redoubt-dr/redoubt/internal/base/handover"
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
@@ -50,6 +51,22 @@ type Machine struct {
 	rescue func(context.Context, *sourceRole) // set in a rescue system; it runs once the daemon is ready
 }
 
+const demoStateEnv = "REDOUBT_DEMO_STATE"
+
+// warnOfTestSwitches logs each variable of the environment that is meant only for tests and demos.
+func warnOfTestSwitches(log *slog.Logger) {
+	for _, s := range []struct{ variable, effect string }{
+		{crashpoint.Env, "redoubtd will kill itself at this point"},
+		{crashpoint.EnvFile, "redoubtd will kill itself at the point that this file names"},
+		{crashpoint.EnvStop, "redoubtd will freeze at this point"},
+		{demoStateEnv, "redoubtd keeps its records of devices and groups in this directory, and uses small shard files"},
+	} {
+		if value := os.Getenv(s.variable); value != "" {
+			log.Warn("a test switch is set; do not use it in production", "variable", s.variable, "value", value, "effect", s.effect)
+		}
+	}
+}
+
 // thisMachine returns the computer that the process runs on.
 func thisMachine() Machine {
 	m := Machine{
@@ -58,7 +75,7 @@ func thisMachine() Machine {
 		StateDir: groups.StateDir, Fstab: groups.Fstab, Server: agent.ThisComputer,
 	}
 	// The daemons of "redoubt demo --console" keep everything in one directory, which may be in memory.
-	if dir := os.Getenv("REDOUBT_DEMO_STATE"); dir != "" {
+	if dir := os.Getenv(demoStateEnv); dir != "" {
 		m.StateDir, m.ShardFileSize = dir, 16<<20
 	}
 	return m
