@@ -1,12 +1,14 @@
 package main
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 )
 
 // change is the files that differ from the base commit. Nothing else decides what CI runs.
@@ -21,9 +23,41 @@ func (c change) selects(t *test) bool {
 		return true
 	}
 	return slices.ContainsFunc(c, func(file string) bool {
-		covered := slices.ContainsFunc(t.group.code, func(prefix string) bool { return strings.HasPrefix(file, prefix) })
-		return file == t.file || covered && !strings.HasSuffix(file, ".md") && !isPackageTest(file)
+		if file == t.file || file == "go.mod" && t.group.code != nil { // It names the compiler and every library.
+			return true
+		}
+		return slices.ContainsFunc(t.group.code, func(rule string) bool { return matches(rule, file) })
 	})
+}
+
+// matches reports whether a rule of the table covers a file. A rule is the start of a path, but
+// covers documents and package tests only if it is their whole path.
+func matches(rule, file string) bool {
+	return file == rule || strings.HasPrefix(file, rule) && !strings.HasSuffix(file, ".md") && !isPackageTest(file)
+}
+
+// checkRules fails for a rule that matches no file below root. After a file has moved, such a rule
+// would silently stop selecting its tests.
+func checkRules(root fs.FS, table []*group) error {
+	var unmatched []string
+	for _, g := range table {
+		unmatched = append(unmatched, g.code...)
+	}
+	err := fs.WalkDir(root, ".", func(file string, d fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case !d.IsDir():
+			unmatched = slices.DeleteFunc(unmatched, func(rule string) bool { return matches(rule, file) })
+		case file == "bin" || d.Name() == ".git" || d.Name() == "node_modules":
+			return fs.SkipDir
+		}
+		return nil
+	})
+	if err == nil && len(unmatched) > 0 {
+		return fmt.Errorf("%s has rules that match no file: %s", tableFile, strings.Join(unmatched, ", "))
+	}
+	return err
 }
 
 // selectsUnderRace reports whether CI runs a test under the race detector: if it is in
@@ -37,7 +71,7 @@ func isPackageTest(file string) bool {
 	return strings.HasSuffix(file, "_test.go") && !strings.HasPrefix(file, systemTests+"/")
 }
 
-// currentChange compares the working tree at dir with the commit that BASE names.
+// currentChange compares the working tree at dir with the commit that BASE names, or else with defaultBase.
 func currentChange(dir string) (change, error) {
 	base := os.Getenv("BASE")
 	if base == "" {
@@ -55,33 +89,36 @@ func currentChange(dir string) (change, error) {
 	return c, nil
 }
 
-// sameChange is the longest pause between two commits of one change.
-const sameChange = time.Hour
+const (
+	passedFile   = ".ci/passed" // written by .ci/run
+	releasesFile = "scripts/releases.txt"
+)
 
-// defaultBase is the commit at which HEAD left origin/main. On main itself nothing
-// records where a change began, so it is the last commit before a pause.
+// defaultBase is the commit on which .ci/run has last passed, or else the last release.
 func defaultBase(dir string) (string, error) {
-	commits, err := git(dir, "log", "--first-parent", "--format=%H %ct")
+	passed, err := lastWord(filepath.Join(dir, passedFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return lastWord(filepath.Join(dir, releasesFile))
+	} else if err != nil {
+		return "", err
+	}
+	if _, err := git(dir, "merge-base", "--is-ancestor", passed, "HEAD"); err != nil { // for example, after a rebase
+		fmt.Printf("%s names %.12s, which is not in this branch's history, so the base is the last release\n", passedFile, passed)
+		return lastWord(filepath.Join(dir, releasesFile))
+	}
+	return passed, nil
+}
+
+func lastWord(file string) (string, error) {
+	text, err := os.ReadFile(file)
 	if err != nil {
 		return "", err
 	}
-	if fork, err := git(dir, "merge-base", "HEAD", "origin/main"); err == nil && !strings.HasPrefix(commits, fork) {
-		return fork, nil
+	words := strings.Fields(string(text))
+	if len(words) == 0 {
+		return "", fmt.Errorf("%s names no commit", file)
 	}
-	var hash string
-	var next time.Time
-	for line := range strings.Lines(commits) {
-		var seconds int64
-		if _, err := fmt.Sscan(line, &hash, &seconds); err != nil {
-			return "", fmt.Errorf("git log: %w", err)
-		}
-		at := time.Unix(seconds, 0)
-		if next.Sub(at) > sameChange {
-			break
-		}
-		next = at
-	}
-	return hash, nil
+	return words[len(words)-1], nil
 }
 
 func git(dir string, args ...string) (string, error) {

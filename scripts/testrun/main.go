@@ -82,7 +82,7 @@ func run(o options, targets []string) error {
 	if err != nil {
 		return err
 	}
-	if err := assignTiers(tests, tiers); err != nil {
+	if err := errors.Join(assignTiers(tests, tiers), checkRules(os.DirFS("."), tiers)); err != nil {
 		return err
 	}
 	if tests, err = splitTests(".", tests); err != nil {

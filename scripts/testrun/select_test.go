@@ -1,13 +1,14 @@
 package main
 
 import (
-	"fmt"
+	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"testing/fstest"
 )
 
 func TestEveryTestHasATier(t *testing.T) {
@@ -23,13 +24,18 @@ func TestEveryTestHasATier(t *testing.T) {
 			t.Errorf("the race test %s does not exist", name)
 		}
 	}
-	paths := slices.Clone(racePackages)
-	for _, g := range tiers {
-		paths = append(paths, g.code...)
+	for _, pkg := range racePackages {
+		if _, err := os.Stat("../../" + pkg); err != nil {
+			t.Errorf("a race package does not exist: %v", err)
+		}
 	}
-	for _, prefix := range paths {
-		if found, _ := filepath.Glob("../../" + prefix + "*"); len(found) == 0 {
-			t.Errorf("%s names the path %s, which does not exist", tableFile, prefix)
+}
+
+func TestRuleThatMatchesNoFile(t *testing.T) {
+	tree := fstest.MapFS{"README.md": {}, "vm/home/home.go": {}, "old/DESIGN.md": {}, "old/a_test.go": {}, "bin/redoubt": {}}
+	for rule, valid := range map[string]bool{"README.md": true, "vm/": true, "vm/home/ho": true, "vm/away/": false, "old/": false, "bin/": false} {
+		if err := checkRules(tree, []*group{{code: []string{"vm/", rule}}}); (err == nil) != valid {
+			t.Errorf("the rule %s: got %v, want it valid: %v", rule, err, valid)
 		}
 	}
 }
@@ -68,10 +74,12 @@ func TestRaceDetectorFollowsTheChange(t *testing.T) {
 }
 
 func TestPlatformTestsFollowTheChange(t *testing.T) {
-	vm := &test{file: "systest/vmlife_test.go", group: &group{tier: platform, code: []string{"internal/vm/"}}}
+	vm := &test{file: "systest/vmlife_test.go", group: &group{tier: platform, code: []string{"internal/vm/", "README.md"}}}
 	for file, want := range map[string]bool{
 		"internal/vm/home/keeper.go":      true,
 		"systest/vmlife_test.go":          true,
+		"README.md":                       true,
+		"go.mod":                          true,
 		"internal/vm/home/keeper_test.go": false,
 		"internal/vm/DESIGN.md":           false,
 		"journal/append.go":               false,
@@ -118,19 +126,36 @@ func TestChangeIsReadFromGit(t *testing.T) {
 			t.Errorf("BASE=%s: got %+v, %v; want the files %q", base, c, err, want)
 		}
 	}
-	do("init")
-	for i, at := range []string{"08:00", "08:10", "15:00", "15:40"} {
-		if err := os.WriteFile(filepath.Join(dir, fmt.Sprint("file ", i)), nil, 0o644); err != nil {
+	commit := func(at, file, text string) string {
+		t.Helper()
+		file = filepath.Join(dir, file)
+		if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, []byte(text), 0o644)); err != nil {
 			t.Fatal(err)
 		}
 		t.Setenv("GIT_COMMITTER_DATE", "2026-01-05T"+at+":00Z")
 		do("add", ".")
 		do("commit", "--message", at)
+		hash, err := git(dir, "rev-parse", "HEAD")
+		if err != nil {
+			t.Fatal(err)
+		}
+		return hash
 	}
-	changed("HEAD~1", "file 3")
-	changed("", "file 2", "file 3")
-	do("update-ref", "refs/remotes/origin/main", "HEAD")
-	changed("", "file 2", "file 3")
-	do("update-ref", "refs/remotes/origin/main", "HEAD~3")
-	changed("", "file 1", "file 2", "file 3")
+	do("init")
+	release := commit("07:00", "first", "")
+	commit("07:10", releasesFile, "# Releases\n0.1.0 0123abcd\n0.2.0 "+release+"\n")
+	passed := commit("08:00", "vm.go", "")
+	commit("15:00", "late", "")
+	changed("HEAD~1", "late")
+	changed("", "late", releasesFile, "vm.go") // A late, unrelated commit hides nothing.
+
+	commit("15:10", passedFile, passed+"\n")
+	commit("23:00", "later", "")
+	do("update-ref", "refs/remotes/origin/main", "HEAD~1") // It may never have passed.
+	changed("", passedFile, "late", "later")
+
+	dropped := commit("23:10", "dropped", "")
+	do("reset", "--hard", "HEAD~1")
+	commit("23:20", passedFile, dropped+"\n")
+	changed("", passedFile, "late", "later", releasesFile, "vm.go")
 }

@@ -23,7 +23,7 @@ const (
 type group struct {
 	tier    tier
 	tests   map[string]string // by package: names, separated by white space
-	code    []string          // prefixes of paths; if there are any, CI runs the tests only for a change there
+	code    []string          // rules (see matches); if there are any, CI runs the tests only for a change there or of go.mod
 	args    []string          // further flags of the test binary
 	timeout time.Duration     // for each test; 0 means testTimeout
 
@@ -111,7 +111,7 @@ var tiers = []*group{
 	},
 	{
 		tier:  system,
-		tests: map[string]string{"cmd/redoubt": `TestCriticalCodesReachPeople`},
+		tests: map[string]string{"cmd/redoubt": `TestCriticalCodesReachPeople TestUpgradeFourthReleaseKeepsAServer`},
 	},
 	// All other scenarios with the real daemons.
 	{
@@ -167,6 +167,9 @@ var tiers = []*group{
 				TestUpgradeSecondReleaseEnrolledByReload TestUpgradeSecondReleaseRelayFirst TestUpgradeSecondReleaseSourceFirst
 				TestUpgradeSecondReleaseTargetsFirst TestUpgradeThirdReleaseAfterKill TestUpgradeThirdReleaseKeepsSafeguards
 				TestUpgradeThirdReleaseRelayFirst TestUpgradeThirdReleaseSourceFirst TestUpgradeThirdReleaseTargetsFirst
+				TestUpgradeFourthReleaseAfterKill TestUpgradeFourthReleaseKeepsAFolderArchive TestUpgradeFourthReleaseKeepsProduction
+				TestUpgradeFourthReleaseKeepsSafeguards TestUpgradeFourthReleaseRelayFirst TestUpgradeFourthReleaseSourceFirst
+				TestUpgradeFourthReleaseTargetsFirst
 				TestVerify TestVerifyContinuesAfterARestart TestWatchSite TestWayBackAfterOverflow TestWayBackSurvivesKills
 				TestWayBackToADamagedDisk TestWayBackToAJournalThatLooksEqual TestWayBackToALostJournal TestWayBackToANewDisk
 				TestWayHomeFromAnOlderEpoch TestWhatIsNotAllowedIsRefused TestWhoMayChangeGroups TestSiteInitCorrectsItsAddress`,
@@ -306,9 +309,10 @@ var tiers = []*group{
 			TestCaptureMovesOnlyChanges TestCaptureFollowsAnExtentFile TestCaptureNoticesInterference TestCaptureReportsAPendingChangeOfImage
 			TestCaptureFailsBackARemovedDisk TestCaptureNoticesAnEarlierReplacement TestCaptureNoticesDamageToAMergedImage
 			TestCaptureNoticesADamagedCopy TestCaptureNoticesADiscard TestCaptureDoubtsAnUnverifiedChange TestCaptureTrustsAShortLivedOverlay TestCaptureNoticesAWriteBeforeAPivot TestCaptureNoticesDivertedDisks TestCaptureNoticesWritesDuringReverse
-			TestCaptureWatchesWithoutLibvirt TestCaptureReportsMisplacedDisks TestCaptureSparesAnExcludedImage TestCaptureSparesTheGuest`},
+			TestCaptureWatchesWithoutLibvirt TestCaptureReportsMisplacedDisks TestCaptureSparesAnExcludedImage TestCaptureSparesTheGuest
+			TestUpgradeFourthReleaseKeepsStoredBitmaps`},
 		code: []string{
-			"source/capture", "source/lastcut", "internal/vm/home/tracking", "internal/vm/libvirt/poweroff", "internal/vm/hostcluster/", "internal/disk/capture/", "internal/disk/nbdclient/", "internal/vm/snapshot/",
+			"source/capture", "source/lastcut", "source/trust.go", "internal/vm/home/tracking", "internal/vm/libvirt/poweroff", "internal/vm/hostcluster/", "internal/disk/capture/", "internal/disk/nbdclient/", "internal/vm/snapshot/",
 			"internal/vm/storage/", "internal/daemon/groups/follow", "internal/base/imagewatch/", "internal/disk/trust/", "systest/capture",
 		},
 		timeout: 20 * time.Minute,
@@ -419,6 +423,7 @@ var tiers = []*group{
 		code: []string{
 			"packaging/redoubt", "packaging/target.conf", "internal/install/push/", "internal/install/setup/", "cmd/redoubt/hostinstall",
 			"cmd/redoubt/join.go", "cmd/redoubt/site.go", "cmd/redoubt/setup.go", "cmd/redoubt/daemons.go", "systest/fleet_test.go",
+			"README.md", "docs/start/tutorial.md", // the tests run their commands
 		},
 		timeout: 30 * time.Minute,
 	},
