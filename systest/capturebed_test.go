@@ -47,6 +47,12 @@ type captureBed struct {
 
 func newCaptureBed(t *testing.T, hosts int, o virt.Options) *captureBed {
 	t.Helper()
+	return newCaptureBedWith(t, binDir, hosts, o)
+}
+
+// newCaptureBedWith is newCaptureBed with the programs in bin.
+func newCaptureBedWith(t *testing.T, bin string, hosts int, o virt.Options) *captureBed {
+	t.Helper()
 	b := &captureBed{bed: &bed{T: t, ctx: t.Context()}}
 	b.node.Host = virt.NewHostWith(t, o)
 	o.SharedLoopback = true
@@ -60,7 +66,7 @@ func newCaptureBed(t *testing.T, hosts int, o virt.Options) *captureBed {
 	b.dir = filepath.Join(b.node.Dir, "st")
 	b.must(os.Mkdir(b.dir, 0o755))
 	var err error
-	b.site, err = site.New(b.ctx, site.Options{BinDir: binDir, Dir: b.dir, Group: vmName, Targets: hosts, Hosts: places})
+	b.site, err = site.New(b.ctx, site.Options{BinDir: bin, Dir: b.dir, Group: vmName, Targets: hosts, Hosts: places})
 	b.must(err)
 	t.Cleanup(b.end)
 	for _, n := range b.site.Nodes() {
@@ -124,7 +130,7 @@ func (b *captureBed) startDaemon(h captureHost) {
 
 // try runs redoubt on a host, and returns all that it prints.
 func (b *captureBed) try(h captureHost, args ...string) (string, error) {
-	out, err := h.Command(b.ctx, append([]string{filepath.Join(binDir, "redoubt"), "--socket", h.daemon.AdminSocket()}, args...)...).CombinedOutput()
+	out, err := h.Command(b.ctx, append([]string{filepath.Join(b.site.BinDir, "redoubt"), "--socket", h.daemon.AdminSocket()}, args...)...).CombinedOutput()
 	if err != nil {
 		err = fmt.Errorf("%s# redoubt %s: %w\n%s", h.daemon.Name, strings.Join(args, " "), err, out)
 	}

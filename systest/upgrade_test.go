@@ -67,6 +67,22 @@ func TestUpgradeThirdReleaseSourceFirst(t *testing.T) {
 	newUpgrade(t, "0.3.0").sourceFirst()
 }
 
+func TestUpgradeFourthReleaseTargetsFirst(t *testing.T) {
+	newUpgrade(t, "0.4.0").targetsFirst()
+}
+
+func TestUpgradeFourthReleaseAfterKill(t *testing.T) {
+	newUpgrade(t, "0.4.0").afterKill()
+}
+
+func TestUpgradeFourthReleaseRelayFirst(t *testing.T) {
+	newUpgrade(t, "0.4.0").relayFirst()
+}
+
+func TestUpgradeFourthReleaseSourceFirst(t *testing.T) {
+	newUpgrade(t, "0.4.0").sourceFirst()
+}
+
 // targetsFirst upgrades the targets and then the source under load, and then
 // fails over and back. No write may fail, and the history must survive.
 func (u *upgrade) targetsFirst() {

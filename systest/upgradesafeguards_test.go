@@ -24,6 +24,10 @@ func TestUpgradeThirdReleaseKeepsSafeguards(t *testing.T) {
 	newSafeguardedUpgrade(t, "0.3.0").run()
 }
 
+func TestUpgradeFourthReleaseKeepsSafeguards(t *testing.T) {
+	newSafeguardedUpgrade(t, "0.4.0").run()
+}
+
 // safeguardedUpgrade is an encrypted site to which the released programs gave a
 // possible-damage warning, an archive, a retention lock, pending requests and an
 // event log. Later versions may store these differently, so the checks use only

@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// The file testdata/commands-0.3.0.tsv has a line for each command of that release, with these
+// Each file testdata/commands-VERSION.tsv has a line for each command of that release, with these
 // fields between tabs: a command line, its exit code when no daemon runs, and each of its flags.
 // To write such a file, run this test with -list-commands in a checkout of the release.
 var listCommands = flag.String("list-commands", "", "write this version's commands to this absolute path")
@@ -26,11 +26,16 @@ func TestReleasedCommandsStillRun(t *testing.T) {
 		}
 		return
 	}
-	list, err := os.ReadFile("testdata/commands-0.3.0.tsv")
-	if err != nil {
-		t.Fatal(err)
+	var lines []string
+	for _, version := range []string{"0.3.0", "0.4.0"} {
+		list, err := os.ReadFile("testdata/commands-" + version + ".tsv")
+		if err != nil {
+			t.Fatal(err)
+		}
+		lines = slices.AppendSeq(lines, strings.Lines(string(list)))
 	}
-	for line := range strings.Lines(string(list)) {
+	slices.Sort(lines)
+	for _, line := range slices.Compact(lines) {
 		want := strings.Split(strings.TrimSuffix(line, "\n"), "\t")
 		got := runWithoutDaemon(t, want[0])
 		for _, field := range want {

@@ -39,27 +39,12 @@ type agentBed struct {
 	stopAgent func()
 }
 
-// withAgentBed runs a test in a process of its own, because libraries keep channels in global variables.
+// agentBedVariable names the bed's folder in the process that runs a test.
+const agentBedVariable = "REDOUBT_AGENT_BED"
+
+// withAgentBed runs a test with a server that is protected.
 func withAgentBed(t *testing.T, test func(*agentBed)) {
-	const variable = "REDOUBT_AGENT_BED"
-	dir := os.Getenv(variable)
-	if dir == "" {
-		dir, err := os.MkdirTemp("", "agent") // short enough for sockets
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer os.RemoveAll(dir)
-		child := exec.Command(os.Args[0], "-test.v", "-test.timeout=5m", "-test.run=^"+t.Name()+"$")
-		child.Env = append(os.Environ(), variable+"="+dir)
-		if out, err := child.CombinedOutput(); err != nil {
-			t.Fatalf("%v\n%s", err, out)
-		}
-		return
-	}
-	synctest.Test(t, func(t *testing.T) {
-		code := 1
-		t.Cleanup(func() { os.Exit(code) }) // without stopping the daemons
-		b := &agentBed{T: t, Computer: servertest.New(), dir: dir, net: memnet.New(), devices: map[string]string{}}
+	withEmptyAgentBed(t, func(string) {}, func(b *agentBed) {
 		b.must(pki.InitCA(b.path("ca"), "test", 1000*24*time.Hour))
 		b.configure("t1", pki.RoleTarget, `target: {cache: 16MiB, bootstrap: [{name: t1, address: "t1:7700"}]}`)
 		b.configure("srv", pki.RoleSource, `source: {targets: ["t1:7700"]}`)
@@ -68,10 +53,39 @@ func withAgentBed(t *testing.T, test func(*agentBed)) {
 		b.must((&server.Record{Group: "srv", Hardware: b.HardwareID, Claim: true}).Write(b.path("srv/data")))
 		b.protect(b.Attach("sda"))
 		b.checkLatest()
-		if test(b); !t.Failed() {
+		test(b)
+	})
+}
+
+// withEmptyAgentBed calls prepare with the bed's folder. It then runs a test in a process of its own,
+// because libraries keep channels in global variables.
+func withEmptyAgentBed(t *testing.T, prepare func(dir string), test func(*agentBed)) {
+	dir := os.Getenv(agentBedVariable)
+	if dir == "" {
+		dir, err := os.MkdirTemp("", "agent") // short enough for sockets
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer os.RemoveAll(dir)
+		prepare(dir)
+		runAgentTest(t, os.Args[0], t.Name(), dir)
+		return
+	}
+	synctest.Test(t, func(t *testing.T) {
+		code := 1
+		t.Cleanup(func() { os.Exit(code) }) // without stopping the daemons
+		if test(&agentBed{T: t, Computer: servertest.New(), dir: dir, net: memnet.New(), devices: map[string]string{}}); !t.Failed() {
 			code = 0
 		}
 	})
+}
+
+func runAgentTest(t *testing.T, program, name, dir string) {
+	child := exec.Command(program, "-test.v", "-test.timeout=5m", "-test.run=^"+name+"$")
+	child.Env = append(os.Environ(), agentBedVariable+"="+dir)
+	if out, err := child.CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
 }
 
 func (b *agentBed) must(err error) {
@@ -148,6 +162,17 @@ func (b *agentBed) changeRecord(change func(*server.Record)) {
 	b.must(err)
 	change(r)
 	b.must(r.Write(b.path("srv/data")))
+}
+
+// callAsServer returns a way to call the site with the server's certificate, as a rescue system does.
+func (b *agentBed) callAsServer() rpc.CallFunc {
+	cred, err := pki.Load(b.path("srv/identity"))
+	b.must(err)
+	site := rpc.Any{Addrs: func() []string { return []string{"t1:7700"} }, Patience: time.Minute,
+		Pool: rpc.NewPool(func(ctx context.Context, addr string) (net.Conn, error) {
+			return netmux.Way(b.net.Attach("srv").Dial).Dial(ctx, addr, netmux.ProtoSite, cred, pki.RoleTarget)
+		})}
+	return site.Call
 }
 
 func (b *agentBed) protect(d server.Disk) {
@@ -306,17 +331,11 @@ func TestServerAgentPowersOffAfterAFailover(t *testing.T) {
 // The restored record still names the old disk, which is present and out of date.
 func TestServerAgentFollowsAFailbackToAnotherDisk(t *testing.T) {
 	withAgentBed(t, func(b *agentBed) {
-		cred, err := pki.Load(b.path("srv/identity"))
-		b.must(err)
-		rescue := rpc.Any{Addrs: func() []string { return []string{"t1:7700"} }, Patience: time.Minute,
-			Pool: rpc.NewPool(func(ctx context.Context, addr string) (net.Conn, error) {
-				return netmux.Way(b.net.Attach("srv").Dial).Dial(ctx, addr, netmux.ProtoSite, cred, pki.RoleTarget)
-			})}
 		b.reboot(func() {
 			b.run("t1", "failover unplanned srv --no-machine")
 			d := b.Attach("sdb")
 			d.Name, b.devices["sda"] = "sda", d.Device
-			b.must(server.Description{Group: "srv", Hardware: server.Hardware{ID: b.HardwareID}, Disks: []server.Disk{d}, Restored: true}.Send(b.Context(), rescue.Call))
+			b.must(server.Description{Group: "srv", Hardware: server.Hardware{ID: b.HardwareID}, Disks: []server.Disk{d}, Restored: true}.Send(b.Context(), b.callAsServer()))
 			b.run("t1", "failover cancel srv") // like a failback, it gives the server a new epoch
 		})
 		b.checkLatest()
