@@ -13,36 +13,58 @@ export TESTRUN_MATCH := $(if $(filter command line,$(origin RUN)),$(value RUN))
 unexport RUN
 
 .PHONY: help
-help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+help:
+	@awk -F ':.*## ' '/^##@ / { printf "%s%s\n", (n++ ? "\n" : ""), substr($$0, 5) } /^[a-z-]+:.*## / { printf "  %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+
+##@ Every day
 
 .PHONY: build
 build: ## build bin/redoubtd and bin/redoubt
 	$(GO) build -trimpath -ldflags '$(LDFLAGS)' -o bin/ ./cmd/redoubtd ./cmd/redoubt
 
-.PHONY: deps
-deps: ## install the Debian packages that tests need; without root, list them
-	@bash scripts/deps.sh
+.PHONY: test
+test: ## run package tests and eight scenarios with real daemons; needs only Go (5 minutes); RUN=REGEXP
+	@$(TESTRUN) unit
+
+.PHONY: lint
+lint: ## run all linters, and check generated code, the console and API compatibility
+	bash scripts/lint.sh $(STATICCHECK)
 
 .PHONY: demo
 demo: build ## demonstrate protection, failover and failback on this computer (under 3 minutes)
 	bin/redoubt demo $(if $(SEED),--seed $(SEED))
 
-.PHONY: demo-relay
-demo-relay: build ## demonstrate a relay, with outages of the relay and of the secondary site
-	bin/redoubt demo --relay
+.PHONY: generate
+generate: ## regenerate the admin RPC code and the generated pages in docs/reference
+	bash scripts/generate.sh
+	$(GO) test -trimpath ./cmd/redoubt -run '^TestCommandReferenceIsCurrent$$' -update-reference
+	$(GO) generate ./cluster/catalog ./internal/site/config ./internal/daemon/metrics
 
-.PHONY: crashtest
-crashtest: build ## check that crashes lose no flushed write: SECONDS=60 SEED=n; BROKEN=1 checks that deliberate bugs are detected
-	bin/redoubt debug crashtest --seconds $(or $(SECONDS),60) --dir $(or $(DIR),bin) $(if $(SEED),--seed $(SEED)) $(if $(filter-out 0,$(BROKEN)),--broken all)
+UNITS := redoubtd.service redoubtd@.service redoubtd.socket redoubt-files@.service redoubt-files.socket redoubt-restore@.service redoubt-restore.socket
 
-.PHONY: powercut
-powercut: deps ## simulate power cuts of a real file system under redoubtd, about 1 s each: ROUNDS=200 (root)
-	$(GO) test ./systest -run '^TestPowerCut' -count=1 -v -timeout 60m -args -powercut.rounds=$(or $(ROUNDS),200)
+# It does not build: sudo has neither Go in its PATH nor a right to the checkout.
+.PHONY: install
+install: ## install the built programs, systemd units, manual and examples under PREFIX (default /usr/local)
+	@[ -x $(BIN)/redoubt ] && [ -x $(BIN)/redoubtd ] || { echo "install: $(BIN) is empty: first run make build, as an ordinary user" >&2; exit 1; }
+	install -D -m 0755 -t $(DESTDIR)$(PREFIX)/bin $(BIN)/redoubt $(BIN)/redoubtd
+	install -d $(DESTDIR)/etc/systemd/system $(DESTDIR)$(PREFIX)/share/doc/redoubt
+	for unit in $(UNITS); do sed 's|/usr/bin/redoubt|$(PREFIX)/bin/redoubt|' packaging/$$unit > $(DESTDIR)/etc/systemd/system/$$unit || exit; done
+	install -D -m 0644 packaging/redoubt.sysusers.conf $(DESTDIR)$(PREFIX)/lib/sysusers.d/redoubt.conf
+	[ -n "$(DESTDIR)" ] || ! command -v systemd-sysusers >/dev/null || systemd-sysusers $(abspath $(PREFIX))/lib/sysusers.d/redoubt.conf
+	cp -R *.md docs packaging $(DESTDIR)$(PREFIX)/share/doc/redoubt/
+	install -D -m 0644 -t $(DESTDIR)$(PREFIX)/share/doc/redoubt/admin/v1 admin/v1/*.proto
+	install -D -m 0755 -t $(DESTDIR)$(PREFIX)/share/redoubt/checks packaging/checks/e2fsck
+	cp -R packaging/examples $(DESTDIR)$(PREFIX)/share/doc/redoubt/
 
-.PHONY: test
-test: ## run package tests and eight scenarios with real daemons; needs only Go (5 minutes); RUN=REGEXP
-	@$(TESTRUN) unit
+##@ Test tiers
+
+.PHONY: deps
+deps: ## install the Debian packages that tests need; without root, list them
+	@bash scripts/deps.sh
+
+.PHONY: test-changed
+test-changed: deps ## run the general system tests, and the system, platform and race tests that the changes since BASE affect (root)
+	@$(TESTRUN) changed
 
 .PHONY: test-system
 test-system: ## run tests with real NBD clients, namespaces, mounts and crashes; installs their tools (root, 17 minutes)
@@ -54,14 +76,18 @@ test-system: ## run tests with real NBD clients, namespaces, mounts and crashes;
 test-platform: deps ## run tests with libvirt, a booted Debian, the packages and a browser (root)
 	@$(TESTRUN) platform
 
-.PHONY: test-changed
-test-changed: deps ## run the general system tests, and the system, platform and race tests that the changes since BASE affect (root)
-	@$(TESTRUN) changed
-
 .PHONY: test-all
 test-all: deps ## before a release, run every test at full size, with race detection, deliberate bugs and fuzzing (root)
 	@$(TESTRUN) all
 	@[ -n "$$TESTRUN_MATCH" ] || { $(MAKE) crashtest SECONDS=20 && $(MAKE) crashtest SECONDS=20 BROKEN=1 && $(MAKE) fuzz; }
+
+.PHONY: race
+race: ## run the concurrent packages, a failover and a failback under the race detector
+	@$(TESTRUN) race
+
+.PHONY: fuzz
+fuzz: ## run each fuzz target for FUZZTIME (default 10s)
+	bash scripts/fuzz.sh $(FUZZTIME)
 
 .PHONY: cover
 cover: deps ## print each package's coverage by its own tests, and by all tests and their daemons: TIERS="unit system" (root)
@@ -71,6 +97,20 @@ cover: deps ## print each package's coverage by its own tests, and by all tests 
 simulate: ## run random commands and failures on a simulated site: MINUTES=10 SEED=n; REPLAY=file; BROKEN=name
 	$(GO) test -trimpath -count=1 -v -timeout 0 ./cmd/redoubt -run '^TestSimulator$$' -args -sim.minutes=$(or $(MINUTES),10) \
 		-sim.seed=$(or $(SEED),0) -sim.broken=$(BROKEN) -sim.replay=$(abspath $(REPLAY)) -sim.failures=$(or $(FAILURES),1) -sim.shrink=$(or $(SHRINK),5m)
+
+.PHONY: vuln
+vuln: ## check the dependencies against Go's vulnerability database
+	$(GO) run golang.org/x/vuln/cmd/govulncheck@v1.9.0 ./...
+
+##@ Longer tests of one subject
+
+.PHONY: crashtest
+crashtest: build ## check that crashes lose no flushed write: SECONDS=60 SEED=n; BROKEN=1 checks that deliberate bugs are detected
+	bin/redoubt debug crashtest --seconds $(or $(SECONDS),60) --dir $(or $(DIR),bin) $(if $(SEED),--seed $(SEED)) $(if $(filter-out 0,$(BROKEN)),--broken all)
+
+.PHONY: powercut
+powercut: deps ## simulate power cuts of a real file system under redoubtd, about 1 s each: ROUNDS=200 (root)
+	$(GO) test ./systest -run '^TestPowerCut' -count=1 -v -timeout 60m -args -powercut.rounds=$(or $(ROUNDS),200)
 
 .PHONY: detection
 detection: deps ## measure how soon mass encryption is detected on ext4 and XFS, and count false alarms (root)
@@ -157,21 +197,11 @@ pushtest: deps ## test host install over ssh on HOSTS=20 booted machines, three 
 guest: deps ## test the kernel's NBD client and power cuts in a QEMU guest
 	$(GO) test -count=1 -v -timeout 20m -run 'TestKernelClient|TestDaemonIsKnown|TestPhysicalDisks|TestMirrorOfRaw' ./systest -args -guest.systemd
 
-.PHONY: race
-race: ## run the concurrent packages, a failover and a failback under the race detector
-	@$(TESTRUN) race
+.PHONY: demo-relay
+demo-relay: build ## demonstrate a relay, with outages of the relay and of the secondary site
+	bin/redoubt demo --relay
 
-.PHONY: fuzz
-fuzz: ## run each fuzz target for FUZZTIME (default 10s)
-	bash scripts/fuzz.sh $(FUZZTIME)
-
-.PHONY: lint
-lint: ## run all linters, and check generated code, the console and API compatibility
-	bash scripts/lint.sh $(STATICCHECK)
-
-.PHONY: vuln
-vuln: ## check the dependencies against Go's vulnerability database
-	$(GO) run golang.org/x/vuln/cmd/govulncheck@v1.9.0 ./...
+##@ Benchmarks
 
 .PHONY: bench
 bench: build ## measure speed with replication on, after a failover and when idle, into bench/results (root, 15 minutes; 5 with BENCH=-quick)
@@ -215,11 +245,7 @@ bench-capture: deps ## measure RPO, guest throughput, traffic and idle cost of s
 bench-server: deps ## measure lag, write rate, traffic and idle cost of an emulated protected server; ROUNDS=3 (root, 12 minutes)
 	$(GO) test -count=1 -v -timeout 60m ./systest -run '^TestServerBenchmark$$' -args -server.rounds=$(or $(ROUNDS),3)
 
-.PHONY: generate
-generate: ## regenerate the admin RPC code and the generated pages in docs/reference
-	bash scripts/generate.sh
-	$(GO) test -trimpath ./cmd/redoubt -run '^TestCommandReferenceIsCurrent$$' -update-reference
-	$(GO) generate ./cluster/catalog ./internal/site/config ./internal/daemon/metrics
+##@ The console
 
 .PHONY: console
 console: ## build console/dist from console/web; commit the result
@@ -241,6 +267,8 @@ screenshots: deps console ## regenerate docs/images from a running demo
 	$(call PLAYWRIGHT,--project=screenshots)
 	pngquant --force --strip --nofs --ext .png docs/images/console-*.png
 
+##@ Packages and cleaning up
+
 .PHONY: package
 package: ## build .deb and .rpm packages in dist/, with checksums and SBOMs: ARCH="amd64 arm64" VERSION=1.2.3
 	bash scripts/package.sh $(ARCH)
@@ -248,22 +276,6 @@ package: ## build .deb and .rpm packages in dist/, with checksums and SBOMs: ARC
 .PHONY: release
 release: ## build the packages, archives, checksums and SBOMs of the last commit in dist/: ARCH="amd64 arm64"
 	bash scripts/release.sh $(ARCH)
-
-UNITS := redoubtd.service redoubtd@.service redoubtd.socket redoubt-files@.service redoubt-files.socket redoubt-restore@.service redoubt-restore.socket
-
-# It does not build: sudo has neither Go in its PATH nor a right to the checkout.
-.PHONY: install
-install: ## install the built programs, systemd units, manual and examples under PREFIX (default /usr/local)
-	@[ -x $(BIN)/redoubt ] && [ -x $(BIN)/redoubtd ] || { echo "install: $(BIN) is empty: first run make build, as an ordinary user" >&2; exit 1; }
-	install -D -m 0755 -t $(DESTDIR)$(PREFIX)/bin $(BIN)/redoubt $(BIN)/redoubtd
-	install -d $(DESTDIR)/etc/systemd/system $(DESTDIR)$(PREFIX)/share/doc/redoubt
-	for unit in $(UNITS); do sed 's|/usr/bin/redoubt|$(PREFIX)/bin/redoubt|' packaging/$$unit > $(DESTDIR)/etc/systemd/system/$$unit || exit; done
-	install -D -m 0644 packaging/redoubt.sysusers.conf $(DESTDIR)$(PREFIX)/lib/sysusers.d/redoubt.conf
-	[ -n "$(DESTDIR)" ] || ! command -v systemd-sysusers >/dev/null || systemd-sysusers $(abspath $(PREFIX))/lib/sysusers.d/redoubt.conf
-	cp -R *.md docs packaging $(DESTDIR)$(PREFIX)/share/doc/redoubt/
-	install -D -m 0644 -t $(DESTDIR)$(PREFIX)/share/doc/redoubt/admin/v1 admin/v1/*.proto
-	install -D -m 0755 -t $(DESTDIR)$(PREFIX)/share/redoubt/checks packaging/checks/e2fsck
-	cp -R packaging/examples $(DESTDIR)$(PREFIX)/share/doc/redoubt/
 
 .PHONY: uninstall
 uninstall: ## remove the installed files, keeping configuration and data; first run systemctl disable --now redoubtd
