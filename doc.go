@@ -1,5 +1,6 @@
-// Package redoubt holds the nouns that every room of Redoubt must name
-// identically: positions in a group's history, the writes that make it, the
-// names of groups, disks and nodes, and the errors that cross rooms. It imports
-// the standard library only and does no I/O.
+// Package redoubt defines the types that all parts of Redoubt share: positions in a group's
+// history, writes, the names of groups, disks and nodes, and errors. It imports only the
+// standard library and does no I/O.
+//
+// docs/internals/architecture.md describes the other packages.
 package redoubt

@@ -4,7 +4,9 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -163,14 +165,18 @@ type listed struct {
 	ImportPath string
 	Standard   bool
 	Imports    []string
+	GoFiles    []string
+	Doc        string
 }
 
 func TestImportsFollowTheData(t *testing.T) {
 	for _, p := range list(t) {
 		rel := relative(p.ImportPath)
 		r, ok := find(rel)
-		if !ok {
-			t.Errorf("%s has no line in the import table: add one, and say in docs/internals/architecture.md what it is for", rel)
+		if !ok && slices.Equal(p.GoFiles, []string{"doc.go"}) { // the description of a group
+			continue
+		} else if !ok {
+			t.Errorf("%s has no line in the import table: add one", rel)
 			continue
 		}
 		for _, bad := range []string{"util", "utils", "common", "types", "helpers"} {
@@ -252,6 +258,22 @@ func TestImportTableNamesRealPackages(t *testing.T) {
 	}
 }
 
+func TestGroupsInInternalAreDescribed(t *testing.T) {
+	page, err := os.ReadFile("docs/internals/architecture.md")
+	folders, readErr := os.ReadDir("internal")
+	if err := errors.Join(err, readErr); err != nil {
+		t.Fatal(err)
+	}
+	pkgs := list(t)
+	for _, folder := range folders {
+		name := "internal/" + folder.Name()
+		described := slices.ContainsFunc(pkgs, func(p listed) bool { return relative(p.ImportPath) == name && p.Doc != "" })
+		if !described || !strings.Contains(string(page), "\n| `"+name+"` |") {
+			t.Errorf("%s needs a package comment and a row in docs/internals/architecture.md; a single package belongs in a group", name)
+		}
+	}
+}
+
 func with(base []string, more ...string) []string {
 	return append(append([]string(nil), base...), more...)
 }
@@ -289,7 +311,7 @@ func anyUnder(path string, prefixes []string) bool {
 
 func list(t *testing.T) []listed {
 	t.Helper()
-	cmd := exec.Command("go", "list", "-json=ImportPath,Standard,Imports", "./...")
+	cmd := exec.Command("go", "list", "-json=ImportPath,Standard,Imports,GoFiles,Doc", "./...")
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()

@@ -1,0 +1,2 @@
+// Package install holds the packages that create a site and add computers to it.
+package install

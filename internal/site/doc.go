@@ -1,0 +1,3 @@
+// Package site holds the definitions that all parts of a site share: configuration, calls, documents,
+// health codes and states.
+package site
