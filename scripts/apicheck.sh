@@ -5,11 +5,11 @@
 # left to the compiler: it builds generated programs that use every released
 # identifier and apply == to every type that was comparable.
 #
-# Usage: [RELEASED=COMMIT] scripts/apicheck.sh [APIDIFF-MODULE@VERSION]
+# Usage: scripts/apicheck.sh [APIDIFF-MODULE@VERSION]
 set -euo pipefail
 cd "$(dirname "$0")/.."
 apidiff=${1:-golang.org/x/exp/cmd/apidiff@v0.0.0-20261121134650-e1094eeca1b5}
-released=${RELEASED:-$(awk '/^[0-9]/ { commit = $2 } END { print commit }' scripts/releases.txt)}
+released=$(awk '/^[0-9]/ { commit = $2 } END { print commit }' scripts/releases.txt)
 programs=cmd,demo,bench,crashtest,systest,scripts
 
 if ! git cat-file -e "$released^{commit}" 2>/dev/null; then

@@ -45,8 +45,6 @@ jobs:
           restore-keys: go-
       - if: github.event_name == 'pull_request' || (github.event_name == 'push' && github.ref_type == 'branch')
         run: bash .ci/run
-        env:
-          BASE: ${{ github.event.pull_request.base.sha }} # empty for a push, whose predecessor may have failed
       - if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' || github.ref_type == 'tag'
         run: make --keep-going lint vuln test-all simulate
       - if: failure()

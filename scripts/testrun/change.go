@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -82,7 +83,7 @@ func currentChange(dir string) (change, error) {
 	}
 	files, err := git(dir, "diff", "--name-only", "--no-renames", "-z", base, "--")
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("%w; in a shallow clone, run git fetch --unshallow", err)
 	}
 	c := strings.FieldsFunc(files, func(r rune) bool { return r == 0 })
 	fmt.Printf("%d files differ from %.12s\n", len(c), base)
@@ -96,30 +97,23 @@ const (
 
 // defaultBase is the commit on which .ci/run has last passed, or else the last release.
 func defaultBase(dir string) (string, error) {
-	passed, err := lastWord(filepath.Join(dir, passedFile))
-	if errors.Is(err, fs.ErrNotExist) {
-		return lastWord(filepath.Join(dir, releasesFile))
-	} else if err != nil {
+	text, err := os.ReadFile(filepath.Join(dir, passedFile))
+	if passed := strings.TrimSpace(string(text)); err == nil {
+		if _, err := git(dir, "merge-base", "--is-ancestor", passed, "HEAD"); err == nil && fullHash.MatchString(passed) {
+			return passed, nil
+		}
+		fmt.Println(passedFile, "does not name one commit of this branch's history, so the base is the last release")
+	} else if !errors.Is(err, fs.ErrNotExist) {
 		return "", err
 	}
-	if _, err := git(dir, "merge-base", "--is-ancestor", passed, "HEAD"); err != nil { // for example, after a rebase
-		fmt.Printf("%s names %.12s, which is not in this branch's history, so the base is the last release\n", passedFile, passed)
-		return lastWord(filepath.Join(dir, releasesFile))
+	if text, err = os.ReadFile(filepath.Join(dir, releasesFile)); err != nil {
+		return "", err
 	}
-	return passed, nil
+	releases := strings.TrimSpace(string(text))
+	return releases[strings.LastIndexByte(releases, ' ')+1:], nil
 }
 
-func lastWord(file string) (string, error) {
-	text, err := os.ReadFile(file)
-	if err != nil {
-		return "", err
-	}
-	words := strings.Fields(string(text))
-	if len(words) == 0 {
-		return "", fmt.Errorf("%s names no commit", file)
-	}
-	return words[len(words)-1], nil
-}
+var fullHash = regexp.MustCompile(`^[0-9a-f]{40}$`)
 
 func git(dir string, args ...string) (string, error) {
 	cmd := exec.Command("git", args...)

@@ -156,6 +156,8 @@ func TestChangeIsReadFromGit(t *testing.T) {
 
 	dropped := commit("23:10", "dropped", "")
 	do("reset", "--hard", "HEAD~1")
-	commit("23:20", passedFile, dropped+"\n")
-	changed("", passedFile, "late", "later", releasesFile, "vm.go")
+	for _, unusable := range []string{dropped, "", "HEAD", "<<<<<<< main\n" + passed + "\n=======\n" + passed + "\n>>>>>>> HEAD"} {
+		commit("23:20", passedFile, unusable+"\n")
+		changed("", passedFile, "late", "later", releasesFile, "vm.go")
+	}
 }
