@@ -82,9 +82,8 @@ func (s *tests) testOf(ctx context.Context, r *adminv1.TestFailoverRequest) (*ex
 		if _, _, err := catalog.ParseRunID(c.Label); err != nil || pointErr != nil {
 			return nil, cmp.Or(err, pointErr)
 		}
-		return s.target.Exports.TestWith(ctx, id, at, c)
 	}
-	if r.GetBranch() == "" {
+	if c.Label != "" || r.GetBranch() == "" {
 		if pointErr != nil {
 			return nil, pointErr
 		}
