@@ -47,6 +47,14 @@ func TestUpgradeFourthReleaseKeepsProduction(t *testing.T) {
 	first.Kill()
 	second.Kill()
 	b.must(second.Start())
+	// A standby that has just started gives the serving node 30 seconds to start too.
+	_, err := b.site.Wait(b.ctx, second, 2*patience, "the takeover", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
+		if g.GetProduction().GetNode() != second.Name {
+			return errors.New(g.GetProduction().String())
+		}
+		return nil
+	})
+	b.must(err)
 	takeOver(second)
 
 	// The third node, which is still old, is the only one that can become the standby.
@@ -81,7 +89,7 @@ func TestUpgradeFourthReleaseKeepsProduction(t *testing.T) {
 	b.must(c.Close())
 	b.must(b.site.Call(b.ctx, first, nil, "failback", groupName, "--all-steps"))
 	home := b.served(b.site.Source)
-	c, err := nbdclient.Dial(b.ctx, nbdclient.Options{Socket: home.Socket, Export: home.Export})
+	c, err = nbdclient.Dial(b.ctx, nbdclient.Options{Socket: home.Socket, Export: home.Export})
 	b.must(err)
 	b.checkWrites(c, true)
 	b.must(c.Close())
