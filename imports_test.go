@@ -143,7 +143,7 @@ const testOnly = "internal/base/seeded"
 
 // importers says who may import a module from elsewhere: its types stay inside.
 var importers = map[string][]string{
-	"github.com/dgraph-io/badger":       {"journal", "target"},
+	"github.com/dgraph-io/badger":       {"journal"},
 	"github.com/hashicorp/raft":         {"cluster"},
 	"github.com/klauspost/reedsolomon":  {"target/shards"},
 	"connectrpc.com/connect":            {"admin", "internal/site/calls", "cmd", "console", "demo", "internal/daemon"},
