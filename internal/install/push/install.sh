@@ -1,3 +1,4 @@
+# shellcheck shell=sh
 # Installs the package on standard input. Arguments: deb or rpm, its SHA-256, its version.
 refuse() {
 	printf 'error: %s\nhint: %s\n' "$1" "$2" >&2
