@@ -183,6 +183,7 @@ func TestCutsGiveWay(t *testing.T) {
 		t.Log("resize")
 		h.Virsh("blockresize", b.vm, "vda", fmt.Sprint(2*diskSize, "B"))
 		b.wantUnchanged(id, false)
+		b.write(block(2*diskSize-4096), 1) // Zeros at the end would count as changed below the overlay.
 		id = b.finish(b.wantChanges(b.cut(id), true, redoubt.Extent{Off: diskSize, Len: diskSize}))
 
 		t.Log("an overlay comes and goes between two cuts, and another one stays for a cut")
