@@ -88,6 +88,9 @@ func (s *site) do(words []string) {
 		s.crash(s.named(args[0])...)
 	case "cut": // HOSTS HOSTS
 		s.each(args[0], func(a *host) { s.each(args[1], func(b *host) { s.net.Cut(a.name, b.name) }) })
+	case "cut-and-write": // HOST PLACE: for fixed lists of steps; the checks after a cut can outlast a lease
+		s.do([]string{"cut", args[0], "all"})
+		s.write("write", "data", number(args[1]))
 	case "lose-serving-node": // crash|freeze|cut PLACE
 		s.loseServingNode(args[0], number(args[1]))
 	case "impair": // serving|standby|third leader|follower|any FAULT DURATION|never
