@@ -1,7 +1,6 @@
 package service
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -79,8 +78,8 @@ func (s *tests) testOf(ctx context.Context, r *adminv1.TestFailoverRequest) (*ex
 	at, pointErr := admin.ToPoint(r.GetPoint())
 	c := export.Choices{AllowUnreadable: r.GetAllowUnreadable(), Hydrate: r.GetHydrate(), Label: r.GetLabel()}
 	if c.Label != "" { // a run opens one test failover, however often it asks
-		if _, _, err := catalog.ParseRunID(c.Label); err != nil || pointErr != nil {
-			return nil, cmp.Or(err, pointErr)
+		if _, _, err := catalog.ParseRunID(c.Label); err != nil {
+			return nil, err
 		}
 	}
 	if c.Label != "" || r.GetBranch() == "" {
