@@ -49,8 +49,8 @@ func (tf *testFailovers) TestWith(ctx context.Context, id redoubt.GroupID, at ti
 	return tf.test(ctx, id, at, Spec{Hydrate: c.Hydrate, Label: c.Label}, c)
 }
 
-// TestFor is TestWith for a recovery check, which must have a name: whoever finds
-// the instance after a restart knows whose it is.
+// TestFor opens a test failover for a recovery check. The check's name is required, and is
+// stored with the instance so that the instance can be matched to its check after a restart.
 func (tf *testFailovers) TestFor(ctx context.Context, check string, id redoubt.GroupID, at timeline.PointSpec) (*Instance, error) {
 	// A recovery check reads the disks itself, and records a failure in its receipt.
 	return tf.test(ctx, id, at, Spec{Check: check}, Choices{AllowUnreadable: true})
