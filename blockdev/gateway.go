@@ -54,6 +54,8 @@ type GatewayOptions struct {
 	Dial func(ctx context.Context, node redoubt.NodeID) (net.Conn, error)
 	// Guests is ServerOptions.Guests.
 	Guests string
+	// Flush makes the users on this node write out their caches; see Gateway.Flush. It may be nil.
+	Flush  func(context.Context, []Users) (release func(), unflushed []string)
 	Logger *slog.Logger
 }
 

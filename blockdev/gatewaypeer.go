@@ -13,7 +13,7 @@ import (
 )
 
 // The protocol between gateways, redoubt-nbd/1, has one request and one reply on each connection.
-// See docs/internals/formats/nbd.md.
+// Only a flush has a second reply. See docs/internals/formats/nbd.md.
 const (
 	frameRequest = 1
 	frameReply   = 2
@@ -22,6 +22,7 @@ const (
 	opDescribe = "describe" // list the exports
 	opForward  = "forward"  // continue with a client's NBD requests
 	opUsers    = "users"    // list the node's own users of an export
+	opFlush    = "flush"    // flush the node's own users, and hold their writes back until the connection ends
 
 	peerTimeout  = 5 * time.Second
 	usersTimeout = 2 * time.Second
@@ -39,6 +40,8 @@ type peerReply struct {
 	Programs []string     `json:"programs,omitempty"`
 	Mounts   []string     `json:"mounts,omitempty"`
 	Unknown  int          `json:"unknown,omitempty"`
+
+	Unflushed []string `json:"unflushed,omitempty"`
 }
 
 // exportInfo is what a handshake needs of an Export.
@@ -137,6 +140,9 @@ func (g *Gateway) answer(ctx context.Context, c *wire.Conn, from redoubt.NodeID,
 		u := g.front.Users(q.Export)
 		return c.SendJSON(frameReply, peerReply{Programs: u.Programs, Mounts: u.Mounts, Unknown: u.Unknown})
 	}
+	if q.Op == opFlush {
+		return g.flushForPeer(ctx, c)
+	}
 	switch r := g.awaitServer(ctx, q.Epoch); {
 	case r == nil:
 		return errNotServed
@@ -187,13 +193,7 @@ func (g *Gateway) serveForwarded(ctx context.Context, c *wire.Conn, r *route, s 
 // Users returns who uses an export of s, on this node and through the gateways of other nodes. The
 // connections of a node that does not respond count as unknown.
 func (g *Gateway) Users(s *Server, export string) Users {
-	forwarded := map[redoubt.NodeID]int{}
 	s.mu.Lock()
-	for c := range s.conns {
-		if c.session != nil && c.session.node != "" && c.export.Name == export {
-			forwarded[c.session.node]++
-		}
-	}
 	e := s.exports[export]
 	s.mu.Unlock()
 	u := g.front.usersOf(e)
@@ -201,7 +201,7 @@ func (g *Gateway) Users(s *Server, export string) Users {
 	defer cancel()
 	var mu sync.Mutex
 	var wg sync.WaitGroup
-	for node, n := range forwarded {
+	for node, n := range s.forwarded(export) {
 		wg.Go(func() {
 			a, err := g.ask(ctx, node, peerRequest{Op: opUsers, terms: terms{Export: export}})
 			if err != nil {
@@ -222,4 +222,17 @@ func (g *Gateway) Users(s *Server, export string) Users {
 	slices.Sort(u.Programs)
 	slices.Sort(u.Mounts)
 	return u
+}
+
+// forwarded counts the connections to an export that other nodes forward, or to any if export is empty.
+func (s *Server) forwarded(export string) map[redoubt.NodeID]int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	count := map[redoubt.NodeID]int{}
+	for c := range s.conns {
+		if c.session != nil && c.session.node != "" && (export == "" || c.export.Name == export) {
+			count[c.session.node]++
+		}
+	}
+	return count
 }

@@ -1,7 +1,7 @@
 package blockdev
 
 import (
-	"bytes"
+	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -18,6 +18,9 @@ type Users struct {
 	Unknown  int      // connections over TCP or from a container: nobody here can tell such a program when it comes back
 	Mounts   []string // of file systems on the disk, also through the kernel's client or nbdfuse and a loop device
 	Devices  []string // the kernel's devices, and the paths at which nbdfuse may show the disk
+
+	BlockDevices []string // the kernel's devices, and the loop devices over nbdfuse
+	Unflushable  []string // describes the clients that lead to none of BlockDevices
 }
 
 // Users says who uses an export now.
@@ -29,23 +32,41 @@ func (s *Server) Users(export string) Users {
 }
 
 func (s *Server) usersOf(e Export) (u Users) {
+	connected := false
 	s.mu.Lock()
 	for c := range s.conns {
-		if c.joined && c.export.Name == e.Name && c.who.PID == 0 {
-			u.Unknown++
+		if c.joined && c.export.Name == e.Name {
+			if connected = true; c.who.PID == 0 {
+				u.Unknown++
+			}
 		}
 	}
 	s.mu.Unlock()
-	devices := kernelDevicesOf(e)
-	u.Programs = append(u.Programs, devices...)
-	u.Devices = slices.Clone(devices)
+	kernel := kernelDevicesOf(e)
+	u.Programs, u.Devices, u.BlockDevices = slices.Clone(kernel), slices.Clone(kernel), slices.Clone(kernel)
 	for _, who := range s.guests.inside(e.Name) {
-		u.Programs = append(u.Programs, who.String())
-		devices = append(devices, loopsOver(who.arguments())...)
-		u.Devices = append(u.Devices, who.fuseFiles()...)
+		args := who.commandLine()
+		files := who.fuseFiles(args)
+		loops := loopsOver(files)
+		u.Programs, u.Devices, u.BlockDevices = append(u.Programs, who.String()), append(u.Devices, files...), append(u.BlockDevices, loops...)
+		if attaches := len(kernel) > 0 && filepath.Base(args[0]) == "redoubt"; len(loops) == 0 && !attaches {
+			u.Unflushable = append(u.Unflushable, who.String())
+		}
+	}
+	if u.Unknown > 0 || connected && len(u.Programs) == 0 {
+		u.Unflushable = append(u.Unflushable, "an unidentified NBD client of disk "+e.Name)
+	}
+	for _, node := range u.BlockDevices {
+		for _, d := range sysfs.Match(filepath.Base(node)) {
+			for _, part := range append(d.Above(), d) {
+				for _, m := range sysfs.MountsOf(part) {
+					u.Mounts = append(u.Mounts, m.Point)
+				}
+			}
+		}
 	}
 	slices.Sort(u.Programs)
-	u.Mounts = sysfs.MountPoints(devices...)
+	u.Mounts = slices.Compact(slices.Sorted(slices.Values(u.Mounts)))
 	return u
 }
 
@@ -64,22 +85,15 @@ func (g *guests) inside(export string) (out []guest) {
 	return out
 }
 
-// arguments are those of the process's command line that are absolute paths.
-func (who guest) arguments() (out []string) {
+// commandLine returns the process's arguments. There is at least one, which may be empty.
+func (who guest) commandLine() []string {
 	b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", who.PID))
-	for a := range bytes.SplitSeq(b, []byte{0}) {
-		if filepath.IsAbs(string(a)) {
-			out = append(out, filepath.Clean(string(a)))
-		}
-	}
-	return out
+	return strings.Split(string(b), "\x00")
 }
 
 // fuseFiles returns where the process may show its disk as a file, if it is nbdfuse. That program
 // takes the file, or a directory in which it calls the file "nbd".
-func (who guest) fuseFiles() (out []string) {
-	b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", who.PID))
-	args := strings.Split(string(b), "\x00")
+func (who guest) fuseFiles(args []string) (out []string) {
 	if filepath.Base(args[0]) != "nbdfuse" {
 		return nil
 	}
@@ -88,7 +102,14 @@ func (who guest) fuseFiles() (out []string) {
 			continue
 		}
 		if !filepath.IsAbs(a) {
-			a = fmt.Sprintf("/proc/%d/cwd/%s", who.PID, a)
+			link := fmt.Sprintf("/proc/%d/cwd", who.PID)
+			dir, _ := os.Readlink(link) // The daemon's sandbox may forbid this, but not the command that restores files.
+			a = filepath.Join(cmp.Or(dir, link), a)
+		}
+		// The directory that nbdfuse has mounted is not examined, because nbdfuse may be waiting for this process.
+		dir, name := filepath.Split(filepath.Clean(a))
+		if above, err := filepath.EvalSymlinks(filepath.Dir(filepath.Clean(dir))); err == nil {
+			a = filepath.Join(above, filepath.Base(dir), name)
 		}
 		out = append(out, a, a+"/nbd")
 	}
@@ -105,11 +126,10 @@ func kernelDevicesOf(e Export) (out []string) {
 	return out
 }
 
-// loopsOver returns the loop devices over files at or below paths: nbdfuse shows a
-// disk as a file.
-func loopsOver(paths []string) (out []string) {
+// loopsOver returns the loop devices over the given files.
+func loopsOver(files []string) (out []string) {
 	for _, l := range sysfs.AttachedLoops() {
-		if slices.ContainsFunc(paths, func(p string) bool { return l.File == p || strings.HasPrefix(l.File, p+"/") }) {
+		if slices.Contains(files, l.File) {
 			out = append(out, l.Node)
 		}
 	}

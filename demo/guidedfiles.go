@@ -132,14 +132,15 @@ func dump(ctx context.Context, dir, directory string) (files, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := e2fsprogs(ctx, out, "", "debugfs", "-R", "rdump "+directory+" .", "../fs"); err != nil {
+	if err := e2fsprogs(ctx, out, "", "debugfs", "-R", "rdump "+path.Join("/", directory)+" .", "../fs"); err != nil {
 		return nil, err
 	}
 	found := files{}
 	entries, err := os.ReadDir(filepath.Join(out, directory))
 	for i := 0; i < len(entries) && err == nil; i++ {
-		name := path.Join(directory, entries[i].Name())
-		found[name], err = os.ReadFile(filepath.Join(out, name))
+		if name := path.Join(directory, entries[i].Name()); !entries[i].IsDir() {
+			found[name], err = os.ReadFile(filepath.Join(out, name))
+		}
 	}
 	return found, err
 }

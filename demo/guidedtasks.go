@@ -7,9 +7,7 @@ import (
 	"crypto/cipher"
 	"crypto/rand"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"path"
 	"time"
@@ -57,35 +55,36 @@ type taskState struct {
 	Identical int    `json:"identical"` // how many of the files equal their originals
 }
 
-// Routes returns the value of console.Options.Demo. No request names a path or a process.
+// Routes returns the value of console.Options.Demo. No request names a process, or a path outside the sample disks.
 func (g *Guided) Routes() map[string]http.Handler {
 	const listMachines = adminv1connect.AdminServiceListMachinesProcedure
+	const restoreFiles = adminv1connect.AdminServiceRestoreFilesProcedure
 	routes := map[string]http.Handler{
-		"POST /demo/wiki/put-back": g.handle(g.putBack),
-		"POST /demo/shop/restart":  g.handle(func(context.Context, []byte) (any, error) { return nil, g.Source.Start() }),
+		"POST " + restoreFiles:    connect.NewUnaryHandlerSimple(restoreFiles, g.restore),
+		"POST /demo/shop/restart": g.handle(func(context.Context) (any, error) { return nil, g.Source.Start() }),
 		"POST " + listMachines: connect.NewUnaryHandlerSimple(listMachines,
 			func(context.Context, *adminv1.ListMachinesRequest) (*adminv1.ListMachinesResponse, error) {
 				return sampleMachines(), nil
 			}),
 	}
 	for _, t := range []task{deletion, hostLoss, ransomware} {
-		routes["GET /demo/"+t.group] = g.handle(func(ctx context.Context, _ []byte) (any, error) { return g.inspect(ctx, t), nil })
-		routes["POST /demo/"+t.group+"/start"] = g.handle(func(ctx context.Context, _ []byte) (any, error) { return nil, g.begin(ctx, t) })
+		routes["GET /demo/"+t.group] = g.handle(func(ctx context.Context) (any, error) { return g.inspect(ctx, t), nil })
+		routes["POST /demo/"+t.group+"/start"] = g.handle(func(ctx context.Context) (any, error) { return nil, g.begin(ctx, t) })
 	}
 	return routes
 }
 
 // handle runs one request at a time, and finishes it even if the browser has gone.
-func (g *Guided) handle(f func(ctx context.Context, body []byte) (any, error)) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		body, err := io.ReadAll(io.LimitReader(r.Body, sampleFS))
+func (g *Guided) handle(f func(ctx context.Context) (any, error)) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		g.mu.Lock()
 		defer g.mu.Unlock()
 		ctx, cancel := context.WithTimeout(g.running, time.Minute)
 		defer cancel()
 		var answer any
-		if err = errors.Join(err, ctx.Err()); err == nil {
-			answer, err = f(ctx, body)
+		err := ctx.Err()
+		if err == nil {
+			answer, err = f(ctx)
 		}
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusConflict)
@@ -134,14 +133,6 @@ func (g *Guided) begin(ctx context.Context, t task) error {
 	}
 	g.started[t.group] = taskStart{before, originals}
 	return nil
-}
-
-// putBack copies the file that the user has downloaded onto the host's disk.
-func (g *Guided) putBack(ctx context.Context, content []byte) (any, error) {
-	if original, ok := g.started[deletion.group].originals[pricesFile]; !ok || !bytes.Equal(content, original) {
-		return nil, errors.New("this file differs from the deleted one; download prices.csv from the last point before the deletion")
-	}
-	return nil, g.writeFiles(ctx, deletion.group, files{pricesFile: content})
 }
 
 // encryptInvoices overwrites the sample invoices with ciphertext, and discards the key.

@@ -37,6 +37,8 @@ type JobReport struct {
 	Proof []DiskExtent `json:"proof,omitempty"`
 	Why   string       `json:"why,omitempty"`
 	Hint  string       `json:"hint,omitempty"`
+
+	Unflushed []string `json:"unflushed,omitempty"` // describes the clients whose caches were not flushed before the stop
 }
 
 // DiskExtent is a range of a disk.

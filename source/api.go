@@ -35,8 +35,7 @@ func (g *Group) Troubles() []ship.Trouble {
 func (g *Group) Open() string { return g.exports.open() }
 
 // Users says who on this host uses a disk, and whether none of the group's hooks
-// brings that to rest for a planned failover: what programs and file systems have not
-// written out by then is lost. A script is taken to know what it does.
+// prepares those users for a planned failover. A script is taken to know what it does.
 func (g *Group) Users(disk string) (u blockdev.Users, unfrozen bool) {
 	u = g.exports.server.Users(disk)
 	if g.exports.server.Clients(disk) == 0 || g.settings().Hooks.Scripts != "" {
@@ -44,6 +43,14 @@ func (g *Group) Users(disk string) (u blockdev.Users, unfrozen bool) {
 	}
 	covered := len(u.Mounts) > 0 && !slices.ContainsFunc(u.Mounts, func(m string) bool { return !slices.Contains(g.settings().Hooks.Mounts, m) })
 	return u, !covered
+}
+
+// UnflushedClients describes the clients whose caches were not flushed when a planned failover ended an epoch.
+func (g *Group) UnflushedClients(e redoubt.Epoch) []string {
+	if s := g.authority.lastStop(); s.Epoch == e {
+		return s.Unflushed
+	}
+	return nil
 }
 
 // Grow makes a disk larger, to size bytes or, if size is 0, to what its image

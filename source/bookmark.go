@@ -12,6 +12,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+	"github.com/redoubt-dr/redoubt/internal/disk/clientcache"
 	"github.com/redoubt-dr/redoubt/source/freeze"
 )
 
@@ -54,6 +55,7 @@ type bookmarks struct {
 	exports   *exports
 	copy      *copier
 	freezer   *freeze.Freezer
+	flusher   *clientcache.Flusher // for a planned failover; set together with freezer
 
 	mu     sync.Mutex
 	counts Bookmarks // without FrozenSince; guarded by mu
@@ -204,10 +206,20 @@ func (bm *bookmarks) open() (err error) {
 	if bm.freezer == nil {
 		return err
 	}
+	bm.flusher = clientcache.Open(bm.folder(), o.Own, bm.log)
 	if err != nil {
 		bm.log.Error("cannot thaw the file systems or applications that redoubtd had frozen before it restarted", "err", err, "hint", redoubt.Hint(err))
 	}
 	return nil
+}
+
+// close thaws everything, and refuses to freeze again.
+func (bm *bookmarks) close() error {
+	if bm.freezer == nil {
+		return nil
+	}
+	bm.flusher.Close()
+	return bm.freezer.Close()
 }
 
 // scheduledName is the form of the names of scheduled bookmarks, in UTC.

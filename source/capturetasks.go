@@ -88,7 +88,7 @@ func (k *capturedKind) stop(ctx context.Context, o *ship.JobOrder) (*ship.JobRep
 		}
 		if err == nil {
 			// The definition may have been written since the cut's baseline.
-			err = sp.stopClients(o, k.appendBaseline, func() error { return k.checkExact(cut) })
+			err = sp.stopClients(o, nil, k.appendBaseline, func() error { return k.checkExact(cut) })
 		}
 		if err != nil {
 			return err

@@ -114,10 +114,7 @@ func (g *Group) run(ctx context.Context) {
 }
 
 func (g *Group) close() error {
-	var err error
-	if g.bookmarks.freezer != nil { // first: thawing may need the disks
-		err = g.bookmarks.freezer.Close()
-	}
+	err := g.bookmarks.close() // first: thawing may need the disks
 	if g.exports.server != nil {
 		err = errors.Join(err, g.exports.server.Close())
 	}

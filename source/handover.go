@@ -58,7 +58,7 @@ func (h *Host) HandOver() ([]handover.Conn, error) {
 
 func (g *Group) handOver() ([]handover.Conn, error) {
 	stopTracking := g.trackToTheEnd()
-	if err := g.bookmarks.freezer.Close(); err != nil { // said again by the next life, which tries again
+	if err := g.bookmarks.close(); err != nil { // said again by the next life, which tries again
 		g.log.Error("cannot thaw all frozen file systems and applications", "err", err, "hint", redoubt.Hint(err))
 	}
 	g.applyAhead()

@@ -217,7 +217,7 @@ func TestFenceOutlivesTheJournal(t *testing.T) {
 			return g.authority.setRole(r)
 		},
 		"stopped": func(g *Group) error {
-			return g.stopper.stopClients(&ship.JobOrder{ID: 7}, func() error { return nil }, nil)
+			return g.stopper.stopClients(&ship.JobOrder{ID: 7}, nil, func() error { return nil }, nil)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -2,6 +2,7 @@ package source
 
 import (
 	"context"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -9,8 +10,11 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/blockdev"
 	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+	"github.com/redoubt-dr/redoubt/internal/disk/clientcache"
 	"github.com/redoubt-dr/redoubt/journal"
 	"github.com/redoubt-dr/redoubt/ship"
+	"github.com/redoubt-dr/redoubt/source/freeze"
 )
 
 // servedKind is the kind of a group whose disks are images that the daemon serves over NBD.
@@ -111,19 +115,54 @@ func (k *servedKind) compare(a *attempt) (time.Duration, error) {
 // is called off they have seen no error.
 func (k *servedKind) stop(ctx context.Context, o *ship.JobOrder) (*ship.JobReport, error) {
 	sp := k.group.stopper
-	thaw, err := sp.bookmarks.freeze(ctx, "planned-failover-"+strconv.FormatUint(o.ID, 10))
+	k.syncAhead(ctx, time.Duration(o.Limit)/2)
+	thawHooks, err := sp.bookmarks.freeze(ctx, "planned-failover-"+strconv.FormatUint(o.ID, 10))
 	if err != nil {
 		return nil, err
 	}
+	thawMounts, unflushed := sp.bookmarks.flusher.Flush(ctx, k.users())
 	sp.mu.Lock()
-	sp.frozen = thaw
+	sp.frozen = func() freeze.Report { thawMounts(); return thawHooks() }
 	sp.mu.Unlock()
 	crashpoint.Here("source.stop.frozen")
-	if err := sp.stopClients(o, func() error { return nil }, nil); err != nil {
+	if err := sp.stopClients(o, unflushed[:min(len(unflushed), maxUnflushed)], func() error { return nil }, nil); err != nil {
 		sp.thaw()
 		return nil, err
 	}
 	return sp.report()
+}
+
+// maxUnflushed is how many unflushed clients a host reports.
+const maxUnflushed = 16
+
+// users returns who uses each disk. A freeze script is trusted to flush the clients that Redoubt cannot.
+func (k *servedKind) users() (users []blockdev.Users) {
+	server := k.group.exports.server
+	for _, e := range server.Exports() {
+		u := server.Users(e.Name)
+		if k.group.settings().Hooks.Scripts != "" {
+			u.Unflushable = nil
+		}
+		users = append(users, u)
+	}
+	return users
+}
+
+// syncAhead writes the clients' caches out and replicates them while the applications still run,
+// so that this does not count as downtime. It gives up after limit.
+func (k *servedKind) syncAhead(ctx context.Context, limit time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	users := k.users()
+	if !slices.ContainsFunc(users, func(u blockdev.Users) bool { return len(u.BlockDevices) > 0 }) {
+		return
+	}
+	_ = clientcache.Sync(ctx, users) // The flush that follows reports a failure.
+	for head := k.group.journal.Head().LSN; k.group.shipped() < head; {
+		if uptime.Sleep(ctx, lookAgain) != nil {
+			return
+		}
+	}
 }
 
 func (k *servedKind) describe(s *Status) {

@@ -25,6 +25,8 @@ type stopped struct {
 	Sum    []byte            `json:"sum,omitempty"`
 	Proof  []ship.DiskExtent `json:"proof,omitempty"`
 	Forced uint64            `json:"forced,omitempty"` // the job that an operator overruled here
+
+	Unflushed []string `json:"unflushed,omitempty"` // as in ship.JobReport
 }
 
 const stopKey = "stop"
@@ -57,8 +59,8 @@ func (sp *stopper) thaw() {
 
 // stopClients stops the clients for good: the head is final, durable, and said to be so on disk.
 // appendLast may add records once no client can. checkProof, unless nil, may reject what was read for the proof.
-func (sp *stopper) stopClients(o *ship.JobOrder, appendLast, checkProof func() error) error {
-	s := stopped{Job: o.ID, Epoch: sp.authority.Role().Epoch, Limit: o.Limit}
+func (sp *stopper) stopClients(o *ship.JobOrder, unflushed []string, appendLast, checkProof func() error) error {
+	s := stopped{Job: o.ID, Epoch: sp.authority.Role().Epoch, Limit: o.Limit, Unflushed: unflushed}
 	sp.authority.step.Lock()
 	defer sp.authority.step.Unlock()
 	if r := sp.authority.Role(); r.Mode != ModeWriter || r.Epoch != s.Epoch {
@@ -120,7 +122,7 @@ func (sp *stopper) report() (*ship.JobReport, error) {
 	if !ok {
 		return nil, &redoubt.Error{Op: "stop writes to group", Object: string(sp.cfg.Name), Err: redoubt.ErrState}
 	}
-	return &ship.JobReport{ID: s.Job, What: ship.JobStopped, Head: s.Head, Acked: sp.shipped(), Held: sp.heldFor(s), Down: int64(sp.downFor(s.Job)), Sum: s.Sum, Proof: s.Proof}, nil
+	return &ship.JobReport{ID: s.Job, What: ship.JobStopped, Head: s.Head, Acked: sp.shipped(), Held: sp.heldFor(s), Down: int64(sp.downFor(s.Job)), Sum: s.Sum, Proof: s.Proof, Unflushed: s.Unflushed}, nil
 }
 
 func (sp *stopper) heldFor(s stopped) int64 { return max(0, sp.host.Now().UnixNano()-s.At) }

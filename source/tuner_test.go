@@ -33,7 +33,7 @@ func TestALeaseComesAndGoes(t *testing.T) {
 	}
 	passed.Add(int64(time.Second))
 	eventually(t, "the end of the lease", func() bool { return g.disks.ReadOnly() != nil })
-	if err := g.stopper.stopClients(&ship.JobOrder{ID: 1}, func() error { return nil }, nil); err != nil {
+	if err := g.stopper.stopClients(&ship.JobOrder{ID: 1}, nil, func() error { return nil }, nil); err != nil {
 		t.Fatal(err)
 	}
 	g.Reconfigure(cfg.Groups[0])

@@ -118,6 +118,11 @@ func (o *operator) recordJobReport(ctx context.Context, g catalog.Group, r *ship
 		c.What = catalog.ToldReady
 	case ship.JobStopped:
 		c.What, c.Held = catalog.ToldStopped, o.downtimeAtHost(g.ID, r)
+		if j, ok := o.catalog.Job(g.ID, r.ID); ok && j.Step == catalog.StepQuiesce {
+			if err := RecordUnflushed(ctx, o.node, j, r.Unflushed); err != nil {
+				return g, err
+			}
+		}
 	case ship.JobRefused:
 		c.What = catalog.ToldRefused
 	case ship.JobResumed:

@@ -7491,6 +7491,142 @@ func (x *FailbackRequest) GetForce() bool {
 	return false
 }
 
+type RollbackRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Point         string                 `protobuf:"bytes,2,opt,name=point,proto3" json:"point,omitempty"`                                // as --at takes it; required
+	StepTimeout   *durationpb.Duration   `protobuf:"bytes,3,opt,name=step_timeout,json=stepTimeout,proto3" json:"step_timeout,omitempty"` // for each step but the copy; unset: no limit
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RollbackRequest) Reset() {
+	*x = RollbackRequest{}
+	mi := &file_admin_v1_admin_proto_msgTypes[86]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RollbackRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RollbackRequest) ProtoMessage() {}
+
+func (x *RollbackRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_admin_proto_msgTypes[86]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RollbackRequest.ProtoReflect.Descriptor instead.
+func (*RollbackRequest) Descriptor() ([]byte, []int) {
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{86}
+}
+
+func (x *RollbackRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *RollbackRequest) GetPoint() string {
+	if x != nil {
+		return x.Point
+	}
+	return ""
+}
+
+func (x *RollbackRequest) GetStepTimeout() *durationpb.Duration {
+	if x != nil {
+		return x.StepTimeout
+	}
+	return nil
+}
+
+type RollbackResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Point         string                 `protobuf:"bytes,1,opt,name=point,proto3" json:"point,omitempty"` // EPOCH:LSN
+	Time          *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=time,proto3" json:"time,omitempty"`
+	SentBytes     uint64                 `protobuf:"varint,3,opt,name=sent_bytes,json=sentBytes,proto3" json:"sent_bytes,omitempty"` // that differed on the host
+	Failback      *FailbackResponse      `protobuf:"bytes,4,opt,name=failback,proto3" json:"failback,omitempty"`
+	Warnings      []string               `protobuf:"bytes,5,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RollbackResponse) Reset() {
+	*x = RollbackResponse{}
+	mi := &file_admin_v1_admin_proto_msgTypes[87]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RollbackResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RollbackResponse) ProtoMessage() {}
+
+func (x *RollbackResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_admin_proto_msgTypes[87]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RollbackResponse.ProtoReflect.Descriptor instead.
+func (*RollbackResponse) Descriptor() ([]byte, []int) {
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{87}
+}
+
+func (x *RollbackResponse) GetPoint() string {
+	if x != nil {
+		return x.Point
+	}
+	return ""
+}
+
+func (x *RollbackResponse) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
+func (x *RollbackResponse) GetSentBytes() uint64 {
+	if x != nil {
+		return x.SentBytes
+	}
+	return 0
+}
+
+func (x *RollbackResponse) GetFailback() *FailbackResponse {
+	if x != nil {
+		return x.Failback
+	}
+	return nil
+}
+
+func (x *RollbackResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
 type FailbackResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Position      *Position              `protobuf:"bytes,1,opt,name=position,proto3" json:"position,omitempty"`                  // the last write of the secondary; the primary goes on after it
@@ -7505,7 +7641,7 @@ type FailbackResponse struct {
 
 func (x *FailbackResponse) Reset() {
 	*x = FailbackResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[86]
+	mi := &file_admin_v1_admin_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7517,7 +7653,7 @@ func (x *FailbackResponse) String() string {
 func (*FailbackResponse) ProtoMessage() {}
 
 func (x *FailbackResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[86]
+	mi := &file_admin_v1_admin_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7530,7 +7666,7 @@ func (x *FailbackResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailbackResponse.ProtoReflect.Descriptor instead.
 func (*FailbackResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{86}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *FailbackResponse) GetPosition() *Position {
@@ -7592,7 +7728,7 @@ type CheckFailoverRequest struct {
 
 func (x *CheckFailoverRequest) Reset() {
 	*x = CheckFailoverRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[87]
+	mi := &file_admin_v1_admin_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7604,7 +7740,7 @@ func (x *CheckFailoverRequest) String() string {
 func (*CheckFailoverRequest) ProtoMessage() {}
 
 func (x *CheckFailoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[87]
+	mi := &file_admin_v1_admin_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7617,7 +7753,7 @@ func (x *CheckFailoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckFailoverRequest.ProtoReflect.Descriptor instead.
 func (*CheckFailoverRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{87}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *CheckFailoverRequest) GetGroup() string {
@@ -7688,7 +7824,7 @@ type CheckFailoverResponse struct {
 
 func (x *CheckFailoverResponse) Reset() {
 	*x = CheckFailoverResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[88]
+	mi := &file_admin_v1_admin_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7700,7 +7836,7 @@ func (x *CheckFailoverResponse) String() string {
 func (*CheckFailoverResponse) ProtoMessage() {}
 
 func (x *CheckFailoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[88]
+	mi := &file_admin_v1_admin_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7713,7 +7849,7 @@ func (x *CheckFailoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckFailoverResponse.ProtoReflect.Descriptor instead.
 func (*CheckFailoverResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{88}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *CheckFailoverResponse) GetChecks() []*FailoverCheck {
@@ -7757,7 +7893,7 @@ type FailoverCheck struct {
 
 func (x *FailoverCheck) Reset() {
 	*x = FailoverCheck{}
-	mi := &file_admin_v1_admin_proto_msgTypes[89]
+	mi := &file_admin_v1_admin_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7769,7 +7905,7 @@ func (x *FailoverCheck) String() string {
 func (*FailoverCheck) ProtoMessage() {}
 
 func (x *FailoverCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[89]
+	mi := &file_admin_v1_admin_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7782,7 +7918,7 @@ func (x *FailoverCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailoverCheck.ProtoReflect.Descriptor instead.
 func (*FailoverCheck) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{89}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *FailoverCheck) GetName() string {
@@ -7821,7 +7957,7 @@ type CheckReachabilityRequest struct {
 
 func (x *CheckReachabilityRequest) Reset() {
 	*x = CheckReachabilityRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[90]
+	mi := &file_admin_v1_admin_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7833,7 +7969,7 @@ func (x *CheckReachabilityRequest) String() string {
 func (*CheckReachabilityRequest) ProtoMessage() {}
 
 func (x *CheckReachabilityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[90]
+	mi := &file_admin_v1_admin_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7846,7 +7982,7 @@ func (x *CheckReachabilityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckReachabilityRequest.ProtoReflect.Descriptor instead.
 func (*CheckReachabilityRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{90}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{92}
 }
 
 type CheckReachabilityResponse struct {
@@ -7858,7 +7994,7 @@ type CheckReachabilityResponse struct {
 
 func (x *CheckReachabilityResponse) Reset() {
 	*x = CheckReachabilityResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[91]
+	mi := &file_admin_v1_admin_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7870,7 +8006,7 @@ func (x *CheckReachabilityResponse) String() string {
 func (*CheckReachabilityResponse) ProtoMessage() {}
 
 func (x *CheckReachabilityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[91]
+	mi := &file_admin_v1_admin_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7883,7 +8019,7 @@ func (x *CheckReachabilityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckReachabilityResponse.ProtoReflect.Descriptor instead.
 func (*CheckReachabilityResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{91}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *CheckReachabilityResponse) GetWarnings() []string {
@@ -7902,7 +8038,7 @@ type AddNodeRequest struct {
 
 func (x *AddNodeRequest) Reset() {
 	*x = AddNodeRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[92]
+	mi := &file_admin_v1_admin_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7914,7 +8050,7 @@ func (x *AddNodeRequest) String() string {
 func (*AddNodeRequest) ProtoMessage() {}
 
 func (x *AddNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[92]
+	mi := &file_admin_v1_admin_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7927,7 +8063,7 @@ func (x *AddNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddNodeRequest.ProtoReflect.Descriptor instead.
 func (*AddNodeRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{92}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *AddNodeRequest) GetName() string {
@@ -7946,7 +8082,7 @@ type AddNodeResponse struct {
 
 func (x *AddNodeResponse) Reset() {
 	*x = AddNodeResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[93]
+	mi := &file_admin_v1_admin_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7958,7 +8094,7 @@ func (x *AddNodeResponse) String() string {
 func (*AddNodeResponse) ProtoMessage() {}
 
 func (x *AddNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[93]
+	mi := &file_admin_v1_admin_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7971,7 +8107,7 @@ func (x *AddNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddNodeResponse.ProtoReflect.Descriptor instead.
 func (*AddNodeResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{93}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *AddNodeResponse) GetNode() *ClusterNode {
@@ -7991,7 +8127,7 @@ type DrainNodeRequest struct {
 
 func (x *DrainNodeRequest) Reset() {
 	*x = DrainNodeRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[94]
+	mi := &file_admin_v1_admin_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8003,7 +8139,7 @@ func (x *DrainNodeRequest) String() string {
 func (*DrainNodeRequest) ProtoMessage() {}
 
 func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[94]
+	mi := &file_admin_v1_admin_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8016,7 +8152,7 @@ func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*DrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{94}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *DrainNodeRequest) GetName() string {
@@ -8042,7 +8178,7 @@ type DrainNodeResponse struct {
 
 func (x *DrainNodeResponse) Reset() {
 	*x = DrainNodeResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[95]
+	mi := &file_admin_v1_admin_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8054,7 +8190,7 @@ func (x *DrainNodeResponse) String() string {
 func (*DrainNodeResponse) ProtoMessage() {}
 
 func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[95]
+	mi := &file_admin_v1_admin_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8067,7 +8203,7 @@ func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeResponse.ProtoReflect.Descriptor instead.
 func (*DrainNodeResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{95}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *DrainNodeResponse) GetNode() *ClusterNode {
@@ -8088,7 +8224,7 @@ type ReplaceNodeRequest struct {
 
 func (x *ReplaceNodeRequest) Reset() {
 	*x = ReplaceNodeRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[96]
+	mi := &file_admin_v1_admin_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8100,7 +8236,7 @@ func (x *ReplaceNodeRequest) String() string {
 func (*ReplaceNodeRequest) ProtoMessage() {}
 
 func (x *ReplaceNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[96]
+	mi := &file_admin_v1_admin_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8113,7 +8249,7 @@ func (x *ReplaceNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceNodeRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceNodeRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{96}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *ReplaceNodeRequest) GetOld() string {
@@ -8146,7 +8282,7 @@ type ReplaceNodeResponse struct {
 
 func (x *ReplaceNodeResponse) Reset() {
 	*x = ReplaceNodeResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[97]
+	mi := &file_admin_v1_admin_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8158,7 +8294,7 @@ func (x *ReplaceNodeResponse) String() string {
 func (*ReplaceNodeResponse) ProtoMessage() {}
 
 func (x *ReplaceNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[97]
+	mi := &file_admin_v1_admin_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8171,7 +8307,7 @@ func (x *ReplaceNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceNodeResponse.ProtoReflect.Descriptor instead.
 func (*ReplaceNodeResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{97}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *ReplaceNodeResponse) GetNode() *ClusterNode {
@@ -8192,7 +8328,7 @@ type RemoveNodeRequest struct {
 
 func (x *RemoveNodeRequest) Reset() {
 	*x = RemoveNodeRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[98]
+	mi := &file_admin_v1_admin_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8204,7 +8340,7 @@ func (x *RemoveNodeRequest) String() string {
 func (*RemoveNodeRequest) ProtoMessage() {}
 
 func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[98]
+	mi := &file_admin_v1_admin_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8217,7 +8353,7 @@ func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeRequest.ProtoReflect.Descriptor instead.
 func (*RemoveNodeRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{98}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *RemoveNodeRequest) GetName() string {
@@ -8250,7 +8386,7 @@ type RemoveNodeResponse struct {
 
 func (x *RemoveNodeResponse) Reset() {
 	*x = RemoveNodeResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[99]
+	mi := &file_admin_v1_admin_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8262,7 +8398,7 @@ func (x *RemoveNodeResponse) String() string {
 func (*RemoveNodeResponse) ProtoMessage() {}
 
 func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[99]
+	mi := &file_admin_v1_admin_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8275,7 +8411,7 @@ func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeResponse.ProtoReflect.Descriptor instead.
 func (*RemoveNodeResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{99}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *RemoveNodeResponse) GetNode() *ClusterNode {
@@ -8295,7 +8431,7 @@ type GetLossReceiptRequest struct {
 
 func (x *GetLossReceiptRequest) Reset() {
 	*x = GetLossReceiptRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[100]
+	mi := &file_admin_v1_admin_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8307,7 +8443,7 @@ func (x *GetLossReceiptRequest) String() string {
 func (*GetLossReceiptRequest) ProtoMessage() {}
 
 func (x *GetLossReceiptRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[100]
+	mi := &file_admin_v1_admin_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8320,7 +8456,7 @@ func (x *GetLossReceiptRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLossReceiptRequest.ProtoReflect.Descriptor instead.
 func (*GetLossReceiptRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{100}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *GetLossReceiptRequest) GetGroup() string {
@@ -8346,7 +8482,7 @@ type GetLossReceiptResponse struct {
 
 func (x *GetLossReceiptResponse) Reset() {
 	*x = GetLossReceiptResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[101]
+	mi := &file_admin_v1_admin_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8358,7 +8494,7 @@ func (x *GetLossReceiptResponse) String() string {
 func (*GetLossReceiptResponse) ProtoMessage() {}
 
 func (x *GetLossReceiptResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[101]
+	mi := &file_admin_v1_admin_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8371,7 +8507,7 @@ func (x *GetLossReceiptResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLossReceiptResponse.ProtoReflect.Descriptor instead.
 func (*GetLossReceiptResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{101}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *GetLossReceiptResponse) GetReceipt() *LossReceipt {
@@ -8409,14 +8545,19 @@ type LossReceipt struct {
 	// from production, but the receipt counts only their writes after the fork.
 	MissingDisks map[uint32]string `protobuf:"bytes,181,rep,name=missing_disks,json=missingDisks,proto3" json:"missing_disks,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The branches whose writes an incomplete receipt includes in records: the number of writes, by Branch.id.
-	BranchWrites  map[string]uint64 `protobuf:"bytes,182,rep,name=branch_writes,json=branchWrites,proto3" json:"branch_writes,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	BranchWrites map[string]uint64 `protobuf:"bytes,182,rep,name=branch_writes,json=branchWrites,proto3" json:"branch_writes,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	// As in Job, for the last failover and the failback after it. What these clients had cached is not counted.
+	Unflushed []string `protobuf:"bytes,190,rep,name=unflushed,proto3" json:"unflushed,omitempty"`
+	// Set if unknown_since is the last contact with a node that served the disks, and not with the host.
+	// It is empty if the node's name is no longer known.
+	ReplacedNode  *string `protobuf:"bytes,191,opt,name=replaced_node,json=replacedNode,proto3,oneof" json:"replaced_node,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LossReceipt) Reset() {
 	*x = LossReceipt{}
-	mi := &file_admin_v1_admin_proto_msgTypes[102]
+	mi := &file_admin_v1_admin_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8428,7 +8569,7 @@ func (x *LossReceipt) String() string {
 func (*LossReceipt) ProtoMessage() {}
 
 func (x *LossReceipt) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[102]
+	mi := &file_admin_v1_admin_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8441,7 +8582,7 @@ func (x *LossReceipt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LossReceipt.ProtoReflect.Descriptor instead.
 func (*LossReceipt) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{102}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *LossReceipt) GetGroup() string {
@@ -8584,6 +8725,20 @@ func (x *LossReceipt) GetBranchWrites() map[string]uint64 {
 	return nil
 }
 
+func (x *LossReceipt) GetUnflushed() []string {
+	if x != nil {
+		return x.Unflushed
+	}
+	return nil
+}
+
+func (x *LossReceipt) GetReplacedNode() string {
+	if x != nil && x.ReplacedNode != nil {
+		return *x.ReplacedNode
+	}
+	return ""
+}
+
 type LostWrite struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Lsn           uint64                 `protobuf:"varint,1,opt,name=lsn,proto3" json:"lsn,omitempty"`
@@ -8597,7 +8752,7 @@ type LostWrite struct {
 
 func (x *LostWrite) Reset() {
 	*x = LostWrite{}
-	mi := &file_admin_v1_admin_proto_msgTypes[103]
+	mi := &file_admin_v1_admin_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8609,7 +8764,7 @@ func (x *LostWrite) String() string {
 func (*LostWrite) ProtoMessage() {}
 
 func (x *LostWrite) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[103]
+	mi := &file_admin_v1_admin_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8622,7 +8777,7 @@ func (x *LostWrite) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostWrite.ProtoReflect.Descriptor instead.
 func (*LostWrite) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{103}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *LostWrite) GetLsn() uint64 {
@@ -8673,7 +8828,7 @@ type DiskExtents struct {
 
 func (x *DiskExtents) Reset() {
 	*x = DiskExtents{}
-	mi := &file_admin_v1_admin_proto_msgTypes[104]
+	mi := &file_admin_v1_admin_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8685,7 +8840,7 @@ func (x *DiskExtents) String() string {
 func (*DiskExtents) ProtoMessage() {}
 
 func (x *DiskExtents) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[104]
+	mi := &file_admin_v1_admin_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8698,7 +8853,7 @@ func (x *DiskExtents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskExtents.ProtoReflect.Descriptor instead.
 func (*DiskExtents) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{104}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *DiskExtents) GetDisk() uint32 {
@@ -8754,7 +8909,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_admin_v1_admin_proto_msgTypes[105]
+	mi := &file_admin_v1_admin_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8766,7 +8921,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[105]
+	mi := &file_admin_v1_admin_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8779,7 +8934,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{105}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *ErrorDetail) GetReason() string {
@@ -9546,7 +9701,18 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"no_machine\x18\n" +
 	" \x01(\bR\tnoMachine\x12\x1a\n" +
 	"\bunproven\x18\v \x01(\bR\bunproven\x12\x14\n" +
-	"\x05force\x18\x1e \x01(\bR\x05force\"\xce\x01\n" +
+	"\x05force\x18\x1e \x01(\bR\x05force\"{\n" +
+	"\x0fRollbackRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
+	"\x05point\x18\x02 \x01(\tR\x05point\x12<\n" +
+	"\fstep_timeout\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\vstepTimeout\"\xd3\x01\n" +
+	"\x10RollbackResponse\x12\x14\n" +
+	"\x05point\x18\x01 \x01(\tR\x05point\x12.\n" +
+	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1d\n" +
+	"\n" +
+	"sent_bytes\x18\x03 \x01(\x04R\tsentBytes\x12>\n" +
+	"\bfailback\x18\x04 \x01(\v2\".redoubt.admin.v1.FailbackResponseR\bfailback\x12\x1a\n" +
+	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"\xce\x01\n" +
 	"\x10FailbackResponse\x126\n" +
 	"\bposition\x18\x01 \x01(\v2\x1a.redoubt.admin.v1.PositionR\bposition\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1b\n" +
@@ -9605,7 +9771,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"max_writes\x18\x02 \x01(\rR\tmaxWrites\"Q\n" +
 	"\x16GetLossReceiptResponse\x127\n" +
-	"\areceipt\x18\x01 \x01(\v2\x1d.redoubt.admin.v1.LossReceiptR\areceipt\"\xc2\b\n" +
+	"\areceipt\x18\x01 \x01(\v2\x1d.redoubt.admin.v1.LossReceiptR\areceipt\"\x9e\t\n" +
 	"\vLossReceipt\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1a\n" +
 	"\bcomplete\x18\x02 \x01(\bR\bcomplete\x12.\n" +
@@ -9628,13 +9794,16 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\bgiven_up\x18K \x01(\x04R\agivenUp\x12*\n" +
 	"\x10snapshot_capture\x18\xb4\x01 \x01(\bR\x0fsnapshotCapture\x12U\n" +
 	"\rmissing_disks\x18\xb5\x01 \x03(\v2/.redoubt.admin.v1.LossReceipt.MissingDisksEntryR\fmissingDisks\x12U\n" +
-	"\rbranch_writes\x18\xb6\x01 \x03(\v2/.redoubt.admin.v1.LossReceipt.BranchWritesEntryR\fbranchWrites\x1a?\n" +
+	"\rbranch_writes\x18\xb6\x01 \x03(\v2/.redoubt.admin.v1.LossReceipt.BranchWritesEntryR\fbranchWrites\x12\x1d\n" +
+	"\tunflushed\x18\xbe\x01 \x03(\tR\tunflushed\x12)\n" +
+	"\rreplaced_node\x18\xbf\x01 \x01(\tH\x00R\freplacedNode\x88\x01\x01\x1a?\n" +
 	"\x11MissingDisksEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a?\n" +
 	"\x11BranchWritesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xa7\x01\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01B\x10\n" +
+	"\x0e_replaced_node\"\xa7\x01\n" +
 	"\tLostWrite\x12\x10\n" +
 	"\x03lsn\x18\x01 \x01(\x04R\x03lsn\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x12\n" +
@@ -9654,7 +9823,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x04hint\x18\x04 \x01(\tR\x04hint\x12\x18\n" +
 	"\amessage\x18\x05 \x01(\tR\amessage\x12\x14\n" +
 	"\x05steps\x18\x06 \x01(\tR\x05steps\x12 \n" +
-	"\vdescription\x18\a \x01(\tR\vdescription2\x89l\n" +
+	"\vdescription\x18\a \x01(\tR\vdescription2\xabm\n" +
 	"\fAdminService\x12Y\n" +
 	"\tGetStatus\x12\".redoubt.admin.v1.GetStatusRequest\x1a#.redoubt.admin.v1.GetStatusResponse\"\x03\x90\x02\x01\x12\\\n" +
 	"\n" +
@@ -9743,7 +9912,8 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"ImportSeed\x12#.redoubt.admin.v1.ImportSeedRequest\x1a$.redoubt.admin.v1.ImportSeedResponse\x12K\n" +
 	"\x06Verify\x12\x1f.redoubt.admin.v1.VerifyRequest\x1a .redoubt.admin.v1.VerifyResponse\x12Y\n" +
 	"\tGetVerify\x12\".redoubt.admin.v1.GetVerifyRequest\x1a#.redoubt.admin.v1.GetVerifyResponse\"\x03\x90\x02\x01\x12Q\n" +
-	"\bFailback\x12!.redoubt.admin.v1.FailbackRequest\x1a\".redoubt.admin.v1.FailbackResponse\x12f\n" +
+	"\bFailback\x12!.redoubt.admin.v1.FailbackRequest\x1a\".redoubt.admin.v1.FailbackResponse\x12Q\n" +
+	"\bRollback\x12!.redoubt.admin.v1.RollbackRequest\x1a\".redoubt.admin.v1.RollbackResponse\x12f\n" +
 	"\x0fPlannedFailover\x12(.redoubt.admin.v1.PlannedFailoverRequest\x1a).redoubt.admin.v1.PlannedFailoverResponse\x12e\n" +
 	"\rCheckFailover\x12&.redoubt.admin.v1.CheckFailoverRequest\x1a'.redoubt.admin.v1.CheckFailoverResponse\"\x03\x90\x02\x01\x12V\n" +
 	"\bDiagnose\x12!.redoubt.admin.v1.DiagnoseRequest\x1a\".redoubt.admin.v1.DiagnoseResponse\"\x03\x90\x02\x01\x12q\n" +
@@ -9761,7 +9931,8 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x0eUnprotectGroup\x12'.redoubt.admin.v1.UnprotectGroupRequest\x1a(.redoubt.admin.v1.UnprotectGroupResponse\x12]\n" +
 	"\fProtectGroup\x12%.redoubt.admin.v1.ProtectGroupRequest\x1a&.redoubt.admin.v1.ProtectGroupResponse\x12Z\n" +
 	"\vForgetGroup\x12$.redoubt.admin.v1.ForgetGroupRequest\x1a%.redoubt.admin.v1.ForgetGroupResponse\x12Q\n" +
-	"\bRunCheck\x12!.redoubt.admin.v1.RunCheckRequest\x1a\".redoubt.admin.v1.RunCheckResponse\x12\\\n" +
+	"\bRunCheck\x12!.redoubt.admin.v1.RunCheckRequest\x1a\".redoubt.admin.v1.RunCheckResponse\x12M\n" +
+	"\x06Bisect\x12\x1f.redoubt.admin.v1.BisectRequest\x1a .redoubt.admin.v1.BisectResponse0\x01\x12\\\n" +
 	"\n" +
 	"ListChecks\x12#.redoubt.admin.v1.ListChecksRequest\x1a$.redoubt.admin.v1.ListChecksResponse\"\x03\x90\x02\x01\x12Q\n" +
 	"\bGrowDisk\x12!.redoubt.admin.v1.GrowDiskRequest\x1a\".redoubt.admin.v1.GrowDiskResponse\x12W\n" +
@@ -9839,7 +10010,7 @@ func file_admin_v1_admin_proto_rawDescGZIP() []byte {
 	return file_admin_v1_admin_proto_rawDescData
 }
 
-var file_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 108)
+var file_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 110)
 var file_admin_v1_admin_proto_goTypes = []any{
 	(*Position)(nil),                    // 0: redoubt.admin.v1.Position
 	(*Fork)(nil),                        // 1: redoubt.admin.v1.Fork
@@ -9927,304 +10098,308 @@ var file_admin_v1_admin_proto_goTypes = []any{
 	(*ReverseReplicateRequest)(nil),     // 83: redoubt.admin.v1.ReverseReplicateRequest
 	(*ReverseReplicateResponse)(nil),    // 84: redoubt.admin.v1.ReverseReplicateResponse
 	(*FailbackRequest)(nil),             // 85: redoubt.admin.v1.FailbackRequest
-	(*FailbackResponse)(nil),            // 86: redoubt.admin.v1.FailbackResponse
-	(*CheckFailoverRequest)(nil),        // 87: redoubt.admin.v1.CheckFailoverRequest
-	(*CheckFailoverResponse)(nil),       // 88: redoubt.admin.v1.CheckFailoverResponse
-	(*FailoverCheck)(nil),               // 89: redoubt.admin.v1.FailoverCheck
-	(*CheckReachabilityRequest)(nil),    // 90: redoubt.admin.v1.CheckReachabilityRequest
-	(*CheckReachabilityResponse)(nil),   // 91: redoubt.admin.v1.CheckReachabilityResponse
-	(*AddNodeRequest)(nil),              // 92: redoubt.admin.v1.AddNodeRequest
-	(*AddNodeResponse)(nil),             // 93: redoubt.admin.v1.AddNodeResponse
-	(*DrainNodeRequest)(nil),            // 94: redoubt.admin.v1.DrainNodeRequest
-	(*DrainNodeResponse)(nil),           // 95: redoubt.admin.v1.DrainNodeResponse
-	(*ReplaceNodeRequest)(nil),          // 96: redoubt.admin.v1.ReplaceNodeRequest
-	(*ReplaceNodeResponse)(nil),         // 97: redoubt.admin.v1.ReplaceNodeResponse
-	(*RemoveNodeRequest)(nil),           // 98: redoubt.admin.v1.RemoveNodeRequest
-	(*RemoveNodeResponse)(nil),          // 99: redoubt.admin.v1.RemoveNodeResponse
-	(*GetLossReceiptRequest)(nil),       // 100: redoubt.admin.v1.GetLossReceiptRequest
-	(*GetLossReceiptResponse)(nil),      // 101: redoubt.admin.v1.GetLossReceiptResponse
-	(*LossReceipt)(nil),                 // 102: redoubt.admin.v1.LossReceipt
-	(*LostWrite)(nil),                   // 103: redoubt.admin.v1.LostWrite
-	(*DiskExtents)(nil),                 // 104: redoubt.admin.v1.DiskExtents
-	(*ErrorDetail)(nil),                 // 105: redoubt.admin.v1.ErrorDetail
-	nil,                                 // 106: redoubt.admin.v1.LossReceipt.MissingDisksEntry
-	nil,                                 // 107: redoubt.admin.v1.LossReceipt.BranchWritesEntry
-	(*timestamppb.Timestamp)(nil),       // 108: google.protobuf.Timestamp
-	(*JoinProgress)(nil),                // 109: redoubt.admin.v1.JoinProgress
-	(*Operation)(nil),                   // 110: redoubt.admin.v1.Operation
-	(*Relay)(nil),                       // 111: redoubt.admin.v1.Relay
-	(*Health)(nil),                      // 112: redoubt.admin.v1.Health
-	(*VerifyStatus)(nil),                // 113: redoubt.admin.v1.VerifyStatus
-	(*Job)(nil),                         // 114: redoubt.admin.v1.Job
-	(*Placement)(nil),                   // 115: redoubt.admin.v1.Placement
-	(*Delays)(nil),                      // 116: redoubt.admin.v1.Delays
-	(*Standing)(nil),                    // 117: redoubt.admin.v1.Standing
-	(*Overflow)(nil),                    // 118: redoubt.admin.v1.Overflow
-	(*Gap)(nil),                         // 119: redoubt.admin.v1.Gap
-	(*BookmarkFigures)(nil),             // 120: redoubt.admin.v1.BookmarkFigures
-	(*Check)(nil),                       // 121: redoubt.admin.v1.Check
-	(*Machine)(nil),                     // 122: redoubt.admin.v1.Machine
-	(*Capture)(nil),                     // 123: redoubt.admin.v1.Capture
-	(*GroupArchive)(nil),                // 124: redoubt.admin.v1.GroupArchive
-	(*Way)(nil),                         // 125: redoubt.admin.v1.Way
-	(*RetentionLock)(nil),               // 126: redoubt.admin.v1.RetentionLock
-	(*Proof)(nil),                       // 127: redoubt.admin.v1.Proof
-	(*OverlaySpan)(nil),                 // 128: redoubt.admin.v1.OverlaySpan
-	(*Suspicion)(nil),                   // 129: redoubt.admin.v1.Suspicion
-	(*ArchivedPoint)(nil),               // 130: redoubt.admin.v1.ArchivedPoint
-	(*PointDisk)(nil),                   // 131: redoubt.admin.v1.PointDisk
-	(BookmarkKind)(0),                   // 132: redoubt.admin.v1.BookmarkKind
-	(*durationpb.Duration)(nil),         // 133: google.protobuf.Duration
-	(*HookStep)(nil),                    // 134: redoubt.admin.v1.HookStep
-	(*HeldRequest)(nil),                 // 135: redoubt.admin.v1.HeldRequest
-	(*OutageEstimate)(nil),              // 136: redoubt.admin.v1.OutageEstimate
-	(*GetLagHistoryRequest)(nil),        // 137: redoubt.admin.v1.GetLagHistoryRequest
-	(*GetReportRequest)(nil),            // 138: redoubt.admin.v1.GetReportRequest
-	(*GetTimelineRequest)(nil),          // 139: redoubt.admin.v1.GetTimelineRequest
-	(*ListSuspicionsRequest)(nil),       // 140: redoubt.admin.v1.ListSuspicionsRequest
-	(*CloseSuspicionRequest)(nil),       // 141: redoubt.admin.v1.CloseSuspicionRequest
-	(*ResolvePointRequest)(nil),         // 142: redoubt.admin.v1.ResolvePointRequest
-	(*ListFilesRequest)(nil),            // 143: redoubt.admin.v1.ListFilesRequest
-	(*ReadFileRequest)(nil),             // 144: redoubt.admin.v1.ReadFileRequest
-	(*ReadTreeRequest)(nil),             // 145: redoubt.admin.v1.ReadTreeRequest
-	(*ListFileVersionsRequest)(nil),     // 146: redoubt.admin.v1.ListFileVersionsRequest
-	(*RestoreFilesRequest)(nil),         // 147: redoubt.admin.v1.RestoreFilesRequest
-	(*ListEventsRequest)(nil),           // 148: redoubt.admin.v1.ListEventsRequest
-	(*VerifyEventsRequest)(nil),         // 149: redoubt.admin.v1.VerifyEventsRequest
-	(*AcceptEventsRequest)(nil),         // 150: redoubt.admin.v1.AcceptEventsRequest
-	(*ForwardEventsRequest)(nil),        // 151: redoubt.admin.v1.ForwardEventsRequest
-	(*GetEventForwardingRequest)(nil),   // 152: redoubt.admin.v1.GetEventForwardingRequest
-	(*StartMachineRequest)(nil),         // 153: redoubt.admin.v1.StartMachineRequest
-	(*GetPlacementRequest)(nil),         // 154: redoubt.admin.v1.GetPlacementRequest
-	(*GetScreenshotRequest)(nil),        // 155: redoubt.admin.v1.GetScreenshotRequest
-	(*MapMachinesRequest)(nil),          // 156: redoubt.admin.v1.MapMachinesRequest
-	(*ListMachineMappingsRequest)(nil),  // 157: redoubt.admin.v1.ListMachineMappingsRequest
-	(*CheckMachinesRequest)(nil),        // 158: redoubt.admin.v1.CheckMachinesRequest
-	(*AddBookmarkSetRequest)(nil),       // 159: redoubt.admin.v1.AddBookmarkSetRequest
-	(*BarrierRequest)(nil),              // 160: redoubt.admin.v1.BarrierRequest
-	(*ListBookmarksRequest)(nil),        // 161: redoubt.admin.v1.ListBookmarksRequest
-	(*LockRetentionRequest)(nil),        // 162: redoubt.admin.v1.LockRetentionRequest
-	(*UnlockRetentionRequest)(nil),      // 163: redoubt.admin.v1.UnlockRetentionRequest
-	(*GetLockSettingsRequest)(nil),      // 164: redoubt.admin.v1.GetLockSettingsRequest
-	(*SetLockSettingsRequest)(nil),      // 165: redoubt.admin.v1.SetLockSettingsRequest
-	(*GetSafeguardsRequest)(nil),        // 166: redoubt.admin.v1.GetSafeguardsRequest
-	(*SetSafeguardsRequest)(nil),        // 167: redoubt.admin.v1.SetSafeguardsRequest
-	(*ListRequestsRequest)(nil),         // 168: redoubt.admin.v1.ListRequestsRequest
-	(*ApproveRequestRequest)(nil),       // 169: redoubt.admin.v1.ApproveRequestRequest
-	(*CancelRequestRequest)(nil),        // 170: redoubt.admin.v1.CancelRequestRequest
-	(*ResynchroniseRequest)(nil),        // 171: redoubt.admin.v1.ResynchroniseRequest
-	(*SetLinkRequest)(nil),              // 172: redoubt.admin.v1.SetLinkRequest
-	(*DeleteLinkRequest)(nil),           // 173: redoubt.admin.v1.DeleteLinkRequest
-	(*ListLinksRequest)(nil),            // 174: redoubt.admin.v1.ListLinksRequest
-	(*ListAlertsRequest)(nil),           // 175: redoubt.admin.v1.ListAlertsRequest
-	(*PutAlertChannelRequest)(nil),      // 176: redoubt.admin.v1.PutAlertChannelRequest
-	(*DeleteAlertChannelRequest)(nil),   // 177: redoubt.admin.v1.DeleteAlertChannelRequest
-	(*SetAlertTimingRequest)(nil),       // 178: redoubt.admin.v1.SetAlertTimingRequest
-	(*TestAlertsRequest)(nil),           // 179: redoubt.admin.v1.TestAlertsRequest
-	(*SetArchiveRequest)(nil),           // 180: redoubt.admin.v1.SetArchiveRequest
-	(*RemoveArchiveRequest)(nil),        // 181: redoubt.admin.v1.RemoveArchiveRequest
-	(*GetArchiveRequest)(nil),           // 182: redoubt.admin.v1.GetArchiveRequest
-	(*ArchivePointRequest)(nil),         // 183: redoubt.admin.v1.ArchivePointRequest
-	(*DropSpoolRequest)(nil),            // 184: redoubt.admin.v1.DropSpoolRequest
-	(*ExportSeedRequest)(nil),           // 185: redoubt.admin.v1.ExportSeedRequest
-	(*ImportSeedRequest)(nil),           // 186: redoubt.admin.v1.ImportSeedRequest
-	(*VerifyRequest)(nil),               // 187: redoubt.admin.v1.VerifyRequest
-	(*GetVerifyRequest)(nil),            // 188: redoubt.admin.v1.GetVerifyRequest
-	(*PlannedFailoverRequest)(nil),      // 189: redoubt.admin.v1.PlannedFailoverRequest
-	(*DiagnoseRequest)(nil),             // 190: redoubt.admin.v1.DiagnoseRequest
-	(*ListJobsRequest)(nil),             // 191: redoubt.admin.v1.ListJobsRequest
-	(*GetJobRequest)(nil),               // 192: redoubt.admin.v1.GetJobRequest
-	(*CancelJobRequest)(nil),            // 193: redoubt.admin.v1.CancelJobRequest
-	(*ListBranchesRequest)(nil),         // 194: redoubt.admin.v1.ListBranchesRequest
-	(*DropBranchRequest)(nil),           // 195: redoubt.admin.v1.DropBranchRequest
-	(*StreamBranchRequest)(nil),         // 196: redoubt.admin.v1.StreamBranchRequest
-	(*PauseGroupRequest)(nil),           // 197: redoubt.admin.v1.PauseGroupRequest
-	(*ResumeGroupRequest)(nil),          // 198: redoubt.admin.v1.ResumeGroupRequest
-	(*UnprotectGroupRequest)(nil),       // 199: redoubt.admin.v1.UnprotectGroupRequest
-	(*ProtectGroupRequest)(nil),         // 200: redoubt.admin.v1.ProtectGroupRequest
-	(*ForgetGroupRequest)(nil),          // 201: redoubt.admin.v1.ForgetGroupRequest
-	(*RunCheckRequest)(nil),             // 202: redoubt.admin.v1.RunCheckRequest
-	(*ListChecksRequest)(nil),           // 203: redoubt.admin.v1.ListChecksRequest
-	(*GrowDiskRequest)(nil),             // 204: redoubt.admin.v1.GrowDiskRequest
-	(*RemoveDiskRequest)(nil),           // 205: redoubt.admin.v1.RemoveDiskRequest
-	(*SetMachineRequest)(nil),           // 206: redoubt.admin.v1.SetMachineRequest
-	(*ProbeMachineRequest)(nil),         // 207: redoubt.admin.v1.ProbeMachineRequest
-	(*ListMachinesRequest)(nil),         // 208: redoubt.admin.v1.ListMachinesRequest
-	(*ProtectMachineRequest)(nil),       // 209: redoubt.admin.v1.ProtectMachineRequest
-	(*CreateGroupRequest)(nil),          // 210: redoubt.admin.v1.CreateGroupRequest
-	(*ChangeGroupRequest)(nil),          // 211: redoubt.admin.v1.ChangeGroupRequest
-	(*DeleteGroupRequest)(nil),          // 212: redoubt.admin.v1.DeleteGroupRequest
-	(*GetConfigRequest)(nil),            // 213: redoubt.admin.v1.GetConfigRequest
-	(*CreateTokenRequest)(nil),          // 214: redoubt.admin.v1.CreateTokenRequest
-	(*ListTokensRequest)(nil),           // 215: redoubt.admin.v1.ListTokensRequest
-	(*DeleteTokenRequest)(nil),          // 216: redoubt.admin.v1.DeleteTokenRequest
-	(*ListHostsRequest)(nil),            // 217: redoubt.admin.v1.ListHostsRequest
-	(*ApproveHostRequest)(nil),          // 218: redoubt.admin.v1.ApproveHostRequest
-	(*HostRequest)(nil),                 // 219: redoubt.admin.v1.HostRequest
-	(*RenameHostRequest)(nil),           // 220: redoubt.admin.v1.RenameHostRequest
-	(*RotateAuthorityRequest)(nil),      // 221: redoubt.admin.v1.RotateAuthorityRequest
-	(*GetKeysRequest)(nil),              // 222: redoubt.admin.v1.GetKeysRequest
-	(*InitKeysRequest)(nil),             // 223: redoubt.admin.v1.InitKeysRequest
-	(*VerifyRecoveryKeyRequest)(nil),    // 224: redoubt.admin.v1.VerifyRecoveryKeyRequest
-	(*RotateKeysRequest)(nil),           // 225: redoubt.admin.v1.RotateKeysRequest
-	(*InviteToConsoleRequest)(nil),      // 226: redoubt.admin.v1.InviteToConsoleRequest
-	(*SignOutOfConsoleRequest)(nil),     // 227: redoubt.admin.v1.SignOutOfConsoleRequest
-	(*PutPolicyRequest)(nil),            // 228: redoubt.admin.v1.PutPolicyRequest
-	(*PreviewPolicyRequest)(nil),        // 229: redoubt.admin.v1.PreviewPolicyRequest
-	(*GetPolicyRequest)(nil),            // 230: redoubt.admin.v1.GetPolicyRequest
-	(*ListPoliciesRequest)(nil),         // 231: redoubt.admin.v1.ListPoliciesRequest
-	(*DeletePolicyRequest)(nil),         // 232: redoubt.admin.v1.DeletePolicyRequest
-	(*ExplainPolicyRequest)(nil),        // 233: redoubt.admin.v1.ExplainPolicyRequest
-	(*AcceptPolicyRequest)(nil),         // 234: redoubt.admin.v1.AcceptPolicyRequest
-	(*LabelHostRequest)(nil),            // 235: redoubt.admin.v1.LabelHostRequest
-	(*PutPlanRequest)(nil),              // 236: redoubt.admin.v1.PutPlanRequest
-	(*ValidatePlanRequest)(nil),         // 237: redoubt.admin.v1.ValidatePlanRequest
-	(*ListPlansRequest)(nil),            // 238: redoubt.admin.v1.ListPlansRequest
-	(*GetPlanRequest)(nil),              // 239: redoubt.admin.v1.GetPlanRequest
-	(*DeletePlanRequest)(nil),           // 240: redoubt.admin.v1.DeletePlanRequest
-	(*StartPlanRequest)(nil),            // 241: redoubt.admin.v1.StartPlanRequest
-	(*GetPlanRunRequest)(nil),           // 242: redoubt.admin.v1.GetPlanRunRequest
-	(*ConfirmPlanStepRequest)(nil),      // 243: redoubt.admin.v1.ConfirmPlanStepRequest
-	(*CancelPlanRunRequest)(nil),        // 244: redoubt.admin.v1.CancelPlanRunRequest
-	(*ResumePlanRunRequest)(nil),        // 245: redoubt.admin.v1.ResumePlanRunRequest
-	(*CleanupPlanRunRequest)(nil),       // 246: redoubt.admin.v1.CleanupPlanRunRequest
-	(*PredictPlanRequest)(nil),          // 247: redoubt.admin.v1.PredictPlanRequest
-	(*RunPlanScriptRequest)(nil),        // 248: redoubt.admin.v1.RunPlanScriptRequest
-	(*CheckPlanScriptsRequest)(nil),     // 249: redoubt.admin.v1.CheckPlanScriptsRequest
-	(*GetLagHistoryResponse)(nil),       // 250: redoubt.admin.v1.GetLagHistoryResponse
-	(*GetReportResponse)(nil),           // 251: redoubt.admin.v1.GetReportResponse
-	(*GetTimelineResponse)(nil),         // 252: redoubt.admin.v1.GetTimelineResponse
-	(*ListSuspicionsResponse)(nil),      // 253: redoubt.admin.v1.ListSuspicionsResponse
-	(*CloseSuspicionResponse)(nil),      // 254: redoubt.admin.v1.CloseSuspicionResponse
-	(*ResolvePointResponse)(nil),        // 255: redoubt.admin.v1.ResolvePointResponse
-	(*ListFilesResponse)(nil),           // 256: redoubt.admin.v1.ListFilesResponse
-	(*ReadTreeResponse)(nil),            // 257: redoubt.admin.v1.ReadTreeResponse
-	(*ListFileVersionsResponse)(nil),    // 258: redoubt.admin.v1.ListFileVersionsResponse
-	(*RestoreFilesResponse)(nil),        // 259: redoubt.admin.v1.RestoreFilesResponse
-	(*ListEventsResponse)(nil),          // 260: redoubt.admin.v1.ListEventsResponse
-	(*VerifyEventsResponse)(nil),        // 261: redoubt.admin.v1.VerifyEventsResponse
-	(*AcceptEventsResponse)(nil),        // 262: redoubt.admin.v1.AcceptEventsResponse
-	(*ForwardEventsResponse)(nil),       // 263: redoubt.admin.v1.ForwardEventsResponse
-	(*GetEventForwardingResponse)(nil),  // 264: redoubt.admin.v1.GetEventForwardingResponse
-	(*StartMachineResponse)(nil),        // 265: redoubt.admin.v1.StartMachineResponse
-	(*GetPlacementResponse)(nil),        // 266: redoubt.admin.v1.GetPlacementResponse
-	(*GetScreenshotResponse)(nil),       // 267: redoubt.admin.v1.GetScreenshotResponse
-	(*MapMachinesResponse)(nil),         // 268: redoubt.admin.v1.MapMachinesResponse
-	(*ListMachineMappingsResponse)(nil), // 269: redoubt.admin.v1.ListMachineMappingsResponse
-	(*CheckMachinesResponse)(nil),       // 270: redoubt.admin.v1.CheckMachinesResponse
-	(*AddBookmarkSetResponse)(nil),      // 271: redoubt.admin.v1.AddBookmarkSetResponse
-	(*BarrierResponse)(nil),             // 272: redoubt.admin.v1.BarrierResponse
-	(*ListBookmarksResponse)(nil),       // 273: redoubt.admin.v1.ListBookmarksResponse
-	(*LockRetentionResponse)(nil),       // 274: redoubt.admin.v1.LockRetentionResponse
-	(*UnlockRetentionResponse)(nil),     // 275: redoubt.admin.v1.UnlockRetentionResponse
-	(*LockSettings)(nil),                // 276: redoubt.admin.v1.LockSettings
-	(*GetSafeguardsResponse)(nil),       // 277: redoubt.admin.v1.GetSafeguardsResponse
-	(*SetSafeguardsResponse)(nil),       // 278: redoubt.admin.v1.SetSafeguardsResponse
-	(*ListRequestsResponse)(nil),        // 279: redoubt.admin.v1.ListRequestsResponse
-	(*ApproveRequestResponse)(nil),      // 280: redoubt.admin.v1.ApproveRequestResponse
-	(*CancelRequestResponse)(nil),       // 281: redoubt.admin.v1.CancelRequestResponse
-	(*ResynchroniseResponse)(nil),       // 282: redoubt.admin.v1.ResynchroniseResponse
-	(*SetLinkResponse)(nil),             // 283: redoubt.admin.v1.SetLinkResponse
-	(*DeleteLinkResponse)(nil),          // 284: redoubt.admin.v1.DeleteLinkResponse
-	(*ListLinksResponse)(nil),           // 285: redoubt.admin.v1.ListLinksResponse
-	(*ListAlertsResponse)(nil),          // 286: redoubt.admin.v1.ListAlertsResponse
-	(*PutAlertChannelResponse)(nil),     // 287: redoubt.admin.v1.PutAlertChannelResponse
-	(*DeleteAlertChannelResponse)(nil),  // 288: redoubt.admin.v1.DeleteAlertChannelResponse
-	(*SetAlertTimingResponse)(nil),      // 289: redoubt.admin.v1.SetAlertTimingResponse
-	(*TestAlertsResponse)(nil),          // 290: redoubt.admin.v1.TestAlertsResponse
-	(*SetArchiveResponse)(nil),          // 291: redoubt.admin.v1.SetArchiveResponse
-	(*RemoveArchiveResponse)(nil),       // 292: redoubt.admin.v1.RemoveArchiveResponse
-	(*GetArchiveResponse)(nil),          // 293: redoubt.admin.v1.GetArchiveResponse
-	(*ArchivePointResponse)(nil),        // 294: redoubt.admin.v1.ArchivePointResponse
-	(*DropSpoolResponse)(nil),           // 295: redoubt.admin.v1.DropSpoolResponse
-	(*ExportSeedResponse)(nil),          // 296: redoubt.admin.v1.ExportSeedResponse
-	(*ImportSeedResponse)(nil),          // 297: redoubt.admin.v1.ImportSeedResponse
-	(*VerifyResponse)(nil),              // 298: redoubt.admin.v1.VerifyResponse
-	(*GetVerifyResponse)(nil),           // 299: redoubt.admin.v1.GetVerifyResponse
-	(*PlannedFailoverResponse)(nil),     // 300: redoubt.admin.v1.PlannedFailoverResponse
-	(*DiagnoseResponse)(nil),            // 301: redoubt.admin.v1.DiagnoseResponse
-	(*ListJobsResponse)(nil),            // 302: redoubt.admin.v1.ListJobsResponse
-	(*GetJobResponse)(nil),              // 303: redoubt.admin.v1.GetJobResponse
-	(*CancelJobResponse)(nil),           // 304: redoubt.admin.v1.CancelJobResponse
-	(*ListBranchesResponse)(nil),        // 305: redoubt.admin.v1.ListBranchesResponse
-	(*DropBranchResponse)(nil),          // 306: redoubt.admin.v1.DropBranchResponse
-	(*StreamBranchResponse)(nil),        // 307: redoubt.admin.v1.StreamBranchResponse
-	(*PauseGroupResponse)(nil),          // 308: redoubt.admin.v1.PauseGroupResponse
-	(*ResumeGroupResponse)(nil),         // 309: redoubt.admin.v1.ResumeGroupResponse
-	(*UnprotectGroupResponse)(nil),      // 310: redoubt.admin.v1.UnprotectGroupResponse
-	(*ProtectGroupResponse)(nil),        // 311: redoubt.admin.v1.ProtectGroupResponse
-	(*ForgetGroupResponse)(nil),         // 312: redoubt.admin.v1.ForgetGroupResponse
-	(*RunCheckResponse)(nil),            // 313: redoubt.admin.v1.RunCheckResponse
-	(*ListChecksResponse)(nil),          // 314: redoubt.admin.v1.ListChecksResponse
-	(*GrowDiskResponse)(nil),            // 315: redoubt.admin.v1.GrowDiskResponse
-	(*RemoveDiskResponse)(nil),          // 316: redoubt.admin.v1.RemoveDiskResponse
-	(*SetMachineResponse)(nil),          // 317: redoubt.admin.v1.SetMachineResponse
-	(*ProbeMachineResponse)(nil),        // 318: redoubt.admin.v1.ProbeMachineResponse
-	(*ListMachinesResponse)(nil),        // 319: redoubt.admin.v1.ListMachinesResponse
-	(*ProtectMachineResponse)(nil),      // 320: redoubt.admin.v1.ProtectMachineResponse
-	(*CreateGroupResponse)(nil),         // 321: redoubt.admin.v1.CreateGroupResponse
-	(*ChangeGroupResponse)(nil),         // 322: redoubt.admin.v1.ChangeGroupResponse
-	(*DeleteGroupResponse)(nil),         // 323: redoubt.admin.v1.DeleteGroupResponse
-	(*GetConfigResponse)(nil),           // 324: redoubt.admin.v1.GetConfigResponse
-	(*CreateTokenResponse)(nil),         // 325: redoubt.admin.v1.CreateTokenResponse
-	(*ListTokensResponse)(nil),          // 326: redoubt.admin.v1.ListTokensResponse
-	(*DeleteTokenResponse)(nil),         // 327: redoubt.admin.v1.DeleteTokenResponse
-	(*ListHostsResponse)(nil),           // 328: redoubt.admin.v1.ListHostsResponse
-	(*HostResponse)(nil),                // 329: redoubt.admin.v1.HostResponse
-	(*RotateAuthorityResponse)(nil),     // 330: redoubt.admin.v1.RotateAuthorityResponse
-	(*GetKeysResponse)(nil),             // 331: redoubt.admin.v1.GetKeysResponse
-	(*InitKeysResponse)(nil),            // 332: redoubt.admin.v1.InitKeysResponse
-	(*VerifyRecoveryKeyResponse)(nil),   // 333: redoubt.admin.v1.VerifyRecoveryKeyResponse
-	(*RotateKeysResponse)(nil),          // 334: redoubt.admin.v1.RotateKeysResponse
-	(*InviteToConsoleResponse)(nil),     // 335: redoubt.admin.v1.InviteToConsoleResponse
-	(*SignOutOfConsoleResponse)(nil),    // 336: redoubt.admin.v1.SignOutOfConsoleResponse
-	(*PutPolicyResponse)(nil),           // 337: redoubt.admin.v1.PutPolicyResponse
-	(*PreviewPolicyResponse)(nil),       // 338: redoubt.admin.v1.PreviewPolicyResponse
-	(*GetPolicyResponse)(nil),           // 339: redoubt.admin.v1.GetPolicyResponse
-	(*ListPoliciesResponse)(nil),        // 340: redoubt.admin.v1.ListPoliciesResponse
-	(*DeletePolicyResponse)(nil),        // 341: redoubt.admin.v1.DeletePolicyResponse
-	(*ExplainPolicyResponse)(nil),       // 342: redoubt.admin.v1.ExplainPolicyResponse
-	(*AcceptPolicyResponse)(nil),        // 343: redoubt.admin.v1.AcceptPolicyResponse
-	(*LabelHostResponse)(nil),           // 344: redoubt.admin.v1.LabelHostResponse
-	(*PutPlanResponse)(nil),             // 345: redoubt.admin.v1.PutPlanResponse
-	(*ValidatePlanResponse)(nil),        // 346: redoubt.admin.v1.ValidatePlanResponse
-	(*ListPlansResponse)(nil),           // 347: redoubt.admin.v1.ListPlansResponse
-	(*GetPlanResponse)(nil),             // 348: redoubt.admin.v1.GetPlanResponse
-	(*DeletePlanResponse)(nil),          // 349: redoubt.admin.v1.DeletePlanResponse
-	(*StartPlanResponse)(nil),           // 350: redoubt.admin.v1.StartPlanResponse
-	(*GetPlanRunResponse)(nil),          // 351: redoubt.admin.v1.GetPlanRunResponse
-	(*ConfirmPlanStepResponse)(nil),     // 352: redoubt.admin.v1.ConfirmPlanStepResponse
-	(*CancelPlanRunResponse)(nil),       // 353: redoubt.admin.v1.CancelPlanRunResponse
-	(*ResumePlanRunResponse)(nil),       // 354: redoubt.admin.v1.ResumePlanRunResponse
-	(*CleanupPlanRunResponse)(nil),      // 355: redoubt.admin.v1.CleanupPlanRunResponse
-	(*PredictPlanResponse)(nil),         // 356: redoubt.admin.v1.PredictPlanResponse
-	(*RunPlanScriptResponse)(nil),       // 357: redoubt.admin.v1.RunPlanScriptResponse
-	(*CheckPlanScriptsResponse)(nil),    // 358: redoubt.admin.v1.CheckPlanScriptsResponse
+	(*RollbackRequest)(nil),             // 86: redoubt.admin.v1.RollbackRequest
+	(*RollbackResponse)(nil),            // 87: redoubt.admin.v1.RollbackResponse
+	(*FailbackResponse)(nil),            // 88: redoubt.admin.v1.FailbackResponse
+	(*CheckFailoverRequest)(nil),        // 89: redoubt.admin.v1.CheckFailoverRequest
+	(*CheckFailoverResponse)(nil),       // 90: redoubt.admin.v1.CheckFailoverResponse
+	(*FailoverCheck)(nil),               // 91: redoubt.admin.v1.FailoverCheck
+	(*CheckReachabilityRequest)(nil),    // 92: redoubt.admin.v1.CheckReachabilityRequest
+	(*CheckReachabilityResponse)(nil),   // 93: redoubt.admin.v1.CheckReachabilityResponse
+	(*AddNodeRequest)(nil),              // 94: redoubt.admin.v1.AddNodeRequest
+	(*AddNodeResponse)(nil),             // 95: redoubt.admin.v1.AddNodeResponse
+	(*DrainNodeRequest)(nil),            // 96: redoubt.admin.v1.DrainNodeRequest
+	(*DrainNodeResponse)(nil),           // 97: redoubt.admin.v1.DrainNodeResponse
+	(*ReplaceNodeRequest)(nil),          // 98: redoubt.admin.v1.ReplaceNodeRequest
+	(*ReplaceNodeResponse)(nil),         // 99: redoubt.admin.v1.ReplaceNodeResponse
+	(*RemoveNodeRequest)(nil),           // 100: redoubt.admin.v1.RemoveNodeRequest
+	(*RemoveNodeResponse)(nil),          // 101: redoubt.admin.v1.RemoveNodeResponse
+	(*GetLossReceiptRequest)(nil),       // 102: redoubt.admin.v1.GetLossReceiptRequest
+	(*GetLossReceiptResponse)(nil),      // 103: redoubt.admin.v1.GetLossReceiptResponse
+	(*LossReceipt)(nil),                 // 104: redoubt.admin.v1.LossReceipt
+	(*LostWrite)(nil),                   // 105: redoubt.admin.v1.LostWrite
+	(*DiskExtents)(nil),                 // 106: redoubt.admin.v1.DiskExtents
+	(*ErrorDetail)(nil),                 // 107: redoubt.admin.v1.ErrorDetail
+	nil,                                 // 108: redoubt.admin.v1.LossReceipt.MissingDisksEntry
+	nil,                                 // 109: redoubt.admin.v1.LossReceipt.BranchWritesEntry
+	(*timestamppb.Timestamp)(nil),       // 110: google.protobuf.Timestamp
+	(*JoinProgress)(nil),                // 111: redoubt.admin.v1.JoinProgress
+	(*Operation)(nil),                   // 112: redoubt.admin.v1.Operation
+	(*Relay)(nil),                       // 113: redoubt.admin.v1.Relay
+	(*Health)(nil),                      // 114: redoubt.admin.v1.Health
+	(*VerifyStatus)(nil),                // 115: redoubt.admin.v1.VerifyStatus
+	(*Job)(nil),                         // 116: redoubt.admin.v1.Job
+	(*Placement)(nil),                   // 117: redoubt.admin.v1.Placement
+	(*Delays)(nil),                      // 118: redoubt.admin.v1.Delays
+	(*Standing)(nil),                    // 119: redoubt.admin.v1.Standing
+	(*Overflow)(nil),                    // 120: redoubt.admin.v1.Overflow
+	(*Gap)(nil),                         // 121: redoubt.admin.v1.Gap
+	(*BookmarkFigures)(nil),             // 122: redoubt.admin.v1.BookmarkFigures
+	(*Check)(nil),                       // 123: redoubt.admin.v1.Check
+	(*Machine)(nil),                     // 124: redoubt.admin.v1.Machine
+	(*Capture)(nil),                     // 125: redoubt.admin.v1.Capture
+	(*GroupArchive)(nil),                // 126: redoubt.admin.v1.GroupArchive
+	(*Way)(nil),                         // 127: redoubt.admin.v1.Way
+	(*RetentionLock)(nil),               // 128: redoubt.admin.v1.RetentionLock
+	(*Proof)(nil),                       // 129: redoubt.admin.v1.Proof
+	(*OverlaySpan)(nil),                 // 130: redoubt.admin.v1.OverlaySpan
+	(*Suspicion)(nil),                   // 131: redoubt.admin.v1.Suspicion
+	(*ArchivedPoint)(nil),               // 132: redoubt.admin.v1.ArchivedPoint
+	(*PointDisk)(nil),                   // 133: redoubt.admin.v1.PointDisk
+	(BookmarkKind)(0),                   // 134: redoubt.admin.v1.BookmarkKind
+	(*durationpb.Duration)(nil),         // 135: google.protobuf.Duration
+	(*HookStep)(nil),                    // 136: redoubt.admin.v1.HookStep
+	(*HeldRequest)(nil),                 // 137: redoubt.admin.v1.HeldRequest
+	(*OutageEstimate)(nil),              // 138: redoubt.admin.v1.OutageEstimate
+	(*GetLagHistoryRequest)(nil),        // 139: redoubt.admin.v1.GetLagHistoryRequest
+	(*GetReportRequest)(nil),            // 140: redoubt.admin.v1.GetReportRequest
+	(*GetTimelineRequest)(nil),          // 141: redoubt.admin.v1.GetTimelineRequest
+	(*ListSuspicionsRequest)(nil),       // 142: redoubt.admin.v1.ListSuspicionsRequest
+	(*CloseSuspicionRequest)(nil),       // 143: redoubt.admin.v1.CloseSuspicionRequest
+	(*ResolvePointRequest)(nil),         // 144: redoubt.admin.v1.ResolvePointRequest
+	(*ListFilesRequest)(nil),            // 145: redoubt.admin.v1.ListFilesRequest
+	(*ReadFileRequest)(nil),             // 146: redoubt.admin.v1.ReadFileRequest
+	(*ReadTreeRequest)(nil),             // 147: redoubt.admin.v1.ReadTreeRequest
+	(*ListFileVersionsRequest)(nil),     // 148: redoubt.admin.v1.ListFileVersionsRequest
+	(*RestoreFilesRequest)(nil),         // 149: redoubt.admin.v1.RestoreFilesRequest
+	(*ListEventsRequest)(nil),           // 150: redoubt.admin.v1.ListEventsRequest
+	(*VerifyEventsRequest)(nil),         // 151: redoubt.admin.v1.VerifyEventsRequest
+	(*AcceptEventsRequest)(nil),         // 152: redoubt.admin.v1.AcceptEventsRequest
+	(*ForwardEventsRequest)(nil),        // 153: redoubt.admin.v1.ForwardEventsRequest
+	(*GetEventForwardingRequest)(nil),   // 154: redoubt.admin.v1.GetEventForwardingRequest
+	(*StartMachineRequest)(nil),         // 155: redoubt.admin.v1.StartMachineRequest
+	(*GetPlacementRequest)(nil),         // 156: redoubt.admin.v1.GetPlacementRequest
+	(*GetScreenshotRequest)(nil),        // 157: redoubt.admin.v1.GetScreenshotRequest
+	(*MapMachinesRequest)(nil),          // 158: redoubt.admin.v1.MapMachinesRequest
+	(*ListMachineMappingsRequest)(nil),  // 159: redoubt.admin.v1.ListMachineMappingsRequest
+	(*CheckMachinesRequest)(nil),        // 160: redoubt.admin.v1.CheckMachinesRequest
+	(*AddBookmarkSetRequest)(nil),       // 161: redoubt.admin.v1.AddBookmarkSetRequest
+	(*BarrierRequest)(nil),              // 162: redoubt.admin.v1.BarrierRequest
+	(*ListBookmarksRequest)(nil),        // 163: redoubt.admin.v1.ListBookmarksRequest
+	(*LockRetentionRequest)(nil),        // 164: redoubt.admin.v1.LockRetentionRequest
+	(*UnlockRetentionRequest)(nil),      // 165: redoubt.admin.v1.UnlockRetentionRequest
+	(*GetLockSettingsRequest)(nil),      // 166: redoubt.admin.v1.GetLockSettingsRequest
+	(*SetLockSettingsRequest)(nil),      // 167: redoubt.admin.v1.SetLockSettingsRequest
+	(*GetSafeguardsRequest)(nil),        // 168: redoubt.admin.v1.GetSafeguardsRequest
+	(*SetSafeguardsRequest)(nil),        // 169: redoubt.admin.v1.SetSafeguardsRequest
+	(*ListRequestsRequest)(nil),         // 170: redoubt.admin.v1.ListRequestsRequest
+	(*ApproveRequestRequest)(nil),       // 171: redoubt.admin.v1.ApproveRequestRequest
+	(*CancelRequestRequest)(nil),        // 172: redoubt.admin.v1.CancelRequestRequest
+	(*ResynchroniseRequest)(nil),        // 173: redoubt.admin.v1.ResynchroniseRequest
+	(*SetLinkRequest)(nil),              // 174: redoubt.admin.v1.SetLinkRequest
+	(*DeleteLinkRequest)(nil),           // 175: redoubt.admin.v1.DeleteLinkRequest
+	(*ListLinksRequest)(nil),            // 176: redoubt.admin.v1.ListLinksRequest
+	(*ListAlertsRequest)(nil),           // 177: redoubt.admin.v1.ListAlertsRequest
+	(*PutAlertChannelRequest)(nil),      // 178: redoubt.admin.v1.PutAlertChannelRequest
+	(*DeleteAlertChannelRequest)(nil),   // 179: redoubt.admin.v1.DeleteAlertChannelRequest
+	(*SetAlertTimingRequest)(nil),       // 180: redoubt.admin.v1.SetAlertTimingRequest
+	(*TestAlertsRequest)(nil),           // 181: redoubt.admin.v1.TestAlertsRequest
+	(*SetArchiveRequest)(nil),           // 182: redoubt.admin.v1.SetArchiveRequest
+	(*RemoveArchiveRequest)(nil),        // 183: redoubt.admin.v1.RemoveArchiveRequest
+	(*GetArchiveRequest)(nil),           // 184: redoubt.admin.v1.GetArchiveRequest
+	(*ArchivePointRequest)(nil),         // 185: redoubt.admin.v1.ArchivePointRequest
+	(*DropSpoolRequest)(nil),            // 186: redoubt.admin.v1.DropSpoolRequest
+	(*ExportSeedRequest)(nil),           // 187: redoubt.admin.v1.ExportSeedRequest
+	(*ImportSeedRequest)(nil),           // 188: redoubt.admin.v1.ImportSeedRequest
+	(*VerifyRequest)(nil),               // 189: redoubt.admin.v1.VerifyRequest
+	(*GetVerifyRequest)(nil),            // 190: redoubt.admin.v1.GetVerifyRequest
+	(*PlannedFailoverRequest)(nil),      // 191: redoubt.admin.v1.PlannedFailoverRequest
+	(*DiagnoseRequest)(nil),             // 192: redoubt.admin.v1.DiagnoseRequest
+	(*ListJobsRequest)(nil),             // 193: redoubt.admin.v1.ListJobsRequest
+	(*GetJobRequest)(nil),               // 194: redoubt.admin.v1.GetJobRequest
+	(*CancelJobRequest)(nil),            // 195: redoubt.admin.v1.CancelJobRequest
+	(*ListBranchesRequest)(nil),         // 196: redoubt.admin.v1.ListBranchesRequest
+	(*DropBranchRequest)(nil),           // 197: redoubt.admin.v1.DropBranchRequest
+	(*StreamBranchRequest)(nil),         // 198: redoubt.admin.v1.StreamBranchRequest
+	(*PauseGroupRequest)(nil),           // 199: redoubt.admin.v1.PauseGroupRequest
+	(*ResumeGroupRequest)(nil),          // 200: redoubt.admin.v1.ResumeGroupRequest
+	(*UnprotectGroupRequest)(nil),       // 201: redoubt.admin.v1.UnprotectGroupRequest
+	(*ProtectGroupRequest)(nil),         // 202: redoubt.admin.v1.ProtectGroupRequest
+	(*ForgetGroupRequest)(nil),          // 203: redoubt.admin.v1.ForgetGroupRequest
+	(*RunCheckRequest)(nil),             // 204: redoubt.admin.v1.RunCheckRequest
+	(*BisectRequest)(nil),               // 205: redoubt.admin.v1.BisectRequest
+	(*ListChecksRequest)(nil),           // 206: redoubt.admin.v1.ListChecksRequest
+	(*GrowDiskRequest)(nil),             // 207: redoubt.admin.v1.GrowDiskRequest
+	(*RemoveDiskRequest)(nil),           // 208: redoubt.admin.v1.RemoveDiskRequest
+	(*SetMachineRequest)(nil),           // 209: redoubt.admin.v1.SetMachineRequest
+	(*ProbeMachineRequest)(nil),         // 210: redoubt.admin.v1.ProbeMachineRequest
+	(*ListMachinesRequest)(nil),         // 211: redoubt.admin.v1.ListMachinesRequest
+	(*ProtectMachineRequest)(nil),       // 212: redoubt.admin.v1.ProtectMachineRequest
+	(*CreateGroupRequest)(nil),          // 213: redoubt.admin.v1.CreateGroupRequest
+	(*ChangeGroupRequest)(nil),          // 214: redoubt.admin.v1.ChangeGroupRequest
+	(*DeleteGroupRequest)(nil),          // 215: redoubt.admin.v1.DeleteGroupRequest
+	(*GetConfigRequest)(nil),            // 216: redoubt.admin.v1.GetConfigRequest
+	(*CreateTokenRequest)(nil),          // 217: redoubt.admin.v1.CreateTokenRequest
+	(*ListTokensRequest)(nil),           // 218: redoubt.admin.v1.ListTokensRequest
+	(*DeleteTokenRequest)(nil),          // 219: redoubt.admin.v1.DeleteTokenRequest
+	(*ListHostsRequest)(nil),            // 220: redoubt.admin.v1.ListHostsRequest
+	(*ApproveHostRequest)(nil),          // 221: redoubt.admin.v1.ApproveHostRequest
+	(*HostRequest)(nil),                 // 222: redoubt.admin.v1.HostRequest
+	(*RenameHostRequest)(nil),           // 223: redoubt.admin.v1.RenameHostRequest
+	(*RotateAuthorityRequest)(nil),      // 224: redoubt.admin.v1.RotateAuthorityRequest
+	(*GetKeysRequest)(nil),              // 225: redoubt.admin.v1.GetKeysRequest
+	(*InitKeysRequest)(nil),             // 226: redoubt.admin.v1.InitKeysRequest
+	(*VerifyRecoveryKeyRequest)(nil),    // 227: redoubt.admin.v1.VerifyRecoveryKeyRequest
+	(*RotateKeysRequest)(nil),           // 228: redoubt.admin.v1.RotateKeysRequest
+	(*InviteToConsoleRequest)(nil),      // 229: redoubt.admin.v1.InviteToConsoleRequest
+	(*SignOutOfConsoleRequest)(nil),     // 230: redoubt.admin.v1.SignOutOfConsoleRequest
+	(*PutPolicyRequest)(nil),            // 231: redoubt.admin.v1.PutPolicyRequest
+	(*PreviewPolicyRequest)(nil),        // 232: redoubt.admin.v1.PreviewPolicyRequest
+	(*GetPolicyRequest)(nil),            // 233: redoubt.admin.v1.GetPolicyRequest
+	(*ListPoliciesRequest)(nil),         // 234: redoubt.admin.v1.ListPoliciesRequest
+	(*DeletePolicyRequest)(nil),         // 235: redoubt.admin.v1.DeletePolicyRequest
+	(*ExplainPolicyRequest)(nil),        // 236: redoubt.admin.v1.ExplainPolicyRequest
+	(*AcceptPolicyRequest)(nil),         // 237: redoubt.admin.v1.AcceptPolicyRequest
+	(*LabelHostRequest)(nil),            // 238: redoubt.admin.v1.LabelHostRequest
+	(*PutPlanRequest)(nil),              // 239: redoubt.admin.v1.PutPlanRequest
+	(*ValidatePlanRequest)(nil),         // 240: redoubt.admin.v1.ValidatePlanRequest
+	(*ListPlansRequest)(nil),            // 241: redoubt.admin.v1.ListPlansRequest
+	(*GetPlanRequest)(nil),              // 242: redoubt.admin.v1.GetPlanRequest
+	(*DeletePlanRequest)(nil),           // 243: redoubt.admin.v1.DeletePlanRequest
+	(*StartPlanRequest)(nil),            // 244: redoubt.admin.v1.StartPlanRequest
+	(*GetPlanRunRequest)(nil),           // 245: redoubt.admin.v1.GetPlanRunRequest
+	(*ConfirmPlanStepRequest)(nil),      // 246: redoubt.admin.v1.ConfirmPlanStepRequest
+	(*CancelPlanRunRequest)(nil),        // 247: redoubt.admin.v1.CancelPlanRunRequest
+	(*ResumePlanRunRequest)(nil),        // 248: redoubt.admin.v1.ResumePlanRunRequest
+	(*CleanupPlanRunRequest)(nil),       // 249: redoubt.admin.v1.CleanupPlanRunRequest
+	(*PredictPlanRequest)(nil),          // 250: redoubt.admin.v1.PredictPlanRequest
+	(*RunPlanScriptRequest)(nil),        // 251: redoubt.admin.v1.RunPlanScriptRequest
+	(*CheckPlanScriptsRequest)(nil),     // 252: redoubt.admin.v1.CheckPlanScriptsRequest
+	(*GetLagHistoryResponse)(nil),       // 253: redoubt.admin.v1.GetLagHistoryResponse
+	(*GetReportResponse)(nil),           // 254: redoubt.admin.v1.GetReportResponse
+	(*GetTimelineResponse)(nil),         // 255: redoubt.admin.v1.GetTimelineResponse
+	(*ListSuspicionsResponse)(nil),      // 256: redoubt.admin.v1.ListSuspicionsResponse
+	(*CloseSuspicionResponse)(nil),      // 257: redoubt.admin.v1.CloseSuspicionResponse
+	(*ResolvePointResponse)(nil),        // 258: redoubt.admin.v1.ResolvePointResponse
+	(*ListFilesResponse)(nil),           // 259: redoubt.admin.v1.ListFilesResponse
+	(*ReadTreeResponse)(nil),            // 260: redoubt.admin.v1.ReadTreeResponse
+	(*ListFileVersionsResponse)(nil),    // 261: redoubt.admin.v1.ListFileVersionsResponse
+	(*RestoreFilesResponse)(nil),        // 262: redoubt.admin.v1.RestoreFilesResponse
+	(*ListEventsResponse)(nil),          // 263: redoubt.admin.v1.ListEventsResponse
+	(*VerifyEventsResponse)(nil),        // 264: redoubt.admin.v1.VerifyEventsResponse
+	(*AcceptEventsResponse)(nil),        // 265: redoubt.admin.v1.AcceptEventsResponse
+	(*ForwardEventsResponse)(nil),       // 266: redoubt.admin.v1.ForwardEventsResponse
+	(*GetEventForwardingResponse)(nil),  // 267: redoubt.admin.v1.GetEventForwardingResponse
+	(*StartMachineResponse)(nil),        // 268: redoubt.admin.v1.StartMachineResponse
+	(*GetPlacementResponse)(nil),        // 269: redoubt.admin.v1.GetPlacementResponse
+	(*GetScreenshotResponse)(nil),       // 270: redoubt.admin.v1.GetScreenshotResponse
+	(*MapMachinesResponse)(nil),         // 271: redoubt.admin.v1.MapMachinesResponse
+	(*ListMachineMappingsResponse)(nil), // 272: redoubt.admin.v1.ListMachineMappingsResponse
+	(*CheckMachinesResponse)(nil),       // 273: redoubt.admin.v1.CheckMachinesResponse
+	(*AddBookmarkSetResponse)(nil),      // 274: redoubt.admin.v1.AddBookmarkSetResponse
+	(*BarrierResponse)(nil),             // 275: redoubt.admin.v1.BarrierResponse
+	(*ListBookmarksResponse)(nil),       // 276: redoubt.admin.v1.ListBookmarksResponse
+	(*LockRetentionResponse)(nil),       // 277: redoubt.admin.v1.LockRetentionResponse
+	(*UnlockRetentionResponse)(nil),     // 278: redoubt.admin.v1.UnlockRetentionResponse
+	(*LockSettings)(nil),                // 279: redoubt.admin.v1.LockSettings
+	(*GetSafeguardsResponse)(nil),       // 280: redoubt.admin.v1.GetSafeguardsResponse
+	(*SetSafeguardsResponse)(nil),       // 281: redoubt.admin.v1.SetSafeguardsResponse
+	(*ListRequestsResponse)(nil),        // 282: redoubt.admin.v1.ListRequestsResponse
+	(*ApproveRequestResponse)(nil),      // 283: redoubt.admin.v1.ApproveRequestResponse
+	(*CancelRequestResponse)(nil),       // 284: redoubt.admin.v1.CancelRequestResponse
+	(*ResynchroniseResponse)(nil),       // 285: redoubt.admin.v1.ResynchroniseResponse
+	(*SetLinkResponse)(nil),             // 286: redoubt.admin.v1.SetLinkResponse
+	(*DeleteLinkResponse)(nil),          // 287: redoubt.admin.v1.DeleteLinkResponse
+	(*ListLinksResponse)(nil),           // 288: redoubt.admin.v1.ListLinksResponse
+	(*ListAlertsResponse)(nil),          // 289: redoubt.admin.v1.ListAlertsResponse
+	(*PutAlertChannelResponse)(nil),     // 290: redoubt.admin.v1.PutAlertChannelResponse
+	(*DeleteAlertChannelResponse)(nil),  // 291: redoubt.admin.v1.DeleteAlertChannelResponse
+	(*SetAlertTimingResponse)(nil),      // 292: redoubt.admin.v1.SetAlertTimingResponse
+	(*TestAlertsResponse)(nil),          // 293: redoubt.admin.v1.TestAlertsResponse
+	(*SetArchiveResponse)(nil),          // 294: redoubt.admin.v1.SetArchiveResponse
+	(*RemoveArchiveResponse)(nil),       // 295: redoubt.admin.v1.RemoveArchiveResponse
+	(*GetArchiveResponse)(nil),          // 296: redoubt.admin.v1.GetArchiveResponse
+	(*ArchivePointResponse)(nil),        // 297: redoubt.admin.v1.ArchivePointResponse
+	(*DropSpoolResponse)(nil),           // 298: redoubt.admin.v1.DropSpoolResponse
+	(*ExportSeedResponse)(nil),          // 299: redoubt.admin.v1.ExportSeedResponse
+	(*ImportSeedResponse)(nil),          // 300: redoubt.admin.v1.ImportSeedResponse
+	(*VerifyResponse)(nil),              // 301: redoubt.admin.v1.VerifyResponse
+	(*GetVerifyResponse)(nil),           // 302: redoubt.admin.v1.GetVerifyResponse
+	(*PlannedFailoverResponse)(nil),     // 303: redoubt.admin.v1.PlannedFailoverResponse
+	(*DiagnoseResponse)(nil),            // 304: redoubt.admin.v1.DiagnoseResponse
+	(*ListJobsResponse)(nil),            // 305: redoubt.admin.v1.ListJobsResponse
+	(*GetJobResponse)(nil),              // 306: redoubt.admin.v1.GetJobResponse
+	(*CancelJobResponse)(nil),           // 307: redoubt.admin.v1.CancelJobResponse
+	(*ListBranchesResponse)(nil),        // 308: redoubt.admin.v1.ListBranchesResponse
+	(*DropBranchResponse)(nil),          // 309: redoubt.admin.v1.DropBranchResponse
+	(*StreamBranchResponse)(nil),        // 310: redoubt.admin.v1.StreamBranchResponse
+	(*PauseGroupResponse)(nil),          // 311: redoubt.admin.v1.PauseGroupResponse
+	(*ResumeGroupResponse)(nil),         // 312: redoubt.admin.v1.ResumeGroupResponse
+	(*UnprotectGroupResponse)(nil),      // 313: redoubt.admin.v1.UnprotectGroupResponse
+	(*ProtectGroupResponse)(nil),        // 314: redoubt.admin.v1.ProtectGroupResponse
+	(*ForgetGroupResponse)(nil),         // 315: redoubt.admin.v1.ForgetGroupResponse
+	(*RunCheckResponse)(nil),            // 316: redoubt.admin.v1.RunCheckResponse
+	(*BisectResponse)(nil),              // 317: redoubt.admin.v1.BisectResponse
+	(*ListChecksResponse)(nil),          // 318: redoubt.admin.v1.ListChecksResponse
+	(*GrowDiskResponse)(nil),            // 319: redoubt.admin.v1.GrowDiskResponse
+	(*RemoveDiskResponse)(nil),          // 320: redoubt.admin.v1.RemoveDiskResponse
+	(*SetMachineResponse)(nil),          // 321: redoubt.admin.v1.SetMachineResponse
+	(*ProbeMachineResponse)(nil),        // 322: redoubt.admin.v1.ProbeMachineResponse
+	(*ListMachinesResponse)(nil),        // 323: redoubt.admin.v1.ListMachinesResponse
+	(*ProtectMachineResponse)(nil),      // 324: redoubt.admin.v1.ProtectMachineResponse
+	(*CreateGroupResponse)(nil),         // 325: redoubt.admin.v1.CreateGroupResponse
+	(*ChangeGroupResponse)(nil),         // 326: redoubt.admin.v1.ChangeGroupResponse
+	(*DeleteGroupResponse)(nil),         // 327: redoubt.admin.v1.DeleteGroupResponse
+	(*GetConfigResponse)(nil),           // 328: redoubt.admin.v1.GetConfigResponse
+	(*CreateTokenResponse)(nil),         // 329: redoubt.admin.v1.CreateTokenResponse
+	(*ListTokensResponse)(nil),          // 330: redoubt.admin.v1.ListTokensResponse
+	(*DeleteTokenResponse)(nil),         // 331: redoubt.admin.v1.DeleteTokenResponse
+	(*ListHostsResponse)(nil),           // 332: redoubt.admin.v1.ListHostsResponse
+	(*HostResponse)(nil),                // 333: redoubt.admin.v1.HostResponse
+	(*RotateAuthorityResponse)(nil),     // 334: redoubt.admin.v1.RotateAuthorityResponse
+	(*GetKeysResponse)(nil),             // 335: redoubt.admin.v1.GetKeysResponse
+	(*InitKeysResponse)(nil),            // 336: redoubt.admin.v1.InitKeysResponse
+	(*VerifyRecoveryKeyResponse)(nil),   // 337: redoubt.admin.v1.VerifyRecoveryKeyResponse
+	(*RotateKeysResponse)(nil),          // 338: redoubt.admin.v1.RotateKeysResponse
+	(*InviteToConsoleResponse)(nil),     // 339: redoubt.admin.v1.InviteToConsoleResponse
+	(*SignOutOfConsoleResponse)(nil),    // 340: redoubt.admin.v1.SignOutOfConsoleResponse
+	(*PutPolicyResponse)(nil),           // 341: redoubt.admin.v1.PutPolicyResponse
+	(*PreviewPolicyResponse)(nil),       // 342: redoubt.admin.v1.PreviewPolicyResponse
+	(*GetPolicyResponse)(nil),           // 343: redoubt.admin.v1.GetPolicyResponse
+	(*ListPoliciesResponse)(nil),        // 344: redoubt.admin.v1.ListPoliciesResponse
+	(*DeletePolicyResponse)(nil),        // 345: redoubt.admin.v1.DeletePolicyResponse
+	(*ExplainPolicyResponse)(nil),       // 346: redoubt.admin.v1.ExplainPolicyResponse
+	(*AcceptPolicyResponse)(nil),        // 347: redoubt.admin.v1.AcceptPolicyResponse
+	(*LabelHostResponse)(nil),           // 348: redoubt.admin.v1.LabelHostResponse
+	(*PutPlanResponse)(nil),             // 349: redoubt.admin.v1.PutPlanResponse
+	(*ValidatePlanResponse)(nil),        // 350: redoubt.admin.v1.ValidatePlanResponse
+	(*ListPlansResponse)(nil),           // 351: redoubt.admin.v1.ListPlansResponse
+	(*GetPlanResponse)(nil),             // 352: redoubt.admin.v1.GetPlanResponse
+	(*DeletePlanResponse)(nil),          // 353: redoubt.admin.v1.DeletePlanResponse
+	(*StartPlanResponse)(nil),           // 354: redoubt.admin.v1.StartPlanResponse
+	(*GetPlanRunResponse)(nil),          // 355: redoubt.admin.v1.GetPlanRunResponse
+	(*ConfirmPlanStepResponse)(nil),     // 356: redoubt.admin.v1.ConfirmPlanStepResponse
+	(*CancelPlanRunResponse)(nil),       // 357: redoubt.admin.v1.CancelPlanRunResponse
+	(*ResumePlanRunResponse)(nil),       // 358: redoubt.admin.v1.ResumePlanRunResponse
+	(*CleanupPlanRunResponse)(nil),      // 359: redoubt.admin.v1.CleanupPlanRunResponse
+	(*PredictPlanResponse)(nil),         // 360: redoubt.admin.v1.PredictPlanResponse
+	(*RunPlanScriptResponse)(nil),       // 361: redoubt.admin.v1.RunPlanScriptResponse
+	(*CheckPlanScriptsResponse)(nil),    // 362: redoubt.admin.v1.CheckPlanScriptsResponse
 }
 var file_admin_v1_admin_proto_depIdxs = []int32{
-	108, // 0: redoubt.admin.v1.PointSpec.time:type_name -> google.protobuf.Timestamp
+	110, // 0: redoubt.admin.v1.PointSpec.time:type_name -> google.protobuf.Timestamp
 	0,   // 1: redoubt.admin.v1.PointSpec.position:type_name -> redoubt.admin.v1.Position
 	28,  // 2: redoubt.admin.v1.Disk.figures:type_name -> redoubt.admin.v1.DiskFigures
-	109, // 3: redoubt.admin.v1.Disk.joining:type_name -> redoubt.admin.v1.JoinProgress
+	111, // 3: redoubt.admin.v1.Disk.joining:type_name -> redoubt.admin.v1.JoinProgress
 	9,   // 4: redoubt.admin.v1.GetStatusResponse.node:type_name -> redoubt.admin.v1.NodeInfo
 	11,  // 5: redoubt.admin.v1.GetStatusResponse.groups:type_name -> redoubt.admin.v1.Group
 	25,  // 6: redoubt.admin.v1.GetStatusResponse.cluster:type_name -> redoubt.admin.v1.ClusterNode
 	17,  // 7: redoubt.admin.v1.GetStatusResponse.healing:type_name -> redoubt.admin.v1.Healing
-	110, // 8: redoubt.admin.v1.GetStatusResponse.operations:type_name -> redoubt.admin.v1.Operation
-	111, // 9: redoubt.admin.v1.GetStatusResponse.relays:type_name -> redoubt.admin.v1.Relay
-	108, // 10: redoubt.admin.v1.WatchSiteResponse.now:type_name -> google.protobuf.Timestamp
+	112, // 8: redoubt.admin.v1.GetStatusResponse.operations:type_name -> redoubt.admin.v1.Operation
+	113, // 9: redoubt.admin.v1.GetStatusResponse.relays:type_name -> redoubt.admin.v1.Relay
+	110, // 10: redoubt.admin.v1.WatchSiteResponse.now:type_name -> google.protobuf.Timestamp
 	6,   // 11: redoubt.admin.v1.WatchSiteResponse.site:type_name -> redoubt.admin.v1.GetStatusResponse
 	11,  // 12: redoubt.admin.v1.WatchSiteResponse.groups:type_name -> redoubt.admin.v1.Group
-	108, // 13: redoubt.admin.v1.NodeInfo.started:type_name -> google.protobuf.Timestamp
-	108, // 14: redoubt.admin.v1.NodeInfo.now:type_name -> google.protobuf.Timestamp
-	112, // 15: redoubt.admin.v1.NodeInfo.health:type_name -> redoubt.admin.v1.Health
+	110, // 13: redoubt.admin.v1.NodeInfo.started:type_name -> google.protobuf.Timestamp
+	110, // 14: redoubt.admin.v1.NodeInfo.now:type_name -> google.protobuf.Timestamp
+	114, // 15: redoubt.admin.v1.NodeInfo.health:type_name -> redoubt.admin.v1.Health
 	10,  // 16: redoubt.admin.v1.NodeInfo.certificates:type_name -> redoubt.admin.v1.Certificate
-	108, // 17: redoubt.admin.v1.Certificate.expires:type_name -> google.protobuf.Timestamp
+	110, // 17: redoubt.admin.v1.Certificate.expires:type_name -> google.protobuf.Timestamp
 	1,   // 18: redoubt.admin.v1.Group.lineage:type_name -> redoubt.admin.v1.Fork
 	0,   // 19: redoubt.admin.v1.Group.head:type_name -> redoubt.admin.v1.Position
-	108, // 20: redoubt.admin.v1.Group.head_time:type_name -> google.protobuf.Timestamp
+	110, // 20: redoubt.admin.v1.Group.head_time:type_name -> google.protobuf.Timestamp
 	0,   // 21: redoubt.admin.v1.Group.committed:type_name -> redoubt.admin.v1.Position
-	108, // 22: redoubt.admin.v1.Group.committed_time:type_name -> google.protobuf.Timestamp
+	110, // 22: redoubt.admin.v1.Group.committed_time:type_name -> google.protobuf.Timestamp
 	13,  // 23: redoubt.admin.v1.Group.copy:type_name -> redoubt.admin.v1.CopyProgress
 	14,  // 24: redoubt.admin.v1.Group.journal:type_name -> redoubt.admin.v1.Journal
 	15,  // 25: redoubt.admin.v1.Group.link:type_name -> redoubt.admin.v1.Link
@@ -10235,42 +10410,42 @@ var file_admin_v1_admin_proto_depIdxs = []int32{
 	24,  // 30: redoubt.admin.v1.Group.reverse:type_name -> redoubt.admin.v1.Reverse
 	30,  // 31: redoubt.admin.v1.Group.figures:type_name -> redoubt.admin.v1.GroupFigures
 	12,  // 32: redoubt.admin.v1.Group.retention:type_name -> redoubt.admin.v1.RetentionStatus
-	113, // 33: redoubt.admin.v1.Group.verify:type_name -> redoubt.admin.v1.VerifyStatus
-	114, // 34: redoubt.admin.v1.Group.job:type_name -> redoubt.admin.v1.Job
-	112, // 35: redoubt.admin.v1.Group.health:type_name -> redoubt.admin.v1.Health
-	115, // 36: redoubt.admin.v1.Group.placements:type_name -> redoubt.admin.v1.Placement
-	116, // 37: redoubt.admin.v1.Group.delays:type_name -> redoubt.admin.v1.Delays
-	117, // 38: redoubt.admin.v1.Group.standing:type_name -> redoubt.admin.v1.Standing
-	118, // 39: redoubt.admin.v1.Group.overflow:type_name -> redoubt.admin.v1.Overflow
-	119, // 40: redoubt.admin.v1.Group.gap:type_name -> redoubt.admin.v1.Gap
-	120, // 41: redoubt.admin.v1.Group.bookmarks:type_name -> redoubt.admin.v1.BookmarkFigures
-	121, // 42: redoubt.admin.v1.Group.last_check:type_name -> redoubt.admin.v1.Check
-	122, // 43: redoubt.admin.v1.Group.machine:type_name -> redoubt.admin.v1.Machine
-	123, // 44: redoubt.admin.v1.Group.capture:type_name -> redoubt.admin.v1.Capture
-	124, // 45: redoubt.admin.v1.Group.archive:type_name -> redoubt.admin.v1.GroupArchive
-	125, // 46: redoubt.admin.v1.Group.way:type_name -> redoubt.admin.v1.Way
-	126, // 47: redoubt.admin.v1.RetentionStatus.lock:type_name -> redoubt.admin.v1.RetentionLock
+	115, // 33: redoubt.admin.v1.Group.verify:type_name -> redoubt.admin.v1.VerifyStatus
+	116, // 34: redoubt.admin.v1.Group.job:type_name -> redoubt.admin.v1.Job
+	114, // 35: redoubt.admin.v1.Group.health:type_name -> redoubt.admin.v1.Health
+	117, // 36: redoubt.admin.v1.Group.placements:type_name -> redoubt.admin.v1.Placement
+	118, // 37: redoubt.admin.v1.Group.delays:type_name -> redoubt.admin.v1.Delays
+	119, // 38: redoubt.admin.v1.Group.standing:type_name -> redoubt.admin.v1.Standing
+	120, // 39: redoubt.admin.v1.Group.overflow:type_name -> redoubt.admin.v1.Overflow
+	121, // 40: redoubt.admin.v1.Group.gap:type_name -> redoubt.admin.v1.Gap
+	122, // 41: redoubt.admin.v1.Group.bookmarks:type_name -> redoubt.admin.v1.BookmarkFigures
+	123, // 42: redoubt.admin.v1.Group.last_check:type_name -> redoubt.admin.v1.Check
+	124, // 43: redoubt.admin.v1.Group.machine:type_name -> redoubt.admin.v1.Machine
+	125, // 44: redoubt.admin.v1.Group.capture:type_name -> redoubt.admin.v1.Capture
+	126, // 45: redoubt.admin.v1.Group.archive:type_name -> redoubt.admin.v1.GroupArchive
+	127, // 46: redoubt.admin.v1.Group.way:type_name -> redoubt.admin.v1.Way
+	128, // 47: redoubt.admin.v1.RetentionStatus.lock:type_name -> redoubt.admin.v1.RetentionLock
 	31,  // 48: redoubt.admin.v1.Journal.figures:type_name -> redoubt.admin.v1.JournalFigures
-	108, // 49: redoubt.admin.v1.Link.last_contact:type_name -> google.protobuf.Timestamp
+	110, // 49: redoubt.admin.v1.Link.last_contact:type_name -> google.protobuf.Timestamp
 	33,  // 50: redoubt.admin.v1.Link.figures:type_name -> redoubt.admin.v1.ShipFigures
 	18,  // 51: redoubt.admin.v1.Healing.repair:type_name -> redoubt.admin.v1.Repair
 	19,  // 52: redoubt.admin.v1.Healing.scrub:type_name -> redoubt.admin.v1.Scrub
-	108, // 53: redoubt.admin.v1.Scrub.started:type_name -> google.protobuf.Timestamp
-	108, // 54: redoubt.admin.v1.Scrub.finished:type_name -> google.protobuf.Timestamp
-	108, // 55: redoubt.admin.v1.Scrub.next:type_name -> google.protobuf.Timestamp
+	110, // 53: redoubt.admin.v1.Scrub.started:type_name -> google.protobuf.Timestamp
+	110, // 54: redoubt.admin.v1.Scrub.finished:type_name -> google.protobuf.Timestamp
+	110, // 55: redoubt.admin.v1.Scrub.next:type_name -> google.protobuf.Timestamp
 	20,  // 56: redoubt.admin.v1.Scrub.found:type_name -> redoubt.admin.v1.ScrubFindings
 	20,  // 57: redoubt.admin.v1.Scrub.last_found:type_name -> redoubt.admin.v1.ScrubFindings
 	19,  // 58: redoubt.admin.v1.ScrubResponse.scrub:type_name -> redoubt.admin.v1.Scrub
 	18,  // 59: redoubt.admin.v1.ScrubResponse.repair:type_name -> redoubt.admin.v1.Repair
 	0,   // 60: redoubt.admin.v1.Promotion.position:type_name -> redoubt.admin.v1.Position
-	108, // 61: redoubt.admin.v1.Promotion.point_time:type_name -> google.protobuf.Timestamp
-	108, // 62: redoubt.admin.v1.Promotion.promoted:type_name -> google.protobuf.Timestamp
-	108, // 63: redoubt.admin.v1.Promotion.known_head_time:type_name -> google.protobuf.Timestamp
-	108, // 64: redoubt.admin.v1.Promotion.unknown_since:type_name -> google.protobuf.Timestamp
+	110, // 61: redoubt.admin.v1.Promotion.point_time:type_name -> google.protobuf.Timestamp
+	110, // 62: redoubt.admin.v1.Promotion.promoted:type_name -> google.protobuf.Timestamp
+	110, // 63: redoubt.admin.v1.Promotion.known_head_time:type_name -> google.protobuf.Timestamp
+	110, // 64: redoubt.admin.v1.Promotion.unknown_since:type_name -> google.protobuf.Timestamp
 	0,   // 65: redoubt.admin.v1.Reverse.committed:type_name -> redoubt.admin.v1.Position
 	33,  // 66: redoubt.admin.v1.Reverse.figures:type_name -> redoubt.admin.v1.ShipFigures
-	127, // 67: redoubt.admin.v1.Reverse.proof:type_name -> redoubt.admin.v1.Proof
-	108, // 68: redoubt.admin.v1.ClusterNode.last_contact:type_name -> google.protobuf.Timestamp
+	129, // 67: redoubt.admin.v1.Reverse.proof:type_name -> redoubt.admin.v1.Proof
+	110, // 68: redoubt.admin.v1.ClusterNode.last_contact:type_name -> google.protobuf.Timestamp
 	27,  // 69: redoubt.admin.v1.Histogram.buckets:type_name -> redoubt.admin.v1.HistogramBucket
 	26,  // 70: redoubt.admin.v1.DiskFigures.read_latency_ns:type_name -> redoubt.admin.v1.Histogram
 	26,  // 71: redoubt.admin.v1.DiskFigures.write_latency_ns:type_name -> redoubt.admin.v1.Histogram
@@ -10281,398 +10456,405 @@ var file_admin_v1_admin_proto_depIdxs = []int32{
 	26,  // 76: redoubt.admin.v1.JournalFigures.commit_callers:type_name -> redoubt.admin.v1.Histogram
 	32,  // 77: redoubt.admin.v1.JournalFigures.rates:type_name -> redoubt.admin.v1.JournalRates
 	34,  // 78: redoubt.admin.v1.ShipFigures.rates:type_name -> redoubt.admin.v1.ShipRates
-	108, // 79: redoubt.admin.v1.ListPointsRequest.around:type_name -> google.protobuf.Timestamp
+	110, // 79: redoubt.admin.v1.ListPointsRequest.around:type_name -> google.protobuf.Timestamp
 	37,  // 80: redoubt.admin.v1.ListPointsResponse.points:type_name -> redoubt.admin.v1.Point
 	37,  // 81: redoubt.admin.v1.ListPointsResponse.earliest:type_name -> redoubt.admin.v1.Point
 	37,  // 82: redoubt.admin.v1.ListPointsResponse.latest:type_name -> redoubt.admin.v1.Point
 	40,  // 83: redoubt.admin.v1.ListPointsResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
-	119, // 84: redoubt.admin.v1.ListPointsResponse.gaps:type_name -> redoubt.admin.v1.Gap
-	128, // 85: redoubt.admin.v1.ListPointsResponse.overlay_spans:type_name -> redoubt.admin.v1.OverlaySpan
-	129, // 86: redoubt.admin.v1.ListPointsResponse.suspicions:type_name -> redoubt.admin.v1.Suspicion
-	130, // 87: redoubt.admin.v1.ListPointsResponse.archived:type_name -> redoubt.admin.v1.ArchivedPoint
+	121, // 84: redoubt.admin.v1.ListPointsResponse.gaps:type_name -> redoubt.admin.v1.Gap
+	130, // 85: redoubt.admin.v1.ListPointsResponse.overlay_spans:type_name -> redoubt.admin.v1.OverlaySpan
+	131, // 86: redoubt.admin.v1.ListPointsResponse.suspicions:type_name -> redoubt.admin.v1.Suspicion
+	132, // 87: redoubt.admin.v1.ListPointsResponse.archived:type_name -> redoubt.admin.v1.ArchivedPoint
 	0,   // 88: redoubt.admin.v1.Point.position:type_name -> redoubt.admin.v1.Position
-	108, // 89: redoubt.admin.v1.Point.time:type_name -> google.protobuf.Timestamp
-	108, // 90: redoubt.admin.v1.Point.first_time:type_name -> google.protobuf.Timestamp
-	131, // 91: redoubt.admin.v1.Point.disks:type_name -> redoubt.admin.v1.PointDisk
-	132, // 92: redoubt.admin.v1.AddBookmarkRequest.kind:type_name -> redoubt.admin.v1.BookmarkKind
+	110, // 89: redoubt.admin.v1.Point.time:type_name -> google.protobuf.Timestamp
+	110, // 90: redoubt.admin.v1.Point.first_time:type_name -> google.protobuf.Timestamp
+	133, // 91: redoubt.admin.v1.Point.disks:type_name -> redoubt.admin.v1.PointDisk
+	134, // 92: redoubt.admin.v1.AddBookmarkRequest.kind:type_name -> redoubt.admin.v1.BookmarkKind
 	0,   // 93: redoubt.admin.v1.AddBookmarkResponse.position:type_name -> redoubt.admin.v1.Position
-	108, // 94: redoubt.admin.v1.AddBookmarkResponse.time:type_name -> google.protobuf.Timestamp
-	133, // 95: redoubt.admin.v1.AddBookmarkResponse.frozen:type_name -> google.protobuf.Duration
-	134, // 96: redoubt.admin.v1.AddBookmarkResponse.steps:type_name -> redoubt.admin.v1.HookStep
-	108, // 97: redoubt.admin.v1.RetentionTier.oldest:type_name -> google.protobuf.Timestamp
-	108, // 98: redoubt.admin.v1.RetentionTier.newest:type_name -> google.protobuf.Timestamp
+	110, // 94: redoubt.admin.v1.AddBookmarkResponse.time:type_name -> google.protobuf.Timestamp
+	135, // 95: redoubt.admin.v1.AddBookmarkResponse.frozen:type_name -> google.protobuf.Duration
+	136, // 96: redoubt.admin.v1.AddBookmarkResponse.steps:type_name -> redoubt.admin.v1.HookStep
+	110, // 97: redoubt.admin.v1.RetentionTier.oldest:type_name -> google.protobuf.Timestamp
+	110, // 98: redoubt.admin.v1.RetentionTier.newest:type_name -> google.protobuf.Timestamp
 	0,   // 99: redoubt.admin.v1.Pin.position:type_name -> redoubt.admin.v1.Position
-	108, // 100: redoubt.admin.v1.Pin.time:type_name -> google.protobuf.Timestamp
-	108, // 101: redoubt.admin.v1.Pin.until:type_name -> google.protobuf.Timestamp
-	108, // 102: redoubt.admin.v1.GetRetentionResponse.clock:type_name -> google.protobuf.Timestamp
+	110, // 100: redoubt.admin.v1.Pin.time:type_name -> google.protobuf.Timestamp
+	110, // 101: redoubt.admin.v1.Pin.until:type_name -> google.protobuf.Timestamp
+	110, // 102: redoubt.admin.v1.GetRetentionResponse.clock:type_name -> google.protobuf.Timestamp
 	41,  // 103: redoubt.admin.v1.GetRetentionResponse.pins:type_name -> redoubt.admin.v1.Pin
 	40,  // 104: redoubt.admin.v1.GetRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
-	126, // 105: redoubt.admin.v1.GetRetentionResponse.lock:type_name -> redoubt.admin.v1.RetentionLock
-	135, // 106: redoubt.admin.v1.GetRetentionResponse.requests:type_name -> redoubt.admin.v1.HeldRequest
-	108, // 107: redoubt.admin.v1.RetentionReason.oldest:type_name -> google.protobuf.Timestamp
-	108, // 108: redoubt.admin.v1.RetentionReason.newest:type_name -> google.protobuf.Timestamp
-	108, // 109: redoubt.admin.v1.PlanRetentionResponse.now:type_name -> google.protobuf.Timestamp
+	128, // 105: redoubt.admin.v1.GetRetentionResponse.lock:type_name -> redoubt.admin.v1.RetentionLock
+	137, // 106: redoubt.admin.v1.GetRetentionResponse.requests:type_name -> redoubt.admin.v1.HeldRequest
+	110, // 107: redoubt.admin.v1.RetentionReason.oldest:type_name -> google.protobuf.Timestamp
+	110, // 108: redoubt.admin.v1.RetentionReason.newest:type_name -> google.protobuf.Timestamp
+	110, // 109: redoubt.admin.v1.PlanRetentionResponse.now:type_name -> google.protobuf.Timestamp
 	45,  // 110: redoubt.admin.v1.PlanRetentionResponse.keep:type_name -> redoubt.admin.v1.RetentionReason
 	45,  // 111: redoubt.admin.v1.PlanRetentionResponse.drop:type_name -> redoubt.admin.v1.RetentionReason
 	40,  // 112: redoubt.admin.v1.PlanRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
-	108, // 113: redoubt.admin.v1.PlanRetentionResponse.short_at:type_name -> google.protobuf.Timestamp
-	135, // 114: redoubt.admin.v1.SetRetentionResponse.held:type_name -> redoubt.admin.v1.HeldRequest
+	110, // 113: redoubt.admin.v1.PlanRetentionResponse.short_at:type_name -> google.protobuf.Timestamp
+	137, // 114: redoubt.admin.v1.SetRetentionResponse.held:type_name -> redoubt.admin.v1.HeldRequest
 	3,   // 115: redoubt.admin.v1.PinPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	108, // 116: redoubt.admin.v1.PinPointRequest.until:type_name -> google.protobuf.Timestamp
+	110, // 116: redoubt.admin.v1.PinPointRequest.until:type_name -> google.protobuf.Timestamp
 	41,  // 117: redoubt.admin.v1.PinPointResponse.pin:type_name -> redoubt.admin.v1.Pin
-	135, // 118: redoubt.admin.v1.PinPointResponse.held:type_name -> redoubt.admin.v1.HeldRequest
-	135, // 119: redoubt.admin.v1.UnpinPointResponse.held:type_name -> redoubt.admin.v1.HeldRequest
+	137, // 118: redoubt.admin.v1.PinPointResponse.held:type_name -> redoubt.admin.v1.HeldRequest
+	137, // 119: redoubt.admin.v1.UnpinPointResponse.held:type_name -> redoubt.admin.v1.HeldRequest
 	3,   // 120: redoubt.admin.v1.HoldPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	108, // 121: redoubt.admin.v1.HoldPointRequest.until:type_name -> google.protobuf.Timestamp
+	110, // 121: redoubt.admin.v1.HoldPointRequest.until:type_name -> google.protobuf.Timestamp
 	41,  // 122: redoubt.admin.v1.HoldPointResponse.pin:type_name -> redoubt.admin.v1.Pin
-	108, // 123: redoubt.admin.v1.ConfirmClockResponse.clock:type_name -> google.protobuf.Timestamp
+	110, // 123: redoubt.admin.v1.ConfirmClockResponse.clock:type_name -> google.protobuf.Timestamp
 	61,  // 124: redoubt.admin.v1.ListExportsResponse.exports:type_name -> redoubt.admin.v1.Export
 	0,   // 125: redoubt.admin.v1.Export.position:type_name -> redoubt.admin.v1.Position
-	108, // 126: redoubt.admin.v1.Export.time:type_name -> google.protobuf.Timestamp
+	110, // 126: redoubt.admin.v1.Export.time:type_name -> google.protobuf.Timestamp
 	4,   // 127: redoubt.admin.v1.Export.disks:type_name -> redoubt.admin.v1.Disk
-	108, // 128: redoubt.admin.v1.Export.created:type_name -> google.protobuf.Timestamp
+	110, // 128: redoubt.admin.v1.Export.created:type_name -> google.protobuf.Timestamp
 	62,  // 129: redoubt.admin.v1.Export.hydration:type_name -> redoubt.admin.v1.Hydration
-	115, // 130: redoubt.admin.v1.Export.placement:type_name -> redoubt.admin.v1.Placement
+	117, // 130: redoubt.admin.v1.Export.placement:type_name -> redoubt.admin.v1.Placement
 	3,   // 131: redoubt.admin.v1.ReadPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
 	65,  // 132: redoubt.admin.v1.ReadPointResponse.header:type_name -> redoubt.admin.v1.PointHeader
 	66,  // 133: redoubt.admin.v1.ReadPointResponse.data:type_name -> redoubt.admin.v1.PointData
 	67,  // 134: redoubt.admin.v1.ReadPointResponse.end:type_name -> redoubt.admin.v1.PointEnd
 	0,   // 135: redoubt.admin.v1.PointHeader.position:type_name -> redoubt.admin.v1.Position
-	108, // 136: redoubt.admin.v1.PointHeader.time:type_name -> google.protobuf.Timestamp
+	110, // 136: redoubt.admin.v1.PointHeader.time:type_name -> google.protobuf.Timestamp
 	3,   // 137: redoubt.admin.v1.TestFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
 	61,  // 138: redoubt.admin.v1.TestFailoverResponse.export:type_name -> redoubt.admin.v1.Export
 	3,   // 139: redoubt.admin.v1.UnplannedFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
 	23,  // 140: redoubt.admin.v1.UnplannedFailoverResponse.promotion:type_name -> redoubt.admin.v1.Promotion
 	61,  // 141: redoubt.admin.v1.UnplannedFailoverResponse.export:type_name -> redoubt.admin.v1.Export
-	113, // 142: redoubt.admin.v1.UnplannedFailoverResponse.verify:type_name -> redoubt.admin.v1.VerifyStatus
+	115, // 142: redoubt.admin.v1.UnplannedFailoverResponse.verify:type_name -> redoubt.admin.v1.VerifyStatus
 	3,   // 143: redoubt.admin.v1.ChangeRecoveryPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
 	23,  // 144: redoubt.admin.v1.ChangeRecoveryPointResponse.promotion:type_name -> redoubt.admin.v1.Promotion
 	61,  // 145: redoubt.admin.v1.ChangeRecoveryPointResponse.export:type_name -> redoubt.admin.v1.Export
 	0,   // 146: redoubt.admin.v1.CommitFailoverResponse.position:type_name -> redoubt.admin.v1.Position
 	61,  // 147: redoubt.admin.v1.MoveProductionResponse.export:type_name -> redoubt.admin.v1.Export
-	108, // 148: redoubt.admin.v1.Production.moved:type_name -> google.protobuf.Timestamp
+	110, // 148: redoubt.admin.v1.Production.moved:type_name -> google.protobuf.Timestamp
 	0,   // 149: redoubt.admin.v1.ReverseReplicateResponse.fork:type_name -> redoubt.admin.v1.Position
-	104, // 150: redoubt.admin.v1.ReverseReplicateResponse.disks:type_name -> redoubt.admin.v1.DiskExtents
-	0,   // 151: redoubt.admin.v1.FailbackResponse.position:type_name -> redoubt.admin.v1.Position
-	3,   // 152: redoubt.admin.v1.CheckFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	89,  // 153: redoubt.admin.v1.CheckFailoverResponse.checks:type_name -> redoubt.admin.v1.FailoverCheck
-	136, // 154: redoubt.admin.v1.CheckFailoverResponse.outage:type_name -> redoubt.admin.v1.OutageEstimate
-	25,  // 155: redoubt.admin.v1.AddNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	25,  // 156: redoubt.admin.v1.DrainNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	25,  // 157: redoubt.admin.v1.ReplaceNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	25,  // 158: redoubt.admin.v1.RemoveNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	102, // 159: redoubt.admin.v1.GetLossReceiptResponse.receipt:type_name -> redoubt.admin.v1.LossReceipt
-	0,   // 160: redoubt.admin.v1.LossReceipt.fork:type_name -> redoubt.admin.v1.Position
-	108, // 161: redoubt.admin.v1.LossReceipt.fork_time:type_name -> google.protobuf.Timestamp
-	0,   // 162: redoubt.admin.v1.LossReceipt.old_head:type_name -> redoubt.admin.v1.Position
-	108, // 163: redoubt.admin.v1.LossReceipt.old_head_time:type_name -> google.protobuf.Timestamp
-	108, // 164: redoubt.admin.v1.LossReceipt.unknown_since:type_name -> google.protobuf.Timestamp
-	108, // 165: redoubt.admin.v1.LossReceipt.first_time:type_name -> google.protobuf.Timestamp
-	108, // 166: redoubt.admin.v1.LossReceipt.last_time:type_name -> google.protobuf.Timestamp
-	103, // 167: redoubt.admin.v1.LossReceipt.writes:type_name -> redoubt.admin.v1.LostWrite
-	104, // 168: redoubt.admin.v1.LossReceipt.disks:type_name -> redoubt.admin.v1.DiskExtents
-	106, // 169: redoubt.admin.v1.LossReceipt.missing_disks:type_name -> redoubt.admin.v1.LossReceipt.MissingDisksEntry
-	107, // 170: redoubt.admin.v1.LossReceipt.branch_writes:type_name -> redoubt.admin.v1.LossReceipt.BranchWritesEntry
-	108, // 171: redoubt.admin.v1.LostWrite.time:type_name -> google.protobuf.Timestamp
-	2,   // 172: redoubt.admin.v1.LostWrite.extent:type_name -> redoubt.admin.v1.Extent
-	2,   // 173: redoubt.admin.v1.DiskExtents.extents:type_name -> redoubt.admin.v1.Extent
-	5,   // 174: redoubt.admin.v1.AdminService.GetStatus:input_type -> redoubt.admin.v1.GetStatusRequest
-	35,  // 175: redoubt.admin.v1.AdminService.ListPoints:input_type -> redoubt.admin.v1.ListPointsRequest
-	7,   // 176: redoubt.admin.v1.AdminService.WatchSite:input_type -> redoubt.admin.v1.WatchSiteRequest
-	137, // 177: redoubt.admin.v1.AdminService.GetLagHistory:input_type -> redoubt.admin.v1.GetLagHistoryRequest
-	138, // 178: redoubt.admin.v1.AdminService.GetReport:input_type -> redoubt.admin.v1.GetReportRequest
-	139, // 179: redoubt.admin.v1.AdminService.GetTimeline:input_type -> redoubt.admin.v1.GetTimelineRequest
-	140, // 180: redoubt.admin.v1.AdminService.ListSuspicions:input_type -> redoubt.admin.v1.ListSuspicionsRequest
-	141, // 181: redoubt.admin.v1.AdminService.CloseSuspicion:input_type -> redoubt.admin.v1.CloseSuspicionRequest
-	142, // 182: redoubt.admin.v1.AdminService.ResolvePoint:input_type -> redoubt.admin.v1.ResolvePointRequest
-	143, // 183: redoubt.admin.v1.AdminService.ListFiles:input_type -> redoubt.admin.v1.ListFilesRequest
-	144, // 184: redoubt.admin.v1.AdminService.ReadFile:input_type -> redoubt.admin.v1.ReadFileRequest
-	145, // 185: redoubt.admin.v1.AdminService.ReadTree:input_type -> redoubt.admin.v1.ReadTreeRequest
-	146, // 186: redoubt.admin.v1.AdminService.ListFileVersions:input_type -> redoubt.admin.v1.ListFileVersionsRequest
-	147, // 187: redoubt.admin.v1.AdminService.RestoreFiles:input_type -> redoubt.admin.v1.RestoreFilesRequest
-	148, // 188: redoubt.admin.v1.AdminService.ListEvents:input_type -> redoubt.admin.v1.ListEventsRequest
-	149, // 189: redoubt.admin.v1.AdminService.VerifyEvents:input_type -> redoubt.admin.v1.VerifyEventsRequest
-	150, // 190: redoubt.admin.v1.AdminService.AcceptEvents:input_type -> redoubt.admin.v1.AcceptEventsRequest
-	151, // 191: redoubt.admin.v1.AdminService.ForwardEvents:input_type -> redoubt.admin.v1.ForwardEventsRequest
-	152, // 192: redoubt.admin.v1.AdminService.GetEventForwarding:input_type -> redoubt.admin.v1.GetEventForwardingRequest
-	59,  // 193: redoubt.admin.v1.AdminService.ListExports:input_type -> redoubt.admin.v1.ListExportsRequest
-	100, // 194: redoubt.admin.v1.AdminService.GetLossReceipt:input_type -> redoubt.admin.v1.GetLossReceiptRequest
-	153, // 195: redoubt.admin.v1.AdminService.StartMachine:input_type -> redoubt.admin.v1.StartMachineRequest
-	154, // 196: redoubt.admin.v1.AdminService.GetPlacement:input_type -> redoubt.admin.v1.GetPlacementRequest
-	155, // 197: redoubt.admin.v1.AdminService.GetScreenshot:input_type -> redoubt.admin.v1.GetScreenshotRequest
-	156, // 198: redoubt.admin.v1.AdminService.MapMachines:input_type -> redoubt.admin.v1.MapMachinesRequest
-	157, // 199: redoubt.admin.v1.AdminService.ListMachineMappings:input_type -> redoubt.admin.v1.ListMachineMappingsRequest
-	158, // 200: redoubt.admin.v1.AdminService.CheckMachines:input_type -> redoubt.admin.v1.CheckMachinesRequest
-	38,  // 201: redoubt.admin.v1.AdminService.AddBookmark:input_type -> redoubt.admin.v1.AddBookmarkRequest
-	159, // 202: redoubt.admin.v1.AdminService.AddBookmarkSet:input_type -> redoubt.admin.v1.AddBookmarkSetRequest
-	160, // 203: redoubt.admin.v1.AdminService.Barrier:input_type -> redoubt.admin.v1.BarrierRequest
-	161, // 204: redoubt.admin.v1.AdminService.ListBookmarks:input_type -> redoubt.admin.v1.ListBookmarksRequest
-	42,  // 205: redoubt.admin.v1.AdminService.GetRetention:input_type -> redoubt.admin.v1.GetRetentionRequest
-	44,  // 206: redoubt.admin.v1.AdminService.PlanRetention:input_type -> redoubt.admin.v1.PlanRetentionRequest
-	47,  // 207: redoubt.admin.v1.AdminService.SetRetention:input_type -> redoubt.admin.v1.SetRetentionRequest
-	162, // 208: redoubt.admin.v1.AdminService.LockRetention:input_type -> redoubt.admin.v1.LockRetentionRequest
-	163, // 209: redoubt.admin.v1.AdminService.UnlockRetention:input_type -> redoubt.admin.v1.UnlockRetentionRequest
-	164, // 210: redoubt.admin.v1.AdminService.GetLockSettings:input_type -> redoubt.admin.v1.GetLockSettingsRequest
-	165, // 211: redoubt.admin.v1.AdminService.SetLockSettings:input_type -> redoubt.admin.v1.SetLockSettingsRequest
-	49,  // 212: redoubt.admin.v1.AdminService.PinPoint:input_type -> redoubt.admin.v1.PinPointRequest
-	51,  // 213: redoubt.admin.v1.AdminService.UnpinPoint:input_type -> redoubt.admin.v1.UnpinPointRequest
-	53,  // 214: redoubt.admin.v1.AdminService.HoldPoint:input_type -> redoubt.admin.v1.HoldPointRequest
-	57,  // 215: redoubt.admin.v1.AdminService.ConfirmClock:input_type -> redoubt.admin.v1.ConfirmClockRequest
-	55,  // 216: redoubt.admin.v1.AdminService.AcceptLoss:input_type -> redoubt.admin.v1.AcceptLossRequest
-	166, // 217: redoubt.admin.v1.AdminService.GetSafeguards:input_type -> redoubt.admin.v1.GetSafeguardsRequest
-	167, // 218: redoubt.admin.v1.AdminService.SetSafeguards:input_type -> redoubt.admin.v1.SetSafeguardsRequest
-	168, // 219: redoubt.admin.v1.AdminService.ListRequests:input_type -> redoubt.admin.v1.ListRequestsRequest
-	169, // 220: redoubt.admin.v1.AdminService.ApproveRequest:input_type -> redoubt.admin.v1.ApproveRequestRequest
-	170, // 221: redoubt.admin.v1.AdminService.CancelRequest:input_type -> redoubt.admin.v1.CancelRequestRequest
-	68,  // 222: redoubt.admin.v1.AdminService.TestFailover:input_type -> redoubt.admin.v1.TestFailoverRequest
-	70,  // 223: redoubt.admin.v1.AdminService.CleanupTest:input_type -> redoubt.admin.v1.CleanupTestRequest
-	72,  // 224: redoubt.admin.v1.AdminService.UnplannedFailover:input_type -> redoubt.admin.v1.UnplannedFailoverRequest
-	74,  // 225: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:input_type -> redoubt.admin.v1.ChangeRecoveryPointRequest
-	76,  // 226: redoubt.admin.v1.AdminService.CommitFailover:input_type -> redoubt.admin.v1.CommitFailoverRequest
-	78,  // 227: redoubt.admin.v1.AdminService.MoveProduction:input_type -> redoubt.admin.v1.MoveProductionRequest
-	81,  // 228: redoubt.admin.v1.AdminService.CancelFailover:input_type -> redoubt.admin.v1.CancelFailoverRequest
-	83,  // 229: redoubt.admin.v1.AdminService.ReverseReplicate:input_type -> redoubt.admin.v1.ReverseReplicateRequest
-	21,  // 230: redoubt.admin.v1.AdminService.Scrub:input_type -> redoubt.admin.v1.ScrubRequest
-	63,  // 231: redoubt.admin.v1.AdminService.ReadPoint:input_type -> redoubt.admin.v1.ReadPointRequest
-	171, // 232: redoubt.admin.v1.AdminService.Resynchronise:input_type -> redoubt.admin.v1.ResynchroniseRequest
-	172, // 233: redoubt.admin.v1.AdminService.SetLink:input_type -> redoubt.admin.v1.SetLinkRequest
-	173, // 234: redoubt.admin.v1.AdminService.DeleteLink:input_type -> redoubt.admin.v1.DeleteLinkRequest
-	174, // 235: redoubt.admin.v1.AdminService.ListLinks:input_type -> redoubt.admin.v1.ListLinksRequest
-	175, // 236: redoubt.admin.v1.AdminService.ListAlerts:input_type -> redoubt.admin.v1.ListAlertsRequest
-	176, // 237: redoubt.admin.v1.AdminService.PutAlertChannel:input_type -> redoubt.admin.v1.PutAlertChannelRequest
-	177, // 238: redoubt.admin.v1.AdminService.DeleteAlertChannel:input_type -> redoubt.admin.v1.DeleteAlertChannelRequest
-	178, // 239: redoubt.admin.v1.AdminService.SetAlertTiming:input_type -> redoubt.admin.v1.SetAlertTimingRequest
-	179, // 240: redoubt.admin.v1.AdminService.TestAlerts:input_type -> redoubt.admin.v1.TestAlertsRequest
-	180, // 241: redoubt.admin.v1.AdminService.SetArchive:input_type -> redoubt.admin.v1.SetArchiveRequest
-	181, // 242: redoubt.admin.v1.AdminService.RemoveArchive:input_type -> redoubt.admin.v1.RemoveArchiveRequest
-	182, // 243: redoubt.admin.v1.AdminService.GetArchive:input_type -> redoubt.admin.v1.GetArchiveRequest
-	183, // 244: redoubt.admin.v1.AdminService.ArchivePoint:input_type -> redoubt.admin.v1.ArchivePointRequest
-	184, // 245: redoubt.admin.v1.AdminService.DropSpool:input_type -> redoubt.admin.v1.DropSpoolRequest
-	185, // 246: redoubt.admin.v1.AdminService.ExportSeed:input_type -> redoubt.admin.v1.ExportSeedRequest
-	186, // 247: redoubt.admin.v1.AdminService.ImportSeed:input_type -> redoubt.admin.v1.ImportSeedRequest
-	187, // 248: redoubt.admin.v1.AdminService.Verify:input_type -> redoubt.admin.v1.VerifyRequest
-	188, // 249: redoubt.admin.v1.AdminService.GetVerify:input_type -> redoubt.admin.v1.GetVerifyRequest
-	85,  // 250: redoubt.admin.v1.AdminService.Failback:input_type -> redoubt.admin.v1.FailbackRequest
-	189, // 251: redoubt.admin.v1.AdminService.PlannedFailover:input_type -> redoubt.admin.v1.PlannedFailoverRequest
-	87,  // 252: redoubt.admin.v1.AdminService.CheckFailover:input_type -> redoubt.admin.v1.CheckFailoverRequest
-	190, // 253: redoubt.admin.v1.AdminService.Diagnose:input_type -> redoubt.admin.v1.DiagnoseRequest
-	90,  // 254: redoubt.admin.v1.AdminService.CheckReachability:input_type -> redoubt.admin.v1.CheckReachabilityRequest
-	191, // 255: redoubt.admin.v1.AdminService.ListJobs:input_type -> redoubt.admin.v1.ListJobsRequest
-	192, // 256: redoubt.admin.v1.AdminService.GetJob:input_type -> redoubt.admin.v1.GetJobRequest
-	193, // 257: redoubt.admin.v1.AdminService.CancelJob:input_type -> redoubt.admin.v1.CancelJobRequest
-	194, // 258: redoubt.admin.v1.AdminService.ListBranches:input_type -> redoubt.admin.v1.ListBranchesRequest
-	195, // 259: redoubt.admin.v1.AdminService.DropBranch:input_type -> redoubt.admin.v1.DropBranchRequest
-	196, // 260: redoubt.admin.v1.AdminService.StreamBranch:input_type -> redoubt.admin.v1.StreamBranchRequest
-	197, // 261: redoubt.admin.v1.AdminService.PauseGroup:input_type -> redoubt.admin.v1.PauseGroupRequest
-	198, // 262: redoubt.admin.v1.AdminService.ResumeGroup:input_type -> redoubt.admin.v1.ResumeGroupRequest
-	199, // 263: redoubt.admin.v1.AdminService.UnprotectGroup:input_type -> redoubt.admin.v1.UnprotectGroupRequest
-	200, // 264: redoubt.admin.v1.AdminService.ProtectGroup:input_type -> redoubt.admin.v1.ProtectGroupRequest
-	201, // 265: redoubt.admin.v1.AdminService.ForgetGroup:input_type -> redoubt.admin.v1.ForgetGroupRequest
-	202, // 266: redoubt.admin.v1.AdminService.RunCheck:input_type -> redoubt.admin.v1.RunCheckRequest
-	203, // 267: redoubt.admin.v1.AdminService.ListChecks:input_type -> redoubt.admin.v1.ListChecksRequest
-	204, // 268: redoubt.admin.v1.AdminService.GrowDisk:input_type -> redoubt.admin.v1.GrowDiskRequest
-	205, // 269: redoubt.admin.v1.AdminService.RemoveDisk:input_type -> redoubt.admin.v1.RemoveDiskRequest
-	206, // 270: redoubt.admin.v1.AdminService.SetMachine:input_type -> redoubt.admin.v1.SetMachineRequest
-	207, // 271: redoubt.admin.v1.AdminService.ProbeMachine:input_type -> redoubt.admin.v1.ProbeMachineRequest
-	208, // 272: redoubt.admin.v1.AdminService.ListMachines:input_type -> redoubt.admin.v1.ListMachinesRequest
-	209, // 273: redoubt.admin.v1.AdminService.ProtectMachine:input_type -> redoubt.admin.v1.ProtectMachineRequest
-	210, // 274: redoubt.admin.v1.AdminService.CreateGroup:input_type -> redoubt.admin.v1.CreateGroupRequest
-	211, // 275: redoubt.admin.v1.AdminService.ChangeGroup:input_type -> redoubt.admin.v1.ChangeGroupRequest
-	212, // 276: redoubt.admin.v1.AdminService.DeleteGroup:input_type -> redoubt.admin.v1.DeleteGroupRequest
-	213, // 277: redoubt.admin.v1.AdminService.GetConfig:input_type -> redoubt.admin.v1.GetConfigRequest
-	214, // 278: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
-	215, // 279: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
-	216, // 280: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
-	217, // 281: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
-	218, // 282: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
-	219, // 283: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
-	220, // 284: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
-	219, // 285: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
-	219, // 286: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
-	221, // 287: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
-	222, // 288: redoubt.admin.v1.AdminService.GetKeys:input_type -> redoubt.admin.v1.GetKeysRequest
-	223, // 289: redoubt.admin.v1.AdminService.InitKeys:input_type -> redoubt.admin.v1.InitKeysRequest
-	224, // 290: redoubt.admin.v1.AdminService.VerifyRecoveryKey:input_type -> redoubt.admin.v1.VerifyRecoveryKeyRequest
-	225, // 291: redoubt.admin.v1.AdminService.RotateKeys:input_type -> redoubt.admin.v1.RotateKeysRequest
-	226, // 292: redoubt.admin.v1.AdminService.InviteToConsole:input_type -> redoubt.admin.v1.InviteToConsoleRequest
-	227, // 293: redoubt.admin.v1.AdminService.SignOutOfConsole:input_type -> redoubt.admin.v1.SignOutOfConsoleRequest
-	92,  // 294: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
-	94,  // 295: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
-	96,  // 296: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
-	98,  // 297: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
-	228, // 298: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
-	229, // 299: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
-	230, // 300: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
-	231, // 301: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
-	232, // 302: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
-	233, // 303: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
-	234, // 304: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
-	235, // 305: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
-	236, // 306: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
-	237, // 307: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
-	238, // 308: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
-	239, // 309: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
-	240, // 310: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
-	241, // 311: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
-	242, // 312: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
-	243, // 313: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
-	244, // 314: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
-	245, // 315: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
-	246, // 316: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
-	247, // 317: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
-	248, // 318: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
-	249, // 319: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
-	6,   // 320: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
-	36,  // 321: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
-	8,   // 322: redoubt.admin.v1.AdminService.WatchSite:output_type -> redoubt.admin.v1.WatchSiteResponse
-	250, // 323: redoubt.admin.v1.AdminService.GetLagHistory:output_type -> redoubt.admin.v1.GetLagHistoryResponse
-	251, // 324: redoubt.admin.v1.AdminService.GetReport:output_type -> redoubt.admin.v1.GetReportResponse
-	252, // 325: redoubt.admin.v1.AdminService.GetTimeline:output_type -> redoubt.admin.v1.GetTimelineResponse
-	253, // 326: redoubt.admin.v1.AdminService.ListSuspicions:output_type -> redoubt.admin.v1.ListSuspicionsResponse
-	254, // 327: redoubt.admin.v1.AdminService.CloseSuspicion:output_type -> redoubt.admin.v1.CloseSuspicionResponse
-	255, // 328: redoubt.admin.v1.AdminService.ResolvePoint:output_type -> redoubt.admin.v1.ResolvePointResponse
-	256, // 329: redoubt.admin.v1.AdminService.ListFiles:output_type -> redoubt.admin.v1.ListFilesResponse
-	64,  // 330: redoubt.admin.v1.AdminService.ReadFile:output_type -> redoubt.admin.v1.ReadPointResponse
-	257, // 331: redoubt.admin.v1.AdminService.ReadTree:output_type -> redoubt.admin.v1.ReadTreeResponse
-	258, // 332: redoubt.admin.v1.AdminService.ListFileVersions:output_type -> redoubt.admin.v1.ListFileVersionsResponse
-	259, // 333: redoubt.admin.v1.AdminService.RestoreFiles:output_type -> redoubt.admin.v1.RestoreFilesResponse
-	260, // 334: redoubt.admin.v1.AdminService.ListEvents:output_type -> redoubt.admin.v1.ListEventsResponse
-	261, // 335: redoubt.admin.v1.AdminService.VerifyEvents:output_type -> redoubt.admin.v1.VerifyEventsResponse
-	262, // 336: redoubt.admin.v1.AdminService.AcceptEvents:output_type -> redoubt.admin.v1.AcceptEventsResponse
-	263, // 337: redoubt.admin.v1.AdminService.ForwardEvents:output_type -> redoubt.admin.v1.ForwardEventsResponse
-	264, // 338: redoubt.admin.v1.AdminService.GetEventForwarding:output_type -> redoubt.admin.v1.GetEventForwardingResponse
-	60,  // 339: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
-	101, // 340: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
-	265, // 341: redoubt.admin.v1.AdminService.StartMachine:output_type -> redoubt.admin.v1.StartMachineResponse
-	266, // 342: redoubt.admin.v1.AdminService.GetPlacement:output_type -> redoubt.admin.v1.GetPlacementResponse
-	267, // 343: redoubt.admin.v1.AdminService.GetScreenshot:output_type -> redoubt.admin.v1.GetScreenshotResponse
-	268, // 344: redoubt.admin.v1.AdminService.MapMachines:output_type -> redoubt.admin.v1.MapMachinesResponse
-	269, // 345: redoubt.admin.v1.AdminService.ListMachineMappings:output_type -> redoubt.admin.v1.ListMachineMappingsResponse
-	270, // 346: redoubt.admin.v1.AdminService.CheckMachines:output_type -> redoubt.admin.v1.CheckMachinesResponse
-	39,  // 347: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
-	271, // 348: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
-	272, // 349: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
-	273, // 350: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
-	43,  // 351: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
-	46,  // 352: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
-	48,  // 353: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
-	274, // 354: redoubt.admin.v1.AdminService.LockRetention:output_type -> redoubt.admin.v1.LockRetentionResponse
-	275, // 355: redoubt.admin.v1.AdminService.UnlockRetention:output_type -> redoubt.admin.v1.UnlockRetentionResponse
-	276, // 356: redoubt.admin.v1.AdminService.GetLockSettings:output_type -> redoubt.admin.v1.LockSettings
-	276, // 357: redoubt.admin.v1.AdminService.SetLockSettings:output_type -> redoubt.admin.v1.LockSettings
-	50,  // 358: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
-	52,  // 359: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
-	54,  // 360: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
-	58,  // 361: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
-	56,  // 362: redoubt.admin.v1.AdminService.AcceptLoss:output_type -> redoubt.admin.v1.AcceptLossResponse
-	277, // 363: redoubt.admin.v1.AdminService.GetSafeguards:output_type -> redoubt.admin.v1.GetSafeguardsResponse
-	278, // 364: redoubt.admin.v1.AdminService.SetSafeguards:output_type -> redoubt.admin.v1.SetSafeguardsResponse
-	279, // 365: redoubt.admin.v1.AdminService.ListRequests:output_type -> redoubt.admin.v1.ListRequestsResponse
-	280, // 366: redoubt.admin.v1.AdminService.ApproveRequest:output_type -> redoubt.admin.v1.ApproveRequestResponse
-	281, // 367: redoubt.admin.v1.AdminService.CancelRequest:output_type -> redoubt.admin.v1.CancelRequestResponse
-	69,  // 368: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
-	71,  // 369: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
-	73,  // 370: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
-	75,  // 371: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
-	77,  // 372: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
-	79,  // 373: redoubt.admin.v1.AdminService.MoveProduction:output_type -> redoubt.admin.v1.MoveProductionResponse
-	82,  // 374: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
-	84,  // 375: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
-	22,  // 376: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
-	64,  // 377: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
-	282, // 378: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
-	283, // 379: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
-	284, // 380: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
-	285, // 381: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
-	286, // 382: redoubt.admin.v1.AdminService.ListAlerts:output_type -> redoubt.admin.v1.ListAlertsResponse
-	287, // 383: redoubt.admin.v1.AdminService.PutAlertChannel:output_type -> redoubt.admin.v1.PutAlertChannelResponse
-	288, // 384: redoubt.admin.v1.AdminService.DeleteAlertChannel:output_type -> redoubt.admin.v1.DeleteAlertChannelResponse
-	289, // 385: redoubt.admin.v1.AdminService.SetAlertTiming:output_type -> redoubt.admin.v1.SetAlertTimingResponse
-	290, // 386: redoubt.admin.v1.AdminService.TestAlerts:output_type -> redoubt.admin.v1.TestAlertsResponse
-	291, // 387: redoubt.admin.v1.AdminService.SetArchive:output_type -> redoubt.admin.v1.SetArchiveResponse
-	292, // 388: redoubt.admin.v1.AdminService.RemoveArchive:output_type -> redoubt.admin.v1.RemoveArchiveResponse
-	293, // 389: redoubt.admin.v1.AdminService.GetArchive:output_type -> redoubt.admin.v1.GetArchiveResponse
-	294, // 390: redoubt.admin.v1.AdminService.ArchivePoint:output_type -> redoubt.admin.v1.ArchivePointResponse
-	295, // 391: redoubt.admin.v1.AdminService.DropSpool:output_type -> redoubt.admin.v1.DropSpoolResponse
-	296, // 392: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
-	297, // 393: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
-	298, // 394: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
-	299, // 395: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
-	86,  // 396: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
-	300, // 397: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
-	88,  // 398: redoubt.admin.v1.AdminService.CheckFailover:output_type -> redoubt.admin.v1.CheckFailoverResponse
-	301, // 399: redoubt.admin.v1.AdminService.Diagnose:output_type -> redoubt.admin.v1.DiagnoseResponse
-	91,  // 400: redoubt.admin.v1.AdminService.CheckReachability:output_type -> redoubt.admin.v1.CheckReachabilityResponse
-	302, // 401: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
-	303, // 402: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
-	304, // 403: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
-	305, // 404: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
-	306, // 405: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
-	307, // 406: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
-	308, // 407: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
-	309, // 408: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
-	310, // 409: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
-	311, // 410: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
-	312, // 411: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
-	313, // 412: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
-	314, // 413: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
-	315, // 414: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
-	316, // 415: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
-	317, // 416: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
-	318, // 417: redoubt.admin.v1.AdminService.ProbeMachine:output_type -> redoubt.admin.v1.ProbeMachineResponse
-	319, // 418: redoubt.admin.v1.AdminService.ListMachines:output_type -> redoubt.admin.v1.ListMachinesResponse
-	320, // 419: redoubt.admin.v1.AdminService.ProtectMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
-	321, // 420: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
-	322, // 421: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
-	323, // 422: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
-	324, // 423: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
-	325, // 424: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
-	326, // 425: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
-	327, // 426: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
-	328, // 427: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
-	329, // 428: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
-	329, // 429: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
-	329, // 430: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
-	329, // 431: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
-	329, // 432: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
-	330, // 433: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
-	331, // 434: redoubt.admin.v1.AdminService.GetKeys:output_type -> redoubt.admin.v1.GetKeysResponse
-	332, // 435: redoubt.admin.v1.AdminService.InitKeys:output_type -> redoubt.admin.v1.InitKeysResponse
-	333, // 436: redoubt.admin.v1.AdminService.VerifyRecoveryKey:output_type -> redoubt.admin.v1.VerifyRecoveryKeyResponse
-	334, // 437: redoubt.admin.v1.AdminService.RotateKeys:output_type -> redoubt.admin.v1.RotateKeysResponse
-	335, // 438: redoubt.admin.v1.AdminService.InviteToConsole:output_type -> redoubt.admin.v1.InviteToConsoleResponse
-	336, // 439: redoubt.admin.v1.AdminService.SignOutOfConsole:output_type -> redoubt.admin.v1.SignOutOfConsoleResponse
-	93,  // 440: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
-	95,  // 441: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
-	97,  // 442: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
-	99,  // 443: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
-	337, // 444: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
-	338, // 445: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
-	339, // 446: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
-	340, // 447: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
-	341, // 448: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
-	342, // 449: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
-	343, // 450: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
-	344, // 451: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
-	345, // 452: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
-	346, // 453: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
-	347, // 454: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
-	348, // 455: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
-	349, // 456: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
-	350, // 457: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
-	351, // 458: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
-	352, // 459: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
-	353, // 460: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
-	354, // 461: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
-	355, // 462: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
-	356, // 463: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
-	357, // 464: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
-	358, // 465: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
-	320, // [320:466] is the sub-list for method output_type
-	174, // [174:320] is the sub-list for method input_type
-	174, // [174:174] is the sub-list for extension type_name
-	174, // [174:174] is the sub-list for extension extendee
-	0,   // [0:174] is the sub-list for field type_name
+	106, // 150: redoubt.admin.v1.ReverseReplicateResponse.disks:type_name -> redoubt.admin.v1.DiskExtents
+	135, // 151: redoubt.admin.v1.RollbackRequest.step_timeout:type_name -> google.protobuf.Duration
+	110, // 152: redoubt.admin.v1.RollbackResponse.time:type_name -> google.protobuf.Timestamp
+	88,  // 153: redoubt.admin.v1.RollbackResponse.failback:type_name -> redoubt.admin.v1.FailbackResponse
+	0,   // 154: redoubt.admin.v1.FailbackResponse.position:type_name -> redoubt.admin.v1.Position
+	3,   // 155: redoubt.admin.v1.CheckFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	91,  // 156: redoubt.admin.v1.CheckFailoverResponse.checks:type_name -> redoubt.admin.v1.FailoverCheck
+	138, // 157: redoubt.admin.v1.CheckFailoverResponse.outage:type_name -> redoubt.admin.v1.OutageEstimate
+	25,  // 158: redoubt.admin.v1.AddNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	25,  // 159: redoubt.admin.v1.DrainNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	25,  // 160: redoubt.admin.v1.ReplaceNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	25,  // 161: redoubt.admin.v1.RemoveNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	104, // 162: redoubt.admin.v1.GetLossReceiptResponse.receipt:type_name -> redoubt.admin.v1.LossReceipt
+	0,   // 163: redoubt.admin.v1.LossReceipt.fork:type_name -> redoubt.admin.v1.Position
+	110, // 164: redoubt.admin.v1.LossReceipt.fork_time:type_name -> google.protobuf.Timestamp
+	0,   // 165: redoubt.admin.v1.LossReceipt.old_head:type_name -> redoubt.admin.v1.Position
+	110, // 166: redoubt.admin.v1.LossReceipt.old_head_time:type_name -> google.protobuf.Timestamp
+	110, // 167: redoubt.admin.v1.LossReceipt.unknown_since:type_name -> google.protobuf.Timestamp
+	110, // 168: redoubt.admin.v1.LossReceipt.first_time:type_name -> google.protobuf.Timestamp
+	110, // 169: redoubt.admin.v1.LossReceipt.last_time:type_name -> google.protobuf.Timestamp
+	105, // 170: redoubt.admin.v1.LossReceipt.writes:type_name -> redoubt.admin.v1.LostWrite
+	106, // 171: redoubt.admin.v1.LossReceipt.disks:type_name -> redoubt.admin.v1.DiskExtents
+	108, // 172: redoubt.admin.v1.LossReceipt.missing_disks:type_name -> redoubt.admin.v1.LossReceipt.MissingDisksEntry
+	109, // 173: redoubt.admin.v1.LossReceipt.branch_writes:type_name -> redoubt.admin.v1.LossReceipt.BranchWritesEntry
+	110, // 174: redoubt.admin.v1.LostWrite.time:type_name -> google.protobuf.Timestamp
+	2,   // 175: redoubt.admin.v1.LostWrite.extent:type_name -> redoubt.admin.v1.Extent
+	2,   // 176: redoubt.admin.v1.DiskExtents.extents:type_name -> redoubt.admin.v1.Extent
+	5,   // 177: redoubt.admin.v1.AdminService.GetStatus:input_type -> redoubt.admin.v1.GetStatusRequest
+	35,  // 178: redoubt.admin.v1.AdminService.ListPoints:input_type -> redoubt.admin.v1.ListPointsRequest
+	7,   // 179: redoubt.admin.v1.AdminService.WatchSite:input_type -> redoubt.admin.v1.WatchSiteRequest
+	139, // 180: redoubt.admin.v1.AdminService.GetLagHistory:input_type -> redoubt.admin.v1.GetLagHistoryRequest
+	140, // 181: redoubt.admin.v1.AdminService.GetReport:input_type -> redoubt.admin.v1.GetReportRequest
+	141, // 182: redoubt.admin.v1.AdminService.GetTimeline:input_type -> redoubt.admin.v1.GetTimelineRequest
+	142, // 183: redoubt.admin.v1.AdminService.ListSuspicions:input_type -> redoubt.admin.v1.ListSuspicionsRequest
+	143, // 184: redoubt.admin.v1.AdminService.CloseSuspicion:input_type -> redoubt.admin.v1.CloseSuspicionRequest
+	144, // 185: redoubt.admin.v1.AdminService.ResolvePoint:input_type -> redoubt.admin.v1.ResolvePointRequest
+	145, // 186: redoubt.admin.v1.AdminService.ListFiles:input_type -> redoubt.admin.v1.ListFilesRequest
+	146, // 187: redoubt.admin.v1.AdminService.ReadFile:input_type -> redoubt.admin.v1.ReadFileRequest
+	147, // 188: redoubt.admin.v1.AdminService.ReadTree:input_type -> redoubt.admin.v1.ReadTreeRequest
+	148, // 189: redoubt.admin.v1.AdminService.ListFileVersions:input_type -> redoubt.admin.v1.ListFileVersionsRequest
+	149, // 190: redoubt.admin.v1.AdminService.RestoreFiles:input_type -> redoubt.admin.v1.RestoreFilesRequest
+	150, // 191: redoubt.admin.v1.AdminService.ListEvents:input_type -> redoubt.admin.v1.ListEventsRequest
+	151, // 192: redoubt.admin.v1.AdminService.VerifyEvents:input_type -> redoubt.admin.v1.VerifyEventsRequest
+	152, // 193: redoubt.admin.v1.AdminService.AcceptEvents:input_type -> redoubt.admin.v1.AcceptEventsRequest
+	153, // 194: redoubt.admin.v1.AdminService.ForwardEvents:input_type -> redoubt.admin.v1.ForwardEventsRequest
+	154, // 195: redoubt.admin.v1.AdminService.GetEventForwarding:input_type -> redoubt.admin.v1.GetEventForwardingRequest
+	59,  // 196: redoubt.admin.v1.AdminService.ListExports:input_type -> redoubt.admin.v1.ListExportsRequest
+	102, // 197: redoubt.admin.v1.AdminService.GetLossReceipt:input_type -> redoubt.admin.v1.GetLossReceiptRequest
+	155, // 198: redoubt.admin.v1.AdminService.StartMachine:input_type -> redoubt.admin.v1.StartMachineRequest
+	156, // 199: redoubt.admin.v1.AdminService.GetPlacement:input_type -> redoubt.admin.v1.GetPlacementRequest
+	157, // 200: redoubt.admin.v1.AdminService.GetScreenshot:input_type -> redoubt.admin.v1.GetScreenshotRequest
+	158, // 201: redoubt.admin.v1.AdminService.MapMachines:input_type -> redoubt.admin.v1.MapMachinesRequest
+	159, // 202: redoubt.admin.v1.AdminService.ListMachineMappings:input_type -> redoubt.admin.v1.ListMachineMappingsRequest
+	160, // 203: redoubt.admin.v1.AdminService.CheckMachines:input_type -> redoubt.admin.v1.CheckMachinesRequest
+	38,  // 204: redoubt.admin.v1.AdminService.AddBookmark:input_type -> redoubt.admin.v1.AddBookmarkRequest
+	161, // 205: redoubt.admin.v1.AdminService.AddBookmarkSet:input_type -> redoubt.admin.v1.AddBookmarkSetRequest
+	162, // 206: redoubt.admin.v1.AdminService.Barrier:input_type -> redoubt.admin.v1.BarrierRequest
+	163, // 207: redoubt.admin.v1.AdminService.ListBookmarks:input_type -> redoubt.admin.v1.ListBookmarksRequest
+	42,  // 208: redoubt.admin.v1.AdminService.GetRetention:input_type -> redoubt.admin.v1.GetRetentionRequest
+	44,  // 209: redoubt.admin.v1.AdminService.PlanRetention:input_type -> redoubt.admin.v1.PlanRetentionRequest
+	47,  // 210: redoubt.admin.v1.AdminService.SetRetention:input_type -> redoubt.admin.v1.SetRetentionRequest
+	164, // 211: redoubt.admin.v1.AdminService.LockRetention:input_type -> redoubt.admin.v1.LockRetentionRequest
+	165, // 212: redoubt.admin.v1.AdminService.UnlockRetention:input_type -> redoubt.admin.v1.UnlockRetentionRequest
+	166, // 213: redoubt.admin.v1.AdminService.GetLockSettings:input_type -> redoubt.admin.v1.GetLockSettingsRequest
+	167, // 214: redoubt.admin.v1.AdminService.SetLockSettings:input_type -> redoubt.admin.v1.SetLockSettingsRequest
+	49,  // 215: redoubt.admin.v1.AdminService.PinPoint:input_type -> redoubt.admin.v1.PinPointRequest
+	51,  // 216: redoubt.admin.v1.AdminService.UnpinPoint:input_type -> redoubt.admin.v1.UnpinPointRequest
+	53,  // 217: redoubt.admin.v1.AdminService.HoldPoint:input_type -> redoubt.admin.v1.HoldPointRequest
+	57,  // 218: redoubt.admin.v1.AdminService.ConfirmClock:input_type -> redoubt.admin.v1.ConfirmClockRequest
+	55,  // 219: redoubt.admin.v1.AdminService.AcceptLoss:input_type -> redoubt.admin.v1.AcceptLossRequest
+	168, // 220: redoubt.admin.v1.AdminService.GetSafeguards:input_type -> redoubt.admin.v1.GetSafeguardsRequest
+	169, // 221: redoubt.admin.v1.AdminService.SetSafeguards:input_type -> redoubt.admin.v1.SetSafeguardsRequest
+	170, // 222: redoubt.admin.v1.AdminService.ListRequests:input_type -> redoubt.admin.v1.ListRequestsRequest
+	171, // 223: redoubt.admin.v1.AdminService.ApproveRequest:input_type -> redoubt.admin.v1.ApproveRequestRequest
+	172, // 224: redoubt.admin.v1.AdminService.CancelRequest:input_type -> redoubt.admin.v1.CancelRequestRequest
+	68,  // 225: redoubt.admin.v1.AdminService.TestFailover:input_type -> redoubt.admin.v1.TestFailoverRequest
+	70,  // 226: redoubt.admin.v1.AdminService.CleanupTest:input_type -> redoubt.admin.v1.CleanupTestRequest
+	72,  // 227: redoubt.admin.v1.AdminService.UnplannedFailover:input_type -> redoubt.admin.v1.UnplannedFailoverRequest
+	74,  // 228: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:input_type -> redoubt.admin.v1.ChangeRecoveryPointRequest
+	76,  // 229: redoubt.admin.v1.AdminService.CommitFailover:input_type -> redoubt.admin.v1.CommitFailoverRequest
+	78,  // 230: redoubt.admin.v1.AdminService.MoveProduction:input_type -> redoubt.admin.v1.MoveProductionRequest
+	81,  // 231: redoubt.admin.v1.AdminService.CancelFailover:input_type -> redoubt.admin.v1.CancelFailoverRequest
+	83,  // 232: redoubt.admin.v1.AdminService.ReverseReplicate:input_type -> redoubt.admin.v1.ReverseReplicateRequest
+	21,  // 233: redoubt.admin.v1.AdminService.Scrub:input_type -> redoubt.admin.v1.ScrubRequest
+	63,  // 234: redoubt.admin.v1.AdminService.ReadPoint:input_type -> redoubt.admin.v1.ReadPointRequest
+	173, // 235: redoubt.admin.v1.AdminService.Resynchronise:input_type -> redoubt.admin.v1.ResynchroniseRequest
+	174, // 236: redoubt.admin.v1.AdminService.SetLink:input_type -> redoubt.admin.v1.SetLinkRequest
+	175, // 237: redoubt.admin.v1.AdminService.DeleteLink:input_type -> redoubt.admin.v1.DeleteLinkRequest
+	176, // 238: redoubt.admin.v1.AdminService.ListLinks:input_type -> redoubt.admin.v1.ListLinksRequest
+	177, // 239: redoubt.admin.v1.AdminService.ListAlerts:input_type -> redoubt.admin.v1.ListAlertsRequest
+	178, // 240: redoubt.admin.v1.AdminService.PutAlertChannel:input_type -> redoubt.admin.v1.PutAlertChannelRequest
+	179, // 241: redoubt.admin.v1.AdminService.DeleteAlertChannel:input_type -> redoubt.admin.v1.DeleteAlertChannelRequest
+	180, // 242: redoubt.admin.v1.AdminService.SetAlertTiming:input_type -> redoubt.admin.v1.SetAlertTimingRequest
+	181, // 243: redoubt.admin.v1.AdminService.TestAlerts:input_type -> redoubt.admin.v1.TestAlertsRequest
+	182, // 244: redoubt.admin.v1.AdminService.SetArchive:input_type -> redoubt.admin.v1.SetArchiveRequest
+	183, // 245: redoubt.admin.v1.AdminService.RemoveArchive:input_type -> redoubt.admin.v1.RemoveArchiveRequest
+	184, // 246: redoubt.admin.v1.AdminService.GetArchive:input_type -> redoubt.admin.v1.GetArchiveRequest
+	185, // 247: redoubt.admin.v1.AdminService.ArchivePoint:input_type -> redoubt.admin.v1.ArchivePointRequest
+	186, // 248: redoubt.admin.v1.AdminService.DropSpool:input_type -> redoubt.admin.v1.DropSpoolRequest
+	187, // 249: redoubt.admin.v1.AdminService.ExportSeed:input_type -> redoubt.admin.v1.ExportSeedRequest
+	188, // 250: redoubt.admin.v1.AdminService.ImportSeed:input_type -> redoubt.admin.v1.ImportSeedRequest
+	189, // 251: redoubt.admin.v1.AdminService.Verify:input_type -> redoubt.admin.v1.VerifyRequest
+	190, // 252: redoubt.admin.v1.AdminService.GetVerify:input_type -> redoubt.admin.v1.GetVerifyRequest
+	85,  // 253: redoubt.admin.v1.AdminService.Failback:input_type -> redoubt.admin.v1.FailbackRequest
+	86,  // 254: redoubt.admin.v1.AdminService.Rollback:input_type -> redoubt.admin.v1.RollbackRequest
+	191, // 255: redoubt.admin.v1.AdminService.PlannedFailover:input_type -> redoubt.admin.v1.PlannedFailoverRequest
+	89,  // 256: redoubt.admin.v1.AdminService.CheckFailover:input_type -> redoubt.admin.v1.CheckFailoverRequest
+	192, // 257: redoubt.admin.v1.AdminService.Diagnose:input_type -> redoubt.admin.v1.DiagnoseRequest
+	92,  // 258: redoubt.admin.v1.AdminService.CheckReachability:input_type -> redoubt.admin.v1.CheckReachabilityRequest
+	193, // 259: redoubt.admin.v1.AdminService.ListJobs:input_type -> redoubt.admin.v1.ListJobsRequest
+	194, // 260: redoubt.admin.v1.AdminService.GetJob:input_type -> redoubt.admin.v1.GetJobRequest
+	195, // 261: redoubt.admin.v1.AdminService.CancelJob:input_type -> redoubt.admin.v1.CancelJobRequest
+	196, // 262: redoubt.admin.v1.AdminService.ListBranches:input_type -> redoubt.admin.v1.ListBranchesRequest
+	197, // 263: redoubt.admin.v1.AdminService.DropBranch:input_type -> redoubt.admin.v1.DropBranchRequest
+	198, // 264: redoubt.admin.v1.AdminService.StreamBranch:input_type -> redoubt.admin.v1.StreamBranchRequest
+	199, // 265: redoubt.admin.v1.AdminService.PauseGroup:input_type -> redoubt.admin.v1.PauseGroupRequest
+	200, // 266: redoubt.admin.v1.AdminService.ResumeGroup:input_type -> redoubt.admin.v1.ResumeGroupRequest
+	201, // 267: redoubt.admin.v1.AdminService.UnprotectGroup:input_type -> redoubt.admin.v1.UnprotectGroupRequest
+	202, // 268: redoubt.admin.v1.AdminService.ProtectGroup:input_type -> redoubt.admin.v1.ProtectGroupRequest
+	203, // 269: redoubt.admin.v1.AdminService.ForgetGroup:input_type -> redoubt.admin.v1.ForgetGroupRequest
+	204, // 270: redoubt.admin.v1.AdminService.RunCheck:input_type -> redoubt.admin.v1.RunCheckRequest
+	205, // 271: redoubt.admin.v1.AdminService.Bisect:input_type -> redoubt.admin.v1.BisectRequest
+	206, // 272: redoubt.admin.v1.AdminService.ListChecks:input_type -> redoubt.admin.v1.ListChecksRequest
+	207, // 273: redoubt.admin.v1.AdminService.GrowDisk:input_type -> redoubt.admin.v1.GrowDiskRequest
+	208, // 274: redoubt.admin.v1.AdminService.RemoveDisk:input_type -> redoubt.admin.v1.RemoveDiskRequest
+	209, // 275: redoubt.admin.v1.AdminService.SetMachine:input_type -> redoubt.admin.v1.SetMachineRequest
+	210, // 276: redoubt.admin.v1.AdminService.ProbeMachine:input_type -> redoubt.admin.v1.ProbeMachineRequest
+	211, // 277: redoubt.admin.v1.AdminService.ListMachines:input_type -> redoubt.admin.v1.ListMachinesRequest
+	212, // 278: redoubt.admin.v1.AdminService.ProtectMachine:input_type -> redoubt.admin.v1.ProtectMachineRequest
+	213, // 279: redoubt.admin.v1.AdminService.CreateGroup:input_type -> redoubt.admin.v1.CreateGroupRequest
+	214, // 280: redoubt.admin.v1.AdminService.ChangeGroup:input_type -> redoubt.admin.v1.ChangeGroupRequest
+	215, // 281: redoubt.admin.v1.AdminService.DeleteGroup:input_type -> redoubt.admin.v1.DeleteGroupRequest
+	216, // 282: redoubt.admin.v1.AdminService.GetConfig:input_type -> redoubt.admin.v1.GetConfigRequest
+	217, // 283: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
+	218, // 284: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
+	219, // 285: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
+	220, // 286: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
+	221, // 287: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
+	222, // 288: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
+	223, // 289: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
+	222, // 290: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
+	222, // 291: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
+	224, // 292: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
+	225, // 293: redoubt.admin.v1.AdminService.GetKeys:input_type -> redoubt.admin.v1.GetKeysRequest
+	226, // 294: redoubt.admin.v1.AdminService.InitKeys:input_type -> redoubt.admin.v1.InitKeysRequest
+	227, // 295: redoubt.admin.v1.AdminService.VerifyRecoveryKey:input_type -> redoubt.admin.v1.VerifyRecoveryKeyRequest
+	228, // 296: redoubt.admin.v1.AdminService.RotateKeys:input_type -> redoubt.admin.v1.RotateKeysRequest
+	229, // 297: redoubt.admin.v1.AdminService.InviteToConsole:input_type -> redoubt.admin.v1.InviteToConsoleRequest
+	230, // 298: redoubt.admin.v1.AdminService.SignOutOfConsole:input_type -> redoubt.admin.v1.SignOutOfConsoleRequest
+	94,  // 299: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
+	96,  // 300: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
+	98,  // 301: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
+	100, // 302: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
+	231, // 303: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
+	232, // 304: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
+	233, // 305: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
+	234, // 306: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
+	235, // 307: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
+	236, // 308: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
+	237, // 309: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
+	238, // 310: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
+	239, // 311: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
+	240, // 312: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
+	241, // 313: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
+	242, // 314: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
+	243, // 315: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
+	244, // 316: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
+	245, // 317: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
+	246, // 318: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
+	247, // 319: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
+	248, // 320: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
+	249, // 321: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
+	250, // 322: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
+	251, // 323: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
+	252, // 324: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
+	6,   // 325: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
+	36,  // 326: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
+	8,   // 327: redoubt.admin.v1.AdminService.WatchSite:output_type -> redoubt.admin.v1.WatchSiteResponse
+	253, // 328: redoubt.admin.v1.AdminService.GetLagHistory:output_type -> redoubt.admin.v1.GetLagHistoryResponse
+	254, // 329: redoubt.admin.v1.AdminService.GetReport:output_type -> redoubt.admin.v1.GetReportResponse
+	255, // 330: redoubt.admin.v1.AdminService.GetTimeline:output_type -> redoubt.admin.v1.GetTimelineResponse
+	256, // 331: redoubt.admin.v1.AdminService.ListSuspicions:output_type -> redoubt.admin.v1.ListSuspicionsResponse
+	257, // 332: redoubt.admin.v1.AdminService.CloseSuspicion:output_type -> redoubt.admin.v1.CloseSuspicionResponse
+	258, // 333: redoubt.admin.v1.AdminService.ResolvePoint:output_type -> redoubt.admin.v1.ResolvePointResponse
+	259, // 334: redoubt.admin.v1.AdminService.ListFiles:output_type -> redoubt.admin.v1.ListFilesResponse
+	64,  // 335: redoubt.admin.v1.AdminService.ReadFile:output_type -> redoubt.admin.v1.ReadPointResponse
+	260, // 336: redoubt.admin.v1.AdminService.ReadTree:output_type -> redoubt.admin.v1.ReadTreeResponse
+	261, // 337: redoubt.admin.v1.AdminService.ListFileVersions:output_type -> redoubt.admin.v1.ListFileVersionsResponse
+	262, // 338: redoubt.admin.v1.AdminService.RestoreFiles:output_type -> redoubt.admin.v1.RestoreFilesResponse
+	263, // 339: redoubt.admin.v1.AdminService.ListEvents:output_type -> redoubt.admin.v1.ListEventsResponse
+	264, // 340: redoubt.admin.v1.AdminService.VerifyEvents:output_type -> redoubt.admin.v1.VerifyEventsResponse
+	265, // 341: redoubt.admin.v1.AdminService.AcceptEvents:output_type -> redoubt.admin.v1.AcceptEventsResponse
+	266, // 342: redoubt.admin.v1.AdminService.ForwardEvents:output_type -> redoubt.admin.v1.ForwardEventsResponse
+	267, // 343: redoubt.admin.v1.AdminService.GetEventForwarding:output_type -> redoubt.admin.v1.GetEventForwardingResponse
+	60,  // 344: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
+	103, // 345: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
+	268, // 346: redoubt.admin.v1.AdminService.StartMachine:output_type -> redoubt.admin.v1.StartMachineResponse
+	269, // 347: redoubt.admin.v1.AdminService.GetPlacement:output_type -> redoubt.admin.v1.GetPlacementResponse
+	270, // 348: redoubt.admin.v1.AdminService.GetScreenshot:output_type -> redoubt.admin.v1.GetScreenshotResponse
+	271, // 349: redoubt.admin.v1.AdminService.MapMachines:output_type -> redoubt.admin.v1.MapMachinesResponse
+	272, // 350: redoubt.admin.v1.AdminService.ListMachineMappings:output_type -> redoubt.admin.v1.ListMachineMappingsResponse
+	273, // 351: redoubt.admin.v1.AdminService.CheckMachines:output_type -> redoubt.admin.v1.CheckMachinesResponse
+	39,  // 352: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
+	274, // 353: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
+	275, // 354: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
+	276, // 355: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
+	43,  // 356: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
+	46,  // 357: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
+	48,  // 358: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
+	277, // 359: redoubt.admin.v1.AdminService.LockRetention:output_type -> redoubt.admin.v1.LockRetentionResponse
+	278, // 360: redoubt.admin.v1.AdminService.UnlockRetention:output_type -> redoubt.admin.v1.UnlockRetentionResponse
+	279, // 361: redoubt.admin.v1.AdminService.GetLockSettings:output_type -> redoubt.admin.v1.LockSettings
+	279, // 362: redoubt.admin.v1.AdminService.SetLockSettings:output_type -> redoubt.admin.v1.LockSettings
+	50,  // 363: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
+	52,  // 364: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
+	54,  // 365: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
+	58,  // 366: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
+	56,  // 367: redoubt.admin.v1.AdminService.AcceptLoss:output_type -> redoubt.admin.v1.AcceptLossResponse
+	280, // 368: redoubt.admin.v1.AdminService.GetSafeguards:output_type -> redoubt.admin.v1.GetSafeguardsResponse
+	281, // 369: redoubt.admin.v1.AdminService.SetSafeguards:output_type -> redoubt.admin.v1.SetSafeguardsResponse
+	282, // 370: redoubt.admin.v1.AdminService.ListRequests:output_type -> redoubt.admin.v1.ListRequestsResponse
+	283, // 371: redoubt.admin.v1.AdminService.ApproveRequest:output_type -> redoubt.admin.v1.ApproveRequestResponse
+	284, // 372: redoubt.admin.v1.AdminService.CancelRequest:output_type -> redoubt.admin.v1.CancelRequestResponse
+	69,  // 373: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
+	71,  // 374: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
+	73,  // 375: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
+	75,  // 376: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
+	77,  // 377: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
+	79,  // 378: redoubt.admin.v1.AdminService.MoveProduction:output_type -> redoubt.admin.v1.MoveProductionResponse
+	82,  // 379: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
+	84,  // 380: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
+	22,  // 381: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
+	64,  // 382: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
+	285, // 383: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
+	286, // 384: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
+	287, // 385: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
+	288, // 386: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
+	289, // 387: redoubt.admin.v1.AdminService.ListAlerts:output_type -> redoubt.admin.v1.ListAlertsResponse
+	290, // 388: redoubt.admin.v1.AdminService.PutAlertChannel:output_type -> redoubt.admin.v1.PutAlertChannelResponse
+	291, // 389: redoubt.admin.v1.AdminService.DeleteAlertChannel:output_type -> redoubt.admin.v1.DeleteAlertChannelResponse
+	292, // 390: redoubt.admin.v1.AdminService.SetAlertTiming:output_type -> redoubt.admin.v1.SetAlertTimingResponse
+	293, // 391: redoubt.admin.v1.AdminService.TestAlerts:output_type -> redoubt.admin.v1.TestAlertsResponse
+	294, // 392: redoubt.admin.v1.AdminService.SetArchive:output_type -> redoubt.admin.v1.SetArchiveResponse
+	295, // 393: redoubt.admin.v1.AdminService.RemoveArchive:output_type -> redoubt.admin.v1.RemoveArchiveResponse
+	296, // 394: redoubt.admin.v1.AdminService.GetArchive:output_type -> redoubt.admin.v1.GetArchiveResponse
+	297, // 395: redoubt.admin.v1.AdminService.ArchivePoint:output_type -> redoubt.admin.v1.ArchivePointResponse
+	298, // 396: redoubt.admin.v1.AdminService.DropSpool:output_type -> redoubt.admin.v1.DropSpoolResponse
+	299, // 397: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
+	300, // 398: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
+	301, // 399: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
+	302, // 400: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
+	88,  // 401: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
+	87,  // 402: redoubt.admin.v1.AdminService.Rollback:output_type -> redoubt.admin.v1.RollbackResponse
+	303, // 403: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
+	90,  // 404: redoubt.admin.v1.AdminService.CheckFailover:output_type -> redoubt.admin.v1.CheckFailoverResponse
+	304, // 405: redoubt.admin.v1.AdminService.Diagnose:output_type -> redoubt.admin.v1.DiagnoseResponse
+	93,  // 406: redoubt.admin.v1.AdminService.CheckReachability:output_type -> redoubt.admin.v1.CheckReachabilityResponse
+	305, // 407: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
+	306, // 408: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
+	307, // 409: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
+	308, // 410: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
+	309, // 411: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
+	310, // 412: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
+	311, // 413: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
+	312, // 414: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
+	313, // 415: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
+	314, // 416: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
+	315, // 417: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
+	316, // 418: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
+	317, // 419: redoubt.admin.v1.AdminService.Bisect:output_type -> redoubt.admin.v1.BisectResponse
+	318, // 420: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
+	319, // 421: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
+	320, // 422: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
+	321, // 423: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
+	322, // 424: redoubt.admin.v1.AdminService.ProbeMachine:output_type -> redoubt.admin.v1.ProbeMachineResponse
+	323, // 425: redoubt.admin.v1.AdminService.ListMachines:output_type -> redoubt.admin.v1.ListMachinesResponse
+	324, // 426: redoubt.admin.v1.AdminService.ProtectMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
+	325, // 427: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
+	326, // 428: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
+	327, // 429: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
+	328, // 430: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
+	329, // 431: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
+	330, // 432: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
+	331, // 433: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
+	332, // 434: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
+	333, // 435: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
+	333, // 436: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
+	333, // 437: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
+	333, // 438: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
+	333, // 439: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
+	334, // 440: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
+	335, // 441: redoubt.admin.v1.AdminService.GetKeys:output_type -> redoubt.admin.v1.GetKeysResponse
+	336, // 442: redoubt.admin.v1.AdminService.InitKeys:output_type -> redoubt.admin.v1.InitKeysResponse
+	337, // 443: redoubt.admin.v1.AdminService.VerifyRecoveryKey:output_type -> redoubt.admin.v1.VerifyRecoveryKeyResponse
+	338, // 444: redoubt.admin.v1.AdminService.RotateKeys:output_type -> redoubt.admin.v1.RotateKeysResponse
+	339, // 445: redoubt.admin.v1.AdminService.InviteToConsole:output_type -> redoubt.admin.v1.InviteToConsoleResponse
+	340, // 446: redoubt.admin.v1.AdminService.SignOutOfConsole:output_type -> redoubt.admin.v1.SignOutOfConsoleResponse
+	95,  // 447: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
+	97,  // 448: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
+	99,  // 449: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
+	101, // 450: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
+	341, // 451: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
+	342, // 452: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
+	343, // 453: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
+	344, // 454: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
+	345, // 455: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
+	346, // 456: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
+	347, // 457: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
+	348, // 458: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
+	349, // 459: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
+	350, // 460: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
+	351, // 461: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
+	352, // 462: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
+	353, // 463: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
+	354, // 464: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
+	355, // 465: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
+	356, // 466: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
+	357, // 467: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
+	358, // 468: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
+	359, // 469: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
+	360, // 470: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
+	361, // 471: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
+	362, // 472: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
+	325, // [325:473] is the sub-list for method output_type
+	177, // [177:325] is the sub-list for method input_type
+	177, // [177:177] is the sub-list for extension type_name
+	177, // [177:177] is the sub-list for extension extendee
+	0,   // [0:177] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_admin_proto_init() }
@@ -10733,13 +10915,14 @@ func file_admin_v1_admin_proto_init() {
 		(*ReadPointResponse_Data)(nil),
 		(*ReadPointResponse_End)(nil),
 	}
+	file_admin_v1_admin_proto_msgTypes[104].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_admin_v1_admin_proto_rawDesc), len(file_admin_v1_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   108,
+			NumMessages:   110,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

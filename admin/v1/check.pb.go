@@ -310,6 +310,293 @@ func (x *Check) GetBoot() *Boot {
 	return nil
 }
 
+type BisectRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Script        string                 `protobuf:"bytes,2,opt,name=script,proto3" json:"script,omitempty"` // as in RunCheckRequest, like boot and node
+	Boot          bool                   `protobuf:"varint,3,opt,name=boot,proto3" json:"boot,omitempty"`
+	Node          string                 `protobuf:"bytes,4,opt,name=node,proto3" json:"node,omitempty"`
+	Good          string                 `protobuf:"bytes,5,opt,name=good,proto3" json:"good,omitempty"` // as --at takes it; empty: search backwards for a good point
+	Bad           string                 `protobuf:"bytes,6,opt,name=bad,proto3" json:"bad,omitempty"`   // empty: latest
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BisectRequest) Reset() {
+	*x = BisectRequest{}
+	mi := &file_admin_v1_check_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BisectRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BisectRequest) ProtoMessage() {}
+
+func (x *BisectRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_check_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BisectRequest.ProtoReflect.Descriptor instead.
+func (*BisectRequest) Descriptor() ([]byte, []int) {
+	return file_admin_v1_check_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *BisectRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *BisectRequest) GetScript() string {
+	if x != nil {
+		return x.Script
+	}
+	return ""
+}
+
+func (x *BisectRequest) GetBoot() bool {
+	if x != nil {
+		return x.Boot
+	}
+	return false
+}
+
+func (x *BisectRequest) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *BisectRequest) GetGood() string {
+	if x != nil {
+		return x.Good
+	}
+	return ""
+}
+
+func (x *BisectRequest) GetBad() string {
+	if x != nil {
+		return x.Bad
+	}
+	return ""
+}
+
+// The last message of the stream has no progress, and carries the result. The call fails if no point
+// is good (not found), or if the newest is (state).
+type BisectResponse struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Progress       string                 `protobuf:"bytes,1,opt,name=progress,proto3" json:"progress,omitempty"`
+	RunsLeft       uint32                 `protobuf:"varint,2,opt,name=runs_left,json=runsLeft,proto3" json:"runs_left,omitempty"` // an estimate, before a point is tested; 0: not known yet
+	Step           *BisectStep            `protobuf:"bytes,3,opt,name=step,proto3" json:"step,omitempty"`                          // after a point was tested
+	Point          string                 `protobuf:"bytes,4,opt,name=point,proto3" json:"point,omitempty"`                        // the last good point, EPOCH:LSN
+	Time           *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=time,proto3" json:"time,omitempty"`
+	FirstBad       *BisectStep            `protobuf:"bytes,6,opt,name=first_bad,json=firstBad,proto3" json:"first_bad,omitempty"`                    // unset if no later point could be judged
+	UnjudgedPoints uint64                 `protobuf:"varint,7,opt,name=unjudged_points,json=unjudgedPoints,proto3" json:"unjudged_points,omitempty"` // between the two; if there are any, the mistake is somewhere in that range
+	Runs           uint32                 `protobuf:"varint,8,opt,name=runs,proto3" json:"runs,omitempty"`
+	Pin            string                 `protobuf:"bytes,9,opt,name=pin,proto3" json:"pin,omitempty"` // the name of the pin that keeps the point; empty: see warnings
+	PinnedUntil    *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=pinned_until,json=pinnedUntil,proto3" json:"pinned_until,omitempty"`
+	Warnings       []string               `protobuf:"bytes,11,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *BisectResponse) Reset() {
+	*x = BisectResponse{}
+	mi := &file_admin_v1_check_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BisectResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BisectResponse) ProtoMessage() {}
+
+func (x *BisectResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_check_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BisectResponse.ProtoReflect.Descriptor instead.
+func (*BisectResponse) Descriptor() ([]byte, []int) {
+	return file_admin_v1_check_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *BisectResponse) GetProgress() string {
+	if x != nil {
+		return x.Progress
+	}
+	return ""
+}
+
+func (x *BisectResponse) GetRunsLeft() uint32 {
+	if x != nil {
+		return x.RunsLeft
+	}
+	return 0
+}
+
+func (x *BisectResponse) GetStep() *BisectStep {
+	if x != nil {
+		return x.Step
+	}
+	return nil
+}
+
+func (x *BisectResponse) GetPoint() string {
+	if x != nil {
+		return x.Point
+	}
+	return ""
+}
+
+func (x *BisectResponse) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
+func (x *BisectResponse) GetFirstBad() *BisectStep {
+	if x != nil {
+		return x.FirstBad
+	}
+	return nil
+}
+
+func (x *BisectResponse) GetUnjudgedPoints() uint64 {
+	if x != nil {
+		return x.UnjudgedPoints
+	}
+	return 0
+}
+
+func (x *BisectResponse) GetRuns() uint32 {
+	if x != nil {
+		return x.Runs
+	}
+	return 0
+}
+
+func (x *BisectResponse) GetPin() string {
+	if x != nil {
+		return x.Pin
+	}
+	return ""
+}
+
+func (x *BisectResponse) GetPinnedUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.PinnedUntil
+	}
+	return nil
+}
+
+func (x *BisectResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+// BisectStep is the test of one point.
+type BisectStep struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Point         string                 `protobuf:"bytes,1,opt,name=point,proto3" json:"point,omitempty"`
+	Time          *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=time,proto3" json:"time,omitempty"`       // of the point
+	Verdict       string                 `protobuf:"bytes,3,opt,name=verdict,proto3" json:"verdict,omitempty"` // "good", "bad" or "skipped"
+	Problem       string                 `protobuf:"bytes,4,opt,name=problem,proto3" json:"problem,omitempty"`
+	OutputTail    string                 `protobuf:"bytes,5,opt,name=output_tail,json=outputTail,proto3" json:"output_tail,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BisectStep) Reset() {
+	*x = BisectStep{}
+	mi := &file_admin_v1_check_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BisectStep) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BisectStep) ProtoMessage() {}
+
+func (x *BisectStep) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_check_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BisectStep.ProtoReflect.Descriptor instead.
+func (*BisectStep) Descriptor() ([]byte, []int) {
+	return file_admin_v1_check_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *BisectStep) GetPoint() string {
+	if x != nil {
+		return x.Point
+	}
+	return ""
+}
+
+func (x *BisectStep) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
+func (x *BisectStep) GetVerdict() string {
+	if x != nil {
+		return x.Verdict
+	}
+	return ""
+}
+
+func (x *BisectStep) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+func (x *BisectStep) GetOutputTail() string {
+	if x != nil {
+		return x.OutputTail
+	}
+	return ""
+}
+
 type ListChecksRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -319,7 +606,7 @@ type ListChecksRequest struct {
 
 func (x *ListChecksRequest) Reset() {
 	*x = ListChecksRequest{}
-	mi := &file_admin_v1_check_proto_msgTypes[3]
+	mi := &file_admin_v1_check_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -331,7 +618,7 @@ func (x *ListChecksRequest) String() string {
 func (*ListChecksRequest) ProtoMessage() {}
 
 func (x *ListChecksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_check_proto_msgTypes[3]
+	mi := &file_admin_v1_check_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -344,7 +631,7 @@ func (x *ListChecksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListChecksRequest.ProtoReflect.Descriptor instead.
 func (*ListChecksRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_check_proto_rawDescGZIP(), []int{3}
+	return file_admin_v1_check_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ListChecksRequest) GetGroup() string {
@@ -363,7 +650,7 @@ type ListChecksResponse struct {
 
 func (x *ListChecksResponse) Reset() {
 	*x = ListChecksResponse{}
-	mi := &file_admin_v1_check_proto_msgTypes[4]
+	mi := &file_admin_v1_check_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -375,7 +662,7 @@ func (x *ListChecksResponse) String() string {
 func (*ListChecksResponse) ProtoMessage() {}
 
 func (x *ListChecksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_check_proto_msgTypes[4]
+	mi := &file_admin_v1_check_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -388,7 +675,7 @@ func (x *ListChecksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListChecksResponse.ProtoReflect.Descriptor instead.
 func (*ListChecksResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_check_proto_rawDescGZIP(), []int{4}
+	return file_admin_v1_check_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ListChecksResponse) GetChecks() []*Check {
@@ -431,7 +718,35 @@ const file_admin_v1_check_proto_rawDesc = "" +
 	"\areceipt\x18\t \x01(\fR\areceipt\x12\x17\n" +
 	"\anot_run\x18\n" +
 	" \x01(\bR\x06notRun\x12*\n" +
-	"\x04boot\x18\v \x01(\v2\x16.redoubt.admin.v1.BootR\x04boot\")\n" +
+	"\x04boot\x18\v \x01(\v2\x16.redoubt.admin.v1.BootR\x04boot\"\x8b\x01\n" +
+	"\rBisectRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x16\n" +
+	"\x06script\x18\x02 \x01(\tR\x06script\x12\x12\n" +
+	"\x04boot\x18\x03 \x01(\bR\x04boot\x12\x12\n" +
+	"\x04node\x18\x04 \x01(\tR\x04node\x12\x12\n" +
+	"\x04good\x18\x05 \x01(\tR\x04good\x12\x10\n" +
+	"\x03bad\x18\x06 \x01(\tR\x03bad\"\xa6\x03\n" +
+	"\x0eBisectResponse\x12\x1a\n" +
+	"\bprogress\x18\x01 \x01(\tR\bprogress\x12\x1b\n" +
+	"\truns_left\x18\x02 \x01(\rR\brunsLeft\x120\n" +
+	"\x04step\x18\x03 \x01(\v2\x1c.redoubt.admin.v1.BisectStepR\x04step\x12\x14\n" +
+	"\x05point\x18\x04 \x01(\tR\x05point\x12.\n" +
+	"\x04time\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x129\n" +
+	"\tfirst_bad\x18\x06 \x01(\v2\x1c.redoubt.admin.v1.BisectStepR\bfirstBad\x12'\n" +
+	"\x0funjudged_points\x18\a \x01(\x04R\x0eunjudgedPoints\x12\x12\n" +
+	"\x04runs\x18\b \x01(\rR\x04runs\x12\x10\n" +
+	"\x03pin\x18\t \x01(\tR\x03pin\x12=\n" +
+	"\fpinned_until\x18\n" +
+	" \x01(\v2\x1a.google.protobuf.TimestampR\vpinnedUntil\x12\x1a\n" +
+	"\bwarnings\x18\v \x03(\tR\bwarnings\"\xa7\x01\n" +
+	"\n" +
+	"BisectStep\x12\x14\n" +
+	"\x05point\x18\x01 \x01(\tR\x05point\x12.\n" +
+	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x18\n" +
+	"\averdict\x18\x03 \x01(\tR\averdict\x12\x18\n" +
+	"\aproblem\x18\x04 \x01(\tR\aproblem\x12\x1f\n" +
+	"\voutput_tail\x18\x05 \x01(\tR\n" +
+	"outputTail\")\n" +
 	"\x11ListChecksRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\"E\n" +
 	"\x12ListChecksResponse\x12/\n" +
@@ -449,29 +764,37 @@ func file_admin_v1_check_proto_rawDescGZIP() []byte {
 	return file_admin_v1_check_proto_rawDescData
 }
 
-var file_admin_v1_check_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_admin_v1_check_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_admin_v1_check_proto_goTypes = []any{
 	(*RunCheckRequest)(nil),       // 0: redoubt.admin.v1.RunCheckRequest
 	(*RunCheckResponse)(nil),      // 1: redoubt.admin.v1.RunCheckResponse
 	(*Check)(nil),                 // 2: redoubt.admin.v1.Check
-	(*ListChecksRequest)(nil),     // 3: redoubt.admin.v1.ListChecksRequest
-	(*ListChecksResponse)(nil),    // 4: redoubt.admin.v1.ListChecksResponse
-	(*durationpb.Duration)(nil),   // 5: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 6: google.protobuf.Timestamp
-	(*Boot)(nil),                  // 7: redoubt.admin.v1.Boot
+	(*BisectRequest)(nil),         // 3: redoubt.admin.v1.BisectRequest
+	(*BisectResponse)(nil),        // 4: redoubt.admin.v1.BisectResponse
+	(*BisectStep)(nil),            // 5: redoubt.admin.v1.BisectStep
+	(*ListChecksRequest)(nil),     // 6: redoubt.admin.v1.ListChecksRequest
+	(*ListChecksResponse)(nil),    // 7: redoubt.admin.v1.ListChecksResponse
+	(*durationpb.Duration)(nil),   // 8: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 9: google.protobuf.Timestamp
+	(*Boot)(nil),                  // 10: redoubt.admin.v1.Boot
 }
 var file_admin_v1_check_proto_depIdxs = []int32{
-	2, // 0: redoubt.admin.v1.RunCheckResponse.check:type_name -> redoubt.admin.v1.Check
-	5, // 1: redoubt.admin.v1.RunCheckResponse.script_took:type_name -> google.protobuf.Duration
-	6, // 2: redoubt.admin.v1.Check.time:type_name -> google.protobuf.Timestamp
-	5, // 3: redoubt.admin.v1.Check.rto:type_name -> google.protobuf.Duration
-	7, // 4: redoubt.admin.v1.Check.boot:type_name -> redoubt.admin.v1.Boot
-	2, // 5: redoubt.admin.v1.ListChecksResponse.checks:type_name -> redoubt.admin.v1.Check
-	6, // [6:6] is the sub-list for method output_type
-	6, // [6:6] is the sub-list for method input_type
-	6, // [6:6] is the sub-list for extension type_name
-	6, // [6:6] is the sub-list for extension extendee
-	0, // [0:6] is the sub-list for field type_name
+	2,  // 0: redoubt.admin.v1.RunCheckResponse.check:type_name -> redoubt.admin.v1.Check
+	8,  // 1: redoubt.admin.v1.RunCheckResponse.script_took:type_name -> google.protobuf.Duration
+	9,  // 2: redoubt.admin.v1.Check.time:type_name -> google.protobuf.Timestamp
+	8,  // 3: redoubt.admin.v1.Check.rto:type_name -> google.protobuf.Duration
+	10, // 4: redoubt.admin.v1.Check.boot:type_name -> redoubt.admin.v1.Boot
+	5,  // 5: redoubt.admin.v1.BisectResponse.step:type_name -> redoubt.admin.v1.BisectStep
+	9,  // 6: redoubt.admin.v1.BisectResponse.time:type_name -> google.protobuf.Timestamp
+	5,  // 7: redoubt.admin.v1.BisectResponse.first_bad:type_name -> redoubt.admin.v1.BisectStep
+	9,  // 8: redoubt.admin.v1.BisectResponse.pinned_until:type_name -> google.protobuf.Timestamp
+	9,  // 9: redoubt.admin.v1.BisectStep.time:type_name -> google.protobuf.Timestamp
+	2,  // 10: redoubt.admin.v1.ListChecksResponse.checks:type_name -> redoubt.admin.v1.Check
+	11, // [11:11] is the sub-list for method output_type
+	11, // [11:11] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_check_proto_init() }
@@ -486,7 +809,7 @@ func file_admin_v1_check_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_admin_v1_check_proto_rawDesc), len(file_admin_v1_check_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

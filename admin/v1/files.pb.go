@@ -35,7 +35,10 @@ type ListFilesRequest struct {
 	After []byte                 `protobuf:"bytes,4,opt,name=after,proto3" json:"after,omitempty"` // only names behind this one
 	// If libguestfs is still starting after so many seconds, the response has no entries and
 	// sets waiting. 0: wait until it has started.
-	WaitSeconds   uint32 `protobuf:"varint,5,opt,name=wait_seconds,json=waitSeconds,proto3" json:"wait_seconds,omitempty"`
+	WaitSeconds uint32 `protobuf:"varint,5,opt,name=wait_seconds,json=waitSeconds,proto3" json:"wait_seconds,omitempty"`
+	// If set, the entries are the files at any depth below path whose names contain this text, ignoring
+	// case. Their names are relative paths. The search is bounded; a warning says if it ended early.
+	Search        string `protobuf:"bytes,6,opt,name=search,proto3" json:"search,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -103,6 +106,13 @@ func (x *ListFilesRequest) GetWaitSeconds() uint32 {
 		return x.WaitSeconds
 	}
 	return 0
+}
+
+func (x *ListFilesRequest) GetSearch() string {
+	if x != nil {
+		return x.Search
+	}
+	return ""
 }
 
 type ListFilesResponse struct {
@@ -1085,13 +1095,17 @@ func (x *TreeEnd) GetDataBytes() uint64 {
 }
 
 type ListFileVersionsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
-	Path          []byte                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
-	Since         string                 `protobuf:"bytes,3,opt,name=since,proto3" json:"since,omitempty"`      // as --at takes it; empty: the oldest recovery point
-	Until         string                 `protobuf:"bytes,4,opt,name=until,proto3" json:"until,omitempty"`      // empty: the newest
-	Samples       uint32                 `protobuf:"varint,5,opt,name=samples,proto3" json:"samples,omitempty"` // how many points to examine before changes are narrowed down; 0: the default
-	Newest        bool                   `protobuf:"varint,6,opt,name=newest,proto3" json:"newest,omitempty"`   // find only the newest point that has the file
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Group   string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Path    []byte                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
+	Since   string                 `protobuf:"bytes,3,opt,name=since,proto3" json:"since,omitempty"`      // as --at takes it; empty: the oldest recovery point
+	Until   string                 `protobuf:"bytes,4,opt,name=until,proto3" json:"until,omitempty"`      // empty: the newest
+	Samples uint32                 `protobuf:"varint,5,opt,name=samples,proto3" json:"samples,omitempty"` // how many points to examine before changes are narrowed down; 0: the default
+	Newest  bool                   `protobuf:"varint,6,opt,name=newest,proto3" json:"newest,omitempty"`   // find only the newest point that has the file
+	// Find only the file in the newest point, and the version before it that is not empty and differs
+	// in size or modification time. The result has these two versions, or fewer.
+	Previous      bool `protobuf:"varint,7,opt,name=previous,proto3" json:"previous,omitempty"`
+	Deleted       bool `protobuf:"varint,8,opt,name=deleted,proto3" json:"deleted,omitempty"` // path is a directory: find the entries that the newest point lacks, and no versions
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1168,6 +1182,20 @@ func (x *ListFileVersionsRequest) GetNewest() bool {
 	return false
 }
 
+func (x *ListFileVersionsRequest) GetPrevious() bool {
+	if x != nil {
+		return x.Previous
+	}
+	return false
+}
+
+func (x *ListFileVersionsRequest) GetDeleted() bool {
+	if x != nil {
+		return x.Deleted
+	}
+	return false
+}
+
 // The last message of the stream has no progress, and carries the result.
 type ListFileVersionsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1178,6 +1206,7 @@ type ListFileVersionsResponse struct {
 	Exact         bool                   `protobuf:"varint,5,opt,name=exact,proto3" json:"exact,omitempty"`       // each change that was found lies between two neighbouring points
 	Warnings      []string               `protobuf:"bytes,6,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	NoLeader      bool                   `protobuf:"varint,7,opt,name=no_leader,json=noLeader,proto3" json:"no_leader,omitempty"`
+	Deleted       []*FileVersion         `protobuf:"bytes,8,rep,name=deleted,proto3" json:"deleted,omitempty"` // with the newest examined point that has them; most recently deleted first
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1259,6 +1288,13 @@ func (x *ListFileVersionsResponse) GetNoLeader() bool {
 		return x.NoLeader
 	}
 	return false
+}
+
+func (x *ListFileVersionsResponse) GetDeleted() []*FileVersion {
+	if x != nil {
+		return x.Deleted
+	}
+	return nil
 }
 
 type FileVersion struct {
@@ -1501,13 +1537,14 @@ var File_admin_v1_files_proto protoreflect.FileDescriptor
 
 const file_admin_v1_files_proto_rawDesc = "" +
 	"\n" +
-	"\x14admin/v1/files.proto\x12\x10redoubt.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\x8b\x01\n" +
+	"\x14admin/v1/files.proto\x12\x10redoubt.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xa3\x01\n" +
 	"\x10ListFilesRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05point\x18\x02 \x01(\tR\x05point\x12\x12\n" +
 	"\x04path\x18\x03 \x01(\fR\x04path\x12\x14\n" +
 	"\x05after\x18\x04 \x01(\fR\x05after\x12!\n" +
-	"\fwait_seconds\x18\x05 \x01(\rR\vwaitSeconds\"\x9f\x02\n" +
+	"\fwait_seconds\x18\x05 \x01(\rR\vwaitSeconds\x12\x16\n" +
+	"\x06search\x18\x06 \x01(\tR\x06search\"\x9f\x02\n" +
 	"\x11ListFilesResponse\x12\x14\n" +
 	"\x05point\x18\x01 \x01(\tR\x05point\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x125\n" +
@@ -1587,14 +1624,16 @@ const file_admin_v1_files_proto_rawDesc = "" +
 	"\aTreeEnd\x12\x18\n" +
 	"\aentries\x18\x01 \x01(\x04R\aentries\x12\x1d\n" +
 	"\n" +
-	"data_bytes\x18\x02 \x01(\x04R\tdataBytes\"\xa1\x01\n" +
+	"data_bytes\x18\x02 \x01(\x04R\tdataBytes\"\xd7\x01\n" +
 	"\x17ListFileVersionsRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\fR\x04path\x12\x14\n" +
 	"\x05since\x18\x03 \x01(\tR\x05since\x12\x14\n" +
 	"\x05until\x18\x04 \x01(\tR\x05until\x12\x18\n" +
 	"\asamples\x18\x05 \x01(\rR\asamples\x12\x16\n" +
-	"\x06newest\x18\x06 \x01(\bR\x06newest\"\xf4\x01\n" +
+	"\x06newest\x18\x06 \x01(\bR\x06newest\x12\x1a\n" +
+	"\bprevious\x18\a \x01(\bR\bprevious\x12\x18\n" +
+	"\adeleted\x18\b \x01(\bR\adeleted\"\xad\x02\n" +
 	"\x18ListFileVersionsResponse\x12\x1a\n" +
 	"\bprogress\x18\x01 \x01(\tR\bprogress\x129\n" +
 	"\bversions\x18\x02 \x03(\v2\x1d.redoubt.admin.v1.FileVersionR\bversions\x12\x1a\n" +
@@ -1602,7 +1641,8 @@ const file_admin_v1_files_proto_rawDesc = "" +
 	"\x06points\x18\x04 \x01(\rR\x06points\x12\x14\n" +
 	"\x05exact\x18\x05 \x01(\bR\x05exact\x12\x1a\n" +
 	"\bwarnings\x18\x06 \x03(\tR\bwarnings\x12\x1b\n" +
-	"\tno_leader\x18\a \x01(\bR\bnoLeader\"\xe2\x01\n" +
+	"\tno_leader\x18\a \x01(\bR\bnoLeader\x127\n" +
+	"\adeleted\x18\b \x03(\v2\x1d.redoubt.admin.v1.FileVersionR\adeleted\"\xe2\x01\n" +
 	"\vFileVersion\x121\n" +
 	"\x05entry\x18\x01 \x01(\v2\x1b.redoubt.admin.v1.FileEntryR\x05entry\x12\x1f\n" +
 	"\vfirst_point\x18\x02 \x01(\tR\n" +
@@ -1673,15 +1713,16 @@ var file_admin_v1_files_proto_depIdxs = []int32{
 	9,  // 10: redoubt.admin.v1.TreeEntry.extents:type_name -> redoubt.admin.v1.TreeExtent
 	8,  // 11: redoubt.admin.v1.TreeEntry.attributes:type_name -> redoubt.admin.v1.TreeAttribute
 	15, // 12: redoubt.admin.v1.ListFileVersionsResponse.versions:type_name -> redoubt.admin.v1.FileVersion
-	2,  // 13: redoubt.admin.v1.FileVersion.entry:type_name -> redoubt.admin.v1.FileEntry
-	18, // 14: redoubt.admin.v1.FileVersion.first_time:type_name -> google.protobuf.Timestamp
-	18, // 15: redoubt.admin.v1.FileVersion.time:type_name -> google.protobuf.Timestamp
-	18, // 16: redoubt.admin.v1.RestoreFilesResponse.time:type_name -> google.protobuf.Timestamp
-	17, // [17:17] is the sub-list for method output_type
-	17, // [17:17] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	15, // 13: redoubt.admin.v1.ListFileVersionsResponse.deleted:type_name -> redoubt.admin.v1.FileVersion
+	2,  // 14: redoubt.admin.v1.FileVersion.entry:type_name -> redoubt.admin.v1.FileEntry
+	18, // 15: redoubt.admin.v1.FileVersion.first_time:type_name -> google.protobuf.Timestamp
+	18, // 16: redoubt.admin.v1.FileVersion.time:type_name -> google.protobuf.Timestamp
+	18, // 17: redoubt.admin.v1.RestoreFilesResponse.time:type_name -> google.protobuf.Timestamp
+	18, // [18:18] is the sub-list for method output_type
+	18, // [18:18] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_files_proto_init() }

@@ -48,6 +48,7 @@ type Job struct {
 	HeadLsn       uint64                 `protobuf:"varint,18,opt,name=head_lsn,json=headLsn,proto3" json:"head_lsn,omitempty"`    // the source's last write, once it has stopped
 	PausedMs      uint64                 `protobuf:"varint,19,opt,name=paused_ms,json=pausedMs,proto3" json:"paused_ms,omitempty"` // the write downtime; for a machine, it begins with the request to shut down
 	OutageMs      uint64                 `protobuf:"varint,20,opt,name=outage_ms,json=outageMs,proto3" json:"outage_ms,omitempty"` // from that request until the machine started at the other site; 0: not known
+	Unflushed     []string               `protobuf:"bytes,21,rep,name=unflushed,proto3" json:"unflushed,omitempty"`                // describes the clients that lost the disks while they may have had data in a cache
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -220,6 +221,13 @@ func (x *Job) GetOutageMs() uint64 {
 		return x.OutageMs
 	}
 	return 0
+}
+
+func (x *Job) GetUnflushed() []string {
+	if x != nil {
+		return x.Unflushed
+	}
+	return nil
 }
 
 // JobStep is a step that is done.
@@ -961,7 +969,7 @@ var File_admin_v1_job_proto protoreflect.FileDescriptor
 
 const file_admin_v1_job_proto_rawDesc = "" +
 	"\n" +
-	"\x12admin/v1/job.proto\x12\x10redoubt.admin.v1\x1a\x15admin/v1/runner.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x90\x04\n" +
+	"\x12admin/v1/job.proto\x12\x10redoubt.admin.v1\x1a\x15admin/v1/runner.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xae\x04\n" +
 	"\x03Job\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x12\n" +
@@ -983,7 +991,8 @@ const file_admin_v1_job_proto_rawDesc = "" +
 	"\blimit_ms\x18\x11 \x01(\x04R\alimitMs\x12\x19\n" +
 	"\bhead_lsn\x18\x12 \x01(\x04R\aheadLsn\x12\x1b\n" +
 	"\tpaused_ms\x18\x13 \x01(\x04R\bpausedMs\x12\x1b\n" +
-	"\toutage_ms\x18\x14 \x01(\x04R\boutageMs\"]\n" +
+	"\toutage_ms\x18\x14 \x01(\x04R\boutageMs\x12\x1c\n" +
+	"\tunflushed\x18\x15 \x03(\tR\tunflushed\"]\n" +
 	"\aJobStep\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\tR\x04step\x12*\n" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x12\n" +

@@ -18,7 +18,7 @@ import (
 )
 
 func checkCommand(a *app) *cobra.Command {
-	return parent("check", "test that recovery points are usable, and keep signed receipts of the results", checkRunCommand(a), checkListCommand(a), checkReceiptCommand(a), checkVerifyCommand(a))
+	return parent("check", "test that recovery points are usable, and keep signed receipts of the results", checkRunCommand(a), checkBisectCommand(a), checkListCommand(a), checkReceiptCommand(a), checkVerifyCommand(a))
 }
 
 func checkRunCommand(a *app) *cobra.Command {

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/errtext"
 )
 
@@ -36,6 +37,8 @@ var destructive = map[string]lossFunc{
 	"plan remove":       planLoss,
 	"failover cancel":   failoverWritesLoss,
 	"failover change":   changeLoss,
+	"failover planned":  clientsLoss(catalog.JobPlanned),
+	"failback":          clientsLoss(catalog.JobFailback),
 }
 
 const yesUsage = "do not ask for confirmation (the command asks only on a terminal)"

@@ -21,8 +21,8 @@ keep writing, that the host's disks match the production disks and the newest re
 the secondary site, replicates the rest, and makes the host's disks writable. After a planned failover it
 waits for reverse replication to start automatically. Ctrl-C does not cancel the job.
 
-Stop the applications or unmount the disks first: clients are disconnected permanently, and lose data that
-they have not flushed. A VM is shut down at the secondary site and started on the host. If it does not start
+Stop the applications and unmount the disks first. File systems that are still mounted are flushed, but clients
+are disconnected permanently. On a terminal, the command asks first. A VM is shut down at the secondary site and started on the host. If it does not start
 there, the command fails, and a VM that was running returns to the secondary site.`,
 		(*admin.Client).Failback,
 		func(g string) *adminv1.FailbackRequest {

@@ -64,6 +64,7 @@ func (g *fileCopy) find(ctx context.Context, at string) (err error) {
 }
 
 func (g *fileCopy) run(ctx context.Context, at string) (err error) {
+	g.awaitBacklog(ctx, g.group, at)
 	if err := g.find(ctx, at); err != nil {
 		return err
 	}

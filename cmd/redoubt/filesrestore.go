@@ -21,7 +21,9 @@ func filesRestoreCommand(a *app) *cobra.Command {
 		Use: "restore GROUP PATH", Short: "put a file or a directory back onto the protected host", Args: args("GROUP", "PATH"),
 		Long: `On the protected host, the copy gets the original's name, or NAME.restored-TIME if that is taken. Owners, modes,
 ACLs and extended attributes are kept. If you run the command elsewhere, the host puts the copy into a new
-directory on the same volume, which only root can enter.`,
+directory on the same volume, which only root can enter.
+
+It first waits up to 15 seconds for the host's latest writes. If the file was overwritten, it names the previous version.`,
 		Example: "  redoubt files restore shop /srv/shop/orders/march.csv\n  redoubt files restore shop /srv/shop/orders --at yesterday --force",
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			host, err := a.localHost(c.Context(), args[0])
@@ -63,6 +65,19 @@ func (a *app) localHost(ctx context.Context, group string) (*filerestore.Host, e
 	return filerestore.FindHost(ctx, c, group)
 }
 
+// awaitBacklog waits briefly for the host's writes that the point at may need, and warns if they do not arrive.
+func (a *app) awaitBacklog(ctx context.Context, group, at string) {
+	c, err := a.connect()
+	if err != nil {
+		return // The command's own request reports this.
+	}
+	defer c.Close()
+	ctx, w := a.waitFor(ctx, "the latest writes of "+group, group)
+	warnings := filerestore.AwaitBacklog(ctx, c, group, at)
+	w.end()
+	a.warn(warnings)
+}
+
 // volumePath returns /VOLUME/PATH for a path that may be one on the protected host.
 func (a *app) volumePath(ctx context.Context, group, typed string) string {
 	host, _ := a.localHost(ctx, group) // the request for the path reports the cause
@@ -81,10 +96,14 @@ func (g *fileCopy) restoreHere(ctx context.Context, host *filerestore.Host, at s
 		return err
 	}
 	defer g.client.Close()
+	g.awaitBacklog(ctx, g.group, at)
 	if at == "" {
 		var warnings []string
 		ctx, w := g.waitFor(ctx, "the newest version of "+fileName([]byte(g.path)), g.group)
 		at, warnings, err = filerestore.NewestPoint(ctx, g.client, g.group, g.path, g.timeout, func(text string) { w.report("%s", text) })
+		if err == nil {
+			warnings = append(warnings, filerestore.OfferPrevious(ctx, g.client, g.group, g.path, place)...)
+		}
 		if w.end(); err != nil {
 			return err
 		}
@@ -97,6 +116,7 @@ func (g *fileCopy) restoreHere(ctx context.Context, host *filerestore.Host, at s
 	if o := (filetree.Options{Replace: g.force, Trust: g.trust, InPlace: place != nil}); place == nil {
 		x, err = filetree.NewExtractor(g.to, o)
 	} else {
+		g.warn(place.OpenedParents(ctx, g.client, g.group, g.found.Point))
 		name, below := place.Name(g.found.Time.AsTime(), g.force)
 		g.to, g.path, g.only = path.Join(place.Dir.Name(), name, below), strings.TrimSuffix(g.path, "/"+below), below
 		x, err = filetree.NewExtractorIn(place.Dir, name, o)

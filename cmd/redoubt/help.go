@@ -29,6 +29,7 @@ Monitor   status     show what is protected, and its health
           doctor     find problems, and print a fix for each
 Recover   points     list the times that you can go back to
           files      list and restore files
+          rollback   return a host's disks to a time before a mistake
           failover   test a recovery, or move production to the secondary site
           failback   move production back to the protected host
 

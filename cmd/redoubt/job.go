@@ -100,7 +100,7 @@ func printJob(w io.Writer, j *adminv1.Job) {
 		down = ""
 	}
 	fields(w, "job", fmt.Sprintf("%d, %s of %s", j.Id, j.Kind, j.Group), "state", j.State, "by", events.Name(j.By), "node", j.Node, "began", stamp(j.Began), "ended", stamp(j.Ended), "took", tookFrom(j.Began, j.Ended),
-		label, down, "error", j.Error, "hint", j.Hint)
+		label, down, "not flushed", strings.Join(j.Unflushed, "; "), "error", j.Error, "hint", j.Hint)
 	if len(j.Steps)+len(j.Step) > 0 {
 		fmt.Fprintln(w)
 	}

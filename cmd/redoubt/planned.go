@@ -34,8 +34,8 @@ func plannedCommand(a *app) *cobra.Command {
 host, replicates and verifies the rest, and opens the production disks at the secondary site. If a step fails
 before the disks are opened, the host resumes writing.
 
-First stop the applications or unmount the disks, or list the mount points in the group's hooks.mounts.
-Otherwise unflushed data is lost, and connected clients stay disconnected, even after the failback.
+First stop the applications and unmount the disks. File systems that are still mounted are flushed, but their
+applications fail, and clients stay disconnected, even after the failback. On a terminal, the command asks first.
 
 A VM is shut down on its host and started at the secondary site. If no hypervisor there can start it, the
 failover is refused unless --no-machine is given. If the start fails nevertheless, the failover is cancelled.
@@ -57,6 +57,9 @@ Ctrl-C does not cancel the job: use "redoubt failover cancel".`,
 				if j, err = a.waitJob(c.Context(), j); err != nil {
 					return err
 				}
+				unflushed := admin.UnflushedWarnings(j.Unflushed)
+				a.warn(unflushed)
+				r.Warnings = append(r.Warnings, unflushed...)
 				r.Job, r.Placement = j, l.followProduction(c.Context(), j.Group)
 				if r.Placement == nil && l.failure != nil { // The failover was cancelled.
 					return l.failure

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"maps"
@@ -62,13 +63,21 @@ func printReceipt(w io.Writer, r *adminv1.LossReceipt) {
 	default:
 		complete = "NO: more writes may have been lost. The old host reports the rest when it reconnects. The receipt stays incomplete if that host's journal is lost or no longer has the writes, if a VM was writing to a snapshot overlay, or if the failover was from one secondary node to another"
 	}
+	contact, unflushed := unknownSince(r.GetSnapshotCapture()), ""
+	if r.ReplacedNode != nil {
+		contact = "last contact with " + cmp.Or(r.GetReplacedNode(), "the replaced node")
+	}
+	if len(r.GetUnflushed()) > 0 {
+		unflushed = ", and any data in the caches that were not flushed"
+	}
 	fields(w,
 		"group", r.GetGroup(),
 		"complete", complete,
 		"last write kept", join(position(r.GetFork()), stamp(r.GetForkTime())),
 		"last write on the host", last,
-		unknownSince(r.GetSnapshotCapture()), stamp(r.GetUnknownSince()),
-		"lost", lost(r),
+		contact, stamp(r.GetUnknownSince()),
+		"lost", lost(r)+unflushed,
+		"not flushed", strings.Join(r.GetUnflushed(), "; "),
 		"disks missing entirely", strings.Join(slices.Sorted(maps.Values(r.GetMissingDisks())), ", "),
 		"from", stamp(r.GetFirstTime()),
 		"to", stamp(r.GetLastTime()),

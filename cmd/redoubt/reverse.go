@@ -12,7 +12,6 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/site/health"
-	"github.com/redoubt-dr/redoubt/internal/site/states"
 )
 
 func reverseCommand(a *app) *cobra.Command {
@@ -83,27 +82,18 @@ func printReverse(w io.Writer, r *adminv1.ReverseReplicateResponse) {
 // have to be resumed after every hiccup just the same. --timeout bounds each
 // call, and how long the node that has production may say nothing; not the wait.
 func (a *app) waitInSync(ctx context.Context, group string) error {
-	const op = "wait for reverse replication of"
 	heard := time.Now()
 	for ctx := range a.poll(ctx, "reverse replication of "+group, group, time.Second) {
 		_, g, err := a.findGroup(ctx, group)
 		if err != nil {
 			return err
 		}
-		r := g.GetReverse()
-		switch {
-		case r.GetInSync():
-			return nil
-		case r.GetProof().GetProductionDamaged():
-			return &redoubt.Error{Op: op, Object: group, Err: fmt.Errorf("%s: %w", r.Proof.Error, redoubt.ErrCorrupt), Hint: r.Proof.Hint}
-		case r != nil:
+		if g.Reverse != nil {
 			heard = time.Now()
-		case g.State != states.ReverseReplicating:
-			return &redoubt.Error{Op: op, Object: group, Err: fmt.Errorf("reverse replication has stopped, and the group is now %s: %w", g.State, redoubt.ErrState)}
-		case a.timeout > 0 && time.Since(heard) >= a.timeout:
-			return &redoubt.Error{Op: op, Object: group, Err: fmt.Errorf("%s, which serves the production disks, is not reporting its progress: %w", g.Writer, redoubt.ErrUnavailable),
-				Hint: "to find the cause, run redoubt status " + group}
+		}
+		if done, err := admin.ReverseInSync(g, a.timeout > 0 && time.Since(heard) >= a.timeout); done || err != nil {
+			return err
 		}
 	}
-	return &redoubt.Error{Op: op, Object: group, Err: ctx.Err(), Hint: "reverse replication continues; to see its progress, run redoubt status " + group}
+	return &redoubt.Error{Op: "wait for reverse replication of", Object: group, Err: ctx.Err(), Hint: "reverse replication continues; to see its progress, run redoubt status " + group}
 }

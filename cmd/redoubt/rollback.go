@@ -2,16 +2,16 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
-	"strings"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/internal/site/states"
 )
 
 const opRollback = "roll back group"
@@ -28,7 +28,7 @@ If the command is interrupted, run it again with the position that it printed. B
 are not sent again.`,
 		func(ctx context.Context, group string, at *adminv1.PointSpec) error {
 			if !c.Flags().Changed("at") {
-				return usage(c, "run redoubt points "+group+" to see the recovery points", "--at is required")
+				return usage(c, "run redoubt points "+group+" to see the recovery points, or redoubt check bisect to find the last good one", "--at is required")
 			}
 			r, err := a.newRollback(ctx, group, at)
 			if err != nil {
@@ -50,8 +50,7 @@ are not sent again.`,
 	return c
 }
 
-// rollback is a failover, reverse replication and a failback. It keeps no state: a second attempt
-// promotes the point again, so that the result does not depend on what happened in between.
+// rollback is one run of the command.
 type rollback struct {
 	app   *app
 	group *adminv1.Group
@@ -87,77 +86,17 @@ func (r *rollback) loss(*app, *cobra.Command, []string) ([]string, error) {
 
 func (r *rollback) run(ctx context.Context) error {
 	a, id := r.app, r.group.Id
-	checked, err := ask(ctx, a, (*admin.Client).CheckFailover, r.checks())
-	if err != nil {
+	ctx, w := a.waitFor(ctx, "the rollback of "+id+" to "+r.point.Point, id)
+	out, err := query(ctx, a, 0, (*admin.Client).Rollback, &adminv1.RollbackRequest{Group: id, Point: r.point.Point, StepTimeout: durationpb.New(a.timeout)})
+	if w.end(); err != nil && (ctx.Err() != nil || errors.Is(err, redoubt.ErrUnavailable)) { // The node may not have been able to say this.
+		return &redoubt.Error{Op: "finish the rollback of", Object: id, Err: err, Hint: fmt.Sprintf("check redoubt status %s; to finish the rollback, run redoubt rollback %[1]s --at %s", id, r.point.Point)}
+	} else if err != nil {
 		return err
 	}
-	var warnings []string
-	for _, c := range checked.Checks {
-		if c.Result == states.CheckWarning {
-			warnings = append(warnings, strings.TrimSuffix(c.Text+"; "+c.Hint, "; "))
-		}
-		if c.Result == states.CheckFailed {
-			return &redoubt.Error{Op: opRollback, Object: id, Err: redoubt.NewRemoteError(c.Text, redoubt.ErrState), Hint: strings.TrimSuffix("nothing was changed; "+c.Hint, "; ")}
-		}
-	}
-	a.warn(warnings)
-	r.progress("opening recovery point " + r.point.Point)
-	var result *adminv1.FailbackResponse
-	promotion, err := r.promote(ctx)
-	if err == nil {
-		result, err = r.returnToHost(ctx, promotion)
-	}
-	if err != nil {
-		advice := fmt.Sprintf("%s; to finish the rollback, run redoubt rollback %s --at %s", redoubt.Hint(err), id, r.point.Point)
-		return &redoubt.Error{Op: opRollback, Object: id, Err: err, Hint: strings.TrimPrefix(advice, "; ")}
-	}
-	result.Warnings = append(result.Warnings, warnings...)
-	return a.show(result, func(w io.Writer) {
-		fmt.Fprintf(w, "rolled %s back to recovery point %s (%s); %s accepts writes again\n", id, r.point.Point, stamp(r.point.Time), r.group.Source)
+	a.warn(out.Warnings)
+	out.Failback.Warnings = out.Warnings
+	return a.show(out.Failback, func(w io.Writer) {
+		fmt.Fprintf(w, "rolled %s back to recovery point %s (%s); sent %s; %s accepts writes again\n", id, r.point.Point, stamp(r.point.Time), iec(out.SentBytes), r.group.Source)
 		fmt.Fprintf(w, "\nnext: attach the disks or start the VM on the host; redoubt branch list %s shows the replaced data\n", id)
 	})
-}
-
-func (r *rollback) progress(text string) {
-	if !r.app.json {
-		fmt.Fprintln(r.app.err, text)
-	}
-}
-
-// promote opens the point at the secondary site. It does not print the failover's warnings, which advise against
-// replacing a host that is running. The checks have reported those about the point.
-func (r *rollback) promote(ctx context.Context) (*adminv1.Promotion, error) {
-	return ask(ctx, r.app, func(c *admin.Client, ctx context.Context, req *adminv1.UnplannedFailoverRequest) (*adminv1.Promotion, error) {
-		if states.Writer(r.group.Writer).IsNode() {
-			out, err := c.ChangeRecoveryPoint(ctx, &adminv1.ChangeRecoveryPointRequest{Group: req.Group, Point: req.Point, NoMachine: true})
-			return out.GetPromotion(), err
-		}
-		out, err := c.UnplannedFailover(ctx, req)
-		return out.GetPromotion(), err
-	}, &adminv1.UnplannedFailoverRequest{Group: r.group.Id, Point: r.at, NoMachine: true})
-}
-
-func (r *rollback) returnToHost(ctx context.Context, p *adminv1.Promotion) (*adminv1.FailbackResponse, error) {
-	a, id := r.app, r.group.Id
-	if !p.GetCommitted() {
-		if _, err := ask(ctx, a, (*admin.Client).CommitFailover, &adminv1.CommitFailoverRequest{Group: id}); err != nil {
-			return nil, err
-		}
-	}
-	r.progress("sending the blocks that differ to " + r.group.Source + ", and verifying its disks")
-	if _, err := ask(ctx, a, (*admin.Client).ReverseReplicate, &adminv1.ReverseReplicateRequest{Group: id}); err != nil {
-		return nil, err
-	}
-	if err := a.waitInSync(ctx, id); err != nil {
-		return nil, err
-	}
-	_, g, err := a.findGroup(ctx, id)
-	if err != nil {
-		return nil, err
-	}
-	if g.GetPromotion().GetEpoch() != p.GetEpoch() {
-		return nil, fmt.Errorf("another command has replaced the production disks: %w", redoubt.ErrState)
-	}
-	r.progress("sent " + iec(g.GetReverse().GetBytesCopied()) + "; failing back")
-	return ask(ctx, a, (*admin.Client).Failback, &adminv1.FailbackRequest{Group: id, NoMachine: true})
 }

@@ -86,6 +86,9 @@ func (a *app) undoNote(c *cobra.Command) string {
 	if name := commandName(c); name == "rollback" || name == "failover change" {
 		return "The replaced data is kept as a branch."
 	}
+	if name := commandName(c); name == "failover planned" || name == "failback" {
+		return "The clients stay disconnected."
+	}
 	return "This cannot be undone."
 }
 

@@ -90,6 +90,13 @@ func (w *wait) report(format string, v ...any) {
 	w.progress = fmt.Sprintf(format, v...)
 }
 
+// print writes a line of the command's own between two reports.
+func (w *wait) print(line string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	fmt.Fprintln(w.app.err, line)
+}
+
 // end stops the reports. Nothing is written after it has returned.
 func (w *wait) end() {
 	w.cancel()

@@ -160,14 +160,10 @@ type Done struct {
 // Run checks a point. It returns an error if the check could not be carried
 // out; a script that finds the disks bad is no error but a verdict.
 func (c *Checker) Run(ctx context.Context, r Request) (*Done, error) {
-	begin := time.Now()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(c.ctx, cancel)()
-	script, sum, err := c.script(r.Script)
-	if r.Boot = c.o.Boot != nil && (r.Boot || r.Script == BootScript && (c.o.Scripts == "" || errors.Is(err, redoubt.ErrNotFound))); r.Boot {
-		script, sum, err = hook.Script{Name: BootScript}, "", nil
-	}
+	run, err := c.newRun(r)
 	if err != nil {
 		return nil, err
 	}
@@ -177,13 +173,45 @@ func (c *Checker) Run(ctx context.Context, r Request) (*Done, error) {
 	default:
 		return nil, &redoubt.Error{Op: "check group", Object: string(r.Group), Err: fmt.Errorf("this node is already running %d recovery checks, which is the limit: %w", atOnce, redoubt.ErrUnavailable), Hint: "try again when one of the running checks has finished, or use another node"}
 	}
-	run := &run{c: c, req: r, script: script, begin: begin}
 	receipt, err := run.carryOut(ctx)
 	if err != nil {
 		return nil, err
 	}
-	receipt.ScriptSHA256 = sum
+	receipt.ScriptSHA256 = run.scriptSum
 	return c.record(ctx, receipt)
+}
+
+// Try is like Run, but waits for its turn, and neither signs nor stores the receipt. judged is false
+// if the check ended without a verdict on the content of the disks, for example at its time limit.
+func (c *Checker) Try(ctx context.Context, r Request) (_ *Receipt, judged bool, _ error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(c.ctx, cancel)()
+	run, err := c.newRun(r)
+	if err != nil {
+		return nil, false, err
+	}
+	select {
+	case c.slots <- struct{}{}:
+		defer func() { <-c.slots }()
+	case <-ctx.Done():
+		return nil, false, ctx.Err()
+	}
+	receipt, err := run.carryOut(ctx)
+	if err != nil {
+		return nil, false, err
+	}
+	readable := receipt.RTOSeconds > 0
+	return receipt, readable && !run.undecided, nil
+}
+
+func (c *Checker) newRun(r Request) (*run, error) {
+	begin := time.Now()
+	script, sum, err := c.script(r.Script)
+	if r.Boot = c.o.Boot != nil && (r.Boot || r.Script == BootScript && (c.o.Scripts == "" || errors.Is(err, redoubt.ErrNotFound))); r.Boot {
+		script, sum, err = hook.Script{Name: BootScript}, "", nil
+	}
+	return &run{c: c, req: r, script: script, scriptSum: sum, begin: begin}, err
 }
 
 // record signs the receipt and attaches it to the point.

@@ -30,6 +30,9 @@ type run struct {
 	id     string
 	dir    string // scratch folder
 	unable error  // why the machine could not be tried
+
+	scriptSum string
+	undecided bool // the script gave up, timed out or was killed
 }
 
 // findScript prefers the administrator's script to one that was installed with Redoubt.
@@ -135,6 +138,7 @@ func (r *run) look(ctx context.Context, in *export.Instance, out *Receipt) error
 	}
 	res, err := r.script.Run(ctx, hook.Job{Args: []string{string(in.Group), in.Point.String()}, Env: r.environment(in), Time: r.c.o.Time})
 	out.Exit, out.ScriptSeconds = res.Exit, res.Took.Seconds()
+	r.undecided = res.TimedOut || res.Exit < 0 || res.Exit == ExitNotRun
 	o := res.Output
 	out.OutputSHA256, out.OutputBytes = hex.EncodeToString(o.Digest[:]), o.Bytes
 	out.OutputTail = strings.ToValidUTF8(string(o.Tail[max(0, len(o.Tail)-maxTail):]), "?")

@@ -14,6 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/disk/clientcache"
 )
 
 // addresses keeps a socket open on this node for each group that runs at the secondary site, and
@@ -21,6 +22,7 @@ import (
 type addresses struct {
 	*node
 	peers   netmux.Acceptor
+	flusher *clientcache.Flusher
 	closing sync.WaitGroup
 
 	mu      sync.Mutex
@@ -154,7 +156,7 @@ func (ad *addresses) openSocket(g catalog.Group, route blockdev.Route) error {
 	if err != nil {
 		return err
 	}
-	o := blockdev.GatewayOptions{Name: g.UUID, Dial: ad.dialNode, Guests: filepath.Join(ad.o.RunDir, string(g.ID)+".clients"), Logger: ad.o.Logger.With("group", string(g.ID))}
+	o := blockdev.GatewayOptions{Name: g.UUID, Dial: ad.dialNode, Flush: ad.flusher.Flush, Guests: filepath.Join(ad.o.RunDir, string(g.ID)+".clients"), Logger: ad.o.Logger.With("group", string(g.ID))}
 	a := &address{Gateway: blockdev.NewGateway(o, route), listener: l, uuid: g.UUID, epoch: g.Epoch}
 	ad.sockets[g.ID] = a
 	go accept(l, a.Serve, o.Logger)

@@ -1,6 +1,7 @@
 package export
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -17,6 +18,9 @@ import (
 // boundaryWait is what a client gets to come to a request boundary when the
 // export is closed.
 const boundaryWait = 2 * time.Second
+
+// flushTimeout limits the flush of all clients before a failback.
+const flushTimeout = 3 * time.Minute
 
 // serve makes the disks available to clients: a test failover on a socket of its own, and a production
 // at the group's address.
@@ -75,6 +79,26 @@ func (p *production) pauseClients() (resume func()) {
 		if p.ctx.Err() == nil {
 			_ = p.addresses.offer(p.Instance) // The socket is already open.
 		}
+	}
+}
+
+// flushClients flushes and freezes the file systems on the disks until thawClients, on all nodes. It
+// describes the clients that it cannot flush.
+func (p *production) flushClients(ctx context.Context) []string {
+	p.thawClients()
+	if g := p.gateway(); g != nil {
+		ctx, cancel := context.WithTimeout(ctx, flushTimeout)
+		defer cancel()
+		thaw, unflushed := g.Flush(ctx, p.server)
+		p.thaw.Store(&thaw)
+		return unflushed
+	}
+	return nil
+}
+
+func (p *production) thawClients() {
+	if thaw := p.thaw.Swap(nil); thaw != nil {
+		(*thaw)()
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/ship"
+	"github.com/redoubt-dr/redoubt/target"
 )
 
 // Failback is the result of a failback.
@@ -152,7 +153,7 @@ func (sp *steps) awaitCatchUp(ctx context.Context, g catalog.Group) (*production
 // switched is the job's step switch: the disks here are frozen, the rest is
 // shipped, and the epoch goes to the source. It is one step, because a crash
 // opens the disks writable again: then all of it is done again.
-func (sp *steps) switched(ctx context.Context, g catalog.Group) (done, error) {
+func (sp *steps) switched(ctx context.Context, g catalog.Group, j catalog.Job) (done, error) {
 	p, err := sp.awaitCatchUp(ctx, g)
 	if err != nil {
 		return done{}, err
@@ -162,6 +163,9 @@ func (sp *steps) switched(ctx context.Context, g catalog.Group) (done, error) {
 		return done{}, err
 	}
 	p.frozen.Store(&frozen)
+	if err := target.RecordUnflushed(ctx, sp.o.Node, j, p.flushClients(ctx)); err != nil {
+		return done{}, err
+	}
 	head, err := p.drain(ctx)
 	if err != nil {
 		return done{}, err
@@ -181,6 +185,7 @@ func (sp *steps) written(ctx context.Context, g catalog.Group) (done, error) {
 	if err != nil { // the node was restarted, and found the epoch gone
 		return done{note: g.Writer + " will accept writes again once it connects to the secondary site"}, nil
 	}
+	p.thawClients()
 	p.awaitWriter(ctx, g.SourceAddr, g.Epoch)
 	out := done{note: g.Writer + " accepts writes again"}
 	if at := p.frozen.Load(); at != nil {

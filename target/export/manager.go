@@ -19,6 +19,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
+	"github.com/redoubt-dr/redoubt/internal/disk/clientcache"
 	"github.com/redoubt-dr/redoubt/target"
 )
 
@@ -99,7 +100,7 @@ func newManager(o Options) *Manager {
 	m.faults = &faults{node: m.node, registry: m.registry}
 	m.pointChecks = &pointChecks{node: m.node}
 	m.standbyLogs = &standbyLogs{node: m.node, fs: fileKey.journalFS}
-	m.addresses = &addresses{node: m.node, sockets: map[redoubt.GroupID]*address{}, offered: map[redoubt.GroupID]*Instance{}}
+	m.addresses = &addresses{node: m.node, flusher: clientcache.Open(o.Dir, []string{o.RunDir}, o.Logger), sockets: map[redoubt.GroupID]*address{}, offered: map[redoubt.GroupID]*Instance{}}
 	m.opener = &opener{node: m.node, addresses: m.addresses, points: m.pointChecks, standby: m.standbyLogs, hydrating: make(chan struct{}, hydrateSlots)}
 	m.unstoredWrites = &unstoredWrites{node: m.node}
 	m.testFailovers = &testFailovers{node: m.node, registry: m.registry, points: m.pointChecks, opener: m.opener}
@@ -157,6 +158,7 @@ func Open(o Options) (*Manager, error) {
 // Close closes all instances; what was written in them is kept. Production
 // instances open again when the node starts.
 func (m *Manager) Close() error {
+	m.flusher.Close()
 	var stopping sync.WaitGroup
 	for _, p := range m.productions() {
 		stopping.Go(p.mirror.stop)

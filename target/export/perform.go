@@ -97,7 +97,7 @@ func (sp *steps) perform(ctx context.Context, g catalog.Group, j catalog.Job) (d
 	case catalog.StepCatchUp:
 		return sp.caughtUp(ctx, g)
 	case catalog.StepSwitch:
-		return sp.switched(ctx, g)
+		return sp.switched(ctx, g, j)
 	case catalog.StepWriter:
 		return sp.written(ctx, g)
 	case catalog.StepClose:
@@ -238,6 +238,9 @@ func (w *jobWork) Left() {
 // leave is called when a failback is not driven here any more, whatever the reason: the
 // disks here are written again once it is known that the epoch was not raised.
 func (sp *steps) leave(j catalog.Job) {
+	if p, err := sp.registry.production(j.Group); err == nil {
+		defer p.thawClients()
+	}
 	for sp.ctx.Err() == nil {
 		g, err := sp.group(sp.ctx, j.Group)
 		now, ok := sp.o.Node.Catalog().Job(j.Group, j.ID)

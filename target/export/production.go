@@ -45,6 +45,7 @@ type production struct {
 	sender  atomic.Pointer[ship.Sender] // to the store; nil at first
 	reverse atomic.Pointer[reverse]     // nil unless reverse replication is on
 	frozen  atomic.Pointer[time.Time]   // when a failback froze the disks last
+	thaw    atomic.Pointer[func()]      // ends flushClients
 
 	starting waitlock.Mutex // held while reverse is changed
 }

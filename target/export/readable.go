@@ -73,6 +73,9 @@ func (pc *pointChecks) CheckPointWith(ctx context.Context, g catalog.Group, at t
 	advice := "no readable recovery point was found"
 	if newest, written, ok := check.Newest(ctx, cmp.Or(at.Before, g.Committed)); ok {
 		advice = fmt.Sprintf("the newest readable recovery point is %[1]s, written at %[2]s: choose it with --at %[1]s", newest, written.UTC().Format(time.RFC3339))
+		if pc.o.Store.History().Suspect(&g, newest) {
+			advice = fmt.Sprintf("the newest readable recovery point, %s, may contain encrypted files: run redoubt suspicion list %s to see the last clean one", newest, g.ID)
+		}
 	}
 	if partly {
 		advice += "; to open " + p.Position.String() + " anyway, add --allow-unreadable to the failover command"

@@ -2,6 +2,7 @@ package history
 
 import (
 	"context"
+	"slices"
 	"sort"
 
 	"github.com/redoubt-dr/redoubt"
@@ -46,20 +47,43 @@ func (h *History) List(ctx context.Context, id redoubt.GroupID) (*Listing, error
 	if err != nil {
 		return nil, err
 	}
-	c := h.o.Catalog
+	return h.list(g, g.Committed), nil
+}
+
+// AllPoints returns every recovery point on the history that leads to a position, oldest first. Unlike
+// a Listing, it includes the points within a segment: each LSN in a stretch is one.
+func (h *History) AllPoints(ctx context.Context, id redoubt.GroupID, to redoubt.Position) (out []redoubt.Stretch, _ error) {
+	g, err := h.CurrentGroup(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	for _, b := range slices.Backward(h.list(g, to).runs) {
+		if b.kept == nil {
+			out = append(out, redoubt.Stretch{Epoch: b.epoch, From: b.from - 1, To: b.to})
+		}
+		for _, k := range b.kept {
+			out = append(out, redoubt.Stretch{Epoch: b.epoch, From: k.LSN - 1, To: k.LSN})
+		}
+	}
+	return out, nil
+}
+
+// list returns the points on the history that leads to a position.
+func (h *History) list(g catalog.Group, to redoubt.Position) *Listing {
+	c, id := h.o.Catalog, g.ID
 	l := &Listing{h: h, g: g, r: c.Retention(id), gaps: c.Gaps(id), now: h.Clock(&g), checks: c.Checks(id), changed: len(c.DiskEvents(id)) > 0}
 	l.lock, _ = c.Lock(id)
 	if g.Baseline == 0 {
-		return l, nil
+		return l
 	}
 	l.past, _ = c.Timeline(id)
-	l.spans = l.past.OverlaySpansOn(g.Lineage.Path(g.Committed))
-	for _, st := range g.Lineage.Path(g.Committed) {
+	l.spans = l.past.OverlaySpansOn(g.Lineage.Path(to))
+	for _, st := range g.Lineage.Path(to) {
 		if st.To > st.From {
 			l.stretch(st)
 		}
 	}
-	return l, nil
+	return l
 }
 
 // Len is the number of points.

@@ -63,7 +63,8 @@ func (h *History) MeansLatest(g *catalog.Group, spec timeline.PointSpec) bool {
 const branchSearch = 500 * time.Millisecond
 
 // BranchHint names the point of a branch that fits the time or bookmark in spec better than the
-// result of Resolve, which was written at found. It returns "" if it finds none.
+// result of Resolve, which was written at found. It returns "" if it finds none. It never names a
+// point that may be encrypted, nor a branch that had already been abandoned at the requested time.
 func (h *History) BranchHint(ctx context.Context, g *catalog.Group, spec timeline.PointSpec, found time.Time) (hint string) {
 	if spec.Time.IsZero() && spec.Bookmark == "" {
 		return ""
@@ -73,13 +74,39 @@ func (h *History) BranchHint(ctx context.Context, g *catalog.Group, spec timelin
 	past, _ := h.o.Catalog.Timeline(g.ID)
 	_, branches := past.Lines()
 	for _, b := range slices.Backward(branches) {
+		if left := h.abandoned(g, b.Epoch); left != 0 && spec.Time.After(time.Unix(0, left)) {
+			continue
+		}
 		spec.Before = redoubt.Position{Epoch: b.Epoch, LSN: b.To}
-		if p, err := past.Resolve(spec, h.o.Now(), h.Times(ctx, g)); err == nil && time.Unix(0, p.Time).After(found) {
+		if p, err := past.Resolve(spec, h.o.Now(), h.Times(ctx, g)); err == nil && time.Unix(0, p.Time).After(found) && !h.Suspect(g, p.Position) {
 			found = time.Unix(0, p.Time)
 			hint = fmt.Sprintf("a branch that a failover or rollback left behind has a better match for %s, written at %s; to use it, give --at %s", spec, found.UTC().Format(time.RFC3339), p.Position)
 		}
 	}
 	return hint
+}
+
+// abandoned returns when production left an epoch, in Unix nanoseconds, or 0 if that is not known.
+func (h *History) abandoned(g *catalog.Group, e redoubt.Epoch) int64 {
+	for _, j := range h.o.Catalog.Jobs(g.ID) {
+		if j.Epoch >= e && (j.Promoted() || j.Kind == catalog.JobCancel) {
+			return j.Began
+		}
+	}
+	return g.PromotedAt
+}
+
+// Suspect reports whether a point has writes that looked like mass encryption, unless that was a false alarm.
+func (h *History) Suspect(g *catalog.Group, p redoubt.Position) bool {
+	all, _ := suspicion.Of(h.o.Catalog, g) // The site's health reports an unreadable document.
+	var past timeline.Timeline
+	for _, s := range all {
+		if s.State != suspicion.Dismissed {
+			past.Suspicions = append(past.Suspicions, s.Suspicion)
+		}
+	}
+	_, found := past.Suspected(g.Lineage.Path(p))
+	return found
 }
 
 // Check refuses what is no recovery point.

@@ -30,15 +30,28 @@ type band struct {
 	oldest   time.Duration // age of the oldest point in it; 0 if it holds nothing
 }
 
-// leastHistory is how much history the first band needs before its growth is measured, unless a
-// tenth of the band is less.
+// leastHistory is how much history a group needs before its growth is measured, unless a tenth of
+// what its policy keeps is less.
 const leastHistory = time.Hour
+
+// young reports whether the history is too short to measure its growth. A short first band does not
+// make minutes enough to predict months.
+func young(bands []band) bool {
+	var age time.Duration
+	for _, b := range bands {
+		age = max(age, b.oldest)
+	}
+	return age < leastHistory && age <= bands[len(bands)-1].to/10
+}
 
 // predict lets the history grow through the bands, from its present age on. A
 // band that holds less than a tenth of what it will hold says nothing yet: it
 // costs what the band before it costs.
 func predict(bands []band, now int64, free uint64) Forecast {
 	f := Forecast{Free: free}
+	if young(bands) {
+		return f
+	}
 	rate := 0.0 // bytes per nanosecond of age
 	left := float64(free)
 	clock := time.Duration(0)

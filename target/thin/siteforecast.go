@@ -1,9 +1,6 @@
 package thin
 
-import (
-	"context"
-	"slices"
-)
+import "context"
 
 // SiteForecast is the Forecast of all groups together.
 type SiteForecast struct {
@@ -31,7 +28,7 @@ func forecastSite(all []growth, free uint64) SiteForecast {
 		if g.forecast.Short && (site.End == 0 || g.forecast.End < site.End) {
 			site.End = g.forecast.End
 		}
-		if g.young() {
+		if young(g.bands) {
 			site.Young++
 		}
 	}
@@ -39,11 +36,4 @@ func forecastSite(all []growth, free uint64) SiteForecast {
 		site.End = 0
 	}
 	return site
-}
-
-// young reports whether the history is too short for predict to measure its growth.
-func (g growth) young() bool {
-	first := g.bands[0]
-	return first.oldest <= first.to/10 && first.oldest < leastHistory &&
-		!slices.ContainsFunc(g.bands[1:], func(b band) bool { return b.oldest > 0 })
 }

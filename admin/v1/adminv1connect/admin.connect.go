@@ -249,6 +249,8 @@ const (
 	AdminServiceGetVerifyProcedure = "/redoubt.admin.v1.AdminService/GetVerify"
 	// AdminServiceFailbackProcedure is the fully-qualified name of the AdminService's Failback RPC.
 	AdminServiceFailbackProcedure = "/redoubt.admin.v1.AdminService/Failback"
+	// AdminServiceRollbackProcedure is the fully-qualified name of the AdminService's Rollback RPC.
+	AdminServiceRollbackProcedure = "/redoubt.admin.v1.AdminService/Rollback"
 	// AdminServicePlannedFailoverProcedure is the fully-qualified name of the AdminService's
 	// PlannedFailover RPC.
 	AdminServicePlannedFailoverProcedure = "/redoubt.admin.v1.AdminService/PlannedFailover"
@@ -290,6 +292,8 @@ const (
 	AdminServiceForgetGroupProcedure = "/redoubt.admin.v1.AdminService/ForgetGroup"
 	// AdminServiceRunCheckProcedure is the fully-qualified name of the AdminService's RunCheck RPC.
 	AdminServiceRunCheckProcedure = "/redoubt.admin.v1.AdminService/RunCheck"
+	// AdminServiceBisectProcedure is the fully-qualified name of the AdminService's Bisect RPC.
+	AdminServiceBisectProcedure = "/redoubt.admin.v1.AdminService/Bisect"
 	// AdminServiceListChecksProcedure is the fully-qualified name of the AdminService's ListChecks RPC.
 	AdminServiceListChecksProcedure = "/redoubt.admin.v1.AdminService/ListChecks"
 	// AdminServiceGrowDiskProcedure is the fully-qualified name of the AdminService's GrowDisk RPC.
@@ -587,6 +591,9 @@ type AdminServiceClient interface {
 	GetVerify(context.Context, *v1.GetVerifyRequest) (*v1.GetVerifyResponse, error)
 	// Failback moves the writer back to the old primary without loss (target).
 	Failback(context.Context, *v1.FailbackRequest) (*v1.FailbackResponse, error)
+	// Rollback returns the host's disks to a recovery point: it fails over, replicates back and fails
+	// back (target). It stops between two steps when the caller does; calling it again finishes it.
+	Rollback(context.Context, *v1.RollbackRequest) (*v1.RollbackResponse, error)
 	// PlannedFailover begins to move the writer to the secondary without loss (target).
 	PlannedFailover(context.Context, *v1.PlannedFailoverRequest) (*v1.PlannedFailoverResponse, error)
 	// CheckFailover runs the checks that precede a failover or a failback, and starts nothing
@@ -622,6 +629,8 @@ type AdminServiceClient interface {
 	ForgetGroup(context.Context, *v1.ForgetGroupRequest) (*v1.ForgetGroupResponse, error)
 	// RunCheck opens a point as a test failover, has a script of the node look at it, and attaches a signed receipt (target).
 	RunCheck(context.Context, *v1.RunCheckRequest) (*v1.RunCheckResponse, error)
+	// Bisect searches for the last point that passes a check, and pins it (target). It ends when the caller does.
+	Bisect(context.Context, *v1.BisectRequest) (*connect.ServerStreamForClient[v1.BisectResponse], error)
 	// ListChecks returns the recovery checks of a group, with their receipts (target).
 	ListChecks(context.Context, *v1.ListChecksRequest) (*v1.ListChecksResponse, error)
 	// GrowDisk makes a protected disk larger, online (source).
@@ -1233,6 +1242,12 @@ func NewAdminServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 			connect.WithSchema(adminServiceMethods.ByName("Failback")),
 			connect.WithClientOptions(opts...),
 		),
+		rollback: connect.NewClient[v1.RollbackRequest, v1.RollbackResponse](
+			httpClient,
+			baseURL+AdminServiceRollbackProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("Rollback")),
+			connect.WithClientOptions(opts...),
+		),
 		plannedFailover: connect.NewClient[v1.PlannedFailoverRequest, v1.PlannedFailoverResponse](
 			httpClient,
 			baseURL+AdminServicePlannedFailoverProcedure,
@@ -1333,6 +1348,12 @@ func NewAdminServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 			httpClient,
 			baseURL+AdminServiceRunCheckProcedure,
 			connect.WithSchema(adminServiceMethods.ByName("RunCheck")),
+			connect.WithClientOptions(opts...),
+		),
+		bisect: connect.NewClient[v1.BisectRequest, v1.BisectResponse](
+			httpClient,
+			baseURL+AdminServiceBisectProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("Bisect")),
 			connect.WithClientOptions(opts...),
 		),
 		listChecks: connect.NewClient[v1.ListChecksRequest, v1.ListChecksResponse](
@@ -1752,6 +1773,7 @@ type adminServiceClient struct {
 	verify              *connect.Client[v1.VerifyRequest, v1.VerifyResponse]
 	getVerify           *connect.Client[v1.GetVerifyRequest, v1.GetVerifyResponse]
 	failback            *connect.Client[v1.FailbackRequest, v1.FailbackResponse]
+	rollback            *connect.Client[v1.RollbackRequest, v1.RollbackResponse]
 	plannedFailover     *connect.Client[v1.PlannedFailoverRequest, v1.PlannedFailoverResponse]
 	checkFailover       *connect.Client[v1.CheckFailoverRequest, v1.CheckFailoverResponse]
 	diagnose            *connect.Client[v1.DiagnoseRequest, v1.DiagnoseResponse]
@@ -1768,6 +1790,7 @@ type adminServiceClient struct {
 	protectGroup        *connect.Client[v1.ProtectGroupRequest, v1.ProtectGroupResponse]
 	forgetGroup         *connect.Client[v1.ForgetGroupRequest, v1.ForgetGroupResponse]
 	runCheck            *connect.Client[v1.RunCheckRequest, v1.RunCheckResponse]
+	bisect              *connect.Client[v1.BisectRequest, v1.BisectResponse]
 	listChecks          *connect.Client[v1.ListChecksRequest, v1.ListChecksResponse]
 	growDisk            *connect.Client[v1.GrowDiskRequest, v1.GrowDiskResponse]
 	removeDisk          *connect.Client[v1.RemoveDiskRequest, v1.RemoveDiskResponse]
@@ -2492,6 +2515,15 @@ func (c *adminServiceClient) Failback(ctx context.Context, req *v1.FailbackReque
 	return nil, err
 }
 
+// Rollback calls redoubt.admin.v1.AdminService.Rollback.
+func (c *adminServiceClient) Rollback(ctx context.Context, req *v1.RollbackRequest) (*v1.RollbackResponse, error) {
+	response, err := c.rollback.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
 // PlannedFailover calls redoubt.admin.v1.AdminService.PlannedFailover.
 func (c *adminServiceClient) PlannedFailover(ctx context.Context, req *v1.PlannedFailoverRequest) (*v1.PlannedFailoverResponse, error) {
 	response, err := c.plannedFailover.CallUnary(ctx, connect.NewRequest(req))
@@ -2630,6 +2662,11 @@ func (c *adminServiceClient) RunCheck(ctx context.Context, req *v1.RunCheckReque
 		return response.Msg, err
 	}
 	return nil, err
+}
+
+// Bisect calls redoubt.admin.v1.AdminService.Bisect.
+func (c *adminServiceClient) Bisect(ctx context.Context, req *v1.BisectRequest) (*connect.ServerStreamForClient[v1.BisectResponse], error) {
+	return c.bisect.CallServerStream(ctx, connect.NewRequest(req))
 }
 
 // ListChecks calls redoubt.admin.v1.AdminService.ListChecks.
@@ -3271,6 +3308,9 @@ type AdminServiceHandler interface {
 	GetVerify(context.Context, *v1.GetVerifyRequest) (*v1.GetVerifyResponse, error)
 	// Failback moves the writer back to the old primary without loss (target).
 	Failback(context.Context, *v1.FailbackRequest) (*v1.FailbackResponse, error)
+	// Rollback returns the host's disks to a recovery point: it fails over, replicates back and fails
+	// back (target). It stops between two steps when the caller does; calling it again finishes it.
+	Rollback(context.Context, *v1.RollbackRequest) (*v1.RollbackResponse, error)
 	// PlannedFailover begins to move the writer to the secondary without loss (target).
 	PlannedFailover(context.Context, *v1.PlannedFailoverRequest) (*v1.PlannedFailoverResponse, error)
 	// CheckFailover runs the checks that precede a failover or a failback, and starts nothing
@@ -3306,6 +3346,8 @@ type AdminServiceHandler interface {
 	ForgetGroup(context.Context, *v1.ForgetGroupRequest) (*v1.ForgetGroupResponse, error)
 	// RunCheck opens a point as a test failover, has a script of the node look at it, and attaches a signed receipt (target).
 	RunCheck(context.Context, *v1.RunCheckRequest) (*v1.RunCheckResponse, error)
+	// Bisect searches for the last point that passes a check, and pins it (target). It ends when the caller does.
+	Bisect(context.Context, *v1.BisectRequest, *connect.ServerStream[v1.BisectResponse]) error
 	// ListChecks returns the recovery checks of a group, with their receipts (target).
 	ListChecks(context.Context, *v1.ListChecksRequest) (*v1.ListChecksResponse, error)
 	// GrowDisk makes a protected disk larger, online (source).
@@ -3913,6 +3955,12 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 		connect.WithSchema(adminServiceMethods.ByName("Failback")),
 		connect.WithHandlerOptions(opts...),
 	)
+	adminServiceRollbackHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceRollbackProcedure,
+		svc.Rollback,
+		connect.WithSchema(adminServiceMethods.ByName("Rollback")),
+		connect.WithHandlerOptions(opts...),
+	)
 	adminServicePlannedFailoverHandler := connect.NewUnaryHandlerSimple(
 		AdminServicePlannedFailoverProcedure,
 		svc.PlannedFailover,
@@ -4013,6 +4061,12 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 		AdminServiceRunCheckProcedure,
 		svc.RunCheck,
 		connect.WithSchema(adminServiceMethods.ByName("RunCheck")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceBisectHandler := connect.NewServerStreamHandlerSimple(
+		AdminServiceBisectProcedure,
+		svc.Bisect,
+		connect.WithSchema(adminServiceMethods.ByName("Bisect")),
 		connect.WithHandlerOptions(opts...),
 	)
 	adminServiceListChecksHandler := connect.NewUnaryHandlerSimple(
@@ -4506,6 +4560,8 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 			adminServiceGetVerifyHandler.ServeHTTP(w, r)
 		case AdminServiceFailbackProcedure:
 			adminServiceFailbackHandler.ServeHTTP(w, r)
+		case AdminServiceRollbackProcedure:
+			adminServiceRollbackHandler.ServeHTTP(w, r)
 		case AdminServicePlannedFailoverProcedure:
 			adminServicePlannedFailoverHandler.ServeHTTP(w, r)
 		case AdminServiceCheckFailoverProcedure:
@@ -4538,6 +4594,8 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 			adminServiceForgetGroupHandler.ServeHTTP(w, r)
 		case AdminServiceRunCheckProcedure:
 			adminServiceRunCheckHandler.ServeHTTP(w, r)
+		case AdminServiceBisectProcedure:
+			adminServiceBisectHandler.ServeHTTP(w, r)
 		case AdminServiceListChecksProcedure:
 			adminServiceListChecksHandler.ServeHTTP(w, r)
 		case AdminServiceGrowDiskProcedure:
@@ -4961,6 +5019,10 @@ func (UnimplementedAdminServiceHandler) Failback(context.Context, *v1.FailbackRe
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.Failback is not implemented"))
 }
 
+func (UnimplementedAdminServiceHandler) Rollback(context.Context, *v1.RollbackRequest) (*v1.RollbackResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.Rollback is not implemented"))
+}
+
 func (UnimplementedAdminServiceHandler) PlannedFailover(context.Context, *v1.PlannedFailoverRequest) (*v1.PlannedFailoverResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.PlannedFailover is not implemented"))
 }
@@ -5023,6 +5085,10 @@ func (UnimplementedAdminServiceHandler) ForgetGroup(context.Context, *v1.ForgetG
 
 func (UnimplementedAdminServiceHandler) RunCheck(context.Context, *v1.RunCheckRequest) (*v1.RunCheckResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.RunCheck is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) Bisect(context.Context, *v1.BisectRequest, *connect.ServerStream[v1.BisectResponse]) error {
+	return connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.Bisect is not implemented"))
 }
 
 func (UnimplementedAdminServiceHandler) ListChecks(context.Context, *v1.ListChecksRequest) (*v1.ListChecksResponse, error) {

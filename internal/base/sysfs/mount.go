@@ -2,6 +2,7 @@ package sysfs
 
 import (
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 )
@@ -50,6 +51,19 @@ func mountPoints(mounts []Mount, nodes []string) (points []string) {
 	}
 	slices.Sort(points)
 	return slices.Compact(points)
+}
+
+// MountsOf returns the mounts of the file system on d.
+func MountsOf(d Device) []Mount {
+	mounts, _ := Mounts()
+	number := d.Attribute("dev")
+	return slices.DeleteFunc(mounts, func(m Mount) bool {
+		if m.Type == "btrfs" { // It has a number of its own.
+			node, _ := filepath.EvalSymlinks(m.Source)
+			return node != d.Node()
+		}
+		return m.Number != number
+	})
 }
 
 // MountedPart returns the node of d, or of a device above it, that is mounted in any namespace, or "".

@@ -120,7 +120,7 @@ func (s *Service) observeHealth(own reporting.Report) map[string]events.Observat
 	return view
 }
 
-// activities returns the jobs, runs, checks, verifications, locks, moves and exemptions from detection, by object.
+// activities returns the jobs, runs, checks, verifications, locks, moves, suspicions and exemptions from detection, by object.
 func activities(c *catalog.Catalog, detectionOff func(*catalog.Group) bool) map[string][]events.Activity {
 	all := map[string][]events.Activity{}
 	for _, o := range c.Operations(catalog.OperationFilter{}) {
@@ -139,7 +139,9 @@ func activities(c *catalog.Catalog, detectionOff func(*catalog.Group) bool) map[
 		if e.Outcome == events.Cancelled && o.State != "cancelled" && strings.HasPrefix(o.Kind, catalog.RunTest.String()) {
 			e.Outcome = "" // A test was cleaned up, which says nothing about its result.
 		}
-		all[e.Object] = append(all[e.Object], events.Activity{Key: fmt.Sprint(o.Number, "@", o.Began), Event: e, Start: &start})
+		if a, ok := asRollback(events.Activity{Key: fmt.Sprint(o.Number, "@", o.Began), Event: e, Start: &start}, &o); ok {
+			all[e.Object] = append(all[e.Object], a)
+		}
 	}
 	for _, g := range c.Groups() {
 		object := "group/" + string(g.ID)
@@ -159,6 +161,9 @@ func activities(c *catalog.Catalog, detectionOff func(*catalog.Group) bool) map[
 		}
 		if moves := productionActivities(c, g); moves != nil {
 			all[object] = append(all[object], moves...)
+		}
+		if found := suspicionActivities(c, &g); found != nil {
+			all[object] = append(all[object], found...)
 		}
 		if detectionOff(&g) {
 			all[object] = append(all[object], detectionOffActivity(g.ID))

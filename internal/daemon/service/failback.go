@@ -11,6 +11,7 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/restore/receipt"
+	"github.com/redoubt-dr/redoubt/target"
 	"github.com/redoubt-dr/redoubt/target/export"
 )
 
@@ -58,6 +59,7 @@ func (s *failovers) Failback(ctx context.Context, r *adminv1.FailbackRequest) (*
 		return nil, err
 	}
 	j, _ := s.target.Node.Catalog().Job(redoubt.GroupID(r.GetGroup()), f.Job)
+	warnings = append(warnings, admin.UnflushedWarnings(target.Unflushed(s.target.Node.Catalog(), j))...)
 	return &adminv1.FailbackResponse{Warnings: warnings, Position: admin.FromPosition(f.Position), Epoch: uint64(f.Epoch),
 		PausedMs: uint64(f.Paused.Milliseconds()), OutageMs: uint64(s.target.Dispatcher.Outage(j).Milliseconds()), Writer: f.Writer}, nil
 }
@@ -154,7 +156,11 @@ func describeUsers(d *adminv1.Disk, node string) string {
 
 // inUseWarning says who uses a disk at a node, what a move does to them, and what to do instead.
 func inUseWarning(d *adminv1.Disk, node, instead string) string {
-	text := describeUsers(d, node) + ": a failover or failback disconnects these clients, and data that they have not yet written to the disk is lost; " + instead
+	lost := ", and data that they have not yet written to the disk is lost"
+	if len(d.GetMounts()) > 0 {
+		lost = " after flushing the file systems, so running applications fail"
+	}
+	text := describeUsers(d, node) + ": a failover or failback disconnects these clients" + lost + "; " + instead
 	if d.GetUnknownClients() > 0 {
 		text += "; clients that use TCP or run in a container reconnect automatically after the failback unless you stop them"
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/relay/report"
 	"github.com/redoubt-dr/redoubt/internal/vm/home"
+	"github.com/redoubt-dr/redoubt/target"
 	"github.com/redoubt-dr/redoubt/target/export"
 )
 
@@ -48,7 +49,7 @@ const inUsePatience = 3 * time.Second
 // inUseAtSource warns of disks that are in use at the source and frozen by nothing.
 func (s *failovers) inUseAtSource(ctx context.Context, id redoubt.GroupID) []string {
 	r, _ := callHost(ctx, s.peers, inUsePatience, client.ListExports, &adminv1.ListExportsRequest{Group: string(id)}) // no answer, no warning
-	return inUse(r.GetExports(), "production", "list the mount points in hooks.mounts on the host, or first stop the applications and unmount the disk")
+	return inUse(r.GetExports(), "production", "first stop the applications and unmount the disk")
 }
 
 // UnplannedFailover makes a point the production of the node that is asked.
@@ -243,6 +244,7 @@ func asked(ctx context.Context) context.Context {
 func (s *failovers) jobResult(j catalog.Job) *adminv1.Job {
 	out := jobInfo(s.target.Exports.Explain(j))
 	out.OutageMs = uint64(s.target.Dispatcher.Outage(j).Milliseconds())
+	out.Unflushed = target.Unflushed(s.target.Node.Catalog(), j)
 	return out
 }
 

@@ -31,6 +31,9 @@ const (
 	fileReaders  = 8           // requests at a time
 	filePatience = time.Minute // until a request answers, or sends its next data
 	filePage     = 1000        // entries of one answer
+
+	searchEntries = 100000 // that a search by name examines
+	searchTime    = 20 * time.Second
 )
 
 // files lists and reads the files of recovery points.
@@ -199,6 +202,9 @@ func (s *files) ListFiles(ctx context.Context, r *adminv1.ListFilesRequest) (out
 			out.Entries = append(out.Entries, fileEntry(f.Info()))
 			return nil
 		}
+		if r.GetSearch() != "" {
+			return search(f, r.GetSearch(), out)
+		}
 		entries, more, err := f.List(string(r.GetAfter()), filePage)
 		for _, e := range entries {
 			out.Entries = append(out.Entries, fileEntry(e.Info()))
@@ -207,6 +213,19 @@ func (s *files) ListFiles(ctx context.Context, r *adminv1.ListFilesRequest) (out
 		return err
 	})
 	return out, err
+}
+
+// search lists the files below dir whose names contain text.
+func search(dir guestfs.Node, text string, out *adminv1.ListFilesResponse) error {
+	deadline := time.Now().Add(searchTime)
+	found, complete, err := guestfs.Find(dir, text, filePage, searchEntries, func() bool { return time.Now().After(deadline) })
+	for _, i := range found {
+		out.Entries = append(out.Entries, fileEntry(i))
+	}
+	if !complete {
+		out.Warnings = append(out.Warnings, fmt.Sprintf("the search is incomplete: it stops after %d results, %d files or %s, and skips damaged directories; search in a subdirectory, or for a longer name", filePage, searchEntries, searchTime))
+	}
+	return err
 }
 
 // ReadFile streams a regular file, without its holes.

@@ -58,6 +58,11 @@ func streamFromSite[Q interface{ GetGroup() string }, A any](ctx context.Context
 	if err != nil {
 		return err
 	}
+	return forwardStream(ctx, c, method, r, out)
+}
+
+// forwardStream answers a request with the stream of c, and closes c.
+func forwardStream[Q, A any](ctx context.Context, c *admin.Client, method call[Q, connect.ServerStreamForClient[A]], r Q, out *connect.ServerStream[A]) error {
 	defer c.Close()
 	in, err := method(c, ctx, r)
 	if err == nil {

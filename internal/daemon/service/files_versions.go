@@ -41,6 +41,7 @@ type versionSearch struct {
 	warnings  []string
 	hint      string // for a path that is not found
 	progress  func(string) error
+	sightings *sightings // set in a search for deleted files
 }
 
 // ListFileVersions finds the recovery points at which a file changed or vanished.
@@ -80,9 +81,15 @@ func (v *versionSearch) run(r *adminv1.ListFileVersionsRequest) (*adminv1.ListFi
 	}
 	var versions []guestfs.Version
 	var exact bool
-	if r.GetNewest() {
+	switch {
+	case r.GetPrevious():
+		versions, err = guestfs.Previous(samples, v.examine)
+	case r.GetNewest():
 		versions, err = guestfs.Newest(samples, v.examine)
-	} else {
+	case r.GetDeleted():
+		v.sightings = &sightings{byName: map[string]sighting{}}
+		versions, exact, err = guestfs.Versions(guestfs.WithRecent(samples), count*pointsPerSample, v.examine)
+	default:
 		versions, exact, err = guestfs.Versions(samples, count*pointsPerSample, v.examine)
 	}
 	if err != nil {
@@ -93,6 +100,13 @@ func (v *versionSearch) run(r *adminv1.ListFileVersionsRequest) (*adminv1.ListFi
 			Hint: v.hint}
 	}
 	out := &adminv1.ListFileVersionsResponse{Examined: uint32(len(v.examined)), Points: uint32(last - first + 1), Exact: exact, Warnings: v.warnings}
+	if v.sightings != nil {
+		if newest := versions[len(versions)-1].Info; newest != nil && newest.Problem != "" {
+			return nil, redoubt.NewRemoteError(newest.Problem, redoubt.ErrInvalid)
+		}
+		v.addDeleted(out, last)
+		return out, nil
+	}
 	for _, version := range versions {
 		from, to := v.examined[version.First], v.examined[version.Last]
 		m := &adminv1.FileVersion{FirstPoint: from.Position.String(), FirstTime: admin.FromNanos(from.Time), Point: to.Position.String(), Time: admin.FromNanos(to.Time)}
@@ -190,9 +204,15 @@ func (v *versionSearch) examine(number int) (*guestfs.Info, error) {
 			v.warnings = append(v.warnings, w)
 		}
 	}
+	var info *guestfs.Info
+	if err == nil && v.sightings != nil {
+		info, err = v.sightings.list(f, number)
+	} else if err == nil {
+		info = new(f.Info())
+	}
 	switch {
 	case err == nil:
-		return new(f.Info()), nil
+		return info, nil
 	case errors.Is(err, redoubt.ErrNotFound):
 		return nil, nil
 	case errors.Is(err, appliance.ErrNotInstalled):

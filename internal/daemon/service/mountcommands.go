@@ -18,10 +18,10 @@ if modprobe -q nbd; then disk=$(redoubt disk attach "$uri"); else
   while kill -0 $! && [ ! -e /run$dir/nbd ]; do sleep 0.1; done
   disk=$(losetup -fP --show /run$dir/nbd); fi
 mkdir -p $dir && mount "$disk" $dir  # with partitions: ${disk}p1`
-	unmountScript = `dir={dir}; disk=$(findmnt -no SOURCE $dir)
-umount $dir && if [ -e /run$dir/nbd ]; then
-  losetup -d $(losetup -nO NAME -j /run$dir/nbd); umount -l /run$dir
-  else redoubt disk detach ${disk%p*}; fi`
+	unmountScript = `dir={dir}; disk=$(findmnt -no SOURCE $dir | grep -Eo '^/dev/(loop|nbd)[0-9]+')
+umount $dir && case $disk in
+  /dev/loop*) losetup -d $disk; umount -l /run$dir ;;
+  *) redoubt disk detach $disk ;; esac`
 )
 
 // addMountCommands says how to mount the disks of an export, unless they are for a VM that runs on them.

@@ -13,10 +13,12 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+	"github.com/redoubt-dr/redoubt/internal/monitor/events"
 	"github.com/redoubt-dr/redoubt/internal/site/states"
 	"github.com/redoubt-dr/redoubt/internal/vm/dispatch"
 	"github.com/redoubt-dr/redoubt/internal/vm/runner"
 	"github.com/redoubt-dr/redoubt/plan"
+	"github.com/redoubt-dr/redoubt/target"
 	"github.com/redoubt-dr/redoubt/target/export"
 )
 
@@ -78,12 +80,19 @@ func (p planSite) move(ctx context.Context, m plan.Move) ([]plan.Disk, error) {
 	case m.Direction == catalog.RunFailback:
 		return nil, p.goHome(ctx, m)
 	case m.Kind == catalog.RunTest:
-		r, err := ask(ctx, p.router, "TestFailover", &adminv1.TestFailoverRequest{Group: string(m.Group), Point: point, Node: string(m.Node), Hydrate: m.Hydrate, NoMachine: m.NoMachine, Label: m.Run}, p.tests.TestFailover)
+		request := &adminv1.TestFailoverRequest{Group: string(m.Group), Point: point, Node: string(m.Node), Hydrate: m.Hydrate, NoMachine: m.NoMachine, Label: m.Run}
+		r, err := ask(ctx, p.router, "TestFailover", request, p.tests.TestFailover)
 		if err != nil {
 			return nil, err
 		}
 		plan.Warn(ctx, r.Warnings...)
-		return p.ready(ctx, r.Export)
+		disks, err := p.ready(ctx, r.Export)
+		if err == nil { // The report counts these events. The run's own events do not name its groups.
+			e := action(ctx, "TestFailover", request)
+			e.Outcome, e.Text = events.OK, resultOf(r)
+			p.node.Events.Record(e)
+		}
+		return disks, err
 	case m.Kind == catalog.RunUnplanned:
 		return p.unplanned(ctx, m, point)
 	}
@@ -120,6 +129,7 @@ func (p planSite) planned(ctx context.Context, m plan.Move) ([]plan.Disk, error)
 	case j.State != catalog.JobDoneWell:
 		return nil, &redoubt.Error{Op: "complete the planned failover of", Object: string(m.Group), Err: fmt.Errorf("job %d ended in state %s: %s", id, j.State, j.Error), Hint: j.Hint}
 	}
+	plan.Warn(ctx, admin.UnflushedWarnings(target.Unflushed(p.target.Node.Catalog(), j))...)
 	return p.production(ctx, m, nil)
 }
 

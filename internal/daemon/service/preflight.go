@@ -113,6 +113,9 @@ func (s *failovers) newPreflight(r *adminv1.CheckFailoverRequest) (*preflight, e
 // could not be run.
 func (p *preflight) run(ctx context.Context) error {
 	if err := p.checkState(ctx); err != nil || p.refusal != nil {
+		if err == nil && p.dryRun && p.kind == catalog.JobFailback { // "failback --all-steps" asks about them in an earlier state.
+			p.checkClients()
+		}
 		return err // The other checks mean nothing in the wrong state.
 	}
 	for _, check := range p.checks {

@@ -125,7 +125,12 @@ func (p *preflight) checkMachineAtRunner(ctx context.Context) {
 	if shutDown && dispatch.IsMachine(p.g.Disks) {
 		p.checkStartAtHome(ctx, atRunner && placed.State != runner.Off)
 	}
-	if !atRunner || !shutDown {
+	p.checkClients()
+}
+
+// checkClients warns of the users of the production disks, except for a VM that the failback shuts down.
+func (p *preflight) checkClients() {
+	if placed := p.target.Dispatcher.Placement(p.id, ""); placed == nil || placed.Runner == "" || p.request.GetNoMachine() {
 		p.warnAll("clients", inUse(p.exports(p.id), "failover", "first stop the applications and unmount the disk"))
 	}
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/vm/dispatch"
 )
 
-// rollbackKind asks CheckFailover about a rollback. That is not a job: the client runs a failover,
-// reverse replication and a failback. The point must be given as a position.
+// rollbackKind asks CheckFailover about a rollback. That is not a job; see rollback.go.
+// The point must be given as a position.
 const rollbackKind = "rollback"
 
 // disconnectWait is how long a client that has just exited may still count as connected.

@@ -122,6 +122,17 @@ func (t *Target) detectionReasons(id redoubt.GroupID) []health.Reason {
 	return []health.Reason{health.DetectionFailing.New(err)}
 }
 
+// suspicionActivities makes the event log record each suspicion. The group's health raises the alert.
+func suspicionActivities(c *catalog.Catalog, g *catalog.Group) (out []events.Activity) {
+	all, _ := suspicion.Of(c, g) // The site's health reports an unreadable document.
+	for _, s := range all {
+		out = append(out, events.Activity{Key: fmt.Sprint("suspicion ", s.Number), Event: events.Event{Time: s.Detected, Kind: events.KindDetection, Action: "suspect",
+			Object: "group/" + string(g.ID), ID: fmt.Sprint(s.Number), New: s.Clean.String(), Outcome: events.OK,
+			Text: "the last clean point is estimated to be " + s.Clean.String(), Hint: "run redoubt suspicion list " + string(g.ID)}})
+	}
+	return out
+}
+
 // detectionOffActivity makes the event log record that detection was turned off, whatever caused it.
 func detectionOffActivity(id redoubt.GroupID) events.Activity {
 	return events.Activity{Key: "detection", Event: events.Event{Time: time.Now(), Kind: events.KindDetection, Action: events.ActionChange,

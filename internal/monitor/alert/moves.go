@@ -20,24 +20,26 @@ const (
 	maxMoveDelay = time.Minute
 )
 
-// moves lists the ends of jobs that are announced although they are not failures. A move is Critical
+// moves lists the events of jobs that are announced although they are not failures. A move is Critical
 // if it can leave writes behind.
 var moves = []struct {
-	kind                       catalog.JobKind
-	outcome, level, code, text string
+	action, outcome, level, code, text string
 }{
-	{catalog.JobUnplanned, events.OK, admin.HealthCritical, "unplanned-failover", "an unplanned failover finished"},
-	{catalog.JobChange, events.OK, admin.HealthCritical, "failover-changed", "the failover was changed to another recovery point"},
-	{catalog.JobCancel, events.OK, admin.HealthCritical, "failover-cancelled", "the failover was cancelled"},
-	{catalog.JobPlanned, events.OK, admin.HealthWarning, "planned-failover", "a planned failover finished"},
-	{catalog.JobFailback, events.OK, admin.HealthWarning, "failback", "a failback finished"},
-	{catalog.JobPlanned, events.Cancelled, admin.HealthWarning, "job-cancelled", "a planned failover was cancelled before it finished"},
-	{catalog.JobFailback, events.Cancelled, admin.HealthWarning, "job-cancelled", "a failback was cancelled before it finished"},
+	{catalog.JobUnplanned.String(), events.OK, admin.HealthCritical, "unplanned-failover", "an unplanned failover finished"},
+	{catalog.JobChange.String(), events.OK, admin.HealthCritical, "failover-changed", "the failover was changed to another recovery point"},
+	{catalog.JobCancel.String(), events.OK, admin.HealthCritical, "failover-cancelled", "the failover was cancelled"},
+	{catalog.JobPlanned.String(), events.OK, admin.HealthWarning, "planned-failover", "a planned failover finished"},
+	{catalog.JobFailback.String(), events.OK, admin.HealthWarning, "failback", "a failback finished"},
+	{catalog.JobPlanned.String(), events.Cancelled, admin.HealthWarning, "job-cancelled", "a planned failover was cancelled before it finished"},
+	{catalog.JobFailback.String(), events.Cancelled, admin.HealthWarning, "job-cancelled", "a failback was cancelled before it finished"},
+	{events.ActionRollback, events.Started, admin.HealthCritical, "rollback-started", "a rollback began"},
+	{events.ActionRollback, events.OK, admin.HealthWarning, "rollback", "a rollback finished"},
+	{events.ActionRollback, events.Cancelled, admin.HealthWarning, "job-cancelled", "a rollback was cancelled before it finished"},
 }
 
 func (t *tracker) observeMove(e events.Event) {
 	for _, m := range moves {
-		if m.kind.String() != e.Action || m.outcome != e.Outcome {
+		if m.action != e.Action || m.outcome != e.Outcome {
 			continue
 		}
 		r := events.Reason{Level: m.level, Code: m.code, Text: m.text, Hint: "for details, run redoubt job show " + e.ID}

@@ -31,7 +31,8 @@ const (
 	// the request. If it changed a setting, Old and New hold the setting before and after.
 	KindAction = "action"
 	// KindJob is the start or a change of state of a group's job. Action is the job's kind, such as
-	// planned-failover, ID is GROUP/NUMBER, and Old and New are states.
+	// planned-failover, ID is GROUP/NUMBER, and Old and New are states. The jobs of a rollback have
+	// ActionRollback, and record only its start and its end.
 	KindJob = "job"
 	// KindProduction says that another node, New, now serves a failed-over group. Action is move or takeover.
 	KindProduction = "production"
@@ -44,7 +45,8 @@ const (
 	// KindLock is a change of a group's retention lock, including the end of its grace period. Old
 	// and New describe the lock. With another outcome than OK, a node has defended a lock, or cannot.
 	KindLock = "lock"
-	// KindDetection says that a policy has turned the detection of mass encryption off for a group.
+	// KindDetection says that mass encryption is suspected in a group (Action suspect, with the clean
+	// point in New), or that a policy has turned its detection off (ActionChange).
 	KindDetection = "detection"
 	// KindQuorum says that Node has started, or has lost or regained contact with a leader.
 	KindQuorum = "quorum"
@@ -67,8 +69,9 @@ func Kinds() []string {
 
 // Actions of KindHealth.
 const (
-	ActionChange = "change"
-	ActionRemove = "remove"
+	ActionChange   = "change"
+	ActionRemove   = "remove"
+	ActionRollback = "rollback"
 )
 
 // Codes of events that raise an alert, although they are neither failures nor changes of health.

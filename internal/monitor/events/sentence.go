@@ -35,6 +35,7 @@ var sentences = map[string]string{
 	"lock ReadLockRecord":  "Node {node} cannot read its record of retention locks",
 	"lock denied":          "Node {node} refused a command from {person}",
 	"detection change":     "Group {name} is no longer examined for ransomware",
+	"detection suspect":    "Redoubt suspects that ransomware is encrypting {object}",
 	"alert drop":           "Alert channel {name} dropped messages",
 	"alert deliver ok":     "Alert channel {name} delivered a message",
 	"alert deliver failed": "Alert channel {name} could not deliver a message",

@@ -34,6 +34,7 @@ var phrases = map[string]string{
 	"ReadTree":         "download files of <group>[: {path}]",
 	"ListFileVersions": "list the versions of a file of <group>[: {path}]",
 	"RunCheck":         "start the recovery check[ {script}] of <group>",
+	"Bisect":           "finish a search for the last good recovery point of <group>[ with the check {script}]",
 	"Verify":           "start a verification of <group>[ with repair{repair}][, accepting its damage{accept_damage}]",
 	"Verify stop":      "stop the verification of <group>",
 	"CloseSuspicion":   "close the ransomware suspicion[ {number}] of <group>[ as a false alarm{false_alarm}]",
@@ -69,6 +70,7 @@ var phrases = map[string]string{
 	"MoveProduction":      "move the production disks of <group>[ to node {node}]",
 	"ReverseReplicate":    "start reverse replication of <group>",
 	"Failback":            "order the failback of <group>[ by force{force}][ without comparing the disks{unproven}]",
+	"Rollback":            "roll <group> back",
 	"Resynchronise":       "start a resynchronisation of <group>",
 	"CancelJob":           "cancel the job[ {id}] of <group>",
 

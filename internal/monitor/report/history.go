@@ -103,13 +103,17 @@ func (h *history) addJob(e *events.Event) {
 
 func (h *history) addHealth(e *events.Event) {
 	in := h.open[e.Object]
-	if e.New == events.Normal {
+	// A critical incident ends with its cause, even if another problem remains.
+	solved := in.GetLevel() == events.Critical && (e.New != events.Critical || in.Code != "" && !slices.Contains(e.Codes, in.Code))
+	if e.New == events.Normal || solved {
 		delete(h.open, e.Object)
 		if in != nil && !e.Time.Before(h.from) {
 			in.Ended = timestamppb.New(e.Time)
 			h.list(in)
 		}
-		return
+		if in = nil; e.New == events.Normal {
+			return
+		}
 	}
 	if in == nil {
 		in = &adminv1.ReportIncident{Subject: subject(e), Began: timestamppb.New(e.Time)}

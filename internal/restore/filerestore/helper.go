@@ -1,6 +1,7 @@
 package filerestore
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -30,9 +31,9 @@ type (
 		Request     *adminv1.RestoreFilesRequest
 	}
 	result struct {
-		Response    *adminv1.RestoreFilesResponse
-		Error, Hint string
-		Reason      admin.Reason
+		Response        *adminv1.RestoreFilesResponse
+		Op, Error, Hint string
+		Reason          admin.Reason
 	}
 )
 
@@ -51,7 +52,8 @@ func ServeHelper(conn io.ReadWriter) error {
 	go func() { _, _ = io.Copy(io.Discard, conn); cancel() }()
 	var r result
 	if r.Response, err = restoreForSite(ctx, c, o.Request); err != nil {
-		r.Error, r.Hint, r.Reason = errtext.Describe(err), redoubt.Hint(err), admin.ReasonOf(err)
+		operations, cause := errtext.Split(err)
+		r.Op, r.Error, r.Hint, r.Reason = operations, cause.Error(), redoubt.Hint(err), admin.ReasonOf(err)
 	}
 	return json.NewEncoder(conn).Encode(r)
 }
@@ -83,7 +85,7 @@ func RunHelper(ctx context.Context, adminSocket string, request *adminv1.Restore
 			condition = c
 		}
 	}
-	return nil, &redoubt.Error{Op: "restore files of", Object: request.Group, Err: redoubt.NewRemoteError(r.Error, condition), Hint: r.Hint}
+	return nil, &redoubt.Error{Op: cmp.Or(r.Op, "restore files of "+request.Group), Err: redoubt.NewRemoteError(r.Error, condition), Hint: r.Hint}
 }
 
 func startChild() (net.Conn, error) {

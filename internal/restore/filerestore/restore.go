@@ -18,6 +18,7 @@ import (
 	"io/fs"
 	"os"
 	"path"
+	"slices"
 	"strings"
 	"time"
 
@@ -124,11 +125,13 @@ func restoreForSite(ctx context.Context, c *admin.Client, r *adminv1.RestoreFile
 		return nil, err
 	}
 	defer func() { _ = p.Dir.Close() }()
-	point, warnings := r.Point, []string(nil)
+	point, warnings := r.Point, AwaitBacklog(ctx, c, r.Group, r.Point)
 	if point == "" {
-		if point, warnings, err = NewestPoint(ctx, c, r.Group, name, silence, func(string) {}); err != nil {
-			return nil, err
+		var more []string
+		if point, more, err = NewestPoint(ctx, c, r.Group, name, silence, func(string) {}); err != nil {
+			return nil, &redoubt.Error{Op: "choose a recovery point of", Object: r.Group, Err: err, Hint: strings.Join(append(warnings, redoubt.Hint(err)), "; ")}
 		}
+		warnings = slices.Concat(warnings, more, OfferPrevious(ctx, c, r.Group, name, p))
 	}
 	dir, err := p.newPrivateDir()
 	if err != nil {

@@ -113,8 +113,8 @@ func (x *Extractor) setPermissions(name string, e *adminv1.TreeEntry) error {
 	return nil
 }
 
-// admitsMore reports whether someone may be able to enter an existing directory who could not enter e.
-func admitsMore(dir *os.File, e *adminv1.TreeEntry) bool {
+// AdmitsMore reports whether someone may be able to enter an existing directory who could not enter e.
+func AdmitsMore(dir *os.File, e *adminv1.TreeEntry) bool {
 	const enter = 0o011
 	var is unix.Stat_t
 	if unix.Fstat(int(dir.Fd()), &is) != nil {

@@ -235,7 +235,7 @@ func (x *Extractor) enter(e, attributes *adminv1.TreeEntry) error {
 	if content, _ := d.self.Readdirnames(1); attributes != nil && len(content) > 0 { // a new directory is empty
 		return errReplaced
 	}
-	if d.entry = attributes; attributes == nil && (parent.private != "" || admitsMore(d.self, e)) {
+	if d.entry = attributes; attributes == nil && (parent.private != "" || AdmitsMore(d.self, e)) {
 		d.private = cmp.Or(parent.private, "its directory exists, and is open to more people than the original was")
 	}
 	return nil

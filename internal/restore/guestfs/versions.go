@@ -40,14 +40,44 @@ func Versions(samples []int, limit int, examine func(point int) (*Info, error)) 
 	return versions, len(next) == 0, nil
 }
 
-// Newest is like Versions, but only looks for the newest point in which the file is readable. Most
-// losses are recent, so it also examines the points at doubling distances from the last sample.
-func Newest(samples []int, examine func(point int) (*Info, error)) (versions []Version, err error) {
+// WithRecent returns the samples in order, together with the points at doubling distances from the
+// last one, because most losses are recent.
+func WithRecent(samples []int) []int {
 	first, last := slices.Min(samples), slices.Max(samples)
 	for back := 1; last-back > first; back *= 2 {
 		samples = append(samples, last-back)
 	}
-	samples = slices.Compact(slices.Sorted(slices.Values(samples)))
+	return slices.Compact(slices.Sorted(slices.Values(samples)))
+}
+
+// Previous returns the version in the last sample, after the newest earlier one with other content, if
+// there is one. It passes over empty versions, because programs truncate a file before they overwrite it.
+func Previous(samples []int, examine func(point int) (*Info, error)) ([]Version, error) {
+	last := slices.Max(samples)
+	current, err := examine(last)
+	versions := []Version{{current, last, last}}
+	if err != nil || current == nil || current.Problem != "" || current.Type() != Regular {
+		return versions, err
+	}
+	older, err := Newest(samples, func(point int) (*Info, error) {
+		i, err := examine(point)
+		if err != nil || i == nil || i.Size == 0 || i.Size == current.Size && i.Modified.Equal(current.Modified) {
+			return nil, err
+		}
+		return i, nil
+	})
+	for _, v := range slices.Backward(older) {
+		if v.Info != nil && v.Info.Problem == "" {
+			return append([]Version{v}, versions...), err
+		}
+	}
+	return versions, err
+}
+
+// Newest is like Versions, but only looks for the newest point in which the file is readable.
+func Newest(samples []int, examine func(point int) (*Info, error)) (versions []Version, err error) {
+	samples = WithRecent(samples)
+	first, last := samples[0], samples[len(samples)-1]
 	for has, lacks := -1, last+1; lacks > max(has+1, first); {
 		point := (has + lacks) / 2
 		if has < 0 {

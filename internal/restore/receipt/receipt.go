@@ -68,6 +68,7 @@ func AtHost(g *source.Group, maxWrites uint32) (*adminv1.GetLossReceiptResponse,
 		Group: string(st.ID), Complete: !r.Bound, Fork: admin.FromPosition(r.Fork), OldHead: admin.FromPosition(r.Head),
 		Records: r.Records, Bytes: r.Bytes, Branch: st.Role.Branch, Truncated: r.Truncated || len(r.Writes) > limit,
 		KeptElsewhere: r.KeptElsewhere, GivenUp: r.GivenUp, SnapshotCapture: g.Captured(), MissingDisks: DiskNames(r.Joining),
+		Unflushed: g.UnflushedClients(r.Head.Epoch),
 	}
 	if r.Records > 0 {
 		out.FirstTime, out.LastTime, out.OldHeadTime = admin.FromNanos(r.First.UnixNano()), admin.FromNanos(r.Last.UnixNano()), admin.FromNanos(r.Last.UnixNano())
@@ -129,6 +130,7 @@ func (s Site) Receipt(ctx context.Context, g catalog.Group, maxWrites uint32) (*
 		countBranches(out, g.Lineage, failover, s.Branches(ctx, g))
 	}
 	out.OldHeadTime = oldHeadTime(g, out.OldHead.GetLsn())
+	addJobs(out, s.Catalog, id)
 	return &adminv1.GetLossReceiptResponse{Receipt: out}, nil
 }
 

@@ -12,6 +12,7 @@ var table = map[string]Call{
 	"ReadPoint":     {By: node, Op: "read a recovery point of", Safeguard: Harmless, Command: "export"},
 	"ListBookmarks": {By: node, Op: "list the bookmarks of"},
 	"RunCheck":      {By: node, Op: "check group", Forward: forward(ToNamedNode, client.RunCheck), Safeguard: Harmless, Command: "check run"},
+	"Bisect":        {By: node, Op: "find the last good recovery point of", Safeguard: Harmless, Command: "check bisect"},
 	"ListChecks":    {By: node, Op: "list the recovery checks of"},
 
 	"WatchSite":     {By: node, Op: "watch the site"},
@@ -70,6 +71,7 @@ var table = map[string]Call{
 		Variant: &Variant{When: forced, By: stoppedHost, Op: "re-enable writes to group"}},
 	"ReverseReplicate":  {By: node, Op: "start reverse replication of", Forward: forward(ToWriter, client.ReverseReplicate), Safeguard: PartOfFailover, Command: "reverse"},
 	"Failback":          {By: node, Op: "start the failback of", Forward: forward(ToWriter, client.Failback), Safeguard: PartOfFailover, Urgent: true, Command: "failback"},
+	"Rollback":          {By: node, Op: "roll back group", Safeguard: PartOfFailover, Urgent: true, Command: "rollback"},
 	"CheckFailover":     {By: node, Op: "check a failover of", Forward: forward(ToFailoverNode, client.CheckFailover), Quorum: QuorumUnused}, // It reports a missing quorum itself.
 	"CheckReachability": {By: anyDaemon},
 	"Resynchronise":     {By: node, Op: "resynchronise", Safeguard: Harmless, Command: "resync"},

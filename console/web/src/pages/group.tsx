@@ -15,16 +15,17 @@ import { Ago } from "../ui/time";
 import { Verified } from "../ui/verified";
 import { Checks } from "./checks";
 import { Failover } from "./failover/page";
-import { Files } from "./files";
+import { Files } from "./files/page";
 import { fixButtons } from "./remedy";
 import { Retention } from "./retention";
 import { SilentHosts } from "./silent";
 import { SuspicionBanner, useSuspicions } from "./suspicion";
 import { bookmark, type Outcome, OutcomeNotice, pause, TaskButton } from "./tasks";
 import { Timeline } from "./timeline";
+import { Undo } from "./undo";
 import { Way } from "./way";
 
-const pages = { Timeline, Failover, Files, Checks, Retention };
+const pages = { Timeline, Failover, Files, Undo, Checks, Retention };
 const tabs = Object.keys(pages) as (keyof typeof pages)[];
 
 /** Reasons of a group's health of which the page Failover says more. */
@@ -93,6 +94,7 @@ export function GroupPage({ name, tab }: { name: string; tab?: string }) {
           Timeline: href(["groups", name], at ? { at } : {}),
           Failover: href(["groups", name, "failover"], at ? { at, kind: "test" } : {}),
           Files: href(["groups", name, "files"], at ? { at } : {}),
+          Undo: href(["groups", name, "undo"], at ? { at } : {}),
           Checks: href(["groups", name, "checks"]),
           Retention: href(["groups", name, "retention"]),
         }}

@@ -87,13 +87,13 @@ export const verify: Task = {
   },
 };
 
-function CheckForm({ groups }: { groups: Group[] }) {
+/** The fields "script" and "boot". */
+export function ScriptOrBoot({ groups }: { groups: Group[] }) {
   const [boot, setBoot] = useState(false);
   const id = useId();
   const known = new Set(groups.flatMap(({ lastCheck: last }) => (last && !last.boot ? [last.script] : [])));
   return (
     <>
-      <p>A recovery point is opened at the secondary site and checked. Keep this tab open until the check has ended.</p>
       {groups.some((group) => group.machine) && (
         <label class="option">
           <input type="checkbox" name="boot" onChange={(event) => setBoot(event.currentTarget.checked)} />
@@ -114,6 +114,15 @@ function CheckForm({ groups }: { groups: Group[] }) {
           <option key={script} value={script} />
         ))}
       </datalist>
+    </>
+  );
+}
+
+function CheckForm({ groups }: { groups: Group[] }) {
+  return (
+    <>
+      <p>A recovery point is opened at the secondary site and checked. Keep this tab open until the check has ended.</p>
+      <ScriptOrBoot groups={groups} />
       <Option name="app">Check the newest application-consistent bookmark instead of the newest point</Option>
       <Option name="hash" on>
         Read all disks, and record their checksum in the receipt

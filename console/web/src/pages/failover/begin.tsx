@@ -13,10 +13,9 @@ import { Choice } from "../../ui/choice";
 import { Card } from "../../ui/layout";
 import { Answer, Notice } from "../../ui/notice";
 import { StateOf, Warnings } from "../../ui/point";
-import { SuspectPoints } from "../suspicion";
 import { Course, type Kind, Loss } from "./outlook";
 import { PointPicker } from "./picker";
-import { Preflight, usePreflight } from "./preflight";
+import { ConfirmClients, Preflight, unanswered, usePreflight } from "./preflight";
 
 const kinds = {
   test: { title: "Test", text: "Open a disposable copy. Production is not affected.", operation: "TestFailover" },
@@ -83,7 +82,6 @@ export function Begin({ group, query, warn }: GroupProps & { warn: (warnings: st
             {p.reason && ` ${sentence(p.reason)}.`}
           </p>
           <Warnings of={p.warnings} />
-          <SuspectPoints of={[{ group: group.id, point: p.point }]} />
         </>
       )}
     </Answer>
@@ -138,13 +136,18 @@ export function Begin({ group, query, warn }: GroupProps & { warn: (warnings: st
           title={`Move production of ${group.id} to ${node || here}`}
           kind={kind === "unplanned" ? "danger" : "primary"}
           name={group.id}
-          disabled={!!refusal || checks.value?.ready === false || (kind !== "planned" && !(at.trim() && point.value))}
+          disabled={
+            !!refusal ||
+            checks.value?.ready === false ||
+            (kind === "planned" ? unanswered(checks) : !(at.trim() && point.value))
+          }
           run={() => start().then(() => scrollTo(0, 0))}
         >
           {kind !== "test" && (
             <>
               {chosen}
               {outlook}
+              <ConfirmClients of={checks} />
             </>
           )}
         </Action>

@@ -6,8 +6,7 @@ import { placed, writer } from "../../group";
 import { useLoad } from "../../load";
 import { pointSpec, usePoint } from "../../point";
 import { Action } from "../../ui/action";
-import { StateOf } from "../../ui/point";
-import { SuspectPoints } from "../suspicion";
+import { StateOf, Warnings } from "../../ui/point";
 import { PointPicker } from "./picker";
 
 /** Shows the point that Change point would open, and warns if it is under suspicion. */
@@ -20,7 +19,7 @@ function OtherPoint({ group, at }: { group: string; at: () => string }) {
           <StateOf time={other.value.time} point={other.value.point} />.
         </p>
       )}
-      <SuspectPoints of={[{ group, point: other.value?.point }]} />
+      <Warnings of={other.value?.warnings ?? []} />
     </>
   );
 }

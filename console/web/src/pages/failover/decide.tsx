@@ -9,7 +9,6 @@ import { Card, Facts } from "../../ui/layout";
 import { Notice } from "../../ui/notice";
 import { Warnings } from "../../ui/point";
 import { Time } from "../../ui/time";
-import { SuspectPoints } from "../suspicion";
 import { ChangePoint } from "./change";
 import { ProductionDisks } from "./disks";
 
@@ -39,11 +38,10 @@ export function Decide({ group, at, planned }: { group: Group; at: string | null
           "Flushed writes": flushedTo(group),
           "Recovery point": point,
           "Disks as of": <Time at={opened?.time} exact />,
-          "Lost writes": planned && "None, except unflushed data",
+          "Lost writes": planned && "None that reached the disks",
         }}
       />
       <Warnings of={opened?.warnings ?? []} />
-      <SuspectPoints of={[{ group: id, point }]} />
       <ProductionDisks group={group} />
       {/* A dialog about one point closes when another operator opens another. */}
       <div class="ways" key={String(group.epoch)}>

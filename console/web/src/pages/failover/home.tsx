@@ -7,10 +7,12 @@ import { Action } from "../../ui/action";
 import { Card, Facts, Progress } from "../../ui/layout";
 import { Hint, Notice } from "../../ui/notice";
 import { ProductionDisks } from "./disks";
-import { Preflight, usePreflight } from "./preflight";
+import { ConfirmClients, Preflight, unanswered, usePreflight } from "./preflight";
 
 export function Home({ group, warn }: { group: Group; warn: (warnings: string[]) => void }) {
   const { id, source } = group;
+  const possible = allows(group, "PlannedFailover") && !group.job;
+  const checks = usePreflight(group, possible ? { kind: "failback" } : undefined);
   return (
     <Card title="Return to the primary site">
       <p>Production is on {writer(group)}, at the secondary site.</p>
@@ -37,7 +39,7 @@ export function Home({ group, warn }: { group: Group; warn: (warnings: string[])
           title={`Move production of ${id} to ${source}`}
           kind="primary"
           name={id}
-          disabled={!allows(group, "PlannedFailover") || !!group.job}
+          disabled={!possible || unanswered(checks)}
           run={async () => warn((await api.failback({ group: id })).warnings)}
         >
           <p>
@@ -47,17 +49,14 @@ export function Home({ group, warn }: { group: Group; warn: (warnings: string[])
           <Notice tone="warn">
             {placed(group)
               ? `If the VM is running, it is shut down first and started again on ${source}.`
-              : `First stop the applications on ${writer(group)} and unmount the disks: data not yet flushed is lost.`}
+              : `First stop the applications on ${writer(group)} and unmount the disks.`}
           </Notice>
-          <FailbackChecks group={group} />
+          <Preflight of={checks} />
+          <ConfirmClients of={checks} />
         </Action>
       </div>
     </Card>
   );
-}
-
-function FailbackChecks({ group }: { group: Group }) {
-  return <Preflight of={usePreflight(group, { kind: "failback" })} />;
 }
 
 function CatchingUp({ source, reverse }: { source: string; reverse?: Reverse }) {

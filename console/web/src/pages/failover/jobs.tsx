@@ -29,6 +29,15 @@ const titles: Record<string, string> = {
 
 const kindName = ({ kind }: Job) => (kind === "reverse" ? "Reverse replication" : sentence(kind.replace("-", " ")));
 
+export function Unflushed({ clients }: { clients: string[] }) {
+  if (!clients.length) return null;
+  return (
+    <Notice tone="warn">
+      <strong>Data may have been lost in the caches of these clients:</strong> {clients.join("; ")}.
+    </Notice>
+  );
+}
+
 export function JobSteps({ job }: { job: Job }) {
   const done = new Map(job.steps.map((step) => [step.step, step.note]));
   const steps = [...new Set([...job.plan, ...done.keys(), job.step])].filter(Boolean);
@@ -53,6 +62,7 @@ export function JobSteps({ job }: { job: Job }) {
           ? ` Outage from the machine's shutdown to its start: ${duration(Number(job.outageMs) / 1000)}.`
           : job.pausedMs > 0n && ` Write downtime: ${duration(Number(job.pausedMs) / 1000)}.`}
       </p>
+      <Unflushed clients={job.unflushed} />
       <ol class="steps">
         {steps.map((step) => (
           <Step key={step} title={titles[step] ?? sentence(step)} state={stateOf(step)}>

@@ -18,7 +18,7 @@ import { Begin } from "./begin";
 import { ChangePoint } from "./change";
 import { Decide } from "./decide";
 import { Home } from "./home";
-import { History, JobSteps } from "./jobs";
+import { History, JobSteps, Unflushed } from "./jobs";
 import { BootProof, Machine } from "./machine";
 import { Receipt } from "./receipt";
 import { Tests } from "./tests";
@@ -45,7 +45,8 @@ export function Failover({ group, query }: GroupProps) {
   const stage = stageOf(group);
   const committed = stage === "Replicate back" || stage === "Fail back";
   const productionLost = committed && (suffers(group, "writer-down") || suffers(group, "failed"));
-  const planned = jobs.concat(group.job ?? []).findLast(promotes)?.kind === "planned-failover";
+  const promotion = jobs.concat(group.job ?? []).findLast(promotes);
+  const planned = promotion?.kind === "planned-failover";
   const cancelled = jobs.findLast(({ state }) => state === WorkState.done)?.kind === "cancel";
   const opened = useRef(group.epoch);
   useLayoutEffect(() => {
@@ -67,6 +68,7 @@ export function Failover({ group, query }: GroupProps) {
           <strong>The last job did not finish.</strong> {sentence(job.error)}
         </Notice>
       )}
+      {stage !== "Choose" && promotion?.id !== job?.id && <Unflushed clients={promotion?.unflushed ?? []} />}
       <Tests group={group} />
       {group.placements.map((placement) => (
         <Machine key={placement.export} group={group.id} placement={placement} />

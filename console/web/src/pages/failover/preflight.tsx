@@ -39,3 +39,16 @@ export function Preflight({ of, shown = [] }: { of: Loaded<CheckFailoverResponse
     </>
   );
 }
+
+/** Whether the checks have yet to answer, so that it is not known if the disks are in use. */
+export const unanswered = (of: Loaded<CheckFailoverResponse | null>) => of.value === undefined && !of.error;
+
+/** Keeps a dialog from being submitted until the operator accepts that the disks are in use. */
+export function ConfirmClients({ of }: { of: Loaded<CheckFailoverResponse | null> }) {
+  if (!of.value?.checks.some(({ name }) => name === "clients")) return null;
+  return (
+    <label class="option">
+      <input type="checkbox" required /> Disconnect the clients that are using the disks
+    </label>
+  );
+}

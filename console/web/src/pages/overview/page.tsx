@@ -4,7 +4,7 @@ import type { ComponentChildren } from "preact";
 import { useMemo, useState } from "preact/hooks";
 import { condition, unheard } from "../../contact";
 import { bytes, count, list, plural } from "../../format";
-import type { Group } from "../../gen/admin/v1/admin_pb";
+import type { ClusterNode, Group } from "../../gen/admin/v1/admin_pb";
 import { atOneSite, atSecondary, lag, rpo, writer } from "../../group";
 import { groups, site } from "../../live";
 import { may, session } from "../../session";
@@ -15,6 +15,7 @@ import { Reasons, toneOf } from "../../ui/state";
 import { SilentHosts } from "../silent";
 import { GroupList } from "./list";
 import { Results } from "./results";
+import { Running } from "./running";
 import { Toolbar, useSelection } from "./selection";
 import { Waiting } from "./waiting";
 
@@ -63,6 +64,7 @@ export function Overview() {
       <Reasons of={site.value?.node?.health?.reasons} />
       <Waiting />
       <Summary all={all} />
+      <Running />
       <Results />
       <Card
         title="Groups"
@@ -130,7 +132,23 @@ function Summary({ all }: { all: Group[] }) {
         {bytes(nodes.reduce((sum, node) => sum + node.shardBytes, 0n))} of history
         {nodes.length === 1 && ", no redundancy"}
       </Tile>
+      <FreeSpace nodes={nodes} />
     </dl>
+  );
+}
+
+function FreeSpace({ nodes }: { nodes: ClusterNode[] }) {
+  const known = nodes.flatMap(({ id, freeBytes }) => (freeBytes === undefined ? [] : [{ id, free: freeBytes }]));
+  const [fullest] = known.toSorted((a, b) => Number(a.free - b.free));
+  const short = (room: string) => nodes.some((node) => node.room === room);
+  return (
+    <Tile
+      name="Free space"
+      tone={short("none") ? "bad" : short("low") ? "warn" : undefined}
+      value={fullest ? bytes(known.reduce((sum, { free }) => sum + free, 0n)) : "–"}
+    >
+      {fullest && `least on ${fullest.id}: ${bytes(fullest.free)}`}
+    </Tile>
   );
 }
 

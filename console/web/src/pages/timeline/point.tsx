@@ -11,7 +11,6 @@ import { Action } from "../../ui/action";
 import { NameField, text, TimeField } from "../../ui/field";
 import { Badge, Problem } from "../../ui/notice";
 import { StateOf, Warnings } from "../../ui/point";
-import { SuspectPoints } from "../suspicion";
 import { timestamp } from "./scale";
 
 export function GoTo({ epochs, choose }: { epochs: bigint; choose: (at: string) => void }) {
@@ -65,12 +64,7 @@ export function Point({ group, at, point, wanted, choose }: Props) {
       <StateOf time={point.time} point={point.point} />
     </p>
   );
-  const warnings = (
-    <>
-      <Warnings of={point.warnings} />
-      <SuspectPoints of={[{ group, point: point.point }]} />
-    </>
-  );
+  const warnings = <Warnings of={point.warnings} />;
   const name = <NameField example="before-the-upgrade" />;
   return (
     <>

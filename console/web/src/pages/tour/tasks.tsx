@@ -3,10 +3,8 @@ import type { ComponentChildren } from "preact";
 import type { Group } from "../../gen/admin/v1/admin_pb";
 import type { Suspicion } from "../../gen/admin/v1/suspicion_pb";
 import { allows, atSecondary } from "../../group";
-import { useAction } from "../../load";
 import { href, route } from "../../router";
 import { Action } from "../../ui/action";
-import { Problem } from "../../ui/notice";
 
 /** See taskState in demo/guidedtasks.go. */
 export interface TaskState {
@@ -60,25 +58,6 @@ function visit(label: string, { id }: Group, tab: string, query?: Record<string,
   );
 }
 
-function PutBack() {
-  const { run, error, busy } = useAction();
-  function upload(input: HTMLInputElement) {
-    const body = input.files?.[0]?.slice(0, 1 << 20);
-    if (body) void run(() => askDemo("wiki/put-back", { method: "POST", body })).then(() => (input.value = ""));
-  }
-  return (
-    <>
-      <input
-        type="file"
-        aria-label="The downloaded file"
-        disabled={busy}
-        onChange={(event) => upload(event.currentTarget)}
-      />
-      <Problem error={error} />
-    </>
-  );
-}
-
 export const tasks: Task[] = [
   {
     group: "wiki",
@@ -102,8 +81,7 @@ export const tasks: Task[] = [
         },
         {
           title: "Put it back",
-          text: "Click prices.csv below to download it, then choose the download here. On a real host, “Restore” does this for you; it needs a mounted disk, which the demo does not have.",
-          control: <PutBack />,
+          text: "Choose “Restore” beside prices.csv below. If you do not know when a file was lost, “Deleted files” finds it.",
           done: intact(state),
         },
       ];

@@ -1,0 +1,38 @@
+package admin
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/redoubt-dr/redoubt"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/site/states"
+)
+
+// ReverseInSync reports whether reverse replication is ready for a failback. It returns an error if
+// there is no point in waiting for that. overdue says that the caller has had no report of its progress for too long.
+func ReverseInSync(g *adminv1.Group, overdue bool) (bool, error) {
+	fail := func(err error, hint string) (bool, error) {
+		return false, &redoubt.Error{Op: "wait for reverse replication of", Object: g.GetId(), Err: err, Hint: hint}
+	}
+	switch r := g.GetReverse(); {
+	case r.GetInSync():
+		return true, nil
+	case r.GetProof().GetProductionDamaged():
+		return fail(fmt.Errorf("%s: %w", r.Proof.Error, redoubt.ErrCorrupt), r.Proof.Hint)
+	case r != nil:
+	case g.GetState() != states.ReverseReplicating:
+		return fail(fmt.Errorf("reverse replication has stopped, and the group is now %s: %w", g.GetState(), redoubt.ErrState), "")
+	case overdue:
+		return fail(fmt.Errorf("%s, which serves the production disks, is not reporting its progress: %w", g.GetWriter(), redoubt.ErrUnavailable), "to find the cause, run redoubt status "+g.GetId())
+	}
+	return false, nil
+}
+
+// UnflushedWarnings returns the warning about the clients of Job.Unflushed, if there are any.
+func UnflushedWarnings(clients []string) []string {
+	if len(clients) == 0 {
+		return nil
+	}
+	return []string{"data may have been lost in the caches of these clients, which could not be flushed completely: " + strings.Join(clients, "; ")}
+}

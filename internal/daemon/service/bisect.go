@@ -1,0 +1,182 @@
+package service
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math/bits"
+	"time"
+
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/admin"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/errtext"
+	"github.com/redoubt-dr/redoubt/internal/restore/bisect"
+	"github.com/redoubt-dr/redoubt/target/check"
+	"github.com/redoubt-dr/redoubt/timeline"
+)
+
+const (
+	opBisect = "find the last good recovery point of"
+	// bisectPin is how long the result of a search is pinned.
+	bisectPin = 7 * timeline.Day
+)
+
+// pointSearch is one call of Bisect.
+type pointSearch struct {
+	*Target
+	bisect.Search
+	request *adminv1.BisectRequest
+	group   redoubt.GroupID
+	newest  redoubt.Position
+	steps   map[redoubt.LSN]*adminv1.BisectStep
+	last    *adminv1.BisectStep
+	send    func(*adminv1.BisectResponse) error
+}
+
+// Bisect searches for the last point that passes a recovery check. The checks leave no receipts,
+// because half of them are meant to fail, which would raise alerts.
+func (s *points) Bisect(ctx context.Context, r *adminv1.BisectRequest, out *connect.ServerStream[adminv1.BisectResponse]) error {
+	if c, err := s.tests.router.peers.node(ctx, redoubt.NodeID(r.GetNode())); err != nil {
+		return err
+	} else if c != nil {
+		return forwardStream(ctx, c, client.Bisect, r, out)
+	}
+	search := &pointSearch{Target: s.target, request: r, group: redoubt.GroupID(r.GetGroup()), steps: map[redoubt.LSN]*adminv1.BisectStep{}, send: out.Send}
+	return withQuorum(ctx, s.target.Node, opBisect, r.GetGroup(), search.run)
+}
+
+func (s *pointSearch) run(ctx context.Context) error {
+	if err := s.resolveEnds(ctx); err != nil {
+		return err
+	}
+	for {
+		points, err := s.Store.History().AllPoints(ctx, s.group, s.newest)
+		if err != nil {
+			return err
+		}
+		found := s.Bounds(points)
+		next, ok := s.Next(points)
+		if !ok {
+			return s.finish(ctx, found)
+		}
+		progress := &adminv1.BisectResponse{Progress: "testing recovery point " + next.String()}
+		if found.Good != 0 {
+			progress.RunsLeft = uint32(bits.Len64(found.Between))
+		}
+		if err := s.send(progress); err != nil {
+			return err
+		}
+		if s.last, err = s.test(ctx, next); err != nil {
+			return err
+		}
+		s.steps[next.LSN] = s.last
+		s.Record(next, bisect.Verdict(s.last.Verdict))
+		if err := s.send(&adminv1.BisectResponse{Progress: "tested recovery point " + next.String(), Step: s.last}); err != nil {
+			return err
+		}
+	}
+}
+
+func (s *pointSearch) resolveEnds(ctx context.Context) (err error) {
+	if s.newest, _, err = s.resolve(ctx, s.group, s.request.GetBad()); err != nil || s.request.GetGood() == "" {
+		return err
+	}
+	spec, err := timeline.ParsePoint(s.request.GetGood())
+	if err != nil {
+		return err
+	}
+	g, _ := s.Node.Catalog().Group(s.group)
+	if sharedWrites(g.Lineage.Path(s.newest), g.Lineage.Path(g.Committed)) < s.newest.LSN {
+		spec.Before = s.newest // A time or a bookmark refers to the branch of the bad point.
+	}
+	good, _, err := s.Store.History().Resolve(ctx, s.group, spec)
+	if err == nil && sharedWrites(g.Lineage.Path(good), g.Lineage.Path(s.newest)) < good.LSN {
+		return s.failure(redoubt.ErrInvalid, fmt.Sprintf("the good point %s does not come before the bad point %s", good, s.newest), "choose an earlier good point, or omit it")
+	}
+	s.From = good.LSN
+	return err
+}
+
+// test checks one point. A point whose data cannot be relied on says nothing about the mistake.
+func (s *pointSearch) test(ctx context.Context, p redoubt.Position) (*adminv1.BisectStep, error) {
+	step := &adminv1.BisectStep{Point: p.String(), Verdict: string(bisect.Skipped)}
+	unusable := func() bool {
+		_, written, err := s.Store.History().Resolve(ctx, s.group, timeline.PointSpec{Position: p})
+		if err = cmp.Or(err, s.Store.History().Inconsistency(ctx, s.group, p), s.Store.LostData(ctx, s.group, p)); err != nil {
+			step.Problem = errtext.Describe(err)
+		}
+		step.Time = stamp(written)
+		return err != nil
+	}
+	if unusable() {
+		return step, ctx.Err()
+	}
+	receipt, judged, err := s.Checker.Try(ctx, check.Request{Group: s.group, At: timeline.PointSpec{Position: p}, Script: s.request.GetScript(), Boot: s.request.GetBoot(), NoHash: true})
+	switch {
+	case err == nil && receipt.Passed:
+		step.Verdict = string(bisect.Good)
+	case unusable(): // It may have been deleted, or a node has failed.
+		return step, ctx.Err()
+	case err != nil:
+		return nil, err
+	case judged:
+		step.Verdict = string(bisect.Bad)
+	}
+	step.Problem, step.OutputTail = receipt.Problem, receipt.OutputTail
+	return step, nil
+}
+
+func (s *pointSearch) finish(ctx context.Context, found bisect.Bounds) error {
+	good, first := s.steps[found.Good], s.steps[s.From]
+	switch {
+	case good == nil && first.GetVerdict() == string(bisect.Bad):
+		return s.failure(redoubt.ErrNotFound, "recovery point "+first.Point+" was given as good, but fails the check", "choose an earlier good point, or omit it; "+lastWords(first))
+	case good == nil && found.Bad == 0:
+		return s.failure(redoubt.ErrScript, fmt.Sprintf("the check could not judge any of the %d recovery points that were tested", len(s.steps)), lastWords(s.last))
+	case good == nil:
+		return s.failure(redoubt.ErrNotFound, fmt.Sprintf("no good recovery point was found: none of the %d that were tested passes the check, back to the oldest", len(s.steps)),
+			"if the data was good only for a short time, name a good point; "+lastWords(s.steps[found.Bad]))
+	case found.Bad == 0 && found.Between == 0:
+		return s.failure(redoubt.ErrState, fmt.Sprintf("the newest recovery point of the search, %s from %s, passes the check, so there is nothing to undo", good.Point, good.Time.AsTime().Format(time.RFC3339)),
+			"make sure that the check fails when the mistake is present, and that replication is not behind")
+	}
+	at, err := admin.ParsePoint(good.Point)
+	if err != nil {
+		return err
+	}
+	position := admin.ToPosition(at.GetPosition())
+	out := &adminv1.BisectResponse{Point: good.Point, Time: good.Time, FirstBad: s.steps[found.Bad], UnjudgedPoints: found.Between, Runs: uint32(len(s.steps)),
+		Warnings: s.contentWarnings(ctx, s.group, position)}
+	if out.Pin, out.PinnedUntil, err = s.pin(ctx, position, at); err != nil {
+		out.Warnings = append(out.Warnings, "the point could not be pinned, so retention may delete it: "+errtext.WithHint(err))
+	}
+	return s.send(out)
+}
+
+// pin keeps the result. It never shortens or moves a pin, which only the safeguards may allow.
+func (s *pointSearch) pin(ctx context.Context, p redoubt.Position, at *adminv1.PointSpec) (name string, until *timestamppb.Timestamp, err error) {
+	name, until = fmt.Sprintf("bisect-%d-%d", p.Epoch, p.LSN), timestamppb.New(time.Now().Add(bisectPin))
+	if old, ok := operatorPin(s.Node.Catalog(), string(s.group), name); ok && old.Position != p {
+		return "", nil, fmt.Errorf("the pin %s keeps another point: %w", name, redoubt.ErrExists)
+	} else if ok && endsSooner(admin.ToNanos(until), old.Until) {
+		return name, admin.FromNanos(old.Until), nil
+	}
+	if _, err = (&retention{target: s.Target}).setPin(ctx, catalog.PinOperator, string(s.group), name, at, until); err != nil {
+		return "", nil, err
+	}
+	return name, until, nil
+}
+
+func (s *pointSearch) failure(is error, text, hint string) error {
+	return &redoubt.Error{Op: opBisect, Object: string(s.group), Err: redoubt.NewRemoteError(text, is), Hint: hint}
+}
+
+// lastWords says why a point did not pass.
+func lastWords(step *adminv1.BisectStep) string {
+	return "at " + step.GetPoint() + ", the check reported: " + admin.StepReason(step)
+}
