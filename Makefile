@@ -52,6 +52,7 @@ install: ## install the built programs, systemd units, manual and examples under
 	install -D -m 0644 packaging/redoubt.sysusers.conf $(DESTDIR)$(PREFIX)/lib/sysusers.d/redoubt.conf
 	[ -n "$(DESTDIR)" ] || ! command -v systemd-sysusers >/dev/null || systemd-sysusers $(abspath $(PREFIX))/lib/sysusers.d/redoubt.conf
 	cp -R *.md docs packaging $(DESTDIR)$(PREFIX)/share/doc/redoubt/
+	install -D -m 0644 -t $(DESTDIR)$(PREFIX)/share/doc/redoubt/bench/results bench/results/*.md bench/results/*.svg
 	install -D -m 0644 -t $(DESTDIR)$(PREFIX)/share/doc/redoubt/admin/v1 admin/v1/*.proto
 	install -D -m 0755 -t $(DESTDIR)$(PREFIX)/share/redoubt/checks packaging/checks/e2fsck
 	cp -R packaging/examples $(DESTDIR)$(PREFIX)/share/doc/redoubt/

@@ -37,7 +37,7 @@ lay_out() {
 	"$1" completion fish >"$usr/share/fish/vendor_completions.d/redoubt.fish"
 	"$1" completion zsh >"$stage/_redoubt"
 	install -D -m 0644 LICENSE "$stage/doc/copyright"
-	git ls-files -z ':(glob)*.md' docs packaging 'admin/v1/*.proto' ':!packaging/package' | xargs -0 cp --parents -t "$stage/doc"
+	git ls-files -z ':(glob)*.md' docs packaging 'bench/results/*.md' 'bench/results/*.svg' 'admin/v1/*.proto' ':!packaging/package' | xargs -0 cp --parents -t "$stage/doc"
 	chmod -R u=rwX,go=rX "$stage/doc"
 }
 

@@ -4,6 +4,7 @@ import (
 	"os"
 	"regexp"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -27,19 +28,11 @@ func followReadme(t *testing.T) {
 	host.do("mkdir -p /srv/images && mkfs.ext4 -q /srv/images/data.img 32M")
 	// A container starts without the device files for FUSE and loop devices.
 	host.do("{ test -e /dev/fuse || mknod /dev/fuse c 10 229; } && mknod /dev/loop-control c 10 237 && for i in $(seq 0 63); do mknod /dev/loop$i b 7 $i; done")
-	mountDisk := func() {
-		f.typeIn(mount[:len(mount)-1])
-		host.await("test -e /media/data")
-		f.typeIn(mount[len(mount)-1:])
-	}
 
-	f.typeIn(setUp)
-	mountDisk()
-	host.await("redoubt status shop | grep -w Protected")
-	f.typeIn(restore)
+	f.typeIn(slices.Concat(setUp, mount, restore))
 	host.says("cat /mnt/hello.txt", "hello")
 	f.typeIn(move)
-	mountDisk()
+	f.typeIn(mount)
 	host.says("cat /mnt/hello.txt && touch /mnt/writable", "hello")
 	f.typeIn(move[:1])
 	t1.await("redoubt status | grep -E 'shop +target +Protected +Normal'")

@@ -95,6 +95,7 @@ func TestProofOfBoot(t *testing.T) {
 	b.on(b.away, "vm", "map", "--group", "empty", "ready=write", "ready.limit=1s")
 	b.prints("check run empty --script boot", "FAILED", "has not written to any disk")
 	b.on(b.away, "check", "receipt", "empty", "--screenshot", bad)
+	b.prints("check bisect empty --boot --good latest", "is bad: ", "was given as good, but fails")
 	b.prints(verify+bad, "does not match the screenshot of check")
 	b.clean(b.away, t1)
 }

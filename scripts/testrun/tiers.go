@@ -172,7 +172,8 @@ var tiers = []*group{
 				TestUpgradeFourthReleaseTargetsFirst
 				TestVerify TestVerifyContinuesAfterARestart TestWatchSite TestWayBackAfterOverflow TestWayBackSurvivesKills
 				TestWayBackToADamagedDisk TestWayBackToAJournalThatLooksEqual TestWayBackToALostJournal TestWayBackToANewDisk
-				TestWayHomeFromAnOlderEpoch TestWhatIsNotAllowedIsRefused TestWhoMayChangeGroups TestSiteInitCorrectsItsAddress`,
+				TestWayHomeFromAnOlderEpoch TestWhatIsNotAllowedIsRefused TestWhoMayChangeGroups TestSiteInitCorrectsItsAddress
+				TestBisect TestMovesFlushMountedFileSystems TestRestoreSeesWhatTheHostHasWritten`,
 		},
 	},
 	// Faults and limits of relays. The scenarios above cover replication and failovers through one.
@@ -369,6 +370,12 @@ var tiers = []*group{
 		tests:   map[string]string{"systest": `TestCleanPointSurvivesPruningAndItsOwner TestDetectionOnFileSystems`},
 		code:    []string{"internal/safeguard/detect/", "internal/safeguard/suspicion/", "systest/ransomware"},
 		timeout: 20 * time.Minute,
+	},
+	// The search for a dropped table, with the example script for PostgreSQL.
+	{
+		tier:  platform,
+		tests: map[string]string{"systest": `TestBisectFindsADroppedTable`},
+		code:  []string{"internal/restore/bisect/", "internal/daemon/service/bisect.go", "packaging/checks/postgres", "target/check/"},
 	},
 	// File systems that libguestfs reads.
 	{

@@ -24,3 +24,10 @@ func TestForecastOfTheSite(t *testing.T) {
 		t.Errorf("with space for one day: %+v", f)
 	}
 }
+
+func TestMinutesOfHistoryPredictNothing(t *testing.T) {
+	bands := []band{{to: 5 * time.Minute, bytes: 500e6, oldest: 5 * time.Minute}, {from: 5 * time.Minute, to: 7 * 24 * time.Hour, bytes: 200e6, oldest: 7 * time.Minute}}
+	if f := predict(bands, 0, 1e9); f.Needs != 0 || f.Short {
+		t.Errorf("after seven minutes: %+v", f)
+	}
+}

@@ -4,7 +4,7 @@ import { spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { chownSync, copyFileSync, mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { createInterface } from "node:readline";
-import { act, card, presentable } from "./operator";
+import { act, card, confirm, presentable } from "./operator";
 
 const nobody = process.getuid?.() === 0 ? 65534 : undefined;
 const programs = ["redoubt", "redoubtd"];
@@ -131,10 +131,9 @@ test("the three tasks recover their files, even when they overlap", async ({ pag
       page.getByRole("link", { name: "prices.csv", exact: true }).click(),
     ]);
     expect(readFileSync(await download.path())).toEqual(prices);
-    await page.getByLabel("The downloaded file").setInputFiles(`${dir}/wiki.files/sales/prices.csv`); // the first version
-    await expect(guide.getByRole("alert")).toContainText("differs from the deleted one");
     await presentable(page);
-    await page.getByLabel("The downloaded file").setInputFiles(await download.path());
+    await page.getByRole("row", { name: "prices.csv" }).getByRole("button", { name: "Restore" }).click();
+    await confirm(page, "Restore to s2");
     await reached("Done");
     await expect.poll(() => latest("wiki", "sales/prices.csv")).toEqual(prices);
     await choose("Choose another task");

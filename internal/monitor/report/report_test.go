@@ -151,3 +151,12 @@ func TestIntervalsGrowWithTheSite(t *testing.T) {
 		}
 	})
 }
+
+func TestCriticalIncidentEndsWhileAWarningRemains(t *testing.T) {
+	h := history{out: &adminv1.GetReportResponse{}, open: map[string]*adminv1.ReportIncident{}}
+	h.addHealth(&events.Event{Time: time.Unix(1, 0), Object: "group/g", New: events.Critical, Codes: []string{"mass-encryption", "lag"}})
+	h.addHealth(&events.Event{Time: time.Unix(2, 0), Object: "group/g", New: events.Warning, Codes: []string{"lag"}})
+	if ended, open := h.out.Incidents, h.open["group/g"]; len(ended) != 1 || ended[0].Code != "mass-encryption" || ended[0].Ended.GetSeconds() != 2 || open.GetLevel() != events.Warning {
+		t.Errorf("ended: %v; open: %v", ended, open)
+	}
+}

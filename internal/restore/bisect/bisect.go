@@ -28,8 +28,8 @@ const (
 	// extraSamples is how many points are tried between the steps if none of those was good. The
 	// steps may have passed over the whole life of a table that was created and then dropped.
 	extraSamples = 16
-	// maxScattered is how many skipped points count as scattered. More are taken for one range, of
-	// which the search then finds only the ends.
+	// maxScattered is the number of skips in a row from which the skipped points are taken for one
+	// range. The search then finds only the ends of that range.
 	maxScattered = 8
 )
 
@@ -65,7 +65,8 @@ type Search struct {
 	From redoubt.LSN
 
 	verdicts map[redoubt.LSN]Verdict
-	extra    int
+	extra    int // samples between the steps
+	skips    int // in a row; from maxScattered on, it is not reset
 }
 
 // Record notes the verdict on a point.
@@ -73,7 +74,11 @@ func (s *Search) Record(p redoubt.Position, v Verdict) {
 	if s.verdicts == nil {
 		s.verdicts = map[redoubt.LSN]Verdict{}
 	}
-	s.verdicts[p.LSN] = v
+	if s.verdicts[p.LSN] = v; v == Skipped {
+		s.skips++
+	} else if s.skips < maxScattered {
+		s.skips = 0
+	}
 }
 
 // Bounds is what a search has found so far.
@@ -117,7 +122,7 @@ func (s *Search) Next(ps Points) (redoubt.Position, bool) {
 	if b.Good != 0 {
 		marks := slices.DeleteFunc(tested, func(lsn redoubt.LSN) bool { return lsn < b.Good || lsn >= b.end() })
 		marks = append(marks, b.end())
-		return middleOfWidest(ps, marks, len(marks)-2 >= maxScattered)
+		return middleOfWidest(ps, marks, min(s.skips, len(marks)-2) >= maxScattered)
 	}
 	switch first := s.verdicts[ps.at(oldest).LSN]; {
 	case first == "" && s.From != 0:
@@ -139,7 +144,8 @@ func middleOfWidest(ps Points, marks []redoubt.LSN, outerOnly bool) (middle redo
 	for i := 1; i < len(marks); i++ {
 		outer := i == 1 || i == len(marks)-1
 		if n := ps.between(marks[i-1], marks[i]); n > widest && (outer || !outerOnly) {
-			widest, middle = n, ps.at(ps.upTo(marks[i-1])+(n+1)/2)
+			shift := uint64(len(marks)-2) % (n/4 + 1) // Exact halves could keep hitting points that are skipped periodically.
+			widest, middle = n, ps.at(ps.upTo(marks[i-1])+(n+1)/2+shift)
 		}
 	}
 	return middle, widest > 0

@@ -42,3 +42,38 @@ func TestNewestFindsTheLastPointWithTheFile(t *testing.T) {
 		}
 	}
 }
+
+func TestPreviousPassesOverTheTruncatedFile(t *testing.T) {
+	for sizes, want := range map[[4]int64]int{{3, 5, 0, 7}: 499, {7, 7, 0, 7}: -1, {3, 3, 3, 7}: 749} {
+		got := -1
+		if found := must(Previous([]int{0, 999}, func(point int) (*Info, error) { return &Info{Mode: Regular, Size: sizes[point/250]}, nil })); len(found) == 2 {
+			got = found[0].Last
+		}
+		if got != want {
+			t.Errorf("sizes %v: the previous version ends at point %d, want %d", sizes, got, want)
+		}
+	}
+}
+
+// endless is a directory with the subdirectories "a" and "B", each of which is endless too.
+type endless struct {
+	Node
+	name string
+}
+
+func (d endless) Info() Info { return Info{Name: d.name, Mode: Directory} }
+
+func (endless) List(string, int) ([]Node, bool, error) {
+	return []Node{endless{name: "B"}, endless{name: "a"}}, false, nil
+}
+
+func TestFindIsBounded(t *testing.T) {
+	never := func() bool { return false }
+	found, complete, err := Find(endless{}, "b", 3, 1000, never)
+	if len(found) != 3 || found[0].Name != "B" || found[2].Name != "a/B" || complete || err != nil {
+		t.Errorf("found %v, complete: %t, %v", found, complete, err)
+	}
+	if found, complete, err := Find(endless{}, "c", 3, 1000, never); found != nil || complete || err != nil {
+		t.Errorf("found %v, complete: %t, %v", found, complete, err)
+	}
+}
