@@ -41,7 +41,7 @@ var importTable = []importRule{
 	{"internal/restore/guestfs", libraries},
 	{"internal/restore/filetree", with(libraries, "admin/v1")},
 	{"internal/restore/bisect", []string{"."}},
-	{"internal/disk/clientcache", with(libraries, "blockdev", "source/freeze")},
+	{"internal/disk/clientcache", with(libraries, "blockdev")},
 	{"internal/restore/filerestore", with(libraries, "admin", "timeline", "internal/restore/filetree")},
 	{"internal/install/push", libraries},
 	{"internal/relay/tunnel", libraries},

@@ -36,3 +36,16 @@ func UnflushedWarnings(clients []string) []string {
 	}
 	return []string{"data may have been lost in the caches of these clients, which could not be flushed completely: " + strings.Join(clients, "; ")}
 }
+
+// RollbackWarnings returns the warnings among the checks of a rollback, or the first failure.
+func RollbackWarnings(group string, checked *adminv1.CheckFailoverResponse) (warnings []string, _ error) {
+	for _, c := range checked.GetChecks() {
+		switch c.Result {
+		case states.CheckWarning:
+			warnings = append(warnings, strings.TrimSuffix(c.Text+"; "+c.Hint, "; "))
+		case states.CheckFailed:
+			return nil, &redoubt.Error{Op: "roll back group", Object: group, Err: redoubt.NewRemoteError(c.Text, redoubt.ErrState), Hint: strings.TrimSuffix("nothing was changed; "+c.Hint, "; ")}
+		}
+	}
+	return warnings, nil
+}

@@ -36,7 +36,8 @@ func (s *Server) usersOf(e Export) (u Users) {
 	s.mu.Lock()
 	for c := range s.conns {
 		if c.joined && c.export.Name == e.Name {
-			if connected = true; c.who.PID == 0 {
+			connected = true
+			if c.who.PID == 0 {
 				u.Unknown++
 			}
 		}

@@ -206,7 +206,7 @@ func (bm *bookmarks) open() (err error) {
 	if bm.freezer == nil {
 		return err
 	}
-	bm.flusher = clientcache.Open(bm.folder(), o.Own, bm.log)
+	bm.flusher = clientcache.Open(bm.folder(), bm.log)
 	if err != nil {
 		bm.log.Error("cannot thaw the file systems or applications that redoubtd had frozen before it restarted", "err", err, "hint", redoubt.Hint(err))
 	}

@@ -120,20 +120,17 @@ func (k *servedKind) stop(ctx context.Context, o *ship.JobOrder) (*ship.JobRepor
 	if err != nil {
 		return nil, err
 	}
-	thawMounts, unflushed := sp.bookmarks.flusher.Flush(ctx, k.users())
+	thawMounts, unflushed := sp.bookmarks.flusher.Flush(ctx, k.users(), k.group.settings().Hooks.Mounts...)
 	sp.mu.Lock()
 	sp.frozen = func() freeze.Report { thawMounts(); return thawHooks() }
 	sp.mu.Unlock()
 	crashpoint.Here("source.stop.frozen")
-	if err := sp.stopClients(o, unflushed[:min(len(unflushed), maxUnflushed)], func() error { return nil }, nil); err != nil {
+	if err := sp.stopClients(o, unflushed, func() error { return nil }, nil); err != nil {
 		sp.thaw()
 		return nil, err
 	}
 	return sp.report()
 }
-
-// maxUnflushed is how many unflushed clients a host reports.
-const maxUnflushed = 16
 
 // users returns who uses each disk. A freeze script is trusted to flush the clients that Redoubt cannot.
 func (k *servedKind) users() (users []blockdev.Users) {

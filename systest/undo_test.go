@@ -76,6 +76,9 @@ func TestMovesFlushMountedFileSystems(t *testing.T) {
 	}
 	b.sh(`detach; attach s1; grep reply fs/reply; detach; [ -z "$(find . -name 'frozen-*')" ]`)
 
+	// A cancelled failover leaves the disks writable.
+	b.sh(`node failover planned g; node failover cancel g; attach s1; touch fs/writable; detach`)
+
 	// Nothing can flush the cache of QEMU's own tools.
 	b.sh(`hold() { sleep 100 | qemu-io -f raw "$(uri $1)" >/dev/null 2>&1 & await "at $1 export list g --json | grep -q qemu-io"; }
 		exec 3>&1 2>&3; trap 'pkill -P $$ || true' EXIT
@@ -98,6 +101,13 @@ func TestRestoreSeesWhatTheHostHasWritten(t *testing.T) {
 
 		mkdir -m 700 fs/hr; echo pay >fs/hr/pay; sync -f fs; sleep .3; rm -r fs/hr; mkdir -m 755 fs/hr
 		exits 0 'hr" is open to more people' host files restore g fs/hr/pay
+
+		echo intact | dd of=fs/table conv=fsync; sleep .3; echo broken | dd of=fs/table conv=notrunc; sync fs/table -d; sleep .3; sync -f fs
+		host files restore g fs/table 2>said; host $(sed -n 's/.*run: redoubt //p' said) --force; grep intact fs/table
+
+		host group pause g; echo brief >fs/brief; echo last >fs/table; sync -f fs; rm fs/brief fs/table; sync -f fs; host group resume g
+		await 'host status g | grep -w Protected'; sleep 1; host files versions g fs/brief | grep created
+		host files restore g fs/brief; host files restore g fs/table; grep brief fs/brief; grep last fs/table
 
 		host group pause g; await 'host status g | grep Paused'; echo edited >fs/report; sync -f fs; rm fs/report
 		exits 0 'replication is paused, so the result may lack.* ago' host files restore g fs/report

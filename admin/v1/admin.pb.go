@@ -397,6 +397,7 @@ type Disk struct {
 	Unfrozen       bool                   `protobuf:"varint,16,opt,name=unfrozen,proto3" json:"unfrozen,omitempty"`                                   // it is in use, and no hook freezes it for a planned failover; in answers of ListExports
 	UnknownClients uint32                 `protobuf:"varint,17,opt,name=unknown_clients,json=unknownClients,proto3" json:"unknown_clients,omitempty"` // those of clients whose program is not known, over TCP or from a container; in answers of ListExports
 	Devices        []string               `protobuf:"bytes,18,rep,name=devices,proto3" json:"devices,omitempty"`                                      // block devices and files of nbdfuse that may show the disk on a protected host; in answers of ListExports
+	Flushes        bool                   `protobuf:"varint,19,opt,name=flushes,proto3" json:"flushes,omitempty"`                                     // the daemon is new enough to flush mounted file systems before a move; in answers of ListExports
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -555,6 +556,13 @@ func (x *Disk) GetDevices() []string {
 		return x.Devices
 	}
 	return nil
+}
+
+func (x *Disk) GetFlushes() bool {
+	if x != nil {
+		return x.Flushes
+	}
+	return false
 }
 
 type GetStatusRequest struct {
@@ -9011,7 +9019,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"latest_app\x18P \x01(\bH\x00R\tlatestApp\x12#\n" +
 	"\flatest_crash\x18Q \x01(\bH\x00R\vlatestCrash\x12\"\n" +
 	"\flatest_clean\x18\x82\x01 \x01(\bR\vlatestCleanB\x04\n" +
-	"\x02at\"\x9a\x04\n" +
+	"\x02at\"\xb4\x04\n" +
 	"\x04Disk\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -9032,7 +9040,8 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x06mounts\x18\x0f \x03(\tR\x06mounts\x12\x1a\n" +
 	"\bunfrozen\x18\x10 \x01(\bR\bunfrozen\x12'\n" +
 	"\x0funknown_clients\x18\x11 \x01(\rR\x0eunknownClients\x12\x18\n" +
-	"\adevices\x18\x12 \x03(\tR\adevices\"(\n" +
+	"\adevices\x18\x12 \x03(\tR\adevices\x12\x18\n" +
+	"\aflushes\x18\x13 \x01(\bR\aflushes\"(\n" +
 	"\x10GetStatusRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\"\xe9\x02\n" +
 	"\x11GetStatusResponse\x12.\n" +

@@ -1202,7 +1202,7 @@ type ListFileVersionsResponse struct {
 	Progress      string                 `protobuf:"bytes,1,opt,name=progress,proto3" json:"progress,omitempty"`
 	Versions      []*FileVersion         `protobuf:"bytes,2,rep,name=versions,proto3" json:"versions,omitempty"`  // oldest first
 	Examined      uint32                 `protobuf:"varint,3,opt,name=examined,proto3" json:"examined,omitempty"` // recovery points
-	Points        uint32                 `protobuf:"varint,4,opt,name=points,proto3" json:"points,omitempty"`     // in the range, counting each batch of writes as one
+	Points        uint32                 `protobuf:"varint,4,opt,name=points,proto3" json:"points,omitempty"`     // in the range; a search for all versions first counts each batch of writes as one
 	Exact         bool                   `protobuf:"varint,5,opt,name=exact,proto3" json:"exact,omitempty"`       // each change that was found lies between two neighbouring points
 	Warnings      []string               `protobuf:"bytes,6,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	NoLeader      bool                   `protobuf:"varint,7,opt,name=no_leader,json=noLeader,proto3" json:"no_leader,omitempty"`

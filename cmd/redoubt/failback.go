@@ -22,8 +22,8 @@ the secondary site, replicates the rest, and makes the host's disks writable. Af
 waits for reverse replication to start automatically. Ctrl-C does not cancel the job.
 
 Stop the applications and unmount the disks first. File systems that are still mounted are flushed, but clients
-are disconnected permanently. On a terminal, the command asks first. A VM is shut down at the secondary site and started on the host. If it does not start
-there, the command fails, and a VM that was running returns to the secondary site.`,
+are disconnected permanently. On a terminal, the command asks first. A VM is shut down at the secondary site
+and started on the host. If it does not start there, the command fails, and a VM that was running returns to the secondary site.`,
 		(*admin.Client).Failback,
 		func(g string) *adminv1.FailbackRequest {
 			return &adminv1.FailbackRequest{Group: g, NoMachine: noMachine, Unproven: unproven, Force: force}

@@ -129,6 +129,7 @@ owner or mode. It can miss a file that was created and deleted between two sampl
 }
 
 func (a *app) listVersions(ctx context.Context, r *adminv1.ListFileVersionsRequest) error {
+	a.awaitBacklog(ctx, r.Group, r.Until)
 	c, err := a.dial()
 	if err != nil {
 		return err

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -37,6 +38,9 @@ are not sent again.`,
 			if dryRun {
 				return a.checkFailover(ctx, r.checks())
 			}
+			if err := r.check(ctx); err != nil {
+				return err
+			}
 			if !yes && a.interactive() { // It asks only now, so that it names the point that is used.
 				if err := a.confirm(c, nil, r.loss); err != nil {
 					return err
@@ -56,6 +60,8 @@ type rollback struct {
 	group *adminv1.Group
 	point *adminv1.ResolvePointResponse
 	at    *adminv1.PointSpec // the position of point
+
+	warned []string
 }
 
 func (a *app) newRollback(ctx context.Context, group string, at *adminv1.PointSpec) (r *rollback, err error) {
@@ -84,8 +90,21 @@ func (r *rollback) loss(*app, *cobra.Command, []string) ([]string, error) {
 	return []string{fmt.Sprintf("This overwrites the disks of %s on %s with recovery point %s from %s.", r.group.Id, r.group.Source, r.point.Point, dated(r.point.Time))}, nil
 }
 
+// check prints the warnings of the checks before anything is changed. The node repeats the checks.
+func (r *rollback) check(ctx context.Context) error {
+	checked, err := ask(ctx, r.app, (*admin.Client).CheckFailover, r.checks())
+	if err == nil {
+		r.warned, err = admin.RollbackWarnings(r.group.Id, checked)
+	}
+	r.app.warn(r.warned)
+	return err
+}
+
 func (r *rollback) run(ctx context.Context) error {
 	a, id := r.app, r.group.Id
+	if !a.json {
+		fmt.Fprintf(a.err, "opening recovery point %s, and sending the blocks that differ to %s\n", r.point.Point, r.group.Source)
+	}
 	ctx, w := a.waitFor(ctx, "the rollback of "+id+" to "+r.point.Point, id)
 	out, err := query(ctx, a, 0, (*admin.Client).Rollback, &adminv1.RollbackRequest{Group: id, Point: r.point.Point, StepTimeout: durationpb.New(a.timeout)})
 	if w.end(); err != nil && (ctx.Err() != nil || errors.Is(err, redoubt.ErrUnavailable)) { // The node may not have been able to say this.
@@ -93,7 +112,7 @@ func (r *rollback) run(ctx context.Context) error {
 	} else if err != nil {
 		return err
 	}
-	a.warn(out.Warnings)
+	a.warn(slices.DeleteFunc(slices.Clone(out.Warnings), func(w string) bool { return slices.Contains(r.warned, w) }))
 	out.Failback.Warnings = out.Warnings
 	return a.show(out.Failback, func(w io.Writer) {
 		fmt.Fprintf(w, "rolled %s back to recovery point %s (%s); sent %s; %s accepts writes again\n", id, r.point.Point, stamp(r.point.Time), iec(out.SentBytes), r.group.Source)

@@ -97,7 +97,8 @@ var tiers = []*group{
 			"source/freeze": `TestMountsThatAreNeverFrozen TestRootUnderAnotherName
 				TestScriptsAndMountsFreezeInOrderAndThawInReverse TestSubvolumes
 				TestTheNextStartThawsWhatAKilledOneFroze TestTheWatchdogThaws`,
-			"systest/lan": `TestWays`,
+			"systest/lan":               `TestWays`,
+			"internal/disk/clientcache": `TestNothingStaysFrozen`,
 			"target/check": `TestExampleOfAMountedXFS TestExampleScripts TestExamplesThatCannotLook
 				TestScratchFoldersAreUnmountedAndRemoved TestWhatIsMountedOnTheScratchFolderItselfIsNotRemoved`,
 			"scripts/testrun": `TestChangeIsReadFromGit TestCoverageIncludesKilledDaemons`,

@@ -19,6 +19,12 @@ type Boot struct {
 	ScreenshotSHA256 string  `json:"screenshot_sha256,omitempty"` // of the PNG
 }
 
+type tryKey struct{}
+
+// HasReceipt reports whether the check that calls Options.Boot with ctx will store a receipt, and
+// therefore needs a screenshot.
+func HasReceipt(ctx context.Context) bool { return ctx.Value(tryKey{}) == nil }
+
 // boot starts the machine in place of a script.
 func (r *run) boot(ctx context.Context, in *export.Instance, out *Receipt) (err error) {
 	switch out.Boot, err = r.c.o.Boot(ctx, in); {

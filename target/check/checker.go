@@ -184,7 +184,7 @@ func (c *Checker) Run(ctx context.Context, r Request) (*Done, error) {
 // Try is like Run, but waits for its turn, and neither signs nor stores the receipt. judged is false
 // if the check ended without a verdict on the content of the disks, for example at its time limit.
 func (c *Checker) Try(ctx context.Context, r Request) (_ *Receipt, judged bool, _ error) {
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := context.WithCancel(context.WithValue(ctx, tryKey{}, true))
 	defer cancel()
 	defer context.AfterFunc(c.ctx, cancel)()
 	run, err := c.newRun(r)

@@ -100,7 +100,7 @@ func newManager(o Options) *Manager {
 	m.faults = &faults{node: m.node, registry: m.registry}
 	m.pointChecks = &pointChecks{node: m.node}
 	m.standbyLogs = &standbyLogs{node: m.node, fs: fileKey.journalFS}
-	m.addresses = &addresses{node: m.node, flusher: clientcache.Open(o.Dir, []string{o.RunDir}, o.Logger), sockets: map[redoubt.GroupID]*address{}, offered: map[redoubt.GroupID]*Instance{}}
+	m.addresses = &addresses{node: m.node, flusher: clientcache.Open(o.Dir, o.Logger), sockets: map[redoubt.GroupID]*address{}, offered: map[redoubt.GroupID]*Instance{}}
 	m.opener = &opener{node: m.node, addresses: m.addresses, points: m.pointChecks, standby: m.standbyLogs, hydrating: make(chan struct{}, hydrateSlots)}
 	m.unstoredWrites = &unstoredWrites{node: m.node}
 	m.testFailovers = &testFailovers{node: m.node, registry: m.registry, points: m.pointChecks, opener: m.opener}

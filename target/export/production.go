@@ -116,6 +116,7 @@ func (p *production) stopReverse() {
 
 // close ends the senders, and then closes the disks.
 func (p *production) close() error {
+	p.thawClients()
 	p.end()
 	p.wg.Wait()
 	p.stopReverse()

@@ -56,7 +56,7 @@ test("walk to a file and download it, whatever its name", async ({ page, site })
 
   await page.goto("/#/groups/odd/files?path=data/many");
   await page.getByText("Next page").click();
-  await expect(page.locator("tbody a")).toHaveText(["2001"]);
+  await expect(page.locator("tbody bdi")).toHaveText(["2001"]);
   await page.goto("/#/groups/odd/files?path=data/nothing");
   await expect(page.getByRole("alert")).toContainText('"nothing": not found');
 });

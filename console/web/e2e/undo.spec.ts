@@ -6,7 +6,7 @@ import { button, card, confirm, presentable } from "./operator";
 const check = `#!/bin/sh
 nbdcopy "$REDOUBT_DISK_1_URI" "$REDOUBT_SCRATCH/disk" || exit 75
 e2fsck -p -E journal_only "$REDOUBT_SCRATCH/disk" >/dev/null
-debugfs -R 'cat sales/2026/prices.csv' "$REDOUBT_SCRATCH/disk" 2>&1 | grep 'tea,4' || { echo 'the price is wrong'; exit 1; }
+debugfs -R 'cat sales/2026/prices.csv' "$REDOUBT_SCRATCH/disk" 2>&1 | grep -x 'tea,4' || { echo 'the price is wrong'; exit 1; }
 `;
 
 test("undo mistakes without knowing their time", async ({ page, site }) => {

@@ -3,8 +3,11 @@ package service
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"maps"
 	"math/bits"
+	"slices"
 	"time"
 
 	"connectrpc.com/connect"
@@ -95,6 +98,9 @@ func (s *pointSearch) resolveEnds(ctx context.Context) (err error) {
 		spec.Before = s.newest // A time or a bookmark refers to the branch of the bad point.
 	}
 	good, _, err := s.Store.History().Resolve(ctx, s.group, spec)
+	if beforeOldest := !spec.Time.IsZero() && errors.Is(err, redoubt.ErrNotFound); beforeOldest {
+		return nil
+	}
 	if err == nil && sharedWrites(g.Lineage.Path(good), g.Lineage.Path(s.newest)) < good.LSN {
 		return s.failure(redoubt.ErrInvalid, fmt.Sprintf("the good point %s does not come before the bad point %s", good, s.newest), "choose an earlier good point, or omit it")
 	}
@@ -135,12 +141,12 @@ func (s *pointSearch) finish(ctx context.Context, found bisect.Bounds) error {
 	good, first := s.steps[found.Good], s.steps[s.From]
 	switch {
 	case good == nil && first.GetVerdict() == string(bisect.Bad):
-		return s.failure(redoubt.ErrNotFound, "recovery point "+first.Point+" was given as good, but fails the check", "choose an earlier good point, or omit it; "+lastWords(first))
+		return s.failure(redoubt.ErrNotFound, "recovery point "+first.Point+" was given as good, but fails the check", "choose an earlier good point, or omit it; "+whyNotPassed(first))
 	case good == nil && found.Bad == 0:
-		return s.failure(redoubt.ErrScript, fmt.Sprintf("the check could not judge any of the %d recovery points that were tested", len(s.steps)), lastWords(s.last))
+		return s.failure(redoubt.ErrScript, fmt.Sprintf("the check could not judge any of the %d recovery points that were tested", len(s.steps)), whyNotPassed(s.last))
 	case good == nil:
 		return s.failure(redoubt.ErrNotFound, fmt.Sprintf("no good recovery point was found: none of the %d that were tested passes the check, back to the oldest", len(s.steps)),
-			"if the data was good only for a short time, name a good point; "+lastWords(s.steps[found.Bad]))
+			"make sure that the check can pass; if the data was good only for a short time, name a good point; "+whyNotPassed(s.steps[slices.Max(slices.Collect(maps.Keys(s.steps)))]))
 	case found.Bad == 0 && found.Between == 0:
 		return s.failure(redoubt.ErrState, fmt.Sprintf("the newest recovery point of the search, %s from %s, passes the check, so there is nothing to undo", good.Point, good.Time.AsTime().Format(time.RFC3339)),
 			"make sure that the check fails when the mistake is present, and that replication is not behind")
@@ -176,7 +182,7 @@ func (s *pointSearch) failure(is error, text, hint string) error {
 	return &redoubt.Error{Op: opBisect, Object: string(s.group), Err: redoubt.NewRemoteError(text, is), Hint: hint}
 }
 
-// lastWords says why a point did not pass.
-func lastWords(step *adminv1.BisectStep) string {
+// whyNotPassed says why a point did not pass.
+func whyNotPassed(step *adminv1.BisectStep) string {
 	return "at " + step.GetPoint() + ", the check reported: " + admin.StepReason(step)
 }

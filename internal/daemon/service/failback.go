@@ -33,7 +33,7 @@ func (s *failovers) ReverseReplicate(ctx context.Context, r *adminv1.ReverseRepl
 
 // Failback moves the writer back to the old primary.
 func (s *failovers) Failback(ctx context.Context, r *adminv1.FailbackRequest) (*adminv1.FailbackResponse, error) {
-	warnings, err := s.checkFirst(ctx, &adminv1.CheckFailoverRequest{Group: r.GetGroup(), Kind: catalog.JobFailback.String(), NoMachine: r.GetNoMachine(), Unproven: r.GetUnproven(), Force: r.GetForce()})
+	warnings, _, err := s.checkFirst(ctx, &adminv1.CheckFailoverRequest{Group: r.GetGroup(), Kind: catalog.JobFailback.String(), NoMachine: r.GetNoMachine(), Unproven: r.GetUnproven(), Force: r.GetForce()})
 	if err != nil {
 		return nil, err
 	}
@@ -108,19 +108,6 @@ func (s *failovers) writerAnswers(id redoubt.GroupID) error {
 	return &redoubt.Error{Op: "reach the failed-over disks of group", Object: string(id), Err: fmt.Errorf("node %s does not respond: %w", at, redoubt.ErrUnavailable), Hint: "that node serves the failed-over disks: start redoubtd on it, then try again"}
 }
 
-// inUse warns of the disks of exports of a kind that are in use and frozen by nothing.
-func inUse(xs []*adminv1.Export, kind, instead string) (out []string) {
-	for _, x := range xs {
-		for _, d := range x.GetDisks() {
-			if x.GetKind() != kind || !d.GetUnfrozen() {
-				continue
-			}
-			out = append(out, inUseWarning(d, x.GetNode(), instead))
-		}
-	}
-	return out
-}
-
 // Resynchronise begins an epoch in which the source ships what differs.
 func (s *failovers) Resynchronise(ctx context.Context, r *adminv1.ResynchroniseRequest) (*adminv1.ResynchroniseResponse, error) {
 	g, err := s.target.Store.ResyncWith(ctx, redoubt.GroupID(r.GetGroup()), r.GetHost())
@@ -155,12 +142,12 @@ func describeUsers(d *adminv1.Disk, node string) string {
 }
 
 // inUseWarning says who uses a disk at a node, what a move does to them, and what to do instead.
-func inUseWarning(d *adminv1.Disk, node, instead string) string {
+func inUseWarning(d *adminv1.Disk, node string) string {
 	lost := ", and data that they have not yet written to the disk is lost"
-	if len(d.GetMounts()) > 0 {
+	if len(d.GetMounts()) > 0 && d.GetFlushes() {
 		lost = " after flushing the file systems, so running applications fail"
 	}
-	text := describeUsers(d, node) + ": a failover or failback disconnects these clients" + lost + "; " + instead
+	text := describeUsers(d, node) + ": a failover or failback disconnects these clients" + lost + "; first stop the applications and unmount the disk"
 	if d.GetUnknownClients() > 0 {
 		text += "; clients that use TCP or run in a container reconnect automatically after the failback unless you stop them"
 	}

@@ -28,7 +28,7 @@ type failovers struct {
 
 // PlannedFailover begins a planned failover to the node that is asked.
 func (s *failovers) PlannedFailover(ctx context.Context, r *adminv1.PlannedFailoverRequest) (*adminv1.PlannedFailoverResponse, error) {
-	warnings, err := s.checkFirst(ctx, &adminv1.CheckFailoverRequest{Group: r.GetGroup(), Kind: catalog.JobPlanned.String(), NoMachine: r.GetNoMachine()})
+	warnings, unflushed, err := s.checkFirst(ctx, &adminv1.CheckFailoverRequest{Group: r.GetGroup(), Kind: catalog.JobPlanned.String(), NoMachine: r.GetNoMachine()})
 	if err != nil {
 		return nil, err
 	}
@@ -39,18 +39,15 @@ func (s *failovers) PlannedFailover(ctx context.Context, r *adminv1.PlannedFailo
 	if err != nil {
 		return nil, err
 	}
+	if err := target.RecordUnflushed(ctx, s.target.Node, j, unflushed); err != nil { // The job has begun, and warnings names them too.
+		s.node.Logger.Warn("cannot record the clients that the planned failover does not flush", "group", r.GetGroup(), "err", err)
+	}
 	return &adminv1.PlannedFailoverResponse{Job: jobInfo(j), Warnings: warnings}, nil
 }
 
 // inUsePatience bounds the question to the source before a planned failover: that
 // does not depend on the answer.
 const inUsePatience = 3 * time.Second
-
-// inUseAtSource warns of disks that are in use at the source and frozen by nothing.
-func (s *failovers) inUseAtSource(ctx context.Context, id redoubt.GroupID) []string {
-	r, _ := callHost(ctx, s.peers, inUsePatience, client.ListExports, &adminv1.ListExportsRequest{Group: string(id)}) // no answer, no warning
-	return inUse(r.GetExports(), "production", "first stop the applications and unmount the disk")
-}
 
 // UnplannedFailover makes a point the production of the node that is asked.
 func (s *failovers) UnplannedFailover(ctx context.Context, r *adminv1.UnplannedFailoverRequest) (*adminv1.UnplannedFailoverResponse, error) {
@@ -174,6 +171,11 @@ func (s *failovers) CancelFailover(ctx context.Context, r *adminv1.CancelFailove
 	if err != nil {
 		return nil, err
 	}
+	// A client that connects before the host has learnt of this gets a read-only disk.
+	retryFor(ctx, inUsePatience, func() bool {
+		atHost, _ := callHost(ctx, s.peers, time.Second, client.GetStatus, &adminv1.GetStatusRequest{Group: r.GetGroup()}) // It may be down.
+		return len(atHost.GetGroups()) == 0 || !atHost.Groups[0].ReadOnly
+	})
 	return &adminv1.CancelFailoverResponse{State: g.State.String(), Epoch: uint64(g.Epoch), Writer: g.Writer}, nil
 }
 

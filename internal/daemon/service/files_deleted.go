@@ -45,8 +45,9 @@ func (s *sightings) list(dir guestfs.Node, point int) (*guestfs.Info, error) {
 	for i, e := range entries {
 		info := e.Info()
 		fmt.Fprint(names, info.Name, "/")
-		old, known := s.byName[info.Name]
-		if s.full = s.full || !known && len(s.byName) == maxSightings; known && old.point < point || !known && !s.full {
+		if old, known := s.byName[info.Name]; !known && len(s.byName) == maxSightings {
+			s.full = true
+		} else if !known || old.point < point {
 			s.byName[info.Name] = sighting{point, info}
 		}
 		if more && i == len(entries)-1 {

@@ -16,6 +16,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster"
+	"github.com/redoubt-dr/redoubt/internal/restore/bisect"
 	"github.com/redoubt-dr/redoubt/internal/restore/guestfs"
 	"github.com/redoubt-dr/redoubt/internal/restore/guestfs/appliance"
 	"github.com/redoubt-dr/redoubt/target/history"
@@ -36,6 +37,7 @@ type versionSearch struct {
 	group     redoubt.GroupID
 	path      string
 	listing   *history.Listing
+	writes    bisect.Points // if set, the numbers are those of single writes, and not of the listing's batches
 	examined  map[int]history.Point
 	appliance *appliance.Appliance // private, and switched from point to point
 	warnings  []string
@@ -81,16 +83,17 @@ func (v *versionSearch) run(r *adminv1.ListFileVersionsRequest) (*adminv1.ListFi
 	}
 	var versions []guestfs.Version
 	var exact bool
-	switch {
-	case r.GetPrevious():
-		versions, err = guestfs.Previous(samples, v.examine)
-	case r.GetNewest():
-		versions, err = guestfs.Newest(samples, v.examine)
-	case r.GetDeleted():
-		v.sightings = &sightings{byName: map[string]sighting{}}
-		versions, exact, err = guestfs.Versions(guestfs.WithRecent(samples), count*pointsPerSample, v.examine)
-	default:
+	plain := !r.GetPrevious() && !r.GetNewest() && !r.GetDeleted()
+	if plain {
 		versions, exact, err = guestfs.Versions(samples, count*pointsPerSample, v.examine)
+	}
+	// A file can be written and deleted within one batch, which may span a whole outage.
+	if err == nil && (!plain || len(versions) == 1 && versions[0].Info == nil) {
+		if samples, err = v.numberWrites(samples); err != nil {
+			return nil, err
+		}
+		first, last = slices.Min(samples), slices.Max(samples)
+		versions, exact, err = v.searchWrites(r, samples, 2*count*pointsPerSample)
 	}
 	if err != nil {
 		return nil, err
@@ -118,7 +121,68 @@ func (v *versionSearch) run(r *adminv1.ListFileVersionsRequest) (*adminv1.ListFi
 	return out, nil
 }
 
+// numberWrites switches the search from batches to single writes, and returns the new numbers of samples.
+func (v *versionSearch) numberWrites(samples []int) (out []int, err error) {
+	var at []redoubt.Position
+	for _, number := range slices.Sorted(slices.Values(samples)) {
+		p, err := v.point(number)
+		if err != nil {
+			return nil, err
+		}
+		if at == nil { // The first batch may have the start of the range.
+			at = append(at, redoubt.Position{Epoch: p.Position.Epoch, LSN: p.First})
+		}
+		at = append(at, p.Position)
+	}
+	if v.writes, err = v.target.Store.History().AllPoints(v.ctx, v.group, at[len(at)-1]); err != nil {
+		return nil, err
+	}
+	for _, p := range at {
+		out = append(out, max(1, int(v.writes.UpTo(p.LSN))))
+	}
+	clear(v.examined)
+	return out, nil
+}
+
+func (v *versionSearch) searchWrites(r *adminv1.ListFileVersionsRequest, samples []int, limit int) (versions []guestfs.Version, exact bool, err error) {
+	switch {
+	case r.GetPrevious():
+		versions, err = guestfs.Previous(samples, v.lastCleanBefore, v.examine)
+	case r.GetNewest():
+		versions, err = guestfs.Newest(samples, v.examine)
+	default:
+		if r.GetDeleted() {
+			v.sightings = &sightings{byName: map[string]sighting{}}
+		}
+		versions, exact, err = guestfs.Versions(guestfs.WithRecent(samples), limit, v.examine)
+	}
+	return versions, exact, err
+}
+
+// lastCleanBefore returns the number of the last write before a time that is not suspected to be encryption, or -1.
+func (v *versionSearch) lastCleanBefore(t time.Time) int {
+	if now := time.Now(); t.After(now) { // The guest's clock is ahead.
+		t = now
+	}
+	p, _, err := v.target.Store.History().Resolve(v.ctx, v.group, timeline.PointSpec{Time: t})
+	if err != nil {
+		return -1
+	}
+	if s := v.target.suspicionOf(v.group, p); s != nil {
+		p = s.Clean
+	}
+	return int(v.writes.UpTo(p.LSN))
+}
+
 func (v *versionSearch) point(number int) (history.Point, error) {
+	if v.writes != nil {
+		p := v.writes.At(uint64(number))
+		_, written, err := v.target.Store.History().Resolve(v.ctx, v.group, timeline.PointSpec{Position: p})
+		if errors.Is(err, redoubt.ErrNotFound) { // examine reports a point that was pruned during the search
+			return history.Point{Position: p}, nil
+		}
+		return history.Point{Position: p, Time: written.UnixNano()}, err
+	}
 	found, err := v.listing.Points(v.ctx, v.listing.Len()-1-number, 1)
 	if err != nil {
 		return history.Point{}, err
@@ -197,7 +261,7 @@ func (v *versionSearch) examine(number int) (*guestfs.Info, error) {
 	p := &openPoint{files: v.files, ctx: v.ctx, group: v.group, view: view, path: v.path, starting: v.progress, deadline: time.Now().Add(filePatience)}
 	f, err := p.lookup(func() error { return v.switchTo(p) })
 	if v.hint = cmp.Or(v.hint, p.volumeHint); p.volumeHint == "" {
-		v.hint = "check the name with `redoubt files ls --at TIME`; for a short-lived file, run `redoubt files versions` with --since and --until, or more --samples; for a file that a failover lost, see `redoubt branch list`"
+		v.hint = "check the name with `redoubt files ls --at TIME`; a file that was never synced is in no point; for a short-lived file, run `redoubt files versions` with --since and --until, or more --samples; for a file that a failover lost, see `redoubt branch list`"
 	}
 	for _, w := range p.warnings {
 		if !slices.Contains(v.warnings, w) {

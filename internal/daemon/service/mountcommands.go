@@ -17,7 +17,8 @@ if modprobe -q nbd; then disk=$(redoubt disk attach "$uri"); else
   mkdir -p /run$dir; nbdfuse /run$dir/nbd "$uri" &
   while kill -0 $! && [ ! -e /run$dir/nbd ]; do sleep 0.1; done
   disk=$(losetup -fP --show /run$dir/nbd); fi
-mkdir -p $dir && mount "$disk" $dir  # with partitions: ${disk}p1`
+if blkid -p "$disk" | grep -q '"xfs"'; then options=nouuid; else options=defaults; fi
+mkdir -p $dir && mount -o $options "$disk" $dir  # with partitions: ${disk}p1`
 	unmountScript = `dir={dir}; disk=$(findmnt -no SOURCE $dir | grep -Eo '^/dev/(loop|nbd)[0-9]+')
 umount $dir && case $disk in
   /dev/loop*) losetup -d $disk; umount -l /run$dir ;;

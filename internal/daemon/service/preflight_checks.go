@@ -12,6 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/disk/trust"
+	"github.com/redoubt-dr/redoubt/internal/vm/dispatch"
 	"github.com/redoubt-dr/redoubt/target"
 	"github.com/redoubt-dr/redoubt/target/export"
 )
@@ -125,7 +126,26 @@ func (p *preflight) checkSource(ctx context.Context) {
 		return
 	}
 	p.pass("reachable", "%s can connect to %s at %s, as a failback requires", p.node.Name, p.g.Source, p.g.SourceAddr)
-	p.warnAll("clients", p.inUseAtSource(ctx, p.id))
+	p.checkHostClients(ctx)
+}
+
+// checkHostClients lists the users of the host's disks, for which the operator is asked to confirm.
+func (p *preflight) checkHostClients(ctx context.Context) {
+	r, _ := callHost(ctx, p.peers, inUsePatience, client.ListExports, &adminv1.ListExportsRequest{Group: string(p.id)}) // no answer, no warning
+	for _, x := range r.GetExports() {
+		for _, d := range x.GetDisks() {
+			switch {
+			case x.Kind != "production":
+			case d.Unfrozen:
+				p.warn("clients", inUseWarning(d, x.Node), "")
+				if !d.Flushes {
+					p.unflushed = append(p.unflushed, fmt.Sprintf("all clients of disk %s, because %s runs an older version", d.Name, x.Node))
+				}
+			case d.Clients > 0 && !dispatch.IsMachine(p.g.Disks):
+				p.pass("clients", "%s: the group's hooks freeze these clients, and the failover disconnects them", describeUsers(d, x.Node))
+			}
+		}
+	}
 }
 
 // sourceSaysConnected asks the source about its stream, whose heartbeats a slow link can delay.

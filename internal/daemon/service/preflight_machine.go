@@ -130,8 +130,15 @@ func (p *preflight) checkMachineAtRunner(ctx context.Context) {
 
 // checkClients warns of the users of the production disks, except for a VM that the failback shuts down.
 func (p *preflight) checkClients() {
-	if placed := p.target.Dispatcher.Placement(p.id, ""); placed == nil || placed.Runner == "" || p.request.GetNoMachine() {
-		p.warnAll("clients", inUse(p.exports(p.id), "failover", "first stop the applications and unmount the disk"))
+	if placed := p.target.Dispatcher.Placement(p.id, ""); placed != nil && placed.Runner != "" && !p.request.GetNoMachine() {
+		return
+	}
+	for _, x := range p.exports(p.id) {
+		for _, d := range x.Disks {
+			if x.Kind == "failover" && d.Unfrozen {
+				p.warn("clients", inUseWarning(d, x.Node), "")
+			}
+		}
 	}
 }
 

@@ -46,7 +46,11 @@ func (s *Service) Rollback(ctx context.Context, request *adminv1.RollbackRequest
 		return nil, err
 	}
 	out := &adminv1.RollbackResponse{Point: point.Point, Time: point.Time}
-	if out.Warnings, err = r.check(ctx); err != nil {
+	checked, err := rollbackStep(ctx, r, "CheckFailover", &adminv1.CheckFailoverRequest{Group: r.id, Kind: rollbackKind, Point: r.at}, r.CheckFailover)
+	if err == nil {
+		out.Warnings, err = admin.RollbackWarnings(r.id, checked)
+	}
+	if err != nil {
 		return nil, err
 	}
 	who := caller(ctx)
@@ -69,19 +73,6 @@ func rollbackStep[Q, A any](ctx context.Context, r *rollback, method string, req
 		defer cancel()
 	}
 	return ask(ctx, r.router, method, request, here)
-}
-
-func (r *rollback) check(ctx context.Context) (warnings []string, _ error) {
-	checked, err := rollbackStep(ctx, r, "CheckFailover", &adminv1.CheckFailoverRequest{Group: r.id, Kind: rollbackKind, Point: r.at}, r.CheckFailover)
-	for _, c := range checked.GetChecks() {
-		switch c.Result {
-		case states.CheckWarning:
-			warnings = append(warnings, strings.TrimSuffix(c.Text+"; "+c.Hint, "; "))
-		case states.CheckFailed:
-			return nil, &redoubt.Error{Op: opRollback, Object: r.id, Err: redoubt.NewRemoteError(c.Text, redoubt.ErrState), Hint: strings.TrimSuffix("nothing was changed; "+c.Hint, "; ")}
-		}
-	}
-	return warnings, err
 }
 
 func (r *rollback) run(ctx context.Context, out *adminv1.RollbackResponse) error {
@@ -137,8 +128,8 @@ func (r *rollback) awaitHost(ctx context.Context, epoch uint64) (sent uint64, _ 
 	return 0, ctx.Err()
 }
 
-// asRollback rewrites the activity of a job that is part of a rollback. Together, the jobs say only
-// that the rollback has begun, and how it has ended. ok is false if the job has nothing to add.
+// asRollback rewrites the activity of a job that is part of a rollback. Together, the jobs record only
+// the rollback's start and its end. ok is false if the job has nothing to add.
 func asRollback(a events.Activity, o *catalog.OperationRecord) (_ events.Activity, ok bool) {
 	person, isRollback := strings.CutPrefix(o.By, rollbackAsker)
 	if !isRollback || o.Plan != "" {

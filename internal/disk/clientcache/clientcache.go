@@ -5,12 +5,13 @@
 // end of the writes would be lost. They stay frozen until the result of the move is known, so that
 // they see no failed write if it is cancelled. What cannot be flushed does not stop the move: it is
 // described to the caller, which tells the operator.
+//
+// Child processes make the system calls, because the daemon could not exit while one of its threads
+// waits for a disk that it serves.
 package clientcache
 
 import (
-	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -25,22 +26,18 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/blockdev"
-	"github.com/redoubt-dr/redoubt/internal/base/errtext"
 	"github.com/redoubt-dr/redoubt/internal/base/sysfs"
-	"github.com/redoubt-dr/redoubt/source/freeze"
 )
 
 const (
-	stepLimit = time.Minute     // for one sync, freeze or thaw
+	stepLimit = time.Minute     // for one sync or freeze
 	holdLimit = 5 * time.Minute // after which a file system is thawed in any case
 )
 
 // A Flusher flushes the clients on this computer. Its methods may be called concurrently.
 type Flusher struct {
 	dir string
-	own []string
 	log *slog.Logger
 
 	open   context.Context // ends with Close
@@ -48,19 +45,11 @@ type Flusher struct {
 	frozen sync.WaitGroup
 }
 
-// Open returns a Flusher that notes in dir what it has frozen. It thaws in the background what an
-// earlier process has left frozen. File systems that hold dir or a path of own are never frozen.
-func Open(dir string, own []string, log *slog.Logger) *Flusher {
-	f := &Flusher{dir: dir, own: own, log: log}
+// Open returns a Flusher that notes in dir what it has frozen, and thaws what an earlier one has left there.
+func Open(dir string, log *slog.Logger) *Flusher {
+	f := &Flusher{dir: dir, log: log}
 	f.open, f.close = context.WithCancel(context.Background())
-	notes, _ := filepath.Glob(filepath.Join(dir, "frozen-*.json")) // the pattern is valid
-	for _, note := range notes {
-		go func() { // A thaw writes to a disk that this process may not serve yet.
-			if _, err := freeze.Open(freeze.Options{Note: note, Step: stepLimit, Logger: log}); err != nil {
-				log.Error("cannot thaw a file system that redoubtd had frozen before it restarted", "err", err, "hint", redoubt.Hint(err))
-			}
-		}()
-	}
+	f.thawLeftovers()
 	return f
 }
 
@@ -86,8 +75,8 @@ func Sync(ctx context.Context, users []blockdev.Users) error {
 }
 
 // Flush syncs and freezes the file systems of users, and describes the clients that may still have
-// data in a cache. The caller must call thaw, which may be called more than once.
-func (f *Flusher) Flush(ctx context.Context, users []blockdev.Users) (thaw func(), unflushed []string) {
+// data in a cache. frozen lists the mount points that the caller has frozen itself. It must call thaw.
+func (f *Flusher) Flush(ctx context.Context, users []blockdev.Users, frozen ...string) (thaw func(), unflushed []string) {
 	for _, u := range users {
 		unflushed = append(unflushed, u.Unflushable...)
 	}
@@ -96,6 +85,9 @@ func (f *Flusher) Flush(ctx context.Context, users []blockdev.Users) (thaw func(
 	}
 	var thaws []func()
 	for _, d := range devicesOf(users) {
+		if slices.ContainsFunc(sysfs.MountsOf(d), func(m sysfs.Mount) bool { return slices.Contains(frozen, m.Point) }) {
+			continue
+		}
 		dir, mounted := openFileSystem(d)
 		if dir == nil && (mounted || d.MountedPart() == d.Node()) {
 			unflushed = append(unflushed, "the file system on "+d.Node()+", which was synced but not frozen, because redoubtd cannot reach its mount point")
@@ -103,44 +95,18 @@ func (f *Flusher) Flush(ctx context.Context, users []blockdev.Users) (thaw func(
 		if dir == nil {
 			continue
 		}
-		switch thaw, err := f.freeze(ctx, dir); {
-		case err == nil:
+		if thaw, err := f.freeze(ctx, dir); err != nil {
+			unflushed = append(unflushed, fmt.Sprintf("the file system at %s, which was synced but not frozen (%v)", dir.Name(), err))
+		} else {
 			thaws = append(thaws, thaw)
-		case !errors.Is(err, unix.EBUSY): // Otherwise a hook has frozen it.
-			_, cause := errtext.Split(err)
-			unflushed = append(unflushed, fmt.Sprintf("the file system at %s, which was synced but not frozen (%v)", dir.Name(), cause))
 		}
+		_ = dir.Close()
 	}
 	return func() {
 		for _, thaw := range slices.Backward(thaws) {
 			thaw()
 		}
 	}, slices.Compact(slices.Sorted(slices.Values(unflushed)))
-}
-
-// freeze freezes a file system, and owns dir. That stays open until the thaw, because a file system
-// that is unmounted while it is frozen cannot be thawed through its path.
-func (f *Flusher) freeze(ctx context.Context, dir *os.File) (thaw func(), err error) {
-	freezer, err := freeze.Open(freeze.Options{Mounts: []string{dir.Name()}, Step: stepLimit, Hold: holdLimit, Own: f.own, Logger: f.log,
-		Note: filepath.Join(f.dir, "frozen-"+rand.Text()+".json")})
-	var frozen *freeze.Frozen
-	if err = cmp.Or(err, f.open.Err()); err == nil {
-		frozen, _, err = freezer.Freeze(ctx, "move of production")
-	}
-	if err != nil {
-		_ = dir.Close()
-		return nil, err
-	}
-	f.frozen.Add(1)
-	once := sync.OnceFunc(func() {
-		defer f.frozen.Done()
-		defer dir.Close()
-		if frozen.Check() == nil && frozen.Thaw().Err == nil { // The freezer logs a failure.
-			_ = unix.IoctlSetInt(int(dir.Fd()), sysfs.FITHAW, 0) // This matters only after "umount --lazy".
-		}
-	})
-	stop := context.AfterFunc(f.open, once)
-	return func() { stop(); once() }, nil
 }
 
 // devicesOf returns the block devices of users, each before those that it writes to.
@@ -177,8 +143,7 @@ func openFileSystem(d sysfs.Device) (dir *os.File, mounted bool) {
 	return nil, len(mounts) > 0
 }
 
-// runSync runs sync(1). The daemon does not make the system call itself, because it could not exit
-// while one of its threads waits for a disk that it serves.
+// runSync runs sync(1).
 func runSync(ctx context.Context, args ...string) error {
 	ctx, cancel := context.WithTimeout(ctx, stepLimit)
 	defer cancel()

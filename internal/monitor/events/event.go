@@ -69,10 +69,12 @@ func Kinds() []string {
 
 // Actions of KindHealth.
 const (
-	ActionChange   = "change"
-	ActionRemove   = "remove"
-	ActionRollback = "rollback"
+	ActionChange = "change"
+	ActionRemove = "remove"
 )
+
+// ActionRollback is the action of the KindJob events of a rollback.
+const ActionRollback = "rollback"
 
 // Codes of events that raise an alert, although they are neither failures nor changes of health.
 const (

@@ -111,9 +111,10 @@ func (h *history) addHealth(e *events.Event) {
 			in.Ended = timestamppb.New(e.Time)
 			h.list(in)
 		}
-		if in = nil; e.New == events.Normal {
-			return
-		}
+		in = nil
+	}
+	if e.New == events.Normal {
+		return
 	}
 	if in == nil {
 		in = &adminv1.ReportIncident{Subject: subject(e), Began: timestamppb.New(e.Time)}

@@ -36,8 +36,8 @@ const (
 // Points is the recovery points of a history, oldest first. Every LSN in a stretch is a point.
 type Points []redoubt.Stretch
 
-// upTo counts the points whose LSN is at most lsn.
-func (ps Points) upTo(lsn redoubt.LSN) (n uint64) {
+// UpTo counts the points whose LSN is at most lsn.
+func (ps Points) UpTo(lsn redoubt.LSN) (n uint64) {
 	for _, st := range ps {
 		n += uint64(min(max(lsn, st.From), st.To) - st.From)
 	}
@@ -45,10 +45,10 @@ func (ps Points) upTo(lsn redoubt.LSN) (n uint64) {
 }
 
 // between counts the points after a and before b.
-func (ps Points) between(a, b redoubt.LSN) uint64 { return ps.upTo(b-1) - ps.upTo(a) }
+func (ps Points) between(a, b redoubt.LSN) uint64 { return ps.UpTo(b-1) - ps.UpTo(a) }
 
-// at returns the point with a number, counting from 1.
-func (ps Points) at(n uint64) redoubt.Position {
+// At returns the point with a number, counting from 1.
+func (ps Points) At(n uint64) redoubt.Position {
 	for _, st := range ps {
 		if size := uint64(st.To - st.From); n > size {
 			n -= size
@@ -111,11 +111,11 @@ func (b Bounds) end() redoubt.LSN {
 
 // Next returns the point to test, or false if the search has ended.
 func (s *Search) Next(ps Points) (redoubt.Position, bool) {
-	oldest, newest := ps.upTo(max(s.From, 1)-1)+1, ps.upTo(math.MaxUint64)
+	oldest, newest := ps.UpTo(max(s.From, 1)-1)+1, ps.UpTo(math.MaxUint64)
 	if oldest > newest {
 		return redoubt.Position{}, false
 	}
-	if p := ps.at(newest); s.verdicts[p.LSN] == "" {
+	if p := ps.At(newest); s.verdicts[p.LSN] == "" {
 		return p, true
 	}
 	tested, b := slices.Sorted(maps.Keys(s.verdicts)), s.Bounds(ps)
@@ -124,12 +124,12 @@ func (s *Search) Next(ps Points) (redoubt.Position, bool) {
 		marks = append(marks, b.end())
 		return middleOfWidest(ps, marks, min(s.skips, len(marks)-2) >= maxScattered)
 	}
-	switch first := s.verdicts[ps.at(oldest).LSN]; {
+	switch first := s.verdicts[ps.At(oldest).LSN]; {
 	case first == "" && s.From != 0:
-		return ps.at(oldest), true
+		return ps.At(oldest), true
 	case first == "":
-		back := max(firstStep, 2*(newest-ps.upTo(tested[0])))
-		return ps.at(newest - min(back, newest-oldest)), true
+		back := max(firstStep, 2*(newest-ps.UpTo(tested[0])))
+		return ps.At(newest - min(back, newest-oldest)), true
 	case first == Bad && s.From != 0, s.extra == extraSamples:
 		return redoubt.Position{}, false
 	}
@@ -145,7 +145,7 @@ func middleOfWidest(ps Points, marks []redoubt.LSN, outerOnly bool) (middle redo
 		outer := i == 1 || i == len(marks)-1
 		if n := ps.between(marks[i-1], marks[i]); n > widest && (outer || !outerOnly) {
 			shift := uint64(len(marks)-2) % (n/4 + 1) // Exact halves could keep hitting points that are skipped periodically.
-			widest, middle = n, ps.at(ps.upTo(marks[i-1])+(n+1)/2+shift)
+			widest, middle = n, ps.At(ps.UpTo(marks[i-1])+(n+1)/2+shift)
 		}
 	}
 	return middle, widest > 0

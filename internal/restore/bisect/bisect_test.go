@@ -37,8 +37,8 @@ func TestEveryMistakeIsFoundInThinnedHistory(t *testing.T) {
 	ps := Points{{Epoch: 1, From: 4, To: 5}, {Epoch: 1, From: 29, To: 30}, {Epoch: 1, From: 50, To: 70}, {Epoch: 3, From: 90, To: 200}}
 	for mistake := redoubt.LSN(6); mistake <= 200; mistake++ {
 		for _, from := range []redoubt.LSN{0, 5} {
-			n := ps.upTo(mistake - 1)
-			want := Bounds{Good: ps.at(n).LSN, Bad: ps.at(n + 1).LSN}
+			n := ps.UpTo(mistake - 1)
+			want := Bounds{Good: ps.At(n).LSN, Bad: ps.At(n + 1).LSN}
 			if got, _ := search(t, &Search{From: from}, func() Points { return ps }, goodIn(0, mistake-1)); got != want {
 				t.Fatalf("mistake at %d, from %d: got %+v, want %+v", mistake, from, got, want)
 			}

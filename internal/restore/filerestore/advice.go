@@ -15,8 +15,8 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/restore/filetree"
 )
 
-// adviceLimit bounds each of the searches below, which only add a warning to a finished restore.
-const adviceLimit = 30 * time.Second
+// adviceLimit bounds each of the searches below, which only add a warning to a restore.
+const adviceLimit = 15 * time.Second
 
 // OfferPrevious returns a warning that names the previous version of /VOLUME/PATH, if its newest version
 // is still the current file. That is so when a file was overwritten. p may be nil if the volume is not mounted.
@@ -40,7 +40,7 @@ func OfferPrevious(ctx context.Context, c *admin.Client, group, name string, p *
 	if p != nil {
 		name = p.Original
 	}
-	return []string{fmt.Sprintf("the copy is the file's current version; to get the previous one (%s, modified %s), run: redoubt files restore %s %s --at %s",
+	return []string{fmt.Sprintf("this restores the file's current version; to get the previous one (%s, modified %s), run: redoubt files restore %s %s --at %s",
 		admin.FormatSize(previous.Entry.Size), previous.Entry.Modified.AsTime().Format(time.RFC3339), group, shell.Word(name), previous.Point)}
 }
 

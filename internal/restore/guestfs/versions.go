@@ -3,6 +3,7 @@ package guestfs
 import (
 	"maps"
 	"slices"
+	"time"
 )
 
 // Version is a range of recovery points in which a file looked the same whenever it was examined.
@@ -40,11 +41,11 @@ func Versions(samples []int, limit int, examine func(point int) (*Info, error)) 
 	return versions, len(next) == 0, nil
 }
 
-// WithRecent returns the samples in order, together with the points at doubling distances from the
-// last one, because most losses are recent.
+// WithRecent returns the samples in order, together with points at growing distances from the last one,
+// because most losses are recent. They find a file whose life was an eighth of the time since then.
 func WithRecent(samples []int) []int {
 	first, last := slices.Min(samples), slices.Max(samples)
-	for back := 1; last-back > first; back *= 2 {
+	for back := 1; last-back > first; back += 1 + back/8 {
 		samples = append(samples, last-back)
 	}
 	return slices.Compact(slices.Sorted(slices.Values(samples)))
@@ -52,14 +53,21 @@ func WithRecent(samples []int) []int {
 
 // Previous returns the version in the last sample, after the newest earlier one with other content, if
 // there is one. It passes over empty versions, because programs truncate a file before they overwrite it.
-func Previous(samples []int, examine func(point int) (*Info, error)) ([]Version, error) {
+// New data can reach the disk before the file's new times do, so the search ends at the point that
+// lastBefore returns for the time of the change, or finds nothing if that is negative.
+func Previous(samples []int, lastBefore func(time.Time) int, examine func(point int) (*Info, error)) ([]Version, error) {
 	last := slices.Max(samples)
 	current, err := examine(last)
 	versions := []Version{{current, last, last}}
 	if err != nil || current == nil || current.Problem != "" || current.Type() != Regular {
 		return versions, err
 	}
-	older, err := Newest(samples, func(point int) (*Info, error) {
+	end := lastBefore(current.Changed)
+	if end < slices.Min(samples) {
+		return versions, nil
+	}
+	samples = slices.DeleteFunc(slices.Clone(samples), func(point int) bool { return point > end })
+	older, err := Newest(append(samples, end), func(point int) (*Info, error) {
 		i, err := examine(point)
 		if err != nil || i == nil || i.Size == 0 || i.Size == current.Size && i.Modified.Equal(current.Modified) {
 			return nil, err

@@ -3,6 +3,7 @@ package guestfs
 import (
 	"slices"
 	"testing"
+	"time"
 )
 
 func TestVersionsNarrowsChangesDown(t *testing.T) {
@@ -44,9 +45,9 @@ func TestNewestFindsTheLastPointWithTheFile(t *testing.T) {
 }
 
 func TestPreviousPassesOverTheTruncatedFile(t *testing.T) {
-	for sizes, want := range map[[4]int64]int{{3, 5, 0, 7}: 499, {7, 7, 0, 7}: -1, {3, 3, 3, 7}: 749} {
+	for sizes, want := range map[[4]int64]int{{3, 5, 0, 7}: 499, {7, 7, 0, 7}: -1, {3, 3, 3, 7}: 700} {
 		got := -1
-		if found := must(Previous([]int{0, 999}, func(point int) (*Info, error) { return &Info{Mode: Regular, Size: sizes[point/250]}, nil })); len(found) == 2 {
+		if found := must(Previous([]int{0, 999}, func(time.Time) int { return 700 }, func(point int) (*Info, error) { return &Info{Mode: Regular, Size: sizes[point/250]}, nil })); len(found) == 2 {
 			got = found[0].Last
 		}
 		if got != want {

@@ -31,6 +31,9 @@ func (d *Dispatcher) Boot(ctx context.Context, in *export.Instance) (*check.Boot
 		return nil, cmp.Or(verdict, redoubt.ErrClosed)
 	}
 	boot := &check.Boot{Runner: p.Runner, Proof: redoubt.Clip(string(p.Proof), 200), ReadySeconds: p.ReadyAfter.Seconds()}
+	if !check.HasReceipt(ctx) {
+		return boot, verdict
+	}
 	if png, err := d.Screenshot(ctx, in.Group, in.ID); err == nil {
 		if err := d.keep(ctx, in, png); err != nil {
 			return nil, err

@@ -180,7 +180,7 @@ function Rollback({ group, at, choose }: { group: Group; at: string; choose: (at
           kind="danger"
           name={id}
           disabled={!exact}
-          run={async () => setDone(await api.rollback({ group: id, point: exact }))}
+          run={async () => setDone(await api.rollback({ group: id, point: exact, stepTimeout: { seconds: 120n } }))}
         >
           {state}
           <RollbackChecks group={group} point={exact} shown={point.value?.warnings} />
