@@ -51,6 +51,7 @@ test("a plan is written, run, confirmed from a phone and printed", async ({ page
 
   await page.setViewportSize({ width: 360, height: 740 });
   await page.getByRole("link", { name: "Overview" }).click();
+  await expect(card(page, "Running jobs")).toContainText("of drill");
   await page.locator(".notice", { hasText: "drill/1" }).getByRole("link", { name: "Answer" }).click();
   await expect(button(page, "Confirm")).toBeInViewport();
   await button(page, "Confirm").click();

@@ -27,6 +27,8 @@ const (
 	opBisect = "find the last good recovery point of"
 	// bisectPin is how long the result of a search is pinned.
 	bisectPin = 7 * timeline.Day
+	// timeSamples is the most points that are chosen by time. They reach from a year back to a minute.
+	timeSamples = 32
 )
 
 // pointSearch is one call of Bisect.
@@ -61,6 +63,9 @@ func (s *pointSearch) run(ctx context.Context) error {
 		points, err := s.Store.History().AllPoints(ctx, s.group, s.newest)
 		if err != nil {
 			return err
+		}
+		if len(s.steps) == 0 && len(points) > 0 {
+			s.Samples = s.samplesByTime(ctx, bisect.Points(points).At(1))
 		}
 		found := s.Bounds(points)
 		next, ok := s.Next(points)
@@ -106,6 +111,22 @@ func (s *pointSearch) resolveEnds(ctx context.Context) (err error) {
 	}
 	s.From = good.LSN
 	return err
+}
+
+// samplesByTime returns the points at shrinking distances from the newest, the most recent first.
+func (s *pointSearch) samplesByTime(ctx context.Context, oldest redoubt.Position) (samples []redoubt.Position) {
+	h := s.Store.History()
+	_, from, fromErr := h.Resolve(ctx, s.group, timeline.PointSpec{Position: oldest})
+	_, to, toErr := h.Resolve(ctx, s.group, timeline.PointSpec{Position: s.newest})
+	if fromErr != nil || toErr != nil {
+		return nil // The tests of these points report the cause.
+	}
+	for back, n := to.Sub(from)*2/3, 0; back > time.Second/2 && n < timeSamples; back, n = back/3*2, n+1 {
+		if p, _, err := h.Resolve(ctx, s.group, timeline.PointSpec{Time: to.Add(-back), Before: s.newest}); err == nil {
+			samples = slices.Insert(samples, 0, p)
+		}
+	}
+	return samples
 }
 
 // test checks one point. A point whose data cannot be relied on says nothing about the mistake.

@@ -63,6 +63,9 @@ func (ps Points) At(n uint64) redoubt.Position {
 type Search struct {
 	// From is the LSN of a point that is believed to be good. If it is 0, the search looks for one.
 	From redoubt.LSN
+	// Samples are tried in order if the steps backwards find no good point. The caller chooses them by
+	// time, because a state that lasted for hours may have only a few points.
+	Samples []redoubt.Position
 
 	verdicts map[redoubt.LSN]Verdict
 	extra    int // samples between the steps
@@ -132,6 +135,11 @@ func (s *Search) Next(ps Points) (redoubt.Position, bool) {
 		return ps.At(newest - min(back, newest-oldest)), true
 	case first == Bad && s.From != 0, s.extra == extraSamples:
 		return redoubt.Position{}, false
+	}
+	for _, p := range s.Samples {
+		if s.verdicts[p.LSN] == "" && p.LSN >= s.From && ps.between(p.LSN-1, p.LSN+1) == 1 {
+			return p, true
+		}
 	}
 	s.extra++
 	return middleOfWidest(ps, tested, false)

@@ -76,6 +76,13 @@ func TestSearchesWithoutABoundary(t *testing.T) {
 	}
 }
 
+func TestSamplesFindAStateWithFewPoints(t *testing.T) {
+	s := &Search{Samples: []redoubt.Position{{Epoch: 1, LSN: 50000}, {Epoch: 1, LSN: 777}}}
+	if got, runs := search(t, s, all(60000), goodIn(775, 779)); got.Good != 779 {
+		t.Errorf("found %+v in %d runs", got, runs)
+	}
+}
+
 func TestSkippedPoints(t *testing.T) {
 	for _, c := range []struct {
 		name string

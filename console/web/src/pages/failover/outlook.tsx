@@ -55,7 +55,7 @@ export function Loss({ group, kind, point }: { group: Group; kind: Kind; point?:
         <strong>No writes are lost: if any would be, the failover is cancelled.</strong>{" "}
         {group.machine
           ? `The ${group.machine.server ? "server" : "VM"} is down from its shutdown until it has booted at the secondary site.`
-          : `First stop the applications on ${from} and unmount the disks, unless a hook freezes them. They are disconnected, and data not yet flushed is lost.`}
+          : `First stop the applications on ${from} and unmount the disks, because they are disconnected.`}
       </Notice>
     );
   if (!point) return null;
