@@ -75,7 +75,7 @@ test("a suspicion has a banner, and its clean point is chosen for a failover", a
   const banner = card(page, "Suspicion 1");
   await expect(banner).toContainText("It is pinned until");
   const clean = (await list()).suspicions[0].clean_point;
-  const warning = page.getByText("may contain files that ransomware has encrypted");
+  const warning = page.getByText("contains writes that look like mass encryption");
   await expect(warning).toBeVisible();
   await expect(card(page, "Events in this range")).toContainText("Suspected encryption");
   await accessible(page);
