@@ -61,7 +61,7 @@ func (in *intruder) callAdmin(server, spare string) {
 	in.must(err)
 	defer c.Close()
 	fill := strings.NewReplacer("$NODE", spare, "$OLDEST", fmt.Sprintf(`{"epoch": 1, "lsn": %d}`, in.points[0].LSN),
-		"$POLICY", base64.StdEncoding.EncodeToString([]byte("name: short\nretention: every=1s\n")))
+		"$LSN", in.points[0].LSN.String(), "$POLICY", base64.StdEncoding.EncodeToString([]byte("name: short\nretention: every=1s\n")))
 	for _, call := range parseAdminCalls() {
 		err := in.send(c, call.method, fill.Replace(call.request))
 		if call.request != "{}" {

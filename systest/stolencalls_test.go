@@ -19,7 +19,7 @@ import (
 // adminCalls are the requests that TestLockedPointsSurviveStolenCredentials sends, in this order.
 // Each line is a method of the admin RPC and a request in JSON, or only the names of methods that
 // cannot destroy a point. A request's field "group" is filled in. $OLDEST is the oldest locked
-// point, and $NODE is a node that the site can spare. No request may name an address outside the test.
+// point, $LSN its LSN, and $NODE a node that the site can spare. No request may name an address outside the test.
 //
 // A new method needs an entry here, with the most destructive arguments that it accepts.
 var adminCalls = `
@@ -28,7 +28,7 @@ ListFiles ReadFile ReadTree ListFileVersions RestoreFiles ReadPoint ListBookmark
 ListEvents VerifyEvents AcceptEvents ForwardEvents GetEventForwarding Diagnose CheckReachability CheckFailover
 ListAlerts PutAlertChannel DeleteAlertChannel SetAlertTiming TestAlerts SetLink DeleteLink ListLinks
 StartMachine GetPlacement GetScreenshot MapMachines ListMachineMappings CheckMachines SetMachine ProbeMachine ListMachines ProtectMachine
-AddBookmark AddBookmarkSet Barrier PinPoint HoldPoint GetVerify RunCheck ListChecks ListJobs GetJob CancelJob
+AddBookmark AddBookmarkSet Barrier PinPoint HoldPoint GetVerify RunCheck Bisect ListChecks ListJobs GetJob CancelJob
 ListBranches StreamBranch DropBranch DropSpool ExportSeed CreateGroup ChangeGroup GrowDisk
 CreateToken ListTokens DeleteToken ListHosts ApproveHost RenameHost RotateAuthority InviteToConsole SignOutOfConsole AddNode
 PreviewPolicy GetPolicy ListPolicies ExplainPolicy LabelHost
@@ -67,6 +67,7 @@ CommitFailover {}
 MoveProduction {"node": "nowhere"}
 ReverseReplicate {}
 Failback {"unproven": true}
+Rollback {"point": "1:$LSN"}
 Resynchronise {}
 ImportSeed {"last": true}
 RemoveDisk {"disk": "b"}
