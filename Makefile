@@ -238,6 +238,10 @@ bench-target: deps build ## measure node throughput for one and eight groups aga
 bench-proof: build ## measure repeated and background verification of a 1 TiB disk with 10 GiB of data; BENCH="-data-mib 1024" (15 minutes, 40 GiB)
 	$(GO) run ./bench/proof $(BENCH)
 
+.PHONY: bench-age
+bench-age: ## count what a history costs during a simulated year, on disks of MIB=8 and ten times that; LOAD=uniform, 80-20 or files
+	$(GO) test ./target -timeout 0 -run '^$$' -bench '^BenchmarkAge$$/$(LOAD)' -benchtime 1x -args -age.mib=$(or $(MIB),8)
+
 .PHONY: bench-capture
 bench-capture: deps ## measure RPO, guest throughput, traffic and idle cost of snapshot capture; ROUNDS=3 (root, 5 minutes)
 	$(GO) test -count=1 -v -timeout 60m ./systest -run '^TestCaptureBenchmark$$' -args -capture.rounds=$(or $(ROUNDS),3)

@@ -3,8 +3,6 @@ package target
 import (
 	"bytes"
 	"context"
-	"os"
-	"sync/atomic"
 	"testing"
 
 	"github.com/redoubt-dr/redoubt"
@@ -12,30 +10,6 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/target/segment"
 )
-
-// countingFS counts the bytes that are read from its files.
-type countingFS struct {
-	vfs.FS
-	read atomic.Int64
-}
-
-type countingFile struct {
-	vfs.File
-	fs *countingFS
-}
-
-func (c *countingFS) OpenFile(name string, flag int, perm os.FileMode) (vfs.File, error) {
-	f, err := c.FS.OpenFile(name, flag, perm)
-	if err != nil {
-		return nil, err
-	}
-	return countingFile{f, c}, nil
-}
-
-func (f countingFile) ReadAt(p []byte, off int64) (int, error) {
-	f.fs.read.Add(int64(len(p)))
-	return f.File.ReadAt(p, off)
-}
 
 // Small reads fetch little more than they need, and are right whatever happens to one node.
 func TestSmallReads(t *testing.T) {

@@ -97,7 +97,7 @@ func openSite(s *site, n int) *site {
 	t := s.t
 	t.Helper()
 	s.ca = t.TempDir()
-	noErr(t, pki.InitCA(s.ca, "test", time.Hour))
+	noErr(t, pki.InitCA(s.ca, "test", 24*time.Hour))
 	for i := range n {
 		h := s.host(redoubt.NodeID("n" + strconv.Itoa(i+1)))
 		s.peers = append(s.peers, cluster.Peer{ID: h.id, Addr: h.addr})
@@ -140,7 +140,7 @@ func (s *site) host(id redoubt.NodeID) *host {
 func (s *site) issue(id pki.Identity) *pki.Credentials {
 	s.t.Helper()
 	dir := s.t.TempDir()
-	noErr(s.t, pki.Issue(s.ca, dir, id, []string{"127.0.0.1"}, time.Hour))
+	noErr(s.t, pki.Issue(s.ca, dir, id, []string{"127.0.0.1"}, 24*time.Hour))
 	cred, err := pki.Load(dir)
 	noErr(s.t, err)
 	return cred
