@@ -140,6 +140,22 @@ func (l Lineage) Path(p Position) []Stretch {
 	}
 }
 
+// Shared returns the last LSN that the history of p shares with all of the history of the epoch line.
+// It returns 0 if they share nothing, or an epoch is unknown.
+func (l Lineage) Shared(p Position, line Epoch) LSN {
+	for p.Epoch != line {
+		if p.Epoch < line {
+			p.Epoch, line = line, p.Epoch
+		}
+		f, ok := l.Find(p.Epoch)
+		if !ok {
+			return 0
+		}
+		p = Position{Epoch: f.Parent, LSN: min(p.LSN, f.At)}
+	}
+	return p.LSN
+}
+
 // Stretch is a contiguous piece of one epoch's history: From < LSN <= To.
 type Stretch struct {
 	Epoch    Epoch

@@ -103,6 +103,8 @@ func prunes(cmd catalog.Command) redoubt.GroupID {
 		return c.Group
 	case catalog.ThinSegments:
 		return c.Group
+	case catalog.Compact:
+		return c.Group
 	}
 	return ""
 }

@@ -60,6 +60,9 @@ type Delta struct {
 	sum     uint32 // of raw, if summed
 	summed  bool
 	lent    bool // raw is of package slab
+
+	pack  bool     // see pack.go
+	reach []uint64 // of a parsed pack: the largest end of the entries up to each
 }
 
 // BlockRef says where a block lies in a delta's encoding.
@@ -168,7 +171,7 @@ func headSize(group, entries, blocks int) int {
 func appendHead(b []byte, d *Delta) []byte {
 	le := binary.LittleEndian
 	start := len(b)
-	b = append(b, deltaMagic...)
+	b = append(b, d.magic()...)
 	b = le.AppendUint16(b, deltaVersion)
 	b = le.AppendUint16(b, 0)
 	b = le.AppendUint32(b, uint32(d.headLen))

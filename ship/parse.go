@@ -14,8 +14,10 @@ func corrupt(format string, a ...any) error {
 
 // Parse reads a whole encoding and keeps b. It checks the header, the entry
 // table and the directory, not the blocks: see VerifyBlocks and VerifyAll.
-func Parse(b []byte) (*Delta, error) {
-	d, err := parse(b)
+func Parse(b []byte) (*Delta, error) { return parseWhole(b, false) }
+
+func parseWhole(b []byte, pack bool) (*Delta, error) {
+	d, err := parse(b, pack)
 	if err != nil {
 		return nil, err
 	}
@@ -29,8 +31,10 @@ func Parse(b []byte) (*Delta, error) {
 // ParseHead reads an encoding of which only the head (HeadLen bytes) need be
 // there. The Delta has no blocks: Block fails, InflateBlock works on bytes that
 // come from elsewhere. It keeps b.
-func ParseHead(b []byte) (*Delta, error) {
-	d, err := parse(b)
+func ParseHead(b []byte) (*Delta, error) { return parseHead(b, false) }
+
+func parseHead(b []byte, pack bool) (*Delta, error) {
+	d, err := parse(b, pack)
 	if err != nil {
 		return nil, err
 	}
@@ -38,12 +42,12 @@ func ParseHead(b []byte) (*Delta, error) {
 	return d, nil
 }
 
-func parse(b []byte) (*Delta, error) {
+func parse(b []byte, pack bool) (*Delta, error) {
 	le := binary.LittleEndian
 	if len(b) < headerLen {
 		return nil, corrupt("the batch of writes has only %d bytes, too few for its header", len(b))
 	}
-	if string(b[:8]) != deltaMagic {
+	if !pack && string(b[:8]) != deltaMagic {
 		return nil, corrupt("the batch of writes has the wrong magic number %q", b[:8])
 	}
 	if le.Uint32(b[92:]) != redoubt.Checksum(b[:92]) {
@@ -57,7 +61,7 @@ func parse(b []byte) (*Delta, error) {
 	d := &Delta{
 		Epoch: redoubt.Epoch(le.Uint64(b[32:])), First: redoubt.LSN(le.Uint64(b[40:])), Last: redoubt.LSN(le.Uint64(b[48:])),
 		FirstTime: int64(le.Uint64(b[56:])), LastTime: int64(le.Uint64(b[64:])), Baseline: redoubt.LSN(le.Uint64(b[72:])),
-		headLen: int(le.Uint32(b[12:])), size: int(le.Uint32(b[16:])),
+		headLen: int(le.Uint32(b[12:])), size: int(le.Uint32(b[16:])), pack: pack,
 	}
 	entries, blocks, group := int(le.Uint32(b[20:])), int(le.Uint32(b[24:])), int(le.Uint16(b[28:]))
 	switch {
@@ -112,7 +116,9 @@ func (d *Delta) parseDirectory(b []byte, n int) error {
 
 func (d *Delta) parseEntries(b []byte, n int) error {
 	le := binary.LittleEndian
-	d.Entries = make([]Entry, n)
+	if d.Entries = make([]Entry, n); d.pack {
+		d.reach = make([]uint64, 0, n)
+	}
 	prev := Entry{LSN: d.First, Time: d.FirstTime}
 	for i := range d.Entries {
 		p := b[i*entryLen:]
@@ -122,7 +128,11 @@ func (d *Delta) parseEntries(b []byte, n int) error {
 			CRC:    le.Uint32(p[32:]), Block: le.Uint32(p[36:]), BlockOff: le.Uint32(p[40:]),
 			Disk: redoubt.DiskID(le.Uint16(p[44:])), Kind: redoubt.Kind(p[46]),
 		}
-		if !between(e.LSN, prev.LSN, d.Last) || !between(e.Time, prev.Time, d.LastTime) {
+		if d.pack {
+			if err := d.checkVersion(i, &e); err != nil {
+				return err
+			}
+		} else if !between(e.LSN, prev.LSN, d.Last) || !between(e.Time, prev.Time, d.LastTime) {
 			return corrupt("entry %d of the batch of writes is out of order (LSN %d, time %d)", i, e.LSN, e.Time)
 		}
 		if err := d.checkEntry(i, &e); err != nil {

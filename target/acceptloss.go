@@ -3,7 +3,6 @@ package target
 import (
 	"context"
 	"fmt"
-	"iter"
 	"slices"
 
 	"github.com/redoubt-dr/redoubt"
@@ -88,36 +87,23 @@ func (s *Store) findLost(g *catalog.Group) (found acceptedLoss, segments uint64,
 		down[n.ID] = !s.node.Alive(n.ID) || s.Failed(n.ID) != ""
 	}
 	found = acceptedLoss{UUID: g.UUID, Epochs: map[redoubt.Epoch][][2]uint64{}}
-	for _, f := range g.Lineage {
+	for _, e := range g.StoredEpochs() {
 		inRange := false
-		for sg := range segmentsOf(s.catalog, g.ID, f.Epoch) {
+		for sg := range s.catalog.EachLeft(g.ID, e, 0) {
 			if !sg.Lost() {
-				inRange = inRange && sg.Gone() // Pruned segments never return, so a range can span them.
+				inRange = false // Pruned segments never return, so a range can span them.
 				continue
 			}
 			if i := slices.IndexFunc(sg.Nodes, func(n redoubt.NodeID) bool { return down[n] }); i >= 0 {
 				return found, 0, fmt.Errorf("node %s is down or has failed, and may still have some of the data: %w", sg.Nodes[i], redoubt.ErrUnavailable)
 			}
-			if ranges := found.Epochs[f.Epoch]; inRange {
+			if ranges := found.Epochs[e]; inRange {
 				ranges[len(ranges)-1][1] = sg.Ordinal
 			} else {
-				found.Epochs[f.Epoch] = append(ranges, [2]uint64{sg.Ordinal, sg.Ordinal})
+				found.Epochs[e] = append(ranges, [2]uint64{sg.Ordinal, sg.Ordinal})
 			}
 			segments, inRange = segments+1, true
 		}
 	}
 	return found, segments, nil
-}
-
-func segmentsOf(c *catalog.Catalog, id redoubt.GroupID, e redoubt.Epoch) iter.Seq[*catalog.Segment] {
-	return func(yield func(*catalog.Segment) bool) {
-		const page = 1024
-		for segs := c.Segments(id, e, 0, page); len(segs) > 0; segs = c.Segments(id, e, segs[len(segs)-1].Ordinal+1, page) {
-			for i := range segs {
-				if !yield(&segs[i]) {
-					return
-				}
-			}
-		}
-	}
 }

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"flag"
 	"fmt"
-	"math"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -23,6 +22,9 @@ import (
 )
 
 var ageMiB = flag.Uint64("age.mib", 8, "size of the smaller disk of BenchmarkAge, in MiB")
+
+// ageRegion scales the regions and packs of compaction down by 64.
+const ageRegion = 2 << 20
 
 // BenchmarkAge takes three nodes through a year of simulated time, and prints what the history costs
 // as it ages. bench/DESIGN.md explains the columns.
@@ -79,6 +81,7 @@ func newAgeSite(b *testing.B, size uint64, rng *rand.Rand) ageSite {
 	s := openSite(&site{t: b, now: c.now, logFile: int64(size / 32), silent: time.Minute, cache: 1 << 10,
 		set: func(o *Options) {
 			o.FS, o.Keys, o.IndexBytes = fs, keys, int64(size/128)
+			o.RegionBytes, o.HeadBytes = ageRegion, ageRegion/16
 			o.Tick, o.IndexReclaim = time.Second, time.Second
 		}}, 3)
 	f := &feed{t: b, s: s, group: "shop", rng: rng, c: c, epoch: 1, disk: redoubt.Disk{ID: 1, Name: "root", Size: size}}
@@ -106,11 +109,8 @@ func (a ageSite) upkeep() {
 	}
 }
 
-// segments counts those that still hold data.
-func (a ageSite) segments() int {
-	all := a.owner.node.Catalog().Segments(a.group, a.epoch, 0, math.MaxInt32)
-	return len(slices.DeleteFunc(all, func(s catalog.Segment) bool { return s.Gone() }))
-}
+// segments counts the segments and packs that hold data.
+func (a ageSite) segments() uint64 { return a.owner.node.Catalog().Redundancy(a.group).Segments }
 
 // catalogMemory loads a snapshot of the catalog, and returns how much of the heap it needs. It takes the
 // mean of many copies, because the running nodes use the heap too.

@@ -15,6 +15,7 @@ import (
 	"github.com/redoubt-dr/redoubt/target/segment"
 	"github.com/redoubt-dr/redoubt/target/shards"
 	"github.com/redoubt-dr/redoubt/target/thin"
+	"github.com/redoubt-dr/redoubt/target/view"
 )
 
 // lockGuard decides whether this node may free a shard that the catalog no longer needs here.
@@ -23,6 +24,7 @@ import (
 //
 //	The catalog says            The node frees the shard if
 //	it was pruned               the replacement has every write that a retained point shows
+//	it was compacted            each retained point still shows its writes, or newer ones
 //	it has moved                its new node returns the same bytes, and this node is not leaving
 //	it was never committed      its writes are older than the lock's period
 //	the points or lock are gone the lock has ended by this node's own record (lockMemory)
@@ -35,11 +37,13 @@ type lockGuard struct {
 	shards *shards.Site
 	repair *repair.Repairer
 	thin   *thin.Thinner
+	views  *view.Reader
 	report func(redoubt.GroupID, error) // see Options.OnLockViolation
 
 	mu       sync.Mutex
 	reported map[redoubt.GroupID]time.Time
 	damaged  map[redoubt.GroupID]droppedWrite
+	read     map[segment.ID]bool // packs that were found readable
 }
 
 // droppedWrite is the last errStillNeeded of a group, and the shard that has the write.
@@ -88,7 +92,7 @@ func (lg *lockGuard) keeps(ctx context.Context, id segment.ID) bool {
 
 // historyDeleted reports whether all recovery points of the shard's history were deleted.
 func historyDeleted(g *catalog.Group, id segment.ID) bool {
-	return g.UUID != id.UUID || id.Epoch < g.Lineage[0].Epoch
+	return g.UUID != id.UUID || catalog.HistoryEpoch(id.Epoch) < g.Lineage[0].Epoch
 }
 
 // check returns nil if the group's recovery points can do without the shard.
@@ -99,12 +103,15 @@ func (lg *lockGuard) check(ctx context.Context, g *catalog.Group, period time.Du
 	} else if err != nil {
 		return err
 	}
-	head, err := ship.ParseHead(b)
+	head, err := ship.ParseStoredHead(b)
 	if err != nil {
 		return nil // this was never a shard of a delta
 	}
 	sg, err := lg.shards.Segment(shards.SeriesOf(g, id.Epoch), id.Ordinal)
+	compacted, _ := lg.catalog.Compacted(g.ID, id.Epoch)
 	switch {
+	case head.IsPack() && (err != nil || sg.Gone() || sg.CRC != id.CRC), id.Ordinal < compacted:
+		return lg.checkCompacted(ctx, g, head)
 	case err != nil || !lg.mayBeCommitted(g, &sg, head):
 		if lg.now().Sub(time.Unix(0, head.LastTime)) < period {
 			return errUnproven // a catalog from a backup has forgotten segments that were committed

@@ -145,7 +145,7 @@ func (m *lockMemory) contradicts(id segment.ID) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, r := range m.records[id.UUID] {
-		if id.Epoch < r.First || id.Epoch > r.Last || !m.now().Before(r.Until) {
+		if e := catalog.HistoryEpoch(id.Epoch); e < r.First || e > r.Last || !m.now().Before(r.Until) {
 			continue
 		}
 		g, _ := m.catalog.Group(id.Group)

@@ -58,6 +58,7 @@ type Options struct {
 	LifeGrace    time.Duration // how long a source has to answer when another host speaks as it; default 5 s
 	OrphanGrace  time.Duration // how long a shard is kept that no manifest will name; default 1 h
 	RetainEvery  time.Duration // interval at which a group's history is thinned; default 1 min; negative: by calls of Retain only
+	RegionBytes  int64         // the smallest range of a disk that compaction merges at once; default 128 MiB; negative: no compaction
 	// Policy is that of groups that have none of their own; nil: catalog.DefaultPolicy.
 	Policy *catalog.Policy
 	Free   func(dir string) (uint64, error) // free bytes of a file system; default statfs

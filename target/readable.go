@@ -126,6 +126,7 @@ func (c *ReadCheck) sample(ctx context.Context, v *view.View) error {
 type missingData struct {
 	extent  redoubt.Extent
 	segment catalog.Segment
+	written redoubt.LSN // of the data, if it is in a pack
 }
 
 func (m *missingData) Error() string {
@@ -158,7 +159,7 @@ func (c *ReadCheck) describe(d redoubt.Disk, piece *index.Piece) error {
 		hint = fmt.Sprintf("if the host is running, redoubt resync %s makes it send the missing data again", c.group.ID)
 	}
 	hint += c.advice
-	return &redoubt.Error{Op: "read disk", Object: d.Name, Err: &missingData{piece.Extent, sg}, Hint: hint}
+	return &redoubt.Error{Op: "read disk", Object: d.Name, Err: &missingData{piece.Extent, sg, piece.Written}, Hint: hint}
 }
 
 // Newest returns the newest recovery point at or before from that passes the check. It searches
@@ -178,6 +179,11 @@ func (c *ReadCheck) Newest(ctx context.Context, from redoubt.Position) (p redoub
 		sg, found := c.store.catalog.FindSegment(c.group.ID, from.Epoch, from.LSN)
 		if missing, known := errors.AsType[*missingData](err); known {
 			sg = missing.segment // All points since then need that data too.
+			for _, st := range c.group.Lineage.Path(from) {
+				if st.From < missing.written && missing.written <= st.To {
+					sg.Epoch, sg.First = st.Epoch, missing.written
+				}
+			}
 		} else if !found {
 			break
 		}

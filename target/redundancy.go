@@ -50,7 +50,7 @@ func (w *wholeness) upTo() redoubt.LSN {
 		from = max(from, w.low-wholeBack)
 	}
 	for {
-		segs := w.c.Segments(w.series.Group, w.series.Epoch, from, 1024)
+		segs := w.c.SegmentsLeft(w.series.Group, w.series.Epoch, from, 1024)
 		if len(segs) == 0 {
 			w.low = from
 			return g.Committed.LSN // read before the segments: not ahead of them

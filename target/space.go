@@ -42,6 +42,12 @@ type spaceGuard struct {
 	waiting map[string]string // the result of overdrawn at that time
 }
 
+// logSpace is the gc.Space of a store.
+type logSpace struct{ o *Options }
+
+// Free returns the free bytes of the shard log's file system.
+func (s logSpace) Free() (uint64, error) { return s.o.Free(s.o.Dir) }
+
 // freeSpace returns the free space of the shard log's file system, or nil if that is unknown.
 func (s *spaceGuard) freeSpace() *peers.Room {
 	free, err := s.free(s.dir)

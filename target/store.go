@@ -97,7 +97,7 @@ func (s *Store) openStorage(ctx context.Context, o *Options) (err error) {
 		Rotten: s.shards.ForgetRotten, Logger: o.Logger, Now: o.Now, Tick: o.Tick, Bytes: o.ScrubBytes, Every: o.ScrubEvery, Grace: o.OrphanGrace, Keep: keep,
 		CorrectLeftover: s.shards.CorrectLeftover})
 	s.views = view.New(ctx, view.Options{Shards: s.shards, Index: s.idx, Catalog: s.catalog, Logger: o.Logger, CacheBytes: o.CacheBytes, Go: s.tasks.goIfOpen})
-	s.garbage = gc.New(ctx, gc.Options{Self: o.ID, Log: s.log, Catalog: s.catalog, Cluster: s.node, Logger: o.Logger, Tick: o.Tick, Pace: s.repair.Pace(), Guard: keep})
+	s.garbage = gc.New(ctx, gc.Options{Self: o.ID, Log: s.log, Catalog: s.catalog, Cluster: s.node, Logger: o.Logger, Tick: o.Tick, Pace: s.repair.Pace(), Guard: keep, Space: logSpace{o}})
 	s.history = history.New(history.Options{Catalog: s.catalog, Cluster: s.node, Shards: s.shards, Index: s.idx, Now: o.Now, Uptime: o.Uptime})
 	return nil
 }
@@ -127,8 +127,8 @@ func (s *Store) guardLocks() {
 		s.logger.Error("cannot read this node's record of retention locks", "err", err, "hint", redoubt.Hint(err))
 		s.o.OnLockViolation("", err)
 	}
-	s.locks = &lockGuard{localNode: s.localNode, memory: memory, log: s.log, shards: s.shards, repair: s.repair, thin: s.thin,
-		report: s.o.OnLockViolation, reported: map[redoubt.GroupID]time.Time{}, damaged: map[redoubt.GroupID]droppedWrite{}}
+	s.locks = &lockGuard{localNode: s.localNode, memory: memory, log: s.log, shards: s.shards, repair: s.repair, thin: s.thin, views: s.views,
+		report: s.o.OnLockViolation, reported: map[redoubt.GroupID]time.Time{}, damaged: map[redoubt.GroupID]droppedWrite{}, read: map[segment.ID]bool{}}
 }
 
 // checkFilesEvery is how often the node makes sure that the files of its shard log still exist.
@@ -212,9 +212,13 @@ func (s *Store) Retention() *thin.Thinner { return s.thin }
 
 // thinning returns the options for pruning.
 func (s *Store) thinning() thin.Options {
-	return thin.Options{Self: s.o.ID, Catalog: s.catalog, Cluster: s.node, History: s.history, Shards: s.shards, Index: s.idx, Peers: s.peers, Leases: s.leases,
+	var packs thin.PackStore
+	if s.o.RegionBytes >= 0 {
+		packs = packWriter{s.localNode, s.ingest.writer}
+	}
+	return thin.Options{Packs: packs, RegionBytes: uint64(max(s.o.RegionBytes, 0)), Now: s.o.Now, Self: s.o.ID, Catalog: s.catalog, Cluster: s.node, History: s.history, Shards: s.shards, Index: s.idx, Peers: s.peers, Leases: s.leases,
 		Logger: s.o.Logger, Delta: s.repair.Delta, Put: s.ingest.writer.storePruned, Policy: s.o.Policy, Tick: s.o.Tick, Every: s.o.RetainEvery, Answer: 10 * s.o.PutTimeout,
-		Pace: s.repair.Pace(), Free: func() (uint64, error) { return s.o.Free(s.o.Dir) }, Allotted: s.o.Allotted,
+		Pace: s.repair.Pace(), Free: logSpace{&s.o}.Free, Allotted: s.o.Allotted,
 		Leader: func() redoubt.NodeID { leader, _ := s.node.Leader(); return leader.ID }}
 }
 

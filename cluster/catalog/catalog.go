@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"iter"
 	"maps"
 	"slices"
 	"sync"
@@ -131,26 +132,52 @@ func (c *Catalog) Segments(id redoubt.GroupID, e redoubt.Epoch, from uint64, lim
 	return out
 }
 
-// FindSegment returns the segment of the epoch that holds lsn.
+// SegmentsLeft is Segments without those of which nothing is left. It costs nothing to skip them.
+func (c *Catalog) SegmentsLeft(id redoubt.GroupID, e redoubt.Epoch, from uint64, limit int) (out []Segment) {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	h := c.s.history(id, e)
+	for i := range h.left(from, h.len()) {
+		if len(out) >= limit {
+			break
+		}
+		out = append(out, c.s.segment(e, i, h.at(i)))
+	}
+	return out
+}
+
+// EachLeft yields the segments or packs of an epoch of which something is left, from an ordinal on.
+// The catalog is not locked meanwhile.
+func (c *Catalog) EachLeft(id redoubt.GroupID, e redoubt.Epoch, from uint64) iter.Seq[*Segment] {
+	return func(yield func(*Segment) bool) {
+		const page = 256
+		for segs := c.SegmentsLeft(id, e, from, page); len(segs) > 0; segs = c.SegmentsLeft(id, e, segs[len(segs)-1].Ordinal+1, page) {
+			for i := range segs {
+				if !yield(&segs[i]) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// FindSegment returns the segment of the epoch that holds lsn. Segments that are gone may be joined.
 func (c *Catalog) FindSegment(id redoubt.GroupID, e redoubt.Epoch, lsn redoubt.LSN) (Segment, bool) {
-	return c.lookup(id, e, func(h *history) (uint64, bool) { return h.find(lsn) })
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	return c.s.findSegment(id, e, lsn)
 }
 
 // FindTime returns the last segment of the epoch that begins at or before the
 // Unix time in nanoseconds: it holds the largest LSN whose time is not later.
 func (c *Catalog) FindTime(id redoubt.GroupID, e redoubt.Epoch, unixNano int64) (Segment, bool) {
-	return c.lookup(id, e, func(h *history) (uint64, bool) { return h.findTime(unixNano) })
-}
-
-func (c *Catalog) lookup(id redoubt.GroupID, e redoubt.Epoch, find func(*history) (uint64, bool)) (Segment, bool) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	h := c.s.history(id, e)
-	i, ok := find(h)
-	if !ok {
-		return Segment{}, false
+	sg, ok := c.s.lookup(id, e, func(h *history) (uint64, bool) { return h.findTime(unixNano) }, func(k Kept) bool { return k.Time > unixNano })
+	if ok && sg.FirstTime > unixNano { // A kept point has exactly that time.
+		return c.s.findSegment(id, e, sg.First-1)
 	}
-	return c.s.segment(e, i, h.at(i)), true
+	return sg, ok
 }
 
 // Head is the last committed LSN of an epoch, current or past: the one that

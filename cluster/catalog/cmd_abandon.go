@@ -43,11 +43,18 @@ func (c *Catalog) OnlyBranchesNeed(id redoubt.NodeID, live func(redoubt.NodeID) 
 }
 
 func (s *state) onlyBranchesNeed(id redoubt.NodeID, live func(redoubt.NodeID) bool) bool {
-	only := true
+	only, branchPacks := true, map[redoubt.GroupID]map[uint64]bool{}
 	s.each(func(n redoubt.NodeID) bool { return n == id }, func(key epochKey, h *history, i uint64) bool {
 		if r, g := h.at(i), s.groups[key.group]; s.needs(r, id, live) {
 			contains := func(st redoubt.Stretch) bool { return st.Epoch == key.epoch && r.first <= st.To }
-			only = only && s.needs(r, id, anyNode) && !slices.ContainsFunc(g.Lineage.Path(g.Committed), contains)
+			onBranch := !slices.ContainsFunc(g.Lineage.Path(g.Committed), contains)
+			if h.sparse {
+				if branchPacks[g.ID] == nil {
+					branchPacks[g.ID] = s.branchPacks(g)
+				}
+				onBranch = branchPacks[g.ID][i]
+			}
+			only = only && s.needs(r, id, anyNode) && onBranch
 		}
 		return only
 	})

@@ -92,16 +92,16 @@ func (s *state) erase(g *Group, st *Standing, now int64) error {
 	if err := s.erasable(g); err != nil {
 		return err
 	}
-	for _, f := range g.Lineage {
-		key := epochKey{g.ID, f.Epoch}
-		h := s.history(g.ID, f.Epoch)
-		st.ErasedSegments += h.len() - h.tally.gone
+	for _, e := range g.StoredEpochs() {
+		h := s.history(g.ID, e)
+		st.ErasedSegments += h.tally.left
 		st.ErasedBytes += h.tally.bytes
-		for i := range h.len() {
+		for i := range h.left(0, h.len()) {
 			s.count(h, h.at(i), -1)
 		}
-		delete(s.epochs, key)
+		delete(s.epochs, epochKey{g.ID, e})
 	}
+	delete(s.packs, g.ID)
 	for k := range s.moves {
 		if k.group == g.ID {
 			delete(s.moves, k)

@@ -135,12 +135,8 @@ func (b *SegmentBatch) apply(s *state) error {
 		if sg.FirstTime < at {
 			return invalid(op, string(b.Group), fmt.Sprintf("the times of segment %d fall", sg.Ordinal))
 		}
-		for _, id := range sg.Nodes {
-			if n, ok := s.nodes[id]; !ok {
-				return fail(op, string(b.Group), fmt.Errorf("node %s: %w", id, redoubt.ErrNotFound), "")
-			} else if !n.State.Member() {
-				return fail(op, string(b.Group), fmt.Errorf("node %s is %s: %w", id, n.State, redoubt.ErrUnavailable), "other nodes will do")
-			}
+		if err := s.requireMembers(op, b.Group, sg.Nodes); err != nil {
+			return err
 		}
 		if base == 0 {
 			base = sg.Baseline // a later copy does not take points away

@@ -114,14 +114,7 @@ func (c *Replacement) fits(s *state, g *Group, h *history) error {
 	if sg.First != old.first || sg.Last != old.last || sg.FirstTime != old.firstTime || sg.LastTime != old.lastTime || sg.Baseline != old.baseline {
 		return invalid(op, string(g.ID), fmt.Sprintf("segment %d changes its place in the history", sg.Ordinal))
 	}
-	for _, id := range sg.Nodes {
-		if n, ok := s.nodes[id]; !ok {
-			return fail(op, string(g.ID), fmt.Errorf("node %s: %w", id, redoubt.ErrNotFound), "")
-		} else if !n.State.Member() {
-			return fail(op, string(g.ID), fmt.Errorf("node %s is %s: %w", id, n.State, redoubt.ErrUnavailable), "other nodes will do")
-		}
-	}
-	return nil
+	return s.requireMembers(op, g.ID, sg.Nodes)
 }
 
 // account counts what the replacement of one segment gives back.

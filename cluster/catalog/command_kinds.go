@@ -94,6 +94,8 @@ const (
 
 	kindResumeProduction kind = 170
 	kindAbandonNode      kind = 171
+
+	kindCompact kind = 180
 )
 
 // commandTypes has a row for each kind that this version knows. The names occur
@@ -177,6 +179,7 @@ var commandTypes = [256]commandType{
 	kindPromoteAny:         describe[PromoteAny]("PromoteAny"),
 	kindResumeProduction:   describe[ResumeProduction]("ResumeProduction"),
 	kindAbandonNode:        describe[AbandonNode]("AbandonNode"),
+	kindCompact:            describe[Compact]("Compact"),
 }
 
 // commandType names one kind of command, and writes and reads its body.

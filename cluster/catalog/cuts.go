@@ -71,10 +71,11 @@ func (c *Catalog) NewestCut(id redoubt.GroupID) (p timeline.Point, captured bool
 }
 
 // betweenCuts reports whether p is a part of a snapshot. Its segment must not have been pruned.
+// Only points are asked for among the compacted segments.
 func (s *state) betweenCuts(id redoubt.GroupID, p redoubt.Position) bool {
 	h := s.history(id, p.Epoch)
 	i, ok := h.find(p.LSN)
-	return s.cuts[id].Only(p.Epoch) && (!ok || h.at(i).baseline != p.LSN)
+	return s.cuts[id].Only(p.Epoch) && (!ok || i >= h.base && h.at(i).baseline != p.LSN)
 }
 
 // putCuts replaces the cuts of an epoch. Readers share the map, so it is copied.

@@ -69,9 +69,12 @@ func (p *Snapshot) Dump(out *json.Encoder, path string) error {
 			err = errors.Join(err, out.Encode(map[string]any{"group_id": g.ID, "bookmark": b}))
 		}
 		for _, f := range g.Lineage {
-			for i := uint64(0); i < c.SegmentCount(g.ID, f.Epoch) && err == nil; i++ {
+			for i := s.history(g.ID, f.Epoch).compacted; i < c.SegmentCount(g.ID, f.Epoch) && err == nil; i++ {
 				err = out.Encode(map[string]any{"group_id": g.ID, "segment": c.Segments(g.ID, f.Epoch, i, 1)[0]})
 			}
+		}
+		for _, p := range s.packsOf(g.ID).sorted() {
+			err = errors.Join(err, out.Encode(map[string]any{"group_id": g.ID, "pack": p, "segment": c.Segments(g.ID, g.PackEpoch(), p.Ordinal, 1)[0]}))
 		}
 	}
 	for id, set := range s.sets {

@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"iter"
 	"slices"
 	"sort"
 
@@ -44,22 +45,55 @@ func (c *chunk) at(i uint64) *record {
 type history struct {
 	chunks []chunk
 	tally  tally
+
+	// See compacted.go.
+	compacted uint64 // segments that were replaced with packs
+	base      uint64 // the first ordinal in chunks
+	absent    record // stands for every ordinal that has no record
+	sparse    bool   // it holds packs, and not an epoch's segments
+	packs     uint64 // ordinals that packs have used
 }
 
 func (h *history) len() uint64 {
+	if h.sparse {
+		return h.packs
+	}
 	if len(h.chunks) == 0 {
-		return 0
+		return h.base
 	}
 	last := len(h.chunks) - 1
 	if h.chunks[last].full() {
-		return uint64(last+1) * chunkLen
+		return h.base + uint64(last+1)*chunkLen
 	}
-	return uint64(last)*chunkLen + uint64(len(h.chunks[last].recs))
+	return h.base + uint64(last)*chunkLen + uint64(len(h.chunks[last].recs))
 }
 
-func (h *history) at(i uint64) *record { return h.chunks[i/chunkLen].at(i % chunkLen) }
+func (h *history) at(i uint64) *record {
+	switch {
+	case h.sparse:
+		return h.packAt(i)
+	case i < h.base:
+		return &h.absent
+	}
+	i -= h.base
+	return h.chunks[i/chunkLen].at(i % chunkLen)
+}
+
+// left yields the ordinals in [from, to) of which something is left.
+func (h *history) left(from, to uint64) iter.Seq[uint64] {
+	return func(yield func(uint64) bool) {
+		to := min(to, h.len())
+		for i := h.firstLeft(from, to); i < to && yield(i); {
+			i = h.firstLeft(i+1, to)
+		}
+	}
+}
 
 func (h *history) add(r record, gen uint64) {
+	if h.sparse {
+		h.addPack(r, gen)
+		return
+	}
 	n := len(h.chunks)
 	if n == 0 || h.chunks[n-1].full() {
 		c := chunk{gen: gen}
@@ -76,16 +110,20 @@ func (h *history) add(r record, gen uint64) {
 // own returns record i to be changed, leaving frozen copies as they are. It is
 // not for segments of which nothing is left: they may share a record.
 func (h *history) own(i, gen uint64) *record {
-	c := &h.chunks[i/chunkLen]
+	c := &h.chunks[(i-h.base)/chunkLen]
 	if c.gen != gen {
 		c.recs, c.gen = slices.Clone(c.recs), gen
 	}
-	return c.at(i % chunkLen)
+	return h.at(i)
 }
 
 // freeze returns a copy that later changes do not reach, provided that they
 // carry a later generation. It costs one chunk header per chunkLen records.
-func (h *history) freeze() history { return history{chunks: slices.Clone(h.chunks)} }
+func (h *history) freeze() history {
+	frozen := *h
+	frozen.chunks, frozen.tally = slices.Clone(h.chunks), tally{}
+	return frozen
+}
 
 // find returns the ordinal of the record that holds lsn.
 func (h *history) find(lsn redoubt.LSN) (uint64, bool) {

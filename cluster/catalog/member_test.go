@@ -246,13 +246,13 @@ func (m *machine) checkTallies() {
 			if stored < len(p.nodes) {
 				want.degraded++
 			}
-			if r.size == 0 {
-				want.gone++
+			if r.size != 0 {
+				want.left++
 			}
 			want.bytes += uint64(stored) * uint64(r.shardSize)
 			uses[r.place]++
 		}
-		if h.tally.degraded != want.degraded || h.tally.bytes != want.bytes || h.tally.gone != want.gone || fmt.Sprint(h.tally.uses) != fmt.Sprint(uses) {
+		if h.tally.degraded != want.degraded || h.tally.bytes != want.bytes || h.tally.left != want.left || fmt.Sprint(h.tally.uses) != fmt.Sprint(uses) {
 			m.t.Errorf("%v: tally %+v, counted %+v %v", k, h.tally, want, uses)
 		}
 	}

@@ -170,16 +170,16 @@ func (s *state) each(match func(redoubt.NodeID) bool, fn func(k epochKey, h *his
 		places[i] = slices.ContainsFunc(p.nodes, match)
 	}
 	for _, id := range s.groupIDs() {
-		for _, f := range s.groups[id].Lineage {
-			k := epochKey{id, f.Epoch}
-			h := s.history(id, f.Epoch)
+		for _, e := range s.groups[id].StoredEpochs() {
+			k := epochKey{id, e}
+			h := s.history(id, e)
 			left := uint64(0)
 			for at, n := range h.tally.uses {
 				if places[at] {
 					left += n
 				}
 			}
-			for i := uint64(0); left > 0 && i < h.len(); i++ {
+			for i := h.firstLeft(0, h.len()); left > 0 && i < h.len(); i = h.firstLeft(i+1, h.len()) {
 				if !places[h.at(i).place] {
 					continue
 				}

@@ -180,6 +180,7 @@ func (c *Catalog) CopiesTo(id redoubt.NodeID, from CopyCursor, limit int, live f
 	g, h := s.groups[key.group], s.epochs[key]
 	_, parity := s.code(g)
 	candidates := slices.DeleteFunc(s.nodeIDs(), func(id redoubt.NodeID) bool { return !live(id) })
+	i = h.firstLeft(i, h.len())
 	for end := min(h.len(), i+copyScan); i < end && len(out) < limit; i++ {
 		r := h.at(i)
 		p := &s.places.list[r.place]

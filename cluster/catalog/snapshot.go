@@ -62,6 +62,10 @@ const (
 	recLock      = 141
 
 	recCuts = 151 // an epoch in which only cuts are points
+
+	recCompacted  = 180 // an epoch's segments that were replaced with packs
+	recCompaction = 181 // a group's counts of compacted segments, jobs and packs
+	recPacks      = 182 // up to chunkLen packs, in order
 )
 
 // freeze captures the state for a snapshot. What it shares with the live
@@ -74,7 +78,7 @@ func (s *state) freeze() *state {
 		marks: maps.Clone(s.marks), sets: maps.Clone(s.sets), checks: maps.Clone(s.checks),
 		verified: maps.Clone(s.verified), bindings: maps.Clone(s.bindings), lives: maps.Clone(s.lives), sectors: maps.Clone(s.sectors), forgotten: maps.Clone(s.forgotten), plans: maps.Clone(s.plans), runs: maps.Clone(s.runs)}
 	f.documents = s.documents.clone()
-	f.cuts = maps.Clone(s.cuts)
+	f.cuts, f.packs = maps.Clone(s.cuts), s.freezePacks()
 	f.locks = s.locks
 	f.locks.of = maps.Clone(s.locks.of)
 	for k, h := range s.epochs {
@@ -195,6 +199,7 @@ func writeSnapshot(out io.Writer, s *state) error {
 			w.segments(epochKey{id, f.Epoch}, s.history(id, f.Epoch))
 		}
 		w.cuts(s, id)
+		w.packs(s, g)
 	}
 	w.moves(s)
 	w.named(s)
@@ -218,6 +223,7 @@ func writeSnapshot(out io.Writer, s *state) error {
 }
 
 func (w *snapshotWriter) segments(k epochKey, h *history) {
+	w.compacted(k, h)
 	for i := range h.chunks {
 		c := &h.chunks[i]
 		typ := uint8(recSegs)

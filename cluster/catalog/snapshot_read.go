@@ -35,6 +35,11 @@ func readSnapshot(in io.Reader) (*state, error) {
 			if _, err := r.r.ReadByte(); !errors.Is(err, io.EOF) {
 				return nil, fmt.Errorf("the snapshot has extra bytes after its end record: %w", redoubt.ErrCorrupt)
 			}
+			for _, h := range s.epochs {
+				if h.compacted > h.len() {
+					return nil, fmt.Errorf("the snapshot has more compacted segments than segments: %w", redoubt.ErrCorrupt)
+				}
+			}
 			return s, nil
 		}
 		s.load(typ, cd)
@@ -75,7 +80,7 @@ func (r *snapshotReader) record() (typ uint8, body []byte, err error) {
 	if n > maxRecord {
 		return 0, nil, fmt.Errorf("a snapshot record is too large (%d bytes): %w", n, redoubt.ErrCorrupt)
 	}
-	if typ = head[0]; typ == recSegs || typ == recJoined { // nothing of them is kept
+	if typ = head[0]; typ == recSegs || typ == recJoined || typ == recPacks { // nothing of them is kept
 		r.segs, err = r.take(r.segs, int(n)+4)
 		body = r.segs
 	} else {
@@ -133,6 +138,12 @@ func (s *state) load(typ uint8, cd *coder) {
 		s.loadGroup(cd)
 	case recSegs, recJoined:
 		s.loadSegments(cd, typ == recJoined)
+	case recCompacted:
+		s.loadCompacted(cd)
+	case recCompaction:
+		s.loadCompaction(cd)
+	case recPacks:
+		s.loadPacks(cd)
 	case recClient:
 		s.loadClient(cd)
 	case recRetain:
@@ -234,7 +245,7 @@ func (s *state) loadSegments(cd *coder, joined bool) {
 	if n := h.len(); n > 0 {
 		last = h.at(n - 1).last
 	}
-	if joined && h.len()%chunkLen != 0 {
+	if joined && (h.len()-h.base)%chunkLen != 0 {
 		cd.bad("a record of merged segments does not start at a multiple of 1024 segments")
 		return
 	}

@@ -21,6 +21,7 @@ type state struct {
 	groups  map[redoubt.GroupID]*Group
 	byUUID  map[string]redoubt.GroupID
 	epochs  map[epochKey]*history
+	packs   map[redoubt.GroupID]*packSet
 	places  places
 	clients map[ClientID]*client
 	retain  map[redoubt.GroupID]*Retention // never changed in place either
@@ -58,6 +59,7 @@ func newState() *state {
 		groups:  map[redoubt.GroupID]*Group{},
 		byUUID:  map[string]redoubt.GroupID{},
 		epochs:  map[epochKey]*history{},
+		packs:   map[redoubt.GroupID]*packSet{},
 		places:  places{byID: map[string]uint32{}},
 		clients: map[ClientID]*client{},
 		retain:  map[redoubt.GroupID]*Retention{},
@@ -145,16 +147,45 @@ func (s *state) segment(e redoubt.Epoch, ordinal uint64, r *record) Segment {
 // after it; 0 if nothing is stored before it.
 func (s *state) timeAt(g *Group, p redoubt.Position) int64 {
 	for _, st := range g.Lineage.Path(p) {
-		h := s.history(g.ID, st.Epoch)
-		if i, ok := h.find(st.To); ok {
-			r := h.at(i)
-			if r.last == st.To {
-				return r.lastTime
+		if sg, ok := s.findSegment(g.ID, st.Epoch, st.To); ok {
+			if sg.Last == st.To {
+				return sg.LastTime
 			}
-			return r.firstTime
+			return sg.FirstTime
 		}
 	}
 	return 0
+}
+
+func (s *state) findSegment(id redoubt.GroupID, e redoubt.Epoch, lsn redoubt.LSN) (Segment, bool) {
+	return s.lookup(id, e, func(h *history) (uint64, bool) { return h.find(lsn) }, func(k Kept) bool { return k.LSN >= lsn })
+}
+
+// lookup returns the segment that find chooses. If that has no record, see betweenPoints.
+func (s *state) lookup(id redoubt.GroupID, e redoubt.Epoch, find func(*history) (uint64, bool), reached func(Kept) bool) (Segment, bool) {
+	h := s.history(id, e)
+	i, ok := find(h)
+	if !ok {
+		return Segment{}, false
+	}
+	sg := s.segment(e, i, h.at(i))
+	if i < h.base {
+		t := s.retention(id).Track(e)
+		betweenPoints(&sg, &t, reached)
+	}
+	return sg, true
+}
+
+// requireMembers refuses shards on nodes that are not members.
+func (s *state) requireMembers(op string, group redoubt.GroupID, nodes []redoubt.NodeID) error {
+	for _, id := range nodes {
+		if n, ok := s.nodes[id]; !ok {
+			return fail(op, string(group), fmt.Errorf("node %s: %w", id, redoubt.ErrNotFound), "")
+		} else if !n.State.Member() {
+			return fail(op, string(group), fmt.Errorf("node %s is %s: %w", id, n.State, redoubt.ErrUnavailable), "other nodes will do")
+		}
+	}
+	return nil
 }
 
 // firstOwner chooses the active node with the fewest groups; among equals the first by name.

@@ -87,7 +87,7 @@ func joinable(a, b *record, cuts bool) bool {
 // which nothing is left. apart says that two segments stay apart which together
 // hold these LSNs. The last chunk stays as it is: segments are added to it.
 func (h *history) join(from, to, gen uint64, cuts bool, apart func(first, last redoubt.LSN) bool) {
-	for i := from / chunkLen; i*chunkLen < to && i+1 < uint64(len(h.chunks)); i++ {
+	for i := (max(from, h.base) - h.base) / chunkLen; h.base+i*chunkLen < to && i+1 < uint64(len(h.chunks)); i++ {
 		c := &h.chunks[i]
 		if out := c.joined(gen, cuts, apart); len(out.recs) < len(c.recs) {
 			*c = out
@@ -98,12 +98,15 @@ func (h *history) join(from, to, gen uint64, cuts bool, apart func(first, last r
 // firstLeft returns the first ordinal in [from, to) of which something is left,
 // or to; something is left of what is not committed yet.
 func (h *history) firstLeft(from, to uint64) uint64 {
+	if h.sparse {
+		return h.firstPack(from, to)
+	}
 	n := h.len()
-	for from < to {
+	for from = max(from, h.compacted); from < to; {
 		if from >= n {
 			return from
 		}
-		c, at := &h.chunks[from/chunkLen], from%chunkLen
+		c, at := &h.chunks[(from-h.base)/chunkLen], (from-h.base)%chunkLen
 		if c.at(at).size != 0 {
 			return from
 		}

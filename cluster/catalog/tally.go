@@ -13,7 +13,7 @@ type tally struct {
 	bare     uint64            // of these, with no shard to lose
 	lost     uint64            // with too few shards to be read
 	bytes    uint64            // of all shards that are durable
-	gone     uint64            // segments of which nothing is left; they count as nothing else
+	left     uint64            // segments of which something is left; the others count nowhere
 	uses     map[uint32]uint64 // segments by place
 	mirrored map[uint8]uint64  // readable segments with one data shard, by their number of parity shards
 }
@@ -26,7 +26,7 @@ type Held struct {
 
 // Redundancy says how well a group's history is stored, over all epochs.
 type Redundancy struct {
-	Segments uint64 // committed, but for those of which nothing is left
+	Segments uint64 // and packs, but for those of which nothing is left
 	Degraded uint64 // of these, without all of their shards
 	Bare     uint64 // of these, with no shard to lose
 	Bytes    uint64 // of all shards on all nodes
@@ -40,10 +40,10 @@ func (s *Segment) Lost() bool { return !s.Gone() && bits.OnesCount64(s.Stored) <
 
 // subtotal is what records of one place add up to.
 type subtotal struct {
-	place                               uint32
-	records, gone, degraded, bare, lost uint64
-	bytes                               uint64 // of durable shards
-	each                                uint64 // of all records' shards, one of each
+	place                         uint32
+	records, degraded, bare, lost uint64
+	bytes                         uint64 // of durable shards
+	each                          uint64 // of all records' shards, one of each
 }
 
 // subtotals are few: most segments of a stretch of history lie alike.
@@ -51,6 +51,9 @@ type subtotals []subtotal
 
 // add counts the record for n segments.
 func (t *subtotals) add(s *state, r *record, n uint64) {
+	if r.size == 0 {
+		return
+	}
 	at := len(*t) - 1
 	for at >= 0 && (*t)[at].place != r.place {
 		at--
@@ -62,16 +65,13 @@ func (t *subtotals) add(s *state, r *record, n uint64) {
 	o, p := &(*t)[at], &s.places.list[r.place]
 	stored := uint64(bits.OnesCount32(r.stored))
 	o.records += n
-	if r.size == 0 {
-		o.gone += n
-	}
 	if stored < uint64(len(p.nodes)) {
 		o.degraded += n
 	}
 	if stored <= uint64(p.k) && p.m > 0 {
 		o.bare += n
 	}
-	if stored < uint64(p.k) && r.size > 0 {
+	if stored < uint64(p.k) {
 		o.lost += n
 	}
 	o.bytes += n * stored * uint64(r.shardSize)
@@ -85,7 +85,9 @@ func (s *state) count(h *history, r *record, by int) {
 	var one [1]subtotal
 	t := subtotals(one[:0])
 	t.add(s, r, 1)
-	s.tell(h, &t[0], uint64(by)) // -1 wraps, and so subtracts
+	for i := range t {
+		s.tell(h, &t[i], uint64(by)) // -1 wraps, and so subtracts
+	}
 }
 
 func (s *state) countAll(h *history, t subtotals) {
@@ -95,7 +97,7 @@ func (s *state) countAll(h *history, t subtotals) {
 }
 
 func (s *state) tell(h *history, t *subtotal, sign uint64) {
-	h.tally.gone += sign * t.gone
+	h.tally.left += sign * t.records
 	h.tally.degraded += sign * t.degraded
 	h.tally.bare += sign * t.bare
 	h.tally.lost += sign * t.lost
@@ -158,9 +160,9 @@ func (c *Catalog) Redundancy(id redoubt.GroupID) (r Redundancy) {
 		return r
 	}
 	_, parity := c.s.code(g)
-	for _, f := range g.Lineage {
-		h := c.s.history(id, f.Epoch)
-		r.Segments += h.len() - h.tally.gone
+	for _, e := range g.StoredEpochs() {
+		h := c.s.history(id, e)
+		r.Segments += h.tally.left
 		r.Degraded += h.tally.degraded
 		r.Bare += h.tally.bare
 		r.Lost += h.tally.lost
@@ -180,9 +182,12 @@ func (c *Catalog) CountLost(id redoubt.GroupID, e redoubt.Epoch, ranges [][2]uin
 	defer c.mu.RUnlock()
 	h, single := c.s.history(id, e), c.s.storingNodes() == 1
 	for _, span := range ranges {
-		for i := span[0]; i <= span[1] && i < h.len() && lost < h.tally.lost; i++ {
+		for i := range h.left(span[0], min(span[1], h.len())+1) {
+			if lost == h.tally.lost {
+				break
+			}
 			r := h.at(i)
-			if p := &c.s.places.list[r.place]; r.size > 0 && bits.OnesCount32(r.stored) < int(p.k) {
+			if p := &c.s.places.list[r.place]; bits.OnesCount32(r.stored) < int(p.k) {
 				lost++
 				if p.m > 0 || single {
 					bare++

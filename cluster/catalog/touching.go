@@ -20,9 +20,9 @@ func (h *history) touching(e redoubt.Epoch) (out []Work) {
 			if r.hollow() {
 				continue
 			}
-			at := uint64(i)*chunkLen + uint64(j)
+			at := h.base + uint64(i)*chunkLen + uint64(j)
 			if c.starts != nil {
-				at = uint64(i)*chunkLen + uint64(c.starts[j])
+				at = h.base + uint64(i)*chunkLen + uint64(c.starts[j])
 			}
 			if begun && r.firstTime == end {
 				to := at + 1

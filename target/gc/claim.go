@@ -67,7 +67,7 @@ func Dead(c *catalog.Catalog, id segment.ID) bool {
 	if g.UUID != id.UUID {
 		return true
 	}
-	if id.Epoch < c.Standing(id.Group).Erased {
+	if catalog.HistoryEpoch(id.Epoch) < c.Standing(id.Group).Erased {
 		return true
 	}
 	sgs := c.Segments(id.Group, id.Epoch, id.Ordinal, 1)

@@ -27,6 +27,9 @@ const collectBatch = 1 << 14
 // eraseSlack is logSlack while points are deleted that an operator wants gone.
 const eraseSlack = 0.01
 
+// leastSlack keeps a full node from rewriting its files for almost nothing.
+const leastSlack = 0.002
+
 // Cluster is what the collector asks of the node's membership in the cluster.
 type Cluster interface {
 	// Barrier returns when this node's catalog has everything that was committed
@@ -35,7 +38,7 @@ type Cluster interface {
 	Propose(ctx context.Context, cmd catalog.Command) (any, error)
 }
 
-// Options of a Collector. All but Guard are required.
+// Options of a Collector. All but Guard and Space are required.
 type Options struct {
 	Self    redoubt.NodeID // this node
 	Log     *segment.Log   // its shards
@@ -46,6 +49,12 @@ type Options struct {
 	Pace    *pace.Pacer   // of what is written to give space back
 
 	Guard Guard
+	Space Space
+}
+
+// Space reports the free bytes of the log's file system.
+type Space interface {
+	Free() (uint64, error)
 }
 
 // A Guard reports whether a shard must stay although it is dead. It is an interface, and not a
@@ -62,6 +71,7 @@ type Collector struct {
 	collecting waitlock.Mutex // one at a time
 
 	discarded, reclaimed atomic.Uint64
+	listed               atomic.Int64 // how long the last look through the log took, in nanoseconds
 }
 
 // New returns the Collector of a node; what it does ends with ctx.
@@ -86,13 +96,20 @@ func (c *Collector) Loop() {
 	}
 	seen := map[redoubt.GroupID]look{}
 	var rekeyAt int
+	var notBefore time.Time
 	for n := range uptime.NowAndAligned(c.ctx, c.o.Tick) {
-		c.round(seen, n == 1)
+		if !time.Now().Before(notBefore) {
+			c.round(seen, n == 1)
+			notBefore = time.Now().Add(listingPause * time.Duration(c.listed.Swap(0)))
+		}
 		if n >= rekeyAt {
 			rekeyAt = n + c.rekey()
 		}
 	}
 }
+
+// listingPause is the time between two looks through the log, in multiples of what one takes.
+const listingPause = 20
 
 // The ticks until the next call of rekey, if it found nothing to do, and if it failed.
 const rekeyIdle, rekeyRetry = 10, 120
@@ -117,6 +134,7 @@ func (c *Collector) rekey() (ticks int) {
 type look struct {
 	uuid string
 	mark uint64
+	jobs uint64 // of compaction
 }
 
 // round looks through the log if the catalog has let something go since seen, or if
@@ -129,7 +147,7 @@ func (c *Collector) round(seen map[redoubt.GroupID]look, first bool) {
 		if r.Plan != nil {
 			mark += 1 + r.Plan.Left()
 		}
-		if now := (look{g.UUID, mark}); seen[g.ID] != now {
+		if now := (look{g.UUID, mark, c.o.Catalog.Compaction(g.ID).Jobs}); seen[g.ID] != now {
 			seen[g.ID], changed = now, true
 		}
 	}
@@ -158,28 +176,27 @@ func (c *Collector) Collect(ctx context.Context) error {
 	var err error
 	var easy pace.Easy
 	var dead []segment.ID
+	var checking time.Duration
 	if eerr := c.o.Log.Each(func(i segment.Info) bool {
 		if Dead(c.o.Catalog, i.ID) {
 			dead = append(dead, i.ID)
 		}
 		if len(dead) == collectBatch {
+			begin := time.Now()
 			err = c.discard(ctx, dead)
-			dead = dead[:0]
+			dead, checking = dead[:0], checking+time.Since(begin)
 		}
 		return err == nil && easy.Step(ctx)
 	}); eerr != nil {
 		return eerr
 	}
-	if err == nil {
+	if c.listed.Store(int64(easy.Worked() - checking)); err == nil {
 		err = c.discard(ctx, dead)
 	}
 	if err != nil {
 		return err
 	}
-	slack := logSlack
-	if c.erasing() {
-		slack = eraseSlack
-	}
+	slack := c.slack()
 	for range c.o.Log.Stats().Files { // each at most once: what comes then waits for the next time
 		n, err := c.o.Log.Reclaim(ctx, slack, c.throttle)
 		if err != nil || n == 0 {
@@ -188,6 +205,20 @@ func (c *Collector) Collect(ctx context.Context) error {
 		c.reclaimed.Add(uint64(n))
 	}
 	return ctx.Err()
+}
+
+// slack returns the part of the log that may be dead. That is never more than half of the free
+// space, because compaction writes its packs before it frees their inputs.
+func (c *Collector) slack() float64 {
+	if c.erasing() {
+		return eraseSlack
+	}
+	if used := c.o.Log.Usage().Bytes; c.o.Space != nil && used > 0 {
+		if free, err := c.o.Space.Free(); err == nil {
+			return min(logSlack, max(leastSlack, float64(free)/2/float64(used)))
+		}
+	}
+	return logSlack
 }
 
 // discard forgets the shards that are dead. First the list, then the barrier: a

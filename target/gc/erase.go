@@ -41,7 +41,7 @@ func (c *Collector) reportErased(ctx context.Context) error {
 // holdsBelow reports whether the log has shards of the group's epochs below e.
 func (c *Collector) holdsBelow(g *catalog.Group, e redoubt.Epoch) (found bool, err error) {
 	err = c.o.Log.Each(func(i segment.Info) bool {
-		found = i.ID.Group == g.ID && i.ID.UUID == g.UUID && i.ID.Epoch < e
+		found = i.ID.Group == g.ID && i.ID.UUID == g.UUID && catalog.HistoryEpoch(i.ID.Epoch) < e
 		return !found
 	})
 	return found, err

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/extents"
 	"github.com/redoubt-dr/redoubt/ship"
 	"github.com/redoubt-dr/redoubt/target/index"
 	"github.com/redoubt-dr/redoubt/target/shards"
@@ -23,8 +24,14 @@ func (h *History) Changed(ctx context.Context, id redoubt.GroupID, st redoubt.St
 		return nil, &redoubt.Error{Op: "list the changed blocks of group", Object: string(id),
 			Err: fmt.Errorf("the requested range (after LSN %d, up to LSN %d) is not within epoch %d (after LSN %d, up to LSN %d): %w", from, to, e, f.At, head, redoubt.ErrInvalid)}
 	}
-	if r := h.o.Catalog.Retention(id); !r.Has(g.Written(redoubt.Position{Epoch: e, LSN: to})) {
-		return nil, &redoubt.Error{Op: "list the changed blocks of group", Object: string(id), Err: fmt.Errorf("recovery point %d:%d: %w", e, to, redoubt.ErrNotFound), Hint: "the retention policy has not kept this recovery point"}
+	kept := func() error {
+		if r := h.o.Catalog.Retention(id); r.Has(g.Written(redoubt.Position{Epoch: e, LSN: to})) {
+			return nil
+		}
+		return &redoubt.Error{Op: "list the changed blocks of group", Object: string(id), Err: fmt.Errorf("recovery point %d:%d: %w", e, to, redoubt.ErrNotFound), Hint: "the retention policy has not kept this recovery point"}
+	}
+	if err := kept(); err != nil {
+		return nil, err
 	}
 	if from == to {
 		return map[redoubt.DiskID][]redoubt.Extent{}, nil
@@ -34,8 +41,21 @@ func (h *History) Changed(ctx context.Context, id redoubt.GroupID, st redoubt.St
 	if !ok1 || !ok2 {
 		return nil, &redoubt.Error{Op: "list the changed blocks of group", Object: string(id), Err: redoubt.ErrNotFound, Hint: "the retention policy has not kept this recovery point"}
 	}
-	return h.o.Index.Extents(ctx, index.Range{Series: shards.SeriesOf(&g, e), First: first.Ordinal, Last: last.Ordinal, From: from, To: to,
-		WholeFirst: first.First == from+1, WholeLast: last.Last == to})
+	out := map[redoubt.DiskID][]redoubt.Extent{}
+	if compacted, _ := h.o.Catalog.Compacted(id, e); last.Ordinal >= compacted {
+		out, err = h.o.Index.Extents(ctx, index.Range{Series: shards.SeriesOf(&g, e), First: max(first.Ordinal, compacted), Last: last.Ordinal, From: from, To: to,
+			WholeFirst: first.First == from+1 || first.Ordinal < compacted, WholeLast: last.Last == to})
+		if err != nil {
+			return nil, err
+		}
+	}
+	if err := h.CompactedWrites(ctx, &g, st, func(e *ship.Entry) { out[e.Disk] = append(out[e.Disk], e.Extent) }); err != nil {
+		return nil, err
+	}
+	for d := range out {
+		out[d] = extents.Union(out[d])
+	}
+	return out, kept() // Once the point has gone, so may some of its writes.
 }
 
 // Writes calls fn for each change of a stretch of the history, in order, until

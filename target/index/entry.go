@@ -48,7 +48,11 @@ const (
 type Piece struct {
 	Extent redoubt.Extent
 	Kind   Kind
-	Ref    Ref // if Kind is Data
+	Ref    Ref // if Kind is Data, or the piece is in a pack
+
+	// The index leaves these zero. They are for pieces in packs; see target/thin/DESIGN.md.
+	Written redoubt.LSN
+	Until   redoubt.Position // from which the pack no longer shows it; the LSN is 0 if there is none
 }
 
 // flat is an entry of a run in which no two entries overlap.

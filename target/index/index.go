@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"math/bits"
 	"os"
 	"sync"
 	"time"
@@ -164,18 +163,9 @@ func (x *Index) loadAll(numbers []uint64) error {
 	if err := g.Wait(); err != nil {
 		return err
 	}
-	for i := range all {
-		for j, s := range all[i].series {
-			x.runs.reserve(s, all[i].rows[j])
-		}
-	}
 	for i, n := range numbers {
-		levels := make([]*[][]spot, len(all[i].series))
-		for j, s := range all[i].series {
-			levels[j] = x.runs.levels(s)
-		}
 		for _, e := range all[i].runs {
-			x.runs.setIn(levels[e.series], e.start, e.count, e.spot)
+			x.runs.set(runKey{all[i].series[e.series], e.start, e.count}, e.spot)
 		}
 		x.number = n
 	}
@@ -185,7 +175,6 @@ func (x *Index) loadAll(numbers []uint64) error {
 // listed are the runs of one file.
 type listed struct {
 	series []Series
-	rows   [][]uint64     // of each series, by the exponent of the runs' size: one more than the last number
 	number map[Series]int // of a series in it
 	last   int
 	runs   []listedRun
@@ -215,12 +204,10 @@ func (l *listed) add(r *run) {
 			l.number = map[Series]int{}
 		}
 		at = len(l.series)
-		l.number[r.Series], l.series, l.rows = at, append(l.series, r.Series), append(l.rows, make([]uint64, 64))
+		l.number[r.Series], l.series = at, append(l.series, r.Series)
 	}
 	l.last = at
 	l.runs = append(l.runs, listedRun{r.start, r.count, uint32(at), r.spot()})
-	exp := bits.TrailingZeros64(r.count)
-	l.rows[at][exp] = max(l.rows[at][exp], r.start>>exp+1)
 }
 
 // load opens a file and returns its runs.

@@ -226,35 +226,42 @@ func fill(ctx context.Context, c cursor, d redoubt.DiskID, epoch redoubt.Epoch, 
 	return left, out, nil
 }
 
+// FirstData returns the first offset from from on at which any run has data, or limit. A newer run
+// may have zeros there.
+func (p *Prefix) FirstData(ctx context.Context, d redoubt.DiskID, from, limit uint64) (uint64, error) {
+	at := limit
+	err := p.retry(func(parts []part) (known, error) {
+		at = limit
+		for i := range parts {
+			c, err := p.cursor(ctx, &parts[i])
+			if err == nil {
+				err = c.seek(ctx, d, from)
+			}
+			for err == nil {
+				f := c.entry()
+				if f == nil || f.disk != d || f.off >= at {
+					break
+				}
+				if !f.zero {
+					at = max(f.off, from)
+					break
+				}
+				err = c.next(ctx)
+			}
+			if err != nil {
+				return parts[i].stored, err
+			}
+		}
+		return known{}, nil
+	})
+	return at, err
+}
+
 // NextData returns the next extent of the disk at or after from that holds
 // data, at most max bytes of it; ok is false if there is none below limit.
 func (p *Prefix) NextData(ctx context.Context, d redoubt.DiskID, from, limit, maxLen uint64) (e redoubt.Extent, ok bool, err error) {
 	for from < limit {
-		at := limit
-		err := p.retry(func(parts []part) (known, error) {
-			at = limit
-			for i := range parts {
-				c, err := p.cursor(ctx, &parts[i])
-				if err == nil {
-					err = c.seek(ctx, d, from)
-				}
-				for err == nil {
-					f := c.entry()
-					if f == nil || f.disk != d || f.off >= at {
-						break
-					}
-					if !f.zero {
-						at = max(f.off, from)
-						break
-					}
-					err = c.next(ctx)
-				}
-				if err != nil {
-					return parts[i].stored, err
-				}
-			}
-			return known{}, nil
-		})
+		at, err := p.FirstData(ctx, d, from, limit)
 		if err != nil || at >= limit {
 			return redoubt.Extent{}, false, err
 		}

@@ -18,10 +18,7 @@ import (
 // knows its new place.
 var errMoved = errors.New("the index section has moved to another file")
 
-const (
-	reclaimBelow = 50   // percent of a file that is still needed, from which it stays
-	reclaimBatch = 4096 // runs that are looked at without letting go of the lock
-)
+const reclaimBelow = 50 // percent of a file that is still needed, from which it stays
 
 // reclaimer takes space back now and then.
 func (x *Index) reclaimer() {
@@ -91,24 +88,12 @@ func (x *Index) eachRun(fn func(known)) {
 	}
 	x.mu.Unlock()
 	for _, s := range all {
-		for level, at := 0, 0; ; {
+		x.mu.Lock()
+		pages := x.runs.pages(s)
+		x.mu.Unlock()
+		for _, k := range pages {
 			x.mu.Lock()
-			levels := x.runs.by[s]
-			if levels == nil || level >= len(*levels) {
-				x.mu.Unlock()
-				break
-			}
-			size := uint64(1) << (level * x.o.FanBits)
-			row := (*levels)[level]
-			end := min(at+reclaimBatch, len(row))
-			for ; at < end; at++ {
-				if row[at].file != 0 {
-					fn(known{runKey{s, uint64(at) * size, size}, row[at]})
-				}
-			}
-			if at >= len(row) {
-				level, at = level+1, 0
-			}
+			x.runs.each(s, k, fn)
 			x.mu.Unlock()
 		}
 	}

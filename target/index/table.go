@@ -1,6 +1,8 @@
 package index
 
 import (
+	"cmp"
+	"maps"
 	"math/bits"
 	"slices"
 )
@@ -43,138 +45,113 @@ type known struct {
 
 func (k known) there() bool { return k.file != 0 }
 
-// table says where the runs of all series lie: by level, that is by size, and
-// by number among those of that size.
+// table says where the runs of all series lie. It is divided into pages, so that the runs of
+// segments that are gone take no memory.
 type table struct {
-	by      map[Series]*[][]spot
+	by      map[Series]map[pageKey]*page
 	fanBits int
 	runs    int
 	entries uint64
 }
 
-func newTable(fanBits int) table { return table{by: map[Series]*[][]spot{}, fanBits: fanBits} }
+const pageLen = 128
 
-// level returns the level of runs of that size; ok is false if there is none.
-func (t *table) level(size uint64) (int, bool) {
-	n := bits.TrailingZeros64(size)
-	return n / t.fanBits, size == 1<<n && n > 0 && n%t.fanBits == 0
+// pageKey names pageLen consecutive runs of one size.
+type pageKey struct{ size, number uint64 }
+
+type page struct {
+	spots [pageLen]spot
+	used  int
 }
+
+func newTable(fanBits int) table { return table{by: map[Series]map[pageKey]*page{}, fanBits: fanBits} }
+
+func (k runKey) page() pageKey { return pageKey{k.count, k.start / k.count / pageLen} }
 
 func (t *table) get(k runKey) known {
-	levels := t.by[k.Series]
-	l, ok := t.level(k.count)
-	if levels == nil || !ok || l >= len(*levels) || k.start/k.count >= uint64(len((*levels)[l])) {
-		return known{runKey: k}
+	if p := t.by[k.Series][k.page()]; p != nil {
+		return known{k, p.spots[k.start/k.count%pageLen]}
 	}
-	return known{k, (*levels)[l][k.start/k.count]}
-}
-
-// levels returns those of a series, to be changed.
-func (t *table) levels(s Series) *[][]spot {
-	levels := t.by[s]
-	if levels == nil {
-		levels = &[][]spot{}
-		t.by[s] = levels
-	}
-	return levels
+	return known{runKey: k}
 }
 
 // gap returns the first start at or after from at which no run of that size is
 // known.
 func (t *table) gap(s Series, size, from uint64) uint64 {
-	l, ok := t.level(size)
-	levels := t.by[s]
-	if !ok || levels == nil || l >= len(*levels) {
-		return from
+	at := from - from%size
+	for t.get(runKey{s, at, size}).there() {
+		at += size
 	}
-	row := (*levels)[l]
-	at := from / size
-	for at < uint64(len(row)) && row[at].file != 0 {
-		at++
-	}
-	return at * size
+	return at
 }
 
-// reserve makes room for runs of a series: rows says how many there are at most
-// of each size, by its exponent.
-func (t *table) reserve(s Series, rows []uint64) {
-	levels := t.levels(s)
-	for exp, n := range rows {
-		l, ok := t.level(1 << exp)
-		if n == 0 || !ok {
-			continue
-		}
-		for len(*levels) <= l {
-			*levels = append(*levels, nil)
-		}
-		if row := &(*levels)[l]; uint64(cap(*row)) < n {
-			*row = slices.Grow(*row, int(n)-len(*row))
-		}
-	}
-}
-
-// set enters a run, or with a zero spot takes it out.
-func (t *table) set(k runKey, s spot) { t.setIn(t.levels(k.Series), k.start, k.count, s) }
-
-// setIn is set for a series whose levels are at hand. Runs of sizes that are
-// not in use are left out: merges would never find them.
-func (t *table) setIn(levels *[][]spot, start, count uint64, s spot) {
-	l, ok := t.level(count)
-	if !ok || start%count != 0 {
+// set enters a run, or with a zero spot takes it out. Runs of sizes that are not in use are left
+// out: merges would never find them.
+func (t *table) set(k runKey, s spot) {
+	if n := bits.TrailingZeros64(k.count); k.count != 1<<n || n == 0 || n%t.fanBits != 0 || k.start%k.count != 0 {
 		return
 	}
-	for len(*levels) <= l {
-		*levels = append(*levels, nil)
+	pages := t.by[k.Series]
+	if pages == nil {
+		pages = map[pageKey]*page{}
+		t.by[k.Series] = pages
 	}
-	row := &(*levels)[l]
-	at := start / count
-	for uint64(len(*row)) <= at {
-		*row = append(*row, spot{})
+	p := pages[k.page()]
+	if p == nil {
+		p = &page{}
+		pages[k.page()] = p
 	}
-	old := &(*row)[at]
+	old := &p.spots[k.start/k.count%pageLen]
 	if old.file != 0 {
-		t.runs--
-		t.entries -= uint64(old.entries)
+		t.runs, t.entries, p.used = t.runs-1, t.entries-uint64(old.entries), p.used-1
 	}
 	if s.file != 0 {
-		t.runs++
-		t.entries += uint64(s.entries)
+		t.runs, t.entries, p.used = t.runs+1, t.entries+uint64(s.entries), p.used+1
 	}
-	*old = s
+	if *old = s; p.used == 0 {
+		delete(pages, k.page())
+	}
+}
+
+// pages lists the pages of a series, by the size of their runs and then in order.
+func (t *table) pages(s Series) []pageKey {
+	return slices.SortedFunc(maps.Keys(t.by[s]), func(a, b pageKey) int {
+		return cmp.Or(cmp.Compare(a.size, b.size), cmp.Compare(a.number, b.number))
+	})
+}
+
+// each calls fn for the runs of a page, which fn may take out.
+func (t *table) each(s Series, k pageKey, fn func(known)) {
+	p := t.by[s][k]
+	for i := 0; p != nil && i < pageLen; i++ {
+		if p.spots[i].file != 0 {
+			fn(known{runKey{s, (k.number*pageLen + uint64(i)) * k.size, k.size}, p.spots[i]})
+		}
+	}
 }
 
 // forget takes out the runs of the series that match accepts, and reports
 // whether there were any.
-func (t *table) forget(match func(Series) bool) (any bool) {
-	for s, levels := range t.by {
+func (t *table) forget(match func(Series) bool) bool {
+	before := t.runs
+	for s := range t.by {
 		if !match(s) {
 			continue
 		}
-		for _, row := range *levels {
-			for _, p := range row {
-				if p.file != 0 {
-					t.runs--
-					t.entries -= uint64(p.entries)
-					any = true
-				}
-			}
+		for _, k := range t.pages(s) {
+			t.each(s, k, func(run known) { t.set(run.runKey, spot{}) })
 		}
 		delete(t.by, s)
 	}
-	return any
+	return t.runs < before
 }
 
 // all returns every run.
 func (t *table) all() []known {
 	out := make([]known, 0, t.runs)
-	for s, levels := range t.by {
-		for l, row := range *levels {
-			size := uint64(1) << (l * t.fanBits)
-			for i, p := range row {
-				if p.file != 0 {
-					out = append(out, known{runKey{s, uint64(i) * size, size}, p})
-				}
-			}
+	for s := range t.by {
+		for _, k := range t.pages(s) {
+			t.each(s, k, func(run known) { out = append(out, run) })
 		}
 	}
 	return out

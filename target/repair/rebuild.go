@@ -108,7 +108,7 @@ func (r *Repairer) Delta(ctx context.Context, sr index.Series, sg *catalog.Segme
 		}
 		b = bytes.Join(all[:sg.K], nil)[:sg.Size]
 	}
-	return ship.Parse(b)
+	return ship.ParseStored(b)
 }
 
 // helpTimeout bounds the read of a whole shard from a helper, which may let us

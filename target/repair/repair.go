@@ -179,8 +179,8 @@ func (r *Repairer) look() {
 		r.mu.Unlock()
 	}
 	for _, g := range r.o.Catalog.Groups() {
-		for _, f := range g.Lineage {
-			r.series(shards.SeriesOf(&g, f.Epoch), news, &easy)
+		for _, e := range g.StoredEpochs() {
+			r.series(shards.SeriesOf(&g, e), news, &easy)
 		}
 	}
 	r.tell(news.stored, false)
@@ -194,21 +194,12 @@ func (r *Repairer) look() {
 type findings struct{ stored, lost []catalog.ShardOf }
 
 func (r *Repairer) series(sr index.Series, news *findings, easy *pace.Easy) {
-	from := r.seen[sr]
-	for r.ctx.Err() == nil {
-		segs := r.o.Catalog.Segments(sr.Group, sr.Epoch, from, repairBatch)
-		if len(segs) == 0 {
-			break
+	for sg := range r.o.Catalog.EachLeft(sr.Group, sr.Epoch, r.seen[sr]) {
+		r.examine(sr, sg, news)
+		if r.seen[sr] = sg.Ordinal + 1; !easy.Step(r.ctx) {
+			return
 		}
-		for i := range segs {
-			r.examine(sr, &segs[i], news)
-			if !easy.Step(r.ctx) {
-				return
-			}
-		}
-		from = segs[len(segs)-1].Ordinal + 1
 	}
-	r.seen[sr] = from
 }
 
 // examine compares what the catalog says of this node's shards of a segment

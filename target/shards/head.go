@@ -91,11 +91,12 @@ func (s *Site) peerHead(ctx context.Context, sr index.Series, sg *catalog.Segmen
 
 // parseHead parses a head and checks that it is the segment's.
 func parseHead(b []byte, sr index.Series, sg *catalog.Segment) (*ship.Delta, error) {
-	d, err := ship.ParseHead(b)
+	d, err := ship.ParseStoredHead(b)
 	if err != nil {
 		return nil, err
 	}
-	if d.Group != sr.Group || d.Epoch != sg.Epoch || d.First != sg.First || d.Last != sg.Last || d.Size() != int(sg.Size) {
+	sameEpoch := d.IsPack() == catalog.IsPackEpoch(sg.Epoch) && (d.IsPack() || d.Epoch == sg.Epoch) // A pack's head names its line.
+	if d.Group != sr.Group || !sameEpoch || d.First != sg.First || d.Last != sg.Last || d.Size() != int(sg.Size) {
 		return nil, fmt.Errorf("the table of writes belongs to a different segment: %w", redoubt.ErrCorrupt)
 	}
 	return d, nil

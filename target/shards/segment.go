@@ -18,6 +18,9 @@ func SeriesOf(g *catalog.Group, e redoubt.Epoch) index.Series {
 
 // SegmentName is what messages call a segment.
 func SegmentName(sr index.Series, ordinal uint64) string {
+	if catalog.IsPackEpoch(sr.Epoch) {
+		return fmt.Sprintf("%s/pack/%d", sr.Group, ordinal)
+	}
 	return fmt.Sprintf("%s/%d/%d", sr.Group, sr.Epoch, ordinal)
 }
 
@@ -50,6 +53,19 @@ func (s *Site) SegmentHead(ctx context.Context, sr index.Series, ordinal uint64)
 			return sg, d, err
 		}
 	}
+}
+
+// ErrReplaced means that compaction has replaced a pack.
+var ErrReplaced = fmt.Errorf("compaction has moved the data: %w", redoubt.ErrUnavailable)
+
+// PackHead returns the head of one of a group's packs, or ErrReplaced.
+func (s *Site) PackHead(ctx context.Context, g *catalog.Group, ordinal uint64) (*ship.Delta, error) {
+	sr := SeriesOf(g, g.PackEpoch())
+	_, d, err := s.SegmentHead(ctx, sr, ordinal)
+	if d == nil && err == nil {
+		err = &redoubt.Error{Op: "read", Object: SegmentName(sr, ordinal), Err: ErrReplaced}
+	}
+	return d, err
 }
 
 // Entries returns what a segment has for the index.

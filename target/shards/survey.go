@@ -1,6 +1,7 @@
 package shards
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -44,8 +45,14 @@ type Survey struct {
 	site    *Site
 	group   *catalog.Group
 	alive   func(redoubt.NodeID) bool
-	missing map[redoubt.Epoch][]bool // by ordinal, as far as the nodes have been asked
-	failed  map[redoubt.NodeID]int   // calls that have failed in a row
+	next    map[redoubt.Epoch]uint64 // the ordinal up to which the nodes have been asked
+	missing map[surveyed]bool
+	failed  map[redoubt.NodeID]int // calls that have failed in a row
+}
+
+type surveyed struct {
+	epoch   redoubt.Epoch
+	ordinal uint64
 }
 
 // surveyAttempts is 2 because the first call to a restarted node can fail.
@@ -53,47 +60,49 @@ const surveyAttempts = 2
 
 // Survey returns a survey that has not asked any node yet. alive reports whether a node sends heartbeats.
 func (s *Site) Survey(g *catalog.Group, alive func(redoubt.NodeID) bool) *Survey {
-	return &Survey{site: s, group: g, alive: alive, missing: map[redoubt.Epoch][]bool{}, failed: map[redoubt.NodeID]int{}}
+	return &Survey{site: s, group: g, alive: alive, next: map[redoubt.Epoch]uint64{}, missing: map[surveyed]bool{}, failed: map[redoubt.NodeID]int{}}
 }
 
-// Extend surveys the history up to p, oldest segment first. It stops early at the time until, unless
-// that is zero, and reports whether it has finished.
+// Extend surveys the packs and then the segments up to p, oldest first. It stops early at the time
+// until, unless that is zero, and reports whether it has finished.
 func (v *Survey) Extend(ctx context.Context, p redoubt.Position, until time.Time) (finished bool) {
+	c, packs := v.site.o.Catalog, v.group.PackEpoch()
+	todo := []catalog.Work{{Epoch: packs, To: c.SegmentCount(v.group.ID, packs)}}
 	for _, st := range slices.Backward(v.group.Lineage.Path(p)) {
-		last, ok := v.site.o.Catalog.FindSegment(v.group.ID, st.Epoch, st.To)
-		for ok && uint64(len(v.missing[st.Epoch])) <= last.Ordinal {
-			if len(v.missing) > 0 && !until.IsZero() && time.Now().After(until) {
+		if last, ok := c.FindSegment(v.group.ID, st.Epoch, st.To); ok {
+			todo = append(todo, catalog.Work{Epoch: st.Epoch, To: last.Ordinal + 1})
+		}
+	}
+	for _, w := range todo {
+		for v.next[w.Epoch] < w.To {
+			if len(v.next) > 0 && !until.IsZero() && time.Now().After(until) {
 				return false
 			}
-			batch := v.nextBatch(ctx, st.Epoch)
+			missing, next := v.nextBatch(ctx, w.Epoch)
 			// A segment that was just moved or thinned also seems to be missing, so ask again.
-			if slices.Contains(batch, true) && v.site.o.Cluster.Barrier(ctx) == nil {
-				batch = v.nextBatch(ctx, st.Epoch)
+			if len(missing) > 0 && v.site.o.Cluster.Barrier(ctx) == nil {
+				missing, next = v.nextBatch(ctx, w.Epoch)
 			}
-			if len(batch) == 0 || ctx.Err() != nil {
+			if next <= v.next[w.Epoch] || ctx.Err() != nil {
 				return false
 			}
-			v.missing[st.Epoch] = append(v.missing[st.Epoch], batch...)
+			for _, ordinal := range missing {
+				v.missing[surveyed{w.Epoch, ordinal}] = true
+			}
+			v.next[w.Epoch] = next
 		}
 	}
 	return true
 }
 
 // AnyMissing reports whether the survey has found a segment that cannot be read.
-func (v *Survey) AnyMissing() bool {
-	for _, missing := range v.missing {
-		if slices.Contains(missing, true) {
-			return true
-		}
-	}
-	return false
-}
+func (v *Survey) AnyMissing() bool { return len(v.missing) > 0 }
 
 // Missing reports whether too few shards of a segment are available. If the survey has not reached
 // the segment, it goes by the manifest and by which nodes respond.
 func (v *Survey) Missing(e redoubt.Epoch, ordinal uint64) bool {
-	if asked := v.missing[e]; ordinal < uint64(len(asked)) {
-		return asked[ordinal]
+	if ordinal < v.next[e] {
+		return v.missing[surveyed{e, ordinal}]
 	}
 	sg, err := v.site.Segment(SeriesOf(v.group, e), ordinal)
 	available := 0
@@ -113,18 +122,22 @@ func (v *Survey) Silent(n redoubt.NodeID) bool {
 	return !v.alive(n) || !v.site.o.Peers.Answers(n)
 }
 
-// nextBatch asks all nodes at once about the next segments of an epoch, and returns which are missing.
+// nextBatch asks all nodes at once about the next segments of an epoch. It returns the ordinals of those
+// that are missing, and the one after them all.
 // It returns as soon as every segment has enough shards, so a node that hangs delays it only if
 // that node's shards are needed.
-func (v *Survey) nextBatch(ctx context.Context, e redoubt.Epoch) (missing []bool) {
+func (v *Survey) nextBatch(ctx context.Context, e redoubt.Epoch) (missing []uint64, next uint64) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	from := uint64(len(v.missing[e]))
-	segments := v.site.o.Catalog.Segments(v.group.ID, e, from, surveyBatch)
+	next = v.site.o.Catalog.SegmentCount(v.group.ID, e)
+	segments := v.site.o.Catalog.SegmentsLeft(v.group.ID, e, v.next[e], surveyBatch)
+	if n := len(segments); n > 0 && (n == surveyBatch || segments[n-1].Ordinal >= next) {
+		next = segments[n-1].Ordinal + 1
+	}
 	needed := make([]int, len(segments))
 	held := map[redoubt.NodeID][]shardName{}
 	for i, sg := range segments {
-		if sg.Gone() || sg.Lost() {
+		if sg.Lost() {
 			continue
 		}
 		needed[i] = int(sg.K)
@@ -157,7 +170,7 @@ func (v *Survey) nextBatch(ctx context.Context, e redoubt.Epoch) (missing []bool
 		}
 		v.failed[a.node] = 0
 		for j, name := range held[a.node] {
-			i := name.Ordinal - from
+			i, _ := slices.BinarySearchFunc(segments, name.Ordinal, func(sg catalog.Segment, ordinal uint64) int { return cmp.Compare(sg.Ordinal, ordinal) })
 			has := segments[i].Stored&(1<<name.Shard) != 0
 			if !trustManifest {
 				has = a.has[j] == 1
@@ -168,9 +181,11 @@ func (v *Survey) nextBatch(ctx context.Context, e redoubt.Epoch) (missing []bool
 		}
 	}
 	for i := range segments {
-		missing = append(missing, needed[i] > 0 || segments[i].Lost())
+		if needed[i] > 0 || segments[i].Lost() {
+			missing = append(missing, segments[i].Ordinal)
+		}
 	}
-	return missing
+	return missing, next
 }
 
 func (s *Site) askHave(ctx context.Context, n redoubt.NodeID, r haveRequest, down bool) ([]byte, error) {

@@ -10,27 +10,42 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/ship"
+	"github.com/redoubt-dr/redoubt/target/peers"
 )
 
 // Loop keeps the history of the groups that this node owns as their policies
 // say, until the context of New is over.
 func (th *Thinner) Loop() {
-	tried := map[redoubt.GroupID]time.Time{}
+	tried, behind := map[redoubt.GroupID]time.Time{}, map[redoubt.GroupID]bool{}
 	for range uptime.Aligned(th.ctx, th.o.Tick) {
-		for _, g := range th.o.Catalog.Groups() {
-			if g.Owner != th.o.Self || g.Baseline == 0 {
-				th.noteRetain(g.ID, nil) // no later pass of this node would clear an old error
-				continue
-			}
-			// A pass under way goes on at once, a new one is made at intervals.
-			if th.o.Catalog.Retention(g.ID).Plan == nil && time.Since(tried[g.ID]) < th.o.Every {
-				continue
-			}
-			tried[g.ID] = time.Now()
-			err := th.Retain(th.ctx, g.ID)
-			th.noteRetain(g.ID, err)
+		for th.round(tried, behind) {
 		}
 	}
+}
+
+// round gives a turn to each group whose pass is due or whose compaction is behind, and reports
+// whether any still is.
+func (th *Thinner) round(tried map[redoubt.GroupID]time.Time, behind map[redoubt.GroupID]bool) (more bool) {
+	for _, g := range th.o.Catalog.Groups() {
+		if g.Owner != th.o.Self || g.Baseline == 0 {
+			th.noteRetain(g.ID, nil) // no later pass of this node would clear an old error
+			continue
+		}
+		var err error
+		// A pass under way goes on at once, a new one is made at intervals.
+		if th.o.Catalog.Retention(g.ID).Plan != nil || time.Since(tried[g.ID]) >= th.o.Every {
+			tried[g.ID] = time.Now()
+			err = th.prune(th.ctx, g.ID)
+		} else if !behind[g.ID] {
+			continue
+		}
+		if behind[g.ID] = false; err == nil {
+			behind[g.ID], err = th.compact(th.ctx, g.ID, false)
+		}
+		th.noteRetain(g.ID, err)
+		more = more || behind[g.ID]
+	}
+	return more && th.ctx.Err() == nil
 }
 
 // noteRetain remembers why a group is not thinned, and says it once.
@@ -55,19 +70,35 @@ func (th *Thinner) noteRetain(id redoubt.GroupID, err error) {
 func superseded(err error) bool { return errors.Is(err, redoubt.ErrFenced) }
 
 // Retain carries out the group's policy as far as it is due: it ends the pass
-// under way, if there is one, then makes the next one and carries it out. Only
-// the group's owner may. ErrState: the clock went forward too far, or the group
+// under way, if there is one, then makes the next one and carries it out, and compacts all that it
+// can. Only the group's owner may. ErrState: the clock went forward too far, or the group
 // is in a failover.
 func (th *Thinner) Retain(ctx context.Context, id redoubt.GroupID) error {
-	if g, ok := th.o.Catalog.Group(id); ok && g.Owner == th.o.Self {
-		if by := th.pruner(&g); by != th.o.Self {
-			return th.askLeader(ctx, by, id)
-		}
+	err := th.prune(ctx, id)
+	for more := err == nil; more; {
+		more, err = th.compact(ctx, id, true)
+	}
+	return err
+}
+
+// prune is Retain without compaction.
+func (th *Thinner) prune(ctx context.Context, id redoubt.GroupID) error {
+	if leader, remote := th.prunedElsewhere(id); remote {
+		_, err := th.askLeader(ctx, leader, id, methodRetain, []byte(id))
+		return err
 	}
 	return th.retainHere(ctx, id)
 }
 
-// retainHere is Retain on the node that prunes the group. On other nodes it does nothing.
+// compact is compactHere on the node that prunes the group.
+func (th *Thinner) compact(ctx context.Context, id redoubt.GroupID, eager bool) (more bool, _ error) {
+	if leader, remote := th.prunedElsewhere(id); remote && th.packsSupported() {
+		return th.askLeader(ctx, leader, id, methodCompact, peers.Encode(compactRequest{id, eager}))
+	}
+	return th.compactHere(ctx, id, eager)
+}
+
+// retainHere is prune on the node that prunes the group. On other nodes it does nothing.
 func (th *Thinner) retainHere(ctx context.Context, id redoubt.GroupID) error {
 	th.retaining.Lock()
 	defer th.retaining.Unlock()
@@ -105,8 +136,12 @@ func (th *Thinner) Begin(ctx context.Context, id redoubt.GroupID) (bool, error) 
 	if err != nil || len(changes) == 0 {
 		return false, err
 	}
+	var work []catalog.Work
+	if !th.compacts(&o.g) {
+		work = o.work(th, changes)
+	}
 	_, err = th.o.Cluster.Propose(ctx, catalog.BeginPlan{Group: id, OwnerTerm: o.g.OwnerTerm, ID: o.r.Plans + 1, Gen: o.r.Gen, Now: o.now,
-		Changes: changes, Marks: o.marksKept(changes), Work: o.work(th, changes)})
+		Changes: changes, Marks: o.marksKept(changes), Work: work})
 	return err == nil, err
 }
 

@@ -33,7 +33,7 @@ type Cluster interface {
 	Propose(ctx context.Context, cmd catalog.Command) (any, error)
 }
 
-// Options of a Thinner. All but Policy, Allotted, Leader and Batch are required.
+// Options of a Thinner. All but Policy, Allotted, Leader, Batch and the last three are required.
 type Options struct {
 	Self    redoubt.NodeID // this node
 	Catalog *catalog.Catalog
@@ -62,6 +62,10 @@ type Options struct {
 	Allotted func(*catalog.Catalog, *catalog.Group) (*catalog.Policy, error)
 	// Leader returns the cluster's leader, which prunes locked groups, or "" if there is none.
 	Leader func() redoubt.NodeID
+
+	Packs       PackStore        // nil: nothing is compacted
+	RegionBytes uint64           // see DESIGN.md; default 128 MiB
+	Now         func() time.Time // default time.Now
 }
 
 // Thinner thins the history of the groups that this node owns, as their policies
@@ -82,6 +86,9 @@ type Thinner struct {
 // New returns the Thinner of a node; what it does ends with ctx.
 func New(ctx context.Context, o Options) *Thinner {
 	o.Batch = cmp.Or(o.Batch, 256)
+	if o.Now == nil {
+		o.Now = time.Now
+	}
 	return &Thinner{o: o, ctx: ctx, stuck: map[redoubt.GroupID]error{}}
 }
 
@@ -93,4 +100,5 @@ func (th *Thinner) Serve() {
 	th.o.Peers.Handle(methodLeases, th.serveLeases)
 	th.o.Peers.Handle(methodSpace, th.serveSpace)
 	th.o.Peers.Handle(methodRetain, th.serveRetain)
+	th.o.Peers.Handle(methodCompact, th.serveCompact)
 }

@@ -1,8 +1,10 @@
 package thin
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/redoubt-dr/redoubt"
@@ -56,27 +58,45 @@ func (th *Thinner) tiers(ctx context.Context, g *catalog.Group, r *catalog.Reten
 			t.Points++
 			t.see(k.Time)
 		}
-		for from := uint64(0); ctx.Err() == nil; {
-			segs := th.o.Catalog.Segments(g.ID, f.Epoch, from, 1024)
-			if len(segs) == 0 {
-				break
+		for sg := range th.o.Catalog.EachLeft(g.ID, f.Epoch, 0) {
+			t := tier(sg.LastTime)
+			t.add(sg, g.Baseline == 0 || sg.First <= g.Baseline)
+			if first := max(sg.First, track.Horizon, g.Baseline); g.Baseline > 0 && first <= sg.Last {
+				t.Points += past.Count(redoubt.Stretch{Epoch: f.Epoch, From: first - 1, To: sg.Last})
+				t.see(sg.LastTime)
 			}
-			for i := range segs {
-				sg := &segs[i]
-				t := tier(sg.LastTime)
-				size := uint64(sg.ShardSize) * uint64(len(sg.Nodes))
-				if t.Bytes += size; g.Baseline == 0 || sg.First <= g.Baseline {
-					t.copied += size
-				}
-				if first := max(sg.First, track.Horizon, g.Baseline); g.Baseline > 0 && first <= sg.Last {
-					t.Points += past.Count(redoubt.Stretch{Epoch: f.Epoch, From: first - 1, To: sg.Last})
-					t.see(sg.LastTime)
-				}
-			}
-			from += uint64(len(segs))
 		}
 	}
+	// A pack has the age of the point that it is kept for, or else that of its oldest write.
+	th.eachPack(g, func(p *catalog.Pack, sg *catalog.Segment) {
+		lsn := cmp.Or(p.NeededBy, p.First)
+		for _, st := range g.Lineage.Path(redoubt.Position{Epoch: p.Line, LSN: math.MaxUint64}) {
+			if st.From < lsn && lsn <= st.To {
+				written, _ := th.o.Catalog.FindSegment(g.ID, st.Epoch, lsn)
+				tier(written.LastTime).add(sg, lsn <= g.Baseline)
+			}
+		}
+	})
 	return out, ctx.Err()
+}
+
+func (t *Tier) add(sg *catalog.Segment, firstCopy bool) {
+	if t.Bytes += shardBytes(sg); firstCopy {
+		t.copied += shardBytes(sg)
+	}
+}
+
+func shardBytes(sg *catalog.Segment) uint64 { return uint64(sg.ShardSize) * uint64(len(sg.Nodes)) }
+
+// eachPack calls fn for the group's packs and their manifests.
+func (th *Thinner) eachPack(g *catalog.Group, fn func(*catalog.Pack, *catalog.Segment)) {
+	for _, packs := range th.o.Catalog.AllPacks(g.ID) {
+		for i := range packs {
+			for _, sg := range th.o.Catalog.Segments(g.ID, g.PackEpoch(), packs[i].Ordinal, 1) {
+				fn(&packs[i], &sg)
+			}
+		}
+	}
 }
 
 // Preview is what a policy would do to a group's history now.
@@ -85,8 +105,8 @@ type Preview struct {
 	Now    int64 // the time that retention reckons with
 	Keep   []PreviewKeep
 	Drop   []PreviewDrop
-	// Frees bounds the bytes of shards that can go: those of the segments that
-	// the pass looks at.
+	// Frees bounds the bytes of shards that can go: those of the segments and packs that
+	// the dropped points may need.
 	Frees    uint64
 	Tiers    []Tier // as they are now, by the policy's ages
 	Forecast Forecast
@@ -126,9 +146,20 @@ func (th *Thinner) Preview(ctx context.Context, id redoubt.GroupID, policy *cata
 	p := &Preview{Policy: o.r.Policy, Now: o.now}
 	for _, w := range o.work(th, changes) {
 		for _, sg := range th.o.Catalog.Segments(id, w.Epoch, w.From, int(w.To-w.From)) {
-			p.Frees += uint64(sg.ShardSize) * uint64(len(sg.Nodes))
+			p.Frees += shardBytes(&sg)
 		}
 	}
+	var lastDropped redoubt.LSN
+	for _, c := range changes {
+		if len(c.Drop) > 0 {
+			lastDropped = max(lastDropped, c.Drop[len(c.Drop)-1])
+		}
+	}
+	th.eachPack(&o.g, func(pack *catalog.Pack, sg *catalog.Segment) {
+		if pack.First <= lastDropped {
+			p.Frees += shardBytes(sg)
+		}
+	})
 	p.count(o, changes, th)
 	if p.Tiers, err = th.tiers(ctx, &o.g, &o.r, o.now); err != nil {
 		return nil, err

@@ -16,8 +16,8 @@ func (o *outlook) work(th *Thinner, changes []catalog.TrackChange) []catalog.Wor
 	add := func(e redoubt.Epoch, from, to redoubt.LSN) { // LSNs (from, to]
 		a, ok1 := th.o.Catalog.FindSegment(o.g.ID, e, from+1)
 		b, ok2 := th.o.Catalog.FindSegment(o.g.ID, e, to)
-		if ok1 && ok2 && from < to {
-			out = append(out, catalog.Work{Epoch: e, From: a.Ordinal, To: b.Ordinal + 1})
+		if compacted, _ := th.o.Catalog.Compacted(o.g.ID, e); ok1 && ok2 && from < to && b.Ordinal >= compacted {
+			out = append(out, catalog.Work{Epoch: e, From: max(a.Ordinal, compacted), To: b.Ordinal + 1})
 		}
 	}
 	for i := range changes {

@@ -97,7 +97,7 @@ func (v *View) prefetch(d redoubt.Disk, e redoubt.Extent) bool {
 func (v *View) bring(d redoubt.DiskID, e redoubt.Extent) {
 	ctx, cancel := context.WithTimeout(v.ctx, readTimeout)
 	defer cancel()
-	pieces, err := v.prefix.Lookup(ctx, d, e)
+	pieces, err := v.Lookup(ctx, d, e)
 	if err != nil {
 		return // the reader meets it itself
 	}

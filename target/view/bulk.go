@@ -53,7 +53,7 @@ func (v *View) stretches(ctx context.Context, pieces []index.Piece) ([]*stretch,
 		if q.Kind != index.Data {
 			continue
 		}
-		k := segmentKey{v.series[q.Ref.Epoch], q.Ref.Ordinal}
+		k := segmentKey{v.series(q.Ref.Epoch), q.Ref.Ordinal}
 		if wanted[k] == nil {
 			order = append(order, k)
 		}
@@ -206,7 +206,7 @@ func (v *View) loads(ctx context.Context, d redoubt.DiskID, ls []*load, start fu
 	for _, l := range ls {
 		var pieces []index.Piece
 		if err == nil && l.err == nil {
-			pieces, err = v.prefix.Lookup(ctx, d, l.Extent)
+			pieces, err = v.Lookup(ctx, d, l.Extent)
 		}
 		for i := range pieces {
 			q := &pieces[i]
@@ -266,6 +266,10 @@ func (v *View) loads(ctx context.Context, d redoubt.DiskID, ls []*load, start fu
 
 // readBulk fills p like ReadAt, with few large fetches and without the cache.
 func (v *View) readBulk(ctx context.Context, d redoubt.DiskID, p []byte, off uint64) error {
+	return v.retry(ctx, func() error { return v.readBulkOnce(ctx, d, p, off) })
+}
+
+func (v *View) readBulkOnce(ctx context.Context, d redoubt.DiskID, p []byte, off uint64) error {
 	l := newLoad(redoubt.Extent{Off: off, Len: uint64(len(p))}, p)
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(parallelStretches)

@@ -20,13 +20,13 @@ func (v *View) Lost(d redoubt.DiskID, e redoubt.Extent) (bool, error) {
 func (v *View) FindLost(d redoubt.DiskID, e redoubt.Extent) (piece *index.Piece, err error) {
 	var unknown error
 	lost := func(epoch redoubt.Epoch, ordinal uint64) bool {
-		sg, err := v.r.o.Shards.Segment(v.series[epoch], ordinal)
+		sg, err := v.r.o.Shards.Segment(v.series(epoch), ordinal)
 		unknown = err
 		return err != nil || sg.Lost()
 	}
 	for from := e.Off; from < e.End() && piece == nil; {
 		err = v.read(d, e, func(ctx context.Context, _ redoubt.Disk) error {
-			data, ok, err := v.prefix.NextData(ctx, d, from, e.End(), nextDataMax)
+			data, ok, err := v.nextData(ctx, d, from, e.End(), nextDataMax)
 			if from = e.End(); err != nil || !ok {
 				return err
 			}

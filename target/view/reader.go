@@ -73,25 +73,8 @@ func (r *Reader) Stats() Stats { return Stats{Ahead: r.brought.Load(), Blocks: r
 // The View's Close calls release; if Open fails, nobody does. ErrNotFound if not
 // all of the history up to p is there.
 func (r *Reader) Open(ctx context.Context, g *catalog.Group, p redoubt.Position, release func()) (*View, error) {
-	v := &View{r: r, pos: p, release: release, disks: r.o.Catalog.DisksAt(g.ID, p), series: map[redoubt.Epoch]index.Series{}}
-	var spans []index.Span
-	for _, st := range g.Lineage.Path(p) {
-		if st.To == st.From {
-			continue
-		}
-		sg, ok := r.o.Catalog.FindSegment(g.ID, st.Epoch, st.To)
-		if !ok {
-			return nil, &redoubt.Error{Op: "open recovery point " + p.String() + " of group", Object: string(g.ID), Err: redoubt.ErrNotFound, Hint: "the retention policy has not kept this recovery point"}
-		}
-		sp := index.Span{Series: shards.SeriesOf(g, st.Epoch), Full: sg.Ordinal + 1}
-		if sg.Last > st.To {
-			sp.Full, sp.Partial, sp.Upto = sg.Ordinal, true, st.To
-		}
-		v.series[st.Epoch] = sp.Series
-		spans = append(spans, sp)
-	}
-	var err error
-	if v.prefix, err = r.o.Index.Prefix(ctx, spans); err != nil {
+	v := &View{r: r, pos: p, release: release, disks: r.o.Catalog.DisksAt(g.ID, p), group: *g}
+	if _, err := v.withSegments(ctx, 0, redoubt.Extent{}, func(*index.Prefix) error { return nil }); err != nil {
 		return nil, err
 	}
 	v.ctx, v.cancel = context.WithCancel(r.ctx)

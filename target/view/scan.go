@@ -37,6 +37,13 @@ func (v *View) EachData(ctx context.Context, d redoubt.DiskID, fn func(off uint6
 		func(ctx context.Context, ls []*load, start func(func(context.Context)) error) {
 			v.loads(ctx, d, ls, start)
 		})
+	begun := v.compaction()
+	s.again = func(l *load) error {
+		if l.Empty() || v.compaction() == begun {
+			return l.err
+		}
+		return v.ReadThrough(d, l.p, l.Off)
+	}
 	err := s.each(ctx, fn)
 	switch {
 	case v.ctx.Err() != nil:
@@ -51,7 +58,8 @@ func (v *View) EachData(ctx context.Context, d redoubt.DiskID, fn func(off uint6
 type scan struct {
 	next   func(from uint64) (redoubt.Extent, bool, error)
 	loads  func(ctx context.Context, ls []*load, start func(fetch func(context.Context)) error)
-	failed bool // the error is that of a load
+	again  func(*load) error // if set, gives a load that has failed another chance
+	failed bool              // the error is that of a load
 
 	queue chan *load // in the order of the disk
 	slots chan struct{}
@@ -74,6 +82,9 @@ func (s *scan) each(ctx context.Context, fn func(off uint64, data []byte) error)
 		<-l.done
 		if err := ctx.Err(); err != nil {
 			return err
+		}
+		if l.err != nil && s.again != nil {
+			l.err = s.again(l)
 		}
 		if l.err != nil {
 			s.failed = true

@@ -5,11 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/target/index"
 )
 
@@ -21,8 +23,8 @@ type View struct {
 	r      *Reader
 	pos    redoubt.Position
 	disks  []redoubt.Disk
-	series map[redoubt.Epoch]index.Series
-	prefix *index.Prefix
+	group  catalog.Group
+	index  atomic.Pointer[uncompacted]
 	ahead  ahead
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -100,7 +102,8 @@ func (v *View) read(d redoubt.DiskID, e redoubt.Extent, fn func(ctx context.Cont
 func (v *View) ReadAt(d redoubt.DiskID, p []byte, off uint64) error {
 	e := redoubt.Extent{Off: off, Len: uint64(len(p))}
 	return v.read(d, e, func(ctx context.Context, disk redoubt.Disk) error {
-		return v.readCached(ctx, d, p, off, v.prefetch(disk, e))
+		sequential := v.prefetch(disk, e)
+		return v.retry(ctx, func() error { return v.readCached(ctx, d, p, off, sequential) })
 	})
 }
 
@@ -114,7 +117,7 @@ func (v *View) ReadThrough(d redoubt.DiskID, p []byte, off uint64) error {
 
 // readCached fills p by way of the cache. For a sequential reader it fetches whole blocks.
 func (v *View) readCached(ctx context.Context, d redoubt.DiskID, p []byte, off uint64, sequential bool) error {
-	pieces, err := v.prefix.Lookup(ctx, d, redoubt.Extent{Off: off, Len: uint64(len(p))})
+	pieces, err := v.Lookup(ctx, d, redoubt.Extent{Off: off, Len: uint64(len(p))})
 	if err != nil {
 		return err
 	}
@@ -147,7 +150,7 @@ func (v *View) readCached(ctx context.Context, d redoubt.DiskID, p []byte, off u
 
 // blockOf returns the block that holds a data piece.
 func (v *View) blockOf(q *index.Piece) blockKey {
-	return blockKey{segmentKey{v.series[q.Ref.Epoch], q.Ref.Ordinal}, q.Ref.Block}
+	return blockKey{segmentKey{v.series(q.Ref.Epoch), q.Ref.Ordinal}, q.Ref.Block}
 }
 
 // fill copies the bytes of a data piece. Unless whole is set, it avoids fetching the whole block.
@@ -180,5 +183,5 @@ func (v *View) NextData(d redoubt.DiskID, from uint64) (e redoubt.Extent, ok boo
 		return e, false, err
 	}
 	defer cancel()
-	return v.prefix.NextData(ctx, d, from, disk.Size, nextDataMax)
+	return v.nextData(ctx, d, from, disk.Size, nextDataMax)
 }

@@ -1,0 +1,190 @@
+package thin
+
+import (
+	"context"
+	"errors"
+	"math"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/ship"
+	"github.com/redoubt-dr/redoubt/target/shards"
+)
+
+// parallelInputs is how many inputs of a job are read at the same time.
+const parallelInputs = 4
+
+// errReplaced means that another node has changed an input. That happens after a change of owner.
+var errReplaced = errors.Join(errors.New("the data was replaced meanwhile"), redoubt.ErrFenced)
+
+// compactor runs the jobs of one turn of a group.
+type compactor struct {
+	th       *Thinner
+	g        *catalog.Group
+	lines    *lines
+	comp     *ship.Compressor
+	canStore bool
+}
+
+// run carries out a job. It returns the weight that it has written, and whether it has changed anything.
+func (c *compactor) run(ctx context.Context, j job) (written uint64, done bool, err error) {
+	cmd := catalog.Compact{Group: c.g.ID, OwnerTerm: c.g.OwnerTerm, Epoch: c.g.Epoch, Segments: j.segments}
+	var inputs []*input
+	if len(j.packs) == 0 {
+		inputs, cmd.Segments.To, err = c.segments(ctx, j.segments)
+	} else {
+		inputs, err = c.packs(ctx, j.packs)
+	}
+	if err != nil {
+		return 0, false, err
+	}
+	l := layout{size: c.th.region(), lines: c.lines}
+	l.arrange(inputs, j.distribute)
+	for i, p := range j.packs {
+		if !inputs[i].stays {
+			cmd.Remove = append(cmd.Remove, p)
+		}
+	}
+	if len(cmd.Remove) == 0 && cmd.Segments.From == cmd.Segments.To || len(l.out) > 0 && !c.canStore {
+		return 0, false, nil
+	}
+	if err := c.load(ctx, l.out); err != nil {
+		return 0, false, err
+	}
+	next := c.th.o.Catalog.SegmentCount(c.g.ID, c.g.PackEpoch())
+	for i := range l.out {
+		n, err := c.write(ctx, &l.out[i], next+uint64(i))
+		if err != nil {
+			return written, false, err
+		}
+		n.Pack.Hides = c.hidden(ctx, &n.Pack, l.out[i].versions, j.packs)
+		cmd.Add, written = append(cmd.Add, n), written+uint64(n.Pack.Weight)
+	}
+	_, err = c.th.o.Cluster.Propose(ctx, cmd)
+	return written, err == nil, err
+}
+
+// segments reads the heads of the first segments of w, as many as a job takes, and returns the
+// ordinal after them. It stops before a lost one.
+func (c *compactor) segments(ctx context.Context, w catalog.Work) (inputs []*input, to uint64, err error) {
+	weight := uint64(0)
+	for sg := range c.th.o.Catalog.EachLeft(c.g.ID, w.Epoch, w.From) {
+		if sg.Ordinal >= w.To || sg.Lost() || weight >= uint64(c.th.region()) || len(inputs) == batchSegments {
+			return inputs, min(sg.Ordinal, w.To), nil
+		}
+		in := &input{segment: *sg, line: w.Epoch}
+		if in.head, err = c.th.o.Shards.Head(ctx, shards.SeriesOf(c.g, w.Epoch), sg); err != nil {
+			return nil, 0, err
+		}
+		for v := range in.versions() {
+			weight += v.weight()
+		}
+		inputs = append(inputs, in)
+	}
+	return inputs, w.To, nil
+}
+
+// packs reads the heads of packs.
+func (c *compactor) packs(ctx context.Context, packs []catalog.Pack) (inputs []*input, _ error) {
+	for _, p := range packs {
+		sg, head, err := c.th.o.Shards.SegmentHead(ctx, shards.SeriesOf(c.g, c.g.PackEpoch()), p.Ordinal)
+		in := &input{segment: sg, line: p.Line, head: head, lost: sg.Lost()}
+		switch {
+		case err != nil && sg.Lost():
+			in.head, in.stays = &ship.Delta{}, true
+		case err != nil:
+			return nil, err
+		case head == nil:
+			return nil, errReplaced
+		}
+		inputs = append(inputs, in)
+	}
+	return inputs, nil
+}
+
+// load reads the inputs from which the outputs take data.
+func (c *compactor) load(ctx context.Context, outputs []output) error {
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(parallelInputs)
+	started := map[*input]bool{}
+	for _, o := range outputs {
+		for _, v := range o.versions {
+			if started[v.from] || !v.write.HasData() || ctx.Err() != nil {
+				continue
+			}
+			started[v.from] = true
+			g.Go(func() error {
+				d, err := c.th.o.Delta(ctx, shards.SeriesOf(c.g, v.from.segment.Epoch), &v.from.segment)
+				if err != nil {
+					return err
+				}
+				return v.from.load(d)
+			})
+		}
+	}
+	if err := ctx.Err(); err != nil {
+		return errors.Join(g.Wait(), err)
+	}
+	return g.Wait()
+}
+
+// write builds and stores one pack.
+func (c *compactor) write(ctx context.Context, o *output, ordinal uint64) (n catalog.NewPack, _ error) {
+	b := ship.NewPackBuilder(c.g.ID, o.line, c.comp)
+	for i := range o.versions {
+		e, data, err := o.versions[i].content()
+		if err == nil {
+			err = b.Add(&e, o.versions[i].until, data)
+		}
+		if err != nil {
+			return n, err
+		}
+	}
+	d, err := b.Finish()
+	if err != nil {
+		return n, err
+	}
+	n.Pack = o.describe()
+	n.Pack.Ordinal = ordinal
+	if n.Segment, err = c.th.o.Packs.Put(ctx, c.g, ordinal, d); err != nil {
+		return n, err
+	}
+	return n, c.th.o.Pace.Wait(ctx, int64(n.Segment.ShardSize))
+}
+
+// hidden estimates how many bytes of other packs the zeros of a new pack cover. It counts exactly
+// in the smallest regions, so that trimming the same free space again does not have them rewritten.
+func (c *compactor) hidden(ctx context.Context, p *catalog.Pack, vs []version, replaced []catalog.Pack) uint32 {
+	size := c.th.region()
+	zeros := slices.DeleteFunc(slices.Clone(vs), func(v version) bool { return v.write.HasData() || v.until != 0 })
+	var all, covered uint64
+	for i := range zeros {
+		all += zeros[i].Len
+	}
+	if p.NeededBy != 0 || all < size.smallPack()/4 {
+		return uint32(min(all, size.smallPack()/4))
+	}
+	region := size.around(p.Extent)
+	others, _, _ := c.th.o.Catalog.PacksAt(c.g, c.g.Committed, p.Disk, p.Extent) // If the group is gone, the job is refused.
+	for _, other := range others {
+		if !other.HasData || size.around(other.Extent).Len > region.Len || slices.Contains(replaced, other.Pack) {
+			continue
+		}
+		if region.Len > uint64(size) {
+			covered += uint64(other.Weight)
+			continue
+		}
+		_, head, _ := c.th.o.Shards.SegmentHead(ctx, shards.SeriesOf(c.g, c.g.PackEpoch()), other.Ordinal) // Health reports what is unreadable.
+		for i := 0; head != nil && i < len(zeros); i++ {
+			for _, e := range head.Around(zeros[i].Extent) {
+				if e.HasData() && e.SeenAt(zeros[i].write.LSN) {
+					covered += e.Extent.Intersect(zeros[i].Extent).Len
+				}
+			}
+		}
+	}
+	return uint32(min(all, covered, math.MaxUint32))
+}
