@@ -123,8 +123,13 @@ func (h *assessment) broken() {
 	h.verification()
 	if r := h.g.GetRetention(); r.GetStopped() != "" {
 		h.add(health.RetentionStopped.For(h.id(), r.GetStopped()))
+	} else if behind := r.GetCompactionBacklog().AsDuration(); behind > maxCompactionBacklog {
+		h.add(health.CompactionBehind.For(h.id(), timeline.FormatSpan(behind.Truncate(time.Hour))))
 	}
 }
+
+// maxCompactionBacklog leaves time to repair a node, because compaction waits for that.
+const maxCompactionBacklog = 24 * time.Hour
 
 // state: what the group is, is a reason by itself.
 func (h *assessment) state() {

@@ -226,6 +226,7 @@ func FuzzDelta(f *testing.F) {
 		grown := redoubt.Write{LSN: ws[len(ws)-1].LSN + 1, Time: ws[len(ws)-1].Time, Disk: 1, Kind: redoubt.KindResize, Extent: redoubt.Extent{Off: 1 << 30}}
 		f.Add(build(f, codec, append(ws, grown)).Encoded(), true)
 	}
+	f.Add(samplePack(f).Encoded(), true)
 	f.Fuzz(func(t *testing.T, b []byte, fix bool) {
 		if fix && len(b) >= 96 {
 			// Gets the fuzzer past the checksums to the checks behind them.
@@ -239,7 +240,7 @@ func FuzzDelta(f *testing.F) {
 				put(head-8, redoubt.Checksum(b[96:head-8]))
 			}
 		}
-		d, err := Parse(b)
+		d, err := ParseStored(b)
 		if err != nil {
 			if !errors.Is(err, redoubt.ErrCorrupt) && !errors.Is(err, redoubt.ErrVersion) {
 				t.Fatalf("neither corrupt nor newer: %v", err)
@@ -249,7 +250,7 @@ func FuzzDelta(f *testing.F) {
 		if err := d.VerifyAll(); err != nil {
 			return
 		}
-		if h, err := ParseHead(b[:d.HeadLen()]); err != nil || h.Last != d.Last || len(h.Entries) != len(d.Entries) {
+		if h, err := ParseStoredHead(b[:d.HeadLen()]); err != nil || h.Last != d.Last || len(h.Entries) != len(d.Entries) {
 			t.Fatalf("head alone: %v", err)
 		}
 		if err := d.Dump(&bytes.Buffer{}); err != nil {

@@ -137,11 +137,16 @@ func (in *intruder) call(pool *rpc.Pool, n *site.Node, method string, body []byt
 	return pool.Call(ctx, n.Addr, method, body)
 }
 
+// compactNow is a request for target.compact.
+var compactNow = peers.Encode(map[string]any{"Group": groupName, "Eager": true})
+
 // bodies returns the requests for one of daemonCalls. For cluster.propose, see also forgeCommands.
 func (in *intruder) bodies(method string) (out [][]byte) {
 	switch method {
 	case "target.retain":
 		return [][]byte{[]byte(groupName)}
+	case "target.compact":
+		return [][]byte{compactNow}
 	case "host.advertise", "host.dial-back":
 		return [][]byte{[]byte(strconv.Quote(in.site.Source.Addr))}
 	case "cluster.announce":

@@ -102,11 +102,13 @@ func (b *lockBed) operator() *intruder {
 	return b.intruder(dir)
 }
 
-// prune runs a pruning pass now, instead of within a minute.
+// prune runs a pruning pass and compaction now, instead of within a minute.
 func (b *lockBed) prune() {
 	in := b.follower()
 	for _, n := range b.running() {
 		_, err := in.call(in.peer, n, "target.retain", []byte(groupName))
+		b.must(err)
+		_, err = in.call(in.peer, n, "target.compact", compactNow)
 		b.must(err)
 	}
 }

@@ -88,10 +88,10 @@ func (s *Store) findLost(g *catalog.Group) (found acceptedLoss, segments uint64,
 	}
 	found = acceptedLoss{UUID: g.UUID, Epochs: map[redoubt.Epoch][][2]uint64{}}
 	for _, e := range g.StoredEpochs() {
-		inRange := false
+		inRange := false // Pruned segments never return, so a range can span them.
 		for sg := range s.catalog.EachLeft(g.ID, e, 0) {
 			if !sg.Lost() {
-				inRange = false // Pruned segments never return, so a range can span them.
+				inRange = false
 				continue
 			}
 			if i := slices.IndexFunc(sg.Nodes, func(n redoubt.NodeID) bool { return down[n] }); i >= 0 {

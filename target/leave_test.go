@@ -120,8 +120,9 @@ func (f *feed) checkComers(cs ...*comer) (whole int64) {
 func (f *feed) held(c *comer) (bytes uint64) {
 	f.t.Helper()
 	g, _ := f.owner.node.Catalog().Group(f.group)
-	for _, sg := range f.owner.node.Catalog().Segments(f.group, 1, 0, 10_000) {
-		_, d, err := f.owner.store.shards.SegmentHead(f.t.Context(), shards.SeriesOf(&g, 1), sg.Ordinal)
+	cat := f.owner.node.Catalog()
+	for _, sg := range append(cat.SegmentsLeft(f.group, 1, 0, 10_000), cat.SegmentsLeft(f.group, g.PackEpoch(), 0, 10_000)...) {
+		_, d, err := f.owner.store.shards.SegmentHead(f.t.Context(), shards.SeriesOf(&g, sg.Epoch), sg.Ordinal)
 		noErr(f.t, err)
 		for i := 0; d != nil && i < len(d.Entries); i++ {
 			if e := &d.Entries[i]; e.Disk == c.ID && e.HasData() {

@@ -149,7 +149,7 @@ func scrubLeftovers(t *testing.T, difference []byte, replaced ...int) {
 func TestPrunedDeltasAreSalted(t *testing.T) {
 	clk := &clock{}
 	clk.set(day1())
-	f := newFeed(t, newSiteAt(t, 3, clk.now), clk, seeded.Rand(t))
+	f := newFeed(t, newSiteAtWith(t, 3, clk.now, withoutCompaction), clk, seeded.Rand(t))
 	f.policy(parsed(t, "every=1m,1h=3h"))
 	f.baseline()
 	b := ship.NewBuilder(f.group, f.epoch, ship.NewCompressor(ship.CodecS2))

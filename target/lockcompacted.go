@@ -29,6 +29,11 @@ func (lg *lockGuard) checkCompacted(ctx context.Context, g *catalog.Group, head 
 	if c.past, _ = lg.catalog.Timeline(g.ID); c.past.Committed.Epoch != g.Epoch {
 		return errUnproven
 	}
+	// A catalog from a backup has forgotten packs whose segments are gone.
+	newest := g.Written(redoubt.Position{Epoch: head.Epoch, LSN: head.Last})
+	if _, last := lg.catalog.Compacted(g.ID, newest.Epoch); last < newest.LSN {
+		return errUnproven
+	}
 	defer func() {
 		for _, v := range c.open {
 			_ = v.Close() // It cannot fail.
@@ -70,8 +75,10 @@ func (c *compactionCheck) seenFrom(ctx context.Context, from redoubt.Position, e
 
 // piece checks what the point p has in a range of the write e.
 func (c *compactionCheck) piece(ctx context.Context, q *index.Piece, e *ship.Entry, p redoubt.Position) error {
-	if inSegment := q.Kind != index.Hole && q.Written == 0; inSegment || q.Written > e.LSN {
+	if inSegment := q.Kind != index.Hole && q.Written == 0; inSegment {
 		return nil
+	} else if q.Written > e.LSN {
+		return c.readable(ctx, q.Ref.Ordinal)
 	}
 	uncut := q.Kind == index.Data && q.Ref.Len == e.DataLen
 	sameContent := (q.Kind == index.Data) == e.HasData() && (!uncut || q.Ref.CRC == e.CRC)

@@ -21,12 +21,14 @@ type lockedFeed struct {
 	violations atomic.Int64
 }
 
-func newLockedFeed(t *testing.T, nodes int) *lockedFeed {
+func newLockedFeed(t *testing.T, nodes int, set ...func(*Options)) *lockedFeed {
 	c, f := &clock{}, &lockedFeed{}
 	c.set(day1())
 	s := openSite(&site{t: t, now: c.now, logFile: 512 << 10, silent: time.Minute, cache: 1 << 10,
 		set: func(o *Options) {
-			scrubbing(o)
+			for _, change := range append(set, scrubbing) {
+				change(o)
+			}
 			o.OnLockViolation = func(redoubt.GroupID, error) { f.violations.Add(1) }
 		}}, nodes)
 	f.feed = newFeed(t, s, c, seeded.Rand(t))
@@ -94,7 +96,7 @@ func (f *lockedFeed) dropLast() []catalog.Command {
 }
 
 func TestLockedGroupIsPrunedOnlyAsItsPointsAllow(t *testing.T) {
-	f := newLockedFeed(t, 3)
+	f := newLockedFeed(t, 3, withoutCompaction)
 	follower := f.node(false)
 	g, _ := follower.node.Catalog().Group(f.group)
 	f.must(catalog.SetOwner{Group: g.ID, Node: follower.id, Term: g.OwnerTerm})

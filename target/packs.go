@@ -44,6 +44,9 @@ func (w packWriter) Put(ctx context.Context, g *catalog.Group, ordinal uint64, p
 		return catalog.Segment{}, &redoubt.Error{Op: "store compacted data of group", Object: string(g.ID), Err: err,
 			Hint: "compaction continues when all nodes are up and have free space"}
 	}
+	if now, _ := w.catalog.Group(g.ID); now.Epoch != g.Epoch { // Its points may have been deleted.
+		return fail(redoubt.ErrFenced)
+	}
 	k, m := w.catalog.Code(g.K, g.M)
 	it := &item{d: pack, seg: newSegment(pack, ordinal, k, m)}
 	it.seg.Epoch = sr.Epoch

@@ -88,7 +88,15 @@ func newSiteWith(t testing.TB, n int, set func(*Options)) *site {
 // newSiteAt is newSite with a clock; history is thinned only by calls of Retain.
 func newSiteAt(t *testing.T, n int, now func() time.Time) *site {
 	t.Helper()
-	return openSite(&site{t: t, now: now,
+	return newSiteAtWith(t, n, now, nil)
+}
+
+// withoutCompaction has single segments rewritten, as during an upgrade.
+func withoutCompaction(o *Options) { o.RegionBytes = -1 }
+
+func newSiteAtWith(t *testing.T, n int, now func() time.Time, set func(*Options)) *site {
+	t.Helper()
+	return openSite(&site{t: t, now: now, set: set,
 		logFile: 512 << 10, silent: time.Minute, // owners stay: a simulation takes no detour on a slow machine
 		cache: 1 << 10}, n) // what is read must be stored, not remembered
 }
@@ -183,16 +191,22 @@ func (h *host) open() {
 }
 
 func (h *host) stop() {
-	if h.store == nil {
-		return
+	if h.store != nil {
+		noErr(h.site.t, h.close())
 	}
+}
+
+// abandon stops a node whose disk no longer works.
+func (h *host) abandon() { _ = h.close() }
+
+func (h *host) close() error {
 	_ = h.mux.Close() // from now on nobody hears anything
 	_ = h.recv.Close()
-	noErr(h.site.t, h.store.Close())
-	noErr(h.site.t, h.node.Close())
+	err := errors.Join(h.store.Close(), h.node.Close())
 	_ = h.rpc.Close()
 	_ = h.pool.Close()
 	h.store = nil
+	return err
 }
 
 func (h *host) start() {

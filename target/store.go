@@ -80,7 +80,7 @@ func (s *Store) openStorage(ctx context.Context, o *Options) (err error) {
 		return err
 	}
 	s.idx, err = index.Open(filepath.Join(o.Dir, "index"), index.Options{FS: o.FS, Logger: o.Logger, Keys: o.Keys, Heads: s, Gone: s.firstLeft, Tag: shards.Tags(s.catalog),
-		Applied: s.catalog.Index, LogEnd: s.node.LogEndAtStart(), Reclaim: o.IndexReclaim, CacheBytes: o.IndexBytes})
+		Compacted: shards.Compacted(s.catalog), Applied: s.catalog.Index, LogEnd: s.node.LogEndAtStart(), Reclaim: o.IndexReclaim, CacheBytes: o.IndexBytes})
 	if err != nil {
 		s.log.Close()
 		return err
@@ -216,7 +216,8 @@ func (s *Store) thinning() thin.Options {
 	if s.o.RegionBytes >= 0 {
 		packs = packWriter{s.localNode, s.ingest.writer}
 	}
-	return thin.Options{Packs: packs, RegionBytes: uint64(max(s.o.RegionBytes, 0)), Now: s.o.Now, Self: s.o.ID, Catalog: s.catalog, Cluster: s.node, History: s.history, Shards: s.shards, Index: s.idx, Peers: s.peers, Leases: s.leases,
+	return thin.Options{Packs: packs, Views: s.views, RegionBytes: uint64(max(s.o.RegionBytes, 0)), Now: s.o.Now,
+		Self: s.o.ID, Catalog: s.catalog, Cluster: s.node, History: s.history, Shards: s.shards, Index: s.idx, Peers: s.peers, Leases: s.leases,
 		Logger: s.o.Logger, Delta: s.repair.Delta, Put: s.ingest.writer.storePruned, Policy: s.o.Policy, Tick: s.o.Tick, Every: s.o.RetainEvery, Answer: 10 * s.o.PutTimeout,
 		Pace: s.repair.Pace(), Free: logSpace{&s.o}.Free, Allotted: s.o.Allotted,
 		Leader: func() redoubt.NodeID { leader, _ := s.node.Leader(); return leader.ID }}

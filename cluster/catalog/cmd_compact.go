@@ -10,15 +10,38 @@ import (
 
 // Compact replaces the oldest segments of an epoch, or some packs, with new packs. Result: nil.
 //
-// ErrFenced: the owner or the epoch has changed, a pass is under way, or another job came first.
+// ErrFenced: the owner or the epoch has changed, a pass has begun, or another job came first.
 // ErrState: the group is in a failover. ErrUnavailable: a node that is named has left the cluster.
 type Compact struct {
 	Group     redoubt.GroupID
 	OwnerTerm uint64
 	Epoch     redoubt.Epoch // the group's current one when the job was planned
+	Plans     uint64        // Retention.Plans at that time
 	Segments  Work          // empty if only packs are replaced
+	Last      []LastWrite   // of the points in these segments, in order
 	Remove    []Pack
 	Add       []NewPack // with the next ordinals
+	// GiveUp is the only content of the command after a failed job. These ordinals will never have
+	// packs, so the nodes can free the shards that the job has stored.
+	GiveUp Work
+}
+
+// LastWrite is the ship.Fingerprint of a point's last record, which packs do not keep.
+type LastWrite struct {
+	LSN  redoubt.LSN
+	Time int64
+	Sum  uint32
+}
+
+// maxLastWrites bounds a list of them. It exceeds the points that an epoch can keep.
+const maxLastWrites = 1 << 24
+
+func (cd *coder) lastWrites(ws *[]LastWrite) {
+	list(cd, ws, maxLastWrites, "number of points", func(w *LastWrite) {
+		cd.lsn(&w.LSN)
+		cd.i64(&w.Time)
+		cd.u32(&w.Sum)
+	})
 }
 
 // NewPack is a pack with its manifest.
@@ -33,7 +56,10 @@ func (c *Compact) code(cd *coder) {
 	cd.groupID(&c.Group)
 	cd.uvar(&c.OwnerTerm)
 	cd.epoch(&c.Epoch)
-	listOfOne(cd, &c.Segments, cd.work, "a compaction must name exactly one range of segments")
+	cd.uvar(&c.Plans)
+	cd.ordinals(&c.Segments)
+	cd.ordinals(&c.GiveUp)
+	cd.lastWrites(&c.Last)
 	list(cd, &c.Remove, MaxBatch, "number of packs", cd.pack)
 	list(cd, &c.Add, MaxBatch, "number of packs", func(n *NewPack) {
 		cd.pack(&n.Pack)
@@ -70,7 +96,11 @@ func (c Compact) check() error {
 	if len(c.Add) > MaxBatch || len(c.Remove) > MaxBatch {
 		return bad("a job has more than %d packs", MaxBatch)
 	}
-	if c.Segments.From > c.Segments.To || (c.Segments.From == c.Segments.To) == (len(c.Remove) == 0) {
+	replaces := c.Segments.From < c.Segments.To || len(c.Remove) > 0
+	switch givenUp := c.GiveUp.To - c.GiveUp.From; {
+	case givenUp > MaxBatch || givenUp > 0 && (replaces || len(c.Add) > 0):
+		return bad("a failed job can only give up the ordinals of its packs")
+	case givenUp == 0 && !replaces, c.Segments.From != c.Segments.To && len(c.Remove) > 0:
 		return bad("a job must replace either segments or packs")
 	}
 	for i := 1; i < len(c.Remove); i++ {
@@ -118,6 +148,7 @@ func (c Compact) apply(s *state) (any, error) {
 			drop(h, w.Epoch, i)
 		}
 		h.compact(w.To, packs.absent.place)
+		h.keepLastWrites(c.Last, r.Track(w.Epoch))
 		ps.Segments += w.To - w.From
 	}
 	for i := range c.Remove {
@@ -131,6 +162,7 @@ func (c Compact) apply(s *state) (any, error) {
 		ps.add(&n.Pack)
 		used += uint64(n.Segment.ShardSize) * uint64(len(n.Segment.Nodes))
 	}
+	packs.growPacks(packs.len()+c.GiveUp.To-c.GiveUp.From, s.gen)
 	ps.Jobs++
 	r.FreedBytes += freed - min(freed, used)
 	s.retain[g.ID] = &r
@@ -146,8 +178,8 @@ func (c *Compact) allowed(s *state, g *Group) error {
 	switch {
 	case c.OwnerTerm != g.OwnerTerm:
 		return fenced("the owner has changed")
-	case r.Plan != nil:
-		return fenced("a pruning pass is under way")
+	case r.Plan != nil || r.Plans != c.Plans:
+		return fenced("a pruning pass has begun")
 	case g.State == StateFailingOver || g.State == StateFailoverCommitPending:
 		return fail(opCompact, string(g.ID), fmt.Errorf("the group is %s: %w", g.State, redoubt.ErrState), "it is planned again later")
 	case w.From < w.To && w.From != s.history(g.ID, w.Epoch).compacted:
@@ -161,6 +193,9 @@ func (c *Compact) allowed(s *state, g *Group) error {
 		}
 	}
 	next := s.history(g.ID, g.PackEpoch()).len()
+	if c.GiveUp.From != c.GiveUp.To && c.GiveUp.From != next {
+		return fenced("a job has added packs")
+	}
 	for i := range c.Add {
 		n := &c.Add[i]
 		if _, known := g.Lineage.Find(n.Pack.Line); !known || n.Segment.Epoch != g.PackEpoch() {

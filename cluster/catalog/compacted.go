@@ -35,6 +35,27 @@ func (h *history) compact(to uint64, nowhere uint32) {
 	h.chunks, h.base = slices.Clone(h.chunks[drop:]), base
 }
 
+// keepLastWrites adds those of a job, and forgets those whose points have gone.
+func (h *history) keepLastWrites(added []LastWrite, t Track) {
+	all := slices.Concat(h.lastWrites, added)
+	h.lastWrites = all[:0]
+	for i, w := range all {
+		if i == len(all)-1 || t.Next(w.LSN) < all[i+1].LSN {
+			h.lastWrites = append(h.lastWrites, w)
+		}
+	}
+}
+
+// LastCompactedWrites returns the last records of a stretch's compacted points, in order. The
+// caller must not change them.
+func (c *Catalog) LastCompactedWrites(id redoubt.GroupID, st redoubt.Stretch) []LastWrite {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	ws := c.s.history(id, st.Epoch).lastWrites
+	ws = ws[sort.Search(len(ws), func(i int) bool { return ws[i].LSN > st.From }):]
+	return ws[:sort.Search(len(ws), func(i int) bool { return ws[i].LSN > st.To })]
+}
+
 // betweenPoints narrows the segment that stands for the dropped ones to the writes up to the first
 // kept point for which reached is true. The times of these points are all that is known there.
 func betweenPoints(sg *Segment, t *Track, reached func(Kept) bool) {
@@ -103,6 +124,7 @@ func (w *snapshotWriter) compacted(k epochKey, h *history) {
 		cd.uvar(&h.compacted)
 		cd.uvar(&h.base)
 		cd.b = appendRecord(cd.b, &h.absent)
+		cd.lastWrites(&h.lastWrites)
 	})
 }
 
@@ -111,6 +133,7 @@ func (s *state) loadCompacted(cd *coder) {
 	cd.uvar(&h.compacted)
 	cd.uvar(&h.base)
 	cd.readRecord(&h.absent)
+	cd.lastWrites(&h.lastWrites)
 	g, known := s.groups[key.group]
 	if known {
 		_, known = g.Lineage.Find(key.epoch)

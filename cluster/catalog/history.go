@@ -52,6 +52,8 @@ type history struct {
 	absent    record // stands for every ordinal that has no record
 	sparse    bool   // it holds packs, and not an epoch's segments
 	packs     uint64 // ordinals that packs have used
+
+	lastWrites []LastWrite // of the compacted points; never changed in place
 }
 
 func (h *history) len() uint64 {

@@ -236,6 +236,9 @@ func (m *machine) checkTallies() {
 		uses := map[uint32]uint64{}
 		for i := range h.len() {
 			r := h.at(i)
+			if r.size == 0 {
+				continue
+			}
 			p := m.s.places.list[r.place]
 			stored := 0
 			for shard, n := range p.nodes {
@@ -246,9 +249,7 @@ func (m *machine) checkTallies() {
 			if stored < len(p.nodes) {
 				want.degraded++
 			}
-			if r.size != 0 {
-				want.left++
-			}
+			want.left++
 			want.bytes += uint64(stored) * uint64(r.shardSize)
 			uses[r.place]++
 		}

@@ -75,11 +75,13 @@ func (cd *coder) tracks(ts *[]Track) {
 }
 
 func (cd *coder) work(ws *[]Work) {
-	list(cd, ws, MaxWork, "number of ranges of stored writes to prune", func(w *Work) {
-		cd.epoch(&w.Epoch)
-		cd.uvar(&w.From)
-		cd.uvar(&w.To)
-	})
+	list(cd, ws, MaxWork, "number of ranges of stored writes to prune", cd.ordinals)
+}
+
+func (cd *coder) ordinals(w *Work) {
+	cd.epoch(&w.Epoch)
+	cd.uvar(&w.From)
+	cd.uvar(&w.To)
 }
 
 func (cd *coder) retention(r *Retention) {

@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -39,6 +40,9 @@ func printRetention(w io.Writer, r *adminv1.GetRetentionResponse) {
 	fmt.Fprintf(w, "pruning  %d passes, %d segments deleted, %s freed\n", r.Plans, r.DroppedSegments, iec(r.FreedBytes))
 	if r.Phase != "" {
 		fmt.Fprintf(w, "         the current pruning pass is in phase %s, with %d segments left\n", r.Phase, r.SegmentsLeft)
+	}
+	if behind := r.CompactionBacklog.AsDuration(); behind >= time.Minute {
+		fmt.Fprintf(w, "         %s of history waits for compaction\n", span(behind))
 	}
 	if r.Stopped != "" {
 		fmt.Fprintf(w, "stopped  %s\nhint     %s\n", r.Stopped, r.Hint)

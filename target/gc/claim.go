@@ -34,6 +34,8 @@ func claimOf(id segment.ID, self redoubt.NodeID, g *catalog.Group, sg *catalog.S
 		return Forfeit // another delta is committed there
 	case sg != nil && int(id.Shard) < len(sg.Nodes) && sg.Nodes[id.Shard] == self:
 		return Claimed
+	case catalog.IsPackEpoch(id.Epoch) && id.Epoch < g.PackEpoch():
+		return Forfeit // the group's points were deleted
 	case sg == nil && id.Epoch < g.Epoch && id.Ordinal >= count:
 		return Forfeit // an epoch that is over gets no further segment
 	}

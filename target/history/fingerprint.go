@@ -30,8 +30,14 @@ func (h *History) LastFingerprint(ctx context.Context, g *catalog.Group, p redou
 				return ship.Fingerprint{}, nil
 			}
 			_, d, err := h.o.Shards.SegmentHead(ctx, shards.SeriesOf(g, st.Epoch), sg.Ordinal)
-			if err != nil || d == nil {
+			if err != nil {
 				return ship.Fingerprint{}, err
+			}
+			if d == nil {
+				if ws := h.o.Catalog.LastCompactedWrites(g.ID, st); len(ws) > 0 {
+					return ship.Fingerprint(ws[len(ws)-1]), nil
+				}
+				return ship.Fingerprint{}, nil
 			}
 			if f := d.LastFingerprint(lsn); f.LSN != 0 {
 				return f, nil

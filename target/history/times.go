@@ -112,6 +112,13 @@ func (w *times) SetBack(st redoubt.Stretch, ns int64) (redoubt.LSN, error) {
 			return min(lsn, st.To), err
 		}
 	}
+	r := c.Retention(w.g.ID)
+	track := r.Track(st.Epoch)
+	for _, last := range slices.Backward(c.LastCompactedWrites(w.g.ID, st)) {
+		if i, kept := track.Find(last.LSN); kept && last.Time <= ns && ns < track.Points[i].Time {
+			return last.LSN, nil
+		}
+	}
 	return 0, nil
 }
 

@@ -11,16 +11,23 @@ func (x *Index) gone(s Series, from, to uint64) bool {
 	return x.o.Gone != nil && x.o.Gone(s, from, to) == to
 }
 
+// compacted reports whether the run that begins at an ordinal has compacted segments. No lookup uses
+// such a run, and none is written: it would lack writes that still count, and after a restart the
+// catalog may be from before the compaction.
+func (x *Index) compacted(s Series, start uint64) bool {
+	return x.o.Compacted != nil && start < x.o.Compacted(s)
+}
+
 // due returns the first start at which a run of that size is missing that
 // something is left of. x.mu is held.
 func (x *Index) due(s Series, st *state, size uint64) uint64 {
 	at := x.runs.gap(s, size, st.next[size])
 	for x.o.Gone != nil && at+size <= st.count {
 		left := x.o.Gone(s, at, st.count)
-		if left < at+size {
+		if left < at+size && !x.compacted(s, at) {
 			break
 		}
-		at = x.runs.gap(s, size, left&^(size-1))
+		at = x.runs.gap(s, size, max(left&^(size-1), at+size))
 	}
 	return at
 }
@@ -46,7 +53,7 @@ func (x *Index) skip(s Series, lo, hi uint64) uint64 {
 }
 
 // leftOf returns a function that reports whether something is left of a
-// segment of the series. It remembers the last answer: neighbours in a run are
+// segment of the series, perhaps in packs. It remembers the last answer: neighbours in a run are
 // often of one segment.
 func (x *Index) leftOf(s Series) func(ordinal uint64) bool {
 	if x.o.Gone == nil {
@@ -55,7 +62,7 @@ func (x *Index) leftOf(s Series) func(ordinal uint64) bool {
 	last, is, known := uint64(0), false, false
 	return func(ordinal uint64) bool {
 		if !known || ordinal != last {
-			last, is, known = ordinal, x.o.Gone(s, ordinal, ordinal+1) == ordinal, true
+			last, is, known = ordinal, x.o.Gone(s, ordinal, ordinal+1) == ordinal || x.compacted(s, ordinal), true
 		}
 		return is
 	}

@@ -30,6 +30,9 @@ type Options struct {
 	Heads Heads
 	Keys  secret.GroupKeys // nil if the site does not encrypt
 	Gone  Gone             // nil: something is left of every segment
+	// Compacted returns how many of a series' first segments were replaced with packs; nil means none.
+	// It is called like Gone.
+	Compacted func(Series) uint64
 	// Applied returns the Raft index of the catalog's last change, and LogEnd is where the node's
 	// Raft log ended at its start. If Applied is nil, only Tag exposes a restored catalog.
 	Applied func() uint64

@@ -115,7 +115,7 @@ func (x *Index) merge(l *lane, j job) error {
 			k := x.runs.get(runKey{j.s, at, part})
 			x.mu.Unlock()
 			if !k.there() {
-				if x.gone(j.s, at, at+part) {
+				if x.gone(j.s, at, at+part) || x.compacted(j.s, at) {
 					continue
 				}
 				return redoubt.ErrNotFound
@@ -127,6 +127,9 @@ func (x *Index) merge(l *lane, j job) error {
 		} else {
 			all = overlay(s, all)
 		}
+	}
+	if x.compacted(j.s, j.start) {
+		return nil
 	}
 	if all == nil { // it went meanwhile
 		all = sliceStream(nil)

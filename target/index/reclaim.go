@@ -67,7 +67,7 @@ func (x *Index) reclaim(l *lane) error {
 func (x *Index) letGo() map[uint32]uint64 {
 	left := map[uint32]uint64{}
 	x.eachRun(func(k known) {
-		if x.gone(k.Series, k.start, k.start+k.count) {
+		if x.compacted(k.Series, k.start) || x.gone(k.Series, k.start, k.start+k.count) {
 			x.headers.Remove(k.spot)
 			x.runs.set(k.runKey, spot{})
 			x.gen++

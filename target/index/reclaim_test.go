@@ -2,6 +2,7 @@ package index
 
 import (
 	"context"
+	"maps"
 	"math/rand/v2"
 	"testing"
 
@@ -159,4 +160,28 @@ func TestReclaim(t *testing.T) {
 	th.checkKept(t, x, rng)
 	settle(t, x)
 	th.checkKept(t, x, rng)
+}
+
+// After a restart, the catalog can be from before a compaction. No run may then lack the writes of
+// the segments that it had replaced.
+func TestNoRunLacksCompactedSegments(t *testing.T) {
+	const compacted = 21
+	rng, fs := seeded.Rand(t), vfs.NewMem()
+	w := newWorld(rng)
+	later := *w
+	later.h = &heads{m: maps.Clone(w.h.m)}
+	for k := range later.h.m {
+		if k.ordinal < compacted {
+			later.h.m[k] = nil
+		}
+	}
+	x := open(t, fs, &later, Options{Compacted: func(Series) uint64 { return compacted },
+		Gone: func(_ Series, from, to uint64) uint64 { return min(max(from, compacted), to) }})
+	addAll(x, w)
+	settle(t, x)
+	x.Close()
+	x = open(t, fs, w, Options{})
+	for _, p := range w.positions()[:50] {
+		w.check(t, x, p, rng)
+	}
 }

@@ -65,6 +65,7 @@ func Open(o Options) (_ *Site, err error) {
 	}
 	first := s.folders[0].shards
 	s.index, err = index.Open(o.Scratch, index.Options{FS: vfs.OS, Keys: o.Keys, Heads: first, Logger: o.Logger, Reclaim: -1, Tag: shards.Tags(o.Catalog),
+		Compacted: shards.Compacted(o.Catalog),
 		Gone: func(sr index.Series, from, to uint64) uint64 {
 			return o.Catalog.FirstLeft(sr.Group, sr.UUID, sr.Epoch, from, to)
 		}})

@@ -23,3 +23,11 @@ func Tags(c *catalog.Catalog) func(index.Series, uint64) uint32 {
 		return redoubt.Checksum(b)
 	}
 }
+
+// Compacted returns the index.Options.Compacted for a catalog.
+func Compacted(c *catalog.Catalog) func(index.Series) uint64 {
+	return func(s index.Series) uint64 {
+		segments, _ := c.Compacted(s.Group, s.Epoch)
+		return segments
+	}
+}

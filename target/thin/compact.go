@@ -29,9 +29,6 @@ const (
 	// A group's turn ends when it has written this many regions, or run this many jobs.
 	turnRegions = 4
 	turnJobs    = 256
-
-	// backlogJobs is how many jobs' worth of segments must wait before that counts as a backlog.
-	backlogJobs = 4
 )
 
 func (th *Thinner) region() regionSize { return regionSize(cmp.Or(th.o.RegionBytes, defaultRegion)) }
@@ -52,22 +49,24 @@ func (th *Thinner) compacts(g *catalog.Group) bool {
 func (th *Thinner) compactHere(ctx context.Context, id redoubt.GroupID, eager bool) (more bool, _ error) {
 	th.retaining.Lock()
 	defer th.retaining.Unlock()
-	// The points are read last: a pass that begins meanwhile can only have taken some of them away.
 	g, err := th.o.History.Group(id)
 	r := th.o.Catalog.Retention(id)
 	past, _ := th.o.Catalog.Timeline(id)
 	failingOver := g.State == catalog.StateFailingOver || g.State == catalog.StateFailoverCommitPending
-	changed := th.o.Catalog.Retention(id).Plans != r.Plans || past.Committed.Epoch != g.Epoch
-	if err != nil || th.pruner(&g) != th.o.Self || !th.packsSupported() || r.Plan != nil || failingOver || changed {
+	settled := r.Plan == nil && !failingOver && past.Committed.Epoch == g.Epoch
+	if err != nil || th.pruner(&g) != th.o.Self || !th.packsSupported() || !settled {
 		return false, err
 	}
-	c := &compactor{th: th, g: &g, lines: &lines{past: past, policy: r.Policy, now: r.Clock},
+	c := &compactor{th: th, g: &g, plans: r.Plans, lines: &lines{past: past, policy: r.Policy, now: r.Clock},
 		comp: ship.NewCompressor(ship.CodecZstd), canStore: th.o.Packs.CanStore(&g)}
 	var failed error
-	written, count := uint64(0), 0
+	written, count, behind := uint64(0), 0, false
 	for _, j := range c.jobs(eager) {
 		if written >= turnRegions*uint64(th.region()) || count == turnJobs {
 			break
+		}
+		if behind && len(j.packs) == 0 {
+			continue
 		}
 		n, done, err := c.run(ctx, j)
 		if superseded(err) || ctx.Err() != nil {
@@ -77,6 +76,7 @@ func (th *Thinner) compactHere(ctx context.Context, id redoubt.GroupID, eager bo
 			count++
 		}
 		written, more, failed = written+n, more || done, cmp.Or(failed, err)
+		behind = behind || done && j.urgent
 	}
 	return more, failed
 }
@@ -92,58 +92,50 @@ func (c *compactor) jobs(eager bool) []job {
 		}
 	}
 	s := newSchedule(cat.AllPacks(c.g.ID), lost, c.th.region(), c.lines)
+	if len(s.lost) > turnJobs { // Each turn looks at others.
+		s.lost = s.lost[c.plans*turnJobs%uint64(len(s.lost)):]
+		s.lost = s.lost[:min(len(s.lost), turnJobs)]
+	}
 	if !c.canStore {
-		return s.expired
+		return slices.Concat(s.expired, s.lost)
 	}
 	var sorting []job
 	for _, f := range c.g.Lineage {
-		w := cat.Compactable(c.g.ID, f.Epoch)
-		// The horizon of the planned points may be older than the catalog's.
-		if above, ok := cat.FindSegment(c.g.ID, f.Epoch, c.lines.past.Tracks.Of(f.Epoch).Horizon); ok {
-			w.To = min(w.To, above.Ordinal)
-		}
-		if len(s.urgent) == 0 && w.From < w.To && (eager || c.waitedEnough(w)) {
+		if w := cat.Compactable(c.g.ID, f.Epoch); w.From < w.To && (eager || c.waitedEnough(w)) {
 			sorting = append(sorting, job{segments: w})
 		}
 	}
-	return slices.Concat(s.expired, s.urgent, sorting, s.other)
+	return slices.Concat(s.expired, s.lost, s.urgent, sorting, s.other)
 }
 
 // waitedEnough reports whether the segments fill a job, or have waited long enough for more.
 func (c *compactor) waitedEnough(w catalog.Work) bool {
-	every := c.lines.policy.Every
-	oldest, full := c.th.waiting(c.g.ID, w, 1)
-	return full || c.th.o.Now().Sub(time.Unix(0, oldest)) >= every+min(3*every, time.Hour)
-}
-
-// waiting returns the time of the oldest segment in w, and whether w fills that many jobs.
-func (th *Thinner) waiting(id redoubt.GroupID, w catalog.Work, jobs uint64) (oldest int64, full bool) {
-	var bytes, count uint64
-	for sg := range th.o.Catalog.EachLeft(id, w.Epoch, w.From) {
+	every, bytes := c.lines.policy.Every, uint64(0)
+	due := c.th.o.Now().Add(-every - min(3*every, time.Hour)).UnixNano()
+	for sg := range c.th.o.Catalog.EachLeft(c.g.ID, w.Epoch, w.From) {
 		if sg.Ordinal >= w.To {
 			break
 		}
-		oldest, bytes, count = cmp.Or(oldest, sg.LastTime), bytes+uint64(sg.Size), count+1
-		if bytes >= jobs*uint64(th.region()) || count >= jobs*batchSegments {
-			return oldest, true
+		if bytes += uint64(sg.Size); sg.LastTime <= due || bytes >= uint64(c.th.region()) || sg.Ordinal-w.From >= batchSegments {
+			return true
 		}
 	}
-	return oldest, false
+	return bytes == 0 // Later epochs may be waiting for these, of which nothing is left.
 }
 
-// Backlog returns how long ago the group's oldest segments became due for compaction. It is 0 if few
-// are waiting, or not all nodes can compact. Merges that are behind hold up the segments, so it
-// covers them too. Every node gives the same answer.
-func (th *Thinner) Backlog(id redoubt.GroupID) (age time.Duration) {
-	g, ok := th.o.Catalog.Group(id)
-	if !ok || !th.packsSupported() {
-		return 0
-	}
-	r := th.o.Catalog.Retention(id)
+// Backlog returns how much of the group's history waits for compaction: the time from the oldest
+// segment that is due to the newest. It is 0 until all nodes can compact. Merges that are behind
+// hold up the segments, so it covers them too.
+func (th *Thinner) Backlog(g *catalog.Group) (behind time.Duration) {
+	cat := th.o.Catalog
 	for _, f := range g.Lineage {
-		if oldest, full := th.waiting(id, th.o.Catalog.Compactable(id, f.Epoch), backlogJobs); full {
-			age = max(age, time.Duration(r.Clock-oldest)-r.Policy.Every)
+		w := cat.Compactable(g.ID, f.Epoch)
+		if w.From == w.To || !th.packsSupported() {
+			continue
+		}
+		if segs := slices.Concat(cat.Segments(g.ID, f.Epoch, w.From, 1), cat.Segments(g.ID, f.Epoch, w.To-1, 1)); len(segs) == 2 {
+			behind = max(behind, time.Duration(segs[1].LastTime-segs[0].LastTime))
 		}
 	}
-	return age
+	return behind
 }

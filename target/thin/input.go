@@ -14,8 +14,6 @@ type input struct {
 	segment catalog.Segment
 	line    redoubt.Epoch
 	head    *ship.Delta
-	lost    bool // only its head can be read
-	stays   bool // it is lost, and a point needs some of it
 
 	blocks [][]byte // inflated; nil until load
 }

@@ -1,6 +1,7 @@
 package thin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math"
@@ -11,6 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/ship"
+	"github.com/redoubt-dr/redoubt/target/index"
 	"github.com/redoubt-dr/redoubt/target/shards"
 )
 
@@ -24,6 +26,7 @@ var errReplaced = errors.Join(errors.New("the data was replaced meanwhile"), red
 type compactor struct {
 	th       *Thinner
 	g        *catalog.Group
+	plans    uint64 // catalog.Retention.Plans
 	lines    *lines
 	comp     *ship.Compressor
 	canStore bool
@@ -31,10 +34,19 @@ type compactor struct {
 
 // run carries out a job. It returns the weight that it has written, and whether it has changed anything.
 func (c *compactor) run(ctx context.Context, j job) (written uint64, done bool, err error) {
-	cmd := catalog.Compact{Group: c.g.ID, OwnerTerm: c.g.OwnerTerm, Epoch: c.g.Epoch, Segments: j.segments}
+	cmd := c.command()
+	if cmd.Remove = j.packs; j.lost {
+		if c.mayBeShown(ctx, &j.packs[0]) {
+			return 0, false, nil
+		}
+		_, err = c.th.o.Cluster.Propose(ctx, cmd)
+		return 0, err == nil, err
+	}
 	var inputs []*input
 	if len(j.packs) == 0 {
+		cmd.Segments = j.segments
 		inputs, cmd.Segments.To, err = c.segments(ctx, j.segments)
+		cmd.Last = c.lastWrites(inputs)
 	} else {
 		inputs, err = c.packs(ctx, j.packs)
 	}
@@ -43,11 +55,6 @@ func (c *compactor) run(ctx context.Context, j job) (written uint64, done bool, 
 	}
 	l := layout{size: c.th.region(), lines: c.lines}
 	l.arrange(inputs, j.distribute)
-	for i, p := range j.packs {
-		if !inputs[i].stays {
-			cmd.Remove = append(cmd.Remove, p)
-		}
-	}
 	if len(cmd.Remove) == 0 && cmd.Segments.From == cmd.Segments.To || len(l.out) > 0 && !c.canStore {
 		return 0, false, nil
 	}
@@ -58,13 +65,44 @@ func (c *compactor) run(ctx context.Context, j job) (written uint64, done bool, 
 	for i := range l.out {
 		n, err := c.write(ctx, &l.out[i], next+uint64(i))
 		if err != nil {
+			c.giveUp(ctx, next, i+1)
 			return written, false, err
 		}
 		n.Pack.Hides = c.hidden(ctx, &n.Pack, l.out[i].versions, j.packs)
 		cmd.Add, written = append(cmd.Add, n), written+uint64(n.Pack.Weight)
 	}
-	_, err = c.th.o.Cluster.Propose(ctx, cmd)
+	if _, err = c.th.o.Cluster.Propose(ctx, cmd); err != nil && len(cmd.Add) > 0 {
+		c.giveUp(ctx, next, len(cmd.Add))
+	}
 	return written, err == nil, err
+}
+
+func (c *compactor) command() catalog.Compact {
+	return catalog.Compact{Group: c.g.ID, OwnerTerm: c.g.OwnerTerm, Epoch: c.g.Epoch, Plans: c.plans}
+}
+
+// giveUp lets the nodes free the packs of a failed job. If that fails too, they do when a later job
+// uses the ordinals.
+func (c *compactor) giveUp(ctx context.Context, first uint64, packs int) {
+	cmd := c.command()
+	cmd.GiveUp = catalog.Work{Epoch: c.g.PackEpoch(), From: first, To: first + uint64(min(packs, catalog.MaxBatch))}
+	_, _ = c.th.o.Cluster.Propose(ctx, cmd)
+}
+
+// lastWrites returns the fingerprint of the last record of each point in the segments.
+func (c *compactor) lastWrites(segments []*input) (out []catalog.LastWrite) {
+	var last ship.Fingerprint
+	for _, in := range segments {
+		points := c.lines.of(in.line)
+		for _, p := range points.points[points.before(in.segment.First):points.before(in.segment.Last+1)] {
+			f := catalog.LastWrite(cmp.Or(in.head.LastFingerprint(p.lsn), last))
+			if f.LSN != 0 && (len(out) == 0 || out[len(out)-1] != f) {
+				out = append(out, f)
+			}
+		}
+		last = cmp.Or(in.head.LastFingerprint(in.segment.Last), last)
+	}
+	return out
 }
 
 // segments reads the heads of the first segments of w, as many as a job takes, and returns the
@@ -91,18 +129,38 @@ func (c *compactor) segments(ctx context.Context, w catalog.Work) (inputs []*inp
 func (c *compactor) packs(ctx context.Context, packs []catalog.Pack) (inputs []*input, _ error) {
 	for _, p := range packs {
 		sg, head, err := c.th.o.Shards.SegmentHead(ctx, shards.SeriesOf(c.g, c.g.PackEpoch()), p.Ordinal)
-		in := &input{segment: sg, line: p.Line, head: head, lost: sg.Lost()}
-		switch {
-		case err != nil && sg.Lost():
-			in.head, in.stays = &ship.Delta{}, true
-		case err != nil:
+		if err != nil {
 			return nil, err
-		case head == nil:
+		} else if head == nil {
 			return nil, errReplaced
 		}
-		inputs = append(inputs, in)
+		inputs = append(inputs, &input{segment: sg, line: p.Line, head: head})
 	}
 	return inputs, nil
+}
+
+// mayBeShown reports whether a point may still need a lost pack. Such a pack cannot be merged, so
+// nothing records that its writes are overwritten. Health reports what cannot be read.
+func (c *compactor) mayBeShown(ctx context.Context, p *catalog.Pack) bool {
+	if !c.lines.of(p.Line).need(p.First, p.Until) {
+		return false
+	}
+	head, err := c.th.o.Shards.PackHead(ctx, c.g, p.Ordinal)
+	if err != nil {
+		return true
+	}
+	inPack := func(q index.Piece) bool { return q.Ref.Epoch == c.g.PackEpoch() && q.Ref.Ordinal == p.Ordinal }
+	return slices.ContainsFunc(head.Entries, func(e ship.Entry) bool {
+		return slices.ContainsFunc(FirstPoints(&c.lines.past, redoubt.Position{Epoch: p.Line, LSN: e.LSN}), func(at redoubt.Position) bool {
+			v, err := c.th.o.Views.Open(ctx, c.g, at, func() {})
+			if err != nil {
+				return true
+			}
+			defer v.Close()
+			pieces, err := v.Lookup(ctx, e.Disk, e.Extent)
+			return err != nil || slices.ContainsFunc(pieces, inPack)
+		})
+	})
 }
 
 // load reads the inputs from which the outputs take data.
@@ -133,17 +191,7 @@ func (c *compactor) load(ctx context.Context, outputs []output) error {
 
 // write builds and stores one pack.
 func (c *compactor) write(ctx context.Context, o *output, ordinal uint64) (n catalog.NewPack, _ error) {
-	b := ship.NewPackBuilder(c.g.ID, o.line, c.comp)
-	for i := range o.versions {
-		e, data, err := o.versions[i].content()
-		if err == nil {
-			err = b.Add(&e, o.versions[i].until, data)
-		}
-		if err != nil {
-			return n, err
-		}
-	}
-	d, err := b.Finish()
+	d, err := o.build(c.g.ID, c.comp)
 	if err != nil {
 		return n, err
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/ship"
 )
 
 // fanOut is how many regions form the next larger one.
@@ -63,6 +64,21 @@ func (o *output) describe() catalog.Pack {
 	return p
 }
 
+// build encodes the pack. The inputs must be loaded.
+func (o *output) build(id redoubt.GroupID, comp *ship.Compressor) (*ship.Delta, error) {
+	b := ship.NewPackBuilder(id, o.line, comp)
+	for i := range o.versions {
+		e, data, err := o.versions[i].content()
+		if err == nil {
+			err = b.Add(&e, o.versions[i].until, data)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return b.Finish()
+}
+
 // layout decides which versions a job keeps, and in which packs. It does no I/O.
 type layout struct {
 	size  regionSize
@@ -70,8 +86,7 @@ type layout struct {
 	out   []output
 }
 
-// arrange fills out. It sets the field stays of each lost input that has something needed.
-// distribute moves all current data into smaller regions.
+// arrange fills out. distribute moves all current data into smaller regions.
 func (l *layout) arrange(inputs []*input, distribute bool) {
 	type key struct {
 		line redoubt.Epoch
@@ -91,10 +106,7 @@ func (l *layout) arrange(inputs []*input, distribute bool) {
 		}
 	}
 	for _, k := range slices.SortedFunc(maps.Keys(by), func(a, b key) int { return cmp.Or(cmp.Compare(a.line, b.line), cmp.Compare(a.disk, b.disk)) }) {
-		vs := slices.DeleteFunc(needed(by[k], l.lines.of(k.line)), func(v version) bool {
-			v.from.stays = v.from.lost
-			return v.from.lost
-		})
+		vs := needed(by[k], l.lines.of(k.line))
 		if k.line != l.lines.trunk() {
 			l.fileByExpiry(k.line, vs)
 			continue

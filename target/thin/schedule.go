@@ -21,12 +21,15 @@ type job struct {
 	segments   catalog.Work
 	packs      []catalog.Pack
 	distribute bool
+	lost       bool // its one pack cannot be read
+	urgent     bool // more segments would only add to it, so they wait
 }
 
 // schedule is the jobs that are due among a group's packs. No pack is in two of them.
 type schedule struct {
 	expired []job // each for one pack, which is usually just deleted
-	urgent  []job // more segments would only add to these
+	lost    []job
+	urgent  []job
 	other   []job
 }
 
@@ -41,6 +44,8 @@ func newSchedule(all [][]catalog.Pack, lost map[uint64]bool, size regionSize, l 
 	for _, packs := range all {
 		for i := range packs {
 			switch p := &packs[i]; {
+			case lost[p.Ordinal]:
+				s.lost = append(s.lost, job{packs: []catalog.Pack{*p}, lost: true})
 			case outdated(p, l):
 				s.expired = append(s.expired, job{packs: []catalog.Pack{*p}})
 			case p.NeededBy == 0:
@@ -49,7 +54,9 @@ func newSchedule(all [][]catalog.Pack, lost map[uint64]bool, size regionSize, l 
 			}
 		}
 	}
-	slices.SortFunc(s.expired, func(a, b job) int { return cmp.Compare(a.packs[0].Ordinal, b.packs[0].Ordinal) })
+	for _, jobs := range [][]job{s.expired, s.lost} {
+		slices.SortFunc(jobs, func(a, b job) int { return cmp.Compare(a.packs[0].Ordinal, b.packs[0].Ordinal) })
+	}
 	// Small regions come first, so that data has somewhere to go.
 	order := func(a, b diskRegion) int {
 		return cmp.Or(cmp.Compare(a.Len, b.Len), cmp.Compare(a.disk, b.disk), cmp.Compare(a.Off, b.Off))
@@ -58,7 +65,7 @@ func newSchedule(all [][]catalog.Pack, lost map[uint64]bool, size regionSize, l 
 		slices.SortFunc(current[r], func(a, b *catalog.Pack) int {
 			return cmp.Or(cmp.Compare(a.First, b.First), cmp.Compare(a.Ordinal, b.Ordinal))
 		})
-		s.region(r.Len, current[r], lost, size, l)
+		s.region(r.Len, current[r], size, l)
 	}
 	return s
 }
@@ -77,13 +84,11 @@ func outdated(p *catalog.Pack, l *lines) bool {
 }
 
 // region adds the job for a region's current packs, oldest first, if one is due.
-func (s *schedule) region(length uint64, packs []*catalog.Pack, lost map[uint64]bool, size regionSize, l *lines) {
-	var base, later, unreadable []*catalog.Pack
+func (s *schedule) region(length uint64, packs []*catalog.Pack, size regionSize, l *lines) {
+	var base, later []*catalog.Pack
 	var baseWeight, laterWeight, expiredWeight float64
 	for _, p := range packs {
 		switch w := float64(p.Weight) + float64(p.Hides); {
-		case lost[p.Ordinal]:
-			unreadable = append(unreadable, p)
 		case length == uint64(size) && !slices.ContainsFunc(base, func(b *catalog.Pack) bool { return b.Extent.Overlaps(p.Extent) }):
 			base, baseWeight = append(base, p), baseWeight+float64(p.Weight)
 		default:
@@ -94,9 +99,9 @@ func (s *schedule) region(length uint64, packs []*catalog.Pack, lost map[uint64]
 	}
 	switch {
 	case length > uint64(size) && laterWeight >= float64(size):
-		s.urgent = append(s.urgent, job{packs: copies(upTo(later, size), unreadable), distribute: true})
+		s.urgent = append(s.urgent, job{packs: copies(upTo(later, size)), distribute: true, urgent: true})
 	case len(base) > 0 && (laterWeight >= mergeAt*baseWeight || expiredWeight >= mergeExpiredAt*baseWeight):
-		if j := (job{packs: copies(base, upTo(later, size/2), unreadable)}); laterWeight >= float64(size) {
+		if j := (job{packs: copies(base, upTo(later, size/2)), urgent: laterWeight >= float64(size)}); j.urgent {
 			s.urgent = append(s.urgent, j)
 		} else {
 			s.other = append(s.other, j)

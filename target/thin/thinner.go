@@ -17,6 +17,7 @@ import (
 	"github.com/redoubt-dr/redoubt/target/pace"
 	"github.com/redoubt-dr/redoubt/target/peers"
 	"github.com/redoubt-dr/redoubt/target/shards"
+	"github.com/redoubt-dr/redoubt/target/view"
 )
 
 // The methods that nodes call on one another.
@@ -33,7 +34,7 @@ type Cluster interface {
 	Propose(ctx context.Context, cmd catalog.Command) (any, error)
 }
 
-// Options of a Thinner. All but Policy, Allotted, Leader, Batch and the last three are required.
+// Options of a Thinner. All but Policy, Allotted, Leader, Batch and the last four are required.
 type Options struct {
 	Self    redoubt.NodeID // this node
 	Catalog *catalog.Catalog
@@ -64,6 +65,7 @@ type Options struct {
 	Leader func() redoubt.NodeID
 
 	Packs       PackStore        // nil: nothing is compacted
+	Views       *view.Reader     // required with Packs
 	RegionBytes uint64           // see DESIGN.md; default 128 MiB
 	Now         func() time.Time // default time.Now
 }

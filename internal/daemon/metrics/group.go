@@ -39,8 +39,12 @@ func groupShelf() shelf[*adminv1.Group] {
 		return stopped, g.Retention != nil
 	})
 	s.gauge("retention_segments_left", "Segments that the current pruning pass has yet to examine.", func(g group) (float64, bool) { return float64(g.Retention.GetSegmentsLeft()), g.Retention != nil })
+	s.gauge("compaction_backlog_seconds", "The span of the history that waits for compaction.",
+		func(g group) (float64, bool) {
+			return g.Retention.GetCompactionBacklog().AsDuration().Seconds(), g.Retention != nil
+		})
 	s.gauge("retention_pins", "Recovery points exempt from pruning because a user placed a pin or a hold on them.", func(g group) (float64, bool) { return float64(g.Retention.GetPins()), g.Retention != nil })
-	s.gauge("retention_dropped_segments", "Segments that pruning has deleted.", func(g group) (float64, bool) { return float64(g.Retention.GetDroppedSegments()), g.Retention != nil })
+	s.gauge("retention_dropped_segments", "Segments and packs that pruning and compaction have deleted.", func(g group) (float64, bool) { return float64(g.Retention.GetDroppedSegments()), g.Retention != nil })
 	s.gauge("retention_freed_bytes", "Space that pruning has freed on all nodes.", func(g group) (float64, bool) { return float64(g.Retention.GetFreedBytes()), g.Retention != nil })
 	s.gauge("bare_segments", "Stored segments that become unreadable if one more shard is lost.",
 		func(g group) (float64, bool) { return float64(g.Redundancy.GetBareSegments()), g.Redundancy != nil })

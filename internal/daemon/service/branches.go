@@ -220,7 +220,8 @@ func (s *branches) GetLossReceipt(ctx context.Context, r *adminv1.GetLossReceipt
 	askHost := func(ctx context.Context, r *adminv1.GetLossReceiptRequest) (*adminv1.GetLossReceiptResponse, error) {
 		return callHost(ctx, s.peers, sourcePatience, client.GetLossReceipt, r)
 	}
-	site := receipt.Site{Catalog: s.target.Node.Catalog(), Writes: s.target.Store.History().Writes, AskHost: askHost, Branches: s.savedWrites, Logger: s.node.Logger}
+	site := receipt.Site{Catalog: s.target.Node.Catalog(), Writes: s.target.Store.History().Writes, Changed: s.target.Store.History().Changed,
+		AskHost: askHost, Branches: s.savedWrites, Logger: s.node.Logger}
 	site.Moves = movesOf(site.Catalog, g)
 	return site.Receipt(ctx, g, r.GetMaxWrites())
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/redoubt-dr/redoubt"
@@ -30,7 +31,7 @@ func (s *retention) GetRetention(ctx context.Context, r *adminv1.GetRetentionReq
 		return nil, err
 	}
 	out := &adminv1.GetRetentionResponse{Policy: k.Policy.String(), Chosen: k.Set, Clock: admin.FromNanos(k.Clock), Tiers: retentionTiers(tiers), Plans: k.Plans,
-		DroppedSegments: k.DroppedSegments, FreedBytes: k.FreedBytes}
+		DroppedSegments: k.DroppedSegments, FreedBytes: k.FreedBytes, CompactionBacklog: s.target.compactionBacklog(id)}
 	out.Lock = s.target.lockOf(ctx, id, r.GetListLockedPoints())
 	out.BySitePolicy = !k.Set && s.target.Policies.Allots(id)
 	for i := range k.Pins {
@@ -41,6 +42,15 @@ func (s *retention) GetRetention(ctx context.Context, r *adminv1.GetRetentionReq
 	}
 	out.Stopped, out.Hint = errorText(stuck), redoubt.Hint(stuck)
 	return out, nil
+}
+
+// compactionBacklog returns nil if nothing waits for compaction.
+func (t *Target) compactionBacklog(id redoubt.GroupID) *durationpb.Duration {
+	g, _ := t.Node.Catalog().Group(id)
+	if behind := t.Store.Retention().Backlog(&g); behind > 0 {
+		return durationpb.New(behind)
+	}
+	return nil
 }
 
 // PlanRetention says what a policy would do.

@@ -193,7 +193,8 @@ func (s *secondary) retentionStatus(id redoubt.GroupID) *adminv1.RetentionStatus
 	if err != nil {
 		return nil // the group is new
 	}
-	out := &adminv1.RetentionStatus{Plans: k.Plans, DroppedSegments: k.DroppedSegments, FreedBytes: k.FreedBytes, Pins: uint32(len(k.Pins))}
+	out := &adminv1.RetentionStatus{Plans: k.Plans, DroppedSegments: k.DroppedSegments, FreedBytes: k.FreedBytes, Pins: uint32(len(k.Pins)),
+		CompactionBacklog: s.target.compactionBacklog(id)}
 	if k.Plan != nil {
 		out.SegmentsLeft = k.Plan.Left()
 	}

@@ -8,6 +8,7 @@ package receipt
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -31,6 +32,8 @@ type Site struct {
 	Catalog *catalog.Catalog
 	// Writes calls fn with the stored writes of a stretch of a group's history.
 	Writes func(ctx context.Context, id redoubt.GroupID, st redoubt.Stretch, fn func(*ship.Entry) bool) error
+	// Changed returns the ranges that a stretch wrote. It still works when its writes are pruned, and may be nil.
+	Changed func(ctx context.Context, id redoubt.GroupID, st redoubt.Stretch) (map[redoubt.DiskID][]redoubt.Extent, error)
 	// AskHost gets the receipt of the group's protected host.
 	AskHost func(context.Context, *adminv1.GetLossReceiptRequest) (*adminv1.GetLossReceiptResponse, error)
 	// Branches lists the writes that hosts and nodes have saved. It may be nil.
@@ -220,7 +223,14 @@ func (s Site) listLost(ctx context.Context, g catalog.Group, out *adminv1.LossRe
 		}
 		if err := s.Writes(ctx, g.ID, st, l.add); err != nil {
 			out.Complete, out.Branch = false, atHost.GetBranch() // the host has not counted these writes either
-			return err
+			if s.Changed == nil || !errors.Is(err, redoubt.ErrNotFound) {
+				return err
+			}
+			changed, err := s.Changed(ctx, g.ID, st)
+			if err != nil {
+				return err
+			}
+			l.addPruned(changed)
 		}
 	}
 	l.finish(atHost)
@@ -326,6 +336,16 @@ func (l *lossList) add(e *ship.Entry) bool {
 		l.out.Writes = append(l.out.Writes, &adminv1.LostWrite{Lsn: uint64(e.LSN), Time: admin.FromNanos(e.Time), Disk: uint32(e.Disk), Kind: e.Kind.String(), Extent: admin.FromExtent(e.Extent)})
 	}
 	return true
+}
+
+// addPruned records the ranges of writes that can no longer be listed.
+func (l *lossList) addPruned(changed map[redoubt.DiskID][]redoubt.Extent) {
+	l.out.Truncated = true
+	for d, ranges := range changed {
+		for _, x := range ranges {
+			l.extents.add(d, x)
+		}
+	}
 }
 
 // finish adds the host's receipt, which is nil until the host is back, and the totals.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/ship"
 	"github.com/redoubt-dr/redoubt/target/shards"
 	"github.com/redoubt-dr/redoubt/timeline"
 )
@@ -24,6 +25,9 @@ const (
 func (w *Watcher) windowEnd(g *catalog.Group, past *timeline.Timeline, t *track, newest redoubt.Position) redoubt.Position {
 	room := maxWindow >> (2 * t.timeouts)
 	for _, st := range stretchesAfter(g, t.Examined, newest) {
+		if _, compacted := w.catalog.Compacted(g.ID, st.Epoch); compacted > st.From { // The sizes are no longer known.
+			return pointFrom(g, past, st.From+1, newest)
+		}
 		for sg, ok := w.catalog.FindSegment(g.ID, st.Epoch, st.From+1); ok && sg.Last < st.To; sg, ok = w.catalog.FindSegment(g.ID, st.Epoch, sg.Last+1) {
 			if room -= max(int(sg.Size), maxWindow/maxSegments); room <= 0 {
 				return pointFrom(g, past, sg.Last, newest)
@@ -105,6 +109,16 @@ func (l *lazyView) ReadThrough(d redoubt.DiskID, p []byte, off uint64) (err erro
 func (w *Watcher) written(ctx context.Context, g *catalog.Group, stretches []redoubt.Stretch) (runs []run, _ error) {
 	oneIn := 1
 	skip := func(run) bool { return w.window.rand.IntN(2) == 0 }
+	add := func(d redoubt.DiskID, x redoubt.Extent) {
+		switch n := len(runs); {
+		case n > 0 && runs[n-1].disk == d && runs[n-1].End() == x.Off:
+			runs[n-1].Len += x.Len
+		case n >= maxRuns:
+			runs, oneIn = slices.DeleteFunc(runs, skip), 2*oneIn
+		case oneIn == 1 || w.window.rand.IntN(oneIn) == 0:
+			runs = append(runs, run{disk: d, Extent: x})
+		}
+	}
 	for _, st := range stretches {
 		first, ok1 := w.catalog.FindSegment(g.ID, st.Epoch, st.From+1)
 		last, ok2 := w.catalog.FindSegment(g.ID, st.Epoch, st.To)
@@ -118,16 +132,17 @@ func (w *Watcher) written(ctx context.Context, g *catalog.Group, stretches []red
 				return nil, err
 			}
 			for _, e := range entries {
-				switch n := len(runs); {
-				case e.Zero || e.LSN <= st.From || e.LSN > st.To:
-				case n > 0 && runs[n-1].disk == e.Disk && runs[n-1].End() == e.Extent.Off:
-					runs[n-1].Len += e.Extent.Len
-				case n >= maxRuns:
-					runs, oneIn = slices.DeleteFunc(runs, skip), 2*oneIn
-				case oneIn == 1 || w.window.rand.IntN(oneIn) == 0:
-					runs = append(runs, run{disk: e.Disk, Extent: e.Extent})
+				if !e.Zero && st.From < e.LSN && e.LSN <= st.To {
+					add(e.Disk, e.Extent)
 				}
 			}
+		}
+		if err := w.o.Store.History().CompactedWrites(ctx, g, st, func(e *ship.Entry) {
+			if e.HasData() {
+				add(e.Disk, e.Extent)
+			}
+		}); err != nil {
+			return nil, err
 		}
 	}
 	return runs, nil
