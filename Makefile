@@ -239,8 +239,9 @@ bench-proof: build ## measure repeated and background verification of a 1 TiB di
 	$(GO) run ./bench/proof $(BENCH)
 
 .PHONY: bench-age
-bench-age: ## count what a history costs during a simulated year, on disks of MIB=8 and ten times that; LOAD=uniform, 80-20 or files
-	$(GO) test ./target -timeout 0 -run '^$$' -bench '^BenchmarkAge$$/$(LOAD)' -benchtime 1x -args -age.mib=$(or $(MIB),8)
+bench-age: ## count what a history costs during a simulated year, on disks of MIB=4 and ten times that; LOAD=uniform, 80-20 or files
+	$(GO) test ./target -timeout 0 -run '^$$' -bench '^BenchmarkAge$$/$(LOAD)' -benchtime 1x -args -age.mib=$(or $(MIB),4)
+	$(GO) test ./cluster/catalog -run '^$$' -bench '^BenchmarkPackMemory$$' -benchtime 1x
 
 .PHONY: bench-capture
 bench-capture: deps ## measure RPO, guest throughput, traffic and idle cost of snapshot capture; ROUNDS=3 (root, 5 minutes)

@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"os/exec"
 	"slices"
 	"testing"
 	"time"
@@ -20,11 +21,12 @@ const (
 	memoryMax  = 1 << 30         // of any daemon, in bytes
 	sampleWait = 2 * time.Second
 	checkWait  = 8 * time.Second
+	everyWrite = 5 * time.Second // is kept for so long; older history is pruned and compacted
 )
 
 // R1, R3, T3, T5: nodes are killed, paused, wiped and cut off from each other at
-// random, in one direction too, while a disk is written. No point that was
-// committed is lost or changed, the lag comes back to zero, and memory stays
+// random, in one direction too, while a disk is written and its history is compacted.
+// No kept point is lost or changed, the lag comes back to zero, and memory stays
 // bounded. `make chaos SECONDS=600`.
 func TestChaos(t *testing.T) {
 	d := time.Duration(sized(20, 10)) * time.Second
@@ -36,12 +38,19 @@ func TestChaos(t *testing.T) {
 	mix := oracle.DefaultMix()
 	mix.MaxLen = 64 << 10
 	c.bed = newBedWith(t, o, mix, twoDisks(32)...)
+	c.must(c.site.Call(c.ctx, c.site.Targets[0], nil, "retention", "set", groupName, fmt.Sprintf("every=%s,10s=10m", everyWrite)))
 	defer func() {
 		verdict(t, "%s of chaos: %v; %d changes, %d sampled points, %d hashed meanwhile (%d could not be opened then) and %d at the end; the lag was zero after %.1f s, redundancy whole after %.1f s; memory %s",
 			d, c.counts, len(c.model.Changes(1, 0, ^redoubt.LSN(0))), len(c.samples), c.checked, c.shut, c.atEnd, c.lagZero.Seconds(), c.whole.Seconds(), c.memoryText())
 	}()
 	c.run(time.Now().Add(d))
 	c.end()
+	_, g, err := c.site.Status(c.ctx, c.site.Targets[0])
+	c.must(err)
+	c.counts["compacted or pruned segments"] = int(g.GetRetention().GetDroppedSegments())
+	if d >= 2*time.Minute && g.GetRetention().GetDroppedSegments() == 0 {
+		t.Error("nothing was compacted")
+	}
 }
 
 // chaos is a site to which bad things happen.
@@ -61,6 +70,15 @@ type chaos struct {
 type sample struct {
 	p      redoubt.Position
 	hashes []oracle.Hash
+	taken  time.Time
+	pinned bool
+}
+
+// mayBePruned reports whether an error only says that the retention policy has dropped the sample.
+func (s *sample) mayBePruned(err error) bool {
+	const notFound = 3
+	var exit *exec.ExitError
+	return !s.pinned && time.Since(s.taken) >= everyWrite && errors.As(err, &exit) && exit.ExitCode() == notFound
 }
 
 // run lets things happen until the end, and then mends everything.
@@ -117,10 +135,12 @@ func (c *chaos) end() {
 	c.judgeSource()
 	c.judgePoint(c.site.Targets[c.rng.IntN(len(c.site.Targets))], last)
 	for i, s := range c.samples {
-		if i%max(len(c.samples)/100, 1) != 0 {
-			continue // a hundred are enough
+		if !s.pinned && i%max(len(c.samples)/100, 1) != 0 {
+			continue // a hundred others are enough
 		}
-		if err := c.holds(c.site.Targets[c.rng.IntN(len(c.site.Targets))], s); err != nil {
+		if err := c.holds(c.site.Targets[c.rng.IntN(len(c.site.Targets))], s); s.mayBePruned(err) {
+			continue
+		} else if err != nil {
 			c.Fatalf("point %s was committed: %v", s.p, err)
 		}
 		c.atEnd++
@@ -140,7 +160,7 @@ func (c *chaos) sample() {
 		return
 	}
 	c.anchor()
-	s := sample{p: c.head()}
+	s := sample{p: c.head(), taken: time.Now()}
 	c.must(c.state.Seek(s.p))
 	for _, d := range c.disks {
 		h, err := c.state.Hash(d.ID)
@@ -169,7 +189,12 @@ func (c *chaos) check() {
 	if i == 0 {
 		return
 	}
+	newest := &c.samples[i-1]
+	newest.pinned = newest.pinned || c.site.Call(c.ctx, n, nil, "retention", "pin", groupName, fmt.Sprint("sample-", i), newest.p.String(), "--timeout", "2s") == nil
 	s := c.samples[c.rng.IntN(i)]
+	for j := c.rng.IntN(i); j < i && time.Since(s.taken) > time.Minute && !s.pinned; j++ {
+		s = c.samples[j]
+	}
 	err = c.holds(n, s)
 	switch {
 	case errors.Is(err, errChanged):

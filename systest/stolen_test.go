@@ -104,11 +104,14 @@ func (b *lockBed) operator() *intruder {
 
 // prune runs a pruning pass and compaction now, instead of within a minute.
 func (b *lockBed) prune() {
+	b.callAll("target.retain", []byte(groupName))
+	b.callAll("target.compact", compactNow)
+}
+
+func (b *lockBed) callAll(method string, body []byte) {
 	in := b.follower()
 	for _, n := range b.running() {
-		_, err := in.call(in.peer, n, "target.retain", []byte(groupName))
-		b.must(err)
-		_, err = in.call(in.peer, n, "target.compact", compactNow)
+		_, err := in.call(in.peer, n, method, body)
 		b.must(err)
 	}
 }

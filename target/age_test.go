@@ -21,7 +21,7 @@ import (
 	"github.com/redoubt-dr/redoubt/timeline"
 )
 
-var ageMiB = flag.Uint64("age.mib", 8, "size of the smaller disk of BenchmarkAge, in MiB")
+var ageMiB = flag.Uint64("age.mib", 4, "size of the smaller disk of BenchmarkAge, in MiB")
 
 // ageRegion scales the regions and packs of compaction down by 64.
 const ageRegion = 2 << 20
@@ -34,38 +34,42 @@ func BenchmarkAge(b *testing.B) {
 			fmt.Printf("\n| %s: MiB | Day | Points | Segments | Catalog, KiB | Newest: bytes | CPU | Oldest: bytes | CPU | Upkeep reads | Space | Written |\n", load.name)
 			fmt.Println("|--:|--:|--:|--:|--:|--:|--:|--:|--:|--:|--:|--:|")
 			small, large := *ageMiB<<20, *ageMiB*10<<20
-			less, more := ageDisk(b, load, small), ageDisk(b, load, large)
-			fmt.Printf("\nEach further TiB adds %.0f MiB to the catalog in every node's memory.\n", float64(more-less)/float64(large-small)*(1<<20))
+			ageDisk(b, load, small)
+			perRegion := float64(ageDisk(b, load, large)) / float64(large/ageRegion)
+			fmt.Printf("\nThe larger disk never had more than %.0f packs for each region.\n", perRegion)
 		})
 	}
 }
 
-// ageDisk prints the rows of one disk, and returns the most memory that the catalog took.
-func ageDisk(b *testing.B, load ageLoad, size uint64) (memory int64) {
+// ageDisk prints the rows of one disk, and returns the most segments and packs that it had at the end of a day.
+func ageDisk(b *testing.B, load ageLoad, size uint64) (most uint64) {
 	fresh, aged := newAgeSite(b, size, nil), newAgeSite(b, size, seeded.Rand(b))
 	defer fresh.stop()
 	defer aged.stop()
 	day := 0
 	for _, until := range []int{1, 60, 180, 365} {
 		var ingested int64
-		aged.fs.reset()
+		if day == 0 {
+			ingested = int64(size) // The first day includes the first copy.
+		} else {
+			aged.fs.reset()
+		}
 		for day < until {
 			day++
 			ingested += aged.writeUntil(day1().Add(time.Duration(day)*timeline.Day), load)
 			aged.upkeep()
+			most = max(most, aged.segments())
 		}
 		read, wrote := aged.fs.read.Load(), aged.fs.written.Load()
 		kept := aged.retained()
 		needed := aged.checkKept(kept)
-		logs, index := aged.logBytes()
-		stored := float64(logs)*2/3 + float64(index)/3
-		heap := aged.catalogMemory()
-		memory = max(memory, heap)
-		fmt.Printf("| %d | %d | %d | %d | %d | %s | %s | %.1f | %.2f | %.1f |\n", size>>20, day, len(kept), aged.segments(), heap>>10,
+		_, index := aged.logBytes()
+		stored := float64(aged.allocated())*2/3 + float64(index)/3
+		fmt.Printf("| %d | %d | %d | %d | %d | %s | %s | %.1f | %.2f | %.1f |\n", size>>20, day, len(kept), aged.segments(), aged.catalogMemory()>>10,
 			aged.readAgainst(fresh, kept[len(kept)-1]), aged.readAgainst(fresh, kept[0]),
 			float64(read)/float64(ingested), stored/float64(needed), float64(wrote)/float64(ingested))
 	}
-	return memory
+	return most
 }
 
 // ageSite is three nodes with one fully written disk.
@@ -78,7 +82,7 @@ func newAgeSite(b *testing.B, size uint64, rng *rand.Rand) ageSite {
 	c, fs, keys := &clock{}, &countingFS{FS: vfs.OS}, oneKey{secret.NewKey()}
 	c.set(day1())
 	// A real disk's history is thousands of times larger than the caches.
-	s := openSite(&site{t: b, now: c.now, logFile: int64(size / 32), silent: time.Minute, cache: 1 << 10,
+	s := openSite(&site{t: b, now: c.now, logFile: min(int64(size/10), 2*ageRegion), silent: time.Minute, cache: 1 << 10,
 		set: func(o *Options) {
 			o.FS, o.Keys, o.IndexBytes = fs, keys, int64(size/128)
 			o.RegionBytes, o.HeadBytes = ageRegion, ageRegion/16
@@ -107,6 +111,22 @@ func (a ageSite) upkeep() {
 		noErr(a.t, h.store.garbage.Collect(a.t.Context()))
 		noErr(a.t, h.store.idx.Settle(a.t.Context()))
 	}
+}
+
+// allocated returns the space that the file system has given to the shard logs. Of each newest
+// file, it counts only what is written.
+func (a ageSite) allocated() (bytes int64) {
+	for _, h := range a.s.nodes {
+		files, err := filepath.Glob(filepath.Join(h.dir, "shards", "*.shards"))
+		noErr(a.t, err)
+		for _, name := range files[:len(files)-1] {
+			var st syscall.Stat_t
+			noErr(a.t, syscall.Stat(name, &st))
+			bytes += st.Blocks * 512
+		}
+		bytes += h.store.log.Stats().Bytes - h.store.log.Usage().Bytes
+	}
+	return bytes
 }
 
 // segments counts the segments and packs that hold data.

@@ -2,7 +2,9 @@ package catalog
 
 import (
 	"errors"
+	"fmt"
 	"reflect"
+	"runtime"
 	"slices"
 	"testing"
 
@@ -93,4 +95,34 @@ func TestCompactedSegmentsTakeNoMemory(t *testing.T) {
 	if i, ok := h.find(10*chunkLen + 3); len(h.chunks) != 1 || h.len() != 10*chunkLen+5 || !ok || i != 10*chunkLen+2 {
 		t.Errorf("%d chunks are left of %d segments, and the third after them has the ordinal %d", len(h.chunks), h.len(), i)
 	}
+}
+
+// BenchmarkPackMemory reports the heap that a pack needs. One ordinal in ten is still in use.
+func BenchmarkPackMemory(b *testing.B) {
+	for _, packs := range []uint64{20_000, 200_000} {
+		b.Run(fmt.Sprint(packs), func(b *testing.B) {
+			m := newMachine(b, 3)
+			g, job := m.compactable()
+			m.must(job)
+			job.Segments, job.Last = Work{}, nil
+			before := heapInUse()
+			for i := range packs {
+				gone, kept := newPack(g, 2+10*i), newPack(g, 3+10*i)
+				gone.Pack.Extent.Off, kept.Pack.Extent.Off = i/28<<27, i/28<<27
+				job.Remove, job.Add, job.GiveUp = []Pack{job.Add[0].Pack}, []NewPack{gone, kept}, Work{}
+				m.must(job)
+				m.must(Compact{Group: "g", OwnerTerm: g.OwnerTerm, Epoch: 1, Plans: 1, GiveUp: Work{From: 4 + 10*i, To: 12 + 10*i}})
+			}
+			m.s.clients = nil // A real client lets go of its results.
+			b.ReportMetric(float64(heapInUse()-before)/float64(packs), "B/pack")
+			runtime.KeepAlive(m)
+		})
+	}
+}
+
+func heapInUse() int64 {
+	runtime.GC()
+	var stats runtime.MemStats
+	runtime.ReadMemStats(&stats)
+	return int64(stats.HeapAlloc)
 }

@@ -170,7 +170,7 @@ var tiers = []*group{
 				TestUpgradeThirdReleaseRelayFirst TestUpgradeThirdReleaseSourceFirst TestUpgradeThirdReleaseTargetsFirst
 				TestUpgradeFourthReleaseAfterKill TestUpgradeFourthReleaseKeepsAFolderArchive TestUpgradeFourthReleaseKeepsProduction
 				TestUpgradeFourthReleaseKeepsSafeguards TestUpgradeFourthReleaseRelayFirst TestUpgradeFourthReleaseSourceFirst
-				TestUpgradeFourthReleaseTargetsFirst
+				TestUpgradeFourthReleaseTargetsFirst TestUpgradeFourthReleaseIsCompacted
 				TestVerify TestVerifyContinuesAfterARestart TestWatchSite TestWayBackAfterOverflow TestWayBackSurvivesKills
 				TestWayBackToADamagedDisk TestWayBackToAJournalThatLooksEqual TestWayBackToALostJournal TestWayBackToANewDisk
 				TestWayHomeFromAnOlderEpoch TestWhatIsNotAllowedIsRefused TestWhoMayChangeGroups TestSiteInitCorrectsItsAddress

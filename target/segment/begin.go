@@ -92,7 +92,7 @@ func (l *Log) createFile(name string, n uint64, key secret.KeyID, size int64) (v
 
 // found writes the header of a new file and makes it durable, with its name.
 func (l *Log) found(f vfs.File, n uint64, key secret.KeyID) error {
-	if _, err := f.WriteAt(encodeFileHeader(n, key), 0); err != nil {
+	if _, err := f.WriteAt(encodeFileHeader(n, key, 0), 0); err != nil {
 		return err
 	}
 	if err := f.Sync(); err != nil {

@@ -25,7 +25,7 @@ func (l *Log) Discard(ids ...ID) error {
 
 // Usage is what the sealed files of a Log hold.
 type Usage struct {
-	Bytes int64 // of the files
+	Bytes int64 // of the files, without their holes
 	Live  int64 // of these, of records that are still needed, and what lists them
 }
 
@@ -42,9 +42,9 @@ func (l *Log) Usage() Usage {
 
 // fill says how much of a sealed file is needed.
 type fill struct {
-	number      uint64
+	file        *logFile
 	bytes, live int64
-	tombs       bool
+	dead, tombs bool
 }
 
 // sealed lists the sealed files but the newest file, whose number must not be
@@ -56,18 +56,17 @@ func (l *Log) sealed() []fill {
 	var out []fill
 	for _, n := range numbers[:max(len(numbers)-1, 0)] {
 		if f := l.files[n]; f.list != nil {
-			out = append(out, fill{number: n, bytes: f.bytes, live: f.list.live(), tombs: f.list.tombs > 0})
+			out = append(out, fill{file: f, bytes: f.bytes - f.list.holes(), live: f.list.live(), dead: f.list.deadCount > 0, tombs: f.list.tombs > 0})
 		}
 	}
 	return out
 }
 
-// Reclaim gives back the space of one sealed file, if more than the fraction
-// slack of all sealed files is dead: of the file with the least live in it, or,
-// if what is dead lies beside tombstones that are still needed, of the oldest
-// file: before it nothing needs them any more. What is live is first written anew and made durable, at a pace that throttle
-// sets, which is called with the bytes of each shard. It returns how many bytes
-// the file had; 0: there was nothing to do. One call at a time.
+// Reclaim frees the dead records of the emptiest sealed file, and returns how many bytes that was.
+// It returns 0 if no more than the fraction slack of all sealed files is dead, or a third of that
+// where it can punch holes. Otherwise, and for a nearly empty file, it copies the live records and
+// deletes the file; throttle is called with the bytes of each. A file with tombstones waits until
+// it is the oldest. One call at a time.
 func (l *Log) Reclaim(ctx context.Context, slack float64, throttle func(n int64)) (int64, error) {
 	files := l.sealed()
 	var best *fill
@@ -83,16 +82,33 @@ func (l *Log) Reclaim(ctx context.Context, slack float64, throttle func(n int64)
 			best = f
 		}
 	}
-	if best == nil || best.live > 0 && float64(bytes-live) <= slack*float64(bytes) {
+	if best == nil || best.live > 0 && float64(bytes-live) <= slack/3*float64(bytes) {
 		return 0, nil
 	}
-	if float64(best.bytes-best.live) <= slack*float64(best.bytes) {
-		best = &files[0]
+	holes := l.canPunch(best.file)
+	if holes && best.dead && !best.tombs && best.live > l.o.FileSize/sparseAt {
+		if done, err := l.punch(best.file); done || err != nil {
+			return best.bytes - l.used(best.file), err
+		}
 	}
-	if err := l.moveOut(ctx, best.number, throttle); err != nil {
+	if cheap := best.live == 0 || holes && best.dead && !best.tombs; !cheap {
+		if float64(bytes-live) <= slack*float64(bytes) {
+			return 0, nil
+		}
+		if float64(best.bytes-best.live) <= slack*float64(best.bytes) {
+			best = &files[0]
+		}
+	}
+	if err := l.moveOut(ctx, best.file.number, throttle); err != nil {
 		return 0, err
 	}
-	return best.bytes, l.removeFile(best.number)
+	return best.bytes, l.removeFile(best.file.number)
+}
+
+func (l *Log) used(f *logFile) int64 {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	return f.bytes - f.list.holes()
 }
 
 // moveOut writes the live records of a file anew.

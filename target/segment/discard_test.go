@@ -42,7 +42,7 @@ func diskBytes(t *testing.T, fs vfs.FS) (n int64) {
 // after a restart, and while readers read what moves.
 func TestReclaim(t *testing.T) {
 	rng := seeded.Rand(t)
-	fs := newFS(t)
+	fs := withoutHoles{newFS(t)}
 	l := open(t, fs)
 	all := fillLog(t, l, rng, 80)
 	before := diskBytes(t, fs)
@@ -104,11 +104,16 @@ func TestReclaim(t *testing.T) {
 
 // Every failing operation, and a power cut behind it, leaves what is live.
 func TestReclaimCrash(t *testing.T) {
+	t.Run("holes", func(t *testing.T) { reclaimCrash(t, func(fs vfs.FS) vfs.FS { return fs }) })
+	t.Run("copying", func(t *testing.T) { reclaimCrash(t, func(fs vfs.FS) vfs.FS { return withoutHoles{fs} }) })
+}
+
+func reclaimCrash(t *testing.T, wrap func(vfs.FS) vfs.FS) {
 	rng := seeded.Rand(t)
 	for n := int64(1); ; n++ {
 		mem := newFS(t)
 		fault := vfs.NewFault(mem, 0, errors.New("cut"))
-		l := open(t, fault)
+		l := open(t, wrap(fault))
 		all := fillLog(t, l, rng, 24)
 		var left []*Shard
 		for i, s := range all {

@@ -42,6 +42,9 @@ func Verify(fs vfs.FS, dir string) (Report, error) {
 				err = checkBody(f, full)
 			}
 			if errors.Is(err, redoubt.ErrCorrupt) {
+				if size, _ := f.Size(); s.sealed && size < s.end {
+					continue // The daemon has freed records meanwhile.
+				}
 				r.Damage = append(r.Damage, Damage{File: name, Off: h.Offset, Len: h.total(), Reason: h.ID.String() + ": " + err.Error()})
 			} else if err != nil {
 				return err

@@ -12,7 +12,7 @@ import (
 // A log file: one sector of file header, records, and, once it is sealed, a
 // footer that lists the records (footer.go) and a trailer that says where it is.
 //
-//	file header  magic "RDSHLOG\n" 8 | version 2 | zero 6 | file number 8 | key identifier 8 | zeros | CRC32C in the last 4 of 512 bytes
+//	file header  magic "RDSHLOG\n" 8 | version 2 | zero 6 | file number 8 | key identifier 8 | end of the records, if it has holes 8 | zeros | CRC32C in the last 4 of 512 bytes
 //	trailer      magic "RDSEALED" 8 | footer offset 8 | footer length 8 | CRC32C 4   (the last 28 bytes)
 const (
 	fileMagic    = "RDSHLOG\n"
@@ -23,14 +23,32 @@ const (
 	logFiles     = vfs.Numbered(".shards")
 )
 
-func encodeFileHeader(n uint64, key secret.KeyID) []byte {
+func encodeFileHeader(n uint64, key secret.KeyID, end int64) []byte {
 	b := make([]byte, sector)
 	copy(b, fileMagic)
 	binary.LittleEndian.PutUint16(b[8:], versionFor(key))
 	binary.LittleEndian.PutUint64(b[16:], n)
 	binary.LittleEndian.PutUint64(b[24:], uint64(key))
+	binary.LittleEndian.PutUint64(b[32:], uint64(end))
 	binary.LittleEndian.PutUint32(b[sector-4:], redoubt.Checksum(b[:sector-4]))
 	return b
+}
+
+// writeFileHeader replaces the header of a sealed file. end is 0 if the file has no holes.
+func writeFileHeader(f *logFile, end int64) error {
+	if _, err := f.WriteAt(encodeFileHeader(f.number, f.key, end), 0); err != nil {
+		return err
+	}
+	return f.Sync()
+}
+
+// endOfSparseFile returns where the records end if the file may have holes, and otherwise 0.
+func endOfSparseFile(f vfs.File, n uint64) int64 {
+	b := make([]byte, sector)
+	if readFull(f, b, 0) != nil || checkFileHeader(b, n) != nil {
+		return 0
+	}
+	return int64(binary.LittleEndian.Uint64(b[32:]))
 }
 
 func checkFileHeader(b []byte, n uint64) error {

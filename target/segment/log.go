@@ -163,7 +163,7 @@ func (l *Log) Damaged() []Damage {
 type Stats struct {
 	Files  int
 	Shards int    // also of shards that were replaced or deleted before the log was opened, until Each has passed them
-	Bytes  int64  // in log files, including headers and deleted shards
+	Bytes  int64  // in log files, including headers and deleted shards, but not holes
 	Puts   uint64 // records written
 	Syncs  uint64 // fsyncs that made them durable
 	Memory int64  // that lists and headers take now
@@ -179,6 +179,7 @@ func (l *Log) Stats() Stats {
 	for _, f := range l.files {
 		if t := f.list; t != nil {
 			st.Shards += t.shards - t.deadCount
+			st.Bytes -= t.holes()
 			st.Memory += int64(8*len(t.dead) + len(t.mem))
 		}
 	}

@@ -99,8 +99,8 @@ func compare(t *testing.T, l *Log, model map[ID]*Shard, rng *rand.Rand) {
 		live[i.File] += i.Length() + entryLen
 	}
 	for _, f := range l.sealed() {
-		if n := live[f.number]; n > 0 && f.live != n+sector+footerFixed+trailerLen || n == 0 && f.live != 0 {
-			t.Fatalf("file %d: %d live bytes are counted, there are %d", f.number, f.live, n)
+		if n := live[f.file.number]; n > 0 && f.live != n+sector+footerFixed+trailerLen || n == 0 && f.live != 0 {
+			t.Fatalf("file %d: %d live bytes are counted, there are %d", f.file.number, f.live, n)
 		}
 	}
 }

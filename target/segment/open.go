@@ -215,6 +215,8 @@ func scanFile(f vfs.File, n uint64, size int64) (*scan, error) {
 // The watermark is what the records say, and at least known: where the footer of a
 // file begins all before it is durable. 0: nothing is known.
 func (s *scan) records(f vfs.File, n uint64, size, known int64) error {
+	sparse := min(endOfSparseFile(f, n), size)
+	known = max(known, sparse)
 	watermark := known
 	pos := int64(sector)
 	for pos+fixedLen <= size {
@@ -233,7 +235,9 @@ func (s *scan) records(f vfs.File, n uint64, size, known int64) error {
 			if torn {
 				break
 			}
-			s.damage = append(s.damage, Damage{Off: pos, Len: next - pos, Reason: err.Error()})
+			if sparse <= 0 || !isZero(f, pos) {
+				s.damage = append(s.damage, Damage{Off: pos, Len: next - pos, Reason: err.Error()})
+			}
 			pos = next
 			continue
 		}
@@ -328,6 +332,11 @@ func (h *header) checkParts(b []byte) error {
 		}
 	}
 	return nil
+}
+
+func isZero(f vfs.File, pos int64) bool {
+	var b [sector]byte
+	return readFull(f, b[:], pos) == nil && b == [sector]byte{}
 }
 
 func isFooter(f vfs.File, pos int64) bool {

@@ -2,7 +2,6 @@ package segment
 
 import (
 	"crypto/cipher"
-	"errors"
 	"fmt"
 
 	"github.com/redoubt-dr/redoubt"
@@ -35,7 +34,7 @@ func (l *Log) readPart(id ID, sum *uint32, off, n uint32) (out slab.Part, err er
 	return out, nil
 }
 
-// stable reads a record again if it was moved to another file meanwhile.
+// stable reads a record again if it was moved to another file, or freed, meanwhile.
 func (l *Log) stable(op string, id ID, read func(p place) ([]byte, error)) ([]byte, error) {
 	for {
 		p, ok, err := l.find(id)
@@ -46,8 +45,8 @@ func (l *Log) stable(op string, id ID, read func(p place) ([]byte, error)) ([]by
 			return nil, notFound(op, id)
 		}
 		b, err := read(p)
-		if err == nil || errors.Is(err, redoubt.ErrCorrupt) {
-			return b, err
+		if err == nil {
+			return b, nil
 		}
 		if now, ok, ferr := l.find(id); ferr != nil || ok && now == p {
 			return nil, err

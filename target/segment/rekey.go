@@ -29,6 +29,8 @@ func (l *Log) KeyUsage(current secret.KeyID) (u KeyUsage) {
 		n := f.bytes
 		if f.list == nil {
 			n = open
+		} else {
+			n -= f.list.holes()
 		}
 		switch f.key {
 		case 0:
@@ -62,9 +64,9 @@ func (l *Log) Rekey(ctx context.Context, throttle func(n int64)) (found bool, er
 	}
 	// Only the oldest file may lose its tombstones. An older file with the current key is rare: it
 	// takes a damaged file header, or a write that raced with a rotation.
-	if files := l.sealed(); slices.ContainsFunc(files, func(f fill) bool { return f.number == oldest && f.tombs }) {
-		oldest = files[0].number
-	} else if !slices.ContainsFunc(files, func(f fill) bool { return f.number == oldest }) {
+	if files := l.sealed(); slices.ContainsFunc(files, func(f fill) bool { return f.file.number == oldest && f.tombs }) {
+		oldest = files[0].file.number
+	} else if !slices.ContainsFunc(files, func(f fill) bool { return f.file.number == oldest }) {
 		// It is the newest file. A record that deletes nothing makes the writer start another.
 		h := newTombstone(ID{Group: "rekey"})
 		return true, l.submit(ctx, &request{h: h, fileKey: current})

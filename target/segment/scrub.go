@@ -128,10 +128,11 @@ func (l *Log) scrubFile(n uint64) (reason error, err error) {
 	}
 	if header != nil {
 		reason = errors.Join(header, reason)
-		if _, err := f.WriteAt(encodeFileHeader(n, f.key), 0); err != nil {
-			return reason, err
+		end := int64(0)
+		if t.holes() > 0 {
+			end = t.off
 		}
-		if err := f.Sync(); err != nil {
+		if err := writeFileHeader(f, end); err != nil {
 			return reason, err
 		}
 	}

@@ -27,7 +27,7 @@ func oneBatch(t *testing.T, rng *rand.Rand) (fs *vfs.Mem, all []*Shard, hs []*he
 	must(fs.MkdirAll(dir, 0o700))
 	f, err := fs.OpenFile(logFiles.Name(dir, 1), os.O_RDWR|os.O_CREATE, 0o600)
 	must(err)
-	_, err = f.WriteAt(encodeFileHeader(1, 0), 0)
+	_, err = f.WriteAt(encodeFileHeader(1, 0, 0), 0)
 	must(err)
 	end = sector
 	for i := range uint64(4) {

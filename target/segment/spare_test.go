@@ -12,7 +12,7 @@ import (
 func TestReclaimOnAFullDisk(t *testing.T) {
 	rng := seeded.Rand(t)
 	disk := newFS(t)
-	l := openSmall(t, disk)
+	l := openSmall(t, withoutHoles{disk})
 	live := map[*Shard]bool{}
 	var dead []ID
 	for i := range 60 {

@@ -66,6 +66,8 @@ var breakages = map[string][]edit{
 	"applied-forgotten": {{"cluster/divergence.go", "max(n.catalog.Index(), n.appliedBefore)", "n.catalog.Index()"}},
 	// Pruning ignores the retention lock.
 	"lock": {{"timeline/keep.go", "out = append(out, Claim{k.Position, LockReason})", "_ = k"}},
+	// Compaction keeps only the versions that the newest point sees.
+	"dropped-version": {{"target/thin/versions.go", "case !points.need(v.write.LSN, part.until):", "case part.until != 0:"}},
 	// disk grow discards what the image holds in the new space.
 	"grow-zeroes": {{"source/grow.go", "if zero {", "if true {"}},
 	// A host that was reinstalled with other disks is not fenced.

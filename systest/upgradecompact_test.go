@@ -1,0 +1,105 @@
+package systest
+
+import (
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+)
+
+// The released version writes and prunes a history with a branch, a lock and an archive. The new
+// one compacts it once all nodes are upgraded, and every point keeps its content.
+func TestUpgradeFourthReleaseIsCompacted(t *testing.T) {
+	u := newUpgrade(t, "0.4.0")
+	c, nodes, folder := &cycle{bed: u.bed, epoch: 1, pace: 10 * time.Millisecond}, &lockBed{bed: u.bed}, u.TempDir()
+	first := u.site.Targets[0]
+	call := func(args ...string) { t.Helper(); u.must(u.site.Call(u.ctx, first, nil, args...)) }
+	var pinned []redoubt.Position
+	pin := func(name string) redoubt.Position {
+		t.Helper()
+		l := c.write(c.relay)
+		c.grow(100)
+		u.must(l.stop())
+		c.anchorAt(u.site.Source, c.relay, true)
+		p := c.head()
+		u.committed(p.LSN)
+		call("retention", "pin", groupName, name, p.String())
+		pinned = append(pinned, p)
+		return p
+	}
+	archive := func(p redoubt.Position) {
+		t.Helper()
+		call("archive", "now", groupName, "--at", p.String(), "--keep", "2d", "--wait")
+	}
+	segments := func() uint64 {
+		_, g, err := u.site.Status(u.ctx, first)
+		u.must(err)
+		return g.GetRedundancy().GetSegments()
+	}
+
+	call("retention", "set", groupName, "every=1s,2s=1h")
+	call("key", "verify", "--key", u.site.RecoveryKey())
+	call("archive", "setup", "--bucket", folder)
+	archive(pin("archived"))
+	fork := pin("fork")
+	pin("branch")
+	call("failover", "unplanned", groupName, "--at", fork.String())
+	call("failover", "commit", groupName)
+	call("failback", groupName, "--all-steps")
+	c.settle(3, fork)
+	pin("trunk")
+	call("retention", "lock-settings", "--grace", "0s")
+	call("retention", "lock", groupName, "30m", "--yes")
+	pin("locked")
+	nodes.callAll("target.retain", []byte(groupName))
+
+	load := c.write(c.relay)
+	u.install("redoubtd")
+	for _, n := range u.site.Targets {
+		u.reload(n)
+		u.whole(n)
+		nodes.callAll("target.retain", []byte(groupName))
+	}
+	u.install("redoubt")
+	before := segments()
+	u.until(func() bool {
+		nodes.prune()
+		return segments() < before/2
+	})
+	u.must(load.stop())
+	u.reload(u.site.Source)
+	u.must(c.relay.Close())
+	_, g, err := u.site.Status(u.ctx, u.site.Source)
+	u.must(err)
+	c.relay = c.attach(3, g.Disks)
+	pin("upgraded")
+	nodes.prune()
+
+	kept := &adminv1.GetRetentionResponse{}
+	u.must(u.site.Call(u.ctx, first, kept, "retention", "show", groupName))
+	listed := &adminv1.ListPointsResponse{}
+	u.must(u.site.Call(u.ctx, first, listed, "points", groupName, "--limit", "1000"))
+	if kept.Stopped != "" || kept.GetLock().GetPoints() == 0 {
+		t.Fatalf("pruning has stopped, or nothing is locked: %v", kept)
+	}
+	points := pinned
+	for _, p := range listed.Points {
+		points = append(points, redoubt.Position{Epoch: redoubt.Epoch(p.Position.Epoch), LSN: redoubt.LSN(p.Position.Lsn)})
+	}
+	for i, p := range points {
+		u.judgePoint(u.site.Targets[i%3], p)
+	}
+	archive(pinned[3]) // builds on the released version's point, and reads packs
+	for _, p := range []redoubt.Position{pinned[0], pinned[3]} {
+		dir := u.TempDir()
+		_, err := u.site.Run(u.ctx, "archive", "restore", groupName, "--at", p.String(), "--to", dir, "--bucket", folder, "--key", u.site.RecoveryKey())
+		u.must(err)
+		u.must(u.state.Seek(p))
+		for _, d := range u.disks {
+			u.must(u.state.Judge(d.ID, filepath.Join(dir, d.Name+".img")))
+		}
+	}
+	verdict(t, "%d segments became %d segments and packs; %d points were compared", before, segments(), len(points))
+}

@@ -1,0 +1,93 @@
+package segment
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
+)
+
+// A file mixes shards that live for minutes, days and months, so copying what is left of it would
+// write most shards several times. Instead, its dead records become holes:
+//
+//  1. The file header notes where the records end. A scan then takes holes for neither damage nor a torn write.
+//  2. A footer that lists only the other records replaces the old one.
+//  3. The holes are punched.
+//
+// Each step is synced. After a crash before step 3, the space returns when the file is next reclaimed.
+
+// sparseAt is the inverse of the share of a file from which it gets holes. An emptier one is copied,
+// which bounds the number of files.
+const sparseAt = 8
+
+// holes returns the bytes before the footer that belong to no record. A tombstone takes one sector.
+func (t *listing) holes() int64 { return max(t.off-sector-t.bytes-int64(t.tombs)*sector, 0) }
+
+// canPunch reports whether the file system has holes. It tries one beyond the end of a file.
+func (l *Log) canPunch(f *logFile) bool {
+	size, err := f.Size()
+	return err == nil && f.PunchHole(size+1<<20, sector) == nil
+}
+
+// punch frees the dead records of a sealed file. It reports false if the footer is old or damaged.
+func (l *Log) punch(f *logFile) (done bool, _ error) {
+	l.mending.Lock()
+	defer l.mending.Unlock()
+	if err := f.Hold(); err != nil {
+		return false, err
+	}
+	defer f.Release()
+	l.mu.RLock()
+	old, size := f.list, f.bytes
+	l.mu.RUnlock()
+	hs, version, end, ok, _ := readFooter(f, f.number, size)
+	if !ok || version != footerVersion || old.mem != nil || len(hs) != int(old.records) {
+		return false, nil
+	}
+	if err := l.usable(); err != nil {
+		return false, err
+	}
+	if err := writeFileHeader(f, end); err != nil {
+		return false, l.failUnlessFull(err)
+	}
+
+	var live []*header
+	listed := encodeFooter(f.number, end, hs).sorted
+	l.mu.Lock()
+	for i, h := range listed {
+		if !old.isDead(i) {
+			live = append(live, h)
+		}
+	}
+	meanwhile, _ := inMemory(f, live, end)
+	l.relist(f, meanwhile)
+	f.recent = nil
+	l.mu.Unlock()
+
+	foot, err := sealFile(f, f.number, end, live)
+	if err != nil {
+		return false, l.failUnlessFull(err) // The list in memory stays.
+	}
+	l.mu.Lock()
+	l.relist(f, newListing(f, &foot.geometry, &foot.summary))
+	l.resize(f, end+foot.length()+trailerLen)
+	l.mu.Unlock()
+
+	slices.SortFunc(live, func(a, b *header) int { return cmp.Compare(a.Offset, b.Offset) })
+	from := int64(sector)
+	for _, h := range append(live, &header{Offset: end}) {
+		if h.Offset > from {
+			err = errors.Join(err, f.PunchHole(from, h.Offset-from))
+		}
+		from = h.Offset + h.total()
+	}
+	return true, errors.Join(err, l.failUnlessFull(f.Sync()))
+}
+
+func (l *Log) failUnlessFull(err error) error {
+	if err != nil && !vfs.IsNoSpace(err) {
+		l.fail(err)
+	}
+	return err
+}

@@ -1,0 +1,82 @@
+package segment
+
+import (
+	"errors"
+	"os"
+	"testing"
+
+	"github.com/redoubt-dr/redoubt/internal/base/seeded"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
+)
+
+// withoutHoles is a file system on which the log must copy shards to free space.
+type withoutHoles struct{ vfs.FS }
+
+func (w withoutHoles) OpenFile(name string, flag int, perm os.FileMode) (vfs.File, error) {
+	f, err := w.FS.OpenFile(name, flag, perm)
+	if err != nil {
+		return nil, err
+	}
+	return fileWithoutHoles{f}, nil
+}
+
+type fileWithoutHoles struct{ vfs.File }
+
+func (fileWithoutHoles) PunchHole(int64, int64) error { return errors.ErrUnsupported }
+
+// The records are written together, so the last ones do not say that those before them were durable.
+func TestHolesAreNeitherDamageNorATornWrite(t *testing.T) {
+	rng, fs := seeded.Rand(t), newFS(t)
+	l, err := Open(dir, Options{FS: fs, FileSize: 16 << 20})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var all []*Shard
+	var batch []*request
+	for i := range 10 {
+		s := shard(rng, "g", uint64(i))
+		s.Data = random(rng, 80<<10)
+		r, err := l.newRequest(s)
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.err = make(chan error, 1)
+		all, batch = append(all, s), append(batch, r)
+	}
+	for _, r := range batch {
+		l.queue <- r
+	}
+	for _, r := range batch {
+		<-r.err
+	}
+	l.Close()
+	l = open(t, fs)
+	put(t, l, shard(rng, "g", 10)) // The newest file is never reclaimed.
+	before := l.Stats()
+	err = l.Discard(all[0].ID, all[4].ID, all[5].ID, all[8].ID)
+	freed, reclaimErr := l.Reclaim(t.Context(), 0.15, func(int64) { t.Error("a shard was copied") })
+	if err := errors.Join(err, reclaimErr); err != nil || freed < 4*80<<10 || l.Stats().Bytes != before.Bytes-freed {
+		t.Fatalf("%d bytes were freed, and %d of %d are left: %v", freed, l.Stats().Bytes, before.Bytes, err)
+	}
+	if l.CheckFiles(); l.Err() != nil {
+		t.Fatal(l.Err())
+	}
+	l.Close()
+
+	// A crash tears the next footer.
+	f, err := fs.OpenFile(logFiles.Name(dir, 1), os.O_RDWR, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	size, err := f.Size()
+	if err := errors.Join(err, f.Truncate(size-trailerLen), f.Close()); err != nil {
+		t.Fatal(err)
+	}
+	l = open(t, fs)
+	for _, i := range []int{1, 2, 3, 6, 7, 9} {
+		check(t, l, all[i], rng)
+	}
+	if st := l.Stats(); len(l.Damaged()) > 0 || st.Shards != 7 {
+		t.Errorf("%d shards are listed; damage: %v", st.Shards, l.Damaged())
+	}
+}
