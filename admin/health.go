@@ -124,7 +124,7 @@ func (h *assessment) broken() {
 	if r := h.g.GetRetention(); r.GetStopped() != "" {
 		h.add(health.RetentionStopped.For(h.id(), r.GetStopped()))
 	} else if behind := r.GetCompactionBacklog().AsDuration(); behind > maxCompactionBacklog {
-		h.add(health.CompactionBehind.For(h.id(), timeline.FormatSpan(behind.Truncate(time.Hour))))
+		h.add(health.CompactionBehind.New(timeline.FormatSpan(behind.Truncate(time.Hour))))
 	}
 }
 

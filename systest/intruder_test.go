@@ -217,16 +217,17 @@ func (in *intruder) forgePruning() (accepted bool) {
 func (in *intruder) forgeCommands() {
 	c := in.catalog()
 	g, _ := c.Group(groupName)
-	sg := c.Segments(groupName, 1, 0, 1)[0]
+	sg := c.SegmentsLeft(groupName, g.PackEpoch(), 0, 1)[0]
 	others := slices.DeleteFunc(c.Nodes(), func(n catalog.NodeInfo) bool { return string(n.ID) == in.cred.Identity().Name })
 	unused := c.Nodes()[slices.IndexFunc(c.Nodes(), func(n catalog.NodeInfo) bool { return !slices.Contains(sg.Nodes, n.ID) })].ID
 	shard := slices.IndexFunc(sg.Nodes, func(n redoubt.NodeID) bool { return string(n) != in.cred.Identity().Name })
-	ref := catalog.ShardRef{Group: g.ID, Epoch: 1, Shard: uint8(shard)}
+	ref := catalog.ShardRef{Group: g.ID, Epoch: sg.Epoch, Ordinal: sg.Ordinal, Shard: uint8(shard)}
 	moves, of := []catalog.ShardMove{{ShardRef: ref, To: unused}}, []catalog.ShardOf{{ShardRef: ref, CRC: sg.CRC}}
 	moved := others[0]
 	moved.Addr = in.site.Source.Addr
 	clock, interval := c.LockClock()
 	for _, cmd := range []catalog.Command{
+		catalog.Compact{Group: g.ID, OwnerTerm: g.OwnerTerm, Epoch: g.Epoch, Plans: c.Retention(g.ID).Plans, Remove: c.AllPacks(g.ID)[0][:1]},
 		catalog.LevelShards{Moves: moves},
 		catalog.PlanMoves{Moves: moves},
 		catalog.FinishMoves{Node: unused, Shards: of},
@@ -252,7 +253,7 @@ func (in *intruder) forgeCommands() {
 func (in *intruder) forgeSegment() {
 	c := in.catalog()
 	g, _ := c.Group(groupName)
-	sg, future := c.Segments(groupName, 1, 0, 1)[0], time.Now().AddDate(20, 0, 0).UnixNano()
+	sg, future := c.SegmentsLeft(groupName, g.PackEpoch(), 0, 1)[0], time.Now().AddDate(20, 0, 0).UnixNano()
 	sg.Epoch, sg.Ordinal, sg.First, sg.Last = g.Epoch, c.SegmentCount(g.ID, g.Epoch), g.Committed.LSN+1, g.Committed.LSN+1
 	sg.FirstTime, sg.LastTime, sg.Baseline = future, future, sg.Last
 	in.propose(catalog.CommitSegments{Batches: []catalog.SegmentBatch{{Group: g.ID, Epoch: g.Epoch, OwnerTerm: g.OwnerTerm, Segments: []catalog.Segment{sg}}}})

@@ -217,7 +217,7 @@ func TestLockedPointsSurviveStolenCredentials(t *testing.T) {
 	node.callAdmin(server, t4.Name)
 	b.removed(t4)
 	b.survived("a node's certificate")
-	b.recorded("target/"+node.cred.Identity().Name, append(callsWithEffects(), "ThinSegments denied", "LevelShards denied", "ReportShards denied",
+	b.recorded("target/"+node.cred.Identity().Name, append(callsWithEffects(), "ThinSegments denied", "Compact denied", "LevelShards denied", "ReportShards denied",
 		"RemoveNode denied", "PutNode denied", "AnnounceNode denied", "TickLockClock denied", "UnprotectGroup failed")...)
 
 	// These come last, because the group cannot fail back after them.

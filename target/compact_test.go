@@ -14,6 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/base/seeded"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/ship"
@@ -75,7 +76,8 @@ func (f *feed) needOnlyListedShards() {
 }
 
 func TestCompactedHistoryServesItsReaders(t *testing.T) {
-	f := compacting(t, scrubbing)
+	keys := &rotatingKeys{root: secret.NewKey()}
+	f := compacting(t, func(o *Options) { scrubbing(o); o.Keys = keys })
 	f.age(3)
 	history, ctx := f.owner.store.History(), t.Context()
 	g, _ := f.owner.node.Catalog().Group(f.group)
@@ -128,7 +130,14 @@ func TestCompactedHistoryServesItsReaders(t *testing.T) {
 		t.Errorf("the branch has no points, but its pack %+v is left", n.packs()[i])
 	}
 
-	// The scrub repairs packs, and rescue then reads them from the repaired node and one other.
+	// Packs move to a new key. The scrub repairs them, and rescue reads them from the repaired node and one other.
+	keys.rotations.Add(1)
+	for _, h := range f.s.nodes {
+		f.s.eventually("the new key", func() bool { return h.store.log.KeyUsage(2).Older == 0 })
+		if n, err := h.store.log.Decrypts(keys, 1); n != 1 || err != nil {
+			t.Errorf("%s has decrypted %d shards: %v", h.id, n, err)
+		}
+	}
 	f.s.hit(f.rng, damage{"flipped", flipped}, []int{0})
 	f.s.scrubbed(f.s.nodes[0])
 	f.s.eventually("the repair", func() bool {
@@ -142,13 +151,29 @@ func TestCompactedHistoryServesItsReaders(t *testing.T) {
 	noErr(t, v.ReadAt(1, want, 0))
 	noErr(t, v.Close())
 	f.synced()
-	if !slices.Equal(n.rescued(oldest), want) {
+	if !slices.Equal(n.rescued(oldest, keys), want) {
 		t.Errorf("rescue reads other data at %s", oldest)
 	}
 }
 
+// rotatingKeys numbers its keys from 1.
+type rotatingKeys struct {
+	root      secret.Key
+	rotations atomic.Uint64
+}
+
+func (k *rotatingKeys) CurrentKey(group string) (secret.KeyID, secret.Key, error) {
+	id := secret.KeyID(1 + k.rotations.Load())
+	key, err := k.Key(group, id)
+	return id, key, err
+}
+
+func (k *rotatingKeys) Key(_ string, id secret.KeyID) (secret.Key, error) {
+	return k.root.Derive(id.String()), nil
+}
+
 // rescued stops the site, and reads a point from the folders of two nodes.
-func (f *feed) rescued(at redoubt.Position) []byte {
+func (f *feed) rescued(at redoubt.Position, keys secret.GroupKeys) []byte {
 	f.st.Close()
 	var folders []rescue.Folder
 	for _, h := range f.s.nodes {
@@ -157,7 +182,7 @@ func (f *feed) rescued(at redoubt.Position) []byte {
 	}
 	c, err := cluster.ReadCatalog(filepath.Join(folders[0].Dir, "raft"))
 	noErr(f.t, err)
-	r, err := rescue.Open(rescue.Options{Catalog: c.Catalog, Folders: folders[:2], Scratch: filepath.Join(f.t.TempDir(), "scratch"), Logger: logger(f.t)})
+	r, err := rescue.Open(rescue.Options{Catalog: c.Catalog, Folders: folders[:2], Keys: keys, Scratch: filepath.Join(f.t.TempDir(), "scratch"), Logger: logger(f.t)})
 	noErr(f.t, err)
 	defer r.Close()
 	p, err := r.Open(f.t.Context(), f.group, at)

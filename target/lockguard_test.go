@@ -245,7 +245,7 @@ func TestDamagedLockRecordIsReportedAndRebuilt(t *testing.T) {
 // After a reconnection, a host may divide its writes differently. A shard of the first attempt then
 // has writes that were committed under an earlier ordinal.
 func TestUncommittedShardOfAPrunedSegmentIsNoViolation(t *testing.T) {
-	f := newLockedFeed(t, 3)
+	f := newLockedFeed(t, 3, withoutCompaction)
 	h := f.node(false)
 	g, _ := h.node.Catalog().Group(f.group)
 	f.must(catalog.SetPin{Group: g.ID, Pin: catalog.Pin{Name: "first", Kind: catalog.PinHold, Position: f.position(g.Baseline), Until: f.c.now().Add(time.Hour).UnixNano()}})

@@ -88,7 +88,7 @@ func (c *ReadCheck) degraded() bool {
 	return c.store.catalog.Redundancy(c.group.ID).Lost > 0 || slices.ContainsFunc(c.store.catalog.Nodes(), silent)
 }
 
-// findLost fails if data of the point is in a segment that the catalog records as lost. It asks no node.
+// findLost fails if data of the point is in a segment that the catalog records as lost. It makes no survey.
 func (c *ReadCheck) findLost(v *view.View) error {
 	c.advice = fmt.Sprintf("; an earlier recovery point may still be readable: try redoubt failover test %s --at TIME", c.group.ID)
 	return c.find(v, v.FindLost)

@@ -50,7 +50,7 @@ func verifySegments(a *app, dir string) error {
 	for _, d := range r.Damage {
 		out.Damage = append(out.Damage, segmentDamage{d.File, d.Off, d.Len, d.Reason})
 	}
-	bad := damage(nil, "verify shard log", dir, len(out.Damage), "run redoubt node scrub NODE --now to rebuild corrupt shards from the other nodes; a rebuilt shard is still reported here until its old file is compacted")
+	bad := damage(nil, "verify shard log", dir, len(out.Damage), "run redoubt node scrub NODE --now to rebuild corrupt shards from the other nodes; a rebuilt shard is still reported here until its old space is freed")
 	if a.json {
 		return errors.Join(a.printJSON(out), bad)
 	}

@@ -18,7 +18,7 @@ import (
 )
 
 // logSlack is the part of the sealed shard log files that may be dead before
-// the emptiest one is written anew.
+// the emptiest one is written anew. See segment.Log.Reclaim.
 const logSlack = 0.15
 
 // collectBatch is how many shards are forgotten at once.

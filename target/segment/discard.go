@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
 // Discard forgets shards that are no longer needed. Nothing is written: after a
@@ -65,37 +66,38 @@ func (l *Log) sealed() []fill {
 // Reclaim frees the dead records of the emptiest sealed file, and returns how many bytes that was.
 // It returns 0 if no more than the fraction slack of all sealed files is dead, or a third of that
 // where it can punch holes. Otherwise, and for a nearly empty file, it copies the live records and
-// deletes the file; throttle is called with the bytes of each. A file with tombstones waits until
-// it is the oldest. One call at a time.
+// deletes the file; throttle is called with the bytes of each. A file with tombstones is deleted only
+// when it is the oldest. One call at a time.
 func (l *Log) Reclaim(ctx context.Context, slack float64, throttle func(n int64)) (int64, error) {
 	files := l.sealed()
-	var best *fill
 	var bytes, live int64
 	for i := range files {
+		bytes, live = bytes+files[i].bytes, live+files[i].live
+	}
+	exceeds := func(slack float64) bool { return float64(bytes-live) > slack*float64(bytes) }
+	holes := exceeds(slack/3) && l.canPunch(files[0].file)
+	// Tombstones count as long as an older file may hold what they delete.
+	mustStay := func(f *fill) bool { return f.tombs && f != &files[0] }
+	var best *fill
+	for i := range files {
 		f := &files[i]
-		bytes, live = bytes+f.bytes, live+f.live
-		// Tombstones count as long as an older file may hold what they delete.
-		if f.tombs && i > 0 {
-			continue
-		}
-		if best == nil || float64(f.live)*float64(best.bytes) < float64(best.live)*float64(f.bytes) {
+		if (!mustStay(f) || holes && f.dead) && (best == nil || float64(f.live)*float64(best.bytes) < float64(best.live)*float64(f.bytes)) {
 			best = f
 		}
 	}
-	if best == nil || best.live > 0 && float64(bytes-live) <= slack/3*float64(bytes) {
-		return 0, nil
+	if best == nil || ctx.Err() != nil {
+		return 0, ctx.Err()
 	}
-	holes := l.canPunch(best.file)
-	if holes && best.dead && !best.tombs && best.live > l.o.FileSize/sparseAt {
-		if done, err := l.punch(best.file); done || err != nil {
+	if holes && best.dead && (mustStay(best) || best.live > l.o.FileSize/sparseAt) {
+		if done, err := l.punch(best.file); done || err != nil && !vfs.IsNoSpace(err) {
 			return best.bytes - l.used(best.file), err
 		}
 	}
-	if cheap := best.live == 0 || holes && best.dead && !best.tombs; !cheap {
-		if float64(bytes-live) <= slack*float64(bytes) {
+	if cheap := best.live == 0 || holes && best.dead; !cheap || mustStay(best) {
+		if !exceeds(slack) {
 			return 0, nil
 		}
-		if float64(best.bytes-best.live) <= slack*float64(best.bytes) {
+		if mustStay(best) || float64(best.bytes-best.live) <= slack*float64(best.bytes) {
 			best = &files[0]
 		}
 	}

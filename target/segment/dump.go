@@ -24,9 +24,15 @@ type Report struct {
 // being written then looks like a torn tail and is not reported.
 func Verify(fs vfs.FS, dir string) (Report, error) {
 	var r Report
-	err := walk(fs, dir, func(name string, _ uint64, f vfs.File, s *scan) error {
+	err := walk(fs, dir, func(name string, n uint64, f vfs.File, s *scan) error {
 		r.Files++
 		r.Bytes += s.end
+		if end := endOfSparseFile(f, n); end > 0 {
+			r.Bytes -= end - sector
+			for _, h := range s.headers {
+				r.Bytes += h.total()
+			}
+		}
 		for _, d := range s.damage {
 			d.File = name
 			r.Damage = append(r.Damage, d)

@@ -172,7 +172,7 @@ func (l *Log) current(h hit, again bool) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	if now != nil && now.t == h.t && now.index == h.index {
+	if now != nil && now.t.file == h.t.file && now.h.Offset == h.h.Offset { // The file may have another listing by now.
 		return true, nil
 	}
 	l.mu.Lock()

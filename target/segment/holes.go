@@ -12,13 +12,13 @@ import (
 // write most shards several times. Instead, its dead records become holes:
 //
 //  1. The file header notes where the records end. A scan then takes holes for neither damage nor a torn write.
-//  2. A footer that lists only the other records replaces the old one.
-//  3. The holes are punched.
+//  2. The footer is cut off, so that a crash cannot mix it with the next.
+//  3. A footer that lists only the other records is written.
+//  4. The holes are punched.
 //
-// Each step is synced. After a crash before step 3, the space returns when the file is next reclaimed.
+// Each step is synced. The scrub repeats step 4, in case it was interrupted or a copy has filled the holes.
 
-// sparseAt is the inverse of the share of a file from which it gets holes. An emptier one is copied,
-// which bounds the number of files.
+// A file with less than FileSize/sparseAt of live records is copied instead, which bounds the number of files.
 const sparseAt = 8
 
 // holes returns the bytes before the footer that belong to no record. A tombstone takes one sector.
@@ -65,6 +65,9 @@ func (l *Log) punch(f *logFile) (done bool, _ error) {
 	f.recent = nil
 	l.mu.Unlock()
 
+	if err := errors.Join(f.Truncate(end), f.Sync()); err != nil {
+		return false, l.failUnlessFull(err)
+	}
 	foot, err := sealFile(f, f.number, end, live)
 	if err != nil {
 		return false, l.failUnlessFull(err) // The list in memory stays.
@@ -73,16 +76,20 @@ func (l *Log) punch(f *logFile) (done bool, _ error) {
 	l.relist(f, newListing(f, &foot.geometry, &foot.summary))
 	l.resize(f, end+foot.length()+trailerLen)
 	l.mu.Unlock()
+	return true, l.punchBetween(f, live, end)
+}
 
-	slices.SortFunc(live, func(a, b *header) int { return cmp.Compare(a.Offset, b.Offset) })
+// punchBetween frees all but the listed records before the offset end.
+func (l *Log) punchBetween(f *logFile, listed []*header, end int64) (err error) {
+	slices.SortFunc(listed, func(a, b *header) int { return cmp.Compare(a.Offset, b.Offset) })
 	from := int64(sector)
-	for _, h := range append(live, &header{Offset: end}) {
+	for _, h := range append(listed, &header{Offset: end}) {
 		if h.Offset > from {
 			err = errors.Join(err, f.PunchHole(from, h.Offset-from))
 		}
 		from = h.Offset + h.total()
 	}
-	return true, errors.Join(err, l.failUnlessFull(f.Sync()))
+	return errors.Join(err, l.failUnlessFull(f.Sync()))
 }
 
 func (l *Log) failUnlessFull(err error) error {

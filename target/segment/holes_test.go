@@ -2,7 +2,10 @@ package segment
 
 import (
 	"errors"
+	"math/rand/v2"
 	"os"
+	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/redoubt-dr/redoubt/internal/base/seeded"
@@ -79,4 +82,69 @@ func TestHolesAreNeitherDamageNorATornWrite(t *testing.T) {
 	if st := l.Stats(); len(l.Damaged()) > 0 || st.Shards != 7 {
 		t.Errorf("%d shards are listed; damage: %v", st.Shards, l.Damaged())
 	}
+}
+
+// twoGroups returns a log whose first file lists two groups on several pages. All of the first group is dead.
+func twoGroups(t *testing.T, fs vfs.FS, rng *rand.Rand) (l *Log, live []*Shard) {
+	l = open(t, fs)
+	var dead []ID
+	for i := range 300 {
+		s := shard(rng, []string{"a", "b", "b"}[i%3], uint64(i))
+		s.Head, s.Data = nil, random(rng, 1000)
+		if put(t, l, s); i%3 == 0 || i%7 == 0 {
+			dead = append(dead, s.ID)
+		} else {
+			live = append(live, s)
+		}
+	}
+	l.Close()
+	l = open(t, fs)
+	put(t, l, shard(rng, "b", 300))
+	if err := l.Discard(dead...); err != nil {
+		t.Fatal(err)
+	}
+	return l, live
+}
+
+func TestKillWhileHolesArePunched(t *testing.T) {
+	rng := seeded.Rand(t)
+	for n, err := int64(1), errors.New("not yet done"); err != nil && n < 12; n++ {
+		mem := newFS(t)
+		fault := vfs.NewFault(mem, 0, errors.New("killed"))
+		l, live := twoGroups(t, fault, rng)
+		fault.StayDown()
+		fault.FailAt(fault.Count() + n)
+		_, err = l.Reclaim(t.Context(), 0.15, func(int64) {})
+		next := mem.Kill()
+		l.Close()
+		l = open(t, next)
+		for _, s := range live {
+			check(t, l, s, rng)
+		}
+		l.Close()
+	}
+}
+
+// A walk must not take a record for replaced because its file was listed again.
+func TestRecordStaysCurrentInANewListing(t *testing.T) {
+	rng := seeded.Rand(t)
+	l, live := twoGroups(t, newFS(t), rng)
+	var walkers sync.WaitGroup
+	var done atomic.Bool
+	walkers.Go(func() {
+		for !done.Load() {
+			if h, _, err := l.newest(live[0].ID); err == nil && h != nil {
+				_, _ = l.current(*h, true)
+			}
+		}
+	})
+	for _, s := range live[1:60] {
+		err := l.Discard(s.ID)
+		if _, punchErr := l.punch(l.sealed()[0].file); errors.Join(err, punchErr) != nil {
+			t.Error(err, punchErr)
+		}
+	}
+	done.Store(true)
+	walkers.Wait()
+	check(t, l, live[0], rng)
 }

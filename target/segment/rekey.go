@@ -111,7 +111,10 @@ func firstShard(f *logFile) (*header, []byte) {
 	size, err := f.Size()
 	for pos := int64(sector); err == nil && pos+fixedLen <= size; {
 		var h *header
-		if h, err = readHeader(f, f.number, pos, size); err != nil {
+		if h, err = readHeader(f, f.number, pos, size); err != nil && isZero(f, pos) && pos < endOfSparseFile(f, f.number) {
+			pos, h, err = findRecord(f, f.number, pos, size)
+		}
+		if err != nil || h == nil {
 			break
 		}
 		if pos += h.total(); h.Key == 0 {

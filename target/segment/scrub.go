@@ -119,7 +119,7 @@ func (l *Log) scrubFile(n uint64) (reason error, err error) {
 		return nil, err
 	}
 	header := checkFileHeader(b, n)
-	_, version, _, sealed, err := readFooter(f, n, size)
+	hs, version, end, sealed, err := readFooter(f, n, size)
 	switch {
 	case err != nil && !errors.Is(err, redoubt.ErrCorrupt) && !errors.Is(err, redoubt.ErrVersion):
 		return nil, err
@@ -128,16 +128,18 @@ func (l *Log) scrubFile(n uint64) (reason error, err error) {
 	}
 	if header != nil {
 		reason = errors.Join(header, reason)
-		end := int64(0)
+		sparse := int64(0)
 		if t.holes() > 0 {
-			end = t.off
+			sparse = t.off
 		}
-		if err := writeFileHeader(f, end); err != nil {
+		if err := writeFileHeader(f, sparse); err != nil {
 			return reason, err
 		}
 	}
 	if !sealed || version != footerVersion || t.mem != nil {
 		err = l.mend(f, t, size)
+	} else if end == endOfSparseFile(f, n) && l.usable() == nil && l.canPunch(f) {
+		err = l.punchBetween(f, hs, end)
 	}
 	return reason, err
 }

@@ -207,7 +207,7 @@ func (w *writer) makeRoom(rs []*request) error {
 	freeing := frees(rs)
 	if w.lent && !freeing {
 		if err := w.l.keepSpare(); vfs.IsNoSpace(err) || redoubt.IsExhausted(err) {
-			return noRoom("reserve space for compacting the shard log in", w.l.dir, w.l.o.FileSize, err)
+			return noRoom("reserve space for copying shards in", w.l.dir, w.l.o.FileSize, err)
 		} else if err != nil {
 			return err
 		}
@@ -247,8 +247,8 @@ func (h *header) place() place {
 	return place{file: h.File, off: h.Offset, headerLen: h.Len, headLen: h.HeadLen, shardLen: h.ShardLen, size: h.Size, k: h.K, m: h.M}
 }
 
-// seal waits until the file is durable and writes the footer; the file is never
-// written again. From then on its records are found through it. errNoRoom: it is
+// seal waits until the file is durable and writes the footer; the file takes no
+// more records. From then on its records are found through it. errNoRoom: it is
 // tried again before anything else is written.
 func (w *writer) seal() error {
 	w.flying.Wait()

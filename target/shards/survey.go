@@ -63,17 +63,17 @@ func (s *Site) Survey(g *catalog.Group, alive func(redoubt.NodeID) bool) *Survey
 	return &Survey{site: s, group: g, alive: alive, next: map[redoubt.Epoch]uint64{}, missing: map[surveyed]bool{}, failed: map[redoubt.NodeID]int{}}
 }
 
-// Extend surveys the packs and then the segments up to p, oldest first. It stops early at the time
+// Extend surveys the segments up to p, oldest first, and then the packs. It stops early at the time
 // until, unless that is zero, and reports whether it has finished.
 func (v *Survey) Extend(ctx context.Context, p redoubt.Position, until time.Time) (finished bool) {
 	c, packs := v.site.o.Catalog, v.group.PackEpoch()
-	todo := []catalog.Work{{Epoch: packs, To: c.SegmentCount(v.group.ID, packs)}}
+	var todo []catalog.Work
 	for _, st := range slices.Backward(v.group.Lineage.Path(p)) {
 		if last, ok := c.FindSegment(v.group.ID, st.Epoch, st.To); ok {
 			todo = append(todo, catalog.Work{Epoch: st.Epoch, To: last.Ordinal + 1})
 		}
 	}
-	for _, w := range todo {
+	for _, w := range append(todo, catalog.Work{Epoch: packs, To: c.SegmentCount(v.group.ID, packs)}) {
 		for v.next[w.Epoch] < w.To {
 			if len(v.next) > 0 && !until.IsZero() && time.Now().After(until) {
 				return false

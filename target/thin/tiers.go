@@ -156,7 +156,8 @@ func (th *Thinner) Preview(ctx context.Context, id redoubt.GroupID, policy *cata
 		}
 	}
 	th.eachPack(&o.g, func(pack *catalog.Pack, sg *catalog.Segment) {
-		if pack.First <= lastDropped {
+		// A current pack after the first copy stands for the data that it has overwritten.
+		if l := cmp.Or(pack.NeededBy, pack.First); l <= lastDropped && (pack.NeededBy != 0 || l > o.g.Baseline) {
 			p.Frees += shardBytes(sg)
 		}
 	})

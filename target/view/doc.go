@@ -1,8 +1,10 @@
 // Package view reads the disks of a group as they were at a recovery point.
 //
-// A View is the list of index runs that make its prefix of the history; nothing is copied
-// to open it. What is read is fetched in blocks from the shards, checked against the sum
-// that was made where it entered Redoubt, and cached for all Views of the node. A block
+// A View is the list of index runs that make its prefix of the history, and the packs below
+// them (lookup.go); nothing is copied to open it.
+//
+// What is read is fetched in blocks from the shards, checked against the sum that was
+// made where it entered Redoubt, and cached for all Views of the node. A block
 // that does not match although all chunks did is tried without each shard in turn; then it
 // is an error. The lease that keeps retention from taking the point away belongs to the
 // Store.

@@ -9,7 +9,7 @@ import (
 )
 
 // Lost reports whether any of the range lies in a segment of which too few shards are
-// left. It asks index and catalog, and reads no data.
+// left. It reads the heads of packs, but no data.
 func (v *View) Lost(d redoubt.DiskID, e redoubt.Extent) (bool, error) {
 	piece, err := v.FindLost(d, e)
 	return piece != nil, err

@@ -145,6 +145,21 @@ func TestWritesBeforeTheFirstRoundAreExamined(t *testing.T) {
 	s.expectSuspicion()
 }
 
+func TestCompactedWritesAreExamined(t *testing.T) {
+	s := newOneNode(t, text(textSize))
+	s.rounds(t.Context(), 1)
+	attack := s.write(0, randomBytes(1, textSize))
+	_, err := s.w.o.Node.Propose(t.Context(), catalog.SetPolicy{Group: "g", Policy: catalog.Policy{Every: time.Second}})
+	s.check(err)
+	s.until(func() bool {
+		s.write(0, randomBytes(2, 512))
+		s.check(s.w.o.Store.Retention().Retain(t.Context(), "g"))
+		_, compacted := s.w.catalog.Compacted("g", 1)
+		return compacted >= attack.LSN
+	})
+	s.expectSuspicion()
+}
+
 // Neither half of the attack is enough for a suspicion.
 func TestADelayLosesNoEvidence(t *testing.T) {
 	for name, delay := range map[string]func(*oneNode){
