@@ -33,11 +33,6 @@ func TestUpgradeFourthReleaseIsCompacted(t *testing.T) {
 		t.Helper()
 		call("archive", "now", groupName, "--at", p.String(), "--keep", "2d", "--wait")
 	}
-	segments := func() uint64 {
-		_, g, err := u.site.Status(u.ctx, first)
-		u.must(err)
-		return g.GetRedundancy().GetSegments()
-	}
 
 	call("retention", "set", groupName, "every=1s,2s=1h")
 	call("key", "verify", "--key", u.site.RecoveryKey())
@@ -58,15 +53,21 @@ func TestUpgradeFourthReleaseIsCompacted(t *testing.T) {
 	load := c.write(c.relay)
 	u.install("redoubtd")
 	for _, n := range u.site.Targets {
+		if done := nodes.catalog().Compaction(groupName); done.Jobs > 0 {
+			t.Fatalf("%+v were compacted before %s was upgraded", done, n.Name)
+		}
 		u.reload(n)
 		u.whole(n)
-		nodes.callAll("target.retain", []byte(groupName))
+		in := nodes.intruder(filepath.Join(first.Dir, "id"))
+		_, err := in.call(in.peer, n, "target.compact", compactNow)
+		u.must(err)
 	}
 	u.install("redoubt")
-	before := segments()
+	upgraded := c.head().LSN
 	u.until(func() bool {
 		nodes.prune()
-		return segments() < before/2
+		_, compacted := nodes.catalog().Compacted(groupName, 3)
+		return compacted > upgraded
 	})
 	u.must(load.stop())
 	u.reload(u.site.Source)
@@ -86,7 +87,9 @@ func TestUpgradeFourthReleaseIsCompacted(t *testing.T) {
 	}
 	points := pinned
 	for _, p := range listed.Points {
-		points = append(points, redoubt.Position{Epoch: redoubt.Epoch(p.Position.Epoch), LSN: redoubt.LSN(p.Position.Lsn)})
+		if p.Position.Epoch != 2 { // The model lacks the failover's epoch, in which no client wrote.
+			points = append(points, redoubt.Position{Epoch: redoubt.Epoch(p.Position.Epoch), LSN: redoubt.LSN(p.Position.Lsn)})
+		}
 	}
 	for i, p := range points {
 		u.judgePoint(u.site.Targets[i%3], p)
@@ -101,5 +104,5 @@ func TestUpgradeFourthReleaseIsCompacted(t *testing.T) {
 			u.must(u.state.Judge(d.ID, filepath.Join(dir, d.Name+".img")))
 		}
 	}
-	verdict(t, "%d segments became %d segments and packs; %d points were compared", before, segments(), len(points))
+	verdict(t, "%d segments were compacted; %d points were compared", nodes.catalog().Compaction(groupName).Segments, len(points))
 }
