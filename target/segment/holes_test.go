@@ -50,7 +50,9 @@ func TestHolesAreNeitherDamageNorATornWrite(t *testing.T) {
 		l.queue <- r
 	}
 	for _, r := range batch {
-		<-r.err
+		if err := <-r.err; err != nil {
+			t.Fatal(err)
+		}
 	}
 	l.Close()
 	l = open(t, fs)
