@@ -68,7 +68,11 @@ func printPoints(w io.Writer, r *adminv1.ListPointsResponse) {
 		if i+1 < len(r.Points) {
 			gap = age(p.FirstTime, r.Points[i+1].Time)
 		}
-		rows = append(rows, []string{position(p.Position), stamp(p.Time), number(p.FirstLsn), age(p.Time, p.FirstTime), gap, iec(p.StoredBytes),
+		stored := "-" // A compacted point shares its data with others.
+		if p.StoredBytes > 0 {
+			stored = iec(p.StoredBytes)
+		}
+		rows = append(rows, []string{position(p.Position), stamp(p.Time), number(p.FirstLsn), age(p.Time, p.FirstTime), gap, stored,
 			yes(p.Degraded), p.Tier, bookmarkName(p), p.Checked, pointDisks(p), yes(p.Inconsistent), yes(p.Suspect)})
 	}
 	head := []string{"POINT", "TIME", "FROM LSN", "SPAN", "GAP", "STORED", "DEGRADED", "KEPT FOR", "BOOKMARK", "CHECKED", "DISKS", "INCONSISTENT", "SUSPECT"}

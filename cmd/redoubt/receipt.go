@@ -61,7 +61,7 @@ func printReceipt(w io.Writer, r *adminv1.LossReceipt) {
 		last = "unknown"
 		complete = "NO: the VM's writes since its last snapshot are lost too, and cannot be listed. Reverse replication saves the changed blocks as a branch"
 	default:
-		complete = "NO: more writes may have been lost. The old host reports the rest when it reconnects. The receipt stays incomplete if that host's journal is lost or no longer has the writes, if a VM was writing to a snapshot overlay, or if the failover was from one secondary node to another"
+		complete = "NO: more writes may have been lost. The old host reports the rest when it reconnects. The receipt stays incomplete if that host's journal is lost or no longer has the writes, if the site has pruned them, if a VM was writing to a snapshot overlay, or if the failover was from one secondary node to another"
 	}
 	contact, unflushed := unknownSince(r.GetSnapshotCapture()), ""
 	if r.ReplacedNode != nil {

@@ -214,7 +214,9 @@ func (s Site) listLost(ctx context.Context, g catalog.Group, out *adminv1.LossRe
 		until = min(until, g.Promoted.LSN+redoubt.LSN(atHost.KeptElsewhere))
 	}
 	for _, st := range slices.Backward(g.Lineage.Path(old)) { // the point may be of an earlier epoch
-		st.From, st.To = max(st.From, g.Promoted.LSN), min(st.To, until)
+		st.From = max(st.From, g.Promoted.LSN)
+		whole := st // Its end is a point, unlike the write from which the host lists the rest.
+		st.To = min(st.To, until)
 		clear(l.leaves)
 		for _, v := range c.DiskEvents(g.ID) {
 			if v.Epoch == st.Epoch && v.Disk.Size == 0 {
@@ -226,11 +228,11 @@ func (s Site) listLost(ctx context.Context, g catalog.Group, out *adminv1.LossRe
 			if s.Changed == nil || !errors.Is(err, redoubt.ErrNotFound) {
 				return err
 			}
-			changed, err := s.Changed(ctx, g.ID, st)
+			changed, err := s.Changed(ctx, g.ID, whole)
 			if err != nil {
 				return err
 			}
-			l.addPruned(changed)
+			l.addPruned(st, changed)
 		}
 	}
 	l.finish(atHost)
@@ -338,8 +340,15 @@ func (l *lossList) add(e *ship.Entry) bool {
 	return true
 }
 
-// addPruned records the ranges of writes that can no longer be listed.
-func (l *lossList) addPruned(changed map[redoubt.DiskID][]redoubt.Extent) {
+// addPruned counts the rest of a stretch whose writes can no longer be listed, and records their ranges.
+func (l *lossList) addPruned(st redoubt.Stretch, changed map[redoubt.DiskID][]redoubt.Extent) {
+	if l.first == nil {
+		l.first = &ship.Entry{} // Its time is unknown.
+	} else {
+		st.From = max(st.From, l.last.LSN)
+	}
+	l.last = &ship.Entry{LSN: st.To}
+	l.records += uint64(st.To - st.From)
 	l.out.Truncated = true
 	for d, ranges := range changed {
 		for _, x := range ranges {

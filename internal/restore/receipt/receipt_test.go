@@ -77,3 +77,13 @@ func TestListedWritesAreBounded(t *testing.T) {
 		}
 	}
 }
+
+func TestPrunedWritesAreStillCounted(t *testing.T) {
+	out := &adminv1.LossReceipt{FirstTime: admin.FromNanos(5)} // of the host's part
+	l := lossList{out: out, limit: 10, disks: []redoubt.Disk{{ID: 1, Name: "root"}}}
+	l.addPruned(redoubt.Stretch{Epoch: 1, From: 100, To: 900}, map[redoubt.DiskID][]redoubt.Extent{1: {{Len: 4096}}})
+	l.finish(&adminv1.LossReceipt{Records: 50})
+	if out.Records != 850 || out.FirstTime != nil || !out.Truncated || len(out.Disks) != 1 || out.Disks[0].Bytes != 4096 {
+		t.Errorf("the receipt is %v", out)
+	}
+}
