@@ -116,7 +116,7 @@ func openTarget(n *node) (t *targetRole, err error) {
 		FirstEpoch:      func(g catalog.Group) redoubt.Epoch { return export.ServingOf(t.node.Catalog(), g).First },
 		OnLockViolation: n.recordLockViolation,
 		LogFileSize:     n.machine.ShardFileSize,
-		CacheBytes:      int64(c.Cache) * 10 / 16, IndexBytes: int64(c.Cache) * 4 / 16, HeadBytes: int64(c.Cache) / 16, ListBytes: int64(c.Cache) / 16,
+		CacheBytes:      int64(c.Cache) * 10 / 16, IndexBytes: int64(c.Cache) * 2 / 16, HeadBytes: int64(c.Cache) * 3 / 16, ListBytes: int64(c.Cache) / 16,
 		CompareBytes: int64(c.CompareRate), ScrubBytes: scrubRate, ScrubEvery: time.Duration(c.Scrub.Every), RepairBytes: int64(c.Repair.Rate), RepairLag: time.Duration(c.Repair.Lag),
 	})
 	if err != nil {
