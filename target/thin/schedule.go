@@ -75,6 +75,8 @@ func newSchedule(all [][]catalog.Pack, lost map[uint64]bool, size regionSize, l 
 func outdated(p *catalog.Pack, l *lines) bool {
 	onTrunk := l.onTrunk(p.Line)
 	switch {
+	case p.NeededBy != 0 && !l.of(p.Line).need(p.First, p.Until):
+		return true // NeededBy may be for another part of the same output.
 	case p.First > onTrunk:
 		return p.NeededBy == 0 || !l.of(p.Line).has(p.NeededBy)
 	case max(p.Last, p.Until) > onTrunk:
