@@ -22,7 +22,7 @@ func TestUpgradeFourthReleaseIsCompacted(t *testing.T) {
 		l := c.write(c.relay)
 		c.grow(100)
 		u.must(l.stop())
-		c.anchorAt(u.site.Source, c.relay, true)
+		c.anchorAt(u.site.Source, c.relay, false)
 		p := c.head()
 		u.committed(p.LSN)
 		call("retention", "pin", groupName, name, p.String())
@@ -44,6 +44,7 @@ func TestUpgradeFourthReleaseIsCompacted(t *testing.T) {
 	call("failover", "commit", groupName)
 	call("failback", groupName, "--all-steps")
 	c.settle(3, fork)
+	c.anchorAt(u.site.Source, c.relay, true) // The failover has used LSNs for records that change nothing.
 	pin("trunk")
 	call("retention", "lock-settings", "--grace", "0s")
 	call("retention", "lock", groupName, "30m", "--yes")
