@@ -325,11 +325,12 @@ func TestExpiryNeedsNoSpace(t *testing.T) {
 	store := packWriter{f.owner.store.localNode, f.owner.store.ingest.writer}
 	f.s.eventually("the nodes are full", func() bool { return !store.CanStore(&g) })
 	written := f.owner.node.Catalog().SegmentCount(f.group, g.PackEpoch())
-	before, _ := f.logBytes()
+	before := len(f.packs())
 	f.policy(parsed(t, "every=2m"))
 	f.compact()
-	if after, _ := f.logBytes(); after > before*3/4 || f.owner.node.Catalog().SegmentCount(f.group, g.PackEpoch()) != written {
-		t.Errorf("the logs have %d bytes of %d left, or packs were written", after, before)
+	f.needOnlyListedShards()
+	if after := len(f.packs()); after >= before || f.owner.node.Catalog().SegmentCount(f.group, g.PackEpoch()) != written {
+		t.Errorf("%d of %d packs are left, or packs were written", after, before)
 	}
 }
 
