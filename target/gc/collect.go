@@ -17,8 +17,8 @@ import (
 	"github.com/redoubt-dr/redoubt/target/segment"
 )
 
-// logSlack is the part of the sealed shard log files that may be dead before
-// the emptiest one is written anew. See segment.Log.Reclaim.
+// logSlack is the fraction of the sealed log files that may be dead before their live shards are
+// copied to free space. Punching holes is cheaper, and starts at a third of it.
 const logSlack = 0.15
 
 // collectBatch is how many shards are forgotten at once.

@@ -63,11 +63,11 @@ func (l *Log) sealed() []fill {
 	return out
 }
 
-// Reclaim frees the dead records of the emptiest sealed file, and returns how many bytes that was.
-// It returns 0 if no more than the fraction slack of all sealed files is dead, or a third of that
-// where it can punch holes. Otherwise, and for a nearly empty file, it copies the live records and
-// deletes the file; throttle is called with the bytes of each. A file with tombstones is deleted only
-// when it is the oldest. One call at a time.
+// Reclaim frees the dead records of the emptiest sealed file, and returns how many bytes that was,
+// or 0 if too little is dead. It punches holes once a third of the fraction slack of all sealed
+// files is dead. A nearly empty file is copied and deleted instead. Without holes, files are
+// copied once the whole fraction is dead. throttle is called with the bytes of each copied record.
+// A file with tombstones is deleted only when it is the oldest. One call at a time.
 func (l *Log) Reclaim(ctx context.Context, slack float64, throttle func(n int64)) (int64, error) {
 	files := l.sealed()
 	var bytes, live int64

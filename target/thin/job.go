@@ -225,7 +225,7 @@ func (c *compactor) hidden(ctx context.Context, p *catalog.Pack, vs []version, r
 			covered += uint64(other.Weight)
 			continue
 		}
-		_, head, _ := c.th.o.Shards.SegmentHead(ctx, shards.SeriesOf(c.g, c.g.PackEpoch()), other.Ordinal) // Health reports what is unreadable.
+		head, _ := c.th.o.Shards.PackHead(ctx, c.g, other.Ordinal) // Health reports what is unreadable.
 		for i := 0; head != nil && i < len(zeros); i++ {
 			for _, e := range head.Around(zeros[i].Extent) {
 				if e.HasData() && e.SeenAt(zeros[i].write.LSN) {

@@ -32,7 +32,7 @@ type Site struct {
 	Catalog *catalog.Catalog
 	// Writes calls fn with the stored writes of a stretch of a group's history.
 	Writes func(ctx context.Context, id redoubt.GroupID, st redoubt.Stretch, fn func(*ship.Entry) bool) error
-	// Changed returns the ranges that a stretch wrote. It still works when its writes are pruned, and may be nil.
+	// Changed returns the ranges that a stretch wrote. It still works when its writes are pruned.
 	Changed func(ctx context.Context, id redoubt.GroupID, st redoubt.Stretch) (map[redoubt.DiskID][]redoubt.Extent, error)
 	// AskHost gets the receipt of the group's protected host.
 	AskHost func(context.Context, *adminv1.GetLossReceiptRequest) (*adminv1.GetLossReceiptResponse, error)
@@ -225,7 +225,7 @@ func (s Site) listLost(ctx context.Context, g catalog.Group, out *adminv1.LossRe
 		}
 		if err := s.Writes(ctx, g.ID, st, l.add); err != nil {
 			out.Complete, out.Branch = false, atHost.GetBranch() // the host has not counted these writes either
-			if s.Changed == nil || !errors.Is(err, redoubt.ErrNotFound) {
+			if !errors.Is(err, redoubt.ErrNotFound) {
 				return err
 			}
 			changed, err := s.Changed(ctx, g.ID, whole)
