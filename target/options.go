@@ -51,7 +51,7 @@ type Options struct {
 	PutTimeout   time.Duration // after which a node that is needed for redundancy only is given up; default 3 s
 	RepairBytes  int64         // bytes a second that repair writes at most, and that it reads here at most for other nodes; default 64 MiB
 	RepairLag    time.Duration // how long a delta may wait for its commit before repair gives way; default 1 s
-	ScrubBytes   int64         // bytes a second that the scrub reads at most; default 16 MiB, below 0: no scrub
+	ScrubBytes   int64         // bytes a second that the scrub reads at most; default: see scrub.Scrubber.Rate; below 0: no scrub
 	ScrubEvery   time.Duration // from the beginning of a scrub pass to that of the next; default a week
 	CompareBytes int64         // bytes a second that are read at most to be compared with a source; default 256 MiB
 	GroupsEach   int           // bound on the groups of one source; default 1024
@@ -109,7 +109,6 @@ func (o *Options) defaults() error {
 		o.K, o.M = 2, 1
 	}
 	o.RetainEvery = cmp.Or(o.RetainEvery, time.Minute)
-	o.ScrubBytes = cmp.Or(o.ScrubBytes, 16<<20)
 	setDefault(&o.CacheBytes, 128<<20)
 	setDefault(&o.IndexBytes, 64<<20)
 	setDefault(&o.ListBytes, 16<<20)

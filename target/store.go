@@ -157,11 +157,12 @@ func (s *Store) start() {
 	t.every(checkFilesEvery, func(context.Context) { s.log.CheckFiles() })
 	t.every(digestSweep, s.removeUnusedDigests)
 	t.every(s.o.Tick, s.finishUpgrade)
+	t.every(time.Hour, s.thin.RefreshSpaceLeft)
 }
 
 // throttle limits the scrub and comparisons to a share of their highest rates.
 func (s *Store) throttle(share float64, why string) {
-	s.scrub.Pace().Set(int64(float64(s.o.ScrubBytes)*share), why)
+	s.scrub.Pace().Set(int64(float64(s.scrub.Rate())*share), why)
 	s.comparer.pace.Set(int64(float64(s.o.CompareBytes)*share), why)
 }
 
@@ -187,6 +188,9 @@ func (s *Store) Sink() ship.Sink {
 
 // Scrub returns the progress of the scrub.
 func (s *Store) Scrub() scrub.Stats { return s.scrub.Stats() }
+
+// ScrubLate returns the age of a scrub that should have finished, or 0.
+func (s *Store) ScrubLate() time.Duration { return s.scrub.Late() }
 
 // ScrubNow starts a scrub pass at once, from the beginning even if one is running.
 func (s *Store) ScrubNow() error { return s.scrub.Now() }

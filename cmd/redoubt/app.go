@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -22,6 +23,7 @@ import (
 type app struct {
 	server, socket, identity string
 	timeout                  time.Duration
+	timeoutGiven             bool
 	json, wide               bool
 	out, err                 io.Writer
 	dialer                   func(ctx context.Context, addr string) (net.Conn, error) // nil: the sockets of this host
@@ -43,7 +45,7 @@ func (a *app) runE(fn func(c *cobra.Command, args []string) error) func(*cobra.C
 		if a.started { // addConfirmations wraps a command a second time
 			return fn(c, args)
 		}
-		a.started, a.command = true, c.CommandPath()
+		a.started, a.command, a.timeoutGiven = true, c.CommandPath(), c.Flags().Changed("timeout")
 		if err := a.resolveTimes(c, args); err != nil {
 			return err
 		}
@@ -115,11 +117,14 @@ func ask[Req, Resp any](ctx context.Context, a *app, call func(*admin.Client, co
 		return none, err
 	}
 	defer c.Close()
-	ctx, cancel := within(ctx, a.timeout)
+	limited, cancel := a.limit(ctx, c, req)
 	defer cancel()
-	stop := a.waitForAnswer(ctx, req)
-	r, err := call(c, ctx, req)
+	stop := a.waitForAnswer(limited, req)
+	r, err := call(c, limited, req)
 	stop()
+	if stalled, ok := errors.AsType[*redoubt.Error](context.Cause(limited)); ok && err != nil {
+		err = stalled
+	}
 	if m, ok := any(r).(proto.Message); ok && err == nil && !a.json {
 		escapeLineBreaks(m)
 	}
@@ -127,6 +132,14 @@ func ask[Req, Resp any](ctx context.Context, a *app, call func(*admin.Client, co
 		a.warn(w.GetWarnings())
 	}
 	return r, because(ctx, c, err)
+}
+
+// limit applies --timeout to a call. A failback can take hours, so by default only a standstill ends it.
+func (a *app) limit(ctx context.Context, c *admin.Client, request any) (context.Context, context.CancelFunc) {
+	if f, ok := request.(*adminv1.FailbackRequest); ok && !a.timeoutGiven && a.timeout > 0 {
+		return whileProgressing(ctx, f.Group, a.timeout, c.GetStatus)
+	}
+	return within(ctx, a.timeout)
 }
 
 // within is context.WithTimeout, except that 0 means no limit.

@@ -40,6 +40,7 @@ type wait struct {
 	began       time.Time
 	cancel      context.CancelFunc
 	watcher     sync.WaitGroup
+	estimate    estimator // belongs to the watcher
 
 	mu       sync.Mutex
 	progress string
@@ -138,7 +139,12 @@ func (w *wait) look(ctx context.Context) (activity string, obstacles []string) {
 		if g.Id != w.group {
 			continue
 		}
-		activity = cmp.Or(activity, groupActivity(g))
+		if activity == "" {
+			activity = groupActivity(g)
+			if left := w.estimate.left(workOf(g), time.Now()); left > 0 {
+				activity += "; about " + span(left) + " left"
+			}
+		}
 		for _, r := range g.GetHealth().GetReasons() {
 			if !ofNode[worry(r)] && r.Code != health.Job.Code { // the job is the activity
 				obstacles = append(obstacles, g.Id+": "+worry(r))

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -106,9 +107,9 @@ func openTarget(n *node) (t *targetRole, err error) {
 		}
 		policy = &p
 	}
-	scrubRate := int64(c.Scrub.Rate)
-	if scrubRate == 0 {
-		scrubRate = -1 // never
+	var scrubRate int64 // automatic
+	if c.Scrub.Rate != nil {
+		scrubRate = cmp.Or(int64(*c.Scrub.Rate), -1) // never
 	}
 	t.store, err = target.Open(target.Options{
 		Node: t.node, ID: id, Dir: filepath.Join(n.cfg.DataDir, "target"), FS: vfs.OS, RPC: calls, Pool: pool, Keys: t.keys, KeysMissing: t.keys.Missing,

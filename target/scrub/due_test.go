@@ -41,3 +41,29 @@ func TestPassIsDueAfterAnUpgrade(t *testing.T) {
 		}
 	}
 }
+
+func TestRateFollowsFromThePeriod(t *testing.T) {
+	const week = 7 * 24 * time.Hour
+	for _, c := range []struct{ configured, stored, want int64 }{
+		{0, 1 << 30, 16 << 20}, {0, 100 << 20 * int64(week.Seconds()), 200 << 20}, {1 << 20, 31 << 40, 1 << 20},
+	} {
+		s := &Scrubber{o: Options{Bytes: c.configured, Every: week}}
+		if s.stored.Store(c.stored); s.Rate() != c.want {
+			t.Errorf("%+v: the rate is %d", c, s.Rate())
+		}
+	}
+}
+
+func TestAPassIsLateAfterItsPeriod(t *testing.T) {
+	const day = 24 * time.Hour
+	now := time.Unix(1_800_000_000, 0)
+	for _, c := range []struct {
+		running   bool
+		age, want time.Duration
+	}{{true, 6 * day, 0}, {true, 8 * day, 8 * day}, {false, 8 * day, 0}} {
+		s := &Scrubber{o: Options{Every: 7 * day, Now: func() time.Time { return now }}, state: State{Running: c.running, Started: now.Add(-c.age).UnixNano()}}
+		if got := s.Late(); got != c.want {
+			t.Errorf("%+v: got %v", c, got)
+		}
+	}
+}

@@ -1,11 +1,13 @@
 package scrub
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -46,7 +48,7 @@ type Options struct {
 	Now     func() time.Time
 	Tick    time.Duration
 
-	Bytes int64         // bytes a second that are read at most; below 0: no scrub
+	Bytes int64         // bytes a second that are read at most; 0: see Rate; below 0: no scrub
 	Every time.Duration // from the beginning of a pass to that of the next
 	Grace time.Duration // how long a shard is kept that no manifest will name
 
@@ -65,6 +67,8 @@ type Scrubber struct {
 	path string
 	pace *pace.Pacer
 	now  bell.Bell // begin a pass at once
+
+	stored atomic.Int64 // bytes that the pass has to read, as of its start
 
 	mu    sync.Mutex
 	state State
@@ -86,7 +90,7 @@ const (
 // New returns the Scrubber of a node, which goes on where it was; what it does ends
 // with ctx.
 func New(ctx context.Context, o Options) *Scrubber {
-	c := &Scrubber{o: o, ctx: ctx, path: filepath.Join(o.Dir, FileName), pace: pace.New(o.Bytes), now: bell.New(), stale: map[segment.ID]time.Time{}}
+	c := &Scrubber{o: o, ctx: ctx, path: filepath.Join(o.Dir, FileName), pace: pace.New(cmp.Or(o.Bytes, leastRate)), now: bell.New(), stale: map[segment.ID]time.Time{}}
 	st, err := Load(o.FS, c.path)
 	if err != nil {
 		o.Logger.Warn("cannot read the scrub's saved progress; the scrub starts from the beginning", "file", c.path, "err", err)
@@ -100,6 +104,15 @@ func New(ctx context.Context, o Options) *Scrubber {
 
 // Pace is the rate that it keeps to; whoever measures the load sets it.
 func (c *Scrubber) Pace() *pace.Pacer { return c.pace }
+
+// leastRate is the lowest automatic rate, in bytes a second.
+const leastRate = 16 << 20
+
+// Rate returns the most bytes a second that the scrub reads. Unless that is configured, a pass
+// takes half of its period, which leaves the other half for giving way to new writes.
+func (c *Scrubber) Rate() int64 {
+	return cmp.Or(c.o.Bytes, max(leastRate, int64(2*float64(c.stored.Load())/c.o.Every.Seconds())))
+}
 
 // Loop runs passes until the context of New is over.
 func (c *Scrubber) Loop() {
@@ -175,6 +188,7 @@ func (c *Scrubber) begin() bool {
 // pass goes on from the saved place to the end of the log, and then through the
 // index.
 func (c *Scrubber) pass(ctx context.Context) error {
+	c.stored.Store(c.total())
 	c.o.Repair.SweepSoon() // finds what is missing altogether
 	for _, n := range c.o.Log.Numbers() {
 		c.mu.Lock()

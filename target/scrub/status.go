@@ -26,7 +26,7 @@ type Stats struct {
 func (c *Scrubber) Stats() Stats {
 	st := c.snapshot()
 	out := Stats{Pass: st.Pass, Running: st.Running, Started: unixTime(st.Started), Finished: unixTime(st.Finished), Done: st.Done,
-		Total: c.o.Log.Stats().Bytes + int64(c.o.Index.Stats().Bytes), Rate: max(0, c.o.Bytes), Every: c.o.Every, Found: st.Found, Last: st.Last}
+		Total: c.total(), Rate: max(0, c.Rate()), Every: c.o.Every, Found: st.Found, Last: st.Last}
 	if out.Rate > 0 {
 		out.Duration = time.Duration(float64(out.Total) / float64(out.Rate) * float64(time.Second))
 		if !st.Running {
@@ -34,6 +34,18 @@ func (c *Scrubber) Stats() Stats {
 		}
 	}
 	return out
+}
+
+func (c *Scrubber) total() int64 { return c.o.Log.Stats().Bytes + int64(c.o.Index.Stats().Bytes) }
+
+// Late returns for how long the pass has been running, if that is longer than its period and than
+// a day. Otherwise it returns 0.
+func (c *Scrubber) Late() time.Duration {
+	st := c.snapshot()
+	if running := c.o.Now().Sub(time.Unix(0, st.Started)); st.Running && c.o.Bytes >= 0 && running > max(c.o.Every, 24*time.Hour) {
+		return running
+	}
+	return 0
 }
 
 // Now has a pass begin at once, from the start also if one is under way. ErrState:

@@ -16,9 +16,8 @@ const (
 func (r Room) String() string { return [...]string{"", "low", "none"}[min(r, RoomNone)] }
 
 const (
-	lowFiles = 4        // so many more files must fit, or room is low
-	lowPart  = 20       // a twentieth of the file system must be free, or room is low,
-	lowMost  = 10 << 30 // but no more than these bytes
+	lowFiles = 4  // so many more files must fit, or room is low
+	lowPart  = 20 // a twentieth of the file system must be free, or room is low
 )
 
 // Room judges what is left on the log's file system: free of size bytes. Whoever
@@ -28,7 +27,7 @@ func (l *Log) Room(free, size uint64) Room {
 	switch {
 	case free < file:
 		return RoomNone
-	case free < max(lowFiles*file, min(size/lowPart, lowMost)):
+	case free < max(lowFiles*file, size/lowPart):
 		return RoomLow
 	}
 	return RoomEnough

@@ -19,8 +19,7 @@ func TestRoom(t *testing.T) {
 		"four files fit":                     {GiB, 8 * GiB, ""},
 		"less than a twentieth of much":      {5*GiB - 1, 100 * GiB, "low"},
 		"a twentieth of much":                {5 * GiB, 100 * GiB, ""},
-		"less than 10 GiB of very much":      {10*GiB - 1, 1000 * GiB, "low"},
-		"10 GiB, and less than a twentieth":  {10 * GiB, 1000 * GiB, ""},
+		"less than a twentieth of very much": {49 * GiB, 1000 * GiB, "low"},
 		"nothing is left, whatever the size": {0, 1000 * GiB, "none"},
 	} {
 		l := &Log{o: Options{FileSize: 256 * MiB}}

@@ -17,10 +17,10 @@ func TestForecastOfTheSite(t *testing.T) {
 		share(all, free)
 		return forecastSite(all, free)
 	}
-	if f := site(1300e6); f.End != 0 || f.Young != 1 || (f.Needs+5e5)/1e6 != 1200 || int(f.Rate/1e6+0.5) != 200 {
+	if f := site(1300e6); f.End != 0 || f.Left != 0 || f.Young != 1 || (f.Needs+5e5)/1e6 != 1200 || int(f.Rate/1e6+0.5) != 200 {
 		t.Errorf("with enough space: %+v", f)
 	}
-	if f := site(200e6); time.Duration(f.End).Round(time.Hour) != day {
+	if f := site(200e6); time.Duration(f.End).Round(time.Hour) != day || f.Left.Round(time.Hour) != day {
 		t.Errorf("with space for one day: %+v", f)
 	}
 }

@@ -81,6 +81,8 @@ type Thinner struct {
 
 	floor atomic.Pointer[func(catalog.Group) (redoubt.LSN, bool)] // see KeepFrom
 
+	spaceLeft atomic.Int64 // see SpaceLeft
+
 	mu    sync.Mutex
 	stuck map[redoubt.GroupID]error // why a group's history is not thinned
 }

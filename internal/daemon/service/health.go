@@ -23,6 +23,7 @@ import (
 	"github.com/redoubt-dr/redoubt/source"
 	"github.com/redoubt-dr/redoubt/target"
 	"github.com/redoubt-dr/redoubt/target/export"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // assessor says how well this node, its site and its groups are, and why not better.
@@ -87,7 +88,7 @@ func (s *assessor) siteHealth(nodes []*adminv1.ClusterNode) *adminv1.Health {
 	}
 	if s.target != nil {
 		site.Founding, site.Revoked = s.target.Node.Founding(), s.target.revokedNodes()
-		others = slices.Concat(others, s.unstoredWithoutGroup(), s.target.missingKeys())
+		others = slices.Concat(others, s.unstoredWithoutGroup(), s.target.missingKeys(), s.maintenance())
 		for _, n := range nodes {
 			others = append(others, s.target.nodeFailure(n, nodes)...)
 			if !n.Self && s.target.Node.Exhausted(redoubt.NodeID(n.Id)) { // Its own report may need a new connection.
@@ -104,6 +105,22 @@ func (s *assessor) siteHealth(nodes []*adminv1.ClusterNode) *adminv1.Health {
 	}
 	site.Others = healthpb.Messages(slices.Concat(others, s.exhausted(), s.waitingHere(), s.simulated(""))...)
 	return s.held.adviseOnHealth(admin.SiteHealth(site), "")
+}
+
+// timeToMakeRoom is how long before the nodes are full that health warns, in addition to the delay of deletions.
+const timeToMakeRoom = 7 * timeline.Day
+
+// maintenance reports a late scrub, and space that will run out.
+func (s *assessor) maintenance() (out []health.Reason) {
+	if late := s.target.Store.ScrubLate(); late > 0 {
+		out = append(out, health.ScrubLate.New(s.node.Name, timeline.FormatSpan(late.Truncate(timeline.Day))))
+	}
+	if left := s.target.Store.Retention().SpaceLeft(); left > 0 {
+		if _, rules := s.held.requested(remedy{methods: freesSpace}); left < rules.Delay+timeToMakeRoom {
+			out = append(out, health.SiteFillingUp.New(timeline.FormatSpan(max(left.Truncate(time.Hour), time.Hour))))
+		}
+	}
+	return out
 }
 
 // exhausted reports that this daemon cannot open files.

@@ -147,8 +147,8 @@ func (k *checker) target(c *Config) {
 	if t.Quota != 0 {
 		k.size("target.quota", t.Quota, GiB, 1<<20*GiB)
 	}
-	if t.Scrub.Rate != 0 {
-		k.size("target.scrub.rate", t.Scrub.Rate, 64*KiB, 16*GiB)
+	if rate := t.Scrub.Rate; rate != nil && *rate != 0 {
+		k.size("target.scrub.rate", *rate, 64*KiB, 16*GiB)
 	}
 	k.duration("target.scrub.every", t.Scrub.Every, Duration(time.Minute), Duration(365*24*time.Hour))
 	k.size("target.repair.rate", t.Repair.Rate, MiB, 16*GiB)

@@ -154,7 +154,7 @@ type Scheduled struct {
 
 // Scrub says how often and how fast a master target reads all that it stores.
 type Scrub struct {
-	Rate  Size     `yaml:"rate"`  // Bytes per second that a scrub may read, 64KiB to 16GiB. 0 turns scrubbing off.
+	Rate  *Size    `yaml:"rate"`  // Bytes per second that a scrub may read, 64KiB to 16GiB. 0 turns scrubbing off. By default, enough to finish in half of `every`, and at least 16MiB.
 	Every Duration `yaml:"every"` // Time from the start of one scrub to the start of the next, 1m to 8760h.
 }
 

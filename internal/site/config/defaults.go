@@ -41,7 +41,7 @@ func (g *Group) preset() {
 func (t *Target) preset() {
 	t.OwnerTimeout = Duration(3 * time.Second)
 	t.Cache = 256 * MiB
-	t.Scrub = Scrub{Rate: 16 * MiB, Every: Duration(7 * 24 * time.Hour)}
+	t.Scrub = Scrub{Every: Duration(7 * 24 * time.Hour)}
 	t.Repair = Repair{Rate: 64 * MiB, Lag: Duration(time.Second)}
 	t.Checks = Checks{Time: Duration(10 * time.Minute)}
 	t.Hydrate = "auto"

@@ -110,7 +110,7 @@ func walkKeys(key string, v reflect.Value, visit func(key, field string, v refle
 		case reflect.Indirect(value).Kind() == reflect.Struct:
 			walkKeys(join(key, name), value, visit)
 		default:
-			visit(join(key, name), v.Type().Name()+"."+field.Name, value)
+			visit(join(key, name), v.Type().Name()+"."+field.Name, reflect.Indirect(value))
 		}
 	}
 }
@@ -146,6 +146,7 @@ func defaultTexts() map[string]string {
 			texts[strings.ReplaceAll(f.Key, "[0]", "[]")] = "required"
 		}
 	}
+	texts["target.scrub.rate"] = "automatic"
 	texts["console.oidc.issuer"] = "required" // Check reports an empty one as an invalid URL
 	walkKeys("", reflect.ValueOf(derived), note)
 	return texts

@@ -281,6 +281,12 @@ var (
 	NodeFull = NodeNearlyFull.variant(Critical,
 		"the disk of node {node} is full and cannot store more shards: {free} MiB of {size} MiB are free",
 		"the node continues by itself once {needed} MiB are free: "+NodeNearlyFull.hint)
+	SiteFillingUp = NodeNearlyFull.variant(Warning,
+		"at the history's present growth, the nodes will be full in about {time}",
+		"enlarge the nodes' file systems, keep fewer recovery points (redoubt retention), or add a node (redoubt node add)")
+	ScrubLate = define("scrub-late", Warning, "docs/guides/nodes.md",
+		"node {node} has not finished checking its data for corruption after {time}",
+		"see redoubt node scrub {node}; if target.scrub.rate is set, raise or remove it")
 	OlderNodeFull   = NodeNearlyFull.variant(Critical, NodeFull.text, NodeNearlyFull.hint)
 	DeletionPending = define("deletion-pending", Notice, "docs/guides/approvals.md",
 		"{request}", "")
