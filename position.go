@@ -140,6 +140,22 @@ func (l Lineage) Path(p Position) []Stretch {
 	}
 }
 
+// WriteAt returns the position of the write with an LSN on the history that leads to p, or false if
+// that history has no such write.
+func (l Lineage) WriteAt(p Position, lsn LSN) (Position, bool) {
+	for e := p.Epoch; lsn <= p.LSN; {
+		f, ok := l.Find(e)
+		if !ok {
+			break
+		}
+		if lsn > f.At {
+			return Position{Epoch: e, LSN: lsn}, true
+		}
+		e = f.Parent
+	}
+	return Position{}, false
+}
+
 // Shared returns the last LSN that the history of p shares with all of the history of the epoch line.
 // It returns 0 if they share nothing, or an epoch is unknown.
 func (l Lineage) Shared(p Position, line Epoch) LSN {

@@ -42,6 +42,19 @@ func TestLineagePath(t *testing.T) {
 	}
 }
 
+func TestLineageWriteAt(t *testing.T) {
+	l := Lineage{{Epoch: 1}, {Epoch: 2, Parent: 1, At: 10}, {Epoch: 3, Parent: 2, At: 20}, {Epoch: 4, Parent: 1, At: 5}}
+	for _, c := range []struct {
+		p    Position
+		lsn  LSN
+		want Epoch
+	}{{Position{3, 30}, 21, 3}, {Position{3, 30}, 20, 2}, {Position{3, 7}, 7, 1}, {Position{4, 30}, 7, 4}, {Position{3, 30}, 31, 0}, {Position{3, 30}, 0, 0}, {Position{5, 30}, 7, 0}} {
+		if got, ok := l.WriteAt(c.p, c.lsn); got.Epoch != c.want || ok != (c.want != 0) {
+			t.Errorf("LSN %d on the way to %s: %s, %t", c.lsn, c.p, got, ok)
+		}
+	}
+}
+
 func TestLineageForkFrom(t *testing.T) {
 	for _, c := range []struct {
 		epoch Epoch

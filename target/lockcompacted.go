@@ -30,8 +30,8 @@ func (lg *lockGuard) checkCompacted(ctx context.Context, g *catalog.Group, head 
 		return errUnproven
 	}
 	// A catalog from a backup has forgotten packs whose segments are gone.
-	newest := g.Written(redoubt.Position{Epoch: head.Epoch, LSN: head.Last})
-	if _, last := lg.catalog.Compacted(g.ID, newest.Epoch); last < newest.LSN {
+	newest, _ := g.Lineage.WriteAt(redoubt.Position{Epoch: head.Epoch, LSN: head.Last}, head.Last)
+	if _, last := lg.catalog.Compacted(g.ID, newest.Epoch); last < head.Last {
 		return errUnproven
 	}
 	defer func() {

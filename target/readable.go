@@ -179,10 +179,8 @@ func (c *ReadCheck) Newest(ctx context.Context, from redoubt.Position) (p redoub
 		sg, found := c.store.catalog.FindSegment(c.group.ID, from.Epoch, from.LSN)
 		if missing, known := errors.AsType[*missingData](err); known {
 			sg = missing.segment // All points since then need that data too.
-			for _, st := range c.group.Lineage.Path(from) {
-				if st.From < missing.written && missing.written <= st.To {
-					sg.Epoch, sg.First = st.Epoch, missing.written
-				}
+			if at, ok := c.group.Lineage.WriteAt(from, missing.written); ok {
+				sg.Epoch, sg.First = at.Epoch, at.LSN
 			}
 		} else if !found {
 			break

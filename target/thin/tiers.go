@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"math"
 	"slices"
 
 	"github.com/redoubt-dr/redoubt"
@@ -70,11 +69,9 @@ func (th *Thinner) tiers(ctx context.Context, g *catalog.Group, r *catalog.Reten
 	// A pack has the age of the point that it is kept for, or else that of its oldest write.
 	th.eachPack(g, func(p *catalog.Pack, sg *catalog.Segment) {
 		lsn := cmp.Or(p.NeededBy, p.First)
-		for _, st := range g.Lineage.Path(redoubt.Position{Epoch: p.Line, LSN: math.MaxUint64}) {
-			if st.From < lsn && lsn <= st.To {
-				written, _ := th.o.Catalog.FindSegment(g.ID, st.Epoch, lsn)
-				tier(written.LastTime).add(sg, lsn <= g.Baseline)
-			}
+		if at, ok := g.Lineage.WriteAt(redoubt.Position{Epoch: p.Line, LSN: lsn}, lsn); ok {
+			written, _ := th.o.Catalog.FindSegment(g.ID, at.Epoch, lsn)
+			tier(written.LastTime).add(sg, lsn <= g.Baseline)
 		}
 	})
 	return out, ctx.Err()
