@@ -15,6 +15,21 @@ type Digests interface {
 	Record(ctx context.Context, d redoubt.Disk, from, to uint64, hash func() ([]Sum, error)) error
 }
 
+// Leaves are the sums of the 4 KiB blocks of a chunk. Only those in Known are valid.
+type Leaves struct {
+	Sums  [chunkLeafs]Sum
+	Known Mask
+}
+
+// LeafDigests are Digests that also store the sums of blocks, so that a comparison reads only the
+// written blocks of a chunk.
+type LeafDigests interface {
+	Digests
+	// RecordLeaves is like Record, but passes the stored leaves of each chunk to hash. That fills
+	// in all other sums, and removes from Known those that it has read again.
+	RecordLeaves(ctx context.Context, d redoubt.Disk, from, to uint64, hash func([]Leaves) ([]Sum, error)) error
+}
+
 // Side names one of the two copies in a comparison.
 type Side int
 

@@ -51,7 +51,7 @@ func (v *verification) putOff(extents []DiskExtent) {
 			e := x.Extent.Intersect(redoubt.Extent{Len: d.Size})
 			for c := e.Off / ChunkSize; x.Disk == d.ID && !e.Empty() && c*ChunkSize < e.End(); c++ {
 				m, known := v.later[d.ID][c]
-				m.add(c, e)
+				m.Add(c, e)
 				if v.later[d.ID][c] = m; !known {
 					v.kept++
 				}
@@ -119,7 +119,7 @@ func (w *writtenBlocks) add(e redoubt.Extent) {
 	e = e.Intersect(redoubt.Extent{Len: w.size})
 	for c := e.Off / ChunkSize; c*ChunkSize < e.End(); c++ {
 		if m, known := w.masks[c]; known || !w.has(c) && len(w.masks) < maxLater {
-			m.add(c, e)
+			m.Add(c, e)
 			w.masks[c] = m
 		}
 		w.chunks[c/64] |= 1 << (c % 64)

@@ -36,12 +36,34 @@ func (m *Mask) Count() (n uint64) {
 	return n
 }
 
-// add means the leaves of a chunk that overlap e, which must reach into that chunk.
-func (m *Mask) add(chunk uint64, e redoubt.Extent) {
+// Remove takes the leaves of other out of m.
+func (m *Mask) Remove(other Mask) {
+	for k := range m {
+		m[k] &^= other[k]
+	}
+}
+
+// Add means the leaves of a chunk that overlap e, which must reach into that chunk.
+func (m *Mask) Add(chunk uint64, e redoubt.Extent) {
 	start := chunk * ChunkSize
 	for l := (max(e.Off, start) - start) / LeafSize; l < blocks(min(e.End()-start, ChunkSize)); l++ {
 		m.Set(int(l))
 	}
+}
+
+// runs returns the ranges that are meant, as offsets within a chunk of n bytes.
+func (m *Mask) runs(n uint64) (runs []redoubt.Extent) {
+	for l := range blocks(n) {
+		e := redoubt.Extent{Off: l * LeafSize, Len: min(LeafSize, n-l*LeafSize)}
+		switch last := len(runs) - 1; {
+		case !m.Has(int(l)):
+		case last >= 0 && runs[last].End() == e.Off:
+			runs[last].Len += e.Len
+		default:
+			runs = append(runs, e)
+		}
+	}
+	return runs
 }
 
 // each calls fn for each block that is meant in a chunk of the disk.

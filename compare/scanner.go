@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/extents"
 	"github.com/redoubt-dr/redoubt/internal/base/slab"
 	"github.com/redoubt-dr/redoubt/internal/base/throttle"
 )
@@ -26,15 +27,15 @@ const (
 	readAhead = 4
 	// holeDiscount is how many times cheaper it is to read a hole than to read data.
 	holeDiscount = 16
+	// mostRuns is the most ranges of a chunk that are read one by one. Beyond that, one read is quicker.
+	mostRuns = 32
 )
-
-// zeroTree returns the tree of a chunk of zeros. Callers must not change it.
-var zeroTree = sync.OnceValue(func() *Tree { return &newHasher().zero })
 
 // scanner hashes the chunks of one side of a comparison.
 type scanner struct {
 	nextData func(d redoubt.DiskID, from uint64) (redoubt.Extent, bool, error)
 	read     func(ctx context.Context, d redoubt.DiskID, p []byte, off uint64) error
+	parallel int // how many reads may run at once
 
 	digests    Digests // may be nil
 	useStored  bool    // take sums from digests where it has them
@@ -48,7 +49,7 @@ type scanner struct {
 
 func scanDisks(d Disks, rate int64) *scanner {
 	return &scanner{
-		rate: rate,
+		rate: rate, parallel: 1,
 		nextData: func(id redoubt.DiskID, from uint64) (redoubt.Extent, bool, error) {
 			e, ok := d.NextData(id, from)
 			return e, ok, nil
@@ -60,7 +61,7 @@ func scanDisks(d Disks, rate int64) *scanner {
 }
 
 func scanImage(im Image, useStored bool) *scanner {
-	s := &scanner{nextData: im.NextData, read: im.Read}
+	s := &scanner{nextData: im.NextData, read: im.Read, parallel: 2 * readAhead}
 	if with, ok := im.(interface{ Digests() Digests }); ok {
 		s.digests, s.useStored = with.Digests(), useStored
 	}
@@ -114,7 +115,7 @@ func (s *scanner) each(ctx context.Context, d redoubt.Disk, from, to uint64, fn 
 				c++
 				continue
 			}
-			trees, err := s.hash(ctx, d, c, s.unstored(d, c, min(end, c+readAhead)))
+			trees, err := s.hash(ctx, d, c, s.unstored(d, c, min(end, c+readAhead)), s.useStored)
 			if err != nil {
 				return err
 			}
@@ -177,7 +178,7 @@ func (s *scanner) hole(ctx context.Context, d redoubt.Disk, c uint64) (*Tree, er
 	if err := s.limit.Wait(ctx, ChunkSize/holeDiscount, s.rate); err != nil {
 		return nil, err
 	}
-	trees, err := s.readTrees(ctx, d, c, c+1)
+	trees, _, err := s.readTrees(ctx, d, c, make([]Leaves, 1))
 	if err != nil {
 		return nil, err
 	}
@@ -188,28 +189,37 @@ func (s *scanner) hole(ctx context.Context, d redoubt.Disk, c uint64) (*Tree, er
 	return trees[0], nil
 }
 
-// hash reads the chunks [from, to), and records their sums.
-func (s *scanner) hash(ctx context.Context, d redoubt.Disk, from, to uint64) (trees []*Tree, err error) {
-	n := min(to*ChunkSize, d.Size) - from*ChunkSize
-	if err := s.limit.Wait(ctx, int64(n), s.rate); err != nil {
+// hash reads the chunks [from, to), and records their sums. With reuse, it does not read the blocks
+// whose sums are stored.
+func (s *scanner) hash(ctx context.Context, d redoubt.Disk, from, to uint64, reuse bool) (trees []*Tree, err error) {
+	var n uint64
+	hash := func(leaves []Leaves) (sums []Sum, err error) {
+		if !reuse {
+			clear(leaves)
+		}
+		trees, n, err = s.readTrees(ctx, d, from, leaves)
+		for i, t := range trees {
+			sums, leaves[i].Sums = append(sums, t.Sum), t.leaves
+		}
+		return sums, err
+	}
+	if store, ok := s.digests.(LeafDigests); ok {
+		err = store.RecordLeaves(ctx, d, from, to, hash)
+	} else {
+		err = s.record(ctx, d, from, to, func() ([]Sum, error) { return hash(make([]Leaves, to-from)) })
+	}
+	if err != nil {
 		return nil, err
 	}
 	s.dataBytes += n
-	err = s.record(ctx, d, from, to, func() (sums []Sum, err error) {
-		trees, err = s.readTrees(ctx, d, from, to)
-		for _, t := range trees {
-			sums = append(sums, t.Sum)
-		}
-		return sums, err
-	})
-	return trees, err
+	return trees, s.limit.Wait(ctx, int64(n), s.rate)
 }
 
 // hashNodes reads only some nodes of a chunk. The tree has their leaves, and its Sum is zero, unless
 // they are all of the chunk: then it is complete.
 func (s *scanner) hashNodes(ctx context.Context, d redoubt.Disk, c uint64, nodes uint16) (*Tree, error) {
 	if all := whole(d.Size, c); all.nodes()&^nodes == 0 {
-		trees, err := s.hash(ctx, d, c, c+1)
+		trees, err := s.hash(ctx, d, c, c+1, false)
 		if err != nil {
 			return nil, err
 		}
@@ -252,21 +262,45 @@ func (s *scanner) record(ctx context.Context, d redoubt.Disk, from, to uint64, h
 	return err
 }
 
-// readTrees reads neighbouring chunks and hashes them on all processors.
-func (s *scanner) readTrees(ctx context.Context, d redoubt.Disk, from, to uint64) ([]*Tree, error) {
-	buf := slab.Get(int(min(to*ChunkSize, d.Size) - from*ChunkSize))
+// readTrees reads what is unknown of the chunks from a chunk on, and hashes them on all processors.
+// It also returns how many bytes it has read.
+func (s *scanner) readTrees(ctx context.Context, d redoubt.Disk, from uint64, stored []Leaves) (_ []*Tree, read uint64, _ error) {
+	start := from * ChunkSize
+	buf := slab.Get(int(min(uint64(len(stored))*ChunkSize, d.Size-start)))
 	defer slab.Put(buf)
-	if err := s.read(ctx, d.ID, buf, from*ChunkSize); err != nil {
-		return nil, err
-	}
-	trees := make([]*Tree, to-from)
 	var g errgroup.Group
-	for i := range trees {
-		g.Go(func() error {
-			trees[i] = new(Tree)
-			newHasher().tree(buf[i*ChunkSize:min(len(buf), (i+1)*ChunkSize)], trees[i])
-			return nil
-		})
+	g.SetLimit(s.parallel)
+	for _, e := range unknownRanges(stored, uint64(len(buf))) {
+		read += e.Len
+		g.Go(func() error { return s.read(ctx, d.ID, buf[e.Off:e.End()], start+e.Off) })
 	}
-	return trees, g.Wait()
+	if err := g.Wait(); err != nil {
+		return nil, 0, err
+	}
+	trees := make([]*Tree, len(stored))
+	var hashing sync.WaitGroup
+	for i := range trees {
+		trees[i] = new(Tree)
+		hashing.Go(func() { newHasher().treeWith(buf[i*ChunkSize:min(len(buf), (i+1)*ChunkSize)], &stored[i], trees[i]) })
+	}
+	hashing.Wait()
+	return trees, read, nil
+}
+
+// unknownRanges returns what must be read of neighbouring chunks that have n bytes in all. It forgets
+// the leaves of a chunk that is better read whole.
+func unknownRanges(stored []Leaves, n uint64) (ranges []redoubt.Extent) {
+	for i := range stored {
+		chunk := redoubt.Extent{Off: uint64(i) * ChunkSize, Len: ChunkSize}.Intersect(redoubt.Extent{Len: n})
+		unknown := whole(chunk.Len, 0)
+		unknown.Remove(stored[i].Known)
+		runs := unknown.runs(chunk.Len)
+		if len(runs) > mostRuns {
+			stored[i].Known, runs = Mask{}, []redoubt.Extent{{Len: chunk.Len}}
+		}
+		for _, e := range runs {
+			ranges = append(ranges, redoubt.Extent{Off: chunk.Off + e.Off, Len: e.Len})
+		}
+	}
+	return extents.Union(ranges)
 }

@@ -85,7 +85,7 @@ func (v *verification) writtenSince(at redoubt.LSN, d redoubt.Disk, todo []Suspe
 		}
 		for c := e.Off / ChunkSize; c*ChunkSize < e.End(); c++ {
 			if i, ok := place[c]; ok {
-				moving[i].add(c, e)
+				moving[i].Add(c, e)
 			}
 		}
 	})

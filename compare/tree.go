@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"encoding/hex"
+	"sync"
 )
 
 // The three levels at which disks are hashed, in bytes. A chunk is a tree of
@@ -47,19 +48,22 @@ func (t *Tree) complete() bool { return !t.Sum.IsZero() }
 
 // hasher computes trees one after the other. It is for one goroutine.
 type hasher struct {
-	zero Tree // of a chunk of zeros
+	zero *Tree // of a chunk of zeros
 	buf  []byte
 }
 
-func newHasher() *hasher {
-	h := &hasher{buf: make([]byte, 0, 1+LeafSize)}
-	h.zero.leaves[0] = h.sum(ofLeaf, make([]byte, LeafSize))
-	for i := range h.zero.leaves {
-		h.zero.leaves[i] = h.zero.leaves[0]
+func newHasher() *hasher { return &hasher{zero: zeroTree(), buf: make([]byte, 0, 1+LeafSize)} }
+
+// zeroTree returns the tree of a chunk of zeros. Callers must not change it.
+var zeroTree = sync.OnceValue(func() *Tree {
+	h, t := new(hasher), new(Tree)
+	leaf := h.sum(ofLeaf, make([]byte, LeafSize))
+	for i := range t.leaves {
+		t.leaves[i] = leaf
 	}
-	h.join(&h.zero)
-	return h
-}
+	h.join(t)
+	return t
+})
 
 // sum returns SHA-256 of kind and then p, which has at most LeafSize bytes.
 func (h *hasher) sum(kind byte, p []byte) Sum {
@@ -68,10 +72,15 @@ func (h *hasher) sum(kind byte, p []byte) Sum {
 }
 
 // tree fills t with the sums of p: a chunk, or the shorter end of a disk.
-func (h *hasher) tree(p []byte, t *Tree) {
+func (h *hasher) tree(p []byte, t *Tree) { h.treeWith(p, &Leaves{}, t) }
+
+// treeWith is tree, but ignores the parts of p whose sums are known.
+func (h *hasher) treeWith(p []byte, stored *Leaves, t *Tree) {
 	for i := range t.leaves {
 		at := i * LeafSize
 		switch {
+		case stored.Known.Has(i):
+			t.leaves[i] = stored.Sums[i]
 		case at >= len(p):
 			t.leaves[i] = h.zero.leaves[0]
 		case at+LeafSize > len(p):

@@ -400,7 +400,7 @@ func (v *verification) suspects(d redoubt.Disk, sums []chunkSums) (todo []Suspec
 
 // whole means all blocks of a chunk that the disk has.
 func whole(size, c uint64) (m Mask) {
-	m.add(c, redoubt.Extent{Len: size})
+	m.Add(c, redoubt.Extent{Len: size})
 	return m
 }
 

@@ -129,7 +129,7 @@ func (i pacedImage) Read(ctx context.Context, d redoubt.DiskID, p []byte, off ui
 	if err != nil {
 		return err
 	}
-	return i.ReadThrough(d, p, off)
+	return i.ReadOnce(d, p, off)
 }
 
 // pointImage is a recovery point whose chunk sums are stored.

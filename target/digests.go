@@ -20,10 +20,16 @@ const digestSweep = 10 * time.Minute
 
 // Digests returns the sums that this node has stored for the point that v shows.
 func (c *comparer) Digests(id redoubt.GroupID, v *view.View) compare.Digests {
-	return digest.Memo{Dir: filepath.Join(c.digestDir, string(id)), Cipher: c.digestCipher(id), Fingerprint: func(d redoubt.DiskID, e redoubt.Extent) (digest.Tag, error) {
-		sum, err := v.Fingerprint(d, e)
-		return digest.Tag(sum[:len(digest.Tag{})]), err
-	}}
+	return digest.Memo{
+		Dir: filepath.Join(c.digestDir, string(id)), Cipher: c.digestCipher(id),
+		Fingerprint: func(d redoubt.DiskID, e redoubt.Extent) (digest.Tag, error) {
+			sum, err := v.Fingerprint(d, e)
+			return digest.Tag(sum[:len(digest.Tag{})]), err
+		},
+		BlockFingerprints: func(d redoubt.DiskID, e redoubt.Extent) ([]uint64, error) {
+			return v.ShortFingerprints(d, e, compare.LeafSize)
+		},
+	}
 }
 
 // digestCipher returns nil if the group is not encrypted. It uses the group's current key, so the
@@ -43,7 +49,7 @@ func (c *comparer) digestCipher(id redoubt.GroupID) *cryptfs.Cipher {
 	return cryptfs.NewCipher(key.Derive("chunk digests"))
 }
 
-// removeUnusedDigests removes the stored sums of groups without recovery points.
+// removeUnusedDigests removes the stored sums of groups without recovery points, and others if space is short.
 func (c *comparer) removeUnusedDigests(ctx context.Context) {
 	if c.node.Barrier(ctx) != nil {
 		return
@@ -54,5 +60,6 @@ func (c *comparer) removeUnusedDigests(ctx context.Context) {
 		if g, ok := c.catalog.Group(id); !ok || g.State == catalog.StateUnprotected && c.catalog.Redundancy(id).Segments == 0 {
 			_ = os.RemoveAll(filepath.Join(c.digestDir, f.Name()))
 		}
+		digest.Shrink(filepath.Join(c.digestDir, f.Name()))
 	}
 }

@@ -115,6 +115,17 @@ func (v *View) ReadThrough(d redoubt.DiskID, p []byte, off uint64) error {
 	})
 }
 
+// ReadOnce is ReadThrough for a large range. For a small one it fetches as little as it can, and
+// shares the stored blocks with other reads. It never reads ahead.
+func (v *View) ReadOnce(d redoubt.DiskID, p []byte, off uint64) error {
+	if len(p) >= largeWrite {
+		return v.ReadThrough(d, p, off)
+	}
+	return v.read(d, redoubt.Extent{Off: off, Len: uint64(len(p))}, func(ctx context.Context, _ redoubt.Disk) error {
+		return v.retry(ctx, func() error { return v.readCached(ctx, d, p, off, false) })
+	})
+}
+
 // readCached fills p by way of the cache. For a sequential reader it fetches whole blocks.
 func (v *View) readCached(ctx context.Context, d redoubt.DiskID, p []byte, off uint64, sequential bool) error {
 	pieces, err := v.Lookup(ctx, d, redoubt.Extent{Off: off, Len: uint64(len(p))})

@@ -146,7 +146,7 @@ func TestChangedSideIsNamed(t *testing.T) {
 
 func TestMemoFollowsTheFingerprint(t *testing.T) {
 	tag := Tag{1}
-	m := Memo{Dir: filepath.Join(t.TempDir(), "a", "g"), Fingerprint: func(redoubt.DiskID, redoubt.Extent) (Tag, error) { return tag, nil }}
+	m := Memo{Dir: filepath.Join(t.TempDir(), "a", "g"), Fingerprint: func(redoubt.DiskID, redoubt.Extent) (Tag, error) { return tag, nil }, BlockFingerprints: noBlocks}
 	noErr(t, read(m, 3, 1, nil))
 	if got := stored(m); !slices.Equal(got, []uint64{3}) {
 		t.Errorf("chunks %v have sums", got)
@@ -209,10 +209,10 @@ func FuzzDigestFiles(f *testing.F) {
 func TestEncryptedSumsNeedTheirKey(t *testing.T) {
 	dir, sum := t.TempDir(), compare.Sum([]byte("a checksum of thirty-two letters"))
 	memo := func(c *cryptfs.Cipher) Memo {
-		return Memo{Dir: dir, Cipher: c, Fingerprint: func(redoubt.DiskID, redoubt.Extent) (Tag, error) { return Tag{1}, nil }}
+		return Memo{Dir: dir, Cipher: c, Fingerprint: func(redoubt.DiskID, redoubt.Extent) (Tag, error) { return Tag{1}, nil }, BlockFingerprints: noBlocks}
 	}
 	m := memo(cryptfs.NewCipher(secret.NewKey()))
-	if err := m.Record(t.Context(), disk, 1, 1, func() ([]compare.Sum, error) { return []compare.Sum{sum}, nil }); err != nil {
+	if err := m.Record(t.Context(), disk, 1, 2, func() ([]compare.Sum, error) { return []compare.Sum{sum}, nil }); err != nil {
 		t.Fatal(err)
 	}
 	if got, ok := m.Sum(disk, 1); !ok || got != sum {
@@ -227,3 +227,5 @@ func TestEncryptedSumsNeedTheirKey(t *testing.T) {
 		}
 	}
 }
+
+func noBlocks(redoubt.DiskID, redoubt.Extent) ([]uint64, error) { return nil, nil }

@@ -12,5 +12,8 @@
 //   - A Memo serves recovery points. Their data never changes, so a sum is stored with a
 //     fingerprint of the writes that make up the chunk, and holds wherever the fingerprint does.
 //
+// Both also store the sums of each chunk's 4 KiB blocks, and know in the same way which of those are
+// current. Scattered writes touch nearly every chunk, but only the written blocks are read again.
+//
 // The files are described in docs/internals/formats/digests.md.
 package digest

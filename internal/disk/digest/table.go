@@ -41,18 +41,24 @@ type table struct {
 	path   string
 	disk   redoubt.DiskID
 	cipher *cryptfs.Cipher // nil if the entries are not encrypted
+	leaves bool            // see leaves.go
 }
 
 func tableOf(dir string, d redoubt.DiskID, c *cryptfs.Cipher) table {
-	return table{filepath.Join(dir, d.String()+tableSuffix), d, c}
+	return table{filepath.Join(dir, d.String()+tableSuffix), d, c, false}
 }
 
-// sector is unique among the entries of all disks.
-func (t table) sector(chunk uint64) uint64 { return uint64(t.disk)<<48 | chunk }
+// sector returns the first of an entry's sectors, which no other entry of any disk has.
+func (t table) sector(chunk uint64) uint64 {
+	if t.leaves {
+		chunk = 1<<47 | chunk<<8
+	}
+	return uint64(t.disk)<<48 | chunk
+}
 
 // checksum covers the chunk's number too, so that a misplaced entry is invalid.
 func checksum(chunk uint64, sumAndTag []byte) uint32 {
-	return redoubt.Checksum(append(binary.LittleEndian.AppendUint64(make([]byte, 0, 8+entryLen), chunk), sumAndTag...))
+	return redoubt.Checksum(append(binary.LittleEndian.AppendUint64(make([]byte, 0, 8+len(sumAndTag)), chunk), sumAndTag...))
 }
 
 func (e entry) encode(chunk uint64) []byte {
@@ -72,26 +78,40 @@ func decodeEntry(chunk uint64, b [entryLen]byte) (e entry, err error) {
 }
 
 func (t table) get(chunk uint64) (entry, error) {
-	f, err := os.Open(t.path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return entry{}, errAbsent
-	}
-	if err != nil {
-		return entry{}, err
-	}
-	defer f.Close()
 	var b [entryLen]byte
-	if _, err := f.ReadAt(b[:], int64(chunk)*int64(entryLen)); err != nil && !errors.Is(err, io.EOF) {
+	if err := t.read(chunk, b[:]); err != nil {
 		return entry{}, err
-	}
-	if t.cipher != nil && b != [entryLen]byte{} {
-		t.cipher.Decrypt(b[:], b[:], t.sector(chunk))
 	}
 	return decodeEntry(chunk, b)
 }
 
+// read fills b with the entry of a chunk. All entries of a table have the same length.
+func (t table) read(chunk uint64, b []byte) error {
+	f, err := os.Open(t.path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return errAbsent
+	}
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	if _, err := f.ReadAt(b, int64(chunk)*int64(len(b))); err != nil && !errors.Is(err, io.EOF) {
+		return err
+	}
+	if [entryLen]byte(b) == [entryLen]byte{} {
+		return errAbsent
+	}
+	if t.cipher != nil {
+		t.cipher.Decrypt(b, b, t.sector(chunk))
+	}
+	return nil
+}
+
 // put stores an entry without syncing it.
-func (t table) put(chunk uint64, e entry) error {
+func (t table) put(chunk uint64, e entry) error { return t.write(chunk, e.encode(chunk)) }
+
+// write is put for an encoded entry, which it may change.
+func (t table) write(chunk uint64, b []byte) error {
 	f, err := os.OpenFile(t.path, os.O_WRONLY|os.O_CREATE, 0o600)
 	if errors.Is(err, fs.ErrNotExist) && os.MkdirAll(filepath.Dir(t.path), 0o700) == nil {
 		f, err = os.OpenFile(t.path, os.O_WRONLY|os.O_CREATE, 0o600)
@@ -99,11 +119,10 @@ func (t table) put(chunk uint64, e entry) error {
 	if err != nil {
 		return err
 	}
-	b := e.encode(chunk)
 	if t.cipher != nil {
 		t.cipher.Encrypt(b, b, t.sector(chunk))
 	}
-	_, err = f.WriteAt(b, int64(chunk)*int64(entryLen))
+	_, err = f.WriteAt(b, int64(chunk)*int64(len(b)))
 	return errors.Join(err, f.Close())
 }
 

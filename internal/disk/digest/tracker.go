@@ -1,6 +1,7 @@
 package digest
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -28,14 +29,6 @@ type Tracker struct {
 	mu    sync.Mutex
 	disks map[redoubt.DiskID]*trackedDisk
 	logs  []*WriteLog
-}
-
-// trackedDisk is what the table of a disk does not say.
-type trackedDisk struct {
-	Written bitmap `json:"written,omitempty"` // chunks written since their entries were stored
-	// Complete says that all data has been read, so a chunk without an entry was a hole then.
-	Complete bool `json:"complete,omitempty"`
-	Stored   bool `json:"stored,omitempty"` // the table exists
 }
 
 // agreement is what is known about a chunk since the daemon last wrote to it.
@@ -91,9 +84,13 @@ func (t *Tracker) Invalidate(d redoubt.DiskID, e redoubt.Extent) {
 	t.markLocked(d, e)
 }
 
+func (t *Tracker) invalidateChunk(d redoubt.DiskID, chunk uint64) {
+	t.Invalidate(d, redoubt.Extent{Off: chunk * compare.ChunkSize, Len: compare.ChunkSize})
+}
+
 func (t *Tracker) markLocked(d redoubt.DiskID, e redoubt.Extent) {
 	if !e.Empty() {
-		t.diskLocked(d).Written.setRange(e.Off/compare.ChunkSize, (e.End()-1)/compare.ChunkSize+1)
+		t.diskLocked(d).mark(e)
 	}
 }
 
@@ -142,7 +139,7 @@ func (t *Tracker) get(d redoubt.Disk, chunk uint64) (observation, error) {
 // put stores an entry. If that fails, the old one must not be used. The caller has the turn.
 func (t *Tracker) put(d redoubt.Disk, chunk uint64, o observation) {
 	if err := tableOf(t.dir, d.ID, t.cipher).put(chunk, o.entry()); err != nil {
-		t.Invalidate(d.ID, extentOf(d, chunk))
+		t.invalidateChunk(d.ID, chunk)
 		return
 	}
 	t.withDisk(d.ID, func(k *trackedDisk) { k.Stored = true })
@@ -181,11 +178,20 @@ func (t *Tracker) Changed(d redoubt.Disk, chunk uint64) (side compare.Side) {
 }
 
 // Since returns the digests that were read in the given generation or a later one.
-func (t *Tracker) Since(generation uint32) compare.Digests { return trusted{t, generation} }
+func (t *Tracker) Since(generation uint32) compare.Digests {
+	return trusted{Tracker: t, oldest: generation}
+}
+
+// Over returns all digests of disks that began as a copy of others. For a chunk that was never read,
+// base returns the leaves that it had before the tracker's first write.
+func (t *Tracker) Over(base func(d redoubt.Disk, chunk uint64) compare.Leaves) compare.LeafDigests {
+	return trusted{Tracker: t, base: base}
+}
 
 type trusted struct {
 	*Tracker
 	oldest uint32
+	base   func(d redoubt.Disk, chunk uint64) compare.Leaves // may be nil
 }
 
 // Sum implements compare.Digests.
@@ -194,9 +200,14 @@ func (t trusted) Sum(d redoubt.Disk, chunk uint64) (sum compare.Sum, ok bool) {
 	return sum, ok
 }
 
-// Record implements compare.Digests. It clears the chunks' bits before they are read, so a write
-// that the read may have missed leaves its bit set.
+// Record implements compare.Digests.
 func (t *Tracker) Record(ctx context.Context, d redoubt.Disk, from, to uint64, hash func() ([]compare.Sum, error)) error {
+	return trusted{Tracker: t}.RecordLeaves(ctx, d, from, to, withoutLeaves(hash))
+}
+
+// RecordLeaves implements compare.LeafDigests. It clears the chunks' bits before they are read, so a
+// write that the read may have missed leaves its bit set.
+func (t trusted) RecordLeaves(ctx context.Context, d redoubt.Disk, from, to uint64, hash func([]compare.Leaves) ([]compare.Sum, error)) error {
 	select {
 	case t.turn <- struct{}{}:
 	case <-ctx.Done():
@@ -204,29 +215,60 @@ func (t *Tracker) Record(ctx context.Context, d redoubt.Disk, from, to uint64, h
 	}
 	defer func() { <-t.turn }()
 	generation, written, complete := t.generation.Load(), make([]bool, to-from), false
+	leaves, leavesRead := make([]compare.Leaves, to-from), make([]uint32, to-from)
 	t.withDisk(d.ID, func(k *trackedDisk) {
 		complete = k.Complete
 		for i := range written {
-			written[i] = k.Written.take(from + uint64(i))
+			written[i], leaves[i].Known = k.take(from + uint64(i))
 		}
 	})
 	t.settle()
-	sums, err := hash()
+	for i := range leaves {
+		leavesRead[i] = t.loadLeaves(d, from+uint64(i), &leaves[i])
+	}
+	sums, err := hash(leaves)
 	for i := range written {
 		chunk := from + uint64(i)
 		if err != nil {
 			if written[i] {
-				t.Invalidate(d.ID, extentOf(d, chunk))
+				t.invalidateChunk(d.ID, chunk)
 			}
 			continue
 		}
 		o := observation{sum: sums[i], generation: generation, length: uint32(extentOf(d, chunk).Len)}
+		if !leaves[i].Known.Empty() { // A sum is as old as its oldest part.
+			o.generation = leavesRead[i]
+		}
 		if !written[i] {
 			o.agreement = t.carryOver(d, chunk, o.sum, complete)
 		}
 		t.put(d, chunk, o)
+		leavesOf(t.dir, d.ID, t.cipher).putLeaves(chunk, o.sum, &leaves[i], o.sum[:])
 	}
 	return err
+}
+
+// loadLeaves fills l.Sums, removes from l.Known what is not stored, and returns the generation of the
+// rest. Leaves are stored with their chunk's sum, and hold while its entry has that sum. The caller
+// has the turn.
+func (t trusted) loadLeaves(d redoubt.Disk, chunk uint64, l *compare.Leaves) (generation uint32) {
+	if l.Known.Empty() {
+		return 0
+	}
+	o, err := t.get(d, chunk)
+	switch {
+	case errors.Is(err, errAbsent) && t.base != nil:
+		base := t.base(d, chunk)
+		for k := range l.Known {
+			l.Known[k] &= base.Known[k]
+		}
+		l.Sums = base.Sums
+	case err != nil || o.generation < t.oldest:
+		l.Known = compare.Mask{}
+	case !bytes.Equal(leavesOf(t.dir, d.ID, t.cipher).getLeaves(chunk, l, len(o.sum)), o.sum[:]):
+		l.Known = compare.Mask{}
+	}
+	return o.generation
 }
 
 // carryOver returns the agreement of a chunk that the daemon has not written and that now has
