@@ -182,7 +182,7 @@ func (g *Group) Blank(ctx context.Context, id redoubt.DiskID, from uint64) error
 	if err := g.Drain(ctx); err != nil {
 		return err
 	}
-	rest := redoubt.Extent{Off: from, Len: d.size.Load() - from}
+	rest := redoubt.Extent{Off: from, Len: d.backing.Size() - from}
 	if rest.Empty() {
 		return nil
 	}

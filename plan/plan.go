@@ -31,7 +31,7 @@ type Stage struct {
 // Group is a protection group that the stage moves.
 type Group struct {
 	Name    string `yaml:"name"`
-	Node    string `yaml:"node"` // the master target that opens it; default: the plan's, else the one that owns its stream
+	Node    string `yaml:"node"` // the master target that opens it; default: the plan's, else one with room
 	Hydrate bool   `yaml:"hydrate"`
 	// NoMachine opens the disks of a machine, and does not start it.
 	NoMachine bool `yaml:"no_machine"`

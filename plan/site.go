@@ -27,6 +27,12 @@ type Site interface {
 	Script(ctx context.Context, s Script) (Output, error)
 }
 
+// Placer is a Site that plans where groups are opened. With any other Site, that is the owner of each.
+type Placer interface {
+	// Place returns a node for the group of each step. It may leave groups out.
+	Place(steps []Step) map[redoubt.GroupID]redoubt.NodeID
+}
+
 // Move is a group step.
 type Move struct {
 	Run       string // PLAN/NUMBER

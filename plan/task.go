@@ -98,19 +98,39 @@ func (w *work) move(ctx context.Context, s Step, st *catalog.RunStep) (catalog.C
 	return Event(record), nil
 }
 
-// place says which node opens the group: the one that began to, the plan's, or
-// the owner of its stream. One that is dead is replaced if the plan names none.
+// place says which node opens the group: the one that began to, the plan's, the
+// Placer's, or the owner of its stream. One that is dead is replaced if the plan names none.
 func (w *work) place(s Step, g *catalog.Group, st *catalog.RunStep) string {
 	if st.Node != "" && (s.Node != "" || w.d.o.Cluster.Alive(st.Node)) {
 		return string(st.Node)
 	}
-	switch {
+	switch placed := w.placed(g.ID); {
 	case s.Node != "":
 		return s.Node
+	case placed != "":
+		return string(placed)
 	case w.d.o.Cluster.Alive(g.Owner):
 		return string(g.Owner)
 	}
 	return string(w.d.o.ID)
+}
+
+// placed returns the Placer's node for a group, or "". All groups are placed together, and again only
+// if the group's node has failed, because the figures change as the groups open.
+func (w *work) placed(id redoubt.GroupID) redoubt.NodeID {
+	placer, ok := w.d.o.Site.(Placer)
+	r, err := w.now()
+	if !ok || err != nil || r.Direction == catalog.RunFailback {
+		return ""
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if node := w.nodes[id]; node == "" || !w.d.o.Cluster.Alive(node) {
+		if p, err := Stored(r.Text); err == nil {
+			w.nodes = placer.Place(p.Steps(r.Kind, r.Direction))
+		}
+	}
+	return w.nodes[id]
 }
 
 func moveOf(s Step, r *catalog.Run) Move {

@@ -28,7 +28,8 @@ type work struct {
 
 	retry  backoff.Delay // before groups are closed again
 	mu     sync.Mutex
-	failed map[string]bool // groups that this process could not close; true: another attempt would end in the same way
+	nodes  map[redoubt.GroupID]redoubt.NodeID // see placed
+	failed map[string]bool                    // groups that this process could not close; true: another attempt would end in the same way
 }
 
 func (d *Driver) work(r *catalog.OperationRecord) *work {

@@ -65,6 +65,9 @@ type Hello struct {
 	// FirstEpoch is, with Reverse, the epoch that the failover began. The epochs after it only changed
 	// the node that serves the disks. An older version sends 0.
 	FirstEpoch redoubt.Epoch `json:"first_epoch,omitempty"`
+	// ChecksStored says, with Reverse, that the sender checks Welcome.Last against the stored history if
+	// its journal no longer has that record.
+	ChecksStored bool `json:"checks_stored,omitempty"`
 	// DisksChanged says that early records may have been written for other disks or sizes than Disks.
 	DisksChanged bool `json:"changed,omitempty"`
 	// LacksGapList says that the last Welcome showed a gap whose changed blocks the sender does not

@@ -31,7 +31,7 @@ type SenderOptions struct {
 		Recent(dst []redoubt.Write, from redoubt.LSN, maxBytes int) (ws []redoubt.Write, done func())
 	}
 	// Hello gives the facts of each attempt; the Sender fills in Epoch, Head,
-	// Tail and HeadTime from the journal.
+	// Tail and HeadTime from the journal. A later Tail stays.
 	Hello func() Hello
 	Dial  func(ctx context.Context, addr string) (net.Conn, error)
 	Addrs func() []string // where to try, in order of preference
@@ -53,6 +53,8 @@ type SenderOptions struct {
 	// changed; it returns the LSN at which the stream begins. Without it such a
 	// Welcome is an error. Heartbeats go on meanwhile.
 	OnResync func(ctx context.Context, w Welcome, dirty map[redoubt.DiskID][]redoubt.Extent) (start redoubt.LSN, err error)
+	// Memory, if set, returns about how many bytes all deltas under way may have. They are smaller then.
+	Memory func() int
 	// Pacer, if set, holds deltas back, and nothing else.
 	Pacer Pacer
 	// Delays, if set, is asked at each heartbeat.

@@ -27,14 +27,17 @@ func (s *Sender) rate() int64 {
 // passes in half a second: no write of it is safe before all of it has arrived.
 func (s *Sender) nextDelta() (codec Codec, most int) {
 	codec, _ = s.meter.state()
+	if most = s.o.MaxDelta; s.o.Memory != nil {
+		most = min(most, max(s.o.Memory()/s.o.Window, blockTarget))
+	}
 	rate := s.rate()
 	if rate == 0 {
-		return codec, s.o.MaxDelta
+		return codec, most
 	}
 	if s.o.Codec == CodecAuto && rate < slowLink {
 		codec = CodecZstd
 	}
-	return codec, int(min(int64(s.o.MaxDelta), max(rate/2, blockTarget)))
+	return codec, int(min(int64(most), max(rate/2, blockTarget)))
 }
 
 // writeDelta sends a delta whose checksum is sum. Under a limit that may take minutes,

@@ -73,7 +73,7 @@ func (s *Sender) session(ctx context.Context, addr string, cur *journal.Cursor) 
 	h := s.o.Hello()
 	j := s.o.Journal
 	head := j.Head()
-	h.Epoch, h.Head, h.HeadTime, h.Tail = head.Epoch, head.LSN, j.HeadTime(), j.Tail()
+	h.Epoch, h.Head, h.HeadTime, h.Tail = head.Epoch, head.LSN, j.HeadTime(), max(h.Tail, j.Tail())
 	h.Whole, h.Notices = s.o.Keep != "", s.o.OnNotice != nil
 	gap, gave := j.Gap() // before the answer: what is given up later, the next Hello tells
 	if gave {

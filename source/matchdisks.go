@@ -1,6 +1,7 @@
 package source
 
 import (
+	"context"
 	"fmt"
 	"slices"
 
@@ -87,14 +88,19 @@ func (gr *growth) catchUpSizes(there []redoubt.Disk) error {
 }
 
 // adoptSize stores a size that the secondary already knows. If the new range holds data, which
-// no journal describes, reverse replication is told to overwrite the whole disk.
+// no journal describes, reverse replication is told to overwrite the whole disk. If that is under way
+// already, production has grown since and sends all that it writes there, so the range is erased.
 func (gr *growth) adoptSize(d redoubt.Disk, from uint64) error {
 	var data []redoubt.Extent
 	var err error
 	if gr.kind.readable() { // otherwise the whole disk is compared
 		data, err = gr.dataIn(d.ID, redoubt.Extent{Off: from, Len: d.Size - from})
 	}
-	if err == nil && len(data) > 0 && gr.authority.Role().Mode != ModeWriter {
+	switch mode := gr.authority.Role().Mode; {
+	case err != nil || len(data) == 0 || mode == ModeWriter:
+	case mode == ModeReplica:
+		err = gr.disks.Blank(context.Background(), d.ID, from)
+	default:
 		err = gr.authority.changeIdentity(func(id *identity) { id.Foreign = append(without(id.Foreign, d.ID), d.ID) })
 	}
 	if err != nil {

@@ -178,7 +178,7 @@ func (s side) meets(hello ship.Hello) (v reverseStart) {
 	switch {
 	case r.Unrelated:
 		return reverseStart{resync: true, unknown: true, mixture: r.partialReplica(s.head.LSN), dirtyAfter: s.head.LSN}
-	case resumes && !r.Replaced:
+	case resumes && !r.Replaced && hello.Tail <= s.head.LSN+1:
 	case v.mixture, s.incomplete, !leads: // or a point of before this side's epoch was failed over to
 		v.resync, v.unknown, v.dirtyAfter = true, true, s.head.LSN
 	case known && !overtaken && s.equal(hello):
@@ -200,7 +200,7 @@ func (s side) diverged(hello ship.Hello) bool {
 	}
 	own, _ := s.role.Lineage.Find(hello.Epoch)
 	theirs, _ := hello.Lineage.Find(hello.Epoch)
-	return own != theirs || hello.Tail > s.head.LSN+1 // the sender has trimmed the record that it would check
+	return own != theirs || hello.Tail > s.head.LSN+1 && !hello.ChecksStored // the sender has trimmed the record that it would check
 }
 
 // lostOwnWrites reports whether a former writer's journal ends before the point of the failover. Only

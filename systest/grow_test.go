@@ -71,7 +71,7 @@ func TestDiskGrows(t *testing.T) {
 	}
 	b.put(there, bytes.Repeat([]byte("over"), 1024), 30<<20)
 	b.inStateAt(src, "Fenced")
-	fails("not the group's writer", "a")
+	fails("run the command on a node", "a")
 	b.must(b.site.Call(b.ctx, tgt, nil, "reverse", groupName, "--wait"))
 	b.must(b.site.Call(b.ctx, tgt, nil, "failback", groupName))
 	b.inStateAt(src, "Protected")

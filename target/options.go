@@ -49,7 +49,7 @@ type Options struct {
 	PendingBytes int64         // bound on deltas that are not committed yet, over all groups; default 256 MiB
 	LogFileSize  int64         // of a shard log file; default 256 MiB
 	PutTimeout   time.Duration // after which a node that is needed for redundancy only is given up; default 3 s
-	RepairBytes  int64         // bytes a second that repair writes at most, and that it reads here at most for other nodes; default 64 MiB
+	RepairBytes  int64         // bytes a second that repair writes at most, and that it reads here at most for other nodes; default 64 MiB, or what the disks have to spare for a rebuild
 	RepairLag    time.Duration // how long a delta may wait for its commit before repair gives way; default 1 s
 	ScrubBytes   int64         // bytes a second that the scrub reads at most; default: see scrub.Scrubber.Rate; below 0: no scrub
 	ScrubEvery   time.Duration // from the beginning of a scrub pass to that of the next; default a week
@@ -74,6 +74,8 @@ type Options struct {
 	OnLockViolation func(redoubt.GroupID, error)
 
 	Tick time.Duration // of repair, contact exchange and probing of nodes that are down; default 500 ms
+
+	spareBytes int64 // see repair.Options.Spare
 }
 
 func (o *Options) defaults() error {
@@ -115,7 +117,9 @@ func (o *Options) defaults() error {
 	setDefault(&o.HeadBytes, 32<<20)
 	setDefault(&o.PendingBytes, 256<<20)
 	setDefault(&o.LogFileSize, 256<<20)
-	setDefault(&o.RepairBytes, 64<<20)
+	if o.RepairBytes <= 0 {
+		o.RepairBytes, o.spareBytes = 64<<20, 2<<30
+	}
 	setDefault(&o.CompareBytes, 256<<20)
 	setDefault(&o.PutTimeout, 3*time.Second)
 	setDefault(&o.RepairLag, time.Second)

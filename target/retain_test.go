@@ -2,7 +2,9 @@ package target
 
 import (
 	"os"
+	"slices"
 	"strconv"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -141,4 +143,31 @@ func TestPruningKeepsThePointsThatATakeoverMayNeed(t *testing.T) {
 	if r := f.owner.node.Catalog().Retention(f.group); r.Track(1).Horizon != floor {
 		t.Errorf("every point is kept from LSN %d on, want %d", r.Track(1).Horizon, floor)
 	}
+}
+
+func TestPruningContinuesWithoutANodeThatStaysDown(t *testing.T) {
+	var uptime atomic.Int64
+	f := compacting(t, func(o *Options) {
+		o.Uptime = func() time.Duration { return o.Now().Sub(day1()) + time.Duration(uptime.Load()) }
+	})
+	f.age(4)
+	f.compact()
+	f.age(4)
+	f.s.whole(f.group)
+	gone := f.s.nodes[slices.IndexFunc(f.s.nodes, func(h *host) bool { return h != f.owner })]
+	gone.stop()
+	store, c := f.owner.store, f.owner.node.Catalog()
+	f.s.eventually("the node is missed", func() bool { return !store.peers.Answers(gone.id) && f.owner.node.Barrier(t.Context()) == nil })
+	before := c.Redundancy(f.group).Bytes
+	f.policy(parsed(t, "every=2m"))
+	if store.Retention().Retain(t.Context(), f.group) == nil || c.Redundancy(f.group).Bytes != before {
+		t.Fatal("pruning did not wait for the node")
+	}
+	uptime.Add(int64(25 * time.Hour))
+	_ = store.Retention().Retain(t.Context(), f.group) // Packs that have to be rewritten still wait.
+	if after := c.Redundancy(f.group).Bytes; after >= before || c.Retention(f.group).Plan != nil {
+		t.Errorf("the history has %d of %d bytes, and the pass is %+v", after, before, c.Retention(f.group).Plan)
+	}
+	gone.start()
+	f.compact()
 }

@@ -2,7 +2,9 @@ package target
 
 import (
 	"fmt"
+	"runtime/debug"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -36,6 +38,7 @@ type spaceGuard struct {
 	free    func(dir string) (uint64, error)
 	quota   uint64 // bytes per host; 0 for no limit
 	reserve uint64 // bytes of reservedFiles
+	spare   atomic.Pointer[func() uint64]
 
 	mu      sync.Mutex
 	checked time.Time
@@ -56,11 +59,36 @@ func (s *spaceGuard) freeSpace() *peers.Room {
 		return nil
 	}
 	level := s.log.Room(free, size)
-	r := &peers.Room{Free: free, Size: size, Level: level.String()}
+	r := &peers.Room{Free: free, Size: size, Level: level.String(), Spare: s.spareBytes(), Memory: usableMemory()}
 	if level == segment.RoomNone {
 		r.Needed = s.log.Needed()
 	}
 	return r
+}
+
+// usableMemory returns the computer's memory, or the daemon's limit if that is lower.
+var usableMemory = sync.OnceValue(func() uint64 {
+	var info unix.Sysinfo_t
+	if unix.Sysinfo(&info) != nil {
+		return 0
+	}
+	return min(info.Totalram*uint64(info.Unit), uint64(debug.SetMemoryLimit(-1)))
+})
+
+// TellSpare has the node count what spare returns as space that the history can have.
+func (s *spaceGuard) TellSpare(spare func() uint64) { s.spare.Store(&spare) }
+
+func (s *spaceGuard) spareBytes() uint64 {
+	if spare := s.spare.Load(); spare != nil {
+		return (*spare)()
+	}
+	return 0
+}
+
+// forHistory returns how many more bytes the shard log can get.
+func (s *spaceGuard) forHistory() (uint64, error) {
+	free, err := s.free(s.dir)
+	return free + s.spareBytes(), err
 }
 
 // MakeRoom ensures that n bytes are free in dir for a failover. If dir is on the file system of the

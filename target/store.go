@@ -92,7 +92,7 @@ func (s *Store) openStorage(ctx context.Context, o *Options) (err error) {
 		Help:   func(ctx context.Context, n int64) (func(), error) { return s.repair.Help(ctx, n) }})
 	keep := guardFunc(func(ctx context.Context, id segment.ID) bool { return s.locks.keeps(ctx, id) })
 	s.repair = repair.New(ctx, repair.Options{Self: o.ID, Log: s.log, Shards: s.shards, Catalog: s.catalog, Cluster: s.node, Logger: o.Logger, Tick: o.Tick,
-		Most: o.RepairBytes, Bound: o.RepairLag, Lag: func() time.Duration { return s.ingestLag() }, Give: s.throttle, Keep: keep})
+		Most: o.RepairBytes, Spare: o.spareBytes, Bound: o.RepairLag, Lag: func() time.Duration { return s.ingestLag() }, Give: s.throttle, Keep: keep})
 	s.scrub = scrub.New(ctx, scrub.Options{Self: o.ID, Dir: o.Dir, FS: o.FS, Log: s.log, Index: s.idx, Catalog: s.catalog, Cluster: s.node, Repair: s.repair,
 		Rotten: s.shards.ForgetRotten, Logger: o.Logger, Now: o.Now, Tick: o.Tick, Bytes: o.ScrubBytes, Every: o.ScrubEvery, Grace: o.OrphanGrace, Keep: keep,
 		CorrectLeftover: s.shards.CorrectLeftover})
@@ -222,8 +222,8 @@ func (s *Store) thinning() thin.Options {
 	}
 	return thin.Options{Packs: packs, Views: s.views, RegionBytes: uint64(max(s.o.RegionBytes, 0)), Now: s.o.Now,
 		Self: s.o.ID, Catalog: s.catalog, Cluster: s.node, History: s.history, Shards: s.shards, Index: s.idx, Peers: s.peers, Leases: s.leases,
-		Logger: s.o.Logger, Delta: s.repair.Delta, Put: s.ingest.writer.storePruned, Policy: s.o.Policy, Tick: s.o.Tick, Every: s.o.RetainEvery, Answer: 10 * s.o.PutTimeout,
-		Pace: s.repair.Pace(), Free: logSpace{&s.o}.Free, Allotted: s.o.Allotted,
+		Logger: s.o.Logger, Delta: s.repair.Delta, Put: s.ingest.writer.storePruned, Policy: s.o.Policy, Tick: s.o.Tick, Every: s.o.RetainEvery, Answer: 10 * s.o.PutTimeout, Uptime: s.o.Uptime,
+		Pace: s.repair.Pace(), Free: s.forHistory, Allotted: s.o.Allotted,
 		Leader: func() redoubt.NodeID { leader, _ := s.node.Leader(); return leader.ID }}
 }
 

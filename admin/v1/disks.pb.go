@@ -95,8 +95,9 @@ type GrowDiskResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Before        uint64                 `protobuf:"varint,1,opt,name=before,proto3" json:"before,omitempty"` // bytes
 	After         uint64                 `protobuf:"varint,2,opt,name=after,proto3" json:"after,omitempty"`
-	Clients       uint32                 `protobuf:"varint,3,opt,name=clients,proto3" json:"clients,omitempty"`                      // connected with the old size: they see the new one when they connect again
-	CopyBytes     uint64                 `protobuf:"varint,4,opt,name=copy_bytes,json=copyBytes,proto3" json:"copy_bytes,omitempty"` // of the new range; there are no new recovery points until they are at the secondary
+	Clients       uint32                 `protobuf:"varint,3,opt,name=clients,proto3" json:"clients,omitempty"`                         // connected with the old size: they see the new one when they connect again
+	CopyBytes     uint64                 `protobuf:"varint,4,opt,name=copy_bytes,json=copyBytes,proto3" json:"copy_bytes,omitempty"`    // of the new range; there are no new recovery points until they are at the secondary
+	FailedOver    bool                   `protobuf:"varint,5,opt,name=failed_over,json=failedOver,proto3" json:"failed_over,omitempty"` // the disk grew at the secondary site
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -157,6 +158,13 @@ func (x *GrowDiskResponse) GetCopyBytes() uint64 {
 		return x.CopyBytes
 	}
 	return 0
+}
+
+func (x *GrowDiskResponse) GetFailedOver() bool {
+	if x != nil {
+		return x.FailedOver
+	}
+	return false
 }
 
 type RemoveDiskRequest struct {
@@ -410,13 +418,15 @@ const file_admin_v1_disks_proto_rawDesc = "" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
 	"\x04disk\x18\x02 \x01(\tR\x04disk\x12\x12\n" +
 	"\x04size\x18\x03 \x01(\x04R\x04size\x12\x12\n" +
-	"\x04zero\x18\x04 \x01(\bR\x04zero\"y\n" +
+	"\x04zero\x18\x04 \x01(\bR\x04zero\"\x9a\x01\n" +
 	"\x10GrowDiskResponse\x12\x16\n" +
 	"\x06before\x18\x01 \x01(\x04R\x06before\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\x04R\x05after\x12\x18\n" +
 	"\aclients\x18\x03 \x01(\rR\aclients\x12\x1d\n" +
 	"\n" +
-	"copy_bytes\x18\x04 \x01(\x04R\tcopyBytes\"=\n" +
+	"copy_bytes\x18\x04 \x01(\x04R\tcopyBytes\x12\x1f\n" +
+	"\vfailed_over\x18\x05 \x01(\bR\n" +
+	"failedOver\"=\n" +
 	"\x11RemoveDiskRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
 	"\x04disk\x18\x02 \x01(\tR\x04disk\"r\n" +

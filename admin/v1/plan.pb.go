@@ -1693,6 +1693,7 @@ type PredictPlanResponse struct {
 	Worst         *durationpb.Duration   `protobuf:"bytes,6,opt,name=worst,proto3" json:"worst,omitempty"`
 	Steps         []*PredictedStep       `protobuf:"bytes,7,rep,name=steps,proto3" json:"steps,omitempty"`
 	Groups        []*PredictedGroup      `protobuf:"bytes,8,rep,name=groups,proto3" json:"groups,omitempty"` // in the order of the stages
+	Nodes         []*PredictedNode       `protobuf:"bytes,9,rep,name=nodes,proto3" json:"nodes,omitempty"`   // empty for a failback
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1783,6 +1784,122 @@ func (x *PredictPlanResponse) GetGroups() []*PredictedGroup {
 	return nil
 }
 
+func (x *PredictPlanResponse) GetNodes() []*PredictedNode {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
+// PredictedNode says what a node would serve after the run, with the groups that it already serves.
+type PredictedNode struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	Groups        uint32                 `protobuf:"varint,2,opt,name=groups,proto3" json:"groups,omitempty"`
+	DiskBytes     uint64                 `protobuf:"varint,3,opt,name=disk_bytes,json=diskBytes,proto3" json:"disk_bytes,omitempty"`
+	SpaceNeeded   uint64                 `protobuf:"varint,4,opt,name=space_needed,json=spaceNeeded,proto3" json:"space_needed,omitempty"` // bytes, as are the following
+	SpaceFree     uint64                 `protobuf:"varint,5,opt,name=space_free,json=spaceFree,proto3" json:"space_free,omitempty"`       // includes what productions can give back
+	MemoryNeeded  uint64                 `protobuf:"varint,6,opt,name=memory_needed,json=memoryNeeded,proto3" json:"memory_needed,omitempty"`
+	Memory        uint64                 `protobuf:"varint,7,opt,name=memory,proto3" json:"memory,omitempty"`  // 0: unknown
+	Problem       string                 `protobuf:"bytes,8,opt,name=problem,proto3" json:"problem,omitempty"` // empty: the groups fit
+	Hint          string                 `protobuf:"bytes,9,opt,name=hint,proto3" json:"hint,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PredictedNode) Reset() {
+	*x = PredictedNode{}
+	mi := &file_admin_v1_plan_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PredictedNode) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PredictedNode) ProtoMessage() {}
+
+func (x *PredictedNode) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_plan_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PredictedNode.ProtoReflect.Descriptor instead.
+func (*PredictedNode) Descriptor() ([]byte, []int) {
+	return file_admin_v1_plan_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *PredictedNode) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *PredictedNode) GetGroups() uint32 {
+	if x != nil {
+		return x.Groups
+	}
+	return 0
+}
+
+func (x *PredictedNode) GetDiskBytes() uint64 {
+	if x != nil {
+		return x.DiskBytes
+	}
+	return 0
+}
+
+func (x *PredictedNode) GetSpaceNeeded() uint64 {
+	if x != nil {
+		return x.SpaceNeeded
+	}
+	return 0
+}
+
+func (x *PredictedNode) GetSpaceFree() uint64 {
+	if x != nil {
+		return x.SpaceFree
+	}
+	return 0
+}
+
+func (x *PredictedNode) GetMemoryNeeded() uint64 {
+	if x != nil {
+		return x.MemoryNeeded
+	}
+	return 0
+}
+
+func (x *PredictedNode) GetMemory() uint64 {
+	if x != nil {
+		return x.Memory
+	}
+	return 0
+}
+
+func (x *PredictedNode) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+func (x *PredictedNode) GetHint() string {
+	if x != nil {
+		return x.Hint
+	}
+	return ""
+}
+
 // PredictedGroup says what the step of a group would find if it began now.
 type PredictedGroup struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1795,7 +1912,7 @@ type PredictedGroup struct {
 
 func (x *PredictedGroup) Reset() {
 	*x = PredictedGroup{}
-	mi := &file_admin_v1_plan_proto_msgTypes[28]
+	mi := &file_admin_v1_plan_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1807,7 +1924,7 @@ func (x *PredictedGroup) String() string {
 func (*PredictedGroup) ProtoMessage() {}
 
 func (x *PredictedGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_plan_proto_msgTypes[28]
+	mi := &file_admin_v1_plan_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1820,7 +1937,7 @@ func (x *PredictedGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PredictedGroup.ProtoReflect.Descriptor instead.
 func (*PredictedGroup) Descriptor() ([]byte, []int) {
-	return file_admin_v1_plan_proto_rawDescGZIP(), []int{28}
+	return file_admin_v1_plan_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *PredictedGroup) GetGroup() string {
@@ -1857,7 +1974,7 @@ type PlanCheck struct {
 
 func (x *PlanCheck) Reset() {
 	*x = PlanCheck{}
-	mi := &file_admin_v1_plan_proto_msgTypes[29]
+	mi := &file_admin_v1_plan_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1869,7 +1986,7 @@ func (x *PlanCheck) String() string {
 func (*PlanCheck) ProtoMessage() {}
 
 func (x *PlanCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_plan_proto_msgTypes[29]
+	mi := &file_admin_v1_plan_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1882,7 +1999,7 @@ func (x *PlanCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanCheck.ProtoReflect.Descriptor instead.
 func (*PlanCheck) Descriptor() ([]byte, []int) {
-	return file_admin_v1_plan_proto_rawDescGZIP(), []int{29}
+	return file_admin_v1_plan_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *PlanCheck) GetName() string {
@@ -1918,7 +2035,7 @@ type PredictedStep struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
 	Type          string                 `protobuf:"bytes,2,opt,name=type,proto3" json:"type,omitempty"`
-	Node          string                 `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"` // empty: the owner of the group
+	Node          string                 `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"` // for a group, the node that would open it
 	What          string                 `protobuf:"bytes,4,opt,name=what,proto3" json:"what,omitempty"` // the script with its arguments, or the question
 	Expected      *durationpb.Duration   `protobuf:"bytes,5,opt,name=expected,proto3" json:"expected,omitempty"`
 	Worst         *durationpb.Duration   `protobuf:"bytes,6,opt,name=worst,proto3" json:"worst,omitempty"`
@@ -1931,7 +2048,7 @@ type PredictedStep struct {
 
 func (x *PredictedStep) Reset() {
 	*x = PredictedStep{}
-	mi := &file_admin_v1_plan_proto_msgTypes[30]
+	mi := &file_admin_v1_plan_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1943,7 +2060,7 @@ func (x *PredictedStep) String() string {
 func (*PredictedStep) ProtoMessage() {}
 
 func (x *PredictedStep) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_plan_proto_msgTypes[30]
+	mi := &file_admin_v1_plan_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1956,7 +2073,7 @@ func (x *PredictedStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PredictedStep.ProtoReflect.Descriptor instead.
 func (*PredictedStep) Descriptor() ([]byte, []int) {
-	return file_admin_v1_plan_proto_rawDescGZIP(), []int{30}
+	return file_admin_v1_plan_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *PredictedStep) GetKey() string {
@@ -2038,7 +2155,7 @@ type RunPlanScriptRequest struct {
 
 func (x *RunPlanScriptRequest) Reset() {
 	*x = RunPlanScriptRequest{}
-	mi := &file_admin_v1_plan_proto_msgTypes[31]
+	mi := &file_admin_v1_plan_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2050,7 +2167,7 @@ func (x *RunPlanScriptRequest) String() string {
 func (*RunPlanScriptRequest) ProtoMessage() {}
 
 func (x *RunPlanScriptRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_plan_proto_msgTypes[31]
+	mi := &file_admin_v1_plan_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2063,7 +2180,7 @@ func (x *RunPlanScriptRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunPlanScriptRequest.ProtoReflect.Descriptor instead.
 func (*RunPlanScriptRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_plan_proto_rawDescGZIP(), []int{31}
+	return file_admin_v1_plan_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RunPlanScriptRequest) GetRun() string {
@@ -2128,7 +2245,7 @@ type RunPlanScriptResponse struct {
 
 func (x *RunPlanScriptResponse) Reset() {
 	*x = RunPlanScriptResponse{}
-	mi := &file_admin_v1_plan_proto_msgTypes[32]
+	mi := &file_admin_v1_plan_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2140,7 +2257,7 @@ func (x *RunPlanScriptResponse) String() string {
 func (*RunPlanScriptResponse) ProtoMessage() {}
 
 func (x *RunPlanScriptResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_plan_proto_msgTypes[32]
+	mi := &file_admin_v1_plan_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2153,7 +2270,7 @@ func (x *RunPlanScriptResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunPlanScriptResponse.ProtoReflect.Descriptor instead.
 func (*RunPlanScriptResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_plan_proto_rawDescGZIP(), []int{32}
+	return file_admin_v1_plan_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *RunPlanScriptResponse) GetOutput() []byte {
@@ -2200,7 +2317,7 @@ type CheckPlanScriptsRequest struct {
 
 func (x *CheckPlanScriptsRequest) Reset() {
 	*x = CheckPlanScriptsRequest{}
-	mi := &file_admin_v1_plan_proto_msgTypes[33]
+	mi := &file_admin_v1_plan_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2212,7 +2329,7 @@ func (x *CheckPlanScriptsRequest) String() string {
 func (*CheckPlanScriptsRequest) ProtoMessage() {}
 
 func (x *CheckPlanScriptsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_plan_proto_msgTypes[33]
+	mi := &file_admin_v1_plan_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2225,7 +2342,7 @@ func (x *CheckPlanScriptsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckPlanScriptsRequest.ProtoReflect.Descriptor instead.
 func (*CheckPlanScriptsRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_plan_proto_rawDescGZIP(), []int{33}
+	return file_admin_v1_plan_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *CheckPlanScriptsRequest) GetScripts() []string {
@@ -2245,7 +2362,7 @@ type CheckPlanScriptsResponse struct {
 
 func (x *CheckPlanScriptsResponse) Reset() {
 	*x = CheckPlanScriptsResponse{}
-	mi := &file_admin_v1_plan_proto_msgTypes[34]
+	mi := &file_admin_v1_plan_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2257,7 +2374,7 @@ func (x *CheckPlanScriptsResponse) String() string {
 func (*CheckPlanScriptsResponse) ProtoMessage() {}
 
 func (x *CheckPlanScriptsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_plan_proto_msgTypes[34]
+	mi := &file_admin_v1_plan_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2270,7 +2387,7 @@ func (x *CheckPlanScriptsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckPlanScriptsResponse.ProtoReflect.Descriptor instead.
 func (*CheckPlanScriptsResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_plan_proto_rawDescGZIP(), []int{34}
+	return file_admin_v1_plan_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *CheckPlanScriptsResponse) GetErrors() []string {
@@ -2405,7 +2522,7 @@ const file_admin_v1_plan_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x1c\n" +
 	"\tdirection\x18\x03 \x01(\tR\tdirection\x12\x14\n" +
-	"\x05point\x18\x04 \x01(\tR\x05point\"\xce\x02\n" +
+	"\x05point\x18\x04 \x01(\tR\x05point\"\x85\x03\n" +
 	"\x13PredictPlanResponse\x12\x12\n" +
 	"\x04plan\x18\x01 \x01(\tR\x04plan\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x12\n" +
@@ -2414,7 +2531,20 @@ const file_admin_v1_plan_proto_rawDesc = "" +
 	"\bexpected\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\bexpected\x12/\n" +
 	"\x05worst\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\x05worst\x125\n" +
 	"\x05steps\x18\a \x03(\v2\x1f.redoubt.admin.v1.PredictedStepR\x05steps\x128\n" +
-	"\x06groups\x18\b \x03(\v2 .redoubt.admin.v1.PredictedGroupR\x06groups\"\x99\x01\n" +
+	"\x06groups\x18\b \x03(\v2 .redoubt.admin.v1.PredictedGroupR\x06groups\x125\n" +
+	"\x05nodes\x18\t \x03(\v2\x1f.redoubt.admin.v1.PredictedNodeR\x05nodes\"\x87\x02\n" +
+	"\rPredictedNode\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x12\x16\n" +
+	"\x06groups\x18\x02 \x01(\rR\x06groups\x12\x1d\n" +
+	"\n" +
+	"disk_bytes\x18\x03 \x01(\x04R\tdiskBytes\x12!\n" +
+	"\fspace_needed\x18\x04 \x01(\x04R\vspaceNeeded\x12\x1d\n" +
+	"\n" +
+	"space_free\x18\x05 \x01(\x04R\tspaceFree\x12#\n" +
+	"\rmemory_needed\x18\x06 \x01(\x04R\fmemoryNeeded\x12\x16\n" +
+	"\x06memory\x18\a \x01(\x04R\x06memory\x12\x18\n" +
+	"\aproblem\x18\b \x01(\tR\aproblem\x12\x12\n" +
+	"\x04hint\x18\t \x01(\tR\x04hint\"\x99\x01\n" +
 	"\x0ePredictedGroup\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x123\n" +
 	"\x06checks\x18\x02 \x03(\v2\x1b.redoubt.admin.v1.PlanCheckR\x06checks\x12<\n" +
@@ -2466,7 +2596,7 @@ func file_admin_v1_plan_proto_rawDescGZIP() []byte {
 	return file_admin_v1_plan_proto_rawDescData
 }
 
-var file_admin_v1_plan_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
+var file_admin_v1_plan_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
 var file_admin_v1_plan_proto_goTypes = []any{
 	(*PlanFault)(nil),                // 0: redoubt.admin.v1.PlanFault
 	(*RecoveryPlan)(nil),             // 1: redoubt.admin.v1.RecoveryPlan
@@ -2496,26 +2626,27 @@ var file_admin_v1_plan_proto_goTypes = []any{
 	(*CleanupPlanRunResponse)(nil),   // 25: redoubt.admin.v1.CleanupPlanRunResponse
 	(*PredictPlanRequest)(nil),       // 26: redoubt.admin.v1.PredictPlanRequest
 	(*PredictPlanResponse)(nil),      // 27: redoubt.admin.v1.PredictPlanResponse
-	(*PredictedGroup)(nil),           // 28: redoubt.admin.v1.PredictedGroup
-	(*PlanCheck)(nil),                // 29: redoubt.admin.v1.PlanCheck
-	(*PredictedStep)(nil),            // 30: redoubt.admin.v1.PredictedStep
-	(*RunPlanScriptRequest)(nil),     // 31: redoubt.admin.v1.RunPlanScriptRequest
-	(*RunPlanScriptResponse)(nil),    // 32: redoubt.admin.v1.RunPlanScriptResponse
-	(*CheckPlanScriptsRequest)(nil),  // 33: redoubt.admin.v1.CheckPlanScriptsRequest
-	(*CheckPlanScriptsResponse)(nil), // 34: redoubt.admin.v1.CheckPlanScriptsResponse
-	(*timestamppb.Timestamp)(nil),    // 35: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),      // 36: google.protobuf.Duration
-	(*ResolvePointResponse)(nil),     // 37: redoubt.admin.v1.ResolvePointResponse
+	(*PredictedNode)(nil),            // 28: redoubt.admin.v1.PredictedNode
+	(*PredictedGroup)(nil),           // 29: redoubt.admin.v1.PredictedGroup
+	(*PlanCheck)(nil),                // 30: redoubt.admin.v1.PlanCheck
+	(*PredictedStep)(nil),            // 31: redoubt.admin.v1.PredictedStep
+	(*RunPlanScriptRequest)(nil),     // 32: redoubt.admin.v1.RunPlanScriptRequest
+	(*RunPlanScriptResponse)(nil),    // 33: redoubt.admin.v1.RunPlanScriptResponse
+	(*CheckPlanScriptsRequest)(nil),  // 34: redoubt.admin.v1.CheckPlanScriptsRequest
+	(*CheckPlanScriptsResponse)(nil), // 35: redoubt.admin.v1.CheckPlanScriptsResponse
+	(*timestamppb.Timestamp)(nil),    // 36: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),      // 37: google.protobuf.Duration
+	(*ResolvePointResponse)(nil),     // 38: redoubt.admin.v1.ResolvePointResponse
 }
 var file_admin_v1_plan_proto_depIdxs = []int32{
-	35, // 0: redoubt.admin.v1.RecoveryPlan.at:type_name -> google.protobuf.Timestamp
+	36, // 0: redoubt.admin.v1.RecoveryPlan.at:type_name -> google.protobuf.Timestamp
 	2,  // 1: redoubt.admin.v1.RecoveryPlan.runs:type_name -> redoubt.admin.v1.PlanRun
-	35, // 2: redoubt.admin.v1.PlanRun.started:type_name -> google.protobuf.Timestamp
-	35, // 3: redoubt.admin.v1.PlanRun.ended:type_name -> google.protobuf.Timestamp
+	36, // 2: redoubt.admin.v1.PlanRun.started:type_name -> google.protobuf.Timestamp
+	36, // 3: redoubt.admin.v1.PlanRun.ended:type_name -> google.protobuf.Timestamp
 	3,  // 4: redoubt.admin.v1.PlanRun.steps:type_name -> redoubt.admin.v1.PlanStep
-	35, // 5: redoubt.admin.v1.PlanStep.started:type_name -> google.protobuf.Timestamp
-	35, // 6: redoubt.admin.v1.PlanStep.ended:type_name -> google.protobuf.Timestamp
-	36, // 7: redoubt.admin.v1.PlanStep.limit:type_name -> google.protobuf.Duration
+	36, // 5: redoubt.admin.v1.PlanStep.started:type_name -> google.protobuf.Timestamp
+	36, // 6: redoubt.admin.v1.PlanStep.ended:type_name -> google.protobuf.Timestamp
+	37, // 7: redoubt.admin.v1.PlanStep.limit:type_name -> google.protobuf.Duration
 	1,  // 8: redoubt.admin.v1.PutPlanResponse.plan:type_name -> redoubt.admin.v1.RecoveryPlan
 	0,  // 9: redoubt.admin.v1.PutPlanResponse.warnings:type_name -> redoubt.admin.v1.PlanFault
 	0,  // 10: redoubt.admin.v1.ValidatePlanResponse.faults:type_name -> redoubt.admin.v1.PlanFault
@@ -2527,20 +2658,21 @@ var file_admin_v1_plan_proto_depIdxs = []int32{
 	2,  // 16: redoubt.admin.v1.CancelPlanRunResponse.run:type_name -> redoubt.admin.v1.PlanRun
 	2,  // 17: redoubt.admin.v1.ResumePlanRunResponse.run:type_name -> redoubt.admin.v1.PlanRun
 	2,  // 18: redoubt.admin.v1.CleanupPlanRunResponse.run:type_name -> redoubt.admin.v1.PlanRun
-	36, // 19: redoubt.admin.v1.PredictPlanResponse.expected:type_name -> google.protobuf.Duration
-	36, // 20: redoubt.admin.v1.PredictPlanResponse.worst:type_name -> google.protobuf.Duration
-	30, // 21: redoubt.admin.v1.PredictPlanResponse.steps:type_name -> redoubt.admin.v1.PredictedStep
-	28, // 22: redoubt.admin.v1.PredictPlanResponse.groups:type_name -> redoubt.admin.v1.PredictedGroup
-	29, // 23: redoubt.admin.v1.PredictedGroup.checks:type_name -> redoubt.admin.v1.PlanCheck
-	37, // 24: redoubt.admin.v1.PredictedGroup.point:type_name -> redoubt.admin.v1.ResolvePointResponse
-	36, // 25: redoubt.admin.v1.PredictedStep.expected:type_name -> google.protobuf.Duration
-	36, // 26: redoubt.admin.v1.PredictedStep.worst:type_name -> google.protobuf.Duration
-	36, // 27: redoubt.admin.v1.RunPlanScriptRequest.limit:type_name -> google.protobuf.Duration
-	28, // [28:28] is the sub-list for method output_type
-	28, // [28:28] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	37, // 19: redoubt.admin.v1.PredictPlanResponse.expected:type_name -> google.protobuf.Duration
+	37, // 20: redoubt.admin.v1.PredictPlanResponse.worst:type_name -> google.protobuf.Duration
+	31, // 21: redoubt.admin.v1.PredictPlanResponse.steps:type_name -> redoubt.admin.v1.PredictedStep
+	29, // 22: redoubt.admin.v1.PredictPlanResponse.groups:type_name -> redoubt.admin.v1.PredictedGroup
+	28, // 23: redoubt.admin.v1.PredictPlanResponse.nodes:type_name -> redoubt.admin.v1.PredictedNode
+	30, // 24: redoubt.admin.v1.PredictedGroup.checks:type_name -> redoubt.admin.v1.PlanCheck
+	38, // 25: redoubt.admin.v1.PredictedGroup.point:type_name -> redoubt.admin.v1.ResolvePointResponse
+	37, // 26: redoubt.admin.v1.PredictedStep.expected:type_name -> google.protobuf.Duration
+	37, // 27: redoubt.admin.v1.PredictedStep.worst:type_name -> google.protobuf.Duration
+	37, // 28: redoubt.admin.v1.RunPlanScriptRequest.limit:type_name -> google.protobuf.Duration
+	29, // [29:29] is the sub-list for method output_type
+	29, // [29:29] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_plan_proto_init() }
@@ -2555,7 +2687,7 @@ func file_admin_v1_plan_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_admin_v1_plan_proto_rawDesc), len(file_admin_v1_plan_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   35,
+			NumMessages:   36,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

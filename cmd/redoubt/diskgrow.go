@@ -21,7 +21,10 @@ keep the old size. NBD clients see the new size when they reconnect. A disk cann
 
 Existing data in the added space is copied to the secondary site, and the group gets no new
 recovery points until the copy finishes. The added space of a block device is read completely. If
-you do not need its contents, use --zero to avoid the copy.`,
+you do not need its contents, use --zero to avoid the copy.
+
+After a committed failover, run it on a node of the secondary site, with --size. Reverse replication
+enlarges the host's image file. A block device must be enlarged before the host can catch up.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			r := &adminv1.GrowDiskRequest{Group: args[0], Disk: args[1], Zero: zero}
 			if size != "" {
@@ -32,6 +35,10 @@ you do not need its contents, use --zero to avoid the copy.`,
 				r.Size = uint64(n)
 			}
 			return askAndShow(c.Context(), a, (*admin.Client).GrowDisk, r, func(w io.Writer, o *adminv1.GrowDiskResponse) {
+				if o.Before == o.After && o.FailedOver {
+					fmt.Fprintf(w, "the size of disk %s is already %s\n", args[1], iec(o.After))
+					return
+				}
 				if o.Before == o.After {
 					fmt.Fprintf(w, "the size of disk %s is already %s; enlarge its image or device first\n", args[1], iec(o.After))
 					return
@@ -39,6 +46,9 @@ you do not need its contents, use --zero to avoid the copy.`,
 				fmt.Fprintf(w, "%s grew from %s to %s\n", args[1], iec(o.Before), iec(o.After))
 				if o.CopyBytes > 0 {
 					fmt.Fprintf(w, "%s of the space added to the disk may hold data and is being copied; there are no new recovery points until redoubt status %s shows that the secondary site has caught up\n", iec(o.CopyBytes), args[0])
+				}
+				if o.FailedOver {
+					fmt.Fprintf(w, "if the host's disk is a block device, enlarge it to at least %d bytes before the failback; an image file grows by itself\n", o.After)
 				}
 				if o.Clients > 0 {
 					fmt.Fprintf(w, "%d NBD clients will see the new size when they reconnect\n", o.Clients)

@@ -24,7 +24,7 @@ func planDryRunCommand(a *app) *cobra.Command {
 		Long: `Changes nothing. EXPECTED and LONGEST are the median and the maximum duration of each step in earlier runs;
 for steps without earlier timings, the output states what it assumes. Steps with the same number run in
 parallel. For each group, the command shows the recovery point, the writes that would be lost, and the checks
-that would warn or fail now.`,
+that would warn or fail now. For each node, it shows the groups that it would serve, and what they need.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			return askAndShow(c.Context(), a, (*admin.Client).PredictPlan, &adminv1.PredictPlanRequest{Name: args[0], Kind: kind, Direction: direction, Point: point}, printPrediction)
 		}),
@@ -61,7 +61,8 @@ func printPrediction(w io.Writer, r *adminv1.PredictPlanResponse) {
 		fmt.Fprintf(w, "  %s\n", u)
 	}
 	printPlanPoints(w, r.Groups)
-	if lines := planFindings(r.Groups); len(lines) > 0 {
+	printPlanNodes(w, r.Nodes)
+	if lines := planFindings(r); len(lines) > 0 {
 		fmt.Fprintf(w, "\nproblems if the run started now:\n  %s\n", strings.Join(lines, "\n  "))
 	}
 }
@@ -79,9 +80,31 @@ func printPlanPoints(w io.Writer, groups []*adminv1.PredictedGroup) {
 	t.flush()
 }
 
-// planFindings returns a line for each check that has not passed.
-func planFindings(groups []*adminv1.PredictedGroup) (lines []string) {
-	for _, g := range groups {
+// printPlanNodes lists what each node would serve.
+func printPlanNodes(w io.Writer, nodes []*adminv1.PredictedNode) {
+	if len(nodes) == 0 {
+		return
+	}
+	fmt.Fprintln(w)
+	t := newTable(w, "NODE", "GROUPS", "DISKS", "SPACE NEEDED", "FREE", "MEMORY NEEDED", "MEMORY")
+	for _, n := range nodes {
+		memory := ""
+		if n.Memory > 0 {
+			memory = iec(n.Memory)
+		}
+		t.row(n.Node, fmt.Sprint(n.Groups), iec(n.DiskBytes), iec(n.SpaceNeeded), iec(n.SpaceFree), iec(n.MemoryNeeded), memory)
+	}
+	t.flush()
+}
+
+// planFindings returns a line for each check that has not passed, and for each node that is too small.
+func planFindings(r *adminv1.PredictPlanResponse) (lines []string) {
+	for _, n := range r.Nodes {
+		if n.Problem != "" {
+			lines = append(lines, n.Problem+"; "+n.Hint)
+		}
+	}
+	for _, g := range r.Groups {
 		for _, c := range g.Checks {
 			line := g.Group + ": " + c.Text
 			if c.Result == states.CheckFailed {
@@ -116,7 +139,7 @@ func (a *app) warnBeforeRun(ctx context.Context, r *adminv1.StartPlanRequest) {
 	for _, g := range p.Groups { // the command itself asks about sources that answer, and about relays
 		g.Checks = slices.DeleteFunc(g.Checks, func(c *adminv1.PlanCheck) bool { return c.Name == "loss" })
 	}
-	a.warn(planFindings(p.Groups))
+	a.warn(planFindings(p))
 }
 
 func planTime(d *durationpb.Duration) string {

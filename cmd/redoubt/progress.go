@@ -18,10 +18,10 @@ type work struct {
 
 func workOf(g *adminv1.Group) work {
 	switch r, j := g.GetReverse(), g.GetJob(); {
-	case r != nil && !r.InSync && r.BytesCopied < r.BytesToCopy:
-		return work{"reverse replication", r.BytesCopied, r.BytesToCopy}
 	case r.GetProof().GetProven() == nil && r.GetProof().GetAllBlocks() > 0:
 		return work{"comparison", r.Proof.DoneBlocks, r.Proof.AllBlocks}
+	case r != nil && !r.InSync && r.BytesCopied < r.BytesToCopy:
+		return work{"reverse replication", r.BytesCopied, r.BytesToCopy}
 	case j != nil:
 		return work{"step " + j.Step, j.Done, j.Total}
 	case g.GetCopy() != nil && !g.Copy.Complete:

@@ -74,6 +74,7 @@ func run() int {
 	}
 	easeScheduler()
 	heedMemoryLimit()
+	limitGarbage(100)
 	l := daemon.NewProcess()
 	cfg, err := config.Load(*path)
 	if err != nil {

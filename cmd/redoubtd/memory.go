@@ -3,7 +3,9 @@ package main
 import (
 	"os"
 	"path/filepath"
+	"runtime"
 	"runtime/debug"
+	"runtime/metrics"
 	"strconv"
 	"strings"
 )
@@ -26,6 +28,24 @@ func heedMemoryLimit() {
 			}
 		}
 	}
+}
+
+// mostGarbage is how many bytes of garbage may gather, unless that is less than a quarter of the heap.
+const mostGarbage = 256 << 20
+
+// limitGarbage keeps a large heap from doubling between two collections. Most of it is buffers, which
+// cost the collector little. percent is the present GOGC, which stays if the environment has set it.
+func limitGarbage(percent int) {
+	if os.Getenv("GOGC") != "" {
+		return
+	}
+	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
+	metrics.Read(live)
+	next := int(min(100, max(25, 100*mostGarbage/max(1, live[0].Value.Uint64()))))
+	if next != percent { // Setting it stops the world.
+		debug.SetGCPercent(next)
+	}
+	runtime.AddCleanup(new(*byte), limitGarbage, next) // after the next collection
 }
 
 // memoryLimit returns the least memory.max of a control group and those above it,

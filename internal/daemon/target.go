@@ -107,7 +107,10 @@ func openTarget(n *node) (t *targetRole, err error) {
 		}
 		policy = &p
 	}
-	var scrubRate int64 // automatic
+	var scrubRate, repairRate int64 // automatic
+	if c.Repair.Rate != nil {
+		repairRate = int64(*c.Repair.Rate)
+	}
 	if c.Scrub.Rate != nil {
 		scrubRate = cmp.Or(int64(*c.Scrub.Rate), -1) // never
 	}
@@ -118,7 +121,7 @@ func openTarget(n *node) (t *targetRole, err error) {
 		OnLockViolation: n.recordLockViolation,
 		LogFileSize:     n.machine.ShardFileSize,
 		CacheBytes:      int64(c.Cache) * 10 / 16, IndexBytes: int64(c.Cache) * 2 / 16, HeadBytes: int64(c.Cache) * 3 / 16, ListBytes: int64(c.Cache) / 16,
-		CompareBytes: int64(c.CompareRate), ScrubBytes: scrubRate, ScrubEvery: time.Duration(c.Scrub.Every), RepairBytes: int64(c.Repair.Rate), RepairLag: time.Duration(c.Repair.Lag),
+		CompareBytes: int64(c.CompareRate), ScrubBytes: scrubRate, ScrubEvery: time.Duration(c.Scrub.Every), RepairBytes: repairRate, RepairLag: time.Duration(c.Repair.Lag),
 	})
 	if err != nil {
 		return t, err
@@ -129,7 +132,7 @@ func openTarget(n *node) (t *targetRole, err error) {
 	t.exports, err = export.Open(export.Options{
 		ID: id, Node: t.node, Store: t.store, Keys: t.keys, Machines: t.dispatcher, Boot: sysfs.BootID(),
 		Dir: filepath.Join(n.cfg.DataDir, "exports"), RunDir: filepath.Join(n.cfg.RunDir, "export"),
-		Hydrate: hydratePolicy(c.Hydrate), HydrateRate: int64(c.HydrateRate), SiteFlush: t.siteFlush, DeletionDelay: t.deletionDelay,
+		Hydrate: hydratePolicy(c.Hydrate), HydrateRate: int64(c.HydrateRate), Memory: int64(c.ProductionMemory), SiteFlush: t.siteFlush, DeletionDelay: t.deletionDelay,
 		DialTarget: n.dialOwner, DialSource: n.dialHost(netmux.ProtoShip),
 		DialCompare: n.dialHost(netmux.ProtoCompare), Relayed: n.relayed, DialNBD: n.dial(netmux.ProtoNBD, pki.RoleTarget),
 		Listen: n.machine.ListenNBD, Now: n.machine.Now, Logger: n.log,

@@ -140,7 +140,9 @@ var tiers = []*group{
 				TestLatestCleanInChecksPlansAndRescue TestLeaseEnds TestListsOfDisksThatCameAndWent
 				TestLosingTheFirstNodeWhileGrowingIsCritical TestLostIdentity TestLostJournalOfAFencedSource
 				TestLostSegmentsAreSaidAndShippedAgain TestLowLimitAndFence TestLowLimitAndPlannedFailover
-				TestLowLimitAndTheFirstPoint TestManyGroups TestMarkerIsFoundWithoutEncryption TestMarkerIsInNoFileOfANode
+				TestLowLimitAndTheFirstPoint TestManyGroups
+				TestAbsentHostDoesNotStopProduction TestFailedOverDiskGrows TestMassFailover TestProductionOutgrowsItsNode
+				TestMarkerIsFoundWithoutEncryption TestMarkerIsInNoFileOfANode
 				TestMendWhatVerifyFinds TestMissingFileWarnsOfFastCommits TestMisspeltConfiguration TestNBDOverTLS
 				TestNamesOfTestFailoversAreUsedOnce TestNewHostWithDevices TestNodesComeAndGo TestNothingIsLeftBehind
 				TestOfflineTools TestOldClientsAfterAFailback TestOlderProductionIsLostToo TestOneNodeFailsOverAndBack

@@ -13,7 +13,7 @@ const (
 	inBase  place = iota // only the base has it
 	zeroed               // hydration has found zeros in the base; the data file is not read
 	copied               // the data file has a copy of the base's block, which has a checksum
-	written              // the data file has what a client wrote; the block stays there
+	written              // the data file has what a client wrote
 	places
 )
 
@@ -60,12 +60,18 @@ type mapPage struct {
 
 // newBlockMap returns a map in which all blocks are in the base.
 func newBlockMap(blocks uint64) *blockMap {
-	m := &blockMap{blocks: blocks, pages: make([]mapPage, (blocks+pageBlocks-1)/pageBlocks)}
-	m.count[inBase] = blocks
-	for i := range m.pages {
-		m.pages[i].count[inBase] = pageBlocks
-	}
+	m := new(blockMap)
+	m.grow(blocks)
 	return m
+}
+
+// grow adds blocks that are in the base, until there are so many.
+func (m *blockMap) grow(blocks uint64) {
+	for uint64(len(m.pages))*pageBlocks < blocks {
+		m.pages = append(m.pages, mapPage{count: [places]uint16{inBase: pageBlocks}})
+	}
+	m.count[inBase] += blocks - m.blocks
+	m.blocks = blocks
 }
 
 // word returns a word whose blocks are all at p.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -13,14 +14,17 @@ import (
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
-// reverseKey is where the instance's journal has the Resync of a reverse
-// replication by hashes: its comparison goes on after a restart.
+// reverseKey is where the instance's journal has a Resync whose copy records are announced gradually.
+// After a restart, it goes on as a comparison.
 const reverseKey = "reverse"
 
 const (
 	// compareAhead bounds the bytes that are announced and not at the old primary.
 	compareAhead = 32 << 20
-	compareDial  = 10 * time.Second
+	// announcedPart: a copy of more than this part of the journal is announced gradually. The
+	// journal would otherwise have to keep all that clients write until the copy has ended.
+	announcedPart = 16
+	compareDial   = 10 * time.Second
 )
 
 // resyncByHashes begins a resynchronisation whose copy records are announced as
@@ -35,7 +39,9 @@ func (r *reverse) resyncByHashes(w *ship.Welcome) (Resync, error) {
 }
 
 func (r *reverse) saveResync(resync *Resync) error {
-	b, err := json.Marshal(resync)
+	stored := *resync
+	stored.Hashed, stored.Dirty = true, nil
+	b, err := json.Marshal(stored)
 	if err != nil {
 		return err
 	}
@@ -55,75 +61,77 @@ func (p *production) loadResync() (*Resync, error) {
 	return resync, nil
 }
 
-// comparing reports whether the Resync is one whose comparison is not complete.
-// The caller holds r.mu.
-func (r *reverse) comparing() bool {
-	return r.resync != nil && r.resync.Hashed && r.resync.Baseline == 0
-}
+// copying reports whether the Resync has copy records that are not announced yet. The caller holds r.mu.
+func (r *reverse) copying() bool { return r.resync != nil && r.resync.Baseline == 0 }
 
-// compareOn begins the comparison, if one is due and does not run.
-func (r *reverse) compareOn() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if !r.comparing() || r.compareRuns {
-		return
-	}
-	r.compareRuns = true
-	r.wg.Go(r.compareAll)
-}
-
-// newQueue returns a queue of copy records for the old primary. It tells onSend how many bytes it adds.
-func (r *reverse) newQueue(onSend func(bytes uint64)) *diskcopy.Queue {
-	return diskcopy.NewQueue(diskcopy.Options{
+// queueOptions describe a queue of copy records for the old primary. It tells onSend how many bytes it adds.
+func (r *reverse) queueOptions(onSend func(bytes uint64)) diskcopy.Options {
+	return diskcopy.Options{
 		Append: r.p.disks.AppendControl, Acked: r.cursor.Acked, OnSend: onSend,
 		Limit:    func() uint64 { return compareAhead - diskcopy.RecordSize },
 		AwaitAck: func(ctx context.Context) { _ = uptime.Sleep(ctx, poll) },
-	}, diskcopy.Progress{})
+	}
 }
 
-// compareAll is the comparison of a Resync by hashes. It retries until it is complete or the stream ends.
-func (r *reverse) compareAll() {
-	q := r.newQueue(func(bytes uint64) {
+// copyAll announces the copy records of a Resync, and then the baseline, from which on the old primary
+// is whole. It retries until that is done, or ctx ends with the stream or another Resync.
+func (r *reverse) copyAll(ctx context.Context, plan Resync) {
+	update := func(change func() error) error {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		r.resync.Bytes += bytes
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		return change()
+	}
+	o := r.queueOptions(func(bytes uint64) {
+		if plan.Hashed {
+			_ = update(func() error { r.resync.Bytes += bytes; return nil }) // Send notices the end of ctx.
+		}
 	})
-	for ; r.ctx.Err() == nil; _ = uptime.Sleep(r.ctx, senderRetry) {
-		err := r.compareRest(q)
-		if err == nil || r.ctx.Err() != nil {
-			break
+	o.OnProgress = func(p diskcopy.Progress, _ bool) error { return update(func() error { r.progress = p; return nil }) }
+	q := diskcopy.NewQueue(o, diskcopy.Progress{})
+	for ; ctx.Err() == nil; _ = uptime.Sleep(ctx, senderRetry) {
+		err := r.announceRest(ctx, q, &plan)
+		if err == nil {
+			plan.Baseline, err = q.Baseline()
+		}
+		if err == nil {
+			err = update(func() error {
+				done := *r.resync
+				done.Baseline, done.Dirty = plan.Baseline, nil
+				if err := r.saveResync(&done); err != nil {
+					return err
+				}
+				r.resync = &done
+				r.p.log.Info("finished finding the blocks that the host lacks", "differed", done.Bytes)
+				return nil
+			})
+		}
+		if err == nil || ctx.Err() != nil {
+			return
 		}
 		r.p.log.Warn("the comparison of the production disks with the host's disks was interrupted; retrying", "err", err, "hint", redoubt.Hint(err))
 	}
-	r.mu.Lock()
-	r.compareRuns = false
-	r.mu.Unlock()
 }
 
-// compareRest continues the comparison over one connection. At its end it appends the baseline, from
-// which on the old primary is whole, and saves its LSN.
-func (r *reverse) compareRest(q *diskcopy.Queue) error {
+// announceRest sends the listed extents, or continues the comparison over one connection.
+func (r *reverse) announceRest(ctx context.Context, q *diskcopy.Queue, plan *Resync) error {
 	p := r.p
-	client, err := r.connectToCompare(r.ctx)
+	if !plan.Hashed {
+		for _, d := range p.Disks {
+			for some := range slices.Chunk(plan.Dirty[d.ID], diskcopy.BatchRecords) {
+				if err := q.Send(ctx, d.ID, some...); err != nil {
+					return err
+				}
+			}
+		}
+		return nil
+	}
+	client, err := r.connectToCompare(ctx)
 	if err != nil {
 		return err
 	}
 	differ := &compare.Differ{Client: client, Group: p.Group, UUID: p.UUID, Disks: p.disks}
-	if err := q.CopyDiffering(r.ctx, p.Disks, differ, func() error { return p.journal.Sync(r.ctx, p.journal.Head().LSN) }); err != nil {
-		return err
-	}
-	baseline, err := q.Baseline()
-	if err != nil {
-		return err
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	resync := *r.resync
-	resync.Baseline = baseline
-	if err := r.saveResync(&resync); err != nil {
-		return err
-	}
-	r.resync = &resync
-	r.p.log.Info("finished comparing the production disks with the host's disks", "differed", resync.Bytes)
-	return nil
+	return q.CopyDiffering(ctx, p.CurrentDisks(), differ, func() error { return p.journal.Sync(ctx, p.journal.Head().LSN) })
 }

@@ -84,10 +84,13 @@ func removeCopyFiles(path string) (err error) {
 func openCopyLog(path string) (*allocLog, []blockRun, error) {
 	name := filepath.Base(filepath.Dir(path)) + "/" + filepath.Base(path)
 	tag := uint64(redoubt.Checksum([]byte(name))) << 32
-	l, runs, err := openAllocLog(path, true, 0, tag)
+	var runs []blockRun
+	add := func(r blockRun) { runs = append(runs, r) }
+	l, err := openAllocLog(path, true, progress{}, tag, add)
 	if errors.Is(err, errDamaged) || errors.Is(err, redoubt.ErrVersion) {
 		if err = os.Remove(path); err == nil {
-			return openAllocLog(path, true, 0, tag)
+			runs = nil
+			l, err = openAllocLog(path, true, progress{}, tag, add)
 		}
 	}
 	return l, runs, err
@@ -136,33 +139,36 @@ func (o *Overlay) openCopy(create bool) (err error) {
 }
 
 // keep is adopt for a client's read, which must not fail or wait for the writes of clients.
-func (o *Overlay) keep(p []byte, off uint64) {
+func (o *Overlay) keep(p []byte, off, version uint64) {
 	if o.writers.Load() == 0 {
-		_ = o.adopt(p, off) // hydration tries again, and reports the error
+		_ = o.adopt(p, off, version) // hydration tries again, and reports the error
 	}
 }
 
-// adopt stores p, which the base holds at off, where the overlay has nothing yet. A failure changes
-// nothing that can be read.
-func (o *Overlay) adopt(p []byte, off uint64) (err error) {
+// adopt stores p, which the base holds at off, where the overlay has nothing yet. It does nothing
+// unless the overlay still has the version at which p was read. A failure changes nothing that can be read.
+func (o *Overlay) adopt(p []byte, off, version uint64) (err error) {
 	end := off + uint64(len(p))
 	whole := blockRun{roundUp(off) / overlayBlock, end / overlayBlock}
-	if end == o.size {
+	if end == o.Size() {
 		whole.end = roundUp(end) / overlayBlock
 	}
 	for err == nil && whole.first < whole.end {
-		whole.first, err = o.adoptFirst(p, off, whole)
+		whole.first, err = o.adoptFirst(p, off, version, whole)
 	}
 	return err
 }
 
 // adoptFirst adopts the first few blocks that are missing in r, and returns where to continue.
-func (o *Overlay) adoptFirst(p []byte, off uint64, r blockRun) (next uint64, err error) {
+func (o *Overlay) adoptFirst(p []byte, off, version uint64, r blockRun) (next uint64, err error) {
 	o.writing.Lock()
 	defer o.writing.Unlock()
 	gap, ok := o.find(inBase, r)
-	if err := o.check("copy", redoubt.Extent{}); err != nil || !ok || o.copy == nil {
+	if err := o.check("copy", redoubt.Extent{}); err != nil || !ok {
 		return r.end, err
+	}
+	if o.copy == nil || o.version.Load() != version {
+		return r.end, nil
 	}
 	p = p[gap.first*overlayBlock-off:]
 	zeros, n := isZeros(blockOf(p, 0)), 1
@@ -170,7 +176,7 @@ func (o *Overlay) adoptFirst(p []byte, off uint64, r blockRun) (next uint64, err
 		n++
 	}
 	if gap.end = gap.first + uint64(n); zeros {
-		o.adoptZeros(gap)
+		o.adoptZeros(gap, version)
 		return gap.end, nil
 	}
 	return gap.end, o.store(p[:min(n*overlayBlock, len(p))], gap)
@@ -202,11 +208,13 @@ func (o *Overlay) store(p []byte, r blockRun) error {
 	return nil
 }
 
-// adoptZeros records that the base holds zeros in r.
-func (o *Overlay) adoptZeros(r blockRun) {
+// adoptZeros is adopt for zeros.
+func (o *Overlay) adoptZeros(r blockRun, version uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.copy.freshZeros = o.blocks.move(r, inBase, zeroed, o.copy.freshZeros)
+	if o.version.Load() == version {
+		o.copy.freshZeros = o.blocks.move(r, inBase, zeroed, o.copy.freshZeros)
+	}
 }
 
 // distrust forgets the copies that have a bit in bad, which counts blocks from first on.

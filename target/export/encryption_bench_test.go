@@ -25,7 +25,8 @@ func serveForBenchmark(b *testing.B, key fileKey) (*Instance, *oracle.Client) {
 	}
 	log, disk := slog.New(slog.DiscardHandler), redoubt.Disk{ID: 1, Name: "d", Size: benchDisk}
 	in := &Instance{Spec: Spec{Kind: KindTest, Epoch: 1, Disks: []redoubt.Disk{disk}}, dir: b.TempDir(), Socket: b.TempDir() + "/s"}
-	check(in.openFiles(func(redoubt.DiskID) Base { return zeroBase{} }, key, 256<<20, log))
+	check(in.openFiles(key, 256<<20, log))
+	in.overlays[0].setBase(zeroBase{})
 	full := make([]byte, 64<<10)
 	_, _ = rand.Read(full) // never fails
 	for off := uint64(0); off < benchDisk; off += 64 << 10 {

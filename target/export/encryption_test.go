@@ -30,6 +30,8 @@ func TestEncrypted(t *testing.T) {
 	t.Run("damaged copy", TestDamagedCopyIsNeverServed)
 	t.Run("eviction", TestReadsDuringEviction)
 	t.Run("damaged production", TestDamagedProductionIsNotServed)
+	t.Run("release", TestReleasesUnderWritesAndCrashes)
+	t.Run("growth", TestOverlayGrows)
 	t.Run("standby", TestStandbyLogHasWhatTheHistoryLacks)
 	t.Run("unstored", TestUnstoredWritesAreKept)
 }

@@ -196,21 +196,21 @@ func (sp *steps) written(ctx context.Context, g catalog.Group) (done, error) {
 }
 
 // catchUp waits until the old primary has the baseline, is proven equal, and is less than a
-// second's worth of writes behind. While clients can write, the timeout counts from the proof's last
-// progress, because that reads all of a captured VM's disks.
+// second's worth of writes behind. While clients can write, the timeout counts from the last
+// progress of the copy or the proof, because those can take hours.
 func (p *production) catchUp(ctx context.Context, timeout time.Duration) error {
 	p.proofAwaited.Store(true)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	timer := time.AfterFunc(timeout, cancel)
 	defer timer.Stop()
-	for compared := uint64(0); ; {
+	for done := uint64(0); ; {
 		s := p.reverseStatus()
 		if s != nil && s.mayFailBack {
 			return nil
 		}
-		if advanced := s != nil && s.Proof.Err == nil && s.Proof.Done != compared; advanced && p.disks.ReadOnly() == nil {
-			compared = s.Proof.Done
+		if advanced := s != nil && s.Proof.Err == nil && s.Proof.Done+s.Copied != done; advanced && p.disks.ReadOnly() == nil {
+			done = s.Proof.Done + s.Copied
 			timer.Reset(timeout)
 		}
 		if err := p.parted(); err != nil {
@@ -269,7 +269,7 @@ func (p *production) drain(ctx context.Context) (redoubt.LSN, error) {
 				Hint: fmt.Sprintf("the last writes were not replicated in time (the host has LSN %d, the secondary site has stored LSN %d, the last write is LSN %d); the production disks become writable again", back.Acked(), p.store.Acked(), head)}
 		}
 	}
-	return head, nil
+	return head, p.checkSizes(head)
 }
 
 // awaitWriter waits until the source says that it is in the new epoch, for a

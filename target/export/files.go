@@ -48,7 +48,9 @@ func asDamage(path string, err error) error {
 // progress says how far an overlay's files have been synced.
 type progress struct {
 	syncs  uint64 // the data files' stamps count at least as many
-	logEnd int64  // the allocation log has at least as many bytes
+	logEnd int64  // the allocation log has at least as many bytes, unless it has been replaced since
+
+	logNumber uint64 // see logOrigin
 }
 
 // ledger keeps the progress of one overlay in the instance's journal.
@@ -63,14 +65,21 @@ func (l *ledger) load() (progress, error) {
 	if err != nil || !ok {
 		return progress{}, err
 	}
-	if len(b) != 16 {
+	if len(b) == 16 {
+		b = append(b[:16:16], make([]byte, 8)...)
+	}
+	if len(b) != 24 {
 		return progress{}, fmt.Errorf("the journal's state record %s has an invalid length of %d bytes: %w", l.key, len(b), redoubt.ErrCorrupt)
 	}
-	return progress{binary.LittleEndian.Uint64(b), int64(binary.LittleEndian.Uint64(b[8:]))}, nil
+	return progress{binary.LittleEndian.Uint64(b), int64(binary.LittleEndian.Uint64(b[8:])), binary.LittleEndian.Uint64(b[16:])}, nil
 }
 
 func (l *ledger) store(p progress) error {
-	err := l.journal.PutState(l.key, binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(nil, p.syncs), uint64(p.logEnd)))
+	b := binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(nil, p.syncs), uint64(p.logEnd))
+	if p.logNumber > 0 {
+		b = binary.LittleEndian.AppendUint64(b, p.logNumber)
+	}
+	err := l.journal.PutState(l.key, b)
 	if vfs.IsNoSpace(err) && l.journal.Err() == nil { // The journal could not add padding, and will write it again.
 		return vfs.NeedsSpace{Err: err}
 	}
@@ -80,8 +89,9 @@ func (l *ledger) store(p progress) error {
 func overlayPath(dir string, d redoubt.DiskID) string { return filepath.Join(dir, "disk-"+d.String()) }
 func journalPath(dir string) string                   { return filepath.Join(dir, "journal") }
 
-// openFiles opens the instance's journal and overlays, and creates them if the instance is new.
-func (in *Instance) openFiles(base func(redoubt.DiskID) Base, key fileKey, journalMax int64, log *slog.Logger) (err error) {
+// openFiles opens the instance's journal and overlays, and creates them if the instance is new. The
+// overlays have no base yet.
+func (in *Instance) openFiles(key fileKey, journalMax int64, log *slog.Logger) (err error) {
 	create := !in.Opened && !hasAllocatedBlocks(in.dir) // the specs of older versions never say Opened
 	in.journal, err = journal.Open(journalPath(in.dir), journal.Options{
 		Create: create, Start: redoubt.Position{Epoch: in.Epoch, LSN: in.Point.LSN}, Logger: log,
@@ -94,18 +104,20 @@ func (in *Instance) openFiles(base func(redoubt.DiskID) Base, key fileKey, journ
 	create = create && in.journal.Applied() <= in.Point.LSN
 	for _, d := range in.Disks {
 		path := overlayPath(in.dir, d.ID)
-		o, err := openOverlay(path, base(d.ID), d.Size, create, &ledger{in.journal, "overlay-" + d.ID.String()}, key)
+		o, err := openOverlay(path, nil, d.Size, create, &ledger{in.journal, "overlay-" + d.ID.String()}, key)
 		if err != nil {
 			return asDamage(path, err)
 		}
 		in.overlays, in.loose = append(in.overlays, o), append(in.loose, o)
 	}
 	if in.Opened {
-		return nil
+		return vfs.OS.SyncDir(in.dir) // The last process may have ended just after renaming a file.
 	}
 	in.Opened = true
 	return writeSpec(in.dir, in.Spec)
 }
+
+func digestsPath(dir string) string { return filepath.Join(dir, "digests") }
 
 func journalIndexPath(dir string) string { return filepath.Join(journalPath(dir), "index") }
 
@@ -127,14 +139,27 @@ func (in *Instance) checkFiles() error {
 		if err := o.data.checkStamps(); errors.Is(err, errDamaged) {
 			return err
 		}
-		for _, f := range append([]*os.File{o.log.f}, o.data.files...) {
-			if vfs.Detached(f, f.Name()) {
-				return fmt.Errorf("%s was deleted or replaced while it was in use: %w", f.Name(), errDamaged)
-			}
+		if name := o.detachedFile(); name != "" {
+			return fmt.Errorf("%s was deleted or replaced while it was in use: %w", name, errDamaged)
 		}
 	}
 	if _, err := os.Stat(journalPath(in.dir)); errors.Is(err, fs.ErrNotExist) || in.journal.Detached() {
 		return fmt.Errorf("%s was deleted or replaced while it was in use: %w", journalPath(in.dir), errDamaged)
 	}
 	return nil
+}
+
+// detachedFile returns the name of a file that no longer has it, or "".
+func (o *Overlay) detachedFile() string {
+	files, _ := o.data.open()
+	if o.replacing.TryRLock() {
+		defer o.replacing.RUnlock()
+		files = append([]*os.File{o.log.f}, files...)
+	}
+	for _, f := range files {
+		if vfs.Detached(f, f.Name()) {
+			return f.Name()
+		}
+	}
+	return ""
 }

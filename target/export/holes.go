@@ -15,23 +15,32 @@ type sparseDisks struct {
 // NextData implements compare.Disks.
 func (s sparseDisks) NextData(id redoubt.DiskID, from uint64) (redoubt.Extent, bool) {
 	if o := s.in.overlay(id); o != nil {
-		return o.nextData(diskOf(s.in.view, id), from)
+		return o.nextData(from)
 	}
 	return s.Disks.NextData(id, from)
 }
 
 // nextData returns the next range, at or after from, that was written or that has data in the base.
-func (o *Overlay) nextData(base hydrationBase, from uint64) (redoubt.Extent, bool) {
-	if from >= o.size {
+func (o *Overlay) nextData(from uint64) (redoubt.Extent, bool) {
+	for {
+		base, version := o.currentBase()
+		if e, ok := o.nextDataOver(base.(hydrationBase), from); o.version.Load() == version {
+			return e, ok
+		}
+	}
+}
+
+func (o *Overlay) nextDataOver(base hydrationBase, from uint64) (redoubt.Extent, bool) {
+	if from >= o.Size() {
 		return redoubt.Extent{}, false
 	}
-	rest := redoubt.Extent{Off: from, Len: o.size - from}
+	rest := redoubt.Extent{Off: from, Len: o.Size() - from}
 	next, ok, err := base.NextData(from)
 	if err != nil { // the reads report it if it lasts
 		return rest, true
 	}
 	if !ok {
-		next = redoubt.Extent{Off: o.size}
+		next = redoubt.Extent{Off: o.Size()}
 	}
 	if next.Off > from {
 		if r, found := o.find(written, blocksOf(from, next.Off-from)); found {

@@ -21,7 +21,7 @@ func TestNextDataCombinesTheBaseAndTheWrites(t *testing.T) {
 	expect := func(want ...redoubt.Extent) {
 		t.Helper()
 		var got []redoubt.Extent
-		for e, ok := o.nextData(base, 0); ok; e, ok = o.nextData(base, e.End()) {
+		for e, ok := o.nextDataOver(base, 0); ok; e, ok = o.nextDataOver(base, e.End()) {
 			got = append(got, e)
 		}
 		if !slices.Equal(got, want) {

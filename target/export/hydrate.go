@@ -85,7 +85,7 @@ func (op *opener) hydrateOptions(s Spec, dir string) *hydrateOptions {
 	}
 	return &hydrateOptions{
 		rate: op.o.HydrateRate, automatic: !s.Hydrate, keepReads: s.Kind == KindFailover, slots: op.hydrating,
-		space:    func() (free, size uint64, err error) { return vfs.Space(dir) },
+		space:    func() (free, size uint64, err error) { return op.o.space(dir) },
 		readable: func() bool { return op.historyReadable(s.Group) },
 	}
 }
@@ -102,7 +102,6 @@ type region struct {
 type hydrator struct {
 	hydrateOptions
 	overlays []*Overlay
-	bases    []hydrationBase
 	log      *slog.Logger
 
 	ctx context.Context
@@ -128,8 +127,8 @@ type hydrator struct {
 
 // newHydrator must be called before the overlays are read. It makes earlier copies usable at once,
 // because the base may be unreadable.
-func newHydrator(overlays []*Overlay, bases []hydrationBase, o hydrateOptions, log *slog.Logger) *hydrator {
-	h := &hydrator{hydrateOptions: o, overlays: overlays, bases: bases, log: log, queued: map[region]bool{}, synced: time.Now()}
+func newHydrator(overlays []*Overlay, o hydrateOptions, log *slog.Logger) *hydrator {
+	h := &hydrator{hydrateOptions: o, overlays: overlays, log: log, queued: map[region]bool{}, synced: time.Now()}
 	h.ctx, h.end = context.WithCancel(context.Background())
 	for i, overlay := range overlays {
 		overlay.hydrator, overlay.number = h, i
@@ -150,16 +149,16 @@ func (h *hydrator) status() Hydration {
 	s := Hydration{Err: h.err, Complete: h.full, Paused: h.paused}
 	h.mu.Unlock()
 	for _, o := range h.overlays {
-		s.Done, s.Total = s.Done+min(o.Bytes(), o.size), s.Total+o.size
+		s.Done, s.Total = s.Done+min(o.Bytes(), o.Size()), s.Total+o.Size()
 	}
 	s.Complete = s.Complete && s.Done == s.Total
 	return s
 }
 
 // noteRead is called with what was read from the base of a disk.
-func (h *hydrator) noteRead(disk int, p []byte, off uint64) {
+func (h *hydrator) noteRead(disk int, p []byte, off, version uint64) {
 	if h.keepReads && !h.syncFailed.Load() && h.hasSpare(uint64(len(p))) {
-		h.overlays[disk].keep(p, off)
+		h.overlays[disk].keep(p, off, version)
 	}
 	read := blocksOf(off, uint64(len(p)))
 	h.mu.Lock()
@@ -293,7 +292,7 @@ func (h *hydrator) copyNext() error {
 			}
 			return err
 		}
-		if s.first += search; s.first*overlayBlock >= o.size {
+		if s.first += search; s.first*overlayBlock >= o.Size() {
 			*s = region{disk: (s.disk + 1) % len(h.overlays)}
 		}
 	}
@@ -302,16 +301,25 @@ func (h *hydrator) copyNext() error {
 
 // step copies the beginning of r, whose first block is in the base: either zeros or data.
 func (h *hydrator) step(r region, pause int) error {
-	o, base, off := h.overlays[r.disk], h.bases[r.disk], r.first*overlayBlock
+	o := h.overlays[r.disk]
+	base, version := o.currentBase()
+	if err := h.stepFrom(base.(hydrationBase), version, r, pause); o.version.Load() == version {
+		return err
+	}
+	return nil // The base may have been closed. The next step reads the new one.
+}
+
+func (h *hydrator) stepFrom(base hydrationBase, version uint64, r region, pause int) error {
+	o, off := h.overlays[r.disk], r.first*overlayBlock
 	data, ok, err := base.NextData(off)
 	switch {
 	case err != nil:
 		return err
 	case !ok:
-		o.adoptZeros(blockRun{r.first, allocMaxBlock})
+		o.adoptZeros(blockRun{r.first, allocMaxBlock}, version)
 		return nil
 	case data.Off/overlayBlock > r.first:
-		o.adoptZeros(blockRun{r.first, data.Off / overlayBlock})
+		o.adoptZeros(blockRun{r.first, data.Off / overlayBlock}, version)
 		return nil
 	}
 	r.end = min(r.end, roundUp(data.End())/overlayBlock)
@@ -319,7 +327,7 @@ func (h *hydrator) step(r region, pause int) error {
 	for gap, ok := o.find(inBase, r.blockRun); ok; gap, ok = o.find(inBase, blockRun{end, r.end}) {
 		end = gap.end
 	}
-	n := min(end*overlayBlock, o.size) - off
+	n := min(end*overlayBlock, o.Size()) - off
 	if err := h.limit.Wait(h.ctx, int64(n), h.rate); err != nil {
 		return err
 	}
@@ -329,7 +337,7 @@ func (h *hydrator) step(r region, pause int) error {
 		if err := base.ReadThrough(p, off); err != nil {
 			return err
 		}
-		return o.adopt(p, off)
+		return o.adopt(p, off, version)
 	})
 }
 

@@ -97,7 +97,7 @@ func (r *rig) open() {
 	if r.o, err = openOverlayFor(r.t, r.path, r.base, uint64(len(r.base.b))); err != nil {
 		r.t.Fatal(err)
 	}
-	r.h = newHydrator([]*Overlay{r.o}, []hydrationBase{r.base}, hydrateOptions{
+	r.h = newHydrator([]*Overlay{r.o}, hydrateOptions{
 		rate: 1 << 40, keepReads: true, slots: make(chan struct{}, 1), requests: func() uint64 { return 0 }, readable: func() bool { return !r.base.gone.Load() },
 		space: func() (free, size uint64, err error) { return r.free - r.o.bytesAt(copied), 0, nil },
 	}, slog.New(slog.DiscardHandler))
@@ -280,11 +280,11 @@ func TestAdoptLeavesWrites(t *testing.T) {
 	if err := r.o.WriteAt(want[overlayBlock:2*overlayBlock+512], overlayBlock); err != nil {
 		t.Fatal(err)
 	}
-	if err := r.o.adopt(read, 0); err != nil {
+	if err := r.o.adopt(read, 0, 0); err != nil {
 		t.Fatal(err)
 	}
 	r.check(want)
-	r.o.adoptZeros(blockRun{0, 4})
+	r.o.adoptZeros(blockRun{0, 4}, 0)
 	r.check(want)
 }
 
@@ -440,7 +440,7 @@ func TestReadsDuringEviction(t *testing.T) {
 	go func() {
 		var err error
 		for i := 0; i < 200 && err == nil; i++ {
-			if err = r.o.adopt(r.base.b, 0); err == nil {
+			if err = r.o.adopt(r.base.b, 0, 0); err == nil {
 				_, err = r.o.evict(1 << 20)
 			}
 		}

@@ -10,12 +10,12 @@ import (
 
 // A copy that nobody has asked for uses only spare space. It stops when the free space falls to the
 // reserve. If other data then takes half of the reserve, copied blocks are evicted until three
-// quarters of it are free again. Half of the reserve is more than health counts as low space.
+// quarters of it are free again. Below three eighths, productions also release written blocks
+// (releaser.go). That is still more than health counts as low space.
 const (
-	// The reserve is a part of the file system, within bounds, plus the size of a full journal.
-	reservePart  = 10
+	// The reserve is a part of the file system, but not a tiny one, plus the size of a full journal.
+	reservePart  = 6
 	leastReserve = 2 << 30
-	mostReserve  = 256 << 30
 	// askedReserve is left free by a copy that was asked for: clients' writes need it more.
 	askedReserve = 1 << 30
 
@@ -28,16 +28,16 @@ type room struct {
 	enough        bool // for another step
 }
 
-// reserve returns the reserve of a file system of that size.
-func (h *hydrator) reserve(size uint64) uint64 {
-	return min(max(size/reservePart, leastReserve), mostReserve) + h.journalMax
+// spaceReserve returns the reserve of a file system of that size.
+func spaceReserve(size, journalMax uint64) uint64 {
+	return max(size/reservePart, leastReserve) + journalMax
 }
 
 // hasSpare reports whether n bytes fit beside the reserve. It looks each time, because all groups
 // of the node share the space.
 func (h *hydrator) hasSpare(n uint64) bool {
 	free, size, err := h.space()
-	return err == nil && free >= h.reserve(size)+n
+	return err == nil && free >= spaceReserve(size, h.journalMax)+n
 }
 
 // checkRoom looks at the free space.
@@ -46,7 +46,7 @@ func (h *hydrator) checkRoom() (room, error) {
 	if err != nil {
 		return room{}, err
 	}
-	r := room{free: free, reserve: h.reserve(size)}
+	r := room{free: free, reserve: spaceReserve(size, h.journalMax)}
 	if !h.automatic {
 		r.reserve = askedReserve
 	}
@@ -92,12 +92,12 @@ func (h *hydrator) rest(complete bool, r room) error {
 
 // historyReadable reports whether enough shards of the group's history are within reach. Otherwise
 // the hydrated blocks may be the only copy that is left.
-func (op *opener) historyReadable(id redoubt.GroupID) bool {
-	c := op.o.Node.Catalog()
+func (nd *node) historyReadable(id redoubt.GroupID) bool {
+	c := nd.o.Node.Catalog()
 	g, _ := c.Group(id)
 	down := 0
 	for _, n := range c.Nodes() {
-		if n.ID != op.o.ID && !op.o.Node.Alive(n.ID) {
+		if n.ID != nd.o.ID && !nd.o.Node.Alive(n.ID) {
 			down++
 		}
 	}

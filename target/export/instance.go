@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -42,7 +43,7 @@ type Spec struct {
 	Group   redoubt.GroupID  `json:"group"`
 	UUID    string           `json:"uuid"`
 	Disks   []redoubt.Disk   `json:"disks"`
-	Point   redoubt.Position `json:"point"` // what the overlay lies over
+	Point   redoubt.Position `json:"point"` // what the overlay lay over at first
 	Epoch   redoubt.Epoch    `json:"epoch"` // of the writes made here
 	Time    time.Time        `json:"time"`  // of the last write at Point
 	Created time.Time        `json:"created"`
@@ -96,7 +97,7 @@ type Instance struct {
 	Warnings []string
 
 	dir      string
-	view     *view.View
+	view     atomic.Pointer[view.View] // under the overlays; a production's may be later than Point
 	overlays []*Overlay
 	loose    []*Overlay // those that no blockdev.Group owns yet
 	hydrator *hydrator  // nil unless the disks are hydrated
@@ -105,6 +106,8 @@ type Instance struct {
 	server   *blockdev.Server
 	mirror   *mirror         // nil unless it is a production
 	digests  *digest.Tracker // of what a proof has read since the instance was opened
+
+	baseChecks atomic.Int32 // that are reading view, which must not be closed meanwhile
 
 	addresses *addresses // nil unless it is a production
 }
@@ -182,7 +185,10 @@ func (in *Instance) close() error {
 	if in.journal != nil {
 		err = errors.Join(err, in.journal.Close())
 	}
-	return errors.Join(err, in.view.Close())
+	if v := in.view.Load(); v != nil {
+		err = errors.Join(err, v.Close())
+	}
+	return err
 }
 
 const specFile = "export.json"

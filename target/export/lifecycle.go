@@ -77,9 +77,9 @@ func (lc *lifecycle) dropProduction(id redoubt.GroupID) error {
 	err := p.close()
 	allStored := p.Head().LSN <= lc.unstored.stored(&p.Spec, p.store.Acked()).LSN
 	if allStored && !lc.replayOutcome(id, p.UUID, p.Epoch).awaited {
-		return errors.Join(err, lc.drop(p.dir, p.Spec))
+		return errors.Join(err, lc.drop(p.dir, p.currentSpec()))
 	}
-	return errors.Join(err, lc.unstored.retire(p.dir, p.Spec))
+	return errors.Join(err, lc.unstored.retire(p.dir, p.currentSpec()))
 }
 
 // reopen opens the instance in dir again after a restart, trying until the
@@ -174,13 +174,15 @@ func (lc *lifecycle) adopt(in *Instance, g catalog.Group) error {
 	if err != nil {
 		return errors.Join(err, in.close())
 	}
-	p := &production{Instance: in, node: lc.node, log: lc.o.Logger.With("group", string(g.ID)), store: cursor, lineage: g.Lineage}
+	p := &production{Instance: in, node: lc.node, log: lc.o.Logger.With("group", string(g.ID)), store: cursor, lineage: g.Lineage, memory: lc.registry.memoryShare}
 	p.ctx, p.end = context.WithCancel(lc.ctx)
 	p.wg.Go(p.ship)
 	p.wg.Go(func() { in.mirror.run(p.ctx) })
 	p.wg.Go(func() { in.mirror.keepUnsafe(p.ctx) })
 	p.startVerifying(&lc.monitor, &lc.pacer)
+	p.startReleasing()
 	p.wg.Go(p.follow)
+	p.wg.Go(p.maintain)
 	lc.registry.addProduction(p)
 	lc.announceProduction()
 	if g.State == catalog.StateReverseReplicating {

@@ -33,13 +33,16 @@ type Options struct {
 	Store      *target.Store
 	Dir        string // folders of the instances
 	RunDir     string // NBD sockets
-	JournalMax int64  // bytes of journal for each instance; default 4 GiB
+	JournalMax int64  // bytes of journal for each instance; default 4 GiB, or less on a small file system
 
 	// Hydrate says which instances are copied to this node without being asked:
 	// HydrateNone, HydrateAuto, HydrateFailover or HydrateAll. HydrateRate bounds the
 	// copy of each, in bytes a second; default 64 MiB.
 	Hydrate     HydratePolicy
 	HydrateRate int64
+
+	// Memory is the bytes that all productions of the node share for reads and writes; default 512 MiB.
+	Memory int64
 
 	// Relayed reports whether a source is behind a relay, which finds it by name: it is dialled as
 	// NAME@HOST:PORT then. It may be nil.
@@ -68,6 +71,8 @@ type Options struct {
 
 	Logger *slog.Logger
 	Now    func() time.Time
+
+	space func(dir string) (free, size uint64, err error) // vfs.Space, except in tests
 }
 
 // Manager holds the instances of one node and runs failover, test failover,
@@ -94,6 +99,9 @@ type Manager struct {
 }
 
 func newManager(o Options) *Manager {
+	if o.space == nil {
+		o.space = vfs.Space
+	}
 	m := &Manager{node: &node{o: o}}
 	m.ctx, m.end = context.WithCancel(context.Background())
 	m.registry = &registry{node: m.node, tests: map[string]*Instance{}, prod: map[redoubt.GroupID]*production{}, closed: map[string]error{}}
@@ -120,6 +128,9 @@ func Open(o Options) (*Manager, error) {
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	if o.HydrateRate <= 0 {
 		o.HydrateRate = 64 << 20
+	}
+	if o.Memory <= 0 {
+		o.Memory = 512 << 20
 	}
 	if o.Listen == nil {
 		o.Listen = blockdev.ListenUnix
@@ -152,6 +163,7 @@ func Open(o Options) (*Manager, error) {
 	o.Store.Peers().Handle(methodStandby, m.answer)
 	o.Store.Retention().KeepFrom(m.takeoverFloor)
 	o.Store.Peers().TellFaults(m.ownFaults)
+	o.Store.TellSpare(m.spareBytes)
 	return m, nil
 }
 

@@ -30,7 +30,7 @@ func TestOverlayContinuesAfterAFullFileSystem(t *testing.T) {
 	check(o.openCopy(true))
 	for i := range uint64(runs) {
 		off := 2 * i * overlayBlock
-		check(errors.Join(o.WriteAt(block, off), o.adopt(base[:overlayBlock], off+overlayBlock)))
+		check(errors.Join(o.WriteAt(block, off), o.adopt(base[:overlayBlock], off+overlayBlock, 0)))
 		copy(want[off:], block)
 	}
 	compare := func(when string) {

@@ -80,19 +80,18 @@ func (in *Instance) reopenedAt() (at redoubt.LSN, ok bool, err error) {
 	return redoubt.LSN(n), true, err
 }
 
-// inherited returns the fingerprint of a record from before the failover, which only the history has.
+// inherited returns the fingerprint of a record in the history.
 func (p *production) inherited(ctx context.Context, lsn redoubt.LSN) ship.Fingerprint {
 	g, _ := p.node.o.Node.Catalog().Group(p.Group)
-	for _, st := range g.Lineage.Path(redoubt.Position{Epoch: p.Epoch, LSN: p.Point.LSN}) {
-		if st.From < lsn && lsn <= st.To {
-			f, err := p.node.o.Store.History().LastFingerprint(ctx, &g, redoubt.Position{Epoch: st.Epoch, LSN: lsn})
-			if err != nil {
-				p.log.Warn("cannot read the last write that the host and the production disks have in common", "lsn", lsn, "err", err)
-			}
-			return f
-		}
+	at, ok := g.Lineage.WriteAt(redoubt.Position{Epoch: p.Epoch, LSN: max(p.Point.LSN, p.store.Acked())}, lsn)
+	if !ok {
+		return ship.Fingerprint{}
 	}
-	return ship.Fingerprint{}
+	f, err := p.node.o.Store.History().LastFingerprint(ctx, &g, at)
+	if err != nil {
+		p.log.Warn("cannot read the last write that the host and the production disks have in common", "lsn", lsn, "err", err)
+	}
+	return f
 }
 
 // dialFollower connects to the old primary for the stream. One of an older version cannot have its

@@ -13,6 +13,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/base/waitlock"
 	"github.com/redoubt-dr/redoubt/internal/disk/digest"
+	"github.com/redoubt-dr/redoubt/internal/site/placement"
 )
 
 // opener turns a spec into an open Instance, with its key and its hydration.
@@ -39,22 +40,18 @@ func (op *opener) open(ctx context.Context, spec Spec, dir string, again bool) (
 	if err := op.bindToPoint(ctx, &spec, dir); err != nil {
 		return nil, err
 	}
-	v, err := op.o.Store.View(ctx, spec.Group, spec.Point)
-	if err != nil {
-		return nil, err
-	}
 	socket := op.addresses.productionSocket(spec.Group)
 	if spec.Kind == KindTest {
 		socket = filepath.Join(op.o.RunDir, string(spec.Group)+"."+spec.ID+".sock")
 	}
-	in := &Instance{Spec: spec, Socket: socket, dir: dir, view: v}
+	in := &Instance{Spec: spec, Socket: socket, dir: dir}
 	log := op.o.Logger.With("group", string(spec.Group))
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, in.close())
 		}
 	}()
-	if err := in.openFiles(func(d redoubt.DiskID) Base { return diskOf(v, d) }, key, op.o.JournalMax, log); err != nil {
+	if err := in.openFiles(key, op.journalMax(), log); err != nil {
 		return nil, err
 	}
 	var members []blockdev.Member
@@ -64,17 +61,16 @@ func (op *opener) open(ctx context.Context, spec Spec, dir string, again bool) (
 	if err := op.vet(ctx, in, again); err != nil {
 		return nil, err
 	}
+	if err := op.openBase(ctx, in); err != nil {
+		return nil, err
+	}
 	if hydrate := op.hydrateOptions(spec, dir); hydrate != nil {
-		var bases []hydrationBase
-		for _, d := range spec.Disks {
-			bases = append(bases, diskOf(v, d.ID))
-		}
 		hydrate.journalMax, hydrate.requests = uint64(in.journal.Stats().MaxBytes), in.requests
-		in.hydrator = newHydrator(in.overlays, bases, *hydrate, log)
+		in.hydrator = newHydrator(in.overlays, *hydrate, log)
 	} else {
 		discardCopies(in.overlays, log) // hydration may have been turned off since the last start
 	}
-	sums := filepath.Join(dir, "digests")
+	sums := digestsPath(dir)
 	if err := os.RemoveAll(sums); err != nil {
 		return nil, err
 	}
@@ -106,6 +102,16 @@ func (op *opener) open(ctx context.Context, spec Spec, dir string, again bool) (
 		in.hydrator.start()
 	}
 	return in, nil
+}
+
+// journalMax returns the most bytes that the journal of an instance may take. By default that
+// leaves most of a small file system to the overlays.
+func (nd *node) journalMax() int64 {
+	_, size, err := nd.o.space(nd.o.Dir)
+	if nd.o.JournalMax != 0 || err != nil {
+		return nd.o.JournalMax
+	}
+	return int64(placement.JournalMax(size))
 }
 
 // noteBoot starts a new generation if the node has rebooted, which loses writes that were not flushed.

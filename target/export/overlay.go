@@ -33,11 +33,10 @@ type Base interface {
 // Reads and writes may run concurrently; two writes of the same bytes need an
 // order of the caller's.
 type Overlay struct {
-	base Base
-	size uint64
+	size atomic.Uint64
 	data *pieces
-	log  *allocLog
-	path string // of the files, without their endings
+	log  *allocLog // replaced with syncing and replacing held
+	path string    // of the files, without their endings
 	key  fileKey
 
 	// hydrator, if not nil, is told of each read of the base. It is set before the first read.
@@ -48,15 +47,25 @@ type Overlay struct {
 
 	stamping sync.Mutex // taken last, and never held during a sync
 	syncs    atomic.Uint64
+	synced   uint64 // the count of the last sync that has succeeded; guarded by syncing
 
 	// The locks are taken in this order. None is held during a read of the base.
-	syncing waitlock.Mutex // one Sync at a time: the log has one end
-	writing sync.Mutex     // held by who changes the data file
+	syncing   waitlock.Mutex // one Sync at a time: the log has one end
+	replacing sync.RWMutex
+	writing   sync.Mutex // held by who changes the data file
+
+	// version counts the changes of the base, and the releases of blocks. A read that overlaps one
+	// may be outdated. It changes with writing and mu held.
+	version atomic.Uint64
+	// beforeWrite, if set, is told the length of each write, and may wait until there is room.
+	beforeWrite atomic.Pointer[func(bytes uint64)]
 
 	writers atomic.Int32 // writes of clients that hold or wait for writing
 
 	mu     sync.RWMutex
+	base   Base
 	blocks *blockMap
+	idle   *blockMap  // written blocks that are to be released, and have not been written since; often nil
 	copy   *localCopy // nil until hydration opens it; set with all three locks held
 	err    error      // latched: after a failed sync nothing succeeds
 }
@@ -92,15 +101,15 @@ func openOverlay(path string, base Base, size uint64, create bool, l *ledger, ke
 	if err != nil {
 		return nil, errors.Join(err, data.Close())
 	}
-	log, own, err := openAllocLog(path+".alloc", create, want.logEnd, 0)
+	blocks := newBlockMap(roundUp(size) / overlayBlock)
+	log, err := openAllocLog(path+".alloc", create, want, 0, func(r blockRun) { blocks.set(r, written) })
 	if err != nil {
 		return nil, errors.Join(err, data.Close())
 	}
-	o := &Overlay{base: base, size: size, data: data, log: log, path: path, key: key, ledger: l, blocks: newBlockMap(roundUp(size) / overlayBlock)}
+	o := &Overlay{base: base, data: data, log: log, path: path, key: key, ledger: l, blocks: blocks}
+	o.size.Store(size)
 	o.syncs.Store(data.newest.syncs)
-	for _, r := range own {
-		o.blocks.set(r, written)
-	}
+	o.synced = want.syncs
 	if data.oldest.syncs == 0 { // the files are new, or an older version wrote them
 		if err := errors.Join(removeCopyFiles(path), o.sync(nil)); err != nil {
 			return nil, errors.Join(err, o.Close())
@@ -112,7 +121,7 @@ func openOverlay(path string, base Base, size uint64, create bool, l *ledger, ke
 func roundUp(n uint64) uint64 { return (n + overlayBlock - 1) / overlayBlock * overlayBlock }
 
 // Size returns the disk's size in bytes.
-func (o *Overlay) Size() uint64 { return o.size }
+func (o *Overlay) Size() uint64 { return o.size.Load() }
 
 // hasWritten reports whether a client has written to any of n bytes at off.
 func (o *Overlay) hasWritten(off, n uint64) bool {
@@ -151,18 +160,37 @@ func (o *Overlay) Zero(e redoubt.Extent, _ bool) error {
 
 // change has write change e in the data file, and makes its blocks the overlay's own.
 func (o *Overlay) change(op string, e redoubt.Extent, write func() error) error {
-	if err := o.prepare(op, e); err != nil || e.Empty() {
+	if err := o.check(op, e); err != nil || e.Empty() {
 		return err
 	}
+	if wait := o.beforeWrite.Load(); wait != nil {
+		(*wait)(e.Len)
+	}
+	for {
+		version := o.version.Load()
+		if err := o.prepare(e, version); err != nil {
+			return err
+		}
+		if done, err := o.writeAtVersion(e, version, write); done {
+			return err
+		}
+	}
+}
+
+// writeAtVersion does nothing if the blocks that were prepared may have been released since.
+func (o *Overlay) writeAtVersion(e redoubt.Extent, version uint64, write func() error) (done bool, _ error) {
 	o.writers.Add(1)
 	defer o.writers.Add(-1)
 	o.writing.Lock()
 	defer o.writing.Unlock()
+	if o.version.Load() != version {
+		return false, nil
+	}
 	if err := write(); err != nil {
-		return o.latch(err)
+		return true, o.latch(err)
 	}
 	o.claim(e)
-	return nil
+	return true, nil
 }
 
 func (o *Overlay) zeroData(e redoubt.Extent) error {
@@ -186,38 +214,32 @@ func (o *Overlay) writeZeros(e redoubt.Extent) error {
 }
 
 // prepare brings the partly covered blocks at both ends of e over from the base.
-func (o *Overlay) prepare(op string, e redoubt.Extent) error {
-	if err := o.check(op, e); err != nil {
-		return err
-	}
-	if e.Empty() {
-		return nil
-	}
+func (o *Overlay) prepare(e redoubt.Extent, version uint64) error {
 	first, last := e.Off/overlayBlock, (e.End()-1)/overlayBlock
 	if e.Off%overlayBlock != 0 {
-		if err := o.copyUp(first); err != nil {
+		if err := o.copyUp(first, version); err != nil {
 			return err
 		}
 	}
-	endsInBlock := e.End()%overlayBlock != 0 && e.End() != o.size
+	endsInBlock := e.End()%overlayBlock != 0 && e.End() != o.Size()
 	if copiedUp := last == first && e.Off%overlayBlock != 0; endsInBlock && !copiedUp {
-		return o.copyUp(last)
+		return o.copyUp(last, version)
 	}
 	return nil
 }
 
-func (o *Overlay) copyUp(block uint64) error {
+func (o *Overlay) copyUp(block, version uint64) error {
 	off := block * overlayBlock
 	if o.hasWritten(off, 1) {
 		return nil
 	}
-	buf := make([]byte, min(overlayBlock, o.size-off))
+	buf := make([]byte, min(overlayBlock, o.Size()-off))
 	if err := o.ReadAt(buf, off); err != nil {
 		return err
 	}
 	o.writing.Lock()
 	defer o.writing.Unlock()
-	if o.hasWritten(off, 1) { // by a write to other bytes of the block
+	if o.hasWritten(off, 1) || o.version.Load() != version { // by a write to other bytes of the block, or a release
 		return nil
 	}
 	if err := o.data.WriteAt(buf, off); err != nil {
@@ -230,7 +252,12 @@ func (o *Overlay) copyUp(block uint64) error {
 func (o *Overlay) claim(e redoubt.Extent) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if r := blocksOf(e.Off, e.Len); o.blocks.set(r, written) {
+	o.claimLocked(blocksOf(e.Off, e.Len))
+}
+
+func (o *Overlay) claimLocked(r blockRun) {
+	wasIdle := o.idle != nil && o.idle.set(r, inBase) // then the log may no longer list it
+	if o.blocks.set(r, written) || wasIdle {
 		o.blocks.fresh = append(o.blocks.fresh, r)
 	}
 }
@@ -268,14 +295,15 @@ func (o *Overlay) sync(fresh []blockRun) error {
 	if err := o.data.Sync(); err != nil {
 		return err
 	}
+	o.synced = syncs
 	if err := o.log.append(fresh); err != nil || o.ledger == nil {
 		return err
 	}
-	return o.ledger.store(progress{syncs, o.log.end})
+	return o.ledger.store(progress{syncs, o.log.end, o.log.number})
 }
 
 // Bytes returns how much the overlay holds, in whole blocks.
-func (o *Overlay) Bytes() uint64 { return roundUp(o.size) - o.bytesAt(inBase) }
+func (o *Overlay) Bytes() uint64 { return roundUp(o.Size()) - o.bytesAt(inBase) }
 
 func (o *Overlay) bytesAt(p place) uint64 {
 	o.mu.RLock()
@@ -305,7 +333,7 @@ func (o *Overlay) checkLocked(op string, e redoubt.Extent) error {
 	if o.err != nil {
 		return o.err
 	}
-	if !e.Within(o.size) {
+	if !e.Within(o.Size()) {
 		return &redoubt.Error{Op: op, Object: e.String(), Err: redoubt.ErrOutOfRange}
 	}
 	return nil

@@ -128,7 +128,7 @@ func TestAllocLogStopsAtDamage(t *testing.T) {
 	for i := range b {
 		flipped := bytes.Clone(b)
 		flipped[i] ^= 0x10
-		own, _, err := parseAllocLog(flipped, 0)
+		own, _, err := parseRuns(flipped)
 		switch {
 		case i < lastBatch && err == nil:
 			t.Fatalf("a flipped bit in byte %d, below a good batch, goes unnoticed", i)
@@ -138,10 +138,16 @@ func TestAllocLogStopsAtDamage(t *testing.T) {
 	}
 }
 
+func parseRuns(log []byte) (runs []blockRun, end int64, err error) {
+	end, err = parseAllocLog(log, 0, func(r blockRun) { runs = append(runs, r) })
+	return runs, end, err
+}
+
 func FuzzParseAllocLog(f *testing.F) {
+	f.Add(appendPage(logOrigin{1, 7}.header(), pageBlocks, slices.Repeat([]blockRun{{pageBlocks, pageBlocks + 3}}, bitmapRuns)))
 	f.Add([]byte(allocMagic))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		own, end, err := parseAllocLog(b, 0)
+		own, end, err := parseRuns(b)
 		if err == nil && (end > int64(len(b)) || slices.ContainsFunc(own, func(r blockRun) bool { return r.end > allocMaxBlock })) {
 			t.Errorf("end %d of %d, blocks %v", end, len(b), own)
 		}

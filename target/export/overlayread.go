@@ -17,6 +17,9 @@ type stretch struct {
 	from   place  // written stands for the data file
 	n      uint64 // bytes
 	copies uint64 // a bit for each copied block, from the stretch's first block on
+
+	base    Base
+	version uint64 // of the overlay
 }
 
 // ReadAt fills p from off: from the data file where it has the blocks, and otherwise from the base.
@@ -30,7 +33,7 @@ func (o *Overlay) ReadAt(p []byte, off uint64) error {
 		case s.from == zeroed:
 			clear(part)
 		case s.from == inBase:
-			err = o.readBase(part, off)
+			err = o.readBase(s, part, off)
 		case s.copies == 0:
 			err = o.data.ReadAt(part, off)
 		default:
@@ -38,6 +41,9 @@ func (o *Overlay) ReadAt(p []byte, off uint64) error {
 				o.distrust(off/overlayBlock, bad)
 				continue
 			}
+		}
+		if o.version.Load() != s.version && (s.from == written || err != nil) {
+			continue // Its blocks may have been released, or its base closed.
 		}
 		if err != nil {
 			return err
@@ -61,6 +67,9 @@ func (o *Overlay) TryReadAt(p []byte, off uint64) bool {
 				return false
 			}
 		case o.readChecked(part, off, s.copies, false) != 0:
+			return false
+		}
+		if o.version.Load() != s.version {
 			return false
 		}
 		p, off = p[s.n:], off+s.n
@@ -89,14 +98,21 @@ func (o *Overlay) nextStretch(off, n uint64) (s stretch, err error) {
 			end = next
 		}
 	}
-	s.from, s.n = from, min(n, end*overlayBlock-off)
+	s.from, s.n, s.base, s.version = from, min(n, end*overlayBlock-off), o.base, o.version.Load()
 	return s, nil
 }
 
-func (o *Overlay) readBase(p []byte, off uint64) error {
-	err := o.base.ReadAt(p, off)
+// currentBase returns the base, and the overlay's version.
+func (o *Overlay) currentBase() (Base, uint64) {
+	o.mu.RLock()
+	defer o.mu.RUnlock()
+	return o.base, o.version.Load()
+}
+
+func (o *Overlay) readBase(s stretch, p []byte, off uint64) error {
+	err := s.base.ReadAt(p, off)
 	if err == nil && o.hydrator != nil {
-		o.hydrator.noteRead(o.number, p, off)
+		o.hydrator.noteRead(o.number, p, off, s.version)
 	}
 	return err
 }
@@ -108,7 +124,7 @@ func (o *Overlay) readChecked(p []byte, off, copies uint64, wait bool) (bad uint
 	r := blocksOf(off, uint64(len(p)))
 	start := r.first * overlayBlock
 	whole := p
-	if n := int(min(r.end*overlayBlock, o.size) - start); n != len(p) {
+	if n := int(min(r.end*overlayBlock, o.Size()) - start); n != len(p) {
 		whole = slab.Get(n)
 		defer func() {
 			copy(p, whole[off-start:])

@@ -5,7 +5,11 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"sync"
 	"sync/atomic"
+	"syscall"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
@@ -17,10 +21,12 @@ const pieceSize = 8 << 40
 
 // pieces is a sparse file in several parts: path, path.1, path.2 and so on. Each ends with a stamp.
 type pieces struct {
-	size  uint64
-	each  uint64     // bytes of all files but the last, without the stamp
-	files []*os.File // for the stamps and the metadata, which are never encrypted
+	path string
+	each uint64 // bytes of all files but the last, without the stamp
 
+	mu      sync.RWMutex // held for writing only while the disk grows
+	size    uint64
+	files   []*os.File // for the stamps and the metadata, which are never encrypted
 	content []vfs.File // the disk's bytes in the same files
 
 	oldest, newest stamp // of those that the files had when they were opened
@@ -30,21 +36,63 @@ type pieces struct {
 
 // openPieces opens the files. Unless create is set, one that is missing or too short is an error.
 func openPieces(path string, size uint64, create bool, key fileKey) (*pieces, error) {
-	p := &pieces{size: size, each: pieceSize}
+	p := &pieces{path: path, size: size, each: pieceSize}
 	if fi, err := os.Stat(path); err == nil && fi.Size() > pieceSize+stampSize {
 		p.each = redoubt.MaxDiskSize // made before there were pieces
 	}
-	for at := uint64(0); at < size || at == 0; at += p.each {
-		name := path
-		if at > 0 {
-			name = fmt.Sprintf("%s.%d", path, at/p.each)
-		}
-		if err := p.openNext(name, create, key); err != nil {
-			return nil, errors.Join(asDamage(name, err), p.Close())
-		}
+	if err := p.openRest(create, key); err != nil {
+		return nil, errors.Join(err, p.Close())
 	}
 	p.stamped.Store(p.oldest.syncs)
 	return p, nil
+}
+
+// openRest opens the files that are not open yet.
+func (p *pieces) openRest(create bool, key fileKey) error {
+	for at := uint64(len(p.files)) * p.each; at < p.size || at == 0; at += p.each {
+		name := p.path
+		if at > 0 {
+			name = fmt.Sprintf("%s.%d", p.path, at/p.each)
+		}
+		if err := p.openNext(name, create, key); err != nil {
+			return asDamage(name, err)
+		}
+	}
+	return nil
+}
+
+// open returns the files.
+func (p *pieces) open() ([]*os.File, []vfs.File) {
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	return p.files, p.content
+}
+
+// grow makes s durable at the ends of files of a larger size, and then calls commit. Until that has
+// succeeded, the stamps at the old ends count.
+func (p *pieces) grow(size uint64, s stamp, key fileKey, commit func() error) (err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	before, files := p.size, len(p.files)
+	defer func() {
+		if err != nil {
+			for _, f := range p.files[files:] {
+				_ = f.Close() // It holds no data.
+			}
+			p.size, p.files, p.content = before, p.files[:files], p.content[:files]
+		}
+	}()
+	p.size = size
+	if err := p.openRest(true, key); err != nil {
+		return vfs.NeedsSpace{Err: err}
+	}
+	if err := p.stampLocked(s); err != nil {
+		return err
+	}
+	if err := syncAll(p.content); err != nil {
+		return err
+	}
+	return commit()
 }
 
 func (p *pieces) openNext(name string, create bool, key fileKey) error {
@@ -89,6 +137,8 @@ func (p *pieces) length(i int) int64 { return int64(min(p.size-uint64(i)*p.each,
 
 // checkStamps fails if a file was truncated, or overwritten with an older copy, since it was stamped.
 func (p *pieces) checkStamps() error {
+	p.mu.RLock()
+	defer p.mu.RUnlock()
 	want := p.stamped.Load()
 	for i, f := range p.files {
 		fi, err := f.Stat()
@@ -108,6 +158,12 @@ func (p *pieces) checkStamps() error {
 
 // stamp writes s to the end of all files. The next Sync makes it durable.
 func (p *pieces) stamp(s stamp) error {
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	return p.stampLocked(s)
+}
+
+func (p *pieces) stampLocked(s stamp) error {
 	for i, f := range p.files {
 		if _, err := f.WriteAt(s.encode(), p.length(i)); err != nil {
 			return vfs.WriteError(f, err)
@@ -120,14 +176,15 @@ func (p *pieces) stamp(s stamp) error {
 // parts calls fn for the parts of [off, off+n); done is where the part
 // begins in the range.
 func (p *pieces) parts(off, n uint64, fn func(f vfs.File, at int64, done, n uint64) error) error {
+	_, content := p.open()
 	for done := uint64(0); done < n; {
 		i := (off + done) / p.each
 		at := (off + done) % p.each
 		part := min(n-done, p.each-at)
-		if i >= uint64(len(p.files)) {
+		if i >= uint64(len(content)) {
 			return redoubt.ErrOutOfRange
 		}
-		if err := fn(p.content[i], int64(at), done, part); err != nil {
+		if err := fn(content[i], int64(at), done, part); err != nil {
 			return err
 		}
 		done += part
@@ -145,28 +202,69 @@ func (p *pieces) ReadAt(b []byte, off uint64) error {
 func (p *pieces) WriteAt(b []byte, off uint64) error {
 	return p.parts(off, uint64(len(b)), func(f vfs.File, at int64, done, n uint64) error {
 		_, err := f.WriteAt(b[done:done+n], at)
-		return vfs.WriteError(p.files[0], err)
+		return p.writeError(err)
 	})
+}
+
+func (p *pieces) writeError(err error) error {
+	files, _ := p.open()
+	return vfs.WriteError(files[0], err)
+}
+
+// allocated returns the first run of blocks at or after a block that may take space. It may reach
+// beyond the disk's end.
+func (p *pieces) allocated(block uint64) (_ blockRun, ok bool) {
+	files, _ := p.open()
+	for off := block * overlayBlock; off/p.each < uint64(len(files)); off = nextMultiple(off, p.each) {
+		fd, start := int(files[off/p.each].Fd()), off-off%p.each
+		from, err := unix.Seek(fd, int64(off-start), unix.SEEK_DATA)
+		if errors.Is(err, unix.ENXIO) {
+			continue
+		}
+		to, holeErr := unix.Seek(fd, from, unix.SEEK_HOLE)
+		if err != nil || holeErr != nil || to <= from {
+			return blockRun{block, allocMaxBlock}, true
+		}
+		return blocksOf(start+uint64(from), uint64(to-from)), true
+	}
+	return blockRun{}, false
+}
+
+// spaceUsed returns how many bytes the files take. It does not wait while they grow.
+func (p *pieces) spaceUsed() (n uint64) {
+	if !p.mu.TryRLock() {
+		return 0
+	}
+	defer p.mu.RUnlock()
+	for _, f := range p.files {
+		if fi, err := f.Stat(); err == nil {
+			n += uint64(fi.Sys().(*syscall.Stat_t).Blocks) * 512
+		}
+	}
+	return n
 }
 
 // TryReadAt fills b if the page cache has all of it, and reports whether it did.
 func (p *pieces) TryReadAt(b []byte, off uint64) bool {
+	_, content := p.open()
 	at := off % p.each
-	return at+uint64(len(b)) <= p.each && vfs.TryReadAt(p.content[off/p.each], b, int64(at))
+	return at+uint64(len(b)) <= p.each && vfs.TryReadAt(content[off/p.each], b, int64(at))
 }
 
 // WritevAt writes bufs to e, whose length is theirs.
 func (p *pieces) WritevAt(bufs [][]byte, e redoubt.Extent) error {
 	if at := e.Off % p.each; at+e.Len <= p.each {
-		_, err := p.content[e.Off/p.each].WritevAt(bufs, int64(at))
-		return vfs.WriteError(p.files[0], err)
+		_, content := p.open()
+		_, err := content[e.Off/p.each].WritevAt(bufs, int64(at))
+		return p.writeError(err)
 	}
 	return p.WriteAt(slices.Concat(bufs...), e.Off) // it crosses files
 }
 
 // startWriteBack does not wait. A failure is left for the next Sync to report.
 func (p *pieces) startWriteBack() {
-	for _, f := range p.content {
+	_, content := p.open()
+	for _, f := range content {
 		vfs.StartWriteBack(f, 0, 0) // no length: to its end
 	}
 }
@@ -175,21 +273,25 @@ func (p *pieces) startWriteBack() {
 // file system cannot.
 func (p *pieces) Punch(e redoubt.Extent) error {
 	return p.parts(e.Off, e.Len, func(f vfs.File, at int64, _, n uint64) error {
-		return vfs.WriteError(p.files[0], f.PunchHole(at, int64(n)))
+		return p.writeError(f.PunchHole(at, int64(n)))
 	})
 }
 
 // Sync makes all parts durable. After a failure the caller must not try again.
 func (p *pieces) Sync() error {
-	var err error
-	for _, f := range p.content {
+	_, content := p.open()
+	return syncAll(content)
+}
+
+func syncAll(files []vfs.File) (err error) {
+	for _, f := range files {
 		err = errors.Join(err, f.Sync())
 	}
 	return err
 }
 
 // Name returns the path of the first part.
-func (p *pieces) Name() string { return p.files[0].Name() }
+func (p *pieces) Name() string { return p.path }
 
 func (p *pieces) Close() error {
 	var err error

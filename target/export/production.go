@@ -32,6 +32,7 @@ type production struct {
 	lineage redoubt.Lineage
 	log     *slog.Logger
 	store   *journal.Cursor
+	memory  func() int64 // its share of Options.Memory
 
 	damaged atomic.Pointer[error] // how production differs from its stored history, if it does
 
@@ -48,6 +49,7 @@ type production struct {
 	thaw    atomic.Pointer[func()]      // ends flushClients
 
 	starting waitlock.Mutex // held while reverse is changed
+	growing  waitlock.Mutex
 }
 
 // ship sends the instance's writes to the group's owner until the end.
@@ -55,7 +57,7 @@ func (p *production) ship() {
 	for p.ctx.Err() == nil {
 		s := ship.NewSender(ship.SenderOptions{
 			Journal: p.journal, Cursor: storeCursor, Current: p.disks, Recent: p.disks, SkipCopies: true,
-			Hello: func() ship.Hello { return p.hello(false) },
+			Hello: func() ship.Hello { return p.hello(false) }, Memory: p.senderMemory,
 			Codec: ship.CodecS2, // within a site, a slow stream means busy nodes, and zstd would add to their work
 			Dial:  p.node.o.DialTarget, Addrs: p.targets, Logger: p.log, Now: p.node.o.Now,
 		})
@@ -91,7 +93,7 @@ func (p *production) hello(reverse bool) ship.Hello {
 	head := p.journal.Head()
 	return ship.Hello{
 		Group: p.Group, UUID: p.UUID, Source: string(p.node.o.ID), Epoch: p.Epoch, Lineage: p.lineage,
-		Head: head.LSN, HeadTime: p.journal.HeadTime(), Tail: p.journal.Tail(), Disks: p.Disks, Reverse: reverse,
+		Head: head.LSN, HeadTime: p.journal.HeadTime(), Tail: p.journal.Tail(), Disks: p.CurrentDisks(), Reverse: reverse,
 	}
 }
 
@@ -121,4 +123,38 @@ func (p *production) close() error {
 	p.wg.Wait()
 	p.stopReverse()
 	return p.Instance.close()
+}
+
+// mostMemory is the most bytes that one production uses for its writes, and for its reads.
+const mostMemory = 256 << 20
+
+func (p *production) senderMemory() int { return int(p.memory() / 4) }
+
+// maintain follows the production's share of the memory, completes the growth of disks, and keeps
+// the host from filling the journal.
+func (p *production) maintain() {
+	var limit int64
+	for range uptime.NowAndAligned(p.ctx, renewEvery) {
+		if half := min(p.memory()/2, mostMemory); half != limit {
+			limit = half
+			p.disks.SetLimits(limit, fullWait)
+			p.server.SetReadMemory(limit)
+		}
+		err := p.followSizes()
+		if p.hostFillsJournal() && p.disks.ReadOnly() == nil {
+			p.log.Warn("the host is too far behind, so the journal of the production disks no longer keeps writes for it; it will catch up from the history")
+			err = errors.Join(err, p.restartReverse(p.store.Acked()))
+		}
+		if err != nil && p.ctx.Err() == nil {
+			p.node.complaints.Warn(p.log, p.node.o.Now(), "maintain "+string(p.Group), "cannot update the production disks; retrying", "err", err, "hint", redoubt.Hint(err))
+		}
+	}
+}
+
+// hostFillsJournal reports whether the journal is nearly full, largely of writes that the history has
+// and the host lacks.
+func (p *production) hostFillsJournal() bool {
+	acked, ok := p.journal.Cursors()[reverseCursor]
+	stats := p.journal.Stats()
+	return ok && stats.UsedBytes > stats.MaxBytes/4*3 && p.journal.Held(acked, p.store.Acked()) > stats.MaxBytes/8*3
 }

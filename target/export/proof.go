@@ -26,6 +26,7 @@ import (
 	"github.com/redoubt-dr/redoubt/compare"
 	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/disk/branchid"
+	"github.com/redoubt-dr/redoubt/internal/disk/diskcopy"
 	"github.com/redoubt-dr/redoubt/internal/disk/verifyschedule"
 )
 
@@ -229,7 +230,7 @@ func (r *reverse) checkImages(ctx context.Context) error {
 
 // ship copies extents to the old primary and waits until they are there.
 func (r *reverse) ship(extents []compare.DiskExtent) error {
-	q := r.newQueue(func(bytes uint64) { r.prover.change(func(pr *Proof) { pr.Repaired += bytes }) })
+	q := diskcopy.NewQueue(r.queueOptions(func(bytes uint64) { r.prover.change(func(pr *Proof) { pr.Repaired += bytes }) }), diskcopy.Progress{})
 	for _, x := range extents {
 		if err := q.Send(r.ctx, x.Disk, x.Extent); err != nil {
 			return err

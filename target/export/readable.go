@@ -140,7 +140,9 @@ func (pc *pointChecks) tryPoint(ctx context.Context, g catalog.Group, at timelin
 func (p *production) checkReadable(ctx context.Context, g catalog.Group, quick bool) error {
 	check := readCheck(p.node.o.Store, g, quick)
 	check.Ranges = func(d redoubt.Disk) iter.Seq[redoubt.Extent] { return p.overlay(d.ID).baseRanges }
-	err := check.Check(ctx, p.view)
+	p.baseChecks.Add(1)
+	defer p.baseChecks.Add(-1)
+	err := check.Check(ctx, p.view.Load())
 	if err == nil || errors.Is(err, target.ErrCheckUnfinished) || ctx.Err() != nil {
 		return ctx.Err()
 	}
@@ -149,10 +151,10 @@ func (p *production) checkReadable(ctx context.Context, g catalog.Group, quick b
 
 // baseRanges yields the ranges that have been neither written nor hydrated.
 func (o *Overlay) baseRanges(yield func(redoubt.Extent) bool) {
-	for rest := blocksOf(0, o.size); ; {
+	for rest := blocksOf(0, o.Size()); ; {
 		r, ok := o.find(inBase, rest)
 		off := r.first * overlayBlock
-		if !ok || !yield(redoubt.Extent{Off: off, Len: min(r.end*overlayBlock, o.size) - off}) {
+		if !ok || !yield(redoubt.Extent{Off: off, Len: min(r.end*overlayBlock, o.Size()) - off}) {
 			return
 		}
 		rest.first = r.end

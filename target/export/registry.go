@@ -103,6 +103,25 @@ func (reg *registry) addProduction(p *production) {
 	reg.prod[p.Group] = p
 }
 
+// memoryShare returns a production's equal share of Options.Memory.
+func (reg *registry) memoryShare() int64 {
+	reg.mu.Lock()
+	defer reg.mu.Unlock()
+	return reg.o.Memory / int64(max(1, len(reg.prod)))
+}
+
+// spareBytes returns the space that the productions would give back if the node needed it.
+func (reg *registry) spareBytes() (n uint64) {
+	for _, p := range reg.productions() {
+		for _, o := range p.overlays {
+			if !p.Hydrate {
+				n += o.data.spaceUsed()
+			}
+		}
+	}
+	return n
+}
+
 // takeProduction removes and returns the group's production, or nil.
 func (reg *registry) takeProduction(id redoubt.GroupID) *production {
 	reg.mu.Lock()

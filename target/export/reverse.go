@@ -41,7 +41,9 @@ type reverse struct {
 	resync *Resync // nil until there is one: the old primary needs one, or goes on where it was
 	err    error
 
-	compareRuns bool // guarded by mu
+	// These describe the copy that announces its records gradually, and are guarded by mu.
+	endCopy  context.CancelFunc // nil unless it is running
+	progress diskcopy.Progress
 }
 
 // Resync says what a reverse replication has to ship before the old primary is
@@ -162,6 +164,35 @@ func (p *production) startReverse(g catalog.Group) (*reverse, error) {
 	if r := p.reverse.Load(); r != nil {
 		return r, nil
 	}
+	return p.startReverseLocked(g, nil)
+}
+
+// restartReverse connects to the host again, if the stream is running. The journal no longer keeps the
+// writes up to skip for it, so a host that lacks any is resynchronised.
+func (p *production) restartReverse(skip redoubt.LSN) (err error) {
+	p.starting.Lock()
+	defer p.starting.Unlock()
+	old := p.reverse.Swap(nil)
+	if old != nil {
+		old.end()
+	}
+	if skip > 0 { // It comes first, because the old stream may be waiting for room in the journal.
+		var cursor *journal.Cursor
+		if cursor, err = p.journal.Cursor(reverseCursor, skip); err == nil {
+			err = cursor.Ack(skip)
+		}
+	}
+	if old == nil {
+		return err
+	}
+	old.wg.Wait()
+	g, _ := p.node.o.Node.Catalog().Group(p.Group)
+	_, startErr := p.startReverseLocked(g, old)
+	return errors.Join(err, startErr)
+}
+
+// startReverseLocked starts a stream that takes the place of old, unless that is nil.
+func (p *production) startReverseLocked(g catalog.Group, old *reverse) (*reverse, error) {
 	// The cursor must begin where the journal still is: below the store's.
 	cursor, err := p.journal.Cursor(reverseCursor, p.journal.Tail()-1)
 	if err != nil {
@@ -170,7 +201,12 @@ func (p *production) startReverse(g catalog.Group) (*reverse, error) {
 	r := &reverse{p: p, addr: g.SourceAddr, cursor: cursor, begun: make(chan struct{}), peer: catalog.SourceWriter(g.Source)}
 	r.first = ServingOf(p.node.o.Node.Catalog(), g).First
 	r.prover.wake = bell.New()
-	if r.resync, err = p.loadResync(); err != nil {
+	if old != nil {
+		_, required := old.prover.status()
+		if r.prover.unproven = !required; old.resync != nil {
+			r.resync = new(*old.resync)
+		}
+	} else if r.resync, err = p.loadResync(); err != nil {
 		return nil, err
 	}
 	r.ctx, r.end = context.WithCancel(p.ctx)
@@ -193,7 +229,7 @@ func (r *reverse) run() {
 	for ctx.Err() == nil {
 		s := ship.NewSender(ship.SenderOptions{
 			Journal: p.journal, Cursor: reverseCursor, Current: p.disks, Recent: p.disks,
-			Hello: r.hello, Inherited: p.inherited,
+			Hello: r.hello, Inherited: p.inherited, Memory: p.senderMemory,
 			Dial: r.dialFollower, Addrs: func() []string { return []string{r.address()} },
 			OnWelcome: r.onWelcome, OnResync: r.onResync, Logger: p.log, Now: p.node.o.Now,
 		})
@@ -208,13 +244,13 @@ func (r *reverse) run() {
 		r.err = err
 		r.mu.Unlock()
 		p.log.Error("reverse replication stopped", "err", err, "hint", redoubt.Hint(err))
-		_ = uptime.Sleep(p.ctx, senderRetry)
+		_ = uptime.Sleep(ctx, senderRetry)
 	}
 }
 
 func (r *reverse) hello() ship.Hello {
 	h := r.p.hello(true)
-	h.FirstEpoch = r.first
+	h.FirstEpoch, h.Tail, h.ChecksStored = r.first, max(h.Tail, r.cursor.Acked()+1), true
 	return h
 }
 
@@ -225,14 +261,22 @@ func (r *reverse) onWelcome(w ship.Welcome) {
 	}
 }
 
-// begin notes that the stream's start is known, and starts the comparison if one is due. A nil
+// begin notes that the stream's start is known, and starts the copy if one is due. A nil
 // resync keeps the present one.
 func (r *reverse) begin(resync *Resync) {
 	r.mu.Lock()
-	r.resync = cmp.Or(resync, r.resync)
+	if resync != nil && r.endCopy != nil {
+		r.endCopy()
+		r.endCopy = nil
+	}
+	if r.resync = cmp.Or(resync, r.resync); r.copying() && r.endCopy == nil {
+		ctx, end := context.WithCancel(r.ctx)
+		r.endCopy, r.progress = end, diskcopy.Progress{}
+		plan := *r.resync
+		r.wg.Go(func() { r.copyAll(ctx, plan) })
+	}
 	r.mu.Unlock()
 	r.once.Do(func() { close(r.begun) })
-	r.compareOn()
 }
 
 // covers reports whether the Resync was made for the old primary as w describes it.
@@ -250,7 +294,7 @@ func (r *reverse) onResync(ctx context.Context, w ship.Welcome, dirty map[redoub
 	r.mu.Lock()
 	old := r.resync
 	r.mu.Unlock()
-	if old != nil && old.covers(&w) {
+	if old != nil && old.covers(&w) && old.Start > r.cursor.Acked() {
 		r.begin(nil)          // after a restart, old comes from the journal
 		return old.Start, nil // the same old primary again: it is announced already
 	}
@@ -271,6 +315,12 @@ func (r *reverse) onResync(ctx context.Context, w ship.Welcome, dirty map[redoub
 	if w.Unknown || !related {
 		return byHashes(Resync{})
 	}
+	// A host that this stream has left behind must be known to have the history's writes.
+	if w.Committed.Epoch == p.Epoch {
+		if stored := p.inherited(ctx, w.Last.LSN); stored.LSN == 0 || stored.LSN != w.Last.LSN || stored.Contradicts(w.Last) {
+			return byHashes(parted)
+		}
+	}
 	if parted.Orphans > 0 {
 		r.keepBranch(ctx, &parted, w.DirtyAfter)
 	}
@@ -287,6 +337,14 @@ func (r *reverse) onResync(ctx context.Context, w ship.Welcome, dirty map[redoub
 	if err != nil {
 		return 0, err
 	}
+	p.log.Info("reverse replication started", "bytes", resync.Bytes, "fork", resync.Fork.String(), "orphans", resync.Orphans)
+	if resync.Bytes > uint64(p.journal.Stats().MaxBytes/announcedPart) {
+		if err := r.saveResync(&resync); err != nil {
+			return 0, err
+		}
+		r.begin(&resync)
+		return resync.Start, nil
+	}
 	// This queue has no limit, because nothing is sent before onResync returns.
 	q := diskcopy.NewQueue(diskcopy.Options{Append: p.disks.AppendControl, Acked: r.cursor.Acked}, diskcopy.Progress{})
 	for _, d := range p.Disks {
@@ -298,7 +356,6 @@ func (r *reverse) onResync(ctx context.Context, w ship.Welcome, dirty map[redoub
 		return 0, err
 	}
 	r.begin(&resync)
-	p.log.Info("reverse replication started", "bytes", resync.Bytes, "fork", resync.Fork.String(), "orphans", resync.Orphans)
 	return resync.Start, nil
 }
 
@@ -372,7 +429,7 @@ func (r *reverse) resyncByJournals(ctx context.Context, resync Resync, dirtyAfte
 	if err := r.cursor.Ack(head); err != nil {
 		return Resync{}, err
 	}
-	resync.Start, resync.Dirty = head+1, union.within(p.Disks)
+	resync.Start, resync.Dirty = head+1, union.within(p.CurrentDisks())
 	for _, es := range resync.Dirty {
 		for _, e := range es {
 			resync.Bytes += e.Len
@@ -383,7 +440,7 @@ func (r *reverse) resyncByJournals(ctx context.Context, resync Resync, dirtyAfte
 
 // await returns the Resync once the old primary has answered.
 func (r *reverse) await(ctx context.Context) (Resync, error) {
-	for {
+	for ; ; r = cmp.Or(r.p.reverse.Load(), r) { // It may have been restarted.
 		select {
 		case <-r.begun:
 			r.mu.Lock()

@@ -74,9 +74,13 @@ func (o *Overlay) RecordDurable() error {
 func (o *Overlay) writeStamp() error {
 	o.stamping.Lock()
 	defer o.stamping.Unlock()
+	return o.data.stamp(o.currentStamp())
+}
+
+func (o *Overlay) currentStamp() stamp {
 	s := stamp{syncs: o.syncs.Load()}
 	if o.ledger != nil {
 		s.lsn = o.ledger.journal.Durable()
 	}
-	return o.data.stamp(s)
+	return s
 }

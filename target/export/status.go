@@ -71,6 +71,14 @@ func (p *production) reverseStatus() *ReverseStatus {
 			s.Copied = min(s.BytesRaw, r.resync.Bytes)
 		}
 	}
+	if r.copying() {
+		s.Copied = min(r.progress.Copied, r.resync.Bytes)
+		for _, d := range p.CurrentDisks() {
+			if r.resync.Hashed {
+				s.Proof.Done, s.Proof.All = s.Proof.Done+r.progress.Passed(d)/overlayBlock, s.Proof.All+d.Size/overlayBlock
+			}
+		}
+	}
 	s.resynced = whole
 	caughtUp := whole && s.Acked+inSyncLag >= p.journal.Head().LSN
 	awaitsProof := required && s.Mending

@@ -11,6 +11,7 @@ import (
 	"github.com/redoubt-dr/redoubt/blockdev"
 	"github.com/redoubt-dr/redoubt/compare"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+	"github.com/redoubt-dr/redoubt/internal/disk/digest"
 	"github.com/redoubt-dr/redoubt/internal/disk/verifyschedule"
 )
 
@@ -46,7 +47,8 @@ func (p *production) verifyEvery() time.Duration {
 func (p *production) startVerifying(monitor *blockdev.Monitor, pacer *verifyschedule.Pacer) {
 	v := &verifier{p: p, pacer: pacer, first: true}
 	for _, o := range p.overlays {
-		for _, f := range o.data.files {
+		files, _ := o.data.open()
+		for _, f := range files {
 			if w, err := monitor.WatchFile(f); err != nil {
 				p.log.Warn("only the periodic verification will notice if another program writes to a production disk's file", "file", f.Name(), "err", err)
 			} else {
@@ -183,12 +185,13 @@ func (p *production) verify(ctx context.Context, c *compare.Client, o compare.Op
 			return compare.Part{}, err
 		}
 	}
-	o.Group, o.UUID, o.Names, o.Common = p.Group, p.UUID, func() []redoubt.Disk { return p.Disks }, true
+	disks := p.CurrentDisks()
+	o.Group, o.UUID, o.Names, o.Common = p.Group, p.UUID, func() []redoubt.Disk { return disks }, true
 	o.Disks, o.Writes, o.Digests, o.Stored = sparseDisks{p.disks, p.Instance}, writes, p.chunkSums(), true
 	o.Rate, o.Now, o.CatchUp = proofRate, p.node.o.Now, proofCatchUp
 	part, err := compare.VerifyPart(ctx, c, o, compare.Place{}, 0)
 	all := uint64(0)
-	for _, d := range p.Disks {
+	for _, d := range disks {
 		all += (d.Size + compare.LeafSize - 1) / compare.LeafSize
 	}
 	switch {
@@ -222,25 +225,45 @@ func (p *production) compareWithHistory(ctx context.Context, o compare.Options) 
 	return err
 }
 
-// productionSums are the stored sums of production's disks.
+// productionSums are the stored sums of production's disks. Those of the point under the overlays
+// stand in for what production has not written.
 type productionSums struct {
-	compare.Digests                 // of the chunks that were read from production
-	base            compare.Digests // of the point under the overlays
-	in              *Instance
+	compare.LeafDigests // of the chunks that were read from production
+	p                   *production
 }
 
 func (p *production) chunkSums() compare.Digests {
-	return productionSums{p.digests.Since(0), p.node.o.Store.Digests(p.Group, p.view), p.Instance}
+	return productionSums{p.digests.Over(p.baseLeaves), p}
 }
 
-// Sum uses the sum of the underlying point for a chunk that production reads from that point.
+// baseSums must be called after asking an overlay what was written, because blocks may be released meanwhile.
+func (p *production) baseSums() digest.Memo {
+	return p.node.o.Store.Digests(p.Group, p.view.Load()).(digest.Memo)
+}
+
+// Sum implements compare.Digests.
 func (s productionSums) Sum(d redoubt.Disk, chunk uint64) (compare.Sum, bool) {
-	if sum, ok := s.Digests.Sum(d, chunk); ok || s.in.digests.Written(d.ID, chunk) {
+	if sum, ok := s.LeafDigests.Sum(d, chunk); ok || s.p.digests.Written(d.ID, chunk) {
 		return sum, ok
 	}
-	off := chunk * compare.ChunkSize
-	if o := s.in.overlay(d.ID); o != nil && !o.hasWritten(off, min(compare.ChunkSize, d.Size-off)) {
-		return s.base.Sum(d, chunk)
+	if own := s.p.overlay(d.ID).writtenIn(chunk); own.Empty() {
+		return s.p.baseSums().Sum(d, chunk)
 	}
 	return compare.Sum{}, false
+}
+
+func (p *production) baseLeaves(d redoubt.Disk, chunk uint64) compare.Leaves {
+	own := p.overlay(d.ID).writtenIn(chunk)
+	l := p.baseSums().Leaves(d, chunk)
+	l.Known.Remove(own)
+	return l
+}
+
+// writtenIn returns the written blocks of a chunk.
+func (o *Overlay) writtenIn(chunk uint64) (m compare.Mask) {
+	all := blocksOf(chunk*compare.ChunkSize, compare.ChunkSize)
+	for r, ok := o.find(written, all); ok; r, ok = o.find(written, blockRun{r.end, all.end}) {
+		m.Add(chunk, redoubt.Extent{Off: r.first * overlayBlock, Len: (r.end - r.first) * overlayBlock})
+	}
+	return m
 }

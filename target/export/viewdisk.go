@@ -26,6 +26,9 @@ func (d viewDisk) ReadAt(p []byte, off uint64) error { return d.read(d.view.Read
 
 func (d viewDisk) ReadThrough(p []byte, off uint64) error { return d.read(d.view.ReadThrough, p, off) }
 
+// readOnce reads as little beside p as it can.
+func (d viewDisk) readOnce(p []byte, off uint64) error { return d.read(d.view.ReadOnce, p, off) }
+
 func (d viewDisk) read(read func(redoubt.DiskID, []byte, uint64) error, p []byte, off uint64) error {
 	n := min(uint64(len(p)), d.size-min(d.size, off))
 	if clear(p[n:]); n == 0 {

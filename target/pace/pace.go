@@ -13,6 +13,9 @@ type Load struct {
 	Rate   int64         // at which repair is allowed to go at present, bytes a second
 	Most   int64         // at which it may go at all
 	Bare   bool          // some segment would not outlive the loss of another shard
+
+	// Spare, if it is above Most, is what a rebuild may reach while ingest does not notice it.
+	Spare int64
 }
 
 // Rate says how fast repair may go: a share of what ingest leaves. It is looked
@@ -30,7 +33,11 @@ func Rate(l Load) (rate int64, why string) {
 	free := max(least, l.Most-l.Ingest)
 	switch {
 	case l.Ingest == 0 && l.Lag == 0:
-		return l.Most, "no writes are being replicated"
+		return max(l.Most, l.Spare), "no writes are being replicated"
+	case l.Spare > l.Most && l.Lag < l.Bound/4:
+		return min(l.Spare, l.Rate+max(1, l.Most/8)), "limited to what the disks have to spare"
+	case l.Spare > l.Most && l.Lag <= l.Bound && l.Rate/2 > free:
+		return l.Rate / 2, "limited to what the disks have to spare"
 	case l.Lag > l.Bound:
 		return max(least, min(free, l.Rate/2)), fmt.Sprintf("background work is slowed down to favour replication: incoming writes wait %s to be stored, above the limit of %s", l.Lag.Round(time.Millisecond), l.Bound)
 	case l.Lag > l.Bound/2:

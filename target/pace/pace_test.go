@@ -32,6 +32,10 @@ func TestPace(t *testing.T) {
 		{"above it for long, and bare", func(l *Load) { l.Lag, l.Rate, l.Bare = 2*time.Second, 1, true }, most / 8},
 		{"never more than ingest leaves", func(l *Load) { l.Ingest, l.Rate = 50<<20, most }, 14 << 20},
 		{"ingest takes more than all", func(l *Load) { l.Ingest = 100 << 20 }, most / 64},
+		{"an idle rebuild", func(l *Load) { l.Ingest, l.Lag, l.Spare = 0, 0, 1<<30 }, 1 << 30},
+		{"a rebuild that ingest does not notice", func(l *Load) { l.Rate, l.Spare = 200<<20, 1<<30 }, 208 << 20},
+		{"a rebuild that it notices", func(l *Load) { l.Lag, l.Rate, l.Spare = 300*time.Millisecond, 200<<20, 1<<30 }, 100 << 20},
+		{"a rebuild above the bound", func(l *Load) { l.Lag, l.Rate, l.Spare = 2*time.Second, 200<<20, 1<<30 }, 56 << 20},
 		{"grows to what is free", func(l *Load) { l.Rate = 55 << 20 }, 56 << 20},
 	} {
 		if got := at(c.change); got != c.want {

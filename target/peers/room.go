@@ -9,6 +9,9 @@ type Room struct {
 	Level string `json:"level"` // "": enough; "low"; "none": shards are refused, or will be soon
 
 	Needed uint64 `json:"needed,omitempty"` // at the level "none", the free bytes that the node needs to continue
+
+	Spare  uint64 `json:"spare,omitempty"`  // bytes that productions give back when space is short
+	Memory uint64 `json:"memory,omitempty"` // bytes that the daemon may use; 0 if unknown
 }
 
 // Room returns what the node last said of its room; false if it has not said, as

@@ -1,8 +1,10 @@
 package repair
 
 import (
+	"slices"
 	"time"
 
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/target/pace"
 )
@@ -53,13 +55,26 @@ func (r *Repairer) measure() {
 		lag := r.o.Lag()
 		r.mu.Lock()
 		r.lag = lag
-		bare := r.todo.bare > 0
+		bare, rebuilding := r.todo.bare > 0, r.todo.segments > 0
 		r.mu.Unlock()
 		before, _ := r.pace.Allowed()
-		r.pace.Set(pace.Rate(pace.Load{Ingest: int64(r.in.PerSecond()), Lag: lag, Bound: r.o.Bound, Rate: before, Most: r.o.Most, Bare: bare}))
+		load := pace.Load{Ingest: int64(r.in.PerSecond()), Lag: lag, Bound: r.o.Bound, Rate: before, Most: r.o.Most, Bare: bare}
+		if rebuilding = r.helped.Swap(false) || rebuilding && r.out.PerSecond() > 0; rebuilding && !r.siteServes() {
+			load.Spare = r.o.Spare
+		}
+		r.pace.Set(pace.Rate(load))
 		present, why := r.pace.Allowed()
 		if r.o.Give != nil {
-			r.o.Give(max(1.0/16, float64(present)/float64(r.o.Most)), why)
+			least := 1.0 / 16
+			if lag < r.o.Bound/4 { // The scrub's rate allows for losing half.
+				least = 1.0 / 2
+			}
+			r.o.Give(min(1, max(least, float64(present)/float64(r.o.Most))), why)
 		}
 	}
+}
+
+// siteServes reports whether any group is failed over. Its reads would suffer without showing in the lag.
+func (r *Repairer) siteServes() bool {
+	return slices.ContainsFunc(r.o.Catalog.Groups(), func(g catalog.Group) bool { return g.Writer != catalog.SourceWriter(g.Source) })
 }

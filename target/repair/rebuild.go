@@ -209,6 +209,7 @@ func (r *Repairer) Help(ctx context.Context, n int64) (release func(), err error
 		return nil, ctx.Err()
 	}
 	release = func() { <-r.helping }
+	r.helped.Store(true)
 	if err := r.pace.Wait(ctx, n); err != nil {
 		release()
 		return nil, err

@@ -35,6 +35,7 @@ type Options struct {
 	Tick    time.Duration // between two looks at what is missing, and at the load
 
 	Most  int64         // bytes a second that are written at most, and read here at most for other nodes
+	Spare int64         // replaces Most during a rebuild, if it is larger; see pace.Load
 	Bound time.Duration // how long a delta may wait for its commit before repair gives way
 	// Lag is the age of the oldest delta that waits for its commit, on any node.
 	Lag func() time.Duration
@@ -55,6 +56,8 @@ type Repairer struct {
 	pace *pace.Pacer
 	in   pace.Meter // ingest into this node's log
 	out  pace.Meter // what was rebuilt
+
+	helped atomic.Bool // another node has read here since the last Tick
 
 	helping chan struct{} // a token per read that is served to other nodes' repair
 

@@ -105,13 +105,16 @@ func New(ctx context.Context, o Options) *Scrubber {
 // Pace is the rate that it keeps to; whoever measures the load sets it.
 func (c *Scrubber) Pace() *pace.Pacer { return c.pace }
 
-// leastRate is the lowest automatic rate, in bytes a second.
-const leastRate = 16 << 20
+// The bounds of the automatic rate, in bytes a second.
+const (
+	leastRate = 16 << 20
+	mostRate  = 256 << 20
+)
 
 // Rate returns the most bytes a second that the scrub reads. Unless that is configured, a pass
 // takes half of its period, which leaves the other half for giving way to new writes.
 func (c *Scrubber) Rate() int64 {
-	return cmp.Or(c.o.Bytes, max(leastRate, int64(2*float64(c.stored.Load())/c.o.Every.Seconds())))
+	return cmp.Or(c.o.Bytes, min(mostRate, max(leastRate, int64(2*float64(c.stored.Load())/c.o.Every.Seconds()))))
 }
 
 // Loop runs passes until the context of New is over.

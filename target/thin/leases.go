@@ -5,11 +5,15 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/target/peers"
 )
+
+// giveUpAfter is how long pruning waits for a node that is down.
+const giveUpAfter = 24 * time.Hour
 
 // Leases counts the Views that are open on this node. Before a pass takes bytes
 // away the owner asks every node for them. A View takes its lease before it
@@ -86,13 +90,17 @@ func (th *Thinner) openPoints(ctx context.Context, r leaseRequest) ([]redoubt.Po
 	}
 }
 
-// askLeases returns the points that any node has open. Every node must answer.
+// askLeases returns the points that any node has open. Every node must answer, unless it has long been
+// silent. If such a node still has a view, its reads fail once the point's data is gone.
 func (th *Thinner) askLeases(ctx context.Context, id redoubt.GroupID, pass uint64) (map[redoubt.Position]bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, th.o.Answer)
 	defer cancel()
 	req := leaseRequest{Group: id, Plan: pass}
 	out := map[redoubt.Position]bool{}
 	for _, n := range th.o.Catalog.Nodes() {
+		if th.givenUp(n.ID) {
+			continue
+		}
 		var ps []redoubt.Position
 		var err error
 		if n.ID == th.o.Self {
@@ -102,13 +110,23 @@ func (th *Thinner) askLeases(ctx context.Context, id redoubt.GroupID, pass uint6
 		}
 		if err != nil {
 			return nil, &redoubt.Error{Op: "list the open recovery points on node", Object: string(n.ID), Err: err,
-				Hint: "no recovery points are pruned until every node responds; start this node again or remove it"}
+				Hint: "no recovery points are pruned until this node responds or has been down for a day; start it again or remove it"}
 		}
 		for _, p := range ps {
 			out[p] = true
 		}
 	}
 	return out, nil
+}
+
+// givenUp reports whether a node has been down at every call for so long that pruning continues without it.
+func (th *Thinner) givenUp(id redoubt.NodeID) bool {
+	if th.o.Peers.Answers(id) {
+		th.downSince.Delete(id)
+		return false
+	}
+	since, _ := th.downSince.LoadOrStore(id, th.o.Uptime())
+	return th.o.Uptime()-since.(time.Duration) >= giveUpAfter
 }
 
 func (th *Thinner) askNode(ctx context.Context, n catalog.NodeInfo, r leaseRequest) (ps []redoubt.Position, err error) {

@@ -18,6 +18,9 @@ import (
 func (th *Thinner) Loop() {
 	tried, behind := map[redoubt.GroupID]time.Time{}, map[redoubt.GroupID]bool{}
 	for range uptime.Aligned(th.ctx, th.o.Tick) {
+		for _, n := range th.o.Catalog.Nodes() {
+			th.givenUp(n.ID) // It notices a node that was up between two passes.
+		}
 		for th.round(tried, behind) {
 		}
 	}

@@ -30,10 +30,10 @@ func (th *Thinner) ForecastSite(ctx context.Context) (SiteForecast, error) {
 func (th *Thinner) SpaceLeft() time.Duration { return time.Duration(th.spaceLeft.Load()) }
 
 // RefreshSpaceLeft makes a new forecast, which looks at all segments and packs. It does nothing while
-// a node is down, because that node's free space would be missing.
+// a node is down, because that node's free space would be missing, until pruning has given up on it.
 func (th *Thinner) RefreshSpaceLeft(ctx context.Context) {
 	for _, n := range th.o.Catalog.Nodes() {
-		if n.State == catalog.NodeActive && !th.o.Peers.Up(n.ID) {
+		if n.State == catalog.NodeActive && !th.o.Peers.Up(n.ID) && !th.givenUp(n.ID) {
 			return
 		}
 	}

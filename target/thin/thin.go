@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
@@ -85,7 +86,7 @@ func (k *worker) segment(ctx context.Context, sr index.Series, sg *catalog.Segme
 	if left == 0 {
 		return n, true, nil
 	}
-	if saved < worthwhile*float64(sg.Size) || sg.Lost() {
+	if saved < worthwhile*float64(sg.Size) || sg.Lost() || slices.ContainsFunc(sg.Nodes, k.th.givenUp) { // Compaction comes to it later.
 		return n, false, nil
 	}
 	d, err := k.th.o.Delta(ctx, sr, sg)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/base/waitlock"
 	"github.com/redoubt-dr/redoubt/ship"
 	"github.com/redoubt-dr/redoubt/target/history"
@@ -68,6 +69,8 @@ type Options struct {
 	Views       *view.Reader     // required with Packs
 	RegionBytes uint64           // see DESIGN.md; default 128 MiB
 	Now         func() time.Time // default time.Now
+
+	Uptime func() time.Duration // a monotonic clock; by default that of this process
 }
 
 // Thinner thins the history of the groups that this node owns, as their policies
@@ -82,6 +85,7 @@ type Thinner struct {
 	floor atomic.Pointer[func(catalog.Group) (redoubt.LSN, bool)] // see KeepFrom
 
 	spaceLeft atomic.Int64 // see SpaceLeft
+	downSince sync.Map     // by node, the Uptime from which it has been down
 
 	mu    sync.Mutex
 	stuck map[redoubt.GroupID]error // why a group's history is not thinned
@@ -92,6 +96,9 @@ func New(ctx context.Context, o Options) *Thinner {
 	o.Batch = cmp.Or(o.Batch, 256)
 	if o.Now == nil {
 		o.Now = time.Now
+	}
+	if o.Uptime == nil {
+		o.Uptime = uptime.Now
 	}
 	return &Thinner{o: o, ctx: ctx, stuck: map[redoubt.GroupID]error{}}
 }

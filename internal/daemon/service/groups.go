@@ -105,7 +105,15 @@ func (s *groups) ForgetGroup(ctx context.Context, r *adminv1.ForgetGroupRequest)
 
 // GrowDisk makes a protected disk larger.
 func (s *groups) GrowDisk(ctx context.Context, r *adminv1.GrowDiskRequest) (*adminv1.GrowDiskResponse, error) {
-	g, err := s.source.Group(redoubt.GroupID(r.GetGroup()))
+	id := redoubt.GroupID(r.GetGroup())
+	if meansProduction(s.source, s.target, id) {
+		before, in, err := s.target.Exports.Grow(ctx, id, r.GetDisk(), r.GetSize())
+		if err != nil {
+			return nil, err
+		}
+		return &adminv1.GrowDiskResponse{Before: before.Size, After: r.GetSize(), Clients: uint32(in.Clients(before.Name)), FailedOver: true}, nil
+	}
+	g, err := s.source.Group(id)
 	if err != nil {
 		return nil, err
 	}

@@ -88,7 +88,7 @@ func (s *assessor) siteHealth(nodes []*adminv1.ClusterNode) *adminv1.Health {
 	}
 	if s.target != nil {
 		site.Founding, site.Revoked = s.target.Node.Founding(), s.target.revokedNodes()
-		others = slices.Concat(others, s.unstoredWithoutGroup(), s.target.missingKeys(), s.maintenance())
+		others = slices.Concat(others, s.unstoredWithoutGroup(), s.target.missingKeys(), s.maintenance(), s.target.failoverRoom())
 		for _, n := range nodes {
 			others = append(others, s.target.nodeFailure(n, nodes)...)
 			if !n.Self && s.target.Node.Exhausted(redoubt.NodeID(n.Id)) { // Its own report may need a new connection.

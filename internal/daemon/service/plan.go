@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -206,11 +207,18 @@ func (s *plans) PredictPlan(ctx context.Context, r *adminv1.PredictPlanRequest) 
 	e := plan.Predict(p, kind, direction, plan.Timings(s.target.Node.Catalog().Runs(rp.Name), direction))
 	out := &adminv1.PredictPlanResponse{Plan: rp.Name, Version: rp.Version, Kind: kind.String(), Direction: direction.String(),
 		Expected: durationpb.New(e.Expected), Worst: durationpb.New(e.Worst)}
+	var placed map[redoubt.GroupID]redoubt.NodeID
+	if direction == catalog.RunFailover {
+		placed, out.Nodes = s.predictNodes(p.Steps(kind, direction))
+	}
 	for _, st := range e.Steps {
+		if st.Step.Type == catalog.TaskGroup {
+			st.Step.Node = cmp.Or(st.Step.Node, string(placed[redoubt.GroupID(st.Step.Group.Name)]))
+		}
 		out.Steps = append(out.Steps, &adminv1.PredictedStep{Key: st.Step.Key, Type: st.Step.Type.String(), Node: st.Step.Node, What: st.Step.What(), Batch: uint32(st.Batch),
 			Expected: durationpb.New(st.Expected), Worst: durationpb.New(st.Worst), Measured: uint32(st.Measured), Assumes: st.Assumes})
 	}
-	if out.Groups, err = s.preview(ctx, rp, p, kind, direction, r.GetPoint()); err != nil {
+	if out.Groups, err = s.preview(ctx, rp, p, kind, direction, r.GetPoint(), placed); err != nil {
 		return nil, err
 	}
 	return out, nil

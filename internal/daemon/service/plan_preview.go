@@ -21,7 +21,7 @@ const (
 )
 
 // preview says what the step of each group would find if it began now.
-func (s *plans) preview(ctx context.Context, rp catalog.RecoveryPlan, p *plan.Plan, kind catalog.RunKind, direction catalog.RunDirection, wanted string) ([]*adminv1.PredictedGroup, error) {
+func (s *plans) preview(ctx context.Context, rp catalog.RecoveryPlan, p *plan.Plan, kind catalog.RunKind, direction catalog.RunDirection, wanted string, placed map[redoubt.GroupID]redoubt.NodeID) ([]*adminv1.PredictedGroup, error) {
 	point, err := s.planPoint(rp, kind, wanted)
 	if err != nil && wanted != "" {
 		return nil, err
@@ -37,9 +37,24 @@ func (s *plans) preview(ctx context.Context, rp catalog.RecoveryPlan, p *plan.Pl
 	steps := slices.DeleteFunc(p.Steps(kind, direction), func(step plan.Step) bool { return step.Type != catalog.TaskGroup })
 	return askEach(steps, previewParallel, func(step plan.Step) *adminv1.PredictedGroup {
 		v := groupPreview{&adminv1.PredictedGroup{Group: step.Group.Name}}
+		step.Node = cmp.Or(step.Node, string(placed[redoubt.GroupID(v.Group)]))
 		s.previewGroup(ctx, v, step, kind, direction, points[v.Group])
 		return v.PredictedGroup
 	}), nil
+}
+
+// predictNodes says where the groups would be opened, and what each node would then serve.
+func (s *plans) predictNodes(steps []plan.Step) (placed map[redoubt.GroupID]redoubt.NodeID, out []*adminv1.PredictedNode) {
+	placed, nodes := s.target.place(steps)
+	for _, n := range nodes {
+		p := &adminv1.PredictedNode{Node: string(n.ID), Groups: uint32(n.Groups), DiskBytes: n.DiskBytes, SpaceNeeded: n.SpaceNeeded, SpaceFree: n.Free,
+			MemoryNeeded: n.MemoryNeeded, Memory: n.Memory, Problem: shortage(n)}
+		if p.Problem != "" {
+			p.Hint = "production may fail there; make room, or name no node in the plan, so that the groups are spread"
+		}
+		out = append(out, p)
+	}
+	return placed, out
 }
 
 // groupPreview collects the checks of one group.

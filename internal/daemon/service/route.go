@@ -137,6 +137,10 @@ func (r *router) destination(ctx context.Context, to calls.Destination, request 
 		return r.peers.node(ctx, redoubt.NodeID(request.(interface{ GetNode() string }).GetNode()))
 	case calls.ToWriter:
 		return r.peers.writer(ctx, group)
+	case calls.ToProduction:
+		if meansProduction(r.source, r.target, group) {
+			return r.peers.writer(ctx, group)
+		}
 	case calls.ToOwner:
 		if len(admin.ForwardedBy(ctx)) == 0 { // It is forwarded only once.
 			g, _ := r.target.Node.Catalog().Group(group)
@@ -165,6 +169,17 @@ func (r *router) destination(ctx context.Context, to calls.Destination, request 
 		}
 	}
 	return nil, nil
+}
+
+// meansProduction reports whether a request for a group's disks concerns those at the secondary site.
+// A daemon that is also a host may protect a group of the same name with another site.
+func meansProduction(host Source, node *Target, id redoubt.GroupID) bool {
+	if node == nil || host == nil {
+		return node != nil
+	}
+	known, ok := node.Node.Catalog().Group(id)
+	own := protectedHere(host, id)
+	return ok && known.Moved() && (own == nil || own.Status().UUID == known.UUID)
 }
 
 // protects reports whether the group's disks are protected on this host.

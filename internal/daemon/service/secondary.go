@@ -293,7 +293,7 @@ func (s *secondary) exportInfo(in *export.Instance) *adminv1.Export {
 func exportDisks(in *export.Instance) []*adminv1.Disk {
 	var out []*adminv1.Disk
 	st := in.Stats()
-	for _, d := range in.Disks {
+	for _, d := range in.CurrentDisks() {
 		out = append(out, &adminv1.Disk{Id: uint32(d.ID), Name: d.Name, Size: d.Size, Socket: in.Socket, Export: d.Name, Uri: nbdURI(d.Name, in.Socket),
 			Clients: uint32(in.Clients(d.Name)), Figures: diskFigures(st, d.ID)})
 	}

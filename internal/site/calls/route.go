@@ -80,6 +80,7 @@ type Destination int
 const (
 	ToNamedNode    Destination = iota + 1 // the node that the request names, if it names one
 	ToWriter                              // the node that serves the group's production disks
+	ToProduction                          // like ToWriter, but not for a group that is in use on this host
 	ToOwner                               // the node that receives the group's writes
 	ToTestNode                            // the node of the test failover that the request names
 	ToExportNode                          // like ToTestNode if the request names a test, otherwise ToWriter

@@ -102,7 +102,7 @@ var table = map[string]Call{
 	"UnprotectGroup": {By: anyDaemon, Safeguard: Delayed, Command: "group unprotect",
 		Variant: &Variant{When: deletesPoints, By: pointHolder, Op: "delete the recovery points of group"}},
 	"ForgetGroup": {By: node, Op: "forget group", Safeguard: Delayed, Command: "group forget"},
-	"GrowDisk":    {By: host, Op: "grow a disk of", Safeguard: ActsOnHost, Command: "disk grow"},
+	"GrowDisk":    {By: hostOrNode, Op: "grow a disk of", Forward: forward(ToProduction, client.GrowDisk), Safeguard: Harmless, Command: "disk grow"},
 	"RemoveDisk":  {By: host, Op: "remove a disk from", Safeguard: ActsOnHost, Command: "disk remove"},
 
 	"SetLink":    {By: node, Op: "set the bandwidth limit", Safeguard: Harmless, Object: "link", Command: "link set"},

@@ -151,7 +151,10 @@ func (k *checker) target(c *Config) {
 		k.size("target.scrub.rate", *rate, 64*KiB, 16*GiB)
 	}
 	k.duration("target.scrub.every", t.Scrub.Every, Duration(time.Minute), Duration(365*24*time.Hour))
-	k.size("target.repair.rate", t.Repair.Rate, MiB, 16*GiB)
+	if t.Repair.Rate != nil {
+		k.size("target.repair.rate", *t.Repair.Rate, MiB, 16*GiB)
+	}
+	k.size("target.production_memory", t.ProductionMemory, 64*MiB, TiB)
 	k.duration("target.repair.lag", t.Repair.Lag, Duration(10*time.Millisecond), Duration(time.Minute))
 	k.checks(t.Checks)
 	k.size("target.compare_rate", t.CompareRate, MiB, 16*GiB)

@@ -120,20 +120,21 @@ type Disk struct {
 
 // Target makes the daemon a master target.
 type Target struct {
-	Bootstrap    []Node   `yaml:"bootstrap"`
-	Join         []string `yaml:"join"`          // HOST:PORT of existing nodes, of which one must be reachable. Use it instead of `bootstrap`.
-	Domain       string   `yaml:"domain"`        // Failure domain of this node, such as the name of its rack.
-	OwnerTimeout Duration `yaml:"owner_timeout"` // Time after which another node takes over the groups of an unreachable node, 500ms to 5m.
-	Cache        Size     `yaml:"cache"`         // Memory for caches, 16MiB to 1TiB. Disk blocks get 5/8, their index 1/4, and shard metadata 1/8.
-	Retention    string   `yaml:"retention"`     // Retention policy of groups that have none of their own. Set the same value on all nodes.
-	Hydrate      string   `yaml:"hydrate"`       // Which recovery points this node copies to local storage while serving them: `none`, `auto` (failovers, as far as there is spare space), `failover` or `all` (test failovers too).
-	HydrateRate  Size     `yaml:"hydrate_rate"`  // Bytes per second for each copy that `hydrate` makes, 1MiB to 1TiB.
-	Quota        Size     `yaml:"quota"`         // Storage that one host may use on all nodes together, 1GiB to 1024TiB. Set the same value on all nodes.
-	KeyFile      string   `yaml:"key_file"`      // File with this node's key for encrypted data. If it is missing, it is created only on a node that has never had the site's keys. Keep it on another device than `data_dir`. Default: storage.key in `identity`.
-	Scrub        Scrub    `yaml:"scrub"`
-	Repair       Repair   `yaml:"repair"`
-	CompareRate  Size     `yaml:"compare_rate"` // Bytes per second that comparisons with hosts may read on this node, 1MiB to 16GiB. Those of a VM that is down are exempt.
-	Checks       Checks   `yaml:"checks"`
+	Bootstrap        []Node   `yaml:"bootstrap"`
+	Join             []string `yaml:"join"`              // HOST:PORT of existing nodes, of which one must be reachable. Use it instead of `bootstrap`.
+	Domain           string   `yaml:"domain"`            // Failure domain of this node, such as the name of its rack.
+	OwnerTimeout     Duration `yaml:"owner_timeout"`     // Time after which another node takes over the groups of an unreachable node, 500ms to 5m.
+	ProductionMemory Size     `yaml:"production_memory"` // Memory that the failed-over groups of this node share for their reads and writes, 64MiB to 1TiB.
+	Cache            Size     `yaml:"cache"`             // Memory for caches, 16MiB to 1TiB. Disk blocks get 5/8, their index 1/4, and shard metadata 1/8.
+	Retention        string   `yaml:"retention"`         // Retention policy of groups that have none of their own. Set the same value on all nodes.
+	Hydrate          string   `yaml:"hydrate"`           // Which recovery points this node copies to local storage while serving them: `none`, `auto` (failovers, as far as there is spare space), `failover` or `all` (test failovers too).
+	HydrateRate      Size     `yaml:"hydrate_rate"`      // Bytes per second for each copy that `hydrate` makes, 1MiB to 1TiB.
+	Quota            Size     `yaml:"quota"`             // Storage that one host may use on all nodes together, 1GiB to 1024TiB. Set the same value on all nodes.
+	KeyFile          string   `yaml:"key_file"`          // File with this node's key for encrypted data. If it is missing, it is created only on a node that has never had the site's keys. Keep it on another device than `data_dir`. Default: storage.key in `identity`.
+	Scrub            Scrub    `yaml:"scrub"`
+	Repair           Repair   `yaml:"repair"`
+	CompareRate      Size     `yaml:"compare_rate"` // Bytes per second that comparisons with hosts may read on this node, 1MiB to 16GiB. Those of a VM that is down are exempt.
+	Checks           Checks   `yaml:"checks"`
 }
 
 // Checks says how this node checks recovery points.
@@ -154,13 +155,13 @@ type Scheduled struct {
 
 // Scrub says how often and how fast a master target reads all that it stores.
 type Scrub struct {
-	Rate  *Size    `yaml:"rate"`  // Bytes per second that a scrub may read, 64KiB to 16GiB. 0 turns scrubbing off. By default, enough to finish in half of `every`, and at least 16MiB.
+	Rate  *Size    `yaml:"rate"`  // Bytes per second that a scrub may read, 64KiB to 16GiB. 0 turns scrubbing off. By default, enough to finish in half of `every`, but 16MiB to 256MiB.
 	Every Duration `yaml:"every"` // Time from the start of one scrub to the start of the next, 1m to 8760h.
 }
 
 // Repair says how fast a master target rebuilds shards.
 type Repair struct {
-	Rate Size     `yaml:"rate"` // Bytes per second that this node may rebuild, and may read for other nodes' repairs, 1MiB to 16GiB.
+	Rate *Size    `yaml:"rate"` // Bytes per second that this node may rebuild, and may read for other nodes' repairs, 1MiB to 16GiB. By default, 64MiB, or for a rebuild what the disks have to spare, unless a group is failed over.
 	Lag  Duration `yaml:"lag"`  // Repair slows down when any node takes longer than this to store new writes, 10ms to 1m.
 }
 

@@ -89,7 +89,7 @@ target:
 	want := &Config{Name: "t1", DataDir: "/d", RunDir: "/r", Listen: "[::]:9000", Advertise: "t1.example:9000", Identity: "/i",
 		Log: Log{"debug", "json"}, Metrics: Metrics{"off"},
 		Target: &Target{Bootstrap: []Node{{"t1", "t1.example:9000"}, {"t2", "t2.example:9000"}}, OwnerTimeout: Duration(90 * time.Second), Cache: 1536 * MiB, Hydrate: "auto", HydrateRate: 64 * MiB, CompareRate: 256 * MiB,
-			Scrub: Scrub{Rate: new(32 * MiB), Every: Duration(24 * time.Hour)}, Repair: Repair{Rate: 64 * MiB, Lag: Duration(200 * time.Millisecond)},
+			Scrub: Scrub{Rate: new(32 * MiB), Every: Duration(24 * time.Hour)}, ProductionMemory: 512 * MiB, Repair: Repair{Lag: Duration(200 * time.Millisecond)},
 			Checks: Checks{"/etc/redoubt/checks", Duration(time.Minute), []Scheduled{{"db", "e2fsck", "latest-app", Duration(24 * time.Hour), true}}}}}
 	if !reflect.DeepEqual(c, want) {
 		t.Errorf("got  %+v\nwant %+v", c, want)

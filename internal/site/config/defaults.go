@@ -40,9 +40,9 @@ func (g *Group) preset() {
 
 func (t *Target) preset() {
 	t.OwnerTimeout = Duration(3 * time.Second)
-	t.Cache = 256 * MiB
+	t.Cache, t.ProductionMemory = 256*MiB, 512*MiB
 	t.Scrub = Scrub{Every: Duration(7 * 24 * time.Hour)}
-	t.Repair = Repair{Rate: 64 * MiB, Lag: Duration(time.Second)}
+	t.Repair = Repair{Lag: Duration(time.Second)}
 	t.Checks = Checks{Time: Duration(10 * time.Minute)}
 	t.Hydrate = "auto"
 	t.HydrateRate = 64 * MiB

@@ -146,7 +146,7 @@ func defaultTexts() map[string]string {
 			texts[strings.ReplaceAll(f.Key, "[0]", "[]")] = "required"
 		}
 	}
-	texts["target.scrub.rate"] = "automatic"
+	texts["target.scrub.rate"], texts["target.repair.rate"] = "automatic", "automatic"
 	texts["console.oidc.issuer"] = "required" // Check reports an empty one as an invalid URL
 	walkKeys("", reflect.ValueOf(derived), note)
 	return texts

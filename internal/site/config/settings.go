@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"iter"
 	"maps"
@@ -58,7 +59,15 @@ func (g *Group) set(key, value string) Faults {
 func (g *Group) Values() map[string]string { return texts(g.settings()) }
 
 // Values returns each dotted key outside of the groups with its value.
-func (c *Config) Values() map[string]string { return texts(keysOf(c, "source.groups")) }
+func (c *Config) Values() map[string]string {
+	values := texts(keysOf(c, "source.groups"))
+	if c.Target != nil {
+		for _, key := range []string{"target.scrub.rate", "target.repair.rate"} {
+			values[key] = cmp.Or(values[key], "automatic")
+		}
+	}
+	return values
+}
 
 func texts(fields iter.Seq2[string, reflect.Value]) map[string]string {
 	out := map[string]string{}

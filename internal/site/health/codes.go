@@ -284,6 +284,9 @@ var (
 	SiteFillingUp = NodeNearlyFull.variant(Warning,
 		"at the history's present growth, the nodes will be full in about {time}",
 		"enlarge the nodes' file systems, keep fewer recovery points (redoubt retention), or add a node (redoubt node add)")
+	NoFailoverRoom = define("failover-room", Warning, "docs/plan/sizing.md",
+		"a failover of all groups would not fit: {shortage}",
+		"give the nodes more space or memory, or add a node (redoubt node add)")
 	ScrubLate = define("scrub-late", Warning, "docs/guides/nodes.md",
 		"node {node} has not finished checking its data for corruption after {time}",
 		"see redoubt node scrub {node}; if target.scrub.rate is set, raise or remove it")
