@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"testing"
 
@@ -167,29 +166,41 @@ func TestPartialWriteOutlastsARelease(t *testing.T) {
 	r.check(r.want)
 }
 
-func TestReadsDuringReleases(t *testing.T) {
-	r := newReleaseRig(t, 1<<20)
-	r.free = 0
-	r.want = bytes.Repeat([]byte{7}, 1<<20)
-	r.rebase()
-	var done atomic.Bool
-	var readers sync.WaitGroup
-	for range 2 {
-		readers.Go(func() {
-			for got := make([]byte, len(r.want)); !done.Load(); {
-				if err := r.o.ReadAt(got, 0); err != nil || !bytes.Equal(got, r.want) {
-					t.Errorf("a read returned other data (error %v)", err)
-					return
-				}
-			}
-		})
+// slowFile runs a function before its first read.
+type slowFile struct {
+	vfs.File
+	before func()
+}
+
+func (f *slowFile) ReadAt(p []byte, off int64) (int, error) {
+	if before := f.before; before != nil {
+		f.before = nil
+		before()
 	}
-	for range 100 {
-		r.must(r.o.WriteAt(r.want, 0))
-		r.releaseAll()
-	}
-	done.Store(true)
-	readers.Wait()
+	return f.File.ReadAt(p, off)
+}
+
+func TestReadOutlastsARelease(t *testing.T) {
+	r := newReleaseRig(t, 64<<10)
+	r.want = bytes.Repeat([]byte{7}, 64<<10)
+	r.must(r.o.WriteAt(r.want, 0))
+	r.o.data.content[0] = &slowFile{r.o.data.content[0], func() { r.releaseAll() }}
+	r.free = 0 // Reads are not kept.
+	r.check(r.want)
+
+	old := r.base
+	r.o.setBase(&slowBase{old, func() { r.rebase(); old.gone.Store(true) }})
+	r.check(r.want)
+}
+
+func TestReleasedBlockIsNotLoggedByTheNextSync(t *testing.T) {
+	r := newReleaseRig(t, 64<<10)
+	r.want = bytes.Repeat([]byte{7}, 64<<10)
+	r.must(r.o.WriteAt(r.want, 0))
+	r.releaseAll()
+	r.must(r.o.Sync())
+	r.crash()
+	r.check(r.want)
 }
 
 func TestLogOfScatteredWritesIsShortened(t *testing.T) {

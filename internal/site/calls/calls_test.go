@@ -85,7 +85,7 @@ func TestQuorumAndVariants(t *testing.T) {
 		{"ListPoints", &adminv1.ListPointsRequest{}, QuorumOptional, 0},
 		{"PinPoint", &adminv1.PinPointRequest{}, QuorumRequired, 0},
 		{"CheckMachines", &adminv1.CheckMachinesRequest{}, QuorumRequired, 0},
-		{"GrowDisk", &adminv1.GrowDiskRequest{}, QuorumUnused, 0},
+		{"GrowDisk", &adminv1.GrowDiskRequest{}, QuorumUnused, ToProduction},
 		{"CancelFailover", &adminv1.CancelFailoverRequest{}, QuorumRequired, ToWriter},
 		{"CancelFailover", &adminv1.CancelFailoverRequest{Force: true}, QuorumUnused, 0},
 		{"Verify", &adminv1.VerifyRequest{}, QuorumOptional, ToGroupHost},
