@@ -97,7 +97,7 @@ func (gr *growth) grow(ctx context.Context, name string, o GrowOptions) (out Gro
 		return fail(redoubt.ErrNotFound, "run `redoubt disk list` to see the disks")
 	}
 	out.Before, out.After = d, d
-	if err := gr.authority.onlyWriter(opGrow, name, "while the group is failed over, run the command on a node of the secondary site"); err != nil {
+	if err := gr.authority.onlyWriter(opGrow, name, "once the group's failover is committed, run the command on a node of the secondary site"); err != nil {
 		return out, err
 	}
 	if _, stopped := gr.authority.stopped(); stopped {

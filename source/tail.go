@@ -347,6 +347,10 @@ func (r *reverse) differing(ctx context.Context, at redoubt.Position) (map[redou
 		}
 		r.group.disks.DropSharedCache()
 		for _, d := range shared {
+			added := redoubt.Extent{Off: d.Size} // since the point, by production
+			if i := diskIndex(there, d.ID); i >= 0 && there[i].Size < d.Size {
+				added, d.Size = redoubt.Extent{Off: there[i].Size, Len: d.Size - there[i].Size}, there[i].Size
+			}
 			err := differ.Each(ctx, d, 0, func(found []redoubt.Extent, _ uint64) error {
 				if len(found) > 0 {
 					changed[d.ID] = append(changed[d.ID], found...)
@@ -355,6 +359,9 @@ func (r *reverse) differing(ctx context.Context, at redoubt.Position) (map[redou
 			})
 			if err != nil {
 				return err
+			}
+			if !r.allZeros(map[redoubt.DiskID][]redoubt.Extent{d.ID: {added}}) {
+				changed[d.ID] = append(changed[d.ID], added)
 			}
 		}
 		return nil

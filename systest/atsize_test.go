@@ -96,16 +96,21 @@ func (b *modelBed) inSync() {
 	b.must(b.site.Call(b.ctx, b.prod, nil, "reverse", groupName, "--wait"))
 }
 
-// failBack also compares the host's disk with the model.
-func (b *modelBed) failBack() {
+func (b *modelBed) hostHolds() {
 	b.Helper()
-	b.must(b.site.Call(b.ctx, b.prod, nil, "failback", groupName))
 	b.inStateAt(b.site.Source, "Protected")
 	x := b.source("a")
 	c, err := nbdclient.Dial(b.ctx, nbdclient.Options{Socket: x.Socket, Export: x.Export})
 	b.must(err)
 	defer c.Close()
 	b.holds(c, b.want, "after the failback")
+}
+
+// failBack also compares the host's disk with the model.
+func (b *modelBed) failBack() {
+	b.Helper()
+	b.must(b.site.Call(b.ctx, b.prod, nil, "failback", groupName))
+	b.hostHolds()
 	var branches adminv1.ListBranchesResponse
 	b.must(b.site.Call(b.ctx, b.site.Source, &branches, "branch", "list", groupName))
 	if len(branches.Branches) > 0 {
@@ -157,6 +162,20 @@ func TestAbsentHostDoesNotStopProduction(t *testing.T) {
 		t.Error("the whole disks were compared")
 	}
 	b.failBack()
+}
+
+// The host's disk is compared with the failover's point, which is smaller than production's.
+func TestForeignWritesAreSavedAfterProductionHasGrown(t *testing.T) {
+	b := newModelBed(t, 8, 0)
+	b.must(b.site.Source.Stop(patience))
+	b.must(b.site.Call(b.ctx, b.prod, nil, "disk", "grow", groupName, "a", "--size", "12MiB"))
+	b.want = append(b.want, make([]byte, 4<<20)...)
+	b.spoil("a", 8<<20)
+	b.must(b.site.Source.Start())
+	b.inSync()
+	b.must(b.site.Call(b.ctx, b.prod, nil, "failback", groupName))
+	b.savedBranch()
+	b.hostHolds()
 }
 
 func TestFailedOverDiskGrows(t *testing.T) {

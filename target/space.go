@@ -58,8 +58,11 @@ func (s *spaceGuard) freeSpace() *peers.Room {
 	if err != nil || serr != nil {
 		return nil
 	}
-	level := s.log.Room(free, size)
-	r := &peers.Room{Free: free, Size: size, Level: level.String(), Spare: s.spareBytes(), Memory: usableMemory()}
+	level, spare := s.log.Room(free, size), s.spareBytes()
+	if level != segment.RoomNone {
+		level = s.log.Room(free+spare, size)
+	}
+	r := &peers.Room{Free: free, Size: size, Level: level.String(), Spare: spare, Memory: usableMemory()}
 	if level == segment.RoomNone {
 		r.Needed = s.log.Needed()
 	}

@@ -17,6 +17,8 @@ import (
 // state is in the cluster, so a wait that is interrupted stops nothing;
 // --timeout bounds each call, not the wait.
 func (a *app) waitNode(ctx context.Context, name string, done func(*adminv1.ClusterNode) (bool, string)) (*adminv1.ClusterNode, error) {
+	var estimate estimator
+	var most uint64 // shards that the node has had
 	for ctx, w := range a.poll(ctx, "node "+name, "", 500*time.Millisecond) {
 		st, err := ask(ctx, a, (*admin.Client).GetStatus, &adminv1.GetStatusRequest{})
 		if err != nil {
@@ -26,6 +28,10 @@ func (a *app) waitNode(ctx context.Context, name string, done func(*adminv1.Clus
 		ok, progress := done(n)
 		if ok {
 			return n, nil
+		}
+		most = max(most, n.GetShards())
+		if left := estimate.left(work{done: most - n.GetShards(), total: most}, time.Now()); left > 0 {
+			progress += "; about " + span(left) + " left"
 		}
 		if n.GetNeededSegments() > 0 && n.State != states.NodeRemoved {
 			progress = fmt.Sprintf("the node is not responding, and %d segments cannot be rebuilt without it; %s", n.NeededSegments, health.AbandonNodeHint+admin.NeededNodeHint)

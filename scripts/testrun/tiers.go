@@ -142,6 +142,7 @@ var tiers = []*group{
 				TestLostSegmentsAreSaidAndShippedAgain TestLowLimitAndFence TestLowLimitAndPlannedFailover
 				TestLowLimitAndTheFirstPoint TestManyGroups
 				TestAbsentHostDoesNotStopProduction TestFailedOverDiskGrows TestMassFailover TestProductionOutgrowsItsNode
+				TestForeignWritesAreSavedAfterProductionHasGrown
 				TestMarkerIsFoundWithoutEncryption TestMarkerIsInNoFileOfANode
 				TestMendWhatVerifyFinds TestMissingFileWarnsOfFastCommits TestMisspeltConfiguration TestNBDOverTLS
 				TestNamesOfTestFailoversAreUsedOnce TestNewHostWithDevices TestNodesComeAndGo TestNothingIsLeftBehind

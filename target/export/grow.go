@@ -8,6 +8,7 @@ import (
 	"strconv"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
@@ -28,8 +29,11 @@ func (fb *failbacks) Grow(ctx context.Context, id redoubt.GroupID, name string, 
 		return before, nil, err
 	}
 	defer unlock()
+	if g.State == catalog.StateFailoverCommitPending {
+		return fail(redoubt.ErrState, "first run redoubt failover commit "+string(id), "the group's failover is not committed")
+	}
 	if !g.Moved() {
-		return fail(redoubt.ErrState, "run the command on the group's host, or first commit its failover", "the group is %s", g.State)
+		return fail(redoubt.ErrState, "run the command on the group's host", "the group is %s", g.State)
 	}
 	p, err := fb.registry.production(id)
 	if err != nil {

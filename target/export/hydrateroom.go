@@ -11,10 +11,10 @@ import (
 // A copy that nobody has asked for uses only spare space. It stops when the free space falls to the
 // reserve. If other data then takes half of the reserve, copied blocks are evicted until three
 // quarters of it are free again. Below three eighths, productions also release written blocks
-// (releaser.go). That is still more than health counts as low space.
+// (releaser.go). Health counts all of those blocks as free space.
 const (
 	// The reserve is a part of the file system, but not a tiny one, plus the size of a full journal.
-	reservePart  = 6
+	reservePart  = 10
 	leastReserve = 2 << 30
 	// askedReserve is left free by a copy that was asked for: clients' writes need it more.
 	askedReserve = 1 << 30

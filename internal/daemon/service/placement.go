@@ -11,6 +11,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/site/placement"
 	"github.com/redoubt-dr/redoubt/internal/site/states"
 	"github.com/redoubt-dr/redoubt/plan"
+	"github.com/redoubt-dr/redoubt/target/segment"
 )
 
 // place chooses nodes for the groups of a plan's steps. The nodes' totals include the groups that
@@ -47,10 +48,10 @@ func (t *Target) placeGroups(wanted func(*catalog.Group) (node string, hydrate, 
 	}
 	var nodes []placement.Node
 	for _, n := range c.Nodes() {
-		if works := t.Node.Alive(n.ID) && t.Node.Sound(n.ID) && t.Store.Failed(n.ID) == ""; !works || n.State != catalog.NodeActive {
-			continue
-		}
-		if room, known := t.Store.Peers().Room(n.ID); known {
+		room, known := t.Store.Peers().Room(n.ID)
+		full := room.Level == segment.RoomNone.String() // Such a node is listed for what it lacks.
+		works := t.Node.Alive(n.ID) && (full || t.Node.Sound(n.ID) && t.Store.Failed(n.ID) == "")
+		if known && works && n.State == catalog.NodeActive {
 			nodes = append(nodes, placement.Node{ID: n.ID, Free: room.Free + room.Spare, Size: room.Size, Memory: room.Memory})
 		}
 	}

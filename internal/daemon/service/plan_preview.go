@@ -50,7 +50,7 @@ func (s *plans) predictNodes(steps []plan.Step) (placed map[redoubt.GroupID]redo
 		p := &adminv1.PredictedNode{Node: string(n.ID), Groups: uint32(n.Groups), DiskBytes: n.DiskBytes, SpaceNeeded: n.SpaceNeeded, SpaceFree: n.Free,
 			MemoryNeeded: n.MemoryNeeded, Memory: n.Memory, Problem: shortage(n)}
 		if p.Problem != "" {
-			p.Hint = "production may fail there; make room, or name no node in the plan, so that the groups are spread"
+			p.Hint = "production may fail there; make room or add a node, and let the plan choose the nodes"
 		}
 		out = append(out, p)
 	}

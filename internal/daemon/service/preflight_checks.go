@@ -203,7 +203,13 @@ func (p *preflight) checkOldPrimary(ctx context.Context) {
 			return
 		}
 	}
+	hostAccepts := p.joins || retryFor(ctx, reconnectWait, func() bool {
+		here, _ := p.target.Exports.Production(p.id)
+		return here.Reverse == nil || here.Reverse.Connected || !errors.Is(here.Reverse.LastError, redoubt.ErrState)
+	})
 	switch here, _ := p.target.Exports.Production(p.id); {
+	case !hostAccepts && here.Reverse != nil && here.Reverse.LastError != nil:
+		p.fail("copies", here.Reverse.LastError)
 	case p.request.GetUnproven():
 		p.warn("copies", "the failback may finish without verifying that the host's disks match the failed-over disks at the secondary site", "run redoubt verify "+string(p.id))
 	case here.Reverse != nil && here.Reverse.Proof.Err != nil:

@@ -19,9 +19,11 @@ const (
 	trailerLen   = 16 // the cipher needs a multiple of that
 	leavesSuffix = ".leaves1"
 
-	// Leaves take 1% of a disk's size, so they are stored only while the file system has this part
-	// of its size, and this many bytes, free. Below two thirds of that they are deleted.
-	sparePart  = 8
+	// Leaves take 1% of a disk's size, so they are stored only while the file system has a part
+	// of its size, and some bytes, free. Below two thirds of that they are deleted. A node has less
+	// free, because it fills its spare space with blocks that it gives up first.
+	hostPart   = 8
+	nodePart   = 32
 	leastSpare = 4 << 30
 )
 
@@ -43,11 +45,11 @@ func (t table) getLeaves(chunk uint64, l *compare.Leaves, n int) (condition []by
 
 // putLeaves stores the leaves of a chunk that has this sum, if that is worthwhile. It ignores errors,
 // because the condition of an older entry no longer holds where that entry is outdated.
-func (t table) putLeaves(chunk uint64, sum compare.Sum, l *compare.Leaves, condition []byte) {
+func (t table) putLeaves(chunk uint64, sum compare.Sum, l *compare.Leaves, condition []byte, part uint64) {
 	if l.Sums[0].IsZero() || sum == compare.ZeroSum() {
 		return
 	}
-	if !Shrink(filepath.Dir(t.path)) {
+	if !shrink(filepath.Dir(t.path), part) {
 		return
 	}
 	b := make([]byte, 0, leavesLen+len(condition)+trailerLen)
@@ -58,11 +60,13 @@ func (t table) putLeaves(chunk uint64, sum compare.Sum, l *compare.Leaves, condi
 	_ = t.write(chunk, binary.LittleEndian.AppendUint32(b, checksum(chunk, b)))
 }
 
-// Shrink deletes the leaves in dir if its file system needs the space, and reports whether it has
-// room for more.
-func Shrink(dir string) (room bool) {
+// Shrink deletes a node's leaves in dir if its file system needs the space.
+func Shrink(dir string) { shrink(dir, nodePart) }
+
+// shrink also reports whether there is room for more.
+func shrink(dir string, part uint64) (room bool) {
 	free, size, err := vfs.Space(dir)
-	spare := max(size/sparePart, leastSpare)
+	spare := max(size/part, leastSpare)
 	if err == nil && free < spare/3*2 {
 		files, _ := os.ReadDir(dir) // They are a cache, and the next call tries again.
 		for _, f := range files {

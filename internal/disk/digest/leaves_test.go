@@ -74,7 +74,7 @@ type sites struct {
 
 func newSites(t *testing.T, size int) *sites {
 	s := &sites{T: t, dir: filepath.Join(t.TempDir(), "host"), versions: make([]int, size/compare.LeafSize+1)}
-	if !Shrink(filepath.Dir(s.dir)) {
+	if !shrink(filepath.Dir(s.dir), hostPart) {
 		t.Skip("the file system has no space to spare")
 	}
 	s.host.data = bytes.Repeat([]byte{1}, size)

@@ -76,7 +76,7 @@ func (m Memo) RecordLeaves(_ context.Context, d redoubt.Disk, from, to uint64, h
 		chunk := from + uint64(i)
 		if tag, err := m.Fingerprint(d.ID, extentOf(d, chunk)); err == nil && tags[i] != nil {
 			_ = tableOf(m.Dir, d.ID, m.Cipher).put(chunk, entry{sum, tag}) // without it, the chunk is read again
-			leavesOf(m.Dir, d.ID, m.Cipher).putLeaves(chunk, sum, &leaves[i], tags[i])
+			leavesOf(m.Dir, d.ID, m.Cipher).putLeaves(chunk, sum, &leaves[i], tags[i], nodePart)
 		}
 	}
 	return nil

@@ -32,10 +32,11 @@ func decodeSaved(b []byte) (s saved, ok bool) {
 	return s, s.Version == savedVersion && s.Disks != nil
 }
 
-// OpenTracker is like NewTracker, but keeps the sums in dir if the last tracker there was saved
+// OpenTracker is like NewTracker, but for a host. It keeps the sums in dir if the last tracker there was saved
 // with the same stamp. The stamp must change with every write, whichever program version makes it.
 func OpenTracker(dir, stamp string, settle func()) (*Tracker, error) {
 	t, path := NewTracker(dir, settle), filepath.Join(dir, savedFile)
+	t.part = hostPart
 	b, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return t, os.RemoveAll(dir)

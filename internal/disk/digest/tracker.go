@@ -20,6 +20,7 @@ type Tracker struct {
 	dir        string
 	cipher     *cryptfs.Cipher // nil unless Encrypt was called
 	settle     func()
+	part       uint64 // of the file system, which leaves must not use
 	generation atomic.Uint32
 
 	// turn is held while entries are read and written. Otherwise a slow reader could store
@@ -59,7 +60,7 @@ func (o observation) entry() entry {
 // NewTracker returns a tracker without sums that keeps its files in dir, which must not exist.
 // settle must return only after every record that was passed to Note is visible to reads.
 func NewTracker(dir string, settle func()) *Tracker {
-	return &Tracker{dir: dir, settle: settle, turn: make(chan struct{}, 1), disks: map[redoubt.DiskID]*trackedDisk{}}
+	return &Tracker{dir: dir, settle: settle, part: nodePart, turn: make(chan struct{}, 1), disks: map[redoubt.DiskID]*trackedDisk{}}
 }
 
 // Encrypt has the stored sums encrypted. It must be called before any other method.
@@ -243,7 +244,7 @@ func (t trusted) RecordLeaves(ctx context.Context, d redoubt.Disk, from, to uint
 			o.agreement = t.carryOver(d, chunk, o.sum, complete)
 		}
 		t.put(d, chunk, o)
-		leavesOf(t.dir, d.ID, t.cipher).putLeaves(chunk, o.sum, &leaves[i], o.sum[:])
+		leavesOf(t.dir, d.ID, t.cipher).putLeaves(chunk, o.sum, &leaves[i], o.sum[:], t.part)
 	}
 	return err
 }

@@ -16,6 +16,8 @@ const (
 	mostJournal  = 4 << 30
 	// groupSpace is what a production needs beside the writes in its journal.
 	groupSpace = 32 << 20
+	// nodeSpace must stay free for the node to store shards.
+	nodeSpace = 256 << 20
 
 	nodeMemory   = 256 << 20
 	groupMemory  = 48 << 20
@@ -62,6 +64,7 @@ func (n *Node) HasMemory() bool { return n.Memory == 0 || n.MemoryNeeded <= n.Me
 // with returns the node as it is with one more group.
 func (n Node) with(g Group) Node {
 	n.Groups, n.DiskBytes = n.Groups+1, n.DiskBytes+g.Bytes
+	n.SpaceNeeded = max(n.SpaceNeeded, nodeSpace)
 	switch journal := groupSpace + min(g.Bytes, JournalMax(n.Size)); {
 	case g.Served:
 	case g.Hydrate:
