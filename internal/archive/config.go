@@ -174,5 +174,6 @@ func Connect(c Config) (*Bucket, error) {
 	if err != nil {
 		return nil, invalid(err.Error())
 	}
+	b.s3.SetS3EnableDualstack(false) // Firewalls and private endpoints expect the name that was given.
 	return &Bucket{endpoint: e, backend: b}, nil
 }

@@ -110,7 +110,7 @@ func (b *endpoint) explain(op, permission string, err error) error {
 	case is("AuthorizationHeaderMalformed", "InvalidRegion", "PermanentRedirect", "IllegalLocationConstraintException"):
 		condition, hint = redoubt.ErrInvalid, "use the endpoint of the bucket's region, and --region "+cmp.Or(r.Region, "REGION")
 	case r.StatusCode == http.StatusForbidden:
-		condition, hint = redoubt.ErrDenied, "check that the credentials are allowed "+permission
+		condition, hint = redoubt.ErrDenied, "check that the credentials are allowed "+permission+", and that no storage cap of the account is reached"
 	case r.StatusCode == http.StatusNotImplemented, r.StatusCode/100 == 4 && (strings.Contains(lower, "objectlock") || is("InvalidRequest", "InvalidBucketState")):
 		condition, hint = redoubt.ErrState, lockHint
 	case !temporary(err):

@@ -30,6 +30,7 @@ const (
 	TPM          Kind = "tpm"
 	DeviceName   Kind = "device_name"
 	ExcludedDisk Kind = "excluded_disk"
+	FirmwareRAID Kind = "firmware_raid"
 )
 
 // Problem is one reason why the copy would not boot, or would have no network.
@@ -57,7 +58,8 @@ func (s Server) Check(ctx context.Context) ([]Problem, error) {
 		return nil, err
 	}
 	// The initramfs comes last, because it gets copies of the other files.
-	return slices.Concat(s.excludedDisks(), s.deviceNames(def), s.lvmDevices(), s.tpmVolumes(), s.fallbackLoader(), s.nicNames(), s.drivers(ctx)), ctx.Err()
+	return slices.Concat(s.excludedDisks(), s.deviceNames(def), s.lvmDevices(), s.lvmFilters(def), s.firmwareArrays(),
+		s.tpmVolumes(), s.fallbackLoader(), s.nicNames(), s.drivers(ctx)), ctx.Err()
 }
 
 // Run is Server.Run for this computer. It lets the program finish after ctx has ended, because

@@ -149,6 +149,36 @@ func TestDeviceNames(t *testing.T) {
 	b.want("crypttab", "command line", "system.devices")
 }
 
+func TestLVMFilters(t *testing.T) {
+	for setting, want := range map[string][]string{
+		`global_filter = [ "a|^/dev/sd|", "r|.*|" ]`:               {"global_filter in /etc/lvm/lvm.conf rejects the LVM volume on sda2, which is /dev/vda2"},
+		"filter = [ \"a|^/dev/sd[a-z]2$|\", # root\n\t\"r/.*/\" ]": {"filter in"},
+		`filter = "r|.*|"`:       {"filter in"},
+		`# filter = [ "r|.*|" ]`: nil,
+		`global_filter = [ "a|^/dev/vd|", "a|^/dev/sd|", "r|.*|" ]`:                       nil,
+		`global_filter=["r|/dev/zd.*|","r|/dev/rbd.*|"]`:                                  nil,
+		`filter = [ "a|^/dev/disk/by-id/lvm-pv-uuid-one$|", "r|.*|" ]`:                    nil,
+		`filter = [ "a|^/dev/disk/by-id/wwn-0x5000-part2$|", "r|.*|" ] # the root's disk`: {"filter in"},
+	} {
+		b := newBed(t)
+		b.Stack("dm-0", "sda2", "dm/uuid", "LVM-"+strings.Repeat("g", 32)+"root")
+		b.Link("/dev/disk/by-id/lvm-pv-uuid-one", "/dev/sda2")
+		b.Link("/dev/disk/by-id/wwn-0x5000-part2", "/dev/sda2")
+		b.Write("/etc/lvm", "lvm.conf", "devices {\n\t"+setting+"\n}")
+		b.want(want...)
+		b.Write("/etc/lvm", "lvmlocal.conf", `devices { filter = [ "a|.*|" ] global_filter = [ "a|.*|" ] }`)
+		b.want()
+	}
+}
+
+func TestFirmwareRAID(t *testing.T) {
+	b := newBed(t)
+	b.Stack("md0", "sda2", "md/metadata_version", "1.2")
+	b.want()
+	b.Stack("md127", "sda", "md/metadata_version", "external:imsm")
+	b.want("md127 is an Intel")
+}
+
 func TestExcludedDisks(t *testing.T) {
 	b := newBed(t)
 	b.Link("/dev/disk/by-label/scratch", "/dev/sdx")

@@ -14,6 +14,7 @@ const networkUnits = `
 	dbus.socket dbus.service dbus-broker.service firewalld.service
 	ovsdb-server.service ovs-vswitchd.service wpa_supplicant.service
 	systemd-networkd.service systemd-resolved.service networking.service ifup@*.service NetworkManager.service dhcpcd.service
+	wickedd-auto4.service wickedd-dhcp?.service wickedd.service wickedd-nanny.service wicked.service
 	wg-quick@*.service openvpn@*.service openvpn-client@*.service strongswan*.service ipsec.service tailscaled.service`
 
 // busServices are started on demand by those units, which then wait for them.

@@ -12,6 +12,7 @@ func TestOrderOfTheNetworkAtBoot(t *testing.T) {
 		"+cloud-init-local networking dbus polkit":          "",
 		"NetworkManager polkit dbus":                        "dbus",
 		"+systemd-networkd-wait-online ifup@eth0 firewalld": "firewalld",
+		"wicked wickedd-nanny wickedd wickedd-dhcp4":        "wickedd-dhcp4",
 		"+firewalld ifup@eth0":                              "",
 		"+NetworkManager systemd-hostnamed":                 "systemd-hostnamed",
 	} {
