@@ -65,7 +65,8 @@ func Install(ctx context.Context, cfg *config.Config) error {
 		start = "restart"
 	}
 	// "enable" also reloads the units.
-	for _, args := range [][]string{{"enable", bootUnit, daemon}, {"start", mountsUnit, holdSocket}, {start, daemon}} {
+	enable := append([]string{"enable", daemon}, bootUnits(files)...)
+	for _, args := range [][]string{enable, {"start", mountsUnit, holdSocket}, {start, daemon}} {
 		if err := systemctl(ctx, args...); err != nil {
 			return err
 		}
@@ -85,11 +86,24 @@ func Uninstall(ctx context.Context, cfg *config.Config) error {
 	if err := systemctl(ctx, "stop", "redoubt-server-*"); err != nil {
 		return err
 	}
-	paths := append(slices.Collect(maps.Keys(files)), filepath.Join(unitDir, "sysinit.target.wants", bootUnit))
+	paths := slices.Collect(maps.Keys(files))
+	for _, name := range bootUnits(files) {
+		paths = append(paths, filepath.Join(unitDir, "sysinit.target.wants", name))
+	}
 	if err := errors.Join(removeUnits(paths...), vfs.OS.SyncDir(unitDir)); err != nil {
 		return &redoubt.Error{Op: "remove the systemd units", Err: err, Hint: "run the command as root"}
 	}
 	return systemctl(ctx, "daemon-reload")
+}
+
+// bootUnits returns the names of the units that each boot starts.
+func bootUnits(files map[string]string) (names []string) {
+	for path, text := range files {
+		if strings.Contains(text, "\nWantedBy=sysinit.target\n") {
+			names = append(names, filepath.Base(path))
+		}
+	}
+	return names
 }
 
 // daemonUnit returns the unit of the daemon that protects this computer.
