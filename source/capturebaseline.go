@@ -119,10 +119,22 @@ func (v *verifier) provenIn(epoch redoubt.Epoch) bool {
 	return current && len(v.state.Trust.Disks) == 0
 }
 
-// failBack makes the proven disks of a VM the cut from which w's epoch continues.
+// ProvenAt returns the position at which a failback has left a server's disks, synced and proven
+// equal to production. It is zero if there was no such failback since the daemon started.
+func (p Premises) ProvenAt() redoubt.Position {
+	if k, ok := p.kind.(*capturedKind); ok {
+		if at := k.provenAt.Load(); at != nil && p.verify.provenIn(at.Epoch) {
+			return *at
+		}
+	}
+	return redoubt.Position{}
+}
+
+// failBack makes the proven disks of a VM the cut from which w's epoch continues. A server takes its
+// next cut after a restart, so its rescue system passes the proof on: see ProvenAt.
 func (k *capturedKind) failBack(ctx context.Context, w ship.Welcome) error {
 	wasOpen := k.applying.Load()
-	if err := k.endApplying(); err != nil || !wasOpen || k.cfg.Server {
+	if err := k.endApplying(); err != nil || !wasOpen {
 		return err
 	}
 	fork, _ := w.Lineage.Find(w.Epoch)
@@ -131,6 +143,10 @@ func (k *capturedKind) failBack(ctx context.Context, w ship.Welcome) error {
 		return !slices.ContainsFunc(w.Disks, func(there redoubt.Disk) bool { return there.ID == d.ID && there.Size == d.Size })
 	}
 	if !atFork || !k.verify.provenIn(fork.Parent) || slices.ContainsFunc(k.authority.identity().Disks, uncovered) {
+		return nil
+	}
+	if k.cfg.Server {
+		k.provenAt.Store(&redoubt.Position{Epoch: fork.Parent, LSN: fork.At})
 		return nil
 	}
 	// The caller holds authority.step, which is normally locked after turn. The timeout prevents a deadlock.

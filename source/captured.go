@@ -44,6 +44,7 @@ type machineDisks struct {
 	// applying is set while the journal's writes come from the secondary site. Other writes were
 	// read from the machine, and must never be written back to it.
 	applying atomic.Bool
+	provenAt atomic.Pointer[redoubt.Position] // see Premises.ProvenAt
 
 	// users guards storage: a request acquires 1, and opening or closing acquires storageUsers.
 	users   *semaphore.Weighted

@@ -51,4 +51,7 @@ type Description struct {
 	Disks    []Disk          `json:"disks"` // those that are protected
 	// Restored says that a rescue system has sent the description, so Disks are those that it writes to.
 	Restored bool `json:"restored,omitempty"`
+	// Proven is the position whose content the disks had when a rescue system released them: the fork
+	// of the failback's epoch. It is zero unless the failback is complete and had a valid proof.
+	Proven redoubt.Position `json:"proven,omitzero"`
 }

@@ -18,6 +18,9 @@ import (
 // confirmWait is how long the restart waits for the secondary site to confirm the failback.
 const confirmWait = time.Minute
 
+// sendWait is how long the restart waits for the secondary site to record the proof.
+const sendWait = 5 * time.Second
+
 const poll = 200 * time.Millisecond
 
 // restore is the part of a Session that needs the daemon.
@@ -154,6 +157,7 @@ func (r *restore) finish(ctx context.Context, t *tenant) (start bool, _ error) {
 			r.Console.printError(problem)
 		}
 	}
+	r.sendProof(ctx, t.group.ProvenAt())
 	t.show(state, problem)
 	select {
 	case <-t.confirmed:
@@ -161,6 +165,20 @@ func (r *restore) finish(ctx context.Context, t *tenant) (start bool, _ error) {
 	case <-ctx.Done():
 	}
 	return start, ctx.Err()
+}
+
+// sendProof tells the site what the disks hold, so that the server need not compare them when it starts.
+func (r *restore) sendProof(ctx context.Context, at redoubt.Position) {
+	if at.IsZero() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, sendWait)
+	defer cancel()
+	d := r.description()
+	d.Proven = at
+	if err := d.Send(ctx, r.Call); err != nil {
+		r.Console.print("The server will compare its disks after it starts, because the secondary site could not record their verification: %v", err)
+	}
 }
 
 // risks lists what may keep the server from working on this computer.

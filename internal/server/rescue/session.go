@@ -6,7 +6,8 @@
 //  3. It chooses a local disk for each disk of the group, and the operator confirms that.
 //  4. It adopts the group as a replacement host does. Reverse replication compares the raw disks and
 //     writes what differs. Before that, the site is told that this computer is the server.
-//  5. The failback makes it the writer. It takes no cut, restores the boot entry, and restarts.
+//  5. The failback makes it the writer. It takes no cut, restores the boot entry, tells the site at which
+//     position the disks are proven, and restarts.
 package rescue
 
 import (

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"io"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -17,6 +18,8 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/disk/nbdclient"
 	"github.com/redoubt-dr/redoubt/internal/server"
 	"github.com/redoubt-dr/redoubt/internal/server/rescue"
+	"github.com/redoubt-dr/redoubt/internal/site/config"
+	"github.com/redoubt-dr/redoubt/source"
 )
 
 const mib = 1 << 20
@@ -91,10 +94,18 @@ func (y *system) answer(question, line string) {
 	must(io.WriteString(y.keyboard, line+"\n"))
 }
 
+func (s *site) runRescue(ctx context.Context, cfg *config.Config, log *slog.Logger,
+	tenant func(redoubt.GroupID, source.Premises) source.Tenant, work func(context.Context, rescue.Daemon) error) error {
+	return daemon.RunRescue(ctx, cfg, log, tenant, func(ctx context.Context, d rescue.Daemon) error {
+		s.rescue.Store(&d)
+		return work(ctx, d)
+	})
+}
+
 func (s *site) boot(c *computer, o rescue.Options) *system {
 	r, w := io.Pipe()
 	y := &system{Reader: r, site: s, keyboard: w}
-	session := rescue.Session{Options: o, Computer: c, Console: rescue.NewConsole(y), RunDaemon: daemon.RunRescue, Log: s.log("rescue"), Dir: s.TempDir(), Listen: address(),
+	session := rescue.Session{Options: o, Computer: c, Console: rescue.NewConsole(y), RunDaemon: s.runRescue, Log: s.log("rescue"), Dir: s.TempDir(), Listen: address(),
 		Connect: func(context.Context, rescue.Network, []string) error { return nil }}
 	y.powerOff = s.background(func(ctx context.Context) {
 		defer w.Close()
@@ -125,6 +136,34 @@ func (s *site) reverse(y *system) {
 	s.until("the proof", func() bool { return s.group().GetReverse().GetInSync() })
 }
 
+// description returns what the site knows of the server.
+func (s *site) description() *server.Description {
+	return must(server.AskSite(s.Context(), s.rescue.Load().Call, group)).Description
+}
+
+func TestUnprovenFailback(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	c := s.newComputer("old", random(mib))
+	s.protect(c)
+	s.failOver()
+	s.commit()
+	y := s.boot(c, rescue.Options{Token: s.token("rescue"), Yes: true})
+	s.reverse(y)
+	must(s.node.Failback(t.Context(), &adminv1.FailbackRequest{Group: group, Unproven: true}))
+	y.expect("Restarting from the server's disks")
+	if at := s.descriptionAfterRescue().Proven; !at.IsZero() {
+		t.Errorf("the disks count as proven at %v", at)
+	}
+}
+
+// descriptionAfterRescue asks with the server's own key.
+func (s *site) descriptionAfterRescue() *server.Description {
+	d, stop := s.asServer(nil)
+	defer stop()
+	return must(server.AskSite(s.Context(), d.Call, group)).Description
+}
+
 func TestOldHardware(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
@@ -152,6 +191,10 @@ func TestOldHardware(t *testing.T) {
 		t.Errorf("the rescue system's certificate raises an alert: %s", status)
 	}
 
+	if at := s.description().Proven; !at.IsZero() {
+		t.Errorf("the disks count as proven at %v before the failback", at)
+	}
+
 	damaged := old.read("sda") // The failback's proof must find this.
 	damaged[5*mib]++
 	old.write("sda", damaged)
@@ -170,6 +213,10 @@ func TestOldHardware(t *testing.T) {
 	}
 	if at := s.group().GetCommitted(); at.GetLsn() != r.Position.Lsn {
 		t.Errorf("the rescue system has added to the history: %v after %v", at, r.Position)
+	}
+
+	if at := s.descriptionAfterRescue().Proven; at.LSN != redoubt.LSN(r.Position.Lsn) || at.Epoch != redoubt.Epoch(r.Position.Epoch) {
+		t.Errorf("the disks are proven at %v, want %v", at, r.Position)
 	}
 
 	// The image does nothing if it is started again, even with a new token.

@@ -41,7 +41,8 @@ type site struct {
 	*testing.T
 	node   *admin.Client
 	server *config.Config
-	sent   atomic.Int64 // bytes, on the connections that the node has made
+	rescue atomic.Pointer[rescue.Daemon] // the one that started last
+	sent   atomic.Int64                  // bytes, on the connections that the node has made
 }
 
 func must[T any](v T, err error) T {
