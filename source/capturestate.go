@@ -12,6 +12,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
+	"github.com/redoubt-dr/redoubt/internal/disk/capture"
 )
 
 const (
@@ -115,12 +116,20 @@ func (c *capturer) beginEpoch(epoch redoubt.Epoch, id identity) (err error) {
 	if from.Unfinished != nil {
 		since = from.Unfinished.Cut
 	}
+	var backlog capture.Backlog
+	if since == "" {
+		if backlog, since, err = c.backlogAfterReboot(epoch); err != nil {
+			return err
+		}
+	}
 	for _, d := range id.Disks {
 		w := c.newWork(d, scan)
 		switch {
 		case id.joins(d.ID):
 			w.scan = scanCompare // which finds out whether the secondary site has it
 		case from.Epoch != epoch && !c.owns(d.Name): // each host has its own image of the definition
+		case backlog.Disks[d.Name].Size == d.Size:
+			w.Resume(backlog.Disks[d.Name])
 		case from.Cut != "":
 			w.Next = d.Size
 		case from.Unfinished != nil:

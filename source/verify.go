@@ -76,6 +76,9 @@ type verifyState struct {
 	// OlderJournal is the damage that warnOfOlderJournal has yet to report.
 	OlderJournal olderJournal `json:"older_journal,omitzero"`
 
+	// Resumed is the position after which recovery points rely on a capture.Backlog, until a pass has read all data.
+	Resumed redoubt.Position `json:"resumed,omitzero"`
+
 	// The last pass that read all data trusted FullSince and ended at FullFinished.
 	FullSince    generation `json:"full_since"`
 	FullFinished int64      `json:"full_finished,omitempty"`

@@ -384,6 +384,7 @@ func (v *verifier) finish(a *attempt, c *compare.Client, r compare.Record, again
 		if p.Trusts.Number > s.FullSince.Number {
 			s.FullSince, s.FullFinished = p.Trusts, r.Finished
 		}
+		s.judgeBacklog(p, differing)
 		if p.Trusts.Number >= s.Trusted.Number {
 			// All sums are now at least that recent. After a difference, an owed pass may show its repair.
 			s.Trusted, s.Owed = p.Trusts, s.Owed && r.Differing > 0

@@ -41,6 +41,7 @@ func run() int {
 	guard := flag.String(snapshot.GuardFlag, "", "internal: end the VM snapshots of the daemon with this run `directory`")
 	holdDir := flag.String(hold.Flag, "", "internal: hold and release a protected server's writes, with records in this `directory`")
 	bootDir := flag.String(services.BootFlag, "", "internal: power off at boot if the protected server with this data `directory` has failed over")
+	step := flag.String(services.StepFlag, "", "internal: run this `step` of a protected server's shutdown or boot")
 	flag.Parse()
 	switch {
 	case *guard != "":
@@ -49,6 +50,8 @@ func run() int {
 		return exitCode(hold.Main(*holdDir))
 	case *bootDir != "":
 		return exitCode(daemon.CheckServerAtBoot(*path, *bootDir))
+	case *step != "":
+		return exitCode(daemon.RunServerStep(*step, flag.Arg(0), flag.Arg(1)))
 	case *showVersion || flag.NArg() == 1 && flag.Arg(0) == "version":
 		fmt.Println("redoubtd", version.String())
 		return exitOK

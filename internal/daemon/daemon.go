@@ -194,6 +194,9 @@ func (n *node) run(l *Process, in *handover.Inherited) (err error) {
 	if rescue := n.machine.rescue; rescue != nil {
 		undo.add(inBackground(func(ctx context.Context) { rescue(ctx, src) }))
 	}
+	if n.agent != nil {
+		undo.add(n.agent.SendLastPoint) // first, while everything still runs
+	}
 	return n.wait(l)
 }
 

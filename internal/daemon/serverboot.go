@@ -2,12 +2,14 @@ package daemon
 
 import (
 	"context"
+	"fmt"
 	"os"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
 	"github.com/redoubt-dr/redoubt/internal/server/hardware"
+	"github.com/redoubt-dr/redoubt/internal/server/reboot"
 	"github.com/redoubt-dr/redoubt/internal/server/services"
 	"github.com/redoubt-dr/redoubt/internal/site/config"
 )
@@ -38,4 +40,22 @@ func connectAtBoot(cfg *config.Config) (rpc.CallFunc, error) {
 		return nil, err
 	}
 	return dialOwnSite(cfg, netmux.Direct, cred).Call, nil
+}
+
+// RunServerStep runs a step of a protected server's shutdown or boot. It needs no configuration, whose
+// file system may not be mounted.
+func RunServerStep(step, runDir, dataDir string) error {
+	steps := reboot.Steps{RunDir: runDir, DataDir: dataDir, Console: os.Stdout}
+	switch step {
+	case "prepare":
+		if !services.AwaitApplications(context.Background()) {
+			return nil
+		}
+		return steps.Prepare()
+	case "save":
+		return steps.Save()
+	case "resume":
+		return steps.Resume()
+	}
+	return fmt.Errorf("unknown step %q: %w", step, redoubt.ErrInvalid)
 }

@@ -94,6 +94,9 @@ func (s *sourceRole) close() error {
 	if s.runs {
 		<-s.done
 	}
+	if s.node.agent != nil {
+		s.node.agent.KeepBacklog()
+	}
 	if s.node.next == nil {
 		return s.host.Close()
 	}

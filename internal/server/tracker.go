@@ -5,6 +5,12 @@ import "github.com/redoubt-dr/redoubt"
 // BlockSize is the unit in which a Tracker records changes.
 const BlockSize = 4 << 10
 
+// WholeBlocks returns the blocks that lie entirely within e.
+func WholeBlocks(e redoubt.Extent) redoubt.Extent {
+	from, to := (e.Off+BlockSize-1)&^(BlockSize-1), e.End()&^(BlockSize-1)
+	return redoubt.Extent{Off: from, Len: to - min(from, to)}
+}
+
 // A Tracker records which blocks of a server's disks are written, also while no process has it open.
 // Disks are named by Disk.Name. Callbacks get whole blocks in ascending order, which may reach past
 // the end of the disk. Only Disturbed may be called concurrently.

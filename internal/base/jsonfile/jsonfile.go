@@ -49,14 +49,15 @@ func (f Format) Read(fsys vfs.FS, path string, v any) error {
 	if err != nil {
 		return err
 	}
-	return f.decode(b, v)
+	return f.Decode(b, v)
 }
 
 func (f Format) frame(line []byte) []byte {
 	return fmt.Appendf(nil, "%s %d\n%s\n%08x\n", f.Name, f.Version, line, redoubt.Checksum(line))
 }
 
-func (f Format) decode(b []byte, v any) error {
+// Decode is Read for the content of a file.
+func (f Format) Decode(b []byte, v any) error {
 	head, rest, _ := bytes.Cut(b, []byte("\n"))
 	if number, ok := bytes.CutPrefix(head, []byte(f.Name+" ")); ok {
 		if version, err := strconv.Atoi(string(number)); err == nil && version > f.Version {

@@ -43,7 +43,7 @@ func TestEveryFlippedBitIsDetected(t *testing.T) {
 		if slices.Contains([]byte("359"), b[len(format.Name)+1]) {
 			want = redoubt.ErrVersion
 		}
-		if err := format.decode(b, new(int)); !errors.Is(err, want) {
+		if err := format.Decode(b, new(int)); !errors.Is(err, want) {
 			t.Errorf("%q: got %v, want %v", b, err, want)
 		}
 	}
@@ -52,7 +52,7 @@ func TestEveryFlippedBitIsDetected(t *testing.T) {
 func FuzzDecode(f *testing.F) {
 	f.Add([]byte(stored))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if format.decode(b, new(any)) == nil && !bytes.Equal(b, format.frame(bytes.Split(b, []byte("\n"))[1])) {
+		if format.Decode(b, new(any)) == nil && !bytes.Equal(b, format.frame(bytes.Split(b, []byte("\n"))[1])) {
 			t.Fatalf("accepted %q", b)
 		}
 	})

@@ -42,6 +42,31 @@ type Watcher interface {
 	Interference(ctx context.Context, disks []string) (Interference, error)
 }
 
+// A Resumer is a Machine whose host loses its journal at a reboot, but may have kept the Backlog.
+type Resumer interface {
+	// Resume returns the backlog as of a cut, and the ID of that cut. The ID is empty if there is none.
+	Resume() (b Backlog, cut string)
+}
+
+// Backlog is what the secondary site lacks of a machine's disks, provided that it ends between two
+// positions of a journal.
+type Backlog struct {
+	UUID  string           `json:"uuid,omitempty"` // of the group; empty if the site has named the positions
+	First redoubt.LSN      `json:"first"`
+	Last  redoubt.Position `json:"last"`
+	// Unverified is the position after which the recovery points rely on an earlier Backlog, unless a
+	// verification has ended since.
+	Unverified redoubt.Position       `json:"unverified,omitzero"`
+	Disks      map[string]DiskBacklog `json:"disks"` // any other disk is compared in full
+}
+
+// DiskBacklog is one disk of a Backlog.
+type DiskBacklog struct {
+	Size    uint64           `json:"size"`
+	Changed []redoubt.Extent `json:"changed,omitempty"` // to be sent
+	Unknown []redoubt.Extent `json:"unknown,omitempty"` // to be compared
+}
+
 // Interference describes changes that a running machine does not track.
 type Interference struct {
 	Certain  string // what another program has done to an image

@@ -3,11 +3,14 @@ package diskcopy
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/RoaringBitmap/roaring/v2"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/compare"
+	"github.com/redoubt-dr/redoubt/internal/base/extents"
+	"github.com/redoubt-dr/redoubt/internal/disk/capture"
 )
 
 const (
@@ -30,6 +33,7 @@ type Work struct {
 	Disk    redoubt.Disk
 	Next    uint64 // where the scan continues; Disk.Size if it has finished
 	pending roaring.Bitmap
+	unknown []redoubt.Extent // sorted whole chunks before Next that have yet to be compared
 }
 
 func blocksOf(e redoubt.Extent) (first, end uint64) {
@@ -77,7 +81,38 @@ func (w *Work) UnmarshalPending(b []byte) error {
 }
 
 // Unscanned returns how many bytes the scan has yet to look at.
-func (w *Work) Unscanned() uint64 { return w.Disk.Size - w.Next }
+func (w *Work) Unscanned() uint64 {
+	n := w.Disk.Size - w.Next
+	for _, e := range w.unknown {
+		n += e.Len
+	}
+	return n
+}
+
+// Backlog returns the pending blocks, and the ranges that the scan has yet to look at.
+func (w *Work) Backlog() capture.DiskBacklog {
+	b := capture.DiskBacklog{Size: w.Disk.Size, Unknown: slices.Clone(w.unknown)}
+	if w.Next < w.Disk.Size {
+		b.Unknown = append(b.Unknown, redoubt.Extent{Off: w.Next, Len: w.Disk.Size - w.Next})
+	}
+	for first, end := range w.pending.Ranges() {
+		b.Changed = append(b.Changed, redoubt.Extent{Off: uint64(first) * BlockSize, Len: (end - uint64(first)) * BlockSize})
+	}
+	return b
+}
+
+// Resume replaces the work with b. Compare then looks only at the ranges that b calls unknown.
+func (w *Work) Resume(b capture.DiskBacklog) {
+	*w = Work{Disk: w.Disk, Next: w.Disk.Size}
+	for _, e := range b.Changed {
+		w.add(e)
+	}
+	for _, e := range extents.Widen(slices.Clone(b.Unknown), compare.ChunkSize) {
+		if e = e.Intersect(w.Scanned()); !e.Empty() {
+			w.unknown = append(w.unknown, e)
+		}
+	}
+}
 
 // Scanned returns the part of the disk, in whole blocks, that the scan has passed.
 func (w *Work) Scanned() redoubt.Extent {
@@ -118,15 +153,31 @@ var errEnough = errors.New("the comparison pauses")
 // Compare continues the scan by comparing checksums, and makes the blocks that differ pending. It
 // returns at the end of the disk, or when enough returns true after a window of the comparison.
 func (w *Work) Compare(ctx context.Context, d *compare.Differ, enough func() bool) error {
-	err := d.Each(ctx, w.Disk, w.Next, func(found []redoubt.Extent, upTo uint64) error {
-		for _, e := range found {
-			w.add(e)
-		}
-		if w.Next = upTo; enough() {
-			return errEnough
-		}
-		return nil
-	})
+	each := func(from, to uint64, passed func(upTo uint64)) error {
+		part := w.Disk
+		part.Size = to
+		return d.Each(ctx, part, from, func(found []redoubt.Extent, upTo uint64) error {
+			for _, e := range found {
+				w.add(e)
+			}
+			if passed(upTo); enough() {
+				return errEnough
+			}
+			return nil
+		})
+	}
+	var err error
+	for err == nil && len(w.unknown) > 0 {
+		from, to := w.unknown[0].Off, w.unknown[0].End()
+		err = each(from, to, func(upTo uint64) {
+			if w.unknown[0] = (redoubt.Extent{Off: upTo, Len: to - upTo}); upTo == to {
+				w.unknown = w.unknown[1:]
+			}
+		})
+	}
+	if err == nil && w.Next < w.Disk.Size {
+		err = each(w.Next, w.Disk.Size, func(upTo uint64) { w.Next = upTo })
+	}
 	if errors.Is(err, errEnough) {
 		return nil
 	}

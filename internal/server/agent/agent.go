@@ -72,6 +72,7 @@ func (a *Agent) Changed() {
 
 // Run implements source.Tenant.
 func (a *Agent) Run(ctx context.Context) {
+	a.host.agent.Store(a)
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { a.Report(ctx) })

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -27,7 +28,8 @@ type Host struct {
 	AskSite rpc.CallFunc
 
 	mu      sync.Mutex
-	tracker server.Tracker // nil until the first cut
+	tracker server.Tracker        // nil until the first cut
+	agent   atomic.Pointer[Agent] // the last one that has run
 }
 
 var (

@@ -157,6 +157,14 @@ func (s System) Beneath(name string) []string {
 	return slices.Compact(disks)
 }
 
+// DeviceNumbered returns the kernel's name of the block device with the number MAJOR:MINOR, or "".
+func (s System) DeviceNumbered(number string) string {
+	if dev := s.resolve("/sys/dev/block/" + number); dev.Attribute("dev") != "" {
+		return dev.Name()
+	}
+	return ""
+}
+
 // MountedAt returns the kernel's name of the block device that is mounted at dir, or "".
 func (s System) MountedAt(dir string) (name string) {
 	for line := range strings.Lines(s.Text("/proc/self/mountinfo")) {
@@ -165,9 +173,7 @@ func (s System) MountedAt(dir string) (name string) {
 		if len(mount) < 5 || len(source) < 2 || mount[4] != dir {
 			continue
 		}
-		if dev := s.resolve("/sys/dev/block/" + mount[2]); dev.Attribute("dev") != "" {
-			name = dev.Name()
-		} else {
+		if name = s.DeviceNumbered(mount[2]); name == "" {
 			name = s.DeviceAt(source[1]) // Btrfs has device numbers of its own
 		}
 	}

@@ -23,32 +23,16 @@ func (s System) swap(segments func(sysfs.Device) []segment) (map[string][]redoub
 		return nil, &redoubt.Error{Op: "list the swap space", Err: err}
 	}
 	blocks := map[string][]redoubt.Extent{}
-	var descend func(dev sysfs.Device, from, to uint64)
-	descend = func(dev sysfs.Device, from, to uint64) {
-		switch {
-		case from >= to || to > number(dev, "size")*redoubt.SectorSize:
-		case dev.Whole() != dev:
-			if start := number(dev, "start") * redoubt.SectorSize; start > 0 {
-				descend(dev.Whole(), start+from, start+to)
-			}
-		case s.isBottom(dev):
-			const partial = server.BlockSize - 1
-			if from, to = (from+partial)&^partial, to&^partial; from < to {
-				blocks[dev.Name()] = extents.Union(append(blocks[dev.Name()], redoubt.Extent{Off: from, Len: to - from}))
-			}
-		default:
-			for _, g := range segments(dev) {
-				if from, to := max(from, g.Off), min(to, g.End()); from < to {
-					descend(s.resolve("/sys/dev/block/"+g.lower), from-g.Off+g.lowerOff, to-g.Off+g.lowerOff)
-				}
-			}
-		}
-	}
 	header := uint64(os.Getpagesize())
 	for line := range strings.Lines(string(list)) {
 		if f := strings.Fields(line); len(f) > 2 && f[1] == "partition" {
 			kib, _ := strconv.ParseUint(f[2], 10, 64) // without the header
-			descend(s.Block(s.DeviceAt(f[0])), header, header+kib<<10)
+			stack{System: s, segments: segments}.descend(s.Block(s.DeviceAt(f[0])), redoubt.Extent{Off: header, Len: kib << 10}, func(disk string, e redoubt.Extent) bool {
+				if e = server.WholeBlocks(e); !e.Empty() {
+					blocks[disk] = extents.Union(append(blocks[disk], e))
+				}
+				return true
+			})
 		}
 	}
 	return blocks, nil

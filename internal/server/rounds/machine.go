@@ -40,10 +40,47 @@ type Machine struct {
 
 // The ID of a cut is its number, followed by one token for each disk. The changes to a disk between two
 // cuts are known if both have the same token for it.
-func (m *Machine) token(d Disk) (string, error) {
-	session, err := m.Tracker.Session(d.Name)
+func token(d Disk, session string) string {
 	sum := sha256.Sum256(fmt.Append(nil, d.Name, " ", session, d.Swap))
-	return fmt.Sprintf("%x", sum[:12]), err
+	return fmt.Sprintf("%x", sum[:12])
+}
+
+// sessionToken stands for a disk whatever its swap space, which is switched off around a reboot.
+func sessionToken(disk, session string) string {
+	sum := sha256.Sum256([]byte(disk + " " + session))
+	return fmt.Sprintf("s%x", sum[:12])
+}
+
+// Origin is a cut as the tracker knows it.
+type Origin struct {
+	Number   uint64            `json:"number"`   // the tracker has all later changes unless its mark is higher
+	Sessions map[string]string `json:"sessions"` // by the name of the disk
+}
+
+// ID returns a name for Cut. The caller must compare the swap space, whose changes are not reported.
+func (o Origin) ID() string {
+	id := fmt.Sprint(o.Number)
+	for disk, session := range o.Sessions {
+		id += " " + sessionToken(disk, session)
+	}
+	return id
+}
+
+// OriginOf returns the Origin of a cut, with the disks whose changes since then are still tracked.
+func (m *Machine) OriginOf(id string) Origin {
+	number, tokens := parseID(id)
+	o := Origin{number, map[string]string{}}
+	for _, d := range m.layout {
+		if session, err := m.Tracker.Session(d.Name); err == nil && hasDisk(tokens, d, session) {
+			o.Sessions[d.Name] = session
+		}
+	}
+	return o
+}
+
+// hasDisk reports whether the tokens of a cut include the disk as it is now.
+func hasDisk(tokens []string, d Disk, session string) bool {
+	return slices.Contains(tokens, token(d, session)) || slices.Contains(tokens, sessionToken(d.Name, session))
 }
 
 func parseID(id string) (number uint64, tokens []string) {
@@ -73,9 +110,9 @@ func (m *Machine) checkTracked(names []string) error {
 	}
 	_, tokens := parseID(m.last)
 	for _, d := range now {
-		if token, err := m.token(d); err != nil {
+		if session, err := m.Tracker.Session(d.Name); err != nil {
 			return err
-		} else if !slices.Contains(tokens, token) {
+		} else if !hasDisk(tokens, d, session) {
 			return fmt.Errorf("a write to disk %s may not have been tracked: %w", d.Name, redoubt.ErrUnavailable)
 		}
 	}
@@ -115,7 +152,7 @@ func (m *Machine) Cut(ctx context.Context, since string, names []string) (_ capt
 	}()
 	sinceNumber, sinceTokens := parseID(since)
 	for _, d := range m.layout {
-		token, err := m.token(d)
+		session, err := m.Tracker.Session(d.Name)
 		if err != nil {
 			return nil, err
 		}
@@ -123,7 +160,7 @@ func (m *Machine) Cut(ctx context.Context, since string, names []string) (_ capt
 		if err != nil {
 			return nil, err
 		}
-		c.views[d.Name], c.id = newView(d, device, m.Tracker, slices.Contains(sinceTokens, token)), c.id+" "+token
+		c.views[d.Name], c.id = newView(d, device, m.Tracker, hasDisk(sinceTokens, d, session)), c.id+" "+token(d, session)
 	}
 	if !continues { // earlier rounds have taken changes that the caller lacks
 		saved := m.Tracker.Retained(c.noteWrite)

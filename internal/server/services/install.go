@@ -15,11 +15,15 @@ import (
 	"text/template"
 	"unicode"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/shell"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/install/setup"
 	"github.com/redoubt-dr/redoubt/internal/server"
 	"github.com/redoubt-dr/redoubt/internal/server/hold"
+	"github.com/redoubt-dr/redoubt/internal/server/reboot"
 	"github.com/redoubt-dr/redoubt/internal/site/config"
 )
 
@@ -27,6 +31,8 @@ const (
 	bootUnit   = "redoubt-server-boot.service"
 	mountsUnit = "redoubt-server-mounts.service"
 	holdSocket = "redoubt-server-hold.socket"
+	// shutdownHook is run by systemd-shutdown, which looks nowhere else.
+	shutdownHook = "/usr/lib/systemd/system-shutdown/redoubt-server"
 	// restartPending exists from the first change of a unit until the daemon has been restarted.
 	restartPending = "/run/redoubt-server.restart"
 )
@@ -90,6 +96,7 @@ func Uninstall(ctx context.Context, cfg *config.Config) error {
 	for _, name := range bootUnits(files) {
 		paths = append(paths, filepath.Join(unitDir, "sysinit.target.wants", name))
 	}
+	paths = append(paths, reboot.File)
 	if err := errors.Join(removeUnits(paths...), vfs.OS.SyncDir(unitDir)); err != nil {
 		return &redoubt.Error{Op: "remove the systemd units", Err: err, Hint: "run the command as root"}
 	}
@@ -130,28 +137,37 @@ func commandOf(ctx context.Context, daemon string) (program, configPath string, 
 func render(daemon, program, configPath string, cfg *config.Config) (map[string]string, error) {
 	memory := server.MemoryDir(cfg.RunDir)
 	values := map[string]string{"Program": program, "Config": configPath, "DataDir": cfg.DataDir, "MemoryDir": memory, "PinDir": server.PinDir(cfg.RunDir),
-		"HoldSocket": hold.Socket(memory), "HoldFlag": hold.Flag, "BootFlag": BootFlag}
+		"HoldSocket": hold.Socket(memory), "HoldFlag": hold.Flag, "BootFlag": BootFlag,
+		"Daemon": daemon, "RunDir": cfg.RunDir, "StepFlag": StepFlag, "RebootFile": reboot.File}
 	for _, v := range values {
 		if strings.ContainsFunc(v, unicode.IsControl) {
 			return nil, &redoubt.Error{Op: "write the systemd units", Err: fmt.Errorf("the path %q has a control character: %w", v, redoubt.ErrInvalid), Hint: "use another path"}
 		}
 	}
 	set := template.Must(template.New("").Funcs(template.FuncMap{
-		"path": strings.NewReplacer("%", "%%").Replace,
-		"word": func(s string) string { return strings.NewReplacer("%", "%%", "$", "$$").Replace(strconv.Quote(s)) },
+		"shell": shell.Word,
+		"path":  strings.NewReplacer("%", "%%").Replace,
+		"word":  func(s string) string { return strings.NewReplacer("%", "%%", "$", "$$").Replace(strconv.Quote(s)) },
 	}).ParseFS(templates, "units/*"))
 	files := map[string]string{}
 	for _, t := range set.Templates() {
 		var text strings.Builder
+		path := filepath.Join(unitDir, t.Name())
+		switch t.Name() {
+		case "daemon.conf":
+			path = filepath.Join(unitDir, daemon+".d/redoubt-server.conf")
+		case "shutdown.sh":
+			path = shutdownHook
+			text.WriteString("#!/bin/sh\n")
+		}
 		text.WriteString("# Made by \"redoubt server protect\". To remove it: redoubt server release\n")
 		if err := t.Execute(&text, values); err != nil {
 			return nil, err
 		}
-		name := t.Name()
-		if name == "daemon.conf" {
-			name = daemon + ".d/redoubt-server.conf"
-		}
-		files[filepath.Join(unitDir, name)] = text.String()
+		files[path] = text.String()
+	}
+	if errors.Is(unix.Access("/usr", unix.W_OK), unix.EROFS) { // such a system compares its disks after each boot
+		delete(files, shutdownHook)
 	}
 	return files, nil
 }

@@ -70,13 +70,16 @@ func matches(patterns, name string) bool {
 	})
 }
 
-// writeUnit writes a unit or a drop-in.
+// writeUnit writes a unit, a drop-in or a script.
 func writeUnit(path, text string) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
 	}
 	if err := vfs.WriteAtomic(vfs.OS, path, []byte(text)); err != nil {
 		return err
+	}
+	if strings.HasPrefix(text, "#!") {
+		return os.Chmod(path, 0o755)
 	}
 	return os.Chmod(path, 0o644)
 }

@@ -27,6 +27,19 @@ const restartHint = `run "systemctl restart redoubtd"`
 // Open continues the tracking that is pinned in pinDir, a BPF file system, or starts it. It tests
 // that a write is recorded.
 func Open(pinDir string) (*Tracker, error) {
+	t, err := OpenUntested(pinDir)
+	if err != nil {
+		return nil, err
+	}
+	if err := selfTest(t.queues); err != nil {
+		t.Close()
+		return nil, err
+	}
+	return t, nil
+}
+
+// OpenUntested is Open for the start and the end of a boot, when there may be no loop devices.
+func OpenUntested(pinDir string) (*Tracker, error) {
 	dir := filepath.Join(pinDir, dirPrefix+version)
 	t, err := openPinned(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -38,10 +51,6 @@ func Open(pinDir string) (*Tracker, error) {
 	if err != nil {
 		return nil, &redoubt.Error{Op: "continue tracking writes in", Object: dir, Err: err,
 			Hint: "remove that directory and restart redoubtd, which then compares the disks"}
-	}
-	if err := selfTest(t.queues); err != nil {
-		t.Close()
-		return nil, err
 	}
 	return t, nil
 }

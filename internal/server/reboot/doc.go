@@ -1,0 +1,35 @@
+// Package reboot carries the knowledge of changed blocks across an orderly reboot of a protected server,
+// without a kernel module or a change to the initramfs.
+//
+// # Steps
+//
+//  1. Prepare runs when the applications have stopped. It lists the volumes, creates File on the root
+//     file system, and keeps the tracker alive.
+//  2. The daemon sends a last recovery point, and leaves a State in the run directory: what the secondary
+//     site lacks, apart from the blocks that the tracker has.
+//  3. Save runs when all processes have ended, and the file systems are unmounted or read-only. It takes
+//     the evidence of each volume, then adds the tracker's blocks to the State, and writes both into
+//     File through the block device.
+//  4. Resume runs at the next boot, while the root file system is still read-only. It starts a tracker,
+//     then checks the evidence, and leaves a State for the daemon.
+//  5. The daemon uses the State only if the secondary site ends at a position that it names. That rules out a
+//     State from an earlier boot, as on a virtual machine that was reverted to a snapshot.
+//
+// # Evidence
+//
+// A volume is a file system, the free space of an LVM physical volume, or the unpartitioned space of a
+// disk. Its evidence is a hash of the blocks that any ordinary change to it writes: the superblock of ext4,
+// the head of XFS's log, LVM's metadata, or the partition table. It is read from the disks at the bottom of
+// the storage stack, so it needs neither keys nor active volumes.
+//
+// Everything outside a volume with unchanged evidence is compared with the secondary site. Because the
+// evidence is taken before the old tracker is read, and checked after the new one has started, the order of
+// the units only decides how much is compared. Changes that leave no evidence, such as those of debugfs, are
+// left to the verification that follows.
+//
+// # Failback
+//
+// The server's copy runs steps 1 and 3 too, without a tracker. The rescue system replicates that File
+// with everything else, and tells the site which position it has found the disks equal to. The daemon puts that
+// position into the State.
+package reboot

@@ -1,0 +1,81 @@
+package reboot
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/extents"
+	"github.com/redoubt-dr/redoubt/internal/base/jsonfile"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
+	"github.com/redoubt-dr/redoubt/internal/disk/capture"
+	"github.com/redoubt-dr/redoubt/internal/server"
+	"github.com/redoubt-dr/redoubt/internal/server/rounds"
+)
+
+// maxExtents is how many ranges of all disks are stored, so that they fit into File.
+const maxExtents = 64 << 10
+
+var (
+	stateFormat  = jsonfile.Format{Name: "redoubt-backlog", Version: 1}
+	recordFormat = jsonfile.Format{Name: "redoubt-reboot", Version: 1}
+)
+
+// State says what the secondary site lacks, apart from the blocks that the tracker has recorded since Origin.
+type State struct {
+	Backlog capture.Backlog `json:"backlog"`
+	Origin  rounds.Origin   `json:"origin"`
+	// FromCopy says that the server's copy has shut down, and that the Backlog lacks its positions.
+	FromCopy bool `json:"from_copy,omitempty"`
+}
+
+// record is the content of File. Prepare leaves one without a State or evidence in the run directory.
+type record struct {
+	State    State         `json:"state"`
+	Disks    []server.Disk `json:"disks"`
+	Excluded []server.Disk `json:"excluded,omitempty"`
+	Volumes  []volume      `json:"volumes"`
+	// Volatile are the blocks that are written while no tracker runs, without a change of the evidence.
+	Volatile []piece `json:"volatile,omitempty"`
+}
+
+func statePath(runDir string) string { return filepath.Join(runDir, "backlog.json") }
+func planPath(runDir string) string  { return filepath.Join(runDir, "shutdown.json") }
+
+// ReadState returns the State in a run directory.
+func ReadState(runDir string) (s State, err error) {
+	err = stateFormat.Read(vfs.OS, statePath(runDir), &s)
+	return s, err
+}
+
+// Write stores the State in a run directory.
+func (s *State) Write(runDir string) error {
+	s.shorten()
+	return stateFormat.Write(vfs.OS, statePath(runDir), s)
+}
+
+// Prepared reports whether the server is shutting down, and its applications have stopped.
+func Prepared(runDir string) bool {
+	_, err := os.Stat(planPath(runDir))
+	return err == nil
+}
+
+// addChanged ignores a disk that the backlog lacks.
+func (s *State) addChanged(disk string, e redoubt.Extent) {
+	if d, ok := s.Backlog.Disks[disk]; ok {
+		d.Changed = append(d.Changed, e)
+		s.Backlog.Disks[disk] = d
+	}
+}
+
+// shorten joins the ranges of each disk. If there are too many, it has larger ranges compared instead.
+func (s *State) shorten() {
+	for name, d := range s.Backlog.Disks {
+		d.Changed, d.Unknown = extents.Union(d.Changed), extents.Union(d.Unknown)
+		for unit := uint64(1 << 20); len(d.Changed)+len(d.Unknown) > maxExtents/len(s.Backlog.Disks); unit *= 2 {
+			d.Changed, d.Unknown = nil, extents.Widen(slices.Concat(d.Changed, d.Unknown), unit)
+		}
+		s.Backlog.Disks[name] = d
+	}
+}

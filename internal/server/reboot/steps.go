@@ -1,0 +1,223 @@
+package reboot
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"os"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/extents"
+	"github.com/redoubt-dr/redoubt/internal/base/sysfs"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
+	"github.com/redoubt-dr/redoubt/internal/disk/capture"
+	"github.com/redoubt-dr/redoubt/internal/server"
+	"github.com/redoubt-dr/redoubt/internal/server/hardware"
+	"github.com/redoubt-dr/redoubt/internal/server/rounds"
+	"github.com/redoubt-dr/redoubt/internal/server/track"
+)
+
+const (
+	// lastPins shows the tracker's pins in a place that systemd never unmounts.
+	lastPins = "/sys/fs/bpf/redoubt-shutdown"
+	// disksTimeout is how long a boot waits for a controller to find its disks.
+	disksTimeout = 5 * time.Second
+)
+
+// Steps are the steps of the package comment. If one fails, the disks are compared after the boot.
+type Steps struct {
+	RunDir, DataDir string
+	Console         io.Writer
+
+	system hardware.System
+}
+
+// Prepare runs at a shutdown, before the daemon stops.
+func (s Steps) Prepare() error {
+	unix.Sync() // for the last recovery point
+	r, err := server.ReadRecord(s.DataDir)
+	if r == nil {
+		return err
+	}
+	plan, err := s.plan(r)
+	if err != nil {
+		plan = record{}
+	}
+	return errors.Join(err, recordFormat.Write(vfs.OS, planPath(s.RunDir), plan))
+}
+
+func (s Steps) plan(r *server.Record) (plan record, err error) {
+	disks, _, err := findStorage(s.system, r.Disks, r.Excluded)
+	if err != nil {
+		return plan, err
+	}
+	if !s.system.IsCopy() {
+		if err := errors.Join(os.MkdirAll(lastPins, 0o700), unix.Mount(server.PinDir(s.RunDir), lastPins, "", unix.MS_BIND, "")); err != nil {
+			return plan, fmt.Errorf("keep the tracker running: %w", err)
+		}
+	}
+	if err := createFile(File); err != nil {
+		return plan, err
+	}
+	plan.Disks, plan.Excluded = disks.disks, r.Excluded
+	plan.Volumes = slices.Concat(disks.fileSystems(), disks.unpartitioned(), disks.freeExtents(listSegments()))
+	for _, path := range s.system.Glob("/boot/grub*/grubenv") { // GRUB writes it in place
+		device, ranges, err := blocksOf(path)
+		if err == nil {
+			plan.Volatile = append(plan.Volatile, disks.locate(device, ranges...)...)
+		} else {
+			plan.Volumes = slices.DeleteFunc(plan.Volumes, func(v volume) bool { return v.Name == "/boot" || v.Name == "/" })
+		}
+	}
+	return plan, nil
+}
+
+// Save runs last at a shutdown.
+func (s Steps) Save() error {
+	var r record
+	if err := recordFormat.Read(vfs.OS, planPath(s.RunDir), &r); errors.Is(err, fs.ErrNotExist) || err == nil && r.Disks == nil {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	disks, _, err := findStorage(s.system, r.Disks, r.Excluded)
+	if err != nil {
+		return err
+	}
+	if s.system.IsCopy() {
+		r.Volumes, r.State = disks.takeEvidence(r.Volumes), stateOfCopy(disks.disks)
+		return disks.save(r, File)
+	}
+	if r.State, err = ReadState(s.RunDir); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	tracker, err := track.OpenUntested(lastPins)
+	if err != nil {
+		return err
+	}
+	defer tracker.Close()
+	r.Volumes = disks.takeEvidence(r.Volumes)
+	if err := r.State.AddTracked(tracker, disks.disks); err != nil {
+		return err
+	}
+	return disks.save(r, File)
+}
+
+func stateOfCopy(disks []server.Disk) State {
+	s := State{FromCopy: true, Backlog: capture.Backlog{Disks: map[string]capture.DiskBacklog{}}}
+	for _, d := range disks {
+		s.Backlog.Disks[d.Name] = capture.DiskBacklog{Size: d.Size}
+	}
+	return s
+}
+
+// AddTracked adds the tracker's blocks to the backlog, and drops the disks of which it may have missed one.
+func (s *State) AddTracked(t server.Tracker, disks []server.Disk) error {
+	if err := errors.Join(t.Follow(disks), t.Begin(func(string, redoubt.Extent) {})); err != nil {
+		return err
+	}
+	mark := t.Retained(s.addChanged)
+	maps.DeleteFunc(s.Backlog.Disks, func(name string, _ capture.DiskBacklog) bool {
+		session, err := t.Session(name)
+		return err != nil || session != s.Origin.Sessions[name] || mark > s.Origin.Number
+	})
+	return nil
+}
+
+// save writes r into a file that createFile has made.
+func (s storage) save(r record, path string) error {
+	device, ranges, err := blocksOf(path)
+	if err != nil {
+		return err
+	}
+	if !slices.ContainsFunc(s.mounts, func(m sysfs.Mount) bool { return s.deviceOf(m) == device && isReadOnly(m) }) {
+		return errors.New("the root file system is still mounted for writing")
+	}
+	r.Volatile = append(r.Volatile, s.locate(device, ranges...)...)
+	r.State.shorten()
+	data, err := recordFormat.Encode(r)
+	if err != nil {
+		return err
+	}
+	return overwrite(device, ranges, data)
+}
+
+// Resume runs first at a boot.
+func (s Steps) Resume() error {
+	if s.system.IsCopy() {
+		return nil
+	}
+	_ = unix.Unmount(lastPins, unix.MNT_DETACH) // it is still there after "systemctl soft-reboot"
+	r, err := readFile(File)
+	if err != nil {
+		fmt.Fprintf(s.Console, "the disks will be compared with the secondary site: %v\n", err)
+		return nil
+	}
+	disks, all, err := findStorage(s.system, r.Disks, r.Excluded)
+	for end := time.Now().Add(disksTimeout); err == nil && !all && time.Now().Before(end); {
+		time.Sleep(100 * time.Millisecond)
+		disks, all, err = findStorage(s.system, r.Disks, r.Excluded)
+	}
+	if err != nil {
+		return err
+	}
+	tracker, err := track.OpenUntested(server.PinDir(s.RunDir))
+	if err != nil {
+		return err
+	}
+	defer tracker.Close()
+	if err := r.State.Continue(tracker, disks.disks); err != nil {
+		return err
+	}
+	for _, name := range disks.checkVolumes(&r) {
+		fmt.Fprintf(s.Console, "%s may have changed since the shutdown, and will be compared with the secondary site\n", name)
+	}
+	return r.State.Write(s.RunDir)
+}
+
+// Continue has a new tracker follow the disks, and drops any others from the backlog.
+func (s *State) Continue(t server.Tracker, disks []server.Disk) error {
+	if err := t.Follow(disks); err != nil {
+		return err
+	}
+	s.Origin = rounds.Origin{Sessions: map[string]string{}}
+	maps.DeleteFunc(s.Backlog.Disks, func(name string, _ capture.DiskBacklog) bool {
+		session, err := t.Session(name)
+		s.Origin.Sessions[name] = session
+		return err != nil
+	})
+	return nil
+}
+
+// checkVolumes adds to the backlog whatever the evidence does not vouch for. It returns the names of the
+// volumes that have changed.
+func (s storage) checkVolumes(r *record) (changed []string) {
+	unchanged := map[string][]redoubt.Extent{}
+	for _, v := range r.Volumes {
+		written, ok := s.check(v)
+		if !ok {
+			changed = append(changed, v.Name)
+			continue
+		}
+		r.Volatile = append(r.Volatile, written...)
+		for _, p := range v.Area {
+			unchanged[p.Disk] = append(unchanged[p.Disk], p.Extent)
+		}
+	}
+	for _, p := range r.Volatile {
+		r.State.addChanged(p.Disk, p.Extent)
+	}
+	for name, d := range r.State.Backlog.Disks {
+		d.Unknown = append(d.Unknown, extents.Without(redoubt.Extent{Len: d.Size}, extents.Union(unchanged[name]))...)
+		r.State.Backlog.Disks[name] = d
+	}
+	return changed
+}

@@ -1,0 +1,261 @@
+package reboot
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"os/exec"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/extents"
+	"github.com/redoubt-dr/redoubt/internal/base/slab"
+	"github.com/redoubt-dr/redoubt/internal/base/sysfs"
+	"github.com/redoubt-dr/redoubt/internal/server"
+	"github.com/redoubt-dr/redoubt/internal/server/hardware"
+	"github.com/redoubt-dr/redoubt/internal/server/rounds"
+)
+
+const (
+	// diskEdge, at each end of a disk, has the partition table and the boot loader, and is always compared.
+	diskEdge   = 1 << 20
+	lvmTimeout = 3 * time.Second
+)
+
+// piece is a range of a protected disk.
+type piece struct {
+	Disk string `json:"disk"` // its name in the group
+	redoubt.Extent
+}
+
+// sample is the hash of some pieces.
+type sample struct {
+	Where []piece `json:"where"`
+	Sum   string  `json:"sum,omitempty"`
+}
+
+// volume is a part of the disks that has not changed if its evidence has not.
+type volume struct {
+	Name     string  `json:"name"` // the mount point of a file system
+	Area     []piece `json:"area"`
+	Evidence sample  `json:"evidence"`
+	Log      *xfsLog `json:"log,omitempty"`
+	// Sysfs is the directory that exists for as long as a file system is mounted in any namespace.
+	Sysfs string `json:"sysfs,omitempty"`
+}
+
+// storage is the protected disks that are present, and the block devices on them.
+type storage struct {
+	hardware.System
+	disks  []server.Disk
+	mounts []sysfs.Mount
+	// place is hardware.System.Locate, except in tests.
+	place func(device string, e redoubt.Extent, found func(disk string, e redoubt.Extent) bool) bool
+}
+
+// findStorage returns the protected disks that are present, and whether that is all of them.
+func findStorage(s hardware.System, protected, excluded []server.Disk) (_ storage, all bool, err error) {
+	present, err := s.DisksWithoutReading(excluded)
+	if err != nil {
+		return storage{}, false, err
+	}
+	found, _, _ := hardware.Match(slices.Concat(protected, excluded), present)
+	found = slices.DeleteFunc(found, func(d server.Disk) bool {
+		return !slices.ContainsFunc(protected, func(p server.Disk) bool { return p.Name == d.Name })
+	})
+	mounts, err := sysfs.Mounts()
+	return storage{s, found, mounts, s.Locate}, len(found) == len(protected), err
+}
+
+// locate returns where the ranges of a block device are stored, or nil unless all are on protected disks.
+func (s storage) locate(device string, ranges ...redoubt.Extent) (pieces []piece) {
+	for _, e := range ranges {
+		complete := s.place(device, e, func(disk string, e redoubt.Extent) bool {
+			i := slices.IndexFunc(s.disks, func(d server.Disk) bool { return d.Device == disk })
+			if i >= 0 {
+				pieces = append(pieces, piece{s.disks[i].Name, e})
+			}
+			return i >= 0
+		})
+		if !complete {
+			return nil
+		}
+	}
+	return pieces
+}
+
+func (s storage) whole(device string) redoubt.Extent {
+	return redoubt.Extent{Len: sectors(s.Block(device), "size")}
+}
+
+// sectors returns an attribute that counts sectors, in bytes.
+func sectors(dev sysfs.Device, attribute string) (n uint64) {
+	_, _ = fmt.Sscan(dev.Attribute(attribute), &n) // a device that is gone has no size
+	return n * redoubt.SectorSize
+}
+
+// read reads ranges of a block device past the page cache.
+func read(device string, ranges ...redoubt.Extent) (data []byte, err error) {
+	f, err := rounds.OpenDirect(server.Disk{Device: device})
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	for _, e := range ranges {
+		blocks := extents.Widen([]redoubt.Extent{e}, server.BlockSize)[0]
+		p := slab.FromPage(make([]byte, blocks.Len+slab.Page))[:blocks.Len]
+		if n, err := f.ReadAt(p, int64(blocks.Off)); uint64(n) < e.End()-blocks.Off { // the device may end within a block
+			return nil, err
+		}
+		data = append(data, p[e.Off-blocks.Off:][:e.Len]...)
+	}
+	return data, nil
+}
+
+// hash returns "" if there are no pieces, or one cannot be read.
+func (s storage) hash(pieces []piece) string {
+	sum := sha256.New() // a superblock contains its own CRC, which makes the CRC of the whole constant
+	for _, p := range pieces {
+		i := slices.IndexFunc(s.disks, func(d server.Disk) bool { return d.Name == p.Disk })
+		if i < 0 {
+			return ""
+		}
+		data, err := read(s.disks[i].Device, p.Extent)
+		if err != nil {
+			return ""
+		}
+		sum.Write(data)
+	}
+	if len(pieces) == 0 {
+		return ""
+	}
+	return hex.EncodeToString(sum.Sum(nil))
+}
+
+func (s storage) unchanged(x sample) bool { return x.Sum != "" && s.hash(x.Where) == x.Sum }
+
+// deviceOf returns the kernel's name of a mount's block device.
+func (s storage) deviceOf(m sysfs.Mount) string { return s.DeviceNumbered(m.Number) }
+
+// mounted returns the device of the volume's file system if that is mounted, and reports whether
+// it is read-only.
+func (s storage) mounted(v volume) (device string, readOnly bool) {
+	for _, m := range s.mounts {
+		if device := s.deviceOf(m); device != "" && slices.Equal(s.locate(device, s.whole(device)), v.Area) {
+			return device, isReadOnly(m)
+		}
+	}
+	return "", false
+}
+
+func isReadOnly(m sysfs.Mount) bool { return slices.Contains(strings.Split(m.Options, ","), "ro") }
+
+// fileSystems returns the volumes of the mounted ext4 and XFS file systems.
+func (s storage) fileSystems() (volumes []volume) {
+	seen := map[string]bool{"": true}
+	for _, m := range s.mounts {
+		device := s.deviceOf(m)
+		if seen[device] {
+			continue
+		}
+		seen[device] = true
+		v := volume{Name: m.Point, Area: s.locate(device, s.whole(device))}
+		switch {
+		case v.Area == nil:
+			continue
+		case m.Type == "ext4" || m.Type == "ext3":
+			v.Sysfs, v.Evidence.Where = "/sys/fs/ext4/"+device, s.locate(device, redoubt.Extent{Len: server.BlockSize})
+		case m.Type == "xfs":
+			v.Sysfs = "/sys/fs/xfs/" + device
+			v.Evidence.Where, v.Log = s.describeXFS(device)
+		default:
+			continue
+		}
+		volumes = append(volumes, v)
+	}
+	return volumes
+}
+
+// unpartitioned returns a volume for each disk that has space outside its partitions.
+func (s storage) unpartitioned() (volumes []volume) {
+	for _, d := range s.disks {
+		used := []redoubt.Extent{{Len: diskEdge}, {Off: d.Size - min(d.Size, diskEdge), Len: diskEdge}}
+		for _, start := range s.Glob("/sys/block/" + d.Device + "/" + d.Device + "*/start") {
+			partition := sysfs.Device(s.Path(strings.TrimSuffix(start, "/start")))
+			used = append(used, redoubt.Extent{Off: sectors(partition, "start"), Len: sectors(partition, "size")})
+		}
+		if partitioned := len(used) > 2; partitioned && s.Glob("/sys/block/"+d.Device+"/holders/*") == nil {
+			volumes = append(volumes, volume{Name: "the unpartitioned space of " + d.Name,
+				Area:     s.locate(d.Device, extents.Without(s.whole(d.Device), extents.Union(used))...),
+				Evidence: sample{Where: s.locate(d.Device, redoubt.Extent{Len: 32 << 10})}})
+		}
+	}
+	return volumes
+}
+
+// listSegments asks LVM, because the kernel does not know the logical volumes that are inactive. Without
+// an answer, the free space is compared.
+func listSegments() string {
+	ctx, cancel := context.WithTimeout(context.Background(), lvmTimeout)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, "lvm", "pvs", "--readonly", "--segments", "--noheadings", "--nosuffix", "--units", "b",
+		"--options", "pv_name,pv_mda_used_count,pe_start,vg_extent_size,pvseg_start,pvseg_size,segtype")
+	cmd.WaitDelay = time.Second
+	out, err := cmd.Output()
+	if err != nil {
+		return ""
+	}
+	return string(out)
+}
+
+// freeExtents returns a volume for each free segment in the output of listSegments.
+func (s storage) freeExtents(segments string) (volumes []volume) {
+	for line := range strings.Lines(segments) {
+		var path, kind string
+		var metadataAreas, start, extentSize, first, count uint64
+		if _, err := fmt.Sscan(line, &path, &metadataAreas, &start, &extentSize, &first, &count, &kind); err != nil || kind != "free" || metadataAreas == 0 {
+			continue
+		}
+		device, name := s.DeviceAt(path), "the free space of "+path
+		area := s.locate(device, redoubt.Extent{Off: start + first*extentSize, Len: count * extentSize})
+		if last := len(volumes) - 1; last >= 0 && volumes[last].Name == name {
+			volumes[last].Area = append(volumes[last].Area, area...)
+		} else if area != nil {
+			volumes = append(volumes, volume{Name: name, Area: area, Evidence: sample{Where: s.locate(device, redoubt.Extent{Len: start})}})
+		}
+	}
+	return volumes
+}
+
+// takeEvidence returns the volumes that nothing can write to any more, with their evidence.
+func (s storage) takeEvidence(planned []volume) (volumes []volume) {
+	for _, v := range planned {
+		device, readOnly := s.mounted(v)
+		if v.Sysfs != "" && s.Has(v.Sysfs) && !readOnly {
+			continue
+		}
+		if v.Evidence.Sum = s.hash(v.Evidence.Where); v.Log != nil {
+			v.Log = s.closeLog(*v.Log, device)
+		}
+		volumes = append(volumes, v)
+	}
+	return volumes
+}
+
+// check reports whether a volume is as it was at the shutdown, apart from the pieces that it returns.
+func (s storage) check(v volume) (changed []piece, ok bool) {
+	if !s.unchanged(v.Evidence) {
+		return nil, false
+	} else if v.Log == nil {
+		return nil, true
+	}
+	device, readOnly := s.mounted(v)
+	if device == "" {
+		return nil, s.unchanged(v.Log.Window)
+	}
+	changed = s.writtenByMounting(*v.Log, device)
+	return changed, readOnly && changed != nil
+}

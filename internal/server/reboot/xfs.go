@@ -1,0 +1,166 @@
+package reboot
+
+// Any change to XFS appends to its log, but so does a read-only mount, such as that of the root file
+// system by the initramfs. The log of a mounted file system is therefore read instead of hashed. The
+// structures are described in "XFS Algorithms & Data Structures", chapters "Superblocks" and "Journaling Log".
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"slices"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/server"
+)
+
+const (
+	// logWindow is how far the head of the log may move during a shutdown. It also covers the 2 MiB that
+	// a mount clears in front of the head.
+	logWindow = 4 << 20
+	logBlock  = 512
+)
+
+// xfsLog is the evidence in the log of an XFS file system.
+type xfsLog struct {
+	Place redoubt.Extent `json:"place"` // on the file system's device
+	// Window is the superblock, and the part of the log that contains its head.
+	Window sample `json:"window"`
+	// Beyond is the block after the window. If it is the same after the unmount, the head has not passed it.
+	Beyond sample `json:"beyond"`
+	// Head is set if the file system was still mounted at the end of the shutdown.
+	Head logHead `json:"head,omitzero"`
+}
+
+// logHead is where the next record will be written.
+type logHead struct {
+	Cycle uint64 `json:"cycle"` // counts the passes over the log, from 1
+	Block uint64 `json:"block"`
+}
+
+func (s storage) headOf(device string) (h logHead) {
+	if _, err := fmt.Sscanf(s.Text("/sys/fs/xfs/"+device+"/log/log_head_lsn"), "%d:%d", &h.Cycle, &h.Block); err != nil {
+		return logHead{}
+	}
+	return h
+}
+
+// around returns the ranges of the device that hold n bytes of the log, which is a ring.
+func (l xfsLog) around(off, n uint64) []redoubt.Extent {
+	off, n = off%l.Place.Len, min(n, l.Place.Len)
+	first := redoubt.Extent{Off: l.Place.Off + off, Len: min(n, l.Place.Len-off)}
+	if first.Len == n {
+		return []redoubt.Extent{first}
+	}
+	return []redoubt.Extent{first, {Off: l.Place.Off, Len: n - first.Len}}
+}
+
+// describeXFS returns the headers of the first allocation group, which xfs_repair rewrites without
+// using the log, and the log. Both are nil if the log is on another device.
+func (s storage) describeXFS(device string) ([]piece, *xfsLog) {
+	super, err := read(device, redoubt.Extent{Len: logBlock})
+	head := s.headOf(device)
+	if err != nil || head.Cycle == 0 {
+		return nil, nil
+	}
+	word := func(off int) uint64 { return uint64(binary.BigEndian.Uint32(super[off:])) }
+	blockSize, logStart, groupBlocks, logBlocks := word(4), binary.BigEndian.Uint64(super[48:]), word(84), word(96)
+	sector, groupBits := uint64(binary.BigEndian.Uint16(super[102:])), super[124]
+	if logStart == 0 {
+		return nil, nil
+	}
+	l := &xfsLog{Place: redoubt.Extent{Off: (logStart>>groupBits*groupBlocks + logStart%(1<<groupBits)) * blockSize, Len: logBlocks * blockSize}}
+	from, window := head.Block*logBlock, min(logWindow, l.Place.Len/2)
+	l.Window.Where = s.locate(device, append(l.around(from, window+logBlock), redoubt.Extent{Len: sector})...)
+	l.Beyond.Where = s.locate(device, l.around(from+window, logBlock)...)
+	l.Beyond.Sum = s.hash(l.Beyond.Where)
+	return s.locate(device, redoubt.Extent{Off: sector, Len: 3 * sector}), l
+}
+
+// closeLog takes the evidence of a log that is no longer written. device is empty unless it is still mounted.
+func (s storage) closeLog(l xfsLog, device string) *xfsLog {
+	if s.unchanged(l.Beyond) {
+		l.Window.Sum = s.hash(l.Window.Where)
+	}
+	if device != "" {
+		l.Head = s.headOf(device)
+	}
+	return &l
+}
+
+// writtenByMounting returns what was written to a mounted file system since closeLog, or nil unless
+// it was only mounted and unmounted.
+func (s storage) writtenByMounting(l xfsLog, device string) []piece {
+	then, now := l.Head, s.headOf(device)
+	if then.Cycle == 0 || now.Cycle-then.Cycle > 1 || l.Place.Len == 0 {
+		return nil
+	}
+	from := then.Block * logBlock
+	n := (now.Cycle-then.Cycle)*l.Place.Len + now.Block*logBlock - from
+	if n > min(logWindow, l.Place.Len) { // also if the head has moved back
+		return nil
+	}
+	if n > 0 {
+		records, err := read(device, l.around(from, n)...)
+		if err != nil || !onlyMounts(records, then) {
+			return nil
+		}
+	}
+	return s.locate(device, append(l.around(from, n+logWindow), redoubt.Extent{Len: server.BlockSize})...)
+}
+
+// onlyMounts reports whether log consists of records that change nothing but the superblock. The first
+// one must have been written at head.
+func onlyMounts(log []byte, head logHead) bool {
+	const (
+		magic           = 0xfeedbabe
+		blocksPerHeader = 64 // for which a block of the header has the first four bytes
+	)
+	word := func(off int) int { return int(binary.BigEndian.Uint32(log[off:])) }
+	if len(log) < logBlock || binary.BigEndian.Uint64(log[16:]) != head.Cycle<<32|head.Block {
+		return false
+	}
+	for len(log) >= logBlock && binary.BigEndian.Uint32(log) == magic {
+		length, operations, buffer := word(12), word(40), word(320)
+		header := max(1, (buffer+blocksPerHeader*logBlock-1)/(blocksPerHeader*logBlock)) * logBlock
+		end := header + (length+logBlock-1)/logBlock*logBlock
+		if end > len(log) {
+			return false
+		}
+		data := slices.Clone(log[header:min(end, header+blocksPerHeader*logBlock)])
+		for i := range len(data) / logBlock { // the log has put its cycle there
+			copy(data[i*logBlock:], log[44+4*i:][:4])
+		}
+		if !onlySuperblock(data, operations) {
+			return false
+		}
+		log = log[end:]
+	}
+	return len(log) == 0
+}
+
+// onlySuperblock judges the operations of a record.
+func onlySuperblock(data []byte, operations int) bool {
+	const (
+		headerSize   = 12
+		unmount      = 0x20
+		transaction  = 0x5452414e
+		bufferFormat = 0x123c
+	)
+	for range operations {
+		if len(data) < headerSize || int(binary.BigEndian.Uint32(data[4:])) > len(data)-headerSize {
+			return false
+		}
+		flags, body := data[9], data[headerSize:][:binary.BigEndian.Uint32(data[4:])]
+		switch {
+		case flags == unmount, len(body) == 0: // the latter starts or commits a transaction
+		case len(body) == 16 && binary.NativeEndian.Uint32(body) == transaction:
+		case len(body) >= 16 && binary.NativeEndian.Uint16(body) == bufferFormat && binary.NativeEndian.Uint64(body[8:]) == 0: // the buffer is at block 0
+		case bytes.HasPrefix(body, []byte("XFSB")):
+		default:
+			return false
+		}
+		data = data[headerSize+len(body):]
+	}
+	return true
+}

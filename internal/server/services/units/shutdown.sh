@@ -1,0 +1,1 @@
+exec timeout -s KILL 20 {{shell .Program}} --{{.StepFlag}} save {{shell .RunDir}}
