@@ -81,7 +81,7 @@ var importTable = []importRule{
 	{"cluster/catalog", []string{".", "timeline"}},
 	{"cluster/operation", []string{".", "cluster/catalog", "internal/base"}},
 	{"compare", libraries},
-	{"internal/disk/diskcopy", []string{".", "compare"}},
+	{"internal/disk/diskcopy", []string{".", "compare", "internal/base/extents", "internal/disk/capture"}},
 	{"internal/disk/dropped", with(libraries, "journal")},
 	{"internal/disk/digest", with(libraries, "compare", "journal")},
 	{"target", with(libraries, "timeline", "journal", "blockdev", "ship", "seed", "compare", "internal/disk/diskcopy", "internal/disk/verifyschedule", "internal/disk/digest", "internal/disk/branchpin", "internal/disk/clientcache", "internal/site/placement", "cluster")},

@@ -96,8 +96,7 @@ func (b *serverBed) continuesAfter(stop string) {
 }
 
 func (b *serverBed) rebootWithOfflineChange() {
-	_, _ = b.try(b.lan, "systemctl poweroff") // the answer may not come
-	b.awaitOff()
+	b.powerOff()
 	b.writeBeneathKernel(serverbed.RawOffset + serverbed.RawSize/2)
 	before, _ := b.computer.Traffic()
 	b.boot()

@@ -91,6 +91,7 @@ var tiers = []*group{
 			"journal":                    `TestIndexClosesWithoutRoom TestLieAndCutRecovery TestReservedOnBtrfs`,
 			"internal/restore/imagefile": `TestImageFile`,
 			"internal/restore/filetree":  `TestNobodyGainsAccess TestRestoreInPlaceSparesMountsAndPrivilegedPrograms`,
+			"internal/server/reboot":     `TestEvidenceOfABusyXFS TestEvidenceOfRealFileSystems TestFileIsWrittenBeneathItsFileSystem`,
 			"target":                     `TestHistory`,
 			"source": `TestAppBookmarkOfAFileSystem TestDataDirIsMissed TestDeviceGetsABetterName TestDevicesChangeNames
 				TestDeviceChangedWhileStopped TestNBDClients TestSecondaryRemembersTheGroup`,
@@ -492,7 +493,7 @@ var tiers = []*group{
 	// Faults, failovers and failbacks of a whole server.
 	{
 		tier:    long,
-		tests:   map[string]string{"systest": `TestServerBenchmark TestServerCopyBoots TestServerPlannedFailover TestServerStaysProtected TestServerUnplannedFailover`},
+		tests:   map[string]string{"systest": `TestServerBenchmark TestServerCopyBoots TestServerPlannedFailover TestServerReboots TestServerStaysProtected TestServerUnplannedFailover`},
 		timeout: 60 * time.Minute,
 	},
 	// Tests that skip without their flag.

@@ -27,6 +27,7 @@ const CPU = "Opteron_G1"
 type Computer struct {
 	Dir  string
 	Disk string // a raw image
+	Data string // a second one, or empty
 	UEFI bool
 	CPUs int
 
@@ -67,6 +68,9 @@ func (c *Computer) Start(iso string) error {
 		-netdev tap,id=n,ifname=%[3]s,script=no,downscript=no -device vmxnet3,netdev=n,addr=3,mac=00:50:56:00:00:0%[2]d,romfile=
 		-drive if=none,id=d,format=raw,cache=unsafe,file.locking=off,file=%[4]s
 		-device pvscsi,addr=4 -device scsi-hd,drive=d,serial=SYSTEM%[2]d`, c.Dir, c.number, c.tap(), c.Disk, c.CPUs, CPU)
+	if c.Data != "" {
+		args += " -drive if=none,id=data,format=raw,cache=unsafe,file=" + c.Data + " -device scsi-hd,drive=data,serial=DATA"
+	}
 	if c.UEFI {
 		args += " -drive if=pflash,format=raw,readonly=on,file=/usr/share/OVMF/OVMF_CODE_4M.fd -drive if=pflash,format=raw,file=" + c.Dir + "/vars"
 	}

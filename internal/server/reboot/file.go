@@ -56,6 +56,7 @@ func blocksOf(path string) (device string, ranges []redoubt.Extent, err error) {
 	if err := unix.Fstat(int(f.Fd()), &stat); err != nil {
 		return "", nil, err
 	}
+	device = sysfs.Find(stat.Dev).Name()
 	var request struct {
 		start, length         uint64
 		flags, found, room, _ uint32
@@ -66,7 +67,7 @@ func blocksOf(path string) (device string, ranges []redoubt.Extent, err error) {
 	}
 	request.length, request.flags, request.room = uint64(stat.Size), syncFirst, maxExtentsOfAFile
 	if _, _, errno := unix.Syscall(unix.SYS_IOCTL, f.Fd(), fiemap, uintptr(unsafe.Pointer(&request))); errno != 0 {
-		return "", nil, fmt.Errorf("find the blocks of %s: %w", path, errno)
+		return device, nil, fmt.Errorf("find the blocks of %s: %w", path, errno)
 	}
 	next := uint64(0)
 	for _, e := range request.extents[:request.found] {
@@ -76,9 +77,9 @@ func blocksOf(path string) (device string, ranges []redoubt.Extent, err error) {
 		ranges, next = append(ranges, redoubt.Extent{Off: e.physical, Len: e.length}), next+e.length
 	}
 	if next < request.length {
-		return "", nil, fmt.Errorf("%s has holes, or shares or encodes its blocks", path)
+		return device, nil, fmt.Errorf("%s has holes, or shares or encodes its blocks", path)
 	}
-	return sysfs.Find(stat.Dev).Name(), ranges, nil
+	return device, ranges, nil
 }
 
 // overwrite writes data to the ranges of a device. They must hold the placeholder, so a mistake about

@@ -36,7 +36,7 @@ type record struct {
 	Disks    []server.Disk `json:"disks"`
 	Excluded []server.Disk `json:"excluded,omitempty"`
 	Volumes  []volume      `json:"volumes"`
-	// Volatile are the blocks that are written while no tracker runs, without a change of the evidence.
+	// Volatile is as in volume, for File itself and for GRUB's environment.
 	Volatile []piece `json:"volatile,omitempty"`
 }
 

@@ -65,16 +65,16 @@ func (s Steps) plan(r *server.Record) (plan record, err error) {
 	if err := createFile(File); err != nil {
 		return plan, err
 	}
-	plan.Disks, plan.Excluded = disks.disks, r.Excluded
-	plan.Volumes = slices.Concat(disks.fileSystems(), disks.unpartitioned(), disks.freeExtents(listSegments()))
+	devices := disks.topDevices()
 	for _, path := range s.system.Glob("/boot/grub*/grubenv") { // GRUB writes it in place
-		device, ranges, err := blocksOf(path)
-		if err == nil {
+		if device, ranges, err := blocksOf(path); err == nil {
 			plan.Volatile = append(plan.Volatile, disks.locate(device, ranges...)...)
 		} else {
-			plan.Volumes = slices.DeleteFunc(plan.Volumes, func(v volume) bool { return v.Name == "/boot" || v.Name == "/" })
+			devices = slices.DeleteFunc(devices, func(name string) bool { return name == device })
 		}
 	}
+	plan.Disks, plan.Excluded = disks.disks, r.Excluded
+	plan.Volumes = slices.Concat(disks.fileSystems(devices...), disks.unpartitioned(), disks.freeExtents(listSegments()))
 	return plan, nil
 }
 
@@ -141,13 +141,21 @@ func (s storage) save(r record, path string) error {
 	if !slices.ContainsFunc(s.mounts, func(m sysfs.Mount) bool { return s.deviceOf(m) == device && isReadOnly(m) }) {
 		return errors.New("the root file system is still mounted for writing")
 	}
-	r.Volatile = append(r.Volatile, s.locate(device, ranges...)...)
+	pieces := s.locate(device, ranges...)
+	r.Volatile = append(r.Volatile, pieces...)
 	r.State.shorten()
 	data, err := recordFormat.Encode(r)
 	if err != nil {
 		return err
 	}
-	return overwrite(device, ranges, data)
+	if err = overwrite(device, ranges, data); errors.Is(err, unix.EBUSY) && len(pieces) == len(ranges) {
+		// This kernel forbids writes to a mounted device, but not to its disk. That will do without mirrors or encryption.
+		for i, p := range pieces {
+			ranges[i] = p.Extent
+		}
+		return overwrite(s.deviceNamed(pieces[0].Disk), ranges, data)
+	}
+	return err
 }
 
 // Resume runs first at a boot.

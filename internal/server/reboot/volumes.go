@@ -1,6 +1,7 @@
 package reboot
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -25,6 +26,11 @@ const (
 	lvmTimeout = 3 * time.Second
 )
 
+// ext4Evidence is the superblock, with the times of the last mount and check. It lacks the time of the last
+// write, the count of written bytes and the checksum, which fsck changes even if it finds nothing to do.
+// The gaps have 16 bytes, because so much of dm-crypt's ciphertext changes with them.
+var ext4Evidence = []redoubt.Extent{{Off: 0x400, Len: 0x30}, {Off: 0x440, Len: 0x130}, {Off: 0x580, Len: 0x270}}
+
 // piece is a range of a protected disk.
 type piece struct {
 	Disk string `json:"disk"` // its name in the group
@@ -39,10 +45,12 @@ type sample struct {
 
 // volume is a part of the disks that has not changed if its evidence has not.
 type volume struct {
-	Name     string  `json:"name"` // the mount point of a file system
+	Name     string  `json:"name"` // for messages
 	Area     []piece `json:"area"`
 	Evidence sample  `json:"evidence"`
 	Log      *xfsLog `json:"log,omitempty"`
+	// Volatile is written while no tracker runs, without a change of the evidence.
+	Volatile []piece `json:"volatile,omitempty"`
 	// Sysfs is the directory that exists for as long as a file system is mounted in any namespace.
 	Sysfs string `json:"sysfs,omitempty"`
 }
@@ -115,15 +123,19 @@ func read(device string, ranges ...redoubt.Extent) (data []byte, err error) {
 	return data, nil
 }
 
+// deviceNamed returns the kernel's name of a protected disk, or "" if it is missing.
+func (s storage) deviceNamed(name string) string {
+	if i := slices.IndexFunc(s.disks, func(d server.Disk) bool { return d.Name == name }); i >= 0 {
+		return s.disks[i].Device
+	}
+	return ""
+}
+
 // hash returns "" if there are no pieces, or one cannot be read.
 func (s storage) hash(pieces []piece) string {
 	sum := sha256.New() // a superblock contains its own CRC, which makes the CRC of the whole constant
 	for _, p := range pieces {
-		i := slices.IndexFunc(s.disks, func(d server.Disk) bool { return d.Name == p.Disk })
-		if i < 0 {
-			return ""
-		}
-		data, err := read(s.disks[i].Device, p.Extent)
+		data, err := read(s.deviceNamed(p.Disk), p.Extent)
 		if err != nil {
 			return ""
 		}
@@ -153,24 +165,37 @@ func (s storage) mounted(v volume) (device string, readOnly bool) {
 
 func isReadOnly(m sysfs.Mount) bool { return slices.Contains(strings.Split(m.Options, ","), "ro") }
 
-// fileSystems returns the volumes of the mounted ext4 and XFS file systems.
-func (s storage) fileSystems() (volumes []volume) {
-	seen := map[string]bool{"": true}
-	for _, m := range s.mounts {
-		device := s.deviceOf(m)
-		if seen[device] {
+// topDevices returns the disks, partitions and volumes that have nothing on top of them.
+func (s storage) topDevices() (names []string) {
+	for _, d := range s.disks {
+		disk := s.Block(d.Device)
+		for _, dev := range append(disk.Above(), disk) {
+			if dev.Above() == nil && !slices.Contains(names, dev.Name()) {
+				names = append(names, dev.Name())
+			}
+		}
+	}
+	return names
+}
+
+// fileSystems returns a volume for each device that has ext4 or XFS. The mounts would not do, because a
+// shutdown unmounts some file systems at its very start.
+func (s storage) fileSystems(devices ...string) (volumes []volume) {
+	const ext4Magic = 0x438
+	for _, device := range devices {
+		v := volume{Name: cmp.Or(s.Block(device).Attribute("dm/name"), device), Area: s.locate(device, s.whole(device))}
+		if v.Area == nil {
 			continue
 		}
-		seen[device] = true
-		v := volume{Name: m.Point, Area: s.locate(device, s.whole(device))}
-		switch {
-		case v.Area == nil:
+		first := redoubt.Extent{Len: server.BlockSize}
+		switch super, err := read(device, first); {
+		case err != nil:
 			continue
-		case m.Type == "ext4" || m.Type == "ext3":
-			v.Sysfs, v.Evidence.Where = "/sys/fs/ext4/"+device, s.locate(device, redoubt.Extent{Len: server.BlockSize})
-		case m.Type == "xfs":
+		case string(super[:4]) == "XFSB":
 			v.Sysfs = "/sys/fs/xfs/" + device
-			v.Evidence.Where, v.Log = s.describeXFS(device)
+			v.Evidence.Where, v.Log = s.describeXFS(device, super)
+		case string(super[ext4Magic:][:2]) == "\x53\xef":
+			v.Sysfs, v.Evidence.Where, v.Volatile = "/sys/fs/ext4/"+device, s.locate(device, ext4Evidence...), s.locate(device, first)
 		default:
 			continue
 		}
@@ -250,7 +275,7 @@ func (s storage) check(v volume) (changed []piece, ok bool) {
 	if !s.unchanged(v.Evidence) {
 		return nil, false
 	} else if v.Log == nil {
-		return nil, true
+		return v.Volatile, true
 	}
 	device, readOnly := s.mounted(v)
 	if device == "" {

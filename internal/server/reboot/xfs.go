@@ -9,6 +9,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
+	"sort"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/server"
@@ -19,6 +20,8 @@ const (
 	// a mount clears in front of the head.
 	logWindow = 4 << 20
 	logBlock  = 512
+	// recordMagic begins the header of a record, and the cycle follows it. Any other block begins with the cycle.
+	recordMagic = 0xfeedbabe
 )
 
 // xfsLog is the evidence in the log of an XFS file system.
@@ -55,22 +58,38 @@ func (l xfsLog) around(off, n uint64) []redoubt.Extent {
 	return []redoubt.Extent{first, {Off: l.Place.Off, Len: n - first.Len}}
 }
 
+// findHead returns the offset in the log of the first block that the present cycle has not written.
+func (l xfsLog) findHead(device string) (off uint64, err error) {
+	cycle := func(block int) uint32 {
+		p, failure := read(device, redoubt.Extent{Off: l.Place.Off + uint64(block)*logBlock, Len: 8})
+		if failure != nil {
+			err = failure
+			return 0
+		} else if binary.BigEndian.Uint32(p) == recordMagic {
+			p = p[4:]
+		}
+		return binary.BigEndian.Uint32(p)
+	}
+	present := cycle(0)
+	head := sort.Search(int(l.Place.Len/logBlock), func(block int) bool { return cycle(block) != present })
+	return uint64(head) * logBlock, err
+}
+
 // describeXFS returns the headers of the first allocation group, which xfs_repair rewrites without
 // using the log, and the log. Both are nil if the log is on another device.
-func (s storage) describeXFS(device string) ([]piece, *xfsLog) {
-	super, err := read(device, redoubt.Extent{Len: logBlock})
-	head := s.headOf(device)
-	if err != nil || head.Cycle == 0 {
-		return nil, nil
-	}
+func (s storage) describeXFS(device string, super []byte) ([]piece, *xfsLog) {
 	word := func(off int) uint64 { return uint64(binary.BigEndian.Uint32(super[off:])) }
 	blockSize, logStart, groupBlocks, logBlocks := word(4), binary.BigEndian.Uint64(super[48:]), word(84), word(96)
 	sector, groupBits := uint64(binary.BigEndian.Uint16(super[102:])), super[124]
-	if logStart == 0 {
+	l := &xfsLog{Place: redoubt.Extent{Off: (logStart>>groupBits*groupBlocks + logStart&(1<<groupBits-1)) * blockSize, Len: logBlocks * blockSize}}
+	if logStart == 0 || l.Place.Empty() || s.locate(device, l.Place) == nil {
 		return nil, nil
 	}
-	l := &xfsLog{Place: redoubt.Extent{Off: (logStart>>groupBits*groupBlocks + logStart%(1<<groupBits)) * blockSize, Len: logBlocks * blockSize}}
-	from, window := head.Block*logBlock, min(logWindow, l.Place.Len/2)
+	from, err := l.findHead(device)
+	if err != nil {
+		return nil, nil
+	}
+	window := min(logWindow, l.Place.Len/2)
 	l.Window.Where = s.locate(device, append(l.around(from, window+logBlock), redoubt.Extent{Len: sector})...)
 	l.Beyond.Where = s.locate(device, l.around(from+window, logBlock)...)
 	l.Beyond.Sum = s.hash(l.Beyond.Where)
@@ -112,15 +131,12 @@ func (s storage) writtenByMounting(l xfsLog, device string) []piece {
 // onlyMounts reports whether log consists of records that change nothing but the superblock. The first
 // one must have been written at head.
 func onlyMounts(log []byte, head logHead) bool {
-	const (
-		magic           = 0xfeedbabe
-		blocksPerHeader = 64 // for which a block of the header has the first four bytes
-	)
+	const blocksPerHeader = 64 // for which a block of the header has the first four bytes
 	word := func(off int) int { return int(binary.BigEndian.Uint32(log[off:])) }
 	if len(log) < logBlock || binary.BigEndian.Uint64(log[16:]) != head.Cycle<<32|head.Block {
 		return false
 	}
-	for len(log) >= logBlock && binary.BigEndian.Uint32(log) == magic {
+	for len(log) >= logBlock && binary.BigEndian.Uint32(log) == recordMagic {
 		length, operations, buffer := word(12), word(40), word(320)
 		header := max(1, (buffer+blocksPerHeader*logBlock-1)/(blocksPerHeader*logBlock)) * logBlock
 		end := header + (length+logBlock-1)/logBlock*logBlock

@@ -17,7 +17,7 @@ const (
 	shutdownUnit = "redoubt-server-shutdown.service"
 	// applicationsTimeout bounds the wait for applications that have no limit of their own.
 	applicationsTimeout = 10 * time.Minute
-	jobPoll             = 200 * time.Millisecond
+	jobPoll             = 500 * time.Millisecond
 )
 
 // AwaitApplications reports whether the system is shutting down. If so, it first waits until no other

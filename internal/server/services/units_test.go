@@ -49,3 +49,23 @@ func TestNestedProcessesBelongToTheOuterUnit(t *testing.T) {
 		}
 	}
 }
+
+func TestTheShutdownWaitsOnlyForRunningJobs(t *testing.T) {
+	const common = `412 poweroff.target start waiting
+415 shutdown.target start waiting
+430 redoubt-server-shutdown.service stop running
+431 redoubtd.service stop waiting
+433 NetworkManager.service stop waiting
+440 mnt-nfs.mount stop running
+`
+	for list, want := range map[string][2]bool{
+		common: {true, false},
+		common + "450 postgresql@15-main.service stop running\n": {true, true},
+		common + "451 session-4.scope stop running\n":            {true, true},
+		"430 redoubt-server-shutdown.service stop running\n":     {false, false},
+	} {
+		if shuttingDown, busy := readJobs(list); [2]bool{shuttingDown, busy} != want {
+			t.Errorf("%sgives %t and %t", list, shuttingDown, busy)
+		}
+	}
+}
