@@ -48,6 +48,16 @@ func testSessions(t *testing.T) {
 	ends("pass-through reads")
 	scsiCommand("sda", true, 0x2a, 0, 0, 0, 0, 0, 0, 0, 1, 0) // WRITE
 	ends("SCSI pass-through write", "sda")
+	scsiCommand("sda", true, 0x15, 0x10, 0, 0, 0, 0)                                            // MODE SELECT
+	scsiCommand("sda", true, 0x85, 10, 6, 0, 0xd6, 0, 1, 0, 0xe0, 0, 0x4f, 0, 0xc2, 0, 0xb0, 0) // SMART WRITE LOG, as in smartctl -l scterc
+	scsiCommand("sda", true, 0xa1, 10, 6, 0xd6, 1, 0xe0, 0x4f, 0xc2, 0, 0xb0, 0, 0)
+	ends("pass-through commands that send only settings")
+	scsiCommand("sda", true, 0x85, 10, 6, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0x40, 0x30, 0) // WRITE SECTORS
+	ends("ATA pass-through write", "sda")
+	scsiCommand("sda", true, 0xa1, 10, 6, 0xd6, 1, 0xe1, 0x4f, 0xc2, 0, 0xb0, 0, 0)
+	ends("SCT data transfer", "sda")
+	scsiCommand("sda", false, 0x48, 2, 0, 0, 0, 0, 0, 0, 0, 0) // SANITIZE
+	ends("pass-through erasure that sends no data", "sda")
 	ioctl(nvme, 0xc0484e43, &[18]uint32{0x08, 1}) // NVME_IOCTL_IO_CMD with Write Zeroes
 	ends("NVMe pass-through write", nvme)
 

@@ -64,7 +64,7 @@ func attach() (_ *attached, err error) {
 	if err != nil {
 		return nil, err
 	}
-	k := &kernelTypes{spec: types}
+	k := &kernelTypes{spec: types, scsiCommand: findSCSICommand(cache, types)}
 	spec := &ebpf.CollectionSpec{Programs: map[string]*ebpf.ProgramSpec{}, Maps: map[string]*ebpf.MapSpec{
 		stateMap:     arraySpec(stateMap, rowWords),
 		queuesMap:    {Name: queuesMap, Type: ebpf.HashOfMaps, KeySize: 8, ValueSize: 4, MaxEntries: maxQueues, InnerMap: diskSpec(1)},
@@ -103,8 +103,9 @@ func (a *attached) Close() {
 
 // kernelTypes finds the fields of the running kernel's structures. It keeps the first error.
 type kernelTypes struct {
-	spec *btf.Spec
-	err  error
+	spec        *btf.Spec
+	scsiCommand int32 // see findSCSICommand
+	err         error
 }
 
 // offset returns the offset of a field such as "bio.bi_iter.bi_size", which must have the given size.

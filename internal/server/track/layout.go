@@ -11,7 +11,7 @@ import (
 
 // version is part of the name of the pinned directory. Increment it with each change to the maps
 // or the programs. Open replaces any other version, which ends all sessions.
-const version = "1"
+const version = "2"
 
 // The maps that the process shares with the programs are arrays of rows of 64-bit words.
 const rowWords = 128

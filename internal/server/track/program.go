@@ -13,6 +13,7 @@ const (
 	opDiscard     = 3
 	opWriteZeroes = 9 // the last one that changes only the request's sectors
 	opDriverIn    = 34
+	opDriverOut   = 35
 )
 
 const (
@@ -64,8 +65,9 @@ func handleRequest(f *function, k *kernelTypes, e event) {
 	}
 	f.do(store(stack, unfinished, r2),
 		k.field(r1, request, "request.q", asm.DWord), k.field(gendisk, r1, "request_queue.disk", asm.DWord),
-		k.field(device, gendisk, "gendisk.diskseq", asm.DWord),
-		asm.JSet.Imm(op, 1, "write"))
+		k.field(device, gendisk, "gendisk.diskseq", asm.DWord))
+	judgeSCSICommand(f, k, request, op, gendisk, name)
+	f.do(asm.JSet.Imm(op, 1, "write"))
 	// An NVMe pass-through command without data, such as Write Zeroes, looks like a read.
 	f.do(asm.JNE.Imm(op, opDriverIn, "return"), k.field(r1, request, "request.__data_len", asm.Word), asm.JNE.Imm(r1, 0, "return"))
 	f.do(returnUnlessNVMe...)
