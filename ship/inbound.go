@@ -186,12 +186,38 @@ func (in *inbound) receive() error {
 	return context.Cause(in.ctx)
 }
 
+// arrivalWatcher is a Stream that wants to know that its sender lives. On a full link, heartbeats can wait
+// for seconds behind other bytes.
+type arrivalWatcher interface {
+	// BytesArrived is called at most once a second.
+	BytesArrived()
+}
+
+// arrivals tells a watcher of the bytes that are read.
+type arrivals struct {
+	io.Reader
+	watcher arrivalWatcher
+	told    time.Time
+}
+
+func (a *arrivals) Read(p []byte) (int, error) {
+	n, err := a.Reader.Read(p)
+	if n > 0 && time.Since(a.told) >= time.Second {
+		a.told = time.Now()
+		a.watcher.BytesArrived()
+	}
+	return n, err
+}
+
 func (in *inbound) read() error {
 	mem := &bodies{ctx: in.ctx, share: in.r.shares.enter(in.peer)}
 	defer in.r.shares.leave(in.peer)
 	defer mem.done()
 	in.conn.Max, in.conn.Take = in.r.o.MaxDelta, mem.take
 	in.conn.SetIdleTimeout(in.r.o.PeerTimeout, in.ctx.Done())
+	if w, ok := in.stream.(arrivalWatcher); ok {
+		in.conn.R = &arrivals{Reader: in.conn.R, watcher: w}
+	}
 	for {
 		mem.done()
 		typ, b, err := in.conn.Next()

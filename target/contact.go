@@ -22,6 +22,8 @@ type Contact struct {
 	Lag      int64         `json:"lag"`            // age of its oldest delta that waits for its commit, nanoseconds
 	Skew     int64         `json:"skew,omitempty"` // by which its clock is ahead of the owner's, nanoseconds
 	Last     int64         `json:"last"`           // when the writer was last heard of, by the owner's clock
+	// Arrived is when bytes last arrived from it, by the same clock. Unlike Last, it does not confirm Head.
+	Arrived int64 `json:"arrived,omitempty"`
 
 	Delays ship.Delays `json:"delays,omitzero"`
 	// Life identifies the run of the writer's daemon, if known. After a restore or a power cut, a new run can have an earlier Head.
@@ -62,6 +64,32 @@ func (t *contactTable) Head(id redoubt.GroupID) (head redoubt.LSN, headTime, las
 		return 0, time.Time{}, time.Time{}
 	}
 	return c.Head, time.Unix(0, c.HeadTime), time.Unix(0, c.Last)
+}
+
+// LastHeard returns when anything last arrived from the group's writer, even a part of a message.
+// It is zero if the writer never reported.
+func (t *contactTable) LastHeard(id redoubt.GroupID) time.Time {
+	c := t.get(id)
+	if c.Last == 0 {
+		return time.Time{}
+	}
+	return time.Unix(0, max(c.Last, c.Arrived))
+}
+
+// BytesArrived notes that the stream's writer lives.
+func (st *stream) BytesArrived() {
+	if !st.seed && !st.unattended {
+		st.in.contacts.noteArrival(st.group, st.in.now())
+	}
+}
+
+func (t *contactTable) noteArrival(id redoubt.GroupID, now time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if c, ok := t.contacts[id]; ok {
+		c.Arrived = now.UnixNano()
+		t.contacts[id] = c
+	}
 }
 
 // Idle returns a lower bound on how long the group's writer had not written when it last reported.

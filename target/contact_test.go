@@ -57,3 +57,15 @@ func TestContactWithoutATime(t *testing.T) {
 		t.Errorf("at %d since %s", c.Head, time.Unix(0, c.HeadTime))
 	}
 }
+
+func TestArrivingBytesAreContactButConfirmNoHead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, reported := &contactTable{contacts: map[redoubt.GroupID]Contact{}}, time.Now()
+		s.learn("shop", Contact{UUID: "u", Epoch: 1, Head: 10, Last: reported.UnixNano()})
+		time.Sleep(time.Minute)
+		s.noteArrival("shop", time.Now())
+		if _, _, last := s.Head("shop"); !last.Equal(reported) || !s.LastHeard("shop").Equal(time.Now()) {
+			t.Errorf("reported at %s, heard at %s", last, s.LastHeard("shop"))
+		}
+	})
+}

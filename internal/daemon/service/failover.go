@@ -121,7 +121,7 @@ func (s *failovers) sourceAnswers(id redoubt.GroupID) []string {
 	if !ok || g.Writer != catalog.SourceWriter(g.Source) || g.State == catalog.StateUnprotected {
 		return nil
 	}
-	_, _, heard := s.target.Store.Head(id)
+	heard := s.target.Store.LastHeard(id)
 	if ago := max(0, time.Since(heard)); ago < contactFresh {
 		return []string{fmt.Sprintf("host %s is still running (last contact %s ago): an unplanned failover takes the disks away from its applications and may lose their last writes; `redoubt failover planned %s` loses none", g.Source, ago.Round(time.Millisecond), id)}
 	}

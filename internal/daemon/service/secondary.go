@@ -67,7 +67,8 @@ func (s *secondary) group(g catalog.Group) *adminv1.Group {
 			head, seen = g.Committed.LSN, time.Unix(0, g.CommittedTime)
 		}
 		out.Head, out.HeadTime = &adminv1.Position{Epoch: uint64(g.Epoch), Lsn: uint64(head)}, stamp(seen)
-		out.Link = &adminv1.Link{Connected: time.Since(contact) < contactFresh, Peer: g.Writer, LastContact: stamp(contact)}
+		heard := s.target.Store.LastHeard(g.ID)
+		out.Link = &adminv1.Link{Connected: time.Since(heard) < contactFresh, Peer: g.Writer, LastContact: stamp(heard)}
 		if g.State != catalog.StateUnprotected { // else nothing is on its way
 			out.LagSeconds = targetLag(head > g.Committed.LSN || behind != nil, seen.Add(s.target.Store.Idle(g.ID)), at, contact, s.target.Store.Waits(g.ID))
 		}
@@ -118,7 +119,7 @@ func (s *secondary) noteCapture(out *adminv1.Group, g catalog.Group) {
 	out.LagSeconds = new(max(out.GetLagSeconds(), *lag(time.Unix(0, newest.Time))))
 }
 
-// contactFresh is how old the last heartbeat of a connected writer may be.
+// contactFresh is how long a connected writer may be silent.
 const contactFresh = 5 * time.Second
 
 // firstContact is how long after its start a node has heard of a writer that lives.
