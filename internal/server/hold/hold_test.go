@@ -22,6 +22,7 @@ type bed struct {
 	*Holder
 	terminate context.CancelFunc
 	unblock   chan struct{} // lets the hold of "slow" finish
+	flushTime time.Duration // of "dirty"
 
 	mu   sync.Mutex
 	held map[string]bool
@@ -33,6 +34,12 @@ type fakeControl struct {
 }
 
 func (c fakeControl) Close() error { return nil }
+
+func (c fakeControl) flush() {
+	if c.name == "dirty" {
+		time.Sleep(c.flushTime)
+	}
+}
 
 func (c fakeControl) hold() (bool, error) {
 	if _, err := os.Stat(c.records.path(target{kindVolume, c.name})); err != nil {
@@ -184,5 +191,34 @@ func TestNextHolderReleasesOnlyAfterAKill(t *testing.T) {
 		kill()
 		newHolder(b.records, nil)
 		b.expectHeld("foreign")
+	})
+}
+
+func TestNoPauseWhileMuchIsUnflushed(t *testing.T) {
+	withBed(t, func(b *bed) {
+		b.flushTime = limit
+		_, err := b.Hold(b.Context(), Pause, []string{"a", "dirty"}, limit)
+		b.expectError(err, ErrUnflushed)
+		b.expectHeld("")
+		b.flushTime = limit / 10
+		b.expectError(b.mustHold("a", "dirty")(), nil)
+	})
+}
+
+func TestOverrunIsRecordedWithItsLength(t *testing.T) {
+	withBed(t, func(b *bed) {
+		release := b.mustHold("a")
+		time.Sleep(2 * limit)
+		if b.expectError(release(), ErrExpired); b.LastOverrun().Length != 0 {
+			b.Error("a pause that ended at its limit has overrun")
+		}
+		_, err := b.Hold(b.Context(), Pause, []string{"slow"}, limit)
+		b.expectError(err, ErrExpired)
+		time.Sleep(2 * limit)
+		close(b.unblock)
+		b.expectHeld("")
+		if o := b.LastOverrun(); o.Length != 3*limit || o.Limit != limit {
+			b.Errorf("got %+v", o)
+		}
 	})
 }

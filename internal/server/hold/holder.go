@@ -11,6 +11,9 @@
 //
 // A hold only helps a round to pass its check. So what cannot be held, or is held by another program,
 // is skipped.
+//
+// A freeze blocks writers while it flushes the file system, and cannot be interrupted. So before a pause,
+// the file systems are flushed while writers continue, and the pause begins only if that was quick.
 package hold
 
 import (
@@ -41,6 +44,10 @@ const (
 
 // ErrExpired means that the limit has ended a hold.
 var ErrExpired = errors.New("the time limit was reached")
+
+// ErrUnflushed means that a pause was not begun, because a freeze would probably have outlasted the limit.
+// The file systems have been flushed, so the next attempt may succeed.
+var ErrUnflushed = errors.New("a file system that must be frozen has too much unwritten data")
 
 // replyTimeout is how long the process may take to reply, in addition to the limit.
 const replyTimeout = time.Minute

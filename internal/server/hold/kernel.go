@@ -15,6 +15,8 @@ import (
 
 // control holds and releases one target.
 type control interface {
+	// flush writes out what hold would have to, without stopping writers.
+	flush()
 	// hold returns false if the target cannot be held, or if another program holds it.
 	hold() (bool, error)
 	// release succeeds if the target is not held.
@@ -63,6 +65,8 @@ func openFileSystem(number string) (control, error) {
 	return nil, errNotMounted
 }
 
+func (f fileSystem) flush() { _ = unix.Syncfs(int(f.Fd())) } // the applications are told of write errors
+
 func (f fileSystem) hold() (bool, error) {
 	err := unix.IoctlSetInt(int(f.Fd()), sysfs.FIFREEZE, 0)
 	if err == unix.EBUSY || err == unix.EOPNOTSUPP {
@@ -83,6 +87,8 @@ type volume struct {
 	*os.File // the control device
 	number   uint64
 }
+
+func (volume) flush() {}
 
 func (v volume) hold() (bool, error) {
 	// An inactive table means that another program is changing the volume, and a resume would activate it.

@@ -96,7 +96,7 @@ func (p process) hold(ctx context.Context, r request) (release func() error, err
 		return nothing, err
 	}
 	ctx, end := context.WithCancelCause(ctx)
-	limit := time.AfterFunc(r.Limit, func() { end(ErrExpired) })
+	began, limit := time.Now(), time.AfterFunc(r.Limit, func() { end(ErrExpired) })
 
 	// FIFREEZE cannot be interrupted, and may wait for a target that is already held. So each target
 	// is released by its own goroutine.
@@ -121,6 +121,7 @@ func (p process) hold(ctx context.Context, r request) (release func() error, err
 		defer close(finished)
 		limit.Stop()
 		running.Wait()
+		p.records.noteEnd(r, time.Since(began))
 		closeAll(handles)
 		unlock()
 	})
@@ -153,7 +154,20 @@ func (p process) prepare(r request) (handles []handle, err error) {
 			return nil, fmt.Errorf("open %s: %w", t, err)
 		}
 	}
+	if r.Mode == Pause && timeFlush(handles) > r.Limit/2 {
+		closeAll(handles)
+		return nil, ErrUnflushed
+	}
 	return handles, nil
+}
+
+// timeFlush flushes the targets. A freeze that follows at once is unlikely to take longer than that did.
+func timeFlush(handles []handle) time.Duration {
+	began := time.Now()
+	for _, h := range handles {
+		h.flush()
+	}
+	return time.Since(began)
 }
 
 func closeAll(handles []handle) {

@@ -16,21 +16,24 @@ type request struct {
 
 // reply answers a request.
 type reply struct {
-	Expired bool
-	Error   string
+	Expired   bool
+	Unflushed bool
+	Error     string
 }
 
 func replyWith(err error) reply {
 	if err == nil {
 		return reply{}
 	}
-	return reply{errors.Is(err, ErrExpired), err.Error()}
+	return reply{errors.Is(err, ErrExpired), errors.Is(err, ErrUnflushed), err.Error()}
 }
 
 func (r reply) err() error {
 	switch {
 	case r.Expired:
 		return ErrExpired
+	case r.Unflushed:
+		return ErrUnflushed
 	case r.Error != "":
 		return errors.New(r.Error)
 	}

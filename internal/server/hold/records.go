@@ -19,8 +19,9 @@ var errBusy = fmt.Errorf("an earlier hold has not ended: %w", redoubt.ErrUnavail
 // records is a directory with an empty file for each target that may be held. The process that holds
 // them locks the directory, so the files in an unlocked one are abandoned.
 type records struct {
-	dir  string
-	open func(target) (control, error)
+	dir     string
+	overrun string // the file with the last Overrun
+	open    func(target) (control, error)
 }
 
 // handle is an open target.
@@ -30,7 +31,7 @@ type handle struct {
 }
 
 func newRecords(memoryDir string, open func(target) (control, error)) records {
-	return records{filepath.Join(memoryDir, "held"), open}
+	return records{filepath.Join(memoryDir, "held"), filepath.Join(memoryDir, "overrun"), open}
 }
 
 func (r records) path(t target) string { return filepath.Join(r.dir, t.String()) }
