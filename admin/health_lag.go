@@ -35,11 +35,15 @@ func (h *assessment) lag() {
 	if g.GetCapture() != nil {
 		oldest = "the newest replicated snapshot"
 	}
+	age := lag.Round(time.Second).String()
+	if g.GetCapture() != nil && g.Capture.NewestStored == nil { // the host may only know when it started
+		age = "at least " + age
+	}
 	switch warning, critical := LagLimits(g); {
 	case !applies || lag < warning:
 	case hasTarget:
-		h.add(health.LagOverTarget.New(timeline.FormatSpan(warning), oldest, lag.Round(time.Second)).WithHint(h.limitHint()).CriticalIf(lag >= critical))
+		h.add(health.LagOverTarget.New(timeline.FormatSpan(warning), oldest, age).WithHint(h.limitHint()).CriticalIf(lag >= critical))
 	default:
-		h.add(health.Lag.New(oldest, lag.Round(time.Second)).WithHint(h.limitHint()).CriticalIf(lag >= critical))
+		h.add(health.Lag.New(oldest, age).WithHint(h.limitHint()).CriticalIf(lag >= critical))
 	}
 }

@@ -2,13 +2,17 @@ package source
 
 // A capture.LiveCut may return data from after its instant. Such blocks stay pending, so the cut does
 // not become a recovery point. Comparisons treat them as blocks that are being written.
+//
+// Unreadable blocks are not journaled, so the secondary site keeps its content for them. Verification skips them.
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/compare"
 	"github.com/redoubt-dr/redoubt/internal/disk/capture"
+	"github.com/redoubt-dr/redoubt/ship"
 )
 
 var errInexact = fmt.Errorf("blocks were written while they were being read: %w", redoubt.ErrUnavailable)
@@ -28,10 +32,39 @@ func (c *capturer) inexact(cut capture.Cut, fn func(redoubt.DiskID, redoubt.Exte
 	})
 }
 
-// checkExact returns errInexact if any read of the cut was inexact.
-func (c *capturer) checkExact(cut capture.Cut) (err error) {
+// unreadable calls fn for the unreadable blocks of any cut. The caller holds turn.
+func (c *capturer) unreadable(cut capture.Cut, fn func(redoubt.DiskID, redoubt.Extent)) {
+	for id, w := range c.work {
+		if view, ok := cut.Disk(w.Disk.Name).(capture.DamagedView); ok {
+			view.Unreadable(redoubt.Extent{Len: w.Disk.Size}, func(e redoubt.Extent) { fn(id, e) })
+		}
+	}
+}
+
+// checkProof leaves ranges with unreadable blocks out of a planned failover's proof. It returns errInexact
+// if any read of the cut was inexact.
+func (c *capturer) checkProof(cut capture.Cut, s *stopped) (err error) {
+	all := len(s.Proof)
+	c.unreadable(cut, func(id redoubt.DiskID, e redoubt.Extent) {
+		s.Proof = slices.DeleteFunc(s.Proof, func(x ship.DiskExtent) bool { return x.Disk == id && !x.Extent.Intersect(e).Empty() })
+	})
+	if len(s.Proof) < all {
+		s.Sum, err = ship.HashExtents(s.Proof, c.disks.ReadCurrent)
+	}
 	c.inexact(cut, func(redoubt.DiskID, redoubt.Extent) { err = errInexact })
 	return err
+}
+
+// readableParts returns e, which has been read, without the unreadable blocks.
+func readableParts(view capture.View, e redoubt.Extent) (parts []redoubt.Extent) {
+	rest := e
+	if damaged, ok := view.(capture.DamagedView); ok {
+		damaged.Unreadable(e, func(bad redoubt.Extent) {
+			parts = append(parts, redoubt.Extent{Off: rest.Off, Len: bad.Off - rest.Off})
+			rest = redoubt.Extent{Off: bad.End(), Len: e.End() - bad.End()}
+		})
+	}
+	return slices.DeleteFunc(append(parts, rest), redoubt.Extent.Empty)
 }
 
 // cutWrites are the journal's writes together with those that the reads of a cut have met.
@@ -43,5 +76,6 @@ type cutWrites struct {
 // Since implements compare.Writes.
 func (w cutWrites) Since(lsn redoubt.LSN, fn func(redoubt.DiskID, redoubt.Extent)) (redoubt.LSN, error) {
 	w.inexact(w.cut, fn)
+	w.unreadable(w.cut, fn)
 	return w.Writes.Since(lsn, fn)
 }

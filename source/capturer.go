@@ -111,6 +111,10 @@ func (c *capturer) run(ctx context.Context) {
 		if due = c.untilDue(every); due > 0 {
 			continue // another task has taken one
 		}
+		if c.mustMerge() {
+			due = mergePoll
+			continue
+		}
 		err := c.point(ctx, cutSteps{})
 		retry = min(max(2*retry, cutRetryFirst), every, cutRetryFailed)
 		switch {

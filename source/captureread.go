@@ -248,6 +248,15 @@ func (r *reading) journalView(ctx context.Context, view capture.View, d redoubt.
 	if err := view.ReadAt(p, e.Off); err != nil {
 		return &redoubt.Error{Op: "read the snapshot of disk", Object: d.Name, Err: unavailable(err), Hint: redoubt.Hint(err)}
 	}
+	for _, part := range readableParts(view, e) {
+		if err := r.journalData(ctx, d, part, p[part.Off-e.Off:][:part.Len]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *reading) journalData(ctx context.Context, d redoubt.Disk, e redoubt.Extent, p []byte) error {
 	if p[0] == 0 && bytes.Equal(p[:len(p)-1], p[1:]) {
 		return r.journalZeros(d, e)
 	}

@@ -88,7 +88,7 @@ func (k *capturedKind) stop(ctx context.Context, o *ship.JobOrder) (*ship.JobRep
 		}
 		if err == nil {
 			// The definition may have been written since the cut's baseline.
-			err = sp.stopClients(o, nil, k.appendBaseline, func() error { return k.checkExact(cut) })
+			err = sp.stopClients(o, nil, k.appendBaseline, func(s *stopped) error { return k.checkProof(cut, s) })
 		}
 		if err != nil {
 			return err
@@ -111,6 +111,7 @@ func (k *capturedKind) compare(a *attempt) (wait time.Duration, err error) {
 	if !v.readsCuts() {
 		return v.compareOnce(a, nil)
 	}
+	k.awaitLastPoint(a.ctx)
 	err = k.point(a.ctx, cutSteps{journaled: func(cut capture.Cut) error {
 		for {
 			pause, err := v.compareOnce(a, &reading{capturer: k.capturer, cut: cut})

@@ -58,8 +58,8 @@ func (sp *stopper) thaw() {
 }
 
 // stopClients stops the clients for good: the head is final, durable, and said to be so on disk.
-// appendLast may add records once no client can. checkProof, unless nil, may reject what was read for the proof.
-func (sp *stopper) stopClients(o *ship.JobOrder, unflushed []string, appendLast, checkProof func() error) error {
+// appendLast may add records once no client can. checkProof, unless nil, may amend or reject the proof.
+func (sp *stopper) stopClients(o *ship.JobOrder, unflushed []string, appendLast func() error, checkProof func(*stopped) error) error {
 	s := stopped{Job: o.ID, Epoch: sp.authority.Role().Epoch, Limit: o.Limit, Unflushed: unflushed}
 	sp.authority.step.Lock()
 	defer sp.authority.step.Unlock()
@@ -77,7 +77,7 @@ func (sp *stopper) stopClients(o *ship.JobOrder, unflushed []string, appendLast,
 		s.Proof, s.Sum, err = sp.proof(s.Head)
 	}
 	if err == nil && checkProof != nil {
-		err = checkProof()
+		err = checkProof(&s)
 	}
 	if err == nil {
 		err = sp.authority.keepStop(s)

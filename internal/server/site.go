@@ -24,6 +24,8 @@ type SiteStatus struct {
 	FailedOver bool           `json:"failed_over,omitempty"`
 	// Starting says that the failover may still be cancelled automatically, because the copy has not started.
 	Starting bool `json:"starting,omitempty"`
+	// NewestPoint is the time of the newest recovery point in Unix nanoseconds, or 0.
+	NewestPoint int64 `json:"newest_point,omitempty"`
 }
 
 // AskSite returns the zero SiteStatus if the site has no such group of this host.

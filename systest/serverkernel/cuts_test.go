@@ -168,3 +168,22 @@ func (b *bed) testChecked(t *testing.T, cuts, controls int) {
 	}
 	b.unchecked = false
 }
+
+// testBadSector lets a SCSI disk report a medium error.
+func testBadSector(t *testing.T) {
+	const sector = 4661
+	tracker := follow()
+	defer tracker.Close()
+	check(write("sda", 2<<20, 1<<20))
+	r := newReplica(tracker, "sda")
+	sh(fmt.Sprintf("cd /sys/module/scsi_debug/parameters; echo %d >medium_error_start; echo 1 >medium_error_count; %s echo 2 >opts", sector, scsiDebug))
+	isPoint := r.cut()
+	sh(scsiDebug + "echo 0 >opts")
+	if bad := r.machine.Bad.List(); !isPoint || len(bad) != 1 || bad[0].Offset != sector*512 || r.differing() != 1 {
+		t.Errorf("point: %t, bad blocks: %v, differing blocks: %d", isPoint, bad, r.differing())
+	}
+	check(write("sda", sector*512, 512))
+	if !r.cut() || len(r.machine.Bad.List()) != 0 || r.differing() != 0 {
+		t.Error("the block was not read after its repair")
+	}
+}

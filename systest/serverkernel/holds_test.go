@@ -46,6 +46,23 @@ func (b *bed) testFrozen(t *testing.T, cuts int) {
 	}
 }
 
+// testUnflushed leaves more unflushed than the slow disk can write within the limit of a pause.
+func testUnflushed(t *testing.T) {
+	sh("/sbin/mke2fs -Fqt ext4 -b 4096 -O ^has_journal /dev/" + slowDisk + "; mount -t ext4 /dev/" + slowDisk + " /mnt; dd if=/dev/zero of=/mnt/file bs=4k count=128 conv=fsync")
+	defer sh("until umount /mnt; do sleep 0.1; done")
+	f := must(os.OpenFile("/mnt/file", os.O_WRONLY, 0))
+	defer f.Close()
+	for i := range int64(64) {
+		must(f.WriteAt(noise(block), 2*i*block))
+	}
+	holder := hold.New(memoryDir)
+	defer holder.Close()
+	if _, err := holder.Hold(t.Context(), hold.Pause, []string{slowDisk}, 500*time.Millisecond); !errors.Is(err, hold.ErrUnflushed) {
+		t.Fatalf("a pause with unflushed data returned %v", err)
+	}
+	check(must(holder.Hold(t.Context(), hold.Pause, []string{slowDisk}, time.Minute))())
+}
+
 // stalling is a tracker whose rounds fail until the writes are held. It then stops the process once,
 // between a round's instant and its reads.
 type stalling struct {

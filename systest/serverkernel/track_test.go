@@ -43,6 +43,8 @@ func testTrack(t *testing.T, backports bool, kills int) {
 	t.Run("Ranges", testRanges)
 	t.Run("InFlight", testInFlight)
 	t.Run("Faults", testFaults)
+	t.Run("BadSector", testBadSector)
+	t.Run("Unflushed", testUnflushed)
 	t.Run("Sessions", testSessions)
 	t.Run("Kills", func(t *testing.T) { testKills(t, kills) })
 }

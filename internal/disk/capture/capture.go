@@ -98,6 +98,13 @@ type View interface {
 	Changed(fn func(redoubt.Extent)) (known bool, err error)
 }
 
+// A DamagedView is a View of a LiveCut whose disk may have bad sectors. They read as zeros, and the caller
+// keeps the content that it has for them. A later cut reports them as changed when they may be readable again.
+type DamagedView interface {
+	// Unreadable calls fn, in ascending order, for the parts of e that reads have found to be unreadable.
+	Unreadable(e redoubt.Extent, fn func(redoubt.Extent))
+}
+
 // Storage is the disks of a machine that is off.
 type Storage interface {
 	// Disk returns a disk, or nil.

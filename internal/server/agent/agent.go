@@ -119,6 +119,7 @@ func (a *Agent) describe(in *inventory, problem error) *adminv1.Machine {
 			problem, m.Critical, m.Obstacle, m.ObstacleHint = cmp.Or(problem, err), true, err.Error(), redoubt.Hint(err)
 		}
 		problem = cmp.Or(problem, a.checkBoot(in))
+		problem = errors.Join(problem, a.checkSectors(in), a.checkPauses())
 	}
 	if problem != nil {
 		m.Problem, m.Hint = redoubt.Clip(strings.ReplaceAll(problem.Error(), "\n", "; "), 1000), redoubt.Hint(problem)

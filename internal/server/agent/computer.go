@@ -28,6 +28,7 @@ type Computer interface {
 	OpenDisk(server.Disk) (rounds.Device, error)
 	Pause(ctx context.Context, devices []string, limit time.Duration) (release func() error, err error)
 	Freeze(ctx context.Context, devices []string, limit time.Duration) (release func() error, err error)
+	LastOverrun() hold.Overrun
 
 	StopServices(context.Context) error
 	StartServices(context.Context) error

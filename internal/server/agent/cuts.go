@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -23,6 +24,9 @@ const (
 	maxCutMemory = 512 << 20
 	// freezeLimit bounds the freeze of an application-consistent bookmark.
 	freezeLimit = 10 * time.Second
+	// After a pause has overrun, there is none for overrunRest times as long, and a warning for overrunWarning.
+	overrunRest    = 20
+	overrunWarning = time.Hour
 )
 
 // Cut implements capture.Machine.
@@ -49,6 +53,9 @@ func (a *Agent) prepare(ctx context.Context) error {
 		return err
 	}
 	if a.Tracker, err = a.host.openTracker(); err != nil {
+		return err
+	}
+	if err := a.restoreBadBlocks(); err != nil {
 		return err
 	}
 	a.Memory = min(in.Hardware.Memory/16, maxCutMemory)
@@ -89,10 +96,54 @@ func (a *Agent) presentDisks() (disks []rounds.Disk, err error) {
 
 // holdLimit is rounds.Machine.HoldLimit.
 func (a *Agent) holdLimit() time.Duration {
-	if a.thaw.Load() != nil {
+	if o := a.computer.LastOverrun(); a.thaw.Load() != nil || time.Since(o.Ended) < overrunRest*o.Length {
 		return 0
 	}
 	return a.group.CaptureHold()
+}
+
+// checkPauses returns an error if a pause has recently lasted longer than capture.hold.
+func (a *Agent) checkPauses() error {
+	o := a.computer.LastOverrun()
+	if time.Since(o.Ended) > overrunWarning {
+		return nil
+	}
+	return a.problem("put busy file systems on LVM, which pauses without a flush, or forbid pauses with redoubt group set "+string(a.id)+" capture.hold=0s",
+		"its writes were paused for %s at %s, although capture.hold was %s", o.Length.Round(100*time.Millisecond), o.Ended.UTC().Format(time.RFC3339), o.Limit)
+}
+
+// restoreBadBlocks has the list of bad blocks kept with the journal, like the ID of the last cut.
+func (a *Agent) restoreBadBlocks() error {
+	if a.Bad.Store != nil {
+		return nil
+	}
+	stored, err := a.group.Kept()
+	if err == nil {
+		a.Bad.Store, err = a.group.Keep, a.Bad.Restore(stored)
+	}
+	return err
+}
+
+// checkSectors returns an error that names the first bad sector of each disk.
+func (a *Agent) checkSectors(in *inventory) error {
+	var found []string
+	all := a.Bad.List()
+	for _, d := range in.Disks {
+		bad := slices.DeleteFunc(slices.Clone(all), func(b rounds.BadBlock) bool { return b.Disk != d.Name })
+		if len(bad) == 0 {
+			continue
+		}
+		text := fmt.Sprintf("sector %d of disk %s (now /dev/%s) is unreadable", bad[0].Offset/redoubt.SectorSize, d.Name, d.Device)
+		if len(bad) > 1 {
+			text += fmt.Sprintf(" (%d bad blocks in all)", len(bad))
+		}
+		found = append(found, text)
+	}
+	if found == nil {
+		return nil
+	}
+	return a.problem("replace the disk; overwriting the sector may also repair it",
+		"%s; recovery points keep the earlier content of each bad block of 4 KiB, or zeros", strings.Join(found, ", and "))
 }
 
 // Answers implements freeze.Guest.

@@ -58,6 +58,8 @@ func (s *Site) status(ctx context.Context, host string, id redoubt.GroupID) (out
 	}
 	out.GroupDisks, out.Epoch, out.FailedOver = g.Disks, g.Epoch, g.Writer != catalog.SourceWriter(host)
 	out.Starting = out.FailedOver && s.Starting(id)
+	newest, _ := c.NewestCut(id)
+	out.NewestPoint = newest.Time
 	out.Description, err = Description(c, g)
 	return out, err
 }

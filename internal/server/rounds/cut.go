@@ -11,6 +11,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/disk/capture"
 	"github.com/redoubt-dr/redoubt/internal/server"
+	"github.com/redoubt-dr/redoubt/internal/server/hold"
 )
 
 const (
@@ -24,6 +25,8 @@ const (
 	shortestRound = time.Millisecond
 	// After a hold, the server's writes are left alone for holdRest times as long.
 	holdRest = 20
+	// holdTries is how often a cut asks for a hold that is refused because of unflushed data.
+	holdTries = 3
 )
 
 // cut implements capture.Cut and capture.LiveCut.
@@ -50,27 +53,43 @@ const (
 // blocks that have not passed are read and checked again when the caller asks for them.
 func (c *cut) converge(ctx context.Context) error {
 	m := c.machine
-	result, err := c.repeat(ctx, minRounds, time.Now().Add(m.Patience))
-	if err != nil || result != disturbed || m.HoldLimit == nil {
+	c.retryBadBlocks()
+	for try, patience := 1, m.Patience; ; try, patience = try+1, 0 {
+		result, err := c.repeat(ctx, minRounds, time.Now().Add(patience))
+		if err != nil || result != disturbed || m.HoldLimit == nil {
+			return err
+		}
+		limit, began := m.HoldLimit(), time.Now()
+		if wouldFit := 2*began.Sub(c.began) < limit; !wouldFit || began.Before(m.nextHold) {
+			return nil
+		}
+		release, err := m.Hold(ctx, c.busyDevices(), limit)
+		if errors.Is(err, hold.ErrUnflushed) && try < holdTries {
+			continue // the next rounds read what has been flushed
+		} else if err != nil {
+			m.nextHold = time.Now().Add(holdRest * limit) // the next cuts go on copying without one
+			return err
+		}
+		result, err = c.repeat(ctx, 1, time.Now().Add(limit))
+		_ = release() // if the hold has ended early, the check has noticed what that let through
+		m.nextHold, m.holdFailed = time.Now().Add(holdRest*min(limit, time.Since(began))), result == disturbed
 		return err
 	}
-	limit, began := m.HoldLimit(), time.Now()
-	if wouldFit := 2*began.Sub(c.began) < limit; !wouldFit || began.Before(m.nextHold) {
-		return nil
+}
+
+// busyDevices returns the disks to hold: those that have failed at least half as many rounds as the worst.
+// If the last hold was not enough, it returns all that have failed a round.
+func (c *cut) busyDevices() (devices []string) {
+	most := 0
+	for _, v := range c.views {
+		most = max(most, v.failures)
 	}
-	var devices []string
-	for _, d := range m.layout {
-		devices = append(devices, d.Device)
+	for _, d := range c.machine.layout {
+		if n := c.views[d.Name].failures; 2*n >= most || n > 0 && c.machine.holdFailed {
+			devices = append(devices, d.Device)
+		}
 	}
-	release, err := m.Hold(ctx, devices, limit)
-	if err != nil {
-		m.nextHold = time.Now().Add(holdRest * limit) // the next cuts go on copying without one
-		return err
-	}
-	_, err = c.repeat(ctx, 1, time.Now().Add(limit))
-	_ = release() // if the hold has ended early, the check has noticed what that let through
-	m.nextHold = time.Now().Add(holdRest * min(limit, time.Since(began)))
-	return err
+	return devices
 }
 
 // repeat runs rounds for as long as they are disturbed: at least n, and then until the deadline.
@@ -105,13 +124,14 @@ func (c *cut) round() (outcome, error) {
 			reads.Go(func() error { return v.load(e) })
 		}
 	}
-	err := reads.Wait()
+	result, err := passed, reads.Wait()
 	for _, v := range c.views {
 		if !v.stale.IsEmpty() {
-			return disturbed, err
+			result = disturbed
+			v.failures++
 		}
 	}
-	return passed, err
+	return result, err
 }
 
 func (c *cut) noteWrite(disk string, e redoubt.Extent) {
@@ -123,8 +143,17 @@ func (c *cut) noteWrite(disk string, e redoubt.Extent) {
 func (c *cut) ID() string             { return c.id }
 func (c *cut) Time() time.Time        { return c.began }
 func (c *cut) Yield() <-chan struct{} { return c.yield }
-func (c *cut) Check() error           { return c.machine.checkTracked(c.names) }
-func (c *cut) Saved()                 { c.machine.Tracker.Release(c.number) }
+
+// Check also stores the bad blocks, because the caller makes a recovery point only after it.
+func (c *cut) Check() error {
+	return errors.Join(c.machine.checkTracked(c.names), c.machine.Bad.store())
+}
+
+func (c *cut) Saved() {
+	c.machine.Tracker.Release(c.number)
+	c.machine.Bad.forgetRead()
+	_ = c.machine.Bad.store() // the next Check tries again
+}
 
 func (c *cut) Disk(name string) capture.View {
 	if v := c.views[name]; v != nil {

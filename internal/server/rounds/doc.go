@@ -7,10 +7,13 @@
 // usually shorter than the last, and so more likely to pass.
 //
 // The rounds of one cut read into memory, so a block is replicated once however often it is read. If they
-// keep failing, the server's writes are held for a moment. That only helps the check to pass:
+// keep failing, the writes to the failing disks are held for a moment. That only helps the check to pass:
 // nothing relies on the hold.
 //
 // Whatever is not in memory is read from the disk when the caller asks for it, with the same check. That
 // covers the first copy, comparisons, and changes that are too large for the memory. A block that fails
 // is reported by capture.LiveCut.Inexact, and the caller makes no recovery point of that cut.
+//
+// A block with a bad sector reads as zeros, and capture.DamagedView tells the caller to keep what it has.
+// BadBlocks lists such blocks until their content has been read and saved.
 package rounds

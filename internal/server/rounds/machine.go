@@ -31,11 +31,14 @@ type Machine struct {
 	// Hold stops the writes to the devices for at most limit. HoldLimit may be nil, or return 0, to forbid that.
 	Hold      func(ctx context.Context, devices []string, limit time.Duration) (release func() error, err error)
 	HoldLimit func() time.Duration
+	Bad       BadBlocks
 
 	number   uint64    // of the last cut
 	last     string    // its ID, unless a round has begun since
 	layout   []Disk    // its disks
 	nextHold time.Time // no hold begins before then
+
+	holdFailed bool // no round has passed during the last hold
 }
 
 // The ID of a cut is its number, followed by one token for each disk. The changes to a disk between two
@@ -84,7 +87,7 @@ func (m *Machine) checkTracked(names []string) error {
 
 // Unchanged implements capture.Machine.
 func (m *Machine) Unchanged(_ context.Context, since string, disks []string) bool {
-	return since == m.last && len(disks) == len(m.layout) && !m.Tracker.Changed() && m.checkTracked(disks) == nil
+	return since == m.last && len(disks) == len(m.layout) && !m.Tracker.Changed() && !m.Bad.schedule() && m.checkTracked(disks) == nil
 }
 
 // Open implements capture.Machine. It always fails, because the server is running.
@@ -123,7 +126,7 @@ func (m *Machine) Cut(ctx context.Context, since string, names []string) (_ capt
 		if err != nil {
 			return nil, err
 		}
-		c.views[d.Name], c.id = newView(d, device, m.Tracker, slices.Contains(sinceTokens, token)), c.id+" "+token
+		c.views[d.Name], c.id = newView(d, device, m, slices.Contains(sinceTokens, token)), c.id+" "+token
 	}
 	if !continues { // earlier rounds have taken changes that the caller lacks
 		saved := m.Tracker.Retained(c.noteWrite)

@@ -2,6 +2,10 @@ package rounds_test
 
 import (
 	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -9,6 +13,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/disk/capture"
 	"github.com/redoubt-dr/redoubt/internal/server"
+	"github.com/redoubt-dr/redoubt/internal/server/hold"
 	"github.com/redoubt-dr/redoubt/internal/server/rounds"
 	"github.com/redoubt-dr/redoubt/internal/server/servertest"
 )
@@ -70,9 +75,11 @@ func (r *replica) follow() bool {
 			todo, r.fullReads = []redoubt.Extent{{Len: diskSize}}, r.fullReads+1
 		}
 		for _, e := range todo {
+			before := bytes.Clone(r.images[name])
 			if err := cut.Disk(name).ReadAt(r.images[name][e.Off:e.End()], e.Off); err != nil {
 				r.Fatal(err)
 			}
+			cut.Disk(name).(capture.DamagedView).Unreadable(e, func(bad redoubt.Extent) { copy(r.images[name][bad.Off:bad.End()], before[bad.Off:]) })
 		}
 	}
 	clear(r.pending)
@@ -205,5 +212,62 @@ func TestSwapIsSkippedUntilItIsTurnedOff(t *testing.T) {
 		}
 		r.swap = nil
 		r.mustMakePoint()
+	})
+}
+
+func TestHoldTakesOnlyBusyDisksAndOutlastsRefusals(t *testing.T) {
+	withReplica(t, func(r *replica) {
+		var asked []string
+		r.machine.HoldLimit = func() time.Duration { return time.Second }
+		r.machine.Hold = func(ctx context.Context, devices []string, limit time.Duration) (func() error, error) {
+			if asked = append(asked, devices...); len(asked) < 3 {
+				return nil, hold.ErrUnflushed
+			}
+			return r.Pause(ctx, devices, limit)
+		}
+		defer r.Load("sda", servertest.DiskBlocks, 20*time.Millisecond)()
+		defer r.Load("sdb", 1, 0)()
+		time.Sleep(100 * time.Millisecond)
+		if !r.follow() || fmt.Sprint(asked) != "[sdb sdb sdb]" {
+			r.Errorf("no point, or holds of %v", asked)
+		}
+	})
+}
+
+func TestBadBlockIsRetriedRarelyAndAfterAWrite(t *testing.T) {
+	withReplica(t, func(r *replica) {
+		r.SetUnreadable("sda", redoubt.Extent{Off: 5*server.BlockSize + 1024, Len: 512})
+		r.LoseTrack()
+		r.mustMakePoint()
+		if bad := r.machine.Bad.List(); len(bad) != 1 || bad[0].Offset != 5*server.BlockSize+1024 {
+			r.Fatalf("bad blocks: %v", bad)
+		}
+		for end := time.Now().Add(time.Hour); time.Now().Before(end); time.Sleep(10 * time.Second) {
+			r.follow()
+		}
+		if n := r.FailedReads.Load(); n > 20 {
+			r.Errorf("%d reads have failed in an hour", n)
+		}
+		r.SetUnreadable("sda", redoubt.Extent{})
+		r.Write("sda", 5)
+		if r.mustMakePoint(); len(r.machine.Bad.List()) > 0 {
+			r.Error("the block is still bad")
+		}
+	})
+}
+
+func TestFailedDiskIsNotBadSectors(t *testing.T) {
+	withReplica(t, func(r *replica) {
+		fails := func(written uint64, unreadable redoubt.Extent, wantBad int) {
+			for block := range written {
+				r.Write("sda", 1+block)
+			}
+			r.SetUnreadable("sda", unreadable)
+			if _, err := r.machine.Cut(r.Context(), r.since, names); !errors.Is(err, syscall.EIO) || len(r.machine.Bad.List()) != wantBad {
+				r.Errorf("%v is unreadable: got %v and %d bad blocks", unreadable, err, len(r.machine.Bad.List()))
+			}
+		}
+		fails(1, redoubt.Extent{Len: diskSize}, 0)
+		fails(300, redoubt.Extent{Off: server.BlockSize, Len: diskSize}, 256)
 	})
 }

@@ -22,7 +22,7 @@ const (
 	maxRun = 256 << 10
 )
 
-// Device reads what is on a disk. Offsets and buffers are aligned to server.BlockSize.
+// Device reads what is on a disk. Offsets and buffers are aligned to its sectors.
 type Device interface {
 	io.ReaderAt
 	io.Closer
@@ -40,6 +40,9 @@ type view struct {
 	tracker server.Tracker
 	known   bool // changed has all changes since the caller's cut
 	changed roaring.Bitmap
+	bad     *BadBlocks
+
+	failures int // the number of rounds in which a block has failed the check
 
 	mu      sync.Mutex
 	blocks  map[uint32]*[blockSize]byte // what the rounds have read
@@ -47,8 +50,8 @@ type view struct {
 	inexact roaring.Bitmap              // returned by ReadAt although they failed the check
 }
 
-func newView(d Disk, device Device, t server.Tracker, known bool) *view {
-	return &view{disk: d, device: device, tracker: t, known: known, blocks: map[uint32]*[blockSize]byte{}}
+func newView(d Disk, device Device, m *Machine, known bool) *view {
+	return &view{disk: d, device: device, tracker: m.Tracker, bad: &m.Bad, known: known, blocks: map[uint32]*[blockSize]byte{}}
 }
 
 func blocksOf(e redoubt.Extent) (first, end uint64) {
@@ -95,6 +98,7 @@ func (v *view) dataIn(e redoubt.Extent) iter.Seq[redoubt.Extent] {
 }
 
 func (v *view) noteWrite(e redoubt.Extent) {
+	v.bad.retryIf(func(b BadBlock) bool { return b.isIn(v.disk.Name, e) }) // a disk replaces a bad sector when it is written
 	for part := range v.dataIn(e) {
 		v.changed.AddRange(blocksOf(part))
 		v.stale.AddRange(blocksOf(part))
@@ -115,7 +119,7 @@ func (v *view) read(e redoubt.Extent, fn func(block uint32, data []byte, exact b
 	buffer := slab.Get(int(e.Len) + slab.Page)
 	defer slab.Put(buffer)
 	p := slab.FromPage(buffer)[:e.Len]
-	if _, err := v.device.ReadAt(p, int64(e.Off)); err != nil {
+	if err := v.readAround(p, e); err != nil {
 		return err
 	}
 	var failed roaring.Bitmap

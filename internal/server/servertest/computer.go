@@ -10,6 +10,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/server"
+	"github.com/redoubt-dr/redoubt/internal/server/hold"
 )
 
 // Computer implements agent.Computer. Its methods may be called concurrently.
@@ -17,7 +18,7 @@ type Computer struct {
 	HardwareID string // change these only while no daemon runs
 	Copy       bool
 
-	BytesRead, Pauses, Freezes atomic.Int64
+	BytesRead, FailedReads, Pauses, Freezes atomic.Int64
 
 	mu           sync.Mutex
 	disks        []server.Disk
@@ -26,12 +27,14 @@ type Computer struct {
 	history      []block // the completed writes
 	tracker      tracker
 	heldUntil    time.Time
+	overrun      hold.Overrun
+	bad          map[string]redoubt.Extent
 	stopped, off bool
 }
 
 // New returns a running computer with these disks.
 func New(disks ...string) *Computer {
-	c := &Computer{HardwareID: "first", content: map[string][]byte{}, probes: map[string]int{}}
+	c := &Computer{HardwareID: "first", content: map[string][]byte{}, probes: map[string]int{}, bad: map[string]redoubt.Extent{}}
 	c.tracker = tracker{Computer: c, inFlight: map[block]int{}}
 	for _, name := range disks {
 		c.Attach(name)
@@ -93,6 +96,18 @@ func (c *Computer) hold(count *atomic.Int64, limit time.Duration) (func() error,
 // Pause implements agent.Computer.
 func (c *Computer) Pause(_ context.Context, _ []string, limit time.Duration) (func() error, error) {
 	return c.hold(&c.Pauses, limit)
+}
+
+// Overrun reports a pause that has just lasted too long.
+func (c *Computer) Overrun(length time.Duration) {
+	defer c.lock()()
+	c.overrun = hold.Overrun{Ended: time.Now(), Length: length, Limit: time.Second}
+}
+
+// LastOverrun implements agent.Computer.
+func (c *Computer) LastOverrun() hold.Overrun {
+	defer c.lock()()
+	return c.overrun
 }
 
 // Freeze implements agent.Computer.

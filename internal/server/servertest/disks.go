@@ -6,8 +6,10 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
+	"syscall"
 	"time"
 
+	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/server"
 	"github.com/redoubt-dr/redoubt/internal/server/rounds"
 )
@@ -88,6 +90,12 @@ func (c *Computer) Judge(images map[string][]byte) (writes int, err error) {
 	return writes, nil
 }
 
+// SetUnreadable makes e the only part of a disk that cannot be read.
+func (c *Computer) SetUnreadable(disk string, e redoubt.Extent) {
+	defer c.lock()()
+	c.bad[disk] = e
+}
+
 type device struct {
 	*Computer
 	name string
@@ -99,6 +107,10 @@ func (c *Computer) OpenDisk(d server.Disk) (rounds.Device, error) { return devic
 func (d device) ReadAt(p []byte, off int64) (int, error) {
 	time.Sleep(Latency)
 	defer d.lock()()
+	if !d.bad[d.name].Intersect(redoubt.Extent{Off: uint64(off), Len: uint64(len(p))}).Empty() {
+		d.FailedReads.Add(1)
+		return 0, syscall.EIO
+	}
 	d.BytesRead.Add(int64(len(p)))
 	return bytes.NewReader(d.content[d.name]).ReadAt(p, off)
 }

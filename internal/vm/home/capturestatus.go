@@ -24,9 +24,13 @@ func CaptureOf(g *source.Group, st source.Status, now time.Time) *adminv1.Captur
 }
 
 // CaptureLag returns the age of the newest stored cut in seconds, or nil if it is unknown. The VM may
-// have written at any time since. A cut of an earlier epoch or host counts as of when the group was opened.
+// have written at any time since. A cut of an earlier epoch or host counts as of when the group was opened,
+// unless the secondary site has reported its time.
 func CaptureLag(g *source.Group, st source.Status, now time.Time) *float64 {
 	newest := st.Capture.NewestStored
+	if k, ok := g.Tenant().(Machine); ok && newest.IsZero() {
+		newest = k.newestAtSite()
+	}
 	if newest.IsZero() && (st.CopyComplete || st.Comparing) {
 		newest = openedAt(g)
 	}
@@ -34,6 +38,17 @@ func CaptureLag(g *source.Group, st source.Status, now time.Time) *float64 {
 		return nil
 	}
 	return new(max(0, now.Sub(newest).Seconds()))
+}
+
+// NoteNewestPoint takes the time of the secondary site's newest recovery point in Unix nanoseconds, or 0.
+// A server needs it after a boot, which has emptied its journal.
+func (k *Reporter) NoteNewestPoint(at int64) { k.newest.Store(at) }
+
+func (k *Reporter) newestAtSite() time.Time {
+	if at := k.newest.Load(); at != 0 {
+		return time.Unix(0, at)
+	}
+	return time.Time{}
 }
 
 func openedAt(g *source.Group) time.Time {

@@ -45,6 +45,7 @@ type Machine interface {
 	Status() *adminv1.Machine
 	Probe(context.Context) Readiness
 	openedAt() time.Time
+	newestAtSite() time.Time
 }
 
 // Reporter keeps the status of a group's machine, and sends it to the secondary site.
@@ -56,6 +57,7 @@ type Reporter struct {
 
 	news      bell.Bell
 	opened    atomic.Pointer[time.Time] // when the group was opened, or last seen without production
+	newest    atomic.Int64              // see NoteNewestPoint
 	status    atomic.Pointer[adminv1.Machine]
 	readiness atomic.Pointer[Readiness]
 	cuts      atomic.Pointer[adminv1.Capture]
