@@ -41,6 +41,9 @@ func (h *Host) KeepBacklog() {
 		return
 	}
 	state := reboot.State{Backlog: backlog, Origin: a.OriginOf(cut)}
+	for _, b := range a.Bad.List() { // the site may have outdated content for it
+		state.AddChanged(b.Disk, redoubt.Extent{Off: b.Offset, Len: 1})
+	}
 	if err := state.Write(h.Config.RunDir); err != nil {
 		h.Logger.Warn("cannot store what the secondary site lacks, so the disks will be compared after a reboot", "err", err)
 	}

@@ -61,8 +61,8 @@ func Prepared(runDir string) bool {
 	return err == nil
 }
 
-// addChanged ignores a disk that the backlog lacks.
-func (s *State) addChanged(disk string, e redoubt.Extent) {
+// AddChanged has a range sent. It ignores a disk that the backlog lacks.
+func (s *State) AddChanged(disk string, e redoubt.Extent) {
 	if d, ok := s.Backlog.Disks[disk]; ok {
 		d.Changed = append(d.Changed, e)
 		s.Backlog.Disks[disk] = d

@@ -19,8 +19,8 @@ func TestALongBacklogFitsIntoTheFile(t *testing.T) {
 		for range n {
 			e := redoubt.Extent{Off: rand.Uint64N(redoubt.MaxDiskSize>>12) << 12, Len: server.BlockSize}
 			written = append(written, e)
-			r.State.addChanged("sda", e)
-			r.State.addChanged("sdb", e)
+			r.State.AddChanged("sda", e)
+			r.State.AddChanged("sdb", e)
 		}
 		r.State.shorten()
 		if data, err := recordFormat.Encode(r); err != nil || len(data) > fileSize*7/8 {

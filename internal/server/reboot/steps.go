@@ -124,7 +124,7 @@ func (s *State) AddTracked(t server.Tracker, disks []server.Disk) error {
 	if err := errors.Join(t.Follow(disks), t.Begin(func(string, redoubt.Extent) {})); err != nil {
 		return err
 	}
-	mark := t.Retained(s.addChanged)
+	mark := t.Retained(s.AddChanged)
 	maps.DeleteFunc(s.Backlog.Disks, func(name string, _ capture.DiskBacklog) bool {
 		session, err := t.Session(name)
 		return err != nil || session != s.Origin.Sessions[name] || mark > s.Origin.Number
@@ -221,7 +221,7 @@ func (s storage) checkVolumes(r *record) (changed []string) {
 		}
 	}
 	for _, p := range r.Volatile {
-		r.State.addChanged(p.Disk, p.Extent)
+		r.State.AddChanged(p.Disk, p.Extent)
 	}
 	for name, d := range r.State.Backlog.Disks {
 		d.Unknown = append(d.Unknown, extents.Without(redoubt.Extent{Len: d.Size}, extents.Union(unchanged[name]))...)

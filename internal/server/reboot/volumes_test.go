@@ -152,7 +152,7 @@ func TestFileIsWrittenBeneathItsFileSystem(t *testing.T) {
 		b := newBed(t, mkfs)
 		path, r := filepath.Join(b.dir, File), record{State: stateOfCopy(b.storage().disks)}
 		for off := uint64(0); off < 1000<<13; off += 1 << 13 {
-			r.State.addChanged("sda", redoubt.Extent{Off: off, Len: 1 << 12})
+			r.State.AddChanged("sda", redoubt.Extent{Off: off, Len: 1 << 12})
 		}
 		b.sh("mount $DEV $DIR")
 		b.must(createFile(path))
