@@ -95,7 +95,11 @@ are reported with line and column, and make the exit code 2.`,
 			if err := a.show(r, func(w io.Writer) { printValidation(w, args[0], r) }); err != nil || len(r.Faults) == 0 {
 				return err
 			}
-			return &redoubt.Error{Op: "validate plan", Object: args[0], Err: fmt.Errorf("the plan has %d errors: %w", len(r.Faults), redoubt.ErrInvalid), Hint: "every key is explained in docs/guides/recovery-plans.md"}
+			faults := fmt.Sprint(len(r.Faults), " errors")
+			if len(r.Faults) == 1 {
+				faults = "1 error"
+			}
+			return &redoubt.Error{Op: "validate plan", Object: args[0], Err: fmt.Errorf("the plan has %s: %w", faults, redoubt.ErrInvalid), Hint: "every key is explained in docs/guides/recovery-plans.md"}
 		}),
 	}
 	c.Flags().BoolVar(&offline, "offline", false, "check only the file, without contacting the secondary site")

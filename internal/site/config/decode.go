@@ -58,6 +58,7 @@ func (d *decoder) document(b []byte, v reflect.Value) {
 	file, err := parser.ParseBytes(b, 0)
 	if err != nil {
 		d.syntax(err)
+		blameLayout(b, &d.faults[len(d.faults)-1])
 		return
 	}
 	var body ast.Node

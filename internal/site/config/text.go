@@ -56,6 +56,19 @@ func blameSpaces(b []byte, faults Faults, understood bool) Faults {
 	return slices.Compact(faults)
 }
 
+// blameLayout names the cause of a syntax error, if that is a Markdown fence or a tab at the start of a line.
+func blameLayout(b []byte, f *Fault) {
+	for i, line := range strings.Split(string(b), "\n") {
+		indent := line[:len(line)-len(strings.TrimLeft(line, " \t"))]
+		if strings.HasPrefix(line, "```") {
+			*f = Fault{Line: i + 1, Column: 1, Message: "the file contains a Markdown code fence", Hint: "remove the lines that begin with ```"}
+			return
+		} else if tab := strings.IndexByte(indent, '\t'); tab >= 0 && i+1 == f.Line {
+			f.Column, f.Message, f.Hint = tab+1, "YAML does not accept a tab as indentation", "indent with two spaces per level"
+		}
+	}
+}
+
 // singleQuotes is what to do about a \ that stands for itself.
 const singleQuotes = `use single quotes for a literal backslash`
 
