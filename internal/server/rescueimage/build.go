@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -38,6 +39,8 @@ type Result struct {
 	Kernel     string `json:"kernel"`
 	Size       int64  `json:"size"`
 	SecureBoot bool   `json:"secure_boot"` // it has the distribution's signed boot loaders
+	// WithoutFirmware are the drivers that may need firmware, of which none is installed.
+	WithoutFirmware []string `json:"without_firmware,omitempty"`
 }
 
 // Build writes an image to w. It changes nothing but a temporary directory.
@@ -57,7 +60,7 @@ func Build(ctx context.Context, w io.Writer, s Spec) (r Result, _ error) {
 	tree, iso := filepath.Join(dir, "tree"), filepath.Join(dir, "image.iso")
 	err = errors.Join(put(tree, "boot/grub/grub.cfg", grubConfig), copyTo(tree, "boot/vmlinuz", k.image))
 	if err == nil {
-		err = writeInitramfs(ctx, filepath.Join(tree, "boot/initrd"), k, s)
+		err = writeInitramfs(ctx, filepath.Join(tree, "boot/initrd"), k, s, &r)
 	}
 	if err == nil {
 		r.SecureBoot, err = addSignedLoaders(ctx, tree, s.Root)
@@ -84,43 +87,70 @@ func checkTools(ctx context.Context) error {
 		return &redoubt.Error{Op: opBuild, Err: fmt.Errorf("rescue images exist only for x86-64: %w", redoubt.ErrInvalid), Hint: "build it on an x86-64 computer"}
 	}
 	applets, _ := run(ctx, "busybox", "--list")
-	var deb, rpm []string
-	for _, need := range []struct {
-		found    bool
-		deb, rpm string
-	}{
-		{slices.Contains(strings.Fields(applets), "udhcpc"), "busybox", "busybox"},
-		{tool("modprobe") != "", "kmod", "kmod"},
-		{tool("xorriso") != "", "xorriso", "xorriso"},
-		{tool("mformat") != "", "mtools", "mtools"},
-		{tool(mkrescue()) != "", "grub-common", "grub2-tools-extra"},
-		{firstFile("/usr/lib/grub", "i386-pc/boot_hybrid.img") != "", "grub-pc-bin", "grub2-pc-modules"},
-		{firstFile("/usr/lib/grub", "x86_64-efi/kernel.img") != "", "grub-efi-amd64-bin", "grub2-efi-x64-modules"},
-	} {
-		if !need.found {
-			deb, rpm = append(deb, need.deb), append(rpm, need.rpm)
-		}
-	}
-	if len(deb) == 0 {
-		return nil
-	}
-	install, packages := "apt-get", strings.Join(deb, " ")
-	if tool("dnf") != "" {
-		install, packages = "dnf", strings.Join(rpm, " ")
-	}
-	return &redoubt.Error{Op: opBuild, Err: redoubt.NewRemoteError("these packages are not installed: "+packages, redoubt.ErrNotFound), Hint: "run: " + install + " install " + packages}
+	return missingPackages("/", strings.Fields(applets), func(name string) bool { return tool(name) != "" })
 }
 
-// addSignedLoaders replaces the EFI partition of grub-mkrescue, if root has the shim and the GRUB for CDs
-// of Debian or Ubuntu. That GRUB finds its medium by the file /.disk/info.
+// missingPackages examines the system in root, which has these applets of busybox.
+func missingPackages(root string, applets []string, has func(program string) bool) error {
+	hasModule := func(name string) bool { return firstFile(root, "usr/lib/grub/"+name, "usr/share/grub2/"+name) != "" }
+	installers := []string{"apt-get", "dnf", "zypper"}
+	installer := max(0, slices.IndexFunc(installers, has))
+	var missing []string
+	for _, need := range []struct {
+		found    bool
+		packages [3]string // for each of the installers
+	}{
+		{slices.Contains(applets, "udhcpc"), [3]string{"busybox", "busybox", "busybox"}},
+		{has("modprobe"), [3]string{"kmod", "kmod", "kmod"}},
+		{has("xorriso"), [3]string{"xorriso", "xorriso", "xorriso"}},
+		{has("mformat"), [3]string{"mtools", "mtools", "mtools"}},
+		{has(mkrescue()), [3]string{"grub-common", "grub2-tools-extra", "grub2"}},
+		{hasModule("i386-pc/boot_hybrid.img"), [3]string{"grub-pc-bin", "grub2-pc-modules", "grub2-i386-pc"}},
+		{hasModule("x86_64-efi/kernel.img"), [3]string{"grub-efi-amd64-bin", "grub2-efi-x64-modules", "grub2-x86_64-efi"}},
+	} {
+		if !need.found {
+			missing = append(missing, need.packages[installer])
+		}
+	}
+	if missing == nil {
+		return nil
+	}
+	packages := strings.Join(missing, " ")
+	return &redoubt.Error{Op: opBuild, Err: redoubt.NewRemoteError("these packages are not installed: "+packages, redoubt.ErrNotFound), Hint: "run: " + installers[installer] + " install " + packages}
+}
+
+// signedLoaders are the places of a shim and a GRUB that can start from a CD, and the name under which the shim looks for GRUB.
+var signedLoaders = []struct{ shim, grub, name string }{
+	{"usr/lib/shim/shimx64.efi.signed.latest", "usr/lib/grub/x86_64-efi-signed/gcdx64.efi.signed", "grubx64.efi"}, // Ubuntu
+	{"usr/lib/shim/shimx64.efi.signed", "usr/lib/grub/x86_64-efi-signed/gcdx64.efi.signed", "grubx64.efi"},        // Debian
+	{"boot/efi/EFI/*/shimx64.efi", "boot/efi/EFI/*/gcdx64.efi", "grubx64.efi"},                                    // RHEL
+	{"usr/share/efi/x86_64/shim.efi", "usr/share/grub2/x86_64-efi/grub.efi", "grub.efi"},                          // SUSE
+}
+
+// findMenu is the configuration that the GRUB of RHEL or SUSE reads. Debian's searches for the same file by itself.
+const findMenu = "search --file --set=root /.disk/info\nconfigfile /boot/grub/grub.cfg\n"
+
+// copySignedLoaders copies the first of the signedLoaders that root has.
+func copySignedLoaders(tree, root string) (found bool, _ error) {
+	system := os.DirFS(filepath.Clean(root))
+	for _, l := range signedLoaders {
+		shims, _ := fs.Glob(system, l.shim) // The patterns are valid.
+		grubs, _ := fs.Glob(system, l.grub)
+		if shims != nil && grubs != nil {
+			return true, errors.Join(put(tree, ".disk/info", []byte(rescue.VolumeLabel)), put(tree, "efi/boot/grub.cfg", []byte(findMenu)),
+				put(tree, "EFI/BOOT/grub.cfg", []byte(findMenu)), // On a CD, names are case-sensitive.
+				copyTo(tree, "efi/boot/bootx64.efi", filepath.Join(root, shims[0])), copyTo(tree, "efi/boot/"+l.name, filepath.Join(root, grubs[0])))
+		}
+	}
+	return false, nil
+}
+
+// addSignedLoaders replaces the EFI partition of grub-mkrescue, if root has signed boot loaders.
 func addSignedLoaders(ctx context.Context, tree, root string) (added bool, err error) {
-	shim := firstFile(root, "usr/lib/shim/shimx64.efi.signed.latest", "usr/lib/shim/shimx64.efi.signed")
-	grub := firstFile(root, "usr/lib/grub/x86_64-efi-signed/gcdx64.efi.signed")
-	if shim == "" || grub == "" {
+	if added, err = copySignedLoaders(tree, root); !added {
 		return false, nil
 	}
 	partition := filepath.Join(tree, "efi.img")
-	err = errors.Join(put(tree, ".disk/info", []byte(rescue.VolumeLabel)), copyTo(tree, "efi/boot/bootx64.efi", shim), copyTo(tree, "efi/boot/grubx64.efi", grub))
 	if err == nil {
 		_, err = run(ctx, "mformat", "-C", "-T", "16384", "-h", "2", "-s", "32", "-i", partition, "::")
 	}

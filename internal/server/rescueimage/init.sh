@@ -9,6 +9,8 @@ mount -t proc proc /proc
 mount -t sysfs sys /sys
 mount -t tmpfs run /run
 exec </dev/null >/dev/console 2>&1
+# Some kernels are built to run /usr/sbin/modprobe.
+echo /sbin/modprobe >/proc/sys/kernel/modprobe
 
 # Loads the drivers of new devices, until no more appear.
 load_drivers() {

@@ -26,7 +26,7 @@ var (
 )
 
 // writeInitramfs takes only programs, libraries and drivers from the system, and no configuration or key.
-func writeInitramfs(ctx context.Context, file string, k kernel, s Spec) error {
+func writeInitramfs(ctx context.Context, file string, k kernel, s Spec, r *Result) error {
 	options, err := json.Marshal(s.Options)
 	if err != nil {
 		return err
@@ -46,13 +46,16 @@ func writeInitramfs(ctx context.Context, file string, k kernel, s Spec) error {
 	a.File("init", initScript)
 	a.File("etc/dhcp.sh", dhcpScript)
 	a.File(rescue.OptionsFile, options)
-	err = errors.Join(addProgram(ctx, a, "bin/busybox", tool("busybox")), addProgram(ctx, a, "sbin/modprobe", tool("modprobe")),
-		addProgram(ctx, a, "sbin/redoubtd", s.Daemon), k.addDrivers(ctx, a))
+	err = errors.Join(addProgram(ctx, a, "bin/busybox", tool("busybox")), addProgram(ctx, a, "sbin/modprobe", tool("modprobe"), moduleDecompressors...),
+		addProgram(ctx, a, "sbin/redoubtd", s.Daemon), k.addDrivers(ctx, a, r))
 	return errors.Join(err, a.Close(), w.Close(), f.Close())
 }
 
-// addProgram adds a program of this computer with its shared libraries.
-func addProgram(ctx context.Context, a *cpio.Writer, name, from string) error {
+// moduleDecompressors are the libraries that kmod 34 loads only when it needs them, so ldd does not list them.
+var moduleDecompressors = []string{"liblzma.so.5", "libzstd.so.1", "libz.so.1"}
+
+// addProgram adds a program of this computer with its shared libraries, and those optional ones that are installed.
+func addProgram(ctx context.Context, a *cpio.Writer, name, from string, optional ...string) error {
 	f, err := elf.Open(from)
 	if err != nil {
 		return err
@@ -63,8 +66,14 @@ func addProgram(ctx context.Context, a *cpio.Writer, name, from string) error {
 	}
 	libraries, err := run(ctx, "ldd", from)
 	for _, word := range strings.Fields(libraries) {
-		if path.IsAbs(word) {
-			a.Copy(word, word)
+		if !path.IsAbs(word) {
+			continue
+		}
+		a.Copy(word, word)
+		for _, name := range optional {
+			if library := firstFile(path.Dir(word), name); library != "" {
+				a.Copy(library, library)
+			}
 		}
 	}
 	return err

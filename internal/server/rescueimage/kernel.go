@@ -76,7 +76,7 @@ func selectModules(dependencies string) (modules []string) {
 }
 
 // addDrivers adds the modules, their index, and as much of their firmware as is installed.
-func (k kernel) addDrivers(ctx context.Context, a *cpio.Writer) error {
+func (k kernel) addDrivers(ctx context.Context, a *cpio.Writer, r *Result) error {
 	dependencies, err := os.ReadFile(filepath.Join(k.modules, "modules.dep"))
 	if err != nil {
 		return err
@@ -95,15 +95,31 @@ func (k kernel) addDrivers(ctx context.Context, a *cpio.Writer) error {
 	if len(paths) == 0 {
 		return nil
 	}
-	firmware, err := run(ctx, "modinfo", append([]string{"-F", "firmware", "--"}, paths...)...)
-	for name := range strings.Lines(firmware) {
-		for _, suffix := range []string{"", ".xz", ".zst"} {
-			file := strings.TrimSpace(name) + suffix
-			path := firstFile(k.root, "lib/firmware/updates/"+file, "lib/firmware/"+k.version+"/"+file, "lib/firmware/"+file, "usr/lib/firmware/"+file)
-			if path != "" && filepath.IsLocal(file) {
-				a.Copy("lib/firmware/"+file, path)
+	info, err := run(ctx, "modinfo", append([]string{"--"}, paths...)...)
+	r.WithoutFirmware = k.addFirmware(a, info)
+	return err
+}
+
+// addFirmware adds the files that the output of modinfo names. It returns the drivers that get none of theirs.
+func (k kernel) addFirmware(a *cpio.Writer, modinfo string) (without []string) {
+	var driver string
+	found := map[string]bool{}
+	for line := range strings.Lines(modinfo) {
+		switch key, value, _ := strings.Cut(line, ":"); key {
+		case "filename":
+			driver, _, _ = strings.Cut(filepath.Base(value), ".ko")
+		case "firmware":
+			for _, suffix := range []string{"", ".xz", ".zst"} {
+				file := strings.TrimSpace(value) + suffix
+				path := firstFile(k.root, "lib/firmware/updates/"+file, "lib/firmware/"+k.version+"/"+file, "lib/firmware/"+file, "usr/lib/firmware/"+file)
+				if path != "" && filepath.IsLocal(file) {
+					a.Copy("lib/firmware/"+file, path)
+					found[driver] = true
+				}
 			}
+			without = append(without, driver)
 		}
 	}
-	return err
+	slices.Sort(without)
+	return slices.DeleteFunc(slices.Compact(without), func(driver string) bool { return found[driver] })
 }
