@@ -22,8 +22,9 @@ func serverCheckCommand(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "check", Short: "check that this server can be protected, and that its copy would boot", Args: args(),
 		Long: `Run it as root on the server, even before it has joined a site. It tests the kernel's tracking of
-writes, and examines the initramfs, the names of network interfaces and disks, the UEFI loader
-and encrypted volumes. It changes nothing, and exits with status 4 if it finds a problem.`,
+writes, and examines the initramfs, the names of network interfaces and disks, LVM's filters, the
+UEFI loader, encrypted volumes and cloud-init. It changes nothing, and exits with status 4 if it finds
+a problem. On a protected server, the daemon repeats these checks after each boot and daily.`,
 		RunE: a.runE(func(c *cobra.Command, _ []string) error {
 			h, err := a.thisServer(c, false)
 			if err != nil {
@@ -103,7 +104,8 @@ func serverReleaseCommand(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "release", Short: "stop protecting this server", Args: args(),
 		Long: `Run it as root on the server. It deletes the group on this host, and removes the tracking and the
-check at boot. The recovery points stay at the secondary site, and the boot fixes stay in place.
+check at boot. The recovery points stay at the secondary site. The boot fixes stay in place, except
+that a future initramfs no longer gets the drivers of all disk controllers.
 
 On a recovered copy, a clone or a server that has failed over, the group is left as it is. After a
 confirmation, the computer gives up the server's identity, and redoubtd is disabled on it.`,

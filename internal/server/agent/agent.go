@@ -42,6 +42,7 @@ type Agent struct {
 	due       bell.Bell
 	departure *home.Departure
 	inventory atomic.Pointer[inventory]
+	rechecked atomic.Pointer[recheck]
 	changes   atomic.Uint64                // counts the changes of the group and the record, which outdate the inventory
 	thaw      atomic.Pointer[func() error] // nil unless the file systems are frozen
 	defined   server.Description           // what the definition disk has; only cuts use it
@@ -75,6 +76,7 @@ func (a *Agent) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { a.Report(ctx) })
+	wg.Go(func() { a.repeatChecks(ctx) })
 	for pause := time.Duration(0); a.due.Wait(ctx, time.After(pause)); {
 		in, err := a.takeInventory(inventoryAge)
 		if err == nil {

@@ -8,11 +8,13 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/server"
+	"github.com/redoubt-dr/redoubt/internal/server/bootcheck"
 	"github.com/redoubt-dr/redoubt/internal/server/hardware"
 	"github.com/redoubt-dr/redoubt/internal/server/hold"
 	"github.com/redoubt-dr/redoubt/internal/server/rounds"
 	"github.com/redoubt-dr/redoubt/internal/server/services"
 	"github.com/redoubt-dr/redoubt/internal/server/track"
+	"github.com/redoubt-dr/redoubt/internal/site/config"
 )
 
 // Computer is what the agent needs of the kernel, the firmware and systemd. The packages hardware,
@@ -23,6 +25,7 @@ type Computer interface {
 	HardwareWithoutReading([]server.Disk) (server.Hardware, error)
 	DisksWithoutReading([]server.Disk) ([]server.Disk, error)
 	Swap() (map[string][]redoubt.Extent, error)
+	CheckBoot(context.Context, *config.Config, server.Description, bootcheck.Images) ([]bootcheck.Problem, error)
 
 	OpenTracker() (server.Tracker, error)
 	OpenDisk(server.Disk) (rounds.Device, error)

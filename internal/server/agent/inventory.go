@@ -98,14 +98,6 @@ func (a *Agent) checkComplete(in *inventory) error {
 	return a.checkReadable(in)
 }
 
-// checkBoot returns an error if the administrator has left a problem of the copy's boot unfixed.
-func (a *Agent) checkBoot(in *inventory) error {
-	if in.record.BootProblem == "" {
-		return nil
-	}
-	return a.problem("on the server, run redoubt server protect, which checks again", "a failover may not work: %s", in.record.BootProblem)
-}
-
 // updateIdentifiers stores what identifies the disks now, so that they are found after the next reboot.
 func (a *Agent) updateIdentifiers(in *inventory) error {
 	update := func(recorded []server.Disk) (changed bool) {

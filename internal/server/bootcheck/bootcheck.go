@@ -31,6 +31,8 @@ const (
 	DeviceName   Kind = "device_name"
 	ExcludedDisk Kind = "excluded_disk"
 	FirmwareRAID Kind = "firmware_raid"
+	KeyServer    Kind = "key_server"
+	CloudInit    Kind = "cloud_init"
 )
 
 // Problem is one reason why the copy would not boot, or would have no network.
@@ -43,23 +45,40 @@ type Problem struct {
 	Apply func(context.Context) error `json:"-"`
 }
 
+// Summary returns the text of the first problem that health reports, or "". A volume that only needs its
+// passphrase is left out, because that cannot be fixed.
+func Summary(problems []Problem) string {
+	for _, p := range problems {
+		if p.Kind != TPM && p.Kind != KeyServer {
+			return p.Text
+		}
+	}
+	return ""
+}
+
 // Server is a computer, and the part of it that is to be protected.
 type Server struct {
 	System hardware.System
 	server.Description
-	// Run runs a program of that computer, and returns its output.
-	Run func(ctx context.Context, input string, command ...string) (string, error)
+	// Run runs a program of that computer, and returns its output. Only fixes use it.
+	Run    func(ctx context.Context, input string, command ...string) (string, error)
+	Images Images // may be nil
 }
 
-// Check changes nothing. It returns the problems in the order in which to fix them.
+// Check changes nothing, and reads no excluded disk. It returns the problems in the order in which to fix them.
 func (s Server) Check(ctx context.Context) ([]Problem, error) {
 	def, err := hardware.Definition(s.Description)
 	if err != nil {
 		return nil, err
 	}
+	filters := s.lvmFilters(def)
+	rejectsVolume := func(m *image) bool {
+		// A new initramfs helps only if the filters that it copies are right by then.
+		return !slices.ContainsFunc(filters, func(p Problem) bool { return p.Apply == nil }) && s.rejectingFilters(def, func(file string) string { return m.lvm[file] }) != nil
+	}
 	// The initramfs comes last, because it gets copies of the other files.
-	return slices.Concat(s.excludedDisks(), s.deviceNames(def), s.lvmDevices(), s.lvmFilters(def), s.firmwareArrays(),
-		s.tpmVolumes(), s.fallbackLoader(), s.nicNames(), s.drivers(ctx)), ctx.Err()
+	return slices.Concat(s.excludedDisks(), s.deviceNames(def), s.lvmDevices(), filters, s.firmwareArrays(),
+		s.encryptedVolumes(), s.fallbackLoader(), s.nicNames(), s.nicDrivers(), s.cloudInit(), s.initramfs(ctx, rejectsVolume)), ctx.Err()
 }
 
 // Run is Server.Run for this computer. It lets the program finish after ctx has ended, because
@@ -110,6 +129,10 @@ func (s Server) edit(name string, change func(string) string) error {
 		return err
 	}
 	return os.Chmod(path, mode)
+}
+
+func (s Server) write(name, text string) error {
+	return s.edit(name, func(string) string { return text })
 }
 
 const comment = "# Added by redoubt server protect, for the copy of this server at the secondary site.\n"

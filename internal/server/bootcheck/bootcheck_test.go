@@ -1,25 +1,31 @@
 package bootcheck
 
 import (
+	"bytes"
 	"context"
 	"encoding/base64"
+	"os"
+	"os/exec"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/redoubt-dr/redoubt/internal/base/cpio"
 	"github.com/redoubt-dr/redoubt/internal/server"
 	"github.com/redoubt-dr/redoubt/internal/server/hardware/hardwaretest"
 )
 
-// bed is a server with its root on sda1, and an excluded disk sdx. An initramfs is its own listing.
+// bed is a server with its root on sda1, and an excluded disk sdx.
 type bed struct {
 	*hardwaretest.Tree
 	t       *testing.T
 	changes []string // the commands that have changed something
+	full    bool     // dracut fails, and leaves no image
+	images  Images
 }
 
 func newBed(t *testing.T) *bed {
-	b := &bed{Tree: hardwaretest.New(t), t: t}
+	b := &bed{Tree: hardwaretest.New(t), t: t, images: Images{}}
 	b.Disk("sda")
 	b.Disk("sdx")
 	b.Partition("sda", 1, 2048)
@@ -28,18 +34,42 @@ func newBed(t *testing.T) *bed {
 	return b
 }
 
-func (b *bed) run(_ context.Context, _ string, command ...string) (string, error) {
-	var listing string
-	for word := range strings.FieldsSeq(b.Text("/etc/initramfs-tools/modules") + b.Text("/etc/dracut.conf.d/redoubt.conf")) {
-		listing += "usr/lib/modules/" + word + ".ko.xz\n"
+func archive(files map[string]string) string {
+	var buf bytes.Buffer
+	a := cpio.NewWriter(&buf)
+	for name, text := range files {
+		a.File(name, []byte(text))
 	}
+	_ = a.Close()
+	return buf.String()
+}
+
+// build writes an initramfs with LVM's configuration, and with virtio_blk if the settings ask for it.
+func (b *bed) build(image string) {
+	files := map[string]string{"usr/lib/modules/mptsas.ko.xz": "sas"}
+	for _, file := range lvmFiles {
+		files[file] = b.Text(file)
+	}
+	for _, line := range (Server{System: b.System}).lines("/etc/initramfs-tools/modules", "/etc/initramfs-tools/*.conf", "/etc/initramfs-tools/conf.d/*", "/etc/dracut.conf.d/*") {
+		if line == "virtio_blk" || line == "MODULES=most" || line == `hostonly="no"` || strings.Contains(line, " =drivers/block ") {
+			files["usr/lib/modules/virtio_blk.ko.xz"] = "virtio"
+		}
+	}
+	next := b.Path(image + ".tmp")
+	if os.WriteFile(next, []byte(archive(files)), 0o600) != nil || os.Rename(next, b.Path(image)) != nil {
+		b.t.Fatal("cannot write", image)
+	}
+}
+
+func (b *bed) run(_ context.Context, _ string, command ...string) (string, error) {
 	switch command[0] {
-	case "lsinitramfs", "lsinitrd":
-		return b.Text(command[1]), nil
 	case "update-initramfs":
-		b.Write("/boot", "initrd.img-"+command[3], listing)
+		b.build("/boot/initrd.img-" + command[3])
 	case "dracut":
-		b.Write("/", command[2], listing)
+		if b.build(command[2]); b.full {
+			b.Remove(command[2])
+			return "", os.ErrInvalid
+		}
 	}
 	b.changes = append(b.changes, strings.Join(command, " "))
 	return "", nil
@@ -51,7 +81,7 @@ func (b *bed) want(texts ...string) []Problem {
 	disks, _ := b.Disks()
 	hw, _ := b.Hardware()
 	d := server.Description{Hardware: hw, Disks: slices.DeleteFunc(disks, func(d server.Disk) bool { return d.Device == "sdx" })}
-	problems, err := Server{b.System, d, b.run}.Check(b.t.Context())
+	problems, err := Server{b.System, d, b.run, b.images}.Check(b.t.Context())
 	if err != nil || !slices.EqualFunc(problems, texts, func(p Problem, text string) bool { return strings.Contains(p.Text, text) }) {
 		b.t.Fatalf("got %+v, %v\nwant %q", problems, err, texts)
 	}
@@ -69,9 +99,10 @@ func (b *bed) fix(texts ...string) {
 	b.want()
 }
 
-func (b *bed) addKernel(version, image, listing string) {
+func (b *bed) addKernel(version, image string) {
 	b.Write("/lib/modules/"+version, "modules.builtin", "kernel/drivers/virtio/virtio_pci.ko", "modules.dep", "kernel/drivers/block/virtio_blk.ko.xz:\nkernel/drivers/net/virtio_net.ko.xz:")
-	b.Write("/boot", "vmlinuz-"+version, "", strings.Replace(image, "*", version, 1), listing)
+	b.Write("/boot", "vmlinuz-"+version, "")
+	b.build("/boot/" + strings.Replace(image, "*", version, 1))
 }
 
 func TestInitramfsOfTheRunningAndNewerKernels(t *testing.T) {
@@ -79,7 +110,7 @@ func TestInitramfsOfTheRunningAndNewerKernels(t *testing.T) {
 		b := newBed(t)
 		b.want()
 		for _, version := range []string{"6.1.0-8", "6.1.0-9", "6.1.0-10"} {
-			b.addKernel(version, image, "usr/lib/modules/vmw_pvscsi.ko")
+			b.addKernel(version, image)
 		}
 		b.want("cannot check", "cannot check")
 		b.Write("/", program, "")
@@ -89,17 +120,127 @@ func TestInitramfsOfTheRunningAndNewerKernels(t *testing.T) {
 	}
 }
 
-func TestFutureKernels(t *testing.T) {
+func TestAFixedListOfModulesOnlyGetsVirtio(t *testing.T) {
 	b := newBed(t)
-	b.addKernel("6.1.0-9", "initrd.img-*", "usr/lib/modules/virtio_blk.ko")
 	b.Write("/usr/sbin", "mkinitramfs", "")
-	b.Write("/etc/initramfs-tools", "initramfs.conf", "# MODULES: [ most | netboot | dep | list ]\nMODULES=most", "modules", "raid1\n# virtio_blk")
-	b.want()
-	b.Write("/etc/initramfs-tools", "conf.d/driver-policy", "MODULES=dep # not most")
-	b.fix("future kernel")
-	if got := b.Text("/etc/initramfs-tools/modules"); b.changes != nil || !strings.HasPrefix(got, "raid1\n") {
-		t.Error(b.changes, got)
+	b.Write("/etc/initramfs-tools", "initramfs.conf", "MODULES=list", "modules", "raid1\n# virtio_blk")
+	b.addKernel("6.1.0-9", "initrd.img-*")
+	b.fix("future kernel may lack the virtio", "lacks virtio_blk")
+	if got := b.Text("/etc/initramfs-tools/modules"); b.Has(generators[0].file) || !strings.HasPrefix(got, "raid1\n") {
+		t.Error(got)
 	}
+}
+
+// An initramfs that is built in the copy must have the driver of the server's own controller.
+func TestAnInitramfsMustNotFollowTheHardware(t *testing.T) {
+	for program, settings := range map[string]struct{ generic, hostOnly []string }{
+		"/usr/sbin/mkinitramfs": {
+			[]string{"etc/initramfs-tools/initramfs.conf", "# MODULES: [ most | netboot | dep | list ]\nMODULES=most", "etc/initramfs-tools/modules", "virtio_blk"},
+			[]string{"etc/initramfs-tools/conf.d/driver-policy", "MODULES=dep # not most"}},
+		"/usr/bin/dracut": {
+			[]string{"etc/dracut.conf.d/00-site.conf", `hostonly="no"`, "etc/dracut.conf.d/redoubt.conf", comment + `add_drivers+=" virtio_pci virtio_blk "`},
+			[]string{"usr/lib/dracut/dracut.conf.d/01-dist.conf", `hostonly="yes"`}},
+	} {
+		b := newBed(t)
+		b.Write("/", append(settings.generic, program, "")...)
+		b.addKernel("6.1.0-9", "initrd.img-*")
+		b.want()
+		b.Write("/", settings.hostOnly...)
+		b.fix("only the disk drivers of the computer", "failback to other hardware")
+		if err := RestoreInitramfsSettings(b.System); err != nil {
+			t.Fatal(err)
+		}
+		b.want("only the disk drivers of the computer", "failback to other hardware")
+	}
+}
+
+func TestAFailedRebuildKeepsTheInitramfs(t *testing.T) {
+	b := newBed(t)
+	b.Write("/usr/bin", "dracut", "")
+	b.addKernel("6.1.0-9", "initramfs-*.img")
+	b.full = true
+	if err := b.want("future kernel", "lacks")[1].Apply(t.Context()); err == nil || !b.Has("/boot/initramfs-6.1.0-9.img") {
+		t.Error("the image is gone, or there is no error:", err)
+	}
+}
+
+func TestFormatsOfAnInitramfs(t *testing.T) {
+	microcode := archive(map[string]string{"kernel/x86/microcode/GenuineIntel.bin": "odd"}) + strings.Repeat("\x00", 400)
+	for _, compress := range []string{"cat", "gzip", "zstd", "xz --check=crc32", "lzma", "lz4 -l", "bzip2", "lzop"} {
+		t.Run(compress, func(t *testing.T) {
+			b, words := newBed(t), strings.Fields(compress)
+			cmd := exec.Command(words[0], words[1:]...)
+			if cmd.Err != nil {
+				t.Skip(cmd.Err)
+			}
+			cmd.Stdin = strings.NewReader(archive(map[string]string{"usr/lib/modules/virtio_blk.ko": "x", "etc/lvm/lvm.conf": "text"}))
+			main, err := cmd.Output()
+			s := Server{System: b.System, Images: b.images}
+			read := func(content []byte) *image {
+				if err != nil || os.WriteFile(b.Path("/initrd"), append([]byte(microcode), content...), 0o600) != nil {
+					t.Fatal("cannot write the image", err)
+				}
+				return s.readImage(t.Context(), "/initrd")
+			}
+			m := read(main)
+			if m.err != nil || notListed(m.modules, "virtio_blk") != nil || m.lvm[lvmFiles[0]] != "text" {
+				t.Errorf("%+v", m)
+			}
+			if s.readImage(t.Context(), "/initrd") != m {
+				t.Error("an unchanged image was read again")
+			}
+			if read(main[:len(main)/2]).err == nil {
+				t.Error("half an image was accepted")
+			}
+		})
+	}
+}
+
+func TestCloudInit(t *testing.T) {
+	for list, want := range map[string][]string{"[ Ec2, None ]": {"source Ec2"}, `["NoCloud"] # Proxmox`: {"source NoCloud"}, "[ NoCloud, Ec2, None ]": nil, "[ None ]": nil} {
+		b := newBed(t)
+		b.Write("/etc/cloud", "cloud.cfg", "datasource_list: [ Azure ]", "cloud.cfg.d/90_dpkg.cfg", "datasource_list: "+list, "cloud-init.disabled", "")
+		b.want()
+		b.Remove("/etc/cloud/cloud-init.disabled")
+		b.fix(want...)
+	}
+}
+
+func TestCloudInitIsSkippedOnlyInTheCopy(t *testing.T) {
+	b := newBed(t)
+	_, command, _ := strings.Cut(skipInCopy, "ExecCondition=")
+	for _, family := range []string{"PowerEdge", "Redoubt server copy"} {
+		b.Write("/sys/class/dmi/id", "product_family", family)
+		if err := exec.Command("sh", "-c", strings.Replace(command, "/sys/", b.Root+"/sys/", 1)).Run(); (err != nil) != b.IsCopy() {
+			t.Errorf("%s: %v", family, err)
+		}
+	}
+}
+
+func TestProfilesThatMatchADriver(t *testing.T) {
+	b := newBed(t)
+	b.NIC("eth0", "00:0d:3a:00:00:01")
+	b.fix("interface eth0")
+	b.Write("/run/systemd/network", "10-netplan-eth0.network", "[Match]\nPermanentMACAddress=00:0d:3a:00:00:01\nDriver=hv_netvsc\nName=eth0\n\n[Network]\nDHCP=ipv4",
+		"10-sriov.network", "[Match]\nDriver=mlx5_core", "20-other.network", "[Match]\nName=eth0\nDriver=!mlx*")
+	b.fix("eth0 only with the driver hv_netvsc")
+
+	b.Write("/sys/class/net/eth0", "address", "00:0d:3a:00:00:02") // The card was replaced.
+	b.fix("interface eth0")
+}
+
+func TestZFSPools(t *testing.T) {
+	b := newBed(t)
+	label := func(device, pool string) {
+		b.Write("/run/udev/data", "b"+b.Block(device).Attribute("dev"), "E:ID_FS_LABEL="+pool+"\nE:ID_FS_TYPE=zfs_member")
+	}
+	label("sda2", "tank")
+	label("sdx", "rpool")
+	b.want()
+	b.Write("/proc/self", "mountinfo", b.Text("/proc/self/mountinfo")+"\n30 1 0:27 / /usr rw shared:1 - zfs rpool/ROOT/usr rw,xattr")
+	b.want("holds the file system /usr")
+	label("sdx", "tank")
+	b.want("shares a volume group, array or file system with sda")
 }
 
 func TestNICNames(t *testing.T) {
@@ -165,9 +306,33 @@ func TestLVMFilters(t *testing.T) {
 		b.Link("/dev/disk/by-id/lvm-pv-uuid-one", "/dev/sda2")
 		b.Link("/dev/disk/by-id/wwn-0x5000-part2", "/dev/sda2")
 		b.Write("/etc/lvm", "lvm.conf", "devices {\n\t"+setting+"\n}")
-		b.want(want...)
+		b.fix(want...)
+		b.Write("/etc/lvm", "lvm.conf", "devices {\n\t"+setting+"\n}")
 		b.Write("/etc/lvm", "lvmlocal.conf", `devices { filter = [ "a|.*|" ] global_filter = [ "a|.*|" ] }`)
 		b.want()
+	}
+}
+
+func TestTheFixOfAnLVMFilterReachesTheInitramfs(t *testing.T) {
+	const before = "devices {\n\t# global_filter = [ \"a|.*|\" ]\n\tglobal_filter = [ \"a|^/dev/mapper/mpath|\", # \"SAN\"\n\"r|.*|\" ]\n}"
+	b := newBed(t)
+	b.Disk("sdb")
+	b.Stack("dm-1", "sdb", "dm/uuid", "mpath-36001")
+	b.Stack("dm-2", "dm-1", "dm/uuid", "part3-mpath-36001")
+	b.Stack("dm-3", "dm-2", "dm/uuid", "LVM-"+strings.Repeat("g", 32)+"root")
+	b.Write("/", "usr/sbin/mkinitramfs", "", "etc/initramfs-tools/initramfs.conf", "MODULES=most", "etc/lvm/lvmlocal.conf", before)
+	b.addKernel("6.1.0-9", "initrd.img-*")
+	problems := b.want("which is /dev/vdb3", "has an LVM filter")
+	if err := problems[0].Apply(t.Context()); err != nil || b.Text("/etc/lvm/lvmlocal.conf") != strings.Replace(before, `[ "a|^`, `[ "a|^/dev/vd|", "a|^`, 1) {
+		t.Error(err, b.Text("/etc/lvm/lvmlocal.conf"))
+	}
+	b.fix("has an LVM filter")
+
+	b.Disk("vdz") // The filter may be there to hide this disk.
+	b.Write("/etc/lvm", "lvmlocal.conf", before)
+	b.build("/boot/initrd.img-6.1.0-9")
+	if b.want("global_filter")[0].Apply != nil {
+		t.Error("the fix would change which disks the server itself uses")
 	}
 }
 
@@ -177,6 +342,8 @@ func TestFirmwareRAID(t *testing.T) {
 	b.want()
 	b.Stack("md127", "sda", "md/metadata_version", "external:imsm")
 	b.want("md127 is an Intel")
+	b.Write("/proc", "cmdline", "ro mdadm.imsm.test=1")
+	b.want()
 }
 
 func TestExcludedDisks(t *testing.T) {
@@ -194,14 +361,18 @@ func TestExcludedDisks(t *testing.T) {
 	b.want("boots from it")
 }
 
-func TestTPM(t *testing.T) {
-	clevis := func(pin string) string {
-		return `"clevis","jwe":{"protected":"` + base64.RawURLEncoding.EncodeToString([]byte(`{"clevis":{"pin":"`+pin+`"}}`)) + `"}`
+func TestEncryptedVolumes(t *testing.T) {
+	header := func(pin string) string {
+		return base64.RawURLEncoding.EncodeToString([]byte(`{"clevis":{"pin":` + pin + `}}`))
 	}
-	for token, want := range map[string][]string{`"systemd-tpm2"`: {"secret is unlocked"}, clevis("tpm2"): {"secret is unlocked"}, clevis("tang"): nil} {
+	clevis := func(pin string) string { return `"clevis","jwe":{"protected":"` + header(pin) + `"}` }
+	for token, want := range map[string][]string{`"systemd-tpm2"`: {"TPM"}, clevis(`"tpm2"`): {"TPM"}, clevis(`"tang"`): {"Tang"}, `"systemd-recovery"`: nil,
+		clevis(`"sss","sss":{"t":1,"jwe":["` + header(`"tang"`) + `..iv.text.tag"]}`): {"Tang"}} {
 		b := newBed(t)
 		b.Stack("dm-0", "sda2", "dm/uuid", "CRYPT-LUKS2-0123-secret", "dm/name", "secret")
 		b.Write("/dev", "sda2", strings.Repeat("\x00", 4096)+`{"keyslots":{},"tokens":{"0":{"type":`+token+`,"keyslots":["1"]}}}`+"\x00\x00")
-		b.want(want...)
+		if got := Summary(b.want(want...)); got != "" {
+			t.Error("health would report", got)
+		}
 	}
 }

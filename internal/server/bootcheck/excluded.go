@@ -26,10 +26,10 @@ func (s Server) excludedDisks() (problems []Problem) {
 		}
 	}
 	need(s.System.Beneath(s.Hardware.BootDevice), "the server boots from it", "")
-	for _, dir := range []string{"/", "/boot", "/usr"} {
-		need(s.System.Beneath(s.System.MountedAt(dir)), "it holds the file system "+dir, "")
-	}
 	sets := s.diskSets()
+	for _, dir := range []string{"/", "/boot", "/usr"} {
+		need(slices.Concat(s.System.Beneath(s.System.MountedAt(dir)), sets["zfs:"+s.poolAt(dir)]), "it holds the file system "+dir, "")
+	}
 	for _, key := range slices.Sorted(maps.Keys(sets)) {
 		if i := slices.IndexFunc(sets[key], s.protects); i >= 0 {
 			need(sets[key], "it shares a volume group, array or file system with "+sets[key][i], "")
@@ -45,7 +45,7 @@ func (s Server) excludedDisks() (problems []Problem) {
 	return problems
 }
 
-// diskSets returns the disks of each volume group, stacked device and Btrfs file system.
+// diskSets returns the disks of each volume group, stacked device, Btrfs file system and ZFS pool.
 func (s Server) diskSets() map[string][]string {
 	const groupID = len("LVM-") + 32
 	sets := map[string][]string{}
@@ -58,5 +58,23 @@ func (s Server) diskSets() map[string][]string {
 		}
 		sets[key] = append(sets[key], s.System.Beneath(path.Base(dir))...)
 	}
+	// ZFS has no entries in sysfs. The database of udev names each member's pool, without reading a disk.
+	for _, dir := range s.System.Glob("/sys/class/block/*") {
+		properties := s.unitKeys("/run/udev/data/b" + s.System.Text(dir+"/dev"))
+		if pool := properties["E:ID_FS_LABEL"]; properties["E:ID_FS_TYPE"] == "zfs_member" && pool != "" {
+			sets["zfs:"+pool] = append(sets["zfs:"+pool], s.System.Beneath(path.Base(dir))...)
+		}
+	}
 	return sets
+}
+
+// poolAt returns the ZFS pool of the dataset that is mounted at dir, or "".
+func (s Server) poolAt(dir string) (pool string) {
+	for _, line := range s.lines("/proc/self/mountinfo") {
+		mount, dataset, isZFS := strings.Cut(line, " - zfs ")
+		if fields := strings.Fields(mount); isZFS && len(fields) > 4 && fields[4] == dir {
+			pool = dataset[:strings.IndexAny(dataset+" ", "/ ")]
+		}
+	}
+	return pool
 }

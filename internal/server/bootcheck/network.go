@@ -3,6 +3,7 @@ package bootcheck
 import (
 	"context"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 
@@ -20,21 +21,55 @@ func (s Server) nicNames() (problems []Problem) {
 		link := fmt.Sprintf("%s[Match]\nMACAddress=%s\nDriver=virtio_net\n\n[Link]\nName=%s\n", comment, nic.MAC, nic.Name)
 		problems = append(problems, Problem{Kind: NICName, Text: fmt.Sprintf("network interface %s may get another name in the copy, and then no address", nic.Name),
 			Fix:   "tie the name to the MAC address in " + file,
-			Apply: func(context.Context) error { return s.edit(file, func(string) string { return link }) }})
+			Apply: func(context.Context) error { return s.write(file, link) }})
 	}
 	return problems
 }
 
+// nicDrivers finds profiles of systemd-networkd that apply to an interface only with its present driver.
+// cloud-init writes them on Azure, through netplan.
+func (s Server) nicDrivers() (problems []Problem) {
+	for _, file := range s.System.Glob("/etc/systemd/network/*.network", "/run/systemd/network/*.network") {
+		keys, dropIn := s.unitKeys(file), "/etc/systemd/network/"+path.Base(file)+".d/redoubt.conf"
+		i := slices.IndexFunc(s.Hardware.NICs, func(nic server.NIC) bool { return keys.hasMAC(nic) || keys["Name"] == nic.Name })
+		if i < 0 || keys.fitsVirtio() || s.System.Has(dropIn) {
+			continue
+		}
+		problems = append(problems, Problem{Kind: NICName, Text: fmt.Sprintf("%s configures %s only with the driver %s, so it would have no address in the copy", file, s.Hardware.NICs[i].Name, keys["Driver"]),
+			Fix:   "add the driver virtio_net in " + dropIn,
+			Apply: func(context.Context) error { return s.write(dropIn, comment+"[Match]\nDriver=virtio_net\n") }})
+	}
+	return problems
+}
+
+// unitKeys are the settings of a .link or .network file.
+type unitKeys map[string]string
+
+func (s Server) unitKeys(file string) unitKeys {
+	keys := unitKeys{}
+	for _, line := range s.lines(file) {
+		key, value, _ := strings.Cut(line, "=")
+		keys[strings.TrimSpace(key)] = strings.TrimSpace(value)
+	}
+	return keys
+}
+
+func (k unitKeys) hasMAC(nic server.NIC) bool {
+	return strings.Contains(strings.ToLower(k["MACAddress"]+k["PermanentMACAddress"]), nic.MAC)
+}
+
+func (k unitKeys) fitsVirtio() bool {
+	patterns, inverted := strings.CutPrefix(k["Driver"], "!")
+	return patterns == "" || inverted != slices.ContainsFunc(strings.Fields(patterns), func(pattern string) bool {
+		ok, _ := path.Match(pattern, "virtio_net") // A bad pattern matches nothing.
+		return ok
+	})
+}
+
 func (s Server) isPinned(nic server.NIC) bool {
 	for _, file := range s.System.Glob("/etc/systemd/network/*.link", "/run/systemd/network/10-netplan-*.link") {
-		keys := map[string]string{"Driver": "virtio_net"}
-		for _, line := range s.lines(file) {
-			key, value, _ := strings.Cut(line, "=")
-			keys[strings.TrimSpace(key)] = strings.TrimSpace(value)
-		}
-		byMAC := strings.Contains(strings.ToLower(keys["MACAddress"]+keys["PermanentMACAddress"]), nic.MAC)
-		fitsCopy := keys["Driver"] == "virtio_net" && keys["Path"] == ""
-		if byMAC && fitsCopy && keys["Name"] == nic.Name {
+		keys := s.unitKeys(file)
+		if keys.hasMAC(nic) && keys.fitsVirtio() && keys["Path"] == "" && keys["Name"] == nic.Name {
 			return true
 		}
 	}

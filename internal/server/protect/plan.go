@@ -78,6 +78,10 @@ func (h *Host) plan(ctx context.Context, r *server.Record, exclude []string) (*P
 	}
 	p.Problems = append(p.Problems, problems...)
 	h.show(p)
+	if h.System.Text("/sys/class/dmi/id/sys_vendor") == "Amazon EC2" || strings.HasPrefix(h.System.Text("/sys/hypervisor/uuid"), "ec2") {
+		// Only AWS's API has the setting, so this is not a problem that a later check could find solved.
+		h.Warn("the server powers itself off after a failover; make sure that this EC2 instance's shutdown behavior is stop, because terminate would delete it")
+	}
 	return p, nil
 }
 

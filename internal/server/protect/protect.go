@@ -169,12 +169,7 @@ func (h *Host) apply(ctx context.Context, p *Plan, o Options) error {
 		id := p.boot.Hardware.ID
 		r.Hardware, r.Claim = id, r.Claim || o.Claim || r.Hardware != id
 		r.Fenced = r.Fenced && !o.Claim // a site that knows of a failover fences it again
-		r.BootProblem = ""
-		for _, problem := range p.Problems {
-			if problem.Kind != bootcheck.TPM { // that only needs a passphrase, and cannot be fixed
-				r.BootProblem = problem.Text
-			}
-		}
+		r.BootProblem = bootcheck.Summary(p.Problems)
 	})
 	if err != nil {
 		return err

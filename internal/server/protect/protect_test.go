@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -33,6 +34,7 @@ type bed struct {
 	disks             []string // of the group; nil if there is none
 	status            *adminv1.Group
 	progress          func()
+	warnings          string
 }
 
 func newBed(t *testing.T) *bed {
@@ -46,7 +48,7 @@ func newBed(t *testing.T) *bed {
 }
 
 func (b *bed) Say(string, ...any)                                     {}
-func (b *bed) Warn(...string)                                         {}
+func (b *bed) Warn(w ...string)                                       { b.warnings += strings.Join(w, "") }
 func (b *bed) Progress(string, uint64, uint64)                        { b.progress() }
 func (b *bed) Agrees(context.Context) bool                            { return b.agrees }
 func (b *bed) Probe() error                                           { return b.probe }
@@ -182,7 +184,22 @@ func TestFixesNeedConsentAndMustWork(t *testing.T) {
 	// update-initramfs succeeds without doing anything if its configuration says so.
 	b.Write("/lib/modules/6.1.0-9", "modules.dep", b.Text("/lib/modules/6.1.0-9/modules.builtin"), "modules.builtin", "")
 	b.Write("/", "usr/sbin/mkinitramfs", "", "boot/initrd.img-6.1.0-9", "")
+	b.is(os.Truncate(b.Path("/boot/initrd.img-6.1.0-9"), 0), nil)
 	b.protect(Options{}, redoubt.ErrState, "sda", "sdb")
+
+	const setting = "/etc/initramfs-tools/conf.d/zz-redoubt"
+	added := b.Has(setting)
+	if _, err := b.host.Release(t.Context()); err != nil || !added || b.Has(setting) {
+		t.Errorf("the setting was added: %t, and is left after the release: %t; %v", added, b.Has(setting), err)
+	}
+}
+
+func TestEC2GetsAWarningAboutPoweringOff(t *testing.T) {
+	b := newBed(t)
+	b.Write("/sys/class/dmi/id", "sys_vendor", "Amazon EC2")
+	if b.protect(Options{}, nil, "sda", "sdb"); !strings.Contains(b.warnings, "terminate") {
+		t.Errorf("the warnings are %q", b.warnings)
+	}
 }
 
 func TestOnlyAClaimMovesTheGroupToOtherHardware(t *testing.T) {

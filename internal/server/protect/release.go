@@ -12,6 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/server"
+	"github.com/redoubt-dr/redoubt/internal/server/bootcheck"
 )
 
 // Released is the result of Release. Its JSON is what the command prints.
@@ -38,6 +39,9 @@ func (h *Host) Release(ctx context.Context) (Released, error) {
 		err = h.leave(ctx, r)
 	} else {
 		err = h.deleteGroup(ctx, r.Group)
+	}
+	if err == nil {
+		err = bootcheck.RestoreInitramfsSettings(h.System)
 	}
 	if err != nil {
 		return out, err

@@ -10,6 +10,8 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/server"
+	"github.com/redoubt-dr/redoubt/internal/server/bootcheck"
+	"github.com/redoubt-dr/redoubt/internal/site/config"
 )
 
 // Computer implements agent.Computer. Its methods may be called concurrently.
@@ -18,6 +20,9 @@ type Computer struct {
 	Copy       bool
 
 	BytesRead, Pauses, Freezes atomic.Int64
+
+	BootProblem atomic.Value // the string that CheckBoot finds
+	BootChecks  atomic.Int64
 
 	mu           sync.Mutex
 	disks        []server.Disk
@@ -121,6 +126,15 @@ func (c *Computer) Probes(device string) int {
 func (c *Computer) HardwareWithoutReading(excluded []server.Disk) (server.Hardware, error) {
 	_, err := c.DisksWithoutReading(excluded)
 	return server.Hardware{ID: c.HardwareID, CPUs: 1, Memory: 16 << 20}, err
+}
+
+// CheckBoot implements agent.Computer.
+func (c *Computer) CheckBoot(context.Context, *config.Config, server.Description, bootcheck.Images) ([]bootcheck.Problem, error) {
+	c.BootChecks.Add(1)
+	if text, _ := c.BootProblem.Load().(string); text != "" {
+		return []bootcheck.Problem{{Text: text}}, nil
+	}
+	return nil, nil
 }
 
 // StopServices implements agent.Computer.

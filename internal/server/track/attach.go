@@ -22,7 +22,7 @@ const (
 	nameBytes = 32 // DISK_NAME_LEN
 )
 
-const kernelHint = "use Linux 5.15 or later with CONFIG_DEBUG_INFO_BTF and CONFIG_BPF_EVENTS, such as the kernel of Debian 12 or Ubuntu 22.04"
+const kernelHint = "use Linux 5.15 or later with CONFIG_DEBUG_INFO_BTF and CONFIG_BPF_EVENTS, such as the kernel of Debian 12 or Ubuntu 22.04; of older kernels, only RHEL 9's is known to have the features"
 
 // An event is the name of a tracepoint without "block_rq_".
 type event string
