@@ -20,7 +20,16 @@ func TestServerCopyBoots(t *testing.T) {
 		least := b.awaitCommits()
 		b.stopLoad()
 		b.awaitPoint()
-		b.testFailover("latest", least)
+		b.testFailover("latest", least, "grep -x 10000 /sys/class/net/enp0s3/speed")
+	})
+	b.step("broken fstab", func() {
+		// The boot waits for a missing device, here only briefly.
+		b.sh("mkdir /srv/lost && echo '/dev/sdz1 /srv/lost ext4 x-systemd.device-timeout=5 0 0' >>/etc/fstab && sync")
+		b.awaitPoint()
+		out, err := b.tryAtSite("check", "run", serverName, "--boot", "--no-hash")
+		if b.Log(out); err == nil || !strings.Contains(out, "emergency mode; failed mounts: /srv/lost") {
+			b.Errorf("the boot check must fail and name the mount: %v", err)
+		}
 	})
 }
 
@@ -92,7 +101,10 @@ func (b *serverBed) checkFinds(want ...string) {
 // testFailover boots a point that must have the transactions up to least, and runs further checks in the copy.
 func (b *serverBed) testFailover(at string, least int, checks ...string) {
 	screenshot := filepath.Join(b.TempDir(), "screen.png")
-	b.Log(b.atSite("failover", "test", serverName, "--at", at, "--screenshot", screenshot))
+	out := b.atSite("failover", "test", serverName, "--at", at, "--screenshot", screenshot)
+	if b.Log(out); !strings.Contains(out, "has reached its default target") || !strings.Contains(out, "addresses: 192.0.2.7/24") {
+		b.Error("the copy has not reported its boot and its address")
+	}
 	f, err := os.Open(screenshot)
 	b.must(err)
 	defer f.Close()

@@ -78,7 +78,7 @@ func (b *serverBed) startSite() {
 	b.node = b.site.Targets[0]
 	b.must(errors.Join(os.RemoveAll(filepath.Join(b.node.Dir, "id")), os.Remove(b.node.Config()), os.Chmod(b.node.Dir, 0o755)))
 	b.enrol(b.node, "site", "init", "--advertise", b.node.Addr)
-	b.atSite("vm", "map", "network.*=bridge:"+serverbed.Bridge, "type=qemu", "cpu.*="+serverbed.CPU)
+	b.atSite("vm", "map", "network.*=bridge:"+serverbed.Bridge, "type=qemu", "ready.limit=10m", "cpu.*="+serverbed.CPU)
 }
 
 // installPrograms puts the result of "make install" on the running server.
@@ -174,13 +174,18 @@ func (b *serverBed) sh(line string) string {
 // atSite runs a redoubt command that must succeed on the node.
 func (b *serverBed) atSite(args ...string) string {
 	b.Helper()
-	ctx, cancel := context.WithTimeout(b.ctx, serverPatience)
-	defer cancel()
-	out, err := b.host.Command(ctx, append([]string{filepath.Join(binDir, "redoubt"), "--socket", b.node.AdminSocket()}, args...)...).CombinedOutput()
+	out, err := b.tryAtSite(args...)
 	if err != nil {
 		b.Fatalf("redoubt %s: %v\n%s", strings.Join(args, " "), err, out)
 	}
-	return string(out)
+	return out
+}
+
+func (b *serverBed) tryAtSite(args ...string) (string, error) {
+	ctx, cancel := context.WithTimeout(b.ctx, serverPatience)
+	defer cancel()
+	out, err := b.host.Command(ctx, append([]string{filepath.Join(binDir, "redoubt"), "--socket", b.node.AdminSocket()}, args...)...).CombinedOutput()
+	return string(out), err
 }
 
 // boot starts the computer from its disk, and waits for its services.

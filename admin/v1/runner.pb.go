@@ -31,8 +31,8 @@ type Placement struct {
 	Kind   string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`     // Export.kind
 	Runner string                 `protobuf:"bytes,3,opt,name=runner,proto3" json:"runner,omitempty"` // empty: none is chosen yet
 	Domain string                 `protobuf:"bytes,4,opt,name=domain,proto3" json:"domain,omitempty"` // its name in libvirt there
-	// "starting", "failed" (tried again), "booting", "ready", "unproven" (it runs, and the
-	// proof did not come in time), "paused", "off", "crashed" or "unreachable"
+	// "starting", "failed" (tried again), "booting", "ready", "unproven" (it runs, and its
+	// boot has failed or the proof did not come in time), "paused", "off", "crashed" or "unreachable"
 	State         string               `protobuf:"bytes,5,opt,name=state,proto3" json:"state,omitempty"`
 	Problem       string               `protobuf:"bytes,6,opt,name=problem,proto3" json:"problem,omitempty"`
 	Hint          string               `protobuf:"bytes,7,opt,name=hint,proto3" json:"hint,omitempty"`
@@ -41,6 +41,7 @@ type Placement struct {
 	Network       string               `protobuf:"bytes,10,opt,name=network,proto3" json:"network,omitempty"`                        // the isolated network of a test
 	LeftOut       []string             `protobuf:"bytes,11,rep,name=left_out,json=leftOut,proto3" json:"left_out,omitempty"`         // of its definition
 	Tentative     bool                 `protobuf:"varint,12,opt,name=tentative,proto3" json:"tentative,omitempty"`                   // the planned failover is cancelled unless the VM starts
+	Evidence      []string             `protobuf:"bytes,13,rep,name=evidence,proto3" json:"evidence,omitempty"`                      // what is known of its boot, such as a server's failed units; for people
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -157,6 +158,13 @@ func (x *Placement) GetTentative() bool {
 		return x.Tentative
 	}
 	return false
+}
+
+func (x *Placement) GetEvidence() []string {
+	if x != nil {
+		return x.Evidence
+	}
+	return nil
 }
 
 type StartMachineRequest struct {
@@ -872,6 +880,7 @@ type Boot struct {
 	Proof            string                 `protobuf:"bytes,2,opt,name=proof,proto3" json:"proof,omitempty"`
 	ReadyAfter       *durationpb.Duration   `protobuf:"bytes,3,opt,name=ready_after,json=readyAfter,proto3" json:"ready_after,omitempty"`                   // unset if it did not become ready
 	ScreenshotSha256 string                 `protobuf:"bytes,4,opt,name=screenshot_sha256,json=screenshotSha256,proto3" json:"screenshot_sha256,omitempty"` // empty: there is none; GetScreenshot has the newest ones
+	Evidence         []string               `protobuf:"bytes,5,rep,name=evidence,proto3" json:"evidence,omitempty"`                                         // as Placement.evidence
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -934,11 +943,18 @@ func (x *Boot) GetScreenshotSha256() string {
 	return ""
 }
 
+func (x *Boot) GetEvidence() []string {
+	if x != nil {
+		return x.Evidence
+	}
+	return nil
+}
+
 var File_admin_v1_runner_proto protoreflect.FileDescriptor
 
 const file_admin_v1_runner_proto_rawDesc = "" +
 	"\n" +
-	"\x15admin/v1/runner.proto\x12\x10redoubt.admin.v1\x1a\x1egoogle/protobuf/duration.proto\"\xd0\x02\n" +
+	"\x15admin/v1/runner.proto\x12\x10redoubt.admin.v1\x1a\x1egoogle/protobuf/duration.proto\"\xec\x02\n" +
 	"\tPlacement\x12\x16\n" +
 	"\x06export\x18\x01 \x01(\tR\x06export\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x16\n" +
@@ -953,7 +969,8 @@ const file_admin_v1_runner_proto_rawDesc = "" +
 	"\anetwork\x18\n" +
 	" \x01(\tR\anetwork\x12\x19\n" +
 	"\bleft_out\x18\v \x03(\tR\aleftOut\x12\x1c\n" +
-	"\ttentative\x18\f \x01(\bR\ttentative\"[\n" +
+	"\ttentative\x18\f \x01(\bR\ttentative\x12\x1a\n" +
+	"\bevidence\x18\r \x03(\tR\bevidence\"[\n" +
 	"\x13StartMachineRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x16\n" +
 	"\x06export\x18\x02 \x01(\tR\x06export\x12\x16\n" +
@@ -999,13 +1016,14 @@ const file_admin_v1_runner_proto_rawDesc = "" +
 	"\x06runner\x18\x02 \x01(\tR\x06runner\x12\x14\n" +
 	"\x05lacks\x18\x03 \x03(\tR\x05lacks\x12\x19\n" +
 	"\bleft_out\x18\x04 \x03(\tR\aleftOut\x12%\n" +
-	"\x0ecapture_limits\x18\x05 \x03(\tR\rcaptureLimits\"\x9d\x01\n" +
+	"\x0ecapture_limits\x18\x05 \x03(\tR\rcaptureLimits\"\xb9\x01\n" +
 	"\x04Boot\x12\x16\n" +
 	"\x06runner\x18\x01 \x01(\tR\x06runner\x12\x14\n" +
 	"\x05proof\x18\x02 \x01(\tR\x05proof\x12:\n" +
 	"\vready_after\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\n" +
 	"readyAfter\x12+\n" +
-	"\x11screenshot_sha256\x18\x04 \x01(\tR\x10screenshotSha256B0Z.github.com/redoubt-dr/redoubt/admin/v1;adminv1b\x06proto3"
+	"\x11screenshot_sha256\x18\x04 \x01(\tR\x10screenshotSha256\x12\x1a\n" +
+	"\bevidence\x18\x05 \x03(\tR\bevidenceB0Z.github.com/redoubt-dr/redoubt/admin/v1;adminv1b\x06proto3"
 
 var (
 	file_admin_v1_runner_proto_rawDescOnce sync.Once

@@ -77,7 +77,7 @@ func printCheck(w io.Writer, r *adminv1.RunCheckResponse) {
 		"verdict", verdict(c), "problem", r.Problem, "RTO", c.Rto.AsDuration().Round(100*time.Microsecond).String(),
 		"script took", took, "receipt hash", r.RootSha256)
 	printBoot(w, check.BootOf(c.Receipt))
-	if t := strings.TrimSpace(r.OutputTail); t != "" {
+	if t := strings.TrimSpace(r.OutputTail); t != "" && c.Boot == nil {
 		fmt.Fprintf(w, "\n  %s\n", indent(t))
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/target/check"
@@ -19,7 +20,7 @@ func printBoot(w io.Writer, b *check.Boot) {
 		ready = fmt.Sprintf("%.1fs", b.ReadySeconds)
 	}
 	fmt.Fprintln(w)
-	fields(w, "runner", b.Runner, "boot detected by", b.Proof, "ready after", ready, "screenshot hash", b.ScreenshotSHA256)
+	fields(w, "runner", b.Runner, "boot detected by", b.Proof, "ready after", ready, "evidence", strings.ReplaceAll(b.Evidence, "\n", "; "), "screenshot hash", b.ScreenshotSHA256)
 }
 
 // verifyScreenshot refuses a file, if one is named, that is not the screenshot of the receipt.

@@ -346,11 +346,16 @@ func TestServerAgentIsPassiveOnOtherHardware(t *testing.T) {
 	withAgentBed(t, func(b *agentBed) {
 		stored := b.Writes()
 		b.Write("sda", 9)
-		for text, isCopy := range map[string]bool{"it is a recovered copy": true, "it may be a clone": false} {
+		for text, isCopy := range map[string]bool{"this is a recovered copy": true, "it may be a clone": false} {
 			b.reboot(func() { b.HardwareID, b.Copy = "second", isCopy })
 			b.Write("sda", 9)
 			time.Sleep(20 * time.Second)
 			b.expectStatus("srv", text)
+			if isCopy {
+				time.Sleep(20 * time.Minute) // a host would now report that it cannot reach the site
+				b.expectStatus("srv", "Copy Normal")
+				b.run("srv", "status --check")
+			}
 			if out, _ := b.try("t1", "status"); strings.Contains(out, "hardware") || strings.Contains(out, "recovered") || b.judge("latest") > stored+1 || b.Off() {
 				b.Fatal("the site has heard of it, or it was powered off")
 			}

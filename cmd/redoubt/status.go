@@ -117,6 +117,14 @@ func concerns(n *adminv1.NodeInfo, g *adminv1.Group) []string {
 	} else if m.GetName() != "" {
 		add("%s %s", machineNoun(m), m.Name)
 	}
+	if g.State == states.Copy {
+		add("this is a recovered copy of the server, whose disks are at the secondary site; for their state, run redoubt status on a node")
+	}
+	for _, p := range g.Placements {
+		if len(p.Evidence) > 0 {
+			add("VM %s is %s: %s", p.Domain, p.State, strings.Join(p.Evidence, "; "))
+		}
+	}
 	if c := g.GetCapture(); c.GetScan() != nil {
 		add("capture: %s; reading the disks in full, %s", captureMode(c.IntervalSeconds), scanProgress(c.Scan))
 	} else if c.GetUnreadBytes()+c.GetUncomparedBytes() > 0 {

@@ -107,7 +107,7 @@ func printPlacement(w io.Writer, p *adminv1.Placement) {
 	if state == states.PlacementReady {
 		state = fmt.Sprintf("ready after %s (%s)", p.ReadyAfter.AsDuration().Round(100*time.Millisecond), p.Proof)
 	}
-	fields(w, "machine", p.GetDomain(), "runner", p.GetRunner(), "state", state, "isolated network", p.GetNetwork())
+	fields(w, "machine", p.GetDomain(), "runner", p.GetRunner(), "state", state, "evidence", strings.Join(p.GetEvidence(), "; "), "isolated network", p.GetNetwork())
 	printDifferences(w, "", p.GetLeftOut())
 }
 

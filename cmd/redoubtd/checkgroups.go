@@ -41,7 +41,7 @@ func failedGroups(socket string) (names []string) {
 		return nil
 	}
 	for _, g := range st.GetGroups() {
-		if g.GetRole() == states.RoleSource && g.GetState() == states.Failed {
+		if g.GetRole() == states.RoleSource && (g.GetState() == states.Failed || g.GetState() == states.Copy) {
 			names = append(names, g.GetId())
 		}
 	}

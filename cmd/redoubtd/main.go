@@ -38,11 +38,14 @@ func run() int {
 	path := flag.String("config", "/etc/redoubt/redoubtd.yaml", "configuration file")
 	check := flag.Bool("check", false, "check the configuration, the disks, the freeze scripts, the certificate and a node's key file, and exit")
 	showVersion := flag.Bool("version", false, "print the version and exit")
+	report := flag.Bool(services.ReportFlag, false, "internal: in a protected server's copy, tell the runner how far the boot has come")
 	guard := flag.String(snapshot.GuardFlag, "", "internal: end the VM snapshots of the daemon with this run `directory`")
 	holdDir := flag.String(hold.Flag, "", "internal: hold and release a protected server's writes, with records in this `directory`")
 	bootDir := flag.String(services.BootFlag, "", "internal: power off at boot if the protected server with this data `directory` has failed over")
 	flag.Parse()
 	switch {
+	case *report:
+		return exitCode(services.ReportBoot(context.Background()))
 	case *guard != "":
 		return exitCode(snapshot.Guard(*guard, newLogger(config.Log{})))
 	case *holdDir != "":

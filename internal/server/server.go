@@ -28,6 +28,7 @@ type Disk struct {
 type NIC struct {
 	Name string `json:"name"`
 	MAC  string `json:"mac"`
+	Bond string `json:"bond,omitempty"` // the LACP bond that it is a member of
 }
 
 // Hardware describes a server, apart from its disks.
@@ -42,6 +43,8 @@ type Hardware struct {
 	BootEntry []byte `json:"boot_entry,omitempty"`
 	// BootDevice is the kernel's name of the disk that the firmware starts from.
 	BootDevice string `json:"boot_device,omitempty"`
+	// ReportsBoot says that the unit is enabled with which a copy reports on its boot.
+	ReportsBoot bool `json:"reports_boot,omitempty"`
 }
 
 // Description is what the secondary site keeps of a server. A rescue system needs nothing else.

@@ -65,6 +65,11 @@ type Observed struct {
 	Differences []string `json:"differences,omitzero"`
 	// CaptureLimits says what snapshot capture cannot prevent with the host's libvirt and QEMU.
 	CaptureLimits []string `json:"capture_limits,omitzero"`
+
+	// ReportsBoot says that the machine is a server whose copy sends BootReports.
+	ReportsBoot bool `json:"reports_boot,omitempty"`
+	// Bonds names a server's LACP bonds, by the MAC addresses of their members.
+	Bonds map[string]string `json:"bonds,omitempty"`
 }
 
 // Firmware names the files of a UEFI firmware at home.

@@ -2,7 +2,10 @@ package check
 
 import (
 	"context"
+	"crypto/sha256"
+	"fmt"
 
+	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/target/export"
 )
 
@@ -17,6 +20,9 @@ type Boot struct {
 	// ReadySeconds is from the request to the proof; 0: that did not come.
 	ReadySeconds     float64 `json:"ready_seconds,omitempty"`
 	ScreenshotSHA256 string  `json:"screenshot_sha256,omitempty"` // of the PNG
+	// Evidence is what is known of the boot, in lines of text. A receipt stores it as the check's
+	// output, because older versions reject a receipt with a new key.
+	Evidence string `json:"-"`
 }
 
 type tryKey struct{}
@@ -33,6 +39,10 @@ func (r *run) boot(ctx context.Context, in *export.Instance, out *Receipt) (err 
 	case err == nil:
 		out.Exit = 0
 		out.Boot.ReadySeconds += out.RTOSeconds
+	}
+	if out.Boot != nil && out.Boot.Evidence != "" {
+		out.OutputTail = redoubt.Clip(out.Boot.Evidence, maxTail)
+		out.OutputSHA256, out.OutputBytes = fmt.Sprintf("%x", sha256.Sum256([]byte(out.OutputTail))), uint64(len(out.OutputTail))
 	}
 	return err
 }

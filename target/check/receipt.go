@@ -137,6 +137,9 @@ func open(b []byte) (*Receipt, []byte, pki.Signature, error) {
 	if err := strict(text, &r); err != nil {
 		return fail("the signed text of the receipt cannot be decoded", err)
 	}
+	if r.Boot != nil {
+		r.Boot.Evidence = r.OutputTail
+	}
 	value, err := base64.StdEncoding.DecodeString(e.Signature)
 	if err != nil {
 		return fail("the receipt's signature cannot be decoded", err)

@@ -198,7 +198,8 @@ func (s *status) otherDaemons() map[string][]health.Reason {
 func (s *assessor) siteUnreachable(groups []*adminv1.Group) []health.Reason {
 	err := s.sender.Unreachable()
 	direct := func(g *adminv1.Group) bool { return g.GetLink().GetConnected() && len(g.GetWay().GetRelays()) == 0 }
-	if err == nil || s.source == nil || slices.ContainsFunc(groups, direct) {
+	isCopy := func(g *adminv1.Group) bool { return g.State == states.Copy } // which must not contact the site
+	if err == nil || s.source == nil || slices.ContainsFunc(groups, direct) || slices.ContainsFunc(groups, isCopy) {
 		return nil
 	}
 	return []health.Reason{health.SiteUnreachable.New(errtext.Describe(err))}

@@ -2,6 +2,7 @@ package service
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"net"
 	"slices"
@@ -16,6 +17,7 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/relay/report"
 	"github.com/redoubt-dr/redoubt/internal/server"
+	"github.com/redoubt-dr/redoubt/internal/server/agent"
 	"github.com/redoubt-dr/redoubt/internal/site/states"
 	"github.com/redoubt-dr/redoubt/internal/vm/home"
 	"github.com/redoubt-dr/redoubt/ship"
@@ -63,6 +65,9 @@ func (s *primary) groups(want redoubt.GroupID) []*adminv1.Group {
 // failed describes a group that could not be opened: nothing is known of it
 // but its configuration.
 func (s *primary) failed(f source.Failure) *adminv1.Group {
+	if errors.Is(f.Err, agent.ErrCopy) {
+		return &adminv1.Group{Id: string(f.ID), Role: states.RoleSource, State: states.Copy, Source: s.node.Name, SourceAddress: s.node.Advertise}
+	}
 	out := &adminv1.Group{Id: string(f.ID), Role: states.RoleSource, State: states.Failed, Source: s.node.Name, SourceAddress: s.node.Advertise,
 		Error: f.Err.Error(), Hint: redoubt.Hint(f.Err), ReadOnly: true, ReadOnlyReason: "the group could not be opened; redoubtd keeps retrying"}
 	for _, d := range f.Disks {

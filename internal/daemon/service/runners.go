@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -86,7 +87,7 @@ func placementInfo(p *dispatch.Placement) *adminv1.Placement {
 		return nil
 	}
 	out := &adminv1.Placement{Export: p.Export, Kind: string(export.KindFailover), Runner: p.Runner, Domain: p.Domain, State: string(p.State),
-		Problem: p.Problem, Hint: p.Hint, Proof: string(p.Proof), Network: p.Network, LeftOut: p.LeftOut, Tentative: p.Tentative}
+		Problem: p.Problem, Hint: p.Hint, Proof: string(p.Proof), Network: p.Network, LeftOut: p.LeftOut, Tentative: p.Tentative, Evidence: p.Evidence()}
 	if p.Epoch == 0 {
 		out.Kind = string(export.KindTest)
 	}
@@ -101,6 +102,9 @@ func bootInfo(b *check.Boot) *adminv1.Boot {
 		return nil
 	}
 	out := &adminv1.Boot{Runner: b.Runner, Proof: b.Proof, ScreenshotSha256: b.ScreenshotSHA256}
+	if b.Evidence != "" {
+		out.Evidence = strings.Split(b.Evidence, "\n")
+	}
 	if b.ReadySeconds != 0 {
 		out.ReadyAfter = seconds(b.ReadySeconds)
 	}

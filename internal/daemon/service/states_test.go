@@ -7,6 +7,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/server/agent"
 	"github.com/redoubt-dr/redoubt/internal/site/states"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 	"github.com/redoubt-dr/redoubt/internal/vm/runner"
@@ -79,7 +80,9 @@ func TestStatesOfAHost(t *testing.T) {
 			t.Errorf("got state %q, want %q", got, want)
 		}
 	}
-	if got := (&primary{}).failed(source.Failure{Err: errors.New("no journal")}).State; got != "Failed" {
-		t.Errorf("a group that cannot be opened has the state %q", got)
+	for want, err := range map[string]error{"Failed": errors.New("no journal"), "Copy": agent.ErrCopy} {
+		if got := (&primary{}).failed(source.Failure{Err: err}).State; got != want {
+			t.Errorf("a group that is not open has the state %q, want %q", got, want)
+		}
 	}
 }

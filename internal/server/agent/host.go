@@ -31,7 +31,8 @@ type Host struct {
 }
 
 var (
-	errCopy = &redoubt.Error{Op: "protect this server", Err: fmt.Errorf("it is a recovered copy, whose disks the secondary site already has: %w", redoubt.ErrState),
+	// ErrCopy keeps the group closed on a server's copy. It is not a fault.
+	ErrCopy = &redoubt.Error{Op: "protect this server", Err: fmt.Errorf("it is a recovered copy, whose disks the secondary site already has: %w", redoubt.ErrState),
 		Hint: "nothing needs to be done; run redoubt status on a node"}
 	errOtherHardware = &redoubt.Error{Op: "protect this server", Err: fmt.Errorf("its hardware is not that of the protected server, so it may be a clone: %w", redoubt.ErrState),
 		Hint: "if it is the original, run redoubt server protect --claim; on a clone, run redoubt server release"}
@@ -45,7 +46,7 @@ func Passive(c Computer, dataDir string) error {
 	case r == nil && err == nil:
 		return nil
 	case c.IsCopy():
-		return errCopy
+		return ErrCopy
 	case err != nil:
 		return nil // the group reports it, and the site should hear of that
 	}

@@ -18,7 +18,7 @@ import (
 
 // baseDomain is what the copies of all servers have in common.
 const baseDomain = `<domain type="kvm">
-  <sysinfo type="smbios"><system><entry name="family">` + copyFamily + `</entry></system></sysinfo>
+  <sysinfo type="smbios"><system><entry name="family">` + vm.ServerCopyFamily + `</entry></system></sysinfo>
   <os><type arch="x86_64" machine="q35">hvm</type><smbios mode="sysinfo"/></os>
   <features><acpi/><apic/></features>
   <cpu mode="host-model"/>
@@ -66,12 +66,15 @@ func Definition(d server.Description) (*vm.Definition, error) {
 		dom.OS.Firmware = "efi"
 		dom.OS.FirmwareInfo = &libvirtxml.DomainOSFirmwareInfo{Features: []libvirtxml.DomainOSFirmwareFeature{{Name: "secure-boot", Enabled: "no"}}}
 	}
-	def := &vm.Definition{Name: dom.Name, Observed: &vm.Observed{}}
+	def := &vm.Definition{Name: dom.Name, Observed: &vm.Observed{ReportsBoot: h.ReportsBoot, Bonds: map[string]string{}}}
 	for i, disk := range bootOrder(d) {
 		def.Disks = append(def.Disks, vm.Disk{Name: disk.Name, Target: target(i)})
 		dom.Devices.Disks = append(dom.Devices.Disks, domainDisk(disk, i))
 	}
 	for _, nic := range h.NICs {
+		if nic.Bond != "" {
+			def.Observed.Bonds[nic.MAC] = nic.Bond
+		}
 		dom.Devices.Interfaces = append(dom.Devices.Interfaces, libvirtxml.DomainInterface{
 			MAC:    &libvirtxml.DomainInterfaceMAC{Address: nic.MAC},
 			Source: &libvirtxml.DomainInterfaceSource{Network: &libvirtxml.DomainInterfaceSourceNetwork{Network: nic.Name}},

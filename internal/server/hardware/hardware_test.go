@@ -215,6 +215,13 @@ func TestHardware(t *testing.T) {
 	c.Mount("sdc1", "/boot/efi")
 	want.UEFI, want.BootEntry, want.BootDevice = true, []byte("entry\n"), "sdc"
 	equal(t, must(c.Hardware()), want)
+
+	c.NIC("ens224", "00:50:56:00:00:03")
+	c.Write("/sys/class/net/bond0", "bonding/mode", "802.3ad 4")
+	c.Link("/sys/class/net/ens224/master", "/sys/class/net/bond0")
+	c.Write("/etc/systemd/system/sysinit.target.wants", "redoubt-server-report.service", "[Unit]")
+	want.NICs, want.ReportsBoot = append(want.NICs, server.NIC{Name: "ens224", MAC: "00:50:56:00:00:03", Bond: "bond0"}), true
+	equal(t, must(c.Hardware()), want)
 }
 
 func TestDefinitionSurvivesAReboot(t *testing.T) {

@@ -10,13 +10,13 @@ import (
 	"strings"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/vm"
 )
 
-// copyFamily is the SMBIOS product family of a server's copy. Stored definitions have it, so it must not change.
-const copyFamily = "Redoubt server copy"
-
 // IsCopy reports whether the computer is a VM that a runner has started from a Definition.
-func (s System) IsCopy() bool { return s.Text("/sys/class/dmi/id/product_family") == copyFamily }
+func (s System) IsCopy() bool {
+	return s.Text("/sys/class/dmi/id/product_family") == vm.ServerCopyFamily
+}
 
 // placeholder matches, in lower case, what manufacturers put into every computer of a model. It
 // includes each text without a digit, such as "To be filled by O.E.M.".

@@ -21,7 +21,11 @@ func (s System) nics() (nics []server.NIC) {
 		// These are a virtual function of one of this host's cards, and one that accelerates a Hyper-V interface.
 		secondary := s.Has(dir+"/device/physfn") || s.Has(dir+"/master/device")
 		if name := filepath.Base(dir); wired && !secondary {
-			nics = append(nics, server.NIC{Name: name, MAC: cmp.Or(permanent[name], s.Text(dir+"/bonding_slave/perm_hwaddr"), s.Text(dir+"/address"))})
+			nic := server.NIC{Name: name, MAC: cmp.Or(permanent[name], s.Text(dir+"/bonding_slave/perm_hwaddr"), s.Text(dir+"/address"))}
+			if s.Text(dir+"/master/bonding/mode") == "802.3ad 4" {
+				nic.Bond = s.resolve(dir + "/master").Name()
+			}
+			nics = append(nics, nic)
 		}
 	}
 	return nics

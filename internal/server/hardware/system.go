@@ -65,6 +65,8 @@ func (s System) HardwareWithoutReading(excluded []server.Disk) (server.Hardware,
 		ID: id, Memory: roundMemory(kib << 10), NICs: s.nics(),
 		CPUs: max(1, len(s.Glob("/sys/devices/system/cpu/cpu[0-9]*/topology"))), // offline processors have none
 		UEFI: s.Has("/sys/firmware/efi"),
+		// A masked unit is empty.
+		ReportsBoot: s.Text("/etc/systemd/system/sysinit.target.wants/redoubt-server-report.service") != "",
 	}
 	if current := s.efiVariable("BootCurrent"); len(current) == 2 {
 		h.BootEntry = s.efiVariable(fmt.Sprintf("Boot%04X", binary.LittleEndian.Uint16(current)))

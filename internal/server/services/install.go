@@ -130,7 +130,7 @@ func commandOf(ctx context.Context, daemon string) (program, configPath string, 
 func render(daemon, program, configPath string, cfg *config.Config) (map[string]string, error) {
 	memory := server.MemoryDir(cfg.RunDir)
 	values := map[string]string{"Program": program, "Config": configPath, "DataDir": cfg.DataDir, "MemoryDir": memory, "PinDir": server.PinDir(cfg.RunDir),
-		"HoldSocket": hold.Socket(memory), "HoldFlag": hold.Flag, "BootFlag": BootFlag}
+		"HoldSocket": hold.Socket(memory), "HoldFlag": hold.Flag, "BootFlag": BootFlag, "ReportFlag": ReportFlag}
 	for _, v := range values {
 		if strings.ContainsFunc(v, unicode.IsControl) {
 			return nil, &redoubt.Error{Op: "write the systemd units", Err: fmt.Errorf("the path %q has a control character: %w", v, redoubt.ErrInvalid), Hint: "use another path"}

@@ -22,6 +22,7 @@ const (
 	Quiesced = "Quiesced" // writes are stopped for a planned failover
 	Refused  = "Refused"  // the secondary site rejects the host's writes
 	Failed   = "Failed"   // the group cannot be opened
+	Copy     = "Copy"     // the host is a server's copy, which runs at the secondary site
 )
 
 // Group.role: which site describes the group.
@@ -89,7 +90,7 @@ const (
 	PlacementStarting = "starting"
 	PlacementBooting  = "booting"
 	PlacementReady    = "ready"
-	PlacementUnproven = "unproven" // it runs, but did not become ready in time
+	PlacementUnproven = "unproven" // it runs, but its boot has failed or takes too long
 )
 
 // IsFailedOver reports whether a group in the state, at either site, runs at the secondary site.

@@ -30,7 +30,7 @@ func (d *Dispatcher) Boot(ctx context.Context, in *export.Instance) (*check.Boot
 	if p == nil || p.Runner == "" || p.State == runner.Unreachable {
 		return nil, cmp.Or(verdict, redoubt.ErrClosed)
 	}
-	boot := &check.Boot{Runner: p.Runner, Proof: redoubt.Clip(string(p.Proof), 200), ReadySeconds: p.ReadyAfter.Seconds()}
+	boot := &check.Boot{Runner: p.Runner, Proof: redoubt.Clip(string(p.Proof), 200), ReadySeconds: p.ReadyAfter.Seconds(), Evidence: strings.Join(p.Evidence(), "\n")}
 	if !check.HasReceipt(ctx) {
 		return boot, verdict
 	}

@@ -75,6 +75,7 @@ func (p *Placement) Runs() bool {
 func (p *Placement) restart(now time.Time) {
 	p.Start, p.Asked, p.Started, p.ReadyAfter = p.Start+1, now, time.Time{}, 0
 	p.State, p.Problem, p.Hint, p.Halted = runner.Starting, "", "", false
+	p.Guest = nil
 }
 
 // disown cuts off from the disks what may run, for good: it remembers them as they were.

@@ -152,6 +152,9 @@ func (t *tender) record(ctx context.Context, p *Placement, change func(*Placemen
 func (p *Placement) see(r runner.Report, now time.Time, limit time.Duration) {
 	before := p.Report
 	p.Report, p.Hint, p.Problem = r, "", redoubt.Clip(r.Problem, maxProblem)
+	if r.Guest != nil {
+		p.Guest = new(r.Guest.Bounded())
+	}
 	p.Tentative = p.Tentative && !p.Runs()
 	if r.State == runner.Booting && before.State != runner.Booting && before.State != runner.Unproven {
 		p.Started = now
@@ -164,6 +167,9 @@ func (p *Placement) see(r runner.Report, now time.Time, limit time.Duration) {
 		p.Hint = "the start is retried automatically; to use another runner, run " + p.startIt() + " --runner OTHER"
 	case r.State == runner.Ready:
 		p.ReadyAfter = cmp.Or(p.ReadyAfter, max(1, now.Sub(p.Asked)))
+	case r.State == runner.Booting && r.BootFailed:
+		p.State, p.Problem = runner.Unproven, "the boot has failed: "+p.Problem
+		p.Hint = "the VM keeps running: repair it at its console on runner " + p.Runner + ", or choose another recovery point"
 	case r.State == runner.Booting && now.Sub(p.Started) < limit:
 		p.Problem = ""
 	case r.State == runner.Booting:

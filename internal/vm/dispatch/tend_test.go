@@ -51,3 +51,14 @@ func TestOnlyProductionThatHadItsTimeIsStartedAgain(t *testing.T) {
 		}
 	}
 }
+
+func TestFailedBootIsShownAtOnceAndCancelsNothing(t *testing.T) {
+	p := Placement{Epoch: 2, Tentative: true, Start: 1}
+	p.see(runner.Report{State: runner.Booting, BootFailed: true, Problem: "failed mounts: /srv"}, time.Now(), time.Hour)
+	if p.State != runner.Unproven || p.Problem != "the boot has failed: failed mounts: /srv" || p.pending() || !p.Runs() || p.Start != 1 {
+		t.Errorf("after the failure: %+v", p)
+	}
+	if p.see(runner.Report{State: runner.Ready}, time.Now(), time.Hour); p.State != runner.Ready || p.Problem+p.Hint != "" {
+		t.Errorf("after the repair: %+v", p)
+	}
+}

@@ -90,6 +90,7 @@ func (b *builder) build() error {
 	b.shrink()
 	b.boot(home)
 	b.checkBootDevice()
+	b.equipServer()
 	for _, line := range b.observed().Differences {
 		b.leaveOut("%s", line)
 	}

@@ -193,13 +193,28 @@ func (m *machine) observe(ctx context.Context, d *libvirt.Domain) (Report, error
 		return m.report(Paused, errors.New("the VM is paused until its disks are available again")), m.libvirt.Resume(ctx, m.Domain)
 	case d.State == libvirt.Paused:
 		return m.report(Paused, nil), nil
-	case m.proved != m.proof():
-		if err := m.prove(ctx, d.HasAgent()); err != nil {
-			return m.report(Booting, err), nil
-		}
 	}
-	m.proved = m.proof()
-	return m.report(Ready, nil), nil
+	return m.observeBoot(ctx, d.HasAgent()), nil
+}
+
+// observeBoot reports on a running machine. One that has been ready stays so while its QEMU runs.
+func (m *machine) observeBoot(ctx context.Context, agent bool) Report {
+	var missing error
+	guest, failed := m.lastReport(), false
+	switch m.proof() {
+	case m.proved:
+	case reportProof:
+		failed, missing = judgeBoot(guest, m.Test != "")
+	default:
+		missing = m.prove(ctx, agent)
+	}
+	state := Booting
+	if missing == nil {
+		state, m.proved = Ready, m.proof()
+	}
+	r := m.report(state, missing)
+	r.Guest, r.BootFailed = guest, failed
+	return r
 }
 
 // crashed reports whether a machine that is off was not meant to be. d may be nil.

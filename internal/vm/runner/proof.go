@@ -47,6 +47,9 @@ func (p Proof) valid() bool {
 // defaultProof is the best one that needs no knowledge of the guest. Many machines have the
 // agent's channel but not the agent, so home must have seen it, unless home is too old to tell.
 func (b *builder) defaultProof() Proof {
+	if b.readsReports() {
+		return reportProof
+	}
 	if b.domain.FindElement("devices/channel") != nil && (b.def.Observed == nil || b.def.Observed.Agent) {
 		return "agent"
 	}

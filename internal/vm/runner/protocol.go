@@ -89,6 +89,11 @@ type Report struct {
 	Problem         string   `json:"problem,omitempty"`
 	LeftOut         []string `json:"left_out,omitempty"`
 	UnprotectedDisk Finding  `json:"astray,omitzero"`
+
+	// Guest is the last report of a server's copy, whatever the Proof.
+	Guest *vm.BootReport `json:"guest,omitempty"`
+	// BootFailed comes with Booting, and says that the site need not wait for the time limit.
+	BootFailed bool `json:"boot_failed,omitempty"`
 }
 
 // IDLength is that of Order.ID, which consists of base 32 digits.

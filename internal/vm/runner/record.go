@@ -15,6 +15,7 @@ const (
 	recordFile = "record"
 	nvramFile  = "nvram"
 	serialFile = "serial"
+	reportFile = "boot-report"
 )
 
 // record is what a runner keeps of a machine: docs/internals/formats/runner.md. It is durable before

@@ -1,6 +1,7 @@
 package runner
 
 import (
+	"cmp"
 	"errors"
 	"os"
 	"slices"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt/internal/server"
 	"github.com/redoubt-dr/redoubt/internal/server/hardware"
+	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 	"github.com/redoubt-dr/redoubt/systest/virt"
 )
@@ -26,7 +28,7 @@ func TestTheCopyOfAServerBoots(t *testing.T) {
 	}
 	for _, uefi := range []bool{false, true} {
 		def, err := hardware.Definition(server.Description{Group: "srv",
-			Hardware: server.Hardware{CPUs: 384, Memory: 6 << 40, UEFI: uefi, BootDevice: "sdb", NICs: []server.NIC{{Name: "eth0", MAC: "00:50:56:00:00:01"}}},
+			Hardware: server.Hardware{CPUs: 384, Memory: 6 << 40, UEFI: uefi, ReportsBoot: true, BootDevice: "sdb", NICs: []server.NIC{{Name: "eth0", MAC: "00:50:56:00:00:01"}}},
 			Disks:    []server.Disk{{Name: "sda", Device: "sda", Sector: 4096, Serial: "<a>,b 6000c29f1a2b3c4d5e6f"}, {Name: "sdb", Device: "sdb", Sector: 512, PhysicalSector: 4096}}})
 		must(err)
 		images := []string{h.NewDisk("boot", "raw", virt.CounterDiskSize).Path, h.NewDisk("data", "raw", 1<<20).Path}
@@ -49,7 +51,7 @@ func TestTheCopyOfAServerBoots(t *testing.T) {
 		}
 		xml, _ := b.xml()
 		h.DefineXML(xml)
-		wantAll(t, h.Virsh("domxml-to-native", "qemu-argv", "--domain", b.name), "family=Redoubt server copy", "00:50:56:00:00:01", `"_a__b_6000c29f1a2b3c"`, `"logical_block_size":4096`)
+		wantAll(t, h.Virsh("domxml-to-native", "qemu-argv", "--domain", b.name), "family=Redoubt server copy", "00:50:56:00:00:01", `"_a__b_6000c29f1a2b3c"`, `"logical_block_size":4096`, "speed=10000")
 		h.Virsh("start", b.name)
 		h.Until("the guest has booted", func() error {
 			disk, err := os.ReadFile(images[0])
@@ -67,4 +69,74 @@ func TestLimitsOnlyReduceAMachine(t *testing.T) {
 			t.Errorf("%v: %q, %v", m, got, err)
 		}
 	}
+}
+
+func TestWhatTheRunnerAddsToAServer(t *testing.T) {
+	build := func(reports bool, m Mapping) (*builder, string) {
+		def, err := hardware.Definition(server.Description{Group: "srv", Disks: []server.Disk{{Name: "sda"}}, Hardware: server.Hardware{CPUs: 1, Memory: 1 << 30, ReportsBoot: reports,
+			NICs: []server.NIC{{Name: "a", MAC: "1", Bond: "bond0"}, {Name: "b", MAC: "2", Bond: "bond0"}, {Name: "c", MAC: "3"}, {Name: "d", MAC: "4"}}}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		def.XML = strings.Replace(def.XML, "aarch64", "x86_64", 1)
+		b := &builder{def: def, Order: Order{Mapping: m}}
+		if err := b.build(); err != nil {
+			t.Fatal(err)
+		}
+		xml, _ := b.xml()
+		return b, xml
+	}
+	for reports, want := range map[bool]Proof{true: reportProof, false: "write"} {
+		b, xml := build(reports, nil)
+		wantAll(t, xml, "speed=10000", "duplex=full")
+		if b.defaultProof() != want || strings.Contains(xml, reportFile) != reports || strings.Contains(strings.Join(b.differences(), ";"), "added") {
+			t.Errorf("proof %s, want %s; differences %q in %s", b.defaultProof(), want, b.differences(), xml)
+		}
+	}
+	for _, c := range []struct {
+		mapping Mapping
+		down    string
+	}{{nil, ""}, {Mapping{"network.*": "bridge:dr"}, "2"}, {Mapping{"network.*": "dr", "network.a": "none"}, ""}} {
+		b, _ := build(true, c.mapping)
+		var down string
+		for _, mac := range b.domain.FindElements("devices/interface/link[@state='down']/../mac") {
+			down += attr(mac, ".", "address")
+		}
+		if down != c.down {
+			t.Errorf("%v: the cards %q are disconnected, want %q", c.mapping, down, c.down)
+		}
+	}
+}
+
+func TestWhenAServerIsReady(t *testing.T) {
+	nfs, broken := &vm.BootReport{Booted: true, NetworkMounts: []string{"/nfs"}}, &vm.BootReport{Emergency: true, LocalMounts: []string{"/srv"}}
+	for _, c := range []struct {
+		guest  *vm.BootReport
+		order  Order
+		state  State
+		failed bool
+		text   string // in the problem or the evidence
+	}{
+		{nil, Order{}, Booting, false, "has not reported"},
+		{&vm.BootReport{Starting: []string{"db.service"}}, Order{}, Booting, false, "db.service"},
+		{&vm.BootReport{Booted: true, Failed: []string{"ipmi.service"}, OptionalMounts: []string{"/usb"}}, Order{}, Ready, false, "ipmi.service"},
+		{&vm.BootReport{Booted: true, LocalMounts: []string{"/srv"}}, Order{Test: "test"}, Booting, true, "/srv"},
+		{broken, Order{}, Booting, true, "emergency mode; failed mounts: /srv"},
+		{broken, Order{Mapping: Mapping{"ready": "running"}}, Ready, false, "/srv"},
+		{nfs, Order{}, Booting, true, "/nfs"},
+		{nfs, Order{Test: "test"}, Ready, false, "/nfs"},
+	} {
+		m := Open(Options{Dir: t.TempDir()}).hold(record{Order: c.order, DefaultProof: reportProof})
+		if c.guest != nil {
+			output := slices.Concat(vm.BootReport{}.Encode(), make([]byte, 2*maxReportOutput), c.guest.Encode())
+			if err := os.WriteFile(m.r.dir(reportFile), output, 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+		r := m.observeBoot(t.Context(), false)
+		if text := cmp.Or(r.Problem, strings.Join(r.Evidence(), ";")); r.State != c.state || r.BootFailed != c.failed || !strings.Contains(text, c.text) {
+			t.Errorf("%+v, %+v: got %+v", c.guest, c.order, r)
+		}
+	}
+	wantAll(t, strings.Join(Report{Proof: "write"}.Evidence(), ";"), "weak evidence")
 }

@@ -35,6 +35,7 @@ export function Machine({ group, placement }: { group: string; placement: Placem
               Domain: placement.domain,
               "Readiness test": proof,
               "Ready after": readyAfter && duration(seconds(readyAfter)),
+              Evidence: placement.evidence.join("; "),
               "Isolated network": placement.network,
               "Omitted from the VM": placement.leftOut.join(", "),
             }}
@@ -69,7 +70,7 @@ export function BootProof({ group: { id: group, lastCheck } }: { group: Group })
     ({ boot }) => boot,
   );
   if (!check?.boot) return null;
-  const { runner, proof, readyAfter, screenshotSha256 } = check.boot;
+  const { runner, proof, readyAfter, screenshotSha256, evidence } = check.boot;
   return (
     <Card
       title="Last boot check"
@@ -84,6 +85,7 @@ export function BootProof({ group: { id: group, lastCheck } }: { group: Group })
               Runner: runner,
               "Readiness test": proof,
               "Ready after": readyAfter && duration(seconds(readyAfter)),
+              Evidence: evidence.join("; "),
             }}
           />
         </div>

@@ -1,0 +1,102 @@
+package runner
+
+import (
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/redoubt-dr/redoubt/internal/vm"
+)
+
+// reportProof is the default for a server that sends a vm.BootReport. A mapping cannot name it,
+// because older runners take a proof that they do not know as given.
+const reportProof Proof = "systemd"
+
+// maxReportOutput is how many bytes of the end of the guest's output are searched for a report.
+const maxReportOutput = 64 << 10
+
+// equipServer adds what the copy of a server needs beyond its definition.
+func (b *builder) equipServer() {
+	if text(b.home, "sysinfo/system/entry[@name='family']") != vm.ServerCopyFamily {
+		return
+	}
+	if b.readsReports() {
+		port := add(b.domain.SelectElement("devices"), "serial", "type", "null")
+		add(port, "target", "type", "isa-serial", "port", "3")
+		add(port, "address", "type", "isa", "iobase", vm.BootReportIOBase, "irq", vm.BootReportIRQ)
+		add(port, "log", "file", filepath.Join(b.dir, reportFile), "append", "off")
+		b.expect(port)
+	}
+	// An LACP bond does not use a card of unknown speed. libvirt has no setting for it.
+	b.domain.CreateAttr("xmlns:qemu", "http://libvirt.org/schemas/domain/qemu/1.0")
+	arguments := add(b.domain, "qemu:commandline")
+	for _, value := range []string{"-global", "virtio-net-device.speed=10000", "-global", "virtio-net-device.duplex=full"} {
+		add(arguments, "qemu:arg", "value", value)
+	}
+	b.expect(arguments)
+	b.disconnectSpareMembers()
+}
+
+// disconnectSpareMembers leaves one member of each LACP bond connected to each network. A bridge does
+// not answer LACP, so the bond uses one member anyway. The LACP frames of another could make the
+// bridge send the bond's traffic to that member, which drops it.
+func (b *builder) disconnectSpareMembers() {
+	connected := map[[3]string]bool{}
+	for _, nic := range b.domain.FindElements("devices/interface") {
+		bond := b.observed().Bonds[attr(nic, "mac", "address")]
+		link := [3]string{bond, attr(nic, "source", "network"), attr(nic, "source", "bridge")}
+		if bond != "" && connected[link] {
+			b.expect(add(nic, "link", "state", "down"))
+			b.leaveOut("network card %s is disconnected, because another member of the LACP bond %s is on the same network", attr(nic, "mac", "address"), bond)
+		}
+		connected[link] = true
+	}
+}
+
+// readsReports reports whether the guest sends boot reports, and can have the port for them.
+func (b *builder) readsReports() bool {
+	return b.observed().ReportsBoot && attr(b.domain, "os/type", "arch") == "x86_64"
+}
+
+// lastReport returns nil if the guest has sent none since QEMU started.
+func (m *machine) lastReport() *vm.BootReport {
+	f, err := os.Open(filepath.Join(m.r.dir(m.id), reportFile))
+	if err != nil {
+		return nil
+	}
+	defer f.Close()
+	_, _ = f.Seek(-maxReportOutput, io.SeekEnd) // it fails if the file is shorter, which is then read from its start
+	output, _ := io.ReadAll(io.LimitReader(f, maxReportOutput))
+	return vm.LastBootReport(output)
+}
+
+// judgeBoot returns why a server is not ready, and whether waiting is unlikely to change that. Failed
+// units do not count, because a server's hardware monitors and the like always fail in a VM. Network
+// mounts do not count in a test, whose network is isolated.
+func judgeBoot(r *vm.BootReport, test bool) (failed bool, _ error) {
+	if r == nil {
+		return false, errors.New("the server has not reported on its boot, so it may have stopped in its boot loader or initramfs")
+	}
+	mounts := r.LocalMounts
+	if !test {
+		mounts = slices.Concat(mounts, r.NetworkMounts)
+	}
+	if failed = r.Emergency || r.Booted && len(mounts) > 0; r.Booted && !failed {
+		return false, nil
+	}
+	return failed, errors.New(strings.Join(r.Lines(), "; "))
+}
+
+// Evidence returns what a person should know about the boot, beyond the state and the proof's name.
+func (r Report) Evidence() []string {
+	switch {
+	case r.Guest != nil:
+		return r.Guest.Lines()
+	case r.Proof == "write":
+		return []string{"weak evidence: any write to a disk counts, even if the boot fails afterwards"}
+	}
+	return nil
+}
