@@ -65,7 +65,7 @@ var importTable = []importRule{
 	{"internal/vm/move", with(libraries, "internal/vm", "internal/site/config", "admin")},
 	{"internal/vm/home", with(libraries, "timeline", "internal/vm", "internal/site/config", "admin/v1", "blockdev", "source", "cluster")},
 	{"internal/server", with(libraries, "internal/vm", "internal/site/config", "internal/site/groupspec", "admin", "source", "cluster/catalog")},
-	{"internal/server/services", with(libraries, "internal/server", "internal/site/config", "internal/install/setup")},
+	{"internal/server/services", with(libraries, "internal/server", "internal/vm", "internal/site/config", "internal/install/setup")},
 	{"internal/server/rescue", with(libraries, "internal/server", "internal/vm", "internal/site/config", "internal/site/groupspec", "internal/install/enrol", "internal/install/setup", "admin", "source")},
 	{"journal", libraries},
 	{"blockdev", with(libraries, "journal")},

@@ -9,7 +9,7 @@ remove | 0)
 purge)
 	# "redoubt server protect" wrote these. They do nothing without the program, so a removal keeps them.
 	units=/etc/systemd/system
-	rm -f $units/redoubt-server-*.service $units/redoubt-server-hold.socket $units/sysinit.target.wants/redoubt-server-boot.service $units/redoubtd*.service.d/redoubt-server.conf
+	rm -f $units/redoubt-server-*.service $units/redoubt-server-hold.socket $units/sysinit.target.wants/redoubt-server-*.service $units/redoubtd*.service.d/redoubt-server.conf
 	for etc in /etc/redoubt /etc/redoubt-source /etc/redoubt-target; do
 		id=$etc/identity
 		for f in "$etc/redoubtd.yaml" "$id/node.key" "$id/node.crt" "$id/ca.crt" "$id/retired.crt" "$id/site.json" "$id/joining.key" "$id/new-site" "$id"/authority-*.key; do
