@@ -686,8 +686,11 @@ type Proof struct {
 	Error             string                 `protobuf:"bytes,6,opt,name=error,proto3" json:"error,omitempty"`                                       // why the last attempt failed
 	Hint              string                 `protobuf:"bytes,7,opt,name=hint,proto3" json:"hint,omitempty"`
 	ProductionDamaged bool                   `protobuf:"varint,8,opt,name=production_damaged,json=productionDamaged,proto3" json:"production_damaged,omitempty"` // production differs from its own stored history
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// The comparison that the blocks count: "differences" (the search for what the host lacks), and then
+	// the proof's "production" and "host". Empty if none runs, and in version 0.3.0.
+	Step          string `protobuf:"bytes,9,opt,name=step,proto3" json:"step,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Proof) Reset() {
@@ -774,6 +777,13 @@ func (x *Proof) GetProductionDamaged() bool {
 		return x.ProductionDamaged
 	}
 	return false
+}
+
+func (x *Proof) GetStep() string {
+	if x != nil {
+		return x.Step
+	}
+	return ""
 }
 
 type DifferingExtent struct {
@@ -913,7 +923,7 @@ const file_admin_v1_verify_proto_rawDesc = "" +
 	"\n" +
 	"read_bytes\x18\x0f \x01(\x04R\treadBytes\x127\n" +
 	"\x18changed_at_source_blocks\x18\x10 \x01(\x04R\x15changedAtSourceBlocks\x12=\n" +
-	"\x1bchanged_at_secondary_blocks\x18\x11 \x01(\x04R\x18changedAtSecondaryBlocks\"\x93\x02\n" +
+	"\x1bchanged_at_secondary_blocks\x18\x11 \x01(\x04R\x18changedAtSecondaryBlocks\"\xa7\x02\n" +
 	"\x05Proof\x122\n" +
 	"\x06proven\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x06proven\x12\x1f\n" +
 	"\vdone_blocks\x18\x02 \x01(\x04R\n" +
@@ -924,7 +934,8 @@ const file_admin_v1_verify_proto_rawDesc = "" +
 	"\x06branch\x18\x05 \x01(\tR\x06branch\x12\x14\n" +
 	"\x05error\x18\x06 \x01(\tR\x05error\x12\x12\n" +
 	"\x04hint\x18\a \x01(\tR\x04hint\x12-\n" +
-	"\x12production_damaged\x18\b \x01(\bR\x11productionDamaged\"]\n" +
+	"\x12production_damaged\x18\b \x01(\bR\x11productionDamaged\x12\x12\n" +
+	"\x04step\x18\t \x01(\tR\x04step\"]\n" +
 	"\x0fDifferingExtent\x12\x12\n" +
 	"\x04disk\x18\x01 \x01(\rR\x04disk\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
