@@ -106,17 +106,25 @@ func (m *machineDisks) unreadCut(ctx context.Context, since string) (id string, 
 type storageProof struct {
 	epoch   redoubt.Epoch
 	trusted generation // of the stored sums; each doubt, and each opening of the storage, begins another
+	voided  int        // verifier.voided when the proof began
 	time    time.Time
 }
 
+// voidProof ends the last proof, and any that is being made.
+func (v *verifier) voidProof() {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.voided++
+}
+
 // provenIn reports whether the disks have a proof from that epoch, and nothing has put it in doubt.
-// A failback without a proof opens the storage again, and so does not inherit an earlier one.
+// A failback without a proof calls recheckStorage too, and so does not inherit an earlier one.
 func (v *verifier) provenIn(epoch redoubt.Epoch) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	p := v.proof
-	current := p.epoch == epoch && p.trusted == v.state.Trusted && time.Since(p.time) < proofLasts
-	return current && len(v.state.Trust.Disks) == 0
+	current := p.trusted == v.state.Trusted && p.voided == v.voided && time.Since(p.time) < proofLasts
+	return p.epoch == epoch && current && len(v.state.Trust.Disks) == 0
 }
 
 // ProvenAt returns the position at which a failback has left a server's disks, synced and proven

@@ -180,11 +180,23 @@ func (d *capturedDisk) change(fn func(capture.Disk) error) error {
 }
 
 func (d *capturedDisk) WriteAt(p []byte, off uint64) error {
+	defer d.forgetSums(redoubt.Extent{Off: off, Len: uint64(len(p))})
 	return d.change(func(disk capture.Disk) error { return disk.WriteAt(p, off) })
 }
 
 func (d *capturedDisk) Zero(e redoubt.Extent, punch bool) error {
+	defer d.forgetSums(e)
 	return d.change(func(disk capture.Disk) error { return disk.Zero(e, punch) })
+}
+
+// forgetSums makes the next proof read back a range that was written to the storage. A comparison may
+// have taken its sums from the write while that was still in memory.
+func (d *capturedDisk) forgetSums(e redoubt.Extent) {
+	if m := d.machine; m.applying.Load() {
+		if disk, ok := m.authority.identity().disk(d.name); ok {
+			m.verify.digests.Invalidate(disk.ID, e)
+		}
+	}
 }
 
 func (d *capturedDisk) Sync() error  { return d.change(capture.Disk.Sync) }

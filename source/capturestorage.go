@@ -114,6 +114,21 @@ func (m *machineDisks) reopenStorage() error {
 	return errors.Join(m.openLocked(), m.verify.discardSums())
 }
 
+// recheckStorage voids the last proof, and prepares the next. Exclusive storage stays open, so its
+// stored sums remain valid. Other storage is opened and read again.
+func (m *machineDisks) recheckStorage(ctx context.Context) error {
+	m.verify.voidProof()
+	unlock := m.lock(1)
+	exclusive, ok := m.storage.(capture.ExclusiveStorage)
+	unlock()
+	if ok {
+		if err := exclusive.Confirm(ctx); !errors.Is(err, capture.ErrReplaced) {
+			return err
+		}
+	}
+	return m.reopenStorage()
+}
+
 // beginApplying has the journal's writes go to the machine's storage from now on. What is in the
 // journal so far is settled first.
 func (m *machineDisks) beginApplying() error {

@@ -60,8 +60,8 @@ type diskAccess interface {
 	openReplica(o *opening) error
 	// openReverse prepares the disks for a reverse stream, and gives them its sizes. The caller holds step.
 	openReverse(disks []redoubt.Disk) error
-	// reopenStorage makes the next comparison of a replica read what its machine would start from.
-	reopenStorage() error
+	// recheckStorage makes the next comparison of a replica cover what its machine would start from.
+	recheckStorage(ctx context.Context) error
 	// endApplying ends reverse replication's use of the disks. closeStorage does not drain them first.
 	endApplying() error
 	closeStorage() error

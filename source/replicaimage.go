@@ -41,7 +41,7 @@ func (f followers) OpenImage(ctx context.Context, peer pki.Identity, a compare.A
 	at := g.journal.Head()
 	// A proof is about the images, so they must have taken what the journal has.
 	if a.Stored && a.Slot == 0 {
-		if err := errors.Join(g.verify.inspect(), g.imagesInPlace(), g.disks.Drain(ctx), g.kind.reopenStorage()); err != nil {
+		if err := errors.Join(g.verify.inspect(), g.imagesInPlace(), g.disks.Drain(ctx), g.kind.recheckStorage(ctx)); err != nil {
 			return nil, err
 		}
 		if err := g.repairSurplus(); err != nil {

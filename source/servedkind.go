@@ -39,7 +39,7 @@ func (*servedKind) backing(redoubt.Disk) blockdev.Backing                { retur
 func (*servedKind) readable() bool                                       { return true }
 func (*servedKind) take(context.Context) (func(), error)                 { return func() {}, nil }
 func (*servedKind) openReplica(*opening) error                           { return nil }
-func (*servedKind) reopenStorage() error                                 { return nil }
+func (*servedKind) recheckStorage(context.Context) error                 { return nil }
 func (*servedKind) endApplying() error                                   { return nil }
 func (*servedKind) closeStorage() error                                  { return nil }
 func (*servedKind) readLastWrites(context.Context, uint64) (bool, error) { return true, nil }

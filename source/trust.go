@@ -207,10 +207,10 @@ func (v *verifier) beginProof() (proven func() error) {
 	epoch := v.journal.Epoch()
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	trusted := v.state.Trusted
+	trusted, voided := v.state.Trusted, v.voided
 	return func() error {
 		v.mu.Lock()
-		v.proof = storageProof{epoch, trusted, time.Now()}
+		v.proof = storageProof{epoch, trusted, voided, time.Now()}
 		v.mu.Unlock()
 		if v.watchesDisks || len(covered) == 0 {
 			return nil

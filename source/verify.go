@@ -123,6 +123,7 @@ type verifier struct {
 	mu        sync.Mutex
 	state     verifyState
 	proof     storageProof // the last one
+	voided    int          // counts the calls of voidProof
 	st        VerifyStatus // Done, All, Last, Err, Obstacle and Repaired
 	attempt   *attempt     // nil unless the loop works on state.Pass
 	suspended bool
@@ -327,7 +328,7 @@ func (v *verifier) request(kind passKind) error {
 	if err := v.inspect(); err != nil {
 		return err
 	}
-	if err := v.kind.reopenStorage(); err != nil {
+	if err := v.kind.recheckStorage(context.Background()); err != nil {
 		return err
 	}
 	epoch := v.authority.Role().Epoch

@@ -37,7 +37,7 @@ func TestWhenAPassIsDue(t *testing.T) {
 	} {
 		v := &verifier{core: &core{host: &Config{Now: func() time.Time { return now }}}, state: tc.state, st: VerifyStatus{Last: tc.last}}
 		v.enforce(GroupConfig{VerifyEvery: tc.every})
-		if kind, wait := v.dueLocked(2); kind != tc.kind || wait != tc.wait {
+		if kind, wait := v.dueLocked(Role{Epoch: 2}); kind != tc.kind || wait != tc.wait {
 			t.Errorf("%s: %s in %s, want %s in %s", name, kind, wait, tc.kind, tc.wait)
 		}
 	}

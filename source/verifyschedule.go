@@ -102,7 +102,7 @@ func (v *verifier) nextAttempt(ctx context.Context) (*attempt, time.Duration) {
 		}
 		v.abandonLocked(obstacle)
 	}
-	kind, wait := v.dueLocked(role.Epoch)
+	kind, wait := v.dueLocked(role)
 	mayRun := replicating && !v.host.Now().Before(v.notBefore)
 	switch {
 	case wait > 0 && len(v.state.Skipped) > 0 && mayRun:
@@ -131,11 +131,14 @@ func (v *verifier) replicating(role Role) bool {
 }
 
 // dueLocked returns the kind of the next automatic pass and the time until it is due.
-func (v *verifier) dueLocked(epoch redoubt.Epoch) (passKind, time.Duration) {
+func (v *verifier) dueLocked(role Role) (passKind, time.Duration) {
 	s, last, every := &v.state, v.st.Last, v.settings().VerifyEvery
+	if v.cfg.Server && role.Mode == ModeReplica { // A rescue system has just read all data.
+		every = 0
+	}
 	plan := verifyschedule.State{Every: every, UnderWay: s.Pass != nil, Urgent: s.needsQuickPass(), NotBefore: v.notBefore}
 	// A new epoch is a failback, a resynchronisation or a new history: it needs a proof of its own.
-	if last != nil && last.At.Epoch != epoch {
+	if last != nil && last.At.Epoch != role.Epoch {
 		plan.Urgent = plan.Urgent || every > 0 || last.Differing > 0
 	}
 	if s.FullFinished != 0 {

@@ -105,6 +105,16 @@ type Storage interface {
 	Close() error
 }
 
+// An ExclusiveStorage is a Storage that nothing else writes to while it is open.
+type ExclusiveStorage interface {
+	// Confirm returns an error unless the machine would still start from these disks. The error wraps
+	// ErrReplaced if it is known that the machine has others.
+	Confirm(ctx context.Context) error
+}
+
+// ErrReplaced is wrapped by an error that reports a disk as removed or replaced while it was open.
+var ErrReplaced = errors.New("a disk was removed or replaced")
+
 // Disk is one disk of a Storage.
 type Disk interface {
 	Reader

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -229,3 +230,20 @@ func TestEncryptedSumsNeedTheirKey(t *testing.T) {
 }
 
 func noBlocks(redoubt.DiskID, redoubt.Extent) ([]uint64, error) { return nil, nil }
+
+func TestSumsStayWithinTheirRoom(t *testing.T) {
+	tr := open(t, filepath.Join(t.TempDir(), "digests"), "")
+	if tr.room == math.MaxUint64 {
+		t.Error("a host's sums have no limit")
+	}
+	tr.room = 3
+	d := tr.Since(0)
+	for _, chunk := range []uint64{0, 1, 2, 3, 4, 1} {
+		noErr(t, read(d, chunk, 1, nil))
+	}
+	info, err := os.Stat(tableOf(tr.dir, disk.ID, nil).path)
+	noErr(t, err)
+	if got := stored(d); !slices.Equal(got, []uint64{0, 1, 2}) || info.Size() != int64(3*entryLen) {
+		t.Errorf("chunks %v have sums, in %d bytes", got, info.Size())
+	}
+}

@@ -16,6 +16,9 @@ const (
 	// savedFile exists only between a clean close and the next open.
 	savedFile    = "closed"
 	savedVersion = 1
+	// A host's sums take at most this part of their file system, which in a rescue system is memory.
+	// They need 48 MiB for each TiB. Chunks whose sums do not fit are read by every comparison.
+	sumsPart = 4
 )
 
 // saved is what a Tracker has in memory. Its file holds a CRC-32C and then this as JSON.
@@ -37,6 +40,9 @@ func decodeSaved(b []byte) (s saved, ok bool) {
 func OpenTracker(dir, stamp string, settle func()) (*Tracker, error) {
 	t, path := NewTracker(dir, settle), filepath.Join(dir, savedFile)
 	t.part = hostPart
+	if _, size, err := vfs.Space(filepath.Dir(dir)); err == nil && size > 0 {
+		t.room = size / sumsPart / uint64(entryLen)
+	}
 	b, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return t, os.RemoveAll(dir)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"math"
 	"sync"
 	"sync/atomic"
 
@@ -30,6 +31,7 @@ type Tracker struct {
 	mu    sync.Mutex
 	disks map[redoubt.DiskID]*trackedDisk
 	logs  []*WriteLog
+	room  uint64 // for how many more entries the tables may grow
 }
 
 // agreement is what is known about a chunk since the daemon last wrote to it.
@@ -60,7 +62,7 @@ func (o observation) entry() entry {
 // NewTracker returns a tracker without sums that keeps its files in dir, which must not exist.
 // settle must return only after every record that was passed to Note is visible to reads.
 func NewTracker(dir string, settle func()) *Tracker {
-	return &Tracker{dir: dir, settle: settle, part: nodePart, turn: make(chan struct{}, 1), disks: map[redoubt.DiskID]*trackedDisk{}}
+	return &Tracker{dir: dir, settle: settle, part: nodePart, room: math.MaxUint64, turn: make(chan struct{}, 1), disks: map[redoubt.DiskID]*trackedDisk{}}
 }
 
 // Encrypt has the stored sums encrypted. It must be called before any other method.
@@ -139,11 +141,22 @@ func (t *Tracker) get(d redoubt.Disk, chunk uint64) (observation, error) {
 
 // put stores an entry. If that fails, the old one must not be used. The caller has the turn.
 func (t *Tracker) put(d redoubt.Disk, chunk uint64, o observation) {
-	if err := tableOf(t.dir, d.ID, t.cipher).put(chunk, o.entry()); err != nil {
+	if !t.reserve(d.ID, chunk) || tableOf(t.dir, d.ID, t.cipher).put(chunk, o.entry()) != nil {
 		t.invalidateChunk(d.ID, chunk)
 		return
 	}
 	t.withDisk(d.ID, func(k *trackedDisk) { k.Stored = true })
+}
+
+// reserve reports whether a disk's table may be long enough to have the chunk's entry.
+func (t *Tracker) reserve(d redoubt.DiskID, chunk uint64) (ok bool) {
+	t.withDisk(d, func(k *trackedDisk) {
+		more := max(chunk+1, k.reserved) - k.reserved
+		if ok = more <= t.room; ok {
+			t.room, k.reserved = t.room-more, k.reserved+more
+		}
+	})
+	return ok
 }
 
 // current calls fn with the entry of a chunk if the daemon has not written to it since.

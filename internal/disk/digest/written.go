@@ -23,6 +23,8 @@ type trackedDisk struct {
 	// Complete says that all data has been read, so a chunk without an entry was a hole then.
 	Complete bool `json:"complete,omitempty"`
 	Stored   bool `json:"stored,omitempty"` // the table exists
+
+	reserved uint64 // entries: see Tracker.reserve
 }
 
 // mark notes a write.

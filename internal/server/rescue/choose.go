@@ -9,6 +9,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
+	"github.com/redoubt-dr/redoubt/internal/disk/capture"
 	"github.com/redoubt-dr/redoubt/internal/server"
 	"github.com/redoubt-dr/redoubt/internal/vm"
 )
@@ -83,7 +84,8 @@ func (r *restore) checkTargets() error {
 	identity := func(d server.Disk) [4]any { return [4]any{d.Device, d.Serial, d.WWID, d.Size} }
 	for _, t := range r.targets {
 		if !slices.ContainsFunc(present, func(d server.Disk) bool { return identity(d) == identity(t.disk) }) {
-			return refuse("open /dev/"+t.disk.Device, "start the rescue image again, with a new token", "the disk was removed or replaced after it was chosen")
+			return &redoubt.Error{Op: "open /dev/" + t.disk.Device, Hint: "start the rescue image again, with a new token",
+				Err: redoubt.NewRemoteError("the disk was removed or replaced after it was chosen", redoubt.ErrState, capture.ErrReplaced)}
 		}
 	}
 	return nil

@@ -42,6 +42,7 @@ type site struct {
 	node   *admin.Client
 	server *config.Config
 	rescue atomic.Pointer[rescue.Daemon] // the one that started last
+	disks  diskMeter                     // of all rescue systems
 	sent   atomic.Int64                  // bytes, on the connections that the node has made
 }
 

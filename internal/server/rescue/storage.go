@@ -2,6 +2,7 @@ package rescue
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"io"
 	"os"
@@ -13,18 +14,30 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/disk/capture"
 )
 
-// storage implements capture.Storage.
-type storage map[string]*rawDisk
+// storage implements capture.ExclusiveStorage. Nothing else in the rescue system writes to disks.
+type storage struct {
+	restore *restore
+	disks   map[string]*rawDisk
+}
+
+// Confirm is called before reverse replication and before each proof. So the computer that the site
+// knows as the server is the one whose disks it fails back to.
+func (s storage) Confirm(ctx context.Context) error {
+	if err := s.restore.checkTargets(); err != nil {
+		return err
+	}
+	return s.restore.description().Send(ctx, s.restore.Call)
+}
 
 func (s storage) Disk(name string) capture.Disk {
-	if d, ok := s[name]; ok {
+	if d, ok := s.disks[name]; ok {
 		return d
 	}
 	return nil
 }
 
 func (s storage) Close() (err error) {
-	for _, d := range s {
+	for _, d := range s.disks {
 		err = errors.Join(err, d.direct.Close(), d.file.Close())
 	}
 	return err

@@ -52,7 +52,7 @@ func (t *tenant) Run(ctx context.Context) {
 }
 
 func (t *tenant) show(state string, problem error) {
-	m := &adminv1.Machine{Name: string(t.restore.was.Group), Host: t.restore.cfg.Name, State: state}
+	m := &adminv1.Machine{Name: string(t.restore.was.Group), Host: t.restore.cfg.Name, State: state, Server: true}
 	if problem != nil {
 		m.Problem, m.Hint = problem.Error(), redoubt.Hint(problem)
 	}
@@ -71,27 +71,22 @@ func (t *tenant) FailbackConfirmed() {
 	}
 }
 
-// Open is called before reverse replication and before each proof. So the computer that the site
-// knows as the server is the one whose disks it fails back to.
 func (t *tenant) Open(ctx context.Context, _ []string) (capture.Storage, error) {
 	r := t.restore
-	if err := r.checkTargets(); err != nil {
-		return nil, err
-	}
-	if err := r.description().Send(ctx, r.Call); err != nil {
+	s := storage{r, map[string]*rawDisk{}}
+	if err := s.Confirm(ctx); err != nil {
 		return nil, err
 	}
 	// A branch would be in memory, and lost at the restart. Each use of this permission deletes it.
 	if err := os.WriteFile(filepath.Join(r.cfg.DataDir, "groups", string(r.was.Group), "without-branch"), nil, 0o600); err != nil {
 		return nil, err
 	}
-	s := storage{}
 	for _, x := range r.targets {
 		d, err := openDisk(r.Computer.Path("/dev/"+x.disk.Device), x.want.Size)
 		if err != nil {
 			return nil, errors.Join(err, s.Close())
 		}
-		s[x.want.Name] = d
+		s.disks[x.want.Name] = d
 	}
 	t.opened.Store(true)
 	return s, nil

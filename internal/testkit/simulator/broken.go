@@ -59,7 +59,7 @@ var breakages = map[string][]edit{
 	// A VM that has lost its bitmaps is taken to be unchanged.
 	"lost-bitmap": {{"source/capturework.go", "(!known || ", "(!known && false || "}},
 	// A failback trusts the VM's storage to be the one that reverse replication has opened.
-	"stale-storage": {{"source/replicaimage.go", ", g.kind.reopenStorage())", ")"}},
+	"stale-storage": {{"source/replicaimage.go", ", g.kind.recheckStorage(ctx))", ")"}},
 	// A node starts although its Raft log is corrupt.
 	"corrupt-raft-log": {{"cluster/node.go", "refuseCorruptLog(o.Dir)", "error(nil)"}},
 	// A restarted node lets a leader replace entries that it has applied.
