@@ -69,7 +69,10 @@ func (n Newcomer) Join(ctx context.Context, t Token, waits func(name string, key
 
 func (n Newcomer) apply(ctx context.Context, t Token, key *pki.Applicant) (v verdict, err error) {
 	cfg := pki.ApplicantTLS(key.Proof, n.Now(), func(node, ca *x509.Certificate) error {
-		if pki.KeyOf(ca) != t.Authority {
+		if pki.KeyOf(ca) != t.Authority && t.Mistyped {
+			return refuse("join at", node.Subject.CommonName, redoubt.ErrDenied,
+				"compare it with the original; if version 0.4.0 or older created it, it may instead be from another site, or from before this site replaced its CA", "the token is mistyped")
+		} else if pki.KeyOf(ca) != t.Authority {
 			return refuse("join at", node.Subject.CommonName, redoubt.ErrDenied, "create a token on a node of this site: redoubt token create --role "+string(t.Role),
 				"the token is from another site, or was created before this site replaced its CA")
 		}

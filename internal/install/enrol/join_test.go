@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -102,4 +103,25 @@ func FuzzToken(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestMistypedToken(t *testing.T) {
+	w := newWorld(t, 1, nil)
+	token := w.token(Grant{Role: pki.RoleSource, Approved: true})
+	if token.Mistyped {
+		t.Error("a new token fails its checksum")
+	}
+	token.Authority = pki.Fingerprint(strings.Repeat("0", 32))
+	token.Mistyped = true
+	w.refused(w.use(w.newcomer("h"), token), "the token is mistyped")
+
+	good, err := ParseToken(someToken) // It has no checksum, like those of version 0.4.0.
+	w.must(err)
+	good.Secret = good.Secret[:secretLen-checksumLen] + good.checksum()
+	text := good.String()
+	for i := range text {
+		if k, err := ParseToken(text[:i] + "2" + text[i+1:]); err == nil && k.Mistyped != (text[i] != '2') {
+			t.Errorf("%v counts as mistyped: %v", k, k.Mistyped)
+		}
+	}
 }

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"crypto/subtle"
+	"encoding/base32"
 	"encoding/hex"
 	"regexp"
 	"slices"
@@ -21,6 +22,22 @@ type Token struct {
 	Nodes     []string
 	Authority pki.Fingerprint
 	Secret    string
+	// Mistyped says that the text that was parsed fails its checksum. That is no reason to refuse it,
+	// because the tokens of version 0.4.0 and older have none.
+	Mistyped bool
+}
+
+// A secret ends with a checksum of the token's text, which older versions take for part of the secret.
+const (
+	secretLen   = 26
+	checksumLen = 3
+)
+
+// checksum returns what the secret should end with.
+func (t Token) checksum() string {
+	t.Secret = t.Secret[:secretLen-checksumLen]
+	sum := sha256.Sum256([]byte(t.String()))
+	return base32.StdEncoding.EncodeToString(sum[:])[:checksumLen]
 }
 
 // The parts of fixed length come last: a token that was cut off does not match.
@@ -47,9 +64,11 @@ func ParseToken(s string) (Token, error) {
 func splitToken(s string) (Token, error) {
 	m := tokenText.FindStringSubmatch(strings.Trim(strings.Join(strings.Fields(s), ""), "\ufeff'\""))
 	if m == nil {
-		return Token{}, refuse("read token", "", redoubt.ErrInvalid, "copy the whole token, starting with redoubt1/; to create a token, run `redoubt token create` on a secondary node", "the token is incomplete or malformed")
+		return Token{}, refuse("read token", "", redoubt.ErrInvalid, "copy the whole token, starting with redoubt1/; to create a token, run `redoubt token create` on a secondary node", "the token is incomplete or mistyped")
 	}
-	return Token{pki.Role(m[1]), strings.Split(m[2], ","), pki.Fingerprint(m[3]), m[4]}, nil
+	t := Token{Role: pki.Role(m[1]), Nodes: strings.Split(m[2], ","), Authority: pki.Fingerprint(m[3]), Secret: m[4]}
+	t.Mistyped = !strings.HasSuffix(t.Secret, t.checksum())
+	return t, nil
 }
 
 // Grant is what the site remembers of a token: all but its secret.
@@ -96,8 +115,8 @@ func (r *Registrar) CreateToken(ctx context.Context, g Grant, life time.Duration
 	if g.Uses < 1 || g.Uses > maxUses || g.Name != "" && g.Uses > 1 || life <= 0 || life > Life {
 		return Token{}, g, refuse(op, "", redoubt.ErrInvalid, "", "a token must expire within a year and allow 1 to %d uses; a token created with --name allows only one use", maxUses)
 	}
-	token := Token{Role: g.Role, Secret: rand.Text()[:26]}
-	g.Hash, g.Used, g.Ends = hashSecret(token.Secret), 0, r.cred.Now().Add(life)
+	token, random := Token{Role: g.Role}, rand.Text()[:secretLen-checksumLen]
+	g.Used, g.Ends = 0, r.cred.Now().Add(life)
 	err := r.amend(ctx, func(b *book) error {
 		s, err := r.signer(b.site.Trust)
 		if err != nil {
@@ -106,6 +125,9 @@ func (r *Registrar) CreateToken(ctx context.Context, g Grant, life time.Duration
 		if token.Nodes, token.Authority = b.site.Nodes, b.site.Signer; len(token.Nodes) == 0 {
 			return refuse(op, "", redoubt.ErrUnavailable, "try again", "the secondary site is still being created")
 		}
+		token.Secret = random
+		token.Secret += token.checksum()
+		g.Hash = hashSecret(token.Secret)
 		if g.Name != "" {
 			if err := r.mayGiveName(b, g.By, pki.Identity{Role: g.Role, Name: g.Name}); err != nil {
 				return err

@@ -6,16 +6,19 @@
 //  3. It chooses a local disk for each disk of the group, and the operator confirms that.
 //  4. It adopts the group as a replacement host does. Reverse replication compares the raw disks and
 //     writes what differs. Before that, the site is told that this computer is the server.
+//     The disks stay open exclusively, so the proofs read only what was written since the comparison.
 //  5. The failback makes it the writer. It takes no cut, restores the boot entry, tells the site at which
 //     position the disks are proven, and restarts.
 package rescue
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -124,17 +127,52 @@ func (s *Session) readAnswers(ctx context.Context, ask bool) (token enrol.Token,
 	if err != nil {
 		return token, err
 	}
-	if answer != "" {
-		s.Token = answer
-	}
-	if token, err = enrol.ParseRescueToken(s.Token); err != nil {
+	if token, err = s.correctToken(ctx, cmp.Or(answer, s.Token)); err != nil {
 		return token, err
 	}
+	s.Token = token.String()
 	answer, err = s.Console.ask(ctx, fmt.Sprintf("Enter ADDRESS/PREFIX [GATEWAY [DNS]] or dhcp, or press Enter for %s.", s.Network))
 	if answer != "" {
 		s.Network, err = parseNetwork(answer)
 	}
 	return token, err
+}
+
+// correctToken asks for corrections until the text is a token whose checksum fits, or the operator keeps it.
+func (s *Session) correctToken(ctx context.Context, text string) (enrol.Token, error) {
+	for {
+		token, invalid := enrol.ParseRescueToken(text)
+		if invalid == nil && !token.Mistyped || !strings.Contains(text, "/") {
+			return token, invalid
+		}
+		question := "Enter the token again, or only the part between slashes that is wrong."
+		if invalid != nil {
+			s.Console.printError(invalid)
+		} else {
+			question = "The token is mistyped:\n  " + text + "\n" + question + "\nIf version 0.4.0 or older created it, it may be right: press Enter to use it."
+		}
+		answer, err := s.Console.ask(ctx, question)
+		if err != nil || answer == "" {
+			return token, cmp.Or(err, invalid)
+		}
+		text = replacePart(text, answer)
+	}
+}
+
+// replacePart returns the token with the answer in the place where the checksum fits, or else unchanged.
+// An answer with a slash is a whole token.
+func replacePart(token, answer string) string {
+	if strings.Contains(answer, "/") {
+		return answer
+	}
+	for i := range strings.Count(token, "/") + 1 {
+		parts := strings.Split(token, "/")
+		parts[i] = answer
+		if t, err := enrol.ParseRescueToken(strings.Join(parts, "/")); err == nil && !t.Mistyped {
+			return t.String()
+		}
+	}
+	return token
 }
 
 func (s *Session) joinWith(ctx context.Context, token enrol.Token) (*config.Config, error) {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/rand"
+	"fmt"
 	"io"
 	"log/slog"
 	"os"
@@ -96,7 +97,10 @@ func (y *system) answer(question, line string) {
 
 func (s *site) runRescue(ctx context.Context, cfg *config.Config, log *slog.Logger,
 	tenant func(redoubt.GroupID, source.Premises) source.Tenant, work func(context.Context, rescue.Daemon) error) error {
-	return daemon.RunRescue(ctx, cfg, log, tenant, func(ctx context.Context, d rescue.Daemon) error {
+	metered := func(id redoubt.GroupID, g source.Premises) source.Tenant {
+		return meteredTenant{tenant(id, g).(rescueTenant), &s.disks}
+	}
+	return daemon.RunRescue(ctx, cfg, log, metered, func(ctx context.Context, d rescue.Daemon) error {
 		s.rescue.Store(&d)
 		return work(ctx, d)
 	})
@@ -141,6 +145,39 @@ func (s *site) description() *server.Description {
 	return must(server.AskSite(s.Context(), s.rescue.Load().Call, group)).Description
 }
 
+func TestDisksAreReadOnce(t *testing.T) {
+	t.Parallel()
+	for _, size := range []int{32 * mib, 128 * mib} {
+		t.Run(fmt.Sprint(size/mib, "MiB"), func(t *testing.T) {
+			s := newSite(t)
+			want := random(size)
+			c := s.newComputer("old", want)
+			s.protect(c)
+			production := s.failOver()
+			s.commit()
+			write := func(off int) {
+				copy(want[off:], random(mib/2))
+				check(production.WriteAt(want[off:][:mib/2], uint64(off)))
+			}
+			write(3 * mib)
+			write(size - mib)
+			y := s.boot(c, rescue.Options{Token: s.token("rescue"), Yes: true})
+			s.reverse(y)
+			write(9 * mib)
+			must(s.node.Failback(t.Context(), &adminv1.FailbackRequest{Group: group}))
+			y.expect("Restarting from the server's disks")
+			if !bytes.Equal(c.read("sda"), want) || s.descriptionAfterRescue().Proven.IsZero() {
+				t.Error("the disk differs from production, or has no proof")
+			}
+			// The first two writes are read back, each at most twice and with the rest of its MiB.
+			extra := int(s.disks.read.Load()) - size
+			if t.Logf("read the disk and %d KiB", extra>>10); extra < mib || extra > 7*mib {
+				t.Error("want the disk and what was written to it")
+			}
+		})
+	}
+}
+
 func TestUnprovenFailback(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
@@ -176,8 +213,11 @@ func TestOldHardware(t *testing.T) {
 	token := s.token("rescue")
 	y := s.boot(old, rescue.Options{})
 	y.answer("Enter a token", token[:40])
-	y.expect("malformed")
-	y.answer("Enter a token", token)
+	y.expect("incomplete")
+	parts := strings.Split(token, "/")
+	y.answer("Enter the token again", strings.Replace(token, parts[3], strings.Repeat("0", 32), 1))
+	y.expect("The token is mistyped")
+	y.answer("only the part", parts[3])
 	y.answer("press Enter for dhcp", "")
 	y.expect("has no committed failover")
 	s.commit()
@@ -195,9 +235,10 @@ func TestOldHardware(t *testing.T) {
 		t.Errorf("the disks count as proven at %v before the failback", at)
 	}
 
-	damaged := old.read("sda") // The failback's proof must find this.
-	damaged[5*mib]++
-	old.write("sda", damaged)
+	s.disks.loseWrite.Store(true) // The failback's proof must find this.
+	want[5*mib]++
+	check(production.WriteAt(want[5*mib:][:4096], 5*mib))
+	s.until("the lost write", func() bool { return !s.disks.loseWrite.Load() })
 	clear(want[12*mib : 13*mib])
 	check(production.Zero(redoubt.Extent{Off: 12 * mib, Len: mib}, true))
 	r := must(s.node.Failback(t.Context(), &adminv1.FailbackRequest{Group: group}))
