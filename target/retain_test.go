@@ -1,6 +1,8 @@
 package target
 
 import (
+	"context"
+	"errors"
 	"os"
 	"slices"
 	"strconv"
@@ -12,6 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/seeded"
 	"github.com/redoubt-dr/redoubt/target/retention"
+	"github.com/redoubt-dr/redoubt/target/thin"
 )
 
 // A day of writes: what is kept is what the pure function says of all points
@@ -170,4 +173,41 @@ func TestPruningContinuesWithoutANodeThatStaysDown(t *testing.T) {
 	}
 	gone.start()
 	f.compact()
+}
+
+// refusalCounter counts the proposals that the catalog refuses because of a group's state.
+type refusalCounter struct {
+	thin.Cluster
+	n atomic.Int32
+}
+
+func (c *refusalCounter) Propose(ctx context.Context, cmd catalog.Command) (any, error) {
+	result, err := c.Cluster.Propose(ctx, cmd)
+	if errors.Is(err, redoubt.ErrState) {
+		c.n.Add(1)
+	}
+	return result, err
+}
+
+func TestFailoverIsNoFaultOfPruning(t *testing.T) {
+	c := &clock{}
+	c.set(day1())
+	f := newFeed(t, newSiteAt(t, 1, c.now), c, seeded.Rand(t))
+	f.policy(catalog.Policy{Every: time.Second})
+	f.baseline()
+	f.burst(20, time.Second)
+	c.add(time.Minute)
+	_, err := f.owner.node.Propose(t.Context(), catalog.Promote{Group: f.group, Kind: catalog.PromoteUnplanned, Point: f.position(redoubt.LSN(len(f.all))),
+		NewEpoch: 2, Writer: catalog.TargetWriter(f.owner.id), Now: c.now().UnixNano()})
+	noErr(t, err)
+	o := f.owner.store.thinning()
+	refusals := &refusalCounter{Cluster: o.Cluster}
+	o.Cluster, o.Every = refusals, time.Nanosecond
+	th, done := thin.New(t.Context(), o), make(chan struct{})
+	go func() { th.Loop(); close(done) }()
+	t.Cleanup(func() { <-done })
+	f.s.eventually("a second pass", func() bool { return refusals.n.Load() > 1 })
+	if _, stuck, _ := th.State(f.group); stuck != nil {
+		t.Errorf("the status reports: %v", stuck)
+	}
 }

@@ -52,8 +52,7 @@ func (th *Thinner) compactHere(ctx context.Context, id redoubt.GroupID, eager bo
 	g, err := th.o.History.Group(id)
 	r := th.o.Catalog.Retention(id)
 	past, _ := th.o.Catalog.Timeline(id)
-	failingOver := g.State == catalog.StateFailingOver || g.State == catalog.StateFailoverCommitPending
-	settled := r.Plan == nil && !failingOver && past.Committed.Epoch == g.Epoch
+	settled := r.Plan == nil && !failingOver(&g) && past.Committed.Epoch == g.Epoch
 	if err != nil || th.pruner(&g) != th.o.Self || !th.packsSupported() || !settled {
 		return false, err
 	}

@@ -45,10 +45,18 @@ func (th *Thinner) round(tried map[redoubt.GroupID]time.Time, behind map[redoubt
 		if behind[g.ID] = false; err == nil {
 			behind[g.ID], err = th.compact(th.ctx, g.ID, false)
 		}
+		// The catalog refuses both during a failover. That is expected, and would be reported until the next pass.
+		if now, _ := th.o.Catalog.Group(g.ID); errors.Is(err, redoubt.ErrState) && (failingOver(&g) || failingOver(&now)) {
+			err = nil
+		}
 		th.noteRetain(g.ID, err)
 		more = more || behind[g.ID]
 	}
 	return more && th.ctx.Err() == nil
+}
+
+func failingOver(g *catalog.Group) bool {
+	return g.State == catalog.StateFailingOver || g.State == catalog.StateFailoverCommitPending
 }
 
 // noteRetain remembers why a group is not thinned, and says it once.
