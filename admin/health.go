@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"math"
 	"time"
 
@@ -157,7 +158,11 @@ func (h *assessment) state() {
 	case states.FailoverCommitPending:
 		h.add(health.CommitPending.For(h.id()))
 	case states.FailedOver:
-		h.add(health.FailedOver.For(h.id()))
+		if h.g.GetMachine().GetServer() {
+			h.add(health.ServerFailedOver.For(h.id(), h.g.GetSource()))
+		} else {
+			h.add(health.FailedOver.For(h.id()))
+		}
 	case states.Fenced:
 		h.add(health.Fenced.For(h.id(), h.g.GetReadOnlyReason()))
 	}
@@ -178,9 +183,13 @@ func (h *assessment) stream() {
 	if l := g.GetLink(); l != nil && !l.GetConnected() && needsLink {
 		h.add(health.Silent.New())
 	}
-	if r := g.GetReverse(); r.GetLastError() != "" && !r.GetConnected() {
+	switch r := g.GetReverse(); {
+	case r == nil || r.GetConnected():
+	case g.GetMachine().GetServer():
+		h.add(health.RescueSilent.New(g.GetSource(), cmp.Or(r.GetLastError(), "it does not respond")))
+	case r.GetLastError() != "":
 		h.add(health.ReverseInterrupted.New(r.GetPeer(), r.GetLastError()))
-	} else if r != nil && !r.GetConnected() {
+	default:
 		h.add(health.ReverseSilent.New(r.GetPeer()))
 	}
 	h.lag()

@@ -182,3 +182,10 @@ func TestGapBeforeTheFirstPoint(t *testing.T) {
 func oldLoss(degraded uint64) *adminv1.Redundancy {
 	return &adminv1.Redundancy{Segments: 9, DegradedSegments: degraded, BareSegments: degraded, LostSegments: 1, OnlyOldPointsLost: true}
 }
+
+func TestHealthOfAServerWithoutItsRescueSystem(t *testing.T) {
+	g := &adminv1.Group{Id: "db", Source: "srv1", State: "ReverseReplicating", Reverse: &adminv1.Reverse{}, Machine: &adminv1.Machine{Server: true}}
+	if r := Health(g, Beside{}).Reasons; len(r) != 1 || r[0].Code != "reverse-silent" || !strings.Contains(r[0].Hint, "--role rescue --name srv1") {
+		t.Errorf("reasons: %v", r)
+	}
+}

@@ -19,7 +19,7 @@ type work struct {
 func workOf(g *adminv1.Group) work {
 	switch r, j := g.GetReverse(), g.GetJob(); {
 	case r.GetProof().GetProven() == nil && r.GetProof().GetAllBlocks() > 0:
-		return work{"comparison", r.Proof.DoneBlocks, r.Proof.AllBlocks}
+		return work{"comparison " + r.Proof.Step, r.Proof.DoneBlocks, r.Proof.AllBlocks}
 	case r != nil && !r.InSync && r.BytesCopied < r.BytesToCopy:
 		return work{"reverse replication", r.BytesCopied, r.BytesToCopy}
 	case j != nil:

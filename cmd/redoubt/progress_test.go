@@ -13,6 +13,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/site/states"
 )
 
 func TestOnlyAStandstillEndsTheWait(t *testing.T) {
@@ -62,5 +63,24 @@ func TestTimeLeft(t *testing.T) {
 		if got := e.left(step.work, now.Add(time.Duration(i)*time.Minute)); got != step.left {
 			t.Errorf("step %d: %v are left, want %v", i, got, step.left)
 		}
+	}
+}
+
+func TestProgressOfReverseReplication(t *testing.T) {
+	kinds := map[string]bool{}
+	for step, want := range map[string]string{
+		states.ProofDifferences: "copied to h: 97.0 MiB so far; compared with the host's disks: 1.0 GiB of 4.0 GiB (25 %)",
+		states.ProofProduction:  "(step 1 of 2): 25 %",
+		states.ProofHost:        "(step 2 of 2): 25 %",
+	} {
+		g := &adminv1.Group{Reverse: &adminv1.Reverse{Peer: "h", BytesCopied: 97 << 20, BytesToCopy: 100 << 20,
+			Proof: &adminv1.Proof{Step: step, DoneBlocks: 1 << 18, AllBlocks: 1 << 20}}}
+		if got := groupActivity(g); !strings.HasSuffix(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+		kinds[workOf(g).kind] = true
+	}
+	if len(kinds) != 3 {
+		t.Error("two steps share their estimate of the time left")
 	}
 }

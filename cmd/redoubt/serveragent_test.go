@@ -328,6 +328,25 @@ func TestServerAgentPowersOffAfterAFailover(t *testing.T) {
 	})
 }
 
+func TestServerHintsAfterAFailover(t *testing.T) {
+	withAgentBed(t, func(b *agentBed) {
+		expect := func(command string, succeeds bool, text string) {
+			if out, ok := b.try("t1", command); ok != succeeds || !strings.Contains(out, text) {
+				b.Errorf("%s: success is %v, want %v and %q", command, ok, succeeds, text)
+			}
+		}
+		b.reboot(func() {
+			b.run("t1", "failover unplanned srv --no-machine")
+			expect("failover cancel srv", true, "power the server on")
+		})
+		b.checkLatest()
+		b.run("t1", "failover unplanned srv --no-machine")
+		expect("failover commit srv", true, "--role rescue --name srv")
+		b.expectStatus("t1", "--role rescue --name srv")
+		expect("reverse srv --wait", false, "no rescue system responds")
+	})
+}
+
 // The restored record still names the old disk, which is present and out of date.
 func TestServerAgentFollowsAFailbackToAnotherDisk(t *testing.T) {
 	withAgentBed(t, func(b *agentBed) {

@@ -166,7 +166,7 @@ func concerns(n *adminv1.NodeInfo, g *adminv1.Group) []string {
 		if r.InSync {
 			add("reverse replication to %s is in sync; redoubt failback %s will need only a short pause", r.Peer, g.Id)
 		} else {
-			add("reverse replication to %s has copied %s of %s (%s)", r.Peer, iec(r.BytesCopied), iec(r.BytesToCopy), percent(r.BytesCopied, r.BytesToCopy))
+			add("reverse replication to %s has copied %s", r.Peer, copiedBack(r))
 		}
 	}
 	if b := g.GetBookmarks(); b.GetFrozenSince() != nil {

@@ -222,6 +222,12 @@ func proofNote(r *adminv1.Reverse) string {
 	switch {
 	case p.GetProven() != nil:
 		note = "the host's disks are verified to match the production disks"
+	case p.GetStep() == states.ProofDifferences:
+		note = "compared with the host's disks: " + bytesOf(p.DoneBlocks*verifyBlock, p.AllBlocks*verifyBlock)
+	case p.GetStep() == states.ProofProduction:
+		note = "verifying the production disks for the failback (step 1 of 2): " + percent(p.DoneBlocks, p.AllBlocks)
+	case p.GetStep() == states.ProofHost:
+		note = "verifying the host's disks for the failback (step 2 of 2): " + percent(p.DoneBlocks, p.AllBlocks)
 	case p.GetAllBlocks() > 0:
 		note = "verifying the host's disks for the failback: " + percent(p.DoneBlocks, p.AllBlocks)
 	case p.GetError() != "":

@@ -14,6 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/errtext"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/site/health"
+	"github.com/redoubt-dr/redoubt/internal/site/states"
 )
 
 // No command waits silently. A command that polls ranges over app.poll and reports its
@@ -195,7 +196,7 @@ func groupActivity(g *adminv1.Group) string {
 		parts = append(parts, jobLine(j))
 	}
 	if r := g.GetReverse(); r != nil && !r.InSync {
-		parts = append(parts, "copied to "+r.Peer+": "+bytesOf(r.BytesCopied, r.BytesToCopy))
+		parts = append(parts, "copied to "+r.Peer+": "+copiedBack(r))
 		if note := proofNote(r); note != "" {
 			parts = append(parts, note)
 		}
@@ -207,6 +208,14 @@ func groupActivity(g *adminv1.Group) string {
 		parts = append(parts, "verified: "+bytesOf(v.DoneBlocks*verifyBlock, v.AllBlocks*verifyBlock))
 	}
 	return strings.Join(parts, "; ")
+}
+
+// copiedBack says how much reverse replication has copied. The total is unknown until the disks are compared.
+func copiedBack(r *adminv1.Reverse) string {
+	if r.GetProof().GetStep() == states.ProofDifferences {
+		return iec(r.BytesCopied) + " so far"
+	}
+	return bytesOf(r.BytesCopied, r.BytesToCopy)
 }
 
 func bytesOf(done, total uint64) string {

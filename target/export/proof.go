@@ -28,6 +28,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/disk/branchid"
 	"github.com/redoubt-dr/redoubt/internal/disk/diskcopy"
 	"github.com/redoubt-dr/redoubt/internal/disk/verifyschedule"
+	"github.com/redoubt-dr/redoubt/internal/site/states"
 )
 
 const (
@@ -44,7 +45,8 @@ var ErrProductionDiffers = fmt.Errorf("the files of the production disks are dam
 // Proof says how far it is proven that the old primary equals production and the stored history.
 type Proof struct {
 	Proven    time.Time // when the valid proof ended; zero if there is none
-	Done, All uint64    // blocks of the comparison that runs
+	Step      string    // the comparison that runs, such as states.ProofHost
+	Done, All uint64    // its blocks
 	Repaired  uint64    // bytes that differed unexpectedly and were shipped
 	Branch    string    // at the old primary, with their earlier content
 	Err       error     // why the last attempt failed
@@ -144,25 +146,25 @@ func (r *reverse) prove() error {
 	pr.mu.Lock()
 	lapses, failedBefore := pr.lapses, pr.proof.Err != nil
 	pr.mu.Unlock()
-	equal, err := false, r.p.compareWithHistory(r.ctx, compare.Options{Progress: progress})
+	equal, err := false, r.p.compareWithHistory(r.ctx, compare.Options{Progress: progress(states.ProofProduction)})
 	if err == nil {
-		equal, err = r.compareWithOldPrimary(progress)
+		equal, err = r.compareWithOldPrimary(progress(states.ProofHost))
 	}
 	if err != nil && r.ctx.Err() == nil && !failedBefore {
 		r.p.log.Warn("cannot verify yet that the host's disks match the production disks", "err", err, "hint", redoubt.Hint(err))
 	}
 	pr.mu.Lock()
 	defer pr.mu.Unlock()
-	pr.proof.Done, pr.proof.All, pr.proof.Err = 0, 0, err
+	pr.proof.Step, pr.proof.Done, pr.proof.All, pr.proof.Err = "", 0, 0, err
 	if equal && err == nil && lapses == pr.lapses {
 		pr.proof.Proven = r.p.node.o.Now()
 	}
 	return err
 }
 
-// paceProof waits until a proof may begin. It returns the function that records its progress and
-// pauses it. Disks that are compared in a single step are not worth a pause.
-func (r *reverse) paceProof() func(done, all uint64) {
+// paceProof waits until a proof may begin. Its result returns, for a step, the function that records
+// the progress and pauses the proof. Disks that are compared in a single window are not worth a pause.
+func (r *reverse) paceProof() func(step string) func(done, all uint64) {
 	var size uint64
 	for _, d := range r.p.Disks {
 		size += d.Size
@@ -171,9 +173,11 @@ func (r *reverse) paceProof() func(done, all uint64) {
 		return size <= compare.WindowChunks*compare.ChunkSize || r.p.proofAwaited.Load()
 	}}
 	pacer.begin(r.ctx)
-	return func(done, all uint64) {
-		r.prover.change(func(pr *Proof) { pr.Done, pr.All = done, all })
-		pacer.step(r.ctx)
+	return func(step string) func(done, all uint64) {
+		return func(done, all uint64) {
+			r.prover.change(func(pr *Proof) { pr.Step, pr.Done, pr.All = step, done, all })
+			pacer.step(r.ctx)
+		}
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/site/states"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
@@ -73,8 +74,9 @@ func (p *production) reverseStatus() *ReverseStatus {
 	}
 	if r.copying() {
 		s.Copied = min(r.progress.Copied, r.resync.Bytes)
-		for _, d := range p.CurrentDisks() {
-			if r.resync.Hashed {
+		if r.resync.Hashed {
+			s.Proof.Step, s.Proof.Done, s.Proof.All = states.ProofDifferences, 0, 0
+			for _, d := range p.CurrentDisks() {
 				s.Proof.Done, s.Proof.All = s.Proof.Done+r.progress.Passed(d)/overlayBlock, s.Proof.All+d.Size/overlayBlock
 			}
 		}

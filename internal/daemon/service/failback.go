@@ -21,6 +21,9 @@ func (s *failovers) ReverseReplicate(ctx context.Context, r *adminv1.ReverseRepl
 	if err := s.writerAnswers(id); err != nil {
 		return nil, err
 	}
+	if err := s.checkRescue(ctx, id); err != nil {
+		return nil, err
+	}
 	p, err := s.target.Exports.ReverseWith(asked(ctx), id, export.Choices{AllowUnreadable: r.GetAllowUnreadable()})
 	if err != nil {
 		return nil, err

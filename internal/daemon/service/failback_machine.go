@@ -10,6 +10,8 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/errtext"
+	"github.com/redoubt-dr/redoubt/internal/server/register"
+	"github.com/redoubt-dr/redoubt/internal/site/health"
 	"github.com/redoubt-dr/redoubt/internal/site/states"
 	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/source"
@@ -137,6 +139,29 @@ func (s *failovers) undoFailback(ctx context.Context, id redoubt.GroupID, epoch 
 	}
 	_, err = s.target.Exports.ReverseWith(ctx, id, export.Choices{})
 	return err
+}
+
+// rescueWait is how long a server's rescue system may take to respond.
+const rescueWait = 5 * time.Second
+
+// checkRescue returns an error if the group is a server with a committed failover, and no rescue system
+// responds at its address. Until one has joined, that is the address of the server's copy.
+func (s *failovers) checkRescue(ctx context.Context, id redoubt.GroupID) error {
+	c := s.target.Node.Catalog()
+	g, _ := c.Group(id)
+	committed := g.State == catalog.StateFailedOver || g.State == catalog.StateReverseReplicating
+	if d, _ := register.Description(c, g); d == nil || !committed {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, rescueWait)
+	defer cancel()
+	// Only a rescue system reports its server as off.
+	if retryFor(ctx, rescueWait, func() bool { return s.machineAtHost(ctx, id).GetState() == states.VMOff }) {
+		return nil
+	}
+	return &redoubt.Error{Op: "reach the rescue system of server", Object: string(id),
+		Err:  redoubt.NewRemoteError("no rescue system responds at "+g.SourceAddr+", and neither the server nor its copy can receive the disks", redoubt.ErrUnavailable),
+		Hint: health.ServerFailedOver.For(id, g.Source).Hint + "; if it is ready already, check that the nodes can reach its port"}
 }
 
 // restartWarnings says what a failback to a server's rescue system does not confirm.

@@ -224,6 +224,9 @@ func (p *preflight) checkOldPrimary(ctx context.Context) {
 
 // oldPrimaryAnswers refuses a failback to a host that this node cannot connect to.
 func (s *failovers) oldPrimaryAnswers(ctx context.Context, g catalog.Group) error {
+	if err := s.checkRescue(ctx, g.ID); err != nil {
+		return err
+	}
 	var err error
 	if retryFor(ctx, reconnectWait, func() bool { err = s.peers.probeSource(ctx, g); return err == nil }) {
 		return nil

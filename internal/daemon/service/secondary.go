@@ -14,6 +14,7 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/compare"
+	"github.com/redoubt-dr/redoubt/internal/server/register"
 	"github.com/redoubt-dr/redoubt/internal/site/states"
 	"github.com/redoubt-dr/redoubt/internal/vm/home"
 	"github.com/redoubt-dr/redoubt/target/export"
@@ -40,6 +41,9 @@ func (s *secondary) groups(want redoubt.GroupID) []*adminv1.Group {
 			group.Archive = archived(&g)
 			if group.Machine == nil {
 				group.Machine = home.Reported(s.target.Node.Catalog(), group)
+			}
+			if d, _ := register.Description(s.target.Node.Catalog(), g); d != nil && group.Machine != nil {
+				group.Machine.Server = true // A runner does not know that.
 			}
 			out = append(out, group)
 		}
@@ -241,7 +245,7 @@ func reverseStatus(r *export.ReverseStatus, g catalog.Group) *adminv1.Reverse {
 		Connected: r.Connected, Peer: states.HostWriter(g.Source), BytesToCopy: r.Plan.Bytes, BytesCopied: r.Copied, WireBytes: r.BytesWire, RawBytes: r.BytesRaw,
 		Figures: shipFigures(r.SenderStatus), InSync: r.InSync, Committed: admin.FromPosition(redoubt.Position{Epoch: g.Epoch, LSN: r.Acked}),
 	}
-	out.Proof = &adminv1.Proof{Proven: stamp(r.Proof.Proven), DoneBlocks: r.Proof.Done, AllBlocks: r.Proof.All, RepairedBytes: r.Proof.Repaired, Branch: r.Proof.Branch}
+	out.Proof = &adminv1.Proof{Proven: stamp(r.Proof.Proven), Step: r.Proof.Step, DoneBlocks: r.Proof.Done, AllBlocks: r.Proof.All, RepairedBytes: r.Proof.Repaired, Branch: r.Proof.Branch}
 	if err := r.Proof.Err; err != nil {
 		out.Proof.Error, out.Proof.Hint, out.Proof.ProductionDamaged = err.Error(), redoubt.Hint(err), errors.Is(err, export.ErrProductionDiffers)
 	}

@@ -99,6 +99,9 @@ var (
 	FailedOver = define("failed-over", Warning, "docs/emergency/failback.md",
 		"the group runs at the secondary site and is not replicated back to the primary site",
 		"to start reverse replication, run redoubt reverse {group}")
+	ServerFailedOver = FailedOver.variant(Warning, FailedOver.text,
+		"build an image with `redoubt server rescue-image FILE`, boot the server from it, and enter a token from "+
+			"`redoubt token create --role rescue --name {host}`; when it prints Ready, run `redoubt reverse {group} --wait`")
 	Fenced = define("fenced", Warning, "docs/emergency/failback.md",
 		"this host's disks are read-only, because the group has failed over: {cause}",
 		"to replicate back to this host, run `redoubt reverse {group}` at the secondary site")
@@ -108,6 +111,10 @@ var (
 	ReverseInterrupted = ReverseSilent.variant(Warning,
 		"reverse replication to {host} is interrupted: {error}",
 		"the connection is retried automatically; "+ReverseSilent.hint)
+	RescueSilent = ReverseSilent.variant(Warning,
+		"reverse replication has no contact with the rescue system of {host}: {error}",
+		"check its console, and that the nodes can reach its port; if it has stopped, boot the rescue image again "+
+			"with a new token from `redoubt token create --role rescue --name {host}`")
 	HostUnreachable = define("host-unreachable", Warning, troubleshooting,
 		"{node} cannot connect to {host}, so a failback would not work: {error}", "")
 	Unproven = define("unproven", Warning, "docs/emergency/failback.md",

@@ -84,6 +84,13 @@ const (
 	VMRestarting = "restarting" // a server is leaving its rescue system, and cannot report until it has booted
 )
 
+// Proof.step: the comparisons before a failback, in their order.
+const (
+	ProofDifferences = "differences" // finds what reverse replication must copy
+	ProofProduction  = "production"  // production against its stored history
+	ProofHost        = "host"        // production against the host
+)
+
 // Placement.state: a VM on a runner.
 const (
 	PlacementStarting = "starting"
