@@ -116,7 +116,7 @@ func (b *serverBed) powerOff() {
 func (b *serverBed) compareDataDisk() error {
 	b.sh("sync")
 	image := filepath.Join(b.dir, "image")
-	b.atSite("export", serverName+"/sdb", "--at", pointPosition(b.awaitPoint()), "--hash", "none", "--force", "--to", image)
+	b.atSite("export", serverName+"/sdb", "--at", pointPosition(b.awaitPoint()).String(), "--hash", "none", "--force", "--to", image)
 	if out, err := b.host.Command(b.ctx, "qemu-img", "compare", "-U", "-f", "raw", "-F", "raw", image, b.computer.Data).CombinedOutput(); err != nil {
 		return fmt.Errorf("%w: %s", err, out)
 	}
