@@ -221,7 +221,7 @@ func (v *verifier) tellStanding(ctx context.Context) error {
 	st := v.status()
 	every := v.settings().VerifyEvery
 	v.mu.Lock()
-	t, accepted := v.state.Trust, v.state.Accepted
+	t, accepted, resumed := v.state.Trust, v.state.Accepted, !v.state.Resumed.IsZero()
 	v.mu.Unlock()
 	standing := compare.Standing{Last: st.Last, Trust: t.Status(), Suspicion: t.Warning(), Uncompared: t.Worst().Doubt == trust.Observed, Accepted: accepted, Every: &every}
 	if !st.Full.IsZero() {
@@ -230,7 +230,7 @@ func (v *verifier) tellStanding(ctx context.Context) error {
 	if !st.Overdue.IsZero() {
 		standing.Overdue = st.Overdue.UnixNano()
 	}
-	if begun := st.Last != nil || st.Background; !begun && standing.Suspicion == "" && every > 0 {
+	if begun := st.Last != nil || st.Background || resumed; !begun && standing.Suspicion == "" && every > 0 {
 		return nil // the first pass will signal
 	}
 	if !v.accepted() {

@@ -96,6 +96,16 @@ func TestServerContinuesAfterAnOrderlyReboot(t *testing.T) {
 	})
 }
 
+func TestServerObeysAResyncThatWasOrderedWhileItWasOff(t *testing.T) {
+	withAgentBed(t, func(b *agentBed) {
+		state := b.shutDown()
+		b.Write("sda", 30)
+		b.run("t1", "resync srv")
+		b.bootWith(state)
+		b.checkLatest()
+	})
+}
+
 // So it is on a virtual machine that was reverted to a snapshot.
 func TestServerIgnoresTheBacklogOfAnEarlierBoot(t *testing.T) {
 	withAgentBed(t, func(b *agentBed) {

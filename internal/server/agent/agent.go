@@ -47,6 +47,8 @@ type Agent struct {
 	thaw      atomic.Pointer[func() error] // nil unless the file systems are frozen
 	defined   server.Description           // what the definition disk has; only cuts use it
 
+	resyncFrom atomic.Uint64 // the site's epoch when the agent first asked for a resynchronisation
+
 	// Only Run uses these.
 	described   server.Description // what the site has, as of describedAt
 	describedAt time.Time

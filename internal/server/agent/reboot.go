@@ -40,7 +40,7 @@ func (h *Host) KeepBacklog() {
 	if cut == "" {
 		return
 	}
-	state := reboot.State{Backlog: backlog, Origin: a.OriginOf(cut)}
+	state := reboot.State{Backlog: backlog, Origin: a.OriginOf(cut), SiteEpoch: backlog.Last.Epoch}
 	for _, b := range a.Bad.List() { // the site may have outdated content for it
 		state.AddChanged(b.Disk, redoubt.Extent{Off: b.Offset, Len: 1})
 	}
@@ -52,7 +52,7 @@ func (h *Host) KeepBacklog() {
 // Resume implements capture.Resumer.
 func (a *Agent) Resume() (capture.Backlog, string) {
 	state, err := reboot.ReadState(a.host.Config.RunDir)
-	if err != nil {
+	if err != nil || uint64(state.SiteEpoch) != a.resyncFrom.Load() {
 		return capture.Backlog{}, ""
 	}
 	disks, err := a.presentDisks()
@@ -70,9 +70,9 @@ func (a *Agent) Resume() (capture.Backlog, string) {
 
 // noteFailback completes the state that the server's copy has left, with the position that the rescue
 // system has found the disks equal to. Without it, they are compared.
-func (a *Agent) noteFailback(proven redoubt.Position) {
+func (a *Agent) noteFailback(proven redoubt.Position, epoch redoubt.Epoch) {
 	if state, err := reboot.ReadState(a.host.Config.RunDir); err == nil && state.FromCopy && !proven.IsZero() {
-		state.Backlog.First, state.Backlog.Last, state.FromCopy = proven.LSN, proven, false
+		state.Backlog.First, state.Backlog.Last, state.SiteEpoch, state.FromCopy = proven.LSN, proven, epoch, false
 		_ = state.Write(a.host.Config.RunDir)
 	}
 }

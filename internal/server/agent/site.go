@@ -51,10 +51,11 @@ func (a *Agent) followSite(ctx context.Context, in *inventory) error {
 	case site.FailedOver:
 		return a.problem("see docs/emergency/secondary-restored.md", "the secondary site was restored to the time of an earlier failover")
 	case d != nil && d.Restored && site.Epoch > in.record.Epoch: // the record was restored too, and may name other disks
-		a.noteFailback(d.Proven)
+		a.noteFailback(d.Proven, site.Epoch)
 		return a.changeRecord(func(r *server.Record) { r.Disks, r.Epoch = d.Disks, site.Epoch })
 	}
 	if err = in.Send(call, a.host.Call); err == nil && st.Lost != "" {
+		a.resyncFrom.CompareAndSwap(0, uint64(site.Epoch))
 		err = a.host.Call(call, server.MethodResync, a.id, new(any))
 	}
 	if err != nil {

@@ -26,6 +26,8 @@ var (
 type State struct {
 	Backlog capture.Backlog `json:"backlog"`
 	Origin  rounds.Origin   `json:"origin"`
+	// SiteEpoch is the group's epoch. A later one may be an operator's order to compare the disks.
+	SiteEpoch redoubt.Epoch `json:"site_epoch,omitempty"`
 	// FromCopy says that the server's copy has shut down, and that the Backlog lacks its positions.
 	FromCopy bool `json:"from_copy,omitempty"`
 }

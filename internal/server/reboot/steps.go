@@ -28,6 +28,10 @@ const (
 	lastPins = "/sys/fs/bpf/redoubt-shutdown"
 	// disksTimeout is how long a boot waits for a controller to find its disks.
 	disksTimeout = 5 * time.Second
+	// prepareTimeout keeps a disk that hangs from holding up the shutdown.
+	prepareTimeout = 30 * time.Second
+	// largestBoot is the size up to which a file system may be /boot.
+	largestBoot = 2 << 30
 )
 
 // Steps are the steps of the package comment. If one fails, the disks are compared after the boot.
@@ -40,23 +44,35 @@ type Steps struct {
 
 // Prepare runs at a shutdown, before the daemon stops.
 func (s Steps) Prepare() error {
-	unix.Sync() // for the last recovery point
-	r, err := server.ReadRecord(s.DataDir)
-	if r == nil {
+	if err := recordFormat.Write(vfs.OS, planPath(s.RunDir), record{}); err != nil { // enough for a last point
 		return err
 	}
-	plan, err := s.plan(r)
-	if err != nil {
-		plan = record{}
+	done := make(chan error, 1)
+	go func() {
+		plan, err := s.plan()
+		if err == nil {
+			err = recordFormat.Write(vfs.OS, planPath(s.RunDir), plan)
+		}
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return err
+	case <-time.After(prepareTimeout):
+		return fmt.Errorf("the disks have not answered within %s, and will be compared after the next boot", prepareTimeout)
 	}
-	return errors.Join(err, recordFormat.Write(vfs.OS, planPath(s.RunDir), plan))
 }
 
-func (s Steps) plan(r *server.Record) (plan record, err error) {
+func (s Steps) plan() (plan record, err error) {
+	r, err := server.ReadRecord(s.DataDir)
+	if r == nil {
+		return plan, err
+	}
 	disks, _, err := findStorage(s.system, r.Disks, r.Excluded)
 	if err != nil {
 		return plan, err
 	}
+	disks.flush()
 	if !s.system.IsCopy() {
 		if err := errors.Join(os.MkdirAll(lastPins, 0o700), unix.Mount(server.PinDir(s.RunDir), lastPins, "", unix.MS_BIND, "")); err != nil {
 			return plan, fmt.Errorf("keep the tracker running: %w", err)
@@ -66,6 +82,9 @@ func (s Steps) plan(r *server.Record) (plan record, err error) {
 		return plan, err
 	}
 	devices := disks.topDevices()
+	if s.system.Glob("/boot/*") == nil { // it is already unmounted
+		devices = slices.DeleteFunc(devices, func(name string) bool { return disks.whole(name).Len <= largestBoot })
+	}
 	for _, path := range s.system.Glob("/boot/grub*/grubenv") { // GRUB writes it in place
 		if device, ranges, err := blocksOf(path); err == nil {
 			plan.Volatile = append(plan.Volatile, disks.locate(device, ranges...)...)
@@ -163,7 +182,7 @@ func (s Steps) Resume() error {
 	if s.system.IsCopy() {
 		return nil
 	}
-	_ = unix.Unmount(lastPins, unix.MNT_DETACH) // it is still there after "systemctl soft-reboot"
+	_, _ = unix.Unmount(lastPins, unix.MNT_DETACH), os.Remove(planPath(s.RunDir)) // they outlast "systemctl soft-reboot"
 	r, err := readFile(File)
 	if err != nil {
 		fmt.Fprintf(s.Console, "the disks will be compared with the secondary site: %v\n", err)

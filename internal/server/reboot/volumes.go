@@ -6,10 +6,13 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
+	"os"
 	"os/exec"
 	"slices"
 	"strings"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/extents"
@@ -165,6 +168,18 @@ func (s storage) mounted(v volume) (device string, readOnly bool) {
 
 func isReadOnly(m sysfs.Mount) bool { return slices.Contains(strings.Split(m.Options, ","), "ro") }
 
+// flush writes the applications' last data to the protected disks. Other file systems may hang.
+func (s storage) flush() {
+	for _, m := range s.mounts {
+		beneath := s.Beneath(cmp.Or(s.deviceOf(m), s.DeviceAt(m.Source)))
+		if slices.ContainsFunc(s.disks, func(d server.Disk) bool { return slices.Contains(beneath, d.Device) }) {
+			if f, err := os.Open(m.Point); err == nil {
+				_, _ = unix.Syncfs(int(f.Fd())), f.Close() // the unmount tries again
+			}
+		}
+	}
+}
+
 // topDevices returns the disks, partitions and volumes that have nothing on top of them.
 func (s storage) topDevices() (names []string) {
 	for _, d := range s.disks {
@@ -212,7 +227,9 @@ func (s storage) unpartitioned() (volumes []volume) {
 			partition := sysfs.Device(s.Path(strings.TrimSuffix(start, "/start")))
 			used = append(used, redoubt.Extent{Off: sectors(partition, "start"), Len: sectors(partition, "size")})
 		}
-		if partitioned := len(used) > 2; partitioned && s.Glob("/sys/block/"+d.Device+"/holders/*") == nil {
+		// An extended partition has the size of its first table, and its further tables are not in the evidence.
+		extended := slices.ContainsFunc(used, func(e redoubt.Extent) bool { return e.Len <= server.BlockSize })
+		if partitioned := len(used) > 2; partitioned && !extended && s.Glob("/sys/block/"+d.Device+"/holders/*") == nil {
 			volumes = append(volumes, volume{Name: "the unpartitioned space of " + d.Name,
 				Area:     s.locate(d.Device, extents.Without(s.whole(d.Device), extents.Union(used))...),
 				Evidence: sample{Where: s.locate(d.Device, redoubt.Extent{Len: 32 << 10})}})
