@@ -204,7 +204,7 @@ func (m *machine) observeBoot(ctx context.Context, agent bool) Report {
 	switch m.proof() {
 	case m.proved:
 	case reportProof:
-		failed, missing = judgeBoot(guest, m.Test != "")
+		failed, missing = judgeBoot(guest)
 	default:
 		missing = m.prove(ctx, agent)
 	}

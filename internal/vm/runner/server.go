@@ -5,7 +5,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"github.com/redoubt-dr/redoubt/internal/vm"
@@ -74,17 +73,13 @@ func (m *machine) lastReport() *vm.BootReport {
 }
 
 // judgeBoot returns why a server is not ready, and whether waiting is unlikely to change that. Failed
-// units do not count, because a server's hardware monitors and the like always fail in a VM. Network
-// mounts do not count in a test, whose network is isolated.
-func judgeBoot(r *vm.BootReport, test bool) (failed bool, _ error) {
+// units do not count, because a server's hardware monitors and the like always fail in a VM. Neither
+// do network mounts: a test's network is isolated, and a file server may be lost with the primary site.
+func judgeBoot(r *vm.BootReport) (failed bool, _ error) {
 	if r == nil {
 		return false, errors.New("the server has not reported on its boot, so it may have stopped in its boot loader or initramfs")
 	}
-	mounts := r.LocalMounts
-	if !test {
-		mounts = slices.Concat(mounts, r.NetworkMounts)
-	}
-	if failed = r.Emergency || r.Booted && len(mounts) > 0; r.Booted && !failed {
+	if failed = r.Emergency || r.Booted && len(r.LocalMounts) > 0; r.Booted && !failed {
 		return false, nil
 	}
 	return failed, errors.New(strings.Join(r.Lines(), "; "))

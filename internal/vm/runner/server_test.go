@@ -123,7 +123,7 @@ func TestWhenAServerIsReady(t *testing.T) {
 		{&vm.BootReport{Booted: true, LocalMounts: []string{"/srv"}}, Order{Test: "test"}, Booting, true, "/srv"},
 		{broken, Order{}, Booting, true, "emergency mode; failed mounts: /srv"},
 		{broken, Order{Mapping: Mapping{"ready": "running"}}, Ready, false, "/srv"},
-		{nfs, Order{}, Booting, true, "/nfs"},
+		{nfs, Order{}, Ready, false, "/nfs"},
 		{nfs, Order{Test: "test"}, Ready, false, "/nfs"},
 	} {
 		m := Open(Options{Dir: t.TempDir()}).hold(record{Order: c.order, DefaultProof: reportProof})
