@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/x509"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -49,6 +50,9 @@ func (n Newcomer) Join(ctx context.Context, t Token, waits func(name string, key
 		return err
 	}
 	v, err := n.apply(ctx, t, key)
+	if err != nil && t.Mistyped && ctx.Err() == nil {
+		return mistyped(err)
+	}
 	if err == nil && v.Pending {
 		waits(v.Name, pki.KeyOf(key.Proof.Leaf))
 		for name := v.Name; err == nil && v.Pending || errors.Is(err, redoubt.ErrUnavailable); v, err = n.apply(ctx, t, key) {
@@ -67,12 +71,19 @@ func (n Newcomer) Join(ctx context.Context, t Token, waits func(name string, key
 	return key.Settle(cert, v.Trust, signers...)
 }
 
+// mistyped explains a failure with a token whose checksum is wrong. It keeps the cause and its hint,
+// because the tokens of version 0.4.0 and older have no checksum.
+func mistyped(cause error) error {
+	hint := "compare the token with the original"
+	if next := redoubt.Hint(cause); next != "" {
+		hint += "; if it is the same, " + next
+	}
+	return &redoubt.Error{Op: "join", Err: fmt.Errorf("the token is mistyped, unless version 0.4.0 or older created it: %w", cause), Hint: hint}
+}
+
 func (n Newcomer) apply(ctx context.Context, t Token, key *pki.Applicant) (v verdict, err error) {
 	cfg := pki.ApplicantTLS(key.Proof, n.Now(), func(node, ca *x509.Certificate) error {
-		if pki.KeyOf(ca) != t.Authority && t.Mistyped {
-			return refuse("join at", node.Subject.CommonName, redoubt.ErrDenied,
-				"compare it with the original; if version 0.4.0 or older created it, it may instead be from another site, or from before this site replaced its CA", "the token is mistyped")
-		} else if pki.KeyOf(ca) != t.Authority {
+		if pki.KeyOf(ca) != t.Authority {
 			return refuse("join at", node.Subject.CommonName, redoubt.ErrDenied, "create a token on a node of this site: redoubt token create --role "+string(t.Role),
 				"the token is from another site, or was created before this site replaced its CA")
 		}

@@ -111,9 +111,18 @@ func TestMistypedToken(t *testing.T) {
 	if token.Mistyped {
 		t.Error("a new token fails its checksum")
 	}
-	token.Authority = pki.Fingerprint(strings.Repeat("0", 32))
 	token.Mistyped = true
-	w.refused(w.use(w.newcomer("h"), token), "the token is mistyped")
+	authority, secret, address := token, token, token
+	authority.Authority = pki.Fingerprint(strings.Repeat("0", 32))
+	secret.Secret = strings.Repeat("A", secretLen)
+	address.Nodes = nil
+	for cause, typo := range map[string]Token{"from another site": authority, "does not know the token": secret} {
+		err := w.use(w.newcomer("h"), typo)
+		w.refused(err, "the token is mistyped")
+		w.refused(err, cause)
+	}
+	w.refused(w.newcomer("h").Join(w.Context(), address, nil), "the token is mistyped")
+	w.must(w.use(w.newcomer("h"), token)) // A token of version 0.4.0 fails its checksum too.
 
 	good, err := ParseToken(someToken) // It has no checksum, like those of version 0.4.0.
 	w.must(err)
