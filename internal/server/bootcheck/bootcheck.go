@@ -73,8 +73,12 @@ func (s Server) Check(ctx context.Context) ([]Problem, error) {
 	}
 	filters := s.lvmFilters(def)
 	rejectsVolume := func(m *image) bool {
+		text := func(file string) string { return m.lvm[file] }
+		if m.squashed {
+			text = s.System.Text
+		}
 		// A new initramfs helps only if the filters that it copies are right by then.
-		return !slices.ContainsFunc(filters, func(p Problem) bool { return p.Apply == nil }) && s.rejectingFilters(def, func(file string) string { return m.lvm[file] }) != nil
+		return !slices.ContainsFunc(filters, func(p Problem) bool { return p.Apply == nil }) && s.rejectingFilters(def, text) != nil
 	}
 	// The initramfs comes last, because it gets copies of the other files.
 	return slices.Concat(s.excludedDisks(), s.deviceNames(def), s.lvmDevices(), filters, s.firmwareArrays(),

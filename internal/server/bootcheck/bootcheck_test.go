@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/base64"
+	"errors"
 	"os"
 	"os/exec"
 	"slices"
@@ -21,6 +22,7 @@ type bed struct {
 	t       *testing.T
 	changes []string // the commands that have changed something
 	full    bool     // dracut fails, and leaves no image
+	squash  bool     // dracut puts the files into a file system within the image
 	images  Images
 }
 
@@ -54,6 +56,9 @@ func (b *bed) build(image string) {
 		if line == "virtio_blk" || line == "MODULES=most" || line == `hostonly="no"` || strings.Contains(line, " =drivers/block ") {
 			files["usr/lib/modules/virtio_blk.ko.xz"] = "virtio"
 		}
+	}
+	if b.squash {
+		files = map[string]string{"squash-root.img": "hsqs"}
 	}
 	next := b.Path(image + ".tmp")
 	if os.WriteFile(next, []byte(archive(files)), 0o600) != nil || os.Rename(next, b.Path(image)) != nil {
@@ -164,6 +169,37 @@ func TestAFailedRebuildKeepsTheInitramfs(t *testing.T) {
 	}
 }
 
+// With the drivers still set, the next kernel upgrade would fail in the same full /boot.
+func TestAFailedRebuildRestoresTheSettings(t *testing.T) {
+	for _, before := range []string{"", comment + `add_drivers+=" virtio_pci virtio_blk "`} { // Version 0.4.0 wrote the second.
+		b, file := newBed(t), generators[1].file
+		if b.Write("/usr/bin", "dracut", ""); before != "" {
+			b.Write("/", file, before)
+		}
+		b.addKernel("6.1.0-9", "initramfs-*.img")
+		b.full = true
+		problems := b.want("future kernel", "lacks")
+		if err := problems[0].Apply(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if err := problems[1].Apply(t.Context()); !errors.Is(err, os.ErrInvalid) || b.Text(file) != before || b.Has(file) != (before != "") {
+			t.Errorf("got error %v and the settings %q", err, b.Text(file))
+		}
+	}
+}
+
+func TestTheSettingsDecideForASquashedInitramfs(t *testing.T) {
+	b := newBed(t)
+	b.squash = true
+	b.Write("/usr/bin", "dracut", "")
+	b.addKernel("6.1.0-9", "initramfs-*.img")
+	b.fix("future kernel", "may lack")
+
+	b.Stack("dm-0", "sda2", "dm/uuid", "LVM-"+strings.Repeat("g", 32)+"root")
+	b.Write("/etc/lvm", "lvm.conf", `devices { filter = [ "a|^/dev/sd|", "r|.*|" ] }`)
+	b.fix("filter in", "has an LVM filter")
+}
+
 func TestFormatsOfAnInitramfs(t *testing.T) {
 	microcode := archive(map[string]string{"kernel/x86/microcode/GenuineIntel.bin": "odd"}) + strings.Repeat("\x00", 400)
 	for _, compress := range []string{"cat", "gzip", "zstd", "xz --check=crc32", "lzma", "lz4 -l", "bzip2", "lzop"} {
@@ -227,6 +263,11 @@ func TestProfilesThatMatchADriver(t *testing.T) {
 
 	b.Write("/sys/class/net/eth0", "address", "00:0d:3a:00:00:02") // The card was replaced.
 	b.fix("interface eth0")
+
+	b.Write("/etc/systemd/network", "30-physical.network", "[Match]\nName=eth0\nDriver=!virtio_net")
+	if p := b.want("30-physical.network")[0]; p.Apply != nil || p.Hint == "" {
+		t.Errorf("a drop-in would take the server's own card off the network: %+v", p)
+	}
 }
 
 func TestZFSPools(t *testing.T) {

@@ -6,10 +6,12 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/redoubt-dr/redoubt/internal/vm"
 )
 
 // skipInCopy is a drop-in that keeps a service from running in the copy, and changes nothing elsewhere.
-const skipInCopy = comment + "[Service]\nExecCondition=/bin/sh -c '! grep -qsx \"Redoubt server copy\" /sys/class/dmi/id/product_family'\n"
+const skipInCopy = comment + "[Service]\nExecCondition=/bin/sh -c '! grep -qsx \"" + vm.ServerCopyFamily + "\" /sys/class/dmi/id/product_family'\n"
 
 var (
 	datasourceList = regexp.MustCompile(`^["']?datasource_list["']?\s*:([^#]*)`)

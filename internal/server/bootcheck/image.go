@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"os"
 	"os/exec"
@@ -23,6 +22,8 @@ type image struct {
 	modules string            // the paths of the virtio drivers, one on each line
 	lvm     map[string]string // the text of lvmFiles
 	err     error             // why it could not be read
+	// squashed says that dracut has put the files into a file system within the archive, so they are unknown.
+	squashed bool
 
 	file os.FileInfo
 }
@@ -52,7 +53,7 @@ func (s Server) readImage(ctx context.Context, name string) *image {
 
 // read reads any number of plain archives, such as that of the microcode, and then a compressed one.
 func (m *image) read(ctx context.Context, r *bufio.Reader) error {
-	for {
+	for !m.squashed {
 		magic, err := r.Peek(4)
 		switch {
 		case errors.Is(err, io.EOF):
@@ -70,6 +71,7 @@ func (m *image) read(ctx context.Context, r *bufio.Reader) error {
 			return err
 		}
 	}
+	return nil
 }
 
 // decompressors are the programs for the less common formats, by their first two bytes.
@@ -128,7 +130,8 @@ func (m *image) readArchive(ctx context.Context, r io.Reader) error {
 		case err != nil, name == "/TRAILER!!!":
 			return err
 		case name == "/squash-root.img":
-			return fmt.Errorf("its files are in %s", name)
+			m.squashed = true
+			return nil
 		case slices.Contains(lvmFiles, name) && size < maxText:
 			m.lvm[name], err = read(size)
 		default:

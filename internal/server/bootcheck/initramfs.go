@@ -93,7 +93,7 @@ func (s Server) initramfs(ctx context.Context, rejectsVolume func(*image) bool) 
 func (s Server) futureImages(g generator, modules []string) []Problem {
 	if s.followsHardware(g) {
 		return []Problem{{Kind: Initramfs, Text: "the initramfs of a future kernel would have only the disk drivers of the computer on which it is built, so it may not boot after a failover or failback",
-			Fix:   "add the drivers of all common disk controllers in " + g.file,
+			Fix:   "add the drivers of all common disk controllers in " + g.file + ", which makes each initramfs in /boot larger",
 			Apply: func(context.Context) error { return s.write(g.file, comment+g.text+"\n") }}}
 	}
 	if !slices.Contains(g.listed, s.setting(g)) {
@@ -116,7 +116,7 @@ func (s Server) checkImage(ctx context.Context, g generator, name, kernel string
 	switch absent := notListed(m.modules, needed...); {
 	case m.err != nil:
 		return []Problem{{Kind: Initramfs, Text: fmt.Sprintf("cannot check the initramfs %s: %v", name, m.err), Hint: "rebuild it with " + command}}
-	case absent != nil:
+	case absent != nil && !m.squashed: // The settings decide for a squashed image.
 		fault = "lacks " + strings.Join(absent, " and ") + ", so the copy would not find its disks"
 	case rejectsVolume(m):
 		fault = "has an LVM filter that rejects the copy's disks"
@@ -125,8 +125,24 @@ func (s Server) checkImage(ctx context.Context, g generator, name, kernel string
 	default:
 		return nil
 	}
+	addsDrivers, before := s.followsHardware(g), s.System.Text(g.file)
 	return []Problem{{Kind: Initramfs, Text: "the initramfs " + name + " " + fault, Fix: "run " + command,
-		Apply: func(ctx context.Context) error { return s.rebuild(ctx, g, name, kernel) }}}
+		Apply: func(ctx context.Context) error {
+			err := s.rebuild(ctx, g, name, kernel)
+			if err == nil || !addsDrivers {
+				return err
+			}
+			// If the larger image does not fit into /boot, the next kernel upgrade would fail too.
+			return errors.Join(fmt.Errorf("%w; the added drivers make the initramfs larger, so check the free space in /boot", err), s.restoreDropIn(g, before))
+		}}}
+}
+
+// restoreDropIn gives the drop-in the text that it had before the fixes, or removes it if it had none.
+func (s Server) restoreDropIn(g generator, text string) error {
+	if text != "" {
+		return s.write(g.file, text+"\n")
+	}
+	return os.RemoveAll(s.System.Path(g.file))
 }
 
 // rebuild replaces an initramfs. If it fails, the old one stays.

@@ -35,6 +35,12 @@ func (s Server) nicDrivers() (problems []Problem) {
 		if i < 0 || keys.fitsVirtio() || s.System.Has(dropIn) {
 			continue
 		}
+		// A drop-in would turn the list of excluded drivers into one that the server's own card does not match.
+		if strings.HasPrefix(keys["Driver"], "!") {
+			problems = append(problems, Problem{Kind: NICName, Text: fmt.Sprintf("%s does not configure %s with the driver virtio_net, so it would have no address in the copy", file, s.Hardware.NICs[i].Name),
+				Hint: "change Driver=" + keys["Driver"] + " so that it does not exclude virtio_net"})
+			continue
+		}
 		problems = append(problems, Problem{Kind: NICName, Text: fmt.Sprintf("%s configures %s only with the driver %s, so it would have no address in the copy", file, s.Hardware.NICs[i].Name, keys["Driver"]),
 			Fix:   "add the driver virtio_net in " + dropIn,
 			Apply: func(context.Context) error { return s.write(dropIn, comment+"[Match]\nDriver=virtio_net\n") }})
