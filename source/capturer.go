@@ -340,10 +340,8 @@ func (c *capturer) dropStoredLocked() {
 
 // lastPointWaits reports whether the journal ends with a recovery point that is not stored yet.
 func (c *capturer) lastPointWaits() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.dropStoredLocked()
-	return len(c.unstored) > 0 && c.unstored[len(c.unstored)-1].at == c.journal.Head()
+	p, ok := c.unstoredPoint()
+	return ok && p.at == c.journal.Head()
 }
 
 func (c *capturer) status() CaptureStatus {
