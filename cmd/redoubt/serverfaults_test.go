@@ -57,7 +57,9 @@ func TestServerAgentSkipsABadSector(t *testing.T) {
 		b.protect(d)
 		checkPoint()
 		b.expectStatus("t1", "sector 803 of disk sdb")
-		b.run("t1", "failover planned srv --no-machine")
+		if out, ok := b.try("t1", "failover planned srv --no-machine"); !ok || !strings.Contains(strings.Join(strings.Fields(out), " "), warning) {
+			b.Error("the planned failover has failed, or does not warn of the sector")
+		}
 	})
 }
 
@@ -73,7 +75,7 @@ func TestServerAgentReportsAnOverrun(t *testing.T) {
 	})
 }
 
-func TestServerAgentMergesChangesWhileAPointIsUnsent(t *testing.T) {
+func TestServerAgentTakesPointsWithoutALink(t *testing.T) {
 	withAgentBed(t, func(b *agentBed) {
 		b.run("srv", "verify srv")
 		b.net.Cut("srv", "t1")
@@ -82,8 +84,8 @@ func TestServerAgentMergesChangesWhileAPointIsUnsent(t *testing.T) {
 			b.Write("sda", 7)
 			time.Sleep(5 * time.Second)
 		}
-		if n := b.BytesRead.Load() / server.BlockSize; n > 1 {
-			b.Errorf("%d versions of a block wait for the link", n)
+		if n := b.BytesRead.Load() / server.BlockSize; n < 6 {
+			b.Errorf("only %d versions of a block wait for the link", n)
 		}
 		b.run("srv", "bookmark srv waiting")
 		want := b.Writes()

@@ -99,8 +99,13 @@ func (a *Agent) Run(ctx context.Context) {
 func (a *Agent) Probe(context.Context) (r home.Readiness) {
 	if err := a.obstacle(); err != nil {
 		r.Lacks = []string{errtext.WithHint(err)}
-	} else if err := a.checkBoot(a.inventory.Load()); err != nil {
-		r.Risks = []string{errtext.WithHint(err)}
+		return r
+	}
+	in := a.inventory.Load()
+	for _, err := range []error{a.checkBoot(in), a.checkSectors(in)} {
+		if err != nil {
+			r.Risks = append(r.Risks, errtext.WithHint(err))
+		}
 	}
 	return r
 }
