@@ -687,7 +687,7 @@ type Proof struct {
 	Hint              string                 `protobuf:"bytes,7,opt,name=hint,proto3" json:"hint,omitempty"`
 	ProductionDamaged bool                   `protobuf:"varint,8,opt,name=production_damaged,json=productionDamaged,proto3" json:"production_damaged,omitempty"` // production differs from its own stored history
 	// The comparison that the blocks count: "differences" (the search for what the host lacks), and then
-	// the proof's "production" and "host". Empty if none runs, and in version 0.3.0.
+	// the proof's "production" and "host". Empty if none runs, and in version 0.4.0 or older.
 	Step          string `protobuf:"bytes,9,opt,name=step,proto3" json:"step,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -81,6 +81,14 @@ function CatchingUp({ source, reverse }: { source: string; reverse?: Reverse }) 
         <Hint text={proof.error} />
       </Notice>
     );
+  // How much differs is unknown until the disks are compared.
+  if (proof?.step === "differences")
+    return (
+      <div>
+        Comparing the disks of {source} with production. It has received {bytes(reverse.bytesCopied)} so far.
+        <Progress label="Reverse replication" done={proof.doneBlocks} total={proof.allBlocks} />
+      </div>
+    );
   if (proof?.allBlocks)
     return (
       <div>
