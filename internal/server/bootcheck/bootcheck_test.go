@@ -417,3 +417,16 @@ func TestEncryptedVolumes(t *testing.T) {
 		}
 	}
 }
+
+func TestDracutIsAskedOnlyForDriversThatExist(t *testing.T) {
+	modules := t.TempDir()
+	for _, dir := range []string{"virtio/a", "nvme/host", "message/fusion/a"} {
+		if err := os.MkdirAll(modules+"/6.1/kernel/drivers/"+dir, 0o700); err != nil {
+			t.Fatal(err)
+		}
+	}
+	script := "kernel=6.1; " + strings.ReplaceAll(generators[1].text, "/lib/modules", modules) + "; echo $add_drivers"
+	if out, err := exec.Command("bash", "-c", script).CombinedOutput(); string(out) != "=drivers/virtio =drivers/message/fusion\n" {
+		t.Errorf("dracut would add %s: %v", out, err)
+	}
+}

@@ -48,7 +48,9 @@ var generators = []generator{{
 	// hostonly=no would also leave out crypttab, mdadm.conf and the list of volumes to activate, without
 	// which the server itself may not boot.
 	file: "/etc/dracut.conf.d/redoubt.conf",
-	text: `add_drivers+=" =drivers/virtio =drivers/block =drivers/scsi =drivers/ata =drivers/nvme/host =drivers/message/fusion =drivers/pci/controller "`,
+	// dracut ignores the rest of the list after a directory that the kernel lacks, so this tests each one.
+	text: `for dir in virtio block scsi ata nvme/host message/fusion pci/controller; do ` +
+		`compgen -G "/lib/modules/${kernel:-$(uname -r)}/kernel/drivers/$dir/*" >/dev/null && add_drivers+=" =drivers/$dir "; done; true`,
 }}
 
 // RestoreInitramfsSettings removes the setting that adds the drivers of all disk controllers. The next
