@@ -53,7 +53,7 @@ func (b *bed) build(image string) {
 		files[file] = b.Text(file)
 	}
 	for _, line := range (Server{System: b.System}).lines("/etc/initramfs-tools/modules", "/etc/initramfs-tools/*.conf", "/etc/initramfs-tools/conf.d/*", "/etc/dracut.conf.d/*") {
-		if line == "virtio_blk" || line == "MODULES=most" || line == `hostonly="no"` || strings.Contains(line, " =drivers/block ") {
+		if line == "virtio_blk" || line == "MODULES=most" || line == `hostonly="no"` || strings.HasPrefix(line, "for dir in virtio block ") {
 			files["usr/lib/modules/virtio_blk.ko.xz"] = "virtio"
 		}
 	}
