@@ -156,7 +156,7 @@ func render(daemon, program, configPath string, cfg *config.Config) (map[string]
 		switch t.Name() {
 		case "daemon.conf":
 			path = filepath.Join(unitDir, daemon+".d/redoubt-server.conf")
-		case "shutdown.sh":
+		case "shutdown-hook":
 			path = shutdownHook
 			text.WriteString("#!/bin/sh\n")
 		}
