@@ -68,7 +68,8 @@ func TestServerReboots(t *testing.T) {
 	b.step("reboot", continues)
 	b.step("without the site", func() {
 		b.startLoad()
-		b.sh("ip route add blackhole " + serverbed.SiteAddr + " && seq 5 >/srv/unsent")
+		_, port, _ := strings.Cut(b.node.Addr, ":")
+		b.sh("ip rule add ipproto tcp dport " + port + " blackhole && seq 5 >/srv/unsent")
 		b.powerOff()
 		continues()
 	})
