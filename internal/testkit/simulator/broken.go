@@ -24,10 +24,10 @@ var breakages = map[string][]edit{
 	// Nodes do not show what hosts report of their groups.
 	"host-health": {{"internal/site/health/reporting/board.go", "{{Host, g.Host}}", "{}"}},
 	// A failback trusts the journals, and does not compare the old primary with production.
-	"failback-proof": {{"target/export/proof.go", "equal, err = r.compareWithOldPrimary(progress)", "equal = true"}},
+	"failback-proof": {{"target/export/proof.go", "equal, err = r.compareWithOldPrimary(progress(states.ProofHost))", "equal = true"}},
 	// Nothing compares the sites unless an operator asks, so a changed image goes unnoticed.
 	"offline-change": {
-		{"source/verifyschedule.go", "kind, wait := v.dueLocked(role.Epoch)", "kind, wait := passScheduled, verifyIdle"},
+		{"source/verifyschedule.go", "kind, wait := v.dueLocked(role)", "kind, wait := passScheduled, verifyIdle"},
 		{"admin/health_verify.go", `h.add(health.Unverified.`, `func(any) {}(health.Unverified.`},
 		{"admin/health_verify.go", `h.add(health.VerificationOverdue.`, `func(any) {}(health.VerificationOverdue.`},
 	},
