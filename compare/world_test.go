@@ -2,6 +2,7 @@ package compare
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"maps"
 	"math/rand/v2"
@@ -110,7 +111,9 @@ func newWorld(t *testing.T, sizes ...uint64) *world {
 	go func() { done <- srv.Serve(named{l}) }()
 	t.Cleanup(func() {
 		noErr(t, srv.Close())
-		noErr(t, <-done)
+		if err := <-done; !errors.Is(err, redoubt.ErrClosed) { // a short test may end before Serve begins
+			noErr(t, err)
+		}
 	})
 	return w
 }
