@@ -98,7 +98,10 @@ func completeRescueOptions(c *cobra.Command, o *rescue.Options) error {
 	if !c.Flags().Changed("token") {
 		return nil
 	}
-	_, err := enrol.ParseRescueToken(o.Token)
+	token, err := enrol.ParseRescueToken(o.Token)
+	if token.Mistyped {
+		fmt.Fprintln(c.ErrOrStderr(), "warning: the token is mistyped, unless version 0.4.0 or older created it; copy it again, and rebuild the image with --force")
+	}
 	return err
 }
 
