@@ -321,7 +321,7 @@ func TestDeviceNames(t *testing.T) {
 	b.Link("/dev/disk/by-uuid/one", "/dev/sda1")
 	b.Link("/dev/disk/by-partuuid/two", "/dev/sda2")
 	b.Link("/dev/disk/by-path/pci-0-part2", "/dev/sda2")
-	const rest = "\n# / was on /dev/sda1 during installation\n/dev/sda10 /old ext4 noauto\n/dev/vdb /srv xfs\n/dev/sr0 /media auto"
+	const rest = "\n# / was on /dev/sda1 during installation\n/dev/sda10 /old ext4 noauto\n/dev/vdb /srv xfs\n/dev/sr0 /media auto noauto"
 	b.Write("/etc", "fstab", "/dev/sda1\t/ ext4 defaults 0 1\n/dev/disk/by-path/pci-0-part2 none swap sw"+rest)
 	b.fix("/dev/sda1", "by-path")
 	if got := b.Text("/etc/fstab"); got != "UUID=one / ext4 defaults 0 1\nPARTUUID=two none swap sw"+rest {
@@ -329,6 +329,25 @@ func TestDeviceNames(t *testing.T) {
 	}
 	b.Write("/", "etc/crypttab", "secret /dev/sda2 none luks", "proc/cmdline", "root=/dev/sda1 ro", "etc/lvm/devices/system.devices", "IDTYPE=sys_wwid IDNAME=naa.6001 DEVNAME=/dev/sda2")
 	b.want("crypttab", "command line", "system.devices")
+}
+
+func TestMissingDevices(t *testing.T) {
+	b := newBed(t)
+	b.Write("/etc", "fstab", "UUID=two /srv ext4")
+	b.want() // without udev, there are no links to look for
+	b.Link("/dev/disk/by-uuid/one", "/dev/sda1")
+	b.want("UUID=two, which does not exist")
+	b.Write("/etc", "fstab", `/dev/sdz1 /lost ext4 defaults
+UUID="one" /srv ext4 defaults
+/dev/root / ext4 defaults
+/dev/disk /chroot/dev/disk none bind
+UUID=two /usb ext4 nofail
+UUID=two /san ext4 _netdev
+UUID=two /later ext4 x-systemd.automount
+LABEL=my\040disk /data ext4 defaults
+nas:/home /home nfs defaults
+tmpfs /tmp tmpfs defaults`)
+	b.want("/dev/sdz1, which does not exist")
 }
 
 func TestLVMFilters(t *testing.T) {

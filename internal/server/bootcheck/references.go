@@ -22,7 +22,11 @@ type reference struct {
 	where, source string
 	device        string // the kernel's name; empty if it is not present
 	optional      bool   // the boot continues without it
+	missing       bool   // it should be there by now
 }
+
+// plainDevice matches the sources that are a single device, and need no escaping.
+var plainDevice = regexp.MustCompile(`^(/dev/[\w./-]+|(PART)?(UUID|LABEL)="?[\w.-]+"?)$`)
 
 func (s Server) references() (list []reference) {
 	add := func(where, source, options string) {
@@ -31,7 +35,9 @@ func (s Server) references() (list []reference) {
 			node = "/dev/disk/by-" + strings.ToLower(tag) + "/" + strings.Trim(value, `"`)
 		}
 		if o := strings.Split(options, ","); !slices.Contains(o, "noauto") {
-			list = append(list, reference{where, source, s.System.DeviceAt(node), slices.Contains(o, "nofail")})
+			late := slices.Contains(o, "_netdev") || slices.Contains(o, "x-systemd.automount")
+			visible := plainDevice.MatchString(source) && source != "/dev/root" && (node == source || s.System.Has("/dev/disk/by-uuid"))
+			list = append(list, reference{where, source, s.System.DeviceAt(node), slices.Contains(o, "nofail"), visible && !late && !s.System.Has(node)})
 		}
 	}
 	for column, file := range []string{fstab, "/etc/crypttab"} {
@@ -64,9 +70,13 @@ func (s Server) keepsName(r reference, def *vm.Definition) bool {
 	return sameTarget || !byHardware.MatchString(r.source) || portableID.MatchString(r.source)
 }
 
-// deviceNames finds references to protected disks that depend on the controller.
+// deviceNames finds references to protected disks that depend on the controller, and mounts without a device.
 func (s Server) deviceNames(def *vm.Definition) (problems []Problem) {
 	for _, r := range s.references() {
+		if r.where == fstab && r.missing && !r.optional {
+			problems = append(problems, Problem{Kind: DeviceName, Text: fmt.Sprintf("the boot waits for %s, which does not exist", r.source),
+				Hint: "correct or remove its line in " + fstab + ", or add the option nofail"})
+		}
 		if !slices.ContainsFunc(s.System.Beneath(r.device), s.protects) || s.keepsName(r, def) {
 			continue
 		}
