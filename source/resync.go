@@ -153,7 +153,7 @@ func (m writer) resynchronise(ctx context.Context, w ship.Welcome) error {
 		return err
 	}
 	m.exports.publishWriter(role)
-	m.log.Warn("resynchronising: comparing the disks with the secondary site and sending the blocks that differ", "epoch", r.Epoch, "from", r.Base.String())
+	m.log.Warn("resynchronising: finding and sending the blocks that differ from the secondary site", "epoch", r.Epoch, "from", r.Base.String())
 	return nil
 }
 
