@@ -14,7 +14,7 @@ export async function confirm(page: Page, label: string, name?: string): Promise
     await dialog.getByLabel(`Type ${name} to confirm`).fill(name);
   }
   await button(dialog, label).click();
-  await expect(dialog).toBeHidden();
+  await expect(dialog).toHaveText([]); // unlike toBeHidden, a failure shows what the dialog says
 }
 
 export async function act(page: Page, label: string, name?: string): Promise<void> {

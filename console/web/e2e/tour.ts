@@ -4,7 +4,7 @@ import { spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { chownSync, copyFileSync, mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { createInterface } from "node:readline";
-import { act, card, confirm, presentable } from "./operator";
+import { act, button, card, confirm, presentable } from "./operator";
 
 const nobody = process.getuid?.() === 0 ? 65534 : undefined;
 const programs = ["redoubt", "redoubtd"];
@@ -150,7 +150,10 @@ test("the three tasks recover their files, even when they overlap", async ({ pag
     await reached("Fail back");
     await act(page, "Replicate back", "shop");
     await expect(card(page, "Return to the primary site")).toContainText("s1 is in sync");
-    await act(page, "Fail back", "shop");
+    await button(page, "Fail back").click();
+    // The checks follow the state a moment later, and a click is lost if they move the button.
+    await expect(page.getByRole("dialog")).toContainText(/unmount the disks\.6 checks passed/);
+    await confirm(page, "Fail back", "shop");
     await reached("Done");
     expect(await latest("shop", "orders/orders.csv")).toEqual(orders);
     await choose("Choose another task");
