@@ -112,11 +112,15 @@ func TestServerIgnoresTheBacklogOfAnEarlierBoot(t *testing.T) {
 		old := b.shutDown()
 		b.bootWith(old)
 		b.checkLatest()
-		b.shutDown()
-		b.Write("sda", 30)
-		b.bootWith(old)
-		b.checkLatest()
-		b.expectDamage(false)
+		for i, presentEpoch := range []bool{false, true} { // with it, only the positions show the backlog's age
+			if last := b.shutDown(); presentEpoch {
+				old.SiteEpoch = last.SiteEpoch
+			}
+			b.Write("sda", 30+uint64(i))
+			b.bootWith(old)
+			b.checkLatest()
+			b.expectDamage(false)
+		}
 	})
 }
 

@@ -91,7 +91,7 @@ var tiers = []*group{
 			"journal":                    `TestIndexClosesWithoutRoom TestLieAndCutRecovery TestReservedOnBtrfs`,
 			"internal/restore/imagefile": `TestImageFile`,
 			"internal/restore/filetree":  `TestNobodyGainsAccess TestRestoreInPlaceSparesMountsAndPrivilegedPrograms`,
-			"internal/server/reboot":     `TestEvidenceOfABusyXFS TestEvidenceOfRealFileSystems TestFileIsWrittenBeneathItsFileSystem`,
+			"internal/server/reboot":     `TestAWritableFileSystemGivesNoEvidence TestEvidenceOfABusyXFS TestEvidenceOfRealFileSystems TestFileIsWrittenBeneathItsFileSystem`,
 			"target":                     `TestHistory`,
 			"source": `TestAppBookmarkOfAFileSystem TestDataDirIsMissed TestDeviceGetsABetterName TestDevicesChangeNames
 				TestDeviceChangedWhileStopped TestNBDClients TestSecondaryRemembersTheGroup`,

@@ -130,6 +130,15 @@ func TestEvidenceOfRealFileSystems(t *testing.T) {
 	}
 }
 
+// Data can be overwritten without a change of the evidence.
+func TestAWritableFileSystemGivesNoEvidence(t *testing.T) {
+	b := newBed(t, "mkfs.ext4 -q")
+	b.sh("mount $DEV $DIR")
+	if s := b.storage(); s.takeEvidence(s.fileSystems(b.device)) != nil {
+		t.Error("there is evidence")
+	}
+}
+
 // The head of the log leaves the window during the shutdown, and later wraps around during a boot.
 func TestEvidenceOfABusyXFS(t *testing.T) {
 	b := newBed(t, "mkfs.xfs -q -l su=256k")
