@@ -80,7 +80,13 @@ func TestUpgradeFourthReleaseIsCompacted(t *testing.T) {
 	nodes.prune()
 
 	kept := &adminv1.GetRetentionResponse{}
-	u.must(u.site.Call(u.ctx, first, kept, "retention", "show", groupName))
+	// A pass that has met one of the restarts is reported until the next pass, a minute later.
+	for end := time.Now().Add(time.Minute + patience); ; time.Sleep(time.Second) {
+		u.must(u.site.Call(u.ctx, first, kept, "retention", "show", groupName))
+		if kept.Stopped == "" || time.Now().After(end) {
+			break
+		}
+	}
 	listed := &adminv1.ListPointsResponse{}
 	u.must(u.site.Call(u.ctx, first, listed, "points", groupName, "--limit", "1000"))
 	if kept.Stopped != "" || kept.GetLock().GetPoints() == 0 {
