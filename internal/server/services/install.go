@@ -56,7 +56,7 @@ func Install(ctx context.Context, cfg *config.Config) error {
 		return err
 	}
 	for path, text := range files {
-		if old, _ := os.ReadFile(path); string(old) == text {
+		if isInstalled(path, text) {
 			continue
 		}
 		if err = os.WriteFile(restartPending, nil, 0o600); err == nil {

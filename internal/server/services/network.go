@@ -27,14 +27,19 @@ type job struct {
 }
 
 // listJobs returns the jobs that start units.
-func listJobs(ctx context.Context) (jobs []job, err error) {
+func listJobs(ctx context.Context) ([]job, error) {
 	out, err := query(ctx, "list-jobs", "--no-legend", "--full")
-	for line := range strings.Lines(out) {
-		if f := strings.Fields(line); len(f) == 4 && f[2] == "start" {
+	return parseJobs(out, "start"), err
+}
+
+// parseJobs returns the jobs of one type in the output of "systemctl list-jobs".
+func parseJobs(list, jobType string) (jobs []job) {
+	for line := range strings.Lines(list) {
+		if f := strings.Fields(line); len(f) == 4 && f[2] == jobType {
 			jobs = append(jobs, job{f[1], f[3] == "running"})
 		}
 	}
-	return jobs, err
+	return jobs
 }
 
 // startNetwork starts the parts of the network that are waiting for the check at boot, until ctx is done.

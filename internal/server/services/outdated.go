@@ -22,9 +22,15 @@ func Outdated(ctx context.Context, cfg *config.Config) (string, error) {
 
 func firstChanged(files map[string]string) string {
 	for _, path := range slices.Sorted(maps.Keys(files)) {
-		if old, _ := os.ReadFile(path); string(old) != files[path] {
+		if !isInstalled(path, files[path]) {
 			return path
 		}
 	}
 	return ""
+}
+
+// isInstalled reports whether a file can be read and has this text.
+func isInstalled(path, text string) bool {
+	old, _ := os.ReadFile(path)
+	return string(old) == text
 }

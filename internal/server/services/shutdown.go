@@ -3,7 +3,6 @@ package services
 import (
 	"context"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
@@ -43,13 +42,9 @@ func AwaitApplications(ctx context.Context) (shuttingDown bool) {
 
 // readJobs interprets the output of "systemctl list-jobs".
 func readJobs(list string) (shuttingDown, busy bool) {
-	for line := range strings.Lines(list) {
-		job := strings.Fields(line) // number, unit, type and state
-		if len(job) < 4 {
-			continue
-		}
-		shuttingDown = shuttingDown || job[1] == "shutdown.target" && job[2] == "start"
-		busy = busy || matches("*.service *.scope", job[1]) && job[1] != shutdownUnit && slices.Equal(job[2:4], []string{"stop", "running"})
-	}
+	shuttingDown = slices.ContainsFunc(parseJobs(list, "start"), func(j job) bool { return j.unit == "shutdown.target" })
+	busy = slices.ContainsFunc(parseJobs(list, "stop"), func(j job) bool {
+		return j.running && j.unit != shutdownUnit && matches("*.service *.scope", j.unit)
+	})
 	return shuttingDown, busy
 }
