@@ -11,6 +11,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/compare"
+	"github.com/redoubt-dr/redoubt/internal/base/extents"
 	"github.com/redoubt-dr/redoubt/internal/disk/capture"
 	"github.com/redoubt-dr/redoubt/ship"
 )
@@ -56,15 +57,12 @@ func (c *capturer) checkProof(cut capture.Cut, s *stopped) (err error) {
 }
 
 // readableParts returns e, which has been read, without the unreadable blocks.
-func readableParts(view capture.View, e redoubt.Extent) (parts []redoubt.Extent) {
-	rest := e
+func readableParts(view capture.View, e redoubt.Extent) []redoubt.Extent {
+	var bad []redoubt.Extent
 	if damaged, ok := view.(capture.DamagedView); ok {
-		damaged.Unreadable(e, func(bad redoubt.Extent) {
-			parts = append(parts, redoubt.Extent{Off: rest.Off, Len: bad.Off - rest.Off})
-			rest = redoubt.Extent{Off: bad.End(), Len: e.End() - bad.End()}
-		})
+		damaged.Unreadable(e, func(block redoubt.Extent) { bad = append(bad, block) })
 	}
-	return slices.DeleteFunc(append(parts, rest), redoubt.Extent.Empty)
+	return extents.Without(e, extents.Union(bad))
 }
 
 // cutWrites are the journal's writes together with those that the reads of a cut have met.
