@@ -42,8 +42,9 @@ func (s *secondary) groups(want redoubt.GroupID) []*adminv1.Group {
 			if group.Machine == nil {
 				group.Machine = home.Reported(s.target.Node.Catalog(), group)
 			}
-			if d, _ := register.Description(s.target.Node.Catalog(), g); d != nil && group.Machine != nil {
-				group.Machine.Server = true // A runner does not know that.
+			if m := group.Machine; m != nil && !m.Server { // A runner does not know whether it runs a server's copy.
+				d, _ := register.Description(s.target.Node.Catalog(), g)
+				m.Server = d != nil
 			}
 			out = append(out, group)
 		}
