@@ -69,7 +69,8 @@ func TestServerSendsALastPoint(t *testing.T) {
 	})
 }
 
-// A write while the server is off is missed only if the disks were not compared, and then the verification marks the points.
+// After a reboot, only the ranges without evidence are compared. If another range was changed while the server
+// was off, the background verification finds that, and marks the new recovery points as possibly damaged.
 func TestServerContinuesAfterAnOrderlyReboot(t *testing.T) {
 	withAgentBed(t, func(b *agentBed) {
 		const secondHalf = servertest.DiskBlocks / 2

@@ -85,7 +85,7 @@ func (b *bed) reboot(mount, shutDown, whileOff string) (compared bool) {
 	for off := uint64(0); off < imageSize; off += logBlock {
 		covers := func(e redoubt.Extent) bool { return e.Off <= off && off < e.End() }
 		if !bytes.Equal(before[off:][:logBlock], after[off:][:logBlock]) && !slices.ContainsFunc(covered, covers) {
-			b.Fatalf("after %q, the change at offset %d is missed", whileOff, off)
+			b.Fatalf("after %q, the sector at offset %d has changed, but would be neither sent nor compared", whileOff, off)
 		}
 	}
 	return len(d.Unknown) > 0
