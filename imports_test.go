@@ -61,6 +61,7 @@ var importTable = []importRule{
 	{"internal/testkit/s3test", []string{"internal/base/loopback"}},
 	{"internal/disk/nbdclient", []string{"."}},
 	{"internal/vm", with(libraries, "internal/disk/nbdclient")},
+	{"internal/vm/readdress", libraries},
 	{"internal/vm/hostcluster", with(libraries, "internal/vm", "internal/site/groupspec", "cluster/catalog")},
 	{"internal/vm/move", with(libraries, "internal/vm", "internal/site/config", "admin")},
 	{"internal/vm/home", with(libraries, "timeline", "internal/vm", "internal/site/config", "admin/v1", "blockdev", "source", "cluster")},

@@ -11,6 +11,7 @@ import (
 	"slices"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/vm/readdress"
 )
 
 const (
@@ -70,6 +71,9 @@ type Observed struct {
 	ReportsBoot bool `json:"reports_boot,omitempty"`
 	// Bonds names a server's LACP bonds, by the MAC addresses of their members.
 	Bonds map[string]string `json:"bonds,omitempty"`
+
+	// Addresses is what address rules can change in the machine, and what they cannot.
+	Addresses readdress.Facts `json:"addresses,omitzero"`
 }
 
 // Firmware names the files of a UEFI firmware at home.

@@ -1,0 +1,121 @@
+package readdress
+
+import (
+	"net/netip"
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/redoubt-dr/redoubt"
+)
+
+// These limits keep a machine's facts small enough for the catalog.
+const (
+	maxAddresses = 256
+	maxFixed     = 32
+	maxWhere     = 120 // bytes
+)
+
+// Origin says where Facts come from. It is empty if nothing is known, as with an older version.
+type Origin string
+
+// The values of Origin.
+const (
+	// FromFiles means that Redoubt has read the network files inside the machine.
+	FromFiles Origin = "files"
+	// FromAgent means that a VM's guest agent has listed the addresses of its cards, static or not,
+	// and that nothing else is known. The VM lacks the unit, or its agent may not read files.
+	FromAgent Origin = "agent"
+)
+
+// Facts tell the secondary site which addresses a machine has.
+type Facts struct {
+	Origin Origin `json:"origin,omitempty"`
+	// Unit says that the unit is enabled which applies the rules in a copy. Only FromFiles can tell.
+	Unit bool `json:"unit,omitempty"`
+
+	// The static addresses in the network files, in the order of those files.
+	Addresses   []netip.Prefix `json:"addresses,omitempty"`
+	Gateways    []netip.Addr   `json:"gateways,omitempty"`
+	NameServers []netip.Addr   `json:"name_servers,omitempty"`
+
+	Fixed []Fixed `json:"fixed,omitempty"`
+}
+
+// Fixed is something that no rule can change.
+type Fixed struct {
+	Kind    FixedKind  `json:"kind"`
+	Where   string     `json:"where,omitempty"`  // a file
+	Address netip.Addr `json:"address,omitzero"` // for OtherFile and Unsupported
+}
+
+// FixedKind classifies a Fixed. Scripts read it.
+type FixedKind string
+
+// The values of FixedKind.
+const (
+	Dynamic     FixedKind = "dynamic"     // the file configures an interface by DHCP or SLAAC
+	OtherFile   FixedKind = "other_file"  // a file that is not a network file contains one of Facts.Addresses
+	CloudInit   FixedKind = "cloud_init"  // cloud-init has written the network file, and may write it again
+	Unsupported FixedKind = "unsupported" // the file belongs to a network manager that the unit does not support
+	More        FixedKind = "more"        // the list has been cut short
+)
+
+// String returns a sentence for a person. It is safe to print after Facts.Bounded.
+func (f Fixed) String() string {
+	switch f.Kind {
+	case Dynamic:
+		return f.Where + " gets an address by DHCP or SLAAC, which the other site's network must provide"
+	case OtherFile:
+		return f.Where + " contains " + f.Address.String() + ", and is not changed in the copy"
+	case CloudInit:
+		return "cloud-init wrote " + f.Where + ", and may restore the old addresses if it runs in the copy"
+	case Unsupported:
+		return f.Where + " sets " + f.Address.String() + " for a network manager that address rules do not support"
+	case More:
+		return "there are more such files than can be listed"
+	}
+	return f.Where + ": " + string(f.Kind)
+}
+
+// Bounded returns the facts with lists of limited length, valid addresses, and names that are safe to
+// print. Use it on facts from another computer.
+func (f Facts) Bounded() Facts {
+	printable := func(s string) string {
+		return redoubt.Clip(strings.Map(func(c rune) rune {
+			if unicode.IsPrint(c) {
+				return c
+			}
+			return '?'
+		}, s), maxWhere)
+	}
+	b := Facts{Origin: Origin(printable(string(f.Origin))), Unit: f.Unit}
+	for _, p := range f.Addresses {
+		b.Addresses = addOnce(b.Addresses, p)
+	}
+	for _, a := range f.Gateways {
+		b.Gateways = addOnce(b.Gateways, a.WithZone(""))
+	}
+	for _, a := range f.NameServers {
+		b.NameServers = addOnce(b.NameServers, a.WithZone(""))
+	}
+	for _, fixed := range f.Fixed {
+		if len(b.Fixed) == maxFixed {
+			b.Fixed = append(b.Fixed, Fixed{Kind: More})
+			break
+		}
+		b.Fixed = append(b.Fixed, Fixed{FixedKind(printable(string(fixed.Kind))), printable(fixed.Where), fixed.Address.WithZone("")})
+	}
+	return b
+}
+
+// addOnce appends a valid address that the list lacks, up to the limit.
+func addOnce[T interface {
+	comparable
+	IsValid() bool
+}](list []T, a T) []T {
+	if !a.IsValid() || len(list) == maxAddresses || slices.Contains(list, a) {
+		return list
+	}
+	return append(list, a)
+}
