@@ -60,6 +60,7 @@ var importTable = []importRule{
 	{"internal/testkit/oracle", []string{"."}},
 	{"internal/testkit/s3test", []string{"internal/base/loopback"}},
 	{"internal/disk/nbdclient", []string{"."}},
+	{"internal/vcenter", []string{"."}},
 	{"internal/vm", with(libraries, "internal/disk/nbdclient")},
 	{"internal/vm/readdress", libraries},
 	{"internal/vm/hostcluster", with(libraries, "internal/vm", "internal/site/groupspec", "cluster/catalog")},
@@ -162,6 +163,7 @@ var importers = map[string][]string{
 	"github.com/mdlayher":               {"blockdev"},
 	"github.com/digitalocean":           {"internal/vm/libvirt", "systest"},
 	"github.com/cilium/ebpf":            {"internal/server/track"},
+	"github.com/vmware/govmomi":         {"internal/vcenter/vsphere", "internal/testkit/vcentertest/vcsim"},
 	"github.com/anishathalye/porcupine": nil, // tests only
 }
 

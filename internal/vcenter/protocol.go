@@ -1,0 +1,46 @@
+package vcenter
+
+// ProgramName is the name of the program that talks to vCenter.
+const ProgramName = "redoubt-vcenter"
+
+// ImageName is the name under which BootImage stores the image in the VM's directory.
+const ImageName = "redoubt-rescue.iso"
+
+// An Operation names a method of Client in a Request.
+type Operation string
+
+// The operations.
+const (
+	OpCertificate Operation = "certificate"
+	OpCheck       Operation = "check"
+	OpInventory   Operation = "inventory"
+	OpDescribe    Operation = "describe"
+	OpPowerOff    Operation = "power_off"
+	OpBootImage   Operation = "boot_image"
+	OpRestoreBoot Operation = "restore_boot"
+	OpCreate      Operation = "create"
+)
+
+// A Request is the program's input.
+type Request struct {
+	Operation  Operation  `json:"operation"`
+	Connection Connection `json:"connection"`
+	VM         Ref        `json:"vm,omitzero"`
+	Image      string     `json:"image,omitempty"`
+	Boot       Boot       `json:"boot,omitzero"`
+	Hardware   Hardware   `json:"hardware,omitzero"`
+	Key        string     `json:"key,omitempty"`
+}
+
+// A Reply is one line of the program's output: a change, or else the outcome.
+type Reply struct {
+	Change *Change `json:"change,omitempty"`
+
+	Done        bool        `json:"done,omitempty"`
+	Failure     *Failure    `json:"failure,omitempty"`
+	Certificate Certificate `json:"certificate,omitzero"`
+	About       About       `json:"about,omitzero"`
+	Inventory   Inventory   `json:"inventory,omitzero"`
+	Description Description `json:"description,omitzero"`
+	VM          Ref         `json:"vm,omitzero"`
+}
