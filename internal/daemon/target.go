@@ -24,6 +24,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/safeguard/keyring"
 	"github.com/redoubt-dr/redoubt/internal/safeguard/requests"
 	"github.com/redoubt-dr/redoubt/internal/site/groupspec"
+	"github.com/redoubt-dr/redoubt/internal/vcenter/guests"
 	"github.com/redoubt-dr/redoubt/internal/vm/dispatch"
 	"github.com/redoubt-dr/redoubt/internal/vm/home"
 	"github.com/redoubt-dr/redoubt/policy/store"
@@ -45,6 +46,7 @@ type targetRole struct {
 	policies  *store.Store
 	archiver  *archiver.Archiver
 	specs     *groupspec.Site
+	guests    *guests.Site
 	undo      cleanup
 
 	dispatcher *dispatch.Dispatcher
@@ -158,6 +160,7 @@ func openTarget(n *node) (t *targetRole, err error) {
 	home.ServeMarks(t.hosts, t.node)
 	t.keepPolicies()
 	t.archiver = t.newArchiver(n)
+	t.guests = t.newGuests(n)
 	t.keepGroupSpecs()
 	t.detectEncryption(n)
 	t.enrolHosts(n)

@@ -88,7 +88,7 @@ func (s *assessor) siteHealth(nodes []*adminv1.ClusterNode) *adminv1.Health {
 	}
 	if s.target != nil {
 		site.Founding, site.Revoked = s.target.Node.Founding(), s.target.revokedNodes()
-		others = slices.Concat(others, s.unstoredWithoutGroup(), s.target.missingKeys(), s.maintenance(), s.target.failoverRoom())
+		others = slices.Concat(others, s.unstoredWithoutGroup(), s.target.missingKeys(), s.maintenance(), s.target.failoverRoom(), s.target.Guests.Health())
 		for _, n := range nodes {
 			others = append(others, s.target.nodeFailure(n, nodes)...)
 			if !n.Self && s.target.Node.Exhausted(redoubt.NodeID(n.Id)) { // Its own report may need a new connection.
@@ -149,7 +149,7 @@ func (s *assessor) groupHealth(g *adminv1.Group, relays []*adminv1.Relay, more [
 		first = append(s.target.suspicionReasons(id), first...)
 		b.Unreadable, b.WayOut = s.unreadable(id)
 		more = slices.Concat(more, s.target.detectionReasons(id), s.waitingForHost(g), s.leftovers(id), s.noNewPoints(id), s.unfit(id), s.lostRunner(id), missingStandby(g), s.weakStandby(id),
-			fromTroubles(s.target.Store.Clocks(id)), fromTroubles(s.target.Store.Share(id)), s.unreachable(id))
+			fromTroubles(s.target.Store.Clocks(id)), fromTroubles(s.target.Store.Share(id)), s.unreachable(id), s.target.Guests.GroupHealth(id))
 	} else if sg := protectedHere(s.source, id); sg != nil {
 		if g.GetReadOnly() && onlyLeaseExpired(sg.Status()) {
 			first = append(first, health.LeaseExpired.New(leaseExpired))

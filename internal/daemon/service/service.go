@@ -26,6 +26,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/site/groupspec"
 	"github.com/redoubt-dr/redoubt/internal/site/health"
 	"github.com/redoubt-dr/redoubt/internal/site/health/reporting"
+	"github.com/redoubt-dr/redoubt/internal/vcenter/guests"
 	"github.com/redoubt-dr/redoubt/internal/vm/dispatch"
 	"github.com/redoubt-dr/redoubt/internal/vm/hostcluster"
 	"github.com/redoubt-dr/redoubt/plan"
@@ -81,6 +82,7 @@ type Target struct {
 	Archiver *archiver.Archiver
 	Policies *store.Store
 	Specs    *groupspec.Site
+	Guests   *guests.Site
 }
 
 // roles is what the parts of a Service share that answer at both sites.

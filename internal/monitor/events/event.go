@@ -58,13 +58,16 @@ const (
 	// KindArchive is work on the archive. Action is upload, verify, collect, or stop or reduce for a
 	// change of a group's schedule. New is the position of the point, and ID its name in the archive.
 	KindArchive = "archive"
+	// KindVCenter is a change to a group's VM through vCenter. Action says which, such as power_off. ID
+	// is the VM's instance UUID, and New its name if the change succeeded.
+	KindVCenter = "vcenter"
 	// KindLog is about the log itself, such as the deletion of its oldest events.
 	KindLog = "log"
 )
 
 // Kinds returns all kinds of events.
 func Kinds() []string {
-	return []string{KindHealth, KindAction, KindJob, KindProduction, KindPlan, KindCheck, KindVerification, KindLock, KindDetection, KindQuorum, KindRequest, KindAlert, KindArchive, KindLog}
+	return []string{KindHealth, KindAction, KindJob, KindProduction, KindPlan, KindCheck, KindVerification, KindLock, KindDetection, KindQuorum, KindRequest, KindAlert, KindArchive, KindVCenter, KindLog}
 }
 
 // Actions of KindHealth.

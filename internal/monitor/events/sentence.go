@@ -51,6 +51,19 @@ var sentences = map[string]string{
 	"log " + actionTrim:    "The event log reached its size limit",
 	"log " + actionOmit:    "{node} did not record some events",
 	"log " + actionAccept:  "{person} accepted a break in the event log",
+
+	"vcenter power_off ok":    "{person} powered off VM {new} of {object}",
+	"vcenter power_off":       "{person} could not power off the VM of {object}",
+	"vcenter power_on ok":     "{person} powered on VM {new} of {object}",
+	"vcenter power_on":        "{person} could not power on the VM of {object}",
+	"vcenter upload_image ok": "{person} uploaded the rescue image for VM {new} of {object}",
+	"vcenter attach_image ok": "{person} set VM {new} of {object} to boot the rescue image",
+	"vcenter attach_image":    "{person} could not boot the rescue image on the VM of {object}",
+	"vcenter restore_boot ok": "{person} restored the boot order and CD drive of VM {new} of {object}",
+	"vcenter restore_boot":    "{person} could not restore the boot settings of the VM of {object}",
+	"vcenter delete_image ok": "{person} deleted the rescue image of VM {new} of {object}",
+	"vcenter create ok":       "{person} created VM {new} for {object}",
+	"vcenter create":          "{person} could not create a VM for {object}",
 }
 
 func describe(e *adminv1.Event) (what, detail string) {

@@ -251,6 +251,16 @@ var (
 		"{error}", "")
 )
 
+// VMware guests.
+var (
+	VCenter = define("vcenter", Warning, "docs/guides/vcenter.md",
+		"the site cannot use vCenter: {cause}",
+		"failovers still work, but cannot power off the old VMs; see redoubt vcenter status")
+	VCenterMatch = define("vcenter-match", Warning, "docs/guides/vcenter.md",
+		"the server's VM in vCenter cannot be controlled: {cause}",
+		"see redoubt vcenter status")
+)
+
 // The secondary site.
 var (
 	NoQuorum = define("no-majority", Critical, "docs/emergency/quorum-lost.md",

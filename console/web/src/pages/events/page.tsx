@@ -30,6 +30,7 @@ const kinds = anyOf([
   "request",
   "alert",
   "archive",
+  "vcenter",
   "log",
 ]);
 const outcomes = anyOf(["ok", "failed", "denied", "cancelled", "started"]);

@@ -1,0 +1,93 @@
+package guests
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/server/register"
+	"github.com/redoubt-dr/redoubt/internal/vcenter"
+)
+
+// A Record says on which VM a protected server runs. It outlives the VM.
+type Record struct {
+	GroupUUID string            `json:"group_uuid"`
+	VM        vcenter.Ref       `json:"vm,omitzero"` // zero if the match is refused
+	Path      string            `json:"path,omitempty"`
+	Hardware  *vcenter.Hardware `json:"hardware,omitempty"` // nil until vCenter has described the VM
+	// Problem is what was wrong when the record was last compared with vCenter, or nil.
+	Problem *vcenter.Failure `json:"problem,omitempty"`
+}
+
+// A member is a protected server, with its record if it has one.
+type member struct {
+	group    catalog.Group
+	identity string // server.Hardware.ID
+	macs     []string
+	record   *Record
+	version  uint64 // of the record's document
+}
+
+// memberOf returns nil if the group is not a server.
+func memberOf(c *catalog.Catalog, g catalog.Group) (*member, error) {
+	d, err := register.Description(c, g)
+	if d == nil {
+		return nil, err
+	}
+	stored := c.Document(recordTable.Kind, string(g.ID))
+	m := &member{group: g, identity: d.Hardware.ID, version: stored.Version}
+	for _, nic := range d.Hardware.NICs {
+		m.macs = append(m.macs, nic.MAC)
+	}
+	r, err := recordTable.Decode(stored)
+	if r != nil && r.GroupUUID == g.UUID && (r.VM == vcenter.Ref{} || m.hasUUID(r.VM.BIOSUUID)) { // The server may have moved to other hardware.
+		m.record = r
+	}
+	return m, err
+}
+
+// member returns nil if the site is not connected, or the group is not a server.
+func (s *Site) member(id redoubt.GroupID) (*member, error) {
+	if settings, err := s.Settings(); settings == nil {
+		return nil, err
+	}
+	c := s.Cluster.Catalog()
+	g, _ := c.Group(id)
+	return memberOf(c, g)
+}
+
+func (m *member) hasUUID(biosUUID string) bool {
+	uuid, ok := strings.CutPrefix(m.identity, "uuid:")
+	return ok && slices.Contains(vcenter.UUIDForms(uuid), biosUUID)
+}
+
+// VM returns the record of a group from this node's catalog. It returns nil if the site is not
+// connected or knows no VM of the group, and an error that wraps vcenter.ErrAmbiguous if the match was
+// refused. A VM that was matched once is returned even if it has been deleted or cloned since. Client
+// finds that out when it is used.
+func (s *Site) VM(id redoubt.GroupID) (*Record, error) {
+	m, err := s.member(id)
+	if m == nil || m.record == nil {
+		return nil, err
+	}
+	if f := m.record.Problem; f != nil && m.record.VM == (vcenter.Ref{}) {
+		return nil, &redoubt.Error{Op: "find the VM of group", Object: string(id), Err: f, Hint: f.Hint}
+	}
+	return m.record, nil
+}
+
+// Replace makes vm, which Client.Create has returned, the VM of a group.
+func (s *Site) Replace(ctx context.Context, id redoubt.GroupID, vm vcenter.Ref) error {
+	return s.Cluster.Amend(ctx, func(c *catalog.Catalog) ([]catalog.Document, error) {
+		r, err := recordTable.Get(c, string(id))
+		if err != nil {
+			return nil, err
+		} else if r == nil {
+			return nil, &redoubt.Error{Op: "find the recorded VM of group", Object: string(id), Err: redoubt.ErrNotFound}
+		}
+		r.VM, r.Problem = vm, nil
+		return recordTable.Put(c, string(id), r)
+	})
+}
