@@ -105,6 +105,7 @@ var importTable = []importRule{
 	{"target/scrub", with(libraries, "cluster/catalog", "target/pace", "target/segment", "target/index", "target/gc")},
 	{"target/repair", with(libraries, "ship", "cluster/catalog", "target/pace", "target/segment", "target/index", "target/shards")},
 	{"internal/vm/runner", with(libraries, "timeline", "internal/site/config", "blockdev", "internal/vm")},
+	{"internal/vm/addressplan", with(libraries, "internal/vm/readdress")},
 	{"internal/vm/dispatch", with(libraries, "timeline", "blockdev", "cluster", "target", "internal/vm")},
 	{"admin", with(libraries, "timeline", "internal/site/calls")},
 	{"internal/monitor/report", with(libraries, "admin", "timeline", "cluster", "target/thin", "internal/monitor/events", "internal/monitor/alert")},

@@ -3,6 +3,7 @@ package plan
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"fmt"
 	"strconv"
 	"strings"
@@ -13,7 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/hook"
 )
 
-// maxExports bounds REDOUBT_EXPORTS, in bytes: the kernel takes 128 KiB.
+// maxExports bounds REDOUBT_EXPORTS and REDOUBT_ADDRESSES, in bytes: the kernel takes 128 KiB for each.
 const maxExports = 100 << 10
 
 // formatDisks writes a line for each disk: group, disk, node, URI, position and
@@ -46,8 +47,36 @@ func stamp(t time.Time) string {
 	return t.UTC().Format(time.RFC3339Nano)
 }
 
+// addresses returns a line for each address of the machines that the run has moved so far: group,
+// address at home and address of the copy, with tabs between. A group whose step has failed is left
+// out, so that no script sends clients to an address that its copy does not have.
+func (w *work) addresses(ctx context.Context, r *catalog.Run, cleanup bool) (string, error) {
+	site, ok := w.d.o.Site.(Addresser)
+	if !ok {
+		return "", nil
+	}
+	p, err := Stored(r.Text)
+	if err != nil {
+		return "", err
+	}
+	var lines strings.Builder
+	for _, s := range p.Steps(r.Kind, r.Direction) {
+		if st := r.Step(s.Key); s.Type != catalog.TaskGroup || st == nil || st.State != catalog.TaskDone {
+			continue
+		}
+		addresses, err := site.Addresses(ctx, moveOf(s, r), cleanup)
+		if err != nil {
+			return "", err
+		}
+		for _, a := range addresses {
+			fmt.Fprintf(&lines, "%s\t%s\t%s\n", s.Group.Name, a.Old, a.New)
+		}
+	}
+	return lines.String(), nil
+}
+
 // environ is what a script of the run is told. docs/guides/recovery-plans.md lists it.
-func environ(r *catalog.Run, s Step, attempt uint64) ([]string, error) {
+func environ(r *catalog.Run, s Step, attempt uint64, addresses string) ([]string, error) {
 	var exports strings.Builder
 	for i := range r.Steps {
 		if st := &r.Steps[i]; st.Type == catalog.TaskGroup && st.State == catalog.TaskDone {
@@ -58,9 +87,13 @@ func environ(r *catalog.Run, s Step, attempt uint64) ([]string, error) {
 		return nil, &redoubt.Error{Op: "run the script of step", Object: s.Key, Err: fmt.Errorf("the list of exported disks (%d bytes) is too long for the script's environment: %w", exports.Len(), redoubt.ErrInvalid),
 			Hint: "split the plan, so that each part has fewer disks"}
 	}
+	if len(addresses) > maxExports {
+		return nil, &redoubt.Error{Op: "run the script of step", Object: s.Key, Err: fmt.Errorf("the list of addresses (%d bytes) is too long for the script's environment: %w", len(addresses), redoubt.ErrInvalid),
+			Hint: "split the plan, so that each part has fewer machines"}
+	}
 	return hook.Environ(
 		"REDOUBT_PLAN", r.Plan, "REDOUBT_RUN", r.ID(), "REDOUBT_STEP", s.Key, "REDOUBT_STAGE", s.Stage, "REDOUBT_ATTEMPT", strconv.FormatUint(attempt, 10),
 		"REDOUBT_KIND", r.Kind.String(), "REDOUBT_DIRECTION", r.Direction.String(), "REDOUBT_POINT", r.Point, "REDOUBT_NODE", s.Node,
-		"REDOUBT_EXPORTS", exports.String(),
+		"REDOUBT_EXPORTS", exports.String(), "REDOUBT_ADDRESSES", addresses,
 	), nil
 }

@@ -2,6 +2,7 @@ package plan
 
 import (
 	"context"
+	"net/netip"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -32,6 +33,16 @@ type Placer interface {
 	// Place returns a node for the group of each step. It may leave groups out.
 	Place(steps []Step) map[redoubt.GroupID]redoubt.NodeID
 }
+
+// Addresser is a Site that knows the IP addresses of machines. With any other Site, scripts get none.
+type Addresser interface {
+	// Addresses returns those of the machine that a Move has moved. After a failback, they are those of its last failover.
+	// For a cleanup, it returns none unless Close is going to take the Move back.
+	Addresses(ctx context.Context, m Move, cleanup bool) ([]Address, error)
+}
+
+// Address is an IP address of a machine at home, and the one that its copy has in its place. They may be the same.
+type Address struct{ Old, New netip.Addr }
 
 // Move is a group step.
 type Move struct {

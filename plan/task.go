@@ -181,7 +181,11 @@ func (w *work) script(ctx context.Context, s Step, r *catalog.Run, st *catalog.R
 	if err := w.begin(ctx, s, 0); err != nil {
 		return nil, err
 	}
-	env, err := environ(r, s, st.Attempt+1)
+	addresses, err := w.addresses(ctx, r, s.Undoing())
+	if err != nil {
+		return w.result(s, nil, Output{}, err), nil
+	}
+	env, err := environ(r, s, st.Attempt+1, addresses)
 	if err != nil {
 		return w.result(s, nil, Output{}, err), nil
 	}

@@ -87,6 +87,7 @@ type GetReportResponse struct {
 	Capacity      *ReportCapacity        `protobuf:"bytes,13,opt,name=capacity,proto3" json:"capacity,omitempty"`
 	Site          string                 `protobuf:"bytes,14,opt,name=site,proto3" json:"site,omitempty"`           // the site's name
 	Intervals     []*ReportInterval      `protobuf:"bytes,15,rep,name=intervals,proto3" json:"intervals,omitempty"` // those that were measured, the oldest first
+	Addresses     []*MachineAddresses    `protobuf:"bytes,16,rep,name=addresses,proto3" json:"addresses,omitempty"` // when the report was written; of the machines that have address rules or a conflict
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -222,6 +223,13 @@ func (x *GetReportResponse) GetSite() string {
 func (x *GetReportResponse) GetIntervals() []*ReportInterval {
 	if x != nil {
 		return x.Intervals
+	}
+	return nil
+}
+
+func (x *GetReportResponse) GetAddresses() []*MachineAddresses {
+	if x != nil {
+		return x.Addresses
 	}
 	return nil
 }
@@ -788,9 +796,9 @@ var File_admin_v1_report_proto protoreflect.FileDescriptor
 
 const file_admin_v1_report_proto_rawDesc = "" +
 	"\n" +
-	"\x15admin/v1/report.proto\x12\x10redoubt.admin.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"B\n" +
+	"\x15admin/v1/report.proto\x12\x10redoubt.admin.v1\x1a\x15admin/v1/runner.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"B\n" +
 	"\x10GetReportRequest\x12.\n" +
-	"\x04week\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04week\"\xc5\x05\n" +
+	"\x04week\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04week\"\x87\x06\n" +
 	"\x11GetReportResponse\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x128\n" +
 	"\tgenerated\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\tgenerated\x12.\n" +
@@ -807,7 +815,8 @@ const file_admin_v1_report_proto_rawDesc = "" +
 	"\fevents_since\x18\f \x01(\v2\x1a.google.protobuf.TimestampR\veventsSince\x12<\n" +
 	"\bcapacity\x18\r \x01(\v2 .redoubt.admin.v1.ReportCapacityR\bcapacity\x12\x12\n" +
 	"\x04site\x18\x0e \x01(\tR\x04site\x12>\n" +
-	"\tintervals\x18\x0f \x03(\v2 .redoubt.admin.v1.ReportIntervalR\tintervals\"\xd3\x01\n" +
+	"\tintervals\x18\x0f \x03(\v2 .redoubt.admin.v1.ReportIntervalR\tintervals\x12@\n" +
+	"\taddresses\x18\x10 \x03(\v2\".redoubt.admin.v1.MachineAddressesR\taddresses\"\xd3\x01\n" +
 	"\x0eReportInterval\x120\n" +
 	"\x05start\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x05start\x12\x18\n" +
 	"\aseconds\x18\x02 \x01(\rR\aseconds\x12&\n" +
@@ -883,6 +892,7 @@ var file_admin_v1_report_proto_goTypes = []any{
 	(*ReportJob)(nil),             // 6: redoubt.admin.v1.ReportJob
 	(*ReportCapacity)(nil),        // 7: redoubt.admin.v1.ReportCapacity
 	(*timestamppb.Timestamp)(nil), // 8: google.protobuf.Timestamp
+	(*MachineAddresses)(nil),      // 9: redoubt.admin.v1.MachineAddresses
 }
 var file_admin_v1_report_proto_depIdxs = []int32{
 	8,  // 0: redoubt.admin.v1.GetReportRequest.week:type_name -> google.protobuf.Timestamp
@@ -895,18 +905,19 @@ var file_admin_v1_report_proto_depIdxs = []int32{
 	8,  // 7: redoubt.admin.v1.GetReportResponse.events_since:type_name -> google.protobuf.Timestamp
 	7,  // 8: redoubt.admin.v1.GetReportResponse.capacity:type_name -> redoubt.admin.v1.ReportCapacity
 	2,  // 9: redoubt.admin.v1.GetReportResponse.intervals:type_name -> redoubt.admin.v1.ReportInterval
-	8,  // 10: redoubt.admin.v1.ReportInterval.start:type_name -> google.protobuf.Timestamp
-	4,  // 11: redoubt.admin.v1.ReportGroup.lapses:type_name -> redoubt.admin.v1.ReportLapse
-	8,  // 12: redoubt.admin.v1.ReportGroup.verified:type_name -> google.protobuf.Timestamp
-	8,  // 13: redoubt.admin.v1.ReportIncident.began:type_name -> google.protobuf.Timestamp
-	8,  // 14: redoubt.admin.v1.ReportIncident.ended:type_name -> google.protobuf.Timestamp
-	8,  // 15: redoubt.admin.v1.ReportJob.time:type_name -> google.protobuf.Timestamp
-	8,  // 16: redoubt.admin.v1.ReportCapacity.full_at:type_name -> google.protobuf.Timestamp
-	17, // [17:17] is the sub-list for method output_type
-	17, // [17:17] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	9,  // 10: redoubt.admin.v1.GetReportResponse.addresses:type_name -> redoubt.admin.v1.MachineAddresses
+	8,  // 11: redoubt.admin.v1.ReportInterval.start:type_name -> google.protobuf.Timestamp
+	4,  // 12: redoubt.admin.v1.ReportGroup.lapses:type_name -> redoubt.admin.v1.ReportLapse
+	8,  // 13: redoubt.admin.v1.ReportGroup.verified:type_name -> google.protobuf.Timestamp
+	8,  // 14: redoubt.admin.v1.ReportIncident.began:type_name -> google.protobuf.Timestamp
+	8,  // 15: redoubt.admin.v1.ReportIncident.ended:type_name -> google.protobuf.Timestamp
+	8,  // 16: redoubt.admin.v1.ReportJob.time:type_name -> google.protobuf.Timestamp
+	8,  // 17: redoubt.admin.v1.ReportCapacity.full_at:type_name -> google.protobuf.Timestamp
+	18, // [18:18] is the sub-list for method output_type
+	18, // [18:18] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_report_proto_init() }
@@ -914,6 +925,7 @@ func file_admin_v1_report_proto_init() {
 	if File_admin_v1_report_proto != nil {
 		return
 	}
+	file_admin_v1_runner_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -42,6 +42,7 @@ type Placement struct {
 	LeftOut       []string             `protobuf:"bytes,11,rep,name=left_out,json=leftOut,proto3" json:"left_out,omitempty"`         // of its definition
 	Tentative     bool                 `protobuf:"varint,12,opt,name=tentative,proto3" json:"tentative,omitempty"`                   // the planned failover is cancelled unless the VM starts
 	Evidence      []string             `protobuf:"bytes,13,rep,name=evidence,proto3" json:"evidence,omitempty"`                      // what is known of its boot, such as a server's failed units; for people
+	Addresses     []*AddressChange     `protobuf:"bytes,14,rep,name=addresses,proto3" json:"addresses,omitempty"`                    // what the address rules change in this copy
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -167,6 +168,202 @@ func (x *Placement) GetEvidence() []string {
 	return nil
 }
 
+func (x *Placement) GetAddresses() []*AddressChange {
+	if x != nil {
+		return x.Addresses
+	}
+	return nil
+}
+
+// MachineAddresses says which IP addresses the copy of a machine gets: docs/guides/addresses.md.
+type MachineAddresses struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Addresses     []*AddressChange       `protobuf:"bytes,2,rep,name=addresses,proto3" json:"addresses,omitempty"`       // also those that stay the same; empty: they are unknown
+	Warnings      []string               `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`         // what no rule can change, and what is unknown
+	Conflicts     []*AddressConflict     `protobuf:"bytes,4,rep,name=conflicts,proto3" json:"conflicts,omitempty"`       // with other machines, gateways or reserved addresses
+	InUse         bool                   `protobuf:"varint,5,opt,name=in_use,json=inUse,proto3" json:"in_use,omitempty"` // the group is failed over, and its copy was started with these addresses
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MachineAddresses) Reset() {
+	*x = MachineAddresses{}
+	mi := &file_admin_v1_runner_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MachineAddresses) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MachineAddresses) ProtoMessage() {}
+
+func (x *MachineAddresses) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_runner_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MachineAddresses.ProtoReflect.Descriptor instead.
+func (*MachineAddresses) Descriptor() ([]byte, []int) {
+	return file_admin_v1_runner_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *MachineAddresses) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *MachineAddresses) GetAddresses() []*AddressChange {
+	if x != nil {
+		return x.Addresses
+	}
+	return nil
+}
+
+func (x *MachineAddresses) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+func (x *MachineAddresses) GetConflicts() []*AddressConflict {
+	if x != nil {
+		return x.Conflicts
+	}
+	return nil
+}
+
+func (x *MachineAddresses) GetInUse() bool {
+	if x != nil {
+		return x.InUse
+	}
+	return false
+}
+
+type AddressChange struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"` // "address", "gateway" or "dns"
+	Old           string                 `protobuf:"bytes,2,opt,name=old,proto3" json:"old,omitempty"`   // an "address" has its prefix length, if that is known
+	New           string                 `protobuf:"bytes,3,opt,name=new,proto3" json:"new,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AddressChange) Reset() {
+	*x = AddressChange{}
+	mi := &file_admin_v1_runner_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AddressChange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AddressChange) ProtoMessage() {}
+
+func (x *AddressChange) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_runner_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AddressChange.ProtoReflect.Descriptor instead.
+func (*AddressChange) Descriptor() ([]byte, []int) {
+	return file_admin_v1_runner_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *AddressChange) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *AddressChange) GetOld() string {
+	if x != nil {
+		return x.Old
+	}
+	return ""
+}
+
+func (x *AddressChange) GetNew() string {
+	if x != nil {
+		return x.New
+	}
+	return ""
+}
+
+type AddressConflict struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Problem       string                 `protobuf:"bytes,1,opt,name=problem,proto3" json:"problem,omitempty"`
+	Hint          string                 `protobuf:"bytes,2,opt,name=hint,proto3" json:"hint,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AddressConflict) Reset() {
+	*x = AddressConflict{}
+	mi := &file_admin_v1_runner_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AddressConflict) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AddressConflict) ProtoMessage() {}
+
+func (x *AddressConflict) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_runner_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AddressConflict.ProtoReflect.Descriptor instead.
+func (*AddressConflict) Descriptor() ([]byte, []int) {
+	return file_admin_v1_runner_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *AddressConflict) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+func (x *AddressConflict) GetHint() string {
+	if x != nil {
+		return x.Hint
+	}
+	return ""
+}
+
 type StartMachineRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -178,7 +375,7 @@ type StartMachineRequest struct {
 
 func (x *StartMachineRequest) Reset() {
 	*x = StartMachineRequest{}
-	mi := &file_admin_v1_runner_proto_msgTypes[1]
+	mi := &file_admin_v1_runner_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -190,7 +387,7 @@ func (x *StartMachineRequest) String() string {
 func (*StartMachineRequest) ProtoMessage() {}
 
 func (x *StartMachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_runner_proto_msgTypes[1]
+	mi := &file_admin_v1_runner_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -203,7 +400,7 @@ func (x *StartMachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartMachineRequest.ProtoReflect.Descriptor instead.
 func (*StartMachineRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_runner_proto_rawDescGZIP(), []int{1}
+	return file_admin_v1_runner_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *StartMachineRequest) GetGroup() string {
@@ -236,7 +433,7 @@ type StartMachineResponse struct {
 
 func (x *StartMachineResponse) Reset() {
 	*x = StartMachineResponse{}
-	mi := &file_admin_v1_runner_proto_msgTypes[2]
+	mi := &file_admin_v1_runner_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -248,7 +445,7 @@ func (x *StartMachineResponse) String() string {
 func (*StartMachineResponse) ProtoMessage() {}
 
 func (x *StartMachineResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_runner_proto_msgTypes[2]
+	mi := &file_admin_v1_runner_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -261,7 +458,7 @@ func (x *StartMachineResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartMachineResponse.ProtoReflect.Descriptor instead.
 func (*StartMachineResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_runner_proto_rawDescGZIP(), []int{2}
+	return file_admin_v1_runner_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *StartMachineResponse) GetPlacement() *Placement {
@@ -281,7 +478,7 @@ type GetPlacementRequest struct {
 
 func (x *GetPlacementRequest) Reset() {
 	*x = GetPlacementRequest{}
-	mi := &file_admin_v1_runner_proto_msgTypes[3]
+	mi := &file_admin_v1_runner_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -293,7 +490,7 @@ func (x *GetPlacementRequest) String() string {
 func (*GetPlacementRequest) ProtoMessage() {}
 
 func (x *GetPlacementRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_runner_proto_msgTypes[3]
+	mi := &file_admin_v1_runner_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -306,7 +503,7 @@ func (x *GetPlacementRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPlacementRequest.ProtoReflect.Descriptor instead.
 func (*GetPlacementRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_runner_proto_rawDescGZIP(), []int{3}
+	return file_admin_v1_runner_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *GetPlacementRequest) GetGroup() string {
@@ -332,7 +529,7 @@ type GetPlacementResponse struct {
 
 func (x *GetPlacementResponse) Reset() {
 	*x = GetPlacementResponse{}
-	mi := &file_admin_v1_runner_proto_msgTypes[4]
+	mi := &file_admin_v1_runner_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -344,7 +541,7 @@ func (x *GetPlacementResponse) String() string {
 func (*GetPlacementResponse) ProtoMessage() {}
 
 func (x *GetPlacementResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_runner_proto_msgTypes[4]
+	mi := &file_admin_v1_runner_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -357,7 +554,7 @@ func (x *GetPlacementResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPlacementResponse.ProtoReflect.Descriptor instead.
 func (*GetPlacementResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_runner_proto_rawDescGZIP(), []int{4}
+	return file_admin_v1_runner_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *GetPlacementResponse) GetPlacement() *Placement {
@@ -378,7 +575,7 @@ type GetScreenshotRequest struct {
 
 func (x *GetScreenshotRequest) Reset() {
 	*x = GetScreenshotRequest{}
-	mi := &file_admin_v1_runner_proto_msgTypes[5]
+	mi := &file_admin_v1_runner_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -390,7 +587,7 @@ func (x *GetScreenshotRequest) String() string {
 func (*GetScreenshotRequest) ProtoMessage() {}
 
 func (x *GetScreenshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_runner_proto_msgTypes[5]
+	mi := &file_admin_v1_runner_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -403,7 +600,7 @@ func (x *GetScreenshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetScreenshotRequest.ProtoReflect.Descriptor instead.
 func (*GetScreenshotRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_runner_proto_rawDescGZIP(), []int{5}
+	return file_admin_v1_runner_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *GetScreenshotRequest) GetGroup() string {
@@ -436,7 +633,7 @@ type GetScreenshotResponse struct {
 
 func (x *GetScreenshotResponse) Reset() {
 	*x = GetScreenshotResponse{}
-	mi := &file_admin_v1_runner_proto_msgTypes[6]
+	mi := &file_admin_v1_runner_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -448,7 +645,7 @@ func (x *GetScreenshotResponse) String() string {
 func (*GetScreenshotResponse) ProtoMessage() {}
 
 func (x *GetScreenshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_runner_proto_msgTypes[6]
+	mi := &file_admin_v1_runner_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -461,7 +658,7 @@ func (x *GetScreenshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetScreenshotResponse.ProtoReflect.Descriptor instead.
 func (*GetScreenshotResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_runner_proto_rawDescGZIP(), []int{6}
+	return file_admin_v1_runner_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *GetScreenshotResponse) GetPng() []byte {
@@ -482,7 +679,7 @@ type MachineMapping struct {
 
 func (x *MachineMapping) Reset() {
 	*x = MachineMapping{}
-	mi := &file_admin_v1_runner_proto_msgTypes[7]
+	mi := &file_admin_v1_runner_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -494,7 +691,7 @@ func (x *MachineMapping) String() string {
 func (*MachineMapping) ProtoMessage() {}
 
 func (x *MachineMapping) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_runner_proto_msgTypes[7]
+	mi := &file_admin_v1_runner_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -507,7 +704,7 @@ func (x *MachineMapping) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MachineMapping.ProtoReflect.Descriptor instead.
 func (*MachineMapping) Descriptor() ([]byte, []int) {
-	return file_admin_v1_runner_proto_rawDescGZIP(), []int{7}
+	return file_admin_v1_runner_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *MachineMapping) GetGroup() string {
@@ -535,7 +732,7 @@ type MapMachinesRequest struct {
 
 func (x *MapMachinesRequest) Reset() {
 	*x = MapMachinesRequest{}
-	mi := &file_admin_v1_runner_proto_msgTypes[8]
+	mi := &file_admin_v1_runner_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -547,7 +744,7 @@ func (x *MapMachinesRequest) String() string {
 func (*MapMachinesRequest) ProtoMessage() {}
 
 func (x *MapMachinesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_runner_proto_msgTypes[8]
+	mi := &file_admin_v1_runner_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -560,7 +757,7 @@ func (x *MapMachinesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MapMachinesRequest.ProtoReflect.Descriptor instead.
 func (*MapMachinesRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_runner_proto_rawDescGZIP(), []int{8}
+	return file_admin_v1_runner_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *MapMachinesRequest) GetGroup() string {
@@ -592,7 +789,7 @@ type MapMachinesResponse struct {
 
 func (x *MapMachinesResponse) Reset() {
 	*x = MapMachinesResponse{}
-	mi := &file_admin_v1_runner_proto_msgTypes[9]
+	mi := &file_admin_v1_runner_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -604,7 +801,7 @@ func (x *MapMachinesResponse) String() string {
 func (*MapMachinesResponse) ProtoMessage() {}
 
 func (x *MapMachinesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_runner_proto_msgTypes[9]
+	mi := &file_admin_v1_runner_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -617,7 +814,7 @@ func (x *MapMachinesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MapMachinesResponse.ProtoReflect.Descriptor instead.
 func (*MapMachinesResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_runner_proto_rawDescGZIP(), []int{9}
+	return file_admin_v1_runner_proto_rawDescGZIP(), []int{12}
 }
 
 type ListMachineMappingsRequest struct {
@@ -628,7 +825,7 @@ type ListMachineMappingsRequest struct {
 
 func (x *ListMachineMappingsRequest) Reset() {
 	*x = ListMachineMappingsRequest{}
-	mi := &file_admin_v1_runner_proto_msgTypes[10]
+	mi := &file_admin_v1_runner_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -640,7 +837,7 @@ func (x *ListMachineMappingsRequest) String() string {
 func (*ListMachineMappingsRequest) ProtoMessage() {}
 
 func (x *ListMachineMappingsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_runner_proto_msgTypes[10]
+	mi := &file_admin_v1_runner_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -653,19 +850,20 @@ func (x *ListMachineMappingsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMachineMappingsRequest.ProtoReflect.Descriptor instead.
 func (*ListMachineMappingsRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_runner_proto_rawDescGZIP(), []int{10}
+	return file_admin_v1_runner_proto_rawDescGZIP(), []int{13}
 }
 
 type ListMachineMappingsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Mappings      []*MachineMapping      `protobuf:"bytes,1,rep,name=mappings,proto3" json:"mappings,omitempty"`
+	Addresses     []*MachineAddresses    `protobuf:"bytes,2,rep,name=addresses,proto3" json:"addresses,omitempty"` // of the machines that have address rules or a conflict
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListMachineMappingsResponse) Reset() {
 	*x = ListMachineMappingsResponse{}
-	mi := &file_admin_v1_runner_proto_msgTypes[11]
+	mi := &file_admin_v1_runner_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -677,7 +875,7 @@ func (x *ListMachineMappingsResponse) String() string {
 func (*ListMachineMappingsResponse) ProtoMessage() {}
 
 func (x *ListMachineMappingsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_runner_proto_msgTypes[11]
+	mi := &file_admin_v1_runner_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -690,12 +888,19 @@ func (x *ListMachineMappingsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMachineMappingsResponse.ProtoReflect.Descriptor instead.
 func (*ListMachineMappingsResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_runner_proto_rawDescGZIP(), []int{11}
+	return file_admin_v1_runner_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ListMachineMappingsResponse) GetMappings() []*MachineMapping {
 	if x != nil {
 		return x.Mappings
+	}
+	return nil
+}
+
+func (x *ListMachineMappingsResponse) GetAddresses() []*MachineAddresses {
+	if x != nil {
+		return x.Addresses
 	}
 	return nil
 }
@@ -709,7 +914,7 @@ type CheckMachinesRequest struct {
 
 func (x *CheckMachinesRequest) Reset() {
 	*x = CheckMachinesRequest{}
-	mi := &file_admin_v1_runner_proto_msgTypes[12]
+	mi := &file_admin_v1_runner_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -721,7 +926,7 @@ func (x *CheckMachinesRequest) String() string {
 func (*CheckMachinesRequest) ProtoMessage() {}
 
 func (x *CheckMachinesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_runner_proto_msgTypes[12]
+	mi := &file_admin_v1_runner_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -734,7 +939,7 @@ func (x *CheckMachinesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckMachinesRequest.ProtoReflect.Descriptor instead.
 func (*CheckMachinesRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_runner_proto_rawDescGZIP(), []int{12}
+	return file_admin_v1_runner_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *CheckMachinesRequest) GetGroup() string {
@@ -748,13 +953,14 @@ type CheckMachinesResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Runners       []string               `protobuf:"bytes,1,rep,name=runners,proto3" json:"runners,omitempty"`
 	Fits          []*MachineFit          `protobuf:"bytes,2,rep,name=fits,proto3" json:"fits,omitempty"`
+	Addresses     []*MachineAddresses    `protobuf:"bytes,3,rep,name=addresses,proto3" json:"addresses,omitempty"` // of the machines that have address rules or a conflict
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CheckMachinesResponse) Reset() {
 	*x = CheckMachinesResponse{}
-	mi := &file_admin_v1_runner_proto_msgTypes[13]
+	mi := &file_admin_v1_runner_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -766,7 +972,7 @@ func (x *CheckMachinesResponse) String() string {
 func (*CheckMachinesResponse) ProtoMessage() {}
 
 func (x *CheckMachinesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_runner_proto_msgTypes[13]
+	mi := &file_admin_v1_runner_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -779,7 +985,7 @@ func (x *CheckMachinesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckMachinesResponse.ProtoReflect.Descriptor instead.
 func (*CheckMachinesResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_runner_proto_rawDescGZIP(), []int{13}
+	return file_admin_v1_runner_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *CheckMachinesResponse) GetRunners() []string {
@@ -792,6 +998,13 @@ func (x *CheckMachinesResponse) GetRunners() []string {
 func (x *CheckMachinesResponse) GetFits() []*MachineFit {
 	if x != nil {
 		return x.Fits
+	}
+	return nil
+}
+
+func (x *CheckMachinesResponse) GetAddresses() []*MachineAddresses {
+	if x != nil {
+		return x.Addresses
 	}
 	return nil
 }
@@ -810,7 +1023,7 @@ type MachineFit struct {
 
 func (x *MachineFit) Reset() {
 	*x = MachineFit{}
-	mi := &file_admin_v1_runner_proto_msgTypes[14]
+	mi := &file_admin_v1_runner_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -822,7 +1035,7 @@ func (x *MachineFit) String() string {
 func (*MachineFit) ProtoMessage() {}
 
 func (x *MachineFit) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_runner_proto_msgTypes[14]
+	mi := &file_admin_v1_runner_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -835,7 +1048,7 @@ func (x *MachineFit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MachineFit.ProtoReflect.Descriptor instead.
 func (*MachineFit) Descriptor() ([]byte, []int) {
-	return file_admin_v1_runner_proto_rawDescGZIP(), []int{14}
+	return file_admin_v1_runner_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *MachineFit) GetGroup() string {
@@ -887,7 +1100,7 @@ type Boot struct {
 
 func (x *Boot) Reset() {
 	*x = Boot{}
-	mi := &file_admin_v1_runner_proto_msgTypes[15]
+	mi := &file_admin_v1_runner_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -899,7 +1112,7 @@ func (x *Boot) String() string {
 func (*Boot) ProtoMessage() {}
 
 func (x *Boot) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_runner_proto_msgTypes[15]
+	mi := &file_admin_v1_runner_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -912,7 +1125,7 @@ func (x *Boot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Boot.ProtoReflect.Descriptor instead.
 func (*Boot) Descriptor() ([]byte, []int) {
-	return file_admin_v1_runner_proto_rawDescGZIP(), []int{15}
+	return file_admin_v1_runner_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Boot) GetRunner() string {
@@ -954,7 +1167,7 @@ var File_admin_v1_runner_proto protoreflect.FileDescriptor
 
 const file_admin_v1_runner_proto_rawDesc = "" +
 	"\n" +
-	"\x15admin/v1/runner.proto\x12\x10redoubt.admin.v1\x1a\x1egoogle/protobuf/duration.proto\"\xec\x02\n" +
+	"\x15admin/v1/runner.proto\x12\x10redoubt.admin.v1\x1a\x1egoogle/protobuf/duration.proto\"\xab\x03\n" +
 	"\tPlacement\x12\x16\n" +
 	"\x06export\x18\x01 \x01(\tR\x06export\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x16\n" +
@@ -970,7 +1183,21 @@ const file_admin_v1_runner_proto_rawDesc = "" +
 	" \x01(\tR\anetwork\x12\x19\n" +
 	"\bleft_out\x18\v \x03(\tR\aleftOut\x12\x1c\n" +
 	"\ttentative\x18\f \x01(\bR\ttentative\x12\x1a\n" +
-	"\bevidence\x18\r \x03(\tR\bevidence\"[\n" +
+	"\bevidence\x18\r \x03(\tR\bevidence\x12=\n" +
+	"\taddresses\x18\x0e \x03(\v2\x1f.redoubt.admin.v1.AddressChangeR\taddresses\"\xdb\x01\n" +
+	"\x10MachineAddresses\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12=\n" +
+	"\taddresses\x18\x02 \x03(\v2\x1f.redoubt.admin.v1.AddressChangeR\taddresses\x12\x1a\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\x12?\n" +
+	"\tconflicts\x18\x04 \x03(\v2!.redoubt.admin.v1.AddressConflictR\tconflicts\x12\x15\n" +
+	"\x06in_use\x18\x05 \x01(\bR\x05inUse\"G\n" +
+	"\rAddressChange\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x10\n" +
+	"\x03old\x18\x02 \x01(\tR\x03old\x12\x10\n" +
+	"\x03new\x18\x03 \x01(\tR\x03new\"?\n" +
+	"\x0fAddressConflict\x12\x18\n" +
+	"\aproblem\x18\x01 \x01(\tR\aproblem\x12\x12\n" +
+	"\x04hint\x18\x02 \x01(\tR\x04hint\"[\n" +
 	"\x13StartMachineRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x16\n" +
 	"\x06export\x18\x02 \x01(\tR\x06export\x12\x16\n" +
@@ -1002,14 +1229,16 @@ const file_admin_v1_runner_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x15\n" +
 	"\x13MapMachinesResponse\"\x1c\n" +
-	"\x1aListMachineMappingsRequest\"[\n" +
+	"\x1aListMachineMappingsRequest\"\x9d\x01\n" +
 	"\x1bListMachineMappingsResponse\x12<\n" +
-	"\bmappings\x18\x01 \x03(\v2 .redoubt.admin.v1.MachineMappingR\bmappings\",\n" +
+	"\bmappings\x18\x01 \x03(\v2 .redoubt.admin.v1.MachineMappingR\bmappings\x12@\n" +
+	"\taddresses\x18\x02 \x03(\v2\".redoubt.admin.v1.MachineAddressesR\taddresses\",\n" +
 	"\x14CheckMachinesRequest\x12\x14\n" +
-	"\x05group\x18\x01 \x01(\tR\x05group\"c\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\"\xa5\x01\n" +
 	"\x15CheckMachinesResponse\x12\x18\n" +
 	"\arunners\x18\x01 \x03(\tR\arunners\x120\n" +
-	"\x04fits\x18\x02 \x03(\v2\x1c.redoubt.admin.v1.MachineFitR\x04fits\"\x92\x01\n" +
+	"\x04fits\x18\x02 \x03(\v2\x1c.redoubt.admin.v1.MachineFitR\x04fits\x12@\n" +
+	"\taddresses\x18\x03 \x03(\v2\".redoubt.admin.v1.MachineAddressesR\taddresses\"\x92\x01\n" +
 	"\n" +
 	"MachineFit\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x16\n" +
@@ -1037,42 +1266,50 @@ func file_admin_v1_runner_proto_rawDescGZIP() []byte {
 	return file_admin_v1_runner_proto_rawDescData
 }
 
-var file_admin_v1_runner_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_admin_v1_runner_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_admin_v1_runner_proto_goTypes = []any{
 	(*Placement)(nil),                   // 0: redoubt.admin.v1.Placement
-	(*StartMachineRequest)(nil),         // 1: redoubt.admin.v1.StartMachineRequest
-	(*StartMachineResponse)(nil),        // 2: redoubt.admin.v1.StartMachineResponse
-	(*GetPlacementRequest)(nil),         // 3: redoubt.admin.v1.GetPlacementRequest
-	(*GetPlacementResponse)(nil),        // 4: redoubt.admin.v1.GetPlacementResponse
-	(*GetScreenshotRequest)(nil),        // 5: redoubt.admin.v1.GetScreenshotRequest
-	(*GetScreenshotResponse)(nil),       // 6: redoubt.admin.v1.GetScreenshotResponse
-	(*MachineMapping)(nil),              // 7: redoubt.admin.v1.MachineMapping
-	(*MapMachinesRequest)(nil),          // 8: redoubt.admin.v1.MapMachinesRequest
-	(*MapMachinesResponse)(nil),         // 9: redoubt.admin.v1.MapMachinesResponse
-	(*ListMachineMappingsRequest)(nil),  // 10: redoubt.admin.v1.ListMachineMappingsRequest
-	(*ListMachineMappingsResponse)(nil), // 11: redoubt.admin.v1.ListMachineMappingsResponse
-	(*CheckMachinesRequest)(nil),        // 12: redoubt.admin.v1.CheckMachinesRequest
-	(*CheckMachinesResponse)(nil),       // 13: redoubt.admin.v1.CheckMachinesResponse
-	(*MachineFit)(nil),                  // 14: redoubt.admin.v1.MachineFit
-	(*Boot)(nil),                        // 15: redoubt.admin.v1.Boot
-	nil,                                 // 16: redoubt.admin.v1.MachineMapping.ValuesEntry
-	nil,                                 // 17: redoubt.admin.v1.MapMachinesRequest.SetEntry
-	(*durationpb.Duration)(nil),         // 18: google.protobuf.Duration
+	(*MachineAddresses)(nil),            // 1: redoubt.admin.v1.MachineAddresses
+	(*AddressChange)(nil),               // 2: redoubt.admin.v1.AddressChange
+	(*AddressConflict)(nil),             // 3: redoubt.admin.v1.AddressConflict
+	(*StartMachineRequest)(nil),         // 4: redoubt.admin.v1.StartMachineRequest
+	(*StartMachineResponse)(nil),        // 5: redoubt.admin.v1.StartMachineResponse
+	(*GetPlacementRequest)(nil),         // 6: redoubt.admin.v1.GetPlacementRequest
+	(*GetPlacementResponse)(nil),        // 7: redoubt.admin.v1.GetPlacementResponse
+	(*GetScreenshotRequest)(nil),        // 8: redoubt.admin.v1.GetScreenshotRequest
+	(*GetScreenshotResponse)(nil),       // 9: redoubt.admin.v1.GetScreenshotResponse
+	(*MachineMapping)(nil),              // 10: redoubt.admin.v1.MachineMapping
+	(*MapMachinesRequest)(nil),          // 11: redoubt.admin.v1.MapMachinesRequest
+	(*MapMachinesResponse)(nil),         // 12: redoubt.admin.v1.MapMachinesResponse
+	(*ListMachineMappingsRequest)(nil),  // 13: redoubt.admin.v1.ListMachineMappingsRequest
+	(*ListMachineMappingsResponse)(nil), // 14: redoubt.admin.v1.ListMachineMappingsResponse
+	(*CheckMachinesRequest)(nil),        // 15: redoubt.admin.v1.CheckMachinesRequest
+	(*CheckMachinesResponse)(nil),       // 16: redoubt.admin.v1.CheckMachinesResponse
+	(*MachineFit)(nil),                  // 17: redoubt.admin.v1.MachineFit
+	(*Boot)(nil),                        // 18: redoubt.admin.v1.Boot
+	nil,                                 // 19: redoubt.admin.v1.MachineMapping.ValuesEntry
+	nil,                                 // 20: redoubt.admin.v1.MapMachinesRequest.SetEntry
+	(*durationpb.Duration)(nil),         // 21: google.protobuf.Duration
 }
 var file_admin_v1_runner_proto_depIdxs = []int32{
-	18, // 0: redoubt.admin.v1.Placement.ready_after:type_name -> google.protobuf.Duration
-	0,  // 1: redoubt.admin.v1.StartMachineResponse.placement:type_name -> redoubt.admin.v1.Placement
-	0,  // 2: redoubt.admin.v1.GetPlacementResponse.placement:type_name -> redoubt.admin.v1.Placement
-	16, // 3: redoubt.admin.v1.MachineMapping.values:type_name -> redoubt.admin.v1.MachineMapping.ValuesEntry
-	17, // 4: redoubt.admin.v1.MapMachinesRequest.set:type_name -> redoubt.admin.v1.MapMachinesRequest.SetEntry
-	7,  // 5: redoubt.admin.v1.ListMachineMappingsResponse.mappings:type_name -> redoubt.admin.v1.MachineMapping
-	14, // 6: redoubt.admin.v1.CheckMachinesResponse.fits:type_name -> redoubt.admin.v1.MachineFit
-	18, // 7: redoubt.admin.v1.Boot.ready_after:type_name -> google.protobuf.Duration
-	8,  // [8:8] is the sub-list for method output_type
-	8,  // [8:8] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	21, // 0: redoubt.admin.v1.Placement.ready_after:type_name -> google.protobuf.Duration
+	2,  // 1: redoubt.admin.v1.Placement.addresses:type_name -> redoubt.admin.v1.AddressChange
+	2,  // 2: redoubt.admin.v1.MachineAddresses.addresses:type_name -> redoubt.admin.v1.AddressChange
+	3,  // 3: redoubt.admin.v1.MachineAddresses.conflicts:type_name -> redoubt.admin.v1.AddressConflict
+	0,  // 4: redoubt.admin.v1.StartMachineResponse.placement:type_name -> redoubt.admin.v1.Placement
+	0,  // 5: redoubt.admin.v1.GetPlacementResponse.placement:type_name -> redoubt.admin.v1.Placement
+	19, // 6: redoubt.admin.v1.MachineMapping.values:type_name -> redoubt.admin.v1.MachineMapping.ValuesEntry
+	20, // 7: redoubt.admin.v1.MapMachinesRequest.set:type_name -> redoubt.admin.v1.MapMachinesRequest.SetEntry
+	10, // 8: redoubt.admin.v1.ListMachineMappingsResponse.mappings:type_name -> redoubt.admin.v1.MachineMapping
+	1,  // 9: redoubt.admin.v1.ListMachineMappingsResponse.addresses:type_name -> redoubt.admin.v1.MachineAddresses
+	17, // 10: redoubt.admin.v1.CheckMachinesResponse.fits:type_name -> redoubt.admin.v1.MachineFit
+	1,  // 11: redoubt.admin.v1.CheckMachinesResponse.addresses:type_name -> redoubt.admin.v1.MachineAddresses
+	21, // 12: redoubt.admin.v1.Boot.ready_after:type_name -> google.protobuf.Duration
+	13, // [13:13] is the sub-list for method output_type
+	13, // [13:13] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_runner_proto_init() }
@@ -1086,7 +1323,7 @@ func file_admin_v1_runner_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_admin_v1_runner_proto_rawDesc), len(file_admin_v1_runner_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   18,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -62,6 +62,7 @@ func printPrediction(w io.Writer, r *adminv1.PredictPlanResponse) {
 	}
 	printPlanPoints(w, r.Groups)
 	printPlanNodes(w, r.Nodes)
+	printPlanAddresses(w, r.Groups)
 	if lines := planFindings(r); len(lines) > 0 {
 		fmt.Fprintf(w, "\nproblems if the run started now:\n  %s\n", strings.Join(lines, "\n  "))
 	}
@@ -78,6 +79,19 @@ func printPlanPoints(w io.Writer, groups []*adminv1.PredictedGroup) {
 		t.row(g.Group, g.Point.GetPoint(), stamp(g.Point.GetTime()), strconv.FormatUint(g.Point.GetLaterWrites(), 10))
 	}
 	t.flush()
+}
+
+// printPlanAddresses lists the addresses that each machine would get.
+func printPlanAddresses(w io.Writer, groups []*adminv1.PredictedGroup) {
+	heading := "\naddresses:\n"
+	for _, g := range groups {
+		for _, c := range g.Checks {
+			if c.Name == "addresses" && c.Result == states.CheckOK {
+				fmt.Fprintf(w, "%s  %s: %s\n", heading, g.Group, c.Text)
+				heading = ""
+			}
+		}
+	}
 }
 
 // printPlanNodes lists what each node would serve.

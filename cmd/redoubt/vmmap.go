@@ -18,7 +18,7 @@ import (
 func vmMapCommand(a *app) *cobra.Command {
 	q := &adminv1.MapMachinesRequest{Set: map[string]string{}}
 	c := &cobra.Command{
-		Use: "map [KEY=VALUE]...", Short: "show or set the networks and hardware that VMs get at the secondary site", Args: cobra.ArbitraryArgs,
+		Use: "map [KEY=VALUE]...", Short: "show or set the networks, addresses and hardware that VMs get at the secondary site", Args: cobra.ArbitraryArgs,
 		Long: `Run it on a node. Anything that is not mapped stays as it is on the protected host. Use * as
 NAME, MODEL or TYPE to match all others. The path and emulator keys can be set only by a command
 run on the node itself, through redoubtd's local socket.
@@ -35,8 +35,17 @@ run on the node itself, through redoubtd's local socket.
   ready         how to detect a finished boot: agent, port:[ADDRESS:]PORT, serial:TEXT,
                 mount:PATH, write or running
   ready.limit   how long the boot may take (default 5m)
-  test.subnet   the runner's address in a test failover's network, such as 10.0.0.1/24, or none`,
-		Example: "  redoubt vm map network.br0=bridge:br-dr 'cpu.*=host-model'\n  redoubt vm map --group db1 ready=port:5432",
+  test.subnet   the runner's address in a test failover's network, such as 10.0.0.1/24, or none
+
+Address rules give a copy other static IP addresses than it has at home. A rule that would give
+two machines the same address is refused.
+
+  subnet.OLD/LENGTH  the new subnet, as NEW/LENGTH; each address keeps its host part
+  address.OLD        the new address, as NEW or NEW/LENGTH
+  gateway.OLD        the new gateway
+  dns.OLD            the new name server; dns.* replaces all
+  test.addresses     old (default) or new: whether test failovers use the address rules`,
+		Example: "  redoubt vm map network.br0=bridge:br-dr 'cpu.*=host-model'\n  redoubt vm map --group db1 ready=port:5432\n  redoubt vm map subnet.10.0.0.0/24=10.1.0.0/24 gateway.10.0.0.1=10.1.0.254",
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			for _, arg := range args {
 				key, value, _ := strings.Cut(arg, "=")
@@ -55,6 +64,7 @@ run on the node itself, through redoubtd's local socket.
 				return err
 			}
 			r.Mappings = slices.DeleteFunc(r.Mappings, func(m *adminv1.MachineMapping) bool { return q.Group != "" && m.Group != "" && m.Group != q.Group })
+			r.Addresses = slices.DeleteFunc(r.Addresses, func(m *adminv1.MachineAddresses) bool { return q.Group != "" && m.Group != q.Group })
 			return a.show(r, func(w io.Writer) {
 				t := newTable(w, "GROUP", "KEY", "VALUE")
 				for _, m := range r.Mappings {
@@ -63,6 +73,7 @@ run on the node itself, through redoubtd's local socket.
 					}
 				}
 				t.flush()
+				printAddresses(w, r.Addresses)
 			})
 		}),
 	}
@@ -76,7 +87,8 @@ func vmCheckCommand(a *app) *cobra.Command {
 		Use: "check [GROUP]", Short: "check whether the secondary site's hypervisors (runners) can start the VMs", Args: args("[GROUP]"),
 		Long: `Run it on a node. It starts nothing. For each VM and each runner (a hypervisor at the secondary
 site), it lists missing resources and all differences from the VM's definition on its host. It
-fails if there is a VM that no runner can start.`,
+also lists old and new IP addresses. It fails if there is a VM that no runner can start, or whose
+address would conflict with another.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			r, err := ask(c.Context(), a, (*admin.Client).CheckMachines, &adminv1.CheckMachinesRequest{Group: optional(args, 0)})
 			if err != nil {
@@ -88,11 +100,46 @@ fails if there is a VM that no runner can start.`,
 					unfit = append(unfit, f.Group)
 				}
 			}
-			if err := a.show(r, func(w io.Writer) { printFits(w, r) }); err != nil || unfit == nil {
-				return err
+			if err := a.show(r, func(w io.Writer) { printFits(w, r); printAddresses(w, r.Addresses) }); err != nil || unfit == nil {
+				return cmp.Or(err, addressConflict(r.Addresses))
 			}
 			return &redoubt.Error{Op: "check the VMs", Err: jobFailure{"no runner could start " + strings.Join(slices.Compact(unfit), ", "), redoubt.ErrState}, Hint: "install the missing resources on a hypervisor at the secondary site, or map them to others: see redoubt vm map --help"}
 		}),
+	}
+}
+
+// addressConflict returns the first conflict as an error.
+func addressConflict(machines []*adminv1.MachineAddresses) error {
+	for _, m := range machines {
+		if len(m.Conflicts) > 0 {
+			return &redoubt.Error{Op: "check the VMs", Err: jobFailure{m.Conflicts[0].Problem, redoubt.ErrState}, Hint: m.Conflicts[0].Hint}
+		}
+	}
+	return nil
+}
+
+func printAddresses(w io.Writer, machines []*adminv1.MachineAddresses) {
+	if len(machines) == 0 {
+		return
+	}
+	fmt.Fprintln(w)
+	t := newTable(w, "GROUP", "KIND", "AT HOME", "AT THIS SITE")
+	for _, m := range machines {
+		for _, c := range m.Addresses {
+			t.row(m.Group, c.Kind, c.Old, c.New)
+		}
+		if len(m.Addresses) == 0 {
+			t.row(m.Group, "address", "none known", "")
+		}
+	}
+	t.flush()
+	for _, m := range machines {
+		for _, c := range m.Conflicts {
+			fmt.Fprintf(w, "conflict: %s; %s\n", c.Problem, c.Hint)
+		}
+		for _, warning := range m.Warnings {
+			fmt.Fprintf(w, "%s: %s\n", m.Group, warning)
+		}
 	}
 }
 

@@ -108,6 +108,9 @@ func printPlacement(w io.Writer, p *adminv1.Placement) {
 		state = fmt.Sprintf("ready after %s (%s)", p.ReadyAfter.AsDuration().Round(100*time.Millisecond), p.Proof)
 	}
 	fields(w, "machine", p.GetDomain(), "runner", p.GetRunner(), "state", state, "evidence", strings.Join(p.GetEvidence(), "; "), "isolated network", p.GetNetwork())
+	if len(p.GetAddresses()) > 0 {
+		fmt.Fprintln(w, "new addresses:", admin.FormatAddresses(p.Addresses))
+	}
 	printDifferences(w, "", p.GetLeftOut())
 }
 

@@ -65,6 +65,9 @@ func (r BootReport) Bounded() BootReport {
 	return r
 }
 
+// OmitsAddresses reports whether Bounded has shortened the list of addresses.
+func (r BootReport) OmitsAddresses() bool { return len(r.Addresses) > maxReportNames }
+
 // Encode returns the report as a line of its own, whatever else has been written to the port.
 func (r BootReport) Encode() []byte {
 	text, _ := json.Marshal(r.Bounded()) // it has only strings and booleans

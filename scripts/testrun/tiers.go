@@ -92,6 +92,7 @@ var tiers = []*group{
 			"internal/restore/imagefile": `TestImageFile`,
 			"internal/restore/filetree":  `TestNobodyGainsAccess TestRestoreInPlaceSparesMountsAndPrivilegedPrograms`,
 			"internal/server/reboot":     `TestAWritableFileSystemGivesNoEvidence TestEvidenceOfABusyXFS TestEvidenceOfRealFileSystems TestFileIsWrittenBeneathItsFileSystem`,
+			"plan":                       `TestTheDNSExampleMovesRecordsAndMovesThemBack`,
 			"target":                     `TestHistory`,
 			"source": `TestAppBookmarkOfAFileSystem TestDataDirIsMissed TestDeviceGetsABetterName TestDevicesChangeNames
 				TestDeviceChangedWhileStopped TestNBDClients TestSecondaryRemembersTheGroup`,

@@ -16,14 +16,14 @@ import (
 // state. A planned failover and a failback run their list before they change anything. An unplanned
 // failover must not wait, so only CheckFailover runs its list, in which a check fails only where
 // the failover itself would. Both call export.Manager.CheckPoint. The checks are in
-// preflight_checks.go and preflight_machine.go.
+// preflight_checks.go, preflight_machine.go and addresses.go.
 var checkLists = map[catalog.JobKind][]func(*preflight, context.Context){
 	catalog.JobPlanned: {(*preflight).checkNode, (*preflight).checkRoom, (*preflight).checkCopies,
-		(*preflight).checkSource, (*preflight).checkMachineAtHome, (*preflight).checkRunners},
+		(*preflight).checkSource, (*preflight).checkMachineAtHome, (*preflight).checkRunners, (*preflight).checkAddresses},
 	catalog.JobUnplanned: {(*preflight).checkNode, (*preflight).checkRoom, (*preflight).checkPoint,
-		(*preflight).checkLoss, (*preflight).checkRunners},
+		(*preflight).checkLoss, (*preflight).checkRunners, (*preflight).checkAddresses},
 	catalog.JobFailback: {(*preflight).checkNode, (*preflight).checkProduction, (*preflight).checkMachineAtRunner,
-		(*preflight).checkOldPrimary},
+		(*preflight).checkOldPrimary, (*preflight).checkAddressesAtHome},
 }
 
 // testFailoverKind asks CheckFailover about a test failover, which is not a job.
@@ -77,6 +77,7 @@ func (s *failovers) checkTest(ctx context.Context, r *adminv1.CheckFailoverReque
 	}
 	p := &preflight{failovers: s, request: r, id: g.ID, g: g}
 	p.checkPoint(ctx)
+	p.checkAddresses(ctx)
 	return &adminv1.CheckFailoverResponse{Checks: p.results, Ready: p.refusal == nil, Node: s.node.Name}, nil
 }
 

@@ -20,8 +20,9 @@ func newReports(here *secondary) reports {
 	}
 	return reports{report.New(report.Options{
 		Cluster: t.Node, Logger: here.node.Logger, Site: here.node.Credentials.SiteName,
-		Groups:   func() []*adminv1.Group { return here.groups("") },
-		Forecast: t.Store.Retention().ForecastSite,
+		Groups:    func() []*adminv1.Group { return here.groups("") },
+		Forecast:  t.Store.Retention().ForecastSite,
+		Addresses: func() ([]*adminv1.MachineAddresses, error) { return t.machineAddresses("") },
 	})}
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/site/health"
 	"github.com/redoubt-dr/redoubt/internal/site/states"
+	"github.com/redoubt-dr/redoubt/internal/vm/addressplan"
 	"github.com/redoubt-dr/redoubt/internal/vm/dispatch"
 	"github.com/redoubt-dr/redoubt/internal/vm/home"
 	"github.com/redoubt-dr/redoubt/internal/vm/runner"
@@ -63,23 +64,25 @@ func (s *runners) MapMachines(ctx context.Context, r *adminv1.MapMachinesRequest
 // ListMachineMappings returns what MapMachines has set.
 func (s *runners) ListMachineMappings(ctx context.Context, _ *adminv1.ListMachineMappingsRequest) (*adminv1.ListMachineMappingsResponse, error) {
 	all, err := s.target.Dispatcher.Mappings(ctx)
-	out := &adminv1.ListMachineMappingsResponse{}
+	addresses, unplanned := s.target.machineAddresses("")
+	out := &adminv1.ListMachineMappingsResponse{Addresses: addresses}
 	for _, m := range all {
 		out.Mappings = append(out.Mappings, &adminv1.MachineMapping{Group: string(m.Group), Values: m.Values})
 	}
-	return out, err
+	return out, cmp.Or(err, unplanned)
 }
 
 // CheckMachines asks the runners what they lack.
 func (s *runners) CheckMachines(ctx context.Context, r *adminv1.CheckMachinesRequest) (*adminv1.CheckMachinesResponse, error) {
 	fits, err := s.target.Dispatcher.Check(ctx, redoubt.GroupID(r.GetGroup()))
-	out := &adminv1.CheckMachinesResponse{Runners: s.target.Dispatcher.Runners()}
+	addresses, unplanned := s.target.machineAddresses(redoubt.GroupID(r.GetGroup()))
+	out := &adminv1.CheckMachinesResponse{Runners: s.target.Dispatcher.Runners(), Addresses: addresses}
 	names := s.domainNames()
 	for _, f := range fits {
 		f.Lacks = append(f.Lacks, names.clashes(f)...)
 		out.Fits = append(out.Fits, &adminv1.MachineFit{Group: string(f.Group), Runner: f.Runner, Lacks: f.Lacks, LeftOut: f.LeftOut, CaptureLimits: f.CaptureLimits})
 	}
-	return out, err
+	return out, cmp.Or(err, unplanned)
 }
 
 func placementInfo(p *dispatch.Placement) *adminv1.Placement {
@@ -88,6 +91,9 @@ func placementInfo(p *dispatch.Placement) *adminv1.Placement {
 	}
 	out := &adminv1.Placement{Export: p.Export, Kind: string(export.KindFailover), Runner: p.Runner, Domain: p.Domain, State: string(p.State),
 		Problem: p.Problem, Hint: p.Hint, Proof: string(p.Proof), Network: p.Network, LeftOut: p.LeftOut, Tentative: p.Tentative, Evidence: p.Evidence()}
+	if p.Addresses != nil {
+		out.Addresses = addressChanges(slices.DeleteFunc(slices.Clone(p.Addresses.Changes), func(c addressplan.Change) bool { return c.Old == c.New }))
+	}
 	if p.Epoch == 0 {
 		out.Kind = string(export.KindTest)
 	}

@@ -47,6 +47,11 @@ func (r *Reporter) Build(ctx context.Context, week time.Time) (*adminv1.GetRepor
 	if out.Capacity, err = r.capacity(ctx); err != nil {
 		return nil, err
 	}
+	if r.o.Addresses != nil {
+		if out.Addresses, err = r.o.Addresses(); err != nil {
+			return nil, err
+		}
+	}
 	for _, g := range out.Groups {
 		g.Problem = len(g.Lapses) > 0 || g.RpoMissedSeconds > 0 || g.Differed || g.ChecksFailed > 0
 	}

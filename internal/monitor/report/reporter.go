@@ -29,6 +29,9 @@ type Options struct {
 	Groups   func() []*adminv1.Group // the status of all groups at this node
 	Forecast func(context.Context) (thin.SiteForecast, error)
 	Logger   *slog.Logger
+
+	// Addresses returns those of the machines that have address rules. It may be nil.
+	Addresses func() ([]*adminv1.MachineAddresses, error)
 }
 
 // A Reporter is one node's part in the reports. Its methods may be called concurrently.

@@ -111,13 +111,25 @@ func Sections(r *adminv1.GetReportResponse, maxRows int) (sections []Section) {
 	for _, j := range r.Jobs {
 		jobs.Rows = append(jobs.Rows, Row{[]string{instant(j.Time), j.Subject, j.Text}, j.Failed})
 	}
-	for _, s := range []Section{protection, rpo, tests, incidents, jobs} {
+	for _, s := range []Section{protection, rpo, tests, addressSection(r.Addresses), incidents, jobs} {
 		if n := len(s.Rows); n > 0 {
 			s.Rows, s.More = s.Rows[:min(n, maxRows)], s.More+max(0, n-maxRows)
 			sections = append(sections, s)
 		}
 	}
 	return sections
+}
+
+func addressSection(machines []*adminv1.MachineAddresses) Section {
+	s := Section{Title: "Current addresses", Head: []string{"Group", "At the secondary site", "Notes"}}
+	for _, m := range machines {
+		var notes []string
+		for _, c := range m.Conflicts {
+			notes = append(notes, c.Problem+"; "+c.Hint)
+		}
+		s.Rows = append(s.Rows, Row{[]string{m.Group, admin.FormatAddresses(m.Addresses), strings.Join(append(notes, m.Warnings...), ". ")}, len(m.Conflicts) > 0})
+	}
+	return s
 }
 
 func protectionRow(g *adminv1.ReportGroup) Row {

@@ -124,7 +124,8 @@ func (d *Dispatcher) Detach(ctx context.Context, work func(context.Context) erro
 // sweep deletes the documents of exports and groups that are gone.
 func (d *Dispatcher) sweep(ctx context.Context) error {
 	stale := func(c *catalog.Catalog) (docs []catalog.Document) {
-		for _, doc := range slices.Concat(c.Documents(placements.Kind), c.Documents(verdicts.Kind), c.Documents(screenshots.Kind), c.Documents(arrivals.Kind)) {
+		for _, doc := range slices.Concat(c.Documents(placements.Kind), c.Documents(verdicts.Kind), c.Documents(screenshots.Kind), c.Documents(arrivals.Kind),
+			c.Documents(homeAddresses.Kind), c.Documents(lastAddresses.Kind)) {
 			uuid, _, _ := strings.Cut(doc.Name, "/")
 			if !slices.ContainsFunc(c.Groups(), func(g catalog.Group) bool { return g.UUID == uuid }) ||
 				slices.ContainsFunc(d.placed(), func(p *Placement) bool { return p.name() == doc.Name && d.over(p) }) {

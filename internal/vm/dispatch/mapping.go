@@ -4,9 +4,13 @@ import (
 	"cmp"
 	"context"
 	"maps"
+	"slices"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/site/document"
+	"github.com/redoubt-dr/redoubt/internal/vm/addressplan"
+	"github.com/redoubt-dr/redoubt/internal/vm/readdress"
 	"github.com/redoubt-dr/redoubt/internal/vm/runner"
 )
 
@@ -28,23 +32,54 @@ func (d *Dispatcher) Map(ctx context.Context, id redoubt.GroupID, set runner.Map
 	if err != nil {
 		return err
 	}
-	var unknown error
-	err = amend(ctx, d, mappings, cmp.Or(string(id), allGroups), func(old *Mapped) *Mapped {
-		m := &Mapped{id, runner.Mapping{}}
-		maps.Copy(m.Values, cmp.Or(old, m).Values)
-		for _, key := range unset {
-			if m.Values[key] == "" {
-				unknown = &redoubt.Error{Op: "remove the mapping key", Object: key, Err: redoubt.ErrNotFound, Hint: "run redoubt vm map to list the keys that are set; a key that is set for one group needs --group"}
-				return old
+	if set.AddressRules(false) != nil || slices.ContainsFunc(unset, readdress.IsKey) {
+		d.refreshAddresses(ctx)
+	}
+	name := cmp.Or(string(id), allGroups)
+	return d.o.Node.Amend(ctx, func(c *catalog.Catalog) ([]catalog.Document, error) {
+		turn := addressTurn(c)
+		var refusal error
+		docs, err := mappings.Edit(c, name, func(old *Mapped) *Mapped {
+			before, m := cmp.Or(old, &Mapped{}).Values, &Mapped{Group: id}
+			m.Values, refusal = changeMapping(before, set, unset)
+			if refusal == nil && !maps.Equal(before.AddressRules(false), m.Values.AddressRules(false)) {
+				refusal = addressplan.CheckChange(d.addressSite("", nil), d.addressSite("", m))
 			}
-			delete(m.Values, key)
+			if len(m.Values) == 0 {
+				return nil
+			}
+			return m
+		})
+		if err = cmp.Or(err, refusal); err != nil || len(docs) == 0 {
+			return nil, err
 		}
-		if maps.Copy(m.Values, set); len(m.Values) == 0 {
-			return nil
-		}
-		return m
+		return append(docs, turn), nil
 	})
-	return cmp.Or(err, unknown)
+}
+
+// changeMapping returns a copy of m without the keys in unset, and with those in set. An address in a key
+// may be spelled in any way.
+func changeMapping(m, set runner.Mapping, unset []string) (runner.Mapping, error) {
+	m = merge(m, nil)
+	for _, key := range unset {
+		if m[readdress.CanonicalKey(key)] == "" {
+			return nil, &redoubt.Error{Op: "remove the mapping key", Object: key, Err: redoubt.ErrNotFound, Hint: "run redoubt vm map to list the keys that are set; a key that is set for one group needs --group"}
+		}
+		delete(m, readdress.CanonicalKey(key))
+	}
+	for key, value := range set {
+		m[readdress.CanonicalKey(key)] = value
+	}
+	_, err := readdress.Parse(set) // It refuses two values for different spellings of one key.
+	return m, err
+}
+
+// merge returns a new mapping in which the group's keys replace those for all groups.
+func merge(all, group runner.Mapping) runner.Mapping {
+	out := runner.Mapping{}
+	maps.Copy(out, all)
+	maps.Copy(out, group)
+	return out
 }
 
 // Mappings returns what Map has set.

@@ -78,7 +78,11 @@ func (d *Dispatcher) Start(ctx context.Context, id redoubt.GroupID, name, at str
 	}
 	var left Placement
 	err = amend(ctx, d, placements, fresh.name(), func(old *Placement) *Placement {
-		switch p, left = cmp.Or(old, fresh), (Placement{}); {
+		p, left = cmp.Or(old, fresh), Placement{}
+		if p.off() {
+			p.Addresses, p.AddressesFixed = nil, false
+		}
+		switch {
 		case p.movesTo(at):
 			left, p.Pinned = *p, at
 			p.disown()
@@ -111,6 +115,9 @@ func (d *Dispatcher) mayMove(ctx context.Context, p *Placement, in *export.Insta
 	m, err := d.Mapping(p.Group)
 	if err != nil {
 		return err
+	}
+	if !p.off() {
+		m = p.mapping(m)
 	}
 	m["runner"] = to
 	if why := unfit(d.try(ctx, p.Group, def, m, p.Epoch == 0)); why != "" {

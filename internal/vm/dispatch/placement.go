@@ -11,6 +11,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/site/document"
+	"github.com/redoubt-dr/redoubt/internal/vm/addressplan"
 	"github.com/redoubt-dr/redoubt/internal/vm/runner"
 	"github.com/redoubt-dr/redoubt/target/export"
 )
@@ -45,6 +46,11 @@ type Placement struct {
 	Tentative bool `json:"tentative,omitempty"`
 	// WasOff says that the VM had been shut down when its runner became unreachable.
 	WasOff bool `json:"was_off,omitempty"`
+
+	// Addresses is nil before they are reserved, and in placements of older versions. See addresses.go.
+	Addresses *addressplan.Assignment `json:"assigned_addresses,omitempty"`
+	// AddressesFixed says that the copy has run with Addresses, which therefore no longer follow the mapping.
+	AddressesFixed bool `json:"addresses_fixed,omitempty"`
 
 	runner.Report
 	Hint       string        `json:"hint,omitempty"`

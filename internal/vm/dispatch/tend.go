@@ -76,9 +76,13 @@ func (d *Dispatcher) holdOff(in *export.Instance) (release func()) {
 
 func (t *tender) step(ctx context.Context, p *Placement) error {
 	m, err := t.Mapping(p.Group)
-	switch {
-	case err != nil:
+	if err == nil && p.needsAddresses() {
+		p, err = t.reserveAddresses(ctx, p)
+	}
+	if err != nil || p == nil {
 		return err
+	}
+	switch m = p.mapping(m); {
 	case p.Halted:
 		return t.resume(ctx, p)
 	case p.Runner != "" && !p.mayContinue(t.in, t.o.Boot) && !p.off():
@@ -89,7 +93,8 @@ func (t *tender) step(ctx context.Context, p *Placement) error {
 		}
 		return nil
 	}
-	order := runner.Order{ID: p.ID, Start: p.Start, Group: string(p.Group), Node: netmux.At(t.o.Node.ID(), t.o.Advertise), Exports: t.in.ExportNames(), Test: p.test(), Network: p.Network, Mapping: m}
+	order := runner.Order{ID: p.ID, Start: p.Start, Group: string(p.Group), Node: netmux.At(t.o.Node.ID(), t.o.Advertise), Exports: t.in.ExportNames(), Test: p.test(), Network: p.Network,
+		Mapping: m, NewAddresses: p.newAddresses()}
 	if p.Epoch != 0 {
 		order.Epoch = t.in.Epoch
 		if p.Generation == "" && p.mayContinue(t.in, t.o.Boot) { // An older version has placed the VM.
@@ -156,6 +161,7 @@ func (p *Placement) see(r runner.Report, now time.Time, limit time.Duration) {
 		p.Guest = new(r.Guest.Bounded())
 	}
 	p.Tentative = p.Tentative && !p.Runs()
+	p.AddressesFixed = p.Addresses != nil && (p.AddressesFixed || p.Runs())
 	if r.State == runner.Booting && before.State != runner.Booting && before.State != runner.Unproven {
 		p.Started = now
 	}
@@ -165,6 +171,9 @@ func (p *Placement) see(r runner.Report, now time.Time, limit time.Duration) {
 			p.Problem = before.Problem // QEMU's words differ by their time
 		}
 		p.Hint = "the start is retried automatically; to use another runner, run " + p.startIt() + " --runner OTHER"
+	case p.Runs() && p.Addresses != nil && len(p.Addresses.Rules) > 0 && !r.HasAddressRules:
+		p.State, p.Problem = runner.Unproven, "the VM has its old addresses, because runner "+p.Runner+" has started it without the address rules"
+		p.Hint = "upgrade Redoubt on the runner and start the VM again, or move it: " + p.startIt() + " --runner OTHER"
 	case r.State == runner.Ready:
 		p.ReadyAfter = cmp.Or(p.ReadyAfter, max(1, now.Sub(p.Asked)))
 	case r.State == runner.Booting && r.BootFailed:

@@ -2,6 +2,7 @@ package libvirt
 
 import (
 	"context"
+	"net/netip"
 
 	golibvirt "github.com/digitalocean/go-libvirt"
 )
@@ -22,6 +23,37 @@ func (c *Conn) Addresses(ctx context.Context, name string) (out []string, err er
 		return nil
 	})
 	return out, err
+}
+
+// GuestInterface is a network interface as the guest agent describes it.
+type GuestInterface struct {
+	Name      string
+	Addresses []netip.Prefix
+}
+
+// GuestInterfaces asks the guest agent for the guest's interfaces. It leaves out addresses that are not valid.
+func (c *Conn) GuestInterfaces(ctx context.Context, name string) (out []GuestInterface, _ error) {
+	var reply []struct {
+		Name      string
+		Addresses []struct {
+			Address string `json:"ip-address"`
+			Prefix  int
+		} `json:"ip-addresses"`
+	}
+	if err := c.Agent(ctx, name, "guest-network-get-interfaces", nil, &reply); err != nil {
+		return nil, err
+	}
+	for _, i := range reply {
+		found := GuestInterface{Name: i.Name}
+		for _, a := range i.Addresses {
+			ip, _ := netip.ParseAddr(a.Address) // the prefix is then invalid
+			if p := netip.PrefixFrom(ip, a.Prefix); p.IsValid() {
+				found.Addresses = append(found.Addresses, p)
+			}
+		}
+		out = append(out, found)
+	}
+	return out, nil
 }
 
 // Written returns how many bytes a guest has written to its disks since its start.

@@ -86,6 +86,9 @@ func (b *builder) build() error {
 	}
 	b.explain(home.FindElement("os/smbios[@mode='host']"), "the setting would show the runner's serial numbers to the guest")
 	b.explain(home.SelectElement("genid"), "a restored VM needs a new generation ID")
+	if err := b.passAddressRules(); err != nil {
+		return err
+	}
 	b.platform()
 	b.shrink()
 	b.boot(home)

@@ -29,6 +29,7 @@ func (r *Runner) Fit(ctx context.Context, t Trial) (Fit, error) {
 	if err := makeDir(r.o.Dir); err != nil {
 		b.lack("the runner cannot create its directory for VMs: %v", err)
 	}
+	b.AppliesAddressRules = true
 	return b.Fit, nil
 }
 

@@ -45,6 +45,8 @@ type machine struct {
 	failedAt time.Time
 	askedAt  time.Time // to shut down
 	offSince time.Time
+
+	hasAddresses bool // the guest was seen with all of NewAddresses, in that process
 }
 
 func (m *machine) is(d *libvirt.Domain) bool { return strings.Contains(d.XML, m.id) }
@@ -186,7 +188,7 @@ func (m *machine) observe(ctx context.Context, d *libvirt.Domain) (Report, error
 		if err := errors.Join(m.listen(), m.runsIn(m.r.o.Boot), m.libvirt.KeepConnected(ctx, m.Domain, m.r.socket(m.id))); err != nil {
 			return Report{}, err
 		}
-		m.process, m.proved = d.Run, ""
+		m.process, m.proved, m.hasAddresses = d.Run, "", false
 	}
 	switch {
 	case d.State == libvirt.Stalled:
@@ -201,10 +203,14 @@ func (m *machine) observe(ctx context.Context, d *libvirt.Domain) (Report, error
 func (m *machine) observeBoot(ctx context.Context, agent bool) Report {
 	var missing error
 	guest, failed := m.lastReport(), false
+	absent := m.missingAddresses(ctx, guest, agent)
 	switch m.proof() {
 	case m.proved:
 	case reportProof:
-		failed, missing = judgeBoot(guest)
+		// One new address is enough, because another may belong to a card that is not connected here.
+		if failed, missing = judgeBoot(guest); missing == nil && len(absent) > 0 && len(absent) == len(m.NewAddresses) {
+			missing = errNoNewAddress(absent)
+		}
 	default:
 		missing = m.prove(ctx, agent)
 	}
@@ -213,7 +219,7 @@ func (m *machine) observeBoot(ctx context.Context, agent bool) Report {
 		state, m.proved = Ready, m.proof()
 	}
 	r := m.report(state, missing)
-	r.Guest, r.BootFailed = guest, failed
+	r.Guest, r.BootFailed, r.MissingAddresses = guest, failed, absent
 	return r
 }
 
@@ -232,7 +238,7 @@ func (m *machine) runsIn(boot string) error {
 }
 
 func (m *machine) report(s State, problem error) Report {
-	r := Report{State: s, Domain: m.Domain, Proof: m.proof(), LeftOut: m.LeftOut}
+	r := Report{State: s, Domain: m.Domain, Proof: m.proof(), LeftOut: m.LeftOut, HasAddressRules: m.Defined.AddressRules(m.Test != "") != nil}
 	if problem != nil {
 		r.Problem = vm.Printable(errtext.WithHint(problem))
 	}

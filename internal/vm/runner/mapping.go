@@ -12,6 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/shell"
 	"github.com/redoubt-dr/redoubt/internal/site/config"
+	"github.com/redoubt-dr/redoubt/internal/vm/readdress"
 	"github.com/redoubt-dr/redoubt/timeline"
 )
 
@@ -47,6 +48,10 @@ func valid(key, value string) (ok bool, want string) {
 	switch family, of, _ := strings.Cut(key, "."); {
 	case family == "network":
 		return of != "" && value != "bridge:", "set network.NAME to a libvirt network, to bridge:NAME or to none"
+	case readdress.IsKey(key):
+		return readdress.Valid(key, value)
+	case key == testAddressesKey:
+		return value == "old" || value == "new", "write old to keep the addresses from home in test failovers, or new to apply the address rules"
 	case family == "path":
 		return path.IsAbs(of) && path.IsAbs(value), "both paths must be absolute, as in path./srv/iso=/mnt/iso"
 	case family == "cpu", family == "machine":
@@ -72,7 +77,7 @@ func valid(key, value string) (ok bool, want string) {
 		return value == "none" || validSubnet(value),
 			"give the runner's address in the test network with a prefix from /16 to /29, such as 10.0.0.1/24, or none"
 	}
-	return false, "the keys are network.NAME, path.PATH, cpu.MODEL, machine.TYPE, emulator, type, memory, cpus, runner, ready, ready.limit, test.subnet"
+	return false, "the keys are network.NAME, path.PATH, cpu.MODEL, machine.TYPE, emulator, type, memory, cpus, runner, ready, ready.limit, test.subnet, test.addresses, " + readdress.Keys
 }
 
 // NamesFiles reports whether it has runners run a program, or show a file to a guest.

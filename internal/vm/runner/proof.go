@@ -105,12 +105,13 @@ func unless(proved bool, err error, why string) error {
 // production may answer at the same address.
 func (m *machine) knock(ctx context.Context, where string) error {
 	host, port, err := net.SplitHostPort(where)
-	hosts := []string{host}
+	hosts := []string{m.newAddress(host)}
 	if err != nil {
 		port = where
 		if hosts, err = m.libvirt.Addresses(ctx, m.Domain); err != nil {
 			return err
 		}
+		hosts = slices.Concat(m.NewAddresses, slices.DeleteFunc(hosts, func(h string) bool { return slices.Contains(m.NewAddresses, h) }))
 	}
 	dialer := net.Dialer{Timeout: 2 * time.Second}
 	if m.Network != "" {

@@ -50,6 +50,8 @@ type Fit struct {
 	LeftOut []string `json:"left_out"` // every difference from the domain at home
 	Free    int64    `json:"free"`     // bytes of memory that no running domain has
 	Needs   int64    `json:"needs"`    // of them
+	// AppliesAddressRules is false from an older runner, which would ignore them.
+	AppliesAddressRules bool `json:"applies_address_rules,omitempty"`
 }
 
 // Order has a machine run.
@@ -63,6 +65,9 @@ type Order struct {
 	Test    string            `json:"test,omitempty"`    // the test failover; empty: production
 	Network string            `json:"network,omitempty"` // of the test
 	Mapping Mapping           `json:"mapping"`
+
+	// NewAddresses are those that the address rules give the guest, as far as the site knows its old ones.
+	NewAddresses []string `json:"new_addresses,omitempty"`
 }
 
 // State is how far a machine is.
@@ -94,6 +99,11 @@ type Report struct {
 	Guest *vm.BootReport `json:"guest,omitempty"`
 	// BootFailed comes with Booting, and says that the site need not wait for the time limit.
 	BootFailed bool `json:"boot_failed,omitempty"`
+
+	// HasAddressRules says that the domain passes address rules to the guest. An older runner never sets it.
+	HasAddressRules bool `json:"has_address_rules,omitempty"`
+	// MissingAddresses are those of Order.NewAddresses that the guest is known to lack.
+	MissingAddresses []string `json:"missing_addresses,omitempty"`
 }
 
 // IDLength is that of Order.ID, which consists of base 32 digits.

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/vm"
 )
 
@@ -86,12 +87,15 @@ func judgeBoot(r *vm.BootReport) (failed bool, _ error) {
 }
 
 // Evidence returns what a person should know about the boot, beyond the state and the proof's name.
-func (r Report) Evidence() []string {
+func (r Report) Evidence() (lines []string) {
 	switch {
 	case r.Guest != nil:
-		return r.Guest.Lines()
+		lines = r.Guest.Lines()
 	case r.Proof == "write":
-		return []string{"weak evidence: any write to a disk counts, even if the boot fails afterwards"}
+		lines = []string{"weak evidence: any write to a disk counts, even if the boot fails afterwards"}
 	}
-	return nil
+	if len(r.MissingAddresses) > 0 {
+		lines = append(lines, "new addresses that the guest does not have: "+redoubt.Clip(vm.Printable(strings.Join(r.MissingAddresses, ", ")), 200))
+	}
+	return lines
 }
