@@ -9,9 +9,11 @@ import (
 	"github.com/redoubt-dr/redoubt"
 )
 
-// These limits keep a machine's facts small enough for the catalog.
+// These limits keep a machine's facts within the 64 KiB of a catalog document or a journal's record.
 const (
 	maxAddresses = 256
+	maxServers   = 32 // gateways, and name servers
+	maxKind      = 16 // bytes
 	maxFixed     = 32
 	maxWhere     = 120 // bytes
 )
@@ -65,7 +67,7 @@ const (
 func (f Fixed) String() string {
 	switch f.Kind {
 	case Dynamic:
-		return f.Where + " gets an address by DHCP or SLAAC, which the other site's network must provide"
+		return f.Where + " asks for an address by DHCP or SLAAC, which no rule changes"
 	case OtherFile:
 		return f.Where + " contains " + f.Address.String() + ", and is not changed in the copy"
 	case CloudInit:
@@ -78,33 +80,44 @@ func (f Fixed) String() string {
 	return f.Where + ": " + string(f.Kind)
 }
 
+// Lines returns the static addresses and what no rule can change, for a person to read.
+func (f Facts) Lines() (lines []string) {
+	for _, p := range f.Addresses {
+		lines = append(lines, "static address "+p.String())
+	}
+	for _, fixed := range f.Fixed {
+		lines = append(lines, "note for address rules: "+fixed.String())
+	}
+	return lines
+}
+
 // Bounded returns the facts with lists of limited length, valid addresses, and names that are safe to
 // print. Use it on facts from another computer.
 func (f Facts) Bounded() Facts {
-	printable := func(s string) string {
+	printable := func(s string, limit int) string {
 		return redoubt.Clip(strings.Map(func(c rune) rune {
 			if unicode.IsPrint(c) {
 				return c
 			}
 			return '?'
-		}, s), maxWhere)
+		}, s), limit)
 	}
-	b := Facts{Origin: Origin(printable(string(f.Origin))), Unit: f.Unit}
+	b := Facts{Origin: Origin(printable(string(f.Origin), maxKind)), Unit: f.Unit}
 	for _, p := range f.Addresses {
-		b.Addresses = addOnce(b.Addresses, p)
+		b.Addresses = addOnce(b.Addresses, p, maxAddresses)
 	}
 	for _, a := range f.Gateways {
-		b.Gateways = addOnce(b.Gateways, a.WithZone(""))
+		b.Gateways = addOnce(b.Gateways, a.WithZone(""), maxServers)
 	}
 	for _, a := range f.NameServers {
-		b.NameServers = addOnce(b.NameServers, a.WithZone(""))
+		b.NameServers = addOnce(b.NameServers, a.WithZone(""), maxServers)
 	}
 	for _, fixed := range f.Fixed {
 		if len(b.Fixed) == maxFixed {
 			b.Fixed = append(b.Fixed, Fixed{Kind: More})
 			break
 		}
-		b.Fixed = append(b.Fixed, Fixed{FixedKind(printable(string(fixed.Kind))), printable(fixed.Where), fixed.Address.WithZone("")})
+		b.Fixed = append(b.Fixed, Fixed{FixedKind(printable(string(fixed.Kind), maxKind)), printable(fixed.Where, maxWhere), fixed.Address.WithZone("")})
 	}
 	return b
 }
@@ -113,8 +126,8 @@ func (f Facts) Bounded() Facts {
 func addOnce[T interface {
 	comparable
 	IsValid() bool
-}](list []T, a T) []T {
-	if !a.IsValid() || len(list) == maxAddresses || slices.Contains(list, a) {
+}](list []T, a T, limit int) []T {
+	if !a.IsValid() || len(list) == limit || slices.Contains(list, a) {
 		return list
 	}
 	return append(list, a)

@@ -159,8 +159,7 @@ func (r Rules) Address(old netip.Prefix) (netip.Prefix, error) {
 	a, fits := subnet.move(old.Addr())
 	moved := netip.PrefixFrom(a, subnet.length(old.Bits()))
 	if !fits || isHost(old) && !isHost(moved) {
-		return old, &redoubt.Error{Op: "map the address", Object: old.Addr().String(), Err: fmt.Errorf("%w %s", ErrNoRoom, subnet.to),
-			Hint: "add a rule for it: redoubt vm map address." + old.Addr().String() + "=NEW"}
+		return old, subnet.noRoom(old.Addr())
 	}
 	return moved, nil
 }
@@ -203,6 +202,11 @@ func (r Rules) subnetOf(a netip.Addr) (rule, bool) {
 		}
 	}
 	return rule{}, false
+}
+
+func (r rule) noRoom(a netip.Addr) error {
+	return &redoubt.Error{Op: "map the address", Object: a.String(), Err: fmt.Errorf("%w %s", ErrNoRoom, r.to),
+		Hint: "add a rule for it: redoubt vm map address." + a.String() + "=NEW"}
 }
 
 func (r rule) leadsInto(subnet rule) bool { return subnet.to.Contains(r.to.Addr()) }
