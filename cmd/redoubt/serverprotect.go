@@ -24,7 +24,10 @@ func serverCheckCommand(a *app) *cobra.Command {
 		Long: `Run it as root on the server, even before it has joined a site. It tests the kernel's tracking of
 writes, and examines the initramfs, the names of network interfaces and disks, LVM's filters, the
 UEFI loader, encrypted volumes and cloud-init. It changes nothing, and exits with status 4 if it finds
-a problem. On a protected server, the daemon repeats these checks after each boot and daily.`,
+a problem. On a protected server, the daemon repeats these checks after each boot and daily.
+
+It also lists the static addresses, and the other files in /etc that contain one. Address rules do not
+change those files in the copy.`,
 		RunE: a.runE(func(c *cobra.Command, _ []string) error {
 			h, err := a.thisServer(c, false)
 			if err != nil {

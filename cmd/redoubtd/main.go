@@ -43,8 +43,11 @@ func run() int {
 	holdDir := flag.String(hold.Flag, "", "internal: hold and release a protected server's writes, with records in this `directory`")
 	bootDir := flag.String(services.BootFlag, "", "internal: power off at boot if the protected server with this data `directory` has failed over")
 	step := flag.String(services.StepFlag, "", "internal: run this `step` of a protected server's shutdown or boot")
+	addressStep := flag.String(services.AddressFlag, "", "internal: run this `step` of the address rules inside a server or VM")
 	flag.Parse()
 	switch {
+	case *addressStep != "":
+		return exitCode(services.RunAddressStep(context.Background(), *addressStep))
 	case *report:
 		return exitCode(services.ReportBoot(context.Background()))
 	case *guard != "":

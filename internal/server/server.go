@@ -2,7 +2,10 @@
 // docs/internals/server.md describes how the parts work together.
 package server
 
-import "github.com/redoubt-dr/redoubt"
+import (
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/vm/readdress"
+)
 
 // Disk is a disk at the bottom of a server's storage stack, beneath partitions, LVM, md and dm-crypt.
 type Disk struct {
@@ -52,6 +55,8 @@ type Description struct {
 	Group    redoubt.GroupID `json:"group"`
 	Hardware Hardware        `json:"hardware"`
 	Disks    []Disk          `json:"disks"` // those that are protected
+	// Addresses is what address rules can change in the server's copy, and what they cannot.
+	Addresses readdress.Facts `json:"addresses,omitzero"`
 	// Restored says that a rescue system has sent the description, so Disks are those that it writes to.
 	Restored bool `json:"restored,omitempty"`
 	// Proven is the position whose content the disks had when a rescue system released them: the fork

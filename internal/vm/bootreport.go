@@ -25,7 +25,8 @@ const (
 	bootReportPrefix = "redoubt-boot 1 "
 	// These limits keep the text of a report within the 4 KiB that a receipt has for it.
 	maxReportNames = 8
-	maxReportName  = 72 // bytes
+	maxReportName  = 72  // bytes
+	maxReportText  = 200 // bytes
 )
 
 // BootReport is how far the boot of a server's copy has come. docs/internals/formats/server.md has its format.
@@ -41,6 +42,9 @@ type BootReport struct {
 	Failed    []string `json:"failed,omitempty"`   // units
 	Starting  []string `json:"starting,omitempty"` // units
 	Addresses []string `json:"addresses,omitempty"`
+
+	// AddressProblem says why the copy has not taken all the addresses that its rules give it.
+	AddressProblem string `json:"address_problem,omitempty"`
 }
 
 // Bounded returns the report with short lists of short names that are safe to print.
@@ -62,6 +66,7 @@ func (r BootReport) Bounded() BootReport {
 		}
 		*list = names
 	}
+	r.AddressProblem = redoubt.Clip(strings.Map(printable, r.AddressProblem), maxReportText)
 	return r
 }
 
@@ -98,6 +103,9 @@ func (r BootReport) Lines() []string {
 		if len(names) > 0 {
 			lines = append(lines, label+": "+strings.Join(names, ", "))
 		}
+	}
+	if r.AddressProblem != "" {
+		lines = append(lines, "the address rules have failed: "+r.AddressProblem)
 	}
 	add("failed mounts", r.LocalMounts)
 	add("failed network mounts", r.NetworkMounts)

@@ -15,6 +15,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/server/services"
 	"github.com/redoubt-dr/redoubt/internal/server/track"
 	"github.com/redoubt-dr/redoubt/internal/site/config"
+	"github.com/redoubt-dr/redoubt/internal/vm/readdress"
 )
 
 // Computer is what the agent needs of the kernel, the firmware and systemd. The packages hardware,
@@ -24,6 +25,7 @@ type Computer interface {
 	IsCopy() bool
 	HardwareWithoutReading([]server.Disk) (server.Hardware, error)
 	DisksWithoutReading([]server.Disk) ([]server.Disk, error)
+	Addresses() readdress.Facts
 	Swap() (map[string][]redoubt.Extent, error)
 	CheckBoot(context.Context, *config.Config, server.Description, bootcheck.Images) ([]bootcheck.Problem, error)
 
@@ -44,15 +46,17 @@ type Computer interface {
 
 // ThisComputer returns the computer that the process runs on.
 func ThisComputer(runDir string) Computer {
-	return linux{Holder: hold.New(server.MemoryDir(runDir)), runDir: runDir}
+	return linux{Holder: hold.New(server.MemoryDir(runDir)), runDir: runDir, surveyor: &readdress.Surveyor{}}
 }
 
 type linux struct {
 	hardware.System
 	*hold.Holder
-	runDir string
+	runDir   string
+	surveyor *readdress.Surveyor
 }
 
+func (l linux) Addresses() readdress.Facts                  { return l.surveyor.Facts(time.Now()) }
 func (l linux) OpenTracker() (server.Tracker, error)        { return track.Open(server.PinDir(l.runDir)) }
 func (linux) OpenDisk(d server.Disk) (rounds.Device, error) { return rounds.OpenDirect(d) }
 func (linux) StopServices(ctx context.Context) error        { return services.Stop(ctx) }

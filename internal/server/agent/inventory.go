@@ -64,9 +64,11 @@ func (a *Agent) takeInventory(maxAge time.Duration) (_ *inventory, err error) {
 		}
 	}
 	if in.Group, in.hardwareRead = a.id, in.taken; in.taken.Sub(last.hardwareRead) < hardwareAge {
-		in.Hardware, in.hardwareRead = last.Hardware, last.hardwareRead
+		in.Hardware, in.Addresses, in.hardwareRead = last.Hardware, last.Addresses, last.hardwareRead
 	} else if in.Hardware, err = a.computer.HardwareWithoutReading(in.excluded); err != nil {
 		return nil, err
+	} else {
+		in.Addresses = a.computer.Addresses()
 	}
 	a.inventory.Store(in)
 	return in, nil

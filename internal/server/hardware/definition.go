@@ -41,7 +41,7 @@ const (
 var notInSerial = regexp.MustCompile(`[^A-Za-z0-9_.+-]`) // libvirt refuses or escapes these characters
 
 // Definition returns the VM that replaces a server of this program's architecture at a runner.
-// It does not depend on the server's IP addresses, or on the kernel's present names of its disks.
+// Its XML does not depend on the server's IP addresses, or on the kernel's present names of its disks.
 func Definition(d server.Description) (*vm.Definition, error) {
 	h := d.Hardware
 	if len(d.Disks) == 0 || h.CPUs < 1 || h.Memory == 0 {
@@ -66,7 +66,7 @@ func Definition(d server.Description) (*vm.Definition, error) {
 		dom.OS.Firmware = "efi"
 		dom.OS.FirmwareInfo = &libvirtxml.DomainOSFirmwareInfo{Features: []libvirtxml.DomainOSFirmwareFeature{{Name: "secure-boot", Enabled: "no"}}}
 	}
-	def := &vm.Definition{Name: dom.Name, Observed: &vm.Observed{ReportsBoot: h.ReportsBoot, Bonds: map[string]string{}}}
+	def := &vm.Definition{Name: dom.Name, Observed: &vm.Observed{ReportsBoot: h.ReportsBoot, Bonds: map[string]string{}, Addresses: d.Addresses}}
 	for i, disk := range bootOrder(d) {
 		def.Disks = append(def.Disks, vm.Disk{Name: disk.Name, Target: target(i)})
 		dom.Devices.Disks = append(dom.Devices.Disks, domainDisk(disk, i))

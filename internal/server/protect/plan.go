@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/errtext"
@@ -13,6 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/server/bootcheck"
 	"github.com/redoubt-dr/redoubt/internal/server/hardware"
 	"github.com/redoubt-dr/redoubt/internal/site/config"
+	"github.com/redoubt-dr/redoubt/internal/vm/readdress"
 )
 
 // Tracking is the kind of a problem that prevents protection altogether.
@@ -28,6 +30,8 @@ type Plan struct {
 	Excluded []server.Disk       `json:"excluded"`
 	Missing  []server.Disk       `json:"missing"` // protected so far, and no longer present
 	Problems []bootcheck.Problem `json:"problems"`
+	// Addresses matter only with address rules, so nothing in them is a problem.
+	Addresses readdress.Facts `json:"addresses"`
 
 	detached []server.Disk // excluded, and not present now
 	boot     bootcheck.Server
@@ -77,6 +81,7 @@ func (h *Host) plan(ctx context.Context, r *server.Record, exclude []string) (*P
 		return nil, err
 	}
 	p.Problems = append(p.Problems, problems...)
+	p.Addresses = (&readdress.Surveyor{Machine: readdress.Machine{Root: h.System.Root}}).Facts(time.Now())
 	h.show(p)
 	if h.System.Text("/sys/class/dmi/id/sys_vendor") == "Amazon EC2" || strings.HasPrefix(h.System.Text("/sys/hypervisor/uuid"), "ec2") {
 		// Only AWS's API has the setting, so this is not a problem that a later check could find solved.
@@ -157,6 +162,9 @@ func (h *Host) show(p *Plan) {
 	}
 	for _, d := range p.Missing {
 		h.Say("the group's disk %s (%s) is missing; redoubt server protect removes it from the group", d.Name, config.Size(d.Size))
+	}
+	for _, line := range p.Addresses.Lines() {
+		h.Say("%s", line)
 	}
 	for _, problem := range p.Problems {
 		if h.Say("problem: %s", problem.Text); problem.Fix != "" {

@@ -13,6 +13,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/server/bootcheck"
 	"github.com/redoubt-dr/redoubt/internal/server/hold"
 	"github.com/redoubt-dr/redoubt/internal/site/config"
+	"github.com/redoubt-dr/redoubt/internal/vm/readdress"
 )
 
 // Computer implements agent.Computer. Its methods may be called concurrently.
@@ -24,6 +25,8 @@ type Computer struct {
 
 	BootProblem atomic.Value // the string that CheckBoot finds
 	BootChecks  atomic.Int64
+
+	Facts atomic.Value // the readdress.Facts that Addresses returns
 
 	mu           sync.Mutex
 	disks        []server.Disk
@@ -184,3 +187,9 @@ func (*Computer) FenceOverridden() bool { return false }
 
 // Close implements agent.Computer.
 func (*Computer) Close() error { return nil }
+
+// Addresses implements agent.Computer.
+func (c *Computer) Addresses() readdress.Facts {
+	facts, _ := c.Facts.Load().(readdress.Facts)
+	return facts
+}

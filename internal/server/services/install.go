@@ -37,7 +37,7 @@ const (
 	restartPending = "/run/redoubt-server.restart"
 )
 
-//go:embed units
+//go:embed units guestunits
 var templates embed.FS
 
 // Install prepares systemd and the daemon for protecting this server, and starts the daemon. It restarts
@@ -138,17 +138,11 @@ func render(daemon, program, configPath string, cfg *config.Config) (map[string]
 	memory := server.MemoryDir(cfg.RunDir)
 	values := map[string]string{"Program": program, "Config": configPath, "DataDir": cfg.DataDir, "MemoryDir": memory, "PinDir": server.PinDir(cfg.RunDir),
 		"HoldSocket": hold.Socket(memory), "HoldFlag": hold.Flag, "BootFlag": BootFlag, "ReportFlag": ReportFlag,
-		"Daemon": daemon, "RunDir": cfg.RunDir, "StepFlag": StepFlag, "RebootFile": reboot.File}
-	for _, v := range values {
-		if strings.ContainsFunc(v, unicode.IsControl) {
-			return nil, &redoubt.Error{Op: "write the systemd units", Err: fmt.Errorf("the path %q has a control character: %w", v, redoubt.ErrInvalid), Hint: "use another path"}
-		}
+		"Daemon": daemon, "RunDir": cfg.RunDir, "StepFlag": StepFlag, "RebootFile": reboot.File, "AddressFlag": AddressFlag}
+	set, err := parseTemplates(values, "units/*")
+	if err != nil {
+		return nil, err
 	}
-	set := template.Must(template.New("").Funcs(template.FuncMap{
-		"shell": shell.Word,
-		"path":  strings.NewReplacer("%", "%%").Replace,
-		"word":  func(s string) string { return strings.NewReplacer("%", "%%", "$", "$$").Replace(strconv.Quote(s)) },
-	}).ParseFS(templates, "units/*"))
 	files := map[string]string{}
 	for _, t := range set.Templates() {
 		var text strings.Builder
@@ -170,4 +164,18 @@ func render(daemon, program, configPath string, cfg *config.Config) (map[string]
 		delete(files, shutdownHook)
 	}
 	return files, nil
+}
+
+// parseTemplates returns the templates of units, if the values are safe to put into them.
+func parseTemplates(values map[string]string, patterns ...string) (*template.Template, error) {
+	for _, v := range values {
+		if strings.ContainsFunc(v, unicode.IsControl) {
+			return nil, &redoubt.Error{Op: "write the systemd units", Err: fmt.Errorf("the path %q has a control character: %w", v, redoubt.ErrInvalid), Hint: "use another path"}
+		}
+	}
+	return template.New("").Funcs(template.FuncMap{
+		"shell": shell.Word,
+		"path":  strings.NewReplacer("%", "%%").Replace,
+		"word":  func(s string) string { return strings.NewReplacer("%", "%%", "$", "$$").Replace(strconv.Quote(s)) },
+	}).ParseFS(templates, patterns...)
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/server/hardware"
 	"github.com/redoubt-dr/redoubt/internal/vm"
+	"github.com/redoubt-dr/redoubt/internal/vm/readdress"
 )
 
 // ReportFlag is the flag with which redoubtd runs ReportBoot.
@@ -72,6 +73,9 @@ func observeBoot(ctx context.Context) (vm.BootReport, error) {
 	failed, failedErr := query(ctx, "list-units", "--state=failed", "--plain", "--no-legend", "--full")
 	jobs, jobsErr := listJobs(ctx)
 	r := describeBoot(parseUnits(shown), failed, jobs)
+	if r.Booted {
+		r.AddressProblem = readdress.Machine{}.Problem()
+	}
 	addresses, _ := net.InterfaceAddrs() // the rest of the report is useful without them
 	for _, a := range addresses {
 		if ip, ok := a.(*net.IPNet); ok && ip.IP.IsGlobalUnicast() {

@@ -40,7 +40,7 @@ var commandsLeftOut = map[string][]string{
 	"needs the certificates of people":      {"approve"},
 	"needs an S3 server and a site":         {"archive setup", "archive now", "archive remove", "archive restore-settings"},
 	"needs a syslog server":                 {"events forward"},
-	"needs libvirt":                         {"vm hook", "vm map", "vm protect", "vm release", "vm start"},
+	"needs libvirt":                         {"vm hook", "vm map", "vm prepare-guest", "vm protect", "vm release", "vm start"},
 	"needs a script or libvirt":             {"check run", "check bisect"},
 	"needs the kernel's NBD driver":         {"disk attach", "disk detach"},
 	"needs systemd or ssh":                  {"site init", "join", "host install", "server check", "server protect", "server release", "server rescue-image"},

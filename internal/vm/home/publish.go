@@ -36,9 +36,10 @@ func (k *Reconciler) publish(ctx context.Context, d *libvirt.Domain) (err error)
 	if def.Media, err = k.findMedia(ctx, d); err != nil {
 		return err
 	}
+	k.offerToAddressWatcher(d)
 	last := k.records.now().LastRun
 	state, missing := locateState(d, last, k.host.Config.Libvirt.TPMDir())
-	if def.Observed = (&vm.Observed{Missing: missing, Differences: unsavedHardware(d)}); last != nil {
+	if def.Observed = (&vm.Observed{Missing: missing, Differences: unsavedHardware(d), Addresses: k.records.now().Addresses}); last != nil {
 		def.Observed.Firmware, def.Observed.Agent = last.Firmware, last.Agent
 	}
 	boot := d.Config.OS

@@ -62,6 +62,8 @@ type Reconciler struct {
 	freezing  freezeState
 	capture   captureState
 
+	withAgent chan *libvirt.Domain // from the rounds to watchAddresses
+
 	unmerged atomic.Pointer[[]string] // overlayState.Unmerged, from the overlay watcher
 	accepted atomic.Bool              // the operator has accepted those disks, and the watcher has yet to see it
 
@@ -76,7 +78,7 @@ type Reconciler struct {
 // Tenant is source.Config.Tenant.
 func (h *Host) Tenant(id redoubt.GroupID, g source.Premises) source.Tenant {
 	k := &Reconciler{Reporter: h.Reporter(id, g), socket: h.Config.NBDSocket(string(id)), libvirt: libvirt.New(h.Config.Libvirt.Socket),
-		due: bell.New(), records: records{group: g}}
+		due: bell.New(), records: records{group: g}, withAgent: make(chan *libvirt.Domain)}
 	k.departure = NewDeparture(k.due, h.Now())
 	return k
 }
@@ -115,6 +117,7 @@ func (k *Reconciler) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { k.Report(ctx) })
+	wg.Go(func() { k.watchAddresses(ctx) })
 	watchOverlays := sync.OnceFunc(func() { wg.Go(func() { k.watchOverlays(ctx) }) })
 	for next := (<-chan time.Time)(nil); ; {
 		select {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+	"github.com/redoubt-dr/redoubt/internal/vm/readdress"
 	"github.com/redoubt-dr/redoubt/source"
 )
 
@@ -42,6 +43,8 @@ type record struct {
 	Exclude    []string `json:"exclude,omitempty"`     // the capture.exclude that Exclusions were made from
 
 	LastRun *lastRun `json:"last_run,omitempty"` // nil until the reconciler has seen the domain run
+
+	Addresses readdress.Facts `json:"addresses,omitzero"` // as the guest last gave them
 }
 
 // tenure returns the epoch since which a writer has not been fenced.

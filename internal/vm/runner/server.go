@@ -80,7 +80,7 @@ func judgeBoot(r *vm.BootReport) (failed bool, _ error) {
 	if r == nil {
 		return false, errors.New("the server has not reported on its boot, so it may have stopped in its boot loader or initramfs")
 	}
-	if failed = r.Emergency || r.Booted && len(r.LocalMounts) > 0; r.Booted && !failed {
+	if failed = r.Emergency || r.Booted && len(r.LocalMounts) > 0 || r.AddressProblem != ""; r.Booted && !failed {
 		return false, nil
 	}
 	return failed, errors.New(strings.Join(r.Lines(), "; "))
