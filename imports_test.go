@@ -61,7 +61,7 @@ var importTable = []importRule{
 	{"internal/testkit/s3test", []string{"internal/base/loopback"}},
 	{"internal/disk/nbdclient", []string{"."}},
 	{"internal/vcenter", []string{"."}},
-	{"internal/vcenter/guests", with(libraries, "cluster/catalog", "internal/vcenter", "internal/server", "internal/monitor/events")},
+	{"internal/vcenter/guests", with(libraries, "admin/v1", "cluster/catalog", "internal/vcenter", "internal/server", "internal/monitor/events")},
 	{"internal/vm", with(libraries, "internal/disk/nbdclient")},
 	{"internal/vm/readdress", libraries},
 	{"internal/vm/hostcluster", with(libraries, "internal/vm", "internal/site/groupspec", "cluster/catalog")},

@@ -30,7 +30,8 @@ func (p Peer) String() string {
 
 // Authorise says who may call what. The local socket (its mode 0600 is the check) and target
 // (nodes forward to each other) may call everything; operator all but confirming the clock,
-// which is what holds end by, and changing the settings of retention locks; keeper those two,
+// which is what holds end by, changing the settings of retention locks, and changing the connection
+// to vCenter; keeper the first two,
 // holds, approving and cancelling requests, and what changes nothing; viewer what changes nothing.
 // A source may call nothing, although a node makes an exception for the files of its own groups. It
 // returns an error that wraps redoubt.ErrDenied.
@@ -50,8 +51,11 @@ func Authorise(p Peer, procedure string, readOnly bool) error {
 	if allowed || p.Local {
 		return nil
 	}
-	return &redoubt.Error{Op: "authorise", Object: p.String(), Err: fmt.Errorf("the role %s %s: %w", p.Role, limit, redoubt.ErrDenied),
-		Hint: fmt.Sprintf("use the local admin socket, or a certificate with the role %[1]s (on a node, run redoubt token create --role %[1]s --name NAME)", needed)}
+	hint := fmt.Sprintf("use the local admin socket, or a certificate with the role %[1]s (on a node, run redoubt token create --role %[1]s --name NAME)", needed)
+	if call.Rights.NotOperators != "" && !call.Rights.Keepers {
+		hint = "run the command as root on a node of the secondary site"
+	}
+	return &redoubt.Error{Op: "authorise", Object: p.String(), Err: fmt.Errorf("the role %s %s: %w", p.Role, limit, redoubt.ErrDenied), Hint: hint}
 }
 
 type peerKey struct{}

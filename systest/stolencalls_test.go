@@ -35,6 +35,7 @@ PreviewPolicy GetPolicy ListPolicies ExplainPolicy LabelHost
 PutPlan ValidatePlan ListPlans GetPlan DeletePlan PredictPlan StartPlan GetPlanRun ConfirmPlanStep CancelPlanRun
 ResumePlanRun CleanupPlanRun RunPlanScript CheckPlanScripts
 ListSuspicions GetArchive SetArchive ArchivePoint RemoveArchive GetKeys InitKeys VerifyRecoveryKey
+ConnectVCenter DisconnectVCenter GetVCenter ForgetVCenterMatch ListVCenterMachines
 GetSafeguards ListRequests ApproveRequest CancelRequest
 
 ProtectGroup {}

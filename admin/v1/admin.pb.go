@@ -6551,6 +6551,7 @@ type UnplannedFailoverRequest struct {
 	Hydrate         bool                   `protobuf:"varint,4,opt,name=hydrate,proto3" json:"hydrate,omitempty"`                                         // copy the disks to that node in the background
 	NoMachine       bool                   `protobuf:"varint,10,opt,name=no_machine,json=noMachine,proto3" json:"no_machine,omitempty"`                   // of a machine: open its disks, and do not start it
 	AllowUnreadable bool                   `protobuf:"varint,20,opt,name=allow_unreadable,json=allowUnreadable,proto3" json:"allow_unreadable,omitempty"` // continue even if parts of the disks cannot be read
+	NoPowerOff      bool                   `protobuf:"varint,30,opt,name=no_power_off,json=noPowerOff,proto3" json:"no_power_off,omitempty"`              // do not power off the server's VM through vCenter
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -6627,13 +6628,21 @@ func (x *UnplannedFailoverRequest) GetAllowUnreadable() bool {
 	return false
 }
 
+func (x *UnplannedFailoverRequest) GetNoPowerOff() bool {
+	if x != nil {
+		return x.NoPowerOff
+	}
+	return false
+}
+
 type UnplannedFailoverResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Promotion     *Promotion             `protobuf:"bytes,1,opt,name=promotion,proto3" json:"promotion,omitempty"`
 	Export        *Export                `protobuf:"bytes,2,opt,name=export,proto3" json:"export,omitempty"`
 	TookMs        uint64                 `protobuf:"varint,3,opt,name=took_ms,json=tookMs,proto3" json:"took_ms,omitempty"`
-	Warnings      []string               `protobuf:"bytes,4,rep,name=warnings,proto3" json:"warnings,omitempty"` // what an operator may not have meant, such as that the source answers
-	Verify        *VerifyStatus          `protobuf:"bytes,5,opt,name=verify,proto3" json:"verify,omitempty"`     // what was known about the equality of the sites
+	Warnings      []string               `protobuf:"bytes,4,rep,name=warnings,proto3" json:"warnings,omitempty"`                  // what an operator may not have meant, such as that the source answers
+	Verify        *VerifyStatus          `protobuf:"bytes,5,opt,name=verify,proto3" json:"verify,omitempty"`                      // what was known about the equality of the sites
+	PowerOff      *PowerOff              `protobuf:"bytes,30,opt,name=power_off,json=powerOff,proto3" json:"power_off,omitempty"` // unset unless the group was a VMware guest; a failure is also among the warnings
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6699,6 +6708,13 @@ func (x *UnplannedFailoverResponse) GetWarnings() []string {
 func (x *UnplannedFailoverResponse) GetVerify() *VerifyStatus {
 	if x != nil {
 		return x.Verify
+	}
+	return nil
+}
+
+func (x *UnplannedFailoverResponse) GetPowerOff() *PowerOff {
+	if x != nil {
+		return x.PowerOff
 	}
 	return nil
 }
@@ -7745,6 +7761,7 @@ type CheckFailoverRequest struct {
 	NoMachine       bool                   `protobuf:"varint,5,opt,name=no_machine,json=noMachine,proto3" json:"no_machine,omitempty"`
 	Unproven        bool                   `protobuf:"varint,6,opt,name=unproven,proto3" json:"unproven,omitempty"`                                       // of a failback
 	Force           bool                   `protobuf:"varint,30,opt,name=force,proto3" json:"force,omitempty"`                                            // of a failback
+	NoPowerOff      bool                   `protobuf:"varint,40,opt,name=no_power_off,json=noPowerOff,proto3" json:"no_power_off,omitempty"`              // of an unplanned failover
 	AllowUnreadable bool                   `protobuf:"varint,20,opt,name=allow_unreadable,json=allowUnreadable,proto3" json:"allow_unreadable,omitempty"` // continue even if parts of the disks cannot be read
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -7825,6 +7842,13 @@ func (x *CheckFailoverRequest) GetUnproven() bool {
 func (x *CheckFailoverRequest) GetForce() bool {
 	if x != nil {
 		return x.Force
+	}
+	return false
+}
+
+func (x *CheckFailoverRequest) GetNoPowerOff() bool {
+	if x != nil {
+		return x.NoPowerOff
 	}
 	return false
 }
@@ -9014,7 +9038,7 @@ var File_admin_v1_admin_proto protoreflect.FileDescriptor
 
 const file_admin_v1_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x14admin/v1/admin.proto\x12\x10redoubt.admin.v1\x1a\x17admin/v1/requests.proto\x1a\x14admin/v1/disks.proto\x1a\x15admin/v1/groups.proto\x1a\x16admin/v1/machine.proto\x1a\x18admin/v1/inventory.proto\x1a\x15admin/v1/doctor.proto\x1a\x15admin/v1/resync.proto\x1a\x14admin/v1/enrol.proto\x1a\x15admin/v1/events.proto\x1a\x15admin/v1/signin.proto\x1a\x13admin/v1/keys.proto\x1a\x13admin/v1/link.proto\x1a\x13admin/v1/lock.proto\x1a\x14admin/v1/relay.proto\x1a\x15admin/v1/report.proto\x1a\x15admin/v1/verify.proto\x1a\x15admin/v1/states.proto\x1a\x15admin/v1/branch.proto\x1a\x13admin/v1/plan.proto\x1a\x15admin/v1/runner.proto\x1a\x15admin/v1/policy.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x12admin/v1/job.proto\x1a\x12admin/v1/gap.proto\x1a\x18admin/v1/suspicion.proto\x1a\x17admin/v1/timeline.proto\x1a\x14admin/v1/files.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x17admin/v1/bookmark.proto\x1a\x16admin/v1/barrier.proto\x1a\x14admin/v1/check.proto\x1a\x14admin/v1/alert.proto\x1a\x16admin/v1/archive.proto\"2\n" +
+	"\x14admin/v1/admin.proto\x12\x10redoubt.admin.v1\x1a\x17admin/v1/requests.proto\x1a\x14admin/v1/disks.proto\x1a\x15admin/v1/groups.proto\x1a\x16admin/v1/machine.proto\x1a\x18admin/v1/inventory.proto\x1a\x15admin/v1/doctor.proto\x1a\x15admin/v1/resync.proto\x1a\x14admin/v1/enrol.proto\x1a\x15admin/v1/events.proto\x1a\x15admin/v1/signin.proto\x1a\x13admin/v1/keys.proto\x1a\x13admin/v1/link.proto\x1a\x13admin/v1/lock.proto\x1a\x14admin/v1/relay.proto\x1a\x15admin/v1/report.proto\x1a\x16admin/v1/vcenter.proto\x1a\x15admin/v1/verify.proto\x1a\x15admin/v1/states.proto\x1a\x15admin/v1/branch.proto\x1a\x13admin/v1/plan.proto\x1a\x15admin/v1/runner.proto\x1a\x15admin/v1/policy.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x12admin/v1/job.proto\x1a\x12admin/v1/gap.proto\x1a\x18admin/v1/suspicion.proto\x1a\x17admin/v1/timeline.proto\x1a\x14admin/v1/files.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x17admin/v1/bookmark.proto\x1a\x16admin/v1/barrier.proto\x1a\x14admin/v1/check.proto\x1a\x14admin/v1/alert.proto\x1a\x16admin/v1/archive.proto\"2\n" +
 	"\bPosition\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x10\n" +
 	"\x03lsn\x18\x02 \x01(\x04R\x03lsn\"D\n" +
@@ -9645,7 +9669,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x13CleanupTestResponse\x12\x10\n" +
 	"\x03ids\x18\x01 \x03(\tR\x03ids\x12\x1f\n" +
 	"\vfreed_bytes\x18\x02 \x01(\x04R\n" +
-	"freedBytes\"\xdb\x01\n" +
+	"freedBytes\"\xfd\x01\n" +
 	"\x18UnplannedFailoverRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x121\n" +
 	"\x05point\x18\x02 \x01(\v2\x1b.redoubt.admin.v1.PointSpecR\x05point\x12\x12\n" +
@@ -9654,13 +9678,16 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"no_machine\x18\n" +
 	" \x01(\bR\tnoMachine\x12)\n" +
-	"\x10allow_unreadable\x18\x14 \x01(\bR\x0fallowUnreadable\"\xf5\x01\n" +
+	"\x10allow_unreadable\x18\x14 \x01(\bR\x0fallowUnreadable\x12 \n" +
+	"\fno_power_off\x18\x1e \x01(\bR\n" +
+	"noPowerOff\"\xae\x02\n" +
 	"\x19UnplannedFailoverResponse\x129\n" +
 	"\tpromotion\x18\x01 \x01(\v2\x1b.redoubt.admin.v1.PromotionR\tpromotion\x120\n" +
 	"\x06export\x18\x02 \x01(\v2\x18.redoubt.admin.v1.ExportR\x06export\x12\x17\n" +
 	"\atook_ms\x18\x03 \x01(\x04R\x06tookMs\x12\x1a\n" +
 	"\bwarnings\x18\x04 \x03(\tR\bwarnings\x126\n" +
-	"\x06verify\x18\x05 \x01(\v2\x1e.redoubt.admin.v1.VerifyStatusR\x06verify\"\xc9\x01\n" +
+	"\x06verify\x18\x05 \x01(\v2\x1e.redoubt.admin.v1.VerifyStatusR\x06verify\x127\n" +
+	"\tpower_off\x18\x1e \x01(\v2\x1a.redoubt.admin.v1.PowerOffR\bpowerOff\"\xc9\x01\n" +
 	"\x1aChangeRecoveryPointRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x121\n" +
 	"\x05point\x18\x02 \x01(\v2\x1b.redoubt.admin.v1.PointSpecR\x05point\x12\x18\n" +
@@ -9746,7 +9773,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\tpaused_ms\x18\x03 \x01(\x04R\bpausedMs\x12\x1b\n" +
 	"\toutage_ms\x18\x06 \x01(\x04R\boutageMs\x12\x16\n" +
 	"\x06writer\x18\x04 \x01(\tR\x06writer\x12\x1a\n" +
-	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"\x83\x02\n" +
+	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"\xa5\x02\n" +
 	"\x14CheckFailoverRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x12\n" +
@@ -9755,7 +9782,9 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"no_machine\x18\x05 \x01(\bR\tnoMachine\x12\x1a\n" +
 	"\bunproven\x18\x06 \x01(\bR\bunproven\x12\x14\n" +
-	"\x05force\x18\x1e \x01(\bR\x05force\x12)\n" +
+	"\x05force\x18\x1e \x01(\bR\x05force\x12 \n" +
+	"\fno_power_off\x18( \x01(\bR\n" +
+	"noPowerOff\x12)\n" +
 	"\x10allow_unreadable\x18\x14 \x01(\bR\x0fallowUnreadable\"\xb4\x01\n" +
 	"\x15CheckFailoverResponse\x127\n" +
 	"\x06checks\x18\x01 \x03(\v2\x1f.redoubt.admin.v1.FailoverCheckR\x06checks\x12\x14\n" +
@@ -9850,7 +9879,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x04hint\x18\x04 \x01(\tR\x04hint\x12\x18\n" +
 	"\amessage\x18\x05 \x01(\tR\amessage\x12\x14\n" +
 	"\x05steps\x18\x06 \x01(\tR\x05steps\x12 \n" +
-	"\vdescription\x18\a \x01(\tR\vdescription2\xabm\n" +
+	"\vdescription\x18\a \x01(\tR\vdescription2\xc6q\n" +
 	"\fAdminService\x12Y\n" +
 	"\tGetStatus\x12\".redoubt.admin.v1.GetStatusRequest\x1a#.redoubt.admin.v1.GetStatusResponse\"\x03\x90\x02\x01\x12\\\n" +
 	"\n" +
@@ -9931,7 +9960,13 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\rRemoveArchive\x12&.redoubt.admin.v1.RemoveArchiveRequest\x1a'.redoubt.admin.v1.RemoveArchiveResponse\x12\\\n" +
 	"\n" +
 	"GetArchive\x12#.redoubt.admin.v1.GetArchiveRequest\x1a$.redoubt.admin.v1.GetArchiveResponse\"\x03\x90\x02\x01\x12]\n" +
-	"\fArchivePoint\x12%.redoubt.admin.v1.ArchivePointRequest\x1a&.redoubt.admin.v1.ArchivePointResponse\x12T\n" +
+	"\fArchivePoint\x12%.redoubt.admin.v1.ArchivePointRequest\x1a&.redoubt.admin.v1.ArchivePointResponse\x12c\n" +
+	"\x0eConnectVCenter\x12'.redoubt.admin.v1.ConnectVCenterRequest\x1a(.redoubt.admin.v1.ConnectVCenterResponse\x12l\n" +
+	"\x11DisconnectVCenter\x12*.redoubt.admin.v1.DisconnectVCenterRequest\x1a+.redoubt.admin.v1.DisconnectVCenterResponse\x12\\\n" +
+	"\n" +
+	"GetVCenter\x12#.redoubt.admin.v1.GetVCenterRequest\x1a$.redoubt.admin.v1.GetVCenterResponse\"\x03\x90\x02\x01\x12o\n" +
+	"\x12ForgetVCenterMatch\x12+.redoubt.admin.v1.ForgetVCenterMatchRequest\x1a,.redoubt.admin.v1.ForgetVCenterMatchResponse\x12w\n" +
+	"\x13ListVCenterMachines\x12,.redoubt.admin.v1.ListVCenterMachinesRequest\x1a-.redoubt.admin.v1.ListVCenterMachinesResponse\"\x03\x90\x02\x01\x12T\n" +
 	"\tDropSpool\x12\".redoubt.admin.v1.DropSpoolRequest\x1a#.redoubt.admin.v1.DropSpoolResponse\x12Y\n" +
 	"\n" +
 	"ExportSeed\x12#.redoubt.admin.v1.ExportSeedRequest\x1a$.redoubt.admin.v1.ExportSeedResponse0\x01\x12W\n" +
@@ -10177,231 +10212,242 @@ var file_admin_v1_admin_proto_goTypes = []any{
 	(BookmarkKind)(0),                   // 135: redoubt.admin.v1.BookmarkKind
 	(*HookStep)(nil),                    // 136: redoubt.admin.v1.HookStep
 	(*HeldRequest)(nil),                 // 137: redoubt.admin.v1.HeldRequest
-	(*OutageEstimate)(nil),              // 138: redoubt.admin.v1.OutageEstimate
-	(*GetLagHistoryRequest)(nil),        // 139: redoubt.admin.v1.GetLagHistoryRequest
-	(*GetReportRequest)(nil),            // 140: redoubt.admin.v1.GetReportRequest
-	(*GetTimelineRequest)(nil),          // 141: redoubt.admin.v1.GetTimelineRequest
-	(*ListSuspicionsRequest)(nil),       // 142: redoubt.admin.v1.ListSuspicionsRequest
-	(*CloseSuspicionRequest)(nil),       // 143: redoubt.admin.v1.CloseSuspicionRequest
-	(*ResolvePointRequest)(nil),         // 144: redoubt.admin.v1.ResolvePointRequest
-	(*ListFilesRequest)(nil),            // 145: redoubt.admin.v1.ListFilesRequest
-	(*ReadFileRequest)(nil),             // 146: redoubt.admin.v1.ReadFileRequest
-	(*ReadTreeRequest)(nil),             // 147: redoubt.admin.v1.ReadTreeRequest
-	(*ListFileVersionsRequest)(nil),     // 148: redoubt.admin.v1.ListFileVersionsRequest
-	(*RestoreFilesRequest)(nil),         // 149: redoubt.admin.v1.RestoreFilesRequest
-	(*ListEventsRequest)(nil),           // 150: redoubt.admin.v1.ListEventsRequest
-	(*VerifyEventsRequest)(nil),         // 151: redoubt.admin.v1.VerifyEventsRequest
-	(*AcceptEventsRequest)(nil),         // 152: redoubt.admin.v1.AcceptEventsRequest
-	(*ForwardEventsRequest)(nil),        // 153: redoubt.admin.v1.ForwardEventsRequest
-	(*GetEventForwardingRequest)(nil),   // 154: redoubt.admin.v1.GetEventForwardingRequest
-	(*StartMachineRequest)(nil),         // 155: redoubt.admin.v1.StartMachineRequest
-	(*GetPlacementRequest)(nil),         // 156: redoubt.admin.v1.GetPlacementRequest
-	(*GetScreenshotRequest)(nil),        // 157: redoubt.admin.v1.GetScreenshotRequest
-	(*MapMachinesRequest)(nil),          // 158: redoubt.admin.v1.MapMachinesRequest
-	(*ListMachineMappingsRequest)(nil),  // 159: redoubt.admin.v1.ListMachineMappingsRequest
-	(*CheckMachinesRequest)(nil),        // 160: redoubt.admin.v1.CheckMachinesRequest
-	(*AddBookmarkSetRequest)(nil),       // 161: redoubt.admin.v1.AddBookmarkSetRequest
-	(*BarrierRequest)(nil),              // 162: redoubt.admin.v1.BarrierRequest
-	(*ListBookmarksRequest)(nil),        // 163: redoubt.admin.v1.ListBookmarksRequest
-	(*LockRetentionRequest)(nil),        // 164: redoubt.admin.v1.LockRetentionRequest
-	(*UnlockRetentionRequest)(nil),      // 165: redoubt.admin.v1.UnlockRetentionRequest
-	(*GetLockSettingsRequest)(nil),      // 166: redoubt.admin.v1.GetLockSettingsRequest
-	(*SetLockSettingsRequest)(nil),      // 167: redoubt.admin.v1.SetLockSettingsRequest
-	(*GetSafeguardsRequest)(nil),        // 168: redoubt.admin.v1.GetSafeguardsRequest
-	(*SetSafeguardsRequest)(nil),        // 169: redoubt.admin.v1.SetSafeguardsRequest
-	(*ListRequestsRequest)(nil),         // 170: redoubt.admin.v1.ListRequestsRequest
-	(*ApproveRequestRequest)(nil),       // 171: redoubt.admin.v1.ApproveRequestRequest
-	(*CancelRequestRequest)(nil),        // 172: redoubt.admin.v1.CancelRequestRequest
-	(*ResynchroniseRequest)(nil),        // 173: redoubt.admin.v1.ResynchroniseRequest
-	(*SetLinkRequest)(nil),              // 174: redoubt.admin.v1.SetLinkRequest
-	(*DeleteLinkRequest)(nil),           // 175: redoubt.admin.v1.DeleteLinkRequest
-	(*ListLinksRequest)(nil),            // 176: redoubt.admin.v1.ListLinksRequest
-	(*ListAlertsRequest)(nil),           // 177: redoubt.admin.v1.ListAlertsRequest
-	(*PutAlertChannelRequest)(nil),      // 178: redoubt.admin.v1.PutAlertChannelRequest
-	(*DeleteAlertChannelRequest)(nil),   // 179: redoubt.admin.v1.DeleteAlertChannelRequest
-	(*SetAlertTimingRequest)(nil),       // 180: redoubt.admin.v1.SetAlertTimingRequest
-	(*TestAlertsRequest)(nil),           // 181: redoubt.admin.v1.TestAlertsRequest
-	(*SetArchiveRequest)(nil),           // 182: redoubt.admin.v1.SetArchiveRequest
-	(*RemoveArchiveRequest)(nil),        // 183: redoubt.admin.v1.RemoveArchiveRequest
-	(*GetArchiveRequest)(nil),           // 184: redoubt.admin.v1.GetArchiveRequest
-	(*ArchivePointRequest)(nil),         // 185: redoubt.admin.v1.ArchivePointRequest
-	(*DropSpoolRequest)(nil),            // 186: redoubt.admin.v1.DropSpoolRequest
-	(*ExportSeedRequest)(nil),           // 187: redoubt.admin.v1.ExportSeedRequest
-	(*ImportSeedRequest)(nil),           // 188: redoubt.admin.v1.ImportSeedRequest
-	(*VerifyRequest)(nil),               // 189: redoubt.admin.v1.VerifyRequest
-	(*GetVerifyRequest)(nil),            // 190: redoubt.admin.v1.GetVerifyRequest
-	(*PlannedFailoverRequest)(nil),      // 191: redoubt.admin.v1.PlannedFailoverRequest
-	(*DiagnoseRequest)(nil),             // 192: redoubt.admin.v1.DiagnoseRequest
-	(*ListJobsRequest)(nil),             // 193: redoubt.admin.v1.ListJobsRequest
-	(*GetJobRequest)(nil),               // 194: redoubt.admin.v1.GetJobRequest
-	(*CancelJobRequest)(nil),            // 195: redoubt.admin.v1.CancelJobRequest
-	(*ListBranchesRequest)(nil),         // 196: redoubt.admin.v1.ListBranchesRequest
-	(*DropBranchRequest)(nil),           // 197: redoubt.admin.v1.DropBranchRequest
-	(*StreamBranchRequest)(nil),         // 198: redoubt.admin.v1.StreamBranchRequest
-	(*PauseGroupRequest)(nil),           // 199: redoubt.admin.v1.PauseGroupRequest
-	(*ResumeGroupRequest)(nil),          // 200: redoubt.admin.v1.ResumeGroupRequest
-	(*UnprotectGroupRequest)(nil),       // 201: redoubt.admin.v1.UnprotectGroupRequest
-	(*ProtectGroupRequest)(nil),         // 202: redoubt.admin.v1.ProtectGroupRequest
-	(*ForgetGroupRequest)(nil),          // 203: redoubt.admin.v1.ForgetGroupRequest
-	(*RunCheckRequest)(nil),             // 204: redoubt.admin.v1.RunCheckRequest
-	(*BisectRequest)(nil),               // 205: redoubt.admin.v1.BisectRequest
-	(*ListChecksRequest)(nil),           // 206: redoubt.admin.v1.ListChecksRequest
-	(*GrowDiskRequest)(nil),             // 207: redoubt.admin.v1.GrowDiskRequest
-	(*RemoveDiskRequest)(nil),           // 208: redoubt.admin.v1.RemoveDiskRequest
-	(*SetMachineRequest)(nil),           // 209: redoubt.admin.v1.SetMachineRequest
-	(*ProbeMachineRequest)(nil),         // 210: redoubt.admin.v1.ProbeMachineRequest
-	(*ListMachinesRequest)(nil),         // 211: redoubt.admin.v1.ListMachinesRequest
-	(*ProtectMachineRequest)(nil),       // 212: redoubt.admin.v1.ProtectMachineRequest
-	(*CreateGroupRequest)(nil),          // 213: redoubt.admin.v1.CreateGroupRequest
-	(*ChangeGroupRequest)(nil),          // 214: redoubt.admin.v1.ChangeGroupRequest
-	(*DeleteGroupRequest)(nil),          // 215: redoubt.admin.v1.DeleteGroupRequest
-	(*GetConfigRequest)(nil),            // 216: redoubt.admin.v1.GetConfigRequest
-	(*CreateTokenRequest)(nil),          // 217: redoubt.admin.v1.CreateTokenRequest
-	(*ListTokensRequest)(nil),           // 218: redoubt.admin.v1.ListTokensRequest
-	(*DeleteTokenRequest)(nil),          // 219: redoubt.admin.v1.DeleteTokenRequest
-	(*ListHostsRequest)(nil),            // 220: redoubt.admin.v1.ListHostsRequest
-	(*ApproveHostRequest)(nil),          // 221: redoubt.admin.v1.ApproveHostRequest
-	(*HostRequest)(nil),                 // 222: redoubt.admin.v1.HostRequest
-	(*RenameHostRequest)(nil),           // 223: redoubt.admin.v1.RenameHostRequest
-	(*RotateAuthorityRequest)(nil),      // 224: redoubt.admin.v1.RotateAuthorityRequest
-	(*GetKeysRequest)(nil),              // 225: redoubt.admin.v1.GetKeysRequest
-	(*InitKeysRequest)(nil),             // 226: redoubt.admin.v1.InitKeysRequest
-	(*VerifyRecoveryKeyRequest)(nil),    // 227: redoubt.admin.v1.VerifyRecoveryKeyRequest
-	(*RotateKeysRequest)(nil),           // 228: redoubt.admin.v1.RotateKeysRequest
-	(*InviteToConsoleRequest)(nil),      // 229: redoubt.admin.v1.InviteToConsoleRequest
-	(*SignOutOfConsoleRequest)(nil),     // 230: redoubt.admin.v1.SignOutOfConsoleRequest
-	(*PutPolicyRequest)(nil),            // 231: redoubt.admin.v1.PutPolicyRequest
-	(*PreviewPolicyRequest)(nil),        // 232: redoubt.admin.v1.PreviewPolicyRequest
-	(*GetPolicyRequest)(nil),            // 233: redoubt.admin.v1.GetPolicyRequest
-	(*ListPoliciesRequest)(nil),         // 234: redoubt.admin.v1.ListPoliciesRequest
-	(*DeletePolicyRequest)(nil),         // 235: redoubt.admin.v1.DeletePolicyRequest
-	(*ExplainPolicyRequest)(nil),        // 236: redoubt.admin.v1.ExplainPolicyRequest
-	(*AcceptPolicyRequest)(nil),         // 237: redoubt.admin.v1.AcceptPolicyRequest
-	(*LabelHostRequest)(nil),            // 238: redoubt.admin.v1.LabelHostRequest
-	(*PutPlanRequest)(nil),              // 239: redoubt.admin.v1.PutPlanRequest
-	(*ValidatePlanRequest)(nil),         // 240: redoubt.admin.v1.ValidatePlanRequest
-	(*ListPlansRequest)(nil),            // 241: redoubt.admin.v1.ListPlansRequest
-	(*GetPlanRequest)(nil),              // 242: redoubt.admin.v1.GetPlanRequest
-	(*DeletePlanRequest)(nil),           // 243: redoubt.admin.v1.DeletePlanRequest
-	(*StartPlanRequest)(nil),            // 244: redoubt.admin.v1.StartPlanRequest
-	(*GetPlanRunRequest)(nil),           // 245: redoubt.admin.v1.GetPlanRunRequest
-	(*ConfirmPlanStepRequest)(nil),      // 246: redoubt.admin.v1.ConfirmPlanStepRequest
-	(*CancelPlanRunRequest)(nil),        // 247: redoubt.admin.v1.CancelPlanRunRequest
-	(*ResumePlanRunRequest)(nil),        // 248: redoubt.admin.v1.ResumePlanRunRequest
-	(*CleanupPlanRunRequest)(nil),       // 249: redoubt.admin.v1.CleanupPlanRunRequest
-	(*PredictPlanRequest)(nil),          // 250: redoubt.admin.v1.PredictPlanRequest
-	(*RunPlanScriptRequest)(nil),        // 251: redoubt.admin.v1.RunPlanScriptRequest
-	(*CheckPlanScriptsRequest)(nil),     // 252: redoubt.admin.v1.CheckPlanScriptsRequest
-	(*GetLagHistoryResponse)(nil),       // 253: redoubt.admin.v1.GetLagHistoryResponse
-	(*GetReportResponse)(nil),           // 254: redoubt.admin.v1.GetReportResponse
-	(*GetTimelineResponse)(nil),         // 255: redoubt.admin.v1.GetTimelineResponse
-	(*ListSuspicionsResponse)(nil),      // 256: redoubt.admin.v1.ListSuspicionsResponse
-	(*CloseSuspicionResponse)(nil),      // 257: redoubt.admin.v1.CloseSuspicionResponse
-	(*ResolvePointResponse)(nil),        // 258: redoubt.admin.v1.ResolvePointResponse
-	(*ListFilesResponse)(nil),           // 259: redoubt.admin.v1.ListFilesResponse
-	(*ReadTreeResponse)(nil),            // 260: redoubt.admin.v1.ReadTreeResponse
-	(*ListFileVersionsResponse)(nil),    // 261: redoubt.admin.v1.ListFileVersionsResponse
-	(*RestoreFilesResponse)(nil),        // 262: redoubt.admin.v1.RestoreFilesResponse
-	(*ListEventsResponse)(nil),          // 263: redoubt.admin.v1.ListEventsResponse
-	(*VerifyEventsResponse)(nil),        // 264: redoubt.admin.v1.VerifyEventsResponse
-	(*AcceptEventsResponse)(nil),        // 265: redoubt.admin.v1.AcceptEventsResponse
-	(*ForwardEventsResponse)(nil),       // 266: redoubt.admin.v1.ForwardEventsResponse
-	(*GetEventForwardingResponse)(nil),  // 267: redoubt.admin.v1.GetEventForwardingResponse
-	(*StartMachineResponse)(nil),        // 268: redoubt.admin.v1.StartMachineResponse
-	(*GetPlacementResponse)(nil),        // 269: redoubt.admin.v1.GetPlacementResponse
-	(*GetScreenshotResponse)(nil),       // 270: redoubt.admin.v1.GetScreenshotResponse
-	(*MapMachinesResponse)(nil),         // 271: redoubt.admin.v1.MapMachinesResponse
-	(*ListMachineMappingsResponse)(nil), // 272: redoubt.admin.v1.ListMachineMappingsResponse
-	(*CheckMachinesResponse)(nil),       // 273: redoubt.admin.v1.CheckMachinesResponse
-	(*AddBookmarkSetResponse)(nil),      // 274: redoubt.admin.v1.AddBookmarkSetResponse
-	(*BarrierResponse)(nil),             // 275: redoubt.admin.v1.BarrierResponse
-	(*ListBookmarksResponse)(nil),       // 276: redoubt.admin.v1.ListBookmarksResponse
-	(*LockRetentionResponse)(nil),       // 277: redoubt.admin.v1.LockRetentionResponse
-	(*UnlockRetentionResponse)(nil),     // 278: redoubt.admin.v1.UnlockRetentionResponse
-	(*LockSettings)(nil),                // 279: redoubt.admin.v1.LockSettings
-	(*GetSafeguardsResponse)(nil),       // 280: redoubt.admin.v1.GetSafeguardsResponse
-	(*SetSafeguardsResponse)(nil),       // 281: redoubt.admin.v1.SetSafeguardsResponse
-	(*ListRequestsResponse)(nil),        // 282: redoubt.admin.v1.ListRequestsResponse
-	(*ApproveRequestResponse)(nil),      // 283: redoubt.admin.v1.ApproveRequestResponse
-	(*CancelRequestResponse)(nil),       // 284: redoubt.admin.v1.CancelRequestResponse
-	(*ResynchroniseResponse)(nil),       // 285: redoubt.admin.v1.ResynchroniseResponse
-	(*SetLinkResponse)(nil),             // 286: redoubt.admin.v1.SetLinkResponse
-	(*DeleteLinkResponse)(nil),          // 287: redoubt.admin.v1.DeleteLinkResponse
-	(*ListLinksResponse)(nil),           // 288: redoubt.admin.v1.ListLinksResponse
-	(*ListAlertsResponse)(nil),          // 289: redoubt.admin.v1.ListAlertsResponse
-	(*PutAlertChannelResponse)(nil),     // 290: redoubt.admin.v1.PutAlertChannelResponse
-	(*DeleteAlertChannelResponse)(nil),  // 291: redoubt.admin.v1.DeleteAlertChannelResponse
-	(*SetAlertTimingResponse)(nil),      // 292: redoubt.admin.v1.SetAlertTimingResponse
-	(*TestAlertsResponse)(nil),          // 293: redoubt.admin.v1.TestAlertsResponse
-	(*SetArchiveResponse)(nil),          // 294: redoubt.admin.v1.SetArchiveResponse
-	(*RemoveArchiveResponse)(nil),       // 295: redoubt.admin.v1.RemoveArchiveResponse
-	(*GetArchiveResponse)(nil),          // 296: redoubt.admin.v1.GetArchiveResponse
-	(*ArchivePointResponse)(nil),        // 297: redoubt.admin.v1.ArchivePointResponse
-	(*DropSpoolResponse)(nil),           // 298: redoubt.admin.v1.DropSpoolResponse
-	(*ExportSeedResponse)(nil),          // 299: redoubt.admin.v1.ExportSeedResponse
-	(*ImportSeedResponse)(nil),          // 300: redoubt.admin.v1.ImportSeedResponse
-	(*VerifyResponse)(nil),              // 301: redoubt.admin.v1.VerifyResponse
-	(*GetVerifyResponse)(nil),           // 302: redoubt.admin.v1.GetVerifyResponse
-	(*PlannedFailoverResponse)(nil),     // 303: redoubt.admin.v1.PlannedFailoverResponse
-	(*DiagnoseResponse)(nil),            // 304: redoubt.admin.v1.DiagnoseResponse
-	(*ListJobsResponse)(nil),            // 305: redoubt.admin.v1.ListJobsResponse
-	(*GetJobResponse)(nil),              // 306: redoubt.admin.v1.GetJobResponse
-	(*CancelJobResponse)(nil),           // 307: redoubt.admin.v1.CancelJobResponse
-	(*ListBranchesResponse)(nil),        // 308: redoubt.admin.v1.ListBranchesResponse
-	(*DropBranchResponse)(nil),          // 309: redoubt.admin.v1.DropBranchResponse
-	(*StreamBranchResponse)(nil),        // 310: redoubt.admin.v1.StreamBranchResponse
-	(*PauseGroupResponse)(nil),          // 311: redoubt.admin.v1.PauseGroupResponse
-	(*ResumeGroupResponse)(nil),         // 312: redoubt.admin.v1.ResumeGroupResponse
-	(*UnprotectGroupResponse)(nil),      // 313: redoubt.admin.v1.UnprotectGroupResponse
-	(*ProtectGroupResponse)(nil),        // 314: redoubt.admin.v1.ProtectGroupResponse
-	(*ForgetGroupResponse)(nil),         // 315: redoubt.admin.v1.ForgetGroupResponse
-	(*RunCheckResponse)(nil),            // 316: redoubt.admin.v1.RunCheckResponse
-	(*BisectResponse)(nil),              // 317: redoubt.admin.v1.BisectResponse
-	(*ListChecksResponse)(nil),          // 318: redoubt.admin.v1.ListChecksResponse
-	(*GrowDiskResponse)(nil),            // 319: redoubt.admin.v1.GrowDiskResponse
-	(*RemoveDiskResponse)(nil),          // 320: redoubt.admin.v1.RemoveDiskResponse
-	(*SetMachineResponse)(nil),          // 321: redoubt.admin.v1.SetMachineResponse
-	(*ProbeMachineResponse)(nil),        // 322: redoubt.admin.v1.ProbeMachineResponse
-	(*ListMachinesResponse)(nil),        // 323: redoubt.admin.v1.ListMachinesResponse
-	(*ProtectMachineResponse)(nil),      // 324: redoubt.admin.v1.ProtectMachineResponse
-	(*CreateGroupResponse)(nil),         // 325: redoubt.admin.v1.CreateGroupResponse
-	(*ChangeGroupResponse)(nil),         // 326: redoubt.admin.v1.ChangeGroupResponse
-	(*DeleteGroupResponse)(nil),         // 327: redoubt.admin.v1.DeleteGroupResponse
-	(*GetConfigResponse)(nil),           // 328: redoubt.admin.v1.GetConfigResponse
-	(*CreateTokenResponse)(nil),         // 329: redoubt.admin.v1.CreateTokenResponse
-	(*ListTokensResponse)(nil),          // 330: redoubt.admin.v1.ListTokensResponse
-	(*DeleteTokenResponse)(nil),         // 331: redoubt.admin.v1.DeleteTokenResponse
-	(*ListHostsResponse)(nil),           // 332: redoubt.admin.v1.ListHostsResponse
-	(*HostResponse)(nil),                // 333: redoubt.admin.v1.HostResponse
-	(*RotateAuthorityResponse)(nil),     // 334: redoubt.admin.v1.RotateAuthorityResponse
-	(*GetKeysResponse)(nil),             // 335: redoubt.admin.v1.GetKeysResponse
-	(*InitKeysResponse)(nil),            // 336: redoubt.admin.v1.InitKeysResponse
-	(*VerifyRecoveryKeyResponse)(nil),   // 337: redoubt.admin.v1.VerifyRecoveryKeyResponse
-	(*RotateKeysResponse)(nil),          // 338: redoubt.admin.v1.RotateKeysResponse
-	(*InviteToConsoleResponse)(nil),     // 339: redoubt.admin.v1.InviteToConsoleResponse
-	(*SignOutOfConsoleResponse)(nil),    // 340: redoubt.admin.v1.SignOutOfConsoleResponse
-	(*PutPolicyResponse)(nil),           // 341: redoubt.admin.v1.PutPolicyResponse
-	(*PreviewPolicyResponse)(nil),       // 342: redoubt.admin.v1.PreviewPolicyResponse
-	(*GetPolicyResponse)(nil),           // 343: redoubt.admin.v1.GetPolicyResponse
-	(*ListPoliciesResponse)(nil),        // 344: redoubt.admin.v1.ListPoliciesResponse
-	(*DeletePolicyResponse)(nil),        // 345: redoubt.admin.v1.DeletePolicyResponse
-	(*ExplainPolicyResponse)(nil),       // 346: redoubt.admin.v1.ExplainPolicyResponse
-	(*AcceptPolicyResponse)(nil),        // 347: redoubt.admin.v1.AcceptPolicyResponse
-	(*LabelHostResponse)(nil),           // 348: redoubt.admin.v1.LabelHostResponse
-	(*PutPlanResponse)(nil),             // 349: redoubt.admin.v1.PutPlanResponse
-	(*ValidatePlanResponse)(nil),        // 350: redoubt.admin.v1.ValidatePlanResponse
-	(*ListPlansResponse)(nil),           // 351: redoubt.admin.v1.ListPlansResponse
-	(*GetPlanResponse)(nil),             // 352: redoubt.admin.v1.GetPlanResponse
-	(*DeletePlanResponse)(nil),          // 353: redoubt.admin.v1.DeletePlanResponse
-	(*StartPlanResponse)(nil),           // 354: redoubt.admin.v1.StartPlanResponse
-	(*GetPlanRunResponse)(nil),          // 355: redoubt.admin.v1.GetPlanRunResponse
-	(*ConfirmPlanStepResponse)(nil),     // 356: redoubt.admin.v1.ConfirmPlanStepResponse
-	(*CancelPlanRunResponse)(nil),       // 357: redoubt.admin.v1.CancelPlanRunResponse
-	(*ResumePlanRunResponse)(nil),       // 358: redoubt.admin.v1.ResumePlanRunResponse
-	(*CleanupPlanRunResponse)(nil),      // 359: redoubt.admin.v1.CleanupPlanRunResponse
-	(*PredictPlanResponse)(nil),         // 360: redoubt.admin.v1.PredictPlanResponse
-	(*RunPlanScriptResponse)(nil),       // 361: redoubt.admin.v1.RunPlanScriptResponse
-	(*CheckPlanScriptsResponse)(nil),    // 362: redoubt.admin.v1.CheckPlanScriptsResponse
+	(*PowerOff)(nil),                    // 138: redoubt.admin.v1.PowerOff
+	(*OutageEstimate)(nil),              // 139: redoubt.admin.v1.OutageEstimate
+	(*GetLagHistoryRequest)(nil),        // 140: redoubt.admin.v1.GetLagHistoryRequest
+	(*GetReportRequest)(nil),            // 141: redoubt.admin.v1.GetReportRequest
+	(*GetTimelineRequest)(nil),          // 142: redoubt.admin.v1.GetTimelineRequest
+	(*ListSuspicionsRequest)(nil),       // 143: redoubt.admin.v1.ListSuspicionsRequest
+	(*CloseSuspicionRequest)(nil),       // 144: redoubt.admin.v1.CloseSuspicionRequest
+	(*ResolvePointRequest)(nil),         // 145: redoubt.admin.v1.ResolvePointRequest
+	(*ListFilesRequest)(nil),            // 146: redoubt.admin.v1.ListFilesRequest
+	(*ReadFileRequest)(nil),             // 147: redoubt.admin.v1.ReadFileRequest
+	(*ReadTreeRequest)(nil),             // 148: redoubt.admin.v1.ReadTreeRequest
+	(*ListFileVersionsRequest)(nil),     // 149: redoubt.admin.v1.ListFileVersionsRequest
+	(*RestoreFilesRequest)(nil),         // 150: redoubt.admin.v1.RestoreFilesRequest
+	(*ListEventsRequest)(nil),           // 151: redoubt.admin.v1.ListEventsRequest
+	(*VerifyEventsRequest)(nil),         // 152: redoubt.admin.v1.VerifyEventsRequest
+	(*AcceptEventsRequest)(nil),         // 153: redoubt.admin.v1.AcceptEventsRequest
+	(*ForwardEventsRequest)(nil),        // 154: redoubt.admin.v1.ForwardEventsRequest
+	(*GetEventForwardingRequest)(nil),   // 155: redoubt.admin.v1.GetEventForwardingRequest
+	(*StartMachineRequest)(nil),         // 156: redoubt.admin.v1.StartMachineRequest
+	(*GetPlacementRequest)(nil),         // 157: redoubt.admin.v1.GetPlacementRequest
+	(*GetScreenshotRequest)(nil),        // 158: redoubt.admin.v1.GetScreenshotRequest
+	(*MapMachinesRequest)(nil),          // 159: redoubt.admin.v1.MapMachinesRequest
+	(*ListMachineMappingsRequest)(nil),  // 160: redoubt.admin.v1.ListMachineMappingsRequest
+	(*CheckMachinesRequest)(nil),        // 161: redoubt.admin.v1.CheckMachinesRequest
+	(*AddBookmarkSetRequest)(nil),       // 162: redoubt.admin.v1.AddBookmarkSetRequest
+	(*BarrierRequest)(nil),              // 163: redoubt.admin.v1.BarrierRequest
+	(*ListBookmarksRequest)(nil),        // 164: redoubt.admin.v1.ListBookmarksRequest
+	(*LockRetentionRequest)(nil),        // 165: redoubt.admin.v1.LockRetentionRequest
+	(*UnlockRetentionRequest)(nil),      // 166: redoubt.admin.v1.UnlockRetentionRequest
+	(*GetLockSettingsRequest)(nil),      // 167: redoubt.admin.v1.GetLockSettingsRequest
+	(*SetLockSettingsRequest)(nil),      // 168: redoubt.admin.v1.SetLockSettingsRequest
+	(*GetSafeguardsRequest)(nil),        // 169: redoubt.admin.v1.GetSafeguardsRequest
+	(*SetSafeguardsRequest)(nil),        // 170: redoubt.admin.v1.SetSafeguardsRequest
+	(*ListRequestsRequest)(nil),         // 171: redoubt.admin.v1.ListRequestsRequest
+	(*ApproveRequestRequest)(nil),       // 172: redoubt.admin.v1.ApproveRequestRequest
+	(*CancelRequestRequest)(nil),        // 173: redoubt.admin.v1.CancelRequestRequest
+	(*ResynchroniseRequest)(nil),        // 174: redoubt.admin.v1.ResynchroniseRequest
+	(*SetLinkRequest)(nil),              // 175: redoubt.admin.v1.SetLinkRequest
+	(*DeleteLinkRequest)(nil),           // 176: redoubt.admin.v1.DeleteLinkRequest
+	(*ListLinksRequest)(nil),            // 177: redoubt.admin.v1.ListLinksRequest
+	(*ListAlertsRequest)(nil),           // 178: redoubt.admin.v1.ListAlertsRequest
+	(*PutAlertChannelRequest)(nil),      // 179: redoubt.admin.v1.PutAlertChannelRequest
+	(*DeleteAlertChannelRequest)(nil),   // 180: redoubt.admin.v1.DeleteAlertChannelRequest
+	(*SetAlertTimingRequest)(nil),       // 181: redoubt.admin.v1.SetAlertTimingRequest
+	(*TestAlertsRequest)(nil),           // 182: redoubt.admin.v1.TestAlertsRequest
+	(*SetArchiveRequest)(nil),           // 183: redoubt.admin.v1.SetArchiveRequest
+	(*RemoveArchiveRequest)(nil),        // 184: redoubt.admin.v1.RemoveArchiveRequest
+	(*GetArchiveRequest)(nil),           // 185: redoubt.admin.v1.GetArchiveRequest
+	(*ArchivePointRequest)(nil),         // 186: redoubt.admin.v1.ArchivePointRequest
+	(*ConnectVCenterRequest)(nil),       // 187: redoubt.admin.v1.ConnectVCenterRequest
+	(*DisconnectVCenterRequest)(nil),    // 188: redoubt.admin.v1.DisconnectVCenterRequest
+	(*GetVCenterRequest)(nil),           // 189: redoubt.admin.v1.GetVCenterRequest
+	(*ForgetVCenterMatchRequest)(nil),   // 190: redoubt.admin.v1.ForgetVCenterMatchRequest
+	(*ListVCenterMachinesRequest)(nil),  // 191: redoubt.admin.v1.ListVCenterMachinesRequest
+	(*DropSpoolRequest)(nil),            // 192: redoubt.admin.v1.DropSpoolRequest
+	(*ExportSeedRequest)(nil),           // 193: redoubt.admin.v1.ExportSeedRequest
+	(*ImportSeedRequest)(nil),           // 194: redoubt.admin.v1.ImportSeedRequest
+	(*VerifyRequest)(nil),               // 195: redoubt.admin.v1.VerifyRequest
+	(*GetVerifyRequest)(nil),            // 196: redoubt.admin.v1.GetVerifyRequest
+	(*PlannedFailoverRequest)(nil),      // 197: redoubt.admin.v1.PlannedFailoverRequest
+	(*DiagnoseRequest)(nil),             // 198: redoubt.admin.v1.DiagnoseRequest
+	(*ListJobsRequest)(nil),             // 199: redoubt.admin.v1.ListJobsRequest
+	(*GetJobRequest)(nil),               // 200: redoubt.admin.v1.GetJobRequest
+	(*CancelJobRequest)(nil),            // 201: redoubt.admin.v1.CancelJobRequest
+	(*ListBranchesRequest)(nil),         // 202: redoubt.admin.v1.ListBranchesRequest
+	(*DropBranchRequest)(nil),           // 203: redoubt.admin.v1.DropBranchRequest
+	(*StreamBranchRequest)(nil),         // 204: redoubt.admin.v1.StreamBranchRequest
+	(*PauseGroupRequest)(nil),           // 205: redoubt.admin.v1.PauseGroupRequest
+	(*ResumeGroupRequest)(nil),          // 206: redoubt.admin.v1.ResumeGroupRequest
+	(*UnprotectGroupRequest)(nil),       // 207: redoubt.admin.v1.UnprotectGroupRequest
+	(*ProtectGroupRequest)(nil),         // 208: redoubt.admin.v1.ProtectGroupRequest
+	(*ForgetGroupRequest)(nil),          // 209: redoubt.admin.v1.ForgetGroupRequest
+	(*RunCheckRequest)(nil),             // 210: redoubt.admin.v1.RunCheckRequest
+	(*BisectRequest)(nil),               // 211: redoubt.admin.v1.BisectRequest
+	(*ListChecksRequest)(nil),           // 212: redoubt.admin.v1.ListChecksRequest
+	(*GrowDiskRequest)(nil),             // 213: redoubt.admin.v1.GrowDiskRequest
+	(*RemoveDiskRequest)(nil),           // 214: redoubt.admin.v1.RemoveDiskRequest
+	(*SetMachineRequest)(nil),           // 215: redoubt.admin.v1.SetMachineRequest
+	(*ProbeMachineRequest)(nil),         // 216: redoubt.admin.v1.ProbeMachineRequest
+	(*ListMachinesRequest)(nil),         // 217: redoubt.admin.v1.ListMachinesRequest
+	(*ProtectMachineRequest)(nil),       // 218: redoubt.admin.v1.ProtectMachineRequest
+	(*CreateGroupRequest)(nil),          // 219: redoubt.admin.v1.CreateGroupRequest
+	(*ChangeGroupRequest)(nil),          // 220: redoubt.admin.v1.ChangeGroupRequest
+	(*DeleteGroupRequest)(nil),          // 221: redoubt.admin.v1.DeleteGroupRequest
+	(*GetConfigRequest)(nil),            // 222: redoubt.admin.v1.GetConfigRequest
+	(*CreateTokenRequest)(nil),          // 223: redoubt.admin.v1.CreateTokenRequest
+	(*ListTokensRequest)(nil),           // 224: redoubt.admin.v1.ListTokensRequest
+	(*DeleteTokenRequest)(nil),          // 225: redoubt.admin.v1.DeleteTokenRequest
+	(*ListHostsRequest)(nil),            // 226: redoubt.admin.v1.ListHostsRequest
+	(*ApproveHostRequest)(nil),          // 227: redoubt.admin.v1.ApproveHostRequest
+	(*HostRequest)(nil),                 // 228: redoubt.admin.v1.HostRequest
+	(*RenameHostRequest)(nil),           // 229: redoubt.admin.v1.RenameHostRequest
+	(*RotateAuthorityRequest)(nil),      // 230: redoubt.admin.v1.RotateAuthorityRequest
+	(*GetKeysRequest)(nil),              // 231: redoubt.admin.v1.GetKeysRequest
+	(*InitKeysRequest)(nil),             // 232: redoubt.admin.v1.InitKeysRequest
+	(*VerifyRecoveryKeyRequest)(nil),    // 233: redoubt.admin.v1.VerifyRecoveryKeyRequest
+	(*RotateKeysRequest)(nil),           // 234: redoubt.admin.v1.RotateKeysRequest
+	(*InviteToConsoleRequest)(nil),      // 235: redoubt.admin.v1.InviteToConsoleRequest
+	(*SignOutOfConsoleRequest)(nil),     // 236: redoubt.admin.v1.SignOutOfConsoleRequest
+	(*PutPolicyRequest)(nil),            // 237: redoubt.admin.v1.PutPolicyRequest
+	(*PreviewPolicyRequest)(nil),        // 238: redoubt.admin.v1.PreviewPolicyRequest
+	(*GetPolicyRequest)(nil),            // 239: redoubt.admin.v1.GetPolicyRequest
+	(*ListPoliciesRequest)(nil),         // 240: redoubt.admin.v1.ListPoliciesRequest
+	(*DeletePolicyRequest)(nil),         // 241: redoubt.admin.v1.DeletePolicyRequest
+	(*ExplainPolicyRequest)(nil),        // 242: redoubt.admin.v1.ExplainPolicyRequest
+	(*AcceptPolicyRequest)(nil),         // 243: redoubt.admin.v1.AcceptPolicyRequest
+	(*LabelHostRequest)(nil),            // 244: redoubt.admin.v1.LabelHostRequest
+	(*PutPlanRequest)(nil),              // 245: redoubt.admin.v1.PutPlanRequest
+	(*ValidatePlanRequest)(nil),         // 246: redoubt.admin.v1.ValidatePlanRequest
+	(*ListPlansRequest)(nil),            // 247: redoubt.admin.v1.ListPlansRequest
+	(*GetPlanRequest)(nil),              // 248: redoubt.admin.v1.GetPlanRequest
+	(*DeletePlanRequest)(nil),           // 249: redoubt.admin.v1.DeletePlanRequest
+	(*StartPlanRequest)(nil),            // 250: redoubt.admin.v1.StartPlanRequest
+	(*GetPlanRunRequest)(nil),           // 251: redoubt.admin.v1.GetPlanRunRequest
+	(*ConfirmPlanStepRequest)(nil),      // 252: redoubt.admin.v1.ConfirmPlanStepRequest
+	(*CancelPlanRunRequest)(nil),        // 253: redoubt.admin.v1.CancelPlanRunRequest
+	(*ResumePlanRunRequest)(nil),        // 254: redoubt.admin.v1.ResumePlanRunRequest
+	(*CleanupPlanRunRequest)(nil),       // 255: redoubt.admin.v1.CleanupPlanRunRequest
+	(*PredictPlanRequest)(nil),          // 256: redoubt.admin.v1.PredictPlanRequest
+	(*RunPlanScriptRequest)(nil),        // 257: redoubt.admin.v1.RunPlanScriptRequest
+	(*CheckPlanScriptsRequest)(nil),     // 258: redoubt.admin.v1.CheckPlanScriptsRequest
+	(*GetLagHistoryResponse)(nil),       // 259: redoubt.admin.v1.GetLagHistoryResponse
+	(*GetReportResponse)(nil),           // 260: redoubt.admin.v1.GetReportResponse
+	(*GetTimelineResponse)(nil),         // 261: redoubt.admin.v1.GetTimelineResponse
+	(*ListSuspicionsResponse)(nil),      // 262: redoubt.admin.v1.ListSuspicionsResponse
+	(*CloseSuspicionResponse)(nil),      // 263: redoubt.admin.v1.CloseSuspicionResponse
+	(*ResolvePointResponse)(nil),        // 264: redoubt.admin.v1.ResolvePointResponse
+	(*ListFilesResponse)(nil),           // 265: redoubt.admin.v1.ListFilesResponse
+	(*ReadTreeResponse)(nil),            // 266: redoubt.admin.v1.ReadTreeResponse
+	(*ListFileVersionsResponse)(nil),    // 267: redoubt.admin.v1.ListFileVersionsResponse
+	(*RestoreFilesResponse)(nil),        // 268: redoubt.admin.v1.RestoreFilesResponse
+	(*ListEventsResponse)(nil),          // 269: redoubt.admin.v1.ListEventsResponse
+	(*VerifyEventsResponse)(nil),        // 270: redoubt.admin.v1.VerifyEventsResponse
+	(*AcceptEventsResponse)(nil),        // 271: redoubt.admin.v1.AcceptEventsResponse
+	(*ForwardEventsResponse)(nil),       // 272: redoubt.admin.v1.ForwardEventsResponse
+	(*GetEventForwardingResponse)(nil),  // 273: redoubt.admin.v1.GetEventForwardingResponse
+	(*StartMachineResponse)(nil),        // 274: redoubt.admin.v1.StartMachineResponse
+	(*GetPlacementResponse)(nil),        // 275: redoubt.admin.v1.GetPlacementResponse
+	(*GetScreenshotResponse)(nil),       // 276: redoubt.admin.v1.GetScreenshotResponse
+	(*MapMachinesResponse)(nil),         // 277: redoubt.admin.v1.MapMachinesResponse
+	(*ListMachineMappingsResponse)(nil), // 278: redoubt.admin.v1.ListMachineMappingsResponse
+	(*CheckMachinesResponse)(nil),       // 279: redoubt.admin.v1.CheckMachinesResponse
+	(*AddBookmarkSetResponse)(nil),      // 280: redoubt.admin.v1.AddBookmarkSetResponse
+	(*BarrierResponse)(nil),             // 281: redoubt.admin.v1.BarrierResponse
+	(*ListBookmarksResponse)(nil),       // 282: redoubt.admin.v1.ListBookmarksResponse
+	(*LockRetentionResponse)(nil),       // 283: redoubt.admin.v1.LockRetentionResponse
+	(*UnlockRetentionResponse)(nil),     // 284: redoubt.admin.v1.UnlockRetentionResponse
+	(*LockSettings)(nil),                // 285: redoubt.admin.v1.LockSettings
+	(*GetSafeguardsResponse)(nil),       // 286: redoubt.admin.v1.GetSafeguardsResponse
+	(*SetSafeguardsResponse)(nil),       // 287: redoubt.admin.v1.SetSafeguardsResponse
+	(*ListRequestsResponse)(nil),        // 288: redoubt.admin.v1.ListRequestsResponse
+	(*ApproveRequestResponse)(nil),      // 289: redoubt.admin.v1.ApproveRequestResponse
+	(*CancelRequestResponse)(nil),       // 290: redoubt.admin.v1.CancelRequestResponse
+	(*ResynchroniseResponse)(nil),       // 291: redoubt.admin.v1.ResynchroniseResponse
+	(*SetLinkResponse)(nil),             // 292: redoubt.admin.v1.SetLinkResponse
+	(*DeleteLinkResponse)(nil),          // 293: redoubt.admin.v1.DeleteLinkResponse
+	(*ListLinksResponse)(nil),           // 294: redoubt.admin.v1.ListLinksResponse
+	(*ListAlertsResponse)(nil),          // 295: redoubt.admin.v1.ListAlertsResponse
+	(*PutAlertChannelResponse)(nil),     // 296: redoubt.admin.v1.PutAlertChannelResponse
+	(*DeleteAlertChannelResponse)(nil),  // 297: redoubt.admin.v1.DeleteAlertChannelResponse
+	(*SetAlertTimingResponse)(nil),      // 298: redoubt.admin.v1.SetAlertTimingResponse
+	(*TestAlertsResponse)(nil),          // 299: redoubt.admin.v1.TestAlertsResponse
+	(*SetArchiveResponse)(nil),          // 300: redoubt.admin.v1.SetArchiveResponse
+	(*RemoveArchiveResponse)(nil),       // 301: redoubt.admin.v1.RemoveArchiveResponse
+	(*GetArchiveResponse)(nil),          // 302: redoubt.admin.v1.GetArchiveResponse
+	(*ArchivePointResponse)(nil),        // 303: redoubt.admin.v1.ArchivePointResponse
+	(*ConnectVCenterResponse)(nil),      // 304: redoubt.admin.v1.ConnectVCenterResponse
+	(*DisconnectVCenterResponse)(nil),   // 305: redoubt.admin.v1.DisconnectVCenterResponse
+	(*GetVCenterResponse)(nil),          // 306: redoubt.admin.v1.GetVCenterResponse
+	(*ForgetVCenterMatchResponse)(nil),  // 307: redoubt.admin.v1.ForgetVCenterMatchResponse
+	(*ListVCenterMachinesResponse)(nil), // 308: redoubt.admin.v1.ListVCenterMachinesResponse
+	(*DropSpoolResponse)(nil),           // 309: redoubt.admin.v1.DropSpoolResponse
+	(*ExportSeedResponse)(nil),          // 310: redoubt.admin.v1.ExportSeedResponse
+	(*ImportSeedResponse)(nil),          // 311: redoubt.admin.v1.ImportSeedResponse
+	(*VerifyResponse)(nil),              // 312: redoubt.admin.v1.VerifyResponse
+	(*GetVerifyResponse)(nil),           // 313: redoubt.admin.v1.GetVerifyResponse
+	(*PlannedFailoverResponse)(nil),     // 314: redoubt.admin.v1.PlannedFailoverResponse
+	(*DiagnoseResponse)(nil),            // 315: redoubt.admin.v1.DiagnoseResponse
+	(*ListJobsResponse)(nil),            // 316: redoubt.admin.v1.ListJobsResponse
+	(*GetJobResponse)(nil),              // 317: redoubt.admin.v1.GetJobResponse
+	(*CancelJobResponse)(nil),           // 318: redoubt.admin.v1.CancelJobResponse
+	(*ListBranchesResponse)(nil),        // 319: redoubt.admin.v1.ListBranchesResponse
+	(*DropBranchResponse)(nil),          // 320: redoubt.admin.v1.DropBranchResponse
+	(*StreamBranchResponse)(nil),        // 321: redoubt.admin.v1.StreamBranchResponse
+	(*PauseGroupResponse)(nil),          // 322: redoubt.admin.v1.PauseGroupResponse
+	(*ResumeGroupResponse)(nil),         // 323: redoubt.admin.v1.ResumeGroupResponse
+	(*UnprotectGroupResponse)(nil),      // 324: redoubt.admin.v1.UnprotectGroupResponse
+	(*ProtectGroupResponse)(nil),        // 325: redoubt.admin.v1.ProtectGroupResponse
+	(*ForgetGroupResponse)(nil),         // 326: redoubt.admin.v1.ForgetGroupResponse
+	(*RunCheckResponse)(nil),            // 327: redoubt.admin.v1.RunCheckResponse
+	(*BisectResponse)(nil),              // 328: redoubt.admin.v1.BisectResponse
+	(*ListChecksResponse)(nil),          // 329: redoubt.admin.v1.ListChecksResponse
+	(*GrowDiskResponse)(nil),            // 330: redoubt.admin.v1.GrowDiskResponse
+	(*RemoveDiskResponse)(nil),          // 331: redoubt.admin.v1.RemoveDiskResponse
+	(*SetMachineResponse)(nil),          // 332: redoubt.admin.v1.SetMachineResponse
+	(*ProbeMachineResponse)(nil),        // 333: redoubt.admin.v1.ProbeMachineResponse
+	(*ListMachinesResponse)(nil),        // 334: redoubt.admin.v1.ListMachinesResponse
+	(*ProtectMachineResponse)(nil),      // 335: redoubt.admin.v1.ProtectMachineResponse
+	(*CreateGroupResponse)(nil),         // 336: redoubt.admin.v1.CreateGroupResponse
+	(*ChangeGroupResponse)(nil),         // 337: redoubt.admin.v1.ChangeGroupResponse
+	(*DeleteGroupResponse)(nil),         // 338: redoubt.admin.v1.DeleteGroupResponse
+	(*GetConfigResponse)(nil),           // 339: redoubt.admin.v1.GetConfigResponse
+	(*CreateTokenResponse)(nil),         // 340: redoubt.admin.v1.CreateTokenResponse
+	(*ListTokensResponse)(nil),          // 341: redoubt.admin.v1.ListTokensResponse
+	(*DeleteTokenResponse)(nil),         // 342: redoubt.admin.v1.DeleteTokenResponse
+	(*ListHostsResponse)(nil),           // 343: redoubt.admin.v1.ListHostsResponse
+	(*HostResponse)(nil),                // 344: redoubt.admin.v1.HostResponse
+	(*RotateAuthorityResponse)(nil),     // 345: redoubt.admin.v1.RotateAuthorityResponse
+	(*GetKeysResponse)(nil),             // 346: redoubt.admin.v1.GetKeysResponse
+	(*InitKeysResponse)(nil),            // 347: redoubt.admin.v1.InitKeysResponse
+	(*VerifyRecoveryKeyResponse)(nil),   // 348: redoubt.admin.v1.VerifyRecoveryKeyResponse
+	(*RotateKeysResponse)(nil),          // 349: redoubt.admin.v1.RotateKeysResponse
+	(*InviteToConsoleResponse)(nil),     // 350: redoubt.admin.v1.InviteToConsoleResponse
+	(*SignOutOfConsoleResponse)(nil),    // 351: redoubt.admin.v1.SignOutOfConsoleResponse
+	(*PutPolicyResponse)(nil),           // 352: redoubt.admin.v1.PutPolicyResponse
+	(*PreviewPolicyResponse)(nil),       // 353: redoubt.admin.v1.PreviewPolicyResponse
+	(*GetPolicyResponse)(nil),           // 354: redoubt.admin.v1.GetPolicyResponse
+	(*ListPoliciesResponse)(nil),        // 355: redoubt.admin.v1.ListPoliciesResponse
+	(*DeletePolicyResponse)(nil),        // 356: redoubt.admin.v1.DeletePolicyResponse
+	(*ExplainPolicyResponse)(nil),       // 357: redoubt.admin.v1.ExplainPolicyResponse
+	(*AcceptPolicyResponse)(nil),        // 358: redoubt.admin.v1.AcceptPolicyResponse
+	(*LabelHostResponse)(nil),           // 359: redoubt.admin.v1.LabelHostResponse
+	(*PutPlanResponse)(nil),             // 360: redoubt.admin.v1.PutPlanResponse
+	(*ValidatePlanResponse)(nil),        // 361: redoubt.admin.v1.ValidatePlanResponse
+	(*ListPlansResponse)(nil),           // 362: redoubt.admin.v1.ListPlansResponse
+	(*GetPlanResponse)(nil),             // 363: redoubt.admin.v1.GetPlanResponse
+	(*DeletePlanResponse)(nil),          // 364: redoubt.admin.v1.DeletePlanResponse
+	(*StartPlanResponse)(nil),           // 365: redoubt.admin.v1.StartPlanResponse
+	(*GetPlanRunResponse)(nil),          // 366: redoubt.admin.v1.GetPlanRunResponse
+	(*ConfirmPlanStepResponse)(nil),     // 367: redoubt.admin.v1.ConfirmPlanStepResponse
+	(*CancelPlanRunResponse)(nil),       // 368: redoubt.admin.v1.CancelPlanRunResponse
+	(*ResumePlanRunResponse)(nil),       // 369: redoubt.admin.v1.ResumePlanRunResponse
+	(*CleanupPlanRunResponse)(nil),      // 370: redoubt.admin.v1.CleanupPlanRunResponse
+	(*PredictPlanResponse)(nil),         // 371: redoubt.admin.v1.PredictPlanResponse
+	(*RunPlanScriptResponse)(nil),       // 372: redoubt.admin.v1.RunPlanScriptResponse
+	(*CheckPlanScriptsResponse)(nil),    // 373: redoubt.admin.v1.CheckPlanScriptsResponse
 }
 var file_admin_v1_admin_proto_depIdxs = []int32{
 	110, // 0: redoubt.admin.v1.PointSpec.time:type_name -> google.protobuf.Timestamp
@@ -10549,341 +10595,352 @@ var file_admin_v1_admin_proto_depIdxs = []int32{
 	23,  // 142: redoubt.admin.v1.UnplannedFailoverResponse.promotion:type_name -> redoubt.admin.v1.Promotion
 	61,  // 143: redoubt.admin.v1.UnplannedFailoverResponse.export:type_name -> redoubt.admin.v1.Export
 	115, // 144: redoubt.admin.v1.UnplannedFailoverResponse.verify:type_name -> redoubt.admin.v1.VerifyStatus
-	3,   // 145: redoubt.admin.v1.ChangeRecoveryPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	23,  // 146: redoubt.admin.v1.ChangeRecoveryPointResponse.promotion:type_name -> redoubt.admin.v1.Promotion
-	61,  // 147: redoubt.admin.v1.ChangeRecoveryPointResponse.export:type_name -> redoubt.admin.v1.Export
-	0,   // 148: redoubt.admin.v1.CommitFailoverResponse.position:type_name -> redoubt.admin.v1.Position
-	61,  // 149: redoubt.admin.v1.MoveProductionResponse.export:type_name -> redoubt.admin.v1.Export
-	110, // 150: redoubt.admin.v1.Production.moved:type_name -> google.protobuf.Timestamp
-	0,   // 151: redoubt.admin.v1.ReverseReplicateResponse.fork:type_name -> redoubt.admin.v1.Position
-	106, // 152: redoubt.admin.v1.ReverseReplicateResponse.disks:type_name -> redoubt.admin.v1.DiskExtents
-	128, // 153: redoubt.admin.v1.RollbackRequest.step_timeout:type_name -> google.protobuf.Duration
-	110, // 154: redoubt.admin.v1.RollbackResponse.time:type_name -> google.protobuf.Timestamp
-	88,  // 155: redoubt.admin.v1.RollbackResponse.failback:type_name -> redoubt.admin.v1.FailbackResponse
-	0,   // 156: redoubt.admin.v1.FailbackResponse.position:type_name -> redoubt.admin.v1.Position
-	3,   // 157: redoubt.admin.v1.CheckFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	91,  // 158: redoubt.admin.v1.CheckFailoverResponse.checks:type_name -> redoubt.admin.v1.FailoverCheck
-	138, // 159: redoubt.admin.v1.CheckFailoverResponse.outage:type_name -> redoubt.admin.v1.OutageEstimate
-	25,  // 160: redoubt.admin.v1.AddNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	25,  // 161: redoubt.admin.v1.DrainNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	25,  // 162: redoubt.admin.v1.ReplaceNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	25,  // 163: redoubt.admin.v1.RemoveNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	104, // 164: redoubt.admin.v1.GetLossReceiptResponse.receipt:type_name -> redoubt.admin.v1.LossReceipt
-	0,   // 165: redoubt.admin.v1.LossReceipt.fork:type_name -> redoubt.admin.v1.Position
-	110, // 166: redoubt.admin.v1.LossReceipt.fork_time:type_name -> google.protobuf.Timestamp
-	0,   // 167: redoubt.admin.v1.LossReceipt.old_head:type_name -> redoubt.admin.v1.Position
-	110, // 168: redoubt.admin.v1.LossReceipt.old_head_time:type_name -> google.protobuf.Timestamp
-	110, // 169: redoubt.admin.v1.LossReceipt.unknown_since:type_name -> google.protobuf.Timestamp
-	110, // 170: redoubt.admin.v1.LossReceipt.first_time:type_name -> google.protobuf.Timestamp
-	110, // 171: redoubt.admin.v1.LossReceipt.last_time:type_name -> google.protobuf.Timestamp
-	105, // 172: redoubt.admin.v1.LossReceipt.writes:type_name -> redoubt.admin.v1.LostWrite
-	106, // 173: redoubt.admin.v1.LossReceipt.disks:type_name -> redoubt.admin.v1.DiskExtents
-	108, // 174: redoubt.admin.v1.LossReceipt.missing_disks:type_name -> redoubt.admin.v1.LossReceipt.MissingDisksEntry
-	109, // 175: redoubt.admin.v1.LossReceipt.branch_writes:type_name -> redoubt.admin.v1.LossReceipt.BranchWritesEntry
-	110, // 176: redoubt.admin.v1.LostWrite.time:type_name -> google.protobuf.Timestamp
-	2,   // 177: redoubt.admin.v1.LostWrite.extent:type_name -> redoubt.admin.v1.Extent
-	2,   // 178: redoubt.admin.v1.DiskExtents.extents:type_name -> redoubt.admin.v1.Extent
-	5,   // 179: redoubt.admin.v1.AdminService.GetStatus:input_type -> redoubt.admin.v1.GetStatusRequest
-	35,  // 180: redoubt.admin.v1.AdminService.ListPoints:input_type -> redoubt.admin.v1.ListPointsRequest
-	7,   // 181: redoubt.admin.v1.AdminService.WatchSite:input_type -> redoubt.admin.v1.WatchSiteRequest
-	139, // 182: redoubt.admin.v1.AdminService.GetLagHistory:input_type -> redoubt.admin.v1.GetLagHistoryRequest
-	140, // 183: redoubt.admin.v1.AdminService.GetReport:input_type -> redoubt.admin.v1.GetReportRequest
-	141, // 184: redoubt.admin.v1.AdminService.GetTimeline:input_type -> redoubt.admin.v1.GetTimelineRequest
-	142, // 185: redoubt.admin.v1.AdminService.ListSuspicions:input_type -> redoubt.admin.v1.ListSuspicionsRequest
-	143, // 186: redoubt.admin.v1.AdminService.CloseSuspicion:input_type -> redoubt.admin.v1.CloseSuspicionRequest
-	144, // 187: redoubt.admin.v1.AdminService.ResolvePoint:input_type -> redoubt.admin.v1.ResolvePointRequest
-	145, // 188: redoubt.admin.v1.AdminService.ListFiles:input_type -> redoubt.admin.v1.ListFilesRequest
-	146, // 189: redoubt.admin.v1.AdminService.ReadFile:input_type -> redoubt.admin.v1.ReadFileRequest
-	147, // 190: redoubt.admin.v1.AdminService.ReadTree:input_type -> redoubt.admin.v1.ReadTreeRequest
-	148, // 191: redoubt.admin.v1.AdminService.ListFileVersions:input_type -> redoubt.admin.v1.ListFileVersionsRequest
-	149, // 192: redoubt.admin.v1.AdminService.RestoreFiles:input_type -> redoubt.admin.v1.RestoreFilesRequest
-	150, // 193: redoubt.admin.v1.AdminService.ListEvents:input_type -> redoubt.admin.v1.ListEventsRequest
-	151, // 194: redoubt.admin.v1.AdminService.VerifyEvents:input_type -> redoubt.admin.v1.VerifyEventsRequest
-	152, // 195: redoubt.admin.v1.AdminService.AcceptEvents:input_type -> redoubt.admin.v1.AcceptEventsRequest
-	153, // 196: redoubt.admin.v1.AdminService.ForwardEvents:input_type -> redoubt.admin.v1.ForwardEventsRequest
-	154, // 197: redoubt.admin.v1.AdminService.GetEventForwarding:input_type -> redoubt.admin.v1.GetEventForwardingRequest
-	59,  // 198: redoubt.admin.v1.AdminService.ListExports:input_type -> redoubt.admin.v1.ListExportsRequest
-	102, // 199: redoubt.admin.v1.AdminService.GetLossReceipt:input_type -> redoubt.admin.v1.GetLossReceiptRequest
-	155, // 200: redoubt.admin.v1.AdminService.StartMachine:input_type -> redoubt.admin.v1.StartMachineRequest
-	156, // 201: redoubt.admin.v1.AdminService.GetPlacement:input_type -> redoubt.admin.v1.GetPlacementRequest
-	157, // 202: redoubt.admin.v1.AdminService.GetScreenshot:input_type -> redoubt.admin.v1.GetScreenshotRequest
-	158, // 203: redoubt.admin.v1.AdminService.MapMachines:input_type -> redoubt.admin.v1.MapMachinesRequest
-	159, // 204: redoubt.admin.v1.AdminService.ListMachineMappings:input_type -> redoubt.admin.v1.ListMachineMappingsRequest
-	160, // 205: redoubt.admin.v1.AdminService.CheckMachines:input_type -> redoubt.admin.v1.CheckMachinesRequest
-	38,  // 206: redoubt.admin.v1.AdminService.AddBookmark:input_type -> redoubt.admin.v1.AddBookmarkRequest
-	161, // 207: redoubt.admin.v1.AdminService.AddBookmarkSet:input_type -> redoubt.admin.v1.AddBookmarkSetRequest
-	162, // 208: redoubt.admin.v1.AdminService.Barrier:input_type -> redoubt.admin.v1.BarrierRequest
-	163, // 209: redoubt.admin.v1.AdminService.ListBookmarks:input_type -> redoubt.admin.v1.ListBookmarksRequest
-	42,  // 210: redoubt.admin.v1.AdminService.GetRetention:input_type -> redoubt.admin.v1.GetRetentionRequest
-	44,  // 211: redoubt.admin.v1.AdminService.PlanRetention:input_type -> redoubt.admin.v1.PlanRetentionRequest
-	47,  // 212: redoubt.admin.v1.AdminService.SetRetention:input_type -> redoubt.admin.v1.SetRetentionRequest
-	164, // 213: redoubt.admin.v1.AdminService.LockRetention:input_type -> redoubt.admin.v1.LockRetentionRequest
-	165, // 214: redoubt.admin.v1.AdminService.UnlockRetention:input_type -> redoubt.admin.v1.UnlockRetentionRequest
-	166, // 215: redoubt.admin.v1.AdminService.GetLockSettings:input_type -> redoubt.admin.v1.GetLockSettingsRequest
-	167, // 216: redoubt.admin.v1.AdminService.SetLockSettings:input_type -> redoubt.admin.v1.SetLockSettingsRequest
-	49,  // 217: redoubt.admin.v1.AdminService.PinPoint:input_type -> redoubt.admin.v1.PinPointRequest
-	51,  // 218: redoubt.admin.v1.AdminService.UnpinPoint:input_type -> redoubt.admin.v1.UnpinPointRequest
-	53,  // 219: redoubt.admin.v1.AdminService.HoldPoint:input_type -> redoubt.admin.v1.HoldPointRequest
-	57,  // 220: redoubt.admin.v1.AdminService.ConfirmClock:input_type -> redoubt.admin.v1.ConfirmClockRequest
-	55,  // 221: redoubt.admin.v1.AdminService.AcceptLoss:input_type -> redoubt.admin.v1.AcceptLossRequest
-	168, // 222: redoubt.admin.v1.AdminService.GetSafeguards:input_type -> redoubt.admin.v1.GetSafeguardsRequest
-	169, // 223: redoubt.admin.v1.AdminService.SetSafeguards:input_type -> redoubt.admin.v1.SetSafeguardsRequest
-	170, // 224: redoubt.admin.v1.AdminService.ListRequests:input_type -> redoubt.admin.v1.ListRequestsRequest
-	171, // 225: redoubt.admin.v1.AdminService.ApproveRequest:input_type -> redoubt.admin.v1.ApproveRequestRequest
-	172, // 226: redoubt.admin.v1.AdminService.CancelRequest:input_type -> redoubt.admin.v1.CancelRequestRequest
-	68,  // 227: redoubt.admin.v1.AdminService.TestFailover:input_type -> redoubt.admin.v1.TestFailoverRequest
-	70,  // 228: redoubt.admin.v1.AdminService.CleanupTest:input_type -> redoubt.admin.v1.CleanupTestRequest
-	72,  // 229: redoubt.admin.v1.AdminService.UnplannedFailover:input_type -> redoubt.admin.v1.UnplannedFailoverRequest
-	74,  // 230: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:input_type -> redoubt.admin.v1.ChangeRecoveryPointRequest
-	76,  // 231: redoubt.admin.v1.AdminService.CommitFailover:input_type -> redoubt.admin.v1.CommitFailoverRequest
-	78,  // 232: redoubt.admin.v1.AdminService.MoveProduction:input_type -> redoubt.admin.v1.MoveProductionRequest
-	81,  // 233: redoubt.admin.v1.AdminService.CancelFailover:input_type -> redoubt.admin.v1.CancelFailoverRequest
-	83,  // 234: redoubt.admin.v1.AdminService.ReverseReplicate:input_type -> redoubt.admin.v1.ReverseReplicateRequest
-	21,  // 235: redoubt.admin.v1.AdminService.Scrub:input_type -> redoubt.admin.v1.ScrubRequest
-	63,  // 236: redoubt.admin.v1.AdminService.ReadPoint:input_type -> redoubt.admin.v1.ReadPointRequest
-	173, // 237: redoubt.admin.v1.AdminService.Resynchronise:input_type -> redoubt.admin.v1.ResynchroniseRequest
-	174, // 238: redoubt.admin.v1.AdminService.SetLink:input_type -> redoubt.admin.v1.SetLinkRequest
-	175, // 239: redoubt.admin.v1.AdminService.DeleteLink:input_type -> redoubt.admin.v1.DeleteLinkRequest
-	176, // 240: redoubt.admin.v1.AdminService.ListLinks:input_type -> redoubt.admin.v1.ListLinksRequest
-	177, // 241: redoubt.admin.v1.AdminService.ListAlerts:input_type -> redoubt.admin.v1.ListAlertsRequest
-	178, // 242: redoubt.admin.v1.AdminService.PutAlertChannel:input_type -> redoubt.admin.v1.PutAlertChannelRequest
-	179, // 243: redoubt.admin.v1.AdminService.DeleteAlertChannel:input_type -> redoubt.admin.v1.DeleteAlertChannelRequest
-	180, // 244: redoubt.admin.v1.AdminService.SetAlertTiming:input_type -> redoubt.admin.v1.SetAlertTimingRequest
-	181, // 245: redoubt.admin.v1.AdminService.TestAlerts:input_type -> redoubt.admin.v1.TestAlertsRequest
-	182, // 246: redoubt.admin.v1.AdminService.SetArchive:input_type -> redoubt.admin.v1.SetArchiveRequest
-	183, // 247: redoubt.admin.v1.AdminService.RemoveArchive:input_type -> redoubt.admin.v1.RemoveArchiveRequest
-	184, // 248: redoubt.admin.v1.AdminService.GetArchive:input_type -> redoubt.admin.v1.GetArchiveRequest
-	185, // 249: redoubt.admin.v1.AdminService.ArchivePoint:input_type -> redoubt.admin.v1.ArchivePointRequest
-	186, // 250: redoubt.admin.v1.AdminService.DropSpool:input_type -> redoubt.admin.v1.DropSpoolRequest
-	187, // 251: redoubt.admin.v1.AdminService.ExportSeed:input_type -> redoubt.admin.v1.ExportSeedRequest
-	188, // 252: redoubt.admin.v1.AdminService.ImportSeed:input_type -> redoubt.admin.v1.ImportSeedRequest
-	189, // 253: redoubt.admin.v1.AdminService.Verify:input_type -> redoubt.admin.v1.VerifyRequest
-	190, // 254: redoubt.admin.v1.AdminService.GetVerify:input_type -> redoubt.admin.v1.GetVerifyRequest
-	85,  // 255: redoubt.admin.v1.AdminService.Failback:input_type -> redoubt.admin.v1.FailbackRequest
-	86,  // 256: redoubt.admin.v1.AdminService.Rollback:input_type -> redoubt.admin.v1.RollbackRequest
-	191, // 257: redoubt.admin.v1.AdminService.PlannedFailover:input_type -> redoubt.admin.v1.PlannedFailoverRequest
-	89,  // 258: redoubt.admin.v1.AdminService.CheckFailover:input_type -> redoubt.admin.v1.CheckFailoverRequest
-	192, // 259: redoubt.admin.v1.AdminService.Diagnose:input_type -> redoubt.admin.v1.DiagnoseRequest
-	92,  // 260: redoubt.admin.v1.AdminService.CheckReachability:input_type -> redoubt.admin.v1.CheckReachabilityRequest
-	193, // 261: redoubt.admin.v1.AdminService.ListJobs:input_type -> redoubt.admin.v1.ListJobsRequest
-	194, // 262: redoubt.admin.v1.AdminService.GetJob:input_type -> redoubt.admin.v1.GetJobRequest
-	195, // 263: redoubt.admin.v1.AdminService.CancelJob:input_type -> redoubt.admin.v1.CancelJobRequest
-	196, // 264: redoubt.admin.v1.AdminService.ListBranches:input_type -> redoubt.admin.v1.ListBranchesRequest
-	197, // 265: redoubt.admin.v1.AdminService.DropBranch:input_type -> redoubt.admin.v1.DropBranchRequest
-	198, // 266: redoubt.admin.v1.AdminService.StreamBranch:input_type -> redoubt.admin.v1.StreamBranchRequest
-	199, // 267: redoubt.admin.v1.AdminService.PauseGroup:input_type -> redoubt.admin.v1.PauseGroupRequest
-	200, // 268: redoubt.admin.v1.AdminService.ResumeGroup:input_type -> redoubt.admin.v1.ResumeGroupRequest
-	201, // 269: redoubt.admin.v1.AdminService.UnprotectGroup:input_type -> redoubt.admin.v1.UnprotectGroupRequest
-	202, // 270: redoubt.admin.v1.AdminService.ProtectGroup:input_type -> redoubt.admin.v1.ProtectGroupRequest
-	203, // 271: redoubt.admin.v1.AdminService.ForgetGroup:input_type -> redoubt.admin.v1.ForgetGroupRequest
-	204, // 272: redoubt.admin.v1.AdminService.RunCheck:input_type -> redoubt.admin.v1.RunCheckRequest
-	205, // 273: redoubt.admin.v1.AdminService.Bisect:input_type -> redoubt.admin.v1.BisectRequest
-	206, // 274: redoubt.admin.v1.AdminService.ListChecks:input_type -> redoubt.admin.v1.ListChecksRequest
-	207, // 275: redoubt.admin.v1.AdminService.GrowDisk:input_type -> redoubt.admin.v1.GrowDiskRequest
-	208, // 276: redoubt.admin.v1.AdminService.RemoveDisk:input_type -> redoubt.admin.v1.RemoveDiskRequest
-	209, // 277: redoubt.admin.v1.AdminService.SetMachine:input_type -> redoubt.admin.v1.SetMachineRequest
-	210, // 278: redoubt.admin.v1.AdminService.ProbeMachine:input_type -> redoubt.admin.v1.ProbeMachineRequest
-	211, // 279: redoubt.admin.v1.AdminService.ListMachines:input_type -> redoubt.admin.v1.ListMachinesRequest
-	212, // 280: redoubt.admin.v1.AdminService.ProtectMachine:input_type -> redoubt.admin.v1.ProtectMachineRequest
-	213, // 281: redoubt.admin.v1.AdminService.CreateGroup:input_type -> redoubt.admin.v1.CreateGroupRequest
-	214, // 282: redoubt.admin.v1.AdminService.ChangeGroup:input_type -> redoubt.admin.v1.ChangeGroupRequest
-	215, // 283: redoubt.admin.v1.AdminService.DeleteGroup:input_type -> redoubt.admin.v1.DeleteGroupRequest
-	216, // 284: redoubt.admin.v1.AdminService.GetConfig:input_type -> redoubt.admin.v1.GetConfigRequest
-	217, // 285: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
-	218, // 286: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
-	219, // 287: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
-	220, // 288: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
-	221, // 289: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
-	222, // 290: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
-	223, // 291: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
-	222, // 292: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
-	222, // 293: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
-	224, // 294: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
-	225, // 295: redoubt.admin.v1.AdminService.GetKeys:input_type -> redoubt.admin.v1.GetKeysRequest
-	226, // 296: redoubt.admin.v1.AdminService.InitKeys:input_type -> redoubt.admin.v1.InitKeysRequest
-	227, // 297: redoubt.admin.v1.AdminService.VerifyRecoveryKey:input_type -> redoubt.admin.v1.VerifyRecoveryKeyRequest
-	228, // 298: redoubt.admin.v1.AdminService.RotateKeys:input_type -> redoubt.admin.v1.RotateKeysRequest
-	229, // 299: redoubt.admin.v1.AdminService.InviteToConsole:input_type -> redoubt.admin.v1.InviteToConsoleRequest
-	230, // 300: redoubt.admin.v1.AdminService.SignOutOfConsole:input_type -> redoubt.admin.v1.SignOutOfConsoleRequest
-	94,  // 301: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
-	96,  // 302: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
-	98,  // 303: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
-	100, // 304: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
-	231, // 305: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
-	232, // 306: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
-	233, // 307: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
-	234, // 308: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
-	235, // 309: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
-	236, // 310: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
-	237, // 311: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
-	238, // 312: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
-	239, // 313: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
-	240, // 314: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
-	241, // 315: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
-	242, // 316: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
-	243, // 317: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
-	244, // 318: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
-	245, // 319: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
-	246, // 320: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
-	247, // 321: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
-	248, // 322: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
-	249, // 323: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
-	250, // 324: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
-	251, // 325: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
-	252, // 326: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
-	6,   // 327: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
-	36,  // 328: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
-	8,   // 329: redoubt.admin.v1.AdminService.WatchSite:output_type -> redoubt.admin.v1.WatchSiteResponse
-	253, // 330: redoubt.admin.v1.AdminService.GetLagHistory:output_type -> redoubt.admin.v1.GetLagHistoryResponse
-	254, // 331: redoubt.admin.v1.AdminService.GetReport:output_type -> redoubt.admin.v1.GetReportResponse
-	255, // 332: redoubt.admin.v1.AdminService.GetTimeline:output_type -> redoubt.admin.v1.GetTimelineResponse
-	256, // 333: redoubt.admin.v1.AdminService.ListSuspicions:output_type -> redoubt.admin.v1.ListSuspicionsResponse
-	257, // 334: redoubt.admin.v1.AdminService.CloseSuspicion:output_type -> redoubt.admin.v1.CloseSuspicionResponse
-	258, // 335: redoubt.admin.v1.AdminService.ResolvePoint:output_type -> redoubt.admin.v1.ResolvePointResponse
-	259, // 336: redoubt.admin.v1.AdminService.ListFiles:output_type -> redoubt.admin.v1.ListFilesResponse
-	64,  // 337: redoubt.admin.v1.AdminService.ReadFile:output_type -> redoubt.admin.v1.ReadPointResponse
-	260, // 338: redoubt.admin.v1.AdminService.ReadTree:output_type -> redoubt.admin.v1.ReadTreeResponse
-	261, // 339: redoubt.admin.v1.AdminService.ListFileVersions:output_type -> redoubt.admin.v1.ListFileVersionsResponse
-	262, // 340: redoubt.admin.v1.AdminService.RestoreFiles:output_type -> redoubt.admin.v1.RestoreFilesResponse
-	263, // 341: redoubt.admin.v1.AdminService.ListEvents:output_type -> redoubt.admin.v1.ListEventsResponse
-	264, // 342: redoubt.admin.v1.AdminService.VerifyEvents:output_type -> redoubt.admin.v1.VerifyEventsResponse
-	265, // 343: redoubt.admin.v1.AdminService.AcceptEvents:output_type -> redoubt.admin.v1.AcceptEventsResponse
-	266, // 344: redoubt.admin.v1.AdminService.ForwardEvents:output_type -> redoubt.admin.v1.ForwardEventsResponse
-	267, // 345: redoubt.admin.v1.AdminService.GetEventForwarding:output_type -> redoubt.admin.v1.GetEventForwardingResponse
-	60,  // 346: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
-	103, // 347: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
-	268, // 348: redoubt.admin.v1.AdminService.StartMachine:output_type -> redoubt.admin.v1.StartMachineResponse
-	269, // 349: redoubt.admin.v1.AdminService.GetPlacement:output_type -> redoubt.admin.v1.GetPlacementResponse
-	270, // 350: redoubt.admin.v1.AdminService.GetScreenshot:output_type -> redoubt.admin.v1.GetScreenshotResponse
-	271, // 351: redoubt.admin.v1.AdminService.MapMachines:output_type -> redoubt.admin.v1.MapMachinesResponse
-	272, // 352: redoubt.admin.v1.AdminService.ListMachineMappings:output_type -> redoubt.admin.v1.ListMachineMappingsResponse
-	273, // 353: redoubt.admin.v1.AdminService.CheckMachines:output_type -> redoubt.admin.v1.CheckMachinesResponse
-	39,  // 354: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
-	274, // 355: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
-	275, // 356: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
-	276, // 357: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
-	43,  // 358: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
-	46,  // 359: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
-	48,  // 360: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
-	277, // 361: redoubt.admin.v1.AdminService.LockRetention:output_type -> redoubt.admin.v1.LockRetentionResponse
-	278, // 362: redoubt.admin.v1.AdminService.UnlockRetention:output_type -> redoubt.admin.v1.UnlockRetentionResponse
-	279, // 363: redoubt.admin.v1.AdminService.GetLockSettings:output_type -> redoubt.admin.v1.LockSettings
-	279, // 364: redoubt.admin.v1.AdminService.SetLockSettings:output_type -> redoubt.admin.v1.LockSettings
-	50,  // 365: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
-	52,  // 366: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
-	54,  // 367: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
-	58,  // 368: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
-	56,  // 369: redoubt.admin.v1.AdminService.AcceptLoss:output_type -> redoubt.admin.v1.AcceptLossResponse
-	280, // 370: redoubt.admin.v1.AdminService.GetSafeguards:output_type -> redoubt.admin.v1.GetSafeguardsResponse
-	281, // 371: redoubt.admin.v1.AdminService.SetSafeguards:output_type -> redoubt.admin.v1.SetSafeguardsResponse
-	282, // 372: redoubt.admin.v1.AdminService.ListRequests:output_type -> redoubt.admin.v1.ListRequestsResponse
-	283, // 373: redoubt.admin.v1.AdminService.ApproveRequest:output_type -> redoubt.admin.v1.ApproveRequestResponse
-	284, // 374: redoubt.admin.v1.AdminService.CancelRequest:output_type -> redoubt.admin.v1.CancelRequestResponse
-	69,  // 375: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
-	71,  // 376: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
-	73,  // 377: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
-	75,  // 378: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
-	77,  // 379: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
-	79,  // 380: redoubt.admin.v1.AdminService.MoveProduction:output_type -> redoubt.admin.v1.MoveProductionResponse
-	82,  // 381: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
-	84,  // 382: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
-	22,  // 383: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
-	64,  // 384: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
-	285, // 385: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
-	286, // 386: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
-	287, // 387: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
-	288, // 388: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
-	289, // 389: redoubt.admin.v1.AdminService.ListAlerts:output_type -> redoubt.admin.v1.ListAlertsResponse
-	290, // 390: redoubt.admin.v1.AdminService.PutAlertChannel:output_type -> redoubt.admin.v1.PutAlertChannelResponse
-	291, // 391: redoubt.admin.v1.AdminService.DeleteAlertChannel:output_type -> redoubt.admin.v1.DeleteAlertChannelResponse
-	292, // 392: redoubt.admin.v1.AdminService.SetAlertTiming:output_type -> redoubt.admin.v1.SetAlertTimingResponse
-	293, // 393: redoubt.admin.v1.AdminService.TestAlerts:output_type -> redoubt.admin.v1.TestAlertsResponse
-	294, // 394: redoubt.admin.v1.AdminService.SetArchive:output_type -> redoubt.admin.v1.SetArchiveResponse
-	295, // 395: redoubt.admin.v1.AdminService.RemoveArchive:output_type -> redoubt.admin.v1.RemoveArchiveResponse
-	296, // 396: redoubt.admin.v1.AdminService.GetArchive:output_type -> redoubt.admin.v1.GetArchiveResponse
-	297, // 397: redoubt.admin.v1.AdminService.ArchivePoint:output_type -> redoubt.admin.v1.ArchivePointResponse
-	298, // 398: redoubt.admin.v1.AdminService.DropSpool:output_type -> redoubt.admin.v1.DropSpoolResponse
-	299, // 399: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
-	300, // 400: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
-	301, // 401: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
-	302, // 402: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
-	88,  // 403: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
-	87,  // 404: redoubt.admin.v1.AdminService.Rollback:output_type -> redoubt.admin.v1.RollbackResponse
-	303, // 405: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
-	90,  // 406: redoubt.admin.v1.AdminService.CheckFailover:output_type -> redoubt.admin.v1.CheckFailoverResponse
-	304, // 407: redoubt.admin.v1.AdminService.Diagnose:output_type -> redoubt.admin.v1.DiagnoseResponse
-	93,  // 408: redoubt.admin.v1.AdminService.CheckReachability:output_type -> redoubt.admin.v1.CheckReachabilityResponse
-	305, // 409: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
-	306, // 410: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
-	307, // 411: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
-	308, // 412: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
-	309, // 413: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
-	310, // 414: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
-	311, // 415: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
-	312, // 416: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
-	313, // 417: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
-	314, // 418: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
-	315, // 419: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
-	316, // 420: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
-	317, // 421: redoubt.admin.v1.AdminService.Bisect:output_type -> redoubt.admin.v1.BisectResponse
-	318, // 422: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
-	319, // 423: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
-	320, // 424: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
-	321, // 425: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
-	322, // 426: redoubt.admin.v1.AdminService.ProbeMachine:output_type -> redoubt.admin.v1.ProbeMachineResponse
-	323, // 427: redoubt.admin.v1.AdminService.ListMachines:output_type -> redoubt.admin.v1.ListMachinesResponse
-	324, // 428: redoubt.admin.v1.AdminService.ProtectMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
-	325, // 429: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
-	326, // 430: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
-	327, // 431: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
-	328, // 432: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
-	329, // 433: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
-	330, // 434: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
-	331, // 435: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
-	332, // 436: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
-	333, // 437: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
-	333, // 438: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
-	333, // 439: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
-	333, // 440: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
-	333, // 441: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
-	334, // 442: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
-	335, // 443: redoubt.admin.v1.AdminService.GetKeys:output_type -> redoubt.admin.v1.GetKeysResponse
-	336, // 444: redoubt.admin.v1.AdminService.InitKeys:output_type -> redoubt.admin.v1.InitKeysResponse
-	337, // 445: redoubt.admin.v1.AdminService.VerifyRecoveryKey:output_type -> redoubt.admin.v1.VerifyRecoveryKeyResponse
-	338, // 446: redoubt.admin.v1.AdminService.RotateKeys:output_type -> redoubt.admin.v1.RotateKeysResponse
-	339, // 447: redoubt.admin.v1.AdminService.InviteToConsole:output_type -> redoubt.admin.v1.InviteToConsoleResponse
-	340, // 448: redoubt.admin.v1.AdminService.SignOutOfConsole:output_type -> redoubt.admin.v1.SignOutOfConsoleResponse
-	95,  // 449: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
-	97,  // 450: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
-	99,  // 451: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
-	101, // 452: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
-	341, // 453: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
-	342, // 454: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
-	343, // 455: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
-	344, // 456: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
-	345, // 457: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
-	346, // 458: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
-	347, // 459: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
-	348, // 460: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
-	349, // 461: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
-	350, // 462: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
-	351, // 463: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
-	352, // 464: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
-	353, // 465: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
-	354, // 466: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
-	355, // 467: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
-	356, // 468: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
-	357, // 469: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
-	358, // 470: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
-	359, // 471: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
-	360, // 472: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
-	361, // 473: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
-	362, // 474: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
-	327, // [327:475] is the sub-list for method output_type
-	179, // [179:327] is the sub-list for method input_type
-	179, // [179:179] is the sub-list for extension type_name
-	179, // [179:179] is the sub-list for extension extendee
-	0,   // [0:179] is the sub-list for field type_name
+	138, // 145: redoubt.admin.v1.UnplannedFailoverResponse.power_off:type_name -> redoubt.admin.v1.PowerOff
+	3,   // 146: redoubt.admin.v1.ChangeRecoveryPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	23,  // 147: redoubt.admin.v1.ChangeRecoveryPointResponse.promotion:type_name -> redoubt.admin.v1.Promotion
+	61,  // 148: redoubt.admin.v1.ChangeRecoveryPointResponse.export:type_name -> redoubt.admin.v1.Export
+	0,   // 149: redoubt.admin.v1.CommitFailoverResponse.position:type_name -> redoubt.admin.v1.Position
+	61,  // 150: redoubt.admin.v1.MoveProductionResponse.export:type_name -> redoubt.admin.v1.Export
+	110, // 151: redoubt.admin.v1.Production.moved:type_name -> google.protobuf.Timestamp
+	0,   // 152: redoubt.admin.v1.ReverseReplicateResponse.fork:type_name -> redoubt.admin.v1.Position
+	106, // 153: redoubt.admin.v1.ReverseReplicateResponse.disks:type_name -> redoubt.admin.v1.DiskExtents
+	128, // 154: redoubt.admin.v1.RollbackRequest.step_timeout:type_name -> google.protobuf.Duration
+	110, // 155: redoubt.admin.v1.RollbackResponse.time:type_name -> google.protobuf.Timestamp
+	88,  // 156: redoubt.admin.v1.RollbackResponse.failback:type_name -> redoubt.admin.v1.FailbackResponse
+	0,   // 157: redoubt.admin.v1.FailbackResponse.position:type_name -> redoubt.admin.v1.Position
+	3,   // 158: redoubt.admin.v1.CheckFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	91,  // 159: redoubt.admin.v1.CheckFailoverResponse.checks:type_name -> redoubt.admin.v1.FailoverCheck
+	139, // 160: redoubt.admin.v1.CheckFailoverResponse.outage:type_name -> redoubt.admin.v1.OutageEstimate
+	25,  // 161: redoubt.admin.v1.AddNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	25,  // 162: redoubt.admin.v1.DrainNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	25,  // 163: redoubt.admin.v1.ReplaceNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	25,  // 164: redoubt.admin.v1.RemoveNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	104, // 165: redoubt.admin.v1.GetLossReceiptResponse.receipt:type_name -> redoubt.admin.v1.LossReceipt
+	0,   // 166: redoubt.admin.v1.LossReceipt.fork:type_name -> redoubt.admin.v1.Position
+	110, // 167: redoubt.admin.v1.LossReceipt.fork_time:type_name -> google.protobuf.Timestamp
+	0,   // 168: redoubt.admin.v1.LossReceipt.old_head:type_name -> redoubt.admin.v1.Position
+	110, // 169: redoubt.admin.v1.LossReceipt.old_head_time:type_name -> google.protobuf.Timestamp
+	110, // 170: redoubt.admin.v1.LossReceipt.unknown_since:type_name -> google.protobuf.Timestamp
+	110, // 171: redoubt.admin.v1.LossReceipt.first_time:type_name -> google.protobuf.Timestamp
+	110, // 172: redoubt.admin.v1.LossReceipt.last_time:type_name -> google.protobuf.Timestamp
+	105, // 173: redoubt.admin.v1.LossReceipt.writes:type_name -> redoubt.admin.v1.LostWrite
+	106, // 174: redoubt.admin.v1.LossReceipt.disks:type_name -> redoubt.admin.v1.DiskExtents
+	108, // 175: redoubt.admin.v1.LossReceipt.missing_disks:type_name -> redoubt.admin.v1.LossReceipt.MissingDisksEntry
+	109, // 176: redoubt.admin.v1.LossReceipt.branch_writes:type_name -> redoubt.admin.v1.LossReceipt.BranchWritesEntry
+	110, // 177: redoubt.admin.v1.LostWrite.time:type_name -> google.protobuf.Timestamp
+	2,   // 178: redoubt.admin.v1.LostWrite.extent:type_name -> redoubt.admin.v1.Extent
+	2,   // 179: redoubt.admin.v1.DiskExtents.extents:type_name -> redoubt.admin.v1.Extent
+	5,   // 180: redoubt.admin.v1.AdminService.GetStatus:input_type -> redoubt.admin.v1.GetStatusRequest
+	35,  // 181: redoubt.admin.v1.AdminService.ListPoints:input_type -> redoubt.admin.v1.ListPointsRequest
+	7,   // 182: redoubt.admin.v1.AdminService.WatchSite:input_type -> redoubt.admin.v1.WatchSiteRequest
+	140, // 183: redoubt.admin.v1.AdminService.GetLagHistory:input_type -> redoubt.admin.v1.GetLagHistoryRequest
+	141, // 184: redoubt.admin.v1.AdminService.GetReport:input_type -> redoubt.admin.v1.GetReportRequest
+	142, // 185: redoubt.admin.v1.AdminService.GetTimeline:input_type -> redoubt.admin.v1.GetTimelineRequest
+	143, // 186: redoubt.admin.v1.AdminService.ListSuspicions:input_type -> redoubt.admin.v1.ListSuspicionsRequest
+	144, // 187: redoubt.admin.v1.AdminService.CloseSuspicion:input_type -> redoubt.admin.v1.CloseSuspicionRequest
+	145, // 188: redoubt.admin.v1.AdminService.ResolvePoint:input_type -> redoubt.admin.v1.ResolvePointRequest
+	146, // 189: redoubt.admin.v1.AdminService.ListFiles:input_type -> redoubt.admin.v1.ListFilesRequest
+	147, // 190: redoubt.admin.v1.AdminService.ReadFile:input_type -> redoubt.admin.v1.ReadFileRequest
+	148, // 191: redoubt.admin.v1.AdminService.ReadTree:input_type -> redoubt.admin.v1.ReadTreeRequest
+	149, // 192: redoubt.admin.v1.AdminService.ListFileVersions:input_type -> redoubt.admin.v1.ListFileVersionsRequest
+	150, // 193: redoubt.admin.v1.AdminService.RestoreFiles:input_type -> redoubt.admin.v1.RestoreFilesRequest
+	151, // 194: redoubt.admin.v1.AdminService.ListEvents:input_type -> redoubt.admin.v1.ListEventsRequest
+	152, // 195: redoubt.admin.v1.AdminService.VerifyEvents:input_type -> redoubt.admin.v1.VerifyEventsRequest
+	153, // 196: redoubt.admin.v1.AdminService.AcceptEvents:input_type -> redoubt.admin.v1.AcceptEventsRequest
+	154, // 197: redoubt.admin.v1.AdminService.ForwardEvents:input_type -> redoubt.admin.v1.ForwardEventsRequest
+	155, // 198: redoubt.admin.v1.AdminService.GetEventForwarding:input_type -> redoubt.admin.v1.GetEventForwardingRequest
+	59,  // 199: redoubt.admin.v1.AdminService.ListExports:input_type -> redoubt.admin.v1.ListExportsRequest
+	102, // 200: redoubt.admin.v1.AdminService.GetLossReceipt:input_type -> redoubt.admin.v1.GetLossReceiptRequest
+	156, // 201: redoubt.admin.v1.AdminService.StartMachine:input_type -> redoubt.admin.v1.StartMachineRequest
+	157, // 202: redoubt.admin.v1.AdminService.GetPlacement:input_type -> redoubt.admin.v1.GetPlacementRequest
+	158, // 203: redoubt.admin.v1.AdminService.GetScreenshot:input_type -> redoubt.admin.v1.GetScreenshotRequest
+	159, // 204: redoubt.admin.v1.AdminService.MapMachines:input_type -> redoubt.admin.v1.MapMachinesRequest
+	160, // 205: redoubt.admin.v1.AdminService.ListMachineMappings:input_type -> redoubt.admin.v1.ListMachineMappingsRequest
+	161, // 206: redoubt.admin.v1.AdminService.CheckMachines:input_type -> redoubt.admin.v1.CheckMachinesRequest
+	38,  // 207: redoubt.admin.v1.AdminService.AddBookmark:input_type -> redoubt.admin.v1.AddBookmarkRequest
+	162, // 208: redoubt.admin.v1.AdminService.AddBookmarkSet:input_type -> redoubt.admin.v1.AddBookmarkSetRequest
+	163, // 209: redoubt.admin.v1.AdminService.Barrier:input_type -> redoubt.admin.v1.BarrierRequest
+	164, // 210: redoubt.admin.v1.AdminService.ListBookmarks:input_type -> redoubt.admin.v1.ListBookmarksRequest
+	42,  // 211: redoubt.admin.v1.AdminService.GetRetention:input_type -> redoubt.admin.v1.GetRetentionRequest
+	44,  // 212: redoubt.admin.v1.AdminService.PlanRetention:input_type -> redoubt.admin.v1.PlanRetentionRequest
+	47,  // 213: redoubt.admin.v1.AdminService.SetRetention:input_type -> redoubt.admin.v1.SetRetentionRequest
+	165, // 214: redoubt.admin.v1.AdminService.LockRetention:input_type -> redoubt.admin.v1.LockRetentionRequest
+	166, // 215: redoubt.admin.v1.AdminService.UnlockRetention:input_type -> redoubt.admin.v1.UnlockRetentionRequest
+	167, // 216: redoubt.admin.v1.AdminService.GetLockSettings:input_type -> redoubt.admin.v1.GetLockSettingsRequest
+	168, // 217: redoubt.admin.v1.AdminService.SetLockSettings:input_type -> redoubt.admin.v1.SetLockSettingsRequest
+	49,  // 218: redoubt.admin.v1.AdminService.PinPoint:input_type -> redoubt.admin.v1.PinPointRequest
+	51,  // 219: redoubt.admin.v1.AdminService.UnpinPoint:input_type -> redoubt.admin.v1.UnpinPointRequest
+	53,  // 220: redoubt.admin.v1.AdminService.HoldPoint:input_type -> redoubt.admin.v1.HoldPointRequest
+	57,  // 221: redoubt.admin.v1.AdminService.ConfirmClock:input_type -> redoubt.admin.v1.ConfirmClockRequest
+	55,  // 222: redoubt.admin.v1.AdminService.AcceptLoss:input_type -> redoubt.admin.v1.AcceptLossRequest
+	169, // 223: redoubt.admin.v1.AdminService.GetSafeguards:input_type -> redoubt.admin.v1.GetSafeguardsRequest
+	170, // 224: redoubt.admin.v1.AdminService.SetSafeguards:input_type -> redoubt.admin.v1.SetSafeguardsRequest
+	171, // 225: redoubt.admin.v1.AdminService.ListRequests:input_type -> redoubt.admin.v1.ListRequestsRequest
+	172, // 226: redoubt.admin.v1.AdminService.ApproveRequest:input_type -> redoubt.admin.v1.ApproveRequestRequest
+	173, // 227: redoubt.admin.v1.AdminService.CancelRequest:input_type -> redoubt.admin.v1.CancelRequestRequest
+	68,  // 228: redoubt.admin.v1.AdminService.TestFailover:input_type -> redoubt.admin.v1.TestFailoverRequest
+	70,  // 229: redoubt.admin.v1.AdminService.CleanupTest:input_type -> redoubt.admin.v1.CleanupTestRequest
+	72,  // 230: redoubt.admin.v1.AdminService.UnplannedFailover:input_type -> redoubt.admin.v1.UnplannedFailoverRequest
+	74,  // 231: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:input_type -> redoubt.admin.v1.ChangeRecoveryPointRequest
+	76,  // 232: redoubt.admin.v1.AdminService.CommitFailover:input_type -> redoubt.admin.v1.CommitFailoverRequest
+	78,  // 233: redoubt.admin.v1.AdminService.MoveProduction:input_type -> redoubt.admin.v1.MoveProductionRequest
+	81,  // 234: redoubt.admin.v1.AdminService.CancelFailover:input_type -> redoubt.admin.v1.CancelFailoverRequest
+	83,  // 235: redoubt.admin.v1.AdminService.ReverseReplicate:input_type -> redoubt.admin.v1.ReverseReplicateRequest
+	21,  // 236: redoubt.admin.v1.AdminService.Scrub:input_type -> redoubt.admin.v1.ScrubRequest
+	63,  // 237: redoubt.admin.v1.AdminService.ReadPoint:input_type -> redoubt.admin.v1.ReadPointRequest
+	174, // 238: redoubt.admin.v1.AdminService.Resynchronise:input_type -> redoubt.admin.v1.ResynchroniseRequest
+	175, // 239: redoubt.admin.v1.AdminService.SetLink:input_type -> redoubt.admin.v1.SetLinkRequest
+	176, // 240: redoubt.admin.v1.AdminService.DeleteLink:input_type -> redoubt.admin.v1.DeleteLinkRequest
+	177, // 241: redoubt.admin.v1.AdminService.ListLinks:input_type -> redoubt.admin.v1.ListLinksRequest
+	178, // 242: redoubt.admin.v1.AdminService.ListAlerts:input_type -> redoubt.admin.v1.ListAlertsRequest
+	179, // 243: redoubt.admin.v1.AdminService.PutAlertChannel:input_type -> redoubt.admin.v1.PutAlertChannelRequest
+	180, // 244: redoubt.admin.v1.AdminService.DeleteAlertChannel:input_type -> redoubt.admin.v1.DeleteAlertChannelRequest
+	181, // 245: redoubt.admin.v1.AdminService.SetAlertTiming:input_type -> redoubt.admin.v1.SetAlertTimingRequest
+	182, // 246: redoubt.admin.v1.AdminService.TestAlerts:input_type -> redoubt.admin.v1.TestAlertsRequest
+	183, // 247: redoubt.admin.v1.AdminService.SetArchive:input_type -> redoubt.admin.v1.SetArchiveRequest
+	184, // 248: redoubt.admin.v1.AdminService.RemoveArchive:input_type -> redoubt.admin.v1.RemoveArchiveRequest
+	185, // 249: redoubt.admin.v1.AdminService.GetArchive:input_type -> redoubt.admin.v1.GetArchiveRequest
+	186, // 250: redoubt.admin.v1.AdminService.ArchivePoint:input_type -> redoubt.admin.v1.ArchivePointRequest
+	187, // 251: redoubt.admin.v1.AdminService.ConnectVCenter:input_type -> redoubt.admin.v1.ConnectVCenterRequest
+	188, // 252: redoubt.admin.v1.AdminService.DisconnectVCenter:input_type -> redoubt.admin.v1.DisconnectVCenterRequest
+	189, // 253: redoubt.admin.v1.AdminService.GetVCenter:input_type -> redoubt.admin.v1.GetVCenterRequest
+	190, // 254: redoubt.admin.v1.AdminService.ForgetVCenterMatch:input_type -> redoubt.admin.v1.ForgetVCenterMatchRequest
+	191, // 255: redoubt.admin.v1.AdminService.ListVCenterMachines:input_type -> redoubt.admin.v1.ListVCenterMachinesRequest
+	192, // 256: redoubt.admin.v1.AdminService.DropSpool:input_type -> redoubt.admin.v1.DropSpoolRequest
+	193, // 257: redoubt.admin.v1.AdminService.ExportSeed:input_type -> redoubt.admin.v1.ExportSeedRequest
+	194, // 258: redoubt.admin.v1.AdminService.ImportSeed:input_type -> redoubt.admin.v1.ImportSeedRequest
+	195, // 259: redoubt.admin.v1.AdminService.Verify:input_type -> redoubt.admin.v1.VerifyRequest
+	196, // 260: redoubt.admin.v1.AdminService.GetVerify:input_type -> redoubt.admin.v1.GetVerifyRequest
+	85,  // 261: redoubt.admin.v1.AdminService.Failback:input_type -> redoubt.admin.v1.FailbackRequest
+	86,  // 262: redoubt.admin.v1.AdminService.Rollback:input_type -> redoubt.admin.v1.RollbackRequest
+	197, // 263: redoubt.admin.v1.AdminService.PlannedFailover:input_type -> redoubt.admin.v1.PlannedFailoverRequest
+	89,  // 264: redoubt.admin.v1.AdminService.CheckFailover:input_type -> redoubt.admin.v1.CheckFailoverRequest
+	198, // 265: redoubt.admin.v1.AdminService.Diagnose:input_type -> redoubt.admin.v1.DiagnoseRequest
+	92,  // 266: redoubt.admin.v1.AdminService.CheckReachability:input_type -> redoubt.admin.v1.CheckReachabilityRequest
+	199, // 267: redoubt.admin.v1.AdminService.ListJobs:input_type -> redoubt.admin.v1.ListJobsRequest
+	200, // 268: redoubt.admin.v1.AdminService.GetJob:input_type -> redoubt.admin.v1.GetJobRequest
+	201, // 269: redoubt.admin.v1.AdminService.CancelJob:input_type -> redoubt.admin.v1.CancelJobRequest
+	202, // 270: redoubt.admin.v1.AdminService.ListBranches:input_type -> redoubt.admin.v1.ListBranchesRequest
+	203, // 271: redoubt.admin.v1.AdminService.DropBranch:input_type -> redoubt.admin.v1.DropBranchRequest
+	204, // 272: redoubt.admin.v1.AdminService.StreamBranch:input_type -> redoubt.admin.v1.StreamBranchRequest
+	205, // 273: redoubt.admin.v1.AdminService.PauseGroup:input_type -> redoubt.admin.v1.PauseGroupRequest
+	206, // 274: redoubt.admin.v1.AdminService.ResumeGroup:input_type -> redoubt.admin.v1.ResumeGroupRequest
+	207, // 275: redoubt.admin.v1.AdminService.UnprotectGroup:input_type -> redoubt.admin.v1.UnprotectGroupRequest
+	208, // 276: redoubt.admin.v1.AdminService.ProtectGroup:input_type -> redoubt.admin.v1.ProtectGroupRequest
+	209, // 277: redoubt.admin.v1.AdminService.ForgetGroup:input_type -> redoubt.admin.v1.ForgetGroupRequest
+	210, // 278: redoubt.admin.v1.AdminService.RunCheck:input_type -> redoubt.admin.v1.RunCheckRequest
+	211, // 279: redoubt.admin.v1.AdminService.Bisect:input_type -> redoubt.admin.v1.BisectRequest
+	212, // 280: redoubt.admin.v1.AdminService.ListChecks:input_type -> redoubt.admin.v1.ListChecksRequest
+	213, // 281: redoubt.admin.v1.AdminService.GrowDisk:input_type -> redoubt.admin.v1.GrowDiskRequest
+	214, // 282: redoubt.admin.v1.AdminService.RemoveDisk:input_type -> redoubt.admin.v1.RemoveDiskRequest
+	215, // 283: redoubt.admin.v1.AdminService.SetMachine:input_type -> redoubt.admin.v1.SetMachineRequest
+	216, // 284: redoubt.admin.v1.AdminService.ProbeMachine:input_type -> redoubt.admin.v1.ProbeMachineRequest
+	217, // 285: redoubt.admin.v1.AdminService.ListMachines:input_type -> redoubt.admin.v1.ListMachinesRequest
+	218, // 286: redoubt.admin.v1.AdminService.ProtectMachine:input_type -> redoubt.admin.v1.ProtectMachineRequest
+	219, // 287: redoubt.admin.v1.AdminService.CreateGroup:input_type -> redoubt.admin.v1.CreateGroupRequest
+	220, // 288: redoubt.admin.v1.AdminService.ChangeGroup:input_type -> redoubt.admin.v1.ChangeGroupRequest
+	221, // 289: redoubt.admin.v1.AdminService.DeleteGroup:input_type -> redoubt.admin.v1.DeleteGroupRequest
+	222, // 290: redoubt.admin.v1.AdminService.GetConfig:input_type -> redoubt.admin.v1.GetConfigRequest
+	223, // 291: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
+	224, // 292: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
+	225, // 293: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
+	226, // 294: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
+	227, // 295: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
+	228, // 296: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
+	229, // 297: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
+	228, // 298: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
+	228, // 299: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
+	230, // 300: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
+	231, // 301: redoubt.admin.v1.AdminService.GetKeys:input_type -> redoubt.admin.v1.GetKeysRequest
+	232, // 302: redoubt.admin.v1.AdminService.InitKeys:input_type -> redoubt.admin.v1.InitKeysRequest
+	233, // 303: redoubt.admin.v1.AdminService.VerifyRecoveryKey:input_type -> redoubt.admin.v1.VerifyRecoveryKeyRequest
+	234, // 304: redoubt.admin.v1.AdminService.RotateKeys:input_type -> redoubt.admin.v1.RotateKeysRequest
+	235, // 305: redoubt.admin.v1.AdminService.InviteToConsole:input_type -> redoubt.admin.v1.InviteToConsoleRequest
+	236, // 306: redoubt.admin.v1.AdminService.SignOutOfConsole:input_type -> redoubt.admin.v1.SignOutOfConsoleRequest
+	94,  // 307: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
+	96,  // 308: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
+	98,  // 309: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
+	100, // 310: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
+	237, // 311: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
+	238, // 312: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
+	239, // 313: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
+	240, // 314: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
+	241, // 315: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
+	242, // 316: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
+	243, // 317: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
+	244, // 318: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
+	245, // 319: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
+	246, // 320: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
+	247, // 321: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
+	248, // 322: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
+	249, // 323: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
+	250, // 324: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
+	251, // 325: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
+	252, // 326: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
+	253, // 327: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
+	254, // 328: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
+	255, // 329: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
+	256, // 330: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
+	257, // 331: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
+	258, // 332: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
+	6,   // 333: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
+	36,  // 334: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
+	8,   // 335: redoubt.admin.v1.AdminService.WatchSite:output_type -> redoubt.admin.v1.WatchSiteResponse
+	259, // 336: redoubt.admin.v1.AdminService.GetLagHistory:output_type -> redoubt.admin.v1.GetLagHistoryResponse
+	260, // 337: redoubt.admin.v1.AdminService.GetReport:output_type -> redoubt.admin.v1.GetReportResponse
+	261, // 338: redoubt.admin.v1.AdminService.GetTimeline:output_type -> redoubt.admin.v1.GetTimelineResponse
+	262, // 339: redoubt.admin.v1.AdminService.ListSuspicions:output_type -> redoubt.admin.v1.ListSuspicionsResponse
+	263, // 340: redoubt.admin.v1.AdminService.CloseSuspicion:output_type -> redoubt.admin.v1.CloseSuspicionResponse
+	264, // 341: redoubt.admin.v1.AdminService.ResolvePoint:output_type -> redoubt.admin.v1.ResolvePointResponse
+	265, // 342: redoubt.admin.v1.AdminService.ListFiles:output_type -> redoubt.admin.v1.ListFilesResponse
+	64,  // 343: redoubt.admin.v1.AdminService.ReadFile:output_type -> redoubt.admin.v1.ReadPointResponse
+	266, // 344: redoubt.admin.v1.AdminService.ReadTree:output_type -> redoubt.admin.v1.ReadTreeResponse
+	267, // 345: redoubt.admin.v1.AdminService.ListFileVersions:output_type -> redoubt.admin.v1.ListFileVersionsResponse
+	268, // 346: redoubt.admin.v1.AdminService.RestoreFiles:output_type -> redoubt.admin.v1.RestoreFilesResponse
+	269, // 347: redoubt.admin.v1.AdminService.ListEvents:output_type -> redoubt.admin.v1.ListEventsResponse
+	270, // 348: redoubt.admin.v1.AdminService.VerifyEvents:output_type -> redoubt.admin.v1.VerifyEventsResponse
+	271, // 349: redoubt.admin.v1.AdminService.AcceptEvents:output_type -> redoubt.admin.v1.AcceptEventsResponse
+	272, // 350: redoubt.admin.v1.AdminService.ForwardEvents:output_type -> redoubt.admin.v1.ForwardEventsResponse
+	273, // 351: redoubt.admin.v1.AdminService.GetEventForwarding:output_type -> redoubt.admin.v1.GetEventForwardingResponse
+	60,  // 352: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
+	103, // 353: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
+	274, // 354: redoubt.admin.v1.AdminService.StartMachine:output_type -> redoubt.admin.v1.StartMachineResponse
+	275, // 355: redoubt.admin.v1.AdminService.GetPlacement:output_type -> redoubt.admin.v1.GetPlacementResponse
+	276, // 356: redoubt.admin.v1.AdminService.GetScreenshot:output_type -> redoubt.admin.v1.GetScreenshotResponse
+	277, // 357: redoubt.admin.v1.AdminService.MapMachines:output_type -> redoubt.admin.v1.MapMachinesResponse
+	278, // 358: redoubt.admin.v1.AdminService.ListMachineMappings:output_type -> redoubt.admin.v1.ListMachineMappingsResponse
+	279, // 359: redoubt.admin.v1.AdminService.CheckMachines:output_type -> redoubt.admin.v1.CheckMachinesResponse
+	39,  // 360: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
+	280, // 361: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
+	281, // 362: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
+	282, // 363: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
+	43,  // 364: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
+	46,  // 365: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
+	48,  // 366: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
+	283, // 367: redoubt.admin.v1.AdminService.LockRetention:output_type -> redoubt.admin.v1.LockRetentionResponse
+	284, // 368: redoubt.admin.v1.AdminService.UnlockRetention:output_type -> redoubt.admin.v1.UnlockRetentionResponse
+	285, // 369: redoubt.admin.v1.AdminService.GetLockSettings:output_type -> redoubt.admin.v1.LockSettings
+	285, // 370: redoubt.admin.v1.AdminService.SetLockSettings:output_type -> redoubt.admin.v1.LockSettings
+	50,  // 371: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
+	52,  // 372: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
+	54,  // 373: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
+	58,  // 374: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
+	56,  // 375: redoubt.admin.v1.AdminService.AcceptLoss:output_type -> redoubt.admin.v1.AcceptLossResponse
+	286, // 376: redoubt.admin.v1.AdminService.GetSafeguards:output_type -> redoubt.admin.v1.GetSafeguardsResponse
+	287, // 377: redoubt.admin.v1.AdminService.SetSafeguards:output_type -> redoubt.admin.v1.SetSafeguardsResponse
+	288, // 378: redoubt.admin.v1.AdminService.ListRequests:output_type -> redoubt.admin.v1.ListRequestsResponse
+	289, // 379: redoubt.admin.v1.AdminService.ApproveRequest:output_type -> redoubt.admin.v1.ApproveRequestResponse
+	290, // 380: redoubt.admin.v1.AdminService.CancelRequest:output_type -> redoubt.admin.v1.CancelRequestResponse
+	69,  // 381: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
+	71,  // 382: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
+	73,  // 383: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
+	75,  // 384: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
+	77,  // 385: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
+	79,  // 386: redoubt.admin.v1.AdminService.MoveProduction:output_type -> redoubt.admin.v1.MoveProductionResponse
+	82,  // 387: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
+	84,  // 388: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
+	22,  // 389: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
+	64,  // 390: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
+	291, // 391: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
+	292, // 392: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
+	293, // 393: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
+	294, // 394: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
+	295, // 395: redoubt.admin.v1.AdminService.ListAlerts:output_type -> redoubt.admin.v1.ListAlertsResponse
+	296, // 396: redoubt.admin.v1.AdminService.PutAlertChannel:output_type -> redoubt.admin.v1.PutAlertChannelResponse
+	297, // 397: redoubt.admin.v1.AdminService.DeleteAlertChannel:output_type -> redoubt.admin.v1.DeleteAlertChannelResponse
+	298, // 398: redoubt.admin.v1.AdminService.SetAlertTiming:output_type -> redoubt.admin.v1.SetAlertTimingResponse
+	299, // 399: redoubt.admin.v1.AdminService.TestAlerts:output_type -> redoubt.admin.v1.TestAlertsResponse
+	300, // 400: redoubt.admin.v1.AdminService.SetArchive:output_type -> redoubt.admin.v1.SetArchiveResponse
+	301, // 401: redoubt.admin.v1.AdminService.RemoveArchive:output_type -> redoubt.admin.v1.RemoveArchiveResponse
+	302, // 402: redoubt.admin.v1.AdminService.GetArchive:output_type -> redoubt.admin.v1.GetArchiveResponse
+	303, // 403: redoubt.admin.v1.AdminService.ArchivePoint:output_type -> redoubt.admin.v1.ArchivePointResponse
+	304, // 404: redoubt.admin.v1.AdminService.ConnectVCenter:output_type -> redoubt.admin.v1.ConnectVCenterResponse
+	305, // 405: redoubt.admin.v1.AdminService.DisconnectVCenter:output_type -> redoubt.admin.v1.DisconnectVCenterResponse
+	306, // 406: redoubt.admin.v1.AdminService.GetVCenter:output_type -> redoubt.admin.v1.GetVCenterResponse
+	307, // 407: redoubt.admin.v1.AdminService.ForgetVCenterMatch:output_type -> redoubt.admin.v1.ForgetVCenterMatchResponse
+	308, // 408: redoubt.admin.v1.AdminService.ListVCenterMachines:output_type -> redoubt.admin.v1.ListVCenterMachinesResponse
+	309, // 409: redoubt.admin.v1.AdminService.DropSpool:output_type -> redoubt.admin.v1.DropSpoolResponse
+	310, // 410: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
+	311, // 411: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
+	312, // 412: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
+	313, // 413: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
+	88,  // 414: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
+	87,  // 415: redoubt.admin.v1.AdminService.Rollback:output_type -> redoubt.admin.v1.RollbackResponse
+	314, // 416: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
+	90,  // 417: redoubt.admin.v1.AdminService.CheckFailover:output_type -> redoubt.admin.v1.CheckFailoverResponse
+	315, // 418: redoubt.admin.v1.AdminService.Diagnose:output_type -> redoubt.admin.v1.DiagnoseResponse
+	93,  // 419: redoubt.admin.v1.AdminService.CheckReachability:output_type -> redoubt.admin.v1.CheckReachabilityResponse
+	316, // 420: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
+	317, // 421: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
+	318, // 422: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
+	319, // 423: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
+	320, // 424: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
+	321, // 425: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
+	322, // 426: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
+	323, // 427: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
+	324, // 428: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
+	325, // 429: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
+	326, // 430: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
+	327, // 431: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
+	328, // 432: redoubt.admin.v1.AdminService.Bisect:output_type -> redoubt.admin.v1.BisectResponse
+	329, // 433: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
+	330, // 434: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
+	331, // 435: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
+	332, // 436: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
+	333, // 437: redoubt.admin.v1.AdminService.ProbeMachine:output_type -> redoubt.admin.v1.ProbeMachineResponse
+	334, // 438: redoubt.admin.v1.AdminService.ListMachines:output_type -> redoubt.admin.v1.ListMachinesResponse
+	335, // 439: redoubt.admin.v1.AdminService.ProtectMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
+	336, // 440: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
+	337, // 441: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
+	338, // 442: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
+	339, // 443: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
+	340, // 444: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
+	341, // 445: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
+	342, // 446: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
+	343, // 447: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
+	344, // 448: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
+	344, // 449: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
+	344, // 450: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
+	344, // 451: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
+	344, // 452: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
+	345, // 453: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
+	346, // 454: redoubt.admin.v1.AdminService.GetKeys:output_type -> redoubt.admin.v1.GetKeysResponse
+	347, // 455: redoubt.admin.v1.AdminService.InitKeys:output_type -> redoubt.admin.v1.InitKeysResponse
+	348, // 456: redoubt.admin.v1.AdminService.VerifyRecoveryKey:output_type -> redoubt.admin.v1.VerifyRecoveryKeyResponse
+	349, // 457: redoubt.admin.v1.AdminService.RotateKeys:output_type -> redoubt.admin.v1.RotateKeysResponse
+	350, // 458: redoubt.admin.v1.AdminService.InviteToConsole:output_type -> redoubt.admin.v1.InviteToConsoleResponse
+	351, // 459: redoubt.admin.v1.AdminService.SignOutOfConsole:output_type -> redoubt.admin.v1.SignOutOfConsoleResponse
+	95,  // 460: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
+	97,  // 461: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
+	99,  // 462: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
+	101, // 463: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
+	352, // 464: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
+	353, // 465: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
+	354, // 466: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
+	355, // 467: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
+	356, // 468: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
+	357, // 469: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
+	358, // 470: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
+	359, // 471: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
+	360, // 472: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
+	361, // 473: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
+	362, // 474: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
+	363, // 475: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
+	364, // 476: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
+	365, // 477: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
+	366, // 478: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
+	367, // 479: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
+	368, // 480: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
+	369, // 481: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
+	370, // 482: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
+	371, // 483: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
+	372, // 484: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
+	373, // 485: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
+	333, // [333:486] is the sub-list for method output_type
+	180, // [180:333] is the sub-list for method input_type
+	180, // [180:180] is the sub-list for extension type_name
+	180, // [180:180] is the sub-list for extension extendee
+	0,   // [0:180] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_admin_proto_init() }
@@ -10906,6 +10963,7 @@ func file_admin_v1_admin_proto_init() {
 	file_admin_v1_lock_proto_init()
 	file_admin_v1_relay_proto_init()
 	file_admin_v1_report_proto_init()
+	file_admin_v1_vcenter_proto_init()
 	file_admin_v1_verify_proto_init()
 	file_admin_v1_states_proto_init()
 	file_admin_v1_branch_proto_init()

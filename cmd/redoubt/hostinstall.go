@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"path"
 	"slices"
@@ -27,20 +28,27 @@ type hostInstall struct {
 	folder, role string
 	labels       map[string]string
 	parallel     int
+	vcenter      guestSelection
 }
 
 func hostInstallCommand(a *app) *cobra.Command {
 	var h hostInstall
 	c := &cobra.Command{
-		Use: "install [USER@]HOST...", Short: "install Redoubt on hosts over ssh, join them to the site and protect their disks",
+		Use: "install [[USER@]HOST...]", Short: "install Redoubt on hosts over ssh, join them to the site and protect their disks",
 		Long: `Run it on a node. With --role source, you can also use --server with an operator's certificate.
 
 ssh must log in without a prompt, as root or as a user with passwordless sudo. If one host
-fails, the others continue. Run the command again to complete the remaining steps.`,
+fails, the others continue. Run the command again to complete the remaining steps.
+
+Instead of naming hosts, you can select VMs of vCenter with --vcenter-folder or --vcenter-tag, which imply
+--protect-server. VMs that run Windows, are off, report no address or are already protected are skipped.`,
 		Args: h.check,
 		RunE: a.runE(func(c *cobra.Command, hosts []string) error {
 			if err := h.prepare(c.Context(), a); err != nil {
 				return err
+			}
+			if h.vcenter.given() {
+				return h.runOnGuests(c, a)
 			}
 			return h.run(c.Context(), a, hosts)
 		}),
@@ -58,12 +66,19 @@ fails, the others continue. Run the command again to complete the remaining step
 	f.BoolVar(&h.Upgrade, "upgrade", false, "replace an older installed version")
 	f.IntVar(&h.parallel, "parallel", 10, "number of hosts to install at once")
 	f.StringVar(&h.SSHConfig, "ssh-config", "", "ssh configuration `FILE` (default: your own)")
+	h.vcenter.flags(c)
 	return c
 }
 
 func (h *hostInstall) check(c *cobra.Command, hosts []string) error {
 	switch {
-	case len(hosts) == 0:
+	case h.vcenter.given() && len(hosts) > 0:
+		return usage(c, "install the named hosts with a separate command", "HOST cannot be combined with --vcenter-folder or --vcenter-tag")
+	case h.vcenter.given() && (h.role != "source" || len(h.Protect) > 0 || h.Group != ""):
+		return usage(c, "each VM is protected as a whole server, in a group that is named after its host", "--role, --protect and --group cannot be used with the VMs of vCenter")
+	case !h.vcenter.given() && (h.vcenter.user != "" || h.vcenter.useNames):
+		return usage(c, "write the host as USER@HOST", "--ssh-user and --ssh-by-name require --vcenter-folder or --vcenter-tag")
+	case !h.vcenter.given() && len(hosts) == 0:
 		return usage(c, "usage: "+c.UseLine(), "HOST is missing")
 	case !pki.Role(h.role).RunsDaemon():
 		return usage(c, "set --role to source, target, runner or relay", "unknown role %q", h.role)
@@ -138,4 +153,25 @@ func (h *hostInstall) run(ctx context.Context, a *app, hosts []string) error {
 		}
 	}
 	return failed
+}
+
+// runOnGuests installs the selected VMs of vCenter.
+func (h *hostInstall) runOnGuests(c *cobra.Command, a *app) error {
+	r, err := a.vcenterMachines(c, &h.vcenter.request)
+	if err != nil {
+		return err
+	}
+	g := h.vcenter.choose(r.Machines)
+	if !a.json {
+		g.printLeftOut(a)
+	}
+	h.ProtectServer, h.Identify = true, g.identify
+	progress := newInstallProgress(a, g.hosts, true)
+	results, failed := h.RunAll(c.Context(), g.hosts, h.parallel, progress.begin, progress.end)
+	if a.json {
+		if err := a.printJSON(map[string]any{"hosts": results, "left_out": g.leftOut}); err != nil {
+			return err
+		}
+	}
+	return cmp.Or(failed, g.failure())
 }

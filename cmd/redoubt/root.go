@@ -46,7 +46,7 @@ Times can also be local or relative: yesterday, -1h, "2026-12-26 06:40".`,
 		title    string
 		commands []*cobra.Command
 	}{
-		{"Everyday operation:", []*cobra.Command{statusCommand(a), doctorCommand(a), consoleCommand(a), protectDisksCommand(a), vmCommand(a), serverCommand(a), groupCommand(a), diskCommand(a), policyCommand(a), hostCommand(a), nodeCommand(a), jobCommand(a), eventsCommand(a), alertCommand(a), reportCommand(a)}},
+		{"Everyday operation:", []*cobra.Command{statusCommand(a), doctorCommand(a), consoleCommand(a), protectDisksCommand(a), vmCommand(a), serverCommand(a), vcenterCommand(a), groupCommand(a), diskCommand(a), policyCommand(a), hostCommand(a), nodeCommand(a), jobCommand(a), eventsCommand(a), alertCommand(a), reportCommand(a)}},
 		{"Recovery points:", []*cobra.Command{pointsCommand(a), suspicionCommand(a), bookmarkCommand(a), retentionCommand(a), checkCommand(a), exportCommand(a), filesCommand(a), archiveCommand(a), branchCommand(a)}},
 		{"Delayed deletion and approvals:", []*cobra.Command{requestCommand(a), approveCommand(a), safeguardsCommand(a)}},
 		{"Failover and failback:", []*cobra.Command{failoverCommand(a), reverseCommand(a), failbackCommand(a), rollbackCommand(a), planCommand(a)}},

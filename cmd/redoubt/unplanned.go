@@ -14,7 +14,7 @@ import (
 
 func unplannedCommand(a *app) *cobra.Command {
 	var node string
-	var hydrate, dryRun, unreadable bool
+	var hydrate, dryRun, unreadable, noPowerOff bool
 	l, relays := &launch{app: a}, &relayWait{app: a}
 	c := pointCommand(a, "unplanned GROUP", "move production to the secondary site when the protected host is lost",
 		`Run it on a secondary node. It fences the host and opens a recovery point as the production disks. Writes that
@@ -25,7 +25,7 @@ After the commit, use it again only if the node that serves the production disks
 opens the disks from the writes stored at the secondary site. This second failover needs no commit, and cannot be cancelled.`,
 		func(ctx context.Context, group string, at *adminv1.PointSpec) error {
 			if dryRun {
-				return a.checkFailover(ctx, &adminv1.CheckFailoverRequest{Group: group, Kind: catalog.JobUnplanned.String(), Node: node, Point: at, NoMachine: l.noMachine, AllowUnreadable: unreadable})
+				return a.checkFailover(ctx, &adminv1.CheckFailoverRequest{Group: group, Kind: catalog.JobUnplanned.String(), Node: node, Point: at, NoMachine: l.noMachine, AllowUnreadable: unreadable, NoPowerOff: noPowerOff})
 			}
 			if a.interactive() { // the answer tells a script
 				if err := a.meantUnplanned(ctx, "redoubt failover planned "+group, group); err != nil {
@@ -37,13 +37,16 @@ opens the disks from the writes stored at the secondary site. This second failov
 					return err
 				}
 			}
-			r, err := ask(ctx, a, (*admin.Client).UnplannedFailover, &adminv1.UnplannedFailoverRequest{Group: group, Point: at, Node: node, Hydrate: hydrate, NoMachine: l.noMachine, AllowUnreadable: unreadable})
+			r, err := ask(ctx, a, (*admin.Client).UnplannedFailover, &adminv1.UnplannedFailoverRequest{Group: group, Point: at, Node: node, Hydrate: hydrate, NoMachine: l.noMachine, AllowUnreadable: unreadable, NoPowerOff: noPowerOff})
 			if err != nil {
 				return err
 			}
 			l.follow(ctx, r.Export)
 			return l.end(a.show(r, func(w io.Writer) {
 				printPromotion(w, r.Promotion, r.Export, r.TookMs)
+				if r.PowerOff != nil {
+					fmt.Fprintf(w, "\n%s\n", r.PowerOff.Text)
+				}
 				fmt.Fprintf(w, "\n%s\n", lastProof(r.Verify, r.Promotion.GetPromoted().AsTime()))
 				next := "failover commit|change|cancel"
 				if r.Promotion.GetCommitted() {
@@ -57,6 +60,7 @@ opens the disks from the writes stored at the secondary site. This second failov
 	l.flags(c)
 	relays.flag(c)
 	dryRunChecksFlag(c, &dryRun)
+	c.Flags().BoolVar(&noPowerOff, "no-power-off", false, "do not power off the old VM of a VMware guest through vCenter")
 	c.Flags().StringVar(&node, "node", "", "node that serves the disks (default: the node that receives the command)")
 	return c
 }

@@ -237,6 +237,20 @@ const (
 	// AdminServiceArchivePointProcedure is the fully-qualified name of the AdminService's ArchivePoint
 	// RPC.
 	AdminServiceArchivePointProcedure = "/redoubt.admin.v1.AdminService/ArchivePoint"
+	// AdminServiceConnectVCenterProcedure is the fully-qualified name of the AdminService's
+	// ConnectVCenter RPC.
+	AdminServiceConnectVCenterProcedure = "/redoubt.admin.v1.AdminService/ConnectVCenter"
+	// AdminServiceDisconnectVCenterProcedure is the fully-qualified name of the AdminService's
+	// DisconnectVCenter RPC.
+	AdminServiceDisconnectVCenterProcedure = "/redoubt.admin.v1.AdminService/DisconnectVCenter"
+	// AdminServiceGetVCenterProcedure is the fully-qualified name of the AdminService's GetVCenter RPC.
+	AdminServiceGetVCenterProcedure = "/redoubt.admin.v1.AdminService/GetVCenter"
+	// AdminServiceForgetVCenterMatchProcedure is the fully-qualified name of the AdminService's
+	// ForgetVCenterMatch RPC.
+	AdminServiceForgetVCenterMatchProcedure = "/redoubt.admin.v1.AdminService/ForgetVCenterMatch"
+	// AdminServiceListVCenterMachinesProcedure is the fully-qualified name of the AdminService's
+	// ListVCenterMachines RPC.
+	AdminServiceListVCenterMachinesProcedure = "/redoubt.admin.v1.AdminService/ListVCenterMachines"
 	// AdminServiceDropSpoolProcedure is the fully-qualified name of the AdminService's DropSpool RPC.
 	AdminServiceDropSpoolProcedure = "/redoubt.admin.v1.AdminService/DropSpool"
 	// AdminServiceExportSeedProcedure is the fully-qualified name of the AdminService's ExportSeed RPC.
@@ -578,6 +592,16 @@ type AdminServiceClient interface {
 	GetArchive(context.Context, *v1.GetArchiveRequest) (*v1.GetArchiveResponse, error)
 	// ArchivePoint queues a recovery point for archiving.
 	ArchivePoint(context.Context, *v1.ArchivePointRequest) (*v1.ArchivePointResponse, error)
+	// ConnectVCenter logs in to vCenter, stores the connection, and matches the protected servers with their VMs.
+	ConnectVCenter(context.Context, *v1.ConnectVCenterRequest) (*v1.ConnectVCenterResponse, error)
+	// DisconnectVCenter deletes the connection and its password.
+	DisconnectVCenter(context.Context, *v1.DisconnectVCenterRequest) (*v1.DisconnectVCenterResponse, error)
+	// GetVCenter describes the connection and the matches, from the catalog.
+	GetVCenter(context.Context, *v1.GetVCenterRequest) (*v1.GetVCenterResponse, error)
+	// ForgetVCenterMatch deletes the record of a server's VM, and matches the server again.
+	ForgetVCenterMatch(context.Context, *v1.ForgetVCenterMatchRequest) (*v1.ForgetVCenterMatchResponse, error)
+	// ListVCenterMachines asks vCenter for its VMs, and says which are protected.
+	ListVCenterMachines(context.Context, *v1.ListVCenterMachinesRequest) (*v1.ListVCenterMachinesResponse, error)
 	// DropSpool deletes what a relay holds of a group (relay).
 	DropSpool(context.Context, *v1.DropSpoolRequest) (*v1.DropSpoolResponse, error)
 	// ExportSeed streams a group's disks as a seed. It is not for viewers: it gives data away.
@@ -1205,6 +1229,38 @@ func NewAdminServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 			connect.WithSchema(adminServiceMethods.ByName("ArchivePoint")),
 			connect.WithClientOptions(opts...),
 		),
+		connectVCenter: connect.NewClient[v1.ConnectVCenterRequest, v1.ConnectVCenterResponse](
+			httpClient,
+			baseURL+AdminServiceConnectVCenterProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("ConnectVCenter")),
+			connect.WithClientOptions(opts...),
+		),
+		disconnectVCenter: connect.NewClient[v1.DisconnectVCenterRequest, v1.DisconnectVCenterResponse](
+			httpClient,
+			baseURL+AdminServiceDisconnectVCenterProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("DisconnectVCenter")),
+			connect.WithClientOptions(opts...),
+		),
+		getVCenter: connect.NewClient[v1.GetVCenterRequest, v1.GetVCenterResponse](
+			httpClient,
+			baseURL+AdminServiceGetVCenterProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("GetVCenter")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
+		forgetVCenterMatch: connect.NewClient[v1.ForgetVCenterMatchRequest, v1.ForgetVCenterMatchResponse](
+			httpClient,
+			baseURL+AdminServiceForgetVCenterMatchProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("ForgetVCenterMatch")),
+			connect.WithClientOptions(opts...),
+		),
+		listVCenterMachines: connect.NewClient[v1.ListVCenterMachinesRequest, v1.ListVCenterMachinesResponse](
+			httpClient,
+			baseURL+AdminServiceListVCenterMachinesProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("ListVCenterMachines")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
 		dropSpool: connect.NewClient[v1.DropSpoolRequest, v1.DropSpoolResponse](
 			httpClient,
 			baseURL+AdminServiceDropSpoolProcedure,
@@ -1767,6 +1823,11 @@ type adminServiceClient struct {
 	removeArchive       *connect.Client[v1.RemoveArchiveRequest, v1.RemoveArchiveResponse]
 	getArchive          *connect.Client[v1.GetArchiveRequest, v1.GetArchiveResponse]
 	archivePoint        *connect.Client[v1.ArchivePointRequest, v1.ArchivePointResponse]
+	connectVCenter      *connect.Client[v1.ConnectVCenterRequest, v1.ConnectVCenterResponse]
+	disconnectVCenter   *connect.Client[v1.DisconnectVCenterRequest, v1.DisconnectVCenterResponse]
+	getVCenter          *connect.Client[v1.GetVCenterRequest, v1.GetVCenterResponse]
+	forgetVCenterMatch  *connect.Client[v1.ForgetVCenterMatchRequest, v1.ForgetVCenterMatchResponse]
+	listVCenterMachines *connect.Client[v1.ListVCenterMachinesRequest, v1.ListVCenterMachinesResponse]
 	dropSpool           *connect.Client[v1.DropSpoolRequest, v1.DropSpoolResponse]
 	exportSeed          *connect.Client[v1.ExportSeedRequest, v1.ExportSeedResponse]
 	importSeed          *connect.Client[v1.ImportSeedRequest, v1.ImportSeedResponse]
@@ -2459,6 +2520,51 @@ func (c *adminServiceClient) GetArchive(ctx context.Context, req *v1.GetArchiveR
 // ArchivePoint calls redoubt.admin.v1.AdminService.ArchivePoint.
 func (c *adminServiceClient) ArchivePoint(ctx context.Context, req *v1.ArchivePointRequest) (*v1.ArchivePointResponse, error) {
 	response, err := c.archivePoint.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// ConnectVCenter calls redoubt.admin.v1.AdminService.ConnectVCenter.
+func (c *adminServiceClient) ConnectVCenter(ctx context.Context, req *v1.ConnectVCenterRequest) (*v1.ConnectVCenterResponse, error) {
+	response, err := c.connectVCenter.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// DisconnectVCenter calls redoubt.admin.v1.AdminService.DisconnectVCenter.
+func (c *adminServiceClient) DisconnectVCenter(ctx context.Context, req *v1.DisconnectVCenterRequest) (*v1.DisconnectVCenterResponse, error) {
+	response, err := c.disconnectVCenter.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// GetVCenter calls redoubt.admin.v1.AdminService.GetVCenter.
+func (c *adminServiceClient) GetVCenter(ctx context.Context, req *v1.GetVCenterRequest) (*v1.GetVCenterResponse, error) {
+	response, err := c.getVCenter.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// ForgetVCenterMatch calls redoubt.admin.v1.AdminService.ForgetVCenterMatch.
+func (c *adminServiceClient) ForgetVCenterMatch(ctx context.Context, req *v1.ForgetVCenterMatchRequest) (*v1.ForgetVCenterMatchResponse, error) {
+	response, err := c.forgetVCenterMatch.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// ListVCenterMachines calls redoubt.admin.v1.AdminService.ListVCenterMachines.
+func (c *adminServiceClient) ListVCenterMachines(ctx context.Context, req *v1.ListVCenterMachinesRequest) (*v1.ListVCenterMachinesResponse, error) {
+	response, err := c.listVCenterMachines.CallUnary(ctx, connect.NewRequest(req))
 	if response != nil {
 		return response.Msg, err
 	}
@@ -3295,6 +3401,16 @@ type AdminServiceHandler interface {
 	GetArchive(context.Context, *v1.GetArchiveRequest) (*v1.GetArchiveResponse, error)
 	// ArchivePoint queues a recovery point for archiving.
 	ArchivePoint(context.Context, *v1.ArchivePointRequest) (*v1.ArchivePointResponse, error)
+	// ConnectVCenter logs in to vCenter, stores the connection, and matches the protected servers with their VMs.
+	ConnectVCenter(context.Context, *v1.ConnectVCenterRequest) (*v1.ConnectVCenterResponse, error)
+	// DisconnectVCenter deletes the connection and its password.
+	DisconnectVCenter(context.Context, *v1.DisconnectVCenterRequest) (*v1.DisconnectVCenterResponse, error)
+	// GetVCenter describes the connection and the matches, from the catalog.
+	GetVCenter(context.Context, *v1.GetVCenterRequest) (*v1.GetVCenterResponse, error)
+	// ForgetVCenterMatch deletes the record of a server's VM, and matches the server again.
+	ForgetVCenterMatch(context.Context, *v1.ForgetVCenterMatchRequest) (*v1.ForgetVCenterMatchResponse, error)
+	// ListVCenterMachines asks vCenter for its VMs, and says which are protected.
+	ListVCenterMachines(context.Context, *v1.ListVCenterMachinesRequest) (*v1.ListVCenterMachinesResponse, error)
 	// DropSpool deletes what a relay holds of a group (relay).
 	DropSpool(context.Context, *v1.DropSpoolRequest) (*v1.DropSpoolResponse, error)
 	// ExportSeed streams a group's disks as a seed. It is not for viewers: it gives data away.
@@ -3916,6 +4032,38 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 		AdminServiceArchivePointProcedure,
 		svc.ArchivePoint,
 		connect.WithSchema(adminServiceMethods.ByName("ArchivePoint")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceConnectVCenterHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceConnectVCenterProcedure,
+		svc.ConnectVCenter,
+		connect.WithSchema(adminServiceMethods.ByName("ConnectVCenter")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceDisconnectVCenterHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceDisconnectVCenterProcedure,
+		svc.DisconnectVCenter,
+		connect.WithSchema(adminServiceMethods.ByName("DisconnectVCenter")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceGetVCenterHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceGetVCenterProcedure,
+		svc.GetVCenter,
+		connect.WithSchema(adminServiceMethods.ByName("GetVCenter")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceForgetVCenterMatchHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceForgetVCenterMatchProcedure,
+		svc.ForgetVCenterMatch,
+		connect.WithSchema(adminServiceMethods.ByName("ForgetVCenterMatch")),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceListVCenterMachinesHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceListVCenterMachinesProcedure,
+		svc.ListVCenterMachines,
+		connect.WithSchema(adminServiceMethods.ByName("ListVCenterMachines")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
 	adminServiceDropSpoolHandler := connect.NewUnaryHandlerSimple(
@@ -4548,6 +4696,16 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 			adminServiceGetArchiveHandler.ServeHTTP(w, r)
 		case AdminServiceArchivePointProcedure:
 			adminServiceArchivePointHandler.ServeHTTP(w, r)
+		case AdminServiceConnectVCenterProcedure:
+			adminServiceConnectVCenterHandler.ServeHTTP(w, r)
+		case AdminServiceDisconnectVCenterProcedure:
+			adminServiceDisconnectVCenterHandler.ServeHTTP(w, r)
+		case AdminServiceGetVCenterProcedure:
+			adminServiceGetVCenterHandler.ServeHTTP(w, r)
+		case AdminServiceForgetVCenterMatchProcedure:
+			adminServiceForgetVCenterMatchHandler.ServeHTTP(w, r)
+		case AdminServiceListVCenterMachinesProcedure:
+			adminServiceListVCenterMachinesHandler.ServeHTTP(w, r)
 		case AdminServiceDropSpoolProcedure:
 			adminServiceDropSpoolHandler.ServeHTTP(w, r)
 		case AdminServiceExportSeedProcedure:
@@ -4993,6 +5151,26 @@ func (UnimplementedAdminServiceHandler) GetArchive(context.Context, *v1.GetArchi
 
 func (UnimplementedAdminServiceHandler) ArchivePoint(context.Context, *v1.ArchivePointRequest) (*v1.ArchivePointResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.ArchivePoint is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) ConnectVCenter(context.Context, *v1.ConnectVCenterRequest) (*v1.ConnectVCenterResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.ConnectVCenter is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) DisconnectVCenter(context.Context, *v1.DisconnectVCenterRequest) (*v1.DisconnectVCenterResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.DisconnectVCenter is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) GetVCenter(context.Context, *v1.GetVCenterRequest) (*v1.GetVCenterResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.GetVCenter is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) ForgetVCenterMatch(context.Context, *v1.ForgetVCenterMatchRequest) (*v1.ForgetVCenterMatchResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.ForgetVCenterMatch is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) ListVCenterMachines(context.Context, *v1.ListVCenterMachinesRequest) (*v1.ListVCenterMachinesResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.ListVCenterMachines is not implemented"))
 }
 
 func (UnimplementedAdminServiceHandler) DropSpool(context.Context, *v1.DropSpoolRequest) (*v1.DropSpoolResponse, error) {

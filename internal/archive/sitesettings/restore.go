@@ -120,6 +120,6 @@ func (s *Settings) Manual() []string {
 		fmt.Sprintf("the delay of deletions (%s) and the approvers (%s); see redoubt safeguards set",
 			timeline.FormatSpan(s.Safeguards.Delay), cmp.Or(strings.Join(s.Safeguards.Approvers, ", "), "none")),
 		"certificates, scripts, configuration files, and the labels and settings of groups",
-		"pins, holds, bandwidth limits, VM mappings and event forwarding",
+		"pins, holds, bandwidth limits, VM mappings, event forwarding and the connection to vCenter",
 	}
 }

@@ -182,6 +182,8 @@ func (s *Service) siteSetting(ctx context.Context, name string, request any) (st
 		return "", false
 	case *adminv1.SetArchiveRequest, *adminv1.RemoveArchiveRequest:
 		return s.router.target.archiveSetting(), true
+	case *adminv1.ConnectVCenterRequest, *adminv1.DisconnectVCenterRequest:
+		return s.router.target.vcenterSetting(), true
 	case *adminv1.ForwardEventsRequest:
 		f, _ := events.GetForwarding(c)
 		return f.To, true

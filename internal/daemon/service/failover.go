@@ -24,6 +24,8 @@ type failovers struct {
 	source Source // nil without the role
 	peers  *peers
 	board  *report.Board
+
+	silence vcenterSilence
 }
 
 // PlannedFailover begins a planned failover to the node that is asked.
@@ -67,7 +69,12 @@ func (s *failovers) UnplannedFailover(ctx context.Context, r *adminv1.UnplannedF
 	}
 	g, _ := s.target.Node.Catalog().Group(id)
 	warnings = slices.Concat(warnings, in.Warnings, s.target.contentWarnings(ctx, id, in.Point))
-	return &adminv1.UnplannedFailoverResponse{Verify: s.lastVerified(g), Promotion: s.promotionOf(in), Export: s.exportInfo(in), TookMs: millis(start), Warnings: warnings}, nil
+	out := &adminv1.UnplannedFailoverResponse{Verify: s.lastVerified(g), Promotion: s.promotionOf(in), Export: s.exportInfo(in), TookMs: millis(start)}
+	if !r.GetNoPowerOff() {
+		out.PowerOff = s.target.Guests.PowerOffOriginal(ctx, id, caller(ctx))
+	}
+	out.Warnings = append(warnings, powerOffWarnings(out.PowerOff)...)
+	return out, nil
 }
 
 // possibleLoss warns of writes that an unplanned failover may leave behind.

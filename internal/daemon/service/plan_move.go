@@ -179,16 +179,22 @@ func (p planSite) unplanned(ctx context.Context, m plan.Move, point *adminv1.Poi
 	if err := p.idle(ctx, m.Group); err != nil {
 		return nil, err
 	}
-	if done, err := p.promoted(ctx, m); err != nil || done {
-		return p.production(ctx, m, err)
+	done, err := p.promoted(ctx, m)
+	if err != nil {
+		return nil, err
 	}
-	r, err := ask(ctx, p.router, "UnplannedFailover", &adminv1.UnplannedFailoverRequest{Group: string(m.Group), Point: point, Node: string(m.Node), Hydrate: m.Hydrate, NoMachine: m.NoMachine}, p.failovers.UnplannedFailover)
-	if err == nil {
+	var r *adminv1.UnplannedFailoverResponse
+	if !done {
+		r, err = ask(ctx, p.router, "UnplannedFailover", &adminv1.UnplannedFailoverRequest{Group: string(m.Group), Point: point, Node: string(m.Node), Hydrate: m.Hydrate, NoMachine: m.NoMachine,
+			NoPowerOff: true}, p.failovers.UnplannedFailover) // The run does that itself, while the copy boots.
+		if done, _ = p.promoted(ctx, m); err != nil && !done { // This also brings the catalog up to date.
+			return nil, err
+		}
+	}
+	defer p.powerOff(ctx, m)()
+	if r != nil {
 		plan.Warn(ctx, r.Warnings...)
 		return p.ready(ctx, r.Export)
-	}
-	if done, perr := p.promoted(ctx, m); perr != nil || !done {
-		return nil, err
 	}
 	return p.production(ctx, m, nil) // the promotion stands; the disks are opened in the background
 }

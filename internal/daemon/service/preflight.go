@@ -21,7 +21,7 @@ var checkLists = map[catalog.JobKind][]func(*preflight, context.Context){
 	catalog.JobPlanned: {(*preflight).checkNode, (*preflight).checkRoom, (*preflight).checkCopies,
 		(*preflight).checkSource, (*preflight).checkMachineAtHome, (*preflight).checkRunners, (*preflight).checkAddresses},
 	catalog.JobUnplanned: {(*preflight).checkNode, (*preflight).checkRoom, (*preflight).checkPoint,
-		(*preflight).checkLoss, (*preflight).checkRunners, (*preflight).checkAddresses},
+		(*preflight).checkLoss, (*preflight).checkPowerOff, (*preflight).checkRunners, (*preflight).checkAddresses},
 	catalog.JobFailback: {(*preflight).checkNode, (*preflight).checkProduction, (*preflight).checkMachineAtRunner,
 		(*preflight).checkOldPrimary, (*preflight).checkAddressesAtHome},
 }

@@ -99,7 +99,7 @@ func (r *rollback) promote(ctx context.Context) (*adminv1.Promotion, error) {
 		out, err := rollbackStep(ctx, r, "ChangeRecoveryPoint", &adminv1.ChangeRecoveryPointRequest{Group: r.id, Point: r.at, NoMachine: true}, r.ChangeRecoveryPoint)
 		return out.GetPromotion(), err
 	}
-	out, err := rollbackStep(ctx, r, "UnplannedFailover", &adminv1.UnplannedFailoverRequest{Group: r.id, Point: r.at, NoMachine: true}, r.UnplannedFailover)
+	out, err := rollbackStep(ctx, r, "UnplannedFailover", &adminv1.UnplannedFailoverRequest{Group: r.id, Point: r.at, NoMachine: true, NoPowerOff: true}, r.UnplannedFailover)
 	return out.GetPromotion(), err
 }
 

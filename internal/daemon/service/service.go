@@ -110,6 +110,7 @@ type Service struct {
 	*lags
 	reports
 	archives
+	vcenters
 	*eventLog
 	*alerts
 	*files
@@ -159,6 +160,7 @@ func New(n Node, src Source, t *Target) *Service {
 		lags:        newLags(),
 		reports:     newReports(here),
 		archives:    archives{t},
+		vcenters:    vcenters{t},
 		assessor:    h,
 		alerts:      st.alerts,
 		groups:      &groups{both},

@@ -16,6 +16,7 @@ const (
 	Unsupported  Reason = "unsupported"
 	Full         Reason = "full"
 	OtherVersion Reason = "version"
+	OtherMachine Reason = "identity"
 	Failed       Reason = "failed"
 )
 

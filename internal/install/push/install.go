@@ -35,6 +35,8 @@ type Installation struct {
 	AllowRemoteProtect bool // passed on to "redoubt join"
 	ProtectServer      bool // protect each whole host, and fix its boot configuration
 
+	// Identify may refuse a host before anything is changed there. It may be nil.
+	Identify func(host string, id Identity) error
 	// WithToken calls join with a token for one host, which is void afterwards.
 	WithToken func(ctx context.Context, join func(token string) error) error
 }
@@ -150,6 +152,11 @@ func (v *visit) survey(ctx context.Context) error {
 	}
 	v.found = parseSurvey(out.stdout)
 	v.result.System, v.result.Arch, v.result.Version = v.found.system, v.found.arch, v.found.version
+	if v.Identify != nil {
+		if err := v.Identify(v.result.Host, v.found.identity); err != nil {
+			return err
+		}
+	}
 	v.missing, err = v.found.needs(v.Packages, v.Upgrade)
 	return err
 }

@@ -16,9 +16,16 @@ func folders() []string { return []string{"/var/tmp", "/usr", "/var/lib", "/var/
 // roomFactor times a package's size holds the copy and what it unpacks to, with a margin.
 const roomFactor = 6
 
+// Identity is what tells a computer from others, in lower case.
+type Identity struct {
+	UUID string // from its firmware; empty if it has none
+	MACs []string
+}
+
 // survey is what a host is and has.
 type survey struct {
 	platform
+	identity   Identity
 	system     string
 	systemd    bool
 	unpackaged bool             // "make install" was here
@@ -37,6 +44,7 @@ func parseSurvey(text string) survey {
 		platform: platform{said["format"], said["arch"]}, system: said["system"], systemd: said["systemd"] != "",
 		unpackaged: said["unpackaged"] != "", intact: said["intact"] != "", free: map[string]int64{},
 	}
+	s.identity = Identity{strings.ToLower(said["uuid"]), strings.Fields(strings.ToLower(said["macs"]))}
 	s.version, _, _ = strings.Cut(said["version"], "-")
 	for _, folder := range folders() {
 		if kib, err := strconv.ParseInt(said[folder], 10, 64); err == nil {

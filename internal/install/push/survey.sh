@@ -6,6 +6,8 @@ done
 echo "system=${PRETTY_NAME:-$(uname -s)}"
 [ ! -d /run/systemd/system ] || echo systemd=yes
 [ ! -e /usr/local/bin/redoubtd ] || echo unpackaged=yes
+echo "uuid=$(cat /sys/class/dmi/id/product_uuid 2>/dev/null)"
+echo "macs=$(cat /sys/class/net/*/address /sys/class/net/*/bonding_slave/perm_hwaddr 2>/dev/null | tr '\n' ' ')"
 
 # Pages do not count: many images are set up to leave them out.
 intact() { grep -Eq ' /usr/(bin|lib)/' || echo intact=yes; }

@@ -80,6 +80,10 @@ var phrases = map[string]string{
 	"ProtectMachine":        "protect the VM[ {name}][ on {host}]",
 	"ProtectMachine cancel": "cancel protecting the VM[ {name}]",
 
+	"ConnectVCenter":     "connect the site to vCenter",
+	"DisconnectVCenter":  "disconnect the site from vCenter",
+	"ForgetVCenterMatch": "delete the record of the VM of <group>",
+
 	"CreateGroup":                  "set up <group>",
 	"ChangeGroup":                  "change <group>",
 	"DeleteGroup":                  "remove <group> from its host",

@@ -63,6 +63,7 @@ var (
 		NotOperators: "may not confirm that a clock change is correct (redoubt retention confirm), because that could make holds on recovery points expire early"}
 	limitsLocks = Rights{Keepers: true,
 		NotOperators: "may not change the settings of retention locks, because they limit what an operator can lock"}
+	onNodesOnly = Rights{NotOperators: "may not change which vCenter and which VMs the site controls"}
 )
 
 // Quorum says what a node does with a call while the secondary site has no leader.

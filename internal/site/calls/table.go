@@ -139,6 +139,15 @@ var table = map[string]Call{
 	"GetArchive":   {By: node, Op: "show the archive"},
 	"ArchivePoint": {By: node, Op: "archive a recovery point of", Safeguard: Harmless, Command: "archive now"},
 
+	"ConnectVCenter": {By: node, Op: "connect to vCenter", Rights: onNodesOnly, Safeguard: NeedsApproval, Command: "vcenter connect",
+		Summary: "connect the site to vCenter"},
+	"DisconnectVCenter": {By: node, Op: "disconnect from vCenter", Rights: onNodesOnly, Safeguard: NeedsApproval, Command: "vcenter disconnect",
+		Summary: "disconnect the site from vCenter"},
+	"ForgetVCenterMatch": {By: node, Op: "forget the VM of group", Rights: onNodesOnly, Safeguard: NeedsApproval, Command: "vcenter forget",
+		Summary: "forget the VM that is recorded for group %s"},
+	"GetVCenter":          {By: node, Op: "show the connection to vCenter"},
+	"ListVCenterMachines": {By: node, Op: "list the VMs of vCenter"},
+
 	"CreateToken":     {By: node, Op: "create token", Safeguard: NeedsApproval, IssuesCredential: true, Object: "token", Command: "token create"},
 	"ListTokens":      {By: node, Op: "list tokens"},
 	"DeleteToken":     {By: node, Op: "delete token", Safeguard: Restricts, Object: "token", Command: "token remove"},

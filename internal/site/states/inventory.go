@@ -19,3 +19,17 @@ const (
 	MachinePartial     = "partial"
 	MachineProtected   = "protected"
 )
+
+// A VCenterMachine is MachineProtected, MachineUnprotected or one of these.
+const (
+	MachineUnsupported = "unsupported"
+	MachineAmbiguous   = "ambiguous"
+)
+
+// The outcomes of a PowerOff. admin/v1/vcenter.proto explains them.
+const (
+	PoweredOff       = "powered-off"
+	AlreadyOff       = "already-off"
+	PowerOffFailed   = "failed"
+	PowerOffNoAnswer = "no-answer"
+)

@@ -20,6 +20,15 @@ type Client struct {
 // Client returns a client that acts on the VM of a group on behalf of person.
 func (s *Site) Client(group redoubt.GroupID, person string) Client { return Client{s, group, person} }
 
+// Check is vcenter.Client.Check.
+func (c Client) Check(ctx context.Context) (about vcenter.About, err error) {
+	err = c.site.call(ctx, func(api API) (err error) {
+		about, err = api.Check(ctx)
+		return err
+	})
+	return about, err
+}
+
 // Describe is vcenter.Client.Describe.
 func (c Client) Describe(ctx context.Context, vm vcenter.Ref) (d vcenter.Description, err error) {
 	err = c.site.call(ctx, func(api API) (err error) {

@@ -42,7 +42,7 @@ func memberOf(c *catalog.Catalog, g catalog.Group) (*member, error) {
 		m.macs = append(m.macs, nic.MAC)
 	}
 	r, err := recordTable.Decode(stored)
-	if r != nil && r.GroupUUID == g.UUID && (r.VM == vcenter.Ref{} || m.hasUUID(r.VM.BIOSUUID)) { // The server may have moved to other hardware.
+	if r != nil && r.GroupUUID == g.UUID && (r.VM == vcenter.Ref{} || slices.Contains(m.uuids(), r.VM.BIOSUUID)) { // The server may have moved to other hardware.
 		m.record = r
 	}
 	return m, err
@@ -58,9 +58,12 @@ func (s *Site) member(id redoubt.GroupID) (*member, error) {
 	return memberOf(c, g)
 }
 
-func (m *member) hasUUID(biosUUID string) bool {
-	uuid, ok := strings.CutPrefix(m.identity, "uuid:")
-	return ok && slices.Contains(vcenter.UUIDForms(uuid), biosUUID)
+// uuids returns the BIOS UUIDs that the server's VM can have.
+func (m *member) uuids() []string {
+	if uuid, ok := strings.CutPrefix(strings.ToLower(m.identity), "uuid:"); ok && uuid != "" {
+		return vcenter.UUIDForms(uuid)
+	}
+	return nil
 }
 
 // VM returns the record of a group from this node's catalog. It returns nil if the site is not

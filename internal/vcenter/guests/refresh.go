@@ -145,6 +145,9 @@ func (s *Site) describe(ctx context.Context, records []*Record) {
 // Forget deletes the record of a group, so that the next refresh matches its server again.
 func (s *Site) Forget(ctx context.Context, id redoubt.GroupID) error {
 	return s.Cluster.Amend(ctx, func(c *catalog.Catalog) ([]catalog.Document, error) {
+		if len(c.Document(settingsTable.Kind, single).Body) == 0 {
+			return nil, NotConnected("forget the VM of a group")
+		}
 		d := c.Document(recordTable.Kind, string(id))
 		if len(d.Body) == 0 {
 			return nil, &redoubt.Error{Op: "find the recorded VM of group", Object: string(id), Err: redoubt.ErrNotFound, Hint: "run redoubt vcenter status to see the matched groups"}

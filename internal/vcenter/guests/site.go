@@ -67,6 +67,7 @@ type Site struct {
 	Logger  *slog.Logger
 
 	logins     logins
+	listing    waitlock.Mutex // One list at a time bounds the load that viewers can put on vCenter.
 	refreshing waitlock.Mutex
 	last       pass // guarded by refreshing
 }
@@ -89,9 +90,6 @@ func (s *Settings) label() string {
 
 // Settings returns nil if the site is not connected.
 func (s *Site) Settings() (*Settings, error) { return settingsTable.Get(s.Cluster.Catalog(), single) }
-
-// ErrNotConnected means that the site has no connection to vCenter.
-var ErrNotConnected = fmt.Errorf("the site is not connected to vCenter: %w", redoubt.ErrState)
 
 // Connect tries to log in, and then stores the connection. It refuses a user who lacks any of
 // vcenter.Privileges, unless allowMissing is set.
@@ -147,14 +145,15 @@ func canonical(c vcenter.Connection) (_ vcenter.Connection, err error) {
 func (s *Site) Disconnect(ctx context.Context) error {
 	return s.Cluster.Amend(ctx, func(c *catalog.Catalog) ([]catalog.Document, error) {
 		if len(c.Document(settingsTable.Kind, single).Body) == 0 {
-			return nil, notConnected("disconnect from vCenter")
+			return nil, NotConnected("disconnect from vCenter")
 		}
 		return replaceSettings(c, nil)
 	})
 }
 
-func notConnected(op string) error {
-	return &redoubt.Error{Op: op, Err: ErrNotConnected, Hint: "see redoubt vcenter connect --help"}
+// NotConnected returns the error of an operation that needs a connection.
+func NotConnected(op string) error {
+	return &redoubt.Error{Op: op, Err: fmt.Errorf("the site is not connected to vCenter: %w", redoubt.ErrState), Hint: "see redoubt vcenter connect --help"}
 }
 
 // replaceSettings also deletes the problem of the earlier connection.
@@ -170,7 +169,7 @@ func (s *Site) call(ctx context.Context, operation func(API) error) error {
 	if err != nil {
 		return err
 	} else if settings == nil {
-		return notConnected("use vCenter")
+		return NotConnected("use vCenter")
 	}
 	password, err := s.Keys.Open(settings.Sealed, settings.label())
 	if err != nil {

@@ -12,6 +12,7 @@ import { Card, Heading, Progress, Table } from "../ui/layout";
 import { Answer, Badge, Empty, Hint, Notice, type Tone } from "../ui/notice";
 import { Warnings } from "../ui/point";
 import { Previewed } from "../ui/previewed";
+import { VCenter } from "./vcenter";
 
 const protections: Record<string, [Tone, string]> = {
   unprotected: ["warn", "Not protected"],
@@ -31,8 +32,10 @@ export function Machines() {
   return (
     <>
       <Heading title="Virtual machines">
-        {machines && `${count(machines.filter(isProtected).length)} of ${plural(machines.length, "machine")} protected`}
+        {!!machines?.length &&
+          `${count(machines.filter(isProtected).length)} of ${plural(machines.length, "machine")} protected`}
       </Heading>
+      <VCenter />
       <Answer of={answer}>
         {({ hosts }) => {
           const others = hosts.filter(({ state }) => state === "no-libvirt");

@@ -67,9 +67,9 @@ export function Begin({ group, query, warn }: GroupProps & { warn: (warnings: st
     if (kind === "planned") return warn((await api.plannedFailover(request)).warnings);
     const spec = pointSpec(exact ?? at);
     warn([]);
-    await (kind === "test"
-      ? api.testFailover({ ...request, point: spec })
-      : api.unplannedFailover({ ...request, point: spec }));
+    if (kind === "test") return void (await api.testFailover({ ...request, point: spec }));
+    const { powerOff } = await api.unplannedFailover({ ...request, point: spec });
+    if (powerOff) warn([powerOff.text]);
   }
 
   const chosen = kind !== "planned" && (
