@@ -44,6 +44,11 @@ require github.com/beevik/etree v1.8.1
 require github.com/cilium/ebpf v0.22.0
 
 require (
+	github.com/vmware/govmomi v0.56.2
+	gopkg.in/yaml.v3 v3.0.1 // indirect
+)
+
+require (
 	filippo.io/age v1.3.2
 	filippo.io/hpke v0.4.0 // indirect
 	github.com/klauspost/crc32 v1.3.0 // indirect

@@ -59,6 +59,7 @@ var importTable = []importRule{
 	{"internal/install/setup", with(libraries, "internal/install/newsite", "admin/v1", "cluster", "internal/site/config", "internal/install/enrol")},
 	{"internal/testkit/oracle", []string{"."}},
 	{"internal/testkit/s3test", []string{"internal/base/loopback"}},
+	{"internal/testkit/vcentertest", []string{"internal/vcenter"}},
 	{"internal/disk/nbdclient", []string{"."}},
 	{"internal/vcenter", []string{"."}},
 	{"internal/vcenter/guests", with(libraries, "admin/v1", "cluster/catalog", "internal/vcenter", "internal/server", "internal/monitor/events")},

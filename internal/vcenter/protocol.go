@@ -3,8 +3,9 @@ package vcenter
 // ProgramName is the name of the program that talks to vCenter.
 const ProgramName = "redoubt-vcenter"
 
-// ImageName is the name under which BootImage stores the image in the VM's directory.
-const ImageName = "redoubt-rescue.iso"
+// ImageName returns the name under which BootImage stores the image in the VM's directory. Several VMs
+// can share a directory.
+func ImageName(vm Ref) string { return "redoubt-rescue-" + vm.InstanceUUID + ".iso" }
 
 // An Operation names a method of Client in a Request.
 type Operation string

@@ -72,6 +72,7 @@ type Controller struct {
 	Key  int32  `json:"key"`
 	Type string `json:"type"` // pvscsi, lsilogic, lsilogic-sas, buslogic, sata, nvme or ide
 	Bus  int32  `json:"bus"`
+	Slot int32  `json:"slot,omitempty"` // the PCI slot
 }
 
 // A Disk is a virtual disk.

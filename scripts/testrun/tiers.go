@@ -219,6 +219,16 @@ var tiers = []*group{
 		},
 		code: []string{"internal/archive", "internal/testkit/s3test/", "internal/base/secret/", "policy/archive.go", "admin/health"},
 	},
+	// The client of vCenter, with VMware's simulator.
+	{
+		tier: system,
+		tests: map[string]string{
+			"internal/vcenter": `TestCertificateIsVerified TestDeletedVMIsCreatedAgain TestErrorsNameTheirCause TestHungVCenterIsGivenUp
+				TestImageIsBootedAndRemoved TestInventoryDescribesVMs TestInventoryIsReadInPages TestLoginExpiresAtEachRequest
+				TestLoginIsChecked TestOperationsResumeAfterEachRequest TestOtherServersAreNamed`,
+		},
+		code: []string{"internal/vcenter/", "internal/testkit/vcentertest/", "cmd/redoubt-vcenter/"},
+	},
 	// The slow tests of the shard store.
 	{
 		tier: system,

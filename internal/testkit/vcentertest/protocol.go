@@ -1,0 +1,94 @@
+package vcentertest
+
+import "github.com/redoubt-dr/redoubt/internal/vcenter"
+
+// The simulated vCenter has one datacenter with one cluster.
+const (
+	User        = "redoubt@vsphere.local"
+	Password    = `p@ss w"rd<&%ü`
+	RootFolder  = "/DC0/vm"
+	Datastore   = "LocalDS_0"
+	Network     = "VM Network"
+	Distributed = "DC0_DVPG0" // a distributed port group
+)
+
+// A Spec describes a VM to add. Only the name is required.
+type Spec struct {
+	Name         string
+	Folder       string // below RootFolder, such as "Production/Web"; created if necessary
+	BIOSUUID     string
+	InstanceUUID string
+	GuestID      string   // debian12_64Guest by default
+	Firmware     string   // bios by default
+	SecureBoot   bool     // needs efi
+	MACs         []string // one vmxnet3 card each
+	Network      string   // for all cards; Network by default
+	DiskBytes    []int64  // thin disks on a pvscsi controller
+	Drive        bool     // has a CD drive, which holds an installation image
+	BootOrder    []string // of cdrom, disk and ethernet
+	Addresses    []string // as VMware Tools reports them
+	HostName     string
+	Tags         []vcenter.Tag
+	Template     bool
+	On           bool
+}
+
+// State is the state of a VM, read directly from the simulator.
+type State struct {
+	vcenter.Ref
+	Name      string
+	Power     vcenter.Power
+	PowerOns  int // counts the power-ons, so that a watcher misses no restart
+	Firmware  string
+	MACs      []string
+	DiskBytes []int64
+	Drives    int
+	Image     string   // the local path of the ISO file that a drive connects at power-on, if any
+	BootOrder []string // of cdrom, disk, ethernet and floppy
+	Files     []string // the local paths of the files in the VM's directory
+	Config    string   // the whole configuration as JSON, for comparisons
+}
+
+// Faults are the ways in which the simulator misbehaves. Requests are counted from 1, from the time
+// at which the faults are set.
+type Faults struct {
+	Hang             bool     // accepts connections, and never answers
+	HangAt           int      // performs this request, and never answers it
+	ExpireAt         int      // the session expires before this request
+	ExpireAlways     bool     // each session expires right after the login
+	OtherCertificate bool     // presents another certificate from the same CA
+	OtherPassword    bool     // the password has been changed
+	Deny             []string // privileges that the user lacks
+	DatastoreFull    bool
+	FullDuringUpload bool // the datastore has room until an upload starts
+	NoTags           bool // the API for tags is down
+	Disconnected     bool // vCenter has lost contact with the hosts, and shows all VMs as off
+}
+
+// Stats counts what has happened since the faults were last set.
+type Stats struct {
+	Requests int            // HTTP requests
+	Methods  map[string]int // calls of each SOAP method
+	Hanging  bool           // a request has met Hang or HangAt
+	Sessions int            // logins minus logouts
+}
+
+// A Command is one line of the simulator's standard input. One of its fields is set.
+type Command struct {
+	Add    []Spec
+	List   bool
+	Power  *vcenter.Ref
+	On     bool // with Power
+	Delete *vcenter.Ref
+	Faults *Faults
+}
+
+// A Result is one line of the simulator's standard output. The first one has the Connection.
+type Result struct {
+	Error      string
+	Connection vcenter.Connection
+	CA         string
+	Added      []vcenter.Ref
+	VMs        []State
+	Stats      Stats
+}

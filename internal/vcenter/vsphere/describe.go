@@ -1,0 +1,134 @@
+package vsphere
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/vmware/govmomi/fault"
+	"github.com/vmware/govmomi/find"
+	"github.com/vmware/govmomi/vim25/mo"
+	"github.com/vmware/govmomi/vim25/types"
+
+	"github.com/redoubt-dr/redoubt/internal/vcenter"
+)
+
+const diskUUIDsOption = "disk.EnableUUID"
+
+// option returns an advanced setting of the VM.
+func (m machine) option(key string) string {
+	for _, o := range m.Config.ExtraConfig {
+		if value, ok := o.GetOptionValue().Value.(string); ok && strings.EqualFold(o.GetOptionValue().Key, key) {
+			return value
+		}
+	}
+	return ""
+}
+
+func valueOf[T any](p *T) (value T) {
+	if p != nil {
+		return *p
+	}
+	return value
+}
+
+func (s *session) describe(ctx context.Context, ref vcenter.Ref) (vcenter.Description, error) {
+	m, err := s.locate(ctx, ref)
+	if err != nil {
+		return vcenter.Description{}, err
+	}
+	c := m.Config
+	h := vcenter.Hardware{
+		Name: displayName(m.Name), BIOSUUID: refOf(c).BIOSUUID, GuestID: c.GuestId, Version: c.Version,
+		CPUs: c.Hardware.NumCPU, CoresPerSocket: valueOf(c.Hardware.NumCoresPerSocket), MemoryMiB: int64(c.Hardware.MemoryMB),
+		Firmware: c.Firmware, SecureBoot: valueOf(valueOf(c.BootOptions).EfiSecureBootEnabled),
+		DiskUUIDs: slices.Contains([]string{"true", "1"}, strings.ToLower(m.option(diskUUIDsOption))),
+		Datastore: datastoreName(c.Files.VmPathName),
+	}
+	if h.Folder, h.ResourcePool, err = s.placeOf(ctx, m); err != nil {
+		return vcenter.Description{}, err
+	}
+	for _, device := range sortedByKey(m.devices()) {
+		switch d := device.(type) {
+		case *types.VirtualDisk:
+			h.Disks = append(h.Disks, diskOf(d))
+		case types.BaseVirtualEthernetCard:
+			card, err := s.cardOf(ctx, d)
+			if err != nil {
+				return vcenter.Description{}, err
+			}
+			h.Cards = append(h.Cards, card)
+		case types.BaseVirtualController:
+			if kind := typeName(controllerTypes(), device); kind != "" {
+				h.Controllers = append(h.Controllers, vcenter.Controller{
+					Key: d.GetVirtualController().Key, Type: kind, Bus: d.GetVirtualController().BusNumber, Slot: slotOf(device.GetVirtualDevice()),
+				})
+			}
+		}
+	}
+	return vcenter.Description{Ref: refOf(c), Power: vcenter.Power(m.Runtime.PowerState), Hardware: h, Boot: bootOf(m), ImageAttached: m.imageDrive() != nil}, nil
+}
+
+// placeOf returns the paths of the VM's folder and resource pool. A VM in a vApp has neither, and gets
+// the datacenter's folder and the vApp's pool.
+func (s *session) placeOf(ctx context.Context, m machine) (folder, pool string, err error) {
+	if m.ResourcePool != nil {
+		ancestors, err := mo.Ancestors(ctx, s.client, s.client.ServiceContent.PropertyCollector, *m.ResourcePool)
+		if err != nil && !denied(err) {
+			return "", "", err
+		} else if err == nil {
+			pool = pathOf(slices.DeleteFunc(ancestors, func(e mo.ManagedEntity) bool { return e.Self.Type == "VirtualApp" }))
+		}
+	}
+	if m.Parent != nil {
+		folder, err = find.InventoryPath(ctx, s.client, *m.Parent)
+		return folder, pool, err
+	}
+	datacenter, err := s.datacenterOf(ctx, m.Self)
+	if err != nil {
+		return "", "", err
+	}
+	return datacenter.InventoryPath + "/vm", pool, nil
+}
+
+// denied reports whether the user may not read an object. A user who will never create a VM needs no
+// role on pools and networks, so describe leaves their names empty.
+func denied(err error) bool { return fault.Is(err, &types.NoPermission{}) }
+
+func diskOf(d *types.VirtualDisk) vcenter.Disk {
+	disk := vcenter.Disk{Controller: d.ControllerKey, Unit: valueOf(d.UnitNumber), Bytes: max(d.CapacityInBytes, d.CapacityInKB<<10)}
+	if file, ok := d.Backing.(types.BaseVirtualDeviceFileBackingInfo); ok {
+		disk.Datastore = datastoreName(file.GetVirtualDeviceFileBackingInfo().FileName)
+	}
+	if flat, ok := d.Backing.(*types.VirtualDiskFlatVer2BackingInfo); ok {
+		disk.Thin, disk.UUID = valueOf(flat.ThinProvisioned), flat.Uuid
+	}
+	return disk
+}
+
+func slotOf(d *types.VirtualDevice) int32 {
+	if slot, ok := d.SlotInfo.(*types.VirtualDevicePciBusSlotInfo); ok {
+		return slot.PciSlotNumber
+	}
+	return 0
+}
+
+func (s *session) cardOf(ctx context.Context, device types.BaseVirtualEthernetCard) (vcenter.Card, error) {
+	d := device.GetVirtualEthernetCard()
+	card := vcenter.Card{
+		Type: typeName(cardTypes(), device.(types.BaseVirtualDevice)), MAC: strings.ToLower(d.MacAddress),
+		Slot: slotOf(&d.VirtualDevice), Disconnected: d.Connectable != nil && !d.Connectable.StartConnected,
+	}
+	switch b := d.Backing.(type) {
+	case *types.VirtualEthernetCardNetworkBackingInfo:
+		card.Network = b.DeviceName
+	case *types.VirtualEthernetCardDistributedVirtualPortBackingInfo:
+		var group mo.DistributedVirtualPortgroup
+		err := s.get(ctx, reference{Type: "DistributedVirtualPortgroup", Value: b.Port.PortgroupKey}, &group, "name")
+		if err != nil && !denied(err) && !fault.Is(err, &types.ManagedObjectNotFound{}) {
+			return card, err
+		}
+		card.Network, card.Switch = displayName(group.Name), b.Port.SwitchUuid
+	}
+	return card, nil
+}

@@ -1,0 +1,70 @@
+package vsphere
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/vmware/govmomi/vim25/methods"
+	"github.com/vmware/govmomi/vim25/types"
+
+	"github.com/redoubt-dr/redoubt/internal/vcenter"
+)
+
+// check looks for each privilege on all objects, because a role is often given only on some folders
+// and datastores.
+func (s *session) check(ctx context.Context) (vcenter.About, error) {
+	info := s.client.ServiceContent.About
+	about := vcenter.About{Product: info.Name, Version: info.Version, InstanceID: info.InstanceUuid}
+	missing := slices.Concat(vcenter.Privileges(), vcenter.CreatePrivileges())
+	var specs []types.PropertySpec
+	for _, kind := range []string{"Folder", "Datastore", "Network", "ResourcePool", "VirtualMachine"} {
+		specs = append(specs, types.PropertySpec{Type: kind, PathSet: []string{"name"}})
+	}
+	err := s.pages(ctx, specs, func(page []types.ObjectContent) (err error) {
+		var objects []reference
+		for _, o := range page {
+			objects = append(objects, o.Obj)
+		}
+		missing, err = s.heldOnNone(ctx, objects, missing)
+		return err
+	})
+	for _, privilege := range missing {
+		if slices.Contains(vcenter.Privileges(), privilege) {
+			about.Missing = append(about.Missing, privilege)
+		} else {
+			about.MissingForCreate = append(about.MissingForCreate, privilege)
+		}
+	}
+	return about, err
+}
+
+// heldOnNone returns those of the privileges that the user holds on none of the objects.
+func (s *session) heldOnNone(ctx context.Context, objects []reference, privileges []string) ([]string, error) {
+	if len(objects) == 0 || len(privileges) == 0 {
+		return privileges, nil
+	}
+	res, err := methods.HasPrivilegeOnEntities(ctx, s.client, &types.HasPrivilegeOnEntities{
+		This: *s.client.ServiceContent.AuthorizationManager, Entity: objects, SessionId: s.key, PrivId: privileges,
+	})
+	if err != nil {
+		return nil, err
+	}
+	held := map[string]bool{}
+	for _, object := range res.Returnval {
+		for _, p := range object.PrivAvailability {
+			held[p.PrivId] = held[p.PrivId] || p.IsGranted
+		}
+	}
+	return slices.DeleteFunc(privileges, func(p string) bool { return held[p] }), nil
+}
+
+// require fails unless the user holds, on the object, all of vcenter.Privileges for its type.
+func (s *session) require(ctx context.Context, object reference, name string) error {
+	needed := slices.DeleteFunc(vcenter.Privileges(), func(p string) bool { return !strings.HasPrefix(p, object.Type+".") })
+	missing, err := s.heldOnNone(ctx, []reference{object}, needed)
+	if len(missing) > 0 {
+		return s.lacks(missing, name)
+	}
+	return err
+}
