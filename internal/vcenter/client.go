@@ -48,7 +48,8 @@ func (c Client) Inventory(ctx context.Context) (Inventory, error) {
 	return reply.Inventory, err
 }
 
-// Describe returns a VM's hardware and boot settings. It fails with ErrNoVM if the VM is gone.
+// Describe returns a VM's hardware and boot settings. It fails with ErrNoVM only if no VM has
+// either UUID, and with ErrUnreachable if vCenter lists the VM but has lost contact with it.
 func (c Client) Describe(ctx context.Context, vm Ref) (Description, error) {
 	reply, _, err := c.run(ctx, "read the VM's settings from vCenter", Request{Operation: OpDescribe, VM: vm})
 	return reply.Description, err
@@ -57,6 +58,13 @@ func (c Client) Describe(ctx context.Context, vm Ref) (Description, error) {
 // PowerOff cuts a VM's power. If the VM was already off, it returns no change and no error.
 func (c Client) PowerOff(ctx context.Context, vm Ref) ([]Change, error) {
 	_, changes, err := c.run(ctx, "power off the VM through vCenter", Request{Operation: OpPowerOff, VM: vm})
+	return changes, err
+}
+
+// PowerOn starts a VM from its own disks. If the VM was already on, it returns no change and no error.
+// It refuses with ErrRefused while the image from BootImage is still attached.
+func (c Client) PowerOn(ctx context.Context, vm Ref) ([]Change, error) {
+	_, changes, err := c.run(ctx, "power on the VM through vCenter", Request{Operation: OpPowerOn, VM: vm})
 	return changes, err
 }
 

@@ -221,6 +221,7 @@ func TestImageIsBootedAndRemoved(t *testing.T) {
 				b.equal("image attached", []bool{saved.ImageAttached, b.describe(ref).ImageAttached}, []bool{false, true})
 
 				b.SetPower(ref, running)
+				b.refused(func() ([]vcenter.Change, error) { return b.client.PowerOn(ctx, ref) }, vcenter.ErrRefused, "would boot from the rescue image")
 				b.expect(vcenter.ChangeRestoreBoot, vcenter.ChangeDeleteImage)(b.client.RestoreBoot(ctx, ref, saved.Boot))
 				b.expect()(b.client.RestoreBoot(ctx, ref, saved.Boot))
 				b.restored(before)
@@ -229,6 +230,8 @@ func TestImageIsBootedAndRemoved(t *testing.T) {
 				if drive || !running {
 					b.equal("boot settings", after.Boot, saved.Boot)
 				}
+				changes, err = b.client.PowerOn(ctx, ref)
+				b.equal("power-on", []any{len(changes) == 0, b.state(ref).Power, err}, []any{running, vcenter.PoweredOn, nil})
 				b.equal("open sessions", b.Stats().Sessions, 0)
 			})
 		}
@@ -269,6 +272,7 @@ func TestDeletedVMIsCreatedAgain(t *testing.T) {
 			again, changes, err := b.client.Create(ctx, h, "job-1")
 			b.expect()(changes, err)
 			b.equal("second call", []any{again, len(b.VMs())}, []any{ref, 3})
+			b.refused(func() ([]vcenter.Change, error) { return b.client.PowerOn(ctx, old) }, vcenter.ErrAmbiguous, "another one, web 1, has its BIOS UUID")
 			_, _, err = b.client.Create(ctx, h, "job-2")
 			b.fails(err, vcenter.ErrAmbiguous, "already has the BIOS UUID")
 			b.expect(vcenter.ChangeUpload, vcenter.ChangeAttach, vcenter.ChangePowerOn)(b.client.BootImage(ctx, ref, b.image))

@@ -17,6 +17,7 @@ const (
 	OpInventory   Operation = "inventory"
 	OpDescribe    Operation = "describe"
 	OpPowerOff    Operation = "power_off"
+	OpPowerOn     Operation = "power_on"
 	OpBootImage   Operation = "boot_image"
 	OpRestoreBoot Operation = "restore_boot"
 	OpCreate      Operation = "create"

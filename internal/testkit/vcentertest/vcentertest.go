@@ -14,6 +14,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"sync"
 	"syscall"
 	"testing"
@@ -75,10 +76,12 @@ type Simulator struct {
 	out *json.Decoder
 }
 
-// Start starts a simulator without VMs, which ends with the test.
-func Start(t testing.TB) *Simulator {
+// Start starts a simulator without VMs, which ends with the test. A prefix, such as nsenter with its
+// arguments, puts it on the loopback interface of another network namespace.
+func Start(t testing.TB, prefix ...string) *Simulator {
 	t.Helper()
-	cmd := exec.Command(filepath.Join(Programs(t), "vcsim"))
+	command := slices.Concat(prefix, []string{filepath.Join(Programs(t), "vcsim")})
+	cmd := exec.Command(command[0], command[1:]...)
 	cmd.Env, cmd.Stderr = append(os.Environ(), "TMPDIR="+t.TempDir()), os.Stderr
 	in, err := cmd.StdinPipe()
 	if err != nil {

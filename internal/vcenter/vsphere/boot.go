@@ -19,7 +19,7 @@ func (s *session) bootImage(ctx context.Context, ref vcenter.Ref, file string) e
 		return fail(vcenter.ErrInvalid, "build the rescue image again", "%v", err)
 	}
 	defer image.Close()
-	m, err := s.locateConnected(ctx, ref)
+	m, err := s.locate(ctx, ref)
 	if err != nil {
 		return err
 	}
@@ -60,19 +60,11 @@ func (s *session) bootImage(ctx context.Context, ref vcenter.Ref, file string) e
 		return err
 	}
 	s.changed(m, vcenter.ChangeAttach, store.path.String())
-
-	task, err := m.api.PowerOn(ctx)
-	if err == nil {
-		_, err = s.wait(ctx, task, func() error { return s.answer(ctx, m) })
-	}
-	if err == nil {
-		s.changed(m, vcenter.ChangePowerOn, "")
-	}
-	return err
+	return s.start(ctx, m)
 }
 
 func (s *session) restoreBoot(ctx context.Context, ref vcenter.Ref, saved vcenter.Boot) error {
-	m, err := s.locateConnected(ctx, ref)
+	m, err := s.locate(ctx, ref)
 	if err != nil {
 		return err
 	}

@@ -95,8 +95,7 @@ func (s *session) created(ctx context.Context, h vcenter.Hardware, key string) (
 	case len(all) > 1:
 		return ref, false, s.duplicates(ctx, "BIOS", h.BIOSUUID, all)
 	case all[0].option(keyOption) != key:
-		return ref, false, fail(vcenter.ErrAmbiguous, "if that VM is the server, boot it from the rescue image; otherwise give it a new BIOS UUID (uuid.bios)",
-			"VM %s already has the BIOS UUID %s", all[0].Name, h.BIOSUUID)
+		return ref, false, fail(vcenter.ErrAmbiguous, hintForeign, "VM %s already has the BIOS UUID %s", all[0].Name, h.BIOSUUID)
 	}
 	return refOf(all[0].Config), true, nil
 }

@@ -18,6 +18,7 @@ import (
 const (
 	hintVersions = "check that " + vcenter.ProgramName + " has the same version as redoubtd"
 	hintTasks    = "look at the VM's tasks and events in the vSphere Client, and try again"
+	hintForeign  = "if that VM is the server, boot it from the rescue image; otherwise give it a new BIOS UUID (uuid.bios)"
 	hintSpace    = "free some space on the datastore, and try again"
 )
 

@@ -65,39 +65,38 @@ func (s *session) duplicates(ctx context.Context, kind, uuid string, machines []
 	return vcenter.Duplicates(kind, uuid, paths)
 }
 
-// locate returns the one VM that has both UUIDs of ref, provided that no other VM has either.
-func (s *session) locate(ctx context.Context, ref vcenter.Ref) (machine, error) {
+// locate returns the one VM that has both UUIDs of ref, provided that no other VM has either. It fails
+// if vCenter has lost contact with the VM, because the power state that it shows is then only a guess.
+func (s *session) locate(ctx context.Context, ref vcenter.Ref) (m machine, err error) {
 	if ref.InstanceUUID == "" || ref.BIOSUUID == "" {
-		return machine{}, fail(vcenter.ErrInvalid, hintVersions, "the request lacks the VM's UUIDs")
+		return m, fail(vcenter.ErrInvalid, hintVersions, "the request lacks the VM's UUIDs")
 	}
-	found, err := s.search(ctx, ref.InstanceUUID, true)
+	byInstance, err := s.search(ctx, ref.InstanceUUID, true)
+	if err != nil {
+		return m, err
+	}
+	byBIOS, err := s.search(ctx, ref.BIOSUUID, false)
 	switch {
 	case err != nil:
-		return machine{}, err
-	case len(found) == 0:
-		return machine{}, fail(vcenter.ErrNoVM, "if the VM still exists, check that the vCenter user may see it", "no VM has the instance UUID %s", ref.InstanceUUID)
-	case len(found) > 1:
-		return machine{}, s.duplicates(ctx, "instance", ref.InstanceUUID, found)
+		return m, err
+	case len(byInstance) > 1:
+		return m, s.duplicates(ctx, "instance", ref.InstanceUUID, byInstance)
+	case len(byBIOS) > 1:
+		return m, s.duplicates(ctx, "BIOS", ref.BIOSUUID, byBIOS)
+	case len(byInstance) == 0 && len(byBIOS) == 0:
+		return m, fail(vcenter.ErrNoVM, "if the VM still exists, check that the vCenter user may see it", "no VM has the instance UUID %s", ref.InstanceUUID)
+	case len(byInstance) == 0:
+		return m, fail(vcenter.ErrAmbiguous, hintForeign, "the VM is gone, but another one, %s, has its BIOS UUID %s", byBIOS[0].Name, ref.BIOSUUID)
 	}
-	m := found[0]
+	m = byInstance[0]
 	if !strings.EqualFold(m.Config.Uuid, ref.BIOSUUID) {
-		return machine{}, fail(vcenter.ErrAmbiguous, "if it is still the same server, set its uuid.bios back",
-			"VM %s has the BIOS UUID %s instead of %s", m.Name, m.Config.Uuid, ref.BIOSUUID)
+		return m, fail(vcenter.ErrAmbiguous, "if it is still the same server, set its uuid.bios back", "VM %s has the BIOS UUID %s instead of %s", m.Name, m.Config.Uuid, ref.BIOSUUID)
 	}
-	if found, err = s.search(ctx, m.Config.Uuid, false); len(found) > 1 {
-		err = s.duplicates(ctx, "BIOS", ref.BIOSUUID, found)
+	if state := m.Runtime.ConnectionState; state != types.VirtualMachineConnectionStateConnected {
+		return m, fail(vcenter.ErrUnreachable, "check the VM's host and datastore, as it may still be running; if it is lost, remove it from the inventory",
+			"vCenter cannot control VM %s, which is %s", m.Name, state)
 	}
-	return m, err
-}
-
-// locateConnected is like locate, but fails if vCenter has lost contact with the VM. The power state
-// that it shows is then only a guess.
-func (s *session) locateConnected(ctx context.Context, ref vcenter.Ref) (machine, error) {
-	m, err := s.locate(ctx, ref)
-	if state := m.Runtime.ConnectionState; err == nil && state != types.VirtualMachineConnectionStateConnected {
-		err = fail(vcenter.ErrUnreachable, "check the VM's host and datastore; the VM may still be running", "vCenter cannot control VM %s, which is %s", m.Name, state)
-	}
-	return m, err
+	return m, nil
 }
 
 // datacenterOf returns the datacenter that holds an object, with its inventory path.
@@ -125,7 +124,7 @@ func pathOf(ancestors []mo.ManagedEntity) string {
 }
 
 func (s *session) powerOff(ctx context.Context, ref vcenter.Ref) error {
-	m, err := s.locateConnected(ctx, ref)
+	m, err := s.locate(ctx, ref)
 	if err != nil || m.off() {
 		return err
 	}
@@ -139,6 +138,30 @@ func (s *session) powerOff(ctx context.Context, ref vcenter.Ref) error {
 	}
 	if err == nil {
 		s.changed(m, vcenter.ChangePowerOff, "")
+	}
+	return err
+}
+
+func (s *session) powerOn(ctx context.Context, ref vcenter.Ref) error {
+	m, err := s.locate(ctx, ref)
+	switch {
+	case err != nil:
+		return err
+	case m.imageDrive() != nil:
+		return fail(vcenter.ErrRefused, "restore its boot order and CD drive first", "VM %s would boot from the rescue image", m.Name)
+	case m.Runtime.PowerState == types.VirtualMachinePowerStatePoweredOn:
+		return nil
+	}
+	return s.start(ctx, m)
+}
+
+func (s *session) start(ctx context.Context, m machine) error {
+	task, err := m.api.PowerOn(ctx)
+	if err == nil {
+		_, err = s.wait(ctx, task, func() error { return s.answer(ctx, m) })
+	}
+	if err == nil {
+		s.changed(m, vcenter.ChangePowerOn, "")
 	}
 	return err
 }

@@ -55,6 +55,8 @@ func (s *session) perform(ctx context.Context, request vcenter.Request) (reply v
 		reply.Description, err = s.describe(ctx, request.VM)
 	case vcenter.OpPowerOff:
 		err = s.powerOff(ctx, request.VM)
+	case vcenter.OpPowerOn:
+		err = s.powerOn(ctx, request.VM)
 	case vcenter.OpBootImage:
 		err = s.bootImage(ctx, request.VM, request.Image)
 	case vcenter.OpRestoreBoot:
