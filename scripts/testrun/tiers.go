@@ -316,8 +316,9 @@ var tiers = []*group{
 	// How the site chooses and instructs runners.
 	{
 		tier:  platform,
-		tests: map[string]string{"systest": `TestMachineAtRunners TestMachineIsRolledBack`},
-		code:  withLibvirt("internal/vm/dispatch/", "internal/vm/runner/", "internal/daemon/runner.go", "internal/daemon/service/runners.go"),
+		tests: map[string]string{"systest": `TestAddressRulesAtTheSite TestMachineAtRunners TestMachineIsRolledBack`},
+		code: withLibvirt("internal/vm/dispatch/", "internal/vm/runner/", "internal/daemon/runner.go", "internal/daemon/service/runners.go",
+			"internal/vm/addressplan/", "internal/daemon/service/addresses.go"),
 	},
 	// Snapshot capture of a guest that keeps its own disks.
 	{

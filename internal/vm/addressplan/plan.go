@@ -140,7 +140,7 @@ func (p *Plan) add(c Change, err error) {
 	}
 }
 
-const installHint = "in a server, run redoubt server protect again; in a VM, run redoubt vm addresses install"
+const installHint = "in a server, run redoubt server protect again; in a VM, run redoubt vm prepare-guest"
 
 func (p *Plan) warnOfUnknowns() {
 	if p.Facts.Origin == "" {

@@ -131,6 +131,11 @@ func (d *Dispatcher) Readdressed(id redoubt.GroupID) bool {
 	return len(own) == 0 || !slices.ContainsFunc(own, func(c addressplan.Change) bool { return !c.Moves() })
 }
 
+// ignoresRules reports whether a runner is too old for the address rules that would apply.
+func ignoresRules(fit runner.Fit, m runner.Mapping, test bool) bool {
+	return !fit.AppliesAddressRules && m.AddressRules(test) != nil
+}
+
 // needsAddresses reports whether the copy is about to be started with the current rules.
 func (p *Placement) needsAddresses() bool {
 	starting := p.State == runner.Starting || p.State == runner.Failed

@@ -60,7 +60,7 @@ func (d *Dispatcher) tryAt(ctx context.Context, names []string, id redoubt.Group
 			fit, err := call[runner.Fit](ctx, d, name, runner.MethodFit, runner.Trial{Group: string(id), Definition: *def, Mapping: m, Test: test, NVRAMSize: new(len(def.NVRAM))})
 			if err != nil {
 				fit.Lacks = []string{errtext.WithHint(err)}
-			} else if m.AddressRules(test) != nil && !fit.AppliesAddressRules {
+			} else if ignoresRules(fit, m, test) {
 				fit.Lacks = append(fit.Lacks, "the runner's version of Redoubt would ignore the address rules: upgrade it, or remove the rules with redoubt vm map --unset KEY")
 			} else if len(fit.Lacks) == 0 {
 				time.AfterFunc(silence, cancel) // one whose libvirt hangs holds up no failover
