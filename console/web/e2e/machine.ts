@@ -49,7 +49,12 @@ test("a machine shows its boot check, its test and its failover", async ({ page,
   await act(page, "End test");
   await expect(tested).toBeHidden();
 
+  await site.run("t1", "vm", "map", "--group", "vm1", "address.10.0.0.5=10.1.0.7/24");
+  await expect(card(page, "Addresses after a failover")).toContainText("10.0.0.510.1.0.7/24");
+  await expect(card(page, "Addresses after a failover")).toContainText("not known to have the unit");
   await page.getByRole("radio", { name: "Unplanned" }).check();
+  await expect(page.getByText("Addresses: 10.0.0.5 becomes 10.1.0.7/24").first()).toBeVisible();
+  await presentable(page);
   await page.getByLabel("Start the VM").uncheck();
   await act(page, "Start unplanned failover", "vm1");
   await button(page, "Change point").click();
@@ -57,4 +62,8 @@ test("a machine shows its boot check, its test and its failover", async ({ page,
   await page.getByLabel("Start the VM").check();
   await confirm(page, "Change point", "vm1");
   await expect(card(page, "Virtual machine")).toContainText("ReadyRunnert1Domainvm1");
+  await expect(card(page, "Addresses in use")).toContainText("10.1.0.7/24");
+
+  await page.goto("/#/reports");
+  await expect(card(page, "Current addresses")).toContainText("Address 10.0.0.5 becomes 10.1.0.7/24");
 });

@@ -6,6 +6,7 @@ import { bytes, count, duration, setting } from "../format";
 import type { GetReportResponse, ReportGroup, ReportInterval } from "../gen/admin/v1/report_pb";
 import { useLoad } from "../load";
 import { href, replace, route } from "../router";
+import { describeChange } from "../ui/addresses";
 import { Chart } from "../ui/chart";
 import { Card, Facts, Heading, Table } from "../ui/layout";
 import { Answer, Badge } from "../ui/notice";
@@ -140,6 +141,24 @@ function Report({ report }: { report: GetReportResponse }) {
           }}
         />
       </Card>
+      {report.addresses.length > 0 && (
+        <Card title="Current addresses">
+          <Table
+            rows={report.addresses}
+            id={({ group }) => group}
+            columns={{
+              Group: ({ group }) => group,
+              "At the secondary site": ({ addresses }) =>
+                addresses.map(describeChange).join("; ") || "No static address is known",
+              Notes: ({ conflicts, warnings }) => (
+                <span class={conflicts.length ? "tinted bad" : undefined}>
+                  {[...conflicts.map(({ problem }) => problem), ...warnings].join(". ")}
+                </span>
+              ),
+            }}
+          />
+        </Card>
+      )}
       <Card title="Incidents">
         <Table
           rows={incidents}

@@ -18,10 +18,11 @@ const words = ({ group, text }: Check) => (group ? `${group}: ${text}` : text);
 /** The pages show these themselves, from the live status of the group. */
 const aboutLoss = ["loss", "silent"];
 
-/** Failures come first, then warnings. Checks that passed are folded away. */
+/** Failures come first, then warnings. Checks that passed are folded away, except for the addresses. */
 export function Checks({ of }: { of: Check[] }) {
   const having = (result: string) => of.filter((check) => check.result === result && !aboutLoss.includes(check.name));
-  const passed = having(CheckResult.ok);
+  const addresses = having(CheckResult.ok).filter(({ name }) => name === "addresses");
+  const passed = having(CheckResult.ok).filter((check) => !addresses.includes(check));
   return (
     <>
       {[...having(CheckResult.failed), ...having(CheckResult.warning)].map((check, i) => (
@@ -29,6 +30,11 @@ export function Checks({ of }: { of: Check[] }) {
           <strong>{check.result === CheckResult.failed ? "Check failed:" : "Warning:"}</strong> {words(check)}
           <Hint text={check.hint} />
         </Notice>
+      ))}
+      {addresses.map((check, i) => (
+        <p key={i}>
+          <strong>Addresses:</strong> {words(check)}
+        </p>
       ))}
       {passed.length > 0 && (
         <details>

@@ -8,6 +8,7 @@ import { every } from "../../live";
 import { type Loaded, useLoad } from "../../load";
 import { may } from "../../session";
 import { Action } from "../../ui/action";
+import { Addresses, describeChange } from "../../ui/addresses";
 import { Card, Facts } from "../../ui/layout";
 import { Empty, Loading, Hint, Notice } from "../../ui/notice";
 import { State } from "../../ui/state";
@@ -36,6 +37,7 @@ export function Machine({ group, placement }: { group: string; placement: Placem
               "Readiness test": proof,
               "Ready after": readyAfter && duration(seconds(readyAfter)),
               Evidence: placement.evidence.join("; "),
+              "New addresses": placement.addresses.map(describeChange).join("; "),
               "Isolated network": placement.network,
               "Omitted from the VM": placement.leftOut.join(", "),
             }}
@@ -62,6 +64,18 @@ export function Machine({ group, placement }: { group: string; placement: Placem
 function LiveScreen({ group, test }: { group: string; test: string }) {
   const shot = useLoad((o) => api.getScreenshot({ group, export: test }, o), [group, test], [every(3)]);
   return <Screen shot={shot} label="Current screen of the VM" />;
+}
+
+/** What the address rules do to the machine. Without rules or a conflict, there is no card. */
+export function AddressCard({ group }: { group: Group }) {
+  const answer = useLoad((o) => api.listMachineMappings({}, o), [], [group.state, group.machine?.state, every(10)]);
+  const addresses = answer.value?.addresses.find((machine) => machine.group === group.id);
+  if (!addresses) return null;
+  return (
+    <Card title={addresses.inUse ? "Addresses in use" : "Addresses after a failover"}>
+      <Addresses of={addresses} />
+    </Card>
+  );
 }
 
 /** The newest recovery check that started the machine. */

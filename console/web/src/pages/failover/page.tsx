@@ -19,7 +19,7 @@ import { ChangePoint } from "./change";
 import { Decide } from "./decide";
 import { Home } from "./home";
 import { History, JobSteps, Unflushed } from "./jobs";
-import { BootProof, Machine } from "./machine";
+import { AddressCard, BootProof, Machine } from "./machine";
 import { Receipt } from "./receipt";
 import { Tests } from "./tests";
 
@@ -90,6 +90,7 @@ export function Failover({ group, query }: GroupProps) {
         </Card>
       )}
       {answer.value && group.promotion && !planned && !cancelled && <Receipt group={group} />}
+      {group.machine && <AddressCard group={group} />}
       {group.machine && <BootProof group={group} />}
       <Problem error={answer.error} />
       {jobs.length > 0 && <History jobs={jobs} />}
