@@ -89,6 +89,7 @@ func TestAddressRulesAtTheSite(t *testing.T) {
 	t.Log("an address changes at home, so the second VM must wait")
 	b.setHomeAddress("vm2", "10.0.0.7/24")
 	b.dryRun(t1, "addresses warning, addresses failed", "failover", "planned", "vm2")
+	b.prints("status vm2 --json", "machine-unfit", "would become 10.1.0.7")
 	b.on(b.away, "plan", "run", "p", "--kind", "unplanned")
 	scriptGot("vm1\t10.0.0.5\t10.1.0.7\n")
 	b.hasRule("vm1", "address.10.0.0.5=10.1.0.7")
@@ -100,6 +101,8 @@ func TestAddressRulesAtTheSite(t *testing.T) {
 	b.on(b.away, "vm", "map", "--group", "vm2", "address.10.0.0.7=10.1.0.8")
 	b.prints("vm start vm2", "ready after", "10.0.0.7/24 becomes 10.1.0.8/24")
 	b.hasRule("vm2", "address.10.0.0.7=10.1.0.8")
+	b.on(b.away, "reverse", "vm2", "--wait")
+	b.prints("failback vm2 --dry-run", "10.1.0.8/24 becomes 10.0.0.7/24")
 
 	t.Log("a running copy keeps its address through a change of the rules and a crash")
 	b.on(b.away, "vm", "map", "--group", "vm1", "address.10.0.0.5=10.1.0.9")

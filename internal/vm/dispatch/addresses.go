@@ -131,6 +131,22 @@ func (d *Dispatcher) Readdressed(id redoubt.GroupID) bool {
 	return len(own) == 0 || !slices.ContainsFunc(own, func(c addressplan.Change) bool { return !c.Moves() })
 }
 
+// addressConflict describes a conflict that the group's rules cause, or returns "".
+func (d *Dispatcher) addressConflict(id redoubt.GroupID, m runner.Mapping) string {
+	if m.AddressRules(false) == nil {
+		return ""
+	}
+	plans, _ := d.AddressPlans(false) // the runners report rules that cannot be read
+	for _, p := range plans {
+		for _, c := range p.Conflicts {
+			if p.Group == id && c.Change.Moves() {
+				return c.Problem + ": " + c.Hint
+			}
+		}
+	}
+	return ""
+}
+
 // ignoresRules reports whether a runner is too old for the address rules that would apply.
 func ignoresRules(fit runner.Fit, m runner.Mapping, test bool) bool {
 	return !fit.AppliesAddressRules && m.AddressRules(test) != nil
@@ -214,7 +230,10 @@ func (t *tender) reserveAddresses(ctx context.Context, p *Placement) (reserved *
 		if len(docs) == 0 || reserved == nil {
 			return docs, unreadable
 		}
-		if docs = append(docs, turn); p.Epoch == 0 {
+		if len(reserved.Addresses.Rules) > 0 { // Without rules, the copy takes no address from another machine.
+			docs = append(docs, turn)
+		}
+		if p.Epoch == 0 {
 			return docs, nil
 		}
 		last := reserved.Addresses

@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -146,7 +147,7 @@ func (d *Dispatcher) check(ctx context.Context, g catalog.Group) ([]Fit, error) 
 		rejectRisks(fits)
 	}
 	var verdict *string
-	if why := unfit(fits); why != "" {
+	if why := cmp.Or(unfit(fits), d.addressConflict(g.ID, m)); why != "" {
 		verdict = &why
 	}
 	return fits, put(ctx, d, verdicts, g.UUID, verdict)
