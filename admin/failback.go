@@ -49,3 +49,24 @@ func RollbackWarnings(group string, checked *adminv1.CheckFailoverResponse) (war
 	}
 	return warnings, nil
 }
+
+// VMFailbackDone reports whether a failback through vCenter is over, and how it has ended. A failed
+// one is over even if its cleanup waits for vCenter.
+func VMFailbackDone(group string, f *adminv1.VMFailback) (bool, error) {
+	text, hint := f.GetError(), f.GetHint()
+	if f.GetCancelled() && text == "" {
+		text = "the failback was cancelled"
+	}
+	switch {
+	case f == nil:
+		text = "the site no longer has a record of the failback"
+	case f.Step == "finished" && text == "":
+		return true, nil
+	case f.Step == "finished":
+	case f.Step == "restore" && text != "" && f.Problem != "":
+		text += "; the node keeps trying to remove the rescue image: " + f.Problem
+	default:
+		return false, nil
+	}
+	return true, &redoubt.Error{Op: "complete the failback of", Object: group, Err: redoubt.NewRemoteError(text, redoubt.ErrState), Hint: hint}
+}

@@ -66,6 +66,7 @@ func Health(g *adminv1.Group, b Beside) *adminv1.Health {
 	if m := g.GetMachine(); m.GetProblem() != "" {
 		h.add(health.Machine.New(m.Problem).WithHint(m.Hint).CriticalIf(m.Critical))
 	}
+	h.vmFailback()
 	h.capture()
 	h.stream()
 	h.journal()
@@ -158,13 +159,29 @@ func (h *assessment) state() {
 	case states.FailoverCommitPending:
 		h.add(health.CommitPending.For(h.id()))
 	case states.FailedOver:
-		if h.g.GetMachine().GetServer() {
+		if f := h.g.GetVmFailback(); f.GetActivity() != "" {
+			h.add(health.FailedOver.For(h.id()).WithHint("the failback through vCenter is " + f.Activity))
+		} else if h.g.GetVmwareGuest() {
+			h.add(health.GuestFailedOver.For(h.id()))
+		} else if h.g.GetMachine().GetServer() {
 			h.add(health.ServerFailedOver.For(h.id(), h.g.GetSource()))
 		} else {
 			h.add(health.FailedOver.For(h.id()))
 		}
 	case states.Fenced:
 		h.add(health.Fenced.For(h.id(), h.g.GetReadOnlyReason()))
+	}
+}
+
+// vmFailback reports a failback through vCenter that is stuck or has failed.
+func (h *assessment) vmFailback() {
+	f := h.g.GetVmFailback()
+	if f.GetProblem() != "" {
+		down := f.Result != nil && f.Step != "confirm"
+		h.add(health.VMFailbackWaits.New(f.Activity, f.Problem).WithHint(f.Hint).CriticalIf(down))
+	}
+	if f.GetError() != "" && !f.Outdated {
+		h.add(health.VMFailbackFailed.New(f.Error).WithHint(f.Hint))
 	}
 }
 

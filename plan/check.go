@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/hook"
 	"github.com/redoubt-dr/redoubt/internal/site/config"
@@ -75,6 +76,9 @@ func (k *checker) stage(key string, s *Stage, groups map[string]string) {
 		k.CheckName(at+".name", "group", g.Name)
 		k.CheckUnique(groups, g.Name, at+".name")
 		k.optionalName(at+".node", "node", g.Node)
+		if _, err := config.ParseNetwork(g.RescueAddress); err != nil {
+			k.Add(at+".rescue_address", fmt.Sprintf("%q is not a network configuration", g.RescueAddress), redoubt.Hint(err))
+		}
 	}
 	names := map[string]string{}
 	for _, l := range s.lists() {

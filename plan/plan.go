@@ -35,6 +35,9 @@ type Group struct {
 	Hydrate bool   `yaml:"hydrate"`
 	// NoMachine opens the disks of a machine, and does not start it.
 	NoMachine bool `yaml:"no_machine"`
+	// CreateVM and RescueAddress apply to the failback of a server through vCenter.
+	CreateVM      bool   `yaml:"create_vm"`
+	RescueAddress string `yaml:"rescue_address"`
 }
 
 // Action is a script or a confirmation.

@@ -57,6 +57,9 @@ type Move struct {
 	Before    redoubt.Epoch // the group's epoch before the first attempt
 	Attempt   uint64        // how often it was begun, at Node the last time
 	By        string        // who started the run
+
+	CreateVM      bool
+	RescueAddress string
 }
 
 // Disk is a disk that a group step opened.

@@ -134,7 +134,8 @@ func (w *work) placed(id redoubt.GroupID) redoubt.NodeID {
 }
 
 func moveOf(s Step, r *catalog.Run) Move {
-	m := Move{Run: r.ID(), Group: redoubt.GroupID(s.Group.Name), Kind: r.Kind, Direction: r.Direction, Point: r.Point, Node: redoubt.NodeID(s.Node), Hydrate: s.Group.Hydrate, NoMachine: s.Group.NoMachine, By: r.By}
+	m := Move{Run: r.ID(), Group: redoubt.GroupID(s.Group.Name), Kind: r.Kind, Direction: r.Direction, Point: r.Point, Node: redoubt.NodeID(s.Node), Hydrate: s.Group.Hydrate, NoMachine: s.Group.NoMachine, By: r.By,
+		CreateVM: s.Group.CreateVM, RescueAddress: s.Group.RescueAddress}
 	if st := r.Step(s.Stage + "/group/" + s.Group.Name); st != nil {
 		m.Before, m.Attempt = redoubt.Epoch(st.Mark), st.Attempt
 		if s.Undoing() {

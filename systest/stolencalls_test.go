@@ -67,6 +67,7 @@ ChangeRecoveryPoint {"point": {"position": $OLDEST}}
 CommitFailover {}
 MoveProduction {"node": "nowhere"}
 ReverseReplicate {}
+StartVMFailback {"create_vm": true}
 Failback {"unproven": true}
 Rollback {"point": "1:$LSN"}
 Resynchronise {}

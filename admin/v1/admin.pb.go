@@ -1025,17 +1025,19 @@ type Group struct {
 	Verify            *VerifyStatus          `protobuf:"bytes,70,opt,name=verify,proto3" json:"verify,omitempty"`                                 // unset if the sites were never compared
 	Job               *Job                   `protobuf:"bytes,61,opt,name=job,proto3" json:"job,omitempty"`                                       // under way, at a target; at a source only its id, while its writers are stopped for it
 	Health            *Health                `protobuf:"bytes,65,opt,name=health,proto3" json:"health,omitempty"`
-	Placements        []*Placement           `protobuf:"bytes,130,rep,name=placements,proto3" json:"placements,omitempty"`               // at a target: the machines of its failover and test failovers
-	Delays            *Delays                `protobuf:"bytes,110,opt,name=delays,proto3" json:"delays,omitempty"`                       // unset if there are none
-	Standing          *Standing              `protobuf:"bytes,66,opt,name=standing,proto3" json:"standing,omitempty"`                    // unset if there is nothing to say
-	Overflow          *Overflow              `protobuf:"bytes,75,opt,name=overflow,proto3" json:"overflow,omitempty"`                    // set at a source whose journal gave up what was not shipped
-	Gap               *Gap                   `protobuf:"bytes,76,opt,name=gap,proto3" json:"gap,omitempty"`                              // set at a target while the newest of the history is no point
-	Bookmarks         *BookmarkFigures       `protobuf:"bytes,80,opt,name=bookmarks,proto3" json:"bookmarks,omitempty"`                  // unset at a target
-	LastCheck         *Check                 `protobuf:"bytes,81,opt,name=last_check,json=lastCheck,proto3" json:"last_check,omitempty"` // without its receipt; unset at a source, and if there was none
-	Machine           *Machine               `protobuf:"bytes,120,opt,name=machine,proto3" json:"machine,omitempty"`                     // unset if the group is no virtual machine
-	Capture           *Capture               `protobuf:"bytes,180,opt,name=capture,proto3" json:"capture,omitempty"`                     // unset unless the host captures the group by snapshots
-	Archive           *GroupArchive          `protobuf:"bytes,170,opt,name=archive,proto3" json:"archive,omitempty"`                     // unset at a source, and if the group is not archived
-	Way               *Way                   `protobuf:"bytes,140,opt,name=way,proto3" json:"way,omitempty"`                             // unset if its host names no relay, or does not write
+	Placements        []*Placement           `protobuf:"bytes,130,rep,name=placements,proto3" json:"placements,omitempty"`                       // at a target: the machines of its failover and test failovers
+	Delays            *Delays                `protobuf:"bytes,110,opt,name=delays,proto3" json:"delays,omitempty"`                               // unset if there are none
+	Standing          *Standing              `protobuf:"bytes,66,opt,name=standing,proto3" json:"standing,omitempty"`                            // unset if there is nothing to say
+	Overflow          *Overflow              `protobuf:"bytes,75,opt,name=overflow,proto3" json:"overflow,omitempty"`                            // set at a source whose journal gave up what was not shipped
+	Gap               *Gap                   `protobuf:"bytes,76,opt,name=gap,proto3" json:"gap,omitempty"`                                      // set at a target while the newest of the history is no point
+	Bookmarks         *BookmarkFigures       `protobuf:"bytes,80,opt,name=bookmarks,proto3" json:"bookmarks,omitempty"`                          // unset at a target
+	LastCheck         *Check                 `protobuf:"bytes,81,opt,name=last_check,json=lastCheck,proto3" json:"last_check,omitempty"`         // without its receipt; unset at a source, and if there was none
+	Machine           *Machine               `protobuf:"bytes,120,opt,name=machine,proto3" json:"machine,omitempty"`                             // unset if the group is no virtual machine
+	Capture           *Capture               `protobuf:"bytes,180,opt,name=capture,proto3" json:"capture,omitempty"`                             // unset unless the host captures the group by snapshots
+	Archive           *GroupArchive          `protobuf:"bytes,170,opt,name=archive,proto3" json:"archive,omitempty"`                             // unset at a source, and if the group is not archived
+	VmFailback        *VMFailback            `protobuf:"bytes,300,opt,name=vm_failback,json=vmFailback,proto3" json:"vm_failback,omitempty"`     // at a target: the latest one, if any
+	VmwareGuest       bool                   `protobuf:"varint,301,opt,name=vmware_guest,json=vmwareGuest,proto3" json:"vmware_guest,omitempty"` // at a target: the group is a server that is matched to a VM of vCenter
+	Way               *Way                   `protobuf:"bytes,140,opt,name=way,proto3" json:"way,omitempty"`                                     // unset if its host names no relay, or does not write
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -1418,6 +1420,20 @@ func (x *Group) GetArchive() *GroupArchive {
 		return x.Archive
 	}
 	return nil
+}
+
+func (x *Group) GetVmFailback() *VMFailback {
+	if x != nil {
+		return x.VmFailback
+	}
+	return nil
+}
+
+func (x *Group) GetVmwareGuest() bool {
+	if x != nil {
+		return x.VmwareGuest
+	}
+	return false
 }
 
 func (x *Group) GetWay() *Way {
@@ -7531,6 +7547,314 @@ func (x *FailbackRequest) GetForce() bool {
 	return false
 }
 
+type StartVMFailbackRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	NoMachine     bool                   `protobuf:"varint,2,opt,name=no_machine,json=noMachine,proto3" json:"no_machine,omitempty"`            // as in FailbackRequest; the VM stays off
+	Force         bool                   `protobuf:"varint,3,opt,name=force,proto3" json:"force,omitempty"`                                     // as in FailbackRequest
+	CreateVm      bool                   `protobuf:"varint,4,opt,name=create_vm,json=createVm,proto3" json:"create_vm,omitempty"`               // if the VM is gone, create it from its recorded hardware
+	RescueAddress string                 `protobuf:"bytes,5,opt,name=rescue_address,json=rescueAddress,proto3" json:"rescue_address,omitempty"` // "dhcp" or "ADDRESS/PREFIX[,GATEWAY[,DNS]]"; empty: the node chooses
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StartVMFailbackRequest) Reset() {
+	*x = StartVMFailbackRequest{}
+	mi := &file_admin_v1_admin_proto_msgTypes[86]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StartVMFailbackRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StartVMFailbackRequest) ProtoMessage() {}
+
+func (x *StartVMFailbackRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_admin_proto_msgTypes[86]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StartVMFailbackRequest.ProtoReflect.Descriptor instead.
+func (*StartVMFailbackRequest) Descriptor() ([]byte, []int) {
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{86}
+}
+
+func (x *StartVMFailbackRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *StartVMFailbackRequest) GetNoMachine() bool {
+	if x != nil {
+		return x.NoMachine
+	}
+	return false
+}
+
+func (x *StartVMFailbackRequest) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
+}
+
+func (x *StartVMFailbackRequest) GetCreateVm() bool {
+	if x != nil {
+		return x.CreateVm
+	}
+	return false
+}
+
+func (x *StartVMFailbackRequest) GetRescueAddress() string {
+	if x != nil {
+		return x.RescueAddress
+	}
+	return ""
+}
+
+type StartVMFailbackResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Unset if nothing was started, because the group is not a failed-over server with a matched VM, or
+	// because someone has booted a rescue system by hand.
+	Failback      *VMFailback `protobuf:"bytes,1,opt,name=failback,proto3" json:"failback,omitempty"`
+	Warnings      []string    `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StartVMFailbackResponse) Reset() {
+	*x = StartVMFailbackResponse{}
+	mi := &file_admin_v1_admin_proto_msgTypes[87]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StartVMFailbackResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StartVMFailbackResponse) ProtoMessage() {}
+
+func (x *StartVMFailbackResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_admin_proto_msgTypes[87]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StartVMFailbackResponse.ProtoReflect.Descriptor instead.
+func (*StartVMFailbackResponse) Descriptor() ([]byte, []int) {
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{87}
+}
+
+func (x *StartVMFailbackResponse) GetFailback() *VMFailback {
+	if x != nil {
+		return x.Failback
+	}
+	return nil
+}
+
+func (x *StartVMFailbackResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+// VMFailback is a server's latest failback through vCenter.
+type VMFailback struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Vm            string                 `protobuf:"bytes,2,opt,name=vm,proto3" json:"vm,omitempty"`             // its name
+	Node          string                 `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`         // that performs the steps
+	Step          string                 `protobuf:"bytes,4,opt,name=step,proto3" json:"step,omitempty"`         // "create", "boot", "rescue", "replicate", "failback", "restore", "start", "confirm" or "finished"
+	Activity      string                 `protobuf:"bytes,5,opt,name=activity,proto3" json:"activity,omitempty"` // the step, for people
+	Problem       string                 `protobuf:"bytes,6,opt,name=problem,proto3" json:"problem,omitempty"`   // why the step is being repeated
+	Error         string                 `protobuf:"bytes,7,opt,name=error,proto3" json:"error,omitempty"`       // why the failback has not succeeded; it may still be cleaning up
+	Hint          string                 `protobuf:"bytes,8,opt,name=hint,proto3" json:"hint,omitempty"`         // what to do about error, or else about problem
+	Cancelled     bool                   `protobuf:"varint,9,opt,name=cancelled,proto3" json:"cancelled,omitempty"`
+	Result        *FailbackResponse      `protobuf:"bytes,10,opt,name=result,proto3" json:"result,omitempty"`      // set once production has moved to the VM
+	Outdated      bool                   `protobuf:"varint,11,opt,name=outdated,proto3" json:"outdated,omitempty"` // the group has moved since, so error no longer matters
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *VMFailback) Reset() {
+	*x = VMFailback{}
+	mi := &file_admin_v1_admin_proto_msgTypes[88]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VMFailback) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VMFailback) ProtoMessage() {}
+
+func (x *VMFailback) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_admin_proto_msgTypes[88]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VMFailback.ProtoReflect.Descriptor instead.
+func (*VMFailback) Descriptor() ([]byte, []int) {
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{88}
+}
+
+func (x *VMFailback) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *VMFailback) GetVm() string {
+	if x != nil {
+		return x.Vm
+	}
+	return ""
+}
+
+func (x *VMFailback) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *VMFailback) GetStep() string {
+	if x != nil {
+		return x.Step
+	}
+	return ""
+}
+
+func (x *VMFailback) GetActivity() string {
+	if x != nil {
+		return x.Activity
+	}
+	return ""
+}
+
+func (x *VMFailback) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+func (x *VMFailback) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+func (x *VMFailback) GetHint() string {
+	if x != nil {
+		return x.Hint
+	}
+	return ""
+}
+
+func (x *VMFailback) GetCancelled() bool {
+	if x != nil {
+		return x.Cancelled
+	}
+	return false
+}
+
+func (x *VMFailback) GetResult() *FailbackResponse {
+	if x != nil {
+		return x.Result
+	}
+	return nil
+}
+
+func (x *VMFailback) GetOutdated() bool {
+	if x != nil {
+		return x.Outdated
+	}
+	return false
+}
+
+// FailbackVM is the VMware VM to which StartVMFailback would return a server.
+type FailbackVM struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Gone          bool                   `protobuf:"varint,2,opt,name=gone,proto3" json:"gone,omitempty"` // vCenter answers, and does not have the VM
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FailbackVM) Reset() {
+	*x = FailbackVM{}
+	mi := &file_admin_v1_admin_proto_msgTypes[89]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FailbackVM) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FailbackVM) ProtoMessage() {}
+
+func (x *FailbackVM) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_admin_proto_msgTypes[89]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FailbackVM.ProtoReflect.Descriptor instead.
+func (*FailbackVM) Descriptor() ([]byte, []int) {
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{89}
+}
+
+func (x *FailbackVM) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *FailbackVM) GetGone() bool {
+	if x != nil {
+		return x.Gone
+	}
+	return false
+}
+
 type RollbackRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -7542,7 +7866,7 @@ type RollbackRequest struct {
 
 func (x *RollbackRequest) Reset() {
 	*x = RollbackRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[86]
+	mi := &file_admin_v1_admin_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7554,7 +7878,7 @@ func (x *RollbackRequest) String() string {
 func (*RollbackRequest) ProtoMessage() {}
 
 func (x *RollbackRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[86]
+	mi := &file_admin_v1_admin_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7567,7 +7891,7 @@ func (x *RollbackRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RollbackRequest.ProtoReflect.Descriptor instead.
 func (*RollbackRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{86}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *RollbackRequest) GetGroup() string {
@@ -7604,7 +7928,7 @@ type RollbackResponse struct {
 
 func (x *RollbackResponse) Reset() {
 	*x = RollbackResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[87]
+	mi := &file_admin_v1_admin_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7616,7 +7940,7 @@ func (x *RollbackResponse) String() string {
 func (*RollbackResponse) ProtoMessage() {}
 
 func (x *RollbackResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[87]
+	mi := &file_admin_v1_admin_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7629,7 +7953,7 @@ func (x *RollbackResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RollbackResponse.ProtoReflect.Descriptor instead.
 func (*RollbackResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{87}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *RollbackResponse) GetPoint() string {
@@ -7681,7 +8005,7 @@ type FailbackResponse struct {
 
 func (x *FailbackResponse) Reset() {
 	*x = FailbackResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[88]
+	mi := &file_admin_v1_admin_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7693,7 +8017,7 @@ func (x *FailbackResponse) String() string {
 func (*FailbackResponse) ProtoMessage() {}
 
 func (x *FailbackResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[88]
+	mi := &file_admin_v1_admin_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7706,7 +8030,7 @@ func (x *FailbackResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailbackResponse.ProtoReflect.Descriptor instead.
 func (*FailbackResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{88}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *FailbackResponse) GetPosition() *Position {
@@ -7763,13 +8087,16 @@ type CheckFailoverRequest struct {
 	Force           bool                   `protobuf:"varint,30,opt,name=force,proto3" json:"force,omitempty"`                                            // of a failback
 	NoPowerOff      bool                   `protobuf:"varint,40,opt,name=no_power_off,json=noPowerOff,proto3" json:"no_power_off,omitempty"`              // of an unplanned failover
 	AllowUnreadable bool                   `protobuf:"varint,20,opt,name=allow_unreadable,json=allowUnreadable,proto3" json:"allow_unreadable,omitempty"` // continue even if parts of the disks cannot be read
+	AllSteps        bool                   `protobuf:"varint,300,opt,name=all_steps,json=allSteps,proto3" json:"all_steps,omitempty"`                     // of a failback that first commits and replicates back, as far as needed
+	CreateVm        bool                   `protobuf:"varint,301,opt,name=create_vm,json=createVm,proto3" json:"create_vm,omitempty"`                     // as in StartVMFailbackRequest
+	RescueAddress   string                 `protobuf:"bytes,302,opt,name=rescue_address,json=rescueAddress,proto3" json:"rescue_address,omitempty"`       // as in StartVMFailbackRequest
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
 
 func (x *CheckFailoverRequest) Reset() {
 	*x = CheckFailoverRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[89]
+	mi := &file_admin_v1_admin_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7781,7 +8108,7 @@ func (x *CheckFailoverRequest) String() string {
 func (*CheckFailoverRequest) ProtoMessage() {}
 
 func (x *CheckFailoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[89]
+	mi := &file_admin_v1_admin_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7794,7 +8121,7 @@ func (x *CheckFailoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckFailoverRequest.ProtoReflect.Descriptor instead.
 func (*CheckFailoverRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{89}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *CheckFailoverRequest) GetGroup() string {
@@ -7860,8 +8187,30 @@ func (x *CheckFailoverRequest) GetAllowUnreadable() bool {
 	return false
 }
 
+func (x *CheckFailoverRequest) GetAllSteps() bool {
+	if x != nil {
+		return x.AllSteps
+	}
+	return false
+}
+
+func (x *CheckFailoverRequest) GetCreateVm() bool {
+	if x != nil {
+		return x.CreateVm
+	}
+	return false
+}
+
+func (x *CheckFailoverRequest) GetRescueAddress() string {
+	if x != nil {
+		return x.RescueAddress
+	}
+	return ""
+}
+
 type CheckFailoverResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	Vm            *FailbackVM            `protobuf:"bytes,300,opt,name=vm,proto3" json:"vm,omitempty"`       // set if a failback with all steps would go through vCenter
 	Checks        []*FailoverCheck       `protobuf:"bytes,1,rep,name=checks,proto3" json:"checks,omitempty"` // in the order in which they are shown
 	Ready         bool                   `protobuf:"varint,2,opt,name=ready,proto3" json:"ready,omitempty"`  // no check has failed: the operation would start
 	Node          string                 `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`     // that ran the checks
@@ -7872,7 +8221,7 @@ type CheckFailoverResponse struct {
 
 func (x *CheckFailoverResponse) Reset() {
 	*x = CheckFailoverResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[90]
+	mi := &file_admin_v1_admin_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7884,7 +8233,7 @@ func (x *CheckFailoverResponse) String() string {
 func (*CheckFailoverResponse) ProtoMessage() {}
 
 func (x *CheckFailoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[90]
+	mi := &file_admin_v1_admin_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7897,7 +8246,14 @@ func (x *CheckFailoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckFailoverResponse.ProtoReflect.Descriptor instead.
 func (*CheckFailoverResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{90}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{94}
+}
+
+func (x *CheckFailoverResponse) GetVm() *FailbackVM {
+	if x != nil {
+		return x.Vm
+	}
+	return nil
 }
 
 func (x *CheckFailoverResponse) GetChecks() []*FailoverCheck {
@@ -7941,7 +8297,7 @@ type FailoverCheck struct {
 
 func (x *FailoverCheck) Reset() {
 	*x = FailoverCheck{}
-	mi := &file_admin_v1_admin_proto_msgTypes[91]
+	mi := &file_admin_v1_admin_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7953,7 +8309,7 @@ func (x *FailoverCheck) String() string {
 func (*FailoverCheck) ProtoMessage() {}
 
 func (x *FailoverCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[91]
+	mi := &file_admin_v1_admin_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7966,7 +8322,7 @@ func (x *FailoverCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailoverCheck.ProtoReflect.Descriptor instead.
 func (*FailoverCheck) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{91}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *FailoverCheck) GetName() string {
@@ -8005,7 +8361,7 @@ type CheckReachabilityRequest struct {
 
 func (x *CheckReachabilityRequest) Reset() {
 	*x = CheckReachabilityRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[92]
+	mi := &file_admin_v1_admin_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8017,7 +8373,7 @@ func (x *CheckReachabilityRequest) String() string {
 func (*CheckReachabilityRequest) ProtoMessage() {}
 
 func (x *CheckReachabilityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[92]
+	mi := &file_admin_v1_admin_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8030,7 +8386,7 @@ func (x *CheckReachabilityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckReachabilityRequest.ProtoReflect.Descriptor instead.
 func (*CheckReachabilityRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{92}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{96}
 }
 
 type CheckReachabilityResponse struct {
@@ -8042,7 +8398,7 @@ type CheckReachabilityResponse struct {
 
 func (x *CheckReachabilityResponse) Reset() {
 	*x = CheckReachabilityResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[93]
+	mi := &file_admin_v1_admin_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8054,7 +8410,7 @@ func (x *CheckReachabilityResponse) String() string {
 func (*CheckReachabilityResponse) ProtoMessage() {}
 
 func (x *CheckReachabilityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[93]
+	mi := &file_admin_v1_admin_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8067,7 +8423,7 @@ func (x *CheckReachabilityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckReachabilityResponse.ProtoReflect.Descriptor instead.
 func (*CheckReachabilityResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{93}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *CheckReachabilityResponse) GetWarnings() []string {
@@ -8086,7 +8442,7 @@ type AddNodeRequest struct {
 
 func (x *AddNodeRequest) Reset() {
 	*x = AddNodeRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[94]
+	mi := &file_admin_v1_admin_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8098,7 +8454,7 @@ func (x *AddNodeRequest) String() string {
 func (*AddNodeRequest) ProtoMessage() {}
 
 func (x *AddNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[94]
+	mi := &file_admin_v1_admin_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8111,7 +8467,7 @@ func (x *AddNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddNodeRequest.ProtoReflect.Descriptor instead.
 func (*AddNodeRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{94}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *AddNodeRequest) GetName() string {
@@ -8130,7 +8486,7 @@ type AddNodeResponse struct {
 
 func (x *AddNodeResponse) Reset() {
 	*x = AddNodeResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[95]
+	mi := &file_admin_v1_admin_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8142,7 +8498,7 @@ func (x *AddNodeResponse) String() string {
 func (*AddNodeResponse) ProtoMessage() {}
 
 func (x *AddNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[95]
+	mi := &file_admin_v1_admin_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8155,7 +8511,7 @@ func (x *AddNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddNodeResponse.ProtoReflect.Descriptor instead.
 func (*AddNodeResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{95}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *AddNodeResponse) GetNode() *ClusterNode {
@@ -8175,7 +8531,7 @@ type DrainNodeRequest struct {
 
 func (x *DrainNodeRequest) Reset() {
 	*x = DrainNodeRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[96]
+	mi := &file_admin_v1_admin_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8187,7 +8543,7 @@ func (x *DrainNodeRequest) String() string {
 func (*DrainNodeRequest) ProtoMessage() {}
 
 func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[96]
+	mi := &file_admin_v1_admin_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8200,7 +8556,7 @@ func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*DrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{96}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *DrainNodeRequest) GetName() string {
@@ -8226,7 +8582,7 @@ type DrainNodeResponse struct {
 
 func (x *DrainNodeResponse) Reset() {
 	*x = DrainNodeResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[97]
+	mi := &file_admin_v1_admin_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8238,7 +8594,7 @@ func (x *DrainNodeResponse) String() string {
 func (*DrainNodeResponse) ProtoMessage() {}
 
 func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[97]
+	mi := &file_admin_v1_admin_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8251,7 +8607,7 @@ func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeResponse.ProtoReflect.Descriptor instead.
 func (*DrainNodeResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{97}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *DrainNodeResponse) GetNode() *ClusterNode {
@@ -8272,7 +8628,7 @@ type ReplaceNodeRequest struct {
 
 func (x *ReplaceNodeRequest) Reset() {
 	*x = ReplaceNodeRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[98]
+	mi := &file_admin_v1_admin_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8284,7 +8640,7 @@ func (x *ReplaceNodeRequest) String() string {
 func (*ReplaceNodeRequest) ProtoMessage() {}
 
 func (x *ReplaceNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[98]
+	mi := &file_admin_v1_admin_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8297,7 +8653,7 @@ func (x *ReplaceNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceNodeRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceNodeRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{98}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *ReplaceNodeRequest) GetOld() string {
@@ -8330,7 +8686,7 @@ type ReplaceNodeResponse struct {
 
 func (x *ReplaceNodeResponse) Reset() {
 	*x = ReplaceNodeResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[99]
+	mi := &file_admin_v1_admin_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8342,7 +8698,7 @@ func (x *ReplaceNodeResponse) String() string {
 func (*ReplaceNodeResponse) ProtoMessage() {}
 
 func (x *ReplaceNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[99]
+	mi := &file_admin_v1_admin_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8355,7 +8711,7 @@ func (x *ReplaceNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceNodeResponse.ProtoReflect.Descriptor instead.
 func (*ReplaceNodeResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{99}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *ReplaceNodeResponse) GetNode() *ClusterNode {
@@ -8376,7 +8732,7 @@ type RemoveNodeRequest struct {
 
 func (x *RemoveNodeRequest) Reset() {
 	*x = RemoveNodeRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[100]
+	mi := &file_admin_v1_admin_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8388,7 +8744,7 @@ func (x *RemoveNodeRequest) String() string {
 func (*RemoveNodeRequest) ProtoMessage() {}
 
 func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[100]
+	mi := &file_admin_v1_admin_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8401,7 +8757,7 @@ func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeRequest.ProtoReflect.Descriptor instead.
 func (*RemoveNodeRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{100}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *RemoveNodeRequest) GetName() string {
@@ -8434,7 +8790,7 @@ type RemoveNodeResponse struct {
 
 func (x *RemoveNodeResponse) Reset() {
 	*x = RemoveNodeResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[101]
+	mi := &file_admin_v1_admin_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8446,7 +8802,7 @@ func (x *RemoveNodeResponse) String() string {
 func (*RemoveNodeResponse) ProtoMessage() {}
 
 func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[101]
+	mi := &file_admin_v1_admin_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8459,7 +8815,7 @@ func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeResponse.ProtoReflect.Descriptor instead.
 func (*RemoveNodeResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{101}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *RemoveNodeResponse) GetNode() *ClusterNode {
@@ -8479,7 +8835,7 @@ type GetLossReceiptRequest struct {
 
 func (x *GetLossReceiptRequest) Reset() {
 	*x = GetLossReceiptRequest{}
-	mi := &file_admin_v1_admin_proto_msgTypes[102]
+	mi := &file_admin_v1_admin_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8491,7 +8847,7 @@ func (x *GetLossReceiptRequest) String() string {
 func (*GetLossReceiptRequest) ProtoMessage() {}
 
 func (x *GetLossReceiptRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[102]
+	mi := &file_admin_v1_admin_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8504,7 +8860,7 @@ func (x *GetLossReceiptRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLossReceiptRequest.ProtoReflect.Descriptor instead.
 func (*GetLossReceiptRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{102}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *GetLossReceiptRequest) GetGroup() string {
@@ -8530,7 +8886,7 @@ type GetLossReceiptResponse struct {
 
 func (x *GetLossReceiptResponse) Reset() {
 	*x = GetLossReceiptResponse{}
-	mi := &file_admin_v1_admin_proto_msgTypes[103]
+	mi := &file_admin_v1_admin_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8542,7 +8898,7 @@ func (x *GetLossReceiptResponse) String() string {
 func (*GetLossReceiptResponse) ProtoMessage() {}
 
 func (x *GetLossReceiptResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[103]
+	mi := &file_admin_v1_admin_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8555,7 +8911,7 @@ func (x *GetLossReceiptResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLossReceiptResponse.ProtoReflect.Descriptor instead.
 func (*GetLossReceiptResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{103}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *GetLossReceiptResponse) GetReceipt() *LossReceipt {
@@ -8605,7 +8961,7 @@ type LossReceipt struct {
 
 func (x *LossReceipt) Reset() {
 	*x = LossReceipt{}
-	mi := &file_admin_v1_admin_proto_msgTypes[104]
+	mi := &file_admin_v1_admin_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8617,7 +8973,7 @@ func (x *LossReceipt) String() string {
 func (*LossReceipt) ProtoMessage() {}
 
 func (x *LossReceipt) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[104]
+	mi := &file_admin_v1_admin_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8630,7 +8986,7 @@ func (x *LossReceipt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LossReceipt.ProtoReflect.Descriptor instead.
 func (*LossReceipt) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{104}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *LossReceipt) GetGroup() string {
@@ -8800,7 +9156,7 @@ type LostWrite struct {
 
 func (x *LostWrite) Reset() {
 	*x = LostWrite{}
-	mi := &file_admin_v1_admin_proto_msgTypes[105]
+	mi := &file_admin_v1_admin_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8812,7 +9168,7 @@ func (x *LostWrite) String() string {
 func (*LostWrite) ProtoMessage() {}
 
 func (x *LostWrite) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[105]
+	mi := &file_admin_v1_admin_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8825,7 +9181,7 @@ func (x *LostWrite) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostWrite.ProtoReflect.Descriptor instead.
 func (*LostWrite) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{105}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *LostWrite) GetLsn() uint64 {
@@ -8876,7 +9232,7 @@ type DiskExtents struct {
 
 func (x *DiskExtents) Reset() {
 	*x = DiskExtents{}
-	mi := &file_admin_v1_admin_proto_msgTypes[106]
+	mi := &file_admin_v1_admin_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8888,7 +9244,7 @@ func (x *DiskExtents) String() string {
 func (*DiskExtents) ProtoMessage() {}
 
 func (x *DiskExtents) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[106]
+	mi := &file_admin_v1_admin_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8901,7 +9257,7 @@ func (x *DiskExtents) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskExtents.ProtoReflect.Descriptor instead.
 func (*DiskExtents) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{106}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *DiskExtents) GetDisk() uint32 {
@@ -8957,7 +9313,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_admin_v1_admin_proto_msgTypes[107]
+	mi := &file_admin_v1_admin_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8969,7 +9325,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_admin_proto_msgTypes[107]
+	mi := &file_admin_v1_admin_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8982,7 +9338,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_admin_v1_admin_proto_rawDescGZIP(), []int{107}
+	return file_admin_v1_admin_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *ErrorDetail) GetReason() string {
@@ -9113,7 +9469,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\vCertificate\x12\x16\n" +
 	"\x06holder\x18\x01 \x01(\tR\x06holder\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x124\n" +
-	"\aexpires\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\"\xf2\x11\n" +
+	"\aexpires\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\"\xd6\x12\n" +
 	"\x05Group\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04uuid\x18\x02 \x01(\tR\x04uuid\x12\x12\n" +
@@ -9175,7 +9531,10 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"last_check\x18Q \x01(\v2\x17.redoubt.admin.v1.CheckR\tlastCheck\x123\n" +
 	"\amachine\x18x \x01(\v2\x19.redoubt.admin.v1.MachineR\amachine\x124\n" +
 	"\acapture\x18\xb4\x01 \x01(\v2\x19.redoubt.admin.v1.CaptureR\acapture\x129\n" +
-	"\aarchive\x18\xaa\x01 \x01(\v2\x1e.redoubt.admin.v1.GroupArchiveR\aarchive\x12(\n" +
+	"\aarchive\x18\xaa\x01 \x01(\v2\x1e.redoubt.admin.v1.GroupArchiveR\aarchive\x12>\n" +
+	"\vvm_failback\x18\xac\x02 \x01(\v2\x1c.redoubt.admin.v1.VMFailbackR\n" +
+	"vmFailback\x12\"\n" +
+	"\fvmware_guest\x18\xad\x02 \x01(\bR\vvmwareGuest\x12(\n" +
 	"\x03way\x18\x8c\x01 \x01(\v2\x15.redoubt.admin.v1.WayR\x03wayB\x0e\n" +
 	"\f_lag_secondsB\x15\n" +
 	"\x13_rpo_target_seconds\"\xc5\x02\n" +
@@ -9755,7 +10114,35 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"no_machine\x18\n" +
 	" \x01(\bR\tnoMachine\x12\x1a\n" +
 	"\bunproven\x18\v \x01(\bR\bunproven\x12\x14\n" +
-	"\x05force\x18\x1e \x01(\bR\x05force\"{\n" +
+	"\x05force\x18\x1e \x01(\bR\x05force\"\xa7\x01\n" +
+	"\x16StartVMFailbackRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1d\n" +
+	"\n" +
+	"no_machine\x18\x02 \x01(\bR\tnoMachine\x12\x14\n" +
+	"\x05force\x18\x03 \x01(\bR\x05force\x12\x1b\n" +
+	"\tcreate_vm\x18\x04 \x01(\bR\bcreateVm\x12%\n" +
+	"\x0erescue_address\x18\x05 \x01(\tR\rrescueAddress\"o\n" +
+	"\x17StartVMFailbackResponse\x128\n" +
+	"\bfailback\x18\x01 \x01(\v2\x1c.redoubt.admin.v1.VMFailbackR\bfailback\x12\x1a\n" +
+	"\bwarnings\x18\x02 \x03(\tR\bwarnings\"\xaa\x02\n" +
+	"\n" +
+	"VMFailback\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x0e\n" +
+	"\x02vm\x18\x02 \x01(\tR\x02vm\x12\x12\n" +
+	"\x04node\x18\x03 \x01(\tR\x04node\x12\x12\n" +
+	"\x04step\x18\x04 \x01(\tR\x04step\x12\x1a\n" +
+	"\bactivity\x18\x05 \x01(\tR\bactivity\x12\x18\n" +
+	"\aproblem\x18\x06 \x01(\tR\aproblem\x12\x14\n" +
+	"\x05error\x18\a \x01(\tR\x05error\x12\x12\n" +
+	"\x04hint\x18\b \x01(\tR\x04hint\x12\x1c\n" +
+	"\tcancelled\x18\t \x01(\bR\tcancelled\x12:\n" +
+	"\x06result\x18\n" +
+	" \x01(\v2\".redoubt.admin.v1.FailbackResponseR\x06result\x12\x1a\n" +
+	"\boutdated\x18\v \x01(\bR\boutdated\"4\n" +
+	"\n" +
+	"FailbackVM\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
+	"\x04gone\x18\x02 \x01(\bR\x04gone\"{\n" +
 	"\x0fRollbackRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05point\x18\x02 \x01(\tR\x05point\x12<\n" +
@@ -9773,7 +10160,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\tpaused_ms\x18\x03 \x01(\x04R\bpausedMs\x12\x1b\n" +
 	"\toutage_ms\x18\x06 \x01(\x04R\boutageMs\x12\x16\n" +
 	"\x06writer\x18\x04 \x01(\tR\x06writer\x12\x1a\n" +
-	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"\xa5\x02\n" +
+	"\bwarnings\x18\x05 \x03(\tR\bwarnings\"\x89\x03\n" +
 	"\x14CheckFailoverRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x12\n" +
@@ -9785,8 +10172,12 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x05force\x18\x1e \x01(\bR\x05force\x12 \n" +
 	"\fno_power_off\x18( \x01(\bR\n" +
 	"noPowerOff\x12)\n" +
-	"\x10allow_unreadable\x18\x14 \x01(\bR\x0fallowUnreadable\"\xb4\x01\n" +
-	"\x15CheckFailoverResponse\x127\n" +
+	"\x10allow_unreadable\x18\x14 \x01(\bR\x0fallowUnreadable\x12\x1c\n" +
+	"\tall_steps\x18\xac\x02 \x01(\bR\ballSteps\x12\x1c\n" +
+	"\tcreate_vm\x18\xad\x02 \x01(\bR\bcreateVm\x12&\n" +
+	"\x0erescue_address\x18\xae\x02 \x01(\tR\rrescueAddress\"\xe3\x01\n" +
+	"\x15CheckFailoverResponse\x12-\n" +
+	"\x02vm\x18\xac\x02 \x01(\v2\x1c.redoubt.admin.v1.FailbackVMR\x02vm\x127\n" +
 	"\x06checks\x18\x01 \x03(\v2\x1f.redoubt.admin.v1.FailoverCheckR\x06checks\x12\x14\n" +
 	"\x05ready\x18\x02 \x01(\bR\x05ready\x12\x12\n" +
 	"\x04node\x18\x03 \x01(\tR\x04node\x128\n" +
@@ -9879,7 +10270,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x04hint\x18\x04 \x01(\tR\x04hint\x12\x18\n" +
 	"\amessage\x18\x05 \x01(\tR\amessage\x12\x14\n" +
 	"\x05steps\x18\x06 \x01(\tR\x05steps\x12 \n" +
-	"\vdescription\x18\a \x01(\tR\vdescription2\xc6q\n" +
+	"\vdescription\x18\a \x01(\tR\vdescription2\xaer\n" +
 	"\fAdminService\x12Y\n" +
 	"\tGetStatus\x12\".redoubt.admin.v1.GetStatusRequest\x1a#.redoubt.admin.v1.GetStatusResponse\"\x03\x90\x02\x01\x12\\\n" +
 	"\n" +
@@ -9974,7 +10365,8 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"ImportSeed\x12#.redoubt.admin.v1.ImportSeedRequest\x1a$.redoubt.admin.v1.ImportSeedResponse\x12K\n" +
 	"\x06Verify\x12\x1f.redoubt.admin.v1.VerifyRequest\x1a .redoubt.admin.v1.VerifyResponse\x12Y\n" +
 	"\tGetVerify\x12\".redoubt.admin.v1.GetVerifyRequest\x1a#.redoubt.admin.v1.GetVerifyResponse\"\x03\x90\x02\x01\x12Q\n" +
-	"\bFailback\x12!.redoubt.admin.v1.FailbackRequest\x1a\".redoubt.admin.v1.FailbackResponse\x12Q\n" +
+	"\bFailback\x12!.redoubt.admin.v1.FailbackRequest\x1a\".redoubt.admin.v1.FailbackResponse\x12f\n" +
+	"\x0fStartVMFailback\x12(.redoubt.admin.v1.StartVMFailbackRequest\x1a).redoubt.admin.v1.StartVMFailbackResponse\x12Q\n" +
 	"\bRollback\x12!.redoubt.admin.v1.RollbackRequest\x1a\".redoubt.admin.v1.RollbackResponse\x12f\n" +
 	"\x0fPlannedFailover\x12(.redoubt.admin.v1.PlannedFailoverRequest\x1a).redoubt.admin.v1.PlannedFailoverResponse\x12e\n" +
 	"\rCheckFailover\x12&.redoubt.admin.v1.CheckFailoverRequest\x1a'.redoubt.admin.v1.CheckFailoverResponse\"\x03\x90\x02\x01\x12V\n" +
@@ -10072,7 +10464,7 @@ func file_admin_v1_admin_proto_rawDescGZIP() []byte {
 	return file_admin_v1_admin_proto_rawDescData
 }
 
-var file_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 110)
+var file_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 114)
 var file_admin_v1_admin_proto_goTypes = []any{
 	(*Position)(nil),                    // 0: redoubt.admin.v1.Position
 	(*Fork)(nil),                        // 1: redoubt.admin.v1.Fork
@@ -10160,319 +10552,323 @@ var file_admin_v1_admin_proto_goTypes = []any{
 	(*ReverseReplicateRequest)(nil),     // 83: redoubt.admin.v1.ReverseReplicateRequest
 	(*ReverseReplicateResponse)(nil),    // 84: redoubt.admin.v1.ReverseReplicateResponse
 	(*FailbackRequest)(nil),             // 85: redoubt.admin.v1.FailbackRequest
-	(*RollbackRequest)(nil),             // 86: redoubt.admin.v1.RollbackRequest
-	(*RollbackResponse)(nil),            // 87: redoubt.admin.v1.RollbackResponse
-	(*FailbackResponse)(nil),            // 88: redoubt.admin.v1.FailbackResponse
-	(*CheckFailoverRequest)(nil),        // 89: redoubt.admin.v1.CheckFailoverRequest
-	(*CheckFailoverResponse)(nil),       // 90: redoubt.admin.v1.CheckFailoverResponse
-	(*FailoverCheck)(nil),               // 91: redoubt.admin.v1.FailoverCheck
-	(*CheckReachabilityRequest)(nil),    // 92: redoubt.admin.v1.CheckReachabilityRequest
-	(*CheckReachabilityResponse)(nil),   // 93: redoubt.admin.v1.CheckReachabilityResponse
-	(*AddNodeRequest)(nil),              // 94: redoubt.admin.v1.AddNodeRequest
-	(*AddNodeResponse)(nil),             // 95: redoubt.admin.v1.AddNodeResponse
-	(*DrainNodeRequest)(nil),            // 96: redoubt.admin.v1.DrainNodeRequest
-	(*DrainNodeResponse)(nil),           // 97: redoubt.admin.v1.DrainNodeResponse
-	(*ReplaceNodeRequest)(nil),          // 98: redoubt.admin.v1.ReplaceNodeRequest
-	(*ReplaceNodeResponse)(nil),         // 99: redoubt.admin.v1.ReplaceNodeResponse
-	(*RemoveNodeRequest)(nil),           // 100: redoubt.admin.v1.RemoveNodeRequest
-	(*RemoveNodeResponse)(nil),          // 101: redoubt.admin.v1.RemoveNodeResponse
-	(*GetLossReceiptRequest)(nil),       // 102: redoubt.admin.v1.GetLossReceiptRequest
-	(*GetLossReceiptResponse)(nil),      // 103: redoubt.admin.v1.GetLossReceiptResponse
-	(*LossReceipt)(nil),                 // 104: redoubt.admin.v1.LossReceipt
-	(*LostWrite)(nil),                   // 105: redoubt.admin.v1.LostWrite
-	(*DiskExtents)(nil),                 // 106: redoubt.admin.v1.DiskExtents
-	(*ErrorDetail)(nil),                 // 107: redoubt.admin.v1.ErrorDetail
-	nil,                                 // 108: redoubt.admin.v1.LossReceipt.MissingDisksEntry
-	nil,                                 // 109: redoubt.admin.v1.LossReceipt.BranchWritesEntry
-	(*timestamppb.Timestamp)(nil),       // 110: google.protobuf.Timestamp
-	(*JoinProgress)(nil),                // 111: redoubt.admin.v1.JoinProgress
-	(*Operation)(nil),                   // 112: redoubt.admin.v1.Operation
-	(*Relay)(nil),                       // 113: redoubt.admin.v1.Relay
-	(*Health)(nil),                      // 114: redoubt.admin.v1.Health
-	(*VerifyStatus)(nil),                // 115: redoubt.admin.v1.VerifyStatus
-	(*Job)(nil),                         // 116: redoubt.admin.v1.Job
-	(*Placement)(nil),                   // 117: redoubt.admin.v1.Placement
-	(*Delays)(nil),                      // 118: redoubt.admin.v1.Delays
-	(*Standing)(nil),                    // 119: redoubt.admin.v1.Standing
-	(*Overflow)(nil),                    // 120: redoubt.admin.v1.Overflow
-	(*Gap)(nil),                         // 121: redoubt.admin.v1.Gap
-	(*BookmarkFigures)(nil),             // 122: redoubt.admin.v1.BookmarkFigures
-	(*Check)(nil),                       // 123: redoubt.admin.v1.Check
-	(*Machine)(nil),                     // 124: redoubt.admin.v1.Machine
-	(*Capture)(nil),                     // 125: redoubt.admin.v1.Capture
-	(*GroupArchive)(nil),                // 126: redoubt.admin.v1.GroupArchive
-	(*Way)(nil),                         // 127: redoubt.admin.v1.Way
-	(*durationpb.Duration)(nil),         // 128: google.protobuf.Duration
-	(*RetentionLock)(nil),               // 129: redoubt.admin.v1.RetentionLock
-	(*Proof)(nil),                       // 130: redoubt.admin.v1.Proof
-	(*OverlaySpan)(nil),                 // 131: redoubt.admin.v1.OverlaySpan
-	(*Suspicion)(nil),                   // 132: redoubt.admin.v1.Suspicion
-	(*ArchivedPoint)(nil),               // 133: redoubt.admin.v1.ArchivedPoint
-	(*PointDisk)(nil),                   // 134: redoubt.admin.v1.PointDisk
-	(BookmarkKind)(0),                   // 135: redoubt.admin.v1.BookmarkKind
-	(*HookStep)(nil),                    // 136: redoubt.admin.v1.HookStep
-	(*HeldRequest)(nil),                 // 137: redoubt.admin.v1.HeldRequest
-	(*PowerOff)(nil),                    // 138: redoubt.admin.v1.PowerOff
-	(*OutageEstimate)(nil),              // 139: redoubt.admin.v1.OutageEstimate
-	(*GetLagHistoryRequest)(nil),        // 140: redoubt.admin.v1.GetLagHistoryRequest
-	(*GetReportRequest)(nil),            // 141: redoubt.admin.v1.GetReportRequest
-	(*GetTimelineRequest)(nil),          // 142: redoubt.admin.v1.GetTimelineRequest
-	(*ListSuspicionsRequest)(nil),       // 143: redoubt.admin.v1.ListSuspicionsRequest
-	(*CloseSuspicionRequest)(nil),       // 144: redoubt.admin.v1.CloseSuspicionRequest
-	(*ResolvePointRequest)(nil),         // 145: redoubt.admin.v1.ResolvePointRequest
-	(*ListFilesRequest)(nil),            // 146: redoubt.admin.v1.ListFilesRequest
-	(*ReadFileRequest)(nil),             // 147: redoubt.admin.v1.ReadFileRequest
-	(*ReadTreeRequest)(nil),             // 148: redoubt.admin.v1.ReadTreeRequest
-	(*ListFileVersionsRequest)(nil),     // 149: redoubt.admin.v1.ListFileVersionsRequest
-	(*RestoreFilesRequest)(nil),         // 150: redoubt.admin.v1.RestoreFilesRequest
-	(*ListEventsRequest)(nil),           // 151: redoubt.admin.v1.ListEventsRequest
-	(*VerifyEventsRequest)(nil),         // 152: redoubt.admin.v1.VerifyEventsRequest
-	(*AcceptEventsRequest)(nil),         // 153: redoubt.admin.v1.AcceptEventsRequest
-	(*ForwardEventsRequest)(nil),        // 154: redoubt.admin.v1.ForwardEventsRequest
-	(*GetEventForwardingRequest)(nil),   // 155: redoubt.admin.v1.GetEventForwardingRequest
-	(*StartMachineRequest)(nil),         // 156: redoubt.admin.v1.StartMachineRequest
-	(*GetPlacementRequest)(nil),         // 157: redoubt.admin.v1.GetPlacementRequest
-	(*GetScreenshotRequest)(nil),        // 158: redoubt.admin.v1.GetScreenshotRequest
-	(*MapMachinesRequest)(nil),          // 159: redoubt.admin.v1.MapMachinesRequest
-	(*ListMachineMappingsRequest)(nil),  // 160: redoubt.admin.v1.ListMachineMappingsRequest
-	(*CheckMachinesRequest)(nil),        // 161: redoubt.admin.v1.CheckMachinesRequest
-	(*AddBookmarkSetRequest)(nil),       // 162: redoubt.admin.v1.AddBookmarkSetRequest
-	(*BarrierRequest)(nil),              // 163: redoubt.admin.v1.BarrierRequest
-	(*ListBookmarksRequest)(nil),        // 164: redoubt.admin.v1.ListBookmarksRequest
-	(*LockRetentionRequest)(nil),        // 165: redoubt.admin.v1.LockRetentionRequest
-	(*UnlockRetentionRequest)(nil),      // 166: redoubt.admin.v1.UnlockRetentionRequest
-	(*GetLockSettingsRequest)(nil),      // 167: redoubt.admin.v1.GetLockSettingsRequest
-	(*SetLockSettingsRequest)(nil),      // 168: redoubt.admin.v1.SetLockSettingsRequest
-	(*GetSafeguardsRequest)(nil),        // 169: redoubt.admin.v1.GetSafeguardsRequest
-	(*SetSafeguardsRequest)(nil),        // 170: redoubt.admin.v1.SetSafeguardsRequest
-	(*ListRequestsRequest)(nil),         // 171: redoubt.admin.v1.ListRequestsRequest
-	(*ApproveRequestRequest)(nil),       // 172: redoubt.admin.v1.ApproveRequestRequest
-	(*CancelRequestRequest)(nil),        // 173: redoubt.admin.v1.CancelRequestRequest
-	(*ResynchroniseRequest)(nil),        // 174: redoubt.admin.v1.ResynchroniseRequest
-	(*SetLinkRequest)(nil),              // 175: redoubt.admin.v1.SetLinkRequest
-	(*DeleteLinkRequest)(nil),           // 176: redoubt.admin.v1.DeleteLinkRequest
-	(*ListLinksRequest)(nil),            // 177: redoubt.admin.v1.ListLinksRequest
-	(*ListAlertsRequest)(nil),           // 178: redoubt.admin.v1.ListAlertsRequest
-	(*PutAlertChannelRequest)(nil),      // 179: redoubt.admin.v1.PutAlertChannelRequest
-	(*DeleteAlertChannelRequest)(nil),   // 180: redoubt.admin.v1.DeleteAlertChannelRequest
-	(*SetAlertTimingRequest)(nil),       // 181: redoubt.admin.v1.SetAlertTimingRequest
-	(*TestAlertsRequest)(nil),           // 182: redoubt.admin.v1.TestAlertsRequest
-	(*SetArchiveRequest)(nil),           // 183: redoubt.admin.v1.SetArchiveRequest
-	(*RemoveArchiveRequest)(nil),        // 184: redoubt.admin.v1.RemoveArchiveRequest
-	(*GetArchiveRequest)(nil),           // 185: redoubt.admin.v1.GetArchiveRequest
-	(*ArchivePointRequest)(nil),         // 186: redoubt.admin.v1.ArchivePointRequest
-	(*ConnectVCenterRequest)(nil),       // 187: redoubt.admin.v1.ConnectVCenterRequest
-	(*DisconnectVCenterRequest)(nil),    // 188: redoubt.admin.v1.DisconnectVCenterRequest
-	(*GetVCenterRequest)(nil),           // 189: redoubt.admin.v1.GetVCenterRequest
-	(*ForgetVCenterMatchRequest)(nil),   // 190: redoubt.admin.v1.ForgetVCenterMatchRequest
-	(*ListVCenterMachinesRequest)(nil),  // 191: redoubt.admin.v1.ListVCenterMachinesRequest
-	(*DropSpoolRequest)(nil),            // 192: redoubt.admin.v1.DropSpoolRequest
-	(*ExportSeedRequest)(nil),           // 193: redoubt.admin.v1.ExportSeedRequest
-	(*ImportSeedRequest)(nil),           // 194: redoubt.admin.v1.ImportSeedRequest
-	(*VerifyRequest)(nil),               // 195: redoubt.admin.v1.VerifyRequest
-	(*GetVerifyRequest)(nil),            // 196: redoubt.admin.v1.GetVerifyRequest
-	(*PlannedFailoverRequest)(nil),      // 197: redoubt.admin.v1.PlannedFailoverRequest
-	(*DiagnoseRequest)(nil),             // 198: redoubt.admin.v1.DiagnoseRequest
-	(*ListJobsRequest)(nil),             // 199: redoubt.admin.v1.ListJobsRequest
-	(*GetJobRequest)(nil),               // 200: redoubt.admin.v1.GetJobRequest
-	(*CancelJobRequest)(nil),            // 201: redoubt.admin.v1.CancelJobRequest
-	(*ListBranchesRequest)(nil),         // 202: redoubt.admin.v1.ListBranchesRequest
-	(*DropBranchRequest)(nil),           // 203: redoubt.admin.v1.DropBranchRequest
-	(*StreamBranchRequest)(nil),         // 204: redoubt.admin.v1.StreamBranchRequest
-	(*PauseGroupRequest)(nil),           // 205: redoubt.admin.v1.PauseGroupRequest
-	(*ResumeGroupRequest)(nil),          // 206: redoubt.admin.v1.ResumeGroupRequest
-	(*UnprotectGroupRequest)(nil),       // 207: redoubt.admin.v1.UnprotectGroupRequest
-	(*ProtectGroupRequest)(nil),         // 208: redoubt.admin.v1.ProtectGroupRequest
-	(*ForgetGroupRequest)(nil),          // 209: redoubt.admin.v1.ForgetGroupRequest
-	(*RunCheckRequest)(nil),             // 210: redoubt.admin.v1.RunCheckRequest
-	(*BisectRequest)(nil),               // 211: redoubt.admin.v1.BisectRequest
-	(*ListChecksRequest)(nil),           // 212: redoubt.admin.v1.ListChecksRequest
-	(*GrowDiskRequest)(nil),             // 213: redoubt.admin.v1.GrowDiskRequest
-	(*RemoveDiskRequest)(nil),           // 214: redoubt.admin.v1.RemoveDiskRequest
-	(*SetMachineRequest)(nil),           // 215: redoubt.admin.v1.SetMachineRequest
-	(*ProbeMachineRequest)(nil),         // 216: redoubt.admin.v1.ProbeMachineRequest
-	(*ListMachinesRequest)(nil),         // 217: redoubt.admin.v1.ListMachinesRequest
-	(*ProtectMachineRequest)(nil),       // 218: redoubt.admin.v1.ProtectMachineRequest
-	(*CreateGroupRequest)(nil),          // 219: redoubt.admin.v1.CreateGroupRequest
-	(*ChangeGroupRequest)(nil),          // 220: redoubt.admin.v1.ChangeGroupRequest
-	(*DeleteGroupRequest)(nil),          // 221: redoubt.admin.v1.DeleteGroupRequest
-	(*GetConfigRequest)(nil),            // 222: redoubt.admin.v1.GetConfigRequest
-	(*CreateTokenRequest)(nil),          // 223: redoubt.admin.v1.CreateTokenRequest
-	(*ListTokensRequest)(nil),           // 224: redoubt.admin.v1.ListTokensRequest
-	(*DeleteTokenRequest)(nil),          // 225: redoubt.admin.v1.DeleteTokenRequest
-	(*ListHostsRequest)(nil),            // 226: redoubt.admin.v1.ListHostsRequest
-	(*ApproveHostRequest)(nil),          // 227: redoubt.admin.v1.ApproveHostRequest
-	(*HostRequest)(nil),                 // 228: redoubt.admin.v1.HostRequest
-	(*RenameHostRequest)(nil),           // 229: redoubt.admin.v1.RenameHostRequest
-	(*RotateAuthorityRequest)(nil),      // 230: redoubt.admin.v1.RotateAuthorityRequest
-	(*GetKeysRequest)(nil),              // 231: redoubt.admin.v1.GetKeysRequest
-	(*InitKeysRequest)(nil),             // 232: redoubt.admin.v1.InitKeysRequest
-	(*VerifyRecoveryKeyRequest)(nil),    // 233: redoubt.admin.v1.VerifyRecoveryKeyRequest
-	(*RotateKeysRequest)(nil),           // 234: redoubt.admin.v1.RotateKeysRequest
-	(*InviteToConsoleRequest)(nil),      // 235: redoubt.admin.v1.InviteToConsoleRequest
-	(*SignOutOfConsoleRequest)(nil),     // 236: redoubt.admin.v1.SignOutOfConsoleRequest
-	(*PutPolicyRequest)(nil),            // 237: redoubt.admin.v1.PutPolicyRequest
-	(*PreviewPolicyRequest)(nil),        // 238: redoubt.admin.v1.PreviewPolicyRequest
-	(*GetPolicyRequest)(nil),            // 239: redoubt.admin.v1.GetPolicyRequest
-	(*ListPoliciesRequest)(nil),         // 240: redoubt.admin.v1.ListPoliciesRequest
-	(*DeletePolicyRequest)(nil),         // 241: redoubt.admin.v1.DeletePolicyRequest
-	(*ExplainPolicyRequest)(nil),        // 242: redoubt.admin.v1.ExplainPolicyRequest
-	(*AcceptPolicyRequest)(nil),         // 243: redoubt.admin.v1.AcceptPolicyRequest
-	(*LabelHostRequest)(nil),            // 244: redoubt.admin.v1.LabelHostRequest
-	(*PutPlanRequest)(nil),              // 245: redoubt.admin.v1.PutPlanRequest
-	(*ValidatePlanRequest)(nil),         // 246: redoubt.admin.v1.ValidatePlanRequest
-	(*ListPlansRequest)(nil),            // 247: redoubt.admin.v1.ListPlansRequest
-	(*GetPlanRequest)(nil),              // 248: redoubt.admin.v1.GetPlanRequest
-	(*DeletePlanRequest)(nil),           // 249: redoubt.admin.v1.DeletePlanRequest
-	(*StartPlanRequest)(nil),            // 250: redoubt.admin.v1.StartPlanRequest
-	(*GetPlanRunRequest)(nil),           // 251: redoubt.admin.v1.GetPlanRunRequest
-	(*ConfirmPlanStepRequest)(nil),      // 252: redoubt.admin.v1.ConfirmPlanStepRequest
-	(*CancelPlanRunRequest)(nil),        // 253: redoubt.admin.v1.CancelPlanRunRequest
-	(*ResumePlanRunRequest)(nil),        // 254: redoubt.admin.v1.ResumePlanRunRequest
-	(*CleanupPlanRunRequest)(nil),       // 255: redoubt.admin.v1.CleanupPlanRunRequest
-	(*PredictPlanRequest)(nil),          // 256: redoubt.admin.v1.PredictPlanRequest
-	(*RunPlanScriptRequest)(nil),        // 257: redoubt.admin.v1.RunPlanScriptRequest
-	(*CheckPlanScriptsRequest)(nil),     // 258: redoubt.admin.v1.CheckPlanScriptsRequest
-	(*GetLagHistoryResponse)(nil),       // 259: redoubt.admin.v1.GetLagHistoryResponse
-	(*GetReportResponse)(nil),           // 260: redoubt.admin.v1.GetReportResponse
-	(*GetTimelineResponse)(nil),         // 261: redoubt.admin.v1.GetTimelineResponse
-	(*ListSuspicionsResponse)(nil),      // 262: redoubt.admin.v1.ListSuspicionsResponse
-	(*CloseSuspicionResponse)(nil),      // 263: redoubt.admin.v1.CloseSuspicionResponse
-	(*ResolvePointResponse)(nil),        // 264: redoubt.admin.v1.ResolvePointResponse
-	(*ListFilesResponse)(nil),           // 265: redoubt.admin.v1.ListFilesResponse
-	(*ReadTreeResponse)(nil),            // 266: redoubt.admin.v1.ReadTreeResponse
-	(*ListFileVersionsResponse)(nil),    // 267: redoubt.admin.v1.ListFileVersionsResponse
-	(*RestoreFilesResponse)(nil),        // 268: redoubt.admin.v1.RestoreFilesResponse
-	(*ListEventsResponse)(nil),          // 269: redoubt.admin.v1.ListEventsResponse
-	(*VerifyEventsResponse)(nil),        // 270: redoubt.admin.v1.VerifyEventsResponse
-	(*AcceptEventsResponse)(nil),        // 271: redoubt.admin.v1.AcceptEventsResponse
-	(*ForwardEventsResponse)(nil),       // 272: redoubt.admin.v1.ForwardEventsResponse
-	(*GetEventForwardingResponse)(nil),  // 273: redoubt.admin.v1.GetEventForwardingResponse
-	(*StartMachineResponse)(nil),        // 274: redoubt.admin.v1.StartMachineResponse
-	(*GetPlacementResponse)(nil),        // 275: redoubt.admin.v1.GetPlacementResponse
-	(*GetScreenshotResponse)(nil),       // 276: redoubt.admin.v1.GetScreenshotResponse
-	(*MapMachinesResponse)(nil),         // 277: redoubt.admin.v1.MapMachinesResponse
-	(*ListMachineMappingsResponse)(nil), // 278: redoubt.admin.v1.ListMachineMappingsResponse
-	(*CheckMachinesResponse)(nil),       // 279: redoubt.admin.v1.CheckMachinesResponse
-	(*AddBookmarkSetResponse)(nil),      // 280: redoubt.admin.v1.AddBookmarkSetResponse
-	(*BarrierResponse)(nil),             // 281: redoubt.admin.v1.BarrierResponse
-	(*ListBookmarksResponse)(nil),       // 282: redoubt.admin.v1.ListBookmarksResponse
-	(*LockRetentionResponse)(nil),       // 283: redoubt.admin.v1.LockRetentionResponse
-	(*UnlockRetentionResponse)(nil),     // 284: redoubt.admin.v1.UnlockRetentionResponse
-	(*LockSettings)(nil),                // 285: redoubt.admin.v1.LockSettings
-	(*GetSafeguardsResponse)(nil),       // 286: redoubt.admin.v1.GetSafeguardsResponse
-	(*SetSafeguardsResponse)(nil),       // 287: redoubt.admin.v1.SetSafeguardsResponse
-	(*ListRequestsResponse)(nil),        // 288: redoubt.admin.v1.ListRequestsResponse
-	(*ApproveRequestResponse)(nil),      // 289: redoubt.admin.v1.ApproveRequestResponse
-	(*CancelRequestResponse)(nil),       // 290: redoubt.admin.v1.CancelRequestResponse
-	(*ResynchroniseResponse)(nil),       // 291: redoubt.admin.v1.ResynchroniseResponse
-	(*SetLinkResponse)(nil),             // 292: redoubt.admin.v1.SetLinkResponse
-	(*DeleteLinkResponse)(nil),          // 293: redoubt.admin.v1.DeleteLinkResponse
-	(*ListLinksResponse)(nil),           // 294: redoubt.admin.v1.ListLinksResponse
-	(*ListAlertsResponse)(nil),          // 295: redoubt.admin.v1.ListAlertsResponse
-	(*PutAlertChannelResponse)(nil),     // 296: redoubt.admin.v1.PutAlertChannelResponse
-	(*DeleteAlertChannelResponse)(nil),  // 297: redoubt.admin.v1.DeleteAlertChannelResponse
-	(*SetAlertTimingResponse)(nil),      // 298: redoubt.admin.v1.SetAlertTimingResponse
-	(*TestAlertsResponse)(nil),          // 299: redoubt.admin.v1.TestAlertsResponse
-	(*SetArchiveResponse)(nil),          // 300: redoubt.admin.v1.SetArchiveResponse
-	(*RemoveArchiveResponse)(nil),       // 301: redoubt.admin.v1.RemoveArchiveResponse
-	(*GetArchiveResponse)(nil),          // 302: redoubt.admin.v1.GetArchiveResponse
-	(*ArchivePointResponse)(nil),        // 303: redoubt.admin.v1.ArchivePointResponse
-	(*ConnectVCenterResponse)(nil),      // 304: redoubt.admin.v1.ConnectVCenterResponse
-	(*DisconnectVCenterResponse)(nil),   // 305: redoubt.admin.v1.DisconnectVCenterResponse
-	(*GetVCenterResponse)(nil),          // 306: redoubt.admin.v1.GetVCenterResponse
-	(*ForgetVCenterMatchResponse)(nil),  // 307: redoubt.admin.v1.ForgetVCenterMatchResponse
-	(*ListVCenterMachinesResponse)(nil), // 308: redoubt.admin.v1.ListVCenterMachinesResponse
-	(*DropSpoolResponse)(nil),           // 309: redoubt.admin.v1.DropSpoolResponse
-	(*ExportSeedResponse)(nil),          // 310: redoubt.admin.v1.ExportSeedResponse
-	(*ImportSeedResponse)(nil),          // 311: redoubt.admin.v1.ImportSeedResponse
-	(*VerifyResponse)(nil),              // 312: redoubt.admin.v1.VerifyResponse
-	(*GetVerifyResponse)(nil),           // 313: redoubt.admin.v1.GetVerifyResponse
-	(*PlannedFailoverResponse)(nil),     // 314: redoubt.admin.v1.PlannedFailoverResponse
-	(*DiagnoseResponse)(nil),            // 315: redoubt.admin.v1.DiagnoseResponse
-	(*ListJobsResponse)(nil),            // 316: redoubt.admin.v1.ListJobsResponse
-	(*GetJobResponse)(nil),              // 317: redoubt.admin.v1.GetJobResponse
-	(*CancelJobResponse)(nil),           // 318: redoubt.admin.v1.CancelJobResponse
-	(*ListBranchesResponse)(nil),        // 319: redoubt.admin.v1.ListBranchesResponse
-	(*DropBranchResponse)(nil),          // 320: redoubt.admin.v1.DropBranchResponse
-	(*StreamBranchResponse)(nil),        // 321: redoubt.admin.v1.StreamBranchResponse
-	(*PauseGroupResponse)(nil),          // 322: redoubt.admin.v1.PauseGroupResponse
-	(*ResumeGroupResponse)(nil),         // 323: redoubt.admin.v1.ResumeGroupResponse
-	(*UnprotectGroupResponse)(nil),      // 324: redoubt.admin.v1.UnprotectGroupResponse
-	(*ProtectGroupResponse)(nil),        // 325: redoubt.admin.v1.ProtectGroupResponse
-	(*ForgetGroupResponse)(nil),         // 326: redoubt.admin.v1.ForgetGroupResponse
-	(*RunCheckResponse)(nil),            // 327: redoubt.admin.v1.RunCheckResponse
-	(*BisectResponse)(nil),              // 328: redoubt.admin.v1.BisectResponse
-	(*ListChecksResponse)(nil),          // 329: redoubt.admin.v1.ListChecksResponse
-	(*GrowDiskResponse)(nil),            // 330: redoubt.admin.v1.GrowDiskResponse
-	(*RemoveDiskResponse)(nil),          // 331: redoubt.admin.v1.RemoveDiskResponse
-	(*SetMachineResponse)(nil),          // 332: redoubt.admin.v1.SetMachineResponse
-	(*ProbeMachineResponse)(nil),        // 333: redoubt.admin.v1.ProbeMachineResponse
-	(*ListMachinesResponse)(nil),        // 334: redoubt.admin.v1.ListMachinesResponse
-	(*ProtectMachineResponse)(nil),      // 335: redoubt.admin.v1.ProtectMachineResponse
-	(*CreateGroupResponse)(nil),         // 336: redoubt.admin.v1.CreateGroupResponse
-	(*ChangeGroupResponse)(nil),         // 337: redoubt.admin.v1.ChangeGroupResponse
-	(*DeleteGroupResponse)(nil),         // 338: redoubt.admin.v1.DeleteGroupResponse
-	(*GetConfigResponse)(nil),           // 339: redoubt.admin.v1.GetConfigResponse
-	(*CreateTokenResponse)(nil),         // 340: redoubt.admin.v1.CreateTokenResponse
-	(*ListTokensResponse)(nil),          // 341: redoubt.admin.v1.ListTokensResponse
-	(*DeleteTokenResponse)(nil),         // 342: redoubt.admin.v1.DeleteTokenResponse
-	(*ListHostsResponse)(nil),           // 343: redoubt.admin.v1.ListHostsResponse
-	(*HostResponse)(nil),                // 344: redoubt.admin.v1.HostResponse
-	(*RotateAuthorityResponse)(nil),     // 345: redoubt.admin.v1.RotateAuthorityResponse
-	(*GetKeysResponse)(nil),             // 346: redoubt.admin.v1.GetKeysResponse
-	(*InitKeysResponse)(nil),            // 347: redoubt.admin.v1.InitKeysResponse
-	(*VerifyRecoveryKeyResponse)(nil),   // 348: redoubt.admin.v1.VerifyRecoveryKeyResponse
-	(*RotateKeysResponse)(nil),          // 349: redoubt.admin.v1.RotateKeysResponse
-	(*InviteToConsoleResponse)(nil),     // 350: redoubt.admin.v1.InviteToConsoleResponse
-	(*SignOutOfConsoleResponse)(nil),    // 351: redoubt.admin.v1.SignOutOfConsoleResponse
-	(*PutPolicyResponse)(nil),           // 352: redoubt.admin.v1.PutPolicyResponse
-	(*PreviewPolicyResponse)(nil),       // 353: redoubt.admin.v1.PreviewPolicyResponse
-	(*GetPolicyResponse)(nil),           // 354: redoubt.admin.v1.GetPolicyResponse
-	(*ListPoliciesResponse)(nil),        // 355: redoubt.admin.v1.ListPoliciesResponse
-	(*DeletePolicyResponse)(nil),        // 356: redoubt.admin.v1.DeletePolicyResponse
-	(*ExplainPolicyResponse)(nil),       // 357: redoubt.admin.v1.ExplainPolicyResponse
-	(*AcceptPolicyResponse)(nil),        // 358: redoubt.admin.v1.AcceptPolicyResponse
-	(*LabelHostResponse)(nil),           // 359: redoubt.admin.v1.LabelHostResponse
-	(*PutPlanResponse)(nil),             // 360: redoubt.admin.v1.PutPlanResponse
-	(*ValidatePlanResponse)(nil),        // 361: redoubt.admin.v1.ValidatePlanResponse
-	(*ListPlansResponse)(nil),           // 362: redoubt.admin.v1.ListPlansResponse
-	(*GetPlanResponse)(nil),             // 363: redoubt.admin.v1.GetPlanResponse
-	(*DeletePlanResponse)(nil),          // 364: redoubt.admin.v1.DeletePlanResponse
-	(*StartPlanResponse)(nil),           // 365: redoubt.admin.v1.StartPlanResponse
-	(*GetPlanRunResponse)(nil),          // 366: redoubt.admin.v1.GetPlanRunResponse
-	(*ConfirmPlanStepResponse)(nil),     // 367: redoubt.admin.v1.ConfirmPlanStepResponse
-	(*CancelPlanRunResponse)(nil),       // 368: redoubt.admin.v1.CancelPlanRunResponse
-	(*ResumePlanRunResponse)(nil),       // 369: redoubt.admin.v1.ResumePlanRunResponse
-	(*CleanupPlanRunResponse)(nil),      // 370: redoubt.admin.v1.CleanupPlanRunResponse
-	(*PredictPlanResponse)(nil),         // 371: redoubt.admin.v1.PredictPlanResponse
-	(*RunPlanScriptResponse)(nil),       // 372: redoubt.admin.v1.RunPlanScriptResponse
-	(*CheckPlanScriptsResponse)(nil),    // 373: redoubt.admin.v1.CheckPlanScriptsResponse
+	(*StartVMFailbackRequest)(nil),      // 86: redoubt.admin.v1.StartVMFailbackRequest
+	(*StartVMFailbackResponse)(nil),     // 87: redoubt.admin.v1.StartVMFailbackResponse
+	(*VMFailback)(nil),                  // 88: redoubt.admin.v1.VMFailback
+	(*FailbackVM)(nil),                  // 89: redoubt.admin.v1.FailbackVM
+	(*RollbackRequest)(nil),             // 90: redoubt.admin.v1.RollbackRequest
+	(*RollbackResponse)(nil),            // 91: redoubt.admin.v1.RollbackResponse
+	(*FailbackResponse)(nil),            // 92: redoubt.admin.v1.FailbackResponse
+	(*CheckFailoverRequest)(nil),        // 93: redoubt.admin.v1.CheckFailoverRequest
+	(*CheckFailoverResponse)(nil),       // 94: redoubt.admin.v1.CheckFailoverResponse
+	(*FailoverCheck)(nil),               // 95: redoubt.admin.v1.FailoverCheck
+	(*CheckReachabilityRequest)(nil),    // 96: redoubt.admin.v1.CheckReachabilityRequest
+	(*CheckReachabilityResponse)(nil),   // 97: redoubt.admin.v1.CheckReachabilityResponse
+	(*AddNodeRequest)(nil),              // 98: redoubt.admin.v1.AddNodeRequest
+	(*AddNodeResponse)(nil),             // 99: redoubt.admin.v1.AddNodeResponse
+	(*DrainNodeRequest)(nil),            // 100: redoubt.admin.v1.DrainNodeRequest
+	(*DrainNodeResponse)(nil),           // 101: redoubt.admin.v1.DrainNodeResponse
+	(*ReplaceNodeRequest)(nil),          // 102: redoubt.admin.v1.ReplaceNodeRequest
+	(*ReplaceNodeResponse)(nil),         // 103: redoubt.admin.v1.ReplaceNodeResponse
+	(*RemoveNodeRequest)(nil),           // 104: redoubt.admin.v1.RemoveNodeRequest
+	(*RemoveNodeResponse)(nil),          // 105: redoubt.admin.v1.RemoveNodeResponse
+	(*GetLossReceiptRequest)(nil),       // 106: redoubt.admin.v1.GetLossReceiptRequest
+	(*GetLossReceiptResponse)(nil),      // 107: redoubt.admin.v1.GetLossReceiptResponse
+	(*LossReceipt)(nil),                 // 108: redoubt.admin.v1.LossReceipt
+	(*LostWrite)(nil),                   // 109: redoubt.admin.v1.LostWrite
+	(*DiskExtents)(nil),                 // 110: redoubt.admin.v1.DiskExtents
+	(*ErrorDetail)(nil),                 // 111: redoubt.admin.v1.ErrorDetail
+	nil,                                 // 112: redoubt.admin.v1.LossReceipt.MissingDisksEntry
+	nil,                                 // 113: redoubt.admin.v1.LossReceipt.BranchWritesEntry
+	(*timestamppb.Timestamp)(nil),       // 114: google.protobuf.Timestamp
+	(*JoinProgress)(nil),                // 115: redoubt.admin.v1.JoinProgress
+	(*Operation)(nil),                   // 116: redoubt.admin.v1.Operation
+	(*Relay)(nil),                       // 117: redoubt.admin.v1.Relay
+	(*Health)(nil),                      // 118: redoubt.admin.v1.Health
+	(*VerifyStatus)(nil),                // 119: redoubt.admin.v1.VerifyStatus
+	(*Job)(nil),                         // 120: redoubt.admin.v1.Job
+	(*Placement)(nil),                   // 121: redoubt.admin.v1.Placement
+	(*Delays)(nil),                      // 122: redoubt.admin.v1.Delays
+	(*Standing)(nil),                    // 123: redoubt.admin.v1.Standing
+	(*Overflow)(nil),                    // 124: redoubt.admin.v1.Overflow
+	(*Gap)(nil),                         // 125: redoubt.admin.v1.Gap
+	(*BookmarkFigures)(nil),             // 126: redoubt.admin.v1.BookmarkFigures
+	(*Check)(nil),                       // 127: redoubt.admin.v1.Check
+	(*Machine)(nil),                     // 128: redoubt.admin.v1.Machine
+	(*Capture)(nil),                     // 129: redoubt.admin.v1.Capture
+	(*GroupArchive)(nil),                // 130: redoubt.admin.v1.GroupArchive
+	(*Way)(nil),                         // 131: redoubt.admin.v1.Way
+	(*durationpb.Duration)(nil),         // 132: google.protobuf.Duration
+	(*RetentionLock)(nil),               // 133: redoubt.admin.v1.RetentionLock
+	(*Proof)(nil),                       // 134: redoubt.admin.v1.Proof
+	(*OverlaySpan)(nil),                 // 135: redoubt.admin.v1.OverlaySpan
+	(*Suspicion)(nil),                   // 136: redoubt.admin.v1.Suspicion
+	(*ArchivedPoint)(nil),               // 137: redoubt.admin.v1.ArchivedPoint
+	(*PointDisk)(nil),                   // 138: redoubt.admin.v1.PointDisk
+	(BookmarkKind)(0),                   // 139: redoubt.admin.v1.BookmarkKind
+	(*HookStep)(nil),                    // 140: redoubt.admin.v1.HookStep
+	(*HeldRequest)(nil),                 // 141: redoubt.admin.v1.HeldRequest
+	(*PowerOff)(nil),                    // 142: redoubt.admin.v1.PowerOff
+	(*OutageEstimate)(nil),              // 143: redoubt.admin.v1.OutageEstimate
+	(*GetLagHistoryRequest)(nil),        // 144: redoubt.admin.v1.GetLagHistoryRequest
+	(*GetReportRequest)(nil),            // 145: redoubt.admin.v1.GetReportRequest
+	(*GetTimelineRequest)(nil),          // 146: redoubt.admin.v1.GetTimelineRequest
+	(*ListSuspicionsRequest)(nil),       // 147: redoubt.admin.v1.ListSuspicionsRequest
+	(*CloseSuspicionRequest)(nil),       // 148: redoubt.admin.v1.CloseSuspicionRequest
+	(*ResolvePointRequest)(nil),         // 149: redoubt.admin.v1.ResolvePointRequest
+	(*ListFilesRequest)(nil),            // 150: redoubt.admin.v1.ListFilesRequest
+	(*ReadFileRequest)(nil),             // 151: redoubt.admin.v1.ReadFileRequest
+	(*ReadTreeRequest)(nil),             // 152: redoubt.admin.v1.ReadTreeRequest
+	(*ListFileVersionsRequest)(nil),     // 153: redoubt.admin.v1.ListFileVersionsRequest
+	(*RestoreFilesRequest)(nil),         // 154: redoubt.admin.v1.RestoreFilesRequest
+	(*ListEventsRequest)(nil),           // 155: redoubt.admin.v1.ListEventsRequest
+	(*VerifyEventsRequest)(nil),         // 156: redoubt.admin.v1.VerifyEventsRequest
+	(*AcceptEventsRequest)(nil),         // 157: redoubt.admin.v1.AcceptEventsRequest
+	(*ForwardEventsRequest)(nil),        // 158: redoubt.admin.v1.ForwardEventsRequest
+	(*GetEventForwardingRequest)(nil),   // 159: redoubt.admin.v1.GetEventForwardingRequest
+	(*StartMachineRequest)(nil),         // 160: redoubt.admin.v1.StartMachineRequest
+	(*GetPlacementRequest)(nil),         // 161: redoubt.admin.v1.GetPlacementRequest
+	(*GetScreenshotRequest)(nil),        // 162: redoubt.admin.v1.GetScreenshotRequest
+	(*MapMachinesRequest)(nil),          // 163: redoubt.admin.v1.MapMachinesRequest
+	(*ListMachineMappingsRequest)(nil),  // 164: redoubt.admin.v1.ListMachineMappingsRequest
+	(*CheckMachinesRequest)(nil),        // 165: redoubt.admin.v1.CheckMachinesRequest
+	(*AddBookmarkSetRequest)(nil),       // 166: redoubt.admin.v1.AddBookmarkSetRequest
+	(*BarrierRequest)(nil),              // 167: redoubt.admin.v1.BarrierRequest
+	(*ListBookmarksRequest)(nil),        // 168: redoubt.admin.v1.ListBookmarksRequest
+	(*LockRetentionRequest)(nil),        // 169: redoubt.admin.v1.LockRetentionRequest
+	(*UnlockRetentionRequest)(nil),      // 170: redoubt.admin.v1.UnlockRetentionRequest
+	(*GetLockSettingsRequest)(nil),      // 171: redoubt.admin.v1.GetLockSettingsRequest
+	(*SetLockSettingsRequest)(nil),      // 172: redoubt.admin.v1.SetLockSettingsRequest
+	(*GetSafeguardsRequest)(nil),        // 173: redoubt.admin.v1.GetSafeguardsRequest
+	(*SetSafeguardsRequest)(nil),        // 174: redoubt.admin.v1.SetSafeguardsRequest
+	(*ListRequestsRequest)(nil),         // 175: redoubt.admin.v1.ListRequestsRequest
+	(*ApproveRequestRequest)(nil),       // 176: redoubt.admin.v1.ApproveRequestRequest
+	(*CancelRequestRequest)(nil),        // 177: redoubt.admin.v1.CancelRequestRequest
+	(*ResynchroniseRequest)(nil),        // 178: redoubt.admin.v1.ResynchroniseRequest
+	(*SetLinkRequest)(nil),              // 179: redoubt.admin.v1.SetLinkRequest
+	(*DeleteLinkRequest)(nil),           // 180: redoubt.admin.v1.DeleteLinkRequest
+	(*ListLinksRequest)(nil),            // 181: redoubt.admin.v1.ListLinksRequest
+	(*ListAlertsRequest)(nil),           // 182: redoubt.admin.v1.ListAlertsRequest
+	(*PutAlertChannelRequest)(nil),      // 183: redoubt.admin.v1.PutAlertChannelRequest
+	(*DeleteAlertChannelRequest)(nil),   // 184: redoubt.admin.v1.DeleteAlertChannelRequest
+	(*SetAlertTimingRequest)(nil),       // 185: redoubt.admin.v1.SetAlertTimingRequest
+	(*TestAlertsRequest)(nil),           // 186: redoubt.admin.v1.TestAlertsRequest
+	(*SetArchiveRequest)(nil),           // 187: redoubt.admin.v1.SetArchiveRequest
+	(*RemoveArchiveRequest)(nil),        // 188: redoubt.admin.v1.RemoveArchiveRequest
+	(*GetArchiveRequest)(nil),           // 189: redoubt.admin.v1.GetArchiveRequest
+	(*ArchivePointRequest)(nil),         // 190: redoubt.admin.v1.ArchivePointRequest
+	(*ConnectVCenterRequest)(nil),       // 191: redoubt.admin.v1.ConnectVCenterRequest
+	(*DisconnectVCenterRequest)(nil),    // 192: redoubt.admin.v1.DisconnectVCenterRequest
+	(*GetVCenterRequest)(nil),           // 193: redoubt.admin.v1.GetVCenterRequest
+	(*ForgetVCenterMatchRequest)(nil),   // 194: redoubt.admin.v1.ForgetVCenterMatchRequest
+	(*ListVCenterMachinesRequest)(nil),  // 195: redoubt.admin.v1.ListVCenterMachinesRequest
+	(*DropSpoolRequest)(nil),            // 196: redoubt.admin.v1.DropSpoolRequest
+	(*ExportSeedRequest)(nil),           // 197: redoubt.admin.v1.ExportSeedRequest
+	(*ImportSeedRequest)(nil),           // 198: redoubt.admin.v1.ImportSeedRequest
+	(*VerifyRequest)(nil),               // 199: redoubt.admin.v1.VerifyRequest
+	(*GetVerifyRequest)(nil),            // 200: redoubt.admin.v1.GetVerifyRequest
+	(*PlannedFailoverRequest)(nil),      // 201: redoubt.admin.v1.PlannedFailoverRequest
+	(*DiagnoseRequest)(nil),             // 202: redoubt.admin.v1.DiagnoseRequest
+	(*ListJobsRequest)(nil),             // 203: redoubt.admin.v1.ListJobsRequest
+	(*GetJobRequest)(nil),               // 204: redoubt.admin.v1.GetJobRequest
+	(*CancelJobRequest)(nil),            // 205: redoubt.admin.v1.CancelJobRequest
+	(*ListBranchesRequest)(nil),         // 206: redoubt.admin.v1.ListBranchesRequest
+	(*DropBranchRequest)(nil),           // 207: redoubt.admin.v1.DropBranchRequest
+	(*StreamBranchRequest)(nil),         // 208: redoubt.admin.v1.StreamBranchRequest
+	(*PauseGroupRequest)(nil),           // 209: redoubt.admin.v1.PauseGroupRequest
+	(*ResumeGroupRequest)(nil),          // 210: redoubt.admin.v1.ResumeGroupRequest
+	(*UnprotectGroupRequest)(nil),       // 211: redoubt.admin.v1.UnprotectGroupRequest
+	(*ProtectGroupRequest)(nil),         // 212: redoubt.admin.v1.ProtectGroupRequest
+	(*ForgetGroupRequest)(nil),          // 213: redoubt.admin.v1.ForgetGroupRequest
+	(*RunCheckRequest)(nil),             // 214: redoubt.admin.v1.RunCheckRequest
+	(*BisectRequest)(nil),               // 215: redoubt.admin.v1.BisectRequest
+	(*ListChecksRequest)(nil),           // 216: redoubt.admin.v1.ListChecksRequest
+	(*GrowDiskRequest)(nil),             // 217: redoubt.admin.v1.GrowDiskRequest
+	(*RemoveDiskRequest)(nil),           // 218: redoubt.admin.v1.RemoveDiskRequest
+	(*SetMachineRequest)(nil),           // 219: redoubt.admin.v1.SetMachineRequest
+	(*ProbeMachineRequest)(nil),         // 220: redoubt.admin.v1.ProbeMachineRequest
+	(*ListMachinesRequest)(nil),         // 221: redoubt.admin.v1.ListMachinesRequest
+	(*ProtectMachineRequest)(nil),       // 222: redoubt.admin.v1.ProtectMachineRequest
+	(*CreateGroupRequest)(nil),          // 223: redoubt.admin.v1.CreateGroupRequest
+	(*ChangeGroupRequest)(nil),          // 224: redoubt.admin.v1.ChangeGroupRequest
+	(*DeleteGroupRequest)(nil),          // 225: redoubt.admin.v1.DeleteGroupRequest
+	(*GetConfigRequest)(nil),            // 226: redoubt.admin.v1.GetConfigRequest
+	(*CreateTokenRequest)(nil),          // 227: redoubt.admin.v1.CreateTokenRequest
+	(*ListTokensRequest)(nil),           // 228: redoubt.admin.v1.ListTokensRequest
+	(*DeleteTokenRequest)(nil),          // 229: redoubt.admin.v1.DeleteTokenRequest
+	(*ListHostsRequest)(nil),            // 230: redoubt.admin.v1.ListHostsRequest
+	(*ApproveHostRequest)(nil),          // 231: redoubt.admin.v1.ApproveHostRequest
+	(*HostRequest)(nil),                 // 232: redoubt.admin.v1.HostRequest
+	(*RenameHostRequest)(nil),           // 233: redoubt.admin.v1.RenameHostRequest
+	(*RotateAuthorityRequest)(nil),      // 234: redoubt.admin.v1.RotateAuthorityRequest
+	(*GetKeysRequest)(nil),              // 235: redoubt.admin.v1.GetKeysRequest
+	(*InitKeysRequest)(nil),             // 236: redoubt.admin.v1.InitKeysRequest
+	(*VerifyRecoveryKeyRequest)(nil),    // 237: redoubt.admin.v1.VerifyRecoveryKeyRequest
+	(*RotateKeysRequest)(nil),           // 238: redoubt.admin.v1.RotateKeysRequest
+	(*InviteToConsoleRequest)(nil),      // 239: redoubt.admin.v1.InviteToConsoleRequest
+	(*SignOutOfConsoleRequest)(nil),     // 240: redoubt.admin.v1.SignOutOfConsoleRequest
+	(*PutPolicyRequest)(nil),            // 241: redoubt.admin.v1.PutPolicyRequest
+	(*PreviewPolicyRequest)(nil),        // 242: redoubt.admin.v1.PreviewPolicyRequest
+	(*GetPolicyRequest)(nil),            // 243: redoubt.admin.v1.GetPolicyRequest
+	(*ListPoliciesRequest)(nil),         // 244: redoubt.admin.v1.ListPoliciesRequest
+	(*DeletePolicyRequest)(nil),         // 245: redoubt.admin.v1.DeletePolicyRequest
+	(*ExplainPolicyRequest)(nil),        // 246: redoubt.admin.v1.ExplainPolicyRequest
+	(*AcceptPolicyRequest)(nil),         // 247: redoubt.admin.v1.AcceptPolicyRequest
+	(*LabelHostRequest)(nil),            // 248: redoubt.admin.v1.LabelHostRequest
+	(*PutPlanRequest)(nil),              // 249: redoubt.admin.v1.PutPlanRequest
+	(*ValidatePlanRequest)(nil),         // 250: redoubt.admin.v1.ValidatePlanRequest
+	(*ListPlansRequest)(nil),            // 251: redoubt.admin.v1.ListPlansRequest
+	(*GetPlanRequest)(nil),              // 252: redoubt.admin.v1.GetPlanRequest
+	(*DeletePlanRequest)(nil),           // 253: redoubt.admin.v1.DeletePlanRequest
+	(*StartPlanRequest)(nil),            // 254: redoubt.admin.v1.StartPlanRequest
+	(*GetPlanRunRequest)(nil),           // 255: redoubt.admin.v1.GetPlanRunRequest
+	(*ConfirmPlanStepRequest)(nil),      // 256: redoubt.admin.v1.ConfirmPlanStepRequest
+	(*CancelPlanRunRequest)(nil),        // 257: redoubt.admin.v1.CancelPlanRunRequest
+	(*ResumePlanRunRequest)(nil),        // 258: redoubt.admin.v1.ResumePlanRunRequest
+	(*CleanupPlanRunRequest)(nil),       // 259: redoubt.admin.v1.CleanupPlanRunRequest
+	(*PredictPlanRequest)(nil),          // 260: redoubt.admin.v1.PredictPlanRequest
+	(*RunPlanScriptRequest)(nil),        // 261: redoubt.admin.v1.RunPlanScriptRequest
+	(*CheckPlanScriptsRequest)(nil),     // 262: redoubt.admin.v1.CheckPlanScriptsRequest
+	(*GetLagHistoryResponse)(nil),       // 263: redoubt.admin.v1.GetLagHistoryResponse
+	(*GetReportResponse)(nil),           // 264: redoubt.admin.v1.GetReportResponse
+	(*GetTimelineResponse)(nil),         // 265: redoubt.admin.v1.GetTimelineResponse
+	(*ListSuspicionsResponse)(nil),      // 266: redoubt.admin.v1.ListSuspicionsResponse
+	(*CloseSuspicionResponse)(nil),      // 267: redoubt.admin.v1.CloseSuspicionResponse
+	(*ResolvePointResponse)(nil),        // 268: redoubt.admin.v1.ResolvePointResponse
+	(*ListFilesResponse)(nil),           // 269: redoubt.admin.v1.ListFilesResponse
+	(*ReadTreeResponse)(nil),            // 270: redoubt.admin.v1.ReadTreeResponse
+	(*ListFileVersionsResponse)(nil),    // 271: redoubt.admin.v1.ListFileVersionsResponse
+	(*RestoreFilesResponse)(nil),        // 272: redoubt.admin.v1.RestoreFilesResponse
+	(*ListEventsResponse)(nil),          // 273: redoubt.admin.v1.ListEventsResponse
+	(*VerifyEventsResponse)(nil),        // 274: redoubt.admin.v1.VerifyEventsResponse
+	(*AcceptEventsResponse)(nil),        // 275: redoubt.admin.v1.AcceptEventsResponse
+	(*ForwardEventsResponse)(nil),       // 276: redoubt.admin.v1.ForwardEventsResponse
+	(*GetEventForwardingResponse)(nil),  // 277: redoubt.admin.v1.GetEventForwardingResponse
+	(*StartMachineResponse)(nil),        // 278: redoubt.admin.v1.StartMachineResponse
+	(*GetPlacementResponse)(nil),        // 279: redoubt.admin.v1.GetPlacementResponse
+	(*GetScreenshotResponse)(nil),       // 280: redoubt.admin.v1.GetScreenshotResponse
+	(*MapMachinesResponse)(nil),         // 281: redoubt.admin.v1.MapMachinesResponse
+	(*ListMachineMappingsResponse)(nil), // 282: redoubt.admin.v1.ListMachineMappingsResponse
+	(*CheckMachinesResponse)(nil),       // 283: redoubt.admin.v1.CheckMachinesResponse
+	(*AddBookmarkSetResponse)(nil),      // 284: redoubt.admin.v1.AddBookmarkSetResponse
+	(*BarrierResponse)(nil),             // 285: redoubt.admin.v1.BarrierResponse
+	(*ListBookmarksResponse)(nil),       // 286: redoubt.admin.v1.ListBookmarksResponse
+	(*LockRetentionResponse)(nil),       // 287: redoubt.admin.v1.LockRetentionResponse
+	(*UnlockRetentionResponse)(nil),     // 288: redoubt.admin.v1.UnlockRetentionResponse
+	(*LockSettings)(nil),                // 289: redoubt.admin.v1.LockSettings
+	(*GetSafeguardsResponse)(nil),       // 290: redoubt.admin.v1.GetSafeguardsResponse
+	(*SetSafeguardsResponse)(nil),       // 291: redoubt.admin.v1.SetSafeguardsResponse
+	(*ListRequestsResponse)(nil),        // 292: redoubt.admin.v1.ListRequestsResponse
+	(*ApproveRequestResponse)(nil),      // 293: redoubt.admin.v1.ApproveRequestResponse
+	(*CancelRequestResponse)(nil),       // 294: redoubt.admin.v1.CancelRequestResponse
+	(*ResynchroniseResponse)(nil),       // 295: redoubt.admin.v1.ResynchroniseResponse
+	(*SetLinkResponse)(nil),             // 296: redoubt.admin.v1.SetLinkResponse
+	(*DeleteLinkResponse)(nil),          // 297: redoubt.admin.v1.DeleteLinkResponse
+	(*ListLinksResponse)(nil),           // 298: redoubt.admin.v1.ListLinksResponse
+	(*ListAlertsResponse)(nil),          // 299: redoubt.admin.v1.ListAlertsResponse
+	(*PutAlertChannelResponse)(nil),     // 300: redoubt.admin.v1.PutAlertChannelResponse
+	(*DeleteAlertChannelResponse)(nil),  // 301: redoubt.admin.v1.DeleteAlertChannelResponse
+	(*SetAlertTimingResponse)(nil),      // 302: redoubt.admin.v1.SetAlertTimingResponse
+	(*TestAlertsResponse)(nil),          // 303: redoubt.admin.v1.TestAlertsResponse
+	(*SetArchiveResponse)(nil),          // 304: redoubt.admin.v1.SetArchiveResponse
+	(*RemoveArchiveResponse)(nil),       // 305: redoubt.admin.v1.RemoveArchiveResponse
+	(*GetArchiveResponse)(nil),          // 306: redoubt.admin.v1.GetArchiveResponse
+	(*ArchivePointResponse)(nil),        // 307: redoubt.admin.v1.ArchivePointResponse
+	(*ConnectVCenterResponse)(nil),      // 308: redoubt.admin.v1.ConnectVCenterResponse
+	(*DisconnectVCenterResponse)(nil),   // 309: redoubt.admin.v1.DisconnectVCenterResponse
+	(*GetVCenterResponse)(nil),          // 310: redoubt.admin.v1.GetVCenterResponse
+	(*ForgetVCenterMatchResponse)(nil),  // 311: redoubt.admin.v1.ForgetVCenterMatchResponse
+	(*ListVCenterMachinesResponse)(nil), // 312: redoubt.admin.v1.ListVCenterMachinesResponse
+	(*DropSpoolResponse)(nil),           // 313: redoubt.admin.v1.DropSpoolResponse
+	(*ExportSeedResponse)(nil),          // 314: redoubt.admin.v1.ExportSeedResponse
+	(*ImportSeedResponse)(nil),          // 315: redoubt.admin.v1.ImportSeedResponse
+	(*VerifyResponse)(nil),              // 316: redoubt.admin.v1.VerifyResponse
+	(*GetVerifyResponse)(nil),           // 317: redoubt.admin.v1.GetVerifyResponse
+	(*PlannedFailoverResponse)(nil),     // 318: redoubt.admin.v1.PlannedFailoverResponse
+	(*DiagnoseResponse)(nil),            // 319: redoubt.admin.v1.DiagnoseResponse
+	(*ListJobsResponse)(nil),            // 320: redoubt.admin.v1.ListJobsResponse
+	(*GetJobResponse)(nil),              // 321: redoubt.admin.v1.GetJobResponse
+	(*CancelJobResponse)(nil),           // 322: redoubt.admin.v1.CancelJobResponse
+	(*ListBranchesResponse)(nil),        // 323: redoubt.admin.v1.ListBranchesResponse
+	(*DropBranchResponse)(nil),          // 324: redoubt.admin.v1.DropBranchResponse
+	(*StreamBranchResponse)(nil),        // 325: redoubt.admin.v1.StreamBranchResponse
+	(*PauseGroupResponse)(nil),          // 326: redoubt.admin.v1.PauseGroupResponse
+	(*ResumeGroupResponse)(nil),         // 327: redoubt.admin.v1.ResumeGroupResponse
+	(*UnprotectGroupResponse)(nil),      // 328: redoubt.admin.v1.UnprotectGroupResponse
+	(*ProtectGroupResponse)(nil),        // 329: redoubt.admin.v1.ProtectGroupResponse
+	(*ForgetGroupResponse)(nil),         // 330: redoubt.admin.v1.ForgetGroupResponse
+	(*RunCheckResponse)(nil),            // 331: redoubt.admin.v1.RunCheckResponse
+	(*BisectResponse)(nil),              // 332: redoubt.admin.v1.BisectResponse
+	(*ListChecksResponse)(nil),          // 333: redoubt.admin.v1.ListChecksResponse
+	(*GrowDiskResponse)(nil),            // 334: redoubt.admin.v1.GrowDiskResponse
+	(*RemoveDiskResponse)(nil),          // 335: redoubt.admin.v1.RemoveDiskResponse
+	(*SetMachineResponse)(nil),          // 336: redoubt.admin.v1.SetMachineResponse
+	(*ProbeMachineResponse)(nil),        // 337: redoubt.admin.v1.ProbeMachineResponse
+	(*ListMachinesResponse)(nil),        // 338: redoubt.admin.v1.ListMachinesResponse
+	(*ProtectMachineResponse)(nil),      // 339: redoubt.admin.v1.ProtectMachineResponse
+	(*CreateGroupResponse)(nil),         // 340: redoubt.admin.v1.CreateGroupResponse
+	(*ChangeGroupResponse)(nil),         // 341: redoubt.admin.v1.ChangeGroupResponse
+	(*DeleteGroupResponse)(nil),         // 342: redoubt.admin.v1.DeleteGroupResponse
+	(*GetConfigResponse)(nil),           // 343: redoubt.admin.v1.GetConfigResponse
+	(*CreateTokenResponse)(nil),         // 344: redoubt.admin.v1.CreateTokenResponse
+	(*ListTokensResponse)(nil),          // 345: redoubt.admin.v1.ListTokensResponse
+	(*DeleteTokenResponse)(nil),         // 346: redoubt.admin.v1.DeleteTokenResponse
+	(*ListHostsResponse)(nil),           // 347: redoubt.admin.v1.ListHostsResponse
+	(*HostResponse)(nil),                // 348: redoubt.admin.v1.HostResponse
+	(*RotateAuthorityResponse)(nil),     // 349: redoubt.admin.v1.RotateAuthorityResponse
+	(*GetKeysResponse)(nil),             // 350: redoubt.admin.v1.GetKeysResponse
+	(*InitKeysResponse)(nil),            // 351: redoubt.admin.v1.InitKeysResponse
+	(*VerifyRecoveryKeyResponse)(nil),   // 352: redoubt.admin.v1.VerifyRecoveryKeyResponse
+	(*RotateKeysResponse)(nil),          // 353: redoubt.admin.v1.RotateKeysResponse
+	(*InviteToConsoleResponse)(nil),     // 354: redoubt.admin.v1.InviteToConsoleResponse
+	(*SignOutOfConsoleResponse)(nil),    // 355: redoubt.admin.v1.SignOutOfConsoleResponse
+	(*PutPolicyResponse)(nil),           // 356: redoubt.admin.v1.PutPolicyResponse
+	(*PreviewPolicyResponse)(nil),       // 357: redoubt.admin.v1.PreviewPolicyResponse
+	(*GetPolicyResponse)(nil),           // 358: redoubt.admin.v1.GetPolicyResponse
+	(*ListPoliciesResponse)(nil),        // 359: redoubt.admin.v1.ListPoliciesResponse
+	(*DeletePolicyResponse)(nil),        // 360: redoubt.admin.v1.DeletePolicyResponse
+	(*ExplainPolicyResponse)(nil),       // 361: redoubt.admin.v1.ExplainPolicyResponse
+	(*AcceptPolicyResponse)(nil),        // 362: redoubt.admin.v1.AcceptPolicyResponse
+	(*LabelHostResponse)(nil),           // 363: redoubt.admin.v1.LabelHostResponse
+	(*PutPlanResponse)(nil),             // 364: redoubt.admin.v1.PutPlanResponse
+	(*ValidatePlanResponse)(nil),        // 365: redoubt.admin.v1.ValidatePlanResponse
+	(*ListPlansResponse)(nil),           // 366: redoubt.admin.v1.ListPlansResponse
+	(*GetPlanResponse)(nil),             // 367: redoubt.admin.v1.GetPlanResponse
+	(*DeletePlanResponse)(nil),          // 368: redoubt.admin.v1.DeletePlanResponse
+	(*StartPlanResponse)(nil),           // 369: redoubt.admin.v1.StartPlanResponse
+	(*GetPlanRunResponse)(nil),          // 370: redoubt.admin.v1.GetPlanRunResponse
+	(*ConfirmPlanStepResponse)(nil),     // 371: redoubt.admin.v1.ConfirmPlanStepResponse
+	(*CancelPlanRunResponse)(nil),       // 372: redoubt.admin.v1.CancelPlanRunResponse
+	(*ResumePlanRunResponse)(nil),       // 373: redoubt.admin.v1.ResumePlanRunResponse
+	(*CleanupPlanRunResponse)(nil),      // 374: redoubt.admin.v1.CleanupPlanRunResponse
+	(*PredictPlanResponse)(nil),         // 375: redoubt.admin.v1.PredictPlanResponse
+	(*RunPlanScriptResponse)(nil),       // 376: redoubt.admin.v1.RunPlanScriptResponse
+	(*CheckPlanScriptsResponse)(nil),    // 377: redoubt.admin.v1.CheckPlanScriptsResponse
 }
 var file_admin_v1_admin_proto_depIdxs = []int32{
-	110, // 0: redoubt.admin.v1.PointSpec.time:type_name -> google.protobuf.Timestamp
+	114, // 0: redoubt.admin.v1.PointSpec.time:type_name -> google.protobuf.Timestamp
 	0,   // 1: redoubt.admin.v1.PointSpec.position:type_name -> redoubt.admin.v1.Position
 	28,  // 2: redoubt.admin.v1.Disk.figures:type_name -> redoubt.admin.v1.DiskFigures
-	111, // 3: redoubt.admin.v1.Disk.joining:type_name -> redoubt.admin.v1.JoinProgress
+	115, // 3: redoubt.admin.v1.Disk.joining:type_name -> redoubt.admin.v1.JoinProgress
 	9,   // 4: redoubt.admin.v1.GetStatusResponse.node:type_name -> redoubt.admin.v1.NodeInfo
 	11,  // 5: redoubt.admin.v1.GetStatusResponse.groups:type_name -> redoubt.admin.v1.Group
 	25,  // 6: redoubt.admin.v1.GetStatusResponse.cluster:type_name -> redoubt.admin.v1.ClusterNode
 	17,  // 7: redoubt.admin.v1.GetStatusResponse.healing:type_name -> redoubt.admin.v1.Healing
-	112, // 8: redoubt.admin.v1.GetStatusResponse.operations:type_name -> redoubt.admin.v1.Operation
-	113, // 9: redoubt.admin.v1.GetStatusResponse.relays:type_name -> redoubt.admin.v1.Relay
-	110, // 10: redoubt.admin.v1.WatchSiteResponse.now:type_name -> google.protobuf.Timestamp
+	116, // 8: redoubt.admin.v1.GetStatusResponse.operations:type_name -> redoubt.admin.v1.Operation
+	117, // 9: redoubt.admin.v1.GetStatusResponse.relays:type_name -> redoubt.admin.v1.Relay
+	114, // 10: redoubt.admin.v1.WatchSiteResponse.now:type_name -> google.protobuf.Timestamp
 	6,   // 11: redoubt.admin.v1.WatchSiteResponse.site:type_name -> redoubt.admin.v1.GetStatusResponse
 	11,  // 12: redoubt.admin.v1.WatchSiteResponse.groups:type_name -> redoubt.admin.v1.Group
-	110, // 13: redoubt.admin.v1.NodeInfo.started:type_name -> google.protobuf.Timestamp
-	110, // 14: redoubt.admin.v1.NodeInfo.now:type_name -> google.protobuf.Timestamp
-	114, // 15: redoubt.admin.v1.NodeInfo.health:type_name -> redoubt.admin.v1.Health
+	114, // 13: redoubt.admin.v1.NodeInfo.started:type_name -> google.protobuf.Timestamp
+	114, // 14: redoubt.admin.v1.NodeInfo.now:type_name -> google.protobuf.Timestamp
+	118, // 15: redoubt.admin.v1.NodeInfo.health:type_name -> redoubt.admin.v1.Health
 	10,  // 16: redoubt.admin.v1.NodeInfo.certificates:type_name -> redoubt.admin.v1.Certificate
-	110, // 17: redoubt.admin.v1.Certificate.expires:type_name -> google.protobuf.Timestamp
+	114, // 17: redoubt.admin.v1.Certificate.expires:type_name -> google.protobuf.Timestamp
 	1,   // 18: redoubt.admin.v1.Group.lineage:type_name -> redoubt.admin.v1.Fork
 	0,   // 19: redoubt.admin.v1.Group.head:type_name -> redoubt.admin.v1.Position
-	110, // 20: redoubt.admin.v1.Group.head_time:type_name -> google.protobuf.Timestamp
+	114, // 20: redoubt.admin.v1.Group.head_time:type_name -> google.protobuf.Timestamp
 	0,   // 21: redoubt.admin.v1.Group.committed:type_name -> redoubt.admin.v1.Position
-	110, // 22: redoubt.admin.v1.Group.committed_time:type_name -> google.protobuf.Timestamp
+	114, // 22: redoubt.admin.v1.Group.committed_time:type_name -> google.protobuf.Timestamp
 	13,  // 23: redoubt.admin.v1.Group.copy:type_name -> redoubt.admin.v1.CopyProgress
 	14,  // 24: redoubt.admin.v1.Group.journal:type_name -> redoubt.admin.v1.Journal
 	15,  // 25: redoubt.admin.v1.Group.link:type_name -> redoubt.admin.v1.Link
@@ -10483,464 +10879,470 @@ var file_admin_v1_admin_proto_depIdxs = []int32{
 	24,  // 30: redoubt.admin.v1.Group.reverse:type_name -> redoubt.admin.v1.Reverse
 	30,  // 31: redoubt.admin.v1.Group.figures:type_name -> redoubt.admin.v1.GroupFigures
 	12,  // 32: redoubt.admin.v1.Group.retention:type_name -> redoubt.admin.v1.RetentionStatus
-	115, // 33: redoubt.admin.v1.Group.verify:type_name -> redoubt.admin.v1.VerifyStatus
-	116, // 34: redoubt.admin.v1.Group.job:type_name -> redoubt.admin.v1.Job
-	114, // 35: redoubt.admin.v1.Group.health:type_name -> redoubt.admin.v1.Health
-	117, // 36: redoubt.admin.v1.Group.placements:type_name -> redoubt.admin.v1.Placement
-	118, // 37: redoubt.admin.v1.Group.delays:type_name -> redoubt.admin.v1.Delays
-	119, // 38: redoubt.admin.v1.Group.standing:type_name -> redoubt.admin.v1.Standing
-	120, // 39: redoubt.admin.v1.Group.overflow:type_name -> redoubt.admin.v1.Overflow
-	121, // 40: redoubt.admin.v1.Group.gap:type_name -> redoubt.admin.v1.Gap
-	122, // 41: redoubt.admin.v1.Group.bookmarks:type_name -> redoubt.admin.v1.BookmarkFigures
-	123, // 42: redoubt.admin.v1.Group.last_check:type_name -> redoubt.admin.v1.Check
-	124, // 43: redoubt.admin.v1.Group.machine:type_name -> redoubt.admin.v1.Machine
-	125, // 44: redoubt.admin.v1.Group.capture:type_name -> redoubt.admin.v1.Capture
-	126, // 45: redoubt.admin.v1.Group.archive:type_name -> redoubt.admin.v1.GroupArchive
-	127, // 46: redoubt.admin.v1.Group.way:type_name -> redoubt.admin.v1.Way
-	128, // 47: redoubt.admin.v1.RetentionStatus.compaction_backlog:type_name -> google.protobuf.Duration
-	129, // 48: redoubt.admin.v1.RetentionStatus.lock:type_name -> redoubt.admin.v1.RetentionLock
-	31,  // 49: redoubt.admin.v1.Journal.figures:type_name -> redoubt.admin.v1.JournalFigures
-	110, // 50: redoubt.admin.v1.Link.last_contact:type_name -> google.protobuf.Timestamp
-	33,  // 51: redoubt.admin.v1.Link.figures:type_name -> redoubt.admin.v1.ShipFigures
-	18,  // 52: redoubt.admin.v1.Healing.repair:type_name -> redoubt.admin.v1.Repair
-	19,  // 53: redoubt.admin.v1.Healing.scrub:type_name -> redoubt.admin.v1.Scrub
-	110, // 54: redoubt.admin.v1.Scrub.started:type_name -> google.protobuf.Timestamp
-	110, // 55: redoubt.admin.v1.Scrub.finished:type_name -> google.protobuf.Timestamp
-	110, // 56: redoubt.admin.v1.Scrub.next:type_name -> google.protobuf.Timestamp
-	20,  // 57: redoubt.admin.v1.Scrub.found:type_name -> redoubt.admin.v1.ScrubFindings
-	20,  // 58: redoubt.admin.v1.Scrub.last_found:type_name -> redoubt.admin.v1.ScrubFindings
-	19,  // 59: redoubt.admin.v1.ScrubResponse.scrub:type_name -> redoubt.admin.v1.Scrub
-	18,  // 60: redoubt.admin.v1.ScrubResponse.repair:type_name -> redoubt.admin.v1.Repair
-	0,   // 61: redoubt.admin.v1.Promotion.position:type_name -> redoubt.admin.v1.Position
-	110, // 62: redoubt.admin.v1.Promotion.point_time:type_name -> google.protobuf.Timestamp
-	110, // 63: redoubt.admin.v1.Promotion.promoted:type_name -> google.protobuf.Timestamp
-	110, // 64: redoubt.admin.v1.Promotion.known_head_time:type_name -> google.protobuf.Timestamp
-	110, // 65: redoubt.admin.v1.Promotion.unknown_since:type_name -> google.protobuf.Timestamp
-	0,   // 66: redoubt.admin.v1.Reverse.committed:type_name -> redoubt.admin.v1.Position
-	33,  // 67: redoubt.admin.v1.Reverse.figures:type_name -> redoubt.admin.v1.ShipFigures
-	130, // 68: redoubt.admin.v1.Reverse.proof:type_name -> redoubt.admin.v1.Proof
-	110, // 69: redoubt.admin.v1.ClusterNode.last_contact:type_name -> google.protobuf.Timestamp
-	27,  // 70: redoubt.admin.v1.Histogram.buckets:type_name -> redoubt.admin.v1.HistogramBucket
-	26,  // 71: redoubt.admin.v1.DiskFigures.read_latency_ns:type_name -> redoubt.admin.v1.Histogram
-	26,  // 72: redoubt.admin.v1.DiskFigures.write_latency_ns:type_name -> redoubt.admin.v1.Histogram
-	26,  // 73: redoubt.admin.v1.DiskFigures.flush_latency_ns:type_name -> redoubt.admin.v1.Histogram
-	29,  // 74: redoubt.admin.v1.DiskFigures.rates:type_name -> redoubt.admin.v1.DiskRates
-	26,  // 75: redoubt.admin.v1.JournalFigures.fdatasync_ns:type_name -> redoubt.admin.v1.Histogram
-	26,  // 76: redoubt.admin.v1.JournalFigures.commit_records:type_name -> redoubt.admin.v1.Histogram
-	26,  // 77: redoubt.admin.v1.JournalFigures.commit_callers:type_name -> redoubt.admin.v1.Histogram
-	32,  // 78: redoubt.admin.v1.JournalFigures.rates:type_name -> redoubt.admin.v1.JournalRates
-	34,  // 79: redoubt.admin.v1.ShipFigures.rates:type_name -> redoubt.admin.v1.ShipRates
-	110, // 80: redoubt.admin.v1.ListPointsRequest.around:type_name -> google.protobuf.Timestamp
-	37,  // 81: redoubt.admin.v1.ListPointsResponse.points:type_name -> redoubt.admin.v1.Point
-	37,  // 82: redoubt.admin.v1.ListPointsResponse.earliest:type_name -> redoubt.admin.v1.Point
-	37,  // 83: redoubt.admin.v1.ListPointsResponse.latest:type_name -> redoubt.admin.v1.Point
-	40,  // 84: redoubt.admin.v1.ListPointsResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
-	121, // 85: redoubt.admin.v1.ListPointsResponse.gaps:type_name -> redoubt.admin.v1.Gap
-	131, // 86: redoubt.admin.v1.ListPointsResponse.overlay_spans:type_name -> redoubt.admin.v1.OverlaySpan
-	132, // 87: redoubt.admin.v1.ListPointsResponse.suspicions:type_name -> redoubt.admin.v1.Suspicion
-	133, // 88: redoubt.admin.v1.ListPointsResponse.archived:type_name -> redoubt.admin.v1.ArchivedPoint
-	0,   // 89: redoubt.admin.v1.Point.position:type_name -> redoubt.admin.v1.Position
-	110, // 90: redoubt.admin.v1.Point.time:type_name -> google.protobuf.Timestamp
-	110, // 91: redoubt.admin.v1.Point.first_time:type_name -> google.protobuf.Timestamp
-	134, // 92: redoubt.admin.v1.Point.disks:type_name -> redoubt.admin.v1.PointDisk
-	135, // 93: redoubt.admin.v1.AddBookmarkRequest.kind:type_name -> redoubt.admin.v1.BookmarkKind
-	0,   // 94: redoubt.admin.v1.AddBookmarkResponse.position:type_name -> redoubt.admin.v1.Position
-	110, // 95: redoubt.admin.v1.AddBookmarkResponse.time:type_name -> google.protobuf.Timestamp
-	128, // 96: redoubt.admin.v1.AddBookmarkResponse.frozen:type_name -> google.protobuf.Duration
-	136, // 97: redoubt.admin.v1.AddBookmarkResponse.steps:type_name -> redoubt.admin.v1.HookStep
-	110, // 98: redoubt.admin.v1.RetentionTier.oldest:type_name -> google.protobuf.Timestamp
-	110, // 99: redoubt.admin.v1.RetentionTier.newest:type_name -> google.protobuf.Timestamp
-	0,   // 100: redoubt.admin.v1.Pin.position:type_name -> redoubt.admin.v1.Position
-	110, // 101: redoubt.admin.v1.Pin.time:type_name -> google.protobuf.Timestamp
-	110, // 102: redoubt.admin.v1.Pin.until:type_name -> google.protobuf.Timestamp
-	110, // 103: redoubt.admin.v1.GetRetentionResponse.clock:type_name -> google.protobuf.Timestamp
-	41,  // 104: redoubt.admin.v1.GetRetentionResponse.pins:type_name -> redoubt.admin.v1.Pin
-	40,  // 105: redoubt.admin.v1.GetRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
-	128, // 106: redoubt.admin.v1.GetRetentionResponse.compaction_backlog:type_name -> google.protobuf.Duration
-	129, // 107: redoubt.admin.v1.GetRetentionResponse.lock:type_name -> redoubt.admin.v1.RetentionLock
-	137, // 108: redoubt.admin.v1.GetRetentionResponse.requests:type_name -> redoubt.admin.v1.HeldRequest
-	110, // 109: redoubt.admin.v1.RetentionReason.oldest:type_name -> google.protobuf.Timestamp
-	110, // 110: redoubt.admin.v1.RetentionReason.newest:type_name -> google.protobuf.Timestamp
-	110, // 111: redoubt.admin.v1.PlanRetentionResponse.now:type_name -> google.protobuf.Timestamp
-	45,  // 112: redoubt.admin.v1.PlanRetentionResponse.keep:type_name -> redoubt.admin.v1.RetentionReason
-	45,  // 113: redoubt.admin.v1.PlanRetentionResponse.drop:type_name -> redoubt.admin.v1.RetentionReason
-	40,  // 114: redoubt.admin.v1.PlanRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
-	110, // 115: redoubt.admin.v1.PlanRetentionResponse.short_at:type_name -> google.protobuf.Timestamp
-	137, // 116: redoubt.admin.v1.SetRetentionResponse.held:type_name -> redoubt.admin.v1.HeldRequest
-	3,   // 117: redoubt.admin.v1.PinPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	110, // 118: redoubt.admin.v1.PinPointRequest.until:type_name -> google.protobuf.Timestamp
-	41,  // 119: redoubt.admin.v1.PinPointResponse.pin:type_name -> redoubt.admin.v1.Pin
-	137, // 120: redoubt.admin.v1.PinPointResponse.held:type_name -> redoubt.admin.v1.HeldRequest
-	137, // 121: redoubt.admin.v1.UnpinPointResponse.held:type_name -> redoubt.admin.v1.HeldRequest
-	3,   // 122: redoubt.admin.v1.HoldPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	110, // 123: redoubt.admin.v1.HoldPointRequest.until:type_name -> google.protobuf.Timestamp
-	41,  // 124: redoubt.admin.v1.HoldPointResponse.pin:type_name -> redoubt.admin.v1.Pin
-	110, // 125: redoubt.admin.v1.ConfirmClockResponse.clock:type_name -> google.protobuf.Timestamp
-	61,  // 126: redoubt.admin.v1.ListExportsResponse.exports:type_name -> redoubt.admin.v1.Export
-	0,   // 127: redoubt.admin.v1.Export.position:type_name -> redoubt.admin.v1.Position
-	110, // 128: redoubt.admin.v1.Export.time:type_name -> google.protobuf.Timestamp
-	4,   // 129: redoubt.admin.v1.Export.disks:type_name -> redoubt.admin.v1.Disk
-	110, // 130: redoubt.admin.v1.Export.created:type_name -> google.protobuf.Timestamp
-	62,  // 131: redoubt.admin.v1.Export.hydration:type_name -> redoubt.admin.v1.Hydration
-	117, // 132: redoubt.admin.v1.Export.placement:type_name -> redoubt.admin.v1.Placement
-	3,   // 133: redoubt.admin.v1.ReadPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	65,  // 134: redoubt.admin.v1.ReadPointResponse.header:type_name -> redoubt.admin.v1.PointHeader
-	66,  // 135: redoubt.admin.v1.ReadPointResponse.data:type_name -> redoubt.admin.v1.PointData
-	67,  // 136: redoubt.admin.v1.ReadPointResponse.end:type_name -> redoubt.admin.v1.PointEnd
-	0,   // 137: redoubt.admin.v1.PointHeader.position:type_name -> redoubt.admin.v1.Position
-	110, // 138: redoubt.admin.v1.PointHeader.time:type_name -> google.protobuf.Timestamp
-	3,   // 139: redoubt.admin.v1.TestFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	61,  // 140: redoubt.admin.v1.TestFailoverResponse.export:type_name -> redoubt.admin.v1.Export
-	3,   // 141: redoubt.admin.v1.UnplannedFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	23,  // 142: redoubt.admin.v1.UnplannedFailoverResponse.promotion:type_name -> redoubt.admin.v1.Promotion
-	61,  // 143: redoubt.admin.v1.UnplannedFailoverResponse.export:type_name -> redoubt.admin.v1.Export
-	115, // 144: redoubt.admin.v1.UnplannedFailoverResponse.verify:type_name -> redoubt.admin.v1.VerifyStatus
-	138, // 145: redoubt.admin.v1.UnplannedFailoverResponse.power_off:type_name -> redoubt.admin.v1.PowerOff
-	3,   // 146: redoubt.admin.v1.ChangeRecoveryPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	23,  // 147: redoubt.admin.v1.ChangeRecoveryPointResponse.promotion:type_name -> redoubt.admin.v1.Promotion
-	61,  // 148: redoubt.admin.v1.ChangeRecoveryPointResponse.export:type_name -> redoubt.admin.v1.Export
-	0,   // 149: redoubt.admin.v1.CommitFailoverResponse.position:type_name -> redoubt.admin.v1.Position
-	61,  // 150: redoubt.admin.v1.MoveProductionResponse.export:type_name -> redoubt.admin.v1.Export
-	110, // 151: redoubt.admin.v1.Production.moved:type_name -> google.protobuf.Timestamp
-	0,   // 152: redoubt.admin.v1.ReverseReplicateResponse.fork:type_name -> redoubt.admin.v1.Position
-	106, // 153: redoubt.admin.v1.ReverseReplicateResponse.disks:type_name -> redoubt.admin.v1.DiskExtents
-	128, // 154: redoubt.admin.v1.RollbackRequest.step_timeout:type_name -> google.protobuf.Duration
-	110, // 155: redoubt.admin.v1.RollbackResponse.time:type_name -> google.protobuf.Timestamp
-	88,  // 156: redoubt.admin.v1.RollbackResponse.failback:type_name -> redoubt.admin.v1.FailbackResponse
-	0,   // 157: redoubt.admin.v1.FailbackResponse.position:type_name -> redoubt.admin.v1.Position
-	3,   // 158: redoubt.admin.v1.CheckFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
-	91,  // 159: redoubt.admin.v1.CheckFailoverResponse.checks:type_name -> redoubt.admin.v1.FailoverCheck
-	139, // 160: redoubt.admin.v1.CheckFailoverResponse.outage:type_name -> redoubt.admin.v1.OutageEstimate
-	25,  // 161: redoubt.admin.v1.AddNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	25,  // 162: redoubt.admin.v1.DrainNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	25,  // 163: redoubt.admin.v1.ReplaceNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	25,  // 164: redoubt.admin.v1.RemoveNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
-	104, // 165: redoubt.admin.v1.GetLossReceiptResponse.receipt:type_name -> redoubt.admin.v1.LossReceipt
-	0,   // 166: redoubt.admin.v1.LossReceipt.fork:type_name -> redoubt.admin.v1.Position
-	110, // 167: redoubt.admin.v1.LossReceipt.fork_time:type_name -> google.protobuf.Timestamp
-	0,   // 168: redoubt.admin.v1.LossReceipt.old_head:type_name -> redoubt.admin.v1.Position
-	110, // 169: redoubt.admin.v1.LossReceipt.old_head_time:type_name -> google.protobuf.Timestamp
-	110, // 170: redoubt.admin.v1.LossReceipt.unknown_since:type_name -> google.protobuf.Timestamp
-	110, // 171: redoubt.admin.v1.LossReceipt.first_time:type_name -> google.protobuf.Timestamp
-	110, // 172: redoubt.admin.v1.LossReceipt.last_time:type_name -> google.protobuf.Timestamp
-	105, // 173: redoubt.admin.v1.LossReceipt.writes:type_name -> redoubt.admin.v1.LostWrite
-	106, // 174: redoubt.admin.v1.LossReceipt.disks:type_name -> redoubt.admin.v1.DiskExtents
-	108, // 175: redoubt.admin.v1.LossReceipt.missing_disks:type_name -> redoubt.admin.v1.LossReceipt.MissingDisksEntry
-	109, // 176: redoubt.admin.v1.LossReceipt.branch_writes:type_name -> redoubt.admin.v1.LossReceipt.BranchWritesEntry
-	110, // 177: redoubt.admin.v1.LostWrite.time:type_name -> google.protobuf.Timestamp
-	2,   // 178: redoubt.admin.v1.LostWrite.extent:type_name -> redoubt.admin.v1.Extent
-	2,   // 179: redoubt.admin.v1.DiskExtents.extents:type_name -> redoubt.admin.v1.Extent
-	5,   // 180: redoubt.admin.v1.AdminService.GetStatus:input_type -> redoubt.admin.v1.GetStatusRequest
-	35,  // 181: redoubt.admin.v1.AdminService.ListPoints:input_type -> redoubt.admin.v1.ListPointsRequest
-	7,   // 182: redoubt.admin.v1.AdminService.WatchSite:input_type -> redoubt.admin.v1.WatchSiteRequest
-	140, // 183: redoubt.admin.v1.AdminService.GetLagHistory:input_type -> redoubt.admin.v1.GetLagHistoryRequest
-	141, // 184: redoubt.admin.v1.AdminService.GetReport:input_type -> redoubt.admin.v1.GetReportRequest
-	142, // 185: redoubt.admin.v1.AdminService.GetTimeline:input_type -> redoubt.admin.v1.GetTimelineRequest
-	143, // 186: redoubt.admin.v1.AdminService.ListSuspicions:input_type -> redoubt.admin.v1.ListSuspicionsRequest
-	144, // 187: redoubt.admin.v1.AdminService.CloseSuspicion:input_type -> redoubt.admin.v1.CloseSuspicionRequest
-	145, // 188: redoubt.admin.v1.AdminService.ResolvePoint:input_type -> redoubt.admin.v1.ResolvePointRequest
-	146, // 189: redoubt.admin.v1.AdminService.ListFiles:input_type -> redoubt.admin.v1.ListFilesRequest
-	147, // 190: redoubt.admin.v1.AdminService.ReadFile:input_type -> redoubt.admin.v1.ReadFileRequest
-	148, // 191: redoubt.admin.v1.AdminService.ReadTree:input_type -> redoubt.admin.v1.ReadTreeRequest
-	149, // 192: redoubt.admin.v1.AdminService.ListFileVersions:input_type -> redoubt.admin.v1.ListFileVersionsRequest
-	150, // 193: redoubt.admin.v1.AdminService.RestoreFiles:input_type -> redoubt.admin.v1.RestoreFilesRequest
-	151, // 194: redoubt.admin.v1.AdminService.ListEvents:input_type -> redoubt.admin.v1.ListEventsRequest
-	152, // 195: redoubt.admin.v1.AdminService.VerifyEvents:input_type -> redoubt.admin.v1.VerifyEventsRequest
-	153, // 196: redoubt.admin.v1.AdminService.AcceptEvents:input_type -> redoubt.admin.v1.AcceptEventsRequest
-	154, // 197: redoubt.admin.v1.AdminService.ForwardEvents:input_type -> redoubt.admin.v1.ForwardEventsRequest
-	155, // 198: redoubt.admin.v1.AdminService.GetEventForwarding:input_type -> redoubt.admin.v1.GetEventForwardingRequest
-	59,  // 199: redoubt.admin.v1.AdminService.ListExports:input_type -> redoubt.admin.v1.ListExportsRequest
-	102, // 200: redoubt.admin.v1.AdminService.GetLossReceipt:input_type -> redoubt.admin.v1.GetLossReceiptRequest
-	156, // 201: redoubt.admin.v1.AdminService.StartMachine:input_type -> redoubt.admin.v1.StartMachineRequest
-	157, // 202: redoubt.admin.v1.AdminService.GetPlacement:input_type -> redoubt.admin.v1.GetPlacementRequest
-	158, // 203: redoubt.admin.v1.AdminService.GetScreenshot:input_type -> redoubt.admin.v1.GetScreenshotRequest
-	159, // 204: redoubt.admin.v1.AdminService.MapMachines:input_type -> redoubt.admin.v1.MapMachinesRequest
-	160, // 205: redoubt.admin.v1.AdminService.ListMachineMappings:input_type -> redoubt.admin.v1.ListMachineMappingsRequest
-	161, // 206: redoubt.admin.v1.AdminService.CheckMachines:input_type -> redoubt.admin.v1.CheckMachinesRequest
-	38,  // 207: redoubt.admin.v1.AdminService.AddBookmark:input_type -> redoubt.admin.v1.AddBookmarkRequest
-	162, // 208: redoubt.admin.v1.AdminService.AddBookmarkSet:input_type -> redoubt.admin.v1.AddBookmarkSetRequest
-	163, // 209: redoubt.admin.v1.AdminService.Barrier:input_type -> redoubt.admin.v1.BarrierRequest
-	164, // 210: redoubt.admin.v1.AdminService.ListBookmarks:input_type -> redoubt.admin.v1.ListBookmarksRequest
-	42,  // 211: redoubt.admin.v1.AdminService.GetRetention:input_type -> redoubt.admin.v1.GetRetentionRequest
-	44,  // 212: redoubt.admin.v1.AdminService.PlanRetention:input_type -> redoubt.admin.v1.PlanRetentionRequest
-	47,  // 213: redoubt.admin.v1.AdminService.SetRetention:input_type -> redoubt.admin.v1.SetRetentionRequest
-	165, // 214: redoubt.admin.v1.AdminService.LockRetention:input_type -> redoubt.admin.v1.LockRetentionRequest
-	166, // 215: redoubt.admin.v1.AdminService.UnlockRetention:input_type -> redoubt.admin.v1.UnlockRetentionRequest
-	167, // 216: redoubt.admin.v1.AdminService.GetLockSettings:input_type -> redoubt.admin.v1.GetLockSettingsRequest
-	168, // 217: redoubt.admin.v1.AdminService.SetLockSettings:input_type -> redoubt.admin.v1.SetLockSettingsRequest
-	49,  // 218: redoubt.admin.v1.AdminService.PinPoint:input_type -> redoubt.admin.v1.PinPointRequest
-	51,  // 219: redoubt.admin.v1.AdminService.UnpinPoint:input_type -> redoubt.admin.v1.UnpinPointRequest
-	53,  // 220: redoubt.admin.v1.AdminService.HoldPoint:input_type -> redoubt.admin.v1.HoldPointRequest
-	57,  // 221: redoubt.admin.v1.AdminService.ConfirmClock:input_type -> redoubt.admin.v1.ConfirmClockRequest
-	55,  // 222: redoubt.admin.v1.AdminService.AcceptLoss:input_type -> redoubt.admin.v1.AcceptLossRequest
-	169, // 223: redoubt.admin.v1.AdminService.GetSafeguards:input_type -> redoubt.admin.v1.GetSafeguardsRequest
-	170, // 224: redoubt.admin.v1.AdminService.SetSafeguards:input_type -> redoubt.admin.v1.SetSafeguardsRequest
-	171, // 225: redoubt.admin.v1.AdminService.ListRequests:input_type -> redoubt.admin.v1.ListRequestsRequest
-	172, // 226: redoubt.admin.v1.AdminService.ApproveRequest:input_type -> redoubt.admin.v1.ApproveRequestRequest
-	173, // 227: redoubt.admin.v1.AdminService.CancelRequest:input_type -> redoubt.admin.v1.CancelRequestRequest
-	68,  // 228: redoubt.admin.v1.AdminService.TestFailover:input_type -> redoubt.admin.v1.TestFailoverRequest
-	70,  // 229: redoubt.admin.v1.AdminService.CleanupTest:input_type -> redoubt.admin.v1.CleanupTestRequest
-	72,  // 230: redoubt.admin.v1.AdminService.UnplannedFailover:input_type -> redoubt.admin.v1.UnplannedFailoverRequest
-	74,  // 231: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:input_type -> redoubt.admin.v1.ChangeRecoveryPointRequest
-	76,  // 232: redoubt.admin.v1.AdminService.CommitFailover:input_type -> redoubt.admin.v1.CommitFailoverRequest
-	78,  // 233: redoubt.admin.v1.AdminService.MoveProduction:input_type -> redoubt.admin.v1.MoveProductionRequest
-	81,  // 234: redoubt.admin.v1.AdminService.CancelFailover:input_type -> redoubt.admin.v1.CancelFailoverRequest
-	83,  // 235: redoubt.admin.v1.AdminService.ReverseReplicate:input_type -> redoubt.admin.v1.ReverseReplicateRequest
-	21,  // 236: redoubt.admin.v1.AdminService.Scrub:input_type -> redoubt.admin.v1.ScrubRequest
-	63,  // 237: redoubt.admin.v1.AdminService.ReadPoint:input_type -> redoubt.admin.v1.ReadPointRequest
-	174, // 238: redoubt.admin.v1.AdminService.Resynchronise:input_type -> redoubt.admin.v1.ResynchroniseRequest
-	175, // 239: redoubt.admin.v1.AdminService.SetLink:input_type -> redoubt.admin.v1.SetLinkRequest
-	176, // 240: redoubt.admin.v1.AdminService.DeleteLink:input_type -> redoubt.admin.v1.DeleteLinkRequest
-	177, // 241: redoubt.admin.v1.AdminService.ListLinks:input_type -> redoubt.admin.v1.ListLinksRequest
-	178, // 242: redoubt.admin.v1.AdminService.ListAlerts:input_type -> redoubt.admin.v1.ListAlertsRequest
-	179, // 243: redoubt.admin.v1.AdminService.PutAlertChannel:input_type -> redoubt.admin.v1.PutAlertChannelRequest
-	180, // 244: redoubt.admin.v1.AdminService.DeleteAlertChannel:input_type -> redoubt.admin.v1.DeleteAlertChannelRequest
-	181, // 245: redoubt.admin.v1.AdminService.SetAlertTiming:input_type -> redoubt.admin.v1.SetAlertTimingRequest
-	182, // 246: redoubt.admin.v1.AdminService.TestAlerts:input_type -> redoubt.admin.v1.TestAlertsRequest
-	183, // 247: redoubt.admin.v1.AdminService.SetArchive:input_type -> redoubt.admin.v1.SetArchiveRequest
-	184, // 248: redoubt.admin.v1.AdminService.RemoveArchive:input_type -> redoubt.admin.v1.RemoveArchiveRequest
-	185, // 249: redoubt.admin.v1.AdminService.GetArchive:input_type -> redoubt.admin.v1.GetArchiveRequest
-	186, // 250: redoubt.admin.v1.AdminService.ArchivePoint:input_type -> redoubt.admin.v1.ArchivePointRequest
-	187, // 251: redoubt.admin.v1.AdminService.ConnectVCenter:input_type -> redoubt.admin.v1.ConnectVCenterRequest
-	188, // 252: redoubt.admin.v1.AdminService.DisconnectVCenter:input_type -> redoubt.admin.v1.DisconnectVCenterRequest
-	189, // 253: redoubt.admin.v1.AdminService.GetVCenter:input_type -> redoubt.admin.v1.GetVCenterRequest
-	190, // 254: redoubt.admin.v1.AdminService.ForgetVCenterMatch:input_type -> redoubt.admin.v1.ForgetVCenterMatchRequest
-	191, // 255: redoubt.admin.v1.AdminService.ListVCenterMachines:input_type -> redoubt.admin.v1.ListVCenterMachinesRequest
-	192, // 256: redoubt.admin.v1.AdminService.DropSpool:input_type -> redoubt.admin.v1.DropSpoolRequest
-	193, // 257: redoubt.admin.v1.AdminService.ExportSeed:input_type -> redoubt.admin.v1.ExportSeedRequest
-	194, // 258: redoubt.admin.v1.AdminService.ImportSeed:input_type -> redoubt.admin.v1.ImportSeedRequest
-	195, // 259: redoubt.admin.v1.AdminService.Verify:input_type -> redoubt.admin.v1.VerifyRequest
-	196, // 260: redoubt.admin.v1.AdminService.GetVerify:input_type -> redoubt.admin.v1.GetVerifyRequest
-	85,  // 261: redoubt.admin.v1.AdminService.Failback:input_type -> redoubt.admin.v1.FailbackRequest
-	86,  // 262: redoubt.admin.v1.AdminService.Rollback:input_type -> redoubt.admin.v1.RollbackRequest
-	197, // 263: redoubt.admin.v1.AdminService.PlannedFailover:input_type -> redoubt.admin.v1.PlannedFailoverRequest
-	89,  // 264: redoubt.admin.v1.AdminService.CheckFailover:input_type -> redoubt.admin.v1.CheckFailoverRequest
-	198, // 265: redoubt.admin.v1.AdminService.Diagnose:input_type -> redoubt.admin.v1.DiagnoseRequest
-	92,  // 266: redoubt.admin.v1.AdminService.CheckReachability:input_type -> redoubt.admin.v1.CheckReachabilityRequest
-	199, // 267: redoubt.admin.v1.AdminService.ListJobs:input_type -> redoubt.admin.v1.ListJobsRequest
-	200, // 268: redoubt.admin.v1.AdminService.GetJob:input_type -> redoubt.admin.v1.GetJobRequest
-	201, // 269: redoubt.admin.v1.AdminService.CancelJob:input_type -> redoubt.admin.v1.CancelJobRequest
-	202, // 270: redoubt.admin.v1.AdminService.ListBranches:input_type -> redoubt.admin.v1.ListBranchesRequest
-	203, // 271: redoubt.admin.v1.AdminService.DropBranch:input_type -> redoubt.admin.v1.DropBranchRequest
-	204, // 272: redoubt.admin.v1.AdminService.StreamBranch:input_type -> redoubt.admin.v1.StreamBranchRequest
-	205, // 273: redoubt.admin.v1.AdminService.PauseGroup:input_type -> redoubt.admin.v1.PauseGroupRequest
-	206, // 274: redoubt.admin.v1.AdminService.ResumeGroup:input_type -> redoubt.admin.v1.ResumeGroupRequest
-	207, // 275: redoubt.admin.v1.AdminService.UnprotectGroup:input_type -> redoubt.admin.v1.UnprotectGroupRequest
-	208, // 276: redoubt.admin.v1.AdminService.ProtectGroup:input_type -> redoubt.admin.v1.ProtectGroupRequest
-	209, // 277: redoubt.admin.v1.AdminService.ForgetGroup:input_type -> redoubt.admin.v1.ForgetGroupRequest
-	210, // 278: redoubt.admin.v1.AdminService.RunCheck:input_type -> redoubt.admin.v1.RunCheckRequest
-	211, // 279: redoubt.admin.v1.AdminService.Bisect:input_type -> redoubt.admin.v1.BisectRequest
-	212, // 280: redoubt.admin.v1.AdminService.ListChecks:input_type -> redoubt.admin.v1.ListChecksRequest
-	213, // 281: redoubt.admin.v1.AdminService.GrowDisk:input_type -> redoubt.admin.v1.GrowDiskRequest
-	214, // 282: redoubt.admin.v1.AdminService.RemoveDisk:input_type -> redoubt.admin.v1.RemoveDiskRequest
-	215, // 283: redoubt.admin.v1.AdminService.SetMachine:input_type -> redoubt.admin.v1.SetMachineRequest
-	216, // 284: redoubt.admin.v1.AdminService.ProbeMachine:input_type -> redoubt.admin.v1.ProbeMachineRequest
-	217, // 285: redoubt.admin.v1.AdminService.ListMachines:input_type -> redoubt.admin.v1.ListMachinesRequest
-	218, // 286: redoubt.admin.v1.AdminService.ProtectMachine:input_type -> redoubt.admin.v1.ProtectMachineRequest
-	219, // 287: redoubt.admin.v1.AdminService.CreateGroup:input_type -> redoubt.admin.v1.CreateGroupRequest
-	220, // 288: redoubt.admin.v1.AdminService.ChangeGroup:input_type -> redoubt.admin.v1.ChangeGroupRequest
-	221, // 289: redoubt.admin.v1.AdminService.DeleteGroup:input_type -> redoubt.admin.v1.DeleteGroupRequest
-	222, // 290: redoubt.admin.v1.AdminService.GetConfig:input_type -> redoubt.admin.v1.GetConfigRequest
-	223, // 291: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
-	224, // 292: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
-	225, // 293: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
-	226, // 294: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
-	227, // 295: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
-	228, // 296: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
-	229, // 297: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
-	228, // 298: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
-	228, // 299: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
-	230, // 300: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
-	231, // 301: redoubt.admin.v1.AdminService.GetKeys:input_type -> redoubt.admin.v1.GetKeysRequest
-	232, // 302: redoubt.admin.v1.AdminService.InitKeys:input_type -> redoubt.admin.v1.InitKeysRequest
-	233, // 303: redoubt.admin.v1.AdminService.VerifyRecoveryKey:input_type -> redoubt.admin.v1.VerifyRecoveryKeyRequest
-	234, // 304: redoubt.admin.v1.AdminService.RotateKeys:input_type -> redoubt.admin.v1.RotateKeysRequest
-	235, // 305: redoubt.admin.v1.AdminService.InviteToConsole:input_type -> redoubt.admin.v1.InviteToConsoleRequest
-	236, // 306: redoubt.admin.v1.AdminService.SignOutOfConsole:input_type -> redoubt.admin.v1.SignOutOfConsoleRequest
-	94,  // 307: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
-	96,  // 308: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
-	98,  // 309: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
-	100, // 310: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
-	237, // 311: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
-	238, // 312: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
-	239, // 313: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
-	240, // 314: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
-	241, // 315: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
-	242, // 316: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
-	243, // 317: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
-	244, // 318: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
-	245, // 319: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
-	246, // 320: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
-	247, // 321: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
-	248, // 322: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
-	249, // 323: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
-	250, // 324: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
-	251, // 325: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
-	252, // 326: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
-	253, // 327: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
-	254, // 328: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
-	255, // 329: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
-	256, // 330: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
-	257, // 331: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
-	258, // 332: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
-	6,   // 333: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
-	36,  // 334: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
-	8,   // 335: redoubt.admin.v1.AdminService.WatchSite:output_type -> redoubt.admin.v1.WatchSiteResponse
-	259, // 336: redoubt.admin.v1.AdminService.GetLagHistory:output_type -> redoubt.admin.v1.GetLagHistoryResponse
-	260, // 337: redoubt.admin.v1.AdminService.GetReport:output_type -> redoubt.admin.v1.GetReportResponse
-	261, // 338: redoubt.admin.v1.AdminService.GetTimeline:output_type -> redoubt.admin.v1.GetTimelineResponse
-	262, // 339: redoubt.admin.v1.AdminService.ListSuspicions:output_type -> redoubt.admin.v1.ListSuspicionsResponse
-	263, // 340: redoubt.admin.v1.AdminService.CloseSuspicion:output_type -> redoubt.admin.v1.CloseSuspicionResponse
-	264, // 341: redoubt.admin.v1.AdminService.ResolvePoint:output_type -> redoubt.admin.v1.ResolvePointResponse
-	265, // 342: redoubt.admin.v1.AdminService.ListFiles:output_type -> redoubt.admin.v1.ListFilesResponse
-	64,  // 343: redoubt.admin.v1.AdminService.ReadFile:output_type -> redoubt.admin.v1.ReadPointResponse
-	266, // 344: redoubt.admin.v1.AdminService.ReadTree:output_type -> redoubt.admin.v1.ReadTreeResponse
-	267, // 345: redoubt.admin.v1.AdminService.ListFileVersions:output_type -> redoubt.admin.v1.ListFileVersionsResponse
-	268, // 346: redoubt.admin.v1.AdminService.RestoreFiles:output_type -> redoubt.admin.v1.RestoreFilesResponse
-	269, // 347: redoubt.admin.v1.AdminService.ListEvents:output_type -> redoubt.admin.v1.ListEventsResponse
-	270, // 348: redoubt.admin.v1.AdminService.VerifyEvents:output_type -> redoubt.admin.v1.VerifyEventsResponse
-	271, // 349: redoubt.admin.v1.AdminService.AcceptEvents:output_type -> redoubt.admin.v1.AcceptEventsResponse
-	272, // 350: redoubt.admin.v1.AdminService.ForwardEvents:output_type -> redoubt.admin.v1.ForwardEventsResponse
-	273, // 351: redoubt.admin.v1.AdminService.GetEventForwarding:output_type -> redoubt.admin.v1.GetEventForwardingResponse
-	60,  // 352: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
-	103, // 353: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
-	274, // 354: redoubt.admin.v1.AdminService.StartMachine:output_type -> redoubt.admin.v1.StartMachineResponse
-	275, // 355: redoubt.admin.v1.AdminService.GetPlacement:output_type -> redoubt.admin.v1.GetPlacementResponse
-	276, // 356: redoubt.admin.v1.AdminService.GetScreenshot:output_type -> redoubt.admin.v1.GetScreenshotResponse
-	277, // 357: redoubt.admin.v1.AdminService.MapMachines:output_type -> redoubt.admin.v1.MapMachinesResponse
-	278, // 358: redoubt.admin.v1.AdminService.ListMachineMappings:output_type -> redoubt.admin.v1.ListMachineMappingsResponse
-	279, // 359: redoubt.admin.v1.AdminService.CheckMachines:output_type -> redoubt.admin.v1.CheckMachinesResponse
-	39,  // 360: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
-	280, // 361: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
-	281, // 362: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
-	282, // 363: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
-	43,  // 364: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
-	46,  // 365: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
-	48,  // 366: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
-	283, // 367: redoubt.admin.v1.AdminService.LockRetention:output_type -> redoubt.admin.v1.LockRetentionResponse
-	284, // 368: redoubt.admin.v1.AdminService.UnlockRetention:output_type -> redoubt.admin.v1.UnlockRetentionResponse
-	285, // 369: redoubt.admin.v1.AdminService.GetLockSettings:output_type -> redoubt.admin.v1.LockSettings
-	285, // 370: redoubt.admin.v1.AdminService.SetLockSettings:output_type -> redoubt.admin.v1.LockSettings
-	50,  // 371: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
-	52,  // 372: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
-	54,  // 373: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
-	58,  // 374: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
-	56,  // 375: redoubt.admin.v1.AdminService.AcceptLoss:output_type -> redoubt.admin.v1.AcceptLossResponse
-	286, // 376: redoubt.admin.v1.AdminService.GetSafeguards:output_type -> redoubt.admin.v1.GetSafeguardsResponse
-	287, // 377: redoubt.admin.v1.AdminService.SetSafeguards:output_type -> redoubt.admin.v1.SetSafeguardsResponse
-	288, // 378: redoubt.admin.v1.AdminService.ListRequests:output_type -> redoubt.admin.v1.ListRequestsResponse
-	289, // 379: redoubt.admin.v1.AdminService.ApproveRequest:output_type -> redoubt.admin.v1.ApproveRequestResponse
-	290, // 380: redoubt.admin.v1.AdminService.CancelRequest:output_type -> redoubt.admin.v1.CancelRequestResponse
-	69,  // 381: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
-	71,  // 382: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
-	73,  // 383: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
-	75,  // 384: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
-	77,  // 385: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
-	79,  // 386: redoubt.admin.v1.AdminService.MoveProduction:output_type -> redoubt.admin.v1.MoveProductionResponse
-	82,  // 387: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
-	84,  // 388: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
-	22,  // 389: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
-	64,  // 390: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
-	291, // 391: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
-	292, // 392: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
-	293, // 393: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
-	294, // 394: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
-	295, // 395: redoubt.admin.v1.AdminService.ListAlerts:output_type -> redoubt.admin.v1.ListAlertsResponse
-	296, // 396: redoubt.admin.v1.AdminService.PutAlertChannel:output_type -> redoubt.admin.v1.PutAlertChannelResponse
-	297, // 397: redoubt.admin.v1.AdminService.DeleteAlertChannel:output_type -> redoubt.admin.v1.DeleteAlertChannelResponse
-	298, // 398: redoubt.admin.v1.AdminService.SetAlertTiming:output_type -> redoubt.admin.v1.SetAlertTimingResponse
-	299, // 399: redoubt.admin.v1.AdminService.TestAlerts:output_type -> redoubt.admin.v1.TestAlertsResponse
-	300, // 400: redoubt.admin.v1.AdminService.SetArchive:output_type -> redoubt.admin.v1.SetArchiveResponse
-	301, // 401: redoubt.admin.v1.AdminService.RemoveArchive:output_type -> redoubt.admin.v1.RemoveArchiveResponse
-	302, // 402: redoubt.admin.v1.AdminService.GetArchive:output_type -> redoubt.admin.v1.GetArchiveResponse
-	303, // 403: redoubt.admin.v1.AdminService.ArchivePoint:output_type -> redoubt.admin.v1.ArchivePointResponse
-	304, // 404: redoubt.admin.v1.AdminService.ConnectVCenter:output_type -> redoubt.admin.v1.ConnectVCenterResponse
-	305, // 405: redoubt.admin.v1.AdminService.DisconnectVCenter:output_type -> redoubt.admin.v1.DisconnectVCenterResponse
-	306, // 406: redoubt.admin.v1.AdminService.GetVCenter:output_type -> redoubt.admin.v1.GetVCenterResponse
-	307, // 407: redoubt.admin.v1.AdminService.ForgetVCenterMatch:output_type -> redoubt.admin.v1.ForgetVCenterMatchResponse
-	308, // 408: redoubt.admin.v1.AdminService.ListVCenterMachines:output_type -> redoubt.admin.v1.ListVCenterMachinesResponse
-	309, // 409: redoubt.admin.v1.AdminService.DropSpool:output_type -> redoubt.admin.v1.DropSpoolResponse
-	310, // 410: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
-	311, // 411: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
-	312, // 412: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
-	313, // 413: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
-	88,  // 414: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
-	87,  // 415: redoubt.admin.v1.AdminService.Rollback:output_type -> redoubt.admin.v1.RollbackResponse
-	314, // 416: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
-	90,  // 417: redoubt.admin.v1.AdminService.CheckFailover:output_type -> redoubt.admin.v1.CheckFailoverResponse
-	315, // 418: redoubt.admin.v1.AdminService.Diagnose:output_type -> redoubt.admin.v1.DiagnoseResponse
-	93,  // 419: redoubt.admin.v1.AdminService.CheckReachability:output_type -> redoubt.admin.v1.CheckReachabilityResponse
-	316, // 420: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
-	317, // 421: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
-	318, // 422: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
-	319, // 423: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
-	320, // 424: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
-	321, // 425: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
-	322, // 426: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
-	323, // 427: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
-	324, // 428: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
-	325, // 429: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
-	326, // 430: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
-	327, // 431: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
-	328, // 432: redoubt.admin.v1.AdminService.Bisect:output_type -> redoubt.admin.v1.BisectResponse
-	329, // 433: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
-	330, // 434: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
-	331, // 435: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
-	332, // 436: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
-	333, // 437: redoubt.admin.v1.AdminService.ProbeMachine:output_type -> redoubt.admin.v1.ProbeMachineResponse
-	334, // 438: redoubt.admin.v1.AdminService.ListMachines:output_type -> redoubt.admin.v1.ListMachinesResponse
-	335, // 439: redoubt.admin.v1.AdminService.ProtectMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
-	336, // 440: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
-	337, // 441: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
-	338, // 442: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
-	339, // 443: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
-	340, // 444: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
-	341, // 445: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
-	342, // 446: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
-	343, // 447: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
-	344, // 448: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
-	344, // 449: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
-	344, // 450: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
-	344, // 451: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
-	344, // 452: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
-	345, // 453: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
-	346, // 454: redoubt.admin.v1.AdminService.GetKeys:output_type -> redoubt.admin.v1.GetKeysResponse
-	347, // 455: redoubt.admin.v1.AdminService.InitKeys:output_type -> redoubt.admin.v1.InitKeysResponse
-	348, // 456: redoubt.admin.v1.AdminService.VerifyRecoveryKey:output_type -> redoubt.admin.v1.VerifyRecoveryKeyResponse
-	349, // 457: redoubt.admin.v1.AdminService.RotateKeys:output_type -> redoubt.admin.v1.RotateKeysResponse
-	350, // 458: redoubt.admin.v1.AdminService.InviteToConsole:output_type -> redoubt.admin.v1.InviteToConsoleResponse
-	351, // 459: redoubt.admin.v1.AdminService.SignOutOfConsole:output_type -> redoubt.admin.v1.SignOutOfConsoleResponse
-	95,  // 460: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
-	97,  // 461: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
-	99,  // 462: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
-	101, // 463: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
-	352, // 464: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
-	353, // 465: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
-	354, // 466: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
-	355, // 467: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
-	356, // 468: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
-	357, // 469: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
-	358, // 470: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
-	359, // 471: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
-	360, // 472: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
-	361, // 473: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
-	362, // 474: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
-	363, // 475: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
-	364, // 476: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
-	365, // 477: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
-	366, // 478: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
-	367, // 479: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
-	368, // 480: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
-	369, // 481: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
-	370, // 482: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
-	371, // 483: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
-	372, // 484: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
-	373, // 485: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
-	333, // [333:486] is the sub-list for method output_type
-	180, // [180:333] is the sub-list for method input_type
-	180, // [180:180] is the sub-list for extension type_name
-	180, // [180:180] is the sub-list for extension extendee
-	0,   // [0:180] is the sub-list for field type_name
+	119, // 33: redoubt.admin.v1.Group.verify:type_name -> redoubt.admin.v1.VerifyStatus
+	120, // 34: redoubt.admin.v1.Group.job:type_name -> redoubt.admin.v1.Job
+	118, // 35: redoubt.admin.v1.Group.health:type_name -> redoubt.admin.v1.Health
+	121, // 36: redoubt.admin.v1.Group.placements:type_name -> redoubt.admin.v1.Placement
+	122, // 37: redoubt.admin.v1.Group.delays:type_name -> redoubt.admin.v1.Delays
+	123, // 38: redoubt.admin.v1.Group.standing:type_name -> redoubt.admin.v1.Standing
+	124, // 39: redoubt.admin.v1.Group.overflow:type_name -> redoubt.admin.v1.Overflow
+	125, // 40: redoubt.admin.v1.Group.gap:type_name -> redoubt.admin.v1.Gap
+	126, // 41: redoubt.admin.v1.Group.bookmarks:type_name -> redoubt.admin.v1.BookmarkFigures
+	127, // 42: redoubt.admin.v1.Group.last_check:type_name -> redoubt.admin.v1.Check
+	128, // 43: redoubt.admin.v1.Group.machine:type_name -> redoubt.admin.v1.Machine
+	129, // 44: redoubt.admin.v1.Group.capture:type_name -> redoubt.admin.v1.Capture
+	130, // 45: redoubt.admin.v1.Group.archive:type_name -> redoubt.admin.v1.GroupArchive
+	88,  // 46: redoubt.admin.v1.Group.vm_failback:type_name -> redoubt.admin.v1.VMFailback
+	131, // 47: redoubt.admin.v1.Group.way:type_name -> redoubt.admin.v1.Way
+	132, // 48: redoubt.admin.v1.RetentionStatus.compaction_backlog:type_name -> google.protobuf.Duration
+	133, // 49: redoubt.admin.v1.RetentionStatus.lock:type_name -> redoubt.admin.v1.RetentionLock
+	31,  // 50: redoubt.admin.v1.Journal.figures:type_name -> redoubt.admin.v1.JournalFigures
+	114, // 51: redoubt.admin.v1.Link.last_contact:type_name -> google.protobuf.Timestamp
+	33,  // 52: redoubt.admin.v1.Link.figures:type_name -> redoubt.admin.v1.ShipFigures
+	18,  // 53: redoubt.admin.v1.Healing.repair:type_name -> redoubt.admin.v1.Repair
+	19,  // 54: redoubt.admin.v1.Healing.scrub:type_name -> redoubt.admin.v1.Scrub
+	114, // 55: redoubt.admin.v1.Scrub.started:type_name -> google.protobuf.Timestamp
+	114, // 56: redoubt.admin.v1.Scrub.finished:type_name -> google.protobuf.Timestamp
+	114, // 57: redoubt.admin.v1.Scrub.next:type_name -> google.protobuf.Timestamp
+	20,  // 58: redoubt.admin.v1.Scrub.found:type_name -> redoubt.admin.v1.ScrubFindings
+	20,  // 59: redoubt.admin.v1.Scrub.last_found:type_name -> redoubt.admin.v1.ScrubFindings
+	19,  // 60: redoubt.admin.v1.ScrubResponse.scrub:type_name -> redoubt.admin.v1.Scrub
+	18,  // 61: redoubt.admin.v1.ScrubResponse.repair:type_name -> redoubt.admin.v1.Repair
+	0,   // 62: redoubt.admin.v1.Promotion.position:type_name -> redoubt.admin.v1.Position
+	114, // 63: redoubt.admin.v1.Promotion.point_time:type_name -> google.protobuf.Timestamp
+	114, // 64: redoubt.admin.v1.Promotion.promoted:type_name -> google.protobuf.Timestamp
+	114, // 65: redoubt.admin.v1.Promotion.known_head_time:type_name -> google.protobuf.Timestamp
+	114, // 66: redoubt.admin.v1.Promotion.unknown_since:type_name -> google.protobuf.Timestamp
+	0,   // 67: redoubt.admin.v1.Reverse.committed:type_name -> redoubt.admin.v1.Position
+	33,  // 68: redoubt.admin.v1.Reverse.figures:type_name -> redoubt.admin.v1.ShipFigures
+	134, // 69: redoubt.admin.v1.Reverse.proof:type_name -> redoubt.admin.v1.Proof
+	114, // 70: redoubt.admin.v1.ClusterNode.last_contact:type_name -> google.protobuf.Timestamp
+	27,  // 71: redoubt.admin.v1.Histogram.buckets:type_name -> redoubt.admin.v1.HistogramBucket
+	26,  // 72: redoubt.admin.v1.DiskFigures.read_latency_ns:type_name -> redoubt.admin.v1.Histogram
+	26,  // 73: redoubt.admin.v1.DiskFigures.write_latency_ns:type_name -> redoubt.admin.v1.Histogram
+	26,  // 74: redoubt.admin.v1.DiskFigures.flush_latency_ns:type_name -> redoubt.admin.v1.Histogram
+	29,  // 75: redoubt.admin.v1.DiskFigures.rates:type_name -> redoubt.admin.v1.DiskRates
+	26,  // 76: redoubt.admin.v1.JournalFigures.fdatasync_ns:type_name -> redoubt.admin.v1.Histogram
+	26,  // 77: redoubt.admin.v1.JournalFigures.commit_records:type_name -> redoubt.admin.v1.Histogram
+	26,  // 78: redoubt.admin.v1.JournalFigures.commit_callers:type_name -> redoubt.admin.v1.Histogram
+	32,  // 79: redoubt.admin.v1.JournalFigures.rates:type_name -> redoubt.admin.v1.JournalRates
+	34,  // 80: redoubt.admin.v1.ShipFigures.rates:type_name -> redoubt.admin.v1.ShipRates
+	114, // 81: redoubt.admin.v1.ListPointsRequest.around:type_name -> google.protobuf.Timestamp
+	37,  // 82: redoubt.admin.v1.ListPointsResponse.points:type_name -> redoubt.admin.v1.Point
+	37,  // 83: redoubt.admin.v1.ListPointsResponse.earliest:type_name -> redoubt.admin.v1.Point
+	37,  // 84: redoubt.admin.v1.ListPointsResponse.latest:type_name -> redoubt.admin.v1.Point
+	40,  // 85: redoubt.admin.v1.ListPointsResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
+	125, // 86: redoubt.admin.v1.ListPointsResponse.gaps:type_name -> redoubt.admin.v1.Gap
+	135, // 87: redoubt.admin.v1.ListPointsResponse.overlay_spans:type_name -> redoubt.admin.v1.OverlaySpan
+	136, // 88: redoubt.admin.v1.ListPointsResponse.suspicions:type_name -> redoubt.admin.v1.Suspicion
+	137, // 89: redoubt.admin.v1.ListPointsResponse.archived:type_name -> redoubt.admin.v1.ArchivedPoint
+	0,   // 90: redoubt.admin.v1.Point.position:type_name -> redoubt.admin.v1.Position
+	114, // 91: redoubt.admin.v1.Point.time:type_name -> google.protobuf.Timestamp
+	114, // 92: redoubt.admin.v1.Point.first_time:type_name -> google.protobuf.Timestamp
+	138, // 93: redoubt.admin.v1.Point.disks:type_name -> redoubt.admin.v1.PointDisk
+	139, // 94: redoubt.admin.v1.AddBookmarkRequest.kind:type_name -> redoubt.admin.v1.BookmarkKind
+	0,   // 95: redoubt.admin.v1.AddBookmarkResponse.position:type_name -> redoubt.admin.v1.Position
+	114, // 96: redoubt.admin.v1.AddBookmarkResponse.time:type_name -> google.protobuf.Timestamp
+	132, // 97: redoubt.admin.v1.AddBookmarkResponse.frozen:type_name -> google.protobuf.Duration
+	140, // 98: redoubt.admin.v1.AddBookmarkResponse.steps:type_name -> redoubt.admin.v1.HookStep
+	114, // 99: redoubt.admin.v1.RetentionTier.oldest:type_name -> google.protobuf.Timestamp
+	114, // 100: redoubt.admin.v1.RetentionTier.newest:type_name -> google.protobuf.Timestamp
+	0,   // 101: redoubt.admin.v1.Pin.position:type_name -> redoubt.admin.v1.Position
+	114, // 102: redoubt.admin.v1.Pin.time:type_name -> google.protobuf.Timestamp
+	114, // 103: redoubt.admin.v1.Pin.until:type_name -> google.protobuf.Timestamp
+	114, // 104: redoubt.admin.v1.GetRetentionResponse.clock:type_name -> google.protobuf.Timestamp
+	41,  // 105: redoubt.admin.v1.GetRetentionResponse.pins:type_name -> redoubt.admin.v1.Pin
+	40,  // 106: redoubt.admin.v1.GetRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
+	132, // 107: redoubt.admin.v1.GetRetentionResponse.compaction_backlog:type_name -> google.protobuf.Duration
+	133, // 108: redoubt.admin.v1.GetRetentionResponse.lock:type_name -> redoubt.admin.v1.RetentionLock
+	141, // 109: redoubt.admin.v1.GetRetentionResponse.requests:type_name -> redoubt.admin.v1.HeldRequest
+	114, // 110: redoubt.admin.v1.RetentionReason.oldest:type_name -> google.protobuf.Timestamp
+	114, // 111: redoubt.admin.v1.RetentionReason.newest:type_name -> google.protobuf.Timestamp
+	114, // 112: redoubt.admin.v1.PlanRetentionResponse.now:type_name -> google.protobuf.Timestamp
+	45,  // 113: redoubt.admin.v1.PlanRetentionResponse.keep:type_name -> redoubt.admin.v1.RetentionReason
+	45,  // 114: redoubt.admin.v1.PlanRetentionResponse.drop:type_name -> redoubt.admin.v1.RetentionReason
+	40,  // 115: redoubt.admin.v1.PlanRetentionResponse.tiers:type_name -> redoubt.admin.v1.RetentionTier
+	114, // 116: redoubt.admin.v1.PlanRetentionResponse.short_at:type_name -> google.protobuf.Timestamp
+	141, // 117: redoubt.admin.v1.SetRetentionResponse.held:type_name -> redoubt.admin.v1.HeldRequest
+	3,   // 118: redoubt.admin.v1.PinPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	114, // 119: redoubt.admin.v1.PinPointRequest.until:type_name -> google.protobuf.Timestamp
+	41,  // 120: redoubt.admin.v1.PinPointResponse.pin:type_name -> redoubt.admin.v1.Pin
+	141, // 121: redoubt.admin.v1.PinPointResponse.held:type_name -> redoubt.admin.v1.HeldRequest
+	141, // 122: redoubt.admin.v1.UnpinPointResponse.held:type_name -> redoubt.admin.v1.HeldRequest
+	3,   // 123: redoubt.admin.v1.HoldPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	114, // 124: redoubt.admin.v1.HoldPointRequest.until:type_name -> google.protobuf.Timestamp
+	41,  // 125: redoubt.admin.v1.HoldPointResponse.pin:type_name -> redoubt.admin.v1.Pin
+	114, // 126: redoubt.admin.v1.ConfirmClockResponse.clock:type_name -> google.protobuf.Timestamp
+	61,  // 127: redoubt.admin.v1.ListExportsResponse.exports:type_name -> redoubt.admin.v1.Export
+	0,   // 128: redoubt.admin.v1.Export.position:type_name -> redoubt.admin.v1.Position
+	114, // 129: redoubt.admin.v1.Export.time:type_name -> google.protobuf.Timestamp
+	4,   // 130: redoubt.admin.v1.Export.disks:type_name -> redoubt.admin.v1.Disk
+	114, // 131: redoubt.admin.v1.Export.created:type_name -> google.protobuf.Timestamp
+	62,  // 132: redoubt.admin.v1.Export.hydration:type_name -> redoubt.admin.v1.Hydration
+	121, // 133: redoubt.admin.v1.Export.placement:type_name -> redoubt.admin.v1.Placement
+	3,   // 134: redoubt.admin.v1.ReadPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	65,  // 135: redoubt.admin.v1.ReadPointResponse.header:type_name -> redoubt.admin.v1.PointHeader
+	66,  // 136: redoubt.admin.v1.ReadPointResponse.data:type_name -> redoubt.admin.v1.PointData
+	67,  // 137: redoubt.admin.v1.ReadPointResponse.end:type_name -> redoubt.admin.v1.PointEnd
+	0,   // 138: redoubt.admin.v1.PointHeader.position:type_name -> redoubt.admin.v1.Position
+	114, // 139: redoubt.admin.v1.PointHeader.time:type_name -> google.protobuf.Timestamp
+	3,   // 140: redoubt.admin.v1.TestFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	61,  // 141: redoubt.admin.v1.TestFailoverResponse.export:type_name -> redoubt.admin.v1.Export
+	3,   // 142: redoubt.admin.v1.UnplannedFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	23,  // 143: redoubt.admin.v1.UnplannedFailoverResponse.promotion:type_name -> redoubt.admin.v1.Promotion
+	61,  // 144: redoubt.admin.v1.UnplannedFailoverResponse.export:type_name -> redoubt.admin.v1.Export
+	119, // 145: redoubt.admin.v1.UnplannedFailoverResponse.verify:type_name -> redoubt.admin.v1.VerifyStatus
+	142, // 146: redoubt.admin.v1.UnplannedFailoverResponse.power_off:type_name -> redoubt.admin.v1.PowerOff
+	3,   // 147: redoubt.admin.v1.ChangeRecoveryPointRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	23,  // 148: redoubt.admin.v1.ChangeRecoveryPointResponse.promotion:type_name -> redoubt.admin.v1.Promotion
+	61,  // 149: redoubt.admin.v1.ChangeRecoveryPointResponse.export:type_name -> redoubt.admin.v1.Export
+	0,   // 150: redoubt.admin.v1.CommitFailoverResponse.position:type_name -> redoubt.admin.v1.Position
+	61,  // 151: redoubt.admin.v1.MoveProductionResponse.export:type_name -> redoubt.admin.v1.Export
+	114, // 152: redoubt.admin.v1.Production.moved:type_name -> google.protobuf.Timestamp
+	0,   // 153: redoubt.admin.v1.ReverseReplicateResponse.fork:type_name -> redoubt.admin.v1.Position
+	110, // 154: redoubt.admin.v1.ReverseReplicateResponse.disks:type_name -> redoubt.admin.v1.DiskExtents
+	88,  // 155: redoubt.admin.v1.StartVMFailbackResponse.failback:type_name -> redoubt.admin.v1.VMFailback
+	92,  // 156: redoubt.admin.v1.VMFailback.result:type_name -> redoubt.admin.v1.FailbackResponse
+	132, // 157: redoubt.admin.v1.RollbackRequest.step_timeout:type_name -> google.protobuf.Duration
+	114, // 158: redoubt.admin.v1.RollbackResponse.time:type_name -> google.protobuf.Timestamp
+	92,  // 159: redoubt.admin.v1.RollbackResponse.failback:type_name -> redoubt.admin.v1.FailbackResponse
+	0,   // 160: redoubt.admin.v1.FailbackResponse.position:type_name -> redoubt.admin.v1.Position
+	3,   // 161: redoubt.admin.v1.CheckFailoverRequest.point:type_name -> redoubt.admin.v1.PointSpec
+	89,  // 162: redoubt.admin.v1.CheckFailoverResponse.vm:type_name -> redoubt.admin.v1.FailbackVM
+	95,  // 163: redoubt.admin.v1.CheckFailoverResponse.checks:type_name -> redoubt.admin.v1.FailoverCheck
+	143, // 164: redoubt.admin.v1.CheckFailoverResponse.outage:type_name -> redoubt.admin.v1.OutageEstimate
+	25,  // 165: redoubt.admin.v1.AddNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	25,  // 166: redoubt.admin.v1.DrainNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	25,  // 167: redoubt.admin.v1.ReplaceNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	25,  // 168: redoubt.admin.v1.RemoveNodeResponse.node:type_name -> redoubt.admin.v1.ClusterNode
+	108, // 169: redoubt.admin.v1.GetLossReceiptResponse.receipt:type_name -> redoubt.admin.v1.LossReceipt
+	0,   // 170: redoubt.admin.v1.LossReceipt.fork:type_name -> redoubt.admin.v1.Position
+	114, // 171: redoubt.admin.v1.LossReceipt.fork_time:type_name -> google.protobuf.Timestamp
+	0,   // 172: redoubt.admin.v1.LossReceipt.old_head:type_name -> redoubt.admin.v1.Position
+	114, // 173: redoubt.admin.v1.LossReceipt.old_head_time:type_name -> google.protobuf.Timestamp
+	114, // 174: redoubt.admin.v1.LossReceipt.unknown_since:type_name -> google.protobuf.Timestamp
+	114, // 175: redoubt.admin.v1.LossReceipt.first_time:type_name -> google.protobuf.Timestamp
+	114, // 176: redoubt.admin.v1.LossReceipt.last_time:type_name -> google.protobuf.Timestamp
+	109, // 177: redoubt.admin.v1.LossReceipt.writes:type_name -> redoubt.admin.v1.LostWrite
+	110, // 178: redoubt.admin.v1.LossReceipt.disks:type_name -> redoubt.admin.v1.DiskExtents
+	112, // 179: redoubt.admin.v1.LossReceipt.missing_disks:type_name -> redoubt.admin.v1.LossReceipt.MissingDisksEntry
+	113, // 180: redoubt.admin.v1.LossReceipt.branch_writes:type_name -> redoubt.admin.v1.LossReceipt.BranchWritesEntry
+	114, // 181: redoubt.admin.v1.LostWrite.time:type_name -> google.protobuf.Timestamp
+	2,   // 182: redoubt.admin.v1.LostWrite.extent:type_name -> redoubt.admin.v1.Extent
+	2,   // 183: redoubt.admin.v1.DiskExtents.extents:type_name -> redoubt.admin.v1.Extent
+	5,   // 184: redoubt.admin.v1.AdminService.GetStatus:input_type -> redoubt.admin.v1.GetStatusRequest
+	35,  // 185: redoubt.admin.v1.AdminService.ListPoints:input_type -> redoubt.admin.v1.ListPointsRequest
+	7,   // 186: redoubt.admin.v1.AdminService.WatchSite:input_type -> redoubt.admin.v1.WatchSiteRequest
+	144, // 187: redoubt.admin.v1.AdminService.GetLagHistory:input_type -> redoubt.admin.v1.GetLagHistoryRequest
+	145, // 188: redoubt.admin.v1.AdminService.GetReport:input_type -> redoubt.admin.v1.GetReportRequest
+	146, // 189: redoubt.admin.v1.AdminService.GetTimeline:input_type -> redoubt.admin.v1.GetTimelineRequest
+	147, // 190: redoubt.admin.v1.AdminService.ListSuspicions:input_type -> redoubt.admin.v1.ListSuspicionsRequest
+	148, // 191: redoubt.admin.v1.AdminService.CloseSuspicion:input_type -> redoubt.admin.v1.CloseSuspicionRequest
+	149, // 192: redoubt.admin.v1.AdminService.ResolvePoint:input_type -> redoubt.admin.v1.ResolvePointRequest
+	150, // 193: redoubt.admin.v1.AdminService.ListFiles:input_type -> redoubt.admin.v1.ListFilesRequest
+	151, // 194: redoubt.admin.v1.AdminService.ReadFile:input_type -> redoubt.admin.v1.ReadFileRequest
+	152, // 195: redoubt.admin.v1.AdminService.ReadTree:input_type -> redoubt.admin.v1.ReadTreeRequest
+	153, // 196: redoubt.admin.v1.AdminService.ListFileVersions:input_type -> redoubt.admin.v1.ListFileVersionsRequest
+	154, // 197: redoubt.admin.v1.AdminService.RestoreFiles:input_type -> redoubt.admin.v1.RestoreFilesRequest
+	155, // 198: redoubt.admin.v1.AdminService.ListEvents:input_type -> redoubt.admin.v1.ListEventsRequest
+	156, // 199: redoubt.admin.v1.AdminService.VerifyEvents:input_type -> redoubt.admin.v1.VerifyEventsRequest
+	157, // 200: redoubt.admin.v1.AdminService.AcceptEvents:input_type -> redoubt.admin.v1.AcceptEventsRequest
+	158, // 201: redoubt.admin.v1.AdminService.ForwardEvents:input_type -> redoubt.admin.v1.ForwardEventsRequest
+	159, // 202: redoubt.admin.v1.AdminService.GetEventForwarding:input_type -> redoubt.admin.v1.GetEventForwardingRequest
+	59,  // 203: redoubt.admin.v1.AdminService.ListExports:input_type -> redoubt.admin.v1.ListExportsRequest
+	106, // 204: redoubt.admin.v1.AdminService.GetLossReceipt:input_type -> redoubt.admin.v1.GetLossReceiptRequest
+	160, // 205: redoubt.admin.v1.AdminService.StartMachine:input_type -> redoubt.admin.v1.StartMachineRequest
+	161, // 206: redoubt.admin.v1.AdminService.GetPlacement:input_type -> redoubt.admin.v1.GetPlacementRequest
+	162, // 207: redoubt.admin.v1.AdminService.GetScreenshot:input_type -> redoubt.admin.v1.GetScreenshotRequest
+	163, // 208: redoubt.admin.v1.AdminService.MapMachines:input_type -> redoubt.admin.v1.MapMachinesRequest
+	164, // 209: redoubt.admin.v1.AdminService.ListMachineMappings:input_type -> redoubt.admin.v1.ListMachineMappingsRequest
+	165, // 210: redoubt.admin.v1.AdminService.CheckMachines:input_type -> redoubt.admin.v1.CheckMachinesRequest
+	38,  // 211: redoubt.admin.v1.AdminService.AddBookmark:input_type -> redoubt.admin.v1.AddBookmarkRequest
+	166, // 212: redoubt.admin.v1.AdminService.AddBookmarkSet:input_type -> redoubt.admin.v1.AddBookmarkSetRequest
+	167, // 213: redoubt.admin.v1.AdminService.Barrier:input_type -> redoubt.admin.v1.BarrierRequest
+	168, // 214: redoubt.admin.v1.AdminService.ListBookmarks:input_type -> redoubt.admin.v1.ListBookmarksRequest
+	42,  // 215: redoubt.admin.v1.AdminService.GetRetention:input_type -> redoubt.admin.v1.GetRetentionRequest
+	44,  // 216: redoubt.admin.v1.AdminService.PlanRetention:input_type -> redoubt.admin.v1.PlanRetentionRequest
+	47,  // 217: redoubt.admin.v1.AdminService.SetRetention:input_type -> redoubt.admin.v1.SetRetentionRequest
+	169, // 218: redoubt.admin.v1.AdminService.LockRetention:input_type -> redoubt.admin.v1.LockRetentionRequest
+	170, // 219: redoubt.admin.v1.AdminService.UnlockRetention:input_type -> redoubt.admin.v1.UnlockRetentionRequest
+	171, // 220: redoubt.admin.v1.AdminService.GetLockSettings:input_type -> redoubt.admin.v1.GetLockSettingsRequest
+	172, // 221: redoubt.admin.v1.AdminService.SetLockSettings:input_type -> redoubt.admin.v1.SetLockSettingsRequest
+	49,  // 222: redoubt.admin.v1.AdminService.PinPoint:input_type -> redoubt.admin.v1.PinPointRequest
+	51,  // 223: redoubt.admin.v1.AdminService.UnpinPoint:input_type -> redoubt.admin.v1.UnpinPointRequest
+	53,  // 224: redoubt.admin.v1.AdminService.HoldPoint:input_type -> redoubt.admin.v1.HoldPointRequest
+	57,  // 225: redoubt.admin.v1.AdminService.ConfirmClock:input_type -> redoubt.admin.v1.ConfirmClockRequest
+	55,  // 226: redoubt.admin.v1.AdminService.AcceptLoss:input_type -> redoubt.admin.v1.AcceptLossRequest
+	173, // 227: redoubt.admin.v1.AdminService.GetSafeguards:input_type -> redoubt.admin.v1.GetSafeguardsRequest
+	174, // 228: redoubt.admin.v1.AdminService.SetSafeguards:input_type -> redoubt.admin.v1.SetSafeguardsRequest
+	175, // 229: redoubt.admin.v1.AdminService.ListRequests:input_type -> redoubt.admin.v1.ListRequestsRequest
+	176, // 230: redoubt.admin.v1.AdminService.ApproveRequest:input_type -> redoubt.admin.v1.ApproveRequestRequest
+	177, // 231: redoubt.admin.v1.AdminService.CancelRequest:input_type -> redoubt.admin.v1.CancelRequestRequest
+	68,  // 232: redoubt.admin.v1.AdminService.TestFailover:input_type -> redoubt.admin.v1.TestFailoverRequest
+	70,  // 233: redoubt.admin.v1.AdminService.CleanupTest:input_type -> redoubt.admin.v1.CleanupTestRequest
+	72,  // 234: redoubt.admin.v1.AdminService.UnplannedFailover:input_type -> redoubt.admin.v1.UnplannedFailoverRequest
+	74,  // 235: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:input_type -> redoubt.admin.v1.ChangeRecoveryPointRequest
+	76,  // 236: redoubt.admin.v1.AdminService.CommitFailover:input_type -> redoubt.admin.v1.CommitFailoverRequest
+	78,  // 237: redoubt.admin.v1.AdminService.MoveProduction:input_type -> redoubt.admin.v1.MoveProductionRequest
+	81,  // 238: redoubt.admin.v1.AdminService.CancelFailover:input_type -> redoubt.admin.v1.CancelFailoverRequest
+	83,  // 239: redoubt.admin.v1.AdminService.ReverseReplicate:input_type -> redoubt.admin.v1.ReverseReplicateRequest
+	21,  // 240: redoubt.admin.v1.AdminService.Scrub:input_type -> redoubt.admin.v1.ScrubRequest
+	63,  // 241: redoubt.admin.v1.AdminService.ReadPoint:input_type -> redoubt.admin.v1.ReadPointRequest
+	178, // 242: redoubt.admin.v1.AdminService.Resynchronise:input_type -> redoubt.admin.v1.ResynchroniseRequest
+	179, // 243: redoubt.admin.v1.AdminService.SetLink:input_type -> redoubt.admin.v1.SetLinkRequest
+	180, // 244: redoubt.admin.v1.AdminService.DeleteLink:input_type -> redoubt.admin.v1.DeleteLinkRequest
+	181, // 245: redoubt.admin.v1.AdminService.ListLinks:input_type -> redoubt.admin.v1.ListLinksRequest
+	182, // 246: redoubt.admin.v1.AdminService.ListAlerts:input_type -> redoubt.admin.v1.ListAlertsRequest
+	183, // 247: redoubt.admin.v1.AdminService.PutAlertChannel:input_type -> redoubt.admin.v1.PutAlertChannelRequest
+	184, // 248: redoubt.admin.v1.AdminService.DeleteAlertChannel:input_type -> redoubt.admin.v1.DeleteAlertChannelRequest
+	185, // 249: redoubt.admin.v1.AdminService.SetAlertTiming:input_type -> redoubt.admin.v1.SetAlertTimingRequest
+	186, // 250: redoubt.admin.v1.AdminService.TestAlerts:input_type -> redoubt.admin.v1.TestAlertsRequest
+	187, // 251: redoubt.admin.v1.AdminService.SetArchive:input_type -> redoubt.admin.v1.SetArchiveRequest
+	188, // 252: redoubt.admin.v1.AdminService.RemoveArchive:input_type -> redoubt.admin.v1.RemoveArchiveRequest
+	189, // 253: redoubt.admin.v1.AdminService.GetArchive:input_type -> redoubt.admin.v1.GetArchiveRequest
+	190, // 254: redoubt.admin.v1.AdminService.ArchivePoint:input_type -> redoubt.admin.v1.ArchivePointRequest
+	191, // 255: redoubt.admin.v1.AdminService.ConnectVCenter:input_type -> redoubt.admin.v1.ConnectVCenterRequest
+	192, // 256: redoubt.admin.v1.AdminService.DisconnectVCenter:input_type -> redoubt.admin.v1.DisconnectVCenterRequest
+	193, // 257: redoubt.admin.v1.AdminService.GetVCenter:input_type -> redoubt.admin.v1.GetVCenterRequest
+	194, // 258: redoubt.admin.v1.AdminService.ForgetVCenterMatch:input_type -> redoubt.admin.v1.ForgetVCenterMatchRequest
+	195, // 259: redoubt.admin.v1.AdminService.ListVCenterMachines:input_type -> redoubt.admin.v1.ListVCenterMachinesRequest
+	196, // 260: redoubt.admin.v1.AdminService.DropSpool:input_type -> redoubt.admin.v1.DropSpoolRequest
+	197, // 261: redoubt.admin.v1.AdminService.ExportSeed:input_type -> redoubt.admin.v1.ExportSeedRequest
+	198, // 262: redoubt.admin.v1.AdminService.ImportSeed:input_type -> redoubt.admin.v1.ImportSeedRequest
+	199, // 263: redoubt.admin.v1.AdminService.Verify:input_type -> redoubt.admin.v1.VerifyRequest
+	200, // 264: redoubt.admin.v1.AdminService.GetVerify:input_type -> redoubt.admin.v1.GetVerifyRequest
+	85,  // 265: redoubt.admin.v1.AdminService.Failback:input_type -> redoubt.admin.v1.FailbackRequest
+	86,  // 266: redoubt.admin.v1.AdminService.StartVMFailback:input_type -> redoubt.admin.v1.StartVMFailbackRequest
+	90,  // 267: redoubt.admin.v1.AdminService.Rollback:input_type -> redoubt.admin.v1.RollbackRequest
+	201, // 268: redoubt.admin.v1.AdminService.PlannedFailover:input_type -> redoubt.admin.v1.PlannedFailoverRequest
+	93,  // 269: redoubt.admin.v1.AdminService.CheckFailover:input_type -> redoubt.admin.v1.CheckFailoverRequest
+	202, // 270: redoubt.admin.v1.AdminService.Diagnose:input_type -> redoubt.admin.v1.DiagnoseRequest
+	96,  // 271: redoubt.admin.v1.AdminService.CheckReachability:input_type -> redoubt.admin.v1.CheckReachabilityRequest
+	203, // 272: redoubt.admin.v1.AdminService.ListJobs:input_type -> redoubt.admin.v1.ListJobsRequest
+	204, // 273: redoubt.admin.v1.AdminService.GetJob:input_type -> redoubt.admin.v1.GetJobRequest
+	205, // 274: redoubt.admin.v1.AdminService.CancelJob:input_type -> redoubt.admin.v1.CancelJobRequest
+	206, // 275: redoubt.admin.v1.AdminService.ListBranches:input_type -> redoubt.admin.v1.ListBranchesRequest
+	207, // 276: redoubt.admin.v1.AdminService.DropBranch:input_type -> redoubt.admin.v1.DropBranchRequest
+	208, // 277: redoubt.admin.v1.AdminService.StreamBranch:input_type -> redoubt.admin.v1.StreamBranchRequest
+	209, // 278: redoubt.admin.v1.AdminService.PauseGroup:input_type -> redoubt.admin.v1.PauseGroupRequest
+	210, // 279: redoubt.admin.v1.AdminService.ResumeGroup:input_type -> redoubt.admin.v1.ResumeGroupRequest
+	211, // 280: redoubt.admin.v1.AdminService.UnprotectGroup:input_type -> redoubt.admin.v1.UnprotectGroupRequest
+	212, // 281: redoubt.admin.v1.AdminService.ProtectGroup:input_type -> redoubt.admin.v1.ProtectGroupRequest
+	213, // 282: redoubt.admin.v1.AdminService.ForgetGroup:input_type -> redoubt.admin.v1.ForgetGroupRequest
+	214, // 283: redoubt.admin.v1.AdminService.RunCheck:input_type -> redoubt.admin.v1.RunCheckRequest
+	215, // 284: redoubt.admin.v1.AdminService.Bisect:input_type -> redoubt.admin.v1.BisectRequest
+	216, // 285: redoubt.admin.v1.AdminService.ListChecks:input_type -> redoubt.admin.v1.ListChecksRequest
+	217, // 286: redoubt.admin.v1.AdminService.GrowDisk:input_type -> redoubt.admin.v1.GrowDiskRequest
+	218, // 287: redoubt.admin.v1.AdminService.RemoveDisk:input_type -> redoubt.admin.v1.RemoveDiskRequest
+	219, // 288: redoubt.admin.v1.AdminService.SetMachine:input_type -> redoubt.admin.v1.SetMachineRequest
+	220, // 289: redoubt.admin.v1.AdminService.ProbeMachine:input_type -> redoubt.admin.v1.ProbeMachineRequest
+	221, // 290: redoubt.admin.v1.AdminService.ListMachines:input_type -> redoubt.admin.v1.ListMachinesRequest
+	222, // 291: redoubt.admin.v1.AdminService.ProtectMachine:input_type -> redoubt.admin.v1.ProtectMachineRequest
+	223, // 292: redoubt.admin.v1.AdminService.CreateGroup:input_type -> redoubt.admin.v1.CreateGroupRequest
+	224, // 293: redoubt.admin.v1.AdminService.ChangeGroup:input_type -> redoubt.admin.v1.ChangeGroupRequest
+	225, // 294: redoubt.admin.v1.AdminService.DeleteGroup:input_type -> redoubt.admin.v1.DeleteGroupRequest
+	226, // 295: redoubt.admin.v1.AdminService.GetConfig:input_type -> redoubt.admin.v1.GetConfigRequest
+	227, // 296: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
+	228, // 297: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
+	229, // 298: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
+	230, // 299: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
+	231, // 300: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
+	232, // 301: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
+	233, // 302: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
+	232, // 303: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
+	232, // 304: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
+	234, // 305: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
+	235, // 306: redoubt.admin.v1.AdminService.GetKeys:input_type -> redoubt.admin.v1.GetKeysRequest
+	236, // 307: redoubt.admin.v1.AdminService.InitKeys:input_type -> redoubt.admin.v1.InitKeysRequest
+	237, // 308: redoubt.admin.v1.AdminService.VerifyRecoveryKey:input_type -> redoubt.admin.v1.VerifyRecoveryKeyRequest
+	238, // 309: redoubt.admin.v1.AdminService.RotateKeys:input_type -> redoubt.admin.v1.RotateKeysRequest
+	239, // 310: redoubt.admin.v1.AdminService.InviteToConsole:input_type -> redoubt.admin.v1.InviteToConsoleRequest
+	240, // 311: redoubt.admin.v1.AdminService.SignOutOfConsole:input_type -> redoubt.admin.v1.SignOutOfConsoleRequest
+	98,  // 312: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
+	100, // 313: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
+	102, // 314: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
+	104, // 315: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
+	241, // 316: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
+	242, // 317: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
+	243, // 318: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
+	244, // 319: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
+	245, // 320: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
+	246, // 321: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
+	247, // 322: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
+	248, // 323: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
+	249, // 324: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
+	250, // 325: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
+	251, // 326: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
+	252, // 327: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
+	253, // 328: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
+	254, // 329: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
+	255, // 330: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
+	256, // 331: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
+	257, // 332: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
+	258, // 333: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
+	259, // 334: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
+	260, // 335: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
+	261, // 336: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
+	262, // 337: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
+	6,   // 338: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
+	36,  // 339: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
+	8,   // 340: redoubt.admin.v1.AdminService.WatchSite:output_type -> redoubt.admin.v1.WatchSiteResponse
+	263, // 341: redoubt.admin.v1.AdminService.GetLagHistory:output_type -> redoubt.admin.v1.GetLagHistoryResponse
+	264, // 342: redoubt.admin.v1.AdminService.GetReport:output_type -> redoubt.admin.v1.GetReportResponse
+	265, // 343: redoubt.admin.v1.AdminService.GetTimeline:output_type -> redoubt.admin.v1.GetTimelineResponse
+	266, // 344: redoubt.admin.v1.AdminService.ListSuspicions:output_type -> redoubt.admin.v1.ListSuspicionsResponse
+	267, // 345: redoubt.admin.v1.AdminService.CloseSuspicion:output_type -> redoubt.admin.v1.CloseSuspicionResponse
+	268, // 346: redoubt.admin.v1.AdminService.ResolvePoint:output_type -> redoubt.admin.v1.ResolvePointResponse
+	269, // 347: redoubt.admin.v1.AdminService.ListFiles:output_type -> redoubt.admin.v1.ListFilesResponse
+	64,  // 348: redoubt.admin.v1.AdminService.ReadFile:output_type -> redoubt.admin.v1.ReadPointResponse
+	270, // 349: redoubt.admin.v1.AdminService.ReadTree:output_type -> redoubt.admin.v1.ReadTreeResponse
+	271, // 350: redoubt.admin.v1.AdminService.ListFileVersions:output_type -> redoubt.admin.v1.ListFileVersionsResponse
+	272, // 351: redoubt.admin.v1.AdminService.RestoreFiles:output_type -> redoubt.admin.v1.RestoreFilesResponse
+	273, // 352: redoubt.admin.v1.AdminService.ListEvents:output_type -> redoubt.admin.v1.ListEventsResponse
+	274, // 353: redoubt.admin.v1.AdminService.VerifyEvents:output_type -> redoubt.admin.v1.VerifyEventsResponse
+	275, // 354: redoubt.admin.v1.AdminService.AcceptEvents:output_type -> redoubt.admin.v1.AcceptEventsResponse
+	276, // 355: redoubt.admin.v1.AdminService.ForwardEvents:output_type -> redoubt.admin.v1.ForwardEventsResponse
+	277, // 356: redoubt.admin.v1.AdminService.GetEventForwarding:output_type -> redoubt.admin.v1.GetEventForwardingResponse
+	60,  // 357: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
+	107, // 358: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
+	278, // 359: redoubt.admin.v1.AdminService.StartMachine:output_type -> redoubt.admin.v1.StartMachineResponse
+	279, // 360: redoubt.admin.v1.AdminService.GetPlacement:output_type -> redoubt.admin.v1.GetPlacementResponse
+	280, // 361: redoubt.admin.v1.AdminService.GetScreenshot:output_type -> redoubt.admin.v1.GetScreenshotResponse
+	281, // 362: redoubt.admin.v1.AdminService.MapMachines:output_type -> redoubt.admin.v1.MapMachinesResponse
+	282, // 363: redoubt.admin.v1.AdminService.ListMachineMappings:output_type -> redoubt.admin.v1.ListMachineMappingsResponse
+	283, // 364: redoubt.admin.v1.AdminService.CheckMachines:output_type -> redoubt.admin.v1.CheckMachinesResponse
+	39,  // 365: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
+	284, // 366: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
+	285, // 367: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
+	286, // 368: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
+	43,  // 369: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
+	46,  // 370: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
+	48,  // 371: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
+	287, // 372: redoubt.admin.v1.AdminService.LockRetention:output_type -> redoubt.admin.v1.LockRetentionResponse
+	288, // 373: redoubt.admin.v1.AdminService.UnlockRetention:output_type -> redoubt.admin.v1.UnlockRetentionResponse
+	289, // 374: redoubt.admin.v1.AdminService.GetLockSettings:output_type -> redoubt.admin.v1.LockSettings
+	289, // 375: redoubt.admin.v1.AdminService.SetLockSettings:output_type -> redoubt.admin.v1.LockSettings
+	50,  // 376: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
+	52,  // 377: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
+	54,  // 378: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
+	58,  // 379: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
+	56,  // 380: redoubt.admin.v1.AdminService.AcceptLoss:output_type -> redoubt.admin.v1.AcceptLossResponse
+	290, // 381: redoubt.admin.v1.AdminService.GetSafeguards:output_type -> redoubt.admin.v1.GetSafeguardsResponse
+	291, // 382: redoubt.admin.v1.AdminService.SetSafeguards:output_type -> redoubt.admin.v1.SetSafeguardsResponse
+	292, // 383: redoubt.admin.v1.AdminService.ListRequests:output_type -> redoubt.admin.v1.ListRequestsResponse
+	293, // 384: redoubt.admin.v1.AdminService.ApproveRequest:output_type -> redoubt.admin.v1.ApproveRequestResponse
+	294, // 385: redoubt.admin.v1.AdminService.CancelRequest:output_type -> redoubt.admin.v1.CancelRequestResponse
+	69,  // 386: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
+	71,  // 387: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
+	73,  // 388: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
+	75,  // 389: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
+	77,  // 390: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
+	79,  // 391: redoubt.admin.v1.AdminService.MoveProduction:output_type -> redoubt.admin.v1.MoveProductionResponse
+	82,  // 392: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
+	84,  // 393: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
+	22,  // 394: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
+	64,  // 395: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
+	295, // 396: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
+	296, // 397: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
+	297, // 398: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
+	298, // 399: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
+	299, // 400: redoubt.admin.v1.AdminService.ListAlerts:output_type -> redoubt.admin.v1.ListAlertsResponse
+	300, // 401: redoubt.admin.v1.AdminService.PutAlertChannel:output_type -> redoubt.admin.v1.PutAlertChannelResponse
+	301, // 402: redoubt.admin.v1.AdminService.DeleteAlertChannel:output_type -> redoubt.admin.v1.DeleteAlertChannelResponse
+	302, // 403: redoubt.admin.v1.AdminService.SetAlertTiming:output_type -> redoubt.admin.v1.SetAlertTimingResponse
+	303, // 404: redoubt.admin.v1.AdminService.TestAlerts:output_type -> redoubt.admin.v1.TestAlertsResponse
+	304, // 405: redoubt.admin.v1.AdminService.SetArchive:output_type -> redoubt.admin.v1.SetArchiveResponse
+	305, // 406: redoubt.admin.v1.AdminService.RemoveArchive:output_type -> redoubt.admin.v1.RemoveArchiveResponse
+	306, // 407: redoubt.admin.v1.AdminService.GetArchive:output_type -> redoubt.admin.v1.GetArchiveResponse
+	307, // 408: redoubt.admin.v1.AdminService.ArchivePoint:output_type -> redoubt.admin.v1.ArchivePointResponse
+	308, // 409: redoubt.admin.v1.AdminService.ConnectVCenter:output_type -> redoubt.admin.v1.ConnectVCenterResponse
+	309, // 410: redoubt.admin.v1.AdminService.DisconnectVCenter:output_type -> redoubt.admin.v1.DisconnectVCenterResponse
+	310, // 411: redoubt.admin.v1.AdminService.GetVCenter:output_type -> redoubt.admin.v1.GetVCenterResponse
+	311, // 412: redoubt.admin.v1.AdminService.ForgetVCenterMatch:output_type -> redoubt.admin.v1.ForgetVCenterMatchResponse
+	312, // 413: redoubt.admin.v1.AdminService.ListVCenterMachines:output_type -> redoubt.admin.v1.ListVCenterMachinesResponse
+	313, // 414: redoubt.admin.v1.AdminService.DropSpool:output_type -> redoubt.admin.v1.DropSpoolResponse
+	314, // 415: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
+	315, // 416: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
+	316, // 417: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
+	317, // 418: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
+	92,  // 419: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
+	87,  // 420: redoubt.admin.v1.AdminService.StartVMFailback:output_type -> redoubt.admin.v1.StartVMFailbackResponse
+	91,  // 421: redoubt.admin.v1.AdminService.Rollback:output_type -> redoubt.admin.v1.RollbackResponse
+	318, // 422: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
+	94,  // 423: redoubt.admin.v1.AdminService.CheckFailover:output_type -> redoubt.admin.v1.CheckFailoverResponse
+	319, // 424: redoubt.admin.v1.AdminService.Diagnose:output_type -> redoubt.admin.v1.DiagnoseResponse
+	97,  // 425: redoubt.admin.v1.AdminService.CheckReachability:output_type -> redoubt.admin.v1.CheckReachabilityResponse
+	320, // 426: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
+	321, // 427: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
+	322, // 428: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
+	323, // 429: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
+	324, // 430: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
+	325, // 431: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
+	326, // 432: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
+	327, // 433: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
+	328, // 434: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
+	329, // 435: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
+	330, // 436: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
+	331, // 437: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
+	332, // 438: redoubt.admin.v1.AdminService.Bisect:output_type -> redoubt.admin.v1.BisectResponse
+	333, // 439: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
+	334, // 440: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
+	335, // 441: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
+	336, // 442: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
+	337, // 443: redoubt.admin.v1.AdminService.ProbeMachine:output_type -> redoubt.admin.v1.ProbeMachineResponse
+	338, // 444: redoubt.admin.v1.AdminService.ListMachines:output_type -> redoubt.admin.v1.ListMachinesResponse
+	339, // 445: redoubt.admin.v1.AdminService.ProtectMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
+	340, // 446: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
+	341, // 447: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
+	342, // 448: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
+	343, // 449: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
+	344, // 450: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
+	345, // 451: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
+	346, // 452: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
+	347, // 453: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
+	348, // 454: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
+	348, // 455: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
+	348, // 456: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
+	348, // 457: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
+	348, // 458: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
+	349, // 459: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
+	350, // 460: redoubt.admin.v1.AdminService.GetKeys:output_type -> redoubt.admin.v1.GetKeysResponse
+	351, // 461: redoubt.admin.v1.AdminService.InitKeys:output_type -> redoubt.admin.v1.InitKeysResponse
+	352, // 462: redoubt.admin.v1.AdminService.VerifyRecoveryKey:output_type -> redoubt.admin.v1.VerifyRecoveryKeyResponse
+	353, // 463: redoubt.admin.v1.AdminService.RotateKeys:output_type -> redoubt.admin.v1.RotateKeysResponse
+	354, // 464: redoubt.admin.v1.AdminService.InviteToConsole:output_type -> redoubt.admin.v1.InviteToConsoleResponse
+	355, // 465: redoubt.admin.v1.AdminService.SignOutOfConsole:output_type -> redoubt.admin.v1.SignOutOfConsoleResponse
+	99,  // 466: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
+	101, // 467: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
+	103, // 468: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
+	105, // 469: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
+	356, // 470: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
+	357, // 471: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
+	358, // 472: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
+	359, // 473: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
+	360, // 474: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
+	361, // 475: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
+	362, // 476: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
+	363, // 477: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
+	364, // 478: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
+	365, // 479: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
+	366, // 480: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
+	367, // 481: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
+	368, // 482: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
+	369, // 483: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
+	370, // 484: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
+	371, // 485: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
+	372, // 486: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
+	373, // 487: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
+	374, // 488: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
+	375, // 489: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
+	376, // 490: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
+	377, // 491: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
+	338, // [338:492] is the sub-list for method output_type
+	184, // [184:338] is the sub-list for method input_type
+	184, // [184:184] is the sub-list for extension type_name
+	184, // [184:184] is the sub-list for extension extendee
+	0,   // [0:184] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_admin_proto_init() }
@@ -11002,14 +11404,14 @@ func file_admin_v1_admin_proto_init() {
 		(*ReadPointResponse_Data)(nil),
 		(*ReadPointResponse_End)(nil),
 	}
-	file_admin_v1_admin_proto_msgTypes[104].OneofWrappers = []any{}
+	file_admin_v1_admin_proto_msgTypes[108].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_admin_v1_admin_proto_rawDesc), len(file_admin_v1_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   110,
+			NumMessages:   114,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

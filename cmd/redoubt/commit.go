@@ -24,7 +24,10 @@ func commitCommand(a *app) *cobra.Command {
 		},
 		func(w io.Writer, r *adminv1.CommitFailoverResponse) {
 			fmt.Fprintf(w, "committed recovery point %s as epoch %d\n", position(r.Position), r.Epoch)
-			if _, g, _ := a.findGroup(c.Context(), group); g.GetMachine().GetServer() { // The commit stands even if this call fails.
+			if _, g, _ := a.findGroup(c.Context(), group); g.GetVmwareGuest() { // The commit stands even if this call fails.
+				fmt.Fprintf(w, "\nnext, to fail back: redoubt failback %s --all-steps\n", group)
+				return
+			} else if g.GetMachine().GetServer() {
 				fmt.Fprintf(w, "\nnext, to fail back: %s\n", health.ServerFailedOver.For(redoubt.GroupID(group), g.Source).Hint)
 				return
 			}

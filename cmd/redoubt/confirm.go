@@ -38,7 +38,7 @@ var destructive = map[string]lossFunc{
 	"failover cancel":   failoverWritesLoss,
 	"failover change":   changeLoss,
 	"failover planned":  clientsLoss(catalog.JobPlanned),
-	"failback":          clientsLoss(catalog.JobFailback),
+	"failback":          failbackLoss,
 }
 
 const yesUsage = "do not ask for confirmation (the command asks only on a terminal)"

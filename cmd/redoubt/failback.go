@@ -7,14 +7,17 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/site/config"
 	"github.com/redoubt-dr/redoubt/internal/site/states"
 )
 
 func failbackCommand(a *app) *cobra.Command {
-	var noMachine, unproven, force, dryRun, allSteps bool
+	var noMachine, unproven, force, dryRun, allSteps, createVM bool
+	var rescueAddress string
 	c := groupCall(a, "failback GROUP", "move production back to the protected host without losing writes",
 		`Run it on a secondary node while reverse replication is running, or with --all-steps. It first verifies by checksums, while clients
 keep writing, that the host's disks match the production disks and the newest recovery point. Then it stops writes at
@@ -23,7 +26,11 @@ waits for reverse replication to start automatically. Ctrl-C does not cancel the
 
 Stop the applications and unmount the disks first. File systems that are still mounted are flushed, but clients
 are disconnected permanently. On a terminal, the command asks first. A VM is shut down at the secondary site
-and started on the host. If it does not start there, the command fails, and a VM that was running returns to the secondary site.`,
+and started on the host. If it does not start there, the command fails, and a VM that was running returns to the secondary site.
+
+A whole server fails back through a rescue system. If it is matched to a VMware VM, --all-steps boots that system through
+vCenter, and succeeds once the server runs again. This overwrites the VM's disks, including the writes that an unplanned
+failover lost. The site continues after Ctrl-C or the failure of a node; "redoubt job cancel GROUP" stops it and cleans up.`,
 		(*admin.Client).Failback,
 		func(g string) *adminv1.FailbackRequest {
 			return &adminv1.FailbackRequest{Group: g, NoMachine: noMachine, Unproven: unproven, Force: force}
@@ -34,10 +41,21 @@ and started on the host. If it does not start there, the command fails, and a VM
 		})
 	failBack := c.RunE
 	c.RunE = a.runE(func(c *cobra.Command, args []string) error {
+		if !allSteps && (createVM || rescueAddress != "") {
+			return usage(c, "add --all-steps", "--create-vm and --rescue-address apply only to a failback with all steps")
+		}
+		if _, err := config.ParseNetwork(rescueAddress); err != nil {
+			return usage(c, redoubt.Hint(err), "invalid --rescue-address %q", rescueAddress)
+		}
 		if dryRun {
-			return a.checkFailover(c.Context(), &adminv1.CheckFailoverRequest{Group: args[0], Kind: catalog.JobFailback.String(), NoMachine: noMachine, Unproven: unproven, Force: force})
+			return a.checkFailover(c.Context(), &adminv1.CheckFailoverRequest{Group: args[0], Kind: catalog.JobFailback.String(), NoMachine: noMachine, Unproven: unproven, Force: force,
+				AllSteps: allSteps, CreateVm: createVM, RescueAddress: rescueAddress})
 		}
 		if allSteps {
+			request := &adminv1.StartVMFailbackRequest{Group: args[0], NoMachine: noMachine, Force: force, CreateVm: createVM, RescueAddress: rescueAddress}
+			if handled, err := a.failBackVM(c.Context(), request); handled || err != nil {
+				return err
+			}
 			if err := a.prepareFailback(c.Context(), args[0]); err != nil {
 				return err
 			}
@@ -49,7 +67,8 @@ and started on the host. If it does not start there, the command fails, and a VM
 	c.Flags().BoolVar(&unproven, "unproven", false, "skip the verification; the host's disks may then differ from the production disks")
 	c.Flags().BoolVar(&force, "force", false, "shut the VM down even if the host seems to lack something that the VM needs to start")
 	c.Flags().BoolVar(&allSteps, "all-steps", false, "first commit the failover, start reverse replication and wait for it, as far as needed; the commit stays even if a later step fails")
-	c.MarkFlagsMutuallyExclusive("all-steps", "dry-run")
+	c.Flags().BoolVar(&createVM, "create-vm", false, "if a server's VMware VM is gone, create it from its recorded hardware")
+	c.Flags().StringVar(&rescueAddress, "rescue-address", "", "give the rescue system in a VMware VM this `IP/PREFIX[,GATEWAY[,DNS]]`, or dhcp (default: the server's own address if its copy has another one, or else DHCP)")
 	c.MarkFlagsMutuallyExclusive("all-steps", "unproven")
 	return c
 }

@@ -60,7 +60,8 @@ func jobCancelCommand(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "cancel " + operationArg, Short: "cancel a job (default: the group's running job) or a plan run", Args: args("GROUP", "[JOB]"),
 		Long: `A planned failover or failback that has not yet switched sites is undone, and writes resume at the same site.
-Other jobs keep their completed steps. A plan run is cancelled as by "redoubt plan cancel", without waiting.`,
+A failback through vCenter also removes its rescue image. Other jobs keep their completed steps.
+A plan run is cancelled as by "redoubt plan cancel", without waiting.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			group, id, run, err := a.findOperation(c, args)
 			if err != nil {
@@ -70,7 +71,13 @@ Other jobs keep their completed steps. A plan run is cancelled as by "redoubt pl
 				return showRun(c.Context(), a, (*admin.Client).CancelPlanRun, &adminv1.CancelPlanRunRequest{Id: run})
 			}
 			return askAndShow(c.Context(), a, (*admin.Client).CancelJob, &adminv1.CancelJobRequest{Group: group, Id: id},
-				func(w io.Writer, r *adminv1.CancelJobResponse) { printJob(w, r.Job) })
+				func(w io.Writer, r *adminv1.CancelJobResponse) {
+					if r.Job.GetId() == 0 {
+						fmt.Fprintf(w, "cancelled the failback through vCenter; redoubt status %s shows the cleanup\n", group)
+						return
+					}
+					printJob(w, r.Job)
+				})
 		}),
 	}
 }

@@ -120,6 +120,9 @@ func concerns(n *adminv1.NodeInfo, g *adminv1.Group) []string {
 	if g.State == states.Copy {
 		add("this is a recovered copy of the server, whose disks are at the secondary site; for their state, run redoubt status on a node")
 	}
+	if f := g.GetVmFailback(); f.GetActivity() != "" {
+		add("failback to VM %s, by node %s: %s", f.Vm, f.Node, f.Activity)
+	}
 	for _, p := range g.Placements {
 		if len(p.Evidence) > 0 {
 			add("VM %s is %s: %s", p.Domain, p.State, strings.Join(p.Evidence, "; "))

@@ -172,6 +172,7 @@ func (n *node) run(l *Process, in *handover.Inherited) (err error) {
 	undo.add(stopAdmin)
 	if tgt != nil {
 		undo.add(inBackground(svc.RunRequests))
+		undo.add(inBackground(svc.RunVMFailbacks))
 	}
 	undo.add(inBackground(inventory))
 	stopMetrics, err := serveMetrics(n, svc)

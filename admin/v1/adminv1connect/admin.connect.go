@@ -263,6 +263,9 @@ const (
 	AdminServiceGetVerifyProcedure = "/redoubt.admin.v1.AdminService/GetVerify"
 	// AdminServiceFailbackProcedure is the fully-qualified name of the AdminService's Failback RPC.
 	AdminServiceFailbackProcedure = "/redoubt.admin.v1.AdminService/Failback"
+	// AdminServiceStartVMFailbackProcedure is the fully-qualified name of the AdminService's
+	// StartVMFailback RPC.
+	AdminServiceStartVMFailbackProcedure = "/redoubt.admin.v1.AdminService/StartVMFailback"
 	// AdminServiceRollbackProcedure is the fully-qualified name of the AdminService's Rollback RPC.
 	AdminServiceRollbackProcedure = "/redoubt.admin.v1.AdminService/Rollback"
 	// AdminServicePlannedFailoverProcedure is the fully-qualified name of the AdminService's
@@ -615,6 +618,9 @@ type AdminServiceClient interface {
 	GetVerify(context.Context, *v1.GetVerifyRequest) (*v1.GetVerifyResponse, error)
 	// Failback moves the writer back to the old primary without loss (target).
 	Failback(context.Context, *v1.FailbackRequest) (*v1.FailbackResponse, error)
+	// StartVMFailback starts or resumes all steps of a server's failback to its VMware VM, including the
+	// commit (target). It returns at once, and Group.vm_failback shows the progress. CancelJob cancels it.
+	StartVMFailback(context.Context, *v1.StartVMFailbackRequest) (*v1.StartVMFailbackResponse, error)
 	// Rollback returns the host's disks to a recovery point: it fails over, replicates back and fails
 	// back (target). It stops between two steps when the caller does; calling it again finishes it.
 	Rollback(context.Context, *v1.RollbackRequest) (*v1.RollbackResponse, error)
@@ -1298,6 +1304,12 @@ func NewAdminServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 			connect.WithSchema(adminServiceMethods.ByName("Failback")),
 			connect.WithClientOptions(opts...),
 		),
+		startVMFailback: connect.NewClient[v1.StartVMFailbackRequest, v1.StartVMFailbackResponse](
+			httpClient,
+			baseURL+AdminServiceStartVMFailbackProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("StartVMFailback")),
+			connect.WithClientOptions(opts...),
+		),
 		rollback: connect.NewClient[v1.RollbackRequest, v1.RollbackResponse](
 			httpClient,
 			baseURL+AdminServiceRollbackProcedure,
@@ -1834,6 +1846,7 @@ type adminServiceClient struct {
 	verify              *connect.Client[v1.VerifyRequest, v1.VerifyResponse]
 	getVerify           *connect.Client[v1.GetVerifyRequest, v1.GetVerifyResponse]
 	failback            *connect.Client[v1.FailbackRequest, v1.FailbackResponse]
+	startVMFailback     *connect.Client[v1.StartVMFailbackRequest, v1.StartVMFailbackResponse]
 	rollback            *connect.Client[v1.RollbackRequest, v1.RollbackResponse]
 	plannedFailover     *connect.Client[v1.PlannedFailoverRequest, v1.PlannedFailoverResponse]
 	checkFailover       *connect.Client[v1.CheckFailoverRequest, v1.CheckFailoverResponse]
@@ -2615,6 +2628,15 @@ func (c *adminServiceClient) GetVerify(ctx context.Context, req *v1.GetVerifyReq
 // Failback calls redoubt.admin.v1.AdminService.Failback.
 func (c *adminServiceClient) Failback(ctx context.Context, req *v1.FailbackRequest) (*v1.FailbackResponse, error) {
 	response, err := c.failback.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// StartVMFailback calls redoubt.admin.v1.AdminService.StartVMFailback.
+func (c *adminServiceClient) StartVMFailback(ctx context.Context, req *v1.StartVMFailbackRequest) (*v1.StartVMFailbackResponse, error) {
+	response, err := c.startVMFailback.CallUnary(ctx, connect.NewRequest(req))
 	if response != nil {
 		return response.Msg, err
 	}
@@ -3424,6 +3446,9 @@ type AdminServiceHandler interface {
 	GetVerify(context.Context, *v1.GetVerifyRequest) (*v1.GetVerifyResponse, error)
 	// Failback moves the writer back to the old primary without loss (target).
 	Failback(context.Context, *v1.FailbackRequest) (*v1.FailbackResponse, error)
+	// StartVMFailback starts or resumes all steps of a server's failback to its VMware VM, including the
+	// commit (target). It returns at once, and Group.vm_failback shows the progress. CancelJob cancels it.
+	StartVMFailback(context.Context, *v1.StartVMFailbackRequest) (*v1.StartVMFailbackResponse, error)
 	// Rollback returns the host's disks to a recovery point: it fails over, replicates back and fails
 	// back (target). It stops between two steps when the caller does; calling it again finishes it.
 	Rollback(context.Context, *v1.RollbackRequest) (*v1.RollbackResponse, error)
@@ -4103,6 +4128,12 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 		connect.WithSchema(adminServiceMethods.ByName("Failback")),
 		connect.WithHandlerOptions(opts...),
 	)
+	adminServiceStartVMFailbackHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceStartVMFailbackProcedure,
+		svc.StartVMFailback,
+		connect.WithSchema(adminServiceMethods.ByName("StartVMFailback")),
+		connect.WithHandlerOptions(opts...),
+	)
 	adminServiceRollbackHandler := connect.NewUnaryHandlerSimple(
 		AdminServiceRollbackProcedure,
 		svc.Rollback,
@@ -4718,6 +4749,8 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 			adminServiceGetVerifyHandler.ServeHTTP(w, r)
 		case AdminServiceFailbackProcedure:
 			adminServiceFailbackHandler.ServeHTTP(w, r)
+		case AdminServiceStartVMFailbackProcedure:
+			adminServiceStartVMFailbackHandler.ServeHTTP(w, r)
 		case AdminServiceRollbackProcedure:
 			adminServiceRollbackHandler.ServeHTTP(w, r)
 		case AdminServicePlannedFailoverProcedure:
@@ -5195,6 +5228,10 @@ func (UnimplementedAdminServiceHandler) GetVerify(context.Context, *v1.GetVerify
 
 func (UnimplementedAdminServiceHandler) Failback(context.Context, *v1.FailbackRequest) (*v1.FailbackResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.Failback is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) StartVMFailback(context.Context, *v1.StartVMFailbackRequest) (*v1.StartVMFailbackResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.StartVMFailback is not implemented"))
 }
 
 func (UnimplementedAdminServiceHandler) Rollback(context.Context, *v1.RollbackRequest) (*v1.RollbackResponse, error) {

@@ -11,6 +11,7 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/errtext"
 	"github.com/redoubt-dr/redoubt/internal/server/register"
+	"github.com/redoubt-dr/redoubt/internal/server/vmfailback"
 	"github.com/redoubt-dr/redoubt/internal/site/health"
 	"github.com/redoubt-dr/redoubt/internal/site/states"
 	"github.com/redoubt-dr/redoubt/internal/vm"
@@ -159,9 +160,13 @@ func (s *failovers) checkRescue(ctx context.Context, id redoubt.GroupID) error {
 	if retryFor(ctx, rescueWait, func() bool { return s.machineAtHost(ctx, id).GetState() == states.VMOff }) {
 		return nil
 	}
+	advice := health.ServerFailedOver.For(id, g.Source)
+	if s.target.hasVM(id) {
+		advice = health.GuestFailedOver.For(id)
+	}
 	return &redoubt.Error{Op: "reach the rescue system of server", Object: string(id),
 		Err:  redoubt.NewRemoteError("no rescue system responds at "+g.SourceAddr+", and neither the server nor its copy can receive the disks", redoubt.ErrUnavailable),
-		Hint: health.ServerFailedOver.For(id, g.Source).Hint + "; if it is ready already, check that the nodes can reach its port"}
+		Hint: advice.Hint + "; if it is ready already, check that the nodes can reach its port"}
 }
 
 // restartWarnings says what a failback to a server's rescue system does not confirm.
@@ -172,6 +177,10 @@ func (s *failovers) restartWarnings(ctx context.Context, id redoubt.GroupID) (wa
 	}
 	if m.Problem != "" {
 		warnings = append(warnings, vm.Printable(m.Problem+"; "+m.Hint))
+	}
+	g, _ := s.target.Node.Catalog().Group(id)
+	if j, _ := vmfailback.Get(s.target.Node.Catalog(), g); j.Active() { // That job waits for the server.
+		return warnings
 	}
 	return append(warnings, fmt.Sprintf("the server is now restarting from its disks, which adds to the downtime; redoubt status %s shows when it runs and is protected again", id))
 }

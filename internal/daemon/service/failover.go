@@ -20,6 +20,7 @@ import (
 // failovers moves the writer of a group between the sites: failover.go to the secondary
 // site, failback.go home.
 type failovers struct {
+	vms *vmSite // nil without the role target
 	*secondary
 	source Source // nil without the role
 	peers  *peers
@@ -234,6 +235,11 @@ func (s *failovers) GetJob(ctx context.Context, r *adminv1.GetJobRequest) (*admi
 
 // CancelJob ends a job.
 func (s *failovers) CancelJob(ctx context.Context, r *adminv1.CancelJobRequest) (*adminv1.CancelJobResponse, error) {
+	if r.GetId() == 0 {
+		if out, err := s.cancelVMFailback(ctx, redoubt.GroupID(r.GetGroup())); out != nil || err != nil {
+			return out, err
+		}
+	}
 	j, err := s.target.Exports.CancelJob(asked(ctx), redoubt.GroupID(r.GetGroup()), r.GetId())
 	if err != nil {
 		return nil, err

@@ -256,6 +256,9 @@ func (p planSite) exportsAt(ctx context.Context, node redoubt.NodeID, id redoubt
 
 // failback moves the writer back, after reverse replication if that was not on.
 func (p planSite) failback(ctx context.Context, m plan.Move) error {
+	if handled, err := p.failbackThroughVCenter(ctx, m); handled || err != nil {
+		return err
+	}
 	if err := p.idle(ctx, m.Group); err != nil {
 		return err
 	}

@@ -92,6 +92,9 @@ func (s *plans) previewGroup(ctx context.Context, v groupPreview, step plan.Step
 	case g.State == catalog.StateFailoverCommitPending:
 		v.add("state", states.CheckFailed, "the group's failover is not committed", fmt.Sprintf("first commit the failover with `redoubt plan commit RUN` or `redoubt failover commit %s`", g.ID))
 		return
+	case states.Writer(g.Writer).IsNode() && s.target.hasVM(g.ID):
+		request.Kind, request.Node, request.AllSteps = catalog.JobFailback.String(), "", true
+		request.CreateVm, request.RescueAddress = step.Group.CreateVM, step.Group.RescueAddress
 	case g.State == catalog.StateFailedOver: // the checks of a failback would refuse what the run does first
 		v.add("state", states.CheckWarning, fmt.Sprintf("reverse replication is not running: the plan will start it and wait until %s has caught up", g.Source), "")
 		return

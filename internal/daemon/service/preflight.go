@@ -26,6 +26,10 @@ var checkLists = map[catalog.JobKind][]func(*preflight, context.Context){
 		(*preflight).checkOldPrimary, (*preflight).checkAddressesAtHome},
 }
 
+// allStepsChecks replace those of a failback that has yet to commit and to replicate back.
+var allStepsChecks = []func(*preflight, context.Context){(*preflight).checkNode, (*preflight).checkProduction,
+	(*preflight).checkMachineAtRunner, (*preflight).checkAllSteps}
+
 // testFailoverKind asks CheckFailover about a test failover, which is not a job.
 const testFailoverKind = "test-failover"
 
@@ -42,6 +46,7 @@ type preflight struct {
 
 	results   []*adminv1.FailoverCheck
 	outage    *adminv1.OutageEstimate
+	vm        *adminv1.FailbackVM
 	unflushed []string // the clients of a host that is too old to flush or report them
 	refusal   error    // of the first check that failed
 }
@@ -58,7 +63,11 @@ func (s *failovers) CheckFailover(ctx context.Context, r *adminv1.CheckFailoverR
 	p.dryRun = true
 	err = withQuorum(ctx, s.target.Node, p.op(), r.GetGroup(), func(ctx context.Context) error {
 		p.pass("quorum", "the secondary site has a quorum")
-		return p.run(ctx)
+		err := p.run(ctx)
+		if err == nil && p.refusal != nil && p.kind == catalog.JobFailback && !r.GetAllSteps() && p.checkVM(ctx) {
+			p.warn("all-steps", "no rescue system is running yet", "add --all-steps to boot one through vCenter")
+		}
+		return err
 	})
 	if _, lost := errors.AsType[*noQuorum](err); lost {
 		p.results = nil // The other results cannot be trusted.
@@ -66,7 +75,7 @@ func (s *failovers) CheckFailover(ctx context.Context, r *adminv1.CheckFailoverR
 	} else if err != nil {
 		return nil, err
 	}
-	return &adminv1.CheckFailoverResponse{Checks: p.results, Ready: p.refusal == nil, Node: s.node.Name, Outage: p.outage}, nil
+	return &adminv1.CheckFailoverResponse{Checks: p.results, Ready: p.refusal == nil, Node: s.node.Name, Outage: p.outage, Vm: p.vm}, nil
 }
 
 // checkTest checks the recovery point of a test failover.
@@ -90,12 +99,16 @@ func (s *failovers) checkFirst(ctx context.Context, r *adminv1.CheckFailoverRequ
 	if err != nil {
 		return nil, nil, err
 	}
+	return p.warnings(), p.unflushed, p.refusal
+}
+
+func (p *preflight) warnings() (warnings []string) {
 	for _, c := range p.results {
 		if c.Result == states.CheckWarning {
 			warnings = append(warnings, strings.TrimSuffix(c.Text+"; "+c.Hint, "; "))
 		}
 	}
-	return warnings, p.unflushed, p.refusal
+	return warnings
 }
 
 func (s *failovers) newPreflight(r *adminv1.CheckFailoverRequest) (*preflight, error) {
@@ -104,6 +117,9 @@ func (s *failovers) newPreflight(r *adminv1.CheckFailoverRequest) (*preflight, e
 	}
 	for kind, checks := range checkLists {
 		if kind.String() == r.GetKind() {
+			if kind == catalog.JobFailback && r.GetAllSteps() {
+				checks = allStepsChecks
+			}
 			return &preflight{failovers: s, request: r, kind: kind, checks: checks, id: redoubt.GroupID(r.GetGroup())}, nil
 		}
 	}

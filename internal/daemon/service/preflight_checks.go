@@ -35,6 +35,10 @@ func (p *preflight) checkState(ctx context.Context) error {
 	}
 	err := p.target.Exports.CheckState(ctx, p.id, p.kind)
 	p.g, _ = p.target.Node.Catalog().Group(p.id)
+	if p.kind == catalog.JobFailback && p.request.GetAllSteps() && errors.Is(err, redoubt.ErrState) &&
+		(p.g.State == catalog.StateFailoverCommitPending || p.g.State == catalog.StateFailedOver) {
+		err = nil
+	}
 	switch {
 	case err == nil:
 		p.pass("state", "the group's state is %s", p.g.State)

@@ -122,7 +122,7 @@ func (p *preflight) checkMachineAtRunner(ctx context.Context) {
 	case atRunner:
 		p.pass("machine", "the VM is ready to be moved back from runner %s", placed.Runner)
 	}
-	if shutDown && dispatch.IsMachine(p.g.Disks) {
+	if shutDown && dispatch.IsMachine(p.g.Disks) && !(p.request.GetAllSteps() && p.isServer()) { // Its rescue system may not run yet.
 		p.checkStartAtHome(ctx, atRunner && placed.State != runner.Off)
 	}
 	p.checkClients()

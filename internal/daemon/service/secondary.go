@@ -102,6 +102,7 @@ func (s *secondary) group(g catalog.Group) *adminv1.Group {
 		out.Reverse = reverseStatus(p.Reverse, g)
 	}
 	s.notePlacements(out)
+	out.VmFailback, out.VmwareGuest = s.vmFailbackStatus(g), s.target.hasVM(g.ID)
 	fault := s.target.Exports.Fault(g)
 	out.Error, out.Hint = fault.Text, fault.Hint
 	return out

@@ -193,6 +193,9 @@ func New(n Node, src Source, t *Target) *Service {
 	s.files.host, s.files.branchTests = n, ts
 	st.requests = s.heldRequests
 	s.eventLog = &eventLog{roles: both, life: s.watch.life}
+	if t != nil {
+		s.failovers.vms = newVMSite(s)
+	}
 	if t != nil && t.Registrar != nil {
 		t.Registrar.ReserveNames(s.nameInUse)
 		t.Registrar.OnJoin(func(j enrol.Join) { n.Events.Record(joinEvent(j)) })

@@ -81,6 +81,7 @@ type Grant struct {
 	Labels   map[string]string `json:"labels,omitempty"`
 	Uses     int               `json:"uses"`
 	Used     int               `json:"used"`
+	LastUsed time.Time         `json:"last_used,omitzero"`
 	Ends     time.Time         `json:"ends"`
 	By       string            `json:"by"`
 }
@@ -212,7 +213,7 @@ func (b *book) redeem(secret string, role pki.Role) (Grant, error) {
 	case g.Used >= g.Uses:
 		return no("the token is used up (%d of %d uses)", g.Used, g.Uses)
 	}
-	g.Used++
+	g.Used, g.LastUsed = g.Used+1, b.now
 	put(b, tokenTable, g.ID(), &g)
 	return g, nil
 }

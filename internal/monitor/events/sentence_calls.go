@@ -70,6 +70,7 @@ var phrases = map[string]string{
 	"MoveProduction":      "move the production disks of <group>[ to node {node}]",
 	"ReverseReplicate":    "start reverse replication of <group>",
 	"Failback":            "order the failback of <group>[ by force{force}][ without comparing the disks{unproven}]",
+	"StartVMFailback":     "order the failback of <group> through vCenter[ by force{force}][ to a new VM if the old one is gone{create_vm}]",
 	"Rollback":            "roll <group> back",
 	"Resynchronise":       "start a resynchronisation of <group>",
 	"CancelJob":           "cancel the job[ {id}] of <group>",

@@ -84,7 +84,8 @@ func isSameDisk(known, present server.Disk) bool {
 }
 
 // mapDisks chooses a local disk for each wanted one: the one that is named by its serial number, WWID
-// or path, or else the server's own, or else the smallest blank one.
+// or path, or else the server's own, or else a blank one of the same name and size, or
+// else the smallest blank one.
 func mapDisks(wanted []server.Disk, local []localDisk, named map[string]string, sameComputer bool) ([]target, error) {
 	const op = "choose a disk"
 	free, targets := slices.Clone(local), make([]target, len(wanted))
@@ -129,6 +130,17 @@ func mapDisks(wanted []server.Disk, local []localDisk, named map[string]string, 
 			take(t, i, isOwn)
 		default:
 			take(t, i, isSimilar)
+		}
+	}
+
+	// A rebuilt machine has each disk in its old place, which matters for the one that it boots from.
+	for n := range targets {
+		t := &targets[n]
+		inPlace := func(d localDisk) bool {
+			return d.content == blank && t.fits(d) && d.Device == t.want.Device && d.Size == t.want.Size
+		}
+		if i := slices.IndexFunc(free, inPlace); i >= 0 && t.why == "" {
+			take(t, i, isBlank)
 		}
 	}
 

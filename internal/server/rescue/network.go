@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/netip"
 	"os"
 	"os/exec"
 	"strings"
@@ -13,34 +12,11 @@ import (
 
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+	"github.com/redoubt-dr/redoubt/internal/site/config"
 )
 
 // Network is a static network configuration. The zero value selects DHCP.
-type Network struct {
-	Address      netip.Prefix
-	Gateway, DNS netip.Addr
-}
-
-// parseNetwork reads "dhcp", or "ADDRESS/PREFIX [GATEWAY [DNS]]".
-func parseNetwork(text string) (n Network, _ error) {
-	if text == "dhcp" {
-		return n, nil
-	}
-	f := append(strings.Fields(text), "", "", "", "")
-	err := errors.Join(n.Address.UnmarshalText([]byte(f[0])), n.Gateway.UnmarshalText([]byte(f[1])), n.DNS.UnmarshalText([]byte(f[2])))
-	if err != nil || f[3] != "" {
-		return Network{}, refuse("set up the network", "for example: 192.0.2.9/24 192.0.2.1", "%q is not a network configuration", text)
-	}
-	return n, nil
-}
-
-// String returns the address, or "dhcp".
-func (n Network) String() string {
-	if !n.Address.IsValid() {
-		return "dhcp"
-	}
-	return n.Address.String()
-}
+type Network = config.Network
 
 // links configures the network interfaces of the image.
 type links struct {

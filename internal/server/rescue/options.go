@@ -27,6 +27,10 @@ type Options struct {
 	Disks map[string]string
 	// Yes skips the confirmation if each disk is the server's own, blank, or in Disks.
 	Yes bool
+	// Managed says that a node controls the computer's power and boot order. The rescue system then
+	// keeps trying to join, with each of Networks in turn, and powers off after the failback.
+	Managed  bool
+	Networks []Network
 }
 
 func refuse(op, hint, format string, v ...any) error {

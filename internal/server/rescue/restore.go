@@ -50,7 +50,11 @@ func (r *restore) run(ctx context.Context) (start bool, _ error) {
 			return false, err
 		}
 	}
-	r.Console.print("Remove the rescue image now, so that the next start is from the disks.\nReady. On a node, run:\n  redoubt reverse %[1]s --wait\n  redoubt failback %[1]s", r.was.Group)
+	if r.Managed {
+		r.Console.print("Ready. The secondary site performs the remaining steps.")
+	} else {
+		r.Console.print("Remove the rescue image now, so that the next start is from the disks.\nReady. On a node, run:\n  redoubt reverse %[1]s --wait\n  redoubt failback %[1]s", r.was.Group)
+	}
 	if err := r.awaitFailback(ctx, t); err != nil {
 		return false, err
 	}

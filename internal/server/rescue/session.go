@@ -89,6 +89,9 @@ func (s *Session) Run(ctx context.Context) (start bool, _ error) {
 	})
 	switch {
 	case err != nil:
+	case s.Managed:
+		s.Console.print("Turning the computer off, so that the secondary site can remove the rescue image.")
+		return false, nil
 	case start:
 		s.Console.print("Restarting from the server's disks.")
 	default:
@@ -99,6 +102,9 @@ func (s *Session) Run(ctx context.Context) (start bool, _ error) {
 
 // join gets a certificate, and returns the daemon's configuration. It asks again after each failure.
 func (s *Session) join(ctx context.Context) (*config.Config, error) {
+	if s.Managed {
+		return s.joinUnattended(ctx)
+	}
 	for ask := s.Token == ""; ; ask = true {
 		var cfg *config.Config
 		token, err := s.readAnswers(ctx, ask)
@@ -112,6 +118,25 @@ func (s *Session) join(ctx context.Context) (*config.Config, error) {
 			s.Console.print("If the server has already failed back, remove the rescue image and restart.")
 		}
 	}
+}
+
+func (s *Session) joinUnattended(ctx context.Context) (cfg *config.Config, _ error) {
+	token, err := enrol.ParseRescueToken(s.Token)
+	if err != nil {
+		return nil, err
+	}
+	attempt := 0
+	err = s.retry(ctx, func(ctx context.Context) (err error) {
+		if len(s.Networks) > 0 {
+			s.Network = s.Networks[attempt%len(s.Networks)]
+		}
+		attempt++
+		if cfg, err = s.joinWith(ctx, token); errors.Is(err, redoubt.ErrDenied) {
+			_ = uptime.Sleep(ctx, time.Minute) // Each refusal is an event at the site.
+		}
+		return err
+	})
+	return cfg, err
 }
 
 // readAnswers returns the token. With ask, the operator may first change it and the network.
@@ -133,7 +158,7 @@ func (s *Session) readAnswers(ctx context.Context, ask bool) (token enrol.Token,
 	s.Token = token.String()
 	answer, err = s.Console.ask(ctx, fmt.Sprintf("Enter ADDRESS/PREFIX [GATEWAY [DNS]] or dhcp, or press Enter for %s.", s.Network))
 	if answer != "" {
-		s.Network, err = parseNetwork(answer)
+		s.Network, err = config.ParseNetwork(answer)
 	}
 	return token, err
 }

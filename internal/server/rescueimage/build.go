@@ -31,6 +31,7 @@ type Spec struct {
 	Root    string // the system that has the kernel, its modules and firmware, and the signed boot loaders
 	Kernel  string // its version; empty selects the running kernel, or the only one in Root
 	Daemon  string // the path of redoubtd
+	TempDir string // where the image is assembled; empty selects the system's directory
 	Options rescue.Options
 }
 
@@ -45,14 +46,11 @@ type Result struct {
 
 // Build writes an image to w. It changes nothing but a temporary directory.
 func Build(ctx context.Context, w io.Writer, s Spec) (r Result, _ error) {
-	if err := checkTools(ctx); err != nil {
-		return r, err
-	}
-	k, err := findKernel(s.Root, s.Kernel)
+	k, err := s.check(ctx)
 	if err != nil {
 		return r, err
 	}
-	dir, err := os.MkdirTemp("", "redoubt-rescue-")
+	dir, err := os.MkdirTemp(s.TempDir, "redoubt-rescue-")
 	if err != nil {
 		return r, err
 	}
@@ -69,7 +67,7 @@ func Build(ctx context.Context, w io.Writer, s Spec) (r Result, _ error) {
 		_, err = run(ctx, mkrescue(), "--locales=", "--fonts=", "--themes=", "-o", iso, tree, "-volid", rescue.VolumeLabel)
 	}
 	if err != nil {
-		return r, &redoubt.Error{Op: opBuild, Err: err, Hint: "run the command as root, with 500 MiB free in " + os.TempDir()}
+		return r, &redoubt.Error{Op: opBuild, Err: err, Hint: "the build needs to read the kernel and its modules, and 500 MiB of free space in " + filepath.Dir(dir)}
 	}
 	f, err := os.Open(iso)
 	if err != nil {
@@ -79,6 +77,33 @@ func Build(ctx context.Context, w io.Writer, s Spec) (r Result, _ error) {
 	r.Kernel = k.version
 	r.Size, err = io.Copy(w, f)
 	return r, err
+}
+
+// ErrKernel means that Spec.Root has no usable kernel.
+var ErrKernel = errors.New("no usable kernel")
+
+// Check fails if a program that Build needs is missing, or the kernel cannot be read.
+func Check(ctx context.Context, s Spec) error {
+	_, err := s.check(ctx)
+	return err
+}
+
+func (s Spec) check(ctx context.Context) (kernel, error) {
+	if err := checkTools(ctx); err != nil {
+		return kernel{}, err
+	}
+	k, err := findKernel(s.Root, s.Kernel)
+	if err != nil {
+		return k, err
+	}
+	for _, path := range []string{k.image, filepath.Join(k.modules, "modules.dep")} {
+		f, err := os.Open(path)
+		if err != nil {
+			return k, &redoubt.Error{Op: opBuild, Err: redoubt.NewRemoteError("cannot read the kernel: "+err.Error(), err, ErrKernel), Hint: "run the command as root"}
+		}
+		f.Close()
+	}
+	return k, nil
 }
 
 // checkTools names all missing packages. Without its modules for a platform, GRUB would leave that out silently.

@@ -55,7 +55,7 @@ func findKernel(root, version string) (kernel, error) {
 	if len(versions) > 0 {
 		hint = "choose one of these with --kernel: " + strings.Join(versions, ", ")
 	}
-	return kernel{}, &redoubt.Error{Op: opBuild, Err: redoubt.NewRemoteError(fmt.Sprintf("%s has no kernel %s with its modules", root, version), redoubt.ErrNotFound), Hint: hint}
+	return kernel{}, &redoubt.Error{Op: opBuild, Err: redoubt.NewRemoteError(fmt.Sprintf("%s has no kernel %s with its modules", root, version), redoubt.ErrNotFound, ErrKernel), Hint: hint}
 }
 
 // readsZstd reports whether the kernel is known to unpack such an initramfs.

@@ -71,6 +71,7 @@ var table = map[string]Call{
 		Variant: &Variant{When: forced, By: stoppedHost, Op: "re-enable writes to group"}},
 	"ReverseReplicate":  {By: node, Op: "start reverse replication of", Forward: forward(ToWriter, client.ReverseReplicate), Safeguard: PartOfFailover, Command: "reverse"},
 	"Failback":          {By: node, Op: "start the failback of", Forward: forward(ToWriter, client.Failback), Safeguard: PartOfFailover, Urgent: true, Command: "failback"},
+	"StartVMFailback":   {By: node, Op: "start the failback of", Forward: forward(ToWriter, client.StartVMFailback), Safeguard: PartOfFailover, Urgent: true, Command: "failback"}, // The caller never sees the rescue token.
 	"Rollback":          {By: node, Op: "roll back group", Safeguard: PartOfFailover, Urgent: true, Command: "rollback"},
 	"CheckFailover":     {By: node, Op: "check a failover of", Forward: forward(ToFailoverNode, client.CheckFailover), Quorum: QuorumUnused}, // It reports a missing quorum itself.
 	"CheckReachability": {By: anyDaemon},

@@ -156,6 +156,9 @@ func (k *checker) target(c *Config) {
 	}
 	k.size("target.production_memory", t.ProductionMemory, 64*MiB, TiB)
 	k.duration("target.repair.lag", t.Repair.Lag, Duration(10*time.Millisecond), Duration(time.Minute))
+	if t.RescueRoot != "" {
+		k.path("target.rescue_root", t.RescueRoot)
+	}
 	k.checks(t.Checks)
 	k.size("target.compare_rate", t.CompareRate, MiB, 16*GiB)
 	if t.Domain != "" {

@@ -135,6 +135,7 @@ type Target struct {
 	Repair           Repair   `yaml:"repair"`
 	CompareRate      Size     `yaml:"compare_rate"` // Bytes per second that comparisons with hosts may read on this node, 1MiB to 16GiB. Those of a VM that is down are exempt.
 	Checks           Checks   `yaml:"checks"`
+	RescueRoot       string   `yaml:"rescue_root"` // Directory with boot/vmlinuz-VERSION and lib/modules/VERSION, from which this node builds rescue images for VMware guests. Default: /.
 }
 
 // Checks says how this node checks recovery points.

@@ -102,6 +102,12 @@ var (
 	ServerFailedOver = FailedOver.variant(Warning, FailedOver.text,
 		"build an image with `redoubt server rescue-image FILE`, boot the server from it, and enter a token from "+
 			"`redoubt token create --role rescue --name {host}`; when it prints Ready, run `redoubt reverse {group} --wait`")
+	GuestFailedOver = FailedOver.variant(Warning, FailedOver.text,
+		"to return the server to its VM through vCenter, run `redoubt failback {group} --all-steps`")
+	VMFailbackWaits = define("vm-failback", Rising, "docs/emergency/server-failback.md",
+		"the failback through vCenter is {activity}, and keeps trying after this error: {error}", "")
+	VMFailbackFailed = VMFailbackWaits.variant(Warning,
+		"the failback through vCenter did not complete: {error}", "")
 	Fenced = define("fenced", Warning, "docs/emergency/failback.md",
 		"this host's disks are read-only, because the group has failed over: {cause}",
 		"to replicate back to this host, run `redoubt reverse {group}` at the secondary site")

@@ -2,10 +2,12 @@ package dispatch
 
 import (
 	"context"
+	"net/netip"
 	"slices"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/vm"
+	"github.com/redoubt-dr/redoubt/internal/vm/readdress"
 	"github.com/redoubt-dr/redoubt/internal/vm/runner"
 	"github.com/redoubt-dr/redoubt/target/export"
 	"github.com/redoubt-dr/redoubt/timeline"
@@ -39,6 +41,21 @@ func (d *Dispatcher) newestDefinition(ctx context.Context, id redoubt.GroupID) (
 	}
 	defer func() { _ = v.Close() }()
 	return vm.Read(readerAt(func(p []byte, off uint64) error { return v.ReadAt(disks[i].ID, p, off) }))
+}
+
+// HomeAddresses returns the static addresses that a machine has at home, and those of them that its
+// copy may be using.
+func (d *Dispatcher) HomeAddresses(ctx context.Context, id redoubt.GroupID) (home readdress.Facts, inUse []netip.Addr, _ error) {
+	def, err := d.newestDefinition(ctx, id)
+	if err != nil || def.Observed == nil {
+		return home, nil, err
+	}
+	if home = def.Observed.Addresses.Bounded(); !d.Readdressed(id) {
+		for _, p := range home.Addresses {
+			inUse = append(inUse, p.Addr())
+		}
+	}
+	return home, inUse, nil
 }
 
 // collect writes the firmware variables and the TPM that a machine has at its runner into

@@ -8,6 +8,7 @@ import { Card, Facts, Progress } from "../../ui/layout";
 import { Hint, Notice } from "../../ui/notice";
 import { ProductionDisks } from "./disks";
 import { ConfirmClients, Preflight, unanswered, usePreflight } from "./preflight";
+import { FailBackVM } from "./vmware";
 
 export function Home({ group, warn }: { group: Group; warn: (warnings: string[]) => void }) {
   const { id, source } = group;
@@ -26,6 +27,7 @@ export function Home({ group, warn }: { group: Group; warn: (warnings: string[])
         <CatchingUp source={source} reverse={group.reverse} />
       )}
       <div class="row">
+        {group.vmwareGuest && <FailBackVM group={group} warn={warn} />}
         {allows(group, "ReverseReplicate") && (
           <Action label="Replicate back" kind="primary" name={id} run={() => api.reverseReplicate({ group: id })}>
             <p>

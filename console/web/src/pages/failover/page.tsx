@@ -22,6 +22,7 @@ import { History, JobSteps, Unflushed } from "./jobs";
 import { AddressCard, BootProof, Machine } from "./machine";
 import { Receipt } from "./receipt";
 import { Tests } from "./tests";
+import { VMFailbackProgress } from "./vmware";
 
 const stages = ["Choose", "Fail over", "Commit", "Replicate back", "Fail back"] as const;
 
@@ -63,6 +64,7 @@ export function Failover({ group, query }: GroupProps) {
         ))}
       </ol>
       <Warnings of={warnings} />
+      <VMFailbackProgress group={group} />
       {stage === "Choose" && job?.error && (
         <Notice tone="warn">
           <strong>The last job did not finish.</strong> {sentence(job.error)}

@@ -10,7 +10,10 @@ import { CheckResult } from "../../states";
 import { Checks } from "../../ui/checks";
 import { Loading, Notice } from "../../ui/notice";
 
-type Request = Pick<MessageInitShape<typeof CheckFailoverRequestSchema>, "kind" | "node" | "noMachine">;
+type Request = Pick<
+  MessageInitShape<typeof CheckFailoverRequestSchema>,
+  "kind" | "node" | "noMachine" | "allSteps" | "createVm"
+>;
 
 /** Keeps the checks up to date. Without a request nothing is checked. */
 export function usePreflight(group: Group, request?: Request, point = "latest"): Loaded<CheckFailoverResponse | null> {

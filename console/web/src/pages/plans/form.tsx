@@ -73,6 +73,8 @@ function PlanGroup({ at }: { at: Path }) {
     node: node("Serving node", "Overrides the default node."),
     hydrate: { label: "Copy the disks to the node in the background", kind: "flag" },
     no_machine: { label: "Do not start the VM", kind: "flag" },
+    create_vm: { label: "At a failback, create the VMware VM if it is gone", kind: "flag" },
+    rescue_address: { label: "Address of the rescue system in a VMware VM" },
   };
   return (
     <>

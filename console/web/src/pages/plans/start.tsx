@@ -42,7 +42,7 @@ const ways = {
     kind: "planned",
     direction: "failback",
     title: "Failback",
-    text: "Production moves back to the primary site. No writes are lost.",
+    text: "Production moves back without loss. The old disks of VMware guests are overwritten.",
   },
 };
 
