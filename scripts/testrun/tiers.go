@@ -508,6 +508,12 @@ var tiers = []*group{
 		tests:   map[string]string{"systest": `TestServerBenchmark TestServerCopyBoots TestServerPlannedFailover TestServerReboots TestServerStaysProtected TestServerUnplannedFailover`},
 		timeout: 60 * time.Minute,
 	},
+	// Two failbacks of a VMware guest, through a simulated vCenter.
+	{
+		tier:    long,
+		tests:   map[string]string{"systest": `TestServerFailsBackThroughVCenter`},
+		timeout: 60 * time.Minute,
+	},
 	// Tests that skip without their flag.
 	{
 		tier: long,

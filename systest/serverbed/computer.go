@@ -30,6 +30,8 @@ type Computer struct {
 	Data string // a second one, or empty
 	UEFI bool
 	CPUs int
+	// Restarts lets a system that has booted from a CD restart. Otherwise that powers the computer off.
+	Restarts bool
 
 	host     *virt.Host
 	number   int
@@ -75,7 +77,10 @@ func (c *Computer) Start(iso string) error {
 		args += " -drive if=pflash,format=raw,readonly=on,file=/usr/share/OVMF/OVMF_CODE_4M.fd -drive if=pflash,format=raw,file=" + c.Dir + "/vars"
 	}
 	if iso != "" {
-		args += " -drive if=none,id=cd,format=raw,readonly=on,file=" + iso + " -device ide-cd,drive=cd,bootindex=0 -no-reboot"
+		args += " -drive if=none,id=cd,format=raw,readonly=on,file=" + iso + " -device ide-cd,drive=cd,bootindex=0"
+		if !c.Restarts {
+			args += " -no-reboot"
+		}
 	} else if c.UEFI {
 		args += " -drive if=ide,format=raw,file.locking=off,file=" + c.Disk
 	}
