@@ -43,6 +43,11 @@ func (c Client) PowerOff(ctx context.Context, vm vcenter.Ref) ([]vcenter.Change,
 	return c.change(ctx, vcenter.ChangePowerOff, vm, func(api API) ([]vcenter.Change, error) { return api.PowerOff(ctx, vm) })
 }
 
+// PowerOn is vcenter.Client.PowerOn.
+func (c Client) PowerOn(ctx context.Context, vm vcenter.Ref) ([]vcenter.Change, error) {
+	return c.change(ctx, vcenter.ChangePowerOn, vm, func(api API) ([]vcenter.Change, error) { return api.PowerOn(ctx, vm) })
+}
+
 // BootImage is vcenter.Client.BootImage.
 func (c Client) BootImage(ctx context.Context, vm vcenter.Ref, file string) ([]vcenter.Change, error) {
 	return c.change(ctx, vcenter.ChangeAttach, vm, func(api API) ([]vcenter.Change, error) { return api.BootImage(ctx, vm, file) })

@@ -52,6 +52,7 @@ type API interface {
 	Inventory(context.Context) (vcenter.Inventory, error)
 	Describe(context.Context, vcenter.Ref) (vcenter.Description, error)
 	PowerOff(context.Context, vcenter.Ref) ([]vcenter.Change, error)
+	PowerOn(context.Context, vcenter.Ref) ([]vcenter.Change, error)
 	BootImage(ctx context.Context, vm vcenter.Ref, file string) ([]vcenter.Change, error)
 	RestoreBoot(context.Context, vcenter.Ref, vcenter.Boot) ([]vcenter.Change, error)
 	Create(ctx context.Context, hardware vcenter.Hardware, key string) (vcenter.Ref, []vcenter.Change, error)
