@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -87,7 +88,43 @@ func currentChange(dir string) (change, error) {
 	}
 	c := strings.FieldsFunc(files, func(r rune) bool { return r == 0 })
 	fmt.Printf("%d files differ from %.12s\n", len(c), base)
+	if i := slices.Index(c, "go.mod"); i >= 0 {
+		before, errBefore := git(dir, "show", base+":go.mod")
+		after, errAfter := os.ReadFile(filepath.Join(dir, "go.mod"))
+		if errBefore == nil && errAfter == nil && onlyAddsModules(before, string(after)) {
+			c = slices.Delete(c, i, i+1) // Only changed files can import the new modules.
+		}
+	}
 	return c, nil
+}
+
+// onlyAddsModules reports whether two versions of go.mod differ only by requirements for new modules,
+// by comments, and in their layout.
+func onlyAddsModules(before, after string) bool {
+	old, now := directives(before), directives(after)
+	for directive := range now {
+		if strings.HasPrefix(directive, "require ") && !old[directive] {
+			delete(now, directive)
+		}
+	}
+	return maps.Equal(old, now)
+}
+
+// directives returns the lines of a go.mod, with the verb of a block before each line in it.
+func directives(text string) map[string]bool {
+	set, block := map[string]bool{}, ""
+	for line := range strings.Lines(text) {
+		line, _, _ = strings.Cut(line, "//")
+		switch line = strings.Join(strings.Fields(line), " "); {
+		case line == ")":
+			block = ""
+		case strings.HasSuffix(line, "("):
+			block = strings.TrimSuffix(line, "(")
+		case line != "":
+			set[block+line] = true
+		}
+	}
+	return set
 }
 
 const (

@@ -160,4 +160,25 @@ func TestChangeIsReadFromGit(t *testing.T) {
 		commit("23:20", passedFile, unusable+"\n")
 		changed("", passedFile, "late", "later", releasesFile, "vm.go")
 	}
+
+	const modules = "module m\n\ngo 1.26.0\n\nrequire (\n\ta.org/a v1.0.0\n\tb.org/b v1.0.0 // indirect\n)\n"
+	base := commit("23:30", "go.mod", modules)
+	changed("HEAD~1", "go.mod")
+	for _, text := range []string{
+		modules + "require c.org/c v1.0.0\n",
+		strings.Replace(modules, "\tb.org/b v1.0.0 // indirect", "\tc.org/c v2.0.0\n)\nrequire (\n\tb.org/b v1.0.0", 1),
+	} {
+		commit("23:40", "go.mod", text)
+		changed(base)
+	}
+	for _, text := range []string{
+		strings.Replace(modules, "1.26.0", "1.26.1", 1),
+		strings.Replace(modules, "b v1.0.0", "b v1.0.1", 1) + "require c.org/c v1.0.0\n",
+		strings.Replace(modules, "\ta.org/a v1.0.0\n", "", 1),
+		modules + "toolchain go1.27.0\n",
+		modules + "replace (\n\ta.org/a => c.org/c v1.0.0\n)\n",
+	} {
+		commit("23:50", "go.mod", text)
+		changed(base, "go.mod")
+	}
 }
