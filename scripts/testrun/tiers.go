@@ -23,7 +23,7 @@ const (
 type group struct {
 	tier    tier
 	tests   map[string]string // by package: names, separated by white space
-	code    []string          // rules (see matches); if there are any, CI runs the tests only for a change there or of go.mod
+	code    []string          // rules (see matches); if there are any, CI runs the tests only for a change there or of a version in go.mod
 	args    []string          // further flags of the test binary
 	timeout time.Duration     // for each test; 0 means testTimeout
 
@@ -92,7 +92,7 @@ var tiers = []*group{
 			"internal/restore/imagefile": `TestImageFile`,
 			"internal/restore/filetree":  `TestNobodyGainsAccess TestRestoreInPlaceSparesMountsAndPrivilegedPrograms`,
 			"internal/server/reboot":     `TestAWritableFileSystemGivesNoEvidence TestEvidenceOfABusyXFS TestEvidenceOfRealFileSystems TestFileIsWrittenBeneathItsFileSystem`,
-			"plan":                       `TestTheDNSExampleMovesRecordsAndMovesThemBack`,
+			"plan":                       `TestTheDNSExampleMovesRecordsAndMovesThemBack TestTheFenceExamplePowersOneServerOff`,
 			"target":                     `TestHistory`,
 			"source": `TestAppBookmarkOfAFileSystem TestDataDirIsMissed TestDeviceGetsABetterName TestDevicesChangeNames
 				TestDeviceChangedWhileStopped TestNBDClients TestSecondaryRemembersTheGroup`,
