@@ -1,6 +1,11 @@
 package vcenter
 
-import "github.com/redoubt-dr/redoubt"
+import (
+	"strings"
+	"unicode"
+
+	"github.com/redoubt-dr/redoubt"
+)
 
 // A Cause is a reason for which an operation fails. Test for it with errors.Is, which also matches
 // the corresponding condition of package redoubt.
@@ -46,7 +51,10 @@ type Failure struct {
 	Hint    string `json:"hint,omitempty"`
 }
 
-func (f *Failure) Error() string { return f.Message }
+// Error returns the message as one line without control characters, because it can quote vCenter.
+func (f *Failure) Error() string {
+	return strings.Join(strings.FieldsFunc(f.Message, func(r rune) bool { return !unicode.IsGraphic(r) }), " ")
+}
 
 // Unwrap returns the cause.
 func (f *Failure) Unwrap() error { return f.Cause }

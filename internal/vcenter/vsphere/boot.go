@@ -4,7 +4,6 @@ import (
 	"context"
 	"os"
 	"slices"
-	"strings"
 
 	"github.com/vmware/govmomi/object"
 	"github.com/vmware/govmomi/vim25/mo"
@@ -119,7 +118,7 @@ func (s *session) answer(ctx context.Context, m machine) error {
 			}
 		}
 	}
-	return fail(vcenter.ErrRefused, "answer it in the vSphere Client, and try again", "VM %s waits for the answer to a question: %s", m.Name, strings.Join(strings.Fields(question.Text), " "))
+	return fail(vcenter.ErrRefused, "answer it in the vSphere Client, and try again", "VM %s waits for the answer to a question: %s", m.Name, question.Text)
 }
 
 func bootOf(m machine) (boot vcenter.Boot) {

@@ -106,7 +106,7 @@ func (s *session) inventory(ctx context.Context) (inventory vcenter.Inventory, e
 	}
 	attached, err := s.tags(ctx, refs)
 	if err != nil {
-		inventory.TagsError = s.explain(err).Message
+		inventory.TagsError = s.explain(err).Error()
 	}
 	for i, ref := range refs {
 		inventory.VMs[i].Tags = attached[ref.Reference().Value]
