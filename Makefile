@@ -19,8 +19,8 @@ help:
 ##@ Every day
 
 .PHONY: build
-build: ## build bin/redoubtd and bin/redoubt
-	$(GO) build -trimpath -ldflags '$(LDFLAGS)' -o bin/ ./cmd/redoubtd ./cmd/redoubt
+build: ## build bin/redoubtd, bin/redoubt and bin/redoubt-vcenter
+	$(GO) build -trimpath -ldflags '$(LDFLAGS)' -o bin/ ./cmd/redoubtd ./cmd/redoubt ./cmd/redoubt-vcenter
 
 .PHONY: test
 test: ## run package tests and eight scenarios with real daemons; needs only Go (5 minutes); RUN=REGEXP
@@ -46,7 +46,7 @@ UNITS := redoubtd.service redoubtd@.service redoubtd.socket redoubt-files@.servi
 .PHONY: install
 install: ## install the built programs, systemd units, manual and examples under PREFIX (default /usr/local)
 	@[ -x $(BIN)/redoubt ] && [ -x $(BIN)/redoubtd ] || { echo "install: $(BIN) is empty: first run make build, as an ordinary user" >&2; exit 1; }
-	install -D -m 0755 -t $(DESTDIR)$(PREFIX)/bin $(BIN)/redoubt $(BIN)/redoubtd
+	install -D -m 0755 -t $(DESTDIR)$(PREFIX)/bin $(BIN)/redoubt $(BIN)/redoubtd $(wildcard $(BIN)/redoubt-vcenter)
 	install -d $(DESTDIR)/etc/systemd/system $(DESTDIR)$(PREFIX)/share/doc/redoubt
 	for unit in $(UNITS); do sed 's|/usr/bin/redoubt|$(PREFIX)/bin/redoubt|' packaging/$$unit > $(DESTDIR)/etc/systemd/system/$$unit || exit; done
 	install -D -m 0644 packaging/redoubt.sysusers.conf $(DESTDIR)$(PREFIX)/lib/sysusers.d/redoubt.conf
@@ -285,7 +285,7 @@ release: ## build the packages, archives, checksums and SBOMs of the last commit
 
 .PHONY: uninstall
 uninstall: ## remove the installed files, keeping configuration and data; first run systemctl disable --now redoubtd
-	rm -f $(DESTDIR)$(PREFIX)/bin/redoubt $(DESTDIR)$(PREFIX)/bin/redoubtd $(addprefix $(DESTDIR)/etc/systemd/system/,$(UNITS)) $(DESTDIR)$(PREFIX)/lib/sysusers.d/redoubt.conf
+	rm -f $(addprefix $(DESTDIR)$(PREFIX)/bin/,redoubt redoubtd redoubt-vcenter) $(addprefix $(DESTDIR)/etc/systemd/system/,$(UNITS)) $(DESTDIR)$(PREFIX)/lib/sysusers.d/redoubt.conf
 	rm -rf $(DESTDIR)$(PREFIX)/share/doc/redoubt $(DESTDIR)$(PREFIX)/share/redoubt/checks $(DESTDIR)/var/cache/redoubt-files
 
 .PHONY: clean

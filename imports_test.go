@@ -147,6 +147,14 @@ var importTable = []importRule{
 	{"scripts/testrun", nil},
 }
 
+// Hosts never need govmomi, which would add 11 MB to each program.
+func TestOnlyOneProgramLinksGovmomi(t *testing.T) {
+	out, err := exec.Command("go", "list", "-deps", "./cmd/redoubt", "./cmd/redoubtd").Output()
+	if err != nil || strings.Contains(string(out), "govmomi") {
+		t.Errorf("redoubt or redoubtd depends on govmomi, or go list failed: %v", err)
+	}
+}
+
 // testOnly is what no program may hold: the tests' source of chance.
 const testOnly = "internal/base/seeded"
 

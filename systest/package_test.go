@@ -32,6 +32,7 @@ func TestPackages(t *testing.T) {
 	s.says("redoubt version", "redoubt 1.0.0 ")
 	s.says("zcat /usr/share/man/man1/redoubt-failover-test.1.gz", "--at")
 	s.says("cat /usr/share/doc/redoubt/licences/github.com/hashicorp/raft/LICENSE", "Mozilla Public License")
+	s.checkVCenterProgram()
 	s.protect()
 
 	// This client cannot connect again: an upgrade that it notices is an error.
@@ -121,13 +122,23 @@ func (s packaged) checkRPM(t *testing.T) {
 		rpm --dbpath "$PWD/db" --checksig *.rpm
 		rpm --dbpath "$PWD/db" -qlvp *.rpm >list
 		files() { awk '/^-/ && !/zsh/ { sub(/^\./, "", $NF); print $NF, $1 }' | sort; }
-		diff <(files <list) <(dpkg-deb --contents *.deb | files)
+		diff <(files <list) <(for deb in *.deb; do dpkg-deb --contents $deb; done | files)
 		grep -q '^-rwxr-xr-x .* /usr/bin/redoubtd$' list
 		! grep ^d list | grep -v /usr/share/doc/redoubt`)
 	c.Dir = filepath.Join(s.Root, "srv/old")
 	if out, err := c.CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}
+}
+
+// checkVCenterProgram has redoubt-vcenter connect to a closed port, inside the sandbox of a node.
+func (s packaged) checkVCenterProgram() {
+	s.t.Helper()
+	s.says("cat /usr/share/doc/redoubt-vcenter/licences/github.com/vmware/govmomi/LICENSE*", "Apache License")
+	s.says(`cd /run/systemd/system && echo '{"operation": "check", "connection": {"address": "127.0.0.1:1"}}' >/run/request &&
+		{ cat /usr/lib/systemd/system/redoubtd.service /usr/share/doc/redoubt/packaging/target.conf | grep -Ev '^(Exec|Type|Restart=|Wants|State|Runtime|Configuration|\[Install|WantedBy)' &&
+		printf '%s\n' Type=oneshot StandardInput=file:/run/request StandardOutput=file:/run/reply ExecStart=-/usr/bin/redoubt-vcenter; } >probe.service &&
+		systemctl start probe && cat /run/reply`, "connection refused")
 }
 
 // protect has the packaged unit protect a disk, with two master targets next to it.

@@ -84,7 +84,7 @@ func TestPushInstallation(t *testing.T) {
 	t.Logf("first run: %d of %d hosts recover; %s", len(hosts[3:]), len(hosts), t1.do("cat /tmp/error"))
 
 	f["off"].build("1.0.1", "new")
-	f["off"].do("systemctl start ssh && dpkg --unpack /srv/new/*.deb") // as if it lost its power halfway
+	f["off"].do("systemctl start ssh && dpkg --unpack /srv/new/redoubt_*.deb") // as if it lost its power halfway
 	f["full"].do("umount /var/tmp")
 	f["sudoer"].do("systemctl disable --now redoubtd && rm /usr/bin/redoubtd")
 	f["rocky"].do("rm /usr/bin/redoubt")

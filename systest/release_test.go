@@ -16,11 +16,11 @@ func TestRelease(t *testing.T) {
 		number=$(git show HEAD:../internal/base/version/VERSION | tr - '~')
 		make -C .. release OUT="$out" ARCH=$arch
 		cd "$out"
-		test "$(sha256sum --check SHA256SUMS | wc -l)" = 6
+		test "$(sha256sum --check SHA256SUMS | wc -l)" = 9
 		version=$(dpkg-deb --field redoubt_*.deb Version)
 		version=${version%-1}
 		test "${version%%+git*}" = "$number"
-		test "$(rpm --query --package --queryformat '%{VERSION}' redoubt-*.rpm)" = "$version"
+		test "$(rpm --query --package --queryformat '%{VERSION}' redoubt-[0-9]*.rpm)" = "$version"
 		grep -qF "v$version" redoubtd_*.cdx.json
 		test -s NOTES.md
 
@@ -28,7 +28,10 @@ func TestRelease(t *testing.T) {
 		tar -xzf redoubt_*_linux_$arch.tar.gz -C usr --strip-components=1
 		usr/bin/redoubt version | grep -F "redoubt $version "
 		test "$(usr/bin/redoubtd --version)" = "redoubtd $version"
+		test "$(usr/bin/redoubt-vcenter --version)" = "redoubt-vcenter $version"
 		dpkg-deb --extract redoubt_*.deb deb
+		test ! -e deb/usr/bin/redoubt-vcenter
+		dpkg-deb --extract redoubt-vcenter_*.deb deb
 		diff --recursive --exclude=zsh deb/usr usr
 		tar -xzf redoubt_*_source.tar.gz -C source --strip-components=1
 		make -C source build

@@ -12,7 +12,7 @@ import (
 // What is installed is removed again, and nothing else.
 func TestUninstall(t *testing.T) {
 	bin, root := t.TempDir(), t.TempDir()
-	for name, mode := range map[string]os.FileMode{filepath.Join(bin, "redoubt"): 0o755, filepath.Join(bin, "redoubtd"): 0o755, filepath.Join(root, "mine"): 0o600} {
+	for name, mode := range map[string]os.FileMode{filepath.Join(bin, "redoubt"): 0o755, filepath.Join(bin, "redoubtd"): 0o755, filepath.Join(bin, "redoubt-vcenter"): 0o755, filepath.Join(root, "mine"): 0o600} {
 		if err := os.WriteFile(name, nil, mode); err != nil {
 			t.Fatal(err)
 		}
@@ -38,6 +38,9 @@ func TestUninstall(t *testing.T) {
 		}
 		if left := files(); len(left) < c.least || c.least == 1 && len(left) != 1 {
 			t.Errorf("after make %s there are %q", c.target, left)
+		}
+		if _, err := os.Stat(filepath.Join(root, "usr/local/bin/redoubt-vcenter")); c.target == "install" && err != nil {
+			t.Error(err)
 		}
 		units, _ := filepath.Glob("../../packaging/*.s[eo]*") // services and sockets
 		for _, unit := range units {

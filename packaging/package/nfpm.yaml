@@ -17,10 +17,10 @@ depends: [systemd]
 overrides:
   deb:
     recommends: [e2fsprogs, libnbd-bin, fuse3]
-    suggests: [libguestfs-tools, libguestfs-xfs]
+    suggests: [libguestfs-tools, libguestfs-xfs, redoubt-vcenter]
   rpm:
     recommends: [e2fsprogs, libnbd, nbdfuse]
-    suggests: [libguestfs]
+    suggests: [libguestfs, redoubt-vcenter]
 contents:
   # Shared folders belong to other packages: only the files in them are listed.
   - {src: root/usr/, dst: /usr}

@@ -59,6 +59,7 @@ func TestOpenPackages(t *testing.T) {
 	}
 	write(deb, "content")
 	write(later+".part", "")
+	write("redoubt-vcenter_2-1_amd64.deb", "only for nodes")
 	if p, err := OpenPackages(dir); err != nil || len(p.files) != 1 {
 		t.Errorf("a package without SHA256SUMS: %+v, %v", p, err)
 	}
