@@ -118,7 +118,7 @@ func (b *vmwareBed) cycle(name string, meanwhile func(), flags ...string) {
 			b.Errorf("the server has these files:\n%s\nits copy had:\n%s", got, want)
 		}
 		images, _ := filepath.Glob(filepath.Join(b.node.Dir, "*", "rescue-images", "*"))
-		if left := strings.Join(append(b.vm().Files, images...), " "); images != nil || strings.Contains(left, vcenter.ImageName) {
+		if left := strings.Join(append(b.vm().Files, images...), " "); images != nil || strings.Contains(left, vcenter.ImageName(b.vm().Ref)) {
 			b.Error("an image is left:", left)
 		}
 		if tokens := b.atSite("token", "list"); strings.Contains(tokens, "rescue") {
