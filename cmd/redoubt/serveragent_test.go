@@ -37,6 +37,7 @@ type agentBed struct {
 	net       *memnet.Network
 	devices   map[string]string // by the name of the disk in the group
 	stopAgent func()
+	prepare   func(*daemon.Machine) // may be nil
 }
 
 // agentBedVariable names the bed's folder in the process that runs a test.
@@ -113,6 +114,9 @@ func (b *agentBed) start(name string) (stop func()) {
 		},
 		Now: time.Now, Uptime: func() time.Duration { return time.Since(booted) }, StateDir: b.path(name, "data/state"), ShardFileSize: 4 << 20,
 		Server: func(string) agent.Computer { return b.Computer }}
+	if b.prepare != nil {
+		b.prepare(&m)
+	}
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() {

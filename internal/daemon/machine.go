@@ -21,11 +21,13 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/server/agent"
 	"github.com/redoubt-dr/redoubt/internal/site/config"
 	"github.com/redoubt-dr/redoubt/internal/site/health"
+	"github.com/redoubt-dr/redoubt/internal/vcenter"
+	"github.com/redoubt-dr/redoubt/internal/vcenter/guests"
 	"github.com/redoubt-dr/redoubt/source"
 )
 
 // Machine is what a daemon uses of the computer that it runs on, apart from the paths in
-// its configuration. All fields but Fstab, Tenant, Server and Problems are required.
+// its configuration. All fields but Fstab, Tenant, Server, VCenter and Problems are required.
 type Machine struct {
 	Dial        netmux.Way
 	ListenTCP   func(addr string) (net.Listener, error)
@@ -45,6 +47,8 @@ type Machine struct {
 	Tenant func(redoubt.GroupID, source.Premises) source.Tenant
 	// Server returns the computer as the agent of a protected server sees it.
 	Server func(runDir string) agent.Computer
+	// VCenter replaces the client that runs redoubt-vcenter.
+	VCenter func(vcenter.Client) guests.API
 	// Problems lets a simulation add health reasons to a group, or to the daemon if the ID is empty.
 	Problems func(redoubt.GroupID) []health.Reason
 

@@ -7,6 +7,12 @@ import (
 
 // newGuests returns the node's access to vCenter.
 func (t *targetRole) newGuests(n *node) *guests.Site {
-	return &guests.Site{Cluster: t.node, Keys: t.keys, Record: n.events.Record, Logger: n.log,
-		API: func(c vcenter.Connection) guests.API { return vcenter.Client{Connection: c} }}
+	api := func(c vcenter.Connection) guests.API {
+		client := vcenter.Client{Connection: c}
+		if n.machine.VCenter != nil {
+			return n.machine.VCenter(client)
+		}
+		return client
+	}
+	return &guests.Site{Cluster: t.node, Keys: t.keys, API: api, Record: n.events.Record, Logger: n.log}
 }

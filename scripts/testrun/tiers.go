@@ -116,6 +116,12 @@ var tiers = []*group{
 		tier:  system,
 		tests: map[string]string{"cmd/redoubt": `TestCriticalCodesReachPeople TestUpgradeFourthReleaseKeepsAServer`},
 	},
+	// A site with simulated servers, and VMware's simulator.
+	{
+		tier: system,
+		tests: map[string]string{"cmd/redoubt": `TestHostInstallFromVCenter TestPlanPowersOffOldVMs TestSecondFailoverSparesTheRescueSystem
+			TestUnplannedFailoverPowersOffTheOldVM TestVCenterConnection TestVCenterHealth TestVCenterInventory TestVCenterMatches`},
+	},
 	// All other scenarios with the real daemons.
 	{
 		tier: system,

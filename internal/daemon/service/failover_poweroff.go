@@ -19,7 +19,7 @@ func (p *preflight) checkPowerOff(context.Context) {
 	case doubtful:
 		p.warn("vcenter", text, "the failover does not depend on it; make sure yourself that the VM is off")
 	default:
-		p.pass("vcenter", "%s", text)
+		p.warn("vcenter", text, "if you then cancel the failover, power the VM on again")
 	}
 }
 

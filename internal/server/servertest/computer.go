@@ -19,6 +19,7 @@ import (
 // Computer implements agent.Computer. Its methods may be called concurrently.
 type Computer struct {
 	HardwareID string // change these only while no daemon runs
+	NICs       []server.NIC
 	Copy       bool
 
 	BytesRead, FailedReads, Pauses, Freezes atomic.Int64
@@ -143,7 +144,7 @@ func (c *Computer) Probes(device string) int {
 // HardwareWithoutReading implements agent.Computer.
 func (c *Computer) HardwareWithoutReading(excluded []server.Disk) (server.Hardware, error) {
 	_, err := c.DisksWithoutReading(excluded)
-	return server.Hardware{ID: c.HardwareID, CPUs: 1, Memory: 16 << 20}, err
+	return server.Hardware{ID: c.HardwareID, CPUs: 1, Memory: 16 << 20, NICs: c.NICs}, err
 }
 
 // CheckBoot implements agent.Computer.

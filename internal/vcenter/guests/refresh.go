@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// The leader looks for new servers in its catalog every pollInterval. Without any, it asks vCenter
+	// The leader looks for new and changed servers in its catalog every pollInterval. Without any, it asks vCenter
 	// every refreshInterval, or every retryInterval while something is wrong.
 	pollInterval    = 10 * time.Second
 	refreshInterval = time.Hour
@@ -36,21 +36,18 @@ type problem struct {
 	Hint string `json:"hint,omitempty"`
 }
 
-// A pass is one refresh.
+// A pass is what one refresh has looked at.
 type pass struct {
-	subject string // see Site.subject
-	next    time.Time
+	connection uint64                     // the version of the settings
+	servers    map[redoubt.GroupID]string // a text that changes with the server's hardware and protection
 }
 
-// subject changes when the connection changes, or when a server is added, removed or changes its hardware.
-func (s *Site) subject() string {
-	c := s.Cluster.Catalog()
-	var b strings.Builder
-	fmt.Fprintln(&b, c.Document(settingsTable.Kind, single).Version)
-	for _, m := range members(c) {
-		fmt.Fprintln(&b, m.group.UUID, m.group.State == catalog.StateUnprotected, m.identity, m.macs)
+func newPass(c *catalog.Catalog, servers []*member) pass {
+	p := pass{c.Document(settingsTable.Kind, single).Version, map[redoubt.GroupID]string{}}
+	for _, m := range servers {
+		p.servers[m.group.ID] = fmt.Sprintln(m.group.UUID, m.group.State == catalog.StateUnprotected, m.identity, m.macs, m.group.Disks)
 	}
-	return b.String()
+	return p
 }
 
 // Run refreshes the records while this node is the leader, until ctx is done.
@@ -59,8 +56,9 @@ func (s *Site) Run(ctx context.Context) {
 		if settings, _ := s.Settings(); settings == nil || !s.Cluster.IsLeader() || !s.refreshing.TryLock() {
 			continue
 		}
-		if time.Now().After(s.last.next) || s.subject() != s.last.subject {
-			if err := s.refresh(ctx); err != nil && ctx.Err() == nil {
+		now := newPass(s.Cluster.Catalog(), members(s.Cluster.Catalog()))
+		if all := time.Now().After(s.next) || now.connection != s.last.connection; all || !maps.Equal(now.servers, s.last.servers) {
+			if err := s.refresh(ctx, all); err != nil && ctx.Err() == nil {
 				s.Logger.Warn("cannot refresh the records of VMware guests", "err", err)
 			}
 		}
@@ -70,26 +68,36 @@ func (s *Site) Run(ctx context.Context) {
 
 // Refresh compares the records with vCenter now.
 func (s *Site) Refresh(ctx context.Context) error {
-	s.refreshing.Lock()
+	for !s.refreshing.TryLock() {
+		if err := uptime.Sleep(ctx, 100*time.Millisecond); err != nil {
+			return err
+		}
+	}
 	defer s.refreshing.Unlock()
-	return s.refresh(ctx)
+	return s.refresh(ctx, true)
 }
 
-func (s *Site) refresh(ctx context.Context) error {
-	s.last = pass{s.subject(), time.Now().Add(retryInterval)}
-	connection := s.Cluster.Catalog().Document(settingsTable.Kind, single).Version
+// refresh reads the inventory once. Unless all is set, it reads the hardware only of the servers that have changed.
+func (s *Site) refresh(ctx context.Context, all bool) error {
 	servers := members(s.Cluster.Catalog())
+	now := newPass(s.Cluster.Catalog(), servers)
 	inventory, unread := s.inventory(ctx)
 	var found *problem
 	var records []*Record
 	if unread == nil {
 		records = match(servers, inventory.VMs)
-		s.describe(ctx, records)
+		var outdated []*Record
+		for i, m := range servers {
+			if id := m.group.ID; all || !m.hasVM() || m.record.Problem != nil || now.servers[id] != s.last.servers[id] {
+				outdated = append(outdated, records[i])
+			}
+		}
+		s.describe(ctx, outdated)
 	} else {
 		found = &problem{errtext.Describe(unread), redoubt.Hint(unread)}
 	}
 	err := s.Cluster.Amend(ctx, func(c *catalog.Catalog) ([]catalog.Document, error) {
-		if c.Document(settingsTable.Kind, single).Version != connection {
+		if c.Document(settingsTable.Kind, single).Version != now.connection {
 			return nil, nil
 		}
 		docs, err := problemTable.Put(c, single, found)
@@ -104,8 +112,13 @@ func (s *Site) refresh(ctx context.Context) error {
 		return append(docs, recordTable.Orphans(c)...), err
 	})
 	troubled := slices.ContainsFunc(servers, func(m *member) bool { return len(s.GroupHealth(m.group.ID)) > 0 })
-	if err == nil && unread == nil && !troubled {
-		s.last.next = time.Now().Add(refreshInterval)
+	switch s.last = now; {
+	case ctx.Err() != nil:
+		s.next = time.Time{}
+	case err != nil || unread != nil || troubled:
+		s.next = time.Now().Add(retryInterval)
+	case all:
+		s.next = time.Now().Add(refreshInterval)
 	}
 	return errors.Join(unread, err)
 }

@@ -70,7 +70,8 @@ type Site struct {
 	logins     logins
 	listing    waitlock.Mutex // One list at a time bounds the load that viewers can put on vCenter.
 	refreshing waitlock.Mutex
-	last       pass // guarded by refreshing
+	last       pass      // guarded by refreshing
+	next       time.Time // of the next full refresh; guarded by refreshing
 }
 
 // Settings say how the site reaches vCenter.
