@@ -127,7 +127,7 @@ func TestLoginIsChecked(t *testing.T) {
 	}
 	b.equal("open sessions", b.Stats().Sessions, 0)
 
-	b.SetFaults(vcentertest.Faults{Deny: []string{"Network.Assign", "VirtualMachine.Interact.PowerOn"}})
+	b.SetFaults(vcentertest.Faults{Deny: []string{"System.Read", "Network.Assign", "VirtualMachine.Interact.PowerOn"}})
 	about, err := b.client.Check(t.Context())
 	b.ok(err)
 	b.equal("missing", [][]string{about.Missing, about.MissingForCreate}, [][]string{{"VirtualMachine.Interact.PowerOn"}, {"Network.Assign"}})

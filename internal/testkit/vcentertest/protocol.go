@@ -58,7 +58,7 @@ type Faults struct {
 	ExpireAlways     bool     // each session expires right after the login
 	OtherCertificate bool     // presents another certificate from the same CA
 	OtherPassword    bool     // the password has been changed
-	Deny             []string // privileges that the user lacks
+	Deny             []string // privileges that the user lacks; System.Read only on folders
 	DatastoreFull    bool
 	FullDuringUpload bool // the datastore has room until an upload starts
 	NoTags           bool // the API for tags is down

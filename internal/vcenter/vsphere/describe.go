@@ -32,6 +32,8 @@ func valueOf[T any](p *T) (value T) {
 	return value
 }
 
+// describe leaves the names of the pool and of distributed port groups empty if the user may not read
+// them, because only the creation of a VM needs them.
 func (s *session) describe(ctx context.Context, ref vcenter.Ref) (vcenter.Description, error) {
 	m, err := s.locate(ctx, ref)
 	if err != nil {
@@ -90,10 +92,6 @@ func (s *session) placeOf(ctx context.Context, m machine) (folder, pool string, 
 	}
 	return datacenter.InventoryPath + "/vm", pool, nil
 }
-
-// denied reports whether the user may not read an object. A user who will never create a VM needs no
-// role on pools and networks, so describe leaves their names empty.
-func denied(err error) bool { return fault.Is(err, &types.NoPermission{}) }
 
 func diskOf(d *types.VirtualDisk) vcenter.Disk {
 	disk := vcenter.Disk{Controller: d.ControllerKey, Unit: valueOf(d.UnitNumber), Bytes: max(d.CapacityInBytes, d.CapacityInKB<<10)}

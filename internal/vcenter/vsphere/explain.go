@@ -26,6 +26,8 @@ func fail(cause vcenter.Cause, hint, format string, args ...any) *vcenter.Failur
 	return &vcenter.Failure{Cause: cause, Message: fmt.Sprintf(format, args...), Hint: hint}
 }
 
+func denied(err error) bool { return fault.Is(err, &types.NoPermission{}) }
+
 func (s *session) lacks(privileges []string, object string) *vcenter.Failure {
 	return fail(vcenter.ErrPrivilege, "add it to the user's role in vCenter, and let that role apply to the object",
 		"user %s lacks the privilege %s on %s", s.user.Username(), strings.Join(privileges, " and "), object)
@@ -56,10 +58,10 @@ func (s *session) explain(err error) *vcenter.Failure {
 func (s *session) explainFault(reason types.BaseMethodFault) *vcenter.Failure {
 	switch r := reason.(type) {
 	case *types.InvalidLogin:
-		return fail(vcenter.ErrLogin, "connect the site again with the current password; the user name includes the domain, as in redoubt@vsphere.local",
+		return fail(vcenter.ErrLogin, `run "redoubt vcenter connect" with the current password; the user name includes the domain, as in redoubt@vsphere.local`,
 			"vCenter rejects the user name or password of %s, or the account has expired or is locked", s.user.Username())
 	case *types.PasswordExpired:
-		return fail(vcenter.ErrLogin, "set a new password in vCenter, and connect the site again", "the password of %s has expired", s.user.Username())
+		return fail(vcenter.ErrLogin, `set a new password in vCenter, and run "redoubt vcenter connect" again`, "the password of %s has expired", s.user.Username())
 	case *types.NotAuthenticated:
 		return fail(vcenter.ErrExpired, "check that the account is still valid and that nothing in vCenter terminates its sessions, and try again",
 			"the login of %s expired, and logging in again did not help", s.user.Username())

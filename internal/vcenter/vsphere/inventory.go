@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/vmware/govmomi/fault"
 	"github.com/vmware/govmomi/find"
@@ -20,8 +21,10 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/vcenter"
 )
 
-// pageSize is the number of objects in one request or response.
-const pageSize = 250
+const (
+	pageSize    = 250              // the number of objects in one request or response
+	tagsTimeout = 45 * time.Second // after which the inventory is returned without tags
+)
 
 // pages reads the given properties of all objects of the given types, and calls visit for each page.
 func (s *session) pages(ctx context.Context, specs []types.PropertySpec, visit func([]types.ObjectContent) error) error {
@@ -192,6 +195,8 @@ func (s *session) tags(ctx context.Context, vms []mo.Reference) (map[string][]vc
 	if !s.client.IsVC() {
 		return nil, fail(vcenter.ErrRefused, "", "an ESXi host has no tags")
 	}
+	ctx, cancel := context.WithTimeout(ctx, tagsTimeout)
+	defer cancel()
 	client := rest.NewClient(s.client)
 	client.CheckRedirect = refuseRedirect
 	if err := client.Login(ctx, s.user); err != nil {

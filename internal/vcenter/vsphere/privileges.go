@@ -47,7 +47,15 @@ func (s *session) heldOnNone(ctx context.Context, objects []reference, privilege
 	res, err := methods.HasPrivilegeOnEntities(ctx, s.client, &types.HasPrivilegeOnEntities{
 		This: *s.client.ServiceContent.AuthorizationManager, Entity: objects, SessionId: s.key, PrivId: privileges,
 	})
-	if err != nil {
+	switch half := len(objects) / 2; {
+	case denied(err) && half == 0:
+		return privileges, nil
+	case denied(err): // The user sees the folders above those with a role, but may not ask about them.
+		if privileges, err = s.heldOnNone(ctx, objects[:half], privileges); err != nil {
+			return nil, err
+		}
+		return s.heldOnNone(ctx, objects[half:], privileges)
+	case err != nil:
 		return nil, err
 	}
 	held := map[string]bool{}

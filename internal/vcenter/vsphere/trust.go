@@ -45,7 +45,7 @@ func (t trust) verify(state tls.ConnectionState) error {
 	got := vcenter.FingerprintOf(leaf.Raw)
 	if t.fingerprint != "" {
 		if got != t.fingerprint {
-			return fail(vcenter.ErrCertificate, "if vCenter's certificate was replaced, confirm the new fingerprint with its administrator, and connect the site again",
+			return fail(vcenter.ErrCertificate, `if vCenter's certificate was replaced, confirm the new fingerprint with its administrator, and run "redoubt vcenter connect" again`,
 				"the certificate has changed: its SHA-256 fingerprint is %s, but %s is pinned", got, t.fingerprint)
 		}
 		return nil

@@ -85,6 +85,9 @@ func (h *handler) vm() *simulator.VirtualMachine {
 func (h *handler) HasPrivilegeOnEntities(req *types.HasPrivilegeOnEntities) soap.HasFault {
 	res := &types.HasPrivilegeOnEntitiesResponse{}
 	for _, entity := range req.Entity {
+		if entity.Type == "Folder" && h.denies("System.Read") {
+			return &methods.HasPrivilegeOnEntitiesBody{Fault_: simulator.Fault("", &types.NoPermission{Object: &entity, PrivilegeId: "System.Read"})}
+		}
 		held := types.EntityPrivilege{Entity: entity}
 		for _, id := range req.PrivId {
 			held.PrivAvailability = append(held.PrivAvailability, types.PrivilegeAvailability{PrivId: id, IsGranted: !h.denies(id)})
