@@ -75,7 +75,7 @@ func (p planSite) powerOff(ctx context.Context, m plan.Move) (report func()) {
 		case outcome = <-result:
 		case <-run.silent:
 			outcome = &adminv1.PowerOff{Text: "the old VM may still be running: vCenter has failed to answer during this run, so the run did not wait for it; " +
-				"redoubt events --kind vcenter shows whether the VM was powered off"}
+				"to see whether the VM was powered off, run `redoubt events --kind vcenter`"}
 			if len(result) > 0 {
 				outcome = <-result
 			}
