@@ -41,6 +41,16 @@ func TestServerRescueImage(t *testing.T) {
 // leaves that computer off, because it does not restart after a boot from a CD.
 func (b *serverBed) failBackThroughRescue(to *serverbed.Computer) {
 	b.Helper()
+	b.bootRescue(to)
+	b.atSite("reverse", serverName, "--wait")
+	b.Log(b.atSite("failback", serverName))
+	b.awaitRescue("Restarting from the server's disks.")
+	b.awaitOff()
+}
+
+// bootRescue starts a computer from a rescue image, and waits until it is ready for the failback.
+func (b *serverBed) bootRescue(to *serverbed.Computer) {
+	b.Helper()
 	iso := filepath.Join(to.Dir, "rescue.iso")
 	b.atSite("server", "rescue-image", iso, "--force", "--root", b.kernelRoot, "--address", "192.0.2.9/24",
 		"--yes", "--token", b.token(b.node, "--role", "rescue", "--name", serverName))
@@ -48,10 +58,6 @@ func (b *serverBed) failBackThroughRescue(to *serverbed.Computer) {
 	to.Kill()
 	b.must(to.Start(iso))
 	b.awaitRescue("Ready. On a node, run:")
-	b.atSite("reverse", serverName, "--wait")
-	b.Log(b.atSite("failback", serverName))
-	b.awaitRescue("Restarting from the server's disks.")
-	b.awaitOff()
 }
 
 // awaitRescue waits for a text on the console of the rescue system.

@@ -520,6 +520,12 @@ var tiers = []*group{
 		tests:   map[string]string{"systest": `TestServerFailsBackThroughVCenter`},
 		timeout: 60 * time.Minute,
 	},
+	// Address rules in a guest with four network managers.
+	{
+		tier:    long,
+		tests:   map[string]string{"systest": `TestPreparedGuestGetsNewAddresses TestServerGetsNewAddresses`},
+		timeout: 60 * time.Minute,
+	},
 	// Tests that skip without their flag.
 	{
 		tier: long,

@@ -32,6 +32,7 @@ type Computer struct {
 	CPUs int
 	// Restarts lets a system that has booted from a CD restart. Otherwise that powers the computer off.
 	Restarts bool
+	Args     []string // further arguments of QEMU
 
 	host     *virt.Host
 	number   int
@@ -89,7 +90,7 @@ func (c *Computer) Start(iso string) error {
 		return err
 	}
 	defer console.Close()
-	qemu, off := c.host.Command(context.Background(), strings.Fields(args)...), make(chan struct{})
+	qemu, off := c.host.Command(context.Background(), append(strings.Fields(args), c.Args...)...), make(chan struct{})
 	qemu.Stdout, qemu.Stderr = console, console
 	if c.keyboard, err = qemu.StdinPipe(); err != nil {
 		return err

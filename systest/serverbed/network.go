@@ -1,6 +1,7 @@
 package serverbed
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -31,11 +32,15 @@ func NewNetwork(h *virt.Host) Network {
 type Network struct {
 	Host   *virt.Host
 	Bridge string
+	Addr   string // of the guest, if it is not ServerAddr
 }
 
 // Dial connects to a TCP port of the guest.
 func (n Network) Dial(ctx context.Context, port string) (net.Conn, error) {
 	d := net.Dialer{Timeout: 10 * time.Second, LocalAddr: &net.TCPAddr{IP: net.ParseIP(SiteAddr)}}
+	if n.Addr != "" {
+		d.LocalAddr = nil
+	}
 	d.Control = func(_, _ string, c syscall.RawConn) (err error) {
 		if err := c.Control(func(fd uintptr) { err = syscall.BindToDevice(int(fd), n.Bridge) }); err != nil {
 			return err
@@ -43,7 +48,7 @@ func (n Network) Dial(ctx context.Context, port string) (net.Conn, error) {
 		return err
 	}
 	return lan.InNamespace(n.Host.Namespace(), func() (net.Conn, error) {
-		return d.DialContext(ctx, "tcp4", net.JoinHostPort(ServerAddr, port))
+		return d.DialContext(ctx, "tcp", net.JoinHostPort(cmp.Or(n.Addr, ServerAddr), port))
 	})
 }
 
