@@ -121,6 +121,7 @@ func TestWhenAServerIsReady(t *testing.T) {
 		{&vm.BootReport{Starting: []string{"db.service"}}, Order{}, Booting, false, "db.service"},
 		{&vm.BootReport{Booted: true, Failed: []string{"ipmi.service"}, OptionalMounts: []string{"/usb"}}, Order{}, Ready, false, "ipmi.service"},
 		{&vm.BootReport{Booted: true, LocalMounts: []string{"/srv"}}, Order{Test: "test"}, Booting, true, "/srv"},
+		{&vm.BootReport{Booted: true, AddressProblem: "no room"}, Order{}, Booting, true, "the address rules have failed: no room"},
 		{broken, Order{}, Booting, true, "emergency mode; failed mounts: /srv"},
 		{broken, Order{Mapping: Mapping{"ready": "running"}}, Ready, false, "/srv"},
 		{nfs, Order{}, Ready, false, "/nfs"},
