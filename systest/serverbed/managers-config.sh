@@ -21,7 +21,8 @@ END
 printf '%s\n' '[main]' dns=none 'no-auto-default=*' '[keyfile]' 'unmanaged-devices=*,except:interface-name:enp0s5' >/etc/NetworkManager/NetworkManager.conf
 printf '%s\n' '[connection]' id=five type=ethernet interface-name=enp0s5 '[ipv4]' method=manual address1=10.1.0.7/24 '[ipv6]' method=disabled \
 	>/etc/NetworkManager/system-connections/five.nmconnection
-printf '%s\n' '[NetDev]' Name=bond1 Kind=bond '[Bond]' Mode=active-backup >/etc/systemd/network/bond1.netdev
+# QEMU's vmxnet3 receives nothing at a changed MAC address, so the members keep theirs.
+printf '%s\n' '[NetDev]' Name=bond1 Kind=bond '[Bond]' Mode=active-backup FailOverMACPolicy=active >/etc/systemd/network/bond1.netdev
 printf '%s\n' '[Match]' 'Name=enp0s6 enp0s7' '[Network]' Bond=bond1 >/etc/systemd/network/members.network
 printf '%s\n' '[Match]' Name=bond1 >/etc/systemd/network/bond1.network
 printf '%s\n' '[Network]' Address=10.2.0.7/24 >/etc/systemd/network/bond1.network.d/address.conf
