@@ -93,7 +93,6 @@ var tiers = []*group{
 			"internal/restore/filetree":  `TestNobodyGainsAccess TestRestoreInPlaceSparesMountsAndPrivilegedPrograms`,
 			"internal/server/reboot":     `TestAWritableFileSystemGivesNoEvidence TestEvidenceOfABusyXFS TestEvidenceOfRealFileSystems TestFileIsWrittenBeneathItsFileSystem`,
 			"plan":                       `TestTheDNSExampleMovesRecordsAndMovesThemBack TestTheFenceExamplePowersOneServerOff`,
-			"plan":                       `TestTheDNSExampleMovesRecordsAndMovesThemBack`,
 			"internal/vm/readdress":      `TestCopiesCoverTheNetworkFiles`,
 			"target":                     `TestHistory`,
 			"source": `TestAppBookmarkOfAFileSystem TestDataDirIsMissed TestDeviceGetsABetterName TestDevicesChangeNames
