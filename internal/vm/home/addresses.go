@@ -20,8 +20,11 @@ const (
 	addressRetry = time.Minute
 )
 
-// askAgent runs a command in the guest agent.
-type askAgent func(command string, arguments, result any) error
+// guestAgent is the part of libvirt.Conn that talks to a guest's agent.
+type guestAgent interface {
+	Agent(ctx context.Context, name, command string, arguments, result any) error
+	GuestInterfaces(ctx context.Context, name string) ([]libvirt.GuestInterface, error)
+}
 
 // watchAddresses asks the guest for its addresses whenever a round passes it the domain. It runs beside
 // the rounds, because a guest agent can hang.
@@ -33,9 +36,7 @@ func (k *Reconciler) watchAddresses(ctx context.Context) {
 			return
 		case d = <-k.withAgent:
 		}
-		facts := guestAddresses(d.Live.Devices.Interfaces, func(command string, arguments, result any) error {
-			return k.libvirt.Agent(ctx, d.Name, command, arguments, result)
-		})
+		facts := guestAddresses(ctx, k.libvirt, d)
 		store := func(r *record) {
 			if r.Name == d.Name { // the VM may have been released meanwhile
 				r.Addresses = facts
@@ -64,28 +65,21 @@ func (k *Reconciler) offerToAddressWatcher(d *libvirt.Domain) {
 
 // guestAddresses returns the facts that "redoubt vm prepare-guest" keeps in the guest, or else the
 // present addresses of the cards. It returns the zero value if the guest gives neither.
-func guestAddresses(cards []libvirtxml.DomainInterface, ask askAgent) readdress.Facts {
+func guestAddresses(ctx context.Context, agent guestAgent, d *libvirt.Domain) readdress.Facts {
 	var facts readdress.Facts
-	if json.Unmarshal(readGuestFile(readdress.FactsFile, ask), &facts) == nil && facts.Origin == readdress.FromFiles {
+	if json.Unmarshal(readGuestFile(ctx, agent, d.Name, readdress.FactsFile), &facts) == nil && facts.Origin == readdress.FromFiles {
 		return facts.Bounded()
 	}
-	var interfaces []struct {
-		MAC       string `json:"hardware-address"`
-		Addresses []struct {
-			Address string `json:"ip-address"`
-			Prefix  int    `json:"prefix"`
-		} `json:"ip-addresses"`
-	}
-	_ = ask("guest-network-get-interfaces", nil, &interfaces) // the list stays empty
+	interfaces, _ := agent.GuestInterfaces(ctx, d.Name) // the list is then empty
 	facts = readdress.Facts{}
 	for _, i := range interfaces {
 		// Bridges inside the guest, such as Docker's, have the same addresses in many VMs.
-		isCard := slices.ContainsFunc(cards, func(c libvirtxml.DomainInterface) bool {
+		isCard := slices.ContainsFunc(d.Live.Devices.Interfaces, func(c libvirtxml.DomainInterface) bool {
 			return c.MAC != nil && strings.EqualFold(c.MAC.Address, i.MAC)
 		})
-		for _, a := range i.Addresses {
-			if address, _ := netip.ParseAddr(a.Address); isCard && address.IsGlobalUnicast() && !looksGenerated(address) {
-				facts.Origin, facts.Addresses = readdress.FromAgent, append(facts.Addresses, netip.PrefixFrom(address, a.Prefix))
+		for _, p := range i.Addresses {
+			if isCard && p.Addr().IsGlobalUnicast() && !looksGenerated(p.Addr()) {
+				facts.Origin, facts.Addresses = readdress.FromAgent, append(facts.Addresses, p)
 			}
 		}
 	}
@@ -100,16 +94,16 @@ func looksGenerated(a netip.Addr) bool {
 }
 
 // readGuestFile returns nil if the file is missing, or the agent may not read files.
-func readGuestFile(path string, ask askAgent) []byte {
+func readGuestFile(ctx context.Context, agent guestAgent, name, path string) []byte {
 	var handle int64
-	if ask("guest-file-open", map[string]any{"path": path}, &handle) != nil {
+	if agent.Agent(ctx, name, "guest-file-open", map[string]any{"path": path}, &handle) != nil {
 		return nil
 	}
 	var read struct {
 		Content []byte `json:"buf-b64"`
 	}
 	// After an error there is no content, and nothing more can be done about the handle.
-	_ = ask("guest-file-read", map[string]any{"handle": handle, "count": maxFactsFile}, &read)
-	_ = ask("guest-file-close", map[string]any{"handle": handle}, nil)
+	_ = agent.Agent(ctx, name, "guest-file-read", map[string]any{"handle": handle, "count": maxFactsFile}, &read)
+	_ = agent.Agent(ctx, name, "guest-file-close", map[string]any{"handle": handle}, nil)
 	return read.Content
 }

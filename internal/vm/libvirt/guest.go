@@ -27,7 +27,7 @@ func (c *Conn) Addresses(ctx context.Context, name string) (out []string, err er
 
 // GuestInterface is a network interface as the guest agent describes it.
 type GuestInterface struct {
-	Name      string
+	Name, MAC string
 	Addresses []netip.Prefix
 }
 
@@ -35,6 +35,7 @@ type GuestInterface struct {
 func (c *Conn) GuestInterfaces(ctx context.Context, name string) (out []GuestInterface, _ error) {
 	var reply []struct {
 		Name      string
+		MAC       string `json:"hardware-address"`
 		Addresses []struct {
 			Address string `json:"ip-address"`
 			Prefix  int
@@ -44,7 +45,7 @@ func (c *Conn) GuestInterfaces(ctx context.Context, name string) (out []GuestInt
 		return nil, err
 	}
 	for _, i := range reply {
-		found := GuestInterface{Name: i.Name}
+		found := GuestInterface{Name: i.Name, MAC: i.MAC}
 		for _, a := range i.Addresses {
 			ip, _ := netip.ParseAddr(a.Address) // the prefix is then invalid
 			if p := netip.PrefixFrom(ip, a.Prefix); p.IsValid() {
