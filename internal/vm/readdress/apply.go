@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"os"
 	"os/exec"
-	"path"
 	"path/filepath"
 	"strings"
 
@@ -69,7 +68,7 @@ func (m Machine) Problem() string {
 
 func (m Machine) apply(ctx context.Context, rules Rules) error {
 	files, err := m.readNetworkFiles()
-	changedNetplan := false
+	changedNetplan, changedResolved := false, false
 	for _, f := range files {
 		// The rules must not be applied to their own result when the unit is restarted.
 		copied := m.path(copiesDir + f.name)
@@ -82,16 +81,24 @@ func (m Machine) apply(ctx context.Context, rules Rules) error {
 				err = errors.Join(err, &redoubt.Error{Op: "change the addresses in", Object: f.name, Err: coverErr})
 			}
 		}
-		isNetplan, _ := path.Match(netplanFiles, f.name) // the pattern is valid
-		changedNetplan = changedNetplan || isNetplan
+		changedNetplan = changedNetplan || strings.HasPrefix(f.name, "/etc/netplan/")
+		changedResolved = changedResolved || strings.HasPrefix(f.name, "/etc/systemd/resolved.conf")
 	}
-	// At the start of the boot, netplan has already written the old addresses to /run.
+	// These two programs have read their files earlier in the boot.
 	if generators := m.glob(netplanGenerators); changedNetplan && generators != nil {
-		if out, runErr := exec.CommandContext(ctx, m.path(generators[0])).CombinedOutput(); runErr != nil {
-			err = errors.Join(err, &redoubt.Error{Op: "run", Object: generators[0], Err: fmt.Errorf("%w: %s", runErr, bytes.TrimSpace(out))})
-		}
+		err = errors.Join(err, run(ctx, m.path(generators[0])))
+	}
+	if resolved := m.glob("/run/systemd/resolve"); changedResolved && resolved != nil {
+		err = errors.Join(err, run(ctx, "systemctl", "try-restart", "--no-block", "systemd-resolved.service"))
 	}
 	return err
+}
+
+func run(ctx context.Context, program string, args ...string) error {
+	if out, err := exec.CommandContext(ctx, program, args...).CombinedOutput(); err != nil {
+		return &redoubt.Error{Op: "run", Object: program, Err: fmt.Errorf("%w: %s", err, bytes.TrimSpace(out))}
+	}
+	return nil
 }
 
 func isSameFile(a, b string) bool {

@@ -11,8 +11,6 @@ import (
 	"strings"
 )
 
-const netplanFiles = "/etc/netplan/*.yaml"
-
 // networkFiles lists where each network manager keeps its configuration.
 var networkFiles = []struct {
 	patterns string
@@ -24,7 +22,7 @@ var networkFiles = []struct {
 		/etc/sysconfig/network`, parseIfcfg},
 	{`/etc/systemd/network/*.network /etc/systemd/network/*.netdev /etc/systemd/network/*.d/*.conf
 		/etc/systemd/resolved.conf /etc/systemd/resolved.conf.d/*.conf`, parseNetworkd},
-	{netplanFiles, parseNetplan},
+	{"/etc/netplan/*.yaml", parseNetplan},
 	{"/etc/resolv.conf /etc/resolvconf/resolv.conf.d/head /etc/resolvconf/resolv.conf.d/base /etc/resolvconf/resolv.conf.d/tail", parseResolvConf},
 }
 

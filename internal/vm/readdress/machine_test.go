@@ -121,11 +121,14 @@ func TestCopiesCoverTheNetworkFiles(t *testing.T) {
 	write(t, m, map[string]string{firmwareTable: firmware(rules.OEMStrings()...), keyfile: old, "/etc/netplan/a.yaml": "addresses: [10.0.0.8/24]",
 		"/etc/resolv.conf": "nameserver 192.0.2.53\n", "/usr/libexec/netplan/generate": "#!/bin/sh\ncd $" + rootVariable + "; cat etc/netplan/a.yaml >run/generated\n"})
 	must(t, errors.Join(os.Chmod(m.path("/usr/libexec/netplan/generate"), 0o755), os.Chmod(m.path(keyfile), 0o640), os.Chown(m.path(keyfile), 12, 34)))
+	write(t, m, map[string]string{"/etc/systemd/resolved.conf": "DNS=10.0.0.53\n", "/run/systemd/resolve/resolv.conf": "", "/bin/systemctl": "#!/bin/sh\necho $1 >$" + rootVariable + "/run/resolved\n"})
+	must(t, os.Chmod(m.path("/bin/systemctl"), 0o755))
+	t.Setenv("PATH", m.path("/bin")+":"+os.Getenv("PATH"))
 	const label = "system_u:object_r:NetworkManager_etc_rw_t:s0\x00"
 	labelErr := unix.Setxattr(m.path(keyfile), "security.selinux", []byte(label), 0)
 	for range 2 {
 		must(t, m.Apply(t.Context()))
-		if got := m.text(keyfile) + m.text("/run/generated") + m.Problem(); got != "address1=10.1.0.7/24\naddresses: [10.1.0.8/24]" {
+		if got := m.text(keyfile) + m.text("/run/resolved") + m.text("/run/generated") + m.Problem(); got != "address1=10.1.0.7/24\ntry-restart\naddresses: [10.1.0.8/24]" {
 			t.Fatal(got)
 		}
 	}
