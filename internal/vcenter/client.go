@@ -29,13 +29,6 @@ type Client struct {
 	Program string
 }
 
-// Certificate fetches vCenter's certificate, trusted or not. It does not use the user or password.
-func (c Client) Certificate(ctx context.Context) (Certificate, error) {
-	c.User, c.Password = "", ""
-	reply, _, err := c.run(ctx, "fetch the certificate of vCenter", Request{Operation: OpCertificate})
-	return reply.Certificate, err
-}
-
 // Check logs in. Missing privileges are part of the result, and not an error.
 func (c Client) Check(ctx context.Context) (About, error) {
 	reply, _, err := c.run(ctx, "log in to vCenter", Request{Operation: OpCheck})
@@ -49,7 +42,7 @@ func (c Client) Inventory(ctx context.Context) (Inventory, error) {
 }
 
 // Describe returns a VM's hardware and boot settings. It fails with ErrNoVM only if no VM has
-// either UUID, and with ErrUnreachable if vCenter lists the VM but has lost contact with it.
+// either UUID, and with ErrHostDown if vCenter lists the VM but has lost contact with it.
 func (c Client) Describe(ctx context.Context, vm Ref) (Description, error) {
 	reply, _, err := c.run(ctx, "read the VM's settings from vCenter", Request{Operation: OpDescribe, VM: vm})
 	return reply.Description, err

@@ -76,19 +76,10 @@ func formatFingerprint(sum []byte) string {
 	return strings.ReplaceAll(fmt.Sprintf("% X", sum), " ", ":")
 }
 
-// A Certificate describes the certificate that a vCenter presents.
-type Certificate struct {
-	Fingerprint string `json:"fingerprint"`
-	Subject     string `json:"subject"`
-	Issuer      string `json:"issuer"`
-	Trusted     bool   `json:"trusted"` // the Connection accepts it
-}
-
 // About is the result of a successful login.
 type About struct {
-	Product    string `json:"product"` // such as "VMware vCenter Server"
-	Version    string `json:"version"`
-	InstanceID string `json:"instance_id"`
+	Product string `json:"product"` // such as "VMware vCenter Server"
+	Version string `json:"version"`
 	// Missing and MissingForCreate list those of Privileges and CreatePrivileges that the user holds
 	// on no object. A privilege can still be missing on a particular VM.
 	Missing          []string `json:"missing,omitempty"`

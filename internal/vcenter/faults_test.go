@@ -70,16 +70,20 @@ func TestErrorsNameTheirCause(t *testing.T) {
 	check(faults{ExpireAlways: true}, vcenter.ErrExpired, "expired", powerOff, boot, restore, create)
 	check(faults{DatastoreFull: true}, vcenter.ErrNoSpace, vcentertest.Datastore+" is too full", boot, create)
 	check(faults{FullDuringUpload: true}, vcenter.ErrNoSpace, vcentertest.Datastore+" is too full", boot)
-	check(faults{Disconnected: true}, vcenter.ErrUnreachable, "disconnected", powerOff, boot, restore)
+	check(faults{Disconnected: true}, vcenter.ErrHostDown, "disconnected", powerOff, boot, restore)
 	check(faults{Deny: vcenter.Privileges()}, vcenter.ErrPrivilege, "VirtualMachine.Interact.PowerOff", powerOff)
 	for _, privilege := range vcenter.Privileges() {
 		check(faults{Deny: []string{privilege}}, vcenter.ErrPrivilege, privilege, boot)
+		if f := b.describe(stopped).CannotBoot; f == nil || !strings.Contains(f.Message, privilege) {
+			t.Errorf("without %s, the description says %v", privilege, f)
+		}
 	}
 	for _, privilege := range vcenter.CreatePrivileges() {
 		check(faults{Deny: []string{privilege}}, vcenter.ErrPrivilege, privilege, create)
 	}
 
 	b.SetFaults(faults{})
+	b.equal("reason against a boot", b.describe(stopped).CannotBoot, (*vcenter.Failure)(nil))
 	right := running
 	running.BIOSUUID = webUUID
 	check(faults{}, vcenter.ErrAmbiguous, "instead of "+webUUID, powerOff, restore)
@@ -101,11 +105,8 @@ func TestCertificateIsVerified(t *testing.T) {
 	b, ctx := newBed(t), t.Context()
 	client := b.client
 	client.Fingerprint = ""
-	certificate, err := client.Certificate(ctx)
-	b.ok(err)
-	b.equal("certificate", certificate, vcenter.Certificate{Fingerprint: b.Connection.Fingerprint, Subject: "CN=Test vCenter", Issuer: "CN=Test CA"})
-	_, err = client.Check(ctx)
-	b.fails(err, vcenter.ErrCertificate, "not trusted")
+	_, err := client.Check(ctx)
+	b.fails(err, vcenter.ErrCertificate, "not trusted", b.Connection.Fingerprint)
 
 	client.CA = vcentertest.Start(t).CA
 	_, err = client.Check(ctx)
@@ -123,11 +124,9 @@ func TestCertificateIsVerified(t *testing.T) {
 	b.SetFaults(vcentertest.Faults{OtherCertificate: true})
 	_, err = client.Check(ctx)
 	b.ok(err)
-	certificate, err = client.Certificate(ctx)
-	b.equal("trusted", []any{certificate.Trusted, err}, []any{true, nil})
 	client.Fingerprint = b.Connection.Fingerprint
 	_, err = client.Check(ctx)
-	b.fails(err, vcenter.ErrCertificate, "has changed", certificate.Fingerprint)
+	b.fails(err, vcenter.ErrCertificate, "has changed")
 }
 
 func TestOtherServersAreNamed(t *testing.T) {

@@ -121,7 +121,7 @@ func TestLoginIsChecked(t *testing.T) {
 		client.Address = fmt.Sprintf(form, client.Address)
 		about, err := client.Check(t.Context())
 		b.ok(err)
-		if about.Product != "VMware vCenter Server" || about.Version == "" || about.InstanceID == "" || len(about.Missing)+len(about.MissingForCreate) > 0 {
+		if about.Product != "VMware vCenter Server" || about.Version == "" || len(about.Missing)+len(about.MissingForCreate) > 0 {
 			t.Errorf("%+v", about)
 		}
 	}
@@ -153,7 +153,7 @@ func TestInventoryDescribesVMs(t *testing.T) {
 		"/DC0/vm/Production/Web & Mail/web 100%/a false false 1", "/DC0/vm/Staging/web 1 false false 0",
 	})
 	b.equal("VM", inventory.VMs[3], vcenter.VM{
-		Ref: ref, Name: spec.Name, Folder: "/DC0/vm/Production/Web & Mail", GuestID: "debian12_64Guest", Power: vcenter.PoweredOn,
+		Ref: ref, Name: spec.Name, Folder: "/DC0/vm/Production/Web & Mail", Power: vcenter.PoweredOn,
 		MACs: web().MACs, Addresses: []string{"192.0.2.7", "2001:db8::7"}, HostName: spec.HostName, Tags: spec.Tags,
 	})
 
@@ -262,16 +262,18 @@ func TestDeletedVMIsCreatedAgain(t *testing.T) {
 			_, _, err = b.client.Create(ctx, moved, "job-1")
 			b.fails(err, vcenter.ErrRefused, "cannot find the folder "+moved.Folder)
 
-			ref, changes, err := b.client.Create(ctx, h, "job-1")
+			ref, changes, err := b.client.Create(ctx, h, old.InstanceUUID)
 			b.ok(err)
 			b.equal("changes", changes, []vcenter.Change{{Kind: vcenter.ChangeCreate, VM: ref, Name: "web 1"}})
 			vm := b.state(ref)
 			b.equal("new VM", []any{vm.BIOSUUID, vm.MACs, vm.DiskBytes, vm.Firmware, vm.Power}, []any{webUUID, spec.MACs, spec.DiskBytes, "efi", vcenter.PoweredOff})
 			b.equal("hardware", b.describe(ref).Hardware, h)
 
-			again, changes, err := b.client.Create(ctx, h, "job-1")
+			again, changes, err := b.client.Create(ctx, h, old.InstanceUUID)
 			b.expect()(changes, err)
 			b.equal("second call", []any{again, len(b.VMs())}, []any{ref, 3})
+			b.refused(func() ([]vcenter.Change, error) { return b.client.PowerOn(ctx, old) }, vcenter.ErrNoVM, old.InstanceUUID)
+			old.InstanceUUID = "5010aabb-0000-0000-0000-000000000002"
 			b.refused(func() ([]vcenter.Change, error) { return b.client.PowerOn(ctx, old) }, vcenter.ErrAmbiguous, "another one, web 1, has its BIOS UUID")
 			_, _, err = b.client.Create(ctx, h, "job-2")
 			b.fails(err, vcenter.ErrAmbiguous, "already has the BIOS UUID")

@@ -12,7 +12,6 @@ type Operation string
 
 // The operations.
 const (
-	OpCertificate Operation = "certificate"
 	OpCheck       Operation = "check"
 	OpInventory   Operation = "inventory"
 	OpDescribe    Operation = "describe"
@@ -40,7 +39,6 @@ type Reply struct {
 
 	Done        bool        `json:"done,omitempty"`
 	Failure     *Failure    `json:"failure,omitempty"`
-	Certificate Certificate `json:"certificate,omitzero"`
 	About       About       `json:"about,omitzero"`
 	Inventory   Inventory   `json:"inventory,omitzero"`
 	Description Description `json:"description,omitzero"`

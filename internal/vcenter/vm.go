@@ -11,7 +11,6 @@ type VM struct {
 	Ref
 	Name      string   `json:"name"`
 	Folder    string   `json:"folder"` // the inventory path, such as /Berlin/vm/Production
-	GuestID   string   `json:"guest_id"`
 	Windows   bool     `json:"windows,omitempty"`
 	Template  bool     `json:"template,omitempty"`
 	Power     Power    `json:"power"`
@@ -27,11 +26,10 @@ func (v VM) Path() string { return v.Folder + "/" + v.Name }
 // Power is the power state of a VM.
 type Power string
 
-// The power states, as vCenter spells them.
+// The power states, as vCenter spells them. A VM can also be suspended.
 const (
 	PoweredOn  Power = "poweredOn"
 	PoweredOff Power = "poweredOff"
-	Suspended  Power = "suspended"
 )
 
 // A Tag is a vSphere tag. Its name is unique only within its category.
@@ -124,6 +122,8 @@ type Description struct {
 	// ImageAttached is set between BootImage and RestoreBoot. Boot then shows the changed settings,
 	// and must not replace the stored ones.
 	ImageAttached bool `json:"image_attached,omitempty"`
+	// CannotBoot is the privilege or the view of the datastore that BootImage would lack, or nil.
+	CannotBoot *Failure `json:"cannot_boot,omitempty"`
 }
 
 // A Change is something that an operation did to a VM or its files.

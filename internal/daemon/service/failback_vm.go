@@ -146,16 +146,13 @@ func (p *preflight) checkVCenter(ctx context.Context, record *guests.Record) {
 	ctx, cancel := context.WithTimeout(ctx, vCenterCheckWait)
 	defer cancel()
 	c := p.target.Guests.Client(p.id, caller(ctx))
+	var about vcenter.About
 	d, err := c.Describe(ctx, record.VM)
 	if p.vm.Gone = errors.Is(err, vcenter.ErrNoVM); p.vm.Gone {
-		err = nil
-	}
-	var about vcenter.About
-	if err == nil {
 		about, err = c.Check(ctx)
-	}
-	if p.vm.Gone {
 		about.Missing = append(about.Missing, about.MissingForCreate...)
+	} else if f := d.CannotBoot; f != nil {
+		err = &redoubt.Error{Op: "boot the rescue image in VM", Object: record.Path, Err: f, Hint: f.Hint}
 	}
 	gone := "vCenter no longer lists VM " + record.Path
 	switch err := cmp.Or(err, vmfailback.CheckUnused(p.vms, p.id, record.VM, record.Path)); {

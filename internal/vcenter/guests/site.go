@@ -47,7 +47,6 @@ type Keys interface {
 
 // API has the operations of a vcenter.Client.
 type API interface {
-	Certificate(context.Context) (vcenter.Certificate, error)
 	Check(context.Context) (vcenter.About, error)
 	Inventory(context.Context) (vcenter.Inventory, error)
 	Describe(context.Context, vcenter.Ref) (vcenter.Description, error)
@@ -104,14 +103,7 @@ func (s *Site) Connect(ctx context.Context, c vcenter.Connection, allowMissing b
 	if settings.Sealed, err = s.Keys.Seal([]byte(c.Password), settings.label()); err != nil {
 		return about, err
 	}
-	about, err = s.API(c).Check(ctx)
-	if errors.Is(err, vcenter.ErrCertificate) {
-		if seen, failed := s.API(c).Certificate(ctx); failed == nil {
-			err = &redoubt.Error{Op: op, Err: err, Hint: "vCenter's certificate has the SHA-256 fingerprint " + seen.Fingerprint +
-				"; check that at vCenter, and repeat the command with --fingerprint, or give the certificate of its CA with --ca-file"}
-		}
-	}
-	if err != nil {
+	if about, err = s.API(c).Check(ctx); err != nil {
 		return about, err
 	}
 	if len(about.Missing) > 0 && !allowMissing {

@@ -28,14 +28,7 @@ func (s *session) bootImage(ctx context.Context, ref vcenter.Ref, file string) e
 		}
 		return fail(vcenter.ErrRunning, "power it off, and try again", "VM %s is running or suspended", m.Name)
 	}
-	// This includes the privileges for undoing the change, and an upload would not name the one it lacks.
-	store, err := s.storeOf(ctx, m)
-	if err == nil {
-		err = s.require(ctx, m.Self, "VM "+m.Name)
-	}
-	if err == nil {
-		err = s.require(ctx, store.datastore, "datastore "+store.path.Datastore)
-	}
+	store, err := s.checkBoot(ctx, m)
 	if err != nil {
 		return err
 	}
@@ -98,7 +91,7 @@ func (s *session) reconfigure(ctx context.Context, m machine, order []vcenter.Bo
 		BootOptions:  &types.VirtualMachineBootOptions{BootOrder: bootOrder(order)},
 	})
 	if err == nil {
-		_, err = s.wait(ctx, task, func() error { return s.answer(ctx, m) })
+		err = s.wait(ctx, task, func() error { return s.answer(ctx, m) })
 	}
 	return err
 }

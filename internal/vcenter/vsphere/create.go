@@ -63,7 +63,7 @@ func (s *session) create(ctx context.Context, h vcenter.Hardware, key string) (v
 	}
 	task, err := object.NewFolder(s.client, folder).CreateVM(ctx, spec, object.NewResourcePool(s.client, pool), nil)
 	if err == nil {
-		_, err = s.wait(ctx, task, nil)
+		err = s.wait(ctx, task, nil)
 	}
 	if err != nil {
 		return vcenter.Ref{}, err

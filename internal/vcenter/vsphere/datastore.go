@@ -136,7 +136,7 @@ func (s *session) upload(ctx context.Context, store imageStore, image *os.File) 
 func (s *session) remove(ctx context.Context, store imageStore) (bool, error) {
 	task, err := object.NewFileManager(s.client).DeleteDatastoreFile(ctx, store.path.String(), store.datacenter)
 	if err == nil {
-		_, err = s.wait(ctx, task, nil)
+		err = s.wait(ctx, task, nil)
 	}
 	if fault.Is(err, &types.FileNotFound{}) {
 		return false, nil

@@ -2,6 +2,7 @@ package vsphere
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 
@@ -68,7 +69,11 @@ func (s *session) describe(ctx context.Context, ref vcenter.Ref) (vcenter.Descri
 			}
 		}
 	}
-	return vcenter.Description{Ref: refOf(c), Power: vcenter.Power(m.Runtime.PowerState), Hardware: h, Boot: bootOf(m), ImageAttached: m.imageDrive() != nil}, nil
+	d := vcenter.Description{Ref: refOf(c), Power: vcenter.Power(m.Runtime.PowerState), Hardware: h, Boot: bootOf(m), ImageAttached: m.imageDrive() != nil}
+	if _, err = s.checkBoot(ctx, m); denied(err) || errors.Is(err, vcenter.ErrPrivilege) || errors.Is(err, vcenter.ErrRefused) {
+		d.CannotBoot, err = s.explain(err), nil
+	}
+	return d, err
 }
 
 // placeOf returns the paths of the VM's folder and resource pool. A VM in a vApp has neither, and gets

@@ -130,7 +130,7 @@ func refOf(config *types.VirtualMachineConfigInfo) vcenter.Ref {
 func entryOf(vm mo.VirtualMachine) vcenter.VM {
 	config, guest := cmp.Or(vm.Config, &types.VirtualMachineConfigInfo{}), cmp.Or(vm.Guest, &types.GuestInfo{})
 	entry := vcenter.VM{
-		Ref: refOf(config), Name: displayName(vm.Name), GuestID: config.GuestId, Template: config.Template,
+		Ref: refOf(config), Name: displayName(vm.Name), Template: config.Template,
 		Power: vcenter.Power(vm.Runtime.PowerState), HostName: guest.HostName,
 		Windows: strings.HasPrefix(config.GuestId, "win"),
 	}

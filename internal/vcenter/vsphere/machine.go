@@ -83,7 +83,7 @@ func (s *session) locate(ctx context.Context, ref vcenter.Ref) (m machine, err e
 		return m, s.duplicates(ctx, "instance", ref.InstanceUUID, byInstance)
 	case len(byBIOS) > 1:
 		return m, s.duplicates(ctx, "BIOS", ref.BIOSUUID, byBIOS)
-	case len(byInstance) == 0 && len(byBIOS) == 0:
+	case len(byInstance) == 0 && (len(byBIOS) == 0 || byBIOS[0].option(keyOption) == ref.InstanceUUID): // create finds its own replacement.
 		return m, fail(vcenter.ErrNoVM, "if the VM still exists, check that the vCenter user may see it", "no VM has the instance UUID %s", ref.InstanceUUID)
 	case len(byInstance) == 0:
 		return m, fail(vcenter.ErrAmbiguous, hintForeign, "the VM is gone, but another one, %s, has its BIOS UUID %s", byBIOS[0].Name, ref.BIOSUUID)
@@ -93,7 +93,7 @@ func (s *session) locate(ctx context.Context, ref vcenter.Ref) (m machine, err e
 		return m, fail(vcenter.ErrAmbiguous, "if it is still the same server, set its uuid.bios back", "VM %s has the BIOS UUID %s instead of %s", m.Name, m.Config.Uuid, ref.BIOSUUID)
 	}
 	if state := m.Runtime.ConnectionState; state != types.VirtualMachineConnectionStateConnected {
-		return m, fail(vcenter.ErrUnreachable, "check the VM's host and datastore, as it may still be running; if it is lost, remove it from the inventory",
+		return m, fail(vcenter.ErrHostDown, "check the VM's host and datastore, as it may still be running; if it is lost, remove it from the inventory",
 			"vCenter cannot control VM %s, which is %s", m.Name, state)
 	}
 	return m, nil
@@ -130,7 +130,7 @@ func (s *session) powerOff(ctx context.Context, ref vcenter.Ref) error {
 	}
 	task, err := m.api.PowerOff(ctx)
 	if err == nil {
-		_, err = s.wait(ctx, task, nil)
+		err = s.wait(ctx, task, nil)
 	}
 	var state *types.InvalidPowerState
 	if _, ok := fault.As(err, &state); ok && state.ExistingState == types.VirtualMachinePowerStatePoweredOff {
@@ -158,7 +158,7 @@ func (s *session) powerOn(ctx context.Context, ref vcenter.Ref) error {
 func (s *session) start(ctx context.Context, m machine) error {
 	task, err := m.api.PowerOn(ctx)
 	if err == nil {
-		_, err = s.wait(ctx, task, func() error { return s.answer(ctx, m) })
+		err = s.wait(ctx, task, func() error { return s.answer(ctx, m) })
 	}
 	if err == nil {
 		s.changed(m, vcenter.ChangePowerOn, "")

@@ -15,7 +15,7 @@ import (
 // and datastores.
 func (s *session) check(ctx context.Context) (vcenter.About, error) {
 	info := s.client.ServiceContent.About
-	about := vcenter.About{Product: info.Name, Version: info.Version, InstanceID: info.InstanceUuid}
+	about := vcenter.About{Product: info.Name, Version: info.Version}
 	missing := slices.Concat(vcenter.Privileges(), vcenter.CreatePrivileges())
 	var specs []types.PropertySpec
 	for _, kind := range []string{"Folder", "Datastore", "Network", "ResourcePool", "VirtualMachine"} {
@@ -67,12 +67,27 @@ func (s *session) heldOnNone(ctx context.Context, objects []reference, privilege
 	return slices.DeleteFunc(privileges, func(p string) bool { return held[p] }), nil
 }
 
-// require fails unless the user holds, on the object, all of vcenter.Privileges for its type.
-func (s *session) require(ctx context.Context, object reference, name string) error {
-	needed := slices.DeleteFunc(vcenter.Privileges(), func(p string) bool { return !strings.HasPrefix(p, object.Type+".") })
-	missing, err := s.heldOnNone(ctx, []reference{object}, needed)
-	if len(missing) > 0 {
-		return s.lacks(missing, name)
+// checkBoot returns the place for the VM's rescue image. It fails unless the user may both boot the VM
+// from there and undo that, because an upload would not name the privilege that it lacks.
+func (s *session) checkBoot(ctx context.Context, m machine) (imageStore, error) {
+	store, err := s.storeOf(ctx, m)
+	if err != nil {
+		return store, err
 	}
-	return err
+	for _, need := range []struct {
+		object       reference
+		name, prefix string
+	}{
+		{m.Self, "VM " + m.Name, "VirtualMachine."},
+		{store.datastore, "datastore " + store.path.Datastore, "Datastore."},
+		{store.datacenter.Reference(), "datacenter " + store.datacenter.InventoryPath, "Datastore.FileManagement"}, // The upload's URL names it.
+	} {
+		needed := slices.DeleteFunc(vcenter.Privileges(), func(p string) bool { return !strings.HasPrefix(p, need.prefix) })
+		if missing, err := s.heldOnNone(ctx, []reference{need.object}, needed); err != nil {
+			return store, err
+		} else if len(missing) > 0 {
+			return store, s.lacks(missing, need.name)
+		}
+	}
+	return store, nil
 }

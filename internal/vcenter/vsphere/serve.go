@@ -31,10 +31,6 @@ func (s *session) serve(ctx context.Context, in io.Reader) (reply vcenter.Reply,
 	if s.trust, err = newTrust(request.Connection); err != nil {
 		return reply, err
 	}
-	if request.Operation == vcenter.OpCertificate {
-		reply.Certificate, err = s.trust.fetch(ctx)
-		return reply, err
-	}
 	if err := s.open(ctx, request.Connection); err != nil {
 		return reply, err
 	}

@@ -38,7 +38,7 @@ func (s *session) open(ctx context.Context, c vcenter.Connection) (err error) {
 	client := soap.NewClient(s.trust.url, false)
 	transport := client.DefaultTransport()
 	transport.Proxy = nil // Through a proxy, net/http would bypass our dialler.
-	transport.DialTLSContext = func(ctx context.Context, _, _ string) (net.Conn, error) { return s.trust.dial(ctx, s.trust.verify) }
+	transport.DialTLSContext = func(ctx context.Context, _, _ string) (net.Conn, error) { return s.trust.dial(ctx) }
 	client.CheckRedirect = refuseRedirect
 	client.UserAgent = vcenter.ProgramName
 	if s.client, err = vim25.NewClient(ctx, client); err != nil {
@@ -85,24 +85,24 @@ func (s *session) get(ctx context.Context, ref reference, into any, properties .
 	return property.DefaultCollector(s.client).RetrieveOne(ctx, ref, properties, into)
 }
 
-// wait returns the result of a task. While the task runs, wait calls meanwhile, unless that is nil.
+// wait returns the error of a task. While the task runs, wait calls meanwhile, unless that is nil.
 // It polls, because a property filter would not survive a second login, and the change that the task
 // makes would then go unreported.
-func (s *session) wait(ctx context.Context, t *object.Task, meanwhile func() error) (types.AnyType, error) {
+func (s *session) wait(ctx context.Context, t *object.Task, meanwhile func() error) error {
 	for delay := 10 * time.Millisecond; ; delay = min(2*delay, 250*time.Millisecond) {
 		var now mo.Task
 		err := s.get(ctx, t.Reference(), &now, "info")
 		switch {
 		case err != nil:
 		case now.Info.State == types.TaskInfoStateSuccess:
-			return now.Info.Result, nil
+			return nil
 		case now.Info.State == types.TaskInfoStateError:
-			return nil, task.Error{LocalizedMethodFault: now.Info.Error}
+			return task.Error{LocalizedMethodFault: now.Info.Error}
 		case meanwhile != nil:
 			err = meanwhile()
 		}
 		if err != nil && !s.renew(ctx, err) {
-			return nil, err
+			return err
 		}
 		time.Sleep(delay)
 	}

@@ -55,14 +55,14 @@ func (t trust) verify(state tls.ConnectionState) error {
 		options.Intermediates.AddCert(c)
 	}
 	if _, err := leaf.Verify(options); err != nil {
-		return fail(vcenter.ErrCertificate, "connect the site with the certificate of vCenter's CA, or confirm and pin the SHA-256 fingerprint "+got,
-			"the certificate is not trusted: %v", err)
+		return fail(vcenter.ErrCertificate, `check the fingerprint at vCenter, and run "redoubt vcenter connect" with --fingerprint, or with the certificate of its CA in --ca-file`,
+			"the certificate with the SHA-256 fingerprint %s is not trusted: %v", got, err)
 	}
 	return nil
 }
 
 // dial connects to the vCenter, and to nothing else. The handshake fails unless verify accepts it.
-func (t trust) dial(ctx context.Context, verify func(tls.ConnectionState) error) (net.Conn, error) {
+func (t trust) dial(ctx context.Context) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	address := t.url.Host
@@ -70,25 +70,12 @@ func (t trust) dial(ctx context.Context, verify func(tls.ConnectionState) error)
 		address += ":443"
 	}
 	// VerifyConnection takes the place of the built-in verification, which cannot pin a certificate.
-	dialer := tls.Dialer{Config: &tls.Config{ServerName: t.url.Hostname(), InsecureSkipVerify: true, VerifyConnection: verify}}
+	dialer := tls.Dialer{Config: &tls.Config{ServerName: t.url.Hostname(), InsecureSkipVerify: true, VerifyConnection: t.verify}}
 	conn, err := dialer.DialContext(ctx, "tcp", address)
 	if err != nil {
 		return nil, err
 	}
 	return timedConn{conn}, nil
-}
-
-// fetch returns the certificate, and sends nothing after the handshake.
-func (t trust) fetch(ctx context.Context) (c vcenter.Certificate, err error) {
-	conn, err := t.dial(ctx, func(state tls.ConnectionState) error {
-		leaf := state.PeerCertificates[0]
-		c = vcenter.Certificate{Fingerprint: vcenter.FingerprintOf(leaf.Raw), Subject: leaf.Subject.String(), Issuer: leaf.Issuer.String(), Trusted: t.verify(state) == nil}
-		return nil
-	})
-	if err == nil {
-		conn.Close()
-	}
-	return c, err
 }
 
 // A timedConn fails once neither direction has made progress for silenceTimeout. Unlike a limit on the
