@@ -53,7 +53,7 @@ func addressChanges(changes []addressplan.Change) (out []*adminv1.AddressChange)
 }
 
 // checkAddresses shows the addresses that the copy would get. It follows checkRunners, which reads the
-// machine's current ones. Only a planned failover is refused because of a conflict.
+// machine's current ones. Only a planned failover is refused because of them.
 func (p *preflight) checkAddresses(context.Context) {
 	if !dispatch.IsMachine(p.g.Disks) || p.request.GetNoMachine() {
 		return
@@ -70,6 +70,9 @@ func (p *preflight) checkAddresses(context.Context) {
 		p.pass(addressCheck, "%s", admin.FormatAddresses(addressChanges(changes)))
 	}
 	p.warnAll(addressCheck, plans[i].Warnings)
+	if err := plans[i].Unmapped; err != nil && p.kind == catalog.JobPlanned {
+		p.fail(addressCheck, err)
+	}
 	for _, c := range plans[i].Conflicts {
 		switch {
 		case p.kind == catalog.JobPlanned && (c.Blocks || c.Change.Moves()):
@@ -115,8 +118,14 @@ func (p planSite) Addresses(_ context.Context, m plan.Move, cleanup bool) (out [
 	case m.Direction == catalog.RunFailback || !m.NoMachine:
 		assigned, err = p.target.Dispatcher.LastAddresses(m.Group)
 	}
+	var missing []string // No script should publish an address that the copy lacks.
+	if placed := p.target.Dispatcher.Placement(m.Group, ""); placed != nil && m.Kind != catalog.RunTest && m.Direction != catalog.RunFailback && !cleanup {
+		missing = placed.MissingAddresses
+	}
 	for _, c := range assigned.Addresses() {
-		out = append(out, plan.Address{Old: c.Old.Addr(), New: c.New.Addr()})
+		if !slices.Contains(missing, c.New.Addr().String()) {
+			out = append(out, plan.Address{Old: c.Old.Addr(), New: c.New.Addr()})
+		}
 	}
 	return out, err
 }

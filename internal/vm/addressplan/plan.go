@@ -73,6 +73,7 @@ type Plan struct {
 	Next      Assignment
 	Warnings  []string // what no rule can change, and what is unknown
 	Conflicts []Conflict
+	Unmapped  error // why a rule cannot be applied to one of the addresses; the copy's unit would then fail
 }
 
 // Make returns a plan for each machine, in the same order.
@@ -137,6 +138,9 @@ func (p *Plan) add(c Change, err error) {
 	p.Next.Changes = append(p.Next.Changes, c)
 	if err != nil {
 		p.warn("%s", errtext.WithHint(err))
+		if p.Facts.Unit {
+			p.Unmapped = err
+		}
 	}
 }
 

@@ -159,5 +159,8 @@ func TestWarnings(t *testing.T) {
 		if got := strings.Join(p.Warnings, "\n"); !strings.Contains(got, c.want) || (got == "") != (c.want == "") || p.Next.Addresses()[0].Moves() != c.moves {
 			t.Errorf("%s: want %q, got %q and %v", c.machine, c.want, got, p.Next.Changes)
 		}
+		if (p.Unmapped != nil) != (c.want == "does not fit") {
+			t.Errorf("%s: unmapped: %v", c.machine, p.Unmapped)
+		}
 	}
 }

@@ -120,9 +120,9 @@ func (d *Dispatcher) TestAddresses(id redoubt.GroupID, label string) *addresspla
 	return nil
 }
 
-// Readdressed reports whether the group is failed over, and its copy was started with other addresses than
+// readdressed reports whether the group is failed over, and its copy was started with other addresses than
 // the machine has at home. If the addresses at home are unknown, any address rule counts.
-func (d *Dispatcher) Readdressed(id redoubt.GroupID) bool {
+func (d *Dispatcher) readdressed(id redoubt.GroupID) bool {
 	p := d.Placement(id, "")
 	if p == nil || p.Addresses == nil || len(p.Addresses.Rules) == 0 {
 		return false

@@ -50,7 +50,7 @@ func (d *Dispatcher) HomeAddresses(ctx context.Context, id redoubt.GroupID) (hom
 	if err != nil || def.Observed == nil {
 		return home, nil, err
 	}
-	if home = def.Observed.Addresses.Bounded(); !d.Readdressed(id) {
+	if home = def.Observed.Addresses.Bounded(); !d.readdressed(id) {
 		for _, p := range home.Addresses {
 			inUse = append(inUse, p.Addr())
 		}

@@ -1,12 +1,14 @@
 package runner
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/internal/vm/readdress"
@@ -95,21 +97,48 @@ func (m *machine) newAddress(host string) string {
 	return moved.String()
 }
 
+// addressWait is how long a VM that has otherwise booted may take to show its new addresses. Its
+// agent can start before its network. An address that it still lacks may well come from DHCP.
+const addressWait = time.Minute
+
+// addressWatch is what is known about the addresses of a running guest.
+type addressWatch struct {
+	missing  []string
+	complete bool      // the guest was seen with all of NewAddresses
+	asked    time.Time // when its agent was last asked
+	booted   time.Time // when its boot check first passed
+}
+
+// awaitAddresses returns an error for as long as it is worth waiting for the missing addresses.
+func (m *machine) awaitAddresses(missing []string) error {
+	if len(missing) == 0 {
+		return nil
+	}
+	now := m.r.o.Now()
+	if m.addresses.booted = cmp.Or(m.addresses.booted, now); now.Sub(m.addresses.booted) >= addressWait {
+		return nil
+	}
+	return errNoNewAddress(missing)
+}
+
 // missingAddresses returns the new addresses that the guest does not have, according to its boot report
 // or else to its agent. It returns nil if neither can tell.
 func (m *machine) missingAddresses(ctx context.Context, report *vm.BootReport, agent bool) (missing []string) {
 	var has []string
 	switch {
-	case len(m.NewAddresses) == 0, m.hasAddresses:
+	case len(m.NewAddresses) == 0, m.addresses.complete:
 		return nil
 	case report != nil:
 		if has = report.Addresses; !report.Booted || report.OmitsAddresses() {
 			return nil
 		}
+	case agent && m.proved != "" && m.r.o.Now().Sub(m.addresses.asked) < addressWait:
+		return m.addresses.missing
 	case agent:
+		m.addresses.asked = m.r.o.Now()
 		interfaces, err := m.libvirt.GuestInterfaces(ctx, m.Domain)
 		if err != nil {
-			return nil
+			return m.addresses.missing
 		}
 		for _, i := range interfaces {
 			for _, a := range i.Addresses {
@@ -124,10 +153,10 @@ func (m *machine) missingAddresses(ctx context.Context, report *vm.BootReport, a
 			missing = append(missing, want)
 		}
 	}
-	m.hasAddresses = len(missing) == 0
+	m.addresses.missing, m.addresses.complete = missing, len(missing) == 0
 	return missing
 }
 
 func errNoNewAddress(missing []string) error {
-	return fmt.Errorf("the server has booted without its new address %s; see journalctl -b in the copy", strings.Join(missing, ", "))
+	return fmt.Errorf("the guest has booted without its new address %s; see journalctl -b in the copy", strings.Join(missing, ", "))
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/internal/vm/readdress"
@@ -81,5 +82,19 @@ func TestAServerIsReadyOnlyWithANewAddress(t *testing.T) {
 		if r := m.observeBoot(t.Context(), false); r.State != c.state || len(r.MissingAddresses) != c.missing {
 			t.Errorf("%s: %+v", c.has, r)
 		}
+	}
+}
+
+func TestAVMGetsSomeTimeForItsNewAddresses(t *testing.T) {
+	now := time.Now()
+	m := Open(Options{Dir: t.TempDir(), Now: func() time.Time { return now }}).hold(record{Order: Order{NewAddresses: []string{"10.1.0.5"}}, DefaultProof: "running"})
+	if err := os.WriteFile(m.r.dir(reportFile), vm.BootReport{Booted: true, Addresses: []string{"10.0.0.5/24"}}.Encode(), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []State{Booting, Booting, Ready} {
+		if r := m.observeBoot(t.Context(), false); r.State != want || len(r.MissingAddresses) != 1 {
+			t.Errorf("got %+v, want %s", r, want)
+		}
+		now = now.Add(addressWait / 2)
 	}
 }

@@ -46,7 +46,7 @@ type machine struct {
 	askedAt  time.Time // to shut down
 	offSince time.Time
 
-	hasAddresses bool // the guest was seen with all of NewAddresses, in that process
+	addresses addressWatch // of that process
 }
 
 func (m *machine) is(d *libvirt.Domain) bool { return strings.Contains(d.XML, m.id) }
@@ -188,7 +188,7 @@ func (m *machine) observe(ctx context.Context, d *libvirt.Domain) (Report, error
 		if err := errors.Join(m.listen(), m.runsIn(m.r.o.Boot), m.libvirt.KeepConnected(ctx, m.Domain, m.r.socket(m.id))); err != nil {
 			return Report{}, err
 		}
-		m.process, m.proved, m.hasAddresses = d.Run, "", false
+		m.process, m.proved, m.addresses = d.Run, "", addressWatch{}
 	}
 	switch {
 	case d.State == libvirt.Stalled:
@@ -212,7 +212,9 @@ func (m *machine) observeBoot(ctx context.Context, agent bool) Report {
 			missing = errNoNewAddress(absent)
 		}
 	default:
-		missing = m.prove(ctx, agent)
+		if missing = m.prove(ctx, agent); missing == nil {
+			missing = m.awaitAddresses(absent)
+		}
 	}
 	state := Booting
 	if missing == nil {
