@@ -24,6 +24,8 @@ import (
 const (
 	guestUUID = "564d5e7f-e701-4a6b-9c3d-7b1f20c4e8a1"
 	guestMAC  = "00:50:56:00:00:01"
+	// oldInstance is set because the simulator would derive it from the name, which a new VM also has.
+	oldInstance = "50010203-0405-0607-0809-0a0b0c0d0e0f"
 )
 
 // vmwareBed is a server whose computer follows a VM of a simulated vCenter.
@@ -35,7 +37,7 @@ type vmwareBed struct {
 // A VMware guest fails back without any input at its console, first to its old VM and then to a new one.
 func TestServerFailsBackThroughVCenter(t *testing.T) {
 	b := &vmwareBed{sim: vcentertest.Start(t), serverBed: newServerBed(t, "6.1", false)}
-	old := b.sim.AddVM(vcentertest.Spec{Name: "srv1", BIOSUUID: guestUUID, MACs: []string{guestMAC}, DiskBytes: []int64{serverbed.DiskSize},
+	old := b.sim.AddVM(vcentertest.Spec{Name: "srv1", InstanceUUID: oldInstance, BIOSUUID: guestUUID, MACs: []string{guestMAC}, DiskBytes: []int64{serverbed.DiskSize},
 		Drive: true, BootOrder: []string{"disk", "cdrom"}, On: true})
 	b.sim.AddVM(vcentertest.Spec{Name: "unrelated", On: true})
 	before := b.sim.VMs()

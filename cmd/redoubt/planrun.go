@@ -39,7 +39,10 @@ func planRunCommand(a *app) *cobra.Command {
 		Use: "run NAME", Short: "run a recovery plan to fail over or fail back its groups", Args: args("NAME"),
 		Long: `A planned run loses no writes and stops at the first error; you can then resume or cancel it. An unplanned run
 is for a lost primary site: it continues after errors and lists them at the end. The exit code is 1 if the run
-stopped or a step failed. Ctrl-C does not cancel the run.`,
+stopped or a step failed. Ctrl-C does not cancel the run.
+
+A failback returns each server that is matched to a VMware VM through vCenter, and overwrites that VM's disks. The group's
+keys create_vm and rescue_address do what --create-vm and --rescue-address do for "redoubt failback".`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			if r.Kind != "planned" && r.Kind != "unplanned" {
 				return usage(c, "to test the plan instead, run redoubt plan test "+args[0], "--kind planned or --kind unplanned must be given")

@@ -32,7 +32,9 @@ x86-64 Linux computer whose kernel has the drivers for that hardware.
 
 The image contains no key. At its console it asks for a token from "redoubt token create --role rescue
 --name HOST", for an address, and before it overwrites a disk. With --token and --yes it runs unattended;
-keep such an image secret until the token is used or has expired.`,
+keep such an image secret until the token is used or has expired.
+
+A VMware guest needs no image from you if the site is connected to vCenter: see "redoubt failback --help".`,
 		RunE: a.runE(func(c *cobra.Command, args []string) (err error) {
 			if err := completeRescueOptions(c, o); err != nil {
 				return err

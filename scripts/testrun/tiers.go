@@ -236,6 +236,15 @@ var tiers = []*group{
 		},
 		code: []string{"internal/vcenter/", "internal/testkit/vcentertest/", "cmd/redoubt-vcenter/"},
 	},
+	// Failbacks through a simulated vCenter, with real nodes and images, and without a guest.
+	{
+		tier: platform,
+		tests: map[string]string{
+			"internal/server/rescue": `TestVMFailbackInAPlan TestVMFailbackIsTakenOver TestVMFailbackLeavesAManualRescueAlone
+				TestVMFailbackRefusesAndCleansUp TestVMFailbackSurvivesKills`,
+		},
+		code: []string{"internal/server/rescue", "internal/server/vmfailback/", "internal/daemon/service/failback", "internal/vcenter/", "cmd/redoubt/failback"},
+	},
 	// The slow tests of the shard store.
 	{
 		tier: system,

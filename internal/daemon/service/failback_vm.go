@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"strings"
 	"time"
 
@@ -166,7 +165,7 @@ func (p *preflight) checkVCenter(ctx context.Context, record *guests.Record) {
 	case len(about.Missing) > 0:
 		p.refuse("vcenter", vcenter.ErrPrivilege, "the site's vCenter user lacks the privileges "+strings.Join(about.Missing, ", "), "add them to the user's role in vCenter")
 	case p.vm.Gone:
-		p.warn("vcenter", fmt.Sprintf("%s, so it is created with %d CPUs, %d MiB of memory and %d empty disks", gone, record.Hardware.CPUs, record.Hardware.MemoryMiB, len(record.Hardware.Disks)), "")
+		p.warn("vcenter", gone+", so it is created from its recorded hardware, with empty disks", "")
 	case d.Power != vcenter.PoweredOff && !d.ImageAttached:
 		p.warn("vcenter", "VM "+record.Path+" is not off, so its power is cut before it boots the rescue image", "")
 	default:

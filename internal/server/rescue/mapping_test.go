@@ -67,3 +67,15 @@ func TestInspect(t *testing.T) {
 		}
 	}
 }
+
+func TestBlankDisksKeepTheirPlaces(t *testing.T) {
+	disk := func(name, device string) server.Disk {
+		return server.Disk{Name: name, Device: device, Size: 1 << 30, Sector: 512, ContentID: name}
+	}
+	// The server's sdb is excluded, and its system disk has joined the group last.
+	local := []localDisk{{disk("", "sda"), blank}, {disk("", "sdb"), blank}, {disk("", "sdc"), blank}}
+	targets, err := mapDisks([]server.Disk{disk("data", "sdc"), disk("system", "sda")}, local, nil, true)
+	if err != nil || targets[0].disk.Device != "sdc" || targets[1].disk.Device != "sda" || targets[0].why != isBlank {
+		t.Error(targets, err)
+	}
+}

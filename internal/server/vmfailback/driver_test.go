@@ -165,6 +165,7 @@ func TestNodeStopsWhenItsJobIsTakenOver(t *testing.T) {
 func TestFailuresBeforeTheFailbackCleanUp(t *testing.T) {
 	for text, fault := range map[string]func(*world){
 		"--rescue-address": func(w *world) { w.noNetwork = true },
+		"powered off":      func(w *world) { time.AfterFunc(30*time.Second, func() { w.with(func(g *guest) { g.runs = "" }) }) },
 		"no_space":         func(w *world) { w.after = failOn("BootImage", vcenter.ErrNoSpace) },
 		"refused":          func(w *world) { w.before = failOn("Failback", errors.New("refused")) },
 		"unavailable":      func(w *world) { w.before = failOn("StartReplication", redoubt.ErrUnavailable) },

@@ -216,12 +216,19 @@ func (w *worker) saveBootSettings(ctx context.Context) error {
 	return w.record(ctx, func(j *Job) { j.Saved = &d.Boot })
 }
 
-// awaitState reports whether the server or its rescue system reaches a state within bootLimit.
+// awaitState reports whether the server or its rescue system reaches a state within bootLimit. It fails
+// early if the VM is off.
 func (w *worker) awaitState(ctx context.Context, state string) (bool, error) {
-	began := time.Now()
+	began, asked := time.Now(), time.Now()
 	for range uptime.NowAndEvery(ctx, pollInterval) {
 		if reached := w.site.ServerState(ctx, w.job.Group) == state; reached || time.Since(began) >= bootLimit {
 			return reached, nil
+		}
+		if time.Since(asked) >= time.Minute {
+			if d, err := w.describe(ctx); err == nil && d.Power == vcenter.PoweredOff {
+				return false, w.refuse("the VM's events in vCenter show the reason; then repeat the failback", "VM %s was powered off while it booted", w.job.VMName)
+			}
+			asked = time.Now()
 		}
 	}
 	return false, ctx.Err()
