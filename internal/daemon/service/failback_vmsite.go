@@ -114,8 +114,8 @@ func (v *vmSite) CreateVM(ctx context.Context, j *vmfailback.Job) (vcenter.Ref, 
 	if record == nil || record.Hardware == nil {
 		return vcenter.Ref{}, cmp.Or(err, fmt.Errorf("the site no longer has a record of VM %s: %w", j.VMName, redoubt.ErrState))
 	}
-	// The key is that of the lost VM, so that a later job also finds a replacement that was not recorded.
-	vm, _, err := v.target.Guests.Client(j.Group, caller(ctx)).Create(ctx, *record.Hardware, j.VM.InstanceUUID)
+	key := fmt.Sprint(j.GroupUUID, "-", j.Failover) // the same for each attempt
+	vm, _, err := v.target.Guests.Client(j.Group, caller(ctx)).Create(ctx, *record.Hardware, key)
 	if err == nil {
 		err = v.target.Guests.Replace(ctx, j.Group, vm)
 	}
