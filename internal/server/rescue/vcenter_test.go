@@ -68,13 +68,16 @@ func TestVMFailbackSurvivesKills(t *testing.T) {
 	v := newVMware(t, 1)
 	v.sim.DeleteVM(v.before[0].Ref)
 	v.run(false, "--create-vm", allSteps)
+	if out, err := v.onTerminal(allSteps, "no").Output(); err == nil || !strings.Contains(string(out), "Create VM /DC0/vm/srv1 again?") || len(v.sim.VMs()) != 1 {
+		t.Fatalf("the command must ask before it creates the VM: %v\n%s", err, out)
+	}
 	n := v.nodes[0]
 	for i, step := range []string{"create", "boot", "rescue", "replicate", "failback", "restore", "start", "confirm"} {
 		check(os.WriteFile(n.dir+"/crash", []byte("vmfailback."+step), 0o600))
 		if i > 0 {
 			v.startNode(n)
 		} else {
-			command := v.command(strings.Fields(allSteps + " --create-vm")...)
+			command := v.onTerminal(allSteps, "yes")
 			check(command.Start())
 			defer func() { _, _ = command.Process.Kill(), command.Wait() }()
 		}

@@ -174,6 +174,14 @@ func (v *vmware) command(args ...string) *exec.Cmd {
 	return exec.CommandContext(ctx, v.programs+"/redoubt", append(args, "--socket", v.nodes[0].dir+"/admin.sock")...)
 }
 
+// onTerminal returns a command that gets a line of input from a pseudo-terminal.
+func (v *vmware) onTerminal(command, answer string) *exec.Cmd {
+	line := strings.Join(v.command(strings.Fields(command)...).Args, " ")
+	cmd := exec.CommandContext(v.Context(), "script", "--quiet", "--return", "--command", line, os.DevNull)
+	cmd.Stdin = strings.NewReader(answer + "\n")
+	return cmd
+}
+
 func (v *vmware) try(args ...string) (string, error) {
 	out, err := v.command(args...).CombinedOutput()
 	v.Logf("redoubt %s\n%s", strings.Join(args, " "), out)
