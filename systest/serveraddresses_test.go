@@ -238,7 +238,7 @@ func (b *serverBed) startNameServer() {
 		"knot.conf": fmt.Sprintf("server:\n  rundir: %[1]q\n  listen: 127.0.0.1@53\ndatabase:\n  storage: %[1]q\n"+
 			"key:\n  - id: redoubt\n    algorithm: hmac-sha256\n    secret: %[2]s\nacl:\n  - id: update\n    key: redoubt\n    action: update\n"+
 			"zone:\n  - domain: example.test\n    storage: %[1]q\n    acl: update\n", dir, secret),
-		"plan.yaml": "version: 1\nname: site\nstages: [{name: all, groups: [{name: srv1}], post: [{name: dns, script: dns-update, on_error: stop,\n" +
+		"plan.yaml": "version: 1\nname: site\nnode: t1\nstages: [{name: all, groups: [{name: srv1}], post: [{name: dns, script: dns-update, on_error: stop,\n" +
 			"  args: [-s, 127.0.0.1, -k, " + dir + "/key, srv1, srv1.example.test]}]}]\n",
 	} {
 		b.must(os.WriteFile(filepath.Join(dir, name), []byte(text), 0o700))
