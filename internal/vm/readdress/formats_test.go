@@ -33,7 +33,7 @@ iface eth0 inet static
 	post-up ip route add «10.0.0.0/24»172.16.4.0/22» dev eth0 table 7; ip route add 10.0.0.0/8 dev eth0
 	up route add -net «10.0.0.0»172.16.4.0» netmask «255.255.255.0»255.255.252.0» gw «10.0.0.3»172.16.4.3»
 	up ip addr add «10.0.0.11/24»172.16.4.11/22» brd «10.0.0.255»172.16.7.255» dev eth0
-	pre-up iptables-restore </etc/fw-10.0.0.10.rules /etc/10.0.0.10 110.0.0.10
+	pre-up iptables-restore </etc/fw-10.0.0.10 /etc/10.0.0.10 110.0.0.10
 iface eth0 inet6 static
 	address «2001:DB8:1:0::7»2001:db8:200::7»
 	netmask «64»56»

@@ -45,6 +45,7 @@ func TestFacts(t *testing.T) {
 		"/run/resolv.conf":                          "nameserver 10.9.9.4\n",
 		"/etc/hosts":                                "10.0.0.1 db\n10.0.1.10 other\n# 10.0.2.1 old\n",
 		"/etc/app/listen":                           "url=http://10.0.1.1:80/ tcp:10.0.2.1:5432 [2001:DB8:0::7]:443\n",
+		"/etc/redoubt/redoubtd.yaml":                "advertise: 10.0.0.1\n",
 		"/etc/app/binary":                           "\x00 10.0.0.1",
 	})
 	must(t, errors.Join(os.Symlink("../run/resolv.conf", m.path("/etc/resolv.conf")), unix.Mkfifo(m.path("/etc/app/pipe"), 0o600)))

@@ -53,7 +53,7 @@ func (s *Surveyor) Facts(now time.Time) Facts {
 	// A masked unit is empty.
 	f := Facts{Origin: FromFiles, Unit: m.text("/etc/systemd/system/sysinit.target.wants/"+Unit) != ""}
 	var own []netip.Addr
-	skip := map[string]bool{}
+	skip := map[string]bool{m.path("/etc/redoubt/redoubtd.yaml"): true} // the daemon is passive in a copy
 	for _, file := range files {
 		if skip[file.path] = true; file.unused {
 			continue
