@@ -94,12 +94,19 @@ func TestServerGetsNewAddresses(t *testing.T) {
 	b.step("failback", func() {
 		b.atSite("plan", "commit", "site/1")
 		b.bootRescue(b.computer)
-		b.Log(b.atSite("plan", "run", "site", "--kind", "planned", "--direction", "failback"))
+		// The plan waits until the server runs at home.
+		var out bytes.Buffer
+		run := b.host.Command(b.ctx, filepath.Join(binDir, "redoubt"), "--socket", b.node.AdminSocket(), "plan", "run", "site", "--kind", "planned", "--direction", "failback")
+		run.Stdout, run.Stderr = &out, &out
+		b.must(run.Start())
 		b.awaitRescue("Restarting from the server's disks.")
 		b.awaitOff()
+		b.boot()
+		err := run.Wait()
+		b.Log(out.String())
+		b.must(err)
 	})
 	b.step("at home", func() {
-		b.boot()
 		b.checkNetwork(homeNetwork)
 		b.checkName(homeNetwork)
 		if after := b.sh(hashNetworkFiles); after != hashes {
