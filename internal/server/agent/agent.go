@@ -19,6 +19,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/server/rounds"
 	"github.com/redoubt-dr/redoubt/internal/site/states"
 	"github.com/redoubt-dr/redoubt/internal/vm/home"
+	"github.com/redoubt-dr/redoubt/internal/vm/readdress"
 	"github.com/redoubt-dr/redoubt/source"
 )
 
@@ -42,6 +43,7 @@ type Agent struct {
 	due       bell.Bell
 	departure *home.Departure
 	inventory atomic.Pointer[inventory]
+	addresses atomic.Pointer[readdress.Facts]
 	rechecked atomic.Pointer[recheck]
 	changes   atomic.Uint64                // counts the changes of the group and the record, which outdate the inventory
 	thaw      atomic.Pointer[func() error] // nil unless the file systems are frozen
@@ -80,6 +82,7 @@ func (a *Agent) Run(ctx context.Context) {
 	defer wg.Wait()
 	wg.Go(func() { a.Report(ctx) })
 	wg.Go(func() { a.repeatChecks(ctx) })
+	wg.Go(func() { a.refreshAddresses(ctx) })
 	for pause := time.Duration(0); a.due.Wait(ctx, time.After(pause)); {
 		in, err := a.takeInventory(inventoryAge)
 		if err == nil {

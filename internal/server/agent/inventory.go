@@ -2,12 +2,14 @@ package agent
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"reflect"
 	"slices"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/server"
 	"github.com/redoubt-dr/redoubt/internal/server/hardware"
 	"github.com/redoubt-dr/redoubt/internal/vm"
@@ -64,14 +66,23 @@ func (a *Agent) takeInventory(maxAge time.Duration) (_ *inventory, err error) {
 		}
 	}
 	if in.Group, in.hardwareRead = a.id, in.taken; in.taken.Sub(last.hardwareRead) < hardwareAge {
-		in.Hardware, in.Addresses, in.hardwareRead = last.Hardware, last.Addresses, last.hardwareRead
+		in.Hardware, in.hardwareRead = last.Hardware, last.hardwareRead
 	} else if in.Hardware, err = a.computer.HardwareWithoutReading(in.excluded); err != nil {
 		return nil, err
-	} else {
-		in.Addresses = a.computer.Addresses()
 	}
+	if a.addresses.Load() == nil { // The first point must have them too. A freeze takes an inventory before it begins.
+		a.addresses.Store(new(a.computer.Addresses()))
+	}
+	in.Addresses = *a.addresses.Load()
 	a.inventory.Store(in)
 	return in, nil
+}
+
+// refreshAddresses runs beside the cuts, because a search of /etc must not prolong a freeze.
+func (a *Agent) refreshAddresses(ctx context.Context) {
+	for uptime.Sleep(ctx, hardwareAge) == nil {
+		a.addresses.Store(new(a.computer.Addresses()))
+	}
 }
 
 func (a *Agent) problem(hint, format string, v ...any) error {
