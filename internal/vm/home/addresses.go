@@ -16,8 +16,13 @@ import (
 
 const (
 	maxFactsFile = 64 << 10 // bytes
-	// addressRetry is how soon a guest is asked again that has no address yet.
-	addressRetry = time.Minute
+	// A guest without a file of facts is asked rarely, because libvirt logs each failed attempt to read one.
+	// While it has no address either, the pause doubles from addressRetry.
+	addressRetry   = time.Minute
+	agentOnlyPause = time.Hour
+	// maxMisses is how often in a row the file may be unreadable before its facts are dropped. It is
+	// missing early in each boot.
+	maxMisses = 5
 )
 
 // guestAgent is the part of libvirt.Conn that talks to a guest's agent.
@@ -29,6 +34,7 @@ type guestAgent interface {
 // watchAddresses asks the guest for its addresses whenever a round passes it the domain. It runs beside
 // the rounds, because a guest agent can hang.
 func (k *Reconciler) watchAddresses(ctx context.Context) {
+	var watch addressWatch
 	for {
 		var d *libvirt.Domain
 		select {
@@ -37,20 +43,41 @@ func (k *Reconciler) watchAddresses(ctx context.Context) {
 		case d = <-k.withAgent:
 		}
 		facts := guestAddresses(ctx, k.libvirt, d)
-		store := func(r *record) {
-			if r.Name == d.Name { // the VM may have been released meanwhile
-				r.Addresses = facts
-			}
-		}
-		pause := addressRetry
-		if facts.Origin != "" && k.records.change(store) == nil {
-			pause = refreshEvery
+		store, pause := watch.decide(k.records.now().Addresses.Origin, facts.Origin)
+		if store {
+			_ = k.records.change(func(r *record) { // the rounds report a record that cannot be written
+				if r.Name == d.Name { // the VM may have been released meanwhile
+					r.Addresses = facts
+				}
+			})
 		}
 		select {
 		case <-ctx.Done():
 		case <-time.After(pause):
 		}
 	}
+}
+
+// addressWatch is what watchAddresses remembers between two questions.
+type addressWatch struct {
+	misses int           // how often in a row the guest has lacked the file that it once had
+	pause  time.Duration // after the last question that got no address
+}
+
+// decide reports whether new facts replace the stored ones, and when to ask again.
+func (w *addressWatch) decide(stored, found readdress.Origin) (store bool, pause time.Duration) {
+	switch {
+	case found == "":
+		w.pause = min(max(2*w.pause, addressRetry), agentOnlyPause)
+		return false, w.pause
+	case found == readdress.FromFiles:
+		*w = addressWatch{}
+		return true, refreshEvery
+	case stored == readdress.FromFiles && w.misses < maxMisses:
+		w.misses++
+		return false, refreshEvery
+	}
+	return true, agentOnlyPause
 }
 
 // offerToAddressWatcher does not wait.

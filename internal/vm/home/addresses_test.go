@@ -12,6 +12,7 @@ import (
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
+	"github.com/redoubt-dr/redoubt/internal/vm/readdress"
 )
 
 // fakeAgent cannot open an empty file.
@@ -55,5 +56,23 @@ func TestAGuestGivesItsAddresses(t *testing.T) {
 		if got := fmt.Sprintf("%s %t %v", f.Origin, f.Unit, f.Addresses); got != want || agent.open {
 			t.Errorf("%+v: got %q, want %q", agent, got, want)
 		}
+	}
+}
+
+func TestFactsOutlastAFewFailedReads(t *testing.T) {
+	var w addressWatch
+	for range 2 {
+		for range maxMisses {
+			if store, _ := w.decide(readdress.FromFiles, readdress.FromAgent); store {
+				t.Fatal("a guest that is booting has lost its facts")
+			}
+		}
+		if store, pause := w.decide(readdress.FromFiles, readdress.FromAgent); !store || pause != agentOnlyPause {
+			t.Fatal("a guest without the unit keeps its facts, or is asked too often:", pause)
+		}
+		if store, _ := w.decide(readdress.FromAgent, ""); store {
+			t.Fatal("a guest that does not answer has lost its facts")
+		}
+		w.decide(readdress.FromAgent, readdress.FromFiles)
 	}
 }
