@@ -74,7 +74,10 @@ func (m Machine) apply(ctx context.Context, rules Rules) error {
 		copied := m.path(copiesDir + f.name)
 		if !isSameFile(copied, f.path) {
 			text, mapErr := rules.rewrite(f.text, f.settings)
-			if err = errors.Join(err, mapErr); text == f.text {
+			if !f.unused {
+				err = errors.Join(err, mapErr)
+			}
+			if text == f.text {
 				continue
 			}
 			if coverErr := cover(f.path, copied, text); coverErr != nil {

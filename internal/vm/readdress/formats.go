@@ -84,7 +84,7 @@ func (b *block) finish() []setting {
 }
 
 var (
-	addsAddress = regexp.MustCompile(`\bip\s+(-\w+\s+)*a\w*\s+(add|replace)\s+(local\s+)?$`)
+	addsAddress = regexp.MustCompile(`\b(ip\s+(-\w+\s+)*a\w*\s+(add|replace)\s+((dev|label|scope)\s+\S+\s+)*(local\s+)?|ifconfig\s+\S+\s+((inet6?|add|up)\s+)*)$`)
 	namesRouter = regexp.MustCompile(`\b(via|gw)\s+$`)
 	namesMask   = regexp.MustCompile(`^\s+netmask\s+([\d.]+)`)
 	namesLast   = regexp.MustCompile(`^[^;&|]*?\s(?:brd|broadcast)\s+(\d[\d.]+)`)
@@ -108,7 +108,9 @@ func (p *parsed) addCommand(command span) {
 			if m := namesLast.FindStringSubmatchIndex(after.text); m != nil {
 				s.broadcasts = []span{after.slice(m[2], m[3])}
 			}
-			s.defaultLength(s.prefix.Bits())
+			if strings.Contains(before, "ifconfig") {
+				s.defaultLength(classfulLength(s.prefix.Addr()))
+			}
 		}
 		taken = slices.Concat(s.lengths, s.broadcasts)
 		p.settings = append(p.settings, s)
@@ -149,10 +151,15 @@ func parseInterfaces(text string) (p parsed) {
 // parseNetworkd reads the files of systemd-networkd and systemd-resolved.
 func parseNetworkd(text string) (p parsed) {
 	var section block
+	var name string // of the section
 	for _, e := range entries(text, assignedLine) {
 		switch e.key {
 		case "address":
-			section.addresses = append(section.addresses, addressesIn(e.value, roleOwn)...)
+			if name == "[network]" || name == "[address]" {
+				section.addresses = append(section.addresses, addressesIn(e.value, roleOwn)...)
+			} else { // such as a neighbour's, or a DHCP client's
+				p.add(e.value, roleOther)
+			}
 		case "gateway":
 			p.add(e.value, roleGateway)
 		case "dns", "fallbackdns":
@@ -161,6 +168,7 @@ func parseNetworkd(text string) (p parsed) {
 			p.dynamic = p.dynamic || e.is("yes true on 1 ipv4 ipv6 both")
 		default:
 			if e.key[0] == '[' {
+				name = e.key
 				p.settings = append(p.settings, section.finish()...)
 			} else if e.key != "broadcast" || !section.take(e, e.key) {
 				p.add(e.value, roleOther)

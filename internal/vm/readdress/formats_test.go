@@ -33,6 +33,8 @@ iface eth0 inet static
 	post-up ip route add «10.0.0.0/24»172.16.4.0/22» dev eth0 table 7; ip route add 10.0.0.0/8 dev eth0
 	up route add -net «10.0.0.0»172.16.4.0» netmask «255.255.255.0»255.255.252.0» gw «10.0.0.3»172.16.4.3»
 	up ip addr add «10.0.0.11/24»172.16.4.11/22» brd «10.0.0.255»172.16.7.255» dev eth0
+	up ifconfig eth0:1 «10.0.0.13»172.16.4.13» netmask «255.255.255.0»255.255.252.0» broadcast «10.0.0.255»172.16.7.255»
+	up /sbin/ip -4 a add dev eth0 «10.0.0.14/24»172.16.4.14/22»
 	pre-up iptables-restore </etc/fw-10.0.0.10 /etc/10.0.0.10 110.0.0.10
 iface eth0 inet6 static
 	address «2001:DB8:1:0::7»2001:db8:200::7»
@@ -124,9 +126,9 @@ func TestNetworkFilesAreRewritten(t *testing.T) {
 }
 
 func TestAnAddressThatDoesNotFitStays(t *testing.T) {
-	const old = "Address=10.9.0.20/24\nAddress=10.9.0.2/24\n"
+	const old = "[Network]\nAddress=10.9.0.20/24\nAddress=10.9.0.2/24\n"
 	got, err := mustParse(t, testRules).rewrite(old, parseNetworkd(old).settings)
-	if got != "Address=10.9.0.20/24\nAddress=10.8.0.2/28\n" || !errors.Is(err, ErrNoRoom) {
+	if got != "[Network]\nAddress=10.9.0.20/24\nAddress=10.8.0.2/28\n" || !errors.Is(err, ErrNoRoom) {
 		t.Errorf("%q, %v", got, err)
 	}
 }

@@ -34,11 +34,11 @@ func TestFacts(t *testing.T) {
 	write(t, m, map[string]string{
 		"/etc/network/interfaces":                   "source parts/*.cfg\nsource-directory /etc/network/more\niface eth9 inet dhcp\n",
 		"/etc/network/parts/a.cfg":                  "source ../interfaces\niface eth0 inet static\n address 10.0.0.1\n netmask 255.255.255.0\n gateway 10.0.0.254\n",
-		"/etc/network/more/b":                       "iface lo inet static\n address 127.0.0.2/8\n up ip addr add 10.0.1.1/24 dev eth0\n",
+		"/etc/network/more/b":                       "iface lo inet static\n address 127.0.0.2/8\n up ip addr add dev eth0 10.0.1.1/24\n up ifconfig eth0:1 10.0.3.1 netmask 255.255.255.0 up\n",
 		"/etc/network/more/b.disabled":              "iface eth0 inet static\n address 10.9.9.1/24\n",
 		"/etc/NetworkManager/system-connections/a":  "autoconnect=false\naddress1=10.9.9.2/24\n",
 		"/etc/NetworkManager/system-connections/b~": "address1=10.9.9.3/24\n",
-		"/etc/systemd/network/a.network.d/b.conf":   "Address=2001:db8::7/64\nDNS=10.0.0.53\n",
+		"/etc/systemd/network/a.network.d/b.conf":   "[Network]\nAddress=2001:db8::7/64\nDNS=10.0.0.53\n[Neighbor]\nAddress=10.9.9.5\n",
 		"/etc/netplan/50-cloud-init.yaml":           "# To disable cloud-init's network configuration\naddresses: [10.0.2.1/24]\ndhcp4: false\n",
 		"/etc/cloud/cloud.cfg":                      "",
 		"/etc/sysconfig/network/ifcfg-eth5":         "IPADDR='10.0.5.1/24'\n",
@@ -51,7 +51,7 @@ func TestFacts(t *testing.T) {
 	must(t, errors.Join(os.Symlink("../run/resolv.conf", m.path("/etc/resolv.conf")), unix.Mkfifo(m.path("/etc/app/pipe"), 0o600)))
 	s, now := Surveyor{Machine: m}, time.Now()
 	f := s.Facts(now)
-	if got := fmt.Sprint(f.Origin, f.Unit, f.Addresses, f.Gateways, f.NameServers); got != "filesfalse [10.0.0.1/24 10.0.1.1/24 2001:db8::7/64 10.0.2.1/24] [10.0.0.254] [10.0.0.53]" {
+	if got := fmt.Sprint(f.Origin, f.Unit, f.Addresses, f.Gateways, f.NameServers); got != "filesfalse [10.0.0.1/24 10.0.1.1/24 10.0.3.1/24 2001:db8::7/64 10.0.2.1/24] [10.0.0.254] [10.0.0.53]" {
 		t.Error(got)
 	}
 	a := netip.MustParseAddr
@@ -92,11 +92,12 @@ func TestNothingHappensWithoutRules(t *testing.T) {
 
 func TestFailuresAreKeptForTheBootReport(t *testing.T) {
 	m := Machine{t.TempDir()}
-	write(t, m, map[string]string{firmwareTable: firmware(mustParse(t, testRules).OEMStrings()...), "/etc/systemd/network/a.network": "Address=10.9.0.20/24\n"})
+	write(t, m, map[string]string{firmwareTable: firmware(mustParse(t, testRules).OEMStrings()...), "/etc/systemd/network/a.network": "[Network]\nAddress=10.9.0.20/24\n[Route]\nDestination=10.9.0.21\n",
+		"/etc/NetworkManager/system-connections/unused": "autoconnect=false\naddress1=10.9.0.22/24\n"})
 	if !strings.Contains(m.Problem(), "has not run") {
 		t.Errorf("before the unit: %q", m.Problem())
 	}
-	if err := m.Apply(t.Context()); !errors.Is(err, ErrNoRoom) || !strings.Contains(m.Problem(), "10.9.0.20") {
+	if err := m.Apply(t.Context()); !errors.Is(err, ErrNoRoom) || !strings.Contains(m.Problem(), "10.9.0.20") || strings.Count(m.Problem(), "10.9.0.") != 1 {
 		t.Errorf("%v; the report has %q", err, m.Problem())
 	}
 }

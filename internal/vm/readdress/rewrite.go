@@ -148,7 +148,8 @@ func (r Rules) network(old netip.Prefix) (netip.Prefix, error) {
 	return old, nil
 }
 
-// rewrite returns the text with the new addresses. An address that cannot be mapped stays, and is an error.
+// rewrite returns the text with the new addresses. An address that cannot be mapped stays. That is an
+// error only for those that are in the Facts, for which the site can warn beforehand.
 func (r Rules) rewrite(text string, settings []setting) (_ string, err error) {
 	type edit struct {
 		span
@@ -157,7 +158,10 @@ func (r Rules) rewrite(text string, settings []setting) (_ string, err error) {
 	var edits []edit
 	for _, s := range settings {
 		p, mapErr := r.mapSetting(s)
-		if err = errors.Join(err, mapErr); p == s.prefix {
+		if s.role != roleOther {
+			err = errors.Join(err, mapErr)
+		}
+		if p == s.prefix {
 			continue
 		}
 		bits, mask := strconv.Itoa(p.Bits()), net.CIDRMask(p.Bits(), p.Addr().BitLen())

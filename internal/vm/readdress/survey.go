@@ -20,9 +20,10 @@ const (
 	// FactsFile is where a VM keeps its Facts as JSON, for its host to read through the guest agent.
 	FactsFile = "/run/redoubt-addresses.json"
 
-	// The search of /etc skips larger files, and ends after maxSearched bytes.
+	// The search of /etc skips larger files, and ends after maxSearched bytes or maxEntries names.
 	maxSearchedFile = 1 << 20
 	maxSearched     = 64 << 20
+	maxEntries      = 50_000
 	searchEvery     = time.Hour
 )
 
@@ -106,8 +107,12 @@ func (m Machine) search(addresses []netip.Addr, skip map[string]bool) (found []F
 	if len(addresses) == 0 || syscall.Stat(m.path("/etc"), &etc) != nil {
 		return nil
 	}
-	var searched int64
+	var searched, entries int64
 	_ = filepath.WalkDir(m.path("/etc"), func(path string, d fs.DirEntry, err error) error { // it returns no error
+		if entries++; entries > maxEntries || searched > maxSearched || len(found) > maxFixed {
+			found = append(found, Fixed{Kind: More})
+			return fs.SkipAll
+		}
 		if err != nil || !d.IsDir() && !d.Type().IsRegular() {
 			return nil
 		}
@@ -121,10 +126,7 @@ func (m Machine) search(addresses []netip.Addr, skip map[string]bool) (found []F
 		case d.IsDir(), skip[path], st.Size() > maxSearchedFile, backupName.MatchString(name):
 			return nil
 		}
-		if searched += st.Size(); searched > maxSearched || len(found) > maxFixed {
-			found = append(found, Fixed{Kind: More})
-			return fs.SkipAll
-		}
+		searched += st.Size()
 		if text, _ := os.ReadFile(path); bytes.IndexByte(text, 0) < 0 {
 			inFile := mentioned(string(text))
 			for _, a := range addresses {
