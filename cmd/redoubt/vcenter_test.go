@@ -237,6 +237,20 @@ func TestUnplannedFailoverPowersOffTheOldVM(t *testing.T) {
 		b.succeeds("events --kind vcenter", "vcenter power_off: web", "vcenter power_off failed")
 		b.succeeds("failover cancel srv")
 		b.succeeds("--json "+failover, `"outcome": "already-off"`)
+
+		b.succeeds("failover cancel srv")
+		b.sim.SetPower(vm, true)
+		b.delay.Store(int64(20 * time.Second))
+		b.succeeds(failover, "has not answered yet")
+		time.Sleep(time.Minute)
+		b.expectRunning("other")
+
+		b.succeeds("failover cancel srv")
+		b.sim.SetPower(vm, true)
+		b.delay.Store(0)
+		b.protectGuest("reinstalled", guestSpec("web", 1))
+		b.succeeds(failover, "holds the production disks of group reinstalled")
+		b.expectRunning("other web")
 	})
 }
 

@@ -8,7 +8,6 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -18,7 +17,6 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/install/enrol"
 	"github.com/redoubt-dr/redoubt/internal/monitor/events"
-	"github.com/redoubt-dr/redoubt/internal/server/register"
 	"github.com/redoubt-dr/redoubt/internal/server/rescue"
 	"github.com/redoubt-dr/redoubt/internal/server/rescueimage"
 	"github.com/redoubt-dr/redoubt/internal/server/vmfailback"
@@ -87,22 +85,8 @@ func (v *vmSite) state(g catalog.Group) vmfailback.Group {
 	return out
 }
 
-// ProductionOn goes by the servers' own identities, because only one of two groups on a VM is matched to it.
 func (v *vmSite) ProductionOn(vm vcenter.Ref, except redoubt.GroupID) (redoubt.GroupID, error) {
-	c := v.target.Node.Catalog()
-	for _, g := range c.Groups() {
-		if g.ID == except || g.State == catalog.StateUnprotected || !states.Writer(g.Writer).IsHost() {
-			continue
-		}
-		d, err := register.Description(c, g)
-		if err != nil {
-			return "", err
-		}
-		if d != nil && slices.ContainsFunc(vcenter.UUIDForms(vm.BIOSUUID), func(uuid string) bool { return d.Hardware.ID == "uuid:"+uuid }) {
-			return g.ID, nil
-		}
-	}
-	return "", nil
+	return v.target.Guests.ProductionOn(vm, except)
 }
 
 func (v *vmSite) VCenter(ctx context.Context, id redoubt.GroupID) vmfailback.VCenter {

@@ -81,6 +81,23 @@ func (s *Site) VM(id redoubt.GroupID) (*Record, error) {
 	return m.record, nil
 }
 
+// ProductionOn returns a group other than except that has its production on the VM, as after a
+// reinstallation, or "". It goes by the servers' own identities, because only one of them is matched.
+func (s *Site) ProductionOn(vm vcenter.Ref, except redoubt.GroupID) (redoubt.GroupID, error) {
+	c := s.Cluster.Catalog()
+	for _, g := range c.Groups() {
+		if g.ID == except || g.State == catalog.StateUnprotected || g.Writer != catalog.SourceWriter(g.Source) {
+			continue
+		}
+		if m, err := memberOf(c, g); err != nil {
+			return "", err
+		} else if m != nil && slices.Contains(m.uuids(), vm.BIOSUUID) {
+			return g.ID, nil
+		}
+	}
+	return "", nil
+}
+
 // Replace makes vm, which Client.Create has returned, the VM of a group.
 func (s *Site) Replace(ctx context.Context, id redoubt.GroupID, vm vcenter.Ref) error {
 	return s.Cluster.Amend(ctx, func(c *catalog.Catalog) ([]catalog.Document, error) {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -139,7 +140,8 @@ func (s *Site) describe(ctx context.Context, records []*Record) {
 	defer cancel()
 	var g errgroup.Group
 	g.SetLimit(parallelDescribes)
-	for _, r := range records {
+	for _, i := range rand.Perm(len(records)) { // If time runs out, the next pass reaches others.
+		r := records[i]
 		if r == nil || r.Problem != nil {
 			continue
 		}
