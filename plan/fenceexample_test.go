@@ -66,10 +66,13 @@ func TestTheFenceExamplePowersOneServerOff(t *testing.T) {
 		{"test", "failover", right + system, true, "On On"},
 		{"planned", "failover", right + system, true, "On On"},
 		{"unplanned", "failback", right + system, true, "On On"},
+		{"", "", right + strings.TrimSpace(system), true, "On On"},
+		{"unplanned", "failover", right + system + "\ufeffipport=443\n", false, "On On"},
+		{"unplanned", "failover", right + system + "ipport = 443\n", false, "On On"},
 		{"unplanned", "failover", right, false, "On On"},
 		{"unplanned", "failover", "password=wrong\n" + system, false, "On On"},
 		{"unplanned", "failover", right + system + "action=reboot", true, "Off On"},
-		{"unplanned", "failover", right + system, true, "Off On"},
+		{"unplanned", "failover", strings.ReplaceAll(right+system, "\n", "\r\n"), true, "Off On"},
 	} {
 		writeFile(t, dir+"/options", fmt.Sprintf("ip=%s\nusername=redoubt\n%s", controller.Listener.Addr(), c.options))
 		script := exec.Command("../packaging/plans/scripts/"+action.Script, action.Args[0], dir+"/options")

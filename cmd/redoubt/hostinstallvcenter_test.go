@@ -91,6 +91,7 @@ func TestHostInstallFromVCenter(t *testing.T) {
 		b.fails(install+" --vcenter-tag dr/risky --json", `"reason": "identity"`, "2 VMs have the same BIOS UUID", `"refused": true`)
 		b.fails(install+" --vcenter-folder Lab --vcenter-tag risky", "none of the selected VMs")
 		b.fails(install+" --vcenter-folder Idle", "none of the selected VMs")
+		b.fails(install+" --vcenter-folder Prod --vcenter-folder Lab", "only once")
 		b.fails(install+" --vcenter-folder Prod host1", "cannot be combined")
 
 		if logs, _ := filepath.Glob(b.path("ssh/*.log")); len(logs) != 1 {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -9,8 +10,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/errtext"
 	"github.com/redoubt-dr/redoubt/internal/site/states"
 	"github.com/redoubt-dr/redoubt/internal/vcenter/guests"
 )
@@ -23,11 +26,18 @@ func vcenterCommand(a *app) *cobra.Command {
 func vcenterStatusCommand(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "status", Short: "show the connection, and the recorded VM of each protected server", Args: args(),
-		Long: "It does not ask vCenter, so it also works while vCenter is down.",
+		Long: "It also tries the connection. If that fails, it shows the problem beside the records.",
 		RunE: a.runE(func(c *cobra.Command, _ []string) error {
-			return askAndShow(c.Context(), a, (*admin.Client).GetVCenter, &adminv1.GetVCenterRequest{}, func(w io.Writer, r *adminv1.GetVCenterResponse) {
-				printVCenter(w, r.Vcenter, r.Matches)
-			})
+			r, err := ask(c.Context(), a, (*admin.Client).GetVCenter, &adminv1.GetVCenterRequest{})
+			if err != nil {
+				return err
+			}
+			if v := r.Vcenter; v != nil {
+				if _, err := a.vcenterMachines(c, &adminv1.ListVCenterMachinesRequest{}); err != nil {
+					v.Problem, v.Hint = errtext.Describe(err), redoubt.Hint(err)
+				}
+			}
+			return a.show(r, func(w io.Writer) { printVCenter(w, r.Vcenter, r.Matches) })
 		}),
 	}
 }
@@ -74,8 +84,17 @@ func printProblem(w io.Writer, about, problem, hint string) {
 
 // vcenterSelectionFlags adds the flags that choose among the VMs of vCenter.
 func vcenterSelectionFlags(c *cobra.Command, prefix string, r *adminv1.ListVCenterMachinesRequest) {
-	c.Flags().StringVar(&r.Folder, prefix+"folder", "", "take the VMs in this `FOLDER` of vCenter and below it, given by its name or path")
-	c.Flags().StringVar(&r.Tag, prefix+"tag", "", "take the VMs with the vSphere tag `[CATEGORY/]NAME`")
+	once := func(p *string) func(string) error {
+		return func(value string) error {
+			if *p != "" {
+				return errors.New("the flag can be given only once")
+			}
+			*p = value
+			return nil
+		}
+	}
+	c.Flags().Func(prefix+"folder", "take the VMs in this `FOLDER` of vCenter and below it, given by its name or path", once(&r.Folder))
+	c.Flags().Func(prefix+"tag", "take the VMs with the vSphere tag `[CATEGORY/]NAME`", once(&r.Tag))
 }
 
 // vcenterMachines fails if the site is not connected.

@@ -2,9 +2,12 @@ package main
 
 import (
 	"bytes"
+	"crypto/x509"
 	"encoding/json"
+	"encoding/pem"
 	"fmt"
 	"io/fs"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -12,6 +15,9 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/text/encoding/unicode"
 
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/testkit/vcentertest"
@@ -88,12 +94,30 @@ func TestVCenterConnection(t *testing.T) {
 	})
 }
 
+func TestVCenterCAFileAsUsersSaveIt(t *testing.T) {
+	server := httptest.NewTLSServer(nil) // for its certificate
+	defer server.Close()
+	der := server.Certificate().Raw
+	text := strings.ReplaceAll(string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})), "\n", "\r\n")
+	utf16, _ := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(text)
+	for name, content := range map[string]string{"DER": string(der), "BOM": "\ufeff" + text, "UTF-16": utf16} {
+		file := filepath.Join(t.TempDir(), "ca")
+		if err := os.WriteFile(file, []byte(content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if ca, err := readCA(&cobra.Command{}, file); err != nil || !x509.NewCertPool().AppendCertsFromPEM(ca) {
+			t.Errorf("%s: got %q, %v", name, ca, err)
+		}
+	}
+}
+
 func TestVCenterHealth(t *testing.T) {
 	withVCenterBed(t, func(b *vcenterBed) {
 		b.connect()
 		const warning = "the site cannot use vCenter"
 		b.succeeds("status", "!"+warning)
 		b.sim.SetFaults(vcentertest.Faults{OtherCertificate: true})
+		b.succeeds("vcenter status", "certificate has changed")
 		b.stopNode["t1"]()
 		b.start("t1")
 		time.Sleep(15 * time.Second)

@@ -3,6 +3,8 @@ package main
 import (
 	"bufio"
 	"context"
+	"crypto/x509"
+	"encoding/pem"
 	"fmt"
 	"io"
 	"os"
@@ -39,8 +41,8 @@ certificate, the error shows its fingerprint. The password is asked for on a ter
 				return err
 			}
 			if caFile != "" {
-				if q.Ca, err = os.ReadFile(caFile); err != nil {
-					return err
+				if q.Ca, err = readCA(c, caFile); err != nil {
+					return &redoubt.Error{Op: "read the CA's certificate in", Object: caFile, Err: err}
 				}
 			}
 			if q.Password, err = readPassword(c, passwordFile, "Password of "+q.User+": "); err != nil {
@@ -55,10 +57,22 @@ certificate, the error shows its fingerprint. The password is asked for on a ter
 	f.StringVar(&q.User, "user", "", "log in with this `NAME`")
 	f.StringVar(&passwordFile, "password-file", "-", "`FILE` with the user's password; - is standard input")
 	f.StringVar(&q.Fingerprint, "fingerprint", "", "accept only the certificate with this `SHA256` fingerprint")
-	f.StringVar(&caFile, "ca-file", "", "PEM `FILE` with the CA that signed vCenter's certificate")
+	f.StringVar(&caFile, "ca-file", "", "`FILE` with the CA that signed vCenter's certificate")
 	f.BoolVar(&q.AllowMissingPrivileges, "allow-missing-privileges", false, "connect even if the user cannot control VMs")
 	c.MarkFlagsMutuallyExclusive("fingerprint", "ca-file")
 	return c
+}
+
+// readCA returns a certificate file as PEM. Browsers and Windows also save them as DER.
+func readCA(c *cobra.Command, file string) ([]byte, error) {
+	text, err := readTextFile(c, file)
+	if err != nil {
+		der, _ := os.ReadFile(file) // err already has the cause
+		if _, err := x509.ParseCertificate(der); err == nil {
+			return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), nil
+		}
+	}
+	return []byte(text), err
 }
 
 // readPassword is readTextFile, except that it prompts on a terminal and hides what is typed.
