@@ -84,7 +84,9 @@ func (w *world) node(name redoubt.NodeID) *Driver {
 	d := NewDriver(name, w, w, slog.New(slog.DiscardHandler))
 	ctx, cancel := context.WithCancel(w.t.Context())
 	w.with(func(*guest) { w.stop[name] = cancel })
-	go d.Run(ctx)
+	var running sync.WaitGroup
+	running.Go(func() { d.Run(ctx) })
+	w.t.Cleanup(running.Wait)
 	return d
 }
 
