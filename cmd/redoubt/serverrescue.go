@@ -57,7 +57,7 @@ A VMware guest needs no image from you if the site is connected to vCenter: see 
 			return a.show(r, func(w io.Writer) {
 				fmt.Fprintf(w, "wrote %s (%s) with kernel %s\n", args[0], iec(uint64(r.Size)), r.Kernel)
 				if !r.SecureBoot {
-					fmt.Fprintln(w, "Secure Boot must be off to start it, because no signed boot loaders were found; they are in the packages shim-signed and grub-efi-amd64-signed (Debian), shim-x64 and grub2-efi-x64-cdboot (RHEL), or shim (SUSE)")
+					fmt.Fprintln(w, "Secure Boot must be off to start it, because no signed boot loaders were found; they are in the packages "+rescueimage.SignedLoaderPackages)
 				}
 				if r.WithoutFirmware != nil {
 					fmt.Fprintf(w, "no firmware is installed for these drivers; if the server needs one of them, install its firmware and build the image again: %s\n", strings.Join(r.WithoutFirmware, " "))

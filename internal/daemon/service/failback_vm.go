@@ -133,7 +133,7 @@ func (p *preflight) checkVM(ctx context.Context) bool {
 	p.vm = &adminv1.FailbackVM{Name: record.Path}
 	p.checkVCenter(ctx, record)
 	networks, err := p.vms.Networks(ctx, &vmfailback.Job{Group: p.id, Options: vmfailback.Options{Address: p.request.GetRescueAddress()}})
-	if err = cmp.Or(err, p.vms.checkImage(ctx)); err != nil {
+	if err = cmp.Or(err, p.vms.checkImage(ctx, p.id)); err != nil {
 		p.fail("rescue", err)
 	} else {
 		p.pass("rescue", "%s has what it needs to build a rescue image; the rescue system's address: %s", p.node.Name, vmfailback.DescribeNetworks(networks))
@@ -170,6 +170,9 @@ func (p *preflight) checkVCenter(ctx context.Context, record *guests.Record) {
 		p.warn("vcenter", "VM "+record.Path+" is not off, so its power is cut before it boots the rescue image", "")
 	default:
 		p.pass("vcenter", "VM %s can be booted through vCenter", record.Path)
+	}
+	if h := record.Hardware; h != nil && cmp.Or(d.Hardware.MemoryMiB, h.MemoryMiB) < 1024 {
+		p.warn("rescue", "the VM has less than the 1 GiB of memory that a rescue system needs", "give the VM more memory for the failback")
 	}
 	if !p.vm.Gone {
 		p.warn("overwrite", "the disks of VM "+record.Path+" are overwritten, including any writes that an unplanned failover lost", "")

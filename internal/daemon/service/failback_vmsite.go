@@ -146,9 +146,11 @@ func (v *vmSite) imageDir() string {
 	return filepath.Join(v.status.node.Config.DataDir, "rescue-images")
 }
 
-func (v *vmSite) imageSpec() (rescueimage.Spec, error) {
+func (v *vmSite) imageSpec(id redoubt.GroupID) (rescueimage.Spec, error) {
 	self, err := os.Executable()
-	return rescueimage.Spec{Root: cmp.Or(v.status.node.Config.Target.RescueRoot, "/"), Daemon: self, TempDir: v.imageDir()}, err
+	record, _ := v.target.Guests.VM(id) // The calls to vCenter report a problem with the match.
+	secureBoot := record != nil && record.Hardware != nil && record.Hardware.SecureBoot
+	return rescueimage.Spec{Root: cmp.Or(v.status.node.Config.Target.RescueRoot, "/"), Daemon: self, TempDir: v.imageDir(), SecureBoot: secureBoot}, err
 }
 
 // imageError names the node, and replaces the advice that is meant for the command.
@@ -164,8 +166,8 @@ func (v *vmSite) imageError(err error) error {
 	return out
 }
 
-func (v *vmSite) checkImage(ctx context.Context) error {
-	spec, err := v.imageSpec()
+func (v *vmSite) checkImage(ctx context.Context, id redoubt.GroupID) error {
+	spec, err := v.imageSpec(id)
 	if err == nil {
 		err = rescueimage.Check(ctx, spec)
 	}
@@ -178,10 +180,10 @@ func (v *vmSite) checkImage(ctx context.Context) error {
 }
 
 func (v *vmSite) BuildImage(ctx context.Context, id redoubt.GroupID, token string, networks []config.Network) (file string, remove func(), _ error) {
-	if err := v.checkImage(ctx); err != nil {
+	if err := v.checkImage(ctx, id); err != nil {
 		return "", nil, err
 	}
-	spec, err := v.imageSpec()
+	spec, err := v.imageSpec(id)
 	if err := cmp.Or(err, os.MkdirAll(spec.TempDir, 0o700)); err != nil {
 		return "", nil, v.imageError(err)
 	}

@@ -32,7 +32,9 @@ type Spec struct {
 	Kernel  string // its version; empty selects the running kernel, or the only one in Root
 	Daemon  string // the path of redoubtd
 	TempDir string // where the image is assembled; empty selects the system's directory
-	Options rescue.Options
+	// SecureBoot makes it an error that Root has no signed boot loaders.
+	SecureBoot bool
+	Options    rescue.Options
 }
 
 // Result describes an image.
@@ -103,6 +105,10 @@ func (s Spec) check(ctx context.Context) (kernel, error) {
 		}
 		f.Close()
 	}
+	if shim, _, _ := findSignedLoaders(s.Root); shim == "" && s.SecureBoot {
+		return k, &redoubt.Error{Op: opBuild, Err: redoubt.NewRemoteError("the machine uses Secure Boot, and "+s.Root+" has no signed boot loaders", redoubt.ErrNotFound),
+			Hint: "install " + SignedLoaderPackages}
+	}
 	return k, nil
 }
 
@@ -144,6 +150,9 @@ func missingPackages(root string, applets []string, has func(program string) boo
 	return &redoubt.Error{Op: opBuild, Err: redoubt.NewRemoteError("these packages are not installed: "+packages, redoubt.ErrNotFound), Hint: "run: " + installers[installer] + " install " + packages}
 }
 
+// SignedLoaderPackages names the packages that an image needs for Secure Boot.
+const SignedLoaderPackages = "shim-signed and grub-efi-amd64-signed (Debian), shim-x64 and grub2-efi-x64-cdboot (RHEL), or shim (SUSE)"
+
 // signedLoaders are the places of a shim and a GRUB that can start from a CD, and the name under which the shim looks for GRUB.
 var signedLoaders = []struct{ shim, grub, name string }{
 	{"usr/lib/shim/shimx64.efi.signed.latest", "usr/lib/grub/x86_64-efi-signed/gcdx64.efi.signed", "grubx64.efi"}, // Ubuntu
@@ -155,19 +164,27 @@ var signedLoaders = []struct{ shim, grub, name string }{
 // findMenu is the configuration that the GRUB of RHEL or SUSE reads. Debian's searches for the same file by itself.
 const findMenu = "search --file --set=root /.disk/info\nconfigfile /boot/grub/grub.cfg\n"
 
-// copySignedLoaders copies the first of the signedLoaders that root has.
-func copySignedLoaders(tree, root string) (found bool, _ error) {
+// findSignedLoaders returns the paths of the first of the signedLoaders that root has, or "".
+func findSignedLoaders(root string) (shim, grub, name string) {
 	system := os.DirFS(filepath.Clean(root))
 	for _, l := range signedLoaders {
 		shims, _ := fs.Glob(system, l.shim) // The patterns are valid.
 		grubs, _ := fs.Glob(system, l.grub)
 		if shims != nil && grubs != nil {
-			return true, errors.Join(put(tree, ".disk/info", []byte(rescue.VolumeLabel)), put(tree, "efi/boot/grub.cfg", []byte(findMenu)),
-				put(tree, "EFI/BOOT/grub.cfg", []byte(findMenu)), // On a CD, names are case-sensitive.
-				copyTo(tree, "efi/boot/bootx64.efi", filepath.Join(root, shims[0])), copyTo(tree, "efi/boot/"+l.name, filepath.Join(root, grubs[0])))
+			return filepath.Join(root, shims[0]), filepath.Join(root, grubs[0]), l.name
 		}
 	}
-	return false, nil
+	return "", "", ""
+}
+
+func copySignedLoaders(tree, root string) (found bool, _ error) {
+	shim, grub, name := findSignedLoaders(root)
+	if shim == "" {
+		return false, nil
+	}
+	return true, errors.Join(put(tree, ".disk/info", []byte(rescue.VolumeLabel)), put(tree, "efi/boot/grub.cfg", []byte(findMenu)),
+		put(tree, "EFI/BOOT/grub.cfg", []byte(findMenu)), // On a CD, names are case-sensitive.
+		copyTo(tree, "efi/boot/bootx64.efi", shim), copyTo(tree, "efi/boot/"+name, grub))
 }
 
 // addSignedLoaders replaces the EFI partition of grub-mkrescue, if root has signed boot loaders.

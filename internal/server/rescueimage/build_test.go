@@ -50,6 +50,19 @@ func TestSignedLoaders(t *testing.T) {
 	}
 }
 
+func TestCheckRequiresSignedLoadersForSecureBoot(t *testing.T) {
+	if checkTools(t.Context()) != nil {
+		t.Skip("the tools are not installed")
+	}
+	spec := Spec{Root: systemWith(t, "boot/vmlinuz-1", "lib/modules/1/modules.dep")}
+	if err := Check(t.Context(), spec); err != nil {
+		t.Error(err)
+	}
+	if spec.SecureBoot = true; !strings.Contains(redoubt.Hint(Check(t.Context(), spec)), "shim-signed") {
+		t.Error("the missing packages are not named")
+	}
+}
+
 func TestDriversWithoutFirmwareAreNamed(t *testing.T) {
 	k := kernel{root: systemWith(t, "lib/firmware/tigon/tg3.bin.xz")}
 	got := k.addFirmware(cpio.NewWriter(io.Discard), `filename:       /lib/modules/1/kernel/bnx2.ko.xz

@@ -243,7 +243,7 @@ func (w *worker) awaitRescue(ctx context.Context) error {
 	}
 	return w.refuse("repeat the failback, and watch the VM's console in the vSphere Client, where the rescue system prints its errors. "+
 		"It needs 1 GiB of memory, a route to the nodes, and its port 7700 open to them. "+
-		"Set its address with --rescue-address, or rescue_address in a plan. With Secure Boot, the node needs signed boot loaders",
+		"Set its address with --rescue-address, or rescue_address in a plan",
 		"the rescue system in VM %s did not respond within %s (its address: %s)", w.job.VMName, bootLimit, w.job.Networks)
 }
 
@@ -262,7 +262,7 @@ func (w *worker) replicate(ctx context.Context) error {
 		if w.site.ServerState(ctx, w.job.Group) == states.VMOff {
 			heard = time.Now()
 		} else if time.Since(heard) >= bootLimit {
-			return w.refuse("check the network, and that nobody has reset the VM; then repeat the failback, which copies only what still differs",
+			return w.refuse("check the network, and whether the VM was reset; then repeat the failback, which copies only what still differs",
 				"the rescue system in VM %s has not responded for %s", w.job.VMName, bootLimit)
 		}
 	}
