@@ -26,8 +26,11 @@ func failbackLoss(a *app, c *cobra.Command, args []string) (lines []string, _ er
 	if !flag("all-steps") || flag("dry-run") {
 		return clientsLoss(catalog.JobFailback)(a, c, args)
 	}
-	r, _ := ask(c.Context(), a, (*admin.Client).CheckFailover, &adminv1.CheckFailoverRequest{Group: args[0], Kind: catalog.JobFailback.String(),
-		NoMachine: flag("no-machine"), AllSteps: true, CreateVm: true}) // The command reports an error.
+	r, err := ask(c.Context(), a, (*admin.Client).CheckFailover, &adminv1.CheckFailoverRequest{Group: args[0], Kind: catalog.JobFailback.String(),
+		NoMachine: flag("no-machine"), AllSteps: true, CreateVm: true})
+	if err != nil && !errors.Is(err, redoubt.ErrNotFound) { // The command reports a missing group.
+		return nil, err
+	}
 	for _, check := range r.GetChecks() {
 		if check.Name == "clients" || check.Name == "overwrite" || check.Name == "vcenter" && check.Result == states.CheckWarning && r.Vm != nil {
 			lines = append(lines, "Warning: "+check.Text+".")

@@ -80,7 +80,7 @@ func (s *failovers) failbackVM(ctx context.Context, g catalog.Group) (record *gu
 	if err != nil {
 		return nil, "", err
 	}
-	if j.Active() || j != nil && j.Saved != nil && j.Failover == s.vms.state(g).Failover { // Its own rescue system may be running.
+	if j != nil && (j.Active() || j.Saved != nil) && j.Failover == s.vms.state(g).Failover { // Its own rescue system may be running.
 		return record, "", unmatched
 	}
 	if s.vms.ServerState(ctx, g.ID) == states.VMOff {
@@ -132,6 +132,14 @@ func (p *preflight) checkVM(ctx context.Context) bool {
 	}
 	p.vm = &adminv1.FailbackVM{Name: record.Path}
 	p.checkVCenter(ctx, record)
+	if d, _ := register.Description(p.target.Node.Catalog(), p.g); d != nil && !p.vm.Gone { // Health reports an unreadable description.
+		for _, disk := range d.Disks {
+			if disk.Serial+disk.WWID+disk.ContentID == "" {
+				p.warn("vcenter", "disk "+disk.Name+" has no serial number, partition table or known file system, so unless it is blank, the rescue system asks before it overwrites it",
+					"answer at the VM's console, within 15 minutes of its start")
+			}
+		}
+	}
 	networks, err := p.vms.Networks(ctx, &vmfailback.Job{Group: p.id, Options: vmfailback.Options{Address: p.request.GetRescueAddress()}})
 	if err = cmp.Or(err, p.vms.checkImage(ctx, p.id)); err != nil {
 		p.fail("rescue", err)

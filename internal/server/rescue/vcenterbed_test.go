@@ -109,8 +109,13 @@ func newVMware(t *testing.T, nodes int) *vmware {
 }
 
 func (v *vmware) newGuest(disks ...[]byte) *computer {
-	c := v.newComputer(fmt.Sprint("vm", time.Now().UnixNano()), disks...)
+	c := v.newComputer("vm", disks...)
 	c.hardware.ID, c.hardware.NICs = "uuid:"+guestUUID, []server.NIC{{Name: "ens192", MAC: guestMAC}}
+	for i, data := range disks { // By default, VMware's disks have no serial numbers.
+		if c.disks[i].Serial = ""; bytes.Count(data, []byte{0}) < len(data) {
+			c.disks[i].ContentID = fmt.Sprint("table", i)
+		}
+	}
 	return c
 }
 

@@ -77,6 +77,7 @@ func (d *Driver) Resume(ctx context.Context, id redoubt.GroupID) (running bool, 
 		if running = false; j == nil || j.GroupUUID != g.UUID {
 			return j, nil
 		}
+		j.supersede(g)
 		incomplete := j.Failure != nil || j.Cleanup != nil
 		if !j.Active() && incomplete && j.Returned == g.Epoch {
 			j.Node, j.Step, j.Failure, j.Cleanup = d.node, StepRestore, nil, nil
@@ -91,7 +92,12 @@ func (d *Driver) Resume(ctx context.Context, id redoubt.GroupID) (running bool, 
 // badly, it repeats the cleanup and dismisses the failure. It reports whether there was such a job.
 func (d *Driver) Cancel(ctx context.Context, id redoubt.GroupID) (found bool, _ error) {
 	defer d.wake.Ring()
-	err := d.store.Update(ctx, id, func(j *Job) (*Job, error) {
+	g, err := d.site.Group(ctx, id)
+	if err != nil {
+		return false, err
+	}
+	err = d.store.Update(ctx, id, func(j *Job) (*Job, error) {
+		j.supersede(g)
 		switch found = j.Active() || j != nil && (j.Failure != nil || j.Cleanup != nil); {
 		case !found:
 		case j.Active() && j.Returned != 0:

@@ -235,6 +235,28 @@ func TestVMStaysOffAfterAnotherFailover(t *testing.T) {
 	})
 }
 
+func TestAnotherFailoverEndsTheWaitForTheServer(t *testing.T) {
+	for _, step := range []Step{StepRestore, StepConfirm} {
+		simulate(t, func(w *world) {
+			d := w.begin()
+			w.await("the failback", func() bool { j := w.job("srv"); return j.Step == step && j.Returned != 0 })
+			w.with(func(g *guest) {
+				w.vCenterDown, g.Group = true, Group{UUID: "srv", Epoch: 4, Failover: 4, Committed: true}
+			})
+			running, err := d.Resume(t.Context(), "srv")
+			if w.cancel(d); running || err != nil {
+				t.Errorf("%s: a new failback would join the old job: %v", step, err)
+			}
+			time.Sleep(time.Minute)
+			w.with(func(*guest) { w.vCenterDown = false })
+			time.Sleep(time.Minute)
+			if j := w.job("srv"); j.Active() || j.Saved != nil {
+				t.Errorf("%s: %+v", step, j)
+			}
+		})
+	}
+}
+
 func TestNoMachineLeavesTheVMOff(t *testing.T) {
 	simulate(t, func(w *world) {
 		w.must(w.start(w.node("t1"), "srv", StepBoot, Options{NoMachine: true}))

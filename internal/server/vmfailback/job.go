@@ -70,6 +70,17 @@ func (j *Job) Active() bool { return j != nil && j.Step != Finished }
 // Stopping reports whether the job only cleans up, or has done so, without having failed back.
 func (j *Job) Stopping() bool { return j.Returned == 0 && (j.Cancelled || j.Failure != nil) }
 
+// supersede turns a job that has failed back into one that only cleans up, if the group has failed
+// over again. It reports whether it did.
+func (j *Job) supersede(g Group) bool {
+	if !j.Active() || j.Returned == 0 || g.UUID != j.GroupUUID || g.Failover < j.Returned {
+		return false
+	}
+	j.Step, j.Joined, j.Returned, j.Problem = StepRestore, false, 0, nil
+	j.Failure = &Failure{Text: "another command has failed the group over again"}
+	return true
+}
+
 // Outcome returns what has gone wrong and what that leaves behind, or nil.
 func (j *Job) Outcome() *Failure {
 	if j.Failure == nil && j.Cleanup == nil {

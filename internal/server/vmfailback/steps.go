@@ -1,6 +1,7 @@
 package vmfailback
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,6 +28,10 @@ const (
 func (w *worker) step(ctx context.Context) (next Step, err error) {
 	j := &w.job
 	defer crashpoint.Here("vmfailback." + string(j.Step))
+	if w.superseded(ctx) {
+		g, err := w.site.Group(ctx, j.Group)
+		return StepRestore, cmp.Or(err, w.record(ctx, func(j *Job) { j.supersede(g) }))
+	}
 	if beforeFailback(j.Step) {
 		g, err := w.settledGroup(ctx)
 		switch {
@@ -58,6 +63,13 @@ func (w *worker) step(ctx context.Context) (next Step, err error) {
 		return Finished, w.awaitServer(ctx)
 	}
 	return "", fmt.Errorf("this node does not know the step %q: %w", j.Step, redoubt.ErrUnavailable)
+}
+
+// superseded reports whether the group is known to have failed over again since the job's failback.
+func (w *worker) superseded(ctx context.Context) bool {
+	g, err := w.site.Group(ctx, w.job.Group)
+	j := w.job
+	return err == nil && j.supersede(g)
 }
 
 func (g Group) atHome() bool { return g.UUID != "" && g.Failover == 0 }
@@ -223,6 +235,9 @@ func (w *worker) awaitState(ctx context.Context, state string) (bool, error) {
 	for range uptime.NowAndEvery(ctx, pollInterval) {
 		if reached := w.site.ServerState(ctx, w.job.Group) == state; reached || time.Since(began) >= bootLimit {
 			return reached, nil
+		}
+		if w.superseded(ctx) {
+			return false, w.errMoved()
 		}
 		if time.Since(asked) >= time.Minute {
 			if d, err := w.describe(ctx); err == nil && d.Power == vcenter.PoweredOff {
