@@ -40,7 +40,7 @@ func TestVMFailbackRefusesAndCleansUp(t *testing.T) {
 	v.sim.SetFaults(vcentertest.Faults{FullDuringUpload: true})
 	v.run(false, "datastore", allSteps)
 	v.checkClean(vcenter.PoweredOff)
-	v.try("status")
+	v.run(true, "did not complete: datastore", "status")
 	v.sim.SetFaults(vcentertest.Faults{})
 
 	v.noNetwork.Store(true)
