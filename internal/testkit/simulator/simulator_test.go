@@ -22,8 +22,8 @@ func TestEveryBrokenBuildApplies(t *testing.T) {
 }
 
 func TestCoverageNoticesNewCommandsAndCalls(t *testing.T) {
-	known := len(CheckCoverage([]string{"failback"}))
-	if got := len(CheckCoverage([]string{"failback", "failover sideways"})); got != known+1 {
+	known := len(CheckCoverage([]string{"reverse"}))
+	if got := len(CheckCoverage([]string{"reverse", "failover sideways"})); got != known+1 {
 		t.Errorf("a new command causes %d more problems, want 1", got-known)
 	}
 	if got := len(CheckCoverage(nil)); got != known+1 {

@@ -83,7 +83,7 @@ func (s *Site) PowerOffOriginal(ctx context.Context, id redoubt.GroupID, person 
 	case outcome := <-done:
 		return outcome
 	case <-time.After(powerOffWait):
-		return result(states.PowerOffNoAnswer, "may still be running, because vCenter has not answered yet; in a minute, redoubt events --kind vcenter shows the outcome")
+		return result(states.PowerOffNoAnswer, "may still be running, because vCenter has not answered yet; to see the outcome in a minute, run `redoubt events --kind vcenter`")
 	}
 }
 
