@@ -205,8 +205,8 @@ demo-relay: build ## demonstrate a relay, with outages of the relay and of the s
 ##@ Benchmarks
 
 .PHONY: bench
-bench: build ## measure speed with replication on, after a failover and when idle, into bench/results (root, 15 minutes; 5 with BENCH=-quick)
-	@bash scripts/deps.sh --system nbd-server=nbd-server || echo "bench: continuing without the missing tools"
+bench: build ## compare speed with Ceph's while replicating and after a failover, and measure idle cost, into bench/results (root, 25 minutes)
+	@bash scripts/deps.sh --system nbd-server=nbd-server ceph-mon=ceph-mon ceph-osd=ceph-osd /usr/lib/x86_64-linux-gnu/qemu/block-rbd.so=qemu-block-extra || echo "bench: continuing without the missing tools"
 	$(GO) run ./bench $(BENCH)
 
 .PHONY: bench-compare

@@ -58,9 +58,9 @@ func (rep *report) chart() string {
 	return frame(lo, hi, x, y, end) + b.String() + "</svg>\n"
 }
 
-// ratios returns the rows that were measured against a rival.
+// ratios returns the rows of speeds that were measured against a rival.
 func (r *results) ratios() []*row {
-	return slices.DeleteFunc(slices.Clone(r.Rows), func(w *row) bool { return w.Rival == "" || !w.measured() })
+	return slices.DeleteFunc(slices.Clone(r.Rows), func(w *row) bool { return w.Rival == "" || w.Cost || !w.measured() })
 }
 
 // shorten cuts a label to the room that the rival's name leaves.

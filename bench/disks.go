@@ -25,21 +25,40 @@ const (
 	seqRead      = "14-seqread-128k"
 )
 
-// goals maps the name of a job to its target ratio to nbdkit; 0 means no target.
-type goals map[string]float64
+// The jobs of the sections.
+var (
+	reads  = []string{singleRead, randomRead, seqRead}
+	writes = []string{flushedWrite, randomWrite, seqWrite}
+)
 
 func measureReplicated(ctx context.Context, o options, r *results) error {
 	r.Conditions = fmt.Sprintf("A disk of %s, replicated to three nodes. Sequential writes cover %s of it once.", size(o.size), size(o.long))
-	p, err := protectRandom(ctx, o)
+	r.cpuGoals = map[string]float64{seqWrite: 0.85}
+	// The first background verification would otherwise run in the rivals' turns.
+	sites, stop, err := protectEach(ctx, o, func(p *protected) error { return p.Call(ctx, p.Source, nil, "verify", groupName) })
 	if err != nil {
 		return err
 	}
-	defer p.Close()
-	rivals := append(rivalsNamed(o, nbdkit, loopDirect), p.rival())
-	if err := r.runJobs(ctx, o, rivals, goals{seqRead: 1}); err != nil {
+	defer stop()
+	return r.runAgainstCeph(ctx, o, sites, []string{seqRead}, cephJournal)
+}
+
+// runAgainstCeph runs some read jobs, and then all write jobs.
+func (r *results) runAgainstCeph(ctx context.Context, o options, sites []rival, reads []string, images ...string) error {
+	ceph, stop, err := r.cephRivals(ctx, o, images...)
+	if err != nil {
 		return err
 	}
-	return r.runJobs(ctx, o, rivals, goals{flushedWrite: 1, randomWrite: 0.75, seqWrite: 0.7})
+	defer stop()
+	var goals []goal
+	for _, image := range images {
+		goals = append(goals, goal{image, 1})
+	}
+	rivals := slices.Concat(rivalsNamed(o, nbdkit, loopDirect), ceph, sites)
+	if err := r.runJobs(ctx, o, rivals, reads, goals...); err != nil {
+		return err
+	}
+	return r.runJobs(ctx, o, rivals, writes, goals...)
 }
 
 func measureUnhydrated(ctx context.Context, o options, r *results) error {
@@ -61,7 +80,7 @@ func measureUnhydrated(ctx context.Context, o options, r *results) error {
 	if err := p.awaitSteadyState(ctx); err != nil {
 		return err
 	}
-	return r.runJobs(ctx, o, append(rivalsNamed(o, nbdkit), p.rival()), goals{singleRead: 0.3, randomRead: 0.4, seqRead: 0.6})
+	return r.runJobs(ctx, o, append(rivalsNamed(o, nbdkit), p.rival()), reads)
 }
 
 // measureFirstReads needs a new site for each round, because reading hydrates the disk and fills the nodes' caches.
@@ -83,56 +102,52 @@ func measureFirstReads(ctx context.Context, o options, r *results) error {
 		}
 		return &target{engine: nbdEngine(p.disk.Socket, p.disk.Export), stop: p.remove}, nil
 	}}
-	return r.runJobs(ctx, o, append(rivalsNamed(o, nbdkit), failedOver), goals{singleRead: 0.3})
+	return r.runJobs(ctx, o, append(rivalsNamed(o, nbdkit), failedOver), []string{singleRead})
 }
 
 func measureFailover(ctx context.Context, o options, r *results) error {
-	p, err := protectRandom(ctx, o)
+	r.Conditions = fmt.Sprintf("A disk of %s, read once after %s. Sequential writes cover %s once. Flushes are stored on the site.", size(o.size), o.failoverText(), size(o.long))
+	r.cpuGoals = map[string]float64{seqWrite: 0.65}
+	sites, stop, err := protectEach(ctx, o, func(p *protected) error {
+		if err := p.failOver(ctx, o); err != nil {
+			return err
+		}
+		readAll := job{name: "read-all", disk: diskLong, text: "[read-all]\nrw=read\nbs=128k\niodepth=8\n"}
+		whole := o
+		whole.long = o.size
+		if _, err := measure(ctx, whole, load{job: readAll}, &target{engine: nbdEngine(p.disk.Socket, p.disk.Export)}); err != nil {
+			return err
+		}
+		if err := p.awaitSteadyState(ctx); err != nil {
+			return err
+		}
+		hydrated, err := p.hydrated(ctx)
+		r.Conditions += fmt.Sprintf(" When the rounds began, %s had hydrated %.0f %% of it.", p.name, hydrated)
+		return err
+	})
 	if err != nil {
 		return err
 	}
-	defer p.Close()
-	if err := p.failOver(ctx, o); err != nil {
-		return err
-	}
-	readAll := job{name: "read-all", disk: diskLong, text: "[read-all]\nrw=read\nbs=128k\niodepth=8\n"}
-	whole := o
-	whole.long = o.size
-	if _, err := measure(ctx, whole, load{job: readAll}, &target{engine: nbdEngine(p.disk.Socket, p.disk.Export)}); err != nil {
-		return err
-	}
-	if err := p.awaitSteadyState(ctx); err != nil {
-		return err
-	}
-	hydrated, err := p.hydrated(ctx)
-	if err != nil {
-		return err
-	}
-	r.Conditions = fmt.Sprintf("A disk of %s, read once after %s. When the rounds began, %.0f %% of it was hydrated. Sequential writes cover %s once. Flushes are stored on the site.",
-		size(o.size), o.failoverText(), hydrated, size(o.long))
-	rivals := append(rivalsNamed(o, nbdkit), p.rival())
-	if err := r.runJobs(ctx, o, rivals, goals{singleRead: 1, randomRead: 1, seqRead: 1}); err != nil {
-		return err
-	}
-	return r.runJobs(ctx, o, rivals, goals{flushedWrite: 0.4, randomWrite: 0.6, seqWrite: 0.5})
+	defer stop()
+	return r.runAgainstCeph(ctx, o, sites, reads, cephCopies, cephErasure)
 }
 
 func measureUnreplicated(ctx context.Context, o options, r *results) error {
 	// Without replication no work is deferred, so half of the time and size is enough.
 	o.seconds, o.size = half(o.seconds), o.long
 	r.Conditions = fmt.Sprintf("The cost of the journal and NBD alone, on a disk of %s with a preallocated journal.", size(o.size))
-	return r.runJobs(ctx, o, rivalsNamed(o, product, nbdkit, loopDirect, loopBuffered), goals{flushedWrite: 0, randomWrite: 0, randomRead: 0})
+	return r.runJobs(ctx, o, rivalsNamed(o, product, nbdkit, loopDirect, loopBuffered), []string{flushedWrite, randomWrite, randomRead})
 }
 
 // runJobs runs all rounds of the given jobs. Reads defer no work, and get half of the time.
-func (r *results) runJobs(ctx context.Context, o options, rivals []rival, goals goals) error {
+func (r *results) runJobs(ctx context.Context, o options, rivals []rival, names []string, goals ...goal) error {
 	jobs, err := readJobs(o.jobs, regexp.MustCompile(""))
 	if err != nil {
 		return err
 	}
-	jobs = slices.DeleteFunc(jobs, func(j job) bool { _, wanted := goals[j.name]; return !wanted })
-	for i, j := range jobs {
-		jobs[i].targets = []goal{{nbdkit, goals[j.name]}}
+	jobs = slices.DeleteFunc(jobs, func(j job) bool { return !slices.Contains(names, j.name) })
+	for i := range jobs {
+		jobs[i].targets = goals
 	}
 	if !slices.ContainsFunc(jobs, job.writes) {
 		o.seconds = half(o.seconds)
@@ -156,11 +171,7 @@ func half[T int | int64](n T) T { return (n + 1) / 2 }
 func measureMatrix(ctx context.Context, o options, r *results) error {
 	rivals := rivalsOf(o)
 	if o.with != "" {
-		bin, err := buildRevision(ctx, o, o.with)
-		if err != nil {
-			return err
-		}
-		rivals = append(rivals, version(o, o.subject()+"@"+o.with, bin))
+		rivals = append(rivals, version(o, o.earlier(), o.withBin))
 	}
 	return r.matrix(ctx, o, rivals)
 }

@@ -102,7 +102,7 @@ func measure(ctx context.Context, o options, l load, t *target) (measurement, er
 		defer cancel()
 	}
 	cmd := exec.CommandContext(ctx, "fio", "--output-format=json", path)
-	cmd.Dir = o.dir
+	cmd.Dir, cmd.Env = o.dir, append(os.Environ(), t.env...)
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()

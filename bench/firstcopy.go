@@ -16,14 +16,17 @@ import (
 func measureFirstCopy(ctx context.Context, o options, r *results) error {
 	o.size = o.long // each round copies the disk twice, so use the smaller size
 	r.Conditions = fmt.Sprintf("%s of incompressible data, stored as 2+1 shards over TLS. nbdcopy writes one copy to `nbdkit file`.", size(o.size))
-	rate := r.addRow(row{Name: "First copy", Unit: "MB/s", Rival: "nbdcopy", Min: 0.6})
-	allCPU := r.addRow(row{Name: "CPU of all daemons", Unit: "s/GB", Max: 4.5})
+	rate := r.addRow(row{Name: "First copy", Unit: "MB/s", Rival: "nbdcopy"})
+	allCPU := r.addRow(row{Name: "CPU of all daemons", Unit: "s/GB", Cost: true, Rival: r.earlier})
+	if r.earlier != "" {
+		allCPU.Max = 0.85
+	}
 	sourceCPU := r.addRow(row{Name: "CPU of the source alone", Unit: "s/GB"})
 	image, mb := filepath.Join(o.dir, "image"), float64(o.size)/1e6
 	if err := rig.RandomImage(image, o.size); err != nil {
 		return err
 	}
-	ours := func() (err error) {
+	copyWith := func(o options) (err error) {
 		p, err := newProtected(ctx, o, image, site.Options{})
 		if err != nil {
 			return err
@@ -43,8 +46,13 @@ func measureFirstCopy(ctx context.Context, o options, r *results) error {
 		if _, err := rig.AwaitReplicated(ctx, p.Site); err != nil {
 			return err
 		}
+		cpu := (cpuSeconds(p.Nodes()...) - before) / mb * 1e3
+		if o.name != product {
+			allCPU.addRival(cpu)
+			return nil
+		}
 		rate.add(mb / time.Since(start).Seconds())
-		allCPU.add((cpuSeconds(p.Nodes()...) - before) / mb * 1e3)
+		allCPU.add(cpu)
 		sourceCPU.add(cpuSeconds(p.Source) / mb * 1e3)
 		return nil
 	}
@@ -58,8 +66,16 @@ func measureFirstCopy(ctx context.Context, o options, r *results) error {
 		}
 		return err
 	}
+	builds, err := o.builds()
+	if err != nil {
+		return err
+	}
+	steps := []func() error{theirs}
+	for _, build := range builds {
+		steps = append(steps, func() error { return copyWith(build) })
+	}
 	for round := range o.rounds {
-		if err := interleave(round, ours, theirs); err != nil {
+		if err := interleave(round, steps...); err != nil {
 			return err
 		}
 	}

@@ -24,18 +24,19 @@ type options struct {
 	replicate, unplanned, unencrypted   bool
 	cold                                bool   // images begin outside of the page cache
 	base                                string // revision to compare with; empty: bench
-	with                                string // revision that is a further rival
+	with, withBin                       string // revision that is a further rival, and its programs
+	name                                string // of the programs in bin, as a rival
 }
 
 // defaultMiB is the default size of a disk, which is several times a node's cache.
 const defaultMiB = 1024
 
 // matrixFlags apply only to the section matrix, and select it.
-var matrixFlags = []string{"match", "only", "replicate", "unencrypted", "with", "compare", "cold", "jobs", "journal-dir", "long-mib", "vast-mib"}
+var matrixFlags = []string{"match", "only", "replicate", "unencrypted", "compare", "cold", "jobs", "journal-dir", "long-mib", "vast-mib"}
 
 // parse reads the command line. -quick and the matrix change only the defaults.
 func parse(args []string) (options, error) {
-	var o options
+	o := options{name: product}
 	var quick bool
 	var only, match, names string
 	fs := flag.NewFlagSet("bench", flag.ContinueOnError)
@@ -54,7 +55,7 @@ func parse(args []string) (options, error) {
 	fs.Int64Var(&o.size, "mib", defaultMiB, "size of the disk in MiB (matrix: 512)")
 	fs.Int64Var(&o.long, "long-mib", 4096, "size in MiB of the disk that the sequential rows write once from end to end")
 	fs.Int64Var(&o.vast, "vast-mib", 0, "size in MiB of the disk that the sustained rows write once (default: twice the long one)")
-	fs.StringVar(&o.with, "with", "", "redoubt of this revision of git as a further rival")
+	fs.StringVar(&o.with, "with", "", "add this git revision as a rival to the sections replicated, failover, copy and matrix")
 	fs.BoolVar(&o.cold, "cold", false, "each measurement begins with none of its image in the page cache, instead of all")
 	fs.BoolVar(&quick, "quick", false, "3 shorter rounds on smaller disks")
 	fs.StringVar(&only, "only", "", "only rivals whose name matches this expression")
@@ -146,6 +147,24 @@ func preset[T any](given map[string]bool, name string, p *T, v T) {
 	if !given[name] {
 		*p = v
 	}
+}
+
+// earlier returns the name of the rival that -with adds, or "".
+func (o options) earlier() string {
+	if o.with == "" {
+		return ""
+	}
+	return o.subject() + "@" + o.with
+}
+
+// builds returns o, followed by the options for the revision of -with, which gets a directory of its own.
+func (o options) builds() ([]options, error) {
+	if o.with == "" {
+		return []options{o}, nil
+	}
+	earlier := o
+	earlier.name, earlier.bin, earlier.dir = o.earlier(), o.withBin, filepath.Join(o.dir, "w")
+	return []options{o, earlier}, os.Mkdir(earlier.dir, 0o700)
 }
 
 func (o options) failoverKind() string {

@@ -7,9 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
-	"time"
-
-	"golang.org/x/sys/unix"
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/bench/coldcache"
@@ -22,6 +19,7 @@ const groupName, diskName = "bench", "disk"
 // protected is a source with a protected disk, and three nodes.
 type protected struct {
 	*site.Site
+	name    string        // as a rival
 	server  *site.Node    // serves the disk: the source, or a node after a failover
 	disk    *adminv1.Disk // as the server reports it
 	reverse bool          // the server replicates back to the source
@@ -40,7 +38,7 @@ func newProtected(ctx context.Context, o options, image string, so site.Options)
 	if err != nil {
 		return nil, err
 	}
-	return &protected{Site: s, server: s.Source}, nil
+	return &protected{Site: s, name: o.name, server: s.Source}, nil
 }
 
 // protect starts a site for an image and waits for its first copy. Each of
@@ -76,6 +74,29 @@ func protectRandom(ctx context.Context, o options, nodeSettings ...string) (*pro
 		return nil, err
 	}
 	return protect(ctx, o, image, site.Options{}, nodeSettings...)
+}
+
+// protectEach protects an image of random data with each build, and returns the sites as rivals.
+// It calls prepare for each site.
+func protectEach(ctx context.Context, o options, prepare func(*protected) error) (rivals []rival, stop func(), _ error) {
+	var sites []*protected
+	stop = func() {
+		for _, p := range sites {
+			p.Close()
+		}
+	}
+	builds, err := o.builds()
+	for i := 0; i < len(builds) && err == nil; i++ {
+		var p *protected
+		if p, err = protectRandom(ctx, builds[i]); err != nil {
+			break
+		}
+		sites, rivals, err = append(sites, p), append(rivals, p.rival()), prepare(p)
+	}
+	if err != nil {
+		stop()
+	}
+	return rivals, stop, err
 }
 
 // start waits until the disk is served and, with replication, copied. Without
@@ -200,14 +221,20 @@ func (p *protected) settle(ctx context.Context) error {
 	if err := p.drain(ctx); err != nil {
 		return err
 	}
-	const step, quietShare, maxSteps = 100 * time.Millisecond, 0.3, 30
-	for range maxSteps {
-		before := cpuSeconds(p.Nodes()...)
-		time.Sleep(step)
-		if cpuSeconds(p.Nodes()...)-before < quietShare*step.Seconds() {
-			break
+	for _, n := range []*site.Node{p.server, p.Source} {
+		if !n.Alive() {
+			continue
+		}
+		if _, err := p.Wait(ctx, n, rig.Timeout, "the writes to reach the image", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
+			if left := g.GetFigures().GetUnappliedBytes(); left > 0 {
+				return fmt.Errorf("%d bytes are left", left)
+			}
+			return nil
+		}); err != nil {
+			return err
 		}
 	}
+	awaitQuiet(pidsOf(p.Nodes()))
 	for _, n := range p.Targets {
 		if err := coldcache.Drop(filepath.Join(n.Dir, "data", "target", "shards")); err != nil {
 			return err
@@ -218,7 +245,7 @@ func (p *protected) settle(ctx context.Context) error {
 
 // rival returns the running site as a rival that is not restarted between measurements.
 func (p *protected) rival() rival {
-	return rival{product, func(ctx context.Context, _ job) (*target, error) {
+	return rival{p.name, func(ctx context.Context, _ job) (*target, error) {
 		if err := p.checkSiteFlush(ctx); err != nil {
 			return nil, err
 		}
@@ -236,17 +263,4 @@ func (p *protected) rival() rival {
 func (p *protected) remove() error {
 	p.Close()
 	return os.RemoveAll(p.Dir)
-}
-
-// cpuSeconds returns the processor time of the daemons that are running. It reads the
-// counter that schedstat shows, in nanoseconds, but includes threads that have exited.
-func cpuSeconds(daemons ...*site.Node) (sum float64) {
-	const cpuClockSched = 2 // see clock_getcpuclockid(3)
-	for _, n := range daemons {
-		var t unix.Timespec
-		if pid := n.Pid(); pid != 0 && unix.ClockGettime(int32(^pid<<3|cpuClockSched), &t) == nil {
-			sum += time.Duration(t.Nano()).Seconds()
-		}
-	}
-	return sum
 }

@@ -10,7 +10,8 @@ import (
 type replication struct {
 	SourceCPU float64 `json:"source_cpu_s_per_gb"`
 	NodesCPU  float64 `json:"nodes_cpu_s_per_gb"`
-	RPO       *rpo    `json:"rpo,omitempty"` // nil after a failover
+	Device    float64 `json:"device_bytes_per_byte,omitempty"` // 0 if unknown
+	RPO       *rpo    `json:"rpo,omitempty"`                   // nil after a failover
 }
 
 // rpo is the lag that was seen while a job ran at half of its maximum rate.
@@ -28,10 +29,10 @@ const rpoGoal = 2.0
 const reachedRate = 0.8
 
 // measureReplication runs a job that writes to a replicated disk. It counts the
-// daemons' processor time until the writes are committed, and then measures the lag.
+// daemons' processor time and the device's bytes until the writes have settled, and then measures the lag.
 func measureReplication(ctx context.Context, o options, l load, t *target) (measurement, error) {
 	p := t.replicated
-	source, nodes := cpuSeconds(p.Source), cpuSeconds(p.Targets...)
+	device, source, nodes := deviceBytes(o.dir), cpuSeconds(p.Source), cpuSeconds(p.Targets...)
 	m, err := measure(ctx, o, l, t)
 	if err == nil {
 		err = p.settle(ctx)
@@ -41,7 +42,8 @@ func measureReplication(ctx context.Context, o options, l load, t *target) (meas
 	}
 	gb := m.WrittenBytes / 1e9
 	m.Replication = &replication{SourceCPU: (cpuSeconds(p.Source) - source) / gb, NodesCPU: (cpuSeconds(p.Targets...) - nodes) / gb}
-	if p.server != p.Source {
+	m.Replication.Device = (deviceBytes(o.dir) - device) / m.WrittenBytes
+	if p.server != p.Source || p.name != product {
 		return m, nil
 	}
 	l.limit, l.secs = m.IOPS/2, o.rpoSeconds

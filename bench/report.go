@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/redoubt-dr/redoubt/bench/stats"
@@ -44,6 +45,8 @@ type results struct {
 	// Incomplete is the error that ended the section early; its rows have fewer rounds.
 	Incomplete string `json:"incomplete,omitempty"`
 	jobs       []job
+	earlier    string             // the rival that is another revision, if any
+	cpuGoals   map[string]float64 // by job: the highest ratio of processor time to that rival's
 	machine    *facts
 }
 
@@ -75,6 +78,25 @@ func (r *results) cell(job, rival string) *cell {
 	return nil
 }
 
+// best returns the cell of a rival's fastest variant, or nil.
+func (r *results) best(job, rival string) (best *cell) {
+	for _, c := range r.Cells {
+		if c.Job == job && c.family() == rival && (best == nil || c.Median.IOPS > best.Median.IOPS) {
+			best = c
+		}
+	}
+	return best
+}
+
+// family returns the rival's name without its variant.
+func (c *cell) family() string {
+	if strings.HasPrefix(c.Rival, product) { // the name of a revision may contain the mark
+		return c.Rival
+	}
+	name, _, _ := strings.Cut(c.Rival, variantMark)
+	return name
+}
+
 func (r *results) add(job, rival string, m measurement) {
 	c := r.cell(job, rival)
 	if c == nil {
@@ -88,8 +110,8 @@ func (r *results) add(job, rival string, m measurement) {
 func (r *results) rivalNames() []string {
 	var out []string
 	for _, c := range r.Cells {
-		if c.Rival != r.Subject && c.Rival != ceiling && !slices.Contains(out, c.Rival) {
-			out = append(out, c.Rival)
+		if name := c.family(); name != r.Subject && name != ceiling && !slices.Contains(out, name) {
+			out = append(out, name)
 		}
 	}
 	slices.Sort(out)

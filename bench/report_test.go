@@ -45,6 +45,30 @@ func TestRatiosAndVerdicts(t *testing.T) {
 		"| s | j | redoubt | 20 | 0.0 | 5 | 7 | - | - | 100 % |")
 }
 
+func TestARivalIsShownWithItsFastestVariant(t *testing.T) {
+	r := &results{Subject: product, jobs: []job{{name: "j", title: "j", targets: []goal{{cephCopies, 1}}}}}
+	for _, v := range []float64{10, 20, 30} {
+		r.add("j", product, measurement{IOPS: v})
+		r.add("j", cephCopies+"/a", measurement{IOPS: 400 / v}) // It has the best single round.
+		r.add("j", cephCopies+"/b", measurement{IOPS: 25})
+		r.add("j", cephCopies+"/c", measurement{IOPS: 5})
+	}
+	md := reportOf(r).markdown("")
+	wantText(t, md, "| j | 20 IOPS | ceph-copies: 25 | 0.80 (0.40 to 1.20) | ≥ 1 | **missed** (rounds disagree) |", "0 of 1 targets", "| j | ceph-copies/c | 5 |")
+}
+
+func TestCostsAreComparedWithAnotherRevision(t *testing.T) {
+	const earlier = product + "@origin/main"
+	r := &results{Subject: product, earlier: earlier, jobs: []job{{name: "j", title: "j"}}, cpuGoals: map[string]float64{"j": 0.65}}
+	r.add("j", product, measurement{IOPS: 30, Replication: &replication{SourceCPU: 1, NodesCPU: 5, Device: 4}})
+	r.add("j", earlier, measurement{IOPS: 20, Replication: &replication{SourceCPU: 2, NodesCPU: 8, Device: 5}})
+	wantText(t, reportOf(r).markdown(""), "| j | 30 IOPS | "+earlier+": 20 | 1.50 |",
+		"| 6.00 s/GB | "+earlier+": 10 | 0.60 | ≤ 0.65 | met |", "| 4.00 | "+earlier+": 5.00 | 0.80 |")
+	if len(r.ratios()) != 1 {
+		t.Error("the chart of speeds shows costs")
+	}
+}
+
 func TestUpperLimits(t *testing.T) {
 	wantText(t, (&results{Rows: []*row{
 		{Name: "a", Unit: "%", Max: 1, Values: []float64{0.5, 0.7, 1.5}},

@@ -15,7 +15,8 @@ type rival struct {
 // target is a served disk: fio's engine lines and how to end it.
 type target struct {
 	engine     []string
-	loop       bool // a block device of the kernel
+	env        []string // for fio
+	loop       bool     // a block device of the kernel
 	stop       func() error
 	socket     string                                      // of a rival NBD server
 	replicated *protected                                  // nil: not replicated
@@ -35,6 +36,9 @@ const (
 	replicated   = "redoubt-replicated"
 	ceiling      = "nbdkit-null"
 )
+
+// variantMark separates a rival's name from that of one of its variants. Rows show the fastest variant.
+const variantMark = "/"
 
 // subject is the rival that the others are compared with.
 func (o options) subject() string {

@@ -15,7 +15,9 @@ type row struct {
 	Rival       string    `json:"rival,omitempty"`
 	RivalValues []float64 `json:"rival_values,omitempty"`
 	Min         float64   `json:"target_min,omitempty"` // of the ratio
-	Max         float64   `json:"target_max,omitempty"` // of the median
+	Max         float64   `json:"target_max,omitempty"` // of the median, or of its ratio
+	// Cost says that a lower figure is better.
+	Cost bool `json:"cost,omitempty"`
 	// EveryRound applies Max to the worst round instead of the median.
 	EveryRound bool `json:"every_round,omitempty"`
 	// Ceiling is the ratio that a server reaches which stores nothing; 0 if not measured.
@@ -110,12 +112,12 @@ func (r *results) jobRows(j job) (rows []*row) {
 		goals = slices.Clone(ownGoal)
 	}
 	for _, name := range r.rivalNames() {
-		if r.cell(j.name, name) != nil && !slices.ContainsFunc(goals, func(g goal) bool { return g.Rival == name }) {
+		if r.best(j.name, name) != nil && !slices.ContainsFunc(goals, func(g goal) bool { return g.Rival == name }) {
 			goals = append(goals, goal{Rival: name})
 		}
 	}
 	for _, g := range goals {
-		w := &row{Name: j.title, Unit: unit, Rival: g.Rival, Min: g.Min, Values: own.values(of), RivalValues: r.cell(j.name, g.Rival).values(of)}
+		w := &row{Name: j.title, Unit: unit, Rival: g.Rival, Min: g.Min, Values: own.values(of), RivalValues: r.best(j.name, g.Rival).values(of)}
 		if top := r.cell(j.name, ceiling); top != nil && w.measured() {
 			w.Ceiling = stats.Median(top.values(of)) / stats.Median(w.RivalValues)
 		}
@@ -129,6 +131,7 @@ func (r *results) jobRows(j job) (rows []*row) {
 			&row{Name: "Writes not yet in the image at kill -9", Unit: "MiB", Values: own.values(func(m measurement) float64 { return m.Restart.UnappliedMiB })},
 			&row{Name: "First read after the restart", Unit: "s", Max: restartGoal, Values: own.values(func(m measurement) float64 { return m.Restart.Seconds })})
 	}
+	rows = append(rows, r.costRows(j.name, own)...)
 	if rep := own.Runs[0].Replication; rep != nil && rep.RPO != nil {
 		lag := &row{Name: "… highest lag at half of that rate", Unit: "s", Max: rpoGoal, EveryRound: true}
 		for _, m := range own.Runs {
@@ -139,6 +142,25 @@ func (r *results) jobRows(j job) (rows []*row) {
 			}
 		}
 		rows = append(rows, &row{Name: "… CPU of the source alone", Unit: "s/GB", Values: own.values(func(m measurement) float64 { return m.Replication.SourceCPU })}, lag)
+	}
+	return rows
+}
+
+// costRows returns what a job's writes cost all daemons together, beside another revision's cost if that was measured.
+func (r *results) costRows(job string, own *cell) (rows []*row) {
+	if own.Runs[0].Replication == nil {
+		return nil
+	}
+	add := func(name, unit string, goal float64, of func(measurement) float64) {
+		w := &row{Name: name, Unit: unit, Cost: true, Values: own.values(of)}
+		if earlier := r.cell(job, r.earlier); earlier != nil {
+			w.Rival, w.RivalValues, w.Max = r.earlier, earlier.values(of), goal
+		}
+		rows = append(rows, w)
+	}
+	add("… CPU of all daemons", "s/GB", r.cpuGoals[job], func(m measurement) float64 { return m.Replication.SourceCPU + m.Replication.NodesCPU })
+	if own.Runs[0].Replication.Device > 0 {
+		add("… bytes that reach the device, per byte", "", 0, func(m measurement) float64 { return m.Replication.Device })
 	}
 	return rows
 }

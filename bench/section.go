@@ -45,6 +45,11 @@ func bench(ctx context.Context, o options) error {
 		return err
 	}
 	defer done()
+	if o.with != "" {
+		if o.withBin, err = buildRevision(ctx, o, o.with); err != nil {
+			return err
+		}
+	}
 	rep := newReport(ctx, o)
 	var errs []error
 	for _, s := range o.sections {
@@ -63,7 +68,7 @@ func bench(ctx context.Context, o options) error {
 // run adds a section to the report, with what it measured before any error.
 func (rep *report) run(ctx context.Context, o options, s section) error {
 	start := time.Now()
-	r := &results{Name: s.name, Title: s.title, Subject: o.subject(), TwoDisks: o.twoDisks(), machine: &rep.Machine}
+	r := &results{Name: s.name, Title: s.title, Subject: o.subject(), TwoDisks: o.twoDisks(), machine: &rep.Machine, earlier: o.earlier()}
 	rep.Sections = append(rep.Sections, r)
 	o.dir = filepath.Join(o.dir, strconv.Itoa(len(rep.Sections))) // a short name, because socket paths are limited
 	err := os.Mkdir(o.dir, 0o700)

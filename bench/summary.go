@@ -4,12 +4,14 @@ import "slices"
 
 // mainTargets are the rows that a report repeats at its top.
 var mainTargets = []struct{ section, job, name string }{
-	{"failover", seqWrite, "After a failover: 128 KiB sequential write"},
-	{"failover", randomWrite, "After a failover: 4 KiB random write, depth 16"},
-	{"first", singleRead, "After a failover: first random reads, depth 1"},
-	{"unhydrated", seqRead, "Nothing local: sequential read"},
-	{"failover", flushedWrite, "Flushed 4 KiB writes, stored on the site"},
-	{"replicated", seqWrite, "Host with replication on: 128 KiB sequential write"},
+	{"replicated", flushedWrite, "Replicating: 4 KiB writes, each flushed"},
+	{"replicated", randomWrite, "Replicating: 4 KiB writes, depth 16"},
+	{"replicated", seqWrite, "Replicating: 128 KiB sequential writes"},
+	{"failover", flushedWrite, "After a failover: 4 KiB writes, each flushed"},
+	{"failover", randomWrite, "After a failover: 4 KiB writes, depth 16"},
+	{"failover", seqWrite, "After a failover: 128 KiB sequential writes"},
+	{"failover", singleRead, "After a failover: 4 KiB reads, depth 1"},
+	{"failover", seqRead, "After a failover: 128 KiB sequential reads"},
 }
 
 // summary returns the table of those main targets whose jobs have run.

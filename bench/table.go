@@ -33,7 +33,7 @@ func (rep *report) markdown(chart string) string {
 		details.WriteString(r.details())
 	}
 	fmt.Fprintf(&b, "%d of %d targets were met, in a run of %.0f s. Figures are medians of %v interleaved rounds, with the range of the rounds in parentheses. "+
-		"A ratio below 1 means that Redoubt is slower. bench/DESIGN.md explains the method.\n\n%s%s%s", met, targets, seconds, rep.Options["rounds"], rep.summary(), chart, &tables)
+		"A ratio of speeds below 1 means that Redoubt is slower. bench/DESIGN.md explains the method.\n\n%s%s%s", met, targets, seconds, rep.Options["rounds"], rep.summary(), chart, &tables)
 	if details.Len() > 0 {
 		b.WriteString("## Medians of all fio jobs\n\nSpread is the range of the IOPS divided by their median.\n\n" +
 			"| Section | Job | Server | IOPS | MiB/s | p50 µs | p99 µs | Flush p50 µs | Flush p99 µs | Spread |\n|---|---|---|---:|---:|---:|---:|---:|---:|---:|\n" + details.String())
@@ -73,6 +73,8 @@ func (w *row) cells() []string {
 	rival := w.Rival
 	if w.Min > 0 {
 		target = fmt.Sprintf("≥ %g", w.Min)
+	} else if w.Max > 0 && w.Rival != "" {
+		target = fmt.Sprintf("≤ %g", w.Max)
 	} else if w.Max > 0 {
 		target = strings.TrimSpace(fmt.Sprintf("≤ %g %s", w.Max, w.Unit))
 	}
