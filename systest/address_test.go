@@ -157,7 +157,9 @@ func TestTakeoverDisconnectsClientsOnAllNodes(t *testing.T) {
 		if old[i].writes() {
 			t.Errorf("the old client on %s still writes", n.Name)
 		}
-		if !b.qemuIO(b.addressOn(n, "a")).writes() {
+		if n == frozen { // Until it has learned of the takeover, it accepts clients and then disconnects them.
+			b.until(func() bool { return b.qemuIO(b.addressOn(n, "a")).writes() })
+		} else if !b.qemuIO(b.addressOn(n, "a")).writes() {
 			t.Errorf("a new client on %s cannot write", n.Name)
 		}
 	}
