@@ -86,17 +86,21 @@ func protectEach(ctx context.Context, o options, prepare func(*protected) error)
 		}
 	}
 	builds, err := o.builds()
-	for i := 0; i < len(builds) && err == nil; i++ {
-		var p *protected
-		if p, err = protectRandom(ctx, builds[i]); err != nil {
-			break
-		}
-		sites, rivals, err = append(sites, p), append(rivals, p.rival()), prepare(p)
-	}
 	if err != nil {
-		stop()
+		return nil, nil, err
 	}
-	return rivals, stop, err
+	for _, build := range builds {
+		p, err := protectRandom(ctx, build)
+		if err == nil {
+			sites, rivals = append(sites, p), append(rivals, p.rival())
+			err = prepare(p)
+		}
+		if err != nil {
+			stop()
+			return nil, nil, err
+		}
+	}
+	return rivals, stop, nil
 }
 
 // start waits until the disk is served and, with replication, copied. Without

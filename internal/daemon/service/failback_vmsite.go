@@ -115,7 +115,8 @@ func (v *vmSite) audit(ctx context.Context, method string, request any, err erro
 	}
 }
 
-// CreateToken grants nothing new: whoever may start a failback may also create a rescue token, without approval.
+// CreateToken creates a single-use rescue token. It checks no rights, because every role that may start
+// a failback may also create such a token without approval.
 func (v *vmSite) CreateToken(ctx context.Context, id redoubt.GroupID) (token, tokenID string, _ error) {
 	host := v.group(id).Source
 	t, grant, err := v.target.Registrar.CreateToken(ctx, enrol.Grant{Role: enrol.RoleRescue, Name: host, Uses: 1, By: caller(ctx)}, rescueTokenLife)

@@ -110,10 +110,11 @@ type Failure struct {
 }
 
 func failureOf(err error) *Failure {
-	if e, ok := err.(*redoubt.Error); ok && e.Op == opFailback { // Whoever shows the failure names the operation.
-		return &Failure{redoubt.Clip(errtext.Describe(e.Err), 2000), redoubt.Clip(redoubt.Hint(err), 2000)}
+	hint := redoubt.Hint(err)
+	if e, ok := err.(*redoubt.Error); ok && e.Op == opFailback {
+		err = e.Err // The command and the health message already say that this is a failback.
 	}
-	return &Failure{redoubt.Clip(errtext.Describe(err), 2000), redoubt.Clip(redoubt.Hint(err), 2000)}
+	return &Failure{redoubt.Clip(errtext.Describe(err), 2000), redoubt.Clip(hint, 2000)}
 }
 
 // A Store keeps the jobs of a site.
