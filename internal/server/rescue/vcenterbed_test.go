@@ -68,7 +68,7 @@ type nodeProcess struct {
 func newVMware(t *testing.T, nodes int) *vmware {
 	t.Parallel()
 	v := &vmware{site: &site{T: t}, programs: os.Getenv("REDOUBT_TEST_PROGRAMS"), kernel: t.TempDir(), sim: vcentertest.Start(t)}
-	if v.programs == "" {
+	if _, err := os.Stat(v.programs + "/redoubt"); err != nil { // The runner builds them only for tests in systest.
 		v.programs = t.TempDir()
 		must(exec.Command("go", "build", "-trimpath", "-ldflags=-s -w", "-o", v.programs, "../../../cmd/redoubt", "../../../cmd/redoubtd").Output())
 	}
