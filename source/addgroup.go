@@ -61,7 +61,8 @@ func vacant(dir string) bool {
 
 // vetName refuses a name under which the secondary would take nothing. A group of this host
 // that is protected there is no obstacle: so a host that was lost gets it back, with the same
-// disks. earlier is what the secondary says of it.
+// disks. earlier is what the secondary says of it. An adoption fails without that answer: the
+// disks would be numbered in the order of the configuration, and the secondary would refuse them.
 func (c *contact) vetName(ctx context.Context) (earlier *ship.Welcome, err error) {
 	name := string(c.cfg.Name)
 	var answer atomic.Pointer[ship.Welcome]
@@ -87,6 +88,8 @@ func (c *contact) vetName(ctx context.Context) (earlier *ship.Welcome, err error
 			Hint: "choose another name (redoubt protect --group NAME), or list all disks of that group: " + strings.Join(disks, ", ")}
 	case err == nil:
 		return w, nil
+	case c.cfg.Adopted:
+		return nil, &redoubt.Error{Op: "adopt group", Object: name, Err: fmt.Errorf("cannot get the group's disks from the secondary site: %w", err), Hint: "check the connection, and try again"}
 	}
 	return nil, nil
 }

@@ -3,6 +3,7 @@ package source
 import (
 	"errors"
 	"slices"
+	"sync/atomic"
 	"testing"
 
 	"github.com/redoubt-dr/redoubt"
@@ -65,5 +66,43 @@ func TestAGroupThatIsMadeAgainHasItsNumbers(t *testing.T) {
 		if id := g.authority.identity(); !slices.Equal(id.members(), there) || id.Next != 7 || g.Role().Mode != mode {
 			t.Errorf("while %s writes: %s, %+v", writer, g.Role().Mode, id)
 		}
+	}
+}
+
+// Only the secondary site knows the numbers of an adopted group's disks, and it would refuse a group
+// with other numbers. A new group needs no answer.
+func TestAdoptionNeedsAnAnswerFromTheSite(t *testing.T) {
+	cfg := nbdConfig(t, "")
+	gc := cfg.Groups[0]
+	cfg.Groups = nil
+	there := []redoubt.Disk{{ID: 3, Name: "d1", Size: 1 << 20}}
+	var up atomic.Bool
+	asTarget(t, &cfg, func(ship.Hello) ship.Welcome {
+		if !up.Load() {
+			return ship.Welcome{}
+		}
+		return ship.Welcome{Epoch: 1, Lineage: redoubt.Lineage{{Epoch: 1}}, Writer: "source/host1", UUID: "earlier", Disks: there}
+	})
+	h, err := Open(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer h.Close()
+	if _, err := h.Vet(t.Context(), &gc); err != nil {
+		t.Fatalf("a new group while the site is down: %v", err)
+	}
+	gc.Adopted = true
+	if _, err := h.Vet(t.Context(), &gc); !errors.Is(err, redoubt.ErrUnavailable) {
+		t.Fatalf("an adoption while the site is down: %v", err)
+	}
+	up.Store(true)
+	if _, err := h.Vet(t.Context(), &gc); err != nil {
+		t.Fatal(err)
+	}
+	if err := h.Add(gc, func(*Group) error { return nil }); err != nil {
+		t.Fatal(err)
+	}
+	if got := h.Groups()[0].Disks(); !slices.Equal(got, there) {
+		t.Errorf("the disks are %v, want %v", got, there)
 	}
 }
