@@ -23,7 +23,7 @@ type Agent struct {
 	Credentials *pki.Credentials
 	Targets     []string   // addresses of nodes, beside those that the site tells
 	Registrar   *Registrar // of this node; nil at a source
-	Direct      netmux.Way // to Targets; nil means netmux.Direct
+	Direct      netmux.Way // to Targets and registrars; nil means netmux.Direct
 	Logger      *slog.Logger
 	Route       Route       // in place of Targets, if the site may be behind relays
 	NoRenewal   func() bool // true in a rescue system and in the copy of a server; may be nil
@@ -68,11 +68,14 @@ func (direct) Barred() bool { return false }
 
 // Dial implements Route.
 func (d direct) Dial(ctx context.Context, node, proto string) (net.Conn, error) {
-	way := d.Direct
-	if way == nil {
-		way = netmux.Direct
+	return d.ways().Dial(ctx, node, proto, d.Credentials, pki.RoleTarget)
+}
+
+func (a *Agent) ways() netmux.Ways {
+	if a.Direct == nil {
+		return nil
 	}
-	return way.Dial(ctx, node, proto, d.Credentials, pki.RoleTarget)
+	return netmux.Ways{a.Direct}
 }
 
 func (a *Agent) route() Route {
@@ -221,5 +224,5 @@ func (a *Agent) refresh(ctx context.Context) error {
 			return nil
 		}
 	}
-	return Renew(ctx, cred, a.route().Registrars(), "")
+	return renewBy(ctx, a.ways(), cred, a.route().Registrars(), "")
 }

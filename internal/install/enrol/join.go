@@ -90,7 +90,7 @@ func (n Newcomer) apply(ctx context.Context, t Token, key *pki.Applicant) (v ver
 		return nil
 	})
 	err = firstOf(t.Nodes, func(addr string) (err error) {
-		v, err = remote(addr, cfg)(ctx, application{Secret: t.Secret, Role: t.Role, Name: n.Name, Fixed: n.Fixed, Hosts: n.Hosts})
+		v, err = remote(nil, addr, cfg)(ctx, application{Secret: t.Secret, Role: t.Role, Name: n.Name, Fixed: n.Fixed, Hosts: n.Hosts})
 		return err
 	})
 	return v, err

@@ -1,7 +1,9 @@
 package enrol
 
 import (
+	"context"
 	"log/slog"
+	"net"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -9,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redoubt-dr/redoubt/internal/base/netmux"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 )
 
@@ -61,6 +64,19 @@ func TestClockJumpsDuringALook(t *testing.T) {
 	t.Cleanup(wg.Wait)
 	wg.Go(func() { a.keepRenewed(t.Context()) })
 	w.until("another look, as more than an hour has passed", func() bool { return route.asked.Load() > 3 })
+}
+
+func TestRenewalUsesTheAgentsDialer(t *testing.T) {
+	w := newWorld(t, 1, nil)
+	var dialled atomic.Bool
+	a := &Agent{Credentials: w.load(w.join(pki.RoleSource, "host")), Direct: func(ctx context.Context, addr string) (net.Conn, error) {
+		dialled.Store(true)
+		return netmux.Direct(ctx, addr)
+	}}
+	w.must(w.answer(func() error { return a.refresh(t.Context()) }))
+	if !dialled.Load() {
+		t.Error("the agent has reached the node without its dialer")
+	}
 }
 
 func TestAllHaveExpired(t *testing.T) {

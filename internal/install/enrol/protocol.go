@@ -95,14 +95,14 @@ func serve(d desk, log *slog.Logger) func(*tls.Conn) {
 }
 
 // remote returns the desk of the node at addr. cfg is of pki.ApplicantTLS.
-func remote(addr string, cfg *tls.Config) desk {
+func remote(ways netmux.Ways, addr string, cfg *tls.Config) desk {
 	cfg = cfg.Clone()
 	cfg.NextProtos = []string{netmux.ProtoJoin}
 	_, addr = netmux.Split(addr)
 	return func(ctx context.Context, a application) (v verdict, err error) {
 		ctx, cancel := context.WithTimeout(ctx, patience)
 		defer cancel()
-		c, err := (&tls.Dialer{Config: cfg}).DialContext(ctx, "tcp", addr)
+		c, err := ways.DialTLS(ctx, addr, cfg)
 		if err == nil {
 			defer c.Close()
 			defer context.AfterFunc(ctx, func() { _ = c.SetDeadline(time.Unix(1, 0)) })()

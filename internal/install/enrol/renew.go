@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/netmux"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 )
 
@@ -13,6 +14,11 @@ import (
 // certificate if it is due, also if it has expired. The node must be of an authority that they
 // trust, or of the one that is given.
 func Renew(ctx context.Context, cred *pki.Credentials, nodes []string, authority pki.Fingerprint) error {
+	return renewBy(ctx, nil, cred, nodes, authority)
+}
+
+// renewBy is Renew with the caller's ways to the nodes.
+func renewBy(ctx context.Context, ways netmux.Ways, cred *pki.Credentials, nodes []string, authority pki.Fingerprint) error {
 	trusts := func(node, ca *x509.Certificate) error {
 		if pki.KeyOf(ca) != authority && !slices.ContainsFunc(cred.Authorities(), ca.Equal) {
 			return refuse("check node", node.Subject.CommonName, redoubt.ErrDenied, "if the site has replaced its CA, run: redoubt join TOKEN", "the node's certificate is from an unknown CA")
@@ -21,7 +27,7 @@ func Renew(ctx context.Context, cred *pki.Credentials, nodes []string, authority
 	}
 	return firstOf(nodes, func(addr string) error {
 		return renewAt(ctx, cred, func(ctx context.Context, a application) (verdict, error) {
-			return remote(addr, pki.ApplicantTLS(cred.Certificate(), cred.Now(), trusts))(ctx, a)
+			return remote(ways, addr, pki.ApplicantTLS(cred.Certificate(), cred.Now(), trusts))(ctx, a)
 		})
 	})
 }
