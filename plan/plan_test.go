@@ -142,7 +142,6 @@ func TestFaults(t *testing.T) {
 	}
 }
 
-// All that does not fit the sites is said at once, where it stands.
 func TestWindowsText(t *testing.T) {
 	b := []byte(strings.Replace(shop, "does it work?", "l\xe4uft es?", 1))
 	if _, err := Parse(b, nil); err == nil || !strings.Contains(err.Error(), "stages[0].post[1].confirm: has characters that are not UTF-8") {
@@ -153,6 +152,18 @@ func TestWindowsText(t *testing.T) {
 	}
 }
 
+func TestFaultsInAFileWithCRLF(t *testing.T) {
+	const start = "# The shop.\nversion: 1 # of the format\n\n# Its name.\nname: shop\n"
+	for _, line := range []string{"stagse: []\n", "stages: [{name: 'a b'}]\n", "\tstages: []\n", "stages: \"C:\\x\"\n"} {
+		_, want := Parse([]byte(start+line), nil)
+		_, got := Parse([]byte(strings.ReplaceAll(start+line, "\n", "\r\n")), nil)
+		if !strings.Contains(fmt.Sprint(want), "6:") || !reflect.DeepEqual(got, want) {
+			t.Errorf("%q:\n got %v\nwant %v, in line 6", line, got, want)
+		}
+	}
+}
+
+// All that does not fit the sites is said at once, where it stands.
 func TestFaultsOfTheWorld(t *testing.T) {
 	w := &World{Groups: []string{"orders", "pages"}, Targets: []string{"t1", "t3"}, Sources: []string{"host2"},
 		Scripts: map[ScriptAt]error{{"t1", "halt.sh"}: &redoubt.Error{Op: "find script", Object: "halt.sh", Err: redoubt.ErrNotFound, Hint: "put it there"}}}

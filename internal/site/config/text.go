@@ -15,12 +15,13 @@ import (
 var byteOrderMark = []byte("\ufeff")
 
 // text returns what an editor saved as YAML without its byte-order mark, or says
-// that it is in an encoding of which nothing can be read.
+// that it is in an encoding of which nothing can be read. It replaces CRLF with LF, because
+// the YAML library counts a comment that ends with CRLF as two lines.
 func text(b []byte) ([]byte, *Fault) {
 	if bytes.IndexByte(b, 0) >= 0 || bytes.HasPrefix(b, []byte{0xFF, 0xFE}) || bytes.HasPrefix(b, []byte{0xFE, 0xFF}) {
 		return nil, &Fault{Message: "the file is UTF-16 text", Hint: "convert it to UTF-8 with iconv -f UTF-16 -t UTF-8"}
 	}
-	return bytes.TrimPrefix(b, byteOrderMark), nil
+	return bytes.ReplaceAll(bytes.TrimPrefix(b, byteOrderMark), []byte("\r\n"), []byte("\n")), nil
 }
 
 // oddSpace finds a space that looks like one, and is none for YAML, where YAML
