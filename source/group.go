@@ -94,22 +94,25 @@ func (g *Group) run(ctx context.Context) {
 		role, changed := g.authority.currentRole()
 		g.tenant().Changed()
 		mctx, cancel := context.WithCancel(ctx)
-		go func() {
+		var mode sync.WaitGroup
+		mode.Go(func() {
 			select {
 			case <-changed:
 				cancel()
+				// The old mode can take minutes to end if a hypervisor hangs, and a fenced
+				// VM must not be able to start in that time.
+				g.tenant().Changed()
 			case <-mctx.Done():
 			}
-		}()
-		var verifying sync.WaitGroup
-		verifying.Go(func() { g.verify.run(mctx) })
+		})
+		mode.Go(func() { g.verify.run(mctx) })
 		if role.Mode == ModeWriter {
 			g.writer().run(mctx)
 		} else {
 			g.follower().run(mctx)
 		}
 		cancel()
-		verifying.Wait()
+		mode.Wait()
 	}
 }
 
