@@ -7,7 +7,6 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/redoubt-dr/redoubt"
@@ -124,15 +123,24 @@ func TestDisksComeAndGo(t *testing.T) {
 		}
 	}
 	tgt = b.other(owner)
+	// The source dies at the end of the copy. At this limit the copy would take minutes, so the
+	// source stays up until the limit is lifted.
+	b.link("set", "wan", "128KiB")
 	start("source.join.copied")
-	var client *oracle.Client
-	b.until(func() bool { client, err = oracle.Dial(b.ctx, b.socket(), "c"); return err == nil })
-	b.must(owner.Signal(syscall.SIGSTOP)) // or the copy may end before it dies
+	b.wait(src, "a part of the copy", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
+		if sent := g.GetLink().GetWireBytes(); sent < 64<<10 {
+			return fmt.Errorf("%d bytes sent", sent)
+		}
+		return nil
+	})
+	client, err := oracle.Dial(b.ctx, b.socket(), "c")
+	b.must(err)
 	b.must(client.Write([]byte(strings.Repeat("copying.", 512)), 4096, true))
 	b.must(client.Close())
 	stop := b.scribble()
 	owner.Kill()
 	defer func() { b.must(owner.Start()) }()
+	b.link("delete", "wan")
 	b.killed(src)
 	_ = stop() // its socket is gone
 	start("source.join.told")
