@@ -210,8 +210,24 @@ func (b *captureBed) shutDown() {
 	b.at.Until("the shutdown", func() error { return idle(b.at.Host) })
 }
 
+// awaitFailoverAt waits until a host has learned of a failover, and has recorded that for its libvirt hook.
+func (b *captureBed) awaitFailoverAt(h captureHost) {
+	b.Helper()
+	h.Until(h.daemon.Name+" to learn of the failover", func() error {
+		files, err := filepath.Glob(h.daemon.Dir + "/data/moves/*.start")
+		b.must(err)
+		for _, file := range files {
+			if reason, _ := os.ReadFile(file); len(reason) > 0 {
+				return nil
+			}
+		}
+		return fmt.Errorf("none of %v blocks the start", files)
+	})
+}
+
 // startsNowhere checks that the VM stops on every host of the cluster, and that Redoubt refuses
-// to start it there.
+// to start it there. A host must refuse as soon as it has stopped the VM or taken part in a planned
+// failover. Any other host learns of the failover later, so call awaitFailoverAt for it first.
 func (b *captureBed) startsNowhere() {
 	b.Helper()
 	for _, h := range b.hosts {

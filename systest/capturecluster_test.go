@@ -65,6 +65,7 @@ func TestCaptureFollowsTheVM(t *testing.T) {
 	crashed.DefineXML(definition)
 
 	b.on(b.node, "failover", "planned", vmName)
+	b.awaitFailoverAt(crashed)
 	b.startsNowhere()
 	b.movedTo(b.node)
 	b.failBack(spare)
@@ -89,6 +90,7 @@ func TestCaptureFailsOverWhileTheVMMoves(t *testing.T) {
 	b.rewind()
 	b.on(b.node, "failover", "unplanned", vmName)
 	b.startDaemon(other)
+	b.awaitFailoverAt(home)
 	b.startsNowhere()
 	abandoned := b.checkDisks("the stopped original", b.readImage(b.images[0]), b.readImage(b.images[1]))
 	b.runsAt(b.node)

@@ -3,6 +3,7 @@ package systest
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -105,6 +106,29 @@ func TestCaptureFencesWithoutItsJournal(t *testing.T) {
 	b.startsNowhere()
 }
 
+// A start that has passed Redoubt's hook when the host learns of a failover leaves no running VM.
+// The host blocks further starts although libvirt answers no call about the VM meanwhile.
+func TestCaptureFencesAStartInProgress(t *testing.T) {
+	b := newCaptureBed(t, 1, virt.Options{})
+	b.protectWithoutGuest()
+	// libvirt runs hooks in the order of their names. This one holds the start while the file exists.
+	held := filepath.Join(b.at.Dir, "held")
+	script := fmt.Sprintf("#!/bin/sh\n[ $2 = prepare ] || exit 0\ntouch %[1]s\nwhile [ -e %[1]s ]; do sleep 0.1; done\n", held)
+	hook := b.at.Path(libvirtHook + "-then-wait")
+	b.must(os.WriteFile(hook, []byte(script), 0o755))
+	started := make(chan error, 1)
+	go func() {
+		_, err := b.at.Try("start", vmName, "--paused")
+		started <- err
+	}()
+	b.at.Until("the start to pass Redoubt's hook", func() error { _, err := os.Stat(held); return err })
+	b.on(b.node, "failover", "unplanned", vmName, "--no-machine")
+	b.awaitFailoverAt(b.at)
+	b.must(errors.Join(os.Remove(hook), os.Remove(held)))
+	t.Log("virsh start:", <-started) // it fails only if the VM is powered off before QEMU is up
+	b.startsNowhere()
+}
+
 // A failover uses the persistent definition, and a failback would write to the image that it names.
 func TestCaptureReportsAPendingChangeOfImage(t *testing.T) {
 	b := newCaptureBed(t, 1, virt.Options{})
@@ -126,6 +150,7 @@ func TestCaptureSparesAnExcludedImage(t *testing.T) {
 	b.awaitLatestWith("vda")
 	b.on(b.node, "failover", "unplanned", vmName, "--no-machine") // after a planned one, reverse replication could precede the edit
 	b.on(b.node, "failover", "commit", vmName)
+	b.awaitFailoverAt(b.at)
 	b.startsNowhere()
 	definition := b.at.Virsh("dumpxml", vmName)
 	b.at.DefineXML(strings.NewReplacer("'vda'", "'vdb'", "'vdb'", "'vda'").Replace(definition))
@@ -193,6 +218,7 @@ func TestCaptureFailsBackARemovedDisk(t *testing.T) {
 	b.at.Run("qemu-io", "-c", "write -P 9 0 64k", b.images[0].Path)
 	b.on(b.node, "failover", "unplanned", vmName, "--no-machine", "--at", "bookmark:both")
 	b.on(b.node, "failover", "commit", vmName)
+	b.awaitFailoverAt(b.at)
 	b.startsNowhere()
 	b.refusesWith(b.node, "--overwrite vda", "reverse", vmName, "--wait")
 	b.refusesWith(b.at, "no writable disk vdx", "vm", "protect", vmName, "--overwrite", "vdx")
