@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
+	"sync/atomic"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/slab"
@@ -26,6 +27,8 @@ type Builder struct {
 	same   same
 	mem    memory
 	hash   *contentHash // nil unless the delta will be sealed
+
+	sharers atomic.Int32 // further callers of release; see SharedDeltas
 }
 
 // NewBuilder begins a delta of group in epoch.
@@ -216,8 +219,11 @@ func (b *Builder) Finish() (*Delta, error) {
 	return d, err
 }
 
-// release gives the blocks' memory back.
+// release gives the blocks' memory back, unless another Sender still needs it.
 func (b *Builder) release() {
+	if b.sharers.Add(-1) >= 0 {
+		return
+	}
 	b.mem.giveBack(b.cur)
 	b.mem.release()
 	b.cur, b.stored, b.same = nil, nil, same{}

@@ -21,7 +21,7 @@ func deposited(t *testing.T, j *journal.Journal, start redoubt.LSN) (out []*Delt
 	p := &producer{x: &session{s: s, cur: cur, ctx: t.Context(), to: to, points: true, hello: Hello{Group: "g1", Epoch: 1}}, next: start}
 	defer p.letGo()
 	for p.next <= j.Head().LSN {
-		made, err := p.delta()
+		made, err := p.delta(0)
 		succeeds(t, err)
 		d, err := ParseHead(made.delta.Encoded())
 		succeeds(t, err)

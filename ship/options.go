@@ -38,6 +38,9 @@ type SenderOptions struct {
 	// SkipCopies leaves out copy records and the baseline: for a receiver that
 	// has that content already.
 	SkipCopies bool
+	// Offer and Reuse, if set, join two Senders of one journal. The one that offers must have
+	// SkipCopies and CodecS2. Neither may have Way or BeforeCopy, or send cuts.
+	Offer, Reuse *SharedDeltas
 	// Inherited, if set, returns the fingerprint of a record from before the journal began.
 	Inherited func(ctx context.Context, lsn redoubt.LSN) Fingerprint
 	// OnWelcome, if set, sees every Welcome, before anything is shipped, except one that shows

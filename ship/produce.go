@@ -37,13 +37,16 @@ func nextPause(pause time.Duration, n int) time.Duration {
 func (x *session) produce(start redoubt.LSN, made chan<- parcel) error {
 	p := &producer{x: x, next: start}
 	defer p.letGo()
+	x.s.o.Offer.offer(nil, start)
+	defer x.s.o.Offer.offer(nil, 0)
+	defer x.s.o.Reuse.decline()
 	for {
 		select {
 		case <-x.free:
 		case <-x.ctx.Done():
 			return context.Cause(x.ctx)
 		}
-		out, err := p.delta()
+		out, err := p.reuseOrBuild()
 		if err != nil {
 			if x.ctx.Err() != nil {
 				return context.Cause(x.ctx)
@@ -53,6 +56,7 @@ func (x *session) produce(start redoubt.LSN, made chan<- parcel) error {
 			}
 			return err
 		}
+		x.s.o.Offer.offer(&out, p.next)
 		select {
 		case made <- out:
 		case <-x.ctx.Done():
@@ -72,12 +76,14 @@ type producer struct {
 	hot     bool            // that memory is a writer's, who may wait for it
 	last    time.Time       // when the last delta was made
 	pause   time.Duration   // between the last two looks at the journal
+	lagging bool            // the last delta was reused, and its writes were old
 }
 
 // delta waits for a record and returns a delta that begins with it. It is closed
 // when it is full, when it ends a copy, or when MaxDelay has passed since the delta
 // before: so an idle group's write leaves at once, and a busy group's writes leave together.
-func (p *producer) delta() (parcel, error) {
+// If it begins before boundary, it also ends before it.
+func (p *producer) delta(boundary redoubt.LSN) (parcel, error) {
 	s := p.x.s
 	codec, most := s.nextDelta()
 	s.comp.SetCodec(codec)
@@ -86,6 +92,7 @@ func (p *producer) delta() (parcel, error) {
 		b.hash, most = newContentHash(), p.x.to.most()
 	}
 	var syncTo redoubt.LSN
+	atBoundary := func() bool { return p.next == boundary && b.Next() != 0 }
 	due := p.last.Add(s.o.MaxDelay)
 	// A backlog fills the delta without pauses, even if the delta is overdue.
 	backlog, backlogDue := s.o.Journal.Head().LSN, time.Now().Add(s.o.MaxDelay)
@@ -105,7 +112,7 @@ func (p *producer) delta() (parcel, error) {
 				// The later record that corrects the time must survive a power cut: see JournalFingerprint.
 				w.Time, syncTo = t, max(syncTo, s.o.Journal.Head().LSN)
 			}
-			if endedCut := p.x.hello.Cuts && b.d.Baseline != 0; endedCut || full(b, w, most) {
+			if endedCut := p.x.hello.Cuts && b.d.Baseline != 0; endedCut || atBoundary() || full(b, w, most) {
 				break
 			}
 			if w.LSN != p.next {
@@ -125,7 +132,7 @@ func (p *producer) delta() (parcel, error) {
 		if !more || p.hot {
 			p.letGo()
 		}
-		if endsCopy := b.d.Baseline != 0; more || endsCopy || b.weight() >= most {
+		if endsCopy := b.d.Baseline != 0; more || endsCopy || atBoundary() || b.weight() >= most {
 			break
 		}
 		now := time.Now()
@@ -140,9 +147,8 @@ func (p *producer) delta() (parcel, error) {
 			return parcel{}, err
 		}
 	}
-	// Records that were read before this check belong to the session's epoch.
-	if e := s.o.Journal.Epoch(); e != p.x.hello.Epoch {
-		return parcel{}, &redoubt.Error{Op: "replicate", Err: fmt.Errorf("the group's epoch changed to %d: %w", e, redoubt.ErrUnavailable)}
+	if err := p.checkEpoch(); err != nil {
+		return parcel{}, err
 	}
 	p.last = time.Now()
 	if p.x.to != nil {
@@ -150,6 +156,14 @@ func (p *producer) delta() (parcel, error) {
 	}
 	d, parts, err := b.finish()
 	return parcel{d, parts, syncTo, b}, err
+}
+
+// checkEpoch returns nil if the records that were read so far belong to the session's epoch.
+func (p *producer) checkEpoch() error {
+	if e := p.x.s.o.Journal.Epoch(); e != p.x.hello.Epoch {
+		return &redoubt.Error{Op: "replicate", Err: fmt.Errorf("the group's epoch changed to %d: %w", e, redoubt.ErrUnavailable)}
+	}
+	return nil
 }
 
 // back is how far the time of a write lies behind that of the one before it when
@@ -180,11 +194,8 @@ func (p *producer) fill(b *Builder, most int) error {
 	}
 	s := p.x.s
 	if b.Next() == 0 {
-		if s.o.Journal.Head().LSN < p.next {
-			p.room = nil // there may be a thousand groups that rest
-		}
-		if err := s.o.Journal.Wait(p.x.ctx, p.next-1); err != nil {
-			return fmt.Errorf("%w: %w", errJournal, err)
+		if err := p.awaitRecord(); err != nil {
+			return err
 		}
 	} else if s.o.Journal.Head().LSN < p.next {
 		return nil
@@ -203,6 +214,18 @@ func (p *producer) fill(b *Builder, most int) error {
 		}
 	}
 	p.room, p.pending, p.done, p.hot = ws, ws, done, hot
+	return nil
+}
+
+// awaitRecord returns when the journal has the next record.
+func (p *producer) awaitRecord() error {
+	j := p.x.s.o.Journal
+	if j.Head().LSN < p.next {
+		p.room = nil // there may be a thousand groups that rest
+	}
+	if err := j.Wait(p.x.ctx, p.next-1); err != nil {
+		return fmt.Errorf("%w: %w", errJournal, err)
+	}
 	return nil
 }
 

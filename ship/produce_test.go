@@ -43,7 +43,7 @@ func appendCompressible(t *testing.T, j *journal.Journal, n int) {
 
 func nextDeltaOf(t *testing.T, p *producer) *Delta {
 	t.Helper()
-	made, err := p.delta()
+	made, err := p.delta(0)
 	succeeds(t, err)
 	made.b.release()
 	return made.delta

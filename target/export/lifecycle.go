@@ -11,6 +11,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/disk/verifyschedule"
+	"github.com/redoubt-dr/redoubt/ship"
 )
 
 // lifecycle opens and closes productions, and after a restart reopens or removes every instance.
@@ -174,7 +175,8 @@ func (lc *lifecycle) adopt(in *Instance, g catalog.Group) error {
 	if err != nil {
 		return errors.Join(err, in.close())
 	}
-	p := &production{Instance: in, node: lc.node, log: lc.o.Logger.With("group", string(g.ID)), store: cursor, lineage: g.Lineage, memory: lc.registry.memoryShare}
+	p := &production{Instance: in, node: lc.node, log: lc.o.Logger.With("group", string(g.ID)), store: cursor, lineage: g.Lineage,
+		memory: lc.registry.memoryShare, deltas: ship.NewSharedDeltas()}
 	p.ctx, p.end = context.WithCancel(lc.ctx)
 	p.wg.Go(p.ship)
 	p.wg.Go(func() { in.mirror.run(p.ctx) })

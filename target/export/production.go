@@ -32,7 +32,8 @@ type production struct {
 	lineage redoubt.Lineage
 	log     *slog.Logger
 	store   *journal.Cursor
-	memory  func() int64 // its share of Options.Memory
+	deltas  *ship.SharedDeltas // from the sender to the store, for reverse replication
+	memory  func() int64       // its share of Options.Memory
 
 	damaged atomic.Pointer[error] // how production differs from its stored history, if it does
 
@@ -56,7 +57,7 @@ type production struct {
 func (p *production) ship() {
 	for p.ctx.Err() == nil {
 		s := ship.NewSender(ship.SenderOptions{
-			Journal: p.journal, Cursor: storeCursor, Current: p.disks, Recent: p.disks, SkipCopies: true,
+			Journal: p.journal, Cursor: storeCursor, Current: p.disks, Recent: p.disks, SkipCopies: true, Offer: p.deltas,
 			Hello: func() ship.Hello { return p.hello(false) }, Memory: p.senderMemory,
 			Codec: ship.CodecS2, // within a site, a slow stream means busy nodes, and zstd would add to their work
 			Dial:  p.node.o.DialTarget, Addrs: p.targets, Logger: p.log, Now: p.node.o.Now,

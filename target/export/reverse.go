@@ -228,7 +228,7 @@ func (r *reverse) run() {
 	p, ctx := r.p, r.ctx
 	for ctx.Err() == nil {
 		s := ship.NewSender(ship.SenderOptions{
-			Journal: p.journal, Cursor: reverseCursor, Current: p.disks, Recent: p.disks,
+			Journal: p.journal, Cursor: reverseCursor, Current: p.disks, Recent: p.disks, Reuse: p.deltas,
 			Hello: r.hello, Inherited: p.inherited, Memory: p.senderMemory,
 			Dial: r.dialFollower, Addrs: func() []string { return []string{r.address()} },
 			OnWelcome: r.onWelcome, OnResync: r.onResync, Logger: p.log, Now: p.node.o.Now,
