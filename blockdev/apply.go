@@ -14,7 +14,7 @@ func (g *Group) turn() error {
 		return err
 	}
 	end := g.clock() + int64(g.o.ApplyInterval)
-	for first := true; g.regulate() && (first || len(g.kick) == 0 && g.clock() < end); first = false {
+	for first := true; g.regulate() && (first || len(g.kick) == 0 && g.clock() < end) && !g.awaitsSkip(); first = false {
 		if err := g.destage(); err != nil {
 			return err
 		}

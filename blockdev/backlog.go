@@ -92,19 +92,16 @@ func (g *Group) account() {
 const writeBehind = 8 << 20
 
 // destage copies the oldest stride of the backlog from the journal to the
-// backings, but for what was overwritten since. It does not run beside a round.
+// backings, but for what was overwritten since or can be skipped. It does not run beside a round.
 func (g *Group) destage() (err error) {
 	g.mu.Lock()
 	rs, weight := g.backlog.oldest(g.room.stride)
 	sustained := g.deferring()
 	g.mu.Unlock()
-	var ps []piece
-	for _, r := range rs {
-		ps = r.disk.remains(ps, r)
-	}
-	rest := ps
+	ps := piecesOf(rs)
+	rest := g.skip(ps)
 	if sustained {
-		if rest, err = g.destageDirect(ps); err != nil {
+		if rest, err = g.destageDirect(rest); err != nil {
 			return err
 		}
 	}
@@ -161,15 +158,17 @@ func (g *Group) passGates() {
 	}
 }
 
-// remains appends the deferred pieces that are left of r.
-func (d *disk) remains(dst []piece, r *record) []piece {
-	d.deferred.walk(r.extent, func(p piece) bool {
-		if p.rec == r {
-			dst = append(dst, p)
-		}
-		return true
-	})
-	return dst
+// piecesOf returns the deferred pieces that are left of records, in their order.
+func piecesOf(rs []*record) (ps []piece) {
+	for _, r := range rs {
+		r.disk.deferred.walk(r.extent, func(p piece) bool {
+			if p.rec == r {
+				ps = append(ps, p)
+			}
+			return true
+		})
+	}
+	return ps
 }
 
 // destage writes deferred pieces of one record to the backing, through buf.

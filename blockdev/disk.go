@@ -23,6 +23,7 @@ type disk struct {
 	vector  vectorWriter // backing, or nil
 	direct  directWriter // backing, or nil
 	holes   dataMap      // backing, or nil
+	skipper skipper      // backing, or nil
 	gate    gate
 	gone    atomic.Bool // removed from the group; its backing is closed or about to be
 	touched atomic.Bool // the backing was written to since its last sync began
@@ -44,6 +45,7 @@ func newDisk(m Member, g *Group) *disk {
 	d.vector, _ = m.Backing.(vectorWriter)
 	d.direct, _ = m.Backing.(directWriter)
 	d.holes, _ = m.Backing.(dataMap)
+	d.skipper, _ = m.Backing.(skipper)
 	return d
 }
 

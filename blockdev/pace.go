@@ -120,5 +120,8 @@ func (g *Group) regulate() bool {
 		g.kickSyncer() // room comes back in small steps
 		return !g.deferring()
 	}
-	return !g.deferring() || held > g.room.limit || g.clock()-g.backlog.since() > int64(g.o.SyncInterval)
+	return !g.deferring() || held > g.room.limit || g.backlogOverdue()
 }
+
+// backlogOverdue reports whether the oldest deferred write has waited long enough. The caller holds g.mu.
+func (g *Group) backlogOverdue() bool { return g.clock()-g.backlog.since() > int64(g.o.SyncInterval) }

@@ -36,6 +36,8 @@ import (
 //
 // It may also have batches "RDOM", for a page of a blockMap that has many runs. Their n is 129, and
 // they hold the page's first block (u64), 8 bytes of zeros, and a bit for each block.
+// And it may have batches "RDOS", for skipped blocks (skip.go), which are the base's again. Their
+// first run is an LSN that the base must have (u64), and 8 bytes of zeros.
 //
 // The next batch is written only after the sync of the one before. So a bad
 // batch at the end was never acknowledged and is cut off, and a bad batch with
@@ -48,6 +50,7 @@ const (
 	laterHeader  = 36
 	batchMagic   = "RDOB"
 	bitmapMagic  = "RDOM"
+	skipMagic    = "RDOS"
 	bitmapRuns   = 1 + pageBlocks/8/batchRun
 	batchHeader  = 20
 	batchRun     = 16
@@ -61,6 +64,12 @@ type logOrigin struct {
 	base   redoubt.LSN // the base must have the writes up to this one
 }
 
+// logBatch is written blocks or, if base is not 0, skipped ones.
+type logBatch struct {
+	runs []blockRun
+	base redoubt.LSN // the base must have the writes up to this one
+}
+
 type allocLog struct {
 	logOrigin
 	f   *os.File
@@ -68,8 +77,8 @@ type allocLog struct {
 	tag uint64 // makes the batches of any other log invalid; 0 in the allocation log
 }
 
-// openAllocLog opens a log that is known to have been durable as far as synced says, and passes its runs to add.
-func openAllocLog(path string, create bool, synced progress, tag uint64, add func(blockRun)) (*allocLog, error) {
+// openAllocLog opens a log that is known to have been durable as far as synced says, and passes its batches to add.
+func openAllocLog(path string, create bool, synced progress, tag uint64, add func(logBatch)) (*allocLog, error) {
 	flags := os.O_RDWR
 	if create {
 		flags |= os.O_CREATE
@@ -89,8 +98,11 @@ func openAllocLog(path string, create bool, synced progress, tag uint64, add fun
 		}
 		return l, nil
 	}
-	end, err := parseAllocLog(b, tag, add)
 	origin, _ := parseOrigin(b)
+	end, err := parseAllocLog(b, tag, func(batch logBatch) {
+		origin.base = max(origin.base, batch.base)
+		add(batch)
+	})
 	switch {
 	case err != nil:
 	case origin.number < synced.logNumber:
@@ -152,8 +164,8 @@ func (l *allocLog) begin(path string) error {
 	return vfs.OS.SyncDir(filepath.Dir(path))
 }
 
-// parseAllocLog passes the runs of a log to add, and returns where its last whole batch ends.
-func parseAllocLog(b []byte, tag uint64, add func(blockRun)) (end int64, err error) {
+// parseAllocLog passes the batches of a log to add, and returns where its last whole batch ends.
+func parseAllocLog(b []byte, tag uint64, add func(logBatch)) (end int64, err error) {
 	if len(b) < allocHeader || string(b[:8]) != allocMagic || redoubt.Checksum(b[:12]) != binary.LittleEndian.Uint32(b[12:]) {
 		return 0, fmt.Errorf("%w: the file does not start with a valid allocation log header", redoubt.ErrCorrupt)
 	}
@@ -166,13 +178,11 @@ func parseAllocLog(b []byte, tag uint64, add func(blockRun)) (end int64, err err
 	}
 	at := len(origin.header())
 	for {
-		runs, n := parseBatch(b, at, tag)
+		batch, n := parseBatch(b, at, tag)
 		if n == 0 {
 			break
 		}
-		for _, r := range runs {
-			add(r)
-		}
+		add(batch)
 		at += n
 	}
 	for i := at + 1; i+batchHeader <= len(b); i++ {
@@ -183,36 +193,37 @@ func parseAllocLog(b []byte, tag uint64, add func(blockRun)) (end int64, err err
 	return int64(at), nil
 }
 
-// parseBatch returns the runs of the batch at b[at:] and its length, which is 0 if
-// there is no whole batch.
-func parseBatch(b []byte, at int, tag uint64) (runs []blockRun, length int) {
-	h := b[at:]
-	bitmap := bytes.HasPrefix(h, []byte(bitmapMagic))
-	if len(h) < batchHeader || !bitmap && !bytes.HasPrefix(h, []byte(batchMagic)) {
-		return nil, 0
+// parseBatch returns the batch at b[at:] and its length, which is 0 if there is no whole batch.
+func parseBatch(b []byte, at int, tag uint64) (batch logBatch, length int) {
+	le, h := binary.LittleEndian, b[at:]
+	if len(h) < batchHeader {
+		return logBatch{}, 0
 	}
-	n := int(binary.LittleEndian.Uint32(h[4:]))
-	if n > (len(h)-batchHeader)/batchRun || binary.LittleEndian.Uint64(h[8:]) != uint64(at)+tag {
-		return nil, 0
+	n := int(le.Uint32(h[4:]))
+	if n > (len(h)-batchHeader)/batchRun || le.Uint64(h[8:]) != uint64(at)+tag {
+		return logBatch{}, 0
 	}
-	body := h[batchHeader : batchHeader+n*batchRun]
-	if redoubt.ChecksumUpdate(redoubt.Checksum(h[:16]), body) != binary.LittleEndian.Uint32(h[16:]) {
-		return nil, 0
+	length = batchHeader + n*batchRun
+	body := h[batchHeader:length]
+	if redoubt.ChecksumUpdate(redoubt.Checksum(h[:16]), body) != le.Uint32(h[16:]) {
+		return logBatch{}, 0
 	}
-	if bitmap {
-		if n != bitmapRuns || binary.LittleEndian.Uint64(body) > allocMaxBlock-pageBlocks {
-			return nil, 0
-		}
-		return runsOfBitmap(binary.LittleEndian.Uint64(body), body[batchRun:]), batchHeader + len(body)
+	switch magic := string(h[:4]); {
+	case magic == bitmapMagic && n == bitmapRuns && le.Uint64(body) <= allocMaxBlock-pageBlocks:
+		return logBatch{runs: runsOfBitmap(le.Uint64(body), body[batchRun:])}, length
+	case magic == skipMagic && n > 0 && le.Uint64(body) > 0:
+		batch.base, body = redoubt.LSN(le.Uint64(body)), body[batchRun:]
+	case magic != batchMagic:
+		return logBatch{}, 0
 	}
-	for r := body; len(r) > 0; r = r[batchRun:] {
-		first, count := binary.LittleEndian.Uint64(r), binary.LittleEndian.Uint64(r[8:])
+	for ; len(body) > 0; body = body[batchRun:] {
+		first, count := le.Uint64(body), le.Uint64(body[8:])
 		if first > allocMaxBlock || count > allocMaxBlock-first {
-			return nil, 0
+			return logBatch{}, 0
 		}
-		runs = append(runs, blockRun{first, first + count})
+		batch.runs = append(batch.runs, blockRun{first, first + count})
 	}
-	return runs, batchHeader + len(body)
+	return batch, length
 }
 
 func runsOfBitmap(first uint64, bitmap []byte) (runs []blockRun) {
@@ -234,12 +245,16 @@ func appendLogBatch(b []byte, magic string, offset uint64, body []byte) []byte {
 	return append(le.AppendUint32(b, redoubt.ChecksumUpdate(redoubt.Checksum(b[start:]), body)), body...)
 }
 
-func appendRuns(b []byte, offset uint64, runs []blockRun) []byte {
-	body := make([]byte, 0, len(runs)*batchRun)
-	for _, r := range runs {
-		body = binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(body, r.first), r.end-r.first)
+func (b logBatch) appendTo(log []byte, offset uint64) []byte {
+	le, magic := binary.LittleEndian, batchMagic
+	body := make([]byte, 0, (1+len(b.runs))*batchRun)
+	if b.base != 0 {
+		magic, body = skipMagic, le.AppendUint64(le.AppendUint64(body, uint64(b.base)), 0)
 	}
-	return appendLogBatch(b, batchMagic, offset, body)
+	for _, r := range b.runs {
+		body = le.AppendUint64(le.AppendUint64(body, r.first), r.end-r.first)
+	}
+	return appendLogBatch(log, magic, offset, body)
 }
 
 // appendPage appends to a log the runs of the page that begins at a block, in the shorter of the two forms.
@@ -248,7 +263,7 @@ func appendPage(log []byte, first uint64, runs []blockRun) []byte {
 	case len(runs) == 0:
 		return log
 	case len(runs) < bitmapRuns:
-		return appendRuns(log, uint64(len(log)), runs)
+		return logBatch{runs: runs}.appendTo(log, uint64(len(log)))
 	}
 	body := make([]byte, bitmapRuns*batchRun)
 	binary.LittleEndian.PutUint64(body, first)
@@ -262,17 +277,21 @@ func appendPage(log []byte, first uint64, runs []blockRun) []byte {
 
 // append makes the blocks durable in the log. It changes the slice.
 func (l *allocLog) append(runs []blockRun) error {
-	if len(runs) == 0 {
+	return l.appendBatch(logBatch{runs: mergeRuns(runs)})
+}
+
+func (l *allocLog) appendBatch(batch logBatch) error {
+	if len(batch.runs) == 0 {
 		return nil
 	}
-	b := appendRuns(nil, uint64(l.end)+l.tag, mergeRuns(runs))
+	b := batch.appendTo(nil, uint64(l.end)+l.tag)
 	if _, err := l.f.WriteAt(b, l.end); err != nil {
 		return vfs.WriteError(l.f, err) // the next batch overwrites what was written
 	}
 	if err := unix.Fdatasync(int(l.f.Fd())); err != nil {
 		return err
 	}
-	l.end += int64(len(b))
+	l.end, l.base = l.end+int64(len(b)), max(l.base, batch.base)
 	return nil
 }
 

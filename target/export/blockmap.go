@@ -51,6 +51,9 @@ type blockMap struct {
 	pages  []mapPage
 	count  [places]uint64
 	fresh  []blockRun // written blocks that the allocation log does not know yet
+
+	// skipped marks, as written, those blocks in the base whose last write was skipped. It is often nil.
+	skipped *blockMap
 }
 
 type mapPage struct {
@@ -72,6 +75,40 @@ func (m *blockMap) grow(blocks uint64) {
 	}
 	m.count[inBase] += blocks - m.blocks
 	m.blocks = blocks
+	if m.skipped != nil {
+		m.skipped.grow(blocks)
+	}
+}
+
+// skip puts the blocks of r in the base, and marks them as skipped until they leave it.
+func (m *blockMap) skip(r blockRun) {
+	if m.skipped == nil {
+		m.skipped = newBlockMap(m.blocks)
+	}
+	m.set(r, inBase)
+	m.skipped.set(r, written)
+}
+
+// skippedBlocks returns how many blocks are marked as skipped.
+func (m *blockMap) skippedBlocks() uint64 {
+	if m.skipped == nil {
+		return 0
+	}
+	return m.skipped.count[written]
+}
+
+// findMissing returns the first run within r of blocks that are in the base, and not marked as skipped.
+func (m *blockMap) findMissing(r blockRun) (blockRun, bool) {
+	for {
+		gap, ok := m.find(inBase, r)
+		if !ok || m.skipped == nil {
+			return gap, ok
+		}
+		if missing, ok := m.skipped.find(inBase, gap); ok {
+			return missing, true
+		}
+		r.first = gap.end
+	}
 }
 
 // word returns a word whose blocks are all at p.
@@ -147,6 +184,9 @@ func (m *blockMap) set(r blockRun, p place) (changed bool) {
 			m.count[old] -= end - r.first
 			m.count[p] += end - r.first
 			changed = true
+			if old == inBase && m.skipped != nil {
+				m.skipped.set(blockRun{r.first, end}, inBase)
+			}
 		}
 		r.first = end
 	}

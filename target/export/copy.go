@@ -85,7 +85,7 @@ func openCopyLog(path string) (*allocLog, []blockRun, error) {
 	name := filepath.Base(filepath.Dir(path)) + "/" + filepath.Base(path)
 	tag := uint64(redoubt.Checksum([]byte(name))) << 32
 	var runs []blockRun
-	add := func(r blockRun) { runs = append(runs, r) }
+	add := func(b logBatch) { runs = append(runs, b.runs...) }
 	l, err := openAllocLog(path, true, progress{}, tag, add)
 	if errors.Is(err, errDamaged) || errors.Is(err, redoubt.ErrVersion) {
 		if err = os.Remove(path); err == nil {
@@ -131,7 +131,9 @@ func (o *Overlay) openCopy(create bool) (err error) {
 	for p := range places {
 		for _, r := range runs[p] {
 			o.mu.Lock()
-			o.blocks.move(r, inBase, p, nil)
+			for gap, ok := o.blocks.findMissing(r); ok; gap, ok = o.blocks.findMissing(blockRun{gap.end, r.end}) {
+				o.blocks.set(gap, p)
+			}
 			o.mu.Unlock()
 		}
 	}

@@ -2,6 +2,7 @@ package export
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"slices"
 	"sync"
@@ -60,7 +61,7 @@ type Hydration struct {
 	Done, Total uint64 // bytes of the disks, zeros and what was written here included
 	Complete    bool   // reads need no other node
 	Err         error  // why it does not go on at present; it is tried again
-	Paused      string // why HydrateAuto is waiting for free space, which is not an error
+	Paused      string // why HydrateAuto copies nothing now, such as for lack of space; that is not an error
 }
 
 // hydrateOptions say how one instance is hydrated.
@@ -151,6 +152,9 @@ func (h *hydrator) status() Hydration {
 	for _, o := range h.overlays {
 		s.Done, s.Total = s.Done+min(o.Bytes(), o.Size()), s.Total+o.Size()
 	}
+	if skipped := h.skippedBytes(); s.Complete && skipped > 0 {
+		s.Paused = fmt.Sprintf("%d MiB of sequential writes are stored only as recovery points, and are copied when they are read", (skipped+1<<20-1)>>20)
+	}
 	s.Complete = s.Complete && s.Done == s.Total
 	return s
 }
@@ -234,7 +238,7 @@ func (h *hydrator) turn() (more bool, err error) {
 		return evicted, err
 	}
 	complete := !h.missing()
-	if room.enough && !complete {
+	if _, wanted := h.firstWanted(); room.enough && (wanted || !complete) {
 		if err := h.syncCopies(hydrateSync); err != nil {
 			return false, err
 		}
@@ -246,9 +250,22 @@ func (h *hydrator) turn() (more bool, err error) {
 	return false, h.rest(complete, room)
 }
 
-// missing reports whether any block is only in the base.
+// missing reports whether any block is only in the base, and was not skipped.
 func (h *hydrator) missing() bool {
-	return slices.ContainsFunc(h.overlays, func(o *Overlay) bool { return o.bytesAt(inBase) > 0 })
+	return slices.ContainsFunc(h.overlays, func(o *Overlay) bool {
+		o.mu.RLock()
+		defer o.mu.RUnlock()
+		return o.blocks.count[inBase] > o.blocks.skippedBlocks()
+	})
+}
+
+func (h *hydrator) skippedBytes() (n uint64) {
+	for _, o := range h.overlays {
+		o.mu.RLock()
+		n += o.blocks.skippedBlocks() * overlayBlock
+		o.mu.RUnlock()
+	}
+	return n
 }
 
 func (h *hydrator) syncCopies(least uint64) error {
@@ -269,7 +286,7 @@ func (h *hydrator) syncCopies(least uint64) error {
 // copyNext does one step in the first region that clients want, or else in the pass over the disks.
 // After an error it moves on, so that one unreadable block does not hold up the others.
 func (h *hydrator) copyNext() error {
-	h.setState(false, "")
+	h.setState(!h.missing(), "")
 	for r, ok := h.firstWanted(); ok; r, ok = h.firstWanted() {
 		if gap, ok := h.overlays[r.disk].find(inBase, r.blockRun); ok {
 			r.first = gap.first
@@ -284,7 +301,10 @@ func (h *hydrator) copyNext() error {
 	const search = 64 * pageBlocks // it holds a lock that writes need
 	for s := &h.sweep; h.missing(); {
 		o := h.overlays[s.disk]
-		if gap, ok := o.find(inBase, blockRun{s.first, s.first + search}); ok {
+		o.mu.RLock()
+		gap, ok := o.blocks.findMissing(blockRun{s.first, s.first + search})
+		o.mu.RUnlock()
+		if ok {
 			s.blockRun = blockRun{gap.first, gap.first + hydrateStep/overlayBlock}
 			err := h.step(*s, sweepPause)
 			if err != nil {
@@ -366,9 +386,10 @@ func (h *hydrator) giveWay(multiple int, work func() error) error {
 
 // setState records whether the copy is complete or why it is paused, and logs a change.
 func (h *hydrator) setState(full bool, paused string) {
+	local := full && h.skippedBytes() == 0
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if full && !h.full {
+	if local && !h.full {
 		h.log.Info("the disks of the opened recovery point are now fully copied to this node; reads no longer need other nodes")
 	}
 	if paused != "" && h.paused == "" {

@@ -59,6 +59,8 @@ type Overlay struct {
 	version atomic.Uint64
 	// beforeWrite, if set, is told the length of each write, and may wait until there is room.
 	beforeWrite atomic.Pointer[func(bytes uint64)]
+	// askForBase, if set, reports whether a base with the writes up to an LSN is on its way.
+	askForBase atomic.Pointer[func(redoubt.LSN) bool]
 
 	writers atomic.Int32 // writes of clients that hold or wait for writing
 
@@ -68,6 +70,10 @@ type Overlay struct {
 	idle   *blockMap  // written blocks that are to be released, and have not been written since; often nil
 	copy   *localCopy // nil until hydration opens it; set with all three locks held
 	err    error      // latched: after a failed sync nothing succeeds
+
+	// These are guarded by mu, too.
+	skipLimit  redoubt.LSN // the last write that may be skipped
+	freshSkips logBatch    // that the allocation log does not know yet
 }
 
 // OpenOverlay opens or makes the overlay files path.data and path.alloc. It is an error if one of
@@ -102,7 +108,15 @@ func openOverlay(path string, base Base, size uint64, create bool, l *ledger, ke
 		return nil, errors.Join(err, data.Close())
 	}
 	blocks := newBlockMap(roundUp(size) / overlayBlock)
-	log, err := openAllocLog(path+".alloc", create, want, 0, func(r blockRun) { blocks.set(r, written) })
+	log, err := openAllocLog(path+".alloc", create, want, 0, func(b logBatch) {
+		for _, r := range b.runs {
+			if b.base == 0 {
+				blocks.set(r, written)
+			} else {
+				blocks.skip(r)
+			}
+		}
+	})
 	if err != nil {
 		return nil, errors.Join(err, data.Close())
 	}
@@ -111,7 +125,7 @@ func openOverlay(path string, base Base, size uint64, create bool, l *ledger, ke
 	o.syncs.Store(data.newest.syncs)
 	o.synced = want.syncs
 	if data.oldest.syncs == 0 { // the files are new, or an older version wrote them
-		if err := errors.Join(removeCopyFiles(path), o.sync(nil)); err != nil {
+		if err := errors.Join(removeCopyFiles(path), o.sync(nil, logBatch{})); err != nil {
 			return nil, errors.Join(err, o.Close())
 		}
 	}
@@ -268,7 +282,7 @@ func (o *Overlay) Sync() error {
 	o.syncing.Lock()
 	defer o.syncing.Unlock()
 	o.mu.Lock()
-	fresh := o.blocks.fresh
+	fresh, skips := o.blocks.fresh, o.takeSkips()
 	o.blocks.fresh = nil
 	err := o.err
 	o.mu.Unlock()
@@ -278,16 +292,17 @@ func (o *Overlay) Sync() error {
 	if err := o.data.checkStamps(); err != nil { // a new stamp would hide the damage
 		return o.latch(err)
 	}
-	if err := o.sync(slices.Clone(fresh)); err != nil {
+	if err := o.sync(slices.Clone(fresh), skips); err != nil {
 		o.mu.Lock()
 		o.blocks.fresh = append(o.blocks.fresh, fresh...)
+		o.freshSkips = logBatch{append(o.freshSkips.runs, skips.runs...), max(o.freshSkips.base, skips.base)}
 		o.mu.Unlock()
 		return o.latch(err)
 	}
 	return nil
 }
 
-func (o *Overlay) sync(fresh []blockRun) error {
+func (o *Overlay) sync(fresh []blockRun, skips logBatch) error {
 	syncs := o.syncs.Add(1)
 	if err := o.writeStamp(); err != nil {
 		return err
@@ -296,7 +311,10 @@ func (o *Overlay) sync(fresh []blockRun) error {
 		return err
 	}
 	o.synced = syncs
-	if err := o.log.append(fresh); err != nil || o.ledger == nil {
+	if err := o.log.append(fresh); err != nil {
+		return err
+	}
+	if err := o.log.appendBatch(skips); err != nil || o.ledger == nil { // They override fresh.
 		return err
 	}
 	return o.ledger.store(progress{syncs, o.log.end, o.log.number})

@@ -139,12 +139,13 @@ func TestAllocLogStopsAtDamage(t *testing.T) {
 }
 
 func parseRuns(log []byte) (runs []blockRun, end int64, err error) {
-	end, err = parseAllocLog(log, 0, func(r blockRun) { runs = append(runs, r) })
+	end, err = parseAllocLog(log, 0, func(b logBatch) { runs = append(runs, b.runs...) })
 	return runs, end, err
 }
 
 func FuzzParseAllocLog(f *testing.F) {
 	f.Add(appendPage(logOrigin{1, 7}.header(), pageBlocks, slices.Repeat([]blockRun{{pageBlocks, pageBlocks + 3}}, bitmapRuns)))
+	f.Add(logBatch{[]blockRun{{1, 3}}, 9}.appendTo(logOrigin{1, 7}.header(), laterHeader))
 	f.Add([]byte(allocMagic))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		own, end, err := parseRuns(b)

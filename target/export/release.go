@@ -164,7 +164,7 @@ func (o *Overlay) replaceLog(base redoubt.LSN) error {
 	fresh := o.blocks.fresh // They may include idle blocks. The next Sync adds what is claimed from here on.
 	o.blocks.fresh = nil
 	o.mu.Unlock()
-	content := o.appendOrdinary(logOrigin{o.log.number + 1, base}.header())
+	content := o.appendOrdinary(logOrigin{o.log.number + 1, max(base, o.log.base)}.header())
 	if err := o.data.Sync(); err != nil {
 		return o.latch(err)
 	}
@@ -209,9 +209,14 @@ func (o *Overlay) shortenLog() error {
 	if o.logSize() < longLog+2*o.Size()/overlayBlock/8 {
 		return nil
 	}
+	return o.rewriteLog()
+}
+
+// rewriteLog replaces the log without releasing anything.
+func (o *Overlay) rewriteLog() error {
 	o.chooseIdle(0, 0)
 	defer o.endRelease()
-	return o.replaceLog(o.log.base)
+	return o.replaceLog(0)
 }
 
 // forgetOldZeros removes the written blocks from the log of zeros, which only the allocation log has

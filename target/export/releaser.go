@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/disk/digest"
 	"github.com/redoubt-dr/redoubt/target/view"
@@ -30,29 +32,42 @@ const (
 	// releaseWait is how long a write waits for a release, how long that waits for a history that
 	// stands still, and how long it then rests.
 	releaseWait = 10 * time.Second
+	// oldBaseTime is how long reads of a former base may go on. Slower ones begin again.
+	oldBaseTime = 5 * time.Second
 )
 
 // releaser keeps a production's overlays within the node's free space; release.go has the protocol.
 // It releases blocks while space is short, and makes writes wait for that when it is about to run out.
+// It also changes the base for skips (skip.go).
 type releaser struct {
 	p        *production
 	requests chan chan<- bool // for a release; the answer is whether it has freed anything
 	written  atomic.Uint64    // bytes since the last look
 	waiting  atomic.Bool      // a write waits for a release
 
+	baseWanted bell.Bell
+	progress   skipProgress // belongs to the applier
+
 	// These belong to run.
-	next     []uint64     // by overlay: the block at which the next release begins
-	old      []*view.View // former bases that a check may still read
+	next     []uint64  // by overlay: the block at which the next release begins
+	old      []oldBase // oldest first
 	failedAt time.Time
 
 	cannotPunch bool // the file system has no holes
 }
 
+// oldBase is a former base that may still be read.
+type oldBase struct {
+	*view.View
+	replaced time.Time
+}
+
 func (p *production) startReleasing() {
-	r := &releaser{p: p, requests: make(chan chan<- bool), next: make([]uint64, len(p.overlays))}
-	wait := r.awaitRoom
+	r := &releaser{p: p, requests: make(chan chan<- bool), baseWanted: bell.New(), next: make([]uint64, len(p.overlays))}
+	wait, ask := r.awaitRoom, r.askForBase
 	for _, o := range p.overlays {
 		o.beforeWrite.Store(&wait)
+		o.askForBase.Store(&ask)
 	}
 	p.wg.Go(r.run)
 }
@@ -99,7 +114,7 @@ func (r *releaser) awaitRoom(bytes uint64) {
 }
 
 func (r *releaser) run() {
-	defer r.closeOld()
+	defer r.closeOld(0)
 	for _, o := range r.p.overlays {
 		if o.log.number > 0 {
 			r.report(o.freeLeftovers(r.p.ctx))
@@ -114,6 +129,11 @@ func (r *releaser) run() {
 		case answer := <-r.requests:
 			more = r.turn()
 			answer <- more
+		case <-r.baseWanted:
+			r.report(r.advanceBase())
+			if more = r.turn(); !more {
+				_ = uptime.Sleep(r.p.ctx, skipEvery) // The next select sees the end.
+			}
 		case <-time.After(pause):
 			more = r.turn()
 		case <-r.p.ctx.Done():
@@ -125,7 +145,7 @@ func (r *releaser) run() {
 // turn releases some blocks if that is due, and reports whether it has freed any.
 func (r *releaser) turn() (freed bool) {
 	if r.p.baseChecks.Load() == 0 {
-		r.closeOld()
+		r.closeOld(oldBaseTime)
 	}
 	r.leavePrunedBase()
 	if time.Since(r.failedAt) < releaseWait {
@@ -150,7 +170,7 @@ func (r *releaser) leavePrunedBase() {
 	at, kept := p.view.Load().Position(), c.Retention(p.Group)
 	if g, _ := c.Group(p.Group); at != p.Point && g.Epoch == p.Epoch && !kept.Has(at) {
 		if v, err := p.node.o.Store.View(p.ctx, p.Group, g.Committed); err == nil { // The next turn tries again.
-			r.old = append(r.old, p.setView(v))
+			r.replaceBase(v)
 		}
 	}
 }
@@ -163,11 +183,16 @@ func (r *releaser) report(err error) {
 	r.p.node.complaints.Warn(r.p.log, r.p.node.o.Now(), "release "+string(r.p.Group), "cannot free space of the production disks", "err", err, "hint", redoubt.Hint(err))
 }
 
-func (r *releaser) closeOld() {
-	for _, v := range r.old {
-		_ = v.Close() // It cannot fail.
+func (r *releaser) replaceBase(v *view.View) {
+	r.old = append(r.old, oldBase{r.p.setView(v), time.Now()})
+}
+
+// closeOld closes the bases that were replaced at least that long ago.
+func (r *releaser) closeOld(age time.Duration) {
+	for len(r.old) > 0 && time.Since(r.old[0].replaced) >= age {
+		_ = r.old[0].Close() // It cannot fail.
+		r.old = slices.Delete(r.old, 0, 1)
 	}
-	r.old = nil
 }
 
 func (r *releaser) release(urgent bool) (freed uint64, err error) {
@@ -192,7 +217,7 @@ func (r *releaser) release(urgent bool) (freed uint64, err error) {
 	if err != nil {
 		return 0, err
 	}
-	r.old = append(r.old, p.setView(v))
+	r.replaceBase(v)
 	for i, o := range p.overlays {
 		began := time.Now()
 		n, err := o.release(diskOf(v, p.Disks[i].ID).readOnce, lsn, func() bool {
