@@ -59,7 +59,7 @@ type Delta struct {
 	raw     []byte // the encoding; only the head after ParseHead
 	sum     uint32 // of raw, if summed
 	summed  bool
-	lent    bool // raw is of package slab
+	mem     []byte // if not nil, the buffer of package slab that holds raw and ends where its capacity does
 
 	pack  bool     // see pack.go
 	reach []uint64 // of a parsed pack: the largest end of the entries up to each
@@ -90,9 +90,9 @@ func (d *Delta) Sum() uint32 {
 // may use the delta's bytes any more. Who does not call it leaves the memory to
 // the collector of garbage.
 func (d *Delta) Release() {
-	if d.lent {
-		slab.Put(d.raw)
-		d.raw, d.lent = nil, false
+	if d.mem != nil {
+		slab.Put(d.mem)
+		d.raw, d.mem = nil, nil
 	}
 }
 

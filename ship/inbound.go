@@ -38,6 +38,8 @@ type inbound struct {
 
 	delivered *delivered // nil unless the connection is a Delivery
 
+	bodies *bodies // the memory of the frames; owned by read
+
 	began bool
 	next  redoubt.LSN // expected first LSN of the next delta
 
@@ -211,6 +213,7 @@ func (a *arrivals) Read(p []byte) (int, error) {
 
 func (in *inbound) read() error {
 	mem := &bodies{ctx: in.ctx, share: in.r.shares.enter(in.peer)}
+	in.bodies = mem
 	defer in.r.shares.leave(in.peer)
 	defer mem.done()
 	in.conn.Max, in.conn.Take = in.r.o.MaxDelta, mem.take
@@ -311,7 +314,7 @@ func (in *inbound) delta(b []byte, sum uint32) error {
 }
 
 func (in *inbound) appendToSink(d *Delta) {
-	d.lent = true
+	d.mem = in.bodies.last
 	in.stream.Append(d, func(p redoubt.Position, err error) {
 		if err != nil {
 			in.end(err)

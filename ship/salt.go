@@ -10,6 +10,13 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/slab"
 )
 
+const (
+	saltLen = 8
+	// saltRoom is the most by which the salt makes a head longer: one padded directory element. A
+	// receiver leaves that much room before a delta, so that Salted need not move the blocks.
+	saltRoom = (refLen + 7) &^ 7
+)
+
 // Salted returns a delta with the same writes, whose Sum can serve as its name. The caller must not
 // use d's bytes afterwards.
 //
@@ -29,13 +36,14 @@ func (d *Delta) Salted() *Delta {
 	for i := range out.blocks {
 		out.blocks[i].Off += uint32(out.headLen - d.headLen)
 	}
-	if d.lent && cap(d.raw) >= out.size {
-		out.raw, d.lent = d.raw[:out.size], false
+	if start := cap(d.mem) - cap(d.raw) - (out.headLen - d.headLen); start >= 0 && start+out.size <= cap(d.mem) {
+		out.raw, d.mem = d.mem[start:start+out.size], nil
 	} else {
-		out.raw, out.lent = slab.Get(out.size), true
+		out.mem = slab.Get(out.size)
+		out.raw = out.mem
+		copy(out.raw[out.headLen:], d.raw[d.headLen:])
 		defer d.Release()
 	}
-	copy(out.raw[out.headLen:], d.raw[d.headLen:])
 	copy(out.raw[out.size-len(salt):], salt)
 	out.sum, out.summed = directorySum(appendHead(out.raw[:0], &out), out.blocks), true
 	return &out

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"testing"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/redoubt-dr/redoubt"
 )
 
@@ -19,9 +21,16 @@ func TestSalted(t *testing.T) {
 			t.Fatal("the salted delta is invalid or has other writes:", err)
 		}
 		roomy := *d
-		roomy.raw, roomy.lent = slices.Grow(bytes.Clone(d.raw), 64), true
-		if !bytes.Equal(roomy.Salted().Encoded(), copied.Encoded()) {
+		mem := bodies{ctx: t.Context(), share: &share{room: semaphore.NewWeighted(shareEach)}}
+		roomy.raw = mem.take(d.size)
+		roomy.mem = mem.last
+		copy(roomy.raw, d.raw)
+		salted := roomy.Salted()
+		if !bytes.Equal(salted.Encoded(), copied.Encoded()) {
 			t.Fatal("salting in place gives another encoding")
+		}
+		if &salted.raw[salted.headLen-1] != &roomy.raw[d.headLen-1] {
+			t.Fatal("the blocks of a received delta were moved")
 		}
 		if d.Move(redoubt.Position{Epoch: d.Epoch, LSN: 99}, 1); d.Salted().Sum() == copied.Sum() {
 			t.Fatal("the same data at another LSN has the same checksum")

@@ -53,6 +53,7 @@ type bodies struct {
 	ctx   context.Context
 	share *share
 	held  int64
+	last  []byte // the buffer that holds what take returned last
 }
 
 // take returns n bytes when the share has room for them. After the end of ctx it
@@ -61,11 +62,12 @@ func (b *bodies) take(n int) []byte {
 	if n >= slab.Min && b.share.room.Acquire(b.ctx, int64(n)) == nil {
 		b.held += int64(n)
 	}
-	return slab.Get(n)
+	b.last = slab.Get(saltRoom + n + saltLen)
+	return b.last[saltRoom : saltRoom+n]
 }
 
 // done says that the frame before is somebody else's to bound.
 func (b *bodies) done() {
 	b.share.room.Release(b.held)
-	b.held = 0
+	b.held, b.last = 0, nil
 }
