@@ -61,6 +61,8 @@ type Delta struct {
 	summed  bool
 	mem     []byte // if not nil, the buffer of package slab that holds raw and ends where its capacity does
 
+	verified bool // verifySum has checked the stored bytes of all blocks
+
 	pack  bool     // see pack.go
 	reach []uint64 // of a parsed pack: the largest end of the entries up to each
 }

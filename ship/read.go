@@ -17,6 +17,9 @@ func (d *Delta) Block(i int) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	if r := d.blocks[i]; d.verified && r.Codec == CodecNone && r.Len == r.RawLen {
+		return comp, nil
+	}
 	return InflateBlock(d.blocks[i], comp, nil)
 }
 
@@ -53,7 +56,7 @@ func (d *Delta) verifySum(sum uint32) error {
 		}
 		return corrupt("the data blocks have a wrong checksum")
 	}
-	d.sum, d.summed = sum, true
+	d.sum, d.summed, d.verified = sum, true, true
 	return nil
 }
 
@@ -88,7 +91,7 @@ func (d *Delta) Each(fn func(e *Entry, data []byte) error) error {
 				block, have = b, e.Block
 			}
 			data = block[e.BlockOff : e.BlockOff+e.DataLen]
-			if redoubt.Checksum(data) != e.CRC {
+			if !e.isBlock(d.blocks[e.Block]) && redoubt.Checksum(data) != e.CRC {
 				return corrupt("the data of entry %d (LSN %d) has a wrong checksum", i, e.LSN)
 			}
 		}
@@ -97,6 +100,12 @@ func (d *Delta) Each(fn func(e *Entry, data []byte) error) error {
 		}
 	}
 	return nil
+}
+
+// isBlock reports whether the entry's data is exactly what r stores, with the same checksum. Then
+// checking the block has checked the entry.
+func (e *Entry) isBlock(r BlockRef) bool {
+	return r.Codec == CodecNone && e.DataLen == r.Len && e.CRC == r.CRC
 }
 
 // Writes returns the entries as writes, with data of their own, checked.
