@@ -66,6 +66,9 @@ func TestLargeReads(t *testing.T) {
 				s.Data = random(rng, directFrom+rng.IntN(2<<20))
 				s.Size = uint32(2 * len(s.Data))
 				put(t, l, s)
+				if err := l.Scrub(s.ID); err != nil {
+					t.Fatal(err)
+				}
 				for range 8 {
 					off := rng.IntN(len(s.Data))
 					n := 1 + rng.IntN(len(s.Data)-off)
@@ -93,6 +96,9 @@ func TestLargeReads(t *testing.T) {
 				}
 				if _, err := l.ReadPart(s.ID, 0, uint32(len(s.Data))); !errors.Is(err, redoubt.ErrCorrupt) {
 					t.Fatalf("a flipped byte: %v", err)
+				}
+				if err := l.Scrub(s.ID); !errors.Is(err, redoubt.ErrCorrupt) {
+					t.Fatalf("scrub of a flipped byte: %v", err)
 				}
 			}
 			if fs.reads == 0 || name == "refused" && fs.reads != 1 {

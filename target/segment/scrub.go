@@ -44,12 +44,27 @@ func (l *Log) Scrub(id ID) error {
 	if err != nil {
 		return fail(err)
 	}
-	l.uncache(p.file, p.off, roundUp(int64(p.headerLen)+int64(p.headLen)+int64(p.shardLen)))
-	b := slab.Get(int(p.headerLen) + int(p.headLen) + int(p.shardLen))
+	n := int(p.headerLen) + int(p.headLen) + int(p.shardLen)
+	direct := l.readDirect(p, p.off, n)
+	defer direct.Free()
+	if direct.Data != nil && checkRecord(id, p, direct.Data) == nil {
+		return nil
+	}
+	// As in readRange, only an ordinary read decides that a record is damaged.
+	l.uncache(p.file, p.off, roundUp(int64(n)))
+	b := slab.Get(n)
 	defer slab.Put(b)
 	if err := l.readAt(p, b, p.off); err != nil {
 		return fail(err)
 	}
+	if err := checkRecord(id, p, b); err != nil {
+		return fail(err)
+	}
+	return nil
+}
+
+// checkRecord verifies b, which was read from p, as the whole record of the shard id.
+func checkRecord(id ID, p place, b []byte) error {
 	h, err := decodeHeader(b)
 	switch {
 	case errors.Is(err, redoubt.ErrVersion):
@@ -62,10 +77,7 @@ func (l *Log) Scrub(id ID) error {
 	default:
 		err = h.checkParts(b[h.Len:])
 	}
-	if err != nil {
-		return fail(err)
-	}
-	return nil
+	return err
 }
 
 func (l *Log) uncache(file uint64, off, n int64) {
