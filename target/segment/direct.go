@@ -3,6 +3,7 @@ package segment
 import (
 	"errors"
 	"os"
+	"slices"
 	"syscall"
 
 	"github.com/redoubt-dr/redoubt/internal/base/slab"
@@ -22,6 +23,8 @@ const (
 type direct struct {
 	f   vfs.File
 	mem []byte // directPiece bytes that begin with a page
+	// needsPages is set once the disk has refused memory that is only aligned to sectors.
+	needsPages bool
 }
 
 // openDirect opens w.f once more, for large batches. Where the file system has
@@ -59,7 +62,18 @@ func (w *writer) append(bufs [][]byte, n int64) error {
 	if _, err := w.f.WritevAt(rest.take(first-w.end), w.end); err != nil {
 		return err
 	}
-	for at := first; at < last; {
+	at := first
+	if !w.direct.needsPages && inSectors(bufs) {
+		after := rest
+		if _, err := w.direct.f.WritevAt(after.take(last-first), first); errors.Is(err, syscall.EINVAL) {
+			w.direct.needsPages = true
+		} else if err != nil {
+			return err
+		} else {
+			at, rest = last, after
+		}
+	}
+	for at < last {
 		p := w.direct.mem[:min(directPiece, last-at)]
 		middle := rest
 		rest.read(p)
@@ -74,6 +88,14 @@ func (w *writer) append(bufs [][]byte, n int64) error {
 	}
 	_, err := w.f.WritevAt(rest.take(w.end+n-last), last)
 	return err
+}
+
+// inSectors reports whether every buffer consists of whole, aligned sectors, as those of large
+// encrypted records do. Most disks can read such memory directly, so it need not be copied.
+func inSectors(bufs [][]byte) bool {
+	return !slices.ContainsFunc(bufs, func(b []byte) bool {
+		return len(b) < slab.Min || len(b)%sector != 0 || len(slab.FromPage(b))%sector != 0
+	})
 }
 
 // buffers are bytes in pieces, of which more and more are taken from the front.

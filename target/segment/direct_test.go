@@ -1,6 +1,7 @@
 package segment
 
 import (
+	"bytes"
 	"context"
 	"os"
 	"path/filepath"
@@ -8,13 +9,16 @@ import (
 	"testing"
 
 	"github.com/redoubt-dr/redoubt/internal/base/seeded"
+	"github.com/redoubt-dr/redoubt/internal/base/slab"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
 // noDirect opens files for direct writes, which then fail, from the after-th on.
 type noDirect struct {
 	vfs.FS
-	after int
+	after      int
+	needsPages bool // refuses writes from a record's own memory
+	uncopied   int  // counts those
 }
 
 type noDirectFile struct {
@@ -35,6 +39,52 @@ func (f *noDirectFile) WriteAt(p []byte, off int64) (int, error) {
 		return 0, syscall.EINVAL
 	}
 	return f.File.WriteAt(p, off)
+}
+
+func (f *noDirectFile) WritevAt(bufs [][]byte, off int64) (int, error) {
+	if f.fs.uncopied++; f.fs.needsPages {
+		return 0, syscall.EINVAL
+	}
+	return f.File.WritevAt(bufs, off)
+}
+
+// An encrypted record goes to the disk without a copy, unless the disk refuses its memory once.
+func TestEncryptedRecordsAreNotCopied(t *testing.T) {
+	for _, needsPages := range []bool{false, true} {
+		fs := &noDirect{FS: newFS(t), after: 1000, needsPages: needsPages}
+		l, err := Open(dir, Options{FS: fs, FileSize: 16 << 20, Keys: newTestKeys(1)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		all := []*Shard{markedShard(0, 300001), markedShard(1, 1<<20), markedShard(2, 700), markedShard(3, 400003)}
+		for _, s := range all {
+			put(t, l, s)
+		}
+		checkReadable(t, l, all...)
+		if err := l.Close(); err != nil {
+			t.Fatal(err)
+		}
+		if copied := fs.after < 1000; copied != needsPages || needsPages && fs.uncopied != 1 {
+			t.Errorf("needsPages %t: %d writes with a copy, %d without", needsPages, 1000-fs.after, fs.uncopied)
+		}
+	}
+}
+
+// The padding of a record must not hold what its recycled buffer held before, which may be plaintext.
+func TestPaddingOfEncryptedRecordIsZero(t *testing.T) {
+	const size = 300001
+	used := slab.Get(size + page)
+	for i := range used {
+		used[i] = 0xff
+	}
+	slab.Put(used)
+	r, err := (&Log{o: Options{Keys: newTestKeys(1)}}).newRequest(markedShard(0, size))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if pad := r.mem[r.bytes():]; len(pad) == 0 || !bytes.Equal(pad, make([]byte, len(pad))) {
+		t.Errorf("the padding is %x", pad)
+	}
 }
 
 // Large shards are the same bytes whatever way they went to the disk, and beside

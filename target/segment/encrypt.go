@@ -90,8 +90,11 @@ func (l *Log) newRequest(s *Shard) (*request, error) {
 	_, _ = rand.Read(h.IV[:]) // never fails
 	h.Len += uint32(encryptionLen(len(h.Chunks)))
 
-	mem := slab.Get(len(s.Data) + len(s.Head))
-	r := &request{h: h, data: mem[:len(s.Data)], head: mem[len(s.Data):], mem: mem}
+	dataFrom := int(h.Len) + len(s.Head)
+	end := dataFrom + len(s.Data)
+	mem := slab.Get(int(roundUp(int64(end))))
+	clear(mem[end:])
+	r := &request{h: h, head: mem[h.Len:dataFrom], data: mem[dataFrom:end], mem: mem}
 	h.stream(headAt).XORKeyStream(r.head, s.Head)
 	h.HeadCRC = headSum(bind, r.head)
 	h.Sums = binary.LittleEndian.AppendUint32(make([]byte, 0, 4*(1+len(h.Chunks))), headSum(bind, s.Head))

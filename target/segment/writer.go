@@ -33,7 +33,7 @@ type request struct {
 	head, data []byte
 	from       *hit         // of a record that is moved: where it was read
 	kills      []hit        // of a tombstone: what it deletes in sealed files
-	mem        []byte       // holds head and data if they are encrypted
+	mem        []byte       // if encrypted, the whole record: room for the header, head, data and padding
 	fileKey    secret.KeyID // of a tombstone: if set, it must go into a file with this key
 	err        chan error
 }
@@ -174,10 +174,12 @@ func (w *writer) write(rs []*request) error {
 	end, durable := w.end, w.durable.Load()
 	for _, r := range rs {
 		r.h.File, r.h.Offset, r.h.Durable = w.number, end, durable
-		bufs = append(bufs, r.h.encode(), r.head, r.data)
 		raw := int64(r.bytes())
-		if pad := roundUp(raw) - raw; pad > 0 {
-			bufs = append(bufs, zeros[:pad])
+		if r.mem != nil {
+			copy(r.mem, r.h.encode())
+			bufs = append(bufs, r.mem)
+		} else {
+			bufs = append(bufs, r.h.encode(), r.head, r.data, zeros[:roundUp(raw)-raw])
 		}
 		end += roundUp(raw)
 	}
