@@ -91,12 +91,13 @@ func TestSkipModel(t *testing.T) {
 
 func TestSkipTakesThePlaceOfAWrite(t *testing.T) {
 	r := newSkipRig(t)
+	r.write(0, 512, 0, 1) // so that the first sync has work
 	r.write(0, 128<<10, 128<<10, 16)
 	noError(t, r.g.round(), r.g.syncBackings())
-	r.limit = 16
+	r.limit = 17
 	noError(t, r.g.destage(), r.g.syncBackings())
-	if s := r.g.Stats(); r.skipped != 2<<20 || s.Disks[0].AppliedBytes != 0 || s.Lag != (Lag{}) || !bytes.Equal(r.disks[0].stable, r.diskAt(16)) {
-		t.Errorf("%d bytes were skipped and %d written; lag %+v; durable: %s", r.skipped, s.Disks[0].AppliedBytes, s.Lag, differ(r.disks[0].stable, r.diskAt(16)))
+	if s := r.g.Stats(); r.skipped != 2<<20 || s.Disks[0].AppliedBytes != 0 || s.Lag != (Lag{}) || !bytes.Equal(r.disks[0].stable, r.diskAt(17)) {
+		t.Errorf("%d bytes were skipped and %d written; lag %+v; durable: %s", r.skipped, s.Disks[0].AppliedBytes, s.Lag, differ(r.disks[0].stable, r.diskAt(17)))
 	}
 }
 
