@@ -120,8 +120,11 @@ func (g *Group) regulate() bool {
 		g.kickSyncer() // room comes back in small steps
 		return !g.deferring()
 	}
-	return !g.deferring() || held > g.room.limit || g.backlogOverdue()
+	return !g.deferring() || g.backlogIsDue(held)
 }
 
-// backlogOverdue reports whether the oldest deferred write has waited long enough. The caller holds g.mu.
-func (g *Group) backlogOverdue() bool { return g.clock()-g.backlog.since() > int64(g.o.SyncInterval) }
+// backlogIsDue reports whether the backlog is too old, or unapplied writes hold too much of the
+// journal. The caller holds g.mu.
+func (g *Group) backlogIsDue(held int64) bool {
+	return held > g.room.limit || g.clock()-g.backlog.since() > int64(g.o.SyncInterval)
+}

@@ -25,7 +25,7 @@ const leastSkip = 1 << 20
 func (g *Group) awaitsSkip() bool {
 	g.mu.Lock()
 	rs, _ := g.backlog.oldest(g.room.stride)
-	patient := !g.pace.stopped && g.applied >= g.wanted && !g.backlogOverdue()
+	patient := !g.pace.stopped && g.applied >= g.wanted && !g.backlogIsDue(g.j.Held(g.applied, g.head))
 	g.mu.Unlock()
 	return patient && slices.ContainsFunc(g.volumes(), func(v *Volume) bool {
 		d := v.disk

@@ -112,6 +112,7 @@ func TestWhenTheBacklogWaitsForASkip(t *testing.T) {
 		"no skip":    {64 << 10, func(r *skipRig) { r.soon = false }, false},
 		"drained":    {64 << 10, func(r *skipRig) { r.g.hurry() }, false},
 		"stopping":   {64 << 10, func(r *skipRig) { r.g.StopDeferring() }, false},
+		"too large":  {64 << 10, func(r *skipRig) { r.g.room.limit = 1 << 20 }, false},
 		"overdue":    {64 << 10, func(r *skipRig) { r.g.o.SyncInterval = 0 }, false},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -129,6 +129,9 @@ func (o *Overlay) openCopy(create bool) (err error) {
 	o.mu.Unlock()
 	o.writing.Unlock()
 	for p := range places {
+		if p == copied {
+			o.unmarkCopiedSkips()
+		}
 		for _, r := range runs[p] {
 			o.mu.Lock()
 			for gap, ok := o.blocks.findMissing(r); ok; gap, ok = o.blocks.findMissing(blockRun{gap.end, r.end}) {

@@ -2,7 +2,6 @@ package export
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"slices"
 	"sync"
@@ -152,9 +151,6 @@ func (h *hydrator) status() Hydration {
 	for _, o := range h.overlays {
 		s.Done, s.Total = s.Done+min(o.Bytes(), o.Size()), s.Total+o.Size()
 	}
-	if skipped := h.skippedBytes(); s.Complete && skipped > 0 {
-		s.Paused = fmt.Sprintf("%d MiB of sequential writes are stored only as recovery points, and are copied when they are read", (skipped+1<<20-1)>>20)
-	}
 	s.Complete = s.Complete && s.Done == s.Total
 	return s
 }
@@ -286,7 +282,9 @@ func (h *hydrator) syncCopies(least uint64) error {
 // copyNext does one step in the first region that clients want, or else in the pass over the disks.
 // After an error it moves on, so that one unreadable block does not hold up the others.
 func (h *hydrator) copyNext() error {
-	h.setState(!h.missing(), "")
+	if h.missing() {
+		h.setState(false, "")
+	}
 	for r, ok := h.firstWanted(); ok; r, ok = h.firstWanted() {
 		if gap, ok := h.overlays[r.disk].find(inBase, r.blockRun); ok {
 			r.first = gap.first
@@ -354,7 +352,8 @@ func (h *hydrator) stepFrom(base hydrationBase, version uint64, r region, pause 
 	return h.giveWay(pause, func() error {
 		p := slab.Get(int(n))
 		defer slab.Put(p)
-		if err := base.ReadThrough(p, off); err != nil {
+		base, version := o.currentBase() // It may have changed during the waits.
+		if err := base.(hydrationBase).ReadThrough(p, off); err != nil {
 			return err
 		}
 		return o.adopt(p, off, version)
@@ -386,10 +385,9 @@ func (h *hydrator) giveWay(multiple int, work func() error) error {
 
 // setState records whether the copy is complete or why it is paused, and logs a change.
 func (h *hydrator) setState(full bool, paused string) {
-	local := full && h.skippedBytes() == 0
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if local && !h.full {
+	if full && !h.full {
 		h.log.Info("the disks of the opened recovery point are now fully copied to this node; reads no longer need other nodes")
 	}
 	if paused != "" && h.paused == "" {

@@ -76,9 +76,11 @@ func (h *hydrator) evict(r room) (bool, error) {
 	return false, nil
 }
 
-// rest records why nothing is copied: the copy is complete, or there is no room.
+// rest records why nothing is copied: nothing is missing, or there is no room.
 func (h *hydrator) rest(complete bool, r room) error {
-	switch {
+	switch skipped := h.skippedBytes(); {
+	case complete && skipped > 0:
+		h.setState(false, fmt.Sprintf("%d MiB of sequential writes are stored only as recovery points, and are copied when they are read", (skipped+1<<20-1)>>20))
 	case complete:
 		h.setState(true, "")
 	case h.automatic:

@@ -130,7 +130,9 @@ func (r *releaser) run() {
 			more = r.turn()
 			answer <- more
 		case <-r.baseWanted:
-			r.report(r.advanceBase())
+			if err := r.advanceBase(); err != nil && r.p.ctx.Err() == nil {
+				r.p.node.complaints.Warn(r.p.log, r.p.node.o.Now(), "skip "+string(r.p.Group), "cannot open the newest recovery point, so sequential writes are also stored on this node", "err", err)
+			}
 			if more = r.turn(); !more {
 				_ = uptime.Sleep(r.p.ctx, skipEvery) // The next select sees the end.
 			}

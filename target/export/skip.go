@@ -1,7 +1,10 @@
 package export
 
 import (
+	"errors"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/redoubt-dr/redoubt"
 )
@@ -12,7 +15,7 @@ import (
 // A skip takes the place of a write, and the next Sync makes it durable in the same way. Until then,
 // the journal replays the write after a crash. The allocation log records the blocks together with
 // the LSN that the base must have, so the invariant of release.go holds. That record also overrides
-// the logs of hydrated blocks.
+// what the logs of hydrated blocks said before.
 //
 // Hydration leaves skipped blocks in the history until a client reads them.
 
@@ -46,11 +49,33 @@ func (o *Overlay) Skip(e redoubt.Extent, upTo redoubt.LSN) bool {
 		o.version.Add(1)
 	}
 	o.mu.Unlock()
-	if ok && o.data.Punch(e) != nil { // The hole also makes a hydrated copy fail its checksum.
-		o.askForBase.Store(nil)
+	if !ok {
 		return false
 	}
-	return ok
+	err := o.data.Punch(e) // The hole also makes a hydrated copy fail its checksum.
+	if errors.Is(err, unix.EOPNOTSUPP) {
+		o.askForBase.Store(nil)
+	}
+	return err == nil
+}
+
+// unmarkCopiedSkips lets the log of copies count for skipped blocks that are no longer a hole,
+// because they were hydrated after the skip.
+func (o *Overlay) unmarkCopiedSkips() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	skipped := o.blocks.skipped
+	for next := uint64(0); skipped != nil; {
+		s, ok := skipped.find(written, blockRun{next, allocMaxBlock})
+		if ok {
+			s, ok = o.data.allocated(s.first)
+		}
+		if !ok {
+			return
+		}
+		skipped.set(s, inBase)
+		next = s.end
+	}
 }
 
 // takeSkips returns the skips that the log does not know, without the blocks that were written

@@ -126,6 +126,10 @@ func TestSkippedBlocksAreHydratedWhenRead(t *testing.T) {
 	if h := r.settle(); !h.Complete || h.Paused != "" {
 		t.Errorf("after all was read: %+v", h)
 	}
+	r.restart()
+	r.must(r.o.freeLeftovers(t.Context()))
+	r.base.gone.Store(true)
+	r.check(r.want)
 }
 
 func TestWhatIsNotSkipped(t *testing.T) {
