@@ -176,7 +176,8 @@ func (c *Cursor) Read(from redoubt.LSN, maxBytes int) ([]redoubt.Write, error) {
 
 // Lend is Read with memory that is used again: the records are appended to
 // dst[:0], and their data is the caller's until done is called. On an error
-// there is nothing to give back.
+// there is nothing to give back. It also returns the rest of the batch in which
+// it reaches maxBytes, because that has been read.
 func (c *Cursor) Lend(dst []redoubt.Write, from redoubt.LSN, maxBytes int) (ws []redoubt.Write, done func(), err error) {
 	lent := new(loan)
 	if ws, err = c.read(dst[:0], from, maxBytes, lent); err != nil {
@@ -191,11 +192,13 @@ func (c *Cursor) read(out []redoubt.Write, from redoubt.LSN, maxBytes int, lent 
 	defer c.mu.Unlock()
 	bytes := 0
 	err := c.j.scan(from, maxBytes, &c.hint, lent, func(w *redoubt.Write) (bool, error) {
-		if n := len(out); n > 0 && bytes >= maxBytes && out[n-1].LSN != w.LSN {
+		if n := len(out); n > 0 && bytes >= maxBytes && out[n-1].LSN != w.LSN && lent == nil {
 			return false, nil
 		}
 		out = append(out, *w)
-		bytes += len(w.Data) + descSize
+		if bytes += len(w.Data) + descSize; lent != nil {
+			lent.full = bytes >= maxBytes
+		}
 		return true, nil
 	})
 	if err != nil {
@@ -208,7 +211,10 @@ func (c *Cursor) read(out []redoubt.Write, from redoubt.LSN, maxBytes int, lent 
 type loan struct {
 	bufs  [][]byte
 	brief bool // a buffer is needed only until the next one is taken
+	full  bool // no further batch is to be read
 }
+
+func (l *loan) isFull() bool { return l != nil && l.full }
 
 // get returns n bytes with any content; of no loan they are fresh.
 func (l *loan) get(n int) []byte {

@@ -12,6 +12,8 @@ import (
 const (
 	minChunk = 16 << 10
 	maxChunk = 1 << 20
+	// A batch that a read cuts off is read again. So from this size on, batches are read one by one.
+	largeBatch = 64 << 10
 )
 
 // hint remembers where a sequential reader stopped: the batch at off holds or
@@ -20,6 +22,8 @@ type hint struct {
 	next redoubt.LSN
 	seg  *segment
 	off  int64
+	// large says that the batch before was at least largeBatch.
+	large bool
 }
 
 // reader walks over batches. It pins the segment that it reads, so that the
@@ -30,6 +34,7 @@ type reader struct {
 	off   int64 // of the next batch
 	end   int64 // of what was published when it was looked up
 	chunk int64
+	large bool   // see hint
 	page  []byte // not nil: only heads are read, each into this
 
 	buf    []byte // another for each read: records refer to it
@@ -56,7 +61,7 @@ func (j *Journal) seek(from redoubt.LSN, h *hint) (*reader, error) {
 	}
 	r := &reader{j: j, chunk: maxChunk}
 	if h != nil && h.seg != nil && h.seg.live && h.next == from {
-		r.seg, r.off = h.seg, h.off
+		r.seg, r.off, r.large = h.seg, h.off, h.large
 	} else {
 		i := sort.Search(len(j.chain), func(i int) bool { return j.chain[i].p.last >= from })
 		if i == len(j.chain) {
@@ -116,7 +121,11 @@ func (r *reader) load(n int64) ([]byte, error) {
 	if r.page != nil {
 		return r.page, readFull(r.seg.file, r.page, r.off)
 	}
-	r.buf, r.bufOff = r.lent.get(int(min(max(n, r.chunk), r.end-r.off))), r.off
+	size := max(n, r.chunk)
+	if r.large {
+		size = n + pageSize // with the head of the next batch
+	}
+	r.buf, r.bufOff = r.lent.get(int(min(size, r.end-r.off))), r.off
 	if err := readFull(r.seg.file, r.buf, r.off); err != nil {
 		r.buf = nil
 		return nil, err
@@ -148,6 +157,7 @@ func (r *reader) next(withData bool) (h batchHead, payload []byte, ok bool, err 
 		return fail(err)
 	}
 	if withData {
+		r.large = h.length >= largeBatch
 		if p, err = r.load(h.length); err != nil {
 			return fail(err)
 		}
@@ -200,7 +210,7 @@ func (j *Journal) scan(from redoubt.LSN, want int, h *hint, lent *loan, fn func(
 		} else if !ok {
 			break
 		}
-		at := hint{seg: r.seg, off: r.off}
+		at := hint{seg: r.seg, off: r.off, large: r.large}
 		b, payload, ok, err := r.next(true)
 		if err != nil {
 			return err
@@ -226,9 +236,12 @@ func (j *Journal) scan(from redoubt.LSN, want int, h *hint, lent *loan, fn func(
 			}
 			return nil
 		}
+		if lent.isFull() && !r.more {
+			break
+		}
 	}
 	if h != nil && r.seen {
-		*h = hint{next: r.last + 1, seg: r.seg, off: r.off}
+		*h = hint{next: r.last + 1, seg: r.seg, off: r.off, large: r.large}
 	}
 	return nil
 }

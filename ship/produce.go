@@ -28,6 +28,9 @@ const (
 	lookBytes = 512 << 10
 )
 
+// readBytes are read from the journal at a time, so that they are still in the CPU's cache when they are encoded.
+const readBytes = 256 << 10
+
 // nextPause returns the pause that follows one during which n bytes were written.
 func nextPause(pause time.Duration, n int) time.Duration {
 	return min(max(pause*lookBytes/time.Duration(max(n, lookBytes/2)), minPause), maxPause)
@@ -136,7 +139,7 @@ func (p *producer) delta(boundary redoubt.LSN) (parcel, error) {
 			break
 		}
 		now := time.Now()
-		if p.next <= backlog && now.Before(backlogDue) {
+		if behind := p.next <= backlog || !p.hot && b.RawLen()-before >= readBytes/2; behind && now.Before(backlogDue) {
 			continue
 		}
 		if !now.Before(due) {
@@ -209,7 +212,7 @@ func (p *producer) fill(b *Builder, most int) error {
 	hot := done != nil
 	if !hot {
 		var err error
-		if ws, done, err = p.x.cur.Lend(p.room, p.next, want); err != nil {
+		if ws, done, err = p.x.cur.Lend(p.room, p.next, min(want, readBytes)); err != nil {
 			return fmt.Errorf("%w: %w", errJournal, err)
 		}
 	}
