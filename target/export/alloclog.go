@@ -70,6 +70,10 @@ type logBatch struct {
 	base redoubt.LSN // the base must have the writes up to this one
 }
 
+func (b *logBatch) add(base redoubt.LSN, runs ...blockRun) {
+	b.runs, b.base = append(b.runs, runs...), max(b.base, base)
+}
+
 type allocLog struct {
 	logOrigin
 	f   *os.File

@@ -53,7 +53,8 @@ type blockMap struct {
 	fresh  []blockRun // written blocks that the allocation log does not know yet
 
 	// skipped marks, as written, those blocks in the base whose last write was skipped. It is often nil.
-	skipped *blockMap
+	skipped    *blockMap
+	freshSkips logBatch // that the allocation log does not know yet
 }
 
 type mapPage struct {

@@ -71,9 +71,7 @@ type Overlay struct {
 	copy   *localCopy // nil until hydration opens it; set with all three locks held
 	err    error      // latched: after a failed sync nothing succeeds
 
-	// These are guarded by mu, too.
-	skipLimit  redoubt.LSN // the last write that may be skipped
-	freshSkips logBatch    // that the allocation log does not know yet
+	skipLimit redoubt.LSN // the last write that may be skipped; guarded by mu
 }
 
 // OpenOverlay opens or makes the overlay files path.data and path.alloc. It is an error if one of
@@ -295,7 +293,7 @@ func (o *Overlay) Sync() error {
 	if err := o.sync(slices.Clone(fresh), skips); err != nil {
 		o.mu.Lock()
 		o.blocks.fresh = append(o.blocks.fresh, fresh...)
-		o.freshSkips = logBatch{append(o.freshSkips.runs, skips.runs...), max(o.freshSkips.base, skips.base)}
+		o.blocks.freshSkips.add(skips.base, skips.runs...)
 		o.mu.Unlock()
 		return o.latch(err)
 	}

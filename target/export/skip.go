@@ -45,7 +45,7 @@ func (o *Overlay) Skip(e redoubt.Extent, upTo redoubt.LSN) bool {
 	if ok {
 		r := blocksOf(e.Off, e.Len)
 		o.blocks.skip(r)
-		o.freshSkips.runs, o.freshSkips.base = append(o.freshSkips.runs, r), max(o.freshSkips.base, upTo)
+		o.blocks.freshSkips.add(upTo, r)
 		o.version.Add(1)
 	}
 	o.mu.Unlock()
@@ -81,8 +81,8 @@ func (o *Overlay) unmarkCopiedSkips() {
 // takeSkips returns the skips that the log does not know, without the blocks that were written
 // again. The caller holds o.mu.
 func (o *Overlay) takeSkips() logBatch {
-	taken := logBatch{base: o.freshSkips.base}
-	for _, r := range mergeRuns(o.freshSkips.runs) {
+	taken := logBatch{base: o.blocks.freshSkips.base}
+	for _, r := range mergeRuns(o.blocks.freshSkips.runs) {
 		for r.first < r.end {
 			p, end := o.blocks.head(r)
 			if p != written {
@@ -91,7 +91,7 @@ func (o *Overlay) takeSkips() logBatch {
 			r.first = end
 		}
 	}
-	o.freshSkips = logBatch{}
+	o.blocks.freshSkips = logBatch{}
 	return taken
 }
 
