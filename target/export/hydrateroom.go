@@ -80,7 +80,7 @@ func (h *hydrator) evict(r room) (bool, error) {
 func (h *hydrator) rest(complete bool, r room) error {
 	switch skipped := h.skippedBytes(); {
 	case complete && skipped > 0:
-		h.setState(false, fmt.Sprintf("%d MiB of sequential writes are stored only as recovery points, and are copied when they are read", (skipped+1<<20-1)>>20))
+		h.setState(false, fmt.Sprintf("%d MiB of sequential writes are stored only as recovery points, and are copied when they are read; no action is needed", (skipped+1<<20-1)>>20))
 	case complete:
 		h.setState(true, "")
 	case h.automatic:
