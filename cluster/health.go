@@ -30,6 +30,7 @@ type contact struct {
 	applied uint64
 
 	since     time.Time  // the first answer after the last silence of linkGap
+	first     uint64     // applied, in that answer
 	condition *condition // nil for an older version
 }
 
@@ -85,7 +86,7 @@ func (h *health) heard(id redoubt.NodeID, pong []byte) {
 	pong, reported := cutCondition(pong)
 	if role, applied, ok := readPong(pong); ok {
 		if h.now().Sub(c.last) > linkGap {
-			c.since = h.now()
+			c.since, c.first = h.now(), applied
 		}
 		c.last, c.role, c.applied, c.condition = h.now(), role, applied, reported
 	}

@@ -57,3 +57,37 @@ func (h *health) leaderless() time.Duration {
 	defer h.mu.Unlock()
 	return h.now().Sub(h.leader)
 }
+
+// CatchingUp reports whether the catalog may still lack what was committed before this node started,
+// or while it was cut off. Raft can take ten seconds to send that to a node that has been away.
+func (n *Node) CatchingUp() bool {
+	for _, m := range n.roster() {
+		if m.ID != n.o.ID && m.State.Member() && n.Alive(m.ID) && !n.health.everHeard(m.ID) {
+			return true
+		}
+	}
+	return n.catalog.Index() < max(n.appliedBefore, n.health.reachedByOthers())
+}
+
+func (h *health) everHeard(id redoubt.NodeID) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return !h.peer(id).last.IsZero()
+}
+
+// answerLasts is how long a silent node's index counts. After a restore from a backup, the
+// others may not reach that index for days.
+const answerLasts = 30 * time.Second
+
+// reachedByOthers returns the highest catalog index that a node had when contact with it began.
+// Its latest index would not do, because a follower is always a little behind under load.
+func (h *health) reachedByOthers() (index uint64) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, c := range h.peers {
+		if h.now().Sub(c.last) < answerLasts {
+			index = max(index, c.first)
+		}
+	}
+	return index
+}

@@ -160,8 +160,8 @@ func (c *chaos) wipe() {
 	}
 	at := c.site.Targets[c.rng.IntN(len(c.site.Targets))]
 	gone := c.free(c.site.Targets)
-	_, g, err := c.site.Status(c.ctx, at)
-	if err != nil || gone == at || g.GetRedundancy().GetDegradedSegments() != 0 {
+	st, g, err := c.site.Status(c.ctx, at)
+	if err != nil || gone == at || site.CatchingUp(st) || g.GetRedundancy().GetDegradedSegments() != 0 {
 		return
 	}
 	gone.Kill()

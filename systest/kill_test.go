@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/demo/site"
 )
@@ -86,6 +87,14 @@ func TestAnyTargetKilled(t *testing.T) {
 		b.judgePoint(other, early)
 		b.judgePoint(other, p)
 		b.must(n.Start())
+		b.until(func() bool { // An administrator who sees Normal goes on to stop the next node.
+			st, g, _ := b.site.Status(b.ctx, n)
+			known := redoubt.LSN(g.GetCommitted().GetLsn())
+			if known < p.LSN && st.GetNode().GetHealth().GetLevel() == admin.HealthNormal {
+				t.Fatalf("%s reports Normal health, but knows only %d of %d writes", n.Name, known, p.LSN)
+			}
+			return known >= p.LSN
+		})
 		b.whole(n)
 	}
 }

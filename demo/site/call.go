@@ -7,12 +7,14 @@ import (
 	"fmt"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+	"github.com/redoubt-dr/redoubt/internal/site/health"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 )
@@ -94,14 +96,16 @@ func (s *Site) Status(ctx context.Context, n *Node) (*adminv1.GetStatusResponse,
 }
 
 // Wait asks a node for its status until ok accepts it; the group is nil while
-// the node does not know it. The error after the
+// the node does not know it. A status that may be out of date is skipped. The error after the
 // patience is over names what was waited for, and the last reason.
 func (s *Site) Wait(ctx context.Context, n *Node, patience time.Duration, what string,
 	ok func(*adminv1.GetStatusResponse, *adminv1.Group) error) (*adminv1.Group, error) {
 	deadline := time.Now().Add(patience)
 	for {
 		st, g, err := s.Status(ctx, n)
-		if err == nil || g == nil && st != nil {
+		if CatchingUp(st) {
+			err = fmt.Errorf("%s is catching up with the other nodes", n.Name)
+		} else if err == nil || g == nil && st != nil {
 			if err = ok(st, g); err == nil {
 				return g, nil
 			}
@@ -114,6 +118,11 @@ func (s *Site) Wait(ctx context.Context, n *Node, patience time.Duration, what s
 		}
 		_ = uptime.Sleep(ctx, 100*time.Millisecond) // the operator's view can only be polled
 	}
+}
+
+// CatchingUp reports whether a node warns that its status may be out of date.
+func CatchingUp(st *adminv1.GetStatusResponse) bool {
+	return slices.ContainsFunc(st.GetNode().GetHealth().GetReasons(), func(r *adminv1.HealthReason) bool { return r.GetCode() == health.CatchingUp.Code })
 }
 
 // AnyTarget returns a target whose process runs.

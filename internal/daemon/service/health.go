@@ -107,6 +107,15 @@ func (s *assessor) siteHealth(nodes []*adminv1.ClusterNode) *adminv1.Health {
 	return s.held.adviseOnHealth(admin.SiteHealth(site), "")
 }
 
+// catchingUp warns that this node's status may be out of date. That concerns only whoever reads it,
+// so the other daemons are not told, and it raises no alert.
+func (s *secondary) catchingUp() []health.Reason {
+	if s.target == nil || !s.target.Node.CatchingUp() || s.target.Node.Quorum().Lost {
+		return nil
+	}
+	return []health.Reason{health.CatchingUp.New(s.node.Name)}
+}
+
 // timeToMakeRoom is how long before the nodes are full that health warns, in addition to the delay of deletions.
 const timeToMakeRoom = 7 * timeline.Day
 

@@ -47,13 +47,14 @@ func (s *status) describe(r *adminv1.GetStatusRequest, addReverse func([]*adminv
 		Now: timestamppb.Now(), Advertise: s.node.Advertise,
 	}}
 	want := redoubt.GroupID(r.GetGroup())
+	outdated := s.secondary.catchingUp() // first, because the catalog may catch up while it is read
 	out.Groups = slices.Concat(s.primary.groups(want), s.secondary.groups(want))
 	if t := s.secondary.target; t != nil {
 		out.Cluster, out.Healing = s.secondary.clusterNodes(), healing(t.Store)
 		out.SiteId = t.Node.Catalog().Cluster()
 		out.Operations = s.secondary.operations(catalog.OperationFilter{Group: want, UnderWay: true})
 	}
-	out.Node.Health, out.Node.Certificates = s.health.siteHealth(out.Cluster), s.health.certificates()
+	out.Node.Health, out.Node.Certificates = join(s.health.siteHealth(out.Cluster), outdated), s.health.certificates()
 	s.relays.traceWays(out.Groups)
 	out.Relays = s.relays.listRelays(out.Groups, r.GetGroup())
 	addReverse(out.Groups)

@@ -281,6 +281,9 @@ var (
 	NotFounded = define("not-founded", Critical, "docs/guides/nodes.md",
 		"the cluster is not created until all nodes in target.bootstrap respond and none has an existing Raft log: {cause}",
 		"start redoubtd on the other nodes in target.bootstrap; if the cluster existed before, check that data_dir is correct and mounted")
+	CatchingUp = define("catching-up", Warning, "docs/guides/nodes.md",
+		"node {node} is still catching up with the other nodes, so its status may be out of date",
+		"wait a few seconds, and stop no other node meanwhile; if this continues, check the network between the nodes")
 	NodeFailed = define("node-failed", Rising, "docs/guides/nodes.md",
 		"node {node} cannot store shards: {error}", "")
 	Exhausted = define("exhausted", Warning, "docs/reference/limits.md",
