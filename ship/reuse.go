@@ -100,7 +100,10 @@ func (sh *SharedDeltas) discard(n int) {
 // reuseOrBuild returns the next delta. One that it builds ends where an offered one begins.
 func (p *producer) reuseOrBuild() (parcel, error) {
 	s := p.x.s
-	if codec, _ := s.nextDelta(); s.o.Reuse == nil || codec != CodecS2 { // A slow link needs better compression.
+	if s.o.Reuse == nil {
+		return p.delta(0)
+	}
+	if codec, _ := s.nextDelta(); codec != CodecS2 { // A slow link needs better compression.
 		s.o.Reuse.decline()
 		return p.delta(0)
 	}

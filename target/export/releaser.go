@@ -171,9 +171,7 @@ func (r *releaser) leavePrunedBase() {
 	p, c := r.p, r.p.node.o.Node.Catalog()
 	at, kept := p.view.Load().Position(), c.Retention(p.Group)
 	if g, _ := c.Group(p.Group); at != p.Point && g.Epoch == p.Epoch && !kept.Has(at) {
-		if v, err := p.node.o.Store.View(p.ctx, p.Group, g.Committed); err == nil { // The next turn tries again.
-			r.replaceBase(v)
-		}
+		_, _ = r.replaceBase(g.Committed) // After a failure, the next turn tries again.
 	}
 }
 
@@ -185,8 +183,13 @@ func (r *releaser) report(err error) {
 	r.p.node.complaints.Warn(r.p.log, r.p.node.o.Now(), "release "+string(r.p.Group), "cannot free space of the production disks", "err", err, "hint", redoubt.Hint(err))
 }
 
-func (r *releaser) replaceBase(v *view.View) {
-	r.old = append(r.old, oldBase{r.p.setView(v), time.Now()})
+// replaceBase opens a point and makes it the base.
+func (r *releaser) replaceBase(at redoubt.Position) (*view.View, error) {
+	v, err := r.p.node.o.Store.View(r.p.ctx, r.p.Group, at)
+	if err == nil {
+		r.old = append(r.old, oldBase{r.p.setView(v), time.Now()})
+	}
+	return v, err
 }
 
 // closeOld closes the bases that were replaced at least that long ago.
@@ -215,11 +218,10 @@ func (r *releaser) release(urgent bool) (freed uint64, err error) {
 	if err != nil {
 		return 0, err
 	}
-	v, err := p.node.o.Store.View(p.ctx, p.Group, redoubt.Position{Epoch: p.Epoch, LSN: lsn})
+	v, err := r.replaceBase(redoubt.Position{Epoch: p.Epoch, LSN: lsn})
 	if err != nil {
 		return 0, err
 	}
-	r.replaceBase(v)
 	for i, o := range p.overlays {
 		began := time.Now()
 		n, err := o.release(diskOf(v, p.Disks[i].ID).readOnce, lsn, func() bool {

@@ -156,11 +156,9 @@ func (r *releaser) advanceBase() error {
 		return nil
 	}
 	if lsn > p.view.Load().Position().LSN {
-		v, err := p.node.o.Store.View(p.ctx, p.Group, redoubt.Position{Epoch: p.Epoch, LSN: lsn})
-		if err != nil {
+		if _, err := r.replaceBase(redoubt.Position{Epoch: p.Epoch, LSN: lsn}); err != nil {
 			return err
 		}
-		r.replaceBase(v)
 	}
 	for _, o := range p.overlays {
 		if err := o.allowSkips(lsn); err != nil {
