@@ -30,7 +30,7 @@ type contact struct {
 	applied uint64
 
 	since     time.Time  // the first answer after the last silence of linkGap
-	first     uint64     // applied, in that answer
+	first     uint64     // the node's catalog index in that answer
 	condition *condition // nil for an older version
 }
 

@@ -75,9 +75,9 @@ func (h *health) everHeard(id redoubt.NodeID) bool {
 	return !h.peer(id).last.IsZero()
 }
 
-// answerLasts is how long a silent node's index counts. After a restore from a backup, the
-// others may not reach that index for days.
-const answerLasts = 30 * time.Second
+// peerIndexExpiry is how long a node may be silent before its catalog index is ignored. Otherwise,
+// nodes that were restored from a backup could wait for days to reach the index of one that is gone.
+const peerIndexExpiry = 30 * time.Second
 
 // reachedByOthers returns the highest catalog index that a node had when contact with it began.
 // Its latest index would not do, because a follower is always a little behind under load.
@@ -85,7 +85,7 @@ func (h *health) reachedByOthers() (index uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, c := range h.peers {
-		if h.now().Sub(c.last) < answerLasts {
+		if h.now().Sub(c.last) < peerIndexExpiry {
 			index = max(index, c.first)
 		}
 	}

@@ -54,7 +54,7 @@ func TestReachedByOthers(t *testing.T) {
 		{"steady contact", time.Second, 20, 10},
 		{"a short silence", linkGap + time.Second, 0, 10},
 		{"contact again", 0, 30, 30},
-		{"a long silence", answerLasts, 0, 0},
+		{"a long silence", peerIndexExpiry, 0, 0},
 	} {
 		now = now.Add(step.after)
 		if step.answer > 0 {

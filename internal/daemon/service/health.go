@@ -107,8 +107,8 @@ func (s *assessor) siteHealth(nodes []*adminv1.ClusterNode) *adminv1.Health {
 	return s.held.adviseOnHealth(admin.SiteHealth(site), "")
 }
 
-// catchingUp warns that this node's status may be out of date. That concerns only whoever reads it,
-// so the other daemons are not told, and it raises no alert.
+// catchingUp returns a warning while this node's catalog may be stale. The warning appears only in
+// this node's own status. It is not sent to other daemons, so a normal restart raises no alert.
 func (s *secondary) catchingUp() []health.Reason {
 	if s.target == nil || !s.target.Node.CatchingUp() || s.target.Node.Quorum().Lost {
 		return nil
