@@ -284,6 +284,7 @@ func TestSecondFailoverSparesTheRescueSystem(t *testing.T) {
 		b.protectGuest("srv", guestSpec("web", 1))()
 		b.connect()
 		b.succeeds("failover unplanned srv --no-machine --node t2", "was powered off")
+		time.Sleep(time.Second) // t2 delivers its event in the background, and t1 waits only for its own.
 		b.succeeds("events --kind vcenter", "uid ")
 		b.succeeds("failover commit srv")
 		b.sim.SetPower(vm, true) // as for the rescue system
