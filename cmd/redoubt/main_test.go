@@ -31,6 +31,8 @@ func TestScripts(t *testing.T) {
 	testscript.Run(t, testscript.Params{
 		Dir: "testdata",
 		Setup: func(e *testscript.Env) error {
+			// testscript closes its terminal as soon as a command exits, and loses what it has not read yet.
+			e.Setenv("LINGER", "trap 'sleep 0.3' EXIT; ")
 			id := filepath.Join(e.WorkDir, "id")
 			socket := filepath.Join(e.WorkDir, "run", "admin.sock")
 			addr, err := serve(e, id, socket)
