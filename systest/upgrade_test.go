@@ -83,6 +83,22 @@ func TestUpgradeFourthReleaseSourceFirst(t *testing.T) {
 	newUpgrade(t, "0.4.0").sourceFirst()
 }
 
+func TestUpgradeFifthReleaseTargetsFirst(t *testing.T) {
+	newUpgrade(t, "0.5.0").targetsFirst()
+}
+
+func TestUpgradeFifthReleaseAfterKill(t *testing.T) {
+	newUpgrade(t, "0.5.0").afterKill()
+}
+
+func TestUpgradeFifthReleaseRelayFirst(t *testing.T) {
+	newUpgrade(t, "0.5.0").relayFirst()
+}
+
+func TestUpgradeFifthReleaseSourceFirst(t *testing.T) {
+	newUpgrade(t, "0.5.0").sourceFirst()
+}
+
 // targetsFirst upgrades the targets and then the source under load, and then
 // fails over and back. No write may fail, and the history must survive.
 func (u *upgrade) targetsFirst() {

@@ -28,6 +28,10 @@ func TestUpgradeFourthReleaseKeepsSafeguards(t *testing.T) {
 	newSafeguardedUpgrade(t, "0.4.0").run()
 }
 
+func TestUpgradeFifthReleaseKeepsSafeguards(t *testing.T) {
+	newSafeguardedUpgrade(t, "0.5.0").run()
+}
+
 // safeguardedUpgrade is an encrypted site to which the released programs gave a
 // possible-damage warning, an archive, a retention lock, pending requests and an
 // event log. Later versions may store these differently, so the checks use only

@@ -27,7 +27,7 @@ func TestReleasedCommandsStillRun(t *testing.T) {
 		return
 	}
 	var lines []string
-	for _, version := range []string{"0.3.0", "0.4.0"} {
+	for _, version := range []string{"0.3.0", "0.4.0", "0.5.0"} {
 		list, err := os.ReadFile("testdata/commands-" + version + ".tsv")
 		if err != nil {
 			t.Fatal(err)
