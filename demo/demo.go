@@ -72,6 +72,9 @@ func Run(ctx context.Context, o Options) (err error) {
 	}
 	t := &tour{o: o, report: &report{out: o.Out, json: o.JSON, start: time.Now(), res: Result{Seed: o.Seed}}}
 	defer func() { t.finish(err) }()
+	if err := site.CheckE2fsprogs(); err != nil {
+		return err
+	}
 	if t.dir, err = o.folder(); err != nil {
 		return err
 	}

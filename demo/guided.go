@@ -31,6 +31,9 @@ var guidedGroups = []string{group, "billing", "mail", "wiki"}
 
 // OpenGuided starts the site, and reports its progress to o.Out. Close it after use.
 func OpenGuided(ctx context.Context, o Options) (*Guided, error) {
+	if err := site.CheckE2fsprogs(); err != nil {
+		return nil, err
+	}
 	s, ctx, err := newShowcase(ctx, o)
 	if err != nil {
 		return nil, err

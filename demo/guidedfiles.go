@@ -7,13 +7,11 @@ import (
 	"fmt"
 	"maps"
 	"os"
-	"os/exec"
 	"path"
 	"path/filepath"
 	"slices"
 	"strings"
 
-	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/demo/site"
 	"github.com/redoubt-dr/redoubt/internal/testkit/oracle"
@@ -41,10 +39,7 @@ func (f files) writeTo(dir string) error {
 func e2fsprogs(ctx context.Context, dir, input, program string, args ...string) error {
 	cmd := site.Command(ctx, program, args...)
 	cmd.Dir, cmd.Stdin = dir, strings.NewReader(input)
-	out, err := cmd.CombinedOutput()
-	if errors.Is(err, exec.ErrNotFound) {
-		return &redoubt.Error{Op: "run", Object: program, Err: exec.ErrNotFound, Hint: "install the package e2fsprogs"}
-	} else if err != nil {
+	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("%s: %w: %s", program, err, out)
 	}
 	return nil
