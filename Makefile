@@ -8,7 +8,8 @@ FUZZTIME ?= 10s
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 # RUN=REGEXP narrows a test target to the tests whose "PACKAGE TEST" matches. The runner
 # reads it from the environment, so that make and the shell leave the expression alone.
-TESTRUN = $(GO) run -trimpath ./scripts/testrun -run "$$TESTRUN_MATCH"
+# RESULTS=FILE records each test's result, and leaves out the tests that have passed there.
+TESTRUN = $(GO) run -trimpath ./scripts/testrun -run "$$TESTRUN_MATCH" $(if $(filter command line,$(origin RESULTS)),-results '$(RESULTS)')
 export TESTRUN_MATCH := $(if $(filter command line,$(origin RUN)),$(value RUN))
 unexport RUN
 

@@ -44,7 +44,12 @@ jobs:
           key: go-${{ hashFiles('go.sum', 'scripts/lint.sh', 'scripts/releases.txt') }}
           restore-keys: go-
       - if: github.event_name == 'pull_request' || (github.event_name == 'push' && github.ref_type == 'branch')
-        run: bash .ci/run
+        # A change can edit .ci/passed, so the base comes from the event. After a forced push, it is the last release.
+        run: |
+          git cat-file -e "$BASE^{commit}" || BASE=$(awk '/^[0-9]/ { commit = $2 } END { print commit }' scripts/releases.txt)
+          bash .ci/run
+        env:
+          BASE: ${{ github.event.pull_request.base.sha || github.event.before }}
       - if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' || github.ref_type == 'tag'
         run: make --keep-going lint vuln test-all simulate
       - if: failure()

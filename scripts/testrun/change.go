@@ -1,14 +1,12 @@
 package main
 
 import (
-	"errors"
 	"fmt"
 	"io/fs"
 	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 )
@@ -82,12 +80,20 @@ func currentChange(dir string) (change, error) {
 			return nil, err
 		}
 	}
+	c, err := changeSince(dir, base)
+	if err == nil {
+		fmt.Fprintf(os.Stderr, "%d files differ from %.12s\n", len(c), base)
+	}
+	return c, err
+}
+
+// changeSince compares the working tree at dir with a commit.
+func changeSince(dir, base string) (change, error) {
 	files, err := git(dir, "diff", "--name-only", "--no-renames", "-z", base, "--")
 	if err != nil {
 		return nil, fmt.Errorf("%w; in a shallow clone, run git fetch --unshallow", err)
 	}
 	c := strings.FieldsFunc(files, func(r rune) bool { return r == 0 })
-	fmt.Printf("%d files differ from %.12s\n", len(c), base)
 	if i := slices.Index(c, "go.mod"); i >= 0 {
 		before, errBefore := git(dir, "show", base+":go.mod")
 		after, errAfter := os.ReadFile(filepath.Join(dir, "go.mod"))
@@ -126,31 +132,6 @@ func directives(text string) map[string]bool {
 	}
 	return set
 }
-
-const (
-	passedFile   = ".ci/passed" // written by .ci/run
-	releasesFile = "scripts/releases.txt"
-)
-
-// defaultBase is the commit on which .ci/run has last passed, or else the last release.
-func defaultBase(dir string) (string, error) {
-	text, err := os.ReadFile(filepath.Join(dir, passedFile))
-	if passed := strings.TrimSpace(string(text)); err == nil {
-		if _, err := git(dir, "merge-base", "--is-ancestor", passed, "HEAD"); err == nil && fullHash.MatchString(passed) {
-			return passed, nil
-		}
-		fmt.Println(passedFile, "does not name one commit of this branch's history, so the base is the last release")
-	} else if !errors.Is(err, fs.ErrNotExist) {
-		return "", err
-	}
-	if text, err = os.ReadFile(filepath.Join(dir, releasesFile)); err != nil {
-		return "", err
-	}
-	releases := strings.TrimSpace(string(text))
-	return releases[strings.LastIndexByte(releases, ' ')+1:], nil
-}
-
-var fullHash = regexp.MustCompile(`^[0-9a-f]{40}$`)
 
 func git(dir string, args ...string) (string, error) {
 	cmd := exec.Command("git", args...)

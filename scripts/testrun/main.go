@@ -43,6 +43,8 @@ type options struct {
 	list    bool
 	full    bool
 	cover   bool
+	results string // the file of a record, or ""
+	passed  bool
 	strict  bool // a test that skips because something is missing fails
 }
 
@@ -58,12 +60,14 @@ func main() {
 	flag.BoolVar(&o.list, "list", false, "list the tests and do not run them")
 	flag.BoolVar(&o.full, "full", false, "run the unit and system tests at their large sizes, as \"all\" does")
 	flag.BoolVar(&o.cover, "cover", false, "print how much of each package the tests and their daemons ran")
+	flag.StringVar(&o.results, "results", "", "append the results to this `file`, and leave out the tests that have passed there")
+	flag.BoolVar(&o.passed, "passed", false, "print the content of "+passedFile+" if all tests have passed in -results, and run none")
 	flag.Usage = func() {
 		log.Print("usage: testrun [flags] unit|system|platform|broken|long|race|changed|all...")
 		flag.PrintDefaults()
 	}
 	flag.Parse()
-	if flag.NArg() == 0 || o.maxJobs < 1 {
+	if flag.NArg() == 0 || o.maxJobs < 1 || o.passed && o.results == "" {
 		flag.Usage()
 		os.Exit(2)
 	}
@@ -100,7 +104,22 @@ func run(o options, targets []string) error {
 	if len(jobs) == 0 {
 		return fmt.Errorf("no test of %s matches %q; \"go run ./scripts/testrun -list all\" shows each test's tier", target, o.match)
 	}
-	if o.list {
+	var rec *record
+	if o.results != "" {
+		if rec, err = openRecord(o.results); err != nil {
+			return err
+		}
+		if o.passed {
+			text, err := passedText(rec, jobs)
+			fmt.Print(text)
+			return err
+		}
+		selected := len(jobs)
+		if jobs = rec.pending(jobs); len(jobs) < selected {
+			fmt.Printf("%s: %d of %d tests have already passed\n", target, selected-len(jobs), selected)
+		}
+	}
+	if o.list || len(jobs) == 0 {
 		for _, j := range jobs {
 			fmt.Println(j.group.tier, j)
 		}
@@ -124,9 +143,18 @@ func run(o options, targets []string) error {
 	times := loadTimes()
 	times.longestFirst(jobs)
 	report := newReport(os.Stdout, jobs)
-	schedule(ctx, jobs, o.maxJobs, func(j job) result { return r.run(ctx, j) }, report.add)
+	var recordErr error
+	schedule(ctx, jobs, o.maxJobs, func(j job) result { return r.run(ctx, j) }, func(res result) {
+		report.add(res)
+		if rec != nil {
+			recordErr = cmp.Or(recordErr, rec.add(res))
+		}
+	})
 	if ctx.Err() != nil {
 		return errors.New("interrupted")
+	}
+	if recordErr != nil {
+		return recordErr
 	}
 	times.save(report.results)
 	if o.cover {

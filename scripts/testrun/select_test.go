@@ -149,15 +149,18 @@ func TestChangeIsReadFromGit(t *testing.T) {
 	changed("HEAD~1", "late")
 	changed("", "late", releasesFile, "vm.go") // A late, unrelated commit hides nothing.
 
-	commit("15:10", passedFile, passed+"\n")
+	commit("15:10", passedFile, withChecksum(passed+"\n"))
 	commit("23:00", "later", "")
 	do("update-ref", "refs/remotes/origin/main", "HEAD~1") // It may never have passed.
 	changed("", passedFile, "late", "later")
 
 	dropped := commit("23:10", "dropped", "")
 	do("reset", "--hard", "HEAD~1")
-	for _, unusable := range []string{dropped, "", "HEAD", "<<<<<<< main\n" + passed + "\n=======\n" + passed + "\n>>>>>>> HEAD"} {
-		commit("23:20", passedFile, unusable+"\n")
+	for _, unusable := range []string{
+		withChecksum(dropped + "\n"), "", withChecksum("HEAD\n"), passed + "\n", strings.Replace(withChecksum(release+"\n"), release, passed, 1),
+		"<<<<<<< main\n" + withChecksum(passed+"\n") + "=======\n" + withChecksum(passed+"\n") + ">>>>>>> HEAD\n",
+	} {
+		commit("23:20", passedFile, unusable)
 		changed("", passedFile, "late", "later", releasesFile, "vm.go")
 	}
 

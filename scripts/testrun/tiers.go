@@ -107,6 +107,28 @@ var tiers = []*group{
 			"scripts/testrun": `TestChangeIsReadFromGit TestCoverageIncludesKilledDaemons`,
 		},
 	},
+	// More package tests that need root or other programs.
+	{
+		tier: system,
+		tests: map[string]string{
+			"admin":                        `TestCurlExampleOfTheAPIPage`,
+			"blockdev":                     `TestImageOnAFullFileSystemCanRetry`,
+			"internal/base/imagewatch":     `TestCounterOfADevice`,
+			"internal/install/setup":       `TestOwnAddressFollowsTheDefaultRoute`,
+			"internal/restore/filerestore": `TestReplacedRestoreDirectoryIsRefused`,
+			"internal/server/bootcheck":    `TestFormatsOfAnInitramfs`,
+			"internal/server/hardware":     `TestContentID`,
+			"internal/server/rescueimage":  `TestCheckRequiresSignedLoadersForSecureBoot`,
+			"internal/vm/snapshot":         `TestScratchFileIsAnImage`,
+			"target/export":                `TestOverlayContinuesAfterAFullFileSystem`,
+		},
+	},
+	// The script that runs CI, in a small repository.
+	{
+		tier:  system,
+		tests: map[string]string{"scripts/testrun": `TestCIRecordsOnlyWhatHasPassed`},
+		code:  []string{".ci/run", "Makefile", "scripts/testrun/"},
+	},
 	// The simulator's earlier findings.
 	{
 		tier:     system,
@@ -258,7 +280,7 @@ var tiers = []*group{
 		},
 		code: []string{
 			"target/gc/", "target/index/", "target/repair/", "target/scrub/", "target/segment/", "target/shards/", "target/thin/",
-			"target/view/", "target/rescue", "target/ingest.go", "target/write.go", "cluster/catalog/", "timeline/",
+			"target/view/", "target/packs.go", "position.go", "target/rescue", "target/ingest.go", "target/write.go", "cluster/catalog/", "timeline/",
 		},
 	},
 	// Databases, file systems and crashes on the write path.

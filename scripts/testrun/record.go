@@ -1,0 +1,112 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// record holds the results of earlier runs, so that a run can continue where they failed or were
+// stopped. Its file has a line for each result, oldest first: "pass" or "fail", a commit, and the job.
+type record struct {
+	file     string
+	commit   string            // what the working tree holds, or uncommitted
+	passedAt map[string]string // by job, if its last result is a pass
+	failedAt map[string]string // by job, its last failure
+	changes  map[string]change // by commit, what has changed since
+}
+
+// uncommitted stands for the commit of a working tree with changes.
+const uncommitted = "uncommitted"
+
+// openRecord reads the results in a file, which need not exist.
+func openRecord(file string) (*record, error) {
+	r := &record{file: file, passedAt: map[string]string{}, failedAt: map[string]string{}, changes: map[string]change{}}
+	text, err := os.ReadFile(file)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	for line := range strings.Lines(string(text)) {
+		line, complete := strings.CutSuffix(line, "\n")
+		fields := strings.SplitN(line, " ", 3)
+		if !complete || len(fields) != 3 {
+			return nil, fmt.Errorf("%s has the damaged line %q; delete the file to start again", file, line)
+		}
+		if commit, job := fields[1], fields[2]; fields[0] == "pass" {
+			r.passedAt[job] = commit
+		} else {
+			r.failedAt[job] = commit
+			delete(r.passedAt, job)
+		}
+	}
+	r.commit, err = checkedOut()
+	return r, errors.Join(err, os.MkdirAll(filepath.Dir(file), 0o755))
+}
+
+// checkedOut returns the commit that the working tree holds, or uncommitted.
+func checkedOut() (string, error) {
+	status, err := git(".", "status", "--porcelain", "--untracked-files=normal", "--", ":!"+passedFile)
+	if err != nil || status != "" {
+		return uncommitted, err
+	}
+	return git(".", "rev-parse", "HEAD")
+}
+
+// add appends a result to the file.
+func (r *record) add(res result) error {
+	verdict := "pass"
+	if res.failure != "" {
+		verdict = "fail"
+	}
+	f, err := os.OpenFile(r.file, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o644)
+	if err != nil {
+		return err
+	}
+	_, err = fmt.Fprintln(f, verdict, r.commit, res.job)
+	return errors.Join(err, f.Close())
+}
+
+// pending returns the jobs that have not passed, or that a change since their pass selects again.
+func (r *record) pending(jobs []job) []job {
+	return slices.DeleteFunc(slices.Clone(jobs), r.stillPasses)
+}
+
+func (r *record) stillPasses(j job) bool {
+	commit := r.passedAt[j.String()]
+	if !fullHash.MatchString(commit) || r.commit == uncommitted {
+		return false
+	}
+	c, known := r.changes[commit]
+	if !known {
+		var err error
+		if c, err = changeSince(".", commit); err != nil {
+			return false // The commit is gone, for example after a rebase.
+		}
+		c = slices.DeleteFunc(c, func(file string) bool { return file == passedFile })
+		r.changes[commit] = c
+	}
+	if j.race {
+		return !c.selectsUnderRace(j.test)
+	}
+	return len(c) == 0 || j.group.tier != unit && !c.selects(j.test)
+}
+
+// repeated describes the jobs that failed before they passed.
+func (r *record) repeated(jobs []job) []string {
+	var lines []string
+	for _, j := range jobs {
+		failed, passed := r.failedAt[j.String()], r.passedAt[j.String()]
+		switch {
+		case failed == "" || passed == "":
+		case failed == passed:
+			lines = append(lines, fmt.Sprintf("passed only when repeated, without a change: %s", j))
+		default:
+			lines = append(lines, fmt.Sprintf("passed only when repeated, after failing at %.12s: %s", failed, j))
+		}
+	}
+	return lines
+}
