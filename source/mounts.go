@@ -4,6 +4,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"github.com/redoubt-dr/redoubt/internal/base/sysfs"
 )
 
 // unmounted returns a mount point of Config.Fstab, at or above one of paths, that
@@ -13,13 +15,13 @@ func (c *Config) unmounted(paths ...string) string {
 		return ""
 	}
 	fstab, _ := os.ReadFile(c.Fstab)
-	mounts, err := os.ReadFile("/proc/self/mountinfo")
+	mounts, err := sysfs.Mounts()
 	if err != nil {
 		return ""
 	}
 	for _, p := range paths {
 		for _, p := range []string{p, resolved(p)} {
-			if at := missingMount(string(fstab), string(mounts), p); at != "" {
+			if at := missingMount(string(fstab), mounts, p); at != "" {
 				return at
 			}
 		}
@@ -36,15 +38,15 @@ func resolved(path string) string {
 	return to
 }
 
-// missingMount is unmounted for one path and the texts of fstab(5) and mountinfo, see proc(5).
-func missingMount(fstab, mountinfo, path string) string {
-	there := mountPoints(mountinfo)
+// missingMount is unmounted for one path and the text of fstab(5).
+func missingMount(fstab string, mounts []sysfs.Mount, path string) string {
+	there := mountPoints(mounts)
 	for line := range strings.Lines(fstab) {
 		f := strings.Fields(line)
 		if len(f) < 3 || strings.HasPrefix(f[0], "#") || !filepath.IsAbs(f[1]) {
 			continue
 		}
-		at := filepath.Clean(unescape(f[1]))
+		at := filepath.Clean(sysfs.Unescape(f[1]))
 		abovePath := at != "/" && strings.HasPrefix(path+"/", at+"/")
 		if abovePath && !there[at] && !there[resolved(at)] {
 			return at
@@ -55,26 +57,18 @@ func missingMount(fstab, mountinfo, path string) string {
 
 // mountPoints returns where something is mounted. A folder that is mounted on itself,
 // as systemd does for a service, shows what is there without it, and does not count.
-func mountPoints(mountinfo string) map[string]bool {
-	type mount struct{ parent, device, root, point string }
-	all := map[string]mount{}
-	for line := range strings.Lines(mountinfo) {
-		if f := strings.Fields(line); len(f) > 4 {
-			all[f[0]] = mount{f[1], f[2], unescape(f[3]), unescape(f[4])}
-		}
+func mountPoints(mounts []sysfs.Mount) map[string]bool {
+	byID := map[string]sysfs.Mount{}
+	for _, m := range mounts {
+		byID[m.ID] = m
 	}
 	there := map[string]bool{}
-	for _, m := range all {
-		p, ok := all[m.parent]
-		below, _ := strings.CutPrefix(m.point, strings.TrimSuffix(p.point, "/"))
-		if !ok || m.device != p.device || m.root != filepath.Join(p.root, below) {
-			there[m.point] = true
+	for _, m := range mounts {
+		p, ok := byID[m.Parent]
+		below, _ := strings.CutPrefix(m.Point, strings.TrimSuffix(p.Point, "/"))
+		if !ok || m.Number != p.Number || m.Root != filepath.Join(p.Root, below) {
+			there[m.Point] = true
 		}
 	}
 	return there
-}
-
-// unescape reads a path of fstab or mountinfo.
-func unescape(path string) string {
-	return strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`).Replace(path)
 }

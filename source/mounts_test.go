@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/sysfs"
 )
 
 // No group begins below a mount point that has no file system yet.
@@ -41,7 +42,7 @@ UUID=4 /data ext4`
 	for path, want := range map[string]string{
 		"/var/lib/redoubt": "", "/srv/my data/redoubt": "", "/home/x": "", "/srv/fast/redoubt": "/srv/fast", "/srv/fast": "/srv/fast", "/srv/faster": "", "/data/redoubt": "",
 	} {
-		if got := missingMount(fstab, mounts, path); got != want {
+		if got := missingMount(fstab, sysfs.ParseMounts(mounts), path); got != want {
 			t.Errorf("%s: %q, want %q", path, got, want)
 		}
 	}

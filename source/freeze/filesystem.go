@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/redoubt-dr/redoubt/internal/base/sysfs"
 )
 
 // place is the mount that a file lies on, as /proc/self/mountinfo knows it.
@@ -30,13 +32,13 @@ func placeOf(path string, flags int) (p place, err error) {
 			p.mount = strings.TrimSpace(id)
 		}
 	}
-	mounts, err := os.ReadFile("/proc/self/mountinfo")
+	mounts, err := sysfs.Mounts()
 	if err != nil {
 		return p, err
 	}
-	for line := range strings.Lines(string(mounts)) {
-		if f := strings.Fields(line); len(f) > 2 && f[0] == p.mount {
-			p.device = f[2]
+	for _, m := range mounts {
+		if m.ID == p.mount {
+			p.device = m.Number
 			return p, nil
 		}
 	}

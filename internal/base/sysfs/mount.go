@@ -10,6 +10,7 @@ import (
 // Mount is a line of mountinfo; see proc_pid_mountinfo(5).
 type Mount struct {
 	ID     string
+	Parent string // the ID of the mount that holds Point
 	Number string // MAJOR:MINOR of the file system
 	Point  string
 	Source string // such as a device node
@@ -21,17 +22,22 @@ type Mount struct {
 // Mounts returns the mounts in this process's namespace, oldest first.
 func Mounts() ([]Mount, error) {
 	text, err := os.ReadFile("/proc/self/mountinfo")
-	return parseMounts(string(text)), err
+	return ParseMounts(string(text)), err
 }
 
 var unescaper = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
 
-func parseMounts(mountinfo string) (mounts []Mount) {
+// Unescape decodes the octal escapes in a field of mountinfo or fstab(5).
+func Unescape(field string) string { return unescaper.Replace(field) }
+
+// ParseMounts parses the text of a mountinfo file, and skips malformed lines. Package procfs
+// is no substitute: it does not decode escapes, and one malformed line makes it fail.
+func ParseMounts(mountinfo string) (mounts []Mount) {
 	for line := range strings.Lines(mountinfo) {
 		left, right, _ := strings.Cut(line, " - ")
 		if l, r := strings.Split(left, " "), strings.Split(right, " "); len(l) > 4 && len(r) > 2 {
-			mounts = append(mounts, Mount{ID: l[0], Number: l[2], Point: unescaper.Replace(l[4]), Source: unescaper.Replace(r[1]),
-				Root: unescaper.Replace(l[3]), Type: r[0], Options: strings.TrimSpace(r[2])})
+			mounts = append(mounts, Mount{ID: l[0], Parent: l[1], Number: l[2], Point: Unescape(l[4]), Source: Unescape(r[1]),
+				Root: Unescape(l[3]), Type: r[0], Options: strings.TrimSpace(r[2])})
 		}
 	}
 	return mounts

@@ -73,7 +73,7 @@ func TestLoopsThatShareBytes(t *testing.T) {
 }
 
 func TestMountsOfDevices(t *testing.T) {
-	mounts := parseMounts(`22 28 0:21 / /proc rw,relatime shared:12 - proc proc rw
+	mounts := ParseMounts(`22 28 0:21 / /proc rw,relatime shared:12 - proc proc rw
 40 28 7:5 / /mnt/my\040shop rw,relatime - ext4 /dev/loop5 rw
 41 28 43:1 / /srv rw,relatime shared:3 master:2 - xfs /dev/nbd0p1 rw
 42 28 43:1 /a /srv/a rw,relatime - xfs /dev/nbd0p1 rw
@@ -86,7 +86,7 @@ func TestMountsOfDevices(t *testing.T) {
 	if got := mountPoints(mounts, nil); len(got) != 0 {
 		t.Errorf("of no device: %q", got)
 	}
-	if got := mounts[len(mounts)-1]; got != (Mount{ID: "44", Number: "0:50", Point: "/nameless", Root: "/", Type: "tmpfs", Options: "rw"}) {
+	if got := mounts[len(mounts)-1]; got != (Mount{ID: "44", Parent: "28", Number: "0:50", Point: "/nameless", Root: "/", Type: "tmpfs", Options: "rw"}) {
 		t.Errorf("without a source: %+v", got)
 	}
 }

@@ -70,10 +70,9 @@ func (s Server) diskSets() map[string][]string {
 
 // poolAt returns the ZFS pool of the dataset that is mounted at dir, or "".
 func (s Server) poolAt(dir string) (pool string) {
-	for _, line := range s.lines("/proc/self/mountinfo") {
-		mount, dataset, isZFS := strings.Cut(line, " - zfs ")
-		if fields := strings.Fields(mount); isZFS && len(fields) > 4 && fields[4] == dir {
-			pool = dataset[:strings.IndexAny(dataset+" ", "/ ")]
+	for _, m := range s.System.Mounts() {
+		if m.Type == "zfs" && m.Point == dir {
+			pool, _, _ = strings.Cut(m.Source, "/")
 		}
 	}
 	return pool

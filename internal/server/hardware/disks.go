@@ -165,16 +165,17 @@ func (s System) DeviceNumbered(number string) string {
 	return ""
 }
 
+// Mounts returns the system's mounts, oldest first.
+func (s System) Mounts() []sysfs.Mount { return sysfs.ParseMounts(s.Text("/proc/self/mountinfo")) }
+
 // MountedAt returns the kernel's name of the block device that is mounted at dir, or "".
 func (s System) MountedAt(dir string) (name string) {
-	for line := range strings.Lines(s.Text("/proc/self/mountinfo")) {
-		before, after, _ := strings.Cut(line, " - ")
-		mount, source := strings.Fields(before), strings.Fields(after)
-		if len(mount) < 5 || len(source) < 2 || mount[4] != dir {
+	for _, m := range s.Mounts() {
+		if m.Point != dir {
 			continue
 		}
-		if name = s.DeviceNumbered(mount[2]); name == "" {
-			name = s.DeviceAt(source[1]) // Btrfs has device numbers of its own
+		if name = s.DeviceNumbered(m.Number); name == "" {
+			name = s.DeviceAt(m.Source) // Btrfs has device numbers of its own
 		}
 	}
 	return name
