@@ -118,7 +118,7 @@ func pinCommand(a *app) *cobra.Command {
 func holdCommand(a *app) *cobra.Command {
 	var until string
 	c := &cobra.Command{
-		Use: "hold GROUP NAME [POINT]", Short: "keep a recovery point until a date; no one can delete it earlier", Args: args("GROUP", "NAME", "[POINT]"),
+		Use: "hold GROUP NAME [POINT]", Short: "keep a recovery point until a date; no command can delete it earlier", Args: args("GROUP", "NAME", "[POINT]"),
 		Long: `Keeps POINT (default: the point already kept as NAME, or else the latest) until the date in --until, at most
 12 years ahead. A hold cannot be removed early; repeat the command with a later date to extend it.
 You need the user role "keeper" or "operator".`,

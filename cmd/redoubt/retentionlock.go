@@ -20,7 +20,7 @@ import (
 func retentionLockCommand(a *app) *cobra.Command {
 	var dryRun bool
 	c := &cobra.Command{
-		Use: "lock GROUP PERIOD", Short: "lock a group's recovery points, so that no one can delete them for a period", Args: args("GROUP", "PERIOD"),
+		Use: "lock GROUP PERIOD", Short: "lock a group's recovery points, so that no command can delete them for a period", Args: args("GROUP", "PERIOD"),
 		Long: `Locks the points of the group's retention policy for PERIOD, such as 14d: at most one per minute, and the
 bookmarks. This covers the existing points and all future ones. After a grace period, 3 days by default, no
 command, policy or clock change can remove or shorten the lock. Repeat the command to extend it.`,

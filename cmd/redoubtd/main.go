@@ -1,5 +1,6 @@
-// Command redoubtd is Redoubt's daemon. Its configuration gives it the role
-// source, target, or both.
+// Command redoubtd is Redoubt's daemon. Its configuration gives it its roles:
+// source on a protected host, target on a node of the secondary site, relay
+// to forward the writes of hosts, or runner to start VMs after a failover.
 package main
 
 import (
