@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -16,6 +17,10 @@ import (
 
 // testTimeout ends a test that hangs, with the stacks of its goroutines.
 const testTimeout = 10 * time.Minute
+
+// systemdVariable matches what a container or a CI service inherits from systemd. The daemons of
+// a test would take it for their own service manager.
+var systemdVariable = regexp.MustCompile(`^(NOTIFY_SOCKET|INVOCATION_ID|JOURNAL_STREAM|WATCHDOG_\w+|LISTEN_\w+)=`)
 
 // runner starts test processes. Its run method may be called concurrently.
 type runner struct {
@@ -77,7 +82,7 @@ func (r *runner) execute(ctx context.Context, res *result) (err error) {
 	}
 	cmd := exec.CommandContext(ctx, r.binaries[binary{res.pkg, res.race}], append(args, res.group.args...)...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = res.pkg, logFile, logFile
-	cmd.Env = append(cmd.Environ(), "REDOUBT_SEED="+r.seed, "REDOUBT_TEST_PROGRAMS="+r.programs(res.race),
+	cmd.Env = append(slices.DeleteFunc(cmd.Environ(), systemdVariable.MatchString), "REDOUBT_SEED="+r.seed, "REDOUBT_TEST_PROGRAMS="+r.programs(res.race),
 		"GORACE=atexit_sleep_ms=50 "+os.Getenv("GORACE"))
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	if r.ownMounts {

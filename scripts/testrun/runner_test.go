@@ -66,6 +66,9 @@ func TestPasses(t *testing.T) {
 	if _, err := os.Stat("store_test.go"); err != nil || os.Getenv("REDOUBT_SEED") != "7" || !testing.Short() {
 		t.Fatal("wrong folder, seed or size")
 	}
+	if os.Getenv("NOTIFY_SOCKET") != "" {
+		t.Fatal("the test sees the service manager")
+	}
 }
 func TestFails(t *testing.T)         { t.Fatal("the sum is wrong") }
 func TestExitsEarly(t *testing.T)    { syscall.Exit(0) }
@@ -88,6 +91,7 @@ func Testify()               {}
 `
 
 func TestRunOfARealModule(t *testing.T) {
+	t.Setenv("NOTIFY_SOCKET", "/nonexistent")
 	enterModule(t, map[string]string{
 		"a/store/store_test.go": sampleTests,
 		"b/store/store_test.go": "package store\nimport \"testing\"\nfunc TestSamePackageName(t *testing.T) {}\n",

@@ -112,10 +112,11 @@ var tiers = []*group{
 		tier: system,
 		tests: map[string]string{
 			"admin":                        `TestCurlExampleOfTheAPIPage`,
-			"blockdev":                     `TestImageOnAFullFileSystemCanRetry`,
+			"blockdev":                     `TestBusyImageTurnsWriteEventsOff TestImageOnAFullFileSystemCanRetry TestReadUncachedLeavesThePageCacheAlone`,
 			"internal/base/imagewatch":     `TestCounterOfADevice`,
 			"internal/install/setup":       `TestOwnAddressFollowsTheDefaultRoute`,
 			"internal/restore/filerestore": `TestReplacedRestoreDirectoryIsRefused`,
+			"internal/restore/guestfs":     `TestAttributesAreThoseThatLinuxShows`,
 			"internal/server/bootcheck":    `TestFormatsOfAnInitramfs`,
 			"internal/server/hardware":     `TestContentID`,
 			"internal/server/rescueimage":  `TestCheckRequiresSignedLoadersForSecureBoot`,
