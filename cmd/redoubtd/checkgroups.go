@@ -3,11 +3,12 @@ package main
 import (
 	"context"
 	"fmt"
-	"os"
+	"log/slog"
 	"time"
 
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/journald"
 	"github.com/redoubt-dr/redoubt/internal/daemon/groups"
 	"github.com/redoubt-dr/redoubt/internal/site/config"
 	"github.com/redoubt-dr/redoubt/internal/site/states"
@@ -22,7 +23,7 @@ func checkGroups(cfg *config.Config) error {
 	}
 	failed := failedGroups(cfg.AdminSocket())
 	for _, g := range failed {
-		fmt.Fprintf(os.Stderr, "warning: group %s was not checked, because the running daemon cannot open it; run redoubt status %s for details\n", g, g)
+		fmt.Fprintf(journald.Stderr(slog.LevelWarn), "warning: group %s was not checked, because the running daemon cannot open it; run redoubt status %s for details\n", g, g)
 	}
 	return groups.Check(cfg, failed...)
 }

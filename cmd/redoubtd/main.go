@@ -8,6 +8,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"log/slog"
 	"os"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/archive"
 	"github.com/redoubt-dr/redoubt/internal/base/errtext"
+	"github.com/redoubt-dr/redoubt/internal/base/journald"
 	"github.com/redoubt-dr/redoubt/internal/base/version"
 	"github.com/redoubt-dr/redoubt/internal/daemon"
 	"github.com/redoubt-dr/redoubt/internal/restore/filerestore"
@@ -75,7 +77,7 @@ func run() int {
 	case flag.NArg() == 1 && flag.Arg(0) == archive.HelperArgument:
 		return exitCode(archive.ServeHelper(os.Stdin))
 	case flag.NArg() > 0:
-		fmt.Fprintf(os.Stderr, "error: unexpected argument %q\nhint: redoubtd --config FILE\n", flag.Arg(0))
+		fmt.Fprintf(journald.Stderr(slog.LevelError), "error: unexpected argument %q\nhint: redoubtd --config FILE\n", flag.Arg(0))
 		return exitUsage
 	}
 	var flusher error
@@ -94,13 +96,13 @@ func run() int {
 	if *check {
 		warning, keyErr := daemon.CheckKey(cfg)
 		if warning != "" {
-			fmt.Fprintln(os.Stderr, "warning:", warning)
+			fmt.Fprintln(journald.Stderr(slog.LevelWarn), "warning:", warning)
 		}
 		if err := errors.Join(daemon.CheckCertificate(cfg, time.Now()), keyErr, checkScripts(cfg), checkGroups(cfg)); err != nil {
 			complain(err)
 			return exitUsage
 		}
-		fmt.Println(*path, "is valid")
+		fmt.Fprintln(journald.Stdout(slog.LevelInfo), *path, "is valid")
 		return exitOK
 	}
 	log := newLogger(cfg.Log)
@@ -121,9 +123,10 @@ func exitCode(err error) int {
 }
 
 func complain(err error) {
-	fmt.Fprintln(os.Stderr, "error:", errtext.Describe(err))
+	w := journald.Stderr(slog.LevelError)
+	fmt.Fprintln(w, "error:", errtext.Describe(err))
 	if h := redoubt.Hint(err); h != "" {
-		fmt.Fprintln(os.Stderr, "hint:", h)
+		fmt.Fprintln(w, "hint:", h)
 	}
 }
 
@@ -133,8 +136,10 @@ func newLogger(c config.Log) *slog.Logger {
 		level = slog.LevelInfo
 	}
 	o := &slog.HandlerOptions{Level: level}
-	if c.Format == "json" {
-		return slog.New(slog.NewJSONHandler(os.Stderr, o))
-	}
-	return slog.New(slog.NewTextHandler(os.Stderr, o))
+	return slog.New(journald.NewHandler(func(w io.Writer) slog.Handler {
+		if c.Format == "json" {
+			return slog.NewJSONHandler(w, o)
+		}
+		return slog.NewTextHandler(w, o)
+	}))
 }

@@ -30,6 +30,8 @@ Type=notify
 ExecStart=%[2]s
 Restart=on-failure
 RestartSec=5
+# The command prints only warnings and errors.
+SyslogLevel=warning
 OOMScoreAdjust=-900
 
 [Install]
