@@ -57,6 +57,35 @@ func (n *Node) nameDuty() {
 	}
 }
 
+// awaitName returns nil once the catalog has the cluster's identity, which shows that no node is too old
+// for the commands of catalog.Waits. A node that has just started lacks it until it has caught up, and
+// a new cluster until its first leader has run nameDuty.
+func (n *Node) awaitName(ctx context.Context) error {
+	if n.catalog.Cluster() != "" {
+		return nil
+	}
+	if err := n.barrier(ctx); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, n.o.Timeouts.Attempt)
+	defer cancel()
+	for {
+		changed := n.catalog.Changed()
+		if n.catalog.Cluster() != "" {
+			return nil
+		}
+		foundedWithIdentity := n.clusterID() != ""
+		if !foundedWithIdentity || ctx.Err() != nil {
+			return fail("check the versions of the nodes", "", fmt.Errorf("some nodes may run an older version that does not support the command: %w", redoubt.ErrUnavailable),
+				"upgrade all secondary nodes, and start or remove the nodes that are down")
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+	}
+}
+
 // noteCluster writes the identity that the cluster has agreed on into the node's folder.
 func (n *Node) noteCluster(id string) {
 	switch known := n.clusterID(); {

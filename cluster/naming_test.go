@@ -58,3 +58,14 @@ func TestOlderClusterGetsAnIdentity(t *testing.T) {
 		t.Error("it is forgotten at a restart")
 	}
 }
+
+// A new cluster has no older nodes, so a command waits for its identity instead of failing.
+func TestNewClusterAcceptsCommandsAtOnce(t *testing.T) {
+	times := quick()
+	times.Attempt = time.Minute
+	h := newFounders(t, 1, times).nodes[0]
+	h.open()
+	if _, err := h.node.Propose(t.Context(), catalog.ForgetGroup{Group: "g"}); errors.Is(err, redoubt.ErrUnavailable) {
+		t.Error(err)
+	}
+}

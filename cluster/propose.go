@@ -28,9 +28,10 @@ func (n *Node) Propose(ctx context.Context, cmd catalog.Command) (any, error) {
 	if err := catalog.Validate(cmd); err != nil {
 		return nil, err
 	}
-	if catalog.Waits(cmd) && n.catalog.Cluster() == "" {
-		return nil, fail("submit the catalog command", catalog.Name(cmd), fmt.Errorf("some nodes may run an older version that does not support the command: %w", redoubt.ErrUnavailable),
-			"upgrade all secondary nodes, and start or remove the nodes that are down")
+	if catalog.Waits(cmd) {
+		if err := n.awaitName(ctx); err != nil {
+			return nil, fail("submit the catalog command", catalog.Name(cmd), err, "")
+		}
 	}
 	if err := n.requireCommandSet(ctx, catalog.CommandSet(cmd)); err != nil {
 		return nil, fail("submit the catalog command", catalog.Name(cmd), err, "upgrade all secondary nodes, and start or remove the nodes that are down")
