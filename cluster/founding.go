@@ -77,7 +77,7 @@ func (n *Node) foundCluster(members raft.Configuration) {
 			if err = n.raft.BootstrapCluster(members).Error(); err == nil {
 				n.noteCluster(id)
 				n.waits.Store(nil)
-				n.gate.Store(true)
+				n.openGate()
 				n.o.Logger.Info("cluster created", "cluster", id, "founders", len(members.Servers))
 				return
 			}
@@ -252,5 +252,5 @@ func (n *Node) takePart(members raft.Configuration) {
 			return
 		}
 	}
-	n.gate.Store(true)
+	n.openGate()
 }

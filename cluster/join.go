@@ -21,7 +21,11 @@ import (
 // joinCluster lets a node without a log take part in Raft only after the catalog has accepted its
 // instance. It may be a member whose data directory is not mounted, and would then vote for any
 // candidate, even one that lacks committed entries.
-func (n *Node) joinCluster() { n.gate.Store(n.register()) }
+func (n *Node) joinCluster() {
+	if n.register() {
+		n.openGate()
+	}
+}
 
 // register tells the catalog where this node is, again and again until it is
 // in: through the leader, or, while it knows none (it is new, or has another

@@ -191,6 +191,7 @@ func (n *Node) take(c change, prev uint64) error {
 	var err error
 	switch c.what {
 	case stepNonvoter:
+		n.beginSettling()
 		err = await(ctx, n.raft.AddNonvoter(id, addr, prev, limit))
 	case stepVoter:
 		err = await(ctx, n.raft.AddVoter(id, addr, prev, limit))

@@ -47,6 +47,8 @@ type Node struct {
 	exhausted atomic.Bool // see condition.Exhausted
 	reports   atomic.Pointer[conditions]
 
+	settledBy atomic.Pointer[time.Time] // see raftLogger
+
 	leaderless atomic.Bool // the last read found no leader
 
 	appliedBefore uint64 // the last entry that an earlier run is known to have applied
@@ -125,7 +127,7 @@ func Open(o Options) (_ *Node, err error) {
 func (n *Node) startRaft() error {
 	cfg := raft.DefaultConfig()
 	cfg.LocalID = raft.ServerID(n.o.ID)
-	cfg.Logger = newRaftLogger(n.o.Logger)
+	cfg.Logger = n.raftLogger()
 	t := n.o.Timeouts
 	cfg.HeartbeatTimeout, cfg.ElectionTimeout, cfg.LeaderLeaseTimeout = t.Heartbeat, t.Heartbeat, t.Heartbeat
 	cfg.SnapshotThreshold, cfg.TrailingLogs = t.SnapshotEvery, t.SnapshotEvery
@@ -135,6 +137,7 @@ func (n *Node) startRaft() error {
 	cfg.NoLegacyTelemetry = true
 	cfg.ShutdownOnRemove = false // a removed node ends by itself, with a reason
 
+	n.beginSettling()
 	n.trans = newTransport(n)
 	n.store.log = wakingLog{n.store.log, n.trans.followers}
 	f := &fsm{machine: n.machine, fatal: n.fatal, applied: n.applied}

@@ -160,7 +160,7 @@ func newTransport(n *Node) transport {
 			Stream: &streams{Listener: o.RaftListener, dial: n.dialNode, gate: &n.gate, may: n.mayTalk, gone: n.hasLeft, log: o.Logger, running: n.ctx},
 
 			ServerAddressProvider: byName{},
-			Logger:                newRaftLogger(o.Logger),
+			Logger:                n.raftLogger(),
 			MaxPool:               3,
 			// No pipelining: when its decoder ends (an answer of a newer term or
 			// a refusal) while a request is being handed over, the library's

@@ -101,7 +101,15 @@ func (r *Receiver) serve(c net.Conn, peer pki.Identity) {
 		r.o.Logger.Debug("the sender closed the replication connection", "peer", peer.String(), "group", in.hello.Group)
 		return
 	}
-	r.causes.Warn(r.o.Logger, time.Now(), peer.String()+" "+string(in.hello.Group)+" "+causeOf(err), "incoming replication connection failed", "peer", peer.String(), "addr", c.RemoteAddr().String(), "group", in.hello.Group, "err", err, "hint", redoubt.Hint(err))
+	closing := r.ctx.Err() != nil && errors.Is(err, context.Canceled)
+	switch {
+	case in.hello.Inquires() && errors.Is(err, redoubt.ErrNotFound):
+		r.o.Logger.Debug("a host asked about a group that does not exist", "peer", peer.String(), "group", in.hello.Group)
+	case closing || complaint.IsExpected(err):
+		r.o.Logger.Info("incoming replication connection ended", "peer", peer.String(), "group", in.hello.Group, "reason", err)
+	default:
+		r.causes.Warn(r.o.Logger, time.Now(), peer.String()+" "+string(in.hello.Group)+" "+causeOf(err), "incoming replication connection failed", "peer", peer.String(), "addr", c.RemoteAddr().String(), "group", in.hello.Group, "err", err, "hint", redoubt.Hint(err))
+	}
 	in.sendFinalError(err)
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/complaint"
 	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
@@ -58,8 +59,9 @@ func (in *inbound) sendAcks() error {
 				err = errors.Join(in.sendWhole(), in.sendTroubles())
 			}
 		case err = <-broken:
-			if err == nil {
+			if err == nil { // The sink has closed the stream on purpose.
 				err = &redoubt.Error{Op: "receive the writes of group", Object: string(in.hello.Group), Err: fmt.Errorf("the receiving daemon stopped accepting writes on this connection: %w", redoubt.ErrUnavailable)}
+				err = complaint.Expected(err)
 			}
 		case <-in.ctx.Done():
 			return context.Cause(in.ctx)

@@ -28,6 +28,8 @@ type Sender struct {
 	differsAt redoubt.LSN // see Hello.DiffersAt; owned by Run
 	lacksList bool        // see Hello.LacksGapList; owned by Run
 
+	failingSince time.Time // the first failure after the last sound session; owned by Run
+
 	mu        sync.Mutex
 	st        SenderStatus
 	inflight  []shipped // in order
@@ -160,7 +162,7 @@ func (s *Sender) round(ctx context.Context, cur *journal.Cursor, last string, si
 	}
 	if len(queue) == 0 {
 		err = &redoubt.Error{Op: "replicate", Err: fmt.Errorf("no address of the other site is known: %w", redoubt.ErrUnavailable)}
-		s.failed("", err)
+		s.failed(ctx, "", err)
 		return "", err
 	}
 	tried := map[string]bool{}
@@ -173,13 +175,17 @@ func (s *Sender) round(ctx context.Context, cur *journal.Cursor, last string, si
 			continue
 		}
 		tried[addr] = true
+		before, begin := s.ackedLSN(), time.Now()
 		redirect, accepted, serr := s.session(ctx, addr, cur)
+		if accepted && (s.ackedLSN() > before || time.Since(begin) > steady) {
+			s.failingSince = time.Time{}
+		}
 		if errors.Is(serr, errOtherWay) {
 			return addr, serr
 		}
 		if serr != nil {
 			err = serr
-			s.failed(addr, serr)
+			s.failed(ctx, addr, serr)
 			if IsRefusal(serr) {
 				refusal = serr
 			}
@@ -197,7 +203,7 @@ func (s *Sender) round(ctx context.Context, cur *journal.Cursor, last string, si
 			queue = slices.Insert(queue, 0, redirect)
 			if tried[redirect] && err == nil { // else it has said why itself
 				err = &redoubt.Error{Op: "replicate to", Object: addr, Err: fmt.Errorf("the node redirected the connection to %s, which does not accept the group's writes: %w", redirect, redoubt.ErrUnavailable)}
-				s.failed(addr, err)
+				s.failed(ctx, addr, err)
 			}
 		}
 	}
@@ -208,14 +214,36 @@ func (s *Sender) round(ctx context.Context, cur *journal.Cursor, last string, si
 	return "", err
 }
 
-func (s *Sender) failed(addr string, err error) {
-	s.o.Complaints.Warn(s.o.Logger, s.o.Now(), addr+" "+causeOf(err), "replication interrupted", "peer", addr, "err", err, "hint", redoubt.Hint(err))
+func (s *Sender) failed(ctx context.Context, addr string, err error) {
+	now := s.o.Now()
+	if s.failingSince.IsZero() {
+		s.failingSince = now
+	}
+	_, fenced := errors.AsType[*FencedError](err)
+	switch {
+	case ctx.Err() != nil, fenced: // Run returns, and its caller knows whether that is a fault.
+		s.o.Logger.Debug("replication ended", "peer", addr, "reason", err)
+	case isHandover(err) && now.Sub(s.failingSince) < handoverTime:
+		s.o.Logger.Info("the other site is not accepting writes; connecting again", "peer", addr, "reason", err)
+	default:
+		s.o.Complaints.Warn(s.o.Logger, now, addr+" "+causeOf(err), "replication interrupted", "peer", addr, "err", err, "hint", redoubt.Hint(err))
+	}
 	s.update(func(st *SenderStatus) {
 		st.Connected, st.LastError = false, err
 		if addr != "" {
 			st.Peer = addr
 		}
 	})
+}
+
+// handoverTime is how long a receiver may give the answers of isHandover before the sender warns.
+const handoverTime = 5 * time.Second
+
+// isHandover reports whether err is an answer that a receiver gives while a group changes its writer or
+// its node. If a fault is the reason, the receiver logs that at once.
+func isHandover(err error) bool {
+	answer, ok := errors.AsType[*redoubt.RemoteError](err)
+	return ok && (errors.Is(answer, redoubt.ErrFenced) || errors.Is(answer, redoubt.ErrUnavailable))
 }
 
 // causeOf is err's text without the ports of this side, which differ each time.

@@ -8,7 +8,9 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/complaint"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
+	"github.com/redoubt-dr/redoubt/internal/site/states"
 	"github.com/redoubt-dr/redoubt/ship"
 )
 
@@ -21,7 +23,11 @@ func (c *contact) confirmed(ctx context.Context, peer pki.Identity, epoch redoub
 			c.keepWelcome(w)
 			return nil
 		}
-		return fmt.Errorf("the node at %s reports that %s is the group's writer in epoch %d: %w", addr, w.Writer, w.Epoch, redoubt.ErrDenied)
+		err := fmt.Errorf("the node at %s reports that %s is the group's writer in epoch %d: %w", addr, w.Writer, w.Epoch, redoubt.ErrDenied)
+		if failingBack := w.Epoch == epoch+1 && w.Writer == states.HostWriter(c.host.Name) && c.authority.Role().Mode == ModeReplica; failingBack {
+			return complaint.Expected(err) // The node has reconnected while this host takes over.
+		}
+		return err
 	})
 	if err == nil {
 		return nil

@@ -1,6 +1,8 @@
 package source
 
 import (
+	"context"
+	"log/slog"
 	"slices"
 
 	"github.com/redoubt-dr/redoubt"
@@ -26,6 +28,8 @@ func (m fenced) enter(w ship.Welcome) error {
 		return nil
 	}
 	m.disks.SetReadOnly(redoubt.ErrFenced)
+	stop, stopped := m.authority.stopped()
+	fork, _ := w.Lineage.PartsFrom(r.Epoch)
 	nameless := w.UUID != "" && w.UUID != m.authority.uuid() // the folder of the group was lost
 	newJournal := r.Epoch == 1 && m.contact.strangerTo(w)
 	r.Unrelated = r.Unrelated || nameless || newJournal
@@ -55,7 +59,11 @@ func (m fenced) enter(w ship.Welcome) error {
 	crashpoint.Here("source.fence.durable")
 	m.exports.renew(r, func() {})
 	m.receipts.ensure()
-	m.log.Warn("fenced: a newer epoch has started in which this host may not write, so the disks on this host are read-only", "epoch", r.Epoch, "by", w.Lineage.Current(), "writer", w.Writer)
+	level := slog.LevelWarn
+	if planned := stopped && fork == stop.Head; planned && !r.Unrelated {
+		level = slog.LevelInfo
+	}
+	m.log.Log(context.Background(), level, "fenced: a newer epoch has started in which this host may not write, so the disks on this host are read-only", "epoch", r.Epoch, "by", w.Lineage.Current(), "writer", w.Writer)
 	return nil
 }
 

@@ -1,9 +1,16 @@
 package source
 
 import (
+	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/ship"
 )
 
 // A new journal that ends just where the old one was failed over is not taken for it.
@@ -41,5 +48,35 @@ func TestANewJournalIsNotTheHistory(t *testing.T) {
 				t.Errorf("branch %q, though no client wrote: %v", g.Role().Branch, err)
 			}
 		})
+	}
+}
+
+func TestOnlyAnUnplannedFenceIsAWarning(t *testing.T) {
+	for _, planned := range []bool{true, false} {
+		cfg, _ := stopHost(t, "")
+		log, err := os.Create(filepath.Join(t.TempDir(), "log"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer log.Close()
+		cfg.Logger = slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelWarn}))
+		h, g := openOne(t, cfg)
+		defer h.Close()
+		w := fencedBy(g)
+		if planned {
+			_, err = g.kind.stop(t.Context(), &ship.JobOrder{ID: 7, Limit: int64(time.Minute)})
+			w = fencedBy(g)
+		} else {
+			err = g.disks.Volumes()[0].Write(make([]byte, 4096), 0, true)
+		}
+		if err := errors.Join(err, g.fenced().enter(w)); err != nil {
+			t.Fatal(err)
+		}
+		text, _ := os.ReadFile(log.Name())
+		for _, message := range []string{"fenced:", "loss receipt"} {
+			if strings.Contains(string(text), message) == planned {
+				t.Errorf("planned is %v; looked for %q in the warnings:\n%s", planned, message, text)
+			}
+		}
 	}
 }

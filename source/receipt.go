@@ -166,6 +166,10 @@ func (rs *receipts) ensureFor(role Role, l redoubt.Lineage) {
 		rs.log.Error("cannot create the loss receipt", "err", err)
 		return
 	}
+	if r.Fork == r.Head && !r.Bound {
+		rs.log.Info("created the loss receipt; the failover lost no writes", "head", r.Head.String())
+		return
+	}
 	rs.log.Warn("created the loss receipt, which lists the writes that the failover lost", "fork", r.Fork.String(), "head", r.Head.String(), "records", r.Records, "bytes", r.Bytes)
 }
 

@@ -88,7 +88,7 @@ func (sp *stopper) stopClients(o *ship.JobOrder, unflushed []string, appendLast 
 	}
 	crashpoint.Here("source.stop.durable")
 	sp.tenant().Changed()
-	sp.log.Warn("planned failover: the disks are now read-only", "job", s.Job, "head", s.Head, "limit", time.Duration(s.Limit))
+	sp.log.Info("planned failover: the disks are now read-only", "job", s.Job, "head", s.Head, "limit", time.Duration(s.Limit))
 	return nil
 }
 

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // The first steps of the README and the tutorial, typed as they are printed into clean machines.
@@ -36,6 +38,31 @@ func followReadme(t *testing.T) {
 	host.says("cat /mnt/hello.txt && touch /mnt/writable", "hello")
 	f.typeIn(move[:1])
 	t1.await("redoubt status | grep -E 'shop +target +Protected +Normal'")
+
+	host.do("systemctl reload redoubtd")
+	host.await("test $(journalctl -u redoubtd | grep -c 'redoubtd is ready') -ge 2")
+	for name, m := range f {
+		if warnings := m.journalWarnings(); len(warnings) > 0 {
+			t.Errorf("%s has logged warnings, although nothing went wrong:\n%s", name, strings.Join(warnings, ""))
+		}
+	}
+	t1.says("cd /tmp && redoubt doctor --bundle >/dev/null; tar -xzOf redoubt*.tar.gz", `level=INFO msg="failed back"`)
+
+	// A crash, its effect on the host, and a failed start each have their priority.
+	t1.do("echo 'no_such_key: 1' >>/etc/redoubt/redoubtd.yaml && systemctl kill --signal=QUIT redoubtd")
+	t1.await("journalctl -u redoubtd -p err..err -o cat | grep '^SIGQUIT: quit'")
+	host.await(`journalctl -u redoubtd -p warning..warning -o cat | grep '^time=.* level=WARN msg="replication interrupted"'`)
+	t1.await("journalctl -u redoubtd -p err..err -o cat | grep '^error: '")
+}
+
+// journalWarnings returns the lines of "journalctl -p warning" for all of Redoubt's units.
+func (s packaged) journalWarnings() []string {
+	lines := slices.Collect(strings.Lines(s.do("journalctl --sync && journalctl -u 'redoubt*' -p warning --quiet")))
+	if _, err := unix.PrctlRetInt(unix.PR_GET_IO_FLUSHER, 0, 0, 0, 0); err != nil {
+		// This test lacks CAP_SYS_RESOURCE, so its machines do too, and the daemon is right to warn.
+		lines = slices.DeleteFunc(lines, func(line string) bool { return strings.Contains(line, "PR_SET_IO_FLUSHER") })
+	}
+	return lines
 }
 
 // followTutorial sets up three nodes and a host, which must keep working after a reboot.

@@ -5,6 +5,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/complaint"
 )
 
 // groupChanged ends the stream if the catalog no longer allows it, and otherwise passes news on to
@@ -12,7 +13,11 @@ import (
 func (st *stream) groupChanged(g *catalog.Group) {
 	switch {
 	case g.Epoch != st.series.Epoch || g.Writer != st.writer || g.UUID != st.series.UUID:
-		st.fail(st.storeError(fmt.Errorf("the group is now in epoch %d, and its writer is %s: %w", g.Epoch, g.Writer, redoubt.ErrFenced), ""))
+		err := fmt.Errorf("the group is now in epoch %d, and its writer is %s: %w", g.Epoch, g.Writer, redoubt.ErrFenced)
+		if st.in.catalog.HandedOver(g.ID, st.series.Epoch) {
+			err = complaint.Expected(err)
+		}
+		st.fail(st.storeError(err, ""))
 	case g.Held():
 		st.fail(st.storeError(fmt.Errorf("the group is %s: %w", g.State, redoubt.ErrState), "the host does not replicate its writes until you run redoubt group resume (if the group is paused) or redoubt group protect (if it is unprotected)"))
 	case g.Owner != st.in.self || g.OwnerTerm != st.term:

@@ -11,6 +11,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/bell"
+	"github.com/redoubt-dr/redoubt/internal/base/complaint"
 	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
 	"github.com/redoubt-dr/redoubt/ship"
 	"github.com/redoubt-dr/redoubt/target/index"
@@ -209,7 +210,7 @@ func (st *stream) fail(err error) {
 	}
 	st.err = err
 	st.mu.Unlock()
-	if !errors.Is(err, redoubt.ErrClosed) && !errors.Is(err, context.Canceled) {
+	if !errors.Is(err, redoubt.ErrClosed) && !errors.Is(err, context.Canceled) && !complaint.IsExpected(err) {
 		st.in.logger.Warn("replication stream ended with an error", "group", st.group, "epoch", st.series.Epoch, "err", err)
 	}
 	st.cancel()

@@ -188,6 +188,20 @@ func (c *Catalog) Job(id redoubt.GroupID, job uint64) (Job, bool) {
 	return Job{}, false
 }
 
+// HandedOver reports whether a planned failover or a failback has ended the group's epoch e. Its writer
+// has then stopped first, and has lost nothing.
+func (c *Catalog) HandedOver(id redoubt.GroupID, e redoubt.Epoch) bool {
+	if g, _ := c.Group(id); g.Epoch <= e {
+		return false
+	}
+	for _, j := range slices.Backward(c.Jobs(id)) {
+		if j.Epoch == e {
+			return (j.Kind == JobPlanned || j.Kind == JobFailback) && (j.State == JobRunning || j.State == JobDoneWell)
+		}
+	}
+	return false
+}
+
 // RunningJob returns the job of the group that is under way.
 func (c *Catalog) RunningJob(id redoubt.GroupID) (Job, bool) {
 	c.mu.RLock()

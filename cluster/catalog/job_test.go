@@ -226,3 +226,19 @@ func TestJobsAreBoundedAndKeptInSnapshots(t *testing.T) {
 		t.Error("a snapshot does not keep the jobs")
 	}
 }
+
+func TestHandedOver(t *testing.T) {
+	handedOver := func(m *machine) bool { return (&Catalog{s: m.s}).HandedOver("g", 1) }
+	for step, want := range map[JobStep]bool{StepPromote: false, StepExport: true, StepNone: true} {
+		m := newMachine(t, 3)
+		if plannedAt(m, step); handedOver(m) != want {
+			t.Errorf("a planned failover at step %v: want %v", step, want)
+		}
+	}
+	m := newMachine(t, 3)
+	m.protected("g")
+	m.must(BeginJob{Job: jobOne(), Kind: JobUnplanned, By: "b", Node: "n1", Epoch: 1, Do: carryOut(m.group("g"), OpUnplannedFailover), Note: "n"})
+	if m.group("g").Epoch != 2 || handedOver(m) {
+		t.Errorf("an unplanned failover to epoch %d counts as planned", m.group("g").Epoch)
+	}
+}

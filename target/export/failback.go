@@ -191,7 +191,7 @@ func (sp *steps) written(ctx context.Context, g catalog.Group) (done, error) {
 	if at := p.frozen.Load(); at != nil {
 		out.held = sp.o.Now().Sub(*at)
 	}
-	sp.o.Logger.Warn("failed back", "group", string(g.ID), "position", g.Promoted.String(), "epoch", g.Epoch, "paused", out.held)
+	sp.o.Logger.Info("failed back", "group", string(g.ID), "position", g.Promoted.String(), "epoch", g.Epoch, "paused", out.held)
 	return out, nil
 }
 

@@ -70,9 +70,18 @@ func (p *production) ship() {
 		if _, ok := errors.AsType[*ship.FencedError](err); ok {
 			p.disks.SetReadOnly(redoubt.ErrFenced)
 		}
-		p.log.Error("storing the writes of the failed-over (production) disks as recovery points has stopped; retrying", "err", err, "hint", redoubt.Hint(err))
+		p.log.Log(p.ctx, p.senderLogLevel(err), "storing the writes of the failed-over (production) disks as recovery points has stopped; retrying", "err", err, "hint", redoubt.Hint(err))
 		_ = uptime.Sleep(p.ctx, senderRetry)
 	}
+}
+
+// senderLogLevel returns the level for the error that has stopped a sender. A failback fences the senders
+// shortly before it closes the disks.
+func (p *production) senderLogLevel(err error) slog.Level {
+	if errors.Is(err, redoubt.ErrFenced) && p.node.o.Node.Catalog().HandedOver(p.Group, p.Epoch) {
+		return slog.LevelInfo
+	}
+	return slog.LevelError
 }
 
 // targets returns the addresses to try: the owner first.

@@ -243,7 +243,7 @@ func (r *reverse) run() {
 		r.mu.Lock()
 		r.err = err
 		r.mu.Unlock()
-		p.log.Error("reverse replication stopped", "err", err, "hint", redoubt.Hint(err))
+		p.log.Log(ctx, p.senderLogLevel(err), "reverse replication stopped", "err", err, "hint", redoubt.Hint(err))
 		_ = uptime.Sleep(ctx, senderRetry)
 	}
 }
