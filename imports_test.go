@@ -58,6 +58,7 @@ var importTable = []importRule{
 	{"internal/install/newsite", libraries},
 	{"internal/install/setup", with(libraries, "internal/install/newsite", "admin/v1", "cluster", "internal/site/config", "internal/install/enrol")},
 	{"internal/testkit/oracle", []string{"."}},
+	{"internal/testkit/released", nil},
 	{"internal/testkit/s3test", []string{"internal/base/loopback"}},
 	{"internal/testkit/vcentertest", []string{"internal/vcenter"}},
 	{"internal/disk/nbdclient", []string{"."}},

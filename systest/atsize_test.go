@@ -27,11 +27,14 @@ type modelBed struct {
 
 // newModelBed fails a disk of mib MiB over and commits that. Unless room is 0, the exports of each node
 // get a file system of so many MiB.
-func newModelBed(t *testing.T, mib, room int) *modelBed {
+func newModelBed(t *testing.T, mib, room int) *modelBed { return newModelBedOf(t, binDir, mib, room) }
+
+// newModelBedOf is newModelBed with the programs in the folder bin.
+func newModelBedOf(t *testing.T, bin string, mib, room int) *modelBed {
 	if room > 0 && os.Geteuid() != 0 {
 		t.Skip("mounting a file system needs root")
 	}
-	b := layBed(t, site.Options{SiteFlush: true}, oracle.DefaultMix(), redoubt.Disk{ID: 1, Name: "a", Size: uint64(mib) << 20})
+	b := layBed(t, site.Options{BinDir: bin, SiteFlush: true}, oracle.DefaultMix(), redoubt.Disk{ID: 1, Name: "a", Size: uint64(mib) << 20})
 	for _, n := range b.site.Targets {
 		if room == 0 {
 			break

@@ -1,6 +1,7 @@
 package systest
 
 import (
+	"cmp"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -21,6 +22,7 @@ const vmName = "vm1"
 type hypervisorBed struct {
 	*bed
 	home, away *virt.Host
+	bin        string // folder of the programs; empty for binDir
 }
 
 func newHypervisorBed(t *testing.T) *hypervisorBed {
@@ -30,12 +32,17 @@ func newHypervisorBed(t *testing.T) *hypervisorBed {
 
 func newHypervisorBedOn(t *testing.T, home, away *virt.Host) *hypervisorBed {
 	t.Helper()
-	b := &hypervisorBed{bed: &bed{T: t, ctx: t.Context()}, home: home, away: away}
+	return newHypervisorBedOf(t, binDir, home, away)
+}
+
+func newHypervisorBedOf(t *testing.T, bin string, home, away *virt.Host) *hypervisorBed {
+	t.Helper()
+	b := &hypervisorBed{bed: &bed{T: t, ctx: t.Context()}, home: home, away: away, bin: bin}
 	var err error
 	b.dir, err = os.MkdirTemp("", "st")
 	b.must(err)
 	t.Cleanup(func() { os.RemoveAll(b.dir) })
-	b.site, err = site.New(b.ctx, site.Options{BinDir: binDir, Dir: b.dir, Group: vmName,
+	b.site, err = site.New(b.ctx, site.Options{BinDir: bin, Dir: b.dir, Group: vmName,
 		Hosts: []site.Host{{In: b.home.In()}, {In: b.away.In()}, {}, {}}})
 	b.must(err)
 	t.Cleanup(b.end)
@@ -62,7 +69,7 @@ func (b *hypervisorBed) typed(h *virt.Host, args ...string) *exec.Cmd {
 	if h == b.away {
 		n = b.site.Targets[0]
 	}
-	return h.Command(b.ctx, append([]string{filepath.Join(binDir, "redoubt"), "--socket", n.AdminSocket()}, args...)...)
+	return h.Command(b.ctx, append([]string{filepath.Join(cmp.Or(b.bin, binDir), "redoubt"), "--socket", n.AdminSocket()}, args...)...)
 }
 
 // on runs a command that must succeed, and returns what it prints.

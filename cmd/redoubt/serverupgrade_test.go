@@ -2,31 +2,19 @@ package main
 
 import (
 	"os"
-	"os/exec"
 	"reflect"
 	"testing"
 	"time"
 
 	"github.com/redoubt-dr/redoubt/internal/server"
+	"github.com/redoubt-dr/redoubt/internal/testkit/released"
 )
 
 // A released program can protect only a real server. So one of the release's own tests runs its daemons
 // on the simulated server, and this version starts on the files that they leave when that process exits.
 func TestUpgradeFourthReleaseKeepsAServer(t *testing.T) {
-	const commit = "5a80b0b5"
 	withEmptyAgentBed(t, func(dir string) {
-		if out, err := exec.Command("git", "cat-file", "-e", commit+"^{commit}").CombinedOutput(); err != nil {
-			t.Skipf("the git history here lacks the released commit %s (git fetch --unshallow): %v %s", commit, err, out)
-		}
-		tree := t.TempDir()
-		build := exec.Command("bash", "-e", "-o", "pipefail", "-c", `git -C ../.. archive "$0" | tar x -C "$1"
-			cd "$1"
-			go test -c -vet=off -trimpath -o released ./cmd/redoubt`, commit, tree)
-		build.Env = append(os.Environ(), "GOFLAGS=-mod=readonly", "GOWORK=off")
-		if out, err := build.CombinedOutput(); err != nil {
-			t.Fatalf("cannot build %s: %v\n%s", commit, err, out)
-		}
-		runAgentTest(t, tree+"/released", "TestServerAgentReportsANewDisk", dir) // it ends with sda and sdb protected
+		runAgentTest(t, released.BuildTests(t, "5a80b0b5"), "TestServerAgentReportsANewDisk", dir) // it ends with sda and sdb protected
 	}, func(b *agentBed) {
 		time.Sleep(time.Hour) // Each process starts its simulated clock at the same time.
 		b.must(os.RemoveAll(b.path("srv/run")))

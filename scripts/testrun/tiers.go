@@ -214,6 +214,35 @@ var tiers = []*group{
 				TestBisect TestMovesFlushMountedFileSystems TestRestoreSeesWhatTheHostHasWritten`,
 		},
 	},
+	// What version 0.5.0 was the first to store, in this group and the next four.
+	{
+		tier:  system,
+		tests: map[string]string{"systest": `TestUpgradeFifthReleaseKeepsPacksBetweenHoles`},
+		code:  []string{"target/segment/", "target/gc/", "target/thin/", "target/view/", "target/index/", "target/packs.go", "cluster/catalog/"},
+	},
+	{
+		tier:  system,
+		tests: map[string]string{"systest": `TestUpgradeFifthReleaseKeepsReleasedAndSkippedBlocks`},
+		code:  []string{"target/export/"},
+	},
+	{
+		tier: system,
+		tests: map[string]string{
+			"cmd/redoubt":            `TestUpgradeFifthReleaseContinuesAfterAReboot`,
+			"internal/server/reboot": `TestUpgradeFifthReleaseKeepsEvidence`,
+		},
+		code: []string{"internal/server/reboot/", "internal/server/agent/", "internal/server/rounds/", "internal/disk/capture/", "source/capture", "internal/vm/readdress/"},
+	},
+	{
+		tier:  system,
+		tests: map[string]string{"cmd/redoubt": `TestUpgradeFifthReleaseKeepsVCenter`},
+		code:  []string{"internal/vcenter/", "cmd/redoubt-vcenter/", "internal/safeguard/keyring/", "internal/base/secret/"},
+	},
+	{
+		tier:  platform,
+		tests: map[string]string{"systest": `TestUpgradeFifthReleaseKeepsAddressRules`},
+		code:  []string{"internal/vm/addressplan/", "internal/vm/readdress/", "internal/vm/dispatch/", "internal/daemon/service/addresses.go"},
+	},
 	// Faults and limits of relays. The scenarios above cover replication and failovers through one.
 	{
 		tier: system,

@@ -76,6 +76,12 @@ func (b *bed) reboot(mount, shutDown, whileOff string) (compared bool) {
 	before, err := os.ReadFile(b.image)
 	b.must(err)
 	b.sh(unmountIfMounted + whileOff)
+	return b.checkBoot(r, before, whileOff)
+}
+
+// checkBoot is the second half of reboot. before is the disk as it was when the evidence was taken.
+func (b *bed) checkBoot(r record, before []byte, whileOff string) (compared bool) {
+	b.Helper()
 	b.storage().checkVolumes(&r)
 	after, err := os.ReadFile(b.image)
 	b.must(err)
