@@ -41,7 +41,9 @@ func (t *tour) replicate(ctx context.Context) error {
 	}
 	n, bytes := t.model.Count(1)
 	t.fact("writes so far", "%d, %s", n, size(bytes))
-	t.fact("files", "%s", t.load.count())
+	if files := t.load.count(); files != (fileCount{}) { // Without root, no file system is mounted.
+		t.fact("files", "%s", files)
+	}
 	t.headline("RPO while replicating", "%.0f ms", g.GetLagSeconds()*1000)
 	t.fact("journal", "%s of %s in use", size(g.GetJournal().GetUsedBytes()), size(g.GetJournal().GetMaxBytes()))
 	return nil
@@ -84,7 +86,7 @@ func (t *tour) killTarget(ctx context.Context) error {
 		return err
 	}
 	t.headline("replication pause after killing a node", "%.1f s; no write failed", pause.Seconds())
-	t.fact("owner", "%s was killed, %s took over", t.down.Name, g.GetLink().GetPeer())
+	t.fact("owner", "%s was killed, and the node at %s took over", t.down.Name, g.GetLink().GetPeer())
 	t.fact("RPO now", "%.0f ms", g.GetLagSeconds()*1000)
 	return nil
 }
