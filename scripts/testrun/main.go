@@ -72,7 +72,7 @@ func main() {
 		os.Exit(2)
 	}
 	ci := os.Getenv("CI")
-	o.strict = ci != "" && ci != "false" && ci != "0"
+	o.strict = ci != "" && ci != "false" && ci != "0" || o.results != ""
 	if err := run(o, flag.Args()); err != nil {
 		log.Fatal(err)
 	}
@@ -150,6 +150,10 @@ func run(o options, targets []string) error {
 			recordErr = cmp.Or(recordErr, rec.add(res))
 		}
 	})
+	if rec != nil {
+		recordErr = cmp.Or(recordErr, rec.finish(report.results))
+		report.list("Unsteady or fixed", rec.repeated(jobs))
+	}
 	if ctx.Err() != nil {
 		return errors.New("interrupted")
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -36,15 +37,19 @@ func openRecord(file string) (*record, error) {
 		if !complete || len(fields) != 3 {
 			return nil, fmt.Errorf("%s has the damaged line %q; delete the file to start again", file, line)
 		}
-		if commit, job := fields[1], fields[2]; fields[0] == "pass" {
-			r.passedAt[job] = commit
-		} else {
-			r.failedAt[job] = commit
-			delete(r.passedAt, job)
-		}
+		r.apply(fields[0], fields[1], fields[2])
 	}
 	r.commit, err = checkedOut()
 	return r, errors.Join(err, os.MkdirAll(filepath.Dir(file), 0o755))
+}
+
+func (r *record) apply(verdict, commit, job string) {
+	if verdict == "pass" {
+		r.passedAt[job] = commit
+	} else {
+		r.failedAt[job] = commit
+		delete(r.passedAt, job)
+	}
 }
 
 // checkedOut returns the commit that the working tree holds, or uncommitted.
@@ -62,12 +67,26 @@ func (r *record) add(res result) error {
 	if res.failure != "" {
 		verdict = "fail"
 	}
+	r.apply(verdict, r.commit, res.String())
 	f, err := os.OpenFile(r.file, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o644)
 	if err != nil {
 		return err
 	}
 	_, err = fmt.Fprintln(f, verdict, r.commit, res.job)
 	return errors.Join(err, f.Close())
+}
+
+// finish adds the results of a run again, for no commit, if the working tree has changed during the run.
+func (r *record) finish(results []result) error {
+	now, err := checkedOut()
+	if now == r.commit {
+		return err
+	}
+	r.commit = uncommitted
+	for _, res := range results {
+		err = cmp.Or(err, r.add(res))
+	}
+	return err
 }
 
 // pending returns the jobs that have not passed, or that a change since their pass selects again.
@@ -102,7 +121,7 @@ func (r *record) repeated(jobs []job) []string {
 		failed, passed := r.failedAt[j.String()], r.passedAt[j.String()]
 		switch {
 		case failed == "" || passed == "":
-		case failed == passed:
+		case failed == passed && passed != uncommitted:
 			lines = append(lines, fmt.Sprintf("passed only when repeated, without a change: %s", j))
 		default:
 			lines = append(lines, fmt.Sprintf("passed only when repeated, after failing at %.12s: %s", failed, j))

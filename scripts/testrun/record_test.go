@@ -46,6 +46,7 @@ func %s(t *testing.T) {
 	log, _ := os.OpenFile(%q, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o644)
 	log.WriteString(t.Name() + " ")
 	if _, err := os.Stat(%q + "/" + t.Name()); err == nil { t.Fail() }
+	if os.Getenv("EDIT") != "" { os.WriteFile("edited", nil, 0o644) }
 }`, name, r.log, r.faults)
 	}
 	enterModule(t, files)
@@ -123,6 +124,14 @@ func TestCIRecordsOnlyWhatHasPassed(t *testing.T) {
 	r.wantNothingRecorded()
 	r.must(os.WriteFile("b/code", []byte("2"), 0o644))
 	r.run("--continue", "", "TestOther TestPlatform TestSystem TestUnit")
+	r.wantNothingRecorded()
+
+	r.git("checkout", ".")
+	t.Setenv("EDIT", "1") // The tree changes during the run, and is then restored.
+	r.run("", "", "TestOther TestPlatform TestSystem TestUnit")
+	t.Setenv("EDIT", "")
+	r.git("clean", "--force")
+	r.run("--continue", "TestPlatform", "TestOther TestPlatform TestSystem TestUnit")
 	r.wantNothingRecorded()
 
 	// A later commit repeats the tests that it selects, even if they have passed.
