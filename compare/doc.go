@@ -11,6 +11,8 @@
 //     a newer position, in the other slot.
 //  4. The client reports the result, and the server stores it.
 //
+// A writer also uses the connection to ask which data the server has lost; see heal.go.
+//
 // # Invariants
 //
 //   - Each request gets one response, in order, so a client may send requests ahead. Heartbeats

@@ -41,6 +41,8 @@ type Standing struct {
 	Accepted string `json:"accepted,omitempty"`
 	// Every is the period of verification, 0 for none. It is nil for a released source.
 	Every *time.Duration `json:"every,omitempty"`
+	// CannotHeal says why the source does not send the data that the server has lost.
+	CannotHeal string `json:"cannot_heal,omitempty"`
 }
 
 // Status returns the state of the source's disks, whichever version has sent or stored s.
@@ -48,7 +50,7 @@ func (s Standing) Status() trust.Status { return s.Trust.Or(s.Suspicion) }
 
 // oversized reports whether s has more than Tell sends.
 func (s Standing) oversized() bool {
-	return max(len(s.Suspicion), len(s.Trust.Cause)) > maxSuspicion || s.Last != nil && len(s.Last.Extents) > 0
+	return max(len(s.Suspicion), len(s.Trust.Cause), len(s.CannotHeal)) > maxSuspicion || s.Last != nil && len(s.Last.Extents) > 0
 }
 
 // StandingStore is a Store that keeps what sources tell it.
@@ -75,7 +77,12 @@ type readRequest struct {
 
 // call sends a request as JSON and returns the body of its answer.
 func (c *Client) call(typ uint8, request any, answer uint8) ([]byte, error) {
-	if c.revision < 1 {
+	return c.callSince(1, typ, request, answer)
+}
+
+// callSince is call for a request that a later revision has added.
+func (c *Client) callSince(revision int, typ uint8, request any, answer uint8) ([]byte, error) {
+	if c.revision < revision {
 		return nil, &redoubt.Error{Op: "compare disks", Err: fmt.Errorf("the other site runs an older redoubtd that does not support this request: %w", redoubt.ErrVersion), Hint: "upgrade Redoubt at the other site"}
 	}
 	b, err := json.Marshal(request)
@@ -96,7 +103,7 @@ func (c *Client) Tell(s Standing) (kept string, err error) {
 		brief.Extents, s.Last = nil, &brief
 	}
 	s.Suspicion, s.Accepted = redoubt.Clip(s.Suspicion, maxSuspicion/2), redoubt.Clip(s.Accepted, maxSuspicion/2)
-	s.Trust.Cause = redoubt.Clip(s.Trust.Cause, maxSuspicion/2)
+	s.Trust.Cause, s.CannotHeal = redoubt.Clip(s.Trust.Cause, maxSuspicion/2), redoubt.Clip(s.CannotHeal, maxSuspicion/2)
 	b, err := c.call(frameStanding, s, frameNoted)
 	return redoubt.Clip(string(b), maxSuspicion), err
 }

@@ -30,10 +30,14 @@ const (
 	frameSave     uint8 = 12 // c: saveRequest as JSON; answered by frameNoted with a name
 	frameRead     uint8 = 13 // c: readRequest as JSON
 	frameData     uint8 = 14 // s: the bytes
+
+	// Since revision 2.
+	frameListLost uint8 = 15 // c: lostRequest as JSON
+	frameLost     uint8 = 16 // s: lostAnswer as JSON
 )
 
 // revision counts the additions to the protocol. A server states it in Opened.
-const revision = 1
+const revision = 2
 
 const (
 	// WindowChunks is the most chunks of one question.

@@ -217,6 +217,9 @@ func (p *serverConn) answer(typ uint8, b []byte) (uint8, []byte, error) {
 	case frameRead:
 		b, err := p.read(b)
 		return frameData, b, err
+	case frameListLost:
+		b, err := p.listLost(b)
+		return frameLost, b, err
 	}
 	return 0, nil, wire.Unexpected(typ)
 }

@@ -48,6 +48,8 @@ type SenderOptions struct {
 	OnWelcome func(Welcome)
 	// OnNotice, if set, is called when the receiver has news for a Welcome to come.
 	OnNotice func()
+	// OnTroubles, if set, is called with the receiver's troubles whenever it reports them.
+	OnTroubles func([]Trouble)
 	// OnSend, if set, is called before something leaves, with its last LSN.
 	OnSend func(last redoubt.LSN)
 	// OnAck, if set, is called after the cursor has moved. It must not wait.

@@ -82,7 +82,7 @@ func (s *Sender) session(ctx context.Context, addr string, cur *journal.Cursor) 
 	h.Run, h.Watch, h.Relayed = p.run, p.watch, p.watch || p.to != nil
 	h.DiffersAt, h.LacksGapList = s.differsAt, s.lacksList
 	w, err := exchange(conn, h)
-	s.update(func(st *SenderStatus) { st.Troubles = w.Troubles })
+	s.noteTroubles(w.Troubles)
 	if said := new(redoubt.RemoteError); err == nil || errors.As(err, &said) {
 		s.noteContact()
 	}
@@ -354,7 +354,7 @@ func (x *session) handleFrame(typ uint8, b []byte) error {
 		return nil
 	case frameTroubles:
 		list, err := decodeTroubles(b)
-		x.s.update(func(st *SenderStatus) { st.Troubles = list })
+		x.s.noteTroubles(list)
 		return err
 	case frameError:
 		return wire.DecodeError("replicate to", x.conn.RemoteAddr().String(), b)

@@ -53,3 +53,10 @@ func decodeTroubles(b []byte) ([]Trouble, error) {
 	all, err := wire.DecodeJSON[[]Trouble](b)
 	return all[:min(len(all), maxTroubles)], err
 }
+
+func (s *Sender) noteTroubles(all []Trouble) {
+	s.update(func(st *SenderStatus) { st.Troubles = all })
+	if s.o.OnTroubles != nil {
+		s.o.OnTroubles(all)
+	}
+}

@@ -32,7 +32,8 @@ type cutSite struct {
 	disks   map[redoubt.DiskID]redoubt.Disk // that have joined
 	head    redoubt.Position
 	points  []map[string]capturetest.Content
-	shipped int // bytes of data
+	shipped int              // bytes of data
+	lost    []redoubt.Extent // see heal_test.go
 }
 
 func (s *cutSite) serve(t *testing.T, network *memnet.Network) {
@@ -96,6 +97,7 @@ func (st cutStream) Append(delta *ship.Delta, done func(redoubt.Position, error)
 		switch d, _ := st.hello.Named(e.Disk); {
 		case e.Kind == redoubt.KindWrite:
 			s.shipped += len(data)
+			s.overwriteLost(d.Name, e.Extent)
 			s.copy.Write(d.Name, data, e.Extent.Off)
 		case e.Kind.Zeroes():
 			s.copy.Write(d.Name, make([]byte, e.Extent.Len), e.Extent.Off)
@@ -129,7 +131,7 @@ func (s *cutSite) OpenImage(_ context.Context, _ pki.Identity, a compare.Ask) (c
 }
 
 func (s *cutSite) image() cutImage {
-	im := cutImage{at: s.head, content: map[string]capturetest.Content{}, byID: maps.Clone(s.disks)}
+	im := cutImage{at: s.head, lost: slices.Clone(s.lost), content: map[string]capturetest.Content{}, byID: maps.Clone(s.disks)}
 	for _, id := range slices.Sorted(maps.Keys(s.disks)) {
 		d := s.disks[id]
 		im.disks, im.content[d.Name] = append(im.disks, d), s.copy.Content(d.Name)
@@ -140,6 +142,7 @@ func (s *cutSite) image() cutImage {
 type cutImage struct {
 	readTime time.Duration
 	at       redoubt.Position
+	lost     []redoubt.Extent
 	disks    []redoubt.Disk
 	byID     map[redoubt.DiskID]redoubt.Disk
 	content  map[string]capturetest.Content

@@ -127,11 +127,14 @@ func (k *capturedKind) compare(a *attempt) (wait time.Duration, err error) {
 	if errors.Is(err, capture.ErrBusy) {
 		err = unavailable(err)
 	}
+	if a.pass.Kind == passHeal && err == nil && v.healedAny() {
+		_ = k.point(a.ctx, cutSteps{}) // It only saves the wait for the next regular cut.
+	}
 	return wait, err
 }
 
 func (v *verifier) underWay(p *pass) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return v.state.Pass == p
+	return v.state.Pass == p || p.Kind == passHeal && !v.healing.sweep.Done
 }

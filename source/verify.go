@@ -121,6 +121,7 @@ type verifier struct {
 	news bell.Bell // rung when the secondary should be told the standing
 
 	loggedDamage atomic.Int64 // ranges since the start, or since damage was last accepted
+	healingAsked atomic.Bool  // the secondary reports that it has lost data
 	otherDisks   otherDisks   // only the loop uses it
 
 	mu        sync.Mutex
@@ -133,6 +134,7 @@ type verifier struct {
 	failedAt  time.Time // when st.Err was set
 	notBefore time.Time // automatic passes wait until then
 	skippedAt time.Time // state.Skipped is not tried again before then
+	healing   healing
 }
 
 func newVerifier(g *Group) *verifier {

@@ -24,6 +24,7 @@ const (
 	passRequested      passKind = "requested"       // full, at full rate
 	passRequestedQuick passKind = "requested-quick" // at full rate
 	passSkipped        passKind = "skipped"         // only verifyState.Skipped; it is never stored and has no result
+	passHeal           passKind = "heal"            // sends lost data again; it is never stored and has no result
 	passRepair         passKind = "repair"          // repairs what differs, and then is a quick pass
 )
 
@@ -130,7 +131,7 @@ func (v *verifier) work(a *attempt) (wait time.Duration, err error) {
 	switch a.pass.Kind {
 	case passScheduled, passSkipped:
 		err = v.host.verifying.scheduled.do(a.ctx, run)
-	case passQuick:
+	case passQuick, passHeal:
 		err = v.host.verifying.quick.do(a.ctx, run)
 	default:
 		err = run()
@@ -223,6 +224,9 @@ func (v *verifier) compareOnce(a *attempt, from *reading) (wait time.Duration, e
 	}
 	if p.Kind == passSkipped {
 		return 0, v.compareSkipped(a.ctx, c, o)
+	}
+	if p.Kind == passHeal {
+		return 0, v.heal(a.ctx, c, o, from)
 	}
 	if p.Kind == passRepair {
 		if err := v.repair(a.ctx, c, o); err != nil {

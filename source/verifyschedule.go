@@ -102,6 +102,17 @@ func (v *verifier) nextAttempt(ctx context.Context) (*attempt, time.Duration) {
 		}
 		v.abandonLocked(obstacle)
 	}
+	healIn := verifyIdle
+	if replicating {
+		var a *attempt
+		if a, healIn = v.nextHealingLocked(ctx, role); a != nil {
+			return a, 0
+		}
+	}
+	// Other passes would fail at the lost data. If a doubt prevents the healing, stored sums may still settle it.
+	if v.healingAsked.Load() && role.Mode == ModeWriter && v.healing.obstacle == "" {
+		return nil, min(healIn, retryAfter)
+	}
 	kind, wait := v.dueLocked(role)
 	mayRun := replicating && !v.host.Now().Before(v.notBefore)
 	switch {
@@ -163,6 +174,9 @@ func (v *verifier) noteFailure(p *pass, err error, failures int) time.Duration {
 	defer v.mu.Unlock()
 	transient := errors.Is(err, redoubt.ErrUnavailable) || errors.Is(err, redoubt.ErrGap) || errors.Is(err, errDisksChanged)
 	switch {
+	case p.Kind == passHeal:
+		v.postponeHealingLocked(err)
+		return 0
 	case v.state.Pass != p:
 		return 0
 	case p.Kind.requested() && (!transient || failures >= requestTries):
@@ -222,15 +236,16 @@ func (v *verifier) tellStanding(ctx context.Context) error {
 	every := v.settings().VerifyEvery
 	v.mu.Lock()
 	t, accepted, resumed := v.state.Trust, v.state.Accepted, !v.state.Resumed.IsZero()
+	cannotHeal := v.healing.obstacle
 	v.mu.Unlock()
-	standing := compare.Standing{Last: st.Last, Trust: t.Status(), Suspicion: t.Warning(), Uncompared: t.Worst().Doubt == trust.Observed, Accepted: accepted, Every: &every}
+	standing := compare.Standing{Last: st.Last, Trust: t.Status(), Suspicion: t.Warning(), Uncompared: t.Worst().Doubt == trust.Observed, Accepted: accepted, Every: &every, CannotHeal: cannotHeal}
 	if !st.Full.IsZero() {
 		standing.Full = st.Full.UnixNano()
 	}
 	if !st.Overdue.IsZero() {
 		standing.Overdue = st.Overdue.UnixNano()
 	}
-	if begun := st.Last != nil || st.Background || resumed; !begun && standing.Suspicion == "" && every > 0 {
+	if begun := st.Last != nil || st.Background || resumed || cannotHeal != ""; !begun && standing.Suspicion == "" && every > 0 {
 		return nil // the first pass will signal
 	}
 	if !v.accepted() {

@@ -49,7 +49,7 @@ func (m writer) ship(ctx context.Context) {
 			Dial: m.host.Dial, Addrs: m.host.targets,
 			OnWelcome: m.onWelcome, OnNotice: m.stopper.noteNews, OnSend: m.contact.noteSent, OnAck: m.contact.acked.Ring, RateLimit: m.settings().ShipRate, Logger: m.log, Complaints: m.host.complaints, Now: m.host.Now,
 			Pacer: m.contact.limit, Delays: m.delays, BeforeCopy: m.copy.deferred, Way: m.contact.way(),
-			BeforeGapEnds: m.verify.endCatchUp,
+			BeforeGapEnds: m.verify.endCatchUp, OnTroubles: m.verify.noteTroubles,
 		})
 		m.contact.setSender(s)
 		stream, end := context.WithCancel(ctx)

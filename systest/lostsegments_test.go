@@ -11,13 +11,14 @@ import (
 	"github.com/redoubt-dr/redoubt/demo/site"
 )
 
-// Two of three nodes are lost for good, and with them all that was stored. New nodes take
-// new writes, but no point can be read: both sites say so, and their hint leads out of it.
+// Two of three nodes are lost for good, and with them all that was stored. No point can be
+// read until the host is back, and has sent its disks again.
 func TestLostSegmentsAreSaidAndShippedAgain(t *testing.T) {
 	b := newBed(t)
 	b.settled()
 	last := b.site.Targets[0]
 	b.whole(last)
+	b.must(b.site.Source.Stop(time.Minute))
 	for _, lost := range []*site.Node{b.site.Targets[1], b.site.Targets[2]} {
 		lost.Kill()
 		b.must(b.site.Forget(lost))
@@ -29,12 +30,11 @@ func TestLostSegmentsAreSaidAndShippedAgain(t *testing.T) {
 	b.healthSays(last, "redundancy", "segments are lost")
 	b.add(last)
 	b.add(last)
-	b.change(5)
-	b.safe()
 	b.healthSays(last, "unreadable", "redoubt resync")
-	b.healthSays(b.site.Source, "unreadable", "redoubt resync")
+	b.healthSays(last, "healing", "has been asked to send")
 
-	b.must(b.site.Call(b.ctx, last, nil, "resync", groupName, "--wait"))
+	b.must(b.site.Source.Start())
+	b.healthSays(last, "redundancy", "the newest point is intact")
 	b.sameAtBothSites()
 	b.healthIs(b.site.Source, "Normal", "")
 	b.must(b.site.Call(b.ctx, last, nil, "retention", "accept-loss", groupName))

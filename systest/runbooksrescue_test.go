@@ -3,6 +3,7 @@ package systest
 import (
 	"os"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -66,6 +67,7 @@ func TestQuorumLostRunbook(t *testing.T) {
 		out, _ := d.try(typed{"t1", "redoubt status"})
 		return strings.Contains(out, "Critical") && len(d.blocks[0].missingFrom(out)) == 0
 	})
+	d.must(d.host.Signal(syscall.SIGSTOP)) // or it would send the lost data at once
 	d.follow("quorum-lost", nil, 1, 3, 4)
 	d.imageIs(d.dir+"/data.img", hashOf(d.image))
 
@@ -74,6 +76,7 @@ func TestQuorumLostRunbook(t *testing.T) {
 		out, _ := d.try(typed{"t1", "redoubt failover unplanned shop --dry-run"})
 		return strings.Contains(out, "cannot be read completely")
 	})
+	d.must(d.host.Signal(syscall.SIGCONT))
 
 	for i, name := range []string{"t4", "t5"} {
 		d.purge(lost[i])

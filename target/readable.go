@@ -156,7 +156,7 @@ func (c *ReadCheck) describe(d redoubt.Disk, piece *index.Piece) error {
 	case !sg.Lost() && len(silent) > 0:
 		hint = "start redoubtd on " + strings.Join(silent, ", ")
 	case sg.Lost() && c.group.Permits(catalog.OpResynchronise) == nil:
-		hint = fmt.Sprintf("if the host is running, redoubt resync %s makes it send the missing data again", c.group.ID)
+		hint = fmt.Sprintf("the host sends the missing data again by itself; if it does not, and its disks are intact, run redoubt resync %s", c.group.ID)
 	}
 	hint += c.advice
 	return &redoubt.Error{Op: "read disk", Object: d.Name, Err: &missingData{piece.Extent, sg, piece.Written}, Hint: hint}

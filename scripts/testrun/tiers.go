@@ -171,6 +171,7 @@ var tiers = []*group{
 				TestKeysFromUpgradeToRescue TestLastCopyIsAtTheOldPrimary TestLastNodeGivesItsDataBack
 				TestLatestCleanInChecksPlansAndRescue TestLeaseEnds TestListsOfDisksThatCameAndWent
 				TestLosingTheFirstNodeWhileGrowingIsCritical TestLostIdentity TestLostJournalOfAFencedSource
+				TestHostHealsTheHistory TestDamagedHostDoesNotHealSilently TestProductionHealsTheHistory TestMoveKeepsTheOnlyGoodCopy
 				TestLostSegmentsAreSaidAndShippedAgain TestLowLimitAndFence TestLowLimitAndPlannedFailover
 				TestLowLimitAndTheFirstPoint TestManyGroups
 				TestAbsentHostDoesNotStopProduction TestFailedOverDiskGrows TestMassFailover TestProductionOutgrowsItsNode

@@ -13,6 +13,7 @@ import (
 	"slices"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/slab"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
@@ -305,15 +306,34 @@ func (o *Overlay) runsAt(p place) (runs []blockRun) {
 }
 
 // evict gives the space of about n bytes of copied blocks back, or of all if there are fewer.
-func (o *Overlay) evict(n uint64) (freed uint64, err error) {
+// With readFirst, it stops at blocks that the base cannot supply.
+func (o *Overlay) evict(n uint64, readFirst bool) (freed uint64, err error) {
 	for r, ok := o.find(copied, blockRun{0, allocMaxBlock}); ok && freed < n; r, ok = o.find(copied, blockRun{r.end, allocMaxBlock}) {
 		r.end = min(r.end, r.first+evictBlocks)
+		if readFirst {
+			if err := o.tryBase(r); err != nil {
+				return freed, err
+			}
+		}
 		if err := o.evictRun(r); err != nil {
 			return freed, err
 		}
 		freed += (r.end - r.first) * overlayBlock
 	}
 	return freed, nil
+}
+
+// tryBase reads blocks from the base's shards.
+func (o *Overlay) tryBase(r blockRun) error {
+	base, _ := o.currentBase()
+	buf := slab.Get(regionBlocks * overlayBlock)
+	defer slab.Put(buf)
+	for off, end := r.first*overlayBlock, min(r.end*overlayBlock, o.Size()); off < end; off += uint64(len(buf)) {
+		if err := base.(hydrationBase).ReadThrough(buf[:min(uint64(len(buf)), end-off)], off); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // evictRun leaves the checksums alone, so a read that is under way finds a mismatch and starts again.
@@ -340,7 +360,7 @@ func discardCopies(overlays []*Overlay, log *slog.Logger) {
 	for _, o := range overlays {
 		err := o.openCopy(false)
 		if err == nil && o.copy != nil {
-			if _, err = o.evict(math.MaxUint64); err == nil {
+			if _, err = o.evict(math.MaxUint64, false); err == nil {
 				err = removeCopyFiles(o.path)
 			}
 		}

@@ -76,6 +76,7 @@ type hydrateOptions struct {
 	space    func() (free, size uint64, err error) // of the file system
 	requests func() uint64                         // counts the requests of clients
 	readable func() bool                           // reports whether the base could replace the copy
+	spare    func() bool                           // reports whether it could even with a corrupt shard
 }
 
 // hydrateOptions returns nil if the instance in dir is not to be hydrated.
@@ -86,7 +87,7 @@ func (op *opener) hydrateOptions(s Spec, dir string) *hydrateOptions {
 	return &hydrateOptions{
 		rate: op.o.HydrateRate, automatic: !s.Hydrate, keepReads: s.Kind == KindFailover, slots: op.hydrating,
 		space:    func() (free, size uint64, err error) { return op.o.space(dir) },
-		readable: func() bool { return op.historyReadable(s.Group) },
+		readable: func() bool { return op.historyReadable(s.Group) }, spare: func() bool { return op.hasSpareShards(s.Group) },
 	}
 }
 

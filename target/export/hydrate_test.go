@@ -99,6 +99,7 @@ func (r *rig) open() {
 	}
 	r.h = newHydrator([]*Overlay{r.o}, hydrateOptions{
 		rate: 1 << 40, keepReads: true, slots: make(chan struct{}, 1), requests: func() uint64 { return 0 }, readable: func() bool { return !r.base.gone.Load() },
+		spare: func() bool { return false },
 		space: func() (free, size uint64, err error) { return r.free - r.o.bytesAt(copied), 0, nil },
 	}, slog.New(slog.DiscardHandler))
 	if err := r.o.openCopy(true); err != nil {
@@ -441,7 +442,7 @@ func TestReadsDuringEviction(t *testing.T) {
 		var err error
 		for i := 0; i < 200 && err == nil; i++ {
 			if err = r.o.adopt(r.base.b, 0, 0); err == nil {
-				_, err = r.o.evict(1 << 20)
+				_, err = r.o.evict(1<<20, false)
 			}
 		}
 		done <- err

@@ -69,7 +69,7 @@ func (h *hydrator) evict(r room) (bool, error) {
 			if !was {
 				h.log.Info("the node is short of space; giving up blocks that were copied to it", "free", r.free)
 			}
-			freed, err := o.evict(evictStep)
+			freed, err := o.evict(evictStep, !h.spare())
 			return freed > 0, err
 		}
 	}
@@ -107,4 +107,10 @@ func (nd *node) historyReadable(id redoubt.GroupID) bool {
 	_, parity := c.Code(g.K, g.M)
 	tolerated := down <= parity && r.Bare+r.Uncopied == 0
 	return r.Lost == 0 && (down == 0 || tolerated)
+}
+
+// hasSpareShards reports whether the group's history would survive a corrupt shard that nobody has noticed yet.
+func (nd *node) hasSpareShards(id redoubt.GroupID) bool {
+	g, _ := nd.o.Node.Catalog().Group(id)
+	return nd.o.Store.HasSpareShards(&g)
 }

@@ -78,7 +78,7 @@ func (lc *lifecycle) dropProduction(id redoubt.GroupID) error {
 	err := p.close()
 	allStored := p.Head().LSN <= lc.unstored.stored(&p.Spec, p.store.Acked()).LSN
 	if allStored && !lc.replayOutcome(id, p.UUID, p.Epoch).awaited {
-		return errors.Join(err, lc.drop(p.dir, p.currentSpec()))
+		return errors.Join(err, lc.unstored.dropWhenReplaceable(p.dir, p.currentSpec()))
 	}
 	return errors.Join(err, lc.unstored.retire(p.dir, p.currentSpec()))
 }
@@ -185,6 +185,7 @@ func (lc *lifecycle) adopt(in *Instance, g catalog.Group) error {
 	p.startReleasing()
 	p.wg.Go(p.follow)
 	p.wg.Go(p.maintain)
+	p.wg.Go(p.keepHealed)
 	lc.registry.addProduction(p)
 	lc.announceProduction()
 	if g.State == catalog.StateReverseReplicating {

@@ -110,7 +110,10 @@ func (mv *moves) checkMove(ctx context.Context, g catalog.Group, quick bool) err
 	if f := mv.faults.Fault(g); f.Text != "" && ServingOf(mv.o.Node.Catalog(), g).Pending {
 		return moveFailed(g.ID, f.Text, f.Hint)
 	}
-	return mv.prepare(ctx, g, g.Committed, quick)
+	if err := mv.prepare(ctx, g, g.Committed, quick); err != nil || quick {
+		return err
+	}
+	return mv.checkReplaceable(ctx, g)
 }
 
 // unreachable reports whether a node has missed its pings and does not answer a call either.

@@ -36,6 +36,7 @@ type production struct {
 	memory  func() int64       // its share of Options.Memory
 
 	damaged atomic.Pointer[error] // how production differs from its stored history, if it does
+	suspect atomic.Bool           // its files may be damaged, and no verification has finished since
 
 	allowUnreadable atomic.Bool // an operator has overridden checkRollback
 	proofAwaited    atomic.Bool // an operator has asked for reverse replication or a failback

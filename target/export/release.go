@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 
 	"golang.org/x/sync/errgroup"
 
@@ -139,7 +140,12 @@ func (o *Overlay) keepDiffering(read func(p []byte, off uint64) error, r blockRu
 	here, there := slab.Get(n), slab.Get(n)
 	defer slab.Put(here)
 	defer slab.Put(there)
-	if err := cmp.Or(read(there, off), o.data.ReadAt(here, off)); err != nil {
+	err := read(there, off)
+	if errors.Is(err, redoubt.ErrCorrupt) { // These blocks may be the only copy, and the others can still go.
+		o.claim(redoubt.Extent{Off: off, Len: uint64(n)})
+		return nil
+	}
+	if err := cmp.Or(err, o.data.ReadAt(here, off)); err != nil {
 		return err
 	}
 	for i := range int(r.end - r.first) {

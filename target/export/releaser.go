@@ -224,7 +224,11 @@ func (r *releaser) release(urgent bool) (freed uint64, err error) {
 	}
 	for i, o := range p.overlays {
 		began := time.Now()
-		n, err := o.release(diskOf(v, p.Disks[i].ID).readOnce, lsn, func() bool {
+		read := diskOf(v, p.Disks[i].ID).readOnce
+		if !p.node.hasSpareShards(p.Group) { // The cache may have blocks that the shards have lost.
+			read = diskOf(v, p.Disks[i].ID).ReadThrough
+		}
+		n, err := o.release(read, lsn, func() bool {
 			took := time.Since(began)
 			return p.ctx.Err() != nil || took > compareTime || took > urgentCompareTime && r.waiting.Load()
 		})

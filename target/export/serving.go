@@ -57,6 +57,7 @@ type Serving struct {
 	Error    string         `json:"error,omitempty"`   // why the last move failed
 
 	TakeoverError string `json:"takeover_error,omitempty"` // why the standby cannot take over, although it should
+	CannotHeal    string `json:"cannot_heal,omitempty"`    // why the serving node does not store lost data again
 
 	// Generation and Hydrate are for the Spec on the next node.
 	Generation string `json:"generation,omitempty"`

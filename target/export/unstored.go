@@ -101,9 +101,9 @@ func (uw *unstoredWrites) retire(dir string, s Spec) error {
 	}
 	u := uw.describe(dir, s)
 	if u.empty() || u.Problem == "" && replay.replaces(u.Head) {
-		return uw.drop(dir, s)
+		return uw.dropWhenReplaceable(dir, s)
 	}
-	if u.Problem == "" { // otherwise an operator may need whatever the files hold
+	if _, needed := uw.mayNeedCopy(&s); u.Problem == "" && !needed { // otherwise an operator may need whatever the files hold
 		discardClosedCopies(dir, s.Disks, uw.o.Logger)
 	}
 	return uw.keepAsBranch(dir, s, u)

@@ -113,6 +113,7 @@ func (v *verifier) step() time.Duration {
 	batch := v.pass.nextBatch(v.p.Instance)
 	if len(batch) == 0 {
 		v.p.damaged.Store(nil)
+		v.p.suspect.Store(v.touched)
 		v.plan, v.failures = verifyschedule.State{Began: v.pass.began, Finished: now, Urgent: v.touched}, 0
 		return verifyPoll
 	}
@@ -145,6 +146,7 @@ func (v *verifier) pollWatches() {
 	if !v.touched {
 		v.p.log.Warn("another program may have written to the files of the production disks; verifying them", "dir", v.p.dir)
 	}
+	v.p.suspect.Store(true)
 	v.touched, v.plan = true, verifyschedule.State{Urgent: true, UnderWay: v.plan.UnderWay && v.plan.Urgent}
 }
 

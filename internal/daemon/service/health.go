@@ -157,7 +157,7 @@ func (s *assessor) groupHealth(g *adminv1.Group, relays []*adminv1.Relay, more [
 	if g.GetRole() == states.RoleTarget {
 		first = append(s.target.suspicionReasons(id), first...)
 		b.Unreadable, b.WayOut = s.unreadable(id)
-		more = slices.Concat(more, s.target.detectionReasons(id), s.waitingForHost(g), s.leftovers(id), s.noNewPoints(id), s.unfit(id), s.lostRunner(id), missingStandby(g), s.weakStandby(id),
+		more = slices.Concat(more, s.target.detectionReasons(id), s.waitingForHost(g), s.leftovers(id), s.noNewPoints(id), s.healing(id), s.unfit(id), s.lostRunner(id), missingStandby(g), s.weakStandby(id),
 			fromTroubles(s.target.Store.Clocks(id)), fromTroubles(s.target.Store.Share(id)), s.unreachable(id), s.target.Guests.GroupHealth(id))
 	} else if sg := protectedHere(s.source, id); sg != nil {
 		if g.GetReadOnly() && onlyLeaseExpired(sg.Status()) {
@@ -225,6 +225,25 @@ func (s *assessor) unreadable(id redoubt.GroupID) (why, wayOut string) {
 		return err.Error(), ""
 	}
 	return "", ""
+}
+
+// healing reports that the group's writer is to send lost data again, or why it does not. The host acts on this reason.
+func (s *assessor) healing(id redoubt.GroupID) []health.Reason {
+	c := s.target.Node.Catalog()
+	g, ok := c.Group(id)
+	if !ok || g.State.String() == states.Unprotected || !s.target.Store.NeedsHealing(id) {
+		return nil
+	}
+	if states.Writer(g.Writer).IsNode() {
+		if obstacle := export.ServingOf(c, g).CannotHeal; obstacle != "" {
+			return []health.Reason{health.CannotHealFailedOver.New(obstacle)}
+		}
+		return []health.Reason{health.HealingFailedOver.New(g.Writer)}
+	}
+	if standing, _ := s.target.Store.Verified(&g); standing.CannotHeal != "" { // The node's health reports a document that cannot be read.
+		return []health.Reason{health.CannotHeal.For(id, standing.CannotHeal)}
+	}
+	return []health.Reason{health.Healing.For(id, g.Writer)}
 }
 
 // noNewPoints reports a group whose newest recovery point is not its last stored write.
@@ -342,7 +361,7 @@ func (s *assessor) GroupTroubles(id redoubt.GroupID) []ship.Trouble {
 	if s.target == nil {
 		return nil
 	}
-	out := slices.Concat(s.noNewPoints(id), s.unreachable(id))
+	out := slices.Concat(s.noNewPoints(id), s.unreachable(id), s.healing(id))
 	if g, ok := s.target.Node.Catalog().Group(id); ok {
 		out = append(out, allReasons(admin.GrowthHealth(s.redundancy(g)))...)
 	}

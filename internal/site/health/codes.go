@@ -40,9 +40,9 @@ var (
 		"the journal is almost full: writes will soon block for {time} and then fail",
 		"restore the link, raise journal.max, or set journal.on_full: track")
 	Overflow = define("overflow", Warning, troubleshooting,
-		"the journal overflowed after write number {first}{date} and dropped the writes up to number {last}: {size} of changed blocks remain to be sent; older recovery points remain usable", "")
+		"the journal overflowed after write number {first}{date} and dropped the writes up to number {last}: {size} of changed blocks remain to be sent; older recovery points are kept", "")
 	Gap = define("gap", Warning, troubleshooting,
-		"{cause}: there is no recovery point after position {epoch}:{lsn}{date} until the secondary site has caught up; older recovery points remain usable", "")
+		"{cause}: there is no recovery point after position {epoch}:{lsn}{date} until the secondary site has caught up; older recovery points are kept", "")
 	GapWithoutPoint = Gap.variant(Warning,
 		"{cause}: there is no recovery point until the secondary site has caught up", "")
 	Kept = define("kept", Warning, "docs/guides/nodes.md",
@@ -344,7 +344,7 @@ var (
 		Degraded.hint)
 	SegmentsLost = Degraded.variant(Critical,
 		"{count} of {all} segments are lost, because too few of their shards remain; recovery points that need them cannot be read",
-		"if the host's disks are intact, run `redoubt resync {group}` to get usable recovery points again, and then `redoubt retention accept-loss {group}`. "+
+		"the host sends again what the newest point lacks. If it does not, and its disks are intact, run `redoubt resync {group}`. Then run `redoubt retention accept-loss {group}`. "+
 			"If you need no old point, and the group has no lock or hold and the site does not delay deletions, you can instead run `redoubt group "+
 			"unprotect {group} --delete-points`, then redoubt group protect {group}. If the resync cannot finish, delete the "+
 			"points, or protect the disks under a new group name")
@@ -352,7 +352,7 @@ var (
 		"if the production disks cannot be read, choose a readable recovery point with `redoubt failover change {group} --at TIME`, "+
 			"or return to the host's disks with `redoubt failover cancel {group}`. Both continue without the writes made since the failover")
 	SegmentsLostFailedOver = Degraded.variant(Critical, SegmentsLost.text,
-		"the group is failed over, so the host cannot send the data again, but its disks may still have it: see docs/emergency/quorum-lost.md. "+
+		"the serving node stores again what it has a copy of. The host cannot send the rest while the group is failed over, but its disks may still have it: see docs/emergency/quorum-lost.md. "+
 			"Otherwise restore the unreadable files from a backup, or from an earlier recovery point that you open with `redoubt failover test {group} --at TIME`. "+
 			"Once the lost blocks have been overwritten or discarded, run `redoubt retention accept-loss {group}`")
 	OldSegmentsLost = Degraded.variant(Warning,
@@ -361,6 +361,15 @@ var (
 	Unreadable = define("unreadable", Critical, troubleshooting,
 		"the newest recovery point cannot be opened on this node: {error}",
 		Degraded.hint+"; to try an earlier recovery point, run redoubt failover test {group} --at TIME")
+	Healing = define("healing", Warning, troubleshooting,
+		"{writer} has been asked to send the lost data again; recovery points made after that are complete",
+		"this needs no action while the host is replicating. Hosts of version 0.5.0 and earlier ignore the request: if the disks of such a host are intact, run `redoubt resync {group}`")
+	HealingFailedOver = Healing.variant(Warning, Healing.text, "this needs no action while that node is running")
+	CannotHeal        = Healing.variant(Critical,
+		"the lost data is not sent again: {cause}",
+		"check the data on the host, and restore what is damaged from a backup; if this alert remains, run `redoubt resync {group}`, which copies the host's disks as they are")
+	CannotHealFailedOver = Healing.variant(Critical, CannotHeal.text,
+		"the host's disks may still have the data: see docs/emergency/quorum-lost.md. Otherwise restore the unreadable files from a backup")
 	MassEncryption = define("mass-encryption", Critical, "docs/guides/ransomware.md",
 		"the disks may be under attack by ransomware: writes that look like mass encryption were detected at {time}, and the last clean recovery point is estimated to be {position}",
 		"check the files on the host; to open the disks as they were before, run `redoubt failover test {group} --at latest-clean`; for details, run redoubt suspicion list {group}")
