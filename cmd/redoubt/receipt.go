@@ -22,15 +22,15 @@ func receiptCommand(a *app) *cobra.Command {
 secondary site. Afterwards it lists every lost write with its LSN, time, disk, offset and length.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			return askAndShow(c.Context(), a, (*admin.Client).GetLossReceipt, &adminv1.GetLossReceiptRequest{Group: args[0], MaxWrites: maxWrites},
-				func(w io.Writer, r *adminv1.GetLossReceiptResponse) { printReceipt(w, r.GetReceipt()) })
+				func(w io.Writer, r *adminv1.GetLossReceiptResponse) { printReceipt(w, r.GetReceipt(), maxWrites) })
 		}),
 	}
-	c.Flags().Uint32Var(&maxWrites, "max", 1000, "maximum number of lost writes to list (at most 100000)")
+	c.Flags().Uint32Var(&maxWrites, "max", defaultListedWrites, "maximum number of lost writes to list (at most 100000)")
 	return c
 }
 
 func lost(r *adminv1.LossReceipt) string {
-	all := r.GetRecords() + r.GetGivenUp()
+	all := r.GetRecords() + r.GetGivenUp() + r.GetKeptElsewhere()
 	switch {
 	case !r.GetComplete() && r.GetSnapshotCapture():
 		return "everything that the VM wrote after the last write kept"
@@ -38,6 +38,8 @@ func lost(r *adminv1.LossReceipt) string {
 		return fmt.Sprintf("at least %d writes", all)
 	case r.GetGivenUp() > 0:
 		return fmt.Sprintf("up to %d writes; the size is known only for the newest %d, which contain %s", all, r.GetRecords(), iec(r.GetBytes()))
+	case r.GetKeptElsewhere() > 0:
+		return fmt.Sprintf("%d writes; this host has only the newest %d, which contain %s", all, r.GetRecords(), iec(r.GetBytes()))
 	}
 	return fmt.Sprintf("%d writes, %s", r.GetRecords(), iec(r.GetBytes()))
 }
@@ -50,16 +52,31 @@ func unknownSince(snapshots bool) string {
 	return "last contact with the host"
 }
 
-func printReceipt(w io.Writer, r *adminv1.LossReceipt) {
+// mostListedWrites is the limit of --max, and defaultListedWrites stands for 0.
+const mostListedWrites, defaultListedWrites = 100_000, 1000
+
+// printReceipt prints the answer to a request for up to maxWrites writes.
+func printReceipt(w io.Writer, r *adminv1.LossReceipt, maxWrites uint32) {
+	listed := uint64(len(r.GetWrites()))
+	unlisted := r.GetRecords() - min(listed, r.GetRecords())
+	cutByMax := listed >= uint64(min(cmp.Or(maxWrites, defaultListedWrites), mostListedWrites))
+	// A receipt whose older writes were pruned has their ranges, but not the time of the first.
+	pruned := r.GetTruncated() && !r.GetComplete() && r.GetFirstTime() == nil && len(r.GetDisks()) > 0 && unlisted > 0
 	complete := "yes: all lost writes were counted from the old host's journal"
 	last := join(position(r.GetOldHead()), stamp(r.GetOldHeadTime()))
 	switch {
+	case r.GetComplete() && r.GetKeptElsewhere() > 0:
+		complete = "NO: this host lists only the newest lost writes. For the whole receipt, run redoubt failover receipt " + r.GetGroup() + " at the secondary site"
 	case r.GetComplete() && len(r.GetMissingDisks()) > 0:
 		complete = "yes, except for earlier writes to the missing disks"
 	case r.GetComplete():
 	case r.GetSnapshotCapture():
 		last = "unknown"
 		complete = "NO: the VM's writes since its last snapshot are lost too, and cannot be listed. Reverse replication saves the changed blocks as a branch"
+	case r.GetUnknownSince() == nil && pruned:
+		complete = "NO: the old host has reported its writes, but the site has pruned the older ones. They are counted, and the byte ranges of each disk include them"
+	case r.GetUnknownSince() == nil:
+		complete = "NO: the old host has reported what it has, but more writes may have been lost. That happens if its journal was lost or no longer has the writes, if the site has pruned them, if a VM was writing to a snapshot overlay, or if the failover was from one secondary node to another"
 	default:
 		complete = "NO: more writes may have been lost. The old host reports the rest when it reconnects. The receipt stays incomplete if that host's journal is lost or no longer has the writes, if the site has pruned them, if a VM was writing to a snapshot overlay, or if the failover was from one secondary node to another"
 	}
@@ -116,9 +133,17 @@ func printReceipt(w io.Writer, r *adminv1.LossReceipt) {
 		}
 		t.flush()
 	}
-	if r.GetTruncated() && len(r.GetWrites()) == 0 {
+	switch {
+	case !r.GetTruncated():
+	case pruned && cutByMax:
+		fmt.Fprintf(w, "%d writes are not listed; raise --max to list those that the site has not pruned\n", unlisted)
+	case pruned:
+		fmt.Fprintf(w, "%d older writes cannot be listed one by one, because the site has pruned them\n", unlisted)
+	case listed == 0:
 		fmt.Fprintln(w, "the lost writes cannot be listed now: the host is unreachable, or their recovery points are unavailable")
-	} else if r.GetTruncated() {
-		fmt.Fprintf(w, "… and %d more; raise --max to list them\n", r.GetRecords()-uint64(len(r.GetWrites())))
+	case unlisted > 0 && cutByMax:
+		fmt.Fprintf(w, "… and %d more; raise --max to list them\n", unlisted)
+	case unlisted > 0:
+		fmt.Fprintf(w, "… and %d more, which cannot be listed now\n", unlisted)
 	}
 }
