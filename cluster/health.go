@@ -158,7 +158,9 @@ func (n *Node) pingAll() {
 			n.health.led()
 		}
 		n.updateConditions()
-		for _, p := range n.roster() {
+		// After a restart, the leader's heartbeats can arrive seconds before the entries that fill the
+		// catalog. Without pings in that time, this node would then report all its links as lost.
+		for _, p := range n.knownMembers() {
 			if p.State.Member() && p.ID != n.o.ID && n.health.claim(p.ID) {
 				n.run(func() { n.ping(p.NodeInfo) })
 			}

@@ -79,10 +79,15 @@ func (n *Node) whereabouts(id redoubt.NodeID) (out []string) {
 // roster lists the members, and while there is no leader those that only Raft's
 // configuration knows: after a start the catalog can be empty until then.
 func (n *Node) roster() []catalog.Member {
-	out := n.catalog.Members()
 	if _, led := n.Leader(); led {
-		return out
+		return n.catalog.Members()
 	}
+	return n.knownMembers()
+}
+
+// knownMembers lists the members in the catalog, and those that only Raft's configuration knows.
+func (n *Node) knownMembers() []catalog.Member {
+	out := n.catalog.Members()
 	servers, _, _ := n.servers() // none while the node closes
 	for _, s := range servers {
 		id := redoubt.NodeID(s.ID)

@@ -186,6 +186,7 @@ func (mv *moves) reasonToMove(g catalog.Group, s watched) string {
 	case s.changedTooOften(mv.o.Now()):
 	case mv.o.Store.Failed(from) != "":
 		return fmt.Sprintf("node %s could not store shards", from)
+	case time.Since(s.since) < settleTime: // The reports may be from before the serving node returned.
 	case mv.o.Node.WorseConnected(from, mv.o.ID):
 		return fmt.Sprintf("node %s had lost its link to another node", from)
 	}
