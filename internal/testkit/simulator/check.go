@@ -1,6 +1,7 @@
 package simulator
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -164,6 +165,30 @@ func written(g *adminv1.Group, p *adminv1.Position) *adminv1.Position {
 	return p
 }
 
+// noteRollback gives the model a history for the epoch in which a rollback had the disks at the
+// secondary site, because no client sees that epoch. Its only content is that of the chosen point.
+// If epoch is 0, it is the one before the present epoch.
+func (s *site) noteRollback(epoch uint64) {
+	s.each("secondary", func(h *host) { s.refresh(h) })
+	node := s.answeringNode()
+	if node == nil || node.group.GetWriter() != "source/"+sourceName {
+		return // Clients can still see the epoch.
+	}
+	epoch = cmp.Or(epoch, node.group.GetEpoch()-1)
+	for _, fork := range node.group.GetLineage() {
+		if fork.GetEpoch() != epoch || epoch == node.group.GetEpoch() {
+			continue
+		}
+		start := &adminv1.Position{Epoch: epoch, Lsn: fork.GetAt()}
+		point := written(node.group, start)
+		if c, err := s.readPoint(node, position(point), ""); err == nil {
+			s.comparePoint(node, position(point), c, s.model.at(point))
+			s.model.rolledBack[rollbackHost] = true // A restored site may use the same epoch twice.
+			s.model.served(rollbackHost, start, c)
+		}
+	}
+}
+
 // checkRolledBack compares the source's disks with the point that they were rolled back to.
 func (s *site) checkRolledBack(node *host, at string) {
 	want, err := s.readPoint(node, at, "")
@@ -243,13 +268,17 @@ func (s *site) checkPoint(node *host, at string, want []content) error {
 	if err != nil {
 		return fmt.Errorf("read point %s at %s: %w", at, node.name, err)
 	}
+	s.comparePoint(node, at, got, want)
+	return nil
+}
+
+func (s *site) comparePoint(node *host, at string, got content, want []content) {
 	if len(want) == 0 {
 		fail("wrong point", "point %s at %s belongs to no cut", at, node.name)
 	}
 	if !got.matchesAny(want, s.model.doubt) {
 		fail("wrong point", "point %s at %s has %v\nbut production had %v", at, node.name, got, want[len(want)-1])
 	}
-	return nil
 }
 
 // settle waits until the secondary has all that the source has written, and reports whether it has.

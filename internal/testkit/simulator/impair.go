@@ -179,6 +179,9 @@ func (c *steadyClient) run(length time.Duration, death time.Time) {
 	var longest time.Duration
 	for since := time.Now(); since.Before(end); {
 		acknowledged := c.write()
+		if !acknowledged && c.failedBack() {
+			return
+		}
 		waited := time.Since(since)
 		late := waited > faultLimit
 		if !death.IsZero() && time.Now().After(death) {
@@ -196,6 +199,14 @@ func (c *steadyClient) run(length time.Duration, death time.Time) {
 	if h := s.servingNode(); !death.IsZero() && (h == nil || !s.checkServed(h)) {
 		fail("unreadable production", "only one node has failed, but the disks cannot be read\n%s", s.describe())
 	}
+}
+
+// failedBack reports whether a host serves the disks in a later epoch than the client knows. The job
+// of an earlier failback command can finish at any time. The host must have every flushed write.
+func (c *steadyClient) failedBack() bool {
+	return slices.ContainsFunc(c.site.named("primary"), func(h *host) bool {
+		return c.site.refresh(h).GetHead().GetEpoch() > c.epoch && c.site.checkServed(h)
+	})
 }
 
 // newNode returns the node that serves production, if that is in a later epoch than the client knows.

@@ -50,6 +50,9 @@ type model struct {
 	replicaChanged bool // another program wrote to the VM's disks while production was elsewhere
 }
 
+// rollbackHost is the host of the histories that stand for rollbacks.
+const rollbackHost = "a rollback"
+
 // history is what one host served in one epoch.
 type history struct {
 	host  string

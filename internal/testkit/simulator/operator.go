@@ -61,6 +61,13 @@ func (s *site) redoubt(h *host, args ...string) (ok bool, output string) {
 	return code == 0, out.String()
 }
 
+// redoubtLater starts a command after a delay, and ignores its result.
+func (s *site) redoubtLater(delay time.Duration, h *host, args []string) {
+	time.AfterFunc(delay, func() {
+		s.command(context.Background(), s.net.Attach(h.name).Dial, append([]string{"--socket", h.path("run", "admin.sock")}, args...), &bytes.Buffer{})
+	})
+}
+
 // client returns the client of the host's admin socket. Closing it only ends its connections; it is
 // used again because making one for each call would take a tenth of a run's CPU time.
 func (s *site) client(h *host) *admin.Client {

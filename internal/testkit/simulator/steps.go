@@ -37,6 +37,8 @@ func (s *site) do(words []string) {
 		s.burst(number(args[0]))
 	case "redoubt": // HOST ARGUMENTS...
 		s.operate(args[0], args[1:])
+	case "redoubt-later": // DURATION HOST ARGUMENTS...: for fixed lists of steps; it runs during other steps
+		s.redoubtLater(duration(args[0]), s.host(args[1]), args[2:])
 	case "expect": // TEXT...: a check of the last command's output, for fixed lists of steps
 		if text := strings.Join(args, " "); !strings.Contains(s.lastOutput, text) {
 			fail("wrong output", "%q is not in:\n%s", text, s.lastOutput)
@@ -213,8 +215,10 @@ func (s *site) operate(hostName string, args []string) (ok bool) {
 	if slices.ContainsFunc(destructive, func(order string) bool { return strings.Contains(line, order) }) {
 		s.model.forgive() // also if it fails: the answer may have been lost
 	}
+	var rollbackEpoch uint64
 	if node := s.answeringNode(); node != nil && args[0] == "rollback" {
-		s.model.failovers = append(s.model.failovers, s.refresh(node).GetEpoch()+1) // no status may ever show it
+		rollbackEpoch = s.refresh(node).GetEpoch() + 1
+		s.model.failovers = append(s.model.failovers, rollbackEpoch) // no status may ever show it
 	}
 	if slices.Contains(args, "--unproven") {
 		if s.model.unproven = true; s.model.needsProof {
@@ -228,6 +232,9 @@ func (s *site) operate(hostName string, args []string) (ok bool) {
 	alone := slices.Equal(s.writers(), []*host{s.source()})
 	undisturbed := s.interruption == nil
 	ok, s.lastOutput = s.redoubt(h, args...)
+	if rollbackEpoch != 0 || ok && args[0] == "rollback" {
+		s.noteRollback(rollbackEpoch)
+	}
 	if ok && undisturbed {
 		s.checkMoved(h, args)
 	}
