@@ -140,10 +140,7 @@ func TestCompactedHistoryServesItsReaders(t *testing.T) {
 	}
 	f.s.hit(f.rng, damage{"flipped", flipped}, []int{0})
 	f.s.scrubbed(f.s.nodes[0])
-	f.s.eventually("the repair", func() bool {
-		f.synced()
-		return uint64(f.s.nodes[0].store.Stats().Log.Shards) == f.s.nodes[0].node.Catalog().Redundancy(f.group).Segments
-	})
+	f.s.eventually("the repair", f.s.nodes[0].flawless)
 	f.s.whole(f.group)
 	oldest := n.position(n.retained()[0])
 	v, err := f.s.nodes[0].store.View(ctx, f.group, oldest)

@@ -2,14 +2,17 @@ package target
 
 import (
 	"errors"
+	"iter"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/seeded"
 	"github.com/redoubt-dr/redoubt/target/index"
 	"github.com/redoubt-dr/redoubt/target/segment"
+	"github.com/redoubt-dr/redoubt/target/shards"
 )
 
 // flip changes one bit in each shard that pick chooses, in the host's log.
@@ -154,5 +157,80 @@ func TestMissingShardsAreNotAMissingPoint(t *testing.T) {
 	_, err = store.shards.ReadRange(t.Context(), sr, &sg, 0, sg.Size, nil)
 	if !errors.Is(err, redoubt.ErrUnavailable) || errors.Is(err, redoubt.ErrNotFound) {
 		t.Fatalf("got %v, want only ErrUnavailable", err)
+	}
+}
+
+// damagedSite returns three nodes with one large segment.
+func damagedSite(t *testing.T) *feed {
+	clk := &clock{}
+	clk.set(day1())
+	f := newFeed(t, newSiteAtWith(t, 3, clk.now, scrubbing), clk, seeded.Rand(t))
+	f.baseline()
+	f.s.whole(f.group)
+	f.synced()
+	return f
+}
+
+// holder returns the node of a shard of the first segment.
+func (f *feed) holder(shard int) *host {
+	id := f.s.up().node.Catalog().Segments(f.group, 1, 0, 1)[0].Nodes[shard]
+	return f.s.nodes[slices.IndexFunc(f.s.nodes, func(h *host) bool { return h.id == id })]
+}
+
+// While a node is down, a damaged chunk on another costs only its stripe, and only until the node is back.
+func TestDamageWhileANodeIsDown(t *testing.T) {
+	f := damagedSite(t)
+	f.st.Close()
+	h, away := f.holder(0), f.holder(2)
+	away.stop()
+	h.flip(t, func(segment.Info) bool { return true })
+	f.s.scrubbed(h)
+	f.s.eventually("the damage is recorded", func() bool { return h.node.Catalog().Segments(f.group, 1, 0, 1)[0].Stored == 0b110 })
+	g, _ := h.node.Catalog().Group(f.group)
+	v, err := h.store.View(t.Context(), f.group, g.Committed)
+	noErr(t, err)
+	defer v.Close()
+	failed := 0
+	for off := uint64(0); off < f.disk.Size; off += 4 * feedBlock {
+		write, check := redoubt.Extent{Off: off, Len: 4 * feedBlock}, h.store.ReadCheck(g)
+		check.Ranges = func(redoubt.Disk) iter.Seq[redoubt.Extent] { return slices.Values([]redoubt.Extent{write}) }
+		checkErr, readErr := check.Check(t.Context(), v), v.ReadThrough(1, make([]byte, write.Len), off)
+		if (checkErr == nil) != (readErr == nil) {
+			t.Errorf("%s: the check returns %v, and the read %v", write, checkErr, readErr)
+		}
+		if readErr != nil {
+			failed++
+		}
+	}
+	if failed < 1 || failed > 2 {
+		t.Errorf("%d writes are unreadable, but a chunk holds parts of one or two", failed)
+	}
+	away.start()
+	f.s.whole(f.group)
+	f.synced()
+	f.check(f.retained(), 1)
+}
+
+func TestPartlyLostShardMovesWithItsGoodParts(t *testing.T) {
+	f := damagedSite(t)
+	old, other := f.holder(0), f.holder(1)
+	f.rot(0, old, other, f.holder(2))
+	f.st.Close()
+	g, _ := other.node.Catalog().Group(f.group)
+	lost := func() []redoubt.Extent {
+		sg := other.node.Catalog().Segments(f.group, 1, 0, 1)[0]
+		loss, err := other.store.shards.LossBy(t.Context(), shards.SeriesOf(&g, 1), &sg, shards.Reachable)
+		noErr(t, err)
+		return loss.Ranges
+	}
+	next := f.s.add("next")
+	noErr(t, other.store.ReplaceNode(t.Context(), old.id, next.id))
+	f.s.eventually("the move", func() bool {
+		sg := other.node.Catalog().Segments(f.group, 1, 0, 1)[0]
+		return sg.Nodes[0] == next.id && sg.Stored == 0
+	})
+	old.stop()
+	if got := lost(); len(got) != 2 || got[0].Len != 4096 || got[1].Len != 4096 {
+		t.Errorf("%v are lost, want one chunk of each data shard", got)
 	}
 }

@@ -72,7 +72,8 @@ const (
 	trialFailures = 3   // in a row before they are reported, so that a node's restart raises no alarm
 	trialDisks    = 8   // how many disks of a group are read
 
-	trialLimit = 200 * time.Millisecond // for the search for missing data
+	trialLimit  = 200 * time.Millisecond // for the search for missing data
+	searchShare = 100                    // the search for lost ranges takes at most this fraction of the time
 )
 
 // trial is the result of the last attempt to read a group's newest point on this node.
@@ -83,7 +84,9 @@ type trial struct {
 
 	place  uint64 // chooses what is read; it stays the same while reading fails
 	loss   loss   // at the last trial
-	spared bool   // the newest point needs no lost segment, so no later point of its epoch does
+	spared bool   // the newest point has no lost range
+
+	searchAgain time.Time // for lost ranges, because a segment that is partly lost can lose more
 }
 
 // loss is how many segments of a group are lost, and the epoch that it is in.
@@ -104,7 +107,7 @@ func (o *pointOpener) Unreadable(id redoubt.GroupID) error {
 }
 
 // OnlyOldPointsLost reports whether segments of the group are lost, but its newest point was found
-// to need none of them.
+// to need none of their lost parts.
 func (o *pointOpener) OnlyOldPointsLost(id redoubt.GroupID) bool {
 	o.trialMu.Lock()
 	defer o.trialMu.Unlock()
@@ -178,11 +181,12 @@ func (o *pointOpener) tryNewest(ctx context.Context, g *catalog.Group, t *trial)
 		return err
 	}
 	defer func() { _ = v.Close() }()
-	if t.loss.segments > 0 && !t.spared {
-		if err := o.readCheck(*g).findLost(v); err != nil {
+	if begun := time.Now(); t.loss.segments > 0 && (!t.spared || begun.After(t.searchAgain)) {
+		t.spared = false
+		if err := o.readCheck(*g).findLost(ctx, v); err != nil {
 			return err
 		}
-		t.spared = true
+		t.spared, t.searchAgain = true, begun.Add(searchShare*time.Since(begun))
 	}
 	if err := o.needsMissingNode(ctx, g, v); err != nil {
 		return err
@@ -220,7 +224,7 @@ func (o *pointOpener) needsMissingNode(ctx context.Context, g *catalog.Group, v 
 	return nil
 }
 
-// LostData fails if some of the data of point p is in segments that are lost.
+// LostData fails if some of the data of point p is lost.
 func (o *pointOpener) LostData(ctx context.Context, id redoubt.GroupID, p redoubt.Position) error {
 	g, ok := o.catalog.Group(id)
 	if !ok || o.catalog.Redundancy(id).Lost == 0 {
@@ -231,5 +235,15 @@ func (o *pointOpener) LostData(ctx context.Context, id redoubt.GroupID, p redoub
 		return err
 	}
 	defer v.Close()
-	return o.readCheck(g).findLost(v)
+	return o.readCheck(g).findLost(ctx, v)
+}
+
+// IncompletePoints reports for each point whether some range of its disks is lost. The points must
+// lie on one history, oldest first.
+func (o *pointOpener) IncompletePoints(ctx context.Context, id redoubt.GroupID, points []redoubt.Position) ([]bool, error) {
+	g, err := o.group(id)
+	if err != nil {
+		return nil, err
+	}
+	return o.views.Incomplete(ctx, &g, points)
 }

@@ -88,10 +88,14 @@ func (c *ReadCheck) degraded() bool {
 	return c.store.catalog.Redundancy(c.group.ID).Lost > 0 || slices.ContainsFunc(c.store.catalog.Nodes(), silent)
 }
 
-// findLost fails if data of the point is in a segment that the catalog records as lost. It makes no survey.
-func (c *ReadCheck) findLost(v *view.View) error {
+// findLost fails if data of the point is lost. It makes no survey.
+func (c *ReadCheck) findLost(ctx context.Context, v *view.View) error {
 	c.advice = fmt.Sprintf("; an earlier recovery point may still be readable: try redoubt failover test %s --at TIME", c.group.ID)
-	return c.find(v, v.FindLost)
+	d, piece, err := v.AnyLost(ctx)
+	if err != nil || piece == nil {
+		return err
+	}
+	return c.describe(d, piece)
 }
 
 // find describes the first data of the point that search returns.

@@ -1,7 +1,6 @@
 package target
 
 import (
-	"math"
 	"os"
 	"path/filepath"
 	"testing"
@@ -55,8 +54,12 @@ func TestNodeWithLostSegmentsIsReplaced(t *testing.T) {
 	_, err := old.store.AcceptLoss(ctx, f.group)
 	noErr(t, err)
 
-	saved := &segment.Shard{ID: shards.ID(sr, &lost[0], math.MaxUint8), K: 1, Size: lost[0].Size}
-	saved.Head, err = old.store.log.ReadHead(saved.ID)
+	saved := &segment.Shard{ID: shards.ID(sr, &lost[0], 0), K: 1, Size: lost[0].Size}
+	s.eventually("the repair of the head", func() bool {
+		saved.Head, err = old.store.log.ReadHead(saved.ID)
+		return err == nil
+	})
+	saved.Data, saved.Gaps, err = old.store.log.Salvage(saved.ID, 0, lost[0].ShardSize)
 	noErr(t, err)
 	noErr(t, old.store.log.Delete(ctx, saved.ID))
 	isErr(t, old.store.ReplaceNode(ctx, old.id, next.id), shards.ErrMissing)
@@ -71,8 +74,12 @@ func TestNodeWithLostSegmentsIsReplaced(t *testing.T) {
 	next.start()
 	noErr(t, next.node.Barrier(ctx))
 	for _, sg := range lost {
-		_, _, err := next.store.shards.SegmentHead(ctx, sr, sg.Ordinal)
+		sg, _, err := next.store.shards.SegmentHead(ctx, sr, sg.Ordinal)
 		noErr(t, err)
+		loss, err := next.store.shards.LossBy(ctx, sr, &sg, shards.Verified)
+		if err != nil || len(loss.Ranges) != 1 || loss.Ranges[0].Len != 4096 {
+			t.Errorf("segment %d lacks %v, want only the damaged chunk: %v", sg.Ordinal, loss.Ranges, err)
+		}
 	}
 	f.check([]redoubt.LSN{first, redoubt.LSN(len(f.all))}, 1)
 	accepted, _ := next.store.AcceptedLoss(&g)

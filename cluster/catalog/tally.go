@@ -34,7 +34,7 @@ type Redundancy struct {
 	Uncopied uint64 // of Segments, from a smaller site and still waiting for copies on the new nodes
 }
 
-// Lost reports whether too few of the segment's shards are left to read or rebuild it.
+// Lost reports whether too few of the segment's shards are whole, so that some or all of it may be unreadable.
 // Those of a node that is only away count as left.
 func (s *Segment) Lost() bool { return !s.Gone() && bits.OnesCount64(s.Stored) < int(s.K) }
 
@@ -196,6 +196,28 @@ func (c *Catalog) CountLost(id redoubt.GroupID, e redoubt.Epoch, ranges [][2]uin
 		}
 	}
 	return lost, bare
+}
+
+// LostSegments returns the group's lost segments and packs.
+func (c *Catalog) LostSegments(id redoubt.GroupID) (out []Segment) {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	g, ok := c.s.groups[id]
+	if !ok {
+		return nil
+	}
+	for _, e := range g.StoredEpochs() {
+		h, found := c.s.history(id, e), uint64(0)
+		for i := range h.left(0, h.len()) {
+			if found == h.tally.lost {
+				break
+			}
+			if r := h.at(i); bits.OnesCount32(r.stored) < int(c.s.places.list[r.place].k) {
+				out, found = append(out, c.s.segment(e, i, r)), found+1
+			}
+		}
+	}
+	return out
 }
 
 // Held returns what the manifests say lies on the node.

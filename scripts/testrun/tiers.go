@@ -43,7 +43,7 @@ var raceExempt = []string{"TestVerifyFindsDamage", "TestVerifyFindsDamageOfTheMe
 // raceSlow are tests that need over 20 s of CPU under the race detector. Only
 // "make test-all" runs them there.
 var raceSlow = []string{
-	"TestAnyNodesRemoved", "TestAnyShardsDamaged", "TestBranchesAgeAndGo", "TestHistory",
+	"TestAnyNodesRemoved", "TestAnyShardsDamaged", "TestBranchesAgeAndGo", "TestFlippedBits", "TestHistory",
 	"TestHistoryIsLevelled", "TestHolesTakeFewRequests", "TestLieAndCutRecovery",
 }
 
@@ -306,6 +306,7 @@ var tiers = []*group{
 		tests: map[string]string{
 			"target": `TestAnyNodesRemoved TestAnyShardsDamaged TestBranchesAgeAndGo TestHistoryIsLevelled TestNodesComeAndGo
 				TestAcceptLoss TestNodeWithLostSegmentsIsReplaced TestLossIsNotAcceptedWhileANodeIsDown
+				TestFlippedBits TestDamageWhileANodeIsDown TestPartlyLostShardMovesWithItsGoodParts
 				TestRescue TestRot TestSpaceOfARemovedDisk TestThinningDrainAndScrubTogether`,
 			"target/segment": `TestEveryFlippedByte`,
 		},

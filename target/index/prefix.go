@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"math"
 	"slices"
 	"sync"
 
@@ -135,7 +136,14 @@ func (p *Prefix) snapshot() []part {
 // Parts returns how many runs a lookup may have to visit.
 func (p *Prefix) Parts() int { return len(p.snapshot()) }
 
-func (p *Prefix) cursor(ctx context.Context, pt *part) (cursor, error) {
+// UnknownBlock is the Ref.Block of a piece that may be in a segment whose head cannot be read.
+const UnknownBlock = math.MaxUint32
+
+// Tolerance reports whether a lookup goes on although reading a segment's head has failed with err.
+// All that no newer segment covers then counts as data of that segment, in UnknownBlock.
+type Tolerance func(s Series, ordinal uint64, err error) bool
+
+func (p *Prefix) cursor(ctx context.Context, pt *part, d redoubt.DiskID, tolerate Tolerance) (cursor, error) {
 	switch {
 	case pt.stored.there():
 		r, err := p.x.header(pt.stored)
@@ -144,6 +152,9 @@ func (p *Prefix) cursor(ctx context.Context, pt *part) (cursor, error) {
 		return &memCursor{fs: pt.mem}, nil
 	}
 	fs, err := p.x.head(ctx, pt.series, pt.ordinal)
+	if err != nil && tolerate != nil && tolerate(pt.series, pt.ordinal, err) {
+		fs, err = []flat{{disk: d, len: math.MaxUint64, block: UnknownBlock, ordinal: pt.ordinal}}, nil
+	}
 	return &memCursor{fs: fs}, err
 }
 
@@ -168,6 +179,11 @@ func (p *Prefix) retry(fn func([]part) (bad known, err error)) error {
 
 // Lookup returns the pieces that cover e, in order, without gaps.
 func (p *Prefix) Lookup(ctx context.Context, d redoubt.DiskID, e redoubt.Extent) (out []Piece, err error) {
+	return p.LookupTolerating(ctx, d, e, nil)
+}
+
+// LookupTolerating is Lookup with a Tolerance, which may be nil.
+func (p *Prefix) LookupTolerating(ctx context.Context, d redoubt.DiskID, e redoubt.Extent, tolerate Tolerance) (out []Piece, err error) {
 	err = p.retry(func(parts []part) (known, error) {
 		out = out[:0]
 		gaps := []redoubt.Extent{e}
@@ -176,7 +192,7 @@ func (p *Prefix) Lookup(ctx context.Context, d redoubt.DiskID, e redoubt.Extent)
 				break
 			}
 			pt := &parts[i]
-			c, err := p.cursor(ctx, pt)
+			c, err := p.cursor(ctx, pt, d, tolerate)
 			if err == nil {
 				gaps, out, err = fill(ctx, c, d, pt.epoch, gaps, out)
 			}
@@ -229,11 +245,16 @@ func fill(ctx context.Context, c cursor, d redoubt.DiskID, epoch redoubt.Epoch, 
 // FirstData returns the first offset from from on at which any run has data, or limit. A newer run
 // may have zeros there.
 func (p *Prefix) FirstData(ctx context.Context, d redoubt.DiskID, from, limit uint64) (uint64, error) {
+	return p.FirstDataTolerating(ctx, d, from, limit, nil)
+}
+
+// FirstDataTolerating is FirstData with a Tolerance, which may be nil.
+func (p *Prefix) FirstDataTolerating(ctx context.Context, d redoubt.DiskID, from, limit uint64, tolerate Tolerance) (uint64, error) {
 	at := limit
 	err := p.retry(func(parts []part) (known, error) {
 		at = limit
 		for i := range parts {
-			c, err := p.cursor(ctx, &parts[i])
+			c, err := p.cursor(ctx, &parts[i], d, tolerate)
 			if err == nil {
 				err = c.seek(ctx, d, from)
 			}

@@ -9,8 +9,9 @@
 // everything again every 20 ticks, when a node is back, or when a scrub begins.
 //
 //   - That a shard is gone is told to the cluster first, so that the catalog, points and
-//     the source never count on it. A corrupt shard is noted as such before it is
-//     forgotten, so that a sweep that comes between does not count it as missing as well.
+//     the source never count on it. The same goes for a damaged shard, which stays in the
+//     log until a better one is durable.
+//   - If fewer than k shards are whole, the good parts of all are combined (parts.go).
 //   - First come the segments that may lose the fewest further shards, then the oldest.
 //   - Exactly k helpers are asked, the ones that this node reads from least at the moment;
 //     each lets two repair reads at a time through its own pace, so many nodes that repair
@@ -21,6 +22,6 @@
 //     when the catalog has another home for it. One goroutine does both, so a shard that
 //     is planned to come back is never deleted after it was found in place.
 //
-// A segment of which more than m shards are lost is counted as failed, with the last
-// error. It is not shipped again from the source's journal.
+// A shard that cannot be rebuilt in full is stored with gaps, and counted as failed, with the
+// last error.
 package repair

@@ -2,6 +2,7 @@ package repair
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -12,7 +13,7 @@ import (
 	"github.com/redoubt-dr/redoubt/target/shards"
 )
 
-// takeOverLost copies the heads of lost segments from the node that this one replaces on a site of
+// takeOverLost copies what is left of lost segments from the node that this one replaces on a site of
 // two. That node cannot leave until all are here; see cluster/catalog/handover.go.
 func (m *mover) takeOverLost() {
 	r := m.r
@@ -21,7 +22,7 @@ func (m *mover) takeOverLost() {
 		return
 	}
 	for in := range slices.Chunk(r.o.Catalog.LostToHandOver(old, r.o.Self), moveBatch) {
-		stored, err := r.fetchAll(in, r.copyLostHead)
+		stored, err := r.fetchAll(in, r.copyLost)
 		if len(stored) > 0 {
 			ctx, cancel := context.WithTimeout(r.ctx, tellTimeout)
 			if _, refused := r.o.Cluster.Propose(ctx, catalog.HandOverLost{Node: r.o.Self, Shards: stored}); refused != nil {
@@ -36,7 +37,7 @@ func (m *mover) takeOverLost() {
 	m.nextLost = time.Now().Add(sweepTicks * r.o.Tick)
 }
 
-func (r *Repairer) copyLostHead(in *catalog.Incoming) error {
+func (r *Repairer) copyLost(in *catalog.Incoming) error {
 	sr, sg := index.Series{Group: in.Group, UUID: in.UUID, Epoch: in.Epoch}, &in.Segment
 	if i := slices.Index(sg.Nodes, r.o.Self); i >= 0 {
 		if has, err := r.has(sr, sg, i); err != nil {
@@ -45,5 +46,12 @@ func (r *Repairer) copyLostHead(in *catalog.Incoming) error {
 			return fmt.Errorf("this node has a copy of segment %s that the catalog does not list yet: %w", shards.SegmentName(sr, sg.Ordinal), redoubt.ErrState)
 		}
 	}
-	return r.o.Shards.CopySalvagedHead(r.ctx, sr, sg)
+	// HandOverLost makes this node the home of shard 0. All shards of such a segment are copies.
+	switch err := r.restore(r.ctx, sr, sg, int(in.Shard), 0); {
+	case errors.Is(err, errNothingLeft):
+		return r.o.Shards.CopySalvagedHead(r.ctx, sr, sg)
+	case !errors.Is(err, errPartlyLost):
+		return err
+	}
+	return nil
 }

@@ -93,6 +93,12 @@ func (m *mover) takeOver(in []catalog.Incoming) {
 	if _, err := r.o.Cluster.Propose(ctx, done); err != nil && r.ctx.Err() == nil {
 		r.o.Logger.Warn("cannot record moved shards in the catalog; will retry", "shards", len(done.Shards), "err", err)
 	}
+	for i := range in { // FinishMoves lists a shard as whole.
+		sr := index.Series{Group: in[i].Group, UUID: in[i].UUID, Epoch: in[i].Epoch}
+		if id := shards.ID(sr, &in[i].Segment, int(in[i].Shard)); r.o.Log.IsDamaged(id) {
+			_ = r.Rotten(id, func() error { return nil })
+		}
+	}
 }
 
 // fetch gets the shard from its present home, or computes it from others.
@@ -119,7 +125,10 @@ func (m *mover) fetch(in *catalog.Incoming) error {
 			r.o.Logger.Debug("cannot copy a shard from its current node; rebuilding it from the other shards instead", "segment", shards.SegmentName(sr, sg.Ordinal), "shard", i, "node", in.From, "err", err)
 		}
 	}
-	err := r.rebuildShard(r.ctx, sr, sg, i)
+	err := r.repairShard(r.ctx, sr, sg, i)
+	if errors.Is(err, errPartlyLost) {
+		return nil // All that is left has moved.
+	}
 	if err != nil && r.ctx.Err() == nil {
 		r.o.Logger.Debug("cannot rebuild a shard that is moving to this node; will retry", "segment", shards.SegmentName(sr, sg.Ordinal), "shard", i, "err", err)
 	}
@@ -171,6 +180,12 @@ func (m *mover) copyShard(sr index.Series, sg *catalog.Segment, i int, id segmen
 	return r.put(r.ctx, &segment.Shard{ID: id, K: sg.K, M: sg.M, Size: sg.Size, Head: head.Encoded(), Data: b})
 }
 
+// isLost reports whether a shard belongs to a lost segment, of which it may hold the last good parts.
+func (r *Repairer) isLost(id segment.ID) bool {
+	sg, err := r.o.Shards.Segment(index.Series{Group: id.Group, UUID: id.UUID, Epoch: id.Epoch}, id.Ordinal)
+	return err == nil && sg.Lost()
+}
+
 // letGo deletes the shards that have a home elsewhere now. It looks at the
 // whole log, but only after something went away.
 func (m *mover) letGo() {
@@ -183,7 +198,7 @@ func (m *mover) letGo() {
 	var gone []segment.ID
 	err := r.o.Log.Each(func(info segment.Info) bool {
 		ref := catalog.ShardRef{Group: info.ID.Group, Epoch: info.ID.Epoch, Ordinal: info.ID.Ordinal, Shard: info.ID.Shard}
-		if holds, known := r.o.Catalog.Holds(r.o.Self, ref, info.ID.CRC); known && !holds {
+		if holds, known := r.o.Catalog.Holds(r.o.Self, ref, info.ID.CRC); known && !holds && !r.isLost(info.ID) {
 			gone = append(gone, info.ID)
 		}
 		return r.ctx.Err() == nil

@@ -43,14 +43,20 @@ func (r *Repairer) rebuildShard(ctx context.Context, sr index.Series, sg *catalo
 	return nil
 }
 
-// has reports whether this node's log has shard n of the segment. A shard of another code does not
+// has reports whether this node's log has all of shard n of the segment. A shard of another code does not
 // count: a delta that was resent after the site had grown was split differently the first time.
 func (r *Repairer) has(sr index.Series, sg *catalog.Segment, n int) (bool, error) {
-	info, err := r.o.Log.Info(shards.ID(sr, sg, n))
-	if errors.Is(err, redoubt.ErrNotFound) {
+	id := shards.ID(sr, sg, n)
+	info, err := r.o.Log.Info(id)
+	switch {
+	case errors.Is(err, redoubt.ErrNotFound):
 		return false, nil
+	case err != nil || info.K != sg.K:
+		return false, err
+	case sg.Nodes[n] == r.o.Self && sg.Stored&(1<<n) != 0:
+		return !r.o.Log.IsDamaged(id), nil
 	}
-	return err == nil && info.K == sg.K, err
+	return r.o.Log.Intact(id) // Damage may be why the catalog does not list it.
 }
 
 // put stores a shard of a committed segment, and replaces one of another code.

@@ -70,8 +70,6 @@ type Repairer struct {
 	reads   map[redoubt.NodeID]int
 	lag     time.Duration // of ingest, at the last tick
 
-	rotten map[segment.ID]bool // found rotten, and not built again yet: not counted in gone
-
 	gone                                       atomic.Uint64 // shards that the catalog said were here
 	repaired, repairedBytes, moved, movedBytes atomic.Uint64
 
@@ -97,7 +95,7 @@ const (
 // with ctx.
 func New(ctx context.Context, o Options) *Repairer {
 	return &Repairer{o: o, ctx: ctx, kick: bell.New(), pace: pace.New(o.Most), helping: make(chan struct{}, helpMost),
-		todo: newBacklog(), reads: map[redoubt.NodeID]int{}, rotten: map[segment.ID]bool{}, seen: map[index.Series]uint64{}}
+		todo: newBacklog(), reads: map[redoubt.NodeID]int{}, seen: map[index.Series]uint64{}}
 }
 
 // Start runs what looks for missing shards, what measures the load, what moves
@@ -116,19 +114,11 @@ func (r *Repairer) Pace() *pace.Pacer { return r.pace }
 // without those that Rotten heard of.
 func (r *Repairer) Gone() uint64 { return r.gone.Load() }
 
-// Rotten has one shard, which was found rotten, forgotten, and looked at again at
-// once. A sweep may come between: the shard is noted first.
+// Rotten calls forget, which marks a shard as damaged, and has the shard looked at again at once.
 func (r *Repairer) Rotten(id segment.ID, forget func() error) error {
-	r.mu.Lock()
-	if len(r.rotten) < maxAsked {
-		r.rotten[id] = true
-	}
-	r.mu.Unlock()
 	err := forget()
 	r.mu.Lock()
-	if err != nil {
-		delete(r.rotten, id)
-	} else if len(r.asked) < maxAsked { // the next sweep finds what is beyond it
+	if err == nil && len(r.asked) < maxAsked { // the next sweep finds what is beyond it
 		r.asked = append(r.asked, id)
 	}
 	r.mu.Unlock()
@@ -175,11 +165,7 @@ func (r *Repairer) look() {
 		sr := index.Series{Group: id.Group, UUID: id.UUID, Epoch: id.Epoch}
 		if sg, err := r.o.Shards.Segment(sr, id.Ordinal); err == nil && sg.CRC == id.CRC && int(id.Shard) < len(sg.Nodes) && sg.Nodes[id.Shard] == r.o.Self {
 			r.examine(sr, &sg, news)
-			continue
 		}
-		r.mu.Lock()
-		delete(r.rotten, id) // nobody names it: it is not built again
-		r.mu.Unlock()
 	}
 	for _, g := range r.o.Catalog.Groups() {
 		for _, e := range g.StoredEpochs() {
@@ -228,7 +214,7 @@ func (r *Repairer) examine(sr index.Series, sg *catalog.Segment, news *findings)
 		}
 		r.mu.Lock()
 		if said {
-			if !r.rotten[shards.ID(sr, sg, n)] {
+			if !r.o.Log.IsDamaged(shards.ID(sr, sg, n)) {
 				r.gone.Add(1)
 			}
 			news.lost = append(news.lost, ref)
@@ -335,7 +321,7 @@ func (r *Repairer) rebuild(m *missing) bool {
 	}
 	has, err := r.has(m.series, &sg, m.shard)
 	if err == nil && !has {
-		err = r.rebuildShard(r.ctx, m.series, &sg, m.shard)
+		err = r.repairShard(r.ctx, m.series, &sg, m.shard)
 	}
 	if err != nil {
 		r.failure(m, err)
@@ -365,7 +351,6 @@ func (r *Repairer) failure(m *missing, err error) {
 
 func (r *Repairer) settle(m *missing) {
 	r.mu.Lock()
-	delete(r.rotten, m.id())
 	r.todo.settled(m)
 	if r.todo.segments == 0 {
 		r.lastErr = nil

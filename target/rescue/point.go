@@ -1,13 +1,14 @@
 package rescue
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/target/view"
 )
 
-// least is the smallest part of a disk that is given up, in bytes.
+// least is how far a range is halved that fails although the checksums of its shards match, in bytes.
 const least = 4096
 
 // Point is the disks of a group at a point, as far as there are shards of them.
@@ -45,9 +46,36 @@ func (p *Point) Disk(ctx context.Context, d redoubt.DiskID, data func(off uint64
 		if uint64(len(buf)) < e.Len {
 			buf = make([]byte, e.Len)
 		}
-		if err := read(e); err != nil {
+		if why := p.ReadThrough(d, buf[:e.Len], e.Off); why == nil {
+			err = cmp.Or(ctx.Err(), data(e.Off, buf[:e.Len]))
+		} else {
+			err = p.readAround(ctx, d, e, read, func(gap redoubt.Extent) error { return lost(gap, why) })
+		}
+		if err != nil {
 			return err
 		}
 		from = e.End()
 	}
+}
+
+// readAround calls lost for the unreadable parts of e and read for the others, in order.
+func (p *Point) readAround(ctx context.Context, d redoubt.DiskID, e redoubt.Extent, read, lost func(redoubt.Extent) error) error {
+	gaps, err := p.UnreadableIn(ctx, d, e)
+	if err != nil {
+		return read(e) // which finds the gaps by trying
+	}
+	from := e.Off
+	for _, gap := range append(gaps, redoubt.Extent{Off: e.End()}) {
+		if from < gap.Off {
+			err = read(redoubt.Extent{Off: from, Len: gap.Off - from})
+		}
+		if err == nil && !gap.Empty() {
+			err = lost(gap)
+		}
+		if err != nil {
+			return err
+		}
+		from = gap.End()
+	}
+	return nil
 }

@@ -3,7 +3,7 @@
 // the shard log, and every block of the index. The page cache is dropped for what is read,
 // or memory would be verified. Its place survives a restart (docs/internals/formats/scrub.md).
 //
-// A shard that does not match, or that the disk cannot read, is forgotten and repaired at
+// A shard that does not match, or that the disk cannot read, is marked and repaired at
 // once; a footer is written again from the records; a run of the index is dropped and
 // merged again.
 //

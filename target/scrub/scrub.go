@@ -43,7 +43,7 @@ type Options struct {
 	Catalog *catalog.Catalog
 	Cluster Cluster
 	Repair  Repair
-	Rotten  func(id segment.ID, err error) // forgets a shard and has it built again
+	Rotten  func(id segment.ID, err error) // marks a shard as damaged and has it repaired
 	Logger  *slog.Logger
 	Now     func() time.Time
 	Tick    time.Duration
@@ -59,7 +59,7 @@ type Options struct {
 }
 
 // Scrubber reads every shard of the node's log, and every run of its index, at a
-// set rate, again and again. What is rotten is forgotten and rebuilt at once.
+// set rate, again and again. What is damaged is repaired at once.
 // Methods may be called concurrently.
 type Scrubber struct {
 	o    Options
@@ -279,11 +279,12 @@ func (c *Scrubber) shard(ctx context.Context, i *segment.Info) error {
 		// A sector that cannot be read is as lost as one that lies.
 		c.o.Rotten(i.ID, err)
 		c.change(func(st *State) { st.Found.Rotten++ })
-		return nil
 	}
 	switch owner {
 	case gc.Claimed:
-		c.correctLeftover(ctx, i.ID)
+		if err == nil {
+			c.correctLeftover(ctx, i.ID)
+		}
 	case gc.Unclaimed:
 		c.change(func(st *State) { st.Found.Orphans++ })
 	case gc.Forfeit:

@@ -133,9 +133,8 @@ func (l *Log) moveOut(ctx context.Context, file uint64, throttle func(n int64)) 
 			data, err = l.ReadRange(i.ID, 0, i.ShardLen)
 		}
 		switch {
-		case errors.Is(err, redoubt.ErrCorrupt): // as good as gone: repair rebuilds it
-			l.o.Logger.Error("a stored shard is corrupt; it will be rebuilt from the other shards", "shard", i.ID.String(), "err", err)
-			if err := l.Forget(i.ID); err != nil {
+		case IsDamage(err):
+			if err := l.moveDamaged(ctx, &i, from, err); err != nil {
 				return err
 			}
 			continue

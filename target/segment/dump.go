@@ -45,7 +45,7 @@ func Verify(fs vfs.FS, dir string) (Report, error) {
 			r.Shards++
 			full, err := readHeader(f, h.File, h.Offset, h.Offset+int64(h.Len)+int64(h.HeadLen)+int64(h.ShardLen))
 			if err == nil {
-				err = checkBody(f, full)
+				err = checkBody(f, full, false)
 			}
 			if errors.Is(err, redoubt.ErrCorrupt) {
 				if size, _ := f.Size(); s.sealed && size < s.end {

@@ -61,6 +61,8 @@ type Shard struct {
 	Size uint32 // bytes of the encoded delta; K shards of equal length cover it
 	Head []byte // the delta's head
 	Data []byte // the shard's bytes
+
+	Gaps []redoubt.Extent // the ranges of Data that are lost; the record counts as damaged if there are any
 }
 
 // Info describes a stored shard.

@@ -37,6 +37,8 @@ type Log struct {
 	dir  string
 	pool *vfs.Pool
 
+	lastAtOpen uint64 // the number of the newest file that existed before
+
 	mu      sync.RWMutex
 	open    map[key]record // of the file that is written; keys with the Log's numbers
 	series  map[seriesName]uint32
@@ -45,6 +47,7 @@ type Log struct {
 	removed int    // files since ranges was purged
 	shape   uint64 // rises when a file is sealed, removed, or listed anew
 	damaged []Damage
+	marks   map[key]*mark // of damaged records
 	bytes   int64
 	closed  bool
 	failed  error
@@ -91,8 +94,8 @@ type Damage struct {
 }
 
 // Put stores s and returns when it is durable. Putting the same shard again
-// changes nothing; another content under the same ID is ErrExists. s and its
-// slices must not change until Put returns.
+// changes nothing; another content under the same ID is ErrExists. A damaged record is
+// replaced, and stays if that fails. s and its slices must not change until Put returns.
 func (l *Log) Put(ctx context.Context, s *Shard) error {
 	if err := s.ID.validate(); err != nil {
 		return err
@@ -112,7 +115,8 @@ func (l *Log) Put(ctx context.Context, s *Shard) error {
 	if err != nil {
 		return &redoubt.Error{Op: "store shard", Object: s.ID.String(), Err: err}
 	}
-	if ok {
+	r.invertGaps(s.Gaps, false)
+	if ok && !l.IsDamaged(s.ID) {
 		if old, err := l.header(p); err == nil {
 			// A head contains its own checksums, so all heads of one length have the same CRC.
 			head, err := l.ReadHead(s.ID)
@@ -125,7 +129,9 @@ func (l *Log) Put(ctx context.Context, s *Shard) error {
 		} else if errors.Is(err, secret.ErrNoKey) { // the stored shard is intact, and may differ
 			return &redoubt.Error{Op: "store shard", Object: s.ID.String(), Err: err}
 		}
-		if err := l.Forget(s.ID); err != nil {
+	}
+	if ok {
+		if r.kills, err = l.copies(s.ID); err != nil {
 			return err
 		}
 	}

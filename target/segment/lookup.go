@@ -185,9 +185,8 @@ func (l *Log) copies(id ID) ([]hit, error) {
 	}
 }
 
-// Forget drops the shard, so that the next Put stores it anew: for a shard that
-// was found rotten. Nothing is written; after a restart the rotten record is
-// back unless a later Put replaced it.
+// Forget drops the shard, so that the next Put stores it again. Nothing is written;
+// after a restart the record is back unless a later Put replaced it.
 func (l *Log) Forget(id ID) error {
 	for {
 		l.mu.RLock()
@@ -216,7 +215,8 @@ func (l *Log) forget(id ID, p place, old []hit, shape uint64) bool {
 		return false
 	}
 	l.headers.Remove(p)
-	if k, _ := l.key(id); l.open[k].place == p {
+	k, _ := l.key(id)
+	if delete(l.marks, k); l.open[k].place == p {
 		delete(l.open, k) // sealing marks its record
 	}
 	kill(old)

@@ -36,7 +36,7 @@ func Open(dir string, o Options) (*Log, error) {
 	if err != nil {
 		return fail(err)
 	}
-	l := &Log{o: o, dir: dir, pool: vfs.NewPool(o.FS, o.openFlag()), open: map[key]record{}, series: map[seriesName]uint32{}, files: map[uint64]*logFile{}, ranges: newRanges(o.CacheBytes / 8),
+	l := &Log{o: o, dir: dir, pool: vfs.NewPool(o.FS, o.openFlag()), open: map[key]record{}, marks: map[key]*mark{}, series: map[seriesName]uint32{}, files: map[uint64]*logFile{}, ranges: newRanges(o.CacheBytes / 8),
 		pages: cache.New[pageKey, []byte](o.CacheBytes / 2), directories: cache.New[uint64, *directory](o.CacheBytes / 4),
 		headers: cache.New[place, *header](o.CacheBytes / 8), queue: make(chan *request, 256), done: make(chan struct{})}
 	if err := l.loadAll(numbers); err != nil {
@@ -45,6 +45,7 @@ func Open(dir string, o Options) (*Log, error) {
 	w := &writer{l: l, appended: make(chan *batch, maxUnsynced)}
 	if len(numbers) > 0 {
 		w.number = numbers[len(numbers)-1]
+		l.lastAtOpen = w.number
 		if f := l.files[w.number]; f != nil {
 			w.key = f.key
 		}
@@ -251,7 +252,7 @@ func (s *scan) records(f vfs.File, n uint64, size, known int64) error {
 		if h.Offset+h.total() <= watermark {
 			continue
 		}
-		if err := checkBody(f, h); errors.Is(err, redoubt.ErrCorrupt) {
+		if err := checkBody(f, h, true); errors.Is(err, redoubt.ErrCorrupt) {
 			s.headers, s.end = s.headers[:i], h.Offset
 			break
 		} else if err != nil {
@@ -307,27 +308,32 @@ func readHeader(f vfs.File, n uint64, pos, size int64) (*header, error) {
 	return h, nil
 }
 
-func checkBody(f vfs.File, h *header) error {
+// checkBody verifies a record's head and shard. With withGaps, inverted checksums match too.
+func checkBody(f vfs.File, h *header, withGaps bool) error {
 	b := make([]byte, h.HeadLen+h.ShardLen)
 	if err := readFull(f, b, h.Offset+int64(h.Len)); err != nil {
 		return err
 	}
-	return h.checkParts(b)
+	return h.checkSums(b, func(got, want uint32) bool { return got == want || withGaps && got == ^want })
 }
 
 // checkParts verifies head and shard, which follow one another in b.
 func (h *header) checkParts(b []byte) error {
+	return h.checkSums(b, func(got, want uint32) bool { return got == want })
+}
+
+func (h *header) checkSums(b []byte, match func(got, want uint32) bool) error {
 	if h.Type == typeTombstone {
 		return nil // its header is all of it
 	}
 	bind := h.ID.bind()
-	if headSum(bind, b[:h.HeadLen]) != h.HeadCRC {
+	if !match(headSum(bind, b[:h.HeadLen]), h.HeadCRC) {
 		return corrupt("the segment's table of writes does not match its checksum")
 	}
 	data := b[h.HeadLen:]
 	for i, want := range h.Chunks {
 		at := i * int(h.ChunkSize)
-		if chunkSum(bind, i, data[at:min(at+int(h.ChunkSize), len(data))]) != want {
+		if !match(chunkSum(bind, i, data[at:min(at+int(h.ChunkSize), len(data))]), want) {
 			return corrupt("the shard's data does not match its checksum")
 		}
 	}

@@ -123,15 +123,22 @@ func (l *Log) readHead(id ID, p place) ([]byte, error) {
 	h, err := l.headerOf(id, p)
 	var b []byte
 	if err == nil {
-		b = make([]byte, h.HeadLen)
-		err = l.readAt(p, b, p.off+int64(h.Len))
-		h.decrypt(b, headAt)
-	}
-	if err == nil && headSum(id.bind(), b) != h.HeadCRC {
-		err = corrupt("the segment's table of writes does not match its checksum")
+		b, err = l.headAt(p, h)
 	}
 	if err != nil {
 		return nil, &redoubt.Error{Op: "read the metadata (the list of writes) of shard", Object: id.String(), Err: err}
+	}
+	return b, nil
+}
+
+// headAt reads and verifies the head of the record at p.
+func (l *Log) headAt(p place, h *header) ([]byte, error) {
+	b := make([]byte, h.HeadLen)
+	if err := l.readAt(p, b, p.off+int64(h.Len)); err != nil {
+		return nil, err
+	}
+	if h.decrypt(b, headAt); headSum(h.ID.bind(), b) != h.HeadCRC {
+		return nil, corrupt("the segment's table of writes does not match its checksum")
 	}
 	return b, nil
 }

@@ -32,9 +32,10 @@ type request struct {
 	h          *header
 	head, data []byte
 	from       *hit         // of a record that is moved: where it was read
-	kills      []hit        // of a tombstone: what it deletes in sealed files
+	kills      []hit        // what it deletes or replaces in sealed files
 	mem        []byte       // if encrypted, the whole record: room for the header, head, data and padding
 	fileKey    secret.KeyID // of a tombstone: if set, it must go into a file with this key
+	damaged    bool         // the record has gaps
 	err        chan error
 }
 
@@ -242,6 +243,9 @@ func (l *Log) apply(r *request) {
 		kill([]hit{*r.from})
 	}
 	kill(r.kills)
+	if delete(l.marks, k); r.damaged {
+		l.marks[k] = &mark{}
+	}
 	l.open[k] = record{place: r.h.place(), deleted: r.h.Type == typeTombstone}
 }
 

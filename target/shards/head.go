@@ -11,6 +11,7 @@ import (
 	"github.com/redoubt-dr/redoubt/ship"
 	"github.com/redoubt-dr/redoubt/target/index"
 	"github.com/redoubt-dr/redoubt/target/peers"
+	"github.com/redoubt-dr/redoubt/target/segment"
 )
 
 // Head returns the parsed head of a segment, from memory, this node's shard log
@@ -39,10 +40,7 @@ func (s *Site) fetchHead(ctx context.Context, sr index.Series, sg *catalog.Segme
 	}
 	for i, n := range sg.Nodes {
 		if n == s.o.Self {
-			id := ID(sr, sg, i)
-			b, err := s.o.Log.ReadHead(id)
-			s.noticeRot(id, err)
-			if d := try(b, err); d != nil {
+			if d := try(s.headHere(ID(sr, sg, i))); d != nil {
 				return d, nil
 			}
 		}
@@ -82,6 +80,15 @@ func readHint(err error, usual string) string {
 		return "the data is intact, but nodes lack the site's keys; to see how they get them back, run: redoubt key status"
 	}
 	return usual
+}
+
+// headHere returns the head that this node has stored beside a shard, even if the record's header is damaged.
+func (s *Site) headHere(id segment.ID) ([]byte, error) {
+	b, err := s.o.Log.ReadHead(id)
+	if s.noticeRot(id, err); segment.IsDamage(err) {
+		return s.o.Log.SalvageHead(id)
+	}
+	return b, err
 }
 
 // peerHead returns the head that another node has stored beside shard i.

@@ -73,6 +73,9 @@ func (s *Site) ReadVerified(ctx context.Context, sr index.Series, sg *catalog.Se
 }
 
 func (s *Site) partHere(r *partRequest) (slab.Part, error) {
+	if s.o.Log.IsDamaged(r.id) { // The catalog is about to say so too, and then nobody asks.
+		return slab.Part{}, redoubt.ErrCorrupt
+	}
 	b, err := s.o.Log.ReadPartOf(r.id, r.sum, r.off, r.n)
 	s.noticeRot(r.id, err)
 	return b, err

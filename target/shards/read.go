@@ -12,6 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/slab"
 	"github.com/redoubt-dr/redoubt/target/index"
 	"github.com/redoubt-dr/redoubt/target/peers"
+	"github.com/redoubt-dr/redoubt/target/segment"
 )
 
 // ReadShard returns a range of one shard, verified by the node that holds it.
@@ -50,7 +51,7 @@ func (s *Site) ReadForRepair(ctx context.Context, sr index.Series, sg *catalog.S
 // ReadRange returns bytes [off, off+n) of the encoded delta. They are a plain
 // range of one or two shards; what a node cannot give is computed from k other
 // shards. Shards for which avoid says so are not read; avoid may be nil. ErrUnavailable
-// if fewer than k shards can be read.
+// if a byte is good neither in its own shard nor in k others.
 func (s *Site) ReadRange(ctx context.Context, sr index.Series, sg *catalog.Segment, off, n uint32, avoid func(shard int) bool) ([]byte, error) {
 	b, err := s.ReadPart(ctx, sr, sg, off, n, avoid)
 	return b.Data, err
@@ -66,28 +67,14 @@ func (s *Site) ReadPart(ctx context.Context, sr index.Series, sg *catalog.Segmen
 		i := int(off / sg.ShardSize)
 		from := off % sg.ShardSize
 		part := min(end-off, sg.ShardSize-from)
-		var b slab.Part
-		err := errAvoided
-		allowed := avoid == nil || !avoid(i)
-		if allowed && s.WorthAsking(sg, i) {
-			b, err = s.readShard(ctx, sr, sg, i, from, part)
-		}
+		b, err := s.readOrCompute(ctx, sr, sg, i, from, part, avoid)
 		if err != nil {
-			s.decodes.Add(1)
-			var derr error
-			b = slab.Part{}
-			b.Data, derr = s.decode(ctx, sr, sg, i, from, part, avoid)
-			if derr != nil && errors.Is(err, errAvoided) && allowed {
-				b, derr = s.readShard(ctx, sr, sg, i, from, part) // its node was thought to be down: the last resort
+			err = s.asUnavailable(sr, sg, err)
+			hint := "too few of the segment's shards can be read; start the nodes that are down"
+			if sg.Lost() {
+				hint = "this range is lost, because too few shards of it remain; redoubt points marks the recovery points that lack data"
 			}
-			if derr != nil {
-				err = s.asUnavailable(sr, sg, errors.Join(derr, err))
-				hint := "too few of the segment's shards can be read; start the nodes that are down"
-				if sg.Lost() {
-					hint = "the segment is lost, because too few of its shards remain; choose another recovery point"
-				}
-				return slab.Part{}, &redoubt.Error{Op: "read segment", Object: SegmentName(sr, sg.Ordinal), Err: err, Hint: readHint(err, hint)}
-			}
+			return slab.Part{}, &redoubt.Error{Op: "read segment", Object: SegmentName(sr, sg.Ordinal), Err: err, Hint: readHint(err, hint)}
 		}
 		if part == n {
 			return b, nil // all of it: nothing to join
@@ -100,6 +87,36 @@ func (s *Site) ReadPart(ctx context.Context, sr index.Series, sg *catalog.Segmen
 		off += part
 	}
 	return slab.PartOf(out, out), nil
+}
+
+// readOrCompute returns a range of shard i: from its node, from k other shards, or from the good
+// parts of all.
+func (s *Site) readOrCompute(ctx context.Context, sr index.Series, sg *catalog.Segment, i int, off, n uint32, avoid func(int) bool) (b slab.Part, err error) {
+	err = errAvoided
+	allowed := avoid == nil || !avoid(i)
+	if allowed && s.WorthAsking(sg, i) {
+		if b, err = s.readShard(ctx, sr, sg, i, off, n); err == nil {
+			return b, nil
+		}
+	}
+	s.decodes.Add(1)
+	data, decodeErr := s.decode(ctx, sr, sg, i, off, n, avoid)
+	if decodeErr == nil {
+		return slab.Part{Data: data}, nil
+	}
+	if errors.Is(err, errAvoided) && allowed { // The shard is damaged elsewhere, or its node was thought to be down.
+		if b, err = s.readShard(ctx, sr, sg, i, off, n); err == nil {
+			return b, nil
+		}
+	}
+	if err = errors.Join(decodeErr, err); !segment.IsDamage(err) {
+		return slab.Part{}, err
+	}
+	data, combineErr := s.combine(ctx, sr, sg, i, off, n, avoid)
+	if combineErr != nil {
+		return slab.Part{}, errors.Join(combineErr, err)
+	}
+	return slab.Part{Data: data}, nil
 }
 
 // ErrMissing means that nodes lack shards of a segment that the catalog lists.
@@ -183,6 +200,9 @@ func (s *Site) gather(ctx context.Context, sr index.Series, sg *catalog.Segment,
 				return shards, nil
 			}
 		}
+	}
+	if len(errs) == 0 {
+		return nil, fmt.Errorf("the segment has too few other shards: %w", redoubt.ErrUnavailable)
 	}
 	return nil, fmt.Errorf("only %d of the %d required shards can be read: %w: %w", have, sg.K, redoubt.ErrUnavailable, errors.Join(errs...))
 }

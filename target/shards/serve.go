@@ -2,7 +2,9 @@ package shards
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"syscall"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
@@ -36,6 +38,8 @@ func (s *Site) Serve() {
 	s.o.Peers.HandleLent(methodRead, s.serveRead)
 	s.o.Peers.Handle(methodHead, s.serveHead)
 	s.o.Peers.Handle(methodHave, s.serveHave)
+	s.o.Peers.Handle(methodGaps, s.serveGaps)
+	s.o.Peers.Handle(methodSalvage, s.serveSalvage)
 	s.o.Peers.Handle(methodSum, s.serveSum)
 	s.o.Peers.HandleLent(methodPart, s.servePart)
 	s.o.Peers.HandleBorrowed(methodPut, s.servePut)
@@ -71,7 +75,9 @@ func (s *Site) serveRead(ctx context.Context, body []byte) (slab.Part, error) {
 		defer release()
 	}
 	b, err := s.o.Log.ReadPart(r.ID, r.Off, r.N)
-	s.noticeRot(r.ID, err)
+	if s.noticeRot(r.ID, err); errors.Is(err, syscall.EIO) { // The caller must learn that other parts may be good.
+		err = fmt.Errorf("%w: %w", err, redoubt.ErrCorrupt)
+	}
 	return b, err
 }
 
@@ -80,7 +86,5 @@ func (s *Site) serveHead(_ context.Context, body []byte) ([]byte, error) {
 	if _, err := peers.Decode(body, &r); err != nil {
 		return nil, err
 	}
-	b, err := s.o.Log.ReadHead(r.ID)
-	s.noticeRot(r.ID, err)
-	return b, err
+	return s.headHere(r.ID)
 }

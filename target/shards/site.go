@@ -31,8 +31,8 @@ type Options struct {
 	Logger    *slog.Logger
 	HeadBytes int64 // bound on parsed heads and the checksums of shards in memory
 
-	// Rotten is told of a shard of this node that was found rotten. It calls
-	// forget, and has the shard built again unless that fails.
+	// Rotten is told of a shard of this node that was found damaged. It calls
+	// forget, which marks the shard, and has it repaired unless that fails.
 	Rotten func(id segment.ID, forget func() error) error
 	// Help lets a read of n bytes for another node's repair pass; release ends it.
 	Help func(ctx context.Context, n int64) (release func(), err error)
@@ -46,6 +46,7 @@ type Site struct {
 	layouts layouts
 	heads   *cache.Cache[headKey, *ship.Delta]
 	sums    *cache.Cache[headKey, shardSums]
+	losses  *cache.Cache[lossKey, knownLoss]
 
 	deafUntil atomic.Int64 // Unix nanoseconds; see Outdated
 
@@ -59,9 +60,13 @@ type headKey struct {
 	crc     uint32
 }
 
+// lossBytes bounds the memory for what is known to be lost of segments.
+const lossBytes = 8 << 20
+
 // New returns the site as the node sees it. Nothing is served before Serve.
 func New(o Options) *Site {
-	return &Site{Coders: NewCoders(), o: o, heads: cache.New[headKey, *ship.Delta](o.HeadBytes - o.HeadBytes/8), sums: cache.New[headKey, shardSums](o.HeadBytes / 8)}
+	return &Site{Coders: NewCoders(), o: o, heads: cache.New[headKey, *ship.Delta](o.HeadBytes - o.HeadBytes/8), sums: cache.New[headKey, shardSums](o.HeadBytes / 8),
+		losses: cache.New[lossKey, knownLoss](lossBytes)}
 }
 
 // Stats are figures since the site was made.

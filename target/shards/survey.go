@@ -223,7 +223,7 @@ func (s *Site) have(ctx context.Context, r haveRequest) ([]byte, error) {
 		}
 		id := segment.ID{Group: r.Series.Group, UUID: r.Series.UUID, Epoch: r.Series.Epoch, Ordinal: name.Ordinal, Shard: name.Shard, CRC: name.CRC}
 		found, err := s.o.Log.Has(id)
-		if found && !proven {
+		if found = found && !s.o.Log.IsDamaged(id); found && !proven {
 			_, err = s.o.Log.ReadRange(id, 0, 1)
 			s.noticeRot(id, err)
 			lacksKey = lacksKey || errors.Is(err, secret.ErrNoKey) // Some shards may be unencrypted.

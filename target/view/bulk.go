@@ -252,7 +252,15 @@ func (v *View) loads(ctx context.Context, d redoubt.DiskID, ls []*load, start fu
 					}
 					return nil
 				})
-				finish(st, ferr)
+				if !partMayBeGood(ferr) {
+					finish(st, ferr)
+					return
+				}
+				for _, b := range st.blocks { // The damage may be in bytes that nobody wants.
+					for _, w := range of(st, b) {
+						w.finish(v.fillAlone(ctx, w))
+					}
+				}
 			})
 		}
 		if err != nil {
@@ -262,6 +270,17 @@ func (v *View) loads(ctx context.Context, d redoubt.DiskID, ls []*load, start fu
 	for _, l := range ls {
 		l.finish(err)
 	}
+}
+
+// fillAlone fetches only one piece of a load, unless the load has failed already.
+func (v *View) fillAlone(ctx context.Context, w want) error {
+	w.mu.Lock()
+	err := w.err
+	w.mu.Unlock()
+	if err != nil {
+		return err
+	}
+	return v.fill(ctx, w.q, w.p[w.q.Extent.Off-w.Off:][:w.q.Extent.Len], false)
 }
 
 // readBulk fills p like ReadAt, with few large fetches and without the cache.

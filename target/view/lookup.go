@@ -92,13 +92,19 @@ func (v *View) withSegments(ctx context.Context, d redoubt.DiskID, x redoubt.Ext
 
 // Lookup returns the pieces that cover a range, in order and without gaps. It reads no data.
 func (v *View) Lookup(ctx context.Context, d redoubt.DiskID, x redoubt.Extent) (pieces []index.Piece, err error) {
+	return v.lookup(ctx, d, x, nil)
+}
+
+// lookup is Lookup with a tolerance for unreadable heads. Such a pack counts as having the newest
+// write that it can have, in all of its extent.
+func (v *View) lookup(ctx context.Context, d redoubt.DiskID, x redoubt.Extent, tolerate index.Tolerance) (pieces []index.Piece, err error) {
 	err = v.retry(ctx, func() error {
 		packs, err := v.withSegments(ctx, d, x, func(p *index.Prefix) (err error) {
-			pieces, err = p.Lookup(ctx, d, x)
+			pieces, err = p.LookupTolerating(ctx, d, x, tolerate)
 			return err
 		})
 		if err == nil {
-			pieces, err = v.addPacks(ctx, pieces, packs, x)
+			pieces, err = v.addPacks(ctx, pieces, packs, x, tolerate)
 		}
 		return err
 	})
@@ -107,7 +113,7 @@ func (v *View) Lookup(ctx context.Context, d redoubt.DiskID, x redoubt.Extent) (
 
 // addPacks replaces pieces with the newer versions in packs. It begins with the newest pack, and
 // skips those that cannot have any.
-func (v *View) addPacks(ctx context.Context, pieces []index.Piece, packs []catalog.SeenPack, x redoubt.Extent) ([]index.Piece, error) {
+func (v *View) addPacks(ctx context.Context, pieces []index.Piece, packs []catalog.SeenPack, x redoubt.Extent, tolerate index.Tolerance) ([]index.Piece, error) {
 	newest := func(p *catalog.SeenPack) redoubt.LSN { return min(p.Last, p.Shared) }
 	slices.SortFunc(packs, func(a, b catalog.SeenPack) int { return cmp.Compare(newest(&b), newest(&a)) })
 	var spare []index.Piece
@@ -116,13 +122,25 @@ func (v *View) addPacks(ctx context.Context, pieces []index.Piece, packs []catal
 		if !slices.ContainsFunc(pieces, func(q index.Piece) bool { return age(&q) < newest(p) && q.Extent.Overlaps(p.Extent) }) {
 			continue
 		}
-		head, err := v.r.o.Shards.PackHead(ctx, &v.group, p.Ordinal)
+		entries, err := v.packEntries(ctx, p, x, tolerate)
 		if err != nil {
 			return nil, err
 		}
-		pieces, spare = v.overlay(spare[:0], pieces, p, head.Around(x)), pieces
+		pieces, spare = v.overlay(spare[:0], pieces, p, entries), pieces
 	}
 	return pieces, nil
+}
+
+// packEntries returns the entries of a pack around x.
+func (v *View) packEntries(ctx context.Context, p *catalog.SeenPack, x redoubt.Extent, tolerate index.Tolerance) ([]ship.Entry, error) {
+	head, err := v.r.o.Shards.PackHead(ctx, &v.group, p.Ordinal)
+	switch {
+	case err == nil:
+		return head.Around(x), nil
+	case tolerate != nil && tolerate(v.series(v.group.PackEpoch()), p.Ordinal, err):
+		return []ship.Entry{{LSN: min(p.Last, p.Shared), Kind: redoubt.KindWrite, Extent: p.Extent, Block: index.UnknownBlock}}, nil
+	}
+	return nil, err
 }
 
 // age orders pieces by their writes. Segments are newer than all packs.
@@ -165,7 +183,7 @@ func (v *View) pieceOf(p *catalog.SeenPack, e *ship.Entry) index.Piece {
 	if p.Until != 0 {
 		q.Until.LSN = min(p.Until, cmp.Or(e.Until(), p.Until))
 	}
-	if q.Ref = (index.Ref{Epoch: v.group.PackEpoch(), Ordinal: p.Ordinal}); e.HasData() {
+	if q.Ref = (index.Ref{Epoch: v.group.PackEpoch(), Ordinal: p.Ordinal}); !e.Kind.Zeroes() {
 		q.Kind, q.Ref.Block, q.Ref.BlockOff, q.Ref.Len, q.Ref.CRC = index.Data, e.Block, e.BlockOff, e.DataLen, e.CRC
 	}
 	return q
@@ -189,7 +207,7 @@ func appendPiece(out []index.Piece, q index.Piece) []index.Piece {
 }
 
 // nextData returns the next extent at or after from that holds data, at most maxLen bytes of it.
-// ok is false if there is none below limit.
+// ok is false if there is none below limit. What an unreadable head may describe counts as data.
 func (v *View) nextData(ctx context.Context, d redoubt.DiskID, from, limit, maxLen uint64) (x redoubt.Extent, ok bool, _ error) {
 	// The windows grow, so that a long hole takes few steps and nearby data few packs.
 	for window := uint64(nextDataMax); from < limit; {
@@ -201,7 +219,7 @@ func (v *View) nextData(ctx context.Context, d redoubt.DiskID, from, limit, maxL
 			from, window = at, 8*window
 			continue
 		}
-		pieces, err := v.Lookup(ctx, d, redoubt.Extent{Off: at, Len: min(maxLen, limit-at)})
+		pieces, err := v.lookup(ctx, d, redoubt.Extent{Off: at, Len: min(maxLen, limit-at)}, headUnreadable)
 		if err != nil {
 			return x, false, err
 		}
@@ -225,7 +243,7 @@ func (v *View) nextData(ctx context.Context, d redoubt.DiskID, from, limit, maxL
 func (v *View) firstData(ctx context.Context, d redoubt.DiskID, x redoubt.Extent) (at uint64, err error) {
 	err = v.retry(ctx, func() error {
 		packs, err := v.withSegments(ctx, d, x, func(p *index.Prefix) (err error) {
-			at, err = p.FirstData(ctx, d, x.Off, x.End())
+			at, err = p.FirstDataTolerating(ctx, d, x.Off, x.End(), headUnreadable)
 			return err
 		})
 		if err != nil {
@@ -236,12 +254,11 @@ func (v *View) firstData(ctx context.Context, d redoubt.DiskID, x redoubt.Extent
 			if !p.HasData || max(p.Extent.Off, x.Off) >= at {
 				continue
 			}
-			head, err := v.r.o.Shards.PackHead(ctx, &v.group, p.Ordinal)
+			entries, err := v.packEntries(ctx, &p, x, headUnreadable)
 			if err != nil {
 				return err
 			}
-			entries := head.Around(x)
-			if i := slices.IndexFunc(entries, func(e ship.Entry) bool { return e.HasData() && e.SeenAt(p.Shared) && e.Extent.Overlaps(x) }); i >= 0 {
+			if i := slices.IndexFunc(entries, func(e ship.Entry) bool { return !e.Kind.Zeroes() && e.SeenAt(p.Shared) && e.Extent.Overlaps(x) }); i >= 0 {
 				at = min(at, max(entries[i].Extent.Off, x.Off))
 			}
 		}

@@ -176,10 +176,18 @@ func (v *View) fill(ctx context.Context, q *index.Piece, dst []byte, whole bool)
 		}
 	}
 	b, err := v.r.block(ctx, k)
+	if whole && partMayBeGood(err) && v.r.readPart(ctx, k, q, dst) == nil {
+		return nil
+	}
 	if err != nil {
 		return err
 	}
 	return b.copyPiece(q, dst)
+}
+
+// partMayBeGood reports whether a smaller read may succeed where one has failed with err.
+func partMayBeGood(err error) bool {
+	return errors.Is(err, redoubt.ErrCorrupt) || errors.Is(err, redoubt.ErrUnavailable)
 }
 
 // NextData returns the next extent at or after from that may hold anything but
