@@ -36,6 +36,9 @@ func TestLostSegmentsAreSaidAndShippedAgain(t *testing.T) {
 	b.must(b.site.Source.Start())
 	b.healthSays(last, "redundancy", "the newest point is intact")
 	b.sameAtBothSites()
+	if points := b.points(); !points[0].Unreadable || points[len(points)-1].Unreadable {
+		t.Errorf("the oldest point must be marked as unreadable, and the newest must not: %v", points)
+	}
 	b.healthIs(b.site.Source, "Normal", "")
 	b.must(b.site.Call(b.ctx, last, nil, "retention", "accept-loss", groupName))
 	b.healthIs(last, "Normal", "")

@@ -3935,19 +3935,20 @@ func (x *ListPointsRequest) GetAround() *timestamppb.Timestamp {
 }
 
 type ListPointsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Points        []*Point               `protobuf:"bytes,1,rep,name=points,proto3" json:"points,omitempty"`     // newest first
-	Earliest      *Point                 `protobuf:"bytes,2,opt,name=earliest,proto3" json:"earliest,omitempty"` // unset if there is no point
-	Latest        *Point                 `protobuf:"bytes,3,opt,name=latest,proto3" json:"latest,omitempty"`
-	Truncated     bool                   `protobuf:"varint,4,opt,name=truncated,proto3" json:"truncated,omitempty"`                            // there are more
-	Tiers         []*RetentionTier       `protobuf:"bytes,5,rep,name=tiers,proto3" json:"tiers,omitempty"`                                     // youngest first
-	Gaps          []*Gap                 `protobuf:"bytes,75,rep,name=gaps,proto3" json:"gaps,omitempty"`                                      // stretches without points, newest first
-	NoLeader      bool                   `protobuf:"varint,91,opt,name=no_leader,json=noLeader,proto3" json:"no_leader,omitempty"`             // read without one, from the node's own copy of the catalog: newer points may be missing
-	OverlaySpans  []*OverlaySpan         `protobuf:"bytes,100,rep,name=overlay_spans,json=overlaySpans,proto3" json:"overlay_spans,omitempty"` // newest first
-	Suspicions    []*Suspicion           `protobuf:"bytes,130,rep,name=suspicions,proto3" json:"suspicions,omitempty"`                         // that were not dismissed, oldest first
-	Archived      []*ArchivedPoint       `protobuf:"bytes,170,rep,name=archived,proto3" json:"archived,omitempty"`                             // the newest, or those nearest to around; they may have been pruned at the site
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	Points            []*Point               `protobuf:"bytes,1,rep,name=points,proto3" json:"points,omitempty"`     // newest first
+	Earliest          *Point                 `protobuf:"bytes,2,opt,name=earliest,proto3" json:"earliest,omitempty"` // unset if there is no point
+	Latest            *Point                 `protobuf:"bytes,3,opt,name=latest,proto3" json:"latest,omitempty"`
+	Truncated         bool                   `protobuf:"varint,4,opt,name=truncated,proto3" json:"truncated,omitempty"`                                           // there are more
+	Tiers             []*RetentionTier       `protobuf:"bytes,5,rep,name=tiers,proto3" json:"tiers,omitempty"`                                                    // youngest first
+	Gaps              []*Gap                 `protobuf:"bytes,75,rep,name=gaps,proto3" json:"gaps,omitempty"`                                                     // stretches without points, newest first
+	NoLeader          bool                   `protobuf:"varint,91,opt,name=no_leader,json=noLeader,proto3" json:"no_leader,omitempty"`                            // read without one, from the node's own copy of the catalog: newer points may be missing
+	OverlaySpans      []*OverlaySpan         `protobuf:"bytes,100,rep,name=overlay_spans,json=overlaySpans,proto3" json:"overlay_spans,omitempty"`                // newest first
+	Suspicions        []*Suspicion           `protobuf:"bytes,130,rep,name=suspicions,proto3" json:"suspicions,omitempty"`                                        // that were not dismissed, oldest first
+	Archived          []*ArchivedPoint       `protobuf:"bytes,170,rep,name=archived,proto3" json:"archived,omitempty"`                                            // the newest, or those nearest to around; they may have been pruned at the site
+	UnreadableUnknown string                 `protobuf:"bytes,190,opt,name=unreadable_unknown,json=unreadableUnknown,proto3" json:"unreadable_unknown,omitempty"` // why Point.unreadable could not be determined, although data is lost
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *ListPointsResponse) Reset() {
@@ -4050,6 +4051,13 @@ func (x *ListPointsResponse) GetArchived() []*ArchivedPoint {
 	return nil
 }
 
+func (x *ListPointsResponse) GetUnreadableUnknown() string {
+	if x != nil {
+		return x.UnreadableUnknown
+	}
+	return ""
+}
+
 // Point is a stretch of writes that were committed together. Every write of
 // it, first_lsn to position.lsn, can be opened.
 type Point struct {
@@ -4067,6 +4075,7 @@ type Point struct {
 	Disks         []*PointDisk           `protobuf:"bytes,86,rep,name=disks,proto3" json:"disks,omitempty"`                                 // at position; empty: the group's disks of now
 	Inconsistent  bool                   `protobuf:"varint,100,opt,name=inconsistent,proto3" json:"inconsistent,omitempty"`                 // some or all points of the stretch lie in an OverlaySpan
 	Suspect       bool                   `protobuf:"varint,130,opt,name=suspect,proto3" json:"suspect,omitempty"`                           // position is later than the clean point of an open suspicion
+	Unreadable    bool                   `protobuf:"varint,190,opt,name=unreadable,proto3" json:"unreadable,omitempty"`                     // some range of a disk is lost at position
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4188,6 +4197,13 @@ func (x *Point) GetInconsistent() bool {
 func (x *Point) GetSuspect() bool {
 	if x != nil {
 		return x.Suspect
+	}
+	return false
+}
+
+func (x *Point) GetUnreadable() bool {
+	if x != nil {
+		return x.Unreadable
 	}
 	return false
 }
@@ -9814,7 +9830,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x11ListPointsRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\rR\x05limit\x122\n" +
-	"\x06around\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x06around\"\x88\x04\n" +
+	"\x06around\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x06around\"\xb8\x04\n" +
 	"\x12ListPointsResponse\x12/\n" +
 	"\x06points\x18\x01 \x03(\v2\x17.redoubt.admin.v1.PointR\x06points\x123\n" +
 	"\bearliest\x18\x02 \x01(\v2\x17.redoubt.admin.v1.PointR\bearliest\x12/\n" +
@@ -9827,7 +9843,8 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"suspicions\x18\x82\x01 \x03(\v2\x1b.redoubt.admin.v1.SuspicionR\n" +
 	"suspicions\x12<\n" +
-	"\barchived\x18\xaa\x01 \x03(\v2\x1f.redoubt.admin.v1.ArchivedPointR\barchived\"\xe5\x03\n" +
+	"\barchived\x18\xaa\x01 \x03(\v2\x1f.redoubt.admin.v1.ArchivedPointR\barchived\x12.\n" +
+	"\x12unreadable_unknown\x18\xbe\x01 \x01(\tR\x11unreadableUnknown\"\x86\x04\n" +
 	"\x05Point\x126\n" +
 	"\bposition\x18\x01 \x01(\v2\x1a.redoubt.admin.v1.PositionR\bposition\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1b\n" +
@@ -9842,7 +9859,10 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x04tier\x18\b \x01(\tR\x04tier\x121\n" +
 	"\x05disks\x18V \x03(\v2\x1b.redoubt.admin.v1.PointDiskR\x05disks\x12\"\n" +
 	"\finconsistent\x18d \x01(\bR\finconsistent\x12\x19\n" +
-	"\asuspect\x18\x82\x01 \x01(\bR\asuspect\"r\n" +
+	"\asuspect\x18\x82\x01 \x01(\bR\asuspect\x12\x1f\n" +
+	"\n" +
+	"unreadable\x18\xbe\x01 \x01(\bR\n" +
+	"unreadable\"r\n" +
 	"\x12AddBookmarkRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x122\n" +

@@ -24,8 +24,9 @@ func pointsCommand(a *app) *cobra.Command {
 GAP is the time since the previous point, and KEPT FOR is the retention tier (a rule such as 1m=3d) or pin that
 keeps the point. DISKS appears if a point has different disks than the group has now. INCONSISTENT marks
 points written while a VM had an external snapshot; their disks may not be crash-consistent. SUSPECT marks
-points that may hold files encrypted by ransomware. Further tables list the periods without recovery points,
-and the contents of each retention tier.`,
+points that may hold files encrypted by ransomware. DATA LOST marks points of which some range of a disk
+cannot be read, because the stored data is damaged; the rest can. Further tables list the periods without
+recovery points, and the contents of each retention tier.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			if limit == 0 {
 				return usage(c, "omit --limit to list 20 recovery points", "--limit must be at least 1")
@@ -73,10 +74,13 @@ func printPoints(w io.Writer, r *adminv1.ListPointsResponse) {
 			stored = iec(p.StoredBytes)
 		}
 		rows = append(rows, []string{position(p.Position), stamp(p.Time), number(p.FirstLsn), age(p.Time, p.FirstTime), gap, stored,
-			yes(p.Degraded), p.Tier, bookmarkName(p), p.Checked, pointDisks(p), yes(p.Inconsistent), yes(p.Suspect)})
+			yes(p.Degraded), p.Tier, bookmarkName(p), p.Checked, pointDisks(p), yes(p.Inconsistent), yes(p.Suspect), yes(p.Unreadable)})
 	}
-	head := []string{"POINT", "TIME", "FROM LSN", "SPAN", "GAP", "STORED", "DEGRADED", "KEPT FOR", "BOOKMARK", "CHECKED", "DISKS", "INCONSISTENT", "SUSPECT"}
-	printTable(w, head, rows, []string{"DISKS", "INCONSISTENT", "SUSPECT"}, "FROM LSN", "SPAN", "GAP", "STORED", "KEPT FOR")
+	head := []string{"POINT", "TIME", "FROM LSN", "SPAN", "GAP", "STORED", "DEGRADED", "KEPT FOR", "BOOKMARK", "CHECKED", "DISKS", "INCONSISTENT", "SUSPECT", "DATA LOST"}
+	printTable(w, head, rows, []string{"DISKS", "INCONSISTENT", "SUSPECT", "DATA LOST"}, "FROM LSN", "SPAN", "GAP", "STORED", "KEPT FOR")
+	if r.UnreadableUnknown != "" {
+		printNote(w, "stored data is lost, but it is not known which of these points lack it: %s", r.UnreadableUnknown)
+	}
 	if len(r.Suspicions) > 0 {
 		fmt.Fprintln(w)
 		printSuspicions(w, r.Suspicions)

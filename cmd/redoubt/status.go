@@ -192,12 +192,12 @@ func concerns(n *adminv1.NodeInfo, g *adminv1.Group) []string {
 		add("read-only: %s", g.ReadOnlyReason)
 	}
 	if n := g.GetRedundancy().GetAcceptedSegments(); n > 0 {
-		add("accepted loss: older recovery points that need any of %d lost segments cannot be read", n)
+		add("accepted loss: older recovery points that need the lost parts of %d segments cannot be read completely", n)
 	}
 	if r := g.GetRedundancy(); r != nil && r.DegradedSegments > 0 {
 		add("degraded: %d of %d segments lack some of their %d+%d shards", r.DegradedSegments, r.Segments, r.Data, r.Parity)
 		if r.LostSegments > 0 {
-			add("%d of these segments cannot be recovered: too few of their shards are left", r.LostSegments)
+			add("%d of these segments cannot be recovered in full: too few of their shards are intact", r.LostSegments)
 			for _, reason := range g.GetHealth().GetReasons() {
 				if reason.Code == health.SegmentsLost.Code && reason.ReportedBy == "" {
 					add("hint: %s", reason.Hint)

@@ -44,6 +44,9 @@ func (r *Repairer) restore(ctx context.Context, sr index.Series, sg *catalog.Seg
 			return errPartlyLost
 		}
 	}
+	if _, err := r.o.Shards.Head(ctx, sr, sg); err != nil { // before it takes a share of the rate
+		return err
+	}
 	if err := r.pace.Wait(ctx, int64(sg.ShardSize)); err != nil {
 		return err
 	}

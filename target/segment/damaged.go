@@ -231,7 +231,7 @@ func (r *request) invertGaps(gaps []redoubt.Extent, noHead bool) {
 // moveDamaged writes what is left of a record again, after reading it has failed with cause.
 func (l *Log) moveDamaged(ctx context.Context, i *Info, from *hit, cause error) error {
 	if !l.IsDamaged(i.ID) {
-		l.o.Logger.Error("a stored shard is damaged; it will be repaired if the other shards allow that", "shard", i.ID.String(), "err", cause)
+		l.o.Logger.Error("a stored shard is damaged; only its intact parts are used until it is repaired", "shard", i.ID.String(), "err", cause)
 		if l.MarkDamaged(i.ID); !errors.Is(cause, redoubt.ErrCorrupt) {
 			return cause // The disk may be able to read it next time.
 		}

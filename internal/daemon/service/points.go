@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -77,8 +78,31 @@ func (s *points) ListPoints(ctx context.Context, r *adminv1.ListPointsRequest) (
 	s.target.markSuspicions(id, out)
 	if latest, earliest := list(0, 1), list(all.Len()-1, 1); err == nil {
 		out.Latest, out.Earliest = latest[0], earliest[0]
+		s.markUnreadable(ctx, id, out)
 	}
 	return out, err
+}
+
+// markLimit bounds the search for lost ranges, so that the points are listed even after a large loss.
+const markLimit = 10 * time.Second
+
+// markUnreadable marks the points that lack a range of a disk.
+func (s *points) markUnreadable(ctx context.Context, id redoubt.GroupID, out *adminv1.ListPointsResponse) {
+	ctx, cancel := context.WithTimeout(ctx, markLimit)
+	defer cancel()
+	all := slices.Concat([]*adminv1.Point{out.Latest}, out.Points, []*adminv1.Point{out.Earliest})
+	slices.Reverse(all)
+	var positions []redoubt.Position
+	for _, p := range all {
+		positions = append(positions, admin.ToPosition(p.Position))
+	}
+	incomplete, err := s.target.Store.IncompletePoints(ctx, id, positions)
+	if err != nil {
+		out.UnreadableUnknown = errtext.Describe(err)
+	}
+	for i := range incomplete {
+		all[i].Unreadable = incomplete[i]
+	}
 }
 
 // point tells of a point of a group that has the disks now.

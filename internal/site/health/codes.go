@@ -343,7 +343,7 @@ var (
 		"{count} of {all} segments have no redundancy left: if one more shard is lost, they cannot be read",
 		Degraded.hint)
 	SegmentsLost = Degraded.variant(Critical,
-		"{count} of {all} segments are lost, because too few of their shards remain; recovery points that need them cannot be read",
+		"{count} of {all} segments are lost in whole or in part, because too few intact shards remain; recovery points that need the lost parts cannot be read completely",
 		"the host sends again what the newest point lacks. If it does not, and its disks are intact, run `redoubt resync {group}`. Then run `redoubt retention accept-loss {group}`. "+
 			"If you need no old point, and the group has no lock or hold and the site does not delay deletions, you can instead run `redoubt group "+
 			"unprotect {group} --delete-points`, then redoubt group protect {group}. If the resync cannot finish, delete the "+
@@ -356,8 +356,8 @@ var (
 			"Otherwise restore the unreadable files from a backup, or from an earlier recovery point that you open with `redoubt failover test {group} --at TIME`. "+
 			"Once the lost blocks have been overwritten or discarded, run `redoubt retention accept-loss {group}`")
 	OldSegmentsLost = Degraded.variant(Warning,
-		"{count} of {all} segments are lost: older recovery points that need them cannot be read, but the newest point is intact",
-		"to give up these points and clear this warning, run redoubt retention accept-loss {group}")
+		"{count} of {all} segments are lost in whole or in part: older recovery points may lack data, but the newest point is intact",
+		"`redoubt points {group}` marks these points; to give them up and clear this warning, run redoubt retention accept-loss {group}")
 	Unreadable = define("unreadable", Critical, troubleshooting,
 		"the newest recovery point cannot be opened on this node: {error}",
 		Degraded.hint+"; to try an earlier recovery point, run redoubt failover test {group} --at TIME")
