@@ -43,7 +43,7 @@ func openFolder(ctx context.Context, f Folder, c *catalog.Catalog, keys secret.G
 	server := rpc.NewServer(log)
 	s := shards.New(shards.Options{Self: f.ID, Log: l, Catalog: c, Cluster: still{}, Logger: log, HeadBytes: 32 << 20,
 		Peers:  peers.New(ctx, peers.Options{Self: f.ID, Catalog: c, Pool: pool, RPC: server, Logger: log, Now: time.Now}),
-		Rotten: func(segment.ID, func() error) error { return nil }, // nobody mends it
+		Rotten: func(_ segment.ID, mark func() error) error { return mark() }, // Nothing is repaired, and the mark is only in memory.
 		Help:   func(context.Context, int64) (func(), error) { return func() {}, nil }})
 	s.Serve()
 	return &folder{log: l, shards: s, rpc: server}, nil
