@@ -175,6 +175,11 @@ func (b *flipBed) pairCases() (out []flipCase) {
 		add("IV and data", bitFlip{other.file, other.iv}, data(own, at))
 		add("two IVs", bitFlip{own.file, own.iv}, bitFlip{parity.file, parity.iv})
 	}
+	var alternating []bitFlip // No two shards are good in all of a write that spans two chunks.
+	for i := range own.chunks() {
+		alternating = append(alternating, data(b.pack.records[i%3], i*chunkBytes))
+	}
+	add("each stripe in another shard", alternating...)
 	own, at = b.place(b.segment, true)
 	add("one stripe of a segment", data(own, at), data(b.segment.records[2], at))
 	for i := range 3 {
