@@ -16,3 +16,12 @@ func (g *Group) WriteIf(ctx context.Context, d redoubt.DiskID, data []byte, off 
 	}
 	return g.submit(submission{ws: ws, ctx: ctx, prepare: func([]redoubt.Write) error { return allowed() }})
 }
+
+// TrimIf is like WriteIf, but makes a range of any length read as zeros.
+func (g *Group) TrimIf(ctx context.Context, d redoubt.DiskID, e redoubt.Extent, allowed func() error) error {
+	ws := []redoubt.Write{{Disk: d, Kind: redoubt.KindTrim, Extent: e}}
+	if err := g.check(&ws[0], 0); err != nil {
+		return err
+	}
+	return g.submit(submission{ws: ws, ctx: ctx, prepare: func([]redoubt.Write) error { return allowed() }})
+}

@@ -12,13 +12,19 @@ package compare
 //     checksum, and the data must match it. Other data is sent only from a disk that is trusted.
 //  4. It journals the data, unless a client has written there since the point.
 //
+// If the list of a segment's writes is lost too, so is everything that they may have covered. Holes and
+// zeros in such a range are sent as trims, or a thin disk would fill up.
+//
 // Nothing is stored about the progress. After a failure or a restart, step 1 finds what is left.
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"sort"
 	"time"
@@ -37,7 +43,7 @@ const (
 
 // LostWrite is data that a recovery point cannot read.
 type LostWrite struct {
-	// Lost are sorted ranges, all within redoubt.MaxWriteData bytes.
+	// Lost are sorted ranges. Without Whole, there is one, of any length.
 	Lost []redoubt.Extent `json:"lost"`
 	// Whole includes them, and has the checksum CRC. It is empty if the server knows no checksum.
 	Whole redoubt.Extent `json:"whole,omitzero"`
@@ -46,10 +52,7 @@ type LostWrite struct {
 
 // span returns the whole blocks that must be read for w.
 func (w *LostWrite) span(d redoubt.Disk) redoubt.Extent {
-	e := w.Whole
-	if e.Empty() {
-		e = redoubt.Extent{Off: w.Lost[0].Off, Len: w.Lost[len(w.Lost)-1].End() - w.Lost[0].Off}
-	}
+	e := cmp.Or(w.Whole, w.Lost[0])
 	return extents.Widen([]redoubt.Extent{e}, LeafSize)[0].Intersect(redoubt.Extent{Len: d.Size})
 }
 
@@ -62,7 +65,7 @@ func (w *LostWrite) valid(d redoubt.Disk) bool {
 		end = e.End()
 	}
 	if w.Whole.Empty() {
-		return len(w.Lost) > 0 && end-w.Lost[0].Off <= redoubt.MaxWriteData
+		return len(w.Lost) == 1
 	}
 	return len(w.Lost) > 0 && w.Whole.Within(d.Size) && end <= w.Whole.End() && w.Whole.Len <= redoubt.MaxWriteData
 }
@@ -128,8 +131,13 @@ type HealOptions struct {
 	Trusted func(redoubt.DiskID) bool
 	// Missing, if set, returns the sorted parts of a range that the writer has no copy of.
 	Missing func(redoubt.DiskID, redoubt.Extent) []redoubt.Extent
-	// Send is blockdev.Group.WriteIf, or replicates the range in another way.
-	Send func(ctx context.Context, d redoubt.DiskID, data []byte, off uint64, allowed func() error) error
+	Sender  Rewriter
+}
+
+// Rewriter replicates ranges as they are, unless allowed returns an error. A blockdev.Group is one.
+type Rewriter interface {
+	WriteIf(ctx context.Context, d redoubt.DiskID, data []byte, off uint64, allowed func() error) error
+	TrimIf(ctx context.Context, d redoubt.DiskID, e redoubt.Extent, allowed func() error) error
 }
 
 // Healing is one sweep over a group's disks. The zero value is its beginning.
@@ -138,7 +146,7 @@ type Healing struct {
 	Off  uint64
 	Done bool
 
-	Sent      uint64 // bytes
+	Sent      uint64 // bytes, including trims
 	Unchecked uint64 // those of them that no checksum has confirmed
 
 	// What could not be sent.
@@ -194,7 +202,8 @@ func (h *Healing) Step(ctx context.Context, c *Client, o HealOptions) (redoubt.P
 	if d.ID != h.Disk {
 		h.Disk, h.Off = d.ID, 0
 	}
-	lost, err := c.listLost(d, h.Off, uint64(max(o.JournalBytes/8, 1)))
+	budget := uint64(min(max(o.JournalBytes/8, 1), maxHealStep))
+	lost, err := c.listLost(d, h.Off, budget)
 	if err != nil {
 		return at, err
 	}
@@ -203,12 +212,23 @@ func (h *Healing) Step(ctx context.Context, c *Client, o HealOptions) (redoubt.P
 		s.spans = append(s.spans, lost.Writes[i].span(d))
 	}
 	s.spans = extents.Union(s.spans)
-	for i := range lost.Writes {
-		if err := errors.Join(ctx.Err(), s.heal(ctx, &lost.Writes[i])); err != nil {
+	next := lost.Next
+	for _, w := range lost.Writes {
+		reached := w.span(d).End()
+		if w.Whole.Empty() {
+			reached, err = s.healRange(ctx, w.span(d), budget)
+		} else {
+			err = s.heal(ctx, &w)
+		}
+		if err := cmp.Or(err, ctx.Err()); err != nil {
 			return at, err
 		}
+		if reached < w.span(d).End() {
+			next = reached
+			break
+		}
 	}
-	h.Off = lost.Next
+	h.Off = next
 	h.Done = h.Off >= d.Size && !slices.ContainsFunc(disks, func(k redoubt.Disk) bool { return k.ID > d.ID })
 	return at, nil
 }
@@ -220,6 +240,7 @@ type healStep struct {
 	disk  redoubt.Disk
 	spans []redoubt.Extent // of the lost writes
 
+	read    uint64 // bytes
 	seen    redoubt.LSN
 	written []redoubt.Extent // the writes up to seen that came after the point, and touch the spans
 }
@@ -234,12 +255,15 @@ func overlapsAny(list []redoubt.Extent, e redoubt.Extent) bool {
 
 // catchUp brings written up to date.
 func (s *healStep) catchUp() (err error) {
+	known := len(s.written)
 	s.seen, err = s.o.Writes.Since(s.seen, func(d redoubt.DiskID, e redoubt.Extent) {
 		if d == s.disk.ID && overlapsAny(s.spans, e) {
 			s.written = append(s.written, e)
 		}
 	})
-	s.written = extents.Union(s.written)
+	if len(s.written) > known {
+		s.written = extents.Union(s.written)
+	}
 	return err
 }
 
@@ -251,79 +275,140 @@ func without(list, other []redoubt.Extent) (rest []redoubt.Extent) {
 	return rest
 }
 
-// heal sends what it may of one lost write, in whole blocks.
-func (s *healStep) heal(ctx context.Context, w *LostWrite) error {
+// mayTrust reports whether data may be sent without a checksum.
+func (s *healStep) mayTrust() bool { return s.Wrong.Bytes == 0 && s.o.Trusted(s.disk.ID) }
+
+// sendable returns the parts of list that are still lost and that the writer has, and what it lacks of span.
+func (s *healStep) sendable(list []redoubt.Extent, span redoubt.Extent) (todo, missing []redoubt.Extent, err error) {
 	if err := s.catchUp(); err != nil {
-		return err
+		return nil, nil, err
 	}
-	span := w.span(s.disk)
-	todo := extents.Widen(slices.Clone(w.Lost), LeafSize)
-	todo[len(todo)-1] = todo[len(todo)-1].Intersect(span)
-	todo = without(todo, s.written)
-	var missing []redoubt.Extent
 	if s.o.Missing != nil {
 		missing = s.o.Missing(s.disk.ID, span)
-		present := without(todo, missing)
-		s.Missing.add(s.disk, without(todo, present))
-		todo = present
 	}
-	checkable := func() bool {
-		return !w.Whole.Empty() && !overlapsAny(s.written, w.Whole) && !overlapsAny(missing, w.Whole)
-	}
-	trusted := s.Wrong.Bytes == 0 && s.o.Trusted(s.disk.ID)
-	if len(todo) == 0 || !trusted && !checkable() {
-		s.Doubted.add(s.disk, todo)
-		return nil
-	}
-	data, toRead := make([]byte, span.Len), todo
-	part := func(e redoubt.Extent) []byte { return data[e.Off-span.Off:][:e.Len:e.Len] }
-	if checkable() {
-		toRead = []redoubt.Extent{span}
-	}
-	for _, e := range toRead {
-		err := s.o.Disks.ReadCurrent(s.disk.ID, part(e), e.Off)
-		if transient := errors.Is(err, redoubt.ErrUnavailable) || errors.Is(err, redoubt.ErrClosed); transient && !errors.Is(err, redoubt.ErrCorrupt) {
-			return err
-		} else if err != nil {
-			s.Missing.add(s.disk, todo)
-			return nil
-		}
-	}
-	if err := s.catchUp(); err != nil {
-		return err
-	}
-	switch checked := checkable(); {
-	case checked && redoubt.Checksum(part(w.Whole)) != w.CRC:
-		s.Wrong.add(s.disk, todo)
-		return nil
-	case !checked && !trusted:
-		s.Doubted.add(s.disk, todo)
-		return nil
-	}
-	return s.send(ctx, without(todo, s.written), part, checkable())
+	list = without(list, s.written)
+	todo = without(list, missing)
+	s.Missing.add(s.disk, without(list, todo))
+	return todo, missing, nil
 }
 
-// send journals ranges whose data has been read. It leaves those to the next sweep that a client writes to first.
-func (s *healStep) send(ctx context.Context, list []redoubt.Extent, data func(redoubt.Extent) []byte, checked bool) error {
-	for _, rest := range list {
+// readDisk returns nil if the disk is damaged in that range.
+func (s *healStep) readDisk(e redoubt.Extent) ([]byte, error) {
+	data := make([]byte, e.Len)
+	s.read += e.Len
+	err := s.o.Disks.ReadCurrent(s.disk.ID, data, e.Off)
+	if transient := errors.Is(err, redoubt.ErrUnavailable) || errors.Is(err, redoubt.ErrClosed); transient && !errors.Is(err, redoubt.ErrCorrupt) {
+		return nil, err
+	} else if err != nil {
+		return nil, nil
+	}
+	return data, s.catchUp()
+}
+
+// heal sends the lost blocks of a write whose checksum is known.
+func (s *healStep) heal(ctx context.Context, w *LostWrite) error {
+	span, blocks := w.span(s.disk), extents.Widen(slices.Clone(w.Lost), LeafSize)
+	blocks[len(blocks)-1] = blocks[len(blocks)-1].Intersect(span)
+	todo, missing, err := s.sendable(blocks, span)
+	if err != nil || len(todo) == 0 {
+		return err
+	}
+	var data []byte
+	if len(missing) == 0 && !overlapsAny(s.written, w.Whole) {
+		if data, err = s.readDisk(span); err != nil {
+			return err
+		}
+	}
+	part := func(e redoubt.Extent) []byte { return data[e.Off-span.Off:][:e.Len:e.Len] }
+	if data == nil || overlapsAny(s.written, w.Whole) { // The checksum is of no use.
+		for _, e := range todo {
+			if _, err := s.healRange(ctx, e, math.MaxUint64); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	if redoubt.Checksum(part(w.Whole)) != w.CRC {
+		s.Wrong.add(s.disk, todo)
+		return nil
+	}
+	for _, rest := range todo {
 		for !rest.Empty() {
 			e := redoubt.Extent{Off: rest.Off, Len: min(rest.Len, redoubt.MaxWriteData)}
+			if err := s.send(ctx, e, part(e), true); err != nil {
+				return err
+			}
 			rest = redoubt.Extent{Off: e.End(), Len: rest.Len - e.Len}
-			err := s.o.Send(ctx, s.disk.ID, data(e), e.Off, func() error {
-				err := s.catchUp()
-				if err == nil && overlapsAny(s.written, e) {
-					return errOverwritten
-				}
-				return err
-			})
-			if errors.Is(err, errOverwritten) {
-				continue
-			} else if err != nil {
-				return err
+		}
+	}
+	return nil
+}
+
+// healRange sends a range that has no checksum, until the step has read budget bytes. It returns how far it got.
+func (s *healStep) healRange(ctx context.Context, all redoubt.Extent, budget uint64) (reached uint64, err error) {
+	todo, _, err := s.sendable([]redoubt.Extent{all}, all)
+	if err != nil || !s.mayTrust() {
+		s.Doubted.add(s.disk, todo)
+		return all.End(), err
+	}
+	for _, rest := range todo {
+		for !rest.Empty() {
+			if s.read >= budget {
+				return rest.Off, nil
 			}
-			if s.Sent += e.Len; !checked {
-				s.Unchecked += e.Len
+			e, data := rest, []byte(nil)
+			next, more := s.o.Disks.NextData(s.disk.ID, e.Off)
+			if more {
+				next = extents.Widen([]redoubt.Extent{next}, LeafSize)[0]
+				e = e.Intersect(redoubt.Extent{Len: next.Off})
 			}
+			hole := !e.Empty()
+			if !hole {
+				e = redoubt.Extent{Off: rest.Off, Len: min(rest.Len, redoubt.MaxWriteData, max(next.End(), rest.Off+LeafSize)-rest.Off)}
+				data, err = s.readDisk(e)
+			}
+			switch {
+			case err != nil:
+			case !hole && data == nil:
+				s.Missing.add(s.disk, []redoubt.Extent{e})
+			case hole || data[0] == 0 && bytes.Equal(data[1:], data[:len(data)-1]):
+				err = s.send(ctx, e, nil, false)
+			default:
+				err = s.send(ctx, e, data, false)
+			}
+			if err != nil {
+				return 0, err
+			}
+			rest = redoubt.Extent{Off: e.End(), Len: rest.Len - e.Len}
+		}
+	}
+	return all.End(), nil
+}
+
+// send journals the data of a range, or a trim if data is nil. It leaves out what clients have
+// written, and leaves a part to the next sweep if a client writes to it at the last moment.
+func (s *healStep) send(ctx context.Context, all redoubt.Extent, data []byte, checked bool) error {
+	for _, e := range extents.Without(all, s.written) {
+		allowed := func() error {
+			err := s.catchUp()
+			if err == nil && overlapsAny(s.written, e) {
+				return errOverwritten
+			}
+			return err
+		}
+		var err error
+		if data == nil {
+			err = s.o.Sender.TrimIf(ctx, s.disk.ID, e, allowed)
+		} else {
+			err = s.o.Sender.WriteIf(ctx, s.disk.ID, data[e.Off-all.Off:][:e.Len:e.Len], e.Off, allowed)
+		}
+		if errors.Is(err, errOverwritten) {
+			continue
+		} else if err != nil {
+			return err
+		}
+		if s.Sent += e.Len; !checked {
+			s.Unchecked += e.Len
 		}
 	}
 	return nil

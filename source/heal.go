@@ -87,21 +87,16 @@ func (v *verifier) heal(ctx context.Context, c *compare.Client, o compare.Option
 	if err := v.inspect(); err != nil {
 		return err
 	}
-	send := v.disks.WriteIf
-	if from != nil { // The next cut reads the range, as if the machine had written to it.
-		send = func(_ context.Context, d redoubt.DiskID, data []byte, off uint64, _ func() error) error {
-			if w := from.work[d]; w != nil {
-				w.Changed(redoubt.Extent{Off: off, Len: uint64(len(data))})
-			}
-			return nil
-		}
+	var sender compare.Rewriter = v.disks
+	if from != nil {
+		sender = nextCut{from.capturer}
 	}
 	v.mu.Lock()
 	before := v.healing.sweep
 	v.mu.Unlock()
 	sweep := before
 	at, err := sweep.Step(ctx, c, compare.HealOptions{Group: o.Group, UUID: o.UUID, Disks: o.Disks, Writes: o.Writes,
-		JournalBytes: v.journal.Stats().MaxBytes, Trusted: v.mayHealUnchecked, Send: send})
+		JournalBytes: v.journal.Stats().MaxBytes, Trusted: v.mayHealUnchecked, Sender: sender})
 	if sweep.Unchecked > before.Unchecked { // A change is noticed only after it was made.
 		err = errors.Join(err, v.inspect())
 		cause := fmt.Sprintf("disk %s may have been changed outside Redoubt while it replaced data that the secondary site had lost", v.diskName(sweep.Disk))
@@ -117,6 +112,20 @@ func (v *verifier) heal(ctx context.Context, c *compare.Client, o compare.Option
 		v.noteHealed(sweep, sweep.Sent > before.Sent)
 	}
 	return err
+}
+
+// nextCut has the next cut read a range, as if the machine had written to it. The caller holds turn.
+type nextCut struct{ c *capturer }
+
+func (n nextCut) WriteIf(ctx context.Context, d redoubt.DiskID, data []byte, off uint64, allowed func() error) error {
+	return n.TrimIf(ctx, d, redoubt.Extent{Off: off, Len: uint64(len(data))}, allowed)
+}
+
+func (n nextCut) TrimIf(_ context.Context, d redoubt.DiskID, e redoubt.Extent, _ func() error) error {
+	if w := n.c.work[d]; w != nil {
+		w.Changed(e)
+	}
+	return nil
 }
 
 // noteHealed records the progress of a step.

@@ -224,6 +224,10 @@ func TestProductionHealsTheHistory(t *testing.T) {
 		if bad := b.unreadableOf(b.source("a")); len(bad) > 0 {
 			b.Errorf("the host cannot read %d blocks", len(bad))
 		}
+		b.eventually("the former production's files to go", func() bool {
+			left, err := filepath.Glob(filepath.Join(b.first.Dir, "data", "exports", groupName, "epoch-*"))
+			return err == nil && len(left) == 0
+		})
 	})
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/compare"
+	"github.com/redoubt-dr/redoubt/internal/base/extents"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/target/history"
@@ -157,18 +158,23 @@ func (i pointImage) Digests() compare.Digests { return i.digests }
 // hashes leave the node.
 type lossyImage struct{ pacedImage }
 
-// Read fills p with random bytes if any of it is lost: that differs from whatever the
-// source has, and so it is shipped again.
+// Read returns random bytes for the ranges that are lost. They differ from whatever the source has, so
+// it sends those blocks again.
 func (i lossyImage) Read(ctx context.Context, d redoubt.DiskID, p []byte, off uint64) error {
-	lost, err := i.Lost(d, redoubt.Extent{Off: off, Len: uint64(len(p))})
+	all := redoubt.Extent{Off: off, Len: uint64(len(p))}
+	lost, err := i.LostIn(ctx, d, all)
 	if err != nil {
 		return err
 	}
-	if !lost {
-		return i.pacedImage.Read(ctx, d, p, off)
+	for _, e := range lost {
+		_, _ = rand.Read(p[e.Off-off:][:e.Len]) // It never fails.
 	}
-	_, err = rand.Read(p)
-	return err
+	for _, e := range extents.Without(all, lost) {
+		if err := i.pacedImage.Read(ctx, d, p[e.Off-off:][:e.Len], e.Off); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // Root computes the root hash of a point, and remembers it.

@@ -9,7 +9,6 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/compare"
 	"github.com/redoubt-dr/redoubt/target/index"
-	"github.com/redoubt-dr/redoubt/target/view"
 )
 
 // This is the site's part of healing, which compare/heal.go describes.
@@ -19,6 +18,8 @@ const (
 	listLostTime = 5 * time.Second
 	// listLostWindow is how many bytes of a disk it searches at a time.
 	listLostWindow = 64 << 20
+	// holeDiscount applies to a range whose list of writes is lost, because most of it may be holes.
+	holeDiscount = 64
 )
 
 // NeedsHealing reports whether this node has found that the group's newest point needs lost data.
@@ -34,25 +35,12 @@ func isLoss(err error) bool {
 	return located && errors.Is(err, redoubt.ErrCorrupt)
 }
 
-// lostRanges returns the sorted parts of e that cannot be read because their data is lost.
-func lostRanges(v *view.View, d redoubt.DiskID, e redoubt.Extent) (lost []redoubt.Extent, err error) {
-	for !e.Empty() {
-		piece, err := v.FindLost(d, e)
-		if piece == nil {
-			return lost, err
-		}
-		lost = append(lost, piece.Extent)
-		e = redoubt.Extent{Off: piece.Extent.End(), Len: e.End() - piece.Extent.End()}
-	}
-	return lost, nil
-}
-
 // LostWrites implements compare.LostLister.
 func (i pointImage) LostWrites(ctx context.Context, d redoubt.Disk, from, maxBytes uint64) (list []compare.LostWrite, next uint64, err error) {
 	var ranges, bytes uint64
 	for began := time.Now(); from < d.Size && (next == 0 || time.Since(began) < listLostTime); from = next {
 		next = min(from-from%listLostWindow+listLostWindow, d.Size)
-		lost, err := lostRanges(i.View, d.ID, redoubt.Extent{Off: from, Len: next - from})
+		lost, err := i.LostIn(ctx, d.ID, redoubt.Extent{Off: from, Len: next - from})
 		if err != nil {
 			return nil, 0, err
 		}
@@ -68,7 +56,7 @@ func (i pointImage) LostWrites(ctx context.Context, d redoubt.Disk, from, maxByt
 				} else {
 					list = append(list, w)
 				}
-				ranges, bytes = ranges+1, bytes+e.Len
+				ranges, bytes = ranges+1, bytes+max(min(e.Len, redoubt.MaxWriteData), e.Len/holeDiscount)
 				rest = redoubt.Extent{Off: e.End(), Len: rest.Len - e.Len}
 			}
 		}
@@ -76,13 +64,11 @@ func (i pointImage) LostWrites(ctx context.Context, d redoubt.Disk, from, maxByt
 	return list, next, ctx.Err()
 }
 
-// lostWriteAt describes the beginning of a lost range, as far as it comes from one write. The list of
-// writes may be lost too, and then there is no checksum.
+// lostWriteAt describes the beginning of a lost range, as far as it comes from one write. If the list
+// of writes is lost too, it returns the whole range.
 func (i pointImage) lostWriteAt(ctx context.Context, d redoubt.Disk, lost redoubt.Extent) compare.LostWrite {
-	lost.Len = min(lost.Len, redoubt.MaxWriteData)
-	pieces, err := i.Lookup(ctx, d.ID, lost)
+	pieces, err := i.Lookup(ctx, d.ID, redoubt.Extent{Off: lost.Off, Len: min(lost.Len, redoubt.MaxWriteData)})
 	if err != nil || pieces[0].Kind != index.Data {
-		lost.Len = min(lost.Len, redoubt.MaxWriteData-lost.Off%redoubt.MaxWriteData)
 		return compare.LostWrite{Lost: []redoubt.Extent{lost}}
 	}
 	ref := pieces[0].Ref

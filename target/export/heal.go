@@ -69,7 +69,7 @@ func (p *production) healStep(sweep *compare.Healing) error {
 	c := compare.NewDirectClient(p.ctx, p.node.o.Store.Comparisons(), p.source())
 	defer c.Close()
 	_, err := sweep.Step(p.ctx, c, compare.HealOptions{Group: p.Group, UUID: p.UUID, Disks: p.disks, Writes: writes,
-		JournalBytes: p.journal.Stats().MaxBytes, Missing: p.notLocal, Send: p.disks.WriteIf,
+		JournalBytes: p.journal.Stats().MaxBytes, Missing: p.notLocal, Sender: p.disks,
 		Trusted: func(redoubt.DiskID) bool { return p.damaged.Load() == nil && !p.suspect.Load() }})
 	return err
 }
