@@ -302,32 +302,24 @@ func TestPacksAreReadBack(t *testing.T) {
 	}
 }
 
-// A node that cannot store packs still gets back the space of expired ones.
-func TestExpiryNeedsNoSpace(t *testing.T) {
-	var full atomic.Bool
-	f := compacting(t, func(o *Options) {
-		o.Free = func(string) (uint64, error) {
-			if full.Load() {
-				return 0, nil
-			}
-			return 1 << 40, nil
-		}
-	})
-	for range 4 {
-		f.age(4)
-		f.compact()
-	}
-	full.Store(true)
-	g, _ := f.owner.node.Catalog().Group(f.group)
-	store := packWriter{f.owner.store.localNode, f.owner.store.ingest.writer}
-	f.s.eventually("the nodes are full", func() bool { return !store.CanStore(&g) })
-	written := f.owner.node.Catalog().SegmentCount(f.group, g.PackEpoch())
-	before := len(f.packs())
+// Zeros that cover several regions free what they hide, although no more writes follow.
+func TestDiscardFreesTheData(t *testing.T) {
+	f := compacting(t, func(o *Options) { o.RegionBytes = 16 * feedBlock })
 	f.policy(parsed(t, "every=2m"))
+	discard := func(at, n int) {
+		f.c.add(time.Hour)
+		b := f.builder()
+		f.put(b, written{time: f.c.now().UnixNano(), at: at, n: n, zero: true})
+		f.commit(b)
+	}
+	discard(8, feedBlocks-8) // Less than a region is left.
+	discard(8, 1)
 	f.compact()
-	f.needOnlyListedShards()
-	if after := len(f.packs()); after >= before || f.owner.node.Catalog().SegmentCount(f.group, g.PackEpoch()) != written {
-		t.Errorf("%d of %d packs are left, or packs were written", after, before)
+	discard(0, feedBlocks)
+	discard(8, 1)
+	f.compact()
+	if i := slices.IndexFunc(f.packs(), func(p catalog.Pack) bool { return p.HasData }); i >= 0 {
+		t.Errorf("the disk is empty, but pack %+v has data", f.packs()[i])
 	}
 }
 

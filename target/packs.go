@@ -12,7 +12,6 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/ship"
-	"github.com/redoubt-dr/redoubt/target/segment"
 	"github.com/redoubt-dr/redoubt/target/shards"
 )
 
@@ -27,14 +26,10 @@ func (w packWriter) Supported() bool { return w.node.AllSupport(catalog.Compact{
 
 // CanStore implements thin.PackStore.
 func (w packWriter) CanStore(g *catalog.Group) bool {
-	full := func(n catalog.NodeInfo) bool {
-		room, known := w.peers.Room(n.ID)
-		return n.State == catalog.NodeActive && known && room.Level == segment.RoomNone.String()
-	}
 	k, m := w.catalog.Code(g.K, g.M)
 	nodes, err := w.shards.Place(0, k, m)
 	down := func(n redoubt.NodeID) bool { return !w.peers.Up(n) }
-	return err == nil && !slices.ContainsFunc(nodes, down) && !slices.ContainsFunc(w.catalog.Nodes(), full)
+	return err == nil && !slices.ContainsFunc(nodes, down)
 }
 
 // Put implements thin.PackStore.
@@ -54,7 +49,7 @@ func (w packWriter) Put(ctx context.Context, g *catalog.Group, ordinal uint64, p
 	defer it.release()
 	all, own, err := w.shards.Split(pack.Encoded(), k, m)
 	if it.own = own; err == nil {
-		it.seg.Nodes, err = w.shards.Place(ordinal, k, m)
+		it.seg.Nodes, err = w.shards.PlacePack(ordinal, k, m)
 	}
 	if err != nil {
 		return fail(err)

@@ -58,13 +58,13 @@ func (s *spaceGuard) freeSpace() *peers.Room {
 	if err != nil || serr != nil {
 		return nil
 	}
-	level, spare := s.log.Room(free, size), s.spareBytes()
-	if level != segment.RoomNone {
+	level, spare, needed := segment.RoomNone, s.spareBytes(), s.log.Needed()
+	if free >= needed {
 		level = s.log.Room(free+spare, size)
 	}
 	r := &peers.Room{Free: free, Size: size, Level: level.String(), Spare: spare, Memory: usableMemory()}
 	if level == segment.RoomNone {
-		r.Needed = s.log.Needed()
+		r.Needed = needed
 	}
 	return r
 }

@@ -223,7 +223,7 @@ func (s *Store) thinning() thin.Options {
 	return thin.Options{Packs: packs, Views: s.views, RegionBytes: uint64(max(s.o.RegionBytes, 0)), Now: s.o.Now,
 		Self: s.o.ID, Catalog: s.catalog, Cluster: s.node, History: s.history, Shards: s.shards, Index: s.idx, Peers: s.peers, Leases: s.leases,
 		Logger: s.o.Logger, Delta: s.repair.Delta, Put: s.ingest.writer.storePruned, Policy: s.o.Policy, Tick: s.o.Tick, Every: s.o.RetainEvery, Answer: 10 * s.o.PutTimeout, Uptime: s.o.Uptime,
-		Pace: s.repair.Pace(), Free: s.forHistory, Allotted: s.o.Allotted,
+		Pace: s.repair.Pace(), Free: s.forHistory, Collect: s.garbage.Collect, Allotted: s.o.Allotted,
 		Leader: func() redoubt.NodeID { leader, _ := s.node.Leader(); return leader.ID }}
 }
 

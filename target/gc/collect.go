@@ -27,9 +27,6 @@ const collectBatch = 1 << 14
 // eraseSlack is logSlack while points are deleted that an operator wants gone.
 const eraseSlack = 0.01
 
-// leastSlack keeps a full node from rewriting its files for almost nothing.
-const leastSlack = 0.002
-
 // Cluster is what the collector asks of the node's membership in the cluster.
 type Cluster interface {
 	// Barrier returns when this node's catalog has everything that was committed
@@ -97,9 +94,13 @@ func (c *Collector) Loop() {
 	seen := map[redoubt.GroupID]look{}
 	var rekeyAt int
 	var notBefore time.Time
+	wasFull := false
 	for n := range uptime.NowAndAligned(c.ctx, c.o.Tick) {
 		if !time.Now().Before(notBefore) {
-			c.round(seen, n == 1)
+			spare, known := c.spareBytes()
+			full := known && spare < 0
+			c.round(seen, n == 1 || full && !wasFull)
+			wasFull = full
 			notBefore = time.Now().Add(listingPause * time.Duration(c.listed.Swap(0)))
 		}
 		if n >= rekeyAt {
@@ -137,10 +138,10 @@ type look struct {
 	jobs uint64 // of compaction
 }
 
-// round looks through the log if the catalog has let something go since seen, or if
-// the cluster waits for this node to delete points.
-func (c *Collector) round(seen map[redoubt.GroupID]look, first bool) {
-	changed := first || c.erasing()
+// round looks through the log if the catalog has let something go since seen, if
+// the cluster waits for this node to delete points, or if force is set.
+func (c *Collector) round(seen map[redoubt.GroupID]look, force bool) {
+	changed := force || c.erasing()
 	for _, g := range c.o.Catalog.Groups() {
 		r := c.o.Catalog.Retention(g.ID)
 		mark := r.Plans << 32
@@ -207,18 +208,27 @@ func (c *Collector) Collect(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// slack returns the part of the log that may be dead. That is never more than half of the free
-// space, because compaction writes its packs before it frees their inputs.
+// slack returns the part of the log that may be dead. That is never more than half of the space that
+// shards can still get. On a full node it is next to nothing, however large the log is: compaction
+// has only the log's reserve there, and needs it back after each job.
 func (c *Collector) slack() float64 {
+	slack := logSlack
 	if c.erasing() {
-		return eraseSlack
+		slack = eraseSlack
 	}
-	if used := c.o.Log.Usage().Bytes; c.o.Space != nil && used > 0 {
-		if free, err := c.o.Space.Free(); err == nil {
-			return min(logSlack, max(leastSlack, float64(free)/2/float64(used)))
-		}
+	if spare, known := c.spareBytes(); known {
+		return min(slack, float64(max(spare/2, int64(c.o.Log.Needed())/32))/float64(max(c.o.Log.Usage().Bytes, 1)))
 	}
-	return logSlack
+	return slack
+}
+
+// spareBytes returns the free space beyond what the log needs for its next file.
+func (c *Collector) spareBytes() (n int64, known bool) {
+	if c.o.Space == nil {
+		return 0, false
+	}
+	free, err := c.o.Space.Free()
+	return int64(free) - int64(c.o.Log.Needed()), err == nil
 }
 
 // discard forgets the shards that are dead. First the list, then the barrier: a

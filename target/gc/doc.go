@@ -13,6 +13,6 @@
 // later one.
 //
 // Dead shards are forgotten in memory without a tombstone: after a crash the catalog says
-// again what is dead. 5 % of the log may be dead, or 15 % on a file system without holes, and
-// at most 1 % while an operator wants points deleted.
+// again what is dead. 5 % of the log may be dead, or 15 % where holes free nothing, and
+// at most 1 % while an operator wants points deleted. On a nearly full node it is less.
 package gc

@@ -30,31 +30,35 @@ const zeroPiece = 1 << 20
 
 // begin creates the next file, with all of its space reserved, FileSize or least
 // if that is more, and makes its name durable. errNoRoom: there is no space for it;
-// it is not there. What comes only to free room may use the spare file.
-func (w *writer) begin(least int64, freeing bool) error {
+// it is not there. On a full disk, a purpose that frees space gets a spare file, or else a smaller one.
+func (w *writer) begin(least int64, p purpose) error {
 	n, size := w.number+1, max(w.l.o.FileSize, least)
 	name := logFiles.Name(w.l.dir, n)
 	var f vfs.File
-	var err error
-	if !freeing {
-		err = w.l.keepSpare()
-	}
+	err := w.l.keepSpares(p)
+	mayBorrow := err == nil && p != storing && least <= w.l.o.FileSize
 	if err == nil {
 		f, err = w.l.createFile(name, n, w.key, size)
 	}
-	w.lent = false
-	if vfs.IsNoSpace(err) {
+	w.lent = p != storing
+	for vfs.IsNoSpace(err) {
 		if rerr := w.l.o.FS.Remove(name); rerr != nil && !errors.Is(rerr, fs.ErrNotExist) { // nothing is in it
 			return errors.Join(err, rerr)
 		}
-		if !freeing || least > w.l.o.FileSize {
-			return noRoom("create shard log file", name, size, err)
+		full := noRoom("create shard log file", name, max(w.l.o.FileSize, least), err)
+		if !mayBorrow {
+			return full
 		}
-		full := err
-		if f, err = w.l.spend(name, n, w.key); errors.Is(err, fs.ErrNotExist) {
-			return noRoom("create shard log file", name, size, full)
+		if size == w.l.o.FileSize {
+			if f, err = w.l.spend(p, name, n, w.key); !errors.Is(err, fs.ErrNotExist) {
+				continue
+			}
 		}
-		w.lent = true
+		if size == least {
+			return full
+		}
+		size = max(size/2, least)
+		f, err = w.l.createFile(name, n, w.key, size)
 	}
 	if redoubt.IsExhausted(err) {
 		if rerr := w.l.o.FS.Remove(name); rerr == nil || errors.Is(rerr, fs.ErrNotExist) { // nothing is in it
@@ -80,7 +84,10 @@ func (l *Log) createFile(name string, n uint64, key secret.KeyID, size int64) (v
 	if err != nil {
 		return nil, err
 	}
-	if err = reserve(f, size); err == nil {
+	if l.wholeExtents && (size < l.o.FileSize || l.Needed() > uint64(l.o.FileSize)) {
+		l.overwriteInPlace(name)
+	}
+	if err = l.reserve(f, size); err == nil {
 		err = l.found(f, n, key)
 	}
 	if err != nil {
@@ -88,6 +95,15 @@ func (l *Log) createFile(name string, n uint64, key secret.KeyID, size int64) (v
 		return nil, err
 	}
 	return f, nil
+}
+
+// overwriteInPlace prepares an empty file for being written on a full Btrfs, where appending to a
+// partly written block would otherwise need a new one. Such a file has no checksums of Btrfs, which
+// a mirror repairs itself with, so only the reserve gets this.
+func (l *Log) overwriteInPlace(name string) {
+	if o, ok := l.o.FS.(vfs.Overwriter); ok {
+		_ = o.OverwriteInPlace(name) // The file works without it, unless no block at all is free.
+	}
 }
 
 // found writes the header of a new file and makes it durable, with its name.
@@ -104,8 +120,14 @@ func (l *Log) found(f vfs.File, n uint64, key secret.KeyID) error {
 // reserve takes the space of the first size bytes of an empty file. Where the file
 // system cannot do that at once (ext2, ext3, some network file systems) zeros are
 // written: with a hole it would be a batch that finds no space, too late.
-func reserve(f vfs.File, size int64) error {
-	err := f.Allocate(0, size)
+func (l *Log) reserve(f vfs.File, size int64) (err error) {
+	piece := size
+	if l.wholeExtents { // Each piece is an extent, so sealing a file early frees the unused ones.
+		piece = max(size/32, 4096) &^ 4095
+	}
+	for off := int64(0); off < size && err == nil; off += piece {
+		err = f.Allocate(off, min(piece, size-off))
+	}
 	if !errors.Is(err, errors.ErrUnsupported) {
 		return err
 	}

@@ -46,30 +46,40 @@ type fill struct {
 	file        *logFile
 	bytes, live int64
 	dead, tombs bool
+	newest      bool // It cannot be deleted yet, because its number must not be used again.
 }
 
-// sealed lists the sealed files but the newest file, whose number must not be
-// used again; oldest first.
-func (l *Log) sealed() []fill {
+// fills lists the sealed files, oldest first.
+func (l *Log) fills() (out []fill) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	numbers := slices.Sorted(maps.Keys(l.files))
-	var out []fill
-	for _, n := range numbers[:max(len(numbers)-1, 0)] {
+	for i, n := range slices.Sorted(maps.Keys(l.files)) {
 		if f := l.files[n]; f.list != nil {
-			out = append(out, fill{file: f, bytes: f.bytes - f.list.holes(), live: f.list.live(), dead: f.list.deadCount > 0, tombs: f.list.tombs > 0})
+			out = append(out, fill{file: f, bytes: f.bytes - l.freed(f.list), live: f.list.live(), dead: f.list.deadCount > 0, tombs: f.list.tombs > 0,
+				newest: i == len(l.files)-1})
 		}
 	}
 	return out
 }
 
+// sealed lists the sealed files but the newest file, oldest first.
+func (l *Log) sealed() []fill {
+	return slices.DeleteFunc(l.fills(), func(f fill) bool { return f.newest })
+}
+
+// leastGain is the part of a file that must be dead for it to be copied, however small the slack.
+const leastGain = 0.002
+
 // Reclaim frees the dead records of the emptiest sealed file, and returns how many bytes that was,
 // or 0 if too little is dead. It punches holes once a third of the fraction slack of all sealed
-// files is dead. A nearly empty file is copied and deleted instead. Without holes, files are
-// copied once the whole fraction is dead. throttle is called with the bytes of each copied record.
+// files is dead. A nearly empty file is copied and deleted instead, if there is room. Without holes,
+// files are copied once the whole fraction is dead. throttle is called with the bytes of each copied record.
 // A file with tombstones is deleted only when it is the oldest. One call at a time.
 func (l *Log) Reclaim(ctx context.Context, slack float64, throttle func(n int64)) (int64, error) {
 	files := l.sealed()
+	if l.full.Load() { // No next file may come until the newest one has been freed.
+		files = l.fills()
+	}
 	var bytes, live int64
 	for i := range files {
 		bytes, live = bytes+files[i].bytes, live+files[i].live
@@ -81,14 +91,18 @@ func (l *Log) Reclaim(ctx context.Context, slack float64, throttle func(n int64)
 	var best *fill
 	for i := range files {
 		f := &files[i]
-		if (!mustStay(f) || holes && f.dead) && (best == nil || float64(f.live)*float64(best.bytes) < float64(best.live)*float64(f.bytes)) {
+		candidate := !mustStay(f)
+		if holes {
+			candidate = f.dead || candidate && f.live == 0 && !f.newest
+		}
+		if candidate && (best == nil || float64(f.live)*float64(best.bytes) < float64(best.live)*float64(f.bytes)) {
 			best = f
 		}
 	}
 	if best == nil || ctx.Err() != nil {
 		return 0, ctx.Err()
 	}
-	if holes && best.dead && (mustStay(best) || best.live > l.o.FileSize/sparseAt) {
+	if holes && best.dead && (mustStay(best) || best.newest || best.live > l.o.FileSize/sparseAt) {
 		if done, err := l.punch(best.file); done || err != nil && !vfs.IsNoSpace(err) {
 			return best.bytes - l.used(best.file), err
 		}
@@ -97,12 +111,26 @@ func (l *Log) Reclaim(ctx context.Context, slack float64, throttle func(n int64)
 		if !exceeds(slack) {
 			return 0, nil
 		}
-		if mustStay(best) || float64(best.bytes-best.live) <= slack*float64(best.bytes) {
+		if least := max(slack, leastGain); mustStay(best) || float64(best.bytes-best.live) <= least*float64(best.bytes) {
+			if !exceeds(least) {
+				return 0, nil
+			}
 			best = &files[0]
 		}
 	}
-	if err := l.moveOut(ctx, best.file.number, throttle); err != nil {
+	if err := l.moveOut(ctx, best.file.number, throttle); vfs.IsNoSpace(err) && holes && best.dead {
+		if done, err := l.punch(best.file); done {
+			return best.bytes - l.used(best.file), err
+		}
 		return 0, err
+	} else if err != nil {
+		return 0, err
+	}
+	if slices.ContainsFunc(l.fills(), func(f fill) bool { return f.file == best.file && f.newest }) {
+		// A record that deletes nothing makes the writer start another file.
+		if err := l.submit(ctx, &request{h: newTombstone(ID{Group: "reclaim"})}); err != nil {
+			return 0, err
+		}
 	}
 	return best.bytes, l.removeFile(best.file.number)
 }
@@ -110,7 +138,7 @@ func (l *Log) Reclaim(ctx context.Context, slack float64, throttle func(n int64)
 func (l *Log) used(f *logFile) int64 {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	return f.bytes - f.list.holes()
+	return f.bytes - l.freed(f.list)
 }
 
 // moveOut writes the live records of a file anew.

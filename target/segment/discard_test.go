@@ -97,7 +97,7 @@ func TestReclaim(t *testing.T) {
 	for _, s := range left {
 		check(t, l, s, rng)
 	}
-	if st := l.Stats(); st.Bytes < diskBytes(t, fs)-1<<20 || st.Bytes > diskBytes(t, fs) {
+	if st := l.Stats(); st.Bytes < diskBytes(t, fs)-2<<20 || st.Bytes > diskBytes(t, fs) { // two spare files
 		t.Errorf("%d bytes are reported, there are %d", st.Bytes, diskBytes(t, fs))
 	}
 }

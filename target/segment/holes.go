@@ -24,10 +24,27 @@ const sparseAt = 8
 // holes returns the bytes before the footer that belong to no record. A tombstone takes one sector.
 func (t *listing) holes() int64 { return max(t.off-sector-t.bytes-int64(t.tombs)*sector, 0) }
 
-// canPunch reports whether the file system has holes. It tries one beyond the end of a file.
-func (l *Log) canPunch(f *logFile) bool {
+// freed returns the space that the holes of a file have freed.
+func (l *Log) freed(t *listing) int64 {
+	if l.wholeExtents {
+		return 0
+	}
+	return t.holes()
+}
+
+// canPunch reports whether holes free space on the file system.
+func (l *Log) canPunch(f *logFile) bool { return !l.noHoles.Load() && l.tryHole(f) == nil }
+
+// tryHole punches a hole beyond the end of a file, and notes if the file system has none.
+func (l *Log) tryHole(f vfs.File) error {
 	size, err := f.Size()
-	return err == nil && f.PunchHole(size+1<<20, sector) == nil
+	if err == nil {
+		err = f.PunchHole(size+1<<20, sector)
+	}
+	if errors.Is(err, errors.ErrUnsupported) {
+		l.noHoles.Store(true)
+	}
+	return err
 }
 
 // punch frees the dead records of a sealed file. It reports false if the footer is old or damaged.

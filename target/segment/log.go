@@ -39,6 +39,10 @@ type Log struct {
 
 	lastAtOpen uint64 // the number of the newest file that existed before
 
+	wholeExtents bool        // see vfs.FreesWholeExtents
+	noHoles      atomic.Bool // holes cannot be punched, or free nothing
+	full         atomic.Bool // the last attempt to begin a file found no space
+
 	mu      sync.RWMutex
 	open    map[key]record // of the file that is written; keys with the Log's numbers
 	series  map[seriesName]uint32
@@ -96,7 +100,12 @@ type Damage struct {
 // Put stores s and returns when it is durable. Putting the same shard again
 // changes nothing; another content under the same ID is ErrExists. A damaged record is
 // replaced, and stays if that fails. s and its slices must not change until Put returns.
-func (l *Log) Put(ctx context.Context, s *Shard) error {
+func (l *Log) Put(ctx context.Context, s *Shard) error { return l.put(ctx, s, false) }
+
+// PutReplacement is Put for a shard that lets others be discarded. On a full disk, it uses reserved space.
+func (l *Log) PutReplacement(ctx context.Context, s *Shard) error { return l.put(ctx, s, true) }
+
+func (l *Log) put(ctx context.Context, s *Shard, replaces bool) error {
 	if err := s.ID.validate(); err != nil {
 		return err
 	}
@@ -111,6 +120,7 @@ func (l *Log) Put(ctx context.Context, s *Shard) error {
 		return &redoubt.Error{Op: "store shard", Object: s.ID.String(), Err: err}
 	}
 	defer r.free()
+	r.replaces = replaces
 	p, ok, err := l.find(s.ID)
 	if err != nil {
 		return &redoubt.Error{Op: "store shard", Object: s.ID.String(), Err: err}
@@ -169,7 +179,7 @@ func (l *Log) Damaged() []Damage {
 type Stats struct {
 	Files  int
 	Shards int    // also of shards that were replaced or deleted before the log was opened, until Each has passed them
-	Bytes  int64  // in log files, including headers and deleted shards, but not holes
+	Bytes  int64  // in log files, including headers and deleted shards, but not holes that have freed space
 	Puts   uint64 // records written
 	Syncs  uint64 // fsyncs that made them durable
 	Memory int64  // that lists and headers take now
@@ -185,7 +195,7 @@ func (l *Log) Stats() Stats {
 	for _, f := range l.files {
 		if t := f.list; t != nil {
 			st.Shards += t.shards - t.deadCount
-			st.Bytes -= t.holes()
+			st.Bytes -= l.freed(t)
 			st.Memory += int64(8*len(t.dead) + len(t.mem))
 		}
 	}

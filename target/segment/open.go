@@ -39,6 +39,8 @@ func Open(dir string, o Options) (*Log, error) {
 	l := &Log{o: o, dir: dir, pool: vfs.NewPool(o.FS, o.openFlag()), open: map[key]record{}, marks: map[key]*mark{}, series: map[seriesName]uint32{}, files: map[uint64]*logFile{}, ranges: newRanges(o.CacheBytes / 8),
 		pages: cache.New[pageKey, []byte](o.CacheBytes / 2), directories: cache.New[uint64, *directory](o.CacheBytes / 4),
 		headers: cache.New[place, *header](o.CacheBytes / 8), queue: make(chan *request, 256), done: make(chan struct{})}
+	l.wholeExtents = vfs.FreesWholeExtents(dir)
+	l.noHoles.Store(l.wholeExtents)
 	if err := l.loadAll(numbers); err != nil {
 		return fail(errors.Join(err, closeAll(l.files)))
 	}

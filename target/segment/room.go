@@ -33,11 +33,14 @@ func (l *Log) Room(free, size uint64) Room {
 	return RoomEnough
 }
 
-// Needed returns the free bytes that the log needs to begin its next file. If the spare file has
-// been used up, the log replaces that first.
+// Needed returns the free bytes that the log needs to begin its next file. It first replaces the
+// spare files that have been used up.
 func (l *Log) Needed() uint64 {
-	if _, err := l.o.FS.Stat(filepath.Join(l.dir, spareName)); err != nil {
-		return 2 * uint64(l.o.FileSize)
+	files := uint64(1)
+	for _, name := range spareNames[:l.sparesKept(storing)] {
+		if _, err := l.o.FS.Stat(filepath.Join(l.dir, name)); err != nil {
+			files++
+		}
 	}
-	return uint64(l.o.FileSize)
+	return files * uint64(l.o.FileSize)
 }

@@ -36,6 +36,7 @@ type request struct {
 	mem        []byte       // if encrypted, the whole record: room for the header, head, data and padding
 	fileKey    secret.KeyID // of a tombstone: if set, it must go into a file with this key
 	damaged    bool         // the record has gaps
+	replaces   bool         // see PutReplacement
 	err        chan error
 }
 
@@ -55,7 +56,7 @@ type writer struct {
 	key    secret.KeyID // of f, or of the next file
 	end    int64
 	room   int64 // bytes of f that are reserved; 0: it must be sealed
-	lent   bool  // f was the spare file: shards wait until there is one again
+	lent   bool  // f may have taken the space of a spare file: see keepSpares
 	listed []*header
 	tally  tally // of listed, and of what was refused
 
@@ -141,9 +142,13 @@ func (w *writer) useKeyOf(rs []*request) int {
 // writeOrAnswer writes the requests, and answers those that cannot be written.
 func (w *writer) writeOrAnswer(rs []*request) {
 	err := w.write(rs)
-	if freeing, others := apart(rs); errors.Is(err, errNoRoom) && len(freeing) > 0 && len(others) > 0 {
-		answer(others, err)
-		rs, err = freeing, w.write(freeing)
+	for errors.Is(err, errNoRoom) {
+		refused, others := apart(rs)
+		if len(others) == 0 {
+			break
+		}
+		answer(refused, err)
+		rs, err = others, w.write(others)
 	}
 	if err != nil {
 		if !errors.Is(err, errNoRoom) {
@@ -207,14 +212,14 @@ func (w *writer) makeRoom(rs []*request) error {
 	for _, r := range rs {
 		n += roundUp(int64(r.bytes()))
 	}
-	freeing := frees(rs)
-	if w.lent && !freeing {
-		if err := w.l.keepSpare(); vfs.IsNoSpace(err) || redoubt.IsExhausted(err) {
-			return noRoom("reserve space for copying shards in", w.l.dir, w.l.o.FileSize, err)
+	p := leastUrgent(rs)
+	if w.lent {
+		if err := w.l.keepSpares(p); vfs.IsNoSpace(err) || redoubt.IsExhausted(err) {
+			return noRoom("reserve space for compaction in", w.l.dir, w.l.o.FileSize, err)
 		} else if err != nil {
 			return err
 		}
-		w.lent = false
+		w.lent = p != storing
 	}
 	if w.f != nil && w.room > 0 {
 		w.tally.add(rs)
@@ -229,7 +234,9 @@ func (w *writer) makeRoom(rs []*request) error {
 	}
 	w.tally = tally{}
 	w.tally.add(rs)
-	return w.begin(sector+n+w.tally.bound(), freeing)
+	err := w.begin(sector+n+w.tally.bound(), p)
+	w.l.full.Store(errors.Is(err, errNoRoom))
+	return err
 }
 
 // apply enters a record of the open file. l.mu is held.

@@ -3,6 +3,7 @@ package shards
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
@@ -15,6 +16,16 @@ import (
 // fewer active nodes than shards.
 func (s *Site) Place(ordinal uint64, k, m int) ([]redoubt.NodeID, error) {
 	return s.layouts.place(s.o.Catalog.Nodes(), s.o.Peers.Up, ordinal, k+m, m)
+}
+
+// PlacePack is Place for a pack. It avoids full nodes if there are enough others.
+func (s *Site) PlacePack(ordinal uint64, k, m int) ([]redoubt.NodeID, error) {
+	hasRoom := func(n redoubt.NodeID) bool { return s.o.Peers.Up(n) && !s.o.Peers.Full(n) }
+	nodes, err := s.layouts.place(s.o.Catalog.Nodes(), hasRoom, ordinal, k+m, m)
+	if slices.ContainsFunc(nodes, func(n redoubt.NodeID) bool { return !hasRoom(n) }) {
+		return s.Place(ordinal, k, m)
+	}
+	return nodes, err
 }
 
 // Storing reports whether a node answers and can store shards.
@@ -62,7 +73,11 @@ func (s *Site) Put(ctx context.Context, node redoubt.NodeID, sh *segment.Shard) 
 // putHere stores a shard on this node. Another shard can have its ID if the delta was first split with
 // another code, or if the owner is too old to salt deltas. Unless the segment is committed, it is replaced.
 func (s *Site) putHere(ctx context.Context, sh *segment.Shard) error {
-	err := s.o.Log.Put(ctx, sh)
+	put := s.o.Log.Put
+	if catalog.IsPackEpoch(sh.ID.Epoch) {
+		put = s.o.Log.PutReplacement
+	}
+	err := put(ctx, sh)
 	if !errors.Is(err, redoubt.ErrExists) {
 		return err
 	}
@@ -77,5 +92,5 @@ func (s *Site) putHere(ctx context.Context, sh *segment.Shard) error {
 	if err := s.o.Log.Delete(ctx, sh.ID); err != nil {
 		return err
 	}
-	return s.o.Log.Put(ctx, sh)
+	return put(ctx, sh)
 }

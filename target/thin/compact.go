@@ -16,7 +16,7 @@ import (
 type PackStore interface {
 	// Supported reports whether all nodes know packs.
 	Supported() bool
-	// CanStore reports whether the nodes can store all shards of a pack of the group now.
+	// CanStore reports whether the nodes are up that would store the shards of a pack of the group.
 	CanStore(*catalog.Group) bool
 	// Put stores all shards of a pack, reads them back, and returns its manifest.
 	Put(ctx context.Context, g *catalog.Group, ordinal uint64, pack *ship.Delta) (catalog.Segment, error)
@@ -35,9 +35,10 @@ func (th *Thinner) region() regionSize { return regionSize(cmp.Or(th.o.RegionByt
 
 func (th *Thinner) packsSupported() bool { return th.o.Packs != nil && th.o.Packs.Supported() }
 
-// compacts reports whether compaction can take the group's segments. If not, a pass rewrites them singly.
+// compacts reports whether compaction can be relied on to take the group's segments. If not, a pass
+// deletes or rewrites them singly.
 func (th *Thinner) compacts(g *catalog.Group) bool {
-	if !th.packsSupported() || !th.o.Packs.CanStore(g) {
+	if !th.packsSupported() || !th.o.Packs.CanStore(g) || len(th.fullNodes()) > 0 {
 		return false
 	}
 	lostPacks, _ := th.o.Catalog.CountLost(g.ID, g.PackEpoch(), [][2]uint64{{0, math.MaxUint64}})
@@ -57,7 +58,10 @@ func (th *Thinner) compactHere(ctx context.Context, id redoubt.GroupID, eager bo
 		return false, err
 	}
 	c := &compactor{th: th, g: &g, plans: r.Plans, lines: &lines{past: past, policy: r.Policy, now: r.Clock},
-		comp: ship.NewCompressor(ship.CodecZstd), canStore: th.o.Packs.CanStore(&g)}
+		comp: ship.NewCompressor(ship.CodecZstd), full: th.fullNodes()}
+	if th.o.Packs.CanStore(&g) {
+		c.limit = math.MaxUint64
+	}
 	var failed error
 	written, count, behind := uint64(0), 0, false
 	for _, j := range c.jobs(eager) {
@@ -90,19 +94,22 @@ func (c *compactor) jobs(eager bool) []job {
 			}
 		}
 	}
-	s := newSchedule(cat.AllPacks(c.g.ID), lost, c.th.region(), c.lines)
+	s := newSchedule(cat.AllPacks(c.g.ID), lost, c.th.region(), c.lines, len(c.full) > 0)
 	if len(s.lost) > turnJobs { // Each turn looks at others.
 		s.lost = s.lost[c.plans*turnJobs%uint64(len(s.lost)):]
 		s.lost = s.lost[:min(len(s.lost), turnJobs)]
 	}
-	if !c.canStore {
+	if c.limit == 0 {
 		return slices.Concat(s.expired, s.lost)
 	}
 	var sorting []job
 	for _, f := range c.g.Lineage {
-		if w := cat.Compactable(c.g.ID, f.Epoch); w.From < w.To && (eager || c.waitedEnough(w)) {
+		if w := cat.Compactable(c.g.ID, f.Epoch); w.From < w.To && (eager || len(c.full) > 0 || c.waitedEnough(w)) {
 			sorting = append(sorting, job{segments: w})
 		}
+	}
+	if len(c.full) > 0 { // Merges free the most.
+		return slices.Concat(s.expired, s.lost, s.urgent, s.other, sorting)
 	}
 	return slices.Concat(s.expired, s.lost, s.urgent, sorting, s.other)
 }

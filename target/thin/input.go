@@ -34,6 +34,13 @@ func (in *input) versions() iter.Seq[version] {
 	}
 }
 
+func (in *input) weight() (sum uint64) {
+	for v := range in.versions() {
+		sum += v.weight()
+	}
+	return sum
+}
+
 // load inflates the blocks of the whole encoding.
 func (in *input) load(d *ship.Delta) (err error) {
 	in.blocks = make([][]byte, len(d.Blocks()))

@@ -24,12 +24,13 @@ var errReplaced = errors.Join(errors.New("the data was replaced meanwhile"), red
 
 // compactor runs the jobs of one turn of a group.
 type compactor struct {
-	th       *Thinner
-	g        *catalog.Group
-	plans    uint64 // catalog.Retention.Plans
-	lines    *lines
-	comp     *ship.Compressor
-	canStore bool
+	th    *Thinner
+	g     *catalog.Group
+	plans uint64 // catalog.Retention.Plans
+	lines *lines
+	comp  *ship.Compressor
+	full  []redoubt.NodeID
+	limit uint64 // of the weight that a job may write; 0 if no packs can be stored
 }
 
 // run carries out a job. It returns the weight that it has written, and whether it has changed anything.
@@ -55,8 +56,15 @@ func (c *compactor) run(ctx context.Context, j job) (written uint64, done bool, 
 	}
 	l := layout{size: c.th.region(), lines: c.lines}
 	l.arrange(inputs, j.distribute)
-	if len(cmd.Remove) == 0 && cmd.Segments.From == cmd.Segments.To || len(l.out) > 0 && !c.canStore {
+	weight := l.weight()
+	if len(cmd.Remove) == 0 && cmd.Segments.From == cmd.Segments.To || weight > c.limit {
 		return 0, false, nil
+	}
+	if weight > 0 && c.usesReserve() {
+		if !c.returnsReserve(inputs, weight) {
+			return 0, false, nil
+		}
+		c.awaitReserve(ctx)
 	}
 	if err := c.load(ctx, l.out); err != nil {
 		return 0, false, err
@@ -65,7 +73,9 @@ func (c *compactor) run(ctx context.Context, j job) (written uint64, done bool, 
 	for i := range l.out {
 		n, err := c.write(ctx, &l.out[i], next+uint64(i))
 		if err != nil {
-			c.giveUp(ctx, next, i+1)
+			if c.giveUp(ctx, next, i+1); len(c.full) > 0 {
+				c.limit = weight / 2 // A much smaller job may still fit.
+			}
 			return written, false, err
 		}
 		n.Pack.Hides = c.hidden(ctx, &n.Pack, l.out[i].versions, j.packs)
@@ -117,9 +127,7 @@ func (c *compactor) segments(ctx context.Context, w catalog.Work) (inputs []*inp
 		if in.head, err = c.th.o.Shards.Head(ctx, shards.SeriesOf(c.g, w.Epoch), sg); err != nil {
 			return nil, 0, err
 		}
-		for v := range in.versions() {
-			weight += v.weight()
-		}
+		weight += in.weight()
 		inputs = append(inputs, in)
 	}
 	return inputs, w.To, nil

@@ -86,6 +86,14 @@ type layout struct {
 	out   []output
 }
 
+// weight returns that of all outputs.
+func (l *layout) weight() (sum uint64) {
+	for i := range l.out {
+		sum += weigh(l.out[i].versions)
+	}
+	return sum
+}
+
 // arrange fills out. distribute moves all current data into smaller regions.
 func (l *layout) arrange(inputs []*input, distribute bool) {
 	type key struct {

@@ -132,7 +132,7 @@ func (h *compactedHistory) settle() {
 		for _, p := range h.packs {
 			all = append(all, p.Pack)
 		}
-		s := newSchedule([][]catalog.Pack{all}, nil, modelRegion, h.lines())
+		s := newSchedule([][]catalog.Pack{all}, nil, modelRegion, h.lines(), h.rng.IntN(2) == 0)
 		jobs := slices.Concat(s.expired, s.urgent, s.other)
 		if len(jobs) == 0 {
 			return

@@ -13,6 +13,7 @@ import (
 const (
 	mergeAt        = 0.45 // of a region's base, the weight of its later packs
 	mergeExpiredAt = 0.2  // the same for those that no point is older than
+	mergeWhenFull  = 0.05 // replaces mergeExpiredAt while a node is full
 	maxCurrent     = 24   // packs of a region
 )
 
@@ -31,6 +32,8 @@ type schedule struct {
 	lost    []job
 	urgent  []job
 	other   []job
+
+	expiredAt float64 // mergeExpiredAt or mergeWhenFull
 }
 
 type diskRegion struct {
@@ -39,7 +42,10 @@ type diskRegion struct {
 }
 
 // newSchedule looks at the descriptions of the packs. lost holds the ordinals of those that cannot be read.
-func newSchedule(all [][]catalog.Pack, lost map[uint64]bool, size regionSize, l *lines) (s schedule) {
+func newSchedule(all [][]catalog.Pack, lost map[uint64]bool, size regionSize, l *lines, full bool) (s schedule) {
+	if s.expiredAt = mergeExpiredAt; full {
+		s.expiredAt = mergeWhenFull
+	}
 	current := map[diskRegion][]*catalog.Pack{}
 	for _, packs := range all {
 		for i := range packs {
@@ -88,21 +94,23 @@ func outdated(p *catalog.Pack, l *lines) bool {
 // region adds the job for a region's current packs, oldest first, if one is due.
 func (s *schedule) region(length uint64, packs []*catalog.Pack, size regionSize, l *lines) {
 	var base, later []*catalog.Pack
-	var baseWeight, laterWeight, expiredWeight float64
+	var baseWeight, laterWeight, expiredWeight, expiredHides float64
 	for _, p := range packs {
 		switch w := float64(p.Weight) + float64(p.Hides); {
 		case length == uint64(size) && !slices.ContainsFunc(base, func(b *catalog.Pack) bool { return b.Extent.Overlaps(p.Extent) }):
 			base, baseWeight = append(base, p), baseWeight+float64(p.Weight)
 		default:
 			if later, laterWeight = append(later, p), laterWeight+w; !l.of(l.trunk()).need(1, p.Last) {
-				expiredWeight += w
+				expiredWeight, expiredHides = expiredWeight+w, expiredHides+float64(p.Hides)
 			}
 		}
 	}
 	switch {
 	case length > uint64(size) && laterWeight >= float64(size):
 		s.urgent = append(s.urgent, job{packs: copies(upTo(later, size)), distribute: true, urgent: true})
-	case len(base) > 0 && (laterWeight >= mergeAt*baseWeight || expiredWeight >= mergeExpiredAt*baseWeight):
+	case length > uint64(size) && expiredHides >= float64(size.smallPack()): // No more writes may come after a discard.
+		s.other = append(s.other, job{packs: copies(upTo(later, size)), distribute: true})
+	case len(base) > 0 && (laterWeight >= mergeAt*baseWeight || expiredWeight >= s.expiredAt*baseWeight):
 		if j := (job{packs: copies(base, upTo(later, size/2)), urgent: laterWeight >= float64(size)}); j.urgent {
 			s.urgent = append(s.urgent, j)
 		} else {

@@ -31,6 +31,8 @@ type worker struct {
 	x    *history.Reach
 	pass *catalog.Plan
 	comp *ship.Compressor
+
+	cannotStore bool // a rewrite of this step has failed
 }
 
 // step looks at the next segments of the pass and commits what is left of them.
@@ -48,7 +50,8 @@ func (k *worker) step(ctx context.Context) error {
 			break
 		}
 		n, changed, err := k.segment(ctx, sr, &sg)
-		if err != nil {
+		// Compaction gets to the segment later. Waiting for it here would keep the next pass from beginning.
+		if err != nil && (!k.th.packsSupported() || ctx.Err() != nil) {
 			return err
 		}
 		if changed {
@@ -86,7 +89,7 @@ func (k *worker) segment(ctx context.Context, sr index.Series, sg *catalog.Segme
 	if left == 0 {
 		return n, true, nil
 	}
-	if saved < worthwhile*float64(sg.Size) || sg.Lost() || slices.ContainsFunc(sg.Nodes, k.th.givenUp) { // Compaction comes to it later.
+	if saved < worthwhile*float64(sg.Size) || !k.canRewrite(sg) { // Compaction comes to it later.
 		return n, false, nil
 	}
 	d, err := k.th.o.Delta(ctx, sr, sg)
@@ -97,7 +100,14 @@ func (k *worker) segment(ctx context.Context, sr index.Series, sg *catalog.Segme
 		return n, false, err
 	}
 	n, err = k.th.o.Put(ctx, sr, sg, d.Salted())
+	k.cannotStore = err != nil
 	return n, err == nil, err
+}
+
+// canRewrite reports whether the nodes that have the segment's shards can probably store new ones.
+func (k *worker) canRewrite(sg *catalog.Segment) bool {
+	cannot := func(n redoubt.NodeID) bool { return k.th.givenUp(n) || k.th.o.Peers.Full(n) && !lacksShard(sg, n) }
+	return !k.cannotStore && !sg.Lost() && !slices.ContainsFunc(sg.Nodes, cannot)
 }
 
 // measure counts the live entries, and the encoded bytes that go with the others.

@@ -23,8 +23,9 @@ import (
 
 // The methods that nodes call on one another.
 const (
-	methodSpace  = "target.space"  // bytes that the node has left
-	methodLeases = "target.leases" // leaseRequest -> the points of a group that are open
+	methodCollect = "target.collect" // the node frees its dead shards, and then answers
+	methodSpace   = "target.space"   // bytes that the node has left
+	methodLeases  = "target.leases"  // leaseRequest -> the points of a group that are open
 )
 
 // Cluster is what retention asks of the node's membership in the cluster.
@@ -35,7 +36,7 @@ type Cluster interface {
 	Propose(ctx context.Context, cmd catalog.Command) (any, error)
 }
 
-// Options of a Thinner. All but Policy, Allotted, Leader, Batch and the last four are required.
+// Options of a Thinner. All but Policy, Allotted, Leader, Collect, Batch and the last four are required.
 type Options struct {
 	Self    redoubt.NodeID // this node
 	Catalog *catalog.Catalog
@@ -64,6 +65,8 @@ type Options struct {
 	Allotted func(*catalog.Catalog, *catalog.Group) (*catalog.Policy, error)
 	// Leader returns the cluster's leader, which prunes locked groups, or "" if there is none.
 	Leader func() redoubt.NodeID
+	// Collect frees the shards on this node that are no longer needed.
+	Collect func(context.Context) error
 
 	Packs       PackStore        // nil: nothing is compacted
 	Views       *view.Reader     // required with Packs
@@ -110,6 +113,7 @@ func (th *Thinner) KeepFrom(floor func(catalog.Group) (redoubt.LSN, bool)) { th.
 func (th *Thinner) Serve() {
 	th.o.Peers.Handle(methodLeases, th.serveLeases)
 	th.o.Peers.Handle(methodSpace, th.serveSpace)
+	th.o.Peers.Handle(methodCollect, th.serveCollect)
 	th.o.Peers.Handle(methodRetain, th.serveRetain)
 	th.o.Peers.Handle(methodCompact, th.serveCompact)
 }

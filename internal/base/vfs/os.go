@@ -35,10 +35,18 @@ func Space(path string) (free, size uint64, err error) {
 	return st.Bavail * uint64(st.Bsize), st.Blocks * uint64(st.Bsize), nil
 }
 
+// FreesWholeExtents reports whether the file system of path keeps an extent of a file until all of
+// it is unused, as Btrfs does. Punching a hole or truncating then usually frees nothing.
+func FreesWholeExtents(path string) bool {
+	var st unix.Statfs_t
+	return unix.Statfs(path, &st) == nil && uint32(st.Type) == unix.BTRFS_SUPER_MAGIC
+}
+
 // Overwriter is an FS that may copy what is overwritten, and can be told not to.
 type Overwriter interface {
 	// OverwriteInPlace makes writes to files that will be made in the folder need no
-	// new room once they have theirs. Where there is no such choice it does nothing.
+	// new room once they have theirs. It also takes an empty file. Where there is no such choice it
+	// does nothing.
 	OverwriteInPlace(dir string) error
 }
 
