@@ -1,6 +1,7 @@
 package target
 
 import (
+	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -8,6 +9,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
@@ -35,11 +38,19 @@ func smallFS(t *testing.T, kind string, room int64) string {
 	return dir
 }
 
+// syncFS brings the free space that Btrfs reports up to date.
+func syncFS(t *testing.T, dir string) {
+	d, err := os.Open(dir)
+	noErr(t, err)
+	noErr(t, errors.Join(unix.Syncfs(int(d.Fd())), d.Close()))
+}
+
 // leaveFree fills a file system with a file of another program.
 func leaveFree(t *testing.T, dir string, room int64) {
 	f, err := os.CreateTemp(dir, "other")
 	noErr(t, err)
 	defer f.Close()
+	syncFS(t, dir)
 	free, _, err := vfs.Space(dir)
 	noErr(t, err)
 	const piece = 64 << 10
@@ -91,7 +102,10 @@ func TestFullSiteFreesSpace(t *testing.T) {
 			f.baseline()
 			s.eventually("compaction to be enabled", func() bool { return f.owner.node.AllSupport(catalog.Compact{}) })
 			small, cold := s.nodes[:c.small], 0
-			full := func(h *host) bool { return h.store.peers.Full(h.id) }
+			full := func(h *host) bool {
+				syncFS(t, dirs[h.id])
+				return h.store.peers.Full(h.id)
+			}
 			write := func() {
 				clk.add(time.Minute)
 				b := f.builder()
@@ -130,7 +144,11 @@ func TestFullSiteFreesSpace(t *testing.T) {
 			}
 
 			before := f.owner.node.Catalog().Redundancy(f.group).Bytes
-			f.policy(parsed(t, "every=1m,1m=3m"))
+			shorter := parsed(t, "every=1m,1m=3m")
+			if p, err := f.owner.store.Retention().Preview(t.Context(), f.group, &shorter); err != nil || p.Forecast.Free > 0 {
+				t.Errorf("the preview overlooks the full node: %+v, %v", p, err)
+			}
+			f.policy(shorter)
 			for pass := 1; ; pass++ { // A job that does not fit is repeated by the next pass.
 				err := f.owner.store.Retention().Retain(t.Context(), f.group)
 				f.synced()

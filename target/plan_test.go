@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -293,5 +294,57 @@ func TestPreviewIsTheTruth(t *testing.T) {
 	}
 	if _, err := f.owner.store.Retention().Preview(ctx, "none", nil); !errors.Is(err, redoubt.ErrNotFound) {
 		t.Error(err)
+	}
+}
+
+// Pins are named even if the policy keeps their points too.
+func TestPreviewNamesAllPinsAndBoundsWhatIsFreed(t *testing.T) {
+	f := compacting(t, nil)
+	for range 4 {
+		f.age(4)
+		f.compact()
+	}
+	c, points := f.owner.node.Catalog(), f.retained()
+	shorter := parsed(t, "every=2m,10m=30m")
+	plain, err := f.owner.store.Retention().Preview(t.Context(), f.group, &shorter)
+	noErr(t, err)
+	unchanged, err := f.owner.store.Retention().Preview(t.Context(), f.group, nil)
+	noErr(t, err)
+	if stored := c.Redundancy(f.group).Bytes; unchanged.Frees != 0 || plain.Frees == 0 || plain.Frees > stored-feedBlock*feedBlocks {
+		t.Errorf("of %d bytes, the policy frees %d and a shorter one %d", stored, unchanged.Frees, plain.Frees)
+	}
+	pins := map[string]redoubt.LSN{"oldest": points[0], "same": points[0], "tier": points[2], "young": points[len(points)-2]}
+	for name, l := range pins {
+		_, err := f.owner.node.Propose(t.Context(), catalog.SetPin{Group: f.group, Pin: catalog.Pin{Name: name, Kind: catalog.PinOperator, Position: f.position(l), Time: f.all[l-1].time}})
+		noErr(t, err)
+	}
+	p, err := f.owner.store.Retention().Preview(t.Context(), f.group, nil)
+	noErr(t, err)
+	kept := uint64(0)
+	for _, k := range p.Keep {
+		kept += k.Points
+		for reason := range strings.SplitSeq(k.Reason, ", ") {
+			delete(pins, strings.TrimPrefix(reason, "pin "))
+		}
+	}
+	if len(pins) > 0 || kept != uint64(len(points)) {
+		t.Errorf("the pins %v are not named, or not %d points are counted: %+v", pins, len(points), p.Keep)
+	}
+}
+
+// A branch's ID is its newest point, which changes when that is pruned.
+func TestBranchEndsAtItsNewestPoint(t *testing.T) {
+	f := compacting(t, nil)
+	fork := redoubt.LSN(len(f.all))
+	f.age(2)
+	pinned := f.position(fork + 5)
+	_, err := f.owner.node.Propose(t.Context(), catalog.SetPin{Group: f.group, Pin: catalog.Pin{Name: "p", Kind: catalog.PinOperator, Position: pinned, Time: f.all[pinned.LSN-1].time}})
+	noErr(t, err)
+	n := f.promoted(fork)
+	n.age(24)
+	n.compact()
+	branches, err := n.owner.store.History().Branches(f.group)
+	if want := (redoubt.Stretch{Epoch: 1, From: fork, To: pinned.LSN}); err != nil || len(branches) != 1 || branches[0] != want {
+		t.Errorf("the branches are %v, want %v: %v", branches, want, err)
 	}
 }

@@ -146,6 +146,9 @@ func (r Review) candidates(dense int64) (map[redoubt.Position]Aged, error) {
 			if !ok || p.Time < r.Now-int64(t.For) {
 				break
 			}
+			if l, sifted := r.Path.(siftedLine); sifted {
+				p.Time = l.skipTo(p)
+			}
 			end = floor(p.Time, t.Step)
 		}
 	}

@@ -40,7 +40,12 @@ const ProductionReason = "production lies over it"
 // Keep decides which points the policy leaves, of those that are older than it keeps
 // every write: by epoch, rising.
 func (t *Timeline) Keep(p Policy, now int64, w Times) (map[redoubt.Epoch][]Staying, error) {
-	pinned, err := t.pinned(p, now, w)
+	return t.keep(p, now, w, nil)
+}
+
+// keep may leave out settled points.
+func (t *Timeline) keep(p Policy, now int64, w Times, u unsettled) (map[redoubt.Epoch][]Staying, error) {
+	pinned, err := t.pinned(p, now, w, u)
 	if err != nil {
 		return nil, err
 	}
@@ -51,7 +56,7 @@ func (t *Timeline) Keep(p Policy, now int64, w Times) (map[redoubt.Epoch][]Stayi
 	}
 	keep := map[redoubt.Epoch][]Staying{}
 	for i, line := range lines {
-		d, err := Review{Policy: p, Now: now, Branch: i > 0, Pinned: on(line, pinned), Path: t.Line(line, w)}.Decide()
+		d, err := Review{Policy: p, Now: now, Branch: i > 0, Pinned: on(line, pinned), Path: siftedLine{t.Line(line, w), u}}.Decide()
 		if err != nil {
 			return nil, err
 		}
@@ -59,7 +64,7 @@ func (t *Timeline) Keep(p Policy, now int64, w Times) (map[redoubt.Epoch][]Stayi
 			keep[k.Position.Epoch] = append(keep[k.Position.Epoch], k)
 		}
 	}
-	if err := t.keepOverlayMarks(keep, now-int64(p.Every), w); err != nil {
+	if err := t.keepOverlayMarks(keep, now-int64(p.Every), w, u); err != nil {
 		return nil, err
 	}
 	for e := range keep {
@@ -68,8 +73,8 @@ func (t *Timeline) Keep(p Policy, now int64, w Times) (map[redoubt.Epoch][]Stayi
 	return keep, nil
 }
 
-// pinned lists what stays whatever its age, with the times.
-func (t *Timeline) pinned(p Policy, now int64, w Times) (out []Pinned, err error) {
+// pinned lists what stays whatever its age, with the times. It leaves out settled points.
+func (t *Timeline) pinned(p Policy, now int64, w Times, u unsettled) (out []Pinned, err error) {
 	claims := t.Claims(p, now)
 	for _, base := range []redoubt.Position{t.Production, t.Moved} {
 		if !base.IsZero() {
@@ -77,6 +82,9 @@ func (t *Timeline) pinned(p Policy, now int64, w Times) (out []Pinned, err error
 		}
 	}
 	for _, c := range claims {
+		if _, settled := u.run(t, c.Position); settled {
+			continue
+		}
 		at, terr := t.TimeOf(c.Position, w)
 		if err = errors.Join(err, terr); t.Tracks.Has(c.Position) && terr == nil {
 			out = append(out, Pinned{Point: Point{Position: c.Position, Time: at}, Reason: c.Reason})

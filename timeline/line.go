@@ -109,6 +109,9 @@ func (l *Line) setBack(p redoubt.Position, ns int64) (redoubt.Position, bool, er
 	return redoubt.Position{}, false, nil
 }
 
+// Newest returns the last point of a stretch, if it has one.
+func (t *Timeline) Newest(st redoubt.Stretch) (redoubt.Position, bool) { return t.upTo(st, st.To) }
+
 // upTo returns the last point of the stretch up to lsn.
 func (t *Timeline) upTo(st redoubt.Stretch, lsn redoubt.LSN) (redoubt.Position, bool) {
 	lsn = visible(t.Hidden, []redoubt.Stretch{{Epoch: st.Epoch, From: st.From, To: lsn}}).LSN

@@ -227,10 +227,10 @@ func (t *Timeline) Inconsistency(p redoubt.Position, w Times) error {
 // keepOverlayMarks adds to keep the marks of every span in which a point stays. The catalog
 // forgets a bookmark together with its point, and the span would then look consistent. The closing
 // mark is also a consistent point next to the one that the policy happens to keep.
-func (t *Timeline) keepOverlayMarks(keep map[redoubt.Epoch][]Staying, dense int64, w Times) error {
+func (t *Timeline) keepOverlayMarks(keep map[redoubt.Epoch][]Staying, dense int64, w Times, u unsettled) error {
 	var marks []Point
 	for _, s := range t.OverlaySpans() {
-		stays, err := t.anyStays(t.parts(s), keep, dense, w)
+		stays, err := t.anyStays(t.parts(s), keep, dense, w, u)
 		if err != nil {
 			return err
 		}
@@ -248,10 +248,10 @@ func (t *Timeline) keepOverlayMarks(keep map[redoubt.Epoch][]Staying, dense int6
 	return nil
 }
 
-// anyStays reports whether a point of the parts is in keep, or is too young to be pruned.
-func (t *Timeline) anyStays(parts []redoubt.Stretch, keep map[redoubt.Epoch][]Staying, dense int64, w Times) (bool, error) {
+// anyStays reports whether a point of the parts is settled, in keep, or too young to be pruned.
+func (t *Timeline) anyStays(parts []redoubt.Stretch, keep map[redoubt.Epoch][]Staying, dense int64, w Times, u unsettled) (bool, error) {
 	for _, st := range parts {
-		if slices.ContainsFunc(keep[st.Epoch], func(k Staying) bool { return k.Position.LSN > st.From && k.Position.LSN <= st.To }) {
+		if u.anySettled(t, st) || slices.ContainsFunc(keep[st.Epoch], func(k Staying) bool { return k.Position.LSN > st.From && k.Position.LSN <= st.To }) {
 			return true, nil
 		}
 		if p, ok := t.upTo(st, st.To); ok {

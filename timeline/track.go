@@ -40,6 +40,20 @@ func (t *Track) Next(l redoubt.LSN) redoubt.LSN {
 	return max(l, t.Horizon)
 }
 
+// Without returns a copy of the points without those in drop, which is sorted, and with room for
+// so many more. rest is the part of drop from the first LSN that is not among them.
+func (t *Track) Without(drop []redoubt.LSN, room int) (points []Kept, rest []redoubt.LSN) {
+	points, from := make([]Kept, 0, len(t.Points)+room), 0
+	for n, l := range drop {
+		i, ok := t.Find(l)
+		if !ok || i < from {
+			return nil, drop[n:]
+		}
+		points, from = append(points, t.Points[from:i]...), i+1
+	}
+	return append(points, t.Points[from:]...), nil
+}
+
 // Tracks are those of a group, by epoch.
 type Tracks []Track
 

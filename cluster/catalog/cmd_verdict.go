@@ -39,15 +39,7 @@ func (v *verdict) tracks() ([]Track, error) {
 		if n := h.len(); n == 0 || ch.Horizon < old.Horizon || ch.Horizon > h.at(n-1).last+1 {
 			return nil, v.bad("horizon %d of epoch %d", ch.Horizon, ch.Epoch)
 		}
-		points := make([]Kept, 0, len(old.Points)+len(ch.Keep))
-		drop := ch.Drop
-		for _, p := range old.Points {
-			if len(drop) > 0 && drop[0] == p.LSN {
-				drop = drop[1:]
-				continue
-			}
-			points = append(points, p)
-		}
+		points, drop := old.Without(ch.Drop, len(ch.Keep))
 		if len(drop) > 0 {
 			return nil, v.bad("point %d:%d is not there", ch.Epoch, drop[0])
 		}

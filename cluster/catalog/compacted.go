@@ -40,7 +40,11 @@ func (h *history) keepLastWrites(added []LastWrite, t Track) {
 	all := slices.Concat(h.lastWrites, added)
 	h.lastWrites = all[:0]
 	for i, w := range all {
-		if i == len(all)-1 || t.Next(w.LSN) < all[i+1].LSN {
+		for len(t.Points) > 0 && t.Points[0].LSN < w.LSN {
+			t.Points = t.Points[1:]
+		}
+		next := Track{Horizon: t.Horizon, Points: t.Points[:min(1, len(t.Points))]}
+		if i == len(all)-1 || next.Next(w.LSN) < all[i+1].LSN {
 			h.lastWrites = append(h.lastWrites, w)
 		}
 	}

@@ -45,6 +45,11 @@ func printRetentionPlan(w io.Writer, r *adminv1.PlanRetentionResponse) {
 }
 
 func printForecast(w io.Writer, r *adminv1.PlanRetentionResponse) {
+	if r.FreeBytes == 0 {
+		fmt.Fprintln(w, "free space   none, because a node is full; see redoubt node list")
+		fmt.Fprintln(w, "forecast     the node stores new writes again once pruning has freed enough; then repeat this command")
+		return
+	}
 	fmt.Fprintf(w, "free space   %s on the nodes\n", iec(r.FreeBytes))
 	switch {
 	case r.GrowthBytesPerDay == 0 && (len(r.Tiers) == 0 || r.Tiers[len(r.Tiers)-1].Points == 0): // none is older than the policy

@@ -140,19 +140,18 @@ func (h *History) Gaps(id redoubt.GroupID) ([]catalog.Gap, error) {
 }
 
 // Branches returns the parts of the group's history that are not on the way to
-// its present, as far as there still are points on them.
+// its present, each up to its newest point.
 func (h *History) Branches(id redoubt.GroupID) ([]redoubt.Stretch, error) {
 	g, err := h.Group(id)
 	if err != nil {
 		return nil, err
 	}
-	r := h.o.Catalog.Retention(id)
-	x := h.Reach(&g, &r)
-	past, _ := h.o.Catalog.Timeline(id)
+	past, _ := h.o.Catalog.Timeline(g.ID)
 	_, branches := past.Lines()
 	var out []redoubt.Stretch
 	for _, b := range branches {
-		if _, ok := x.First(b.Epoch, b.From+1, b.To); ok {
+		if p, ok := past.Newest(b); ok {
+			b.To = p.LSN
 			out = append(out, b)
 		}
 	}

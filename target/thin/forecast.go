@@ -12,7 +12,7 @@ import (
 
 // Forecast says whether the nodes have room for the history that a policy asks for.
 type Forecast struct {
-	Free  uint64  // bytes that the nodes' file systems have left, all together
+	Free  uint64  // bytes that the nodes' file systems have left, all together; 0 if one is full
 	Rate  float64 // bytes a day by which the group's history grows at present; 0: it is full, or too short to tell
 	Needs uint64  // bytes more that the whole history will take; 0 with Rate 0
 	// Short says that Free ends before the history reaches as far back as the
@@ -86,6 +86,10 @@ func predict(bands []band, now int64, free uint64) Forecast {
 // forecast predicts the growth of one group under a policy.
 func (th *Thinner) forecast(ctx context.Context, id redoubt.GroupID, policy catalog.Policy) (Forecast, error) {
 	all, free, err := th.growths(ctx, id, &policy)
+	if len(th.fullNodes()) > 0 { // The space of the others does not make up for it.
+		free = 0
+		share(all, free)
+	}
 	var f Forecast
 	if i := slices.IndexFunc(all, func(g growth) bool { return g.id == id }); i >= 0 {
 		f = all[i].forecast

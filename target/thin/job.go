@@ -104,8 +104,8 @@ func (c *compactor) lastWrites(segments []*input) (out []catalog.LastWrite) {
 	var last ship.Fingerprint
 	for _, in := range segments {
 		points := c.lines.of(in.line)
-		for _, p := range points.points[points.before(in.segment.First):points.before(in.segment.Last+1)] {
-			f := catalog.LastWrite(cmp.Or(in.head.LastFingerprint(p.lsn), last))
+		for _, lsn := range points.lsns[points.before(in.segment.First):points.before(in.segment.Last+1)] {
+			f := catalog.LastWrite(cmp.Or(in.head.LastFingerprint(lsn), last))
 			if f.LSN != 0 && (len(out) == 0 || out[len(out)-1] != f) {
 				out = append(out, f)
 			}

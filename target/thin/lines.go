@@ -29,7 +29,11 @@ func (l *lines) onTrunk(line redoubt.Epoch) redoubt.LSN {
 // pointSet is all of a group's points as one line sees them: each is the last LSN that it shares
 // with the line. A point sees a write of the line unless it also sees the one that overwrote it.
 type pointSet struct {
-	points []expiring // by LSN
+	lsns []redoubt.LSN // rising
+
+	// The rest is only needed to write packs, so last calculates it.
+	expiries func() []expiring
+	points   []expiring // for each of lsns
 	// latest is a binary tree over points, whose leaves begin at len(points). Each node holds the
 	// index of the point below it that expires last.
 	latest []int32
@@ -45,28 +49,48 @@ func (l *lines) of(line redoubt.Epoch) *pointSet {
 	if s, ok := l.sets[line]; ok {
 		return s
 	}
-	var all []expiring
+	count := 2*len(l.past.Lineage) + 1
+	for _, t := range l.past.Tracks {
+		count += len(t.Points)
+	}
+	s := &pointSet{lsns: make([]redoubt.LSN, 0, count)}
+	l.each(line, func(lsn redoubt.LSN, _ []timeline.Kept) { s.lsns = append(s.lsns, lsn) })
+	slices.Sort(s.lsns)
+	s.lsns = slices.Compact(s.lsns)
+	s.expiries = func() []expiring {
+		all := make([]expiring, 0, count)
+		l.each(line, func(lsn redoubt.LSN, from []timeline.Kept) { all = append(all, expiring{lsn, l.expiry(from)}) })
+		return all
+	}
+	if l.sets == nil {
+		l.sets = map[redoubt.Epoch]*pointSet{}
+	}
+	l.sets[line] = s
+	return s
+}
+
+// each calls fn for the positions as a line sees them. For a kept point, from is the rest of its track.
+func (l *lines) each(line redoubt.Epoch, fn func(lsn redoubt.LSN, from []timeline.Kept)) {
 	for i, f := range l.past.Lineage {
 		head, track := l.past.Heads[i], l.past.Tracks.Of(f.Epoch)
 		shared := l.past.Lineage.Shared(redoubt.Position{Epoch: f.Epoch, LSN: head}, line)
 		for j := range track.Points {
-			all = append(all, expiring{min(track.Points[j].LSN, shared), l.expiry(track.Points[j:])})
+			fn(min(track.Points[j].LSN, shared), track.Points[j:])
 		}
 		// Compacted writes lie below the horizon, so its two ends stand for all positions above it.
 		if first := max(track.Horizon, f.At+1); first <= head {
-			all = append(all, expiring{min(first, shared), math.MaxInt64}, expiring{shared, math.MaxInt64})
+			fn(min(first, shared), nil)
+			fn(shared, nil)
 		}
 	}
-	all = append(all, expiring{l.onTrunk(line), math.MaxInt64})
-	if l.sets == nil {
-		l.sets = map[redoubt.Epoch]*pointSet{}
-	}
-	l.sets[line] = newPointSet(all)
-	return l.sets[line]
+	fn(l.onTrunk(line), nil)
 }
 
 // expiry forecasts when the first of an epoch's remaining points is dropped.
 func (l *lines) expiry(ps []timeline.Kept) int64 {
+	if len(ps) == 0 {
+		return math.MaxInt64
+	}
 	a := timeline.Aged{Time: ps[0].Time, Last: len(ps) == 1, Trunk: true}
 	if !a.Last {
 		a.Next = ps[1].Time
@@ -81,10 +105,11 @@ func (l *lines) expiry(ps []timeline.Kept) int64 {
 	return a.Time + int64(l.policy.Longest())
 }
 
-func newPointSet(all []expiring) *pointSet {
+func (s *pointSet) buildTree() {
+	all := s.expiries()
 	slices.SortFunc(all, func(a, b expiring) int { return cmp.Or(cmp.Compare(a.lsn, b.lsn), cmp.Compare(b.at, a.at)) })
 	all = slices.CompactFunc(all, func(a, b expiring) bool { return a.lsn == b.lsn })
-	s := &pointSet{points: all, latest: make([]int32, 2*len(all))}
+	s.points, s.latest = all, make([]int32, 2*len(all))
 	for i := len(s.latest) - 1; i > 0; i-- {
 		if i >= len(all) {
 			s.latest[i] = int32(i - len(all))
@@ -92,7 +117,6 @@ func newPointSet(all []expiring) *pointSet {
 			s.latest[i] = s.later(s.latest[2*i], s.latest[2*i+1])
 		}
 	}
-	return s
 }
 
 func (s *pointSet) later(i, j int32) int32 {
@@ -105,9 +129,9 @@ func (s *pointSet) later(i, j int32) int32 {
 // before returns how many points lie before an LSN. 0 stands for an LSN after all of them.
 func (s *pointSet) before(l redoubt.LSN) int {
 	if l == 0 {
-		return len(s.points)
+		return len(s.lsns)
 	}
-	i, _ := slices.BinarySearchFunc(s.points, l, func(p expiring, l redoubt.LSN) int { return cmp.Compare(p.lsn, l) })
+	i, _ := slices.BinarySearch(s.lsns, l)
 	return i
 }
 
@@ -118,6 +142,9 @@ func (s *pointSet) has(l redoubt.LSN) bool { return s.need(l, l+1) }
 
 // last returns the point that needs a write longest. There must be one.
 func (s *pointSet) last(written, until redoubt.LSN) expiring {
+	if s.points == nil {
+		s.buildTree()
+	}
 	from, to := s.before(written), s.before(until)
 	best := int32(from)
 	for from, to = from+len(s.points), to+len(s.points); from < to; from, to = (from+1)/2, to/2 {

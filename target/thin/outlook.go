@@ -18,8 +18,9 @@ type outlook struct {
 	now      int64
 	dense    int64 // every write from this time on stays
 	branches []redoubt.Stretch
-	keep     map[redoubt.Epoch][]timeline.Staying // older than dense, rising
-	marks    []catalog.Mark                       // bookmarks that come below the horizon
+	keep     map[redoubt.Epoch][]timeline.Staying // older than dense, rising; see Timeline.Sift
+	drop     map[redoubt.Epoch][]redoubt.LSN
+	marks    []catalog.Mark // bookmarks that come below the horizon
 }
 
 // decide applies policy (nil: the group's) to what the catalog knows.
@@ -34,11 +35,11 @@ func (th *Thinner) decide(ctx context.Context, id redoubt.GroupID, policy *catal
 	}
 	o.dense = now - int64(o.r.Policy.Every)
 	past, _ := th.o.Catalog.Timeline(id)
-	o.past = past
 	_, o.branches = past.Lines()
 	o.marks = th.newMarks(o)
 	past.Marks = append(slices.Clone(past.Marks), o.marks...)
-	o.keep, err = past.Keep(o.r.Policy, now, th.o.History.Times(ctx, &o.g))
+	o.past = past
+	o.keep, o.drop, err = past.Sift(o.r.Policy, now, th.o.History.Times(ctx, &o.g))
 	return o, err
 }
 
@@ -91,23 +92,31 @@ func (o *outlook) changes(ctx context.Context, th *Thinner) (out []catalog.Track
 		if err != nil {
 			return nil, err
 		}
-		stays := map[redoubt.LSN]bool{}
 		for _, k := range o.keep[f.Epoch] {
-			stays[k.Position.LSN] = true
 			if l := k.Position.LSN; l >= old.Horizon && l < c.Horizon {
 				c.Keep = append(c.Keep, catalog.Kept{LSN: l, Time: k.Time})
 			}
 		}
-		for _, p := range old.Points { // of a policy before there may be some that are younger than dense
-			if p.Time < o.dense && !stays[p.LSN] && p.LSN < keepFrom {
-				c.Drop = append(c.Drop, p.LSN)
-			}
-		}
+		n, _ := slices.BinarySearch(o.drop[f.Epoch], keepFrom)
+		c.Drop = o.drop[f.Epoch][:n]
 		if c.Horizon != old.Horizon || len(c.Drop) > 0 {
 			out = append(out, c)
 		}
 	}
 	return out, nil
+}
+
+// tracksAfter returns the tracks that the changes leave.
+func (o *outlook) tracksAfter(changes []catalog.TrackChange) (out timeline.Tracks) {
+	for _, f := range o.g.Lineage {
+		t := o.r.Track(f.Epoch)
+		if i := slices.IndexFunc(changes, func(c catalog.TrackChange) bool { return c.Epoch == f.Epoch }); i >= 0 {
+			left, _ := t.Without(changes[i].Drop, len(changes[i].Keep))
+			t.Horizon, t.Points = changes[i].Horizon, append(left, changes[i].Keep...)
+		}
+		out = append(out, t)
+	}
+	return out
 }
 
 // marksKept returns the new bookmarks that stay.

@@ -33,7 +33,8 @@ type schedule struct {
 	urgent  []job
 	other   []job
 
-	expiredAt float64 // mergeExpiredAt or mergeWhenFull
+	later     []*catalog.Pack // the current packs that may have overwritten data in others
+	expiredAt float64         // mergeExpiredAt or mergeWhenFull
 }
 
 type diskRegion struct {
@@ -105,6 +106,7 @@ func (s *schedule) region(length uint64, packs []*catalog.Pack, size regionSize,
 			}
 		}
 	}
+	s.later = append(s.later, later...)
 	switch {
 	case length > uint64(size) && laterWeight >= float64(size):
 		s.urgent = append(s.urgent, job{packs: copies(upTo(later, size)), distribute: true, urgent: true})

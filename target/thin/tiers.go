@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
+	"strings"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
@@ -146,18 +148,10 @@ func (th *Thinner) Preview(ctx context.Context, id redoubt.GroupID, policy *cata
 			p.Frees += shardBytes(&sg)
 		}
 	}
-	var lastDropped redoubt.LSN
-	for _, c := range changes {
-		if len(c.Drop) > 0 {
-			lastDropped = max(lastDropped, c.Drop[len(c.Drop)-1])
-		}
+	p.Frees += o.packBytesFreed(th, changes)
+	if o.keep, err = o.past.Keep(o.r.Policy, o.now, th.o.History.Times(ctx, &o.g)); err != nil {
+		return nil, err
 	}
-	th.eachPack(&o.g, func(pack *catalog.Pack, sg *catalog.Segment) {
-		// A current pack after the first copy stands for the data that it has overwritten.
-		if l := cmp.Or(pack.NeededBy, pack.First); l <= lastDropped && (pack.NeededBy != 0 || l > o.g.Baseline) {
-			p.Frees += shardBytes(sg)
-		}
-	})
 	p.count(o, changes, th)
 	if p.Tiers, err = th.tiers(ctx, &o.g, &o.r, o.now); err != nil {
 		return nil, err
@@ -166,7 +160,46 @@ func (th *Thinner) Preview(ctx context.Context, id redoubt.GroupID, policy *cata
 	return p, err
 }
 
-// count adds up the reasons.
+// packBytesFreed bounds what the changes free in packs: those that were kept for a dropped point, and
+// what later packs have overwritten in a region's current ones.
+func (o *outlook) packBytesFreed(th *Thinner, changes []catalog.TrackChange) (sum uint64) {
+	var lastDropped redoubt.LSN
+	for _, c := range changes {
+		if len(c.Drop) > 0 {
+			lastDropped = max(lastDropped, c.Drop[len(c.Drop)-1])
+		}
+	}
+	after := &lines{past: o.past}
+	after.past.Tracks = o.tracksAfter(changes)
+	s := newSchedule(th.o.Catalog.AllPacks(o.g.ID), nil, th.region(), after, false)
+	add := func(p *catalog.Pack) {
+		for _, sg := range th.o.Catalog.Segments(o.g.ID, o.g.PackEpoch(), p.Ordinal, 1) {
+			sum += shardBytes(&sg) + uint64(p.Hides)*uint64(len(sg.Nodes))/uint64(max(sg.K, 1))
+		}
+	}
+	for _, j := range s.expired {
+		add(&j.packs[0])
+	}
+	for _, p := range s.later {
+		if o.g.Baseline < p.Last && p.First <= lastDropped {
+			add(p)
+		}
+	}
+	return sum
+}
+
+// pinReasons returns the pins and holds of each point that has any.
+func (o *outlook) pinReasons() map[redoubt.Position]string {
+	out := map[redoubt.Position]string{}
+	for _, c := range (&timeline.Timeline{Pins: o.past.Pins}).Claims(o.r.Policy, o.now) {
+		if o.r.Has(c.Position) {
+			out[c.Position] = strings.TrimPrefix(out[c.Position]+", "+c.Reason, ", ")
+		}
+	}
+	return out
+}
+
+// count adds up the reasons. A point counts for its pins and holds, or else for its first reason.
 func (p *Preview) count(o *outlook, changes []catalog.TrackChange, th *Thinner) {
 	keepAt := map[string]int{} // each bookmark is a reason of its own, so there may be many
 	stay := func(reason string, n uint64) {
@@ -189,6 +222,7 @@ func (p *Preview) count(o *outlook, changes []catalog.TrackChange, th *Thinner) 
 		d := &p.Drop[i]
 		d.Points, d.Oldest, d.Newest = d.Points+n, min(d.Oldest, at), max(d.Newest, at)
 	}
+	pins := o.pinReasons()
 	for _, f := range o.g.Lineage {
 		c := catalog.TrackChange{Epoch: f.Epoch, Horizon: o.r.Track(f.Epoch).Horizon}
 		for i := range changes {
@@ -206,8 +240,15 @@ func (p *Preview) count(o *outlook, changes []catalog.TrackChange, th *Thinner) 
 		}
 		p.countDropped(o, &c, th, drop)
 		for _, k := range o.keep[f.Epoch] {
-			stay(k.Reasons[0], 1)
+			stay(cmp.Or(pins[k.Position], k.Reasons[0]), 1)
+			delete(pins, k.Position)
 		}
+	}
+	for _, at := range slices.SortedFunc(maps.Keys(pins), redoubt.Position.Compare) { // These are young.
+		if i, ok := keepAt["every write"]; ok && p.Keep[i].Points > 0 {
+			p.Keep[i].Points--
+		}
+		stay(pins[at], 1)
 	}
 }
 

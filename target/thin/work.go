@@ -13,6 +13,7 @@ import (
 // point that goes, those back to the point before it that stays.
 func (o *outlook) work(th *Thinner, changes []catalog.TrackChange) []catalog.Work {
 	var out []catalog.Work
+	after := o.tracksAfter(changes)
 	add := func(e redoubt.Epoch, from, to redoubt.LSN) { // LSNs (from, to]
 		a, ok1 := th.o.Catalog.FindSegment(o.g.ID, e, from+1)
 		b, ok2 := th.o.Catalog.FindSegment(o.g.ID, e, to)
@@ -24,19 +25,19 @@ func (o *outlook) work(th *Thinner, changes []catalog.TrackChange) []catalog.Wor
 		c := &changes[i]
 		old := o.r.Track(c.Epoch)
 		for _, l := range c.Drop {
-			o.stretchBefore(c.Epoch, l, add)
+			o.stretchBefore(after, c.Epoch, l, add)
 		}
 		if c.Horizon > old.Horizon {
 			f, _ := o.g.Lineage.Find(c.Epoch)
 			low := max(old.Horizon, f.At+1)
-			o.stretchBefore(c.Epoch, low, add)
+			o.stretchBefore(after, c.Epoch, low, add)
 			add(c.Epoch, low-1, c.Horizon-1)
 		}
 	}
 	for _, b := range o.branches {
 		// A branch that lost its last point needs the point no more at which it left.
 		if slices.ContainsFunc(changes, func(c catalog.TrackChange) bool { return c.Epoch == b.Epoch }) {
-			o.stretchBefore(b.Epoch, b.From, add)
+			o.stretchBefore(after, b.Epoch, b.From, add)
 		}
 	}
 	return join(out)
@@ -44,16 +45,15 @@ func (o *outlook) work(th *Thinner, changes []catalog.TrackChange) []catalog.Wor
 
 // stretchBefore adds what lies between l and the point before it that stays,
 // back into the epochs that the line comes from.
-func (o *outlook) stretchBefore(e redoubt.Epoch, l redoubt.LSN, add func(e redoubt.Epoch, from, to redoubt.LSN)) {
+func (o *outlook) stretchBefore(after timeline.Tracks, e redoubt.Epoch, l redoubt.LSN, add func(e redoubt.Epoch, from, to redoubt.LSN)) {
 	for {
 		f, ok := o.g.Lineage.Find(e)
 		if !ok || l == 0 {
 			return
 		}
-		ks := o.keep[e]
-		i, _ := slices.BinarySearchFunc(ks, l, func(k timeline.Staying, l redoubt.LSN) int { return cmp.Compare(k.Position.LSN, l) })
-		if i > 0 && ks[i-1].Position.LSN > f.At {
-			add(e, ks[i-1].Position.LSN, l)
+		track := after.Of(e)
+		if i, _ := track.Find(l); i > 0 && track.Points[i-1].LSN > f.At {
+			add(e, track.Points[i-1].LSN, l)
 			return
 		}
 		add(e, f.At, l)
