@@ -105,6 +105,8 @@ func prunes(cmd catalog.Command) redoubt.GroupID {
 		return c.Group
 	case catalog.Compact:
 		return c.Group
+	case catalog.CompactLost:
+		return c.Group
 	}
 	return ""
 }

@@ -72,6 +72,17 @@ func (p *PackBuilder) Finish() (*Delta, error) {
 	return d, d.VerifyAll()
 }
 
+// FinishHead is Finish for a pack whose data is lost, and was added as zeros. Only its head may be stored.
+func (p *PackBuilder) FinishHead() (*Delta, error) {
+	d, err := p.b.Finish()
+	if err != nil {
+		return nil, err
+	}
+	d = d.Salted()
+	_, err = ParseStoredHead(d.raw[:d.headLen])
+	return d, err
+}
+
 // ParseStored is Parse for what a node stores, which is a delta or a pack.
 func ParseStored(b []byte) (*Delta, error) { return parseWhole(b, isPack(b)) }
 

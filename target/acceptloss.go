@@ -3,6 +3,7 @@ package target
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/redoubt-dr/redoubt"
@@ -77,6 +78,27 @@ func (s *Store) AcceptLoss(ctx context.Context, id redoubt.GroupID) (segments ui
 		return append(docs, acceptedLossTable.Orphans(c)...), err
 	})
 	return segments, err
+}
+
+// moveAcceptedLoss accepts the loss of the packs that compaction is about to add, if it was accepted
+// for all the segments that they replace.
+func (s *Store) moveAcceptedLoss(ctx context.Context, g *catalog.Group, from []catalog.Segment, packs []uint64) error {
+	return s.node.Amend(ctx, func(c *catalog.Catalog) ([]catalog.Document, error) {
+		a := acceptedLossOf(c, g)
+		if a.Epochs == nil || slices.ContainsFunc(from, func(sg catalog.Segment) bool { return !a.has(&sg) }) {
+			return nil, nil
+		}
+		ranges := slices.DeleteFunc(slices.Clone(a.Epochs[g.PackEpoch()]), func(r [2]uint64) bool {
+			lost, _ := c.CountLost(g.ID, g.PackEpoch(), [][2]uint64{r})
+			return lost == 0
+		})
+		for _, ordinal := range packs {
+			ranges = append(ranges, [2]uint64{ordinal, ordinal})
+		}
+		a.Epochs = maps.Clone(a.Epochs)
+		a.Epochs[g.PackEpoch()] = ranges
+		return acceptedLossTable.Put(c, string(g.ID), &a)
+	})
 }
 
 // findLost lists the group's lost segments. A node can store a shard before the catalog records it,

@@ -293,8 +293,8 @@ func TestPacksAreReadBack(t *testing.T) {
 	hook.Store(nil)
 	f.needOnlyListedShards()
 	g, _ := f.owner.node.Catalog().Group(f.group)
-	if behind := f.owner.store.Retention().Backlog(&g); behind != 50*time.Minute+5*12*time.Second {
-		t.Errorf("the backlog is %v, want that of five steps", behind)
+	if behind := f.owner.store.Retention().Backlog(&g); behind < 50*time.Minute || behind > 62*time.Minute {
+		t.Errorf("the backlog is %v, but the first copy was due after one of six steps", behind)
 	}
 	f.compact()
 	if behind := f.owner.store.Retention().Backlog(&g); behind != 0 {

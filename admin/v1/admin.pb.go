@@ -1452,7 +1452,7 @@ type RetentionStatus struct {
 	FreedBytes        uint64                 `protobuf:"varint,4,opt,name=freed_bytes,json=freedBytes,proto3" json:"freed_bytes,omitempty"`                     // of shards, on all nodes
 	Pins              uint32                 `protobuf:"varint,5,opt,name=pins,proto3" json:"pins,omitempty"`                                                   // with holds
 	Stopped           string                 `protobuf:"bytes,6,opt,name=stopped,proto3" json:"stopped,omitempty"`                                              // why nothing is thinned, at the owner; empty: nothing is wrong
-	CompactionBacklog *durationpb.Duration   `protobuf:"bytes,7,opt,name=compaction_backlog,json=compactionBacklog,proto3" json:"compaction_backlog,omitempty"` // the span of the history that waits for compaction; unset: none
+	CompactionBacklog *durationpb.Duration   `protobuf:"bytes,7,opt,name=compaction_backlog,json=compactionBacklog,proto3" json:"compaction_backlog,omitempty"` // how long the oldest history has waited for compaction; unset: none
 	Lock              *RetentionLock         `protobuf:"bytes,20,opt,name=lock,proto3" json:"lock,omitempty"`                                                   // unset: none
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
@@ -4862,7 +4862,7 @@ type PlanRetentionResponse struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
 	Policy            string                 `protobuf:"bytes,1,opt,name=policy,proto3" json:"policy,omitempty"`
 	Now               *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=now,proto3" json:"now,omitempty"`
-	Keep              []*RetentionReason     `protobuf:"bytes,3,rep,name=keep,proto3" json:"keep,omitempty"` // by the first reason of each point
+	Keep              []*RetentionReason     `protobuf:"bytes,3,rep,name=keep,proto3" json:"keep,omitempty"` // by the pins of each point, or else its first reason
 	Drop              []*RetentionReason     `protobuf:"bytes,4,rep,name=drop,proto3" json:"drop,omitempty"`
 	FreesAtMostBytes  uint64                 `protobuf:"varint,5,opt,name=frees_at_most_bytes,json=freesAtMostBytes,proto3" json:"frees_at_most_bytes,omitempty"`
 	Tiers             []*RetentionTier       `protobuf:"bytes,6,rep,name=tiers,proto3" json:"tiers,omitempty"`                                                        // what there is now, by the policy's ages

@@ -89,6 +89,24 @@ func (p *Pack) valid() bool {
 
 const opCompact = "compact the history of group"
 
+// CompactLost is Compact for a job whose inputs cannot be read in full. Their lost writes are in
+// packs of which no shard is stored.
+type CompactLost Compact
+
+func (c CompactLost) kind() kind                  { return kindCompactLost }
+func (c *CompactLost) code(cd *coder)             { (*Compact)(c).code(cd) }
+func (c CompactLost) apply(s *state) (any, error) { return Compact(c).apply(s) }
+
+func (c CompactLost) check() error {
+	c.Add = slices.Clone(c.Add)
+	for i := range c.Add {
+		if sg := &c.Add[i].Segment; sg.Stored == 0 {
+			sg.Stored = 1<<len(sg.Nodes) - 1
+		}
+	}
+	return Compact(c).check()
+}
+
 func (c Compact) check() error {
 	bad := func(format string, a ...any) error {
 		return invalid(opCompact, string(c.Group), fmt.Sprintf(format, a...))

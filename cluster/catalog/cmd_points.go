@@ -9,7 +9,7 @@ import (
 
 // KnownCommandSet numbers the commands that this program knows. Raise it with each release that
 // adds commands, and list them in CommandSet.
-func KnownCommandSet() int { return 8 }
+func KnownCommandSet() int { return 9 }
 
 // NewestCommandSet is the command set of version 0.3.0.
 //
@@ -35,6 +35,8 @@ func CommandSet(c Command) int {
 		return 7
 	case Compact:
 		return 8
+	case CompactLost:
+		return 9
 	case BeginJob:
 		return CommandSet(c.Do)
 	}

@@ -95,7 +95,8 @@ const (
 	kindResumeProduction kind = 170
 	kindAbandonNode      kind = 171
 
-	kindCompact kind = 180
+	kindCompact     kind = 180
+	kindCompactLost kind = 181
 )
 
 // commandTypes has a row for each kind that this version knows. The names occur
@@ -180,6 +181,7 @@ var commandTypes = [256]commandType{
 	kindResumeProduction:   describe[ResumeProduction]("ResumeProduction"),
 	kindAbandonNode:        describe[AbandonNode]("AbandonNode"),
 	kindCompact:            describe[Compact]("Compact"),
+	kindCompactLost:        describe[CompactLost]("CompactLost"),
 }
 
 // commandType names one kind of command, and writes and reads its body.

@@ -55,6 +55,23 @@ func TestCompactRefuses(t *testing.T) {
 	}
 }
 
+func TestOnlyCompactLostAddsALostPack(t *testing.T) {
+	m := newMachine(t, 3)
+	_, job := m.compactable()
+	job.Add[0].Segment.Stored = 3
+	if _, err := m.do(CompactLost(job)); !errors.Is(err, redoubt.ErrInvalid) {
+		t.Errorf("a pack with some of its shards: %v", err)
+	}
+	job.Add[0].Segment.Stored = 0
+	if _, err := m.do(job); !errors.Is(err, redoubt.ErrInvalid) {
+		t.Errorf("a lost pack in the older command: %v", err)
+	}
+	m.must(CompactLost(job))
+	if r := (&Catalog{s: reload(t, m.s)}).Redundancy("g"); r.Lost != 1 {
+		t.Errorf("%d segments are lost, want the pack", r.Lost)
+	}
+}
+
 func TestCompactedStateSurvivesASnapshot(t *testing.T) {
 	m := newMachine(t, 3)
 	g, job := m.compactable()

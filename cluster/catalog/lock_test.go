@@ -90,7 +90,7 @@ func TestNoCommandHarmsLockedPoints(t *testing.T) {
 		"changes neither the history, the disks nor the lock": {kindCheckpoint, kindSetOwner, kindSetState, kindRecordReceipt, kindNameCluster,
 			kindSetPin, kindSetReservedPin, kindRemovePin, kindRecordVerification, kindBindJournal, kindCommitSet, kindForgetSets, kindPutCheck,
 			kindPutRecoveryPlan, kindStartRun, kindClaimRun, kindAdvanceRun, kindReopenRun, kindPutDocuments},
-		"is about shards, which the nodes check before they free any": {kindThinSegments, kindCompact, kindShardsStored, kindReportShards, kindAddCopies,
+		"is about shards, which the nodes check before they free any": {kindThinSegments, kindCompact, kindCompactLost, kindShardsStored, kindReportShards, kindAddCopies,
 			kindPlanMoves, kindFinishMoves, kindLevelShards, kindPutNode, kindInviteNode, kindAnnounceNode, kindActivateNode, kindDrainNode, kindAbandonNode, kindRemoveNode},
 	}
 	view := func(m *machine, points []redoubt.Position) (out []string) {

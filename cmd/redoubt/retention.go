@@ -42,7 +42,7 @@ func printRetention(w io.Writer, r *adminv1.GetRetentionResponse) {
 		fmt.Fprintf(w, "         the current pruning pass is in phase %s, with %d segments left\n", r.Phase, r.SegmentsLeft)
 	}
 	if behind := r.CompactionBacklog.AsDuration(); behind >= time.Minute {
-		fmt.Fprintf(w, "         %s of history waits for compaction\n", span(behind))
+		fmt.Fprintf(w, "         the oldest history has waited %s for compaction\n", span(behind))
 	}
 	if r.Stopped != "" {
 		fmt.Fprintf(w, "stopped  %s\nhint     %s\n", r.Stopped, r.Hint)

@@ -94,7 +94,7 @@ var tiers = []*group{
 			"internal/server/reboot":     `TestAWritableFileSystemGivesNoEvidence TestEvidenceOfABusyXFS TestEvidenceOfRealFileSystems TestFileIsWrittenBeneathItsFileSystem`,
 			"plan":                       `TestTheDNSExampleMovesRecordsAndMovesThemBack TestTheFenceExamplePowersOneServerOff`,
 			"internal/vm/readdress":      `TestCopiesCoverTheNetworkFiles`,
-			"target":                     `TestFullSiteFreesSpace TestHistory`,
+			"target":                     `TestCompactionKeepsALossALoss TestFullSiteFreesSpace TestHistory`,
 			"source": `TestAppBookmarkOfAFileSystem TestDataDirIsMissed TestDeviceGetsABetterName TestDevicesChangeNames
 				TestDeviceChangedWhileStopped TestNBDClients TestSecondaryRemembersTheGroup`,
 			"source/freeze": `TestMountsThatAreNeverFrozen TestRootUnderAnotherName

@@ -62,7 +62,9 @@ func (w *times) LastWrite(e redoubt.Epoch, limit redoubt.LSN, ns int64) (lsn red
 		return lsn, at, true, nil
 	}
 	d, err := w.h.o.Shards.Head(w.ctx, shards.SeriesOf(w.g, e), &sg)
-	if err != nil {
+	if err != nil && sg.Lost() && w.ctx.Err() == nil { // The times within it are lost too.
+		return lsn, at, true, nil
+	} else if err != nil {
 		return 0, 0, false, err
 	}
 	for i := range d.Entries {

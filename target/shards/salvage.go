@@ -36,6 +36,16 @@ func (s *Site) SalvagedHead(ctx context.Context, sr index.Series, sg *catalog.Se
 	return head.Encoded(), nil
 }
 
+// PutSalvagedHead stores the head of a pack that is lost from the start on all of its nodes.
+func (s *Site) PutSalvagedHead(ctx context.Context, sr index.Series, sg *catalog.Segment, head []byte) error {
+	for _, n := range sg.Nodes {
+		if err := s.Put(ctx, n, &segment.Shard{ID: ID(sr, sg, salvagedHead), K: sg.K, M: sg.M, Size: sg.Size, Head: head}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // CopySalvagedHead stores the saved head of a lost segment on this node.
 func (s *Site) CopySalvagedHead(ctx context.Context, sr index.Series, sg *catalog.Segment) error {
 	id := ID(sr, sg, salvagedHead)

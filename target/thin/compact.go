@@ -129,19 +129,36 @@ func (c *compactor) waitedEnough(w catalog.Work) bool {
 	return bytes == 0 // Later epochs may be waiting for these, of which nothing is left.
 }
 
-// Backlog returns how much of the group's history waits for compaction: the time from the oldest
-// segment that is due to the newest. It is 0 until all nodes can compact. Merges that are behind
-// hold up the segments, so it covers them too.
+// Backlog returns how long the oldest data has waited that compaction should have taken, whatever
+// holds it up. It is 0 until all nodes can compact. Merges that are behind hold up the segments, so
+// it covers them too.
 func (th *Thinner) Backlog(g *catalog.Group) (behind time.Duration) {
 	cat := th.o.Catalog
+	if !th.packsSupported() {
+		return 0
+	}
+	r := cat.Retention(g.ID)
 	for _, f := range g.Lineage {
-		w := cat.Compactable(g.ID, f.Epoch)
-		if w.From == w.To || !th.packsSupported() {
-			continue
-		}
-		if segs := slices.Concat(cat.Segments(g.ID, f.Epoch, w.From, 1), cat.Segments(g.ID, f.Epoch, w.To-1, 1)); len(segs) == 2 {
-			behind = max(behind, time.Duration(segs[1].LastTime-segs[0].LastTime))
+		if oldest := cat.SegmentsLeft(g.ID, f.Epoch, 0, 1); len(oldest) == 1 && oldest[0].Last < r.Track(f.Epoch).Horizon {
+			behind = max(behind, time.Duration(th.o.Now().UnixNano()-th.nextWrite(g, oldest[0].LastTime+int64(r.Policy.Every))))
 		}
 	}
 	return behind
+}
+
+// nextWrite returns about when the group was first written from a time on, or that time if it was
+// not. Only a write makes older data due, so the time in which a group was idle is no backlog.
+func (th *Thinner) nextWrite(g *catalog.Group, from int64) int64 {
+	for _, f := range g.Lineage {
+		next := uint64(0)
+		if sg, ok := th.o.Catalog.FindTime(g.ID, f.Epoch, from); ok && sg.LastTime >= from {
+			return from
+		} else if ok {
+			next = sg.Ordinal + 1
+		}
+		if later := th.o.Catalog.Segments(g.ID, f.Epoch, next, 1); len(later) == 1 {
+			return max(from, later[0].FirstTime)
+		}
+	}
+	return from
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/ship"
+	"github.com/redoubt-dr/redoubt/target/shards"
 )
 
 // input is a segment or a pack that a job replaces.
@@ -14,6 +15,7 @@ type input struct {
 	segment catalog.Segment
 	line    redoubt.Epoch
 	head    *ship.Delta
+	loss    shards.Loss
 
 	blocks [][]byte // inflated; nil until load
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/ship"
-	"github.com/redoubt-dr/redoubt/target/index"
 	"github.com/redoubt-dr/redoubt/target/shards"
 )
 
@@ -31,31 +30,41 @@ type compactor struct {
 	comp  *ship.Compressor
 	full  []redoubt.NodeID
 	limit uint64 // of the weight that a job may write; 0 if no packs can be stored
+	whole *bool  // see newestIsWhole; nil until that is called
 }
 
 // run carries out a job. It returns the weight that it has written, and whether it has changed anything.
 func (c *compactor) run(ctx context.Context, j job) (written uint64, done bool, err error) {
 	cmd := c.command()
 	if cmd.Remove = j.packs; j.lost {
-		if c.mayBeShown(ctx, &j.packs[0]) {
+		if !c.mayBeShown(ctx, &j.packs[0]) {
+			_, err = c.th.o.Cluster.Propose(ctx, cmd)
+			return 0, err == nil, err
+		}
+		if !c.worthSalvaging(ctx, &j.packs[0]) {
 			return 0, false, nil
 		}
-		_, err = c.th.o.Cluster.Propose(ctx, cmd)
-		return 0, err == nil, err
 	}
 	var inputs []*input
 	if len(j.packs) == 0 {
 		cmd.Segments = j.segments
 		inputs, cmd.Segments.To, err = c.segments(ctx, j.segments)
+		if len(inputs) > 0 && inputs[0].head == nil {
+			err = c.replaceHeadless(ctx, cmd, inputs)
+			return 0, err == nil, err
+		}
 		cmd.Last = c.lastWrites(inputs)
 	} else {
 		inputs, err = c.packs(ctx, j.packs)
 	}
-	if err != nil {
+	if errors.Is(err, errNotYet) {
+		return 0, false, nil
+	} else if err != nil {
 		return 0, false, err
 	}
 	l := layout{size: c.th.region(), lines: c.lines}
 	l.arrange(inputs, j.distribute)
+	l.separateLost()
 	weight := l.weight()
 	if len(cmd.Remove) == 0 && cmd.Segments.From == cmd.Segments.To || weight > c.limit {
 		return 0, false, nil
@@ -81,7 +90,7 @@ func (c *compactor) run(ctx context.Context, j job) (written uint64, done bool, 
 		n.Pack.Hides = c.hidden(ctx, &n.Pack, l.out[i].versions, j.packs)
 		cmd.Add, written = append(cmd.Add, n), written+uint64(n.Pack.Weight)
 	}
-	if _, err = c.th.o.Cluster.Propose(ctx, cmd); err != nil && len(cmd.Add) > 0 {
+	if err = c.commit(ctx, cmd, inputs); err != nil && len(cmd.Add) > 0 {
 		c.giveUp(ctx, next, len(cmd.Add))
 	}
 	return written, err == nil, err
@@ -116,18 +125,22 @@ func (c *compactor) lastWrites(segments []*input) (out []catalog.LastWrite) {
 }
 
 // segments reads the heads of the first segments of w, as many as a job takes, and returns the
-// ordinal after them. It stops before a lost one.
+// ordinal after them. Either all of them have a head, or none has.
 func (c *compactor) segments(ctx context.Context, w catalog.Work) (inputs []*input, to uint64, err error) {
 	weight := uint64(0)
 	for sg := range c.th.o.Catalog.EachLeft(c.g.ID, w.Epoch, w.From) {
-		if sg.Ordinal >= w.To || sg.Lost() || weight >= uint64(c.th.region()) || len(inputs) == batchSegments {
+		if sg.Ordinal >= w.To || weight >= uint64(c.th.region()) || len(inputs) == batchSegments {
 			return inputs, min(sg.Ordinal, w.To), nil
 		}
-		in := &input{segment: *sg, line: w.Epoch}
-		if in.head, err = c.th.o.Shards.Head(ctx, shards.SeriesOf(c.g, w.Epoch), sg); err != nil {
+		in, err := c.readInput(ctx, sg, w.Epoch)
+		switch {
+		case errors.Is(err, errNotYet), err == nil && len(inputs) > 0 && (in.head == nil) != (inputs[0].head == nil):
+			return inputs, sg.Ordinal, nil
+		case err != nil:
 			return nil, 0, err
+		case in.head != nil:
+			weight += in.weight()
 		}
-		weight += in.weight()
 		inputs = append(inputs, in)
 	}
 	return inputs, w.To, nil
@@ -137,38 +150,22 @@ func (c *compactor) segments(ctx context.Context, w catalog.Work) (inputs []*inp
 func (c *compactor) packs(ctx context.Context, packs []catalog.Pack) (inputs []*input, _ error) {
 	for _, p := range packs {
 		sg, head, err := c.th.o.Shards.SegmentHead(ctx, shards.SeriesOf(c.g, c.g.PackEpoch()), p.Ordinal)
-		if err != nil {
+		if err != nil && sg.Lost() { // Health reports it.
+			return nil, errNotYet
+		} else if err != nil {
 			return nil, err
 		} else if head == nil {
 			return nil, errReplaced
 		}
-		inputs = append(inputs, &input{segment: sg, line: p.Line, head: head})
+		in := &input{segment: sg, line: p.Line, head: head}
+		if sg.Lost() {
+			if in, err = c.readInput(ctx, &sg, p.Line); err != nil || in.head == nil {
+				return nil, cmp.Or(err, errNotYet)
+			}
+		}
+		inputs = append(inputs, in)
 	}
 	return inputs, nil
-}
-
-// mayBeShown reports whether a point may still need a lost pack. Such a pack cannot be merged, so
-// nothing records that its writes are overwritten. Health reports what cannot be read.
-func (c *compactor) mayBeShown(ctx context.Context, p *catalog.Pack) bool {
-	if !c.lines.of(p.Line).need(p.First, p.Until) {
-		return false
-	}
-	head, err := c.th.o.Shards.PackHead(ctx, c.g, p.Ordinal)
-	if err != nil {
-		return true
-	}
-	inPack := func(q index.Piece) bool { return q.Ref.Epoch == c.g.PackEpoch() && q.Ref.Ordinal == p.Ordinal }
-	return slices.ContainsFunc(head.Entries, func(e ship.Entry) bool {
-		return slices.ContainsFunc(FirstPoints(&c.lines.past, redoubt.Position{Epoch: p.Line, LSN: e.LSN}), func(at redoubt.Position) bool {
-			v, err := c.th.o.Views.Open(ctx, c.g, at, func() {})
-			if err != nil {
-				return true
-			}
-			defer v.Close()
-			pieces, err := v.Lookup(ctx, e.Disk, e.Extent)
-			return err != nil || slices.ContainsFunc(pieces, inPack)
-		})
-	})
 }
 
 // load reads the inputs from which the outputs take data.
@@ -178,11 +175,14 @@ func (c *compactor) load(ctx context.Context, outputs []output) error {
 	started := map[*input]bool{}
 	for _, o := range outputs {
 		for _, v := range o.versions {
-			if started[v.from] || !v.write.HasData() || ctx.Err() != nil {
+			if started[v.from] || !v.write.HasData() || o.lost || ctx.Err() != nil {
 				continue
 			}
 			started[v.from] = true
 			g.Go(func() error {
+				if len(v.from.loss.Ranges) > 0 {
+					return c.salvage(ctx, v.from)
+				}
 				d, err := c.th.o.Delta(ctx, shards.SeriesOf(c.g, v.from.segment.Epoch), &v.from.segment)
 				if err != nil {
 					return err
@@ -199,6 +199,9 @@ func (c *compactor) load(ctx context.Context, outputs []output) error {
 
 // write builds and stores one pack.
 func (c *compactor) write(ctx context.Context, o *output, ordinal uint64) (n catalog.NewPack, _ error) {
+	if o.lost {
+		return c.writeLost(ctx, o, ordinal)
+	}
 	d, err := o.build(c.g.ID, c.comp)
 	if err != nil {
 		return n, err

@@ -36,6 +36,7 @@ type output struct {
 	line     redoubt.Epoch
 	versions []version
 	neededBy redoubt.LSN
+	lost     bool // the data of its versions cannot be read
 }
 
 // span returns the extent that contains all versions, which are sorted by offset.

@@ -22,7 +22,7 @@ type job struct {
 	segments   catalog.Work
 	packs      []catalog.Pack
 	distribute bool
-	lost       bool // its one pack cannot be read
+	lost       bool // its one pack cannot be read in full
 	urgent     bool // more segments would only add to it, so they wait
 }
 

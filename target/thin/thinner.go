@@ -36,7 +36,7 @@ type Cluster interface {
 	Propose(ctx context.Context, cmd catalog.Command) (any, error)
 }
 
-// Options of a Thinner. All but Policy, Allotted, Leader, Collect, Batch and the last four are required.
+// Options of a Thinner. All but Policy, the five from Allotted on, Batch and the last four are required.
 type Options struct {
 	Self    redoubt.NodeID // this node
 	Catalog *catalog.Catalog
@@ -67,6 +67,10 @@ type Options struct {
 	Leader func() redoubt.NodeID
 	// Collect frees the shards on this node that are no longer needed.
 	Collect func(context.Context) error
+	// CanRecordLoss reports whether all nodes know catalog.CompactLost.
+	CanRecordLoss func() bool
+	// MoveLoss is called before the lost writes of some segments or packs pass to the packs with these ordinals.
+	MoveLoss func(ctx context.Context, g *catalog.Group, from []catalog.Segment, to []uint64) error
 
 	Packs       PackStore        // nil: nothing is compacted
 	Views       *view.Reader     // required with Packs

@@ -39,7 +39,7 @@ func groupShelf() shelf[*adminv1.Group] {
 		return stopped, g.Retention != nil
 	})
 	s.gauge("retention_segments_left", "Segments that the current pruning pass has yet to examine.", func(g group) (float64, bool) { return float64(g.Retention.GetSegmentsLeft()), g.Retention != nil })
-	s.gauge("compaction_backlog_seconds", "The span of the history that waits for compaction.",
+	s.gauge("compaction_backlog_seconds", "How long the oldest history has waited for compaction.",
 		func(g group) (float64, bool) {
 			return g.Retention.GetCompactionBacklog().AsDuration().Seconds(), g.Retention != nil
 		})

@@ -385,7 +385,7 @@ var (
 		"old recovery points are not being pruned: {cause}",
 		"for details, run redoubt retention show {group}")
 	CompactionBehind = define("compaction-behind", Warning, "docs/guides/retention.md",
-		"{time} of history waits for compaction, so it takes more space and is slower to read",
+		"history has waited {time} for compaction, so it takes more space and is slower to read",
 		"this is normal after an upgrade, while the time falls; otherwise check that all nodes are up and have free space: redoubt node list")
 	DocumentUnreadable = define("document-unreadable", Critical, troubleshooting,
 		"{error}", "")

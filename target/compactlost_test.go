@@ -1,0 +1,176 @@
+package target
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/cluster"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/seeded"
+	"github.com/redoubt-dr/redoubt/target/segment"
+	"github.com/redoubt-dr/redoubt/target/shards"
+)
+
+// readable reads each block of each retained point. It fails the test for wrong data, and returns
+// whether the read has succeeded.
+func (f *feed) readable() map[redoubt.LSN][]bool {
+	f.t.Helper()
+	out, kept, got := map[redoubt.LSN][]bool{}, f.retained(), make([]byte, feedBlock)
+	f.model(func(l redoubt.LSN, by []redoubt.LSN, part []int) {
+		if !slices.Contains(kept, l) {
+			return
+		}
+		v, err := f.owner.store.View(f.t.Context(), f.group, f.position(l))
+		if out[l] = make([]bool, feedBlocks); err != nil {
+			return
+		}
+		defer v.Close()
+		for i := range by {
+			want := make([]byte, feedBlock)
+			if by[i] != 0 {
+				want = f.data(by[i], part[i])
+			}
+			if out[l][i] = v.ReadThrough(1, got, uint64(i)*feedBlock) == nil; out[l][i] && !bytes.Equal(got, want) {
+				f.t.Fatalf("point %d: block %d is not what write %d put there", l, i, by[i])
+			}
+		}
+	})
+	return out
+}
+
+// dropShards deletes shards of a segment, and tells the catalog.
+func (f *feed) dropShards(e redoubt.Epoch, ordinal uint64, which ...int) {
+	c := f.owner.node.Catalog()
+	g, _ := c.Group(f.group)
+	sg := c.Segments(f.group, e, ordinal, 1)[0]
+	for _, shard := range which {
+		h := f.s.nodes[slices.IndexFunc(f.s.nodes, func(h *host) bool { return h.id == sg.Nodes[shard] })]
+		noErr(f.t, h.store.log.Delete(f.t.Context(), shards.ID(shards.SeriesOf(&g, e), &sg, shard)))
+	}
+	for _, shard := range which {
+		ref := catalog.ShardRef{Group: f.group, Epoch: e, Ordinal: ordinal, Shard: uint8(shard)}
+		_, err := f.owner.node.Propose(f.t.Context(), catalog.ReportShards{Node: sg.Nodes[shard], Lost: true, Shards: []catalog.ShardOf{{ShardRef: ref, CRC: sg.CRC}}})
+		noErr(f.t, err)
+	}
+}
+
+// Compaction gets past a loss, and changes neither what can be read nor what cannot.
+func TestCompactionKeepsALossALoss(t *testing.T) {
+	for name, c := range map[string]struct {
+		nodes int
+		lose  func(*feed)
+	}{
+		"a flipped bit":          {1, func(f *feed) { f.rot(2, f.owner) }},
+		"two of three shards":    {3, func(f *feed) { f.dropShards(1, 2, 1, 2) }},
+		"all data shards":        {3, func(f *feed) { f.dropShards(1, 2, 0, 1) }},
+		"segments without heads": {1, func(f *feed) { f.dropShards(1, 2, 0); f.dropShards(1, 3, 0) }},
+		"a flipped bit in a pack": {1, func(f *feed) {
+			f.compact()
+			g, _ := f.owner.node.Catalog().Group(f.group)
+			p := slices.MaxFunc(f.packs(), func(a, b catalog.Pack) int { return int(a.Weight) - int(b.Weight) })
+			f.owner.flip(f.t.(*testing.T), func(i segment.Info) bool { return i.Epoch == g.PackEpoch() && i.Ordinal == p.Ordinal })
+			f.s.scrubbed(f.owner)
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			clk, ctx := &clock{}, t.Context()
+			clk.set(day1())
+			f := newFeed(t, newSiteAtWith(t, c.nodes, clk.now, func(o *Options) { scrubbing(o); o.LogFileSize = 4 << 20 }), clk, seeded.Rand(t))
+			f.policy(parsed(t, "every=2m,1m=3h"))
+			f.baseline()
+			clk.add(10 * time.Minute)
+			for range 4 {
+				f.burst(8, time.Minute) // Each write stays a point.
+			}
+			f.age(2)
+			f.s.whole(f.group)
+			f.s.eventually("the upgrade", func() bool { return f.owner.node.AllSupport(catalog.CompactLost{}) })
+			c.lose(f)
+			f.s.eventually("the loss", func() bool { return f.owner.node.Catalog().Redundancy(f.group).Lost > 0 })
+			if h := f.owner; c.nodes == 1 { // The index may know what a head has listed.
+				f.st.Close()
+				h.stop()
+				noErr(t, os.RemoveAll(filepath.Join(h.dir, "index")))
+				h.start()
+				f.s.eventually("a leader", func() bool { return h.node.Barrier(ctx) == nil })
+				f.connect()
+			}
+			store, cat := f.owner.store, f.owner.node.Catalog()
+			retain := func() {
+				t.Helper()
+				noErr(t, store.Retention().Retain(ctx, f.group))
+				f.synced()
+				f.logBytes()
+			}
+			// Only prune, so that the same points are read before and after.
+			_, err := store.Retention().Begin(ctx, f.group)
+			noErr(t, err)
+			f.baseline()
+			_, err = store.AcceptLoss(ctx, f.group)
+			noErr(t, err)
+			before, jobs := f.readable(), cat.Compaction(f.group).Jobs
+			retain()
+			failures := 0
+			for point, after := range f.readable() {
+				if !slices.Equal(after, before[point]) {
+					t.Errorf("the readable blocks of point %d were\n%v, and are\n%v", point, before[point], after)
+				}
+				if slices.Contains(after, false) {
+					failures++
+				}
+			}
+			g, _ := cat.Group(f.group)
+			left, lost := len(cat.SegmentsLeft(f.group, 1, 0, 100)), cat.Redundancy(f.group).Lost
+			if accepted, _ := store.AcceptedLoss(&g); left > 2 || cat.Compaction(f.group).Jobs == jobs || lost == 0 || failures == 0 || accepted != lost {
+				t.Errorf("%d segments are left; %d packs are lost, %d of them accepted, and %d points lack data", left, lost, accepted, failures)
+			}
+
+			f.age(24)
+			retain()
+			if r := cat.Redundancy(f.group); r.Lost > 0 {
+				t.Errorf("no point needs the %d lost packs", r.Lost)
+			}
+			f.check(f.retained(), 1)
+		})
+	}
+}
+
+// The disk of a removed node may still turn up, and is of use only with the shard that is left.
+func TestCompactionAwaitsARemovedNode(t *testing.T) {
+	f := compacting(t, nil)
+	f.age(1)
+	f.c.add(time.Minute)
+	f.burst(1, 5*time.Minute)
+	f.s.whole(f.group)
+	f.s.eventually("the upgrade", func() bool { return f.owner.node.AllSupport(catalog.CompactLost{}) })
+	f.st.Close()
+	f.synced()
+	h := f.owner
+	for _, h := range f.s.nodes {
+		h.stop()
+	}
+	noErr(t, cluster.Alone(filepath.Join(h.dir, "raft"), logger(t)))
+	f.s.nodes = []*host{h}
+	h.start()
+	f.s.eventually("compaction", func() bool { return h.node.Barrier(t.Context()) == nil && h.node.AllSupport(catalog.CompactLost{}) })
+	f.connect()
+	compacted := func() (uint64, time.Duration) {
+		noErr(t, h.store.Retention().Retain(t.Context(), f.group))
+		g, _ := h.node.Catalog().Group(f.group)
+		return h.node.Catalog().Compaction(f.group).Segments, h.store.Retention().Backlog(&g)
+	}
+	f.c.add(time.Hour)
+	if n, backlog := compacted(); n > 0 || backlog < time.Hour {
+		t.Errorf("the newest point needs the lost segments, but %d were compacted, or the backlog is only %v", n, backlog)
+	}
+	f.baseline()
+	if n, backlog := compacted(); n != 3 || backlog > 0 {
+		t.Errorf("%d of 3 lost segments were compacted, and the backlog is %v", n, backlog)
+	}
+	f.readable()
+}
