@@ -44,8 +44,10 @@ function Lost({ receipt }: { receipt: LossReceipt }) {
         </Notice>
       ) : (
         <Notice tone="warn">
-          <strong>{records ? `At least ${plural(records, "write")} lost.` : "No loss is known so far."}</strong> The
-          exact number of lost writes will be known once the protected host is back.
+          <strong>{records ? `At least ${plural(records, "write")} lost.` : "No loss is known so far."}</strong>{" "}
+          {receipt.unknownSince
+            ? "The exact number of lost writes will be known once the protected host is back."
+            : "The protected host has reported what it has, but not every lost write can be listed."}
         </Notice>
       )}
       <Facts
