@@ -57,7 +57,7 @@ func (fb *failbacks) FailbackUnproven(ctx context.Context, id redoubt.GroupID) (
 
 // requireProof sets whether the failback of the group needs a new proof or goes without.
 func (fb *failbacks) requireProof(ctx context.Context, g catalog.Group, proof bool) error {
-	p, err := fb.registry.production(g.ID)
+	p, err := fb.registry.currentProduction(g)
 	if err != nil {
 		return err
 	}

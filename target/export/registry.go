@@ -3,12 +3,14 @@ package export
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"path/filepath"
 	"slices"
 	"sync"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
@@ -31,6 +33,17 @@ func (reg *registry) production(id redoubt.GroupID) (*production, error) {
 			Hint: "the production disks are on the node that is the group's writer; run `redoubt group show` to see which node that is"}
 	}
 	return p, nil
+}
+
+// currentProduction is like production, but fails if that belongs to another epoch than g. A node keeps
+// its production for a moment after the disks have moved away, and must not begin a job for them.
+func (reg *registry) currentProduction(g catalog.Group) (*production, error) {
+	p, err := reg.production(g.ID)
+	if err == nil && p.Epoch != g.Epoch {
+		return nil, &redoubt.Error{Op: "find the production disks of group", Object: string(g.ID),
+			Err: fmt.Errorf("they have just moved to %s: %w", g.Writer, redoubt.ErrUnavailable), Hint: "run the command again"}
+	}
+	return p, err
 }
 
 // DamagedTests returns, by ID, why test failovers of the group could not be opened again on this node.

@@ -88,7 +88,7 @@ func (fb *failbacks) beginReverse(ctx context.Context, id redoubt.GroupID, c Cho
 	if err := g.Permits(catalog.OpReverseReplicate); err != nil && !running {
 		return Resync{}, err
 	}
-	p, err := fb.registry.production(id)
+	p, err := fb.registry.currentProduction(g)
 	switch {
 	case err != nil:
 		return Resync{}, err
