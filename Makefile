@@ -96,9 +96,9 @@ cover: deps ## print each package's coverage by its own tests, and by all tests 
 	@$(TESTRUN) -cover $(or $(TIERS),unit system)
 
 .PHONY: simulate
-simulate: ## run random commands and failures on a simulated site: MINUTES=10 SEED=n; REPLAY=file; BROKEN=name
+simulate: ## run random commands and failures on a simulated site: MINUTES=10 SEED=n; ONLY=category; REPLAY=file; BROKEN=name
 	$(GO) test -trimpath -count=1 -v -timeout 0 ./cmd/redoubt -run '^TestSimulator$$' -args -sim.minutes=$(or $(MINUTES),10) \
-		-sim.seed=$(or $(SEED),0) -sim.broken=$(BROKEN) -sim.replay=$(abspath $(REPLAY)) -sim.failures=$(or $(FAILURES),1) -sim.shrink=$(or $(SHRINK),5m)
+		-sim.seed=$(or $(SEED),0) -sim.only='$(ONLY)' -sim.broken=$(BROKEN) -sim.replay=$(abspath $(REPLAY)) -sim.failures=$(or $(FAILURES),1) -sim.shrink=$(or $(SHRINK),5m)
 
 .PHONY: vuln
 vuln: ## check the dependencies against Go's vulnerability database

@@ -26,6 +26,7 @@ var (
 	simSeed     = flag.Uint64("sim.seed", 0, "the first seed; 0 draws one")
 	simBroken   = flag.String("sim.broken", "", "disable this fix, and expect a failure")
 	simReplay   = flag.String("sim.replay", "", "take the steps in this file, and show all logs")
+	simOnly     = flag.String("sim.only", "", "draw faults from this category only")
 	simFailures = flag.Int("sim.failures", 1, "stop after so many failures")
 	simFolder   = flag.String("sim.folder", defaultFolder(), "where to save the steps and logs of failures")
 	simShrink   = flag.Duration("sim.shrink", 5*time.Minute, "how long to shrink each failure")
@@ -105,7 +106,7 @@ func newRunner(t *testing.T, broken string) *simulator.Runner {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &simulator.Runner{Program: []string{program, "-test.run=^TestSimulator$", "-test.timeout=0"}}
+	return &simulator.Runner{Program: []string{program, "-test.run=^TestSimulator$", "-test.timeout=0"}, Theme: *simOnly}
 }
 
 func replay(t *testing.T, runner *simulator.Runner, file string) (log string) {

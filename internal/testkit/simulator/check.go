@@ -213,18 +213,19 @@ func (s *site) checkLossless(before *history) {
 }
 
 // checkPoints reads the newest point, every bookmark and two other points. It fails for wrong
-// content, and returns the error of a point that is offered and cannot be read.
+// content, and returns the error of a point that cannot be read although it is not marked as unreadable.
 func (s *site) checkPoints(node *host) error {
 	list, err := ask(s, node, (*admin.Client).ListPoints, &adminv1.ListPointsRequest{Group: group})
 	if err != nil || list.GetLatest() == nil {
 		return err
 	}
-	sample := []*adminv1.Position{list.Latest.GetPosition()}
+	sample := []*adminv1.Point{list.Latest}
 	for range min(2, len(list.Points)) {
-		sample = append(sample, pick(s, list.Points).GetPosition())
+		sample = append(sample, pick(s, list.Points))
 	}
-	for _, p := range sample {
-		if err := s.checkPoint(node, position(p), s.model.at(written(node.group, p))); err != nil {
+	for _, point := range sample {
+		p := point.GetPosition()
+		if err := s.checkPoint(node, position(p), s.model.at(written(node.group, p))); err != nil && !point.GetUnreadable() {
 			return err
 		}
 	}
@@ -234,7 +235,8 @@ func (s *site) checkPoints(node *host) error {
 		if want == nil {
 			want = s.model.at(&adminv1.Position{Epoch: b.GetEpoch(), Lsn: b.GetLsn()})
 		}
-		if err := s.checkPoint(node, "bookmark:"+b.GetName(), want); err != nil {
+		givenUp := node.group.GetRedundancy().GetAcceptedSegments() > 0 // The list of bookmarks does not say which.
+		if err := s.checkPoint(node, "bookmark:"+b.GetName(), want); err != nil && (!givenUp || !errors.Is(err, redoubt.ErrCorrupt)) {
 			return err
 		}
 	}

@@ -20,6 +20,8 @@ import (
 type Runner struct {
 	// Program is the command line of a test that calls RunJob.
 	Program []string
+	// Theme restricts the faults that are drawn to one category of draw.go, unless it is empty.
+	Theme string
 
 	noMounts atomic.Bool // this user may not have a mount namespace
 }
@@ -37,6 +39,9 @@ type Outcome struct {
 // Run runs the steps, or draws them from the seed if steps is nil. An error means that the run
 // could not be carried out, or that ctx ended.
 func (r *Runner) Run(ctx context.Context, seed uint64, steps []string) (_ Outcome, err error) {
+	if r.Theme != "" && themeNamed(r.Theme).moves == nil {
+		return Outcome{}, fmt.Errorf("there is no category %q; see themes in draw.go", r.Theme)
+	}
 	dir, err := os.MkdirTemp("/dev/shm", "redoubt-sim-")
 	if err != nil {
 		if dir, err = os.MkdirTemp("", "redoubt-sim-"); err != nil {
@@ -44,7 +49,7 @@ func (r *Runner) Run(ctx context.Context, seed uint64, steps []string) (_ Outcom
 		}
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	j := job{Seed: seed, Steps: steps, Mounts: !r.noMounts.Load()}
+	j := job{Seed: seed, Steps: steps, Theme: r.Theme, Mounts: !r.noMounts.Load()}
 	text, err := json.Marshal(j)
 	if err != nil {
 		return Outcome{}, err

@@ -25,12 +25,13 @@ func (s *site) backup(hosts []*host) {
 }
 
 // mayDamage reports whether a mishap may destroy files of this host. Redoubt promises to survive
-// the loss of one node only, and only if the other two have their shards.
+// the loss of one node only, and only if the other two have their shards. A smaller site has no
+// quorum without that node.
 func (s *site) mayDamage(h *host) bool {
 	if h.role != pki.RoleTarget {
 		return true
 	}
-	if s.victim != nil && s.victim != h {
+	if s.size < 3 || s.bitsFlipped || s.victim != nil && s.victim != h {
 		return false
 	}
 	for _, node := range s.named("secondary") {
@@ -70,11 +71,11 @@ func (s *site) restore(which, part string) {
 }
 
 // reinstallSecondary replaces the secondary by an empty site, if the source has the disks and the
-// nodes are still the three founders.
+// nodes are still its founders.
 func (s *site) reinstallSecondary() {
 	nodes := s.named("secondary")
 	joined := func(h *host) bool { return h.blank == nil }
-	if len(nodes) != 3 || slices.ContainsFunc(nodes, joined) || !slices.Equal(s.writers(), []*host{s.source()}) {
+	if len(nodes) != s.size || slices.ContainsFunc(nodes, joined) || !slices.Equal(s.writers(), []*host{s.source()}) {
 		return
 	}
 	s.stop(nodes...)

@@ -1,6 +1,6 @@
 // Package simulator runs a whole site in one process and tries to make it lose or mix up data.
 //
-// The site is three nodes, a source and sometimes a relay. They are the real daemons, with
+// The site is one to three nodes, a source and sometimes a relay. They are the real daemons, with
 // TLS, Raft and files, on a network in memory and on the clock of a testing/synctest bubble.
 // The simulator treats them as an operator and a client do: it runs the redoubt command, reads
 // and writes over NBD, and changes files behind their backs.
@@ -12,6 +12,7 @@
 //     step, and losses.go looks for every acknowledged write at the end.
 //   - vm.go and tenant.go give a quarter of the runs a VM that is captured by snapshots.
 //   - production.go checks moves and takeovers between the nodes.
+//   - fullsite.go fills the nodes with history, and bitflips.go damages that history.
 //   - recover.go ends each run: it follows the manual back to Protected.
 //   - run.go is one run, in a process of its own. hunt.go starts many, and shrinks a failure.
 //   - broken.go disables fixes, to show that the simulator finds what they fixed.

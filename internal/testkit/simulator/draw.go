@@ -31,7 +31,7 @@ const (
 	atSecondary = "FailoverCommitPending FailedOver ReverseReplicating"
 )
 
-// takeoverTheme is part of every run that stores flushes on the site.
+// takeoverTheme is part of every run that stores flushes on a site of three nodes.
 var takeoverTheme = theme{"takeovers", true, []move{
 	{18, atSecondary, "wait 2s; lose-serving-node crash|freeze|cut PLACE"},
 	{16, atSecondary, "impair IMPAIRMENT"},
@@ -190,6 +190,18 @@ var themes = []theme{
 		{3, "", "fill HOST data"},
 		{4, "", "make-room"},
 	}},
+	{"full sites", false, []move{
+		{3, "Protected", "fill-history secondary|secondary|NODE; recover"},
+		{2, "Protected", "compact; fill-history secondary|secondary|NODE; recover"},
+		{2, "Protected", "fill-history secondary|NODE; stop|crash NODE; start all; wait 5s|1m; recover"},
+		{1, "Protected", "fill-history secondary|NODE"},
+	}},
+	{"history damaged", false, []move{
+		{3, "Protected", "compact; damage-history pack RANK NODE PART; recover"},
+		{3, "Protected", "compact; damage-history pack RANK t1 PART t1|t2|t2|t3 PART2; rescue-partial; recover"},
+		{2, "Protected", "noise; damage-history segment RANK t1 PART t2|t3 PART2; rescue-partial; recover"},
+		{2, "", "damage-history pack|segment RANK t1 PART t2|t3 PART2"},
+	}},
 	{"source restored", false, []move{
 		{4, "", "backup s1"},
 		{1, "Protected", "backup s1; write DISK PLACE PLACE2; wait 2s; restore s1; start s1; wait 4s; write DISK 9 10; wait 4s; cut s1 all; write DISK 11; burst 20; redoubt NODE failover unplanned g; heal"},
@@ -296,6 +308,9 @@ var placeholders = map[string]func(*site) string{
 	"PLACE2": func(s *site) string { return fmt.Sprint(s.rand.IntN(32)) },
 	"COUNT":  func(s *site) string { return fmt.Sprint(1 + s.rand.IntN(8<<s.rand.IntN(6))) },
 	"NAME":   func(s *site) string { return fmt.Sprintf("n%04x", s.rand.IntN(1<<16)) },
+	"RANK":   func(s *site) string { return fmt.Sprint(s.rand.IntN(1 << s.rand.IntN(4))) },
+	"PART":   func(s *site) string { return pick(s, recordParts) },
+	"PART2":  func(s *site) string { return pick(s, recordParts) },
 	"POINT":  (*site).drawPoint,
 	"BRANCH": (*site).drawBranch,
 
@@ -305,12 +320,13 @@ var placeholders = map[string]func(*site) string{
 func pick[T any](s *site, from []T) T { return from[s.rand.IntN(len(from))] }
 
 // drawThemes returns the themes of a run. An optional theme is listed up to three times, which
-// multiplies its weights, so that some runs dwell on it between two failovers.
-func (s *site) drawThemes() (chosen []theme) {
+// multiplies its weights, so that some runs dwell on it between two failovers. If only names a theme,
+// the run has no other optional one.
+func (s *site) drawThemes(only string) (chosen []theme) {
 	if s.vm != nil {
 		chosen = append(chosen, captureTheme)
 	}
-	if s.siteFlush {
+	if s.siteFlush && s.size == 3 {
 		chosen = append(chosen, takeoverTheme)
 	}
 	var optional []theme
@@ -321,6 +337,9 @@ func (s *site) drawThemes() (chosen []theme) {
 			optional = append(optional, t)
 		}
 	}
+	if only != "" {
+		return append(chosen, themeNamed(only))
+	}
 	if s.rand.IntN(2) == 0 {
 		return append(chosen, optional[0], stateTheme(optional))
 	}
@@ -328,6 +347,14 @@ func (s *site) drawThemes() (chosen []theme) {
 		chosen = append(chosen, slices.Repeat([]theme{t}, 1+s.rand.IntN(3))...)
 	}
 	return chosen
+}
+
+// themeNamed returns a theme without moves if there is no such theme.
+func themeNamed(name string) theme {
+	if i := slices.IndexFunc(themes, func(t theme) bool { return t.name == name }); i >= 0 {
+		return themes[i]
+	}
+	return theme{}
 }
 
 // stateTheme collects the moves that need a certain state of the group. Half of the runs use it,

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"testing/synctest"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -173,12 +174,31 @@ func (s *site) fill(dir string) {
 	must(unix.Mount("", dir, "", unix.MS_REMOUNT, fmt.Sprint("nr_blocks=", max(1, st.Blocks-st.Bfree))))
 }
 
-// makeRoom undoes fill for a host.
+// usedBytes returns how much of a file system is in use.
+func usedBytes(dir string) int64 {
+	var st unix.Statfs_t
+	must(unix.Statfs(dir, &st))
+	return int64(st.Blocks-st.Bfree) * st.Bsize
+}
+
+// applyCapacity gives a node's data_dir its small size, if it has one. It cannot be less than what is in use.
+func (h *host) applyCapacity() {
+	if dir := h.path("data"); h.capacity > 0 {
+		synctest.Wait()
+		must(unix.Mount("", dir, "", unix.MS_REMOUNT, fmt.Sprint("size=", max(h.capacity, usedBytes(dir)))))
+	}
+}
+
+// makeRoom undoes fill for a host. A small capacity does not apply while the daemon is stopped,
+// so that the simulator can write the host's files.
 func (s *site) makeRoom(h *host) {
 	if !s.mounts {
 		return
 	}
 	for _, dir := range fileSystems {
 		must(unix.Mount("", h.path(dir), "", unix.MS_REMOUNT, fileSystemSize))
+	}
+	if h.running() {
+		h.applyCapacity()
 	}
 }

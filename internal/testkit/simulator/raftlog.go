@@ -15,7 +15,7 @@ import (
 func (s *site) loseRaftEntries(damaged *host, corrupt bool) {
 	nodes := s.named("secondary")
 	unhealthy := func(h *host) bool { return !normal(s.refresh(h)) }
-	if len(nodes) != 3 || s.victim != nil || slices.ContainsFunc(nodes, unhealthy) || len(s.members(damaged)) != 3 {
+	if len(nodes) != 3 || s.victim != nil || s.bitsFlipped || slices.ContainsFunc(nodes, unhealthy) || len(s.members(damaged)) != 3 {
 		return
 	}
 	others := slices.DeleteFunc(slices.Clone(nodes), func(h *host) bool { return h == damaged })

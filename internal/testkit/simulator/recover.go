@@ -31,6 +31,7 @@ func (s *site) recover() {
 	if s.model.siteRestored && s.victim != nil {
 		time.Sleep(15 * time.Second) // until the nodes have noticed whether their histories differ
 	}
+	s.freeSpace()
 	began := time.Now()
 	problem, since := "", began
 	for ; ; time.Sleep(time.Second) {
@@ -198,11 +199,11 @@ func (s *site) lastResort(node *host) {
 			return
 		}
 	}
-	if node != nil && len(s.named("secondary")) < 3 {
+	if node != nil && len(s.named("secondary")) < s.size {
 		s.addNode()
 		return
 	}
-	if s.startOver(node) || s.followHint(node) || s.restoreMissingDisks(node) {
+	if s.resendLostData(node) || s.startOver(node) || s.followHint(node) || s.restoreMissingDisks(node) {
 		return
 	}
 	switch {
@@ -246,7 +247,7 @@ func (s *site) lastResort(node *host) {
 func (s *site) startOver(node *host) bool {
 	source := s.source().group
 	forget := reason(source, "outdated") != nil && hinted(source, "group forget g")
-	if node == nil || !forget && (!hinted(node.group, "unprotect g --delete-points") || !writable(source)) {
+	if node == nil || !forget && (!hinted(node.group, "unprotect g --delete-points") || !writable(source) || s.onlyBitsFlipped()) {
 		return false
 	}
 	s.outwaitLock(node)

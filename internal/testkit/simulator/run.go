@@ -22,6 +22,7 @@ const jobVariable = "REDOUBT_SIMULATOR_JOB"
 type job struct {
 	Seed   uint64
 	Steps  []string // nil: draw them
+	Theme  string   // the only optional theme to draw from; empty: any
 	Mounts bool     // the process has a mount namespace of its own
 }
 
@@ -37,8 +38,15 @@ const (
 // withRelay is the first step of a run whose site has a relay.
 const withRelay = "with-relay"
 
-// fromOneNode is a first step too: the site starts with one node, and grows to three.
-const fromOneNode = "from-one-node"
+// These are first steps too. The site starts with one node, and grows to the size in sizes. Without
+// such a step, three nodes start together.
+const (
+	oneNode     = "one-node"
+	twoNodes    = "two-nodes"
+	fromOneNode = "from-one-node"
+)
+
+var sizes = map[string]int{oneNode: 1, twoNodes: 2, fromOneNode: 3}
 
 // withCapture is a first step too: the source captures a VM by snapshots. The runs whose seed is a
 // multiple of captureShare do so.
@@ -95,7 +103,7 @@ func RunJob(t *testing.T, command Command) {
 		if j.Steps != nil {
 			s.replay(j.Steps)
 		} else {
-			s.explore(j.Seed%captureShare == 0)
+			s.explore(j.Seed%captureShare == 0, j.Theme)
 		}
 		fmt.Println(passedLine)
 		os.Exit(0) // stopping the daemons would only take time
@@ -103,20 +111,12 @@ func RunJob(t *testing.T, command Command) {
 }
 
 // explore takes random steps.
-func (s *site) explore(captured bool) {
+func (s *site) explore(captured bool, only string) {
 	if captured {
 		s.useCapture()
 	}
-	chosen := s.drawThemes()
-	relay := s.rand.IntN(4) == 0
-	if relay {
-		fmt.Println(stepPrefix + withRelay)
-	}
-	small := s.rand.IntN(5) == 0
-	if small {
-		fmt.Println(stepPrefix + fromOneNode)
-	}
-	s.build(relay, small)
+	s.build(s.rand.IntN(4) == 0, pick(s, []string{oneNode, oneNode, twoNodes, fromOneNode, "", "", "", ""}))
+	chosen := s.drawThemes(only)
 	if s.rand.IntN(5) == 0 { // a host with a lease learns of new epochs in another way
 		s.take("redoubt s1 group set g lease=" + pick(s, []string{"15s", "30s", "1h"}))
 	}
@@ -136,17 +136,13 @@ func (s *site) replay(steps []string) {
 	if slices.Contains(steps, withCapture) {
 		s.useCapture()
 	}
-	relay := slices.Contains(steps, withRelay)
-	if relay {
-		fmt.Println(stepPrefix + withRelay)
+	size := ""
+	if i := slices.IndexFunc(steps, func(step string) bool { return sizes[step] > 0 }); i >= 0 {
+		size = steps[i]
 	}
-	small := slices.Contains(steps, fromOneNode)
-	if small {
-		fmt.Println(stepPrefix + fromOneNode)
-	}
-	s.build(relay, small)
+	s.build(slices.Contains(steps, withRelay), size)
 	for _, step := range steps {
-		if !slices.Contains([]string{withRelay, fromOneNode, withCapture, withSiteFlush}, step) {
+		if !slices.Contains([]string{withRelay, size, withCapture, withSiteFlush}, step) {
 			s.take(step)
 		}
 	}

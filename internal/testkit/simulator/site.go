@@ -1,6 +1,7 @@
 package simulator
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -46,6 +47,7 @@ type site struct {
 	log     io.Writer
 	model   model
 
+	size      int                         // how many nodes the site is meant to have
 	siteFlush bool                        // see withSiteFlush
 	stalled   atomic.Pointer[stalledDisk] // nil while all disks work; the daemons read it
 
@@ -58,6 +60,7 @@ type site struct {
 	interruption []string          // the arguments of an "interrupt" step that waits for a command
 	lastOutput   string            // of the operator's last command
 	victim       *host             // the one node whose files may be damaged; two could lose the site
+	bitsFlipped  bool              // in the stored history, where it may be on two nodes; see damageHistory
 
 	healthChecked  time.Time
 	healthDiffered bool     // a node was then healthier than a host
@@ -66,11 +69,12 @@ type site struct {
 
 // host is a computer with one daemon.
 type host struct {
-	name    string
-	role    pki.Role
-	dir     string
-	retired bool          // it has left the site for good
-	skew    time.Duration // how far its clock is ahead
+	name     string
+	role     pki.Role
+	dir      string
+	retired  bool          // it has left the site for good
+	skew     time.Duration // how far its clock is ahead
+	capacity int64         // of its data_dir, in bytes, while that is small; see fillHistory
 
 	process   *process // nil while it is off
 	restarted bool     // by the operator, as a remedy
@@ -125,11 +129,13 @@ func (s *site) useCapture() {
 	s.vm, s.model.cuts = capturetest.New(), &cutLog{}
 }
 
-// build starts the daemons and protects one disk. If small is set, t2 and t3 join only after the
-// first writes, so that the run has a history from a site of one node.
-func (s *site) build(withRelay, small bool) {
+// build starts the daemons and protects one disk. size is a key of sizes, or empty. In the first case,
+// further nodes join only after the first writes, so that the run has a history from a site of one node.
+func (s *site) build(relay bool, size string) {
 	must(pki.InitCA("ca", "simulated", 2*certLifetime))
-	if small {
+	s.size = cmp.Or(sizes[size], 3)
+	if size != "" {
+		fmt.Println(stepPrefix + size)
 		s.addHost("t1", pki.RoleTarget, `target: {cache: 16MiB, bootstrap: [{name: t1, address: "t1:7700"}]}`)
 	} else {
 		for _, name := range []string{"t1", "t2", "t3"} {
@@ -139,7 +145,8 @@ func (s *site) build(withRelay, small bool) {
 	s.each("secondary", func(h *host) { h.blank = readFolder(h.dir) })
 	s.encryptSite()
 	targets := founders
-	if withRelay {
+	if relay {
+		fmt.Println(stepPrefix + withRelay)
 		s.addHost(relayName, pki.RoleRelay, "relay: {targets: ["+founders+"]}")
 		targets = `"relay/r1@r1:7700", ` + founders
 	}
@@ -152,14 +159,14 @@ func (s *site) build(withRelay, small bool) {
 	if !s.settle(time.Minute) || !s.checkServed(source) {
 		fail("start", "a new site does not become Protected: %v", source.group)
 	}
-	if small {
+	if len(s.named("secondary")) < s.size {
 		s.grow()
 	}
 }
 
-// grow adds t2 and t3 to a site of one node between writes, and waits for full redundancy.
+// grow adds the other nodes to a site of one node between writes, and waits for full redundancy.
 func (s *site) grow() {
-	for i, name := range []string{"t2", "t3"} {
+	for i, name := range []string{"t2", "t3"}[:s.size-1] {
 		s.write("write", "data", i)
 		s.settle(time.Minute)
 		s.start(s.addHost(name, pki.RoleTarget, "target: {cache: 16MiB, join: ["+founders+"]}"))
@@ -230,6 +237,7 @@ func (s *site) start(h *host) {
 			s.model.seen = append(s.model.seen, s.readImages())
 		}
 	}
+	h.applyCapacity()
 	cfg, err := config.Load(h.path("redoubtd.yaml"))
 	must(err)
 	ctx, cancel := context.WithCancel(context.Background())

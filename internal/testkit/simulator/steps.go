@@ -1,7 +1,9 @@
 package simulator
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"slices"
 	"strconv"
@@ -105,6 +107,8 @@ func (s *site) do(words []string) {
 		s.each(args[0], func(h *host) { s.setClock(h, duration(args[1])) })
 	case "fill": // HOST data|images
 		s.each(args[0], func(h *host) { s.fill(h.path(args[1])) })
+	case "fill-history": // NODES
+		s.fillHistory(s.named(args[0]))
 	case "make-room":
 		s.each("all", s.makeRoom)
 	case "interrupt": // MESSAGES STEP...: the step happens during the next command
@@ -138,6 +142,12 @@ func (s *site) do(words []string) {
 		s.each(args[0], s.restoreOthers)
 	case "delete-file", "flip-bit", "truncate-file": // HOST PATH
 		s.each(args[0], func(h *host) { s.damage(verb, h, args[1]) })
+	case "compact":
+		s.compact()
+	case "damage-history": // pack|segment RANK NODE PART [NODE PART]
+		s.damageHistory(args[0] == "pack", number(args[1]), args[2:])
+	case "rescue-partial":
+		s.rescuePartial()
 	case "damage-backlog": // PLACE running|crashed|silent
 		s.damageBacklog(number(args[0]), args[1])
 	case "restore-half-copy": // NODE
@@ -305,23 +315,28 @@ func (s *site) goAlone(last *host) {
 	s.start(last)
 }
 
-// rescue reads the newest point from the folders of the stopped nodes.
-func (s *site) rescue() {
+const rescuedFile = "rescued.img"
+
+// rescue reads the newest point from the folders of the stopped nodes. It returns nil if the command wrote no file.
+func (s *site) rescue(flags ...string) disk {
 	nodes := s.named("secondary")
 	s.stop(nodes...)
-	args := []string{"rescue", "--force", "--key", recoveryKeyFile, "--group", group, "--disk", "data", "--to", "rescued.img"}
+	must(os.RemoveAll(rescuedFile))
+	args := append([]string{"rescue", "--key", recoveryKeyFile, "--group", group, "--disk", "data", "--to", rescuedFile}, flags...)
 	for _, h := range nodes {
 		args = append(args, h.path("data"))
 	}
-	if !s.operate(nodes[0].name, args) {
-		return
+	complete := s.operate(nodes[0].name, args)
+	image, err := os.ReadFile(rescuedFile)
+	if !complete && errors.Is(err, fs.ErrNotExist) {
+		return nil
 	}
-	image, err := os.ReadFile("rescued.img")
 	must(err)
 	got := content{"data": disk{}}
-	if got["data"].add(0, image); !got.matchesAny(s.model.seen, s.model.doubt) {
+	if got["data"].add(0, image); complete && !got.matchesAny(s.model.seen, s.model.doubt) {
 		fail("wrong point", "redoubt rescue wrote %v, which production never had", got)
 	}
+	return got["data"]
 }
 
 // setClock restarts a host with its clock set ahead by skew. A bubble's time has no monotonic

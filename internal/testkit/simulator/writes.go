@@ -2,6 +2,7 @@ package simulator
 
 import (
 	"slices"
+	"time"
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/testkit/oracle"
@@ -106,17 +107,53 @@ const noiseTag = "noise..."
 // writeNoise fills the range after the first place with random data. All other data compresses so
 // well that it crosses even a limited link at once.
 func (s *site) writeNoise() {
-	noise := make([]byte, placeSize-blockSize)
-	for i := range noise {
-		noise[i] = byte(s.rand.Uint32())
-	}
-	for off := 0; off < len(noise); off += blockSize {
-		copy(noise[off:], noiseTag)
-	}
+	noise := s.noise(0xff)
 	for _, h := range s.writers() {
 		if !s.hasVM(h) && s.checkServed(h) {
 			err := s.withDisk(h, h.group.Disks[0], func(c *oracle.Client) error { return c.Write(noise, blockSize, false) })
 			s.logf("noise at %s: error %v", h.name, err)
 		}
 	}
+}
+
+// noise returns data for the range between two places. The bits of mask are random in each byte.
+func (s *site) noise(mask byte) []byte {
+	noise := make([]byte, placeSize-blockSize)
+	for i := range noise {
+		noise[i] = byte(s.rand.Uint32()) & mask
+	}
+	for off := 0; off < len(noise); off += blockSize {
+		copy(noise[off:], noiseTag)
+	}
+	return noise
+}
+
+// churn has the source's client overwrite the ranges after the places from first to 15, and waits until
+// the site may have stored them. The data hardly compresses, but does not look encrypted.
+func (s *site) churn(first int) (acknowledged bool) {
+	source := s.source()
+	if !s.write("write", "data", first) || !writable(source.group) {
+		return false
+	}
+	overwrite := func(write func(data []byte, off uint64) error) (err error) {
+		for place := first; place < 16 && err == nil; place++ {
+			err = write(s.noise(0x3f), uint64(place)*placeSize+blockSize)
+		}
+		return err
+	}
+	var err error
+	if s.vm != nil {
+		err = overwrite(func(data []byte, off uint64) error {
+			s.vm.Write("data", data, off)
+			return nil
+		})
+	} else if i := slices.IndexFunc(source.group.Disks, func(d *adminv1.Disk) bool { return d.GetName() == "data" }); i >= 0 {
+		err = s.withDisk(source, source.group.Disks[i], func(c *oracle.Client) error {
+			return overwrite(func(data []byte, off uint64) error { return c.Write(data, off, false) })
+		})
+	}
+	s.logf("churn from place %d: error %v", first, err)
+	time.Sleep(captureInterval)
+	s.checkServed(source)
+	return err == nil
 }
