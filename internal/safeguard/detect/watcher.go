@@ -94,11 +94,20 @@ func (w *Watcher) Failing(id redoubt.GroupID) error {
 	err, _ := v.(error)
 	v, _ = w.latest.Load(id)
 	p, _ := v.(progress)
-	lossAccepted := p.Skipped.Lost && w.catalog.Redundancy(id).Lost == 0
-	if err == nil && !lossAccepted && w.o.Now().Sub(p.Skipped.Unreadable) < reportSkipped {
+	if err == nil && w.o.Now().Sub(p.Skipped.Unreadable) < reportSkipped && (!p.Skipped.Lost || w.hasOpenLoss(id)) {
 		return errors.New(p.Skipped.String())
 	}
 	return err
+}
+
+// hasOpenLoss reports whether the group has lost segments that no operator has given up.
+func (w *Watcher) hasOpenLoss(id redoubt.GroupID) bool {
+	g, ok := w.catalog.Group(id)
+	if !ok {
+		return false
+	}
+	accepted, _ := w.o.Store.AcceptedLoss(&g)
+	return w.catalog.Redundancy(id).Lost > accepted
 }
 
 // Run examines new writes until ctx is cancelled.
