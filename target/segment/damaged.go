@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 	"syscall"
+	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/extents"
@@ -21,10 +22,16 @@ import (
 // its gaps are stored inverted, so that the copy has the same gaps.
 
 // mark is what is known of a damaged record.
+//
+// A disk can fail for a while and then recover, and compaction deletes what a node reports as lost.
+// So the result of a search is trusted only for as long again as the record had been damaged by then.
 type mark struct {
 	gaps    []redoubt.Extent
-	scanned bool // all of the record has been searched for gaps
+	since   time.Time // when the record was marked
+	expires time.Time // when all of the record must be searched for gaps again
 }
+
+func newMark() *mark { return &mark{since: time.Now()} }
 
 // IsDamage reports whether an error means that stored bytes are wrong or unreadable.
 func IsDamage(err error) bool {
@@ -37,7 +44,7 @@ func (l *Log) MarkDamaged(id ID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if k, known := l.key(id); known {
-		l.marks[k] = &mark{}
+		l.marks[k] = newMark()
 	}
 }
 
@@ -69,7 +76,7 @@ func (l *Log) Intact(id ID) (bool, error) {
 }
 
 // Gaps returns the ranges of a shard that cannot be read, sorted. It reads the whole shard, unless
-// it has done so since the shard was marked.
+// the shard is marked and was read recently.
 func (l *Log) Gaps(id ID) ([]redoubt.Extent, error) {
 	info, err := l.Info(id)
 	if err != nil {
@@ -79,7 +86,7 @@ func (l *Log) Gaps(id ID) ([]redoubt.Extent, error) {
 		l.mu.RLock()
 		known := *m
 		l.mu.RUnlock()
-		if known.scanned {
+		if time.Now().Before(known.expires) {
 			return slices.Clone(known.gaps), nil
 		}
 	}
@@ -101,7 +108,10 @@ func (l *Log) Salvage(id ID, off, n uint32) (data []byte, gaps []redoubt.Extent,
 	})
 	if err == nil && m != nil {
 		l.mu.Lock()
-		m.gaps, m.scanned = extents.Union(slices.Concat(m.gaps, gaps)), m.scanned || whole
+		if whole {
+			m.gaps, m.expires = nil, time.Now().Add(time.Since(m.since))
+		}
+		m.gaps = extents.Union(slices.Concat(m.gaps, gaps))
 		l.mu.Unlock()
 	}
 	return data, gaps, err
@@ -237,9 +247,12 @@ func (l *Log) moveDamaged(ctx context.Context, i *Info, from *hit, cause error) 
 		}
 	}
 	data, gaps, err := l.Salvage(i.ID, 0, i.ShardLen)
-	if errors.Is(err, redoubt.ErrNotFound) {
+	switch {
+	case errors.Is(err, redoubt.ErrNotFound):
 		return nil
-	} else if err != nil {
+	case errors.Is(err, redoubt.ErrCorrupt): // Its checksums cannot be found.
+		data, gaps = make([]byte, i.ShardLen), []redoubt.Extent{{Len: uint64(i.ShardLen)}}
+	case err != nil:
 		return err
 	}
 	head, err := l.SalvageHead(i.ID)

@@ -6,6 +6,8 @@ import (
 	"os"
 	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/seeded"
@@ -111,5 +113,76 @@ func TestUnreadablePageCostsOnlyItsChunks(t *testing.T) {
 	want := []redoubt.Extent{{Len: 2 * chunkSize}} // A page lies across two chunks.
 	if err != nil || !slices.Equal(gaps, want) || !bytes.Equal(data[2*chunkSize:], s.Data[2*chunkSize:]) {
 		t.Errorf("the gaps are %v, want %v and the rest intact: %v", gaps, want, err)
+	}
+}
+
+// An error that passes must not leave a gap, but a bad sector must not be read all the time either.
+func TestGapsAreSearchedAgainLessAndLessOften(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fs, s := newFS(t), markedShard(0, 5*chunkSize)
+		at := storeOne(t, fs, nil, s)
+		f, err := fs.OpenFile(logFiles.Name(dir, 1), os.O_RDWR, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer f.Close()
+		good := make([]byte, 16)
+		if _, err := f.ReadAt(good, at); err != nil {
+			t.Fatal(err)
+		}
+		overwrite(t, fs, at)
+		l := openOn(t, fs, nil)
+		l.MarkDamaged(s.ID)
+		after := func(wait time.Duration, want []redoubt.Extent) {
+			t.Helper()
+			time.Sleep(wait)
+			if gaps, err := l.Gaps(s.ID); err != nil || !slices.Equal(gaps, want) {
+				t.Errorf("the gaps are %v, want %v: %v", gaps, want, err)
+			}
+		}
+		after(time.Minute, secondChunk)
+		if _, err := f.WriteAt(good, at); err != nil {
+			t.Fatal(err)
+		}
+		after(time.Minute/2, secondChunk)
+		after(time.Minute, nil)
+	})
+}
+
+// One bad sector can destroy the headers of a file and of its first record.
+func TestRecordWithoutChecksumsDoesNotStopKeyRotation(t *testing.T) {
+	fs, keys, s := newFS(t), newTestKeys(1), markedShard(0, 5*chunkSize)
+	storeOne(t, fs, keys, s)
+	overwrite(t, fs, 16)
+	overwrite(t, fs, sector+16)
+	l := openOn(t, fs, keys)
+	if err := errors.Join(l.moveOut(t.Context(), 1, func(int64) {}), l.removeFile(1)); err != nil {
+		t.Fatal(err)
+	}
+	needGaps(t, l, s, []redoubt.Extent{{Len: 5 * chunkSize}})
+}
+
+// Without a footer, damage can cost whole records, but only those that it hits and the last one.
+func TestDamageInAnUnsealedFileStaysLocal(t *testing.T) {
+	fs := newFS(t)
+	l, all := openOn(t, fs, nil), []*Shard{markedShard(0, chunkSize), markedShard(1, chunkSize), markedShard(2, chunkSize), markedShard(3, chunkSize)}
+	var places []place
+	for _, s := range all {
+		put(t, l, s)
+		p, _, _ := l.find(s.ID)
+		places = append(places, p)
+	}
+	crashed := fs.Crash(seeded.Rand(t))
+	overwrite(t, crashed, places[1].off+16)
+	overwrite(t, crashed, places[3].off+chunkSize)
+	l = openOn(t, crashed, nil)
+	checkReadable(t, l, all[0], all[2])
+	if found := l.Damaged(); len(found) != 1 || found[0].Off != places[1].off {
+		t.Errorf("the damage %v is reported, want the second record", found)
+	}
+	for _, s := range []*Shard{all[1], all[3]} { // Repair reports what is missing.
+		if has, err := l.Has(s.ID); has || err != nil {
+			t.Errorf("Has(%s) returns %v, %v", s.ID, has, err)
+		}
 	}
 }

@@ -251,7 +251,7 @@ func (l *Log) apply(r *request) {
 	}
 	kill(r.kills)
 	if delete(l.marks, k); r.damaged {
-		l.marks[k] = &mark{}
+		l.marks[k] = newMark()
 	}
 	l.open[k] = record{place: r.h.place(), deleted: r.h.Type == typeTombstone}
 }
