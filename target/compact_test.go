@@ -140,6 +140,7 @@ func TestCompactedHistoryServesItsReaders(t *testing.T) {
 	}
 	f.s.hit(f.rng, damage{"flipped", flipped}, []int{0})
 	f.s.scrubbed(f.s.nodes[0])
+	f.synced() // The node has restarted, and flawless goes by its catalog.
 	f.s.eventually("the repair", f.s.nodes[0].flawless)
 	f.s.whole(f.group)
 	oldest := n.position(n.retained()[0])

@@ -35,6 +35,8 @@ type Options struct {
 	Room    func() *Room // what this node's file system has left; may be nil, as may its answer: unknown
 	// Hung reports whether a node's storage does not respond. It may be nil.
 	Hung func(redoubt.NodeID) bool
+	// NoReadLimit lets Read wait as long as its context allows.
+	NoReadLimit bool
 }
 
 // Peers calls the other nodes and remembers which of them do not answer, so
@@ -185,6 +187,9 @@ func (p *Peers) Read(ctx context.Context, n redoubt.NodeID, method string, body 
 
 // ReadPart is Read into recycled memory, which the caller frees.
 func (p *Peers) ReadPart(ctx context.Context, n redoubt.NodeID, method string, body []byte) (slab.Part, error) {
+	if p.o.NoReadLimit {
+		return p.callPart(ctx, n, method, body)
+	}
 	c, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	b, err := p.callPart(c, n, method, body)

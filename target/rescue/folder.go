@@ -41,8 +41,9 @@ func openFolder(ctx context.Context, f Folder, c *catalog.Catalog, keys secret.G
 		return nil, err
 	}
 	server := rpc.NewServer(log)
+	// A failing disk can be very slow, and its data must not count as lost for that.
 	s := shards.New(shards.Options{Self: f.ID, Log: l, Catalog: c, Cluster: still{}, Logger: log, HeadBytes: 32 << 20,
-		Peers:  peers.New(ctx, peers.Options{Self: f.ID, Catalog: c, Pool: pool, RPC: server, Logger: log, Now: time.Now}),
+		Peers:  peers.New(ctx, peers.Options{Self: f.ID, Catalog: c, Pool: pool, RPC: server, Logger: log, Now: time.Now, NoReadLimit: true}),
 		Rotten: func(_ segment.ID, mark func() error) error { return mark() }, // Nothing is repaired, and the mark is only in memory.
 		Help:   func(context.Context, int64) (func(), error) { return func() {}, nil }})
 	s.Serve()
