@@ -17,6 +17,8 @@ type missing struct {
 	shard   int
 	bytes   int64
 	spare   int // how many more shards the segment may lose; it is bare at 0
+
+	failed uint64 // if the segment is lost: the number of the last attempt that failed, or 0
 }
 
 type missingKey struct {
@@ -47,7 +49,8 @@ func newMissing(sr index.Series, sg *catalog.Segment, n int) *missing {
 const backlogMost = 1 << 16
 
 // backlog is what is missing, the most urgent first: what can lose the fewest
-// further shards, then what is older.
+// further shards, then what is older. Shards of lost segments that could not be
+// rebuilt come last and take turns, or they would use up the time until the next sweep.
 type backlog struct {
 	heap  missingHeap
 	known map[missingKey]bool
@@ -55,9 +58,29 @@ type backlog struct {
 	segments, bare int
 	bytes          int64
 	over           int // forgotten, because there were too many
+
+	failures             uint64
+	failed, failedBefore map[missingKey]uint64 // missing.failed, in this sweep and in the last
 }
 
-func newBacklog() *backlog { return &backlog{known: map[missingKey]bool{}} }
+func newBacklog() *backlog {
+	return &backlog{known: map[missingKey]bool{}, failed: map[missingKey]uint64{}}
+}
+
+// next returns an empty backlog for the next sweep.
+func (b *backlog) next() *backlog {
+	next := newBacklog()
+	next.failures, next.failedBefore = b.failures, b.failed
+	return next
+}
+
+// fail notes that m could not be rebuilt.
+func (b *backlog) fail(m *missing) {
+	if m.spare < 0 {
+		b.failures++
+		b.failed[m.key()] = b.failures
+	}
+}
 
 func (b *backlog) add(m *missing) {
 	if b.known[m.key()] {
@@ -71,6 +94,9 @@ func (b *backlog) add(m *missing) {
 	if len(b.heap) >= backlogMost && !m.bare() {
 		b.over++
 		return
+	}
+	if n := b.failedBefore[m.key()]; n > 0 && m.spare < 0 {
+		m.failed, b.failed[m.key()] = n, n
 	}
 	b.known[m.key()] = true
 	heap.Push(&b.heap, m)
@@ -100,7 +126,7 @@ func (h missingHeap) Len() int { return len(h) }
 
 func (h missingHeap) Less(i, j int) bool {
 	a, b := h[i], h[j]
-	return cmp.Or(cmp.Compare(max(0, a.spare), max(0, b.spare)), cmp.Compare(a.series.Epoch, b.series.Epoch),
+	return cmp.Or(cmp.Compare(a.failed, b.failed), cmp.Compare(max(0, a.spare), max(0, b.spare)), cmp.Compare(a.series.Epoch, b.series.Epoch),
 		cmp.Compare(a.ordinal, b.ordinal), cmp.Compare(a.series.Group, b.series.Group)) < 0
 }
 

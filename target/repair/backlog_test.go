@@ -1,6 +1,7 @@
 package repair
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/redoubt-dr/redoubt/target/index"
@@ -33,5 +34,25 @@ func TestBacklogOrder(t *testing.T) {
 	}
 	if b.segments != backlogMost-1 || b.bare != 0 {
 		t.Errorf("afterwards: %d segments, %d bare", b.segments, b.bare)
+	}
+}
+
+// Each sweep has time for only a few attempts. Lost segments must not take them all.
+func TestLostSegmentsDoNotHoldUpTheBacklog(t *testing.T) {
+	b := newBacklog()
+	var tried []uint64
+	for range 4 {
+		b = b.next()
+		for ordinal, spare := range []int{-1, -1, -1, 1} {
+			b.add(&missing{ordinal: uint64(ordinal), spare: spare})
+		}
+		for range 2 {
+			m := b.take()
+			b.fail(m)
+			tried = append(tried, m.ordinal)
+		}
+	}
+	if want := []uint64{0, 1, 2, 3, 3, 0, 3, 1}; !slices.Equal(tried, want) {
+		t.Errorf("the attempts are %v, want %v", tried, want)
 	}
 }

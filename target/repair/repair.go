@@ -156,7 +156,7 @@ func (r *Repairer) look() {
 	spilled := r.todo.over > 0 && len(r.todo.heap) == 0
 	all := r.swept.IsZero() || spilled || r.again && begin.Sub(r.swept) > sweepShare*r.took || begin.Sub(r.swept) > max(sweepTicks*r.o.Tick, sweepShare*r.took)
 	if all {
-		r.again, r.failed, r.todo, r.seen = false, 0, newBacklog(), map[index.Series]uint64{}
+		r.again, r.failed, r.todo, r.seen = false, 0, r.todo.next(), map[index.Series]uint64{}
 	}
 	r.mu.Unlock()
 	news := &findings{}
@@ -338,6 +338,7 @@ func (r *Repairer) failure(m *missing, err error) {
 		return
 	}
 	r.mu.Lock()
+	r.todo.fail(m)
 	r.failed++
 	first := r.failed == 1
 	r.lastErr = err
