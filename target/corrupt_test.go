@@ -18,6 +18,12 @@ import (
 // flip changes one bit in each shard that pick chooses, in the host's log.
 func (h *host) flip(t *testing.T, pick func(segment.Info) bool) (n int) {
 	t.Helper()
+	return h.flipAt(t, 50, pick)
+}
+
+// flipAt is flip for the bit after so many percent of the shard.
+func (h *host) flipAt(t *testing.T, percent int64, pick func(segment.Info) bool) (n int) {
+	t.Helper()
 	h.store.log.Each(func(i segment.Info) bool {
 		if !pick(i) || i.ShardLen == 0 {
 			return true
@@ -27,7 +33,7 @@ func (h *host) flip(t *testing.T, pick func(segment.Info) bool) (n int) {
 		noErr(t, err)
 		defer f.Close()
 		// The shard's bytes lie behind its header and head.
-		at := i.Offset + headerOf(i) + int64(i.HeadLen) + int64(i.ShardLen)/2
+		at := i.Offset + headerOf(i) + int64(i.HeadLen) + int64(i.ShardLen)*percent/100
 		b := make([]byte, 1)
 		_, err = f.ReadAt(b, at)
 		noErr(t, err)

@@ -39,8 +39,8 @@ func TestNodeWithLostSegmentsIsReplaced(t *testing.T) {
 	f.st.Close()
 
 	// Segment 1 is lost before the new node joins, and segment 2 after it was copied there.
+	f.rot(1, old) // first, or a repair of the head could replace the record while the bit is flipped
 	old.corruptHead(t, 1)
-	f.rot(1, old)
 	next := s.add("next")
 	manifests := old.node.Catalog()
 	copies := func() uint64 { return manifests.Segments(f.group, 1, 2, 1)[0].Stored }

@@ -307,6 +307,7 @@ var tiers = []*group{
 			"target": `TestAnyNodesRemoved TestAnyShardsDamaged TestBranchesAgeAndGo TestHistoryIsLevelled TestNodesComeAndGo
 				TestAcceptLoss TestNodeWithLostSegmentsIsReplaced TestLossIsNotAcceptedWhileANodeIsDown
 				TestFlippedBits TestDamageWhileANodeIsDown TestPartlyLostShardMovesWithItsGoodParts
+				TestNodeWithLostPacksIsReplaced TestPartlyLostShardOfALockedGroupMoves TestLargeLossIsFoundWithoutReadingEveryHead
 				TestRescue TestRot TestSpaceOfARemovedDisk TestThinningDrainAndScrubTogether`,
 			"target/segment": `TestEveryFlippedByte`,
 		},

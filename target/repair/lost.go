@@ -47,10 +47,17 @@ func (r *Repairer) copyLost(in *catalog.Incoming) error {
 		}
 	}
 	// HandOverLost makes this node the home of shard 0. All shards of such a segment are copies.
-	switch err := r.restore(r.ctx, sr, sg, int(in.Shard), 0); {
-	case errors.Is(err, errNothingLeft):
-		return r.o.Shards.CopySalvagedHead(r.ctx, sr, sg)
-	case !errors.Is(err, errPartlyLost):
+	return r.takeRemains(sr, sg, int(in.Shard), 0)
+}
+
+// takeRemains stores all that is left of shard want of a lost segment under the number as. That may
+// be only the head, or nothing. If it returns nil, the shard's present node is no longer needed for it.
+func (r *Repairer) takeRemains(sr index.Series, sg *catalog.Segment, want, as int) error {
+	err := r.restore(r.ctx, sr, sg, want, as)
+	if errors.Is(err, errNothingLeft) {
+		err = r.o.Shards.CopySalvagedHead(r.ctx, sr, sg)
+	}
+	if err != nil && !errors.Is(err, errPartlyLost) && !shards.NothingToMove(sg, err) {
 		return err
 	}
 	return nil

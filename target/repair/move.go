@@ -1,6 +1,7 @@
 package repair
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -16,6 +17,8 @@ import (
 	"github.com/redoubt-dr/redoubt/target/shards"
 )
 
+var errTooFewWhole = errors.New("too few shards are whole")
+
 // mover takes over the shards that the catalog plans to move here, and lets go
 // of those that have moved elsewhere. One goroutine does both, so that a shard
 // that is planned to come back is never deleted after it was found here.
@@ -27,6 +30,7 @@ type mover struct {
 	again time.Time // when the shards that Options.Keep held back are looked at again; zero if there are none
 
 	nextLost time.Time // takeOverLost does nothing before then
+	nextMove time.Time // nor does takeOverPlanned
 }
 
 const (
@@ -43,13 +47,27 @@ func (m *mover) loop() {
 			continue // it takes no shards, and no deletes either
 		}
 		m.takeOverLost()
-		in := r.o.Catalog.MovesTo(r.o.Self, catalog.MaxBatch)
-		for len(in) > 0 && r.ctx.Err() == nil {
-			n := min(len(in), moveBatch)
-			m.takeOver(in[:n])
-			in = in[n:]
-		}
+		m.takeOverPlanned()
 		m.letGo()
+	}
+}
+
+// takeOverPlanned tries all moves to this node once. If none succeeds, it logs why, and pauses.
+func (m *mover) takeOverPlanned() {
+	r := m.r
+	if time.Now().Before(m.nextMove) {
+		return
+	}
+	var moved int
+	var last error
+	planned := r.o.Catalog.MovesTo(r.o.Self, catalog.MaxBatch)
+	for in := range slices.Chunk(planned, moveBatch) {
+		n, err := m.takeOver(in)
+		moved, last = moved+n, cmp.Or(err, last)
+	}
+	if moved == 0 && last != nil && r.ctx.Err() == nil {
+		r.o.Logger.Warn("cannot move shards to this node; will retry", "shards", len(planned), "err", last, "hint", redoubt.Hint(last))
+		m.nextMove = time.Now().Add(sweepTicks * r.o.Tick)
 	}
 }
 
@@ -80,32 +98,48 @@ func (r *Repairer) fetchAll(in []catalog.Incoming, fetch func(*catalog.Incoming)
 	return stored, last
 }
 
-// takeOver makes shards that shall come here durable and tells the cluster.
-func (m *mover) takeOver(in []catalog.Incoming) {
+// takeOver makes shards that shall come here durable and tells the cluster. It returns their number,
+// and an error of the others, whose moves stay planned.
+func (m *mover) takeOver(in []catalog.Incoming) (moved int, last error) {
 	r := m.r
 	done := catalog.FinishMoves{Node: r.o.Self}
-	done.Shards, _ = r.fetchAll(in, m.fetch) // the moves that failed stay planned
+	done.Shards, last = r.fetchAll(in, m.fetch)
 	if len(done.Shards) == 0 || r.ctx.Err() != nil {
-		return
+		return 0, last
+	}
+	var incomplete []catalog.ShardOf
+	for i := range in {
+		of := catalog.ShardOf{ShardRef: in[i].ShardRef, CRC: in[i].Segment.CRC}
+		id := shards.ID(index.Series{Group: in[i].Group, UUID: in[i].UUID, Epoch: in[i].Epoch}, &in[i].Segment, int(in[i].Shard))
+		if has, _ := r.o.Log.Has(id); (!has || r.o.Log.IsDamaged(id)) && slices.Contains(done.Shards, of) {
+			incomplete = append(incomplete, of)
+		}
 	}
 	ctx, cancel := context.WithTimeout(r.ctx, tellTimeout)
 	defer cancel()
 	if _, err := r.o.Cluster.Propose(ctx, done); err != nil && r.ctx.Err() == nil {
 		r.o.Logger.Warn("cannot record moved shards in the catalog; will retry", "shards", len(done.Shards), "err", err)
 	}
-	for i := range in { // FinishMoves lists a shard as whole.
-		sr := index.Series{Group: in[i].Group, UUID: in[i].UUID, Epoch: in[i].Epoch}
-		if id := shards.ID(sr, &in[i].Segment, int(in[i].Shard)); r.o.Log.IsDamaged(id) {
-			_ = r.Rotten(id, func() error { return nil })
-		}
-	}
+	r.tell(incomplete, true) // FinishMoves has listed them as whole.
+	return len(done.Shards), last
 }
 
-// fetch gets the shard from its present home, or computes it from others.
+// fetch stores a shard that moves here, or as much of it as is left.
 func (m *mover) fetch(in *catalog.Incoming) error {
-	r := m.r
-	sr := index.Series{Group: in.Group, UUID: in.UUID, Epoch: in.Epoch}
-	sg, i := &in.Segment, int(in.Shard)
+	sr, sg, i := index.Series{Group: in.Group, UUID: in.UUID, Epoch: in.Epoch}, &in.Segment, int(in.Shard)
+	err := m.fetchWhole(in, sr)
+	if err != nil && sg.Lost() {
+		err = m.r.takeRemains(sr, sg, i, i)
+	}
+	if err != nil && !errors.Is(err, errPartlyLost) {
+		return &redoubt.Error{Op: "move a shard of segment", Object: shards.SegmentName(sr, sg.Ordinal), Err: err}
+	}
+	return nil
+}
+
+// fetchWhole gets the shard from its present home, or computes it from others.
+func (m *mover) fetchWhole(in *catalog.Incoming, sr index.Series) error {
+	r, sg, i := m.r, &in.Segment, int(in.Shard)
 	id := shards.ID(sr, sg, i)
 	if _, locked := r.o.Catalog.Lock(in.Group); locked {
 		return m.fetchChecked(sr, sg, i)
@@ -125,17 +159,13 @@ func (m *mover) fetch(in *catalog.Incoming) error {
 			r.o.Logger.Debug("cannot copy a shard from its current node; rebuilding it from the other shards instead", "segment", shards.SegmentName(sr, sg.Ordinal), "shard", i, "node", in.From, "err", err)
 		}
 	}
-	err := r.repairShard(r.ctx, sr, sg, i)
-	if errors.Is(err, errPartlyLost) {
-		return nil // All that is left has moved.
+	if sg.Lost() {
+		return errTooFewWhole
 	}
-	if err != nil && r.ctx.Err() == nil {
-		r.o.Logger.Debug("cannot rebuild a shard that is moving to this node; will retry", "segment", shards.SegmentName(sr, sg.Ordinal), "shard", i, "err", err)
-	}
-	return err
+	return r.repairShard(r.ctx, sr, sg, i)
 }
 
-// fetchChecked is fetch for a group with a retention lock. It cuts the shard from the whole delta,
+// fetchChecked is fetchWhole for a group with a retention lock. It cuts the shard from the whole delta,
 // which it can verify, and so trusts neither the shard's present node nor a copy that is here already.
 func (m *mover) fetchChecked(sr index.Series, sg *catalog.Segment, i int) error {
 	r := m.r

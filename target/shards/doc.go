@@ -6,8 +6,9 @@
 // or computes it from others, and answers the same calls of other nodes. The node that
 // holds a shard verifies it before it answers, because the decoder accepts anything. A
 // damaged shard no longer counts as stored, so that it is repaired, but its good chunks stay
-// in use: stripes.go combines the good parts of all shards. Nodes that are up and said to have their shard are asked first, then the rest: a
-// node that was restarted fails its first call and may be up by now.
+// in use: stripes.go combines the good parts of all shards. Nodes that are up and said to
+// have their shard are asked first, then the rest: a node that was restarted fails its first
+// call and may be up by now.
 //
 // Placement is a layout of 128 segments: each takes the nodes that have got least so far,
 // but no more than m of a failure domain if the nodes allow that. Rotation over the list

@@ -26,8 +26,17 @@ func (s *Site) Head(ctx context.Context, sr index.Series, sg *catalog.Segment) (
 	})
 }
 
+// ErrHeadLost means that all members have answered, and none has a good copy of a segment's head.
+var ErrHeadLost = errors.New("no copy is left")
+
 func (s *Site) fetchHead(ctx context.Context, sr index.Series, sg *catalog.Segment) (*ship.Delta, error) {
 	var last error
+	answered := true // Every member has reported its copies as missing or damaged.
+	note := func(id redoubt.NodeID, err error) {
+		if n, ok := s.o.Catalog.Node(id); ok && n.State.Member() && !errors.Is(err, redoubt.ErrNotFound) && !segment.IsDamage(err) {
+			answered = false
+		}
+	}
 	try := func(b []byte, err error) *ship.Delta {
 		if err == nil {
 			var d *ship.Delta
@@ -43,6 +52,7 @@ func (s *Site) fetchHead(ctx context.Context, sr index.Series, sg *catalog.Segme
 			if d := try(s.headHere(ID(sr, sg, i))); d != nil {
 				return d, nil
 			}
+			note(n, last)
 		}
 	}
 	for _, wantUp := range []bool{true, false} {
@@ -53,6 +63,7 @@ func (s *Site) fetchHead(ctx context.Context, sr index.Series, sg *catalog.Segme
 			if d := try(s.peerHead(ctx, sr, sg, i)); d != nil {
 				return d, nil
 			}
+			note(n, last)
 		}
 		if wantUp {
 			b, err := s.ReadRange(ctx, sr, sg, 0, sg.HeadLen, nil)
@@ -63,15 +74,26 @@ func (s *Site) fetchHead(ctx context.Context, sr index.Series, sg *catalog.Segme
 	}
 	for i, n := range sg.Nodes {
 		if n != s.o.Self && !s.o.Peers.Answers(n) {
+			note(n, redoubt.ErrUnavailable)
 			continue
 		}
-		if b, err := s.readSalvagedHead(ctx, sr, sg, i); err == nil {
-			if d := try(b, nil); d != nil {
-				return d, nil
-			}
+		if b, err := s.readSalvagedHead(ctx, sr, sg, i); err != nil {
+			note(n, err)
+		} else if d := try(b, nil); d != nil {
+			return d, nil
 		}
 	}
-	return nil, &redoubt.Error{Op: "read the table of writes of segment", Object: SegmentName(sr, sg.Ordinal), Err: s.asUnavailable(sr, sg, last), Hint: readHint(last, "check that enough nodes are running: redoubt node list")}
+	err, hint := s.asUnavailable(sr, sg, last), readHint(last, "check that enough nodes are running: redoubt node list")
+	if answered && sg.Stored == 0 && ctx.Err() == nil && s.startIsLost(ctx, sr, sg) {
+		err, hint = fmt.Errorf("%w: %w", ErrHeadLost, err), "redoubt points marks the recovery points that lack data"
+	}
+	return nil, &redoubt.Error{Op: "read the table of writes of segment", Object: SegmentName(sr, sg.Ordinal), Err: err, Hint: hint}
+}
+
+// startIsLost reports whether the copy of the head with which the delta begins is lost for certain.
+func (s *Site) startIsLost(ctx context.Context, sr index.Series, sg *catalog.Segment) bool {
+	loss, err := s.Loss(ctx, sr, sg)
+	return err == nil && loss.Certain && len(loss.Ranges) > 0 && loss.Ranges[0].Off < uint64(sg.HeadLen)
 }
 
 // readHint returns the hint for a failed read: the usual one, unless a node lacks the encryption key.

@@ -13,6 +13,7 @@ import (
 	"github.com/redoubt-dr/redoubt/ship"
 	"github.com/redoubt-dr/redoubt/target/index"
 	"github.com/redoubt-dr/redoubt/target/peers"
+	"github.com/redoubt-dr/redoubt/target/segment"
 )
 
 // The catalog records only which shards are whole. What is left of the others is known to their
@@ -144,12 +145,11 @@ func (s *Site) askGaps(ctx context.Context, sr index.Series, sg *catalog.Segment
 		}
 		wg.Go(func() {
 			gaps, err := s.gapsOf(ctx, id, gapsRequest{readRequest{ID: ID(sr, sg, i), N: sg.ShardSize}, !listed || evidence == Verified})
-			switch tooOld := known && errors.Is(err, redoubt.ErrNotFound); {
-			case err == nil, tooOld && listed:
-				st.set(i, nil, gaps)
-			case !tooOld:
+			if err != nil {
 				unanswered.Store(true)
+				return
 			}
+			st.set(i, nil, gaps)
 		})
 	}
 	wg.Wait()
@@ -164,6 +164,12 @@ func (s *Site) gapsOf(ctx context.Context, node redoubt.NodeID, r gapsRequest) (
 	b, err := s.o.Peers.Read(ctx, node, methodGaps, peers.Encode(r))
 	if err == nil {
 		_, err = peers.Decode(b, &a)
+	}
+	if errors.Is(err, redoubt.ErrNotFound) { // An earlier version has a shard either whole or not at all.
+		_, err = s.o.Peers.Read(ctx, node, methodRead, peers.Encode(readRequest{ID: r.ID, Off: r.N - 1, N: 1}))
+		if errors.Is(err, redoubt.ErrNotFound) || errors.Is(err, redoubt.ErrCorrupt) {
+			return []redoubt.Extent{{Len: uint64(r.N)}}, nil
+		}
 	}
 	return a.Gaps, err
 }
@@ -180,7 +186,11 @@ func (s *Site) serveGaps(_ context.Context, body []byte) ([]byte, error) {
 // gapsHere counts a shard that is missing, or was split with another code, as one gap.
 func (s *Site) gapsHere(r *gapsRequest) (gaps []redoubt.Extent, _ error) {
 	info, err := s.o.Log.Info(r.ID)
-	if err == nil && (r.Scan || s.o.Log.IsDamaged(r.ID)) {
+	if err == nil && !r.Scan && !s.o.Log.IsDamaged(r.ID) {
+		_, err = s.o.Log.ReadRange(r.ID, 0, min(1, info.ShardLen)) // This fails without the key.
+		s.noticeRot(r.ID, err)
+	}
+	if segment.IsDamage(err) || err == nil && (r.Scan || s.o.Log.IsDamaged(r.ID)) {
 		gaps, err = s.o.Log.Gaps(r.ID)
 	}
 	if errors.Is(err, redoubt.ErrNotFound) || errors.Is(err, redoubt.ErrCorrupt) || err == nil && info.ShardLen != r.N {

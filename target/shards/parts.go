@@ -13,7 +13,12 @@ import (
 )
 
 // methodSalvage reads the good parts of a shard. Earlier versions lack it, and keep no damaged shards.
-const methodSalvage = "target.salvage" // readRequest -> gapsAnswer, bytes of the shard
+const methodSalvage = "target.salvage" // salvageRequest -> gapsAnswer, bytes of the shard
+
+type salvageRequest struct {
+	readRequest
+	K uint8 // of the segment's code
+}
 
 type gapsAnswer struct{ Gaps []redoubt.Extent }
 
@@ -86,8 +91,10 @@ func (s *Site) readStripes(ctx context.Context, sr index.Series, sg *catalog.Seg
 
 // salvage returns a range of shard i with its gaps.
 func (s *Site) salvage(ctx context.Context, sr index.Series, sg *catalog.Segment, i int, r readRequest) ([]byte, []redoubt.Extent, error) {
-	if r.ID = ID(sr, sg, i); sg.Nodes[i] == s.o.Self {
-		return s.salvageHere(&r)
+	r.ID = ID(sr, sg, i)
+	request := salvageRequest{r, sg.K}
+	if sg.Nodes[i] == s.o.Self {
+		return s.salvageHere(&request)
 	}
 	call := s.o.Peers.Read
 	if r.Repair {
@@ -95,7 +102,7 @@ func (s *Site) salvage(ctx context.Context, sr index.Series, sg *catalog.Segment
 			return s.o.Peers.Call(ctx, n, method, body) // without the time limit of a read
 		}
 	}
-	b, err := call(ctx, sg.Nodes[i], methodSalvage, peers.Encode(r))
+	b, err := call(ctx, sg.Nodes[i], methodSalvage, peers.Encode(request))
 	if errors.Is(err, redoubt.ErrNotFound) { // The node may be too old for the method.
 		b, err = s.ReadShard(ctx, sr, sg, i, r.Off, r.N)
 		return b, nil, err
@@ -111,7 +118,7 @@ func (s *Site) salvage(ctx context.Context, sr index.Series, sg *catalog.Segment
 }
 
 func (s *Site) serveSalvage(ctx context.Context, body []byte) ([]byte, error) {
-	var r readRequest
+	var r salvageRequest
 	if _, err := peers.Decode(body, &r); err != nil {
 		return nil, err
 	}
@@ -126,7 +133,11 @@ func (s *Site) serveSalvage(ctx context.Context, body []byte) ([]byte, error) {
 	return append(peers.Encode(gapsAnswer{gaps}), data...), err
 }
 
-func (s *Site) salvageHere(r *readRequest) ([]byte, []redoubt.Extent, error) {
+func (s *Site) salvageHere(r *salvageRequest) ([]byte, []redoubt.Extent, error) {
+	// What is computed from parts cannot be verified as a whole, so such a shard would spoil it.
+	if info, err := s.o.Log.Info(r.ID); err == nil && info.K != r.K {
+		return nil, nil, fmt.Errorf("the shard was split with another code than the segment: %w", redoubt.ErrCorrupt)
+	}
 	data, gaps, err := s.o.Log.Salvage(r.ID, r.Off, r.N)
 	if err != nil || len(gaps) == 0 {
 		return data, nil, err

@@ -2,6 +2,7 @@ package shards
 
 import (
 	"context"
+	"errors"
 	"math"
 
 	"github.com/redoubt-dr/redoubt"
@@ -31,7 +32,7 @@ func (s *Site) SalvagedHead(ctx context.Context, sr index.Series, sg *catalog.Se
 	head, err := s.fetchHead(ctx, sr, sg)
 	if err != nil {
 		return nil, &redoubt.Error{Op: "take over lost segment", Object: SegmentName(sr, sg.Ordinal), Err: err,
-			Hint: readHint(err, "a new node needs it to read later recovery points; if both nodes are running, see \"Replace the only node\" in docs/guides/small-sites.md")}
+			Hint: readHint(err, "a new node needs it to read later recovery points; if all nodes are running, see \"Replace a node\" in docs/guides/nodes.md")}
 	}
 	return head.Encoded(), nil
 }
@@ -44,6 +45,13 @@ func (s *Site) PutSalvagedHead(ctx context.Context, sr index.Series, sg *catalog
 		}
 	}
 	return nil
+}
+
+// NothingToMove reports whether an error from reading a head means that the segment can change its
+// nodes without it. That is true only for packs: a node's index may be the last copy of the head of
+// a segment, which has to wait for compaction.
+func NothingToMove(sg *catalog.Segment, err error) bool {
+	return catalog.IsPackEpoch(sg.Epoch) && errors.Is(err, ErrHeadLost)
 }
 
 // CopySalvagedHead stores the saved head of a lost segment on this node.

@@ -14,7 +14,12 @@ import (
 )
 
 // To find all that a point lacks, it is enough to look up the ranges of the lost writes. That costs
-// as much as the loss is large, however large the disks are.
+// as much as the loss is large, however large the disks are. After a large loss, such as that of most
+// nodes, it is cheaper to search the disks.
+const (
+	maxLostSegments = 256
+	maxLostWrites   = 1 << 16
+)
 
 // lostWrite is a range in which a write with an LSN from first to last is lost.
 type lostWrite struct {
@@ -23,9 +28,16 @@ type lostWrite struct {
 	first, last redoubt.LSN
 }
 
-// lostWrites returns the group's lost writes up to an LSN, on all lines of its history.
+// lostWrites returns the group's lost writes up to an LSN, on all lines of its history. If there are
+// too many, it returns the whole disks instead.
 func (r *Reader) lostWrites(ctx context.Context, g *catalog.Group, disks []redoubt.Disk, upTo redoubt.LSN) (out []lostWrite, _ error) {
+	if r.o.Catalog.Redundancy(g.ID).Lost > maxLostSegments {
+		return wholeDisks(disks, 0, upTo), nil
+	}
 	for _, sg := range r.o.Catalog.LostSegments(g.ID) {
+		if len(out) > maxLostWrites {
+			return wholeDisks(disks, 0, upTo), nil
+		}
 		if sg.First > upTo {
 			continue
 		}
@@ -47,12 +59,17 @@ func (r *Reader) lostWrites(ctx context.Context, g *catalog.Group, disks []redou
 				}
 			}
 		default:
-			for _, d := range disks {
-				out = append(out, lostWrite{d.ID, redoubt.Extent{Len: d.Size}, sg.First, sg.Last})
-			}
+			out = append(out, wholeDisks(disks, sg.First, sg.Last)...)
 		}
 	}
 	return out, nil
+}
+
+func wholeDisks(disks []redoubt.Disk, first, last redoubt.LSN) (out []lostWrite) {
+	for _, d := range disks {
+		out = append(out, lostWrite{d.ID, redoubt.Extent{Len: d.Size}, first, last})
+	}
+	return out
 }
 
 // LostRanges returns all lost ranges of the point, sorted and joined. See LostIn.

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/extents"
 	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/ship"
@@ -94,7 +95,7 @@ func (v *View) eachUnreadable(ctx context.Context, d redoubt.DiskID, e redoubt.E
 func (v *View) unreadablePieces(ctx context.Context, d redoubt.DiskID, e redoubt.Extent, evidence shards.Evidence) (out []index.Piece, _ error) {
 	pieces, err := v.lookup(ctx, d, e, func(sr index.Series, ordinal uint64, err error) bool {
 		sg, _ := v.r.o.Shards.Segment(sr, ordinal)
-		return headUnreadable(sr, ordinal, err) && (evidence != shards.Listed || sg.Lost())
+		return headLost(&sg, evidence, err)
 	})
 	if err != nil {
 		return nil, err
@@ -127,6 +128,12 @@ func headUnreadable(_ index.Series, _ uint64, err error) bool {
 	return !redoubt.IsExhausted(err) && (errors.Is(err, redoubt.ErrUnavailable) || errors.Is(err, redoubt.ErrCorrupt))
 }
 
+// headLost reports whether a head that could not be read counts as lost. Each shard that the catalog
+// lists has a copy, even if its node is down.
+func headLost(sg *catalog.Segment, evidence shards.Evidence, err error) bool {
+	return headUnreadable(index.Series{}, 0, err) && (evidence != shards.Listed || sg.Lost() && sg.Stored == 0)
+}
+
 // damage is what cannot be read of one segment.
 type damage struct {
 	shards.Loss
@@ -157,7 +164,7 @@ func (r *Reader) damageOf(ctx context.Context, k segmentKey, evidence shards.Evi
 		return dm, err
 	}
 	// The data begins with the head, so that can be gone only if a range is.
-	if dm.head, err = r.o.Shards.Head(ctx, k.Series, &sg); err != nil && !headUnreadable(k.Series, k.ordinal, err) {
+	if dm.head, err = r.o.Shards.Head(ctx, k.Series, &sg); err != nil && !headLost(&sg, evidence, err) {
 		return nil, err
 	}
 	return dm, nil
