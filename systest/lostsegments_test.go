@@ -36,8 +36,17 @@ func TestLostSegmentsAreSaidAndShippedAgain(t *testing.T) {
 	b.must(b.site.Source.Start())
 	b.healthSays(last, "redundancy", "the newest point is intact")
 	b.sameAtBothSites()
-	if points := b.points(); !points[0].Unreadable || points[len(points)-1].Unreadable {
+	points := b.points()
+	if !points[0].Unreadable || points[len(points)-1].Unreadable {
 		t.Errorf("the oldest point must be marked as unreadable, and the newest must not: %v", points)
+	}
+	c := b.dialNode()
+	defer c.Close()
+	for _, p := range []*adminv1.Point{points[0], points[len(points)-1]} {
+		r, err := c.ResolvePoint(b.ctx, &adminv1.ResolvePointRequest{Group: groupName, Point: pointPosition(p).String()})
+		if b.must(err); (len(r.Warnings) > 0) != p.Unreadable {
+			t.Errorf("the point %v has the warnings %q", p, r.Warnings)
+		}
 	}
 	b.healthIs(b.site.Source, "Normal", "")
 	b.must(b.site.Call(b.ctx, last, nil, "retention", "accept-loss", groupName))

@@ -105,6 +105,14 @@ func (s *points) markUnreadable(ctx context.Context, id redoubt.GroupID, out *ad
 	}
 }
 
+// lacksData reports whether a point is known to lack a range of a disk. Health reports a loss in any case.
+func (t *Target) lacksData(ctx context.Context, id redoubt.GroupID, p redoubt.Position) bool {
+	ctx, cancel := context.WithTimeout(ctx, markLimit/5) // The console asks whenever its slider moves.
+	defer cancel()
+	incomplete, err := t.Store.IncompletePoints(ctx, id, []redoubt.Position{p})
+	return err == nil && incomplete[0]
+}
+
 // point tells of a point of a group that has the disks now.
 func point(p history.Point, now []redoubt.Disk) *adminv1.Point {
 	m := &adminv1.Point{Position: admin.FromPosition(p.Position), Time: stamp(time.Unix(0, p.Time)), FirstLsn: uint64(p.First),

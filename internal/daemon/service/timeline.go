@@ -107,6 +107,9 @@ func (s *points) ResolvePoint(ctx context.Context, r *adminv1.ResolvePointReques
 	if hint := s.target.Store.History().BranchHint(ctx, &g, spec, at); hint != "" {
 		out.Warnings = append(out.Warnings, hint)
 	}
+	if s.target.lacksData(ctx, id, pos) {
+		out.Warnings = append(out.Warnings, "DATA LOST: part of this recovery point cannot be read, because the stored data is damaged; the rest can")
+	}
 	if spec.Clean {
 		out.Reason = s.target.cleanReason(id, cmp.Or(spec.Before, g.Committed), pos)
 	}
