@@ -48,13 +48,15 @@ func (f *feed) dropShards(e redoubt.Epoch, ordinal uint64, which ...int) {
 	c := f.owner.node.Catalog()
 	g, _ := c.Group(f.group)
 	sg := c.Segments(f.group, e, ordinal, 1)[0]
+	home := func(shard int) *host {
+		return f.s.nodes[slices.IndexFunc(f.s.nodes, func(h *host) bool { return h.id == sg.Nodes[shard] })]
+	}
 	for _, shard := range which {
-		h := f.s.nodes[slices.IndexFunc(f.s.nodes, func(h *host) bool { return h.id == sg.Nodes[shard] })]
-		noErr(f.t, h.store.log.Delete(f.t.Context(), shards.ID(shards.SeriesOf(&g, e), &sg, shard)))
+		noErr(f.t, home(shard).store.log.Delete(f.t.Context(), shards.ID(shards.SeriesOf(&g, e), &sg, shard)))
 	}
 	for _, shard := range which {
 		ref := catalog.ShardRef{Group: f.group, Epoch: e, Ordinal: ordinal, Shard: uint8(shard)}
-		_, err := f.owner.node.Propose(f.t.Context(), catalog.ReportShards{Node: sg.Nodes[shard], Lost: true, Shards: []catalog.ShardOf{{ShardRef: ref, CRC: sg.CRC}}})
+		_, err := home(shard).node.Propose(f.t.Context(), catalog.ReportShards{Node: sg.Nodes[shard], Lost: true, Shards: []catalog.ShardOf{{ShardRef: ref, CRC: sg.CRC}}})
 		noErr(f.t, err)
 	}
 }
@@ -173,4 +175,26 @@ func TestCompactionAwaitsARemovedNode(t *testing.T) {
 		t.Errorf("%d of 3 lost segments were compacted, and the backlog is %v", n, backlog)
 	}
 	f.readable()
+}
+
+// A node cannot tell a real loss from one that a hostile leader claims, so it keeps its shard.
+func TestNodesKeepWhatIsLeftOfALockedSegment(t *testing.T) {
+	f := newLockedFeed(t, 3)
+	f.s.whole(f.group)
+	f.s.eventually("the upgrade", func() bool { return f.owner.node.AllSupport(catalog.CompactLost{}) })
+	c := f.owner.node.Catalog()
+	g, _ := c.Group(f.group)
+	sg := c.Segments(f.group, 1, 12, 1)[0] // the last of its hour
+	f.dropShards(1, sg.Ordinal, 1, 2)
+	f.synced()
+	noErr(t, f.owner.store.Retention().Retain(t.Context(), f.group))
+	f.synced()
+	f.logBytes()
+	kept := slices.ContainsFunc(f.s.nodes, func(h *host) bool {
+		has, _ := h.store.log.Has(shards.ID(shards.SeriesOf(&g, 1), &sg, 0))
+		return has
+	})
+	if n := c.Compaction(f.group).Segments; n == 0 || !kept || f.violations.Load() > 0 {
+		t.Errorf("%d segments were compacted; the shard is kept: %v; %d violations", n, kept, f.violations.Load())
+	}
 }

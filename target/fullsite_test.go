@@ -76,6 +76,7 @@ func TestFullSiteFreesSpace(t *testing.T) {
 		"three nodes":       {3, 3, "tmpfs", false},
 		"one node of three": {3, 1, "tmpfs", false},
 		"btrfs":             {1, 1, "btrfs", false},
+		"one node of four":  {4, 1, "tmpfs", false},
 		"without a reserve": {1, 1, "tmpfs", true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -169,4 +170,40 @@ func TestFullSiteFreesSpace(t *testing.T) {
 			f.checkKept(f.retained())
 		})
 	}
+}
+
+// A node that another program has filled has no shards of the later segments. Packs of those would
+// use up its reserve for good. The other nodes still delete what has expired.
+func TestFullNodeKeepsItsReserve(t *testing.T) {
+	const file = 2 << 20
+	dir := smallFS(t, "tmpfs", 12*file)
+	f := compacting(t, func(o *Options) {
+		if o.LogFileSize = file; o.Node.ID() == "n1" {
+			o.Dir = filepath.Join(dir, "target")
+		}
+	})
+	h := f.s.nodes[0]
+	f.s.whole(f.group)
+	f.s.eventually("compaction to be enabled", func() bool { return f.owner.node.AllSupport(catalog.Compact{}) })
+	f.st.Close()
+	h.stop()
+	leaveFree(t, dir, 0)
+	h.start()
+	f.s.eventually("a leader", func() bool { return h.node.Barrier(t.Context()) == nil })
+	f.connect()
+	f.s.eventually("the node to be known as up and full", func() bool { return f.owner.store.peers.Up(h.id) && f.owner.store.peers.Full(h.id) })
+	f.policy(parsed(t, "every=2m,10m=1d"))
+	f.age(24)
+	noErr(t, f.owner.store.Retention().Retain(t.Context(), f.group))
+	if n := f.owner.node.Catalog().Compaction(f.group).Segments; n != 1 {
+		t.Errorf("%d segments were compacted, but the full node has shards of only one", n)
+	}
+	before := f.owner.node.Catalog().Redundancy(f.group).Bytes
+	f.policy(parsed(t, "every=2m"))
+	noErr(t, f.owner.store.Retention().Retain(t.Context(), f.group))
+	if after := f.owner.node.Catalog().Redundancy(f.group).Bytes; after > before/2 {
+		t.Errorf("%d of %d bytes are left", after, before)
+	}
+	f.synced()
+	f.check(f.retained(), 1)
 }
