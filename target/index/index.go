@@ -98,6 +98,8 @@ type state struct {
 	next  map[uint64]uint64 // by size of run: where the next one begins
 	busy  map[uint64]bool   // by size: a lane is at work on it
 	retry map[uint64]time.Time
+
+	warned time.Time // when a failed merge was last logged
 }
 
 // The lanes: a merge of millions of entries must not hold up the small ones.

@@ -176,7 +176,10 @@ func (x *Index) finished(j job, err error) {
 		delete(st.retry, j.size)
 	} else if there && x.ctx.Err() == nil {
 		st.retry[j.size] = time.Now().Add(x.o.RetryAfter)
-		x.o.Logger.Warn("cannot merge index sections; will retry", "group", j.s.Group, "epoch", j.s.Epoch, "first", j.start, "count", j.size, "err", err)
+		if time.Since(st.warned) > 10*time.Minute { // A lost head fails every attempt until its segment is compacted.
+			st.warned = time.Now()
+			x.o.Logger.Warn("cannot merge index sections; will retry", "group", j.s.Group, "epoch", j.s.Epoch, "first", j.start, "count", j.size, "err", err)
+		}
 	}
 	x.idle.Broadcast()
 	// A merge makes one of the next size possible, perhaps for the other lane.

@@ -1,12 +1,16 @@
 package index
 
 import (
+	"bytes"
 	"context"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/seeded"
@@ -99,4 +103,17 @@ func TestUnreadableSector(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestLostHeadDoesNotFloodTheLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log bytes.Buffer
+		x := open(t, vfs.NewMem(), &world{h: &heads{}}, Options{Logger: slog.New(slog.NewTextHandler(&log, nil))})
+		x.Add(Series{Group: "shop", UUID: "u", Epoch: 1}, 64)
+		time.Sleep(time.Second)
+		x.Close()
+		if n := bytes.Count(log.Bytes(), []byte("\n")); n != 1 {
+			t.Errorf("%d lines are logged, want 1", n)
+		}
+	})
 }
