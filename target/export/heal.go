@@ -126,7 +126,7 @@ func (uw *unstoredWrites) dropWhenReplaceable(dir string, s Spec) error {
 			if tries == 1 && uw.ctx.Err() == nil {
 				uw.o.Logger.Warn("keeping the files of former production disks until the newest recovery point can be read", "group", string(s.Group), "dir", dir, "err", err)
 			}
-			if uptime.Sleep(uw.ctx, compare.HealRest(tries, time.Since(began))) != nil {
+			if uw.waitWhileNeeded(&s, compare.HealRest(tries, time.Since(began))) != nil {
 				return // The next start tries again.
 			}
 		}
@@ -134,6 +134,20 @@ func (uw *unstoredWrites) dropWhenReplaceable(dir string, s Spec) error {
 			uw.o.Logger.Error("cannot delete an export that is no longer in use", "dir", dir, "err", err)
 		}
 	})
+	return nil
+}
+
+// waitWhileNeeded pauses, but no longer than the production s may be needed. Once the group's points are
+// deleted, its folder must go too, before a new group of the same name can get the same folder.
+func (uw *unstoredWrites) waitWhileNeeded(s *Spec, pause time.Duration) error {
+	for ; pause > 0; pause -= tidyEvery {
+		if err := uptime.Sleep(uw.ctx, tidyEvery); err != nil {
+			return err
+		}
+		if _, needed := uw.mayNeedCopy(s); !needed {
+			break
+		}
+	}
 	return nil
 }
 

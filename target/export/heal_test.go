@@ -6,7 +6,9 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/timeline"
@@ -55,6 +57,15 @@ func TestFormerProductionStaysUntilTheHistoryIsReadable(t *testing.T) {
 	s.check(v.Write(data, 8*overlayBlock, true))
 	s.until("the deletion", func() bool { _, err := os.Stat(old.dir); return os.IsNotExist(err) })
 	s.until("the end of the obstacle", func() bool { return ServingOf(s.options.Node.Catalog(), s.group()).CannotHeal == "" })
+}
+
+func TestFolderOfAForgottenGroupDoesNotWait(t *testing.T) {
+	s := newOneNode(t)
+	var ended atomic.Bool
+	go func() {
+		ended.Store(s.m.waitWhileNeeded(&Spec{Kind: KindFailover, Group: "g", UUID: "forgotten", Epoch: 2}, time.Hour) == nil)
+	}()
+	s.until("the end of the pause", ended.Load)
 }
 
 func TestLostBlocksAreNotReleased(t *testing.T) {
