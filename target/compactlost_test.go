@@ -2,6 +2,7 @@ package target
 
 import (
 	"bytes"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -41,6 +42,26 @@ func (f *feed) readable() map[redoubt.LSN][]bool {
 		}
 	})
 	return out
+}
+
+// checkPackChecksums checks that healing, which compares a host's data with the checksums in
+// packs, would not take a good disk for a damaged one.
+func (f *feed) checkPackChecksums() {
+	f.t.Helper()
+	g, _ := f.owner.node.Catalog().Group(f.group)
+	for _, p := range f.packs() {
+		head, _ := f.owner.store.shards.PackHead(f.t.Context(), &g, p.Ordinal)
+		for i := 0; head != nil && i < len(head.Entries); i++ {
+			e := &head.Entries[i]
+			w, crc := f.all[e.LSN-1], uint32(0)
+			for block := e.Extent.Off / feedBlock; e.HasData() && block < e.Extent.End()/feedBlock; block++ {
+				crc = redoubt.ChecksumUpdate(crc, f.data(e.LSN, int(block)-w.at))
+			}
+			if e.CRC != 0 && e.CRC != crc {
+				f.t.Errorf("pack %d has a wrong checksum for %s of write %d", p.Ordinal, e.Extent, e.LSN)
+			}
+		}
+	}
 }
 
 // dropShards deletes shards of a segment, and tells the catalog.
@@ -126,6 +147,7 @@ func TestCompactionKeepsALossALoss(t *testing.T) {
 					failures++
 				}
 			}
+			f.checkPackChecksums()
 			g, _ := cat.Group(f.group)
 			left, lost := len(cat.SegmentsLeft(f.group, 1, 0, 100)), cat.Redundancy(f.group).Lost
 			if accepted, _ := store.AcceptedLoss(&g); left > 2 || cat.Compaction(f.group).Jobs == jobs || lost == 0 || failures == 0 || accepted != lost {
@@ -196,5 +218,46 @@ func TestNodesKeepWhatIsLeftOfALockedSegment(t *testing.T) {
 	})
 	if n := c.Compaction(f.group).Segments; n == 0 || !kept || f.violations.Load() > 0 {
 		t.Errorf("%d segments were compacted; the shard is kept: %v; %d violations", n, kept, f.violations.Load())
+	}
+}
+
+// The index may still know which ranges a segment without a head has written, and compaction deletes the index.
+func TestCompactionDoesNotWidenALoss(t *testing.T) {
+	for _, lost := range [][]uint64{{12}, {14}, {15}, {9, 11, 17}} {
+		t.Run(fmt.Sprint(lost), func(t *testing.T) {
+			t.Parallel()
+			clk, ctx := &clock{}, t.Context()
+			clk.set(day1())
+			f := newFeed(t, newSiteAtWith(t, 1, clk.now, func(o *Options) { o.LogFileSize = 4 << 20 }), clk, seeded.Rand(t))
+			f.policy(parsed(t, "every=10m,1m=3h"))
+			f.baseline()
+			for range 22 {
+				f.burst(3, time.Minute)
+			}
+			f.s.whole(f.group)
+			h := f.owner
+			noErr(t, h.store.idx.Settle(ctx))
+			for _, ordinal := range lost {
+				f.dropShards(1, ordinal, 0)
+			}
+			f.st.Close()
+			h.stop()
+			h.start()
+			f.s.eventually("a leader", func() bool { return h.node.Barrier(ctx) == nil && h.node.AllSupport(catalog.CompactLost{}) })
+			f.s.eventually("the loss", func() bool { return h.node.Catalog().Redundancy(f.group).Lost == uint64(len(lost)) })
+			f.connect()
+			for range 12 { // The horizon passes each place in the runs.
+				f.burst(1, time.Minute)
+				newest := slices.Max(f.retained())
+				before := f.readable()[newest]
+				noErr(t, h.store.Retention().Retain(ctx, f.group))
+				if after := f.readable()[newest]; !slices.Equal(after, before) {
+					t.Fatalf("the readable blocks of the newest point were\n%v, and are\n%v", before, after)
+				}
+			}
+			if n, _ := h.node.Catalog().Compacted(f.group, 1); n <= slices.Max(lost) {
+				t.Errorf("only %d segments are compacted", n)
+			}
+		})
 	}
 }

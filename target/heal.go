@@ -82,7 +82,7 @@ func (i pointImage) lostWriteAt(ctx context.Context, d redoubt.Disk, lost redoub
 		ref.Skip = uint32(q.Extent.Off - whole.Off)
 		return q.Kind != index.Data || q.Ref != ref
 	})
-	if err == nil && !overwritten {
+	if err == nil && !overwritten && ref.CRC != 0 { // A lost pack has 0 for a part of a write.
 		w.Whole, w.CRC = whole, ref.CRC
 	}
 	return w

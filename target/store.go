@@ -80,7 +80,7 @@ func (s *Store) openStorage(ctx context.Context, o *Options) (err error) {
 	if s.log, err = segment.Open(filepath.Join(o.Dir, "shards"), segment.Options{FS: o.FS, Logger: o.Logger, FileSize: o.LogFileSize, CacheBytes: o.ListBytes, Keys: o.Keys}); err != nil {
 		return err
 	}
-	s.idx, err = index.Open(filepath.Join(o.Dir, "index"), index.Options{FS: o.FS, Logger: o.Logger, Keys: o.Keys, Heads: s, Gone: s.firstLeft, Tag: shards.Tags(s.catalog),
+	s.idx, err = index.Open(filepath.Join(o.Dir, "index"), index.Options{FS: o.FS, Logger: o.Logger, Keys: o.Keys, Heads: s, Recall: s.recall, Gone: s.firstLeft, Tag: shards.Tags(s.catalog),
 		Compacted: shards.Compacted(s.catalog), Applied: s.catalog.Index, LogEnd: s.node.LogEndAtStart(), Reclaim: o.IndexReclaim, CacheBytes: o.IndexBytes})
 	if err != nil {
 		s.log.Close()
@@ -139,6 +139,7 @@ const checkFilesEvery = 20 * time.Second
 func (s *Store) start() {
 	s.shards.Serve()
 	s.thin.Serve()
+	s.peers.Handle(methodRecall, s.serveRecall)
 	s.peers.Handle(methodContact, s.receiveContacts)
 	s.peers.Answer()
 	s.node.GoBy(s.peers)

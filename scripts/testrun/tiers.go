@@ -94,7 +94,7 @@ var tiers = []*group{
 			"internal/server/reboot":     `TestAWritableFileSystemGivesNoEvidence TestEvidenceOfABusyXFS TestEvidenceOfRealFileSystems TestFileIsWrittenBeneathItsFileSystem`,
 			"plan":                       `TestTheDNSExampleMovesRecordsAndMovesThemBack TestTheFenceExamplePowersOneServerOff`,
 			"internal/vm/readdress":      `TestCopiesCoverTheNetworkFiles`,
-			"target":                     `TestCompactionKeepsALossALoss TestFullNodeKeepsItsReserve TestFullSiteFreesSpace TestHistory`,
+			"target":                     `TestCompactionDoesNotWidenALoss TestCompactionKeepsALossALoss TestFullNodeKeepsItsReserve TestFullSiteFreesSpace TestHistory`,
 			"source": `TestAppBookmarkOfAFileSystem TestDataDirIsMissed TestDeviceGetsABetterName TestDevicesChangeNames
 				TestDeviceChangedWhileStopped TestNBDClients TestSecondaryRemembersTheGroup`,
 			"source/freeze": `TestMountsThatAreNeverFrozen TestRootUnderAnotherName

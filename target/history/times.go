@@ -3,6 +3,7 @@ package history
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"sort"
 
@@ -62,7 +63,7 @@ func (w *times) LastWrite(e redoubt.Epoch, limit redoubt.LSN, ns int64) (lsn red
 		return lsn, at, true, nil
 	}
 	d, err := w.h.o.Shards.Head(w.ctx, shards.SeriesOf(w.g, e), &sg)
-	if err != nil && sg.Lost() && w.ctx.Err() == nil { // The times within it are lost too.
+	if errors.Is(err, shards.ErrHeadLost) { // The times within it are lost too.
 		return lsn, at, true, nil
 	} else if err != nil {
 		return 0, 0, false, err

@@ -30,6 +30,8 @@ type Options struct {
 	Heads Heads
 	Keys  secret.GroupKeys // nil if the site does not encrypt
 	Gone  Gone             // nil: something is left of every segment
+	// Recall, if set, returns what other nodes remember of a segment whose head has failed with an error.
+	Recall func(ctx context.Context, s Series, ordinal uint64, cause error) Remains
 	// Compacted returns how many of a series' first segments were replaced with packs; nil means none.
 	// It is called like Gone.
 	Compacted func(Series) uint64

@@ -17,6 +17,9 @@ type input struct {
 	head    *ship.Delta
 	loss    shards.Loss
 
+	headless  bool        // head has only what the index remembers
+	knownFrom redoubt.LSN // if headless, the first point for which head is complete; 0 if there is none
+
 	blocks [][]byte // inflated; nil until load
 }
 

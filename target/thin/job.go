@@ -49,10 +49,6 @@ func (c *compactor) run(ctx context.Context, j job) (written uint64, done bool, 
 	if len(j.packs) == 0 {
 		cmd.Segments = j.segments
 		inputs, cmd.Segments.To, err = c.segments(ctx, j.segments)
-		if len(inputs) > 0 && inputs[0].head == nil {
-			err = c.replaceHeadless(ctx, cmd, inputs)
-			return 0, err == nil, err
-		}
 		cmd.Last = c.lastWrites(inputs)
 	} else {
 		inputs, err = c.packs(ctx, j.packs)
@@ -90,7 +86,10 @@ func (c *compactor) run(ctx context.Context, j job) (written uint64, done bool, 
 		n.Pack.Hides = c.hidden(ctx, &n.Pack, l.out[i].versions, j.packs)
 		cmd.Add, written = append(cmd.Add, n), written+uint64(n.Pack.Weight)
 	}
-	if err = c.commit(ctx, cmd, inputs); err != nil && len(cmd.Add) > 0 {
+	if err = c.coverUnknown(&cmd, next, inputs); err == nil {
+		err = c.commit(ctx, cmd, inputs)
+	}
+	if err != nil && len(cmd.Add) > 0 {
 		c.giveUp(ctx, next, len(cmd.Add))
 	}
 	return written, err == nil, err
@@ -112,6 +111,10 @@ func (c *compactor) giveUp(ctx context.Context, first uint64, packs int) {
 func (c *compactor) lastWrites(segments []*input) (out []catalog.LastWrite) {
 	var last ship.Fingerprint
 	for _, in := range segments {
+		if in.headless {
+			last = ship.Fingerprint{}
+			continue
+		}
 		points := c.lines.of(in.line)
 		for _, lsn := range points.lsns[points.before(in.segment.First):points.before(in.segment.Last+1)] {
 			f := catalog.LastWrite(cmp.Or(in.head.LastFingerprint(lsn), last))
@@ -125,25 +128,28 @@ func (c *compactor) lastWrites(segments []*input) (out []catalog.LastWrite) {
 }
 
 // segments reads the heads of the first segments of w, as many as a job takes, and returns the
-// ordinal after them. Either all of them have a head, or none has.
-func (c *compactor) segments(ctx context.Context, w catalog.Work) (inputs []*input, to uint64, err error) {
-	weight := uint64(0)
+// ordinal after them. Those without a head are close together, because they share coverUnknown's packs.
+func (c *compactor) segments(ctx context.Context, w catalog.Work) (inputs []*input, to uint64, _ error) {
+	weight, headless, to := uint64(0), false, w.To
 	for sg := range c.th.o.Catalog.EachLeft(c.g.ID, w.Epoch, w.From) {
-		if sg.Ordinal >= w.To || weight >= uint64(c.th.region()) || len(inputs) == batchSegments {
-			return inputs, min(sg.Ordinal, w.To), nil
+		enough := weight >= uint64(c.th.region()) || len(inputs) >= batchSegments || headless && !sg.Lost()
+		if sg.Ordinal >= w.To || enough && !c.splitsRun(w.Epoch, sg.Ordinal) {
+			to = min(sg.Ordinal, w.To)
+			break
 		}
 		in, err := c.readInput(ctx, sg, w.Epoch)
-		switch {
-		case errors.Is(err, errNotYet), err == nil && len(inputs) > 0 && (in.head == nil) != (inputs[0].head == nil):
-			return inputs, sg.Ordinal, nil
-		case err != nil:
+		if errors.Is(err, errNotYet) {
+			to = sg.Ordinal
+			break
+		} else if err != nil {
 			return nil, 0, err
-		case in.head != nil:
-			weight += in.weight()
 		}
-		inputs = append(inputs, in)
+		inputs, weight, headless = append(inputs, in), weight+in.weight(), headless || in.headless
 	}
-	return inputs, w.To, nil
+	if w.Epoch == c.g.Epoch && c.splitsRun(w.Epoch, to) { // A later job can take the whole run.
+		to = max(to-to%c.th.o.Index.SmallestRun(), w.From)
+	}
+	return slices.DeleteFunc(inputs, func(in *input) bool { return in.segment.Ordinal >= to }), to, nil
 }
 
 // packs reads the heads of packs.
@@ -159,8 +165,8 @@ func (c *compactor) packs(ctx context.Context, packs []catalog.Pack) (inputs []*
 		}
 		in := &input{segment: sg, line: p.Line, head: head}
 		if sg.Lost() {
-			if in, err = c.readInput(ctx, &sg, p.Line); err != nil || in.head == nil {
-				return nil, cmp.Or(err, errNotYet)
+			if in, err = c.readInput(ctx, &sg, p.Line); err != nil {
+				return nil, err
 			}
 		}
 		inputs = append(inputs, in)

@@ -9,7 +9,6 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
-	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/ship"
 	"github.com/redoubt-dr/redoubt/target/index"
 	"github.com/redoubt-dr/redoubt/target/shards"
@@ -24,7 +23,7 @@ const awaitRemovedNodes = 24 * time.Hour
 // errNotYet means that a job must leave a lost input as it is for now.
 var errNotYet = errors.New("more of the data may still be found")
 
-// readInput reads the head of an input, and finds out what is lost of it. The head is nil if that is lost too.
+// readInput reads the head of an input, and finds out what is lost of it.
 func (c *compactor) readInput(ctx context.Context, sg *catalog.Segment, line redoubt.Epoch) (_ *input, err error) {
 	in, sr := &input{segment: *sg, line: line}, shards.SeriesOf(c.g, sg.Epoch)
 	if in.loss, err = c.th.o.Shards.Loss(ctx, sr, sg); err != nil {
@@ -34,10 +33,11 @@ func (c *compactor) readInput(ctx context.Context, sg *catalog.Segment, line red
 		return nil, errNotYet
 	}
 	in.head, err = c.th.o.Shards.Head(ctx, sr, sg)
-	// Each whole shard has a copy of the head, and the data begins with another.
-	noCopy := sg.Stored == 0 && len(in.loss.Ranges) > 0 && in.loss.Ranges[0].Off < uint64(sg.HeadLen)
-	if missing := errors.Is(err, shards.ErrMissing) || errors.Is(err, redoubt.ErrCorrupt); noCopy && missing && !errors.Is(err, secret.ErrNoKey) && c.nodesAreUp(sg) {
-		return in, ctx.Err()
+	if len(in.loss.Ranges) > 0 && errors.Is(err, shards.ErrHeadLost) {
+		if catalog.IsPackEpoch(sg.Epoch) {
+			return nil, errNotYet
+		}
+		return in, c.recall(ctx, in)
 	}
 	return in, err
 }
@@ -79,7 +79,7 @@ func (c *compactor) newestIsWhole(ctx context.Context) bool {
 // lost reports whether the data of a version cannot be read.
 func (v *version) lost() bool {
 	e, in := v.write, v.from
-	return len(in.loss.Ranges) > 0 && e.HasData() && in.loss.Hits(in.head.Blocks()[e.Block], e.BlockOff, e.DataLen)
+	return len(in.loss.Ranges) > 0 && e.HasData() && (in.headless || in.loss.Hits(in.head.Blocks()[e.Block], e.BlockOff, e.DataLen))
 }
 
 // separateLost gives the lost versions outputs of their own.
@@ -142,7 +142,9 @@ func (c *compactor) writeLost(ctx context.Context, o *output, ordinal uint64) (n
 	b := ship.NewPackBuilder(c.g.ID, o.line, c.comp)
 	for _, v := range o.versions {
 		e := *v.write
-		e.Extent = v.Extent
+		if v.Extent != e.Extent { // Healing must not compare a part with the checksum of the whole write.
+			e.Extent, e.CRC = v.Extent, 0
+		}
 		if err := b.Add(&e, v.until, make([]byte, v.Len)); err != nil {
 			return n, err
 		}
@@ -165,26 +167,6 @@ func (c *compactor) lostPack(p catalog.Pack, size, headLen int, crc uint32) (cat
 	nodes, err := c.th.o.Shards.PlacePack(p.Ordinal, k, m)
 	return catalog.NewPack{Pack: p, Segment: catalog.Segment{Epoch: c.g.PackEpoch(), Ordinal: p.Ordinal, First: p.First, Last: p.Last, Nodes: nodes,
 		Size: uint32(size), HeadLen: uint32(headLen), ShardSize: uint32(shards.Size(size, k)), K: uint8(k), M: uint8(m), CRC: crc}}, err
-}
-
-// replaceHeadless commits a job whose inputs are consecutive segments without heads. They may have
-// written anywhere, so each disk gets a lost pack that covers all of it, and has no head either.
-func (c *compactor) replaceHeadless(ctx context.Context, cmd catalog.Compact, inputs []*input) error {
-	first, last := &inputs[0].segment, &inputs[len(inputs)-1].segment
-	sizes := map[redoubt.DiskID]uint64{}
-	for _, d := range slices.Concat(c.g.Disks, c.th.o.Catalog.DisksAt(c.g.ID, redoubt.Position{Epoch: last.Epoch, LSN: last.Last})) {
-		sizes[d.ID] = d.Size // A disk that is still being copied is missing from the second list.
-	}
-	next := c.th.o.Catalog.SegmentCount(c.g.ID, c.g.PackEpoch())
-	for disk, size := range sizes {
-		n, err := c.lostPack(catalog.Pack{Ordinal: next + uint64(len(cmd.Add)), Line: first.Epoch, First: first.First, Last: last.Last,
-			Disk: disk, Extent: redoubt.Extent{Len: size}, HasData: true}, int(first.Size), int(first.HeadLen), first.CRC)
-		if err != nil {
-			return err
-		}
-		cmd.Add = append(cmd.Add, n)
-	}
-	return c.commit(ctx, cmd, inputs)
 }
 
 // commit proposes the command of a job.
