@@ -248,5 +248,10 @@ func (c *Collector) discard(ctx context.Context, ids []segment.ID) error {
 	return c.o.Log.Discard(ids...)
 }
 
-// throttle waits as long as n bytes may take on top of ingest.
-func (c *Collector) throttle(n int64) { _ = c.o.Pace.Wait(c.ctx, n) } // its error is the end of c
+// throttle waits as long as n bytes may take on top of ingest. A full node does not wait: the pace
+// falls while replication lags, and there it lags until space has been freed.
+func (c *Collector) throttle(n int64) {
+	if spare, known := c.spareBytes(); !known || spare >= 0 {
+		_ = c.o.Pace.Wait(c.ctx, n) // its error is the end of c
+	}
+}

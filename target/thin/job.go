@@ -214,7 +214,7 @@ func (c *compactor) write(ctx context.Context, o *output, ordinal uint64) (n cat
 	}
 	n.Pack = o.describe()
 	n.Pack.Ordinal = ordinal
-	if n.Segment, err = c.th.o.Packs.Put(ctx, c.g, ordinal, d); err != nil {
+	if n.Segment, err = c.th.o.Packs.Put(ctx, c.g, ordinal, d); err != nil || c.usesReserve() { // Replication may be waiting for the job.
 		return n, err
 	}
 	return n, c.th.o.Pace.Wait(ctx, int64(n.Segment.ShardSize))
