@@ -59,6 +59,12 @@ func (p *PackBuilder) Add(e *Entry, until redoubt.LSN, data []byte) error {
 	return nil
 }
 
+// AddLost is Add for a version whose data is lost. Zeros take its place, which do not match its checksum.
+func (p *PackBuilder) AddLost(e *Entry, until redoubt.LSN) error {
+	p.b.same.seen = nil // Looking for equal data would notice the mismatch.
+	return p.Add(e, until, make([]byte, e.Extent.Len))
+}
+
 // Finish returns the pack, salted, after it has parsed the encoding and checked all data against the
 // entries' checksums. The builder must not be used again.
 func (p *PackBuilder) Finish() (*Delta, error) {
@@ -72,7 +78,7 @@ func (p *PackBuilder) Finish() (*Delta, error) {
 	return d, d.VerifyAll()
 }
 
-// FinishHead is Finish for a pack whose data is lost, and was added as zeros. Only its head may be stored.
+// FinishHead is Finish for a pack that was filled with AddLost. Only its head may be stored.
 func (p *PackBuilder) FinishHead() (*Delta, error) {
 	d, err := p.b.Finish()
 	if err != nil {

@@ -19,9 +19,11 @@ import (
 
 // readable reads each block of each retained point. It fails the test for wrong data, and returns
 // whether the read has succeeded.
-func (f *feed) readable() map[redoubt.LSN][]bool {
+func (f *feed) readable() map[redoubt.LSN][]bool { return f.readableOf(f.retained()) }
+
+func (f *feed) readableOf(kept []redoubt.LSN) map[redoubt.LSN][]bool {
 	f.t.Helper()
-	out, kept, got := map[redoubt.LSN][]bool{}, f.retained(), make([]byte, feedBlock)
+	out, got := map[redoubt.LSN][]bool{}, make([]byte, feedBlock)
 	f.model(func(l redoubt.LSN, by []redoubt.LSN, part []int) {
 		if !slices.Contains(kept, l) {
 			return
@@ -229,10 +231,10 @@ func TestCompactionDoesNotWidenALoss(t *testing.T) {
 			clk, ctx := &clock{}, t.Context()
 			clk.set(day1())
 			f := newFeed(t, newSiteAtWith(t, 1, clk.now, func(o *Options) { o.LogFileSize = 4 << 20 }), clk, seeded.Rand(t))
-			f.policy(parsed(t, "every=10m,1m=3h"))
+			f.policy(parsed(t, "every=10m,30s=3h"))
 			f.baseline()
 			for range 22 {
-				f.burst(3, time.Minute)
+				f.burst(12, 5*time.Second)
 			}
 			f.s.whole(f.group)
 			h := f.owner
@@ -249,11 +251,17 @@ func TestCompactionDoesNotWidenALoss(t *testing.T) {
 			for range 12 { // The horizon passes each place in the runs.
 				f.burst(1, time.Minute)
 				newest := slices.Max(f.retained())
-				before := f.readable()[newest]
+				before := f.readableOf([]redoubt.LSN{newest})[newest]
 				noErr(t, h.store.Retention().Retain(ctx, f.group))
-				if after := f.readable()[newest]; !slices.Equal(after, before) {
+				if after := f.readableOf([]redoubt.LSN{newest})[newest]; !slices.Equal(after, before) {
 					t.Fatalf("the readable blocks of the newest point were\n%v, and are\n%v", before, after)
 				}
+			}
+			f.readable() // No point has wrong data.
+			noErr(t, h.store.Retention().Retain(ctx, f.group))
+			jobs := h.node.Catalog().Compaction(f.group).Jobs
+			if noErr(t, h.store.Retention().Retain(ctx, f.group)); h.node.Catalog().Compaction(f.group).Jobs != jobs {
+				t.Error("each pass rewrites the lost packs")
 			}
 			if n, _ := h.node.Catalog().Compacted(f.group, 1); n <= slices.Max(lost) {
 				t.Errorf("only %d segments are compacted", n)

@@ -20,12 +20,12 @@ type recallRequest struct {
 	Ordinal uint64
 }
 
-func (s *Store) serveRecall(ctx context.Context, body []byte) ([]byte, error) {
+func (s *Store) serveRecall(_ context.Context, body []byte) ([]byte, error) {
 	var r recallRequest
 	if _, err := peers.Decode(body, &r); err != nil {
 		return nil, err
 	}
-	remains, err := s.idx.Remembered(ctx, r.Series, r.Ordinal)
+	remains, err := s.idx.Remembered(r.Series, r.Ordinal)
 	if err != nil {
 		return nil, err
 	}
@@ -33,9 +33,9 @@ func (s *Store) serveRecall(ctx context.Context, body []byte) ([]byte, error) {
 }
 
 // recall implements index.Options.Recall.
-func (s *Store) recall(ctx context.Context, sr index.Series, ordinal uint64, cause error) (best index.Remains) {
+func (s *Store) recall(ctx context.Context, sr index.Series, ordinal uint64, cause error) index.Remains {
 	if !errors.Is(cause, shards.ErrHeadLost) {
-		return best
+		return index.Remains{}
 	}
 	for _, n := range s.catalog.Nodes() {
 		if n.ID == s.self || !n.State.Member() || !s.peers.Answers(n.ID) {
@@ -46,9 +46,9 @@ func (s *Store) recall(ctx context.Context, sr index.Series, ordinal uint64, cau
 		if err == nil {
 			err = json.Unmarshal(answer, &remains)
 		}
-		if err == nil && remains.End != 0 && (best.End == 0 || remains.End < best.End) {
-			best = remains
+		if err == nil && remains.Known {
+			return remains
 		}
 	}
-	return best
+	return index.Remains{}
 }

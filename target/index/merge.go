@@ -105,7 +105,7 @@ func (x *Index) merge(l *lane, j job) error {
 	for at := j.start; at < j.start+j.size; at += part {
 		var s stream
 		if part == 1 {
-			fs, err := x.headForMerge(j, at)
+			fs, err := x.headForMerge(j.s, at)
 			if err != nil {
 				return err
 			}

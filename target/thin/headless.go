@@ -2,7 +2,6 @@ package thin
 
 import (
 	"cmp"
-	"context"
 	"slices"
 
 	"github.com/redoubt-dr/redoubt"
@@ -15,23 +14,21 @@ import (
 // A segment that has lost its head may have written anywhere, unless an index run remembers its writes.
 // The run answers only for the points after it, and compaction deletes it, so a job must record both.
 
-// recall gives a segment without a head the entries that the index remembers.
-func (c *compactor) recall(ctx context.Context, in *input) error {
-	sg := &in.segment
-	remains, err := c.th.o.Index.Remembered(ctx, shards.SeriesOf(c.g, sg.Epoch), sg.Ordinal)
-	if err != nil {
+// recall gives a segment without a head the entries that the index remembers, if the job takes all of
+// its run. to is the ordinal after the job's last segment.
+func (c *compactor) recall(in *input, to uint64) error {
+	sg, size := &in.segment, c.th.o.Index.SmallestRun()
+	end := sg.Ordinal - sg.Ordinal%size + size
+	remains, err := c.th.o.Index.Remembered(shards.SeriesOf(c.g, sg.Epoch), sg.Ordinal)
+	last := c.th.o.Catalog.Segments(c.g.ID, sg.Epoch, end-1, 1)
+	if err != nil || !remains.Known || end > to || len(last) == 0 {
 		return err
-	}
-	in.head, in.headless = &ship.Delta{}, true
-	last := c.th.o.Catalog.Segments(c.g.ID, sg.Epoch, max(remains.End, 1)-1, 1)
-	if remains.End == 0 || len(last) == 0 {
-		return nil
 	}
 	in.knownFrom = last[0].Last
 	for _, w := range remains.Writes {
 		entry := ship.Entry{LSN: sg.Last, Kind: redoubt.KindWrite, Disk: w.Disk, Extent: w.Extent}
-		if w.Kind == index.Zero {
-			entry.Kind, entry.Block = redoubt.KindZero, ship.NoBlock
+		if w.Kind == index.Zero { // The run does not say which of its segments wrote them.
+			entry.LSN, entry.Kind, entry.Block = in.knownFrom, redoubt.KindZero, ship.NoBlock
 		} else if w.Extent.Len == uint64(w.Ref.Len) {
 			entry.CRC = w.Ref.CRC
 		}
@@ -40,11 +37,11 @@ func (c *compactor) recall(ctx context.Context, in *input) error {
 	return nil
 }
 
-// splitsRun reports whether a job that ends before an ordinal would delete an index run which may be
-// the last record of a later segment's writes.
+// splitsRun reports whether a job that ends before an ordinal would take only part of an index run
+// that may be the last record of a segment's writes.
 func (c *compactor) splitsRun(e redoubt.Epoch, ordinal uint64) bool {
 	size := c.th.o.Index.SmallestRun()
-	return ordinal%size != 0 && slices.ContainsFunc(c.th.o.Catalog.Segments(c.g.ID, e, ordinal, int(size-ordinal%size)),
+	return ordinal%size != 0 && slices.ContainsFunc(c.th.o.Catalog.Segments(c.g.ID, e, ordinal-ordinal%size, int(size)),
 		func(sg catalog.Segment) bool { return sg.Lost() && sg.Stored == 0 })
 }
 

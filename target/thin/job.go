@@ -149,7 +149,15 @@ func (c *compactor) segments(ctx context.Context, w catalog.Work) (inputs []*inp
 	if w.Epoch == c.g.Epoch && c.splitsRun(w.Epoch, to) { // A later job can take the whole run.
 		to = max(to-to%c.th.o.Index.SmallestRun(), w.From)
 	}
-	return slices.DeleteFunc(inputs, func(in *input) bool { return in.segment.Ordinal >= to }), to, nil
+	inputs = slices.DeleteFunc(inputs, func(in *input) bool { return in.segment.Ordinal >= to })
+	for _, in := range inputs {
+		if in.headless {
+			if err := c.recall(in, to); err != nil {
+				return nil, 0, err
+			}
+		}
+	}
+	return inputs, to, nil
 }
 
 // packs reads the heads of packs.

@@ -37,7 +37,8 @@ func (c *compactor) readInput(ctx context.Context, sg *catalog.Segment, line red
 		if catalog.IsPackEpoch(sg.Epoch) {
 			return nil, errNotYet
 		}
-		return in, c.recall(ctx, in)
+		in.head, in.headless = &ship.Delta{}, true
+		return in, nil
 	}
 	return in, err
 }
@@ -145,7 +146,7 @@ func (c *compactor) writeLost(ctx context.Context, o *output, ordinal uint64) (n
 		if v.Extent != e.Extent { // Healing must not compare a part with the checksum of the whole write.
 			e.Extent, e.CRC = v.Extent, 0
 		}
-		if err := b.Add(&e, v.until, make([]byte, v.Len)); err != nil {
+		if err := b.AddLost(&e, v.until); err != nil {
 			return n, err
 		}
 	}
@@ -205,11 +206,19 @@ func (c *compactor) worthSalvaging(ctx context.Context, p *catalog.Pack) bool {
 		return false
 	}
 	loss, err := c.th.o.Shards.Loss(ctx, sr, &sg)
-	bytes := uint64(0)
-	for _, r := range loss.Ranges {
-		bytes += r.Len
+	if err != nil || len(loss.Ranges) == 0 { // Repair restores one without lost ranges.
+		return false
 	}
-	return err == nil && 0 < bytes && bytes < uint64(sg.Size)/4 // Repair restores one without lost ranges.
+	in, lost := &input{loss: loss}, uint64(0)
+	if in.head, err = c.th.o.Shards.Head(ctx, sr, &sg); err != nil {
+		return false
+	}
+	for v := range in.versions() {
+		if v.lost() {
+			lost += v.weight()
+		}
+	}
+	return lost < in.weight()/4
 }
 
 // mayBeShown reports whether a point may still need a lost pack. Such a pack cannot be merged, so
