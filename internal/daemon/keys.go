@@ -37,6 +37,7 @@ func (t *targetRole) openKeys(n *node) error {
 	}
 	t.undo.add(inBackground(t.keys.Run))
 	if settings != nil {
+		t.newSite = make(chan struct{})
 		t.undo.add(inBackground(func(ctx context.Context) { t.startNewSite(ctx, n, settings) }))
 	}
 	return nil

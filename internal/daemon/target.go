@@ -51,6 +51,8 @@ type targetRole struct {
 
 	dispatcher *dispatch.Dispatcher
 	detector   *detect.Watcher
+
+	newSite chan struct{} // see service.Target.NewSite
 }
 
 func (t *targetRole) close() error { return t.undo.run() }

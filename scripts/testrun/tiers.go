@@ -194,7 +194,7 @@ var tiers = []*group{
 				TestReopenedTestFailoverIsPinned TestRepairOfTheSource TestReplicaAheadOfWhatIsStored TestRestartKeepsTheOrder
 				TestRestartThroughTheDescriptorStore TestRestartUnderLoad TestRestoreFileRunbook
 				TestRestoredHostIsNotTakenForEqual TestResyncResumes TestResyncSurvivesKills TestReverseIsAwaitedAtAnotherNode
-				TestSecondSiteGoesDown TestSecondaryOfBeforeAFailback TestSiteInitPrintsTheRecoveryKeyOnce
+				TestSecondSiteGoesDown TestSecondaryOfBeforeAFailback TestSiteInitPrintsTheRecoveryKeyOnce TestFirstCommandOutlastsTheDefaults
 				TestSiteIsLostAfterAFailover TestSiteIsLostWhileWritesAreEntrusted TestSiteYear TestSocketActivation
 				TestSourceKilledAgainAndAgain TestSpareCertificateCommandsNobody TestSplitBrain TestStandardClients
 				TestStartingOver TestStrangersAtThePort TestTerminal TestUnplannedFailoverOfASourceThatAnswers

@@ -28,9 +28,23 @@ func safeguardsMessage(s requests.Settings) *adminv1.GetSafeguardsResponse {
 	return &adminv1.GetSafeguardsResponse{Delay: durationpb.New(s.Delay), Approvers: s.Approvers}
 }
 
+// awaitSafeguards returns once this node's catalog has the current safeguards. The initial ones of a new
+// site would overwrite an earlier change.
+func (s *heldRequests) awaitSafeguards(ctx context.Context) error {
+	if err := s.site.Node.Barrier(ctx); err != nil || s.site.NewSite == nil {
+		return err
+	}
+	select {
+	case <-s.site.NewSite:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
 // GetSafeguards returns the delay of deletions and the approvers.
 func (s *heldRequests) GetSafeguards(ctx context.Context, _ *adminv1.GetSafeguardsRequest) (*adminv1.GetSafeguardsResponse, error) {
-	if err := s.site.Node.Barrier(ctx); err != nil {
+	if err := s.awaitSafeguards(ctx); err != nil {
 		return nil, err
 	}
 	now, err := requests.GetSettings(s.site.Node.Catalog())
@@ -39,6 +53,9 @@ func (s *heldRequests) GetSafeguards(ctx context.Context, _ *adminv1.GetSafeguar
 
 // SetSafeguards changes them. A change that has to wait gets here only after it has.
 func (s *heldRequests) SetSafeguards(ctx context.Context, q *adminv1.SetSafeguardsRequest) (*adminv1.SetSafeguardsResponse, error) {
+	if err := s.awaitSafeguards(ctx); err != nil {
+		return nil, err
+	}
 	var before, after requests.Settings
 	err := s.site.Node.Amend(ctx, func(c *catalog.Catalog) (_ []catalog.Document, err error) {
 		if before, err = requests.GetSettings(c); err != nil {

@@ -67,6 +67,9 @@ type Source interface {
 
 // Target is what a Service asks of the role target.
 type Target struct {
+	// NewSite is closed once a new site has committed its initial settings. It is nil on other sites.
+	NewSite <-chan struct{}
+
 	Registrar  *enrol.Registrar
 	Dispatcher *dispatch.Dispatcher
 	Ways       func(host pki.Identity) netmux.Ways // through relays; may be nil
