@@ -55,29 +55,61 @@ func (n *Node) Abandon(ctx context.Context, id redoubt.NodeID) error {
 	return err
 }
 
-// mayRemove makes the checks of a removal that depend on which nodes are running.
-func (n *Node) mayRemove(ctx context.Context, id redoubt.NodeID, force, loseBranches bool) error {
-	const op = "remove node"
-	if err := n.keepsMajority(ctx, op, id); err != nil {
+// AbandonSegments is a forced Remove that gives up the node's shards of up to limit segments that the
+// other nodes cannot rebuild. The parts of those segments that the others have stay readable.
+func (n *Node) AbandonSegments(ctx context.Context, id redoubt.NodeID, limit uint64) error {
+	if n.catalog.LostWithout(id, n.Alive) == 0 {
+		return n.Remove(ctx, id, true) // Older nodes know this command too.
+	}
+	if err := n.mayAbandonSegments(ctx, id); err != nil {
 		return err
 	}
-	if force {
-		m, ok := n.catalog.Node(id)
-		if ok && m.State != catalog.NodeInvited && m.State != catalog.NodeRemoved && n.Alive(id) {
-			return fail(op, string(id), fmt.Errorf("the node is still running: %w", redoubt.ErrState), "run `redoubt node drain "+string(id)+"` first; --force is only for nodes that have failed")
+	_, err := n.Propose(ctx, catalog.AbandonSegments{ID: id, Max: limit})
+	return err
+}
+
+const opRemoveNode = "remove node"
+
+// mayRemove makes the checks of a removal that depend on which nodes are running.
+func (n *Node) mayRemove(ctx context.Context, id redoubt.NodeID, force, loseBranches bool) error {
+	if !force {
+		return n.keepsMajority(ctx, opRemoveNode, id)
+	}
+	if err := n.mayAbandonSegments(ctx, id); err != nil {
+		return err
+	}
+	lost := n.catalog.LostWithout(id, n.Alive)
+	if lost == 0 {
+		return nil
+	}
+	hint := fmt.Sprintf("start this node again; if it is lost for good, give up its parts of them with: redoubt node remove %s --force --lose-segments %d", id, lost)
+	if n.catalog.OnlyBranchesNeed(id, n.Alive) {
+		if loseBranches {
+			return nil
 		}
-		if lost := n.catalog.LostWithout(id, n.Alive); lost > 0 {
-			hint := "start this node or the other failed nodes again, or wait until the running nodes have rebuilt their missing shards"
-			if n.catalog.OnlyBranchesNeed(id, n.Alive) {
-				if loseBranches {
-					return nil
-				}
-				hint = "only recovery points on branches need these segments; if the node is lost for good, give them up with: redoubt node remove " + string(id) + " --force --accept-loss"
-			}
-			return fail(op, string(id), fmt.Errorf("removing this node would leave %d segments with too few shards to be rebuilt: %w", lost, redoubt.ErrState), hint)
-		}
+		hint = "only recovery points on branches need these segments; if the node is lost for good, give them up with: redoubt node remove " + string(id) + " --force --accept-loss"
+	}
+	return tooFewShards(id, lost, hint)
+}
+
+// mayAbandonSegments refuses a forced removal of a node that runs, or one that would lose more
+// because other nodes are down.
+func (n *Node) mayAbandonSegments(ctx context.Context, id redoubt.NodeID) error {
+	if err := n.keepsMajority(ctx, opRemoveNode, id); err != nil {
+		return err
+	}
+	m, ok := n.catalog.Node(id)
+	if ok && m.State != catalog.NodeInvited && m.State != catalog.NodeRemoved && n.Alive(id) {
+		return fail(opRemoveNode, string(id), fmt.Errorf("the node is still running: %w", redoubt.ErrState), "run `redoubt node drain "+string(id)+"` first; --force is only for nodes that have failed")
+	}
+	if lost := n.catalog.LostWithout(id, n.Alive); lost > n.catalog.LostWithout(id, func(redoubt.NodeID) bool { return true }) {
+		return tooFewShards(id, lost, "start this node or the other failed nodes again, or wait until the running nodes have rebuilt their missing shards")
 	}
 	return nil
+}
+
+func tooFewShards(id redoubt.NodeID, segments uint64, hint string) error {
+	return fail(opRemoveNode, string(id), fmt.Errorf("removing this node would leave %d segments with too few shards to be rebuilt: %w", segments, redoubt.ErrState), hint)
 }
 
 // keepsMajority refuses to remove a voter if most of the others are not there:

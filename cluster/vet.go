@@ -60,6 +60,8 @@ func (n *Node) vetForLocks(ctx context.Context, caller redoubt.NodeID, cmd catal
 		return removal(n.mayRemove(ctx, c.ID, c.Force, false))
 	case catalog.AbandonNode:
 		return removal(n.mayRemove(ctx, c.ID, true, true))
+	case catalog.AbandonSegments:
+		return removal(n.mayAbandonSegments(ctx, c.ID))
 	case catalog.AnnounceNode:
 		// Any member forwards this for a node that the leader cannot reach.
 		if m, ok := n.catalog.Node(c.Node.ID); ok && m.State.Member() && m.ID != caller && m.Addr != c.Node.Addr {

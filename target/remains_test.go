@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 
@@ -248,5 +249,38 @@ func TestShardOfAnotherCodeFillsNoGap(t *testing.T) {
 	noErr(t, err)
 	if want := []redoubt.Extent{{Len: uint64(sg.ShardSize)}}; !slices.Equal(got.Gaps, want) {
 		t.Errorf("the gaps are %v, want %v", got.Gaps, want)
+	}
+}
+
+// One bad sector must not keep a dead node in the site for ever.
+func TestDeadNodeIsRemovedDespiteDamageOnAnother(t *testing.T) {
+	f, ctx := damagedSite(t), t.Context()
+	f.burst(1, 0)
+	f.s.whole(f.group)
+	f.st.Close()
+	f.s.add("next")
+	h, dead := f.holder(0), f.holder(2)
+	dead.stop()
+	h.flip(t, func(i segment.Info) bool { return i.Ordinal == 0 })
+	f.s.scrubbed(h)
+	f.s.eventually("the damage is recorded", func() bool { return h.node.Catalog().Segments(f.group, 1, 0, 1)[0].Stored == 0b110 })
+	f.s.eventually("the refusal", func() bool {
+		err := h.node.Abandon(ctx, dead.id)
+		noErr(t, h.node.Barrier(ctx))
+		return strings.HasSuffix(redoubt.Hint(err), "--force --lose-segments 1")
+	})
+	noErr(t, h.node.AbandonSegments(ctx, dead.id, 1))
+	f.s.eventually("the other segment is rebuilt", func() bool { return h.node.Catalog().Segments(f.group, 1, 1, 1)[0].Stored == 0b111 })
+	v, err := h.store.View(ctx, f.group, f.position(redoubt.LSN(len(f.all))))
+	noErr(t, err)
+	defer v.Close()
+	lost, err := v.LostRanges(ctx)
+	noErr(t, err)
+	var size uint64
+	for _, x := range lost[1] {
+		size += x.Len
+	}
+	if size == 0 || size > 8*feedBlock {
+		t.Errorf("%v are lost, but a chunk holds parts of one or two writes", lost)
 	}
 }

@@ -8740,8 +8740,9 @@ func (x *ReplaceNodeResponse) GetNode() *ClusterNode {
 type RemoveNodeRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Force         bool                   `protobuf:"varint,2,opt,name=force,proto3" json:"force,omitempty"`                             // a dead node, with what it holds
-	AcceptLoss    bool                   `protobuf:"varint,3,opt,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"` // with force: even if the node may have the only copy of writes to failed-over disks, or of points on branches
+	Force         bool                   `protobuf:"varint,2,opt,name=force,proto3" json:"force,omitempty"`                                   // a dead node, with what it holds
+	AcceptLoss    bool                   `protobuf:"varint,3,opt,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"`       // with force: even if the node may have the only copy of writes to failed-over disks, or of points on branches
+	LoseSegments  uint64                 `protobuf:"varint,4,opt,name=lose_segments,json=loseSegments,proto3" json:"lose_segments,omitempty"` // with force: even if up to so many segments cannot be rebuilt without the node
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8795,6 +8796,13 @@ func (x *RemoveNodeRequest) GetAcceptLoss() bool {
 		return x.AcceptLoss
 	}
 	return false
+}
+
+func (x *RemoveNodeRequest) GetLoseSegments() uint64 {
+	if x != nil {
+		return x.LoseSegments
+	}
+	return 0
 }
 
 type RemoveNodeResponse struct {
@@ -10225,12 +10233,13 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\vaccept_loss\x18\x03 \x01(\bR\n" +
 	"acceptLoss\"H\n" +
 	"\x13ReplaceNodeResponse\x121\n" +
-	"\x04node\x18\x01 \x01(\v2\x1d.redoubt.admin.v1.ClusterNodeR\x04node\"^\n" +
+	"\x04node\x18\x01 \x01(\v2\x1d.redoubt.admin.v1.ClusterNodeR\x04node\"\x83\x01\n" +
 	"\x11RemoveNodeRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05force\x18\x02 \x01(\bR\x05force\x12\x1f\n" +
 	"\vaccept_loss\x18\x03 \x01(\bR\n" +
-	"acceptLoss\"G\n" +
+	"acceptLoss\x12#\n" +
+	"\rlose_segments\x18\x04 \x01(\x04R\floseSegments\"G\n" +
 	"\x12RemoveNodeResponse\x121\n" +
 	"\x04node\x18\x01 \x01(\v2\x1d.redoubt.admin.v1.ClusterNodeR\x04node\"L\n" +
 	"\x15GetLossReceiptRequest\x12\x14\n" +

@@ -186,7 +186,7 @@ func FuzzDecodeCommand(f *testing.F) {
 		OpenGap{Group: "g", Epoch: 1, OwnerTerm: g.OwnerTerm, After: g.Committed.LSN, Cause: GapOverflow, Now: 5},
 		HidePoints{Group: "g", Epoch: 1, OwnerTerm: g.OwnerTerm, After: 11, Whole: 20, Since: 4, Now: 5}, RevealEpoch{Group: "g", Epoch: 1},
 		InviteNode{ID: "n4"}, AnnounceNode{Node: NodeInfo{ID: "n4", Addr: "a:1", Instance: "i"}, Domain: "d"}, ActivateNode{ID: "n4"},
-		DrainNode{ID: "n1", Successor: "n2", Leave: true}, RemoveNode{ID: "n1", Force: true}, AbandonNode{ID: "n1"}, NameCluster{ID: "c1"}, NoteSectors{Group: "g", Sectors: Sectors{1: 4096}},
+		DrainNode{ID: "n1", Successor: "n2", Leave: true}, RemoveNode{ID: "n1", Force: true}, AbandonNode{ID: "n1"}, AbandonSegments{ID: "n1", Max: 2}, NameCluster{ID: "c1"}, NoteSectors{Group: "g", Sectors: Sectors{1: 4096}},
 		LevelShards{Moves: []ShardMove{{ShardRef{Group: "g", Epoch: 1}, "n4"}}}, PlanMoves{Moves: []ShardMove{{ShardRef{Group: "g", Epoch: 1}, "n4"}}}, FinishMoves{Node: "n4", Shards: []ShardOf{{ShardRef{Group: "g", Epoch: 1}, 5}}}} {
 		f.Add(EncodeEnvelope(Envelope{Serial: 1, Floor: 1, Cmd: c}))
 	}

@@ -35,7 +35,7 @@ func CommandSet(c Command) int {
 		return 7
 	case Compact:
 		return 8
-	case CompactLost:
+	case CompactLost, AbandonSegments:
 		return 9
 	case BeginJob:
 		return CommandSet(c.Do)

@@ -97,6 +97,8 @@ const (
 
 	kindCompact     kind = 180
 	kindCompactLost kind = 181
+
+	kindAbandonSegments kind = 190
 )
 
 // commandTypes has a row for each kind that this version knows. The names occur
@@ -182,6 +184,7 @@ var commandTypes = [256]commandType{
 	kindAbandonNode:        describe[AbandonNode]("AbandonNode"),
 	kindCompact:            describe[Compact]("Compact"),
 	kindCompactLost:        describe[CompactLost]("CompactLost"),
+	kindAbandonSegments:    describe[AbandonSegments]("AbandonSegments"),
 }
 
 // commandType names one kind of command, and writes and reads its body.

@@ -91,7 +91,7 @@ func TestNoCommandHarmsLockedPoints(t *testing.T) {
 			kindSetPin, kindSetReservedPin, kindRemovePin, kindRecordVerification, kindBindJournal, kindCommitSet, kindForgetSets, kindPutCheck,
 			kindPutRecoveryPlan, kindStartRun, kindClaimRun, kindAdvanceRun, kindReopenRun, kindPutDocuments},
 		"is about shards, which the nodes check before they free any": {kindThinSegments, kindCompact, kindCompactLost, kindShardsStored, kindReportShards, kindAddCopies,
-			kindPlanMoves, kindFinishMoves, kindLevelShards, kindPutNode, kindInviteNode, kindAnnounceNode, kindActivateNode, kindDrainNode, kindAbandonNode, kindRemoveNode},
+			kindPlanMoves, kindFinishMoves, kindLevelShards, kindPutNode, kindInviteNode, kindAnnounceNode, kindActivateNode, kindDrainNode, kindAbandonNode, kindAbandonSegments, kindRemoveNode},
 	}
 	view := func(m *machine, points []redoubt.Position) (out []string) {
 		c := &Catalog{s: m.s}

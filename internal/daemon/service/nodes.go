@@ -61,15 +61,22 @@ func (s *nodes) RemoveNode(ctx context.Context, r *adminv1.RemoveNodeRequest) (*
 		return nil, err
 	}
 	if r.GetForce() && !r.GetAcceptLoss() {
-		if err := s.losesWrites(ctx, "remove node", redoubt.NodeID(r.GetName()), fmt.Sprintf("redoubt node remove %s --force --accept-loss", r.GetName())); err != nil {
+		retry := fmt.Sprintf("redoubt node remove %s --force --accept-loss", r.GetName())
+		if r.GetLoseSegments() > 0 {
+			retry += fmt.Sprintf(" --lose-segments %d", r.GetLoseSegments())
+		}
+		if err := s.losesWrites(ctx, "remove node", redoubt.NodeID(r.GetName()), retry); err != nil {
 			return nil, err
 		}
 	}
 	before := s.clusterNode(r.GetName())
 	var err error
-	if id := redoubt.NodeID(r.GetName()); r.GetForce() && r.GetAcceptLoss() {
+	switch id := redoubt.NodeID(r.GetName()); {
+	case r.GetForce() && r.GetLoseSegments() > 0:
+		err = s.target.Node.AbandonSegments(ctx, id, r.GetLoseSegments())
+	case r.GetForce() && r.GetAcceptLoss():
 		err = s.target.Node.Abandon(ctx, id)
-	} else {
+	default:
 		err = s.target.Node.Remove(ctx, id, r.GetForce())
 	}
 	if err != nil {

@@ -128,7 +128,7 @@ var phrases = map[string]string{
 	"DrainNode":        "start draining <node>",
 	"DrainNode cancel": "stop draining <node>",
 	"ReplaceNode":      "replace <node>[ with {with}][, accepting data loss{accept_loss}]",
-	"RemoveNode":       "remove <node>[ by force{force}][, accepting data loss{accept_loss}]",
+	"RemoveNode":       "remove <node>[ by force{force}][, accepting data loss{accept_loss}][, giving up {lose_segments} segments]",
 	"Scrub":            "start a scrub[ of {object}]",
 
 	"PutPolicy":              "save <policy>",

@@ -300,7 +300,7 @@ var (
 			"if it was stolen, or its certificate was issued by hand, see docs/guides/certificates.md")
 	NeededNodeAway = NodeAway.variant(Critical,
 		"node {node} has not responded {since} and cannot be removed: {count} segments cannot be read or rebuilt without it",
-		AbandonNodeHint+NeededNodeHint)
+		NeededNodeHint)
 	NodeNearlyFull = define("no-room", Warning, "docs/guides/nodes.md",
 		"the disk of node {node} is nearly full: {free} MiB of {size} MiB are free",
 		"enlarge the node's file system, keep fewer recovery points (redoubt retention), or add a node (redoubt node add)")
@@ -486,13 +486,9 @@ var (
 		"this node would be unable to open its keys after a restart: {error}", "")
 )
 
-// AbandonNodeHint precedes NeededNodeHint.
-const AbandonNodeHint = "if the node is lost for good after a takeover, run `redoubt node remove NODE --force --accept-loss`, which succeeds if only branches need it. Otherwise "
-
 // NeededNodeHint says what to do about a silent node whose shards the others cannot rebuild.
-const NeededNodeHint = "start redoubtd on that node. If only its disk is left, read it with redoubt rescue. If the disk is lost too, the recovery points that need these segments cannot be recovered: " +
-	"for each group with degraded segments, run `redoubt resync GROUP` to get usable points again. The node can be removed once the old points are gone. " +
-	"Unless the group has a lock or the site delays deletions, you can delete them at once with `redoubt group unprotect GROUP --delete-points`, and then protect the group again"
+const NeededNodeHint = "start redoubtd on that node. If only its disk is left, read it with redoubt rescue. " +
+	"If it is lost for good, run `redoubt node remove NODE --force`, whose refusal says how to give up that data"
 
 // newJournalHint says how to make reverse replication start again with a comparison of the disks.
 const newJournalHint = "stop redoubtd on the protected host, move the directory named journal out of DATA_DIR/groups/{group}, " +
