@@ -127,6 +127,32 @@ func TestKillWhileHolesArePunched(t *testing.T) {
 	}
 }
 
+// The old footer's end must not outlast a power cut behind the pages of the new footer.
+func TestPowerCutWhileHolesArePunched(t *testing.T) {
+	rng, mem := seeded.Rand(t), newFS(t)
+	l, live := twoGroups(t, mem, rng)
+	var outcomes []*vfs.Mem
+	mem.OnSync(func() {
+		for range 24 {
+			outcomes = append(outcomes, mem.Clone(rng))
+		}
+	})
+	done, err := l.punch(l.sealed()[0].file)
+	if mem.OnSync(func() {}); !done || err != nil {
+		t.Fatalf("no holes were punched: %v", err)
+	}
+	for _, fs := range outcomes {
+		l := open(t, fs)
+		for _, s := range live {
+			check(t, l, s, rng)
+		}
+		if damage := l.Damaged(); len(damage) > 0 {
+			t.Fatalf("a power cut counts as damage: %v", damage)
+		}
+		l.Close()
+	}
+}
+
 // A walk must not take a record for replaced because its file was listed again.
 func TestRecordStaysCurrentInANewListing(t *testing.T) {
 	rng := seeded.Rand(t)

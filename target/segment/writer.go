@@ -307,7 +307,13 @@ func (l *Log) enter(f *logFile, t *listing, s *summary) {
 // sealFile writes the footer and the trailer of the records hs behind them, at end.
 func sealFile(f vfs.File, number uint64, end int64, hs []*header) (*footer, error) {
 	foot := encodeFooter(number, end, hs)
-	if _, err := f.WritevAt([][]byte{foot.bytes, encodeTrailer(end, len(foot.bytes))}, end); err != nil {
+	if _, err := f.WriteAt(foot.bytes, end); err != nil {
+		return nil, err
+	}
+	if err := f.Sync(); err != nil { // A trailer behind a torn footer would look like damage.
+		return nil, err
+	}
+	if _, err := f.WriteAt(encodeTrailer(end, len(foot.bytes)), end+int64(len(foot.bytes))); err != nil {
 		return nil, err
 	}
 	if err := f.Truncate(end + int64(len(foot.bytes)) + trailerLen); err != nil {

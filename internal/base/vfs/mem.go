@@ -10,6 +10,7 @@ import (
 	"sort"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -27,6 +28,8 @@ type Mem struct {
 	locks map[string]bool
 	limit int64 // bytes that all files may have; 0: no limit
 	dead  bool  // a power cut has happened: every operation fails
+
+	onSync atomic.Pointer[func()]
 }
 
 // memNode is a file or folder. stable is the content on the disk; log holds
@@ -59,6 +62,16 @@ func (m *Mem) Limit(n int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.limit = n
+}
+
+// OnSync has fn called before each sync of a file or folder of m. A Crash or Clone in fn can leave
+// whatever a power cut at any moment since the last sync could.
+func (m *Mem) OnSync(fn func()) { m.onSync.Store(&fn) }
+
+func (m *Mem) beforeSync() {
+	if fn := m.onSync.Load(); fn != nil {
+		(*fn)()
+	}
 }
 
 // Used returns how many bytes all files have together.
@@ -339,6 +352,7 @@ func (m *Mem) Stat(name string) (fs.FileInfo, error) {
 
 // SyncDir makes the entries of a folder durable (not those of folders inside it).
 func (m *Mem) SyncDir(name string) error {
+	m.beforeSync()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	p := clean(name)

@@ -96,6 +96,7 @@ func (n *memNode) truncate(size int64) {
 }
 
 func (f *memFile) Sync() error {
+	f.m.beforeSync()
 	if err := f.enter("sync"); err != nil {
 		return err
 	}

@@ -2,7 +2,6 @@ package vfs
 
 import (
 	"errors"
-	"os"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -26,11 +25,15 @@ func CanRetry(err error) bool {
 	return ok
 }
 
-// WriteError returns the result of a write or fallocate on f, as a NeedsSpace if it is one. That is
+// WriteError returns the result of a write or fallocate on a file, as a NeedsSpace if it is one. That is
 // known only for local file systems. On NFS, a write can report that the write-back of earlier data
 // has failed, and the next fsync then succeeds although that data is lost.
-func WriteError(f *os.File, err error) error {
+func WriteError(file any, err error) error {
 	if err == nil || !IsNoSpace(err) {
+		return err
+	}
+	f, ok := HostFile(file)
+	if !ok {
 		return err
 	}
 	var st unix.Statfs_t
