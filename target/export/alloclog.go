@@ -6,12 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"path/filepath"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
-	"golang.org/x/sys/unix"
 )
 
 // The allocation log says which blocks of an overlay's data file are its own.
@@ -76,28 +76,28 @@ func (b *logBatch) add(base redoubt.LSN, runs ...blockRun) {
 
 type allocLog struct {
 	logOrigin
-	f   *os.File
+	f   vfs.File
 	end int64
 	tag uint64 // makes the batches of any other log invalid; 0 in the allocation log
 }
 
 // openAllocLog opens a log that is known to have been durable as far as synced says, and passes its batches to add.
-func openAllocLog(path string, create bool, synced progress, tag uint64, add func(logBatch)) (*allocLog, error) {
+func openAllocLog(fsys vfs.FS, path string, create bool, synced progress, tag uint64, add func(logBatch)) (*allocLog, error) {
 	flags := os.O_RDWR
 	if create {
 		flags |= os.O_CREATE
 	}
-	f, err := os.OpenFile(path, flags, 0o600)
+	f, err := fsys.OpenFile(path, flags, 0o600)
 	if err != nil {
 		return nil, asDamage(path, err)
 	}
-	b, err := io.ReadAll(f)
+	b, err := io.ReadAll(io.NewSectionReader(f, 0, math.MaxInt64))
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
 	if len(b) < allocHeader && create { // new, or a crash while it was made: it holds nothing yet
 		l := &allocLog{f: f, end: allocHeader, tag: tag}
-		if err := l.begin(path); err != nil {
+		if err := l.begin(fsys, path); err != nil {
 			return nil, errors.Join(err, f.Close())
 		}
 		return l, nil
@@ -143,29 +143,29 @@ func parseOrigin(b []byte) (o logOrigin, ok bool) {
 
 // replace writes a log with the content b, which begins with the header of the next number, and has it
 // take the place of l. If the error is vfs.NeedsSpace, l is still in use.
-func (l *allocLog) replace(b []byte) (_ *allocLog, err error) {
+func (l *allocLog) replace(fsys vfs.FS, b []byte) (_ *allocLog, err error) {
 	path := l.f.Name()
-	if err := vfs.WriteAtomic(vfs.OS, path, b); err != nil {
+	if err := vfs.WriteAtomic(fsys, path, b); err != nil {
 		if !vfs.Detached(l.f, path) {
-			_ = os.Remove(path + ".new") // It only takes space.
+			_ = fsys.Remove(path + ".new") // It only takes space.
 			err = vfs.NeedsSpace{Err: err}
 		}
 		return nil, err
 	}
 	next := &allocLog{end: int64(len(b))}
 	next.logOrigin, _ = parseOrigin(b)
-	next.f, err = os.OpenFile(path, os.O_RDWR, 0)
+	next.f, err = fsys.OpenFile(path, os.O_RDWR, 0)
 	return next, err
 }
 
-func (l *allocLog) begin(path string) error {
+func (l *allocLog) begin(fsys vfs.FS, path string) error {
 	if _, err := l.f.WriteAt(l.header(), 0); err != nil {
 		return err
 	}
 	if err := l.f.Sync(); err != nil {
 		return err
 	}
-	return vfs.OS.SyncDir(filepath.Dir(path))
+	return fsys.SyncDir(filepath.Dir(path))
 }
 
 // parseAllocLog passes the batches of a log to add, and returns where its last whole batch ends.
@@ -292,7 +292,7 @@ func (l *allocLog) appendBatch(batch logBatch) error {
 	if _, err := l.f.WriteAt(b, l.end); err != nil {
 		return vfs.WriteError(l.f, err) // the next batch overwrites what was written
 	}
-	if err := unix.Fdatasync(int(l.f.Fd())); err != nil {
+	if err := l.f.Sync(); err != nil {
 		return err
 	}
 	l.end, l.base = l.end+int64(len(b)), max(l.base, batch.base)

@@ -24,7 +24,7 @@ import (
 //     read from the base again.
 //   - The logs path.copied and path.zeros have the format of the allocation log. They are extended
 //     after the data and the checksums are durable.
-//   - A log may list a block that has since been evicted, whose checksum then fails, or one that was
+//   - A log may list a block that has since been evicted, which is then a hole, or one that was
 //     overwritten just before a crash, which the journal writes again. So a missing, damaged or
 //     outdated file costs only another copy.
 //   - Whatever asks what has changed since the recovery point sees only written blocks.
@@ -66,14 +66,14 @@ func (c *localCopy) close() (err error) {
 	return errors.Join(err, c.sums.Close())
 }
 
-func hasCopyFiles(path string) bool {
-	_, err := os.Stat(path + copiedEnding)
+func hasCopyFiles(fsys vfs.FS, path string) bool {
+	_, err := fsys.Stat(path + copiedEnding)
 	return err == nil
 }
 
-func removeCopyFiles(path string) (err error) {
+func (o *Overlay) removeCopyFiles() (err error) {
 	for _, ending := range []string{zerosEnding, sumsEnding, copiedEnding} {
-		if bad := os.Remove(path + ending); !errors.Is(bad, fs.ErrNotExist) {
+		if bad := o.data.fs.Remove(o.path + ending); !errors.Is(bad, fs.ErrNotExist) {
 			err = errors.Join(err, bad)
 		}
 	}
@@ -82,16 +82,16 @@ func removeCopyFiles(path string) (err error) {
 
 // openCopyLog opens or creates a log of hydrated blocks. It replaces one that it cannot parse.
 // No checksum verifies a block of zeros, so the log is tied to its export's ID and its own name.
-func openCopyLog(path string) (*allocLog, []blockRun, error) {
+func openCopyLog(fsys vfs.FS, path string) (*allocLog, []blockRun, error) {
 	name := filepath.Base(filepath.Dir(path)) + "/" + filepath.Base(path)
 	tag := uint64(redoubt.Checksum([]byte(name))) << 32
 	var runs []blockRun
 	add := func(b logBatch) { runs = append(runs, b.runs...) }
-	l, err := openAllocLog(path, true, progress{}, tag, add)
+	l, err := openAllocLog(fsys, path, true, progress{}, tag, add)
 	if errors.Is(err, errDamaged) || errors.Is(err, redoubt.ErrVersion) {
-		if err = os.Remove(path); err == nil {
+		if err = fsys.Remove(path); err == nil {
 			runs = nil
-			l, err = openAllocLog(path, true, progress{}, tag, add)
+			l, err = openAllocLog(fsys, path, true, progress{}, tag, add)
 		}
 	}
 	return l, runs, err
@@ -101,7 +101,7 @@ func openCopyLog(path string) (*allocLog, []blockRun, error) {
 // set, it does nothing if the overlay was never hydrated. Only one goroutine may call it, and the
 // other methods of this file except keep, adopt and distrust.
 func (o *Overlay) openCopy(create bool) (err error) {
-	if o.copy != nil || !create && !hasCopyFiles(o.path) {
+	if o.copy != nil || !create && !hasCopyFiles(o.data.fs, o.path) {
 		return nil
 	}
 	o.syncing.Lock()
@@ -109,17 +109,14 @@ func (o *Overlay) openCopy(create bool) (err error) {
 	if err := o.check("copy", redoubt.Extent{}); err != nil {
 		return err
 	}
-	c := &localCopy{}
-	sums, err := os.OpenFile(o.path+sumsEnding, os.O_RDWR|os.O_CREATE, 0o600)
+	sums, err := o.data.fs.OpenFile(o.path+sumsEnding, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return err
 	}
-	if c.sums, err = o.key.content(sums); err != nil { // a checksum would confirm a guess of the content
-		return err
-	}
+	c := &localCopy{sums: o.key.content(sums)} // a checksum would confirm a guess of the content
 	var runs [places][]blockRun
-	if c.zeros, runs[zeroed], err = openCopyLog(o.path + zerosEnding); err == nil {
-		c.copied, runs[copied], err = openCopyLog(o.path + copiedEnding)
+	if c.zeros, runs[zeroed], err = openCopyLog(o.data.fs, o.path+zerosEnding); err == nil {
+		c.copied, runs[copied], err = openCopyLog(o.data.fs, o.path+copiedEnding)
 	}
 	if err != nil {
 		return errors.Join(err, c.close())
@@ -129,19 +126,33 @@ func (o *Overlay) openCopy(create bool) (err error) {
 	o.copy = c
 	o.mu.Unlock()
 	o.writing.Unlock()
-	for p := range places {
-		if p == copied {
-			o.unmarkCopiedSkips()
+	for _, r := range runs[zeroed] {
+		o.mu.Lock()
+		for gap, ok := o.blocks.findMissing(r); ok; gap, ok = o.blocks.findMissing(blockRun{gap.end, r.end}) {
+			o.blocks.set(gap, zeroed)
 		}
-		for _, r := range runs[p] {
-			o.mu.Lock()
-			for gap, ok := o.blocks.findMissing(r); ok; gap, ok = o.blocks.findMissing(blockRun{gap.end, r.end}) {
-				o.blocks.set(gap, p)
+		o.mu.Unlock()
+	}
+	o.restoreCopies(mergeRuns(runs[copied]))
+	return nil
+}
+
+// restoreCopies marks the blocks of sorted runs as copied, unless they are written or a hole. No copied
+// block is all zeros, so a hole means that it was evicted, released or skipped after it was logged.
+func (o *Overlay) restoreCopies(runs []blockRun) {
+	var data blockRun
+	for _, r := range runs {
+		for ok := true; r.first < r.end; r.first = data.end {
+			if data.end <= r.first {
+				if data, ok = o.data.allocated(r.first); !ok {
+					return
+				}
 			}
+			o.mu.Lock()
+			o.blocks.move(blockRun{max(r.first, data.first), min(r.end, data.end)}, inBase, copied, nil)
 			o.mu.Unlock()
 		}
 	}
-	return nil
 }
 
 // keep is adopt for a client's read, which must not fail or wait for the writes of clients.
@@ -361,7 +372,7 @@ func discardCopies(overlays []*Overlay, log *slog.Logger) {
 		err := o.openCopy(false)
 		if err == nil && o.copy != nil {
 			if _, err = o.evict(math.MaxUint64, false); err == nil {
-				err = removeCopyFiles(o.path)
+				err = o.removeCopyFiles()
 			}
 		}
 		if err != nil {
@@ -374,8 +385,8 @@ func discardCopies(overlays []*Overlay, log *slog.Logger) {
 // only frees whole blocks.
 func discardClosedCopies(dir string, disks []redoubt.Disk, log *slog.Logger) {
 	for _, d := range disks {
-		if path := overlayPath(dir, d.ID); hasCopyFiles(path) {
-			if o, err := openOverlay(path, nil, d.Size, false, nil, fileKey{}); err == nil { // damaged files stay as they are
+		if path := overlayPath(dir, d.ID); hasCopyFiles(vfs.OS, path) {
+			if o, err := openOverlay(vfs.OS, path, nil, d.Size, false, nil, fileKey{}); err == nil { // damaged files stay as they are
 				discardCopies([]*Overlay{o}, log)
 				_ = o.Close() // nothing was written
 			}

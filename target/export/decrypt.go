@@ -9,8 +9,6 @@ import (
 	"os"
 	"path/filepath"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/cryptfs"
 	"github.com/redoubt-dr/redoubt/internal/base/secret"
@@ -59,14 +57,11 @@ func Decrypt(ctx context.Context, dir, to string, keys secret.GroupKeys) (err er
 
 // copyPlain copies the plaintext of a file, and keeps its holes.
 func copyPlain(ctx context.Context, from, to string, key fileKey) (err error) {
-	in, err := os.Open(from)
+	in, err := vfs.OS.OpenFile(from, os.O_RDONLY, 0)
 	if err != nil {
 		return err
 	}
-	content, err := key.content(in)
-	if err != nil {
-		return err
-	}
+	content := key.content(in)
 	defer func() { _ = content.Close() }() // nothing was written
 	size, err := content.Size()
 	if err != nil {
@@ -84,11 +79,8 @@ func copyPlain(ctx context.Context, from, to string, key fileKey) (err error) {
 	}
 	sectors := size &^ (cryptfs.SectorSize - 1) // the rest is a data file's stamp, which is not encrypted
 	for off, end := int64(0), int64(0); end < sectors; {
-		if off, err = in.Seek(end, unix.SEEK_DATA); errors.Is(err, unix.ENXIO) || off >= sectors {
+		if off, end, err = vfs.NextData(in, end); errors.Is(err, io.EOF) || off >= sectors {
 			break
-		}
-		if err == nil {
-			end, err = in.Seek(off, unix.SEEK_HOLE)
 		}
 		if err != nil {
 			return err

@@ -35,12 +35,11 @@ func (k fileKey) journalFS() vfs.FS {
 }
 
 // content returns the plaintext of f. Closing either closes both.
-func (k fileKey) content(f *os.File) (vfs.File, error) {
-	file, err := vfs.FromOS(f)
-	if err != nil || k.key == nil {
-		return file, err
+func (k fileKey) content(f vfs.File) vfs.File {
+	if k.key == nil {
+		return f
 	}
-	return cryptfs.Wrap(file, cryptfs.FileKey(*k.key, f.Name())), nil
+	return cryptfs.Wrap(f, cryptfs.FileKey(*k.key, f.Name()))
 }
 
 // keyOf returns the key for p, which is nil for an unencrypted instance. Its error never counts as damage.

@@ -18,6 +18,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/cryptfs"
 	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/base/seeded"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/journal"
 	"github.com/redoubt-dr/redoubt/timeline"
 )
@@ -31,6 +32,7 @@ func TestEncrypted(t *testing.T) {
 	t.Run("eviction", TestReadsDuringEviction)
 	t.Run("damaged production", TestDamagedProductionIsNotServed)
 	t.Run("release", TestReleasesUnderWritesAndCrashes)
+	t.Run("power cuts", TestPowerCutsAtRandom)
 	t.Run("growth", TestOverlayGrows)
 	t.Run("standby", TestStandbyLogHasWhatTheHistoryLacks)
 	t.Run("unstored", TestUnstoredWritesAreKept)
@@ -43,9 +45,16 @@ var testKey = secret.NewKey()
 // openOverlayFor is OpenOverlay, with a key if the test is about encrypted files.
 func openOverlayFor(t *testing.T, path string, base Base, size uint64) (*Overlay, error) {
 	if encrypted(t) {
-		return openOverlay(path, base, size, true, nil, fileKey{&testKey})
+		return openOverlay(vfs.OS, path, base, size, true, nil, keyFor(t))
 	}
 	return OpenOverlay(path, base, size)
+}
+
+func keyFor(t *testing.T) fileKey {
+	if encrypted(t) {
+		return fileKey{&testKey}
+	}
+	return fileKey{}
 }
 
 // testKeys is a key ring that a test can rotate, and take away.
@@ -214,7 +223,7 @@ func TestEncryptedExportCanBeDecrypted(t *testing.T) {
 }
 
 func TestEncryptedCopyHidesItsChecksums(t *testing.T) {
-	r := newRig(t, seeded.Rand(t), 64<<10)
+	r := newRigOn(t, vfs.OS, t.TempDir(), seeded.Rand(t), 64<<10)
 	_, _ = rand.Read(r.base.b) // never fails
 	r.settle()
 	var sums []byte

@@ -104,7 +104,7 @@ func (in *Instance) openFiles(key fileKey, journalMax int64, log *slog.Logger) (
 	create = create && in.journal.Applied() <= in.Point.LSN
 	for _, d := range in.Disks {
 		path := overlayPath(in.dir, d.ID)
-		o, err := openOverlay(path, nil, d.Size, create, &ledger{in.journal, "overlay-" + d.ID.String()}, key)
+		o, err := openOverlay(vfs.OS, path, nil, d.Size, create, &ledger{in.journal, "overlay-" + d.ID.String()}, key)
 		if err != nil {
 			return asDamage(path, err)
 		}
@@ -154,7 +154,7 @@ func (o *Overlay) detachedFile() string {
 	files, _ := o.data.open()
 	if o.replacing.TryRLock() {
 		defer o.replacing.RUnlock()
-		files = append([]*os.File{o.log.f}, files...)
+		files = append([]vfs.File{o.log.f}, files...)
 	}
 	for _, f := range files {
 		if vfs.Detached(f, f.Name()) {

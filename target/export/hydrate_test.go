@@ -17,6 +17,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/seeded"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/timeline"
 )
 
@@ -72,8 +73,11 @@ func newMemBase(rng *rand.Rand, size int) *memBase {
 	return m
 }
 
+// rig is a hydrated overlay on a file system that can lose power.
 type rig struct {
 	t    *testing.T
+	rng  *rand.Rand
+	fs   vfs.FS // a *vfs.Mem, unless the test needs real files
 	path string
 	base *memBase
 	o    *Overlay
@@ -82,7 +86,11 @@ type rig struct {
 }
 
 func newRig(t *testing.T, rng *rand.Rand, size int) *rig {
-	r := &rig{t: t, path: filepath.Join(t.TempDir(), "disk"), base: newMemBase(rng, size), free: 1 << 40}
+	return newRigOn(t, vfs.NewMem(), "/", rng, size)
+}
+
+func newRigOn(t *testing.T, fsys vfs.FS, dir string, rng *rand.Rand, size int) *rig {
+	r := &rig{t: t, rng: rng, fs: fsys, path: filepath.Join(dir, "disk"), base: newMemBase(rng, size), free: 1 << 40}
 	r.open()
 	t.Cleanup(func() {
 		r.h.stop()
@@ -93,18 +101,26 @@ func newRig(t *testing.T, rng *rand.Rand, size int) *rig {
 
 func (r *rig) open() {
 	r.t.Helper()
-	var err error
-	if r.o, err = openOverlayFor(r.t, r.path, r.base, uint64(len(r.base.b))); err != nil {
+	if err := r.tryOpen(nil); err != nil {
 		r.t.Fatal(err)
 	}
+}
+
+// cutPower loses a random part of what is not synced. The overlay must then be opened again.
+func (r *rig) cutPower() { r.fs = r.fs.(*vfs.Mem).Crash(r.rng) }
+
+func (r *rig) tryOpen(l *ledger) error {
+	o, err := openOverlay(r.fs, r.path, r.base, uint64(len(r.base.b)), r.o == nil, l, keyFor(r.t))
+	if err != nil {
+		return err
+	}
+	r.o = o
 	r.h = newHydrator([]*Overlay{r.o}, hydrateOptions{
 		rate: 1 << 40, keepReads: true, slots: make(chan struct{}, 1), requests: func() uint64 { return 0 }, readable: func() bool { return !r.base.gone.Load() },
 		spare: func() bool { return false },
 		space: func() (free, size uint64, err error) { return r.free - r.o.bytesAt(copied), 0, nil },
 	}, slog.New(slog.DiscardHandler))
-	if err := r.o.openCopy(true); err != nil {
-		r.t.Fatal(err)
-	}
+	return errors.Join(r.fs.SyncDir(filepath.Dir(r.path)), r.o.openCopy(true)) // as Instance.openFiles does
 }
 
 // settle does the hydrator's work until it would rest.
@@ -126,8 +142,10 @@ func (r *rig) turn() (more bool) {
 }
 
 // newFullRig returns an automatic copy of a disk without zeros.
-func newFullRig(t *testing.T, size int) *rig {
-	r := newRig(t, rand.New(rand.NewPCG(1, 1)), size)
+func newFullRig(t *testing.T, size int) *rig { return newFullRigOn(t, vfs.NewMem(), "/", size) }
+
+func newFullRigOn(t *testing.T, fsys vfs.FS, dir string, size int) *rig {
+	r := newRigOn(t, fsys, dir, rand.New(rand.NewPCG(1, 1)), size)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(r.base.b)
 	r.h.automatic = true
 	return r
@@ -166,7 +184,7 @@ func TestHydratedDiskNeedsNoBase(t *testing.T) {
 		t.Fatalf("status %+v", s)
 	}
 	// And neither after a crash: all of it was synced.
-	r.o.Close()
+	r.cutPower()
 	r.open()
 	r.check(r.base.b)
 }
@@ -213,10 +231,7 @@ func TestHydrationUnderWritesAndCrashes(t *testing.T) {
 			t.Fatal(err)
 		}
 		h.stop()
-		// kill -9: what is not in the log is not the overlay's, whatever the file holds.
-		if err := r.o.Close(); err != nil {
-			t.Fatal(err)
-		}
+		r.cutPower()
 		r.open()
 		r.check(want)
 	}
@@ -233,7 +248,7 @@ func TestHydrationGoesOnWhereItWas(t *testing.T) {
 	r.whole()
 	first := r.base.reads.Load()
 	r.h.stop()
-	r.o.Close()
+	r.cutPower()
 	r.open()
 	r.h.start()
 	r.whole()
@@ -249,9 +264,7 @@ func TestSlowHydrationSurvivesARestart(t *testing.T) {
 	done := r.h.status().Done
 	r.h.synced = time.Now().Add(-hydrateSyncEvery)
 	r.turn()
-	if err := r.o.Close(); err != nil {
-		t.Fatal(err)
-	}
+	r.cutPower()
 	r.open()
 	if kept := r.h.status().Done; done == 0 || kept < done {
 		t.Errorf("%d of %d copied bytes were kept", kept, done)
@@ -305,7 +318,7 @@ func TestHydrationLeavesRoom(t *testing.T) {
 
 func TestHydrationBeginsWhereClientsRead(t *testing.T) {
 	const at = 5<<20 + 3*overlayBlock
-	r := newFullRig(t, 8<<20)
+	r := newFullRigOn(t, vfs.OS, t.TempDir(), 8<<20)
 	if err := r.o.ReadAt(make([]byte, 2*overlayBlock), at+512); err != nil {
 		t.Fatal(err)
 	}
@@ -348,7 +361,7 @@ func TestHydrationGivesWayAndFinishes(t *testing.T) {
 
 func TestAutomaticHydrationUsesOnlySpareRoom(t *testing.T) {
 	const size = 8 << 20
-	r := newFullRig(t, size)
+	r := newFullRigOn(t, vfs.OS, t.TempDir(), size)
 	want := bytes.Clone(r.base.b)
 	clear(want[overlayBlock:][:512])
 	if err := r.o.WriteAt(want[overlayBlock:][:512], overlayBlock); err != nil {
@@ -372,9 +385,8 @@ func TestAutomaticHydrationUsesOnlySpareRoom(t *testing.T) {
 	expect(leastReserve/2, size, size) // it is the only copy
 	r.base.gone.Store(false)
 	expect(leastReserve/2, overlayBlock, overlayBlock)
-	var st unix.Stat_t
-	if err := unix.Stat(r.path+".data", &st); err != nil || st.Blocks*512 > 1<<20 {
-		t.Fatalf("the file still takes %d bytes: %v", st.Blocks*512, err)
+	if used := r.o.data.spaceUsed(); used > 1<<20 {
+		t.Fatalf("the file still takes %d bytes", used)
 	}
 	r.check(want)
 	if err := errors.Join(r.o.Sync(), r.o.Close()); err != nil {
@@ -398,7 +410,7 @@ func TestDamagedCopyIsNeverServed(t *testing.T) {
 			return errors.Join(err, f.Close())
 		}
 	}
-	r := newFullRig(t, 1<<20)
+	r := newFullRigOn(t, vfs.OS, t.TempDir(), 1<<20)
 	for _, c := range []struct {
 		ending string
 		damage func(string) error
@@ -436,7 +448,7 @@ func TestConcurrentReadsAreKept(t *testing.T) {
 }
 
 func TestReadsDuringEviction(t *testing.T) {
-	r := newFullRig(t, 1<<20)
+	r := newFullRigOn(t, vfs.OS, t.TempDir(), 1<<20)
 	done := make(chan error, 1)
 	go func() {
 		var err error
@@ -475,7 +487,7 @@ func TestOnlyProductionIsHydratedAutomatically(t *testing.T) {
 		t.Error("the copy counts as asked for, or as a change")
 	}
 	s.options.Hydrate = HydrateNone
-	if _, ok := s.restart().Hydration(); ok || hasCopyFiles(overlayPath(in.dir, 1)) {
+	if _, ok := s.restart().Hydration(); ok || hasCopyFiles(vfs.OS, overlayPath(in.dir, 1)) {
 		t.Error("the copy was not turned off")
 	}
 }

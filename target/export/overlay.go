@@ -80,12 +80,12 @@ func OpenOverlay(path string, base Base, size uint64) (*Overlay, error) {
 	_, dataErr := os.Stat(path + ".data")
 	fi, logErr := os.Stat(path + ".alloc")
 	unused := logErr == nil && fi.Size() <= allocHeader
-	return openOverlay(path, base, size, unused || dataErr != nil && logErr != nil, nil, fileKey{})
+	return openOverlay(vfs.OS, path, base, size, unused || dataErr != nil && logErr != nil, nil, fileKey{})
 }
 
 // openOverlay creates missing files only if create is set. If l is not nil, it checks the files
 // against the journal, and records every sync there.
-func openOverlay(path string, base Base, size uint64, create bool, l *ledger, key fileKey) (_ *Overlay, err error) {
+func openOverlay(fsys vfs.FS, path string, base Base, size uint64, create bool, l *ledger, key fileKey) (_ *Overlay, err error) {
 	var want progress
 	if l != nil {
 		if want, err = l.load(); err != nil {
@@ -93,7 +93,7 @@ func openOverlay(path string, base Base, size uint64, create bool, l *ledger, ke
 		}
 	}
 	create = create && want == progress{}
-	data, err := openPieces(path+".data", roundUp(size), create, key)
+	data, err := openPieces(fsys, path+".data", roundUp(size), create, key)
 	if err != nil {
 		return nil, err
 	}
@@ -106,7 +106,7 @@ func openOverlay(path string, base Base, size uint64, create bool, l *ledger, ke
 		return nil, errors.Join(err, data.Close())
 	}
 	blocks := newBlockMap(roundUp(size) / overlayBlock)
-	log, err := openAllocLog(path+".alloc", create, want, 0, func(b logBatch) {
+	log, err := openAllocLog(fsys, path+".alloc", create, want, 0, func(b logBatch) {
 		for _, r := range b.runs {
 			if b.base == 0 {
 				blocks.set(r, written)
@@ -123,7 +123,7 @@ func openOverlay(path string, base Base, size uint64, create bool, l *ledger, ke
 	o.syncs.Store(data.newest.syncs)
 	o.synced = want.syncs
 	if data.oldest.syncs == 0 { // the files are new, or an older version wrote them
-		if err := errors.Join(removeCopyFiles(path), o.sync(nil, logBatch{})); err != nil {
+		if err := errors.Join(o.removeCopyFiles(), o.sync(nil, logBatch{})); err != nil {
 			return nil, errors.Join(err, o.Close())
 		}
 	}

@@ -3,13 +3,11 @@ package export
 import (
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
-	"syscall"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
@@ -21,12 +19,13 @@ const pieceSize = 8 << 40
 
 // pieces is a sparse file in several parts: path, path.1, path.2 and so on. Each ends with a stamp.
 type pieces struct {
+	fs   vfs.FS
 	path string
 	each uint64 // bytes of all files but the last, without the stamp
 
 	mu      sync.RWMutex // held for writing only while the disk grows
 	size    uint64
-	files   []*os.File // for the stamps and the metadata, which are never encrypted
+	files   []vfs.File // for the stamps and the metadata, which are never encrypted
 	content []vfs.File // the disk's bytes in the same files
 
 	oldest, newest stamp // of those that the files had when they were opened
@@ -35,9 +34,9 @@ type pieces struct {
 }
 
 // openPieces opens the files. Unless create is set, one that is missing or too short is an error.
-func openPieces(path string, size uint64, create bool, key fileKey) (*pieces, error) {
-	p := &pieces{path: path, size: size, each: pieceSize}
-	if fi, err := os.Stat(path); err == nil && fi.Size() > pieceSize+stampSize {
+func openPieces(fsys vfs.FS, path string, size uint64, create bool, key fileKey) (*pieces, error) {
+	p := &pieces{fs: fsys, path: path, size: size, each: pieceSize}
+	if fi, err := fsys.Stat(path); err == nil && fi.Size() > pieceSize+stampSize {
 		p.each = redoubt.MaxDiskSize // made before there were pieces
 	}
 	if err := p.openRest(create, key); err != nil {
@@ -62,7 +61,7 @@ func (p *pieces) openRest(create bool, key fileKey) error {
 }
 
 // open returns the files.
-func (p *pieces) open() ([]*os.File, []vfs.File) {
+func (p *pieces) open() ([]vfs.File, []vfs.File) {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
 	return p.files, p.content
@@ -100,24 +99,20 @@ func (p *pieces) openNext(name string, create bool, key fileKey) error {
 	if create {
 		flags |= os.O_CREATE
 	}
-	f, err := os.OpenFile(name, flags, 0o600)
-	if err != nil {
-		return err
-	}
-	content, err := key.content(f)
+	f, err := p.fs.OpenFile(name, flags, 0o600)
 	if err != nil {
 		return err
 	}
 	i := len(p.files)
-	p.files, p.content = append(p.files, f), append(p.content, content)
-	fi, err := f.Stat()
+	p.files, p.content = append(p.files, f), append(p.content, key.content(f))
+	size, err := f.Size()
 	switch {
 	case err != nil:
 		return err
-	case fi.Size() < p.length(i) && create:
+	case size < p.length(i) && create:
 		err = f.Truncate(p.length(i))
-	case fi.Size() < p.length(i):
-		err = damaged(name, "the file has %d bytes instead of %d", fi.Size(), p.length(i))
+	case size < p.length(i):
+		err = damaged(name, "the file has %d bytes instead of %d", size, p.length(i))
 	}
 	if err != nil {
 		return err
@@ -141,11 +136,11 @@ func (p *pieces) checkStamps() error {
 	defer p.mu.RUnlock()
 	want := p.stamped.Load()
 	for i, f := range p.files {
-		fi, err := f.Stat()
+		size, err := f.Size()
 		if err != nil {
 			return err
 		}
-		if fi.Size() < p.length(i)+stampSize {
+		if size < p.length(i)+stampSize {
 			return fmt.Errorf("%s was truncated while it was in use: %w", f.Name(), errDamaged)
 		}
 		// A stamp that is being written may be unreadable, which proves nothing.
@@ -216,13 +211,12 @@ func (p *pieces) writeError(err error) error {
 func (p *pieces) allocated(block uint64) (_ blockRun, ok bool) {
 	files, _ := p.open()
 	for off := block * overlayBlock; off/p.each < uint64(len(files)); off = nextMultiple(off, p.each) {
-		fd, start := int(files[off/p.each].Fd()), off-off%p.each
-		from, err := unix.Seek(fd, int64(off-start), unix.SEEK_DATA)
-		if errors.Is(err, unix.ENXIO) {
+		start := off - off%p.each
+		from, to, err := vfs.NextData(files[off/p.each], int64(off-start))
+		if errors.Is(err, io.EOF) {
 			continue
 		}
-		to, holeErr := unix.Seek(fd, from, unix.SEEK_HOLE)
-		if err != nil || holeErr != nil || to <= from {
+		if err != nil || to <= from {
 			return blockRun{block, allocMaxBlock}, true
 		}
 		return blocksOf(start+uint64(from), uint64(to-from)), true
@@ -237,9 +231,7 @@ func (p *pieces) spaceUsed() (n uint64) {
 	}
 	defer p.mu.RUnlock()
 	for _, f := range p.files {
-		if fi, err := f.Stat(); err == nil {
-			n += uint64(fi.Sys().(*syscall.Stat_t).Blocks) * 512
-		}
+		n += uint64(vfs.SpaceUsed(f))
 	}
 	return n
 }

@@ -176,7 +176,7 @@ func (o *Overlay) replaceLog(base redoubt.LSN) error {
 	}
 	o.replacing.Lock()
 	defer o.replacing.Unlock()
-	next, err := o.log.replace(content)
+	next, err := o.log.replace(o.data.fs, content)
 	if err != nil {
 		o.mu.Lock()
 		o.blocks.fresh = append(o.blocks.fresh, fresh...)
@@ -229,7 +229,7 @@ func (o *Overlay) rewriteLog() error {
 // overridden so far. Copied blocks need no such care, because they have checksums. The caller holds o.syncing.
 func (o *Overlay) forgetOldZeros() error {
 	if o.copy == nil {
-		return removeCopyFiles(o.path) // The new log's sync of the directory makes that durable.
+		return o.removeCopyFiles() // The new log's sync of the directory makes that durable.
 	}
 	if o.copy.err != nil {
 		return o.copy.err

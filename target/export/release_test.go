@@ -3,7 +3,6 @@ package export
 import (
 	"bytes"
 	"errors"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -18,14 +17,12 @@ import (
 // releaseRig is a hydrated overlay with a model of its disk, and of the journal that a restart replays.
 type releaseRig struct {
 	*rig
-	rng      *rand.Rand
 	want     []byte
 	unsynced []func()
 }
 
 func newReleaseRig(t *testing.T, size int) *releaseRig {
-	rng := seeded.Rand(t)
-	r := &releaseRig{rig: newRig(t, rng, size), rng: rng}
+	r := &releaseRig{rig: newRig(t, seeded.Rand(t), size)}
 	r.want = bytes.Clone(r.base.b)
 	return r
 }
@@ -39,7 +36,7 @@ func (r *releaseRig) must(err error) {
 
 // write fills a range with one of three values, so that blocks often return to an earlier content.
 func (r *releaseRig) write(off, n int) {
-	p := bytes.Repeat([]byte{byte(r.rng.IntN(3))}, min(n, len(r.want)-off))
+	p := bytes.Repeat([]byte{byte(1 + r.rng.IntN(3))}, min(n, len(r.want)-off))
 	apply := func() { r.must(r.o.WriteAt(p, uint64(off))) }
 	apply()
 	copy(r.want[off:], p)
@@ -67,9 +64,9 @@ func (r *releaseRig) rebase() {
 	r.o.setBase(r.base)
 }
 
-// crash reopens the files over the last base, or over a later point.
+// crash cuts the power, and reopens the files over the last base, or over a later point.
 func (r *releaseRig) crash() {
-	r.must(r.o.Close())
+	r.cutPower()
 	if r.rng.IntN(2) == 0 {
 		r.base = &memBase{b: bytes.Clone(r.want)}
 	}

@@ -59,25 +59,6 @@ func (o *Overlay) Skip(e redoubt.Extent, upTo redoubt.LSN) bool {
 	return err == nil
 }
 
-// unmarkCopiedSkips lets the log of copies count for skipped blocks that are no longer a hole,
-// because they were hydrated after the skip.
-func (o *Overlay) unmarkCopiedSkips() {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	skipped := o.blocks.skipped
-	for next := uint64(0); skipped != nil; {
-		s, ok := skipped.find(written, blockRun{next, allocMaxBlock})
-		if ok {
-			s, ok = o.data.allocated(s.first)
-		}
-		if !ok {
-			return
-		}
-		skipped.set(s, inBase)
-		next = s.end
-	}
-}
-
 // takeSkips returns the skips that the log does not know, without the blocks that were written
 // again. The caller holds o.mu.
 func (o *Overlay) takeSkips() logBatch {

@@ -28,7 +28,7 @@ func (r *skipRig) advance() redoubt.LSN {
 
 // skip makes a write that reaches the overlay only if it refuses to skip it.
 func (r *skipRig) skip(first, blocks int) (skipped bool) {
-	p := bytes.Repeat([]byte{byte(3 + r.rng.IntN(250))}, blocks*overlayBlock)
+	p := bytes.Repeat([]byte{byte(4 + r.rng.IntN(250))}, blocks*overlayBlock)
 	e := redoubt.Extent{Off: uint64(first) * overlayBlock, Len: uint64(len(p))}
 	apply := func() { r.must(r.o.WriteAt(p, e.Off)) }
 	r.unsynced = append(r.unsynced, apply)
@@ -46,7 +46,7 @@ func (r *skipRig) skip(first, blocks int) (skipped bool) {
 }
 
 func (r *skipRig) restart() {
-	r.must(r.o.Close())
+	r.cutPower()
 	r.open()
 	r.base = r.bases[r.o.log.base]
 	r.o.setBase(r.base)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 
 	"github.com/redoubt-dr/redoubt"
 )
@@ -48,7 +47,7 @@ func parseStamp(b []byte) (stamp, error) {
 
 // readStamp returns the stamp at an offset of f. It is zero if the file has none: an older version
 // wrote the file, or a crash came before the first stamp was durable.
-func readStamp(f *os.File, at int64) (stamp, error) {
+func readStamp(f io.ReaderAt, at int64) (stamp, error) {
 	var b [stampSize]byte
 	if _, err := f.ReadAt(b[:], at); errors.Is(err, io.EOF) || err == nil && b == [stampSize]byte{} {
 		return stamp{}, nil

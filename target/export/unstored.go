@@ -210,7 +210,7 @@ func (uw *unstoredWrites) describe(dir string, s Spec) *Unstored {
 // lastStampedLSN returns the highest LSN in the stamps of the data files that can be read.
 func lastStampedLSN(dir string, disks []redoubt.Disk) (lsn redoubt.LSN) {
 	for _, d := range disks {
-		if p, err := openPieces(overlayPath(dir, d.ID)+".data", roundUp(d.Size), false, fileKey{}); err == nil {
+		if p, err := openPieces(vfs.OS, overlayPath(dir, d.ID)+".data", roundUp(d.Size), false, fileKey{}); err == nil {
 			lsn = max(lsn, p.newest.lsn)
 			_ = p.Close() // nothing was written
 		}

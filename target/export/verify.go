@@ -11,6 +11,7 @@ import (
 	"github.com/redoubt-dr/redoubt/blockdev"
 	"github.com/redoubt-dr/redoubt/compare"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/disk/digest"
 	"github.com/redoubt-dr/redoubt/internal/disk/verifyschedule"
 )
@@ -49,7 +50,8 @@ func (p *production) startVerifying(monitor *blockdev.Monitor, pacer *verifysche
 	for _, o := range p.overlays {
 		files, _ := o.data.open()
 		for _, f := range files {
-			if w, err := monitor.WatchFile(f); err != nil {
+			host, _ := vfs.HostFile(f) // An instance's files always have one.
+			if w, err := monitor.WatchFile(host); err != nil {
 				p.log.Warn("only the periodic verification will notice if another program writes to a production disk's file", "file", f.Name(), "err", err)
 			} else {
 				v.watches = append(v.watches, w)
