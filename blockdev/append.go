@@ -1,6 +1,7 @@
 package blockdev
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -45,6 +46,15 @@ func (g *Group) submit(s submission) error {
 	for i := range s.ws {
 		need += cost(&s.ws[i])
 	}
+	err := g.enter(s, need)
+	if fromClient := !s.replica && !s.control; err == nil && fromClient && g.o.AfterWrite != nil {
+		g.o.AfterWrite(cmp.Or(s.ctx, context.Background()), s.ws[len(s.ws)-1].LSN, need)
+	}
+	return err
+}
+
+// enter is submit without AfterWrite, for writes that need so many bytes of memory.
+func (g *Group) enter(s submission, need int64) error {
 	var giveUp <-chan time.Time
 	var lag redoubt.LSN
 	var delay time.Duration

@@ -55,6 +55,9 @@ type GroupOptions struct {
 	// OnRecord, if not nil, is called for each record that enters the journal, before a read
 	// can see it and with the order held: it must not block or keep w.
 	OnRecord func(w *redoubt.Write)
+	// AfterWrite, if not nil, is called when a batch of a client's writes, which ends at last, is in the
+	// journal. The client's replies wait for it, but no other client does. It must return when ctx ends.
+	AfterWrite func(ctx context.Context, last redoubt.LSN, bytes int64)
 	// AfterSync, if not nil, is called by each flush once the writes up to upTo are durable in the
 	// journal. The flush waits for it, and returns its error.
 	AfterSync func(ctx context.Context, upTo redoubt.LSN) error

@@ -33,7 +33,8 @@ const (
 // serving.go has the protocol.
 type mirror struct {
 	*node
-	in *Instance
+	in       *Instance
+	throttle *writeThrottle
 
 	on       atomic.Bool               // flushes wait for the site
 	lease    atomic.Pointer[time.Time] // when it expires; nil if no node can take over
@@ -74,8 +75,18 @@ type remoteLog struct {
 }
 
 func newMirror(nd *node, in *Instance) *mirror {
-	return &mirror{node: nd, in: in, turn: make(chan struct{}, 1), failed: map[redoubt.NodeID]time.Time{},
+	m := &mirror{node: nd, in: in, turn: make(chan struct{}, 1), failed: map[redoubt.NodeID]time.Time{},
 		slowPause: backoff.Delay{Min: time.Minute, Max: 24 * time.Hour}}
+	m.throttle = newWriteThrottle(m.stored, func() bool { return m.on.Load() && !m.ended.Load() && !m.silenced.Load() })
+	return m
+}
+
+// stored returns the last write of this production that the history has, whether or not it is safe.
+func (m *mirror) stored() redoubt.LSN {
+	if g, _ := m.o.Node.Catalog().Group(m.in.Group); g.Committed.Epoch == m.in.Epoch {
+		return g.Committed.LSN
+	}
+	return m.in.Point.LSN
 }
 
 // resume continues with the standby that s names, if any. It is called before the disks are served.
@@ -83,6 +94,7 @@ func (m *mirror) resume(ctx context.Context, g catalog.Group, s Serving) error {
 	m.on.Store(s.Standby != "" || m.FlushesOnSite(g))
 	m.flushed.raise(m.in.journal.Durable())
 	m.settledMark.raise(max(m.safeMark.raise(m.in.Point.LSN), s.Released))
+	m.throttle.add(m.in.Head().LSN, m.in.journal.Held(m.stored(), m.in.Head().LSN))
 	_ = m.holdJournal(ctx) // keepUnsafe repeats this, and reports a failure.
 	if s.Standby == "" {
 		return nil
@@ -116,6 +128,7 @@ func (m *mirror) awaitLease(ctx context.Context) error {
 
 // flush returns when the writes up to upTo, which are durable here, would survive this node.
 func (m *mirror) flush(ctx context.Context, upTo redoubt.LSN) error {
+	defer m.throttle.flushing()()
 	for settled, since := redoubt.LSN(0), time.Now(); m.on.Load() && m.copied.get() < upTo; {
 		if m.ended.Load() {
 			return redoubt.ErrClosed

@@ -82,6 +82,7 @@ func (op *opener) open(ctx context.Context, spec Spec, dir string, again bool) (
 	if spec.Kind == KindFailover {
 		in.mirror = newMirror(op.node, in)
 		options.AfterSync, options.BeforeReply = in.mirror.flush, in.mirror.awaitLease
+		options.AfterWrite = in.mirror.throttle.wrote
 		op.noteBoot(in)
 	}
 	in.loose = nil // OpenGroup owns them, also when it fails
