@@ -1,6 +1,10 @@
 package blockdev
 
-import "github.com/redoubt-dr/redoubt"
+import (
+	"context"
+
+	"github.com/redoubt-dr/redoubt"
+)
 
 // Backing is where the content of a disk lies in the end. Offsets and lengths
 // are in bytes and lie inside the disk. Reads and writes are whole or fail. All
@@ -24,6 +28,16 @@ type quickReader interface {
 	// TryReadAt reads all of p without waiting for a device and reports true,
 	// or reports false and leaves p undefined.
 	TryReadAt(p []byte, off uint64) bool
+}
+
+// remoteReader is a Backing that reads some of its content from other computers. See remote.go.
+type remoteReader interface {
+	// IsRemote reports whether reading e may need another computer.
+	IsRemote(e redoubt.Extent) bool
+	// ReadLocal fills the parts of p that need no other computer. Unless that is all, it returns a
+	// function that fills the others, as they were during ReadLocal or later. If that function reports
+	// stale, the read must start again.
+	ReadLocal(p []byte, off uint64) (fetch func(context.Context) (stale bool, err error), err error)
 }
 
 // uncachedReader is a Backing that can read from its medium, past its cache.

@@ -85,6 +85,7 @@ type conn struct {
 	workers int
 	wg      sync.WaitGroup
 	slow    *semaphore.Weighted // bytes of slow reads
+	remote  remoteReads
 }
 
 // incoming is a WRITE whose payload is being received.
@@ -193,7 +194,7 @@ func (c *conn) serve(req request) {
 		e := redoubt.Extent{Off: req.off, Len: uint64(req.len)}
 		if !aligned(e) {
 			c.commit()
-			err := c.vol.submitUnaligned(c.writeContext(), kind, e, nil)
+			err := c.submitUnaligned(kind, e, nil)
 			if c.interrupted(err) {
 				c.r -= requestLen
 				return
@@ -226,7 +227,7 @@ func (c *conn) payload() bool {
 				return false
 			}
 			if u.errno == 0 {
-				err := c.vol.submitUnaligned(c.writeContext(), redoubt.KindWrite, e, data)
+				err := c.submitUnaligned(redoubt.KindWrite, e, data)
 				if c.interrupted(err) {
 					return false
 				}

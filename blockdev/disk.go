@@ -1,6 +1,7 @@
 package blockdev
 
 import (
+	"context"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -24,6 +25,7 @@ type disk struct {
 	direct  directWriter // backing, or nil
 	holes   dataMap      // backing, or nil
 	skipper skipper      // backing, or nil
+	remote  remoteReader // backing, or nil
 	gate    gate
 	gone    atomic.Bool // removed from the group; its backing is closed or about to be
 	touched atomic.Bool // the backing was written to since its last sync began
@@ -33,6 +35,7 @@ type disk struct {
 	frozen   *intervals // nil when the applier rests
 	deferred intervals  // only the applier changes it, and reads it without mu
 	changes  uint64     // puts into active
+	fetched  []*fetchedSector
 
 	count   counters
 	latency latencies
@@ -46,6 +49,7 @@ func newDisk(m Member, g *Group) *disk {
 	d.direct, _ = m.Backing.(directWriter)
 	d.holes, _ = m.Backing.(dataMap)
 	d.skipper, _ = m.Backing.(skipper)
+	d.remote, _ = m.Backing.(remoteReader)
 	return d
 }
 
@@ -58,6 +62,9 @@ func (d *disk) put(w *redoubt.Write, r *record) {
 	d.mu.Lock()
 	d.active.put(pieceOf(w, r))
 	d.changes++
+	for _, s := range d.fetched {
+		s.overwritten = s.overwritten || w.Extent.Overlaps(s.Extent)
+	}
 	d.mu.Unlock()
 }
 
@@ -73,7 +80,13 @@ func (d *disk) fill(p []byte, off uint64, gaps []redoubt.Extent) []redoubt.Exten
 }
 
 // read fills p with the newest content at off.
-func (d *disk) read(p []byte, off uint64) error {
+func (d *disk) read(p []byte, off uint64) error { return d.readContext(context.Background(), p, off) }
+
+// readContext is like read, but ctx ends a wait for other computers.
+func (d *disk) readContext(ctx context.Context, p []byte, off uint64) error {
+	if d.remote != nil {
+		return d.readRemote(ctx, p, off)
+	}
 	_, err := d.readVia(p, off, true, func(p []byte, off uint64) (bool, error) {
 		return true, d.backing.ReadAt(p, off)
 	})

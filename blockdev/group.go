@@ -64,6 +64,9 @@ type GroupOptions struct {
 	// BeforeReply, if not nil, is called before replies are sent to an NBD client. It may wait,
 	// and its error ends the connection.
 	BeforeReply func(ctx context.Context) error
+	// AwaitUnreachable makes an NBD request wait as long as the data that it needs is unreachable; see
+	// redoubt.IsUnreachable. Otherwise it fails, as the methods of Group and Volume always do.
+	AwaitUnreachable bool
 	// ReadOnly, if not nil, is what clients' writes fail with from the start.
 	ReadOnly error
 	// Gone are disks whose records the journal may still have, but that were
@@ -102,6 +105,7 @@ type Group struct {
 
 	writeThrough atomic.Bool // see SetWriteThrough
 	opened       time.Time
+	waits        remoteWaits
 
 	// mu is the order of the group: an LSN is given and its write laid over
 	// the disk without letting mu go in between.

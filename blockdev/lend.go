@@ -221,7 +221,7 @@ func (c *conn) giveBack() {
 		}
 		header = appendRequest(nil, rest)
 	}
-	c.session.putBack(c.unwritten, header, c.unwrittenPart, c.in.b[c.r:c.w])
+	c.session.putBack(c.remote.unanswered, c.unwritten, header, c.unwrittenPart, c.in.b[c.r:c.w])
 }
 
 // AwaitIdle waits until the current connections have ended or have returned to their Gateway.

@@ -50,6 +50,7 @@ func (c *conn) serveRequests() error {
 	c.in, c.resting = &chunk{b: make([]byte, restChunk)}, true
 	c.jobs = make(chan request)
 	c.slow = semaphore.NewWeighted(int64(c.srv.o.SlowBytes))
+	defer c.startRemoteReads()()
 	c.peek = newPeek(c.raw)
 	if c.taken != nil {
 		c.resume()
@@ -58,6 +59,7 @@ func (c *conn) serveRequests() error {
 	c.srv.joined(c)
 	c.pulse.live.Store(true)
 	err := c.transmit()
+	c.remote.ending.Store(true)
 	close(c.jobs)
 	c.wg.Wait()
 	if errors.Is(err, errRetired) {

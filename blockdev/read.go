@@ -2,6 +2,8 @@ package blockdev
 
 import (
 	"encoding/binary"
+	"errors"
+	"fmt"
 
 	"github.com/redoubt-dr/redoubt"
 )
@@ -33,6 +35,10 @@ func (c *conn) readNow(req request) bool {
 // readLater hands a READ or BLOCK_STATUS to a worker. When all are busy the
 // reader loop waits, and so the client.
 func (c *conn) readLater(req request) {
+	if req.typ == cmdRead && c.vol.disk.isRemote(redoubt.Extent{Off: req.off, Len: uint64(req.len)}) {
+		c.readRemotely(req)
+		return
+	}
 	if !c.slow.TryAcquire(c.weight(req)) {
 		c.commit()
 		c.send()
@@ -80,75 +86,94 @@ func (c *conn) inPieces(req request) bool {
 func (c *conn) work(jobs <-chan request) {
 	defer c.wg.Done()
 	for req := range jobs {
-		err := c.answerSlow(req)
-		c.slow.Release(c.weight(req))
-		if err != nil {
+		weight := c.weight(req)
+		err := c.answerSlow(&req)
+		c.slow.Release(weight)
+		if errors.Is(err, errUnanswered) { // The data has left this computer since readLater looked.
+			c.wg.Go(func() { c.answerRemote(req) })
+		} else if err != nil {
 			c.raw.Close() // the reader loop notices
 		}
 	}
 }
 
-// answerSlow answers one slow request. It fails if the connection cannot go on.
-func (c *conn) answerSlow(req request) error {
+// answerSlow answers one slow request. After errUnanswered, req is what remains to be read. After any
+// other error the connection cannot go on.
+func (c *conn) answerSlow(req *request) error {
 	switch req.typ {
 	case cmdBlockStatus:
-		return c.write(c.blockStatus(req))
+		return c.write(c.blockStatus(*req))
 	case cmdCache:
-		return c.write(c.prefetch(req))
+		return c.write(c.prefetch(*req))
 	}
+	return c.answerRead(req, c.stream)
+}
+
+// answerRead is answerSlow for a READ. It calls noBuffer if the server's budget is used up.
+func (c *conn) answerRead(req *request, noBuffer func(*request) error) error {
 	c.vol.disk.count.slowReads.Add(1)
-	n := c.dataHeadLen() + int(req.len)
-	if c.inPieces(req) {
-		n = pieceBuffer
-	}
-	b := c.srv.reads.buffer(n)
+	b := c.srv.reads.buffer(c.bufferLen(*req))
 	if b == nil {
-		return c.stream(req)
+		return noBuffer(req)
 	}
 	defer c.srv.reads.give(b)
+	return c.readInto(*b, req)
+}
+
+func (c *conn) bufferLen(req request) int {
 	if c.inPieces(req) {
-		return c.readPieces(*b, req, c.write)
+		return pieceBuffer
 	}
-	return c.write(c.readWait(*b, req))
+	return c.dataHeadLen() + int(req.len)
 }
 
-func (c *conn) readWait(b []byte, req request) []byte {
-	head := c.dataHeadLen()
-	if err := c.vol.disk.read(b[head:], req.off); err != nil {
-		return c.readFailed(b, req, req.off, err)
+// readInto answers a READ by way of b, which has bufferLen bytes.
+func (c *conn) readInto(b []byte, req *request) error {
+	if c.inPieces(*req) {
+		return c.readPieces(b, req, c.write)
 	}
-	c.dataHead(b[:0], req)
-	c.vol.disk.count.read(req)
+	if err := c.read(b[c.dataHeadLen():], req.off); err != nil {
+		return c.readFailed(b, *req, req.off, err, c.write)
+	}
+	c.dataHead(b[:0], *req)
+	c.vol.disk.count.read(*req)
 	c.vol.observe(classRead, req.at, c.vol.g.clock(), 1)
-	return b
+	return c.write(b)
 }
 
-// readFailed counts a failure of the backing at off and returns the answer to req.
-func (c *conn) readFailed(b []byte, req request, off uint64, err error) []byte {
+func (c *conn) read(p []byte, off uint64) error { return c.vol.disk.readContext(c.remote.ctx, p, off) }
+
+// readFailed handles a failure of the backing at off. It either returns errUnanswered, or counts the
+// failure and sends it to the client.
+func (c *conn) readFailed(b []byte, req request, off uint64, err error, send func([]byte) error) error {
+	if interrupted := c.vol.disk.remote != nil && c.remote.ctx.Err() != nil; interrupted || c.waitsAfter(err) {
+		return fmt.Errorf("%w: %w", errUnanswered, err)
+	}
 	c.vol.disk.count.errors.Add(1)
 	c.log.Warn("cannot read the disk for an NBD client", "off", off, "of", req.off, "len", req.len, "err", err)
-	return c.appendRefusal(b[:0], req, errnoOf(err))
+	return send(c.appendRefusal(b[:0], req, errnoOf(err)))
 }
 
 // readPieces answers a long READ by OFFSET_DATA chunks, or one that tells of an
-// error. It fails if send does.
-func (c *conn) readPieces(b []byte, req request, send func([]byte) error) error {
+// error. It removes from req what it has sent, because no chunk may be sent twice.
+func (c *conn) readPieces(b []byte, req *request, send func([]byte) error) error {
 	head := c.dataHeadLen()
-	for off, end := req.off, req.off+uint64(req.len); off < end; {
-		n := min(end-off, inlineRead)
-		if err := c.vol.disk.read(b[head:head+int(n)], off); err != nil {
-			return send(c.readFailed(b, req, off, err))
+	for req.len > 0 {
+		n := min(req.len, inlineRead)
+		if err := c.read(b[head:head+int(n)], req.off); err != nil {
+			return c.readFailed(b, *req, req.off, err, send)
 		}
 		flags := uint16(0)
-		if off+n == end {
+		if n == req.len {
 			flags = chunkDone
-			c.vol.disk.count.read(req)
+			c.vol.disk.count.reads.Add(1)
 		}
-		binary.BigEndian.AppendUint64(appendChunk(b[:0], flags, chunkOffsetData, req.cookie, 8+int(n)), off)
+		c.vol.disk.count.readBytes.Add(uint64(n))
+		binary.BigEndian.AppendUint64(appendChunk(b[:0], flags, chunkOffsetData, req.cookie, 8+int(n)), req.off)
 		if err := send(b[:head+int(n)]); err != nil {
 			return err
 		}
-		off += n
+		req.off, req.len = req.off+uint64(n), req.len-n
 	}
 	return nil
 }

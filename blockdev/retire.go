@@ -110,6 +110,9 @@ func (c *conn) handOver() error {
 		c.giveBack()
 		return nil
 	}
+	if len(c.remote.unanswered) > 0 {
+		return errors.New("the NBD connection cannot be kept across the restart, because reads are waiting for other nodes")
+	}
 	sock, ok := c.raw.(syscall.Conn)
 	if !ok {
 		return &redoubt.Error{Op: "keep an NBD connection open during the daemon's restart, because its socket has the type", Object: fmt.Sprintf("%T", c.raw), Err: redoubt.ErrInvalid}

@@ -297,7 +297,8 @@ func (s *healStep) readDisk(e redoubt.Extent) ([]byte, error) {
 	data := make([]byte, e.Len)
 	s.read += e.Len
 	err := s.o.Disks.ReadCurrent(s.disk.ID, data, e.Off)
-	if transient := errors.Is(err, redoubt.ErrUnavailable) || errors.Is(err, redoubt.ErrClosed); transient && !errors.Is(err, redoubt.ErrCorrupt) {
+	damaged := redoubt.IsLost(err) || errors.Is(err, redoubt.ErrCorrupt)
+	if transient := errors.Is(err, redoubt.ErrUnavailable) || errors.Is(err, redoubt.ErrClosed); redoubt.IsUnreachable(err) || transient && !damaged {
 		return nil, err
 	} else if err != nil {
 		return nil, nil

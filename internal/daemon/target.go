@@ -31,6 +31,7 @@ import (
 	"github.com/redoubt-dr/redoubt/target"
 	"github.com/redoubt-dr/redoubt/target/check"
 	"github.com/redoubt-dr/redoubt/target/export"
+	"github.com/redoubt-dr/redoubt/target/shards"
 	"github.com/redoubt-dr/redoubt/timeline"
 )
 
@@ -73,6 +74,7 @@ func openTarget(n *node) (t *targetRole, err error) {
 	t.undo.add(calls.Close)
 	// Before the rooms register their methods: a peer that calls too early gets
 	// an answer, not a refused handshake.
+	shards.RefuseReads(calls)
 	peerCalls := n.mux.Listener(netmux.ProtoPeer, pki.RoleTarget)
 	go n.report("node requests", func() error { return calls.Serve(peerCalls) })
 

@@ -39,6 +39,10 @@ import (
 // And it may have batches "RDOS", for skipped blocks (skip.go), which are the base's again. Their
 // first run is an LSN that the base must have (u64), and 8 bytes of zeros.
 //
+// Versions 3 and 4 are versions 1 and 2 with batches "RDOP", for partial blocks (sectors.go). Each run
+// is a block (u64) and a bit for each of its missing sectors (u64). The header is overwritten with
+// that version before the first such batch, so that older programs refuse the log.
+//
 // The next batch is written only after the sync of the one before. So a bad
 // batch at the end was never acknowledged and is cut off, and a bad batch with
 // a good one behind it is damage, and is reported.
@@ -48,9 +52,11 @@ const (
 	allocHeader  = 16
 	laterVersion = 2
 	laterHeader  = 36
+	partialStep  = 2 // is added to the version
 	batchMagic   = "RDOB"
 	bitmapMagic  = "RDOM"
 	skipMagic    = "RDOS"
+	partialMagic = "RDOP"
 	bitmapRuns   = 1 + pageBlocks/8/batchRun
 	batchHeader  = 20
 	batchRun     = 16
@@ -64,10 +70,11 @@ type logOrigin struct {
 	base   redoubt.LSN // the base must have the writes up to this one
 }
 
-// logBatch is written blocks or, if base is not 0, skipped ones.
+// logBatch is written blocks or, if base is not 0, skipped ones. Or it is only partial blocks.
 type logBatch struct {
-	runs []blockRun
-	base redoubt.LSN // the base must have the writes up to this one
+	runs    []blockRun
+	base    redoubt.LSN // the base must have the writes up to this one
+	partial []partialBlock
 }
 
 func (b *logBatch) add(base redoubt.LSN, runs ...blockRun) {
@@ -79,6 +86,8 @@ type allocLog struct {
 	f   vfs.File
 	end int64
 	tag uint64 // makes the batches of any other log invalid; 0 in the allocation log
+
+	allowsPartial bool // the header is known to have such a version
 }
 
 // openAllocLog opens a log that is known to have been durable as far as synced says, and passes its batches to add.
@@ -123,22 +132,25 @@ func openAllocLog(fsys vfs.FS, path string, create bool, synced progress, tag ui
 	return &allocLog{logOrigin: origin, f: f, end: end, tag: tag}, nil
 }
 
-func (o logOrigin) header() []byte {
+func (o logOrigin) header() []byte { return o.headerPlus(0) }
+
+// headerPlus returns the header with a version that is higher by step.
+func (o logOrigin) headerPlus(step uint32) []byte {
 	le := binary.LittleEndian
 	sealed := func(h []byte) []byte { return le.AppendUint32(h, redoubt.Checksum(h)) }
 	if o.number == 0 {
-		return sealed(le.AppendUint32([]byte(allocMagic), allocVersion))
+		return sealed(le.AppendUint32([]byte(allocMagic), allocVersion+step))
 	}
-	h := sealed(le.AppendUint32([]byte(allocMagic), laterVersion))
+	h := sealed(le.AppendUint32([]byte(allocMagic), laterVersion+step))
 	return sealed(le.AppendUint64(le.AppendUint64(h, o.number), uint64(o.base)))
 }
 
 // parseOrigin returns what the header of a log says, and whether that is valid.
 func parseOrigin(b []byte) (o logOrigin, ok bool) {
-	if len(b) >= laterHeader && binary.LittleEndian.Uint32(b[8:]) == laterVersion {
+	if len(b) >= laterHeader && binary.LittleEndian.Uint32(b[8:])%partialStep == 0 {
 		o = logOrigin{binary.LittleEndian.Uint64(b[16:]), redoubt.LSN(binary.LittleEndian.Uint64(b[24:]))}
 	}
-	return o, bytes.HasPrefix(b, o.header())
+	return o, bytes.HasPrefix(b, o.header()) || bytes.HasPrefix(b, o.headerPlus(partialStep))
 }
 
 // replace writes a log with the content b, which begins with the header of the next number, and has it
@@ -173,7 +185,7 @@ func parseAllocLog(b []byte, tag uint64, add func(logBatch)) (end int64, err err
 	if len(b) < allocHeader || string(b[:8]) != allocMagic || redoubt.Checksum(b[:12]) != binary.LittleEndian.Uint32(b[12:]) {
 		return 0, fmt.Errorf("%w: the file does not start with a valid allocation log header", redoubt.ErrCorrupt)
 	}
-	if v := binary.LittleEndian.Uint32(b[8:]); v > laterVersion {
+	if v := binary.LittleEndian.Uint32(b[8:]); v > laterVersion+partialStep {
 		return 0, fmt.Errorf("%w: the allocation log has format version %d", redoubt.ErrVersion, v)
 	}
 	origin, ok := parseOrigin(b)
@@ -217,6 +229,14 @@ func parseBatch(b []byte, at int, tag uint64) (batch logBatch, length int) {
 		return logBatch{runs: runsOfBitmap(le.Uint64(body), body[batchRun:])}, length
 	case magic == skipMagic && n > 0 && le.Uint64(body) > 0:
 		batch.base, body = redoubt.LSN(le.Uint64(body)), body[batchRun:]
+	case magic == partialMagic:
+		for ; len(body) > 0; body = body[batchRun:] {
+			block, missing := le.Uint64(body), le.Uint64(body[8:])
+			if block >= allocMaxBlock || missing == 0 || missing >= 1<<blockSectors {
+				return logBatch{}, 0
+			}
+			batch.partial = append(batch.partial, partialBlock{block, sectors(missing)})
+		}
 	case magic != batchMagic:
 		return logBatch{}, 0
 	}
@@ -255,6 +275,9 @@ func (b logBatch) appendTo(log []byte, offset uint64) []byte {
 	if b.base != 0 {
 		magic, body = skipMagic, le.AppendUint64(le.AppendUint64(body, uint64(b.base)), 0)
 	}
+	for _, p := range b.partial {
+		magic, body = partialMagic, le.AppendUint64(le.AppendUint64(body, p.block), uint64(p.missing))
+	}
 	for _, r := range b.runs {
 		body = le.AppendUint64(le.AppendUint64(body, r.first), r.end-r.first)
 	}
@@ -284,8 +307,32 @@ func (l *allocLog) append(runs []blockRun) error {
 	return l.appendBatch(logBatch{runs: mergeRuns(runs)})
 }
 
+// appendPartial makes partial blocks durable in the log.
+func (l *allocLog) appendPartial(blocks []partialBlock) error {
+	if len(blocks) > 0 && !l.allowsPartial {
+		if _, err := l.f.WriteAt(l.headerPlus(partialStep), 0); err != nil {
+			return vfs.WriteError(l.f, err)
+		}
+		if err := l.f.Sync(); err != nil {
+			return err
+		}
+		l.allowsPartial = true
+	}
+	return l.appendBatch(logBatch{partial: blocks})
+}
+
+// withPartial adds partial blocks to the content of a new log.
+func withPartial(log []byte, blocks []partialBlock) []byte {
+	if len(blocks) == 0 {
+		return log
+	}
+	origin, _ := parseOrigin(log)
+	copy(log, origin.headerPlus(partialStep))
+	return logBatch{partial: blocks}.appendTo(log, uint64(len(log)))
+}
+
 func (l *allocLog) appendBatch(batch logBatch) error {
-	if len(batch.runs) == 0 {
+	if len(batch.runs)+len(batch.partial) == 0 {
 		return nil
 	}
 	b := batch.appendTo(nil, uint64(l.end)+l.tag)

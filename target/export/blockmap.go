@@ -52,6 +52,9 @@ type blockMap struct {
 	count  [places]uint64
 	fresh  []blockRun // written blocks that the allocation log does not know yet
 
+	missing      map[uint64]sectors // of the written blocks that are partial; see sectors.go
+	freshPartial map[uint64]bool    // those that have changed since the allocation log was extended
+
 	// skipped marks, as written, those blocks in the base whose last write was skipped. It is often nil.
 	skipped    *blockMap
 	freshSkips logBatch // that the allocation log does not know yet
@@ -64,7 +67,7 @@ type mapPage struct {
 
 // newBlockMap returns a map in which all blocks are in the base.
 func newBlockMap(blocks uint64) *blockMap {
-	m := new(blockMap)
+	m := &blockMap{missing: map[uint64]sectors{}, freshPartial: map[uint64]bool{}}
 	m.grow(blocks)
 	return m
 }
@@ -176,8 +179,12 @@ func (m *blockMap) move(r blockRun, from, to place, moved []blockRun) []blockRun
 	}
 }
 
-// set puts the blocks of r at p, and reports whether that changed anything.
+// set puts the blocks of r at p, and reports whether that changed anything. A partial block that
+// stays written stays partial.
 func (m *blockMap) set(r blockRun, p place) (changed bool) {
+	if p != written && len(m.missing) > 0 {
+		m.forgetMissing(r)
+	}
 	for r.end = min(r.end, m.blocks); r.first < r.end; {
 		old, end := m.head(blockRun{r.first, min(r.end, nextMultiple(r.first, pageBlocks))})
 		if old != p {

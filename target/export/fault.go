@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/redoubt-dr/redoubt"
@@ -29,14 +30,43 @@ func (fl *faults) Fault(g catalog.Group) peers.Fault {
 		return peers.Fault{}
 	}
 	hint, lost, err := fl.ownFault(g)
-	if err == nil {
-		return peers.Fault{}
+	var f peers.Fault
+	if p, closed := fl.registry.production(g.ID); closed == nil && p.Epoch == g.Epoch {
+		f.Waiting = fl.Waiting(p.Instance)
 	}
-	f := peers.Fault{Epoch: g.Epoch, Text: "node " + string(fl.o.ID) + ": " + err.Error(), Hint: cmp.Or(hint, redoubt.Hint(err)), Lost: lost, Full: vfs.IsNoSpace(err)}
+	if err == nil && f.Waiting.Requests == 0 {
+		return f
+	}
+	if f.Epoch = g.Epoch; err == nil {
+		return f
+	}
+	f.Text, f.Hint, f.Lost, f.Full = "node "+string(fl.o.ID)+": "+err.Error(), cmp.Or(hint, redoubt.Hint(err)), lost, vfs.IsNoSpace(err)
 	if f.Full && len(fl.Candidates(g)) > 0 {
 		f.Hint += ". If another node has room, you can also run: redoubt failover move " + string(g.ID)
 	}
 	return f
+}
+
+// Waiting describes the requests to an instance of this node that have waited some seconds for unreachable data.
+func (fl *faults) Waiting(in *Instance) peers.Waiting {
+	w := in.disks.Waiting()
+	if w.Requests > 0 && w.Err == nil { // Their first attempts are still running.
+		w.Nodes = slices.DeleteFunc(fl.o.Store.Peers().Down(), fl.o.Node.Alive)
+		slices.Sort(w.Nodes)
+	}
+	var names []string
+	for _, n := range w.Nodes {
+		if info, _ := fl.o.Node.Catalog().Node(n); info.State.Member() {
+			names = append(names, string(n))
+		}
+	}
+	switch {
+	case len(names) > 0:
+		return peers.Waiting{Requests: w.Requests, Nodes: strings.Join(names, ", ")}
+	case w.Err != nil:
+		return peers.Waiting{Requests: w.Requests, Cause: clip(strings.ReplaceAll(w.Err.Error(), "\n", "; "))}
+	}
+	return peers.Waiting{}
 }
 
 // ownFault returns what is wrong with this node's production of g, and a hint that replaces the error's.
@@ -95,7 +125,7 @@ func exporter(g catalog.Group) redoubt.NodeID {
 func (fl *faults) ownFaults() peers.Faults {
 	out := peers.Faults{}
 	for _, g := range fl.o.Node.Catalog().Groups() {
-		if f := fl.Fault(g); f.Text != "" && exporter(g) == fl.o.ID {
+		if f := fl.Fault(g); f != (peers.Fault{}) && exporter(g) == fl.o.ID {
 			out[g.ID] = f
 		}
 	}

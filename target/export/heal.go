@@ -12,6 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/compare"
+	"github.com/redoubt-dr/redoubt/internal/base/extents"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
@@ -74,7 +75,7 @@ func (p *production) healStep(sweep *compare.Healing) error {
 	return err
 }
 
-// notLocal returns the parts of a range that are neither written nor hydrated.
+// notLocal returns the blocks of a range that need the base.
 func (p *production) notLocal(d redoubt.DiskID, e redoubt.Extent) (list []redoubt.Extent) {
 	o, all := p.overlay(d), blocksOf(e.Off, e.Len)
 	if o == nil {
@@ -83,7 +84,12 @@ func (p *production) notLocal(d redoubt.DiskID, e redoubt.Extent) (list []redoub
 	for r, ok := o.find(inBase, all); ok; r, ok = o.find(inBase, blockRun{r.end, all.end}) {
 		list = append(list, redoubt.Extent{Off: r.first * overlayBlock, Len: (r.end - r.first) * overlayBlock})
 	}
-	return list
+	o.mu.RLock()
+	defer o.mu.RUnlock()
+	for _, b := range o.blocks.partialIn(all) {
+		list = append(list, redoubt.Extent{Off: b * overlayBlock, Len: overlayBlock})
+	}
+	return extents.Union(list)
 }
 
 // healObstacle says why a sweep has left lost data, or returns "".

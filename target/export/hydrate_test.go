@@ -123,9 +123,18 @@ func (r *rig) tryOpen(l *ledger) error {
 	return errors.Join(r.fs.SyncDir(filepath.Dir(r.path)), r.o.openCopy(true)) // as Instance.openFiles does
 }
 
+// completePartial does what an instance does in the background.
+func (r *rig) completePartial() {
+	r.t.Helper()
+	if err := r.o.completeAll(r.t.Context(), nil); err != nil {
+		r.t.Fatal(err)
+	}
+}
+
 // settle does the hydrator's work until it would rest.
 func (r *rig) settle() Hydration {
 	r.t.Helper()
+	r.completePartial()
 	for more := true; more; {
 		more = r.turn()
 	}
@@ -236,6 +245,7 @@ func TestHydrationUnderWritesAndCrashes(t *testing.T) {
 		r.check(want)
 	}
 	r.base.stop = nil
+	r.completePartial()
 	r.h.start()
 	r.whole()
 	r.base.gone.Store(true)

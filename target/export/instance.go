@@ -109,6 +109,8 @@ type Instance struct {
 
 	baseChecks atomic.Int32 // that are reading view, which must not be closed meanwhile
 
+	stopCompleting func() // nil until partial blocks are being completed
+
 	addresses *addresses // nil unless it is a production
 }
 
@@ -176,6 +178,9 @@ func (in *Instance) close() error {
 		defer in.hydrator.stop() // closing the view interrupts its read
 	}
 	in.stopServing()
+	if in.stopCompleting != nil {
+		in.stopCompleting()
+	}
 	if in.disks != nil {
 		err = errors.Join(err, in.disks.Close())
 	}

@@ -79,6 +79,7 @@ func (op *opener) open(ctx context.Context, spec Spec, dir string, again bool) (
 		in.digests.Encrypt(secret.NewKey()) // they are discarded at the next opening
 	}
 	options := blockdev.GroupOptions{Logger: log, FullWait: fullWait, OnRecord: in.digests.Note}
+	options.AwaitUnreachable = spec.Check == "" // A recovery check is meant to report such data.
 	if spec.Kind == KindFailover {
 		in.mirror = newMirror(op.node, in)
 		options.AfterSync, options.BeforeReply = in.mirror.flush, in.mirror.awaitLease
@@ -102,6 +103,7 @@ func (op *opener) open(ctx context.Context, spec Spec, dir string, again bool) (
 	if in.hydrator != nil {
 		in.hydrator.start()
 	}
+	in.startCompleting(log)
 	return in, nil
 }
 

@@ -1,6 +1,7 @@
 package export
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -11,12 +12,12 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/base/waitlock"
 )
 
-// overlayBlock is the unit of an Overlay, in bytes. A smaller write copies the
-// rest of its block from the base once.
+// overlayBlock is the unit of an Overlay, in bytes. sectors.go describes smaller writes.
 const overlayBlock = 4096
 
 // Base is what lies under an Overlay: one disk of a View. Reads are full or fail.
@@ -61,6 +62,9 @@ type Overlay struct {
 	beforeWrite atomic.Pointer[func(bytes uint64)]
 	// askForBase, if set, reports whether a base with the writes up to an LSN is on its way.
 	askForBase atomic.Pointer[func(redoubt.LSN) bool]
+
+	partialAdded bell.Bell
+	completing   atomic.Bool // partial blocks are being completed, and the last attempt has succeeded
 
 	writers atomic.Int32 // writes of clients that hold or wait for writing
 
@@ -110,20 +114,24 @@ func openOverlay(fsys vfs.FS, path string, base Base, size uint64, create bool, 
 		for _, r := range b.runs {
 			if b.base == 0 {
 				blocks.set(r, written)
+				blocks.forgetMissing(r)
 			} else {
 				blocks.skip(r)
 			}
+		}
+		for _, p := range b.partial {
+			blocks.setPartial(p)
 		}
 	})
 	if err != nil {
 		return nil, errors.Join(err, data.Close())
 	}
-	o := &Overlay{base: base, data: data, log: log, path: path, key: key, ledger: l, blocks: blocks}
+	o := &Overlay{base: base, data: data, log: log, path: path, key: key, ledger: l, blocks: blocks, partialAdded: bell.New()}
 	o.size.Store(size)
 	o.syncs.Store(data.newest.syncs)
 	o.synced = want.syncs
 	if data.oldest.syncs == 0 { // the files are new, or an older version wrote them
-		if err := errors.Join(o.removeCopyFiles(), o.sync(nil, logBatch{})); err != nil {
+		if err := errors.Join(o.removeCopyFiles(), o.sync(nil, logBatch{}, nil)); err != nil {
 			return nil, errors.Join(err, o.Close())
 		}
 	}
@@ -178,31 +186,53 @@ func (o *Overlay) change(op string, e redoubt.Extent, write func() error) error 
 	if wait := o.beforeWrite.Load(); wait != nil {
 		(*wait)(e.Len)
 	}
+	if (e.Off|e.Len)%overlayBlock != 0 {
+		o.pacePartial()
+	}
 	for {
-		version := o.version.Load()
-		if err := o.prepare(e, version); err != nil {
+		block, done, err := o.tryChange(e, write)
+		if done {
 			return err
 		}
-		if done, err := o.writeAtVersion(e, version, write); done {
+		if err := o.complete(context.Background(), block); err != nil {
 			return err
 		}
 	}
 }
 
-// writeAtVersion does nothing if the blocks that were prepared may have been released since.
-func (o *Overlay) writeAtVersion(e redoubt.Extent, version uint64, write func() error) (done bool, _ error) {
+// tryChange is not done if e covers only a part of a sector that is missing from a block. A
+// blockdev.Group makes no such write.
+func (o *Overlay) tryChange(e redoubt.Extent, write func() error) (block uint64, done bool, _ error) {
 	o.writers.Add(1)
 	defer o.writers.Add(-1)
 	o.writing.Lock()
 	defer o.writing.Unlock()
-	if o.version.Load() != version {
-		return false, nil
+	for _, edge := range []uint64{e.Off, e.End()} {
+		if edge%overlayBlock == 0 || edge == o.Size() {
+			continue
+		}
+		missing, err := o.ownBlock(edge / overlayBlock)
+		if err != nil {
+			return 0, true, o.latch(err)
+		}
+		if edge%redoubt.SectorSize != 0 && missing&(1<<(edge%overlayBlock/redoubt.SectorSize)) != 0 {
+			return edge / overlayBlock, false, nil
+		}
 	}
 	if err := write(); err != nil {
-		return true, o.latch(err)
+		return 0, true, o.latch(err)
 	}
-	o.claim(e)
-	return true, nil
+	if e.End() == o.Size() {
+		e.Len = roundUp(e.End()) - e.Off
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	r := blocksOf(e.Off, e.Len)
+	for _, b := range o.blocks.partialIn(r) { // They are written already, and never idle.
+		o.blocks.fill(b, sectorsOf(b, e))
+	}
+	o.claimLocked(r)
+	return 0, true, nil
 }
 
 func (o *Overlay) zeroData(e redoubt.Extent) error {
@@ -225,42 +255,6 @@ func (o *Overlay) writeZeros(e redoubt.Extent) error {
 	return nil
 }
 
-// prepare brings the partly covered blocks at both ends of e over from the base.
-func (o *Overlay) prepare(e redoubt.Extent, version uint64) error {
-	first, last := e.Off/overlayBlock, (e.End()-1)/overlayBlock
-	if e.Off%overlayBlock != 0 {
-		if err := o.copyUp(first, version); err != nil {
-			return err
-		}
-	}
-	endsInBlock := e.End()%overlayBlock != 0 && e.End() != o.Size()
-	if copiedUp := last == first && e.Off%overlayBlock != 0; endsInBlock && !copiedUp {
-		return o.copyUp(last, version)
-	}
-	return nil
-}
-
-func (o *Overlay) copyUp(block, version uint64) error {
-	off := block * overlayBlock
-	if o.hasWritten(off, 1) {
-		return nil
-	}
-	buf := make([]byte, min(overlayBlock, o.Size()-off))
-	if err := o.ReadAt(buf, off); err != nil {
-		return err
-	}
-	o.writing.Lock()
-	defer o.writing.Unlock()
-	if o.hasWritten(off, 1) || o.version.Load() != version { // by a write to other bytes of the block, or a release
-		return nil
-	}
-	if err := o.data.WriteAt(buf, off); err != nil {
-		return o.latch(err)
-	}
-	o.claim(redoubt.Extent{Off: off, Len: uint64(len(buf))})
-	return nil
-}
-
 func (o *Overlay) claim(e redoubt.Extent) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -268,6 +262,14 @@ func (o *Overlay) claim(e redoubt.Extent) {
 }
 
 func (o *Overlay) claimLocked(r blockRun) {
+	for _, b := range o.blocks.partialIn(r) { // The log must not list them as whole.
+		o.claimWhole(blockRun{r.first, b})
+		r.first = b + 1
+	}
+	o.claimWhole(r)
+}
+
+func (o *Overlay) claimWhole(r blockRun) {
 	wasIdle := o.idle != nil && o.idle.set(r, inBase) // then the log may no longer list it
 	if o.blocks.set(r, written) || wasIdle {
 		o.blocks.fresh = append(o.blocks.fresh, r)
@@ -280,7 +282,7 @@ func (o *Overlay) Sync() error {
 	o.syncing.Lock()
 	defer o.syncing.Unlock()
 	o.mu.Lock()
-	fresh, skips := o.blocks.fresh, o.takeSkips()
+	fresh, skips, partial := o.blocks.fresh, o.takeSkips(), o.blocks.takePartial()
 	o.blocks.fresh = nil
 	err := o.err
 	o.mu.Unlock()
@@ -290,17 +292,20 @@ func (o *Overlay) Sync() error {
 	if err := o.data.checkStamps(); err != nil { // a new stamp would hide the damage
 		return o.latch(err)
 	}
-	if err := o.sync(slices.Clone(fresh), skips); err != nil {
+	if err := o.sync(slices.Clone(fresh), skips, partial); err != nil {
 		o.mu.Lock()
 		o.blocks.fresh = append(o.blocks.fresh, fresh...)
 		o.blocks.freshSkips.add(skips.base, skips.runs...)
+		for _, p := range partial {
+			o.blocks.freshPartial[p.block] = true
+		}
 		o.mu.Unlock()
 		return o.latch(err)
 	}
 	return nil
 }
 
-func (o *Overlay) sync(fresh []blockRun, skips logBatch) error {
+func (o *Overlay) sync(fresh []blockRun, skips logBatch, partial []partialBlock) error {
 	syncs := o.syncs.Add(1)
 	if err := o.writeStamp(); err != nil {
 		return err
@@ -312,14 +317,21 @@ func (o *Overlay) sync(fresh []blockRun, skips logBatch) error {
 	if err := o.log.append(fresh); err != nil {
 		return err
 	}
-	if err := o.log.appendBatch(skips); err != nil || o.ledger == nil { // They override fresh.
+	if err := o.log.appendBatch(skips); err != nil { // They override fresh.
+		return err
+	}
+	if err := o.log.appendPartial(partial); err != nil || o.ledger == nil { // They override both.
 		return err
 	}
 	return o.ledger.store(progress{syncs, o.log.end, o.log.number})
 }
 
 // Bytes returns how much the overlay holds, in whole blocks.
-func (o *Overlay) Bytes() uint64 { return roundUp(o.Size()) - o.bytesAt(inBase) }
+func (o *Overlay) Bytes() uint64 {
+	o.mu.RLock()
+	defer o.mu.RUnlock()
+	return (o.blocks.blocks - o.blocks.count[inBase] - uint64(len(o.blocks.missing))) * overlayBlock
+}
 
 func (o *Overlay) bytesAt(p place) uint64 {
 	o.mu.RLock()

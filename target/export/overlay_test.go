@@ -145,7 +145,8 @@ func parseRuns(log []byte) (runs []blockRun, end int64, err error) {
 
 func FuzzParseAllocLog(f *testing.F) {
 	f.Add(appendPage(logOrigin{1, 7}.header(), pageBlocks, slices.Repeat([]blockRun{{pageBlocks, pageBlocks + 3}}, bitmapRuns)))
-	f.Add(logBatch{[]blockRun{{1, 3}}, 9}.appendTo(logOrigin{1, 7}.header(), laterHeader))
+	f.Add(logBatch{runs: []blockRun{{1, 3}}, base: 9}.appendTo(logOrigin{1, 7}.header(), laterHeader))
+	f.Add(withPartial(logOrigin{}.header(), []partialBlock{{5, 0xfe}}))
 	f.Add([]byte(allocMagic))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		own, end, err := parseRuns(b)

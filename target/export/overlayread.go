@@ -1,6 +1,7 @@
 package export
 
 import (
+	"context"
 	"encoding/binary"
 	"math/bits"
 
@@ -23,17 +24,54 @@ type stretch struct {
 }
 
 // ReadAt fills p from off: from the data file where it has the blocks, and otherwise from the base.
+// It does not wait for a base that is unreachable.
 func (o *Overlay) ReadAt(p []byte, off uint64) error {
 	for {
-		s, err := o.nextStretch(off, uint64(len(p)))
-		if err != nil || s.n == 0 {
+		fetch, err := o.ReadLocal(p, off)
+		if fetch == nil {
 			return err
 		}
+		if stale, err := fetch(context.Background()); !stale {
+			return err
+		}
+	}
+}
+
+// IsRemote reports whether reading e needs the base.
+func (o *Overlay) IsRemote(e redoubt.Extent) bool {
+	for !e.Empty() {
+		s, err := o.nextStretch(e.Off, e.Len)
+		if err != nil || s.from == inBase {
+			return err == nil
+		}
+		e.Off, e.Len = e.Off+s.n, e.Len-s.n
+	}
+	return false
+}
+
+// baseRead is a stretch that is read from the base, with its place in the disk and in the reader's buffer.
+type baseRead struct {
+	stretch
+	p   []byte
+	off uint64
+}
+
+// ReadLocal fills the parts of p that do not need the base. If there are others, it returns a function
+// that fills them. After that function reports stale, the read must start again.
+func (o *Overlay) ReadLocal(p []byte, off uint64) (fetch func(context.Context) (stale bool, err error), err error) {
+	var rest []baseRead
+	for {
+		s, err := o.nextStretch(off, uint64(len(p)))
+		if err != nil || s.n == 0 && len(rest) == 0 {
+			return nil, err
+		}
 		switch part := p[:s.n]; {
+		case s.n == 0:
+			return func(ctx context.Context) (bool, error) { return o.fetch(ctx, rest) }, nil
 		case s.from == zeroed:
 			clear(part)
 		case s.from == inBase:
-			err = o.readBase(s, part, off)
+			rest = append(rest, baseRead{s, part, off})
 		case s.copies == 0:
 			err = o.data.ReadAt(part, off)
 		default:
@@ -42,14 +80,29 @@ func (o *Overlay) ReadAt(p []byte, off uint64) error {
 				continue
 			}
 		}
-		if o.version.Load() != s.version && (s.from == written || err != nil) {
-			continue // Its blocks may have been released, or its base closed.
+		if s.from == written && o.version.Load() != s.version {
+			continue // Its blocks may have been released.
 		}
 		if err != nil {
-			return err
+			return nil, err
 		}
 		p, off = p[s.n:], off+s.n
 	}
+}
+
+func (o *Overlay) fetch(ctx context.Context, reads []baseRead) (stale bool, _ error) {
+	for _, r := range reads {
+		if err := readBase(ctx, r.base, r.p, r.off); err != nil {
+			if o.version.Load() != r.version && ctx.Err() == nil {
+				return true, nil // The base may have been closed.
+			}
+			return false, err
+		}
+		if o.hydrator != nil {
+			o.hydrator.noteRead(o.number, r.p, r.off, r.version)
+		}
+	}
+	return false, nil
 }
 
 // TryReadAt is ReadAt if that needs neither the base nor the device, and reports whether it has
@@ -99,7 +152,30 @@ func (o *Overlay) nextStretch(off, n uint64) (s stretch, err error) {
 		}
 	}
 	s.from, s.n, s.base, s.version = from, min(n, end*overlayBlock-off), o.base, o.version.Load()
+	if from == written && len(o.blocks.missing) > 0 {
+		s.stopAtMissing(o.blocks, off)
+	}
 	return s, nil
+}
+
+// stopAtMissing shortens a stretch of the data file so that it has no missing sectors. If it begins
+// with some, it becomes those.
+func (s *stretch) stopAtMissing(m *blockMap, off uint64) {
+	r := blocksOf(off, s.n)
+	for b := r.first; b < r.end; b++ {
+		for _, e := range m.missing[b].extents(b) {
+			switch {
+			case e.End() <= off:
+				continue
+			case e.Off <= off:
+				s.from, s.n, s.copies = inBase, min(s.n, e.End()-off), 0
+			default:
+				s.n = min(s.n, e.Off-off)
+				s.copies &= 1<<(b-r.first) - 1
+			}
+			return
+		}
+	}
 }
 
 // currentBase returns the base, and the overlay's version.
@@ -109,12 +185,17 @@ func (o *Overlay) currentBase() (Base, uint64) {
 	return o.base, o.version.Load()
 }
 
-func (o *Overlay) readBase(s stretch, p []byte, off uint64) error {
-	err := s.base.ReadAt(p, off)
-	if err == nil && o.hydrator != nil {
-		o.hydrator.noteRead(o.number, p, off, s.version)
+// interruptibleBase is a Base whose reads end with a context.
+type interruptibleBase interface {
+	readContext(ctx context.Context, p []byte, off uint64) error
+}
+
+// readBase lets ctx interrupt the read if the base allows that.
+func readBase(ctx context.Context, base Base, p []byte, off uint64) error {
+	if v, ok := base.(interruptibleBase); ok {
+		return v.readContext(ctx, p, off)
 	}
-	return err
+	return base.ReadAt(p, off)
 }
 
 // readChecked reads a stretch of the data file, and verifies its copied blocks. It returns those

@@ -132,7 +132,7 @@ func (r *cutRig) read(e redoubt.Extent) {
 // busy does some of what can happen at any time, also between the steps of a release.
 func (r *cutRig) busy() {
 	for n := r.rng.IntN(6); n > 0 && r.next == nil; n-- {
-		switch r.rng.IntN(12) {
+		switch r.rng.IntN(13) {
 		case 0, 1:
 			err := r.o.Sync()
 			if r.must(err); err == nil {
@@ -150,6 +150,8 @@ func (r *cutRig) busy() {
 			r.read(r.extent(512, 100))
 		case 6, 7:
 			r.skip()
+		case 8:
+			r.must(r.o.complete(r.t.Context(), uint64(r.rng.IntN(len(r.want)/overlayBlock+1))))
 		default:
 			r.must(r.record(r.extent(512, 20))())
 		}

@@ -149,8 +149,13 @@ func (p *production) checkReadable(ctx context.Context, g catalog.Group, quick b
 	return fmt.Errorf("the production disks %w: %w", ErrUnreadable, err)
 }
 
-// baseRanges yields the ranges that have been neither written nor hydrated.
+// baseRanges yields the ranges that have been neither written nor hydrated, in no order.
 func (o *Overlay) baseRanges(yield func(redoubt.Extent) bool) {
+	for _, e := range o.missingSectors() {
+		if !yield(e) {
+			return
+		}
+	}
 	for rest := blocksOf(0, o.Size()); ; {
 		r, ok := o.find(inBase, rest)
 		off := r.first * overlayBlock

@@ -62,6 +62,9 @@ func (o *Overlay) markIdle(r blockRun) uint64 {
 	for own, ok := o.blocks.find(written, r); ok; own, ok = o.blocks.find(written, blockRun{own.end, r.end}) {
 		o.idle.set(own, written)
 	}
+	for _, b := range o.blocks.partialIn(r) {
+		o.idle.set(blockRun{b, b + 1}, inBase)
+	}
 	return o.idle.count[written] * overlayBlock
 }
 
@@ -141,7 +144,7 @@ func (o *Overlay) keepDiffering(read func(p []byte, off uint64) error, r blockRu
 	defer slab.Put(here)
 	defer slab.Put(there)
 	err := read(there, off)
-	if errors.Is(err, redoubt.ErrCorrupt) { // These blocks may be the only copy, and the others can still go.
+	if redoubt.IsLost(err) || errors.Is(err, redoubt.ErrCorrupt) { // These blocks may be the only copy, and the others can still go.
 		o.claim(redoubt.Extent{Off: off, Len: uint64(n)})
 		return nil
 	}
@@ -206,7 +209,7 @@ func (o *Overlay) appendOrdinary(log []byte) []byte {
 		o.mu.RUnlock()
 		log = appendPage(log, first, runs)
 	}
-	return log
+	return withPartial(log, o.partialBlocks())
 }
 
 // shortenLog replaces a log that is much longer than it need be. Scattered writes add 16 bytes each,

@@ -109,6 +109,7 @@ func TestReleasesUnderWritesAndCrashes(t *testing.T) {
 			r.check(r.want)
 		}
 	}
+	r.completePartial()
 	if r.releaseAll(); freed == 0 || r.o.bytesAt(written) != 0 {
 		t.Errorf("%d bytes were freed, and %d are left", freed, r.o.bytesAt(written))
 	}

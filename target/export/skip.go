@@ -69,6 +69,9 @@ func (o *Overlay) takeSkips() logBatch {
 			if p != written {
 				taken.runs = append(taken.runs, blockRun{r.first, end})
 			}
+			for _, b := range o.blocks.partialIn(blockRun{r.first, end}) { // Their missing sectors need the new base.
+				taken.runs = append(taken.runs, blockRun{b, b + 1})
+			}
 			r.first = end
 		}
 	}

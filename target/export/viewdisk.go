@@ -1,6 +1,8 @@
 package export
 
 import (
+	"context"
+
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/target/view"
 )
@@ -23,6 +25,10 @@ func diskOf(v *view.View, id redoubt.DiskID) viewDisk {
 }
 
 func (d viewDisk) ReadAt(p []byte, off uint64) error { return d.read(d.view.ReadAt, p, off) }
+
+func (d viewDisk) readContext(ctx context.Context, p []byte, off uint64) error {
+	return d.read(func(id redoubt.DiskID, p []byte, off uint64) error { return d.view.ReadContext(ctx, id, p, off) }, p, off)
+}
 
 func (d viewDisk) ReadThrough(p []byte, off uint64) error { return d.read(d.view.ReadThrough, p, off) }
 

@@ -13,6 +13,16 @@ type Fault struct {
 	Hint  string        `json:"hint,omitempty"`
 	Lost  bool          `json:"lost,omitempty"` // the node will not serve it
 	Full  bool          `json:"full,omitempty"` // its writes wait for free space
+
+	// Waiting is no fault of that node, so Text may be empty.
+	Waiting Waiting `json:"waiting,omitzero"`
+}
+
+// Waiting describes the requests of clients that wait for unreachable data.
+type Waiting struct {
+	Requests int    `json:"requests"`
+	Nodes    string `json:"nodes,omitempty"` // that do not respond or lack the keys, separated by commas
+	Cause    string `json:"cause,omitempty"` // if no node is known
 }
 
 // Faults are those of one node.

@@ -32,11 +32,8 @@ var ErrHeadLost = errors.New("no copy is left")
 func (s *Site) fetchHead(ctx context.Context, sr index.Series, sg *catalog.Segment) (*ship.Delta, error) {
 	var last error
 	answered := true // Every member has reported its copies as missing or damaged.
-	note := func(id redoubt.NodeID, err error) {
-		if n, ok := s.o.Catalog.Node(id); ok && n.State.Member() && !errors.Is(err, redoubt.ErrNotFound) && !segment.IsDamage(err) {
-			answered = false
-		}
-	}
+	note := func(id redoubt.NodeID, err error) { answered = answered && !s.mayHave(id, err) }
+	var startErr error // of the copy with which the delta begins
 	try := func(b []byte, err error) *ship.Delta {
 		if err == nil {
 			var d *ship.Delta
@@ -55,11 +52,14 @@ func (s *Site) fetchHead(ctx context.Context, sr index.Series, sg *catalog.Segme
 			note(n, last)
 		}
 	}
+	asked := make([]bool, len(sg.Nodes))
 	for _, wantUp := range []bool{true, false} {
 		for i, n := range sg.Nodes {
-			if n == s.o.Self || s.o.Peers.Answers(n) != wantUp || ctx.Err() != nil {
+			due := s.o.Peers.Answers(n) == wantUp || !wantUp && !asked[i] // It may have returned between the rounds.
+			if n == s.o.Self || !due || ctx.Err() != nil {
 				continue
 			}
+			asked[i] = true
 			if d := try(s.peerHead(ctx, sr, sg, i)); d != nil {
 				return d, nil
 			}
@@ -70,6 +70,7 @@ func (s *Site) fetchHead(ctx context.Context, sr index.Series, sg *catalog.Segme
 			if d := try(b, err); d != nil {
 				return d, nil
 			}
+			startErr = last
 		}
 	}
 	for i, n := range sg.Nodes {
@@ -87,7 +88,11 @@ func (s *Site) fetchHead(ctx context.Context, sr index.Series, sg *catalog.Segme
 	if answered && sg.Stored == 0 && ctx.Err() == nil && s.startIsLost(ctx, sr, sg) {
 		err, hint = fmt.Errorf("%w: %w", ErrHeadLost, err), "redoubt points marks the recovery points that lack data"
 	}
-	return nil, &redoubt.Error{Op: "read the table of writes of segment", Object: SegmentName(sr, sg.Ordinal), Err: err, Hint: hint}
+	cause := s.unreachable(sg, err)
+	if answered && ctx.Err() == nil && !redoubt.IsUnreachable(startErr) {
+		cause = s.lostIfCurrent(ctx, sr, sg, err)
+	}
+	return nil, &redoubt.Error{Op: "read the table of writes of segment", Object: SegmentName(sr, sg.Ordinal), Err: cause, Hint: hint}
 }
 
 // startIsLost reports whether the copy of the head with which the delta begins is lost for certain.

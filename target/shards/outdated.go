@@ -2,7 +2,6 @@ package shards
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
@@ -25,7 +24,7 @@ func (s *Site) Outdated(ctx context.Context, sr index.Series, sg *catalog.Segmen
 	}
 	changed := func() bool {
 		now, err := s.Segment(sr, sg.Ordinal)
-		return err == nil && (now.CRC != sg.CRC || now.Gone() != sg.Gone() || !slices.Equal(now.Nodes, sg.Nodes))
+		return err == nil && moved(sg, &now)
 	}
 	if changed() {
 		return true

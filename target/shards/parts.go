@@ -22,15 +22,20 @@ type salvageRequest struct {
 
 type gapsAnswer struct{ Gaps []redoubt.Extent }
 
-// combine returns a range of shard want from the good parts of all shards that avoid allows.
-func (s *Site) combine(ctx context.Context, sr index.Series, sg *catalog.Segment, want int, off, n uint32, avoid func(int) bool) ([]byte, error) {
+// combine returns a range of shard want from the good parts of all shards that avoid allows. hopeless
+// says that it would also fail if the shards were whole that it has not seen.
+func (s *Site) combine(ctx context.Context, sr index.Series, sg *catalog.Segment, want int, off, n uint32, avoid func(int) bool) (_ []byte, hopeless bool, _ error) {
 	enough := func(st *stripes) bool { return len(st.unrecoverable(want)) == 0 }
-	st := s.readStripes(ctx, sr, sg, readRequest{Off: off, N: n}, avoid, enough)
+	st, unseen := s.readStripes(ctx, sr, sg, readRequest{Off: off, N: n}, avoid, enough)
 	if gaps := st.unrecoverable(want); len(gaps) > 0 {
 		s.forgetLoss(sr, sg)
-		return nil, fmt.Errorf("the byte range %s of shard %d is intact in too few shards: %w", gaps[0], want, redoubt.ErrUnavailable)
+		for _, i := range unseen {
+			st.set(i, nil, nil)
+		}
+		return nil, !enough(st), fmt.Errorf("the byte range %s of shard %d is intact in too few shards: %w", gaps[0], want, redoubt.ErrUnavailable)
 	}
-	return st.fill(s.Coders, want)
+	data, err := st.fill(s.Coders, want)
+	return data, false, err
 }
 
 // Restore returns as much of shard want as the good parts of all shards allow; the rest is in its
@@ -41,7 +46,7 @@ func (s *Site) Restore(ctx context.Context, sr index.Series, sg *catalog.Segment
 		return nil, err
 	}
 	down := func(i int) bool { return !s.o.Peers.Answers(sg.Nodes[i]) }
-	st := s.readStripes(ctx, sr, sg, readRequest{N: sg.ShardSize, Repair: true}, down, func(*stripes) bool { return false })
+	st, _ := s.readStripes(ctx, sr, sg, readRequest{N: sg.ShardSize, Repair: true}, down, func(*stripes) bool { return false })
 	if len(st.lost(sg)) == 0 {
 		var enc []byte
 		for i := range int(sg.K) {
@@ -59,8 +64,9 @@ func (s *Site) Restore(ctx context.Context, sr index.Series, sg *catalog.Segment
 	return &segment.Shard{ID: ID(sr, sg, want), K: sg.K, M: sg.M, Size: sg.Size, Head: head.Encoded(), Data: data, Gaps: st.unrecoverable(want)}, err
 }
 
-// readStripes reads the good parts of a range from all nodes at once, until there are enough.
-func (s *Site) readStripes(ctx context.Context, sr index.Series, sg *catalog.Segment, r readRequest, avoid func(int) bool, enough func(*stripes) bool) *stripes {
+// readStripes reads the good parts of a range from all nodes at once, until there are enough. If there
+// are not, unseen lists the shards that may exist, but were avoided or could not be fetched.
+func (s *Site) readStripes(ctx context.Context, sr index.Series, sg *catalog.Segment, r readRequest, avoid func(int) bool, enough func(*stripes) bool) (_ *stripes, unseen []int) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	type answer struct {
@@ -73,6 +79,7 @@ func (s *Site) readStripes(ctx context.Context, sr index.Series, sg *catalog.Seg
 	answers, asked := make(chan answer, len(sg.Nodes)), 0
 	for i := range sg.Nodes {
 		if avoid != nil && avoid(i) {
+			unseen = append(unseen, i)
 			continue
 		}
 		asked++
@@ -84,9 +91,11 @@ func (s *Site) readStripes(ctx context.Context, sr index.Series, sg *catalog.Seg
 	for ; asked > 0 && !enough(st); asked-- {
 		if a := <-answers; a.err == nil {
 			st.set(a.i, a.data, a.gaps)
+		} else if s.mayHave(sg.Nodes[a.i], a.err) {
+			unseen = append(unseen, a.i)
 		}
 	}
-	return st
+	return st, unseen
 }
 
 // salvage returns a range of shard i with its gaps.

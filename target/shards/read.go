@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"syscall"
 
 	"github.com/redoubt-dr/redoubt"
@@ -12,7 +13,6 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/slab"
 	"github.com/redoubt-dr/redoubt/target/index"
 	"github.com/redoubt-dr/redoubt/target/peers"
-	"github.com/redoubt-dr/redoubt/target/segment"
 )
 
 // ReadShard returns a range of one shard, verified by the node that holds it.
@@ -51,7 +51,7 @@ func (s *Site) ReadForRepair(ctx context.Context, sr index.Series, sg *catalog.S
 // ReadRange returns bytes [off, off+n) of the encoded delta. They are a plain
 // range of one or two shards; what a node cannot give is computed from k other
 // shards. Shards for which avoid says so are not read; avoid may be nil. ErrUnavailable
-// if a byte is good neither in its own shard nor in k others.
+// if a byte is good neither in its own shard nor in k others, in a redoubt.UnreadableError.
 func (s *Site) ReadRange(ctx context.Context, sr index.Series, sg *catalog.Segment, off, n uint32, avoid func(shard int) bool) ([]byte, error) {
 	b, err := s.ReadPart(ctx, sr, sg, off, n, avoid)
 	return b.Data, err
@@ -69,9 +69,9 @@ func (s *Site) ReadPart(ctx context.Context, sr index.Series, sg *catalog.Segmen
 		part := min(end-off, sg.ShardSize-from)
 		b, err := s.readOrCompute(ctx, sr, sg, i, from, part, avoid)
 		if err != nil {
-			err = s.asUnavailable(sr, sg, err)
+			err.Err = s.asUnavailable(sr, sg, err.Err)
 			hint := "too few of the segment's shards can be read; start the nodes that are down"
-			if sg.Lost() {
+			if err.Lost || sg.Lost() && len(err.Nodes) == 0 {
 				hint = "this range is lost, because too few shards of it remain; redoubt points marks the recovery points that lack data"
 			}
 			return slab.Part{}, &redoubt.Error{Op: "read segment", Object: SegmentName(sr, sg.Ordinal), Err: err, Hint: readHint(err, hint)}
@@ -91,8 +91,8 @@ func (s *Site) ReadPart(ctx context.Context, sr index.Series, sg *catalog.Segmen
 
 // readOrCompute returns a range of shard i: from its node, from k other shards, or from the good
 // parts of all.
-func (s *Site) readOrCompute(ctx context.Context, sr index.Series, sg *catalog.Segment, i int, off, n uint32, avoid func(int) bool) (b slab.Part, err error) {
-	err = errAvoided
+func (s *Site) readOrCompute(ctx context.Context, sr index.Series, sg *catalog.Segment, i int, off, n uint32, avoid func(int) bool) (b slab.Part, _ *redoubt.UnreadableError) {
+	err := errAvoided
 	allowed := avoid == nil || !avoid(i)
 	if allowed && s.WorthAsking(sg, i) {
 		if b, err = s.readShard(ctx, sr, sg, i, off, n); err == nil {
@@ -109,12 +109,17 @@ func (s *Site) readOrCompute(ctx context.Context, sr index.Series, sg *catalog.S
 			return b, nil
 		}
 	}
-	if err = errors.Join(decodeErr, err); !segment.IsDamage(err) {
-		return slab.Part{}, err
+	err = errors.Join(decodeErr, err)
+	removed := slices.ContainsFunc(sg.Nodes, func(id redoubt.NodeID) bool { return !s.isMember(id) })
+	if !reportsLoss(err) && !removed {
+		return slab.Part{}, s.unreachable(sg, err)
 	}
-	data, combineErr := s.combine(ctx, sr, sg, i, off, n, avoid)
-	if combineErr != nil {
-		return slab.Part{}, errors.Join(combineErr, err)
+	data, hopeless, combineErr := s.combine(ctx, sr, sg, i, off, n, avoid)
+	switch {
+	case hopeless:
+		return slab.Part{}, s.lostIfCurrent(ctx, sr, sg, errors.Join(combineErr, err))
+	case combineErr != nil:
+		return slab.Part{}, s.unreachable(sg, errors.Join(combineErr, err))
 	}
 	return slab.Part{Data: data}, nil
 }

@@ -118,6 +118,9 @@ func (r *Reader) blockWithout(ctx context.Context, sr index.Series, sg *catalog.
 	r.o.Logger.Error("a stored block does not match its checksum; trying other shards", "segment", shards.SegmentName(sr, sg.Ordinal), "err", cause)
 	for i := range int(sg.K) + int(sg.M) {
 		b, err := r.o.Shards.ReadRange(ctx, sr, sg, ref.Off, ref.Len, func(j int) bool { return j == i })
+		if e, ok := errors.AsType[*redoubt.UnreadableError](err); ok && (len(e.Nodes) > 0 || ctx.Err() != nil) {
+			cause = &redoubt.UnreadableError{Nodes: e.Nodes, Err: cause} // The right shard may be on one of them.
+		}
 		if err != nil {
 			continue
 		}

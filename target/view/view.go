@@ -91,17 +91,35 @@ func (v *View) read(d redoubt.DiskID, e redoubt.Extent, fn func(ctx context.Cont
 	}
 	defer cancel()
 	if err := fn(ctx, disk); err != nil {
-		return &redoubt.Error{Op: "read recovery point " + v.pos.String() + " of disk", Object: disk.Name, Err: err}
+		return &redoubt.Error{Op: "read recovery point " + v.pos.String() + " of disk", Object: disk.Name, Err: classify(err)}
 	}
 	return nil
 }
 
+// classify decides between lost and unreachable where the shards have not. What they have supplied is
+// lost if it fails its checksum. Anything else, such as a time-out, says nothing about the data.
+func classify(err error) error {
+	if _, decided := errors.AsType[*redoubt.UnreadableError](err); decided || err == nil {
+		return err
+	}
+	return &redoubt.UnreadableError{Lost: errors.Is(err, redoubt.ErrCorrupt), Err: err}
+}
+
 // ReadAt fills p with the disk's bytes from off on. Every byte was verified
 // against the checksum that was made where it entered Redoubt; if that cannot
-// be done, it returns an error and p has no meaning.
+// be done, it returns an error and p has no meaning. See redoubt.IsLost
+// and redoubt.IsUnreachable. No read waits for a node to return.
 func (v *View) ReadAt(d redoubt.DiskID, p []byte, off uint64) error {
+	return v.ReadContext(context.Background(), d, p, off)
+}
+
+// ReadContext is like ReadAt, but also ends with caller.
+func (v *View) ReadContext(caller context.Context, d redoubt.DiskID, p []byte, off uint64) error {
 	e := redoubt.Extent{Off: off, Len: uint64(len(p))}
 	return v.read(d, e, func(ctx context.Context, disk redoubt.Disk) error {
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		defer context.AfterFunc(caller, cancel)()
 		sequential := v.prefetch(disk, e)
 		return v.retry(ctx, func() error { return v.readCached(ctx, d, p, off, sequential) })
 	})
@@ -176,8 +194,10 @@ func (v *View) fill(ctx context.Context, q *index.Piece, dst []byte, whole bool)
 		}
 	}
 	b, err := v.r.block(ctx, k)
-	if whole && partMayBeGood(err) && v.r.readPart(ctx, k, q, dst) == nil {
-		return nil
+	if whole && partMayBeGood(err) {
+		if err := v.r.readPart(ctx, k, q, dst); err == nil || redoubt.IsUnreachable(err) {
+			return err
+		}
 	}
 	if err != nil {
 		return err
@@ -202,5 +222,6 @@ func (v *View) NextData(d redoubt.DiskID, from uint64) (e redoubt.Extent, ok boo
 		return e, false, err
 	}
 	defer cancel()
-	return v.nextData(ctx, d, from, disk.Size, nextDataMax)
+	e, ok, err = v.nextData(ctx, d, from, disk.Size, nextDataMax)
+	return e, ok, classify(err)
 }

@@ -156,6 +156,7 @@ func (s *assessor) groupHealth(g *adminv1.Group, relays []*adminv1.Relay, more [
 	b, first := admin.Beside{WriterDown: s.peers.silentWriter(g.GetWriter())}, append(s.writerConflicts(g), s.simulated(id)...)
 	if g.GetRole() == states.RoleTarget {
 		first = append(s.target.suspicionReasons(id), first...)
+		first = append(s.waitingRequests(id), first...)
 		b.Unreadable, b.WayOut = s.unreadable(id)
 		more = slices.Concat(more, s.target.detectionReasons(id), s.waitingForHost(g), s.leftovers(id), s.noNewPoints(id), s.healing(id), s.unfit(id), s.lostRunner(id), missingStandby(g), s.weakStandby(id),
 			fromTroubles(s.target.Store.Clocks(id)), fromTroubles(s.target.Store.Share(id)), s.unreachable(id), s.target.Guests.GroupHealth(id))

@@ -100,6 +100,26 @@ func missingStandby(g *adminv1.Group) []health.Reason {
 	return []health.Reason{health.NoStandby.New(p.Node)}
 }
 
+// waitingRequests reports the clients of production, and of this node's test failovers, that wait for unreachable data.
+func (s *assessor) waitingRequests(id redoubt.GroupID) (reasons []health.Reason) {
+	g, _ := s.target.Node.Catalog().Group(id)
+	node, _ := states.Writer(g.Writer).Node()
+	if w := s.target.Exports.Fault(g).Waiting; w.Nodes != "" {
+		reasons = append(reasons, health.DataUnreachable.New(node, w.Nodes))
+	} else if w.Requests > 0 {
+		reasons = append(reasons, health.DataUnreachableWithCause.New(node, w.Cause))
+	}
+	for _, in := range s.target.Exports.Instances() {
+		if in.Group != id || in.Kind != export.KindTest {
+			continue
+		}
+		if w := s.target.Exports.Waiting(in); w.Requests > 0 {
+			reasons = append(reasons, health.TestDataUnreachable.For(id, in.ID, cmp.Or(w.Cause, "it is on "+w.Nodes)))
+		}
+	}
+	return reasons
+}
+
 // weakStandby warns of a standby that lacks writes, and of a node that slows the flushes down.
 func (s *assessor) weakStandby(id redoubt.GroupID) (reasons []health.Reason) {
 	c := s.target.Node.Catalog()

@@ -137,6 +137,15 @@ var (
 	WriterDownWithStandby = WriterDown.variant(Critical,
 		WriterDown.text,
 		"wait: the standby takes over within ten seconds, provided that the site has a quorum")
+	DataUnreachable = define("data-unreachable", Critical, "docs/guides/production.md",
+		"requests to the production disks on node {node} are waiting for data on {nodes}",
+		"start those nodes or restore the network to them (see redoubt node list); the requests then continue. If a node is gone for good, run redoubt node remove NODE --force")
+	DataUnreachableWithCause = DataUnreachable.variant(Critical,
+		"requests to the production disks on node {node} are waiting for data that cannot be read at present: {error}",
+		"check the nodes with redoubt node list; the requests continue when the data can be read")
+	TestDataUnreachable = DataUnreachable.variant(Warning,
+		"requests to test failover {test} are waiting for data that cannot be read at present: {cause}",
+		"check the nodes with redoubt node list, or end the test with redoubt failover cleanup {group}")
 	NoStandby = define("no-standby", Warning, "docs/guides/production.md",
 		"the production disks have no standby, so flushes are slow, and no node takes over if {node} fails",
 		"check that the other nodes are running and have free space; the log of {node} has the cause")
