@@ -30,7 +30,8 @@ type Runner struct {
 type Outcome struct {
 	Seed    uint64
 	Steps   []string
-	Kind    string // of the failure; empty if the run passed
+	Counted []string // what has happened that not every run achieves
+	Kind    string   // of the failure; empty if the run passed
 	Message string
 	CPU     time.Duration
 	Log     string // what the daemons logged and the commands printed
@@ -93,6 +94,8 @@ func parseReport(stdout, stderr string, exit error) (o Outcome) {
 	for line := range strings.Lines(report) {
 		if step, ok := strings.CutPrefix(line, stepPrefix); ok {
 			o.Steps = append(o.Steps, strings.TrimSpace(step))
+		} else if what, ok := strings.CutPrefix(line, countPrefix); ok {
+			o.Counted = append(o.Counted, strings.TrimSpace(what))
 		}
 	}
 	switch {

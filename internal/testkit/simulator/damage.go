@@ -215,7 +215,7 @@ func (s *site) corruptProduction(name string, place int) {
 			continue
 		}
 		d := h.group.Disks[i]
-		path := h.path("data", "exports", group, fmt.Sprint("epoch-", h.group.Head.GetEpoch()), fmt.Sprintf("disk-%d.data", d.GetId()))
+		path := overlayFile(h, d)
 		off := int64(place) * placeSize % int64(d.GetSize())
 		s.makeRoom(h)
 		var versions [2][]byte

@@ -47,6 +47,7 @@ var themes = []theme{
 	{"clients", true, []move{
 		{6, "", "write DISK PLACE PLACE2"},
 		{2, "", "trim|zero DISK PLACE"},
+		{3, "", "write DISK PLACE; sectors write|write|trim|zero DISK PLACE 0|1|4|7 1|1|2|7"},
 		{3, "", "wait 100ms|1s|5s"},
 		{3, "Protected", "redoubt s1 bookmark g NAME"},
 		{5, "Protected", "add-disk logs"},
@@ -171,6 +172,14 @@ var themes = []theme{
 		{2, "Protected Paused", "cut s1 all; burst 20"},
 		{4, "FailedOver", "redoubt s1 group set g journal.max=4MiB; burst 4; interrupt COUNT crash s1; redoubt NODE reverse g --wait; start s1"},
 		{1, "", "redoubt r1 relay remove s1/g"},
+	}},
+	{"outages", false, []move{
+		{4, atSecondary, "outage PAUSE local|released|unhydrated"},
+		{4, atSecondary, "redoubt NODE policy put site.yaml; outage PAUSE skipped"},
+		{2, atSecondary, "redoubt NODE policy put node.yaml; outage PAUSE released|unhydrated"},
+		{4, "Protected", "add-disk large; wait 3s; crash s1; redoubt NODE failover unplanned g; outage PAUSE released|unhydrated"},
+		{2, "Protected", "add-disk large; wait 3s; redoubt NODE failover planned g; outage PAUSE released|unhydrated"},
+		{2, "", "cut all all; write DISK PLACE; wait PAUSE; heal"},
 	}},
 	{"slow link", false, []move{
 		{20, "", "redoubt s1 group set g link.limit=32KiB; noise"},
@@ -311,6 +320,7 @@ var placeholders = map[string]func(*site) string{
 	"RANK":   func(s *site) string { return fmt.Sprint(s.rand.IntN(1 << s.rand.IntN(4))) },
 	"PART":   func(s *site) string { return pick(s, recordParts) },
 	"PART2":  func(s *site) string { return pick(s, recordParts) },
+	"PAUSE":  func(s *site) string { return pick(s, []string{"2s", "5s", "8s", "12s", "20s", "45s"}) },
 	"POINT":  (*site).drawPoint,
 	"BRANCH": (*site).drawBranch,
 

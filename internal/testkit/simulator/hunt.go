@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -32,6 +33,7 @@ func (h *Hunt) Run(ctx context.Context) (failures []Outcome, err error) {
 	var mu sync.Mutex
 	var runs, steps int
 	var cpu time.Duration
+	counts := map[string]int{}
 	began, next := time.Now(), h.FirstSeed
 	takeSeed := func() (seed uint64, ok bool) {
 		mu.Lock()
@@ -53,6 +55,9 @@ func (h *Hunt) Run(ctx context.Context) (failures []Outcome, err error) {
 				}
 				mu.Lock()
 				runs, steps, cpu = runs+1, steps+len(o.Steps), cpu+o.CPU
+				for _, what := range o.Counted {
+					counts[what]++
+				}
 				if other.Kind != "" {
 					err = other.Save(h.Folder)
 					h.printf("IGNORED, because it fails with the fix too: %v\n", other)
@@ -72,6 +77,9 @@ func (h *Hunt) Run(ctx context.Context) (failures []Outcome, err error) {
 		return failures, err
 	}
 	h.printf("%d runs from seed %d, %d steps, %s of CPU, %d failures\n", runs, h.FirstSeed, steps, cpu.Round(time.Second), len(failures))
+	for _, what := range slices.Sorted(maps.Keys(counts)) {
+		h.printf("%s: %d\n", what, counts[what])
+	}
 	if h.noMounts.Load() {
 		h.printf("full disks were not simulated: this user cannot mount a tmpfs in a user namespace\n")
 	}

@@ -101,7 +101,9 @@ func (s *site) addDisk(name string) {
 	if g := s.refresh(s.source()); g == nil || hasDisk(g, name) {
 		return
 	}
-	if s.diskSize(name) == 0 {
+	if s.diskSize(name) == 0 && name == largeDisk {
+		s.newImage(name, largeSize, 3)
+	} else if s.diskSize(name) == 0 {
 		s.newImage(name, 2*mib, 3) // a smaller disk is never cleared before its copy
 	}
 	s.addToGroup(name)

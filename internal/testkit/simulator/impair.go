@@ -92,8 +92,7 @@ func (s *site) injectFault(h *host, nodes roles, fault string) {
 // arrangeRoles ends the faults of the nodes, and restarts the leader or moves production until the node
 // in the role has the rank: leader, follower or any. It returns nil if the site does not become sound.
 func (s *site) arrangeRoles(role, rank string) roles {
-	damaged := s.victim != nil || s.bitsFlipped || s.model.secondaryRestored || s.model.corruptProduction
-	if damaged || s.size < 3 || s.servingNode() == nil {
+	if s.nodesDamaged() || s.size < 3 || s.servingNode() == nil {
 		return nil
 	}
 	s.interruption = nil
@@ -112,6 +111,11 @@ func (s *site) arrangeRoles(role, rank string) roles {
 		}
 	}
 	return nil
+}
+
+// nodesDamaged reports whether a mishap has changed the files of a node.
+func (s *site) nodesDamaged() bool {
+	return s.victim != nil || s.bitsFlipped || s.model.secondaryRestored || s.model.corruptProduction
 }
 
 func (s *site) awaitSoundSite() roles {

@@ -44,7 +44,7 @@ type model struct {
 	// secondaryRestored allows two writers, if both sites say so.
 	secondaryRestored bool
 
-	owed     map[stamp]write    // acknowledged, and neither overwritten nor given up
+	owed     map[stamp]write    // acknowledged and not given up, until their first sector is overwritten
 	promises map[string]promise // by locked point
 
 	replicaChanged bool // another program wrote to the VM's disks while production was elsewhere
@@ -101,8 +101,12 @@ func (m *model) newest(wanted func(*history) bool) *history {
 func (m *model) wrote(h *history, w write, acknowledged bool) {
 	var next []content
 	for _, c := range h.now {
-		delete(m.owed, c[w.disk][w.off])
-		next = append(next, c.with(w.disk, w.off, w.stamp))
+		for off := w.off; off < w.off+w.size(); off += sectorSize {
+			if old := c[w.disk][off]; m.owed[old].off == off {
+				delete(m.owed, old)
+			}
+		}
+		next = append(next, c.with(w.disk, w.off, w.size(), w.stamp))
 	}
 	m.seen = append(m.seen, next...)
 	h.recent = append(h.recent, next...)

@@ -2,6 +2,7 @@ package simulator
 
 import (
 	"context"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -78,11 +79,11 @@ func (s *site) servingNode() (node *host) {
 	return node
 }
 
-// connect returns a client of the first disk of h that stays connected until hangUp, or nil.
-func (s *site) connect(h *host) (c *oracle.Client, hangUp func()) {
-	port, d := s.net.Attach(clientHost), h.group.Disks[0]
+// connect returns a client of a disk on a node's socket that stays connected until hangUp, or nil.
+func (s *site) connect(h *host, d *adminv1.Disk) (c *oracle.Client, hangUp func()) {
+	port := s.net.Attach(clientHost)
 	defer time.AfterFunc(writeTimeout, port.Close).Stop()
-	conn, err := port.Dial(context.Background(), d.GetSocket())
+	conn, err := port.Dial(context.Background(), h.path("run", "export", filepath.Base(d.GetSocket())))
 	if err == nil {
 		c, err = oracle.Open(context.Background(), conn, strings.TrimSuffix(d.GetExport(), "@"))
 	}
@@ -107,9 +108,9 @@ func (s *site) loseServingNode(how string, place int) {
 		return
 	}
 	name, standby := old.group.Disks[0].GetName(), s.host(old.group.Production.Standby)
-	reader, closeReader := s.connect(old)
+	reader, closeReader := s.connect(old, old.group.Disks[0])
 	defer closeReader()
-	writer, closeWriter := s.connect(old)
+	writer, closeWriter := s.connect(old, old.group.Disks[0])
 	defer closeWriter()
 	if reader == nil || writer == nil || standby == nil || !s.write("write", name, place) {
 		return

@@ -30,6 +30,7 @@ type job struct {
 // step before it takes it, so that the list is complete even after a panic.
 const (
 	stepPrefix    = "step: "
+	countPrefix   = "count: "   // TEXT: something has happened that a hunt counts
 	failurePrefix = "failure: " // KIND: TEXT, to the end of the output
 	passedLine    = "passed"
 	noMountsLine  = "cannot mount"

@@ -57,7 +57,7 @@ func TestModelKnowsTheContentOfAPosition(t *testing.T) {
 	m.served(sourceName, at(5), before)
 	w := write{stamp: m.newStamp(), disk: "data"}
 	m.wrote(m.current(sourceName), w, true)
-	after := before.with("data", 0, w.stamp)
+	after := before.with("data", 0, blockSize, w.stamp)
 	m.served(sourceName, at(7), after)
 	for _, c := range []struct {
 		lsn           uint64
@@ -72,8 +72,39 @@ func TestModelKnowsTheContentOfAPosition(t *testing.T) {
 	if !before.matches(after, m.doubt) {
 		t.Error("a write from before an image was changed is still demanded")
 	}
-	if before.matches(after.with("data", 0, m.newStamp()), m.doubt) {
+	if before.matches(after.with("data", 0, blockSize, m.newStamp()), m.doubt) {
 		t.Error("a write from after an image was changed is not demanded")
+	}
+}
+
+func TestModelIsExactToTheSector(t *testing.T) {
+	read := func(block []byte) content {
+		c := content{"data": disk{}}
+		c["data"].add(0, block)
+		return c
+	}
+	m := newModel()
+	m.served(sourceName, &adminv1.Position{Epoch: 1}, content{"data": disk{}})
+	whole := write{stamp: m.newStamp(), disk: "data"}
+	part := write{stamp: m.newStamp(), disk: "data", off: 3 * sectorSize, part: 2 * sectorSize}
+	m.wrote(m.current(sourceName), whole, true)
+	m.wrote(m.current(sourceName), part, true)
+	if len(m.owed) != 2 {
+		t.Errorf("the writes that must survive are %v, want both", m.owed)
+	}
+	block := whole.stamp.block()
+	copy(block[part.off:], part.stamp.data(part.part))
+	want := m.current(sourceName).now
+	if got := read(block); !got.matchesAny(want, 0) || got.String() != "data{0:1,1,1,2,2,1,1,1}" {
+		t.Errorf("read %v, want %v", got, want)
+	}
+	for off := 0; off < blockSize; off += sectorSize {
+		cleared, flipped := slices.Clone(block), slices.Clone(block)
+		clear(cleared[off:][:sectorSize])
+		flipped[off+sectorSize-1] ^= 1
+		if read(cleared).matchesAny(want, 0) || read(flipped).matchesAny(want, 0) {
+			t.Errorf("a wrong sector at offset %d goes unnoticed", off)
+		}
 	}
 }
 

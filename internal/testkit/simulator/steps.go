@@ -33,6 +33,8 @@ func (s *site) do(words []string) {
 		for _, place := range args[1:] {
 			s.write(verb, args[0], number(place))
 		}
+	case "sectors": // write|trim|zero DISK PLACE FIRST COUNT
+		s.writeSectors(args[0], args[1], number(args[2]), number(args[3]), number(args[4]))
 	case "rewrite-sector": // DISK PLACE
 		s.rewriteSector(args[0], number(args[1]))
 	case "burst": // MIB
@@ -99,6 +101,8 @@ func (s *site) do(words []string) {
 		s.loseServingNode(args[0], number(args[1]))
 	case "impair": // serving|standby|third leader|follower|any FAULT DURATION|never
 		s.impair(args[0], args[1], args[2], args[3])
+	case "outage": // DURATION local|skipped|released|unhydrated
+		s.outage(duration(args[0]), args[1])
 	case "resend-same-data":
 		s.resendSameData()
 	case "heal":

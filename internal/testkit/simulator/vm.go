@@ -65,7 +65,7 @@ func (s *site) withVMTails(contents []content) []content {
 				continue
 			}
 			for i, c := range contents {
-				contents[i] = c.with(d.GetName(), off, st)
+				contents[i] = c.with(d.GetName(), off, sectorSize, st)
 			}
 		}
 	}

@@ -1,6 +1,7 @@
 package simulator
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -8,16 +9,19 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/testkit/oracle"
 )
 
-// write is one block that a client wrote, or cleared if the stamp is zeros.
+// write is one block or some of its sectors that a client wrote, or cleared if the stamp is zeros.
 type write struct {
 	stamp stamp
 	disk  string
 	off   uint64
+	part  uint64 // its length, unless that is a block
 	host  *host
 	epoch uint64
 
 	outside bool // another program made it, in the file at the image's path
 }
+
+func (w write) size() uint64 { return cmp.Or(w.part, blockSize) }
 
 // write sends one request to every host that serves production. verb is write, trim or zero.
 func (s *site) write(verb, name string, place int) (acknowledged bool) {
@@ -26,7 +30,20 @@ func (s *site) write(verb, name string, place int) (acknowledged bool) {
 
 // writeStamp is like write, but next chooses the data for each host.
 func (s *site) writeStamp(verb, name string, place int, next func() stamp) (acknowledged bool) {
-	acknowledged = s.vm != nil && s.guestWrite(verb, name, place, false)
+	inVM := s.vm != nil && s.guestWrite(verb, name, place, false)
+	return s.send(verb, write{disk: name, off: uint64(place) * placeSize}, next) || inVM
+}
+
+// writeSectors is like write, for count sectors of the place's block. It leaves out a captured VM,
+// whose cuts have whole blocks.
+func (s *site) writeSectors(verb, name string, place, first, count int) {
+	count = min(count, blockSize/sectorSize-first)
+	s.send(verb, write{disk: name, off: uint64(place*placeSize + first*sectorSize), part: uint64(count * sectorSize)}, s.model.newStamp)
+}
+
+// send makes the request for a range at every host that serves production over NBD.
+func (s *site) send(verb string, where write, next func() stamp) (acknowledged bool) {
+	name := where.disk
 	for _, h := range s.writers() {
 		if s.hasVM(h) || !s.checkServed(h) {
 			continue
@@ -36,21 +53,21 @@ func (s *site) writeStamp(verb, name string, place int, next func() stamp) (ackn
 			continue
 		}
 		d := h.group.Disks[i]
-		w := write{disk: name, off: uint64(place) * placeSize % d.GetSize(), host: h, epoch: h.group.Head.GetEpoch()}
+		w := write{disk: name, off: where.off % d.GetSize(), part: where.part, host: h, epoch: h.group.Head.GetEpoch()}
 		if verb == "write" {
 			w.stamp = next()
 		}
 		err := s.withDisk(h, d, func(c *oracle.Client) error {
 			switch verb {
 			case "zero":
-				return c.Zero(w.off, blockSize, true)
+				return c.Zero(w.off, uint32(w.size()), true)
 			case "trim":
-				if err := c.Trim(w.off, blockSize); err != nil {
+				if err := c.Trim(w.off, uint32(w.size())); err != nil {
 					return err
 				}
 				return c.Flush()
 			}
-			return c.Write(w.stamp.block(), w.off, true)
+			return c.Write(w.stamp.data(w.size()), w.off, true)
 		})
 		s.logf("%s at %s: %s place %d, stamp %d, error %v", verb, h.name, name, w.off/placeSize, w.stamp, err)
 		s.model.wrote(s.writtenTo(h), w, err == nil)
@@ -101,7 +118,7 @@ func (s *site) burst(megabytes int) {
 	}
 }
 
-// noiseTag begins each block of noise. The model does not tell noise from zeros.
+// noiseTag begins each sector of noise. The model does not tell noise from zeros.
 const noiseTag = "noise..."
 
 // writeNoise fills the range after the first place with random data. All other data compresses so
@@ -122,7 +139,7 @@ func (s *site) noise(mask byte) []byte {
 	for i := range noise {
 		noise[i] = byte(s.rand.Uint32()) & mask
 	}
-	for off := 0; off < len(noise); off += blockSize {
+	for off := 0; off < len(noise); off += sectorSize {
 		copy(noise[off:], noiseTag)
 	}
 	return noise
