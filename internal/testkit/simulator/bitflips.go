@@ -113,14 +113,18 @@ func (s *site) compact() {
 // the object, beginning with the largest. targets is pairs of a node and one of recordParts.
 //
 // If the other shards can make up for the damage, the site must repair it by itself. Otherwise the
-// step needs a source that still has the disks, so that the operator can get the data back.
-func (s *site) damageHistory(pack bool, rank int, targets []string) {
+// step needs a source that still has the disks, so that the operator can get the data back. With
+// hostAway, that source is stopped first, so that it does not send the data again by itself.
+func (s *site) damageHistory(pack bool, rank int, targets []string, hostAway bool) {
 	s.lastOutput = ""
 	hostIntact := s.protected() != nil && s.model.doubt == 0
 	nodes := s.named("secondary")
 	unsound := func(h *host) bool { return !fullyRedundant(s.refresh(h)) }
 	if s.victim != nil || s.model.secondaryRestored || len(s.smallNodes()) > 0 || slices.ContainsFunc(nodes, unsound) {
 		return
+	}
+	if hostAway {
+		s.stop(s.source())
 	}
 	earlierLoss := nodes[0].group.GetRedundancy().GetAcceptedSegments() > 0 // The same object may be hit again.
 	s.stop(nodes...)                                                        // Their caches would hide the damage.

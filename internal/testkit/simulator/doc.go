@@ -12,7 +12,8 @@
 //     step, and losses.go looks for every acknowledged write at the end.
 //   - vm.go and tenant.go give a quarter of the runs a VM that is captured by snapshots.
 //   - production.go checks moves and takeovers between the nodes, and outage.go a pause of the whole network.
-//   - fullsite.go fills the nodes with history, and bitflips.go damages that history.
+//   - fullsite.go fills the nodes with history, bitflips.go damages that history, and
+//     lostdata.go writes into what it has lost.
 //   - recover.go ends each run: it follows the manual back to Protected.
 //   - run.go is one run, in a process of its own. hunt.go starts many, and shrinks a failure.
 //   - broken.go disables fixes, to show that the simulator finds what they fixed.

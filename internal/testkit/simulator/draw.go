@@ -209,6 +209,7 @@ var themes = []theme{
 		{3, "Protected", "compact; damage-history pack RANK NODE PART; recover"},
 		{3, "Protected", "compact; damage-history pack RANK t1 PART t1|t2|t2|t3 PART2; rescue-partial; recover"},
 		{2, "Protected", "noise; damage-history segment RANK t1 PART t2|t3 PART2; rescue-partial; recover"},
+		{2, "Protected", "write-into-lost-data NODE running|restarted; recover"},
 		{2, "", "damage-history pack|segment RANK t1 PART t2|t3 PART2"},
 	}},
 	{"source restored", false, []move{

@@ -249,7 +249,7 @@ func (o *outageClients) run(serving *host, length time.Duration) error {
 	if err := clients[0].Flush(); err != nil {
 		return err
 	}
-	if err := o.check(clients[0], 0, uint64(len(o.want))); err != nil {
+	if err := checkRead(clients[0], o.want, 0, uint64(len(o.want))); err != nil {
 		return err
 	}
 	if now := s.servingNode(); now == nil || now.group.GetError() != "" {
@@ -284,7 +284,7 @@ func (o *outageClients) write(c *oracle.Client, random *rand.Rand) (err error) {
 	case 0:
 		return c.Flush()
 	case 1:
-		return o.check(c, place, blockSize)
+		return checkRead(c, o.want, place, blockSize)
 	}
 	return nil
 }
@@ -292,18 +292,18 @@ func (o *outageClients) write(c *oracle.Client, random *rand.Rand) (err error) {
 // read checks some sectors of the place at an offset.
 func (o *outageClients) read(c *oracle.Client, place uint64, random *rand.Rand) error {
 	n := uint64(sectorSize) << random.IntN(8)
-	return o.check(c, place+random.Uint64N((placeSize-n)/sectorSize)*sectorSize, n)
+	return checkRead(c, o.want, place+random.Uint64N((placeSize-n)/sectorSize)*sectorSize, n)
 }
 
-// check returns the error of a read, and fails if that has the wrong data.
-func (o *outageClients) check(c *oracle.Client, off, n uint64) error {
+// checkRead returns the error of a read, and fails if its data is not that of the image.
+func checkRead(c *oracle.Client, image []byte, off, n uint64) error {
 	got := make([]byte, n)
 	if _, err := c.ReadAt(got, int64(off)); err != nil {
 		return err
 	}
 	for sector := range slices.Chunk(got, sectorSize) {
-		if want := o.want[off:][:sectorSize]; !bytes.Equal(sector, want) {
-			fail("wrong production", "the sector at offset %d of %s begins with %q\nbut its clients wrote %q", off, o.disk.GetName(), sector[:16], want[:16])
+		if want := image[off:][:sectorSize]; !bytes.Equal(sector, want) {
+			fail("wrong production", "the sector at offset %d begins with %q\nbut its clients wrote %q", off, sector[:16], want[:16])
 		}
 		off += sectorSize
 	}

@@ -149,7 +149,9 @@ func (s *site) do(words []string) {
 	case "compact":
 		s.compact()
 	case "damage-history": // pack|segment RANK NODE PART [NODE PART]
-		s.damageHistory(args[0] == "pack", number(args[1]), args[2:])
+		s.damageHistory(args[0] == "pack", number(args[1]), args[2:], false)
+	case "write-into-lost-data": // NODE running|restarted
+		s.writeIntoLostData(args[0], args[1] == "restarted")
 	case "rescue-partial":
 		s.rescuePartial()
 	case "damage-backlog": // PLACE running|crashed|silent
