@@ -39,7 +39,7 @@ const (
 // because they were skipped, released or unhydrated. It then looks at the overlay's file to see whether they are.
 //
 // It leaves "survived with BLOCKS blocks" as the last output, with what it saw, unless it did nothing
-// because the site was not sound.
+// because the site was not sound. "after waiting for data" follows if health reported that.
 func (s *site) outage(length time.Duration, blocks string) {
 	s.lastOutput = ""
 	node := s.awaitQuietProduction()
@@ -60,6 +60,10 @@ func (s *site) outage(length time.Duration, blocks string) {
 		fail("outage not survived", "the network was off for %v, with %s blocks, and then: %v\n%s", length, blocks, err, s.describe())
 	}
 	s.lastOutput = "survived with " + blocks + " blocks"
+	if o.reported {
+		s.lastOutput += " after waiting for data"
+		fmt.Println(countPrefix + "outages in which requests waited for data")
+	}
 }
 
 // awaitQuietProduction ends the faults of the nodes. It returns the serving node once all nodes work, all
@@ -134,6 +138,8 @@ type outageClients struct {
 	site *site
 	disk *adminv1.Disk
 	want []byte
+
+	reported bool // at the end of the outage, the serving node reported requests that wait for data
 
 	// The model takes all writes for those of the node that served the disks at first. A move changes no content.
 	history *history
@@ -224,7 +230,6 @@ func (o *outageClients) run(serving *host, length time.Duration) error {
 		}
 	}
 	s.do([]string{"cut", "all", "all"})
-	time.AfterFunc(length, s.net.Heal)
 	began := time.Now()
 	var wg sync.WaitGroup
 	for i, c := range clients {
@@ -242,6 +247,9 @@ func (o *outageClients) run(serving *host, length time.Duration) error {
 			}
 		})
 	}
+	time.Sleep(length)
+	o.reported = s.reportsWaiting(serving)
+	s.net.Heal()
 	wg.Wait()
 	if err := errors.Join(errs...); err != nil {
 		return err
@@ -254,8 +262,17 @@ func (o *outageClients) run(serving *host, length time.Duration) error {
 	}
 	if now := s.servingNode(); now == nil || now.group.GetError() != "" {
 		return errors.New("the group has failed")
+	} else if s.reportsWaiting(now) {
+		return errors.New("health still reports waiting requests")
 	}
 	return nil
+}
+
+func (s *site) reportsWaiting(h *host) bool {
+	reasons, _ := s.allReasons(h)
+	return slices.ContainsFunc(reasons, func(r *adminv1.HealthReason) bool {
+		return r.GetCode() == "data-unreachable" && r.GetReportedBy() == ""
+	})
 }
 
 // drawPlace returns the offset of an even or an odd place.
