@@ -92,7 +92,7 @@ func (n *Node) mayRemove(ctx context.Context, id redoubt.NodeID, force, loseBran
 	return tooFewShards(id, lost, hint)
 }
 
-// mayAbandonSegments refuses a forced removal of a node that runs, or one that would lose more
+// mayAbandonSegments refuses a forced removal of a running node, or a removal that loses more segments
 // because other nodes are down.
 func (n *Node) mayAbandonSegments(ctx context.Context, id redoubt.NodeID) error {
 	if err := n.keepsMajority(ctx, opRemoveNode, id); err != nil {

@@ -33,7 +33,7 @@ func (n *Node) Propose(ctx context.Context, cmd catalog.Command) (any, error) {
 			return nil, fail("submit the catalog command", catalog.Name(cmd), err, "")
 		}
 	}
-	if err := n.requireCommandSet(ctx, catalog.CommandSet(cmd)); err != nil {
+	if err := n.RequireSupport(ctx, cmd); err != nil {
 		return nil, fail("submit the catalog command", catalog.Name(cmd), err, "upgrade all secondary nodes, and start or remove the nodes that are down")
 	}
 	serial, floor, err := n.session.begin(ctx)

@@ -24,14 +24,17 @@ func recordedCommandSet(c *catalog.Catalog) int {
 	return set
 }
 
-// requireCommandSet fails unless all members have the command set.
-func (n *Node) requireCommandSet(ctx context.Context, set int) error {
+// requireCommandSet fails unless all members have the command set, apart from those in except.
+func (n *Node) requireCommandSet(ctx context.Context, set int, except ...redoubt.NodeID) error {
 	if set == 0 || recordedCommandSet(n.catalog) >= set {
 		return nil
 	}
 	addrs, err := n.otherMembers()
 	if err != nil {
 		return err
+	}
+	for _, id := range except {
+		delete(addrs, id)
 	}
 	for id, addr := range addrs {
 		g, err := n.greet(ctx, netmux.At(id, addr))
@@ -67,8 +70,12 @@ func (n *Node) RequireUpgrade(ctx context.Context) error {
 	return n.requireCommandSet(ctx, captureCommandSet)
 }
 
-// RequireSupport returns an error unless all members know the command.
+// RequireSupport returns an error unless all members know the command. A dead node need not know the
+// command that removes it.
 func (n *Node) RequireSupport(ctx context.Context, cmd catalog.Command) error {
+	if removal, ok := cmd.(catalog.AbandonSegments); ok {
+		return n.requireCommandSet(ctx, catalog.CommandSet(cmd), removal.ID)
+	}
 	return n.requireCommandSet(ctx, catalog.CommandSet(cmd))
 }
 

@@ -22,6 +22,10 @@ func TestNewCommandsWaitForAllNodes(t *testing.T) {
 	away := s.follower()
 	away.kill()
 	propose(redoubt.ErrUnavailable)
+	// A node that died before the upgrade must not prevent its own removal.
+	if err := s.leader().node.RequireSupport(t.Context(), catalog.AbandonSegments{ID: away.id}); err != nil {
+		t.Error(err)
+	}
 	away.start()
 	s.eventually(func() bool {
 		n := s.leader().node

@@ -19,12 +19,14 @@ func nodeRemoveCommand(a *app) *cobra.Command {
 whose shards are rebuilt on the other nodes. The name of a removed node can never be used again.
 A dead node that served failed-over disks may have the only copy of their last writes, so its removal also needs --accept-loss.
 That flag also gives up the recovery points on branches that cannot be read without the node, even if they are locked.
-If other nodes have damaged or missing shards too, some segments cannot be rebuilt. The refusal counts them, and --lose-segments gives them up.`,
+If other nodes have damaged or missing shards too, some segments cannot be rebuilt. The refusal counts them, and --lose-segments gives them up.
+A retention lock prevents that, except on branches.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
-			for _, flag := range []string{"accept-loss", "lose-segments"} {
-				if (acceptLoss || loseSegments > 0) && c.Flags().Changed(flag) && !force {
-					return usage(c, "add --force to remove a dead node", "--%s needs --force", flag)
-				}
+			if acceptLoss && !force {
+				return usage(c, "add --force to remove a dead node", "--accept-loss needs --force")
+			}
+			if loseSegments > 0 && !force {
+				return usage(c, "add --force to remove a dead node", "--lose-segments needs --force")
 			}
 			r, err := ask(c.Context(), a, (*admin.Client).RemoveNode, &adminv1.RemoveNodeRequest{Name: args[0], Force: force, AcceptLoss: acceptLoss, LoseSegments: loseSegments})
 			if err != nil {
