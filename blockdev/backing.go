@@ -30,11 +30,11 @@ type quickReader interface {
 	TryReadAt(p []byte, off uint64) bool
 }
 
-// remoteReader is a Backing that reads some of its content from other computers. See remote.go.
+// remoteReader is a Backing that reads some of its content from other nodes. See remote.go.
 type remoteReader interface {
-	// IsRemote reports whether reading e may need another computer.
+	// IsRemote reports whether reading e may need another node.
 	IsRemote(e redoubt.Extent) bool
-	// ReadLocal fills the parts of p that need no other computer. Unless that is all, it returns a
+	// ReadLocal fills the parts of p that need no other node. Unless that is all, it returns a
 	// function that fills the others, as they were during ReadLocal or later. If that function reports
 	// stale, the read must start again.
 	ReadLocal(p []byte, off uint64) (fetch func(context.Context) (stale bool, err error), err error)

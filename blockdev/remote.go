@@ -14,11 +14,11 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
-// A read from other computers can take seconds, and is repeated for as long as its data is unreachable.
+// A read from other nodes can take seconds, and is repeated for as long as its data is unreachable.
 // It must hold up nothing else meanwhile:
 //
 //   - It runs outside the disk's gate, so the applier does not wait for it. That is safe because the
-//     applier changes only what is on this computer.
+//     applier changes only what is on this node.
 //   - It has a goroutine of its own, and does not count against the connection's other slow reads.
 //     Between two attempts it holds no buffer.
 //   - When the disks move, it is interrupted, and the request goes to the next server. When the client
@@ -32,14 +32,14 @@ const (
 	maxRemoteReads = 256
 	// spareRemoteRead is the longest remote read that gets a buffer when the server's budget has none.
 	spareRemoteRead = 2 << 20
-	// slowRemoteRead is the age at which a request counts as waiting, even if no attempt has failed yet.
+	// slowRemoteRead is the age at which a request counts as waiting, if an attempt has failed.
 	slowRemoteRead = 4 * time.Second
 )
 
 // errUnanswered means that a READ has got no reply, and must be tried again, here or by another server.
 var errUnanswered = errors.New("the read has not been answered")
 
-// isRemote reports whether reading e may need another computer.
+// isRemote reports whether reading e may need another node.
 func (d *disk) isRemote(e redoubt.Extent) bool {
 	if d.remote == nil || !d.remote.IsRemote(e) {
 		return false
@@ -57,7 +57,7 @@ func (d *disk) isRemote(e redoubt.Extent) bool {
 	return slices.ContainsFunc(gaps, d.remote.IsRemote)
 }
 
-// readLocal fills the parts of p that this computer has, and returns the functions that fill the others.
+// readLocal fills the parts of p that this node has, and returns the functions that fill the others.
 func (d *disk) readLocal(p []byte, off uint64) (fetches []func(context.Context) (bool, error), err error) {
 	_, err = d.readVia(p, off, true, func(p []byte, off uint64) (bool, error) {
 		fetch, err := d.remote.ReadLocal(p, off)
@@ -83,7 +83,7 @@ func (d *disk) readRemote(ctx context.Context, p []byte, off uint64) error {
 	}
 }
 
-// remoteReads is the state of a connection's reads from other computers.
+// remoteReads is the state of a connection's reads from other nodes.
 type remoteReads struct {
 	ctx    context.Context // interrupts them
 	cancel context.CancelFunc
@@ -91,6 +91,7 @@ type remoteReads struct {
 
 	outstanding *semaphore.Weighted // requests
 	attempts    *semaphore.Weighted // bytes
+	retries     *semaphore.Weighted // the part of attempts that repeated ones may take, so that new requests get their turn
 	spare       sync.Mutex          // held by the one read whose buffer is beyond the server's budget
 
 	mu         sync.Mutex
@@ -101,10 +102,11 @@ func (c *conn) startRemoteReads() (stop func()) {
 	r := &c.remote
 	r.ctx, r.cancel = context.WithCancel(c.writeContext())
 	r.outstanding, r.attempts = semaphore.NewWeighted(maxRemoteReads), semaphore.NewWeighted(int64(c.srv.o.SlowBytes))
+	r.retries = semaphore.NewWeighted(int64(c.srv.o.SlowBytes / 2))
 	return r.cancel
 }
 
-// readRemotely starts to answer a READ that needs another computer.
+// readRemotely starts to answer a READ that needs another node.
 func (c *conn) readRemotely(req request) {
 	r := &c.remote
 	if !r.outstanding.TryAcquire(1) {
@@ -122,9 +124,16 @@ func (c *conn) readRemotely(req request) {
 }
 
 func (c *conn) answerRemote(req request) {
-	r := &c.remote
+	r, repeated := &c.remote, false
 	err := c.await(r.ctx, func() error {
 		weight := max(c.weight(req), int64(c.srv.o.SlowBytes/c.srv.o.SlowReads))
+		if share := min(weight, int64(c.srv.o.SlowBytes/2)); repeated {
+			if r.retries.Acquire(r.ctx, share) != nil {
+				return errUnanswered
+			}
+			defer r.retries.Release(share)
+		}
+		repeated = true
 		if r.attempts.Acquire(r.ctx, weight) != nil {
 			return errUnanswered
 		}
@@ -194,14 +203,14 @@ func (c *conn) await(ctx context.Context, attempt func() error) error {
 	}
 }
 
-// Waiting describes the NBD requests that wait for data from other computers.
+// Waiting describes the NBD requests that wait for data from other nodes.
 type Waiting struct {
 	Requests int
 	Nodes    []redoubt.NodeID // that the failed attempts have named, sorted
-	Err      error            // of the oldest request that has failed; nil if they are only slow so far
+	Err      error            // of the oldest request
 }
 
-// remoteWaits has the requests of a group that need other computers.
+// remoteWaits has the requests of a group that need other nodes.
 type remoteWaits struct {
 	mu     sync.Mutex
 	all    map[*remoteWait]bool
@@ -245,17 +254,14 @@ func (ws *remoteWaits) end(w *remoteWait) {
 	delete(ws.all, w)
 }
 
-// Waiting returns the requests that have waited for data from other computers for some seconds.
+// Waiting returns the requests that have waited for data from other nodes for some seconds.
 func (g *Group) Waiting() (out Waiting) {
 	g.waits.mu.Lock()
 	defer g.waits.mu.Unlock()
 	var oldest time.Time
 	for w := range g.waits.all {
-		if time.Since(w.since) < slowRemoteRead {
-			continue
-		}
-		out.Requests++
-		if e, ok := errors.AsType[*redoubt.UnreadableError](w.err); ok {
+		if e, ok := errors.AsType[*redoubt.UnreadableError](w.err); ok && time.Since(w.since) >= slowRemoteRead {
+			out.Requests++
 			out.Nodes = append(out.Nodes, e.Nodes...)
 			if out.Err == nil || w.since.Before(oldest) {
 				out.Err, oldest = e, w.since

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"io"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -174,6 +175,30 @@ func TestRemoteReadsHoldUpNothingElse(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Attempts that have failed before may each take seconds, and must leave room for new requests.
+func TestRepeatedReadsLeaveRoomForNewOnes(t *testing.T) {
+	sv, b := serveFar(t, ServerOptions{})
+	const reads = 64
+	var tried sync.Map
+	b.network.Store(new(func(ctx context.Context, off uint64) error {
+		if off == farFrom {
+			return nil
+		}
+		if _, again := tried.LoadOrStore(off, true); again {
+			<-ctx.Done()
+		}
+		return errTestUnreachable
+	}))
+	c := sv.client(t, "d1")
+	for i := range uint64(reads) {
+		c.send(header(0, cmdRead, 1+i, farFrom+(1+i)*512, 512))
+	}
+	b.awaitAttempts(t, reads+8)
+	time.Sleep(remoteRetry) // The others are now due as well.
+	c.send(header(0, cmdRead, 0, farFrom, 512))
+	c.expectSevens(512)
 }
 
 func TestUnalignedWriteKeepsAWriteThatOvertakesIt(t *testing.T) {

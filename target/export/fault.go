@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/redoubt-dr/redoubt"
@@ -50,10 +49,6 @@ func (fl *faults) Fault(g catalog.Group) peers.Fault {
 // Waiting describes the requests to an instance of this node that have waited some seconds for unreachable data.
 func (fl *faults) Waiting(in *Instance) peers.Waiting {
 	w := in.disks.Waiting()
-	if w.Requests > 0 && w.Err == nil { // Their first attempts are still running.
-		w.Nodes = slices.DeleteFunc(fl.o.Store.Peers().Down(), fl.o.Node.Alive)
-		slices.Sort(w.Nodes)
-	}
 	var names []string
 	for _, n := range w.Nodes {
 		if info, _ := fl.o.Node.Catalog().Node(n); info.State.Member() {

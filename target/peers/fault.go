@@ -14,7 +14,7 @@ type Fault struct {
 	Lost  bool          `json:"lost,omitempty"` // the node will not serve it
 	Full  bool          `json:"full,omitempty"` // its writes wait for free space
 
-	// Waiting is no fault of that node, so Text may be empty.
+	// Waiting can be set while Text is empty.
 	Waiting Waiting `json:"waiting,omitzero"`
 }
 

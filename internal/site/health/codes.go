@@ -139,7 +139,8 @@ var (
 		"wait: the standby takes over within ten seconds, provided that the site has a quorum")
 	DataUnreachable = define("data-unreachable", Critical, "docs/guides/production.md",
 		"requests to the production disks on node {node} are waiting for data on {nodes}",
-		"start those nodes or restore the network to them (see redoubt node list); the requests then continue. If a node is gone for good, run redoubt node remove NODE --force")
+		"start those nodes or restore the network to them (see redoubt node list); the requests then continue. "+
+			"If a node is gone for good, run redoubt node remove NODE --force, or follow docs/emergency/quorum-lost.md if there is no quorum")
 	DataUnreachableWithCause = DataUnreachable.variant(Critical,
 		"requests to the production disks on node {node} are waiting for data that cannot be read at present: {error}",
 		"check the nodes with redoubt node list; the requests continue when the data can be read")
