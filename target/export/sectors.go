@@ -32,7 +32,7 @@ const (
 	parallelCompletions = 8
 	// completeEvery is the least time between two passes over the partial blocks.
 	completeEvery = 100 * time.Millisecond
-	// lostRetry is how long lost sectors are not asked for again.
+	// lostRetry is the pause before lost sectors are read again.
 	lostRetry = 10 * time.Minute
 	// Beyond manyPartial blocks of a disk, each further one delays the writes by partialDelay, so that
 	// their number stays bounded. That does not apply while the base fails.
@@ -104,7 +104,7 @@ func (m *blockMap) forgetMissing(r blockRun) {
 	}
 }
 
-// fill notes that the data file has got some sectors of a partial block.
+// fill notes that the data file now holds some sectors of a partial block.
 func (m *blockMap) fill(block uint64, got sectors) {
 	switch old := m.missing[block]; {
 	case old&got == 0:
@@ -127,7 +127,7 @@ func (m *blockMap) takePartial() (list []partialBlock) {
 	return list
 }
 
-// partialBlocks returns all of them, in no order.
+// partialBlocks returns all partial blocks, in no order.
 func (o *Overlay) partialBlocks() (list []partialBlock) {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
@@ -272,12 +272,18 @@ func (o *Overlay) completeAll(ctx context.Context, lost map[uint64]bool) (err er
 
 // keepCompleting completes partial blocks until ctx ends.
 func (o *Overlay) keepCompleting(ctx context.Context, log *slog.Logger) {
-	lost, lostSince, failing := map[uint64]bool{}, time.Now(), false
+	lost, lostSince, failing, unsynced := map[uint64]bool{}, time.Now(), false, false
 	for {
 		if time.Since(lostSince) > lostRetry {
 			lost, lostSince = map[uint64]bool{}, time.Now()
 		}
+		before := o.partialCount()
 		err := o.completeAll(ctx, lost)
+		if o.partialCount() < before {
+			unsynced = true
+		} else if unsynced && err == nil { // The group syncs only after a client's write, and there may be none.
+			unsynced, err = false, o.Sync()
+		}
 		if err != nil && !failing && ctx.Err() == nil {
 			log.Warn("cannot copy the rest of partly written blocks to this node; retrying", "file", o.data.Name(), "err", err, "hint", redoubt.Hint(err))
 		}
@@ -286,7 +292,7 @@ func (o *Overlay) keepCompleting(ctx context.Context, log *slog.Logger) {
 			pause = hydrateRest
 		}
 		var again <-chan time.Time
-		if o.partialBytes() > 0 {
+		if unsynced || o.partialCount() > 0 {
 			again = time.After(hydrateRest)
 		}
 		if uptime.Sleep(ctx, pause) != nil || !o.partialAdded.Wait(ctx, again) {
@@ -295,11 +301,10 @@ func (o *Overlay) keepCompleting(ctx context.Context, log *slog.Logger) {
 	}
 }
 
-// partialBytes returns the size of all partial blocks.
-func (o *Overlay) partialBytes() uint64 {
+func (o *Overlay) partialCount() int {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
-	return uint64(len(o.blocks.missing)) * overlayBlock
+	return len(o.blocks.missing)
 }
 
 // startCompleting completes the partial blocks of all overlays until the instance is closed.

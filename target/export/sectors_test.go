@@ -2,13 +2,17 @@ package export
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"errors"
+	"log/slog"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/seeded"
@@ -60,10 +64,26 @@ func TestWritesNeverNeedTheBase(t *testing.T) {
 		}
 		r.o.setBase(r.base)
 		r.must(r.o.completeAll(t.Context(), nil))
-		if r.check(r.want); r.o.partialBytes() > 0 {
+		if r.check(r.want); r.o.partialCount() > 0 {
 			t.Error("some blocks are still partial")
 		}
 	}
+}
+
+func TestCompletedBlocksSurviveAPowerCut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newReleaseRig(t, 4*overlayBlock)
+		r.write(1024, 512)
+		r.must(r.o.Sync())
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		r.o.keepCompleting(ctx, slog.New(slog.DiscardHandler))
+		r.cutPower()
+		if r.open(); r.o.IsRemote(redoubt.Extent{Len: overlayBlock}) {
+			t.Error("the block needs the base again")
+		}
+		r.check(r.want)
+	})
 }
 
 func TestPartialBlockIsNotLocal(t *testing.T) {

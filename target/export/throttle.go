@@ -14,8 +14,8 @@ import (
 // backlog. The throttle keeps that time short by delaying the replies to writes.
 //
 // It measures the rate at which the history stores the group's writes. While the backlog would take
-// less than lagStart at that rate, nobody waits. From there to twice as much, the writers' combined
-// speed falls along a hyperbola, and equals the history's half way. Each writer waits only for its own
+// less than lagStart at that rate, nobody waits. Beyond that, the writers' combined speed falls
+// gradually, and at 1.5 times lagStart it equals the history's. Each writer waits only for its own
 // bytes, so a small write never queues behind the large ones of another client.
 //
 // The history shows its speed only when it is behind. At other times the estimate rises with each
@@ -25,16 +25,16 @@ import (
 // A history that stores nothing has no rate, and flushes then go to the standby. So writers are not
 // slowed unless a flush has been waiting for lagStart.
 const (
-	lagStart     = time.Second
-	rateWindow   = time.Second      // the time constant of the measurement
-	rateMemory   = 30 * time.Second // the same for the return to assumedRate
-	assumedRate  = 8 << 20          // bytes per second
-	extraRate    = 1 << 20          // is added to each measurement, so that groups on one link converge to equal shares
-	mostSlowdown = 4                // writers keep at least a quarter of the history's rate
-	historyDown  = 3 * time.Second  // without a commit
+	lagStart    = time.Second
+	rateWindow  = time.Second      // the time constant of the measurement
+	rateMemory  = 30 * time.Second // the same for the return to assumedRate
+	assumedRate = 8 << 20          // bytes per second
+	extraRate   = 1 << 20          // is added to each measurement, so that groups on one link converge to equal shares
+	maxSlowdown = 4                // writers keep at least a quarter of the history's rate
+	historyDown = 3 * time.Second  // without a commit
 
 	longestPause = time.Second // for one batch of writes
-	shortestNap  = time.Millisecond
+	minSleep     = time.Millisecond
 	measureEvery = 5 * time.Millisecond
 	runBytes     = 256 << 10 // the size at which a writeRun is complete
 )
@@ -44,18 +44,18 @@ type writeThrottle struct {
 	stored func() redoubt.LSN // returns the last write that the history has
 	active func() bool        // reports whether flushes wait for the site, and writes are still accepted
 
-	mu       sync.Mutex
-	runs     []writeRun // the backlog, oldest first
-	backlog  float64    // bytes in runs
-	done     redoubt.LSN
-	measured time.Time // when done was read
-	moved    time.Time // when done last changed, or the backlog was empty
-	recent   float64   // bytes per second that the history has stored lately
-	rate     float64   // bytes per second that it is expected to store
-	pausing  int       // writers
-	owed     time.Duration
-	flushes  int       // that are waiting
-	flushed  time.Time // when a flush last ended, or began to wait alone
+	mu           sync.Mutex
+	runs         []writeRun // the backlog, oldest first
+	backlog      float64    // bytes in runs
+	done         redoubt.LSN
+	measured     time.Time     // when done was read
+	lastProgress time.Time     // when done last changed, or the backlog was empty
+	recent       float64       // bytes per second that the history has stored lately
+	rate         float64       // bytes per second that it is expected to store
+	pausing      int           // writers
+	carried      time.Duration // pauses that were too short for a timer
+	flushes      int           // that are waiting
+	flushed      time.Time     // when a flush last ended, or began to wait alone
 }
 
 // writeRun is consecutive writes that the history lacks.
@@ -69,14 +69,17 @@ func newWriteThrottle(stored func() redoubt.LSN, active func() bool) *writeThrot
 	return &writeThrottle{stored: stored, active: active, done: stored(), rate: assumedRate, measured: time.Now()}
 }
 
-// add records that the journal has received so many bytes, which end at an LSN.
+// add records that the journal has received the given number of bytes, which end at an LSN.
 func (t *writeThrottle) add(last redoubt.LSN, bytes int64) {
+	if bytes == 0 { // An empty run would make an idle group look behind.
+		return
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	now := time.Now()
 	t.measure(now)
 	if len(t.runs) == 0 {
-		t.moved = now
+		t.lastProgress = now
 	}
 	if n := len(t.runs); n == 0 || t.runs[n-1].bytes >= runBytes && last > t.runs[n-1].last {
 		t.runs = append(t.runs, writeRun{})
@@ -96,20 +99,20 @@ func (t *writeThrottle) wrote(ctx context.Context, last redoubt.LSN, bytes int64
 	defer t.mu.Unlock()
 	t.pausing++
 	defer func() { t.pausing-- }()
-	// The pause is computed again after each nap, because the history may have caught up.
+	// The pause is computed again after each sleep, because the history may have caught up.
 	for left, began := float64(bytes), time.Now(); ; {
 		now := time.Now()
 		t.measure(now)
 		perByte := t.perByte(now)
-		nap := min(time.Duration(left*perByte), 10*measureEvery, longestPause-now.Sub(began))
-		if nap < shortestNap { // It is too short for a timer, so it is added to a later one.
-			if t.owed += max(nap, 0); t.owed < shortestNap {
+		sleep := min(time.Duration(left*perByte), 10*measureEvery, longestPause-now.Sub(began))
+		if sleep < minSleep { // It is too short for a timer, so it is added to a later one.
+			if t.carried += max(sleep, 0); t.carried < minSleep {
 				return
 			}
-			nap, t.owed, left = t.owed, 0, 0
+			sleep, t.carried, left = t.carried, 0, 0
 		}
 		t.mu.Unlock()
-		ended := uptime.Sleep(ctx, nap) != nil || !t.active()
+		ended := uptime.Sleep(ctx, sleep) != nil || !t.active()
 		t.mu.Lock()
 		if ended || left == 0 {
 			return
@@ -137,10 +140,10 @@ func (t *writeThrottle) flushing() (end func()) {
 func (t *writeThrottle) perByte(now time.Time) float64 {
 	excess := t.backlog/(t.rate*lagStart.Seconds()) - 1
 	flushIsLate := t.flushes > 0 && now.Sub(t.flushed) > lagStart
-	if excess <= 0 || now.Sub(t.moved) > historyDown && !flushIsLate {
+	if excess <= 0 || now.Sub(t.lastProgress) > historyDown && !flushIsLate {
 		return 0
 	}
-	slowdown := float64(mostSlowdown)
+	slowdown := float64(maxSlowdown)
 	if excess < 1 {
 		slowdown = min(slowdown, excess/(1-excess))
 	}
@@ -156,7 +159,7 @@ func (t *writeThrottle) measure(now time.Time) {
 	t.measured = now
 	var bytes float64
 	if stored := t.stored(); stored > t.done {
-		bytes, t.moved = t.drain(stored), now
+		bytes, t.lastProgress = t.drain(stored), now
 	}
 	t.recent = approach(t.recent, bytes/elapsed.Seconds(), elapsed, rateWindow)
 	if behind := len(t.runs) > 0 && now.Sub(t.runs[0].at) > lagStart; behind {

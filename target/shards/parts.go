@@ -22,9 +22,9 @@ type salvageRequest struct {
 
 type gapsAnswer struct{ Gaps []redoubt.Extent }
 
-// combine returns a range of shard want from the good parts of all shards that avoid allows. hopeless
-// says that it would also fail if the shards were whole that it has not seen.
-func (s *Site) combine(ctx context.Context, sr index.Series, sg *catalog.Segment, want int, off, n uint32, avoid func(int) bool) (_ []byte, hopeless bool, _ error) {
+// combine returns a range of shard want from the good parts of all shards that avoid allows. lost
+// reports that the read would fail even if every unseen shard were intact.
+func (s *Site) combine(ctx context.Context, sr index.Series, sg *catalog.Segment, want int, off, n uint32, avoid func(int) bool) (_ []byte, lost bool, _ error) {
 	enough := func(st *stripes) bool { return len(st.unrecoverable(want)) == 0 }
 	st, unseen := s.readStripes(ctx, sr, sg, readRequest{Off: off, N: n}, avoid, enough)
 	if gaps := st.unrecoverable(want); len(gaps) > 0 {

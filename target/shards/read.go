@@ -114,9 +114,9 @@ func (s *Site) readOrCompute(ctx context.Context, sr index.Series, sg *catalog.S
 	if !reportsLoss(err) && !removed {
 		return slab.Part{}, s.unreachable(sg, err)
 	}
-	data, hopeless, combineErr := s.combine(ctx, sr, sg, i, off, n, avoid)
+	data, isLost, combineErr := s.combine(ctx, sr, sg, i, off, n, avoid)
 	switch {
-	case hopeless:
+	case isLost:
 		return slab.Part{}, s.lostIfCurrent(ctx, sr, sg, errors.Join(combineErr, err))
 	case combineErr != nil:
 		return slab.Part{}, s.unreachable(sg, errors.Join(combineErr, err))
