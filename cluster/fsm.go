@@ -3,9 +3,11 @@ package cluster
 import (
 	"fmt"
 	"io"
+	"sync"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 )
 
@@ -16,7 +18,10 @@ type fsm struct {
 	// other nodes apply would let the catalogs part.
 	fatal   func(error)
 	applied func(catalog.Command) // after each
-	failed  error
+
+	mu     sync.Mutex // guards the fields below, and orders the changes of machine
+	failed error
+	early  uint64 // the last entry that applyEarly has applied, until Raft has delivered it
 }
 
 var _ raft.FSM = (*fsm)(nil)
@@ -24,6 +29,30 @@ var _ raft.FSM = (*fsm)(nil)
 // Apply is called by Raft with one committed entry at a time. It returns the
 // encoded outcome, or an error value if the entry could not be applied at all.
 func (f *fsm) Apply(l *raft.Log) any {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if l.Index > f.early {
+		f.early = 0
+		return f.apply(l)
+	}
+	if l.Index == f.early {
+		f.early = 0
+	}
+	return errAppliedEarly // Nobody waits for the outcome of an entry from before the loss of the quorum.
+}
+
+var errAppliedEarly = fmt.Errorf("the catalog is ahead of Raft: %w", redoubt.ErrUnavailable)
+
+// applyEarly applies an entry that Raft has yet to deliver; see replay.go. The caller holds f.mu.
+func (f *fsm) applyEarly(l *raft.Log) error {
+	if l.Type == raft.LogCommand {
+		f.apply(l)
+		f.early = l.Index
+	}
+	return f.failed
+}
+
+func (f *fsm) apply(l *raft.Log) any {
 	if f.failed != nil {
 		return f.failed
 	}
@@ -40,8 +69,13 @@ func (f *fsm) Apply(l *raft.Log) any {
 
 // Snapshot captures the state; it is written out later, beside Apply.
 func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	if f.failed != nil {
 		return nil, f.failed
+	}
+	if f.early != 0 { // Raft would label the snapshot with an earlier index.
+		return nil, errAppliedEarly
 	}
 	return &snapshot{s: f.machine.Snapshot()}, nil
 }
@@ -49,9 +83,12 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 // Restore replaces the state by that of a snapshot; on an error it stays as it was.
 func (f *fsm) Restore(r io.ReadCloser) error {
 	defer func() { _ = r.Close() }()
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	if err := f.machine.Restore(r); err != nil {
 		return fail("restore catalog", "", err, "")
 	}
+	f.early = 0
 	return nil
 }
 

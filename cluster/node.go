@@ -27,6 +27,7 @@ type Node struct {
 	self    identity
 	machine *catalog.StateMachine
 	catalog *catalog.Catalog // of machine
+	fsm     *fsm
 	store   *store
 	trans   transport
 	raft    *raft.Raft
@@ -121,6 +122,7 @@ func Open(o Options) (_ *Node, err error) {
 	n.run(n.seek)
 	n.run(n.watchFolder)
 	n.run(n.noteApplied)
+	n.run(n.replayWithoutQuorum)
 	return n, nil
 }
 
@@ -140,8 +142,8 @@ func (n *Node) startRaft() error {
 	n.beginSettling()
 	n.trans = newTransport(n)
 	n.store.log = wakingLog{n.store.log, n.trans.followers}
-	f := &fsm{machine: n.machine, fatal: n.fatal, applied: n.applied}
-	r, err := n.store.start(cfg, f, n.trans, n.o.Logger)
+	n.fsm = &fsm{machine: n.machine, fatal: n.fatal, applied: n.applied}
+	r, err := n.store.start(cfg, n.fsm, n.trans, n.o.Logger)
 	if err != nil {
 		return err
 	}
