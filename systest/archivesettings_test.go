@@ -2,6 +2,7 @@ package systest
 
 import (
 	"encoding/json"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -28,11 +29,26 @@ func newSettingsBed(t *testing.T, server *s3test.Server, proxy *s3test.Proxy) se
 	return b
 }
 
-func (b settingsBed) try(args ...string) (string, error) {
+func (b settingsBed) complete(args []string) []string {
 	if args[0] == "archive" {
 		args = slices.Concat(args, b.bucketFlags(archiveBucket+"/site"))
 	}
-	return b.site.Run(b.ctx, append(args, "--socket", b.site.Targets[0].AdminSocket())...)
+	return append(args, "--socket", b.site.Targets[0].AdminSocket())
+}
+
+func (b settingsBed) try(args ...string) (string, error) {
+	return b.site.Run(b.ctx, b.complete(args)...)
+}
+
+// wouldFail returns the output of a dry run that must exit with 4.
+func (b settingsBed) wouldFail(args ...string) string {
+	b.Helper()
+	cmd := exec.CommandContext(b.ctx, filepath.Join(binDir, "redoubt"), b.complete(args)...)
+	out, err := cmd.Output()
+	if cmd.ProcessState.ExitCode() != 4 {
+		b.Errorf("%s: %v, want exit code 4", args, err)
+	}
+	return string(out)
 }
 
 func (b settingsBed) ok(args ...string) string {
@@ -102,14 +118,14 @@ func TestARebuiltSiteGetsItsSettingsBack(t *testing.T) {
 	b.ok("archive", "setup", "--key", old.key)
 	b.archived(0, 0)
 	// The new recovery key opens the archive, but not the old site's secrets.
-	has(b.ok("archive", "restore-settings", "--key", b.key, "--dry-run"), "would restore: plan shop", "they need the recovery key")
+	has(b.wouldFail("archive", "restore-settings", "--key", b.key, "--dry-run"), "would restore: plan shop", "they need the recovery key")
 	restore := func(more ...string) []string {
 		return append([]string{"archive", "restore-settings", "--key", old.key, "--at", good}, more...)
 	}
-	preview := b.ok(restore("--dry-run")...)
+	preview := b.wouldFail(restore("--dry-run")...)
 	t.Log(preview)
 	has(preview, "# for the auditors", "alert channel webhook", "does not exist yet", "approvers")
-	has(b.ok(restore("--dry-run", "--json")...), "would restore")
+	has(b.wouldFail(restore("--dry-run", "--json")...), "would restore")
 	if _, err := b.try("plan", "show", "shop"); err == nil {
 		t.Error("the dry run stored the plan")
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -370,7 +371,8 @@ func TestPlannedRunAndFailback(t *testing.T) {
 	b.exports(r, "primary g", "primary h")
 	b.prints(`db/group/g: warning: disk a is in use(?s:.*)not committed: g, h`, "plan", "status", r.Id)
 	b.prints(`(?m)^g .* one-site `, "status")
-	b.prints(`db/group/g .* 0 times(?s:.*)g would fail: the group's failover is not committed`, "plan", "dry-run", "shop", "--kind", "planned", "--direction", "failback")
+	b.dryRunFails(`db/group/g .* 0 times(?s:.*)g would fail: the group's failover is not committed`, "shop", "--kind", "planned", "--direction", "failback")
+	b.dryRunFails(`"text": ?"the group's failover is not committed"`, "shop", "--kind", "planned", "--direction", "failback", "--json")
 	b.prints(`g: committed .*\nh: committed `, "plan", "commit", r.Id)
 	b.prints(`run shop/1 has no failovers left to commit`, "plan", "commit", r.Id)
 	f := strings.Split(strings.TrimSpace(b.step(r, "db/group/g").Output), "\t")
@@ -400,6 +402,16 @@ func (b *planBed) prints(pattern string, args ...string) string {
 		b.Errorf("redoubt %s: %v; want %s in:\n%s", strings.Join(args, " "), err, pattern, out)
 	}
 	return out
+}
+
+// dryRunFails checks that a plan's dry run prints its result, and exits with 4.
+func (b *planBed) dryRunFails(pattern string, args ...string) {
+	b.Helper()
+	cmd := exec.CommandContext(b.ctx, filepath.Join(binDir, "redoubt"), append([]string{"--socket", b.site.Targets[0].AdminSocket(), "plan", "dry-run"}, args...)...)
+	out, err := cmd.Output()
+	if cmd.ProcessState.ExitCode() != 4 || !regexp.MustCompile(pattern).Match(out) {
+		b.Errorf("plan dry-run %s: %v; want exit code 4 and %s in:\n%s", args, err, pattern, out)
+	}
 }
 
 // oneSetOfBookmarks: the primary dies when only one group has shipped the newer of two sets with

@@ -35,7 +35,7 @@ none. The usual rights, delays and approvals apply. If it exits with code 4, som
 	timeFlag(f, &b.at, rangeEnd, "at", "use the settings as they were at this `TIME`, such as before an attack")
 	f.StringVar(&b.site, "site", "", "use the settings of the site with this `ID` (default: the last site other than this one)")
 	f.BoolVar(&b.listOnly, "list", false, "only list the archived versions; this needs no site")
-	f.BoolVar(&b.dryRun, "dry-run", false, "only show what would be applied")
+	f.BoolVar(&b.dryRun, "dry-run", false, "only show what would be applied; the exit code is 4 if a setting cannot be restored")
 	f.BoolVar(&b.shorten, "shorten", false, "also apply settings that shorten the retention of existing groups")
 	f.BoolVar(&b.yes, "yes", false, yesUsage)
 	return b.define(c, b.run)
@@ -86,9 +86,12 @@ func (b *settingsRestore) run(c *cobra.Command, _ []string) error {
 	ctx, cancel := within(c.Context(), b.timeout)
 	defer cancel()
 	steps := v.Steps(ctx, client, b.id, b.shorten)
-	preview, _ := b.apply(ctx, v, steps, true)
+	preview, failing := b.apply(ctx, v, steps, true)
 	if b.dryRun {
-		return b.show(preview, preview.print)
+		if err := b.show(preview, preview.print); err != nil || failing == 0 {
+			return err
+		}
+		return &redoubt.Error{Op: "restore settings", Err: fmt.Errorf("%d of %d settings would not be restored: %w", failing, len(steps), redoubt.ErrState), Hint: "nothing was changed; the output above lists the problems"}
 	}
 	if !b.yes && b.interactive() {
 		preview.print(b.err)

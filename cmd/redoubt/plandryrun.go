@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -12,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/site/states"
@@ -24,15 +26,35 @@ func planDryRunCommand(a *app) *cobra.Command {
 		Long: `Changes nothing. EXPECTED and LONGEST are the median and the maximum duration of each step in earlier runs;
 for steps without earlier timings, the output states what it assumes. Steps with the same number run in
 parallel. For each group, the command shows the recovery point, the writes that would be lost, and the checks
-that would warn or fail now. For each node, it shows the groups that it would serve, and what they need.`,
+that would warn or fail now. For each node, it shows the groups that it would serve, and what they need.
+The exit code is 4 if a group would fail.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
-			return askAndShow(c.Context(), a, (*admin.Client).PredictPlan, &adminv1.PredictPlanRequest{Name: args[0], Kind: kind, Direction: direction, Point: point}, printPrediction)
+			r, err := ask(c.Context(), a, (*admin.Client).PredictPlan, &adminv1.PredictPlanRequest{Name: args[0], Kind: kind, Direction: direction, Point: point})
+			if err == nil {
+				err = a.show(r, func(w io.Writer) { printPrediction(w, r) })
+			}
+			return cmp.Or(err, predictedFailure(r))
 		}),
 	}
 	c.Flags().StringVar(&kind, "kind", "unplanned", "kind of run to preview: test, planned or unplanned")
 	timeFlag(c.Flags(), &point, planPoint, "point", "recovery point of a test or unplanned run: latest (default), a time such as -1h, or bookmark:NAME")
 	directionFlag(c, &direction)
 	return c
+}
+
+// predictedFailure returns an error if a check of any group has failed.
+func predictedFailure(r *adminv1.PredictPlanResponse) error {
+	failing := 0
+	for _, g := range r.GetGroups() {
+		if slices.ContainsFunc(g.Checks, func(c *adminv1.PlanCheck) bool { return c.Result == states.CheckFailed }) {
+			failing++
+		}
+	}
+	if failing == 0 {
+		return nil
+	}
+	return &redoubt.Error{Op: "check plan", Object: r.Plan, Err: redoubt.NewRemoteError(fmt.Sprintf("%d of %d groups would fail", failing, len(r.Groups)), redoubt.ErrState),
+		Hint: "nothing was changed; the output above lists each failed check"}
 }
 
 func directionFlag(c *cobra.Command, d *string) {

@@ -124,7 +124,7 @@ func TestVMFailbackInAPlan(t *testing.T) {
 	}
 	const failBack = "plan run p --kind planned --direction failback"
 	put("")
-	v.run(true, "(in a plan: create_vm)", "plan dry-run p --kind planned --direction failback")
+	v.run(false, "(in a plan: create_vm)", "plan dry-run p --kind planned --direction failback")
 	put(", create_vm: true, rescue_address: 192.0.2.9/24")
 
 	v.noNetwork.Store(true)
