@@ -50,7 +50,8 @@ func Damaged(st *adminv1.VerifyStatus) bool {
 // and what to do about it in the group's state.
 func DifferenceHint(group string, g *adminv1.Group, v *adminv1.Verification) string {
 	if states.IsFailedOver(g.GetState()) {
-		return "reverse replication saves the host's differing blocks as a branch and then overwrites them; run redoubt reverse " + group + " --wait"
+		return "reverse replication saves the host's differing blocks as a branch and then overwrites them; run redoubt reverse " + group + " --wait. " +
+			"If that finds the production disks damaged, the host has copied the damage: run redoubt failback " + group + " --unproven, and then redoubt repair " + group
 	}
 	repair := "run `redoubt repair " + group + "` to restore the host's blocks from the secondary site"
 	if g.GetCapture() != nil { // Redoubt writes to such a VM's disks only in a failback

@@ -64,11 +64,15 @@ func (g *Group) imagesInPlace() error {
 	return nil
 }
 
-// Note takes the news that production has found the disks equal to itself.
-func (f followers) Note(_ context.Context, _ pki.Identity, id redoubt.GroupID, _ compare.Record) error {
+// Note takes the news that production has found the disks equal to itself, or has found itself damaged.
+// The disks may have copied that damage, which only a comparison with the stored history shows.
+func (f followers) Note(_ context.Context, _ pki.Identity, id redoubt.GroupID, r compare.Record) error {
 	g, err := f.h.Group(id)
 	if err != nil {
 		return err
+	}
+	if differs(&r) {
+		return g.verify.owe()
 	}
 	return g.verify.recheck()
 }

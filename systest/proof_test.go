@@ -178,17 +178,7 @@ func TestFailbackFromDamagedProduction(t *testing.T) {
 		}
 		return nil
 	})
-	b.must(prod.Stop(patience))
-	files, err := filepath.Glob(filepath.Join(prod.Dir, "data", "exports", groupName, "*", "disk-1.data"))
-	if err != nil || len(files) != 1 {
-		t.Fatal(files, err)
-	}
-	f, err := os.OpenFile(files[0], os.O_WRONLY, 0)
-	b.must(err)
-	_, err = f.WriteAt(bytes.Repeat([]byte{8}, 16), 100) // a single byte might equal the encrypted one
-	b.must(err)
-	b.must(f.Close())
-	b.must(prod.Start())
+	b.damageProduction(prod)
 
 	b.healthSays(prod, "failed", "the files of the production disks are damaged")
 	b.refusal(prod, "the files of the production disks are damaged", "failback", groupName)
@@ -196,6 +186,45 @@ func TestFailbackFromDamagedProduction(t *testing.T) {
 	b.writable(3)
 	if got := b.hash(b.source("a")); got != want {
 		t.Errorf("the old primary has %s, the clients wrote %s", got, want)
+	}
+}
+
+// damageProduction changes the first block in a node's file of the first production disk.
+func (b *bed) damageProduction(prod *site.Node) {
+	b.must(prod.Stop(patience))
+	files, err := filepath.Glob(filepath.Join(prod.Dir, "data", "exports", groupName, "*", "disk-1.data"))
+	if err != nil || len(files) != 1 {
+		b.Fatal(files, err)
+	}
+	f, err := os.OpenFile(files[0], os.O_WRONLY, 0)
+	b.must(err)
+	_, err = f.WriteAt(bytes.Repeat([]byte{8}, 16), 100) // a single byte might equal the encrypted one
+	b.must(err)
+	b.must(f.Close())
+	b.must(prod.Start())
+}
+
+// Reverse replication copies a corrupt block to the host, which reports that. Its hint restores the block.
+func TestDamagedProductionReachesTheHost(t *testing.T) {
+	b := newSmallBed(t)
+	prod, host := b.site.Targets[0], b.site.Source
+	point := b.settled()
+	b.put(b.source("a"), bytes.Repeat([]byte{6}, 4096), 0) // The failover loses it, so the block is read from production later.
+	up := b.failover(prod, point)
+	b.must(b.site.Call(b.ctx, prod, nil, "failover", "commit", groupName))
+	b.put(up[0], bytes.Repeat([]byte{7}, 4096), 0)
+	want := b.hash(up[0])
+	b.damageProduction(prod)
+	b.healthSays(prod, "failed", "the files of the production disks are damaged")
+	b.must(b.site.Call(b.ctx, prod, nil, "reverse", groupName))
+
+	b.healthSays(host, "differs", "run redoubt failback g --unproven, and then redoubt repair g")
+	b.refusal(prod, "the files of the production disks are damaged", "reverse", groupName, "--wait")
+	b.must(b.site.Call(b.ctx, prod, nil, "failback", groupName, "--unproven"))
+	b.writable(3)
+	b.must(b.site.Call(b.ctx, host, nil, "repair", groupName))
+	if got := b.hash(b.source("a")); got != want {
+		t.Errorf("the host has %s, the clients wrote %s", got, want)
 	}
 }
 

@@ -6,7 +6,7 @@ package export
 // assumptions. So when it has shipped that, two comparisons check the result while clients write:
 //
 //  1. Production against the stored history. A difference means that production's files are
-//     damaged. Nothing is copied from it, and there is no proof.
+//     damaged. The proof copies nothing from it and fails, and the old primary is told to verify itself.
 //  2. Production against the old primary. The old primary saves the blocks that differ as a
 //     branch, they are shipped, and the comparison is repeated.
 //
@@ -149,6 +149,8 @@ func (r *reverse) prove() error {
 	equal, err := false, r.p.compareWithHistory(r.ctx, compare.Options{Progress: progress(states.ProofProduction)})
 	if err == nil {
 		equal, err = r.compareWithOldPrimary(progress(states.ProofHost))
+	} else if errors.Is(err, ErrProductionDiffers) {
+		r.reportDamage()
 	}
 	if err != nil && r.ctx.Err() == nil && !failedBefore {
 		r.p.log.Warn("cannot verify yet that the host's disks match the production disks", "err", err, "hint", redoubt.Hint(err))
@@ -216,6 +218,19 @@ func (r *reverse) compareWithOldPrimary(progress func(done, all uint64)) (equal 
 		}
 	}
 	return false, nil
+}
+
+// reportDamage makes the host compare its disks with the stored history, because it may have received
+// damaged blocks. A failure is ignored, because the proof is retried.
+func (r *reverse) reportDamage() {
+	ctx, cancel := context.WithTimeout(r.ctx, compareDial)
+	defer cancel()
+	if c, err := r.connectToCompare(ctx); err == nil {
+		defer c.Close()
+		if _, err := c.Open(compare.Ask{Group: r.p.Group, UUID: r.p.UUID}); err == nil {
+			_ = c.Report(compare.Record{Differing: 1})
+		}
+	}
 }
 
 // checkImages returns an error if the old primary reports that an image is unusable, for example
