@@ -36,6 +36,7 @@ const (
 type Beside struct {
 	WriterDown string // the master target that has production and does not answer; empty if there is none
 	Replaced   bool   // this host writes, and an image is another file than before
+	Replica    bool   // this host receives reverse replication
 	Open       string // the address at which every user of this host may use the disks; empty if there is none
 
 	Source     []*adminv1.HealthReason // who speaks as the group's source, and whether it is heard
@@ -62,7 +63,7 @@ func Health(g *adminv1.Group, b Beside) *adminv1.Health {
 		h.add(health.OpenDisks.New(b.Open))
 	}
 	h.broken()
-	h.state()
+	h.state(b.Replica)
 	if m := g.GetMachine(); m.GetProblem() != "" {
 		h.add(health.Machine.New(m.Problem).WithHint(m.Hint).CriticalIf(m.Critical))
 	}
@@ -134,7 +135,7 @@ func (h *assessment) broken() {
 const maxCompactionBacklog = 24 * time.Hour
 
 // state: what the group is, is a reason by itself.
-func (h *assessment) state() {
+func (h *assessment) state(replica bool) {
 	switch h.g.GetState() {
 	case states.Unprotected:
 		if h.g.GetRole() == states.RoleTarget {
@@ -149,7 +150,11 @@ func (h *assessment) state() {
 			h.add(health.AddingDisk.New(n))
 		}
 	case states.Resyncing:
-		h.add(health.Resyncing.New())
+		if replica {
+			h.add(health.ReplicaIncomplete.For(h.id()))
+		} else {
+			h.add(health.Resyncing.New())
+		}
 	case states.ResyncRequired:
 		h.add(health.ResyncRequired.For(h.id()))
 	case states.Paused:
@@ -230,7 +235,11 @@ func (h *assessment) journal() {
 	}
 	part := float64(j.GetUsedBytes()) / float64(j.GetMaxBytes())
 	if part >= journalWarning {
-		h.add(health.JournalFull.New(math.Round(part * 100)).CriticalIf(part >= journalCritical))
+		r := health.JournalFull.New(math.Round(part * 100))
+		if h.g.GetRole() == states.RoleTarget {
+			r = health.ProductionJournalFull.New(math.Round(part * 100))
+		}
+		h.add(r.CriticalIf(part >= journalCritical))
 	}
 	held := h.g.GetState() == states.Paused || !h.g.GetLink().GetConnected() && h.ships()
 	if lasts := time.Duration(j.GetLastsSeconds() * float64(time.Second)); held && j.LastsSeconds != nil && lasts < lastsWarning {

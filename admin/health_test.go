@@ -189,3 +189,15 @@ func TestHealthOfAServerWithoutItsRescueSystem(t *testing.T) {
 		t.Errorf("reasons: %v", r)
 	}
 }
+
+// The same code means something else for a host that catches up, and for a node's journal.
+func TestHealthFitsTheRole(t *testing.T) {
+	replica := Health(&adminv1.Group{Role: "source", State: "Resyncing"}, Beside{Replica: true}).Reasons[0]
+	if replica.Code != "copying" || !strings.Contains(replica.Text, "unusable") {
+		t.Errorf("a host that catches up: %v", replica)
+	}
+	full := Health(&adminv1.Group{Role: "target", Journal: &adminv1.Journal{UsedBytes: 99, MaxBytes: 100}}, Beside{}).Reasons[0]
+	if full.Code != "journal-full" || strings.Contains(full.Hint, "journal.max") || !strings.Contains(full.Hint, "node alone") {
+		t.Errorf("a production's full journal: %v", full)
+	}
+}

@@ -145,6 +145,9 @@ func (o *AttachOptions) connect(ctx context.Context) (*os.File, agreed, error) {
 		nc.SetDeadline(t)
 	}
 	got, err := negotiate(nc, o.Export)
+	if err == nil {
+		err = got.refuseCopy(o.Export)
+	}
 	if err != nil {
 		return nil, agreed{}, err
 	}

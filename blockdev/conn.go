@@ -54,6 +54,8 @@ type conn struct {
 	allocation bool    // block status of base:allocation
 	metaName   *string // the export that allocation was set for
 
+	copy *copyOffer // nil unless the client reads a copy
+
 	vol   *Volume
 	in    *chunk
 	r, w  int // in.b[r:w] is not parsed yet
@@ -185,7 +187,7 @@ func (c *conn) serve(req request) {
 		c.ack(ack{cookie: req.cookie, errno: errno, class: classWrite, at: req.at})
 	case req.typ == cmdFlush:
 		c.vol.disk.count.flushes.Add(1)
-		c.ack(ack{cookie: req.cookie, sync: true, class: classFlush, at: req.at})
+		c.ack(ack{cookie: req.cookie, sync: !c.isCopy(), class: classFlush, at: req.at})
 	default: // TRIM, WRITE_ZEROES
 		kind := redoubt.KindTrim
 		if req.flags&cmdFlagNoHole != 0 {

@@ -44,6 +44,7 @@ type Gateway struct {
 
 	mu    sync.Mutex
 	route *route
+	copy  *copyOffer // nil unless copies are offered
 }
 
 // GatewayOptions configures a Gateway.
@@ -176,7 +177,12 @@ func (g *Gateway) serve(c *conn) {
 	g.front.joined(c)
 	s := &session{Conn: c.raw, ctx: c.ctx, terms: terms{
 		Export: c.export.Name, Era: c.export.Era, Structured: c.structured, Allocation: c.allocation, Gateway: g.id, Client: g.clients.Add(1)}}
-	if err := g.carry(generation, s, c.lobby.lastEpoch); !left(err) {
+	if c.isCopy() {
+		err = g.serveCopy(c.copy, s)
+	} else {
+		err = g.carry(generation, s, c.lobby.lastEpoch)
+	}
+	if !left(err) {
 		c.complain("NBD connection closed", "export", s.Export, "err", err, "hint", redoubt.Hint(err))
 	}
 	c.goodbye = s.goodbye
@@ -189,9 +195,11 @@ func (g *Gateway) refreshExports(ctx context.Context) (generation context.Contex
 	err = errNotServed
 	g.follow(ctx, func(ctx context.Context, r *route) bool {
 		var a peerReply
-		switch {
+		switch offer := g.currentOffer(); {
 		case r.Server != nil:
 			a.Exports = r.Server.describeExports()
+		case offer != nil:
+			a.Exports = offer.Server.describeExports()
 		case r.Node == "":
 			return false
 		default:

@@ -103,6 +103,17 @@ func (g *guests) enter(who guest, era string, named bool) error {
 	return nil
 }
 
+// isNew reports whether a process is known to have no memory of the export from another era than this one.
+func (g *guests) isNew(who guest, era string) bool {
+	if g == nil || who.PID == 0 {
+		return false
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	v := g.seen[who]
+	return v == nil || v.Era == era
+}
+
 // leave notes the end of a connection. A process that has said goodbye on its last
 // one keeps nothing of the disk.
 func (g *guests) leave(who guest, era string, goodbye bool) {

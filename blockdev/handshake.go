@@ -177,6 +177,9 @@ func (c *conn) option(id uint32, data []byte, noZeroes bool) (out []byte, next s
 func (c *conn) choose(name string, transmission bool) error {
 	c.knowsEras = strings.Contains(name, eraSign)
 	err := c.srv.choose(c, name)
+	if g := c.srv.gateway; err == nil && g != nil {
+		g.considerCopy(c)
+	}
 	if err == nil && transmission {
 		err = c.register()
 		if c.metaName == nil || *c.metaName != c.export.Name {

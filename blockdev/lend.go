@@ -35,6 +35,7 @@ type session struct {
 	terms
 	ctx  context.Context // ends when the client is disconnected by force
 	node redoubt.NodeID  // that forwards the client; "" if the client is on this node
+	copy *copyOffer      // nil unless the client reads a copy
 
 	unread     []byte // precedes the input of Conn
 	unsent     []byte // replies that the client did not read in time
@@ -97,7 +98,7 @@ func (s *session) replaces(old *session) bool {
 // borrow serves a session until ctx ends or the server shuts down. It then returns nil, and the
 // session can continue elsewhere. accepted, if not nil, is called before the first request is read.
 func (s *Server) borrow(ctx context.Context, from *session, accepted func() error) error {
-	c := &conn{srv: s, raw: from.Conn, nc: from, session: from, joined: true, structured: from.Structured, allocation: from.Allocation,
+	c := &conn{srv: s, raw: from.Conn, nc: from, session: from, copy: from.copy, joined: true, structured: from.Structured, allocation: from.Allocation,
 		log: s.log.With("peer", peerName(from)), done: make(chan struct{})}
 	c.ctx, c.cancel = context.WithCancel(from.ctx)
 	defer c.cancel()
@@ -151,6 +152,7 @@ func (s *Server) admitSession(ctx context.Context, c *conn) (bool, error) {
 	case !ok || e.Era != c.session.Era:
 		return false, c.session.generationEnded()
 	}
+	e.ReadOnly = e.ReadOnly || c.isCopy()
 	c.export, s.conns[c] = e, true
 	s.startWatch()
 	s.wg.Add(1)

@@ -178,7 +178,7 @@ func (c *conn) submitUnaligned(kind redoubt.Kind, e redoubt.Extent, p []byte) er
 
 // waitsAfter reports whether a request that has failed with err is tried again.
 func (c *conn) waitsAfter(err error) bool {
-	return c.vol.g.o.AwaitUnreachable && redoubt.IsUnreachable(err)
+	return c.vol.g.o.AwaitUnreachable && !c.isCopy() && redoubt.IsUnreachable(err)
 }
 
 // await repeats attempt while it finds data unreachable. It stops when ctx or the connection ends.

@@ -38,10 +38,8 @@ func (c *conn) write(b []byte) error {
 
 // push sends b. The caller holds c.sendMu.
 func (c *conn) push(b []byte) error {
-	if allow := c.vol.g.o.BeforeReply; allow != nil {
-		if err := allow(c.ctx); err != nil {
-			return err
-		}
+	if err := c.mayReply(); err != nil {
+		return err
 	}
 	for len(b) > 0 {
 		n := min(len(b), sendPiece)

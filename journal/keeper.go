@@ -77,7 +77,7 @@ func (j *Journal) tend() bool {
 	if j.o.readOnly {
 		return false
 	}
-	return j.prepareOne() || j.sealOne() || j.trim()
+	return j.prepareOne() || j.sealOne() || j.trim() || j.shrink()
 }
 
 // segmentSize is the size of all segment files.

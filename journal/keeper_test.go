@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -40,4 +41,36 @@ func TestTrimIsRetriedAfterAFullDisk(t *testing.T) {
 			t.Fatal("the journal was not trimmed when the disk had space again")
 		}
 	})
+}
+
+// With Shrink, the files of a higher limit are deleted once they are unused, and the rest still opens.
+func TestShrinkDeletesSurplusFiles(t *testing.T) {
+	w := newWorld(t, 1, vfs.NewMem())
+	w.o.Shrink = true
+	w.mustOpen()
+	for w.j.Stats().Segments < 8 {
+		if err := w.append(8, 64<<10); err != nil {
+			t.Fatal(err)
+		}
+	}
+	w.j.SetMaxBytes(3 * MinSegmentSize)
+	head := w.j.Head().LSN
+	if err := errors.Join(w.j.Sync(t.Context(), head), w.j.SetApplied(head)); err != nil {
+		t.Fatal(err)
+	}
+	for end := time.Now().Add(time.Minute); w.j.Stats().Files > 3; time.Sleep(time.Millisecond) {
+		if time.Now().After(end) {
+			t.Fatalf("%d files remain", w.j.Stats().Files)
+		}
+	}
+	if err := errors.Join(w.append(8, 64<<10), w.j.Close()); err != nil {
+		t.Fatal(err)
+	}
+	w.low = head + 1
+	w.mustOpen()
+	defer w.j.Close()
+	w.verify(w.last)
+	if files := w.j.Stats().Files; files > 3 {
+		t.Errorf("%d files after reopening", files)
+	}
 }

@@ -36,6 +36,8 @@ type Options struct {
 	// Preallocate makes all segment files at Open, so that the space is reserved
 	// and no append waits for a new file. It takes as long as writing MaxBytes.
 	Preallocate bool
+	// Shrink deletes unused segment files while there are more than MaxBytes allows.
+	Shrink bool
 	// Start is the position before the first record of a NEW journal.
 	Start redoubt.Position
 	// Create makes the journal if there is none.

@@ -2,6 +2,7 @@ package journal
 
 import (
 	"cmp"
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -10,13 +11,32 @@ import (
 )
 
 // SetMaxBytes changes Options.MaxBytes while the journal is used. Segment files that
-// were made under a higher bound stay.
+// were made under a higher bound stay, unless Options.Shrink is set.
 func (j *Journal) SetMaxBytes(n int64) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.o.MaxBytes = cmp.Or(n, DefaultMaxBytes)
 	j.wake()
 	j.cond.Broadcast()
+}
+
+// shrink deletes one unused segment file beyond MaxBytes, and reports whether it has. It takes the files
+// in the order in which they would be reused, and each deletion is durable before the next.
+func (j *Journal) shrink() bool {
+	j.mu.Lock()
+	if !j.o.Shrink || j.files <= j.maxFiles() || len(j.free) == 0 || j.free[0].pins > 0 {
+		j.mu.Unlock()
+		return false
+	}
+	s := j.free[0]
+	j.free = slices.Delete(j.free, 0, 1)
+	j.files--
+	j.mu.Unlock()
+	name := segmentName(j.dir, s.slot)
+	if err := errors.Join(s.file.Close(), j.fs.Remove(name), j.fs.SyncDir(j.dir)); err != nil {
+		j.log.Warn("cannot delete an unused journal segment", "file", name, "err", err)
+	}
+	return true
 }
 
 // Remove deletes the closed journal in dir, or what is left of one, durably. The folder

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -72,6 +73,21 @@ func readBlocks(t *testing.T, path string) (blocks []*commandBlock) {
 	return blocks
 }
 
+// inlineCommands returns the commands that a page has in backquotes: a plain word with arguments.
+func inlineCommands(t *testing.T, path string) (commands []string) {
+	page, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	prose := regexp.MustCompile("(?s)```.*?```").ReplaceAllString(string(page), "")
+	for _, m := range regexp.MustCompile("`([^`]+)`").FindAllStringSubmatch(prose, -1) {
+		if text := strings.Join(strings.Fields(m[1]), " "); regexp.MustCompile(`^[a-z][\w.-]*#? `).MatchString(text) {
+			commands = append(commands, text)
+		}
+	}
+	return commands
+}
+
 // missingFrom returns the lines of the block's expected output that out lacks. A line may end in "...", which stands for any text.
 func (b *commandBlock) missingFrom(out string) []string {
 	shape := func(text string) string {
@@ -88,11 +104,12 @@ type reader struct {
 	host   *site.Node
 	blocks []*commandBlock
 	fill   map[string]string // what a reader would type in place of an example, such as TOKEN
+	lines  map[string]bool   // the commands that have been run
 }
 
 func newReader(t *testing.T, runbooks ...string) *reader {
 	b := bareBed(t)
-	r := &reader{bed: b, host: b.site.Source, fill: map[string]string{}}
+	r := &reader{bed: b, host: b.site.Source, fill: map[string]string{}, lines: map[string]bool{}}
 	r.host.Name, b.site.Group = "host1", "shop"
 	b.must(os.MkdirAll(b.dir+"/srv/images", 0o700))
 	t.Cleanup(r.removeSpareList)
@@ -147,11 +164,22 @@ func (r *reader) followedAll() {
 	}
 }
 
+// ranInlineCommands fails for each command in a page's text that was not run. The text may name a
+// command by its first words.
+func (r *reader) ranInlineCommands(page string) {
+	for _, command := range inlineCommands(r.T, "../docs/emergency/"+page+".md") {
+		if !slices.ContainsFunc(slices.Collect(maps.Keys(r.lines)), func(line string) bool { return strings.HasPrefix(line+" ", command+" ") }) {
+			r.Errorf("the test does not run %q of %s", command, page)
+		}
+	}
+}
+
 // run runs a command that must succeed. It stands in for systemd, which starts and stops the daemons.
 func (r *reader) run(c typed) string {
 	r.Helper()
 	n, err := r.site.Node(c.machine)
 	r.must(err)
+	r.lines[c.line] = true
 	switch c.line {
 	case "systemctl stop redoubtd":
 		if n.Alive() {
@@ -204,7 +232,7 @@ func (r *reader) command(c typed) *exec.Cmd {
 	switch words[0] {
 	case "redoubt":
 		words[0] = filepath.Join(binDir, "redoubt")
-	case "mv", "truncate":
+	case "mv", "truncate", "nbdcopy":
 	default:
 		r.Fatalf("%s: the test does not know this program", c.line)
 	}

@@ -15,6 +15,7 @@ import (
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/demo/site"
+	"github.com/redoubt-dr/redoubt/internal/testkit/oracle"
 )
 
 // The example values of the runbooks.
@@ -91,24 +92,51 @@ func (d *drill) loseSite() {
 }
 
 // loseProduction moves production from t1, which dies with a write that it could not store, to t2.
+// If there is a standby, it loses its log, and so cannot take over.
 func (d *drill) loseProduction() {
 	d.host.Kill()
 	d.run(typed{"t1", "redoubt failover unplanned shop"})
 	d.write(d.t1)
-	stored, production := slices.Clone(d.image), d.served(d.t1)
+	before := d.wait(d.t1, "a standby, if one is wanted", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
+		if p := g.GetProduction(); p.GetFlush() == "site" && p.GetStandby() == "" {
+			return fmt.Errorf("%v", p)
+		}
+		return nil
+	})
+	stored := slices.Clone(d.image)
+	client, err := oracle.Dial(d.ctx, before.Disks[0].Socket, before.Disks[0].Export)
+	d.must(err)
 	others := d.site.Targets[1:]
 	for _, n := range others {
 		d.must(n.Signal(syscall.SIGSTOP))
 	}
-	d.writeTo(production)
+	block, at := d.nextWrite()
+	go client.Write(block, at, true) // With a standby, it gets no reply.
+	d.wait(d.t1, "the write to be in the journal", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
+		if g.GetHead().GetLsn() == before.Head.Lsn {
+			return fmt.Errorf("head %v", g.GetHead())
+		}
+		return nil
+	})
 	d.t1.Kill()
 	for _, n := range others {
 		n.Kill() // so that it does not receive what is still in its sockets
+		d.must(os.RemoveAll(n.Dir + "/data/standby"))
 		d.must(n.Start())
 	}
 	unstored := d.image
 	d.image = stored
 	d.awaitOutput(typed{"t2", "redoubt status shop"}, "node t1, which serves them, does not respond")
+	if before.Production.Standby != "" {
+		_, err := d.site.Wait(d.ctx, d.t2, 2*patience, "the standby to give up", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
+			if g.GetProduction().GetTakeoverError() == "" {
+				return fmt.Errorf("%v", g.GetProduction())
+			}
+			return nil
+		})
+		d.must(err)
+		d.awaitOutput(typed{"t2", "redoubt status shop"}, "cannot take over")
+	}
 	d.follow("production-node-lost", nil, 1, 2, 3)
 	d.holds(d.served(d.t2), d.image)
 
@@ -225,10 +253,16 @@ func (d *drill) write(n *site.Node) {
 }
 
 func (d *drill) writeTo(x *adminv1.Disk) {
+	block, at := d.nextWrite()
+	d.put(x, block, at)
+}
+
+// nextWrite changes a block of the expected image, and returns it.
+func (d *drill) nextWrite() (block []byte, at uint64) {
 	d.writes++
-	block, at := bytes.Repeat([]byte{byte(d.writes)}, 4096), d.writes<<16
-	d.put(x, block, uint64(at))
+	block, at = bytes.Repeat([]byte{byte(d.writes)}, 4096), uint64(d.writes)<<16
 	copy(d.image[at:], block)
+	return block, at
 }
 
 func hashOf(content []byte) string { return fmt.Sprintf("%x", sha256.Sum256(content)) }

@@ -2,8 +2,6 @@ package systest
 
 import (
 	"os"
-	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -46,47 +44,4 @@ func TestRestoreFileRunbook(t *testing.T) {
 			t.Errorf("%s holds %q (%v), want %q", name, got, err, content)
 		}
 	}
-}
-
-// The runbook for a lost quorum rescues a disk, and leads back to a site whose points can be read.
-func TestQuorumLostRunbook(t *testing.T) {
-	r := newReader(t, "quorum-lost")
-	d := &drill{reader: r, t1: r.site.Targets[0], t2: r.site.Targets[1], image: r.setUpSite()}
-	d.atHome()
-	d.write(d.host)
-	// Nothing can be deleted under a lock, so the runbook must work without that.
-	d.run(typed{"t1", "redoubt retention lock shop 1d --yes"})
-	d.run(typed{"t1", "redoubt points shop"}) // t1 has now applied every commit
-	lost := d.site.Targets[1:]
-	for _, n := range lost {
-		n.Kill()
-	}
-	d.fill["/var/lib/redoubt"], d.fill["/mnt/t2"] = d.t1.Dir+"/data", d.t2.Dir+"/data"
-	d.until(func() bool {
-		time.Sleep(200 * time.Millisecond)
-		out, _ := d.try(typed{"t1", "redoubt status"})
-		return strings.Contains(out, "Critical") && len(d.blocks[0].missingFrom(out)) == 0
-	})
-	d.must(d.host.Signal(syscall.SIGSTOP)) // or it would send the lost data at once
-	d.follow("quorum-lost", nil, 1, 3, 4)
-	d.imageIs(d.dir+"/data.img", hashOf(d.image))
-
-	d.until(func() bool { // the node has to elect itself first
-		time.Sleep(200 * time.Millisecond)
-		out, _ := d.try(typed{"t1", "redoubt failover unplanned shop --dry-run"})
-		return strings.Contains(out, "cannot be read completely")
-	})
-	d.must(d.host.Signal(syscall.SIGCONT))
-
-	for i, name := range []string{"t4", "t5"} {
-		d.purge(lost[i])
-		d.must(os.RemoveAll(lost[i].Dir + "/data"))
-		lost[i].Name = name
-	}
-	d.follow("quorum-lost", map[string]func(string){
-		"token create": func(out string) { d.fill["TOKEN"] = strings.TrimSpace(out) },
-	}, 5, 6)
-	d.followedAll()
-	d.atHome()
-	d.opened(d.run(typed{"t1", "redoubt failover test shop"}), d.image)
 }

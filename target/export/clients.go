@@ -25,12 +25,8 @@ const flushTimeout = 3 * time.Minute
 // serve makes the disks available to clients: a test failover on a socket of its own, and a production
 // at the group's address.
 func (in *Instance) serve(ad *addresses, log *slog.Logger) error {
-	in.server = blockdev.NewServer(blockdev.ServerOptions{Logger: log})
-	for _, v := range in.disks.Volumes() {
-		desc := fmt.Sprintf("%s of %s at %s", in.Kind, in.Group, ad.openedAt(in))
-		if err := in.server.Add(blockdev.Export{Name: v.Disk().Name, Volume: v, Description: desc, Era: in.era(v.Disk().ID)}); err != nil {
-			return err
-		}
+	if err := in.newServer(ad.node, log); err != nil {
+		return err
 	}
 	if in.Kind == KindFailover {
 		in.addresses = ad
@@ -41,6 +37,18 @@ func (in *Instance) serve(ad *addresses, log *slog.Logger) error {
 		go accept(l, in.server.Serve, log)
 	}
 	return err
+}
+
+// newServer creates the NBD server of the disks, without a listener.
+func (in *Instance) newServer(nd *node, log *slog.Logger) error {
+	in.server = blockdev.NewServer(blockdev.ServerOptions{Logger: log})
+	for _, v := range in.disks.Volumes() {
+		desc := fmt.Sprintf("%s of %s at %s", in.Kind, in.Group, nd.openedAt(in))
+		if err := in.server.Add(blockdev.Export{Name: v.Disk().Name, Volume: v, Description: desc, Era: in.era(v.Disk().ID)}); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // openedAt returns the recovery point that clients are told of. A move must not change it, because the

@@ -147,7 +147,8 @@ func (sp *steps) awaitCatchUp(ctx context.Context, g catalog.Group) (*production
 	if err != nil {
 		return nil, err
 	}
-	return p, p.catchUp(ctx, catchUpTimeout)
+	sp.withoutLock(g.ID, func() { err = p.catchUp(ctx, catchUpTimeout) })
+	return p, err
 }
 
 // switched is the job's step switch: the disks here are frozen, the rest is

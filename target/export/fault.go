@@ -79,6 +79,11 @@ func (fl *faults) ownFault(g catalog.Group) (hint string, isLost bool, err error
 	case errors.Is(err, errOlder):
 		return "the production disks are not served. Check that data_dir is the right directory, restore the newest copy of that directory, and restart redoubtd. If the newest copy is lost, " + wayOn(g), true, err
 	case errors.Is(err, errNoKey):
+	case errors.Is(err, errCopyOnly), errors.Is(err, errNoQuorum):
+		if !fl.o.Node.Quorum().Lost {
+			return "", false, nil // The disks are being reopened, and the standby should wait for that.
+		}
+		hint = "start the other nodes. If they are lost, copy the disks with nbdcopy before anything else, as docs/emergency/quorum-lost.md describes"
 	case errors.Is(err, errDamaged):
 		hint, isLost = "if you have a copy of the damaged file as it was when redoubtd stopped, restore it and restart redoubtd. Otherwise "+wayOn(g), true
 	default:

@@ -95,12 +95,13 @@ func (in *Instance) openFiles(key fileKey, journalMax int64, log *slog.Logger) (
 	create := !in.Opened && !hasAllocatedBlocks(in.dir) // the specs of older versions never say Opened
 	in.journal, err = journal.Open(journalPath(in.dir), journal.Options{
 		Create: create, Start: redoubt.Position{Epoch: in.Epoch, LSN: in.Point.LSN}, Logger: log,
-		SegmentSize: journalSegment, MaxBytes: journalMax,
+		SegmentSize: journalSegment, MaxBytes: journalMax, Shrink: true,
 		FS: key.journalFS(), IndexDir: journalIndexPath(in.dir), // the index has positions only
 	})
 	if err != nil {
 		return asDamage(journalPath(in.dir), err)
 	}
+	in.journalMax = in.journal.Stats().MaxBytes
 	create = create && in.journal.Applied() <= in.Point.LSN
 	for _, d := range in.Disks {
 		path := overlayPath(in.dir, d.ID)

@@ -107,6 +107,8 @@ type Instance struct {
 	mirror   *mirror         // nil unless it is a production
 	digests  *digest.Tracker // of what a proof has read since the instance was opened
 
+	journalMax int64 // the journal's ordinary limit in bytes; see journalLimit
+
 	baseChecks atomic.Int32 // that are reading view, which must not be closed meanwhile
 
 	stopCompleting func() // nil until partial blocks are being completed

@@ -40,6 +40,7 @@ func clip(s string) string { return redoubt.Clip(s, catalog.MaxNote) }
 // jobs begins, awaits and cancels the jobs of groups.
 type jobs struct {
 	*node
+	registry *registry
 
 	driver *operation.Driver
 }
@@ -92,15 +93,26 @@ func (js *jobs) hold(id redoubt.GroupID) (release func()) {
 	return js.driver.Reserve(string(id), running && (j.Step == catalog.StepExport || j.Step == catalog.StepConnect))
 }
 
-// idle waits a moment for a job that only has to be recorded as done.
+// idle waits a moment for a job that only has to be recorded as done. It does not wait for a host that
+// has not answered.
 func (js *jobs) idle(ctx context.Context, id redoubt.GroupID) {
 	ctx, cancel := context.WithTimeout(ctx, finishing)
 	defer cancel()
 	for c := range js.changes(ctx) {
-		if j, ok := c.RunningJob(id); !ok || !retries(j.Step) {
+		if j, ok := c.RunningJob(id); !ok || !retries(j.Step) || js.waitsForHost(j) {
 			return
 		}
 	}
+}
+
+// waitsForHost reports whether j has been waiting for the host's first answer for longer than idle would wait.
+func (js *jobs) waitsForHost(j catalog.Job) bool {
+	p, err := js.registry.production(j.Group)
+	if err != nil || j.Step != catalog.StepConnect || js.o.Now().Sub(time.Unix(0, j.Began)) < finishing {
+		return false
+	}
+	s := p.reverseStatus()
+	return s != nil && !s.Connected
 }
 
 // Await returns the job when it is over; its error is the job's.

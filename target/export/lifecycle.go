@@ -55,7 +55,7 @@ func (lc *lifecycle) openProduction(ctx context.Context, g catalog.Group, when t
 		return nil, err
 	}
 	crashpoint.Here("target.export.spec")
-	in, err := lc.opener.open(ctx, spec, dir, false)
+	in, err := lc.opener.open(ctx, spec, dir, openNew)
 	if err != nil && !retry {
 		return nil, errors.Join(err, lc.drop(dir, spec))
 	}
@@ -132,18 +132,17 @@ func (lc *lifecycle) reopen(dir string) {
 }
 
 func (lc *lifecycle) tryReopen(spec Spec, dir string) (over bool, err error) {
-	g, err := lc.group(lc.ctx, spec.Group)
+	g, err := lc.groupUnlessIsolated(spec.Group)
+	if errors.Is(err, errNoQuorum) {
+		return false, lc.reopenWithoutQuorum(spec, dir)
+	}
 	if errors.Is(err, redoubt.ErrNotFound) {
 		return true, nil
 	}
 	if err != nil {
 		return false, err
 	}
-	otherGroup := g.UUID != spec.UUID && spec.UUID != ""
-	if otherGroup || spec.Filling || spec.Over { // no client knows a branch that is still filling
-		return true, nil
-	}
-	if spec.Kind == KindFailover && (g.Writer != catalog.TargetWriter(lc.o.ID) || g.Epoch != spec.Epoch) {
+	if spec.isOver(g, lc.o.ID) {
 		return true, nil
 	}
 	if err := lc.registry.whyClosed(dir); lost(err) {
@@ -157,7 +156,7 @@ func (lc *lifecycle) tryReopen(spec Spec, dir string) (over bool, err error) {
 			return false, err
 		}
 	}
-	in, err := lc.opener.open(lc.ctx, spec, dir, true)
+	in, err := lc.opener.open(lc.ctx, spec, dir, openAgain)
 	if err != nil {
 		return false, err
 	}
@@ -168,6 +167,13 @@ func (lc *lifecycle) tryReopen(spec Spec, dir string) (over bool, err error) {
 	return false, nil
 }
 
+// isOver reports whether the catalog's group g shows that an instance on the given node must not be reopened.
+func (s *Spec) isOver(g catalog.Group, here redoubt.NodeID) bool {
+	otherGroup := g.UUID != s.UUID && s.UUID != ""
+	replaced := s.Kind == KindFailover && (g.Writer != catalog.TargetWriter(here) || g.Epoch != s.Epoch)
+	return otherGroup || replaced || s.Filling || s.Over // no client knows a branch that is still filling
+}
+
 // adopt makes in the production of g: its writes are shipped into the group's
 // history from now on, and to the old primary if the group's state says so.
 func (lc *lifecycle) adopt(in *Instance, g catalog.Group) error {
@@ -176,7 +182,7 @@ func (lc *lifecycle) adopt(in *Instance, g catalog.Group) error {
 		return errors.Join(err, in.close())
 	}
 	p := &production{Instance: in, node: lc.node, log: lc.o.Logger.With("group", string(g.ID)), store: cursor, lineage: g.Lineage,
-		memory: lc.registry.memoryShare, deltas: ship.NewSharedDeltas()}
+		memory: lc.registry.memoryShare, neighbours: lc.registry.productionCount, deltas: ship.NewSharedDeltas()}
 	p.ctx, p.end = context.WithCancel(lc.ctx)
 	p.wg.Go(p.ship)
 	p.wg.Go(func() { in.mirror.run(p.ctx) })
@@ -185,6 +191,7 @@ func (lc *lifecycle) adopt(in *Instance, g catalog.Group) error {
 	p.startReleasing()
 	p.wg.Go(p.follow)
 	p.wg.Go(p.maintain)
+	p.wg.Go(p.offerCopies)
 	p.wg.Go(p.keepHealed)
 	lc.registry.addProduction(p)
 	lc.announceProduction()

@@ -104,7 +104,8 @@ func newManager(o Options) *Manager {
 	}
 	m := &Manager{node: &node{o: o}}
 	m.ctx, m.end = context.WithCancel(context.Background())
-	m.registry = &registry{node: m.node, tests: map[string]*Instance{}, prod: map[redoubt.GroupID]*production{}, closed: map[string]error{}}
+	m.registry = &registry{node: m.node, tests: map[string]*Instance{}, prod: map[redoubt.GroupID]*production{},
+		copies: map[redoubt.GroupID]*Instance{}, closed: map[string]error{}}
 	m.faults = &faults{node: m.node, registry: m.registry}
 	m.pointChecks = &pointChecks{node: m.node}
 	m.standbyLogs = &standbyLogs{node: m.node, fs: fileKey.journalFS}
@@ -114,7 +115,7 @@ func newManager(o Options) *Manager {
 	m.testFailovers = &testFailovers{node: m.node, registry: m.registry, points: m.pointChecks, opener: m.opener}
 	m.branches = &branches{node: m.node, points: m.pointChecks, tests: m.testFailovers}
 	m.lifecycle = &lifecycle{node: m.node, registry: m.registry, opener: m.opener, unstored: m.unstoredWrites}
-	m.jobs = &jobs{node: m.node}
+	m.jobs = &jobs{node: m.node, registry: m.registry}
 	m.steps = &steps{node: m.node, registry: m.registry, points: m.pointChecks, lifecycle: m.lifecycle, jobs: m.jobs}
 	m.failovers = &failovers{node: m.node, registry: m.registry, faults: m.faults, points: m.pointChecks, lifecycle: m.lifecycle, jobs: m.jobs}
 	m.failbacks = &failbacks{node: m.node, registry: m.registry, jobs: m.jobs}

@@ -44,6 +44,16 @@ func (nd *node) lock(ctx context.Context, id redoubt.GroupID) (unlock func(), er
 	}
 }
 
+// withoutLock lets other operations on a group run during wait. The caller holds the group's lock, and
+// holds it again afterwards.
+func (nd *node) withoutLock(id redoubt.GroupID, wait func()) {
+	held, _ := nd.busy.Load(id)
+	ch := held.(chan struct{})
+	<-ch
+	defer func() { ch <- struct{}{} }()
+	wait()
+}
+
 // group reads the group from a catalog that is at least as new as the call.
 func (nd *node) group(ctx context.Context, id redoubt.GroupID) (catalog.Group, error) {
 	return nd.o.Store.History().CurrentGroup(ctx, id)

@@ -28,8 +28,8 @@ type opener struct {
 	reserve   descriptorReserve
 }
 
-// open opens an instance whose spec is durable in dir. again says that it may have been open before.
-func (op *opener) open(ctx context.Context, spec Spec, dir string, again bool) (_ *Instance, err error) {
+// open opens an instance whose spec is durable in dir.
+func (op *opener) open(ctx context.Context, spec Spec, dir string, mode openMode) (_ *Instance, err error) {
 	if spec.Kind == KindFailover {
 		op.reserve.makeRoom()
 	}
@@ -58,10 +58,14 @@ func (op *opener) open(ctx context.Context, spec Spec, dir string, again bool) (
 	for i, d := range spec.Disks {
 		members = append(members, blockdev.Member{Disk: d, Backing: in.overlays[i]})
 	}
-	if err := op.vet(ctx, in, again); err != nil {
+	if err := op.vet(ctx, in, mode != openNew); err != nil {
 		return nil, err
 	}
-	if err := op.openBase(ctx, in); err != nil {
+	if err := op.openBase(ctx, in); err != nil && mode == openForCopy { // The catalog may be older than the overlays.
+		for _, o := range in.overlays {
+			o.setBase(missingBase{err})
+		}
+	} else if err != nil {
 		return nil, err
 	}
 	if hydrate := op.hydrateOptions(spec, dir); hydrate != nil {
@@ -91,6 +95,12 @@ func (op *opener) open(ctx context.Context, spec Spec, dir string, again bool) (
 		return nil, asDamage(journalPath(dir), err)
 	} else if err != nil {
 		return nil, err
+	}
+	if mode == openForCopy {
+		if in.hydrator != nil {
+			in.hydrator.full = true // It never starts, so only the blocks that are here count.
+		}
+		return in, in.newServer(op.node, log)
 	}
 	if spec.Kind == KindFailover {
 		if err := op.claim(ctx, in); err != nil {

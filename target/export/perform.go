@@ -77,15 +77,19 @@ type steps struct {
 }
 
 // perform does the step of j that is under way. Steps that the catalog makes by
-// itself when the job begins are not here.
-func (sp *steps) perform(ctx context.Context, g catalog.Group, j catalog.Job) (done, error) {
+// itself when the job begins are not here. The caller holds the group's lock, which a step gives up
+// while it waits for the host, because the host may never return.
+func (sp *steps) perform(ctx context.Context, g catalog.Group, j catalog.Job) (out done, err error) {
 	switch j.Step {
 	case catalog.StepShip:
-		return sp.waitSource(ctx, j, catchUpTimeout)
+		sp.withoutLock(g.ID, func() { out, err = sp.waitSource(ctx, j, catchUpTimeout) })
+		return out, err
 	case catalog.StepQuiesce:
-		return sp.waitSource(ctx, j, time.Duration(j.Limit))
+		sp.withoutLock(g.ID, func() { out, err = sp.waitSource(ctx, j, time.Duration(j.Limit)) })
+		return out, err
 	case catalog.StepDrain:
-		return sp.drained(ctx, j)
+		sp.withoutLock(g.ID, func() { out, err = sp.drained(ctx, j) })
+		return out, err
 	case catalog.StepCompare:
 		return sp.compare(ctx, g, j)
 	case catalog.StepPromote:
@@ -150,7 +154,12 @@ func (sp *steps) connected(ctx context.Context, g catalog.Group) (done, error) {
 	if err != nil {
 		return done{}, err
 	}
-	resync, err := p.connectReverse(ctx, g, func() {})
+	r, err := p.startReverse(g)
+	if err != nil {
+		return done{}, err
+	}
+	var resync Resync
+	sp.withoutLock(g.ID, func() { resync, err = r.await(ctx) })
 	return done{note: resync.String()}, err
 }
 

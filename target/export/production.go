@@ -35,6 +35,8 @@ type production struct {
 	deltas  *ship.SharedDeltas // from the sender to the store, for reverse replication
 	memory  func() int64       // its share of Options.Memory
 
+	neighbours func() int // the number of productions on this node, with this one
+
 	damaged atomic.Pointer[error] // how production differs from its stored history, if it does
 	suspect atomic.Bool           // its files may be damaged, and no verification has finished since
 
@@ -141,7 +143,7 @@ const mostMemory = 256 << 20
 
 func (p *production) senderMemory() int { return int(p.memory() / 4) }
 
-// maintain follows the production's share of the memory, completes the growth of disks, and keeps
+// maintain follows the production's share of the memory and the space, completes the growth of disks, and keeps
 // the host from filling the journal.
 func (p *production) maintain() {
 	var limit int64
@@ -150,6 +152,9 @@ func (p *production) maintain() {
 			limit = half
 			p.disks.SetLimits(limit, fullWait)
 			p.server.SetReadMemory(limit)
+		}
+		if n := p.journalLimit(); n != p.journal.Stats().MaxBytes {
+			p.journal.SetMaxBytes(n)
 		}
 		err := p.followSizes()
 		if p.hostFillsJournal() && p.disks.ReadOnly() == nil {

@@ -1,6 +1,7 @@
 package export
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,7 +22,8 @@ type registry struct {
 	mu     sync.Mutex
 	tests  map[string]*Instance // by ID
 	prod   map[redoubt.GroupID]*production
-	closed map[string]error // by folder
+	copies map[redoubt.GroupID]*Instance // productions that are open only for read-only copies
+	closed map[string]error              // by folder
 }
 
 func (reg *registry) production(id redoubt.GroupID) (*production, error) {
@@ -117,10 +119,32 @@ func (reg *registry) addProduction(p *production) {
 }
 
 // memoryShare returns a production's equal share of Options.Memory.
-func (reg *registry) memoryShare() int64 {
+func (reg *registry) memoryShare() int64 { return reg.o.Memory / int64(reg.productionCount()) }
+
+// productionCount returns at least 1, because a production runs before it is added.
+func (reg *registry) productionCount() int {
 	reg.mu.Lock()
 	defer reg.mu.Unlock()
-	return reg.o.Memory / int64(max(1, len(reg.prod)))
+	return max(1, len(reg.prod))
+}
+
+// setCopy records the instance that a group has open for copies; nil forgets it.
+func (reg *registry) setCopy(id redoubt.GroupID, in *Instance) {
+	reg.mu.Lock()
+	defer reg.mu.Unlock()
+	if in == nil {
+		delete(reg.copies, id)
+	} else {
+		reg.copies[id] = in
+	}
+}
+
+// Copies returns the productions that can only be copied, because this node has had no quorum since
+// it started. They are sorted by group.
+func (reg *registry) Copies() []*Instance {
+	reg.mu.Lock()
+	defer reg.mu.Unlock()
+	return slices.SortedFunc(maps.Values(reg.copies), func(a, b *Instance) int { return cmp.Compare(a.Group, b.Group) })
 }
 
 // spareBytes returns the space that the productions would give back if the node needed it.

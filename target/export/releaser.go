@@ -79,7 +79,7 @@ func (r *releaser) shortage() (short, urgent bool) {
 		return false, false
 	}
 	free, size, err := r.p.node.o.space(r.p.dir)
-	journal := uint64(r.p.journal.Stats().MaxBytes)
+	journal := uint64(r.p.journalMax)
 	urgent = err == nil && free < journal+leastRoom
 	return urgent || err == nil && free < spaceReserve(size, journal)/8*3, urgent
 }

@@ -157,7 +157,7 @@ func (tf *testFailovers) openTest(ctx context.Context, spec *Spec, fill func(*In
 	if err := tf.pin(ctx, spec); err != nil {
 		return nil, errors.Join(err, tf.drop(dir, *spec)) // it may be pinned all the same
 	}
-	in, err := tf.opener.open(ctx, *spec, dir, false)
+	in, err := tf.opener.open(ctx, *spec, dir, openNew)
 	if err == nil && fill != nil {
 		if err = fill(in); err != nil {
 			err = errors.Join(err, in.close())

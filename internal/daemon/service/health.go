@@ -172,6 +172,7 @@ func (s *assessor) groupHealth(g *adminv1.Group, relays []*adminv1.Relay, more [
 		}
 		r := sg.Role()
 		b.Open, b.Replaced = sg.Open(), r.Replaced && r.Mode == source.ModeWriter
+		b.Replica = r.Mode == source.ModeReplica
 	}
 	b.Source, b.Site = healthpb.Messages(first...), append(admin.WayHealth(g, relays).Reasons, healthpb.Messages(more...)...)
 	h := s.held.adviseOnHealth(admin.Health(g, b), g.GetId())

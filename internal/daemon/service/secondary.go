@@ -3,6 +3,7 @@ package service
 import (
 	"cmp"
 	"errors"
+	"slices"
 	"strings"
 	"time"
 
@@ -269,7 +270,7 @@ func (s *secondary) exports(want redoubt.GroupID) []*adminv1.Export {
 		return nil
 	}
 	var out []*adminv1.Export
-	for _, in := range s.target.Exports.Instances() {
+	for _, in := range slices.Concat(s.target.Exports.Instances(), s.target.Exports.Copies()) {
 		if want == "" || in.Group == want {
 			out = append(out, s.exportInfo(in))
 		}

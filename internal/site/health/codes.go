@@ -31,6 +31,10 @@ var (
 	JournalFull = define("journal-full", Rising, "docs/plan/sizing.md",
 		"the journal is {percent} % full",
 		"the journal keeps writes until the other site has stored them: restore the link, resume replication, or raise journal.max")
+	ProductionJournalFull = JournalFull.variant(Rising,
+		"the journal of the production disks is {percent} % full, and their writes fail when it is full",
+		"the journal keeps writes until the secondary site has stored them: start the nodes that are down, and free up space on the nodes. "+
+			"If the quorum is lost for good, use `redoubt node alone` as docs/emergency/quorum-lost.md describes")
 	JournalNoRoom = define("journal-no-room", Warning, "docs/guides/disks.md",
 		"the journal in {directory} cannot grow, because its file system is full",
 		"free up space on that file system; until then, writes may have to wait for replication")
@@ -67,6 +71,9 @@ var (
 		"the first copy is in progress: there is no recovery point yet", "")
 	Resyncing = FirstCopy.variant(Warning,
 		"the disks are being resynchronised: there are no new recovery points until that finishes", "")
+	ReplicaIncomplete = FirstCopy.variant(Warning,
+		"this host's disks are unusable until reverse replication has caught up: they hold a mix of old and new blocks",
+		"do not use or copy the disks meanwhile; to wait, run `redoubt reverse {group} --wait` at the secondary site")
 	FirstCopyWaits = define("first-copy-waits", Warning, "docs/guides/bandwidth.md",
 		"the first copy is waiting {until}, so there is no recovery point yet",
 		"the setting link.first_copy delays the first copy; to carry the disks to the secondary site in a seed file, run `redoubt seed export {group} FILE` on the protected host")
@@ -284,7 +291,8 @@ var (
 		"check that the nodes can reach each other, and read their logs")
 	NoQuorumWithout = NoQuorum.variant(Critical,
 		"the secondary site has had no quorum for {time} (no response from {nodes}): writes are not replicated, and no failover is possible",
-		"start redoubtd on {nodes}, and check that the nodes can reach each other")
+		"start redoubtd on {nodes}, and check that the nodes can reach each other. If that is impossible, follow docs/emergency/quorum-lost.md, "+
+			"which copies any production disks and then continues with `redoubt node alone`")
 	QuorumUnreachable = NoQuorum.variant(Critical,
 		"this node cannot reach a quorum of the secondary site{detail}: unless the other nodes have one, writes are not replicated and no failover is possible",
 		"check that the nodes are running and can reach each other")
