@@ -30,7 +30,7 @@ type AttachOptions struct {
 	// Timeout is how long the kernel waits for an answer before it gives the
 	// connection up for good: users get I/O errors then, also if the server is back.
 	// Default 0: for ever; what was on its way when a connection was lost is sent
-	// again over the next one.
+	// again over the next one, within about three seconds if the device has one connection.
 	Timeout time.Duration
 	// DeadTimeout is how long requests wait for a reconnection after the last
 	// connection was lost, before they fail. Default 0: not at all.
@@ -41,7 +41,8 @@ type AttachOptions struct {
 	// that the device was attached to is refused.
 	Reconnect bool
 	// Warn, if set, is told when a device is connected again of which the kernel does
-	// not know what it was attached to. It is called before Attach returns.
+	// not know what it was attached to, and when the device will not outlast a long
+	// pause of the server, or will resume late. It is called before Attach returns.
 	Warn func(warning string)
 }
 
@@ -88,6 +89,9 @@ func Attach(ctx context.Context, o AttachOptions) (dev string, err error) {
 	}
 	m.backend = backend(first.description, o.Export)
 	if o.Reconnect {
+		if !first.queued { // The server has been replaced by an older one.
+			o.setTimer(m.index, false)
+		}
 		return o.Device, k.reconnect(m, first.size, o.Warn)
 	}
 	m.size, m.flags, m.blockSize = first.size, first.flags, uint64(o.sector(first))
@@ -106,6 +110,7 @@ func Attach(ctx context.Context, o AttachOptions) (dev string, err error) {
 	if m.index < 0 {
 		return "", &redoubt.Error{Op: "attach", Object: o.Export, Err: errors.New("the kernel did not report which NBD device it chose")}
 	}
+	o.setTimer(m.index, first.queued)
 	return devicePath(m.index), nil
 }
 
@@ -144,7 +149,7 @@ func (o *AttachOptions) connect(ctx context.Context) (*os.File, agreed, error) {
 	if t, ok := ctx.Deadline(); ok {
 		nc.SetDeadline(t)
 	}
-	got, err := negotiate(nc, o.Export)
+	got, err := negotiateQueue(nc, o.Export, true)
 	if err == nil {
 		err = got.refuseCopy(o.Export)
 	}

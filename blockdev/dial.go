@@ -17,12 +17,16 @@ type agreed struct {
 	flags       uint16
 	sector      uint32 // the smallest block that the server advises, 0 if it does not
 	description string // what the server says that the export is
+	queued      bool   // the socket can hold the replies to all of the kernel's requests
 }
 
 // negotiate is the client's side of the handshake, up to transmission: the
 // kernel wants sockets on which it is over. Replies are simple, because the
 // kernel knows no others.
-func negotiate(nc net.Conn, export string) (agreed, error) {
+func negotiate(nc net.Conn, export string) (agreed, error) { return negotiateQueue(nc, export, false) }
+
+// negotiateQueue is negotiate. With queue, it also tries to make room for the replies to all requests.
+func negotiateQueue(nc net.Conn, export string, queue bool) (agreed, error) {
 	fail := func(err error) (agreed, error) {
 		return agreed{}, &redoubt.Error{Op: "negotiate NBD export", Object: export, Err: err}
 	}
@@ -35,6 +39,17 @@ func negotiate(nc net.Conn, export string) (agreed, error) {
 		return fail(fmt.Errorf("the server does not support NBD with the fixed newstyle handshake: %w", redoubt.ErrInvalid))
 	}
 	b := binary.BigEndian.AppendUint32(nil, uint32(hello.HandshakeFlags&(protocol.NEGOTIATION_HANDSHAKE_FLAG_FIXED_NEWSTYLE|handshakeNoZeroes)))
+	var got agreed
+	if queue {
+		if _, err := nc.Write(b); err != nil {
+			return fail(err)
+		}
+		queued, err := queueReplies(nc)
+		if err != nil {
+			return fail(err)
+		}
+		b, got.queued = nil, queued
+	}
 	b, _ = binary.Append(b, binary.BigEndian, protocol.NegotiationOptionHeader{OptionMagic: protocol.NEGOTIATION_MAGIC_OPTION,
 		ID: protocol.NEGOTIATION_ID_OPTION_GO, Length: uint32(4 + len(export) + 2 + 2*2)})
 	b = binary.BigEndian.AppendUint32(b, uint32(len(export)))
@@ -45,17 +60,9 @@ func negotiate(nc net.Conn, export string) (agreed, error) {
 	if _, err := nc.Write(b); err != nil {
 		return fail(err)
 	}
-	var got agreed
 	for {
-		var h protocol.NegotiationReplyHeader
-		if err := binary.Read(nc, binary.BigEndian, &h); err != nil {
-			return fail(err)
-		}
-		if h.ReplyMagic != protocol.NEGOTIATION_MAGIC_REPLY || h.Length > maxOption {
-			return fail(fmt.Errorf("the NBD server sent a malformed reply: %w", redoubt.ErrInvalid))
-		}
-		data := make([]byte, h.Length)
-		if _, err := io.ReadFull(nc, data); err != nil {
+		h, data, err := readOptionReply(nc)
+		if err != nil {
 			return fail(err)
 		}
 		switch {
@@ -69,6 +76,18 @@ func negotiate(nc net.Conn, export string) (agreed, error) {
 			return fail(fmt.Errorf("the NBD server refused the request with error %#x %.200q: %w", h.Type, data, redoubt.ErrInvalid))
 		}
 	}
+}
+
+func readOptionReply(r io.Reader) (h protocol.NegotiationReplyHeader, data []byte, err error) {
+	if err := binary.Read(r, binary.BigEndian, &h); err != nil {
+		return h, nil, err
+	}
+	if h.ReplyMagic != protocol.NEGOTIATION_MAGIC_REPLY || h.Length > maxOption {
+		return h, nil, fmt.Errorf("the NBD server sent a malformed reply: %w", redoubt.ErrInvalid)
+	}
+	data = make([]byte, h.Length)
+	_, err = io.ReadFull(r, data)
+	return h, data, err
 }
 
 // learn takes in an information reply; it passes over what it does not know.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"slices"
 	"strings"
 	"time"
@@ -166,6 +167,15 @@ func (c *conn) option(id uint32, data []byte, noZeroes bool) (out []byte, next s
 		}
 		c.structured = true
 		return ack(), more, nil
+	case optSendSocket:
+		if len(data) != 0 {
+			return invalid, more, nil
+		}
+		local, ok := c.nc.(*net.UnixConn)
+		if !ok || !peerIsRoot(local) {
+			return reply(id, repErrPolicy), more, nil
+		}
+		return nil, more, sendSocket(local, ack())
 	case optListMeta, optSetMeta:
 		return c.metaContext(id, data), more, nil
 	}

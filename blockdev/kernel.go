@@ -51,6 +51,9 @@ func (k *kernel) send(op, dev string, command uint8, m connectMessage) ([]genetl
 
 func (k *kernel) disconnect(index int) error {
 	_, err := k.send("detach", devicePath(index), nlDisconnect, connectMessage{index: index})
+	if err == nil {
+		_ = restoreTimer(index) // This is for other programs. Attach repeats it, and reports a failure.
+	}
 	return err
 }
 

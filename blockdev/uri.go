@@ -41,7 +41,9 @@ func (o *AttachOptions) SetURI(uri string) error {
 		port := cmp.Or(u.Port(), nbdPort)
 		address := net.JoinHostPort(u.Hostname(), port)
 		o.Socket = ""
-		o.Dial = func(ctx context.Context) (net.Conn, error) { return (&net.Dialer{}).DialContext(ctx, "tcp", address) }
+		o.Dial = func(ctx context.Context) (net.Conn, error) {
+			return (&net.Dialer{Control: enlargeReceiveBuffer}).DialContext(ctx, "tcp", address)
+		}
 	case u.Scheme == "nbd+unix" && u.Host == "" && socket != "":
 		o.Socket, o.Dial = socket, nil
 	default:

@@ -41,6 +41,8 @@ const (
 	optListMeta   = uint32(9)
 	optSetMeta    = uint32(10)
 
+	optSendSocket = uint32(0x52440001) // Redoubt's own; see resend.go
+
 	repMeta       = uint32(4)
 	repErrPolicy  = uint32(2 | 1<<31)
 	repErrInvalid = uint32(3 | 1<<31)

@@ -91,21 +91,29 @@ func newGuestBed(t *testing.T) *guestBed {
 }
 
 // bootGuest starts a guest alone.
-func bootGuest(t *testing.T) *guestBed {
+func bootGuest(t *testing.T) *guestBed { return bootGuestKernel(t, "") }
+
+// bootGuestKernel is bootGuest with an unpacked kernel package.
+func bootGuestKernel(t *testing.T, kernel string) *guestBed {
 	b := &guestBed{bed: &bed{T: t, ctx: t.Context()}}
 	var err error
 	b.dir, err = os.MkdirTemp("", "st")
 	b.must(err)
 	t.Cleanup(func() { os.RemoveAll(b.dir) })
 	program := b.static("redoubt") // With a cold cache, this takes longer than the boot may.
-	b.vm, err = guest.Boot(b.patient(), b.dir, program)
+	b.adopt(guest.Boot(b.patient(), b.dir, program, kernel))
+	return b
+}
+
+// adopt makes a machine that has just booted the bed's guest.
+func (b *guestBed) adopt(vm *guest.Machine, err error) {
+	b.vm = vm
 	if errors.Is(err, guest.ErrNoPackages) {
-		t.Skipf("no guest: %v (it needs qemu-system-x86, and apt-get to download a Debian kernel, busybox, e2fsprogs and nbd-client)", err)
+		b.Skipf("no guest: %v (it needs qemu-system-x86, and apt-get to download a Debian kernel, busybox, e2fsprogs and nbd-client)", err)
 	}
 	b.must(err)
-	t.Cleanup(b.vm.Kill)
+	b.Cleanup(b.vm.Kill)
 	b.Logf("the guest runs %s", strings.TrimSpace(b.guest("uname -sr")))
-	return b
 }
 
 // static builds one of the commands for the guest, which has no libc for it.

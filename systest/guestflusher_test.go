@@ -35,16 +35,13 @@ source:
       disks: [{name: root, path: /tmp/d/root.img}]
 `
 
-// A daemon in a guest, because it takes root and a kernel of one's own: all of
-// its threads are known to serve disks, also after a restart in place, and what it
-// starts is an ordinary program.
-func TestDaemonIsKnownToServeDisks(t *testing.T) {
-	b := bootGuest(t)
+// installDaemon puts redoubtd into the guest's /tmp/d, with the disk "root" of the group "db".
+func (b *guestBed) installDaemon() {
 	static := b.static("redoubtd")
 	id := filepath.Join(b.dir, "id")
 	for _, a := range [][]string{{"ca", "init", "--dir", filepath.Join(b.dir, "ca")}, {"ca", "issue", "--ca", filepath.Join(b.dir, "ca"), "--role", "source", "--name", "host1", "--out", id}} {
 		if out, err := exec.Command(filepath.Join(binDir, "redoubt"), a...).CombinedOutput(); err != nil {
-			t.Fatalf("%v: %s", err, out)
+			b.Fatalf("%v: %s", err, out)
 		}
 	}
 	var box bytes.Buffer
@@ -65,10 +62,28 @@ func TestDaemonIsKnownToServeDisks(t *testing.T) {
 	l := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.Write(box.Bytes()) }))
 	defer l.Close()
 
-	b.guest(fmt.Sprintf("umask 077; mkdir /tmp/d && wget -q -O - http://%s:%s | tar x -C /tmp/d && truncate -s 1M /tmp/d/root.img", guest.Host, l.URL[strings.LastIndexByte(l.URL, ':')+1:]))
-	b.guest("/tmp/d/redoubtd --config /tmp/d/c.yaml >/tmp/log 2>&1 </dev/null & echo $! >/tmp/pid")
+	b.guest(fmt.Sprintf("umask 077; mkdir /tmp/d && wget -q -O - http://%s:%s | tar x -C /tmp/d && truncate -s 16M /tmp/d/root.img", guest.Host, l.URL[strings.LastIndexByte(l.URL, ':')+1:]))
+}
+
+// startDaemon runs the guest's daemon through a shell, such as "sh" or "su USER".
+func (b *guestBed) startDaemon(shell string) {
+	b.guest(shell + " -c 'exec /tmp/d/redoubtd --config /tmp/d/c.yaml' >>/tmp/log 2>&1 </dev/null & echo $! >/tmp/pid")
+}
+
+// awaitDaemon waits until the guest's daemon has become ready so many times.
+func (b *guestBed) awaitDaemon(life int) {
+	b.guest(fmt.Sprintf("n=0; until [ $(grep -c 'redoubtd is ready' /tmp/log) = %d ]; do n=$((n+1)); [ $n -lt 100 ] || { cat /tmp/log; exit 1; }; sleep 1; done", life))
+}
+
+// A daemon in a guest, because it takes root and a kernel of one's own: all of
+// its threads are known to serve disks, also after a restart in place, and what it
+// starts is an ordinary program.
+func TestDaemonIsKnownToServeDisks(t *testing.T) {
+	b := bootGuest(t)
+	b.installDaemon()
+	b.startDaemon("sh")
 	for life := 1; life <= 2; life++ {
-		b.guest(fmt.Sprintf("n=0; until [ $(grep -c 'redoubtd is ready' /tmp/log) = %d ]; do n=$((n+1)); [ $n -lt 100 ] || { cat /tmp/log; exit 1; }; sleep 1; done", life))
+		b.awaitDaemon(life)
 		b.guest(fmt.Sprintf("redoubt --server unix:/tmp/d/run/admin.sock bookmark db b%d --app", life))
 		threads := b.flags("/proc/$(cat /tmp/pid)/task/*/stat")
 		for _, f := range threads {

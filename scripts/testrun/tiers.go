@@ -111,8 +111,9 @@ var tiers = []*group{
 	{
 		tier: system,
 		tests: map[string]string{
-			"admin":                        `TestCurlExampleOfTheAPIPage`,
-			"blockdev":                     `TestBusyImageTurnsWriteEventsOff TestImageOnAFullFileSystemCanRetry TestReadUncachedLeavesThePageCacheAlone`,
+			"admin": `TestCurlExampleOfTheAPIPage`,
+			"blockdev": `TestBusyImageTurnsWriteEventsOff TestImageOnAFullFileSystemCanRetry TestReadUncachedLeavesThePageCacheAlone
+				TestOnlyRootGetsTheServersSocket TestQueuedRepliesLetAWriteFinish`,
 			"internal/base/imagewatch":     `TestCounterOfADevice`,
 			"internal/install/setup":       `TestOwnAddressFollowsTheDefaultRoute`,
 			"internal/restore/filerestore": `TestReplacedRestoreDirectoryIsRefused`,
@@ -414,10 +415,10 @@ var tiers = []*group{
 		tier: platform,
 		tests: map[string]string{
 			"systest": `TestDaemonIsKnownToServeDisks TestKernelClientFollowsProduction TestKernelClientInGuest TestKernelClientReconnects TestMirrorOfRawQEMU
-				TestPlanStartsMachine`,
+				TestKernelClientResendsOnlyLostRequests TestPlanStartsMachine`,
 		},
 		code: []string{
-			"blockdev/attach.go", "blockdev/forward.go", "blockdev/kernel.go", "blockdev/netlink.go", "internal/restore/attachment/",
+			"blockdev/attach.go", "blockdev/resend.go", "blockdev/forward.go", "blockdev/kernel.go", "blockdev/netlink.go", "internal/restore/attachment/",
 			"cmd/redoubt/attach", "cmd/redoubtd/flusher.go", "packaging/plans/", "systest/guest/",
 			"systest/guest_test.go",
 		},

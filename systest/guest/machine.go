@@ -37,15 +37,23 @@ type Machine struct {
 
 // Boot starts a guest whose files lie in dir, a short path, and waits until it
 // takes commands. redoubt is a static program that becomes the guest's
-// /bin/redoubt. The error wraps ErrNoPackages where there is no QEMU or no way
-// to get packages.
-func Boot(ctx context.Context, dir, redoubt string) (*Machine, error) {
-	return start(ctx, dir, Contents{
-		Init:     initScript,
-		Modules:  []string{"virtio_pci", "virtio_net", "virtio_console", "nbd", "ext4"},
+// /bin/redoubt, and kernel is as in Contents. The error wraps ErrNoPackages where
+// there is no QEMU or no way to get packages.
+func Boot(ctx context.Context, dir, redoubt, kernel string) (*Machine, error) {
+	// QEMU 7.2 can corrupt the flags after CMPXCHG16B, which crashes Linux 6.12.
+	return BootOnline(ctx, dir, Contents{
+		Modules:  []string{"nbd", "ext4"},
 		Programs: []string{"sbin/mke2fs", "sbin/nbd-client"},
 		Files:    map[string]string{"bin/redoubt": redoubt},
-	}, "-netdev", "user,id=n", "-device", "virtio-net-pci,netdev=n,romfile=")
+		Kernel:   kernel,
+	}, "", "-cpu", "qemu64,-cx16")
+}
+
+// BootOnline is like Boot for a guest with the given contents and further arguments of QEMU. network
+// is appended to the options of QEMU's user network.
+func BootOnline(ctx context.Context, dir string, c Contents, network string, qemu ...string) (*Machine, error) {
+	c.Init, c.Modules = initScript, append([]string{"virtio_pci", "virtio_net", "virtio_console"}, c.Modules...)
+	return start(ctx, dir, c, append([]string{"-netdev", "user,id=n" + network, "-device", "virtio-net-pci,netdev=n,romfile="}, qemu...)...)
 }
 
 // BootOffline is like Boot for a guest with the given contents and further arguments of QEMU. It has no network.
