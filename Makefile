@@ -197,7 +197,7 @@ pushtest: deps ## test host install over ssh on HOSTS=20 booted machines, three 
 
 .PHONY: guest
 guest: deps ## test the kernel's NBD client and power cuts in a QEMU guest
-	$(GO) test -count=1 -v -timeout 20m -run 'TestKernelClient|TestDaemonIsKnown|TestPhysicalDisks|TestMirrorOfRaw' ./systest -args -guest.systemd
+	$(GO) test -count=1 -v -timeout 20m -run 'TestKernelClient|TestDatabaseGuest|TestDaemonIsKnown|TestPhysicalDisks|TestMirrorOfRaw' ./systest -args -guest.systemd
 
 .PHONY: demo-relay
 demo-relay: build ## demonstrate a relay, with outages of the relay and of the secondary site

@@ -35,18 +35,8 @@ func newModelBedOf(t *testing.T, bin string, mib, room int) *modelBed {
 		t.Skip("mounting a file system needs root")
 	}
 	b := layBed(t, site.Options{BinDir: bin, SiteFlush: true}, oracle.DefaultMix(), redoubt.Disk{ID: 1, Name: "a", Size: uint64(mib) << 20})
-	for _, n := range b.site.Targets {
-		if room == 0 {
-			break
-		}
-		dir, img := filepath.Join(n.Dir, "data", "exports"), filepath.Join(n.Dir, "exports.img")
-		b.must(errors.Join(os.MkdirAll(dir, 0o700), os.WriteFile(img, nil, 0o600), os.Truncate(img, int64(room)<<20)))
-		tool(b, "mke2fs", "-q", "-F", "-t", "ext4", "-b", "4096", "-m", "0", img)
-		tool(b, "mount", "-o", "loop", img, dir)
-		b.Cleanup(func() {
-			n.Kill()
-			b.must(syscall.Unmount(dir, 0))
-		})
+	if room > 0 {
+		b.limitExports(room)
 	}
 	want, err := os.ReadFile(filepath.Join(b.dir, "a"))
 	b.must(err)
@@ -56,6 +46,20 @@ func newModelBedOf(t *testing.T, bin string, mib, room int) *modelBed {
 	b.failover(prod, b.safe())
 	b.must(b.site.Call(b.ctx, prod, nil, "failover", "commit", groupName))
 	return &modelBed{&productionBed{abroad: &abroad{bed: b, prod: prod}}, want, rand.NewChaCha8(seedKey(b.seed))}
+}
+
+// limitExports gives the exports of each node a file system of so many MiB, before the nodes start.
+func (b *bed) limitExports(mib int) {
+	for _, n := range b.site.Targets {
+		dir, img := filepath.Join(n.Dir, "data", "exports"), filepath.Join(n.Dir, "exports.img")
+		b.must(errors.Join(os.MkdirAll(dir, 0o700), os.WriteFile(img, nil, 0o600), os.Truncate(img, int64(mib)<<20)))
+		tool(b, "mke2fs", "-q", "-F", "-t", "ext4", "-b", "4096", "-m", "0", img)
+		tool(b, "mount", "-o", "loop", img, dir)
+		b.Cleanup(func() {
+			n.Kill()
+			b.must(syscall.Unmount(dir, 0))
+		})
+	}
 }
 
 // rewrite changes every byte of a range, in pieces of all sizes and in random order. It reads other

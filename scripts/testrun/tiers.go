@@ -410,6 +410,12 @@ var tiers = []*group{
 		},
 		timeout: 20 * time.Minute,
 	},
+	// A guest with a database, on production disks that depend on the site's network.
+	{
+		tier:  platform,
+		tests: map[string]string{"systest": `TestDatabaseGuestOutlastsANetworkOutage`},
+		code:  []string{"target/export/", "target/view/", "target/shards/", "blockdev/read.go", "blockdev/apply.go", "systest/guest"},
+	},
 	// QEMU without libvirt, and guests that use their kernel's NBD client.
 	{
 		tier: platform,
