@@ -35,6 +35,7 @@ type clientConn struct {
 	next    uint64
 	waiting map[uint64]chan answer
 	heard   time.Time // of the last frame, or of the first call after idleness
+	owed    bool      // nothing has arrived since the last call, even if its caller has given up
 }
 
 func newClientConn(nc net.Conn, addr string) *clientConn {
@@ -98,7 +99,7 @@ func (p progress) Read(b []byte) (int, error) {
 	n, err := p.c.conn.Read(b)
 	if n > 0 {
 		p.c.mu.Lock()
-		p.c.heard = time.Now()
+		p.c.heard, p.c.owed = time.Now(), false
 		p.c.mu.Unlock()
 	}
 	return n, err
@@ -130,7 +131,8 @@ func (c *clientConn) fail(err error) {
 	}
 }
 
-// ping asks for a sign of life while calls wait.
+// ping asks for a sign of life while calls wait, or have been given up in silence. A connection that
+// outlived an outage would stay silent for up to as long again, because TCP doubles its pauses.
 func (c *clientConn) ping() {
 	t := time.NewTimer(uptime.UntilTick(pingEvery))
 	defer t.Stop()
@@ -142,7 +144,7 @@ func (c *clientConn) ping() {
 			t.Reset(uptime.UntilTick(pingEvery))
 		}
 		c.mu.Lock()
-		busy, silent := len(c.waiting) > 0, time.Since(c.heard)
+		busy, silent := len(c.waiting) > 0 || c.owed, time.Since(c.heard)
 		c.mu.Unlock()
 		if !busy || silent < pingEvery {
 			continue
@@ -173,10 +175,10 @@ func (c *clientConn) call(ctx context.Context, method string, body [][]byte) (sl
 	}
 	c.next++
 	id := c.next
-	if len(c.waiting) == 0 {
+	if len(c.waiting) == 0 && !c.owed {
 		c.heard = time.Now()
 	}
-	c.waiting[id] = ch
+	c.waiting[id], c.owed = ch, true
 	c.mu.Unlock()
 
 	sent, err := c.conn.SendContext(ctx, frameRequest, append([][]byte{requestHead(id, timeout, method)}, body...)...)

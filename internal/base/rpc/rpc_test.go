@@ -5,11 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
@@ -250,4 +252,32 @@ func TestAnyMovesPastASilentNode(t *testing.T) {
 	if got := fmt.Sprint(asked); got != "[a b]" {
 		t.Errorf("asked %s, want [a b]", got)
 	}
+}
+
+// Callers whose deadlines are short must not keep a dead connection in use.
+func TestSilentConnectionIsReplaced(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var dials atomic.Int32
+		p := rpc.NewPool(func(context.Context, string) (net.Conn, error) {
+			dials.Add(1)
+			near, far := net.Pipe()
+			go func() { // It returns the preface, and nothing else.
+				preface := make([]byte, 64)
+				n, _ := far.Read(preface)
+				_, _ = far.Write(preface[:n])
+				_, _ = io.Copy(io.Discard, far)
+			}()
+			return near, nil
+		})
+		defer p.Close()
+		for range 8 {
+			ctx, cancel := context.WithTimeout(t.Context(), 900*time.Millisecond)
+			_, _ = p.Call(ctx, "peer", "ping")
+			cancel()
+			time.Sleep(100 * time.Millisecond)
+		}
+		if n := dials.Load(); n != 2 {
+			t.Errorf("%d connections were made in eight seconds, want 2", n)
+		}
+	})
 }
