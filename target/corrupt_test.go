@@ -204,8 +204,11 @@ func TestDamageWhileANodeIsDown(t *testing.T) {
 		if (checkErr == nil) != (readErr == nil) {
 			t.Errorf("%s: the check returns %v, and the read %v", write, checkErr, readErr)
 		}
-		if readErr != nil {
-			failed++
+		if readErr == nil {
+			continue
+		}
+		if failed++; !redoubt.IsUnreachable(readErr) {
+			t.Errorf("%s: a client would not wait for the node that is down: %v", write, readErr)
 		}
 	}
 	if failed < 1 || failed > 2 {

@@ -279,6 +279,9 @@ func TestDeadNodeIsRemovedDespiteDamageOnAnother(t *testing.T) {
 	var size uint64
 	for _, x := range lost[1] {
 		size += x.Len
+		if err := v.ReadThrough(1, make([]byte, x.Len), x.Off); !redoubt.IsLost(err) {
+			t.Errorf("%s: a client would wait for the removed node: %v", x, err)
+		}
 	}
 	if size == 0 || size > 8*feedBlock {
 		t.Errorf("%v are lost, but a chunk holds parts of one or two writes", lost)

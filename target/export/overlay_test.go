@@ -147,11 +147,24 @@ func FuzzParseAllocLog(f *testing.F) {
 	f.Add(appendPage(logOrigin{1, 7}.header(), pageBlocks, slices.Repeat([]blockRun{{pageBlocks, pageBlocks + 3}}, bitmapRuns)))
 	f.Add(logBatch{runs: []blockRun{{1, 3}}, base: 9}.appendTo(logOrigin{1, 7}.header(), laterHeader))
 	f.Add(withPartial(logOrigin{}.header(), []partialBlock{{5, 0xfe}}))
+	f.Add(withPartial(logOrigin{1, 7}.header(), []partialBlock{{5, 0xfe}}))
+	f.Add([]byte{5, 9: 1, 15: 0}) // As a batch's body, it has a mask with a ninth sector.
 	f.Add([]byte(allocMagic))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		own, end, err := parseRuns(b)
-		if err == nil && (end > int64(len(b)) || slices.ContainsFunc(own, func(r blockRun) bool { return r.end > allocMaxBlock })) {
-			t.Errorf("end %d of %d, blocks %v", end, len(b), own)
+		logs := [][]byte{b}
+		for _, magic := range []string{batchMagic, bitmapMagic, skipMagic, partialMagic} { // Mutations rarely keep a checksum valid.
+			logs = append(logs, appendLogBatch(logOrigin{}.header(), magic, allocHeader, b))
+		}
+		for _, log := range logs {
+			end, err := parseAllocLog(log, 0, func(batch logBatch) {
+				if slices.ContainsFunc(batch.runs, func(r blockRun) bool { return r.end > allocMaxBlock }) ||
+					slices.ContainsFunc(batch.partial, func(p partialBlock) bool { return p.block >= allocMaxBlock || p.missing == 0 }) {
+					t.Errorf("an invalid batch was accepted: %+v", batch)
+				}
+			})
+			if err == nil && end > int64(len(log)) {
+				t.Errorf("the log ends at byte %d of %d", end, len(log))
+			}
 		}
 	})
 }
