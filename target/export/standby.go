@@ -49,6 +49,8 @@ type standbyLogs struct {
 	fs         func(fileKey) vfs.FS
 	logs       sync.Map    // *standbyLog, by ID
 	leaderless atomic.Bool // for longer than an election takes
+
+	isolated atomic.Pointer[time.Time] // when this node was last cut off from all others; nil if never
 }
 
 type standbyLog struct {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -22,7 +23,11 @@ const (
 	// settleTime is how long a standby must have been running with a leader. Before that, the
 	// silence may have been its own fault, or that of the whole site.
 	settleTime = 3 * renewEvery
-	moveRetry  = 5 * time.Second
+	// If the standby has had no contact with any other node for isolationTime, the whole network may
+	// have been down. The serving node then gets rejoinTime, because links do not all return at once.
+	isolationTime = 2 * time.Second
+	rejoinTime    = 15 * time.Second
+	moveRetry     = 5 * time.Second
 	// fullTime is how long a move away from a full node may take before the standby takes over. It
 	// must be less than fullWait.
 	fullTime = 20 * time.Second
@@ -42,6 +47,7 @@ type watcher struct {
 	steady   time.Time                   // since when there has been a leader
 	led      time.Time                   // when there last was one
 	looked   time.Time
+	contact  time.Time // when this node last had a leader, or contact with another node
 }
 
 type watched struct {
@@ -59,7 +65,7 @@ type watcherTask struct {
 
 // watch runs until the manager is closed.
 func (mv *moves) watch() {
-	w, c := &watcher{moves: mv, led: time.Now()}, mv.o.Node.Catalog()
+	w, c := &watcher{moves: mv, led: time.Now(), contact: time.Now()}, mv.o.Node.Catalog()
 	tick := time.NewTimer(0)
 	defer tick.Stop()
 	for {
@@ -105,6 +111,11 @@ func (w *watcher) look(c *catalog.Catalog) {
 		w.steady = time.Now()
 	}
 	w.looked = time.Now()
+	if led || w.hearsAnotherNode(c) {
+		w.contact = time.Now()
+	} else if time.Since(w.contact) >= isolationTime {
+		w.standby.isolated.Store(new(time.Now()))
+	}
 	for id, s := range w.groups {
 		g, _ := c.Group(id)
 		if s.Standby == w.o.ID && (w.faults.Fault(g).Full || w.o.Node.Exhausted(exporter(g))) {
@@ -129,6 +140,10 @@ func (w *watcher) look(c *catalog.Catalog) {
 			}
 		}
 	}
+}
+
+func (w *watcher) hearsAnotherNode(c *catalog.Catalog) bool {
+	return slices.ContainsFunc(c.Nodes(), func(n catalog.NodeInfo) bool { return n.ID != w.o.ID && w.o.Node.Alive(n.ID) })
 }
 
 // start runs a task in the background, unless it is running already.
@@ -245,6 +260,12 @@ func (mv *moves) overdue(g catalog.Group, s watched) bool {
 	silence := time.Since(s.since)
 	if s.Log != "" {
 		silence = min(silence, mv.standby.silence(s.Log))
+	}
+	if isolated := mv.standby.isolated.Load(); isolated != nil {
+		if time.Since(*isolated) < rejoinTime {
+			return false
+		}
+		silence = min(silence, time.Since(*isolated))
 	}
 	siteIsStarting := s.Log != "" && !mv.standby.standbyLog(s.Log).renewed.Load()
 	if siteIsStarting || mv.o.Node.Connected(exporter(g)) && mv.faults.Fault(g).Text == "" {

@@ -103,6 +103,13 @@ func (s *site) do(words []string) {
 		s.impair(args[0], args[1], args[2], args[3])
 	case "outage": // DURATION local|skipped|released|unhydrated
 		s.outage(duration(args[0]), args[1])
+	case "uneven-outage": // DURATION HOST DELAY: for fixed lists of steps; the host returns later, and no check adds to that
+		s.do([]string{"cut", "all", "all"})
+		time.Sleep(duration(args[0]))
+		s.net.Heal()
+		s.do([]string{"cut", args[1], "all"})
+		time.Sleep(duration(args[2]))
+		s.net.Heal()
 	case "resend-same-data":
 		s.resendSameData()
 	case "heal":
