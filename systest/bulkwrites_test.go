@@ -12,8 +12,8 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/testkit/oracle"
 )
 
-// Long sequential writes after a failover are stored only in the history. They outlast a crash of the
-// serving node and the loss of another node, and reach the host.
+// Long sequential writes after a failover are stored only in the history at first. They outlast a crash
+// of the serving node and the loss of another node, become local later, and reach the host.
 func TestSequentialWritesSkipTheOverlay(t *testing.T) {
 	const size, piece = 64 << 20, 128 << 10
 	bed := newBedWith(t, site.Options{SiteFlush: true}, oracle.DefaultMix(), redoubt.Disk{ID: 1, Name: "a", Size: size})
@@ -66,6 +66,7 @@ func TestSequentialWritesSkipTheOverlay(t *testing.T) {
 	b.must(b.otherNodes()[1].Start())
 	b.awaitStandby()
 	b.until(overwrite)
+	b.hydrated(b.prod, "the skipped blocks", (*adminv1.Hydration).GetComplete)
 	b.must(b.site.Call(b.ctx, b.prod, nil, "failback", groupName))
 	check(b.site.Source)
 }

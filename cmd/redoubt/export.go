@@ -60,7 +60,7 @@ func local(h *adminv1.Hydration) string {
 	case h.Complete:
 		return "all"
 	}
-	s := fmt.Sprintf("%.1f%%", 100*float64(h.DoneBytes)/float64(max(h.TotalBytes, 1)))
+	s := fmt.Sprintf("%.1f%%", min(100*float64(h.DoneBytes)/float64(max(h.TotalBytes, 1)), 99.9)) // never rounded up to all
 	if h.Error != "" {
 		s += " (" + h.Error + ")"
 	} else if h.Hint != "" {

@@ -122,7 +122,7 @@ var tiers = []*group{
 			"internal/server/hardware":     `TestContentID`,
 			"internal/server/rescueimage":  `TestCheckRequiresSignedLoadersForSecureBoot`,
 			"internal/vm/snapshot":         `TestScratchFileIsAnImage`,
-			"target/export":                `TestOverlayContinuesAfterAFullFileSystem`,
+			"target/export":                `TestReleaseFreesSpaceOnBtrfs TestOverlayContinuesAfterAFullFileSystem`,
 		},
 	},
 	// The script that runs CI, in a small repository.

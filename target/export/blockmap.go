@@ -55,7 +55,8 @@ type blockMap struct {
 	missing      map[uint64]sectors // of the written blocks that are partial; see sectors.go
 	freshPartial map[uint64]bool    // those that have changed since the allocation log was extended
 
-	// skipped marks, as written, those blocks in the base whose last write was skipped. It is often nil.
+	// skipped marks, as written, those blocks in the base whose last write was skipped, and for
+	// which the log of zeros is therefore outdated. It is often nil.
 	skipped    *blockMap
 	freshSkips logBatch // that the allocation log does not know yet
 }
@@ -91,14 +92,6 @@ func (m *blockMap) skip(r blockRun) {
 	}
 	m.set(r, inBase)
 	m.skipped.set(r, written)
-}
-
-// skippedBlocks returns how many blocks are marked as skipped.
-func (m *blockMap) skippedBlocks() uint64 {
-	if m.skipped == nil {
-		return 0
-	}
-	return m.skipped.count[written]
 }
 
 // findMissing returns the first run within r of blocks that are in the base, and not marked as skipped.

@@ -27,15 +27,24 @@ const (
 	// hydrateSlots is how many automatic copies of a node may read at once.
 	hydrateSlots = 2
 
+	// readsAroundLoss is the most reads of a step that meets lost data.
+	readsAroundLoss = 64
+
 	// The region around a client's read is copied before the rest of the disks.
 	regionBlocks = 256
 	maxRegions   = 16 << 10 // that wait for that
 
 	// While clients are active, an automatic copy pauses after each step for a multiple of the time
 	// that the step took. So it slows down with the node, but never stops.
-	regionPause = 1
-	sweepPause  = 4
-	maxPause    = time.Second
+	regionPause  = 1
+	sweepPause   = 4
+	exposedPause = 1 // replaces sweepPause while the history lacks redundancy
+	maxPause     = time.Second
+
+	// Fetching skipped blocks at once would slow down the burst that skipping is to keep fast. So the pass
+	// over the disks waits until no write has been skipped for burstGap, but at most for longestBurst.
+	burstGap     = 20 * time.Second
+	longestBurst = 10 * time.Minute
 )
 
 // HydratePolicy says which instances are hydrated without being asked.
@@ -77,6 +86,7 @@ type hydrateOptions struct {
 	requests func() uint64                         // counts the requests of clients
 	readable func() bool                           // reports whether the base could replace the copy
 	spare    func() bool                           // reports whether it could even with a corrupt shard
+	exposed  func() bool                           // reports whether the history has less redundancy than it should
 }
 
 // hydrateOptions returns nil if the instance in dir is not to be hydrated.
@@ -88,6 +98,7 @@ func (op *opener) hydrateOptions(s Spec, dir string) *hydrateOptions {
 		rate: op.o.HydrateRate, automatic: !s.Hydrate, keepReads: s.Kind == KindFailover, slots: op.hydrating,
 		space:    func() (free, size uint64, err error) { return op.o.space(dir) },
 		readable: func() bool { return op.historyReadable(s.Group) }, spare: func() bool { return op.hasSpareShards(s.Group) },
+		exposed: func() bool { return op.protection(s.Group).reduced() },
 	}
 }
 
@@ -124,6 +135,8 @@ type hydrator struct {
 	err    error
 	paused string
 	full   bool
+
+	firstSkip, lastSkip time.Time // of the latest burst
 }
 
 // newHydrator must be called before the overlays are read. It makes earlier copies usable at once,
@@ -235,11 +248,12 @@ func (h *hydrator) turn() (more bool, err error) {
 		return evicted, err
 	}
 	complete := !h.missing()
-	if _, wanted := h.firstWanted(); room.enough && (wanted || !complete) {
+	sweep := !complete && !h.waitsForBurst()
+	if _, wanted := h.firstWanted(); room.enough && (wanted || sweep) {
 		if err := h.syncCopies(hydrateSync); err != nil {
 			return false, err
 		}
-		return true, h.copyNext()
+		return true, h.copyNext(sweep)
 	}
 	if err := h.syncCopies(0); err != nil {
 		return false, err
@@ -247,22 +261,28 @@ func (h *hydrator) turn() (more bool, err error) {
 	return false, h.rest(complete, room)
 }
 
-// missing reports whether any block is only in the base, and was not skipped.
+// missing reports whether any block is only in the base.
 func (h *hydrator) missing() bool {
-	return slices.ContainsFunc(h.overlays, func(o *Overlay) bool {
-		o.mu.RLock()
-		defer o.mu.RUnlock()
-		return o.blocks.count[inBase] > o.blocks.skippedBlocks()
-	})
+	return slices.ContainsFunc(h.overlays, func(o *Overlay) bool { return o.bytesAt(inBase) > 0 })
 }
 
-func (h *hydrator) skippedBytes() (n uint64) {
-	for _, o := range h.overlays {
-		o.mu.RLock()
-		n += o.blocks.skippedBlocks() * overlayBlock
-		o.mu.RUnlock()
+// noteSkip is called for each write that an overlay skips.
+func (h *hydrator) noteSkip() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	now := time.Now()
+	if now.Sub(h.lastSkip) >= burstGap {
+		h.firstSkip = now
 	}
-	return n
+	h.lastSkip = now
+}
+
+// waitsForBurst reports whether the pass over the disks waits for the end of skipped writes.
+func (h *hydrator) waitsForBurst() bool {
+	h.mu.Lock()
+	burst := time.Since(h.lastSkip) < burstGap && time.Since(h.firstSkip) < longestBurst
+	h.mu.Unlock()
+	return burst && !h.exposed()
 }
 
 func (h *hydrator) syncCopies(least uint64) error {
@@ -280,16 +300,16 @@ func (h *hydrator) syncCopies(least uint64) error {
 	return nil
 }
 
-// copyNext does one step in the first region that clients want, or else in the pass over the disks.
+// copyNext does one step in the first region that clients want, or else, with sweep, in the pass over the disks.
 // After an error it moves on, so that one unreadable block does not hold up the others.
-func (h *hydrator) copyNext() error {
-	if h.missing() {
+func (h *hydrator) copyNext(sweep bool) error {
+	if sweep {
 		h.setState(false, "")
 	}
 	for r, ok := h.firstWanted(); ok; r, ok = h.firstWanted() {
 		if gap, ok := h.overlays[r.disk].find(inBase, r.blockRun); ok {
 			r.first = gap.first
-			err := h.step(r, regionPause)
+			err := h.step(&r, regionPause)
 			if err != nil {
 				h.dropFirstWanted()
 			}
@@ -298,14 +318,15 @@ func (h *hydrator) copyNext() error {
 		h.dropFirstWanted()
 	}
 	const search = 64 * pageBlocks // it holds a lock that writes need
-	for s := &h.sweep; h.missing(); {
+	pause := sweepPause
+	if h.exposed() {
+		pause = exposedPause
+	}
+	for s := &h.sweep; sweep && h.missing(); {
 		o := h.overlays[s.disk]
-		o.mu.RLock()
-		gap, ok := o.blocks.findMissing(blockRun{s.first, s.first + search})
-		o.mu.RUnlock()
-		if ok {
+		if gap, ok := o.find(inBase, blockRun{s.first, s.first + search}); ok {
 			s.blockRun = blockRun{gap.first, gap.first + hydrateStep/overlayBlock}
-			err := h.step(*s, sweepPause)
+			err := h.step(s, pause)
 			if err != nil {
 				s.first = s.end
 			}
@@ -318,8 +339,9 @@ func (h *hydrator) copyNext() error {
 	return nil
 }
 
-// step copies the beginning of r, whose first block is in the base: either zeros or data.
-func (h *hydrator) step(r region, pause int) error {
+// step copies the beginning of r, whose first block is in the base: either zeros or data. If some
+// of that is lost, it shortens r to what it has tried.
+func (h *hydrator) step(r *region, pause int) error {
 	o := h.overlays[r.disk]
 	base, version := o.currentBase()
 	if err := h.stepFrom(base.(hydrationBase), version, r, pause); o.version.Load() == version {
@@ -328,7 +350,7 @@ func (h *hydrator) step(r region, pause int) error {
 	return nil // The base may have been closed. The next step reads the new one.
 }
 
-func (h *hydrator) stepFrom(base hydrationBase, version uint64, r region, pause int) error {
+func (h *hydrator) stepFrom(base hydrationBase, version uint64, r *region, pause int) error {
 	o, off := h.overlays[r.disk], r.first*overlayBlock
 	data, ok, err := base.NextData(off)
 	switch {
@@ -341,24 +363,49 @@ func (h *hydrator) stepFrom(base hydrationBase, version uint64, r region, pause 
 		o.adoptZeros(blockRun{r.first, data.Off / overlayBlock}, version)
 		return nil
 	}
-	r.end = min(r.end, roundUp(data.End())/overlayBlock)
+	limit := min(r.end, roundUp(data.End())/overlayBlock)
 	end := r.first + 1 // of the last block that is missing
-	for gap, ok := o.find(inBase, r.blockRun); ok; gap, ok = o.find(inBase, blockRun{end, r.end}) {
+	for gap, ok := o.find(inBase, blockRun{r.first, limit}); ok; gap, ok = o.find(inBase, blockRun{end, limit}) {
 		end = gap.end
 	}
 	n := min(end*overlayBlock, o.Size()) - off
 	if err := h.limit.Wait(h.ctx, int64(n), h.rate); err != nil {
 		return err
 	}
-	return h.giveWay(pause, func() error {
+	err = h.giveWay(pause, func() error {
 		p := slab.Get(int(n))
 		defer slab.Put(p)
 		base, version := o.currentBase() // It may have changed during the waits.
-		if err := base.(hydrationBase).ReadThrough(p, off); err != nil {
+		return o.copyAroundLoss(base.(hydrationBase), p, off, version)
+	})
+	if redoubt.IsLost(err) {
+		r.end = end
+	}
+	return err
+}
+
+// copyAroundLoss reads p from the base and adopts it. If some of it is lost, it tries ever smaller
+// parts, and returns that error in the end.
+func (o *Overlay) copyAroundLoss(base hydrationBase, p []byte, off, version uint64) (lost error) {
+	parts := []redoubt.Extent{{Len: uint64(len(p))}}
+	for i := 0; i < min(len(parts), readsAroundLoss); i++ {
+		e := parts[i]
+		err := base.ReadThrough(p[e.Off:e.End()], off+e.Off)
+		if redoubt.IsLost(err) {
+			if half := roundUp(e.Len / 2); e.Len > overlayBlock {
+				parts = append(parts, redoubt.Extent{Off: e.Off, Len: half}, redoubt.Extent{Off: e.Off + half, Len: e.Len - half})
+			}
+			lost = err
+			continue
+		}
+		if err == nil {
+			err = o.adopt(p[e.Off:e.End()], off+e.Off, version)
+		}
+		if err != nil {
 			return err
 		}
-		return o.adopt(p, off, version)
-	})
+	}
+	return lost
 }
 
 // giveWay calls work. An automatic copy first waits for a slot, and afterwards pauses for that
@@ -391,7 +438,7 @@ func (h *hydrator) setState(full bool, paused string) {
 	if full && !h.full {
 		h.log.Info("the disks of the opened recovery point are now fully copied to this node; reads no longer need other nodes")
 	}
-	if paused != "" && h.paused == "" {
+	if paused != "" && paused != pausedForBurst && (h.paused == "" || h.paused == pausedForBurst) {
 		h.log.Info("copying the export's disks to this node is paused", "why", paused)
 	}
 	h.full, h.paused = full, paused

@@ -83,6 +83,8 @@ type rig struct {
 	o    *Overlay
 	h    *hydrator
 	free uint64 // bytes, without the copy
+
+	exposed bool // the history lacks redundancy
 }
 
 func newRig(t *testing.T, rng *rand.Rand, size int) *rig {
@@ -117,7 +119,7 @@ func (r *rig) tryOpen(l *ledger) error {
 	r.o = o
 	r.h = newHydrator([]*Overlay{r.o}, hydrateOptions{
 		rate: 1 << 40, keepReads: true, slots: make(chan struct{}, 1), requests: func() uint64 { return 0 }, readable: func() bool { return !r.base.gone.Load() },
-		spare: func() bool { return false },
+		spare: func() bool { return false }, exposed: func() bool { return r.exposed },
 		space: func() (free, size uint64, err error) { return r.free - r.o.bytesAt(copied), 0, nil },
 	}, slog.New(slog.DiscardHandler))
 	return errors.Join(r.fs.SyncDir(filepath.Dir(r.path)), r.o.openCopy(true)) // as Instance.openFiles does
@@ -526,5 +528,31 @@ func TestReadsAreNotKeptInTheReserve(t *testing.T) {
 	r.check(r.base.b)
 	if n := r.o.bytesAt(copied); n > 0 {
 		t.Fatalf("%d bytes of the reserve were taken", n)
+	}
+}
+
+// lossyBase has lost one range.
+type lossyBase struct {
+	*memBase
+	lost redoubt.Extent
+}
+
+func (b lossyBase) ReadThrough(p []byte, off uint64) error {
+	if b.lost.Overlaps(redoubt.Extent{Off: off, Len: uint64(len(p))}) {
+		return &redoubt.UnreadableError{Lost: true, Err: redoubt.ErrCorrupt}
+	}
+	return b.memBase.ReadThrough(p, off)
+}
+
+func TestHydrationCopiesAroundLostData(t *testing.T) {
+	const size = 1 << 20
+	r := newFullRig(t, size)
+	r.o.setBase(lossyBase{r.base, redoubt.Extent{Off: 5*overlayBlock + 512, Len: 512}})
+	for range size / (64 << 10) * 2 {
+		_, err := r.h.turn()
+		r.h.note(err)
+	}
+	if h := r.h.status(); h.Done != size-overlayBlock || !redoubt.IsLost(h.Err) {
+		t.Errorf("status %+v", h)
 	}
 }

@@ -1,17 +1,21 @@
 package export
 
 import (
+	"errors"
 	"fmt"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
 // A copy that nobody has asked for uses only spare space. It stops when the free space falls to the
 // reserve. If other data then takes half of the reserve, copied blocks are evicted until three
 // quarters of it are free again. Below three eighths, productions also release written blocks
-// (releaser.go). Health counts all of those blocks as free space.
+// (releaser.go). Health counts all of those blocks as free space. Nothing is copied again until
+// the whole reserve is free, so a tight node does not alternate between releasing and copying.
 const (
 	// The reserve is a part of the file system, but not a tiny one, plus the size of a full journal.
 	reservePart  = 10
@@ -70,21 +74,30 @@ func (h *hydrator) evict(r room) (bool, error) {
 				h.log.Info("the node is short of space; giving up blocks that were copied to it", "free", r.free)
 			}
 			freed, err := o.evict(evictStep, !h.spare())
-			return freed > 0, err
+			return freed > 0, errors.Join(err, vfs.SettleSpace(o.data.Name()))
 		}
 	}
 	return false, nil
 }
 
-// rest records why nothing is copied: nothing is missing, or there is no room.
+const (
+	pausedForBurst = "long sequential writes are stored only in the history at first; the copy continues shortly after they end, and at once if the history loses redundancy"
+	exposedAdvice  = ". The rest is only in the history, which lacks redundancy, so another fault may make it unreadable: free up space on this node, and start or replace any node that is down"
+)
+
+// rest records why nothing is copied: nothing is missing, a burst is under way, or there is no room.
 func (h *hydrator) rest(complete bool, r room) error {
-	switch skipped := h.skippedBytes(); {
-	case complete && skipped > 0:
-		h.setState(false, fmt.Sprintf("%d MiB of sequential writes are stored only as recovery points, and are copied when they are read; no action is needed", (skipped+1<<20-1)>>20))
+	switch {
 	case complete:
 		h.setState(true, "")
+	case r.enough:
+		h.setState(false, pausedForBurst)
 	case h.automatic:
-		h.setState(false, fmt.Sprintf("the node has %d MiB free, and keeps %d MiB in reserve; the copy continues when there is more space, and copied blocks are deleted if less than half of the reserve is free", r.free>>20, r.reserve>>20))
+		why := fmt.Sprintf("the node has %d MiB free, and keeps %d MiB in reserve; the copy continues when there is more space, and copied blocks are deleted if less than half of the reserve is free", r.free>>20, r.reserve>>20)
+		if h.exposed() {
+			why += exposedAdvice
+		}
+		h.setState(false, why)
 	default:
 		return &redoubt.Error{Op: "copy the export's data to", Object: h.overlays[0].data.Name(), Err: fmt.Errorf("only %d bytes are free: %w", r.free, unix.ENOSPC),
 			Hint: "free up space on the node's file system; meanwhile the opened recovery point's disks stay usable, and their data is read from the other nodes"}
@@ -92,21 +105,38 @@ func (h *hydrator) rest(complete bool, r room) error {
 	return nil
 }
 
+// protection says how well a group's history is protected at present.
+type protection struct {
+	catalog.Redundancy
+	parity int // shards of a new segment
+	down   int // nodes
+}
+
+func (nd *node) protection(id redoubt.GroupID) protection {
+	c := nd.o.Node.Catalog()
+	g, _ := c.Group(id)
+	p := protection{Redundancy: c.Redundancy(id)}
+	_, p.parity = c.Code(g.K, g.M)
+	for _, n := range c.Nodes() {
+		if n.ID != nd.o.ID && n.State.Member() && !nd.o.Node.Alive(n.ID) {
+			p.down++
+		}
+	}
+	return p
+}
+
+// reduced reports whether a node is down, or any shard is missing.
+func (p protection) reduced() bool { return p.down > 0 || p.Degraded+p.Uncopied > 0 }
+
+// redundant reports whether there are parity shards, and all shards are within reach.
+func (p protection) redundant() bool { return p.parity > 0 && !p.reduced() }
+
 // historyReadable reports whether enough shards of the group's history are within reach. Otherwise
 // the hydrated blocks may be the only copy that is left.
 func (nd *node) historyReadable(id redoubt.GroupID) bool {
-	c := nd.o.Node.Catalog()
-	g, _ := c.Group(id)
-	down := 0
-	for _, n := range c.Nodes() {
-		if n.ID != nd.o.ID && !nd.o.Node.Alive(n.ID) {
-			down++
-		}
-	}
-	r := c.Redundancy(id)
-	_, parity := c.Code(g.K, g.M)
-	tolerated := down <= parity && r.Bare+r.Uncopied == 0
-	return r.Lost == 0 && (down == 0 || tolerated)
+	p := nd.protection(id)
+	tolerated := p.down <= p.parity && p.Bare+p.Uncopied == 0
+	return p.Lost == 0 && (p.down == 0 || tolerated)
 }
 
 // hasSpareShards reports whether the group's history would survive a corrupt shard that nobody has noticed yet.

@@ -2,12 +2,16 @@ package export
 
 import (
 	"bytes"
+	"crypto/rand"
 	"errors"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"sync/atomic"
 	"syscall"
 	"testing"
 
+	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
@@ -66,4 +70,57 @@ func TestOverlayContinuesAfterAFullFileSystem(t *testing.T) {
 		t.Errorf("%d copied blocks were recorded, want %d", n/overlayBlock, runs)
 	}
 	compare("after reopening")
+}
+
+// Btrfs keeps an extent while any block of it is in use, and reports freed space only after a commit.
+func TestReleaseFreesSpaceOnBtrfs(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("needs root, to mount a file system")
+	}
+	const size = 32 << 20
+	dir, image := t.TempDir(), filepath.Join(t.TempDir(), "image")
+	for _, c := range [][]string{{"truncate", "-s", "1G", image}, {"mkfs.btrfs", "-q", image}, {"mount", "-o", "loop,commit=300", image, dir}} {
+		if out, err := exec.Command(c[0], c[1:]...).CombinedOutput(); err != nil {
+			t.Skipf("cannot mount Btrfs: %v: %v: %s", c, err, out)
+		}
+	}
+	t.Cleanup(func() { _ = syscall.Unmount(dir, syscall.MNT_DETACH) })
+	free := func() uint64 { n, _, _ := vfs.Space(dir); return n }
+
+	s := newOneNode(t)
+	var short atomic.Bool
+	s.stop()
+	s.options.Dir, s.options.JournalMax = filepath.Join(dir, "exports"), 2*size
+	s.options.space = func(string) (free, size uint64, err error) {
+		if short.Load() {
+			return 0, 1 << 40, nil
+		}
+		return 1 << 40, 1 << 40, nil
+	}
+	s.start()
+	in := s.failOver()
+	_, _, err := s.m.Grow(t.Context(), "g", "d", size)
+	s.check(err)
+	v, _ := in.Volume("d")
+	for off := uint64(0); off < size; off += 1 << 20 {
+		data := make([]byte, 1<<20)
+		_, _ = rand.Read(data)
+		s.check(v.Write(data, off, false))
+	}
+	s.check(in.disks.Drain(t.Context()))
+	for off := uint64(0); off < size; off += 1 << 20 {
+		s.check(in.disks.TrimIf(t.Context(), 1, redoubt.Extent{Off: off + overlayBlock, Len: 1<<20 - overlayBlock}, func() error { return nil }))
+	}
+	s.check(errors.Join(in.disks.Drain(t.Context()), vfs.SettleSpace(dir)))
+	before := free()
+	short.Store(true)
+	s.until("the space", func() bool { return free() > before+size/4*3 })
+
+	r := newFullRigOn(t, vfs.OS, dir, size)
+	r.settle()
+	s.check(vfs.SettleSpace(dir))
+	before = free()
+	if _, err := r.h.evict(room{reserve: leastReserve}); err != nil || free() < before+size/4*3 {
+		t.Errorf("after an eviction, %d bytes are free instead of %d: %v", free(), before+size, err)
+	}
 }

@@ -139,6 +139,7 @@ func (r *cutRig) busy() {
 				r.unsynced = nil
 			}
 		case 2:
+			r.exposed = r.rng.IntN(2) == 0 // Then skipped blocks are fetched at once.
 			_, err := r.h.turn()
 			r.must(err)
 		case 3:

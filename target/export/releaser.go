@@ -13,6 +13,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/disk/digest"
 	"github.com/redoubt-dr/redoubt/target/view"
 )
@@ -20,6 +21,8 @@ import (
 const (
 	// leastRelease is the fewest bytes that are worth a release.
 	leastRelease = 8 << 20
+	// On Btrfs a few blocks can keep large extents allocated, so fewer are released too, but only so often.
+	smallReleaseEvery = time.Minute
 	// A release rewrites the allocation log, so it tries to free this many times the log's size.
 	releasePerLogByte = 16
 	// A release compares for at most so long, so that it frees something in time.
@@ -52,6 +55,7 @@ type releaser struct {
 	next     []uint64  // by overlay: the block at which the next release begins
 	old      []oldBase // oldest first
 	failedAt time.Time
+	freedAt  time.Time
 
 	cannotPunch bool // the file system has no holes
 }
@@ -162,6 +166,9 @@ func (r *releaser) turn() (freed bool) {
 		return false
 	}
 	n, err := r.release(urgent)
+	if n > 0 {
+		r.freedAt, err = time.Now(), errors.Join(err, vfs.SettleSpace(r.p.dir))
+	}
 	r.report(err)
 	return n > 0
 }
@@ -201,8 +208,11 @@ func (r *releaser) closeOld(age time.Duration) {
 }
 
 func (r *releaser) release(urgent bool) (freed uint64, err error) {
-	p, chosen := r.p, uint64(0)
-	if p.writtenBytes() < leastRelease {
+	p, chosen, least := r.p, uint64(0), uint64(leastRelease)
+	if time.Since(r.freedAt) > smallReleaseEvery && vfs.FreesWholeExtents(p.dir) {
+		least = overlayBlock
+	}
+	if p.writtenBytes() < least {
 		return 0, nil
 	}
 	for i, o := range p.overlays {
@@ -211,7 +221,7 @@ func (r *releaser) release(urgent bool) (freed uint64, err error) {
 		defer o.endRelease()
 		chosen += n
 	}
-	if chosen < leastRelease {
+	if chosen < least {
 		return 0, nil
 	}
 	lsn, err := r.awaitStored(p.journal.Durable(), urgent) // Only durable writes reach an overlay.

@@ -17,7 +17,7 @@ import (
 // the LSN that the base must have, so the invariant of release.go holds. That record also overrides
 // what the logs of hydrated blocks said before.
 //
-// Hydration leaves skipped blocks in the history until a client reads them.
+// Hydration fetches skipped blocks after the burst, and at once if the history loses redundancy.
 
 const (
 	// skipEvery is the least time between two changes of the base.
@@ -51,6 +51,9 @@ func (o *Overlay) Skip(e redoubt.Extent, upTo redoubt.LSN) bool {
 	o.mu.Unlock()
 	if !ok {
 		return false
+	}
+	if o.hydrator != nil {
+		o.hydrator.noteSkip()
 	}
 	err := o.data.Punch(e) // The hole also makes a hydrated copy fail its checksum.
 	if errors.Is(err, unix.EOPNOTSUPP) {
@@ -124,12 +127,7 @@ func (r *releaser) askForBase(lsn redoubt.LSN) bool {
 // historySuffices reports whether production can do without a local copy of what the history has.
 // With a standby it depends on the other nodes anyway.
 func (p *production) historySuffices() bool {
-	c := p.node.o.Node.Catalog()
-	g, _ := c.Group(p.Group)
-	_, parity := c.Code(g.K, g.M)
-	r := c.Redundancy(p.Group)
-	redundant := parity > 0 && r.Degraded+r.Uncopied == 0
-	return !p.Hydrate && p.mirror.lease.Load() != nil && redundant && p.node.historyReadable(p.Group)
+	return !p.Hydrate && p.mirror.lease.Load() != nil && p.node.protection(p.Group).redundant()
 }
 
 // advanceBase makes the newest safe point the base, and lets the overlays skip the writes up to it.

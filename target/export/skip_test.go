@@ -2,10 +2,14 @@ package export
 
 import (
 	"bytes"
+	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/bell"
 )
 
 // skipRig is a releaseRig that numbers its bases, and reopens over the oldest one that the log allows.
@@ -106,30 +110,108 @@ func TestSkipOverridesHydratedBlocks(t *testing.T) {
 	}
 }
 
-func TestSkippedBlocksAreHydratedWhenRead(t *testing.T) {
-	const size = 4 * regionBlocks * overlayBlock
-	r := newSkipRig(t, size)
+// newBurstRig returns a rig whose disk was local until the first half of it was skipped.
+func newBurstRig(t *testing.T) (r *skipRig, size uint64) {
+	r = newSkipRig(t, 4*regionBlocks*overlayBlock)
+	r.h.automatic = true
 	r.settle()
 	r.skip(0, 2*regionBlocks)
 	r.sync()
-	for range 2 {
-		if h := r.settle(); h.Complete || h.Done != size/2 || h.Paused == "" {
-			t.Fatalf("after a skip: %+v", h)
+	size = r.o.Size()
+	if h := r.settle(); h.Complete || h.Done != size/2 || h.Paused != pausedForBurst {
+		t.Fatalf("after a skip: %+v", h)
+	}
+	return r, size
+}
+
+// The clock is synctest's.
+func TestSkippedBlocksAreFetched(t *testing.T) {
+	for name, event := range map[string]func(r *skipRig, size uint64){
+		"after the burst": func(r *skipRig, size uint64) {
+			time.Sleep(burstGap / 2)
+			if h := r.settle(); h.Done != size/2 {
+				r.t.Errorf("in a short pause of the burst: %+v", h)
+			}
+			time.Sleep(burstGap / 2)
+		},
+		"under a steady load": func(r *skipRig, _ uint64) {
+			requests := uint64(0)
+			r.h.requests = func() uint64 { requests++; return requests }
+			for range burstGap / time.Second {
+				r.write(3<<20, 512)
+				time.Sleep(time.Second)
+			}
+		},
+		"during an endless burst": func(r *skipRig, _ uint64) {
+			for range longestBurst / (burstGap / 2) {
+				time.Sleep(burstGap / 2)
+				r.skip(0, 1)
+			}
+		},
+		"when redundancy falls": func(r *skipRig, _ uint64) { r.exposed = true },
+		"after a restart":       func(r *skipRig, _ uint64) { r.restart() },
+		"when they are read": func(r *skipRig, size uint64) {
+			r.must(r.o.ReadAt(make([]byte, 512), 0))
+			if h := r.settle(); h.Done != size/4*3 {
+				r.t.Errorf("after a read: %+v", h)
+			}
+			r.check(r.want)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r, size := newBurstRig(t)
+				event(r, size)
+				if h := r.settle(); !h.Complete || h.Paused != "" {
+					t.Fatalf("status %+v", h)
+				}
+				r.restart()
+				r.must(r.o.freeLeftovers(t.Context()))
+				r.base.gone.Store(true)
+				r.check(r.want)
+			})
+		})
+	}
+}
+
+// Releases and evictions end below the reserve, and fetching begins above it, even without redundancy.
+func TestTightNodeDoesNotFetchWhatItHasReleased(t *testing.T) {
+	r, size := newBurstRig(t)
+	r.exposed, r.free = true, leastReserve/4*3+evictStep
+	reads := r.base.reads.Load()
+	if h := r.settle(); h.Done != size/2 || r.base.reads.Load() != reads || !strings.HasSuffix(h.Paused, exposedAdvice) {
+		t.Errorf("without room: %+v", h)
+	}
+	r.free = 1 << 40
+	r.write(0, int(size))
+	r.releaseAll()
+	if h := r.settle(); !h.Complete {
+		t.Errorf("with room again: %+v", h)
+	}
+}
+
+func TestNothingIsSkippedWithoutRedundancy(t *testing.T) {
+	for p, want := range map[protection]bool{
+		{parity: 1}:          true,
+		{parity: 0}:          false,
+		{parity: 2, down: 1}: false,
+		{parity: 2, Redundancy: catalog.Redundancy{Degraded: 1}}: false,
+		{parity: 1, Redundancy: catalog.Redundancy{Uncopied: 1}}: false,
+	} {
+		if p.redundant() != want {
+			t.Errorf("%+v: got %v", p, !want)
 		}
-		r.restart()
 	}
-	r.must(r.o.ReadAt(make([]byte, 512), 0))
-	if h := r.settle(); h.Done != size/4*3 {
-		t.Errorf("after a read: %+v", h)
+
+	s := newOneNode(t) // It has no parity.
+	in := s.failOver()
+	s.store(in, 0, 'a')
+	withStandby := &mirror{node: s.m.node, in: in}
+	withStandby.lease.Store(new(time.Now().Add(time.Hour)))
+	r := &releaser{p: &production{node: s.m.node, Instance: &Instance{Spec: in.Spec, mirror: withStandby}}, baseWanted: bell.New()}
+	if r.askForBase(in.Head().LSN) {
+		t.Error("a write would be skipped")
 	}
-	r.check(r.want)
-	if h := r.settle(); !h.Complete || h.Paused != "" {
-		t.Errorf("after all was read: %+v", h)
-	}
-	r.restart()
-	r.must(r.o.freeLeftovers(t.Context()))
-	r.base.gone.Store(true)
-	r.check(r.want)
 }
 
 func TestWhatIsNotSkipped(t *testing.T) {

@@ -42,6 +42,19 @@ func FreesWholeExtents(path string) bool {
 	return unix.Statfs(path, &st) == nil && uint32(st.Type) == unix.BTRFS_SUPER_MAGIC
 }
 
+// SettleSpace makes Space count what holes have freed in the file system of path. Btrfs would do so
+// only at its next commit, up to 30 seconds later. On other file systems it does nothing.
+func SettleSpace(path string) error {
+	if !FreesWholeExtents(path) {
+		return nil
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	return errors.Join(unix.Syncfs(int(f.Fd())), f.Close())
+}
+
 // Overwriter is an FS that may copy what is overwritten, and can be told not to.
 type Overwriter interface {
 	// OverwriteInPlace makes writes to files that will be made in the folder need no
