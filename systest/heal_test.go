@@ -231,27 +231,64 @@ func TestProductionHealsTheHistory(t *testing.T) {
 	})
 }
 
-// One node is down, and a shard on another has rotted unnoticed.
+// One node is down, and a shard on another has rotted unnoticed. The new node copies nothing, so the
+// old node's files are the only good copy for as long as the test runs.
 func TestMoveKeepsTheOnlyGoodCopy(t *testing.T) {
+	for _, faults := range []string{"before", "after"} {
+		t.Run(faults, func(t *testing.T) {
+			b := newHealBed(t, site.Options{})
+			to, down := b.site.Targets[1], b.site.Targets[2]
+			conf, err := os.ReadFile(to.Config())
+			b.must(err)
+			b.must(os.WriteFile(to.Config(), bytes.Replace(conf, []byte("target:\n"), []byte("target:\n  hydrate: none\n"), 1), 0o600))
+			b.must(to.Stop(patience))
+			b.must(to.Start())
+			move := func() { b.must(b.site.Call(b.ctx, to, nil, "failover", "move", groupName, "--to", to.Name)) }
+			kept := func() bool {
+				left, err := filepath.Glob(filepath.Join(b.first.Dir, "data", "exports", groupName, "epoch-*"))
+				b.must(err)
+				return len(left) > 0
+			}
+			b.failOver()
+			b.eventually("the first scrub", func() bool { return b.logged(to, "scrub finished") })
+			b.fill(b.first)
+			if faults == "after" {
+				move()
+				b.must(b.first.Stop(patience))
+				b.must(b.first.Start())
+				b.eventually("the old node to find its files", func() bool { return b.logged(b.first, "an export that is no longer in use") })
+			}
+			b.rot(to)
+			down.Kill()
+			b.seenDead(to, down)
+			if faults == "before" {
+				move()
+			}
+			if bad := b.unreadableOf(disk(t, b.group(to).Disks, "a")); len(bad) > 0 {
+				t.Fatalf("production cannot read %d blocks", len(bad))
+			}
+			if !b.logged(to, "it was read from the copy") {
+				t.Error("the history could supply everything")
+			}
+
+			b.must(down.Start())
+			b.must(b.site.Call(b.ctx, to, nil, "failback", groupName))
+			b.eventually("the old node's files to go", func() bool { return !kept() })
+		})
+	}
+}
+
+func TestOldCopyGoesWhenTheNewNodeHasEverything(t *testing.T) {
 	b := newHealBed(t, site.Options{})
-	to, down := b.site.Targets[1], b.site.Targets[2]
+	to := b.site.Targets[1]
 	b.failOver()
-	b.eventually("the first scrub", func() bool { return b.logged(to, "scrub finished") })
 	b.fill(b.first)
-	b.rot(to)
-	down.Kill()
-	b.seenDead(to, down)
-	if err := b.site.Call(b.ctx, to, nil, "failover", "move", groupName, "--to", to.Name); !strings.Contains(fmt.Sprint(err), "cannot be read completely") {
-		t.Fatalf("the move returned %v", err)
-	}
-	if bad := b.unreadableOf(disk(t, b.group(b.first).Disks, "a")); len(bad) > 0 {
-		t.Fatalf("production cannot read %d blocks", len(bad))
-	}
-	b.must(down.Start())
-	b.eventually("the move", func() bool {
-		return b.site.Call(b.ctx, to, nil, "failover", "move", groupName, "--to", to.Name) == nil
+	b.must(b.site.Call(b.ctx, to, nil, "failover", "move", groupName, "--to", to.Name))
+	b.eventually("the old node's files to go", func() bool {
+		left, err := filepath.Glob(filepath.Join(b.first.Dir, "data", "exports", groupName, "epoch-*"))
+		return err == nil && len(left) == 0
 	})
-	if bad := b.unreadableOf(disk(t, b.group(to).Disks, "a")); len(bad) > 0 {
-		t.Errorf("after the move, production cannot read %d blocks", len(bad))
+	if h := b.hydration(to); !h.Complete {
+		t.Errorf("they went although the new node has only %v", h)
 	}
 }

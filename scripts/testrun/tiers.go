@@ -173,6 +173,7 @@ var tiers = []*group{
 				TestLatestCleanInChecksPlansAndRescue TestLeaseEnds TestListsOfDisksThatCameAndWent
 				TestLosingTheFirstNodeWhileGrowingIsCritical TestLostIdentity TestLostJournalOfAFencedSource
 				TestHostHealsTheHistory TestDamagedHostDoesNotHealSilently TestProductionHealsTheHistory TestMoveKeepsTheOnlyGoodCopy
+				TestOldCopyGoesWhenTheNewNodeHasEverything
 				TestLostSegmentsAreSaidAndShippedAgain TestLowLimitAndFence TestLowLimitAndPlannedFailover
 				TestLowLimitAndTheFirstPoint TestManyGroups
 				TestAbsentHostDoesNotStopProduction TestFailedOverDiskGrows TestMassFailover TestProductionOutgrowsItsNode

@@ -83,7 +83,11 @@ func (o *Overlay) removeCopyFiles() (err error) {
 // openCopyLog opens or creates a log of hydrated blocks. It replaces one that it cannot parse.
 // No checksum verifies a block of zeros, so the log is tied to its export's ID and its own name.
 func openCopyLog(fsys vfs.FS, path string) (*allocLog, []blockRun, error) {
-	name := filepath.Base(filepath.Dir(path)) + "/" + filepath.Base(path)
+	id := filepath.Base(filepath.Dir(path))
+	if IsUnstored(id) { // The folder was renamed.
+		id = ProductionID(folderEpoch(id))
+	}
+	name := id + "/" + filepath.Base(path)
 	tag := uint64(redoubt.Checksum([]byte(name))) << 32
 	var runs []blockRun
 	add := func(b logBatch) { runs = append(runs, b.runs...) }
@@ -337,6 +341,9 @@ func (o *Overlay) evict(n uint64, readFirst bool) (freed uint64, err error) {
 // tryBase reads blocks from the base's shards.
 func (o *Overlay) tryBase(r blockRun) error {
 	base, _ := o.currentBase()
+	if kept, ok := base.(keptBase); ok { // A kept copy may be deleted at any time.
+		base = kept.viewDisk
+	}
 	buf := slab.Get(regionBlocks * overlayBlock)
 	defer slab.Put(buf)
 	for off, end := r.first*overlayBlock, min(r.end*overlayBlock, o.Size()); off < end; off += uint64(len(buf)) {

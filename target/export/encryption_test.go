@@ -33,6 +33,7 @@ func TestEncrypted(t *testing.T) {
 	t.Run("damaged production", TestDamagedProductionIsNotServed)
 	t.Run("release", TestReleasesUnderWritesAndCrashes)
 	t.Run("power cuts", TestPowerCutsAtRandom)
+	t.Run("kept copy", TestKeptCopySuppliesOnlyCurrentData)
 	t.Run("growth", TestOverlayGrows)
 	t.Run("standby", TestStandbyLogHasWhatTheHistoryLacks)
 	t.Run("unstored", TestUnstoredWritesAreKept)

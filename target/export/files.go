@@ -59,6 +59,10 @@ type ledger struct {
 	key     string
 }
 
+func overlayLedger(j *journal.Journal, d redoubt.DiskID) *ledger {
+	return &ledger{j, "overlay-" + d.String()}
+}
+
 // load returns zero for an overlay that is new, or that an older version wrote.
 func (l *ledger) load() (progress, error) {
 	b, ok, err := l.journal.State(l.key)
@@ -105,7 +109,7 @@ func (in *Instance) openFiles(key fileKey, journalMax int64, log *slog.Logger) (
 	create = create && in.journal.Applied() <= in.Point.LSN
 	for _, d := range in.Disks {
 		path := overlayPath(in.dir, d.ID)
-		o, err := openOverlay(vfs.OS, path, nil, d.Size, create, &ledger{in.journal, "overlay-" + d.ID.String()}, key)
+		o, err := openOverlay(vfs.OS, path, nil, d.Size, create, overlayLedger(in.journal, d.ID), key)
 		if err != nil {
 			return asDamage(path, err)
 		}

@@ -1,16 +1,13 @@
 package export
 
 // While the newest recovery point needs lost data, production stores again what its overlays have of
-// it; see compare/heal.go. A former production's folder stays until the history can replace it.
+// it; see compare/heal.go. What they lack may be in the copy on a former node (kept.go).
 
 import (
-	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/compare"
 	"github.com/redoubt-dr/redoubt/internal/base/extents"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
@@ -70,9 +67,25 @@ func (p *production) healStep(sweep *compare.Healing) error {
 	c := compare.NewDirectClient(p.ctx, p.node.o.Store.Comparisons(), p.source())
 	defer c.Close()
 	_, err := sweep.Step(p.ctx, c, compare.HealOptions{Group: p.Group, UUID: p.UUID, Disks: p.disks, Writes: writes,
-		JournalBytes: p.journal.Stats().MaxBytes, Missing: p.notLocal, Sender: p.disks,
+		JournalBytes: p.journal.Stats().MaxBytes, Missing: p.withoutCopy, Sender: p.disks,
 		Trusted: func(redoubt.DiskID) bool { return p.damaged.Load() == nil && !p.suspect.Load() }})
 	return err
+}
+
+// keptPerRange is the most bytes of a lost range that one sweep looks for in kept copies.
+const keptPerRange = 32 << 20
+
+// withoutCopy returns the parts of a range that neither this node nor a kept copy has.
+func (p *production) withoutCopy(d redoubt.DiskID, e redoubt.Extent) (list []redoubt.Extent) {
+	base, left := keptBase{diskOf(p.view.Load(), d), p.kept, &p.Spec}, uint64(keptPerRange)
+	for _, gap := range p.notLocal(d, e) {
+		n := min(gap.Len, left)
+		rest := base.fetch(p.ctx, make([]byte, n), gap.Off).rest
+		if list, left = append(list, rest...), left-n; n < gap.Len {
+			list = append(list, redoubt.Extent{Off: gap.Off + n, Len: gap.Len - n})
+		}
+	}
+	return list
 }
 
 // notLocal returns the blocks of a range that need the base.
@@ -103,81 +116,4 @@ func healObstacle(sweep compare.Healing) string {
 		return "the serving node's files may be damaged, and there is no checksum for " + sweep.Doubted.String()
 	}
 	return ""
-}
-
-// checkReplaceable refuses a move if the history cannot supply all of the disks. The new node reads
-// them from there, and the old node may have the only good copy.
-func (mv *moves) checkReplaceable(ctx context.Context, g catalog.Group) error {
-	err := mv.o.Store.ReadWithoutSpare(ctx, &g)
-	if err == nil || ctx.Err() != nil {
-		return err
-	}
-	return withAdvice(opMove, g.ID, fmt.Errorf("the newest recovery point %w: %w", ErrUnreadable, err),
-		fmt.Sprintf("the disks stay on node %s, which may have the only good copy. Start or remove any node that is down, and try again when redoubt status no longer reports lost data", exporter(g)))
-}
-
-// dropWhenReplaceable deletes the folder of a former production whose writes are all stored. If it may
-// have the only good copy of some data, that happens in the background, once the history is readable.
-func (uw *unstoredWrites) dropWhenReplaceable(dir string, s Spec) error {
-	if _, needed := uw.mayNeedCopy(&s); !needed {
-		return uw.drop(dir, s)
-	}
-	uw.wg.Go(func() {
-		for tries := 1; ; tries++ {
-			began := time.Now()
-			err := uw.checkHistory(&s)
-			if err == nil {
-				break
-			}
-			if tries == 1 && uw.ctx.Err() == nil {
-				uw.o.Logger.Warn("keeping the files of former production disks until the newest recovery point can be read", "group", string(s.Group), "dir", dir, "err", err)
-			}
-			if uw.waitWhileNeeded(&s, compare.HealRest(tries, time.Since(began))) != nil {
-				return // The next start tries again.
-			}
-		}
-		if err := uw.drop(dir, s); err != nil {
-			uw.o.Logger.Error("cannot delete an export that is no longer in use", "dir", dir, "err", err)
-		}
-	})
-	return nil
-}
-
-// waitWhileNeeded pauses, but no longer than the production s may be needed. Once the group's points are
-// deleted, its folder must go too, before a new group of the same name can get the same folder.
-func (uw *unstoredWrites) waitWhileNeeded(s *Spec, pause time.Duration) error {
-	for ; pause > 0; pause -= tidyEvery {
-		if err := uptime.Sleep(uw.ctx, tidyEvery); err != nil {
-			return err
-		}
-		if _, needed := uw.mayNeedCopy(s); !needed {
-			break
-		}
-	}
-	return nil
-}
-
-// mayNeedCopy reports whether the group's disks continue the production s, and the history may lack some of
-// their data. Unless data is known to be lost, a host that has taken the disks back is copy enough.
-func (uw *unstoredWrites) mayNeedCopy(s *Spec) (catalog.Group, bool) {
-	c := uw.o.Node.Catalog()
-	g, _ := c.Group(s.Group)
-	next, ended := g.Lineage.Find(s.Epoch + 1)
-	if continued := g.UUID == s.UUID && ended && next.Parent == s.Epoch; !continued || c.Standing(g.ID).Erased > s.Epoch {
-		return g, false
-	}
-	return g, c.Redundancy(g.ID).Lost > 0 || atSecondary(g) && !uw.o.Store.HasSpareShards(&g)
-}
-
-// checkHistory returns why the history cannot replace the production s.
-func (uw *unstoredWrites) checkHistory(s *Spec) error {
-	g, needed := uw.mayNeedCopy(s)
-	if !needed {
-		return nil
-	}
-	past, _ := uw.o.Node.Catalog().Timeline(g.ID)
-	if err := uw.o.Store.LostData(uw.ctx, g.ID, past.Visible(g.Committed)); err != nil || !atSecondary(g) {
-		return err
-	}
-	return uw.o.Store.ReadWithoutSpare(uw.ctx, &g)
 }

@@ -5,13 +5,9 @@ import (
 	"crypto/rand"
 	"os"
 	"path/filepath"
-	"strings"
-	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/redoubt-dr/redoubt"
-	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // storeRotten stores random data at an offset, and then changes a bit of it in the node's shards.
@@ -37,35 +33,6 @@ func (s *oneNode) storeRotten(in *Instance, off uint64) (data []byte) {
 	}
 	s.Fatal("no shard has the data")
 	return nil
-}
-
-func TestFormerProductionStaysUntilTheHistoryIsReadable(t *testing.T) {
-	s := newOneNode(t)
-	old := s.failOver()
-	s.store(old, 0, 'a')
-	data := s.storeRotten(old, 8*overlayBlock)
-	s.store(old, 1, 'b')
-	in, err := s.m.ChangeWith(t.Context(), "g", timeline.PointSpec{Position: old.Head()}, Choices{AllowUnreadable: true})
-	s.check(err)
-	s.until("the obstacle", func() bool {
-		return strings.Contains(ServingOf(s.options.Node.Catalog(), s.group()).CannotHeal, "no copy of 4096 bytes")
-	})
-	if _, err := os.Stat(overlayPath(old.dir, 1) + ".data"); err != nil {
-		t.Fatalf("the only good copy is gone: %v", err)
-	}
-	v, _ := in.disks.Volume("d")
-	s.check(v.Write(data, 8*overlayBlock, true))
-	s.until("the deletion", func() bool { _, err := os.Stat(old.dir); return os.IsNotExist(err) })
-	s.until("the end of the obstacle", func() bool { return ServingOf(s.options.Node.Catalog(), s.group()).CannotHeal == "" })
-}
-
-func TestFolderOfAForgottenGroupDoesNotWait(t *testing.T) {
-	s := newOneNode(t)
-	var ended atomic.Bool
-	go func() {
-		ended.Store(s.m.waitWhileNeeded(&Spec{Kind: KindFailover, Group: "g", UUID: "forgotten", Epoch: 2}, time.Hour) == nil)
-	}()
-	s.until("the end of the pause", ended.Load)
 }
 
 func TestLostBlocksAreNotReleased(t *testing.T) {

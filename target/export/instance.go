@@ -64,6 +64,8 @@ type Spec struct {
 	Opened bool `json:"opened,omitempty"`
 	// Over: it is being deleted, and is not opened again.
 	Over bool `json:"over,omitempty"`
+	// Suspect: its files may have been damaged when it ended, so no later production reads them.
+	Suspect bool `json:"suspect,omitempty"`
 	// Label of a test failover: see Choices.
 	Label string `json:"label,omitempty"`
 	// Encryption says which key encrypts the journal and the overlays; nil if none does.
@@ -113,7 +115,8 @@ type Instance struct {
 
 	stopCompleting func() // nil until partial blocks are being completed
 
-	addresses *addresses // nil unless it is a production
+	addresses *addresses  // nil unless it is a production
+	kept      *keptCopies // likewise
 }
 
 // overlay returns the overlay of a disk, or nil if the instance has no such disk.

@@ -19,6 +19,7 @@ type lifecycle struct {
 	*node
 	registry *registry
 	opener   *opener
+	kept     *keptCopies
 	unstored *unstoredWrites
 
 	monitor blockdev.Monitor     // of the data files of all productions
@@ -68,7 +69,7 @@ func (lc *lifecycle) openProduction(ctx context.Context, g catalog.Group, when t
 }
 
 // dropProduction closes the group's production of this node, if any, and deletes its folder, unless
-// that has writes that are not stored.
+// that has writes that are not stored, or is still needed as a copy.
 func (lc *lifecycle) dropProduction(id redoubt.GroupID) error {
 	p := lc.registry.takeProduction(id)
 	if p == nil {
@@ -76,11 +77,15 @@ func (lc *lifecycle) dropProduction(id redoubt.GroupID) error {
 	}
 	lc.removeMachine(p.Instance)
 	err := p.close()
-	allStored := p.Head().LSN <= lc.unstored.stored(&p.Spec, p.store.Acked()).LSN
-	if allStored && !lc.replayOutcome(id, p.UUID, p.Epoch).awaited {
-		return errors.Join(err, lc.unstored.dropWhenReplaceable(p.dir, p.currentSpec()))
+	spec := p.currentSpec()
+	if spec.Suspect = p.damaged.Load() != nil || p.suspect.Load(); spec.Suspect {
+		err = errors.Join(err, writeSpec(p.dir, spec))
 	}
-	return errors.Join(err, lc.unstored.retire(p.dir, p.currentSpec()))
+	allStored := p.Head().LSN <= lc.stored(&p.Spec, p.store.Acked()).LSN
+	if allStored && !lc.replayOutcome(id, p.UUID, p.Epoch).awaited {
+		return errors.Join(err, lc.kept.dropWhenUnneeded(p.dir, spec))
+	}
+	return errors.Join(err, lc.unstored.retire(p.dir, spec))
 }
 
 // reopen opens the instance in dir again after a restart, trying until the
@@ -111,7 +116,7 @@ func (lc *lifecycle) reopen(dir string) {
 		}
 		switch {
 		case over && err == nil:
-			log.Info("cleaned up an export that is no longer in use")
+			log.Info("found an export that is no longer in use; it is deleted unless its data is still needed")
 			return
 		case spec.Kind == KindTest && errors.Is(err, errDamaged):
 			log.Error("cannot reopen the test failover", "err", err, "hint", "run redoubt failover cleanup to delete the test failover")
@@ -193,6 +198,7 @@ func (lc *lifecycle) adopt(in *Instance, g catalog.Group) error {
 	p.wg.Go(p.maintain)
 	p.wg.Go(p.offerCopies)
 	p.wg.Go(p.keepHealed)
+	p.wg.Go(p.reportLocal)
 	lc.registry.addProduction(p)
 	lc.announceProduction()
 	if g.State == catalog.StateReverseReplicating {

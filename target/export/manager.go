@@ -86,6 +86,7 @@ type Manager struct {
 	*pointChecks
 	*standbyLogs
 	*addresses
+	*keptCopies
 	*opener
 	*unstoredWrites
 	*testFailovers
@@ -110,11 +111,12 @@ func newManager(o Options) *Manager {
 	m.pointChecks = &pointChecks{node: m.node}
 	m.standbyLogs = &standbyLogs{node: m.node, fs: fileKey.journalFS}
 	m.addresses = &addresses{node: m.node, flusher: clientcache.Open(o.Dir, o.Logger), sockets: map[redoubt.GroupID]*address{}, offered: map[redoubt.GroupID]*Instance{}}
-	m.opener = &opener{node: m.node, addresses: m.addresses, points: m.pointChecks, standby: m.standbyLogs, hydrating: make(chan struct{}, hydrateSlots)}
-	m.unstoredWrites = &unstoredWrites{node: m.node}
+	m.keptCopies = &keptCopies{node: m.node, points: m.pointChecks, folders: map[string]*keptFolder{}}
+	m.opener = &opener{node: m.node, kept: m.keptCopies, addresses: m.addresses, points: m.pointChecks, standby: m.standbyLogs, hydrating: make(chan struct{}, hydrateSlots)}
+	m.unstoredWrites = &unstoredWrites{node: m.node, kept: m.keptCopies}
 	m.testFailovers = &testFailovers{node: m.node, registry: m.registry, points: m.pointChecks, opener: m.opener}
 	m.branches = &branches{node: m.node, points: m.pointChecks, tests: m.testFailovers}
-	m.lifecycle = &lifecycle{node: m.node, registry: m.registry, opener: m.opener, unstored: m.unstoredWrites}
+	m.lifecycle = &lifecycle{node: m.node, registry: m.registry, opener: m.opener, kept: m.keptCopies, unstored: m.unstoredWrites}
 	m.jobs = &jobs{node: m.node, registry: m.registry}
 	m.steps = &steps{node: m.node, registry: m.registry, points: m.pointChecks, lifecycle: m.lifecycle, jobs: m.jobs}
 	m.failovers = &failovers{node: m.node, registry: m.registry, faults: m.faults, points: m.pointChecks, lifecycle: m.lifecycle, jobs: m.jobs}
@@ -162,9 +164,10 @@ func Open(o Options) (*Manager, error) {
 	m.wg.Go(m.followCatalog)
 	m.wg.Go(m.watch)
 	o.Store.Peers().Handle(methodStandby, m.answer)
+	o.Store.Peers().Handle(methodKept, m.answerKept)
 	o.Store.Retention().KeepFrom(m.takeoverFloor)
 	o.Store.Peers().TellFaults(m.ownFaults)
-	o.Store.TellSpare(m.spareBytes)
+	o.Store.TellSpare(func() uint64 { return m.spareBytes() + m.keptBytes() })
 	return m, nil
 }
 

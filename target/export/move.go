@@ -113,7 +113,21 @@ func (mv *moves) checkMove(ctx context.Context, g catalog.Group, quick bool) err
 	if err := mv.prepare(ctx, g, g.Committed, quick); err != nil || quick {
 		return err
 	}
+	if from, _ := mv.o.Node.Catalog().Node(exporter(g)); from.State != catalog.NodeDraining && mv.keepsCopies(ctx, from.ID) {
+		return nil
+	}
 	return mv.checkReplaceable(ctx, g)
+}
+
+// checkReplaceable is for a move from a node whose copy will be gone, and which may be the only good
+// one. It refuses if the history cannot supply all of the disks.
+func (mv *moves) checkReplaceable(ctx context.Context, g catalog.Group) error {
+	err := mv.o.Store.ReadWithoutSpare(ctx, &g)
+	if err == nil || ctx.Err() != nil {
+		return err
+	}
+	return withAdvice(opMove, g.ID, fmt.Errorf("the newest recovery point %w: %w", ErrUnreadable, err),
+		fmt.Sprintf("the disks stay on node %s, which may have the only good copy. Start or remove any node that is down, and try again when redoubt status no longer reports lost data", exporter(g)))
 }
 
 // unreachable reports whether a node has missed its pings and does not answer a call either.

@@ -22,6 +22,7 @@ type opener struct {
 	points    *pointChecks
 	standby   *standbyLogs
 	addresses *addresses
+	kept      *keptCopies
 
 	keying    waitlock.Mutex // keeps two openings of one instance from choosing different keys
 	hydrating chan struct{}  // see hydrateOptions.slots
@@ -45,6 +46,9 @@ func (op *opener) open(ctx context.Context, spec Spec, dir string, mode openMode
 		socket = filepath.Join(op.o.RunDir, string(spec.Group)+"."+spec.ID+".sock")
 	}
 	in := &Instance{Spec: spec, Socket: socket, dir: dir}
+	if spec.Kind == KindFailover {
+		in.kept = op.kept
+	}
 	log := op.o.Logger.With("group", string(spec.Group))
 	defer func() {
 		if err != nil {

@@ -96,6 +96,9 @@ func (o *Overlay) fetch(ctx context.Context, reads []baseRead) (stale bool, _ er
 			if o.version.Load() != r.version && ctx.Err() == nil {
 				return true, nil // The base may have been closed.
 			}
+			if now, bad := o.nextStretch(r.off, r.n); bad == nil && ctx.Err() == nil && (now.from != inBase || now.n < r.n) {
+				return true, nil // Hydration has got it meanwhile, perhaps from a kept copy that is gone now.
+			}
 			return false, err
 		}
 		if o.hydrator != nil {

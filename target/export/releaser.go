@@ -279,7 +279,11 @@ func (r *releaser) awaitStored(lsn redoubt.LSN, urgent bool) (redoubt.LSN, error
 func (in *Instance) setView(v *view.View) (old *view.View) {
 	old = in.view.Swap(v)
 	for i, o := range in.overlays {
-		o.setBase(diskOf(v, in.Disks[i].ID))
+		if disk := diskOf(v, in.Disks[i].ID); in.kept != nil {
+			o.setBase(keptBase{disk, in.kept, &in.Spec})
+		} else {
+			o.setBase(disk)
+		}
 	}
 	return old
 }

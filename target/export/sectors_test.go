@@ -183,6 +183,7 @@ func TestSmallWritesHealLostSectors(t *testing.T) {
 	const lost = 8 * overlayBlock
 	s.storeRotten(old, lost)
 	s.store(old, 1, 'b')
+	s.distrustProduction() // Otherwise its copy would supply the lost data.
 	change := func(from *Instance) *Instance {
 		s.until("the commit", func() bool { return s.group().Committed == from.Head() })
 		in, err := s.m.ChangeWith(t.Context(), "g", timeline.PointSpec{Position: from.Head()}, Choices{AllowUnreadable: true})

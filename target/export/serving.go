@@ -59,6 +59,9 @@ type Serving struct {
 	TakeoverError string `json:"takeover_error,omitempty"` // why the standby cannot take over, although it should
 	CannotHeal    string `json:"cannot_heal,omitempty"`    // why the serving node does not store lost data again
 
+	// Local says that the serving node has had all blocks in this epoch, so no former node need keep its copy.
+	Local bool `json:"local,omitempty"`
+
 	// Generation and Hydrate are for the Spec on the next node.
 	Generation string `json:"generation,omitempty"`
 	Hydrate    bool   `json:"hydrate,omitempty"`
@@ -141,6 +144,7 @@ func (nd *node) amendServing(ctx context.Context, id redoubt.GroupID, epoch redo
 // If s names a log, that log has the writes after cmd.Head.
 func (nd *node) proposeMove(ctx context.Context, cmd catalog.MoveProduction, s Serving, change NodeChange) (err error) {
 	s.Epoch, s.Pending, s.MovingTo, s.Reason, s.Released = s.Epoch+1, true, "", "", 0
+	s.Local = false
 	change.Epoch, change.To, change.At = s.Epoch, cmd.To, nd.o.Now()
 	s.Changes = append(s.Changes[max(0, len(s.Changes)-keptChanges+1):], change)
 	cmd.Now = change.At.UnixNano()

@@ -69,7 +69,10 @@ const tailBatch = 1 << 20 // bytes of writes that are passed on at a time
 func IsUnstored(branch string) bool { return branchid.Parse(branch).Kind == branchid.Unstored }
 
 // unstoredWrites keeps the folders of former productions whose writes are not all stored.
-type unstoredWrites struct{ *node }
+type unstoredWrites struct {
+	*node
+	kept *keptCopies
+}
 
 // Unstored returns what all nodes of the site keep, sorted by ID.
 func (uw *unstoredWrites) Unstored() []*Unstored {
@@ -94,19 +97,24 @@ func (uw *unstoredWrites) retire(dir string, s Spec) error {
 	if s.Kind != KindFailover || s.Over {
 		return uw.drop(dir, s)
 	}
+	folder, _ := uw.kept.offer(dir, s)
 	replay := uw.replayOutcome(s.Group, s.UUID, s.Epoch)
 	if replay.awaited && uw.o.Now().Sub(replay.At).Abs() < replayWait {
 		uw.wg.Go(func() { uw.retireLater(dir, s) })
 		return nil
 	}
-	u := uw.describe(dir, s)
-	if u.empty() || u.Problem == "" && replay.replaces(u.Head) {
-		return uw.dropWhenReplaceable(dir, s)
+	var stored bool
+	err := uw.kept.changeFolder(folder, func() error {
+		u := uw.describe(dir, s)
+		if stored = u.empty() || u.Problem == "" && replay.replaces(u.Head); stored {
+			return nil
+		}
+		return uw.keepAsBranch(dir, s, u)
+	})
+	if stored {
+		return uw.kept.dropWhenUnneeded(dir, s)
 	}
-	if _, needed := uw.mayNeedCopy(&s); u.Problem == "" && !needed { // otherwise an operator may need whatever the files hold
-		discardClosedCopies(dir, s.Disks, uw.o.Logger)
-	}
-	return uw.keepAsBranch(dir, s, u)
+	return err
 }
 
 // retireLater repeats retire after a moment. If the daemon stops first, its next start does.
@@ -129,6 +137,9 @@ func (uw *unstoredWrites) keepAsBranch(dir string, s Spec, u *Unstored) error {
 	if err := os.Rename(dir, kept); err != nil {
 		return err
 	}
+	if u.Problem == "" { // Otherwise an operator may need whatever the files hold.
+		uw.kept.keepBranch(kept)
+	}
 	uw.o.Logger.Warn("production disks that are no longer in use have unreplicated writes; they are kept as a branch", "group", string(s.Group), "dir", kept, "writes", u.Writes, "problem", u.Problem)
 	if err := vfs.OS.SyncDir(parent); err != nil || filepath.Dir(dir) == parent {
 		return err
@@ -138,8 +149,8 @@ func (uw *unstoredWrites) keepAsBranch(dir string, s Spec, u *Unstored) error {
 
 // stored returns the last position of the production s that the history has, or had until an
 // operator deleted it. acked is what its journal knows to be stored.
-func (uw *unstoredWrites) stored(s *Spec, acked redoubt.LSN) redoubt.Position {
-	c := uw.o.Node.Catalog()
+func (nd *node) stored(s *Spec, acked redoubt.LSN) redoubt.Position {
+	c := nd.o.Node.Catalog()
 	g, ok := c.Group(s.Group)
 	sameGroup := ok && (g.UUID == s.UUID || s.UUID == "")
 	if erased := sameGroup && c.Standing(g.ID).Erased > s.Epoch; erased || !sameGroup && c.Forgotten(s.UUID) {
@@ -148,7 +159,7 @@ func (uw *unstoredWrites) stored(s *Spec, acked redoubt.LSN) redoubt.Position {
 	// A catalog from a backup may not know the epoch, or may have given its number to another one.
 	f, known := g.Lineage.Find(s.Epoch)
 	sameFork := known && (s.Point.IsZero() || s.Point == redoubt.Position{Epoch: f.Parent, LSN: f.At})
-	otherWriter := g.Epoch == s.Epoch && g.Writer != catalog.TargetWriter(uw.o.ID)
+	otherWriter := g.Epoch == s.Epoch && g.Writer != catalog.TargetWriter(nd.o.ID)
 	if !sameGroup || !sameFork || otherWriter {
 		return s.Point
 	}
@@ -158,15 +169,15 @@ func (uw *unstoredWrites) stored(s *Spec, acked redoubt.LSN) redoubt.Position {
 
 // lastCommonWrite returns the position up to which the history has the journal's writes. Positions
 // alone do not prove that, because another copy of the folder may have used them for other writes.
-func (uw *unstoredWrites) lastCommonWrite(s *Spec, j *journal.Journal) redoubt.Position {
+func (nd *node) lastCommonWrite(s *Spec, j *journal.Journal) redoubt.Position {
 	acked := max(j.Cursors()[storeCursor], s.Point.LSN)
-	stored := uw.stored(s, acked)
+	stored := nd.stored(s, acked)
 	unconfirmed := redoubt.Position{Epoch: s.Epoch, LSN: min(stored.LSN, j.Head().LSN)}
 	if unconfirmed.LSN <= acked {
 		return stored
 	}
-	g, _ := uw.o.Node.Catalog().Group(s.Group)
-	last, _ := uw.o.Store.History().LastFingerprint(uw.ctx, &g, unconfirmed) // zero if it is pruned or unreadable
+	g, _ := nd.o.Node.Catalog().Group(s.Group)
+	last, _ := nd.o.Store.History().LastFingerprint(nd.ctx, &g, unconfirmed) // zero if it is pruned or unreadable
 	if last.LSN <= acked || last.Contradicts(ship.JournalFingerprint(j, last.LSN)) {
 		return g.Written(redoubt.Position{Epoch: s.Epoch, LSN: acked})
 	}
@@ -219,13 +230,13 @@ func lastStampedLSN(dir string, disks []redoubt.Disk) (lsn redoubt.LSN) {
 }
 
 // withJournal calls fn with the journal of a closed instance.
-func (uw *unstoredWrites) withJournal(dir string, fn func(*journal.Journal) error) error {
-	key, err := journalKey(dir, uw.o.Keys)
+func (nd *node) withJournal(dir string, fn func(*journal.Journal) error) error {
+	key, err := journalKey(dir, nd.o.Keys)
 	if err != nil {
 		return err
 	}
 	// After a crash, only the index may know that records are missing at the journal's end.
-	j, err := journal.OpenBranch(journalPath(dir), journal.Options{FS: key.journalFS(), IndexDir: journalIndexPath(dir), MaxBytes: uw.o.JournalMax, Logger: uw.o.Logger})
+	j, err := journal.OpenBranch(journalPath(dir), journal.Options{FS: key.journalFS(), IndexDir: journalIndexPath(dir), MaxBytes: nd.o.JournalMax, Logger: nd.o.Logger})
 	if err != nil {
 		return err
 	}
@@ -250,13 +261,16 @@ func (uw *unstoredWrites) publishUnstored(ctx context.Context) error {
 			err = errors.Join(err, uw.publish(ctx, dir))
 		} else if u != nil {
 			err = errors.Join(err, uw.markUnflushed(ctx, u))
+			if u.Problem == "" && u.Dir == dir {
+				uw.kept.keepBranch(dir)
+			}
 		}
 	}
 	return err
 }
 
 func (uw *unstoredWrites) publish(ctx context.Context, dir string) error {
-	unlock, err := uw.lock(ctx, redoubt.GroupID(dir)) // no group has such a name
+	unlock, err := uw.lockFolder(ctx, dir)
 	if err != nil {
 		return err
 	}
@@ -300,7 +314,7 @@ func (uw *unstoredWrites) UnstoredTail(u *Unstored) (Tail, error) {
 	}
 	return Tail{ID: u.ID, After: u.After, Head: u.Head, Base: u.Base, Read: func(ctx context.Context, fn func([]redoubt.Write) error) error {
 		dir := uw.unstoredDir(u)
-		unlock, err := uw.lock(ctx, redoubt.GroupID(dir))
+		unlock, err := uw.lockFolder(ctx, dir)
 		if err != nil {
 			return err
 		}
@@ -329,7 +343,7 @@ func (uw *unstoredWrites) unstoredDir(u *Unstored) string {
 // one is no longer a member.
 func (uw *unstoredWrites) DropUnstored(ctx context.Context, u *Unstored) error {
 	dir := uw.unstoredDir(u)
-	unlock, err := uw.lock(ctx, redoubt.GroupID(dir))
+	unlock, err := uw.lockFolder(ctx, dir)
 	if err != nil {
 		return err
 	}
