@@ -31,14 +31,14 @@ var _ raft.FSM = (*fsm)(nil)
 func (f *fsm) Apply(l *raft.Log) any {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if l.Index > f.early {
-		f.early = 0
-		return f.apply(l)
-	}
-	if l.Index == f.early {
+	skip := l.Index <= f.early
+	if l.Index >= f.early {
 		f.early = 0
 	}
-	return errAppliedEarly // Nobody waits for the outcome of an entry from before the loss of the quorum.
+	if skip {
+		return errAppliedEarly // Nobody waits for the outcome of an entry from before the restart.
+	}
+	return f.apply(l)
 }
 
 var errAppliedEarly = fmt.Errorf("the catalog is ahead of Raft: %w", redoubt.ErrUnavailable)

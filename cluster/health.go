@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/binary"
 	"encoding/json"
-	"errors"
 	"sync"
 	"time"
 
@@ -29,7 +28,6 @@ type contact struct {
 	last    time.Time // zero: never in this run
 	role    string
 	applied uint64
-	refused bool // it has denied a call, and has answered none since
 
 	since     time.Time  // the first answer after the last silence of linkGap
 	first     uint64     // the node's catalog index in that answer
@@ -90,20 +88,8 @@ func (h *health) heard(id redoubt.NodeID, pong []byte) {
 		if h.now().Sub(c.last) > linkGap {
 			c.since, c.first = h.now(), applied
 		}
-		c.last, c.role, c.applied, c.condition, c.refused = h.now(), role, applied, reported, false
+		c.last, c.role, c.applied, c.condition = h.now(), role, applied, reported
 	}
-}
-
-func (h *health) noteRefusal(id redoubt.NodeID) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.peer(id).refused = true
-}
-
-func (h *health) refuses(id redoubt.NodeID) bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.peer(id).refused
 }
 
 // answering returns for how long the node has answered without a gap.
@@ -188,9 +174,6 @@ func (n *Node) ping(p catalog.NodeInfo) {
 	b, err := n.o.Pool.Call(ctx, netmux.At(p.ID, p.Addr), methodPing, []byte(withCondition))
 	if err != nil {
 		b = nil
-	}
-	if errors.Is(err, redoubt.ErrDenied) {
-		n.health.noteRefusal(p.ID)
 	}
 	n.health.heard(p.ID, b)
 }

@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"testing"
 	"time"
 
@@ -56,9 +55,6 @@ func (s *site) leaveUncommitted() (left *host) {
 func TestReplayWithoutAQuorum(t *testing.T) {
 	s := newSite(t, 3)
 	left := s.leaveUncommitted()
-	if left.node.Indispensable() {
-		t.Error("one of three nodes counts as indispensable")
-	}
 	if _, ok := left.node.Catalog().Group("late"); ok {
 		t.Error("an entry was applied that the other nodes can replace")
 	}
@@ -74,39 +70,6 @@ func TestReplayWithoutAQuorum(t *testing.T) {
 	left.start()
 	s.create("g2")
 	s.sameEverywhere()
-}
-
-// One of two nodes replays its whole log, unless the other has become a cluster of its own.
-func TestOneOfTwoNodesIsIndispensable(t *testing.T) {
-	s := newSite(t, 2)
-	left := s.leaveUncommitted()
-	s.eventually(left.node.Indispensable, "the node is indispensable")
-	other := s.nodes[0]
-	if other == left {
-		other = s.nodes[1]
-	}
-	_, early := left.node.Catalog().Group("late")
-	t.Log("the uncommitted entry has reached the log:", early)
-	other.start()
-	s.create("g3")
-	s.sameEverywhere()
-	if _, ok := other.node.Catalog().Group("late"); early && !ok {
-		t.Error("an entry that was applied early is gone")
-	}
-	if left.node.Indispensable() {
-		t.Error("the node is indispensable although there is a quorum")
-	}
-
-	left.stop()
-	other.stop()
-	noErr(t, Alone(other.dir, slog.New(slog.DiscardHandler)))
-	other.start()
-	s.eventually(func() bool { return other.node.IsLeader() && other.node.clusterID() != "" }, "the other node leads itself")
-	left.start()
-	s.eventually(func() bool { return left.node.Quorum().Lost && len(left.node.Quorum().Silent) == 1 }, "the quorum is lost")
-	if left.node.Indispensable() {
-		t.Error("the node is indispensable although the other has continued alone")
-	}
 }
 
 // Raft delivers the entries that were applied early, and takes no snapshot until it has caught up.

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 
+	"google.golang.org/protobuf/encoding/protojson"
+
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/demo/site"
@@ -313,7 +315,7 @@ func (b *planBed) forReal(n *site.Node) {
 		}
 	}
 	p := &adminv1.PredictPlanResponse{}
-	b.must(b.site.Call(b.ctx, n, p, "plan", "dry-run", "shop", "--kind", "unplanned"))
+	b.must(protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(b.dryRunFails(n, `"steps"`, "shop", "--kind", "unplanned", "--json"), p))
 	for _, s := range p.Steps {
 		if s.Measured == 0 {
 			b.Errorf("%s was never measured: %v", s.Key, s)
@@ -371,8 +373,8 @@ func TestPlannedRunAndFailback(t *testing.T) {
 	b.exports(r, "primary g", "primary h")
 	b.prints(`db/group/g: warning: disk a is in use(?s:.*)not committed: g, h`, "plan", "status", r.Id)
 	b.prints(`(?m)^g .* one-site `, "status")
-	b.dryRunFails(`db/group/g .* 0 times(?s:.*)g would fail: the group's failover is not committed`, "shop", "--kind", "planned", "--direction", "failback")
-	b.dryRunFails(`"text": ?"the group's failover is not committed"`, "shop", "--kind", "planned", "--direction", "failback", "--json")
+	b.dryRunFails(b.site.Targets[0], `db/group/g .* 0 times(?s:.*)g would fail: the group's failover is not committed`, "shop", "--kind", "planned", "--direction", "failback")
+	b.dryRunFails(b.site.Targets[0], `"text": ?"the group's failover is not committed"`, "shop", "--kind", "planned", "--direction", "failback", "--json")
 	b.prints(`g: committed .*\nh: committed `, "plan", "commit", r.Id)
 	b.prints(`run shop/1 has no failovers left to commit`, "plan", "commit", r.Id)
 	f := strings.Split(strings.TrimSpace(b.step(r, "db/group/g").Output), "\t")
@@ -405,13 +407,14 @@ func (b *planBed) prints(pattern string, args ...string) string {
 }
 
 // dryRunFails checks that a plan's dry run prints its result, and exits with 4.
-func (b *planBed) dryRunFails(pattern string, args ...string) {
+func (b *planBed) dryRunFails(n *site.Node, pattern string, args ...string) []byte {
 	b.Helper()
-	cmd := exec.CommandContext(b.ctx, filepath.Join(binDir, "redoubt"), append([]string{"--socket", b.site.Targets[0].AdminSocket(), "plan", "dry-run"}, args...)...)
+	cmd := exec.CommandContext(b.ctx, filepath.Join(binDir, "redoubt"), append([]string{"--socket", n.AdminSocket(), "plan", "dry-run"}, args...)...)
 	out, err := cmd.Output()
 	if cmd.ProcessState.ExitCode() != 4 || !regexp.MustCompile(pattern).Match(out) {
 		b.Errorf("plan dry-run %s: %v; want exit code 4 and %s in:\n%s", args, err, pattern, out)
 	}
+	return out
 }
 
 // oneSetOfBookmarks: the primary dies when only one group has shipped the newer of two sets with

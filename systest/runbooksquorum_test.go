@@ -160,8 +160,8 @@ func TestProductionNodeLostRunbook(t *testing.T) {
 	d.ranInlineCommands("production-node-lost")
 }
 
-// The node with the production disks keeps them working while the only other node is down: beyond the
-// journal's usual limit, and after a restart. The journal gives the space back when that node returns.
+// The node with the production disks keeps them working while the only other node is down, beyond the
+// journal's usual limit. A restart loses none of those writes, and the journal gives the space back later.
 func TestProductionOnTwoNodes(t *testing.T) {
 	r := newReader(t)
 	d := &drill{reader: r, t1: r.site.Targets[0], t2: r.site.Targets[1], image: bytes.Repeat([]byte("original"), 512<<10)}
@@ -195,10 +195,10 @@ func TestProductionOnTwoNodes(t *testing.T) {
 	d.awaitOutput(typed{"t1", "redoubt status"}, "redoubt node alone")
 	d.t1.Kill()
 	d.boot(d.t1)
-	d.holds(d.served(d.t1), d.image)
-	d.writeTo(d.served(d.t1))
+	d.awaitOutput(typed{"t1", "redoubt status shop"}, "copy the disks with nbdcopy")
 
 	d.boot(d.t2)
+	d.holds(d.served(d.t1), d.image)
 	d.write(d.t1)
 	d.run(typed{"t2", "redoubt export --to shop.img shop/data"})
 	d.imageIs(d.dir+"/shop.img", hashOf(d.image))

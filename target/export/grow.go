@@ -1,6 +1,7 @@
 package export
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -36,7 +37,7 @@ func (fb *failbacks) Grow(ctx context.Context, id redoubt.GroupID, name string, 
 		return fail(redoubt.ErrState, "run the command on the group's host", "the group is %s", g.State)
 	}
 	p, err := fb.registry.production(id)
-	if err != nil {
+	if err = cmp.Or(err, fb.refuseDuringFailback(id)); err != nil {
 		return before, nil, err
 	}
 	v, ok := p.disks.Volume(name)

@@ -16,11 +16,10 @@ import (
 // Without a quorum, a node cannot tell whether the others are lost or have replaced it. It then does
 // one of three things with a production:
 //
-//   - It keeps serving if it needs no lease. After a restart, it does so only if the site has two
-//     nodes, because the other one can decide nothing by itself.
+//   - It keeps serving if it needs no lease.
 //   - If its lease has expired, the users of the disks wait, and new local clients get a read-only copy
 //     (blockdev/gatewaycopy.go says which).
-//   - After any other restart, it opens the disks for such copies only. It deletes nothing, and closes
+//   - After a restart, it opens the disks for such copies only. It deletes nothing, and closes
 //     them again when there is a leader.
 
 // copyAfter is how long the quorum must have been lost before a new client gets a read-only copy.
@@ -56,10 +55,9 @@ func (nd *node) groupUnlessIsolated(id redoubt.GroupID) (catalog.Group, error) {
 	return g, err
 }
 
-// reopenWithoutQuorum reopens a production as far as that is safe. It returns nil only if the disks
-// are served as usual. If it opens them for copies, it returns when it has closed them again.
+// reopenWithoutQuorum opens a production for copies until there is a leader. It returns why the disks are
+// not served.
 func (lc *lifecycle) reopenWithoutQuorum(spec Spec, dir string) error {
-	indispensable := lc.o.Node.Indispensable() // First, because it completes the catalog.
 	c := lc.o.Node.Catalog()
 	g, _ := c.Group(spec.Group)
 	if spec.Kind != KindFailover || spec.isOver(g, lc.o.ID) || ServingOf(c, g).Pending {
@@ -69,13 +67,6 @@ func (lc *lifecycle) reopenWithoutQuorum(spec Spec, dir string) error {
 		return err
 	}
 	ctx, _ := cluster.ReadOnly(lc.ctx)
-	if indispensable && !mayBeHandingOver(c, g) {
-		in, err := lc.opener.open(ctx, spec, dir, openAgain)
-		if err != nil {
-			return err
-		}
-		return lc.adopt(in, g)
-	}
 	in, err := lc.opener.open(ctx, spec, dir, openForCopy)
 	if err != nil {
 		return err
@@ -97,14 +88,6 @@ func (lc *lifecycle) reopenWithoutQuorum(spec Spec, dir string) error {
 }
 
 var errCopyOnly = fmt.Errorf("they can only be copied, because the node has had no quorum since it started: %w", redoubt.ErrUnavailable)
-
-// mayBeHandingOver reports whether a command that gives the disks to another writer may be waiting in
-// another node's Raft log. Reopening must void such a command first, which needs a quorum.
-func mayBeHandingOver(c *catalog.Catalog, g catalog.Group) bool {
-	s, _, err := readServing(c, g)
-	j, running := c.RunningJob(g.ID)
-	return err != nil || s.MovingTo != "" || s.Standby != "" || s.Stopped || running && j.Kind == catalog.JobFailback
-}
 
 // copyOffer returns an offer of the instance's disks that begins copyAfter after the last leader.
 func (in *Instance) copyOffer(n *cluster.Node, unchanged func() bool) blockdev.CopyOffer {

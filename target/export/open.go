@@ -73,8 +73,14 @@ func (op *opener) open(ctx context.Context, spec Spec, dir string, mode openMode
 		return nil, err
 	}
 	if hydrate := op.hydrateOptions(spec, dir); hydrate != nil {
-		hydrate.journalMax, hydrate.requests = uint64(in.journal.Stats().MaxBytes), in.requests
+		hydrate.journalMax, hydrate.requests = uint64(in.journalMax), in.requests
 		in.hydrator = newHydrator(in.overlays, *hydrate, log)
+	} else if mode == openForCopy { // Discarded copies could not be fetched again.
+		for _, o := range in.overlays {
+			if err := o.openCopy(false); err != nil {
+				return nil, err
+			}
+		}
 	} else {
 		discardCopies(in.overlays, log) // hydration may have been turned off since the last start
 	}

@@ -15,6 +15,9 @@ func (js *jobs) Operate(ctx context.Context, id redoubt.GroupID, op catalog.Oper
 		return catalog.Group{}, err
 	}
 	defer unlock()
+	if err := js.refuseDuringFailback(id); err != nil && op == catalog.OpPause {
+		return catalog.Group{}, err
+	}
 	return js.o.Store.Operate(ctx, id, op, by, reason)
 }
 

@@ -42,10 +42,22 @@ func (fo *failovers) CheckState(ctx context.Context, id redoubt.GroupID, kind ca
 		}
 	}
 	if j, ok := c.RunningJob(id); ok && (err == nil || g.State == catalog.StateFailingOver) {
-		return &redoubt.Error{Op: "change group", Object: string(id), Err: fmt.Errorf("job %d (%s, step %s) is still running: %w", j.ID, j.Kind, j.Step, redoubt.ErrState),
-			Hint: fmt.Sprintf("wait for the job to finish, or cancel it with redoubt job cancel %s %d", id, j.ID)}
+		return stillRunning(j)
 	}
 	return err
+}
+
+func stillRunning(j catalog.Job) error {
+	return &redoubt.Error{Op: "change group", Object: string(j.Group), Err: fmt.Errorf("job %d (%s, step %s) is still running: %w", j.ID, j.Kind, j.Step, redoubt.ErrState),
+		Hint: fmt.Sprintf("wait for the job to finish, or cancel it with redoubt job cancel %s %d", j.Group, j.ID)}
+}
+
+// refuseDuringFailback protects a failback that waits for the host without the group's lock.
+func (nd *node) refuseDuringFailback(id redoubt.GroupID) error {
+	if j, ok := nd.o.Node.Catalog().RunningJob(id); ok && j.Kind == catalog.JobFailback {
+		return stillRunning(j)
+	}
+	return nil
 }
 
 // refused returns the error of an operation that the group's state rules out.
@@ -84,6 +96,9 @@ func (fo *failovers) unplannedKind(ctx context.Context, g catalog.Group) (catalo
 func (fo *failovers) changeAllowed(ctx context.Context, g catalog.Group) error {
 	const op = "change the recovery point of group"
 	if err := g.Permits(catalog.OpChangeRecoveryPoint); err != nil {
+		return err
+	}
+	if err := fo.refuseDuringFailback(g.ID); err != nil { // The catalog would refuse only after writes have stopped.
 		return err
 	}
 	// A new epoch would discard the standby's log, which may have the only copy of flushed writes.

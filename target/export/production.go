@@ -171,6 +171,5 @@ func (p *production) maintain() {
 // and the host lacks.
 func (p *production) hostFillsJournal() bool {
 	acked, ok := p.journal.Cursors()[reverseCursor]
-	stats := p.journal.Stats()
-	return ok && stats.UsedBytes > stats.MaxBytes/4*3 && p.journal.Held(acked, p.store.Acked()) > stats.MaxBytes/8*3
+	return ok && p.journal.Stats().UsedBytes > p.journalMax/4*3 && p.journal.Held(acked, p.store.Acked()) > p.journalMax/8*3
 }

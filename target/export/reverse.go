@@ -72,7 +72,7 @@ func (fb *failbacks) ReverseWith(ctx context.Context, id redoubt.GroupID, c Choi
 }
 
 func (fb *failbacks) beginReverse(ctx context.Context, id redoubt.GroupID, c Choices) (Resync, error) {
-	// The override comes before the lock, which a job holds while checkRollback refuses its stream.
+	// The override comes before the lock, so that it reaches a job whose stream checkRollback refuses.
 	if p, err := fb.registry.production(id); err == nil && c.AllowUnreadable {
 		if g, _ := fb.o.Node.Catalog().Group(id); g.State == catalog.StateReverseReplicating {
 			p.allowUnreadable.Store(true)
