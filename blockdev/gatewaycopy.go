@@ -15,8 +15,8 @@ import (
 // disks may be the last ones left, so its gateway lets programs such as nbdcopy read them. Such a
 // client is a *copy*, and these rules keep a user of the disks from becoming one:
 //
-//   - It is a process on this node that the gateway does not remember (guests.go), and its export name
-//     has no eraSign. So a client that reconnects, or that names a generation, waits as usual.
+//   - It is a process on this node that the gateway does not remember (guests.go), and it names no
+//     generation. So a client that reconnects waits as usual.
 //   - The handshake marks the export read-only, and gives it a generation of its own. QEMU refuses it
 //     for a writable drive, Attach refuses it, and the kernel does not take it for a device's disk.
 //   - The connection ends before any user gets a reply again. It is never forwarded or made writable.
@@ -69,10 +69,11 @@ func (g *Gateway) currentOffer() *copyOffer {
 }
 
 // considerCopy decides whether a client that has just chosen its export is a copy.
-func (g *Gateway) considerCopy(c *conn) {
+func (g *Gateway) considerCopy(c *conn, name string) {
 	c.copy = nil
 	offer := g.currentOffer()
-	if offer == nil || c.knowsEras || !g.front.guests.isNew(guestOf(c.raw, c.export.Name), c.export.Era+offer.suffix) {
+	_, era := splitEra(name)
+	if offer == nil || era != "" || !g.front.guests.isNew(guestOf(c.raw, c.export.Name), c.export.Era+offer.suffix) {
 		return
 	}
 	if wait := time.Until(offer.From); wait > 0 {

@@ -64,10 +64,10 @@ func TestCopyIsReadOnlyAndEndsWithTheIsolation(t *testing.T) {
 }
 
 func TestGuestsGetNoCopy(t *testing.T) {
-	for name, export := range map[string]string{"reconnects": "d1", "names its generation": "d1@one", "knows generations": "d1@"} {
+	for name, export := range map[string]string{"reconnects": "d1", "names its generation": "d1@one", "reconnects to any generation": "d1@"} {
 		t.Run(name, func(t *testing.T) {
 			d := newIsolatedDisk(t)
-			if export == "d1" {
+			if export != "d1@one" {
 				d.check(d.nodes["a"].client(t, export).nc.Close())
 			}
 			defer d.offer(0)()

@@ -188,7 +188,7 @@ func (c *conn) choose(name string, transmission bool) error {
 	c.knowsEras = strings.Contains(name, eraSign)
 	err := c.srv.choose(c, name)
 	if g := c.srv.gateway; err == nil && g != nil {
-		g.considerCopy(c)
+		g.considerCopy(c, name)
 	}
 	if err == nil && transmission {
 		err = c.register()
