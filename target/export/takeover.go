@@ -345,5 +345,5 @@ func (nd *node) expectedTakeover(g catalog.Group) string {
 	if s.Standby == "" || s.TakeoverError != "" || !nd.o.Node.Alive(s.Standby) {
 		return ""
 	}
-	return fmt.Sprintf("node %s has all flushed writes, and reopens the disks by itself within ten seconds after node %s has stopped; see redoubt status %s", s.Standby, exporter(g), g.ID)
+	return fmt.Sprintf("node %s has all flushed writes, and reopens the disks by itself, usually within ten seconds after node %s has stopped; see redoubt status %s", s.Standby, exporter(g), g.ID)
 }

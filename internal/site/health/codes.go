@@ -143,7 +143,7 @@ var (
 			"change {group}")
 	WriterDownWithStandby = WriterDown.variant(Critical,
 		WriterDown.text,
-		"wait: the standby takes over within ten seconds, provided that the site has a quorum")
+		"wait: the standby usually takes over within ten seconds, provided that the site has a quorum")
 	DataUnreachable = define("data-unreachable", Critical, "docs/guides/production.md",
 		"requests to the production disks on node {node} are waiting for data on {nodes}",
 		"start those nodes or restore the network to them (see redoubt node list); the requests then continue. "+
