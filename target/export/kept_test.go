@@ -70,8 +70,15 @@ func TestSuspectCopyStaysButIsNotRead(t *testing.T) {
 	if gone(overlayPath(old.dir, 1) + ".data") {
 		t.Fatal("the only copy is gone")
 	}
+	p, err := s.m.production("g")
+	s.check(err)
+	if err := p.checkReadable(t.Context(), s.group(), false); !errors.Is(err, ErrUnreadable) {
+		t.Errorf("the check of the disks returned %v", err)
+	}
 	v, _ := in.disks.Volume("d")
 	s.check(v.Write(data, 8*overlayBlock, true))
+	s.check(in.disks.Drain(t.Context()))
+	s.check(p.checkReadable(t.Context(), s.group(), false)) // Production no longer needs the damaged segment.
 	s.until("the deletion", func() bool { return gone(old.dir) })
 	s.until("the end of the obstacle", func() bool { return obstacle() == "" })
 }
