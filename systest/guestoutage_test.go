@@ -58,11 +58,21 @@ func TestDatabaseGuestOutlastsANetworkOutage(t *testing.T) {
 	}
 	t.Logf("%d of %d MiB are only in the history", (h.TotalBytes-h.DoneBytes)>>20, h.TotalBytes>>20)
 
+	// The guest's reads may queue behind a flush on its connection, and then never meet the outage.
+	// So a second client reads as well.
+	reader, read := p.connect(p.prod), make(chan error, 1)
 	for i := range b.site.Targets {
 		for k := range i {
 			network.Both(1+i, 1+k, lan.Way{Cut: true})
 		}
 	}
+	go func() {
+		var err error
+		for off, buf := uint64(0), make([]byte, 4<<20); off < reader.Size() && err == nil; off += uint64(len(buf)) {
+			err = reader.ReadAt(buf, off)
+		}
+		read <- err
+	}()
 	b.guest("(md5sum </mnt/cold >/tmp/sum.new 2>&1; mv /tmp/sum.new /tmp/sum) </dev/null >/dev/null 2>&1 &")
 	time.Sleep(20 * time.Second)
 	b.noIOErrors()
@@ -80,6 +90,9 @@ func TestDatabaseGuestOutlastsANetworkOutage(t *testing.T) {
 	t.Logf("the database was working %v after the network returned", time.Since(healed).Round(100*time.Millisecond))
 	if got := b.guest("until [ -e /tmp/sum ]; do sleep 0.5; done; cat /tmp/sum"); !strings.HasPrefix(got, coldSum) {
 		t.Errorf("the file that was read during the outage has the sum %s, want %s", got, coldSum)
+	}
+	if err := <-read; err != nil {
+		t.Errorf("the second client cannot read the disk: %v", err)
 	}
 	stopReaders()
 	confirmed := stopWriters()
