@@ -111,7 +111,7 @@ func (d *drill) loseProduction() {
 		d.must(n.Signal(syscall.SIGSTOP))
 	}
 	block, at := d.nextWrite()
-	go client.Write(block, at, true) // With a standby, it gets no reply.
+	go func() { _ = client.Write(block, at, true) }() // With a standby, it gets no reply.
 	d.wait(d.t1, "the write to be in the journal", func(_ *adminv1.GetStatusResponse, g *adminv1.Group) error {
 		if g.GetHead().GetLsn() == before.Head.Lsn {
 			return fmt.Errorf("head %v", g.GetHead())

@@ -171,7 +171,7 @@ func TestProductionOnTwoNodes(t *testing.T) {
 	if err := syscall.Mount("tmpfs", data, "tmpfs", 0, "size=1g,mode=700"); err != nil {
 		t.Skipf("cannot mount a tmpfs: %v", err)
 	}
-	t.Cleanup(func() { syscall.Unmount(data, syscall.MNT_DETACH) })
+	t.Cleanup(func() { _ = syscall.Unmount(data, syscall.MNT_DETACH) })
 	for _, c := range firstDeployment(t, tutorial) {
 		if c.line, _, _ = strings.Cut(c.line, " #"); c.machine != "t3" && !strings.HasPrefix(c.line, "apt install ") {
 			d.noteTokens(d.run(c))
