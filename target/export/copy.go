@@ -146,8 +146,9 @@ func (o *Overlay) openCopy(create bool) (err error) {
 func (o *Overlay) restoreCopies(runs []blockRun) {
 	var data blockRun
 	for _, r := range runs {
-		for ok := true; r.first < r.end; r.first = data.end {
+		for ; r.first < r.end; r.first = data.end {
 			if data.end <= r.first {
+				var ok bool
 				if data, ok = o.data.allocated(r.first); !ok {
 					return
 				}
