@@ -90,9 +90,9 @@ func (v *Volume) widen(ws []redoubt.Write, p []byte, off uint64, read func([]byt
 	}
 }
 
-var errNotFetched = errors.New("the sector must be fetched from another computer")
+var errNotFetched = errors.New("the sector must be fetched from another node")
 
-// sectorReader reads sectors inside the group's order, where nothing may wait for another computer.
+// sectorReader reads sectors inside the group's order, where nothing may wait for another node.
 // Such sectors are fetched beforehand, and are valid until they are overwritten.
 type sectorReader struct {
 	disk    *disk

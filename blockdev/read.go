@@ -89,7 +89,7 @@ func (c *conn) work(jobs <-chan request) {
 		weight := c.weight(req)
 		err := c.answerSlow(&req)
 		c.slow.Release(weight)
-		if errors.Is(err, errUnanswered) { // The data has left this computer since readLater looked.
+		if errors.Is(err, errUnanswered) { // The data has left this node since readLater looked.
 			c.wg.Go(func() { c.answerRemote(req) })
 		} else if err != nil {
 			c.raw.Close() // the reader loop notices

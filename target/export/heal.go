@@ -68,7 +68,7 @@ func (p *production) healStep(sweep *compare.Healing) error {
 	defer c.Close()
 	_, err := sweep.Step(p.ctx, c, compare.HealOptions{Group: p.Group, UUID: p.UUID, Disks: p.disks, Writes: writes,
 		JournalBytes: p.journal.Stats().MaxBytes, Missing: p.withoutCopy, Sender: p.disks,
-		Trusted: func(redoubt.DiskID) bool { return p.damaged.Load() == nil && !p.suspect.Load() }})
+		Trusted: func(redoubt.DiskID) bool { return !p.isSuspect() }})
 	return err
 }
 

@@ -136,7 +136,7 @@ type hydrator struct {
 	paused string
 	full   bool
 
-	firstSkip, lastSkip time.Time // of the latest burst
+	firstSkip, lastSkip time.Time // since the copy was last complete
 }
 
 // newHydrator must be called before the overlays are read. It makes earlier copies usable at once,
@@ -248,6 +248,11 @@ func (h *hydrator) turn() (more bool, err error) {
 		return evicted, err
 	}
 	complete := !h.missing()
+	if complete {
+		h.mu.Lock()
+		h.firstSkip = time.Time{}
+		h.mu.Unlock()
+	}
 	sweep := !complete && !h.waitsForBurst()
 	if _, wanted := h.firstWanted(); room.enough && (wanted || sweep) {
 		if err := h.syncCopies(hydrateSync); err != nil {
@@ -271,7 +276,7 @@ func (h *hydrator) noteSkip() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	now := time.Now()
-	if now.Sub(h.lastSkip) >= burstGap {
+	if h.firstSkip.IsZero() {
 		h.firstSkip = now
 	}
 	h.lastSkip = now

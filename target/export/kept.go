@@ -3,6 +3,7 @@ package export
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"maps"
 	"os"
@@ -175,6 +176,7 @@ func (kc *keptCopies) freeWhenUnneeded(f *keptFolder, free func() error) {
 			continue
 		}
 		began := time.Now()
+		f.spare.Store(0) // The check may take hours, or fail.
 		if err := kc.checkHistory(&g, need); err != nil {
 			if tries++; tries == 1 && kc.ctx.Err() == nil {
 				log.Warn("keeping the files of former production disks until the newest recovery point can be read", "err", err)
@@ -218,6 +220,17 @@ func (kc *keptCopies) need(s *Spec) (catalog.Group, copyNeed) {
 		return g, neededIfLost
 	}
 	return g, notNeeded
+}
+
+// mayDelete refuses an operator's deletion of a folder while the production disks may depend on it.
+func (kc *keptCopies) mayDelete(dir string) error {
+	for _, f := range kc.all() {
+		if g, need := kc.need(&f.spec); f.dir == dir && need == neededByNewNode && !kc.o.Store.HasSpareShards(&g) {
+			return &redoubt.Error{Op: "remove branch", Object: filepath.Base(dir), Err: fmt.Errorf("its files are also a copy of the production disks, whose history is not redundant at present: %w", redoubt.ErrState),
+				Hint: "try again when redoubt status shows full redundancy, or when redoubt export list shows all under LOCAL"}
+		}
+	}
+	return nil
 }
 
 // hasRoomToKeep reports whether kept copies leave enough space for this node's own productions to be hydrated.

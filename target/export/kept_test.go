@@ -63,6 +63,10 @@ func TestSuspectCopyStaysButIsNotRead(t *testing.T) {
 	data := s.storeRotten(old, 8*overlayBlock)
 	s.store(old, 1, 'b')
 	s.distrustProduction()
+	s.until("the record for a crash", func() bool { spec, _ := readSpec(old.dir); return spec.Suspect })
+	if _, err := s.m.answerKept(t.Context(), peers.Encode(keptRequest{Group: "g"})); err == nil {
+		t.Error("a move would rely on the suspect copy")
+	}
 	s.continueAt(old.Head())
 	in := s.restart()
 	obstacle := func() string { return ServingOf(s.options.Node.Catalog(), s.group()).CannotHeal }
@@ -166,8 +170,22 @@ func TestWhenACopyIsNeeded(t *testing.T) {
 		}
 	}
 	expect("after an operator's choice of a point", old.Spec, neededUntilRead) // One node has no spare shards.
+	s.until("the deletion", func() bool { return gone(old.dir) })
 	s.check(s.m.amendServing(t.Context(), "g", in.Epoch, func(s *Serving) { s.First = old.Epoch }))
 	expect("after a move", old.Spec, neededByNewNode)
+	branch := filepath.Join(filepath.Dir(old.dir), "epoch-1")
+	s.check(errors.Join(os.Mkdir(branch, 0o700), writeSpec(branch, old.Spec)))
+	block := redoubt.Extent{Len: overlayBlock}
+	request := peers.Encode(keptRequest{Group: "g", UUID: in.UUID, Epoch: in.Epoch, Point: in.Point, Disk: 1, Span: block, Ranges: []view.DatedExtent{{Extent: block}}})
+	if _, err := s.m.answerKept(t.Context(), request); !errors.Is(err, redoubt.ErrUnavailable) {
+		t.Errorf("a request before the folder is offered: %v", err)
+	}
+	s.m.keptCopies.offer(branch, old.Spec)
+	_, err := s.m.answerKept(t.Context(), request)
+	s.check(err)
+	if err := s.m.DropUnstored(t.Context(), &Unstored{Group: "g", ID: filepath.Base(branch)}); !errors.Is(err, redoubt.ErrState) || gone(branch) {
+		t.Errorf("removing a branch that is the only second copy: %v", err)
+	}
 	expect("for a group that is forgotten", Spec{Group: "g", UUID: "forgotten", Epoch: old.Epoch}, notNeeded)
 	free.Store(1 << 40 / reservePart)
 	expect("on a tight node", old.Spec, neededUntilRead)

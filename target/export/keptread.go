@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -34,7 +36,7 @@ const (
 	keptTimeout = 10 * time.Second
 )
 
-// keptRequest asks for data of a recovery point. Without ranges, it only shows that the node keeps copies.
+// keptRequest asks for data of a recovery point. Without ranges, it asks whether the node would keep a usable copy.
 type keptRequest struct {
 	Group  redoubt.GroupID    `json:"group"`
 	UUID   string             `json:"uuid"`
@@ -185,7 +187,7 @@ func (kc *keptCopies) askNode(ctx context.Context, n redoubt.NodeID, r *keptRequ
 	defer cancel()
 	var answer []byte
 	if n == kc.o.ID {
-		answer = kc.readKept(ctx, *r)
+		answer, _ = kc.readKept(ctx, *r)
 	} else if answer, err = kc.o.Store.Peers().Call(ctx, n, methodKept, peers.Encode(r)); err != nil {
 		return 0, err
 	}
@@ -204,11 +206,11 @@ func (kc *keptCopies) askNode(ctx context.Context, n redoubt.NodeID, r *keptRequ
 	return bytes, nil
 }
 
-// keepsCopies reports whether a node is known to keep its copy after a move. Version 0.5.0 does not.
-func (nd *node) keepsCopies(ctx context.Context, n redoubt.NodeID) bool {
+// keepsCopy reports whether a node is known to keep a usable copy of a group after a move. Version 0.5.0 does not.
+func (nd *node) keepsCopy(ctx context.Context, n redoubt.NodeID, id redoubt.GroupID) bool {
 	ctx, cancel := context.WithTimeout(ctx, keptTimeout)
 	defer cancel()
-	_, err := nd.o.Store.Peers().Call(ctx, n, methodKept, peers.Encode(keptRequest{}))
+	_, err := nd.o.Store.Peers().Call(ctx, n, methodKept, peers.Encode(keptRequest{Group: id}))
 	return err == nil
 }
 
@@ -221,11 +223,42 @@ func (lc *lifecycle) answerKept(ctx context.Context, body []byte) ([]byte, error
 	if !r.valid() {
 		return nil, fmt.Errorf("a request for kept data has ranges outside of its span: %w", redoubt.ErrInvalid)
 	}
+	if len(r.Ranges) == 0 {
+		if p, err := lc.registry.production(r.Group); err == nil && p.isSuspect() {
+			return nil, fmt.Errorf("the files of the production disks may be damaged: %w", redoubt.ErrCorrupt)
+		}
+		return nil, nil
+	}
 	if g, _ := lc.o.Node.Catalog().Group(r.Group); g.Epoch < r.Epoch {
 		_ = lc.o.Node.Barrier(ctx) // If it fails, older copies may still have the data.
 	}
-	lc.awaitClosed(ctx, r.Group)
-	return lc.kept.readKept(ctx, r), nil
+	if lc.kept.awaitsFolder(&r) {
+		lc.awaitClosed(ctx, r.Group)
+	}
+	incomplete := lc.kept.awaitsFolder(&r)
+	answer, found := lc.kept.readKept(ctx, r)
+	if incomplete && !found { // Otherwise the data would count as lost.
+		return nil, fmt.Errorf("the files of former production disks are not open yet: %w", redoubt.ErrUnavailable)
+	}
+	return answer, nil
+}
+
+// awaitsFolder reports whether this node has the folder of an earlier production than r's, but does
+// not offer it yet, because that production is being closed or the node has just started.
+func (kc *keptCopies) awaitsFolder(r *keptRequest) bool {
+	parent := filepath.Join(kc.o.Dir, filepath.Base(string(r.Group)))
+	entries, _ := os.ReadDir(parent) // Most nodes have none.
+	return slices.ContainsFunc(entries, func(e os.DirEntry) bool {
+		dir := filepath.Join(parent, e.Name())
+		if slices.ContainsFunc(kc.all(), func(f *keptFolder) bool { return f.dir == dir }) {
+			return false
+		}
+		if u, _ := unstoredTable.Get(kc.o.Node.Catalog(), e.Name()); u != nil && u.Problem != "" {
+			return false // It is never offered.
+		}
+		s, err := loadSpec(dir)
+		return err == nil && s.Kind == KindFailover && s.UUID == r.UUID && s.Epoch < r.Epoch && !s.Over
+	})
 }
 
 // awaitClosed waits until tidy has closed a production of the group that is over, or until ctx is done.
@@ -241,7 +274,7 @@ func (lc *lifecycle) awaitClosed(ctx context.Context, id redoubt.GroupID) {
 }
 
 // readKept returns the answer to a request from this node's folders, of which the newest is tried first.
-func (kc *keptCopies) readKept(ctx context.Context, r keptRequest) []byte {
+func (kc *keptCopies) readKept(ctx context.Context, r keptRequest) (answer []byte, hasData bool) {
 	folders := slices.DeleteFunc(kc.all(), func(f *keptFolder) bool {
 		return f.spec.Group != r.Group || f.spec.UUID != r.UUID || f.spec.Suspect
 	})
@@ -259,7 +292,7 @@ func (kc *keptCopies) readKept(ctx context.Context, r keptRequest) []byte {
 	if len(found) == 0 {
 		data = nil
 	}
-	return append(peers.Encode(extents.Union(found)), data...)
+	return append(peers.Encode(extents.Union(found)), data...), len(found) > 0
 }
 
 func (kc *keptCopies) readFolder(ctx context.Context, f *keptFolder, r *keptRequest, data []byte) (found []redoubt.Extent, err error) {
@@ -277,7 +310,8 @@ func (kc *keptCopies) readFolder(ctx context.Context, f *keptFolder, r *keptRequ
 	if !slices.Contains(kc.all(), f) {
 		return nil, nil // It was deleted meanwhile.
 	}
-	if f.used = time.Now(); f.reader == nil || f.reader.shared != shared {
+	defer func() { f.used = time.Now() }() // Opening may take longer than keptIdle.
+	if f.reader == nil || f.reader.shared != shared {
 		f.closeReader()
 		if f.reader, err = kc.openReader(ctx, f, &g, r.Point); err != nil {
 			return nil, err

@@ -78,7 +78,7 @@ func (lc *lifecycle) dropProduction(id redoubt.GroupID) error {
 	lc.removeMachine(p.Instance)
 	err := p.close()
 	spec := p.currentSpec()
-	if spec.Suspect = p.damaged.Load() != nil || p.suspect.Load(); spec.Suspect {
+	if spec.Suspect = p.isSuspect(); spec.Suspect {
 		err = errors.Join(err, writeSpec(p.dir, spec))
 	}
 	allStored := p.Head().LSN <= lc.stored(&p.Spec, p.store.Acked()).LSN

@@ -113,7 +113,7 @@ func (mv *moves) checkMove(ctx context.Context, g catalog.Group, quick bool) err
 	if err := mv.prepare(ctx, g, g.Committed, quick); err != nil || quick {
 		return err
 	}
-	if from, _ := mv.o.Node.Catalog().Node(exporter(g)); from.State != catalog.NodeDraining && mv.keepsCopies(ctx, from.ID) {
+	if from, _ := mv.o.Node.Catalog().Node(exporter(g)); from.State != catalog.NodeDraining && mv.keepsCopy(ctx, from.ID, g.ID) {
 		return nil
 	}
 	return mv.checkReplaceable(ctx, g)

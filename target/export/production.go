@@ -147,6 +147,7 @@ func (p *production) senderMemory() int { return int(p.memory() / 4) }
 // the host from filling the journal.
 func (p *production) maintain() {
 	var limit int64
+	wasSuspect := false
 	for range uptime.NowAndAligned(p.ctx, renewEvery) {
 		if half := min(p.memory()/2, mostMemory); half != limit {
 			limit = half
@@ -157,6 +158,9 @@ func (p *production) maintain() {
 			p.journal.SetMaxBytes(n)
 		}
 		err := p.followSizes()
+		if suspect := p.isSuspect(); suspect || wasSuspect {
+			wasSuspect, err = suspect, errors.Join(err, p.saveSuspect(suspect))
+		}
 		if p.hostFillsJournal() && p.disks.ReadOnly() == nil {
 			p.log.Warn("the host is too far behind, so the journal of the production disks no longer keeps writes for it; it will catch up from the history")
 			err = errors.Join(err, p.restartReverse(p.store.Acked()))
@@ -165,6 +169,20 @@ func (p *production) maintain() {
 			p.node.complaints.Warn(p.log, p.node.o.Now(), "maintain "+string(p.Group), "cannot update the production disks; retrying", "err", err, "hint", redoubt.Hint(err))
 		}
 	}
+}
+
+func (p *production) isSuspect() bool { return p.damaged.Load() != nil || p.suspect.Load() }
+
+// saveSuspect updates Spec.Suspect, so that a later production does not trust the files after a crash.
+func (p *production) saveSuspect(suspect bool) error {
+	p.growing.Lock()
+	defer p.growing.Unlock()
+	s, err := readSpec(p.dir)
+	if err != nil || s.Suspect == suspect {
+		return err
+	}
+	s.Suspect = suspect
+	return writeSpec(p.dir, s)
 }
 
 // hostFillsJournal reports whether the journal is nearly full, largely of writes that the history has

@@ -148,6 +148,12 @@ func TestSkippedBlocksAreFetched(t *testing.T) {
 				r.skip(0, 1)
 			}
 		},
+		"during repeated bursts": func(r *skipRig, _ uint64) {
+			for range longestBurst / burstGap {
+				time.Sleep(burstGap)
+				r.skip(0, 1)
+			}
+		},
 		"when redundancy falls": func(r *skipRig, _ uint64) { r.exposed = true },
 		"after a restart":       func(r *skipRig, _ uint64) { r.restart() },
 		"when they are read": func(r *skipRig, size uint64) {

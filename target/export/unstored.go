@@ -348,6 +348,9 @@ func (uw *unstoredWrites) DropUnstored(ctx context.Context, u *Unstored) error {
 		return err
 	}
 	defer unlock()
+	if err := uw.kept.mayDelete(dir); err != nil {
+		return err
+	}
 	if err := uw.UnpinBranch(ctx, u.Group, u.ID); err != nil {
 		return err
 	}
