@@ -50,7 +50,7 @@ type Skipped struct {
 	First      redoubt.LSN `json:"first"`
 	Last       redoubt.LSN `json:"last"`
 	Unreadable time.Time   `json:"unreadable,omitzero"` // when reading them last failed, if that is the cause
-	Lost       bool        `json:"lost,omitempty"`      // The group had lost segments then.
+	Lost       bool        `json:"lost,omitempty"`      // The data was lost, or the group had lost segments then.
 }
 
 // String returns a sentence about the writes, or nothing if there are none.

@@ -27,8 +27,8 @@ const (
 	minSamples, maxSamples = 2, 16
 	// stepTimeout bounds examining a window, acting on it, and saving, each on its own.
 	stepTimeout = 20 * time.Second
-	// maxFailures is how often a window is tried before health reports it. If its data is lost, it is
-	// then skipped, which health reports for reportSkipped.
+	// maxFailures is how often a window is tried before health reports it. If it cannot be read, it is
+	// then skipped, which health reports for reportSkipped. Data that is known to be lost is skipped at once.
 	maxFailures   = 12
 	reportSkipped = time.Hour
 	maxTimeouts   = 4
@@ -274,7 +274,10 @@ func (w *Watcher) advance(ctx context.Context, g *catalog.Group, t *track, sampl
 		t.timeouts = min(t.timeouts+1, maxTimeouts)
 	case w.givesUp(ctx, g, t, err):
 		t.skip(first.LSN, end, w.o.Now())
-		t.Skipped.Unreadable, t.Skipped.Lost = w.o.Now(), w.catalog.Redundancy(g.ID).Lost > 0
+		t.Skipped.Unreadable, t.Skipped.Lost = w.o.Now(), redoubt.IsLost(err) || w.catalog.Redundancy(g.ID).Lost > 0
+		if redoubt.IsLost(err) { // This is no failure of the detector, so the next window need not wait.
+			return nil
+		}
 	}
 	return err
 }
@@ -300,7 +303,7 @@ func (w *Watcher) begin(g *catalog.Group, past *timeline.Timeline, t *track, new
 func (w *Watcher) givesUp(ctx context.Context, g *catalog.Group, t *track, err error) bool {
 	slow := ctx.Err() != nil || errors.Is(err, context.DeadlineExceeded)
 	absent := errors.Is(err, redoubt.ErrUnavailable) && !errors.Is(err, redoubt.ErrCorrupt) && w.catalog.Redundancy(g.ID).Lost == 0
-	return t.failures >= maxFailures && !slow && !absent
+	return redoubt.IsLost(err) || t.failures >= maxFailures && !slow && !absent
 }
 
 func (w *Watcher) failed(g *catalog.Group, t *track, err error) {

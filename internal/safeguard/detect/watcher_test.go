@@ -1,10 +1,13 @@
 package detect
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"io/fs"
 	"log/slog"
 	"net"
+	"os"
 	"path/filepath"
 	"slices"
 	"testing"
@@ -31,6 +34,7 @@ type oneNode struct {
 	*testing.T
 	w       *Watcher
 	journal *journal.Journal
+	store   string // its directory
 	now     time.Time
 	off     bool
 	first   redoubt.Position
@@ -58,7 +62,8 @@ func newOneNode(t *testing.T, disk []byte) *oneNode {
 		SetCluster: mux.SetCluster, RaftListener: mux.Listener(netmux.ProtoRaft, pki.RoleTarget), RPC: server, Pool: pool, Logger: log,
 		Timeouts: cluster.Timeouts{Heartbeat: 200 * time.Millisecond, Ping: 50 * time.Millisecond}})
 	s.check(err)
-	store, err := target.Open(target.Options{Node: node, Dir: filepath.Join(dir, "store"), FS: vfs.OS, RPC: server, Pool: pool, Logger: log, LogFileSize: 32 << 20, ScrubBytes: -1})
+	s.store = filepath.Join(dir, "store")
+	store, err := target.Open(target.Options{Node: node, Dir: s.store, FS: vfs.OS, RPC: server, Pool: pool, Logger: log, LogFileSize: 32 << 20, ScrubBytes: -1})
 	s.check(err)
 	receiver := ship.NewReceiver(ship.ReceiverOptions{Sink: store.Sink(), Credentials: cred, Logger: log})
 	go func(l net.Listener) { _ = server.Serve(l) }(mux.Listener(netmux.ProtoPeer))
@@ -219,6 +224,32 @@ func TestSkippedWritesAreReported(t *testing.T) {
 	expect(last, true)
 	s.now = s.now.Add(reportSkipped)
 	expect(last, false)
+}
+
+func TestLostDataIsSkippedAtOnce(t *testing.T) {
+	s := newOneNode(t, text(2<<20))
+	s.rounds(t.Context(), 1)
+	data := randomBytes(1, 2<<20)
+	last := s.write(0, data)
+	s.check(filepath.WalkDir(s.store, func(path string, d fs.DirEntry, err error) error {
+		if err != nil || d.IsDir() {
+			return err
+		}
+		stored, err := os.ReadFile(path)
+		at := bytes.Index(stored, data[:64])
+		if err != nil || at < 0 {
+			return err
+		}
+		f, err := os.OpenFile(path, os.O_WRONLY, 0)
+		s.check(err)
+		_, err = f.WriteAt(make([]byte, len(data)), int64(at))
+		return errors.Join(err, f.Close())
+	}))
+	s.rounds(t.Context(), 1)
+	st, err := s.w.Status(s.group(), nil)
+	if s.check(err); st.Examined != last || st.Skipped.Last != last.LSN || !st.Skipped.Lost {
+		t.Fatalf("status %+v, want lost writes up to %s", st, last)
+	}
 }
 
 func TestABacklogIsExaminedInWindows(t *testing.T) {
