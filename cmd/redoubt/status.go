@@ -174,7 +174,7 @@ func concerns(n *adminv1.NodeInfo, g *adminv1.Group) []string {
 		}
 	}
 	if r := g.GetReverse(); r != nil {
-		if r.InSync {
+		if r.InSync && r.Connected {
 			add("reverse replication to %s is in sync; redoubt failback %s will need only a short pause", r.Peer, g.Id)
 		} else {
 			add("reverse replication to %s has copied %s", r.Peer, copiedBack(r))

@@ -22,6 +22,15 @@ func TestUntouchedCopy(t *testing.T) {
 	}
 }
 
+func TestInterruptedReverseReplicationIsNotInSync(t *testing.T) {
+	for _, connected := range []bool{true, false} {
+		g := &adminv1.Group{Id: "db", Reverse: &adminv1.Reverse{Peer: "source/s1", InSync: true, Connected: connected}}
+		if got := strings.Join(concerns(&adminv1.NodeInfo{}, g), "\n"); strings.Contains(got, "is in sync") != connected {
+			t.Errorf("connected %t: %q", connected, got)
+		}
+	}
+}
+
 // Of the time before the daemon's start nothing is claimed.
 func TestNoContact(t *testing.T) {
 	for want, l := range map[string]*adminv1.Link{
