@@ -39,6 +39,9 @@ type Beside struct {
 	Replica    bool   // this host receives reverse replication
 	Open       string // the address at which every user of this host may use the disks; empty if there is none
 
+	WriterRemoved bool // WriterDown is no longer a member of the site
+	NoQuorum      bool // this node has no quorum, so it cannot fail over
+
 	Source     []*adminv1.HealthReason // who speaks as the group's source, and whether it is heard
 	Unreadable string                  // why the newest point cannot be opened at this node of the secondary
 	WayOut     string                  // of Unreadable, if more is to be done than to bring nodes back
@@ -53,7 +56,7 @@ func Health(g *adminv1.Group, b Beside) *adminv1.Health {
 		h.reasons = append(h.reasons, b.Site...)
 		return h.sum()
 	}
-	h.writer(b.WriterDown)
+	h.writer(b)
 	if b.Replaced {
 		h.add(health.Replaced.For(h.id()))
 	}
@@ -100,15 +103,23 @@ func (h *assessment) id() redoubt.GroupID { return redoubt.GroupID(h.g.GetId()) 
 func (h *assessment) add(r health.Reason) { h.reasons = append(h.reasons, healthpb.Messages(r)...) }
 
 // writer: production is at a master target that is not there.
-func (h *assessment) writer(down string) {
+func (h *assessment) writer(b Beside) {
+	down := b.WriterDown
 	if down == "" {
 		return
 	}
 	p, r := h.g.GetProduction(), health.WriterDown.For(h.id(), down)
-	if h.g.GetState() == states.FailoverCommitPending {
+	switch uncommitted := h.g.GetState() == states.FailoverCommitPending; {
+	case b.WriterRemoved && uncommitted:
+		r = health.WriterRemovedUncommitted.For(h.id(), down)
+	case b.WriterRemoved:
+		r = health.WriterRemoved.For(h.id(), down)
+	case uncommitted:
 		r = health.WriterDownUncommitted.For(h.id(), down)
 	}
 	switch {
+	case b.NoQuorum && !b.WriterRemoved:
+		r = health.WriterDownWithoutQuorum.New(down)
 	case p.GetStandby() == "":
 	case p.TakeoverError == "":
 		r = health.WriterDownWithStandby.New(down)

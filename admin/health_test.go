@@ -104,6 +104,19 @@ func TestHealthOfProductionThatIsGone(t *testing.T) {
 	}
 }
 
+func TestHintForALostWriterCanBeFollowed(t *testing.T) {
+	for _, state := range []string{"FailoverCommitPending", "FailedOver"} {
+		hint := func(b Beside) string { return Health(&adminv1.Group{Id: "db", State: state}, b).Reasons[0].Hint }
+		if h := hint(Beside{WriterDown: "t1", NoQuorum: true}); strings.Contains(h, "failover unplanned") || !strings.Contains(h, "node alone") {
+			t.Errorf("%s without a quorum: %s", state, h)
+		}
+		h := hint(Beside{WriterDown: "t1", WriterRemoved: true})
+		if strings.Contains(h, "start redoubtd") || !strings.Contains(h, "failover unplanned db") || strings.Contains(h, "failover commit db") != (state == "FailoverCommitPending") {
+			t.Errorf("%s after the node was removed: %s", state, h)
+		}
+	}
+}
+
 // A point that cannot be opened is critical, however well the group is replicated.
 func TestHealthOfAnUnreadablePoint(t *testing.T) {
 	const why = "too few shards"

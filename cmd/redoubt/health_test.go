@@ -2,6 +2,8 @@ package main
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -67,4 +69,20 @@ func TestCriticalCodesReachPeople(t *testing.T) {
 			t.Errorf("no row raises %s", k.Code)
 		}
 	}
+}
+
+func TestHintsAfterTheServingNodeAndTheQuorumAreLost(t *testing.T) {
+	simulate(t, newRunner(t, *simBroken), 1, simulator.ParseSteps("redoubt t2 failover planned g; redoubt t2 failover commit g; crash t2; crash t3; wait 1m; "+
+		"redoubt t1 status g; expect no failover is possible without a quorum; expect-no failover unplanned; "+
+		"stop t1; redoubt t1 node alone t1/data --others-are-lost; start t1; wait 30s; redoubt t1 status g; expect never start that node again; expect-no start redoubtd"))
+}
+
+func TestDryRunOfAFailbackToALostHost(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "plan.yaml")
+	if err := os.WriteFile(file, []byte("{version: 1, name: p, stages: [{name: s, groups: [{name: g}]}]}"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	const dryRun = "redoubt t1 plan dry-run p --kind planned --direction failback; "
+	simulate(t, newRunner(t, *simBroken), 1, simulator.ParseSteps("redoubt t1 plan put "+file+"; crash s1; redoubt t1 failover unplanned g; redoubt t1 failover commit g; "+
+		dryRun+"expect host s1 does not respond; start s1; wait 10s; "+dryRun+"expect-no does not respond"))
 }

@@ -108,7 +108,17 @@ func (s *failovers) writerAnswers(id redoubt.GroupID) error {
 	if at == "" {
 		return nil
 	}
-	return &redoubt.Error{Op: "reach the failed-over disks of group", Object: string(id), Err: fmt.Errorf("node %s does not respond: %w", at, redoubt.ErrUnavailable), Hint: "that node serves the failed-over disks: start redoubtd on it, then try again"}
+	hint := "that node serves the failed-over disks: start redoubtd on it, then try again"
+	if s.target.wasRemoved(at) {
+		hint = "that node was removed, and must never be started again; for the next step, run redoubt status " + string(id)
+	}
+	return &redoubt.Error{Op: "reach the failed-over disks of group", Object: string(id), Err: fmt.Errorf("node %s does not respond: %w", at, redoubt.ErrUnavailable), Hint: hint}
+}
+
+// wasRemoved reports whether a node was removed from the site, which `node alone` does to all others.
+func (t *Target) wasRemoved(node string) bool {
+	n, _ := t.Node.Catalog().Node(redoubt.NodeID(node))
+	return n.State == catalog.NodeRemoved
 }
 
 // Resynchronise begins an epoch in which the source ships what differs.

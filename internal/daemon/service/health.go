@@ -158,6 +158,9 @@ func (s *assessor) groupHealth(g *adminv1.Group, relays []*adminv1.Relay, more [
 		first = append(s.target.suspicionReasons(id), first...)
 		first = append(s.waitingRequests(id), first...)
 		b.Unreadable, b.WayOut = s.unreadable(id)
+		if b.WriterDown != "" {
+			b.WriterRemoved, b.NoQuorum = s.target.wasRemoved(b.WriterDown), s.target.Node.Quorum().Lost
+		}
 		more = slices.Concat(more, s.target.detectionReasons(id), s.waitingForHost(g), s.leftovers(id), s.noNewPoints(id), s.healing(id), s.unfit(id), s.lostRunner(id), missingStandby(g), s.weakStandby(id),
 			fromTroubles(s.target.Store.Clocks(id)), fromTroubles(s.target.Store.Share(id)), s.unreachable(id), s.target.Guests.GroupHealth(id))
 	} else if sg := protectedHere(s.source, id); sg != nil {

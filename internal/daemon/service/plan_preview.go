@@ -3,6 +3,7 @@ package service
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -96,6 +97,14 @@ func (s *plans) previewGroup(ctx context.Context, v groupPreview, step plan.Step
 		request.Kind, request.Node, request.AllSteps = catalog.JobFailback.String(), "", true
 		request.CreateVm, request.RescueAddress = step.Group.CreateVM, step.Group.RescueAddress
 	case g.State == catalog.StateFailedOver: // the checks of a failback would refuse what the run does first
+		if err := s.site.failovers.oldPrimaryAnswers(ctx, g); err != nil {
+			result := states.CheckFailed
+			if ctx.Err() != nil { // The preview ran out of time, which says nothing about the host.
+				result = states.CheckWarning
+			}
+			v.add("reachable", result, cmp.Or(errors.Unwrap(err), err).Error(), redoubt.Hint(err)) // The list names the group already.
+			return
+		}
 		v.add("state", states.CheckWarning, fmt.Sprintf("reverse replication is not running: the plan will start it and wait until %s has caught up", g.Source), "")
 		return
 	default:

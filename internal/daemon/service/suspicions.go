@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -119,7 +120,9 @@ func (t *Target) detectionReasons(id redoubt.GroupID) []health.Reason {
 	if err == nil {
 		return nil
 	}
-	return []health.Reason{health.DetectionFailing.New(err)}
+	r := health.DetectionFailing.For(id, err)
+	r.Text = strings.ReplaceAll(r.Text, "\n", "; ") // Each unreadable shard adds a line.
+	return []health.Reason{r}
 }
 
 // suspicionActivities makes the event log record each suspicion. The group's health raises the alert.

@@ -141,6 +141,18 @@ var (
 		"start redoubtd on that node: its journal still holds the writes. If the node is lost, continue from the stored recovery points: run `redoubt failover "+
 			"commit {group}`, then `redoubt failover unplanned {group}` on another node. To continue without the writes since the failover instead, run redoubt failover "+
 			"change {group}")
+	WriterDownWithoutQuorum = WriterDown.variant(Critical,
+		WriterDown.text,
+		"start redoubtd on that node, or restore the network to it: no failover is possible without a quorum. If the other nodes are lost, "+
+			"follow docs/emergency/quorum-lost.md, which continues with `redoubt node alone`")
+	WriterRemoved = WriterDown.variant(Critical,
+		"the production disks are unavailable, because node {node}, which served them, was removed from the site",
+		"never start that node again. If the stored recovery points are readable, continue from them with `redoubt failover unplanned {group}`; "+
+			"otherwise see docs/emergency/quorum-lost.md")
+	WriterRemovedUncommitted = WriterDown.variant(Critical,
+		WriterRemoved.text,
+		"never start that node again. If the stored recovery points are readable, continue from them: run `redoubt failover commit {group}`, "+
+			"then `redoubt failover unplanned {group}`. Otherwise see docs/emergency/quorum-lost.md")
 	WriterDownWithStandby = WriterDown.variant(Critical,
 		WriterDown.text,
 		"wait: the standby usually takes over within ten seconds, provided that the site has a quorum")
@@ -392,7 +404,8 @@ var (
 		"the disks may be under attack by ransomware: writes that look like mass encryption were detected at {time}, and the last clean recovery point is estimated to be {position}",
 		"check the files on the host; to open the disks as they were before, run `redoubt failover test {group} --at latest-clean`; for details, run redoubt suspicion list {group}")
 	DetectionFailing = define("detection-failing", Warning, "docs/guides/ransomware.md",
-		"the detection of mass encryption keeps failing, and may miss an attack: {error}", "")
+		"the detection of mass encryption keeps failing, and may miss an attack: {error}",
+		"check the nodes with `redoubt node list`; `redoubt suspicion list {group}` shows how far detection has got")
 	CheckFailed = define("check-failed", Critical, "docs/guides/test-failovers.md",
 		"the last recovery check (named {script}) failed at recovery point {epoch}:{lsn}",
 		"run `redoubt check receipt {group}` for details, then check an earlier recovery point")
