@@ -78,7 +78,10 @@ func (h *assessment) majority(s Site) {
 const awayAfter = 15 * time.Second
 
 // NeededNodeHint says what to do about a silent node whose shards the others cannot rebuild.
-const NeededNodeHint = health.NeededNodeHint
+// It keeps the text of version 0.5.0; health reasons carry the current hint.
+const NeededNodeHint = "start redoubtd on that node. If only its disk is left, read it with redoubt rescue. If the disk is lost too, the recovery points that need these segments cannot be recovered: " +
+	"for each group with degraded segments, run `redoubt resync GROUP` to get usable points again. The node can be removed once the old points are gone. " +
+	"Unless the group has a lock or the site delays deletions, you can delete them at once with `redoubt group unprotect GROUP --delete-points`, and then protect the group again"
 
 // away: while a node is silent, what it holds has one shard less.
 func (h *assessment) away(s Site) {

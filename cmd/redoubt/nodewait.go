@@ -8,6 +8,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/site/health"
 	"github.com/redoubt-dr/redoubt/internal/site/states"
 )
 
@@ -33,7 +34,7 @@ func (a *app) waitNode(ctx context.Context, name string, done func(*adminv1.Clus
 			progress += "; about " + span(left) + " left"
 		}
 		if n.GetNeededSegments() > 0 && n.State != states.NodeRemoved {
-			progress = fmt.Sprintf("the node is not responding, and %d segments cannot be rebuilt without it; %s", n.NeededSegments, admin.NeededNodeHint)
+			progress = fmt.Sprintf("the node is not responding, and %d segments cannot be rebuilt without it; %s", n.NeededSegments, health.NeededNodeHint)
 		}
 		for _, g := range st.Groups {
 			if p := g.GetProduction(); p.GetNode() == name {

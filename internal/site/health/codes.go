@@ -519,7 +519,7 @@ var (
 
 // NeededNodeHint says what to do about a silent node whose shards the others cannot rebuild.
 const NeededNodeHint = "start redoubtd on that node. If only its disk is left, read it with redoubt rescue. " +
-	"If it is lost for good, run `redoubt node remove NODE --force`, whose refusal says how to give up that data"
+	"If it is lost for good, run `redoubt node remove NODE --force`, whose error message explains how to give up that data"
 
 // newJournalHint says how to make reverse replication start again with a comparison of the disks.
 const newJournalHint = "stop redoubtd on the protected host, move the directory named journal out of DATA_DIR/groups/{group}, " +
