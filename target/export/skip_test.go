@@ -172,6 +172,7 @@ func TestSkippedBlocksAreFetched(t *testing.T) {
 					t.Fatalf("status %+v", h)
 				}
 				r.restart()
+				r.completePartial() // The power cut may have torn the copy of a block under a small write.
 				r.must(r.o.freeLeftovers(t.Context()))
 				r.base.gone.Store(true)
 				r.check(r.want)

@@ -41,7 +41,7 @@ var breakages = map[string][]edit{
 	// A missing file of production at the secondary is created again, and served as zeros.
 	"overlay-recreated": {{"target/export/overlay.go", "create = create && want == progress{}", "create, want = true, progress{}"}},
 	// A node that has lost production deletes the writes that only it has.
-	"unstored-deleted": {{"target/export/unstored.go", "if u.empty() ||", "if true ||"}},
+	"unstored-deleted": {{"target/export/unstored.go", "stored = u.empty() ||", "stored = true ||"}},
 	// A flush returns before the standby has its writes.
 	"standby-log": {{"target/export/mirror.go", "m.on.Load() && m.copied.get() < upTo;", "false;"}},
 	// A node answers its clients after its lease from the standby has expired.
