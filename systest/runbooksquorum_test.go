@@ -109,6 +109,8 @@ func (d *drill) copyProduction() {
 	d.awaitOutput(typed{"t1", "redoubt export list"}, " all ")
 	disk := d.served(d.t1)
 	d.fill[exampleURI] = disk.Uri
+	guest, err := oracle.Dial(d.ctx, disk.Socket, disk.Export) // A later client would get the copy.
+	d.must(err)
 	d.loseQuorum()
 	for _, restart := range []bool{false, true} {
 		if restart {
@@ -116,14 +118,14 @@ func (d *drill) copyProduction() {
 			d.boot(d.t1)
 			d.awaitOutput(typed{"t1", "redoubt status shop"}, "copy the disks with nbdcopy")
 			d.awaitOutput(typed{"t1", "redoubt export list"}, " all ")
+			guest, err = oracle.Dial(d.ctx, disk.Socket, disk.Export)
+			d.must(err)
 		}
-		guest, err := oracle.Dial(d.ctx, disk.Socket, disk.Export)
-		d.must(err)
 		answered := make(chan error, 1)
-		go func() {
+		go func(guest *oracle.Client) {
 			_, err := guest.ReadAt(make([]byte, 512), 0)
 			answered <- err
-		}()
+		}(guest)
 		d.follow("quorum-lost", nil, 3)
 		d.imageIs(d.dir+"/production.img", hashOf(d.image))
 		d.must(os.Remove(d.dir + "/production.img"))
