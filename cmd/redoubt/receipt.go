@@ -73,10 +73,8 @@ func printReceipt(w io.Writer, r *adminv1.LossReceipt, maxWrites uint32) {
 	case r.GetSnapshotCapture():
 		last = "unknown"
 		complete = "NO: the VM's writes since its last snapshot are lost too, and cannot be listed. Reverse replication saves the changed blocks as a branch"
-	case r.GetUnknownSince() == nil && pruned:
-		complete = "NO: the old host has reported its writes, but the site has pruned the older ones. They are counted, and the byte ranges of each disk include them"
 	case r.GetUnknownSince() == nil:
-		complete = "NO: the old host has reported what it has, but more writes may have been lost. That happens if its journal was lost or no longer has the writes, if the site has pruned them, if a VM was writing to a snapshot overlay, or if the failover was from one secondary node to another"
+		complete = "NO: more writes may have been lost, although the old host has reported what it has. That happens if its journal was lost or no longer has the writes, if the site has pruned them, if a VM was writing to a snapshot overlay, or if the failover was from one secondary node to another"
 	default:
 		complete = "NO: more writes may have been lost. The old host reports the rest when it reconnects. The receipt stays incomplete if that host's journal is lost or no longer has the writes, if the site has pruned them, if a VM was writing to a snapshot overlay, or if the failover was from one secondary node to another"
 	}
@@ -138,7 +136,7 @@ func printReceipt(w io.Writer, r *adminv1.LossReceipt, maxWrites uint32) {
 	case pruned && cutByMax:
 		fmt.Fprintf(w, "%d writes are not listed; raise --max to list those that the site has not pruned\n", unlisted)
 	case pruned:
-		fmt.Fprintf(w, "%d older writes cannot be listed one by one, because the site has pruned them\n", unlisted)
+		fmt.Fprintf(w, "%d older writes cannot be listed one by one, because the site has pruned them or never stored them\n", unlisted)
 	case listed == 0:
 		fmt.Fprintln(w, "the lost writes cannot be listed now: the host is unreachable, or their recovery points are unavailable")
 	case unlisted > 0 && cutByMax:

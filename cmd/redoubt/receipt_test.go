@@ -24,7 +24,7 @@ func TestReceiptSaysWhatItLacks(t *testing.T) {
 		"the host's own": {&adminv1.LossReceipt{Complete: true, Records: 312, KeptElsewhere: 6008, Writes: writes, FirstTime: now}, 1000,
 			[]string{"NO: this host lists only", "6320 writes; this host has only the newest 312"}, []string{"yes"}},
 		"pruned": {&adminv1.LossReceipt{Records: 6320, Writes: writes, Disks: disks, Truncated: true}, 1000,
-			[]string{"has reported its writes", "6320 writes", "6008 older writes cannot be listed"}, []string{"reconnects", "--max"}},
+			[]string{"has reported what it has", "6320 writes", "6008 older writes cannot be listed"}, []string{"reconnects", "--max"}},
 		"reported, but a bound": {&adminv1.LossReceipt{Records: 312, Writes: writes, Disks: disks, FirstTime: now}, 1000,
 			[]string{"has reported what it has"}, []string{"reconnects"}},
 		"cut short": {&adminv1.LossReceipt{Complete: true, Records: 6320, Writes: writes, Disks: disks, FirstTime: now, Truncated: true}, 312,
