@@ -219,7 +219,10 @@ func TestSkippedWritesAreReported(t *testing.T) {
 	expect(last, false)
 
 	last = s.write(0, randomBytes(2, 2<<20))
-	s.check(s.w.o.Store.Close())
+	v, err := s.w.o.Store.View(t.Context(), "g", last) // Until the writes are indexed, they would count as only unreachable.
+	s.check(err)
+	_, _, err = v.NextData(1, 0)
+	s.check(errors.Join(err, v.Close(), s.w.o.Store.Close()))
 	s.rounds(t.Context(), maxFailures+2)
 	expect(last, true)
 	s.now = s.now.Add(reportSkipped)
