@@ -11,38 +11,11 @@ import (
 
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
-	"github.com/redoubt-dr/redoubt/internal/base/shell"
 	"github.com/redoubt-dr/redoubt/internal/restore/filetree"
 )
 
-// adviceLimit bounds each of the searches below, which only add a warning to a restore.
+// adviceLimit bounds each search that only adds a warning to a restore.
 const adviceLimit = 15 * time.Second
-
-// OfferPrevious returns a warning that names the previous version of /VOLUME/PATH, if its newest version
-// is still the current file. That is so when a file was overwritten. p may be nil if the volume is not mounted.
-func OfferPrevious(ctx context.Context, c *admin.Client, group, name string, p *Place) []string {
-	var current os.FileInfo
-	if p != nil {
-		if current, _ = os.Lstat(p.Original); current == nil || !current.Mode().IsRegular() {
-			return nil
-		}
-	}
-	ctx, cancel := context.WithTimeout(ctx, adviceLimit)
-	defer cancel()
-	r, _ := c.FileVersions(ctx, &adminv1.ListFileVersionsRequest{Group: group, Path: []byte(name), Newest: true, Previous: true}, 0, func(string) {})
-	if len(r.GetVersions()) != 2 || r.Versions[0].GetEntry().GetKind() != "file" || r.Versions[1].GetEntry().GetKind() != "file" {
-		return nil
-	}
-	previous, newest := r.Versions[0], r.Versions[1].Entry
-	if current != nil && (uint64(current.Size()) != newest.Size || !current.ModTime().Equal(newest.Modified.AsTime())) {
-		return nil
-	}
-	if p != nil {
-		name = p.Original
-	}
-	return []string{fmt.Sprintf("this restores the file's current version; to get the previous one (%s, modified %s), run: redoubt files restore %s %s --at %s",
-		admin.FormatSize(previous.Entry.Size), previous.Entry.Modified.AsTime().Format(time.RFC3339), group, shell.Word(name), previous.Point)}
-}
 
 // OpenedParents returns a warning for each directory above the place that admits more people than it
 // did in a recovery point. The restored file may have relied on it.

@@ -30,24 +30,6 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/restore/filetree"
 )
 
-// NewestPoint returns the newest recovery point that has /VOLUME/PATH.
-func NewestPoint(ctx context.Context, c *admin.Client, group, name string, silence time.Duration, progress func(string)) (point string, warnings []string, err error) {
-	r, err := c.FileVersions(ctx, &adminv1.ListFileVersionsRequest{Group: group, Path: []byte(name), Newest: true}, silence, progress)
-	for i, v := range r.GetVersions() {
-		switch {
-		case v.Entry == nil:
-		case v.Entry.Problem != "":
-			point = cmp.Or(point, v.Point) // if there is no other, reading it reports the problem
-			warnings = append(warnings, fmt.Sprintf("the path cannot be read at recovery point %s: %s", v.Point, v.Entry.Problem))
-		case v.Entry.Kind == "directory" && i < len(r.Versions)-1:
-			point, warnings = v.Point, []string{"this is the last state of the directory; if it was emptied before it was deleted, choose an earlier time with --at"}
-		default:
-			point, warnings = v.Point, nil
-		}
-	}
-	return point, warnings, err
-}
-
 // Name returns the name in p.Dir for a copy from the given time: the original's, if that is free or
 // is to be replaced. If parents of the original are missing too, it returns the name of the highest
 // one, and in below the path from there.
