@@ -310,6 +310,8 @@ func (x *Check) GetBoot() *Boot {
 	return nil
 }
 
+// A request has exactly one of script, boot, file and query. A node that does not know file and query
+// refuses them, because it finds no script with an empty name.
 type BisectRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -318,6 +320,8 @@ type BisectRequest struct {
 	Node          string                 `protobuf:"bytes,4,opt,name=node,proto3" json:"node,omitempty"`
 	Good          string                 `protobuf:"bytes,5,opt,name=good,proto3" json:"good,omitempty"` // as --at takes it; empty: search backwards for a good point
 	Bad           string                 `protobuf:"bytes,6,opt,name=bad,proto3" json:"bad,omitempty"`   // empty: latest
+	File          *FileCondition         `protobuf:"bytes,7,opt,name=file,proto3" json:"file,omitempty"`
+	Query         *QueryCondition        `protobuf:"bytes,8,opt,name=query,proto3" json:"query,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -394,6 +398,152 @@ func (x *BisectRequest) GetBad() string {
 	return ""
 }
 
+func (x *BisectRequest) GetFile() *FileCondition {
+	if x != nil {
+		return x.File
+	}
+	return nil
+}
+
+func (x *BisectRequest) GetQuery() *QueryCondition {
+	if x != nil {
+		return x.Query
+	}
+	return nil
+}
+
+// FileCondition holds at a point that has the path. With a text, the path must be a regular file.
+type FileCondition struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Path          []byte                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`         // /VOLUME/PATH, as in files.proto
+	Contains      []byte                 `protobuf:"bytes,2,opt,name=contains,proto3" json:"contains,omitempty"` // if set, the file must contain this text
+	Lacks         []byte                 `protobuf:"bytes,3,opt,name=lacks,proto3" json:"lacks,omitempty"`       // if set, the file must not contain this text
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FileCondition) Reset() {
+	*x = FileCondition{}
+	mi := &file_admin_v1_check_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FileCondition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FileCondition) ProtoMessage() {}
+
+func (x *FileCondition) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_check_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FileCondition.ProtoReflect.Descriptor instead.
+func (*FileCondition) Descriptor() ([]byte, []int) {
+	return file_admin_v1_check_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *FileCondition) GetPath() []byte {
+	if x != nil {
+		return x.Path
+	}
+	return nil
+}
+
+func (x *FileCondition) GetContains() []byte {
+	if x != nil {
+		return x.Contains
+	}
+	return nil
+}
+
+func (x *FileCondition) GetLacks() []byte {
+	if x != nil {
+		return x.Lacks
+	}
+	return nil
+}
+
+// QueryCondition holds at a point at which a query returns a row.
+type QueryCondition struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Engine   string                 `protobuf:"bytes,1,opt,name=engine,proto3" json:"engine,omitempty"` // "postgres", "mariadb" or "sqlite"
+	Sql      string                 `protobuf:"bytes,2,opt,name=sql,proto3" json:"sql,omitempty"`
+	Database string                 `protobuf:"bytes,3,opt,name=database,proto3" json:"database,omitempty"` // the database to connect to; optional, and not for SQLite
+	// /VOLUME/PATH of SQLite's file, or of the server's data directory. The directory may be omitted
+	// if the group has only one.
+	Path          []byte `protobuf:"bytes,4,opt,name=path,proto3" json:"path,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueryCondition) Reset() {
+	*x = QueryCondition{}
+	mi := &file_admin_v1_check_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueryCondition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueryCondition) ProtoMessage() {}
+
+func (x *QueryCondition) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_check_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueryCondition.ProtoReflect.Descriptor instead.
+func (*QueryCondition) Descriptor() ([]byte, []int) {
+	return file_admin_v1_check_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *QueryCondition) GetEngine() string {
+	if x != nil {
+		return x.Engine
+	}
+	return ""
+}
+
+func (x *QueryCondition) GetSql() string {
+	if x != nil {
+		return x.Sql
+	}
+	return ""
+}
+
+func (x *QueryCondition) GetDatabase() string {
+	if x != nil {
+		return x.Database
+	}
+	return ""
+}
+
+func (x *QueryCondition) GetPath() []byte {
+	if x != nil {
+		return x.Path
+	}
+	return nil
+}
+
 // The last message of the stream has no progress, and carries the result. The call fails if no point
 // is good (not found), or if the newest is (state).
 type BisectResponse struct {
@@ -409,13 +559,15 @@ type BisectResponse struct {
 	Pin            string                 `protobuf:"bytes,9,opt,name=pin,proto3" json:"pin,omitempty"` // the name of the pin that keeps the point; empty: see warnings
 	PinnedUntil    *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=pinned_until,json=pinnedUntil,proto3" json:"pinned_until,omitempty"`
 	Warnings       []string               `protobuf:"bytes,11,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Path           []byte                 `protobuf:"bytes,12,opt,name=path,proto3" json:"path,omitempty"` // for file and query: /VOLUME/PATH of the file or data directory to restore
+	Row            string                 `protobuf:"bytes,13,opt,name=row,proto3" json:"row,omitempty"`   // for query: the start of the first row at the last good point
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
 
 func (x *BisectResponse) Reset() {
 	*x = BisectResponse{}
-	mi := &file_admin_v1_check_proto_msgTypes[4]
+	mi := &file_admin_v1_check_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -427,7 +579,7 @@ func (x *BisectResponse) String() string {
 func (*BisectResponse) ProtoMessage() {}
 
 func (x *BisectResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_check_proto_msgTypes[4]
+	mi := &file_admin_v1_check_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -440,7 +592,7 @@ func (x *BisectResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BisectResponse.ProtoReflect.Descriptor instead.
 func (*BisectResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_check_proto_rawDescGZIP(), []int{4}
+	return file_admin_v1_check_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *BisectResponse) GetProgress() string {
@@ -520,6 +672,20 @@ func (x *BisectResponse) GetWarnings() []string {
 	return nil
 }
 
+func (x *BisectResponse) GetPath() []byte {
+	if x != nil {
+		return x.Path
+	}
+	return nil
+}
+
+func (x *BisectResponse) GetRow() string {
+	if x != nil {
+		return x.Row
+	}
+	return ""
+}
+
 // BisectStep is the test of one point.
 type BisectStep struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -534,7 +700,7 @@ type BisectStep struct {
 
 func (x *BisectStep) Reset() {
 	*x = BisectStep{}
-	mi := &file_admin_v1_check_proto_msgTypes[5]
+	mi := &file_admin_v1_check_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -546,7 +712,7 @@ func (x *BisectStep) String() string {
 func (*BisectStep) ProtoMessage() {}
 
 func (x *BisectStep) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_check_proto_msgTypes[5]
+	mi := &file_admin_v1_check_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -559,7 +725,7 @@ func (x *BisectStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BisectStep.ProtoReflect.Descriptor instead.
 func (*BisectStep) Descriptor() ([]byte, []int) {
-	return file_admin_v1_check_proto_rawDescGZIP(), []int{5}
+	return file_admin_v1_check_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *BisectStep) GetPoint() string {
@@ -606,7 +772,7 @@ type ListChecksRequest struct {
 
 func (x *ListChecksRequest) Reset() {
 	*x = ListChecksRequest{}
-	mi := &file_admin_v1_check_proto_msgTypes[6]
+	mi := &file_admin_v1_check_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -618,7 +784,7 @@ func (x *ListChecksRequest) String() string {
 func (*ListChecksRequest) ProtoMessage() {}
 
 func (x *ListChecksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_check_proto_msgTypes[6]
+	mi := &file_admin_v1_check_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -631,7 +797,7 @@ func (x *ListChecksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListChecksRequest.ProtoReflect.Descriptor instead.
 func (*ListChecksRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_check_proto_rawDescGZIP(), []int{6}
+	return file_admin_v1_check_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ListChecksRequest) GetGroup() string {
@@ -650,7 +816,7 @@ type ListChecksResponse struct {
 
 func (x *ListChecksResponse) Reset() {
 	*x = ListChecksResponse{}
-	mi := &file_admin_v1_check_proto_msgTypes[7]
+	mi := &file_admin_v1_check_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -662,7 +828,7 @@ func (x *ListChecksResponse) String() string {
 func (*ListChecksResponse) ProtoMessage() {}
 
 func (x *ListChecksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_check_proto_msgTypes[7]
+	mi := &file_admin_v1_check_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -675,7 +841,7 @@ func (x *ListChecksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListChecksResponse.ProtoReflect.Descriptor instead.
 func (*ListChecksResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_check_proto_rawDescGZIP(), []int{7}
+	return file_admin_v1_check_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ListChecksResponse) GetChecks() []*Check {
@@ -718,14 +884,25 @@ const file_admin_v1_check_proto_rawDesc = "" +
 	"\areceipt\x18\t \x01(\fR\areceipt\x12\x17\n" +
 	"\anot_run\x18\n" +
 	" \x01(\bR\x06notRun\x12*\n" +
-	"\x04boot\x18\v \x01(\v2\x16.redoubt.admin.v1.BootR\x04boot\"\x8b\x01\n" +
+	"\x04boot\x18\v \x01(\v2\x16.redoubt.admin.v1.BootR\x04boot\"\xf8\x01\n" +
 	"\rBisectRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x16\n" +
 	"\x06script\x18\x02 \x01(\tR\x06script\x12\x12\n" +
 	"\x04boot\x18\x03 \x01(\bR\x04boot\x12\x12\n" +
 	"\x04node\x18\x04 \x01(\tR\x04node\x12\x12\n" +
 	"\x04good\x18\x05 \x01(\tR\x04good\x12\x10\n" +
-	"\x03bad\x18\x06 \x01(\tR\x03bad\"\xa6\x03\n" +
+	"\x03bad\x18\x06 \x01(\tR\x03bad\x123\n" +
+	"\x04file\x18\a \x01(\v2\x1f.redoubt.admin.v1.FileConditionR\x04file\x126\n" +
+	"\x05query\x18\b \x01(\v2 .redoubt.admin.v1.QueryConditionR\x05query\"U\n" +
+	"\rFileCondition\x12\x12\n" +
+	"\x04path\x18\x01 \x01(\fR\x04path\x12\x1a\n" +
+	"\bcontains\x18\x02 \x01(\fR\bcontains\x12\x14\n" +
+	"\x05lacks\x18\x03 \x01(\fR\x05lacks\"j\n" +
+	"\x0eQueryCondition\x12\x16\n" +
+	"\x06engine\x18\x01 \x01(\tR\x06engine\x12\x10\n" +
+	"\x03sql\x18\x02 \x01(\tR\x03sql\x12\x1a\n" +
+	"\bdatabase\x18\x03 \x01(\tR\bdatabase\x12\x12\n" +
+	"\x04path\x18\x04 \x01(\fR\x04path\"\xcc\x03\n" +
 	"\x0eBisectResponse\x12\x1a\n" +
 	"\bprogress\x18\x01 \x01(\tR\bprogress\x12\x1b\n" +
 	"\truns_left\x18\x02 \x01(\rR\brunsLeft\x120\n" +
@@ -738,7 +915,9 @@ const file_admin_v1_check_proto_rawDesc = "" +
 	"\x03pin\x18\t \x01(\tR\x03pin\x12=\n" +
 	"\fpinned_until\x18\n" +
 	" \x01(\v2\x1a.google.protobuf.TimestampR\vpinnedUntil\x12\x1a\n" +
-	"\bwarnings\x18\v \x03(\tR\bwarnings\"\xa7\x01\n" +
+	"\bwarnings\x18\v \x03(\tR\bwarnings\x12\x12\n" +
+	"\x04path\x18\f \x01(\fR\x04path\x12\x10\n" +
+	"\x03row\x18\r \x01(\tR\x03row\"\xa7\x01\n" +
 	"\n" +
 	"BisectStep\x12\x14\n" +
 	"\x05point\x18\x01 \x01(\tR\x05point\x12.\n" +
@@ -764,37 +943,41 @@ func file_admin_v1_check_proto_rawDescGZIP() []byte {
 	return file_admin_v1_check_proto_rawDescData
 }
 
-var file_admin_v1_check_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_admin_v1_check_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_admin_v1_check_proto_goTypes = []any{
 	(*RunCheckRequest)(nil),       // 0: redoubt.admin.v1.RunCheckRequest
 	(*RunCheckResponse)(nil),      // 1: redoubt.admin.v1.RunCheckResponse
 	(*Check)(nil),                 // 2: redoubt.admin.v1.Check
 	(*BisectRequest)(nil),         // 3: redoubt.admin.v1.BisectRequest
-	(*BisectResponse)(nil),        // 4: redoubt.admin.v1.BisectResponse
-	(*BisectStep)(nil),            // 5: redoubt.admin.v1.BisectStep
-	(*ListChecksRequest)(nil),     // 6: redoubt.admin.v1.ListChecksRequest
-	(*ListChecksResponse)(nil),    // 7: redoubt.admin.v1.ListChecksResponse
-	(*durationpb.Duration)(nil),   // 8: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 9: google.protobuf.Timestamp
-	(*Boot)(nil),                  // 10: redoubt.admin.v1.Boot
+	(*FileCondition)(nil),         // 4: redoubt.admin.v1.FileCondition
+	(*QueryCondition)(nil),        // 5: redoubt.admin.v1.QueryCondition
+	(*BisectResponse)(nil),        // 6: redoubt.admin.v1.BisectResponse
+	(*BisectStep)(nil),            // 7: redoubt.admin.v1.BisectStep
+	(*ListChecksRequest)(nil),     // 8: redoubt.admin.v1.ListChecksRequest
+	(*ListChecksResponse)(nil),    // 9: redoubt.admin.v1.ListChecksResponse
+	(*durationpb.Duration)(nil),   // 10: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 11: google.protobuf.Timestamp
+	(*Boot)(nil),                  // 12: redoubt.admin.v1.Boot
 }
 var file_admin_v1_check_proto_depIdxs = []int32{
 	2,  // 0: redoubt.admin.v1.RunCheckResponse.check:type_name -> redoubt.admin.v1.Check
-	8,  // 1: redoubt.admin.v1.RunCheckResponse.script_took:type_name -> google.protobuf.Duration
-	9,  // 2: redoubt.admin.v1.Check.time:type_name -> google.protobuf.Timestamp
-	8,  // 3: redoubt.admin.v1.Check.rto:type_name -> google.protobuf.Duration
-	10, // 4: redoubt.admin.v1.Check.boot:type_name -> redoubt.admin.v1.Boot
-	5,  // 5: redoubt.admin.v1.BisectResponse.step:type_name -> redoubt.admin.v1.BisectStep
-	9,  // 6: redoubt.admin.v1.BisectResponse.time:type_name -> google.protobuf.Timestamp
-	5,  // 7: redoubt.admin.v1.BisectResponse.first_bad:type_name -> redoubt.admin.v1.BisectStep
-	9,  // 8: redoubt.admin.v1.BisectResponse.pinned_until:type_name -> google.protobuf.Timestamp
-	9,  // 9: redoubt.admin.v1.BisectStep.time:type_name -> google.protobuf.Timestamp
-	2,  // 10: redoubt.admin.v1.ListChecksResponse.checks:type_name -> redoubt.admin.v1.Check
-	11, // [11:11] is the sub-list for method output_type
-	11, // [11:11] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	10, // 1: redoubt.admin.v1.RunCheckResponse.script_took:type_name -> google.protobuf.Duration
+	11, // 2: redoubt.admin.v1.Check.time:type_name -> google.protobuf.Timestamp
+	10, // 3: redoubt.admin.v1.Check.rto:type_name -> google.protobuf.Duration
+	12, // 4: redoubt.admin.v1.Check.boot:type_name -> redoubt.admin.v1.Boot
+	4,  // 5: redoubt.admin.v1.BisectRequest.file:type_name -> redoubt.admin.v1.FileCondition
+	5,  // 6: redoubt.admin.v1.BisectRequest.query:type_name -> redoubt.admin.v1.QueryCondition
+	7,  // 7: redoubt.admin.v1.BisectResponse.step:type_name -> redoubt.admin.v1.BisectStep
+	11, // 8: redoubt.admin.v1.BisectResponse.time:type_name -> google.protobuf.Timestamp
+	7,  // 9: redoubt.admin.v1.BisectResponse.first_bad:type_name -> redoubt.admin.v1.BisectStep
+	11, // 10: redoubt.admin.v1.BisectResponse.pinned_until:type_name -> google.protobuf.Timestamp
+	11, // 11: redoubt.admin.v1.BisectStep.time:type_name -> google.protobuf.Timestamp
+	2,  // 12: redoubt.admin.v1.ListChecksResponse.checks:type_name -> redoubt.admin.v1.Check
+	13, // [13:13] is the sub-list for method output_type
+	13, // [13:13] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_check_proto_init() }
@@ -809,7 +992,7 @@ func file_admin_v1_check_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_admin_v1_check_proto_rawDesc), len(file_admin_v1_check_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   8,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
