@@ -55,12 +55,13 @@ func (s *site) impair(role, rank, fault, death string) {
 	} else {
 		// A crash takes simulated time, so until the client is done, the node only loses its network and its disk.
 		port := h.process.port
-		time.AfterFunc(duration(death), func() {
+		dies := time.AfterFunc(duration(death), func() {
 			s.logf("%s dies", h.name)
 			port.Close()
 			s.hangDisk(h)
 		})
 		client.run(duration(death)+takeoverLimit, time.Now().Add(duration(death)))
+		dies.Stop() // A failback ends the client early, and nothing would repair a disk that hangs after the crash.
 		s.crash(h)
 	}
 	s.net.Heal()
