@@ -243,7 +243,7 @@ func TestMoveKeepsTheOnlyGoodCopy(t *testing.T) {
 			b.must(os.WriteFile(to.Config(), bytes.Replace(conf, []byte("target:\n"), []byte("target:\n  hydrate: none\n"), 1), 0o600))
 			b.must(to.Stop(patience))
 			b.must(to.Start())
-			move := func() { b.must(b.site.Call(b.ctx, to, nil, "failover", "move", groupName, "--to", to.Name)) }
+			move := func() error { return b.site.Call(b.ctx, to, nil, "failover", "move", groupName, "--to", to.Name) }
 			kept := func() bool {
 				left, err := filepath.Glob(filepath.Join(b.first.Dir, "data", "exports", groupName, "epoch-*"))
 				b.must(err)
@@ -253,19 +253,27 @@ func TestMoveKeepsTheOnlyGoodCopy(t *testing.T) {
 			b.eventually("the first scrub", func() bool { return b.logged(to, "scrub finished") })
 			b.fill(b.first)
 			if faults == "after" {
-				move()
+				b.must(move())
 				b.must(b.first.Stop(patience))
 				b.must(b.first.Start())
 				b.eventually("the old node to find its files", func() bool { return b.logged(b.first, "an export that is no longer in use") })
 			}
-			b.rot(to)
 			down.Kill()
 			b.seenDead(to, down)
+			b.rot(to)
+			serving := to
 			if faults == "before" {
-				move()
+				if err := move(); err != nil { // A read in the background has found the damage first.
+					b.failsWith("cannot be read completely")("", err)
+					serving = b.first
+				}
 			}
-			if bad := b.unreadableOf(disk(t, b.group(to).Disks, "a")); len(bad) > 0 {
+			if bad := b.unreadableOf(disk(t, b.group(serving).Disks, "a")); len(bad) > 0 {
 				t.Fatalf("production cannot read %d blocks", len(bad))
+			}
+			if serving != to {
+				t.Log("the move was refused, and the old node still serves everything")
+				return
 			}
 			if !b.logged(to, "it was read from the copy") {
 				t.Error("the history could supply everything")
