@@ -376,12 +376,15 @@ func (x *ReadFileRequest) GetPath() []byte {
 }
 
 type ReadTreeRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
-	Point         string                 `protobuf:"bytes,2,opt,name=point,proto3" json:"point,omitempty"`
-	Path          []byte                 `protobuf:"bytes,3,opt,name=path,proto3" json:"path,omitempty"`
-	Extents       bool                   `protobuf:"varint,4,opt,name=extents,proto3" json:"extents,omitempty"` // list where sparse files have data, which means reading them twice
-	Only          []byte                 `protobuf:"bytes,5,opt,name=only,proto3" json:"only,omitempty"`        // if set, a path below path: the tree has only that, and the directories that lead to it
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Group   string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Point   string                 `protobuf:"bytes,2,opt,name=point,proto3" json:"point,omitempty"`
+	Path    []byte                 `protobuf:"bytes,3,opt,name=path,proto3" json:"path,omitempty"`
+	Extents bool                   `protobuf:"varint,4,opt,name=extents,proto3" json:"extents,omitempty"` // list where sparse files have data, which means reading them twice
+	Only    []byte                 `protobuf:"bytes,5,opt,name=only,proto3" json:"only,omitempty"`        // if set, a path below path: the tree has only that, and the directories that lead to it
+	// With either of these fields, hard links are sent as separate files. See TreeHeader.comparable.
+	NoContent     bool     `protobuf:"varint,6,opt,name=no_content,json=noContent,proto3" json:"no_content,omitempty"` // send the entries without their data
+	Paths         [][]byte `protobuf:"bytes,7,rep,name=paths,proto3" json:"paths,omitempty"`                           // like only, for several paths; those that do not exist are left out
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -447,6 +450,20 @@ func (x *ReadTreeRequest) GetExtents() bool {
 func (x *ReadTreeRequest) GetOnly() []byte {
 	if x != nil {
 		return x.Only
+	}
+	return nil
+}
+
+func (x *ReadTreeRequest) GetNoContent() bool {
+	if x != nil {
+		return x.NoContent
+	}
+	return false
+}
+
+func (x *ReadTreeRequest) GetPaths() [][]byte {
+	if x != nil {
+		return x.Paths
 	}
 	return nil
 }
@@ -605,6 +622,7 @@ type TreeHeader struct {
 	Time          *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=time,proto3" json:"time,omitempty"`
 	Warnings      []string               `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	HasAttributes bool                   `protobuf:"varint,4,opt,name=has_attributes,json=hasAttributes,proto3" json:"has_attributes,omitempty"` // false if the node is too old to send ACLs and extended attributes
+	Comparable    bool                   `protobuf:"varint,5,opt,name=comparable,proto3" json:"comparable,omitempty"`                            // false if the node is too old for no_content, paths, changed and inode
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -667,6 +685,13 @@ func (x *TreeHeader) GetHasAttributes() bool {
 	return false
 }
 
+func (x *TreeHeader) GetComparable() bool {
+	if x != nil {
+		return x.Comparable
+	}
+	return false
+}
+
 type TreeEntry struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Path          []byte                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`  // relative to the requested path, which is "."
@@ -683,6 +708,8 @@ type TreeEntry struct {
 	Sparse        bool                   `protobuf:"varint,12,opt,name=sparse,proto3" json:"sparse,omitempty"` // extents were requested, and all data lies within them
 	Extents       []*TreeExtent          `protobuf:"bytes,13,rep,name=extents,proto3" json:"extents,omitempty"`
 	Attributes    []*TreeAttribute       `protobuf:"bytes,14,rep,name=attributes,proto3" json:"attributes,omitempty"`
+	Changed       *timestamppb.Timestamp `protobuf:"bytes,15,opt,name=changed,proto3" json:"changed,omitempty"` // the ctime
+	Inode         uint64                 `protobuf:"varint,16,opt,name=inode,proto3" json:"inode,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -813,6 +840,20 @@ func (x *TreeEntry) GetAttributes() []*TreeAttribute {
 		return x.Attributes
 	}
 	return nil
+}
+
+func (x *TreeEntry) GetChanged() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Changed
+	}
+	return nil
+}
+
+func (x *TreeEntry) GetInode() uint64 {
+	if x != nil {
+		return x.Inode
+	}
+	return 0
 }
 
 // TreeAttribute is an extended attribute or an ACL, as getxattr(2) returns it on Linux.
@@ -1566,13 +1607,16 @@ const file_admin_v1_files_proto_rawDesc = "" +
 	"\x0fReadFileRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05point\x18\x02 \x01(\tR\x05point\x12\x12\n" +
-	"\x04path\x18\x03 \x01(\fR\x04path\"\x7f\n" +
+	"\x04path\x18\x03 \x01(\fR\x04path\"\xb4\x01\n" +
 	"\x0fReadTreeRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05point\x18\x02 \x01(\tR\x05point\x12\x12\n" +
 	"\x04path\x18\x03 \x01(\fR\x04path\x12\x18\n" +
 	"\aextents\x18\x04 \x01(\bR\aextents\x12\x12\n" +
-	"\x04only\x18\x05 \x01(\fR\x04only\"\xbe\x02\n" +
+	"\x04only\x18\x05 \x01(\fR\x04only\x12\x1d\n" +
+	"\n" +
+	"no_content\x18\x06 \x01(\bR\tnoContent\x12\x14\n" +
+	"\x05paths\x18\a \x03(\fR\x05paths\"\xbe\x02\n" +
 	"\x10ReadTreeResponse\x126\n" +
 	"\x06header\x18\x01 \x01(\v2\x1c.redoubt.admin.v1.TreeHeaderH\x00R\x06header\x123\n" +
 	"\x05entry\x18\x02 \x01(\v2\x1b.redoubt.admin.v1.TreeEntryH\x00R\x05entry\x120\n" +
@@ -1580,13 +1624,16 @@ const file_admin_v1_files_proto_rawDesc = "" +
 	"\x06damage\x18\x04 \x01(\v2\x1c.redoubt.admin.v1.TreeDamageH\x00R\x06damage\x12-\n" +
 	"\x03end\x18\x05 \x01(\v2\x19.redoubt.admin.v1.TreeEndH\x00R\x03end\x12\x1c\n" +
 	"\bprogress\x18\x06 \x01(\tH\x00R\bprogressB\x06\n" +
-	"\x04part\"\x95\x01\n" +
+	"\x04part\"\xb5\x01\n" +
 	"\n" +
 	"TreeHeader\x12\x14\n" +
 	"\x05point\x18\x01 \x01(\tR\x05point\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1a\n" +
 	"\bwarnings\x18\x03 \x03(\tR\bwarnings\x12%\n" +
-	"\x0ehas_attributes\x18\x04 \x01(\bR\rhasAttributes\"\xad\x03\n" +
+	"\x0ehas_attributes\x18\x04 \x01(\bR\rhasAttributes\x12\x1e\n" +
+	"\n" +
+	"comparable\x18\x05 \x01(\bR\n" +
+	"comparable\"\xf9\x03\n" +
 	"\tTreeEntry\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\fR\x04path\x12\x12\n" +
 	"\x04mode\x18\x02 \x01(\rR\x04mode\x12\x10\n" +
@@ -1604,7 +1651,9 @@ const file_admin_v1_files_proto_rawDesc = "" +
 	"\aextents\x18\r \x03(\v2\x1c.redoubt.admin.v1.TreeExtentR\aextents\x12?\n" +
 	"\n" +
 	"attributes\x18\x0e \x03(\v2\x1f.redoubt.admin.v1.TreeAttributeR\n" +
-	"attributes\"9\n" +
+	"attributes\x124\n" +
+	"\achanged\x18\x0f \x01(\v2\x1a.google.protobuf.TimestampR\achanged\x12\x14\n" +
+	"\x05inode\x18\x10 \x01(\x04R\x05inode\"9\n" +
 	"\rTreeAttribute\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\"6\n" +
@@ -1712,17 +1761,18 @@ var file_admin_v1_files_proto_depIdxs = []int32{
 	18, // 9: redoubt.admin.v1.TreeEntry.modified:type_name -> google.protobuf.Timestamp
 	9,  // 10: redoubt.admin.v1.TreeEntry.extents:type_name -> redoubt.admin.v1.TreeExtent
 	8,  // 11: redoubt.admin.v1.TreeEntry.attributes:type_name -> redoubt.admin.v1.TreeAttribute
-	15, // 12: redoubt.admin.v1.ListFileVersionsResponse.versions:type_name -> redoubt.admin.v1.FileVersion
-	15, // 13: redoubt.admin.v1.ListFileVersionsResponse.deleted:type_name -> redoubt.admin.v1.FileVersion
-	2,  // 14: redoubt.admin.v1.FileVersion.entry:type_name -> redoubt.admin.v1.FileEntry
-	18, // 15: redoubt.admin.v1.FileVersion.first_time:type_name -> google.protobuf.Timestamp
-	18, // 16: redoubt.admin.v1.FileVersion.time:type_name -> google.protobuf.Timestamp
-	18, // 17: redoubt.admin.v1.RestoreFilesResponse.time:type_name -> google.protobuf.Timestamp
-	18, // [18:18] is the sub-list for method output_type
-	18, // [18:18] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	18, // 12: redoubt.admin.v1.TreeEntry.changed:type_name -> google.protobuf.Timestamp
+	15, // 13: redoubt.admin.v1.ListFileVersionsResponse.versions:type_name -> redoubt.admin.v1.FileVersion
+	15, // 14: redoubt.admin.v1.ListFileVersionsResponse.deleted:type_name -> redoubt.admin.v1.FileVersion
+	2,  // 15: redoubt.admin.v1.FileVersion.entry:type_name -> redoubt.admin.v1.FileEntry
+	18, // 16: redoubt.admin.v1.FileVersion.first_time:type_name -> google.protobuf.Timestamp
+	18, // 17: redoubt.admin.v1.FileVersion.time:type_name -> google.protobuf.Timestamp
+	18, // 18: redoubt.admin.v1.RestoreFilesResponse.time:type_name -> google.protobuf.Timestamp
+	19, // [19:19] is the sub-list for method output_type
+	19, // [19:19] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_files_proto_init() }

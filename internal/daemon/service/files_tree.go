@@ -23,17 +23,18 @@ func (s *files) ReadTree(ctx context.Context, r *adminv1.ReadTreeRequest, out *c
 		return streamFromSite(ctx, s, client.ReadTree, r, out)
 	}
 	return s.browse(ctx, r, func(p *openPoint) error {
-		t := &treeSender{point: p, out: out, extents: r.GetExtents()}
+		t := &treeSender{point: p, out: out, request: r}
 		p.starting = t.progress
 		top, err := p.lookup(p.sharedAppliance)
 		if err != nil {
 			return err
 		}
-		header := &adminv1.TreeHeader{Point: p.name(), Time: stamp(p.time), Warnings: p.warnings, HasAttributes: true}
+		header := &adminv1.TreeHeader{Point: p.name(), Time: stamp(p.time), Warnings: p.warnings, HasAttributes: true, Comparable: true}
 		if err := t.send(&adminv1.ReadTreeResponse{Part: &adminv1.ReadTreeResponse_Header{Header: header}}); err != nil {
 			return err
 		}
-		if err := guestfs.Walk(guestfs.Only(top, path.Clean("/" + string(r.GetOnly()))[1:]), t); err != nil {
+		top = guestfs.Select(guestfs.Only(top, path.Clean("/" + string(r.GetOnly()))[1:]), r.GetPaths())
+		if err := guestfs.Walk(top, t); err != nil {
 			return err
 		}
 		return t.send(&adminv1.ReadTreeResponse{Part: &adminv1.ReadTreeResponse_End{End: &t.total}})
@@ -44,7 +45,7 @@ func (s *files) ReadTree(ctx context.Context, r *adminv1.ReadTreeRequest, out *c
 type treeSender struct {
 	point    *openPoint
 	out      *connect.ServerStream[adminv1.ReadTreeResponse]
-	extents  bool
+	request  *adminv1.ReadTreeRequest
 	total    adminv1.TreeEnd
 	lastSent time.Time
 }
@@ -69,9 +70,13 @@ func (t *treeSender) Damaged(name, text string) error {
 }
 
 func (t *treeSender) Visit(item guestfs.Item) error {
+	if t.request.GetNoContent() || len(t.request.GetPaths()) > 0 {
+		item.HardLink, item.Linked = "", false
+	}
 	i := item.Info()
 	e := &adminv1.TreeEntry{Path: []byte(item.Path), Mode: i.Mode, Uid: i.UID, Gid: i.GID, Modified: timestamppb.New(i.Modified),
-		Target: []byte(i.Target), HardLink: []byte(item.HardLink), Linked: item.Linked, Major: i.Major, Minor: i.Minor}
+		Target: []byte(i.Target), HardLink: []byte(item.HardLink), Linked: item.Linked, Major: i.Major, Minor: i.Minor,
+		Changed: timestamppb.New(i.Changed), Inode: i.ID.Inode}
 	attributes, err := item.Attributes()
 	if err != nil {
 		return err
@@ -83,7 +88,8 @@ func (t *treeSender) Visit(item guestfs.Item) error {
 	if hasData {
 		e.Size = uint64(i.Size)
 	}
-	if hasData && i.Sparse && t.extents {
+	hasData = hasData && !t.request.GetNoContent()
+	if hasData && i.Sparse && t.request.GetExtents() {
 		if err := t.findExtents(item, e); err != nil {
 			return err
 		}
