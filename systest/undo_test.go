@@ -105,6 +105,9 @@ func TestRestoreSeesWhatTheHostHasWritten(t *testing.T) {
 		echo intact | dd of=fs/table conv=fsync; sleep .3; echo broken | dd of=fs/table conv=notrunc; sync fs/table -d; sleep .3; sync -f fs
 		host files restore g fs/table 2>said; host $(sed -n 's/.*run: redoubt //p' said) --force; grep intact fs/table
 
+		ln -s table fs/link; sync -f fs; exits 0 'symbolic link to "table"' host files versions g fs/link
+		exits 0 ' hr/pay$' host files find g fs PAY; exits 2 'not a directory' host files find g fs/table x
+
 		host group pause g; echo brief >fs/brief; echo last >fs/table; sync -f fs; rm fs/brief fs/table; sync -f fs; host group resume g
 		await 'host status g | grep -w Protected'; sleep 1; host files versions g fs/brief | grep created
 		host files restore g fs/brief; host files restore g fs/table; grep brief fs/brief; grep last fs/table

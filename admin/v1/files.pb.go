@@ -1142,9 +1142,9 @@ type ListFileVersionsRequest struct {
 	Since   string                 `protobuf:"bytes,3,opt,name=since,proto3" json:"since,omitempty"`      // as --at takes it; empty: the oldest recovery point
 	Until   string                 `protobuf:"bytes,4,opt,name=until,proto3" json:"until,omitempty"`      // empty: the newest
 	Samples uint32                 `protobuf:"varint,5,opt,name=samples,proto3" json:"samples,omitempty"` // how many points to examine before changes are narrowed down; 0: the default
-	Newest  bool                   `protobuf:"varint,6,opt,name=newest,proto3" json:"newest,omitempty"`   // find only the newest point that has the file
+	Newest  bool                   `protobuf:"varint,6,opt,name=newest,proto3" json:"newest,omitempty"`   // find only the end of the list, which includes the newest readable version
 	// Find only the file in the newest point, and the version before it that is not empty and differs
-	// in size or modification time. The result has these two versions, or fewer.
+	// in content. The result has these two versions, or fewer.
 	Previous      bool `protobuf:"varint,7,opt,name=previous,proto3" json:"previous,omitempty"`
 	Deleted       bool `protobuf:"varint,8,opt,name=deleted,proto3" json:"deleted,omitempty"` // path is a directory: find the entries that the newest point lacks, and no versions
 	unknownFields protoimpl.UnknownFields
@@ -1239,15 +1239,17 @@ func (x *ListFileVersionsRequest) GetDeleted() bool {
 
 // The last message of the stream has no progress, and carries the result.
 type ListFileVersionsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Progress      string                 `protobuf:"bytes,1,opt,name=progress,proto3" json:"progress,omitempty"`
-	Versions      []*FileVersion         `protobuf:"bytes,2,rep,name=versions,proto3" json:"versions,omitempty"`  // oldest first
-	Examined      uint32                 `protobuf:"varint,3,opt,name=examined,proto3" json:"examined,omitempty"` // recovery points
-	Points        uint32                 `protobuf:"varint,4,opt,name=points,proto3" json:"points,omitempty"`     // in the range; a search for all versions first counts each batch of writes as one
-	Exact         bool                   `protobuf:"varint,5,opt,name=exact,proto3" json:"exact,omitempty"`       // each change that was found lies between two neighbouring points
-	Warnings      []string               `protobuf:"bytes,6,rep,name=warnings,proto3" json:"warnings,omitempty"`
-	NoLeader      bool                   `protobuf:"varint,7,opt,name=no_leader,json=noLeader,proto3" json:"no_leader,omitempty"`
-	Deleted       []*FileVersion         `protobuf:"bytes,8,rep,name=deleted,proto3" json:"deleted,omitempty"` // with the newest examined point that has them; most recently deleted first
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Progress string                 `protobuf:"bytes,1,opt,name=progress,proto3" json:"progress,omitempty"`
+	Versions []*FileVersion         `protobuf:"bytes,2,rep,name=versions,proto3" json:"versions,omitempty"`  // oldest first
+	Examined uint32                 `protobuf:"varint,3,opt,name=examined,proto3" json:"examined,omitempty"` // recovery points
+	Points   uint32                 `protobuf:"varint,4,opt,name=points,proto3" json:"points,omitempty"`     // in the range
+	Exact    bool                   `protobuf:"varint,5,opt,name=exact,proto3" json:"exact,omitempty"`       // each change that was found was narrowed down
+	Warnings []string               `protobuf:"bytes,6,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	NoLeader bool                   `protobuf:"varint,7,opt,name=no_leader,json=noLeader,proto3" json:"no_leader,omitempty"`
+	Deleted  []*FileVersion         `protobuf:"bytes,8,rep,name=deleted,proto3" json:"deleted,omitempty"` // with the point from which to restore them; most recently deleted first
+	// False if the node is too old to compare content and to find the start of a deletion.
+	ByContent     bool `protobuf:"varint,9,opt,name=by_content,json=byContent,proto3" json:"by_content,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1338,13 +1340,24 @@ func (x *ListFileVersionsResponse) GetDeleted() []*FileVersion {
 	return nil
 }
 
+func (x *ListFileVersionsResponse) GetByContent() bool {
+	if x != nil {
+		return x.ByContent
+	}
+	return false
+}
+
+// FileVersion is a state in which a file rested. Versions differ in content, mode or owner.
 type FileVersion struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Entry         *FileEntry             `protobuf:"bytes,1,opt,name=entry,proto3" json:"entry,omitempty"`                             // absent if the file did not exist
-	FirstPoint    string                 `protobuf:"bytes,2,opt,name=first_point,json=firstPoint,proto3" json:"first_point,omitempty"` // the oldest examined point that has this version, EPOCH:LSN
-	FirstTime     *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=first_time,json=firstTime,proto3" json:"first_time,omitempty"`
-	Point         string                 `protobuf:"bytes,4,opt,name=point,proto3" json:"point,omitempty"` // the newest, from which to restore it
-	Time          *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=time,proto3" json:"time,omitempty"`
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Entry      *FileEntry             `protobuf:"bytes,1,opt,name=entry,proto3" json:"entry,omitempty"`                             // absent if the file did not exist
+	FirstPoint string                 `protobuf:"bytes,2,opt,name=first_point,json=firstPoint,proto3" json:"first_point,omitempty"` // the oldest examined point that has this version, EPOCH:LSN
+	FirstTime  *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=first_time,json=firstTime,proto3" json:"first_time,omitempty"`
+	Point      string                 `protobuf:"bytes,4,opt,name=point,proto3" json:"point,omitempty"` // from which to restore it; for a deleted directory, the last before the deletions began
+	Time       *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=time,proto3" json:"time,omitempty"`
+	// The state is not known to have rested, so it may be half written. Such states are listed at both ends
+	// of the range, before a deletion, and for a file that changes constantly.
+	Unsettled     bool `protobuf:"varint,6,opt,name=unsettled,proto3" json:"unsettled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1412,6 +1425,13 @@ func (x *FileVersion) GetTime() *timestamppb.Timestamp {
 		return x.Time
 	}
 	return nil
+}
+
+func (x *FileVersion) GetUnsettled() bool {
+	if x != nil {
+		return x.Unsettled
+	}
+	return false
 }
 
 type RestoreFilesRequest struct {
@@ -1682,7 +1702,7 @@ const file_admin_v1_files_proto_rawDesc = "" +
 	"\asamples\x18\x05 \x01(\rR\asamples\x12\x16\n" +
 	"\x06newest\x18\x06 \x01(\bR\x06newest\x12\x1a\n" +
 	"\bprevious\x18\a \x01(\bR\bprevious\x12\x18\n" +
-	"\adeleted\x18\b \x01(\bR\adeleted\"\xad\x02\n" +
+	"\adeleted\x18\b \x01(\bR\adeleted\"\xcc\x02\n" +
 	"\x18ListFileVersionsResponse\x12\x1a\n" +
 	"\bprogress\x18\x01 \x01(\tR\bprogress\x129\n" +
 	"\bversions\x18\x02 \x03(\v2\x1d.redoubt.admin.v1.FileVersionR\bversions\x12\x1a\n" +
@@ -1691,7 +1711,9 @@ const file_admin_v1_files_proto_rawDesc = "" +
 	"\x05exact\x18\x05 \x01(\bR\x05exact\x12\x1a\n" +
 	"\bwarnings\x18\x06 \x03(\tR\bwarnings\x12\x1b\n" +
 	"\tno_leader\x18\a \x01(\bR\bnoLeader\x127\n" +
-	"\adeleted\x18\b \x03(\v2\x1d.redoubt.admin.v1.FileVersionR\adeleted\"\xe2\x01\n" +
+	"\adeleted\x18\b \x03(\v2\x1d.redoubt.admin.v1.FileVersionR\adeleted\x12\x1d\n" +
+	"\n" +
+	"by_content\x18\t \x01(\bR\tbyContent\"\x80\x02\n" +
 	"\vFileVersion\x121\n" +
 	"\x05entry\x18\x01 \x01(\v2\x1b.redoubt.admin.v1.FileEntryR\x05entry\x12\x1f\n" +
 	"\vfirst_point\x18\x02 \x01(\tR\n" +
@@ -1699,7 +1721,8 @@ const file_admin_v1_files_proto_rawDesc = "" +
 	"\n" +
 	"first_time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\tfirstTime\x12\x14\n" +
 	"\x05point\x18\x04 \x01(\tR\x05point\x12.\n" +
-	"\x04time\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"U\n" +
+	"\x04time\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1c\n" +
+	"\tunsettled\x18\x06 \x01(\bR\tunsettled\"U\n" +
 	"\x13RestoreFilesRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05point\x18\x02 \x01(\tR\x05point\x12\x12\n" +

@@ -27,6 +27,7 @@ func filesCommand(a *app) *cobra.Command {
 		}
 	}
 	c := parent("files", "list and restore files and directories from a recovery point without mounting it", restore, ls, get, versions)
+	c.AddCommand(filesFindCommand(a))
 	c.Long = `On the protected host, PATH can be the path under the mount point, such as /srv/shop/orders.db.
 Otherwise it starts with a volume: a disk, as in /data/orders.db, or a GPT or MBR partition, as in /system:1/etc/fstab.
 With LVM, the logical volume follows, as in /system:2/root/etc/fstab.
@@ -114,12 +115,18 @@ func fileVersionsCommand(a *app) *cobra.Command {
 	r := &adminv1.ListFileVersionsRequest{}
 	c := &cobra.Command{
 		Use: "versions GROUP PATH", Short: "list when a file changed or vanished, and the recovery point of each version", Args: args("GROUP", "PATH"),
-		Long: `The search examines a sample of the recovery points, and narrows down each difference in the file's size, times,
-owner or mode. It can miss a file that was created and deleted between two samples.`,
+		Long: `A version is a state in which the file rested for half a second. Versions differ in content, owner or mode.
+A deleted directory is listed with the point from before the deletions began.
+The search examines a sample of the recovery points, and narrows down each difference. It can miss a file that was
+created and deleted between two samples.`,
 		Example: "  redoubt files versions shop /data/orders.db\n  redoubt files versions shop /data/orders.db --since 2026-03-01T00:00:00Z --samples 200",
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			r.Group, r.Path = args[0], []byte(a.volumePath(c.Context(), args[0], args[1]))
-			return a.listVersions(c.Context(), r)
+			found, err := a.findVersions(c.Context(), r)
+			if err != nil {
+				return err
+			}
+			return a.show(found, func(w io.Writer) { printVersions(w, found) })
 		}),
 	}
 	timeFlag(c.Flags(), &r.Since, firstPoint, "since", "oldest recovery point to examine, written as for --at (default: the oldest)")
@@ -128,29 +135,35 @@ owner or mode. It can miss a file that was created and deleted between two sampl
 	return c
 }
 
-func (a *app) listVersions(ctx context.Context, r *adminv1.ListFileVersionsRequest) error {
+func (a *app) findVersions(ctx context.Context, r *adminv1.ListFileVersionsRequest) (*adminv1.ListFileVersionsResponse, error) {
 	a.awaitBacklog(ctx, r.Group, r.Until)
 	c, err := a.dial()
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer c.Close()
 	ctx, w := a.waitFor(ctx, "the versions of "+fileName(r.Path), r.Group)
 	found, err := c.FileVersions(ctx, r, a.timeout, func(text string) { w.report("%s", text) })
 	w.end()
 	if err != nil {
-		return err
+		return nil, err
 	}
 	a.noteNoLeader(found.NoLeader)
-	a.warn(found.Warnings)
-	return a.show(found, func(w io.Writer) { printVersions(w, found) })
+	if a.warn(found.Warnings); !found.ByContent && !r.Deleted {
+		a.warn([]string{"the node runs an older version, which compares only sizes and times, so a listed point may already have the next version's content"})
+	}
+	return found, nil
 }
 
 func printVersions(w io.Writer, r *adminv1.ListFileVersionsResponse) {
 	t := newTable(w, "SINCE", "CHANGE", "SIZE", "MODIFIED", "--at")
 	var problems []string
+	unsettled := false
 	for i, v := range r.Versions {
 		change := versionChange(r.Versions[:i], v.Entry)
+		if v.Unsettled && v.Entry.GetProblem() == "" {
+			change, unsettled = change+"*", true
+		}
 		if v.Entry == nil || v.Entry.Problem != "" {
 			t.row(stamp(v.FirstTime), change, "", "", "")
 		} else {
@@ -164,11 +177,19 @@ func printVersions(w io.Writer, r *adminv1.ListFileVersionsResponse) {
 	for _, p := range problems {
 		fmt.Fprintln(w, p)
 	}
+	if unsettled {
+		fmt.Fprintln(w, "* the file was not seen to rest in this state, so it may be half written")
+	}
+	printCoverage(w, r)
+}
+
+// printCoverage says what a search may have missed.
+func printCoverage(w io.Writer, r *adminv1.ListFileVersionsResponse) {
 	if r.Examined < r.Points {
 		fmt.Fprintf(w, "examined %d of %d recovery points; a short-lived file may have been missed\n", r.Examined, r.Points)
 	}
 	if !r.Exact {
-		fmt.Fprintln(w, "there are more versions than these; narrow the search with --since and --until")
+		fmt.Fprintln(w, "there are more changes than these, which are a sample; narrow the search with --since and --until")
 	}
 }
 

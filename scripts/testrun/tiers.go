@@ -215,7 +215,7 @@ var tiers = []*group{
 				TestVerify TestVerifyContinuesAfterARestart TestWatchSite TestWayBackAfterOverflow TestWayBackSurvivesKills
 				TestWayBackToADamagedDisk TestWayBackToAJournalThatLooksEqual TestWayBackToALostJournal TestWayBackToANewDisk
 				TestWayHomeFromAnOlderEpoch TestWhatIsNotAllowedIsRefused TestWhoMayChangeGroups TestSiteInitCorrectsItsAddress
-				TestBisect TestMovesFlushMountedFileSystems TestRestoreSeesWhatTheHostHasWritten`,
+				TestBisect TestMovesFlushMountedFileSystems TestRestoreSeesWhatTheHostHasWritten TestVersionsOnExt4`,
 		},
 	},
 	// What version 0.5.0 was the first to store, in this group and the next four.
@@ -479,7 +479,7 @@ var tiers = []*group{
 	// File systems that libguestfs reads.
 	{
 		tier:  platform,
-		tests: map[string]string{"systest": `TestFilesOfEveryFileSystem`},
+		tests: map[string]string{"systest": `TestFilesOfEveryFileSystem TestVersionsOnXFS`},
 		code:  []string{"internal/restore/guestfs/", "internal/restore/filetree/", "internal/daemon/service/files", "admin/readtree.go", "cmd/redoubt/files"},
 	},
 	// Alerts of real daemons, which mostly wait for hold times and elections.

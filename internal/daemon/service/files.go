@@ -200,6 +200,7 @@ func (s *files) ListFiles(ctx context.Context, r *adminv1.ListFilesRequest) (out
 		out.Warnings = p.warnings
 		if out.Directory = f.Info().Type() == guestfs.Directory; !out.Directory {
 			out.Entries = append(out.Entries, fileEntry(f.Info()))
+			out.Warnings = append(out.Warnings, p.contentWarnings(f.Info())...)
 			return nil
 		}
 		if r.GetSearch() != "" {

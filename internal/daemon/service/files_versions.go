@@ -3,11 +3,9 @@ package service
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"path"
 	"slices"
-	"sort"
 	"time"
 
 	"connectrpc.com/connect"
@@ -16,11 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster"
-	"github.com/redoubt-dr/redoubt/internal/restore/bisect"
 	"github.com/redoubt-dr/redoubt/internal/restore/guestfs"
-	"github.com/redoubt-dr/redoubt/internal/restore/guestfs/appliance"
-	"github.com/redoubt-dr/redoubt/target/history"
-	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 const (
@@ -28,25 +22,13 @@ const (
 	maxVersionSamples     = 1000
 	// pointsPerSample bounds the points that a search examines, including those that narrow changes down.
 	pointsPerSample = 8
+	// previousPoints bounds the search for the previous version, which only adds a hint to a restore.
+	previousPoints = 64
+	// writingCheckTime bounds the check whether a listed file was being written.
+	writingCheckTime = 5 * time.Second
 )
 
-// versionSearch looks for one path in a group's recovery points, which it numbers from the oldest.
-type versionSearch struct {
-	*files
-	ctx       context.Context
-	group     redoubt.GroupID
-	path      string
-	listing   *history.Listing
-	writes    bisect.Points // if set, the numbers are those of single writes, and not of the listing's batches
-	examined  map[int]history.Point
-	appliance *appliance.Appliance // private, and switched from point to point
-	warnings  []string
-	hint      string // for a path that is not found
-	progress  func(string) error
-	sightings *sightings // set in a search for deleted files
-}
-
-// ListFileVersions finds the recovery points at which a file changed or vanished.
+// ListFileVersions finds the versions of a file, or the files that were deleted from a directory.
 func (s *files) ListFileVersions(ctx context.Context, r *adminv1.ListFileVersionsRequest, out *connect.ServerStream[adminv1.ListFileVersionsResponse]) error {
 	if s.atHost() {
 		return streamFromSite(ctx, s, client.ListFileVersions, r, out)
@@ -57,252 +39,131 @@ func (s *files) ListFileVersions(ctx context.Context, r *adminv1.ListFileVersion
 	}
 	defer release()
 	ctx, read := cluster.ReadOnly(ctx)
-	v := &versionSearch{files: s, ctx: ctx, group: redoubt.GroupID(r.GetGroup()), path: path.Clean("/" + string(r.GetPath()))[1:], examined: map[int]history.Point{},
-		progress: func(text string) error { return out.Send(&adminv1.ListFileVersionsResponse{Progress: text}) }}
-	defer v.releaseAppliance()
-	result, err := v.run(r)
-	if err != nil {
-		return &redoubt.Error{Op: fmt.Sprintf("find the versions of %q in", "/"+v.path), Object: r.GetGroup(), Err: err}
+	h := s.newFileHistory(ctx, redoubt.GroupID(r.GetGroup()), path.Clean("/" + string(r.GetPath()))[1:])
+	h.progress = func(text string) error { return out.Send(&adminv1.ListFileVersionsResponse{Progress: text}) }
+	defer h.releaseAppliance()
+	name := "/" + h.path
+	result, err := h.versions(r)
+	if err = cmp.Or(h.err, err); err != nil {
+		return &redoubt.Error{Op: fmt.Sprintf("find the versions of %q in", name), Object: r.GetGroup(), Err: err}
 	}
 	result.NoLeader = read.NoLeader()
 	return out.Send(result)
 }
 
-func (v *versionSearch) run(r *adminv1.ListFileVersionsRequest) (*adminv1.ListFileVersionsResponse, error) {
+func (h *fileHistory) versions(r *adminv1.ListFileVersionsRequest) (*adminv1.ListFileVersionsResponse, error) {
 	count := int(cmp.Or(r.GetSamples(), defaultVersionSamples))
 	if count < 2 || count > maxVersionSamples {
 		return nil, fmt.Errorf("the number of samples must be between 2 and %d: %w", maxVersionSamples, redoubt.ErrInvalid)
 	}
-	first, last, err := v.span(r)
+	first, last, err := h.span(r.GetSince(), r.GetUntil())
 	if err != nil {
 		return nil, err
 	}
-	samples, err := v.samples(first, last, count)
-	if err != nil {
-		return nil, err
-	}
-	var versions []guestfs.Version
-	var exact bool
-	plain := !r.GetPrevious() && !r.GetNewest() && !r.GetDeleted()
-	if plain {
-		versions, exact, err = guestfs.Versions(samples, count*pointsPerSample, v.examine)
-	}
-	// A file can be written and deleted within one batch, which may span a whole outage.
-	if err == nil && (!plain || len(versions) == 1 && versions[0].Info == nil) {
-		if samples, err = v.numberWrites(samples); err != nil {
-			return nil, err
-		}
-		first, last = slices.Min(samples), slices.Max(samples)
-		versions, exact, err = v.searchWrites(r, samples, 2*count*pointsPerSample)
-	}
-	if err != nil {
-		return nil, err
-	}
-	if len(versions) == 1 && versions[0].Info == nil {
-		return nil, &redoubt.Error{Op: "look up the path", Err: fmt.Errorf("it is in none of the %d recovery points that were examined, out of %d: %w", len(v.examined), last-first+1, redoubt.ErrNotFound),
-			Hint: v.hint}
-	}
-	out := &adminv1.ListFileVersionsResponse{Examined: uint32(len(v.examined)), Points: uint32(last - first + 1), Exact: exact, Warnings: v.warnings}
-	if v.sightings != nil {
-		if newest := versions[len(versions)-1].Info; newest != nil && newest.Problem != "" {
-			return nil, redoubt.NewRemoteError(newest.Problem, redoubt.ErrInvalid)
-		}
-		v.addDeleted(out, last)
-		return out, nil
-	}
-	for _, version := range versions {
-		from, to := v.examined[version.First], v.examined[version.Last]
-		m := &adminv1.FileVersion{FirstPoint: from.Position.String(), FirstTime: admin.FromNanos(from.Time), Point: to.Position.String(), Time: admin.FromNanos(to.Time)}
-		if version.Info != nil {
-			m.Entry = fileEntry(*version.Info)
-		}
-		out.Versions = append(out.Versions, m)
-	}
-	return out, nil
-}
-
-// numberWrites switches the search from batches to single writes, and returns the new numbers of samples.
-func (v *versionSearch) numberWrites(samples []int) (out []int, err error) {
-	var at []redoubt.Position
-	for _, number := range slices.Sorted(slices.Values(samples)) {
-		p, err := v.point(number)
-		if err != nil {
-			return nil, err
-		}
-		if at == nil { // The first batch may have the start of the range.
-			at = append(at, redoubt.Position{Epoch: p.Position.Epoch, LSN: p.First})
-		}
-		at = append(at, p.Position)
-	}
-	if v.writes, err = v.target.Store.History().AllPoints(v.ctx, v.group, at[len(at)-1]); err != nil {
-		return nil, err
-	}
-	for _, p := range at {
-		out = append(out, max(1, int(v.writes.UpTo(p.LSN))))
-	}
-	clear(v.examined)
-	return out, nil
-}
-
-func (v *versionSearch) searchWrites(r *adminv1.ListFileVersionsRequest, samples []int, limit int) (versions []guestfs.Version, exact bool, err error) {
+	search := &guestfs.Search{History: h, First: first, Last: last, Samples: count, Limit: count * pointsPerSample}
+	find, seen := search.All, &sightings{byName: map[string]sighting{}}
 	switch {
 	case r.GetPrevious():
-		versions, err = guestfs.Previous(samples, v.lastCleanBefore, v.examine)
+		clean := last
+		if s := h.target.suspicionOf(h.group, h.position(last)); s != nil { // Never offer what may be encrypted.
+			clean = int(h.points.UpTo(s.Clean.LSN))
+		}
+		find, search.Limit = func() ([]guestfs.Version, error) { return search.Previous(clean) }, previousPoints
 	case r.GetNewest():
-		versions, err = guestfs.Newest(samples, v.examine)
-	default:
-		if r.GetDeleted() {
-			v.sightings = &sightings{byName: map[string]sighting{}}
-		}
-		versions, exact, err = guestfs.Versions(guestfs.WithRecent(samples), limit, v.examine)
+		find, search.Limit = search.Newest, 2*max(count, defaultVersionSamples)*pointsPerSample
+	case r.GetDeleted():
+		search.Listed, search.Limit = seen.note, 2*search.Limit
 	}
-	return versions, exact, err
-}
-
-// lastCleanBefore returns the number of the last write before a time that is not suspected to be encryption, or -1.
-func (v *versionSearch) lastCleanBefore(t time.Time) int {
-	if now := time.Now(); t.After(now) { // The guest's clock is ahead.
-		t = now
-	}
-	p, _, err := v.target.Store.History().Resolve(v.ctx, v.group, timeline.PointSpec{Time: t})
-	if err != nil {
-		return -1
-	}
-	if s := v.target.suspicionOf(v.group, p); s != nil {
-		p = s.Clean
-	}
-	return int(v.writes.UpTo(p.LSN))
-}
-
-func (v *versionSearch) point(number int) (history.Point, error) {
-	if v.writes != nil {
-		p := v.writes.At(uint64(number))
-		_, written, err := v.target.Store.History().Resolve(v.ctx, v.group, timeline.PointSpec{Position: p})
-		if errors.Is(err, redoubt.ErrNotFound) { // examine reports a point that was pruned during the search
-			return history.Point{Position: p}, nil
-		}
-		return history.Point{Position: p, Time: written.UnixNano()}, err
-	}
-	found, err := v.listing.Points(v.ctx, v.listing.Len()-1-number, 1)
-	if err != nil {
-		return history.Point{}, err
-	}
-	return found[0], nil
-}
-
-// span returns the numbers of the first and the last point of the request. Both ends are rounded up to
-// the end of their batch of writes.
-func (v *versionSearch) span(r *adminv1.ListFileVersionsRequest) (first, last int, err error) {
-	until, _, err := v.target.resolve(v.ctx, v.group, cmp.Or(r.GetUntil(), "latest"))
-	if err != nil {
-		return 0, 0, err
-	}
-	var since redoubt.Position
-	if r.GetSince() != "" {
-		since, _, err = v.target.resolve(v.ctx, v.group, r.GetSince())
-		spec, _ := timeline.ParsePoint(r.GetSince()) // resolve reports the error.
-		if beforeOldest := !spec.Time.IsZero() && errors.Is(err, redoubt.ErrNotFound); err != nil && !beforeOldest {
-			return 0, 0, err
-		}
-	}
-	if v.listing, err = v.target.Store.History().List(v.ctx, v.group); err != nil {
-		return 0, 0, err
-	}
-	number := func(lsn redoubt.LSN) int {
-		return sort.Search(v.listing.Len()-1, func(i int) bool {
-			p, pointErr := v.point(i)
-			err = cmp.Or(err, pointErr)
-			return p.Position.LSN >= lsn
-		})
-	}
-	if v.listing.Len() == 0 || since.LSN > until.LSN {
-		return 0, 0, fmt.Errorf("there are no recovery points between --since and --until: %w", redoubt.ErrInvalid)
-	}
-	first, last = number(since.LSN), number(until.LSN)
-	return first, last, err
-}
-
-// samples chooses up to count points, including both ends. Half of them are spread evenly over the
-// time, which covers the thinned past, and half over the points, which covers busy periods.
-func (v *versionSearch) samples(first, last, count int) (out []int, err error) {
-	byNumber := count/2 + 1
-	if last-first < count {
-		count, byNumber = 0, last-first+1
-	}
-	for i := range byNumber {
-		out = append(out, first+(last-first)*i/max(byNumber-1, 1))
-	}
-	from, err := v.point(first)
-	to, toErr := v.point(last)
-	for i, byTime := 1, count-byNumber; i <= byTime; i++ {
-		at := from.Time + (to.Time-from.Time)/int64(byTime+1)*int64(i)
-		out = append(out, min(max(v.listing.Len()-1-v.listing.Around(at, 1), first), last))
-	}
-	return out, cmp.Or(err, toErr)
-}
-
-// examine looks up the path in one point. A point that cannot be read counts as a version of its own.
-func (v *versionSearch) examine(number int) (*guestfs.Info, error) {
-	at, err := v.point(number)
+	versions, err := find()
 	if err != nil {
 		return nil, err
 	}
-	v.examined[number] = at
-	if err := v.progress(fmt.Sprintf("examining recovery point %s (%d so far)", at.Position, len(v.examined))); err != nil {
-		return nil, err
+	if len(versions) == 1 && versions[0].State == nil {
+		return nil, &redoubt.Error{Op: "look up the path", Err: fmt.Errorf("it is in none of the %d recovery points that were examined, out of %d: %w", len(h.examined), last-first+1, redoubt.ErrNotFound),
+			Hint: h.hint}
 	}
-	view, err := v.target.Store.View(v.ctx, v.group, at.Position)
-	if errors.Is(err, redoubt.ErrNotFound) { // pruned during the search
-		return &guestfs.Info{Problem: err.Error()}, nil
-	} else if err != nil {
-		return nil, err
-	}
-	defer view.Close()
-	p := &openPoint{files: v.files, ctx: v.ctx, group: v.group, view: view, path: v.path, starting: v.progress, deadline: time.Now().Add(filePatience)}
-	f, err := p.lookup(func() error { return v.switchTo(p) })
-	if v.hint = cmp.Or(v.hint, p.volumeHint); p.volumeHint == "" {
-		v.hint = "check the name with `redoubt files ls --at TIME`; a file that was never synced is in no point; for a short-lived file, run `redoubt files versions` with --since and --until, or more --samples; for a file that a failover lost, see `redoubt branch list`"
-	}
-	for _, w := range p.warnings {
-		if !slices.Contains(v.warnings, w) {
-			v.warnings = append(v.warnings, w)
+	out := &adminv1.ListFileVersionsResponse{Points: uint32(last - first + 1), Exact: !search.Sampled, ByContent: true}
+	if search.Listed == nil {
+		for _, v := range versions {
+			out.Versions = append(out.Versions, h.describe(v))
 		}
-	}
-	var info *guestfs.Info
-	if err == nil && v.sightings != nil {
-		info, err = v.sightings.list(f, number)
-	} else if err == nil {
-		info = new(f.Info())
-	}
-	switch {
-	case err == nil:
-		return info, nil
-	case errors.Is(err, redoubt.ErrNotFound):
-		return nil, nil
-	case errors.Is(err, appliance.ErrNotInstalled):
+		h.explain(versions, r.GetNewest() || r.GetPrevious())
+	} else if newest := versions[len(versions)-1]; newest.State != nil && newest.Problem != "" {
+		return nil, redoubt.NewRemoteError(newest.Problem, redoubt.ErrInvalid)
+	} else if out.Deleted, err = h.deleted(search, seen); err != nil {
 		return nil, err
-	case errors.Is(err, redoubt.ErrCorrupt), errors.Is(err, redoubt.ErrInvalid):
-		return &guestfs.Info{Problem: err.Error()}, nil
 	}
-	return nil, err
+	out.Examined, out.Warnings = uint32(len(h.examined)), h.warnings
+	return out, nil
 }
 
-// switchTo gives p the search's appliance. It starts another only if that cannot read p, for example
-// because a disk has grown.
-func (v *versionSearch) switchTo(p *openPoint) (err error) {
-	if v.appliance == nil || v.appliance.Wait(v.ctx) != nil || v.appliance.Switch(v.ctx, p.reopen) != nil {
-		if v.releaseAppliance(); v.ctx.Err() != nil {
-			return v.ctx.Err()
-		}
-		v.appliance, err = v.appliances.Acquire("", p.reopen)
+func (h *fileHistory) describe(v guestfs.Version) *adminv1.FileVersion {
+	m := &adminv1.FileVersion{FirstPoint: h.position(v.First).String(), FirstTime: stamp(h.Time(v.First)), Point: h.position(v.Point).String(), Time: stamp(h.Time(v.Point))}
+	if v.State != nil {
+		m.Entry, m.Unsettled = fileEntry(v.Info), v.Unsettled
 	}
-	p.appliance = v.appliance
-	return err
+	return m
 }
 
-func (v *versionSearch) releaseAppliance() {
-	if v.appliance != nil {
-		v.appliance.Release()
-		v.appliance = nil
+// explain adds warnings about the versions that were found. For a restore, it leaves out those that
+// concern only the list.
+func (h *fileHistory) explain(versions []guestfs.Version, forRestore bool) {
+	newestLink := true
+	for _, v := range slices.Backward(versions) {
+		if v.Deletion != nil {
+			h.explainDeletion(v.Deletion)
+		}
+		if v.State == nil || v.Problem != "" || forRestore {
+			continue
+		}
+		if v.Type() == guestfs.Symlink && newestLink {
+			newestLink = false
+			h.warn(fmt.Sprintf("the path is a symbolic link to %q, and these are the versions of the link; for the content, list the versions of its target", v.Target))
+		}
+		if v.Partial && v.Type() == guestfs.Regular {
+			h.warn(fmt.Sprintf("the file is larger than %s, so its versions are told apart by their size, times and first bytes, and not by all of their content", admin.FormatSize(guestfs.MaxComparedSize)))
+		}
+		if next := v.Last + 1; v.First == v.Last && next <= h.newest && h.position(next).LSN != h.position(v.Last).LSN+1 {
+			h.warn("not every write in this range is a recovery point, so versions may be missing, and one that only a single point has may be half written")
+		}
 	}
+}
+
+func (h *fileHistory) explainDeletion(d *guestfs.Deletion) {
+	if d.Point != d.Last {
+		h.warn(fmt.Sprintf("the directory was emptied before it was deleted; recovery point %s is from before the deletions began, and has %d entries; for changes made after that, see its last state, %s",
+			h.position(d.Point), d.Entries, h.position(d.Last)))
+	}
+	if d.FullerEntries > 0 {
+		h.warn(fmt.Sprintf("the directory had %d entries shortly before, but without some later changes; to get those, use --at %s", d.FullerEntries, h.position(d.Fuller)))
+	}
+	if d.Incomplete {
+		h.warn(fmt.Sprintf("the search for the start of the deletion reached its limit, so files may be missing at %s; if so, choose an earlier time", h.position(d.Point)))
+	}
+}
+
+// contentWarnings says why a file of the point may not have the content that its program wrote.
+func (p *openPoint) contentWarnings(i guestfs.Info) []string {
+	if i.Problem != "" || i.Type() != guestfs.Regular {
+		return nil
+	}
+	if i.Size == 0 && p.time.Sub(i.Changed).Abs() < guestfs.WritebackTime {
+		return []string{"the file is empty, and changed shortly before this recovery point, so its content may not have been synced yet; `redoubt files versions` lists its other versions"}
+	}
+	// With libguestfs, a look at other points would start another appliance.
+	if p.archived != nil || p.branch != "" || p.appliance != nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(p.ctx, writingCheckTime)
+	defer cancel()
+	h := p.newFileHistory(ctx, p.group, p.path)
+	defer h.releaseAppliance()
+	_, point, err := h.span("", p.view.Position().String())
+	if err != nil {
+		return nil // The file can be read without this check.
+	}
+	if busy, _ := (&guestfs.Search{History: h, First: 1, Last: h.newest}).BeingWritten(point); busy && h.err == nil {
+		return []string{"the file was being written at this recovery point, so it may be half changed; `redoubt files versions` lists the points at which it rested"}
+	}
+	return nil
 }

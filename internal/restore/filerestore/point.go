@@ -12,7 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/shell"
 )
 
-// NewestPoint returns the newest recovery point that has /VOLUME/PATH.
+// NewestPoint returns the recovery point of the newest version of /VOLUME/PATH.
 func NewestPoint(ctx context.Context, c *admin.Client, group, name string, silence time.Duration, progress func(string)) (point string, warnings []string, err error) {
 	r, err := c.FileVersions(ctx, &adminv1.ListFileVersionsRequest{Group: group, Path: []byte(name), Newest: true}, silence, progress)
 	for i, v := range r.GetVersions() {
@@ -21,13 +21,15 @@ func NewestPoint(ctx context.Context, c *admin.Client, group, name string, silen
 		case v.Entry.Problem != "":
 			point = cmp.Or(point, v.Point) // if there is no other, reading it reports the problem
 			warnings = append(warnings, fmt.Sprintf("the path cannot be read at recovery point %s: %s", v.Point, v.Entry.Problem))
-		case v.Entry.Kind == "directory" && i < len(r.Versions)-1:
+		case v.Unsettled && i > 0 && i < len(r.Versions)-1 && r.Versions[i-1].GetEntry().GetKind() == "file":
+			point, warnings = v.Point, []string{"the file changed just before it was deleted; to get the version before that, use --at " + r.Versions[i-1].Point}
+		case v.Entry.Kind == "directory" && i < len(r.Versions)-1 && !r.ByContent:
 			point, warnings = v.Point, []string{"this is the last state of the directory; if it was emptied before it was deleted, choose an earlier time with --at"}
 		default:
 			point, warnings = v.Point, nil
 		}
 	}
-	return point, warnings, err
+	return point, append(warnings, r.GetWarnings()...), err
 }
 
 // OfferPrevious returns a warning that names the previous version of /VOLUME/PATH, if its newest version

@@ -1,80 +1,250 @@
 package guestfs
 
 import (
+	"fmt"
+	"maps"
 	"slices"
+	"sort"
+	"strings"
 	"testing"
 	"time"
+
+	"github.com/redoubt-dr/redoubt"
 )
 
-func TestVersionsNarrowsChangesDown(t *testing.T) {
-	calls := 0
-	examine := func(point int) (*Info, error) {
-		if calls++; point < 100 || point > 7000 {
-			return nil, nil
-		}
-		return &Info{Size: int64(point / 4321)}, nil
+// memoryNode is a file, or a directory of files.
+type memoryNode struct {
+	Node
+	info    Info
+	content string
+	entries map[string]*memoryNode
+}
+
+func (n *memoryNode) Info() Info { return n.info }
+
+func (n *memoryNode) EachData(fn func(uint64, []byte) error) error { return fn(0, []byte(n.content)) }
+
+func (n *memoryNode) List(string, int) (out []Node, _ bool, _ error) {
+	for _, name := range slices.Sorted(maps.Keys(n.entries)) {
+		e := *n.entries[name]
+		e.info.Name = name
+		out = append(out, &e)
 	}
-	versions, exact, err := Versions([]int{0, 5000, 9999}, 100, examine)
-	var ranges []int
-	for _, v := range versions {
-		ranges = append(ranges, v.First, v.Last)
-	}
-	if !slices.Equal(ranges, []int{0, 99, 100, 4320, 4321, 7000, 7001, 9999}) || !exact || err != nil {
-		t.Errorf("found %v, exact: %t, %v", ranges, exact, err)
-	}
-	calls = 0
-	if _, exact, _ := Versions([]int{0, 5000, 9999}, 10, examine); exact || calls != 10 {
-		t.Errorf("with a limit of 10: %d calls, exact: %t", calls, exact)
+	return out, false, nil
+}
+
+// simulatedHistory has a simulated clock. Point i has nodes[i].
+type simulatedHistory struct {
+	nodes []*memoryNode
+	times []time.Time
+	now   time.Time
+	opens int
+}
+
+func newHistory() *simulatedHistory { return &simulatedHistory{now: time.Unix(1e9, 1)} }
+
+// hold makes n the state on the disk for a time, during which other files are written too.
+func (h *simulatedHistory) hold(n *memoryNode, d time.Duration) {
+	const writes = 20
+	for range writes {
+		h.nodes, h.times, h.now = append(h.nodes, n), append(h.times, h.now), h.now.Add(d/writes)
 	}
 }
 
-func TestNewestFindsTheLastPointWithTheFile(t *testing.T) {
-	for _, life := range [][2]int{{0, 1000}, {0, 0}, {400, 777}, {990, 995}, {-1, -1}} {
-		got := -1
-		for _, v := range must(Newest([]int{0, 500, 1000}, func(point int) (*Info, error) {
-			return map[bool]*Info{true: {}}[point >= life[0] && point <= life[1]], nil
-		})) {
-			if v.Info != nil {
-				got = v.Last
+// file returns a file that was changed just now.
+func (h *simulatedHistory) file(content string) *memoryNode {
+	return &memoryNode{info: Info{Mode: Regular, Size: int64(len(content)), Modified: h.now, Changed: h.now}, content: content}
+}
+
+// withTimes returns content with the times of another file.
+func withTimes(content string, of *memoryNode) *memoryNode {
+	n := &memoryNode{info: of.info, content: content}
+	n.info.Size = int64(len(content))
+	return n
+}
+
+func (h *simulatedHistory) Time(point int) time.Time {
+	if point == len(h.times) {
+		return h.now
+	}
+	return h.times[point]
+}
+
+func (h *simulatedHistory) Before(t time.Time) int {
+	return sort.Search(len(h.times), func(i int) bool { return h.times[i].After(t) }) - 1
+}
+
+func (h *simulatedHistory) Open(point int, fn func(Node) error) error {
+	if h.opens++; h.nodes[point] == nil {
+		return redoubt.ErrNotFound
+	}
+	return fn(h.nodes[point])
+}
+
+func (h *simulatedHistory) search() *Search {
+	return &Search{History: h, Last: len(h.nodes) - 1, Samples: 32, Limit: 256}
+}
+
+// describe returns the content at the point of each version. It marks those that are unsettled.
+func (h *simulatedHistory) describe(versions []Version, err error) string {
+	var out []string
+	for _, v := range must(versions, err) {
+		switch n := h.nodes[v.Point]; {
+		case n == nil:
+			out = append(out, "-")
+		case v.Unsettled:
+			out = append(out, n.content+"*")
+		default:
+			out = append(out, n.content)
+		}
+	}
+	return strings.Join(out, " ")
+}
+
+func TestVersionsAreStatesThatRested(t *testing.T) {
+	const moment, year = 10 * time.Millisecond, 365 * 24 * time.Hour
+	for name, c := range map[string]struct {
+		changes               func(h *simulatedHistory, old *memoryNode)
+		all, newest, previous string
+	}{
+		"data before times": {func(h *simulatedHistory, old *memoryNode) {
+			changed := h.file("new")
+			h.hold(withTimes("new", old), 5*time.Second)
+			h.hold(changed, year)
+		}, "old new", "new", "old new"},
+		"times before data": {func(h *simulatedHistory, _ *memoryNode) {
+			changed := h.file("new")
+			h.hold(withTimes("old", changed), 30*time.Second)
+			h.hold(changed, time.Hour)
+		}, "old new", "new", "old new"},
+		"data before size": {func(h *simulatedHistory, old *memoryNode) {
+			changed := h.file("longer")
+			h.hold(old, 30*time.Second)
+			h.hold(withTimes("lon", old), 5*time.Second)
+			h.hold(changed, time.Hour)
+		}, "old longer", "longer", "old longer"},
+		"empty until it is synced": {func(h *simulatedHistory, _ *memoryNode) {
+			h.hold(h.file(""), moment)
+			changed := h.file("new")
+			h.hold(withTimes("", changed), 30*time.Second)
+			h.hold(changed, time.Hour)
+		}, "old new", "new", "old new"},
+		"half done, and just synced": {func(h *simulatedHistory, _ *memoryNode) {
+			h.hold(h.file("nld"), RestTime-moment)
+			h.hold(h.file("new"), moment)
+		}, "old new*", "new*", "old new*"},
+		"undone": {func(h *simulatedHistory, _ *memoryNode) {
+			h.hold(h.file("new"), RestTime)
+			h.hold(h.file("old"), year)
+		}, "old new old", "old", "new old"},
+		"changed, truncated and deleted": {func(h *simulatedHistory, _ *memoryNode) {
+			h.hold(h.file("new"), moment)
+			h.hold(h.file(""), moment)
+			h.hold(nil, time.Hour)
+		}, "old new* -", "old new* -", "-"},
+		"short-lived": {func(h *simulatedHistory, _ *memoryNode) {
+			clear(h.nodes)
+			h.hold(h.file("new"), moment)
+			h.hold(nil, year)
+		}, "- new* -", "- new* -", "-"},
+		"too large to read": {func(h *simulatedHistory, old *memoryNode) {
+			changed := h.file("old")
+			old.info.Size, changed.info.Size = 100<<30, 100<<30
+			h.hold(old, 20*time.Second)
+			mixed := *old // Its new data lies beyond what is compared.
+			h.hold(&mixed, 5*time.Second)
+			h.hold(changed, time.Hour)
+			for _, v := range must(h.search().All()) {
+				if h.nodes[v.Point] == &mixed {
+					t.Error("a version of a large file has the data of the next")
+				}
+			}
+		}, "old old", "old", "old old"},
+	} {
+		h := newHistory()
+		old := h.file("old")
+		h.hold(old, year)
+		c.changes(h, old)
+		s := h.search()
+		all, newest, previous := h.describe(s.All()), h.describe(h.search().Newest()), h.describe(h.search().Previous(len(h.nodes)))
+		if all != c.all || newest != c.newest || previous != c.previous || s.Sampled {
+			t.Errorf("%s: all: %q, newest: %q, previous: %q, sampled: %t", name, all, newest, previous, s.Sampled)
+		}
+	}
+}
+
+func TestVersionsOfAFileThatNeverRests(t *testing.T) {
+	for _, commits := range []int{120, 10000} {
+		h := newHistory()
+		for i := range commits {
+			h.hold(h.file(fmt.Sprintf("%05d", i)), 100*time.Millisecond)
+		}
+		s := h.search()
+		versions := must(s.All())
+		if len(versions) < 4 || slices.ContainsFunc(versions, func(v Version) bool { return !v.Unsettled }) || s.Sampled != (commits > 120) || h.opens > s.Limit {
+			t.Errorf("%d commits: %s, sampled: %t, %d points examined", commits, h.describe(versions, nil), s.Sampled, h.opens)
+		}
+		if previous := must(h.search().Previous(len(h.nodes))); len(previous) != 2 {
+			t.Errorf("%d commits: previous: %s", commits, h.describe(previous, nil))
+		}
+	}
+}
+
+func TestPointsWithinAndBeforeAChange(t *testing.T) {
+	h := newHistory()
+	h.hold(h.file("old"), time.Hour)
+	clean := len(h.nodes) - 1
+	h.hold(h.file("half"), 10*time.Millisecond)
+	half := len(h.nodes) - 5
+	h.hold(h.file("new"), RestTime)
+	h.hold(h.file("newer"), time.Hour)
+	for point, n := range h.nodes {
+		if got := must(h.search().BeingWritten(point)); got && n.content != "half" || point == half && !got {
+			t.Errorf("%q at point %d: being written: %t", n.content, point, got)
+		}
+	}
+	s := h.search()
+	if s.Last = half; h.nodes[must(s.Rested())].content != "old" {
+		t.Error("the point before the change was not found")
+	}
+	if got := h.describe(h.search().Previous(clean)); got != "old newer" {
+		t.Errorf("with suspected points, previous: %q", got)
+	}
+}
+
+func TestDeletedTreeComesFromBeforeTheDeletions(t *testing.T) {
+	for _, c := range []struct {
+		rest, step time.Duration
+		busy       bool // a file in the tree is written until it is deleted
+	}{{time.Hour, time.Millisecond, false}, {time.Hour, 30 * time.Second, false}, {time.Millisecond, time.Second, false}, {time.Hour, 5 * time.Second, true}, {time.Second, time.Second, true}} {
+		h, entries := newHistory(), map[string]*memoryNode{}
+		hold := func(d time.Duration) {
+			if c.busy && entries["30"] != nil {
+				entries["30"] = h.file("log")
+			}
+			h.hold(&memoryNode{info: Info{Mode: Directory, Modified: h.now}, entries: maps.Clone(entries)}, d)
+		}
+		h.hold(nil, time.Hour)
+		entries["deleted long before"] = h.file("x")
+		hold(time.Hour)
+		delete(entries, "deleted long before")
+		hold(time.Hour)
+		for i := range 100 {
+			entries[fmt.Sprint(i)] = h.file("x")
+			hold(time.Millisecond)
+		}
+		hold(c.rest)
+		want := len(h.nodes) - 1
+		for i := range 100 {
+			delete(entries, fmt.Sprint(i))
+			hold(c.step)
+		}
+		h.hold(nil, time.Hour)
+		for _, find := range []func() ([]Version, error){h.search().Newest, h.search().All} {
+			versions := must(find())
+			if v := versions[len(versions)-2]; v.Point != want || v.Deletion.Entries != 100 || v.Deletion.Incomplete {
+				t.Errorf("%+v: %+v, want point %d", c, v.Deletion, want)
 			}
 		}
-		if got != life[1] {
-			t.Errorf("a file in the points %v was last found in %d", life, got)
-		}
-	}
-}
-
-func TestPreviousPassesOverTheTruncatedFile(t *testing.T) {
-	for sizes, want := range map[[4]int64]int{{3, 5, 0, 7}: 499, {7, 7, 0, 7}: -1, {3, 3, 3, 7}: 700} {
-		got := -1
-		if found := must(Previous([]int{0, 999}, func(time.Time) int { return 700 }, func(point int) (*Info, error) { return &Info{Mode: Regular, Size: sizes[point/250]}, nil })); len(found) == 2 {
-			got = found[0].Last
-		}
-		if got != want {
-			t.Errorf("sizes %v: the previous version ends at point %d, want %d", sizes, got, want)
-		}
-	}
-}
-
-// endless is a directory with the subdirectories "a" and "B", each of which is endless too.
-type endless struct {
-	Node
-	name string
-}
-
-func (d endless) Info() Info { return Info{Name: d.name, Mode: Directory} }
-
-func (endless) List(string, int) ([]Node, bool, error) {
-	return []Node{endless{name: "B"}, endless{name: "a"}}, false, nil
-}
-
-func TestFindIsBounded(t *testing.T) {
-	never := func() bool { return false }
-	found, complete, err := Find(endless{}, "b", 3, 1000, never)
-	if len(found) != 3 || found[0].Name != "B" || found[2].Name != "a/B" || complete || err != nil {
-		t.Errorf("found %v, complete: %t, %v", found, complete, err)
-	}
-	if found, complete, err := Find(endless{}, "c", 3, 1000, never); found != nil || complete || err != nil {
-		t.Errorf("found %v, complete: %t, %v", found, complete, err)
 	}
 }
