@@ -11,11 +11,10 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/restore/filerestore"
-	"github.com/redoubt-dr/redoubt/internal/restore/filetree"
 )
 
 func filesRestoreCommand(a *app) *cobra.Command {
-	g := &fileCopy{app: a}
+	g := &fileCopy{app: a, recursive: true, command: "redoubt files restore"}
 	var at string
 	c := &cobra.Command{
 		Use: "restore GROUP PATH", Short: "put a file or a directory back onto the protected host", Args: args("GROUP", "PATH"),
@@ -23,8 +22,12 @@ func filesRestoreCommand(a *app) *cobra.Command {
 ACLs and extended attributes are kept. If you run the command elsewhere, the host puts the copy into a new
 directory on the same volume, which only root can enter.
 
-It first waits up to 15 seconds for the host's latest writes. If the file was overwritten, it names the previous version.`,
-		Example: "  redoubt files restore shop /srv/shop/orders/march.csv\n  redoubt files restore shop /srv/shop/orders --at yesterday --force",
+It first waits up to 15 seconds for the host's latest writes. If the file was overwritten, it names the previous version.
+An SQLite database comes with its -wal or -journal file.
+
+--force replaces the files, and restores the owners and modes of directories. It changes nothing if a process is
+using one of the files. Files that the recovery point lacks are named, and removed only with --delete.`,
+		Example: "  redoubt files restore shop /srv/shop/orders/march.csv\n  redoubt files restore shop /srv/shop/orders --at yesterday --force --delete --dry-run",
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			host, err := a.localHost(c.Context(), args[0])
 			switch g.group, g.path = args[0], host.VolumePath(args[1]); {
@@ -34,10 +37,14 @@ It first waits up to 15 seconds for the host's latest writes. If the file was ov
 				return usage(c, "run redoubt files ls "+g.group+" to list the volumes", "the path must name a file, a directory or a volume")
 			case g.force && filePoint(c, at) == "":
 				return usage(c, "run redoubt files versions to choose a version", "--force needs --at or --branch, because the newest recovery point has the files that it would replace")
+			case g.to == "-":
+				return usage(c, "use redoubt files cat", "a restore cannot write to standard output")
+			case g.delete && (!g.force || g.to != ""):
+				return usage(c, "add --dry-run to see what it would remove", "--delete needs --force, and cannot be used with --to")
 			case host != nil:
 				return g.restoreHere(c.Context(), host, filePoint(c, at))
-			case g.to != "" || g.force || g.trust:
-				return usage(c, "to copy files to this computer, use redoubt files get", "--to, --force and --trust work only on the host that protects %s", g.group)
+			case g.to != "" || g.force || g.trust || g.dryRun:
+				return usage(c, "to copy files to this computer, use redoubt files get", "--to, --force, --trust and --dry-run work only on the host that protects %s", g.group)
 			}
 			return g.orderRestore(c.Context(), filePoint(c, at))
 		}),
@@ -45,7 +52,10 @@ It first waits up to 15 seconds for the host's latest writes. If the file was ov
 	f := c.Flags()
 	timeFlag(f, &at, groupPoint, "at", `recovery point to use, such as -1h, "yesterday 14:00" or bookmark:NAME (default: the newest that has PATH)`)
 	f.StringVar(&g.to, "to", "", "restore to this path instead, for example if a VM uses the disk")
-	f.BoolVar(&g.force, "force", false, "replace files that exist")
+	f.BoolVar(&g.force, "force", false, "replace files that exist, and restore the owners and modes of directories")
+	f.BoolVar(&g.delete, "delete", false, "with --force, remove the files that the recovery point lacks, after all others are restored")
+	f.BoolVar(&g.dryRun, "dry-run", false, "only list the changes; the exit code is 4 if the restore would be refused")
+	g.allowOpenFlag(c)
 	f.BoolVar(&g.trust, "trust", false, "also restore devices, setuid and setgid files, and capabilities")
 	return c
 }
@@ -86,6 +96,8 @@ func (a *app) volumePath(ctx context.Context, group, typed string) string {
 
 func (g *fileCopy) restoreHere(ctx context.Context, host *filerestore.Host, at string) (err error) {
 	var place *filerestore.Place
+	typed := at
+	g.host = host
 	if g.to == "" {
 		if place, err = host.Locate(g.path); err != nil {
 			return err
@@ -109,22 +121,17 @@ func (g *fileCopy) restoreHere(ctx context.Context, host *filerestore.Host, at s
 		}
 		g.warn(warnings)
 	}
-	if err := g.find(ctx, at); err != nil {
+	if err := g.find(ctx, at, typed); err != nil {
 		return err
 	}
-	var x *filetree.Extractor
-	if o := (filetree.Options{Replace: g.force, Trust: g.trust, InPlace: place != nil}); place == nil {
-		x, err = filetree.NewExtractor(g.to, o)
-	} else {
-		g.warn(place.OpenedParents(ctx, g.client, g.group, g.found.Point))
-		name, below := place.Name(g.found.Time.AsTime(), g.force)
-		g.to, g.path, g.only = path.Join(place.Dir.Name(), name, below), strings.TrimSuffix(g.path, "/"+below), below
-		x, err = filetree.NewExtractorIn(place.Dir, name, o)
+	if place == nil {
+		return g.copyToPath(ctx)
 	}
-	if err != nil {
-		return err
-	}
-	return g.extract(ctx, x)
+	g.warn(place.OpenedParents(ctx, g.client, g.group, g.found.Point))
+	name, below := place.Name(g.found.Time.AsTime(), g.force)
+	g.to, g.path, g.only = path.Join(place.Dir.Name(), name, below), strings.TrimSuffix(g.path, "/"+below), below
+	g.inspector.Only = below
+	return g.copyInto(ctx, place.Dir, name, true)
 }
 
 // orderRestore has no time limit, because the answer comes when all files are copied.

@@ -164,6 +164,7 @@ var tiers = []*group{
 				TestDamagedProductionReachesTheHost TestDemoOpensTheConsole TestDiskGrows TestDisksComeAndGo TestDoctor TestEncryptionIsDetectedAndUndone
 				TestEveryCallIsTriedAgainstALock TestExportSparesAServedImage TestExportSurvivesKill TestExportToFile
 				TestFailbackFromDamagedProduction TestFailbackIsProven TestFailbackToAHostThatDies TestFailoverDuringCatchUp TestFailoverRunbooks
+				TestRestoreSaysWhatItDoesAndLeaves
 				TestFilesComeBackToTheHost TestFilesOfAMountedFileSystem TestFioVerifies TestFirstCopyAndLimitAtRunTime TestFirstCopyAtATime
 				TestForeignWriteIsSavedBeforeReversing TestForgottenGroupIsProtectedAgain TestFourGiBOfZeros
 				TestFullDiskUnderTheJournal TestFullJournalBlocks TestFullNode TestGroupChangesGoUnnoticed

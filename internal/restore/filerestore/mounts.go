@@ -141,17 +141,22 @@ func (h *Host) VolumePath(typed string) string {
 		return plain
 	}
 	local = resolveParents(local)
-	var inner mount
-	for _, m := range h.mounts {
-		if _, ok := under(m.Point, local); ok && len(m.Point) >= len(inner.Point) {
-			inner = m
-		}
-	}
+	inner := h.mountOf(local)
 	if inner.top == "" || inner.Point == "/" && h.startsWithDisk(plain) {
 		return plain
 	}
 	rest, _ := under(inner.Point, local)
 	return path.Join(inner.top, rest)
+}
+
+// mountOf returns the mount that has a path on this host.
+func (h *Host) mountOf(local string) (inner mount) {
+	for _, m := range h.mounts {
+		if _, ok := under(m.Point, local); ok && len(m.Point) >= len(inner.Point) {
+			inner = m
+		}
+	}
+	return inner
 }
 
 // MountPoints returns where the group's volumes are mounted. h may be nil.

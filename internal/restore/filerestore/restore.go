@@ -91,9 +91,11 @@ func (p *Place) openPrivateDir(name string) (*os.File, error) {
 	return dir, nil
 }
 
+// siteSilence bounds the wait for each message from a node during a restore that the site has ordered.
+const siteSilence = 10 * time.Minute
+
 // restoreForSite carries out an order of the site. c is a client of this host's daemon.
 func restoreForSite(ctx context.Context, c *admin.Client, r *adminv1.RestoreFilesRequest) (*adminv1.RestoreFilesResponse, error) {
-	const silence = 10 * time.Minute
 	h, err := FindHost(ctx, c, r.Group)
 	if h == nil || err != nil {
 		return nil, cmp.Or(err, fmt.Errorf("the host does not protect group %s: %w", r.Group, redoubt.ErrNotFound))
@@ -110,7 +112,7 @@ func restoreForSite(ctx context.Context, c *admin.Client, r *adminv1.RestoreFile
 	point, warnings := r.Point, AwaitBacklog(ctx, c, r.Group, r.Point)
 	if point == "" {
 		var more []string
-		if point, more, err = NewestPoint(ctx, c, r.Group, name, silence, func(string) {}); err != nil {
+		if point, more, err = NewestPoint(ctx, c, r.Group, name, siteSilence, func(string) {}); err != nil {
 			return nil, &redoubt.Error{Op: "choose a recovery point of", Object: r.Group, Err: err, Hint: strings.Join(append(warnings, redoubt.Hint(err)), "; ")}
 		}
 		warnings = slices.Concat(warnings, more, OfferPrevious(ctx, c, r.Group, name, p))
@@ -120,12 +122,8 @@ func restoreForSite(ctx context.Context, c *admin.Client, r *adminv1.RestoreFile
 		return nil, err
 	}
 	defer dir.Close()
-	x, err := filetree.NewExtractorIn(dir, path.Base(name), filetree.Options{})
+	out, err := copyForSite(ctx, Source{Client: c, Group: r.Group, Point: point, Path: name, Host: h, Command: "redoubt files restore", At: r.Point}, dir)
 	if err != nil {
-		return nil, err
-	}
-	err = c.CopyTree(ctx, &adminv1.ReadTreeRequest{Group: r.Group, Point: point, Path: []byte(name)}, silence, x)
-	if err = cmp.Or(err, x.Close(), x.Incomplete()); err != nil {
 		if errors.Is(err, unix.ENOSPC) { // Applications need the space more than an incomplete copy does.
 			_ = os.RemoveAll(path.Join(filetree.PathOf(dir), path.Base(name))) // If this fails, the hint below names the copy.
 		}
@@ -135,6 +133,46 @@ func restoreForSite(ctx context.Context, c *admin.Client, r *adminv1.RestoreFile
 		return nil, &redoubt.Error{Op: "restore files of", Object: r.Group, Err: err,
 			Hint: fmt.Sprintf("the incomplete copy is in %q on the host; `redoubt files restore` on the host names the files that fail", dir.Name())}
 	}
-	return &adminv1.RestoreFilesResponse{Restored: []byte(path.Join(dir.Name(), path.Base(name))), Original: []byte(p.Original), Point: x.Header.Point,
-		Time: x.Header.Time, Entries: x.Restored, Size: x.Size, Warnings: append(append(warnings, x.Header.Warnings...), x.Notes()...)}, nil
+	out.Original, out.Warnings = []byte(p.Original), append(warnings, out.Warnings...)
+	return out, nil
+}
+
+// copyForSite copies a path into dir, with the files that belong to it.
+func copyForSite(ctx context.Context, s Source, dir *os.File) (*adminv1.RestoreFilesResponse, error) {
+	listing, cancel := context.WithTimeout(ctx, siteSilence)
+	defer cancel()
+	listed, err := s.list(listing, s.Path)
+	if err != nil {
+		return nil, err
+	}
+	s.Point = listed.Point // The order may name it by a relative time.
+	out := &adminv1.RestoreFilesResponse{Restored: []byte(path.Join(dir.Name(), path.Base(s.Path))), Point: listed.Point, Time: listed.Time, Warnings: listed.Warnings}
+	extract := func(i *Inspector) error {
+		x, err := filetree.NewExtractorIn(dir, path.Base(i.Path), filetree.Options{})
+		if err != nil {
+			return err
+		}
+		i.TreeSink = x
+		err = s.Client.CopyTree(ctx, &adminv1.ReadTreeRequest{Group: s.Group, Point: i.Point, Path: []byte(i.Path)}, siteSilence, i)
+		if err = cmp.Or(err, x.Close(), x.Incomplete()); err != nil {
+			return err
+		}
+		out.Entries, out.Size, out.Warnings = out.Entries+x.Restored, out.Size+x.Size, append(out.Warnings, x.Notes()...)
+		return nil
+	}
+	i := &Inspector{Source: s, Listed: listed}
+	if err := extract(i); err != nil {
+		return nil, err
+	}
+	out.Warnings = append(out.Warnings, i.Warnings(ctx)...)
+	suffixes, err := i.Companions(ctx, i.top.GetSize())
+	for _, suffix := range suffixes {
+		companion := &Inspector{Source: i.Source}
+		companion.Path += suffix
+		if err := extract(companion); err != nil {
+			return nil, err
+		}
+		out.Warnings = append(out.Warnings, CompanionWarning(string(out.Restored), suffix))
+	}
+	return out, err
 }

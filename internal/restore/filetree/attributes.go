@@ -23,7 +23,7 @@ var (
 	errNoModes  = errors.New("the file system ignores permissions, so more people could access the copy than the original")
 )
 
-// setAttributes gives f, which is new in the current directory, the owner, permissions, extended
+// setAttributes gives f, which is in the current directory, the owner, permissions, extended
 // attributes and time of e. No step gives anyone more access than e does.
 func (x *Extractor) setAttributes(f *os.File, e *adminv1.TreeEntry) error {
 	name := PathOf(f)
@@ -51,11 +51,11 @@ func (x *Extractor) allows(attribute string) bool {
 	return x.o.Trust || strings.HasPrefix(attribute, "user.") || label && x.o.InPlace
 }
 
-// losesPrivileges reports whether e is a file that would be restored without its setuid bit, setgid bit or capabilities.
-func (x *Extractor) losesPrivileges(e *adminv1.TreeEntry) bool {
+// LosesPrivileges reports whether e is a file that would be restored without its setuid bit, setgid bit or capabilities.
+func (o Options) LosesPrivileges(e *adminv1.TreeEntry) bool {
 	privileged := e.GetMode()&(unix.S_ISUID|unix.S_ISGID) != 0 ||
 		slices.ContainsFunc(e.GetAttributes(), func(a *adminv1.TreeAttribute) bool { return string(a.GetName()) == "security.capability" })
-	return privileged && !x.o.Trust && e.GetMode()&unix.S_IFMT == unix.S_IFREG
+	return privileged && !o.Trust && e.GetMode()&unix.S_IFMT == unix.S_IFREG
 }
 
 func (x *Extractor) setExtended(name string, e *adminv1.TreeEntry, a *adminv1.TreeAttribute) {

@@ -20,7 +20,7 @@ import (
 
 // Options says how files are extracted.
 type Options struct {
-	Replace bool // replace existing files, but never a directory
+	Replace bool // replace existing files, and restore the owners and modes of existing directories
 	Trust   bool // restore devices, the setuid and setgid bits of files, and privileged extended attributes
 	// InPlace means that the files return to the volume that they came from. They keep their SELinux
 	// labels, and other mounts and privileged programs are left alone.
@@ -39,7 +39,7 @@ type Counts struct {
 
 // Extractor is an admin.TreeSink that writes files to a local path. Each operation is confined to one
 // directory by an os.Root. Files get their names when they are complete, and new directories stay
-// private until then. Directories that exist already keep their owner and mode.
+// private until then. Directories that exist already keep their owner and mode, unless Replace is set.
 type Extractor struct {
 	Counts
 	Header *adminv1.TreeHeader
@@ -57,31 +57,30 @@ type Extractor struct {
 	temp    string
 }
 
-// directory has no root if it was skipped, and no entry if it existed before.
+// directory has no root if it was skipped, and no entry if it keeps its owner and mode.
 type directory struct {
 	path  string
 	root  *os.Root
 	self  *os.File // for the system calls that os.Root lacks
 	entry *adminv1.TreeEntry
+	// existed means that the directory is not new, so the restore continues if its attributes cannot be set.
+	existed bool
 	// private says why only their owners may access the files that are restored here. It is usually empty.
 	private string
 }
 
-// NewExtractor returns an extractor that gives the top of the tree the name to. It must be closed.
-func NewExtractor(to string, o Options) (*Extractor, error) {
-	to, err := filepath.Abs(to)
-	if err != nil {
-		return nil, err
+// OpenParent opens the directory of a destination, and returns the name in it.
+func OpenParent(to string) (dir *os.File, name string, err error) {
+	if to, err = filepath.Abs(to); err != nil {
+		return nil, "", err
 	}
-	dir, err := os.OpenFile(filepath.Dir(to), os.O_RDONLY|unix.O_DIRECTORY, 0)
-	if err != nil {
-		return nil, &redoubt.Error{Op: "restore to", Object: to, Err: err, Hint: "the files are created where this command runs; the parent directory must exist"}
+	if dir, err = os.OpenFile(filepath.Dir(to), unix.O_PATH|unix.O_DIRECTORY, 0); err != nil {
+		return nil, "", &redoubt.Error{Op: "restore to", Object: to, Err: err, Hint: "the files are created where this command runs; the parent directory must exist"}
 	}
-	defer dir.Close()
-	return NewExtractorIn(dir, path.Clean("./"+filepath.Base(to)), o)
+	return dir, path.Clean("./" + filepath.Base(to)), nil
 }
 
-// NewExtractorIn is NewExtractor for a name in an open directory.
+// NewExtractorIn returns an extractor that gives the top of the tree a name in dir. It must be closed.
 func NewExtractorIn(dir *os.File, name string, o Options) (*Extractor, error) {
 	x := &Extractor{o: o, to: filepath.Join(dir.Name(), name), top: name, linked: map[string]bool{}, temp: "redoubt-" + rand.Text() + ".partial"}
 	root, err := os.OpenRoot(PathOf(dir))
@@ -187,7 +186,7 @@ func (x *Extractor) Entry(e *adminv1.TreeEntry) error {
 	case exists && (old.IsDir() || !x.o.Replace):
 		x.note(&x.Existing, e.GetPath(), "already exists, and was kept")
 		return x.skip(e)
-	case exists && x.o.InPlace && x.losesPrivileges(e):
+	case exists && x.o.InPlace && x.o.LosesPrivileges(e):
 		x.note(&x.Existing, e.GetPath(), "is a privileged program, and was kept; to replace it, add --trust")
 		return nil
 	case !isDir:
@@ -235,10 +234,45 @@ func (x *Extractor) enter(e, attributes *adminv1.TreeEntry) error {
 	if content, _ := d.self.Readdirnames(1); attributes != nil && len(content) > 0 { // a new directory is empty
 		return errReplaced
 	}
+	if d.existed = attributes == nil; d.existed && x.resets(parent, e) && x.takeBack(d.self, e) {
+		attributes = e
+	}
 	if d.entry = attributes; attributes == nil && (parent.private != "" || AdmitsMore(d.self, e)) {
 		d.private = cmp.Or(parent.private, "its directory exists, and is open to more people than the original was")
 	}
 	return nil
+}
+
+// resets reports whether an existing directory in parent gets the attributes of e. A directory that the
+// user has named as the destination, such as /tmp, does not. Nor does one that would have to become private.
+func (x *Extractor) resets(parent directory, e *adminv1.TreeEntry) bool {
+	named := string(e.GetPath()) == "." && !x.o.InPlace
+	return x.o.Replace && !named && parent.private == "" && !isMountPoint(parent.self, x.name(e))
+}
+
+// takeBack gives an existing directory the owner of e, and shuts out those whom e does not admit,
+// before files are restored into it. The exact permissions follow in leave.
+func (x *Extractor) takeBack(dir *os.File, e *adminv1.TreeEntry) bool {
+	open := AdmitsMore(dir, e)
+	err := dir.Chown(int(e.GetUid()), int(e.GetGid()))
+	if errors.Is(err, unix.EPERM) && os.Geteuid() != 0 {
+		x.Unowned++
+		return false
+	}
+	if err == nil && open {
+		err = x.setPermissions(PathOf(dir), &adminv1.TreeEntry{Path: e.GetPath(), Mode: unix.S_IFDIR | modeWithoutACL(e) | 0o700, Uid: e.GetUid(), Gid: e.GetGid()})
+	}
+	if err != nil {
+		x.notReset(e, err)
+	}
+	return err == nil
+}
+
+func (x *Extractor) notReset(e *adminv1.TreeEntry, err error) {
+	if errno, ok := errors.AsType[unix.Errno](err); ok {
+		err = errno
+	}
+	x.note(&x.Reduced, e.GetPath(), "did not get its owner and mode back: "+err.Error())
 }
 
 // create makes anything but a directory.
@@ -359,15 +393,18 @@ func (x *Extractor) finishUpTo(dir string) error {
 	return err
 }
 
-// leave closes the current directory, and sets its attributes if it is new.
+// leave closes the current directory, and sets its attributes unless it keeps them.
 func (x *Extractor) leave() (err error) {
 	d := x.current()
 	x.dirs = x.dirs[:len(x.dirs)-1]
 	if d.entry != nil {
 		x.Restored++
-		err = x.failed(d.entry, x.setAttributes(d.self, d.entry))
+		if err = x.setAttributes(d.self, d.entry); err != nil && d.existed {
+			x.notReset(d.entry, err)
+			err = nil
+		}
 	}
-	return errors.Join(err, d.close())
+	return errors.Join(x.failed(d.entry, err), d.close())
 }
 
 // End completes the tree and makes it durable.
@@ -386,7 +423,7 @@ func (d directory) close() error {
 }
 
 // Close removes the file that was being written, if the tree is incomplete. The unfinished directories
-// get their owners and modes, because a second attempt would keep those that it finds.
+// get their owners and modes, because a second attempt may keep those that it finds.
 func (x *Extractor) Close() (err error) {
 	if x.file != nil {
 		err = x.file.Close()

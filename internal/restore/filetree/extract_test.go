@@ -23,10 +23,19 @@ func entry(path string, mode uint32) *adminv1.TreeEntry {
 	return &adminv1.TreeEntry{Path: []byte(path), Mode: mode, Size: 3, Uid: uint32(os.Geteuid()), Gid: uint32(os.Getegid())}
 }
 
+func newExtractor(to string, o Options) (*Extractor, error) {
+	dir, name, err := OpenParent(to)
+	if err != nil {
+		return nil, err
+	}
+	defer dir.Close()
+	return NewExtractorIn(dir, name, o)
+}
+
 // extract sends entries to an extractor, and finishes the tree unless it is interrupted.
 func extract(t *testing.T, to string, replace, interrupted bool, entries ...*adminv1.TreeEntry) Counts {
 	t.Helper()
-	x, err := NewExtractor(to, Options{Replace: replace})
+	x, err := newExtractor(to, Options{Replace: replace})
 	must(t, err)
 	for _, e := range entries {
 		must(t, x.Entry(e), x.Data(0, []byte("new")))
@@ -86,7 +95,7 @@ func TestRestoreInPlaceSparesMountsAndPrivilegedPrograms(t *testing.T) {
 	for name := range want {
 		must(t, os.WriteFile(to+name, []byte("live"), 0o644))
 	}
-	x, err := NewExtractor(to, Options{Replace: true, InPlace: true})
+	x, err := newExtractor(to, Options{Replace: true, InPlace: true})
 	must(t, err)
 	must(t, x.Entry(entry(".", unix.S_IFDIR|0o755)), x.Entry(entry("db", unix.S_IFDIR|0o755)), x.Entry(entry("db/table", unix.S_IFREG|0o644)),
 		x.Entry(entry("plain", unix.S_IFREG|0o644)), x.Entry(entry("sudo", unix.S_IFREG|0o4755)), x.End(), x.Close())
@@ -97,5 +106,25 @@ func TestRestoreInPlaceSparesMountsAndPrivilegedPrograms(t *testing.T) {
 	}
 	if x.Incomplete() == nil {
 		t.Error("the restore counts as complete")
+	}
+}
+
+func TestReplaceRestoresTheModesOfDirectories(t *testing.T) {
+	for _, inPlace := range []bool{false, true} {
+		to := t.TempDir()
+		must(t, os.Mkdir(to+"/dir", 0o700), os.Chmod(to+"/dir", 0o777), os.Chmod(to, 0o777))
+		check := func(name string, want fs.FileMode) {
+			t.Helper()
+			if info, err := os.Stat(to + name); err != nil || info.Mode().Perm() != want {
+				t.Errorf("in place %v: %q is %v (%v), want the mode %v", inPlace, name, info, err, want)
+			}
+		}
+		x, err := newExtractor(to, Options{Replace: true, InPlace: inPlace})
+		must(t, err)
+		must(t, x.Entry(entry(".", unix.S_IFDIR|0o755)), x.Entry(entry("dir", unix.S_IFDIR|0o750)), x.Entry(entry("dir/file", unix.S_IFREG|0o644)))
+		check("/dir", 0o750) // before the file appears in it
+		must(t, x.End(), x.Close())
+		check("/dir/file", 0o644)
+		check("", map[bool]fs.FileMode{false: 0o777, true: 0o755}[inPlace])
 	}
 }
