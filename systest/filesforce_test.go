@@ -20,6 +20,7 @@ func TestRestoreSaysWhatItDoesAndLeaves(t *testing.T) {
 		printf 'a\033[2Jb\r\n' >fs/holes; echo middle | dd of=fs/holes bs=1k seek=200; truncate -s 400k fs/holes; printf 'a\033[2Jb\n' >fs/escape
 		sqlite3 fs/db/plain 'create table n(t); insert into n values(1)'; withLog fs/db/app 'create table n(t); insert into n values(1),(2)'
 		sync -f fs; host bookmark g good; await "host files ls g /a/db $good"`)
+	b.linked(groupName)
 	shown := terminal{bed: b.bed, node: b.site.Targets[0], columns: 200}.run("", "sh", "-c", "redoubt files cat g /a/escape --at bookmark:good")
 	if !strings.Contains(shown, `a\x1b[2Jb`) {
 		t.Errorf("on a terminal: %q", shown)
