@@ -9,7 +9,7 @@ declare -A package=(
 	[nbdkit]=nbdkit [qemu-nbd]=qemu-utils [qemu-img]=qemu-utils [qemu-storage-daemon]=qemu-system-common
 	[mke2fs]=e2fsprogs [e2fsck]=e2fsprogs [debugfs]=e2fsprogs [losetup]=mount [mount]=mount
 	[mkfs.xfs]=xfsprogs [xfs_repair]=xfsprogs [mkfs.btrfs]=btrfs-progs [btrfs]=btrfs-progs [sfdisk]=fdisk
-	[pg_ctlcluster]=postgresql [sqlite3]=sqlite3 [ip]=iproute2 [rclone]=rclone
+	[pg_ctlcluster]=postgresql [sqlite3]=sqlite3 [ip]=iproute2 [rclone]=rclone [patch]=patch
 	[knotd]=knot [nsupdate]=bind9-dnsutils [dig]=bind9-dnsutils [fence_redfish]=fence-agents
 	[iptables]=iptables [fusermount3]=fuse3 [systemd-socket-activate]=systemd [promtool]=prometheus
 	[/usr/share/bash-completion/bash_completion]=bash-completion [fish]=fish [/usr/share/zoneinfo/UTC]=tzdata

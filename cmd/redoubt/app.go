@@ -32,6 +32,7 @@ type app struct {
 	asked                    bool                                                     // a node was asked: it may go on with that
 	command                  string                                                   // the command that runs, such as "redoubt failback"
 	waitInterval             time.Duration                                            // replaces the constant of this name, unless it is 0
+	differs                  bool                                                     // "files diff" has found a difference
 	lateNotes                []string                                                 // see echo
 }
 

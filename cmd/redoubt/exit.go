@@ -26,6 +26,10 @@ const (
 	exitDenied      = 6 // certificate or permission
 	exitDamage      = 7 // stored data does not match its checksum
 	exitInterrupted = 130
+
+	// "files diff" follows diff(1), so none of its errors may exit with 1.
+	exitDifferent = 1
+	exitTrouble   = 2
 )
 
 func exitCode(err error) int {
@@ -50,7 +54,9 @@ func exitCode(err error) int {
 
 // finish reports err and returns the exit code.
 func (a *app) finish(ctx context.Context, err error) int {
-	if err == nil {
+	if err == nil && a.differs {
+		return exitDifferent
+	} else if err == nil {
 		return exitOK
 	}
 	if state, ok := errors.AsType[pluginState](err); ok {
@@ -75,6 +81,8 @@ func (a *app) finish(ctx context.Context, err error) int {
 		code = exitUsage
 		err = usageError(err.Error())
 		hint = "run redoubt COMMAND --help to see the flags and arguments"
+	case a.command == "redoubt files diff" && code == exitDifferent:
+		code = exitTrouble
 	}
 	if a.json {
 		doc := struct {

@@ -81,6 +81,7 @@ var tiers = []*group{
 				TestLogHasRoomOnAFullDisk TestUnwrittenSnapshotsLeaveNothing`,
 			"cmd/redoubtd":            `TestAllowQEMUKeepsTheAdministratorsRules TestEaseScheduler TestUninstall`,
 			"demo":                    `TestModelFollowsAKernelFileSystem`,
+			"internal/daemon/service": `TestDiffReadsOnlyChangedFiles`,
 			"internal/daemon/metrics": `TestPromtoolAcceptsTheRules TestPromtoolFindsDataForTheDashboard`,
 			"internal/restore/guestfs": `FuzzDamage TestFilesAreThoseThatWentIn TestFullAndUnwrittenExtents TestPartitions
 				TestTheJournalIsReplayedAsByE2fsck`,
@@ -89,6 +90,7 @@ var tiers = []*group{
 			"internal/disk/nbdclient":    `TestQemuBlockStatus TestQemuHangs TestQemuReadsAndWrites`,
 			"internal/install/push":      `TestACopyThatIsCutShortIsNotInstalled TestArgumentsAndInputArriveAsTheyAre`,
 			"journal":                    `TestIndexClosesWithoutRoom TestLieAndCutRecovery TestReservedOnBtrfs`,
+			"internal/restore/filediff":  `TestPatchAndGNUDiffAgree`,
 			"internal/restore/imagefile": `TestImageFile`,
 			"internal/restore/filetree":  `TestNobodyGainsAccess TestRestoreInPlaceSparesMountsAndPrivilegedPrograms`,
 			"internal/server/reboot":     `TestAWritableFileSystemGivesNoEvidence TestEvidenceOfABusyXFS TestEvidenceOfRealFileSystems TestFileIsWrittenBeneathItsFileSystem`,
@@ -165,7 +167,7 @@ var tiers = []*group{
 				TestEveryCallIsTriedAgainstALock TestExportSparesAServedImage TestExportSurvivesKill TestExportToFile
 				TestFailbackFromDamagedProduction TestFailbackIsProven TestFailbackToAHostThatDies TestFailoverDuringCatchUp TestFailoverRunbooks
 				TestRestoreSaysWhatItDoesAndLeaves
-				TestFilesComeBackToTheHost TestFilesOfAMountedFileSystem TestFioVerifies TestFirstCopyAndLimitAtRunTime TestFirstCopyAtATime
+				TestFilesComeBackToTheHost TestFilesDiff TestFilesOfAMountedFileSystem TestFioVerifies TestFirstCopyAndLimitAtRunTime TestFirstCopyAtATime
 				TestForeignWriteIsSavedBeforeReversing TestForgottenGroupIsProtectedAgain TestFourGiBOfZeros
 				TestFullDiskUnderTheJournal TestFullJournalBlocks TestFullNode TestGroupChangesGoUnnoticed
 				TestGroupCommandsAreKilled TestHealthOfARefusedHost TestHealthOfChecksAtBothSites TestHealthWithoutAMajority

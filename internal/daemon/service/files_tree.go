@@ -22,36 +22,38 @@ func (s *files) ReadTree(ctx context.Context, r *adminv1.ReadTreeRequest, out *c
 	if s.atHost() {
 		return streamFromSite(ctx, s, client.ReadTree, r, out)
 	}
-	return s.browse(ctx, r, func(p *openPoint) error {
-		t := &treeSender{point: p, out: out, request: r}
-		p.starting = t.progress
-		top, err := p.lookup(p.sharedAppliance)
-		if err != nil {
-			return err
-		}
-		header := &adminv1.TreeHeader{Point: p.name(), Time: stamp(p.time), Warnings: p.warnings, HasAttributes: true, Comparable: true}
-		if err := t.send(&adminv1.ReadTreeResponse{Part: &adminv1.ReadTreeResponse_Header{Header: header}}); err != nil {
-			return err
-		}
-		top = guestfs.Select(guestfs.Only(top, path.Clean("/" + string(r.GetOnly()))[1:]), r.GetPaths())
-		if err := guestfs.Walk(top, t); err != nil {
-			return err
-		}
-		return t.send(&adminv1.ReadTreeResponse{Part: &adminv1.ReadTreeResponse_End{End: &t.total}})
-	})
+	return s.browse(ctx, r, func(p *openPoint) error { return p.sendTree(r, out.Send) })
+}
+
+func (p *openPoint) sendTree(r *adminv1.ReadTreeRequest, out func(*adminv1.ReadTreeResponse) error) error {
+	t := &treeSender{point: p, out: out, request: r}
+	p.starting = t.progress
+	top, err := p.lookup(p.sharedAppliance)
+	if err != nil {
+		return err
+	}
+	header := &adminv1.TreeHeader{Point: p.name(), Time: stamp(p.time), Warnings: p.warnings, HasAttributes: true, Comparable: true}
+	if err := t.send(&adminv1.ReadTreeResponse{Part: &adminv1.ReadTreeResponse_Header{Header: header}}); err != nil {
+		return err
+	}
+	top = guestfs.Select(guestfs.Only(top, path.Clean("/" + string(r.GetOnly()))[1:]), r.GetPaths())
+	if err := guestfs.Walk(top, t); err != nil {
+		return err
+	}
+	return t.send(&adminv1.ReadTreeResponse{Part: &adminv1.ReadTreeResponse_End{End: &t.total}})
 }
 
 // treeSender is the guestfs.Visitor of ReadTree.
 type treeSender struct {
 	point    *openPoint
-	out      *connect.ServerStream[adminv1.ReadTreeResponse]
+	out      func(*adminv1.ReadTreeResponse) error
 	request  *adminv1.ReadTreeRequest
 	total    adminv1.TreeEnd
 	lastSent time.Time
 }
 
 func (t *treeSender) send(m *adminv1.ReadTreeResponse) error {
-	err := t.out.Send(m)
+	err := t.out(m)
 	t.lastSent = time.Now()
 	t.point.extendDeadline()
 	return err

@@ -17,6 +17,7 @@ type Item struct {
 	// Problem says why the path cannot be examined. Only the entry's path is then valid. If the listing
 	// of a directory fails, this item follows the directory's entry and those that could be listed.
 	Problem string
+	Live    bool   // the problem is in a live listing
 	Mount   bool   // the problem is that another file system is mounted there
 	Device  uint64 // st_dev, in a live listing
 }

@@ -39,6 +39,24 @@ func Live(dir *os.File, name string) Listing {
 	}
 }
 
+// OpenLive opens a regular file by the rules of Live. If it can, it keeps the access time, because
+// changing that is a write to the protected disk.
+func OpenLive(dir *os.File, name string) (*os.File, error) {
+	found, err := openBelow(dir, name, unix.O_PATH)
+	if err != nil {
+		return nil, err
+	}
+	defer found.Close()
+	if info, err := found.Stat(); err != nil || !info.Mode().IsRegular() {
+		return nil, cmp.Or(err, errors.New("it is no longer a regular file"))
+	}
+	f, err := os.OpenFile(PathOf(found), os.O_RDONLY|unix.O_NOATIME, 0)
+	if errors.Is(err, unix.EPERM) {
+		return os.Open(PathOf(found))
+	}
+	return f, err
+}
+
 // openBelow opens a relative path without following symbolic links or entering another mount.
 func openBelow(dir *os.File, name string, flags int) (*os.File, error) {
 	first, rest, deeper := strings.Cut(name, "/")
@@ -70,7 +88,7 @@ func liveProblem(name string, err error) *Item {
 		err = errno // without a path in /proc
 	}
 	i := problemItem(name, err.Error())
-	i.Mount = errors.Is(err, errMountPoint)
+	i.Live, i.Mount = true, errors.Is(err, errMountPoint)
 	return i
 }
 

@@ -17,7 +17,7 @@ var commandsOfSteps = []string{"protect", "disk add", "disk grow", "node add", "
 var readOnlyCommands = []string{
 	"status", "report", "points", "version", "help", "debug man", "doctor", "config check", "config show", "disk list", "group list", "group show",
 	"host list", "job list", "job show", "node list", "branch list", "link list", "relay list", "token list",
-	"export", "export list", "export decrypt", "files restore", "files cat", "files get", "files ls", "files find", "files versions", "failover receipt", "retention plan", "retention show",
+	"export", "export list", "export decrypt", "files restore", "files cat", "files get", "files ls", "files diff", "files find", "files versions", "failover receipt", "retention plan", "retention show",
 	"suspicion list",
 	"events", "events export", "events verify",
 	"check list", "check receipt", "check verify-receipt", "seed verify",
