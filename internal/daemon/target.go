@@ -184,6 +184,9 @@ func openChecker(n *node, t *targetRole) (*check.Checker, error) {
 		Node: t.node, Store: t.store, Exports: t.exports, Credentials: n.cred, Name: n.cfg.Name, Dir: filepath.Join(n.cfg.DataDir, "checks"),
 		Scripts: hook.Dir(c.Scripts), Shipped: shippedChecks(), Time: time.Duration(c.Time), Boot: t.dispatcher.Boot, Logger: n.log,
 	}
+	if dir := filepath.Join(filepath.Dir(filepath.Clean(n.cfg.Identity)), "checks"); dir != o.Dir { // The checker empties o.Dir.
+		o.Default = hook.Dir(dir)
+	}
 	for _, s := range c.Schedule {
 		at, err := timeline.ParsePoint(s.At)
 		if err != nil {

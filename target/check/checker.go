@@ -36,6 +36,7 @@ type Options struct {
 	Dir         string        // scratch folders live here
 	Scripts     hook.Dir      // the administrator's; may be empty
 	Shipped     hook.Dir      // installed with Redoubt, and used for names that Scripts lacks; may be empty
+	Default     hook.Dir      // used if Scripts is empty, for names that Shipped lacks; may be empty, and need not exist
 	Time        time.Duration // limit of a script
 	Schedule    []Scheduled
 	// Boot starts the machine of a test failover and waits for the proof. An error is the
@@ -141,6 +142,9 @@ func (c *Checker) Has(script string) bool {
 	_, _, err := c.script(script)
 	return err == nil
 }
+
+// TimeLimit returns how long a check of one point may take.
+func (c *Checker) TimeLimit() time.Duration { return c.o.Time }
 
 // Request says what is checked.
 type Request struct {

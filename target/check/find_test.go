@@ -28,6 +28,13 @@ func TestShippedScriptsNeedNoConfiguration(t *testing.T) {
 			t.Errorf("with the folder %q: %v, %v; want the script in %s", configured, s, err, want)
 		}
 	}
+	c := &Checker{o: Options{Shipped: shipped, Default: other}}
+	if s, err := c.findScript("other"); err != nil || filepath.Dir(s.Path) != string(other) {
+		t.Errorf("with a default folder: %v, %v", s, err)
+	}
+	if _, err := c.findScript("mine"); !errors.Is(err, redoubt.ErrState) || !strings.Contains(redoubt.Hint(err), string(other)+"/mine") {
+		t.Errorf("a script that the default folder lacks: %v", err)
+	}
 	_, err := (&Checker{o: Options{Name: "t1", Shipped: shipped}}).findScript("mine")
 	if !errors.Is(err, redoubt.ErrState) || !strings.Contains(err.Error(), "t1 has no directory of check scripts") {
 		t.Errorf("without a folder: %v", err)

@@ -37,14 +37,24 @@ type run struct {
 
 // findScript prefers the administrator's script to one that was installed with Redoubt.
 func (c *Checker) findScript(name string) (s hook.Script, err error) {
+	dirs := []hook.Dir{c.o.Shipped}
 	if c.o.Scripts == "" {
-		err = &redoubt.Error{Op: "find check script", Object: name, Err: fmt.Errorf("node %s has no directory of check scripts: %w", c.o.Name, redoubt.ErrState),
+		dirs = append(dirs, c.o.Default)
+		missing := &redoubt.Error{Op: "find check script", Object: name, Err: fmt.Errorf("node %s has no directory of check scripts: %w", c.o.Name, redoubt.ErrState),
 			Hint: "put the script into a directory such as /etc/redoubt/checks, set target.checks.scripts to that directory in the node's configuration, and reload redoubtd"}
+		if c.o.Default != "" {
+			missing.Err = fmt.Errorf("node %s has no such script in %s: %w", c.o.Name, c.o.Default, redoubt.ErrState)
+			missing.Hint = fmt.Sprintf("run `install -D FILE %s` as root on that node", filepath.Join(string(c.o.Default), name))
+		}
+		err = missing
 	} else if s, err = c.o.Scripts.Find(name); !errors.Is(err, redoubt.ErrNotFound) {
 		return s, err
 	}
-	if c.o.Shipped != "" {
-		if s, err := c.o.Shipped.Find(name); !errors.Is(err, redoubt.ErrNotFound) {
+	for _, dir := range dirs {
+		if dir == "" {
+			continue
+		}
+		if s, err := dir.Find(name); !errors.Is(err, redoubt.ErrNotFound) {
 			return s, err
 		}
 	}

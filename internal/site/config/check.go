@@ -201,8 +201,6 @@ func (k *checker) target(c *Config) {
 func (k *checker) checks(c Checks) {
 	if c.Scripts != "" {
 		k.path("target.checks.scripts", c.Scripts)
-	} else if slices.ContainsFunc(c.Schedule, func(s Scheduled) bool { return s.Script != "boot" }) {
-		k.Add("target.checks.scripts", "is missing", "set it to the directory of the scripts that test recovery points, such as /etc/redoubt/checks")
 	}
 	k.duration("target.checks.time", c.Time, Duration(time.Second), Duration(24*time.Hour))
 	for i, s := range c.Schedule {

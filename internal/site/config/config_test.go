@@ -121,7 +121,6 @@ func TestFaults(t *testing.T) {
 		{"hooks held too short", edit("name: db", "name: db\n      hooks: {time: 2m}"), `source.groups[0].hooks.hold: 1m0s is out of range (use a value from 2m0s to 1h0m0s)`},
 		{"lease too short", edit("name: db", "name: db\n      lease: 5s"), `source.groups[0].lease: 5s is out of range`},
 		{"bookmarks too often", edit("name: db", "name: db\n      bookmark_every: 1s"), `source.groups[0].bookmark_every: 1s is out of range`},
-		{"check without scripts", targets("  bootstrap: [{name: t1, address: \"t1:7700\"}]\n  checks: {schedule: [{group: db, script: e2fsck}]}\n"), `target.checks.scripts: is missing`},
 		{"check of a path", targets("  bootstrap: [{name: t1, address: \"t1:7700\"}]\n  checks: {scripts: /c, schedule: [{group: db, script: ../x}]}\n"), `target.checks.schedule[0].script: "../x" is not valid`},
 		{"no parity", edit("name: db", "name: db\n      redundancy: {parity: 0}"), `source.groups[0].redundancy.parity: 0 is out of range`},
 		{"list for a value", edit("name: host1", "name: [host1]"), `1:7: name: expected a single value, found a list`},

@@ -141,7 +141,7 @@ func defaultTexts() map[string]string {
 	}
 	walkKeys("", reflect.ValueOf(fullConfig()), note)
 	for _, f := range Check(fullConfig()) {
-		hasFallback := f.Key == "metrics.listen" || f.Key == "target.checks.scripts"
+		hasFallback := f.Key == "metrics.listen"
 		if f.Message == "is missing" && !hasFallback {
 			texts[strings.ReplaceAll(f.Key, "[0]", "[]")] = "required"
 		}
