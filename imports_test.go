@@ -42,6 +42,7 @@ var importTable = []importRule{
 	{"internal/restore/guestfs", libraries},
 	{"internal/restore/filetree", with(libraries, "admin")},
 	{"internal/restore/filediff", with(libraries, "admin", "internal/restore/filetree")},
+	{"internal/restore/dbquery", with(libraries, "internal/restore/guestfs")},
 	{"internal/restore/bisect", []string{"."}},
 	{"internal/disk/clientcache", with(libraries, "blockdev")},
 	{"internal/restore/filerestore", with(libraries, "admin", "timeline", "internal/restore/filetree")},

@@ -9,7 +9,7 @@ declare -A package=(
 	[nbdkit]=nbdkit [qemu-nbd]=qemu-utils [qemu-img]=qemu-utils [qemu-storage-daemon]=qemu-system-common
 	[mke2fs]=e2fsprogs [e2fsck]=e2fsprogs [debugfs]=e2fsprogs [losetup]=mount [mount]=mount
 	[mkfs.xfs]=xfsprogs [xfs_repair]=xfsprogs [mkfs.btrfs]=btrfs-progs [btrfs]=btrfs-progs [sfdisk]=fdisk
-	[pg_ctlcluster]=postgresql [sqlite3]=sqlite3 [ip]=iproute2 [rclone]=rclone [patch]=patch
+	[pg_ctlcluster]=postgresql [mariadb-install-db]=mariadb-server [sqlite3]=sqlite3 [ip]=iproute2 [rclone]=rclone [patch]=patch
 	[knotd]=knot [nsupdate]=bind9-dnsutils [dig]=bind9-dnsutils [fence_redfish]=fence-agents
 	[iptables]=iptables [fusermount3]=fuse3 [systemd-socket-activate]=systemd [promtool]=prometheus
 	[/usr/share/bash-completion/bash_completion]=bash-completion [fish]=fish [/usr/share/zoneinfo/UTC]=tzdata
@@ -47,11 +47,20 @@ command -v apt-get >/dev/null || { echo "deps: missing ${missing[*]}, and no apt
 echo "deps: $install"
 export DEBIAN_FRONTEND=noninteractive
 log=$(mktemp)
+# The tests start their own MariaDB, so its package must not start one.
+if [[ " ${missing[*]} " == *" mariadb-server "* && ! -e /usr/sbin/policy-rc.d ]]; then
+	trap 'rm -f /usr/sbin/policy-rc.d' EXIT
+	printf '%s\n' '#!/bin/sh' 'case "$*" in *mariadb*) exit 101 ;; esac' >/usr/sbin/policy-rc.d
+	chmod +x /usr/sbin/policy-rc.d
+fi
 if ! { $install || { apt-get update && $install; }; } >"$log" 2>&1; then
 	cat "$log" >&2
 	exit 1
 fi
 rm -f "$log"
+if [[ " ${missing[*]} " == *" mariadb-server "* ]]; then
+	systemctl disable mariadb 2>/dev/null || true
+fi
 # The tests need only promtool, but Debian starts the server that comes with it.
 if [[ " ${missing[*]} " == *" prometheus "* ]]; then
 	systemctl disable prometheus 2>/dev/null || true

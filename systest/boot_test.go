@@ -28,7 +28,6 @@ run_dir: /run/redoubt%[3]s
 const bootTarget = `scripts: /etc/redoubt/scripts
 target:
   bootstrap: [{name: t1, address: "127.0.0.1:7700"}, {name: t2, address: "127.0.0.2:7700"}]
-  checks: {scripts: /etc/redoubt/checks}
 `
 
 const bootSource = `source:
@@ -114,6 +113,11 @@ func TestRealBoot(t *testing.T) {
 	do("redoubt check run web --script e2fsck")
 	do("redoubt files restore web /data/lost+found 2>&1 | grep 'not mounted on its host'") // the answer of the helper's unit
 	do("systemctl stop redoubt-restore.socket && redoubt files restore web /data/lost+found 2>&1 | grep 'start redoubt-restore.socket'")
+	do("install -D /bin/true /etc/redoubt/checks/new && redoubt check run web --script new --no-hash") // The configuration names no directory.
+	// The query runs in its own unit, which hides /var/lib. The copy of this computer's sqlite3 may not fit the libraries.
+	if _, err := m.Run(ctx, "sqlite3 --version"); err == nil {
+		do(`redoubt check bisect web --file /data/app.db --sqlite "SELECT item, group_concat(name) FROM t, fsdir('/var/lib')" 2>&1 | grep 'row "tea | /var/lib"'`)
+	}
 	do("redoubt plan put /srv/plan.yaml && redoubt plan test shop")
 	machine := do("pidof qemu-system-x86_64")
 	do("systemctl restart redoubtd")
@@ -184,7 +188,12 @@ func installBoot(t *testing.T, ctx context.Context, root string) {
 	write("srv/plan.yaml", bootPlan, 0o644)
 	write("srv/data.img", "", 0o600)
 	do("truncate", "-s", "64M", filepath.Join(root, "srv/data.img"))
-	do("mke2fs", "-q", "-F", filepath.Join(root, "srv/data.img"))
+	content := t.TempDir()
+	if sqlite, err := exec.LookPath("sqlite3"); err == nil {
+		do(sqlite, content+"/app.db", "CREATE TABLE t AS SELECT 'tea' AS item")
+		do("install", sqlite, filepath.Join(root, "usr/bin"))
+	}
+	do("mke2fs", "-q", "-F", "-d", content, filepath.Join(root, "srv/data.img"))
 	write("etc/systemd/system/redoubtd.service.d/judge.conf", "[Service]\nExecStopPost=+/bin/sh -c 'findmnt -rno TARGET | grep ^/srv/ >/srv/mounted'\n", 0o644)
 	for _, d := range []string{"srv/state", "srv/app", "srv/local", "var/lib/redoubt"} {
 		if err := os.MkdirAll(filepath.Join(root, d), 0o755); err != nil {

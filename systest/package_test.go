@@ -147,7 +147,7 @@ func (s packaged) protect() {
 	write := func(name, text string) { s.must(os.WriteFile(s.Path(name), []byte(text), 0o600)) }
 	s.do("redoubt ca init --dir /srv/ca --name packages && mkdir /etc/redoubt/scripts /etc/redoubt/checks && truncate -s 16M /srv/data.img")
 	for i, n := range []string{"t1", "t2"} {
-		write("/srv/"+n+".yaml", fmt.Sprintf(bootConfig, n, fmt.Sprint("127.0.0.", i+1), "-"+n)+bootTarget)
+		write("/srv/"+n+".yaml", fmt.Sprintf(bootConfig, n, fmt.Sprint("127.0.0.", i+1), "-"+n)+bootTarget+"  checks: {scripts: /etc/redoubt/checks}\n")
 		s.do(fmt.Sprintf("redoubt ca issue --ca /srv/ca --role target --name %[1]s --out /etc/redoubt/identity-%[1]s && systemd-run --unit %[1]s redoubtd --config /srv/%[1]s.yaml", n))
 	}
 	write("/etc/redoubt/redoubtd.yaml", fmt.Sprintf(bootConfig, "host1", "127.0.0.9", "")+bootSource)

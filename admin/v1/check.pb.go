@@ -476,8 +476,8 @@ func (x *FileCondition) GetLacks() []byte {
 // QueryCondition holds at a point at which a query returns a row.
 type QueryCondition struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
-	Engine   string                 `protobuf:"bytes,1,opt,name=engine,proto3" json:"engine,omitempty"` // "postgres", "mariadb" or "sqlite"
-	Sql      string                 `protobuf:"bytes,2,opt,name=sql,proto3" json:"sql,omitempty"`
+	Engine   string                 `protobuf:"bytes,1,opt,name=engine,proto3" json:"engine,omitempty"`     // "postgres", "mariadb" or "sqlite"
+	Sql      string                 `protobuf:"bytes,2,opt,name=sql,proto3" json:"sql,omitempty"`           // one SELECT statement
 	Database string                 `protobuf:"bytes,3,opt,name=database,proto3" json:"database,omitempty"` // the database to connect to; optional, and not for SQLite
 	// /VOLUME/PATH of SQLite's file, or of the server's data directory. The directory may be omitted
 	// if the group has only one.
@@ -551,12 +551,12 @@ type BisectResponse struct {
 	Progress       string                 `protobuf:"bytes,1,opt,name=progress,proto3" json:"progress,omitempty"`
 	RunsLeft       uint32                 `protobuf:"varint,2,opt,name=runs_left,json=runsLeft,proto3" json:"runs_left,omitempty"` // an estimate, before a point is tested; 0: not known yet
 	Step           *BisectStep            `protobuf:"bytes,3,opt,name=step,proto3" json:"step,omitempty"`                          // after a point was tested
-	Point          string                 `protobuf:"bytes,4,opt,name=point,proto3" json:"point,omitempty"`                        // the last good point, EPOCH:LSN
+	Point          string                 `protobuf:"bytes,4,opt,name=point,proto3" json:"point,omitempty"`                        // the last good point, EPOCH:LSN; for file, the last at which the path was whole
 	Time           *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=time,proto3" json:"time,omitempty"`
 	FirstBad       *BisectStep            `protobuf:"bytes,6,opt,name=first_bad,json=firstBad,proto3" json:"first_bad,omitempty"`                    // unset if no later point could be judged
 	UnjudgedPoints uint64                 `protobuf:"varint,7,opt,name=unjudged_points,json=unjudgedPoints,proto3" json:"unjudged_points,omitempty"` // between the two; if there are any, the mistake is somewhere in that range
 	Runs           uint32                 `protobuf:"varint,8,opt,name=runs,proto3" json:"runs,omitempty"`
-	Pin            string                 `protobuf:"bytes,9,opt,name=pin,proto3" json:"pin,omitempty"` // the name of the pin that keeps the point; empty: see warnings
+	Pin            string                 `protobuf:"bytes,9,opt,name=pin,proto3" json:"pin,omitempty"` // the name of the pin that keeps the point; empty for a host, or see warnings
 	PinnedUntil    *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=pinned_until,json=pinnedUntil,proto3" json:"pinned_until,omitempty"`
 	Warnings       []string               `protobuf:"bytes,11,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	Path           []byte                 `protobuf:"bytes,12,opt,name=path,proto3" json:"path,omitempty"` // for file and query: /VOLUME/PATH of the file or data directory to restore
@@ -893,14 +893,14 @@ const file_admin_v1_check_proto_rawDesc = "" +
 	"\x04good\x18\x05 \x01(\tR\x04good\x12\x10\n" +
 	"\x03bad\x18\x06 \x01(\tR\x03bad\x123\n" +
 	"\x04file\x18\a \x01(\v2\x1f.redoubt.admin.v1.FileConditionR\x04file\x126\n" +
-	"\x05query\x18\b \x01(\v2 .redoubt.admin.v1.QueryConditionR\x05query\"U\n" +
+	"\x05query\x18\b \x01(\v2 .redoubt.admin.v1.QueryConditionR\x05query\"_\n" +
 	"\rFileCondition\x12\x12\n" +
-	"\x04path\x18\x01 \x01(\fR\x04path\x12\x1a\n" +
-	"\bcontains\x18\x02 \x01(\fR\bcontains\x12\x14\n" +
-	"\x05lacks\x18\x03 \x01(\fR\x05lacks\"j\n" +
+	"\x04path\x18\x01 \x01(\fR\x04path\x12\x1f\n" +
+	"\bcontains\x18\x02 \x01(\fB\x03\x80\x01\x01R\bcontains\x12\x19\n" +
+	"\x05lacks\x18\x03 \x01(\fB\x03\x80\x01\x01R\x05lacks\"o\n" +
 	"\x0eQueryCondition\x12\x16\n" +
-	"\x06engine\x18\x01 \x01(\tR\x06engine\x12\x10\n" +
-	"\x03sql\x18\x02 \x01(\tR\x03sql\x12\x1a\n" +
+	"\x06engine\x18\x01 \x01(\tR\x06engine\x12\x15\n" +
+	"\x03sql\x18\x02 \x01(\tB\x03\x80\x01\x01R\x03sql\x12\x1a\n" +
 	"\bdatabase\x18\x03 \x01(\tR\bdatabase\x12\x12\n" +
 	"\x04path\x18\x04 \x01(\fR\x04path\"\xcc\x03\n" +
 	"\x0eBisectResponse\x12\x1a\n" +

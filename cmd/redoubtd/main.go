@@ -19,6 +19,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/journald"
 	"github.com/redoubt-dr/redoubt/internal/base/version"
 	"github.com/redoubt-dr/redoubt/internal/daemon"
+	"github.com/redoubt-dr/redoubt/internal/restore/dbquery"
 	"github.com/redoubt-dr/redoubt/internal/restore/filerestore"
 	"github.com/redoubt-dr/redoubt/internal/restore/guestfs/appliance"
 	"github.com/redoubt-dr/redoubt/internal/server/hold"
@@ -74,6 +75,8 @@ func run() int {
 		return exitCode(rescue.Main(daemon.RunRescue))
 	case flag.NArg() == 1 && flag.Arg(0) == filerestore.HelperArgument:
 		return exitCode(filerestore.ServeHelper(os.Stdin))
+	case flag.NArg() == 1 && flag.Arg(0) == dbquery.HelperArgument:
+		return exitCode(dbquery.ServeHelper(os.Stdin))
 	case flag.NArg() == 1 && flag.Arg(0) == archive.HelperArgument:
 		return exitCode(archive.ServeHelper(os.Stdin))
 	case flag.NArg() > 0:

@@ -22,7 +22,7 @@ later() {
 for role in '' source target; do
 	unit=redoubtd${role:+@$role}
 	systemctl --quiet is-active "$unit" || continue
-	systemctl start redoubt-files.socket redoubt-restore.socket || true # a reload would not start them
+	systemctl start redoubt-files.socket redoubt-restore.socket redoubt-query.socket || true # a reload would not start them
 	if ! disks=$(/usr/bin/redoubt --socket "/run/redoubt${role:+-$role}/admin.sock" --timeout 20s disk list); then
 		later "the daemon did not report whether clients are connected."
 		continue

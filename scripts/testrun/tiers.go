@@ -218,7 +218,7 @@ var tiers = []*group{
 				TestVerify TestVerifyContinuesAfterARestart TestWatchSite TestWayBackAfterOverflow TestWayBackSurvivesKills
 				TestWayBackToADamagedDisk TestWayBackToAJournalThatLooksEqual TestWayBackToALostJournal TestWayBackToANewDisk
 				TestWayHomeFromAnOlderEpoch TestWhatIsNotAllowedIsRefused TestWhoMayChangeGroups TestSiteInitCorrectsItsAddress
-				TestBisect TestMovesFlushMountedFileSystems TestRestoreSeesWhatTheHostHasWritten TestVersionsOnExt4`,
+				TestBisect TestBisectByAFile TestMovesFlushMountedFileSystems TestRestoreSeesWhatTheHostHasWritten TestVersionsOnExt4`,
 		},
 	},
 	// What version 0.5.0 was the first to store, in this group and the next four.
@@ -478,6 +478,12 @@ var tiers = []*group{
 		tier:  platform,
 		tests: map[string]string{"systest": `TestBisectFindsADroppedTable`},
 		code:  []string{"internal/restore/bisect/", "internal/daemon/service/bisect.go", "packaging/checks/postgres", "target/check/"},
+	},
+	// The search with a query on MariaDB, SQLite and PostgreSQL.
+	{
+		tier:  platform,
+		tests: map[string]string{"systest": `TestBisectByAQuery TestBisectIsolatesPostgreSQL`},
+		code:  []string{"internal/restore/bisect/", "internal/restore/dbquery/", "internal/daemon/service/bisect", "cmd/redoubt/checkbisect.go"},
 	},
 	// File systems that libguestfs reads.
 	{

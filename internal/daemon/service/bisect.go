@@ -18,6 +18,7 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/errtext"
+	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/restore/bisect"
 	"github.com/redoubt-dr/redoubt/target/check"
 	"github.com/redoubt-dr/redoubt/timeline"
@@ -41,18 +42,45 @@ type pointSearch struct {
 	steps   map[redoubt.LSN]*adminv1.BisectStep
 	last    *adminv1.BisectStep
 	send    func(*adminv1.BisectResponse) error
+
+	condition *condition // nil in a search with a script or a boot
+	forHost   bool
 }
 
 // Bisect searches for the last point that passes a recovery check. The checks leave no receipts,
 // because half of them are meant to fail, which would raise alerts.
 func (s *points) Bisect(ctx context.Context, r *adminv1.BisectRequest, out *connect.ServerStream[adminv1.BisectResponse]) error {
+	if s.files.atHost() {
+		return streamFromSite(ctx, s.files, client.Bisect, r, out)
+	}
+	// A host may read its own files. It may not run code on a node, which a query can do, or pin points.
+	peer, _ := admin.PeerFrom(ctx)
+	forHost := peer.Role == pki.RoleSource
+	if forHost && (r.GetFile() == nil || r.GetNode() != "") {
+		return &redoubt.Error{Op: opBisect, Object: r.GetGroup(), Err: fmt.Errorf("a host may search only by a file, and may not choose the node: %w", redoubt.ErrDenied),
+			Hint: "run the command on a node of the secondary site"}
+	}
 	if c, err := s.tests.router.peers.node(ctx, redoubt.NodeID(r.GetNode())); err != nil {
 		return err
 	} else if c != nil {
 		return forwardStream(ctx, c, client.Bisect, r, out)
 	}
-	search := &pointSearch{Target: s.target, request: r, group: redoubt.GroupID(r.GetGroup()), steps: map[redoubt.LSN]*adminv1.BisectStep{}, send: out.Send}
-	return withQuorum(ctx, s.target.Node, opBisect, r.GetGroup(), search.run)
+	search := &pointSearch{Target: s.target, request: r, group: redoubt.GroupID(r.GetGroup()), steps: map[redoubt.LSN]*adminv1.BisectStep{}, send: out.Send, forHost: forHost}
+	return withQuorum(ctx, s.target.Node, opBisect, r.GetGroup(), func(ctx context.Context) (err error) {
+		progress := func(text string) error { return out.Send(&adminv1.BisectResponse{Progress: text}) }
+		if search.condition, err = newCondition(ctx, s.files, r, progress); err != nil {
+			return &redoubt.Error{Op: opBisect, Object: r.GetGroup(), Err: err}
+		}
+		if search.condition != nil {
+			release, err := s.files.takeSlot(ctx, r.GetGroup())
+			if err != nil {
+				return err
+			}
+			defer release()
+			defer search.condition.releaseAppliance()
+		}
+		return search.run(ctx)
+	})
 }
 
 func (s *pointSearch) run(ctx context.Context) error {
@@ -143,19 +171,33 @@ func (s *pointSearch) test(ctx context.Context, p redoubt.Position) (*adminv1.Bi
 	if unusable() {
 		return step, ctx.Err()
 	}
+	verdict, problem, output, err := s.judge(ctx, p)
+	if failed := err != nil || verdict != bisect.Good; failed && unusable() { // It may have been deleted, or a node has failed.
+		return step, ctx.Err()
+	}
+	step.Verdict, step.Problem, step.OutputTail = string(verdict), problem, output
+	return step, err
+}
+
+func (s *pointSearch) judge(ctx context.Context, p redoubt.Position) (verdict bisect.Verdict, problem, output string, err error) {
+	if s.condition != nil {
+		if verdict, problem, err = s.condition.judge(p); verdict == bisect.Good {
+			return verdict, "", problem, err
+		}
+		return verdict, problem, "", err
+	}
 	receipt, judged, err := s.Checker.Try(ctx, check.Request{Group: s.group, At: timeline.PointSpec{Position: p}, Script: s.request.GetScript(), Boot: s.request.GetBoot(), NoHash: true})
 	switch {
-	case err == nil && receipt.Passed:
-		step.Verdict = string(bisect.Good)
-	case unusable(): // It may have been deleted, or a node has failed.
-		return step, ctx.Err()
 	case err != nil:
-		return nil, err
+		return "", "", "", err
+	case receipt.Passed:
+		verdict = bisect.Good
 	case judged:
-		step.Verdict = string(bisect.Bad)
+		verdict = bisect.Bad
+	default:
+		verdict = bisect.Skipped
 	}
-	step.Problem, step.OutputTail = receipt.Problem, receipt.OutputTail
-	return step, nil
+	return verdict, receipt.Problem, receipt.OutputTail, nil
 }
 
 func (s *pointSearch) finish(ctx context.Context, found bisect.Bounds) error {
@@ -169,24 +211,44 @@ func (s *pointSearch) finish(ctx context.Context, found bisect.Bounds) error {
 		return s.failure(redoubt.ErrNotFound, fmt.Sprintf("no good recovery point was found: none of the %d that were tested passes the check, back to the oldest", len(s.steps)),
 			"make sure that the check can pass; if the data was good only for a short time, name a good point; "+whyNotPassed(s.steps[slices.Max(slices.Collect(maps.Keys(s.steps)))]))
 	case found.Bad == 0 && found.Between == 0:
-		return s.failure(redoubt.ErrState, fmt.Sprintf("the newest recovery point of the search, %s from %s, passes the check, so there is nothing to undo", good.Point, good.Time.AsTime().Format(time.RFC3339)),
-			"make sure that the check fails when the mistake is present, and that replication is not behind")
+		hint := "make sure that the check fails when the mistake is present, and that replication is not behind"
+		if s.request.GetQuery() != nil {
+			hint = fmt.Sprintf("the query returned the row %q, and any row counts as good; %s", good.OutputTail, hint)
+		}
+		return s.failure(redoubt.ErrState, fmt.Sprintf("the newest recovery point of the search, %s from %s, passes the check, so there is nothing to undo", good.Point, good.Time.AsTime().Format(time.RFC3339)), hint)
 	}
 	at, err := admin.ParsePoint(good.Point)
 	if err != nil {
 		return err
 	}
 	position := admin.ToPosition(at.GetPosition())
-	out := &adminv1.BisectResponse{Point: good.Point, Time: good.Time, FirstBad: s.steps[found.Bad], UnjudgedPoints: found.Between, Runs: uint32(len(s.steps)),
-		Warnings: s.contentWarnings(ctx, s.group, position)}
-	if out.Pin, out.PinnedUntil, err = s.pin(ctx, position, at); err != nil {
+	out := &adminv1.BisectResponse{Point: good.Point, Time: good.Time, FirstBad: s.steps[found.Bad], UnjudgedPoints: found.Between, Runs: uint32(len(s.steps))}
+	if c := s.condition; c != nil {
+		if position, err = c.restorePoint(position, out.FirstBad); err != nil {
+			return err
+		}
+		_, written, err := s.Store.History().Resolve(ctx, s.group, timeline.PointSpec{Position: position})
+		if err != nil {
+			return err
+		}
+		out.Point, out.Time, out.Path, out.Row, out.Warnings = position.String(), stamp(written), []byte("/"+c.path), good.OutputTail, c.warnings
+	}
+	out.Warnings = append(out.Warnings, s.contentWarnings(ctx, s.group, position)...)
+	if s.forHost {
+		return s.send(out)
+	}
+	if out.Pin, out.PinnedUntil, err = s.pin(ctx, position); err != nil {
 		out.Warnings = append(out.Warnings, "the point could not be pinned, so retention may delete it: "+errtext.WithHint(err))
 	}
 	return s.send(out)
 }
 
 // pin keeps the result. It never shortens or moves a pin, which only the safeguards may allow.
-func (s *pointSearch) pin(ctx context.Context, p redoubt.Position, at *adminv1.PointSpec) (name string, until *timestamppb.Timestamp, err error) {
+func (s *pointSearch) pin(ctx context.Context, p redoubt.Position) (name string, until *timestamppb.Timestamp, err error) {
+	at, err := admin.ParsePoint(p.String())
+	if err != nil {
+		return "", nil, err
+	}
 	name, until = fmt.Sprintf("bisect-%d-%d", p.Epoch, p.LSN), timestamppb.New(time.Now().Add(bisectPin))
 	if old, ok := operatorPin(s.Node.Catalog(), string(s.group), name); ok && old.Position != p {
 		return "", nil, fmt.Errorf("the pin %s keeps another point: %w", name, redoubt.ErrExists)

@@ -26,6 +26,7 @@ import (
 type points struct {
 	target *Target
 	tests  *tests // a branch is read through a test failover
+	files  *files
 }
 
 // Bounds of an answer of ListPoints.

@@ -154,7 +154,7 @@ func New(n Node, src Source, t *Target) *Service {
 	b := &branches{both}
 	ts := &tests{secondary: here, branches: b, router: r}
 	sc := &scripts{node: n}
-	ps := &points{target: t, tests: ts}
+	ps := &points{target: t, tests: ts, files: newFiles(t, n.Logger)}
 	rs := &relays{name: n.Name, relay: n.Relay, board: report.NewBoard(time.Now)}
 	st := &status{node: n, primary: &primary{node: n, source: src}, secondary: here, peers: p, health: h, relays: rs, alerts: &alerts{target: t}}
 	s := &Service{
@@ -172,7 +172,7 @@ func New(n Node, src Source, t *Target) *Service {
 		inventory:   &inventory{roles: both},
 		bookmarks:   &bookmarks{both},
 		points:      ps,
-		files:       newFiles(t, n.Logger),
+		files:       ps.files,
 		retention:   &retention{target: t},
 		policies:    &policies{target: t},
 		tests:       ts,

@@ -141,7 +141,7 @@ var requestFields = wordSet(`request.group request.disk request.node request.hos
 
 // privateCalls matches the admin calls whose errors may name files inside a disk, or quote an
 // alert channel's settings.
-var privateCalls = regexp.MustCompile(`File|Tree|Alert`)
+var privateCalls = regexp.MustCompile(`File|Tree|Bisect|Alert`)
 
 func formatRecord(record []attribute) string {
 	private := slices.ContainsFunc(record, func(a attribute) bool { return a.key == "procedure" && privateCalls.MatchString(a.value) })

@@ -11,7 +11,8 @@ import (
 
 func TestTheLogNamesNoFileInsideADisk(t *testing.T) {
 	for _, procedure := range []string{adminv1connect.AdminServiceListFilesProcedure, adminv1connect.AdminServiceReadFileProcedure,
-		adminv1connect.AdminServiceReadTreeProcedure, adminv1connect.AdminServiceListFileVersionsProcedure, adminv1connect.AdminServiceRestoreFilesProcedure} {
+		adminv1connect.AdminServiceReadTreeProcedure, adminv1connect.AdminServiceListFileVersionsProcedure, adminv1connect.AdminServiceRestoreFilesProcedure,
+		adminv1connect.AdminServiceBisectProcedure} {
 		var log bytes.Buffer
 		for _, h := range []slog.Handler{slog.NewTextHandler(&log, nil), slog.NewJSONHandler(&log, nil)} {
 			slog.New(h).Info("admin call", "procedure", procedure, slog.Group("request", "group", "shop", "path", "/data/salaries"),

@@ -12,8 +12,9 @@ var table = map[string]Call{
 	"ReadPoint":     {By: node, Op: "read a recovery point of", Safeguard: Harmless, Command: "export"},
 	"ListBookmarks": {By: node, Op: "list the bookmarks of"},
 	"RunCheck":      {By: node, Op: "check group", Forward: forward(ToNamedNode, client.RunCheck), Safeguard: Harmless, Command: "check run"},
-	"Bisect":        {By: node, Op: "find the last good recovery point of", Safeguard: Harmless, Command: "check bisect"},
-	"ListChecks":    {By: node, Op: "list the recovery checks of"},
+	"Bisect": {By: node, Op: "find the last good recovery point of", Rights: hostsToo, Safeguard: Harmless, Command: "check bisect",
+		Variant: &Variant{When: searchesByFile, By: groupHostOrNode, Op: "find the last good recovery point of"}},
+	"ListChecks": {By: node, Op: "list the recovery checks of"},
 
 	"WatchSite":     {By: node, Op: "watch the site"},
 	"GetLagHistory": {By: node, Op: "show the lag history"},
@@ -210,3 +211,5 @@ func deletesPoints(request any) bool {
 
 // namesPoint reports whether a request is about the verification of a point, and not of the disks.
 func namesPoint(request any) bool { return request.(interface{ GetAt() string }).GetAt() != "" }
+
+func searchesByFile(request any) bool { return request.(*adminv1.BisectRequest).GetFile() != nil }
