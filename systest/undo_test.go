@@ -108,6 +108,13 @@ func TestRestoreSeesWhatTheHostHasWritten(t *testing.T) {
 		ln -s table fs/link; sync -f fs; exits 0 'symbolic link to "table"' host files versions g fs/link
 		exits 0 ' hr/pay$' host files find g fs PAY; exits 2 'not a directory' host files find g fs/table x
 
+		mkdir -p fs/mail/{1,2}; touch fs/mail/{1,2}/a; sync -f fs; rm -r fs/mail/1; sync -f fs; rm -r fs/mail/2; sync -f fs
+		exits 0 'was emptied' host files restore g fs/mail
+		host files restore g fs/mail --force $(grep -om1 -- '--at [0-9:]*$' said); ls fs/mail/{1,2}/a
+
+		echo unsynced >fs/draft; echo >fs/other; sync fs/other; host bookmark g draft; rm fs/draft
+		host files ls g fs/draft --at bookmark:draft >said 2>&1; grep ' 9 B ' said || grep 'may not have been synced' said
+
 		host group pause g; echo brief >fs/brief; echo last >fs/table; sync -f fs; rm fs/brief fs/table; sync -f fs; host group resume g
 		await 'host status g | grep -w Protected'; sleep 1; host files versions g fs/brief | grep created
 		host files restore g fs/brief; host files restore g fs/table; grep brief fs/brief; grep last fs/table

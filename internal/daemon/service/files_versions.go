@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"path"
 	"slices"
 	"time"
@@ -82,12 +83,18 @@ func (h *fileHistory) versions(r *adminv1.ListFileVersionsRequest) (*adminv1.Lis
 		return nil, &redoubt.Error{Op: "look up the path", Err: fmt.Errorf("it is in none of the %d recovery points that were examined, out of %d: %w", len(h.examined), last-first+1, redoubt.ErrNotFound),
 			Hint: h.hint}
 	}
-	out := &adminv1.ListFileVersionsResponse{Points: uint32(last - first + 1), Exact: !search.Sampled, ByContent: true}
+	out := &adminv1.ListFileVersionsResponse{Points: uint32(min(last-first+1, math.MaxUint32)), Exact: !search.Sampled, ByContent: true}
+	if r.GetNewest() {
+		h.warnings = nil // The restore that follows gets those about the file system.
+	}
 	if search.Listed == nil {
 		for _, v := range versions {
 			out.Versions = append(out.Versions, h.describe(v))
 		}
 		h.explain(versions, r.GetNewest() || r.GetPrevious())
+		if r.GetNewest() && search.Sampled {
+			h.warn("the search reached its limit, so there may be a newer version; run `redoubt files versions` with --since to look for it")
+		}
 	} else if newest := versions[len(versions)-1]; newest.State != nil && newest.Problem != "" {
 		return nil, redoubt.NewRemoteError(newest.Problem, redoubt.ErrInvalid)
 	} else if out.Deleted, err = h.deleted(search, seen); err != nil {
@@ -109,9 +116,9 @@ func (h *fileHistory) describe(v guestfs.Version) *adminv1.FileVersion {
 // concern only the list.
 func (h *fileHistory) explain(versions []guestfs.Version, forRestore bool) {
 	newestLink := true
-	for _, v := range slices.Backward(versions) {
+	for i, v := range slices.Backward(versions) {
 		if v.Deletion != nil {
-			h.explainDeletion(v.Deletion)
+			h.explainDeletion(v.Deletion, versions[i+1].State != nil)
 		}
 		if v.State == nil || v.Problem != "" || forRestore {
 			continue
@@ -129,8 +136,10 @@ func (h *fileHistory) explain(versions []guestfs.Version, forRestore bool) {
 	}
 }
 
-func (h *fileHistory) explainDeletion(d *guestfs.Deletion) {
-	if d.Point != d.Last {
+func (h *fileHistory) explainDeletion(d *guestfs.Deletion, leftEmpty bool) {
+	if leftEmpty {
+		h.warn(fmt.Sprintf("the directory was emptied at %s; to get the %d entries that it had before, use --at %s", h.Time(d.Last+1).UTC().Format(time.RFC3339), d.Entries, h.position(d.Point)))
+	} else if d.Point != d.Last {
 		h.warn(fmt.Sprintf("the directory was emptied before it was deleted; recovery point %s is from before the deletions began, and has %d entries; for changes made after that, see its last state, %s",
 			h.position(d.Point), d.Entries, h.position(d.Last)))
 	}

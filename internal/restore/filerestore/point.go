@@ -54,6 +54,10 @@ func OfferPrevious(ctx context.Context, c *admin.Client, group, name string, p *
 	if p != nil {
 		name = p.Original
 	}
+	modified := previous.Entry.Modified.AsTime().Format(time.RFC3339)
+	if previous.Unsettled {
+		modified += ", possibly half written"
+	}
 	return []string{fmt.Sprintf("this restores the file's current version; to get the previous one (%s, modified %s), run: redoubt files restore %s %s --at %s",
-		admin.FormatSize(previous.Entry.Size), previous.Entry.Modified.AsTime().Format(time.RFC3339), group, shell.Word(name), previous.Point)}
+		admin.FormatSize(previous.Entry.Size), modified, group, shell.Word(name), previous.Point)}
 }

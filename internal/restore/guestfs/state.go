@@ -23,6 +23,7 @@ type State struct {
 	Partial bool
 
 	digest [sha256.Size]byte // of a file's content, or of a directory's names
+	names  int
 }
 
 var errEnough = errors.New("the rest is not needed")
@@ -40,7 +41,7 @@ func readState(n Node, listed func(entries []Node, more bool)) (*State, error) {
 		for _, e := range entries {
 			fmt.Fprint(h, e.Info().Name, "/")
 		}
-		if s.Partial = more; listed != nil {
+		if s.Partial, s.names = more, len(entries); listed != nil {
 			listed(entries, more)
 		}
 	case s.Type() == Regular:
@@ -74,6 +75,9 @@ func (s *State) readable() bool { return s != nil && s.Problem == "" }
 func (s *State) is(fileType uint32) bool { return s.readable() && s.Type() == fileType }
 
 func (s *State) empty() bool { return s.is(Regular) && s.Size == 0 }
+
+// gone reports whether the path was deleted, or is a directory with nothing in it.
+func (s *State) gone() bool { return s == nil || s.is(Directory) && s.names == 0 }
 
 func sameTimes(a, b *State) bool {
 	return a.readable() && b.readable() && a.Modified.Equal(b.Modified) && a.Changed.Equal(b.Changed)

@@ -37,7 +37,7 @@ type Version struct {
 	Point       int // from which to restore it
 	// Unsettled is set if the state is not known to have rested, so that it may be half written.
 	Unsettled bool
-	// Deletion is set for the last version of a deleted directory.
+	// Deletion is set for the last version of a directory that was deleted or emptied.
 	Deletion *Deletion
 
 	undecided bool // more points must be examined to tell whether it rested
@@ -69,13 +69,14 @@ type Search struct {
 	seen      map[int]*State
 	cost      int
 	treeReads int
+	brief     bool // states count as versions however brief they were
 }
 
 // All returns the versions, oldest first.
 func (s *Search) All() ([]Version, error) {
 	next := s.samples()
 	if s.Listed != nil {
-		next = s.withRecent(next)
+		next, s.brief = s.withRecent(next), true
 	}
 	for len(next) > 0 && !s.Sampled {
 		// All intervals are halved in turn, so a file that changes constantly is sampled evenly.
@@ -108,13 +109,14 @@ func spread(points []int) []int {
 }
 
 // Newest returns the end of the list of versions, from the newest readable one on. That is the current
-// state if the file exists. If the file changed just before it was deleted, the list starts earlier.
+// state if the file exists. The list starts earlier if the file changed just before it was deleted, or is
+// an empty directory.
 func (s *Search) Newest() ([]Version, error) {
 	versions, err := s.backward(s.withRecent(s.samples()), func(versions []Version) int {
 		found := false
 		for i, v := range slices.Backward(versions) {
 			final := !v.Unsettled || v.Last == s.Last || v.is(Directory)
-			if v.readable() && final || found && v.Last < s.Last && !v.undecided {
+			if v.readable() && final && !v.gone() || found && v.Last < s.Last && !v.undecided {
 				return i
 			}
 			found = found || v.readable()
@@ -128,7 +130,7 @@ func (s *Search) Newest() ([]Version, error) {
 }
 
 // Previous returns the current version of a regular file, after the newest earlier one that has other
-// content and is not empty, if there is one. That one is taken from no point after clean.
+// content and is not empty, if there is one. That content must be in a point up to clean.
 func (s *Search) Previous(clean int) ([]Version, error) {
 	current, err := s.examine(s.Last)
 	if err != nil || !current.is(Regular) {
@@ -145,18 +147,16 @@ func (s *Search) Previous(clean int) ([]Version, error) {
 	// The file's time is only a guess at where to look, because the guest's clock may be wrong.
 	near := []int{s.clamp(s.Before(current.Changed.Add(-RestTime))), s.clamp(s.Before(current.Changed.Add(RestTime)))}
 	versions, err := s.backward(slices.Sorted(slices.Values(append(near, s.First, s.clamp(clean)))), previous)
+	if err == nil && previous(versions) < 0 { // A state that did not rest is better than none.
+		s.brief = true
+		versions, err = s.backward(nil, previous)
+	}
 	if err != nil {
 		return nil, err
 	}
 	newest := versions[len(versions)-1]
-	if previous(versions) < 0 { // A state that did not rest is better than none.
-		versions = s.states()
-		for i := range versions {
-			versions[i].undecided = false
-		}
-	}
 	if i := previous(versions); i >= 0 {
-		if v := &versions[i]; v.Last > clean {
+		if v := &versions[i]; v.Partial && v.Last > clean {
 			v.Last = max(v.First, s.clamp(clean))
 			v.Point = v.Last
 		}
@@ -192,11 +192,11 @@ func (s *Search) backward(samples []int, wanted func([]Version) int) ([]Version,
 		versions, from := s.versions(), s.First
 		i := wanted(versions)
 		if i >= 0 {
-			versions, from, samples = versions[i:], versions[i].Last, nil
+			versions, from = versions[i:], versions[i].Last
 		}
 		open := s.midpoints(s.states(), from)
 		switch {
-		case len(open) == 0 && len(samples) == 0:
+		case len(open) == 0 && (i >= 0 || len(samples) == 0):
 			return versions, nil
 		case s.cost >= s.Limit:
 			s.Sampled = true
@@ -312,7 +312,7 @@ func (s *Search) states() (out []Version) {
 			last, latest = s.ownPart(out[i-1], *v, out[i+1], points)
 		}
 		v.Unsettled = !s.lasts(v.First, last+1)
-		v.undecided = v.Unsettled && s.lasts(earliest, latest)
+		v.undecided = v.Unsettled && !s.brief && s.lasts(earliest, latest)
 	}
 	return out
 }
@@ -348,8 +348,8 @@ func (s *Search) midpoints(states []Version, from int) (out []int) {
 		if b > states[0].Last {
 			states = states[1:]
 		}
-		deleted := s.seen[a].readable() && !s.seen[b].readable()
-		needed := undecided || states[0].undecided || deleted || s.Listed != nil
+		deleted := s.seen[a].readable() && (!s.seen[b].readable() || s.seen[b].gone() && !s.seen[a].gone())
+		needed := undecided || states[0].undecided || deleted || s.brief
 		if a >= from && a+1 < b && !untouched(s.seen[a], s.seen[b]) && (needed || s.lasts(a+1, b)) {
 			out = append(out, s.between(a, b))
 		}
@@ -373,12 +373,14 @@ func (s *Search) versions() (out []Version) {
 	listed := make([]bool, len(states))
 	beforeDeletion := false
 	for i, v := range slices.Backward(states) {
-		listed[i] = !v.Unsettled || v.undecided || i == len(states)-1 || v.First == s.First
+		atEnd := v.First == s.First || i == len(states)-1
 		// Some programs truncate a file before they delete it.
 		truncated := v.empty() && i > 0 && states[i-1].readable()
-		listed[i] = listed[i] || beforeDeletion && v.readable() && !truncated
+		lastState := beforeDeletion && v.readable() && !truncated
+		mayHaveRested := !v.Unsettled || v.undecided || s.brief
+		listed[i] = mayHaveRested || atEnd || lastState
 		if listed[i] {
-			beforeDeletion = v.State == nil
+			beforeDeletion = v.gone()
 		}
 	}
 	for i, v := range states {
@@ -401,7 +403,7 @@ func (s *Search) finish(versions []Version) (_ []Version, err error) {
 	for i := len(versions) - 2; i >= 0 && s.Listed == nil; i-- {
 		v, next := &versions[i], versions[i+1]
 		switch {
-		case v.is(Directory) && next.State == nil:
+		case v.is(Directory) && (next.State == nil || next.gone() && !v.gone()):
 			if v.Deletion, err = s.BeforeDeletion(v.Last); err != nil {
 				return nil, err
 			}
@@ -410,7 +412,8 @@ func (s *Search) finish(versions []Version) (_ []Version, err error) {
 				return nil, err
 			}
 			end := i + 1
-			for ; i > 0 && versions[i-1].Last >= whole.Point; i-- {
+			for i > 0 && versions[i-1].Last >= whole.Point {
+				i--
 			}
 			whole.First = min(whole.First, versions[i].First)
 			versions = slices.Replace(versions, i, end, whole)

@@ -142,6 +142,12 @@ func TestVersionsAreStatesThatRested(t *testing.T) {
 			h.hold(h.file(""), moment)
 			h.hold(nil, time.Hour)
 		}, "old new* -", "old new* -", "-"},
+		"never rested": {func(h *simulatedHistory, _ *memoryNode) {
+			clear(h.nodes)
+			h.hold(h.file("brief"), moment)
+			h.hold(h.file(""), moment)
+			h.hold(h.file("new"), time.Hour)
+		}, "- new", "new", "brief* new"},
 		"short-lived": {func(h *simulatedHistory, _ *memoryNode) {
 			clear(h.nodes)
 			h.hold(h.file("new"), moment)
@@ -239,7 +245,11 @@ func TestDeletedTreeComesFromBeforeTheDeletions(t *testing.T) {
 			delete(entries, fmt.Sprint(i))
 			hold(c.step)
 		}
-		h.hold(nil, time.Hour)
+		if c.step == time.Second { // The directory stays, empty.
+			hold(time.Hour)
+		} else {
+			h.hold(nil, time.Hour)
+		}
 		for _, find := range []func() ([]Version, error){h.search().Newest, h.search().All} {
 			versions := must(find())
 			if v := versions[len(versions)-2]; v.Point != want || v.Deletion.Entries != 100 || v.Deletion.Incomplete {
