@@ -92,9 +92,12 @@ func testVersions(t *testing.T, k fileSystem) {
 	b.linked(groupName)
 
 	b.judgeFile()
-	if deletion := b.history[len(b.history)-1]; deletion.end.Sub(deletion.begin) > guestfs.WritebackTime {
-		t.Log("the deletion of the tree may have paused for too long to count as one")
-		return
+	for i, s := range b.history[1:] {
+		// The search for the start of a deletion has limits on pauses, and on the life of a temporary file.
+		if s.end.Sub(b.history[i].begin) > 15*time.Second || s.change == "rename" && s.slow {
+			t.Logf("the tree is not judged, because the change %q was too slow", s.change)
+			return
+		}
 	}
 	b.judgeTree(want)
 }

@@ -17,6 +17,8 @@ const (
 	// gainPerLoss is how many deleted entries an earlier point must bring back for each newer change that it
 	// lacks. A program may go on writing to a few files while their tree is being deleted.
 	gainPerLoss = 10
+	// refillReads is how many points, RestTime apart, are examined for the return of a few deleted files.
+	refillReads = 32
 )
 
 // Deletion says where the deletion of a tree began.
@@ -35,13 +37,15 @@ type Deletion struct {
 func (s *Search) BeforeDeletion(last int) (*Deletion, error) {
 	d := &deletionSearch{Search: s, Deletion: Deletion{Last: last}, busy: map[string]bool{}}
 	d.best = d.read(last)
-	// The second pass is needed if the first went back beyond the creation of some files.
-	for _, tolerant := range []bool{true, false} {
-		d.goBack(tolerant)
+	d.goBack(true)
+	d.goForward()
+	// The first pass may have gone back beyond the creation of some files, and so have overlooked them.
+	first := d.best
+	clear(d.busy)
+	if d.goBack(false); len(d.best.entries) > len(first.entries) {
 		d.goForward()
-		if !d.lostChanges {
-			break
-		}
+	} else {
+		d.best = first
 	}
 	d.Point, d.Entries = d.best.point, max(0, len(d.best.entries)-1)
 	d.Incomplete = d.Incomplete || d.best.truncated
@@ -54,10 +58,9 @@ func (s *Search) BeforeDeletion(last int) (*Deletion, error) {
 type deletionSearch struct {
 	*Search
 	Deletion
-	best        *treeListing
-	busy        map[string]bool // files whose later changes have already been given up
-	lostChanges bool
-	err         error
+	best *treeListing
+	busy map[string]bool // files whose later changes have already been given up
+	err  error
 }
 
 // maxTreeReads bounds the listings of trees in one search.
@@ -86,13 +89,15 @@ func (d *deletionSearch) goBack(tolerant bool) {
 		t := d.read(point)
 		gained, missing, changed := t.compare(d.best)
 		lost := missing + len(slices.DeleteFunc(slices.Clone(changed), func(key string) bool { return d.busy[key] }))
-		if len(t.entries) == 0 || lost > 0 && (!tolerant || gained < gainPerLoss*lost) {
+		worthIt := lost == 0 || tolerant && gained >= gainPerLoss*lost
+		cameAndWent := gained == 0 && !t.namesChanged.Equal(d.best.namesChanged) // so look at the points between
+		if len(t.entries) == 0 || !worthIt || cameAndWent {
 			return false, false
 		}
 		for _, key := range changed {
 			d.busy[key] = true
 		}
-		d.best, d.lostChanges = t, d.lostChanges || lost > 0
+		d.best = t
 		return true, gained > 0
 	}
 	for d.best.point > d.First {
@@ -110,15 +115,64 @@ func (d *deletionSearch) goBack(tolerant bool) {
 	}
 }
 
+// goForward moves to the last point that has as many entries as the best one, apart from temporary files.
 func (d *deletionSearch) goForward() {
-	for late, point := d.Deletion.Last+1, d.Deletion.Last; d.best.point+1 < late; point = d.between(d.best.point, late) {
-		t := d.read(point)
-		if gained, missing, _ := t.compare(d.best); len(t.entries) > 0 && gained >= missing {
-			d.best = t
-		} else {
-			late = point
+	for {
+		var next *treeListing // in the point after the best one
+		for late, point := d.Deletion.Last+1, d.Deletion.Last; d.best.point+1 < late; point = d.between(d.best.point, late) {
+			if t := d.read(point); d.lacks(t) <= 0 {
+				d.best = t
+			} else {
+				next, late = t, point
+			}
+		}
+		if next == nil {
+			return
+		}
+		if !d.onlyTemporary(next) {
+			if next = d.refilled(next); next == nil {
+				return
+			}
+		}
+		d.best = next
+	}
+}
+
+// lacks returns how many entries fewer than the best listing t has.
+func (d *deletionSearch) lacks(t *treeListing) int {
+	if len(t.entries) == 0 {
+		return gainPerLoss
+	}
+	gained, missing, _ := t.compare(d.best)
+	return missing - gained
+}
+
+// onlyTemporary reports whether the few entries that next has lost were created just before, like the
+// journal of a transaction. A copy of the tree is better without them.
+func (d *deletionSearch) onlyTemporary(next *treeListing) bool {
+	if d.lacks(next) >= gainPerLoss || len(next.entries) < 2 {
+		return false
+	}
+	before := d.read(d.clamp(d.Before(d.Time(next.point).Add(-RestTime))))
+	_, lost, _ := next.compare(d.best)
+	_, young, _ := before.compare(d.best)
+	gained, missing, _ := before.compare(next)
+	return lost == young && gained == 0 && missing == 0
+}
+
+// refilled returns a point soon after t in which the tree has as many entries as before, or nil. A few
+// files may have been deleted and created again.
+func (d *deletionSearch) refilled(t *treeListing) *treeListing {
+	for range refillReads {
+		if t.point == d.Deletion.Last || d.lacks(t) >= gainPerLoss {
+			break
+		}
+		point := d.Before(d.Time(t.point + 1).Add(RestTime - 1))
+		if t = d.read(min(max(point, t.point+1), d.Deletion.Last)); d.lacks(t) <= 0 {
+			return t
 		}
 	}
+	return nil
 }
 
 // treeListing is the entries of a tree in one point, in the order of a walk.
@@ -127,6 +181,8 @@ type treeListing struct {
 	entries   []treeEntry
 	bytes     int
 	truncated bool
+
+	namesChanged time.Time // the newest time of a directory
 }
 
 type treeEntry struct {
@@ -145,6 +201,8 @@ func (t *treeListing) Visit(item Item) error {
 	}
 	if i := item.Info(); i.Type() != Directory { // A deletion changes the times of directories.
 		e.size, e.modified = i.Size, i.Modified
+	} else if i.Modified.After(t.namesChanged) {
+		t.namesChanged = i.Modified
 	}
 	t.entries, t.bytes = append(t.entries, e), t.bytes+len(e.key)
 	return nil

@@ -3,6 +3,7 @@ package guestfs
 import (
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"slices"
 	"sort"
 	"strings"
@@ -255,6 +256,54 @@ func TestDeletedTreeComesFromBeforeTheDeletions(t *testing.T) {
 			if v := versions[len(versions)-2]; v.Point != want || v.Deletion.Entries != 100 || v.Deletion.Incomplete {
 				t.Errorf("%+v: %+v, want point %d", c, v.Deletion, want)
 			}
+		}
+	}
+}
+
+// The changes before a deletion make the tree shrink too, but it must come back with all of them.
+func TestDeletedTreeHasItsLastChanges(t *testing.T) {
+	for seed := range uint64(150) {
+		h, entries, rng := newHistory(), map[string]*memoryNode{}, rand.New(rand.NewPCG(seed, 0))
+		var modified time.Time
+		set := func(name string, n *memoryNode, d time.Duration) {
+			if n == nil || entries[name] == nil {
+				modified = h.now
+			}
+			if entries[name] = n; n == nil {
+				delete(entries, name)
+			}
+			h.hold(&memoryNode{info: Info{Mode: Directory, Modified: modified}, entries: maps.Clone(entries)}, d)
+		}
+		const moment = 20 * time.Millisecond
+		pause := func() time.Duration { return RestTime + time.Duration(rng.Int64N(int64(2*time.Second))) }
+		h.hold(nil, time.Hour)
+		for i := range 1 + rng.IntN(30) {
+			entries[fmt.Sprint(i)] = h.file("x")
+		}
+		set("file", h.file("x"), []time.Duration{time.Second, time.Hour}[rng.IntN(2)])
+		for i := range rng.IntN(8) {
+			switch rng.IntN(4) {
+			case 0:
+				set("file", h.file("x"), pause())
+			case 1:
+				set("journal", h.file("x"), moment)
+				set("file", h.file("x"), moment)
+				set("journal", nil, pause())
+			case 2:
+				set("file", nil, pause())
+				set("file", h.file("x"), pause())
+			case 3:
+				set(fmt.Sprint("new", i), h.file("x"), pause())
+			}
+		}
+		want, names := len(h.nodes)-1, slices.Sorted(maps.Keys(entries))
+		for _, i := range rng.Perm(len(names)) {
+			set(names[i], nil, pause()-RestTime)
+		}
+		last := len(h.nodes) - 1
+		h.hold(nil, time.Hour)
+		if d := must(h.search().BeforeDeletion(last)); d.Point != want || d.Incomplete {
+			t.Errorf("seed %d: %+v, want point %d", seed, d, want)
 		}
 	}
 }
