@@ -488,8 +488,15 @@ var tiers = []*group{
 	// File systems that libguestfs reads.
 	{
 		tier:  platform,
-		tests: map[string]string{"systest": `TestFilesOfEveryFileSystem TestVersionsOnXFS`},
+		tests: map[string]string{"systest": `TestFilesOfEveryFileSystem`},
 		code:  []string{"internal/restore/guestfs/", "internal/restore/filetree/", "internal/daemon/service/files", "admin/readtree.go", "cmd/redoubt/files"},
+	},
+	// The versions of a file on XFS. Without KVM, each of its searches takes minutes on a busy machine.
+	{
+		tier:    platform,
+		tests:   map[string]string{"systest": `TestVersionsOnXFS`},
+		code:    []string{"internal/restore/guestfs/", "internal/daemon/service/files_history.go", "internal/daemon/service/files_versions.go"},
+		timeout: 30 * time.Minute,
 	},
 	// Alerts of real daemons, which mostly wait for hold times and elections.
 	{
