@@ -42,6 +42,7 @@ func TestRestoreSaysWhatItDoesAndLeaves(t *testing.T) {
 		exits 4 'plain-wal' host files restore g fs/db/plain $good --force; host files restore g fs/db/plain $good --force --delete; rows fs/db/plain 1
 		node files get g /a/db/app $good; rows app 2; node files cat g /a/db/app $good 2>&1 >/dev/null | grep app-wal
 		exits 0 'app-wal" was restored too' node files restore g /a/db/app $good; rows fs/redoubt-restored-*/app 2
+		mkdir stale; cp fs/db/app stale/plain; withLog stale/plain 'delete from n'; rm stale/plain; exits 4 'plain-wal' node files get g /a/db $good --to stale
 		rm -r fs/db; host files restore g fs/db/app $good; rows fs/db/app 2
 
 		for link in relative absolute; do echo broken >fs/conf

@@ -185,10 +185,8 @@ func (g *fileCopy) copyInto(ctx context.Context, dir *os.File, name string, inPl
 		} else {
 			err = g.copyFile(ctx, suffix)
 		}
-		if err != nil && g.delete {
-			g.warn([]string{"no newer files were removed, because the restore is incomplete"})
-		}
 		if err != nil {
+			g.warn(p.Interrupted())
 			return err
 		}
 		if suffix != "" {

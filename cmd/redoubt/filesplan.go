@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -20,7 +21,7 @@ func (g *fileCopy) prepare(ctx context.Context, p *filerestore.Plan, name string
 	}
 	for _, suffix := range g.suffixes() {
 		r, name := g.request(suffix), g.nameWith(name, suffix)
-		if r.NoContent = true; !g.dryRun && !(g.force && p.Exists(name)) {
+		if r.NoContent = true; !g.dryRun && !((g.force || g.found.Directory) && p.Exists(name)) {
 			continue
 		}
 		ctx, w := g.waitFor(ctx, "the comparison with "+fileName([]byte(g.to+suffix)), g.group)
@@ -40,9 +41,7 @@ func (g *fileCopy) prepare(ctx context.Context, p *filerestore.Plan, name string
 	warnings, err := p.Check(g.to)
 	if g.warn(warnings); g.dryRun {
 		g.warn(g.inspector.Warnings(ctx))
-		if err := g.printPlan(p); err != nil {
-			return err
-		}
+		return cmp.Or(g.printPlan(p), err, p.Incomplete(g.to))
 	}
 	return err
 }

@@ -82,7 +82,7 @@ func (o *openFiles) addProcess(pid string) {
 func (o *openFiles) addPath(name, user string) error {
 	var is unix.Statx_t
 	err := unix.Statx(unix.AT_FDCWD, name, unix.AT_STATX_DONT_SYNC, unix.STATX_TYPE|unix.STATX_INO|unix.STATX_NLINK, &is)
-	if err == nil && is.Mode&unix.S_IFMT == unix.S_IFREG {
+	if kind := is.Mode & unix.S_IFMT; err == nil && (kind == unix.S_IFREG || kind == unix.S_IFIFO) {
 		o.add(fileID{unix.Mkdev(is.Dev_major, is.Dev_minor), is.Ino}, user, is.Nlink == 0)
 	}
 	return err

@@ -30,6 +30,7 @@ type Plan struct {
 	replaced, newer []liveFile // in the order of a listing
 	stale           []string   // SQLite's files that would be applied to a restored database
 	unknown         []string   // why some paths could not be compared
+	blocked         []string   // paths of the recovery point that the extraction will leave out
 	shared          bool       // other users can write to one of the replaced files
 	obstacle        string     // the first reason why Delete is unsafe
 }
@@ -93,7 +94,7 @@ func (p *Plan) Compare(name string, point filetree.Listing) error {
 			}
 		case pair.New == nil:
 			change.Action = "create"
-		case pair.Old == nil && path.Base(pair.Path) == "lost+found":
+		case pair.Old == nil && spared(f.name, pair.New):
 			kept = pair.Path
 			return nil
 		case pair.Old == nil:
@@ -110,10 +111,11 @@ func (p *Plan) Compare(name string, point filetree.Listing) error {
 			return nil
 		default:
 			change.Action, change.Reason = p.existing(pair)
-			if pair.Differs == filetree.Retyped && change.Action == "keep" {
+			if change.Action == "keep" {
 				kept = pair.Path
-				p.Distrust(fmt.Sprintf("%q has another type than in the recovery point, and must be moved away first", f.name))
-			} else if pair.New.Type() == unix.S_IFREG && change.Action != "keep" {
+				p.blocked = append(p.blocked, f.name)
+				p.Distrust(fmt.Sprintf("%q cannot be restored: %s", f.name, change.Reason))
+			} else if pair.New.Type() == unix.S_IFREG {
 				p.shared = p.shared || pair.New.Mode&0o022 != 0 || int(pair.New.Uid) != os.Geteuid()
 				p.replaced = append(p.replaced, f)
 			}
@@ -125,6 +127,12 @@ func (p *Plan) Compare(name string, point filetree.Listing) error {
 		}
 		return nil
 	})
+}
+
+// spared reports whether a file stays although the recovery point lacks it: what fsck has recovered,
+// and sockets, which a running server would not create again.
+func spared(name string, i *filetree.Item) bool {
+	return strings.Contains(name+"/", "/lost+found/") || i.Type() == unix.S_IFSOCK
 }
 
 // existing says what filetree.Extractor does with a path that both trees have. The action is empty if nothing changes.
@@ -237,6 +245,26 @@ func (p *Plan) Check(to string) (warnings []string, err error) {
 	return warnings, nil
 }
 
+// Incomplete returns an error if the extraction would leave files out because their names are taken.
+func (p *Plan) Incomplete(to string) error {
+	if len(p.blocked) == 0 {
+		return nil
+	}
+	return &redoubt.Error{Op: "restore to", Object: to, Err: redoubt.NewRemoteError("these files would not be restored: "+someOf(p.blocked), redoubt.ErrExists),
+		Hint: "the lines that begin with keep give the reasons"}
+}
+
+// Interrupted returns the warnings for an extraction that has failed.
+func (p *Plan) Interrupted() (warnings []string) {
+	if p.Delete {
+		warnings = append(warnings, "no newer files were removed, because the restore is incomplete")
+	}
+	if len(p.stale) > 0 {
+		warnings = append(warnings, "do not open the SQLite databases before you have completed the restore, because these logs would damage a restored one: "+someOf(p.stale))
+	}
+	return warnings
+}
+
 // Newer returns the paths that the recovery point lacks, without those inside such a directory.
 func (p *Plan) Newer() (names []string) {
 	for _, f := range p.newer {
@@ -250,7 +278,7 @@ func (p *Plan) Newer() (names []string) {
 // Finish removes or names the newer files. It looks for open files again, because a program may have
 // started during the restore.
 func (p *Plan) Finish(to string) (warnings []string, err error) {
-	if len(p.newer) > 0 && !p.Delete {
+	if len(p.newer) > 0 && p.Replace && !p.Delete {
 		text := "these files are not in the recovery point, and were kept: " + someOf(p.Newer())
 		if p.InPlace && p.Replace {
 			text += "; --dry-run lists them all, and --delete removes them"

@@ -86,8 +86,9 @@ func (b planBed) hold(name string) int {
 }
 
 func TestDeleteRemovesOnlyWhatThePointLacks(t *testing.T) {
-	b := newPlanBed(t, `mkdir -p outside point/was live/new/deep live/lost+found; ln -s ../outside live/link; ln -s ../outside live/was
+	b := newPlanBed(t, `mkdir -p outside point/lost+found point/was live/new/deep live/lost+found; ln -s ../outside live/link; ln -s ../outside live/was
 		touch outside/file point/both live/both live/new/deep/file live/new.txt live/lost+found/found`)
+	b.must(unix.Mknod(b.dir.Name()+"/live/socket", unix.S_IFSOCK|0o600, 0))
 	p := b.plan(false)
 	if warnings, err := p.Finish("live"); err != nil || !strings.Contains(fmt.Sprint(warnings), "new.txt") {
 		t.Errorf("without --delete: %q, %v", warnings, err)
@@ -97,7 +98,7 @@ func TestDeleteRemovesOnlyWhatThePointLacks(t *testing.T) {
 	b.accepted(p)
 	_, err := p.Finish("live")
 	b.must(err)
-	b.sh(`test "$(find live outside | LC_ALL=C sort | xargs)" = "live live/both live/lost+found live/lost+found/found live/was outside outside/file"`)
+	b.sh(`test "$(find live outside | LC_ALL=C sort | xargs)" = "live live/both live/lost+found live/lost+found/found live/socket live/was outside outside/file"`)
 }
 
 func TestDeleteSparesWhatChangedAfterTheComparison(t *testing.T) {
@@ -116,10 +117,13 @@ func TestDeleteNeedsACompleteComparison(t *testing.T) {
 	b.sh(`touch point/name; mkdir live/name`)
 	b.refused(b.plan(true), "another type")
 	b.accepted(b.plan(false))
-	if os.Geteuid() == 0 {
-		b.sh(`rmdir live/name; mkdir live/mounted`)
-		mounted := b.dir.Name() + "/live/mounted"
-		b.must(unix.Mount("tmpfs", mounted, "tmpfs", 0, "size=1m"))
+	b.sh(`rmdir live/name; touch live/name; chmod u+s point/name`)
+	b.refused(b.plan(true), "--trust")
+	if err := b.plan(false).Incomplete("live"); !errors.Is(err, redoubt.ErrExists) {
+		t.Errorf("a dry run that keeps a privileged program: %v", err)
+	}
+	b.sh(`rm point/name; mkdir live/mounted`)
+	if mounted := b.dir.Name() + "/live/mounted"; unix.Mount("tmpfs", mounted, "tmpfs", 0, "size=1m") == nil { // Only root may.
 		defer func() { b.must(unix.Unmount(mounted, unix.MNT_DETACH)) }()
 		b.refused(b.plan(true), "mounted")
 	}
@@ -166,6 +170,9 @@ func TestLogOfTheCurrentDatabaseIsRefused(t *testing.T) {
 	b := newPlanBed(t, `head -c 4096 /dev/zero | tee point/db live/db >point/sales; echo text >live/sales-journal; printf '\067\177\006\202' >live/db-wal`)
 	b.refused(b.plan(false), `/db-wal"; nothing`)
 	b.accepted(b.plan(true))
+	if warnings := b.plan(true).Interrupted(); !strings.Contains(fmt.Sprint(warnings), "db-wal") {
+		t.Errorf("after a failed extraction: %q", warnings)
+	}
 	single := &Plan{Options: filetree.Options{Replace: true}, Dir: b.dir}
 	single.AddDatabase("live/sales", 4096, nil)
 	single.AddDatabase("live/db", 4096, []string{"-wal"})

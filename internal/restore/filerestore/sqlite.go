@@ -25,16 +25,19 @@ func startsSQLiteLog(b []byte) bool {
 }
 
 // Companions returns the suffixes of the files that belong to s.Path, which has the given size, if
-// that is an SQLite database. A damaged file is included, so that its copy reports the damage.
+// that is an SQLite database. A damaged log is included, so that its copy reports the damage.
 func (s Source) Companions(ctx context.Context, size uint64) (suffixes []string, err error) {
 	if !mayBeSQLite(size) {
 		return nil, nil
 	}
 	for _, suffix := range sqliteSuffixes {
-		var start logDetector
-		switch err := s.Client.CopyFile(ctx, &adminv1.ReadFileRequest{Group: s.Group, Point: s.Point, Path: []byte(s.Path + suffix)}, 0, &start); {
-		case start.found, errors.Is(err, redoubt.ErrCorrupt):
+		switch start, err := s.start(ctx, suffix); {
+		case startsSQLiteLog(start):
 			suffixes = append(suffixes, suffix)
+		case errors.Is(err, redoubt.ErrCorrupt): // In a damaged directory, that is also the error for a name that never existed.
+			if header, _ := s.start(ctx, ""); bytes.HasPrefix(header, []byte("SQLite format 3\x00")) {
+				suffixes = append(suffixes, suffix)
+			}
 		case err == nil, errors.Is(err, errEnough), errors.Is(err, redoubt.ErrNotFound), errors.Is(err, redoubt.ErrInvalid):
 		default:
 			return nil, err
@@ -43,13 +46,22 @@ func (s Source) Companions(ctx context.Context, size uint64) (suffixes []string,
 	return suffixes, nil
 }
 
-// logDetector is an admin.PointSink that stops at the first data.
-type logDetector struct{ found bool }
+// start returns the first bytes of s.Path with a suffix, or none if it begins with a hole.
+func (s Source) start(ctx context.Context, suffix string) ([]byte, error) {
+	var first firstData
+	err := s.Client.CopyFile(ctx, &adminv1.ReadFileRequest{Group: s.Group, Point: s.Point, Path: []byte(s.Path + suffix)}, 0, &first)
+	return first, err
+}
 
-func (*logDetector) Begin(*adminv1.PointHeader) error { return nil }
+// firstData is an admin.PointSink that stops at the first data.
+type firstData []byte
 
-func (d *logDetector) Data(off uint64, b []byte) error {
-	d.found = off == 0 && startsSQLiteLog(b)
+func (*firstData) Begin(*adminv1.PointHeader) error { return nil }
+
+func (d *firstData) Data(off uint64, b []byte) error {
+	if off == 0 {
+		*d = bytes.Clone(b)
+	}
 	return errEnough
 }
 
