@@ -1,6 +1,6 @@
 // What an operator does on every page.
 import type { Locator, Page } from "@playwright/test";
-import { accessible, expect } from "./bed";
+import { accessible, expect, test } from "./bed";
 
 export const card = (page: Page, name: string) => page.getByRole("region", { name, exact: true });
 export const button = (within: Page | Locator, name: string) => within.getByRole("button", { name, exact: true });
@@ -32,6 +32,21 @@ export async function presentable(page: Page): Promise<void> {
   await accessible(page);
   await page.emulateMedia({ colorScheme: "light" });
   await page.setViewportSize(desk);
+}
+
+/** Saves screenshots in test-results, at a desk and on a phone, light and dark. */
+export async function pictures(page: Page, name: string): Promise<void> {
+  const desk = page.viewportSize()!;
+  for (const size of [{ width: 360, height: 740 }, desk]) {
+    await page.setViewportSize(size);
+    for (const colorScheme of ["dark", "light"] as const) {
+      await page.emulateMedia({ colorScheme });
+      await page.screenshot({
+        path: test.info().outputPath(`${name}-${size.width}-${colorScheme}.png`),
+        fullPage: true,
+      });
+    }
+  }
 }
 
 /** Fills in the dialog "Change retention". */

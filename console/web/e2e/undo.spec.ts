@@ -1,7 +1,7 @@
 import { execFileSync } from "node:child_process";
 import { existsSync, writeFileSync } from "node:fs";
 import { expect, test } from "./bed";
-import { button, card, confirm, presentable } from "./operator";
+import { button, card, confirm, pictures, presentable } from "./operator";
 
 const check = `#!/bin/sh
 nbdcopy "$REDOUBT_DISK_1_URI" "$REDOUBT_SCRATCH/disk" || exit 75
@@ -24,9 +24,9 @@ test("undo mistakes without knowing their time", async ({ page, site }) => {
   await site.write("undo", 0);
   sh(mount);
   try {
-    sh(`cd undo.mount; mkdir -p sales/2026; save() { echo $2 >sales/$1; sync -f .; sleep .3; }
+    sh(`cd undo.mount; mkdir -p sales/2026; save() { echo $2 >sales/$1; sync -f .; sleep 1; }
       save 2026/prices.csv tea,4; save letter.txt draft; save offer.txt offer; save notes.txt notes; save letter.txt final
-      rm sales/{letter,offer}.txt; for i in 1 2 3 4 5; do save notes.txt $i; done; save 2026/prices.csv tea,400; save notes.txt more`);
+      rm sales/{letter,offer}.txt; for i in 1 2 3 4 5; do save notes.txt $i; done; save 2026/prices.csv tea,900; save notes.txt more`);
     await site.write("undo", 0);
 
     await test.step("deleted files", async () => {
@@ -53,7 +53,9 @@ test("undo mistakes without knowing their time", async ({ page, site }) => {
       await page.getByRole("row", { name: /\b6 B/ }).getByRole("button", { name: "Restore" }).click();
       await confirm(page, "Restore to s1");
       sh("grep -x tea,4 undo.mount/redoubt-restored-*/prices.csv");
-      await shot("versions");
+      await page.getByRole("row", { name: /\b8 B/ }).getByRole("button", { name: "Changes" }).click();
+      await expect(page.locator(".lines .good .line")).toHaveText(["tea,900"]);
+      await pictures(page, "versions");
       await presentable(page);
     });
 
@@ -73,6 +75,22 @@ test("undo mistakes without knowing their time", async ({ page, site }) => {
   }
 
   await page.getByRole("link", { name: "Undo", exact: true }).click();
+  const question = page.getByLabel("A recovery point is good if");
+  await test.step("a question about a file leads to the file", async () => {
+    await question.selectOption("contains");
+    await page.getByLabel("File", { exact: true }).fill("/data/sales/2026/prices.csv");
+    await page.getByLabel("Text", { exact: true }).fill("tea,4");
+    await button(page, "Start search").click();
+    await expect(card(page, "Find the last good point")).toContainText("Last good point:", { timeout: 120_000 });
+    await pictures(page, "question");
+    await presentable(page);
+    await page.getByRole("link", { name: "View or restore the file" }).click();
+    await expect(page.locator(".line")).toHaveText(["tea,4"]);
+    await expect(button(page, "Restore")).toBeVisible();
+    await page.goBack();
+  });
+
+  await question.selectOption("script");
   await page.getByLabel("Script").fill("prices");
   await button(page, "Start search").click();
   await expect(card(page, "Find the last good point")).toContainText("Last good point:", { timeout: 120_000 });

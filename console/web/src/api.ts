@@ -6,7 +6,7 @@ import { AdminService, ErrorDetailSchema } from "./gen/admin/v1/admin_pb";
 import { noticeHeld } from "./held";
 import { readSession } from "./session";
 
-async function send(input: RequestInfo | URL, init?: RequestInit): Promise<Response> {
+export async function send(input: RequestInfo | URL, init?: RequestInit): Promise<Response> {
   const response = await fetch(input, init).catch(() => {
     throw new ConnectError("The node does not respond. Your request may or may not have reached it.", Code.Unavailable);
   });

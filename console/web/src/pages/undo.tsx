@@ -18,7 +18,9 @@ import { StateOf, Warnings } from "../ui/point";
 import { Time } from "../ui/time";
 import { PointPicker } from "./failover/picker";
 import { Preflight, usePreflight } from "./failover/preflight";
-import { ScriptOrBoot } from "./tasks";
+import { Visible } from "./files/lines";
+import { encode } from "./files/path";
+import { Question, readQuestion } from "./question";
 
 export function Undo({ group, query }: GroupProps) {
   const [at, setAt] = useState(query.get("at") ?? "");
@@ -41,6 +43,7 @@ const tones: Record<string, Tone> = { good: "good", bad: "bad", skipped: "plain"
 function Search({ group, found }: { group: Group; found: (point: string) => void }) {
   const [steps, setSteps] = useState<BisectStep[]>([]);
   const [latest, setLatest] = useState<BisectResponse>();
+  const [aboutFile, setAboutFile] = useState(false);
   const { run, busy, error } = useAction();
   const stop = useRef<AbortController>();
   useEffect(() => () => stop.current?.abort(), []);
@@ -49,11 +52,11 @@ function Search({ group, found }: { group: Group; found: (point: string) => void
     const { signal } = (stop.current = new AbortController());
     const point = (name: string) => text(fields, name) && pointText(text(fields, name), group.epoch, now());
     const request = {
-      script: text(fields, "script"),
-      boot: fields.has("boot"),
+      ...readQuestion(fields),
       good: point("good"),
       bad: point("bad"),
     };
+    setAboutFile(!!request.file);
     setSteps([]);
     setLatest(undefined);
     try {
@@ -79,11 +82,11 @@ function Search({ group, found }: { group: Group; found: (point: string) => void
         }}
       >
         <p>
-          A check runs on copies of recovery points until it has found the last one that passes. Production is not
-          affected. Leaving this page ends the search. For a single file, use{" "}
-          <a href={href(["groups", group.id, "files"])}>its versions or the deleted files</a> instead.
+          The search tests earlier recovery points until it has found the last good one. Production is not affected.
+          Leaving this page ends the search. For a single file, you can also look at{" "}
+          <a href={href(["groups", group.id, "files"])}>its versions or the deleted files</a>.
         </p>
-        <ScriptOrBoot groups={[group]} />
+        <Question group={group} />
         <div class="columns">
           <Field label="Known to be good" name="good" help="A time, bookmark or position. Empty: search backwards." />
           <Field label="Known to be bad" name="bad" help="Empty: the newest recovery point." />
@@ -105,7 +108,7 @@ function Search({ group, found }: { group: Group; found: (point: string) => void
             Now {latest.progress}.{latest.runsLeft > 0 && ` About ${plural(latest.runsLeft, "run")} left.`}
           </p>
         )}
-        {latest?.point && <Found group={group.id} result={latest} />}
+        {latest?.point && <Found group={group.id} result={latest} aboutFile={aboutFile} />}
       </div>
       <Problem error={error} />
       <Table
@@ -123,8 +126,8 @@ function Search({ group, found }: { group: Group; found: (point: string) => void
   );
 }
 
-function Found({ group, result }: { group: string; result: BisectResponse }) {
-  const { point, time, firstBad, unjudgedPoints, pin } = result;
+function Found({ group, result, aboutFile }: { group: string; result: BisectResponse; aboutFile: boolean }) {
+  const { point, time, firstBad, unjudgedPoints, pin, path, row } = result;
   return (
     <div class="stack">
       <Notice tone={unjudgedPoints ? "warn" : "good"}>
@@ -132,10 +135,24 @@ function Found({ group, result }: { group: string; result: BisectResponse }) {
         {firstBad && ` The first bad point is ${firstBad.point}.`}
         {unjudgedPoints > 0n &&
           ` ${plural(unjudgedPoints, "point")} after the good one could not be judged, so the mistake is somewhere in that range.`}
+        {aboutFile && " Good points at which the file was being changed are passed over."}
         {pin && ` It is pinned as ${pin}.`}
       </Notice>
+      {row && (
+        <p>
+          There the query returns{" "}
+          <code>
+            <Visible text={row} />
+          </code>
+        </p>
+      )}
       <Warnings of={result.warnings} />
       <div class="row">
+        {aboutFile && (
+          <a class="button primary" href={href(["groups", group, "files"], { at: point, path: encode(path) })}>
+            View or restore the file
+          </a>
+        )}
         <a class="button" href={href(["groups", group, "files"], { at: point })}>
           Browse its files
         </a>

@@ -15,6 +15,7 @@ import { GoTo } from "../timeline/point";
 import { History } from "./history";
 import { decode, encode, text } from "./path";
 import { FileTable } from "./table";
+import { Viewer } from "./viewer";
 
 export function Files({ group, query }: GroupProps) {
   const [at, view] = [query.get("at") || "latest", query.get("view")];
@@ -60,6 +61,21 @@ interface Props {
   path: string;
   after: string;
   search: string;
+}
+
+function Content({ group, path, point }: { group: string; path: string; point: string }) {
+  const [changes, setChanges] = useState(false);
+  return (
+    <>
+      <div class="heading">
+        <h3>{changes ? "Changes from this recovery point to the newest" : "Content"}</h3>
+        <button type="button" onClick={() => setChanges(!changes)}>
+          {changes ? "Show the content" : "Show later changes"}
+        </button>
+      </div>
+      <Viewer group={group} path={path} point={changes ? "latest" : point} from={changes ? point : ""} />
+    </>
+  );
 }
 
 function Listing({ group, at, path, after, search }: Props) {
@@ -128,7 +144,11 @@ function Listing({ group, at, path, after, search }: Props) {
                 point: value.point,
                 path: value.directory ? [path, encode(entry.name)].filter(Boolean).join("/") : path,
               }))}
+              view={value.directory ? undefined : () => null}
             />
+            {!value.directory && value.entries[0]?.kind === "file" && !value.entries[0].problem && (
+              <Content key={value.point + path} group={group.id} path={path} point={value.point} />
+            )}
           </>
         )}
       </Answer>

@@ -12,6 +12,7 @@ import { Table } from "../../ui/layout";
 import { Notice } from "../../ui/notice";
 import { Warnings } from "../../ui/point";
 import { Time } from "../../ui/time";
+import { downloadAddress } from "./content";
 import { decode, text } from "./path";
 
 /** A file in one recovery point. */
@@ -29,12 +30,14 @@ interface Props<T extends Item> {
   more?: Record<string, (item: T) => ComponentChildren>;
   /** The items are the versions of one file. */
   versions?: boolean;
+  /** Replaces the link to the text of a regular file. */
+  view?: (item: T) => ComponentChildren;
 }
 
 const id = ({ point, path }: Item) => `${point}/${path}`;
 const restorable = ({ entry }: Item) => !entry.problem && ["file", "directory", "link"].includes(entry.kind);
 
-export function FileTable<T extends Item>({ group, items, empty, more, versions }: Props<T>) {
+export function FileTable<T extends Item>({ group, items, empty, more, versions, view }: Props<T>) {
   const [selected, setSelected] = useState<string[]>([]);
   const [restored, setRestored] = useState<RestoreFilesResponse[]>([]);
   const chosen = items.filter((item) => selected.includes(id(item)));
@@ -77,10 +80,17 @@ export function FileTable<T extends Item>({ group, items, empty, more, versions 
     />
   );
 
-  const actions = (item: Item) =>
+  const viewLink = ({ point, path }: Item) => (
+    <a class="button" href={href(["groups", group.id, "files"], { at: point, path })}>
+      View
+    </a>
+  );
+
+  const actions = (item: T) =>
     restorable(item) && (
       <>
         {action("Restore", text(item.entry.name), [item])}
+        {item.entry.kind === "file" && (view ?? viewLink)(item)}
         {!versions && item.entry.kind === "file" && (
           <a class="button" href={href(["groups", group.id, "files"], { path: item.path, view: "versions" })}>
             Versions
@@ -131,7 +141,7 @@ function Name({ group, item: { entry, path, point } }: { group: string; item: It
     );
   if (entry.kind === "file")
     return (
-      <a download href={`/download/file?${new URLSearchParams({ group, at: point })}&path=${path}`}>
+      <a download href={downloadAddress(group, point, path)}>
         {shown}
       </a>
     );
