@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sort"
+	"sync"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
@@ -126,17 +127,22 @@ func (h *fileHistory) Open(point int, fn func(guestfs.Node) error) error {
 		return err
 	}
 	// A large tree takes long to list, and the client gives up on a silent node.
-	done := make(chan error, 1)
-	p.deadline = time.Now().Add(treeListTime)
-	go func() { done <- fn(f) }()
-	for {
-		select {
-		case err := <-done:
-			return err
-		case <-time.After(time.Second):
-			_ = report() // If the client has gone, the context ends fn.
+	done := make(chan struct{})
+	var reporter sync.WaitGroup
+	defer reporter.Wait()
+	defer close(done)
+	reporter.Go(func() {
+		for {
+			select {
+			case <-done:
+				return
+			case <-time.After(time.Second):
+				_ = report() // If the client has gone, the context ends fn.
+			}
 		}
-	}
+	})
+	p.deadline = time.Now().Add(treeListTime)
+	return fn(f)
 }
 
 var errSearchFailed = errors.New("the search has failed")

@@ -44,6 +44,9 @@ func OfferPrevious(ctx context.Context, c *admin.Client, group, name string, p *
 	ctx, cancel := context.WithTimeout(ctx, adviceLimit)
 	defer cancel()
 	r, _ := c.FileVersions(ctx, &adminv1.ListFileVersionsRequest{Group: group, Path: []byte(name), Newest: true, Previous: true}, 0, func(string) {})
+	if ctx.Err() != nil && current != nil {
+		return []string{"there was no time to look for a previous version; if the file was overwritten, run: redoubt files versions " + group + " " + shell.Word(p.Original)}
+	}
 	if len(r.GetVersions()) != 2 || r.Versions[0].GetEntry().GetKind() != "file" || r.Versions[1].GetEntry().GetKind() != "file" {
 		return nil
 	}

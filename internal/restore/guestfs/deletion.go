@@ -74,6 +74,10 @@ func (d *deletionSearch) read(point int) *treeListing {
 		return t
 	}
 	err := d.Open(point, func(n Node) error { return Walk(n, t) })
+	if errors.Is(err, redoubt.ErrUnavailable) { // The best point so far is still of use.
+		d.Incomplete, d.treeReads = true, maxTreeReads
+		return &treeListing{point: point}
+	}
 	if err != nil && !t.truncated && !unreadable(err) && !errors.Is(err, redoubt.ErrNotFound) {
 		d.err = err
 	}
@@ -101,7 +105,10 @@ func (d *deletionSearch) goBack(tolerant bool) {
 		return true, gained > 0
 	}
 	for d.best.point > d.First {
-		early := min(d.clamp(d.Before(d.Time(d.best.point).Add(-deletionPause))), d.best.point-1)
+		early := d.clamp(d.Before(d.Time(d.best.point + 1).Add(-deletionPause)))
+		if early >= d.best.point { // The disk was idle for longer than a deletion pauses.
+			return
+		}
 		accepted, more := try(early)
 		for !accepted && early+1 < d.best.point {
 			point := d.between(early, d.best.point)

@@ -74,7 +74,7 @@ type Search struct {
 
 // All returns the versions, oldest first.
 func (s *Search) All() ([]Version, error) {
-	next := s.samples()
+	next, lookedCloser := s.samples(), false
 	if s.Listed != nil {
 		next, s.brief = s.withRecent(next), true
 	}
@@ -88,13 +88,13 @@ func (s *Search) All() ([]Version, error) {
 				return nil, err
 			}
 		}
-		next = s.midpoints(s.states(), s.First)
+		states := s.states()
+		if next = s.midpoints(states, s.First); len(states) == 1 && states[0].State == nil && !lookedCloser {
+			next, lookedCloser = s.withRecent(s.samples()), true // The file may have been short-lived.
+			s.Limit *= 2
+		}
 	}
-	versions := s.versions()
-	if len(versions) == 1 && versions[0].State == nil && s.Listed == nil {
-		return s.Newest() // It looks harder for a short-lived file.
-	}
-	return s.finish(versions)
+	return s.finish(s.versions())
 }
 
 // spread orders points so that those that fit into the limit include both ends and lie evenly between them.
