@@ -6,10 +6,11 @@ import (
 	"testing"
 )
 
-// followShell defines "follow", which runs the restore that a search has printed, and "settle", which
-// lets the state on the disk last long enough to count as a version.
+// followShell defines "follow", which runs the restore that a search has printed, "stored", which waits
+// until the node has all writes, and "settle", which also lets the state on the disk last long enough to count as a version.
 const followShell = `follow() { host $(sed -n 's/^ *redoubt \(files restore .*\)/\1/p' said); }
-settle() { sync -f fs; host bookmark g "b$((++marks))" >/dev/null; sleep 1; }
+stored() { sync -f fs; host bookmark g "b$((++marks))" >/dev/null; await "node files ls g --at bookmark:b$marks"; }
+settle() { stored; sleep 1; }
 `
 
 // A damaged line in a configuration file is found and undone on the host, without a time.
@@ -62,7 +63,7 @@ func TestBisectByAQuery(t *testing.T) {
 		sql 'CREATE DATABASE shop; USE shop; CREATE TABLE orders (id INT PRIMARY KEY, item TEXT); CREATE VIEW recent AS SELECT * FROM orders; INSERT INTO orders VALUES (1, "tea")'
 		sync -f fs; host bookmark g opened
 		for id in 2 3 4; do sql "INSERT INTO shop.orders VALUES ($id, 'milk')"; done
-		sql 'DELETE FROM shop.orders WHERE id = 1'; sql 'INSERT INTO shop.orders VALUES (5, "rice")'; sync -f fs; host bookmark g noticed
+		sql 'DELETE FROM shop.orders WHERE id = 1'; sql 'INSERT INTO shop.orders VALUES (5, "rice")'; stored
 
 		exits 0 'row: *1 | tea' node check bisect g --mariadb 'SELECT * FROM shop.recent WHERE item = "tea";'
 		stop; follow; start
@@ -79,6 +80,7 @@ func TestBisectByAQuery(t *testing.T) {
 		# The rows are only in the write-ahead log.
 		sqlite3 fs/app.db '.dbconfig no_ckpt_on_close on' 'PRAGMA journal_mode = WAL' "CREATE TABLE t AS SELECT 'tea' AS item" '.shell sync -f fs' 'DROP TABLE t'; settle
 		exits 0 'row: *tea' node check bisect g --sqlite 'SELECT item FROM t' --file /a/app.db; grep 'no such table: t' said
+		follow; [ $(sqlite3 fs/app.db 'SELECT item FROM t') = tea ]
 		exits 1 'syntax error' node check bisect g --sqlite 'SELECT item FRM t' --file /a/app.db
 		node events >log; lacks 'SELEC\|tea\b' log; detach`)
 }

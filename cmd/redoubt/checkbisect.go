@@ -40,11 +40,6 @@ The exit code is 3 if no point is good, and 4 if the newest point is good.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			r.Group = args[0]
 			ctx := c.Context()
-			for _, name := range []string{"file", "contains", "lacks"} {
-				if f := c.Flag(name); f.Changed && f.Value.String() == "" {
-					return usage(c, "give it a value, or omit it", "--%s is empty", name)
-				}
-			}
 			var path []byte
 			if file != "" {
 				path = []byte(a.volumePath(ctx, r.Group, file))
@@ -152,10 +147,7 @@ func printBisect(w io.Writer, request *adminv1.BisectRequest, path string, r *ad
 		fmt.Fprintf(w, "\nto undo the mistake, run on the protected host:\n  %s\n", restore)
 		return
 	case request.Query != nil:
-		if request.Query.Engine != "sqlite" {
-			restore += " --delete"
-		}
-		fmt.Fprintf(w, "\nto undo the mistake and all later changes to the database, stop it and run on the protected host:\n  %s\n", restore)
+		fmt.Fprintf(w, "\nto undo the mistake and all later changes to the database, stop it and run on the protected host:\n  %s --delete\n", restore)
 	}
 	fmt.Fprintf(w, "\nto open a copy of it:   redoubt failover test %s --at %s\n", group, r.Point)
 	fmt.Fprintf(w, "to roll the host back:  redoubt rollback %s --at %s\n", group, r.Point)

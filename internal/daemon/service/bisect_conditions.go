@@ -211,8 +211,10 @@ func (c *condition) judgeQuery(p *openPoint) (bisect.Verdict, string, error) {
 	ctx, cancel := context.WithTimeout(c.ctx, c.target.Checker.TimeLimit())
 	defer cancel()
 	r, err := c.query.Run(ctx, parent, name, p.extendDeadline)
+	hint := "give one SELECT statement that returns a row only while the data is good"
 	switch {
 	case err != nil && ctx.Err() != nil && c.ctx.Err() == nil:
+		hint = "raise that limit, or write a check script, which needs no copy; a query of another search may also have been in the way"
 		r = dbquery.Result{Outcome: dbquery.Rejected, Text: fmt.Sprintf("copying the database and running the query took more than %s (target.checks.time)", c.target.Checker.TimeLimit())}
 	case err != nil:
 		return "", "", err
@@ -234,7 +236,7 @@ func (c *condition) judgeQuery(p *openPoint) (bisect.Verdict, string, error) {
 		}
 	default:
 		if r.Text = "the query failed: " + r.Text; !c.answered {
-			return "", "", &redoubt.Error{Op: "run the query", Err: redoubt.NewRemoteError(r.Text, redoubt.ErrScript), Hint: "give one SELECT statement that returns a row only while the data is good"}
+			return "", "", &redoubt.Error{Op: "run the query", Err: redoubt.NewRemoteError(r.Text, redoubt.ErrScript), Hint: hint}
 		}
 	}
 	return bisect.Skipped, r.Text, nil
@@ -246,20 +248,26 @@ func (c *condition) findDataDir(p *openPoint) (string, error) {
 	for _, volume := range p.volumeEntries() {
 		root, err := c.open(p, string(volume.Name))
 		var found []guestfs.Info
+		var complete bool
 		if err == nil {
-			found, _, err = guestfs.Find(root, c.query.Marker(), filePage, dataDirEntries, func() bool {
+			found, complete, err = guestfs.Find(root, c.query.Marker(), filePage, dataDirEntries, func() bool {
 				p.extendDeadline()
 				return c.ctx.Err() != nil
 			})
 		}
 		if err != nil {
 			problems = append(problems, fmt.Sprintf("; /%s cannot be searched: %s", volume.Name, problem(errtext.Describe(err))))
+		} else if !complete {
+			problems = append(problems, fmt.Sprintf("; only a part of /%s was searched", volume.Name))
 		}
 		for _, i := range found {
 			if path.Base(i.Name) == c.query.Marker() {
 				dirs = append(dirs, path.Join("/", string(volume.Name), path.Dir(i.Name)))
 			}
 		}
+	}
+	if len(dirs) == 1 && len(problems) > 0 {
+		c.warnings = append(c.warnings, fmt.Sprintf("the search used the data directory %q; if that is only a copy, name the real one with --file%s", dirs[0], strings.Join(problems, "")))
 	}
 	if len(dirs) == 1 || c.ctx.Err() != nil {
 		return strings.TrimPrefix(strings.Join(dirs, ""), "/"), c.ctx.Err()

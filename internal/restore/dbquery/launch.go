@@ -18,6 +18,7 @@ import (
 
 const (
 	helperSocket = "/run/redoubt-query.sock"
+	maskedUnit   = "/etc/systemd/system/redoubt-query.socket"
 	nobody       = 65534
 	maxReplies   = 64 << 10
 	// exitTimeout is how long the daemon waits for a helper to delete its copy.
@@ -46,6 +47,10 @@ func startHelper(ctx context.Context) (*helper, error) {
 	h := &helper{ctx: ctx}
 	conn, dialErr := new(net.Dialer).DialContext(ctx, "unix", helperSocket)
 	if dialErr != nil {
+		if target, _ := os.Readlink(maskedUnit); target == os.DevNull {
+			<-turn
+			return nil, failed("run `systemctl unmask redoubt-query.socket`, and start that unit", "queries are turned off on this node")
+		}
 		var err error
 		if conn, err = h.spawn(); err != nil {
 			<-turn
@@ -131,11 +136,22 @@ func (h *helper) hangUp() {
 func (h *helper) close() {
 	h.release()
 	h.hangUp()
-	_, _ = io.Copy(io.Discard, h.conn) // This returns when the helper has exited.
-	_ = h.conn.Close()
+	_, err := io.Copy(io.Discard, h.conn) // This returns when the helper has exited.
 	if h.child != nil {
 		_ = h.child.Process.Kill() // This ends its whole namespace, unless it has exited.
 		_ = h.child.Wait()
+	} else if errors.Is(err, os.ErrDeadlineExceeded) { // No other helper may start before systemd has ended this one.
+		go func() {
+			_ = h.conn.SetDeadline(time.Time{})
+			_, _ = io.Copy(io.Discard, h.conn)
+			h.endTurn()
+		}()
+		return
 	}
+	h.endTurn()
+}
+
+func (h *helper) endTurn() {
+	_ = h.conn.Close() // The helper is gone.
 	<-turn
 }
