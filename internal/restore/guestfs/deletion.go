@@ -39,13 +39,16 @@ func (s *Search) BeforeDeletion(last int) (*Deletion, error) {
 	d.best = d.read(last)
 	d.goBack(true)
 	d.goForward()
-	// The first pass may have gone back beyond the creation of some files, and so have overlooked them.
-	first := d.best
-	clear(d.busy)
-	if d.goBack(false); len(d.best.entries) > len(first.entries) {
-		d.goForward()
-	} else {
-		d.best = first
+	// A pass may have gone back beyond the creation of some files, and so have overlooked them.
+	for tried := map[int]bool{}; !tried[d.best.point]; {
+		found := d.best
+		tried[found.point] = true
+		clear(d.busy)
+		if d.goBack(false); len(d.best.entries) > len(found.entries) {
+			d.goForward()
+		} else {
+			d.best = found
+		}
 	}
 	d.Point, d.Entries = d.best.point, max(0, len(d.best.entries)-1)
 	d.Incomplete = d.Incomplete || d.best.truncated

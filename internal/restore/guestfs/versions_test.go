@@ -262,7 +262,7 @@ func TestDeletedTreeComesFromBeforeTheDeletions(t *testing.T) {
 
 // The changes before a deletion make the tree shrink too, but it must come back with all of them.
 func TestDeletedTreeHasItsLastChanges(t *testing.T) {
-	for seed := range uint64(150) {
+	for seed := range uint64(450) {
 		h, entries, rng := newHistory(), map[string]*memoryNode{}, rand.New(rand.NewPCG(seed, 0))
 		var modified time.Time
 		set := func(name string, n *memoryNode, d time.Duration) {
