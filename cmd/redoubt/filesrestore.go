@@ -50,7 +50,7 @@ using one of the files. Files that the recovery point lacks are named, and remov
 		}),
 	}
 	f := c.Flags()
-	timeFlag(f, &at, groupPoint, "at", `recovery point to use, such as -1h, "yesterday 14:00" or bookmark:NAME (default: the newest that has PATH)`)
+	timeFlag(f, &at, groupPoint, "at", `recovery point to use, such as -1h, "yesterday 14:00" or bookmark:NAME (default: that of the newest version of PATH)`)
 	f.StringVar(&g.to, "to", "", "restore to this path instead, for example if a VM uses the disk")
 	f.BoolVar(&g.force, "force", false, "replace files that exist, and restore the owners and modes of directories")
 	f.BoolVar(&g.delete, "delete", false, "with --force, remove the files that the recovery point lacks, after all others are restored")

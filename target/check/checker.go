@@ -36,7 +36,7 @@ type Options struct {
 	Dir         string        // scratch folders live here
 	Scripts     hook.Dir      // the administrator's; may be empty
 	Shipped     hook.Dir      // installed with Redoubt, and used for names that Scripts lacks; may be empty
-	Default     hook.Dir      // used if Scripts is empty, for names that Shipped lacks; may be empty, and need not exist
+	Default     hook.Dir      // used in place of Scripts if that is empty; may be empty, and need not exist
 	Time        time.Duration // limit of a script
 	Schedule    []Scheduled
 	// Boot starts the machine of a test failover and waits for the proof. An error is the

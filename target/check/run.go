@@ -39,7 +39,7 @@ type run struct {
 func (c *Checker) findScript(name string) (s hook.Script, err error) {
 	dirs := []hook.Dir{c.o.Shipped}
 	if c.o.Scripts == "" {
-		dirs = append(dirs, c.o.Default)
+		dirs = []hook.Dir{c.o.Default, c.o.Shipped}
 		missing := &redoubt.Error{Op: "find check script", Object: name, Err: fmt.Errorf("node %s has no directory of check scripts: %w", c.o.Name, redoubt.ErrState),
 			Hint: "put the script into a directory such as /etc/redoubt/checks, set target.checks.scripts to that directory in the node's configuration, and reload redoubtd"}
 		if c.o.Default != "" {

@@ -24,10 +24,7 @@ func (l Live) List(context.Context) filetree.Listing { return filetree.Live(l.Di
 func (l Live) read(ctx context.Context, files map[string]*reader) error {
 	buffer := make([]byte, 256<<10)
 	for name, r := range files {
-		r.live, r.err = true, l.readFile(ctx, name, r, buffer)
-		if errno, ok := errors.AsType[unix.Errno](r.err); ok {
-			r.err = errno // without a path in /proc
-		}
+		r.live, r.err = true, filetree.WithoutPath(l.readFile(ctx, name, r, buffer))
 	}
 	return ctx.Err()
 }

@@ -280,7 +280,7 @@ func (p *Plan) Newer() (names []string) {
 func (p *Plan) Finish(to string) (warnings []string, err error) {
 	if len(p.newer) > 0 && p.Replace && !p.Delete {
 		text := "these files are not in the recovery point, and were kept: " + someOf(p.Newer())
-		if p.InPlace && p.Replace {
+		if p.InPlace {
 			text += "; --dry-run lists them all, and --delete removes them"
 		}
 		warnings = append(warnings, text)

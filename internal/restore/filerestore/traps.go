@@ -88,7 +88,7 @@ var dataDirectories = []struct {
 }
 
 // writebackDelay is how long Linux may keep a new file's content in memory, with a margin.
-const writebackDelay = 40 * time.Second
+const writebackDelay = time.Minute
 
 // Inspector is an admin.TreeSink that looks at the entries on their way to another sink.
 type Inspector struct {

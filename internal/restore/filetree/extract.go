@@ -42,8 +42,7 @@ type Counts struct {
 // private until then. Directories that exist already keep their owner and mode, unless Replace is set.
 type Extractor struct {
 	Counts
-	Header *adminv1.TreeHeader
-	Size   uint64 // of the restored files
+	Size uint64 // of the restored files
 
 	o       Options
 	to      string
@@ -142,21 +141,26 @@ func (x *Extractor) Incomplete() error {
 	return nil
 }
 
+// WithoutPath removes the path from the error of a system call, because that may be temporary or in /proc.
+func WithoutPath(err error) error {
+	if errno, ok := errors.AsType[unix.Errno](err); ok {
+		return errno
+	}
+	return err
+}
+
 // failed describes an error of the local file system.
 func (x *Extractor) failed(e *adminv1.TreeEntry, err error) error {
 	if err == nil {
 		return nil
 	}
-	if errno, ok := errors.AsType[unix.Errno](err); ok {
-		err = errno // without the temporary name
-	}
-	return &redoubt.Error{Op: "restore", Object: strconv.Quote(filepath.Join(x.to, string(e.GetPath()))), Err: err,
+	return &redoubt.Error{Op: "restore", Object: strconv.Quote(filepath.Join(x.to, string(e.GetPath()))), Err: WithoutPath(err),
 		Hint: "the copy is incomplete; fix the cause and repeat it with --force, or write an archive with `redoubt files get --tar`"}
 }
 
-// Begin keeps the header.
+// Begin notes whether the node sends ACLs.
 func (x *Extractor) Begin(h *adminv1.TreeHeader) error {
-	if x.Header = h; !h.GetHasAttributes() {
+	if !h.GetHasAttributes() {
 		x.dirs[0].private = "the node runs an older version, which does not read ACLs"
 	}
 	return nil
@@ -269,10 +273,7 @@ func (x *Extractor) takeBack(dir *os.File, e *adminv1.TreeEntry) bool {
 }
 
 func (x *Extractor) notReset(e *adminv1.TreeEntry, err error) {
-	if errno, ok := errors.AsType[unix.Errno](err); ok {
-		err = errno
-	}
-	x.note(&x.Reduced, e.GetPath(), "did not get its owner and mode back: "+err.Error())
+	x.note(&x.Reduced, e.GetPath(), "did not get its owner and mode back: "+WithoutPath(err).Error())
 }
 
 // create makes anything but a directory.

@@ -84,9 +84,7 @@ func openBelow(dir *os.File, name string, flags int) (*os.File, error) {
 }
 
 func liveProblem(name string, err error) *Item {
-	if errno, ok := errors.AsType[unix.Errno](err); ok {
-		err = errno // without a path in /proc
-	}
+	err = WithoutPath(err)
 	i := problemItem(name, err.Error())
 	i.Live, i.Mount = true, errors.Is(err, errMountPoint)
 	return i

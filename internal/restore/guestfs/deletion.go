@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// MaxComparedEntries is how much of a deleted tree is compared between points.
-	MaxComparedEntries = 100000
+	// maxComparedEntries is how much of a deleted tree is compared between points.
+	maxComparedEntries = 100000
 	// deletionPause is the longest time without progress within one deletion of a tree.
 	deletionPause = WritebackTime
 	// gainPerLoss is how many deleted entries an earlier point must bring back for each newer change that it
@@ -202,7 +202,7 @@ type treeEntry struct {
 }
 
 func (t *treeListing) Visit(item Item) error {
-	if t.truncated = len(t.entries) > MaxComparedEntries || t.bytes > 200*MaxComparedEntries; t.truncated {
+	if t.truncated = len(t.entries) > maxComparedEntries || t.bytes > 200*maxComparedEntries; t.truncated {
 		return errEnough
 	}
 	var e treeEntry

@@ -140,7 +140,7 @@ type Target struct {
 
 // Checks says how this node checks recovery points.
 type Checks struct {
-	Scripts  string      `yaml:"scripts"` // Directory of the check scripts. Default: `checks` beside the `identity` directory, such as /etc/redoubt/checks.
+	Scripts  string      `yaml:"scripts"` // Directory of the check scripts. If unset, it is `checks` beside the `identity` directory, such as /etc/redoubt/checks.
 	Time     Duration    `yaml:"time"`    // Time limit for a script, 1s to 24h.
 	Schedule []Scheduled `yaml:"schedule"`
 }

@@ -119,7 +119,7 @@ function Search({ group, found }: { group: Group; found: (point: string) => void
           Point: ({ point }) => point,
           Time: ({ time }) => <Time at={time} exact />,
           Result: ({ verdict }) => <Badge tone={tones[verdict] ?? "plain"}>{verdict}</Badge>,
-          Output: ({ outputTail, problem }) => outputTail.trim().split("\n").at(-1) || problem,
+          Output: ({ outputTail, problem }) => <Visible text={outputTail.trim().split("\n").at(-1) || problem} />,
         }}
       />
     </Card>
