@@ -38,6 +38,9 @@ func TestRestoreSaysWhatItDoesAndLeaves(t *testing.T) {
 		exits 0 '^removed .*www/new$' host files restore g fs/www $good --force --delete; [ "$(ls fs/www)" = a ]
 
 		withLog fs/db/app 'delete from n'; withLog fs/db/plain 'delete from n'
+		sync -f fs; host bookmark g emptied; await 'node files ls g --at bookmark:emptied'
+		exits 0 'bisect --sqlite' host files versions g fs/db/app; exits 0 'app-wal", which was not compared' host files diff g fs/db/app --since bookmark:good
+		exits 0 'bisect --sqlite' host files restore g fs/db/plain; lacks 'previous one' said
 		host files restore g fs/db/app $good --force; rows fs/db/app 2
 		exits 4 'plain-wal' host files restore g fs/db/plain $good --force; host files restore g fs/db/plain $good --force --delete; rows fs/db/plain 1
 		node files get g /a/db/app $good; rows app 2; node files cat g /a/db/app $good 2>&1 >/dev/null | grep app-wal

@@ -144,7 +144,10 @@ func printBisect(w io.Writer, request *adminv1.BisectRequest, path string, r *ad
 	restore := fmt.Sprintf("redoubt files restore %s %s --at %s --force", group, shell.Word(path), r.Point)
 	switch {
 	case request.File != nil:
-		fmt.Fprintf(w, "\nto undo the mistake, run on the protected host:\n  %s\n", restore)
+		if r.FirstBad != nil {
+			fmt.Fprintf(w, "\nto see the mistake:\n  redoubt files diff %s %s --since %s --until %s\n", group, shell.Word(path), r.Point, r.FirstBad.Point)
+		}
+		fmt.Fprintf(w, "\nto undo the mistake and all later changes to that path, run on the protected host:\n  %s\n", restore)
 		return
 	case request.Query != nil:
 		fmt.Fprintf(w, "\nto undo the mistake and all later changes to the database, stop it and run on the protected host:\n  %s --delete\n", restore)

@@ -30,6 +30,7 @@ type fileDiff struct {
 	wait    *wait
 	warned  map[string]bool
 	topType uint32 // of the path in the last recovery point that had it
+	topSize uint64 // likewise, if it is a regular file
 }
 
 // diffSide is a recovery point or the live file system.
@@ -209,7 +210,22 @@ func (d *fileDiff) compareFirst(ctx context.Context, points []string, next *diff
 		return &redoubt.Error{Op: "compare", Object: fileName([]byte(d.path)), Err: fmt.Errorf("neither side has the path: %w", redoubt.ErrNotFound),
 			Hint: fmt.Sprintf("check the name with `redoubt files ls %s %s`", d.group, path.Dir(d.path))}
 	}
+	d.warnOfCompanions(ctx, report.old, next)
 	return report.finish()
+}
+
+// warnOfCompanions names the files that hold a part of the compared file, if that is an SQLite database.
+func (d *fileDiff) warnOfCompanions(ctx context.Context, sides ...*diffSide) {
+	for _, s := range sides {
+		source := filerestore.Source{Client: d.client, Group: d.group, Point: s.Point, Path: d.path}
+		if s.Point == livePoint {
+			source.Point = "latest"
+		}
+		suffixes, _ := source.Companions(ctx, d.topSize) // The comparison is correct without this advice.
+		for _, suffix := range suffixes {
+			d.warnOnce(fmt.Sprintf("SQLite keeps part of this database in %q, which was not compared", d.path+suffix))
+		}
+	}
 }
 
 func (d *fileDiff) warnOnce(warnings ...string) {
@@ -233,14 +249,17 @@ type diffProgress struct {
 func (p *diffProgress) Begin(h *adminv1.TreeHeader) error {
 	p.begun = true
 	for _, w := range h.Warnings {
-		p.diff.warnOnce(p.point + ": " + w)
+		if !p.diff.warned[w] { // The search for versions, or the other point, may have given the same one.
+			p.diff.warnOnce(p.point + ": " + w)
+			p.diff.warned[w] = true
+		}
 	}
 	return p.TreeSink.Begin(h)
 }
 
 func (p *diffProgress) Entry(e *adminv1.TreeEntry) error {
 	if p.entries == 0 {
-		p.diff.topType = e.Mode & unix.S_IFMT
+		p.diff.topType, p.diff.topSize = e.Mode&unix.S_IFMT, e.Size
 	}
 	if p.entries++; p.entries%1000 == 0 {
 		p.diff.wait.report("%d entries of recovery point %s", p.entries, p.point)

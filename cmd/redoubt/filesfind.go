@@ -36,6 +36,9 @@ With --deleted, it lists the files that were deleted from DIRECTORY itself, each
 					return err
 				}
 				found.Deleted = slices.DeleteFunc(found.Deleted, func(v *adminv1.FileVersion) bool { return !nameContains(v.Entry, text) })
+				if len(found.Deleted) == 0 {
+					a.warn([]string{"nothing was found; --deleted does not look into subdirectories, so name one, or search them all at an earlier time with TEXT and --at"})
+				}
 				return a.show(found, func(w io.Writer) { printDeleted(w, found) })
 			}
 			if strings.Trim(string(dir), "/") == "" {
@@ -48,7 +51,9 @@ With --deleted, it lists the files that were deleted from DIRECTORY itself, each
 			if !found.Directory {
 				return usage(c, "give the directory in which to search", "%s is not a directory", fileName(dir))
 			}
-			a.noteNoLeader(found.NoLeader)
+			if a.noteNoLeader(found.NoLeader); len(found.Entries) == 0 {
+				a.warn([]string{"no name in this recovery point contains the text, which is not a pattern; for a deleted file, add --deleted, or --at with an earlier time"})
+			}
 			return a.show(found, func(w io.Writer) { printFiles(w, found) })
 		}),
 	}

@@ -312,7 +312,7 @@ func (g *fileCopy) extract(ctx context.Context, p *filerestore.Plan, name, suffi
 	}
 	notes := x.Notes()
 	if x.Untrusted > 0 && !g.trust {
-		notes = append(notes, "to restore devices, setuid files and privileged attributes from a recovery point that you trust, add --trust")
+		notes = append(notes, "to restore devices, setuid files and privileged attributes from a recovery point that you trust, repeat the command with --trust --force --at "+g.found.Point)
 	}
 	if x.Unowned > 0 {
 		notes = append(notes, fmt.Sprintf("the owners of %d entries could not be set; run the command as root, or write an archive with --tar", x.Unowned))

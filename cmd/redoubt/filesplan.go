@@ -14,10 +14,11 @@ import (
 // prepare compares the copy with what exists under a name in p.Dir, and returns an error if it must not begin.
 func (g *fileCopy) prepare(ctx context.Context, p *filerestore.Plan, name string) error {
 	if g.found.Directory && len(g.found.Warnings) > 0 {
-		p.Distrust("the recovery point may be incomplete: " + strings.Join(g.found.Warnings, "; "))
+		p.Distrust("the recovery point is in doubt: "+strings.Join(g.found.Warnings, "; "),
+			"choose another recovery point; if a suspicion of encryption is a false alarm, dismiss it on a node with redoubt suspicion dismiss")
 	}
 	if g.only != "" && p.Exists(name) {
-		p.Distrust("a parent directory was created during the restore")
+		p.Distrust("a parent directory was created during the restore", "repeat the command")
 	}
 	for _, suffix := range g.suffixes() {
 		r, name := g.request(suffix), g.nameWith(name, suffix)

@@ -88,6 +88,12 @@ func (h *fileHistory) versions(r *adminv1.ListFileVersionsRequest) (*adminv1.Lis
 		h.warnings = nil // The restore that follows gets those about the file system.
 	}
 	if search.Listed == nil {
+		if newest := versions[len(versions)-1]; h.hasWriteAheadLog(newest) {
+			h.warn("SQLite keeps the latest changes of this database in its -wal file, so its versions do not show every change; to find the point before a mistake, use `redoubt check bisect --sqlite`")
+			if r.GetPrevious() { // The previous version of the main file may be much older than the mistake.
+				versions = []guestfs.Version{newest}
+			}
+		}
 		for _, v := range versions {
 			out.Versions = append(out.Versions, h.describe(v))
 		}
@@ -102,6 +108,17 @@ func (h *fileHistory) versions(r *adminv1.ListFileVersionsRequest) (*adminv1.Lis
 	}
 	out.Examined, out.Warnings = uint32(len(h.examined)), h.warnings
 	return out, nil
+}
+
+// hasWriteAheadLog reports whether a version looks like an SQLite database with a -wal file.
+func (h *fileHistory) hasWriteAheadLog(v guestfs.Version) bool {
+	const smallestPage = 512
+	if v.State == nil || v.Type() != guestfs.Regular || v.Size == 0 || v.Size%smallestPage != 0 {
+		return false
+	}
+	defer func(database string) { h.path = database }(h.path)
+	h.path += "-wal"
+	return h.Open(v.Point, func(n guestfs.Node) error { return n.Info().Expect(guestfs.Regular) }) == nil
 }
 
 func (h *fileHistory) describe(v guestfs.Version) *adminv1.FileVersion {

@@ -33,6 +33,7 @@ type Plan struct {
 	blocked         []string   // paths of the recovery point that the extraction will leave out
 	shared          bool       // other users can write to one of the replaced files
 	obstacle        string     // the first reason why Delete is unsafe
+	remedy          string     // for obstacle
 }
 
 // Change is what happens to one path.
@@ -57,8 +58,14 @@ func (p *Plan) stat(below string) (f liveFile, regular bool, err error) {
 // Exists reports whether a name in p.Dir is taken.
 func (p *Plan) Exists(name string) bool { return exists(p.Dir, name) }
 
-// Distrust forbids Delete, because the recovery point may have files that its listing lacks.
-func (p *Plan) Distrust(why string) { p.obstacle = cmp.Or(p.obstacle, why) }
+// Distrust forbids Delete. The refusal gives the first reason, with its remedy.
+func (p *Plan) Distrust(why, remedy string) {
+	if p.obstacle == "" {
+		p.obstacle, p.remedy = why, remedy
+	}
+}
+
+const restoreSeparately = "restore the subdirectories separately"
 
 // Compare adds the restore of a tree under a name in p.Dir.
 func (p *Plan) Compare(name string, point filetree.Listing) error {
@@ -88,7 +95,7 @@ func (p *Plan) Compare(name string, point filetree.Listing) error {
 		case pair.Unknown != nil:
 			change.Action, change.Reason = "keep", pair.Unknown.Problem
 			p.unknown = append(p.unknown, f.name)
-			p.Distrust(fmt.Sprintf("%q cannot be compared: %s", f.name, change.Reason))
+			p.Distrust(fmt.Sprintf("%q cannot be compared: %s", f.name, change.Reason), restoreSeparately)
 			if f, regular, _ := p.stat(f.below); regular && p.Replace {
 				p.replaced = append(p.replaced, f)
 			}
@@ -99,7 +106,7 @@ func (p *Plan) Compare(name string, point filetree.Listing) error {
 			return nil
 		case pair.Old == nil:
 			if f.id.device != top.id.device {
-				p.Distrust(fmt.Sprintf("%q is in another subvolume or file system", f.name))
+				p.Distrust(fmt.Sprintf("%q is in another subvolume or file system", f.name), restoreSeparately)
 			}
 			if !p.Delete {
 				kept = pair.Path // It is enough to name the directory.
@@ -114,7 +121,7 @@ func (p *Plan) Compare(name string, point filetree.Listing) error {
 			if change.Action == "keep" {
 				kept = pair.Path
 				p.blocked = append(p.blocked, f.name)
-				p.Distrust(fmt.Sprintf("%q cannot be restored: %s", f.name, change.Reason))
+				p.Distrust(fmt.Sprintf("%q cannot be restored: %s", f.name, change.Reason), "move it away first, or add --trust for a privileged program")
 			} else if pair.New.Type() == unix.S_IFREG {
 				p.shared = p.shared || pair.New.Mode&0o022 != 0 || int(pair.New.Uid) != os.Geteuid()
 				p.replaced = append(p.replaced, f)
@@ -234,7 +241,7 @@ func (p *Plan) Check(to string) (warnings []string, err error) {
 	}
 	switch {
 	case p.Delete && p.obstacle != "":
-		return nil, refuse("--delete is not safe, because "+p.obstacle, "restore the subdirectories separately, or leave out --delete and remove the newer files yourself")
+		return nil, refuse("--delete is not safe, because "+p.obstacle, p.remedy+"; or leave out --delete, and remove the newer files yourself")
 	case !p.Delete && len(p.stale) > 0:
 		hint := "move these files away first"
 		if p.InPlace && p.Replace {

@@ -135,6 +135,8 @@ func (x *Extractor) Incomplete() error {
 		return incomplete("cannot be read", x.Damaged, redoubt.ErrCorrupt, "try an earlier recovery point for these files")
 	case x.Damaged > 0:
 		return incomplete("cannot be read", x.Damaged, redoubt.ErrCorrupt, longPathHint)
+	case x.Existing > 0 && x.o.Replace:
+		return incomplete("already exist", x.Existing, redoubt.ErrExists, "the warnings say why each was kept")
 	case x.Existing > 0:
 		return incomplete("already exist", x.Existing, redoubt.ErrExists, "choose another directory with --to, or add --force to replace files")
 	}
