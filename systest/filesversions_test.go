@@ -60,6 +60,7 @@ func testVersions(t *testing.T, k fileSystem) {
 		b.must(os.WriteFile(filepath.Join(dir, fmt.Sprint(i)), b.random(100), 0o644))
 	}
 	b.change("create", func() { b.must(os.WriteFile(b.file, b.random(20000), 0o644)) })
+	b.linked(groupName) // There are no points before the first copy is complete.
 	b.atHost("bookmark", groupName, "start")
 	b.linked(groupName)
 	stop := b.syncMeanwhile()

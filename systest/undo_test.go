@@ -13,7 +13,7 @@ import (
 
 // undoShell defines the commands of these tests. The disk is called "a".
 const undoShell = `at() { redoubt --socket $PWD/$1/run/admin.sock "${@:2}"; }; host() { at s1 "$@"; }; node() { at t1 "$@"; }
-await() { local end=$((SECONDS+60)); until eval "$1"; do [ $SECONDS -lt $end ]; sleep .2; done; }
+await() { local end=$((SECONDS+${2:-60})); until eval "$1"; do [ $SECONDS -lt $end ]; sleep .2; done; }
 exits() { local code=0; "${@:3}" >said 2>&1 || code=$?; cat said; [ $code = $1 ] && grep -q -- "$2" said; }
 lacks() { ! grep -i -- "$@"; }
 uri() { if [ $1 = s1 ]; then echo "nbd+unix:///a?socket=$PWD/s1/run/g.sock"; else echo "nbd+unix:///a?socket=$PWD/$1/run/export/g.sock"; fi; }
@@ -166,7 +166,9 @@ func TestBisect(t *testing.T) {
 	b.must(b.site.Targets[2].Start())
 	b.sh(commands + `mark s1 0; fill s1 30; host bookmark g kept; lsn s1 >good; stored; node retention pin g kept bookmark:kept
 		fill s1 30; lsn s1 >pruned; mark s1 88; fill s1 30; sleep 3; fill s1 1; stored; node retention set g every=1s
-		await "fill s1 1; ! node export g/a --at $(cat pruned) --force --to copy"; finds $(cat good) --good bookmark:kept`)
+		# A pruning pass comes once a minute, and keeps any point that is open, so the wait must not open one.
+		await "fill s1 1; node points g -n 10000 >list && ! grep -qw $(lsn s1) list" 180
+		exits 3 'point' node export g/a --at $(cat pruned) --force --to copy; finds $(cat good) --good bookmark:kept`)
 }
 
 // A table is dropped at a random moment under pgbench, and the runbook brings it back.
