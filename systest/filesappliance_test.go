@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/redoubt-dr/redoubt/demo/site"
 	"github.com/redoubt-dr/redoubt/systest/guest"
 )
@@ -205,13 +207,36 @@ func useGuestKernel(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, dir := range []string{"/lib/modules", "/var/cache/redoubt-files"} {
-		if os.Mkdir(dir, 0o755) == nil {
-			t.Cleanup(func() { os.RemoveAll(dir) })
-		}
-	}
+	shareDirectories(t, "/lib/modules", "/var/cache/redoubt-files")
 	env["LIBGUESTFS_BACKEND_SETTINGS"] = "force_tcg" // the KVM of some test machines cannot boot Linux
 	for key, value := range env {
 		t.Setenv(key, value)
 	}
+}
+
+// shareDirectories creates those of the directories that are missing. Tests in other processes may use
+// them at the same time, so the last test to finish removes them.
+func shareDirectories(t *testing.T, dirs ...string) {
+	const marker = "/.created-by-tests"
+	lock, err := os.Open("/var/cache")
+	if err == nil {
+		err = unix.Flock(int(lock.Fd()), unix.LOCK_SH)
+	}
+	for _, dir := range dirs {
+		if err == nil && os.Mkdir(dir, 0o755) == nil {
+			err = os.WriteFile(dir+marker, nil, 0o644)
+		}
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		defer lock.Close()
+		last := unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB) == nil
+		for _, dir := range dirs {
+			if _, err := os.Stat(dir + marker); last && err == nil {
+				_ = os.RemoveAll(dir) // What is left does no harm.
+			}
+		}
+	})
 }
