@@ -26,10 +26,8 @@ func filesCommand(a *app) *cobra.Command {
 			branchFlag(c, new(string))
 		}
 	}
-	c := parent("files", "list and restore files and directories from a recovery point without mounting it", restore, ls, get, versions)
-	c.AddCommand(filesFindCommand(a))
-	c.AddCommand(filesCatCommand(a))
-	c.AddCommand(filesDiffCommand(a))
+	c := parent("files", "list and restore files and directories from a recovery point without mounting it", restore, ls, get, versions,
+		filesFindCommand(a), filesCatCommand(a), filesDiffCommand(a))
 	c.Long = `On the protected host, PATH can be the path under the mount point, such as /srv/shop/orders.db.
 Otherwise it starts with a volume: a disk, as in /data/orders.db, or a GPT or MBR partition, as in /system:1/etc/fstab.
 With LVM, the logical volume follows, as in /system:2/root/etc/fstab.

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/redoubt-dr/redoubt/internal/base/socketpair"
 )
 
 const (
@@ -66,17 +68,11 @@ func startHelper(ctx context.Context) (*helper, error) {
 
 // spawn starts a helper without systemd, as nobody and in namespaces of its own.
 func (h *helper) spawn() (net.Conn, error) {
-	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	conn, theirs, err := socketpair.ForChild()
 	if err != nil {
 		return nil, err
 	}
-	ours, theirs := os.NewFile(uintptr(fds[0]), "helper"), os.NewFile(uintptr(fds[1]), "daemon")
-	defer ours.Close()
 	defer theirs.Close()
-	conn, err := net.FileConn(ours)
-	if err != nil {
-		return nil, err
-	}
 	h.child = &exec.Cmd{Path: "/proc/self/exe", Args: []string{"redoubtd", HelperArgument}, Dir: "/", Env: []string{"PATH=" + searchPath}, Stdin: theirs,
 		SysProcAttr: &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: nobody, Gid: nobody}, Setsid: true,
 			Cloneflags: unix.CLONE_NEWNET | unix.CLONE_NEWPID | unix.CLONE_NEWIPC}}

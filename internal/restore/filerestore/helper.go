@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -16,6 +17,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/errtext"
+	"github.com/redoubt-dr/redoubt/internal/base/socketpair"
 )
 
 const (
@@ -92,17 +94,15 @@ func startChild() (net.Conn, error) {
 	if allowed, _ := unix.PrctlRetInt(unix.PR_CAPBSET_READ, unix.CAP_CHOWN, 0, 0, 0); allowed != 1 {
 		return nil, fmt.Errorf("%s is not available, and the daemon may not set the owners of files: %w", helperSocket, redoubt.ErrState)
 	}
-	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	conn, theirs, err := socketpair.ForChild()
 	if err != nil {
 		return nil, err
 	}
-	ours, theirs := os.NewFile(uintptr(fds[0]), "helper"), os.NewFile(uintptr(fds[1]), "daemon")
-	defer ours.Close()
 	defer theirs.Close()
 	child := &exec.Cmd{Path: "/proc/self/exe", Args: []string{"redoubtd", HelperArgument}, Stdin: theirs, Stderr: os.Stderr}
 	if err := child.Start(); err != nil {
-		return nil, err
+		return nil, errors.Join(err, conn.Close())
 	}
 	go func() { _ = child.Wait() }() // a failure closes the connection
-	return net.FileConn(ours)
+	return conn, nil
 }

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/socketpair"
 )
 
 const (
@@ -80,17 +81,11 @@ func (h *helper) spawn(ctx context.Context, dialErr error) (net.Conn, error) {
 	if err := prepare(ctx); err != nil {
 		return nil, startError(err.Error())
 	}
-	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	conn, theirs, err := socketpair.ForChild()
 	if err != nil {
 		return nil, err
 	}
-	ours, theirs := os.NewFile(uintptr(fds[0]), "helper"), os.NewFile(uintptr(fds[1]), "daemon")
-	defer ours.Close()
 	defer theirs.Close()
-	conn, err := net.FileConn(ours)
-	if err != nil {
-		return nil, err
-	}
 	user := &syscall.Credential{Uid: nobody, Gid: nobody}
 	if kvm := new(unix.Stat_t); unix.Stat("/dev/kvm", kvm) == nil && kvm.Gid != 0 {
 		user.Groups = []uint32{kvm.Gid}
