@@ -18,13 +18,22 @@
 // # Evidence
 //
 // A volume is a file system, the free space of an LVM physical volume, or the unpartitioned space of a
-// disk. Its evidence is a hash of the blocks that any ordinary change to it writes: the superblock of ext4,
-// the head of XFS's log, LVM's metadata, or the partition table. It is read from the disks at the bottom of
-// the storage stack, so it needs neither keys nor active volumes.
+// disk. Its evidence is a hash of the blocks that any ordinary change to it writes: the superblocks, the headers
+// of all groups and the position of the log, LVM's metadata, or the partition table. It is read from the disks
+// at the bottom of the storage stack, so it needs neither keys nor active volumes.
+//
+// The evidence leaves out only what a boot writes before Resume, which is ordered before systemd's checks
+// and mounts. Those blocks are sent instead:
+//
+//   - GRUB writes its environment block in place, which changes no metadata.
+//   - The initramfs checks the root file system and /usr. On ext4, that may change three fields of the superblock.
+//   - The initramfs mounts them read-only. On XFS, that writes the first superblock, and logs it.
+//
+// The last two exceptions apply only to a file system that Resume finds mounted read-only.
 //
 // Everything outside a volume with unchanged evidence is compared with the secondary site. Because the
 // evidence is taken before the old tracker is read, and checked after the new one has started, the order of
-// the units only decides how much is compared. Changes that leave no evidence, such as those of debugfs, are
+// the units only decides how much is compared. Changes that leave no evidence, such as a write with dd, are
 // left to the verification that follows.
 //
 // # Failback

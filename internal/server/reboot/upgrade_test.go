@@ -20,9 +20,8 @@ func TestUpgradeFifthReleaseKeepsEvidence(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			b := newBed(t, mkfs)
 			b.sh("DISK=" + b.disk + " " + program + " -test.run '^TestShutDown$'")
-			before, err := os.ReadFile(b.image + ".before")
-			b.must(err)
-			boot := func() (compared bool) {
+			before := b.contentOf(b.image + ".before")
+			boot := func(change func(*record)) (compared bool) {
 				b.sh("mount -o ro $DEV $DIR")
 				r, err := readFile(filepath.Join(b.dir, File))
 				b.must(err)
@@ -32,13 +31,20 @@ func TestUpgradeFifthReleaseKeepsEvidence(t *testing.T) {
 				if d := r.State.Backlog.Disks["sda"]; !slices.Equal(d.Changed, []redoubt.Extent{{Off: 300 << 20, Len: 8192}}) {
 					t.Fatalf("the file has the backlog %+v", d)
 				}
+				change(&r)
 				return b.checkBoot(r, before, "the upgrade")
 			}
-			if boot() {
+			asRoot := func(*record) {}
+			if boot(asRoot) {
 				t.Error("the unchanged file system is compared")
 			}
+			if !boot(func(r *record) { r.Volatile = nil }) {
+				t.Error("the release's evidence is trusted for a file system that does not hold the file")
+			}
+			b.sh(map[string]string{"ext4": "tune2fs -c 30 $DEV", "XFS": "xfs_admin -L new $DEV"}[name])
+			boot(asRoot)                                                                                    // the release's evidence lacks the other superblocks
 			b.sh("sleep 1; mount $DEV $DIR; echo edited | dd of=$DIR/file conv=notrunc,fsync; umount $DIR") // ext4 counts seconds
-			if !boot() {
+			if !boot(asRoot) {
 				t.Error("the edited file system is not compared")
 			}
 		})

@@ -10,6 +10,8 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -27,12 +29,10 @@ const (
 	// diskEdge, at each end of a disk, has the partition table and the boot loader, and is always compared.
 	diskEdge   = 1 << 20
 	lvmTimeout = 3 * time.Second
+	// maxGroups limits the scattered headers of a file system, because a shutdown has 20 seconds to read them.
+	maxGroups     = 8192
+	parallelReads = 32
 )
-
-// ext4Evidence is the superblock, with the times of the last mount and check. It lacks the time of the last
-// write, the count of written bytes and the checksum, which fsck changes even if it finds nothing to do.
-// The gaps have 16 bytes, because so much of dm-crypt's ciphertext changes with them.
-var ext4Evidence = []redoubt.Extent{{Off: 0x400, Len: 0x30}, {Off: 0x440, Len: 0x130}, {Off: 0x580, Len: 0x270}}
 
 // piece is a range of a protected disk.
 type piece struct {
@@ -52,6 +52,10 @@ type volume struct {
 	Area     []piece `json:"area"`
 	Evidence sample  `json:"evidence"`
 	Log      *xfsLog `json:"log,omitempty"`
+	// Superblock is the whole superblock of ext4, if Evidence lacks the fields that fsck changes.
+	Superblock sample `json:"superblock,omitzero"`
+	// AllGroups is set for every file system, except by version 0.5.0, whose evidence covers less.
+	AllGroups bool `json:"all_groups,omitempty"`
 	// Volatile is written while no tracker runs, without a change of the evidence.
 	Volatile []piece `json:"volatile,omitempty"`
 	// Sysfs is the directory that exists for as long as a file system is mounted in any namespace.
@@ -134,18 +138,38 @@ func (s storage) deviceNamed(name string) string {
 	return ""
 }
 
+// readEach calls read for all items, several at a time. It returns nil if one cannot be read.
+func readEach[T any](items []T, read func(T) ([]byte, error)) [][]byte {
+	var (
+		data    = make([][]byte, len(items))
+		failed  atomic.Bool
+		readers sync.WaitGroup
+	)
+	for first := range min(parallelReads, len(items)) {
+		readers.Go(func() {
+			for i := first; i < len(items) && !failed.Load(); i += parallelReads {
+				var err error
+				if data[i], err = read(items[i]); err != nil {
+					failed.Store(true)
+				}
+			}
+		})
+	}
+	if readers.Wait(); failed.Load() {
+		return nil
+	}
+	return data
+}
+
 // hash returns "" if there are no pieces, or one cannot be read.
 func (s storage) hash(pieces []piece) string {
-	sum := sha256.New() // a superblock contains its own CRC, which makes the CRC of the whole constant
-	for _, p := range pieces {
-		data, err := read(s.deviceNamed(p.Disk), p.Extent)
-		if err != nil {
-			return ""
-		}
-		sum.Write(data)
-	}
-	if len(pieces) == 0 {
+	all := readEach(pieces, func(p piece) ([]byte, error) { return read(s.deviceNamed(p.Disk), p.Extent) })
+	if len(all) == 0 {
 		return ""
+	}
+	sum := sha256.New() // a superblock contains its own CRC, which makes the CRC of the whole constant
+	for _, data := range all {
+		sum.Write(data)
 	}
 	return hex.EncodeToString(sum.Sum(nil))
 }
@@ -198,19 +222,19 @@ func (s storage) topDevices() (names []string) {
 func (s storage) fileSystems(devices ...string) (volumes []volume) {
 	const ext4Magic = 0x438
 	for _, device := range devices {
-		v := volume{Name: cmp.Or(s.Block(device).Attribute("dm/name"), device), Area: s.locate(device, s.whole(device))}
+		v := volume{Name: cmp.Or(s.Block(device).Attribute("dm/name"), device), Area: s.locate(device, s.whole(device)), AllGroups: true}
 		if v.Area == nil {
 			continue
 		}
-		first := redoubt.Extent{Len: server.BlockSize}
-		switch super, err := read(device, first); {
+		switch super, err := read(device, redoubt.Extent{Len: server.BlockSize}); {
 		case err != nil:
 			continue
 		case string(super[:4]) == "XFSB":
 			v.Sysfs = "/sys/fs/xfs/" + device
 			v.Evidence.Where, v.Log = s.describeXFS(device, super)
 		case string(super[ext4Magic:][:2]) == "\x53\xef":
-			v.Sysfs, v.Evidence.Where, v.Volatile = "/sys/fs/ext4/"+device, s.locate(device, ext4Evidence...), s.locate(device, first)
+			v.Sysfs = "/sys/fs/ext4/" + device
+			s.describeExt4(&v, device, super[ext4Superblock.Off:])
 		default:
 			continue
 		}
@@ -279,7 +303,8 @@ func (s storage) takeEvidence(planned []volume) (volumes []volume) {
 		if v.Sysfs != "" && s.Has(v.Sysfs) && !readOnly {
 			continue
 		}
-		if v.Evidence.Sum = s.hash(v.Evidence.Where); v.Log != nil {
+		v.Evidence.Sum, v.Superblock.Sum = s.hash(v.Evidence.Where), s.hash(v.Superblock.Where)
+		if v.Log != nil {
 			v.Log = s.closeLog(*v.Log, device)
 		}
 		volumes = append(volumes, v)
@@ -288,16 +313,35 @@ func (s storage) takeEvidence(planned []volume) (volumes []volume) {
 }
 
 // check reports whether a volume is as it was at the shutdown, apart from the pieces that it returns.
+// Only a file system that is mounted already can have been checked or mounted by the initramfs.
 func (s storage) check(v volume) (changed []piece, ok bool) {
 	if !s.unchanged(v.Evidence) {
 		return nil, false
-	} else if v.Log == nil {
-		return v.Volatile, true
 	}
-	device, readOnly := s.mounted(v)
-	if device == "" {
+	switch device, readOnly := s.mounted(v); {
+	case v.Log == nil:
+		return v.Volatile, v.Superblock.Where == nil || readOnly || s.unchanged(v.Superblock)
+	case device == "":
 		return nil, s.unchanged(v.Log.Window)
+	default:
+		changed = s.writtenByMounting(*v.Log, device)
+		return changed, readOnly && changed != nil && (!v.AllGroups || s.unchanged(v.Log.Behind))
 	}
-	changed = s.writtenByMounting(*v.Log, device)
-	return changed, readOnly && changed != nil
+}
+
+// checkFirstGroup is check for a file system with the evidence of version 0.5.0, which misses a restore and a
+// repeated xfs_repair. It accepts only the one that holds File, whose last piece is given. A restore would have
+// replaced File, and creating File has changed the first group, so a repair changes that too. The headers
+// of the other groups are sent, because a new label rewrites them.
+func (s storage) checkFirstGroup(v volume, file piece) (changed []piece, ok bool) {
+	device, _ := s.mounted(v)
+	holdsFile := slices.ContainsFunc(v.Area, func(p piece) bool { return p.Disk == file.Disk && !p.Intersect(file.Extent).Empty() })
+	if device == "" || !holdsFile {
+		return nil, false
+	}
+	now := s.fileSystems(device)
+	if changed, ok = s.check(v); !ok || now == nil || now[0].Evidence.Where == nil {
+		return nil, false
+	}
+	return slices.Concat(changed, now[0].Evidence.Where), true
 }

@@ -2,12 +2,16 @@ package reboot
 
 import (
 	"bytes"
+	"errors"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/sysfs"
@@ -65,33 +69,74 @@ func (b *bed) storage() storage {
 		}}
 }
 
+// content is the blocks of a sparse file that may not be zero, by offset.
+type content map[uint64][]byte
+
+func (b *bed) contentOf(path string) content {
+	f, err := os.Open(path)
+	b.must(err)
+	defer f.Close()
+	c := content{}
+	for end := int64(0); ; {
+		start, err := f.Seek(end, unix.SEEK_DATA)
+		if errors.Is(err, unix.ENXIO) {
+			return c
+		}
+		b.must(err)
+		end, err = f.Seek(start, unix.SEEK_HOLE)
+		b.must(err)
+		start, end = start&^(server.BlockSize-1), (end+server.BlockSize-1)&^(server.BlockSize-1)
+		data := make([]byte, end-start)
+		_, err = f.ReadAt(data, start)
+		b.must(err)
+		for off := 0; off < len(data); off += server.BlockSize {
+			c[uint64(start)+uint64(off)] = data[off:][:server.BlockSize]
+		}
+	}
+}
+
+var zeroSector [redoubt.SectorSize]byte
+
+func (c content) sector(off uint64) []byte {
+	if block, ok := c[off&^(server.BlockSize-1)]; ok {
+		return block[off%server.BlockSize:][:redoubt.SectorSize]
+	}
+	return zeroSector[:]
+}
+
 // reboot runs the scripts between the steps. It reports whether the volume must be compared, and fails
 // if a block has changed since the evidence was taken, but would not be replicated.
 func (b *bed) reboot(mount, shutDown, whileOff string) (compared bool) {
 	b.Helper()
 	b.sh("mount " + mount + " $DEV $DIR; date >$DIR/log; sync -f $DIR")
+	return b.rebootMounted("date >>$DIR/log; "+shutDown, whileOff)
+}
+
+// rebootMounted is reboot for a file system that is mounted already.
+func (b *bed) rebootMounted(shutDown, whileOff string) (compared bool) {
+	b.Helper()
 	r := record{Volumes: b.storage().fileSystems(b.device), State: stateOfCopy(b.storage().disks)}
-	b.sh("date >>$DIR/log; " + shutDown)
+	b.sh(shutDown)
 	r.Volumes = b.storage().takeEvidence(r.Volumes)
-	before, err := os.ReadFile(b.image)
-	b.must(err)
+	before := b.contentOf(b.image)
 	b.sh(unmountIfMounted + whileOff)
 	return b.checkBoot(r, before, whileOff)
 }
 
 // checkBoot is the second half of reboot. before is the disk as it was when the evidence was taken.
-func (b *bed) checkBoot(r record, before []byte, whileOff string) (compared bool) {
+func (b *bed) checkBoot(r record, before content, whileOff string) (compared bool) {
 	b.Helper()
 	b.storage().checkVolumes(&r)
-	after, err := os.ReadFile(b.image)
-	b.must(err)
+	after := b.contentOf(b.image)
 	b.sh(unmountIfMounted)
 	d := r.State.Backlog.Disks["sda"]
 	covered := slices.Concat(d.Changed, d.Unknown)
-	for off := uint64(0); off < imageSize; off += logBlock {
-		covers := func(e redoubt.Extent) bool { return e.Off <= off && off < e.End() }
-		if !bytes.Equal(before[off:][:logBlock], after[off:][:logBlock]) && !slices.ContainsFunc(covered, covers) {
-			b.Fatalf("after %q, the sector at offset %d has changed, but would be neither sent nor compared", whileOff, off)
+	for _, block := range slices.AppendSeq(slices.Collect(maps.Keys(before)), maps.Keys(after)) {
+		for off := block; off < block+server.BlockSize; off += redoubt.SectorSize {
+			covers := func(e redoubt.Extent) bool { return e.Off <= off && off < e.End() }
+			if !bytes.Equal(before.sector(off), after.sector(off)) && !slices.ContainsFunc(covered, covers) {
+				b.Fatalf("after %q, the sector at offset %d has changed, but would be neither sent nor compared", whileOff, off)
+			}
 		}
 	}
 	return len(d.Unknown) > 0

@@ -33,6 +33,8 @@ type xfsLog struct {
 	Beyond sample `json:"beyond"`
 	// Head is set if the file system was still mounted at the end of the shutdown.
 	Head logHead `json:"head,omitzero"`
+	// Behind is the last records before Head. A restored copy has others, even if mounts move its head as far.
+	Behind sample `json:"behind,omitzero"`
 }
 
 // logHead is where the next record will be written.
@@ -75,8 +77,7 @@ func (l xfsLog) findHead(device string) (off uint64, err error) {
 	return uint64(head) * logBlock, err
 }
 
-// describeXFS returns the headers of the first allocation group, which xfs_repair rewrites without
-// using the log, and the log. Both are nil if the log is on another device.
+// describeXFS returns the headers of the allocation groups, and the log. Both are nil if the log is on another device.
 func (s storage) describeXFS(device string, super []byte) ([]piece, *xfsLog) {
 	word := func(off int) uint64 { return uint64(binary.BigEndian.Uint32(super[off:])) }
 	blockSize, logStart, groupBlocks, logBlocks := word(4), binary.BigEndian.Uint64(super[48:]), word(84), word(96)
@@ -85,15 +86,45 @@ func (s storage) describeXFS(device string, super []byte) ([]piece, *xfsLog) {
 	if logStart == 0 || l.Place.Empty() || s.locate(device, l.Place) == nil {
 		return nil, nil
 	}
+	headers := groupHeaders(device, word(88), groupBlocks, blockSize, sector)
 	from, err := l.findHead(device)
-	if err != nil {
+	if err != nil || headers == nil {
 		return nil, nil
 	}
 	window := min(logWindow, l.Place.Len/2)
 	l.Window.Where = s.locate(device, append(l.around(from, window+logBlock), redoubt.Extent{Len: sector})...)
 	l.Beyond.Where = s.locate(device, l.around(from+window, logBlock)...)
 	l.Beyond.Sum = s.hash(l.Beyond.Where)
-	return s.locate(device, redoubt.Extent{Off: sector, Len: 3 * sector}), l
+	return s.locate(device, headers...), l
+}
+
+// groupHeaders returns what xfs_repair and xfs_admin rewrite without using the log: the four headers of each
+// allocation group, and the roots of the two trees that can change without them. The first superblock is left
+// out, because a read-only mount writes it. The result is nil if there are too many groups, or one cannot be read.
+func groupHeaders(device string, groups, groupBlocks, blockSize, sector uint64) []redoubt.Extent {
+	const reverseMapRoot, referenceCountRoot = 24, 88 // in the second header; 0 without that feature
+	if groups == 0 || groups > maxGroups || sector < logBlock || blockSize > 64<<10 {
+		return nil
+	}
+	var headers, roots []redoubt.Extent
+	for group := range groups {
+		headers = append(headers, redoubt.Extent{Off: group * groupBlocks * blockSize, Len: 4 * sector})
+	}
+	contents := readEach(headers, func(e redoubt.Extent) ([]byte, error) {
+		return read(device, redoubt.Extent{Off: e.Off + sector, Len: logBlock})
+	})
+	if contents == nil {
+		return nil
+	}
+	for i, header := range contents {
+		for _, field := range []int{reverseMapRoot, referenceCountRoot} {
+			if root := uint64(binary.BigEndian.Uint32(header[field:])); root > 0 && root < groupBlocks {
+				roots = append(roots, redoubt.Extent{Off: headers[i].Off + root*blockSize, Len: blockSize})
+			}
+		}
+	}
+	headers[0] = redoubt.Extent{Off: sector, Len: 3 * sector}
+	return append(headers, roots...)
 }
 
 // closeLog takes the evidence of a log that is no longer written. device is empty unless it is still mounted.
@@ -103,6 +134,9 @@ func (s storage) closeLog(l xfsLog, device string) *xfsLog {
 	}
 	if device != "" {
 		l.Head = s.headOf(device)
+		n := min(logWindow, l.Place.Len) / 8 // a mount does not clear this far, even in the smallest log
+		l.Behind.Where = s.locate(device, l.around(l.Place.Len+l.Head.Block*logBlock-n, n)...)
+		l.Behind.Sum = s.hash(l.Behind.Where)
 	}
 	return &l
 }
