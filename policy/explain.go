@@ -62,7 +62,7 @@ func (s Set) Explain(host, group string, g Group) Explanation {
 		}
 		e.Settings = append(e.Settings, x)
 	}
-	for _, key := range []string{KeyRPO, KeyArchive, KeyDetectionOff, KeyFlush} { // They apply at once. Health says whether targets are met.
+	for _, key := range []string{KeyRPO, KeyArchive, KeyDetectionOff, KeyFlush, KeyShutdownGrace} { // They apply at once. Health says whether targets are met.
 		if value, said := e.Value(key); said {
 			e.Settings = append(e.Settings, Setting{Key: key, Policy: e.By[key], Wanted: value, InForce: value, State: Applied})
 		}

@@ -59,7 +59,8 @@ type text struct {
 	RelayCopies *string `yaml:"relay_copies"`
 	RelayWait   *string `yaml:"relay_wait"`
 
-	RPO *config.Duration `yaml:"rpo"`
+	RPO           *config.Duration `yaml:"rpo"`
+	ShutdownGrace *config.Duration `yaml:"shutdown_grace"`
 
 	Production struct {
 		Flush *string `yaml:"flush"`
@@ -140,6 +141,7 @@ func (r *reader) read() config.Faults {
 	r.take(config.CheckLabels("match.groups", r.Match.Groups))
 	r.settings()
 	r.rpo()
+	r.shutdownGrace()
 	r.flush()
 	r.detection()
 	r.archive()

@@ -16,17 +16,21 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/disk/trust"
 )
 
-// SendPoint takes a cut, and waits until the secondary site has stored it.
-func (p Premises) SendPoint(ctx context.Context) error {
+// SendPoint takes a cut, and waits until the secondary site has stored it. It returns the point if it is in
+// the journal, even with an error.
+func (p Premises) SendPoint(ctx context.Context) (at redoubt.Position, _ error) {
 	k, ok := p.kind.(*capturedKind)
 	if !ok || !p.contact.stream().Connected {
-		return fmt.Errorf("the group is not replicating: %w", redoubt.ErrUnavailable)
+		return at, fmt.Errorf("the group is not replicating: %w", redoubt.ErrUnavailable)
 	}
 	err := k.cutUntilPoint(ctx, neverGiveUp)
-	for head := p.journal.Head().LSN; err == nil && p.shipped() < head; {
+	if err == nil {
+		at = p.journal.Head()
+	}
+	for err == nil && p.shipped() < at.LSN {
 		err = uptime.Sleep(ctx, ackPoll)
 	}
-	return err
+	return at, err
 }
 
 // Backlog returns what the secondary site lacks of the disks as of a cut, and the ID of that cut. The ID is

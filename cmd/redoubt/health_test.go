@@ -44,7 +44,7 @@ var criticalCodes = []struct{ owner, codes, steps string }{
 	{"s1", "image-in-use machine snapshot-failed", "health plant-in-group s1 CODES"},
 	{"s1", "unapplied-writes", "health plant s1 CODES"},
 	{"r1", "relay-room", "with-relay; health plant r1 CODES"},
-	{"t2", "check-failed data-unreachable healing machine-unfit mass-encryption no-new-points share vm-failback", "health plant-in-group t2 CODES"},
+	{"t2", "check-failed data-unreachable healing machine-unfit mass-encryption no-new-points server-off share vm-failback", "health plant-in-group t2 CODES"},
 	{"t2", "document-unreadable node-failed not-founded", "health plant t2 CODES"},
 }
 

@@ -37,6 +37,7 @@ type agentBed struct {
 	net       *memnet.Network
 	devices   map[string]string // by the name of the disk in the group
 	stopAgent func()
+	stopNode  func()
 	prepare   func(*daemon.Machine) // may be nil
 }
 
@@ -49,7 +50,7 @@ func withAgentBed(t *testing.T, test func(*agentBed)) {
 		b.must(pki.InitCA(b.path("ca"), "test", 1000*24*time.Hour))
 		b.configure("t1", pki.RoleTarget, `target: {cache: 16MiB, bootstrap: [{name: t1, address: "t1:7700"}]}`)
 		b.configure("srv", pki.RoleSource, `source: {targets: ["t1:7700"]}`)
-		b.start("t1")
+		b.stopNode = b.start("t1")
 		b.stopAgent = b.start("srv")
 		b.must((&server.Record{Group: "srv", Hardware: b.HardwareID, Claim: true}).Write(b.path("srv/data")))
 		b.protect(b.Attach("sda"))

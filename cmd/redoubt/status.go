@@ -148,7 +148,8 @@ func concerns(n *adminv1.NodeInfo, g *adminv1.Group) []string {
 		}
 	}
 	out = slices.Concat(out, productionNotes(n, g.GetProduction()), overflowNotes(g))
-	if g.ResyncReason != "" {
+	rebooting := slices.ContainsFunc(g.GetHealth().GetNotices(), func(r *adminv1.HealthReason) bool { return r.Code == health.ServerOff.Code })
+	if g.ResyncReason != "" && !rebooting { // A server orders its own.
 		add("RESYNCHRONISATION NEEDED: %s; new writes are not replicated until you run redoubt resync %s on a secondary node", g.ResyncReason, g.Id)
 	}
 	if l := g.GetDelays().GetLimit(); l != "" {

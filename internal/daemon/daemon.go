@@ -197,6 +197,7 @@ func (n *node) run(l *Process, in *handover.Inherited) (err error) {
 		undo.add(inBackground(func(ctx context.Context) { rescue(ctx, src) }))
 	}
 	if n.agent != nil {
+		undo.add(inBackground(n.agent.AnnounceStart))
 		undo.add(n.agent.SendLastPoint) // first, while everything still runs
 	}
 	return n.wait(l)

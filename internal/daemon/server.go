@@ -24,7 +24,7 @@ func (t *targetRole) serveServers() {
 		p := t.dispatcher.Placement(id, "")
 		return p != nil && p.Tentative
 	}
-	(&register.Site{Cluster: t.node, Resync: t.store.Resync, Starting: starting}).Serve(t.hosts)
+	(&register.Site{Cluster: t.node, Resync: t.store.Resync, Starting: starting, Grace: t.policies.ShutdownGrace}).Serve(t.hosts)
 }
 
 // openAgent comes before anything dials, because a copy of a protected server must not connect anywhere.

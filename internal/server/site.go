@@ -12,6 +12,8 @@ const (
 	MethodStatus   = "server.status"   // the name of a group -> SiteStatus
 	MethodDescribe = "server.describe" // Description
 	MethodResync   = "server.resync"   // the name of a group whose journal a reboot has lost
+	MethodShutdown = "server.shutdown" // Announcement
+	MethodStarted  = "server.started"  // Announcement -> Downtime, or null
 )
 
 // SiteStatus is what the secondary site knows of a server's group.

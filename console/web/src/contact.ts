@@ -1,7 +1,7 @@
 // Which protected hosts this site has lost contact with.
 import { computed } from "@preact/signals";
 import type { Group } from "./gen/admin/v1/admin_pb";
-import { atSecondary, stateName, suffers } from "./group";
+import { atSecondary, shutdownNotice, stateName, suffers } from "./group";
 import { groups, noMajority } from "./live";
 import { GroupState } from "./states";
 
@@ -29,6 +29,8 @@ export const unheard = (group: Group) =>
 
 /** The state for a heading or a row: a group is not called protected while its host is silent. */
 export function condition(group: Group): string {
+  if (shutdownNotice(group) || suffers(group, "server-off"))
+    return group.machine?.state === "off" ? "Shut down" : "Restarting";
   if (!unheard(group)) return stateName(group);
   return group.state === GroupState.protected ? "No contact" : `${stateName(group)}, no contact`;
 }

@@ -19,6 +19,8 @@ export const suffers = (group: Group, code: string) =>
   group.health?.reasons.some((reason) => reason.code === code && reason.reportedBy !== group.source) ?? false;
 /** A notice is a lasting limitation, such as a site of one node, and needs no action. */
 export const worstReason = (group: Group) => group.health?.reasons.find(({ level }) => level !== "Notice");
+/** Describes a server's announced shutdown, until its next recovery point or the end of the grace period. */
+export const shutdownNotice = (group: Group) => group.health?.notices.find(({ code }) => code === "server-off");
 export const atSecondary = (group: Group) => group.writer.startsWith("target/");
 
 /** Whether the primary gets no new writes, or has no complete copy, since a failover. See RPO in package admin. */
@@ -41,7 +43,10 @@ export function rpo(group: Group): string {
 }
 
 /** Whether the lag has reached the RPO target that a policy sets. */
-export const missesTarget = (group: Group) => !!group.rpoTargetSeconds && (lag(group) ?? 0) >= group.rpoTargetSeconds;
+export const missesTarget = (group: Group) =>
+  !!group.rpoTargetSeconds &&
+  (lag(group) ?? 0) >= group.rpoTargetSeconds &&
+  (!shutdownNotice(group) || suffers(group, "lag"));
 
 /** The host or node that has production. */
 export const writer = (group: Group) => group.writer.replace(/^\w+\//, "");

@@ -112,7 +112,7 @@ func (s *Service) observeHealth(own reporting.Report) map[string]events.Observat
 	}
 	for _, g := range c.Groups() {
 		found, assessed := own.Groups[string(g.ID)]
-		all := slices.Concat(found.Reasons, h.reported.OfGroup(string(g.ID), found.Reasons))
+		all := slices.Concat(found.Reasons, h.reportedOf(string(g.ID), found.Reasons))
 		_, _, contact := h.target.Store.Head(g.ID)
 		unheard := up < restartGrace || up < firstContact && contact.IsZero()
 		view["group/"+string(g.ID)] = events.Observation{Reasons: health.WorstFirst(all), Host: g.Source, Incomplete: !assessed || unheard}

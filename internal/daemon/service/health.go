@@ -180,9 +180,9 @@ func (s *assessor) groupHealth(g *adminv1.Group, relays []*adminv1.Relay, more [
 	b.Source, b.Site = healthpb.Messages(first...), append(admin.WayHealth(g, relays).Reasons, healthpb.Messages(more...)...)
 	h := s.held.adviseOnHealth(admin.Health(g, b), g.GetId())
 	if g.GetRole() == states.RoleTarget {
-		return s.withLostHost(h, g)
+		h = s.withLostHost(h, g)
 	}
-	return h
+	return s.withDowntime(h, g)
 }
 
 // onlyLeaseExpired reports whether a host would accept writes if it could renew its lease.

@@ -107,17 +107,30 @@ func servedByHost(g *adminv1.Group) bool {
 	return g.Writer == catalog.SourceWriter(g.Source) && g.State != states.Unprotected
 }
 
+func (s *assessor) lastReport(g *adminv1.Group) time.Time {
+	return s.reported.Heard(reporting.Daemon{Role: reporting.Host, Name: g.Source})
+}
+
+// lastContact returns when a group's host last reported or replicated, or the zero time.
+func (s *assessor) lastContact(g *adminv1.Group) time.Time {
+	contact := s.lastReport(g)
+	if stream := g.GetLink().GetLastContact(); stream != nil && stream.AsTime().After(contact) {
+		return stream.AsTime()
+	}
+	return contact
+}
+
 // withLostHost adds to a group's health that the host that serves it is out of contact, if it is.
 func (s *assessor) withLostHost(h *adminv1.Health, g *adminv1.Group) *adminv1.Health {
 	// A node without a quorum may be the one that is cut off.
 	if !servedByHost(g) || g.GetLink().GetConnected() || s.target.Node.Quorum().Lost {
 		return h
 	}
-	contact := s.reported.Heard(reporting.Daemon{Role: reporting.Host, Name: g.Source})
+	contact := s.lastContact(g)
 	// A host of version 0.3.0 sends no reports, so it is in contact only while it replicates.
-	expected := !contact.IsZero() || g.Link != nil && g.State == states.Protected
-	if stream := g.GetLink().GetLastContact(); stream != nil && stream.AsTime().After(contact) {
-		contact = stream.AsTime()
+	expected := !s.lastReport(g).IsZero() || g.Link != nil && g.State == states.Protected
+	if _, started := s.downtime(g.Id); time.Since(started).Abs() < reporting.SilenceLimit {
+		return h // Its first report may not have reached this node yet.
 	}
 	var all []health.Reason
 	if contact.IsZero() { // All nodes have restarted, so only the log knows of an earlier loss.
@@ -162,7 +175,7 @@ func (s *assessor) shownHealth(g *adminv1.Group, relays []*adminv1.Relay, site *
 	if g.Role != states.RoleTarget {
 		return h
 	}
-	more := s.reported.OfGroup(g.Id, healthpb.Reasons(h.Reasons))
+	more := s.reportedOf(g.Id, healthpb.Reasons(h.Reasons))
 	if len(more) == 0 && time.Since(s.node.Started) < restartGrace {
 		for _, r := range s.logged(g, func(r health.Reason) bool { return r.ReportedBy != "" && r.Level == health.Critical }) {
 			more = append(more, r.Stale(s.node.Started))

@@ -47,6 +47,11 @@ func (s *secondary) groups(want redoubt.GroupID) []*adminv1.Group {
 				d, _ := register.Description(s.target.Node.Catalog(), g)
 				m.Server = d != nil
 			}
+			if m := group.Machine; m.GetServer() && m.State == states.VMUnknown {
+				if d, _ := s.downtime(group.Id); d != nil && !d.Running {
+					m.State = states.VMOff
+				}
+			}
 			out = append(out, group)
 		}
 	}

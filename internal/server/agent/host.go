@@ -30,6 +30,8 @@ type Host struct {
 	mu      sync.Mutex
 	tracker server.Tracker        // nil until the first cut
 	agent   atomic.Pointer[Agent] // the last one that has run
+
+	announcer announcer
 }
 
 var (

@@ -14,7 +14,8 @@ import (
 // lastPointTimeout is how long a shutdown waits for the secondary site.
 const lastPointTimeout = 8 * time.Second
 
-// SendLastPoint replicates the applications' last writes if the server is shutting down. A failure is only logged.
+// SendLastPoint replicates the applications' last writes if the server is shutting down, and announces the
+// shutdown. A failure is only logged.
 func (h *Host) SendLastPoint() error {
 	a := h.agent.Load()
 	if a == nil || !reboot.Prepared(h.Config.RunDir) {
@@ -22,11 +23,13 @@ func (h *Host) SendLastPoint() error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), lastPointTimeout)
 	defer cancel()
-	if err := a.group.SendPoint(ctx); err != nil {
+	last, err := a.group.SendPoint(ctx)
+	if err != nil {
 		h.Logger.Warn("the server shuts down without a last recovery point", "group", a.id, "err", err)
 	} else {
 		h.Logger.Info("the secondary site has stored the last recovery point before the shutdown", "group", a.id)
 	}
+	h.announceShutdown(a.id, last)
 	return nil
 }
 

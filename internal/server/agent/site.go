@@ -37,6 +37,7 @@ func (a *Agent) followSite(ctx context.Context, in *inventory) error {
 	if err != nil {
 		return a.siteError(err)
 	}
+	a.host.announceStart(ctx, a.id) // before a resynchronisation; AnnounceStart retries
 	a.NoteNewestPoint(site.NewestPoint)
 	switch in.record.RoleOf(in.Hardware.ID, &site) {
 	case server.FailedOver, server.Replaced:

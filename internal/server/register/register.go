@@ -5,6 +5,7 @@ package register
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
@@ -37,7 +38,8 @@ func Description(c *catalog.Catalog, g catalog.Group) (*server.Description, erro
 type Site struct {
 	Cluster  groupspec.Cluster
 	Resync   func(context.Context, redoubt.GroupID) (catalog.Group, error)
-	Starting func(redoubt.GroupID) bool // see server.SiteStatus
+	Starting func(redoubt.GroupID) bool         // see server.SiteStatus
+	Grace    func(*catalog.Group) time.Duration // for an announced shutdown
 }
 
 // Serve registers the methods that servers call.
@@ -45,6 +47,8 @@ func (s *Site) Serve(hosts *rpc.Server) {
 	rpc.HandleJSON(hosts, server.MethodStatus, groupspec.ForHosts(s.status))
 	rpc.HandleJSON(hosts, server.MethodDescribe, groupspec.ForHosts(s.describe))
 	rpc.HandleJSON(hosts, server.MethodResync, groupspec.ForHosts(s.resync))
+	rpc.HandleJSON(hosts, server.MethodShutdown, groupspec.ForHosts(s.shutDown))
+	rpc.HandleJSON(hosts, server.MethodStarted, groupspec.ForHosts(s.started))
 }
 
 func (s *Site) status(ctx context.Context, host string, id redoubt.GroupID) (out server.SiteStatus, err error) {

@@ -162,6 +162,7 @@ func (r *restore) finish(ctx context.Context, t *tenant) (start bool, _ error) {
 		}
 	}
 	r.sendProof(ctx, t.group.ProvenAt())
+	r.announceShutdown(ctx, t.group.Head())
 	t.show(state, problem)
 	select {
 	case <-t.confirmed:

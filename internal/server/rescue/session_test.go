@@ -256,6 +256,10 @@ func TestOldHardware(t *testing.T) {
 		t.Errorf("the rescue system has added to the history: %v after %v", at, r.Position)
 	}
 
+	if h := s.group().GetHealth().String(); !strings.Contains(h, "after a last recovery point") {
+		t.Errorf("the site does not expect the server's restart: %s", h)
+	}
+
 	if at := s.descriptionAfterRescue().Proven; at.LSN != redoubt.LSN(r.Position.Lsn) || at.Epoch != redoubt.Epoch(r.Position.Epoch) {
 		t.Errorf("the disks are proven at %v, want %v", at, r.Position)
 	}

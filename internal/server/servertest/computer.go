@@ -24,6 +24,8 @@ type Computer struct {
 
 	BytesRead, FailedReads, Pauses, Freezes atomic.Int64
 
+	ReadDelay atomic.Int64 // nanoseconds that each read takes in addition to Latency
+
 	BootProblem atomic.Value // the string that CheckBoot finds
 	BootChecks  atomic.Int64
 

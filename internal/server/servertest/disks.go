@@ -105,7 +105,7 @@ type device struct {
 func (c *Computer) OpenDisk(d server.Disk) (rounds.Device, error) { return device{c, d.Device}, nil }
 
 func (d device) ReadAt(p []byte, off int64) (int, error) {
-	time.Sleep(Latency)
+	time.Sleep(Latency + time.Duration(d.ReadDelay.Load()))
 	defer d.lock()()
 	if !d.bad[d.name].Intersect(redoubt.Extent{Off: uint64(off), Len: uint64(len(p))}).Empty() {
 		d.FailedReads.Add(1)

@@ -25,6 +25,16 @@ var (
 	HostLostWithoutPoint = HostLost.variant(Critical,
 		"host {host} has not been in contact since {contact}, and {group} has no recovery point yet",
 		"check the network link of {host}, and that redoubtd is running there")
+	ServerOff = define("server-off", Notice, "docs/guides/servers.md",
+		"server {host} shut down at {time}, after a last recovery point; an alert follows unless it is back by {deadline}", "")
+	ServerOffIncomplete = ServerOff.variant(Notice,
+		"server {host} shut down at {time}, and its last writes are in no recovery point yet; an alert follows unless it is back by {deadline}", "")
+	ServerRestarted = ServerOff.variant(Notice,
+		"server {host} is back from its shutdown at {time}, and has no new recovery point yet", "")
+	ServerStaysOff = ServerOff.variant(Critical,
+		"server {host} shut down in order at {time} and has not been in contact since; nothing was lost, because its last recovery point has all that its applications had written",
+		"start {host}; if it is running, check its network link and redoubtd. If it cannot start, run `redoubt failover unplanned {group}` on a node. "+
+			"To allow longer shutdowns, raise the policy key shutdown_grace")
 	SiteUnreachable = define("site-unreachable", Critical, troubleshooting,
 		"this host cannot reach any node of the secondary site, so its writes are not replicated: {cause}",
 		"check the network link, and that redoubtd is running on the nodes")

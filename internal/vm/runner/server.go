@@ -90,7 +90,9 @@ func judgeBoot(r *vm.BootReport) (failed bool, _ error) {
 func (r Report) Evidence() (lines []string) {
 	switch {
 	case r.Guest != nil:
-		lines = r.Guest.Lines()
+		if lines = r.Guest.Lines(); r.State == Ready && !r.Guest.Booted && !r.Guest.Emergency && r.Proof == reportProof {
+			lines[0] = "the server had booted, and is now restarting" // A machine that has been ready stays so.
+		}
 	case r.Proof == "write":
 		lines = []string{"weak evidence: any write to a disk counts, even if the boot fails afterwards"}
 	}

@@ -139,5 +139,6 @@ func TestWhenAServerIsReady(t *testing.T) {
 			t.Errorf("%+v, %+v: got %+v", c.guest, c.order, r)
 		}
 	}
+	wantAll(t, strings.Join(Report{State: Ready, Proof: reportProof, Guest: &vm.BootReport{}}.Evidence(), ";"), "is now restarting")
 	wantAll(t, strings.Join(Report{Proof: "write"}.Evidence(), ";"), "weak evidence")
 }

@@ -3,7 +3,7 @@ import { useState } from "preact/hooks";
 import { condition, silentHosts } from "../contact";
 import { bytes, duration, setting, who } from "../format";
 import type { Group } from "../gen/admin/v1/admin_pb";
-import { allows, atOneSite, atSecondary, missesTarget, rpo, writer } from "../group";
+import { allows, atOneSite, atSecondary, missesTarget, rpo, shutdownNotice, writer } from "../group";
 import { groups } from "../live";
 import { href, route } from "../router";
 import { GroupState } from "../states";
@@ -48,6 +48,7 @@ export function GroupPage({ name, tab }: { name: string; tab?: string }) {
   const { query } = route.value;
   const at = query.get("at"); // the chosen point goes along to the other tabs
   const banner = current !== "Failover" && !atSecondary(group) && silentHosts.value.has(group.source);
+  const shutdown = shutdownNotice(group);
   const toldElsewhere = [
     ...(current === "Failover" ? ofFailover : banner ? ["silent", "host-lost"] : []),
     ...(suspicions.length ? ["mass-encryption"] : []),
@@ -84,6 +85,7 @@ export function GroupPage({ name, tab }: { name: string; tab?: string }) {
         <SuspicionBanner key={suspicion.number} suspicion={suspicion} />
       ))}
       <Reasons of={group.health?.reasons.filter(({ code }) => !toldElsewhere.includes(code))} />
+      <Reasons of={shutdown && [shutdown]} />
       <Standing group={group} />
       <Scan group={group} />
       <Way group={group} />

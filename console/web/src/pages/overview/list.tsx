@@ -4,7 +4,17 @@ import { api } from "../../api";
 import { condition, unheard } from "../../contact";
 import { bytes, sentence, setting } from "../../format";
 import type { Group } from "../../gen/admin/v1/admin_pb";
-import { atOneSite, atSecondary, lag, missesTarget, redundancy, rpo, worstReason, writer } from "../../group";
+import {
+  atOneSite,
+  atSecondary,
+  lag,
+  missesTarget,
+  redundancy,
+  rpo,
+  shutdownNotice,
+  worstReason,
+  writer,
+} from "../../group";
 import { every } from "../../live";
 import { useLoad } from "../../load";
 import { href } from "../../router";
@@ -84,7 +94,7 @@ interface RowProps {
 
 function Row({ group, index, lags = [], step, selection }: RowProps) {
   const { machine } = group;
-  const worst = worstReason(group);
+  const worst = worstReason(group) ?? shutdownNotice(group);
   const reason = unheard(group) && worst?.code === "silent" ? `no contact with ${group.source}` : worst?.text;
   return (
     <tr aria-rowindex={index + 2}>

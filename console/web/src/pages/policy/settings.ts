@@ -15,6 +15,11 @@ export const general: Settings = {
 export const sections: Record<string, Settings> = {
   "Recovery points": {
     rpo: { label: "RPO target", unit: "m", help: "The longest acceptable replication lag." },
+    shutdown_grace: {
+      label: "Alert when a server stays off for",
+      unit: "m",
+      help: "After an orderly shutdown. The default is 15 minutes.",
+    },
     bookmark_every: { label: "Add a bookmark every", unit: "h" },
     retention: { label: "Retention", kind: "retention" },
   },

@@ -1,0 +1,35 @@
+package policy
+
+import (
+	"time"
+
+	"github.com/redoubt-dr/redoubt/timeline"
+)
+
+// KeyShutdownGrace says how long a server that has announced its shutdown may stay off without an alert.
+const KeyShutdownGrace = "shutdown_grace"
+
+const (
+	defaultShutdownGrace = 15 * time.Minute // the firmware of a large server alone can take ten
+	minShutdownGrace     = time.Minute
+	maxShutdownGrace     = 30 * timeline.Day
+)
+
+// ShutdownGrace returns the grace period of a group with these labels.
+func (s Set) ShutdownGrace(group Labels) time.Duration {
+	if grace, err := timeline.ParseSpan(s.value(KeyShutdownGrace, group)); err == nil && grace > 0 {
+		return grace
+	}
+	return defaultShutdownGrace
+}
+
+func (r *reader) shutdownGrace() {
+	if r.ShutdownGrace == nil {
+		return
+	}
+	grace := r.ShutdownGrace.Std()
+	if grace < minShutdownGrace || grace > maxShutdownGrace {
+		r.Add(KeyShutdownGrace, timeline.FormatSpan(grace)+" is out of range", "use a value from 1m to 30d")
+	}
+	r.policy.Values[KeyShutdownGrace] = timeline.FormatSpan(grace)
+}
