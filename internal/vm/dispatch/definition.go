@@ -43,12 +43,13 @@ func (d *Dispatcher) newestDefinition(ctx context.Context, id redoubt.GroupID) (
 	return vm.Read(readerAt(func(p []byte, off uint64) error { return v.ReadAt(disks[i].ID, p, off) }))
 }
 
-// HomeAddresses returns the static addresses that a machine has at home, and those of them that its
-// copy may be using.
+// HomeAddresses returns the static addresses that a machine has at home, and all addresses that its
+// copy may be using. It returns those that it knows even with an error.
 func (d *Dispatcher) HomeAddresses(ctx context.Context, id redoubt.GroupID) (home readdress.Facts, inUse []netip.Addr, _ error) {
+	inUse = d.Placement(id, "").presentAddresses()
 	def, err := d.newestDefinition(ctx, id)
 	if err != nil || def.Observed == nil {
-		return home, nil, err
+		return home, inUse, err
 	}
 	if home = def.Observed.Addresses.Bounded(); !d.readdressed(id) {
 		for _, p := range home.Addresses {
@@ -56,6 +57,24 @@ func (d *Dispatcher) HomeAddresses(ctx context.Context, id redoubt.GroupID) (hom
 		}
 	}
 	return home, inUse, nil
+}
+
+// presentAddresses returns the addresses that the rules give a copy, and those that it has reported. p may be nil.
+func (p *Placement) presentAddresses() (list []netip.Addr) {
+	if p == nil {
+		return nil
+	}
+	for _, c := range p.Addresses.Addresses() {
+		list = append(list, c.New.Addr())
+	}
+	if p.Guest != nil {
+		for _, text := range p.Guest.Addresses {
+			if a, err := netip.ParsePrefix(text); err == nil {
+				list = append(list, a.Addr())
+			}
+		}
+	}
+	return list
 }
 
 // collect writes the firmware variables and the TPM that a machine has at its runner into
