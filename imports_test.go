@@ -72,6 +72,7 @@ var importTable = []importRule{
 	{"internal/vm/move", with(libraries, "internal/vm", "internal/site/config", "admin")},
 	{"internal/vm/home", with(libraries, "timeline", "internal/vm", "internal/site/config", "admin/v1", "blockdev", "source", "cluster")},
 	{"internal/server", with(libraries, "internal/vm", "internal/site/config", "internal/site/groupspec", "admin", "source", "cluster/catalog")},
+	{"internal/server/bootloader", []string{"internal/restore/guestfs"}},
 	{"internal/server/services", with(libraries, "internal/server", "internal/vm", "internal/site/config", "internal/install/setup")},
 	{"internal/server/vmfailback", with(libraries, "internal/vcenter", "internal/vm/readdress", "internal/site/config", "cluster/catalog")},
 	{"internal/server/rescue", with(libraries, "internal/server", "internal/vm", "internal/site/config", "internal/site/groupspec", "internal/install/enrol", "internal/install/setup", "admin", "source")},

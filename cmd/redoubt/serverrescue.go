@@ -54,6 +54,11 @@ A VMware guest needs no image from you if the site is connected to vCenter: see 
 			if err := out.Commit(); err != nil {
 				return err
 			}
+			if lowest := r.Revocations.Lowest("grub"); lowest > 0 {
+				a.warn([]string{fmt.Sprintf("under Secure Boot, one start of this image permanently revokes every GRUB below SBAT generation %d; "+
+					"before you start it, run redoubt failback GROUP --all-steps --dry-run, which checks the server's GRUB; "+
+					"to revoke less, copy an older signed shim to %s and build the image again", lowest, rescueimage.ChosenShimPath(spec.Root))})
+			}
 			return a.show(r, func(w io.Writer) {
 				fmt.Fprintf(w, "wrote %s (%s) with kernel %s\n", args[0], iec(uint64(r.Size)), r.Kernel)
 				if !r.SecureBoot {

@@ -42,6 +42,10 @@ type Hardware struct {
 	Memory uint64 `json:"memory"` // in bytes
 	NICs   []NIC  `json:"nics,omitempty"`
 	UEFI   bool   `json:"uefi,omitempty"`
+	// SecureBoot says that the firmware and the shim verify what they start.
+	SecureBoot bool `json:"secure_boot,omitempty"`
+	// Revocations is the firmware's SbatLevel under Secure Boot. See package bootloader.
+	Revocations string `json:"revocations,omitempty"`
 	// BootEntry is the EFI_LOAD_OPTION with which the server was started.
 	BootEntry []byte `json:"boot_entry,omitempty"`
 	// BootDevice is the kernel's name of the disk that the firmware starts from.

@@ -121,7 +121,9 @@ var tiers = []*group{
 			"internal/restore/filerestore": `TestReplacedRestoreDirectoryIsRefused`,
 			"internal/restore/guestfs":     `TestAttributesAreThoseThatLinuxShows`,
 			"internal/server/bootcheck":    `TestFormatsOfAnInitramfs`,
+			"internal/server/bootloader":   `TestFindChoosesLikeTheFirmware TestFindReadsRealFileSystems`,
 			"internal/server/hardware":     `TestContentID`,
+			"internal/server/rescue":       `TestFailbackChecksTheLoader`,
 			"internal/server/rescueimage":  `TestCheckRequiresSignedLoadersForSecureBoot`,
 			"internal/vm/snapshot":         `TestScratchFileIsAnImage`,
 			"target/export":                `TestReleaseFreesSpaceOnBtrfs TestOverlayContinuesAfterAFullFileSystem`,
@@ -302,7 +304,7 @@ var tiers = []*group{
 		tier: platform,
 		tests: map[string]string{
 			"internal/server/rescue": `TestVMFailbackInAPlan TestVMFailbackIsTakenOver TestVMFailbackLeavesAManualRescueAlone
-				TestVMFailbackRefusesAndCleansUp TestVMFailbackSurvivesKills`,
+				TestVMFailbackRefusesAndCleansUp TestVMFailbackSurvivesKills TestVMFailbackUnderSecureBoot`,
 		},
 		code: []string{"internal/server/rescue", "internal/server/vmfailback/", "internal/daemon/service/failback", "internal/vcenter/", "cmd/redoubt/failback"},
 	},

@@ -182,7 +182,8 @@ func (s *failovers) restartWarnings(ctx context.Context, id redoubt.GroupID) (wa
 	if j, _ := vmfailback.Get(s.target.Node.Catalog(), g); j.Active() { // That job waits for the server.
 		return warnings
 	}
-	return append(warnings, fmt.Sprintf("the server is now restarting from its disks, which adds to the downtime; redoubt status %s shows when it runs and is protected again", id))
+	return append(warnings, fmt.Sprintf("the server is now restarting from its disks, which adds to the downtime; redoubt status %[1]s shows when it runs and is protected again; "+
+		"if it does not start, power it off, and run the copy again with redoubt failover unplanned %[1]s", id))
 }
 
 // releaseRescue tells a server's rescue system that hostServes, the last step of a failback, is

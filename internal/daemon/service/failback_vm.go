@@ -11,6 +11,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/errtext"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/install/enrol"
 	"github.com/redoubt-dr/redoubt/internal/server/register"
@@ -102,6 +103,9 @@ func (s *failovers) failbackVM(ctx context.Context, g catalog.Group) (record *gu
 // checkAllSteps checks a failback that first commits and replicates back.
 func (p *preflight) checkAllSteps(ctx context.Context) {
 	if !p.checkVM(ctx) {
+		if err := p.vms.checkRevocation(ctx, p.id); err != nil { // The operator may build the image elsewhere.
+			p.warn("rescue", errtext.Describe(err), redoubt.Hint(err))
+		}
 		if p.g.State == catalog.StateFailoverCommitPending && p.isServer() {
 			p.warn("reachable", "a rescue system responds only after the commit", "first boot the server from an image of redoubt server rescue-image")
 		} else if err := p.oldPrimaryAnswers(ctx, p.g); err != nil {
@@ -133,6 +137,10 @@ func (p *preflight) checkVM(ctx context.Context) bool {
 	p.vm = &adminv1.FailbackVM{Name: record.Path}
 	p.checkVCenter(ctx, record)
 	if d, _ := register.Description(p.target.Node.Catalog(), p.g); d != nil && !p.vm.Gone { // Health reports an unreadable description.
+		if h := record.Hardware; h != nil && h.Firmware != "" && (h.Firmware == "efi") != d.Hardware.UEFI {
+			p.warn("loader", "the VM's firmware is now "+h.Firmware+", which the server did not start with, so the rescue system will refuse to continue",
+				"change the firmware back in the VM's boot options")
+		}
 		for _, disk := range d.Disks {
 			if disk.Serial+disk.WWID+disk.ContentID == "" {
 				p.warn("vcenter", "disk "+disk.Name+" has no serial number, partition table or known file system, so unless it is blank, the rescue system asks before it overwrites it",

@@ -151,7 +151,7 @@ func (v *vmSite) imageSpec(id redoubt.GroupID) (rescueimage.Spec, error) {
 	self, err := os.Executable()
 	record, _ := v.target.Guests.VM(id) // The calls to vCenter report a problem with the match.
 	secureBoot := record != nil && record.Hardware != nil && record.Hardware.SecureBoot
-	return rescueimage.Spec{Root: cmp.Or(v.status.node.Config.Target.RescueRoot, "/"), Daemon: self, TempDir: v.imageDir(), SecureBoot: secureBoot}, err
+	return rescueimage.Spec{Root: v.rescueRoot(), Daemon: self, TempDir: v.imageDir(), SecureBoot: secureBoot}, err
 }
 
 // imageError names the node, and replaces the advice that is meant for the command.
@@ -171,6 +171,9 @@ func (v *vmSite) checkImage(ctx context.Context, id redoubt.GroupID) error {
 	spec, err := v.imageSpec(id)
 	if err == nil {
 		err = rescueimage.Check(ctx, spec)
+	}
+	if err == nil {
+		err = v.checkRevocation(ctx, id)
 	}
 	dir := v.status.node.Config.DataDir
 	if free, _, unknown := vfs.Space(dir); err == nil && unknown == nil && free < imageSpace {

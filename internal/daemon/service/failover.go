@@ -80,7 +80,7 @@ func (s *failovers) UnplannedFailover(ctx context.Context, r *adminv1.UnplannedF
 
 // possibleLoss warns of writes that an unplanned failover may leave behind.
 func (s *failovers) possibleLoss(id redoubt.GroupID) []string {
-	return slices.Concat(s.sinceUnprotected(id), s.sourceAnswers(id), s.troubleAtHome(id), s.sinceNewestCut(id), s.leftAtRelays(id), s.disksBeingAdded(id))
+	return slices.Concat(s.sinceUnprotected(id), s.sourceAnswers(id), s.silentSinceFailback(id), s.troubleAtHome(id), s.sinceNewestCut(id), s.leftAtRelays(id), s.disksBeingAdded(id))
 }
 
 // sinceUnprotected warns that the points of an unprotected group may be old.

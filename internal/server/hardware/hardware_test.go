@@ -216,6 +216,14 @@ func TestHardware(t *testing.T) {
 	want.UEFI, want.BootEntry, want.BootDevice = true, []byte("entry\n"), "sdc"
 	equal(t, must(c.Hardware()), want)
 
+	const shim, attributes = "-605dab50-e046-4300-abb6-3dd810dd8b23", "\x06\x00\x00\x00"
+	c.Write("/sys/firmware/efi/efivars", "SecureBoot"+global, attributes+"\x01", "SbatLevelRT"+shim, attributes+"sbat,1,2021030218")
+	secure := want
+	secure.SecureBoot, secure.Revocations = true, "sbat,1,2021030218\n"
+	equal(t, must(c.Hardware()), secure)
+	c.Write("/sys/firmware/efi/efivars", "MokSBStateRT"+shim, attributes+"\x01") // The shim verifies nothing.
+	equal(t, must(c.Hardware()), want)
+
 	c.NIC("ens224", "00:50:56:00:00:03")
 	c.Write("/sys/class/net/bond0", "bonding/mode", "802.3ad 4")
 	c.Link("/sys/class/net/ens224/master", "/sys/class/net/bond0")

@@ -3,6 +3,7 @@
 package hardware
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/binary"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/server"
+	"github.com/redoubt-dr/redoubt/internal/server/bootloader"
 )
 
 // System is a computer, as its files show it. The zero value is this computer.
@@ -68,8 +70,13 @@ func (s System) HardwareWithoutReading(excluded []server.Disk) (server.Hardware,
 		// A masked unit is empty.
 		ReportsBoot: s.Text("/etc/systemd/system/sysinit.target.wants/redoubt-server-report.service") != "",
 	}
-	if current := s.efiVariable("BootCurrent"); len(current) == 2 {
-		h.BootEntry = s.efiVariable(fmt.Sprintf("Boot%04X", binary.LittleEndian.Uint16(current)))
+	if current := s.efiVariable("BootCurrent" + efiGlobal); len(current) == 2 {
+		h.BootEntry = s.efiVariable(fmt.Sprintf("Boot%04X", binary.LittleEndian.Uint16(current)) + efiGlobal)
+	}
+	isSet := func(name string) bool { return bytes.HasPrefix(s.efiVariable(name), []byte{1}) }
+	if h.SecureBoot = isSet("SecureBoot"+efiGlobal) && !isSet("MokSBStateRT"+efiShim); h.SecureBoot {
+		level := s.efiVariable("SbatLevelRT" + efiShim)
+		h.Revocations = string(level[:min(len(level), bootloader.MaxRevocations)])
 	}
 	h.BootDevice, err = s.bootDevice(h.UEFI, excluded)
 	return h, err
@@ -81,9 +88,15 @@ func roundMemory(usable uint64) uint64 {
 	return (usable + step - 1) / step * step
 }
 
+// The names of UEFI variables end with the GUID of their owner.
+const (
+	efiGlobal = "-8be4df61-93ca-11d2-aa0d-00e098032b8c"
+	efiShim   = "-605dab50-e046-4300-abb6-3dd810dd8b23"
+)
+
 func (s System) efiVariable(name string) []byte {
 	const attributes = 4
-	value, err := os.ReadFile(s.Path("/sys/firmware/efi/efivars/" + name + "-8be4df61-93ca-11d2-aa0d-00e098032b8c"))
+	value, err := os.ReadFile(s.Path("/sys/firmware/efi/efivars/" + name))
 	if err != nil || len(value) <= attributes {
 		return nil
 	}

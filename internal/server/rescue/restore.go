@@ -112,6 +112,7 @@ func (r *restore) adopt(ctx context.Context) error {
 func (r *restore) description() server.Description {
 	d := server.Description{Group: r.was.Group, Hardware: r.was.Hardware, Restored: true}
 	d.Hardware.ID, d.Hardware.BootDevice = r.here.ID, ""
+	d.Hardware.SecureBoot, d.Hardware.Revocations = r.here.SecureBoot, r.here.Revocations
 	for _, t := range r.targets {
 		disk := t.disk
 		disk.Name, disk.ContentID = t.want.Name, t.want.ContentID

@@ -123,7 +123,10 @@ func (s *site) boot(c *computer, o rescue.Options) *system {
 // failOver returns the production disk sda.
 func (s *site) failOver() *nbdclient.Client {
 	r := must(s.node.UnplannedFailover(s.Context(), &adminv1.UnplannedFailoverRequest{Group: group, NoMachine: true}))
-	d := r.Export.Disks[0]
+	return s.dial(r.Export.Disks[0])
+}
+
+func (s *site) dial(d *adminv1.Disk) *nbdclient.Client {
 	c := must(nbdclient.Dial(s.Context(), nbdclient.Options{Socket: d.Socket, Export: d.Export}))
 	s.Cleanup(func() { c.Close() })
 	return c

@@ -57,6 +57,8 @@ type vmware struct {
 	guest     atomic.Pointer[computer]
 	options   atomic.Pointer[rescue.Options] // of the last image that booted
 	noNetwork atomic.Bool                    // images boot, and then nothing happens
+
+	serverHangs atomic.Bool // the VM boots from its disks, and then nothing happens
 }
 
 type nodeProcess struct {
@@ -234,7 +236,7 @@ func (v *vmware) followVM(ctx context.Context) {
 		running.Go(func() {
 			if len(vm.BootOrder) > 0 && vm.BootOrder[0] == "cdrom" {
 				v.runImage(on, vm)
-			} else {
+			} else if !v.serverHangs.Load() {
 				v.runServer(on)
 			}
 		})

@@ -18,6 +18,7 @@ import (
 	"strings"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/server/bootloader"
 	"github.com/redoubt-dr/redoubt/internal/server/rescue"
 )
 
@@ -42,6 +43,8 @@ type Result struct {
 	Kernel     string `json:"kernel"`
 	Size       int64  `json:"size"`
 	SecureBoot bool   `json:"secure_boot"` // it has the distribution's signed boot loaders
+	// Revocations is the list that the image's shim stores in a firmware with Secure Boot, if that has an older one.
+	Revocations bootloader.Revocations `json:"revocations,omitempty"`
 	// WithoutFirmware are the drivers that may need firmware, of which none is installed.
 	WithoutFirmware []string `json:"without_firmware,omitempty"`
 }
@@ -49,6 +52,10 @@ type Result struct {
 // Build writes an image to w. It changes nothing but a temporary directory.
 func Build(ctx context.Context, w io.Writer, s Spec) (r Result, _ error) {
 	k, err := s.check(ctx)
+	if err != nil {
+		return r, err
+	}
+	shim, err := Shim(s.Root)
 	if err != nil {
 		return r, err
 	}
@@ -76,7 +83,7 @@ func Build(ctx context.Context, w io.Writer, s Spec) (r Result, _ error) {
 		return r, err
 	}
 	defer f.Close()
-	r.Kernel = k.version
+	r.Kernel, r.Revocations = k.version, shim.Installs
 	r.Size, err = io.Copy(w, f)
 	return r, err
 }
@@ -164,6 +171,30 @@ var signedLoaders = []struct{ shim, grub, name string }{
 // findMenu is the configuration that the GRUB of RHEL or SUSE reads. Debian's searches for the same file by itself.
 const findMenu = "search --file --set=root /.disk/info\nconfigfile /boot/grub/grub.cfg\n"
 
+// chosenShim replaces the distribution's shim. An older one revokes fewer of the servers' boot loaders.
+const chosenShim = "etc/redoubt/rescue-shim.efi"
+
+// ChosenShimPath returns where an administrator can put another shim for the images that are built from root.
+func ChosenShimPath(root string) string { return filepath.Join(root, chosenShim) }
+
+// Shim describes the shim of the images that are built from root. It returns the zero Program if they have none.
+func Shim(root string) (bootloader.Program, error) {
+	path, _, _ := findSignedLoaders(root)
+	if path == "" {
+		return bootloader.Program{}, nil
+	}
+	data, err := os.ReadFile(path)
+	if err != nil {
+		return bootloader.Program{}, &redoubt.Error{Op: opBuild, Err: err, Hint: "make the file readable"}
+	}
+	p, err := bootloader.ParseProgram(path, data)
+	if path == ChosenShimPath(root) && (err != nil || !p.IsShim() || !p.Signed) {
+		return p, &redoubt.Error{Op: opBuild, Err: redoubt.NewRemoteError(path+" is not a signed shim", redoubt.ErrInvalid),
+			Hint: "replace it with the file shimx64.efi from a server's EFI system partition, or delete it"}
+	}
+	return p, nil
+}
+
 // findSignedLoaders returns the paths of the first of the signedLoaders that root has, or "".
 func findSignedLoaders(root string) (shim, grub, name string) {
 	system := os.DirFS(filepath.Clean(root))
@@ -171,6 +202,9 @@ func findSignedLoaders(root string) (shim, grub, name string) {
 		shims, _ := fs.Glob(system, l.shim) // The patterns are valid.
 		grubs, _ := fs.Glob(system, l.grub)
 		if shims != nil && grubs != nil {
+			if firstFile(root, chosenShim) != "" {
+				shims[0] = chosenShim
+			}
 			return filepath.Join(root, shims[0]), filepath.Join(root, grubs[0]), l.name
 		}
 	}
