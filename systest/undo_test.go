@@ -113,7 +113,9 @@ func TestRestoreSeesWhatTheHostHasWritten(t *testing.T) {
 		host files restore g fs/mail --force $(grep -om1 -- '--at [0-9:]*$' said); ls fs/mail/{1,2}/a
 
 		echo unsynced >fs/draft; echo >fs/other; sync fs/other; host bookmark g draft; rm fs/draft
-		host files ls g fs/draft --at bookmark:draft >said 2>&1; grep ' 9 B ' said || grep 'may not have been synced' said
+		await 'host files ls g fs/draft --at bookmark:draft >said 2>&1'; grep ' 9 B ' said || grep 'may not have been synced' said
+		head -c 2M /dev/urandom >fs/ahead; echo final >fs/draft; sync -f fs; host bookmark g draft
+		host files cat g fs/draft --at bookmark:draft | grep final
 
 		host group pause g; echo brief >fs/brief; echo last >fs/table; sync -f fs; rm fs/brief fs/table; sync -f fs; host group resume g
 		await 'host status g | grep -w Protected'; sleep 1; host files versions g fs/brief | grep created

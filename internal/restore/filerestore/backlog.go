@@ -18,10 +18,11 @@ const backlogWait = 15 * time.Second
 
 // AwaitBacklog waits briefly until the secondary site has what the group's host has written so far.
 // If it does not, the result is a warning that says how old the newest recovery point is. There is
-// no wait if the point at, which may be empty, cannot depend on those writes.
+// no wait if the point at, which may be empty, cannot depend on those writes. A bookmark may be among
+// them, so it gets the wait, but no warning.
 func AwaitBacklog(ctx context.Context, c *admin.Client, group, at string) (warnings []string) {
 	spec, err := timeline.ParsePoint(at)
-	if err != nil || spec != (timeline.PointSpec{Time: spec.Time, Crash: spec.Crash}) {
+	if err != nil || spec != (timeline.PointSpec{Time: spec.Time, Crash: spec.Crash, Bookmark: spec.Bookmark}) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, backlogWait)
@@ -39,9 +40,12 @@ func AwaitBacklog(ctx context.Context, c *admin.Client, group, at string) (warni
 		if b.group, b.now = st.Groups[i], st.GetNode().GetNow().AsTime(); b.stored() {
 			return nil
 		}
-		if b.obstacle() != "" {
+		if b.obstacle() != "" || spec.Bookmark != "" && b.group.GetCommitted().GetLsn() >= b.head {
 			break
 		}
+	}
+	if spec.Bookmark != "" {
+		return nil
 	}
 	return b.warnings()
 }
