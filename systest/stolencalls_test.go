@@ -96,7 +96,7 @@ target.put target.retain target.compact target.read target.head target.have targ
 events.health events.verify events.reset events.deliver alert.settings enrol.trust site.hello site.is-member health.report
 host.advertise host.dial-back groups.store groups.find policy.fetch policy.report link.claim relay.reached relay.report
 vms.list vms.report vms.claim vms.leave vms.failed-over machine.home machine.mark runner.hello runner.member runner.fit runner.run runner.look runner.shutdown runner.collect
-runner.screenshot runner.remove server.status server.describe server.resync server.shutdown server.started
+runner.screenshot runner.files runner.remove server.status server.describe server.resync server.shutdown server.started
 `)
 
 type adminCall struct{ method, request string }

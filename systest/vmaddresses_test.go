@@ -25,7 +25,8 @@ func (b runnerBed) setHomeAddress(group, address string) {
 	def, err := vm.Read(f)
 	b.must(err)
 	def.Observed.Addresses = readdress.Facts{Origin: readdress.FromFiles, Unit: true, Addresses: []netip.Prefix{netip.MustParsePrefix(address)},
-		Gateways: []netip.Addr{netip.MustParseAddr("10.0.0.1")}, Fixed: []readdress.Fixed{{Kind: readdress.OtherFile, Where: "/etc/hosts", Address: netip.MustParsePrefix(address).Addr()}}}
+		Gateways: []netip.Addr{netip.MustParseAddr("10.0.0.1")}, Fixed: []readdress.Fixed{{Kind: readdress.OtherFile, Where: "/etc/hosts", Address: netip.MustParsePrefix(address).Addr()}},
+		Mentions: []readdress.Mention{{Where: "/etc/nftables.conf", Addresses: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/24")}}}}
 	b.must(errors.Join(vm.Write(f, def), f.Close()))
 	tool(b.bed, "qemu-img", "convert", "-n", "-f", "raw", "-O", "raw", image, uri)
 	b.prints("vm check "+group, address)
@@ -73,7 +74,7 @@ func TestAddressRulesAtTheSite(t *testing.T) {
 	h.refuses(b.away, "also the new address of vm2", "vm", "map", "address.10.0.0.5=10.1.0.6")
 	b.on(b.away, "vm", "map", "--group", "vm1", "address.10.0.0.5=10.1.0.7")
 	for _, line := range []string{"failover planned vm1 --dry-run", "failover unplanned vm1 --dry-run", "plan dry-run p --kind planned", "report"} {
-		b.prints(line, "10.0.0.5/24 becomes 10.1.0.7/24", "gateway 10.0.0.1 becomes 10.1.0.1", "/etc/hosts contains 10.0.0.5")
+		b.prints(line, "10.0.0.5/24 becomes 10.1.0.7/24", "gateway 10.0.0.1 becomes 10.1.0.1", "/etc/hosts contains 10.0.0.5", "/etc/nftables.conf contains 10.0.0.0/24")
 	}
 
 	t.Log("a test keeps the old addresses, unless it is told otherwise")
@@ -88,7 +89,7 @@ func TestAddressRulesAtTheSite(t *testing.T) {
 
 	t.Log("an address changes at home, so the second VM must wait")
 	b.setHomeAddress("vm2", "10.0.0.7/24")
-	b.dryRun(t1, "addresses warning, addresses failed", "failover", "planned", "vm2")
+	b.dryRun(t1, "addresses warning, addresses warning, addresses failed", "failover", "planned", "vm2")
 	b.prints("status vm2 --json", "machine-unfit", "would become 10.1.0.7")
 	b.on(b.away, "plan", "run", "p", "--kind", "unplanned")
 	scriptGot("vm1\t10.0.0.5\t10.1.0.7\n")
@@ -103,6 +104,19 @@ func TestAddressRulesAtTheSite(t *testing.T) {
 	b.hasRule("vm2", "address.10.0.0.7=10.1.0.8")
 	b.on(b.away, "reverse", "vm2", "--wait")
 	b.prints("failback vm2 --dry-run", "10.1.0.8/24 becomes 10.0.0.7/24")
+
+	t.Log("a failback warns of a new address in the copy's files")
+	report := vm.BootReport{NewAddressFiles: []readdress.Mention{{Where: "/etc/app", Addresses: []netip.Prefix{netip.MustParsePrefix("10.1.0.8/32")}}}}
+	records, err := filepath.Glob(t1.Dir + "/*-machines/*/record")
+	if b.must(err); len(records) == 0 {
+		t.Fatal("the runner has no machine")
+	}
+	for _, record := range records { // These VMs have no guest that could write to the port.
+		b.must(os.WriteFile(filepath.Join(filepath.Dir(record), "boot-report"), report.Encode(), 0o600))
+	}
+	for _, line := range []string{"failback vm2 --dry-run", "failback vm2 --all-steps --dry-run"} {
+		b.prints(line, "/etc/app in the copy contains 10.1.0.8")
+	}
 
 	t.Log("a running copy keeps its address through a change of the rules and a crash")
 	b.on(b.away, "vm", "map", "--group", "vm1", "address.10.0.0.5=10.1.0.9")

@@ -32,7 +32,7 @@ func failbackLoss(a *app, c *cobra.Command, args []string) (lines []string, _ er
 		return nil, err
 	}
 	for _, check := range r.GetChecks() {
-		if check.Name == "clients" || check.Name == "overwrite" || check.Name == "vcenter" && check.Result == states.CheckWarning && r.Vm != nil {
+		if check.Name == "clients" || check.Name == "overwrite" || isAddressWarning(check) || check.Name == "vcenter" && check.Result == states.CheckWarning && r.Vm != nil {
 			lines = append(lines, "Warning: "+check.Text+".")
 		}
 	}

@@ -47,12 +47,16 @@ func clientsLoss(kind catalog.JobKind) lossFunc {
 		noMachine, _ := c.Flags().GetBool("no-machine")
 		r, _ := ask(c.Context(), a, (*admin.Client).CheckFailover, &adminv1.CheckFailoverRequest{Group: args[0], Kind: kind.String(), NoMachine: noMachine}) // The command reports an error.
 		for _, check := range r.GetChecks() {
-			if check.Name == "clients" {
+			if check.Name == "clients" || kind == catalog.JobFailback && isAddressWarning(check) {
 				lines = append(lines, "Warning: "+check.Text+".")
 			}
 		}
 		return lines, nil
 	}
+}
+
+func isAddressWarning(c *adminv1.FailoverCheck) bool {
+	return c.Name == "addresses" && c.Result == states.CheckWarning
 }
 
 func printFailoverChecks(w io.Writer, r *adminv1.CheckFailoverResponse) {

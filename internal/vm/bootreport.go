@@ -8,6 +8,7 @@ import (
 	"unicode"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/vm/readdress"
 )
 
 // ServerCopyFamily is the SMBIOS product family of a server's copy. Stored definitions have it, so it must not change.
@@ -27,6 +28,8 @@ const (
 	maxReportNames = 8
 	maxReportName  = 72  // bytes
 	maxReportText  = 200 // bytes
+
+	maxReportFiles = 2 << 10 // bytes of JSON; they are not part of the text
 )
 
 // BootReport is how far the boot of a server's copy has come. docs/internals/formats/server.md has its format.
@@ -45,6 +48,10 @@ type BootReport struct {
 
 	// AddressProblem says why the copy has not taken all the addresses that its rules give it.
 	AddressProblem string `json:"address_problem,omitempty"`
+	// NewAddressFiles are the files that would take a new address home. It is nil until they have been searched.
+	NewAddressFiles []readdress.Mention `json:"new_address_files,omitzero"`
+	// MoreFiles says that NewAddressFiles has been cut short.
+	MoreFiles bool `json:"more_files,omitempty"`
 }
 
 // Bounded returns the report with short lists of short names that are safe to print.
@@ -67,6 +74,8 @@ func (r BootReport) Bounded() BootReport {
 		*list = names
 	}
 	r.AddressProblem = redoubt.Clip(strings.Map(printable, r.AddressProblem), maxReportText)
+	files, complete := readdress.BoundMentions(r.NewAddressFiles, maxReportFiles)
+	r.NewAddressFiles, r.MoreFiles = files, r.MoreFiles || !complete
 	return r
 }
 
@@ -75,7 +84,7 @@ func (r BootReport) OmitsAddresses() bool { return len(r.Addresses) > maxReportN
 
 // Encode returns the report as a line of its own, whatever else has been written to the port.
 func (r BootReport) Encode() []byte {
-	text, _ := json.Marshal(r.Bounded()) // it has only strings and booleans
+	text, _ := json.Marshal(r.Bounded()) // none of its types can fail
 	return slices.Concat([]byte("\n"+bootReportPrefix), text, []byte("\n"))
 }
 

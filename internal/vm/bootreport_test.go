@@ -28,6 +28,8 @@ func FuzzBootReport(f *testing.F) {
 	names := `["\u001b[2J\n\u202e` + strings.Join(slices.Repeat([]string{strings.Repeat("é", 200)}, 20), `","`) + `"]`
 	f.Add(strings.ReplaceAll(`redoubt-boot 1 {"local_mounts":@,"network_mounts":@,"optional_mounts":@,"failed":@,"starting":@,"addresses":@}`, "@", names))
 	f.Add(`redoubt-boot 1 {"address_problem":"\u001b` + strings.Repeat("é", 3000) + `"}`)
+	f.Add(`redoubt-boot 1 {"new_address_files":[]}`)
+	f.Add(`redoubt-boot 1 {"new_address_files":[` + strings.Repeat(`{"where":"\u001b<","addresses":["10.0.0.0/8",""]},`, 100) + `{}]}`)
 	f.Fuzz(func(t *testing.T, output string) {
 		r := LastBootReport([]byte(output))
 		if r == nil {

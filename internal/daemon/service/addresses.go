@@ -17,12 +17,12 @@ import (
 // addressCheck names the checks of a machine's addresses. The command and the console look for it.
 const addressCheck = "addresses"
 
-// machineAddresses describes the machines that have address rules or a conflict: that of one group, or all if id is empty.
+// machineAddresses describes the machines that have address rules, a conflict or a warning: that of one group, or all if id is empty.
 func (t *Target) machineAddresses(id redoubt.GroupID) (out []*adminv1.MachineAddresses, _ error) {
 	plans, err := t.Dispatcher.AddressPlans(false)
 	for _, p := range plans {
 		copyHasRules := p.Copy != nil && len(p.Copy.Rules) > 0
-		if notable := len(p.Rules) > 0 || len(p.Conflicts) > 0 || copyHasRules; notable && (id == "" || id == p.Group) {
+		if notable := len(p.Rules) > 0 || len(p.Conflicts)+len(p.Warnings) > 0 || copyHasRules; notable && (id == "" || id == p.Group) {
 			out = append(out, addressInfo(p))
 		}
 	}
@@ -85,8 +85,9 @@ func (p *preflight) checkAddresses(context.Context) {
 	}
 }
 
-// checkAddressesAtHome shows the addresses that the machine gets back in a failback.
-func (p *preflight) checkAddressesAtHome(context.Context) {
+// checkAddressesAtHome shows the addresses that the machine gets back in a failback, and warns of new
+// ones that it would take along.
+func (p *preflight) checkAddressesAtHome(ctx context.Context) {
 	placed := p.target.Dispatcher.Placement(p.id, "")
 	if placed == nil {
 		return
@@ -100,6 +101,7 @@ func (p *preflight) checkAddressesAtHome(context.Context) {
 	if len(back) > 0 {
 		p.pass(addressCheck, "%s", admin.FormatAddresses(addressChanges(back)))
 	}
+	p.warnAll(addressCheck, p.target.Dispatcher.FailbackWarnings(ctx, p.id))
 }
 
 var _ plan.Addresser = planSite{}

@@ -28,7 +28,7 @@ var checkLists = map[catalog.JobKind][]func(*preflight, context.Context){
 
 // allStepsChecks replace those of a failback that has yet to commit and to replicate back.
 var allStepsChecks = []func(*preflight, context.Context){(*preflight).checkNode, (*preflight).checkProduction,
-	(*preflight).checkMachineAtRunner, (*preflight).checkLoader, (*preflight).checkAllSteps}
+	(*preflight).checkMachineAtRunner, (*preflight).checkLoader, (*preflight).checkAllSteps, (*preflight).checkAddressesAtHome}
 
 // testFailoverKind asks CheckFailover about a test failover, which is not a job.
 const testFailoverKind = "test-failover"

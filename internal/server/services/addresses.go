@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/vm/readdress"
 )
@@ -18,13 +19,15 @@ import (
 // AddressFlag is the flag with which redoubtd runs RunAddressStep.
 const AddressFlag = "addresses"
 
-// A server's daemon sends its addresses to the site. A VM has these units instead.
+// A server's daemon sends its addresses to the site, and its copy sends boot reports. A VM has these units instead.
 const (
 	describeUnit  = "redoubt-addresses-describe.service"
 	describeTimer = "redoubt-addresses-describe.timer"
+	watchUnit     = "redoubt-addresses-watch.service"
 )
 
-// RunAddressStep applies the address rules of a copy, or describes a VM's addresses for its host.
+// RunAddressStep applies the address rules of a copy, describes a VM's addresses for its host, or watches
+// the files of a VM's copy for its runner.
 func RunAddressStep(ctx context.Context, step string) error {
 	switch step {
 	case "apply":
@@ -35,8 +38,28 @@ func RunAddressStep(ctx context.Context, step string) error {
 			return err
 		}
 		return vfs.WriteAtomic(vfs.OS, readdress.FactsFile, text)
+	case "watch":
+		if watcher := (readdress.Machine{}).WatchFiles(); watcher != nil {
+			return watchFiles(ctx, watcher.NewAddressFiles, readdress.NewAddressesFile)
+		}
+		return nil
 	}
-	return fmt.Errorf("--%s %q is neither apply nor describe: %w", AddressFlag, step, redoubt.ErrInvalid)
+	return fmt.Errorf("--%s %q is not apply, describe or watch: %w", AddressFlag, step, redoubt.ErrInvalid)
+}
+
+// watchFiles keeps the result of search in a file until ctx is done.
+func watchFiles(ctx context.Context, search func() []readdress.Mention, path string) error {
+	for uptime.Sleep(ctx, filePoll) == nil {
+		files, _ := readdress.BoundMentions(search(), readdress.MaxGuestFile/2) // the site shows fewer, and says so
+		text, err := json.Marshal(files)
+		if err == nil {
+			err = vfs.WriteAtomic(vfs.OS, path, text)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // PrepareGuest installs the units with which the copy of this VM takes new addresses. program is redoubtd.
@@ -61,10 +84,10 @@ func PrepareGuest(ctx context.Context, program string) error {
 			}
 		}
 	}
-	if err := systemctl(ctx, "enable", readdress.Unit, describeUnit, describeTimer); err != nil {
+	if err := systemctl(ctx, "enable", readdress.Unit, describeUnit, describeTimer, watchUnit); err != nil {
 		return err
 	}
-	return errors.Join(systemctl(ctx, "start", describeUnit, describeTimer), vfs.OS.SyncDir(filepath.Join(unitDir, "sysinit.target.wants")))
+	return errors.Join(systemctl(ctx, "start", describeUnit, describeTimer, watchUnit), vfs.OS.SyncDir(filepath.Join(unitDir, "sysinit.target.wants")))
 }
 
 // ReleaseGuest undoes PrepareGuest. A running copy keeps its new addresses until it reboots.
@@ -72,7 +95,7 @@ func ReleaseGuest(ctx context.Context) error {
 	if err := requireGuest(); err != nil {
 		return err
 	}
-	installed := slices.DeleteFunc([]string{readdress.Unit, describeUnit, describeTimer}, func(name string) bool { return !exists(filepath.Join(unitDir, name)) })
+	installed := slices.DeleteFunc([]string{readdress.Unit, describeUnit, describeTimer, watchUnit}, func(name string) bool { return !exists(filepath.Join(unitDir, name)) })
 	paths := []string{readdress.FactsFile}
 	for _, name := range installed {
 		if err := systemctl(ctx, "disable", "--now", "--no-reload", name); err != nil {

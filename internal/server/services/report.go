@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -25,32 +26,59 @@ const (
 	reportPoll = 3 * time.Second
 	// reportLinger is how long reports continue after a complete boot, for late addresses and failures.
 	reportLinger = time.Minute
+	// filePoll is how often a copy with address rules looks for changes in /etc.
+	filePoll = 15 * time.Second
 )
 
 // ReportBoot tells the runner how far the boot has come, if this computer is a server's copy. It
-// returns some time after the boot is complete, which may need an administrator's repair first.
+// returns some time after the boot is complete, which may need an administrator's repair first. A copy
+// with address rules never returns, and keeps reporting the files that have a new address.
 func ReportBoot(ctx context.Context) error {
 	if !(hardware.System{}).IsCopy() {
 		return nil
 	}
-	return reportBoot(ctx, observeBoot, writeToRunner)
+	var files func() []readdress.Mention
+	if watcher := (readdress.Machine{}).WatchFiles(); watcher != nil {
+		files = pollFiles(ctx, watcher.NewAddressFiles)
+	}
+	return reportBoot(ctx, observeBoot, files, writeToRunner)
+}
+
+// pollFiles searches in the background, so that it delays no report. last returns nil until the first result.
+func pollFiles(ctx context.Context, search func() []readdress.Mention) (last func() []readdress.Mention) {
+	var found atomic.Pointer[[]readdress.Mention]
+	found.Store(new([]readdress.Mention))
+	go func() {
+		for uptime.Sleep(ctx, filePoll) == nil {
+			found.Store(new(search()))
+		}
+	}()
+	return func() []readdress.Mention { return *found.Load() }
 }
 
 // reportBoot sends each report that differs from the last one. It tries again after an error,
-// because systemd does not answer while it reloads, and returns the last.
-func reportBoot(ctx context.Context, observe func(context.Context) (vm.BootReport, error), send func([]byte) error) error {
+// because systemd does not answer while it reloads, and returns the last. If files is not nil, the
+// reports continue after the boot, but only the files change.
+func reportBoot(ctx context.Context, observe func(context.Context) (vm.BootReport, error), files func() []readdress.Mention, send func([]byte) error) error {
+	var r vm.BootReport
 	var sent []byte
-	for unfinished := time.Now(); ; {
-		r, err := observe(ctx)
+	for unfinished, finished := time.Now(), false; ; {
+		var err error
+		if !finished {
+			r, err = observe(ctx)
+		}
 		if err != nil || !r.Booted || len(r.LocalMounts)+len(r.NetworkMounts)+len(r.Starting) > 0 {
 			unfinished = time.Now()
+		}
+		if files != nil {
+			r.NewAddressFiles = files()
 		}
 		if line := r.Encode(); err == nil && !bytes.Equal(line, sent) {
 			if err = send(line); err == nil {
 				sent = line
 			}
 		}
-		if time.Since(unfinished) >= reportLinger || uptime.Sleep(ctx, reportPoll) != nil {
+		if finished = time.Since(unfinished) >= reportLinger; finished && files == nil || uptime.Sleep(ctx, reportPoll) != nil {
 			return err
 		}
 	}

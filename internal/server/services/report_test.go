@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt/internal/vm"
+	"github.com/redoubt-dr/redoubt/internal/vm/readdress"
 )
 
 func TestDescriptionOfABoot(t *testing.T) {
@@ -56,7 +57,7 @@ func TestReportsContinueUntilTheBootIsComplete(t *testing.T) {
 			return r, nil
 		}
 		var sent []string
-		err := reportBoot(t.Context(), observe, func(line []byte) error {
+		err := reportBoot(t.Context(), observe, nil, func(line []byte) error {
 			if time.Since(began) < time.Minute {
 				return busy
 			}
@@ -64,6 +65,36 @@ func TestReportsContinueUntilTheBootIsComplete(t *testing.T) {
 			return nil
 		})
 		if want := []string{`{"emergency":true}`, `{"booted":true}`, `{"booted":true,"addresses":["192.0.2.7/24"]}`}; err != nil || !slices.Equal(sent, want) {
+			t.Errorf("sent %q, %v; want %q", sent, err, want)
+		}
+	})
+}
+
+// A file gets a new address an hour after the boot, and loses it an hour later.
+func TestACopyKeepsReportingItsFiles(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Hour)
+		defer cancel()
+		began := time.Now()
+		files := pollFiles(ctx, func() []readdress.Mention {
+			if time.Since(began).Truncate(time.Hour) == time.Hour {
+				return []readdress.Mention{{Where: "a"}}
+			}
+			return []readdress.Mention{}
+		})
+		observe := func(context.Context) (vm.BootReport, error) {
+			if time.Since(began) > 2*reportLinger {
+				t.Error("systemd is still being asked")
+			}
+			return vm.BootReport{Booted: true}, nil
+		}
+		var sent []string
+		err := reportBoot(ctx, observe, files, func(line []byte) error {
+			sent = append(sent, strings.Fields(string(line))[2])
+			return nil
+		})
+		const none = `{"booted":true,"new_address_files":[]}`
+		if want := []string{`{"booted":true}`, none, `{"booted":true,"new_address_files":[{"where":"a"}]}`, none}; err != nil || !slices.Equal(sent, want) {
 			t.Errorf("sent %q, %v; want %q", sent, err, want)
 		}
 	})

@@ -74,6 +74,8 @@ type Plan struct {
 	Warnings  []string // what no rule can change, and what is unknown
 	Conflicts []Conflict
 	Unmapped  error // why a rule cannot be applied to one of the addresses; the copy's unit would then fail
+
+	rules readdress.Rules // Next.Rules
 }
 
 // Make returns a plan for each machine, in the same order.
@@ -86,6 +88,7 @@ func Make(machines []Machine) ([]Plan, error) {
 		}
 	}
 	findConflicts(plans)
+	warnOfMentions(plans)
 	return plans, nil
 }
 
@@ -103,7 +106,8 @@ func (p *Plan) assign() error {
 	if err != nil {
 		return err
 	}
-	facts := p.Facts.Bounded()
+	p.rules, p.Facts = rules, p.Facts.Bounded()
+	facts := p.Facts
 	if facts.Origin == "" {
 		facts.Addresses = singles(ruleKeys(p.OwnRules, Address))
 	}
@@ -178,6 +182,33 @@ func (p *Plan) warnOfFiles(fixed []readdress.Fixed) {
 		stays := slices.ContainsFunc(p.Next.Addresses(), func(c Change) bool { return c.Old.Addr() == f.Address && !c.Moves() })
 		if f.Kind != readdress.OtherFile || !stays {
 			p.warn("%s", f)
+		}
+	}
+}
+
+// warnOfMentions names the files that contain an address or a network that moves, whether by the machine's
+// rules or by those of the machine that has the address.
+func warnOfMentions(plans []Plan) {
+	moved := map[netip.Prefix]bool{}
+	for _, p := range plans {
+		for _, c := range p.Next.Addresses() {
+			if c.Moves() {
+				moved[single(c.Old.Addr())] = true
+			}
+		}
+	}
+	for i := range plans {
+		p := &plans[i]
+		moves := func(a netip.Prefix) bool {
+			if own := slices.IndexFunc(p.Next.Changes, func(c Change) bool { return single(c.Old.Addr()) == a }); own >= 0 {
+				return p.Next.Changes[own].Moves()
+			}
+			return moved[a] || p.rules.Moves(a)
+		}
+		for _, m := range p.Facts.Mentions {
+			if m = m.Keep(moves); len(m.Addresses) > 0 || m.Partial && !p.rules.Empty() {
+				p.warn("%s", m)
+			}
 		}
 	}
 }

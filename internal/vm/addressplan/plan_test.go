@@ -164,3 +164,42 @@ func TestWarnings(t *testing.T) {
 		}
 	}
 }
+
+func mentions(where string, addresses ...string) []readdress.Mention {
+	m := readdress.Mention{Where: where}
+	for _, a := range addresses {
+		m.Addresses = append(m.Addresses, netip.MustParsePrefix(a))
+	}
+	return []readdress.Mention{m}
+}
+
+func TestFilesAreNamedIfWhatTheyMentionMoves(t *testing.T) {
+	for name, c := range map[string]struct {
+		site    Site
+		partial bool
+		want    string
+	}{
+		"a subnet":             {site(moveSubnet, "10.0.0.5/24"), false, "/etc/? contains 10.0.0.0/24, 10.0.0.8, and is not changed in the copy"},
+		"another group's rule": {site("", "10.0.0.5/24", "10.0.0.8/24 address.10.0.0.8=10.0.0.9"), false, "/etc/? contains 10.0.0.8, and is not changed in the copy"},
+		"another subnet":       {site("subnet.10.7.0.0/24=10.8.0.0/24", "10.0.0.5/24"), false, ""},
+		"an incomplete search": {site("subnet.10.7.0.0/24=10.8.0.0/24", "10.0.0.5/24"), true, "/etc/? was not searched in full, and may contain addresses that move"},
+		"no rules":             {site("", "10.0.0.5/24"), true, ""},
+	} {
+		f := &c.site.Machines[0].Facts
+		f.Mentions = mentions("/etc/\x1b", "10.0.0.0/24", "10.0.0.8/32", "10.0.0.0/8", "192.0.2.1/32")
+		f.Mentions[0].Partial = c.partial
+		if got := strings.Join(mustMake(t, c.site)[0].Warnings, "\n"); got != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestAFailbackWarnsOnlyOfAddressesThatWereNotThereAtHome(t *testing.T) {
+	home := readdress.Facts{NameServers: []netip.Addr{netip.MustParseAddr("10.1.0.53")}, Mentions: mentions("/etc/hosts", "10.1.0.9/32")}
+	if got := FailbackWarnings(home, mentions("/etc/hosts", "10.1.0.9/32", "10.1.0.53/32"), false); got != nil {
+		t.Error(got)
+	}
+	if got := FailbackWarnings(home, mentions("/etc/app", "10.1.0.9/32"), true); len(got) != 2 || !strings.HasPrefix(got[0], "/etc/app in the copy contains 10.1.0.9 ") {
+		t.Error(got)
+	}
+}

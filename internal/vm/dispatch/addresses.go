@@ -24,7 +24,10 @@ import (
 // Once the copy has run, the record no longer follows the mapping: a restart after a crash and a move
 // to another runner keep the addresses. Only "vm start" after a shutdown takes the current rules.
 
-const refreshTime = 10 * time.Second // see refreshAddresses
+const (
+	refreshTime    = 10 * time.Second // see refreshAddresses
+	maxWarnedFiles = 4 << 10          // bytes of JSON
+)
 
 // homeAddresses has the facts in each machine's newest definition, by the group's UUID, so that every
 // node can compare all machines without reading their disks.
@@ -120,6 +123,24 @@ func (d *Dispatcher) TestAddresses(id redoubt.GroupID, label string) *addresspla
 	return nil
 }
 
+// FailbackWarnings names the files with which the group's production copy would take a new address home.
+// A server's copy has reported them, and a VM is asked now.
+func (d *Dispatcher) FailbackWarnings(ctx context.Context, id redoubt.GroupID) []string {
+	p := d.Placement(id, "")
+	if p == nil || p.Addresses == nil || len(p.Addresses.Rules) == 0 {
+		return nil
+	}
+	files := p.NewAddressFiles
+	if files == nil && p.Runs() {
+		ctx, cancel := context.WithTimeout(ctx, refreshTime)
+		defer cancel()
+		files, _ = call[[]readdress.Mention](ctx, d, p.Runner, runner.MethodFiles, p.ID) // an older runner lacks the method
+	}
+	files, complete := readdress.BoundMentions(files, maxWarnedFiles)
+	home, _ := homeAddresses.Value(d.catalog, p.UUID) // without it, more files are named
+	return addressplan.FailbackWarnings(home, files, p.MoreFiles || !complete)
+}
+
 // readdressed reports whether the group is failed over, and its copy was started with other addresses than
 // the machine has at home. If the addresses at home are unknown, any address rule counts.
 func (d *Dispatcher) readdressed(id redoubt.GroupID) bool {
@@ -178,7 +199,7 @@ func (p *Placement) newAddresses() (out []string) {
 
 // takeAddresses gives the placement the addresses in its plan. If it must not have them, it fails the start and reports false.
 func (p *Placement) takeAddresses(plan addressplan.Plan) bool {
-	p.Addresses, p.AddressesFixed = nil, false
+	p.Addresses, p.AddressesFixed, p.NewAddressFiles, p.MoreFiles = nil, false, nil, false
 	for _, c := range plan.Conflicts {
 		if c.Blocks {
 			p.fail(runner.Failed, refuse(opStart, p.Group, redoubt.ErrState, c.Hint+"; the VM's disks are open, and it then starts automatically", "%s", c.Problem))

@@ -7,7 +7,9 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/vm"
 	"github.com/redoubt-dr/redoubt/internal/vm/addressplan"
+	"github.com/redoubt-dr/redoubt/internal/vm/readdress"
 	"github.com/redoubt-dr/redoubt/internal/vm/runner"
 )
 
@@ -47,5 +49,22 @@ func TestAnAddressInAKeyMayBeSpelledInAnyWay(t *testing.T) {
 	}
 	if _, err := changeMapping(m, nil, []string{"address.2001:db8::6"}); !errors.Is(err, redoubt.ErrNotFound) {
 		t.Error(err)
+	}
+}
+
+func TestFilesWithNewAddressesOutlastAShutdown(t *testing.T) {
+	var p Placement
+	for i, c := range []struct {
+		seen runner.Report
+		want int
+	}{
+		{runner.Report{State: runner.Ready, Guest: &vm.BootReport{NewAddressFiles: []readdress.Mention{{Where: "a"}}}}, 1},
+		{runner.Report{State: runner.Off}, 1},
+		{runner.Report{State: runner.Booting, Guest: &vm.BootReport{}}, 1},
+		{runner.Report{State: runner.Ready, Guest: &vm.BootReport{NewAddressFiles: []readdress.Mention{}}}, 0},
+	} {
+		if p.see(c.seen, time.Now(), time.Minute); len(p.NewAddressFiles) != c.want {
+			t.Errorf("step %d: %v", i, p.NewAddressFiles)
+		}
 	}
 }

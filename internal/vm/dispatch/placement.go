@@ -12,6 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/site/document"
 	"github.com/redoubt-dr/redoubt/internal/vm/addressplan"
+	"github.com/redoubt-dr/redoubt/internal/vm/readdress"
 	"github.com/redoubt-dr/redoubt/internal/vm/runner"
 	"github.com/redoubt-dr/redoubt/target/export"
 )
@@ -51,6 +52,9 @@ type Placement struct {
 	Addresses *addressplan.Assignment `json:"assigned_addresses,omitempty"`
 	// AddressesFixed says that the copy has run with Addresses, which therefore no longer follow the mapping.
 	AddressesFixed bool `json:"addresses_fixed,omitempty"`
+	// NewAddressFiles and MoreFiles are those of the last vm.BootReport that had them. They outlast a shutdown.
+	NewAddressFiles []readdress.Mention `json:"new_address_files,omitzero"`
+	MoreFiles       bool                `json:"more_files,omitempty"`
 
 	runner.Report
 	Hint       string        `json:"hint,omitempty"`

@@ -158,7 +158,9 @@ func (p *Placement) see(r runner.Report, now time.Time, limit time.Duration) {
 	before := p.Report
 	p.Report, p.Hint, p.Problem = r, "", redoubt.Clip(r.Problem, maxProblem)
 	if r.Guest != nil {
-		p.Guest = new(r.Guest.Bounded())
+		if p.Guest = new(r.Guest.Bounded()); p.Guest.NewAddressFiles != nil {
+			p.NewAddressFiles, p.MoreFiles = p.Guest.NewAddressFiles, p.Guest.MoreFiles
+		}
 	}
 	p.Tentative = p.Tentative && !p.Runs()
 	p.AddressesFixed = p.Addresses != nil && (p.AddressesFixed || p.Runs())

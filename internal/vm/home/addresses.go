@@ -15,7 +15,6 @@ import (
 )
 
 const (
-	maxFactsFile = 64 << 10 // bytes
 	// A guest without a file of facts is asked rarely, because libvirt logs each failed attempt to read one.
 	// While it has no address either, the pause doubles from addressRetry.
 	addressRetry   = time.Minute
@@ -27,7 +26,7 @@ const (
 
 // guestAgent is the part of libvirt.Conn that talks to a guest's agent.
 type guestAgent interface {
-	Agent(ctx context.Context, name, command string, arguments, result any) error
+	readdress.GuestAgent
 	GuestInterfaces(ctx context.Context, name string) ([]libvirt.GuestInterface, error)
 }
 
@@ -94,7 +93,7 @@ func (k *Reconciler) offerToAddressWatcher(d *libvirt.Domain) {
 // present addresses of the cards. It returns the zero value if the guest gives neither.
 func guestAddresses(ctx context.Context, agent guestAgent, d *libvirt.Domain) readdress.Facts {
 	var facts readdress.Facts
-	if json.Unmarshal(readGuestFile(ctx, agent, d.Name, readdress.FactsFile), &facts) == nil && facts.Origin == readdress.FromFiles {
+	if json.Unmarshal(readdress.ReadGuestFile(ctx, agent, d.Name, readdress.FactsFile), &facts) == nil && facts.Origin == readdress.FromFiles {
 		return facts.Bounded()
 	}
 	interfaces, _ := agent.GuestInterfaces(ctx, d.Name) // the list is then empty
@@ -118,19 +117,4 @@ func guestAddresses(ctx context.Context, agent guestAgent, d *libvirt.Domain) re
 func looksGenerated(a netip.Addr) bool {
 	b := a.As16()
 	return a.Is6() && b[8]|b[9] != 0
-}
-
-// readGuestFile returns nil if the file is missing, or the agent may not read files.
-func readGuestFile(ctx context.Context, agent guestAgent, name, path string) []byte {
-	var handle int64
-	if agent.Agent(ctx, name, "guest-file-open", map[string]any{"path": path}, &handle) != nil {
-		return nil
-	}
-	var read struct {
-		Content []byte `json:"buf-b64"`
-	}
-	// After an error there is no content, and nothing more can be done about the handle.
-	_ = agent.Agent(ctx, name, "guest-file-read", map[string]any{"handle": handle, "count": maxFactsFile}, &read)
-	_ = agent.Agent(ctx, name, "guest-file-close", map[string]any{"handle": handle}, nil)
-	return read.Content
 }

@@ -21,9 +21,13 @@ const (
 	firmwareTable = "/sys/firmware/dmi/tables/DMI"
 	// copiesDir has the changed network files, under their original paths.
 	copiesDir = "/run/redoubt-addresses"
+	// originalsDir has what the disk holds beneath each of those copies.
+	originalsDir = copiesDir + "/original"
 	// resultFile has the error of Apply, or is empty after a success.
 	resultFile        = copiesDir + "/result"
 	netplanGenerators = "/usr/libexec/netplan/generate /usr/lib/netplan/generate /lib/netplan/generate"
+	// netplanConfigure writes the files since netplan 1.2, whose generator aborts unless systemd runs it.
+	netplanConfigure = "/usr/libexec/netplan/configure"
 )
 
 // rules returns those that the runner has given to this machine.
@@ -80,7 +84,7 @@ func (m Machine) apply(ctx context.Context, rules Rules) error {
 			if text == f.text {
 				continue
 			}
-			if coverErr := cover(f.path, copied, text); coverErr != nil {
+			if coverErr := errors.Join(writePrivate(m.path(originalsDir+f.name), f.text), cover(f.path, copied, text)); coverErr != nil {
 				err = errors.Join(err, &redoubt.Error{Op: "change the addresses in", Object: f.name, Err: coverErr})
 			}
 		}
@@ -88,13 +92,29 @@ func (m Machine) apply(ctx context.Context, rules Rules) error {
 		changedResolved = changedResolved || strings.HasPrefix(f.name, "/etc/systemd/resolved.conf")
 	}
 	// These two programs have read their files earlier in the boot.
-	if generators := m.glob(netplanGenerators); changedNetplan && generators != nil {
-		err = errors.Join(err, run(ctx, m.path(generators[0])))
+	if changedNetplan {
+		err = errors.Join(err, m.runNetplan(ctx))
 	}
 	if resolved := m.glob("/run/systemd/resolve"); changedResolved && resolved != nil {
 		err = errors.Join(err, run(ctx, "systemctl", "try-restart", "--no-block", "systemd-resolved.service"))
 	}
 	return err
+}
+
+// runNetplan writes the files of netplan's back ends again. netplan-configure.service would do that
+// later in the boot, but not after a restart of the unit, or if the unit file is from an older version.
+func (m Machine) runNetplan(ctx context.Context) error {
+	if m.glob(netplanConfigure) != nil {
+		return run(ctx, m.path(netplanConfigure), "--ignore-errors") // as that service does
+	}
+	if generators := m.glob(netplanGenerators); generators != nil {
+		return run(ctx, m.path(generators[0]))
+	}
+	return nil
+}
+
+func writePrivate(path, text string) error {
+	return errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(text), 0o600))
 }
 
 func run(ctx context.Context, program string, args ...string) error {
@@ -114,10 +134,10 @@ func isSameFile(a, b string) bool {
 // over the original. The mount is read-only, because a change to the copy would be lost without notice.
 func cover(original, copied, text string) error {
 	var st unix.Stat_t
-	if err := errors.Join(unix.Stat(original, &st), os.MkdirAll(filepath.Dir(copied), 0o700)); err != nil {
+	if err := unix.Stat(original, &st); err != nil {
 		return err
 	}
-	if err := errors.Join(os.WriteFile(copied, []byte(text), 0o600), os.Chown(copied, int(st.Uid), int(st.Gid)), unix.Chmod(copied, st.Mode&0o777)); err != nil {
+	if err := errors.Join(writePrivate(copied, text), os.Chown(copied, int(st.Uid), int(st.Gid)), unix.Chmod(copied, st.Mode&0o777)); err != nil {
 		return err
 	}
 	for _, attribute := range []string{"security.selinux", "system.posix_acl_access"} {

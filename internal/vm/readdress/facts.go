@@ -15,7 +15,8 @@ const (
 	maxServers   = 32 // gateways, and name servers
 	maxKind      = 16 // bytes
 	maxFixed     = 32
-	maxWhere     = 120 // bytes
+	maxWhere     = 120      // bytes
+	maxMentions  = 12 << 10 // bytes of JSON
 )
 
 // Origin says where Facts come from. It is empty if nothing is known, as with an older version.
@@ -42,6 +43,8 @@ type Facts struct {
 	NameServers []netip.Addr   `json:"name_servers,omitempty"`
 
 	Fixed []Fixed `json:"fixed,omitempty"`
+	// Mentions has the addresses in the other files of /etc that are not listed in Fixed.
+	Mentions []Mention `json:"mentions,omitempty"`
 }
 
 // Fixed is something that no rule can change.
@@ -60,7 +63,7 @@ const (
 	OtherFile   FixedKind = "other_file"  // a file that is not a network file contains one of Facts.Addresses
 	CloudInit   FixedKind = "cloud_init"  // cloud-init has written the network file, and may write it again
 	Unsupported FixedKind = "unsupported" // the file belongs to a network manager that the unit does not support
-	More        FixedKind = "more"        // the list has been cut short
+	More        FixedKind = "more"        // the search, Facts.Fixed or Facts.Mentions has been cut short
 )
 
 // String returns a sentence for a person. It is safe to print after Facts.Bounded.
@@ -75,12 +78,13 @@ func (f Fixed) String() string {
 	case Unsupported:
 		return f.Where + " sets " + f.Address.String() + " for a network manager that address rules do not support"
 	case More:
-		return "there are more such files than can be listed"
+		return "there are more files than can be searched or listed, so others in /etc may also contain addresses that move"
 	}
 	return f.Where + ": " + string(f.Kind)
 }
 
-// Lines returns the static addresses and what no rule can change, for a person to read.
+// Lines returns the static addresses and what no rule can change, for a person to read. Of the
+// mentions it has those of the machine's own networks.
 func (f Facts) Lines() (lines []string) {
 	for _, p := range f.Addresses {
 		lines = append(lines, "static address "+p.String())
@@ -88,20 +92,17 @@ func (f Facts) Lines() (lines []string) {
 	for _, fixed := range f.Fixed {
 		lines = append(lines, "note for address rules: "+fixed.String())
 	}
+	for _, m := range f.Mentions {
+		if m = m.Keep(func(p netip.Prefix) bool { return slices.ContainsFunc(f.Addresses, p.Overlaps) }); len(m.Addresses) > 0 {
+			lines = append(lines, "note for address rules: "+m.String())
+		}
+	}
 	return lines
 }
 
 // Bounded returns the facts with lists of limited length, valid addresses, and names that are safe to
 // print. Use it on facts from another computer.
 func (f Facts) Bounded() Facts {
-	printable := func(s string, limit int) string {
-		return redoubt.Clip(strings.Map(func(c rune) rune {
-			if unicode.IsPrint(c) {
-				return c
-			}
-			return '?'
-		}, s), limit)
-	}
 	b := Facts{Origin: Origin(printable(string(f.Origin), maxKind)), Unit: f.Unit}
 	for _, p := range f.Addresses {
 		b.Addresses = addOnce(b.Addresses, p, maxAddresses)
@@ -119,7 +120,20 @@ func (f Facts) Bounded() Facts {
 		}
 		b.Fixed = append(b.Fixed, Fixed{FixedKind(printable(string(fixed.Kind), maxKind)), printable(fixed.Where, maxWhere), fixed.Address.WithZone("")})
 	}
+	var complete bool
+	if b.Mentions, complete = BoundMentions(f.Mentions, maxMentions); !complete && !slices.Contains(b.Fixed, Fixed{Kind: More}) {
+		b.Fixed = append(b.Fixed, Fixed{Kind: More})
+	}
 	return b
+}
+
+func printable(s string, limit int) string {
+	return redoubt.Clip(strings.Map(func(c rune) rune {
+		if unicode.IsPrint(c) {
+			return c
+		}
+		return '?'
+	}, s), limit)
 }
 
 // addOnce appends a valid address that the list lacks, up to the limit.

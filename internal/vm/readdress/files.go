@@ -8,6 +8,7 @@ import (
 	"path"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -59,28 +60,28 @@ func (m Machine) glob(patterns string) (names []string) {
 
 // networkFile is a file that a network manager reads.
 type networkFile struct {
-	name string // on the machine
-	path string // for this process, without symbolic links
-	text string
+	name  string // on the machine
+	path  string // for this process, without symbolic links
+	text  string
+	parse func(text string) parsed
 	parsed
 }
 
-// readNetworkFiles returns each network file once. After an error it continues with the other files.
+// readNetworkFiles returns each network file once, except for a generated one. After an error it continues
+// with the other files.
 func (m Machine) readNetworkFiles() (files []networkFile, err error) {
 	seen := map[string]bool{}
 	var read func(name string, parse func(string) parsed)
 	read = func(name string, parse func(string) parsed) {
 		resolved, _ := filepath.EvalSymlinks(m.path(name)) // a dangling link configures nothing
 		st, statErr := os.Stat(resolved)
-		// A program writes /run/resolvconf/resolv.conf and the like from the other network files.
-		isGenerated := name == "/etc/resolv.conf" && strings.HasPrefix(resolved, m.path("/run")+"/")
-		if statErr != nil || !st.Mode().IsRegular() || seen[resolved] || isGenerated {
+		if statErr != nil || !st.Mode().IsRegular() || seen[resolved] {
 			return
 		}
 		seen[resolved] = true
 		text, readErr := os.ReadFile(resolved)
 		err = errors.Join(err, readErr)
-		f := networkFile{name, resolved, string(text), parse(string(text))}
+		f := networkFile{name, resolved, string(text), parse, parse(string(text))}
 		files = append(files, f)
 		for _, pattern := range f.includes {
 			isDirectory := strings.HasSuffix(pattern, "/")
@@ -103,6 +104,9 @@ func (m Machine) readNetworkFiles() (files []networkFile, err error) {
 				read(name, manager.parse)
 			}
 		}
+	}
+	if i := slices.IndexFunc(files, func(f networkFile) bool { return f.name == resolvConf }); i >= 0 && m.isGenerated(files[i], files) {
+		files = slices.Delete(files, i, i+1)
 	}
 	return files, err
 }

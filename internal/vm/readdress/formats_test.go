@@ -150,6 +150,10 @@ func FuzzNetworkFiles(f *testing.F) {
 				t.Fatalf("%s remains in %q", s.prefix, got)
 			}
 		}
-		mentioned(text)
+		for _, p := range mentioned(text) {
+			if !p.IsValid() || p != p.Masked() {
+				t.Fatalf("%q mentions %s", text, p)
+			}
+		}
 	})
 }

@@ -73,7 +73,7 @@ func TestFacts(t *testing.T) {
 }
 
 func TestFactsOfAnotherComputerAreBounded(t *testing.T) {
-	f := Facts{Gateways: []netip.Addr{{}, netip.MustParseAddr("fe80::1%\x1b")}}
+	f := Facts{Gateways: []netip.Addr{{}, netip.MustParseAddr("fe80::1%\x1b")}, Mentions: []Mention{{Where: "\x1b"}}}
 	for range 1000 {
 		f.Fixed = append(f.Fixed, Fixed{"\x1b", strings.Repeat("\n", 1000), f.Gateways[1]})
 	}
@@ -146,4 +146,19 @@ func TestCopiesCoverTheNetworkFiles(t *testing.T) {
 		t.Error("writing to a covered file:", err)
 	}
 	must(t, os.WriteFile(m.path("/etc/resolv.conf"), nil, 0)) // no rule has changed it
+
+	// With these rules the addresses on the disk count as new, so they show which file is read.
+	if got := fmt.Sprint(m.WatchFiles().NewAddressFiles()[0].Addresses); got != "[10.0.0.7/32]" {
+		t.Error("beneath the covered file:", got)
+	}
+	// The guide's way to change a setting in a copy, here with netplan 1.2.
+	write(t, m, map[string]string{netplanConfigure: m.text("/usr/libexec/netplan/generate"), "/usr/libexec/netplan/generate": "#!/bin/sh\nexit 134\n", "/run/generated": ""})
+	must(t, errors.Join(os.Chmod(m.path(netplanConfigure), 0o755), unix.Unmount(m.path("/etc/netplan/a.yaml"), 0)))
+	write(t, m, map[string]string{"/etc/netplan/a.yaml": m.text("/etc/netplan/a.yaml") + "\nmtu: 9000"})
+	if must(t, m.Apply(t.Context())); m.text("/run/generated") != "addresses: [10.1.0.8/24]\nmtu: 9000" {
+		t.Error("netplan has read", m.text("/run/generated"))
+	}
+	if must(t, unix.Unmount(m.path("/etc/netplan/a.yaml"), 0)); m.text("/etc/netplan/a.yaml") != "addresses: [10.0.0.8/24]\nmtu: 9000" {
+		t.Error("the disk has", m.text("/etc/netplan/a.yaml"))
+	}
 }

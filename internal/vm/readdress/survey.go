@@ -1,30 +1,18 @@
 package readdress
 
 import (
-	"bytes"
-	"io/fs"
 	"net/netip"
-	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
-	"strings"
 	"sync"
-	"syscall"
 	"time"
 )
 
 const (
 	// Unit is the systemd unit that runs Machine.Apply.
 	Unit = "redoubt-addresses.service"
-	// FactsFile is where a VM keeps its Facts as JSON, for its host to read through the guest agent.
-	FactsFile = "/run/redoubt-addresses.json"
 
-	// The search of /etc skips larger files, and ends after maxSearched bytes or maxEntries names.
-	maxSearchedFile = 1 << 20
-	maxSearched     = 64 << 20
-	maxEntries      = 50_000
-	searchEvery     = time.Hour
+	searchEvery = time.Hour
 )
 
 // unsupportedFiles are those of wicked, dhcpcd, netctl and ConnMan.
@@ -42,8 +30,9 @@ type Surveyor struct {
 
 	mu         sync.Mutex
 	searchedAt time.Time
-	sought     []netip.Addr
+	sought     []netip.Prefix
 	found      []Fixed
+	mentions   []Mention
 }
 
 // Facts reads the network files. It searches the rest of /etc again only if the addresses have changed,
@@ -53,16 +42,14 @@ func (s *Surveyor) Facts(now time.Time) Facts {
 	files, _ := m.readNetworkFiles()
 	// A masked unit is empty.
 	f := Facts{Origin: FromFiles, Unit: m.text("/etc/systemd/system/sysinit.target.wants/"+Unit) != ""}
-	var own []netip.Addr
-	skip := map[string]bool{m.path("/etc/redoubt/redoubtd.yaml"): true} // the daemon is passive in a copy
 	for _, file := range files {
-		if skip[file.path] = true; file.unused {
+		if file.unused {
 			continue
 		}
 		for _, s := range file.settings {
 			switch a := s.prefix.Addr(); {
 			case s.role == roleOwn && a.IsGlobalUnicast():
-				f.Addresses, own = append(f.Addresses, s.prefix), append(own, a)
+				f.Addresses = append(f.Addresses, s.prefix)
 			case a.IsUnspecified(), a.IsLoopback():
 			case s.role == roleGateway:
 				f.Gateways = append(f.Gateways, a)
@@ -78,19 +65,20 @@ func (s *Surveyor) Facts(now time.Time) Facts {
 		}
 	}
 	for _, name := range m.glob(unsupportedFiles) {
-		skip[m.path(name)] = true
 		for _, line := range unsupportedAddress.FindAllStringSubmatch(m.text(name), -1) {
-			if found := mentioned(line[1]); len(found) > 0 && found[0].IsGlobalUnicast() && !backupName.MatchString(name) {
-				f.Fixed = append(f.Fixed, Fixed{Unsupported, name, found[0]})
+			if found := mentioned(line[1]); len(found) > 0 && !backupName.MatchString(name) {
+				f.Fixed = append(f.Fixed, Fixed{Unsupported, name, found[0].Addr()})
+				files = append(files, networkFile{path: m.path(name)}) // so that the search skips it
 			}
 		}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !slices.Equal(own, s.sought) || now.Sub(s.searchedAt) >= searchEvery {
-		s.searchedAt, s.sought, s.found = now, own, m.search(own, skip)
+	if !slices.Equal(f.Addresses, s.sought) || now.Sub(s.searchedAt) >= searchEvery {
+		s.searchedAt, s.sought = now, f.Addresses
+		s.found, s.mentions = m.searchOtherFiles(f.Addresses, files)
 	}
-	f.Fixed = append(f.Fixed, s.found...)
+	f.Fixed, f.Mentions = append(f.Fixed, s.found...), s.mentions
 	return f.Bounded()
 }
 
@@ -100,67 +88,41 @@ func (m Machine) cloudInitConfiguresNetwork() bool {
 	return configuration != nil && !disabled && m.glob("/etc/cloud/cloud-init.disabled") == nil
 }
 
-// search returns the files in /etc that contain one of the addresses outside a comment. It stays on one
-// file system, because another may be remote and hang.
-func (m Machine) search(addresses []netip.Addr, skip map[string]bool) (found []Fixed) {
-	var etc syscall.Stat_t
-	if len(addresses) == 0 || syscall.Stat(m.path("/etc"), &etc) != nil {
-		return nil
-	}
-	var searched, entries int64
-	_ = filepath.WalkDir(m.path("/etc"), func(path string, d fs.DirEntry, err error) error { // it returns no error
-		if entries++; entries > maxEntries || searched > maxSearched || len(found) > maxFixed {
-			found = append(found, Fixed{Kind: More})
-			return fs.SkipAll
-		}
-		if err != nil || !d.IsDir() && !d.Type().IsRegular() {
-			return nil
-		}
-		name := filepath.Join("/", strings.TrimPrefix(path, m.path("/")))
-		st, err := d.Info()
+// searchOtherFiles returns the files that contain one of the machine's own addresses, and the other
+// addresses in each file. The machine does not know the rules, so the site decides which of them move.
+// The files that are most likely to matter come first, because the list may be cut short.
+func (m Machine) searchOtherFiles(own []netip.Prefix, network []networkFile) (fixed []Fixed, mentions []Mention) {
+	rank := func(p netip.Prefix) int {
 		switch {
-		case err != nil:
-			return nil
-		case d.IsDir() && (st.Sys().(*syscall.Stat_t).Dev != etc.Dev || backupName.MatchString(name)):
-			return fs.SkipDir
-		case d.IsDir(), skip[path], st.Size() > maxSearchedFile, backupName.MatchString(name):
-			return nil
+		case slices.ContainsFunc(own, p.Overlaps):
+			return 0
+		case p.Addr().IsPrivate():
+			return 1
 		}
-		searched += st.Size()
-		if text, _ := os.ReadFile(path); bytes.IndexByte(text, 0) < 0 {
-			inFile := mentioned(string(text))
-			for _, a := range addresses {
-				if fixed := (Fixed{OtherFile, name, a}); slices.Contains(inFile, a) && !slices.Contains(found, fixed) {
-					found = append(found, fixed)
-				}
+		return 2
+	}
+	files, listed := m.otherFiles(network)
+	searched := m.search(files, func(name string, found []netip.Prefix, whole bool) {
+		for _, p := range own {
+			if len(fixed) < maxFixed && slices.Contains(found, single(p.Addr())) {
+				fixed = append(fixed, Fixed{OtherFile, name, p.Addr()})
+				found = slices.DeleteFunc(found, func(other netip.Prefix) bool { return other == single(p.Addr()) })
 			}
 		}
-		return nil
+		if mention := newMention(name, found, rank); len(found) > 0 || !whole {
+			mention.Partial = mention.Partial || !whole
+			mentions = append(mentions, mention)
+		}
 	})
-	return found
-}
-
-// mentioned returns the addresses in a text of any format, such as those in URLs. It skips comment lines.
-func mentioned(text string) (found []netip.Addr) {
-	separates := func(c rune) bool {
-		isAlphanumeric := '0' <= c && c <= '9' || 'a' <= c|0x20 && c|0x20 <= 'z'
-		return !isAlphanumeric && c != '.' && c != ':'
+	if !listed || !searched {
+		fixed = append(fixed, Fixed{Kind: More})
 	}
-	for line := range strings.Lines(text) {
-		if strings.HasPrefix(strings.TrimSpace(line), "#") || !strings.ContainsAny(line, ".:") {
-			continue
+	fileRank := func(m Mention) int {
+		if len(m.Addresses) == 0 {
+			return 1
 		}
-		for w := range strings.FieldsFuncSeq(line, separates) {
-			candidates := []string{w}
-			if strings.Contains(w, ".") { // as in tcp:10.0.0.7:80
-				candidates = strings.Split(w, ":")
-			}
-			for _, candidate := range candidates {
-				if a, err := netip.ParseAddr(candidate); err == nil {
-					found = append(found, a)
-				}
-			}
-		}
+		return rank(m.Addresses[0])
 	}
-	return found
+	slices.SortStableFunc(mentions, func(a, b Mention) int { return fileRank(a) - fileRank(b) })
+	return fixed, mentions
 }

@@ -3,6 +3,7 @@ package runner
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -95,6 +96,18 @@ func (m *machine) newAddress(host string) string {
 	}
 	moved, _ := m.addressRules().Host(old.Unmap()) // with an error, the copy keeps the old address
 	return moved.String()
+}
+
+// newAddressFiles returns the files in which a VM has found its new addresses, or nil if its agent cannot tell.
+func (m *machine) newAddressFiles(ctx context.Context) (files []readdress.Mention, _ error) {
+	d, err := m.inspect(ctx)
+	if err != nil || isOff(d) || !d.HasAgent() {
+		return nil, err
+	}
+	if text := readdress.ReadGuestFile(ctx, m.libvirt, m.Domain, readdress.NewAddressesFile); len(text) > 0 {
+		err = json.Unmarshal(text, &files)
+	}
+	return files, err
 }
 
 // addressWait is how long a VM that has otherwise booted may take to show its new addresses. Its

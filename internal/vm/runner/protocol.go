@@ -18,6 +18,7 @@ const (
 	MethodShutdown   = "runner.shutdown"   // Order.ID, whether it is off
 	MethodCollect    = "runner.collect"    // Order.ID, vm.State
 	MethodScreenshot = "runner.screenshot" // Order.ID, PNG
+	MethodFiles      = "runner.files"      // Order.ID, []readdress.Mention
 	MethodRemove     = "runner.remove"     // Order.ID, nothing
 	MethodHello      = "runner.hello"      // Hello, those of Holds that are over
 	MethodMember     = "runner.member"     // a name, nothing; refused unless it is a master target's

@@ -118,6 +118,7 @@ func (r *Runner) Serve(s *rpc.Server) {
 	handle(r, s, MethodLook, on(r, (*machine).look))
 	handle(r, s, MethodShutdown, on(r, (*machine).shutdown))
 	handle(r, s, MethodCollect, on(r, (*machine).collect))
+	handle(r, s, MethodFiles, on(r, (*machine).newAddressFiles))
 	handle(r, s, MethodScreenshot, on(r, (*machine).screenshot))
 }
 
