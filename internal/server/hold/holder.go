@@ -31,6 +31,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/socketpair"
 )
 
 // Mode is a way to stop writes.
@@ -167,19 +168,17 @@ func (c *connection) call(ctx context.Context, r request) error {
 
 // startChild passes a socket to the process in the way that systemd does.
 func startChild(memoryDir string) (net.Conn, error) {
-	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	ours, theirs, err := socketpair.ForChild()
 	if err != nil {
 		return nil, err
 	}
-	ours, theirs := os.NewFile(uintptr(pair[0]), "holder"), os.NewFile(uintptr(pair[1]), "agent")
-	defer ours.Close()
 	defer theirs.Close()
 	cmd := exec.Command("/proc/self/exe", "--"+Flag, memoryDir)
 	cmd.Env, cmd.ExtraFiles, cmd.Stderr = append(os.Environ(), socketCount+"=1"), []*os.File{theirs}, os.Stderr
 	cmd.SysProcAttr = &unix.SysProcAttr{Setsid: true} // signals to the agent's process group must not reach it
 	if err := cmd.Start(); err != nil {
-		return nil, err
+		return nil, errors.Join(err, ours.Close())
 	}
 	go func() { _ = cmd.Wait() }() // the child prints its own errors
-	return net.FileConn(ours)
+	return ours, nil
 }
