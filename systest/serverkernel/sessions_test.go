@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/redoubt-dr/redoubt/internal/server"
+	"github.com/redoubt-dr/redoubt/internal/server/track"
 )
 
 // scsiCommand sends a command with one sector of data through SG_IO.
@@ -106,5 +107,9 @@ func testSessions(t *testing.T) {
 	ends("other version", nvme, grows, "sda", plainDisk, slowDisk)
 	if list := pinned("issue0"); len(list) != 1 {
 		t.Errorf("the other version has not been removed: %v", list)
+	}
+	check(track.Remove(pinDir)) // as an unmount does, this detaches the programs
+	if session, err := tracker.Session(plainDisk); err == nil {
+		t.Errorf("session %s continues without the programs", session)
 	}
 }

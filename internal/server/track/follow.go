@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -175,13 +176,22 @@ func (t *Tracker) Session(disk string) (string, error) {
 	if d == nil || d.queues == nil {
 		return "", &redoubt.Error{Op: "find tracked disk", Object: disk, Err: redoubt.ErrNotFound, Hint: restartHint}
 	}
-	if err := errors.Join(t.checkSkips(), t.checkUntracked()); err != nil {
+	if err := errors.Join(t.checkPinned(), t.checkSkips(), t.checkUntracked()); err != nil {
 		return "", &redoubt.Error{Op: "check the tracking of disk", Object: disk, Err: err, Hint: restartHint}
 	}
 	if d.replaced() {
 		d.endSession()
 	}
 	return fmt.Sprintf("%016xn%d", d.words[headerID].Load(), d.words[headerLosses].Load()), nil
+}
+
+// checkPinned returns an error if the BPF file system has been unmounted. That detaches the programs,
+// while the maps stay readable.
+func (t *Tracker) checkPinned() error {
+	if _, err := os.Stat(t.dir); err != nil {
+		return fmt.Errorf("writes are no longer tracked: %w", err)
+	}
+	return nil
 }
 
 // replaced reports whether the disk is gone, or another device has taken the name of one of its queues.
