@@ -36,6 +36,11 @@
 // the units only decides how much is compared. Changes that leave no evidence, such as a write with dd, are
 // left to the verification that follows.
 //
+// # Soft reboots
+//
+// "systemctl soft-reboot" keeps the kernel and the run directory, and skips step 3. It needs no evidence: the tracker
+// keeps running at LastPins, from where a unit mounts it again, and the daemon finds the State of step 2.
+//
 // # Failback
 //
 // The server's copy runs steps 1 and 3 too, without a tracker. The rescue system replicates that File

@@ -24,8 +24,8 @@ import (
 )
 
 const (
-	// lastPins shows the tracker's pins in a place that systemd never unmounts.
-	lastPins = "/sys/fs/bpf/redoubt-shutdown"
+	// LastPins shows the tracker's pins in a place that systemd never unmounts.
+	LastPins = "/sys/fs/bpf/redoubt-shutdown"
 	// disksTimeout is how long a boot waits for a controller to find its disks.
 	disksTimeout = 5 * time.Second
 	// prepareTimeout keeps a disk that hangs from holding up the shutdown.
@@ -74,7 +74,7 @@ func (s Steps) plan() (plan record, err error) {
 	}
 	disks.flush()
 	if !s.system.IsCopy() {
-		if err := errors.Join(os.MkdirAll(lastPins, 0o700), unix.Mount(server.PinDir(s.RunDir), lastPins, "", unix.MS_BIND, "")); err != nil {
+		if err := errors.Join(os.MkdirAll(LastPins, 0o700), unix.Mount(server.PinDir(s.RunDir), LastPins, "", unix.MS_BIND, "")); err != nil {
 			return plan, fmt.Errorf("keep the tracker running: %w", err)
 		}
 	}
@@ -118,7 +118,7 @@ func (s Steps) Save() error {
 	} else if err != nil {
 		return err
 	}
-	tracker, err := track.OpenUntested(lastPins)
+	tracker, err := track.OpenUntested(LastPins)
 	if err != nil {
 		return err
 	}
@@ -182,7 +182,10 @@ func (s Steps) Resume() error {
 	if s.system.IsCopy() {
 		return nil
 	}
-	_, _ = unix.Unmount(lastPins, unix.MNT_DETACH), os.Remove(planPath(s.RunDir)) // they outlast "systemctl soft-reboot"
+	_ = os.Remove(planPath(s.RunDir)) // it exists only after a soft reboot
+	if unix.Unmount(LastPins, unix.MNT_DETACH) == nil {
+		return nil // the tracker and the daemon's State have outlasted a soft reboot too
+	}
 	r, err := readFile(File)
 	if err != nil {
 		fmt.Fprintf(s.Console, "the disks will be compared with the secondary site: %v\n", err)

@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"testing"
 	"time"
@@ -25,6 +26,7 @@ const (
 	containerMarker = "/redoubt-test-container"
 	controlSocket   = "/run/redoubt/control.sock"
 	siteAnswer      = "/site.json"
+	lastPoint       = "/last-point"
 	dataDir         = "/var/lib/redoubt"
 	runDir          = "/run/a 100% $odd name"
 )
@@ -48,6 +50,8 @@ func runInContainer(ctx context.Context, args []string) error {
 		return Uninstall(ctx, cfg)
 	case args[0] == "--"+hold.Flag:
 		return hold.Main(args[1])
+	case args[0] == "--"+StepFlag && args[1] == "prepare" && AwaitApplications(ctx):
+		return exec.Command("sh", "-c", "cat /order /hangup >"+lastPoint).Run()
 	case len(args) == 4 && args[2] == "--"+BootFlag:
 		return BootCheck{args[3], computer("old"), connectToFile, os.Stdout}.Run(ctx)
 	case args[0] == "--config":

@@ -33,7 +33,7 @@ const (
 	holdSocket = "redoubt-server-hold.socket"
 	// shutdownHook is run by systemd-shutdown, which looks nowhere else.
 	shutdownHook = "/usr/lib/systemd/system-shutdown/redoubt-server"
-	// restartPending exists from the first change of a unit until the daemon has been restarted.
+	// restartPending exists from the first change of a unit or a mount until the daemon has been restarted.
 	restartPending = "/run/redoubt-server.restart"
 )
 
@@ -41,7 +41,7 @@ const (
 var templates embed.FS
 
 // Install prepares systemd and the daemon for protecting this server, and starts the daemon. It restarts
-// a running daemon only if a unit has changed.
+// a running daemon only if a unit has changed or a file system was missing.
 func Install(ctx context.Context, cfg *config.Config) error {
 	if err := requireSystemd(); err != nil {
 		return err
@@ -66,18 +66,30 @@ func Install(ctx context.Context, cfg *config.Config) error {
 			return &redoubt.Error{Op: "write the systemd unit", Object: path, Err: err, Hint: "run the command as root"}
 		}
 	}
-	start := "start"
-	if exists(restartPending) {
-		start = "restart"
+	if !isMounted(server.MemoryDir(cfg.RunDir)) || !isMounted(server.PinDir(cfg.RunDir)) {
+		if err := os.WriteFile(restartPending, nil, 0o600); err != nil {
+			return &redoubt.Error{Op: "create", Object: restartPending, Err: err, Hint: "run the command as root"}
+		}
 	}
 	// "enable" also reloads the units.
-	enable := append([]string{"enable", daemon}, bootUnits(files)...)
-	for _, args := range [][]string{enable, {"start", mountsUnit, holdSocket}, {start, daemon}} {
+	commands := [][]string{append([]string{"enable", daemon}, bootUnits(files)...)}
+	if exists(restartPending) {
+		// An earlier release has left mountsUnit active. The daemon's unit starts both units again
+		// once the old process has exited, so no mount hides a journal that is in use.
+		commands = append(commands, []string{"stop", mountsUnit, holdSocket}, []string{"restart", daemon})
+	}
+	for _, args := range append(commands, []string{"start", mountsUnit, holdSocket, daemon}) {
 		if err := systemctl(ctx, args...); err != nil {
 			return err
 		}
 	}
 	return errors.Join(vfs.OS.SyncDir(filepath.Join(unitDir, "sysinit.target.wants")), vfs.OS.SyncDir(unitDir), os.RemoveAll(restartPending))
+}
+
+// isMounted reports whether dir is on another file system than its parent.
+func isMounted(dir string) bool {
+	var own, parent unix.Stat_t
+	return unix.Stat(dir, &own) == nil && unix.Stat(filepath.Dir(dir), &parent) == nil && own.Dev != parent.Dev
 }
 
 // Uninstall undoes Install, which discards the journal and the tracker. The daemon keeps running.
@@ -91,6 +103,9 @@ func Uninstall(ctx context.Context, cfg *config.Config) error {
 	}
 	if err := systemctl(ctx, "stop", "redoubt-server-*"); err != nil {
 		return err
+	}
+	for _, dir := range []string{server.MemoryDir(cfg.RunDir), server.PinDir(cfg.RunDir)} {
+		_ = unix.Unmount(dir, unix.MNT_DETACH) // it may not be mounted
 	}
 	paths := slices.Collect(maps.Keys(files))
 	for _, name := range bootUnits(files) {
@@ -138,7 +153,7 @@ func render(daemon, program, configPath string, cfg *config.Config) (map[string]
 	memory := server.MemoryDir(cfg.RunDir)
 	values := map[string]string{"Program": program, "Config": configPath, "DataDir": cfg.DataDir, "MemoryDir": memory, "PinDir": server.PinDir(cfg.RunDir),
 		"HoldSocket": hold.Socket(memory), "HoldFlag": hold.Flag, "BootFlag": BootFlag, "ReportFlag": ReportFlag,
-		"Daemon": daemon, "RunDir": cfg.RunDir, "StepFlag": StepFlag, "RebootFile": reboot.File, "AddressFlag": AddressFlag}
+		"Daemon": daemon, "RunDir": cfg.RunDir, "StepFlag": StepFlag, "RebootFile": reboot.File, "LastPins": reboot.LastPins, "AddressFlag": AddressFlag}
 	set, err := parseTemplates(values, "units/*")
 	if err != nil {
 		return nil, err

@@ -15,44 +15,64 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
-// killTimeout is how long processes have to exit after each signal.
+// killTimeout is how long processes have to exit after SIGKILL and, in a planned failover, after SIGTERM.
 const killTimeout = 10 * time.Second
 
-// endProcesses ends the applications that stopping their units has left running.
-func endProcesses(ctx context.Context, kept map[string]bool) error {
-	left, err := signalApplications(kept, unix.SIGTERM)
+// An exemption reports whether a process, which is in the given unit, must keep running.
+type exemption func(p procfs.Proc, unit string) bool
+
+func inUnits(kept map[string]bool) exemption {
+	return func(_ procfs.Proc, unit string) bool { return kept[unit] }
+}
+
+// endProcesses ends the applications that stopping their units has left running. It kills those that
+// have not exited after the grace period.
+func endProcesses(ctx context.Context, exempt exemption, grace time.Duration) error {
+	left, err := signalApplications(exempt, unix.SIGTERM)
 	for start := time.Now(); err == nil && len(left) > 0; {
 		var signal unix.Signal // 0 only finds the processes
 		switch waited := time.Since(start); {
-		case waited > 2*killTimeout:
+		case waited > grace+killTimeout:
 			return fmt.Errorf("the processes %v do not exit", left)
-		case waited > killTimeout:
+		case waited > grace:
 			signal = unix.SIGKILL
 		}
 		if uptime.Sleep(ctx, 100*time.Millisecond) != nil {
 			return ctx.Err()
 		}
-		left, err = signalApplications(kept, signal)
+		left, err = signalApplications(exempt, signal)
 	}
 	return err
 }
 
-// signalApplications signals the processes outside the infrastructure and the kept units, and returns their IDs.
-func signalApplications(kept map[string]bool, signal unix.Signal) (pids []int, failed error) {
+// signalApplications signals the processes that are neither infrastructure nor exempt, and returns their IDs.
+func signalApplications(exempt exemption, signal unix.Signal) (pids []int, failed error) {
 	all, failed := procfs.AllProcs()
 	for _, p := range all {
-		switch found, err := isApplication(p, kept); {
+		switch found, err := isApplication(p, exempt); {
 		case errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ESRCH): // it has exited
 		case err != nil:
 			failed = err
-		case found && unix.Kill(p.PID, signal) != unix.ESRCH:
+		case found && send(p, signal) != unix.ESRCH:
 			pids = append(pids, p.PID)
 		}
 	}
 	return pids, failed
 }
 
-func isApplication(p procfs.Proc, kept map[string]bool) (bool, error) {
+// send signals a process. Like systemd at the end of a shutdown, it follows SIGTERM with SIGHUP if the
+// process has a terminal, because a shell ignores SIGTERM, and with SIGCONT, because it may be stopped.
+func send(p procfs.Proc, signal unix.Signal) error {
+	if err := unix.Kill(p.PID, signal); err != nil || signal != unix.SIGTERM {
+		return err
+	}
+	if stat, err := p.Stat(); err == nil && stat.TTY != 0 {
+		_ = unix.Kill(p.PID, unix.SIGHUP) // it may have exited
+	}
+	return unix.Kill(p.PID, unix.SIGCONT)
+}
+
+func isApplication(p procfs.Proc, exempt exemption) (bool, error) {
 	const kernelThread = 0x00200000 // PF_KTHREAD
 	const kthreadd = 2              // the parent of the kernel's helper programs
 	stat, err := p.Stat()
@@ -63,7 +83,7 @@ func isApplication(p procfs.Proc, kept map[string]bool) (bool, error) {
 	}
 	groups, err := p.Cgroups()
 	name := unitOf(groups)
-	return p.PID != os.Getpid() && !kept[name] && !isInfrastructure(name), err
+	return p.PID != os.Getpid() && !isInfrastructure(name) && !exempt(p, name), err
 }
 
 // unitOf returns the system's unit that contains a process with these control groups, or "".

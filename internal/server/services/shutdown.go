@@ -2,9 +2,14 @@ package services
 
 import (
 	"context"
+	"fmt"
 	"slices"
+	"strings"
 	"time"
 
+	"github.com/prometheus/procfs"
+
+	"github.com/redoubt-dr/redoubt/internal/base/errtext"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 )
 
@@ -21,6 +26,7 @@ const (
 
 // AwaitApplications reports whether the system is shutting down. If so, it first waits until no other
 // service is stopping. systemd cannot order a unit after all others, so this takes the place of that order.
+// It then ends the containers.
 func AwaitApplications(ctx context.Context) (shuttingDown bool) {
 	ctx, cancel := context.WithTimeout(ctx, applicationsTimeout)
 	defer cancel()
@@ -37,7 +43,45 @@ func AwaitApplications(ctx context.Context) (shuttingDown bool) {
 		}
 		_ = uptime.Sleep(ctx, jobPoll) // the next query fails too
 	}
+	if shuttingDown {
+		if err := endContainers(ctx); err != nil {
+			fmt.Println("the last recovery point may lack the last writes of containers:", errtext.Describe(err))
+		}
+	}
 	return shuttingDown
+}
+
+// endContainers ends the processes that no job of the shutdown stops, such as those in runc's scopes, which
+// have DefaultDependencies=no. systemd would end them only after the last recovery point. They get
+// the same signals and the same time here, and the processes that systemd spares are spared.
+func endContainers(ctx context.Context) error {
+	timeout, err := query(ctx, "show", "--property=DefaultTimeoutStopUSec", "--value")
+	if err != nil {
+		return err
+	}
+	all, err := listUnits(ctx)
+	if err != nil {
+		return err
+	}
+	kept := all.keptAtShutdown(daemonUnit())
+	return endProcesses(ctx, func(p procfs.Proc, unit string) bool {
+		return unit == "" || kept[unit] || isStorageDaemon(p)
+	}, parseTimeout(timeout))
+}
+
+// isStorageDaemon reports whether a process has the mark of https://systemd.io/ROOT_STORAGE_DAEMONS.
+func isStorageDaemon(p procfs.Proc) bool {
+	args, _ := p.CmdLine() // it may have exited
+	return len(args) > 0 && strings.HasPrefix(args[0], "@")
+}
+
+// parseTimeout reads a time such as "1min 30s". For "infinity", it returns one that the wait never reaches.
+func parseTimeout(text string) time.Duration {
+	d, err := time.ParseDuration(strings.NewReplacer("min", "m", " ", "", "\n", "").Replace(text))
+	if err != nil || d == 0 {
+		return applicationsTimeout
+	}
+	return d
 }
 
 // readJobs interprets the output of "systemctl list-jobs".

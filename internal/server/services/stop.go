@@ -43,7 +43,7 @@ func Stop(ctx context.Context) error {
 	}
 	kept, err := stopUnits(ctx)
 	if err == nil {
-		err = endProcesses(ctx, kept)
+		err = endProcesses(ctx, inUnits(kept), killTimeout)
 	}
 	if err != nil {
 		return &redoubt.Error{Op: "stop the server's applications", Err: err, Hint: "stop them on the server by hand, and try again"}
@@ -171,7 +171,7 @@ func PowerOff(ctx context.Context) error {
 	if err := requireInstalled(); err != nil {
 		return err
 	}
-	kill := func() { _, _ = signalApplications(map[string]bool{daemonUnit(): true}, unix.SIGKILL) } // systemd ends those that this misses
+	kill := func() { _, _ = signalApplications(inUnits(map[string]bool{daemonUnit(): true}), unix.SIGKILL) } // systemd ends those that this misses
 	kill()
 	defer kill() // systemd restarts services until it gets the request
 	return systemctl(ctx, "poweroff", "--force")

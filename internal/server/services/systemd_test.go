@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt/internal/server"
+	"github.com/redoubt-dr/redoubt/internal/server/reboot"
 	"github.com/redoubt-dr/redoubt/systest/boot"
 )
 
@@ -39,7 +40,10 @@ func TestUnderSystemd(t *testing.T) {
 	for _, step := range []struct {
 		name string
 		run  func(container)
-	}{{"install", testInstall}, {"stop", testStop}, {"interrupted stop", testInterruptedStop}, {"fence", testFence}, {"boot", testBoot}, {"remove", testRemove}} {
+	}{
+		{"install", testInstall}, {"missing mounts", testMissingMounts}, {"stop", testStop}, {"interrupted stop", testInterruptedStop},
+		{"soft reboot", testSoftReboot}, {"fence", testFence}, {"boot", testBoot}, {"remove", testRemove},
+	} {
 		if !t.Run(step.name, func(t *testing.T) { step.run(container{m, t}) }) {
 			log, _ := m.Run(t.Context(), "journalctl -b -n 50")
 			t.Fatal(m.Console(), log)
@@ -47,18 +51,19 @@ func TestUnderSystemd(t *testing.T) {
 	}
 }
 
+const daemonPID = "systemctl show -P MainPID redoubtd"
+
 func testInstall(c container) {
-	const pid = "systemctl show -P MainPID redoubtd"
-	before := c.do("systemctl start redoubtd; " + pid)
+	before := c.do("systemctl start redoubtd; " + daemonPID)
 	if c.call(c.Context(), "stop") == nil {
 		c.Fatal("Stop worked on a computer that is not a protected server")
 	}
 	c.markFenced() // the check at boot must not power off a running system
-	after := c.do("redoubtd install; systemctl start " + bootUnit + "; " + pid)
+	after := c.do("redoubtd install; systemctl start " + bootUnit + "; " + daemonPID)
 	if after == before {
 		c.Fatal("the daemon was not restarted")
 	}
-	c.expect("redoubtd install; "+pid, after)
+	c.expect("redoubtd install; "+daemonPID, after)
 	c.expect("cd '"+runDir+"'; touch server/kept; systemctl restart redoubtd; ls server/kept", "server/kept")
 	c.expectMounts()
 	c.must(c.call(c.Context(), "hold"))
@@ -67,6 +72,42 @@ func testInstall(c container) {
 	c.do("touch '" + runDir + "/server/held/filesystem 0:0'; systemctl kill -s STOP redoubtd; systemctl kill --kill-who=main -s KILL 'redoubt-server-hold@*'")
 	c.await("test ! -e '" + runDir + "/server/held/filesystem 0:0'")
 	c.do("systemctl restart redoubtd")
+}
+
+func testMissingMounts(c container) {
+	const inRunDir = "cd '" + runDir + "'; "
+	before := c.do(daemonPID)
+	c.expect(inRunDir+"umount -l bpf; redoubtd install; ls server/kept", "server/kept")
+	if c.do(daemonPID) == before {
+		c.Fatal("the daemon was not restarted")
+	}
+	c.expectMounts()
+
+	// The unit of earlier releases stays active, and unmounts when it stops.
+	const installEarlierUnit = `printf '%s\n' RemainAfterExit=yes "ExecStop=sh -c 'umount -l /run/a*/server /run/a*/bpf'" >>` + unitDir + "/" + mountsUnit +
+		"; systemctl daemon-reload; systemctl start " + mountsUnit + "; "
+	c.expect(inRunDir+installEarlierUnit+"mkdir bpf/tracker; umount -l server; redoubtd install; ls -d bpf/tracker server/hold.sock", "bpf/tracker server/hold.sock")
+	c.expectMounts()
+}
+
+// testSoftReboot imitates "systemctl soft-reboot", which this systemd lacks. It leaves out the final
+// signals, so what has ended was ended by Redoubt.
+func testSoftReboot(c container) {
+	c.must(server.RemoveRecord(c.Root + dataDir))
+	c.do("rm /order; systemctl kill -s KILL leaky; systemctl start container terminal storage")
+	c.await("test -e /run/container.ready -a -e /run/terminal.ready -a -e /run/storage.ready")
+	c.do("systemctl kill -s STOP container.scope")
+	c.do("mount -t tmpfs -o remount,rw sys /sys; mkdir -p " + reboot.LastPins + "; mount --bind '" + runDir + "/bpf' " + reboot.LastPins)
+
+	// A command that still runs in the container would be ended too.
+	_, _ = c.Machine.Run(c.Context(), "systemctl start --no-block stopped.service")
+	c.outside("for i in $(seq 3000); do test -e stopped && exit; sleep 0.1; done; false")
+	c.expect("cat "+lastPoint, "-web -db -container hangup")
+	c.expect("systemctl is-active early storage.scope", "active active")
+
+	c.do("cd '" + runDir + "'; umount -l server bpf; systemctl start multi-user.target")
+	c.expectMounts()
+	c.expect("cd '"+runDir+"'; umount "+reboot.LastPins+"; ls -d bpf/tracker server/hold.sock", "bpf/tracker server/hold.sock")
 }
 
 const activeUnits = "systemctl list-units --plain --no-legend --state=active -t service,socket,timer,path | cut -d' ' -f1 | grep -v hold@"

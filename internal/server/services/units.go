@@ -38,7 +38,7 @@ type unit map[string]string
 type units map[string]unit
 
 func listUnits(ctx context.Context) (units, error) {
-	out, err := query(ctx, "show", "--property=Id,ActiveState,SubState,Type,RemainAfterExit,Transient,Accept,TasksCurrent,ExecStop,ExecStopPost,Before,Wants,Requires,BindsTo,PartOf,ConsistsOf,TriggeredBy",
+	out, err := query(ctx, "show", "--property=Id,ActiveState,SubState,Job,SurviveFinalKillSignal,Type,RemainAfterExit,Transient,Accept,TasksCurrent,ExecStop,ExecStopPost,Before,Wants,Requires,BindsTo,PartOf,ConsistsOf,TriggeredBy",
 		"*.service", "*.socket", "*.timer", "*.path", "*.scope", "*.mount")
 	return parseUnits(out), err
 }
@@ -95,6 +95,18 @@ func (all units) kept(daemon string) map[string]bool {
 	for name, u := range all {
 		if isInfrastructure(name) || slices.ContainsFunc(u.related("Before"), func(t string) bool { return matches(earlyTargets, t) }) {
 			keep(name)
+		}
+	}
+	return kept
+}
+
+// keptAtShutdown returns the units whose processes are left to systemd once the ordinary services have
+// stopped. Of those that are still active, it lacks only the scopes that the shutdown does not stop.
+func (all units) keptAtShutdown(daemon string) map[string]bool {
+	kept := all.kept(daemon)
+	for name, u := range all {
+		if u["Job"] != "" || u["SurviveFinalKillSignal"] == "yes" || u.active() && filepath.Ext(name) != ".scope" {
+			kept[name] = true
 		}
 	}
 	return kept

@@ -1,8 +1,11 @@
 package services
 
 import (
+	"maps"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/prometheus/procfs"
 )
@@ -34,6 +37,28 @@ func TestWhichUnitsAreApplications(t *testing.T) {
 	}
 	if got := short(restart); got != "db ftp.socket nfs-server rc-local setup systemd-nspawn@web" {
 		t.Error("restarts", got)
+	}
+}
+
+func TestWhatAShutdownLeavesToSystemd(t *testing.T) {
+	kept := parseUnits(strings.NewReplacer("\n\t\t", "\n\nId=", "; ", "\n").Replace(`
+		docker-1.scope; ActiveState=active
+		containerd.service; ActiveState=inactive
+		machine-vm.scope; ActiveState=active; Job=71
+		backup-at-shutdown.service; ActiveState=inactive; Job=72
+		survivor.scope; ActiveState=active; SurviveFinalKillSignal=yes
+		debug-shell.service; ActiveState=active`)).keptAtShutdown("redoubtd.service")
+	got := strings.Join(slices.Sorted(maps.Keys(kept)), " ")
+	if strings.TrimSpace(got) != "backup-at-shutdown.service debug-shell.service machine-vm.scope redoubtd.service survivor.scope" {
+		t.Error("keeps", got)
+	}
+}
+
+func TestContainersGetAsMuchTimeAsSystemdGives(t *testing.T) {
+	for text, want := range map[string]time.Duration{"1min 30s\n": 90 * time.Second, "2s 500ms\n": 2500 * time.Millisecond, "infinity\n": applicationsTimeout} {
+		if got := parseTimeout(text); got != want {
+			t.Errorf("%q gives %s", text, got)
+		}
 	}
 }
 

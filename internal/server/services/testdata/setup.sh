@@ -25,6 +25,16 @@ unit job.path paths.target '[Path]' PathExists=/run/job
 unit vpn.service redoubtd.service '[Unit]' 'Requires=vpn\x2dkeys.service' '[Service]' 'ExecStart=tail -f /dev/null'
 unit 'vpn\x2dkeys.service' '' '[Service]' 'ExecStart=tail -f /dev/null'
 
+# Each of these moves its process into a scope like those of runc, which a shutdown does not stop.
+scope='systemd-run --scope -p DefaultDependencies=no --unit=%N bash /%N.sh'
+unit container.service '' '[Unit]' DefaultDependencies=no '[Service]' "ExecStart=$scope"
+unit storage.service '' '[Unit]' DefaultDependencies=no '[Service]' "ExecStart=$scope"
+unit terminal.service '' '[Unit]' DefaultDependencies=no '[Service]' "ExecStart=sh -c 'tail -f /dev/null | script -qc \"exec $scope\" /dev/null'"
+echo 'trap "sleep 0.5; echo -container >>/order; exit" TERM; >/run/container.ready; while :; do sleep 0.2; done' >../../../container.sh
+echo 'trap "" TERM; trap "echo hangup >/hangup; exit" HUP; >/run/terminal.ready; while :; do sleep 0.2; done' >../../../terminal.sh
+echo "mkfifo /run/storage.fifo; exec -a @storage bash -c '>/run/storage.ready; read <>/run/storage.fifo'" >../../../storage.sh
+unit stopped.service '' '[Unit]' DefaultDependencies=no {Requires,After}=shutdown.target '[Service]' Type=oneshot 'ExecStart=touch /stopped'
+
 # These two have the order of their namesakes.
 unit firewalld.service '' '[Unit]' {Before,Wants}=network-pre.target '[Service]' 'ExecStart=tail -f /dev/null' '[Install]' WantedBy=multi-user.target
 unit cloud-init.service '' '[Unit]' DefaultDependencies=no 'After=networking.service systemd-networkd-wait-online.service' 'Before=sysinit.target network-online.target' \
