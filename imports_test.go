@@ -94,7 +94,7 @@ var importTable = []importRule{
 	{"internal/disk/dropped", with(libraries, "journal")},
 	{"internal/disk/digest", with(libraries, "compare", "journal")},
 	{"target", with(libraries, "timeline", "journal", "blockdev", "ship", "seed", "compare", "internal/disk/diskcopy", "internal/disk/verifyschedule", "internal/disk/digest", "internal/disk/branchpin", "internal/disk/clientcache", "internal/site/placement", "cluster")},
-	{"source", with(libraries, "journal", "blockdev", "ship", "seed", "compare", "internal/disk/diskcopy", "internal/disk/verifyschedule", "internal/disk/digest", "internal/disk/dropped", "internal/disk/clientcache")},
+	{"source", with(libraries, "timeline", "journal", "blockdev", "ship", "seed", "compare", "internal/disk/diskcopy", "internal/disk/verifyschedule", "internal/disk/digest", "internal/disk/dropped", "internal/disk/clientcache")},
 	{"target/barrier", []string{"."}},
 	{"target/pace", []string{"internal/base/meter", "internal/base/throttle", "internal/base/uptime"}},
 	{"target/peers", with(libraries, "cluster/catalog")},

@@ -137,6 +137,9 @@ func (ba *jointMarks) release(ctx context.Context, set redoubt.SetID) (Released,
 	r.Held, err = b.hold.Release()
 	err = errors.Join(err, ba.journal.Sync(ctx, b.at.LSN))
 	r.Hooks = ba.leave()
+	if doubt := r.Hooks.Doubt(); err == nil && doubt != nil { // all bookmarks of a set have the same consistency
+		err = barrierError(b.mark.Name, doubt, redoubt.Hint(doubt))
+	}
 	ba.bookmarks.count(&Bookmarked{Position: b.at, Time: b.when, App: b.mark.App, Hooks: r.Hooks}, err)
 	return r, err
 }

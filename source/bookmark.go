@@ -14,6 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/disk/clientcache"
 	"github.com/redoubt-dr/redoubt/source/freeze"
+	"github.com/redoubt-dr/redoubt/timeline"
 )
 
 // BookmarkKind says how consistent a bookmark shall be.
@@ -22,7 +23,7 @@ type BookmarkKind int
 // The kinds of a bookmark.
 const (
 	BookmarkCrash      BookmarkKind = iota // the moment of the call
-	BookmarkApp                            // everything at rest, or no bookmark
+	BookmarkApp                            // everything at rest, or no bookmark; crash-consistent after a failed thaw
 	BookmarkAppOrCrash                     // at rest if that can be had
 )
 
@@ -32,7 +33,7 @@ type Bookmarked struct {
 	Time     time.Time
 	App      bool // application-consistent
 	// Hooks is how the hooks went, if there were any. Its Err is set if
-	// something could not be thawed: the bookmark is good all the same.
+	// something could not be thawed.
 	Hooks freeze.Report
 	Why   error // why App was wanted and is not; nil otherwise
 }
@@ -137,6 +138,20 @@ func (bm *bookmarks) place(ctx context.Context, b redoubt.Bookmark, ready func()
 		return Bookmarked{}, err
 	}
 	return Bookmarked{Position: redoubt.Position{Epoch: bm.journal.Epoch(), LSN: w.LSN}, Time: w.When(), App: b.App}, nil
+}
+
+// correctionTimeout bounds the wait for room in the journal.
+const correctionTimeout = time.Minute
+
+// correct records that the bookmark at p is only crash-consistent, even if ctx has ended.
+func (bm *bookmarks) correct(ctx context.Context, p redoubt.Position) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), correctionTimeout)
+	defer cancel()
+	if _, err := bm.place(ctx, redoubt.Bookmark{Name: timeline.CorrectionName(p.LSN)}, nil); err != nil {
+		return &redoubt.Error{Op: "record the failed thaw of the bookmark at", Object: p.String(), Err: err,
+			Hint: "the bookmark is only crash-consistent, although it may be listed as application-consistent; create it again"}
+	}
+	return nil
 }
 
 func (bm *bookmarks) count(b *Bookmarked, err error) {
@@ -255,7 +270,7 @@ func (bm *bookmarks) repeat(ctx, schedule context.Context, every time.Duration) 
 		case err != nil:
 			bm.log.Warn("a scheduled bookmark failed", "err", err, "hint", redoubt.Hint(err))
 		case b.Why != nil:
-			bm.log.Warn("a scheduled bookmark is only crash-consistent, because the freeze failed", "position", b.Position.String(), "err", b.Why, "hint", redoubt.Hint(b.Why))
+			bm.log.Warn("a scheduled bookmark is only crash-consistent, because the freeze or the thaw failed", "position", b.Position.String(), "err", b.Why, "hint", redoubt.Hint(b.Why))
 		default:
 			bm.log.Info("created a scheduled bookmark", "position", b.Position.String(), "app", b.App, "frozen", b.Hooks.Frozen.Round(time.Millisecond))
 		}

@@ -46,9 +46,10 @@ func (k *capturedKind) mark(ctx context.Context, b redoubt.Bookmark) (out Bookma
 	}
 	defer release()
 	steps := cutSteps{journaled: func(capture.Cut) error {
-		hooks := out.Hooks
+		hooks, doubt := out.Hooks, out.Hooks.Doubt()
+		b.App = b.App && doubt == nil
 		out, err = k.group.bookmarks.place(ctx, b, nil)
-		out.Hooks = hooks
+		out.Hooks, out.Why = hooks, doubt
 		return err
 	}}
 	if !b.App {

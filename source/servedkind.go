@@ -101,8 +101,14 @@ func (k *servedKind) mark(ctx context.Context, b redoubt.Bookmark) (out Bookmark
 	if err != nil {
 		return Bookmarked{Hooks: hooks}, err
 	}
-	defer func() { out.Hooks = z.Thaw() }() // also if what follows panics
-	return bm.place(ctx, b, z.Check)
+	defer z.Thaw() // also if what follows panics
+	out, err = bm.place(ctx, b, z.Check)
+	out.Hooks = z.Thaw()
+	if doubt := out.Hooks.Doubt(); err == nil && doubt != nil {
+		out.App, out.Why = false, doubt
+		err = bm.correct(ctx, out.Position)
+	}
+	return out, err
 }
 
 func (k *servedKind) compare(a *attempt) (time.Duration, error) {

@@ -23,12 +23,17 @@ func (bs Bookmarks) Find(p redoubt.Position) (int, bool) {
 }
 
 // In returns the bookmarks of the stretch that match, the newest first, at most
-// limit of them. Finding the stretch takes O(log n).
+// limit of them. Finding the stretch takes O(log n). One that has a correction is
+// returned as crash-consistent.
 func (bs Bookmarks) In(st redoubt.Stretch, limit int, match func(*Bookmark) bool) (out []Bookmark) {
 	for i, _ := bs.Find(redoubt.Position{Epoch: st.Epoch, LSN: st.To + 1}); i > 0 && len(out) < limit; i-- {
 		b := &bs[i-1]
 		if b.Position.Epoch != st.Epoch || b.Position.LSN <= st.From {
 			break
+		}
+		if bs.correction(i-1) != nil {
+			b = new(*b)
+			b.App = false
 		}
 		if match(b) {
 			out = append(out, *b)

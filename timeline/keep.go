@@ -67,6 +67,9 @@ func (t *Timeline) keep(p Policy, now int64, w Times, u unsettled) (map[redoubt.
 	if err := t.keepOverlayMarks(keep, now-int64(p.Every), w, u); err != nil {
 		return nil, err
 	}
+	if err := t.keepCorrections(keep, now-int64(p.Every), w, u); err != nil {
+		return nil, err
+	}
 	for e := range keep {
 		slices.SortFunc(keep[e], func(a, b Staying) int { return cmp.Compare(a.Position.LSN, b.Position.LSN) })
 	}

@@ -34,7 +34,8 @@ of that name, if there is one.
 
 With --app, the group's freeze hooks pause file systems and applications while the bookmark is taken, so that
 it is application-consistent and --at latest-app finds it. If a hook fails, no bookmark is created unless
---or-crash is given. Applications are always thawed afterwards.
+--or-crash is given. Applications are always thawed afterwards. If the thaw fails, the bookmark is kept as
+crash-consistent, and the command fails unless --or-crash is given.
 
 With --groups A,B,C, run it on a secondary node and give only NAME. Writes to all these groups, which may be
 on different hosts, are paused briefly, so the bookmarks are consistent with each other. Either every group
@@ -69,8 +70,16 @@ func (a *app) bookmark(ctx context.Context, group, name string, kind adminv1.Boo
 	if err := redoubt.ValidName("bookmark", name); err != nil {
 		return err
 	}
-	return askAndShow(ctx, a, (*admin.Client).AddBookmark, &adminv1.AddBookmarkRequest{Group: group, Name: name, Kind: kind},
-		func(w io.Writer, r *adminv1.AddBookmarkResponse) { printBookmark(w, name, r) })
+	r, err := ask(ctx, a, (*admin.Client).AddBookmark, &adminv1.AddBookmarkRequest{Group: group, Name: name, Kind: kind})
+	if err != nil {
+		return err
+	}
+	err = a.show(r, func(w io.Writer) { printBookmark(w, name, r) })
+	if err == nil && kind == adminv1.BookmarkKind_BOOKMARK_KIND_APP && r.WhyNot != "" {
+		return &redoubt.Error{Op: "add bookmark", Object: name, Err: fmt.Errorf("the bookmark was created, but is only crash-consistent: %w", redoubt.ErrScript),
+			Hint: "repeat the command, or add --or-crash to accept such a bookmark"}
+	}
+	return err
 }
 
 func printBookmark(w io.Writer, name string, r *adminv1.AddBookmarkResponse) {

@@ -55,6 +55,19 @@ type Report struct {
 	Err error
 }
 
+// Doubt returns an error if the report of a Thaw does not show that the freeze lasted until then.
+// A step that succeeded at a later try counts as failed: Windows ends a freeze after ten seconds,
+// and reports that only to the first request to thaw.
+func (r Report) Doubt() error {
+	for _, s := range r.Steps {
+		if s.Err != nil {
+			return &redoubt.Error{Op: s.What, Err: fmt.Errorf("the thaw failed, so the freeze may have ended too early: %w", s.Err),
+				Hint: "create the bookmark again; Windows ends a freeze after ten seconds, so choose a time when the host is less busy"}
+		}
+	}
+	return nil
+}
+
 // freeze runs the steps. On an error the caller thaws.
 func (z *Frozen) freeze(ctx context.Context) error {
 	ctx, cancel := context.WithDeadline(ctx, z.began.Add(z.o.Hold))

@@ -29,8 +29,8 @@ func (s *bookmarks) AddBookmark(ctx context.Context, r *adminv1.AddBookmarkReque
 	if !ok {
 		return nil, &redoubt.Error{Op: "add bookmark", Object: r.GetName(), Err: redoubt.ErrInvalid, Hint: "the host's redoubtd does not support this kind of bookmark"}
 	}
-	if _, reserved := timeline.ParseOverlayMark(r.GetName()); reserved {
-		return nil, &redoubt.Error{Op: "add bookmark", Object: r.GetName(), Err: redoubt.ErrInvalid, Hint: "this name has the format that Redoubt reserves for its own bookmarks, which record external snapshots of VMs; choose another name"}
+	if _, reserved := timeline.ParseOverlayMark(r.GetName()); reserved || timeline.IsCorrection(r.GetName()) {
+		return nil, &redoubt.Error{Op: "add bookmark", Object: r.GetName(), Err: redoubt.ErrInvalid, Hint: "this name has the format that Redoubt reserves for its own bookmarks, which record external snapshots of VMs and failed thaws; choose another name"}
 	}
 	b, err := g.Bookmark(ctx, r.GetName(), kind)
 	if err != nil {

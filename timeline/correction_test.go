@@ -1,0 +1,34 @@
+package timeline
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+)
+
+// The policy keeps the writes 59, 119 and 179, which end their hours, and all from 190 on.
+func TestCorrectedBookmarksStayCrashConsistent(t *testing.T) {
+	mark := func(lsn redoubt.LSN, name string, app bool) Bookmark {
+		b := overlayAt(pos(1, lsn), 0, 0)
+		b.Name, b.App = name, app
+		return b
+	}
+	s := &Timeline{Group: "vm", Lineage: redoubt.Lineage{{Epoch: 1}}, Heads: []redoubt.LSN{200}, Committed: pos(1, 200), Baseline: 1,
+		Bookmarks: Bookmarks{
+			mark(20, "pruned", true), mark(22, CorrectionName(20), false),
+			mark(58, "good", true), mark(59, "kept", true), mark(60, "other", false), mark(63, CorrectionName(59), false),
+		}}
+	if app := s.Marked(s.Lineage.Path(s.Committed), 10, func(b *Bookmark) bool { return b.App }); len(app) != 1 || app[0].Name != "good" {
+		t.Errorf("application-consistent: %v", app)
+	}
+	keep, err := s.Keep(Policy{Every: 10 * time.Minute, Tiers: []Tier{{Step: time.Hour, For: Day}}}, minute(200), clocked{t: s})
+	var got []redoubt.LSN
+	for _, k := range keep[1] {
+		got = append(got, k.Position.LSN)
+	}
+	if want := []redoubt.LSN{59, 63, 119, 179}; err != nil || !slices.Equal(got, want) {
+		t.Errorf("kept %v, %v; want %v", got, err, want)
+	}
+}
