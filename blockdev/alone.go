@@ -75,7 +75,7 @@ func (im *Image) alone(written bool) error {
 		return fail(err, "the file system of the image must support file locks")
 	}
 	if im.device {
-		return nil // O_EXCL has found the others
+		return nil // O_EXCL has found mounts and mappings; for other writers see CheckDeviceWriters
 	}
 	if dev := sysfs.AttachedLoops().WritableOver(im.path); dev != "" {
 		return fail(fmt.Errorf("the image is in use through %s: %w", dev, redoubt.ErrState),

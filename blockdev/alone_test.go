@@ -152,3 +152,38 @@ func TestReadOnlyDevice(t *testing.T) {
 		t.Errorf("a read-only device: %v", err)
 	}
 }
+
+// A program that takes no locks, as QEMU on Proxmox, is found by its descriptors.
+func TestDeviceWithAWriterWithoutLocks(t *testing.T) {
+	dev := attachLoop(t, newImage(t, 1<<20))
+	hold := func(flags int) (stop func()) {
+		f, err := os.OpenFile(dev, flags, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer f.Close()
+		program := exec.Command("sleep", "infinity")
+		program.Stdin = f
+		if err := program.Start(); err != nil {
+			t.Fatal(err)
+		}
+		return func() { _, _ = program.Process.Kill(), program.Wait() }
+	}
+	defer hold(os.O_RDONLY)()
+	if err := CheckDeviceWriters(dev); err != nil {
+		t.Errorf("with a reader: %v", err)
+	}
+	im, err := OpenImage(dev, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(CheckDeviceWriters(dev), im.Close()); err != nil {
+		t.Errorf("with a device that is served: %v", err)
+	}
+
+	dev = attachLoop(t, newImage(t, 1<<20))
+	defer hold(os.O_RDWR)()
+	if err := CheckDeviceWriters(dev); !errors.Is(err, redoubt.ErrState) {
+		t.Errorf("with a writer: %v", err)
+	}
+}

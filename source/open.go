@@ -177,8 +177,14 @@ func (o *opening) openImages() error {
 }
 
 // openImage opens the image of a disk. Only a new one must look raw, because later its clients may
-// have written anything.
+// have written anything. And only a new one is refused for a writer without locks, because the
+// clients of an old one depend on it.
 func openImage(d DiskConfig, old bool) (*blockdev.Image, error) {
+	if !old {
+		if err := blockdev.CheckDeviceWriters(d.Path); err != nil {
+			return nil, err
+		}
+	}
 	im, err := blockdev.OpenImage(d.Path, 0)
 	if err != nil || old || d.Raw {
 		return im, err

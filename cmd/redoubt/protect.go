@@ -12,6 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/blockdev"
 )
 
 const aboutPaths = `PATH is a raw image or block device that is not in use. Afterwards, access it only through its
@@ -57,6 +58,9 @@ in recovery points when their first copy finishes. The command does not work for
 configuration file.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			disks, err := f.disks(args[1:])
+			if err == nil {
+				err = a.checkDeviceWriters(disks)
+			}
 			if err != nil {
 				return err
 			}
@@ -71,8 +75,24 @@ func (a *app) createGroup(c *cobra.Command, r *adminv1.CreateGroupRequest, paths
 	if err := f.fill(c, r, paths); err != nil {
 		return err
 	}
+	if err := a.checkDeviceWriters(r.Disks); err != nil {
+		return err
+	}
 	r.OnlyEmpty = a.interactive() && !f.overwrite // scripts get a warning instead
 	return askAndShow(c.Context(), a, (*admin.Client).CreateGroup, r, func(w io.Writer, o *adminv1.CreateGroupResponse) { printServed(w, o.Group) })
+}
+
+// checkDeviceWriters repeats a check of the daemon, whose sandbox hides the files of other processes.
+func (a *app) checkDeviceWriters(disks []*adminv1.ConfiguredDisk) error {
+	if a.server != "" && !strings.HasPrefix(a.server, "unix:") { // the paths are those of another host
+		return nil
+	}
+	for _, d := range disks {
+		if err := blockdev.CheckDeviceWriters(d.Path); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func printConfiguredDisks(w io.Writer, g *adminv1.ConfiguredGroup) {

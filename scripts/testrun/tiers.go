@@ -74,7 +74,7 @@ var tiers = []*group{
 			"blockdev": `TestAnImageGivesUpDirectWritesThatAreRefused TestDirectWritesBesideReadAhead TestFioVerify TestQEMUFollowsMoves
 				TestFormats TestTwoLoopDevicesOverOneFile
 				TestLoopDeviceOverAWatchedImage TestWatchedBlockDevice TestWriteToPartitionOfWatchedDevice
-				TestImageBehindALoopDevice TestImageOfAVirtualMachine TestNbdcopyBothWays TestNbdinfo
+				TestDeviceWithAWriterWithoutLocks TestImageBehindALoopDevice TestImageOfAVirtualMachine TestNbdcopyBothWays TestNbdinfo
 				TestNbdshIllegal TestQemu TestReadOnlyDevice TestSectorsOfADevice TestTLSRealClients
 				TestTrimIsOfferedWhereItCostsNothing TestWhatTheCacheHasIsWrittenThere`,
 			"cluster": `TestLogGoesOnWhenFilesCanBeMadeAgain TestLogGoesOnWhenThereIsRoomAgain
