@@ -252,6 +252,7 @@ func TestMachineIsRolledBack(t *testing.T) {
 	b.home.AddNetwork("lan")
 	kvm.AddNetwork("lan")
 	b.home.Define(virt.Domain{Name: vmName, Network: "lan", Disks: []virt.Disk{b.home.NewDisk("a", "raw", 16<<20)}})
+	b.home.DefineXML(strings.Replace(b.home.Virsh("dumpxml", vmName), "</uuid>", "</uuid><genid/>", 1))
 	b.on(b.home, "vm", "protect", vmName)
 	b.on(b.away, "vm", "map", "ready=running")
 	b.on(b.home, "bookmark", vmName, "clean")
@@ -266,8 +267,15 @@ func TestMachineIsRolledBack(t *testing.T) {
 	b.prints("rollback vm1 --at bookmark:clean --dry-run", "the VM runs at the secondary site")
 	kvm.Virsh("destroy", vmName)
 	b.prints("rollback vm1 --at bookmark:clean --dry-run", "no check has failed")
+	generationID := func() string {
+		_, rest, _ := strings.Cut(b.home.Virsh("dumpxml", "--inactive", vmName), "<genid>")
+		id, _, _ := strings.Cut(rest, "<")
+		return id
+	}
 	for range 2 { // while failed over, and then from the host
+		before := generationID()
 		b.on(b.away, "rollback", vmName, "--at", "bookmark:clean")
+		b.until(func() bool { return generationID() != before })
 		b.clean(kvm, t4)
 	}
 	b.home.Virsh("start", vmName) // This fails if it runs already.

@@ -40,6 +40,9 @@ func (k *Reconciler) evict(ctx context.Context, d *libvirt.Domain) error {
 		}
 		d.State, d.Live = libvirt.Off, d.Config
 	}
+	if ours && !k.records.now().Evicted {
+		err = errors.Join(err, k.renewGenerationID(ctx, d))
+	}
 	if err := errors.Join(err, k.stopClones(ctx, !k.records.now().Evicted)); err != nil {
 		return err
 	}
@@ -75,6 +78,9 @@ func (k *Reconciler) welcome(ctx context.Context, d *libvirt.Domain, role source
 				hint = "after redoubt vm release, " + hint
 			}
 			return &redoubt.Error{Op: "restore the firmware variables of VM", Object: d.Name, Err: startFailure{err}, Hint: hint}
+		}
+		if err := k.renewGenerationID(ctx, d); err != nil {
+			return err
 		}
 	}
 	crashpoint.Here("home.welcome.state")
@@ -115,19 +121,23 @@ func (k *Reconciler) takeBack(d *libvirt.Domain) (start bool, err error) {
 	return !def.StayOff, paths.Store(def.State)
 }
 
-// inherit is takeBack for a host that was reinstalled while the machine was away, and has
-// no state of its own.
-func (k *Reconciler) inherit(d *libvirt.Domain) error {
+// inherit is welcome for a host that was reinstalled while the machine was away. It takes the
+// firmware variables back only if the host has none of its own.
+func (k *Reconciler) inherit(ctx context.Context, d *libvirt.Domain) error {
 	if k.records.now().Name != "" || d.State != libvirt.Off {
 		return nil
 	}
-	if own, err := k.statePaths(d).Load(); err != nil || !own.Equal(vm.State{}) {
+	own, err := k.statePaths(d).Load()
+	if err != nil {
 		return err
 	}
 	def, _ := k.read() // none, or a damaged one, is replaced
 	if def == nil || domainOf(def).UUID != d.Config.UUID {
 		return nil
 	}
-	_, err := k.takeBack(d)
+	if err := k.renewGenerationID(ctx, d); err != nil || !own.Equal(vm.State{}) {
+		return err
+	}
+	_, err = k.takeBack(d)
 	return err
 }

@@ -312,7 +312,7 @@ func (k *Reconciler) adopt(ctx context.Context, name string, excluded []string) 
 	if err != nil {
 		return err
 	}
-	if err := k.inherit(d); err != nil {
+	if err := k.inherit(ctx, d); err != nil {
 		return err
 	}
 	err = k.records.change(func(r *record) {
