@@ -27,6 +27,7 @@ run on the node itself, through redoubtd's local socket.
   path.PATH     the runners' path for a firmware file, read-only medium or directory
   cpu.MODEL     replaces a CPU model: another model, host-model or host-passthrough
   machine.TYPE  replaces a QEMU machine type
+  hyperv.NAME   off drops a Hyper-V enlightenment, such as evmcs, and those that need it
   emulator      the path of QEMU
   type          kvm, or qemu for emulation
   memory        the most memory that a VM gets, such as 16GiB
@@ -85,7 +86,7 @@ two machines the same address is refused.
 func vmCheckCommand(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "check [GROUP]", Short: "check whether the secondary site's hypervisors (runners) can start the VMs", Args: args("[GROUP]"),
-		Long: `Run it on a node. It starts nothing. For each VM and each runner (a hypervisor at the secondary
+		Long: `Run it on a node. It starts no guest. For each VM and each runner (a hypervisor at the secondary
 site), it lists missing resources and all differences from the VM's definition on its host. It
 also lists old and new IP addresses. It fails if there is a VM that no runner can start, or whose
 address would conflict with another.`,

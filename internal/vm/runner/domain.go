@@ -86,10 +86,12 @@ func (b *builder) build() error {
 	}
 	b.explain(home.FindElement("os/smbios[@mode='host']"), "the setting would show the runner's serial numbers to the guest")
 	b.explain(home.SelectElement("genid"), "a restored VM needs a new generation ID")
+	b.explain(home.FindElement("os/acpi"), "its tables are files of the protected host; without a licence table, Windows may ask to be activated again")
 	if err := b.passAddressRules(); err != nil {
 		return err
 	}
 	b.platform()
+	b.dropEnlightenments()
 	b.shrink()
 	b.boot(home)
 	b.checkBootDevice()

@@ -29,7 +29,10 @@ func (r *Runner) Fit(ctx context.Context, t Trial) (Fit, error) {
 	if err := makeDir(r.o.Dir); err != nil {
 		b.lack("the runner cannot create its directory for VMs: %v", err)
 	}
-	b.AppliesAddressRules = true
+	if len(b.Lacks) == 0 {
+		r.probeEnlightenments(ctx, b)
+	}
+	b.AppliesAddressRules, b.DropsEnlightenments = true, true
 	return b.Fit, nil
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"net/netip"
 	"path"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -56,6 +57,8 @@ func valid(key, value string) (ok bool, want string) {
 		return path.IsAbs(of) && path.IsAbs(value), "both paths must be absolute, as in path./srv/iso=/mnt/iso"
 	case family == "cpu", family == "machine":
 		return of != "", family + ".NAME=OTHER starts the VM with the CPU model or machine type OTHER instead of NAME, and '" + family + ".*=OTHER' uses OTHER whatever the original was"
+	case family == "hyperv":
+		return slices.Contains(enlightenments, of) && value == "off", "hyperv.NAME=off drops a Hyper-V enlightenment; the names are " + strings.Join(enlightenments, ", ")
 	case key == "emulator":
 		return path.IsAbs(value), "give the absolute path of QEMU on the runners"
 	case key == "type":
@@ -77,7 +80,7 @@ func valid(key, value string) (ok bool, want string) {
 		return value == "none" || validSubnet(value),
 			"give the runner's address in the test network with a prefix from /16 to /29, such as 10.0.0.1/24, or none"
 	}
-	return false, "the keys are network.NAME, path.PATH, cpu.MODEL, machine.TYPE, emulator, type, memory, cpus, runner, ready, ready.limit, test.subnet, test.addresses, " + readdress.Keys
+	return false, "the keys are network.NAME, path.PATH, cpu.MODEL, machine.TYPE, hyperv.NAME, emulator, type, memory, cpus, runner, ready, ready.limit, test.subnet, test.addresses, " + readdress.Keys
 }
 
 // NamesFiles reports whether it has runners run a program, or show a file to a guest.

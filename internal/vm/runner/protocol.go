@@ -53,6 +53,8 @@ type Fit struct {
 	Needs   int64    `json:"needs"`    // of them
 	// AppliesAddressRules is false from an older runner, which would ignore them.
 	AppliesAddressRules bool `json:"applies_address_rules,omitempty"`
+	// DropsEnlightenments is false from an older runner, which would ignore the mapping's hyperv keys.
+	DropsEnlightenments bool `json:"drops_enlightenments,omitempty"`
 }
 
 // Order has a machine run.

@@ -52,6 +52,7 @@ type Runner struct {
 	machines   sync.Map // *machine, by Order.ID
 	networks   sync.Mutex
 	complaints complaint.Causes
+	probes     probes
 }
 
 var idForm = regexp.MustCompile(`^[A-Z2-7]{16}$`)
