@@ -17,11 +17,15 @@ import (
 	"github.com/redoubt-dr/redoubt"
 )
 
+// busyRetries is how often an operation is repeated after ErrBusy. The pause begins at a second, and doubles.
+const busyRetries = 3
+
 // A Client performs operations on one vCenter. It holds no state, and is safe for concurrent use.
 //
 // An operation returns at once when its context ends. Methods that change something return the
 // changes that they made even if they fail. vCenter may still complete a change that was under way
-// when the context ended.
+// when the context ended. Each operation first looks at what is already done, so it can be repeated
+// after any error, and the client does so for a few seconds after ErrBusy.
 type Client struct {
 	Connection
 	// Program is the path of redoubt-vcenter. If it is empty, the program is looked for beside the
@@ -55,7 +59,8 @@ func (c Client) PowerOff(ctx context.Context, vm Ref) ([]Change, error) {
 }
 
 // PowerOn starts a VM from its own disks. If the VM was already on, it returns no change and no error.
-// It refuses with ErrRefused while the image from BootImage is still attached.
+// It refuses with ErrRefused while the image from BootImage is still attached. If another image in
+// a CD drive keeps the VM from starting, it empties that drive.
 func (c Client) PowerOn(ctx context.Context, vm Ref) ([]Change, error) {
 	_, changes, err := c.run(ctx, "power on the VM through vCenter", Request{Operation: OpPowerOn, VM: vm})
 	return changes, err
@@ -73,7 +78,8 @@ func (c Client) BootImage(ctx context.Context, vm Ref, file string) ([]Change, e
 }
 
 // RestoreBoot undoes as much of BootImage as was done, and deletes the image. It leaves the VM running
-// or off, as it is. A drive that BootImage added stays, empty, if the VM is running.
+// or off, as it is. A drive that BootImage added stays, empty, if the VM is running. If vCenter refuses
+// the drive's previous medium, the drive stays empty too, and one of the changes is ChangeEmptyDrive.
 func (c Client) RestoreBoot(ctx context.Context, vm Ref, saved Boot) ([]Change, error) {
 	_, changes, err := c.run(ctx, "restore the VM's boot settings through vCenter", Request{Operation: OpRestoreBoot, VM: vm, Boot: saved})
 	return changes, err
@@ -88,6 +94,21 @@ func (c Client) Create(ctx context.Context, hardware Hardware, key string) (Ref,
 }
 
 func (c Client) run(ctx context.Context, op string, request Request) (Reply, []Change, error) {
+	var changes []Change
+	for retries := 0; ; retries++ {
+		reply, made, err := c.runOnce(ctx, op, request)
+		if changes = append(changes, made...); !errors.Is(err, ErrBusy) || retries == busyRetries {
+			return reply, changes, err
+		}
+		select {
+		case <-time.After(time.Second << retries):
+		case <-ctx.Done():
+			return reply, changes, err
+		}
+	}
+}
+
+func (c Client) runOnce(ctx context.Context, op string, request Request) (Reply, []Change, error) {
 	address, err := ParseAddress(c.Address)
 	if err != nil {
 		return Reply{}, nil, err

@@ -15,6 +15,7 @@ type Cause string
 const (
 	ErrNoProgram   Cause = "no_program"  // redoubt-vcenter is not installed
 	ErrUnreachable Cause = "unreachable" // no connection, or no answer in time
+	ErrBusy        Cause = "busy"        // a passing error; the call may have taken effect
 	ErrHostDown    Cause = "host_down"   // vCenter has lost contact with the VM
 	ErrCertificate Cause = "certificate" // not trusted, or not the pinned one
 	ErrLogin       Cause = "login"       // wrong user name or password
@@ -34,7 +35,7 @@ func (c Cause) Error() string { return "vCenter: " + string(c) }
 // redoubt.ErrDenied, which would mean that the site refuses its own caller.
 func (c Cause) Unwrap() error {
 	switch c {
-	case ErrUnreachable, ErrHostDown, ErrExpired:
+	case ErrUnreachable, ErrBusy, ErrHostDown, ErrExpired:
 		return redoubt.ErrUnavailable
 	case ErrNoVM:
 		return redoubt.ErrNotFound

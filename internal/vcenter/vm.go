@@ -131,7 +131,7 @@ type Change struct {
 	Kind   ChangeKind `json:"kind"`
 	VM     Ref        `json:"vm"`
 	Name   string     `json:"name"`             // the VM's name
-	Detail string     `json:"detail,omitempty"` // the datastore path of the image, if one is involved
+	Detail string     `json:"detail,omitempty"` // the datastore path of an image, if one is involved
 }
 
 // ChangeKind says what a Change did.
@@ -145,6 +145,7 @@ const (
 	ChangeAttach      ChangeKind = "attach_image"
 	ChangeRestoreBoot ChangeKind = "restore_boot"
 	ChangeDeleteImage ChangeKind = "delete_image"
+	ChangeEmptyDrive  ChangeKind = "empty_drive"
 	ChangeCreate      ChangeKind = "create"
 )
 
@@ -163,6 +164,8 @@ func (c Change) String() string {
 		return "restored the boot order and CD drive of VM " + c.Name
 	case ChangeDeleteImage:
 		return "deleted " + c.Detail + " of VM " + c.Name
+	case ChangeEmptyDrive:
+		return "left the CD drive of VM " + c.Name + " empty, because vCenter refused " + c.Detail
 	case ChangeCreate:
 		return "created VM " + c.Name
 	}

@@ -299,6 +299,12 @@ var tiers = []*group{
 		},
 		code: []string{"internal/vcenter/", "internal/testkit/vcentertest/", "cmd/redoubt-vcenter/"},
 	},
+	// The job of a failback, with errors from VMware's simulator.
+	{
+		tier:  system,
+		tests: map[string]string{"internal/server/vmfailback": `TestFailbackSurvivesAnErrorAtEachChange TestPreviousCDDoesNotKeepTheServerOff`},
+		code:  []string{"internal/server/vmfailback/", "internal/vcenter/", "internal/testkit/vcentertest/", "cmd/redoubt-vcenter/"},
+	},
 	// Failbacks through a simulated vCenter, with real nodes and images, and without a guest.
 	{
 		tier: platform,
@@ -612,6 +618,12 @@ var tiers = []*group{
 	{
 		tier:    long,
 		tests:   map[string]string{"systest": `TestServerFailsBackThroughVCenter`},
+		timeout: 60 * time.Minute,
+	},
+	// A failback for each error at each call to a simulated vCenter.
+	{
+		tier:    long,
+		tests:   map[string]string{"internal/server/vmfailback": `TestFailbackSurvivesAnErrorAtEachCall`},
 		timeout: 60 * time.Minute,
 	},
 	// Address rules in a guest with four network managers.

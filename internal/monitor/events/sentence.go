@@ -60,6 +60,7 @@ var sentences = map[string]string{
 	"vcenter attach_image ok": "{person} set VM {new} of {object} to boot the rescue image",
 	"vcenter attach_image":    "{person} could not boot the rescue image on the VM of {object}",
 	"vcenter restore_boot ok": "{person} restored the boot order and CD drive of VM {new} of {object}",
+	"vcenter empty_drive ok":  "{person} left the CD drive of VM {new} of {object} empty",
 	"vcenter restore_boot":    "{person} could not restore the boot settings of the VM of {object}",
 	"vcenter delete_image ok": "{person} deleted the rescue image of VM {new} of {object}",
 	"vcenter create ok":       "{person} created VM {new} for {object}",

@@ -15,6 +15,9 @@
 //
 // A job that fails or is cancelled before the failback continues at restore, and ends there.
 //
+// Neither machine runs between failback and start. There, a step is repeated without limit while vCenter
+// is unavailable, and for a short time after any other error. No failed cleanup keeps the VM off.
+//
 // The steps keep these rules:
 //
 //   - A VM is powered off only while production is at the secondary site, no failback is switching

@@ -1,6 +1,7 @@
 package vmfailback
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -13,6 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+	"github.com/redoubt-dr/redoubt/internal/vcenter"
 )
 
 const (
@@ -22,6 +24,10 @@ const (
 	takeoverAfter = 20 * time.Second
 	// retryLimit is how long a step before the failback is repeated. Later steps are repeated without limit.
 	retryLimit = 30 * time.Minute
+	// refusalLimit is how long a step is repeated after any other error, while neither machine runs.
+	// loginLimit replaces it for a refused login, which a node tries again only after 15 minutes.
+	refusalLimit = 15 * time.Second
+	loginLimit   = 20 * time.Minute
 	// maxImages is how many images a node builds, stores and uploads at the same time.
 	maxImages = 2
 )
@@ -177,31 +183,46 @@ func (w *worker) run(ctx context.Context) {
 	if w.record(ctx, func(j *Job) { j.Node = w.node }) != nil {
 		return
 	}
-	var failingSince time.Time
+	var failing failures
 	for w.job.Active() {
 		step := w.job.Step
 		err := w.attempt(ctx)
 		if err == nil {
-			failingSince = time.Time{}
+			failing = failures{}
 			continue
 		}
 		if ctx.Err() != nil || errors.Is(err, errTakenOver) {
 			return
 		}
-		if failingSince.IsZero() {
-			failingSince = time.Now()
-		}
-		retry := errors.Is(err, redoubt.ErrUnavailable) && (!beforeFailback(step) || time.Since(failingSince) < retryLimit)
+		retry := failing.retry(step, w.job.Returned != 0, err)
 		w.log.Warn("a step of a failback through vCenter failed", "group", w.job.Group, "step", step, "retry", retry, "error", err)
 		if w.record(ctx, func(j *Job) { j.fail(step, err, retry) }) != nil {
 			return // Run starts another worker if the job is still this node's.
 		}
 		if w.job.Step != step {
-			failingSince = time.Time{}
+			failing = failures{}
 		} else if uptime.Sleep(ctx, retryInterval) != nil {
 			return
 		}
 	}
+}
+
+// failures has the times of a step's first errors.
+type failures struct{ first, firstRefusal time.Time }
+
+// retry notes an error, and reports whether to repeat the step. returned says that production has moved.
+func (f *failures) retry(step Step, returned bool, err error) bool {
+	f.first = cmp.Or(f.first, time.Now())
+	if errors.Is(err, redoubt.ErrUnavailable) {
+		return !beforeFailback(step) || time.Since(f.first) < retryLimit
+	}
+	f.firstRefusal = cmp.Or(f.firstRefusal, time.Now())
+	limit := refusalLimit
+	if errors.Is(err, vcenter.ErrLogin) {
+		limit = loginLimit
+	}
+	bothOff := returned && (step == StepRestore || step == StepStart)
+	return bothOff && time.Since(f.firstRefusal) < limit
 }
 
 func beforeFailback(s Step) bool {

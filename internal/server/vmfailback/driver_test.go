@@ -313,6 +313,40 @@ func TestImageThatCannotBeDeletedIsReported(t *testing.T) {
 	})
 }
 
+func TestAnyErrorIsRetriedWhileBothMachinesAreOff(t *testing.T) {
+	for cause, lasts := range map[error]time.Duration{vcenter.ErrRefused: 10 * time.Second, vcenter.ErrLogin: 15 * time.Minute, vcenter.ErrBusy: time.Hour} {
+		for _, call := range []string{"RestoreBoot", "PowerOn"} {
+			simulate(t, func(w *world) {
+				w.before = failOn(call, cause)
+				w.begin()
+				w.await(call, func() bool { return w.count(call) > 0 })
+				time.Sleep(lasts)
+				w.with(func(*guest) { w.before = failOn("", nil) })
+				w.awaitStep(Finished)
+				w.checkClean("srv", "server")
+			})
+		}
+	}
+}
+
+func TestBusyDatastoreDoesNotKeepTheServerOff(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.before = failOn("DeleteImage", vcenter.ErrBusy)
+		w.begin()
+		if w.expectFailure("may still have the rescue image"); w.ServerState(t.Context(), "srv") == "" {
+			t.Error("the server does not run")
+		}
+	})
+}
+
+func TestRefusedStartSaysHowToRunTheCopy(t *testing.T) {
+	simulate(t, func(w *world) {
+		w.before = failOn("PowerOn", vcenter.ErrPrivilege)
+		w.begin()
+		w.expectFailure("run redoubt failover unplanned srv")
+	})
+}
+
 func TestNextJobKeepsTheSavedBootOrder(t *testing.T) {
 	simulate(t, func(w *world) {
 		w.before, w.noNetwork = failOn("RestoreBoot", vcenter.ErrLogin), true

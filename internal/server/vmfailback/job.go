@@ -100,6 +100,9 @@ func (j *Job) Outcome() *Failure {
 			hints = append(hints, "the image's token may still be valid, so run redoubt token remove "+j.Token)
 		}
 	}
+	if j.Returned != 0 && j.Failure != nil {
+		hints = append(hints, "to run the copy again, make sure that the VM is off, and run redoubt failover unplanned "+string(j.Group))
+	}
 	return &Failure{strings.Join(texts, "; "), strings.Join(slices.DeleteFunc(hints, func(h string) bool { return h == "" }), "; ")}
 }
 

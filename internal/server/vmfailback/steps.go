@@ -5,10 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
+	"github.com/redoubt-dr/redoubt/internal/base/errtext"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
 	"github.com/redoubt-dr/redoubt/internal/site/states"
 	"github.com/redoubt-dr/redoubt/internal/vcenter"
@@ -95,11 +97,17 @@ func (w *worker) errMoved() error {
 	return w.refuse("check redoubt status "+string(w.job.Group), "another command has moved the group's production, or changed its recovery point")
 }
 
-// callVCenter makes one call with a time limit.
+// callVCenter makes one call with a time limit, and keeps a warning if a CD drive has lost its medium.
 func (w *worker) callVCenter(ctx context.Context, limit time.Duration, call func(context.Context, VCenter) ([]vcenter.Change, error)) error {
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	limited, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	_, err := call(ctx, w.site.VCenter(ctx, w.job.Group))
+	changes, err := call(limited, w.site.VCenter(limited, w.job.Group))
+	for _, c := range changes {
+		if c.Kind == vcenter.ChangeEmptyDrive {
+			warnings := append(slices.Clone(w.job.Warnings), redoubt.Clip("the failback "+c.String(), 2000))
+			err = cmp.Or(err, w.record(ctx, func(j *Job) { j.Warnings = warnings }))
+		}
+	}
 	return err
 }
 
@@ -312,6 +320,12 @@ func (w *worker) restore(ctx context.Context) error {
 			return c.RestoreBoot(ctx, w.job.VM, *w.job.Saved)
 		})
 	}
+	if errors.Is(err, vcenter.ErrBusy) && w.job.Returned != 0 {
+		// If only the cleanup is left, it must not be repeated without limit while the server waits.
+		if d, unknown := w.describe(ctx); unknown == nil && d.Power == vcenter.PoweredOff && !d.ImageAttached {
+			return w.refuse(redoubt.Hint(err), "%s", errtext.Describe(err))
+		}
+	}
 	if err != nil && !errors.Is(err, vcenter.ErrNoVM) {
 		return err
 	}
@@ -352,7 +366,6 @@ func (w *worker) awaitServer(ctx context.Context) error {
 	if runs, err := w.awaitState(ctx, states.VMRunning); runs || err != nil {
 		return err
 	}
-	return w.refuse("look at the VM's console in the vSphere Client, and reset the VM if it still shows the rescue system; "+
-		"to return to the secondary site, run redoubt failover unplanned "+string(w.job.Group),
+	return w.refuse("look at the VM's console in the vSphere Client, and reset the VM if it still shows the rescue system",
 		"the server in VM %s did not respond within %s after its start", w.job.VMName, bootLimit)
 }

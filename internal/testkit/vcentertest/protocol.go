@@ -63,12 +63,31 @@ type Faults struct {
 	FullDuringUpload bool // the datastore has room until an upload starts
 	NoTags           bool // the API for tags is down
 	Disconnected     bool // vCenter has lost contact with the hosts, and shows all VMs as off
+
+	FailAt    int     // this request meets Failure
+	Failure   Failure // see FailAt
+	FailAfter bool    // the request takes effect, and only its answer is replaced
+	// QuickTasks ends each task before its call is answered, so that each run makes the same requests.
+	QuickTasks bool
+	NoBrowse   bool // the user may not insert the installation image
+	NoMedium   bool // the installation image has been deleted
 }
+
+// A Failure is the answer to the request Faults.FailAt.
+type Failure string
+
+// The failures. All but the first are faults of the vSphere API.
+const (
+	BadGateway     Failure = "502"
+	TaskInProgress Failure = "TaskInProgress"
+	SystemError    Failure = "SystemError"
+)
 
 // Stats counts what has happened since the faults were last set.
 type Stats struct {
 	Requests int            // HTTP requests
 	Methods  map[string]int // calls of each SOAP method
+	Calls    []string       // for each request its SOAP method, or else its HTTP method
 	Hanging  bool           // a request has met Hang or HangAt
 	Sessions int            // logins minus logouts
 }

@@ -60,21 +60,20 @@ func (s *session) restoreBoot(ctx context.Context, ref vcenter.Ref, saved vcente
 	if err != nil {
 		return err
 	}
+	drive := m.imageDrive()
+	order := slices.DeleteFunc(slices.Clone(saved.Order), func(d vcenter.BootDevice) bool { return d.Key != 0 && m.devices().FindByKey(d.Key) == nil })
+	if drive != nil || !slices.Equal(order, bootOf(m).Order) {
+		if err := s.restoreDrive(ctx, m, drive, order, saved.Drives); err != nil {
+			return err
+		}
+		s.changed(m, vcenter.ChangeRestoreBoot, "")
+	}
 	store, err := s.storeOf(ctx, m)
 	if err != nil {
 		return err
 	}
-	var changes []types.BaseVirtualDeviceConfigSpec
-	if drive := m.imageDrive(); drive != nil {
+	if drive != nil {
 		store.path.FromString(driveOf(drive).Name) // The VM may have moved to another datastore.
-		changes = append(changes, m.eject(drive, saved.Drives))
-	}
-	order := slices.DeleteFunc(slices.Clone(saved.Order), func(d vcenter.BootDevice) bool { return d.Key != 0 && m.devices().FindByKey(d.Key) == nil })
-	if len(changes) > 0 || !slices.Equal(order, bootOf(m).Order) {
-		if err := s.reconfigure(ctx, m, order, changes...); err != nil {
-			return err
-		}
-		s.changed(m, vcenter.ChangeRestoreBoot, "")
 	}
 	deleted, err := s.remove(ctx, store)
 	if deleted {
@@ -83,13 +82,39 @@ func (s *session) restoreBoot(ctx context.Context, ref vcenter.Ref, saved vcente
 	return err
 }
 
+// restoreDrive sets the boot order, and takes the rescue image out of drive, which may be nil. The VM
+// cannot start before that is done, so if vCenter refuses, restoreDrive asks for less: first for an empty
+// drive instead of the saved one, and then for that alone.
+func (s *session) restoreDrive(ctx context.Context, m machine, drive *types.VirtualCdrom, order []vcenter.BootDevice, saved []vcenter.Drive) error {
+	if drive == nil {
+		return s.reconfigure(ctx, m, order)
+	}
+	refused := func(err error) bool { return err != nil && !s.passing(err) }
+	err := s.reconfigure(ctx, m, order, m.eject(drive, saved))
+	if !refused(err) {
+		return err
+	}
+	if err = s.reconfigure(ctx, m, order, emptied(drive)); refused(err) {
+		if s.apply(ctx, m, types.VirtualMachineConfigSpec{DeviceChange: []types.BaseVirtualDeviceConfigSpec{emptied(drive)}}) != nil {
+			return err
+		}
+	} else if err != nil {
+		return err
+	}
+	if i := slices.IndexFunc(saved, func(d vcenter.Drive) bool { return d.Key == drive.Key }); i >= 0 && saved[i].Name != "" {
+		s.changed(m, vcenter.ChangeEmptyDrive, saved[i].Name)
+	}
+	return err // It is nil unless the order is still wrong.
+}
+
 // reconfigure sets the boot order and changes the drive in one step, so that an interruption never
 // leaves one without the other.
 func (s *session) reconfigure(ctx context.Context, m machine, order []vcenter.BootDevice, changes ...types.BaseVirtualDeviceConfigSpec) error {
-	task, err := m.api.Reconfigure(ctx, types.VirtualMachineConfigSpec{
-		DeviceChange: changes,
-		BootOptions:  &types.VirtualMachineBootOptions{BootOrder: bootOrder(order)},
-	})
+	return s.apply(ctx, m, types.VirtualMachineConfigSpec{DeviceChange: changes, BootOptions: &types.VirtualMachineBootOptions{BootOrder: bootOrder(order)}})
+}
+
+func (s *session) apply(ctx context.Context, m machine, spec types.VirtualMachineConfigSpec) error {
+	task, err := m.api.Reconfigure(ctx, spec)
 	if err == nil {
 		err = s.wait(ctx, task, func() error { return s.answer(ctx, m) })
 	}

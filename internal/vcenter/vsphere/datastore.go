@@ -16,11 +16,12 @@ import (
 	"github.com/vmware/govmomi/property"
 	"github.com/vmware/govmomi/vim25/methods"
 	"github.com/vmware/govmomi/vim25/mo"
-	"github.com/vmware/govmomi/vim25/soap"
 	"github.com/vmware/govmomi/vim25/types"
 
 	"github.com/redoubt-dr/redoubt/internal/vcenter"
 )
+
+const hintUpload = "give the user Datastore.FileManagement on the datastore and its datacenter; some versions of vCenter also need Host.Config.SystemManagement on the hosts"
 
 // An imageStore is the place of a VM's rescue image.
 type imageStore struct {
@@ -116,15 +117,18 @@ func (s *session) upload(ctx context.Context, store imageStore, image *os.File) 
 		switch response.StatusCode {
 		case http.StatusOK, http.StatusCreated:
 			return nil
-		case http.StatusUnauthorized:
-			return soap.WrapVimFault(&types.NotAuthenticated{})
+		case http.StatusUnauthorized, http.StatusForbidden:
+			return fail(vcenter.ErrPrivilege, hintUpload, "vCenter does not allow user %s to upload %s", s.user.Username(), store.path.String())
+		case http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
+			return fail(vcenter.ErrBusy, hintBusy, "the upload of %s failed with status %s", store.path.String(), response.Status)
 		}
 		return fail(vcenter.ErrRefused, "check that the datastore is accessible, and try again", "the upload of %s failed with status %s", store.path.String(), response.Status)
 	})
 	if err == nil {
 		return nil
 	}
-	// The upload often fails with only a closed connection. Another call can tell why.
+	// The upload often fails with only a closed connection, and an expired login looks like a missing
+	// privilege. Another call can tell why.
 	if cause := s.checkSpace(ctx, store.datastore, info.Size()); errors.Is(cause, vcenter.ErrNoSpace) || fault.Is(cause, &types.NotAuthenticated{}) {
 		err = cause
 	}

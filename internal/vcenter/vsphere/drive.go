@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/vmware/govmomi/fault"
 	"github.com/vmware/govmomi/object"
 	"github.com/vmware/govmomi/vim25/types"
 
@@ -64,6 +65,32 @@ func (m machine) eject(drive *types.VirtualCdrom, saved []vcenter.Drive) *types.
 		medium = saved[i]
 	}
 	return &types.VirtualDeviceConfigSpec{Operation: types.VirtualDeviceConfigSpecOperationEdit, Device: withMedium(*drive, medium)}
+}
+
+// emptied returns the change that takes the medium out of a drive.
+func emptied(drive *types.VirtualCdrom) *types.VirtualDeviceConfigSpec {
+	return &types.VirtualDeviceConfigSpec{Operation: types.VirtualDeviceConfigSpecOperationEdit, Device: withMedium(*drive, vcenter.Drive{})}
+}
+
+// driveBlamedBy returns the drive whose image an error is about, or nil. vCenter may name the file by its
+// path on the host.
+func (m machine) driveBlamedBy(err error) (blamed *types.VirtualCdrom) {
+	fault.In(err, func(reason types.BaseMethodFault, _ string, _ []types.LocalizableMessage) bool {
+		if f, ok := reason.(types.BaseFileFault); ok {
+			for _, drive := range m.drives() {
+				if d := driveOf(drive); d.Backing == "iso" && fileName(d.Name) == fileName(f.GetFileFault().File) {
+					blamed = drive
+				}
+			}
+		}
+		return blamed != nil
+	})
+	return blamed
+}
+
+// fileName returns the last element of a datastore path or a host's path.
+func fileName(file string) string {
+	return strings.TrimSpace(file[strings.LastIndexAny(file, "]/")+1:])
 }
 
 func driveOf(drive *types.VirtualCdrom) vcenter.Drive {

@@ -12,6 +12,7 @@ import (
 	"github.com/vmware/govmomi/fault"
 	"github.com/vmware/govmomi/vim25/types"
 
+	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/vcenter"
 )
 
@@ -19,6 +20,7 @@ const (
 	hintVersions = "check that " + vcenter.ProgramName + " has the same version as redoubtd"
 	hintTasks    = "look at the VM's tasks and events in the vSphere Client, and try again"
 	hintForeign  = "if that VM is the server, boot it from the rescue image; otherwise give it a new BIOS UUID (uuid.bios)"
+	hintBusy     = "try again in a few minutes, and check that vCenter's services are running"
 	hintSpace    = "free some space on the datastore, and try again"
 )
 
@@ -27,6 +29,16 @@ func fail(cause vcenter.Cause, hint, format string, args ...any) *vcenter.Failur
 }
 
 func denied(err error) bool { return fault.Is(err, &types.NoPermission{}) }
+
+// An httpStatus is govmomi's error for an answer that is not SOAP. It comes from the proxy in front of
+// vCenter's services, so the call may or may not have reached them.
+type httpStatus interface {
+	error
+	Temporary() bool
+}
+
+// passing reports whether an error may go away by itself, and leaves open what the call has done.
+func (s *session) passing(err error) bool { return errors.Is(s.explain(err), redoubt.ErrUnavailable) }
 
 func (s *session) lacks(privileges []string, object string) *vcenter.Failure {
 	return fail(vcenter.ErrPrivilege, "add it to the user's role in vCenter, and let that role apply to the object",
@@ -52,6 +64,9 @@ func (s *session) explain(err error) *vcenter.Failure {
 	if _, ok := errors.AsType[net.Error](err); ok || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return fail(vcenter.ErrUnreachable, "check that vCenter is running, and that this node can reach it without a proxy", "cannot reach vCenter: %v", err)
 	}
+	if _, ok := errors.AsType[httpStatus](err); ok {
+		return fail(vcenter.ErrBusy, hintBusy, "vCenter answers with the status %v", err)
+	}
 	return fail(vcenter.ErrRefused, hintTasks, "vCenter reports: %v", err)
 }
 
@@ -75,6 +90,10 @@ func (s *session) explainFault(reason types.BaseMethodFault) *vcenter.Failure {
 		}
 		slices.Sort(privileges)
 		return s.lacks(slices.DeleteFunc(slices.Compact(privileges), func(p string) bool { return p == "" }), object)
+	case types.BaseTaskInProgress, *types.ConcurrentAccess:
+		return fail(vcenter.ErrBusy, hintTasks, "vCenter is busy with another task, such as a snapshot or a migration of the VM")
+	case types.BaseHostCommunication, types.BaseTimedout:
+		return fail(vcenter.ErrBusy, hintTasks, "vCenter got no answer from the VM's host")
 	case *types.NoDiskSpace:
 		return fail(vcenter.ErrNoSpace, hintSpace, "datastore %s is full", r.Datastore)
 	case *types.InsufficientStorageSpace:

@@ -39,7 +39,7 @@ func (s *session) search(ctx context.Context, uuid string, instance bool) ([]mac
 	var found []machine
 	for _, ref := range res.Returnval {
 		m := machine{api: object.NewVirtualMachine(s.client, ref)}
-		if err := s.get(ctx, ref, &m.VirtualMachine, "name", "parent", "resourcePool", "config", "runtime"); err != nil {
+		if err := s.get(ctx, ref, &m.VirtualMachine, "name", "parent", "resourcePool", "network", "config", "runtime"); err != nil {
 			return nil, err
 		}
 		if m.Config == nil {
@@ -123,6 +123,14 @@ func pathOf(ancestors []mo.ManagedEntity) string {
 	return p
 }
 
+// already reports whether err says that the VM has reached a state in the meantime, as it does after a
+// call whose answer was lost.
+func already(err error, state types.VirtualMachinePowerState) bool {
+	var invalid *types.InvalidPowerState
+	_, ok := fault.As(err, &invalid)
+	return ok && invalid.ExistingState == state
+}
+
 func (s *session) powerOff(ctx context.Context, ref vcenter.Ref) error {
 	m, err := s.locate(ctx, ref)
 	if err != nil || m.off() {
@@ -132,9 +140,8 @@ func (s *session) powerOff(ctx context.Context, ref vcenter.Ref) error {
 	if err == nil {
 		err = s.wait(ctx, task, nil)
 	}
-	var state *types.InvalidPowerState
-	if _, ok := fault.As(err, &state); ok && state.ExistingState == types.VirtualMachinePowerStatePoweredOff {
-		return nil // It went off in the meantime.
+	if already(err, types.VirtualMachinePowerStatePoweredOff) {
+		return nil
 	}
 	if err == nil {
 		s.changed(m, vcenter.ChangePowerOff, "")
@@ -152,13 +159,27 @@ func (s *session) powerOn(ctx context.Context, ref vcenter.Ref) error {
 	case m.Runtime.PowerState == types.VirtualMachinePowerStatePoweredOn:
 		return nil
 	}
-	return s.start(ctx, m)
+	if err = s.start(ctx, m); err == nil {
+		return nil
+	}
+	drive := m.driveBlamedBy(err)
+	if drive == nil {
+		return err
+	}
+	if err := s.apply(ctx, m, types.VirtualMachineConfigSpec{DeviceChange: []types.BaseVirtualDeviceConfigSpec{emptied(drive)}}); err != nil {
+		return err
+	}
+	s.changed(m, vcenter.ChangeEmptyDrive, driveOf(drive).Name)
+	return s.powerOn(ctx, ref) // Another drive may have the same problem.
 }
 
 func (s *session) start(ctx context.Context, m machine) error {
 	task, err := m.api.PowerOn(ctx)
 	if err == nil {
 		err = s.wait(ctx, task, func() error { return s.answer(ctx, m) })
+	}
+	if already(err, types.VirtualMachinePowerStatePoweredOn) {
+		return nil
 	}
 	if err == nil {
 		s.changed(m, vcenter.ChangePowerOn, "")

@@ -2,6 +2,7 @@ package vsphere
 
 import (
 	"context"
+	"errors"
 	"net"
 	"net/http"
 	"net/url"
@@ -42,7 +43,8 @@ func (s *session) open(ctx context.Context, c vcenter.Connection) (err error) {
 	client.CheckRedirect = refuseRedirect
 	client.UserAgent = vcenter.ProgramName
 	if s.client, err = vim25.NewClient(ctx, client); err != nil {
-		if f := s.explain(err); f.Cause == vcenter.ErrRefused {
+		status, isStatus := errors.AsType[httpStatus](err)
+		if cause := s.explain(err).Cause; cause == vcenter.ErrRefused || cause == vcenter.ErrBusy && isStatus && !status.Temporary() {
 			return fail(vcenter.ErrUnreachable, "check the address, and that vCenter's services have started", "the server does not answer like a vCenter: %v", err)
 		}
 		return err

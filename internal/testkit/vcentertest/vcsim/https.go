@@ -65,8 +65,10 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var number int
 	var faults vcentertest.Faults
 	var loggedIn bool
+	call := callOf(r)
 	s.update(func() {
 		s.stats.Requests++
+		s.stats.Calls = append(s.stats.Calls, call)
 		number, faults = s.stats.Requests, s.faults
 		if cookie, err := r.Cookie(soap.SessionCookieName); err == nil {
 			s.expired[cookie.Value] = s.expired[cookie.Value] || faults.ExpireAlways || number == faults.ExpireAt
@@ -79,6 +81,13 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if number == faults.HangAt {
 		w = httptest.NewRecorder()
 		defer s.hang()
+	}
+	if number == faults.FailAt {
+		defer writeFailure(w, faults.Failure)
+		if w = httptest.NewRecorder(); !faults.FailAfter {
+			_, _ = io.Copy(io.Discard, r.Body)
+			return
+		}
 	}
 	upload := r.Method == http.MethodPut && strings.HasPrefix(r.URL.Path, "/folder/")
 	switch {
@@ -93,6 +102,12 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		r.Body = io.NopCloser(io.LimitReader(r.Body, r.ContentLength/2))
 		s.service.ServeMux.ServeHTTP(httptest.NewRecorder(), r)
 		w.WriteHeader(http.StatusInternalServerError)
+	case faults.QuickTasks && strings.HasSuffix(call, "_Task"):
+		answer := httptest.NewRecorder()
+		s.service.ServeMux.ServeHTTP(answer, r)
+		s.awaitTask(answer.Body.String())
+		w.WriteHeader(answer.Code)
+		_, _ = answer.Body.WriteTo(w)
 	default:
 		s.service.ServeMux.ServeHTTP(w, r)
 	}

@@ -109,8 +109,8 @@ func (h *handler) RefreshDatastore(ctx *simulator.Context, req *types.RefreshDat
 func (h *handler) PowerOnVMTask(ctx *simulator.Context, req *types.PowerOnVM_Task) soap.HasFault {
 	vm := h.vm()
 	if image := h.imageOf(vm); image != "" {
-		if _, err := os.Stat(image); err != nil {
-			return &methods.PowerOnVM_TaskBody{Fault_: simulator.Fault(err.Error(), &types.FileNotFound{})}
+		if _, err := os.Stat(image); err != nil || h.current().NoMedium && image == h.localPath(installImage) {
+			return &methods.PowerOnVM_TaskBody{Fault_: simulator.Fault("file not found", &types.FileNotFound{FileFault: types.FileFault{File: image}})}
 		}
 	}
 	if !running(vm) {
@@ -121,6 +121,12 @@ func (h *handler) PowerOnVMTask(ctx *simulator.Context, req *types.PowerOnVM_Tas
 
 func (h *handler) ReconfigVMTask(ctx *simulator.Context, req *types.ReconfigVM_Task) soap.HasFault {
 	vm := h.vm()
+	for _, change := range req.Spec.DeviceChange {
+		iso, ok := change.GetVirtualDeviceConfigSpec().Device.GetVirtualDevice().Backing.(*types.VirtualCdromIsoBackingInfo)
+		if ok && iso.FileName == installImage && h.current().NoBrowse {
+			return &methods.ReconfigVM_TaskBody{Fault_: simulator.Fault("", &types.NoPermission{PrivilegeId: "Datastore.Browse"})}
+		}
+	}
 	if given := req.Spec.BootOptions; given != nil { // VMware's simulator would replace all options.
 		merged := *vm.Config.BootOptions
 		if len(given.BootOrder) > 0 {

@@ -21,6 +21,8 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/vcenter"
 )
 
+const installImage = "[" + vcentertest.Datastore + "] install.iso"
+
 func (s *server) withVM(ref types.ManagedObjectReference, visit func(*simulator.VirtualMachine)) {
 	if vm, ok := s.registry.Get(ref).(*simulator.VirtualMachine); ok {
 		s.registry.WithLock(&simulator.Context{Map: s.registry}, vm, func() { visit(vm) })
@@ -92,10 +94,9 @@ func (s *server) devices(ctx context.Context, spec vcentertest.Spec) (devices ob
 		devices = append(devices, card)
 	}
 	if spec.Drive {
-		const image = "[" + vcentertest.Datastore + "] install.iso"
 		drive := &types.VirtualCdrom{VirtualDevice: types.VirtualDevice{Key: devices.NewKey(), ControllerKey: 200, UnitNumber: new(int32)}}
-		devices = append(devices, devices.InsertIso(drive, image))
-		err = os.WriteFile(s.localPath(image), nil, 0o644)
+		devices = append(devices, devices.InsertIso(drive, installImage))
+		err = os.WriteFile(s.localPath(installImage), nil, 0o644)
 	}
 	return devices, err
 }
