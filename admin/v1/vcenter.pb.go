@@ -427,17 +427,20 @@ func (x *ForgetVCenterMatchResponse) GetWarnings() []string {
 }
 
 type VCenter struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Address       string                 `protobuf:"bytes,1,opt,name=address,proto3" json:"address,omitempty"`
-	User          string                 `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`
-	Product       string                 `protobuf:"bytes,3,opt,name=product,proto3" json:"product,omitempty"`           // with its version, when the site was connected
-	Fingerprint   string                 `protobuf:"bytes,4,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`   // of the pinned certificate, if any
-	OwnCa         bool                   `protobuf:"varint,5,opt,name=own_ca,json=ownCa,proto3" json:"own_ca,omitempty"` // the certificate is verified against a CA that was given with the connection
-	Connected     *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=connected,proto3" json:"connected,omitempty"`
-	Problem       string                 `protobuf:"bytes,7,opt,name=problem,proto3" json:"problem,omitempty"` // why the site last failed to read the inventory; empty if it succeeded
-	Hint          string                 `protobuf:"bytes,8,opt,name=hint,proto3" json:"hint,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Address     string                 `protobuf:"bytes,1,opt,name=address,proto3" json:"address,omitempty"`
+	User        string                 `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`
+	Product     string                 `protobuf:"bytes,3,opt,name=product,proto3" json:"product,omitempty"`           // with its version, when the site was connected
+	Fingerprint string                 `protobuf:"bytes,4,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`   // of the pinned certificate, if any
+	OwnCa       bool                   `protobuf:"varint,5,opt,name=own_ca,json=ownCa,proto3" json:"own_ca,omitempty"` // the certificate is verified against a CA that was given with the connection
+	Connected   *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=connected,proto3" json:"connected,omitempty"`
+	Problem     string                 `protobuf:"bytes,7,opt,name=problem,proto3" json:"problem,omitempty"` // why the site last failed to read the inventory; empty if it succeeded
+	Hint        string                 `protobuf:"bytes,8,opt,name=hint,proto3" json:"hint,omitempty"`
+	// As in ListVCenterMachinesResponse. Only "redoubt vcenter status" fills these in.
+	MissingPrivileges []string `protobuf:"bytes,9,rep,name=missing_privileges,json=missingPrivileges,proto3" json:"missing_privileges,omitempty"`
+	MissingForCreate  []string `protobuf:"bytes,10,rep,name=missing_for_create,json=missingForCreate,proto3" json:"missing_for_create,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *VCenter) Reset() {
@@ -526,6 +529,20 @@ func (x *VCenter) GetHint() string {
 	return ""
 }
 
+func (x *VCenter) GetMissingPrivileges() []string {
+	if x != nil {
+		return x.MissingPrivileges
+	}
+	return nil
+}
+
+func (x *VCenter) GetMissingForCreate() []string {
+	if x != nil {
+		return x.MissingForCreate
+	}
+	return nil
+}
+
 // VCenterMatch is the recorded VM of a protected server.
 type VCenterMatch struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
@@ -612,11 +629,12 @@ func (x *VCenterMatch) GetHint() string {
 }
 
 type ListVCenterMachinesRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Folder        string                 `protobuf:"bytes,1,opt,name=folder,proto3" json:"folder,omitempty"` // its path or the end of its path; includes subfolders
-	Tag           string                 `protobuf:"bytes,2,opt,name=tag,proto3" json:"tag,omitempty"`       // NAME or CATEGORY/NAME
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Folder          string                 `protobuf:"bytes,1,opt,name=folder,proto3" json:"folder,omitempty"`                                           // its path or the end of its path; includes subfolders
+	Tag             string                 `protobuf:"bytes,2,opt,name=tag,proto3" json:"tag,omitempty"`                                                 // NAME or CATEGORY/NAME
+	CheckPrivileges bool                   `protobuf:"varint,3,opt,name=check_privileges,json=checkPrivileges,proto3" json:"check_privileges,omitempty"` // also ask which privileges the site's user lacks
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ListVCenterMachinesRequest) Reset() {
@@ -663,13 +681,23 @@ func (x *ListVCenterMachinesRequest) GetTag() string {
 	return ""
 }
 
+func (x *ListVCenterMachinesRequest) GetCheckPrivileges() bool {
+	if x != nil {
+		return x.CheckPrivileges
+	}
+	return false
+}
+
 type ListVCenterMachinesResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Address       string                 `protobuf:"bytes,1,opt,name=address,proto3" json:"address,omitempty"`   // empty if the site is not connected
-	Machines      []*VCenterMachine      `protobuf:"bytes,2,rep,name=machines,proto3" json:"machines,omitempty"` // sorted by folder and name, without templates
-	Warnings      []string               `protobuf:"bytes,100,rep,name=warnings,proto3" json:"warnings,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Address  string                 `protobuf:"bytes,1,opt,name=address,proto3" json:"address,omitempty"`   // empty if the site is not connected
+	Machines []*VCenterMachine      `protobuf:"bytes,2,rep,name=machines,proto3" json:"machines,omitempty"` // sorted by folder and name, without templates
+	// With check_privileges: what the user lacks to power off and fail back, and to create a VM.
+	MissingPrivileges []string `protobuf:"bytes,3,rep,name=missing_privileges,json=missingPrivileges,proto3" json:"missing_privileges,omitempty"`
+	MissingForCreate  []string `protobuf:"bytes,4,rep,name=missing_for_create,json=missingForCreate,proto3" json:"missing_for_create,omitempty"`
+	Warnings          []string `protobuf:"bytes,100,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *ListVCenterMachinesResponse) Reset() {
@@ -716,6 +744,20 @@ func (x *ListVCenterMachinesResponse) GetMachines() []*VCenterMachine {
 	return nil
 }
 
+func (x *ListVCenterMachinesResponse) GetMissingPrivileges() []string {
+	if x != nil {
+		return x.MissingPrivileges
+	}
+	return nil
+}
+
+func (x *ListVCenterMachinesResponse) GetMissingForCreate() []string {
+	if x != nil {
+		return x.MissingForCreate
+	}
+	return nil
+}
+
 func (x *ListVCenterMachinesResponse) GetWarnings() []string {
 	if x != nil {
 		return x.Warnings
@@ -731,19 +773,20 @@ type VCenterMachine struct {
 	Running bool                   `protobuf:"varint,3,opt,name=running,proto3" json:"running,omitempty"`
 	// "protected": it is the server of group.
 	// "unprotected": it is not, or the protection of group was stopped.
-	// "unsupported": it runs Windows.
+	// "unsupported": according to vCenter, it runs Windows or another system that cannot be protected.
 	// "ambiguous": it cannot be told from another VM, or several servers match it.
-	Protection    string   `protobuf:"bytes,4,opt,name=protection,proto3" json:"protection,omitempty"`
-	Group         string   `protobuf:"bytes,5,opt,name=group,proto3" json:"group,omitempty"`
-	Problem       string   `protobuf:"bytes,6,opt,name=problem,proto3" json:"problem,omitempty"` // why it is unsupported or ambiguous
-	Hint          string   `protobuf:"bytes,7,opt,name=hint,proto3" json:"hint,omitempty"`
-	Tags          []string `protobuf:"bytes,8,rep,name=tags,proto3" json:"tags,omitempty"`                          // as CATEGORY/NAME
-	Addresses     []string `protobuf:"bytes,9,rep,name=addresses,proto3" json:"addresses,omitempty"`                // from VMware Tools, the main one first
-	HostName      string   `protobuf:"bytes,10,opt,name=host_name,json=hostName,proto3" json:"host_name,omitempty"` // from VMware Tools
-	BiosUuid      string   `protobuf:"bytes,11,opt,name=bios_uuid,json=biosUuid,proto3" json:"bios_uuid,omitempty"`
-	Macs          []string `protobuf:"bytes,12,rep,name=macs,proto3" json:"macs,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Protection     string   `protobuf:"bytes,4,opt,name=protection,proto3" json:"protection,omitempty"`
+	Group          string   `protobuf:"bytes,5,opt,name=group,proto3" json:"group,omitempty"`
+	Problem        string   `protobuf:"bytes,6,opt,name=problem,proto3" json:"problem,omitempty"` // why it is unsupported or ambiguous
+	Hint           string   `protobuf:"bytes,7,opt,name=hint,proto3" json:"hint,omitempty"`
+	Tags           []string `protobuf:"bytes,8,rep,name=tags,proto3" json:"tags,omitempty"`                          // as CATEGORY/NAME
+	Addresses      []string `protobuf:"bytes,9,rep,name=addresses,proto3" json:"addresses,omitempty"`                // from VMware Tools, the main one first
+	HostName       string   `protobuf:"bytes,10,opt,name=host_name,json=hostName,proto3" json:"host_name,omitempty"` // from VMware Tools
+	BiosUuid       string   `protobuf:"bytes,11,opt,name=bios_uuid,json=biosUuid,proto3" json:"bios_uuid,omitempty"`
+	Macs           []string `protobuf:"bytes,12,rep,name=macs,proto3" json:"macs,omitempty"`
+	MaybeSupported bool     `protobuf:"varint,13,opt,name=maybe_supported,json=maybeSupported,proto3" json:"maybe_supported,omitempty"` // it is "unsupported" by a label that may be outdated, so the guest should be asked
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *VCenterMachine) Reset() {
@@ -860,6 +903,13 @@ func (x *VCenterMachine) GetMacs() []string {
 	return nil
 }
 
+func (x *VCenterMachine) GetMaybeSupported() bool {
+	if x != nil {
+		return x.MaybeSupported
+	}
+	return false
+}
+
 // PowerOff says what an unplanned failover did with the server's VM in vCenter.
 type PowerOff struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -949,7 +999,7 @@ const file_admin_v1_vcenter_proto_rawDesc = "" +
 	"\x05group\x18\x01 \x01(\tR\x05group\"n\n" +
 	"\x1aForgetVCenterMatchResponse\x124\n" +
 	"\x05match\x18\x01 \x01(\v2\x1e.redoubt.admin.v1.VCenterMatchR\x05match\x12\x1a\n" +
-	"\bwarnings\x18d \x03(\tR\bwarnings\"\xf2\x01\n" +
+	"\bwarnings\x18d \x03(\tR\bwarnings\"\xcf\x02\n" +
 	"\aVCenter\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x18\n" +
@@ -958,21 +1008,27 @@ const file_admin_v1_vcenter_proto_rawDesc = "" +
 	"\x06own_ca\x18\x05 \x01(\bR\x05ownCa\x128\n" +
 	"\tconnected\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\tconnected\x12\x18\n" +
 	"\aproblem\x18\a \x01(\tR\aproblem\x12\x12\n" +
-	"\x04hint\x18\b \x01(\tR\x04hint\"\xb8\x01\n" +
+	"\x04hint\x18\b \x01(\tR\x04hint\x12-\n" +
+	"\x12missing_privileges\x18\t \x03(\tR\x11missingPrivileges\x12,\n" +
+	"\x12missing_for_create\x18\n" +
+	" \x03(\tR\x10missingForCreate\"\xb8\x01\n" +
 	"\fVCenterMatch\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12#\n" +
 	"\rinstance_uuid\x18\x03 \x01(\tR\finstanceUuid\x12+\n" +
 	"\x11hardware_recorded\x18\x04 \x01(\bR\x10hardwareRecorded\x12\x18\n" +
 	"\aproblem\x18\x05 \x01(\tR\aproblem\x12\x12\n" +
-	"\x04hint\x18\x06 \x01(\tR\x04hint\"F\n" +
+	"\x04hint\x18\x06 \x01(\tR\x04hint\"q\n" +
 	"\x1aListVCenterMachinesRequest\x12\x16\n" +
 	"\x06folder\x18\x01 \x01(\tR\x06folder\x12\x10\n" +
-	"\x03tag\x18\x02 \x01(\tR\x03tag\"\x91\x01\n" +
+	"\x03tag\x18\x02 \x01(\tR\x03tag\x12)\n" +
+	"\x10check_privileges\x18\x03 \x01(\bR\x0fcheckPrivileges\"\xee\x01\n" +
 	"\x1bListVCenterMachinesResponse\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12<\n" +
-	"\bmachines\x18\x02 \x03(\v2 .redoubt.admin.v1.VCenterMachineR\bmachines\x12\x1a\n" +
-	"\bwarnings\x18d \x03(\tR\bwarnings\"\xba\x02\n" +
+	"\bmachines\x18\x02 \x03(\v2 .redoubt.admin.v1.VCenterMachineR\bmachines\x12-\n" +
+	"\x12missing_privileges\x18\x03 \x03(\tR\x11missingPrivileges\x12,\n" +
+	"\x12missing_for_create\x18\x04 \x03(\tR\x10missingForCreate\x12\x1a\n" +
+	"\bwarnings\x18d \x03(\tR\bwarnings\"\xe3\x02\n" +
 	"\x0eVCenterMachine\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06folder\x18\x02 \x01(\tR\x06folder\x12\x18\n" +
@@ -988,7 +1044,8 @@ const file_admin_v1_vcenter_proto_rawDesc = "" +
 	"\thost_name\x18\n" +
 	" \x01(\tR\bhostName\x12\x1b\n" +
 	"\tbios_uuid\x18\v \x01(\tR\bbiosUuid\x12\x12\n" +
-	"\x04macs\x18\f \x03(\tR\x04macs\"L\n" +
+	"\x04macs\x18\f \x03(\tR\x04macs\x12'\n" +
+	"\x0fmaybe_supported\x18\r \x01(\bR\x0emaybeSupported\"L\n" +
 	"\bPowerOff\x12\x18\n" +
 	"\aoutcome\x18\x01 \x01(\tR\aoutcome\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x12\n" +

@@ -37,7 +37,7 @@ func failbackLoss(a *app, c *cobra.Command, args []string) (lines []string, _ er
 		}
 	}
 	if r.GetVm().GetGone() { // The command continues only if the operator agrees.
-		return append(lines, "Create VM "+r.Vm.Name+" again? Do so only if it was deleted, and is not merely hidden from the site's vCenter user."), c.Flags().Set("create-vm", "true")
+		return append(lines, "Create VM "+r.Vm.Name+" again? Do so only if it was deleted, and is not merely hidden from the site's vCenter user, or moved to another vCenter."), c.Flags().Set("create-vm", "true")
 	}
 	return lines, nil
 }

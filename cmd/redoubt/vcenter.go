@@ -26,16 +26,18 @@ func vcenterCommand(a *app) *cobra.Command {
 func vcenterStatusCommand(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "status", Short: "show the connection, and the recorded VM of each protected server", Args: args(),
-		Long: "It also tries the connection. If that fails, it shows the problem beside the records.",
+		Long: "It also tries the connection, and lists the privileges that the user lacks. If that fails,\nit shows the problem beside the records.",
 		RunE: a.runE(func(c *cobra.Command, _ []string) error {
 			r, err := ask(c.Context(), a, (*admin.Client).GetVCenter, &adminv1.GetVCenterRequest{})
 			if err != nil {
 				return err
 			}
 			if v := r.Vcenter; v != nil {
-				if _, err := a.vcenterMachines(c, &adminv1.ListVCenterMachinesRequest{}); err != nil {
+				tried, err := a.vcenterMachines(c, &adminv1.ListVCenterMachinesRequest{CheckPrivileges: true})
+				if err != nil {
 					v.Problem, v.Hint = errtext.Describe(err), redoubt.Hint(err)
 				}
+				v.MissingPrivileges, v.MissingForCreate = tried.GetMissingPrivileges(), tried.GetMissingForCreate()
 			}
 			return a.show(r, func(w io.Writer) { printVCenter(w, r.Vcenter, r.Matches) })
 		}),
@@ -53,7 +55,8 @@ func printVCenter(w io.Writer, v *adminv1.VCenter, matches []*adminv1.VCenterMat
 	} else if v.Fingerprint != "" {
 		certificate = "pinned, " + v.Fingerprint
 	}
-	fields(w, "address", v.Address, "product", v.Product, "user", v.User, "certificate", certificate, "connected", stamp(v.Connected), "problem", v.Problem, "hint", v.Hint)
+	fields(w, "address", v.Address, "product", v.Product, "user", v.User, "certificate", certificate, "connected", stamp(v.Connected),
+		"missing to fail back", strings.Join(v.MissingPrivileges, ", "), "missing to create a VM", strings.Join(v.MissingForCreate, ", "), "problem", v.Problem, "hint", v.Hint)
 	fmt.Fprintln(w)
 	printMatches(w, matches)
 }
@@ -123,7 +126,7 @@ func vcenterListCommand(a *app) *cobra.Command {
 			r.Machines = slices.DeleteFunc(r.Machines, func(m *adminv1.VCenterMachine) bool { return unprotected && m.Protection == states.MachineProtected })
 			return a.show(r, func(w io.Writer) {
 				printVCenterMachines(w, r.Machines)
-				fmt.Fprintf(w, "\n%d protected, %d unprotected, %d ambiguous, %d unsupported (Windows)\n",
+				fmt.Fprintf(w, "\n%d protected, %d unprotected, %d ambiguous, %d unsupported\n",
 					counts[states.MachineProtected], counts[states.MachineUnprotected], counts[states.MachineAmbiguous], counts[states.MachineUnsupported])
 			})
 		}),
@@ -144,7 +147,7 @@ func printVCenterMachines(w io.Writer, machines []*adminv1.VCenterMachine) {
 	}
 	t.flush()
 	for _, m := range machines {
-		if m.Protection == states.MachineAmbiguous {
+		if m.Protection == states.MachineAmbiguous || m.MaybeSupported {
 			printProblem(w, m.Name, m.Problem, m.Hint)
 		}
 	}

@@ -52,7 +52,9 @@ func TestVCenterConnection(t *testing.T) {
 		b.fails(b.connectCommand(vcentertest.Password)+pin, "lacks the privileges VirtualMachine.Interact.PowerOff")
 		b.succeeds("vcenter status", "not connected")
 		b.succeeds(b.connectCommand(vcentertest.Password)+pin+" --allow-missing-privileges", "lacks VirtualMachine.Interact.PowerOff", "lacks Network.Assign")
+		b.succeeds("vcenter status", "fail back: VirtualMachine.Interact.PowerOff", "create a VM: Network.Assign")
 		b.sim.SetFaults(vcentertest.Faults{})
+		b.succeeds("vcenter status", "!missing")
 		b.succeeds(b.connectCommand(vcentertest.Password)+" --ca-file "+b.file("ca.pem", b.sim.CA), "verified with the given CA", "!warning")
 		b.fails(b.connectCommand("wrong-password") + pin)
 		b.succeeds("vcenter list") // The earlier connection has stayed.
@@ -139,6 +141,18 @@ func TestVCenterHealth(t *testing.T) {
 		b.sim.SetFaults(vcentertest.Faults{})
 		b.connect()
 		b.succeeds("status", "!"+warning)
+
+		const incomplete = "VM again: vCenter does not name the network of card 00:50:56:00:00:01"
+		web := guestSpec("web", 1)
+		web.Network = vcentertest.Distributed
+		b.sim.AddVM(web)
+		b.sim.SetFaults(vcentertest.Faults{HiddenNetworks: true})
+		b.protectGuest("srv", web)
+		b.succeeds("status srv", incomplete)
+		b.succeeds("vcenter status", incomplete)
+		b.sim.SetFaults(vcentertest.Faults{})
+		b.connect()
+		b.succeeds("status srv", "!"+incomplete)
 	})
 }
 

@@ -93,6 +93,12 @@ func (c Client) Create(ctx context.Context, hardware Hardware, key string) (Ref,
 	return reply.VM, changes, err
 }
 
+// CheckCreate looks for everything that Create needs, and changes nothing.
+func (c Client) CheckCreate(ctx context.Context, hardware Hardware) error {
+	_, _, err := c.run(ctx, "find a place for the VM in vCenter", Request{Operation: OpCheckCreate, Hardware: hardware})
+	return err
+}
+
 func (c Client) run(ctx context.Context, op string, request Request) (Reply, []Change, error) {
 	var changes []Change
 	for retries := 0; ; retries++ {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -93,5 +94,20 @@ func TestProgramIsMissingOrCrashes(t *testing.T) {
 	changes, err := client.PowerOff(t.Context(), Ref{})
 	if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "(exit status 2) out of memory") || len(changes) != 1 || changes[0].String() != "powered off VM web" {
 		t.Errorf("got %v, %v", changes, err)
+	}
+}
+
+func TestLossesAreNamed(t *testing.T) {
+	for _, c := range []struct {
+		extras *Extras
+		want   []string
+	}{
+		{&Extras{}, []string{"storage policy"}},
+		{nil, []string{"storage policy", "does not say"}},
+		{&Extras{Encrypted: true, TPM: true, RawDisks: 2}, []string{"storage policy", "encrypted", "TPM", "raw device mapping (the old VM had 2)"}},
+	} {
+		if got := (Hardware{Extras: c.extras}).Losses(); !slices.EqualFunc(got, c.want, strings.Contains) {
+			t.Errorf("%+v: %q", c.extras, got)
+		}
 	}
 }

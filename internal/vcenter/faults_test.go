@@ -70,6 +70,7 @@ func TestErrorsNameTheirCause(t *testing.T) {
 	check(faults{ExpireAlways: true}, vcenter.ErrExpired, "expired", powerOff, boot, restore, create)
 	check(faults{DatastoreFull: true}, vcenter.ErrNoSpace, vcentertest.Datastore+" is too full", boot, create)
 	check(faults{FullDuringUpload: true}, vcenter.ErrNoSpace, vcentertest.Datastore+" is too full", boot)
+	check(faults{DenyUpload: true}, vcenter.ErrPrivilege, "to upload", boot)
 	check(faults{Disconnected: true}, vcenter.ErrHostDown, "disconnected", powerOff, boot, restore)
 	check(faults{Deny: vcenter.Privileges()}, vcenter.ErrPrivilege, "VirtualMachine.Interact.PowerOff", powerOff)
 	for _, privilege := range vcenter.Privileges() {

@@ -153,7 +153,7 @@ func TestInventoryDescribesVMs(t *testing.T) {
 		"/DC0/vm/Production/Web & Mail/web 100%/a false false 1", "/DC0/vm/Staging/web 1 false false 0",
 	})
 	b.equal("VM", inventory.VMs[3], vcenter.VM{
-		Ref: ref, Name: spec.Name, Folder: "/DC0/vm/Production/Web & Mail", Power: vcenter.PoweredOn,
+		Ref: ref, GuestID: "debian12_64Guest", Name: spec.Name, Folder: "/DC0/vm/Production/Web & Mail", Power: vcenter.PoweredOn,
 		MACs: web().MACs, Addresses: []string{"192.0.2.7", "2001:db8::7"}, HostName: spec.HostName, Tags: spec.Tags,
 	})
 
@@ -239,7 +239,7 @@ func TestImageIsBootedAndRemoved(t *testing.T) {
 }
 
 func TestDeletedVMIsCreatedAgain(t *testing.T) {
-	for _, network := range []string{vcentertest.Network, vcentertest.Distributed} {
+	for _, network := range []string{vcentertest.Network, vcentertest.Imported} {
 		t.Run(network, func(t *testing.T) {
 			b, ctx, spec := newBed(t), t.Context(), web()
 			spec.Network, spec.InstanceUUID = network, "5010aabb-0000-0000-0000-000000000001"
@@ -262,6 +262,12 @@ func TestDeletedVMIsCreatedAgain(t *testing.T) {
 			_, _, err = b.client.Create(ctx, moved, "job-1")
 			b.fails(err, vcenter.ErrRefused, "cannot find the folder "+moved.Folder)
 
+			b.SetFaults(vcentertest.Faults{NoHost: true})
+			b.fails(b.client.CheckCreate(ctx, h), vcenter.ErrRefused, "no host can run the VM", "maintenance mode")
+			b.SetFaults(vcentertest.Faults{})
+			b.ok(b.client.CheckCreate(ctx, h))
+			b.equal("number of VMs after the check", len(b.VMs()), 2)
+
 			ref, changes, err := b.client.Create(ctx, h, old.InstanceUUID)
 			b.ok(err)
 			b.equal("changes", changes, []vcenter.Change{{Kind: vcenter.ChangeCreate, VM: ref, Name: "web 1"}})
@@ -281,4 +287,38 @@ func TestDeletedVMIsCreatedAgain(t *testing.T) {
 			b.bootsImage(ref)
 		})
 	}
+}
+
+func TestRecordHasWhatANewVMNeedsOrLoses(t *testing.T) {
+	b, spec := newBed(t), web()
+	spec.Network, spec.Snapshot, spec.Extras = vcentertest.Opaque, true, vcenter.Extras{Encrypted: true, TPM: true, RawDisks: 1}
+	old := b.AddVM(spec)
+	h := b.describe(old).Hardware
+	b.equal("extras, network, and the disk with a snapshot", []any{*h.Extras, h.Cards[0].Network, h.Disks[1].Thin}, []any{spec.Extras, vcentertest.Opaque, true})
+	b.DeleteVM(old)
+	ref, _, err := b.client.Create(t.Context(), h, "job")
+	b.ok(err)
+	b.equal("the port group with which the simulator implements the opaque network", b.describe(ref).Hardware.Cards[0].Network, vcentertest.Imported)
+
+	b.SetFaults(vcentertest.Faults{HiddenNetworks: true})
+	h = b.describe(ref).Hardware
+	b.equal("cards without a network", h.UnknownNetworks(), spec.MACs)
+	b.fails(b.client.CheckCreate(t.Context(), h), vcenter.ErrRefused, spec.MACs[0])
+}
+
+func TestLostAnswerDoesNotCreateASecondVM(t *testing.T) {
+	b := newBed(t)
+	ref := b.AddVM(web())
+	h := b.describe(ref).Hardware
+	create := func(faults vcentertest.Faults) vcentertest.Stats {
+		b.DeleteVM(ref)
+		b.SetFaults(faults)
+		var err error
+		ref, _, err = b.client.Create(t.Context(), h, "job")
+		b.ok(err)
+		return b.Stats()
+	}
+	call := slices.Index(create(vcentertest.Faults{}).Calls, "CreateVM_Task") + 1
+	stats := create(vcentertest.Faults{SlowCreate: true, FailAt: call, Failure: vcentertest.BadGateway, FailAfter: true})
+	b.equal("failed call, creations and VMs", []any{stats.Calls[call-1], stats.Methods["CreateVM_Task"], len(b.VMs())}, []any{"CreateVM_Task", 1, 3})
 }

@@ -20,6 +20,7 @@ const (
 	OpBootImage   Operation = "boot_image"
 	OpRestoreBoot Operation = "restore_boot"
 	OpCreate      Operation = "create"
+	OpCheckCreate Operation = "check_create"
 )
 
 // A Request is the program's input.

@@ -1,5 +1,7 @@
 package vcenter
 
+import "fmt"
+
 // A Ref identifies one VM. Both UUIDs are in lower case.
 type Ref struct {
 	InstanceUUID string `json:"instance_uuid"` // assigned by vCenter
@@ -12,6 +14,7 @@ type VM struct {
 	Name      string   `json:"name"`
 	Folder    string   `json:"folder"` // the inventory path, such as /Berlin/vm/Production
 	Windows   bool     `json:"windows,omitempty"`
+	GuestID   string   `json:"guest_id,omitempty"` // such as rhel9_64Guest; from VMware Tools, or else from the VM's settings
 	Template  bool     `json:"template,omitempty"`
 	Power     Power    `json:"power"`
 	MACs      []string `json:"macs,omitempty"`      // in lower case
@@ -61,8 +64,47 @@ type Hardware struct {
 	ResourcePool   string       `json:"resource_pool"`        // an inventory path
 	Datastore      string       `json:"datastore"`            // holds the VM's configuration
 	Controllers    []Controller `json:"controllers,omitempty"`
-	Disks          []Disk       `json:"disks,omitempty"` // in the order of their device keys
-	Cards          []Card       `json:"cards,omitempty"` // in the order of their device keys
+	Disks          []Disk       `json:"disks,omitempty"`  // in the order of their device keys
+	Cards          []Card       `json:"cards,omitempty"`  // in the order of their device keys
+	Extras         *Extras      `json:"extras,omitempty"` // nil if an older version has made the record
+}
+
+// Extras are the features of a VM that Create cannot give to its replacement.
+type Extras struct {
+	Encrypted bool `json:"encrypted,omitempty"`
+	TPM       bool `json:"tpm,omitempty"`
+	RawDisks  int  `json:"raw_disks,omitempty"` // raw device mappings
+}
+
+// Losses returns a sentence for each way in which a replacement differs from the recorded VM. Storage
+// policies are not recorded, because reading them would need another privilege.
+func (h Hardware) Losses() []string {
+	losses := []string{"the new VM gets the default storage policy of its datastores, whichever policy the old one had"}
+	x := h.Extras
+	if x == nil {
+		return append(losses, "the new VM has no encryption, TPM or raw device mappings, and the record does not say whether the old one had any")
+	}
+	if x.Encrypted {
+		losses = append(losses, "the old VM was encrypted, and the new one and its disks are not")
+	}
+	if x.TPM {
+		losses = append(losses, "the new VM has no TPM, so keys that were sealed to the old one cannot be used")
+	}
+	if x.RawDisks > 0 {
+		losses = append(losses, fmt.Sprintf("each raw device mapping (the old VM had %d) becomes a thick virtual disk, and its LUN keeps the old data", x.RawDisks))
+	}
+	return losses
+}
+
+// UnknownNetworks returns the MAC addresses of the cards whose network has no recorded name. Create
+// fails if there are any.
+func (h Hardware) UnknownNetworks() (macs []string) {
+	for _, card := range h.Cards {
+		if card.Network == "" {
+			macs = append(macs, card.MAC)
+		}
+	}
+	return macs
 }
 
 // A Controller is a disk controller.
@@ -88,7 +130,7 @@ type Card struct {
 	Type         string `json:"type"` // such as vmxnet3 or e1000e
 	MAC          string `json:"mac"`
 	Network      string `json:"network"`          // the name of the port group
-	Switch       string `json:"switch,omitempty"` // the UUID of the switch, if the port group is distributed
+	Switch       string `json:"switch,omitempty"` // the UUID of a distributed switch, or the ID of an opaque network of NSX
 	Slot         int32  `json:"slot,omitempty"`   // the PCI slot, from which the guest derives names such as ens192
 	Disconnected bool   `json:"disconnected,omitempty"`
 }

@@ -295,7 +295,8 @@ var tiers = []*group{
 		tests: map[string]string{
 			"internal/vcenter": `TestCertificateIsVerified TestDeletedVMIsCreatedAgain TestErrorsNameTheirCause TestHungVCenterIsGivenUp
 				TestImageIsBootedAndRemoved TestInventoryDescribesVMs TestInventoryIsReadInPages TestLoginExpiresAtEachRequest
-				TestLoginIsChecked TestOperationsResumeAfterEachRequest TestOtherServersAreNamed`,
+				TestLoginIsChecked TestOperationsResumeAfterEachRequest TestOtherServersAreNamed
+				TestLostAnswerDoesNotCreateASecondVM TestRecordHasWhatANewVMNeedsOrLoses`,
 		},
 		code: []string{"internal/vcenter/", "internal/testkit/vcentertest/", "cmd/redoubt-vcenter/"},
 	},

@@ -181,7 +181,9 @@ func (p *preflight) checkVCenter(ctx context.Context, record *guests.Record) {
 	case len(about.Missing) > 0:
 		p.refuse("vcenter", vcenter.ErrPrivilege, "the site's vCenter user lacks the privileges "+strings.Join(about.Missing, ", "), "add them to the user's role in vCenter")
 	case p.vm.Gone:
-		p.warn("vcenter", gone+", so it is created from its recorded hardware, with empty disks", "")
+		p.warn("vcenter", gone+", so it is created from its recorded hardware, with empty disks",
+			"first make sure that it has not moved to another vCenter")
+		p.checkCreation(ctx, c, *record.Hardware)
 	case d.Power != vcenter.PoweredOff && !d.ImageAttached:
 		p.warn("vcenter", "VM "+record.Path+" is not off, so its power is cut before it boots the rescue image", "")
 	default:
@@ -193,6 +195,17 @@ func (p *preflight) checkVCenter(ctx context.Context, record *guests.Record) {
 	if !p.vm.Gone {
 		p.warn("overwrite", "the disks of VM "+record.Path+" are overwritten, including any writes that an unplanned failover lost", "")
 	}
+}
+
+// checkCreation looks for a place for a new VM, and names what that VM will lack.
+func (p *preflight) checkCreation(ctx context.Context, c guests.Client, h vcenter.Hardware) {
+	switch err := c.CheckCreate(ctx, h); {
+	case errors.Is(err, redoubt.ErrUnavailable), errors.Is(err, vcenter.ErrInvalid): // An older redoubt-vcenter lacks this check.
+		p.warn("vcenter", "it is not known whether the VM can be created: "+errtext.Describe(err), redoubt.Hint(err))
+	case err != nil:
+		p.fail("vcenter", err)
+	}
+	p.warnAll("vcenter", h.Losses())
 }
 
 var vmFailbackActivities = map[vmfailback.Step]string{

@@ -68,6 +68,10 @@ func TestVMFailbackSurvivesKills(t *testing.T) {
 	v := newVMware(t, 1)
 	v.sim.DeleteVM(v.before[0].Ref)
 	v.run(false, "--create-vm", allSteps)
+	v.sim.SetFaults(vcentertest.Faults{NoHost: true})
+	v.run(false, "no host can run the VM", allSteps+" --create-vm --dry-run")
+	v.sim.SetFaults(vcentertest.Faults{})
+	v.run(true, "default storage policy", allSteps+" --create-vm --dry-run")
 	if out, err := v.onTerminal(allSteps, "no").Output(); err == nil || !strings.Contains(string(out), "Create VM /DC0/vm/srv1 again?") || len(v.sim.VMs()) != 1 {
 		t.Fatalf("the command must ask before it creates the VM: %v\n%s", err, out)
 	}

@@ -301,6 +301,9 @@ var (
 	VCenter = define("vcenter", Warning, "docs/guides/vcenter.md",
 		"the site cannot use vCenter: {cause}",
 		"failovers still work, but cannot power off the old VMs; see redoubt vcenter status")
+	VCenterNetwork = define("vcenter-network", Warning, "docs/guides/vcenter.md",
+		"a failback could not create the server's VM again: {cause}",
+		"see redoubt vcenter status")
 	VCenterMatch = define("vcenter-match", Warning, "docs/guides/vcenter.md",
 		"the server's VM in vCenter cannot be controlled: {cause}",
 		"see redoubt vcenter status")

@@ -2,14 +2,17 @@ package vcentertest
 
 import "github.com/redoubt-dr/redoubt/internal/vcenter"
 
-// The simulated vCenter has one datacenter with one cluster.
+// The simulated vCenter has one datacenter with one cluster, which has no DRS. The first of its two hosts
+// is in maintenance mode.
 const (
 	User        = "redoubt@vsphere.local"
 	Password    = `p@ss w"rd<&%ü`
 	RootFolder  = "/DC0/vm"
 	Datastore   = "LocalDS_0"
 	Network     = "VM Network"
-	Distributed = "DC0_DVPG0" // a distributed port group
+	Distributed = "DC0_DVPG0"  // a distributed port group
+	Imported    = "DC0_NSXPG0" // a distributed port group whose key is the object ID of Distributed
+	Opaque      = "DC0_NSX0"   // an opaque network of NSX
 )
 
 // A Spec describes a VM to add. Only the name is required.
@@ -31,6 +34,8 @@ type Spec struct {
 	Tags         []vcenter.Tag
 	Template     bool
 	On           bool
+	Extras       vcenter.Extras // the first disks are the raw ones
+	Snapshot     bool           // the disks have delta files
 }
 
 // State is the state of a VM, read directly from the simulator.
@@ -68,9 +73,13 @@ type Faults struct {
 	Failure   Failure // see FailAt
 	FailAfter bool    // the request takes effect, and only its answer is replaced
 	// QuickTasks ends each task before its call is answered, so that each run makes the same requests.
-	QuickTasks bool
-	NoBrowse   bool // the user may not insert the installation image
-	NoMedium   bool // the installation image has been deleted
+	QuickTasks     bool
+	SlowCreate     bool // the next VM is created only when a client has looked at its task twice
+	NoHost         bool // all hosts are in maintenance mode
+	HiddenNetworks bool // the user may not see the distributed port groups
+	DenyUpload     bool // an upload gets the status 401 despite a valid login
+	NoBrowse       bool // the user may not insert the installation image
+	NoMedium       bool // the installation image has been deleted
 }
 
 // A Failure is the answer to the request Faults.FailAt.

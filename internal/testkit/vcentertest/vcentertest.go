@@ -4,7 +4,7 @@
 // Beyond what VMware's simulator does, it enforces privileges, and imitates the rules of vSphere that
 // the documentation and other projects describe: a running guest locks the door of its CD drive, a
 // drive cannot be removed from a running VM, an image in use cannot be deleted, a VM does not start
-// with a missing image, and only an entry without a type clears the boot order.
+// with a missing image, only an entry without a type clears the boot order, and a new VM needs a host.
 package vcentertest
 
 import (

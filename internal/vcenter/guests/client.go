@@ -67,6 +67,11 @@ func (c Client) Create(ctx context.Context, hardware vcenter.Hardware, key strin
 	return vm, changes, err
 }
 
+// CheckCreate is vcenter.Client.CheckCreate.
+func (c Client) CheckCreate(ctx context.Context, hardware vcenter.Hardware) error {
+	return c.site.call(ctx, func(api API) error { return api.CheckCreate(ctx, hardware) })
+}
+
 // change runs an operation, and records its events. The event of a failure has the action kind.
 func (c Client) change(ctx context.Context, kind vcenter.ChangeKind, vm vcenter.Ref, operation func(API) ([]vcenter.Change, error)) (changes []vcenter.Change, err error) {
 	err = c.site.call(ctx, func(api API) (err error) {

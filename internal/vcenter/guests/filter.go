@@ -60,6 +60,9 @@ func resolve(kind, wanted string, known map[string]bool) (string, error) {
 		return found[0], nil
 	case 0:
 		failure.Err, failure.Hint = redoubt.NewRemoteError("no VM has this "+kind, redoubt.ErrNotFound), "run redoubt vcenter list to see the folders and tags"
+		if kind == "tag" {
+			failure.Hint += "; vCenter shows a tag only to a user with a global permission, or with one on the tag itself"
+		}
 	default:
 		failure.Err, failure.Hint = fmt.Errorf("the name fits several %ss (%s): %w", kind, strings.Join(found, ", "), redoubt.ErrInvalid), "give one of them in full"
 	}

@@ -29,6 +29,8 @@ func (s *Site) Status() (*adminv1.GetVCenterResponse, error) {
 			match := &adminv1.VCenterMatch{Group: string(m.group.ID), Path: r.Path, InstanceUuid: r.VM.InstanceUUID, HardwareRecorded: r.Hardware != nil}
 			if r.Problem != nil {
 				match.Problem, match.Hint = r.Problem.Message, r.Problem.Hint
+			} else if f := r.incomplete(); f != nil {
+				match.Problem, match.Hint = "a failback could not create the VM again: "+f.Message, f.Hint
 			}
 			out.Matches = append(out.Matches, match)
 		}
@@ -44,12 +46,21 @@ func (s *Site) List(ctx context.Context, r *adminv1.ListVCenterMachinesRequest) 
 		return &adminv1.ListVCenterMachinesResponse{}, err
 	}
 	s.listing.Lock()
+	defer s.listing.Unlock()
 	inventory, err := s.inventory(ctx)
-	s.listing.Unlock()
 	if err != nil {
 		return nil, err
 	}
 	out := &adminv1.ListVCenterMachinesResponse{Address: settings.Address}
+	if r.GetCheckPrivileges() {
+		limited, cancel := context.WithTimeout(ctx, inventoryLimit)
+		defer cancel()
+		about, err := s.Client("", "").Check(limited)
+		if err != nil {
+			return nil, err
+		}
+		out.MissingPrivileges, out.MissingForCreate = about.Missing, about.MissingForCreate
+	}
 	if inventory.TagsError != "" {
 		if r.GetTag() != "" {
 			return nil, &redoubt.Error{Op: "read the tags of vCenter", Err: errors.New(inventory.TagsError), Hint: "select the VMs by folder instead"}
@@ -90,9 +101,9 @@ func classify(vms []vcenter.VM, servers []*member) (machines []*adminv1.VCenterM
 				ambiguity = r.Problem
 			}
 		}
-		switch {
-		case vm.Windows && out.Group == "":
-			out.Protection, out.Problem = states.MachineUnsupported, "Redoubt does not protect Windows"
+		switch reason, certain := unsupported(vm); {
+		case reason != "" && out.Group == "" && (certain || ambiguity == nil):
+			out.Protection, out.Problem, out.MaybeSupported = states.MachineUnsupported, reason, !certain
 		case ambiguity != nil:
 			out.Protection, out.Problem, out.Hint = states.MachineAmbiguous, ambiguity.Message, ambiguity.Hint
 		}

@@ -106,7 +106,7 @@ func (s *Site) PredictPowerOff(id redoubt.GroupID) (text string, doubtful bool) 
 	} else if r == nil {
 		return "", false
 	}
-	if reasons := append(s.Health(), s.GroupHealth(id)...); len(reasons) > 0 {
+	if reasons := append(s.Health(), s.matchHealth(id)...); len(reasons) > 0 {
 		return "powering off the old VM " + r.Path + " would probably fail, because " + reasons[0].Text, true
 	}
 	return "the old VM " + r.Path + " would be powered off, if vCenter answers", false

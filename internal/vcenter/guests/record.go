@@ -21,6 +21,16 @@ type Record struct {
 	Problem *vcenter.Failure `json:"problem,omitempty"`
 }
 
+// incomplete returns why the recorded hardware is not enough to create the VM again, or nil. It is also
+// nil while the record has a problem, because the VM may then be gone, and the hint would come too late.
+func (r *Record) incomplete() *vcenter.Failure {
+	if r.Hardware == nil || r.Problem != nil || len(r.Hardware.UnknownNetworks()) == 0 {
+		return nil
+	}
+	return &vcenter.Failure{Cause: vcenter.ErrRefused, Message: "vCenter does not name the network of card " + strings.Join(r.Hardware.UnknownNetworks(), ", "),
+		Hint: "check that the card's port group exists, and that the site's vCenter user may see it and its switch; the site looks again within an hour"}
+}
+
 // A member is a protected server, with its record if it has one.
 type member struct {
 	group    catalog.Group

@@ -112,7 +112,7 @@ func (s *Site) refresh(ctx context.Context, all bool) error {
 		}
 		return append(docs, recordTable.Orphans(c)...), err
 	})
-	troubled := slices.ContainsFunc(servers, func(m *member) bool { return len(s.GroupHealth(m.group.ID)) > 0 })
+	troubled := slices.ContainsFunc(servers, func(m *member) bool { return len(s.matchHealth(m.group.ID)) > 0 })
 	switch s.last = now; {
 	case ctx.Err() != nil:
 		s.next = time.Time{}
@@ -181,8 +181,19 @@ func (s *Site) Health() []health.Reason {
 	return []health.Reason{health.VCenter.New(p.Text).WithHint(p.Hint)}
 }
 
-// GroupHealth reports a problem with the match of a group. After a failover, its VM may well be gone.
+// GroupHealth reports a problem with the match of a group, or with its record.
 func (s *Site) GroupHealth(id redoubt.GroupID) []health.Reason {
+	reasons := s.matchHealth(id)
+	if m, _ := s.member(id); m != nil && m.record != nil && m.group.State != catalog.StateUnprotected {
+		if f := m.record.incomplete(); f != nil {
+			reasons = append(reasons, health.VCenterNetwork.New(f.Message).WithHint(f.Hint))
+		}
+	}
+	return reasons
+}
+
+// matchHealth reports a problem with the match of a group. After a failover, its VM may well be gone.
+func (s *Site) matchHealth(id redoubt.GroupID) []health.Reason {
 	m, _ := s.member(id)
 	if m == nil || m.record == nil || m.record.Problem == nil || m.group.State == catalog.StateUnprotected {
 		return nil

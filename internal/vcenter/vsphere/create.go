@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/vmware/govmomi/object"
+	"github.com/vmware/govmomi/property"
+	"github.com/vmware/govmomi/vim25/mo"
 	"github.com/vmware/govmomi/vim25/types"
 
 	"github.com/redoubt-dr/redoubt/internal/vcenter"
@@ -46,22 +48,17 @@ func (s *session) create(ctx context.Context, h vcenter.Hardware, key string) (v
 	if key == "" || h.BIOSUUID == "" {
 		return vcenter.Ref{}, fail(vcenter.ErrInvalid, hintVersions, "the request lacks the key or the BIOS UUID")
 	}
+	if err := s.awaitCreations(ctx, h.Folder); err != nil && s.passing(err) {
+		return vcenter.Ref{}, err
+	}
 	if ref, found, err := s.created(ctx, h, key); found || err != nil {
 		return ref, err
 	}
-	folder, err := s.byPath(ctx, "folder", h.Folder)
+	c, err := s.prepareCreation(ctx, h, key)
 	if err != nil {
 		return vcenter.Ref{}, err
 	}
-	pool, err := s.byPath(ctx, "resource pool", h.ResourcePool)
-	if err != nil {
-		return vcenter.Ref{}, err
-	}
-	spec, err := s.specOf(ctx, folder, h, key)
-	if err != nil {
-		return vcenter.Ref{}, err
-	}
-	task, err := object.NewFolder(s.client, folder).CreateVM(ctx, spec, object.NewResourcePool(s.client, pool), nil)
+	task, err := object.NewFolder(s.client, c.folder).CreateVM(ctx, c.spec, object.NewResourcePool(s.client, c.pool), c.host)
 	if err == nil {
 		err = s.wait(ctx, task, nil)
 	}
@@ -77,6 +74,54 @@ func (s *session) create(ctx context.Context, h vcenter.Hardware, key string) (v
 		err = fail(vcenter.ErrRefused, "check that the vCenter user's role applies to the children of the folder", "VM %s was created, but cannot be found by its BIOS UUID %s", h.Name, h.BIOSUUID)
 	}
 	return ref, err
+}
+
+// awaitCreations waits for the VMs that are being created in a folder. One of them may come from an
+// earlier call whose answer was lost, and cannot be found by its UUID before it is complete.
+func (s *session) awaitCreations(ctx context.Context, path string) error {
+	ref, err := s.byPath(ctx, "folder", path)
+	if err != nil {
+		return err
+	}
+	var folder mo.Folder
+	if err := s.get(ctx, ref, &folder, "recentTask"); err != nil || len(folder.RecentTask) == 0 {
+		return err
+	}
+	var tasks []mo.Task
+	if err := property.DefaultCollector(s.client).Retrieve(ctx, folder.RecentTask, []string{"info.descriptionId", "info.state"}, &tasks); err != nil {
+		return err
+	}
+	for _, t := range tasks {
+		unfinished := t.Info.State == types.TaskInfoStateQueued || t.Info.State == types.TaskInfoStateRunning
+		if unfinished && t.Info.DescriptionId == "Folder.createVm" {
+			if err := s.wait(ctx, object.NewTask(s.client, t.Self), nil); err != nil && s.passing(err) {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// A creation has the arguments of CreateVM.
+type creation struct {
+	folder, pool reference
+	host         *object.HostSystem // nil leaves the choice to vCenter
+	spec         types.VirtualMachineConfigSpec
+	needs        []need
+}
+
+func (s *session) prepareCreation(ctx context.Context, h vcenter.Hardware, key string) (c creation, err error) {
+	if c.folder, err = s.byPath(ctx, "folder", h.Folder); err != nil {
+		return c, err
+	}
+	if c.pool, err = s.byPath(ctx, "resource pool", h.ResourcePool); err != nil {
+		return c, err
+	}
+	if err = s.specify(ctx, &c, h, key); err != nil {
+		return c, err
+	}
+	c.host, err = s.chooseHost(ctx, c.pool, c.needs)
+	return c, err
 }
 
 // created looks for the VM that was created with the key. Any other VM with its BIOS UUID is an error.
@@ -102,7 +147,7 @@ func (s *session) created(ctx context.Context, h vcenter.Hardware, key string) (
 
 func (s *session) byPath(ctx context.Context, kind, path string) (reference, error) {
 	if path == "" {
-		return reference{}, fail(vcenter.ErrInvalid, hintByHand, "the VM's %s was not recorded, because the vCenter user could not see it", kind)
+		return reference{}, fail(vcenter.ErrRefused, hintByHand, "the VM's %s was not recorded, because the vCenter user could not see it", kind)
 	}
 	found, err := object.NewSearchIndex(s.client).FindByInventoryPath(ctx, path)
 	if err != nil {
@@ -113,8 +158,10 @@ func (s *session) byPath(ctx context.Context, kind, path string) (reference, err
 	return found.Reference(), nil
 }
 
-func (s *session) specOf(ctx context.Context, folder reference, h vcenter.Hardware, key string) (types.VirtualMachineConfigSpec, error) {
-	spec := types.VirtualMachineConfigSpec{
+// specify fills in the spec and the needs of a creation.
+func (s *session) specify(ctx context.Context, c *creation, h vcenter.Hardware, key string) error {
+	spec := &c.spec
+	*spec = types.VirtualMachineConfigSpec{
 		Name: h.Name, Uuid: h.BIOSUUID, GuestId: h.GuestID, Version: h.Version, NumCPUs: h.CPUs, MemoryMB: h.MemoryMiB, Firmware: h.Firmware,
 		Files:       &types.VirtualMachineFileInfo{VmPathName: "[" + h.Datastore + "]"}, // vCenter chooses an unused directory.
 		BootOptions: &types.VirtualMachineBootOptions{EfiSecureBootEnabled: &h.SecureBoot},
@@ -126,19 +173,20 @@ func (s *session) specOf(ctx context.Context, folder reference, h vcenter.Hardwa
 	if h.DiskUUIDs {
 		spec.ExtraConfig = append(spec.ExtraConfig, &types.OptionValue{Key: diskUUIDsOption, Value: "TRUE"})
 	}
-	datacenter, err := s.datacenterOf(ctx, folder)
+	datacenter, err := s.datacenterOf(ctx, c.folder)
 	if err != nil {
-		return spec, err
+		return err
 	}
 	devices, err := storageDevices(h)
 	if err != nil {
-		return spec, err
+		return err
 	}
 	for i, card := range h.Cards {
-		device, err := s.cardDevice(ctx, datacenter, card)
+		device, network, err := s.cardDevice(ctx, datacenter, card)
 		if err != nil {
-			return spec, err
+			return err
 		}
+		c.needs = append(c.needs, need{network, "network " + card.Network})
 		device.GetVirtualDevice().Key = devices.NewKey()
 		devices = append(devices, device)
 		// Without this, ESXi can refuse a manual address from the ranges that VMware generates.
@@ -151,12 +199,12 @@ func (s *session) specOf(ctx context.Context, folder reference, h vcenter.Hardwa
 		}
 		spec.DeviceChange = append(spec.DeviceChange, change)
 	}
-	return spec, s.checkDatastores(ctx, datacenter, h)
+	return s.checkDatastores(ctx, c, datacenter, h)
 }
 
 // checkDatastores fails unless the datastores exist and can hold the thick disks. How much a thin
-// disk will need is not known.
-func (s *session) checkDatastores(ctx context.Context, datacenter *object.Datacenter, h vcenter.Hardware) error {
+// disk will need is not known. It adds the datastores to the needs of the creation.
+func (s *session) checkDatastores(ctx context.Context, c *creation, datacenter *object.Datacenter, h vcenter.Hardware) error {
 	needed := map[string]int64{h.Datastore: 1 << 20}
 	for _, disk := range h.Disks {
 		if name := cmp.Or(disk.Datastore, h.Datastore); disk.Thin {
@@ -173,6 +221,7 @@ func (s *session) checkDatastores(ctx context.Context, datacenter *object.Datace
 		if err != nil {
 			return err
 		}
+		c.needs = append(c.needs, need{datastore, "datastore " + name})
 	}
 	return nil
 }
@@ -193,7 +242,7 @@ func storageDevices(h vcenter.Hardware) (devices object.VirtualDeviceList, err e
 		}
 		device, ok := controllerTypes()[c.Type]
 		if !ok {
-			return nil, fail(vcenter.ErrInvalid, hintByHand, "cannot create a controller of type %q", c.Type)
+			return nil, fail(vcenter.ErrRefused, hintByHand, "cannot create a controller of type %q", c.Type)
 		}
 		if scsi, ok := device.(types.BaseVirtualSCSIController); ok {
 			scsi.GetVirtualSCSIController().SharedBus, scsi.GetVirtualSCSIController().ScsiCtlrUnitNumber = types.VirtualSCSISharingNoSharing, 7
@@ -216,32 +265,48 @@ func storageDevices(h vcenter.Hardware) (devices object.VirtualDeviceList, err e
 	return devices, nil
 }
 
-func (s *session) cardDevice(ctx context.Context, datacenter *object.Datacenter, c vcenter.Card) (types.BaseVirtualDevice, error) {
+// cardDevice returns a card, and the network to which it is connected.
+func (s *session) cardDevice(ctx context.Context, datacenter *object.Datacenter, c vcenter.Card) (types.BaseVirtualDevice, reference, error) {
 	device, ok := cardTypes()[c.Type]
 	if !ok || c.Network == "" {
-		return nil, fail(vcenter.ErrInvalid, hintByHand, "the type or port group of network card %s is not supported, or the vCenter user could not see it", c.MAC)
+		return nil, reference{}, fail(vcenter.ErrRefused, hintByHand, "the type or port group of network card %s is not supported, or the vCenter user could not see it", c.MAC)
 	}
 	networks, err := s.members(ctx, datacenter, "network", c.Network)
 	if err != nil {
-		return nil, err
+		return nil, reference{}, err
 	}
 	card := device.(types.BaseVirtualEthernetCard).GetVirtualEthernetCard()
 	card.AddressType, card.MacAddress = string(types.VirtualEthernetCardMacTypeManual), c.MAC
 	card.Connectable = &types.VirtualDeviceConnectInfo{StartConnected: !c.Disconnected, AllowGuestControl: true}
 	inSlot(&card.VirtualDevice, c.Slot)
 	for _, network := range networks { // Port groups on different switches can have the same name.
-		if c.Switch == "" && network.Type == "Network" {
-			card.Backing = &types.VirtualEthernetCardNetworkBackingInfo{VirtualDeviceDeviceBackingInfo: types.VirtualDeviceDeviceBackingInfo{DeviceName: c.Network}}
-			return device, nil
+		if (network.Type == "Network") != (c.Switch == "") {
+			continue
 		}
-		if c.Switch != "" && network.Type == "DistributedVirtualPortgroup" {
-			if card.Backing, err = object.NewDistributedVirtualPortgroup(s.client, network).EthernetCardBackingInfo(ctx); err != nil {
-				return nil, err
-			}
-			if port := card.Backing.(*types.VirtualEthernetCardDistributedVirtualPortBackingInfo).Port; strings.EqualFold(port.SwitchUuid, c.Switch) || len(networks) == 1 {
-				return device, nil
-			}
+		var onSwitch string
+		if card.Backing, onSwitch, err = s.backingOf(ctx, network, c.Network); err != nil {
+			return nil, reference{}, err
+		}
+		if strings.EqualFold(onSwitch, c.Switch) || len(networks) == 1 {
+			return device, network, nil
 		}
 	}
-	return nil, missing("network", c.Network)
+	return nil, reference{}, missing("network", c.Network)
+}
+
+// backingOf returns the backing of a card on a network, and the network's value of Card.Switch.
+func (s *session) backingOf(ctx context.Context, network reference, name string) (backing types.BaseVirtualDeviceBackingInfo, onSwitch string, err error) {
+	switch network.Type {
+	case "DistributedVirtualPortgroup":
+		if backing, err = object.NewDistributedVirtualPortgroup(s.client, network).EthernetCardBackingInfo(ctx); err == nil {
+			onSwitch = backing.(*types.VirtualEthernetCardDistributedVirtualPortBackingInfo).Port.SwitchUuid
+		}
+	case "OpaqueNetwork":
+		if backing, err = object.NewOpaqueNetwork(s.client, network).EthernetCardBackingInfo(ctx); err == nil {
+			onSwitch = backing.(*types.VirtualEthernetCardOpaqueNetworkBackingInfo).OpaqueNetworkId
+		}
+	default:
+		backing = &types.VirtualEthernetCardNetworkBackingInfo{VirtualDeviceDeviceBackingInfo: types.VirtualDeviceDeviceBackingInfo{DeviceName: name}}
+	}
+	return backing, onSwitch, err
 }

@@ -6,8 +6,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/vmware/govmomi/fault"
 	"github.com/vmware/govmomi/find"
+	"github.com/vmware/govmomi/object"
+	"github.com/vmware/govmomi/vim25/methods"
 	"github.com/vmware/govmomi/vim25/mo"
 	"github.com/vmware/govmomi/vim25/types"
 
@@ -33,7 +34,7 @@ func valueOf[T any](p *T) (value T) {
 	return value
 }
 
-// describe leaves the names of the pool and of distributed port groups empty if the user may not read
+// describe leaves the names of the pool and of the networks empty if vCenter does not reveal
 // them, because only the creation of a VM needs them.
 func (s *session) describe(ctx context.Context, ref vcenter.Ref) (vcenter.Description, error) {
 	m, err := s.locate(ctx, ref)
@@ -46,7 +47,7 @@ func (s *session) describe(ctx context.Context, ref vcenter.Ref) (vcenter.Descri
 		CPUs: c.Hardware.NumCPU, CoresPerSocket: valueOf(c.Hardware.NumCoresPerSocket), MemoryMiB: int64(c.Hardware.MemoryMB),
 		Firmware: c.Firmware, SecureBoot: valueOf(valueOf(c.BootOptions).EfiSecureBootEnabled),
 		DiskUUIDs: slices.Contains([]string{"true", "1"}, strings.ToLower(m.option(diskUUIDsOption))),
-		Datastore: datastoreName(c.Files.VmPathName),
+		Datastore: datastoreName(c.Files.VmPathName), Extras: &vcenter.Extras{Encrypted: c.KeyId != nil},
 	}
 	if h.Folder, h.ResourcePool, err = s.placeOf(ctx, m); err != nil {
 		return vcenter.Description{}, err
@@ -55,8 +56,13 @@ func (s *session) describe(ctx context.Context, ref vcenter.Ref) (vcenter.Descri
 		switch d := device.(type) {
 		case *types.VirtualDisk:
 			h.Disks = append(h.Disks, diskOf(d))
+			if _, raw := d.Backing.(*types.VirtualDiskRawDiskMappingVer1BackingInfo); raw {
+				h.Extras.RawDisks++
+			}
+		case *types.VirtualTPM:
+			h.Extras.TPM = true
 		case types.BaseVirtualEthernetCard:
-			card, err := s.cardOf(ctx, d)
+			card, err := s.cardOf(ctx, m, d)
 			if err != nil {
 				return vcenter.Description{}, err
 			}
@@ -103,8 +109,15 @@ func diskOf(d *types.VirtualDisk) vcenter.Disk {
 	if file, ok := d.Backing.(types.BaseVirtualDeviceFileBackingInfo); ok {
 		disk.Datastore = datastoreName(file.GetVirtualDeviceFileBackingInfo().FileName)
 	}
-	if flat, ok := d.Backing.(*types.VirtualDiskFlatVer2BackingInfo); ok {
-		disk.Thin, disk.UUID = valueOf(flat.ThinProvisioned), flat.Uuid
+	switch b := d.Backing.(type) {
+	case *types.VirtualDiskFlatVer2BackingInfo:
+		disk.UUID = b.Uuid
+		for b.Parent != nil { // While the VM has a snapshot, the backing is a delta file.
+			b = b.Parent
+		}
+		disk.Thin = valueOf(b.ThinProvisioned)
+	case *types.VirtualDiskSeSparseBackingInfo:
+		disk.Thin, disk.UUID = true, b.Uuid
 	}
 	return disk
 }
@@ -116,22 +129,54 @@ func slotOf(d *types.VirtualDevice) int32 {
 	return 0
 }
 
-func (s *session) cardOf(ctx context.Context, device types.BaseVirtualEthernetCard) (vcenter.Card, error) {
+func (s *session) cardOf(ctx context.Context, m machine, device types.BaseVirtualEthernetCard) (vcenter.Card, error) {
 	d := device.GetVirtualEthernetCard()
 	card := vcenter.Card{
 		Type: typeName(cardTypes(), device.(types.BaseVirtualDevice)), MAC: strings.ToLower(d.MacAddress),
 		Slot: slotOf(&d.VirtualDevice), Disconnected: d.Connectable != nil && !d.Connectable.StartConnected,
 	}
+	var err error
 	switch b := d.Backing.(type) {
 	case *types.VirtualEthernetCardNetworkBackingInfo:
 		card.Network = b.DeviceName
 	case *types.VirtualEthernetCardDistributedVirtualPortBackingInfo:
-		var group mo.DistributedVirtualPortgroup
-		err := s.get(ctx, reference{Type: "DistributedVirtualPortgroup", Value: b.Port.PortgroupKey}, &group, "name")
-		if err != nil && !denied(err) && !fault.Is(err, &types.ManagedObjectNotFound{}) {
-			return card, err
-		}
-		card.Network, card.Switch = displayName(group.Name), b.Port.SwitchUuid
+		card.Switch = b.Port.SwitchUuid
+		card.Network, err = s.portGroupName(ctx, b.Port)
+	case *types.VirtualEthernetCardOpaqueNetworkBackingInfo:
+		card.Switch = b.OpaqueNetworkId
+		card.Network, err = s.opaqueNetworkName(ctx, m, b.OpaqueNetworkId)
+	}
+	if err != nil && s.passing(err) {
+		return card, err
 	}
 	return card, nil
+}
+
+// portGroupName asks vCenter for the port group, because its key is not its object ID after a switch has
+// been imported.
+func (s *session) portGroupName(ctx context.Context, port types.DistributedVirtualSwitchPortConnection) (string, error) {
+	res, err := methods.DVSManagerLookupDvPortGroup(ctx, s.client, &types.DVSManagerLookupDvPortGroup{
+		This: valueOf(s.client.ServiceContent.DvSwitchManager), SwitchUuid: port.SwitchUuid, PortgroupKey: port.PortgroupKey,
+	})
+	if err != nil || res.Returnval == nil {
+		return "", err
+	}
+	var group mo.DistributedVirtualPortgroup
+	err = s.get(ctx, *res.Returnval, &group, "name")
+	return displayName(group.Name), err
+}
+
+func (s *session) opaqueNetworkName(ctx context.Context, m machine, id string) (string, error) {
+	for _, ref := range m.Network {
+		if ref.Type != "OpaqueNetwork" {
+			continue
+		}
+		summary, err := object.NewOpaqueNetwork(s.client, ref).Summary(ctx)
+		if err != nil {
+			return "", err
+		} else if summary.OpaqueNetworkId == id {
+			return displayName(summary.Name), nil
+		}
+	}
+	return "", nil
 }

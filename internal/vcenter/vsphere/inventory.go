@@ -86,7 +86,7 @@ func (s *session) inventory(ctx context.Context) (inventory vcenter.Inventory, e
 	var refs []mo.Reference
 	spec := types.PropertySpec{Type: "VirtualMachine", PathSet: []string{
 		"name", "parent", "parentVApp", "runtime.powerState", "config.instanceUuid", "config.uuid", "config.guestId", "config.template",
-		"config.hardware.device", "guest.guestFamily", "guest.hostName", "guest.ipAddress", "guest.net",
+		"config.hardware.device", "guest.guestFamily", "guest.guestId", "guest.hostName", "guest.ipAddress", "guest.net",
 	}}
 	err = s.pages(ctx, []types.PropertySpec{spec}, func(page []types.ObjectContent) error {
 		var vms []mo.VirtualMachine
@@ -132,7 +132,7 @@ func entryOf(vm mo.VirtualMachine) vcenter.VM {
 	entry := vcenter.VM{
 		Ref: refOf(config), Name: displayName(vm.Name), Template: config.Template,
 		Power: vcenter.Power(vm.Runtime.PowerState), HostName: guest.HostName,
-		Windows: strings.HasPrefix(config.GuestId, "win"),
+		Windows: strings.HasPrefix(config.GuestId, "win"), GuestID: cmp.Or(guest.GuestId, config.GuestId),
 	}
 	if guest.GuestFamily != "" { // VMware Tools knows better than the configuration.
 		entry.Windows = guest.GuestFamily == string(types.VirtualMachineGuestOsFamilyWindowsGuest)

@@ -59,6 +59,8 @@ func (s *session) perform(ctx context.Context, request vcenter.Request) (reply v
 		err = s.restoreBoot(ctx, request.VM, request.Boot)
 	case vcenter.OpCreate:
 		reply.VM, err = s.create(ctx, request.Hardware, request.Key)
+	case vcenter.OpCheckCreate:
+		_, err = s.prepareCreation(ctx, request.Hardware, "")
 	default:
 		err = fail(vcenter.ErrInvalid, hintVersions, "unknown operation %q", request.Operation)
 	}

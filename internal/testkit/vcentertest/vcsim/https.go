@@ -93,7 +93,7 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case strings.HasPrefix(r.URL.Path, "/rest/") && faults.NoTags:
 		w.WriteHeader(http.StatusServiceUnavailable)
-	case upload && !loggedIn:
+	case upload && (!loggedIn || faults.DenyUpload):
 		w.WriteHeader(http.StatusUnauthorized)
 	case upload && s.denies("Datastore.FileManagement"):
 		w.WriteHeader(http.StatusForbidden)

@@ -39,6 +39,8 @@ type server struct {
 	expired  map[string]bool // by cookie
 	powerOns map[types.ManagedObjectReference]int
 	blocked  map[types.ManagedObjectReference]func(*simulator.Context) // changes that wait for an answer
+	hosts    []*simulator.HostSystem
+	slow     *slowCreation
 }
 
 func main() {
@@ -51,7 +53,7 @@ func main() {
 
 func run(ctx context.Context) error {
 	model := simulator.VPX()
-	model.Host, model.ClusterHost, model.Machine = 0, 1, 0
+	model.Host, model.ClusterHost, model.Machine, model.OpaqueNetwork = 0, 2, 0, 1
 	if err := model.Create(); err != nil {
 		return err
 	}
@@ -59,6 +61,7 @@ func run(ctx context.Context) error {
 		service: model.Service, registry: model.Map(), tagIDs: map[vcenter.Tag]string{}, stats: vcentertest.Stats{Methods: map[string]int{}},
 		expired: map[string]bool{}, powerOns: map[types.ManagedObjectReference]int{}, blocked: map[types.ManagedObjectReference]func(*simulator.Context){},
 	}
+	s.arrange()
 	admin := url.UserPassword("simulator", "simulator")
 	s.service.Listen, s.service.RegisterEndpoints = &url.URL{Host: "127.0.0.1:0", User: admin}, true
 	s.registry.SessionManager().ValidLogin = func(l *types.Login) bool {
@@ -145,5 +148,6 @@ func (s *server) setFaults(faults vcentertest.Faults) {
 			}
 		})
 	}
+	s.registry.WithLock(&simulator.Context{Map: s.registry}, s.hosts[1], func() { s.hosts[1].Runtime.InMaintenanceMode = faults.NoHost })
 	s.update(func() { s.faults, s.stats = faults, vcentertest.Stats{Methods: map[string]int{}} })
 }

@@ -55,6 +55,18 @@ func (s *server) intercept(ctx *simulator.Context, m *simulator.Method) (mo.Refe
 	case *types.CreateVM_Task:
 		if s.current().DatastoreFull {
 			refusal = &types.NoDiskSpace{Datastore: vcentertest.Datastore}
+		} else if body.Host == nil || *body.Host == s.hosts[0].Self {
+			refusal = &types.InvalidArgument{InvalidProperty: "host"}
+		} else if s.current().SlowCreate {
+			h := &handler{s, m.This}
+			m.This = types.ManagedObjectReference{}
+			return h, nil
+		}
+	case *types.RetrievePropertiesEx:
+		s.continueCreation(body)
+	case *types.DVSManagerLookupDvPortGroup:
+		if s.current().HiddenNetworks {
+			refusal = &types.NoPermission{PrivilegeId: "System.View"}
 		}
 	case *types.DeleteDatastoreFile_Task:
 		s.eachVM(func(vm *simulator.VirtualMachine) {

@@ -120,7 +120,7 @@ func (s *server) add(ctx context.Context, spec vcentertest.Spec) (ref vcenter.Re
 		return ref, err
 	}
 	pool := s.registry.Any("ClusterComputeResource").(*simulator.ClusterComputeResource).ResourcePool
-	result, err := s.finish(folder.CreateVM(ctx, config, object.NewResourcePool(s.client, *pool), nil))
+	result, err := s.finish(folder.CreateVM(ctx, config, object.NewResourcePool(s.client, *pool), object.NewHostSystem(s.client, s.hosts[1].Self)))
 	if err != nil {
 		return ref, err
 	}
@@ -132,6 +132,7 @@ func (s *server) add(ctx context.Context, spec vcentertest.Spec) (ref vcenter.Re
 		vm.Config.BootOptions = &types.VirtualMachineBootOptions{
 			EfiSecureBootEnabled: &spec.SecureBoot, BootOrder: object.VirtualDeviceList(vm.Config.Hardware.Device).BootOrder(spec.BootOrder),
 		}
+		s.addExtras(vm, spec)
 		if len(spec.Addresses) > 0 {
 			vm.Guest.IpAddress, vm.Guest.Net = spec.Addresses[0], []types.GuestNicInfo{{IpAddress: spec.Addresses}}
 		}
