@@ -41,7 +41,8 @@ ssh must log in without a prompt, as root or as a user with passwordless sudo. I
 fails, the others continue. Run the command again to complete the remaining steps.
 
 Instead of naming hosts, you can select VMs of vCenter with --vcenter-folder or --vcenter-tag, which imply
---protect-server. VMs that run Windows, are off, report no address or are already protected are skipped.`,
+--protect-server. VMs that run an unsupported system, are off, report no address or are already protected
+are skipped. Use --dry-run to see what would happen, and --exclude or --exclude-tag to leave VMs out.`,
 		Args: h.check,
 		RunE: a.runE(func(c *cobra.Command, hosts []string) error {
 			if err := h.prepare(c.Context(), a); err != nil {
@@ -64,6 +65,7 @@ Instead of naming hosts, you can select VMs of vCenter with --vcenter-folder or 
 	f.StringToStringVar(&h.labels, "label", nil, "give the hosts the label `KEY=VALUE`; repeatable")
 	f.BoolVar(&h.AllowRemoteProtect, "allow-remote-protect", false, "let the secondary site protect the hosts' VMs (configuration key libvirt.allow_remote_protect)")
 	f.BoolVar(&h.Upgrade, "upgrade", false, "replace an older installed version")
+	f.BoolVar(&h.DryRun, "dry-run", false, "log in to each host and show what would be done, without changing anything")
 	f.IntVar(&h.parallel, "parallel", 10, "number of hosts to install at once")
 	f.StringVar(&h.SSHConfig, "ssh-config", "", "ssh configuration `FILE` (default: your own)")
 	h.vcenter.flags(c)
@@ -78,6 +80,8 @@ func (h *hostInstall) check(c *cobra.Command, hosts []string) error {
 		return usage(c, "each VM is protected as a whole server, in a group that is named after its host", "--role, --protect and --group cannot be used with the VMs of vCenter")
 	case !h.vcenter.given() && (h.vcenter.user != "" || h.vcenter.useNames):
 		return usage(c, "write the host as USER@HOST", "--ssh-user and --ssh-by-name require --vcenter-folder or --vcenter-tag")
+	case !h.vcenter.given() && len(h.vcenter.exclude)+len(h.vcenter.excludeTags) > 0:
+		return usage(c, "name only the hosts that you want", "--exclude and --exclude-tag require --vcenter-folder or --vcenter-tag")
 	case !h.vcenter.given() && len(hosts) == 0:
 		return usage(c, "usage: "+c.UseLine(), "HOST is missing")
 	case !pki.Role(h.role).RunsDaemon():
@@ -123,7 +127,9 @@ func (h *hostInstall) prepare(ctx context.Context, a *app) (err error) {
 	if err := h.CheckSSH(); err != nil {
 		return err
 	}
-	h.Timeout = a.timeout
+	if h.Timeout = a.timeout; h.DryRun {
+		return nil
+	}
 	h.WithToken = func(ctx context.Context, join func(string) error) error { return h.withToken(ctx, *a, join) }
 	return h.WithToken(ctx, func(string) error { return nil })
 }
@@ -161,17 +167,22 @@ func (h *hostInstall) runOnGuests(c *cobra.Command, a *app) error {
 	if err != nil {
 		return err
 	}
-	g := h.vcenter.choose(r.Machines)
+	excluded, err := h.vcenter.excluded(c, r.Machines)
+	if err != nil {
+		return err
+	}
+	g := h.vcenter.choose(r.Machines, excluded)
 	if !a.json {
 		g.printLeftOut(a)
 	}
-	h.ProtectServer, h.Identify = true, g.identify
+	h.ProtectServer, h.SkipUnsupported, h.Identify, h.Doubtful = true, true, g.identify, g.doubtful
 	progress := newInstallProgress(a, g.hosts, true)
+	progress.vmOf = func(host string) string { return g.vms[host].Folder + "/" + g.vms[host].Name }
 	results, failed := h.RunAll(c.Context(), g.hosts, h.parallel, progress.begin, progress.end)
 	if a.json {
 		if err := a.printJSON(map[string]any{"hosts": results, "left_out": g.leftOut}); err != nil {
 			return err
 		}
 	}
-	return cmp.Or(failed, g.failure())
+	return cmp.Or(failed, g.failure(results))
 }

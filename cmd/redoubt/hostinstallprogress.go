@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 	"sync"
 
 	"golang.org/x/sys/unix"
@@ -18,7 +19,8 @@ type installProgress struct {
 	hosts    []string
 	width    int // of the longest host
 	protects bool
-	screen   unix.Winsize // zero: no terminal
+	vmOf     func(host string) string // nil unless the hosts come from vCenter
+	screen   unix.Winsize             // zero: no terminal
 
 	mu    sync.Mutex
 	steps map[string]push.Step // of the hosts under way
@@ -56,11 +58,19 @@ func (p *installProgress) end(r push.Result) {
 	p.redraw(func() {
 		delete(p.steps, r.Host)
 		switch {
+		case r.Skipped:
+			say("skipped%s: %s", p.vm(r.Host), r.Failure.Message)
 		case r.Failure != nil:
 			say("FAILED at step %s: %s", r.Step, r.Failure.Message)
 			if r.Failure.Hint != "" {
 				say("hint: %s", r.Failure.Hint)
 			}
+		case r.Planned != nil:
+			var steps []string
+			for _, s := range r.Planned {
+				steps = append(steps, string(s))
+			}
+			say("would %s%s: %s, %s", strings.Join(steps, ", "), p.vm(r.Host), r.System, r.Arch)
 		case p.protects:
 			say("protected: version %s on %s, %s", r.Version, r.System, r.Arch)
 		default:
@@ -70,6 +80,14 @@ func (p *installProgress) end(r push.Result) {
 			say("warning: %s", w)
 		}
 	})
+}
+
+// vm names the VM of a host, if it has one, because an address alone is hard to recognise.
+func (p *installProgress) vm(host string) string {
+	if p.vmOf == nil {
+		return ""
+	}
+	return " (VM " + p.vmOf(host) + ")"
 }
 
 // redraw takes the lines of the hosts under way off the terminal while change runs.

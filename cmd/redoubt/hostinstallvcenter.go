@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"path"
 	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -19,18 +21,59 @@ import (
 
 // guestSelection has the flags with which "host install" takes its hosts from vCenter.
 type guestSelection struct {
-	request  adminv1.ListVCenterMachinesRequest
-	user     string
-	useNames bool
+	request              adminv1.ListVCenterMachinesRequest
+	user                 string
+	useNames             bool
+	exclude, excludeTags []string
 }
 
 func (s *guestSelection) flags(c *cobra.Command) {
 	vcenterSelectionFlags(c, "vcenter-", &s.request)
 	c.Flags().StringVar(&s.user, "ssh-user", "", "log in to vCenter's VMs as this `USER` (default: as your ssh configuration says)")
 	c.Flags().BoolVar(&s.useNames, "ssh-by-name", false, "connect to the host names that vCenter's VMs report, instead of their addresses")
+	c.Flags().StringArrayVar(&s.exclude, "exclude", nil, "leave out the VMs of vCenter whose name or path matches `PATTERN`, such as 'db*'; repeatable")
+	c.Flags().StringArrayVar(&s.excludeTags, "exclude-tag", nil, "leave out the VMs with the vSphere tag `[CATEGORY/]NAME`; repeatable")
 }
 
 func (s *guestSelection) given() bool { return s.request.Folder+s.request.Tag != "" }
+
+// excluded returns the reason for each VM that the flags leave out. An exclusion that matches no VM is an
+// error, because a mistyped one would let the installation change the VM that it was meant to spare.
+func (s *guestSelection) excluded(c *cobra.Command, machines []*adminv1.VCenterMachine) (map[*adminv1.VCenterMachine]string, error) {
+	reasons := map[*adminv1.VCenterMachine]string{}
+	for _, kind := range []struct {
+		flag     string
+		patterns []string
+		pathsOf  func(*adminv1.VCenterMachine) []string
+	}{
+		{"--exclude", s.exclude, func(m *adminv1.VCenterMachine) []string { return []string{m.Folder + "/" + m.Name} }},
+		{"--exclude-tag", s.excludeTags, (*adminv1.VCenterMachine).GetTags},
+	} {
+		for _, pattern := range kind.patterns {
+			found := false
+			for _, m := range machines {
+				if slices.ContainsFunc(kind.pathsOf(m), func(p string) bool { return matchesEnd(pattern, p) }) {
+					reasons[m], found = "it is left out by "+kind.flag+" "+pattern, true
+				}
+			}
+			if !found {
+				return nil, usage(c, "run redoubt vcenter list to see the names and tags", "%s %q matches none of the selected VMs", kind.flag, pattern)
+			}
+		}
+	}
+	return reasons, nil
+}
+
+// matchesEnd reports whether a shell pattern matches a path or its last elements, in any case.
+func matchesEnd(pattern, name string) bool {
+	pattern, name = strings.ToLower(pattern), strings.ToLower(name)
+	for more := true; more; _, name, more = strings.Cut(name, "/") {
+		if ok, _ := path.Match(pattern, name); ok || pattern == name { // A name may contain brackets.
+			return true
+		}
+	}
+	return false
+}
 
 // A leftOutVM is a selected VM to which the installation does not connect.
 type leftOutVM struct {
@@ -44,29 +87,33 @@ type leftOutVM struct {
 type guestHosts struct {
 	hosts     []string
 	vms       map[string]*adminv1.VCenterMachine // by host
+	doubtful  map[string]string                  // by host: why vCenter calls it unsupported
 	leftOut   []leftOutVM
 	protected int
 }
 
-func (s *guestSelection) choose(machines []*adminv1.VCenterMachine) *guestHosts {
-	g := &guestHosts{vms: map[string]*adminv1.VCenterMachine{}, leftOut: []leftOutVM{}}
+func (s *guestSelection) choose(machines []*adminv1.VCenterMachine, excluded map[*adminv1.VCenterMachine]string) *guestHosts {
+	g := &guestHosts{vms: map[string]*adminv1.VCenterMachine{}, doubtful: map[string]string{}, leftOut: []leftOutVM{}}
 	reporters := map[string]int{}
 	for _, m := range machines {
-		if m.Running && m.Protection == states.MachineUnprotected {
+		if m.Running && (m.Protection == states.MachineUnprotected || m.MaybeSupported) {
 			reporters[s.host(m)]++
 		}
 	}
 	for _, m := range machines {
 		host, left := s.host(m), leftOutVM{VM: m.Folder + "/" + m.Name}
+		askGuest := m.MaybeSupported && m.Running && host != "" && reporters[host] == 1
 		switch {
+		case excluded[m] != "":
+			left.Reason = excluded[m]
 		case m.Protection == states.MachineProtected:
 			left.Reason = "it is already protected, as group " + m.Group
 			g.protected++
-		case m.Protection == states.MachineUnsupported:
+		case m.Protection == states.MachineUnsupported && !askGuest:
 			left.Reason = m.Problem
 		case !m.Running:
 			left.Reason = "it is powered off"
-		case m.Protection != states.MachineUnprotected:
+		case m.Protection != states.MachineUnprotected && !askGuest:
 			left.Reason, left.Hint, left.Refused = m.Problem, m.Hint, true
 		case host == "":
 			left.Reason, left.Hint = "it reports no usable address or host name", "start open-vm-tools in the guest, or name it as HOST with --protect-server"
@@ -77,6 +124,9 @@ func (s *guestSelection) choose(machines []*adminv1.VCenterMachine) *guestHosts 
 				host = s.user + "@" + host
 			}
 			g.hosts, g.vms[host] = append(g.hosts, host), m
+			if askGuest {
+				g.doubtful[host] = m.Problem
+			}
 			continue
 		}
 		g.leftOut = append(g.leftOut, left)
@@ -130,13 +180,13 @@ func (g *guestHosts) printLeftOut(a *app) {
 }
 
 // failure returns an error if a VM was refused, or if the selection has nothing that can be protected.
-func (g *guestHosts) failure() error {
+func (g *guestHosts) failure(results []push.Result) error {
 	const op = "install Redoubt"
 	refused := slices.DeleteFunc(slices.Clone(g.leftOut), func(left leftOutVM) bool { return !left.Refused })
 	switch {
 	case len(refused) > 0:
 		return &redoubt.Error{Op: op, Err: fmt.Errorf("refused %d of the selected VMs as ambiguous, first %s: %s", len(refused), refused[0].VM, refused[0].Reason), Hint: refused[0].Hint}
-	case len(g.hosts)+g.protected == 0:
+	case g.protected == 0 && !slices.ContainsFunc(results, func(r push.Result) bool { return !r.Skipped }):
 		return &redoubt.Error{Op: op, Err: errors.New("none of the selected VMs can be protected"), Hint: "run redoubt vcenter list to see the VMs"}
 	}
 	return nil

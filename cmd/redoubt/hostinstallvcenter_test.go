@@ -41,6 +41,7 @@ host=$(dirname "$0")/$2
 read -r line
 script=$(echo "$line" | base64 -d)
 echo redoubt-script-begins
+[ ! -e "$host.down" ] || exit 255
 case $script in
 *os-release*) printf 'format=deb\narch=amd64\nsystemd=yes\n'; cat "$host" ;;
 *) echo "$script" | grep '^set --' >>"$host.log"; cat >/dev/null ;;
@@ -78,6 +79,20 @@ func TestHostInstallFromVCenter(t *testing.T) {
 		add("moved", "192.0.2.7", risky)
 		add("neighbour", "192.0.2.7", func(s *vcentertest.Spec) { s.Folder = "Lab" })
 		add("idle", "", func(s *vcentertest.Spec) { s.Folder = "Idle" })
+		system := func(name, address, guestID, survey string) {
+			add(name, address, func(s *vcentertest.Spec) { s.Folder, s.GuestID = "Mixed", guestID })
+			identity, err := os.ReadFile(b.path("ssh/admin@" + address))
+			b.must(err)
+			b.file("ssh/admin@"+address, string(identity)+strings.ReplaceAll(survey, " ", "\n"))
+		}
+		system("upgraded", "192.0.2.11", "rhel7_64Guest", "kernel=5.14.0-503.el9")
+		system("rhel8", "192.0.2.12", "rhel8_64Guest", "kernel=4.18.0-553.el8")
+		system("mislabelled", "192.0.2.13", "otherLinux64Guest", "kernel=6.1.0 btf=no")
+		system("bsd", "192.0.2.14", "freebsd14_64Guest", "system=FreeBSD format= uuid= macs=")
+		system("appliance", "192.0.2.15", "vmwarePhoton64Guest", "")
+		b.file("ssh/admin@192.0.2.15.down", "")
+		add("db1", "192.0.2.16", func(s *vcentertest.Spec) { s.Folder = "Mixed" })
+		add("manual", "192.0.2.17", func(s *vcentertest.Spec) { s.Folder, s.Tags = "Mixed", []vcenter.Tag{{Category: "dr", Name: "never"}} })
 
 		b.must(pki.Delegate(b.path("ca"), b.path("site.key"), time.Now())) // Only a site with a CA creates tokens.
 		b.succeeds("site rotate --authority " + b.path("site.key"))
@@ -86,6 +101,19 @@ func TestHostInstallFromVCenter(t *testing.T) {
 		install := "host install --ssh-user admin --packages " + b.dir
 		b.fails(install+" --vcenter-folder Prod", "not connected")
 		b.connect()
+		b.succeeds("vcenter list --folder Mixed", "rhel8 running unsupported", "bsd running unsupported", "appliance running unsupported", "kernel is too old")
+		mixed := install + " --vcenter-folder Mixed"
+		b.succeeds(mixed+" --dry-run", "192.0.2.16 would install, join, protect (VM /DC0/vm/Mixed/db1)")
+		named := "host install admin@192.0.2.12 --packages " + b.dir
+		b.succeeds(named+" --dry-run --json", `"planned": [ "install", "join" ]`)
+		b.fails(named+" --protect-server", "too old")
+		b.fails(mixed+" --exclude dv*", "matches none")
+		b.fails(mixed+" --exclude db1 --exclude manual --exclude Mixed/upgraded", "none of the selected VMs can")
+		if logs, _ := filepath.Glob(b.path("ssh/*.log")); len(logs) > 0 {
+			b.Fatalf("these hosts were changed: %v", logs)
+		}
+		b.succeeds(mixed+" --exclude DB* --exclude-tag never", "192.0.2.11 protected", "rhel8): the kernel 4.18.0-553.el8 is too old", "mislabelled): the kernel 6.1.0 has no BTF",
+			"bsd): FreeBSD is not", "appliance): vCenter gives its system as", "db1: skipped: it is left out", "manual: skipped: it is left out")
 		b.succeeds(install+" --vcenter-folder Prod", "admin@192.0.2.1 protected", "old: skipped: it is already protected", "ad: skipped: Redoubt does not protect Windows",
 			"off: skipped: it is powered off", "silent: skipped: it reports no usable address")
 		b.fails(install+" --vcenter-tag dr/risky --json", `"reason": "identity"`, "2 VMs have the same BIOS UUID", `"refused": true`)
@@ -94,7 +122,7 @@ func TestHostInstallFromVCenter(t *testing.T) {
 		b.fails(install+" --vcenter-folder Prod --vcenter-folder Lab", "only once")
 		b.fails(install+" --vcenter-folder Prod host1", "cannot be combined")
 
-		if logs, _ := filepath.Glob(b.path("ssh/*.log")); len(logs) != 1 {
+		if logs, _ := filepath.Glob(b.path("ssh/*.log")); len(logs) != 2 {
 			b.Errorf("the changed hosts are %v", logs)
 		}
 		if log, err := os.ReadFile(b.path("ssh/admin@192.0.2.1.log")); !strings.Contains(strings.ReplaceAll(string(log), "'", ""), "server protect --yes") {

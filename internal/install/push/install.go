@@ -34,7 +34,12 @@ type Installation struct {
 
 	AllowRemoteProtect bool // passed on to "redoubt join"
 	ProtectServer      bool // protect each whole host, and fix its boot configuration
+	DryRun             bool // end after the survey, which changes nothing
+	SkipUnsupported    bool // a host whose system is not supported is skipped, and does not fail
 
+	// Doubtful has the hosts that are probably not supported, each with the reason. They are skipped if
+	// the survey cannot run.
+	Doubtful map[string]string
 	// Identify may refuse a host before anything is changed there. It may be nil.
 	Identify func(host string, id Identity) error
 	// WithToken calls join with a token for one host, which is void afterwards.
@@ -59,13 +64,15 @@ const (
 // Result is how far a host has come.
 type Result struct {
 	Host      string   `json:"host"`
-	Step      Step     `json:"step"` // Done, or the one that failed
+	Step      Step     `json:"step"` // Done, or the one that failed; Survey in a dry run
 	System    string   `json:"system"`
 	Arch      string   `json:"arch"`
 	Version   string   `json:"version"`   // of the package that it has now
 	Installed bool     `json:"installed"` // by this run
 	Warnings  []string `json:"warnings"`
 	Failure   *Failure `json:"error"`
+	Skipped   bool     `json:"skipped,omitempty"` // Failure says why, and is not counted
+	Planned   []Step   `json:"planned,omitempty"` // the steps that a dry run has left out
 }
 
 // Run takes [USER@]HOST as far as it can, and tells progress of each step that it
@@ -77,6 +84,10 @@ func (in *Installation) Run(ctx context.Context, host string, progress func(Step
 			if !errors.As(err, &v.result.Failure) {
 				v.result.Failure = &Failure{Failed, err.Error(), redoubt.Hint(err)}
 			}
+			return v.result
+		}
+		if in.DryRun {
+			v.plan()
 			return v.result
 		}
 	}
@@ -111,12 +122,18 @@ func (in *Installation) RunAll(ctx context.Context, hosts []string, parallel int
 	_ = g.Wait() // failures are in the results
 	var failed []string
 	for _, r := range results {
-		if r.Failure != nil {
+		if r.Failure != nil && !r.Skipped {
 			failed = append(failed, fmt.Sprintf("%s (%s)", r.Host, r.Failure.Reason))
 		}
 	}
 	if len(failed) == 0 {
 		return results, nil
+	}
+	if in.DryRun {
+		return results, &redoubt.Error{
+			Op: "install Redoubt", Err: fmt.Errorf("the installation would fail on %d of %d hosts: %s", len(failed), len(hosts), strings.Join(failed, ", ")),
+			Hint: "fix the problems, or leave those hosts out",
+		}
 	}
 	return results, &redoubt.Error{
 		Op: "install Redoubt", Err: fmt.Errorf("the installation did not finish on %d of %d hosts: %s", len(failed), len(hosts), strings.Join(failed, ", ")),
@@ -147,18 +164,36 @@ func (v *visit) survey(ctx context.Context) error {
 		defer cancel()
 	}
 	out, err := v.shell.run(ctx, nil, surveyScript, folders()...)
-	if err != nil {
+	if reason := v.Doubtful[v.result.Host]; err != nil && reason != "" && !errors.Is(ctx.Err(), context.Canceled) {
+		v.result.Skipped = true
+		return &Failure{Unsupported, reason + ", and the host could not be asked: " + err.Error(), "if that is outdated, correct the VM's guest OS in vCenter, or let ssh log in"}
+	} else if err != nil {
 		return err
 	}
 	v.found = parseSurvey(out.stdout)
 	v.result.System, v.result.Arch, v.result.Version = v.found.system, v.found.arch, v.found.version
-	if v.Identify != nil {
+	unfit := v.found.unsupported(v.ProtectServer)
+	if foreign := unfit != nil && v.found.identity.UUID == ""; v.Identify != nil && !foreign { // Only Linux reveals its UUID to the survey.
 		if err := v.Identify(v.result.Host, v.found.identity); err != nil {
 			return err
 		}
 	}
+	if unfit != nil {
+		v.result.Skipped = v.SkipUnsupported
+		return unfit
+	}
 	v.missing, err = v.found.needs(v.Packages, v.Upgrade)
 	return err
+}
+
+// plan lists the steps that would follow the survey.
+func (v *visit) plan() {
+	if v.missing != nil {
+		v.result.Planned = append(v.result.Planned, Install)
+	}
+	if v.result.Planned = append(v.result.Planned, Join); v.Protects() {
+		v.result.Planned = append(v.result.Planned, Protect)
+	}
 }
 
 func (v *visit) install(ctx context.Context) error {

@@ -119,6 +119,18 @@ func TestWhatAHostNeeds(t *testing.T) {
 	}
 }
 
+func TestWhichKernelsCanProtectAServer(t *testing.T) {
+	for host, want := range map[string]bool{
+		"kernel=5.14.0-503.el9": true, "kernel=6.1.0": true, "kernel=10.0": true, "kernel=": true,
+		"kernel=5.4.0": false, "kernel=4.18.0-553.el8": false, "kernel=6.1.0\nbtf=no": false,
+	} {
+		s := parseSurvey("systemd=yes\nformat=deb\n" + host)
+		if (s.unsupported(true) == nil) != want || s.unsupported(false) != nil {
+			t.Errorf("%q: %v, and without the whole server: %v", host, s.unsupported(true), s.unsupported(false))
+		}
+	}
+}
+
 func TestProtectServerRunsWithoutQuestions(t *testing.T) {
 	dir := t.TempDir() // its ssh keeps what it is sent, and connects nowhere
 	if err := os.WriteFile(filepath.Join(dir, "ssh"), []byte("#!/bin/sh\nbase64 -d >\"$0.input\"; echo '"+begun+"'"), 0o700); err != nil {

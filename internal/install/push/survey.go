@@ -3,6 +3,7 @@ package push
 import (
 	_ "embed"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -28,6 +29,8 @@ type survey struct {
 	identity   Identity
 	system     string
 	systemd    bool
+	kernel     string // its release
+	lacksBTF   bool
 	unpackaged bool             // "make install" was here
 	version    string           // of its package; empty: none
 	intact     bool             // that is configured, and has all its programs and units
@@ -42,6 +45,7 @@ func parseSurvey(text string) survey {
 	}
 	s := survey{
 		platform: platform{said["format"], said["arch"]}, system: said["system"], systemd: said["systemd"] != "",
+		kernel: said["kernel"], lacksBTF: said["btf"] == "no",
 		unpackaged: said["unpackaged"] != "", intact: said["intact"] != "", free: map[string]int64{},
 	}
 	s.identity = Identity{strings.ToLower(said["uuid"]), strings.Fields(strings.ToLower(said["macs"]))}
@@ -54,15 +58,32 @@ func parseSurvey(text string) survey {
 	return s
 }
 
+// unsupported returns why the host's system cannot be installed, or protected as a whole server, or nil.
+// Only the daemon can try to load its eBPF programs, so this rules out just the kernels that cannot work.
+func (s survey) unsupported(wholeServer bool) *Failure {
+	const kernelHint = "boot Linux 5.15 or later with CONFIG_DEBUG_INFO_BTF, or the kernel of RHEL 9"
+	var major, minor int
+	_, unknown := fmt.Sscanf(s.kernel, "%d.%d", &major, &minor)
+	switch {
+	case s.format == "":
+		return &Failure{Unsupported, s.system + " is not of the Debian, Red Hat or SUSE family", `install Redoubt on that host with "make install", then run redoubt join`}
+	case !s.systemd:
+		return &Failure{Unsupported, "systemd is not running on the host", `install Redoubt on that host with "make install", then run redoubt join --no-start`}
+	case wholeServer && unknown == nil && slices.Compare([]int{major, minor}, []int{5, 14}) < 0:
+		return &Failure{Unsupported, "the kernel " + s.kernel + " is too old to protect a whole server", kernelHint}
+	case wholeServer && s.lacksBTF:
+		return &Failure{Unsupported, "the kernel " + s.kernel + " has no BTF, which the protection of a whole server needs", kernelHint}
+	}
+	return nil
+}
+
 // needs returns the package to install at the host, nil if it is there, or why the host
 // is left alone.
 func (s survey) needs(p *Packages, upgrade bool) (*packageFile, error) {
 	file, offered := p.files[s.platform]
-	switch {
-	case s.format == "":
-		return nil, &Failure{Unsupported, s.system + " is not of the Debian, Red Hat or SUSE family", `install Redoubt on that host with "make install", then run redoubt join`}
-	case !s.systemd:
-		return nil, &Failure{Unsupported, "systemd is not running on the host", `install Redoubt on that host with "make install", then run redoubt join --no-start`}
+	switch unfit := s.unsupported(false); {
+	case unfit != nil:
+		return nil, unfit
 	case s.unpackaged:
 		return nil, &Failure{OtherVersion, "the host has /usr/local/bin/redoubtd, which was not installed from a package", `docs/start/install.md explains how to switch from "make install" to a package`}
 	case s.version == p.Version && s.intact:

@@ -5,6 +5,8 @@ for release in /etc/os-release /usr/lib/os-release; do
 done
 echo "system=${PRETTY_NAME:-$(uname -s)}"
 [ ! -d /run/systemd/system ] || echo systemd=yes
+echo "kernel=$(uname -r)"
+[ -e /sys/kernel/btf/vmlinux ] || echo btf=no
 [ ! -e /usr/local/bin/redoubtd ] || echo unpackaged=yes
 echo "uuid=$(cat /sys/class/dmi/id/product_uuid 2>/dev/null)"
 echo "macs=$(cat /sys/class/net/*/address /sys/class/net/*/bonding_slave/perm_hwaddr 2>/dev/null | tr '\n' ' ')"
