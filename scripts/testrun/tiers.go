@@ -93,7 +93,7 @@ var tiers = []*group{
 			"internal/restore/filediff":  `TestPatchAndGNUDiffAgree`,
 			"internal/restore/imagefile": `TestImageFile`,
 			"internal/restore/filetree":  `TestNobodyGainsAccess TestRestoreInPlaceSparesMountsAndPrivilegedPrograms`,
-			"internal/server/reboot":     `TestAWritableFileSystemGivesNoEvidence TestCostOfEvidence TestEvidenceOfABusyXFS TestEvidenceOfRealFileSystems TestFileIsWrittenBeneathItsFileSystem TestMountsDoNotHideARestoredXFS TestOfflineChangesToExt4 TestOfflineChangesToXFS`,
+			"internal/server/reboot":     `TestAWritableFileSystemGivesNoEvidence TestCostOfEvidence TestEvidenceOfABusyXFS TestEvidenceOfRealFileSystems TestFileIsWrittenBeneathItsFileSystem TestMountsDoNotHideARestoredXFS TestOfflineChangesToExt4 TestOfflineChangesToXFS TestOnlyAVolumeWithManyGroupsMissesTheDeadline`,
 			"plan":                       `TestTheDNSExampleMovesRecordsAndMovesThemBack TestTheFenceExamplePowersOneServerOff`,
 			"internal/vm/readdress":      `TestCopiesCoverTheNetworkFiles`,
 			"target":                     `TestCompactionDoesNotWidenALoss TestCompactionKeepsALossALoss TestFullNodeKeepsItsReserve TestFullSiteFreesSpace TestHistory`,

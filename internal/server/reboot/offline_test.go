@@ -124,6 +124,19 @@ func TestMountsDoNotHideARestoredXFS(t *testing.T) {
 	}
 }
 
+func TestOnlyAVolumeWithManyGroupsMissesTheDeadline(t *testing.T) {
+	b := newBed(t, "mkfs.ext4 -q -b 4096")
+	s := b.storage()
+	few := s.fileSystems(b.device)[0]
+	many := few
+	many.Name, many.Evidence.Where = "many", slices.Repeat(few.Evidence.Where, parallelReads)
+	s.deadline = time.Unix(1, 0)
+	r := record{Volumes: s.takeEvidence([]volume{many, few}), State: stateOfCopy(s.disks)}
+	if changed := b.storage().checkVolumes(&r); !slices.Equal(changed, []string{"many"}) || r.Volumes[0].Name != few.Name {
+		t.Errorf("%v must be compared, and %s was read first", changed, r.Volumes[0].Name)
+	}
+}
+
 // dm-crypt changes 16 bytes of ciphertext for each field that fsck writes.
 func TestEvidenceOfAnEncryptedSuperblock(t *testing.T) {
 	s := storage{place: func(string, redoubt.Extent, func(string, redoubt.Extent) bool) bool { return false }}

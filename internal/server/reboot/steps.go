@@ -30,6 +30,9 @@ const (
 	disksTimeout = 5 * time.Second
 	// prepareTimeout keeps a disk that hangs from holding up the shutdown.
 	prepareTimeout = 30 * time.Second
+	// planReads and saveReads limit the reading of file systems with many groups. They leave time for the
+	// rest of Prepare, and of Save, which is killed after 20 seconds.
+	planReads, saveReads = 22 * time.Second, 12 * time.Second
 	// largestBoot is the size up to which a file system may be /boot.
 	largestBoot = 2 << 30
 )
@@ -72,6 +75,7 @@ func (s Steps) plan() (plan record, err error) {
 	if err != nil {
 		return plan, err
 	}
+	disks.deadline = time.Now().Add(planReads)
 	disks.flush()
 	if !s.system.IsCopy() {
 		if err := errors.Join(os.MkdirAll(LastPins, 0o700), unix.Mount(server.PinDir(s.RunDir), LastPins, "", unix.MS_BIND, "")); err != nil {
@@ -109,6 +113,7 @@ func (s Steps) Save() error {
 	if err != nil {
 		return err
 	}
+	disks.deadline = time.Now().Add(saveReads)
 	if s.system.IsCopy() {
 		r.Volumes, r.State = disks.takeEvidence(r.Volumes), stateOfCopy(disks.disks)
 		return disks.save(r, File)

@@ -69,6 +69,8 @@ type storage struct {
 	mounts []sysfs.Mount
 	// place is hardware.System.Locate, except in tests.
 	place func(device string, e redoubt.Extent, found func(disk string, e redoubt.Extent) bool) bool
+	// deadline, if set, is when readEach gives up on a volume with many groups.
+	deadline time.Time
 }
 
 // findStorage returns the protected disks that are present, and whether that is all of them.
@@ -82,7 +84,7 @@ func findStorage(s hardware.System, protected, excluded []server.Disk) (_ storag
 		return !slices.ContainsFunc(protected, func(p server.Disk) bool { return p.Name == d.Name })
 	})
 	mounts, err := sysfs.Mounts()
-	return storage{s, found, mounts, s.Locate}, len(found) == len(protected), err
+	return storage{System: s, disks: found, mounts: mounts, place: s.Locate}, len(found) == len(protected), err
 }
 
 // locate returns where the ranges of a block device are stored, or nil unless all are on protected disks.
@@ -138,8 +140,9 @@ func (s storage) deviceNamed(name string) string {
 	return ""
 }
 
-// readEach calls read for all items, several at a time. It returns nil if one cannot be read.
-func readEach[T any](items []T, read func(T) ([]byte, error)) [][]byte {
+// readEach calls read for all items, several at a time. It returns nil if one cannot be read, or the
+// deadline passes. The first batch is read even then, so an ordinary volume is not lost to a slow one.
+func readEach[T any](deadline time.Time, items []T, read func(T) ([]byte, error)) [][]byte {
 	var (
 		data    = make([][]byte, len(items))
 		failed  atomic.Bool
@@ -149,7 +152,9 @@ func readEach[T any](items []T, read func(T) ([]byte, error)) [][]byte {
 		readers.Go(func() {
 			for i := first; i < len(items) && !failed.Load(); i += parallelReads {
 				var err error
-				if data[i], err = read(items[i]); err != nil {
+				if late := !deadline.IsZero() && time.Now().After(deadline); late && i >= parallelReads {
+					failed.Store(true)
+				} else if data[i], err = read(items[i]); err != nil {
 					failed.Store(true)
 				}
 			}
@@ -163,7 +168,7 @@ func readEach[T any](items []T, read func(T) ([]byte, error)) [][]byte {
 
 // hash returns "" if there are no pieces, or one cannot be read.
 func (s storage) hash(pieces []piece) string {
-	all := readEach(pieces, func(p piece) ([]byte, error) { return read(s.deviceNamed(p.Disk), p.Extent) })
+	all := readEach(s.deadline, pieces, func(p piece) ([]byte, error) { return read(s.deviceNamed(p.Disk), p.Extent) })
 	if len(all) == 0 {
 		return ""
 	}
@@ -296,9 +301,11 @@ func (s storage) freeExtents(segments string) (volumes []volume) {
 	return volumes
 }
 
-// takeEvidence returns the volumes that nothing can write to any more, with their evidence.
+// takeEvidence returns the volumes that nothing can write to any more, with their evidence. It begins
+// with the cheapest, because a volume that misses the deadline gets none.
 func (s storage) takeEvidence(planned []volume) (volumes []volume) {
-	for _, v := range planned {
+	byCost := func(a, b volume) int { return cmp.Compare(len(a.Evidence.Where), len(b.Evidence.Where)) }
+	for _, v := range slices.SortedStableFunc(slices.Values(planned), byCost) {
 		device, readOnly := s.mounted(v)
 		if v.Sysfs != "" && s.Has(v.Sysfs) && !readOnly {
 			continue

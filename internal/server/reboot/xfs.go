@@ -86,7 +86,7 @@ func (s storage) describeXFS(device string, super []byte) ([]piece, *xfsLog) {
 	if logStart == 0 || l.Place.Empty() || s.locate(device, l.Place) == nil {
 		return nil, nil
 	}
-	headers := groupHeaders(device, word(88), groupBlocks, blockSize, sector)
+	headers := s.groupHeaders(device, word(88), groupBlocks, blockSize, sector)
 	from, err := l.findHead(device)
 	if err != nil || headers == nil {
 		return nil, nil
@@ -101,7 +101,7 @@ func (s storage) describeXFS(device string, super []byte) ([]piece, *xfsLog) {
 // groupHeaders returns what xfs_repair and xfs_admin rewrite without using the log: the four headers of each
 // allocation group, and the roots of the two trees that can change without them. The first superblock is left
 // out, because a read-only mount writes it. The result is nil if there are too many groups, or one cannot be read.
-func groupHeaders(device string, groups, groupBlocks, blockSize, sector uint64) []redoubt.Extent {
+func (s storage) groupHeaders(device string, groups, groupBlocks, blockSize, sector uint64) []redoubt.Extent {
 	const reverseMapRoot, referenceCountRoot = 24, 88 // in the second header; 0 without that feature
 	if groups == 0 || groups > maxGroups || sector < logBlock || blockSize > 64<<10 {
 		return nil
@@ -110,7 +110,7 @@ func groupHeaders(device string, groups, groupBlocks, blockSize, sector uint64) 
 	for group := range groups {
 		headers = append(headers, redoubt.Extent{Off: group * groupBlocks * blockSize, Len: 4 * sector})
 	}
-	contents := readEach(headers, func(e redoubt.Extent) ([]byte, error) {
+	contents := readEach(s.deadline, headers, func(e redoubt.Extent) ([]byte, error) {
 		return read(device, redoubt.Extent{Off: e.Off + sector, Len: logBlock})
 	})
 	if contents == nil {
