@@ -38,7 +38,7 @@ type record struct {
 	Disks    []server.Disk `json:"disks"`
 	Excluded []server.Disk `json:"excluded,omitempty"`
 	Volumes  []volume      `json:"volumes"`
-	// Volatile is as in volume, for GRUB's environment and then for File itself.
+	// Volatile is as in volume, for File itself and for GRUB's environment.
 	Volatile []piece `json:"volatile,omitempty"`
 }
 

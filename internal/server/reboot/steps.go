@@ -236,18 +236,8 @@ func (s *State) Continue(t server.Tracker, disks []server.Disk) error {
 // volumes that have changed.
 func (s storage) checkVolumes(r *record) (changed []string) {
 	unchanged := map[string][]redoubt.Extent{}
-	var file piece
-	if len(r.Volatile) > 0 {
-		file = r.Volatile[len(r.Volatile)-1]
-	}
 	for _, v := range r.Volumes {
-		var written []piece
-		var ok bool
-		if isFileSystem := v.Sysfs != ""; isFileSystem && !v.AllGroups {
-			written, ok = s.checkFirstGroup(v, file)
-		} else {
-			written, ok = s.check(v)
-		}
+		written, ok := s.check(v)
 		if !ok {
 			changed = append(changed, v.Name)
 			continue

@@ -10,7 +10,8 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/testkit/released"
 )
 
-// The released version saves the evidence of a real file system at a shutdown, and this one checks it at the boot.
+// The released version saves the evidence of a real file system at a shutdown, and this one reads it at the boot.
+// It keeps the backlog, but compares the file system, because that evidence misses a restore or a repair.
 func TestUpgradeFifthReleaseKeepsEvidence(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("needs root")
@@ -21,7 +22,7 @@ func TestUpgradeFifthReleaseKeepsEvidence(t *testing.T) {
 			b := newBed(t, mkfs)
 			b.sh("DISK=" + b.disk + " " + program + " -test.run '^TestShutDown$'")
 			before := b.contentOf(b.image + ".before")
-			boot := func(change func(*record)) (compared bool) {
+			boot := func() (compared bool) {
 				b.sh("mount -o ro $DEV $DIR")
 				r, err := readFile(filepath.Join(b.dir, File))
 				b.must(err)
@@ -31,21 +32,10 @@ func TestUpgradeFifthReleaseKeepsEvidence(t *testing.T) {
 				if d := r.State.Backlog.Disks["sda"]; !slices.Equal(d.Changed, []redoubt.Extent{{Off: 300 << 20, Len: 8192}}) {
 					t.Fatalf("the file has the backlog %+v", d)
 				}
-				change(&r)
 				return b.checkBoot(r, before, "the upgrade")
 			}
-			asRoot := func(*record) {}
-			if boot(asRoot) {
-				t.Error("the unchanged file system is compared")
-			}
-			if !boot(func(r *record) { r.Volatile = nil }) {
-				t.Error("the release's evidence is trusted for a file system that does not hold the file")
-			}
-			b.sh(map[string]string{"ext4": "tune2fs -c 30 $DEV", "XFS": "xfs_admin -L new $DEV"}[name])
-			boot(asRoot)                                                                                    // the release's evidence lacks the other superblocks
-			b.sh("sleep 1; mount $DEV $DIR; echo edited | dd of=$DIR/file conv=notrunc,fsync; umount $DIR") // ext4 counts seconds
-			if !boot(asRoot) {
-				t.Error("the edited file system is not compared")
+			if !boot() {
+				t.Error("the release's evidence is trusted")
 			}
 		})
 	}

@@ -54,7 +54,7 @@ type volume struct {
 	Log      *xfsLog `json:"log,omitempty"`
 	// Superblock is the whole superblock of ext4, if Evidence lacks the fields that fsck changes.
 	Superblock sample `json:"superblock,omitzero"`
-	// AllGroups is set for every file system, except by version 0.5.0, whose evidence covers less.
+	// AllGroups is set for every file system, except by version 0.5.0, whose evidence misses some changes.
 	AllGroups bool `json:"all_groups,omitempty"`
 	// Volatile is written while no tracker runs, without a change of the evidence.
 	Volatile []piece `json:"volatile,omitempty"`
@@ -322,7 +322,7 @@ func (s storage) takeEvidence(planned []volume) (volumes []volume) {
 // check reports whether a volume is as it was at the shutdown, apart from the pieces that it returns.
 // Only a file system that is mounted already can have been checked or mounted by the initramfs.
 func (s storage) check(v volume) (changed []piece, ok bool) {
-	if !s.unchanged(v.Evidence) {
+	if outdated := v.Sysfs != "" && !v.AllGroups; outdated || !s.unchanged(v.Evidence) {
 		return nil, false
 	}
 	switch device, readOnly := s.mounted(v); {
@@ -332,23 +332,6 @@ func (s storage) check(v volume) (changed []piece, ok bool) {
 		return nil, s.unchanged(v.Log.Window)
 	default:
 		changed = s.writtenByMounting(*v.Log, device)
-		return changed, readOnly && changed != nil && (!v.AllGroups || s.unchanged(v.Log.Behind))
+		return changed, readOnly && changed != nil && s.unchanged(v.Log.Behind)
 	}
-}
-
-// checkFirstGroup is check for a file system with the evidence of version 0.5.0, which misses a restore and a
-// repeated xfs_repair. It accepts only the one that holds File, whose last piece is given. A restore would have
-// replaced File, and creating File has changed the first group, so a repair changes that too. The headers
-// of the other groups are sent, because a new label rewrites them.
-func (s storage) checkFirstGroup(v volume, file piece) (changed []piece, ok bool) {
-	device, _ := s.mounted(v)
-	holdsFile := slices.ContainsFunc(v.Area, func(p piece) bool { return p.Disk == file.Disk && !p.Intersect(file.Extent).Empty() })
-	if device == "" || !holdsFile {
-		return nil, false
-	}
-	now := s.fileSystems(device)
-	if changed, ok = s.check(v); !ok || now == nil || now[0].Evidence.Where == nil {
-		return nil, false
-	}
-	return slices.Concat(changed, now[0].Evidence.Where), true
 }
