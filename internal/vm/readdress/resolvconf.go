@@ -44,8 +44,8 @@ func (m Machine) isGenerated(f networkFile, all []networkFile) bool {
 		enabled := m.glob("/etc/systemd/system/*.wants/NetworkManager.service") != nil
 		return (enabled || dynamic) && !m.anyMatches(networkManagerOff,
 			"/etc/NetworkManager/NetworkManager.conf /etc/NetworkManager/conf.d/*.conf /usr/lib/NetworkManager/conf.d/*.conf")
-	case "resolvconf":
-		return m.glob("/usr/sbin/resolvconf /sbin/resolvconf") != nil
+	case "resolvconf": // Only openresolv writes this file. Debian's resolvconf writes to /run.
+		return m.glob("/etc/resolvconf.conf") != nil
 	case "":
 		dynamic = usesIfupdown && !static // Debian's dhclient writes no header.
 	}
