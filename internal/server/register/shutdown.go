@@ -14,7 +14,11 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/site/document"
 )
 
-const maxDaemonID = 64 // bytes
+const (
+	maxDaemonID = 64 // bytes
+	// stopTime is how long a daemon may still make points after it has announced a shutdown.
+	stopTime = time.Minute
+)
 
 // shutdown is the document of a group's last announced shutdown. Its times are those of the nodes' clocks.
 type shutdown struct {
@@ -42,8 +46,18 @@ func lastShutdown(c *catalog.Catalog, g *catalog.Group) *shutdown {
 // over reports whether the server has had a point since it came back. Only a soft reboot can keep the epoch.
 func (d *shutdown) over(c *catalog.Catalog, g *catalog.Group) bool {
 	newest, _ := c.NewestCut(g.ID)
-	inLaterEpoch := g.Written(newest.Position).Epoch > d.Epoch
-	return inLaterEpoch || !d.Started.IsZero() && newest.Time > d.Started.UnixNano()
+	return d.endedBy(g.Written(newest.Position), time.Unix(0, newest.Time))
+}
+
+// endedBy does not depend on the announcement of the start, which may have reached a node of an older version.
+func (d *shutdown) endedBy(point redoubt.Position, taken time.Time) bool {
+	if point.Epoch > d.Epoch {
+		return true
+	}
+	if d.Started.IsZero() {
+		return point.LSN > d.LastPoint.LSN && taken.After(d.Time.Add(stopTime))
+	}
+	return taken.After(d.Started)
 }
 
 // stored reports whether the site has the last point. A relay may deliver it after the announcement.
