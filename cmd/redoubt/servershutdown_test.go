@@ -144,6 +144,14 @@ func TestServerRebootsWithoutAnAlert(t *testing.T) {
 	})
 }
 
+func TestServerWithRunningApplicationsMayHaveLostWrites(t *testing.T) {
+	withAgentBed(t, func(b *agentBed) {
+		b.must(reboot.Steps{RunDir: b.path("srv/run"), DataDir: b.TempDir()}.Prepare(false))
+		b.stopAgent()
+		b.expectStatus("t1", "its last writes are in no recovery point")
+	})
+}
+
 func TestServerIsQuietUntilItsFirstPoint(t *testing.T) {
 	withAgentBed(t, func(b *agentBed) {
 		w := b.addWebhook()

@@ -48,10 +48,11 @@ func RunServerStep(step, runDir, dataDir string) error {
 	steps := reboot.Steps{RunDir: runDir, DataDir: dataDir, Console: os.Stdout}
 	switch step {
 	case "prepare":
-		if !services.AwaitApplications(context.Background()) {
+		shuttingDown, stopped := services.AwaitApplications(context.Background())
+		if !shuttingDown {
 			return nil
 		}
-		return steps.Prepare()
+		return steps.Prepare(stopped)
 	case "save":
 		return steps.Save()
 	case "resume":

@@ -18,7 +18,8 @@ const lastPointTimeout = 8 * time.Second
 // shutdown. A failure is only logged.
 func (h *Host) SendLastPoint() error {
 	a := h.agent.Load()
-	if a == nil || !reboot.Prepared(h.Config.RunDir) {
+	shuttingDown, flushed := reboot.Prepared(h.Config.RunDir)
+	if a == nil || !shuttingDown {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), lastPointTimeout)
@@ -28,6 +29,9 @@ func (h *Host) SendLastPoint() error {
 		h.Logger.Warn("the server shuts down without a last recovery point", "group", a.id, "err", err)
 	} else {
 		h.Logger.Info("the secondary site has stored the last recovery point before the shutdown", "group", a.id)
+	}
+	if !flushed { // The site must not say that nothing was lost.
+		last = redoubt.Position{}
 	}
 	h.announceShutdown(a.id, last)
 	return nil

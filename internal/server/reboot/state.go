@@ -1,6 +1,8 @@
 package reboot
 
 import (
+	"errors"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -45,6 +47,8 @@ type record struct {
 func statePath(runDir string) string { return filepath.Join(runDir, "backlog.json") }
 func planPath(runDir string) string  { return filepath.Join(runDir, "shutdown.json") }
 
+func unflushedPath(runDir string) string { return filepath.Join(runDir, "shutdown.unflushed") }
+
 // ReadState returns the State in a run directory.
 func ReadState(runDir string) (s State, err error) {
 	err = stateFormat.Read(vfs.OS, statePath(runDir), &s)
@@ -57,10 +61,12 @@ func (s *State) Write(runDir string) error {
 	return stateFormat.Write(vfs.OS, statePath(runDir), s)
 }
 
-// Prepared reports whether the server is shutting down, and its applications have stopped.
-func Prepared(runDir string) bool {
+// Prepared reports whether the server is shutting down, and whether its applications have stopped and
+// all their writes are on the disks.
+func Prepared(runDir string) (shuttingDown, flushed bool) {
 	_, err := os.Stat(planPath(runDir))
-	return err == nil
+	_, unflushed := os.Stat(unflushedPath(runDir))
+	return err == nil, errors.Is(unflushed, fs.ErrNotExist)
 }
 
 // AddChanged has a range sent. It ignores a disk that the backlog lacks.

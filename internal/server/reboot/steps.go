@@ -45,14 +45,17 @@ type Steps struct {
 	system hardware.System
 }
 
-// Prepare runs at a shutdown, before the daemon stops.
-func (s Steps) Prepare() error {
+// Prepare runs at a shutdown, before the daemon stops. stopped says whether all applications have.
+func (s Steps) Prepare(stopped bool) error {
+	if err := os.WriteFile(unflushedPath(s.RunDir), nil, 0o600); err != nil {
+		return err
+	}
 	if err := recordFormat.Write(vfs.OS, planPath(s.RunDir), record{}); err != nil { // enough for a last point
 		return err
 	}
 	done := make(chan error, 1)
 	go func() {
-		plan, err := s.plan()
+		plan, err := s.plan(stopped)
 		if err == nil {
 			err = recordFormat.Write(vfs.OS, planPath(s.RunDir), plan)
 		}
@@ -66,7 +69,7 @@ func (s Steps) Prepare() error {
 	}
 }
 
-func (s Steps) plan() (plan record, err error) {
+func (s Steps) plan(stopped bool) (plan record, err error) {
 	r, err := server.ReadRecord(s.DataDir)
 	if r == nil {
 		return plan, err
@@ -76,7 +79,9 @@ func (s Steps) plan() (plan record, err error) {
 		return plan, err
 	}
 	disks.deadline = time.Now().Add(planReads)
-	disks.flush()
+	if disks.flush(); stopped {
+		_ = os.Remove(unflushedPath(s.RunDir)) // if it stays, the last point only counts as incomplete
+	}
 	if !s.system.IsCopy() {
 		if err := errors.Join(os.MkdirAll(LastPins, 0o700), unix.Mount(server.PinDir(s.RunDir), LastPins, "", unix.MS_BIND, "")); err != nil {
 			return plan, fmt.Errorf("keep the tracker running: %w", err)

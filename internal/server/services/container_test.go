@@ -50,8 +50,10 @@ func runInContainer(ctx context.Context, args []string) error {
 		return Uninstall(ctx, cfg)
 	case args[0] == "--"+hold.Flag:
 		return hold.Main(args[1])
-	case args[0] == "--"+StepFlag && args[1] == "prepare" && AwaitApplications(ctx):
-		return exec.Command("sh", "-c", "cat /order /hangup >"+lastPoint).Run()
+	case args[0] == "--"+StepFlag && args[1] == "prepare":
+		if _, stopped := AwaitApplications(ctx); stopped {
+			return exec.Command("sh", "-c", "cat /order /hangup >"+lastPoint).Run()
+		}
 	case len(args) == 4 && args[2] == "--"+BootFlag:
 		return BootCheck{args[3], computer("old"), connectToFile, os.Stdout}.Run(ctx)
 	case args[0] == "--config":

@@ -26,11 +26,12 @@ const (
 
 // AwaitApplications reports whether the system is shutting down. If so, it first waits until no other
 // service is stopping. systemd cannot order a unit after all others, so this takes the place of that order.
-// It then ends the containers.
-func AwaitApplications(ctx context.Context) (shuttingDown bool) {
+// It then ends the containers. stopped is false if any application may still be running.
+func AwaitApplications(ctx context.Context) (shuttingDown, stopped bool) {
 	ctx, cancel := context.WithTimeout(ctx, applicationsTimeout)
 	defer cancel()
-	for idle := 0; idle < 2; idle++ { // twice, because the next job may be about to start
+	idle := 0
+	for ; idle < 2; idle++ { // twice, because the next job may be about to start
 		list, err := query(ctx, "list-jobs", "--no-legend", "--plain", "--full")
 		if err != nil {
 			break
@@ -43,12 +44,14 @@ func AwaitApplications(ctx context.Context) (shuttingDown bool) {
 		}
 		_ = uptime.Sleep(ctx, jobPoll) // the next query fails too
 	}
-	if shuttingDown {
-		if err := endContainers(ctx); err != nil {
-			fmt.Println("the last recovery point may lack the last writes of containers:", errtext.Describe(err))
-		}
+	if !shuttingDown {
+		return false, false
 	}
-	return shuttingDown
+	err := endContainers(ctx)
+	if err != nil {
+		fmt.Println("the last recovery point may lack the last writes of containers:", errtext.Describe(err))
+	}
+	return true, idle == 2 && err == nil
 }
 
 // endContainers ends the processes that no job of the shutdown stops, such as those in runc's scopes, which
