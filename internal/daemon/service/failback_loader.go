@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"time"
 
@@ -66,15 +67,23 @@ func (p *preflight) checkLoader(ctx context.Context) {
 			obstacle = "Secure Boot would refuse its boot loader: " + why
 		}
 	}
-	const fix = "install the distribution's current signed shim and GRUB in the running copy"
+	const fix = "install the distribution's current signed shim and GRUB in the running copy, run sync there,"
 	switch text := "the server would not start, because " + vm.Printable(obstacle); {
 	case obstacle == "":
-		p.pass("loader", "the disks have the server's boot loader, %s", vm.Printable(chain.String()))
+		p.pass("loader", "the disks have the server's boot loader, %s%s", vm.Printable(chain.String()), grubGeneration(chain))
 	case p.request.GetForce() || p.request.GetNoMachine():
-		p.warn("loader", text, fix)
+		p.warn("loader", text, fix+" and repeat the check")
 	default:
 		p.refuse("loader", redoubt.ErrState, text, "the copy was not shut down; "+fix+" and repeat the failback, or add --force to try anyway")
 	}
+}
+
+// grubGeneration returns what an operator compares with the warning of an image that was built elsewhere.
+func grubGeneration(chain bootloader.Chain) string {
+	if n := chain[len(chain)-1].Generation("grub"); n > 0 {
+		return fmt.Sprintf(", with GRUB's SBAT generation %d", n)
+	}
+	return ""
 }
 
 // checkRevocation fails if a start of this node's rescue image would revoke the server's loaders. It
@@ -101,7 +110,7 @@ func (v *vmSite) checkRevocation(ctx context.Context, id redoubt.GroupID) error 
 	}
 	return &redoubt.Error{Op: "build a rescue image for", Object: string(id),
 		Err: redoubt.NewRemoteError("a rescue image with "+shim.Path+" would revoke the server's boot loader: "+vm.Printable(why), redoubt.ErrState),
-		Hint: "upgrade shim and GRUB in the running copy, or copy an older signed shim of the node's distribution to " +
+		Hint: "upgrade shim and GRUB in the running copy and run sync there, or copy an older signed shim of the node's distribution to " +
 			rescueimage.ChosenShimPath(v.rescueRoot()) + " on each node"}
 }
 

@@ -19,6 +19,9 @@ type Program struct {
 	generations map[string]int // by component
 }
 
+// Generation returns the SBAT generation of a component, or 0 if the program lacks it.
+func (p Program) Generation(component string) int { return p.generations[component] }
+
 // IsShim reports whether the program is a shim of version 15.3 or later.
 func (p Program) IsShim() bool { return p.generations["shim"] > 0 }
 

@@ -60,7 +60,7 @@ func TestFailbackChecksTheLoader(t *testing.T) {
 	if !strings.Contains(strings.Join(again.Warnings, "\n"), "make sure that it is off") {
 		t.Errorf("warnings: %q", again.Warnings)
 	}
-	if r := must(s.node.CheckFailover(t.Context(), &adminv1.CheckFailoverRequest{Group: group, Kind: "failback", AllSteps: true})); !strings.Contains(r.String(), "have the server's boot loader") {
+	if r := must(s.node.CheckFailover(t.Context(), &adminv1.CheckFailoverRequest{Group: group, Kind: "failback", AllSteps: true})); !strings.Contains(r.String(), "SBAT generation 5") {
 		t.Error("the copy lacks its last write:", r)
 	}
 	d, _ := s.asServer(nil)
@@ -107,8 +107,8 @@ func TestVMFailbackUnderSecureBoot(t *testing.T) {
 	v.awaitStep("confirm")
 	v.run(true, "has not reported since its failback", "failover unplanned srv1 --no-machine")
 	v.awaitStep("finished")
-	if command.Wait() == nil {
-		t.Error("the failback has succeeded without the server")
+	if err := command.Wait(); command.ProcessState.ExitCode() <= 0 {
+		t.Error("the failback must fail without the server:", err)
 	}
 	v.until("the VM to be off", func() bool { return v.vm().Power == vcenter.PoweredOff })
 	v.checkClean(vcenter.PoweredOff)

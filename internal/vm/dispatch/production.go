@@ -2,6 +2,7 @@ package dispatch
 
 import (
 	"context"
+	"fmt"
 	"io"
 
 	"github.com/redoubt-dr/redoubt"
@@ -19,7 +20,10 @@ func (d *Dispatcher) ReadDisks(ctx context.Context, id redoubt.GroupID, use func
 				if err := ctx.Err(); err != nil {
 					return err
 				}
-				return read(p, off)
+				if err := read(p, off); err != nil {
+					return fmt.Errorf("read disk %s: %w: %w", disk.Name, err, redoubt.ErrUnavailable)
+				}
+				return nil
 			}), 0, int64(disk.Size)))
 		}
 	}
