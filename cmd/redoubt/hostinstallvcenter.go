@@ -64,8 +64,12 @@ func (s *guestSelection) excluded(c *cobra.Command, machines []*adminv1.VCenterM
 	return reasons, nil
 }
 
-// matchesEnd reports whether a shell pattern matches a path or its last elements, in any case.
+// matchesEnd reports whether a shell pattern matches a path or its last elements, in any case. A pattern
+// with a slash also matches everything beneath what it matches.
 func matchesEnd(pattern, name string) bool {
+	if i := strings.LastIndex(name, "/"); i > 0 && strings.Contains(pattern, "/") && matchesEnd(pattern, name[:i]) {
+		return true
+	}
 	pattern, name = strings.ToLower(pattern), strings.ToLower(name)
 	for more := true; more; _, name, more = strings.Cut(name, "/") {
 		if ok, _ := path.Match(pattern, name); ok || pattern == name { // A name may contain brackets.

@@ -130,3 +130,11 @@ func TestHostInstallFromVCenter(t *testing.T) {
 		}
 	})
 }
+
+func TestExclusionCoversSubfolders(t *testing.T) {
+	for pattern, want := range map[string]bool{"test/*": true, "Prod/Test": true, "b": true, "d*": false, "Live/*": false} {
+		if got := matchesEnd(pattern, "/DC/vm/Prod/Test/db/b"); got != want {
+			t.Errorf("%s matches: %v", pattern, got)
+		}
+	}
+}

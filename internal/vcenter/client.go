@@ -94,8 +94,8 @@ func (c Client) Create(ctx context.Context, hardware Hardware, key string) (Ref,
 }
 
 // CheckCreate looks for everything that Create needs, and changes nothing.
-func (c Client) CheckCreate(ctx context.Context, hardware Hardware) error {
-	_, _, err := c.run(ctx, "find a place for the VM in vCenter", Request{Operation: OpCheckCreate, Hardware: hardware})
+func (c Client) CheckCreate(ctx context.Context, hardware Hardware, key string) error {
+	_, _, err := c.run(ctx, "find a place for the VM in vCenter", Request{Operation: OpCheckCreate, Hardware: hardware, Key: key})
 	return err
 }
 

@@ -263,9 +263,9 @@ func TestDeletedVMIsCreatedAgain(t *testing.T) {
 			b.fails(err, vcenter.ErrRefused, "cannot find the folder "+moved.Folder)
 
 			b.SetFaults(vcentertest.Faults{NoHost: true})
-			b.fails(b.client.CheckCreate(ctx, h), vcenter.ErrRefused, "no host can run the VM", "maintenance mode")
+			b.fails(b.client.CheckCreate(ctx, h, "job-1"), vcenter.ErrRefused, "no host can run the VM", "maintenance mode")
 			b.SetFaults(vcentertest.Faults{})
-			b.ok(b.client.CheckCreate(ctx, h))
+			b.ok(b.client.CheckCreate(ctx, h, "job-1"))
 			b.equal("number of VMs after the check", len(b.VMs()), 2)
 
 			ref, changes, err := b.client.Create(ctx, h, old.InstanceUUID)
@@ -275,6 +275,9 @@ func TestDeletedVMIsCreatedAgain(t *testing.T) {
 			b.equal("new VM", []any{vm.BIOSUUID, vm.MACs, vm.DiskBytes, vm.Firmware, vm.Power}, []any{webUUID, spec.MACs, spec.DiskBytes, "efi", vcenter.PoweredOff})
 			b.equal("hardware", b.describe(ref).Hardware, h)
 
+			b.SetFaults(vcentertest.Faults{NoHost: true})
+			b.ok(b.client.CheckCreate(ctx, h, old.InstanceUUID)) // The VM needs no second place.
+			b.SetFaults(vcentertest.Faults{})
 			again, changes, err := b.client.Create(ctx, h, old.InstanceUUID)
 			b.expect()(changes, err)
 			b.equal("second call", []any{again, len(b.VMs())}, []any{ref, 3})
@@ -303,7 +306,7 @@ func TestRecordHasWhatANewVMNeedsOrLoses(t *testing.T) {
 	b.SetFaults(vcentertest.Faults{HiddenNetworks: true})
 	h = b.describe(ref).Hardware
 	b.equal("cards without a network", h.UnknownNetworks(), spec.MACs)
-	b.fails(b.client.CheckCreate(t.Context(), h), vcenter.ErrRefused, spec.MACs[0])
+	b.fails(b.client.CheckCreate(t.Context(), h, "other job"), vcenter.ErrRefused, spec.MACs[0])
 }
 
 func TestLostAnswerDoesNotCreateASecondVM(t *testing.T) {

@@ -207,22 +207,23 @@ func (w *worker) run(ctx context.Context) {
 	}
 }
 
-// failures has the times of a step's first errors.
-type failures struct{ first, firstRefusal time.Time }
+// failures has the times of a step's first errors. The refusals count anew after any other kind of error.
+type failures struct{ first, firstRefusal, firstLogin time.Time }
 
 // retry notes an error, and reports whether to repeat the step. returned says that production has moved.
 func (f *failures) retry(step Step, returned bool, err error) bool {
 	f.first = cmp.Or(f.first, time.Now())
 	if errors.Is(err, redoubt.ErrUnavailable) {
+		f.firstRefusal = time.Time{}
 		return !beforeFailback(step) || time.Since(f.first) < retryLimit
 	}
-	f.firstRefusal = cmp.Or(f.firstRefusal, time.Now())
-	limit := refusalLimit
-	if errors.Is(err, vcenter.ErrLogin) {
-		limit = loginLimit
-	}
 	bothOff := returned && (step == StepRestore || step == StepStart)
-	return bothOff && time.Since(f.firstRefusal) < limit
+	if errors.Is(err, vcenter.ErrLogin) {
+		f.firstRefusal, f.firstLogin = time.Time{}, cmp.Or(f.firstLogin, time.Now())
+		return bothOff && time.Since(f.firstLogin) < loginLimit
+	}
+	f.firstRefusal = cmp.Or(f.firstRefusal, time.Now())
+	return bothOff && time.Since(f.firstRefusal) < refusalLimit
 }
 
 func beforeFailback(s Step) bool {

@@ -320,9 +320,9 @@ func (w *worker) restore(ctx context.Context) error {
 			return c.RestoreBoot(ctx, w.job.VM, *w.job.Saved)
 		})
 	}
-	if errors.Is(err, vcenter.ErrBusy) && w.job.Returned != 0 {
-		// If only the cleanup is left, it must not be repeated without limit while the server waits.
-		if d, unknown := w.describe(ctx); unknown == nil && d.Power == vcenter.PoweredOff && !d.ImageAttached {
+	if errors.Is(err, vcenter.ErrBusy) {
+		// If only the cleanup is left, it must not be repeated without limit.
+		if d, unknown := w.describe(ctx); unknown == nil && !d.ImageAttached {
 			return w.refuse(redoubt.Hint(err), "%s", errtext.Describe(err))
 		}
 	}

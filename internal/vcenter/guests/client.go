@@ -68,8 +68,8 @@ func (c Client) Create(ctx context.Context, hardware vcenter.Hardware, key strin
 }
 
 // CheckCreate is vcenter.Client.CheckCreate.
-func (c Client) CheckCreate(ctx context.Context, hardware vcenter.Hardware) error {
-	return c.site.call(ctx, func(api API) error { return api.CheckCreate(ctx, hardware) })
+func (c Client) CheckCreate(ctx context.Context, hardware vcenter.Hardware, key string) error {
+	return c.site.call(ctx, func(api API) error { return api.CheckCreate(ctx, hardware, key) })
 }
 
 // change runs an operation, and records its events. The event of a failure has the action kind.

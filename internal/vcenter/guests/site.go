@@ -55,7 +55,7 @@ type API interface {
 	BootImage(ctx context.Context, vm vcenter.Ref, file string) ([]vcenter.Change, error)
 	RestoreBoot(context.Context, vcenter.Ref, vcenter.Boot) ([]vcenter.Change, error)
 	Create(ctx context.Context, hardware vcenter.Hardware, key string) (vcenter.Ref, []vcenter.Change, error)
-	CheckCreate(context.Context, vcenter.Hardware) error
+	CheckCreate(context.Context, vcenter.Hardware, string) error
 }
 
 // A Site is one node's access to vCenter. Set its exported fields before using it. It is safe for

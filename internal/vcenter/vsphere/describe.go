@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/vmware/govmomi/find"
+	"github.com/vmware/govmomi/fault"
 	"github.com/vmware/govmomi/object"
 	"github.com/vmware/govmomi/vim25/methods"
 	"github.com/vmware/govmomi/vim25/mo"
@@ -146,10 +147,10 @@ func (s *session) cardOf(ctx context.Context, m machine, device types.BaseVirtua
 		card.Switch = b.OpaqueNetworkId
 		card.Network, err = s.opaqueNetworkName(ctx, m, b.OpaqueNetworkId)
 	}
-	if err != nil && s.passing(err) {
-		return card, err
+	if denied(err) && !s.passing(err) || fault.Is(err, &types.NotFound{}) || fault.Is(err, &types.ManagedObjectNotFound{}) {
+		return card, nil // Health reports a network without a name. Any other error keeps the last record.
 	}
-	return card, nil
+	return card, err
 }
 
 // portGroupName asks vCenter for the port group, because its key is not its object ID after a switch has

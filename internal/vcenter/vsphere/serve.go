@@ -60,7 +60,9 @@ func (s *session) perform(ctx context.Context, request vcenter.Request) (reply v
 	case vcenter.OpCreate:
 		reply.VM, err = s.create(ctx, request.Hardware, request.Key)
 	case vcenter.OpCheckCreate:
-		_, err = s.prepareCreation(ctx, request.Hardware, "")
+		if _, found, _ := s.created(ctx, request.Hardware, request.Key); !found { // A cancelled job may have left the VM.
+			_, err = s.prepareCreation(ctx, request.Hardware, request.Key)
+		}
 	default:
 		err = fail(vcenter.ErrInvalid, hintVersions, "unknown operation %q", request.Operation)
 	}
