@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/prometheus/procfs"
+	"golang.org/x/sys/unix"
 
 	"github.com/redoubt-dr/redoubt/internal/base/errtext"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
@@ -22,6 +23,7 @@ const (
 	// applicationsTimeout bounds the wait for applications that have no limit of their own.
 	applicationsTimeout = 10 * time.Minute
 	jobPoll             = 500 * time.Millisecond
+	syncTimeout         = 30 * time.Second
 )
 
 // AwaitApplications reports whether the system is shutting down. If so, it first waits until no other
@@ -67,9 +69,22 @@ func endContainers(ctx context.Context) error {
 		return err
 	}
 	kept := all.keptAtShutdown(daemonUnit())
-	return endProcesses(ctx, func(p procfs.Proc, unit string) bool {
-		return unit == "" || kept[unit] || isStorageDaemon(p)
-	}, parseTimeout(timeout))
+	exempt := func(p procfs.Proc, unit string) bool { return unit == "" || kept[unit] || isStorageDaemon(p) }
+	if left, _ := signalApplications(exempt, 0); left != nil { // endProcesses reports the error
+		syncAll()
+	}
+	return endProcesses(ctx, exempt, parseTimeout(timeout))
+}
+
+// syncAll flushes all file systems, as systemd does before its signals, because a container may serve
+// the storage of another.
+func syncAll() {
+	done := make(chan struct{})
+	go func() { unix.Sync(); close(done) }()
+	select {
+	case <-done:
+	case <-time.After(syncTimeout):
+	}
 }
 
 // isStorageDaemon reports whether a process has the mark of https://systemd.io/ROOT_STORAGE_DAEMONS.
