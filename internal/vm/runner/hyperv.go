@@ -152,7 +152,10 @@ func (r *Runner) probeEnlightenments(ctx context.Context, b *builder) {
 		}
 		started, known := p.started[xml]
 		if !known {
-			if started, err = r.o.Libvirt.TryStart(ctx, xml); err == nil {
+			if started, err = r.o.Libvirt.TryStart(ctx, xml); err == nil && !started { // One refusal may have a passing cause.
+				started, err = r.o.Libvirt.TryStart(ctx, xml)
+			}
+			if err == nil {
 				p.started[xml] = started
 			}
 		}
