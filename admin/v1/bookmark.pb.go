@@ -30,7 +30,7 @@ type BookmarkKind int32
 
 const (
 	BookmarkKind_BOOKMARK_KIND_CRASH        BookmarkKind = 0 // the moment of the call
-	BookmarkKind_BOOKMARK_KIND_APP          BookmarkKind = 1 // everything that the group's hooks name at rest, or no bookmark
+	BookmarkKind_BOOKMARK_KIND_APP          BookmarkKind = 1 // everything that the group's hooks name at rest, or no bookmark; a failed thaw leaves a crash-consistent one
 	BookmarkKind_BOOKMARK_KIND_APP_OR_CRASH BookmarkKind = 2 // at rest if that can be had
 )
 
