@@ -34,8 +34,8 @@ of that name, if there is one.
 
 With --app, the group's freeze hooks pause file systems and applications while the bookmark is taken, so that
 it is application-consistent and --at latest-app finds it. If a hook fails, no bookmark is created unless
---or-crash is given. Applications are always thawed afterwards. If the thaw fails, the bookmark is kept as
-crash-consistent, and the command fails unless --or-crash is given.
+--or-crash is given. The thaw always follows. If a step of it fails, the bookmark is kept as crash-consistent,
+and the command fails. With --or-crash, it fails only if applications may still be frozen.
 
 With --groups A,B,C, run it on a secondary node and give only NAME. Writes to all these groups, which may be
 on different hosts, are paused briefly, so the bookmarks are consistent with each other. Either every group
@@ -75,6 +75,10 @@ func (a *app) bookmark(ctx context.Context, group, name string, kind adminv1.Boo
 		return err
 	}
 	err = a.show(r, func(w io.Writer) { printBookmark(w, name, r) })
+	if err == nil && r.NotThawed != "" {
+		return &redoubt.Error{Op: "add bookmark", Object: name, Err: fmt.Errorf("the bookmark was created, but applications may still be frozen: %w", redoubt.ErrScript),
+			Hint: "thaw them by hand, and then repair the step that failed"}
+	}
 	if err == nil && kind == adminv1.BookmarkKind_BOOKMARK_KIND_APP && r.WhyNot != "" {
 		return &redoubt.Error{Op: "add bookmark", Object: name, Err: fmt.Errorf("the bookmark was created, but is only crash-consistent: %w", redoubt.ErrScript),
 			Hint: "repeat the command, or add --or-crash to accept such a bookmark"}

@@ -32,7 +32,8 @@ func failbackLoss(a *app, c *cobra.Command, args []string) (lines []string, _ er
 		return nil, err
 	}
 	for _, check := range r.GetChecks() {
-		if check.Name == "clients" || check.Name == "overwrite" || isAddressWarning(check) || check.Name == "vcenter" && check.Result == states.CheckWarning && r.Vm != nil {
+		isVMWarning := check.Name == "vcenter" && check.Result == states.CheckWarning && r.Vm != nil
+		if check.Name == "clients" || check.Name == "overwrite" || isAddressWarning(check) || isVMWarning {
 			lines = append(lines, "Warning: "+check.Text+".")
 		}
 	}

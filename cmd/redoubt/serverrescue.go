@@ -56,8 +56,8 @@ A VMware guest needs no image from you if the site is connected to vCenter: see 
 			}
 			if lowest := r.Revocations.Lowest("grub"); lowest > 0 {
 				a.warn([]string{fmt.Sprintf("under Secure Boot, one start of this image permanently revokes every GRUB below SBAT generation %d; "+
-					"before you start it, run redoubt failback GROUP --all-steps --dry-run, and make sure that it shows at least that generation; "+
-					"to revoke less, copy an older signed shim to %s and build the image again", lowest, rescueimage.ChosenShimPath(spec.Root))})
+					"after the failover and before you start the image, see the server's generation with redoubt failback GROUP --all-steps --dry-run; "+
+					"if that is lower, copy an older signed shim to %s and repeat this command with --force", lowest, rescueimage.ChosenShimPath(spec.Root))})
 			}
 			return a.show(r, func(w io.Writer) {
 				fmt.Fprintf(w, "wrote %s (%s) with kernel %s\n", args[0], iec(uint64(r.Size)), r.Kernel)

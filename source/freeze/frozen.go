@@ -62,7 +62,7 @@ func (r Report) Doubt() error {
 	for _, s := range r.Steps {
 		if s.Err != nil {
 			return &redoubt.Error{Op: s.What, Err: fmt.Errorf("the thaw failed, so the freeze may have ended too early: %w", s.Err),
-				Hint: "create the bookmark again; Windows ends a freeze after ten seconds, so choose a time when the host is less busy"}
+				Hint: "create the bookmark again; a Windows guest ends a freeze after ten seconds, so for one, choose a time when it is less busy"}
 		}
 	}
 	return nil

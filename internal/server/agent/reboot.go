@@ -24,7 +24,7 @@ func (h *Host) SendLastPoint() error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), lastPointTimeout)
 	defer cancel()
-	last, err := a.group.SendPoint(ctx)
+	last, err := a.group.SendLastPoint(ctx)
 	if err != nil {
 		h.Logger.Warn("the server shuts down without a last recovery point", "group", a.id, "err", err)
 	} else {

@@ -202,7 +202,7 @@ func findSignedLoaders(root string) (shim, grub, name string) {
 		shims, _ := fs.Glob(system, l.shim) // The patterns are valid.
 		grubs, _ := fs.Glob(system, l.grub)
 		if shims != nil && grubs != nil {
-			if firstFile(root, chosenShim) != "" {
+			if _, err := os.Lstat(ChosenShimPath(root)); err == nil { // A broken link must not select the newer shim.
 				shims[0] = chosenShim
 			}
 			return filepath.Join(root, shims[0]), filepath.Join(root, grubs[0]), l.name

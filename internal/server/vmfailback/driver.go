@@ -207,7 +207,7 @@ func (w *worker) run(ctx context.Context) {
 	}
 }
 
-// failures has the times of a step's first errors. The refusals count anew after any other kind of error.
+// failures has the times of a step's first errors. Any other kind of error resets firstRefusal.
 type failures struct{ first, firstRefusal, firstLogin time.Time }
 
 // retry notes an error, and reports whether to repeat the step. returned says that production has moved.

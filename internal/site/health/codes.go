@@ -32,7 +32,7 @@ var (
 	ServerRestarted = ServerOff.variant(Notice,
 		"server {host} is back from its shutdown at {time}, and has no new recovery point yet", "")
 	ServerStaysOff = ServerOff.variant(Critical,
-		"server {host} shut down in order at {time} and has not been in contact since; if it is still off, nothing was lost, because its last recovery point has all that its applications had written",
+		"server {host} shut down cleanly at {time} and has not been in contact since; if it is still off, nothing was lost, because its last recovery point has all that its applications had written",
 		"start {host}; if it is running, its writes are not replicated: check its network link and redoubtd. If it cannot start, run `redoubt failover unplanned {group}` on a node. "+
 			"To allow longer shutdowns, raise the policy key shutdown_grace")
 	SiteUnreachable = define("site-unreachable", Critical, troubleshooting,

@@ -121,7 +121,7 @@ func (k *Reconciler) takeBack(d *libvirt.Domain) (start bool, err error) {
 	return !def.StayOff, paths.Store(def.State)
 }
 
-// inherit is welcome for a host that was reinstalled while the machine was away. It takes the
+// inherit does the work of welcome on a host that was reinstalled while the machine was away. It takes the
 // firmware variables back only if the host has none of its own.
 func (k *Reconciler) inherit(ctx context.Context, d *libvirt.Domain) error {
 	if k.records.now().Name != "" || d.State != libvirt.Off {

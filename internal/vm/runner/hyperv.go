@@ -49,9 +49,6 @@ func (m Mapping) dropping(name string) string {
 
 // DropsEnlightenment reports whether the mapping takes an enlightenment from the machine.
 func (m Mapping) DropsEnlightenment(def *vm.Definition) bool {
-	if !slices.ContainsFunc(enlightenments, func(name string) bool { return m.dropping(name) != "" }) {
-		return false
-	}
 	doc, err := libvirt.ParseTree(def.XML)
 	return err == nil && slices.ContainsFunc(enabledEnlightenments(doc.Root()), func(e *etree.Element) bool { return m.dropping(enlightenmentName(e)) != "" })
 }
