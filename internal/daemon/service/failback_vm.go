@@ -183,7 +183,7 @@ func (p *preflight) checkVCenter(ctx context.Context, record *guests.Record) {
 	case p.vm.Gone:
 		p.warn("vcenter", gone+", so it is created from its recorded hardware, with empty disks",
 			"first make sure that it has not moved to another vCenter")
-		p.checkCreation(ctx, c, *record.Hardware, record.VM.InstanceUUID)
+		p.checkCreation(ctx, c, *record.Hardware)
 	case d.Power != vcenter.PoweredOff && !d.ImageAttached:
 		p.warn("vcenter", "VM "+record.Path+" is not off, so its power is cut before it boots the rescue image", "")
 	default:
@@ -198,8 +198,8 @@ func (p *preflight) checkVCenter(ctx context.Context, record *guests.Record) {
 }
 
 // checkCreation looks for a place for a new VM, and names what that VM will lack.
-func (p *preflight) checkCreation(ctx context.Context, c guests.Client, h vcenter.Hardware, key string) {
-	switch err := c.CheckCreate(ctx, h, key); {
+func (p *preflight) checkCreation(ctx context.Context, c guests.Client, h vcenter.Hardware) {
+	switch err := c.CheckCreate(ctx, h, creationKey(p.g.UUID, p.vms.state(p.g).Failover)); {
 	case errors.Is(err, redoubt.ErrUnavailable), errors.Is(err, vcenter.ErrInvalid): // An older redoubt-vcenter lacks this check.
 		p.warn("vcenter", "it is not known whether the VM can be created: "+errtext.Describe(err), redoubt.Hint(err))
 	case err != nil:

@@ -93,13 +93,17 @@ func (v *vmSite) VCenter(ctx context.Context, id redoubt.GroupID) vmfailback.VCe
 	return v.target.Guests.Client(id, caller(ctx))
 }
 
+// creationKey marks a new VM. It is the same for each attempt after one failover.
+func creationKey(groupUUID string, failover redoubt.Epoch) string {
+	return fmt.Sprint(groupUUID, "-", failover)
+}
+
 func (v *vmSite) CreateVM(ctx context.Context, j *vmfailback.Job) (vcenter.Ref, error) {
 	record, err := v.target.Guests.VM(j.Group)
 	if record == nil || record.Hardware == nil {
 		return vcenter.Ref{}, cmp.Or(err, fmt.Errorf("the site no longer has a record of VM %s: %w", j.VMName, redoubt.ErrState))
 	}
-	key := fmt.Sprint(j.GroupUUID, "-", j.Failover) // the same for each attempt
-	vm, _, err := v.target.Guests.Client(j.Group, caller(ctx)).Create(ctx, *record.Hardware, key)
+	vm, _, err := v.target.Guests.Client(j.Group, caller(ctx)).Create(ctx, *record.Hardware, creationKey(j.GroupUUID, j.Failover))
 	if err == nil {
 		err = v.target.Guests.Replace(ctx, j.Group, vm)
 	}
