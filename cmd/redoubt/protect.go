@@ -84,7 +84,7 @@ func (a *app) createGroup(c *cobra.Command, r *adminv1.CreateGroupRequest, paths
 
 // checkDeviceWriters repeats a check of the daemon, whose sandbox hides the files of other processes.
 func (a *app) checkDeviceWriters(disks []*adminv1.ConfiguredDisk) error {
-	if a.server != "" && !strings.HasPrefix(a.server, "unix:") { // the paths are those of another host
+	if !a.local() { // the paths are those of another host
 		return nil
 	}
 	for _, d := range disks {
