@@ -4,7 +4,9 @@ import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { stopWaiting } from "../api";
 import { noMajority } from "../live";
 import { useAction, useSlow } from "../load";
+import { href, replace, route } from "../router";
 import { may, type Right } from "../session";
+import { type Commands, FormCommand } from "./command";
 import { Notice, Problem } from "./notice";
 
 /** What an action returns if its dialog has a further step. */
@@ -27,6 +29,12 @@ export interface Props {
   title?: string;
   /** What the operator has to type: the name of what is at stake. */
   name?: string;
+  /** The equivalent command, which the dialog shows and keeps up to date. */
+  command?: (fields: FormData) => Commands;
+  /** What a reader of the command has to know, such as which file must hold a secret. */
+  commandNote?: string;
+  /** The dialog opens by itself if the page's address has this value in `?form=`. */
+  form?: string;
   /** Consequences and fields, shown in a dialog. Without any the button acts at once. */
   children?: ComponentChildren;
 }
@@ -36,6 +44,13 @@ export function Action(props: Props) {
   const { busy, error, run } = useAction();
   const allowed = may(props.right ?? "operate");
   const blocked = !props.local && noMajority.value;
+  const { path, query } = route.value;
+  const addressed = allowed && query.get("form") === props.form;
+  useLayoutEffect(() => {
+    if (!addressed) return;
+    setAsking(true);
+    replace(href(path, Object.fromEntries([...query].filter(([key]) => key !== "form"))));
+  }, [addressed]);
   const close = () => {
     setAsking(false);
     props.onClose?.();
@@ -126,6 +141,7 @@ function Dialog(props: Props) {
       >
         <h2 id={id}>{title ?? label}</h2>
         {children}
+        {props.command && <FormCommand of={props.command} note={props.commandNote} />}
         {name && (
           <label class="field">
             <span>

@@ -30,7 +30,7 @@ export function AddChannel({ onAdded }: { onAdded: (added: PutAlertChannelRespon
     onAdded(added);
   }
   return (
-    <Action label="Add channel" kind="primary" run={add}>
+    <Action label="Add channel" form="add-channel" kind="primary" run={add}>
       <Fields />
     </Action>
   );

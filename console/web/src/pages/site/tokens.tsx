@@ -1,5 +1,4 @@
 // The tokens with which hosts join. console/tokens.go decides which ones a browser may create.
-import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { api } from "../../api";
 import { millis, now } from "../../clock";
 import { count, labels, parseLabels, sentence, who } from "../../format";
@@ -7,6 +6,7 @@ import type { CreateTokenResponse, Token } from "../../gen/admin/v1/enrol_pb";
 import { changed, every } from "../../live";
 import { useLoad } from "../../load";
 import { Action } from "../../ui/action";
+import { Command } from "../../ui/command";
 import { LabelsField, text } from "../../ui/field";
 import { Table } from "../../ui/layout";
 import { Ago } from "../../ui/time";
@@ -14,7 +14,7 @@ import { Ago } from "../../ui/time";
 export function AddHost({ onCreated }: { onCreated: (token: CreateTokenResponse) => void }) {
   const create = (fields: FormData) => api.createToken({ role: "source", labels: parseLabels(text(fields, "labels")) });
   return (
-    <Action label="Add host" submit="Create token" run={(fields) => create(fields).then(onCreated)}>
+    <Action label="Add host" form="add-host" submit="Create token" run={(fields) => create(fields).then(onCreated)}>
       <p>
         You get a command to run on the host whose disks you want to protect. Its token works once, within a day. The
         host then waits for your approval on this page.
@@ -25,37 +25,17 @@ export function AddHost({ onCreated }: { onCreated: (token: CreateTokenResponse)
 }
 
 export function JoinCommand({ token, onClose }: { token: CreateTokenResponse; onClose: () => void }) {
-  const command = `sudo redoubt join '${token.token}'`; // an IPv6 address in it has brackets
-  const shown = useRef<HTMLPreElement>(null);
-  const [note, setNote] = useState("");
-  useLayoutEffect(() => setNote(""), [token]);
-
-  async function copy() {
-    if (shown.current) getSelection()?.selectAllChildren(shown.current);
-    try {
-      await navigator.clipboard.writeText(command);
-      setNote("Copied.");
-    } catch {
-      setNote("The browser did not allow copying. The command is selected: copy it yourself.");
-    }
-  }
-
   return (
     <div class="notice info stack" role="status">
       <p>
         <strong>Install Redoubt on the host, and run this command there.</strong> It is shown only once, and expires{" "}
         <Ago at={token.expires} />.
       </p>
-      <pre ref={shown}>{command}</pre>
-      <div class="row">
-        <button type="button" class="primary" onClick={() => void copy()}>
-          Copy command
-        </button>
+      <Command of={["join", token.token]}>
         <button type="button" onClick={onClose}>
           Hide
         </button>
-        {note}
-      </div>
+      </Command>
     </div>
   );
 }

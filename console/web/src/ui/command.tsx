@@ -1,0 +1,83 @@
+// Commands that the operator can copy.
+import type { ComponentChildren } from "preact";
+import { useLayoutEffect, useRef, useState } from "preact/hooks";
+import { type Args, commandLine } from "../quote";
+
+/** One command, or several of which each runs only if the one before it succeeded. */
+export type Commands = Args | Args[];
+
+const several = (of: Commands): of is Args[] => Array.isArray(of[0]);
+
+/** The children stand beside the button that copies. */
+export function Command({ of, children }: { of: Commands; children?: ComponentChildren }) {
+  const text = (several(of) ? of : [of]).map(commandLine).join(" &&\n");
+  const shown = useRef<HTMLPreElement>(null);
+  const [note, setNote] = useState("");
+  useLayoutEffect(() => setNote(""), [text]);
+
+  async function copy() {
+    if (shown.current) getSelection()?.selectAllChildren(shown.current);
+    try {
+      await navigator.clipboard.writeText(text);
+      setNote("Copied.");
+    } catch {
+      setNote("The browser did not allow copying. The command is selected: copy it yourself.");
+    }
+  }
+
+  return (
+    <>
+      <pre ref={shown}>{text}</pre>
+      <div class="row">
+        <button type="button" onClick={() => void copy()}>
+          Copy command
+        </button>
+        {children}
+        {note}
+      </div>
+    </>
+  );
+}
+
+/** The command that does what a form does. It must not contain a secret: name a file that holds the secret instead. */
+export function Equivalent({ of, note }: { of: Commands; note?: string }) {
+  if (!of.length) return null;
+  return (
+    <div class="stack equivalent" role="group" aria-label="Equivalent command">
+      <small>The same on the command line of a node. {note}</small>
+      <Command of={of} />
+    </div>
+  );
+}
+
+/** Equivalent for the fields of the form that it is in. It shows nothing while `of` throws. */
+export function FormCommand({ of, note }: { of: (fields: FormData) => Commands; note?: string }) {
+  const place = useRef<HTMLSpanElement>(null);
+  const [edits, setEdits] = useState(0);
+  const [commands, setCommands] = useState<Commands>([]);
+  const form = () => place.current!.closest("form")!;
+
+  useLayoutEffect(() => {
+    // An edit can add, remove or set other fields, and those changes are rendered after its event.
+    const edited = () => setEdits((n) => n + 1);
+    const observer = new MutationObserver(edited);
+    observer.observe(form(), { subtree: true, childList: true, attributeFilter: ["value", "name", "disabled"] });
+    form().addEventListener("input", edited);
+    return () => observer.disconnect();
+  }, []);
+
+  useLayoutEffect(() => {
+    try {
+      setCommands(of(new FormData(form())));
+    } catch {
+      setCommands([]); // Submitting the form shows the error.
+    }
+  }, [edits, of]);
+
+  return (
+    <>
+      <span ref={place} hidden />
+      <Equivalent of={commands} note={note} />
+    </>
+  );
+}
