@@ -21,7 +21,19 @@ const exampleURI = "'nbd+unix:///data?socket=/run/redoubt/export/shop.sock'"
 // newDrill sets up a site as the tutorial does, so it has the default settings.
 func newDrill(t *testing.T, runbooks ...string) *drill {
 	r := newReader(t, runbooks...)
+	r.ownFileSystem(r.site.Targets[0], "64g") // A node copies production disks only while a tenth of its file system is free.
 	return &drill{reader: r, t1: r.site.Targets[0], t2: r.site.Targets[1], image: r.setUpSite()}
+}
+
+// ownFileSystem mounts an empty file system of that size on a node's data directory, which it returns.
+func (r *reader) ownFileSystem(n *site.Node, size string) string {
+	data := n.Dir + "/data"
+	r.must(os.MkdirAll(data, 0o700))
+	if err := syscall.Mount("tmpfs", data, "tmpfs", 0, "mode=700,size="+size); err != nil {
+		r.Skipf("cannot mount a tmpfs: %v", err)
+	}
+	r.Cleanup(func() { _ = syscall.Unmount(data, syscall.MNT_DETACH) })
+	return data
 }
 
 // Every command of the runbook for a lost quorum is run, each case on a site of its own.
@@ -168,12 +180,7 @@ func TestProductionOnTwoNodes(t *testing.T) {
 	r := newReader(t)
 	d := &drill{reader: r, t1: r.site.Targets[0], t2: r.site.Targets[1], image: bytes.Repeat([]byte("original"), 512<<10)}
 	d.must(os.WriteFile(d.dir+"/srv/images/data.img", d.image, 0o600))
-	data := d.t1.Dir + "/data"
-	d.must(os.MkdirAll(data, 0o700))
-	if err := syscall.Mount("tmpfs", data, "tmpfs", 0, "size=1g,mode=700"); err != nil {
-		t.Skipf("cannot mount a tmpfs: %v", err)
-	}
-	t.Cleanup(func() { _ = syscall.Unmount(data, syscall.MNT_DETACH) })
+	data := d.ownFileSystem(d.t1, "1g")
 	for _, c := range firstDeployment(t, tutorial) {
 		if c.line, _, _ = strings.Cut(c.line, " #"); c.machine != "t3" && !strings.HasPrefix(c.line, "apt install ") {
 			d.noteTokens(d.run(c))
