@@ -10299,7 +10299,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x04hint\x18\x04 \x01(\tR\x04hint\x12\x18\n" +
 	"\amessage\x18\x05 \x01(\tR\amessage\x12\x14\n" +
 	"\x05steps\x18\x06 \x01(\tR\x05steps\x12 \n" +
-	"\vdescription\x18\a \x01(\tR\vdescription2\xaer\n" +
+	"\vdescription\x18\a \x01(\tR\vdescription2\x95s\n" +
 	"\fAdminService\x12Y\n" +
 	"\tGetStatus\x12\".redoubt.admin.v1.GetStatusRequest\x1a#.redoubt.admin.v1.GetStatusResponse\"\x03\x90\x02\x01\x12\\\n" +
 	"\n" +
@@ -10425,7 +10425,8 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"SetMachine\x12#.redoubt.admin.v1.SetMachineRequest\x1a$.redoubt.admin.v1.SetMachineResponse\x12b\n" +
 	"\fProbeMachine\x12%.redoubt.admin.v1.ProbeMachineRequest\x1a&.redoubt.admin.v1.ProbeMachineResponse\"\x03\x90\x02\x01\x12b\n" +
 	"\fListMachines\x12%.redoubt.admin.v1.ListMachinesRequest\x1a&.redoubt.admin.v1.ListMachinesResponse\"\x03\x90\x02\x01\x12c\n" +
-	"\x0eProtectMachine\x12'.redoubt.admin.v1.ProtectMachineRequest\x1a(.redoubt.admin.v1.ProtectMachineResponse\x12Z\n" +
+	"\x0eProtectMachine\x12'.redoubt.admin.v1.ProtectMachineRequest\x1a(.redoubt.admin.v1.ProtectMachineResponse\x12e\n" +
+	"\rListHostDisks\x12&.redoubt.admin.v1.ListHostDisksRequest\x1a'.redoubt.admin.v1.ListHostDisksResponse\"\x03\x90\x02\x01\x12Z\n" +
 	"\vCreateGroup\x12$.redoubt.admin.v1.CreateGroupRequest\x1a%.redoubt.admin.v1.CreateGroupResponse\x12Z\n" +
 	"\vChangeGroup\x12$.redoubt.admin.v1.ChangeGroupRequest\x1a%.redoubt.admin.v1.ChangeGroupResponse\x12Z\n" +
 	"\vDeleteGroup\x12$.redoubt.admin.v1.DeleteGroupRequest\x1a%.redoubt.admin.v1.DeleteGroupResponse\x12Y\n" +
@@ -10718,161 +10719,163 @@ var file_admin_v1_admin_proto_goTypes = []any{
 	(*ProbeMachineRequest)(nil),         // 220: redoubt.admin.v1.ProbeMachineRequest
 	(*ListMachinesRequest)(nil),         // 221: redoubt.admin.v1.ListMachinesRequest
 	(*ProtectMachineRequest)(nil),       // 222: redoubt.admin.v1.ProtectMachineRequest
-	(*CreateGroupRequest)(nil),          // 223: redoubt.admin.v1.CreateGroupRequest
-	(*ChangeGroupRequest)(nil),          // 224: redoubt.admin.v1.ChangeGroupRequest
-	(*DeleteGroupRequest)(nil),          // 225: redoubt.admin.v1.DeleteGroupRequest
-	(*GetConfigRequest)(nil),            // 226: redoubt.admin.v1.GetConfigRequest
-	(*CreateTokenRequest)(nil),          // 227: redoubt.admin.v1.CreateTokenRequest
-	(*ListTokensRequest)(nil),           // 228: redoubt.admin.v1.ListTokensRequest
-	(*DeleteTokenRequest)(nil),          // 229: redoubt.admin.v1.DeleteTokenRequest
-	(*ListHostsRequest)(nil),            // 230: redoubt.admin.v1.ListHostsRequest
-	(*ApproveHostRequest)(nil),          // 231: redoubt.admin.v1.ApproveHostRequest
-	(*HostRequest)(nil),                 // 232: redoubt.admin.v1.HostRequest
-	(*RenameHostRequest)(nil),           // 233: redoubt.admin.v1.RenameHostRequest
-	(*RotateAuthorityRequest)(nil),      // 234: redoubt.admin.v1.RotateAuthorityRequest
-	(*GetKeysRequest)(nil),              // 235: redoubt.admin.v1.GetKeysRequest
-	(*InitKeysRequest)(nil),             // 236: redoubt.admin.v1.InitKeysRequest
-	(*VerifyRecoveryKeyRequest)(nil),    // 237: redoubt.admin.v1.VerifyRecoveryKeyRequest
-	(*RotateKeysRequest)(nil),           // 238: redoubt.admin.v1.RotateKeysRequest
-	(*InviteToConsoleRequest)(nil),      // 239: redoubt.admin.v1.InviteToConsoleRequest
-	(*SignOutOfConsoleRequest)(nil),     // 240: redoubt.admin.v1.SignOutOfConsoleRequest
-	(*PutPolicyRequest)(nil),            // 241: redoubt.admin.v1.PutPolicyRequest
-	(*PreviewPolicyRequest)(nil),        // 242: redoubt.admin.v1.PreviewPolicyRequest
-	(*GetPolicyRequest)(nil),            // 243: redoubt.admin.v1.GetPolicyRequest
-	(*ListPoliciesRequest)(nil),         // 244: redoubt.admin.v1.ListPoliciesRequest
-	(*DeletePolicyRequest)(nil),         // 245: redoubt.admin.v1.DeletePolicyRequest
-	(*ExplainPolicyRequest)(nil),        // 246: redoubt.admin.v1.ExplainPolicyRequest
-	(*AcceptPolicyRequest)(nil),         // 247: redoubt.admin.v1.AcceptPolicyRequest
-	(*LabelHostRequest)(nil),            // 248: redoubt.admin.v1.LabelHostRequest
-	(*PutPlanRequest)(nil),              // 249: redoubt.admin.v1.PutPlanRequest
-	(*ValidatePlanRequest)(nil),         // 250: redoubt.admin.v1.ValidatePlanRequest
-	(*ListPlansRequest)(nil),            // 251: redoubt.admin.v1.ListPlansRequest
-	(*GetPlanRequest)(nil),              // 252: redoubt.admin.v1.GetPlanRequest
-	(*DeletePlanRequest)(nil),           // 253: redoubt.admin.v1.DeletePlanRequest
-	(*StartPlanRequest)(nil),            // 254: redoubt.admin.v1.StartPlanRequest
-	(*GetPlanRunRequest)(nil),           // 255: redoubt.admin.v1.GetPlanRunRequest
-	(*ConfirmPlanStepRequest)(nil),      // 256: redoubt.admin.v1.ConfirmPlanStepRequest
-	(*CancelPlanRunRequest)(nil),        // 257: redoubt.admin.v1.CancelPlanRunRequest
-	(*ResumePlanRunRequest)(nil),        // 258: redoubt.admin.v1.ResumePlanRunRequest
-	(*CleanupPlanRunRequest)(nil),       // 259: redoubt.admin.v1.CleanupPlanRunRequest
-	(*PredictPlanRequest)(nil),          // 260: redoubt.admin.v1.PredictPlanRequest
-	(*RunPlanScriptRequest)(nil),        // 261: redoubt.admin.v1.RunPlanScriptRequest
-	(*CheckPlanScriptsRequest)(nil),     // 262: redoubt.admin.v1.CheckPlanScriptsRequest
-	(*GetLagHistoryResponse)(nil),       // 263: redoubt.admin.v1.GetLagHistoryResponse
-	(*GetReportResponse)(nil),           // 264: redoubt.admin.v1.GetReportResponse
-	(*GetTimelineResponse)(nil),         // 265: redoubt.admin.v1.GetTimelineResponse
-	(*ListSuspicionsResponse)(nil),      // 266: redoubt.admin.v1.ListSuspicionsResponse
-	(*CloseSuspicionResponse)(nil),      // 267: redoubt.admin.v1.CloseSuspicionResponse
-	(*ResolvePointResponse)(nil),        // 268: redoubt.admin.v1.ResolvePointResponse
-	(*ListFilesResponse)(nil),           // 269: redoubt.admin.v1.ListFilesResponse
-	(*ReadTreeResponse)(nil),            // 270: redoubt.admin.v1.ReadTreeResponse
-	(*ListFileVersionsResponse)(nil),    // 271: redoubt.admin.v1.ListFileVersionsResponse
-	(*RestoreFilesResponse)(nil),        // 272: redoubt.admin.v1.RestoreFilesResponse
-	(*ListEventsResponse)(nil),          // 273: redoubt.admin.v1.ListEventsResponse
-	(*VerifyEventsResponse)(nil),        // 274: redoubt.admin.v1.VerifyEventsResponse
-	(*AcceptEventsResponse)(nil),        // 275: redoubt.admin.v1.AcceptEventsResponse
-	(*ForwardEventsResponse)(nil),       // 276: redoubt.admin.v1.ForwardEventsResponse
-	(*GetEventForwardingResponse)(nil),  // 277: redoubt.admin.v1.GetEventForwardingResponse
-	(*StartMachineResponse)(nil),        // 278: redoubt.admin.v1.StartMachineResponse
-	(*GetPlacementResponse)(nil),        // 279: redoubt.admin.v1.GetPlacementResponse
-	(*GetScreenshotResponse)(nil),       // 280: redoubt.admin.v1.GetScreenshotResponse
-	(*MapMachinesResponse)(nil),         // 281: redoubt.admin.v1.MapMachinesResponse
-	(*ListMachineMappingsResponse)(nil), // 282: redoubt.admin.v1.ListMachineMappingsResponse
-	(*CheckMachinesResponse)(nil),       // 283: redoubt.admin.v1.CheckMachinesResponse
-	(*AddBookmarkSetResponse)(nil),      // 284: redoubt.admin.v1.AddBookmarkSetResponse
-	(*BarrierResponse)(nil),             // 285: redoubt.admin.v1.BarrierResponse
-	(*ListBookmarksResponse)(nil),       // 286: redoubt.admin.v1.ListBookmarksResponse
-	(*LockRetentionResponse)(nil),       // 287: redoubt.admin.v1.LockRetentionResponse
-	(*UnlockRetentionResponse)(nil),     // 288: redoubt.admin.v1.UnlockRetentionResponse
-	(*LockSettings)(nil),                // 289: redoubt.admin.v1.LockSettings
-	(*GetSafeguardsResponse)(nil),       // 290: redoubt.admin.v1.GetSafeguardsResponse
-	(*SetSafeguardsResponse)(nil),       // 291: redoubt.admin.v1.SetSafeguardsResponse
-	(*ListRequestsResponse)(nil),        // 292: redoubt.admin.v1.ListRequestsResponse
-	(*ApproveRequestResponse)(nil),      // 293: redoubt.admin.v1.ApproveRequestResponse
-	(*CancelRequestResponse)(nil),       // 294: redoubt.admin.v1.CancelRequestResponse
-	(*ResynchroniseResponse)(nil),       // 295: redoubt.admin.v1.ResynchroniseResponse
-	(*SetLinkResponse)(nil),             // 296: redoubt.admin.v1.SetLinkResponse
-	(*DeleteLinkResponse)(nil),          // 297: redoubt.admin.v1.DeleteLinkResponse
-	(*ListLinksResponse)(nil),           // 298: redoubt.admin.v1.ListLinksResponse
-	(*ListAlertsResponse)(nil),          // 299: redoubt.admin.v1.ListAlertsResponse
-	(*PutAlertChannelResponse)(nil),     // 300: redoubt.admin.v1.PutAlertChannelResponse
-	(*DeleteAlertChannelResponse)(nil),  // 301: redoubt.admin.v1.DeleteAlertChannelResponse
-	(*SetAlertTimingResponse)(nil),      // 302: redoubt.admin.v1.SetAlertTimingResponse
-	(*TestAlertsResponse)(nil),          // 303: redoubt.admin.v1.TestAlertsResponse
-	(*SetArchiveResponse)(nil),          // 304: redoubt.admin.v1.SetArchiveResponse
-	(*RemoveArchiveResponse)(nil),       // 305: redoubt.admin.v1.RemoveArchiveResponse
-	(*GetArchiveResponse)(nil),          // 306: redoubt.admin.v1.GetArchiveResponse
-	(*ArchivePointResponse)(nil),        // 307: redoubt.admin.v1.ArchivePointResponse
-	(*ConnectVCenterResponse)(nil),      // 308: redoubt.admin.v1.ConnectVCenterResponse
-	(*DisconnectVCenterResponse)(nil),   // 309: redoubt.admin.v1.DisconnectVCenterResponse
-	(*GetVCenterResponse)(nil),          // 310: redoubt.admin.v1.GetVCenterResponse
-	(*ForgetVCenterMatchResponse)(nil),  // 311: redoubt.admin.v1.ForgetVCenterMatchResponse
-	(*ListVCenterMachinesResponse)(nil), // 312: redoubt.admin.v1.ListVCenterMachinesResponse
-	(*DropSpoolResponse)(nil),           // 313: redoubt.admin.v1.DropSpoolResponse
-	(*ExportSeedResponse)(nil),          // 314: redoubt.admin.v1.ExportSeedResponse
-	(*ImportSeedResponse)(nil),          // 315: redoubt.admin.v1.ImportSeedResponse
-	(*VerifyResponse)(nil),              // 316: redoubt.admin.v1.VerifyResponse
-	(*GetVerifyResponse)(nil),           // 317: redoubt.admin.v1.GetVerifyResponse
-	(*PlannedFailoverResponse)(nil),     // 318: redoubt.admin.v1.PlannedFailoverResponse
-	(*DiagnoseResponse)(nil),            // 319: redoubt.admin.v1.DiagnoseResponse
-	(*ListJobsResponse)(nil),            // 320: redoubt.admin.v1.ListJobsResponse
-	(*GetJobResponse)(nil),              // 321: redoubt.admin.v1.GetJobResponse
-	(*CancelJobResponse)(nil),           // 322: redoubt.admin.v1.CancelJobResponse
-	(*ListBranchesResponse)(nil),        // 323: redoubt.admin.v1.ListBranchesResponse
-	(*DropBranchResponse)(nil),          // 324: redoubt.admin.v1.DropBranchResponse
-	(*StreamBranchResponse)(nil),        // 325: redoubt.admin.v1.StreamBranchResponse
-	(*PauseGroupResponse)(nil),          // 326: redoubt.admin.v1.PauseGroupResponse
-	(*ResumeGroupResponse)(nil),         // 327: redoubt.admin.v1.ResumeGroupResponse
-	(*UnprotectGroupResponse)(nil),      // 328: redoubt.admin.v1.UnprotectGroupResponse
-	(*ProtectGroupResponse)(nil),        // 329: redoubt.admin.v1.ProtectGroupResponse
-	(*ForgetGroupResponse)(nil),         // 330: redoubt.admin.v1.ForgetGroupResponse
-	(*RunCheckResponse)(nil),            // 331: redoubt.admin.v1.RunCheckResponse
-	(*BisectResponse)(nil),              // 332: redoubt.admin.v1.BisectResponse
-	(*ListChecksResponse)(nil),          // 333: redoubt.admin.v1.ListChecksResponse
-	(*GrowDiskResponse)(nil),            // 334: redoubt.admin.v1.GrowDiskResponse
-	(*RemoveDiskResponse)(nil),          // 335: redoubt.admin.v1.RemoveDiskResponse
-	(*SetMachineResponse)(nil),          // 336: redoubt.admin.v1.SetMachineResponse
-	(*ProbeMachineResponse)(nil),        // 337: redoubt.admin.v1.ProbeMachineResponse
-	(*ListMachinesResponse)(nil),        // 338: redoubt.admin.v1.ListMachinesResponse
-	(*ProtectMachineResponse)(nil),      // 339: redoubt.admin.v1.ProtectMachineResponse
-	(*CreateGroupResponse)(nil),         // 340: redoubt.admin.v1.CreateGroupResponse
-	(*ChangeGroupResponse)(nil),         // 341: redoubt.admin.v1.ChangeGroupResponse
-	(*DeleteGroupResponse)(nil),         // 342: redoubt.admin.v1.DeleteGroupResponse
-	(*GetConfigResponse)(nil),           // 343: redoubt.admin.v1.GetConfigResponse
-	(*CreateTokenResponse)(nil),         // 344: redoubt.admin.v1.CreateTokenResponse
-	(*ListTokensResponse)(nil),          // 345: redoubt.admin.v1.ListTokensResponse
-	(*DeleteTokenResponse)(nil),         // 346: redoubt.admin.v1.DeleteTokenResponse
-	(*ListHostsResponse)(nil),           // 347: redoubt.admin.v1.ListHostsResponse
-	(*HostResponse)(nil),                // 348: redoubt.admin.v1.HostResponse
-	(*RotateAuthorityResponse)(nil),     // 349: redoubt.admin.v1.RotateAuthorityResponse
-	(*GetKeysResponse)(nil),             // 350: redoubt.admin.v1.GetKeysResponse
-	(*InitKeysResponse)(nil),            // 351: redoubt.admin.v1.InitKeysResponse
-	(*VerifyRecoveryKeyResponse)(nil),   // 352: redoubt.admin.v1.VerifyRecoveryKeyResponse
-	(*RotateKeysResponse)(nil),          // 353: redoubt.admin.v1.RotateKeysResponse
-	(*InviteToConsoleResponse)(nil),     // 354: redoubt.admin.v1.InviteToConsoleResponse
-	(*SignOutOfConsoleResponse)(nil),    // 355: redoubt.admin.v1.SignOutOfConsoleResponse
-	(*PutPolicyResponse)(nil),           // 356: redoubt.admin.v1.PutPolicyResponse
-	(*PreviewPolicyResponse)(nil),       // 357: redoubt.admin.v1.PreviewPolicyResponse
-	(*GetPolicyResponse)(nil),           // 358: redoubt.admin.v1.GetPolicyResponse
-	(*ListPoliciesResponse)(nil),        // 359: redoubt.admin.v1.ListPoliciesResponse
-	(*DeletePolicyResponse)(nil),        // 360: redoubt.admin.v1.DeletePolicyResponse
-	(*ExplainPolicyResponse)(nil),       // 361: redoubt.admin.v1.ExplainPolicyResponse
-	(*AcceptPolicyResponse)(nil),        // 362: redoubt.admin.v1.AcceptPolicyResponse
-	(*LabelHostResponse)(nil),           // 363: redoubt.admin.v1.LabelHostResponse
-	(*PutPlanResponse)(nil),             // 364: redoubt.admin.v1.PutPlanResponse
-	(*ValidatePlanResponse)(nil),        // 365: redoubt.admin.v1.ValidatePlanResponse
-	(*ListPlansResponse)(nil),           // 366: redoubt.admin.v1.ListPlansResponse
-	(*GetPlanResponse)(nil),             // 367: redoubt.admin.v1.GetPlanResponse
-	(*DeletePlanResponse)(nil),          // 368: redoubt.admin.v1.DeletePlanResponse
-	(*StartPlanResponse)(nil),           // 369: redoubt.admin.v1.StartPlanResponse
-	(*GetPlanRunResponse)(nil),          // 370: redoubt.admin.v1.GetPlanRunResponse
-	(*ConfirmPlanStepResponse)(nil),     // 371: redoubt.admin.v1.ConfirmPlanStepResponse
-	(*CancelPlanRunResponse)(nil),       // 372: redoubt.admin.v1.CancelPlanRunResponse
-	(*ResumePlanRunResponse)(nil),       // 373: redoubt.admin.v1.ResumePlanRunResponse
-	(*CleanupPlanRunResponse)(nil),      // 374: redoubt.admin.v1.CleanupPlanRunResponse
-	(*PredictPlanResponse)(nil),         // 375: redoubt.admin.v1.PredictPlanResponse
-	(*RunPlanScriptResponse)(nil),       // 376: redoubt.admin.v1.RunPlanScriptResponse
-	(*CheckPlanScriptsResponse)(nil),    // 377: redoubt.admin.v1.CheckPlanScriptsResponse
+	(*ListHostDisksRequest)(nil),        // 223: redoubt.admin.v1.ListHostDisksRequest
+	(*CreateGroupRequest)(nil),          // 224: redoubt.admin.v1.CreateGroupRequest
+	(*ChangeGroupRequest)(nil),          // 225: redoubt.admin.v1.ChangeGroupRequest
+	(*DeleteGroupRequest)(nil),          // 226: redoubt.admin.v1.DeleteGroupRequest
+	(*GetConfigRequest)(nil),            // 227: redoubt.admin.v1.GetConfigRequest
+	(*CreateTokenRequest)(nil),          // 228: redoubt.admin.v1.CreateTokenRequest
+	(*ListTokensRequest)(nil),           // 229: redoubt.admin.v1.ListTokensRequest
+	(*DeleteTokenRequest)(nil),          // 230: redoubt.admin.v1.DeleteTokenRequest
+	(*ListHostsRequest)(nil),            // 231: redoubt.admin.v1.ListHostsRequest
+	(*ApproveHostRequest)(nil),          // 232: redoubt.admin.v1.ApproveHostRequest
+	(*HostRequest)(nil),                 // 233: redoubt.admin.v1.HostRequest
+	(*RenameHostRequest)(nil),           // 234: redoubt.admin.v1.RenameHostRequest
+	(*RotateAuthorityRequest)(nil),      // 235: redoubt.admin.v1.RotateAuthorityRequest
+	(*GetKeysRequest)(nil),              // 236: redoubt.admin.v1.GetKeysRequest
+	(*InitKeysRequest)(nil),             // 237: redoubt.admin.v1.InitKeysRequest
+	(*VerifyRecoveryKeyRequest)(nil),    // 238: redoubt.admin.v1.VerifyRecoveryKeyRequest
+	(*RotateKeysRequest)(nil),           // 239: redoubt.admin.v1.RotateKeysRequest
+	(*InviteToConsoleRequest)(nil),      // 240: redoubt.admin.v1.InviteToConsoleRequest
+	(*SignOutOfConsoleRequest)(nil),     // 241: redoubt.admin.v1.SignOutOfConsoleRequest
+	(*PutPolicyRequest)(nil),            // 242: redoubt.admin.v1.PutPolicyRequest
+	(*PreviewPolicyRequest)(nil),        // 243: redoubt.admin.v1.PreviewPolicyRequest
+	(*GetPolicyRequest)(nil),            // 244: redoubt.admin.v1.GetPolicyRequest
+	(*ListPoliciesRequest)(nil),         // 245: redoubt.admin.v1.ListPoliciesRequest
+	(*DeletePolicyRequest)(nil),         // 246: redoubt.admin.v1.DeletePolicyRequest
+	(*ExplainPolicyRequest)(nil),        // 247: redoubt.admin.v1.ExplainPolicyRequest
+	(*AcceptPolicyRequest)(nil),         // 248: redoubt.admin.v1.AcceptPolicyRequest
+	(*LabelHostRequest)(nil),            // 249: redoubt.admin.v1.LabelHostRequest
+	(*PutPlanRequest)(nil),              // 250: redoubt.admin.v1.PutPlanRequest
+	(*ValidatePlanRequest)(nil),         // 251: redoubt.admin.v1.ValidatePlanRequest
+	(*ListPlansRequest)(nil),            // 252: redoubt.admin.v1.ListPlansRequest
+	(*GetPlanRequest)(nil),              // 253: redoubt.admin.v1.GetPlanRequest
+	(*DeletePlanRequest)(nil),           // 254: redoubt.admin.v1.DeletePlanRequest
+	(*StartPlanRequest)(nil),            // 255: redoubt.admin.v1.StartPlanRequest
+	(*GetPlanRunRequest)(nil),           // 256: redoubt.admin.v1.GetPlanRunRequest
+	(*ConfirmPlanStepRequest)(nil),      // 257: redoubt.admin.v1.ConfirmPlanStepRequest
+	(*CancelPlanRunRequest)(nil),        // 258: redoubt.admin.v1.CancelPlanRunRequest
+	(*ResumePlanRunRequest)(nil),        // 259: redoubt.admin.v1.ResumePlanRunRequest
+	(*CleanupPlanRunRequest)(nil),       // 260: redoubt.admin.v1.CleanupPlanRunRequest
+	(*PredictPlanRequest)(nil),          // 261: redoubt.admin.v1.PredictPlanRequest
+	(*RunPlanScriptRequest)(nil),        // 262: redoubt.admin.v1.RunPlanScriptRequest
+	(*CheckPlanScriptsRequest)(nil),     // 263: redoubt.admin.v1.CheckPlanScriptsRequest
+	(*GetLagHistoryResponse)(nil),       // 264: redoubt.admin.v1.GetLagHistoryResponse
+	(*GetReportResponse)(nil),           // 265: redoubt.admin.v1.GetReportResponse
+	(*GetTimelineResponse)(nil),         // 266: redoubt.admin.v1.GetTimelineResponse
+	(*ListSuspicionsResponse)(nil),      // 267: redoubt.admin.v1.ListSuspicionsResponse
+	(*CloseSuspicionResponse)(nil),      // 268: redoubt.admin.v1.CloseSuspicionResponse
+	(*ResolvePointResponse)(nil),        // 269: redoubt.admin.v1.ResolvePointResponse
+	(*ListFilesResponse)(nil),           // 270: redoubt.admin.v1.ListFilesResponse
+	(*ReadTreeResponse)(nil),            // 271: redoubt.admin.v1.ReadTreeResponse
+	(*ListFileVersionsResponse)(nil),    // 272: redoubt.admin.v1.ListFileVersionsResponse
+	(*RestoreFilesResponse)(nil),        // 273: redoubt.admin.v1.RestoreFilesResponse
+	(*ListEventsResponse)(nil),          // 274: redoubt.admin.v1.ListEventsResponse
+	(*VerifyEventsResponse)(nil),        // 275: redoubt.admin.v1.VerifyEventsResponse
+	(*AcceptEventsResponse)(nil),        // 276: redoubt.admin.v1.AcceptEventsResponse
+	(*ForwardEventsResponse)(nil),       // 277: redoubt.admin.v1.ForwardEventsResponse
+	(*GetEventForwardingResponse)(nil),  // 278: redoubt.admin.v1.GetEventForwardingResponse
+	(*StartMachineResponse)(nil),        // 279: redoubt.admin.v1.StartMachineResponse
+	(*GetPlacementResponse)(nil),        // 280: redoubt.admin.v1.GetPlacementResponse
+	(*GetScreenshotResponse)(nil),       // 281: redoubt.admin.v1.GetScreenshotResponse
+	(*MapMachinesResponse)(nil),         // 282: redoubt.admin.v1.MapMachinesResponse
+	(*ListMachineMappingsResponse)(nil), // 283: redoubt.admin.v1.ListMachineMappingsResponse
+	(*CheckMachinesResponse)(nil),       // 284: redoubt.admin.v1.CheckMachinesResponse
+	(*AddBookmarkSetResponse)(nil),      // 285: redoubt.admin.v1.AddBookmarkSetResponse
+	(*BarrierResponse)(nil),             // 286: redoubt.admin.v1.BarrierResponse
+	(*ListBookmarksResponse)(nil),       // 287: redoubt.admin.v1.ListBookmarksResponse
+	(*LockRetentionResponse)(nil),       // 288: redoubt.admin.v1.LockRetentionResponse
+	(*UnlockRetentionResponse)(nil),     // 289: redoubt.admin.v1.UnlockRetentionResponse
+	(*LockSettings)(nil),                // 290: redoubt.admin.v1.LockSettings
+	(*GetSafeguardsResponse)(nil),       // 291: redoubt.admin.v1.GetSafeguardsResponse
+	(*SetSafeguardsResponse)(nil),       // 292: redoubt.admin.v1.SetSafeguardsResponse
+	(*ListRequestsResponse)(nil),        // 293: redoubt.admin.v1.ListRequestsResponse
+	(*ApproveRequestResponse)(nil),      // 294: redoubt.admin.v1.ApproveRequestResponse
+	(*CancelRequestResponse)(nil),       // 295: redoubt.admin.v1.CancelRequestResponse
+	(*ResynchroniseResponse)(nil),       // 296: redoubt.admin.v1.ResynchroniseResponse
+	(*SetLinkResponse)(nil),             // 297: redoubt.admin.v1.SetLinkResponse
+	(*DeleteLinkResponse)(nil),          // 298: redoubt.admin.v1.DeleteLinkResponse
+	(*ListLinksResponse)(nil),           // 299: redoubt.admin.v1.ListLinksResponse
+	(*ListAlertsResponse)(nil),          // 300: redoubt.admin.v1.ListAlertsResponse
+	(*PutAlertChannelResponse)(nil),     // 301: redoubt.admin.v1.PutAlertChannelResponse
+	(*DeleteAlertChannelResponse)(nil),  // 302: redoubt.admin.v1.DeleteAlertChannelResponse
+	(*SetAlertTimingResponse)(nil),      // 303: redoubt.admin.v1.SetAlertTimingResponse
+	(*TestAlertsResponse)(nil),          // 304: redoubt.admin.v1.TestAlertsResponse
+	(*SetArchiveResponse)(nil),          // 305: redoubt.admin.v1.SetArchiveResponse
+	(*RemoveArchiveResponse)(nil),       // 306: redoubt.admin.v1.RemoveArchiveResponse
+	(*GetArchiveResponse)(nil),          // 307: redoubt.admin.v1.GetArchiveResponse
+	(*ArchivePointResponse)(nil),        // 308: redoubt.admin.v1.ArchivePointResponse
+	(*ConnectVCenterResponse)(nil),      // 309: redoubt.admin.v1.ConnectVCenterResponse
+	(*DisconnectVCenterResponse)(nil),   // 310: redoubt.admin.v1.DisconnectVCenterResponse
+	(*GetVCenterResponse)(nil),          // 311: redoubt.admin.v1.GetVCenterResponse
+	(*ForgetVCenterMatchResponse)(nil),  // 312: redoubt.admin.v1.ForgetVCenterMatchResponse
+	(*ListVCenterMachinesResponse)(nil), // 313: redoubt.admin.v1.ListVCenterMachinesResponse
+	(*DropSpoolResponse)(nil),           // 314: redoubt.admin.v1.DropSpoolResponse
+	(*ExportSeedResponse)(nil),          // 315: redoubt.admin.v1.ExportSeedResponse
+	(*ImportSeedResponse)(nil),          // 316: redoubt.admin.v1.ImportSeedResponse
+	(*VerifyResponse)(nil),              // 317: redoubt.admin.v1.VerifyResponse
+	(*GetVerifyResponse)(nil),           // 318: redoubt.admin.v1.GetVerifyResponse
+	(*PlannedFailoverResponse)(nil),     // 319: redoubt.admin.v1.PlannedFailoverResponse
+	(*DiagnoseResponse)(nil),            // 320: redoubt.admin.v1.DiagnoseResponse
+	(*ListJobsResponse)(nil),            // 321: redoubt.admin.v1.ListJobsResponse
+	(*GetJobResponse)(nil),              // 322: redoubt.admin.v1.GetJobResponse
+	(*CancelJobResponse)(nil),           // 323: redoubt.admin.v1.CancelJobResponse
+	(*ListBranchesResponse)(nil),        // 324: redoubt.admin.v1.ListBranchesResponse
+	(*DropBranchResponse)(nil),          // 325: redoubt.admin.v1.DropBranchResponse
+	(*StreamBranchResponse)(nil),        // 326: redoubt.admin.v1.StreamBranchResponse
+	(*PauseGroupResponse)(nil),          // 327: redoubt.admin.v1.PauseGroupResponse
+	(*ResumeGroupResponse)(nil),         // 328: redoubt.admin.v1.ResumeGroupResponse
+	(*UnprotectGroupResponse)(nil),      // 329: redoubt.admin.v1.UnprotectGroupResponse
+	(*ProtectGroupResponse)(nil),        // 330: redoubt.admin.v1.ProtectGroupResponse
+	(*ForgetGroupResponse)(nil),         // 331: redoubt.admin.v1.ForgetGroupResponse
+	(*RunCheckResponse)(nil),            // 332: redoubt.admin.v1.RunCheckResponse
+	(*BisectResponse)(nil),              // 333: redoubt.admin.v1.BisectResponse
+	(*ListChecksResponse)(nil),          // 334: redoubt.admin.v1.ListChecksResponse
+	(*GrowDiskResponse)(nil),            // 335: redoubt.admin.v1.GrowDiskResponse
+	(*RemoveDiskResponse)(nil),          // 336: redoubt.admin.v1.RemoveDiskResponse
+	(*SetMachineResponse)(nil),          // 337: redoubt.admin.v1.SetMachineResponse
+	(*ProbeMachineResponse)(nil),        // 338: redoubt.admin.v1.ProbeMachineResponse
+	(*ListMachinesResponse)(nil),        // 339: redoubt.admin.v1.ListMachinesResponse
+	(*ProtectMachineResponse)(nil),      // 340: redoubt.admin.v1.ProtectMachineResponse
+	(*ListHostDisksResponse)(nil),       // 341: redoubt.admin.v1.ListHostDisksResponse
+	(*CreateGroupResponse)(nil),         // 342: redoubt.admin.v1.CreateGroupResponse
+	(*ChangeGroupResponse)(nil),         // 343: redoubt.admin.v1.ChangeGroupResponse
+	(*DeleteGroupResponse)(nil),         // 344: redoubt.admin.v1.DeleteGroupResponse
+	(*GetConfigResponse)(nil),           // 345: redoubt.admin.v1.GetConfigResponse
+	(*CreateTokenResponse)(nil),         // 346: redoubt.admin.v1.CreateTokenResponse
+	(*ListTokensResponse)(nil),          // 347: redoubt.admin.v1.ListTokensResponse
+	(*DeleteTokenResponse)(nil),         // 348: redoubt.admin.v1.DeleteTokenResponse
+	(*ListHostsResponse)(nil),           // 349: redoubt.admin.v1.ListHostsResponse
+	(*HostResponse)(nil),                // 350: redoubt.admin.v1.HostResponse
+	(*RotateAuthorityResponse)(nil),     // 351: redoubt.admin.v1.RotateAuthorityResponse
+	(*GetKeysResponse)(nil),             // 352: redoubt.admin.v1.GetKeysResponse
+	(*InitKeysResponse)(nil),            // 353: redoubt.admin.v1.InitKeysResponse
+	(*VerifyRecoveryKeyResponse)(nil),   // 354: redoubt.admin.v1.VerifyRecoveryKeyResponse
+	(*RotateKeysResponse)(nil),          // 355: redoubt.admin.v1.RotateKeysResponse
+	(*InviteToConsoleResponse)(nil),     // 356: redoubt.admin.v1.InviteToConsoleResponse
+	(*SignOutOfConsoleResponse)(nil),    // 357: redoubt.admin.v1.SignOutOfConsoleResponse
+	(*PutPolicyResponse)(nil),           // 358: redoubt.admin.v1.PutPolicyResponse
+	(*PreviewPolicyResponse)(nil),       // 359: redoubt.admin.v1.PreviewPolicyResponse
+	(*GetPolicyResponse)(nil),           // 360: redoubt.admin.v1.GetPolicyResponse
+	(*ListPoliciesResponse)(nil),        // 361: redoubt.admin.v1.ListPoliciesResponse
+	(*DeletePolicyResponse)(nil),        // 362: redoubt.admin.v1.DeletePolicyResponse
+	(*ExplainPolicyResponse)(nil),       // 363: redoubt.admin.v1.ExplainPolicyResponse
+	(*AcceptPolicyResponse)(nil),        // 364: redoubt.admin.v1.AcceptPolicyResponse
+	(*LabelHostResponse)(nil),           // 365: redoubt.admin.v1.LabelHostResponse
+	(*PutPlanResponse)(nil),             // 366: redoubt.admin.v1.PutPlanResponse
+	(*ValidatePlanResponse)(nil),        // 367: redoubt.admin.v1.ValidatePlanResponse
+	(*ListPlansResponse)(nil),           // 368: redoubt.admin.v1.ListPlansResponse
+	(*GetPlanResponse)(nil),             // 369: redoubt.admin.v1.GetPlanResponse
+	(*DeletePlanResponse)(nil),          // 370: redoubt.admin.v1.DeletePlanResponse
+	(*StartPlanResponse)(nil),           // 371: redoubt.admin.v1.StartPlanResponse
+	(*GetPlanRunResponse)(nil),          // 372: redoubt.admin.v1.GetPlanRunResponse
+	(*ConfirmPlanStepResponse)(nil),     // 373: redoubt.admin.v1.ConfirmPlanStepResponse
+	(*CancelPlanRunResponse)(nil),       // 374: redoubt.admin.v1.CancelPlanRunResponse
+	(*ResumePlanRunResponse)(nil),       // 375: redoubt.admin.v1.ResumePlanRunResponse
+	(*CleanupPlanRunResponse)(nil),      // 376: redoubt.admin.v1.CleanupPlanRunResponse
+	(*PredictPlanResponse)(nil),         // 377: redoubt.admin.v1.PredictPlanResponse
+	(*RunPlanScriptResponse)(nil),       // 378: redoubt.admin.v1.RunPlanScriptResponse
+	(*CheckPlanScriptsResponse)(nil),    // 379: redoubt.admin.v1.CheckPlanScriptsResponse
 }
 var file_admin_v1_admin_proto_depIdxs = []int32{
 	114, // 0: redoubt.admin.v1.PointSpec.time:type_name -> google.protobuf.Timestamp
@@ -11167,208 +11170,210 @@ var file_admin_v1_admin_proto_depIdxs = []int32{
 	220, // 289: redoubt.admin.v1.AdminService.ProbeMachine:input_type -> redoubt.admin.v1.ProbeMachineRequest
 	221, // 290: redoubt.admin.v1.AdminService.ListMachines:input_type -> redoubt.admin.v1.ListMachinesRequest
 	222, // 291: redoubt.admin.v1.AdminService.ProtectMachine:input_type -> redoubt.admin.v1.ProtectMachineRequest
-	223, // 292: redoubt.admin.v1.AdminService.CreateGroup:input_type -> redoubt.admin.v1.CreateGroupRequest
-	224, // 293: redoubt.admin.v1.AdminService.ChangeGroup:input_type -> redoubt.admin.v1.ChangeGroupRequest
-	225, // 294: redoubt.admin.v1.AdminService.DeleteGroup:input_type -> redoubt.admin.v1.DeleteGroupRequest
-	226, // 295: redoubt.admin.v1.AdminService.GetConfig:input_type -> redoubt.admin.v1.GetConfigRequest
-	227, // 296: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
-	228, // 297: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
-	229, // 298: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
-	230, // 299: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
-	231, // 300: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
-	232, // 301: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
-	233, // 302: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
-	232, // 303: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
-	232, // 304: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
-	234, // 305: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
-	235, // 306: redoubt.admin.v1.AdminService.GetKeys:input_type -> redoubt.admin.v1.GetKeysRequest
-	236, // 307: redoubt.admin.v1.AdminService.InitKeys:input_type -> redoubt.admin.v1.InitKeysRequest
-	237, // 308: redoubt.admin.v1.AdminService.VerifyRecoveryKey:input_type -> redoubt.admin.v1.VerifyRecoveryKeyRequest
-	238, // 309: redoubt.admin.v1.AdminService.RotateKeys:input_type -> redoubt.admin.v1.RotateKeysRequest
-	239, // 310: redoubt.admin.v1.AdminService.InviteToConsole:input_type -> redoubt.admin.v1.InviteToConsoleRequest
-	240, // 311: redoubt.admin.v1.AdminService.SignOutOfConsole:input_type -> redoubt.admin.v1.SignOutOfConsoleRequest
-	98,  // 312: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
-	100, // 313: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
-	102, // 314: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
-	104, // 315: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
-	241, // 316: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
-	242, // 317: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
-	243, // 318: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
-	244, // 319: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
-	245, // 320: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
-	246, // 321: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
-	247, // 322: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
-	248, // 323: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
-	249, // 324: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
-	250, // 325: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
-	251, // 326: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
-	252, // 327: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
-	253, // 328: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
-	254, // 329: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
-	255, // 330: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
-	256, // 331: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
-	257, // 332: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
-	258, // 333: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
-	259, // 334: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
-	260, // 335: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
-	261, // 336: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
-	262, // 337: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
-	6,   // 338: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
-	36,  // 339: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
-	8,   // 340: redoubt.admin.v1.AdminService.WatchSite:output_type -> redoubt.admin.v1.WatchSiteResponse
-	263, // 341: redoubt.admin.v1.AdminService.GetLagHistory:output_type -> redoubt.admin.v1.GetLagHistoryResponse
-	264, // 342: redoubt.admin.v1.AdminService.GetReport:output_type -> redoubt.admin.v1.GetReportResponse
-	265, // 343: redoubt.admin.v1.AdminService.GetTimeline:output_type -> redoubt.admin.v1.GetTimelineResponse
-	266, // 344: redoubt.admin.v1.AdminService.ListSuspicions:output_type -> redoubt.admin.v1.ListSuspicionsResponse
-	267, // 345: redoubt.admin.v1.AdminService.CloseSuspicion:output_type -> redoubt.admin.v1.CloseSuspicionResponse
-	268, // 346: redoubt.admin.v1.AdminService.ResolvePoint:output_type -> redoubt.admin.v1.ResolvePointResponse
-	269, // 347: redoubt.admin.v1.AdminService.ListFiles:output_type -> redoubt.admin.v1.ListFilesResponse
-	64,  // 348: redoubt.admin.v1.AdminService.ReadFile:output_type -> redoubt.admin.v1.ReadPointResponse
-	270, // 349: redoubt.admin.v1.AdminService.ReadTree:output_type -> redoubt.admin.v1.ReadTreeResponse
-	271, // 350: redoubt.admin.v1.AdminService.ListFileVersions:output_type -> redoubt.admin.v1.ListFileVersionsResponse
-	272, // 351: redoubt.admin.v1.AdminService.RestoreFiles:output_type -> redoubt.admin.v1.RestoreFilesResponse
-	273, // 352: redoubt.admin.v1.AdminService.ListEvents:output_type -> redoubt.admin.v1.ListEventsResponse
-	274, // 353: redoubt.admin.v1.AdminService.VerifyEvents:output_type -> redoubt.admin.v1.VerifyEventsResponse
-	275, // 354: redoubt.admin.v1.AdminService.AcceptEvents:output_type -> redoubt.admin.v1.AcceptEventsResponse
-	276, // 355: redoubt.admin.v1.AdminService.ForwardEvents:output_type -> redoubt.admin.v1.ForwardEventsResponse
-	277, // 356: redoubt.admin.v1.AdminService.GetEventForwarding:output_type -> redoubt.admin.v1.GetEventForwardingResponse
-	60,  // 357: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
-	107, // 358: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
-	278, // 359: redoubt.admin.v1.AdminService.StartMachine:output_type -> redoubt.admin.v1.StartMachineResponse
-	279, // 360: redoubt.admin.v1.AdminService.GetPlacement:output_type -> redoubt.admin.v1.GetPlacementResponse
-	280, // 361: redoubt.admin.v1.AdminService.GetScreenshot:output_type -> redoubt.admin.v1.GetScreenshotResponse
-	281, // 362: redoubt.admin.v1.AdminService.MapMachines:output_type -> redoubt.admin.v1.MapMachinesResponse
-	282, // 363: redoubt.admin.v1.AdminService.ListMachineMappings:output_type -> redoubt.admin.v1.ListMachineMappingsResponse
-	283, // 364: redoubt.admin.v1.AdminService.CheckMachines:output_type -> redoubt.admin.v1.CheckMachinesResponse
-	39,  // 365: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
-	284, // 366: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
-	285, // 367: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
-	286, // 368: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
-	43,  // 369: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
-	46,  // 370: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
-	48,  // 371: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
-	287, // 372: redoubt.admin.v1.AdminService.LockRetention:output_type -> redoubt.admin.v1.LockRetentionResponse
-	288, // 373: redoubt.admin.v1.AdminService.UnlockRetention:output_type -> redoubt.admin.v1.UnlockRetentionResponse
-	289, // 374: redoubt.admin.v1.AdminService.GetLockSettings:output_type -> redoubt.admin.v1.LockSettings
-	289, // 375: redoubt.admin.v1.AdminService.SetLockSettings:output_type -> redoubt.admin.v1.LockSettings
-	50,  // 376: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
-	52,  // 377: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
-	54,  // 378: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
-	58,  // 379: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
-	56,  // 380: redoubt.admin.v1.AdminService.AcceptLoss:output_type -> redoubt.admin.v1.AcceptLossResponse
-	290, // 381: redoubt.admin.v1.AdminService.GetSafeguards:output_type -> redoubt.admin.v1.GetSafeguardsResponse
-	291, // 382: redoubt.admin.v1.AdminService.SetSafeguards:output_type -> redoubt.admin.v1.SetSafeguardsResponse
-	292, // 383: redoubt.admin.v1.AdminService.ListRequests:output_type -> redoubt.admin.v1.ListRequestsResponse
-	293, // 384: redoubt.admin.v1.AdminService.ApproveRequest:output_type -> redoubt.admin.v1.ApproveRequestResponse
-	294, // 385: redoubt.admin.v1.AdminService.CancelRequest:output_type -> redoubt.admin.v1.CancelRequestResponse
-	69,  // 386: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
-	71,  // 387: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
-	73,  // 388: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
-	75,  // 389: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
-	77,  // 390: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
-	79,  // 391: redoubt.admin.v1.AdminService.MoveProduction:output_type -> redoubt.admin.v1.MoveProductionResponse
-	82,  // 392: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
-	84,  // 393: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
-	22,  // 394: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
-	64,  // 395: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
-	295, // 396: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
-	296, // 397: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
-	297, // 398: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
-	298, // 399: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
-	299, // 400: redoubt.admin.v1.AdminService.ListAlerts:output_type -> redoubt.admin.v1.ListAlertsResponse
-	300, // 401: redoubt.admin.v1.AdminService.PutAlertChannel:output_type -> redoubt.admin.v1.PutAlertChannelResponse
-	301, // 402: redoubt.admin.v1.AdminService.DeleteAlertChannel:output_type -> redoubt.admin.v1.DeleteAlertChannelResponse
-	302, // 403: redoubt.admin.v1.AdminService.SetAlertTiming:output_type -> redoubt.admin.v1.SetAlertTimingResponse
-	303, // 404: redoubt.admin.v1.AdminService.TestAlerts:output_type -> redoubt.admin.v1.TestAlertsResponse
-	304, // 405: redoubt.admin.v1.AdminService.SetArchive:output_type -> redoubt.admin.v1.SetArchiveResponse
-	305, // 406: redoubt.admin.v1.AdminService.RemoveArchive:output_type -> redoubt.admin.v1.RemoveArchiveResponse
-	306, // 407: redoubt.admin.v1.AdminService.GetArchive:output_type -> redoubt.admin.v1.GetArchiveResponse
-	307, // 408: redoubt.admin.v1.AdminService.ArchivePoint:output_type -> redoubt.admin.v1.ArchivePointResponse
-	308, // 409: redoubt.admin.v1.AdminService.ConnectVCenter:output_type -> redoubt.admin.v1.ConnectVCenterResponse
-	309, // 410: redoubt.admin.v1.AdminService.DisconnectVCenter:output_type -> redoubt.admin.v1.DisconnectVCenterResponse
-	310, // 411: redoubt.admin.v1.AdminService.GetVCenter:output_type -> redoubt.admin.v1.GetVCenterResponse
-	311, // 412: redoubt.admin.v1.AdminService.ForgetVCenterMatch:output_type -> redoubt.admin.v1.ForgetVCenterMatchResponse
-	312, // 413: redoubt.admin.v1.AdminService.ListVCenterMachines:output_type -> redoubt.admin.v1.ListVCenterMachinesResponse
-	313, // 414: redoubt.admin.v1.AdminService.DropSpool:output_type -> redoubt.admin.v1.DropSpoolResponse
-	314, // 415: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
-	315, // 416: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
-	316, // 417: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
-	317, // 418: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
-	92,  // 419: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
-	87,  // 420: redoubt.admin.v1.AdminService.StartVMFailback:output_type -> redoubt.admin.v1.StartVMFailbackResponse
-	91,  // 421: redoubt.admin.v1.AdminService.Rollback:output_type -> redoubt.admin.v1.RollbackResponse
-	318, // 422: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
-	94,  // 423: redoubt.admin.v1.AdminService.CheckFailover:output_type -> redoubt.admin.v1.CheckFailoverResponse
-	319, // 424: redoubt.admin.v1.AdminService.Diagnose:output_type -> redoubt.admin.v1.DiagnoseResponse
-	97,  // 425: redoubt.admin.v1.AdminService.CheckReachability:output_type -> redoubt.admin.v1.CheckReachabilityResponse
-	320, // 426: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
-	321, // 427: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
-	322, // 428: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
-	323, // 429: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
-	324, // 430: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
-	325, // 431: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
-	326, // 432: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
-	327, // 433: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
-	328, // 434: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
-	329, // 435: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
-	330, // 436: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
-	331, // 437: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
-	332, // 438: redoubt.admin.v1.AdminService.Bisect:output_type -> redoubt.admin.v1.BisectResponse
-	333, // 439: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
-	334, // 440: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
-	335, // 441: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
-	336, // 442: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
-	337, // 443: redoubt.admin.v1.AdminService.ProbeMachine:output_type -> redoubt.admin.v1.ProbeMachineResponse
-	338, // 444: redoubt.admin.v1.AdminService.ListMachines:output_type -> redoubt.admin.v1.ListMachinesResponse
-	339, // 445: redoubt.admin.v1.AdminService.ProtectMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
-	340, // 446: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
-	341, // 447: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
-	342, // 448: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
-	343, // 449: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
-	344, // 450: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
-	345, // 451: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
-	346, // 452: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
-	347, // 453: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
-	348, // 454: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
-	348, // 455: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
-	348, // 456: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
-	348, // 457: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
-	348, // 458: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
-	349, // 459: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
-	350, // 460: redoubt.admin.v1.AdminService.GetKeys:output_type -> redoubt.admin.v1.GetKeysResponse
-	351, // 461: redoubt.admin.v1.AdminService.InitKeys:output_type -> redoubt.admin.v1.InitKeysResponse
-	352, // 462: redoubt.admin.v1.AdminService.VerifyRecoveryKey:output_type -> redoubt.admin.v1.VerifyRecoveryKeyResponse
-	353, // 463: redoubt.admin.v1.AdminService.RotateKeys:output_type -> redoubt.admin.v1.RotateKeysResponse
-	354, // 464: redoubt.admin.v1.AdminService.InviteToConsole:output_type -> redoubt.admin.v1.InviteToConsoleResponse
-	355, // 465: redoubt.admin.v1.AdminService.SignOutOfConsole:output_type -> redoubt.admin.v1.SignOutOfConsoleResponse
-	99,  // 466: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
-	101, // 467: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
-	103, // 468: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
-	105, // 469: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
-	356, // 470: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
-	357, // 471: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
-	358, // 472: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
-	359, // 473: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
-	360, // 474: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
-	361, // 475: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
-	362, // 476: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
-	363, // 477: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
-	364, // 478: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
-	365, // 479: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
-	366, // 480: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
-	367, // 481: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
-	368, // 482: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
-	369, // 483: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
-	370, // 484: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
-	371, // 485: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
-	372, // 486: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
-	373, // 487: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
-	374, // 488: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
-	375, // 489: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
-	376, // 490: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
-	377, // 491: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
-	338, // [338:492] is the sub-list for method output_type
-	184, // [184:338] is the sub-list for method input_type
+	223, // 292: redoubt.admin.v1.AdminService.ListHostDisks:input_type -> redoubt.admin.v1.ListHostDisksRequest
+	224, // 293: redoubt.admin.v1.AdminService.CreateGroup:input_type -> redoubt.admin.v1.CreateGroupRequest
+	225, // 294: redoubt.admin.v1.AdminService.ChangeGroup:input_type -> redoubt.admin.v1.ChangeGroupRequest
+	226, // 295: redoubt.admin.v1.AdminService.DeleteGroup:input_type -> redoubt.admin.v1.DeleteGroupRequest
+	227, // 296: redoubt.admin.v1.AdminService.GetConfig:input_type -> redoubt.admin.v1.GetConfigRequest
+	228, // 297: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
+	229, // 298: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
+	230, // 299: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
+	231, // 300: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
+	232, // 301: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
+	233, // 302: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
+	234, // 303: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
+	233, // 304: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
+	233, // 305: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
+	235, // 306: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
+	236, // 307: redoubt.admin.v1.AdminService.GetKeys:input_type -> redoubt.admin.v1.GetKeysRequest
+	237, // 308: redoubt.admin.v1.AdminService.InitKeys:input_type -> redoubt.admin.v1.InitKeysRequest
+	238, // 309: redoubt.admin.v1.AdminService.VerifyRecoveryKey:input_type -> redoubt.admin.v1.VerifyRecoveryKeyRequest
+	239, // 310: redoubt.admin.v1.AdminService.RotateKeys:input_type -> redoubt.admin.v1.RotateKeysRequest
+	240, // 311: redoubt.admin.v1.AdminService.InviteToConsole:input_type -> redoubt.admin.v1.InviteToConsoleRequest
+	241, // 312: redoubt.admin.v1.AdminService.SignOutOfConsole:input_type -> redoubt.admin.v1.SignOutOfConsoleRequest
+	98,  // 313: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
+	100, // 314: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
+	102, // 315: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
+	104, // 316: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
+	242, // 317: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
+	243, // 318: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
+	244, // 319: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
+	245, // 320: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
+	246, // 321: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
+	247, // 322: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
+	248, // 323: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
+	249, // 324: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
+	250, // 325: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
+	251, // 326: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
+	252, // 327: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
+	253, // 328: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
+	254, // 329: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
+	255, // 330: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
+	256, // 331: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
+	257, // 332: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
+	258, // 333: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
+	259, // 334: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
+	260, // 335: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
+	261, // 336: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
+	262, // 337: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
+	263, // 338: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
+	6,   // 339: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
+	36,  // 340: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
+	8,   // 341: redoubt.admin.v1.AdminService.WatchSite:output_type -> redoubt.admin.v1.WatchSiteResponse
+	264, // 342: redoubt.admin.v1.AdminService.GetLagHistory:output_type -> redoubt.admin.v1.GetLagHistoryResponse
+	265, // 343: redoubt.admin.v1.AdminService.GetReport:output_type -> redoubt.admin.v1.GetReportResponse
+	266, // 344: redoubt.admin.v1.AdminService.GetTimeline:output_type -> redoubt.admin.v1.GetTimelineResponse
+	267, // 345: redoubt.admin.v1.AdminService.ListSuspicions:output_type -> redoubt.admin.v1.ListSuspicionsResponse
+	268, // 346: redoubt.admin.v1.AdminService.CloseSuspicion:output_type -> redoubt.admin.v1.CloseSuspicionResponse
+	269, // 347: redoubt.admin.v1.AdminService.ResolvePoint:output_type -> redoubt.admin.v1.ResolvePointResponse
+	270, // 348: redoubt.admin.v1.AdminService.ListFiles:output_type -> redoubt.admin.v1.ListFilesResponse
+	64,  // 349: redoubt.admin.v1.AdminService.ReadFile:output_type -> redoubt.admin.v1.ReadPointResponse
+	271, // 350: redoubt.admin.v1.AdminService.ReadTree:output_type -> redoubt.admin.v1.ReadTreeResponse
+	272, // 351: redoubt.admin.v1.AdminService.ListFileVersions:output_type -> redoubt.admin.v1.ListFileVersionsResponse
+	273, // 352: redoubt.admin.v1.AdminService.RestoreFiles:output_type -> redoubt.admin.v1.RestoreFilesResponse
+	274, // 353: redoubt.admin.v1.AdminService.ListEvents:output_type -> redoubt.admin.v1.ListEventsResponse
+	275, // 354: redoubt.admin.v1.AdminService.VerifyEvents:output_type -> redoubt.admin.v1.VerifyEventsResponse
+	276, // 355: redoubt.admin.v1.AdminService.AcceptEvents:output_type -> redoubt.admin.v1.AcceptEventsResponse
+	277, // 356: redoubt.admin.v1.AdminService.ForwardEvents:output_type -> redoubt.admin.v1.ForwardEventsResponse
+	278, // 357: redoubt.admin.v1.AdminService.GetEventForwarding:output_type -> redoubt.admin.v1.GetEventForwardingResponse
+	60,  // 358: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
+	107, // 359: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
+	279, // 360: redoubt.admin.v1.AdminService.StartMachine:output_type -> redoubt.admin.v1.StartMachineResponse
+	280, // 361: redoubt.admin.v1.AdminService.GetPlacement:output_type -> redoubt.admin.v1.GetPlacementResponse
+	281, // 362: redoubt.admin.v1.AdminService.GetScreenshot:output_type -> redoubt.admin.v1.GetScreenshotResponse
+	282, // 363: redoubt.admin.v1.AdminService.MapMachines:output_type -> redoubt.admin.v1.MapMachinesResponse
+	283, // 364: redoubt.admin.v1.AdminService.ListMachineMappings:output_type -> redoubt.admin.v1.ListMachineMappingsResponse
+	284, // 365: redoubt.admin.v1.AdminService.CheckMachines:output_type -> redoubt.admin.v1.CheckMachinesResponse
+	39,  // 366: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
+	285, // 367: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
+	286, // 368: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
+	287, // 369: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
+	43,  // 370: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
+	46,  // 371: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
+	48,  // 372: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
+	288, // 373: redoubt.admin.v1.AdminService.LockRetention:output_type -> redoubt.admin.v1.LockRetentionResponse
+	289, // 374: redoubt.admin.v1.AdminService.UnlockRetention:output_type -> redoubt.admin.v1.UnlockRetentionResponse
+	290, // 375: redoubt.admin.v1.AdminService.GetLockSettings:output_type -> redoubt.admin.v1.LockSettings
+	290, // 376: redoubt.admin.v1.AdminService.SetLockSettings:output_type -> redoubt.admin.v1.LockSettings
+	50,  // 377: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
+	52,  // 378: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
+	54,  // 379: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
+	58,  // 380: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
+	56,  // 381: redoubt.admin.v1.AdminService.AcceptLoss:output_type -> redoubt.admin.v1.AcceptLossResponse
+	291, // 382: redoubt.admin.v1.AdminService.GetSafeguards:output_type -> redoubt.admin.v1.GetSafeguardsResponse
+	292, // 383: redoubt.admin.v1.AdminService.SetSafeguards:output_type -> redoubt.admin.v1.SetSafeguardsResponse
+	293, // 384: redoubt.admin.v1.AdminService.ListRequests:output_type -> redoubt.admin.v1.ListRequestsResponse
+	294, // 385: redoubt.admin.v1.AdminService.ApproveRequest:output_type -> redoubt.admin.v1.ApproveRequestResponse
+	295, // 386: redoubt.admin.v1.AdminService.CancelRequest:output_type -> redoubt.admin.v1.CancelRequestResponse
+	69,  // 387: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
+	71,  // 388: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
+	73,  // 389: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
+	75,  // 390: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
+	77,  // 391: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
+	79,  // 392: redoubt.admin.v1.AdminService.MoveProduction:output_type -> redoubt.admin.v1.MoveProductionResponse
+	82,  // 393: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
+	84,  // 394: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
+	22,  // 395: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
+	64,  // 396: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
+	296, // 397: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
+	297, // 398: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
+	298, // 399: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
+	299, // 400: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
+	300, // 401: redoubt.admin.v1.AdminService.ListAlerts:output_type -> redoubt.admin.v1.ListAlertsResponse
+	301, // 402: redoubt.admin.v1.AdminService.PutAlertChannel:output_type -> redoubt.admin.v1.PutAlertChannelResponse
+	302, // 403: redoubt.admin.v1.AdminService.DeleteAlertChannel:output_type -> redoubt.admin.v1.DeleteAlertChannelResponse
+	303, // 404: redoubt.admin.v1.AdminService.SetAlertTiming:output_type -> redoubt.admin.v1.SetAlertTimingResponse
+	304, // 405: redoubt.admin.v1.AdminService.TestAlerts:output_type -> redoubt.admin.v1.TestAlertsResponse
+	305, // 406: redoubt.admin.v1.AdminService.SetArchive:output_type -> redoubt.admin.v1.SetArchiveResponse
+	306, // 407: redoubt.admin.v1.AdminService.RemoveArchive:output_type -> redoubt.admin.v1.RemoveArchiveResponse
+	307, // 408: redoubt.admin.v1.AdminService.GetArchive:output_type -> redoubt.admin.v1.GetArchiveResponse
+	308, // 409: redoubt.admin.v1.AdminService.ArchivePoint:output_type -> redoubt.admin.v1.ArchivePointResponse
+	309, // 410: redoubt.admin.v1.AdminService.ConnectVCenter:output_type -> redoubt.admin.v1.ConnectVCenterResponse
+	310, // 411: redoubt.admin.v1.AdminService.DisconnectVCenter:output_type -> redoubt.admin.v1.DisconnectVCenterResponse
+	311, // 412: redoubt.admin.v1.AdminService.GetVCenter:output_type -> redoubt.admin.v1.GetVCenterResponse
+	312, // 413: redoubt.admin.v1.AdminService.ForgetVCenterMatch:output_type -> redoubt.admin.v1.ForgetVCenterMatchResponse
+	313, // 414: redoubt.admin.v1.AdminService.ListVCenterMachines:output_type -> redoubt.admin.v1.ListVCenterMachinesResponse
+	314, // 415: redoubt.admin.v1.AdminService.DropSpool:output_type -> redoubt.admin.v1.DropSpoolResponse
+	315, // 416: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
+	316, // 417: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
+	317, // 418: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
+	318, // 419: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
+	92,  // 420: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
+	87,  // 421: redoubt.admin.v1.AdminService.StartVMFailback:output_type -> redoubt.admin.v1.StartVMFailbackResponse
+	91,  // 422: redoubt.admin.v1.AdminService.Rollback:output_type -> redoubt.admin.v1.RollbackResponse
+	319, // 423: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
+	94,  // 424: redoubt.admin.v1.AdminService.CheckFailover:output_type -> redoubt.admin.v1.CheckFailoverResponse
+	320, // 425: redoubt.admin.v1.AdminService.Diagnose:output_type -> redoubt.admin.v1.DiagnoseResponse
+	97,  // 426: redoubt.admin.v1.AdminService.CheckReachability:output_type -> redoubt.admin.v1.CheckReachabilityResponse
+	321, // 427: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
+	322, // 428: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
+	323, // 429: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
+	324, // 430: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
+	325, // 431: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
+	326, // 432: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
+	327, // 433: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
+	328, // 434: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
+	329, // 435: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
+	330, // 436: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
+	331, // 437: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
+	332, // 438: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
+	333, // 439: redoubt.admin.v1.AdminService.Bisect:output_type -> redoubt.admin.v1.BisectResponse
+	334, // 440: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
+	335, // 441: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
+	336, // 442: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
+	337, // 443: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
+	338, // 444: redoubt.admin.v1.AdminService.ProbeMachine:output_type -> redoubt.admin.v1.ProbeMachineResponse
+	339, // 445: redoubt.admin.v1.AdminService.ListMachines:output_type -> redoubt.admin.v1.ListMachinesResponse
+	340, // 446: redoubt.admin.v1.AdminService.ProtectMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
+	341, // 447: redoubt.admin.v1.AdminService.ListHostDisks:output_type -> redoubt.admin.v1.ListHostDisksResponse
+	342, // 448: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
+	343, // 449: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
+	344, // 450: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
+	345, // 451: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
+	346, // 452: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
+	347, // 453: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
+	348, // 454: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
+	349, // 455: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
+	350, // 456: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
+	350, // 457: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
+	350, // 458: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
+	350, // 459: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
+	350, // 460: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
+	351, // 461: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
+	352, // 462: redoubt.admin.v1.AdminService.GetKeys:output_type -> redoubt.admin.v1.GetKeysResponse
+	353, // 463: redoubt.admin.v1.AdminService.InitKeys:output_type -> redoubt.admin.v1.InitKeysResponse
+	354, // 464: redoubt.admin.v1.AdminService.VerifyRecoveryKey:output_type -> redoubt.admin.v1.VerifyRecoveryKeyResponse
+	355, // 465: redoubt.admin.v1.AdminService.RotateKeys:output_type -> redoubt.admin.v1.RotateKeysResponse
+	356, // 466: redoubt.admin.v1.AdminService.InviteToConsole:output_type -> redoubt.admin.v1.InviteToConsoleResponse
+	357, // 467: redoubt.admin.v1.AdminService.SignOutOfConsole:output_type -> redoubt.admin.v1.SignOutOfConsoleResponse
+	99,  // 468: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
+	101, // 469: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
+	103, // 470: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
+	105, // 471: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
+	358, // 472: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
+	359, // 473: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
+	360, // 474: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
+	361, // 475: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
+	362, // 476: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
+	363, // 477: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
+	364, // 478: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
+	365, // 479: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
+	366, // 480: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
+	367, // 481: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
+	368, // 482: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
+	369, // 483: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
+	370, // 484: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
+	371, // 485: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
+	372, // 486: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
+	373, // 487: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
+	374, // 488: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
+	375, // 489: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
+	376, // 490: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
+	377, // 491: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
+	378, // 492: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
+	379, // 493: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
+	339, // [339:494] is the sub-list for method output_type
+	184, // [184:339] is the sub-list for method input_type
 	184, // [184:184] is the sub-list for extension type_name
 	184, // [184:184] is the sub-list for extension extendee
 	0,   // [0:184] is the sub-list for field type_name

@@ -29,6 +29,7 @@ type GrowDiskRequest struct {
 	Disk          string                 `protobuf:"bytes,2,opt,name=disk,proto3" json:"disk,omitempty"`
 	Size          uint64                 `protobuf:"varint,3,opt,name=size,proto3" json:"size,omitempty"` // bytes; 0: what the image or device has by now
 	Zero          bool                   `protobuf:"varint,4,opt,name=zero,proto3" json:"zero,omitempty"` // discard what the image or device holds in the new range
+	Host          string                 `protobuf:"bytes,5,opt,name=host,proto3" json:"host,omitempty"`  // see ListHostDisksRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -89,6 +90,13 @@ func (x *GrowDiskRequest) GetZero() bool {
 		return x.Zero
 	}
 	return false
+}
+
+func (x *GrowDiskRequest) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
 }
 
 type GrowDiskResponse struct {
@@ -171,6 +179,7 @@ type RemoveDiskRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	Disk          string                 `protobuf:"bytes,2,opt,name=disk,proto3" json:"disk,omitempty"`
+	Host          string                 `protobuf:"bytes,3,opt,name=host,proto3" json:"host,omitempty"` // see ListHostDisksRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -215,6 +224,13 @@ func (x *RemoveDiskRequest) GetGroup() string {
 func (x *RemoveDiskRequest) GetDisk() string {
 	if x != nil {
 		return x.Disk
+	}
+	return ""
+}
+
+func (x *RemoveDiskRequest) GetHost() string {
+	if x != nil {
+		return x.Host
 	}
 	return ""
 }
@@ -413,12 +429,13 @@ var File_admin_v1_disks_proto protoreflect.FileDescriptor
 
 const file_admin_v1_disks_proto_rawDesc = "" +
 	"\n" +
-	"\x14admin/v1/disks.proto\x12\x10redoubt.admin.v1\"c\n" +
+	"\x14admin/v1/disks.proto\x12\x10redoubt.admin.v1\"w\n" +
 	"\x0fGrowDiskRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
 	"\x04disk\x18\x02 \x01(\tR\x04disk\x12\x12\n" +
 	"\x04size\x18\x03 \x01(\x04R\x04size\x12\x12\n" +
-	"\x04zero\x18\x04 \x01(\bR\x04zero\"\x9a\x01\n" +
+	"\x04zero\x18\x04 \x01(\bR\x04zero\x12\x12\n" +
+	"\x04host\x18\x05 \x01(\tR\x04host\"\x9a\x01\n" +
 	"\x10GrowDiskResponse\x12\x16\n" +
 	"\x06before\x18\x01 \x01(\x04R\x06before\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\x04R\x05after\x12\x18\n" +
@@ -426,10 +443,11 @@ const file_admin_v1_disks_proto_rawDesc = "" +
 	"\n" +
 	"copy_bytes\x18\x04 \x01(\x04R\tcopyBytes\x12\x1f\n" +
 	"\vfailed_over\x18\x05 \x01(\bR\n" +
-	"failedOver\"=\n" +
+	"failedOver\"Q\n" +
 	"\x11RemoveDiskRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
-	"\x04disk\x18\x02 \x01(\tR\x04disk\"r\n" +
+	"\x04disk\x18\x02 \x01(\tR\x04disk\x12\x12\n" +
+	"\x04host\x18\x03 \x01(\tR\x04host\"r\n" +
 	"\x12RemoveDiskResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x1c\n" +

@@ -275,7 +275,8 @@ type CreateGroupRequest struct {
 	Adopt bool `protobuf:"varint,6,opt,name=adopt,proto3" json:"adopt,omitempty"`
 	// Refuse a disk that may hold data if the group waits for this host and has failed over:
 	// reverse replication would overwrite the disk.
-	OnlyEmpty     bool `protobuf:"varint,7,opt,name=only_empty,json=onlyEmpty,proto3" json:"only_empty,omitempty"`
+	OnlyEmpty     bool   `protobuf:"varint,7,opt,name=only_empty,json=onlyEmpty,proto3" json:"only_empty,omitempty"`
+	Host          string `protobuf:"bytes,8,opt,name=host,proto3" json:"host,omitempty"` // see ListHostDisksRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -359,6 +360,13 @@ func (x *CreateGroupRequest) GetOnlyEmpty() bool {
 	return false
 }
 
+func (x *CreateGroupRequest) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
 type CreateGroupResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         *ConfiguredGroup       `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -419,6 +427,7 @@ type ChangeGroupRequest struct {
 	Settings      map[string]string      `protobuf:"bytes,4,rep,name=settings,proto3" json:"settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	Unlabel       []string               `protobuf:"bytes,5,rep,name=unlabel,proto3" json:"unlabel,omitempty"`
 	Unset         []string               `protobuf:"bytes,6,rep,name=unset,proto3" json:"unset,omitempty"` // keys that the policy or the default says from now on
+	Host          string                 `protobuf:"bytes,7,opt,name=host,proto3" json:"host,omitempty"`   // see ListHostDisksRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -495,6 +504,13 @@ func (x *ChangeGroupRequest) GetUnset() []string {
 	return nil
 }
 
+func (x *ChangeGroupRequest) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
 type ChangeGroupResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         *ConfiguredGroup       `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -551,6 +567,7 @@ type DeleteGroupRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	Force         bool                   `protobuf:"varint,2,opt,name=force,proto3" json:"force,omitempty"` // although clients are connected, or writes are unreplicated
+	Host          string                 `protobuf:"bytes,3,opt,name=host,proto3" json:"host,omitempty"`    // see ListHostDisksRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -597,6 +614,13 @@ func (x *DeleteGroupRequest) GetForce() bool {
 		return x.Force
 	}
 	return false
+}
+
+func (x *DeleteGroupRequest) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
 }
 
 type DeleteGroupResponse struct {
@@ -667,6 +691,259 @@ func (x *DeleteGroupResponse) GetWarnings() []string {
 	return nil
 }
 
+// CreateGroup, ChangeGroup, DeleteGroup, GrowDisk and RemoveDisk can name a host. A node forwards
+// such a request, and the host accepts it only if it sets source.allow_remote_protect. An older
+// daemon would ignore the name, so first call ListHostDisks, which it refuses.
+type ListHostDisksRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Host          string                 `protobuf:"bytes,1,opt,name=host,proto3" json:"host,omitempty"` // empty: a node asks all hosts, and a host reports on itself
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListHostDisksRequest) Reset() {
+	*x = ListHostDisksRequest{}
+	mi := &file_admin_v1_groups_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListHostDisksRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListHostDisksRequest) ProtoMessage() {}
+
+func (x *ListHostDisksRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_groups_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListHostDisksRequest.ProtoReflect.Descriptor instead.
+func (*ListHostDisksRequest) Descriptor() ([]byte, []int) {
+	return file_admin_v1_groups_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *ListHostDisksRequest) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+type ListHostDisksResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Hosts         []*HostDisks           `protobuf:"bytes,1,rep,name=hosts,proto3" json:"hosts,omitempty"` // sorted by name
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListHostDisksResponse) Reset() {
+	*x = ListHostDisksResponse{}
+	mi := &file_admin_v1_groups_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListHostDisksResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListHostDisksResponse) ProtoMessage() {}
+
+func (x *ListHostDisksResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_groups_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListHostDisksResponse.ProtoReflect.Descriptor instead.
+func (*ListHostDisksResponse) Descriptor() ([]byte, []int) {
+	return file_admin_v1_groups_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *ListHostDisksResponse) GetHosts() []*HostDisks {
+	if x != nil {
+		return x.Hosts
+	}
+	return nil
+}
+
+// HostDisks is what the secondary site can protect and change on one host.
+type HostDisks struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Host           string                 `protobuf:"bytes,1,opt,name=host,proto3" json:"host,omitempty"`
+	State          string                 `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`                                          // "listed", "unreachable", "outdated" or "failed", as in HostInventory
+	Problem        string                 `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"`                                      // why the state is not "listed"
+	Hint           string                 `protobuf:"bytes,4,opt,name=hint,proto3" json:"hint,omitempty"`                                            // how to fix the problem
+	ProtectAllowed bool                   `protobuf:"varint,5,opt,name=protect_allowed,json=protectAllowed,proto3" json:"protect_allowed,omitempty"` // the host sets source.allow_remote_protect
+	AllowHint      string                 `protobuf:"bytes,6,opt,name=allow_hint,json=allowHint,proto3" json:"allow_hint,omitempty"`                 // how to allow it or, if it is allowed, how to offer more disks
+	Candidates     []*CandidateDisk       `protobuf:"bytes,7,rep,name=candidates,proto3" json:"candidates,omitempty"`                                // sorted by path; empty unless protect_allowed
+	Groups         []*ConfiguredGroup     `protobuf:"bytes,8,rep,name=groups,proto3" json:"groups,omitempty"`                                        // with only the settings that the site may change; empty unless protect_allowed
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *HostDisks) Reset() {
+	*x = HostDisks{}
+	mi := &file_admin_v1_groups_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HostDisks) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HostDisks) ProtoMessage() {}
+
+func (x *HostDisks) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_groups_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HostDisks.ProtoReflect.Descriptor instead.
+func (*HostDisks) Descriptor() ([]byte, []int) {
+	return file_admin_v1_groups_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *HostDisks) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *HostDisks) GetState() string {
+	if x != nil {
+		return x.State
+	}
+	return ""
+}
+
+func (x *HostDisks) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+func (x *HostDisks) GetHint() string {
+	if x != nil {
+		return x.Hint
+	}
+	return ""
+}
+
+func (x *HostDisks) GetProtectAllowed() bool {
+	if x != nil {
+		return x.ProtectAllowed
+	}
+	return false
+}
+
+func (x *HostDisks) GetAllowHint() string {
+	if x != nil {
+		return x.AllowHint
+	}
+	return ""
+}
+
+func (x *HostDisks) GetCandidates() []*CandidateDisk {
+	if x != nil {
+		return x.Candidates
+	}
+	return nil
+}
+
+func (x *HostDisks) GetGroups() []*ConfiguredGroup {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
+// CandidateDisk is a block device or an image that a host offers to the site, and that is in no group.
+type CandidateDisk struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	Size          uint64                 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`      // bytes
+	Problem       string                 `protobuf:"bytes,3,opt,name=problem,proto3" json:"problem,omitempty"` // why it cannot be protected now
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CandidateDisk) Reset() {
+	*x = CandidateDisk{}
+	mi := &file_admin_v1_groups_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CandidateDisk) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CandidateDisk) ProtoMessage() {}
+
+func (x *CandidateDisk) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_groups_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CandidateDisk.ProtoReflect.Descriptor instead.
+func (*CandidateDisk) Descriptor() ([]byte, []int) {
+	return file_admin_v1_groups_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *CandidateDisk) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *CandidateDisk) GetSize() uint64 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
+func (x *CandidateDisk) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
 type GetConfigRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`                                                                             // empty: all
@@ -679,7 +956,7 @@ type GetConfigRequest struct {
 
 func (x *GetConfigRequest) Reset() {
 	*x = GetConfigRequest{}
-	mi := &file_admin_v1_groups_proto_msgTypes[9]
+	mi := &file_admin_v1_groups_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -691,7 +968,7 @@ func (x *GetConfigRequest) String() string {
 func (*GetConfigRequest) ProtoMessage() {}
 
 func (x *GetConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_groups_proto_msgTypes[9]
+	mi := &file_admin_v1_groups_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -704,7 +981,7 @@ func (x *GetConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConfigRequest.ProtoReflect.Descriptor instead.
 func (*GetConfigRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_groups_proto_rawDescGZIP(), []int{9}
+	return file_admin_v1_groups_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *GetConfigRequest) GetGroup() string {
@@ -749,7 +1026,7 @@ type GetConfigResponse struct {
 
 func (x *GetConfigResponse) Reset() {
 	*x = GetConfigResponse{}
-	mi := &file_admin_v1_groups_proto_msgTypes[10]
+	mi := &file_admin_v1_groups_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -761,7 +1038,7 @@ func (x *GetConfigResponse) String() string {
 func (*GetConfigResponse) ProtoMessage() {}
 
 func (x *GetConfigResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_groups_proto_msgTypes[10]
+	mi := &file_admin_v1_groups_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -774,7 +1051,7 @@ func (x *GetConfigResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetConfigResponse.ProtoReflect.Descriptor instead.
 func (*GetConfigResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_groups_proto_rawDescGZIP(), []int{10}
+	return file_admin_v1_groups_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *GetConfigResponse) GetNode() map[string]*ConfiguredValue {
@@ -830,7 +1107,7 @@ type GroupElsewhere struct {
 
 func (x *GroupElsewhere) Reset() {
 	*x = GroupElsewhere{}
-	mi := &file_admin_v1_groups_proto_msgTypes[11]
+	mi := &file_admin_v1_groups_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -842,7 +1119,7 @@ func (x *GroupElsewhere) String() string {
 func (*GroupElsewhere) ProtoMessage() {}
 
 func (x *GroupElsewhere) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_groups_proto_msgTypes[11]
+	mi := &file_admin_v1_groups_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -855,7 +1132,7 @@ func (x *GroupElsewhere) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupElsewhere.ProtoReflect.Descriptor instead.
 func (*GroupElsewhere) Descriptor() ([]byte, []int) {
-	return file_admin_v1_groups_proto_rawDescGZIP(), []int{11}
+	return file_admin_v1_groups_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *GroupElsewhere) GetHost() string {
@@ -887,7 +1164,7 @@ type WaitingGroup struct {
 
 func (x *WaitingGroup) Reset() {
 	*x = WaitingGroup{}
-	mi := &file_admin_v1_groups_proto_msgTypes[12]
+	mi := &file_admin_v1_groups_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -899,7 +1176,7 @@ func (x *WaitingGroup) String() string {
 func (*WaitingGroup) ProtoMessage() {}
 
 func (x *WaitingGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_groups_proto_msgTypes[12]
+	mi := &file_admin_v1_groups_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -912,7 +1189,7 @@ func (x *WaitingGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitingGroup.ProtoReflect.Descriptor instead.
 func (*WaitingGroup) Descriptor() ([]byte, []int) {
-	return file_admin_v1_groups_proto_rawDescGZIP(), []int{12}
+	return file_admin_v1_groups_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *WaitingGroup) GetName() string {
@@ -962,7 +1239,7 @@ type WaitingDisk struct {
 
 func (x *WaitingDisk) Reset() {
 	*x = WaitingDisk{}
-	mi := &file_admin_v1_groups_proto_msgTypes[13]
+	mi := &file_admin_v1_groups_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -974,7 +1251,7 @@ func (x *WaitingDisk) String() string {
 func (*WaitingDisk) ProtoMessage() {}
 
 func (x *WaitingDisk) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_groups_proto_msgTypes[13]
+	mi := &file_admin_v1_groups_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -987,7 +1264,7 @@ func (x *WaitingDisk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitingDisk.ProtoReflect.Descriptor instead.
 func (*WaitingDisk) Descriptor() ([]byte, []int) {
-	return file_admin_v1_groups_proto_rawDescGZIP(), []int{13}
+	return file_admin_v1_groups_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *WaitingDisk) GetName() string {
@@ -1048,7 +1325,7 @@ const file_admin_v1_groups_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\v2!.redoubt.admin.v1.ConfiguredValueR\x05value:\x028\x01\x1a_\n" +
 	"\x0eUnappliedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x127\n" +
-	"\x05value\x18\x02 \x01(\v2!.redoubt.admin.v1.ConfiguredValueR\x05value:\x028\x01\"\xc6\x03\n" +
+	"\x05value\x18\x02 \x01(\v2!.redoubt.admin.v1.ConfiguredValueR\x05value:\x028\x01\"\xda\x03\n" +
 	"\x12CreateGroupRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x126\n" +
 	"\x05disks\x18\x02 \x03(\v2 .redoubt.admin.v1.ConfiguredDiskR\x05disks\x12H\n" +
@@ -1057,7 +1334,8 @@ const file_admin_v1_groups_proto_rawDesc = "" +
 	"\tor_change\x18\x05 \x01(\bR\borChange\x12\x14\n" +
 	"\x05adopt\x18\x06 \x01(\bR\x05adopt\x12\x1d\n" +
 	"\n" +
-	"only_empty\x18\a \x01(\bR\tonlyEmpty\x1a9\n" +
+	"only_empty\x18\a \x01(\bR\tonlyEmpty\x12\x12\n" +
+	"\x04host\x18\b \x01(\tR\x04host\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +
@@ -1066,14 +1344,15 @@ const file_admin_v1_groups_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"j\n" +
 	"\x13CreateGroupResponse\x127\n" +
 	"\x05group\x18\x01 \x01(\v2!.redoubt.admin.v1.ConfiguredGroupR\x05group\x12\x1a\n" +
-	"\bwarnings\x18\x02 \x03(\tR\bwarnings\"\xa4\x03\n" +
+	"\bwarnings\x18\x02 \x03(\tR\bwarnings\"\xb8\x03\n" +
 	"\x12ChangeGroupRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x126\n" +
 	"\x05disks\x18\x02 \x03(\v2 .redoubt.admin.v1.ConfiguredDiskR\x05disks\x12H\n" +
 	"\x06labels\x18\x03 \x03(\v20.redoubt.admin.v1.ChangeGroupRequest.LabelsEntryR\x06labels\x12N\n" +
 	"\bsettings\x18\x04 \x03(\v22.redoubt.admin.v1.ChangeGroupRequest.SettingsEntryR\bsettings\x12\x18\n" +
 	"\aunlabel\x18\x05 \x03(\tR\aunlabel\x12\x14\n" +
-	"\x05unset\x18\x06 \x03(\tR\x05unset\x1a9\n" +
+	"\x05unset\x18\x06 \x03(\tR\x05unset\x12\x12\n" +
+	"\x04host\x18\a \x01(\tR\x04host\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +
@@ -1082,15 +1361,36 @@ const file_admin_v1_groups_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"j\n" +
 	"\x13ChangeGroupResponse\x127\n" +
 	"\x05group\x18\x01 \x01(\v2!.redoubt.admin.v1.ConfiguredGroupR\x05group\x12\x1a\n" +
-	"\bwarnings\x18\x02 \x03(\tR\bwarnings\"@\n" +
+	"\bwarnings\x18\x02 \x03(\tR\bwarnings\"T\n" +
 	"\x12DeleteGroupRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
-	"\x05force\x18\x02 \x01(\bR\x05force\"{\n" +
+	"\x05force\x18\x02 \x01(\bR\x05force\x12\x12\n" +
+	"\x04host\x18\x03 \x01(\tR\x04host\"{\n" +
 	"\x13DeleteGroupResponse\x12\x14\n" +
 	"\x05paths\x18\x01 \x03(\tR\x05paths\x12\x1a\n" +
 	"\bcomplete\x18\x02 \x01(\bR\bcomplete\x12\x16\n" +
 	"\x06agreed\x18\x03 \x01(\bR\x06agreed\x12\x1a\n" +
-	"\bwarnings\x18\x04 \x03(\tR\bwarnings\"\xd8\x01\n" +
+	"\bwarnings\x18\x04 \x03(\tR\bwarnings\"*\n" +
+	"\x14ListHostDisksRequest\x12\x12\n" +
+	"\x04host\x18\x01 \x01(\tR\x04host\"J\n" +
+	"\x15ListHostDisksResponse\x121\n" +
+	"\x05hosts\x18\x01 \x03(\v2\x1b.redoubt.admin.v1.HostDisksR\x05hosts\"\xa7\x02\n" +
+	"\tHostDisks\x12\x12\n" +
+	"\x04host\x18\x01 \x01(\tR\x04host\x12\x14\n" +
+	"\x05state\x18\x02 \x01(\tR\x05state\x12\x18\n" +
+	"\aproblem\x18\x03 \x01(\tR\aproblem\x12\x12\n" +
+	"\x04hint\x18\x04 \x01(\tR\x04hint\x12'\n" +
+	"\x0fprotect_allowed\x18\x05 \x01(\bR\x0eprotectAllowed\x12\x1d\n" +
+	"\n" +
+	"allow_hint\x18\x06 \x01(\tR\tallowHint\x12?\n" +
+	"\n" +
+	"candidates\x18\a \x03(\v2\x1f.redoubt.admin.v1.CandidateDiskR\n" +
+	"candidates\x129\n" +
+	"\x06groups\x18\b \x03(\v2!.redoubt.admin.v1.ConfiguredGroupR\x06groups\"Q\n" +
+	"\rCandidateDisk\x12\x12\n" +
+	"\x04path\x18\x01 \x01(\tR\x04path\x12\x12\n" +
+	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x18\n" +
+	"\aproblem\x18\x03 \x01(\tR\aproblem\"\xd8\x01\n" +
 	"\x10GetConfigRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x19\n" +
 	"\bask_site\x18\x02 \x01(\bR\aaskSite\x12F\n" +
@@ -1148,71 +1448,78 @@ func file_admin_v1_groups_proto_rawDescGZIP() []byte {
 	return file_admin_v1_groups_proto_rawDescData
 }
 
-var file_admin_v1_groups_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_admin_v1_groups_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
 var file_admin_v1_groups_proto_goTypes = []any{
-	(*ConfiguredDisk)(nil),      // 0: redoubt.admin.v1.ConfiguredDisk
-	(*ConfiguredValue)(nil),     // 1: redoubt.admin.v1.ConfiguredValue
-	(*ConfiguredGroup)(nil),     // 2: redoubt.admin.v1.ConfiguredGroup
-	(*CreateGroupRequest)(nil),  // 3: redoubt.admin.v1.CreateGroupRequest
-	(*CreateGroupResponse)(nil), // 4: redoubt.admin.v1.CreateGroupResponse
-	(*ChangeGroupRequest)(nil),  // 5: redoubt.admin.v1.ChangeGroupRequest
-	(*ChangeGroupResponse)(nil), // 6: redoubt.admin.v1.ChangeGroupResponse
-	(*DeleteGroupRequest)(nil),  // 7: redoubt.admin.v1.DeleteGroupRequest
-	(*DeleteGroupResponse)(nil), // 8: redoubt.admin.v1.DeleteGroupResponse
-	(*GetConfigRequest)(nil),    // 9: redoubt.admin.v1.GetConfigRequest
-	(*GetConfigResponse)(nil),   // 10: redoubt.admin.v1.GetConfigResponse
-	(*GroupElsewhere)(nil),      // 11: redoubt.admin.v1.GroupElsewhere
-	(*WaitingGroup)(nil),        // 12: redoubt.admin.v1.WaitingGroup
-	(*WaitingDisk)(nil),         // 13: redoubt.admin.v1.WaitingDisk
-	nil,                         // 14: redoubt.admin.v1.ConfiguredGroup.LabelsEntry
-	nil,                         // 15: redoubt.admin.v1.ConfiguredGroup.SettingsEntry
-	nil,                         // 16: redoubt.admin.v1.ConfiguredGroup.DeviationsEntry
-	nil,                         // 17: redoubt.admin.v1.ConfiguredGroup.UnappliedEntry
-	nil,                         // 18: redoubt.admin.v1.CreateGroupRequest.LabelsEntry
-	nil,                         // 19: redoubt.admin.v1.CreateGroupRequest.SettingsEntry
-	nil,                         // 20: redoubt.admin.v1.ChangeGroupRequest.LabelsEntry
-	nil,                         // 21: redoubt.admin.v1.ChangeGroupRequest.SettingsEntry
-	nil,                         // 22: redoubt.admin.v1.GetConfigRequest.LabelsEntry
-	nil,                         // 23: redoubt.admin.v1.GetConfigResponse.NodeEntry
-	nil,                         // 24: redoubt.admin.v1.GetConfigResponse.PolicyEntry
-	nil,                         // 25: redoubt.admin.v1.GetConfigResponse.ElsewhereEntry
-	nil,                         // 26: redoubt.admin.v1.WaitingGroup.LabelsEntry
-	nil,                         // 27: redoubt.admin.v1.WaitingGroup.SettingsEntry
+	(*ConfiguredDisk)(nil),        // 0: redoubt.admin.v1.ConfiguredDisk
+	(*ConfiguredValue)(nil),       // 1: redoubt.admin.v1.ConfiguredValue
+	(*ConfiguredGroup)(nil),       // 2: redoubt.admin.v1.ConfiguredGroup
+	(*CreateGroupRequest)(nil),    // 3: redoubt.admin.v1.CreateGroupRequest
+	(*CreateGroupResponse)(nil),   // 4: redoubt.admin.v1.CreateGroupResponse
+	(*ChangeGroupRequest)(nil),    // 5: redoubt.admin.v1.ChangeGroupRequest
+	(*ChangeGroupResponse)(nil),   // 6: redoubt.admin.v1.ChangeGroupResponse
+	(*DeleteGroupRequest)(nil),    // 7: redoubt.admin.v1.DeleteGroupRequest
+	(*DeleteGroupResponse)(nil),   // 8: redoubt.admin.v1.DeleteGroupResponse
+	(*ListHostDisksRequest)(nil),  // 9: redoubt.admin.v1.ListHostDisksRequest
+	(*ListHostDisksResponse)(nil), // 10: redoubt.admin.v1.ListHostDisksResponse
+	(*HostDisks)(nil),             // 11: redoubt.admin.v1.HostDisks
+	(*CandidateDisk)(nil),         // 12: redoubt.admin.v1.CandidateDisk
+	(*GetConfigRequest)(nil),      // 13: redoubt.admin.v1.GetConfigRequest
+	(*GetConfigResponse)(nil),     // 14: redoubt.admin.v1.GetConfigResponse
+	(*GroupElsewhere)(nil),        // 15: redoubt.admin.v1.GroupElsewhere
+	(*WaitingGroup)(nil),          // 16: redoubt.admin.v1.WaitingGroup
+	(*WaitingDisk)(nil),           // 17: redoubt.admin.v1.WaitingDisk
+	nil,                           // 18: redoubt.admin.v1.ConfiguredGroup.LabelsEntry
+	nil,                           // 19: redoubt.admin.v1.ConfiguredGroup.SettingsEntry
+	nil,                           // 20: redoubt.admin.v1.ConfiguredGroup.DeviationsEntry
+	nil,                           // 21: redoubt.admin.v1.ConfiguredGroup.UnappliedEntry
+	nil,                           // 22: redoubt.admin.v1.CreateGroupRequest.LabelsEntry
+	nil,                           // 23: redoubt.admin.v1.CreateGroupRequest.SettingsEntry
+	nil,                           // 24: redoubt.admin.v1.ChangeGroupRequest.LabelsEntry
+	nil,                           // 25: redoubt.admin.v1.ChangeGroupRequest.SettingsEntry
+	nil,                           // 26: redoubt.admin.v1.GetConfigRequest.LabelsEntry
+	nil,                           // 27: redoubt.admin.v1.GetConfigResponse.NodeEntry
+	nil,                           // 28: redoubt.admin.v1.GetConfigResponse.PolicyEntry
+	nil,                           // 29: redoubt.admin.v1.GetConfigResponse.ElsewhereEntry
+	nil,                           // 30: redoubt.admin.v1.WaitingGroup.LabelsEntry
+	nil,                           // 31: redoubt.admin.v1.WaitingGroup.SettingsEntry
 }
 var file_admin_v1_groups_proto_depIdxs = []int32{
-	14, // 0: redoubt.admin.v1.ConfiguredGroup.labels:type_name -> redoubt.admin.v1.ConfiguredGroup.LabelsEntry
+	18, // 0: redoubt.admin.v1.ConfiguredGroup.labels:type_name -> redoubt.admin.v1.ConfiguredGroup.LabelsEntry
 	0,  // 1: redoubt.admin.v1.ConfiguredGroup.disks:type_name -> redoubt.admin.v1.ConfiguredDisk
-	15, // 2: redoubt.admin.v1.ConfiguredGroup.settings:type_name -> redoubt.admin.v1.ConfiguredGroup.SettingsEntry
-	16, // 3: redoubt.admin.v1.ConfiguredGroup.deviations:type_name -> redoubt.admin.v1.ConfiguredGroup.DeviationsEntry
-	17, // 4: redoubt.admin.v1.ConfiguredGroup.unapplied:type_name -> redoubt.admin.v1.ConfiguredGroup.UnappliedEntry
+	19, // 2: redoubt.admin.v1.ConfiguredGroup.settings:type_name -> redoubt.admin.v1.ConfiguredGroup.SettingsEntry
+	20, // 3: redoubt.admin.v1.ConfiguredGroup.deviations:type_name -> redoubt.admin.v1.ConfiguredGroup.DeviationsEntry
+	21, // 4: redoubt.admin.v1.ConfiguredGroup.unapplied:type_name -> redoubt.admin.v1.ConfiguredGroup.UnappliedEntry
 	0,  // 5: redoubt.admin.v1.CreateGroupRequest.disks:type_name -> redoubt.admin.v1.ConfiguredDisk
-	18, // 6: redoubt.admin.v1.CreateGroupRequest.labels:type_name -> redoubt.admin.v1.CreateGroupRequest.LabelsEntry
-	19, // 7: redoubt.admin.v1.CreateGroupRequest.settings:type_name -> redoubt.admin.v1.CreateGroupRequest.SettingsEntry
+	22, // 6: redoubt.admin.v1.CreateGroupRequest.labels:type_name -> redoubt.admin.v1.CreateGroupRequest.LabelsEntry
+	23, // 7: redoubt.admin.v1.CreateGroupRequest.settings:type_name -> redoubt.admin.v1.CreateGroupRequest.SettingsEntry
 	2,  // 8: redoubt.admin.v1.CreateGroupResponse.group:type_name -> redoubt.admin.v1.ConfiguredGroup
 	0,  // 9: redoubt.admin.v1.ChangeGroupRequest.disks:type_name -> redoubt.admin.v1.ConfiguredDisk
-	20, // 10: redoubt.admin.v1.ChangeGroupRequest.labels:type_name -> redoubt.admin.v1.ChangeGroupRequest.LabelsEntry
-	21, // 11: redoubt.admin.v1.ChangeGroupRequest.settings:type_name -> redoubt.admin.v1.ChangeGroupRequest.SettingsEntry
+	24, // 10: redoubt.admin.v1.ChangeGroupRequest.labels:type_name -> redoubt.admin.v1.ChangeGroupRequest.LabelsEntry
+	25, // 11: redoubt.admin.v1.ChangeGroupRequest.settings:type_name -> redoubt.admin.v1.ChangeGroupRequest.SettingsEntry
 	2,  // 12: redoubt.admin.v1.ChangeGroupResponse.group:type_name -> redoubt.admin.v1.ConfiguredGroup
-	22, // 13: redoubt.admin.v1.GetConfigRequest.labels:type_name -> redoubt.admin.v1.GetConfigRequest.LabelsEntry
-	23, // 14: redoubt.admin.v1.GetConfigResponse.node:type_name -> redoubt.admin.v1.GetConfigResponse.NodeEntry
-	2,  // 15: redoubt.admin.v1.GetConfigResponse.groups:type_name -> redoubt.admin.v1.ConfiguredGroup
-	12, // 16: redoubt.admin.v1.GetConfigResponse.waiting:type_name -> redoubt.admin.v1.WaitingGroup
-	24, // 17: redoubt.admin.v1.GetConfigResponse.policy:type_name -> redoubt.admin.v1.GetConfigResponse.PolicyEntry
-	25, // 18: redoubt.admin.v1.GetConfigResponse.elsewhere:type_name -> redoubt.admin.v1.GetConfigResponse.ElsewhereEntry
-	13, // 19: redoubt.admin.v1.WaitingGroup.disks:type_name -> redoubt.admin.v1.WaitingDisk
-	26, // 20: redoubt.admin.v1.WaitingGroup.labels:type_name -> redoubt.admin.v1.WaitingGroup.LabelsEntry
-	27, // 21: redoubt.admin.v1.WaitingGroup.settings:type_name -> redoubt.admin.v1.WaitingGroup.SettingsEntry
-	1,  // 22: redoubt.admin.v1.ConfiguredGroup.SettingsEntry.value:type_name -> redoubt.admin.v1.ConfiguredValue
-	1,  // 23: redoubt.admin.v1.ConfiguredGroup.DeviationsEntry.value:type_name -> redoubt.admin.v1.ConfiguredValue
-	1,  // 24: redoubt.admin.v1.ConfiguredGroup.UnappliedEntry.value:type_name -> redoubt.admin.v1.ConfiguredValue
-	1,  // 25: redoubt.admin.v1.GetConfigResponse.NodeEntry.value:type_name -> redoubt.admin.v1.ConfiguredValue
-	1,  // 26: redoubt.admin.v1.GetConfigResponse.PolicyEntry.value:type_name -> redoubt.admin.v1.ConfiguredValue
-	11, // 27: redoubt.admin.v1.GetConfigResponse.ElsewhereEntry.value:type_name -> redoubt.admin.v1.GroupElsewhere
-	28, // [28:28] is the sub-list for method output_type
-	28, // [28:28] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	11, // 13: redoubt.admin.v1.ListHostDisksResponse.hosts:type_name -> redoubt.admin.v1.HostDisks
+	12, // 14: redoubt.admin.v1.HostDisks.candidates:type_name -> redoubt.admin.v1.CandidateDisk
+	2,  // 15: redoubt.admin.v1.HostDisks.groups:type_name -> redoubt.admin.v1.ConfiguredGroup
+	26, // 16: redoubt.admin.v1.GetConfigRequest.labels:type_name -> redoubt.admin.v1.GetConfigRequest.LabelsEntry
+	27, // 17: redoubt.admin.v1.GetConfigResponse.node:type_name -> redoubt.admin.v1.GetConfigResponse.NodeEntry
+	2,  // 18: redoubt.admin.v1.GetConfigResponse.groups:type_name -> redoubt.admin.v1.ConfiguredGroup
+	16, // 19: redoubt.admin.v1.GetConfigResponse.waiting:type_name -> redoubt.admin.v1.WaitingGroup
+	28, // 20: redoubt.admin.v1.GetConfigResponse.policy:type_name -> redoubt.admin.v1.GetConfigResponse.PolicyEntry
+	29, // 21: redoubt.admin.v1.GetConfigResponse.elsewhere:type_name -> redoubt.admin.v1.GetConfigResponse.ElsewhereEntry
+	17, // 22: redoubt.admin.v1.WaitingGroup.disks:type_name -> redoubt.admin.v1.WaitingDisk
+	30, // 23: redoubt.admin.v1.WaitingGroup.labels:type_name -> redoubt.admin.v1.WaitingGroup.LabelsEntry
+	31, // 24: redoubt.admin.v1.WaitingGroup.settings:type_name -> redoubt.admin.v1.WaitingGroup.SettingsEntry
+	1,  // 25: redoubt.admin.v1.ConfiguredGroup.SettingsEntry.value:type_name -> redoubt.admin.v1.ConfiguredValue
+	1,  // 26: redoubt.admin.v1.ConfiguredGroup.DeviationsEntry.value:type_name -> redoubt.admin.v1.ConfiguredValue
+	1,  // 27: redoubt.admin.v1.ConfiguredGroup.UnappliedEntry.value:type_name -> redoubt.admin.v1.ConfiguredValue
+	1,  // 28: redoubt.admin.v1.GetConfigResponse.NodeEntry.value:type_name -> redoubt.admin.v1.ConfiguredValue
+	1,  // 29: redoubt.admin.v1.GetConfigResponse.PolicyEntry.value:type_name -> redoubt.admin.v1.ConfiguredValue
+	15, // 30: redoubt.admin.v1.GetConfigResponse.ElsewhereEntry.value:type_name -> redoubt.admin.v1.GroupElsewhere
+	31, // [31:31] is the sub-list for method output_type
+	31, // [31:31] is the sub-list for method input_type
+	31, // [31:31] is the sub-list for extension type_name
+	31, // [31:31] is the sub-list for extension extendee
+	0,  // [0:31] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_groups_proto_init() }
@@ -1226,7 +1533,7 @@ func file_admin_v1_groups_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_admin_v1_groups_proto_rawDesc), len(file_admin_v1_groups_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   28,
+			NumMessages:   32,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -59,7 +59,7 @@ Run the command again to complete an interrupted join. Use - as TOKEN to read st
 	}
 	m.flags(c)
 	relayFlag(c, &m.Relays)
-	c.Flags().BoolVar(&m.AllowRemoteProtect, "allow-remote-protect", false, "let the secondary site protect the host's VMs (configuration key libvirt.allow_remote_protect)")
+	c.Flags().BoolVar(&m.AllowRemoteProtect, "allow-remote-protect", false, "let the secondary site protect the host's disks, its VMs or the whole server (configuration keys source.allow_remote_protect and libvirt.allow_remote_protect)")
 	c.Flags().BoolVar(&replace, "replace", false, "replace the existing key and certificate with new ones")
 	return c
 }

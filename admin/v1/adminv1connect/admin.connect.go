@@ -328,6 +328,9 @@ const (
 	// AdminServiceProtectMachineProcedure is the fully-qualified name of the AdminService's
 	// ProtectMachine RPC.
 	AdminServiceProtectMachineProcedure = "/redoubt.admin.v1.AdminService/ProtectMachine"
+	// AdminServiceListHostDisksProcedure is the fully-qualified name of the AdminService's
+	// ListHostDisks RPC.
+	AdminServiceListHostDisksProcedure = "/redoubt.admin.v1.AdminService/ListHostDisks"
 	// AdminServiceCreateGroupProcedure is the fully-qualified name of the AdminService's CreateGroup
 	// RPC.
 	AdminServiceCreateGroupProcedure = "/redoubt.admin.v1.AdminService/CreateGroup"
@@ -676,7 +679,9 @@ type AdminServiceClient interface {
 	ListMachines(context.Context, *v1.ListMachinesRequest) (*v1.ListMachinesResponse, error)
 	// ProtectMachine starts to protect a libvirt machine, if its host allows that (source; a target forwards it).
 	ProtectMachine(context.Context, *v1.ProtectMachineRequest) (*v1.ProtectMachineResponse, error)
-	// CreateGroup makes a group that the host keeps by itself (source; local socket only).
+	// ListHostDisks lists the disks and groups that hosts let the site manage (both roles; a target asks the hosts).
+	ListHostDisks(context.Context, *v1.ListHostDisksRequest) (*v1.ListHostDisksResponse, error)
+	// CreateGroup makes a group that the host keeps by itself (source; local socket only, unless it names the host).
 	CreateGroup(context.Context, *v1.CreateGroupRequest) (*v1.CreateGroupResponse, error)
 	// ChangeGroup changes such a group, online (source; paths and ports: local socket only).
 	ChangeGroup(context.Context, *v1.ChangeGroupRequest) (*v1.ChangeGroupResponse, error)
@@ -1469,6 +1474,13 @@ func NewAdminServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 			connect.WithSchema(adminServiceMethods.ByName("ProtectMachine")),
 			connect.WithClientOptions(opts...),
 		),
+		listHostDisks: connect.NewClient[v1.ListHostDisksRequest, v1.ListHostDisksResponse](
+			httpClient,
+			baseURL+AdminServiceListHostDisksProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("ListHostDisks")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
 		createGroup: connect.NewClient[v1.CreateGroupRequest, v1.CreateGroupResponse](
 			httpClient,
 			baseURL+AdminServiceCreateGroupProcedure,
@@ -1872,6 +1884,7 @@ type adminServiceClient struct {
 	probeMachine        *connect.Client[v1.ProbeMachineRequest, v1.ProbeMachineResponse]
 	listMachines        *connect.Client[v1.ListMachinesRequest, v1.ListMachinesResponse]
 	protectMachine      *connect.Client[v1.ProtectMachineRequest, v1.ProtectMachineResponse]
+	listHostDisks       *connect.Client[v1.ListHostDisksRequest, v1.ListHostDisksResponse]
 	createGroup         *connect.Client[v1.CreateGroupRequest, v1.CreateGroupResponse]
 	changeGroup         *connect.Client[v1.ChangeGroupRequest, v1.ChangeGroupResponse]
 	deleteGroup         *connect.Client[v1.DeleteGroupRequest, v1.DeleteGroupResponse]
@@ -2860,6 +2873,15 @@ func (c *adminServiceClient) ProtectMachine(ctx context.Context, req *v1.Protect
 	return nil, err
 }
 
+// ListHostDisks calls redoubt.admin.v1.AdminService.ListHostDisks.
+func (c *adminServiceClient) ListHostDisks(ctx context.Context, req *v1.ListHostDisksRequest) (*v1.ListHostDisksResponse, error) {
+	response, err := c.listHostDisks.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
 // CreateGroup calls redoubt.admin.v1.AdminService.CreateGroup.
 func (c *adminServiceClient) CreateGroup(ctx context.Context, req *v1.CreateGroupRequest) (*v1.CreateGroupResponse, error) {
 	response, err := c.createGroup.CallUnary(ctx, connect.NewRequest(req))
@@ -3504,7 +3526,9 @@ type AdminServiceHandler interface {
 	ListMachines(context.Context, *v1.ListMachinesRequest) (*v1.ListMachinesResponse, error)
 	// ProtectMachine starts to protect a libvirt machine, if its host allows that (source; a target forwards it).
 	ProtectMachine(context.Context, *v1.ProtectMachineRequest) (*v1.ProtectMachineResponse, error)
-	// CreateGroup makes a group that the host keeps by itself (source; local socket only).
+	// ListHostDisks lists the disks and groups that hosts let the site manage (both roles; a target asks the hosts).
+	ListHostDisks(context.Context, *v1.ListHostDisksRequest) (*v1.ListHostDisksResponse, error)
+	// CreateGroup makes a group that the host keeps by itself (source; local socket only, unless it names the host).
 	CreateGroup(context.Context, *v1.CreateGroupRequest) (*v1.CreateGroupResponse, error)
 	// ChangeGroup changes such a group, online (source; paths and ports: local socket only).
 	ChangeGroup(context.Context, *v1.ChangeGroupRequest) (*v1.ChangeGroupResponse, error)
@@ -4293,6 +4317,13 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 		connect.WithSchema(adminServiceMethods.ByName("ProtectMachine")),
 		connect.WithHandlerOptions(opts...),
 	)
+	adminServiceListHostDisksHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceListHostDisksProcedure,
+		svc.ListHostDisks,
+		connect.WithSchema(adminServiceMethods.ByName("ListHostDisks")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
 	adminServiceCreateGroupHandler := connect.NewUnaryHandlerSimple(
 		AdminServiceCreateGroupProcedure,
 		svc.CreateGroup,
@@ -4801,6 +4832,8 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 			adminServiceListMachinesHandler.ServeHTTP(w, r)
 		case AdminServiceProtectMachineProcedure:
 			adminServiceProtectMachineHandler.ServeHTTP(w, r)
+		case AdminServiceListHostDisksProcedure:
+			adminServiceListHostDisksHandler.ServeHTTP(w, r)
 		case AdminServiceCreateGroupProcedure:
 			adminServiceCreateGroupHandler.ServeHTTP(w, r)
 		case AdminServiceChangeGroupProcedure:
@@ -5332,6 +5365,10 @@ func (UnimplementedAdminServiceHandler) ListMachines(context.Context, *v1.ListMa
 
 func (UnimplementedAdminServiceHandler) ProtectMachine(context.Context, *v1.ProtectMachineRequest) (*v1.ProtectMachineResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.ProtectMachine is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) ListHostDisks(context.Context, *v1.ListHostDisksRequest) (*v1.ListHostDisksResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.ListHostDisks is not implemented"))
 }
 
 func (UnimplementedAdminServiceHandler) CreateGroup(context.Context, *v1.CreateGroupRequest) (*v1.CreateGroupResponse, error) {

@@ -106,6 +106,7 @@ type Service struct {
 	*configuration
 	*hypervisor
 	*inventory
+	*hostDisks
 	*diagnosis
 	*bookmarks
 	*points
@@ -170,6 +171,7 @@ func New(n Node, src Source, t *Target) *Service {
 		hypervisor:  &hypervisor{src},
 		diagnosis:   &diagnosis{roles: both, status: st},
 		inventory:   &inventory{roles: both},
+		hostDisks:   &hostDisks{both},
 		bookmarks:   &bookmarks{both},
 		points:      ps,
 		files:       ps.files,

@@ -38,7 +38,7 @@ type Member struct {
 	Role                    pki.Role
 	Instance                Instance // the daemon that it becomes; set by Prepare
 
-	AllowRemoteProtect bool // the configuration key libvirt.allow_remote_protect
+	AllowRemoteProtect bool // the configuration keys source.allow_remote_protect and libvirt.allow_remote_protect
 
 	// RecoveryKey is that of a site that CreateSite has just created. It is stored nowhere.
 	RecoveryKey *secret.Identity
@@ -61,7 +61,7 @@ func (m *Member) Prepare(token enrol.Token) (err error) {
 		return m.UsageError("omit --relay", "the token is for the role %s, which must reach the nodes directly", m.Role)
 	}
 	if m.AllowRemoteProtect && m.Role != pki.RoleSource {
-		return m.UsageError("omit --allow-remote-protect", "the token is for the role %s, which has no VMs to protect", m.Role)
+		return m.UsageError("omit --allow-remote-protect", "the token is for the role %s, which has no disks or VMs to protect", m.Role)
 	}
 	host, _ := os.Hostname() // without one the name is refused below
 	host, _, _ = strings.Cut(host, ".")
@@ -117,7 +117,7 @@ func (m *Member) useConfig(cfg *config.Config) (err error) {
 		}
 	}
 	if m.AllowRemoteProtect && !cfg.Libvirt.AllowRemoteProtect {
-		return m.UsageError("set libvirt.allow_remote_protect to true in that file, and reload redoubtd", "--allow-remote-protect cannot change the existing configuration %s", m.ConfigPath)
+		return m.UsageError("set source.allow_remote_protect and libvirt.allow_remote_protect to true in that file, and reload redoubtd", "--allow-remote-protect cannot change the existing configuration %s", m.ConfigPath)
 	}
 	m.configured, m.Name, m.Advertise, m.Identity = true, cfg.Name, cfg.Advertise, cfg.Identity
 	m.dataDirInUse = cfg.DataDir
@@ -140,7 +140,11 @@ func (m *Member) configuration() []byte {
 	}
 	switch {
 	case m.Role == pki.RoleSource, m.Role == pki.RoleRunner, m.Role == pki.RoleRelay:
-		b = fmt.Appendf(b, "%s:\n  targets:\n", m.Role)
+		b = fmt.Appendf(b, "%s:\n", m.Role)
+		if m.AllowRemoteProtect {
+			b = append(b, "  allow_remote_protect: true\n"...)
+		}
+		b = append(b, "  targets:\n"...)
 	case len(m.nodes) > 0:
 		b = append(b, "target:\n  join:\n"...)
 	default:

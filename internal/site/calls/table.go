@@ -120,6 +120,8 @@ var table = map[string]Call{
 	"SetMachine":  {By: host, Op: "record which VM uses the disks of group", Safeguard: ActsOnHost, Command: "vm protect"},
 	"GetConfig":   {By: anyDaemon},
 
+	"ListHostDisks": {By: hostOrNode, Op: "list disks"},
+
 	"ProbeMachine":   {By: host, Op: "check the VM of group"},
 	"ListMachines":   {By: hostOrNode, Op: "list VMs"},
 	"ProtectMachine": {By: hostOrNode, Op: "protect VM", Safeguard: Harmless, Command: "vm protect"}, // At a node, the handlers of these two ask the hosts.

@@ -14,6 +14,7 @@ func (k *checker) source(c *Config) {
 		k.Add("source.targets", "is missing", "list the secondary nodes: [t1:7700, t2:7700, t3:7700]")
 	}
 	k.sourceTargets(s.Targets)
+	k.remoteDisks(s.RemoteDisks)
 	names, dirs, paths := map[string]string{}, map[string]string{}, map[string]string{}
 	for i, g := range s.Groups {
 		key := fmt.Sprintf("source.groups[%d]", i)

@@ -45,6 +45,9 @@ type Metrics struct {
 type Source struct {
 	Targets []string `yaml:"targets"` // HOST:PORT of secondary nodes, of which one must be reachable, or relay/NAME@HOST:PORT of a relay.
 	Groups  []Group  `yaml:"groups"`
+
+	AllowRemoteProtect bool     `yaml:"allow_remote_protect"` // Let the secondary site and its operators protect and release this host's disks or the whole server, and change its groups, from the console or with `--host`.
+	RemoteDisks        []string `yaml:"remote_disks"`         // Images and block devices that the site may protect, besides unused disks without partitions. A file name may have wildcards, as in `/dev/vg0/data-*`. If unset: `disks/*` in `data_dir`.
 }
 
 // Group is a protection group.

@@ -1,0 +1,88 @@
+package service
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/redoubt-dr/redoubt"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/site/states"
+)
+
+// listDisksLimit is how long a node waits for a host to list its disks.
+const listDisksLimit = 15 * time.Second
+
+// hostDisks lists the disks and groups that hosts let the secondary site manage.
+type hostDisks struct{ *roles }
+
+// ListHostDisks describes this host or, at a node, the site's hosts.
+func (s *hostDisks) ListHostDisks(ctx context.Context, r *adminv1.ListHostDisksRequest) (_ *adminv1.ListHostDisksResponse, err error) {
+	if s.target == nil || s.source != nil && r.GetHost() == s.node.Name {
+		if err := s.node.checkIsHost(r.GetHost()); err != nil {
+			return nil, err
+		}
+		return &adminv1.ListHostDisksResponse{Hosts: []*adminv1.HostDisks{s.ownDisks()}}, nil
+	}
+	hosts := make([]member, 1)
+	if r.GetHost() == "" {
+		hosts, err = s.target.protectedHosts(ctx)
+	} else {
+		hosts[0], err = s.target.protectedHost(ctx, r.GetHost())
+	}
+	if err != nil {
+		return nil, err
+	}
+	answers := askEach(hosts, parallelHosts, func(m member) *adminv1.HostDisks { return s.disksOf(ctx, m) })
+	return &adminv1.ListHostDisksResponse{Hosts: slices.DeleteFunc(answers, func(h *adminv1.HostDisks) bool { return h == nil })}, nil
+}
+
+// checkIsHost refuses a request that names another host.
+func (n Node) checkIsHost(name string) error {
+	if name == "" || name == n.Name {
+		return nil
+	}
+	return &redoubt.Error{Op: "find protected host", Object: name, Err: redoubt.ErrNotFound, Hint: "a host only answers for its own disks; for those of other hosts, run the command on a node of the secondary site"}
+}
+
+func (s *hostDisks) ownDisks() *adminv1.HostDisks {
+	cfg := s.node.Config
+	out := &adminv1.HostDisks{Host: s.node.Name, State: states.InventoryListed, ProtectAllowed: cfg.Source.AllowRemoteProtect}
+	if !out.ProtectAllowed {
+		out.AllowHint = cfg.RemoteProtectHint()
+	}
+	return out
+}
+
+// disksOf returns nil for a host that is to be left out.
+func (s *hostDisks) disksOf(ctx context.Context, m member) *adminv1.HostDisks {
+	if m.Name == s.node.Name && s.source != nil {
+		return s.ownDisks()
+	}
+	failure := func(state string, err error) *adminv1.HostDisks {
+		return &adminv1.HostDisks{Host: m.Name, State: state, Problem: causeText(err), Hint: redoubt.Hint(err)}
+	}
+	c, err := s.peers.connect(ctx, m)
+	if err != nil && m.unlisted {
+		return nil
+	} else if err != nil {
+		return failure(states.InventoryUnreachable, err)
+	}
+	r, err := callOnce(ctx, c, listDisksLimit, client.ListHostDisks, &adminv1.ListHostDisksRequest{Host: m.Name})
+	switch {
+	case isUnknownCall(err):
+		return failure(states.InventoryOutdated, errHostTooOld(m.Name))
+	case err != nil:
+		return failure(states.InventoryFailed, err)
+	case len(r.Hosts) != 1:
+		return failure(states.InventoryFailed, errors.New("the host did not describe itself"))
+	}
+	r.Hosts[0].Host = m.Name // A host cannot report in the name of another.
+	return r.Hosts[0]
+}
+
+func errHostTooOld(host string) error {
+	return &redoubt.Error{Op: "manage the disks of", Object: host, Hint: "upgrade " + host + ", or run the command there as root, without --host",
+		Err: redoubt.NewRemoteError("the version of redoubtd on "+host+" does not let the site manage its disks", redoubt.ErrVersion)}
+}
