@@ -25,7 +25,7 @@ import (
 var adminCalls = `
 GetStatus ListPoints WatchSite GetLagHistory GetReport GetTimeline ResolvePoint ListExports GetLossReceipt GetConfig
 ListFiles ReadFile ReadTree ListFileVersions RestoreFiles ReadPoint ListBookmarks GetRetention PlanRetention GetLockSettings
-ListEvents VerifyEvents AcceptEvents ForwardEvents GetEventForwarding Diagnose CheckReachability CheckFailover
+ListEvents VerifyEvents AcceptEvents ForwardEvents GetEventForwarding Diagnose DismissChecklistItem CheckReachability CheckFailover
 ListAlerts PutAlertChannel DeleteAlertChannel SetAlertTiming TestAlerts SetLink DeleteLink ListLinks
 StartMachine GetPlacement GetScreenshot MapMachines ListMachineMappings CheckMachines SetMachine ProbeMachine ListMachines ProtectMachine ListHostDisks
 AddBookmark AddBookmarkSet Barrier PinPoint HoldPoint GetVerify RunCheck Bisect ListChecks ListJobs GetJob CancelJob

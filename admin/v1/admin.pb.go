@@ -10299,7 +10299,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\x04hint\x18\x04 \x01(\tR\x04hint\x12\x18\n" +
 	"\amessage\x18\x05 \x01(\tR\amessage\x12\x14\n" +
 	"\x05steps\x18\x06 \x01(\tR\x05steps\x12 \n" +
-	"\vdescription\x18\a \x01(\tR\vdescription2\x95s\n" +
+	"\vdescription\x18\a \x01(\tR\vdescription2\x8ct\n" +
 	"\fAdminService\x12Y\n" +
 	"\tGetStatus\x12\".redoubt.admin.v1.GetStatusRequest\x1a#.redoubt.admin.v1.GetStatusResponse\"\x03\x90\x02\x01\x12\\\n" +
 	"\n" +
@@ -10399,7 +10399,8 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\bRollback\x12!.redoubt.admin.v1.RollbackRequest\x1a\".redoubt.admin.v1.RollbackResponse\x12f\n" +
 	"\x0fPlannedFailover\x12(.redoubt.admin.v1.PlannedFailoverRequest\x1a).redoubt.admin.v1.PlannedFailoverResponse\x12e\n" +
 	"\rCheckFailover\x12&.redoubt.admin.v1.CheckFailoverRequest\x1a'.redoubt.admin.v1.CheckFailoverResponse\"\x03\x90\x02\x01\x12V\n" +
-	"\bDiagnose\x12!.redoubt.admin.v1.DiagnoseRequest\x1a\".redoubt.admin.v1.DiagnoseResponse\"\x03\x90\x02\x01\x12q\n" +
+	"\bDiagnose\x12!.redoubt.admin.v1.DiagnoseRequest\x1a\".redoubt.admin.v1.DiagnoseResponse\"\x03\x90\x02\x01\x12u\n" +
+	"\x14DismissChecklistItem\x12-.redoubt.admin.v1.DismissChecklistItemRequest\x1a..redoubt.admin.v1.DismissChecklistItemResponse\x12q\n" +
 	"\x11CheckReachability\x12*.redoubt.admin.v1.CheckReachabilityRequest\x1a+.redoubt.admin.v1.CheckReachabilityResponse\"\x03\x90\x02\x01\x12V\n" +
 	"\bListJobs\x12!.redoubt.admin.v1.ListJobsRequest\x1a\".redoubt.admin.v1.ListJobsResponse\"\x03\x90\x02\x01\x12P\n" +
 	"\x06GetJob\x12\x1f.redoubt.admin.v1.GetJobRequest\x1a .redoubt.admin.v1.GetJobResponse\"\x03\x90\x02\x01\x12T\n" +
@@ -10496,386 +10497,388 @@ func file_admin_v1_admin_proto_rawDescGZIP() []byte {
 
 var file_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 114)
 var file_admin_v1_admin_proto_goTypes = []any{
-	(*Position)(nil),                    // 0: redoubt.admin.v1.Position
-	(*Fork)(nil),                        // 1: redoubt.admin.v1.Fork
-	(*Extent)(nil),                      // 2: redoubt.admin.v1.Extent
-	(*PointSpec)(nil),                   // 3: redoubt.admin.v1.PointSpec
-	(*Disk)(nil),                        // 4: redoubt.admin.v1.Disk
-	(*GetStatusRequest)(nil),            // 5: redoubt.admin.v1.GetStatusRequest
-	(*GetStatusResponse)(nil),           // 6: redoubt.admin.v1.GetStatusResponse
-	(*WatchSiteRequest)(nil),            // 7: redoubt.admin.v1.WatchSiteRequest
-	(*WatchSiteResponse)(nil),           // 8: redoubt.admin.v1.WatchSiteResponse
-	(*NodeInfo)(nil),                    // 9: redoubt.admin.v1.NodeInfo
-	(*Certificate)(nil),                 // 10: redoubt.admin.v1.Certificate
-	(*Group)(nil),                       // 11: redoubt.admin.v1.Group
-	(*RetentionStatus)(nil),             // 12: redoubt.admin.v1.RetentionStatus
-	(*CopyProgress)(nil),                // 13: redoubt.admin.v1.CopyProgress
-	(*Journal)(nil),                     // 14: redoubt.admin.v1.Journal
-	(*Link)(nil),                        // 15: redoubt.admin.v1.Link
-	(*Redundancy)(nil),                  // 16: redoubt.admin.v1.Redundancy
-	(*Healing)(nil),                     // 17: redoubt.admin.v1.Healing
-	(*Repair)(nil),                      // 18: redoubt.admin.v1.Repair
-	(*Scrub)(nil),                       // 19: redoubt.admin.v1.Scrub
-	(*ScrubFindings)(nil),               // 20: redoubt.admin.v1.ScrubFindings
-	(*ScrubRequest)(nil),                // 21: redoubt.admin.v1.ScrubRequest
-	(*ScrubResponse)(nil),               // 22: redoubt.admin.v1.ScrubResponse
-	(*Promotion)(nil),                   // 23: redoubt.admin.v1.Promotion
-	(*Reverse)(nil),                     // 24: redoubt.admin.v1.Reverse
-	(*ClusterNode)(nil),                 // 25: redoubt.admin.v1.ClusterNode
-	(*Histogram)(nil),                   // 26: redoubt.admin.v1.Histogram
-	(*HistogramBucket)(nil),             // 27: redoubt.admin.v1.HistogramBucket
-	(*DiskFigures)(nil),                 // 28: redoubt.admin.v1.DiskFigures
-	(*DiskRates)(nil),                   // 29: redoubt.admin.v1.DiskRates
-	(*GroupFigures)(nil),                // 30: redoubt.admin.v1.GroupFigures
-	(*JournalFigures)(nil),              // 31: redoubt.admin.v1.JournalFigures
-	(*JournalRates)(nil),                // 32: redoubt.admin.v1.JournalRates
-	(*ShipFigures)(nil),                 // 33: redoubt.admin.v1.ShipFigures
-	(*ShipRates)(nil),                   // 34: redoubt.admin.v1.ShipRates
-	(*ListPointsRequest)(nil),           // 35: redoubt.admin.v1.ListPointsRequest
-	(*ListPointsResponse)(nil),          // 36: redoubt.admin.v1.ListPointsResponse
-	(*Point)(nil),                       // 37: redoubt.admin.v1.Point
-	(*AddBookmarkRequest)(nil),          // 38: redoubt.admin.v1.AddBookmarkRequest
-	(*AddBookmarkResponse)(nil),         // 39: redoubt.admin.v1.AddBookmarkResponse
-	(*RetentionTier)(nil),               // 40: redoubt.admin.v1.RetentionTier
-	(*Pin)(nil),                         // 41: redoubt.admin.v1.Pin
-	(*GetRetentionRequest)(nil),         // 42: redoubt.admin.v1.GetRetentionRequest
-	(*GetRetentionResponse)(nil),        // 43: redoubt.admin.v1.GetRetentionResponse
-	(*PlanRetentionRequest)(nil),        // 44: redoubt.admin.v1.PlanRetentionRequest
-	(*RetentionReason)(nil),             // 45: redoubt.admin.v1.RetentionReason
-	(*PlanRetentionResponse)(nil),       // 46: redoubt.admin.v1.PlanRetentionResponse
-	(*SetRetentionRequest)(nil),         // 47: redoubt.admin.v1.SetRetentionRequest
-	(*SetRetentionResponse)(nil),        // 48: redoubt.admin.v1.SetRetentionResponse
-	(*PinPointRequest)(nil),             // 49: redoubt.admin.v1.PinPointRequest
-	(*PinPointResponse)(nil),            // 50: redoubt.admin.v1.PinPointResponse
-	(*UnpinPointRequest)(nil),           // 51: redoubt.admin.v1.UnpinPointRequest
-	(*UnpinPointResponse)(nil),          // 52: redoubt.admin.v1.UnpinPointResponse
-	(*HoldPointRequest)(nil),            // 53: redoubt.admin.v1.HoldPointRequest
-	(*HoldPointResponse)(nil),           // 54: redoubt.admin.v1.HoldPointResponse
-	(*AcceptLossRequest)(nil),           // 55: redoubt.admin.v1.AcceptLossRequest
-	(*AcceptLossResponse)(nil),          // 56: redoubt.admin.v1.AcceptLossResponse
-	(*ConfirmClockRequest)(nil),         // 57: redoubt.admin.v1.ConfirmClockRequest
-	(*ConfirmClockResponse)(nil),        // 58: redoubt.admin.v1.ConfirmClockResponse
-	(*ListExportsRequest)(nil),          // 59: redoubt.admin.v1.ListExportsRequest
-	(*ListExportsResponse)(nil),         // 60: redoubt.admin.v1.ListExportsResponse
-	(*Export)(nil),                      // 61: redoubt.admin.v1.Export
-	(*Hydration)(nil),                   // 62: redoubt.admin.v1.Hydration
-	(*ReadPointRequest)(nil),            // 63: redoubt.admin.v1.ReadPointRequest
-	(*ReadPointResponse)(nil),           // 64: redoubt.admin.v1.ReadPointResponse
-	(*PointHeader)(nil),                 // 65: redoubt.admin.v1.PointHeader
-	(*PointData)(nil),                   // 66: redoubt.admin.v1.PointData
-	(*PointEnd)(nil),                    // 67: redoubt.admin.v1.PointEnd
-	(*TestFailoverRequest)(nil),         // 68: redoubt.admin.v1.TestFailoverRequest
-	(*TestFailoverResponse)(nil),        // 69: redoubt.admin.v1.TestFailoverResponse
-	(*CleanupTestRequest)(nil),          // 70: redoubt.admin.v1.CleanupTestRequest
-	(*CleanupTestResponse)(nil),         // 71: redoubt.admin.v1.CleanupTestResponse
-	(*UnplannedFailoverRequest)(nil),    // 72: redoubt.admin.v1.UnplannedFailoverRequest
-	(*UnplannedFailoverResponse)(nil),   // 73: redoubt.admin.v1.UnplannedFailoverResponse
-	(*ChangeRecoveryPointRequest)(nil),  // 74: redoubt.admin.v1.ChangeRecoveryPointRequest
-	(*ChangeRecoveryPointResponse)(nil), // 75: redoubt.admin.v1.ChangeRecoveryPointResponse
-	(*CommitFailoverRequest)(nil),       // 76: redoubt.admin.v1.CommitFailoverRequest
-	(*CommitFailoverResponse)(nil),      // 77: redoubt.admin.v1.CommitFailoverResponse
-	(*MoveProductionRequest)(nil),       // 78: redoubt.admin.v1.MoveProductionRequest
-	(*MoveProductionResponse)(nil),      // 79: redoubt.admin.v1.MoveProductionResponse
-	(*Production)(nil),                  // 80: redoubt.admin.v1.Production
-	(*CancelFailoverRequest)(nil),       // 81: redoubt.admin.v1.CancelFailoverRequest
-	(*CancelFailoverResponse)(nil),      // 82: redoubt.admin.v1.CancelFailoverResponse
-	(*ReverseReplicateRequest)(nil),     // 83: redoubt.admin.v1.ReverseReplicateRequest
-	(*ReverseReplicateResponse)(nil),    // 84: redoubt.admin.v1.ReverseReplicateResponse
-	(*FailbackRequest)(nil),             // 85: redoubt.admin.v1.FailbackRequest
-	(*StartVMFailbackRequest)(nil),      // 86: redoubt.admin.v1.StartVMFailbackRequest
-	(*StartVMFailbackResponse)(nil),     // 87: redoubt.admin.v1.StartVMFailbackResponse
-	(*VMFailback)(nil),                  // 88: redoubt.admin.v1.VMFailback
-	(*FailbackVM)(nil),                  // 89: redoubt.admin.v1.FailbackVM
-	(*RollbackRequest)(nil),             // 90: redoubt.admin.v1.RollbackRequest
-	(*RollbackResponse)(nil),            // 91: redoubt.admin.v1.RollbackResponse
-	(*FailbackResponse)(nil),            // 92: redoubt.admin.v1.FailbackResponse
-	(*CheckFailoverRequest)(nil),        // 93: redoubt.admin.v1.CheckFailoverRequest
-	(*CheckFailoverResponse)(nil),       // 94: redoubt.admin.v1.CheckFailoverResponse
-	(*FailoverCheck)(nil),               // 95: redoubt.admin.v1.FailoverCheck
-	(*CheckReachabilityRequest)(nil),    // 96: redoubt.admin.v1.CheckReachabilityRequest
-	(*CheckReachabilityResponse)(nil),   // 97: redoubt.admin.v1.CheckReachabilityResponse
-	(*AddNodeRequest)(nil),              // 98: redoubt.admin.v1.AddNodeRequest
-	(*AddNodeResponse)(nil),             // 99: redoubt.admin.v1.AddNodeResponse
-	(*DrainNodeRequest)(nil),            // 100: redoubt.admin.v1.DrainNodeRequest
-	(*DrainNodeResponse)(nil),           // 101: redoubt.admin.v1.DrainNodeResponse
-	(*ReplaceNodeRequest)(nil),          // 102: redoubt.admin.v1.ReplaceNodeRequest
-	(*ReplaceNodeResponse)(nil),         // 103: redoubt.admin.v1.ReplaceNodeResponse
-	(*RemoveNodeRequest)(nil),           // 104: redoubt.admin.v1.RemoveNodeRequest
-	(*RemoveNodeResponse)(nil),          // 105: redoubt.admin.v1.RemoveNodeResponse
-	(*GetLossReceiptRequest)(nil),       // 106: redoubt.admin.v1.GetLossReceiptRequest
-	(*GetLossReceiptResponse)(nil),      // 107: redoubt.admin.v1.GetLossReceiptResponse
-	(*LossReceipt)(nil),                 // 108: redoubt.admin.v1.LossReceipt
-	(*LostWrite)(nil),                   // 109: redoubt.admin.v1.LostWrite
-	(*DiskExtents)(nil),                 // 110: redoubt.admin.v1.DiskExtents
-	(*ErrorDetail)(nil),                 // 111: redoubt.admin.v1.ErrorDetail
-	nil,                                 // 112: redoubt.admin.v1.LossReceipt.MissingDisksEntry
-	nil,                                 // 113: redoubt.admin.v1.LossReceipt.BranchWritesEntry
-	(*timestamppb.Timestamp)(nil),       // 114: google.protobuf.Timestamp
-	(*JoinProgress)(nil),                // 115: redoubt.admin.v1.JoinProgress
-	(*Operation)(nil),                   // 116: redoubt.admin.v1.Operation
-	(*Relay)(nil),                       // 117: redoubt.admin.v1.Relay
-	(*Health)(nil),                      // 118: redoubt.admin.v1.Health
-	(*VerifyStatus)(nil),                // 119: redoubt.admin.v1.VerifyStatus
-	(*Job)(nil),                         // 120: redoubt.admin.v1.Job
-	(*Placement)(nil),                   // 121: redoubt.admin.v1.Placement
-	(*Delays)(nil),                      // 122: redoubt.admin.v1.Delays
-	(*Standing)(nil),                    // 123: redoubt.admin.v1.Standing
-	(*Overflow)(nil),                    // 124: redoubt.admin.v1.Overflow
-	(*Gap)(nil),                         // 125: redoubt.admin.v1.Gap
-	(*BookmarkFigures)(nil),             // 126: redoubt.admin.v1.BookmarkFigures
-	(*Check)(nil),                       // 127: redoubt.admin.v1.Check
-	(*Machine)(nil),                     // 128: redoubt.admin.v1.Machine
-	(*Capture)(nil),                     // 129: redoubt.admin.v1.Capture
-	(*GroupArchive)(nil),                // 130: redoubt.admin.v1.GroupArchive
-	(*Way)(nil),                         // 131: redoubt.admin.v1.Way
-	(*durationpb.Duration)(nil),         // 132: google.protobuf.Duration
-	(*RetentionLock)(nil),               // 133: redoubt.admin.v1.RetentionLock
-	(*Proof)(nil),                       // 134: redoubt.admin.v1.Proof
-	(*OverlaySpan)(nil),                 // 135: redoubt.admin.v1.OverlaySpan
-	(*Suspicion)(nil),                   // 136: redoubt.admin.v1.Suspicion
-	(*ArchivedPoint)(nil),               // 137: redoubt.admin.v1.ArchivedPoint
-	(*PointDisk)(nil),                   // 138: redoubt.admin.v1.PointDisk
-	(BookmarkKind)(0),                   // 139: redoubt.admin.v1.BookmarkKind
-	(*HookStep)(nil),                    // 140: redoubt.admin.v1.HookStep
-	(*HeldRequest)(nil),                 // 141: redoubt.admin.v1.HeldRequest
-	(*PowerOff)(nil),                    // 142: redoubt.admin.v1.PowerOff
-	(*OutageEstimate)(nil),              // 143: redoubt.admin.v1.OutageEstimate
-	(*GetLagHistoryRequest)(nil),        // 144: redoubt.admin.v1.GetLagHistoryRequest
-	(*GetReportRequest)(nil),            // 145: redoubt.admin.v1.GetReportRequest
-	(*GetTimelineRequest)(nil),          // 146: redoubt.admin.v1.GetTimelineRequest
-	(*ListSuspicionsRequest)(nil),       // 147: redoubt.admin.v1.ListSuspicionsRequest
-	(*CloseSuspicionRequest)(nil),       // 148: redoubt.admin.v1.CloseSuspicionRequest
-	(*ResolvePointRequest)(nil),         // 149: redoubt.admin.v1.ResolvePointRequest
-	(*ListFilesRequest)(nil),            // 150: redoubt.admin.v1.ListFilesRequest
-	(*ReadFileRequest)(nil),             // 151: redoubt.admin.v1.ReadFileRequest
-	(*ReadTreeRequest)(nil),             // 152: redoubt.admin.v1.ReadTreeRequest
-	(*ListFileVersionsRequest)(nil),     // 153: redoubt.admin.v1.ListFileVersionsRequest
-	(*RestoreFilesRequest)(nil),         // 154: redoubt.admin.v1.RestoreFilesRequest
-	(*ListEventsRequest)(nil),           // 155: redoubt.admin.v1.ListEventsRequest
-	(*VerifyEventsRequest)(nil),         // 156: redoubt.admin.v1.VerifyEventsRequest
-	(*AcceptEventsRequest)(nil),         // 157: redoubt.admin.v1.AcceptEventsRequest
-	(*ForwardEventsRequest)(nil),        // 158: redoubt.admin.v1.ForwardEventsRequest
-	(*GetEventForwardingRequest)(nil),   // 159: redoubt.admin.v1.GetEventForwardingRequest
-	(*StartMachineRequest)(nil),         // 160: redoubt.admin.v1.StartMachineRequest
-	(*GetPlacementRequest)(nil),         // 161: redoubt.admin.v1.GetPlacementRequest
-	(*GetScreenshotRequest)(nil),        // 162: redoubt.admin.v1.GetScreenshotRequest
-	(*MapMachinesRequest)(nil),          // 163: redoubt.admin.v1.MapMachinesRequest
-	(*ListMachineMappingsRequest)(nil),  // 164: redoubt.admin.v1.ListMachineMappingsRequest
-	(*CheckMachinesRequest)(nil),        // 165: redoubt.admin.v1.CheckMachinesRequest
-	(*AddBookmarkSetRequest)(nil),       // 166: redoubt.admin.v1.AddBookmarkSetRequest
-	(*BarrierRequest)(nil),              // 167: redoubt.admin.v1.BarrierRequest
-	(*ListBookmarksRequest)(nil),        // 168: redoubt.admin.v1.ListBookmarksRequest
-	(*LockRetentionRequest)(nil),        // 169: redoubt.admin.v1.LockRetentionRequest
-	(*UnlockRetentionRequest)(nil),      // 170: redoubt.admin.v1.UnlockRetentionRequest
-	(*GetLockSettingsRequest)(nil),      // 171: redoubt.admin.v1.GetLockSettingsRequest
-	(*SetLockSettingsRequest)(nil),      // 172: redoubt.admin.v1.SetLockSettingsRequest
-	(*GetSafeguardsRequest)(nil),        // 173: redoubt.admin.v1.GetSafeguardsRequest
-	(*SetSafeguardsRequest)(nil),        // 174: redoubt.admin.v1.SetSafeguardsRequest
-	(*ListRequestsRequest)(nil),         // 175: redoubt.admin.v1.ListRequestsRequest
-	(*ApproveRequestRequest)(nil),       // 176: redoubt.admin.v1.ApproveRequestRequest
-	(*CancelRequestRequest)(nil),        // 177: redoubt.admin.v1.CancelRequestRequest
-	(*ResynchroniseRequest)(nil),        // 178: redoubt.admin.v1.ResynchroniseRequest
-	(*SetLinkRequest)(nil),              // 179: redoubt.admin.v1.SetLinkRequest
-	(*DeleteLinkRequest)(nil),           // 180: redoubt.admin.v1.DeleteLinkRequest
-	(*ListLinksRequest)(nil),            // 181: redoubt.admin.v1.ListLinksRequest
-	(*ListAlertsRequest)(nil),           // 182: redoubt.admin.v1.ListAlertsRequest
-	(*PutAlertChannelRequest)(nil),      // 183: redoubt.admin.v1.PutAlertChannelRequest
-	(*DeleteAlertChannelRequest)(nil),   // 184: redoubt.admin.v1.DeleteAlertChannelRequest
-	(*SetAlertTimingRequest)(nil),       // 185: redoubt.admin.v1.SetAlertTimingRequest
-	(*TestAlertsRequest)(nil),           // 186: redoubt.admin.v1.TestAlertsRequest
-	(*SetArchiveRequest)(nil),           // 187: redoubt.admin.v1.SetArchiveRequest
-	(*RemoveArchiveRequest)(nil),        // 188: redoubt.admin.v1.RemoveArchiveRequest
-	(*GetArchiveRequest)(nil),           // 189: redoubt.admin.v1.GetArchiveRequest
-	(*ArchivePointRequest)(nil),         // 190: redoubt.admin.v1.ArchivePointRequest
-	(*ConnectVCenterRequest)(nil),       // 191: redoubt.admin.v1.ConnectVCenterRequest
-	(*DisconnectVCenterRequest)(nil),    // 192: redoubt.admin.v1.DisconnectVCenterRequest
-	(*GetVCenterRequest)(nil),           // 193: redoubt.admin.v1.GetVCenterRequest
-	(*ForgetVCenterMatchRequest)(nil),   // 194: redoubt.admin.v1.ForgetVCenterMatchRequest
-	(*ListVCenterMachinesRequest)(nil),  // 195: redoubt.admin.v1.ListVCenterMachinesRequest
-	(*DropSpoolRequest)(nil),            // 196: redoubt.admin.v1.DropSpoolRequest
-	(*ExportSeedRequest)(nil),           // 197: redoubt.admin.v1.ExportSeedRequest
-	(*ImportSeedRequest)(nil),           // 198: redoubt.admin.v1.ImportSeedRequest
-	(*VerifyRequest)(nil),               // 199: redoubt.admin.v1.VerifyRequest
-	(*GetVerifyRequest)(nil),            // 200: redoubt.admin.v1.GetVerifyRequest
-	(*PlannedFailoverRequest)(nil),      // 201: redoubt.admin.v1.PlannedFailoverRequest
-	(*DiagnoseRequest)(nil),             // 202: redoubt.admin.v1.DiagnoseRequest
-	(*ListJobsRequest)(nil),             // 203: redoubt.admin.v1.ListJobsRequest
-	(*GetJobRequest)(nil),               // 204: redoubt.admin.v1.GetJobRequest
-	(*CancelJobRequest)(nil),            // 205: redoubt.admin.v1.CancelJobRequest
-	(*ListBranchesRequest)(nil),         // 206: redoubt.admin.v1.ListBranchesRequest
-	(*DropBranchRequest)(nil),           // 207: redoubt.admin.v1.DropBranchRequest
-	(*StreamBranchRequest)(nil),         // 208: redoubt.admin.v1.StreamBranchRequest
-	(*PauseGroupRequest)(nil),           // 209: redoubt.admin.v1.PauseGroupRequest
-	(*ResumeGroupRequest)(nil),          // 210: redoubt.admin.v1.ResumeGroupRequest
-	(*UnprotectGroupRequest)(nil),       // 211: redoubt.admin.v1.UnprotectGroupRequest
-	(*ProtectGroupRequest)(nil),         // 212: redoubt.admin.v1.ProtectGroupRequest
-	(*ForgetGroupRequest)(nil),          // 213: redoubt.admin.v1.ForgetGroupRequest
-	(*RunCheckRequest)(nil),             // 214: redoubt.admin.v1.RunCheckRequest
-	(*BisectRequest)(nil),               // 215: redoubt.admin.v1.BisectRequest
-	(*ListChecksRequest)(nil),           // 216: redoubt.admin.v1.ListChecksRequest
-	(*GrowDiskRequest)(nil),             // 217: redoubt.admin.v1.GrowDiskRequest
-	(*RemoveDiskRequest)(nil),           // 218: redoubt.admin.v1.RemoveDiskRequest
-	(*SetMachineRequest)(nil),           // 219: redoubt.admin.v1.SetMachineRequest
-	(*ProbeMachineRequest)(nil),         // 220: redoubt.admin.v1.ProbeMachineRequest
-	(*ListMachinesRequest)(nil),         // 221: redoubt.admin.v1.ListMachinesRequest
-	(*ProtectMachineRequest)(nil),       // 222: redoubt.admin.v1.ProtectMachineRequest
-	(*ListHostDisksRequest)(nil),        // 223: redoubt.admin.v1.ListHostDisksRequest
-	(*CreateGroupRequest)(nil),          // 224: redoubt.admin.v1.CreateGroupRequest
-	(*ChangeGroupRequest)(nil),          // 225: redoubt.admin.v1.ChangeGroupRequest
-	(*DeleteGroupRequest)(nil),          // 226: redoubt.admin.v1.DeleteGroupRequest
-	(*GetConfigRequest)(nil),            // 227: redoubt.admin.v1.GetConfigRequest
-	(*CreateTokenRequest)(nil),          // 228: redoubt.admin.v1.CreateTokenRequest
-	(*ListTokensRequest)(nil),           // 229: redoubt.admin.v1.ListTokensRequest
-	(*DeleteTokenRequest)(nil),          // 230: redoubt.admin.v1.DeleteTokenRequest
-	(*ListHostsRequest)(nil),            // 231: redoubt.admin.v1.ListHostsRequest
-	(*ApproveHostRequest)(nil),          // 232: redoubt.admin.v1.ApproveHostRequest
-	(*HostRequest)(nil),                 // 233: redoubt.admin.v1.HostRequest
-	(*RenameHostRequest)(nil),           // 234: redoubt.admin.v1.RenameHostRequest
-	(*RotateAuthorityRequest)(nil),      // 235: redoubt.admin.v1.RotateAuthorityRequest
-	(*GetKeysRequest)(nil),              // 236: redoubt.admin.v1.GetKeysRequest
-	(*InitKeysRequest)(nil),             // 237: redoubt.admin.v1.InitKeysRequest
-	(*VerifyRecoveryKeyRequest)(nil),    // 238: redoubt.admin.v1.VerifyRecoveryKeyRequest
-	(*RotateKeysRequest)(nil),           // 239: redoubt.admin.v1.RotateKeysRequest
-	(*InviteToConsoleRequest)(nil),      // 240: redoubt.admin.v1.InviteToConsoleRequest
-	(*SignOutOfConsoleRequest)(nil),     // 241: redoubt.admin.v1.SignOutOfConsoleRequest
-	(*PutPolicyRequest)(nil),            // 242: redoubt.admin.v1.PutPolicyRequest
-	(*PreviewPolicyRequest)(nil),        // 243: redoubt.admin.v1.PreviewPolicyRequest
-	(*GetPolicyRequest)(nil),            // 244: redoubt.admin.v1.GetPolicyRequest
-	(*ListPoliciesRequest)(nil),         // 245: redoubt.admin.v1.ListPoliciesRequest
-	(*DeletePolicyRequest)(nil),         // 246: redoubt.admin.v1.DeletePolicyRequest
-	(*ExplainPolicyRequest)(nil),        // 247: redoubt.admin.v1.ExplainPolicyRequest
-	(*AcceptPolicyRequest)(nil),         // 248: redoubt.admin.v1.AcceptPolicyRequest
-	(*LabelHostRequest)(nil),            // 249: redoubt.admin.v1.LabelHostRequest
-	(*PutPlanRequest)(nil),              // 250: redoubt.admin.v1.PutPlanRequest
-	(*ValidatePlanRequest)(nil),         // 251: redoubt.admin.v1.ValidatePlanRequest
-	(*ListPlansRequest)(nil),            // 252: redoubt.admin.v1.ListPlansRequest
-	(*GetPlanRequest)(nil),              // 253: redoubt.admin.v1.GetPlanRequest
-	(*DeletePlanRequest)(nil),           // 254: redoubt.admin.v1.DeletePlanRequest
-	(*StartPlanRequest)(nil),            // 255: redoubt.admin.v1.StartPlanRequest
-	(*GetPlanRunRequest)(nil),           // 256: redoubt.admin.v1.GetPlanRunRequest
-	(*ConfirmPlanStepRequest)(nil),      // 257: redoubt.admin.v1.ConfirmPlanStepRequest
-	(*CancelPlanRunRequest)(nil),        // 258: redoubt.admin.v1.CancelPlanRunRequest
-	(*ResumePlanRunRequest)(nil),        // 259: redoubt.admin.v1.ResumePlanRunRequest
-	(*CleanupPlanRunRequest)(nil),       // 260: redoubt.admin.v1.CleanupPlanRunRequest
-	(*PredictPlanRequest)(nil),          // 261: redoubt.admin.v1.PredictPlanRequest
-	(*RunPlanScriptRequest)(nil),        // 262: redoubt.admin.v1.RunPlanScriptRequest
-	(*CheckPlanScriptsRequest)(nil),     // 263: redoubt.admin.v1.CheckPlanScriptsRequest
-	(*GetLagHistoryResponse)(nil),       // 264: redoubt.admin.v1.GetLagHistoryResponse
-	(*GetReportResponse)(nil),           // 265: redoubt.admin.v1.GetReportResponse
-	(*GetTimelineResponse)(nil),         // 266: redoubt.admin.v1.GetTimelineResponse
-	(*ListSuspicionsResponse)(nil),      // 267: redoubt.admin.v1.ListSuspicionsResponse
-	(*CloseSuspicionResponse)(nil),      // 268: redoubt.admin.v1.CloseSuspicionResponse
-	(*ResolvePointResponse)(nil),        // 269: redoubt.admin.v1.ResolvePointResponse
-	(*ListFilesResponse)(nil),           // 270: redoubt.admin.v1.ListFilesResponse
-	(*ReadTreeResponse)(nil),            // 271: redoubt.admin.v1.ReadTreeResponse
-	(*ListFileVersionsResponse)(nil),    // 272: redoubt.admin.v1.ListFileVersionsResponse
-	(*RestoreFilesResponse)(nil),        // 273: redoubt.admin.v1.RestoreFilesResponse
-	(*ListEventsResponse)(nil),          // 274: redoubt.admin.v1.ListEventsResponse
-	(*VerifyEventsResponse)(nil),        // 275: redoubt.admin.v1.VerifyEventsResponse
-	(*AcceptEventsResponse)(nil),        // 276: redoubt.admin.v1.AcceptEventsResponse
-	(*ForwardEventsResponse)(nil),       // 277: redoubt.admin.v1.ForwardEventsResponse
-	(*GetEventForwardingResponse)(nil),  // 278: redoubt.admin.v1.GetEventForwardingResponse
-	(*StartMachineResponse)(nil),        // 279: redoubt.admin.v1.StartMachineResponse
-	(*GetPlacementResponse)(nil),        // 280: redoubt.admin.v1.GetPlacementResponse
-	(*GetScreenshotResponse)(nil),       // 281: redoubt.admin.v1.GetScreenshotResponse
-	(*MapMachinesResponse)(nil),         // 282: redoubt.admin.v1.MapMachinesResponse
-	(*ListMachineMappingsResponse)(nil), // 283: redoubt.admin.v1.ListMachineMappingsResponse
-	(*CheckMachinesResponse)(nil),       // 284: redoubt.admin.v1.CheckMachinesResponse
-	(*AddBookmarkSetResponse)(nil),      // 285: redoubt.admin.v1.AddBookmarkSetResponse
-	(*BarrierResponse)(nil),             // 286: redoubt.admin.v1.BarrierResponse
-	(*ListBookmarksResponse)(nil),       // 287: redoubt.admin.v1.ListBookmarksResponse
-	(*LockRetentionResponse)(nil),       // 288: redoubt.admin.v1.LockRetentionResponse
-	(*UnlockRetentionResponse)(nil),     // 289: redoubt.admin.v1.UnlockRetentionResponse
-	(*LockSettings)(nil),                // 290: redoubt.admin.v1.LockSettings
-	(*GetSafeguardsResponse)(nil),       // 291: redoubt.admin.v1.GetSafeguardsResponse
-	(*SetSafeguardsResponse)(nil),       // 292: redoubt.admin.v1.SetSafeguardsResponse
-	(*ListRequestsResponse)(nil),        // 293: redoubt.admin.v1.ListRequestsResponse
-	(*ApproveRequestResponse)(nil),      // 294: redoubt.admin.v1.ApproveRequestResponse
-	(*CancelRequestResponse)(nil),       // 295: redoubt.admin.v1.CancelRequestResponse
-	(*ResynchroniseResponse)(nil),       // 296: redoubt.admin.v1.ResynchroniseResponse
-	(*SetLinkResponse)(nil),             // 297: redoubt.admin.v1.SetLinkResponse
-	(*DeleteLinkResponse)(nil),          // 298: redoubt.admin.v1.DeleteLinkResponse
-	(*ListLinksResponse)(nil),           // 299: redoubt.admin.v1.ListLinksResponse
-	(*ListAlertsResponse)(nil),          // 300: redoubt.admin.v1.ListAlertsResponse
-	(*PutAlertChannelResponse)(nil),     // 301: redoubt.admin.v1.PutAlertChannelResponse
-	(*DeleteAlertChannelResponse)(nil),  // 302: redoubt.admin.v1.DeleteAlertChannelResponse
-	(*SetAlertTimingResponse)(nil),      // 303: redoubt.admin.v1.SetAlertTimingResponse
-	(*TestAlertsResponse)(nil),          // 304: redoubt.admin.v1.TestAlertsResponse
-	(*SetArchiveResponse)(nil),          // 305: redoubt.admin.v1.SetArchiveResponse
-	(*RemoveArchiveResponse)(nil),       // 306: redoubt.admin.v1.RemoveArchiveResponse
-	(*GetArchiveResponse)(nil),          // 307: redoubt.admin.v1.GetArchiveResponse
-	(*ArchivePointResponse)(nil),        // 308: redoubt.admin.v1.ArchivePointResponse
-	(*ConnectVCenterResponse)(nil),      // 309: redoubt.admin.v1.ConnectVCenterResponse
-	(*DisconnectVCenterResponse)(nil),   // 310: redoubt.admin.v1.DisconnectVCenterResponse
-	(*GetVCenterResponse)(nil),          // 311: redoubt.admin.v1.GetVCenterResponse
-	(*ForgetVCenterMatchResponse)(nil),  // 312: redoubt.admin.v1.ForgetVCenterMatchResponse
-	(*ListVCenterMachinesResponse)(nil), // 313: redoubt.admin.v1.ListVCenterMachinesResponse
-	(*DropSpoolResponse)(nil),           // 314: redoubt.admin.v1.DropSpoolResponse
-	(*ExportSeedResponse)(nil),          // 315: redoubt.admin.v1.ExportSeedResponse
-	(*ImportSeedResponse)(nil),          // 316: redoubt.admin.v1.ImportSeedResponse
-	(*VerifyResponse)(nil),              // 317: redoubt.admin.v1.VerifyResponse
-	(*GetVerifyResponse)(nil),           // 318: redoubt.admin.v1.GetVerifyResponse
-	(*PlannedFailoverResponse)(nil),     // 319: redoubt.admin.v1.PlannedFailoverResponse
-	(*DiagnoseResponse)(nil),            // 320: redoubt.admin.v1.DiagnoseResponse
-	(*ListJobsResponse)(nil),            // 321: redoubt.admin.v1.ListJobsResponse
-	(*GetJobResponse)(nil),              // 322: redoubt.admin.v1.GetJobResponse
-	(*CancelJobResponse)(nil),           // 323: redoubt.admin.v1.CancelJobResponse
-	(*ListBranchesResponse)(nil),        // 324: redoubt.admin.v1.ListBranchesResponse
-	(*DropBranchResponse)(nil),          // 325: redoubt.admin.v1.DropBranchResponse
-	(*StreamBranchResponse)(nil),        // 326: redoubt.admin.v1.StreamBranchResponse
-	(*PauseGroupResponse)(nil),          // 327: redoubt.admin.v1.PauseGroupResponse
-	(*ResumeGroupResponse)(nil),         // 328: redoubt.admin.v1.ResumeGroupResponse
-	(*UnprotectGroupResponse)(nil),      // 329: redoubt.admin.v1.UnprotectGroupResponse
-	(*ProtectGroupResponse)(nil),        // 330: redoubt.admin.v1.ProtectGroupResponse
-	(*ForgetGroupResponse)(nil),         // 331: redoubt.admin.v1.ForgetGroupResponse
-	(*RunCheckResponse)(nil),            // 332: redoubt.admin.v1.RunCheckResponse
-	(*BisectResponse)(nil),              // 333: redoubt.admin.v1.BisectResponse
-	(*ListChecksResponse)(nil),          // 334: redoubt.admin.v1.ListChecksResponse
-	(*GrowDiskResponse)(nil),            // 335: redoubt.admin.v1.GrowDiskResponse
-	(*RemoveDiskResponse)(nil),          // 336: redoubt.admin.v1.RemoveDiskResponse
-	(*SetMachineResponse)(nil),          // 337: redoubt.admin.v1.SetMachineResponse
-	(*ProbeMachineResponse)(nil),        // 338: redoubt.admin.v1.ProbeMachineResponse
-	(*ListMachinesResponse)(nil),        // 339: redoubt.admin.v1.ListMachinesResponse
-	(*ProtectMachineResponse)(nil),      // 340: redoubt.admin.v1.ProtectMachineResponse
-	(*ListHostDisksResponse)(nil),       // 341: redoubt.admin.v1.ListHostDisksResponse
-	(*CreateGroupResponse)(nil),         // 342: redoubt.admin.v1.CreateGroupResponse
-	(*ChangeGroupResponse)(nil),         // 343: redoubt.admin.v1.ChangeGroupResponse
-	(*DeleteGroupResponse)(nil),         // 344: redoubt.admin.v1.DeleteGroupResponse
-	(*GetConfigResponse)(nil),           // 345: redoubt.admin.v1.GetConfigResponse
-	(*CreateTokenResponse)(nil),         // 346: redoubt.admin.v1.CreateTokenResponse
-	(*ListTokensResponse)(nil),          // 347: redoubt.admin.v1.ListTokensResponse
-	(*DeleteTokenResponse)(nil),         // 348: redoubt.admin.v1.DeleteTokenResponse
-	(*ListHostsResponse)(nil),           // 349: redoubt.admin.v1.ListHostsResponse
-	(*HostResponse)(nil),                // 350: redoubt.admin.v1.HostResponse
-	(*RotateAuthorityResponse)(nil),     // 351: redoubt.admin.v1.RotateAuthorityResponse
-	(*GetKeysResponse)(nil),             // 352: redoubt.admin.v1.GetKeysResponse
-	(*InitKeysResponse)(nil),            // 353: redoubt.admin.v1.InitKeysResponse
-	(*VerifyRecoveryKeyResponse)(nil),   // 354: redoubt.admin.v1.VerifyRecoveryKeyResponse
-	(*RotateKeysResponse)(nil),          // 355: redoubt.admin.v1.RotateKeysResponse
-	(*InviteToConsoleResponse)(nil),     // 356: redoubt.admin.v1.InviteToConsoleResponse
-	(*SignOutOfConsoleResponse)(nil),    // 357: redoubt.admin.v1.SignOutOfConsoleResponse
-	(*PutPolicyResponse)(nil),           // 358: redoubt.admin.v1.PutPolicyResponse
-	(*PreviewPolicyResponse)(nil),       // 359: redoubt.admin.v1.PreviewPolicyResponse
-	(*GetPolicyResponse)(nil),           // 360: redoubt.admin.v1.GetPolicyResponse
-	(*ListPoliciesResponse)(nil),        // 361: redoubt.admin.v1.ListPoliciesResponse
-	(*DeletePolicyResponse)(nil),        // 362: redoubt.admin.v1.DeletePolicyResponse
-	(*ExplainPolicyResponse)(nil),       // 363: redoubt.admin.v1.ExplainPolicyResponse
-	(*AcceptPolicyResponse)(nil),        // 364: redoubt.admin.v1.AcceptPolicyResponse
-	(*LabelHostResponse)(nil),           // 365: redoubt.admin.v1.LabelHostResponse
-	(*PutPlanResponse)(nil),             // 366: redoubt.admin.v1.PutPlanResponse
-	(*ValidatePlanResponse)(nil),        // 367: redoubt.admin.v1.ValidatePlanResponse
-	(*ListPlansResponse)(nil),           // 368: redoubt.admin.v1.ListPlansResponse
-	(*GetPlanResponse)(nil),             // 369: redoubt.admin.v1.GetPlanResponse
-	(*DeletePlanResponse)(nil),          // 370: redoubt.admin.v1.DeletePlanResponse
-	(*StartPlanResponse)(nil),           // 371: redoubt.admin.v1.StartPlanResponse
-	(*GetPlanRunResponse)(nil),          // 372: redoubt.admin.v1.GetPlanRunResponse
-	(*ConfirmPlanStepResponse)(nil),     // 373: redoubt.admin.v1.ConfirmPlanStepResponse
-	(*CancelPlanRunResponse)(nil),       // 374: redoubt.admin.v1.CancelPlanRunResponse
-	(*ResumePlanRunResponse)(nil),       // 375: redoubt.admin.v1.ResumePlanRunResponse
-	(*CleanupPlanRunResponse)(nil),      // 376: redoubt.admin.v1.CleanupPlanRunResponse
-	(*PredictPlanResponse)(nil),         // 377: redoubt.admin.v1.PredictPlanResponse
-	(*RunPlanScriptResponse)(nil),       // 378: redoubt.admin.v1.RunPlanScriptResponse
-	(*CheckPlanScriptsResponse)(nil),    // 379: redoubt.admin.v1.CheckPlanScriptsResponse
+	(*Position)(nil),                     // 0: redoubt.admin.v1.Position
+	(*Fork)(nil),                         // 1: redoubt.admin.v1.Fork
+	(*Extent)(nil),                       // 2: redoubt.admin.v1.Extent
+	(*PointSpec)(nil),                    // 3: redoubt.admin.v1.PointSpec
+	(*Disk)(nil),                         // 4: redoubt.admin.v1.Disk
+	(*GetStatusRequest)(nil),             // 5: redoubt.admin.v1.GetStatusRequest
+	(*GetStatusResponse)(nil),            // 6: redoubt.admin.v1.GetStatusResponse
+	(*WatchSiteRequest)(nil),             // 7: redoubt.admin.v1.WatchSiteRequest
+	(*WatchSiteResponse)(nil),            // 8: redoubt.admin.v1.WatchSiteResponse
+	(*NodeInfo)(nil),                     // 9: redoubt.admin.v1.NodeInfo
+	(*Certificate)(nil),                  // 10: redoubt.admin.v1.Certificate
+	(*Group)(nil),                        // 11: redoubt.admin.v1.Group
+	(*RetentionStatus)(nil),              // 12: redoubt.admin.v1.RetentionStatus
+	(*CopyProgress)(nil),                 // 13: redoubt.admin.v1.CopyProgress
+	(*Journal)(nil),                      // 14: redoubt.admin.v1.Journal
+	(*Link)(nil),                         // 15: redoubt.admin.v1.Link
+	(*Redundancy)(nil),                   // 16: redoubt.admin.v1.Redundancy
+	(*Healing)(nil),                      // 17: redoubt.admin.v1.Healing
+	(*Repair)(nil),                       // 18: redoubt.admin.v1.Repair
+	(*Scrub)(nil),                        // 19: redoubt.admin.v1.Scrub
+	(*ScrubFindings)(nil),                // 20: redoubt.admin.v1.ScrubFindings
+	(*ScrubRequest)(nil),                 // 21: redoubt.admin.v1.ScrubRequest
+	(*ScrubResponse)(nil),                // 22: redoubt.admin.v1.ScrubResponse
+	(*Promotion)(nil),                    // 23: redoubt.admin.v1.Promotion
+	(*Reverse)(nil),                      // 24: redoubt.admin.v1.Reverse
+	(*ClusterNode)(nil),                  // 25: redoubt.admin.v1.ClusterNode
+	(*Histogram)(nil),                    // 26: redoubt.admin.v1.Histogram
+	(*HistogramBucket)(nil),              // 27: redoubt.admin.v1.HistogramBucket
+	(*DiskFigures)(nil),                  // 28: redoubt.admin.v1.DiskFigures
+	(*DiskRates)(nil),                    // 29: redoubt.admin.v1.DiskRates
+	(*GroupFigures)(nil),                 // 30: redoubt.admin.v1.GroupFigures
+	(*JournalFigures)(nil),               // 31: redoubt.admin.v1.JournalFigures
+	(*JournalRates)(nil),                 // 32: redoubt.admin.v1.JournalRates
+	(*ShipFigures)(nil),                  // 33: redoubt.admin.v1.ShipFigures
+	(*ShipRates)(nil),                    // 34: redoubt.admin.v1.ShipRates
+	(*ListPointsRequest)(nil),            // 35: redoubt.admin.v1.ListPointsRequest
+	(*ListPointsResponse)(nil),           // 36: redoubt.admin.v1.ListPointsResponse
+	(*Point)(nil),                        // 37: redoubt.admin.v1.Point
+	(*AddBookmarkRequest)(nil),           // 38: redoubt.admin.v1.AddBookmarkRequest
+	(*AddBookmarkResponse)(nil),          // 39: redoubt.admin.v1.AddBookmarkResponse
+	(*RetentionTier)(nil),                // 40: redoubt.admin.v1.RetentionTier
+	(*Pin)(nil),                          // 41: redoubt.admin.v1.Pin
+	(*GetRetentionRequest)(nil),          // 42: redoubt.admin.v1.GetRetentionRequest
+	(*GetRetentionResponse)(nil),         // 43: redoubt.admin.v1.GetRetentionResponse
+	(*PlanRetentionRequest)(nil),         // 44: redoubt.admin.v1.PlanRetentionRequest
+	(*RetentionReason)(nil),              // 45: redoubt.admin.v1.RetentionReason
+	(*PlanRetentionResponse)(nil),        // 46: redoubt.admin.v1.PlanRetentionResponse
+	(*SetRetentionRequest)(nil),          // 47: redoubt.admin.v1.SetRetentionRequest
+	(*SetRetentionResponse)(nil),         // 48: redoubt.admin.v1.SetRetentionResponse
+	(*PinPointRequest)(nil),              // 49: redoubt.admin.v1.PinPointRequest
+	(*PinPointResponse)(nil),             // 50: redoubt.admin.v1.PinPointResponse
+	(*UnpinPointRequest)(nil),            // 51: redoubt.admin.v1.UnpinPointRequest
+	(*UnpinPointResponse)(nil),           // 52: redoubt.admin.v1.UnpinPointResponse
+	(*HoldPointRequest)(nil),             // 53: redoubt.admin.v1.HoldPointRequest
+	(*HoldPointResponse)(nil),            // 54: redoubt.admin.v1.HoldPointResponse
+	(*AcceptLossRequest)(nil),            // 55: redoubt.admin.v1.AcceptLossRequest
+	(*AcceptLossResponse)(nil),           // 56: redoubt.admin.v1.AcceptLossResponse
+	(*ConfirmClockRequest)(nil),          // 57: redoubt.admin.v1.ConfirmClockRequest
+	(*ConfirmClockResponse)(nil),         // 58: redoubt.admin.v1.ConfirmClockResponse
+	(*ListExportsRequest)(nil),           // 59: redoubt.admin.v1.ListExportsRequest
+	(*ListExportsResponse)(nil),          // 60: redoubt.admin.v1.ListExportsResponse
+	(*Export)(nil),                       // 61: redoubt.admin.v1.Export
+	(*Hydration)(nil),                    // 62: redoubt.admin.v1.Hydration
+	(*ReadPointRequest)(nil),             // 63: redoubt.admin.v1.ReadPointRequest
+	(*ReadPointResponse)(nil),            // 64: redoubt.admin.v1.ReadPointResponse
+	(*PointHeader)(nil),                  // 65: redoubt.admin.v1.PointHeader
+	(*PointData)(nil),                    // 66: redoubt.admin.v1.PointData
+	(*PointEnd)(nil),                     // 67: redoubt.admin.v1.PointEnd
+	(*TestFailoverRequest)(nil),          // 68: redoubt.admin.v1.TestFailoverRequest
+	(*TestFailoverResponse)(nil),         // 69: redoubt.admin.v1.TestFailoverResponse
+	(*CleanupTestRequest)(nil),           // 70: redoubt.admin.v1.CleanupTestRequest
+	(*CleanupTestResponse)(nil),          // 71: redoubt.admin.v1.CleanupTestResponse
+	(*UnplannedFailoverRequest)(nil),     // 72: redoubt.admin.v1.UnplannedFailoverRequest
+	(*UnplannedFailoverResponse)(nil),    // 73: redoubt.admin.v1.UnplannedFailoverResponse
+	(*ChangeRecoveryPointRequest)(nil),   // 74: redoubt.admin.v1.ChangeRecoveryPointRequest
+	(*ChangeRecoveryPointResponse)(nil),  // 75: redoubt.admin.v1.ChangeRecoveryPointResponse
+	(*CommitFailoverRequest)(nil),        // 76: redoubt.admin.v1.CommitFailoverRequest
+	(*CommitFailoverResponse)(nil),       // 77: redoubt.admin.v1.CommitFailoverResponse
+	(*MoveProductionRequest)(nil),        // 78: redoubt.admin.v1.MoveProductionRequest
+	(*MoveProductionResponse)(nil),       // 79: redoubt.admin.v1.MoveProductionResponse
+	(*Production)(nil),                   // 80: redoubt.admin.v1.Production
+	(*CancelFailoverRequest)(nil),        // 81: redoubt.admin.v1.CancelFailoverRequest
+	(*CancelFailoverResponse)(nil),       // 82: redoubt.admin.v1.CancelFailoverResponse
+	(*ReverseReplicateRequest)(nil),      // 83: redoubt.admin.v1.ReverseReplicateRequest
+	(*ReverseReplicateResponse)(nil),     // 84: redoubt.admin.v1.ReverseReplicateResponse
+	(*FailbackRequest)(nil),              // 85: redoubt.admin.v1.FailbackRequest
+	(*StartVMFailbackRequest)(nil),       // 86: redoubt.admin.v1.StartVMFailbackRequest
+	(*StartVMFailbackResponse)(nil),      // 87: redoubt.admin.v1.StartVMFailbackResponse
+	(*VMFailback)(nil),                   // 88: redoubt.admin.v1.VMFailback
+	(*FailbackVM)(nil),                   // 89: redoubt.admin.v1.FailbackVM
+	(*RollbackRequest)(nil),              // 90: redoubt.admin.v1.RollbackRequest
+	(*RollbackResponse)(nil),             // 91: redoubt.admin.v1.RollbackResponse
+	(*FailbackResponse)(nil),             // 92: redoubt.admin.v1.FailbackResponse
+	(*CheckFailoverRequest)(nil),         // 93: redoubt.admin.v1.CheckFailoverRequest
+	(*CheckFailoverResponse)(nil),        // 94: redoubt.admin.v1.CheckFailoverResponse
+	(*FailoverCheck)(nil),                // 95: redoubt.admin.v1.FailoverCheck
+	(*CheckReachabilityRequest)(nil),     // 96: redoubt.admin.v1.CheckReachabilityRequest
+	(*CheckReachabilityResponse)(nil),    // 97: redoubt.admin.v1.CheckReachabilityResponse
+	(*AddNodeRequest)(nil),               // 98: redoubt.admin.v1.AddNodeRequest
+	(*AddNodeResponse)(nil),              // 99: redoubt.admin.v1.AddNodeResponse
+	(*DrainNodeRequest)(nil),             // 100: redoubt.admin.v1.DrainNodeRequest
+	(*DrainNodeResponse)(nil),            // 101: redoubt.admin.v1.DrainNodeResponse
+	(*ReplaceNodeRequest)(nil),           // 102: redoubt.admin.v1.ReplaceNodeRequest
+	(*ReplaceNodeResponse)(nil),          // 103: redoubt.admin.v1.ReplaceNodeResponse
+	(*RemoveNodeRequest)(nil),            // 104: redoubt.admin.v1.RemoveNodeRequest
+	(*RemoveNodeResponse)(nil),           // 105: redoubt.admin.v1.RemoveNodeResponse
+	(*GetLossReceiptRequest)(nil),        // 106: redoubt.admin.v1.GetLossReceiptRequest
+	(*GetLossReceiptResponse)(nil),       // 107: redoubt.admin.v1.GetLossReceiptResponse
+	(*LossReceipt)(nil),                  // 108: redoubt.admin.v1.LossReceipt
+	(*LostWrite)(nil),                    // 109: redoubt.admin.v1.LostWrite
+	(*DiskExtents)(nil),                  // 110: redoubt.admin.v1.DiskExtents
+	(*ErrorDetail)(nil),                  // 111: redoubt.admin.v1.ErrorDetail
+	nil,                                  // 112: redoubt.admin.v1.LossReceipt.MissingDisksEntry
+	nil,                                  // 113: redoubt.admin.v1.LossReceipt.BranchWritesEntry
+	(*timestamppb.Timestamp)(nil),        // 114: google.protobuf.Timestamp
+	(*JoinProgress)(nil),                 // 115: redoubt.admin.v1.JoinProgress
+	(*Operation)(nil),                    // 116: redoubt.admin.v1.Operation
+	(*Relay)(nil),                        // 117: redoubt.admin.v1.Relay
+	(*Health)(nil),                       // 118: redoubt.admin.v1.Health
+	(*VerifyStatus)(nil),                 // 119: redoubt.admin.v1.VerifyStatus
+	(*Job)(nil),                          // 120: redoubt.admin.v1.Job
+	(*Placement)(nil),                    // 121: redoubt.admin.v1.Placement
+	(*Delays)(nil),                       // 122: redoubt.admin.v1.Delays
+	(*Standing)(nil),                     // 123: redoubt.admin.v1.Standing
+	(*Overflow)(nil),                     // 124: redoubt.admin.v1.Overflow
+	(*Gap)(nil),                          // 125: redoubt.admin.v1.Gap
+	(*BookmarkFigures)(nil),              // 126: redoubt.admin.v1.BookmarkFigures
+	(*Check)(nil),                        // 127: redoubt.admin.v1.Check
+	(*Machine)(nil),                      // 128: redoubt.admin.v1.Machine
+	(*Capture)(nil),                      // 129: redoubt.admin.v1.Capture
+	(*GroupArchive)(nil),                 // 130: redoubt.admin.v1.GroupArchive
+	(*Way)(nil),                          // 131: redoubt.admin.v1.Way
+	(*durationpb.Duration)(nil),          // 132: google.protobuf.Duration
+	(*RetentionLock)(nil),                // 133: redoubt.admin.v1.RetentionLock
+	(*Proof)(nil),                        // 134: redoubt.admin.v1.Proof
+	(*OverlaySpan)(nil),                  // 135: redoubt.admin.v1.OverlaySpan
+	(*Suspicion)(nil),                    // 136: redoubt.admin.v1.Suspicion
+	(*ArchivedPoint)(nil),                // 137: redoubt.admin.v1.ArchivedPoint
+	(*PointDisk)(nil),                    // 138: redoubt.admin.v1.PointDisk
+	(BookmarkKind)(0),                    // 139: redoubt.admin.v1.BookmarkKind
+	(*HookStep)(nil),                     // 140: redoubt.admin.v1.HookStep
+	(*HeldRequest)(nil),                  // 141: redoubt.admin.v1.HeldRequest
+	(*PowerOff)(nil),                     // 142: redoubt.admin.v1.PowerOff
+	(*OutageEstimate)(nil),               // 143: redoubt.admin.v1.OutageEstimate
+	(*GetLagHistoryRequest)(nil),         // 144: redoubt.admin.v1.GetLagHistoryRequest
+	(*GetReportRequest)(nil),             // 145: redoubt.admin.v1.GetReportRequest
+	(*GetTimelineRequest)(nil),           // 146: redoubt.admin.v1.GetTimelineRequest
+	(*ListSuspicionsRequest)(nil),        // 147: redoubt.admin.v1.ListSuspicionsRequest
+	(*CloseSuspicionRequest)(nil),        // 148: redoubt.admin.v1.CloseSuspicionRequest
+	(*ResolvePointRequest)(nil),          // 149: redoubt.admin.v1.ResolvePointRequest
+	(*ListFilesRequest)(nil),             // 150: redoubt.admin.v1.ListFilesRequest
+	(*ReadFileRequest)(nil),              // 151: redoubt.admin.v1.ReadFileRequest
+	(*ReadTreeRequest)(nil),              // 152: redoubt.admin.v1.ReadTreeRequest
+	(*ListFileVersionsRequest)(nil),      // 153: redoubt.admin.v1.ListFileVersionsRequest
+	(*RestoreFilesRequest)(nil),          // 154: redoubt.admin.v1.RestoreFilesRequest
+	(*ListEventsRequest)(nil),            // 155: redoubt.admin.v1.ListEventsRequest
+	(*VerifyEventsRequest)(nil),          // 156: redoubt.admin.v1.VerifyEventsRequest
+	(*AcceptEventsRequest)(nil),          // 157: redoubt.admin.v1.AcceptEventsRequest
+	(*ForwardEventsRequest)(nil),         // 158: redoubt.admin.v1.ForwardEventsRequest
+	(*GetEventForwardingRequest)(nil),    // 159: redoubt.admin.v1.GetEventForwardingRequest
+	(*StartMachineRequest)(nil),          // 160: redoubt.admin.v1.StartMachineRequest
+	(*GetPlacementRequest)(nil),          // 161: redoubt.admin.v1.GetPlacementRequest
+	(*GetScreenshotRequest)(nil),         // 162: redoubt.admin.v1.GetScreenshotRequest
+	(*MapMachinesRequest)(nil),           // 163: redoubt.admin.v1.MapMachinesRequest
+	(*ListMachineMappingsRequest)(nil),   // 164: redoubt.admin.v1.ListMachineMappingsRequest
+	(*CheckMachinesRequest)(nil),         // 165: redoubt.admin.v1.CheckMachinesRequest
+	(*AddBookmarkSetRequest)(nil),        // 166: redoubt.admin.v1.AddBookmarkSetRequest
+	(*BarrierRequest)(nil),               // 167: redoubt.admin.v1.BarrierRequest
+	(*ListBookmarksRequest)(nil),         // 168: redoubt.admin.v1.ListBookmarksRequest
+	(*LockRetentionRequest)(nil),         // 169: redoubt.admin.v1.LockRetentionRequest
+	(*UnlockRetentionRequest)(nil),       // 170: redoubt.admin.v1.UnlockRetentionRequest
+	(*GetLockSettingsRequest)(nil),       // 171: redoubt.admin.v1.GetLockSettingsRequest
+	(*SetLockSettingsRequest)(nil),       // 172: redoubt.admin.v1.SetLockSettingsRequest
+	(*GetSafeguardsRequest)(nil),         // 173: redoubt.admin.v1.GetSafeguardsRequest
+	(*SetSafeguardsRequest)(nil),         // 174: redoubt.admin.v1.SetSafeguardsRequest
+	(*ListRequestsRequest)(nil),          // 175: redoubt.admin.v1.ListRequestsRequest
+	(*ApproveRequestRequest)(nil),        // 176: redoubt.admin.v1.ApproveRequestRequest
+	(*CancelRequestRequest)(nil),         // 177: redoubt.admin.v1.CancelRequestRequest
+	(*ResynchroniseRequest)(nil),         // 178: redoubt.admin.v1.ResynchroniseRequest
+	(*SetLinkRequest)(nil),               // 179: redoubt.admin.v1.SetLinkRequest
+	(*DeleteLinkRequest)(nil),            // 180: redoubt.admin.v1.DeleteLinkRequest
+	(*ListLinksRequest)(nil),             // 181: redoubt.admin.v1.ListLinksRequest
+	(*ListAlertsRequest)(nil),            // 182: redoubt.admin.v1.ListAlertsRequest
+	(*PutAlertChannelRequest)(nil),       // 183: redoubt.admin.v1.PutAlertChannelRequest
+	(*DeleteAlertChannelRequest)(nil),    // 184: redoubt.admin.v1.DeleteAlertChannelRequest
+	(*SetAlertTimingRequest)(nil),        // 185: redoubt.admin.v1.SetAlertTimingRequest
+	(*TestAlertsRequest)(nil),            // 186: redoubt.admin.v1.TestAlertsRequest
+	(*SetArchiveRequest)(nil),            // 187: redoubt.admin.v1.SetArchiveRequest
+	(*RemoveArchiveRequest)(nil),         // 188: redoubt.admin.v1.RemoveArchiveRequest
+	(*GetArchiveRequest)(nil),            // 189: redoubt.admin.v1.GetArchiveRequest
+	(*ArchivePointRequest)(nil),          // 190: redoubt.admin.v1.ArchivePointRequest
+	(*ConnectVCenterRequest)(nil),        // 191: redoubt.admin.v1.ConnectVCenterRequest
+	(*DisconnectVCenterRequest)(nil),     // 192: redoubt.admin.v1.DisconnectVCenterRequest
+	(*GetVCenterRequest)(nil),            // 193: redoubt.admin.v1.GetVCenterRequest
+	(*ForgetVCenterMatchRequest)(nil),    // 194: redoubt.admin.v1.ForgetVCenterMatchRequest
+	(*ListVCenterMachinesRequest)(nil),   // 195: redoubt.admin.v1.ListVCenterMachinesRequest
+	(*DropSpoolRequest)(nil),             // 196: redoubt.admin.v1.DropSpoolRequest
+	(*ExportSeedRequest)(nil),            // 197: redoubt.admin.v1.ExportSeedRequest
+	(*ImportSeedRequest)(nil),            // 198: redoubt.admin.v1.ImportSeedRequest
+	(*VerifyRequest)(nil),                // 199: redoubt.admin.v1.VerifyRequest
+	(*GetVerifyRequest)(nil),             // 200: redoubt.admin.v1.GetVerifyRequest
+	(*PlannedFailoverRequest)(nil),       // 201: redoubt.admin.v1.PlannedFailoverRequest
+	(*DiagnoseRequest)(nil),              // 202: redoubt.admin.v1.DiagnoseRequest
+	(*DismissChecklistItemRequest)(nil),  // 203: redoubt.admin.v1.DismissChecklistItemRequest
+	(*ListJobsRequest)(nil),              // 204: redoubt.admin.v1.ListJobsRequest
+	(*GetJobRequest)(nil),                // 205: redoubt.admin.v1.GetJobRequest
+	(*CancelJobRequest)(nil),             // 206: redoubt.admin.v1.CancelJobRequest
+	(*ListBranchesRequest)(nil),          // 207: redoubt.admin.v1.ListBranchesRequest
+	(*DropBranchRequest)(nil),            // 208: redoubt.admin.v1.DropBranchRequest
+	(*StreamBranchRequest)(nil),          // 209: redoubt.admin.v1.StreamBranchRequest
+	(*PauseGroupRequest)(nil),            // 210: redoubt.admin.v1.PauseGroupRequest
+	(*ResumeGroupRequest)(nil),           // 211: redoubt.admin.v1.ResumeGroupRequest
+	(*UnprotectGroupRequest)(nil),        // 212: redoubt.admin.v1.UnprotectGroupRequest
+	(*ProtectGroupRequest)(nil),          // 213: redoubt.admin.v1.ProtectGroupRequest
+	(*ForgetGroupRequest)(nil),           // 214: redoubt.admin.v1.ForgetGroupRequest
+	(*RunCheckRequest)(nil),              // 215: redoubt.admin.v1.RunCheckRequest
+	(*BisectRequest)(nil),                // 216: redoubt.admin.v1.BisectRequest
+	(*ListChecksRequest)(nil),            // 217: redoubt.admin.v1.ListChecksRequest
+	(*GrowDiskRequest)(nil),              // 218: redoubt.admin.v1.GrowDiskRequest
+	(*RemoveDiskRequest)(nil),            // 219: redoubt.admin.v1.RemoveDiskRequest
+	(*SetMachineRequest)(nil),            // 220: redoubt.admin.v1.SetMachineRequest
+	(*ProbeMachineRequest)(nil),          // 221: redoubt.admin.v1.ProbeMachineRequest
+	(*ListMachinesRequest)(nil),          // 222: redoubt.admin.v1.ListMachinesRequest
+	(*ProtectMachineRequest)(nil),        // 223: redoubt.admin.v1.ProtectMachineRequest
+	(*ListHostDisksRequest)(nil),         // 224: redoubt.admin.v1.ListHostDisksRequest
+	(*CreateGroupRequest)(nil),           // 225: redoubt.admin.v1.CreateGroupRequest
+	(*ChangeGroupRequest)(nil),           // 226: redoubt.admin.v1.ChangeGroupRequest
+	(*DeleteGroupRequest)(nil),           // 227: redoubt.admin.v1.DeleteGroupRequest
+	(*GetConfigRequest)(nil),             // 228: redoubt.admin.v1.GetConfigRequest
+	(*CreateTokenRequest)(nil),           // 229: redoubt.admin.v1.CreateTokenRequest
+	(*ListTokensRequest)(nil),            // 230: redoubt.admin.v1.ListTokensRequest
+	(*DeleteTokenRequest)(nil),           // 231: redoubt.admin.v1.DeleteTokenRequest
+	(*ListHostsRequest)(nil),             // 232: redoubt.admin.v1.ListHostsRequest
+	(*ApproveHostRequest)(nil),           // 233: redoubt.admin.v1.ApproveHostRequest
+	(*HostRequest)(nil),                  // 234: redoubt.admin.v1.HostRequest
+	(*RenameHostRequest)(nil),            // 235: redoubt.admin.v1.RenameHostRequest
+	(*RotateAuthorityRequest)(nil),       // 236: redoubt.admin.v1.RotateAuthorityRequest
+	(*GetKeysRequest)(nil),               // 237: redoubt.admin.v1.GetKeysRequest
+	(*InitKeysRequest)(nil),              // 238: redoubt.admin.v1.InitKeysRequest
+	(*VerifyRecoveryKeyRequest)(nil),     // 239: redoubt.admin.v1.VerifyRecoveryKeyRequest
+	(*RotateKeysRequest)(nil),            // 240: redoubt.admin.v1.RotateKeysRequest
+	(*InviteToConsoleRequest)(nil),       // 241: redoubt.admin.v1.InviteToConsoleRequest
+	(*SignOutOfConsoleRequest)(nil),      // 242: redoubt.admin.v1.SignOutOfConsoleRequest
+	(*PutPolicyRequest)(nil),             // 243: redoubt.admin.v1.PutPolicyRequest
+	(*PreviewPolicyRequest)(nil),         // 244: redoubt.admin.v1.PreviewPolicyRequest
+	(*GetPolicyRequest)(nil),             // 245: redoubt.admin.v1.GetPolicyRequest
+	(*ListPoliciesRequest)(nil),          // 246: redoubt.admin.v1.ListPoliciesRequest
+	(*DeletePolicyRequest)(nil),          // 247: redoubt.admin.v1.DeletePolicyRequest
+	(*ExplainPolicyRequest)(nil),         // 248: redoubt.admin.v1.ExplainPolicyRequest
+	(*AcceptPolicyRequest)(nil),          // 249: redoubt.admin.v1.AcceptPolicyRequest
+	(*LabelHostRequest)(nil),             // 250: redoubt.admin.v1.LabelHostRequest
+	(*PutPlanRequest)(nil),               // 251: redoubt.admin.v1.PutPlanRequest
+	(*ValidatePlanRequest)(nil),          // 252: redoubt.admin.v1.ValidatePlanRequest
+	(*ListPlansRequest)(nil),             // 253: redoubt.admin.v1.ListPlansRequest
+	(*GetPlanRequest)(nil),               // 254: redoubt.admin.v1.GetPlanRequest
+	(*DeletePlanRequest)(nil),            // 255: redoubt.admin.v1.DeletePlanRequest
+	(*StartPlanRequest)(nil),             // 256: redoubt.admin.v1.StartPlanRequest
+	(*GetPlanRunRequest)(nil),            // 257: redoubt.admin.v1.GetPlanRunRequest
+	(*ConfirmPlanStepRequest)(nil),       // 258: redoubt.admin.v1.ConfirmPlanStepRequest
+	(*CancelPlanRunRequest)(nil),         // 259: redoubt.admin.v1.CancelPlanRunRequest
+	(*ResumePlanRunRequest)(nil),         // 260: redoubt.admin.v1.ResumePlanRunRequest
+	(*CleanupPlanRunRequest)(nil),        // 261: redoubt.admin.v1.CleanupPlanRunRequest
+	(*PredictPlanRequest)(nil),           // 262: redoubt.admin.v1.PredictPlanRequest
+	(*RunPlanScriptRequest)(nil),         // 263: redoubt.admin.v1.RunPlanScriptRequest
+	(*CheckPlanScriptsRequest)(nil),      // 264: redoubt.admin.v1.CheckPlanScriptsRequest
+	(*GetLagHistoryResponse)(nil),        // 265: redoubt.admin.v1.GetLagHistoryResponse
+	(*GetReportResponse)(nil),            // 266: redoubt.admin.v1.GetReportResponse
+	(*GetTimelineResponse)(nil),          // 267: redoubt.admin.v1.GetTimelineResponse
+	(*ListSuspicionsResponse)(nil),       // 268: redoubt.admin.v1.ListSuspicionsResponse
+	(*CloseSuspicionResponse)(nil),       // 269: redoubt.admin.v1.CloseSuspicionResponse
+	(*ResolvePointResponse)(nil),         // 270: redoubt.admin.v1.ResolvePointResponse
+	(*ListFilesResponse)(nil),            // 271: redoubt.admin.v1.ListFilesResponse
+	(*ReadTreeResponse)(nil),             // 272: redoubt.admin.v1.ReadTreeResponse
+	(*ListFileVersionsResponse)(nil),     // 273: redoubt.admin.v1.ListFileVersionsResponse
+	(*RestoreFilesResponse)(nil),         // 274: redoubt.admin.v1.RestoreFilesResponse
+	(*ListEventsResponse)(nil),           // 275: redoubt.admin.v1.ListEventsResponse
+	(*VerifyEventsResponse)(nil),         // 276: redoubt.admin.v1.VerifyEventsResponse
+	(*AcceptEventsResponse)(nil),         // 277: redoubt.admin.v1.AcceptEventsResponse
+	(*ForwardEventsResponse)(nil),        // 278: redoubt.admin.v1.ForwardEventsResponse
+	(*GetEventForwardingResponse)(nil),   // 279: redoubt.admin.v1.GetEventForwardingResponse
+	(*StartMachineResponse)(nil),         // 280: redoubt.admin.v1.StartMachineResponse
+	(*GetPlacementResponse)(nil),         // 281: redoubt.admin.v1.GetPlacementResponse
+	(*GetScreenshotResponse)(nil),        // 282: redoubt.admin.v1.GetScreenshotResponse
+	(*MapMachinesResponse)(nil),          // 283: redoubt.admin.v1.MapMachinesResponse
+	(*ListMachineMappingsResponse)(nil),  // 284: redoubt.admin.v1.ListMachineMappingsResponse
+	(*CheckMachinesResponse)(nil),        // 285: redoubt.admin.v1.CheckMachinesResponse
+	(*AddBookmarkSetResponse)(nil),       // 286: redoubt.admin.v1.AddBookmarkSetResponse
+	(*BarrierResponse)(nil),              // 287: redoubt.admin.v1.BarrierResponse
+	(*ListBookmarksResponse)(nil),        // 288: redoubt.admin.v1.ListBookmarksResponse
+	(*LockRetentionResponse)(nil),        // 289: redoubt.admin.v1.LockRetentionResponse
+	(*UnlockRetentionResponse)(nil),      // 290: redoubt.admin.v1.UnlockRetentionResponse
+	(*LockSettings)(nil),                 // 291: redoubt.admin.v1.LockSettings
+	(*GetSafeguardsResponse)(nil),        // 292: redoubt.admin.v1.GetSafeguardsResponse
+	(*SetSafeguardsResponse)(nil),        // 293: redoubt.admin.v1.SetSafeguardsResponse
+	(*ListRequestsResponse)(nil),         // 294: redoubt.admin.v1.ListRequestsResponse
+	(*ApproveRequestResponse)(nil),       // 295: redoubt.admin.v1.ApproveRequestResponse
+	(*CancelRequestResponse)(nil),        // 296: redoubt.admin.v1.CancelRequestResponse
+	(*ResynchroniseResponse)(nil),        // 297: redoubt.admin.v1.ResynchroniseResponse
+	(*SetLinkResponse)(nil),              // 298: redoubt.admin.v1.SetLinkResponse
+	(*DeleteLinkResponse)(nil),           // 299: redoubt.admin.v1.DeleteLinkResponse
+	(*ListLinksResponse)(nil),            // 300: redoubt.admin.v1.ListLinksResponse
+	(*ListAlertsResponse)(nil),           // 301: redoubt.admin.v1.ListAlertsResponse
+	(*PutAlertChannelResponse)(nil),      // 302: redoubt.admin.v1.PutAlertChannelResponse
+	(*DeleteAlertChannelResponse)(nil),   // 303: redoubt.admin.v1.DeleteAlertChannelResponse
+	(*SetAlertTimingResponse)(nil),       // 304: redoubt.admin.v1.SetAlertTimingResponse
+	(*TestAlertsResponse)(nil),           // 305: redoubt.admin.v1.TestAlertsResponse
+	(*SetArchiveResponse)(nil),           // 306: redoubt.admin.v1.SetArchiveResponse
+	(*RemoveArchiveResponse)(nil),        // 307: redoubt.admin.v1.RemoveArchiveResponse
+	(*GetArchiveResponse)(nil),           // 308: redoubt.admin.v1.GetArchiveResponse
+	(*ArchivePointResponse)(nil),         // 309: redoubt.admin.v1.ArchivePointResponse
+	(*ConnectVCenterResponse)(nil),       // 310: redoubt.admin.v1.ConnectVCenterResponse
+	(*DisconnectVCenterResponse)(nil),    // 311: redoubt.admin.v1.DisconnectVCenterResponse
+	(*GetVCenterResponse)(nil),           // 312: redoubt.admin.v1.GetVCenterResponse
+	(*ForgetVCenterMatchResponse)(nil),   // 313: redoubt.admin.v1.ForgetVCenterMatchResponse
+	(*ListVCenterMachinesResponse)(nil),  // 314: redoubt.admin.v1.ListVCenterMachinesResponse
+	(*DropSpoolResponse)(nil),            // 315: redoubt.admin.v1.DropSpoolResponse
+	(*ExportSeedResponse)(nil),           // 316: redoubt.admin.v1.ExportSeedResponse
+	(*ImportSeedResponse)(nil),           // 317: redoubt.admin.v1.ImportSeedResponse
+	(*VerifyResponse)(nil),               // 318: redoubt.admin.v1.VerifyResponse
+	(*GetVerifyResponse)(nil),            // 319: redoubt.admin.v1.GetVerifyResponse
+	(*PlannedFailoverResponse)(nil),      // 320: redoubt.admin.v1.PlannedFailoverResponse
+	(*DiagnoseResponse)(nil),             // 321: redoubt.admin.v1.DiagnoseResponse
+	(*DismissChecklistItemResponse)(nil), // 322: redoubt.admin.v1.DismissChecklistItemResponse
+	(*ListJobsResponse)(nil),             // 323: redoubt.admin.v1.ListJobsResponse
+	(*GetJobResponse)(nil),               // 324: redoubt.admin.v1.GetJobResponse
+	(*CancelJobResponse)(nil),            // 325: redoubt.admin.v1.CancelJobResponse
+	(*ListBranchesResponse)(nil),         // 326: redoubt.admin.v1.ListBranchesResponse
+	(*DropBranchResponse)(nil),           // 327: redoubt.admin.v1.DropBranchResponse
+	(*StreamBranchResponse)(nil),         // 328: redoubt.admin.v1.StreamBranchResponse
+	(*PauseGroupResponse)(nil),           // 329: redoubt.admin.v1.PauseGroupResponse
+	(*ResumeGroupResponse)(nil),          // 330: redoubt.admin.v1.ResumeGroupResponse
+	(*UnprotectGroupResponse)(nil),       // 331: redoubt.admin.v1.UnprotectGroupResponse
+	(*ProtectGroupResponse)(nil),         // 332: redoubt.admin.v1.ProtectGroupResponse
+	(*ForgetGroupResponse)(nil),          // 333: redoubt.admin.v1.ForgetGroupResponse
+	(*RunCheckResponse)(nil),             // 334: redoubt.admin.v1.RunCheckResponse
+	(*BisectResponse)(nil),               // 335: redoubt.admin.v1.BisectResponse
+	(*ListChecksResponse)(nil),           // 336: redoubt.admin.v1.ListChecksResponse
+	(*GrowDiskResponse)(nil),             // 337: redoubt.admin.v1.GrowDiskResponse
+	(*RemoveDiskResponse)(nil),           // 338: redoubt.admin.v1.RemoveDiskResponse
+	(*SetMachineResponse)(nil),           // 339: redoubt.admin.v1.SetMachineResponse
+	(*ProbeMachineResponse)(nil),         // 340: redoubt.admin.v1.ProbeMachineResponse
+	(*ListMachinesResponse)(nil),         // 341: redoubt.admin.v1.ListMachinesResponse
+	(*ProtectMachineResponse)(nil),       // 342: redoubt.admin.v1.ProtectMachineResponse
+	(*ListHostDisksResponse)(nil),        // 343: redoubt.admin.v1.ListHostDisksResponse
+	(*CreateGroupResponse)(nil),          // 344: redoubt.admin.v1.CreateGroupResponse
+	(*ChangeGroupResponse)(nil),          // 345: redoubt.admin.v1.ChangeGroupResponse
+	(*DeleteGroupResponse)(nil),          // 346: redoubt.admin.v1.DeleteGroupResponse
+	(*GetConfigResponse)(nil),            // 347: redoubt.admin.v1.GetConfigResponse
+	(*CreateTokenResponse)(nil),          // 348: redoubt.admin.v1.CreateTokenResponse
+	(*ListTokensResponse)(nil),           // 349: redoubt.admin.v1.ListTokensResponse
+	(*DeleteTokenResponse)(nil),          // 350: redoubt.admin.v1.DeleteTokenResponse
+	(*ListHostsResponse)(nil),            // 351: redoubt.admin.v1.ListHostsResponse
+	(*HostResponse)(nil),                 // 352: redoubt.admin.v1.HostResponse
+	(*RotateAuthorityResponse)(nil),      // 353: redoubt.admin.v1.RotateAuthorityResponse
+	(*GetKeysResponse)(nil),              // 354: redoubt.admin.v1.GetKeysResponse
+	(*InitKeysResponse)(nil),             // 355: redoubt.admin.v1.InitKeysResponse
+	(*VerifyRecoveryKeyResponse)(nil),    // 356: redoubt.admin.v1.VerifyRecoveryKeyResponse
+	(*RotateKeysResponse)(nil),           // 357: redoubt.admin.v1.RotateKeysResponse
+	(*InviteToConsoleResponse)(nil),      // 358: redoubt.admin.v1.InviteToConsoleResponse
+	(*SignOutOfConsoleResponse)(nil),     // 359: redoubt.admin.v1.SignOutOfConsoleResponse
+	(*PutPolicyResponse)(nil),            // 360: redoubt.admin.v1.PutPolicyResponse
+	(*PreviewPolicyResponse)(nil),        // 361: redoubt.admin.v1.PreviewPolicyResponse
+	(*GetPolicyResponse)(nil),            // 362: redoubt.admin.v1.GetPolicyResponse
+	(*ListPoliciesResponse)(nil),         // 363: redoubt.admin.v1.ListPoliciesResponse
+	(*DeletePolicyResponse)(nil),         // 364: redoubt.admin.v1.DeletePolicyResponse
+	(*ExplainPolicyResponse)(nil),        // 365: redoubt.admin.v1.ExplainPolicyResponse
+	(*AcceptPolicyResponse)(nil),         // 366: redoubt.admin.v1.AcceptPolicyResponse
+	(*LabelHostResponse)(nil),            // 367: redoubt.admin.v1.LabelHostResponse
+	(*PutPlanResponse)(nil),              // 368: redoubt.admin.v1.PutPlanResponse
+	(*ValidatePlanResponse)(nil),         // 369: redoubt.admin.v1.ValidatePlanResponse
+	(*ListPlansResponse)(nil),            // 370: redoubt.admin.v1.ListPlansResponse
+	(*GetPlanResponse)(nil),              // 371: redoubt.admin.v1.GetPlanResponse
+	(*DeletePlanResponse)(nil),           // 372: redoubt.admin.v1.DeletePlanResponse
+	(*StartPlanResponse)(nil),            // 373: redoubt.admin.v1.StartPlanResponse
+	(*GetPlanRunResponse)(nil),           // 374: redoubt.admin.v1.GetPlanRunResponse
+	(*ConfirmPlanStepResponse)(nil),      // 375: redoubt.admin.v1.ConfirmPlanStepResponse
+	(*CancelPlanRunResponse)(nil),        // 376: redoubt.admin.v1.CancelPlanRunResponse
+	(*ResumePlanRunResponse)(nil),        // 377: redoubt.admin.v1.ResumePlanRunResponse
+	(*CleanupPlanRunResponse)(nil),       // 378: redoubt.admin.v1.CleanupPlanRunResponse
+	(*PredictPlanResponse)(nil),          // 379: redoubt.admin.v1.PredictPlanResponse
+	(*RunPlanScriptResponse)(nil),        // 380: redoubt.admin.v1.RunPlanScriptResponse
+	(*CheckPlanScriptsResponse)(nil),     // 381: redoubt.admin.v1.CheckPlanScriptsResponse
 }
 var file_admin_v1_admin_proto_depIdxs = []int32{
 	114, // 0: redoubt.admin.v1.PointSpec.time:type_name -> google.protobuf.Timestamp
@@ -11149,231 +11152,233 @@ var file_admin_v1_admin_proto_depIdxs = []int32{
 	201, // 268: redoubt.admin.v1.AdminService.PlannedFailover:input_type -> redoubt.admin.v1.PlannedFailoverRequest
 	93,  // 269: redoubt.admin.v1.AdminService.CheckFailover:input_type -> redoubt.admin.v1.CheckFailoverRequest
 	202, // 270: redoubt.admin.v1.AdminService.Diagnose:input_type -> redoubt.admin.v1.DiagnoseRequest
-	96,  // 271: redoubt.admin.v1.AdminService.CheckReachability:input_type -> redoubt.admin.v1.CheckReachabilityRequest
-	203, // 272: redoubt.admin.v1.AdminService.ListJobs:input_type -> redoubt.admin.v1.ListJobsRequest
-	204, // 273: redoubt.admin.v1.AdminService.GetJob:input_type -> redoubt.admin.v1.GetJobRequest
-	205, // 274: redoubt.admin.v1.AdminService.CancelJob:input_type -> redoubt.admin.v1.CancelJobRequest
-	206, // 275: redoubt.admin.v1.AdminService.ListBranches:input_type -> redoubt.admin.v1.ListBranchesRequest
-	207, // 276: redoubt.admin.v1.AdminService.DropBranch:input_type -> redoubt.admin.v1.DropBranchRequest
-	208, // 277: redoubt.admin.v1.AdminService.StreamBranch:input_type -> redoubt.admin.v1.StreamBranchRequest
-	209, // 278: redoubt.admin.v1.AdminService.PauseGroup:input_type -> redoubt.admin.v1.PauseGroupRequest
-	210, // 279: redoubt.admin.v1.AdminService.ResumeGroup:input_type -> redoubt.admin.v1.ResumeGroupRequest
-	211, // 280: redoubt.admin.v1.AdminService.UnprotectGroup:input_type -> redoubt.admin.v1.UnprotectGroupRequest
-	212, // 281: redoubt.admin.v1.AdminService.ProtectGroup:input_type -> redoubt.admin.v1.ProtectGroupRequest
-	213, // 282: redoubt.admin.v1.AdminService.ForgetGroup:input_type -> redoubt.admin.v1.ForgetGroupRequest
-	214, // 283: redoubt.admin.v1.AdminService.RunCheck:input_type -> redoubt.admin.v1.RunCheckRequest
-	215, // 284: redoubt.admin.v1.AdminService.Bisect:input_type -> redoubt.admin.v1.BisectRequest
-	216, // 285: redoubt.admin.v1.AdminService.ListChecks:input_type -> redoubt.admin.v1.ListChecksRequest
-	217, // 286: redoubt.admin.v1.AdminService.GrowDisk:input_type -> redoubt.admin.v1.GrowDiskRequest
-	218, // 287: redoubt.admin.v1.AdminService.RemoveDisk:input_type -> redoubt.admin.v1.RemoveDiskRequest
-	219, // 288: redoubt.admin.v1.AdminService.SetMachine:input_type -> redoubt.admin.v1.SetMachineRequest
-	220, // 289: redoubt.admin.v1.AdminService.ProbeMachine:input_type -> redoubt.admin.v1.ProbeMachineRequest
-	221, // 290: redoubt.admin.v1.AdminService.ListMachines:input_type -> redoubt.admin.v1.ListMachinesRequest
-	222, // 291: redoubt.admin.v1.AdminService.ProtectMachine:input_type -> redoubt.admin.v1.ProtectMachineRequest
-	223, // 292: redoubt.admin.v1.AdminService.ListHostDisks:input_type -> redoubt.admin.v1.ListHostDisksRequest
-	224, // 293: redoubt.admin.v1.AdminService.CreateGroup:input_type -> redoubt.admin.v1.CreateGroupRequest
-	225, // 294: redoubt.admin.v1.AdminService.ChangeGroup:input_type -> redoubt.admin.v1.ChangeGroupRequest
-	226, // 295: redoubt.admin.v1.AdminService.DeleteGroup:input_type -> redoubt.admin.v1.DeleteGroupRequest
-	227, // 296: redoubt.admin.v1.AdminService.GetConfig:input_type -> redoubt.admin.v1.GetConfigRequest
-	228, // 297: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
-	229, // 298: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
-	230, // 299: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
-	231, // 300: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
-	232, // 301: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
-	233, // 302: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
-	234, // 303: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
-	233, // 304: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
-	233, // 305: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
-	235, // 306: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
-	236, // 307: redoubt.admin.v1.AdminService.GetKeys:input_type -> redoubt.admin.v1.GetKeysRequest
-	237, // 308: redoubt.admin.v1.AdminService.InitKeys:input_type -> redoubt.admin.v1.InitKeysRequest
-	238, // 309: redoubt.admin.v1.AdminService.VerifyRecoveryKey:input_type -> redoubt.admin.v1.VerifyRecoveryKeyRequest
-	239, // 310: redoubt.admin.v1.AdminService.RotateKeys:input_type -> redoubt.admin.v1.RotateKeysRequest
-	240, // 311: redoubt.admin.v1.AdminService.InviteToConsole:input_type -> redoubt.admin.v1.InviteToConsoleRequest
-	241, // 312: redoubt.admin.v1.AdminService.SignOutOfConsole:input_type -> redoubt.admin.v1.SignOutOfConsoleRequest
-	98,  // 313: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
-	100, // 314: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
-	102, // 315: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
-	104, // 316: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
-	242, // 317: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
-	243, // 318: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
-	244, // 319: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
-	245, // 320: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
-	246, // 321: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
-	247, // 322: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
-	248, // 323: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
-	249, // 324: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
-	250, // 325: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
-	251, // 326: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
-	252, // 327: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
-	253, // 328: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
-	254, // 329: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
-	255, // 330: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
-	256, // 331: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
-	257, // 332: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
-	258, // 333: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
-	259, // 334: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
-	260, // 335: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
-	261, // 336: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
-	262, // 337: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
-	263, // 338: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
-	6,   // 339: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
-	36,  // 340: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
-	8,   // 341: redoubt.admin.v1.AdminService.WatchSite:output_type -> redoubt.admin.v1.WatchSiteResponse
-	264, // 342: redoubt.admin.v1.AdminService.GetLagHistory:output_type -> redoubt.admin.v1.GetLagHistoryResponse
-	265, // 343: redoubt.admin.v1.AdminService.GetReport:output_type -> redoubt.admin.v1.GetReportResponse
-	266, // 344: redoubt.admin.v1.AdminService.GetTimeline:output_type -> redoubt.admin.v1.GetTimelineResponse
-	267, // 345: redoubt.admin.v1.AdminService.ListSuspicions:output_type -> redoubt.admin.v1.ListSuspicionsResponse
-	268, // 346: redoubt.admin.v1.AdminService.CloseSuspicion:output_type -> redoubt.admin.v1.CloseSuspicionResponse
-	269, // 347: redoubt.admin.v1.AdminService.ResolvePoint:output_type -> redoubt.admin.v1.ResolvePointResponse
-	270, // 348: redoubt.admin.v1.AdminService.ListFiles:output_type -> redoubt.admin.v1.ListFilesResponse
-	64,  // 349: redoubt.admin.v1.AdminService.ReadFile:output_type -> redoubt.admin.v1.ReadPointResponse
-	271, // 350: redoubt.admin.v1.AdminService.ReadTree:output_type -> redoubt.admin.v1.ReadTreeResponse
-	272, // 351: redoubt.admin.v1.AdminService.ListFileVersions:output_type -> redoubt.admin.v1.ListFileVersionsResponse
-	273, // 352: redoubt.admin.v1.AdminService.RestoreFiles:output_type -> redoubt.admin.v1.RestoreFilesResponse
-	274, // 353: redoubt.admin.v1.AdminService.ListEvents:output_type -> redoubt.admin.v1.ListEventsResponse
-	275, // 354: redoubt.admin.v1.AdminService.VerifyEvents:output_type -> redoubt.admin.v1.VerifyEventsResponse
-	276, // 355: redoubt.admin.v1.AdminService.AcceptEvents:output_type -> redoubt.admin.v1.AcceptEventsResponse
-	277, // 356: redoubt.admin.v1.AdminService.ForwardEvents:output_type -> redoubt.admin.v1.ForwardEventsResponse
-	278, // 357: redoubt.admin.v1.AdminService.GetEventForwarding:output_type -> redoubt.admin.v1.GetEventForwardingResponse
-	60,  // 358: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
-	107, // 359: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
-	279, // 360: redoubt.admin.v1.AdminService.StartMachine:output_type -> redoubt.admin.v1.StartMachineResponse
-	280, // 361: redoubt.admin.v1.AdminService.GetPlacement:output_type -> redoubt.admin.v1.GetPlacementResponse
-	281, // 362: redoubt.admin.v1.AdminService.GetScreenshot:output_type -> redoubt.admin.v1.GetScreenshotResponse
-	282, // 363: redoubt.admin.v1.AdminService.MapMachines:output_type -> redoubt.admin.v1.MapMachinesResponse
-	283, // 364: redoubt.admin.v1.AdminService.ListMachineMappings:output_type -> redoubt.admin.v1.ListMachineMappingsResponse
-	284, // 365: redoubt.admin.v1.AdminService.CheckMachines:output_type -> redoubt.admin.v1.CheckMachinesResponse
-	39,  // 366: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
-	285, // 367: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
-	286, // 368: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
-	287, // 369: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
-	43,  // 370: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
-	46,  // 371: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
-	48,  // 372: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
-	288, // 373: redoubt.admin.v1.AdminService.LockRetention:output_type -> redoubt.admin.v1.LockRetentionResponse
-	289, // 374: redoubt.admin.v1.AdminService.UnlockRetention:output_type -> redoubt.admin.v1.UnlockRetentionResponse
-	290, // 375: redoubt.admin.v1.AdminService.GetLockSettings:output_type -> redoubt.admin.v1.LockSettings
-	290, // 376: redoubt.admin.v1.AdminService.SetLockSettings:output_type -> redoubt.admin.v1.LockSettings
-	50,  // 377: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
-	52,  // 378: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
-	54,  // 379: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
-	58,  // 380: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
-	56,  // 381: redoubt.admin.v1.AdminService.AcceptLoss:output_type -> redoubt.admin.v1.AcceptLossResponse
-	291, // 382: redoubt.admin.v1.AdminService.GetSafeguards:output_type -> redoubt.admin.v1.GetSafeguardsResponse
-	292, // 383: redoubt.admin.v1.AdminService.SetSafeguards:output_type -> redoubt.admin.v1.SetSafeguardsResponse
-	293, // 384: redoubt.admin.v1.AdminService.ListRequests:output_type -> redoubt.admin.v1.ListRequestsResponse
-	294, // 385: redoubt.admin.v1.AdminService.ApproveRequest:output_type -> redoubt.admin.v1.ApproveRequestResponse
-	295, // 386: redoubt.admin.v1.AdminService.CancelRequest:output_type -> redoubt.admin.v1.CancelRequestResponse
-	69,  // 387: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
-	71,  // 388: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
-	73,  // 389: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
-	75,  // 390: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
-	77,  // 391: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
-	79,  // 392: redoubt.admin.v1.AdminService.MoveProduction:output_type -> redoubt.admin.v1.MoveProductionResponse
-	82,  // 393: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
-	84,  // 394: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
-	22,  // 395: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
-	64,  // 396: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
-	296, // 397: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
-	297, // 398: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
-	298, // 399: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
-	299, // 400: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
-	300, // 401: redoubt.admin.v1.AdminService.ListAlerts:output_type -> redoubt.admin.v1.ListAlertsResponse
-	301, // 402: redoubt.admin.v1.AdminService.PutAlertChannel:output_type -> redoubt.admin.v1.PutAlertChannelResponse
-	302, // 403: redoubt.admin.v1.AdminService.DeleteAlertChannel:output_type -> redoubt.admin.v1.DeleteAlertChannelResponse
-	303, // 404: redoubt.admin.v1.AdminService.SetAlertTiming:output_type -> redoubt.admin.v1.SetAlertTimingResponse
-	304, // 405: redoubt.admin.v1.AdminService.TestAlerts:output_type -> redoubt.admin.v1.TestAlertsResponse
-	305, // 406: redoubt.admin.v1.AdminService.SetArchive:output_type -> redoubt.admin.v1.SetArchiveResponse
-	306, // 407: redoubt.admin.v1.AdminService.RemoveArchive:output_type -> redoubt.admin.v1.RemoveArchiveResponse
-	307, // 408: redoubt.admin.v1.AdminService.GetArchive:output_type -> redoubt.admin.v1.GetArchiveResponse
-	308, // 409: redoubt.admin.v1.AdminService.ArchivePoint:output_type -> redoubt.admin.v1.ArchivePointResponse
-	309, // 410: redoubt.admin.v1.AdminService.ConnectVCenter:output_type -> redoubt.admin.v1.ConnectVCenterResponse
-	310, // 411: redoubt.admin.v1.AdminService.DisconnectVCenter:output_type -> redoubt.admin.v1.DisconnectVCenterResponse
-	311, // 412: redoubt.admin.v1.AdminService.GetVCenter:output_type -> redoubt.admin.v1.GetVCenterResponse
-	312, // 413: redoubt.admin.v1.AdminService.ForgetVCenterMatch:output_type -> redoubt.admin.v1.ForgetVCenterMatchResponse
-	313, // 414: redoubt.admin.v1.AdminService.ListVCenterMachines:output_type -> redoubt.admin.v1.ListVCenterMachinesResponse
-	314, // 415: redoubt.admin.v1.AdminService.DropSpool:output_type -> redoubt.admin.v1.DropSpoolResponse
-	315, // 416: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
-	316, // 417: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
-	317, // 418: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
-	318, // 419: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
-	92,  // 420: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
-	87,  // 421: redoubt.admin.v1.AdminService.StartVMFailback:output_type -> redoubt.admin.v1.StartVMFailbackResponse
-	91,  // 422: redoubt.admin.v1.AdminService.Rollback:output_type -> redoubt.admin.v1.RollbackResponse
-	319, // 423: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
-	94,  // 424: redoubt.admin.v1.AdminService.CheckFailover:output_type -> redoubt.admin.v1.CheckFailoverResponse
-	320, // 425: redoubt.admin.v1.AdminService.Diagnose:output_type -> redoubt.admin.v1.DiagnoseResponse
-	97,  // 426: redoubt.admin.v1.AdminService.CheckReachability:output_type -> redoubt.admin.v1.CheckReachabilityResponse
-	321, // 427: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
-	322, // 428: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
-	323, // 429: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
-	324, // 430: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
-	325, // 431: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
-	326, // 432: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
-	327, // 433: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
-	328, // 434: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
-	329, // 435: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
-	330, // 436: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
-	331, // 437: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
-	332, // 438: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
-	333, // 439: redoubt.admin.v1.AdminService.Bisect:output_type -> redoubt.admin.v1.BisectResponse
-	334, // 440: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
-	335, // 441: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
-	336, // 442: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
-	337, // 443: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
-	338, // 444: redoubt.admin.v1.AdminService.ProbeMachine:output_type -> redoubt.admin.v1.ProbeMachineResponse
-	339, // 445: redoubt.admin.v1.AdminService.ListMachines:output_type -> redoubt.admin.v1.ListMachinesResponse
-	340, // 446: redoubt.admin.v1.AdminService.ProtectMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
-	341, // 447: redoubt.admin.v1.AdminService.ListHostDisks:output_type -> redoubt.admin.v1.ListHostDisksResponse
-	342, // 448: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
-	343, // 449: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
-	344, // 450: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
-	345, // 451: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
-	346, // 452: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
-	347, // 453: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
-	348, // 454: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
-	349, // 455: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
-	350, // 456: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
-	350, // 457: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
-	350, // 458: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
-	350, // 459: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
-	350, // 460: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
-	351, // 461: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
-	352, // 462: redoubt.admin.v1.AdminService.GetKeys:output_type -> redoubt.admin.v1.GetKeysResponse
-	353, // 463: redoubt.admin.v1.AdminService.InitKeys:output_type -> redoubt.admin.v1.InitKeysResponse
-	354, // 464: redoubt.admin.v1.AdminService.VerifyRecoveryKey:output_type -> redoubt.admin.v1.VerifyRecoveryKeyResponse
-	355, // 465: redoubt.admin.v1.AdminService.RotateKeys:output_type -> redoubt.admin.v1.RotateKeysResponse
-	356, // 466: redoubt.admin.v1.AdminService.InviteToConsole:output_type -> redoubt.admin.v1.InviteToConsoleResponse
-	357, // 467: redoubt.admin.v1.AdminService.SignOutOfConsole:output_type -> redoubt.admin.v1.SignOutOfConsoleResponse
-	99,  // 468: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
-	101, // 469: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
-	103, // 470: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
-	105, // 471: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
-	358, // 472: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
-	359, // 473: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
-	360, // 474: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
-	361, // 475: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
-	362, // 476: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
-	363, // 477: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
-	364, // 478: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
-	365, // 479: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
-	366, // 480: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
-	367, // 481: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
-	368, // 482: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
-	369, // 483: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
-	370, // 484: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
-	371, // 485: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
-	372, // 486: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
-	373, // 487: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
-	374, // 488: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
-	375, // 489: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
-	376, // 490: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
-	377, // 491: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
-	378, // 492: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
-	379, // 493: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
-	339, // [339:494] is the sub-list for method output_type
-	184, // [184:339] is the sub-list for method input_type
+	203, // 271: redoubt.admin.v1.AdminService.DismissChecklistItem:input_type -> redoubt.admin.v1.DismissChecklistItemRequest
+	96,  // 272: redoubt.admin.v1.AdminService.CheckReachability:input_type -> redoubt.admin.v1.CheckReachabilityRequest
+	204, // 273: redoubt.admin.v1.AdminService.ListJobs:input_type -> redoubt.admin.v1.ListJobsRequest
+	205, // 274: redoubt.admin.v1.AdminService.GetJob:input_type -> redoubt.admin.v1.GetJobRequest
+	206, // 275: redoubt.admin.v1.AdminService.CancelJob:input_type -> redoubt.admin.v1.CancelJobRequest
+	207, // 276: redoubt.admin.v1.AdminService.ListBranches:input_type -> redoubt.admin.v1.ListBranchesRequest
+	208, // 277: redoubt.admin.v1.AdminService.DropBranch:input_type -> redoubt.admin.v1.DropBranchRequest
+	209, // 278: redoubt.admin.v1.AdminService.StreamBranch:input_type -> redoubt.admin.v1.StreamBranchRequest
+	210, // 279: redoubt.admin.v1.AdminService.PauseGroup:input_type -> redoubt.admin.v1.PauseGroupRequest
+	211, // 280: redoubt.admin.v1.AdminService.ResumeGroup:input_type -> redoubt.admin.v1.ResumeGroupRequest
+	212, // 281: redoubt.admin.v1.AdminService.UnprotectGroup:input_type -> redoubt.admin.v1.UnprotectGroupRequest
+	213, // 282: redoubt.admin.v1.AdminService.ProtectGroup:input_type -> redoubt.admin.v1.ProtectGroupRequest
+	214, // 283: redoubt.admin.v1.AdminService.ForgetGroup:input_type -> redoubt.admin.v1.ForgetGroupRequest
+	215, // 284: redoubt.admin.v1.AdminService.RunCheck:input_type -> redoubt.admin.v1.RunCheckRequest
+	216, // 285: redoubt.admin.v1.AdminService.Bisect:input_type -> redoubt.admin.v1.BisectRequest
+	217, // 286: redoubt.admin.v1.AdminService.ListChecks:input_type -> redoubt.admin.v1.ListChecksRequest
+	218, // 287: redoubt.admin.v1.AdminService.GrowDisk:input_type -> redoubt.admin.v1.GrowDiskRequest
+	219, // 288: redoubt.admin.v1.AdminService.RemoveDisk:input_type -> redoubt.admin.v1.RemoveDiskRequest
+	220, // 289: redoubt.admin.v1.AdminService.SetMachine:input_type -> redoubt.admin.v1.SetMachineRequest
+	221, // 290: redoubt.admin.v1.AdminService.ProbeMachine:input_type -> redoubt.admin.v1.ProbeMachineRequest
+	222, // 291: redoubt.admin.v1.AdminService.ListMachines:input_type -> redoubt.admin.v1.ListMachinesRequest
+	223, // 292: redoubt.admin.v1.AdminService.ProtectMachine:input_type -> redoubt.admin.v1.ProtectMachineRequest
+	224, // 293: redoubt.admin.v1.AdminService.ListHostDisks:input_type -> redoubt.admin.v1.ListHostDisksRequest
+	225, // 294: redoubt.admin.v1.AdminService.CreateGroup:input_type -> redoubt.admin.v1.CreateGroupRequest
+	226, // 295: redoubt.admin.v1.AdminService.ChangeGroup:input_type -> redoubt.admin.v1.ChangeGroupRequest
+	227, // 296: redoubt.admin.v1.AdminService.DeleteGroup:input_type -> redoubt.admin.v1.DeleteGroupRequest
+	228, // 297: redoubt.admin.v1.AdminService.GetConfig:input_type -> redoubt.admin.v1.GetConfigRequest
+	229, // 298: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
+	230, // 299: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
+	231, // 300: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
+	232, // 301: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
+	233, // 302: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
+	234, // 303: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
+	235, // 304: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
+	234, // 305: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
+	234, // 306: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
+	236, // 307: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
+	237, // 308: redoubt.admin.v1.AdminService.GetKeys:input_type -> redoubt.admin.v1.GetKeysRequest
+	238, // 309: redoubt.admin.v1.AdminService.InitKeys:input_type -> redoubt.admin.v1.InitKeysRequest
+	239, // 310: redoubt.admin.v1.AdminService.VerifyRecoveryKey:input_type -> redoubt.admin.v1.VerifyRecoveryKeyRequest
+	240, // 311: redoubt.admin.v1.AdminService.RotateKeys:input_type -> redoubt.admin.v1.RotateKeysRequest
+	241, // 312: redoubt.admin.v1.AdminService.InviteToConsole:input_type -> redoubt.admin.v1.InviteToConsoleRequest
+	242, // 313: redoubt.admin.v1.AdminService.SignOutOfConsole:input_type -> redoubt.admin.v1.SignOutOfConsoleRequest
+	98,  // 314: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
+	100, // 315: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
+	102, // 316: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
+	104, // 317: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
+	243, // 318: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
+	244, // 319: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
+	245, // 320: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
+	246, // 321: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
+	247, // 322: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
+	248, // 323: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
+	249, // 324: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
+	250, // 325: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
+	251, // 326: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
+	252, // 327: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
+	253, // 328: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
+	254, // 329: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
+	255, // 330: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
+	256, // 331: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
+	257, // 332: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
+	258, // 333: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
+	259, // 334: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
+	260, // 335: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
+	261, // 336: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
+	262, // 337: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
+	263, // 338: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
+	264, // 339: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
+	6,   // 340: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
+	36,  // 341: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
+	8,   // 342: redoubt.admin.v1.AdminService.WatchSite:output_type -> redoubt.admin.v1.WatchSiteResponse
+	265, // 343: redoubt.admin.v1.AdminService.GetLagHistory:output_type -> redoubt.admin.v1.GetLagHistoryResponse
+	266, // 344: redoubt.admin.v1.AdminService.GetReport:output_type -> redoubt.admin.v1.GetReportResponse
+	267, // 345: redoubt.admin.v1.AdminService.GetTimeline:output_type -> redoubt.admin.v1.GetTimelineResponse
+	268, // 346: redoubt.admin.v1.AdminService.ListSuspicions:output_type -> redoubt.admin.v1.ListSuspicionsResponse
+	269, // 347: redoubt.admin.v1.AdminService.CloseSuspicion:output_type -> redoubt.admin.v1.CloseSuspicionResponse
+	270, // 348: redoubt.admin.v1.AdminService.ResolvePoint:output_type -> redoubt.admin.v1.ResolvePointResponse
+	271, // 349: redoubt.admin.v1.AdminService.ListFiles:output_type -> redoubt.admin.v1.ListFilesResponse
+	64,  // 350: redoubt.admin.v1.AdminService.ReadFile:output_type -> redoubt.admin.v1.ReadPointResponse
+	272, // 351: redoubt.admin.v1.AdminService.ReadTree:output_type -> redoubt.admin.v1.ReadTreeResponse
+	273, // 352: redoubt.admin.v1.AdminService.ListFileVersions:output_type -> redoubt.admin.v1.ListFileVersionsResponse
+	274, // 353: redoubt.admin.v1.AdminService.RestoreFiles:output_type -> redoubt.admin.v1.RestoreFilesResponse
+	275, // 354: redoubt.admin.v1.AdminService.ListEvents:output_type -> redoubt.admin.v1.ListEventsResponse
+	276, // 355: redoubt.admin.v1.AdminService.VerifyEvents:output_type -> redoubt.admin.v1.VerifyEventsResponse
+	277, // 356: redoubt.admin.v1.AdminService.AcceptEvents:output_type -> redoubt.admin.v1.AcceptEventsResponse
+	278, // 357: redoubt.admin.v1.AdminService.ForwardEvents:output_type -> redoubt.admin.v1.ForwardEventsResponse
+	279, // 358: redoubt.admin.v1.AdminService.GetEventForwarding:output_type -> redoubt.admin.v1.GetEventForwardingResponse
+	60,  // 359: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
+	107, // 360: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
+	280, // 361: redoubt.admin.v1.AdminService.StartMachine:output_type -> redoubt.admin.v1.StartMachineResponse
+	281, // 362: redoubt.admin.v1.AdminService.GetPlacement:output_type -> redoubt.admin.v1.GetPlacementResponse
+	282, // 363: redoubt.admin.v1.AdminService.GetScreenshot:output_type -> redoubt.admin.v1.GetScreenshotResponse
+	283, // 364: redoubt.admin.v1.AdminService.MapMachines:output_type -> redoubt.admin.v1.MapMachinesResponse
+	284, // 365: redoubt.admin.v1.AdminService.ListMachineMappings:output_type -> redoubt.admin.v1.ListMachineMappingsResponse
+	285, // 366: redoubt.admin.v1.AdminService.CheckMachines:output_type -> redoubt.admin.v1.CheckMachinesResponse
+	39,  // 367: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
+	286, // 368: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
+	287, // 369: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
+	288, // 370: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
+	43,  // 371: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
+	46,  // 372: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
+	48,  // 373: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
+	289, // 374: redoubt.admin.v1.AdminService.LockRetention:output_type -> redoubt.admin.v1.LockRetentionResponse
+	290, // 375: redoubt.admin.v1.AdminService.UnlockRetention:output_type -> redoubt.admin.v1.UnlockRetentionResponse
+	291, // 376: redoubt.admin.v1.AdminService.GetLockSettings:output_type -> redoubt.admin.v1.LockSettings
+	291, // 377: redoubt.admin.v1.AdminService.SetLockSettings:output_type -> redoubt.admin.v1.LockSettings
+	50,  // 378: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
+	52,  // 379: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
+	54,  // 380: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
+	58,  // 381: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
+	56,  // 382: redoubt.admin.v1.AdminService.AcceptLoss:output_type -> redoubt.admin.v1.AcceptLossResponse
+	292, // 383: redoubt.admin.v1.AdminService.GetSafeguards:output_type -> redoubt.admin.v1.GetSafeguardsResponse
+	293, // 384: redoubt.admin.v1.AdminService.SetSafeguards:output_type -> redoubt.admin.v1.SetSafeguardsResponse
+	294, // 385: redoubt.admin.v1.AdminService.ListRequests:output_type -> redoubt.admin.v1.ListRequestsResponse
+	295, // 386: redoubt.admin.v1.AdminService.ApproveRequest:output_type -> redoubt.admin.v1.ApproveRequestResponse
+	296, // 387: redoubt.admin.v1.AdminService.CancelRequest:output_type -> redoubt.admin.v1.CancelRequestResponse
+	69,  // 388: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
+	71,  // 389: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
+	73,  // 390: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
+	75,  // 391: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
+	77,  // 392: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
+	79,  // 393: redoubt.admin.v1.AdminService.MoveProduction:output_type -> redoubt.admin.v1.MoveProductionResponse
+	82,  // 394: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
+	84,  // 395: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
+	22,  // 396: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
+	64,  // 397: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
+	297, // 398: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
+	298, // 399: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
+	299, // 400: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
+	300, // 401: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
+	301, // 402: redoubt.admin.v1.AdminService.ListAlerts:output_type -> redoubt.admin.v1.ListAlertsResponse
+	302, // 403: redoubt.admin.v1.AdminService.PutAlertChannel:output_type -> redoubt.admin.v1.PutAlertChannelResponse
+	303, // 404: redoubt.admin.v1.AdminService.DeleteAlertChannel:output_type -> redoubt.admin.v1.DeleteAlertChannelResponse
+	304, // 405: redoubt.admin.v1.AdminService.SetAlertTiming:output_type -> redoubt.admin.v1.SetAlertTimingResponse
+	305, // 406: redoubt.admin.v1.AdminService.TestAlerts:output_type -> redoubt.admin.v1.TestAlertsResponse
+	306, // 407: redoubt.admin.v1.AdminService.SetArchive:output_type -> redoubt.admin.v1.SetArchiveResponse
+	307, // 408: redoubt.admin.v1.AdminService.RemoveArchive:output_type -> redoubt.admin.v1.RemoveArchiveResponse
+	308, // 409: redoubt.admin.v1.AdminService.GetArchive:output_type -> redoubt.admin.v1.GetArchiveResponse
+	309, // 410: redoubt.admin.v1.AdminService.ArchivePoint:output_type -> redoubt.admin.v1.ArchivePointResponse
+	310, // 411: redoubt.admin.v1.AdminService.ConnectVCenter:output_type -> redoubt.admin.v1.ConnectVCenterResponse
+	311, // 412: redoubt.admin.v1.AdminService.DisconnectVCenter:output_type -> redoubt.admin.v1.DisconnectVCenterResponse
+	312, // 413: redoubt.admin.v1.AdminService.GetVCenter:output_type -> redoubt.admin.v1.GetVCenterResponse
+	313, // 414: redoubt.admin.v1.AdminService.ForgetVCenterMatch:output_type -> redoubt.admin.v1.ForgetVCenterMatchResponse
+	314, // 415: redoubt.admin.v1.AdminService.ListVCenterMachines:output_type -> redoubt.admin.v1.ListVCenterMachinesResponse
+	315, // 416: redoubt.admin.v1.AdminService.DropSpool:output_type -> redoubt.admin.v1.DropSpoolResponse
+	316, // 417: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
+	317, // 418: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
+	318, // 419: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
+	319, // 420: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
+	92,  // 421: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
+	87,  // 422: redoubt.admin.v1.AdminService.StartVMFailback:output_type -> redoubt.admin.v1.StartVMFailbackResponse
+	91,  // 423: redoubt.admin.v1.AdminService.Rollback:output_type -> redoubt.admin.v1.RollbackResponse
+	320, // 424: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
+	94,  // 425: redoubt.admin.v1.AdminService.CheckFailover:output_type -> redoubt.admin.v1.CheckFailoverResponse
+	321, // 426: redoubt.admin.v1.AdminService.Diagnose:output_type -> redoubt.admin.v1.DiagnoseResponse
+	322, // 427: redoubt.admin.v1.AdminService.DismissChecklistItem:output_type -> redoubt.admin.v1.DismissChecklistItemResponse
+	97,  // 428: redoubt.admin.v1.AdminService.CheckReachability:output_type -> redoubt.admin.v1.CheckReachabilityResponse
+	323, // 429: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
+	324, // 430: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
+	325, // 431: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
+	326, // 432: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
+	327, // 433: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
+	328, // 434: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
+	329, // 435: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
+	330, // 436: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
+	331, // 437: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
+	332, // 438: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
+	333, // 439: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
+	334, // 440: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
+	335, // 441: redoubt.admin.v1.AdminService.Bisect:output_type -> redoubt.admin.v1.BisectResponse
+	336, // 442: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
+	337, // 443: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
+	338, // 444: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
+	339, // 445: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
+	340, // 446: redoubt.admin.v1.AdminService.ProbeMachine:output_type -> redoubt.admin.v1.ProbeMachineResponse
+	341, // 447: redoubt.admin.v1.AdminService.ListMachines:output_type -> redoubt.admin.v1.ListMachinesResponse
+	342, // 448: redoubt.admin.v1.AdminService.ProtectMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
+	343, // 449: redoubt.admin.v1.AdminService.ListHostDisks:output_type -> redoubt.admin.v1.ListHostDisksResponse
+	344, // 450: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
+	345, // 451: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
+	346, // 452: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
+	347, // 453: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
+	348, // 454: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
+	349, // 455: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
+	350, // 456: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
+	351, // 457: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
+	352, // 458: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
+	352, // 459: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
+	352, // 460: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
+	352, // 461: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
+	352, // 462: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
+	353, // 463: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
+	354, // 464: redoubt.admin.v1.AdminService.GetKeys:output_type -> redoubt.admin.v1.GetKeysResponse
+	355, // 465: redoubt.admin.v1.AdminService.InitKeys:output_type -> redoubt.admin.v1.InitKeysResponse
+	356, // 466: redoubt.admin.v1.AdminService.VerifyRecoveryKey:output_type -> redoubt.admin.v1.VerifyRecoveryKeyResponse
+	357, // 467: redoubt.admin.v1.AdminService.RotateKeys:output_type -> redoubt.admin.v1.RotateKeysResponse
+	358, // 468: redoubt.admin.v1.AdminService.InviteToConsole:output_type -> redoubt.admin.v1.InviteToConsoleResponse
+	359, // 469: redoubt.admin.v1.AdminService.SignOutOfConsole:output_type -> redoubt.admin.v1.SignOutOfConsoleResponse
+	99,  // 470: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
+	101, // 471: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
+	103, // 472: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
+	105, // 473: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
+	360, // 474: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
+	361, // 475: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
+	362, // 476: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
+	363, // 477: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
+	364, // 478: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
+	365, // 479: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
+	366, // 480: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
+	367, // 481: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
+	368, // 482: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
+	369, // 483: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
+	370, // 484: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
+	371, // 485: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
+	372, // 486: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
+	373, // 487: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
+	374, // 488: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
+	375, // 489: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
+	376, // 490: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
+	377, // 491: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
+	378, // 492: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
+	379, // 493: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
+	380, // 494: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
+	381, // 495: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
+	340, // [340:496] is the sub-list for method output_type
+	184, // [184:340] is the sub-list for method input_type
 	184, // [184:184] is the sub-list for extension type_name
 	184, // [184:184] is the sub-list for extension extendee
 	0,   // [0:184] is the sub-list for field type_name

@@ -24,8 +24,11 @@ const (
 )
 
 type DiagnoseRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Site          bool                   `protobuf:"varint,1,opt,name=site,proto3" json:"site,omitempty"` // a node also asks the other nodes and the protected hosts
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Site  bool                   `protobuf:"varint,1,opt,name=site,proto3" json:"site,omitempty"` // a node also asks the other nodes and the protected hosts
+	// A node returns only the findings of the site's checklist, in its order. That is cheap, because
+	// it connects to nobody. An older daemon ignores this field, and returns no finding with an item.
+	Checklist     bool `protobuf:"varint,2,opt,name=checklist,proto3" json:"checklist,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -63,6 +66,13 @@ func (*DiagnoseRequest) Descriptor() ([]byte, []int) {
 func (x *DiagnoseRequest) GetSite() bool {
 	if x != nil {
 		return x.Site
+	}
+	return false
+}
+
+func (x *DiagnoseRequest) GetChecklist() bool {
+	if x != nil {
+		return x.Checklist
 	}
 	return false
 }
@@ -115,16 +125,17 @@ func (x *DiagnoseResponse) GetFindings() []*Finding {
 type Finding struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// "configuration", "daemon", "certificates", "ports", "clocks", "versions", "mounts", "space",
-	// "libvirt", "tools", "alerts" or "health". New versions may add others.
+	// "libvirt", "tools", "alerts", "encryption", "setup" or "health". New versions may add others.
 	Check string `protobuf:"bytes,1,opt,name=check,proto3" json:"check,omitempty"`
 	// "problem": something does not work, or soon will not. "warning": it works, but needs attention.
 	// "note": an optional feature is missing, or something was not checked. "ok".
-	Level         string   `protobuf:"bytes,2,opt,name=level,proto3" json:"level,omitempty"`
-	Text          string   `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"`
-	Fix           string   `protobuf:"bytes,4,opt,name=fix,proto3" json:"fix,omitempty"`       // empty for "ok"
-	Hosts         []string `protobuf:"bytes,5,rep,name=hosts,proto3" json:"hosts,omitempty"`   // the nodes and hosts on which it was found
-	Groups        []string `protobuf:"bytes,6,rep,name=groups,proto3" json:"groups,omitempty"` // the groups that it affects; empty if it is not about groups
-	Code          string   `protobuf:"bytes,7,opt,name=code,proto3" json:"code,omitempty"`     // the health code, if the finding is a reason of a health level
+	Level         string         `protobuf:"bytes,2,opt,name=level,proto3" json:"level,omitempty"`
+	Text          string         `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"`
+	Fix           string         `protobuf:"bytes,4,opt,name=fix,proto3" json:"fix,omitempty"`       // empty for "ok"
+	Hosts         []string       `protobuf:"bytes,5,rep,name=hosts,proto3" json:"hosts,omitempty"`   // the nodes and hosts on which it was found
+	Groups        []string       `protobuf:"bytes,6,rep,name=groups,proto3" json:"groups,omitempty"` // the groups that it affects; empty if it is not about groups
+	Code          string         `protobuf:"bytes,7,opt,name=code,proto3" json:"code,omitempty"`     // the health code, if the finding is a reason of a health level
+	Item          *ChecklistItem `protobuf:"bytes,8,opt,name=item,proto3" json:"item,omitempty"`     // set if the finding is an item of the site's checklist
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -208,15 +219,180 @@ func (x *Finding) GetCode() string {
 	return ""
 }
 
+func (x *Finding) GetItem() *ChecklistItem {
+	if x != nil {
+		return x.Item
+	}
+	return nil
+}
+
+// ChecklistItem is a step from an empty site to a proven one.
+type ChecklistItem struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`        // "host", "protect", "key", "alert", "test", "nodes", "lock" or "archive"
+	State         string                 `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`      // "open", "done" or "dismissed"
+	Started       bool                   `protobuf:"varint,3,opt,name=started,proto3" json:"started,omitempty"` // it is set up but not proven, such as a channel that has delivered nothing yet
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChecklistItem) Reset() {
+	*x = ChecklistItem{}
+	mi := &file_admin_v1_doctor_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChecklistItem) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChecklistItem) ProtoMessage() {}
+
+func (x *ChecklistItem) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_doctor_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChecklistItem.ProtoReflect.Descriptor instead.
+func (*ChecklistItem) Descriptor() ([]byte, []int) {
+	return file_admin_v1_doctor_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *ChecklistItem) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ChecklistItem) GetState() string {
+	if x != nil {
+		return x.State
+	}
+	return ""
+}
+
+func (x *ChecklistItem) GetStarted() bool {
+	if x != nil {
+		return x.Started
+	}
+	return false
+}
+
+type DismissChecklistItemRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Restore       bool                   `protobuf:"varint,2,opt,name=restore,proto3" json:"restore,omitempty"` // undo the dismissal
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DismissChecklistItemRequest) Reset() {
+	*x = DismissChecklistItemRequest{}
+	mi := &file_admin_v1_doctor_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DismissChecklistItemRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DismissChecklistItemRequest) ProtoMessage() {}
+
+func (x *DismissChecklistItemRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_doctor_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DismissChecklistItemRequest.ProtoReflect.Descriptor instead.
+func (*DismissChecklistItemRequest) Descriptor() ([]byte, []int) {
+	return file_admin_v1_doctor_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *DismissChecklistItemRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *DismissChecklistItemRequest) GetRestore() bool {
+	if x != nil {
+		return x.Restore
+	}
+	return false
+}
+
+type DismissChecklistItemResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Changed       bool                   `protobuf:"varint,1,opt,name=changed,proto3" json:"changed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DismissChecklistItemResponse) Reset() {
+	*x = DismissChecklistItemResponse{}
+	mi := &file_admin_v1_doctor_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DismissChecklistItemResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DismissChecklistItemResponse) ProtoMessage() {}
+
+func (x *DismissChecklistItemResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_doctor_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DismissChecklistItemResponse.ProtoReflect.Descriptor instead.
+func (*DismissChecklistItemResponse) Descriptor() ([]byte, []int) {
+	return file_admin_v1_doctor_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *DismissChecklistItemResponse) GetChanged() bool {
+	if x != nil {
+		return x.Changed
+	}
+	return false
+}
+
 var File_admin_v1_doctor_proto protoreflect.FileDescriptor
 
 const file_admin_v1_doctor_proto_rawDesc = "" +
 	"\n" +
-	"\x15admin/v1/doctor.proto\x12\x10redoubt.admin.v1\"%\n" +
+	"\x15admin/v1/doctor.proto\x12\x10redoubt.admin.v1\"C\n" +
 	"\x0fDiagnoseRequest\x12\x12\n" +
-	"\x04site\x18\x01 \x01(\bR\x04site\"I\n" +
+	"\x04site\x18\x01 \x01(\bR\x04site\x12\x1c\n" +
+	"\tchecklist\x18\x02 \x01(\bR\tchecklist\"I\n" +
 	"\x10DiagnoseResponse\x125\n" +
-	"\bfindings\x18\x01 \x03(\v2\x19.redoubt.admin.v1.FindingR\bfindings\"\x9d\x01\n" +
+	"\bfindings\x18\x01 \x03(\v2\x19.redoubt.admin.v1.FindingR\bfindings\"\xd2\x01\n" +
 	"\aFinding\x12\x14\n" +
 	"\x05check\x18\x01 \x01(\tR\x05check\x12\x14\n" +
 	"\x05level\x18\x02 \x01(\tR\x05level\x12\x12\n" +
@@ -224,7 +400,17 @@ const file_admin_v1_doctor_proto_rawDesc = "" +
 	"\x03fix\x18\x04 \x01(\tR\x03fix\x12\x14\n" +
 	"\x05hosts\x18\x05 \x03(\tR\x05hosts\x12\x16\n" +
 	"\x06groups\x18\x06 \x03(\tR\x06groups\x12\x12\n" +
-	"\x04code\x18\a \x01(\tR\x04codeB0Z.github.com/redoubt-dr/redoubt/admin/v1;adminv1b\x06proto3"
+	"\x04code\x18\a \x01(\tR\x04code\x123\n" +
+	"\x04item\x18\b \x01(\v2\x1f.redoubt.admin.v1.ChecklistItemR\x04item\"S\n" +
+	"\rChecklistItem\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05state\x18\x02 \x01(\tR\x05state\x12\x18\n" +
+	"\astarted\x18\x03 \x01(\bR\astarted\"K\n" +
+	"\x1bDismissChecklistItemRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
+	"\arestore\x18\x02 \x01(\bR\arestore\"8\n" +
+	"\x1cDismissChecklistItemResponse\x12\x18\n" +
+	"\achanged\x18\x01 \x01(\bR\achangedB0Z.github.com/redoubt-dr/redoubt/admin/v1;adminv1b\x06proto3"
 
 var (
 	file_admin_v1_doctor_proto_rawDescOnce sync.Once
@@ -238,19 +424,23 @@ func file_admin_v1_doctor_proto_rawDescGZIP() []byte {
 	return file_admin_v1_doctor_proto_rawDescData
 }
 
-var file_admin_v1_doctor_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
+var file_admin_v1_doctor_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_admin_v1_doctor_proto_goTypes = []any{
-	(*DiagnoseRequest)(nil),  // 0: redoubt.admin.v1.DiagnoseRequest
-	(*DiagnoseResponse)(nil), // 1: redoubt.admin.v1.DiagnoseResponse
-	(*Finding)(nil),          // 2: redoubt.admin.v1.Finding
+	(*DiagnoseRequest)(nil),              // 0: redoubt.admin.v1.DiagnoseRequest
+	(*DiagnoseResponse)(nil),             // 1: redoubt.admin.v1.DiagnoseResponse
+	(*Finding)(nil),                      // 2: redoubt.admin.v1.Finding
+	(*ChecklistItem)(nil),                // 3: redoubt.admin.v1.ChecklistItem
+	(*DismissChecklistItemRequest)(nil),  // 4: redoubt.admin.v1.DismissChecklistItemRequest
+	(*DismissChecklistItemResponse)(nil), // 5: redoubt.admin.v1.DismissChecklistItemResponse
 }
 var file_admin_v1_doctor_proto_depIdxs = []int32{
 	2, // 0: redoubt.admin.v1.DiagnoseResponse.findings:type_name -> redoubt.admin.v1.Finding
-	1, // [1:1] is the sub-list for method output_type
-	1, // [1:1] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	3, // 1: redoubt.admin.v1.Finding.item:type_name -> redoubt.admin.v1.ChecklistItem
+	2, // [2:2] is the sub-list for method output_type
+	2, // [2:2] is the sub-list for method input_type
+	2, // [2:2] is the sub-list for extension type_name
+	2, // [2:2] is the sub-list for extension extendee
+	0, // [0:2] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_doctor_proto_init() }
@@ -264,7 +454,7 @@ func file_admin_v1_doctor_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_admin_v1_doctor_proto_rawDesc), len(file_admin_v1_doctor_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   3,
+			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -32,7 +32,8 @@ func doctorCommand(a *app) *cobra.Command {
 		Use: "doctor [FILE]", Short: "check this computer or the whole site, and print a fix for each problem", Args: args("[FILE]"),
 		Long: `Checks the configuration, the daemon, certificates, ports in both directions, clocks, versions,
 mounts, free space, libvirt, optional tools and the health of groups. On a node, it also checks the
-other nodes and the protected hosts. It changes nothing, and works without a daemon or a quorum.
+other nodes, the protected hosts and the site's checklist. It changes nothing, and works without a
+daemon or a quorum.
 
 The exit code is 4 if there is a problem. Warnings and notes do not change it.
 
@@ -133,12 +134,7 @@ func (a *app) writeBundle(ctx context.Context, archive *vfs.Output, file string,
 // printFindings prints one line for each check that passed, and every other finding with its fix.
 func printFindings(w io.Writer, all doctor.Findings) {
 	row := func(level, check, text string) {
-		label, text := fmt.Sprintf("%-8s %-14s ", oneLine(level), oneLine(check)), oneLine(text)
-		if s := screenOf(w); s != nil {
-			fmt.Fprintln(w, wrapAfter(label, localTimes(text), s.columns()))
-		} else {
-			fmt.Fprintln(w, label+text)
-		}
+		printBeside(w, fmt.Sprintf("%-8s %-14s ", oneLine(level), oneLine(check)), text)
 	}
 	for rest := all; len(rest) > 0; {
 		n := slices.IndexFunc(rest, func(f *adminv1.Finding) bool { return f.Check != rest[0].Check })
@@ -170,6 +166,15 @@ func printFindings(w io.Writer, all doctor.Findings) {
 		row(doctor.OK, check[0].Check, text)
 	}
 	fmt.Fprintf(w, "\nproblems: %d, warnings: %d\n", all.Count(doctor.Problem), all.Count(doctor.Warning))
+}
+
+// printBeside prints a text after its label. On a terminal, it wraps the text beside the label.
+func printBeside(w io.Writer, label, text string) {
+	if s := screenOf(w); s != nil {
+		fmt.Fprintln(w, wrapAfter(label, localTimes(oneLine(text)), s.columns()))
+	} else {
+		fmt.Fprintln(w, label+oneLine(text))
+	}
 }
 
 // someOf lists the first few names.

@@ -42,11 +42,12 @@ const (
 	Tools         = "tools"
 	Alerts        = "alerts"
 	Encryption    = "encryption"
+	Setup         = "setup"
 	Health        = "health"
 )
 
 // order lists the checks so that causes come before their effects.
-var order = []string{Configuration, Daemon, Certificates, Ports, Clocks, Versions, Mounts, Space, Libvirt, Tools, Alerts, Encryption, Health}
+var order = []string{Configuration, Daemon, Certificates, Ports, Clocks, Versions, Mounts, Space, Libvirt, Tools, Alerts, Encryption, Setup, Health}
 
 var levels = []string{Problem, Warning, Note, OK}
 

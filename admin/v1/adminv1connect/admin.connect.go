@@ -276,6 +276,9 @@ const (
 	AdminServiceCheckFailoverProcedure = "/redoubt.admin.v1.AdminService/CheckFailover"
 	// AdminServiceDiagnoseProcedure is the fully-qualified name of the AdminService's Diagnose RPC.
 	AdminServiceDiagnoseProcedure = "/redoubt.admin.v1.AdminService/Diagnose"
+	// AdminServiceDismissChecklistItemProcedure is the fully-qualified name of the AdminService's
+	// DismissChecklistItem RPC.
+	AdminServiceDismissChecklistItemProcedure = "/redoubt.admin.v1.AdminService/DismissChecklistItem"
 	// AdminServiceCheckReachabilityProcedure is the fully-qualified name of the AdminService's
 	// CheckReachability RPC.
 	AdminServiceCheckReachabilityProcedure = "/redoubt.admin.v1.AdminService/CheckReachability"
@@ -634,6 +637,8 @@ type AdminServiceClient interface {
 	CheckFailover(context.Context, *v1.CheckFailoverRequest) (*v1.CheckFailoverResponse, error)
 	// Diagnose runs the checks of "redoubt doctor" (all roles; a target can ask the whole site).
 	Diagnose(context.Context, *v1.DiagnoseRequest) (*v1.DiagnoseResponse, error)
+	// DismissChecklistItem hides an item of the site's checklist, or shows it again (target).
+	DismissChecklistItem(context.Context, *v1.DismissChecklistItemRequest) (*v1.DismissChecklistItemResponse, error)
 	// CheckReachability has the master targets connect to this host now (source).
 	CheckReachability(context.Context, *v1.CheckReachabilityRequest) (*v1.CheckReachabilityResponse, error)
 	// ListJobs returns what was and is done to a group (target).
@@ -1341,6 +1346,12 @@ func NewAdminServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 			connect.WithClientOptions(opts...),
 		),
+		dismissChecklistItem: connect.NewClient[v1.DismissChecklistItemRequest, v1.DismissChecklistItemResponse](
+			httpClient,
+			baseURL+AdminServiceDismissChecklistItemProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("DismissChecklistItem")),
+			connect.WithClientOptions(opts...),
+		),
 		checkReachability: connect.NewClient[v1.CheckReachabilityRequest, v1.CheckReachabilityResponse](
 			httpClient,
 			baseURL+AdminServiceCheckReachabilityProcedure,
@@ -1776,161 +1787,162 @@ func NewAdminServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 
 // adminServiceClient implements AdminServiceClient.
 type adminServiceClient struct {
-	getStatus           *connect.Client[v1.GetStatusRequest, v1.GetStatusResponse]
-	listPoints          *connect.Client[v1.ListPointsRequest, v1.ListPointsResponse]
-	watchSite           *connect.Client[v1.WatchSiteRequest, v1.WatchSiteResponse]
-	getLagHistory       *connect.Client[v1.GetLagHistoryRequest, v1.GetLagHistoryResponse]
-	getReport           *connect.Client[v1.GetReportRequest, v1.GetReportResponse]
-	getTimeline         *connect.Client[v1.GetTimelineRequest, v1.GetTimelineResponse]
-	listSuspicions      *connect.Client[v1.ListSuspicionsRequest, v1.ListSuspicionsResponse]
-	closeSuspicion      *connect.Client[v1.CloseSuspicionRequest, v1.CloseSuspicionResponse]
-	resolvePoint        *connect.Client[v1.ResolvePointRequest, v1.ResolvePointResponse]
-	listFiles           *connect.Client[v1.ListFilesRequest, v1.ListFilesResponse]
-	readFile            *connect.Client[v1.ReadFileRequest, v1.ReadPointResponse]
-	readTree            *connect.Client[v1.ReadTreeRequest, v1.ReadTreeResponse]
-	listFileVersions    *connect.Client[v1.ListFileVersionsRequest, v1.ListFileVersionsResponse]
-	restoreFiles        *connect.Client[v1.RestoreFilesRequest, v1.RestoreFilesResponse]
-	listEvents          *connect.Client[v1.ListEventsRequest, v1.ListEventsResponse]
-	verifyEvents        *connect.Client[v1.VerifyEventsRequest, v1.VerifyEventsResponse]
-	acceptEvents        *connect.Client[v1.AcceptEventsRequest, v1.AcceptEventsResponse]
-	forwardEvents       *connect.Client[v1.ForwardEventsRequest, v1.ForwardEventsResponse]
-	getEventForwarding  *connect.Client[v1.GetEventForwardingRequest, v1.GetEventForwardingResponse]
-	listExports         *connect.Client[v1.ListExportsRequest, v1.ListExportsResponse]
-	getLossReceipt      *connect.Client[v1.GetLossReceiptRequest, v1.GetLossReceiptResponse]
-	startMachine        *connect.Client[v1.StartMachineRequest, v1.StartMachineResponse]
-	getPlacement        *connect.Client[v1.GetPlacementRequest, v1.GetPlacementResponse]
-	getScreenshot       *connect.Client[v1.GetScreenshotRequest, v1.GetScreenshotResponse]
-	mapMachines         *connect.Client[v1.MapMachinesRequest, v1.MapMachinesResponse]
-	listMachineMappings *connect.Client[v1.ListMachineMappingsRequest, v1.ListMachineMappingsResponse]
-	checkMachines       *connect.Client[v1.CheckMachinesRequest, v1.CheckMachinesResponse]
-	addBookmark         *connect.Client[v1.AddBookmarkRequest, v1.AddBookmarkResponse]
-	addBookmarkSet      *connect.Client[v1.AddBookmarkSetRequest, v1.AddBookmarkSetResponse]
-	barrier             *connect.Client[v1.BarrierRequest, v1.BarrierResponse]
-	listBookmarks       *connect.Client[v1.ListBookmarksRequest, v1.ListBookmarksResponse]
-	getRetention        *connect.Client[v1.GetRetentionRequest, v1.GetRetentionResponse]
-	planRetention       *connect.Client[v1.PlanRetentionRequest, v1.PlanRetentionResponse]
-	setRetention        *connect.Client[v1.SetRetentionRequest, v1.SetRetentionResponse]
-	lockRetention       *connect.Client[v1.LockRetentionRequest, v1.LockRetentionResponse]
-	unlockRetention     *connect.Client[v1.UnlockRetentionRequest, v1.UnlockRetentionResponse]
-	getLockSettings     *connect.Client[v1.GetLockSettingsRequest, v1.LockSettings]
-	setLockSettings     *connect.Client[v1.SetLockSettingsRequest, v1.LockSettings]
-	pinPoint            *connect.Client[v1.PinPointRequest, v1.PinPointResponse]
-	unpinPoint          *connect.Client[v1.UnpinPointRequest, v1.UnpinPointResponse]
-	holdPoint           *connect.Client[v1.HoldPointRequest, v1.HoldPointResponse]
-	confirmClock        *connect.Client[v1.ConfirmClockRequest, v1.ConfirmClockResponse]
-	acceptLoss          *connect.Client[v1.AcceptLossRequest, v1.AcceptLossResponse]
-	getSafeguards       *connect.Client[v1.GetSafeguardsRequest, v1.GetSafeguardsResponse]
-	setSafeguards       *connect.Client[v1.SetSafeguardsRequest, v1.SetSafeguardsResponse]
-	listRequests        *connect.Client[v1.ListRequestsRequest, v1.ListRequestsResponse]
-	approveRequest      *connect.Client[v1.ApproveRequestRequest, v1.ApproveRequestResponse]
-	cancelRequest       *connect.Client[v1.CancelRequestRequest, v1.CancelRequestResponse]
-	testFailover        *connect.Client[v1.TestFailoverRequest, v1.TestFailoverResponse]
-	cleanupTest         *connect.Client[v1.CleanupTestRequest, v1.CleanupTestResponse]
-	unplannedFailover   *connect.Client[v1.UnplannedFailoverRequest, v1.UnplannedFailoverResponse]
-	changeRecoveryPoint *connect.Client[v1.ChangeRecoveryPointRequest, v1.ChangeRecoveryPointResponse]
-	commitFailover      *connect.Client[v1.CommitFailoverRequest, v1.CommitFailoverResponse]
-	moveProduction      *connect.Client[v1.MoveProductionRequest, v1.MoveProductionResponse]
-	cancelFailover      *connect.Client[v1.CancelFailoverRequest, v1.CancelFailoverResponse]
-	reverseReplicate    *connect.Client[v1.ReverseReplicateRequest, v1.ReverseReplicateResponse]
-	scrub               *connect.Client[v1.ScrubRequest, v1.ScrubResponse]
-	readPoint           *connect.Client[v1.ReadPointRequest, v1.ReadPointResponse]
-	resynchronise       *connect.Client[v1.ResynchroniseRequest, v1.ResynchroniseResponse]
-	setLink             *connect.Client[v1.SetLinkRequest, v1.SetLinkResponse]
-	deleteLink          *connect.Client[v1.DeleteLinkRequest, v1.DeleteLinkResponse]
-	listLinks           *connect.Client[v1.ListLinksRequest, v1.ListLinksResponse]
-	listAlerts          *connect.Client[v1.ListAlertsRequest, v1.ListAlertsResponse]
-	putAlertChannel     *connect.Client[v1.PutAlertChannelRequest, v1.PutAlertChannelResponse]
-	deleteAlertChannel  *connect.Client[v1.DeleteAlertChannelRequest, v1.DeleteAlertChannelResponse]
-	setAlertTiming      *connect.Client[v1.SetAlertTimingRequest, v1.SetAlertTimingResponse]
-	testAlerts          *connect.Client[v1.TestAlertsRequest, v1.TestAlertsResponse]
-	setArchive          *connect.Client[v1.SetArchiveRequest, v1.SetArchiveResponse]
-	removeArchive       *connect.Client[v1.RemoveArchiveRequest, v1.RemoveArchiveResponse]
-	getArchive          *connect.Client[v1.GetArchiveRequest, v1.GetArchiveResponse]
-	archivePoint        *connect.Client[v1.ArchivePointRequest, v1.ArchivePointResponse]
-	connectVCenter      *connect.Client[v1.ConnectVCenterRequest, v1.ConnectVCenterResponse]
-	disconnectVCenter   *connect.Client[v1.DisconnectVCenterRequest, v1.DisconnectVCenterResponse]
-	getVCenter          *connect.Client[v1.GetVCenterRequest, v1.GetVCenterResponse]
-	forgetVCenterMatch  *connect.Client[v1.ForgetVCenterMatchRequest, v1.ForgetVCenterMatchResponse]
-	listVCenterMachines *connect.Client[v1.ListVCenterMachinesRequest, v1.ListVCenterMachinesResponse]
-	dropSpool           *connect.Client[v1.DropSpoolRequest, v1.DropSpoolResponse]
-	exportSeed          *connect.Client[v1.ExportSeedRequest, v1.ExportSeedResponse]
-	importSeed          *connect.Client[v1.ImportSeedRequest, v1.ImportSeedResponse]
-	verify              *connect.Client[v1.VerifyRequest, v1.VerifyResponse]
-	getVerify           *connect.Client[v1.GetVerifyRequest, v1.GetVerifyResponse]
-	failback            *connect.Client[v1.FailbackRequest, v1.FailbackResponse]
-	startVMFailback     *connect.Client[v1.StartVMFailbackRequest, v1.StartVMFailbackResponse]
-	rollback            *connect.Client[v1.RollbackRequest, v1.RollbackResponse]
-	plannedFailover     *connect.Client[v1.PlannedFailoverRequest, v1.PlannedFailoverResponse]
-	checkFailover       *connect.Client[v1.CheckFailoverRequest, v1.CheckFailoverResponse]
-	diagnose            *connect.Client[v1.DiagnoseRequest, v1.DiagnoseResponse]
-	checkReachability   *connect.Client[v1.CheckReachabilityRequest, v1.CheckReachabilityResponse]
-	listJobs            *connect.Client[v1.ListJobsRequest, v1.ListJobsResponse]
-	getJob              *connect.Client[v1.GetJobRequest, v1.GetJobResponse]
-	cancelJob           *connect.Client[v1.CancelJobRequest, v1.CancelJobResponse]
-	listBranches        *connect.Client[v1.ListBranchesRequest, v1.ListBranchesResponse]
-	dropBranch          *connect.Client[v1.DropBranchRequest, v1.DropBranchResponse]
-	streamBranch        *connect.Client[v1.StreamBranchRequest, v1.StreamBranchResponse]
-	pauseGroup          *connect.Client[v1.PauseGroupRequest, v1.PauseGroupResponse]
-	resumeGroup         *connect.Client[v1.ResumeGroupRequest, v1.ResumeGroupResponse]
-	unprotectGroup      *connect.Client[v1.UnprotectGroupRequest, v1.UnprotectGroupResponse]
-	protectGroup        *connect.Client[v1.ProtectGroupRequest, v1.ProtectGroupResponse]
-	forgetGroup         *connect.Client[v1.ForgetGroupRequest, v1.ForgetGroupResponse]
-	runCheck            *connect.Client[v1.RunCheckRequest, v1.RunCheckResponse]
-	bisect              *connect.Client[v1.BisectRequest, v1.BisectResponse]
-	listChecks          *connect.Client[v1.ListChecksRequest, v1.ListChecksResponse]
-	growDisk            *connect.Client[v1.GrowDiskRequest, v1.GrowDiskResponse]
-	removeDisk          *connect.Client[v1.RemoveDiskRequest, v1.RemoveDiskResponse]
-	setMachine          *connect.Client[v1.SetMachineRequest, v1.SetMachineResponse]
-	probeMachine        *connect.Client[v1.ProbeMachineRequest, v1.ProbeMachineResponse]
-	listMachines        *connect.Client[v1.ListMachinesRequest, v1.ListMachinesResponse]
-	protectMachine      *connect.Client[v1.ProtectMachineRequest, v1.ProtectMachineResponse]
-	listHostDisks       *connect.Client[v1.ListHostDisksRequest, v1.ListHostDisksResponse]
-	createGroup         *connect.Client[v1.CreateGroupRequest, v1.CreateGroupResponse]
-	changeGroup         *connect.Client[v1.ChangeGroupRequest, v1.ChangeGroupResponse]
-	deleteGroup         *connect.Client[v1.DeleteGroupRequest, v1.DeleteGroupResponse]
-	getConfig           *connect.Client[v1.GetConfigRequest, v1.GetConfigResponse]
-	createToken         *connect.Client[v1.CreateTokenRequest, v1.CreateTokenResponse]
-	listTokens          *connect.Client[v1.ListTokensRequest, v1.ListTokensResponse]
-	deleteToken         *connect.Client[v1.DeleteTokenRequest, v1.DeleteTokenResponse]
-	listHosts           *connect.Client[v1.ListHostsRequest, v1.ListHostsResponse]
-	approveHost         *connect.Client[v1.ApproveHostRequest, v1.HostResponse]
-	denyHost            *connect.Client[v1.HostRequest, v1.HostResponse]
-	renameHost          *connect.Client[v1.RenameHostRequest, v1.HostResponse]
-	revokeHost          *connect.Client[v1.HostRequest, v1.HostResponse]
-	removeHost          *connect.Client[v1.HostRequest, v1.HostResponse]
-	rotateAuthority     *connect.Client[v1.RotateAuthorityRequest, v1.RotateAuthorityResponse]
-	getKeys             *connect.Client[v1.GetKeysRequest, v1.GetKeysResponse]
-	initKeys            *connect.Client[v1.InitKeysRequest, v1.InitKeysResponse]
-	verifyRecoveryKey   *connect.Client[v1.VerifyRecoveryKeyRequest, v1.VerifyRecoveryKeyResponse]
-	rotateKeys          *connect.Client[v1.RotateKeysRequest, v1.RotateKeysResponse]
-	inviteToConsole     *connect.Client[v1.InviteToConsoleRequest, v1.InviteToConsoleResponse]
-	signOutOfConsole    *connect.Client[v1.SignOutOfConsoleRequest, v1.SignOutOfConsoleResponse]
-	addNode             *connect.Client[v1.AddNodeRequest, v1.AddNodeResponse]
-	drainNode           *connect.Client[v1.DrainNodeRequest, v1.DrainNodeResponse]
-	replaceNode         *connect.Client[v1.ReplaceNodeRequest, v1.ReplaceNodeResponse]
-	removeNode          *connect.Client[v1.RemoveNodeRequest, v1.RemoveNodeResponse]
-	putPolicy           *connect.Client[v1.PutPolicyRequest, v1.PutPolicyResponse]
-	previewPolicy       *connect.Client[v1.PreviewPolicyRequest, v1.PreviewPolicyResponse]
-	getPolicy           *connect.Client[v1.GetPolicyRequest, v1.GetPolicyResponse]
-	listPolicies        *connect.Client[v1.ListPoliciesRequest, v1.ListPoliciesResponse]
-	deletePolicy        *connect.Client[v1.DeletePolicyRequest, v1.DeletePolicyResponse]
-	explainPolicy       *connect.Client[v1.ExplainPolicyRequest, v1.ExplainPolicyResponse]
-	acceptPolicy        *connect.Client[v1.AcceptPolicyRequest, v1.AcceptPolicyResponse]
-	labelHost           *connect.Client[v1.LabelHostRequest, v1.LabelHostResponse]
-	putPlan             *connect.Client[v1.PutPlanRequest, v1.PutPlanResponse]
-	validatePlan        *connect.Client[v1.ValidatePlanRequest, v1.ValidatePlanResponse]
-	listPlans           *connect.Client[v1.ListPlansRequest, v1.ListPlansResponse]
-	getPlan             *connect.Client[v1.GetPlanRequest, v1.GetPlanResponse]
-	deletePlan          *connect.Client[v1.DeletePlanRequest, v1.DeletePlanResponse]
-	startPlan           *connect.Client[v1.StartPlanRequest, v1.StartPlanResponse]
-	getPlanRun          *connect.Client[v1.GetPlanRunRequest, v1.GetPlanRunResponse]
-	confirmPlanStep     *connect.Client[v1.ConfirmPlanStepRequest, v1.ConfirmPlanStepResponse]
-	cancelPlanRun       *connect.Client[v1.CancelPlanRunRequest, v1.CancelPlanRunResponse]
-	resumePlanRun       *connect.Client[v1.ResumePlanRunRequest, v1.ResumePlanRunResponse]
-	cleanupPlanRun      *connect.Client[v1.CleanupPlanRunRequest, v1.CleanupPlanRunResponse]
-	predictPlan         *connect.Client[v1.PredictPlanRequest, v1.PredictPlanResponse]
-	runPlanScript       *connect.Client[v1.RunPlanScriptRequest, v1.RunPlanScriptResponse]
-	checkPlanScripts    *connect.Client[v1.CheckPlanScriptsRequest, v1.CheckPlanScriptsResponse]
+	getStatus            *connect.Client[v1.GetStatusRequest, v1.GetStatusResponse]
+	listPoints           *connect.Client[v1.ListPointsRequest, v1.ListPointsResponse]
+	watchSite            *connect.Client[v1.WatchSiteRequest, v1.WatchSiteResponse]
+	getLagHistory        *connect.Client[v1.GetLagHistoryRequest, v1.GetLagHistoryResponse]
+	getReport            *connect.Client[v1.GetReportRequest, v1.GetReportResponse]
+	getTimeline          *connect.Client[v1.GetTimelineRequest, v1.GetTimelineResponse]
+	listSuspicions       *connect.Client[v1.ListSuspicionsRequest, v1.ListSuspicionsResponse]
+	closeSuspicion       *connect.Client[v1.CloseSuspicionRequest, v1.CloseSuspicionResponse]
+	resolvePoint         *connect.Client[v1.ResolvePointRequest, v1.ResolvePointResponse]
+	listFiles            *connect.Client[v1.ListFilesRequest, v1.ListFilesResponse]
+	readFile             *connect.Client[v1.ReadFileRequest, v1.ReadPointResponse]
+	readTree             *connect.Client[v1.ReadTreeRequest, v1.ReadTreeResponse]
+	listFileVersions     *connect.Client[v1.ListFileVersionsRequest, v1.ListFileVersionsResponse]
+	restoreFiles         *connect.Client[v1.RestoreFilesRequest, v1.RestoreFilesResponse]
+	listEvents           *connect.Client[v1.ListEventsRequest, v1.ListEventsResponse]
+	verifyEvents         *connect.Client[v1.VerifyEventsRequest, v1.VerifyEventsResponse]
+	acceptEvents         *connect.Client[v1.AcceptEventsRequest, v1.AcceptEventsResponse]
+	forwardEvents        *connect.Client[v1.ForwardEventsRequest, v1.ForwardEventsResponse]
+	getEventForwarding   *connect.Client[v1.GetEventForwardingRequest, v1.GetEventForwardingResponse]
+	listExports          *connect.Client[v1.ListExportsRequest, v1.ListExportsResponse]
+	getLossReceipt       *connect.Client[v1.GetLossReceiptRequest, v1.GetLossReceiptResponse]
+	startMachine         *connect.Client[v1.StartMachineRequest, v1.StartMachineResponse]
+	getPlacement         *connect.Client[v1.GetPlacementRequest, v1.GetPlacementResponse]
+	getScreenshot        *connect.Client[v1.GetScreenshotRequest, v1.GetScreenshotResponse]
+	mapMachines          *connect.Client[v1.MapMachinesRequest, v1.MapMachinesResponse]
+	listMachineMappings  *connect.Client[v1.ListMachineMappingsRequest, v1.ListMachineMappingsResponse]
+	checkMachines        *connect.Client[v1.CheckMachinesRequest, v1.CheckMachinesResponse]
+	addBookmark          *connect.Client[v1.AddBookmarkRequest, v1.AddBookmarkResponse]
+	addBookmarkSet       *connect.Client[v1.AddBookmarkSetRequest, v1.AddBookmarkSetResponse]
+	barrier              *connect.Client[v1.BarrierRequest, v1.BarrierResponse]
+	listBookmarks        *connect.Client[v1.ListBookmarksRequest, v1.ListBookmarksResponse]
+	getRetention         *connect.Client[v1.GetRetentionRequest, v1.GetRetentionResponse]
+	planRetention        *connect.Client[v1.PlanRetentionRequest, v1.PlanRetentionResponse]
+	setRetention         *connect.Client[v1.SetRetentionRequest, v1.SetRetentionResponse]
+	lockRetention        *connect.Client[v1.LockRetentionRequest, v1.LockRetentionResponse]
+	unlockRetention      *connect.Client[v1.UnlockRetentionRequest, v1.UnlockRetentionResponse]
+	getLockSettings      *connect.Client[v1.GetLockSettingsRequest, v1.LockSettings]
+	setLockSettings      *connect.Client[v1.SetLockSettingsRequest, v1.LockSettings]
+	pinPoint             *connect.Client[v1.PinPointRequest, v1.PinPointResponse]
+	unpinPoint           *connect.Client[v1.UnpinPointRequest, v1.UnpinPointResponse]
+	holdPoint            *connect.Client[v1.HoldPointRequest, v1.HoldPointResponse]
+	confirmClock         *connect.Client[v1.ConfirmClockRequest, v1.ConfirmClockResponse]
+	acceptLoss           *connect.Client[v1.AcceptLossRequest, v1.AcceptLossResponse]
+	getSafeguards        *connect.Client[v1.GetSafeguardsRequest, v1.GetSafeguardsResponse]
+	setSafeguards        *connect.Client[v1.SetSafeguardsRequest, v1.SetSafeguardsResponse]
+	listRequests         *connect.Client[v1.ListRequestsRequest, v1.ListRequestsResponse]
+	approveRequest       *connect.Client[v1.ApproveRequestRequest, v1.ApproveRequestResponse]
+	cancelRequest        *connect.Client[v1.CancelRequestRequest, v1.CancelRequestResponse]
+	testFailover         *connect.Client[v1.TestFailoverRequest, v1.TestFailoverResponse]
+	cleanupTest          *connect.Client[v1.CleanupTestRequest, v1.CleanupTestResponse]
+	unplannedFailover    *connect.Client[v1.UnplannedFailoverRequest, v1.UnplannedFailoverResponse]
+	changeRecoveryPoint  *connect.Client[v1.ChangeRecoveryPointRequest, v1.ChangeRecoveryPointResponse]
+	commitFailover       *connect.Client[v1.CommitFailoverRequest, v1.CommitFailoverResponse]
+	moveProduction       *connect.Client[v1.MoveProductionRequest, v1.MoveProductionResponse]
+	cancelFailover       *connect.Client[v1.CancelFailoverRequest, v1.CancelFailoverResponse]
+	reverseReplicate     *connect.Client[v1.ReverseReplicateRequest, v1.ReverseReplicateResponse]
+	scrub                *connect.Client[v1.ScrubRequest, v1.ScrubResponse]
+	readPoint            *connect.Client[v1.ReadPointRequest, v1.ReadPointResponse]
+	resynchronise        *connect.Client[v1.ResynchroniseRequest, v1.ResynchroniseResponse]
+	setLink              *connect.Client[v1.SetLinkRequest, v1.SetLinkResponse]
+	deleteLink           *connect.Client[v1.DeleteLinkRequest, v1.DeleteLinkResponse]
+	listLinks            *connect.Client[v1.ListLinksRequest, v1.ListLinksResponse]
+	listAlerts           *connect.Client[v1.ListAlertsRequest, v1.ListAlertsResponse]
+	putAlertChannel      *connect.Client[v1.PutAlertChannelRequest, v1.PutAlertChannelResponse]
+	deleteAlertChannel   *connect.Client[v1.DeleteAlertChannelRequest, v1.DeleteAlertChannelResponse]
+	setAlertTiming       *connect.Client[v1.SetAlertTimingRequest, v1.SetAlertTimingResponse]
+	testAlerts           *connect.Client[v1.TestAlertsRequest, v1.TestAlertsResponse]
+	setArchive           *connect.Client[v1.SetArchiveRequest, v1.SetArchiveResponse]
+	removeArchive        *connect.Client[v1.RemoveArchiveRequest, v1.RemoveArchiveResponse]
+	getArchive           *connect.Client[v1.GetArchiveRequest, v1.GetArchiveResponse]
+	archivePoint         *connect.Client[v1.ArchivePointRequest, v1.ArchivePointResponse]
+	connectVCenter       *connect.Client[v1.ConnectVCenterRequest, v1.ConnectVCenterResponse]
+	disconnectVCenter    *connect.Client[v1.DisconnectVCenterRequest, v1.DisconnectVCenterResponse]
+	getVCenter           *connect.Client[v1.GetVCenterRequest, v1.GetVCenterResponse]
+	forgetVCenterMatch   *connect.Client[v1.ForgetVCenterMatchRequest, v1.ForgetVCenterMatchResponse]
+	listVCenterMachines  *connect.Client[v1.ListVCenterMachinesRequest, v1.ListVCenterMachinesResponse]
+	dropSpool            *connect.Client[v1.DropSpoolRequest, v1.DropSpoolResponse]
+	exportSeed           *connect.Client[v1.ExportSeedRequest, v1.ExportSeedResponse]
+	importSeed           *connect.Client[v1.ImportSeedRequest, v1.ImportSeedResponse]
+	verify               *connect.Client[v1.VerifyRequest, v1.VerifyResponse]
+	getVerify            *connect.Client[v1.GetVerifyRequest, v1.GetVerifyResponse]
+	failback             *connect.Client[v1.FailbackRequest, v1.FailbackResponse]
+	startVMFailback      *connect.Client[v1.StartVMFailbackRequest, v1.StartVMFailbackResponse]
+	rollback             *connect.Client[v1.RollbackRequest, v1.RollbackResponse]
+	plannedFailover      *connect.Client[v1.PlannedFailoverRequest, v1.PlannedFailoverResponse]
+	checkFailover        *connect.Client[v1.CheckFailoverRequest, v1.CheckFailoverResponse]
+	diagnose             *connect.Client[v1.DiagnoseRequest, v1.DiagnoseResponse]
+	dismissChecklistItem *connect.Client[v1.DismissChecklistItemRequest, v1.DismissChecklistItemResponse]
+	checkReachability    *connect.Client[v1.CheckReachabilityRequest, v1.CheckReachabilityResponse]
+	listJobs             *connect.Client[v1.ListJobsRequest, v1.ListJobsResponse]
+	getJob               *connect.Client[v1.GetJobRequest, v1.GetJobResponse]
+	cancelJob            *connect.Client[v1.CancelJobRequest, v1.CancelJobResponse]
+	listBranches         *connect.Client[v1.ListBranchesRequest, v1.ListBranchesResponse]
+	dropBranch           *connect.Client[v1.DropBranchRequest, v1.DropBranchResponse]
+	streamBranch         *connect.Client[v1.StreamBranchRequest, v1.StreamBranchResponse]
+	pauseGroup           *connect.Client[v1.PauseGroupRequest, v1.PauseGroupResponse]
+	resumeGroup          *connect.Client[v1.ResumeGroupRequest, v1.ResumeGroupResponse]
+	unprotectGroup       *connect.Client[v1.UnprotectGroupRequest, v1.UnprotectGroupResponse]
+	protectGroup         *connect.Client[v1.ProtectGroupRequest, v1.ProtectGroupResponse]
+	forgetGroup          *connect.Client[v1.ForgetGroupRequest, v1.ForgetGroupResponse]
+	runCheck             *connect.Client[v1.RunCheckRequest, v1.RunCheckResponse]
+	bisect               *connect.Client[v1.BisectRequest, v1.BisectResponse]
+	listChecks           *connect.Client[v1.ListChecksRequest, v1.ListChecksResponse]
+	growDisk             *connect.Client[v1.GrowDiskRequest, v1.GrowDiskResponse]
+	removeDisk           *connect.Client[v1.RemoveDiskRequest, v1.RemoveDiskResponse]
+	setMachine           *connect.Client[v1.SetMachineRequest, v1.SetMachineResponse]
+	probeMachine         *connect.Client[v1.ProbeMachineRequest, v1.ProbeMachineResponse]
+	listMachines         *connect.Client[v1.ListMachinesRequest, v1.ListMachinesResponse]
+	protectMachine       *connect.Client[v1.ProtectMachineRequest, v1.ProtectMachineResponse]
+	listHostDisks        *connect.Client[v1.ListHostDisksRequest, v1.ListHostDisksResponse]
+	createGroup          *connect.Client[v1.CreateGroupRequest, v1.CreateGroupResponse]
+	changeGroup          *connect.Client[v1.ChangeGroupRequest, v1.ChangeGroupResponse]
+	deleteGroup          *connect.Client[v1.DeleteGroupRequest, v1.DeleteGroupResponse]
+	getConfig            *connect.Client[v1.GetConfigRequest, v1.GetConfigResponse]
+	createToken          *connect.Client[v1.CreateTokenRequest, v1.CreateTokenResponse]
+	listTokens           *connect.Client[v1.ListTokensRequest, v1.ListTokensResponse]
+	deleteToken          *connect.Client[v1.DeleteTokenRequest, v1.DeleteTokenResponse]
+	listHosts            *connect.Client[v1.ListHostsRequest, v1.ListHostsResponse]
+	approveHost          *connect.Client[v1.ApproveHostRequest, v1.HostResponse]
+	denyHost             *connect.Client[v1.HostRequest, v1.HostResponse]
+	renameHost           *connect.Client[v1.RenameHostRequest, v1.HostResponse]
+	revokeHost           *connect.Client[v1.HostRequest, v1.HostResponse]
+	removeHost           *connect.Client[v1.HostRequest, v1.HostResponse]
+	rotateAuthority      *connect.Client[v1.RotateAuthorityRequest, v1.RotateAuthorityResponse]
+	getKeys              *connect.Client[v1.GetKeysRequest, v1.GetKeysResponse]
+	initKeys             *connect.Client[v1.InitKeysRequest, v1.InitKeysResponse]
+	verifyRecoveryKey    *connect.Client[v1.VerifyRecoveryKeyRequest, v1.VerifyRecoveryKeyResponse]
+	rotateKeys           *connect.Client[v1.RotateKeysRequest, v1.RotateKeysResponse]
+	inviteToConsole      *connect.Client[v1.InviteToConsoleRequest, v1.InviteToConsoleResponse]
+	signOutOfConsole     *connect.Client[v1.SignOutOfConsoleRequest, v1.SignOutOfConsoleResponse]
+	addNode              *connect.Client[v1.AddNodeRequest, v1.AddNodeResponse]
+	drainNode            *connect.Client[v1.DrainNodeRequest, v1.DrainNodeResponse]
+	replaceNode          *connect.Client[v1.ReplaceNodeRequest, v1.ReplaceNodeResponse]
+	removeNode           *connect.Client[v1.RemoveNodeRequest, v1.RemoveNodeResponse]
+	putPolicy            *connect.Client[v1.PutPolicyRequest, v1.PutPolicyResponse]
+	previewPolicy        *connect.Client[v1.PreviewPolicyRequest, v1.PreviewPolicyResponse]
+	getPolicy            *connect.Client[v1.GetPolicyRequest, v1.GetPolicyResponse]
+	listPolicies         *connect.Client[v1.ListPoliciesRequest, v1.ListPoliciesResponse]
+	deletePolicy         *connect.Client[v1.DeletePolicyRequest, v1.DeletePolicyResponse]
+	explainPolicy        *connect.Client[v1.ExplainPolicyRequest, v1.ExplainPolicyResponse]
+	acceptPolicy         *connect.Client[v1.AcceptPolicyRequest, v1.AcceptPolicyResponse]
+	labelHost            *connect.Client[v1.LabelHostRequest, v1.LabelHostResponse]
+	putPlan              *connect.Client[v1.PutPlanRequest, v1.PutPlanResponse]
+	validatePlan         *connect.Client[v1.ValidatePlanRequest, v1.ValidatePlanResponse]
+	listPlans            *connect.Client[v1.ListPlansRequest, v1.ListPlansResponse]
+	getPlan              *connect.Client[v1.GetPlanRequest, v1.GetPlanResponse]
+	deletePlan           *connect.Client[v1.DeletePlanRequest, v1.DeletePlanResponse]
+	startPlan            *connect.Client[v1.StartPlanRequest, v1.StartPlanResponse]
+	getPlanRun           *connect.Client[v1.GetPlanRunRequest, v1.GetPlanRunResponse]
+	confirmPlanStep      *connect.Client[v1.ConfirmPlanStepRequest, v1.ConfirmPlanStepResponse]
+	cancelPlanRun        *connect.Client[v1.CancelPlanRunRequest, v1.CancelPlanRunResponse]
+	resumePlanRun        *connect.Client[v1.ResumePlanRunRequest, v1.ResumePlanRunResponse]
+	cleanupPlanRun       *connect.Client[v1.CleanupPlanRunRequest, v1.CleanupPlanRunResponse]
+	predictPlan          *connect.Client[v1.PredictPlanRequest, v1.PredictPlanResponse]
+	runPlanScript        *connect.Client[v1.RunPlanScriptRequest, v1.RunPlanScriptResponse]
+	checkPlanScripts     *connect.Client[v1.CheckPlanScriptsRequest, v1.CheckPlanScriptsResponse]
 }
 
 // GetStatus calls redoubt.admin.v1.AdminService.GetStatus.
@@ -2686,6 +2698,15 @@ func (c *adminServiceClient) CheckFailover(ctx context.Context, req *v1.CheckFai
 // Diagnose calls redoubt.admin.v1.AdminService.Diagnose.
 func (c *adminServiceClient) Diagnose(ctx context.Context, req *v1.DiagnoseRequest) (*v1.DiagnoseResponse, error) {
 	response, err := c.diagnose.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// DismissChecklistItem calls redoubt.admin.v1.AdminService.DismissChecklistItem.
+func (c *adminServiceClient) DismissChecklistItem(ctx context.Context, req *v1.DismissChecklistItemRequest) (*v1.DismissChecklistItemResponse, error) {
+	response, err := c.dismissChecklistItem.CallUnary(ctx, connect.NewRequest(req))
 	if response != nil {
 		return response.Msg, err
 	}
@@ -3481,6 +3502,8 @@ type AdminServiceHandler interface {
 	CheckFailover(context.Context, *v1.CheckFailoverRequest) (*v1.CheckFailoverResponse, error)
 	// Diagnose runs the checks of "redoubt doctor" (all roles; a target can ask the whole site).
 	Diagnose(context.Context, *v1.DiagnoseRequest) (*v1.DiagnoseResponse, error)
+	// DismissChecklistItem hides an item of the site's checklist, or shows it again (target).
+	DismissChecklistItem(context.Context, *v1.DismissChecklistItemRequest) (*v1.DismissChecklistItemResponse, error)
 	// CheckReachability has the master targets connect to this host now (source).
 	CheckReachability(context.Context, *v1.CheckReachabilityRequest) (*v1.CheckReachabilityResponse, error)
 	// ListJobs returns what was and is done to a group (target).
@@ -4184,6 +4207,12 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
 		connect.WithHandlerOptions(opts...),
 	)
+	adminServiceDismissChecklistItemHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceDismissChecklistItemProcedure,
+		svc.DismissChecklistItem,
+		connect.WithSchema(adminServiceMethods.ByName("DismissChecklistItem")),
+		connect.WithHandlerOptions(opts...),
+	)
 	adminServiceCheckReachabilityHandler := connect.NewUnaryHandlerSimple(
 		AdminServiceCheckReachabilityProcedure,
 		svc.CheckReachability,
@@ -4790,6 +4819,8 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 			adminServiceCheckFailoverHandler.ServeHTTP(w, r)
 		case AdminServiceDiagnoseProcedure:
 			adminServiceDiagnoseHandler.ServeHTTP(w, r)
+		case AdminServiceDismissChecklistItemProcedure:
+			adminServiceDismissChecklistItemHandler.ServeHTTP(w, r)
 		case AdminServiceCheckReachabilityProcedure:
 			adminServiceCheckReachabilityHandler.ServeHTTP(w, r)
 		case AdminServiceListJobsProcedure:
@@ -5281,6 +5312,10 @@ func (UnimplementedAdminServiceHandler) CheckFailover(context.Context, *v1.Check
 
 func (UnimplementedAdminServiceHandler) Diagnose(context.Context, *v1.DiagnoseRequest) (*v1.DiagnoseResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.Diagnose is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) DismissChecklistItem(context.Context, *v1.DismissChecklistItemRequest) (*v1.DismissChecklistItemResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.DismissChecklistItem is not implemented"))
 }
 
 func (UnimplementedAdminServiceHandler) CheckReachability(context.Context, *v1.CheckReachabilityRequest) (*v1.CheckReachabilityResponse, error) {

@@ -82,6 +82,16 @@ func (a *Archiver) Points(id redoubt.GroupID) (out []*adminv1.ArchivedPoint) {
 	return out
 }
 
+// HasSoundPoint reports whether the archive has a point of a group that is not known to be damaged.
+func (a *Archiver) HasSoundPoint(g *catalog.Group) bool {
+	s, _ := a.readSettings()
+	if !s.Value.active() {
+		return false
+	}
+	r, _ := a.readRecord(&s.Value, g.UUID)
+	return slices.ContainsFunc(r.kept(a.o.Now()), point.sound)
+}
+
 func (p point) message() *adminv1.ArchivedPoint {
 	return &adminv1.ArchivedPoint{Id: p.ID, Point: p.Position.String(), Time: stamp(p.Time), Archived: stamp(p.Archived), LockedUntil: stamp(p.Until), UploadedBytes: p.Uploaded, Damaged: !p.sound()}
 }

@@ -2,6 +2,7 @@ package service
 
 import (
 	"context"
+	"log/slog"
 	"sync/atomic"
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
@@ -11,6 +12,7 @@ import (
 // alerts answers the requests about alert channels.
 type alerts struct {
 	target    *Target // nil without the role
+	log       *slog.Logger
 	view      alert.View
 	transport *alert.Transport
 
@@ -36,7 +38,15 @@ func (s *alerts) TestAlerts(ctx context.Context, r *adminv1.TestAlertsRequest) (
 	if err := s.catchUp(ctx); err != nil {
 		return nil, err
 	}
-	return s.view.Test(ctx, s.transport, r.GetName())
+	if s.target == nil || s.target.Node.Quorum().Lost {
+		return s.view.Test(ctx, s.transport, r.GetName())
+	}
+	out, err := alert.TestSite(ctx, s.target.Node, s.transport, r.GetName())
+	if out != nil && err != nil {
+		s.log.Warn("cannot record the result of an alert test", "err", err)
+		err = nil
+	}
+	return out, err
 }
 
 func (s *alerts) catchUp(ctx context.Context) error {

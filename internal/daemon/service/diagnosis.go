@@ -34,6 +34,9 @@ func (s *diagnosis) DescribeComputer(computer func() *doctor.Computer) { s.compu
 
 // Diagnose runs the checks of "redoubt doctor".
 func (s *diagnosis) Diagnose(ctx context.Context, r *adminv1.DiagnoseRequest) (*adminv1.DiagnoseResponse, error) {
+	if r.GetChecklist() {
+		return s.onlyChecklist(ctx)
+	}
 	others := make(chan doctor.Findings, 1)
 	if r.GetSite() && s.target != nil {
 		go func() { others <- s.diagnoseSite(ctx) }()
@@ -47,8 +50,7 @@ func (s *diagnosis) Diagnose(ctx context.Context, r *adminv1.DiagnoseRequest) (*
 	checks := append(c.Checks(), doctor.Check{Name: doctor.Health, Subject: "the daemon's status", Run: s.healthFindings})
 	if s.target != nil {
 		checks = append(checks, doctor.Check{Name: doctor.Tools, Subject: "libguestfs", Run: guestfsFindings},
-			doctor.Check{Name: doctor.Alerts, Subject: "the alert channels", Run: s.alertFindings},
-			doctor.Check{Name: doctor.Encryption, Subject: "the site's keys", Run: s.target.keyFindings},
+			doctor.Check{Name: doctor.Setup, Subject: "the site's checklist", Run: s.target.checklist},
 			doctor.Check{Name: doctor.Encryption, Subject: "the node's key file", Run: s.keyFileFindings})
 	}
 	own := s.runner.Run(ctx, checks...)
@@ -81,18 +83,6 @@ func guestfsFindings(context.Context) doctor.Findings {
 		return doctor.Found(doctor.Tools, doctor.Note, "libguestfs is not installed, so files cannot be restored from XFS, Btrfs, NTFS, FAT or LVM", "install "+appliance.Packages)
 	}
 	return doctor.Passed(doctor.Tools, "libguestfs is installed")
-}
-
-// alertFindings reads this node's copy of the catalog, so it needs no quorum. Health reports channels that fail.
-func (s *diagnosis) alertFindings(context.Context) doctor.Findings {
-	r, err := s.status.alerts.view.List()
-	switch {
-	case err != nil:
-		return doctor.Failed(doctor.Alerts, doctor.Warning, err, "for details, run redoubt alert list")
-	case len(r.Channels) == 0:
-		return doctor.Found(doctor.Alerts, doctor.Warning, "no alert channel is set up, so Redoubt cannot send alerts", "run redoubt alert setup, then redoubt alert test")
-	}
-	return doctor.Passed(doctor.Alerts, "alert channels: %d", len(r.Channels))
 }
 
 // diagnoseSite returns the findings of the other nodes and of the protected hosts.
@@ -134,6 +124,7 @@ func (s *diagnosis) diagnoseMember(ctx context.Context, m member) doctor.Finding
 	if m.Role == pki.RoleTarget { // This node reports on the same groups.
 		found = slices.DeleteFunc(found, func(f *adminv1.Finding) bool { return len(f.Groups) > 0 })
 	}
+	found = slices.DeleteFunc(found, func(f *adminv1.Finding) bool { return f.Item != nil }) // This node has the same checklist.
 	if len(found) > maxFindings {
 		found = append(found[:maxFindings], doctor.Found(doctor.Daemon, doctor.Warning, "there are more findings than this list shows", "run redoubt doctor on "+m.Name)...)
 	}

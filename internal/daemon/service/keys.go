@@ -14,7 +14,6 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/errtext"
 	"github.com/redoubt-dr/redoubt/internal/base/secret"
-	"github.com/redoubt-dr/redoubt/internal/doctor"
 	"github.com/redoubt-dr/redoubt/internal/safeguard/keyring"
 	"github.com/redoubt-dr/redoubt/internal/site/health"
 )
@@ -154,20 +153,4 @@ func (t *Target) missingKeys() []health.Reason {
 		return []health.Reason{health.KeyFile.New(errtext.Describe(err)).WithHint(redoubt.Hint(err))}
 	}
 	return nil
-}
-
-// keyFindings reminds of a recovery key that may never have been saved. Health reports missing keys.
-func (t *Target) keyFindings(context.Context) doctor.Findings {
-	if t.Keys == nil {
-		return nil
-	}
-	switch st := t.Keys.Status(); {
-	case st.Pending.Public != "":
-		return doctor.Found(doctor.Encryption, doctor.Warning, "a key rotation is waiting until its new recovery key is verified", "run redoubt key verify --key FILE")
-	case st.Exists && st.Verified.IsZero():
-		return doctor.Found(doctor.Encryption, doctor.Warning, "the saved copy of the recovery key has never been verified", "run redoubt key verify --key FILE")
-	case !st.Encrypt:
-		return doctor.Found(doctor.Encryption, doctor.Note, "stored data is not encrypted", "run redoubt key init")
-	}
-	return doctor.Passed(doctor.Encryption, "new data is encrypted, and the recovery key was verified")
 }

@@ -157,7 +157,7 @@ func New(n Node, src Source, t *Target) *Service {
 	sc := &scripts{node: n}
 	ps := &points{target: t, tests: ts, files: newFiles(t, n.Logger)}
 	rs := &relays{name: n.Name, relay: n.Relay, board: report.NewBoard(time.Now)}
-	st := &status{node: n, primary: &primary{node: n, source: src}, secondary: here, peers: p, health: h, relays: rs, alerts: &alerts{target: t}}
+	st := &status{node: n, primary: &primary{node: n, source: src}, secondary: here, peers: p, health: h, relays: rs, alerts: &alerts{target: t, log: n.Logger}}
 	s := &Service{
 		status:      st,
 		watch:       newWatch(st),

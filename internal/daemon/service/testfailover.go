@@ -13,6 +13,7 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/disk/branchid"
+	"github.com/redoubt-dr/redoubt/internal/site/checklist"
 	"github.com/redoubt-dr/redoubt/internal/vm/dispatch"
 	"github.com/redoubt-dr/redoubt/target/export"
 )
@@ -35,7 +36,14 @@ func (s *tests) TestFailover(ctx context.Context, r *adminv1.TestFailoverRequest
 	if err != nil {
 		return nil, err
 	}
-	return &adminv1.TestFailoverResponse{Export: s.exportInfo(in), TookMs: millis(start), Warnings: s.target.testWarnings(ctx, in)}, nil
+	out := &adminv1.TestFailoverResponse{Export: s.exportInfo(in), TookMs: millis(start), Warnings: s.target.testWarnings(ctx, in)}
+	// The test of a VM passes only when it has booted, which the dispatcher records.
+	if !dispatch.IsMachine(in.Disks) && !r.GetAllowUnreadable() && in.Branch == "" {
+		if err := checklist.NoteTest(ctx, s.target.Node, in.Group); err != nil {
+			s.node.Logger.Warn("cannot record a test failover in the checklist", "group", string(in.Group), "err", err)
+		}
+	}
+	return out, nil
 }
 
 // testWarnings is pointWarnings for an export that may show a branch.

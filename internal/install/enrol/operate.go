@@ -26,6 +26,9 @@ func (r *Registrar) Hosts(ctx context.Context) (hosts []Host, a Authority, err e
 	return hosts, a, err
 }
 
+// KnownHosts returns the hosts in this node's copy of the catalog. It does not ask the cluster.
+func (r *Registrar) KnownHosts() []Host { return slices.Clone(r.view().hosts) }
+
 // Expiries returns when the certificates of the sources and NBD clients that have joined will
 // end, whether they are connected to this node or not. It does not ask the cluster.
 func (r *Registrar) Expiries() (out []pki.Expiry) {

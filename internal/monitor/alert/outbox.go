@@ -31,6 +31,9 @@ type queue struct {
 	Waiting []delivery `json:"waiting,omitempty"` // the oldest first
 	Recent  []delivery `json:"recent,omitempty"`  // finished, the oldest first
 
+	// Proven is set once the channel has delivered a message, and until its destination changes.
+	Proven bool `json:"proven,omitempty"`
+
 	Failures int    `json:"failures,omitempty"` // attempts that failed since the last delivery
 	Error    string `json:"error,omitempty"`    // of the last attempt, also if it reached only some recipients
 	// Failing is set once the error is known to last, and until it is gone.

@@ -186,7 +186,12 @@ func (s *sender) next(ctx context.Context, name string, r *round) (a *attempt, _
 // record stores the outcome of an attempt.
 func (s *sender) record(ctx context.Context, a *attempt) error {
 	return amend(ctx, s.store, func(c *catalog.Catalog) ([]catalog.Document, error) {
-		return editOutbox(c, func(o *outbox) { a.applyTo(o, time.Now()) })
+		return editOutbox(c, func(o *outbox) {
+			a.applyTo(o, time.Now())
+			if a.message != nil && a.failure == nil {
+				o.prove(c, a.channel)
+			}
+		})
 	})
 }
 

@@ -72,7 +72,7 @@ func (s *settings) save(c *catalog.Catalog) ([]catalog.Document, error) {
 		for _, ch := range s.Channels {
 			q := before[ch.Name]
 			if i := old.find(ch.Name); i >= 0 && old.Channels[i].Revision != ch.Revision {
-				q.NotBefore = time.Time{}
+				q.NotBefore, q.Proven = time.Time{}, q.Proven && ch.sameRoute(old.Channels[i])
 				if len(q.Waiting) == 0 { // No attempt is due that would clear the error.
 					q.Error, q.Failures, q.Failing = "", 0, false
 				}

@@ -127,9 +127,14 @@ func describeQueue(ch *adminv1.AlertChannel, q queue) (out []*adminv1.AlertDeliv
 // queues, so it also works without a quorum.
 func (v View) Test(ctx context.Context, t *Transport, name string) (*adminv1.TestAlertsResponse, error) {
 	s, err := v.settings()
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, err
+	}
+	return s.test(ctx, t, name)
+}
+
+func (s *settings) test(ctx context.Context, t *Transport, name string) (*adminv1.TestAlertsResponse, error) {
+	switch {
 	case len(s.Channels) == 0:
 		return nil, &redoubt.Error{Op: "test alerts", Err: fmt.Errorf("%s has no alert channel: %w", t.Sender, redoubt.ErrState),
 			Hint: "run redoubt alert setup on a node; within 15 seconds, a protected host gets the channels whose --hosts includes it"}

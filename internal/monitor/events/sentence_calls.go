@@ -26,6 +26,9 @@ var phrases = map[string]string{
 	"InviteToConsole":  "create a sign-in link[ for {name}][ as {role}]",
 	"SignOutOfConsole": "end the console sessions[ of {name}]",
 
+	"DismissChecklistItem":         "dismiss the checklist item[ {name}]",
+	"DismissChecklistItem restore": "restore the checklist item[ {name}]",
+
 	"ReadPoint":        "export[ disk {disk} of][ branch {branch} of] <group>",
 	"StreamBranch":     "export[ branch {id} of] <group>",
 	"ListFiles":        "list files[ in {path}] of <group>",

@@ -8,6 +8,8 @@ var table = map[string]Call{
 	"Diagnose":    {By: anyDaemon},
 	"ListExports": {By: anyDaemon},
 
+	"DismissChecklistItem": {By: node, Op: "change the checklist item", Safeguard: Harmless, Object: "checklist", Command: "site checklist"},
+
 	"ListPoints":    {By: node, Op: "list the recovery points of"},
 	"ReadPoint":     {By: node, Op: "read a recovery point of", Safeguard: Harmless, Command: "export"},
 	"ListBookmarks": {By: node, Op: "list the bookmarks of"},

@@ -41,6 +41,7 @@ var commandsLeftOut = map[string][]string{
 	"needs the certificates of people":      {"approve"},
 	"needs an S3 server and a site":         {"archive setup", "archive now", "archive remove", "archive restore-settings"},
 	"needs a vCenter":                       {"vcenter connect", "vcenter disconnect", "vcenter forget"},
+	"changes only what is shown":            {"site checklist"},
 	"needs a syslog server":                 {"events forward"},
 	"needs libvirt":                         {"vm hook", "vm map", "vm prepare-guest", "vm protect", "vm release", "vm start"},
 	"needs a script or libvirt":             {"check run", "check bisect"},

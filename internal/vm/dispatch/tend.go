@@ -14,6 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
 	"github.com/redoubt-dr/redoubt/internal/base/uptime"
+	"github.com/redoubt-dr/redoubt/internal/site/checklist"
 	"github.com/redoubt-dr/redoubt/internal/vm/runner"
 	"github.com/redoubt-dr/redoubt/target/export"
 )
@@ -149,6 +150,9 @@ func (t *tender) record(ctx context.Context, p *Placement, change func(*Placemen
 	}
 	if next.State != p.State {
 		t.o.Logger.Info("VM state changed", "group", string(p.Group), "export", p.Export, "runner", p.Runner, "state", string(next.State), "problem", next.Problem)
+	}
+	if next.State == runner.Ready && p.Epoch == 0 {
+		t.complain(ctx, p.Group, checklist.NoteTest(ctx, t.o.Node, p.Group))
 	}
 	return t.update(ctx, p, change)
 }
