@@ -119,7 +119,7 @@ var importTable = []importRule{
 	{"internal/archive/archiver", with(libraries, "admin", "timeline", "cluster/catalog", "policy", "internal/archive", "internal/safeguard/suspicion", "internal/monitor/events")},
 	{"internal/doctor", with(libraries, "internal/site/checklist", "admin", "source", "internal/safeguard/keyring", "internal/site/config", "internal/relay/tunnel", "internal/vm/libvirt")},
 	{"internal/doctor/support", with(libraries, "admin", "internal/site/config")},
-	{"internal/archive/sitesettings", with(libraries, "admin", "timeline", "cluster/catalog", "plan", "policy", "policy/store", "internal/monitor/alert", "internal/archive", "internal/safeguard/requests")},
+	{"internal/archive/sitesettings", with(libraries, "admin", "timeline", "cluster/catalog", "plan", "policy", "policy/store", "link", "internal/site/config", "internal/vm/runner", "internal/vm/readdress", "internal/monitor/alert", "internal/archive", "internal/safeguard/requests")},
 	{"internal/monitor/rates", with(libraries, "admin")},
 	{"internal/restore/imagefile", with(libraries, "admin/v1", "blockdev")},
 	{"internal/archive", with(libraries, "target/cache")},

@@ -12,6 +12,18 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/base/errtext"
 )
 
+// A WaitingError is the refusal of a call that waits for approval.
+type WaitingError struct {
+	Request string // its ID
+	Err     error
+}
+
+// Error returns the text of Err.
+func (e *WaitingError) Error() string { return e.Err.Error() }
+
+// Unwrap returns Err.
+func (e *WaitingError) Unwrap() error { return e.Err }
+
 // ToConnect turns an error into the refusal that the caller of
 // procedure gets: a connect code, the error's text, and an ErrorDetail with
 // reason and hint. It returns nil for nil.
@@ -37,6 +49,9 @@ func ToConnect(procedure string, err error) error {
 		d.Steps, _ = errtext.Split(e.Err)
 	}
 	d.Description = errtext.Describe(err)
+	if waiting, ok := errors.AsType[*WaitingError](err); ok {
+		d.Request = waiting.Request
+	}
 	out := connect.NewError(connect.Code(c.Status), errors.New(err.Error()))
 	if det, derr := connect.NewErrorDetail(d); derr == nil {
 		out.AddDetail(det)
@@ -60,6 +75,9 @@ func FromConnect(target, procedure string, err error) error {
 		var cause error = redoubt.NewRemoteError(d.GetMessage(), c.Err)
 		if text, ok := strings.CutPrefix(d.GetMessage(), d.GetSteps()+": "); ok && d.GetSteps() != "" {
 			cause = &redoubt.Error{Op: d.GetSteps(), Err: redoubt.NewRemoteError(text, c.Err)}
+		}
+		if d.GetRequest() != "" {
+			cause = &WaitingError{Request: d.GetRequest(), Err: cause}
 		}
 		return &redoubt.Error{Op: d.GetOp(), Object: d.GetObject(), Hint: d.GetHint(), Err: cause}
 	}

@@ -31,7 +31,7 @@ StartMachine GetPlacement GetScreenshot MapMachines ListMachineMappings CheckMac
 AddBookmark AddBookmarkSet Barrier PinPoint HoldPoint GetVerify RunCheck Bisect ListChecks ListJobs GetJob CancelJob
 ListBranches StreamBranch DropBranch DropSpool ExportSeed CreateGroup ChangeGroup GrowDisk
 CreateToken ListTokens DeleteToken ListHosts ApproveHost RenameHost RotateAuthority InviteToConsole SignOutOfConsole AddNode
-PreviewPolicy GetPolicy ListPolicies ExplainPolicy LabelHost
+PreviewPolicy GetPolicy ListPolicies ExplainPolicy LabelHost GetSiteSettings CheckSetting
 PutPlan ValidatePlan ListPlans GetPlan DeletePlan PredictPlan StartPlan GetPlanRun ConfirmPlanStep CancelPlanRun
 ResumePlanRun CleanupPlanRun RunPlanScript CheckPlanScripts
 ListSuspicions GetArchive SetArchive ArchivePoint RemoveArchive GetKeys InitKeys VerifyRecoveryKey

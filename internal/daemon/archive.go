@@ -5,9 +5,11 @@ import (
 	"time"
 
 	"github.com/redoubt-dr/redoubt"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/archive/archiver"
 	"github.com/redoubt-dr/redoubt/internal/archive/sitesettings"
 	"github.com/redoubt-dr/redoubt/internal/monitor/events"
+	"github.com/redoubt-dr/redoubt/internal/vm/dispatch"
 	"github.com/redoubt-dr/redoubt/target"
 )
 
@@ -22,6 +24,11 @@ func (t *targetRole) newArchiver(n *node) *archiver.Archiver {
 			return target.DamageWarning(t.node.Catalog(), id, p) != ""
 		},
 		Dial: n.machine.Dial, Folders: n.folders, Record: func(e events.Event) { n.events.Record(e) }, Logger: n.log, Now: time.Now,
-		SiteSettings: (&sitesettings.Reader{Catalog: t.node.Catalog, Policies: t.policies, Recovery: t.keys.Recovery}).Read,
+		SiteSettings: t.settingsReader().Read,
 	})
+}
+
+func (t *targetRole) settingsReader() *sitesettings.Reader {
+	return &sitesettings.Reader{Catalog: t.node.Catalog, Policies: t.policies, Recovery: t.keys.Recovery, Mappings: dispatch.ExportMappings,
+		Archive: func() (*adminv1.SetArchiveRequest, error) { return t.archiver.Export() }} // The archiver is created later.
 }

@@ -285,7 +285,7 @@ func newService(n *node, src *sourceRole, tgt *targetRole) *service.Service {
 	}
 	var t *service.Target
 	if tgt != nil {
-		t = &service.Target{NewSite: tgt.newSite, Node: tgt.node, Keys: tgt.keys, Store: tgt.store, Exports: tgt.exports, Dispatcher: tgt.dispatcher, Checker: tgt.checker, Detector: tgt.detector, Archiver: tgt.archiver, Policies: tgt.policies, Specs: tgt.specs, Guests: tgt.guests, Registrar: tgt.registrar, Ways: n.tunnels.target.Ways}
+		t = &service.Target{NewSite: tgt.newSite, Node: tgt.node, Keys: tgt.keys, Store: tgt.store, Exports: tgt.exports, Dispatcher: tgt.dispatcher, Checker: tgt.checker, Detector: tgt.detector, Archiver: tgt.archiver, Policies: tgt.policies, Settings: tgt.settingsReader(), Specs: tgt.specs, Guests: tgt.guests, Registrar: tgt.registrar, Ways: n.tunnels.target.Ways}
 	}
 	s := service.New(service.Node{
 		Config: n.cfg, Groups: n.groups, Member: n.member, Relay: n.relay, Events: n.events,

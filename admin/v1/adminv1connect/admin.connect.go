@@ -393,6 +393,12 @@ const (
 	AdminServiceReplaceNodeProcedure = "/redoubt.admin.v1.AdminService/ReplaceNode"
 	// AdminServiceRemoveNodeProcedure is the fully-qualified name of the AdminService's RemoveNode RPC.
 	AdminServiceRemoveNodeProcedure = "/redoubt.admin.v1.AdminService/RemoveNode"
+	// AdminServiceGetSiteSettingsProcedure is the fully-qualified name of the AdminService's
+	// GetSiteSettings RPC.
+	AdminServiceGetSiteSettingsProcedure = "/redoubt.admin.v1.AdminService/GetSiteSettings"
+	// AdminServiceCheckSettingProcedure is the fully-qualified name of the AdminService's CheckSetting
+	// RPC.
+	AdminServiceCheckSettingProcedure = "/redoubt.admin.v1.AdminService/CheckSetting"
 	// AdminServicePutPolicyProcedure is the fully-qualified name of the AdminService's PutPolicy RPC.
 	AdminServicePutPolicyProcedure = "/redoubt.admin.v1.AdminService/PutPolicy"
 	// AdminServicePreviewPolicyProcedure is the fully-qualified name of the AdminService's
@@ -735,6 +741,12 @@ type AdminServiceClient interface {
 	ReplaceNode(context.Context, *v1.ReplaceNodeRequest) (*v1.ReplaceNodeResponse, error)
 	// RemoveNode takes a node out of the cluster for good.
 	RemoveNode(context.Context, *v1.RemoveNodeRequest) (*v1.RemoveNodeResponse, error)
+	// GetSiteSettings returns the settings that "redoubt site export" prints, without secrets.
+	GetSiteSettings(context.Context, *v1.GetSiteSettingsRequest) (*v1.GetSiteSettingsResponse, error)
+	// CheckSetting fails if the site would refuse a setting, and reports whether its secrets differ.
+	// It changes nothing. So that secrets cannot be guessed, viewers may not call it, the event log
+	// records each wrong one, and a node compares only a few wrong ones an hour over the network.
+	CheckSetting(context.Context, *v1.CheckSettingRequest) (*v1.CheckSettingResponse, error)
 	// PutPolicy stores a site policy.
 	PutPolicy(context.Context, *v1.PutPolicyRequest) (*v1.PutPolicyResponse, error)
 	// PreviewPolicy says what is wrong with a policy, or what it would change.
@@ -1640,6 +1652,19 @@ func NewAdminServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 			connect.WithSchema(adminServiceMethods.ByName("RemoveNode")),
 			connect.WithClientOptions(opts...),
 		),
+		getSiteSettings: connect.NewClient[v1.GetSiteSettingsRequest, v1.GetSiteSettingsResponse](
+			httpClient,
+			baseURL+AdminServiceGetSiteSettingsProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("GetSiteSettings")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
+		checkSetting: connect.NewClient[v1.CheckSettingRequest, v1.CheckSettingResponse](
+			httpClient,
+			baseURL+AdminServiceCheckSettingProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("CheckSetting")),
+			connect.WithClientOptions(opts...),
+		),
 		putPolicy: connect.NewClient[v1.PutPolicyRequest, v1.PutPolicyResponse](
 			httpClient,
 			baseURL+AdminServicePutPolicyProcedure,
@@ -1921,6 +1946,8 @@ type adminServiceClient struct {
 	drainNode            *connect.Client[v1.DrainNodeRequest, v1.DrainNodeResponse]
 	replaceNode          *connect.Client[v1.ReplaceNodeRequest, v1.ReplaceNodeResponse]
 	removeNode           *connect.Client[v1.RemoveNodeRequest, v1.RemoveNodeResponse]
+	getSiteSettings      *connect.Client[v1.GetSiteSettingsRequest, v1.GetSiteSettingsResponse]
+	checkSetting         *connect.Client[v1.CheckSettingRequest, v1.CheckSettingResponse]
 	putPolicy            *connect.Client[v1.PutPolicyRequest, v1.PutPolicyResponse]
 	previewPolicy        *connect.Client[v1.PreviewPolicyRequest, v1.PreviewPolicyResponse]
 	getPolicy            *connect.Client[v1.GetPolicyRequest, v1.GetPolicyResponse]
@@ -3119,6 +3146,24 @@ func (c *adminServiceClient) RemoveNode(ctx context.Context, req *v1.RemoveNodeR
 	return nil, err
 }
 
+// GetSiteSettings calls redoubt.admin.v1.AdminService.GetSiteSettings.
+func (c *adminServiceClient) GetSiteSettings(ctx context.Context, req *v1.GetSiteSettingsRequest) (*v1.GetSiteSettingsResponse, error) {
+	response, err := c.getSiteSettings.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// CheckSetting calls redoubt.admin.v1.AdminService.CheckSetting.
+func (c *adminServiceClient) CheckSetting(ctx context.Context, req *v1.CheckSettingRequest) (*v1.CheckSettingResponse, error) {
+	response, err := c.checkSetting.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
 // PutPolicy calls redoubt.admin.v1.AdminService.PutPolicy.
 func (c *adminServiceClient) PutPolicy(ctx context.Context, req *v1.PutPolicyRequest) (*v1.PutPolicyResponse, error) {
 	response, err := c.putPolicy.CallUnary(ctx, connect.NewRequest(req))
@@ -3600,6 +3645,12 @@ type AdminServiceHandler interface {
 	ReplaceNode(context.Context, *v1.ReplaceNodeRequest) (*v1.ReplaceNodeResponse, error)
 	// RemoveNode takes a node out of the cluster for good.
 	RemoveNode(context.Context, *v1.RemoveNodeRequest) (*v1.RemoveNodeResponse, error)
+	// GetSiteSettings returns the settings that "redoubt site export" prints, without secrets.
+	GetSiteSettings(context.Context, *v1.GetSiteSettingsRequest) (*v1.GetSiteSettingsResponse, error)
+	// CheckSetting fails if the site would refuse a setting, and reports whether its secrets differ.
+	// It changes nothing. So that secrets cannot be guessed, viewers may not call it, the event log
+	// records each wrong one, and a node compares only a few wrong ones an hour over the network.
+	CheckSetting(context.Context, *v1.CheckSettingRequest) (*v1.CheckSettingResponse, error)
 	// PutPolicy stores a site policy.
 	PutPolicy(context.Context, *v1.PutPolicyRequest) (*v1.PutPolicyResponse, error)
 	// PreviewPolicy says what is wrong with a policy, or what it would change.
@@ -4501,6 +4552,19 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 		connect.WithSchema(adminServiceMethods.ByName("RemoveNode")),
 		connect.WithHandlerOptions(opts...),
 	)
+	adminServiceGetSiteSettingsHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceGetSiteSettingsProcedure,
+		svc.GetSiteSettings,
+		connect.WithSchema(adminServiceMethods.ByName("GetSiteSettings")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
+	adminServiceCheckSettingHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceCheckSettingProcedure,
+		svc.CheckSetting,
+		connect.WithSchema(adminServiceMethods.ByName("CheckSetting")),
+		connect.WithHandlerOptions(opts...),
+	)
 	adminServicePutPolicyHandler := connect.NewUnaryHandlerSimple(
 		AdminServicePutPolicyProcedure,
 		svc.PutPolicy,
@@ -4913,6 +4977,10 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 			adminServiceReplaceNodeHandler.ServeHTTP(w, r)
 		case AdminServiceRemoveNodeProcedure:
 			adminServiceRemoveNodeHandler.ServeHTTP(w, r)
+		case AdminServiceGetSiteSettingsProcedure:
+			adminServiceGetSiteSettingsHandler.ServeHTTP(w, r)
+		case AdminServiceCheckSettingProcedure:
+			adminServiceCheckSettingHandler.ServeHTTP(w, r)
 		case AdminServicePutPolicyProcedure:
 			adminServicePutPolicyHandler.ServeHTTP(w, r)
 		case AdminServicePreviewPolicyProcedure:
@@ -5500,6 +5568,14 @@ func (UnimplementedAdminServiceHandler) ReplaceNode(context.Context, *v1.Replace
 
 func (UnimplementedAdminServiceHandler) RemoveNode(context.Context, *v1.RemoveNodeRequest) (*v1.RemoveNodeResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.RemoveNode is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) GetSiteSettings(context.Context, *v1.GetSiteSettingsRequest) (*v1.GetSiteSettingsResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.GetSiteSettings is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) CheckSetting(context.Context, *v1.CheckSettingRequest) (*v1.CheckSettingResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.CheckSetting is not implemented"))
 }
 
 func (UnimplementedAdminServiceHandler) PutPolicy(context.Context, *v1.PutPolicyRequest) (*v1.PutPolicyResponse, error) {

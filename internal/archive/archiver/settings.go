@@ -134,10 +134,8 @@ func (a *Archiver) Set(ctx context.Context, r *adminv1.SetArchiveRequest) (*admi
 		return nil, err
 	}
 	x := secrets{Credentials: archive.Credentials{AccessKey: r.GetAccessKey(), SecretKey: r.GetSecretKey(), SessionToken: r.GetSessionToken()}}
-	if archive.IsFolder(s.URL) || s.Addressing != "" || s.StorageClass != "" {
-		if err := a.RequireUpgrade(ctx, "a folder, --addressing or --storage-class"); err != nil {
-			return nil, err
-		}
+	if err := a.requireFeatures(ctx, &s); err != nil {
+		return nil, err
 	}
 	known, err := a.knownArchives(&old.Value)
 	if err != nil {
@@ -227,6 +225,14 @@ func (a *Archiver) Set(ctx context.Context, r *adminv1.SetArchiveRequest) (*admi
 		out.Warnings = append(out.Warnings, "the credentials have a session token, so archiving fails when they expire")
 	}
 	return out, nil
+}
+
+// requireFeatures fails if a node is too old for the settings.
+func (a *Archiver) requireFeatures(ctx context.Context, s *settings) error {
+	if archive.IsFolder(s.URL) || s.Addressing != "" || s.StorageClass != "" {
+		return a.RequireUpgrade(ctx, "a folder, --addressing or --storage-class")
+	}
+	return nil
 }
 
 // changed returns the settings that a request asks for, without ID and secrets.

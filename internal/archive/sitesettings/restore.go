@@ -42,13 +42,13 @@ func (s *Settings) Steps(ctx context.Context, c *admin.Client, id secret.Identit
 	locks, _ := c.GetLockSettings(ctx, &adminv1.GetLockSettingsRequest{})
 	alerts, _ := c.ListAlerts(ctx, &adminv1.ListAlertsRequest{})
 	steps := append(s.channelSteps(c, id), Step{
-		Setting: "alert timing", Value: fmt.Sprintf("hold %s, repeat %s", span(s.AlertHold), span(s.AlertRepeat)),
-		Unchanged: alerts != nil && alerts.Hold.AsDuration() == s.AlertHold && alerts.Repeat.AsDuration() == s.AlertRepeat,
-		Apply:     call(c.SetAlertTiming, &adminv1.SetAlertTimingRequest{Hold: durationpb.New(s.AlertHold), Repeat: durationpb.New(s.AlertRepeat)}),
+		Setting: "alert timing", Value: fmt.Sprintf("hold %s, repeat %s", span(*s.AlertHold), span(*s.AlertRepeat)),
+		Unchanged: alerts != nil && alerts.Hold.AsDuration() == *s.AlertHold && alerts.Repeat.AsDuration() == *s.AlertRepeat,
+		Apply:     call(c.SetAlertTiming, &adminv1.SetAlertTimingRequest{Hold: durationpb.New(*s.AlertHold), Repeat: durationpb.New(*s.AlertRepeat)}),
 	}, Step{
-		Setting: "lock settings", Value: fmt.Sprintf("max %s, grace %s, interval %s", span(s.LockMax), span(s.LockGrace), span(s.LockInterval)),
-		Unchanged: locks.GetMax().AsDuration() == s.LockMax && locks.GetGrace().AsDuration() == s.LockGrace && locks.GetInterval().AsDuration() == s.LockInterval,
-		Apply:     call(c.SetLockSettings, &adminv1.SetLockSettingsRequest{Max: span(s.LockMax), Grace: span(s.LockGrace), Interval: span(s.LockInterval)}),
+		Setting: "lock settings", Value: fmt.Sprintf("max %s, grace %s, interval %s", span(*s.LockMax), span(*s.LockGrace), span(*s.LockInterval)),
+		Unchanged: locks.GetMax().AsDuration() == *s.LockMax && locks.GetGrace().AsDuration() == *s.LockGrace && locks.GetInterval().AsDuration() == *s.LockInterval,
+		Apply:     call(c.SetLockSettings, &adminv1.SetLockSettingsRequest{Max: span(*s.LockMax), Grace: span(*s.LockGrace), Interval: span(*s.LockInterval)}),
 	})
 	for _, host := range slices.Sorted(maps.Keys(s.Labels)) {
 		steps = append(steps, Step{Setting: "labels of " + host, Value: s.Labels[host].String(),

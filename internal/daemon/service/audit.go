@@ -72,6 +72,12 @@ func isProgress(response any) bool {
 	return false
 }
 
+// isPassedCheck reports whether a response is that of a CheckSetting that found no wrong secret.
+func isPassedCheck(response any) bool {
+	r, ok := response.(*adminv1.CheckSettingResponse)
+	return ok && !r.GetSecretsDiffer()
+}
+
 var errPanic = errors.New("internal error in the request handler")
 
 // WrapUnary records a call when it ends.
@@ -87,7 +93,7 @@ func (a auditor) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 		}
 		err = errPanic
 		defer func() {
-			if err == nil && (changesNothing(request) || isProgress(resp.Any())) {
+			if err == nil && (changesNothing(request) || isProgress(resp.Any()) || isPassedCheck(resp.Any())) {
 				return
 			}
 			if err == nil {
@@ -214,6 +220,8 @@ func resultOf(response any) string {
 		at = r.GetPosition()
 	case interface{ GetPoint() string }:
 		return "recovery point " + r.GetPoint()
+	case *adminv1.CheckSettingResponse:
+		return "the secret is not the stored one"
 	case *adminv1.CreateTokenResponse:
 		return "token " + r.GetId()
 	}

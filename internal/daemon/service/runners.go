@@ -55,10 +55,17 @@ func (s *runners) GetScreenshot(ctx context.Context, r *adminv1.GetScreenshotReq
 
 // MapMachines changes what machines get at this site.
 func (s *runners) MapMachines(ctx context.Context, r *adminv1.MapMachinesRequest) (*adminv1.MapMachinesResponse, error) {
-	if from, _ := admin.PeerFrom(ctx); !from.Local && runner.Mapping(r.GetSet()).NamesFiles() {
-		return nil, &redoubt.Error{Op: "change the VM mapping", Err: fmt.Errorf("emulator and path mappings select programs and files on the runners, so they cannot be set over the network: %w", redoubt.ErrDenied), Hint: "run the command as root on a node of the secondary site"}
+	if err := mayMap(ctx, r.GetSet()); err != nil {
+		return nil, err
 	}
 	return &adminv1.MapMachinesResponse{}, s.target.Dispatcher.Map(ctx, redoubt.GroupID(r.GetGroup()), r.GetSet(), r.GetUnset())
+}
+
+func mayMap(ctx context.Context, set runner.Mapping) error {
+	if from, _ := admin.PeerFrom(ctx); !from.Local && set.NamesFiles() {
+		return &redoubt.Error{Op: "change the VM mapping", Err: fmt.Errorf("emulator and path mappings select programs and files on the runners, so they cannot be set over the network: %w", redoubt.ErrDenied), Hint: "run the command as root on a node of the secondary site"}
+	}
+	return nil
 }
 
 // ListMachineMappings returns what MapMachines has set.

@@ -192,7 +192,8 @@ func (c *guardedCall) approved(ctx context.Context, r requests.Request) (out con
 	default:
 		hint = "after the approval, the request runs by itself; an approver can " + hint
 	}
-	return nil, &redoubt.Error{Op: cmp.Or(calls.Named(c.method).Op, c.method), Object: subject(c.request), Err: fmt.Errorf("%s: %w", text, redoubt.ErrState), Hint: hint}
+	return nil, &redoubt.Error{Op: cmp.Or(calls.Named(c.method).Op, c.method), Object: subject(c.request), Hint: hint,
+		Err: &admin.WaitingError{Request: stored.ID, Err: fmt.Errorf("%s: %w", text, redoubt.ErrState)}}
 }
 
 // RunRequests carries out the requests that have waited, until ctx is done. It is for nodes.

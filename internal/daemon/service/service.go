@@ -13,6 +13,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin/v1/adminv1connect"
 	"github.com/redoubt-dr/redoubt/cluster"
 	"github.com/redoubt-dr/redoubt/internal/archive/archiver"
+	"github.com/redoubt-dr/redoubt/internal/archive/sitesettings"
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	registry "github.com/redoubt-dr/redoubt/internal/daemon/groups"
@@ -84,6 +85,7 @@ type Target struct {
 
 	Archiver *archiver.Archiver
 	Policies *store.Store
+	Settings *sitesettings.Reader
 	Specs    *groupspec.Site
 	Guests   *guests.Site
 }
@@ -132,6 +134,7 @@ type Service struct {
 	*nodes
 	*enrolment
 	*siteKeys
+	*siteSettings
 	signIns
 	*plans
 	*scripts
@@ -191,6 +194,7 @@ func New(n Node, src Source, t *Target) *Service {
 		router:      r,
 
 		siteKeys:      &siteKeys{both},
+		siteSettings:  newSiteSettings(t),
 		configuration: &configuration{n},
 		reachability:  &h.reach,
 	}

@@ -19,7 +19,9 @@ const (
 	defaultHold   = 30 * time.Second
 	defaultRepeat = 4 * time.Hour
 	maxHold       = time.Hour
-	maxChannels   = 8
+
+	// MaxChannels is how many channels a site can have.
+	MaxChannels = 8
 
 	// single is the name of a document that is the only one of its kind.
 	single = "site"
@@ -109,8 +111,8 @@ func PutChannel(ctx context.Context, store Store, r *adminv1.PutAlertChannelRequ
 			ch.Revision = s.Channels[i].Revision + 1
 			s.Channels, out.Replaced = slices.Delete(s.Channels, i, i+1), true
 		}
-		if len(s.Channels) >= maxChannels {
-			return nil, invalid("remove one with redoubt alert remove", "a site can have at most %d alert channels", maxChannels)
+		if len(s.Channels) >= MaxChannels {
+			return nil, invalid("remove one with redoubt alert remove", "a site can have at most %d alert channels", MaxChannels)
 		}
 		if ch.Kind == kindWebhook && ch.Key == nil {
 			out.Key = ch.generateKey()
@@ -159,11 +161,8 @@ func noChannel(name string) error {
 // SetTiming changes the hold time and the time between reminders.
 func SetTiming(ctx context.Context, store Store, r *adminv1.SetAlertTimingRequest) (out *adminv1.SetAlertTimingResponse, _ error) {
 	hold, repeat := r.GetHold().AsDuration(), r.GetRepeat().AsDuration()
-	if hold < 0 || hold > maxHold {
-		return nil, invalid(fmt.Sprintf("the default is %s", defaultHold), "the hold time must be between 0s and 1h")
-	}
-	if repeat != 0 && (repeat < time.Second || repeat > 365*24*time.Hour) {
-		return nil, invalid("0 turns reminders off", "the time between reminders must be between a second and a year")
+	if err := CheckTiming(hold, repeat); err != nil {
+		return nil, err
 	}
 	err := store.Amend(ctx, func(c *catalog.Catalog) ([]catalog.Document, error) {
 		s, err := loadSettings(c)
@@ -183,4 +182,15 @@ func SetTiming(ctx context.Context, store Store, r *adminv1.SetAlertTimingReques
 		return nil, err
 	}
 	return out, nil
+}
+
+// CheckTiming refuses a hold time or a time between reminders that is out of range.
+func CheckTiming(hold, repeat time.Duration) error {
+	if hold < 0 || hold > maxHold {
+		return invalid(fmt.Sprintf("the default is %s", defaultHold), "the hold time must be between 0s and 1h")
+	}
+	if repeat != 0 && (repeat < time.Second || repeat > 365*24*time.Hour) {
+		return invalid("0 turns reminders off", "the time between reminders must be between a second and a year")
+	}
+	return nil
 }

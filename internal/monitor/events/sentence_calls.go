@@ -112,6 +112,7 @@ var phrases = map[string]string{
 	"SetAlertTiming":     "change the timing of alerts",
 	"SetArchive":         "set up the archive",
 	"RemoveArchive":      "stop archiving recovery points",
+	"CheckSetting":       "compare a setting with the site's",
 	"ArchivePoint":       "start archiving <group>",
 
 	"CreateToken":       "create a join token[ for {name}][ with the role {role}]",

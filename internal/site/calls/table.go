@@ -182,6 +182,9 @@ var table = map[string]Call{
 		Summary: "remove the node %s"},
 	"Scrub": {By: node, Op: "scrub node", Forward: forward(ToNamedNode, client.Scrub), Quorum: QuorumUnused, Safeguard: Harmless, Object: "node", Command: "node scrub"},
 
+	"GetSiteSettings": {By: node, Op: "read the site's settings"},
+	"CheckSetting":    {By: node, Op: "check a setting", Safeguard: Harmless, Command: "site apply"},
+
 	"PutPolicy":     {By: node, Op: "store policy", Safeguard: Delayed, Object: "policy", Command: "policy put"},
 	"PreviewPolicy": {By: node, Op: "validate policy"},
 	"GetPolicy":     {By: node, Op: "show policy"},

@@ -64,11 +64,11 @@ func (d *Dispatcher) refreshAddresses(ctx context.Context) {
 }
 
 // addressSite describes the machines for production if network is empty, or else for the test failovers
-// in that network. If replaced is not nil, it stands for the stored mapping of its group.
-func (d *Dispatcher) addressSite(network string, replaced *Mapped) (site addressplan.Site) {
+// in that network. Each of replaced that is not nil stands for the stored mapping of its group.
+func (d *Dispatcher) addressSite(network string, replaced ...*Mapped) (site addressplan.Site) {
 	all, _ := mappings.All(d.catalog) // One that cannot be read stops only the machines that it applies to, in Mapping.
 	values := map[redoubt.GroupID]runner.Mapping{}
-	for _, m := range append(all, replaced) {
+	for _, m := range append(all, replaced...) {
 		if m != nil {
 			values[m.Group] = m.Values
 		}

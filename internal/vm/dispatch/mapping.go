@@ -25,15 +25,9 @@ var mappings = document.Versioned[Mapped]("machine-mapping") // by group
 const allGroups = "*"
 
 // Map changes the mapping of a group, or of all if id is empty.
-func (d *Dispatcher) Map(ctx context.Context, id redoubt.GroupID, set runner.Mapping, unset []string) (err error) {
-	if err = set.Check(); err == nil && id != "" && len(set) > 0 {
-		_, err = d.machine(ctx, id)
-	}
-	if err != nil {
+func (d *Dispatcher) Map(ctx context.Context, id redoubt.GroupID, set runner.Mapping, unset []string) error {
+	if err := d.prepareMap(ctx, MappingEdit{id, set, unset}); err != nil {
 		return err
-	}
-	if set.AddressRules(false) != nil || slices.ContainsFunc(unset, readdress.IsKey) {
-		d.refreshAddresses(ctx)
 	}
 	name := cmp.Or(string(id), allGroups)
 	return d.o.Node.Amend(ctx, func(c *catalog.Catalog) ([]catalog.Document, error) {
@@ -55,6 +49,60 @@ func (d *Dispatcher) Map(ctx context.Context, id redoubt.GroupID, set runner.Map
 		}
 		return append(docs, turn), nil
 	})
+}
+
+// A MappingEdit has the arguments of Map.
+type MappingEdit struct {
+	Group redoubt.GroupID
+	Set   runner.Mapping
+	Unset []string
+}
+
+// prepareMap checks an edit by itself, and reads the addresses that it must be compared with.
+func (d *Dispatcher) prepareMap(ctx context.Context, e MappingEdit) (err error) {
+	if err = e.Set.Check(); err == nil && e.Group != "" && len(e.Set) > 0 {
+		_, err = d.machine(ctx, e.Group)
+	}
+	if err == nil && (e.Set.AddressRules(false) != nil || slices.ContainsFunc(e.Unset, readdress.IsKey)) {
+		d.refreshAddresses(ctx)
+	}
+	return err
+}
+
+// CheckMap returns the error that Map would return for the last edit, after the others. Each edit
+// must be about another group.
+func (d *Dispatcher) CheckMap(ctx context.Context, edits []MappingEdit) error {
+	last := len(edits) - 1
+	if err := d.prepareMap(ctx, edits[last]); err != nil {
+		return err
+	}
+	var edited []*Mapped
+	var before runner.Mapping
+	for _, e := range edits {
+		old, err := mappings.Value(d.catalog, cmp.Or(string(e.Group), allGroups))
+		if err != nil {
+			return err
+		}
+		values, err := changeMapping(old.Values, e.Set, e.Unset)
+		if err != nil {
+			return err
+		}
+		before, edited = old.Values, append(edited, &Mapped{e.Group, values})
+	}
+	if maps.Equal(before.AddressRules(false), edited[last].Values.AddressRules(false)) {
+		return nil
+	}
+	return addressplan.CheckChange(d.addressSite("", edited[:last]...), d.addressSite("", edited...))
+}
+
+// ExportMappings returns the mappings in a catalog by group, and that of all groups under "".
+func ExportMappings(c *catalog.Catalog) (map[string]map[string]string, error) {
+	all, err := mappings.All(c)
+	out := map[string]map[string]string{}
+	for _, m := range all {
+		out[string(m.Group)] = m.Values
+	}
+	return out, err
 }
 
 // changeMapping returns a copy of m without the keys in unset, and with those in set. An address in a key
