@@ -28,7 +28,7 @@ func (m *moved) listedAs(protection string) {
 	})
 }
 
-// A node protects a machine only if its host allows that, and the move outlives the host's daemon.
+// A node protects and releases a machine only if its host allows that, and each move outlives the host's daemon.
 func moveFromTheSite(b *hypervisorBed) {
 	host, node := b.site.Source, b.site.Targets[0]
 	m := b.newMoved(virt.Domain{Name: "remote"})
@@ -40,21 +40,25 @@ func moveFromTheSite(b *hypervisorBed) {
 		b.Fatalf("the host should refuse: %v", err)
 	}
 
-	b.must(host.Stop(patience))
+	// crashDuring has the host's daemon die at a point of the command's move, and starts it again.
+	crashDuring := func(point string, command ...string) {
+		b.must(host.Stop(patience))
+		host.Env = []string{crashpoint.Env + "=" + point}
+		b.must(host.Start())
+		host.Env = nil
+		b.answers(host)
+		b.must(b.site.Call(b.ctx, node, nil, append(command, "--dry-run")...))
+		_ = b.site.Call(b.ctx, node, nil, append(command, "--timeout", "1s")...) // The daemon may die before the command has its listing.
+		m.home.Until("the crash", func() error {
+			if host.Alive() {
+				return fmt.Errorf("%s still runs", host.Name)
+			}
+			return nil
+		})
+		b.must(host.Start())
+	}
 	defer b.rewrite(host.Config(), "source:", "libvirt: {allow_remote_protect: true}\nsource:")()
-	host.Env = []string{crashpoint.Env + "=vm.protect.copying"}
-	b.must(host.Start())
-	host.Env = nil
-	b.answers(host)
-	b.must(b.site.Call(b.ctx, node, nil, append(protect, "--dry-run")...))
-	_ = b.site.Call(b.ctx, node, nil, append(protect, "--timeout", "1s")...) // The daemon may die before the command has its listing.
-	m.home.Until("the crash", func() error {
-		if host.Alive() {
-			return fmt.Errorf("%s still runs", host.Name)
-		}
-		return nil
-	})
-	b.must(host.Start())
+	crashDuring("vm.protect.copying", protect...)
 	m.listedAs("protected")
 	m.write()
 	if part := m.whole(); part != 1 {
@@ -62,5 +66,19 @@ func moveFromTheSite(b *hypervisorBed) {
 	}
 	if hook, err := os.ReadFile(b.home.Path(libvirtHook)); !strings.Contains(string(hook), filepath.Join(binDir, "redoubt")+"' ") {
 		b.Errorf("the hook does not run redoubt: %v: %s", err, hook)
+	}
+
+	release := []string{"vm", "release", m.name, "--host", host.Name}
+	for _, command := range [][]string{release, {"server", "protect", "--host", host.Name}, {"server", "release", "--host", host.Name}} {
+		if err := b.site.Call(b.ctx, node, nil, command...); err == nil || !strings.Contains(err.Error(), "set source.allow_remote_protect") {
+			b.Fatalf("%q needs more than the permission to protect VMs: %v", command, err)
+		}
+	}
+	defer b.rewrite(host.Config(), "\nsource:", "\nsource:\n  allow_remote_protect: true")()
+	crashDuring("vm.release.planned", release...)
+	m.listedAs("unprotected")
+	m.write()
+	if part := m.whole(); part != 0 {
+		b.Errorf("%v of the disks are still protected", part)
 	}
 }

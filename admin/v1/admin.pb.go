@@ -10309,7 +10309,7 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"\amessage\x18\x05 \x01(\tR\amessage\x12\x14\n" +
 	"\x05steps\x18\x06 \x01(\tR\x05steps\x12 \n" +
 	"\vdescription\x18\a \x01(\tR\vdescription\x12\x18\n" +
-	"\arequest\x18\b \x01(\tR\arequest2\xd8u\n" +
+	"\arequest\x18\b \x01(\tR\arequest2\xbdv\n" +
 	"\fAdminService\x12Y\n" +
 	"\tGetStatus\x12\".redoubt.admin.v1.GetStatusRequest\x1a#.redoubt.admin.v1.GetStatusResponse\"\x03\x90\x02\x01\x12\\\n" +
 	"\n" +
@@ -10436,7 +10436,8 @@ const file_admin_v1_admin_proto_rawDesc = "" +
 	"SetMachine\x12#.redoubt.admin.v1.SetMachineRequest\x1a$.redoubt.admin.v1.SetMachineResponse\x12b\n" +
 	"\fProbeMachine\x12%.redoubt.admin.v1.ProbeMachineRequest\x1a&.redoubt.admin.v1.ProbeMachineResponse\"\x03\x90\x02\x01\x12b\n" +
 	"\fListMachines\x12%.redoubt.admin.v1.ListMachinesRequest\x1a&.redoubt.admin.v1.ListMachinesResponse\"\x03\x90\x02\x01\x12c\n" +
-	"\x0eProtectMachine\x12'.redoubt.admin.v1.ProtectMachineRequest\x1a(.redoubt.admin.v1.ProtectMachineResponse\x12e\n" +
+	"\x0eProtectMachine\x12'.redoubt.admin.v1.ProtectMachineRequest\x1a(.redoubt.admin.v1.ProtectMachineResponse\x12c\n" +
+	"\x0eReleaseMachine\x12'.redoubt.admin.v1.ReleaseMachineRequest\x1a(.redoubt.admin.v1.ProtectMachineResponse\x12e\n" +
 	"\rListHostDisks\x12&.redoubt.admin.v1.ListHostDisksRequest\x1a'.redoubt.admin.v1.ListHostDisksResponse\"\x03\x90\x02\x01\x12Z\n" +
 	"\vCreateGroup\x12$.redoubt.admin.v1.CreateGroupRequest\x1a%.redoubt.admin.v1.CreateGroupResponse\x12Z\n" +
 	"\vChangeGroup\x12$.redoubt.admin.v1.ChangeGroupRequest\x1a%.redoubt.admin.v1.ChangeGroupResponse\x12Z\n" +
@@ -10733,168 +10734,169 @@ var file_admin_v1_admin_proto_goTypes = []any{
 	(*ProbeMachineRequest)(nil),          // 221: redoubt.admin.v1.ProbeMachineRequest
 	(*ListMachinesRequest)(nil),          // 222: redoubt.admin.v1.ListMachinesRequest
 	(*ProtectMachineRequest)(nil),        // 223: redoubt.admin.v1.ProtectMachineRequest
-	(*ListHostDisksRequest)(nil),         // 224: redoubt.admin.v1.ListHostDisksRequest
-	(*CreateGroupRequest)(nil),           // 225: redoubt.admin.v1.CreateGroupRequest
-	(*ChangeGroupRequest)(nil),           // 226: redoubt.admin.v1.ChangeGroupRequest
-	(*DeleteGroupRequest)(nil),           // 227: redoubt.admin.v1.DeleteGroupRequest
-	(*GetConfigRequest)(nil),             // 228: redoubt.admin.v1.GetConfigRequest
-	(*CreateTokenRequest)(nil),           // 229: redoubt.admin.v1.CreateTokenRequest
-	(*ListTokensRequest)(nil),            // 230: redoubt.admin.v1.ListTokensRequest
-	(*DeleteTokenRequest)(nil),           // 231: redoubt.admin.v1.DeleteTokenRequest
-	(*ListHostsRequest)(nil),             // 232: redoubt.admin.v1.ListHostsRequest
-	(*ApproveHostRequest)(nil),           // 233: redoubt.admin.v1.ApproveHostRequest
-	(*HostRequest)(nil),                  // 234: redoubt.admin.v1.HostRequest
-	(*RenameHostRequest)(nil),            // 235: redoubt.admin.v1.RenameHostRequest
-	(*RotateAuthorityRequest)(nil),       // 236: redoubt.admin.v1.RotateAuthorityRequest
-	(*GetKeysRequest)(nil),               // 237: redoubt.admin.v1.GetKeysRequest
-	(*InitKeysRequest)(nil),              // 238: redoubt.admin.v1.InitKeysRequest
-	(*VerifyRecoveryKeyRequest)(nil),     // 239: redoubt.admin.v1.VerifyRecoveryKeyRequest
-	(*RotateKeysRequest)(nil),            // 240: redoubt.admin.v1.RotateKeysRequest
-	(*InviteToConsoleRequest)(nil),       // 241: redoubt.admin.v1.InviteToConsoleRequest
-	(*SignOutOfConsoleRequest)(nil),      // 242: redoubt.admin.v1.SignOutOfConsoleRequest
-	(*GetSiteSettingsRequest)(nil),       // 243: redoubt.admin.v1.GetSiteSettingsRequest
-	(*CheckSettingRequest)(nil),          // 244: redoubt.admin.v1.CheckSettingRequest
-	(*PutPolicyRequest)(nil),             // 245: redoubt.admin.v1.PutPolicyRequest
-	(*PreviewPolicyRequest)(nil),         // 246: redoubt.admin.v1.PreviewPolicyRequest
-	(*GetPolicyRequest)(nil),             // 247: redoubt.admin.v1.GetPolicyRequest
-	(*ListPoliciesRequest)(nil),          // 248: redoubt.admin.v1.ListPoliciesRequest
-	(*DeletePolicyRequest)(nil),          // 249: redoubt.admin.v1.DeletePolicyRequest
-	(*ExplainPolicyRequest)(nil),         // 250: redoubt.admin.v1.ExplainPolicyRequest
-	(*AcceptPolicyRequest)(nil),          // 251: redoubt.admin.v1.AcceptPolicyRequest
-	(*LabelHostRequest)(nil),             // 252: redoubt.admin.v1.LabelHostRequest
-	(*PutPlanRequest)(nil),               // 253: redoubt.admin.v1.PutPlanRequest
-	(*ValidatePlanRequest)(nil),          // 254: redoubt.admin.v1.ValidatePlanRequest
-	(*ListPlansRequest)(nil),             // 255: redoubt.admin.v1.ListPlansRequest
-	(*GetPlanRequest)(nil),               // 256: redoubt.admin.v1.GetPlanRequest
-	(*DeletePlanRequest)(nil),            // 257: redoubt.admin.v1.DeletePlanRequest
-	(*StartPlanRequest)(nil),             // 258: redoubt.admin.v1.StartPlanRequest
-	(*GetPlanRunRequest)(nil),            // 259: redoubt.admin.v1.GetPlanRunRequest
-	(*ConfirmPlanStepRequest)(nil),       // 260: redoubt.admin.v1.ConfirmPlanStepRequest
-	(*CancelPlanRunRequest)(nil),         // 261: redoubt.admin.v1.CancelPlanRunRequest
-	(*ResumePlanRunRequest)(nil),         // 262: redoubt.admin.v1.ResumePlanRunRequest
-	(*CleanupPlanRunRequest)(nil),        // 263: redoubt.admin.v1.CleanupPlanRunRequest
-	(*PredictPlanRequest)(nil),           // 264: redoubt.admin.v1.PredictPlanRequest
-	(*RunPlanScriptRequest)(nil),         // 265: redoubt.admin.v1.RunPlanScriptRequest
-	(*CheckPlanScriptsRequest)(nil),      // 266: redoubt.admin.v1.CheckPlanScriptsRequest
-	(*GetLagHistoryResponse)(nil),        // 267: redoubt.admin.v1.GetLagHistoryResponse
-	(*GetReportResponse)(nil),            // 268: redoubt.admin.v1.GetReportResponse
-	(*GetTimelineResponse)(nil),          // 269: redoubt.admin.v1.GetTimelineResponse
-	(*ListSuspicionsResponse)(nil),       // 270: redoubt.admin.v1.ListSuspicionsResponse
-	(*CloseSuspicionResponse)(nil),       // 271: redoubt.admin.v1.CloseSuspicionResponse
-	(*ResolvePointResponse)(nil),         // 272: redoubt.admin.v1.ResolvePointResponse
-	(*ListFilesResponse)(nil),            // 273: redoubt.admin.v1.ListFilesResponse
-	(*ReadTreeResponse)(nil),             // 274: redoubt.admin.v1.ReadTreeResponse
-	(*ListFileVersionsResponse)(nil),     // 275: redoubt.admin.v1.ListFileVersionsResponse
-	(*RestoreFilesResponse)(nil),         // 276: redoubt.admin.v1.RestoreFilesResponse
-	(*ListEventsResponse)(nil),           // 277: redoubt.admin.v1.ListEventsResponse
-	(*VerifyEventsResponse)(nil),         // 278: redoubt.admin.v1.VerifyEventsResponse
-	(*AcceptEventsResponse)(nil),         // 279: redoubt.admin.v1.AcceptEventsResponse
-	(*ForwardEventsResponse)(nil),        // 280: redoubt.admin.v1.ForwardEventsResponse
-	(*GetEventForwardingResponse)(nil),   // 281: redoubt.admin.v1.GetEventForwardingResponse
-	(*StartMachineResponse)(nil),         // 282: redoubt.admin.v1.StartMachineResponse
-	(*GetPlacementResponse)(nil),         // 283: redoubt.admin.v1.GetPlacementResponse
-	(*GetScreenshotResponse)(nil),        // 284: redoubt.admin.v1.GetScreenshotResponse
-	(*MapMachinesResponse)(nil),          // 285: redoubt.admin.v1.MapMachinesResponse
-	(*ListMachineMappingsResponse)(nil),  // 286: redoubt.admin.v1.ListMachineMappingsResponse
-	(*CheckMachinesResponse)(nil),        // 287: redoubt.admin.v1.CheckMachinesResponse
-	(*AddBookmarkSetResponse)(nil),       // 288: redoubt.admin.v1.AddBookmarkSetResponse
-	(*BarrierResponse)(nil),              // 289: redoubt.admin.v1.BarrierResponse
-	(*ListBookmarksResponse)(nil),        // 290: redoubt.admin.v1.ListBookmarksResponse
-	(*LockRetentionResponse)(nil),        // 291: redoubt.admin.v1.LockRetentionResponse
-	(*UnlockRetentionResponse)(nil),      // 292: redoubt.admin.v1.UnlockRetentionResponse
-	(*LockSettings)(nil),                 // 293: redoubt.admin.v1.LockSettings
-	(*GetSafeguardsResponse)(nil),        // 294: redoubt.admin.v1.GetSafeguardsResponse
-	(*SetSafeguardsResponse)(nil),        // 295: redoubt.admin.v1.SetSafeguardsResponse
-	(*ListRequestsResponse)(nil),         // 296: redoubt.admin.v1.ListRequestsResponse
-	(*ApproveRequestResponse)(nil),       // 297: redoubt.admin.v1.ApproveRequestResponse
-	(*CancelRequestResponse)(nil),        // 298: redoubt.admin.v1.CancelRequestResponse
-	(*ResynchroniseResponse)(nil),        // 299: redoubt.admin.v1.ResynchroniseResponse
-	(*SetLinkResponse)(nil),              // 300: redoubt.admin.v1.SetLinkResponse
-	(*DeleteLinkResponse)(nil),           // 301: redoubt.admin.v1.DeleteLinkResponse
-	(*ListLinksResponse)(nil),            // 302: redoubt.admin.v1.ListLinksResponse
-	(*ListAlertsResponse)(nil),           // 303: redoubt.admin.v1.ListAlertsResponse
-	(*PutAlertChannelResponse)(nil),      // 304: redoubt.admin.v1.PutAlertChannelResponse
-	(*DeleteAlertChannelResponse)(nil),   // 305: redoubt.admin.v1.DeleteAlertChannelResponse
-	(*SetAlertTimingResponse)(nil),       // 306: redoubt.admin.v1.SetAlertTimingResponse
-	(*TestAlertsResponse)(nil),           // 307: redoubt.admin.v1.TestAlertsResponse
-	(*SetArchiveResponse)(nil),           // 308: redoubt.admin.v1.SetArchiveResponse
-	(*RemoveArchiveResponse)(nil),        // 309: redoubt.admin.v1.RemoveArchiveResponse
-	(*GetArchiveResponse)(nil),           // 310: redoubt.admin.v1.GetArchiveResponse
-	(*ArchivePointResponse)(nil),         // 311: redoubt.admin.v1.ArchivePointResponse
-	(*ConnectVCenterResponse)(nil),       // 312: redoubt.admin.v1.ConnectVCenterResponse
-	(*DisconnectVCenterResponse)(nil),    // 313: redoubt.admin.v1.DisconnectVCenterResponse
-	(*GetVCenterResponse)(nil),           // 314: redoubt.admin.v1.GetVCenterResponse
-	(*ForgetVCenterMatchResponse)(nil),   // 315: redoubt.admin.v1.ForgetVCenterMatchResponse
-	(*ListVCenterMachinesResponse)(nil),  // 316: redoubt.admin.v1.ListVCenterMachinesResponse
-	(*DropSpoolResponse)(nil),            // 317: redoubt.admin.v1.DropSpoolResponse
-	(*ExportSeedResponse)(nil),           // 318: redoubt.admin.v1.ExportSeedResponse
-	(*ImportSeedResponse)(nil),           // 319: redoubt.admin.v1.ImportSeedResponse
-	(*VerifyResponse)(nil),               // 320: redoubt.admin.v1.VerifyResponse
-	(*GetVerifyResponse)(nil),            // 321: redoubt.admin.v1.GetVerifyResponse
-	(*PlannedFailoverResponse)(nil),      // 322: redoubt.admin.v1.PlannedFailoverResponse
-	(*DiagnoseResponse)(nil),             // 323: redoubt.admin.v1.DiagnoseResponse
-	(*DismissChecklistItemResponse)(nil), // 324: redoubt.admin.v1.DismissChecklistItemResponse
-	(*ListJobsResponse)(nil),             // 325: redoubt.admin.v1.ListJobsResponse
-	(*GetJobResponse)(nil),               // 326: redoubt.admin.v1.GetJobResponse
-	(*CancelJobResponse)(nil),            // 327: redoubt.admin.v1.CancelJobResponse
-	(*ListBranchesResponse)(nil),         // 328: redoubt.admin.v1.ListBranchesResponse
-	(*DropBranchResponse)(nil),           // 329: redoubt.admin.v1.DropBranchResponse
-	(*StreamBranchResponse)(nil),         // 330: redoubt.admin.v1.StreamBranchResponse
-	(*PauseGroupResponse)(nil),           // 331: redoubt.admin.v1.PauseGroupResponse
-	(*ResumeGroupResponse)(nil),          // 332: redoubt.admin.v1.ResumeGroupResponse
-	(*UnprotectGroupResponse)(nil),       // 333: redoubt.admin.v1.UnprotectGroupResponse
-	(*ProtectGroupResponse)(nil),         // 334: redoubt.admin.v1.ProtectGroupResponse
-	(*ForgetGroupResponse)(nil),          // 335: redoubt.admin.v1.ForgetGroupResponse
-	(*RunCheckResponse)(nil),             // 336: redoubt.admin.v1.RunCheckResponse
-	(*BisectResponse)(nil),               // 337: redoubt.admin.v1.BisectResponse
-	(*ListChecksResponse)(nil),           // 338: redoubt.admin.v1.ListChecksResponse
-	(*GrowDiskResponse)(nil),             // 339: redoubt.admin.v1.GrowDiskResponse
-	(*RemoveDiskResponse)(nil),           // 340: redoubt.admin.v1.RemoveDiskResponse
-	(*SetMachineResponse)(nil),           // 341: redoubt.admin.v1.SetMachineResponse
-	(*ProbeMachineResponse)(nil),         // 342: redoubt.admin.v1.ProbeMachineResponse
-	(*ListMachinesResponse)(nil),         // 343: redoubt.admin.v1.ListMachinesResponse
-	(*ProtectMachineResponse)(nil),       // 344: redoubt.admin.v1.ProtectMachineResponse
-	(*ListHostDisksResponse)(nil),        // 345: redoubt.admin.v1.ListHostDisksResponse
-	(*CreateGroupResponse)(nil),          // 346: redoubt.admin.v1.CreateGroupResponse
-	(*ChangeGroupResponse)(nil),          // 347: redoubt.admin.v1.ChangeGroupResponse
-	(*DeleteGroupResponse)(nil),          // 348: redoubt.admin.v1.DeleteGroupResponse
-	(*GetConfigResponse)(nil),            // 349: redoubt.admin.v1.GetConfigResponse
-	(*CreateTokenResponse)(nil),          // 350: redoubt.admin.v1.CreateTokenResponse
-	(*ListTokensResponse)(nil),           // 351: redoubt.admin.v1.ListTokensResponse
-	(*DeleteTokenResponse)(nil),          // 352: redoubt.admin.v1.DeleteTokenResponse
-	(*ListHostsResponse)(nil),            // 353: redoubt.admin.v1.ListHostsResponse
-	(*HostResponse)(nil),                 // 354: redoubt.admin.v1.HostResponse
-	(*RotateAuthorityResponse)(nil),      // 355: redoubt.admin.v1.RotateAuthorityResponse
-	(*GetKeysResponse)(nil),              // 356: redoubt.admin.v1.GetKeysResponse
-	(*InitKeysResponse)(nil),             // 357: redoubt.admin.v1.InitKeysResponse
-	(*VerifyRecoveryKeyResponse)(nil),    // 358: redoubt.admin.v1.VerifyRecoveryKeyResponse
-	(*RotateKeysResponse)(nil),           // 359: redoubt.admin.v1.RotateKeysResponse
-	(*InviteToConsoleResponse)(nil),      // 360: redoubt.admin.v1.InviteToConsoleResponse
-	(*SignOutOfConsoleResponse)(nil),     // 361: redoubt.admin.v1.SignOutOfConsoleResponse
-	(*GetSiteSettingsResponse)(nil),      // 362: redoubt.admin.v1.GetSiteSettingsResponse
-	(*CheckSettingResponse)(nil),         // 363: redoubt.admin.v1.CheckSettingResponse
-	(*PutPolicyResponse)(nil),            // 364: redoubt.admin.v1.PutPolicyResponse
-	(*PreviewPolicyResponse)(nil),        // 365: redoubt.admin.v1.PreviewPolicyResponse
-	(*GetPolicyResponse)(nil),            // 366: redoubt.admin.v1.GetPolicyResponse
-	(*ListPoliciesResponse)(nil),         // 367: redoubt.admin.v1.ListPoliciesResponse
-	(*DeletePolicyResponse)(nil),         // 368: redoubt.admin.v1.DeletePolicyResponse
-	(*ExplainPolicyResponse)(nil),        // 369: redoubt.admin.v1.ExplainPolicyResponse
-	(*AcceptPolicyResponse)(nil),         // 370: redoubt.admin.v1.AcceptPolicyResponse
-	(*LabelHostResponse)(nil),            // 371: redoubt.admin.v1.LabelHostResponse
-	(*PutPlanResponse)(nil),              // 372: redoubt.admin.v1.PutPlanResponse
-	(*ValidatePlanResponse)(nil),         // 373: redoubt.admin.v1.ValidatePlanResponse
-	(*ListPlansResponse)(nil),            // 374: redoubt.admin.v1.ListPlansResponse
-	(*GetPlanResponse)(nil),              // 375: redoubt.admin.v1.GetPlanResponse
-	(*DeletePlanResponse)(nil),           // 376: redoubt.admin.v1.DeletePlanResponse
-	(*StartPlanResponse)(nil),            // 377: redoubt.admin.v1.StartPlanResponse
-	(*GetPlanRunResponse)(nil),           // 378: redoubt.admin.v1.GetPlanRunResponse
-	(*ConfirmPlanStepResponse)(nil),      // 379: redoubt.admin.v1.ConfirmPlanStepResponse
-	(*CancelPlanRunResponse)(nil),        // 380: redoubt.admin.v1.CancelPlanRunResponse
-	(*ResumePlanRunResponse)(nil),        // 381: redoubt.admin.v1.ResumePlanRunResponse
-	(*CleanupPlanRunResponse)(nil),       // 382: redoubt.admin.v1.CleanupPlanRunResponse
-	(*PredictPlanResponse)(nil),          // 383: redoubt.admin.v1.PredictPlanResponse
-	(*RunPlanScriptResponse)(nil),        // 384: redoubt.admin.v1.RunPlanScriptResponse
-	(*CheckPlanScriptsResponse)(nil),     // 385: redoubt.admin.v1.CheckPlanScriptsResponse
+	(*ReleaseMachineRequest)(nil),        // 224: redoubt.admin.v1.ReleaseMachineRequest
+	(*ListHostDisksRequest)(nil),         // 225: redoubt.admin.v1.ListHostDisksRequest
+	(*CreateGroupRequest)(nil),           // 226: redoubt.admin.v1.CreateGroupRequest
+	(*ChangeGroupRequest)(nil),           // 227: redoubt.admin.v1.ChangeGroupRequest
+	(*DeleteGroupRequest)(nil),           // 228: redoubt.admin.v1.DeleteGroupRequest
+	(*GetConfigRequest)(nil),             // 229: redoubt.admin.v1.GetConfigRequest
+	(*CreateTokenRequest)(nil),           // 230: redoubt.admin.v1.CreateTokenRequest
+	(*ListTokensRequest)(nil),            // 231: redoubt.admin.v1.ListTokensRequest
+	(*DeleteTokenRequest)(nil),           // 232: redoubt.admin.v1.DeleteTokenRequest
+	(*ListHostsRequest)(nil),             // 233: redoubt.admin.v1.ListHostsRequest
+	(*ApproveHostRequest)(nil),           // 234: redoubt.admin.v1.ApproveHostRequest
+	(*HostRequest)(nil),                  // 235: redoubt.admin.v1.HostRequest
+	(*RenameHostRequest)(nil),            // 236: redoubt.admin.v1.RenameHostRequest
+	(*RotateAuthorityRequest)(nil),       // 237: redoubt.admin.v1.RotateAuthorityRequest
+	(*GetKeysRequest)(nil),               // 238: redoubt.admin.v1.GetKeysRequest
+	(*InitKeysRequest)(nil),              // 239: redoubt.admin.v1.InitKeysRequest
+	(*VerifyRecoveryKeyRequest)(nil),     // 240: redoubt.admin.v1.VerifyRecoveryKeyRequest
+	(*RotateKeysRequest)(nil),            // 241: redoubt.admin.v1.RotateKeysRequest
+	(*InviteToConsoleRequest)(nil),       // 242: redoubt.admin.v1.InviteToConsoleRequest
+	(*SignOutOfConsoleRequest)(nil),      // 243: redoubt.admin.v1.SignOutOfConsoleRequest
+	(*GetSiteSettingsRequest)(nil),       // 244: redoubt.admin.v1.GetSiteSettingsRequest
+	(*CheckSettingRequest)(nil),          // 245: redoubt.admin.v1.CheckSettingRequest
+	(*PutPolicyRequest)(nil),             // 246: redoubt.admin.v1.PutPolicyRequest
+	(*PreviewPolicyRequest)(nil),         // 247: redoubt.admin.v1.PreviewPolicyRequest
+	(*GetPolicyRequest)(nil),             // 248: redoubt.admin.v1.GetPolicyRequest
+	(*ListPoliciesRequest)(nil),          // 249: redoubt.admin.v1.ListPoliciesRequest
+	(*DeletePolicyRequest)(nil),          // 250: redoubt.admin.v1.DeletePolicyRequest
+	(*ExplainPolicyRequest)(nil),         // 251: redoubt.admin.v1.ExplainPolicyRequest
+	(*AcceptPolicyRequest)(nil),          // 252: redoubt.admin.v1.AcceptPolicyRequest
+	(*LabelHostRequest)(nil),             // 253: redoubt.admin.v1.LabelHostRequest
+	(*PutPlanRequest)(nil),               // 254: redoubt.admin.v1.PutPlanRequest
+	(*ValidatePlanRequest)(nil),          // 255: redoubt.admin.v1.ValidatePlanRequest
+	(*ListPlansRequest)(nil),             // 256: redoubt.admin.v1.ListPlansRequest
+	(*GetPlanRequest)(nil),               // 257: redoubt.admin.v1.GetPlanRequest
+	(*DeletePlanRequest)(nil),            // 258: redoubt.admin.v1.DeletePlanRequest
+	(*StartPlanRequest)(nil),             // 259: redoubt.admin.v1.StartPlanRequest
+	(*GetPlanRunRequest)(nil),            // 260: redoubt.admin.v1.GetPlanRunRequest
+	(*ConfirmPlanStepRequest)(nil),       // 261: redoubt.admin.v1.ConfirmPlanStepRequest
+	(*CancelPlanRunRequest)(nil),         // 262: redoubt.admin.v1.CancelPlanRunRequest
+	(*ResumePlanRunRequest)(nil),         // 263: redoubt.admin.v1.ResumePlanRunRequest
+	(*CleanupPlanRunRequest)(nil),        // 264: redoubt.admin.v1.CleanupPlanRunRequest
+	(*PredictPlanRequest)(nil),           // 265: redoubt.admin.v1.PredictPlanRequest
+	(*RunPlanScriptRequest)(nil),         // 266: redoubt.admin.v1.RunPlanScriptRequest
+	(*CheckPlanScriptsRequest)(nil),      // 267: redoubt.admin.v1.CheckPlanScriptsRequest
+	(*GetLagHistoryResponse)(nil),        // 268: redoubt.admin.v1.GetLagHistoryResponse
+	(*GetReportResponse)(nil),            // 269: redoubt.admin.v1.GetReportResponse
+	(*GetTimelineResponse)(nil),          // 270: redoubt.admin.v1.GetTimelineResponse
+	(*ListSuspicionsResponse)(nil),       // 271: redoubt.admin.v1.ListSuspicionsResponse
+	(*CloseSuspicionResponse)(nil),       // 272: redoubt.admin.v1.CloseSuspicionResponse
+	(*ResolvePointResponse)(nil),         // 273: redoubt.admin.v1.ResolvePointResponse
+	(*ListFilesResponse)(nil),            // 274: redoubt.admin.v1.ListFilesResponse
+	(*ReadTreeResponse)(nil),             // 275: redoubt.admin.v1.ReadTreeResponse
+	(*ListFileVersionsResponse)(nil),     // 276: redoubt.admin.v1.ListFileVersionsResponse
+	(*RestoreFilesResponse)(nil),         // 277: redoubt.admin.v1.RestoreFilesResponse
+	(*ListEventsResponse)(nil),           // 278: redoubt.admin.v1.ListEventsResponse
+	(*VerifyEventsResponse)(nil),         // 279: redoubt.admin.v1.VerifyEventsResponse
+	(*AcceptEventsResponse)(nil),         // 280: redoubt.admin.v1.AcceptEventsResponse
+	(*ForwardEventsResponse)(nil),        // 281: redoubt.admin.v1.ForwardEventsResponse
+	(*GetEventForwardingResponse)(nil),   // 282: redoubt.admin.v1.GetEventForwardingResponse
+	(*StartMachineResponse)(nil),         // 283: redoubt.admin.v1.StartMachineResponse
+	(*GetPlacementResponse)(nil),         // 284: redoubt.admin.v1.GetPlacementResponse
+	(*GetScreenshotResponse)(nil),        // 285: redoubt.admin.v1.GetScreenshotResponse
+	(*MapMachinesResponse)(nil),          // 286: redoubt.admin.v1.MapMachinesResponse
+	(*ListMachineMappingsResponse)(nil),  // 287: redoubt.admin.v1.ListMachineMappingsResponse
+	(*CheckMachinesResponse)(nil),        // 288: redoubt.admin.v1.CheckMachinesResponse
+	(*AddBookmarkSetResponse)(nil),       // 289: redoubt.admin.v1.AddBookmarkSetResponse
+	(*BarrierResponse)(nil),              // 290: redoubt.admin.v1.BarrierResponse
+	(*ListBookmarksResponse)(nil),        // 291: redoubt.admin.v1.ListBookmarksResponse
+	(*LockRetentionResponse)(nil),        // 292: redoubt.admin.v1.LockRetentionResponse
+	(*UnlockRetentionResponse)(nil),      // 293: redoubt.admin.v1.UnlockRetentionResponse
+	(*LockSettings)(nil),                 // 294: redoubt.admin.v1.LockSettings
+	(*GetSafeguardsResponse)(nil),        // 295: redoubt.admin.v1.GetSafeguardsResponse
+	(*SetSafeguardsResponse)(nil),        // 296: redoubt.admin.v1.SetSafeguardsResponse
+	(*ListRequestsResponse)(nil),         // 297: redoubt.admin.v1.ListRequestsResponse
+	(*ApproveRequestResponse)(nil),       // 298: redoubt.admin.v1.ApproveRequestResponse
+	(*CancelRequestResponse)(nil),        // 299: redoubt.admin.v1.CancelRequestResponse
+	(*ResynchroniseResponse)(nil),        // 300: redoubt.admin.v1.ResynchroniseResponse
+	(*SetLinkResponse)(nil),              // 301: redoubt.admin.v1.SetLinkResponse
+	(*DeleteLinkResponse)(nil),           // 302: redoubt.admin.v1.DeleteLinkResponse
+	(*ListLinksResponse)(nil),            // 303: redoubt.admin.v1.ListLinksResponse
+	(*ListAlertsResponse)(nil),           // 304: redoubt.admin.v1.ListAlertsResponse
+	(*PutAlertChannelResponse)(nil),      // 305: redoubt.admin.v1.PutAlertChannelResponse
+	(*DeleteAlertChannelResponse)(nil),   // 306: redoubt.admin.v1.DeleteAlertChannelResponse
+	(*SetAlertTimingResponse)(nil),       // 307: redoubt.admin.v1.SetAlertTimingResponse
+	(*TestAlertsResponse)(nil),           // 308: redoubt.admin.v1.TestAlertsResponse
+	(*SetArchiveResponse)(nil),           // 309: redoubt.admin.v1.SetArchiveResponse
+	(*RemoveArchiveResponse)(nil),        // 310: redoubt.admin.v1.RemoveArchiveResponse
+	(*GetArchiveResponse)(nil),           // 311: redoubt.admin.v1.GetArchiveResponse
+	(*ArchivePointResponse)(nil),         // 312: redoubt.admin.v1.ArchivePointResponse
+	(*ConnectVCenterResponse)(nil),       // 313: redoubt.admin.v1.ConnectVCenterResponse
+	(*DisconnectVCenterResponse)(nil),    // 314: redoubt.admin.v1.DisconnectVCenterResponse
+	(*GetVCenterResponse)(nil),           // 315: redoubt.admin.v1.GetVCenterResponse
+	(*ForgetVCenterMatchResponse)(nil),   // 316: redoubt.admin.v1.ForgetVCenterMatchResponse
+	(*ListVCenterMachinesResponse)(nil),  // 317: redoubt.admin.v1.ListVCenterMachinesResponse
+	(*DropSpoolResponse)(nil),            // 318: redoubt.admin.v1.DropSpoolResponse
+	(*ExportSeedResponse)(nil),           // 319: redoubt.admin.v1.ExportSeedResponse
+	(*ImportSeedResponse)(nil),           // 320: redoubt.admin.v1.ImportSeedResponse
+	(*VerifyResponse)(nil),               // 321: redoubt.admin.v1.VerifyResponse
+	(*GetVerifyResponse)(nil),            // 322: redoubt.admin.v1.GetVerifyResponse
+	(*PlannedFailoverResponse)(nil),      // 323: redoubt.admin.v1.PlannedFailoverResponse
+	(*DiagnoseResponse)(nil),             // 324: redoubt.admin.v1.DiagnoseResponse
+	(*DismissChecklistItemResponse)(nil), // 325: redoubt.admin.v1.DismissChecklistItemResponse
+	(*ListJobsResponse)(nil),             // 326: redoubt.admin.v1.ListJobsResponse
+	(*GetJobResponse)(nil),               // 327: redoubt.admin.v1.GetJobResponse
+	(*CancelJobResponse)(nil),            // 328: redoubt.admin.v1.CancelJobResponse
+	(*ListBranchesResponse)(nil),         // 329: redoubt.admin.v1.ListBranchesResponse
+	(*DropBranchResponse)(nil),           // 330: redoubt.admin.v1.DropBranchResponse
+	(*StreamBranchResponse)(nil),         // 331: redoubt.admin.v1.StreamBranchResponse
+	(*PauseGroupResponse)(nil),           // 332: redoubt.admin.v1.PauseGroupResponse
+	(*ResumeGroupResponse)(nil),          // 333: redoubt.admin.v1.ResumeGroupResponse
+	(*UnprotectGroupResponse)(nil),       // 334: redoubt.admin.v1.UnprotectGroupResponse
+	(*ProtectGroupResponse)(nil),         // 335: redoubt.admin.v1.ProtectGroupResponse
+	(*ForgetGroupResponse)(nil),          // 336: redoubt.admin.v1.ForgetGroupResponse
+	(*RunCheckResponse)(nil),             // 337: redoubt.admin.v1.RunCheckResponse
+	(*BisectResponse)(nil),               // 338: redoubt.admin.v1.BisectResponse
+	(*ListChecksResponse)(nil),           // 339: redoubt.admin.v1.ListChecksResponse
+	(*GrowDiskResponse)(nil),             // 340: redoubt.admin.v1.GrowDiskResponse
+	(*RemoveDiskResponse)(nil),           // 341: redoubt.admin.v1.RemoveDiskResponse
+	(*SetMachineResponse)(nil),           // 342: redoubt.admin.v1.SetMachineResponse
+	(*ProbeMachineResponse)(nil),         // 343: redoubt.admin.v1.ProbeMachineResponse
+	(*ListMachinesResponse)(nil),         // 344: redoubt.admin.v1.ListMachinesResponse
+	(*ProtectMachineResponse)(nil),       // 345: redoubt.admin.v1.ProtectMachineResponse
+	(*ListHostDisksResponse)(nil),        // 346: redoubt.admin.v1.ListHostDisksResponse
+	(*CreateGroupResponse)(nil),          // 347: redoubt.admin.v1.CreateGroupResponse
+	(*ChangeGroupResponse)(nil),          // 348: redoubt.admin.v1.ChangeGroupResponse
+	(*DeleteGroupResponse)(nil),          // 349: redoubt.admin.v1.DeleteGroupResponse
+	(*GetConfigResponse)(nil),            // 350: redoubt.admin.v1.GetConfigResponse
+	(*CreateTokenResponse)(nil),          // 351: redoubt.admin.v1.CreateTokenResponse
+	(*ListTokensResponse)(nil),           // 352: redoubt.admin.v1.ListTokensResponse
+	(*DeleteTokenResponse)(nil),          // 353: redoubt.admin.v1.DeleteTokenResponse
+	(*ListHostsResponse)(nil),            // 354: redoubt.admin.v1.ListHostsResponse
+	(*HostResponse)(nil),                 // 355: redoubt.admin.v1.HostResponse
+	(*RotateAuthorityResponse)(nil),      // 356: redoubt.admin.v1.RotateAuthorityResponse
+	(*GetKeysResponse)(nil),              // 357: redoubt.admin.v1.GetKeysResponse
+	(*InitKeysResponse)(nil),             // 358: redoubt.admin.v1.InitKeysResponse
+	(*VerifyRecoveryKeyResponse)(nil),    // 359: redoubt.admin.v1.VerifyRecoveryKeyResponse
+	(*RotateKeysResponse)(nil),           // 360: redoubt.admin.v1.RotateKeysResponse
+	(*InviteToConsoleResponse)(nil),      // 361: redoubt.admin.v1.InviteToConsoleResponse
+	(*SignOutOfConsoleResponse)(nil),     // 362: redoubt.admin.v1.SignOutOfConsoleResponse
+	(*GetSiteSettingsResponse)(nil),      // 363: redoubt.admin.v1.GetSiteSettingsResponse
+	(*CheckSettingResponse)(nil),         // 364: redoubt.admin.v1.CheckSettingResponse
+	(*PutPolicyResponse)(nil),            // 365: redoubt.admin.v1.PutPolicyResponse
+	(*PreviewPolicyResponse)(nil),        // 366: redoubt.admin.v1.PreviewPolicyResponse
+	(*GetPolicyResponse)(nil),            // 367: redoubt.admin.v1.GetPolicyResponse
+	(*ListPoliciesResponse)(nil),         // 368: redoubt.admin.v1.ListPoliciesResponse
+	(*DeletePolicyResponse)(nil),         // 369: redoubt.admin.v1.DeletePolicyResponse
+	(*ExplainPolicyResponse)(nil),        // 370: redoubt.admin.v1.ExplainPolicyResponse
+	(*AcceptPolicyResponse)(nil),         // 371: redoubt.admin.v1.AcceptPolicyResponse
+	(*LabelHostResponse)(nil),            // 372: redoubt.admin.v1.LabelHostResponse
+	(*PutPlanResponse)(nil),              // 373: redoubt.admin.v1.PutPlanResponse
+	(*ValidatePlanResponse)(nil),         // 374: redoubt.admin.v1.ValidatePlanResponse
+	(*ListPlansResponse)(nil),            // 375: redoubt.admin.v1.ListPlansResponse
+	(*GetPlanResponse)(nil),              // 376: redoubt.admin.v1.GetPlanResponse
+	(*DeletePlanResponse)(nil),           // 377: redoubt.admin.v1.DeletePlanResponse
+	(*StartPlanResponse)(nil),            // 378: redoubt.admin.v1.StartPlanResponse
+	(*GetPlanRunResponse)(nil),           // 379: redoubt.admin.v1.GetPlanRunResponse
+	(*ConfirmPlanStepResponse)(nil),      // 380: redoubt.admin.v1.ConfirmPlanStepResponse
+	(*CancelPlanRunResponse)(nil),        // 381: redoubt.admin.v1.CancelPlanRunResponse
+	(*ResumePlanRunResponse)(nil),        // 382: redoubt.admin.v1.ResumePlanRunResponse
+	(*CleanupPlanRunResponse)(nil),       // 383: redoubt.admin.v1.CleanupPlanRunResponse
+	(*PredictPlanResponse)(nil),          // 384: redoubt.admin.v1.PredictPlanResponse
+	(*RunPlanScriptResponse)(nil),        // 385: redoubt.admin.v1.RunPlanScriptResponse
+	(*CheckPlanScriptsResponse)(nil),     // 386: redoubt.admin.v1.CheckPlanScriptsResponse
 }
 var file_admin_v1_admin_proto_depIdxs = []int32{
 	114, // 0: redoubt.admin.v1.PointSpec.time:type_name -> google.protobuf.Timestamp
@@ -11190,215 +11192,217 @@ var file_admin_v1_admin_proto_depIdxs = []int32{
 	221, // 290: redoubt.admin.v1.AdminService.ProbeMachine:input_type -> redoubt.admin.v1.ProbeMachineRequest
 	222, // 291: redoubt.admin.v1.AdminService.ListMachines:input_type -> redoubt.admin.v1.ListMachinesRequest
 	223, // 292: redoubt.admin.v1.AdminService.ProtectMachine:input_type -> redoubt.admin.v1.ProtectMachineRequest
-	224, // 293: redoubt.admin.v1.AdminService.ListHostDisks:input_type -> redoubt.admin.v1.ListHostDisksRequest
-	225, // 294: redoubt.admin.v1.AdminService.CreateGroup:input_type -> redoubt.admin.v1.CreateGroupRequest
-	226, // 295: redoubt.admin.v1.AdminService.ChangeGroup:input_type -> redoubt.admin.v1.ChangeGroupRequest
-	227, // 296: redoubt.admin.v1.AdminService.DeleteGroup:input_type -> redoubt.admin.v1.DeleteGroupRequest
-	228, // 297: redoubt.admin.v1.AdminService.GetConfig:input_type -> redoubt.admin.v1.GetConfigRequest
-	229, // 298: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
-	230, // 299: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
-	231, // 300: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
-	232, // 301: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
-	233, // 302: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
-	234, // 303: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
-	235, // 304: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
-	234, // 305: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
-	234, // 306: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
-	236, // 307: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
-	237, // 308: redoubt.admin.v1.AdminService.GetKeys:input_type -> redoubt.admin.v1.GetKeysRequest
-	238, // 309: redoubt.admin.v1.AdminService.InitKeys:input_type -> redoubt.admin.v1.InitKeysRequest
-	239, // 310: redoubt.admin.v1.AdminService.VerifyRecoveryKey:input_type -> redoubt.admin.v1.VerifyRecoveryKeyRequest
-	240, // 311: redoubt.admin.v1.AdminService.RotateKeys:input_type -> redoubt.admin.v1.RotateKeysRequest
-	241, // 312: redoubt.admin.v1.AdminService.InviteToConsole:input_type -> redoubt.admin.v1.InviteToConsoleRequest
-	242, // 313: redoubt.admin.v1.AdminService.SignOutOfConsole:input_type -> redoubt.admin.v1.SignOutOfConsoleRequest
-	98,  // 314: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
-	100, // 315: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
-	102, // 316: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
-	104, // 317: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
-	243, // 318: redoubt.admin.v1.AdminService.GetSiteSettings:input_type -> redoubt.admin.v1.GetSiteSettingsRequest
-	244, // 319: redoubt.admin.v1.AdminService.CheckSetting:input_type -> redoubt.admin.v1.CheckSettingRequest
-	245, // 320: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
-	246, // 321: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
-	247, // 322: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
-	248, // 323: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
-	249, // 324: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
-	250, // 325: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
-	251, // 326: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
-	252, // 327: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
-	253, // 328: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
-	254, // 329: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
-	255, // 330: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
-	256, // 331: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
-	257, // 332: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
-	258, // 333: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
-	259, // 334: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
-	260, // 335: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
-	261, // 336: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
-	262, // 337: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
-	263, // 338: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
-	264, // 339: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
-	265, // 340: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
-	266, // 341: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
-	6,   // 342: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
-	36,  // 343: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
-	8,   // 344: redoubt.admin.v1.AdminService.WatchSite:output_type -> redoubt.admin.v1.WatchSiteResponse
-	267, // 345: redoubt.admin.v1.AdminService.GetLagHistory:output_type -> redoubt.admin.v1.GetLagHistoryResponse
-	268, // 346: redoubt.admin.v1.AdminService.GetReport:output_type -> redoubt.admin.v1.GetReportResponse
-	269, // 347: redoubt.admin.v1.AdminService.GetTimeline:output_type -> redoubt.admin.v1.GetTimelineResponse
-	270, // 348: redoubt.admin.v1.AdminService.ListSuspicions:output_type -> redoubt.admin.v1.ListSuspicionsResponse
-	271, // 349: redoubt.admin.v1.AdminService.CloseSuspicion:output_type -> redoubt.admin.v1.CloseSuspicionResponse
-	272, // 350: redoubt.admin.v1.AdminService.ResolvePoint:output_type -> redoubt.admin.v1.ResolvePointResponse
-	273, // 351: redoubt.admin.v1.AdminService.ListFiles:output_type -> redoubt.admin.v1.ListFilesResponse
-	64,  // 352: redoubt.admin.v1.AdminService.ReadFile:output_type -> redoubt.admin.v1.ReadPointResponse
-	274, // 353: redoubt.admin.v1.AdminService.ReadTree:output_type -> redoubt.admin.v1.ReadTreeResponse
-	275, // 354: redoubt.admin.v1.AdminService.ListFileVersions:output_type -> redoubt.admin.v1.ListFileVersionsResponse
-	276, // 355: redoubt.admin.v1.AdminService.RestoreFiles:output_type -> redoubt.admin.v1.RestoreFilesResponse
-	277, // 356: redoubt.admin.v1.AdminService.ListEvents:output_type -> redoubt.admin.v1.ListEventsResponse
-	278, // 357: redoubt.admin.v1.AdminService.VerifyEvents:output_type -> redoubt.admin.v1.VerifyEventsResponse
-	279, // 358: redoubt.admin.v1.AdminService.AcceptEvents:output_type -> redoubt.admin.v1.AcceptEventsResponse
-	280, // 359: redoubt.admin.v1.AdminService.ForwardEvents:output_type -> redoubt.admin.v1.ForwardEventsResponse
-	281, // 360: redoubt.admin.v1.AdminService.GetEventForwarding:output_type -> redoubt.admin.v1.GetEventForwardingResponse
-	60,  // 361: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
-	107, // 362: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
-	282, // 363: redoubt.admin.v1.AdminService.StartMachine:output_type -> redoubt.admin.v1.StartMachineResponse
-	283, // 364: redoubt.admin.v1.AdminService.GetPlacement:output_type -> redoubt.admin.v1.GetPlacementResponse
-	284, // 365: redoubt.admin.v1.AdminService.GetScreenshot:output_type -> redoubt.admin.v1.GetScreenshotResponse
-	285, // 366: redoubt.admin.v1.AdminService.MapMachines:output_type -> redoubt.admin.v1.MapMachinesResponse
-	286, // 367: redoubt.admin.v1.AdminService.ListMachineMappings:output_type -> redoubt.admin.v1.ListMachineMappingsResponse
-	287, // 368: redoubt.admin.v1.AdminService.CheckMachines:output_type -> redoubt.admin.v1.CheckMachinesResponse
-	39,  // 369: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
-	288, // 370: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
-	289, // 371: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
-	290, // 372: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
-	43,  // 373: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
-	46,  // 374: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
-	48,  // 375: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
-	291, // 376: redoubt.admin.v1.AdminService.LockRetention:output_type -> redoubt.admin.v1.LockRetentionResponse
-	292, // 377: redoubt.admin.v1.AdminService.UnlockRetention:output_type -> redoubt.admin.v1.UnlockRetentionResponse
-	293, // 378: redoubt.admin.v1.AdminService.GetLockSettings:output_type -> redoubt.admin.v1.LockSettings
-	293, // 379: redoubt.admin.v1.AdminService.SetLockSettings:output_type -> redoubt.admin.v1.LockSettings
-	50,  // 380: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
-	52,  // 381: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
-	54,  // 382: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
-	58,  // 383: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
-	56,  // 384: redoubt.admin.v1.AdminService.AcceptLoss:output_type -> redoubt.admin.v1.AcceptLossResponse
-	294, // 385: redoubt.admin.v1.AdminService.GetSafeguards:output_type -> redoubt.admin.v1.GetSafeguardsResponse
-	295, // 386: redoubt.admin.v1.AdminService.SetSafeguards:output_type -> redoubt.admin.v1.SetSafeguardsResponse
-	296, // 387: redoubt.admin.v1.AdminService.ListRequests:output_type -> redoubt.admin.v1.ListRequestsResponse
-	297, // 388: redoubt.admin.v1.AdminService.ApproveRequest:output_type -> redoubt.admin.v1.ApproveRequestResponse
-	298, // 389: redoubt.admin.v1.AdminService.CancelRequest:output_type -> redoubt.admin.v1.CancelRequestResponse
-	69,  // 390: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
-	71,  // 391: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
-	73,  // 392: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
-	75,  // 393: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
-	77,  // 394: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
-	79,  // 395: redoubt.admin.v1.AdminService.MoveProduction:output_type -> redoubt.admin.v1.MoveProductionResponse
-	82,  // 396: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
-	84,  // 397: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
-	22,  // 398: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
-	64,  // 399: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
-	299, // 400: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
-	300, // 401: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
-	301, // 402: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
-	302, // 403: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
-	303, // 404: redoubt.admin.v1.AdminService.ListAlerts:output_type -> redoubt.admin.v1.ListAlertsResponse
-	304, // 405: redoubt.admin.v1.AdminService.PutAlertChannel:output_type -> redoubt.admin.v1.PutAlertChannelResponse
-	305, // 406: redoubt.admin.v1.AdminService.DeleteAlertChannel:output_type -> redoubt.admin.v1.DeleteAlertChannelResponse
-	306, // 407: redoubt.admin.v1.AdminService.SetAlertTiming:output_type -> redoubt.admin.v1.SetAlertTimingResponse
-	307, // 408: redoubt.admin.v1.AdminService.TestAlerts:output_type -> redoubt.admin.v1.TestAlertsResponse
-	308, // 409: redoubt.admin.v1.AdminService.SetArchive:output_type -> redoubt.admin.v1.SetArchiveResponse
-	309, // 410: redoubt.admin.v1.AdminService.RemoveArchive:output_type -> redoubt.admin.v1.RemoveArchiveResponse
-	310, // 411: redoubt.admin.v1.AdminService.GetArchive:output_type -> redoubt.admin.v1.GetArchiveResponse
-	311, // 412: redoubt.admin.v1.AdminService.ArchivePoint:output_type -> redoubt.admin.v1.ArchivePointResponse
-	312, // 413: redoubt.admin.v1.AdminService.ConnectVCenter:output_type -> redoubt.admin.v1.ConnectVCenterResponse
-	313, // 414: redoubt.admin.v1.AdminService.DisconnectVCenter:output_type -> redoubt.admin.v1.DisconnectVCenterResponse
-	314, // 415: redoubt.admin.v1.AdminService.GetVCenter:output_type -> redoubt.admin.v1.GetVCenterResponse
-	315, // 416: redoubt.admin.v1.AdminService.ForgetVCenterMatch:output_type -> redoubt.admin.v1.ForgetVCenterMatchResponse
-	316, // 417: redoubt.admin.v1.AdminService.ListVCenterMachines:output_type -> redoubt.admin.v1.ListVCenterMachinesResponse
-	317, // 418: redoubt.admin.v1.AdminService.DropSpool:output_type -> redoubt.admin.v1.DropSpoolResponse
-	318, // 419: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
-	319, // 420: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
-	320, // 421: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
-	321, // 422: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
-	92,  // 423: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
-	87,  // 424: redoubt.admin.v1.AdminService.StartVMFailback:output_type -> redoubt.admin.v1.StartVMFailbackResponse
-	91,  // 425: redoubt.admin.v1.AdminService.Rollback:output_type -> redoubt.admin.v1.RollbackResponse
-	322, // 426: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
-	94,  // 427: redoubt.admin.v1.AdminService.CheckFailover:output_type -> redoubt.admin.v1.CheckFailoverResponse
-	323, // 428: redoubt.admin.v1.AdminService.Diagnose:output_type -> redoubt.admin.v1.DiagnoseResponse
-	324, // 429: redoubt.admin.v1.AdminService.DismissChecklistItem:output_type -> redoubt.admin.v1.DismissChecklistItemResponse
-	97,  // 430: redoubt.admin.v1.AdminService.CheckReachability:output_type -> redoubt.admin.v1.CheckReachabilityResponse
-	325, // 431: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
-	326, // 432: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
-	327, // 433: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
-	328, // 434: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
-	329, // 435: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
-	330, // 436: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
-	331, // 437: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
-	332, // 438: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
-	333, // 439: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
-	334, // 440: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
-	335, // 441: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
-	336, // 442: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
-	337, // 443: redoubt.admin.v1.AdminService.Bisect:output_type -> redoubt.admin.v1.BisectResponse
-	338, // 444: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
-	339, // 445: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
-	340, // 446: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
-	341, // 447: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
-	342, // 448: redoubt.admin.v1.AdminService.ProbeMachine:output_type -> redoubt.admin.v1.ProbeMachineResponse
-	343, // 449: redoubt.admin.v1.AdminService.ListMachines:output_type -> redoubt.admin.v1.ListMachinesResponse
-	344, // 450: redoubt.admin.v1.AdminService.ProtectMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
-	345, // 451: redoubt.admin.v1.AdminService.ListHostDisks:output_type -> redoubt.admin.v1.ListHostDisksResponse
-	346, // 452: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
-	347, // 453: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
-	348, // 454: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
-	349, // 455: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
-	350, // 456: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
-	351, // 457: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
-	352, // 458: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
-	353, // 459: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
-	354, // 460: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
-	354, // 461: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
-	354, // 462: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
-	354, // 463: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
-	354, // 464: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
-	355, // 465: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
-	356, // 466: redoubt.admin.v1.AdminService.GetKeys:output_type -> redoubt.admin.v1.GetKeysResponse
-	357, // 467: redoubt.admin.v1.AdminService.InitKeys:output_type -> redoubt.admin.v1.InitKeysResponse
-	358, // 468: redoubt.admin.v1.AdminService.VerifyRecoveryKey:output_type -> redoubt.admin.v1.VerifyRecoveryKeyResponse
-	359, // 469: redoubt.admin.v1.AdminService.RotateKeys:output_type -> redoubt.admin.v1.RotateKeysResponse
-	360, // 470: redoubt.admin.v1.AdminService.InviteToConsole:output_type -> redoubt.admin.v1.InviteToConsoleResponse
-	361, // 471: redoubt.admin.v1.AdminService.SignOutOfConsole:output_type -> redoubt.admin.v1.SignOutOfConsoleResponse
-	99,  // 472: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
-	101, // 473: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
-	103, // 474: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
-	105, // 475: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
-	362, // 476: redoubt.admin.v1.AdminService.GetSiteSettings:output_type -> redoubt.admin.v1.GetSiteSettingsResponse
-	363, // 477: redoubt.admin.v1.AdminService.CheckSetting:output_type -> redoubt.admin.v1.CheckSettingResponse
-	364, // 478: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
-	365, // 479: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
-	366, // 480: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
-	367, // 481: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
-	368, // 482: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
-	369, // 483: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
-	370, // 484: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
-	371, // 485: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
-	372, // 486: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
-	373, // 487: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
-	374, // 488: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
-	375, // 489: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
-	376, // 490: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
-	377, // 491: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
-	378, // 492: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
-	379, // 493: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
-	380, // 494: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
-	381, // 495: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
-	382, // 496: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
-	383, // 497: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
-	384, // 498: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
-	385, // 499: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
-	342, // [342:500] is the sub-list for method output_type
-	184, // [184:342] is the sub-list for method input_type
+	224, // 293: redoubt.admin.v1.AdminService.ReleaseMachine:input_type -> redoubt.admin.v1.ReleaseMachineRequest
+	225, // 294: redoubt.admin.v1.AdminService.ListHostDisks:input_type -> redoubt.admin.v1.ListHostDisksRequest
+	226, // 295: redoubt.admin.v1.AdminService.CreateGroup:input_type -> redoubt.admin.v1.CreateGroupRequest
+	227, // 296: redoubt.admin.v1.AdminService.ChangeGroup:input_type -> redoubt.admin.v1.ChangeGroupRequest
+	228, // 297: redoubt.admin.v1.AdminService.DeleteGroup:input_type -> redoubt.admin.v1.DeleteGroupRequest
+	229, // 298: redoubt.admin.v1.AdminService.GetConfig:input_type -> redoubt.admin.v1.GetConfigRequest
+	230, // 299: redoubt.admin.v1.AdminService.CreateToken:input_type -> redoubt.admin.v1.CreateTokenRequest
+	231, // 300: redoubt.admin.v1.AdminService.ListTokens:input_type -> redoubt.admin.v1.ListTokensRequest
+	232, // 301: redoubt.admin.v1.AdminService.DeleteToken:input_type -> redoubt.admin.v1.DeleteTokenRequest
+	233, // 302: redoubt.admin.v1.AdminService.ListHosts:input_type -> redoubt.admin.v1.ListHostsRequest
+	234, // 303: redoubt.admin.v1.AdminService.ApproveHost:input_type -> redoubt.admin.v1.ApproveHostRequest
+	235, // 304: redoubt.admin.v1.AdminService.DenyHost:input_type -> redoubt.admin.v1.HostRequest
+	236, // 305: redoubt.admin.v1.AdminService.RenameHost:input_type -> redoubt.admin.v1.RenameHostRequest
+	235, // 306: redoubt.admin.v1.AdminService.RevokeHost:input_type -> redoubt.admin.v1.HostRequest
+	235, // 307: redoubt.admin.v1.AdminService.RemoveHost:input_type -> redoubt.admin.v1.HostRequest
+	237, // 308: redoubt.admin.v1.AdminService.RotateAuthority:input_type -> redoubt.admin.v1.RotateAuthorityRequest
+	238, // 309: redoubt.admin.v1.AdminService.GetKeys:input_type -> redoubt.admin.v1.GetKeysRequest
+	239, // 310: redoubt.admin.v1.AdminService.InitKeys:input_type -> redoubt.admin.v1.InitKeysRequest
+	240, // 311: redoubt.admin.v1.AdminService.VerifyRecoveryKey:input_type -> redoubt.admin.v1.VerifyRecoveryKeyRequest
+	241, // 312: redoubt.admin.v1.AdminService.RotateKeys:input_type -> redoubt.admin.v1.RotateKeysRequest
+	242, // 313: redoubt.admin.v1.AdminService.InviteToConsole:input_type -> redoubt.admin.v1.InviteToConsoleRequest
+	243, // 314: redoubt.admin.v1.AdminService.SignOutOfConsole:input_type -> redoubt.admin.v1.SignOutOfConsoleRequest
+	98,  // 315: redoubt.admin.v1.AdminService.AddNode:input_type -> redoubt.admin.v1.AddNodeRequest
+	100, // 316: redoubt.admin.v1.AdminService.DrainNode:input_type -> redoubt.admin.v1.DrainNodeRequest
+	102, // 317: redoubt.admin.v1.AdminService.ReplaceNode:input_type -> redoubt.admin.v1.ReplaceNodeRequest
+	104, // 318: redoubt.admin.v1.AdminService.RemoveNode:input_type -> redoubt.admin.v1.RemoveNodeRequest
+	244, // 319: redoubt.admin.v1.AdminService.GetSiteSettings:input_type -> redoubt.admin.v1.GetSiteSettingsRequest
+	245, // 320: redoubt.admin.v1.AdminService.CheckSetting:input_type -> redoubt.admin.v1.CheckSettingRequest
+	246, // 321: redoubt.admin.v1.AdminService.PutPolicy:input_type -> redoubt.admin.v1.PutPolicyRequest
+	247, // 322: redoubt.admin.v1.AdminService.PreviewPolicy:input_type -> redoubt.admin.v1.PreviewPolicyRequest
+	248, // 323: redoubt.admin.v1.AdminService.GetPolicy:input_type -> redoubt.admin.v1.GetPolicyRequest
+	249, // 324: redoubt.admin.v1.AdminService.ListPolicies:input_type -> redoubt.admin.v1.ListPoliciesRequest
+	250, // 325: redoubt.admin.v1.AdminService.DeletePolicy:input_type -> redoubt.admin.v1.DeletePolicyRequest
+	251, // 326: redoubt.admin.v1.AdminService.ExplainPolicy:input_type -> redoubt.admin.v1.ExplainPolicyRequest
+	252, // 327: redoubt.admin.v1.AdminService.AcceptPolicy:input_type -> redoubt.admin.v1.AcceptPolicyRequest
+	253, // 328: redoubt.admin.v1.AdminService.LabelHost:input_type -> redoubt.admin.v1.LabelHostRequest
+	254, // 329: redoubt.admin.v1.AdminService.PutPlan:input_type -> redoubt.admin.v1.PutPlanRequest
+	255, // 330: redoubt.admin.v1.AdminService.ValidatePlan:input_type -> redoubt.admin.v1.ValidatePlanRequest
+	256, // 331: redoubt.admin.v1.AdminService.ListPlans:input_type -> redoubt.admin.v1.ListPlansRequest
+	257, // 332: redoubt.admin.v1.AdminService.GetPlan:input_type -> redoubt.admin.v1.GetPlanRequest
+	258, // 333: redoubt.admin.v1.AdminService.DeletePlan:input_type -> redoubt.admin.v1.DeletePlanRequest
+	259, // 334: redoubt.admin.v1.AdminService.StartPlan:input_type -> redoubt.admin.v1.StartPlanRequest
+	260, // 335: redoubt.admin.v1.AdminService.GetPlanRun:input_type -> redoubt.admin.v1.GetPlanRunRequest
+	261, // 336: redoubt.admin.v1.AdminService.ConfirmPlanStep:input_type -> redoubt.admin.v1.ConfirmPlanStepRequest
+	262, // 337: redoubt.admin.v1.AdminService.CancelPlanRun:input_type -> redoubt.admin.v1.CancelPlanRunRequest
+	263, // 338: redoubt.admin.v1.AdminService.ResumePlanRun:input_type -> redoubt.admin.v1.ResumePlanRunRequest
+	264, // 339: redoubt.admin.v1.AdminService.CleanupPlanRun:input_type -> redoubt.admin.v1.CleanupPlanRunRequest
+	265, // 340: redoubt.admin.v1.AdminService.PredictPlan:input_type -> redoubt.admin.v1.PredictPlanRequest
+	266, // 341: redoubt.admin.v1.AdminService.RunPlanScript:input_type -> redoubt.admin.v1.RunPlanScriptRequest
+	267, // 342: redoubt.admin.v1.AdminService.CheckPlanScripts:input_type -> redoubt.admin.v1.CheckPlanScriptsRequest
+	6,   // 343: redoubt.admin.v1.AdminService.GetStatus:output_type -> redoubt.admin.v1.GetStatusResponse
+	36,  // 344: redoubt.admin.v1.AdminService.ListPoints:output_type -> redoubt.admin.v1.ListPointsResponse
+	8,   // 345: redoubt.admin.v1.AdminService.WatchSite:output_type -> redoubt.admin.v1.WatchSiteResponse
+	268, // 346: redoubt.admin.v1.AdminService.GetLagHistory:output_type -> redoubt.admin.v1.GetLagHistoryResponse
+	269, // 347: redoubt.admin.v1.AdminService.GetReport:output_type -> redoubt.admin.v1.GetReportResponse
+	270, // 348: redoubt.admin.v1.AdminService.GetTimeline:output_type -> redoubt.admin.v1.GetTimelineResponse
+	271, // 349: redoubt.admin.v1.AdminService.ListSuspicions:output_type -> redoubt.admin.v1.ListSuspicionsResponse
+	272, // 350: redoubt.admin.v1.AdminService.CloseSuspicion:output_type -> redoubt.admin.v1.CloseSuspicionResponse
+	273, // 351: redoubt.admin.v1.AdminService.ResolvePoint:output_type -> redoubt.admin.v1.ResolvePointResponse
+	274, // 352: redoubt.admin.v1.AdminService.ListFiles:output_type -> redoubt.admin.v1.ListFilesResponse
+	64,  // 353: redoubt.admin.v1.AdminService.ReadFile:output_type -> redoubt.admin.v1.ReadPointResponse
+	275, // 354: redoubt.admin.v1.AdminService.ReadTree:output_type -> redoubt.admin.v1.ReadTreeResponse
+	276, // 355: redoubt.admin.v1.AdminService.ListFileVersions:output_type -> redoubt.admin.v1.ListFileVersionsResponse
+	277, // 356: redoubt.admin.v1.AdminService.RestoreFiles:output_type -> redoubt.admin.v1.RestoreFilesResponse
+	278, // 357: redoubt.admin.v1.AdminService.ListEvents:output_type -> redoubt.admin.v1.ListEventsResponse
+	279, // 358: redoubt.admin.v1.AdminService.VerifyEvents:output_type -> redoubt.admin.v1.VerifyEventsResponse
+	280, // 359: redoubt.admin.v1.AdminService.AcceptEvents:output_type -> redoubt.admin.v1.AcceptEventsResponse
+	281, // 360: redoubt.admin.v1.AdminService.ForwardEvents:output_type -> redoubt.admin.v1.ForwardEventsResponse
+	282, // 361: redoubt.admin.v1.AdminService.GetEventForwarding:output_type -> redoubt.admin.v1.GetEventForwardingResponse
+	60,  // 362: redoubt.admin.v1.AdminService.ListExports:output_type -> redoubt.admin.v1.ListExportsResponse
+	107, // 363: redoubt.admin.v1.AdminService.GetLossReceipt:output_type -> redoubt.admin.v1.GetLossReceiptResponse
+	283, // 364: redoubt.admin.v1.AdminService.StartMachine:output_type -> redoubt.admin.v1.StartMachineResponse
+	284, // 365: redoubt.admin.v1.AdminService.GetPlacement:output_type -> redoubt.admin.v1.GetPlacementResponse
+	285, // 366: redoubt.admin.v1.AdminService.GetScreenshot:output_type -> redoubt.admin.v1.GetScreenshotResponse
+	286, // 367: redoubt.admin.v1.AdminService.MapMachines:output_type -> redoubt.admin.v1.MapMachinesResponse
+	287, // 368: redoubt.admin.v1.AdminService.ListMachineMappings:output_type -> redoubt.admin.v1.ListMachineMappingsResponse
+	288, // 369: redoubt.admin.v1.AdminService.CheckMachines:output_type -> redoubt.admin.v1.CheckMachinesResponse
+	39,  // 370: redoubt.admin.v1.AdminService.AddBookmark:output_type -> redoubt.admin.v1.AddBookmarkResponse
+	289, // 371: redoubt.admin.v1.AdminService.AddBookmarkSet:output_type -> redoubt.admin.v1.AddBookmarkSetResponse
+	290, // 372: redoubt.admin.v1.AdminService.Barrier:output_type -> redoubt.admin.v1.BarrierResponse
+	291, // 373: redoubt.admin.v1.AdminService.ListBookmarks:output_type -> redoubt.admin.v1.ListBookmarksResponse
+	43,  // 374: redoubt.admin.v1.AdminService.GetRetention:output_type -> redoubt.admin.v1.GetRetentionResponse
+	46,  // 375: redoubt.admin.v1.AdminService.PlanRetention:output_type -> redoubt.admin.v1.PlanRetentionResponse
+	48,  // 376: redoubt.admin.v1.AdminService.SetRetention:output_type -> redoubt.admin.v1.SetRetentionResponse
+	292, // 377: redoubt.admin.v1.AdminService.LockRetention:output_type -> redoubt.admin.v1.LockRetentionResponse
+	293, // 378: redoubt.admin.v1.AdminService.UnlockRetention:output_type -> redoubt.admin.v1.UnlockRetentionResponse
+	294, // 379: redoubt.admin.v1.AdminService.GetLockSettings:output_type -> redoubt.admin.v1.LockSettings
+	294, // 380: redoubt.admin.v1.AdminService.SetLockSettings:output_type -> redoubt.admin.v1.LockSettings
+	50,  // 381: redoubt.admin.v1.AdminService.PinPoint:output_type -> redoubt.admin.v1.PinPointResponse
+	52,  // 382: redoubt.admin.v1.AdminService.UnpinPoint:output_type -> redoubt.admin.v1.UnpinPointResponse
+	54,  // 383: redoubt.admin.v1.AdminService.HoldPoint:output_type -> redoubt.admin.v1.HoldPointResponse
+	58,  // 384: redoubt.admin.v1.AdminService.ConfirmClock:output_type -> redoubt.admin.v1.ConfirmClockResponse
+	56,  // 385: redoubt.admin.v1.AdminService.AcceptLoss:output_type -> redoubt.admin.v1.AcceptLossResponse
+	295, // 386: redoubt.admin.v1.AdminService.GetSafeguards:output_type -> redoubt.admin.v1.GetSafeguardsResponse
+	296, // 387: redoubt.admin.v1.AdminService.SetSafeguards:output_type -> redoubt.admin.v1.SetSafeguardsResponse
+	297, // 388: redoubt.admin.v1.AdminService.ListRequests:output_type -> redoubt.admin.v1.ListRequestsResponse
+	298, // 389: redoubt.admin.v1.AdminService.ApproveRequest:output_type -> redoubt.admin.v1.ApproveRequestResponse
+	299, // 390: redoubt.admin.v1.AdminService.CancelRequest:output_type -> redoubt.admin.v1.CancelRequestResponse
+	69,  // 391: redoubt.admin.v1.AdminService.TestFailover:output_type -> redoubt.admin.v1.TestFailoverResponse
+	71,  // 392: redoubt.admin.v1.AdminService.CleanupTest:output_type -> redoubt.admin.v1.CleanupTestResponse
+	73,  // 393: redoubt.admin.v1.AdminService.UnplannedFailover:output_type -> redoubt.admin.v1.UnplannedFailoverResponse
+	75,  // 394: redoubt.admin.v1.AdminService.ChangeRecoveryPoint:output_type -> redoubt.admin.v1.ChangeRecoveryPointResponse
+	77,  // 395: redoubt.admin.v1.AdminService.CommitFailover:output_type -> redoubt.admin.v1.CommitFailoverResponse
+	79,  // 396: redoubt.admin.v1.AdminService.MoveProduction:output_type -> redoubt.admin.v1.MoveProductionResponse
+	82,  // 397: redoubt.admin.v1.AdminService.CancelFailover:output_type -> redoubt.admin.v1.CancelFailoverResponse
+	84,  // 398: redoubt.admin.v1.AdminService.ReverseReplicate:output_type -> redoubt.admin.v1.ReverseReplicateResponse
+	22,  // 399: redoubt.admin.v1.AdminService.Scrub:output_type -> redoubt.admin.v1.ScrubResponse
+	64,  // 400: redoubt.admin.v1.AdminService.ReadPoint:output_type -> redoubt.admin.v1.ReadPointResponse
+	300, // 401: redoubt.admin.v1.AdminService.Resynchronise:output_type -> redoubt.admin.v1.ResynchroniseResponse
+	301, // 402: redoubt.admin.v1.AdminService.SetLink:output_type -> redoubt.admin.v1.SetLinkResponse
+	302, // 403: redoubt.admin.v1.AdminService.DeleteLink:output_type -> redoubt.admin.v1.DeleteLinkResponse
+	303, // 404: redoubt.admin.v1.AdminService.ListLinks:output_type -> redoubt.admin.v1.ListLinksResponse
+	304, // 405: redoubt.admin.v1.AdminService.ListAlerts:output_type -> redoubt.admin.v1.ListAlertsResponse
+	305, // 406: redoubt.admin.v1.AdminService.PutAlertChannel:output_type -> redoubt.admin.v1.PutAlertChannelResponse
+	306, // 407: redoubt.admin.v1.AdminService.DeleteAlertChannel:output_type -> redoubt.admin.v1.DeleteAlertChannelResponse
+	307, // 408: redoubt.admin.v1.AdminService.SetAlertTiming:output_type -> redoubt.admin.v1.SetAlertTimingResponse
+	308, // 409: redoubt.admin.v1.AdminService.TestAlerts:output_type -> redoubt.admin.v1.TestAlertsResponse
+	309, // 410: redoubt.admin.v1.AdminService.SetArchive:output_type -> redoubt.admin.v1.SetArchiveResponse
+	310, // 411: redoubt.admin.v1.AdminService.RemoveArchive:output_type -> redoubt.admin.v1.RemoveArchiveResponse
+	311, // 412: redoubt.admin.v1.AdminService.GetArchive:output_type -> redoubt.admin.v1.GetArchiveResponse
+	312, // 413: redoubt.admin.v1.AdminService.ArchivePoint:output_type -> redoubt.admin.v1.ArchivePointResponse
+	313, // 414: redoubt.admin.v1.AdminService.ConnectVCenter:output_type -> redoubt.admin.v1.ConnectVCenterResponse
+	314, // 415: redoubt.admin.v1.AdminService.DisconnectVCenter:output_type -> redoubt.admin.v1.DisconnectVCenterResponse
+	315, // 416: redoubt.admin.v1.AdminService.GetVCenter:output_type -> redoubt.admin.v1.GetVCenterResponse
+	316, // 417: redoubt.admin.v1.AdminService.ForgetVCenterMatch:output_type -> redoubt.admin.v1.ForgetVCenterMatchResponse
+	317, // 418: redoubt.admin.v1.AdminService.ListVCenterMachines:output_type -> redoubt.admin.v1.ListVCenterMachinesResponse
+	318, // 419: redoubt.admin.v1.AdminService.DropSpool:output_type -> redoubt.admin.v1.DropSpoolResponse
+	319, // 420: redoubt.admin.v1.AdminService.ExportSeed:output_type -> redoubt.admin.v1.ExportSeedResponse
+	320, // 421: redoubt.admin.v1.AdminService.ImportSeed:output_type -> redoubt.admin.v1.ImportSeedResponse
+	321, // 422: redoubt.admin.v1.AdminService.Verify:output_type -> redoubt.admin.v1.VerifyResponse
+	322, // 423: redoubt.admin.v1.AdminService.GetVerify:output_type -> redoubt.admin.v1.GetVerifyResponse
+	92,  // 424: redoubt.admin.v1.AdminService.Failback:output_type -> redoubt.admin.v1.FailbackResponse
+	87,  // 425: redoubt.admin.v1.AdminService.StartVMFailback:output_type -> redoubt.admin.v1.StartVMFailbackResponse
+	91,  // 426: redoubt.admin.v1.AdminService.Rollback:output_type -> redoubt.admin.v1.RollbackResponse
+	323, // 427: redoubt.admin.v1.AdminService.PlannedFailover:output_type -> redoubt.admin.v1.PlannedFailoverResponse
+	94,  // 428: redoubt.admin.v1.AdminService.CheckFailover:output_type -> redoubt.admin.v1.CheckFailoverResponse
+	324, // 429: redoubt.admin.v1.AdminService.Diagnose:output_type -> redoubt.admin.v1.DiagnoseResponse
+	325, // 430: redoubt.admin.v1.AdminService.DismissChecklistItem:output_type -> redoubt.admin.v1.DismissChecklistItemResponse
+	97,  // 431: redoubt.admin.v1.AdminService.CheckReachability:output_type -> redoubt.admin.v1.CheckReachabilityResponse
+	326, // 432: redoubt.admin.v1.AdminService.ListJobs:output_type -> redoubt.admin.v1.ListJobsResponse
+	327, // 433: redoubt.admin.v1.AdminService.GetJob:output_type -> redoubt.admin.v1.GetJobResponse
+	328, // 434: redoubt.admin.v1.AdminService.CancelJob:output_type -> redoubt.admin.v1.CancelJobResponse
+	329, // 435: redoubt.admin.v1.AdminService.ListBranches:output_type -> redoubt.admin.v1.ListBranchesResponse
+	330, // 436: redoubt.admin.v1.AdminService.DropBranch:output_type -> redoubt.admin.v1.DropBranchResponse
+	331, // 437: redoubt.admin.v1.AdminService.StreamBranch:output_type -> redoubt.admin.v1.StreamBranchResponse
+	332, // 438: redoubt.admin.v1.AdminService.PauseGroup:output_type -> redoubt.admin.v1.PauseGroupResponse
+	333, // 439: redoubt.admin.v1.AdminService.ResumeGroup:output_type -> redoubt.admin.v1.ResumeGroupResponse
+	334, // 440: redoubt.admin.v1.AdminService.UnprotectGroup:output_type -> redoubt.admin.v1.UnprotectGroupResponse
+	335, // 441: redoubt.admin.v1.AdminService.ProtectGroup:output_type -> redoubt.admin.v1.ProtectGroupResponse
+	336, // 442: redoubt.admin.v1.AdminService.ForgetGroup:output_type -> redoubt.admin.v1.ForgetGroupResponse
+	337, // 443: redoubt.admin.v1.AdminService.RunCheck:output_type -> redoubt.admin.v1.RunCheckResponse
+	338, // 444: redoubt.admin.v1.AdminService.Bisect:output_type -> redoubt.admin.v1.BisectResponse
+	339, // 445: redoubt.admin.v1.AdminService.ListChecks:output_type -> redoubt.admin.v1.ListChecksResponse
+	340, // 446: redoubt.admin.v1.AdminService.GrowDisk:output_type -> redoubt.admin.v1.GrowDiskResponse
+	341, // 447: redoubt.admin.v1.AdminService.RemoveDisk:output_type -> redoubt.admin.v1.RemoveDiskResponse
+	342, // 448: redoubt.admin.v1.AdminService.SetMachine:output_type -> redoubt.admin.v1.SetMachineResponse
+	343, // 449: redoubt.admin.v1.AdminService.ProbeMachine:output_type -> redoubt.admin.v1.ProbeMachineResponse
+	344, // 450: redoubt.admin.v1.AdminService.ListMachines:output_type -> redoubt.admin.v1.ListMachinesResponse
+	345, // 451: redoubt.admin.v1.AdminService.ProtectMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
+	345, // 452: redoubt.admin.v1.AdminService.ReleaseMachine:output_type -> redoubt.admin.v1.ProtectMachineResponse
+	346, // 453: redoubt.admin.v1.AdminService.ListHostDisks:output_type -> redoubt.admin.v1.ListHostDisksResponse
+	347, // 454: redoubt.admin.v1.AdminService.CreateGroup:output_type -> redoubt.admin.v1.CreateGroupResponse
+	348, // 455: redoubt.admin.v1.AdminService.ChangeGroup:output_type -> redoubt.admin.v1.ChangeGroupResponse
+	349, // 456: redoubt.admin.v1.AdminService.DeleteGroup:output_type -> redoubt.admin.v1.DeleteGroupResponse
+	350, // 457: redoubt.admin.v1.AdminService.GetConfig:output_type -> redoubt.admin.v1.GetConfigResponse
+	351, // 458: redoubt.admin.v1.AdminService.CreateToken:output_type -> redoubt.admin.v1.CreateTokenResponse
+	352, // 459: redoubt.admin.v1.AdminService.ListTokens:output_type -> redoubt.admin.v1.ListTokensResponse
+	353, // 460: redoubt.admin.v1.AdminService.DeleteToken:output_type -> redoubt.admin.v1.DeleteTokenResponse
+	354, // 461: redoubt.admin.v1.AdminService.ListHosts:output_type -> redoubt.admin.v1.ListHostsResponse
+	355, // 462: redoubt.admin.v1.AdminService.ApproveHost:output_type -> redoubt.admin.v1.HostResponse
+	355, // 463: redoubt.admin.v1.AdminService.DenyHost:output_type -> redoubt.admin.v1.HostResponse
+	355, // 464: redoubt.admin.v1.AdminService.RenameHost:output_type -> redoubt.admin.v1.HostResponse
+	355, // 465: redoubt.admin.v1.AdminService.RevokeHost:output_type -> redoubt.admin.v1.HostResponse
+	355, // 466: redoubt.admin.v1.AdminService.RemoveHost:output_type -> redoubt.admin.v1.HostResponse
+	356, // 467: redoubt.admin.v1.AdminService.RotateAuthority:output_type -> redoubt.admin.v1.RotateAuthorityResponse
+	357, // 468: redoubt.admin.v1.AdminService.GetKeys:output_type -> redoubt.admin.v1.GetKeysResponse
+	358, // 469: redoubt.admin.v1.AdminService.InitKeys:output_type -> redoubt.admin.v1.InitKeysResponse
+	359, // 470: redoubt.admin.v1.AdminService.VerifyRecoveryKey:output_type -> redoubt.admin.v1.VerifyRecoveryKeyResponse
+	360, // 471: redoubt.admin.v1.AdminService.RotateKeys:output_type -> redoubt.admin.v1.RotateKeysResponse
+	361, // 472: redoubt.admin.v1.AdminService.InviteToConsole:output_type -> redoubt.admin.v1.InviteToConsoleResponse
+	362, // 473: redoubt.admin.v1.AdminService.SignOutOfConsole:output_type -> redoubt.admin.v1.SignOutOfConsoleResponse
+	99,  // 474: redoubt.admin.v1.AdminService.AddNode:output_type -> redoubt.admin.v1.AddNodeResponse
+	101, // 475: redoubt.admin.v1.AdminService.DrainNode:output_type -> redoubt.admin.v1.DrainNodeResponse
+	103, // 476: redoubt.admin.v1.AdminService.ReplaceNode:output_type -> redoubt.admin.v1.ReplaceNodeResponse
+	105, // 477: redoubt.admin.v1.AdminService.RemoveNode:output_type -> redoubt.admin.v1.RemoveNodeResponse
+	363, // 478: redoubt.admin.v1.AdminService.GetSiteSettings:output_type -> redoubt.admin.v1.GetSiteSettingsResponse
+	364, // 479: redoubt.admin.v1.AdminService.CheckSetting:output_type -> redoubt.admin.v1.CheckSettingResponse
+	365, // 480: redoubt.admin.v1.AdminService.PutPolicy:output_type -> redoubt.admin.v1.PutPolicyResponse
+	366, // 481: redoubt.admin.v1.AdminService.PreviewPolicy:output_type -> redoubt.admin.v1.PreviewPolicyResponse
+	367, // 482: redoubt.admin.v1.AdminService.GetPolicy:output_type -> redoubt.admin.v1.GetPolicyResponse
+	368, // 483: redoubt.admin.v1.AdminService.ListPolicies:output_type -> redoubt.admin.v1.ListPoliciesResponse
+	369, // 484: redoubt.admin.v1.AdminService.DeletePolicy:output_type -> redoubt.admin.v1.DeletePolicyResponse
+	370, // 485: redoubt.admin.v1.AdminService.ExplainPolicy:output_type -> redoubt.admin.v1.ExplainPolicyResponse
+	371, // 486: redoubt.admin.v1.AdminService.AcceptPolicy:output_type -> redoubt.admin.v1.AcceptPolicyResponse
+	372, // 487: redoubt.admin.v1.AdminService.LabelHost:output_type -> redoubt.admin.v1.LabelHostResponse
+	373, // 488: redoubt.admin.v1.AdminService.PutPlan:output_type -> redoubt.admin.v1.PutPlanResponse
+	374, // 489: redoubt.admin.v1.AdminService.ValidatePlan:output_type -> redoubt.admin.v1.ValidatePlanResponse
+	375, // 490: redoubt.admin.v1.AdminService.ListPlans:output_type -> redoubt.admin.v1.ListPlansResponse
+	376, // 491: redoubt.admin.v1.AdminService.GetPlan:output_type -> redoubt.admin.v1.GetPlanResponse
+	377, // 492: redoubt.admin.v1.AdminService.DeletePlan:output_type -> redoubt.admin.v1.DeletePlanResponse
+	378, // 493: redoubt.admin.v1.AdminService.StartPlan:output_type -> redoubt.admin.v1.StartPlanResponse
+	379, // 494: redoubt.admin.v1.AdminService.GetPlanRun:output_type -> redoubt.admin.v1.GetPlanRunResponse
+	380, // 495: redoubt.admin.v1.AdminService.ConfirmPlanStep:output_type -> redoubt.admin.v1.ConfirmPlanStepResponse
+	381, // 496: redoubt.admin.v1.AdminService.CancelPlanRun:output_type -> redoubt.admin.v1.CancelPlanRunResponse
+	382, // 497: redoubt.admin.v1.AdminService.ResumePlanRun:output_type -> redoubt.admin.v1.ResumePlanRunResponse
+	383, // 498: redoubt.admin.v1.AdminService.CleanupPlanRun:output_type -> redoubt.admin.v1.CleanupPlanRunResponse
+	384, // 499: redoubt.admin.v1.AdminService.PredictPlan:output_type -> redoubt.admin.v1.PredictPlanResponse
+	385, // 500: redoubt.admin.v1.AdminService.RunPlanScript:output_type -> redoubt.admin.v1.RunPlanScriptResponse
+	386, // 501: redoubt.admin.v1.AdminService.CheckPlanScripts:output_type -> redoubt.admin.v1.CheckPlanScriptsResponse
+	343, // [343:502] is the sub-list for method output_type
+	184, // [184:343] is the sub-list for method input_type
 	184, // [184:184] is the sub-list for extension type_name
 	184, // [184:184] is the sub-list for extension extendee
 	0,   // [0:184] is the sub-list for field type_name

@@ -58,16 +58,22 @@ func serverProtectCommand(a *app) *cobra.Command {
 	var o protect.Options
 	var g groupFlags
 	var yes bool
+	var host string
 	c := &cobra.Command{
 		Use: "protect", Short: "protect all disks of this server while it runs", Args: args(),
 		Long: `Run it as root on a host that has joined a site. It needs no reboot and no kernel module.
 
 The command shows the disks and the problems that redoubt server check finds, asks before it fixes
 them, and returns when the first copy has started. Run it again after adding or removing a disk,
-or to change the interval or the exclusions. redoubt status shows the state of the protection.`,
+or to change the interval or the exclusions. redoubt status shows the state of the protection.
+
+` + aboutRemoteServers,
 		RunE: a.runE(func(c *cobra.Command, _ []string) (err error) {
 			if o.Labels, err = assignments(c, g.labels); err != nil {
 				return err
+			}
+			if c.Flags().Changed("host") {
+				return a.protectServerRemotely(c, host, o, yes)
 			}
 			return a.atServer(c, yes, func(h *protect.Host) error {
 				p, err := h.Protect(c.Context(), o)
@@ -98,12 +104,15 @@ or to change the interval or the exclusions. redoubt status shows the state of t
 	f.BoolVar(&o.NoFix, "no-fix", false, "leave the boot configuration as it is, even if the copy would not boot")
 	f.BoolVar(&o.Claim, "claim", false, "declare that this computer replaces the protected one, for example after a change of the motherboard")
 	f.BoolVar(&o.DryRun, "dry-run", false, "only show the disks, the problems and their fixes")
+	f.StringVar(&host, "host", "", "ask the daemon of this `HOST` to protect its server")
 	f.BoolVar(&o.Wait, "wait", false, "wait for the first recovery point")
 	return c
 }
 
 func serverReleaseCommand(a *app) *cobra.Command {
+	var o protect.ReleaseOptions
 	var yes bool
+	var host string
 	c := &cobra.Command{
 		Use: "release", Short: "stop protecting this server", Args: args(),
 		Long: `Run it as root on the server. It deletes the group on this host, and removes the tracking and the
@@ -111,15 +120,22 @@ check at boot. The recovery points stay at the secondary site. The boot fixes st
 that a future initramfs no longer gets the drivers of all disk controllers.
 
 On a recovered copy, a clone or a server that has failed over, the group is left as it is. After a
-confirmation, the computer gives up the server's identity, and redoubtd is disabled on it.`,
+confirmation, the computer gives up the server's identity, and redoubtd is disabled on it.
+
+` + aboutRemoteServers + " A copy, a clone or a server that has failed over can be released only locally.",
 		RunE: a.runE(func(c *cobra.Command, _ []string) error {
+			if c.Flags().Changed("host") {
+				return a.releaseServerRemotely(c.Context(), host, o.DryRun)
+			}
 			return a.atServer(c, yes, func(h *protect.Host) error {
-				r, err := h.Release(c.Context())
+				r, err := h.Release(c.Context(), o)
 				if err != nil {
 					return err
 				}
 				return a.show(r, func(w io.Writer) {
-					if r.Local {
+					if o.DryRun {
+						fmt.Fprintln(w, "nothing was changed")
+					} else if r.Local {
 						fmt.Fprintf(w, "this computer has left the site; before it joins under a name of its own, remove %s, %s and %s\n", config.DefaultPath, h.Config.Identity, h.Config.DataDir)
 					} else {
 						fmt.Fprintf(w, "the server is no longer protected; the recovery points of group %s stay at the secondary site\n", r.Group)
@@ -129,6 +145,8 @@ confirmation, the computer gives up the server's identity, and redoubtd is disab
 		}),
 	}
 	c.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
+	c.Flags().BoolVar(&o.DryRun, "dry-run", false, "only show what would be done")
+	c.Flags().StringVar(&host, "host", "", "ask the daemon of this `HOST` to release its server")
 	return c
 }
 
@@ -144,7 +162,7 @@ func (a *app) thisServer(c *cobra.Command, yes bool) (*protect.Host, error) {
 	case os.Geteuid() != 0:
 		return nil, &redoubt.Error{Op: "examine this server", Err: fmt.Errorf("only root can read its disks: %w", redoubt.ErrDenied), Hint: "run the command with sudo"}
 	case isNode && c.Name() != "release":
-		return nil, &redoubt.Error{Op: "protect this server", Err: fmt.Errorf("this computer is also a node: %w", redoubt.ErrState), Hint: "protect its VMs or single disks instead"}
+		return nil, protect.ErrNode
 	case found.ConfigErr != nil && !errors.Is(err, fs.ErrNotExist):
 		return nil, found.ConfigErr
 	}

@@ -46,7 +46,7 @@ moves the disks, and continues after Ctrl-C or a restart. The command does not w
 				return err
 			}
 			if host != "" {
-				return a.protectRemotely(c, host, args[0], f, noWait)
+				return a.moveRemotely(c, host, args[0], f, noWait)
 			}
 			return a.moveMachine(c, args[0], f, func(h *move.Host, ctx context.Context, name string, o move.Options) error {
 				if err := h.Protect(ctx, name, o); err != nil || noWait || o.DryRun || len(o.Overwrite) > 0 {
@@ -80,16 +80,26 @@ moves the disks, and continues after Ctrl-C or a restart. The command does not w
 
 func vmReleaseCommand(a *app) *cobra.Command {
 	var f moveFlags
+	var host string
 	c := &cobra.Command{
 		Use: "release NAME", Short: "stop protecting a VM, even while it runs", Args: args("NAME"),
 		Long: `Moves the VM's disks to images in their original format, updates its definition, and deletes its
 group on this host. Its recovery points stay at the secondary site.
 A VM with snapshot capture keeps its definition and disks.
 
-` + aboutMoves,
-		RunE: a.runE(func(c *cobra.Command, args []string) error { return a.moveMachine(c, args[0], f, (*move.Host).Release) }),
+` + aboutMoves + `
+
+With --host, run it on a node. The host must allow this with both libvirt.allow_remote_protect and
+source.allow_remote_protect. Its daemon moves the disks, and continues after Ctrl-C or a restart.`,
+		RunE: a.runE(func(c *cobra.Command, args []string) error {
+			if c.Flags().Changed("host") {
+				return a.moveRemotely(c, host, args[0], f, false)
+			}
+			return a.moveMachine(c, args[0], f, (*move.Host).Release)
+		}),
 	}
 	f.declare(c)
+	c.Flags().StringVar(&host, "host", "", "ask the daemon of this `HOST` to release its VM")
 	c.Flags().StringVar(&f.Format, "format", "", "the `FORMAT` of the new images: "+strings.Join(move.Formats, ", ")+" (default: each disk's original format)")
 	c.MarkFlagsMutuallyExclusive("format", "volume-group")
 	return c

@@ -1,7 +1,9 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -57,22 +59,38 @@ func printInventory(w io.Writer, r *adminv1.ListMachinesResponse) {
 	}
 }
 
-// protectRemotely has the daemon of a host protect one of its VMs.
-func (a *app) protectRemotely(c *cobra.Command, host, name string, f moveFlags, noWait bool) error {
-	for _, flag := range []string{"to", "volume-group", "limit", "set", "accept-disks", "delete-originals", "forget-originals"} {
+// refuseWithHost returns a usage error if one of the flags was given.
+func refuseWithHost(c *cobra.Command, flags ...string) error {
+	for _, flag := range flags {
 		if c.Flags().Changed(flag) {
-			return usage(c, "run the command on the VM's host, without --host", "--%s cannot be used with --host", flag)
+			return usage(c, "run the command on the host itself, without --host", "--%s cannot be used with --host", flag)
 		}
 	}
-	ctx := c.Context()
-	protect := func(daemon *admin.Client, ctx context.Context, q *adminv1.ProtectMachineRequest) (*adminv1.ProtectMachineResponse, error) {
-		if err := move.CheckRemoteCapture(ctx, daemon, q); err != nil { // an older node does not check
-			return nil, err
-		}
-		return daemon.ProtectMachine(ctx, q)
+	return nil
+}
+
+// checkedProtect makes the check that an older node does not make.
+func checkedProtect(daemon *admin.Client, ctx context.Context, q *adminv1.ProtectMachineRequest) (*adminv1.ProtectMachineResponse, error) {
+	if err := move.CheckRemoteRequest(ctx, daemon, q); err != nil {
+		return nil, err
 	}
-	r, err := ask(ctx, a, protect, &adminv1.ProtectMachineRequest{
-		Host: host, Name: name, Group: f.Group, Exclude: f.Exclude, Labels: f.Labels, DryRun: f.DryRun, Cancel: f.cancel, Capture: f.Capture, Interval: f.Interval})
+	return daemon.ProtectMachine(ctx, q)
+}
+
+// moveRemotely has the daemon of a host protect or release one of its VMs, as the command's name says.
+func (a *app) moveRemotely(c *cobra.Command, host, name string, f moveFlags, noWait bool) error {
+	err := refuseWithHost(c, "to", "volume-group", "limit", "set", "format", "accept-disks", "delete-originals", "forget-originals")
+	if err != nil {
+		return err
+	}
+	ctx, releases := c.Context(), c.Name() == "release"
+	var r *adminv1.ProtectMachineResponse
+	if releases {
+		r, err = ask(ctx, a, (*admin.Client).ReleaseMachine, &adminv1.ReleaseMachineRequest{Host: host, Name: name, DryRun: f.DryRun, Cancel: f.cancel})
+	} else {
+		r, err = ask(ctx, a, checkedProtect, &adminv1.ProtectMachineRequest{
+			Host: host, Name: name, Group: f.Group, Exclude: f.Exclude, Labels: f.Labels, DryRun: f.DryRun, Cancel: f.cancel, Capture: f.Capture, Interval: f.Interval})
+	}
 	if err != nil {
 		return err
 	}
@@ -80,53 +98,69 @@ func (a *app) protectRemotely(c *cobra.Command, host, name string, f moveFlags, 
 	for _, line := range r.Notes {
 		report.Say("%s", line)
 	}
-	m, err := a.followMove(ctx, host, name, report, !noWait && !f.DryRun && !f.cancel)
-	if err != nil {
+	missing := &redoubt.Error{Op: "find VM", Object: name, Err: redoubt.ErrNotFound, Hint: "run redoubt vm list --host " + host + " to see the VMs"}
+	wait := !noWait && !f.DryRun && !f.cancel
+	m, err := a.follow(ctx, host, report, wait, func(h *adminv1.HostInventory) (*adminv1.InventoryMachine, error) {
+		if i := slices.IndexFunc(h.Machines, func(m *adminv1.InventoryMachine) bool { return m.Name == name }); i >= 0 {
+			return h.Machines[i], nil
+		} else if h.State == states.InventoryListed {
+			return nil, missing
+		}
+		return nil, nil
+	})
+	if errors.Is(err, missing) {
 		return err
+	} else if err != nil {
+		return &redoubt.Error{Op: "follow the move of VM", Object: name, Err: err,
+			Hint: fmt.Sprintf("the host continues the move by itself; see redoubt vm list --host %[1]s, or cancel it with redoubt vm %[3]s %[2]s --host %[1]s --cancel", host, shell.Word(name), c.Name())}
 	}
 	if !f.DryRun && !a.json {
 		a.warn(slices.DeleteFunc(slices.Clone(m.Warnings), func(w string) bool { return slices.Contains(r.Warnings, w) }))
 	}
-	if m.Protection == states.MachineFailed && !f.DryRun {
-		return &redoubt.Error{Op: "protect VM", Object: name, Err: redoubt.NewRemoteError(m.Problem, redoubt.ErrState), Hint: m.Hint}
+	failed := m.Protection == states.MachineFailed || m.Protection == states.MachineReleaseFailed
+	if stillProtected := releases && wait && m.Group != ""; failed && !f.DryRun || stillProtected {
+		return unfinished(c.Name()+" VM", name, m)
 	}
 	return a.show(m, func(w io.Writer) {
 		fields(w, "machine", m.Name, "state", m.State, "host", host, "group", m.Group, "protection", m.Protection, "problem", m.Problem, "hint", m.Hint)
-		if m.Protection == states.MachineProtected {
+		if m.Protection == states.MachineProtected && !releases {
 			fmt.Fprintf(w, "\nthe VM has a recovery point once its first copy is complete; see redoubt status %s\n", m.Group)
 		}
 	})
 }
 
-// followMove returns a VM of a host: with wait, once its disks are no longer being moved. A host
-// that restarts meanwhile is waited for, for at most --timeout.
-func (a *app) followMove(ctx context.Context, host, name string, report *moveReport, wait bool) (*adminv1.InventoryMachine, error) {
+// unfinished returns the error for a VM or a server that has not reached the protection that was asked for.
+func unfinished(op, name string, m *adminv1.InventoryMachine) error {
+	problem := cmp.Or(m.Problem, "the operation was cancelled or interrupted, and the state is now "+m.Protection)
+	return &redoubt.Error{Op: op, Object: name, Err: redoubt.NewRemoteError(problem, redoubt.ErrState), Hint: cmp.Or(m.Hint, "run the command again")}
+}
+
+// follow returns the VM or the server that find picks from a host's inventory: with wait, once it is
+// no longer being protected or released. find returns nil if the host has not answered. A host that
+// restarts meanwhile is waited for, for at most --timeout.
+func (a *app) follow(ctx context.Context, host string, report *moveReport, wait bool, find func(*adminv1.HostInventory) (*adminv1.InventoryMachine, error)) (*adminv1.InventoryMachine, error) {
 	defer report.clear()
-	stopped := func(err error) error {
-		return &redoubt.Error{Op: "follow the move of VM", Object: name, Err: err,
-			Hint: fmt.Sprintf("the host continues the move by itself; see redoubt vm list --host %[1]s, or cancel it with redoubt vm protect %[2]s --host %[1]s --cancel", host, shell.Word(name))}
-	}
 	for answered := time.Now(); ; {
 		r, err := ask(ctx, a, (*admin.Client).ListMachines, &adminv1.ListMachinesRequest{Host: host})
 		if err != nil {
-			return nil, stopped(err)
+			return nil, err
 		}
 		for _, h := range r.Hosts {
-			i := slices.IndexFunc(h.Machines, func(m *adminv1.InventoryMachine) bool { return m.Name == name })
-			switch {
-			case i >= 0 && (!wait || h.Machines[i].Protection != states.MachineProtecting):
-				return h.Machines[i], nil
-			case i >= 0:
+			switch m, err := find(h); {
+			case err != nil:
+				return nil, err
+			case m == nil && a.timeout > 0 && time.Since(answered) > a.timeout:
+				return nil, redoubt.NewRemoteError(h.Problem, redoubt.ErrUnavailable)
+			case m == nil:
+			case !wait || m.Protection != states.MachineProtecting && m.Protection != states.MachineReleasing:
+				return m, nil
+			default:
 				answered = time.Now()
-				report.Progress("moving", h.Machines[i].DoneBytes, h.Machines[i].TotalBytes)
-			case h.State == states.InventoryListed:
-				return nil, &redoubt.Error{Op: "find VM", Object: name, Err: redoubt.ErrNotFound, Hint: "run redoubt vm list --host " + host + " to see the VMs"}
-			case a.timeout > 0 && time.Since(answered) > a.timeout:
-				return nil, stopped(redoubt.NewRemoteError(h.Problem, redoubt.ErrUnavailable))
+				report.Progress("moving", m.DoneBytes, m.TotalBytes)
 			}
 		}
 		if err := uptime.Sleep(ctx, time.Second); err != nil {
-			return nil, stopped(err)
+			return nil, err
 		}
 	}
 }

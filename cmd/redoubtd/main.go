@@ -23,6 +23,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/restore/filerestore"
 	"github.com/redoubt-dr/redoubt/internal/restore/guestfs/appliance"
 	"github.com/redoubt-dr/redoubt/internal/server/hold"
+	"github.com/redoubt-dr/redoubt/internal/server/remote"
 	"github.com/redoubt-dr/redoubt/internal/server/rescue"
 	"github.com/redoubt-dr/redoubt/internal/server/services"
 	"github.com/redoubt-dr/redoubt/internal/site/config"
@@ -48,8 +49,11 @@ func run() int {
 	bootDir := flag.String(services.BootFlag, "", "internal: power off at boot if the protected server with this data `directory` has failed over")
 	step := flag.String(services.StepFlag, "", "internal: run this `step` of a protected server's shutdown or boot")
 	addressStep := flag.String(services.AddressFlag, "", "internal: run this `step` of the address rules inside a server or VM")
+	order := flag.Bool(services.OrderFlag, false, "internal: protect or release this server, as the secondary site has asked")
 	flag.Parse()
 	switch {
+	case *order:
+		return exitCode(remote.RunHelper(context.Background(), *path))
 	case *addressStep != "":
 		return exitCode(services.RunAddressStep(context.Background(), *addressStep))
 	case *report:

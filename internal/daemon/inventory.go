@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/redoubt-dr/redoubt/internal/daemon/service"
+	"github.com/redoubt-dr/redoubt/internal/server/remote"
 	"github.com/redoubt-dr/redoubt/internal/vm/move"
 )
 
@@ -18,7 +19,7 @@ func shareInventory(n *node, svc *service.Service, src *sourceRole, tgt *targetR
 		return func(context.Context) {}
 	}
 	machines := move.NewRemote(n.cfg, n.log)
-	svc.ManageMachines(machines)
+	svc.ManageMachines(machines, remote.New(n.cfg, n.log))
 	return func(ctx context.Context) {
 		stop := inBackground(func(ctx context.Context) { svc.AdvertiseAddress(ctx, src.site.Call) })
 		machines.Run(ctx)

@@ -331,6 +331,9 @@ const (
 	// AdminServiceProtectMachineProcedure is the fully-qualified name of the AdminService's
 	// ProtectMachine RPC.
 	AdminServiceProtectMachineProcedure = "/redoubt.admin.v1.AdminService/ProtectMachine"
+	// AdminServiceReleaseMachineProcedure is the fully-qualified name of the AdminService's
+	// ReleaseMachine RPC.
+	AdminServiceReleaseMachineProcedure = "/redoubt.admin.v1.AdminService/ReleaseMachine"
 	// AdminServiceListHostDisksProcedure is the fully-qualified name of the AdminService's
 	// ListHostDisks RPC.
 	AdminServiceListHostDisksProcedure = "/redoubt.admin.v1.AdminService/ListHostDisks"
@@ -688,8 +691,10 @@ type AdminServiceClient interface {
 	ProbeMachine(context.Context, *v1.ProbeMachineRequest) (*v1.ProbeMachineResponse, error)
 	// ListMachines lists the libvirt machines of hosts, protected or not (both roles; a target asks the hosts).
 	ListMachines(context.Context, *v1.ListMachinesRequest) (*v1.ListMachinesResponse, error)
-	// ProtectMachine starts to protect a libvirt machine, if its host allows that (source; a target forwards it).
+	// ProtectMachine starts to protect a libvirt machine or a whole server, if the host allows that (source; a target forwards it).
 	ProtectMachine(context.Context, *v1.ProtectMachineRequest) (*v1.ProtectMachineResponse, error)
+	// ReleaseMachine starts to end that protection, if the host allows that. The recovery points stay (source; a target forwards it).
+	ReleaseMachine(context.Context, *v1.ReleaseMachineRequest) (*v1.ProtectMachineResponse, error)
 	// ListHostDisks lists the disks and groups that hosts let the site manage (both roles; a target asks the hosts).
 	ListHostDisks(context.Context, *v1.ListHostDisksRequest) (*v1.ListHostDisksResponse, error)
 	// CreateGroup makes a group that the host keeps by itself (source; local socket only, unless it names the host).
@@ -1497,6 +1502,12 @@ func NewAdminServiceClient(httpClient connect.HTTPClient, baseURL string, opts .
 			connect.WithSchema(adminServiceMethods.ByName("ProtectMachine")),
 			connect.WithClientOptions(opts...),
 		),
+		releaseMachine: connect.NewClient[v1.ReleaseMachineRequest, v1.ProtectMachineResponse](
+			httpClient,
+			baseURL+AdminServiceReleaseMachineProcedure,
+			connect.WithSchema(adminServiceMethods.ByName("ReleaseMachine")),
+			connect.WithClientOptions(opts...),
+		),
 		listHostDisks: connect.NewClient[v1.ListHostDisksRequest, v1.ListHostDisksResponse](
 			httpClient,
 			baseURL+AdminServiceListHostDisksProcedure,
@@ -1921,6 +1932,7 @@ type adminServiceClient struct {
 	probeMachine         *connect.Client[v1.ProbeMachineRequest, v1.ProbeMachineResponse]
 	listMachines         *connect.Client[v1.ListMachinesRequest, v1.ListMachinesResponse]
 	protectMachine       *connect.Client[v1.ProtectMachineRequest, v1.ProtectMachineResponse]
+	releaseMachine       *connect.Client[v1.ReleaseMachineRequest, v1.ProtectMachineResponse]
 	listHostDisks        *connect.Client[v1.ListHostDisksRequest, v1.ListHostDisksResponse]
 	createGroup          *connect.Client[v1.CreateGroupRequest, v1.CreateGroupResponse]
 	changeGroup          *connect.Client[v1.ChangeGroupRequest, v1.ChangeGroupResponse]
@@ -2921,6 +2933,15 @@ func (c *adminServiceClient) ProtectMachine(ctx context.Context, req *v1.Protect
 	return nil, err
 }
 
+// ReleaseMachine calls redoubt.admin.v1.AdminService.ReleaseMachine.
+func (c *adminServiceClient) ReleaseMachine(ctx context.Context, req *v1.ReleaseMachineRequest) (*v1.ProtectMachineResponse, error) {
+	response, err := c.releaseMachine.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
 // ListHostDisks calls redoubt.admin.v1.AdminService.ListHostDisks.
 func (c *adminServiceClient) ListHostDisks(ctx context.Context, req *v1.ListHostDisksRequest) (*v1.ListHostDisksResponse, error) {
 	response, err := c.listHostDisks.CallUnary(ctx, connect.NewRequest(req))
@@ -3592,8 +3613,10 @@ type AdminServiceHandler interface {
 	ProbeMachine(context.Context, *v1.ProbeMachineRequest) (*v1.ProbeMachineResponse, error)
 	// ListMachines lists the libvirt machines of hosts, protected or not (both roles; a target asks the hosts).
 	ListMachines(context.Context, *v1.ListMachinesRequest) (*v1.ListMachinesResponse, error)
-	// ProtectMachine starts to protect a libvirt machine, if its host allows that (source; a target forwards it).
+	// ProtectMachine starts to protect a libvirt machine or a whole server, if the host allows that (source; a target forwards it).
 	ProtectMachine(context.Context, *v1.ProtectMachineRequest) (*v1.ProtectMachineResponse, error)
+	// ReleaseMachine starts to end that protection, if the host allows that. The recovery points stay (source; a target forwards it).
+	ReleaseMachine(context.Context, *v1.ReleaseMachineRequest) (*v1.ProtectMachineResponse, error)
 	// ListHostDisks lists the disks and groups that hosts let the site manage (both roles; a target asks the hosts).
 	ListHostDisks(context.Context, *v1.ListHostDisksRequest) (*v1.ListHostDisksResponse, error)
 	// CreateGroup makes a group that the host keeps by itself (source; local socket only, unless it names the host).
@@ -4397,6 +4420,12 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 		connect.WithSchema(adminServiceMethods.ByName("ProtectMachine")),
 		connect.WithHandlerOptions(opts...),
 	)
+	adminServiceReleaseMachineHandler := connect.NewUnaryHandlerSimple(
+		AdminServiceReleaseMachineProcedure,
+		svc.ReleaseMachine,
+		connect.WithSchema(adminServiceMethods.ByName("ReleaseMachine")),
+		connect.WithHandlerOptions(opts...),
+	)
 	adminServiceListHostDisksHandler := connect.NewUnaryHandlerSimple(
 		AdminServiceListHostDisksProcedure,
 		svc.ListHostDisks,
@@ -4927,6 +4956,8 @@ func NewAdminServiceHandler(svc AdminServiceHandler, opts ...connect.HandlerOpti
 			adminServiceListMachinesHandler.ServeHTTP(w, r)
 		case AdminServiceProtectMachineProcedure:
 			adminServiceProtectMachineHandler.ServeHTTP(w, r)
+		case AdminServiceReleaseMachineProcedure:
+			adminServiceReleaseMachineHandler.ServeHTTP(w, r)
 		case AdminServiceListHostDisksProcedure:
 			adminServiceListHostDisksHandler.ServeHTTP(w, r)
 		case AdminServiceCreateGroupProcedure:
@@ -5468,6 +5499,10 @@ func (UnimplementedAdminServiceHandler) ListMachines(context.Context, *v1.ListMa
 
 func (UnimplementedAdminServiceHandler) ProtectMachine(context.Context, *v1.ProtectMachineRequest) (*v1.ProtectMachineResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.ProtectMachine is not implemented"))
+}
+
+func (UnimplementedAdminServiceHandler) ReleaseMachine(context.Context, *v1.ReleaseMachineRequest) (*v1.ProtectMachineResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("redoubt.admin.v1.AdminService.ReleaseMachine is not implemented"))
 }
 
 func (UnimplementedAdminServiceHandler) ListHostDisks(context.Context, *v1.ListHostDisksRequest) (*v1.ListHostDisksResponse, error) {

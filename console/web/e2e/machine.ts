@@ -1,30 +1,51 @@
-import type { Locator } from "@playwright/test";
+import type { Locator, Page } from "@playwright/test";
 import { expect, test } from "./bed";
-import { act, button, card, confirm, presentable } from "./operator";
+import { act, button, card, confirm, part, presentable } from "./operator";
+
+const preview = (page: Page) => page.getByRole("dialog").locator(".preview pre");
+const command = (page: Page) => part(page, "Equivalent command").locator("pre");
 
 const showsScreen = (within: Locator) => expect(within.getByRole("img")).not.toHaveJSProperty("naturalWidth", 0);
 
 test("a machine shows its boot check, its test and its failover", async ({ page, site }) => {
   await expect(page.getByRole("row", { name: "vm1" })).toContainText("VM off");
 
-  await page.getByRole("link", { name: "Virtual machines" }).click();
+  await page.getByRole("link", { name: "VMs and servers" }).click();
   const other = page.getByRole("row", { name: /^vm2/ });
   await expect(other).toContainText("Not protected");
   await button(other, "Protect").click();
   await button(page, "Preview").click();
-  await expect(page.getByRole("dialog").locator("pre")).toContainText("vda");
+  await expect(preview(page)).toContainText("vda");
   await presentable(page);
   await confirm(page, "Protect");
   await expect(other).toContainText("Protected");
   expect(await site.run("s1", "group", "list")).toContain("vm2");
   await presentable(page);
 
+  await button(other, "Release").click();
+  await button(page, "Preview").click();
+  await expect(preview(page)).toContainText("vm2-vda.img");
+  await expect(command(page)).toHaveText("sudo redoubt vm release vm2 --host s1");
+  await presentable(page);
+  await confirm(page, "Release", "vm2");
+  await expect(other).toContainText("Not protected");
+
+  // This daemon was not started by systemd, so the preview is refused.
+  await button(card(page, "Whole servers"), "Protect server").click();
+  await page.getByLabel("Disks to exclude").fill("sdb, sdc");
+  await expect(command(page)).toHaveText("sudo redoubt server protect --host s1 --exclude sdb,sdc");
+  await button(page, "Preview").click();
+  await expect(page.getByRole("dialog")).toContainText(/does not run systemd|was not started by/);
+  await presentable(page);
+  await button(page, "Back").click();
+
   const kept = page.getByRole("row", { name: /^vm3/ });
   await button(kept, "Protect").click();
   await page.getByLabel("Capture").selectOption("snapshot");
   await page.getByLabel("Interval").fill("7s");
   await button(page, "Preview").click();
-  await expect(page.getByRole("dialog").locator("pre")).toContainText("captured by snapshots");
+  await expect(preview(page)).toContainText("captured by snapshots");
+  await expect(command(page)).toHaveText("sudo redoubt vm protect vm3 --host s1 --capture snapshot --interval 7s");
   await presentable(page);
   await confirm(page, "Protect");
   await expect(kept).toContainText("By snapshots");

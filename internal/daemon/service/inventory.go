@@ -8,18 +8,28 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/server/remote"
 	"github.com/redoubt-dr/redoubt/internal/site/states"
 	"github.com/redoubt-dr/redoubt/internal/vm/move"
 )
 
-// inventory lists the libvirt machines of the hosts, and protects them.
+// inventory lists, protects and releases the libvirt machines of the hosts, and the hosts as servers.
 type inventory struct {
 	*roles
-	machines *move.Remote // nil without the role source
+	machines *move.Remote   // nil without the role source
+	server   *remote.Server // likewise
 }
 
-// ManageMachines lets this host answer for its libvirt machines. It is called before the first request.
-func (s *inventory) ManageMachines(machines *move.Remote) { s.machines = machines }
+// ManageMachines lets this host answer for itself and its libvirt machines. It is called before the first request.
+func (s *inventory) ManageMachines(machines *move.Remote, server *remote.Server) {
+	s.machines, s.server = machines, server
+}
+
+func (s *inventory) ownInventory(ctx context.Context) *adminv1.HostInventory {
+	out := s.machines.Inventory(ctx)
+	out.Server, out.ManageHint = s.server.Describe(ctx), redoubt.Hint(s.node.Config.CheckRemoteProtect("", ""))
+	return out
+}
 
 // ListMachines returns the machines of this host or, at a node, of the site's hosts.
 func (s *inventory) ListMachines(ctx context.Context, r *adminv1.ListMachinesRequest) (_ *adminv1.ListMachinesResponse, err error) {
@@ -27,7 +37,7 @@ func (s *inventory) ListMachines(ctx context.Context, r *adminv1.ListMachinesReq
 		if err := s.isThisHost(r.GetHost()); err != nil {
 			return nil, err
 		}
-		return &adminv1.ListMachinesResponse{Hosts: []*adminv1.HostInventory{s.machines.Inventory(ctx)}}, nil
+		return &adminv1.ListMachinesResponse{Hosts: []*adminv1.HostInventory{s.ownInventory(ctx)}}, nil
 	}
 	hosts := make([]member, 1)
 	if r.GetHost() == "" {
@@ -53,7 +63,7 @@ func (s *inventory) isThisHost(name string) error {
 // inventoryOf returns nil for a host that is to be left out.
 func (s *inventory) inventoryOf(ctx context.Context, m member) *adminv1.HostInventory {
 	if m.Name == s.node.Name && s.machines != nil {
-		return s.machines.Inventory(ctx)
+		return s.ownInventory(ctx)
 	}
 	failure := func(state string, err error) *adminv1.HostInventory {
 		return &adminv1.HostInventory{Host: m.Name, State: state, Problem: causeText(err), Hint: redoubt.Hint(err)}
@@ -78,37 +88,66 @@ func (s *inventory) inventoryOf(ctx context.Context, m member) *adminv1.HostInve
 	return r.Hosts[0]
 }
 
-// ProtectMachine starts to protect a machine of this host, if its configuration allows that. A node
-// passes the request on to the host that it names.
+// ProtectMachine starts to protect this host or one of its machines, if its configuration allows
+// that. A node passes the request on to the host that it names.
 func (s *inventory) ProtectMachine(ctx context.Context, r *adminv1.ProtectMachineRequest) (*adminv1.ProtectMachineResponse, error) {
-	if here := s.source != nil && cmp.Or(r.GetHost(), s.node.Name) == s.node.Name; s.target != nil && !here {
-		return s.protectAtHost(ctx, r)
+	if s.isElsewhere(r.GetHost()) {
+		return s.sendToHost(ctx, "protect", &r.Host, r, func(c client) (*adminv1.ProtectMachineResponse, error) {
+			if err := move.CheckRemoteRequest(ctx, c, r); err != nil {
+				return nil, err
+			}
+			return c.ProtectMachine(ctx, r)
+		})
 	}
 	if err := s.isThisHost(r.GetHost()); err != nil {
 		return nil, err
+	} else if r.GetServer() {
+		return s.server.Protect(ctx, caller(ctx), r)
 	}
 	return s.machines.Protect(ctx, caller(ctx), r)
 }
 
-// protectAtHost forwards r, and explains the refusal of a host that does not know the call.
-func (s *inventory) protectAtHost(ctx context.Context, r *adminv1.ProtectMachineRequest) (*adminv1.ProtectMachineResponse, error) {
-	m, err := s.target.protectedHost(ctx, r.GetHost())
+// ReleaseMachine is like ProtectMachine, but ends the protection. It cannot delete a recovery point:
+// that takes UnprotectGroup, with the site's delay and approvals.
+func (s *inventory) ReleaseMachine(ctx context.Context, r *adminv1.ReleaseMachineRequest) (*adminv1.ProtectMachineResponse, error) {
+	if s.isElsewhere(r.GetHost()) {
+		return s.sendToHost(ctx, "release", &r.Host, r, func(c client) (*adminv1.ProtectMachineResponse, error) { return c.ReleaseMachine(ctx, r) })
+	}
+	if err := s.isThisHost(r.GetHost()); err != nil {
+		return nil, err
+	} else if r.GetServer() {
+		return s.server.Release(ctx, caller(ctx), r)
+	}
+	return s.machines.Release(ctx, caller(ctx), r)
+}
+
+// isElsewhere reports whether this is a node that has to pass on a request for the host.
+func (s *inventory) isElsewhere(host string) bool {
+	here := s.source != nil && cmp.Or(host, s.node.Name) == s.node.Name
+	return s.target != nil && !here
+}
+
+// machineRequest names a VM, or else a whole server.
+type machineRequest interface {
+	GetName() string
+	GetServer() bool
+}
+
+// sendToHost forwards r, whose field is host, and explains the refusal of a host that does not know the call.
+func (s *inventory) sendToHost(ctx context.Context, verb string, host *string, r machineRequest, send func(client) (*adminv1.ProtectMachineResponse, error)) (*adminv1.ProtectMachineResponse, error) {
+	m, err := s.target.protectedHost(ctx, *host)
 	if err != nil {
 		return nil, err
 	}
-	r.Host = m.Name // The host does not know its alias.
+	*host = m.Name // The host does not know its alias.
 	c, err := s.peers.connect(ctx, m)
 	if err != nil {
 		return nil, err
 	}
 	defer c.Close()
-	if err := move.CheckRemoteCapture(ctx, c, r); err != nil {
-		return nil, err
-	}
-	out, err := c.ProtectMachine(ctx, r)
+	out, err := send(c)
 	if isUnknownCall(err) {
-		err = &redoubt.Error{Op: "protect VM", Object: r.GetName(), Hint: "upgrade " + r.GetHost() + ", or run redoubt vm protect there as root",
-			Err: redoubt.NewRemoteError("the version of redoubtd on "+r.GetHost()+" cannot protect VMs for the site", redoubt.ErrVersion)}
+		err = move.Outdated(verb, m.Name, r.GetName(), r.GetServer())
 	}
 	return out, err
 }

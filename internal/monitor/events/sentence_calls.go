@@ -83,6 +83,10 @@ var phrases = map[string]string{
 	"SetMachine":            "record which VM uses <group>",
 	"ProtectMachine":        "protect the VM[ {name}][ on {host}]",
 	"ProtectMachine cancel": "cancel protecting the VM[ {name}]",
+	"ProtectMachine server": "protect the server[ {host}]",
+	"ReleaseMachine":        "release the VM[ {name}][ on {host}]",
+	"ReleaseMachine cancel": "cancel releasing the VM[ {name}]",
+	"ReleaseMachine server": "release the server[ {host}]",
 
 	"ConnectVCenter":     "connect the site to vCenter",
 	"DisconnectVCenter":  "disconnect the site from vCenter",

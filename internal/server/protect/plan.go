@@ -57,6 +57,11 @@ func (p *Plan) Err() error {
 		Hint: "redoubt server protect applies each fix that is listed; for the other problems, follow their hints"}
 }
 
+// NeedsConsent reports whether Protect asks the operator before it carries the plan out.
+func (p *Plan) NeedsConsent(noFix bool) bool {
+	return len(p.Missing) > 0 || len(p.Problems) > 0 && !noFix
+}
+
 // plan makes a plan and shows it.
 func (h *Host) plan(ctx context.Context, r *server.Record, exclude []string) (*Plan, error) {
 	p, err := h.chooseDisks(r, exclude)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/redoubt-dr/redoubt"
@@ -12,6 +13,12 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/server/bootcheck"
 	"github.com/redoubt-dr/redoubt/internal/site/config"
 	"github.com/redoubt-dr/redoubt/internal/vm"
+)
+
+// Refusals that a caller can find before it calls Protect.
+var (
+	ErrNotConfirmed = protecting.refuse(redoubt.ErrState, "nothing was changed; add --yes to accept the plan, and --no-fix to leave the boot configuration as it is", "the plan was not confirmed")
+	ErrNode         = &redoubt.Error{Op: string(protecting), Err: fmt.Errorf("this computer is also a node: %w", redoubt.ErrState), Hint: "protect its VMs or single disks instead"}
 )
 
 // Options are the operator's choices. Those that are empty stay as they were.
@@ -53,8 +60,8 @@ func (h *Host) Protect(ctx context.Context, o Options) (*Plan, error) {
 	if o.DryRun {
 		return p, nil
 	}
-	if needsConsent := len(p.Missing) > 0 || len(p.Problems) > 0 && !o.NoFix; needsConsent && !h.Agrees(ctx) {
-		return nil, protecting.refuse(redoubt.ErrState, "nothing was changed; add --yes to accept the plan, and --no-fix to leave the boot configuration as it is", "the plan was not confirmed")
+	if p.NeedsConsent(o.NoFix) && !h.Agrees(ctx) {
+		return nil, ErrNotConfirmed
 	}
 	if !o.NoFix {
 		if err := h.fix(ctx, p); err != nil {

@@ -189,7 +189,7 @@ func TestFixesNeedConsentAndMustWork(t *testing.T) {
 
 	const setting = "/etc/initramfs-tools/conf.d/zz-redoubt"
 	added := b.Has(setting)
-	if _, err := b.host.Release(t.Context()); err != nil || !added || b.Has(setting) {
+	if _, err := b.host.Release(t.Context(), ReleaseOptions{}); err != nil || !added || b.Has(setting) {
 		t.Errorf("the setting was added: %t, and is left after the release: %t; %v", added, b.Has(setting), err)
 	}
 }
@@ -249,16 +249,16 @@ func TestRelease(t *testing.T) {
 			local := refusal != nil
 			if local {
 				b.host.Daemon = nil
-				_, err := b.host.Release(t.Context())
+				_, err := b.host.Release(t.Context(), ReleaseOptions{})
 				b.is(err, redoubt.ErrState)
 				b.agrees = true
 			}
-			_, err := b.host.Release(t.Context())
+			_, err := b.host.Release(t.Context(), ReleaseOptions{})
 			b.is(err, nil)
 			if hasKey := b.Has("/identity/node.key"); b.installed || hasKey == local || (b.disks != nil) != local {
 				t.Errorf("installed: %t, key: %t, group: %v", b.installed, hasKey, b.disks)
 			}
-			_, err = b.host.Release(t.Context())
+			_, err = b.host.Release(t.Context(), ReleaseOptions{})
 			b.is(err, redoubt.ErrNotFound)
 		})
 	}

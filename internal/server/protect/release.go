@@ -21,9 +21,15 @@ type Released struct {
 	Local bool            `json:"local"` // the computer is not the server, so the group is unchanged
 }
 
+// ReleaseOptions say how to release a server.
+type ReleaseOptions struct {
+	DryRun bool
+	Remote bool // the secondary site asks, so the computer must not leave it
+}
+
 // Release ends the server's protection. Any other computer with the server's disks leaves the site
 // instead, without contacting it.
-func (h *Host) Release(ctx context.Context) (Released, error) {
+func (h *Host) Release(ctx context.Context, o ReleaseOptions) (Released, error) {
 	r, err := server.ReadRecord(h.Config.DataDir)
 	if err != nil {
 		return Released{}, err
@@ -35,21 +41,26 @@ func (h *Host) Release(ctx context.Context) (Released, error) {
 		return Released{}, err
 	}
 	out := Released{Group: r.Group, Local: h.System.IsCopy() || id != r.Hardware || r.Fenced}
-	if out.Local {
-		err = h.leave(ctx, r)
-	} else {
-		err = h.deleteGroup(ctx, r.Group)
+	switch {
+	case !out.Local:
+		err = h.deleteGroup(ctx, r.Group, o.DryRun)
+	case !o.Remote:
+		err = h.leave(ctx, r, o.DryRun)
+	case r.Fenced:
+		err = releasing.failedOver(r.Group)
+	default:
+		err = releasing.refuse(redoubt.ErrState, "run redoubt server release on that computer", "the computer is a copy or a clone of the protected server")
 	}
-	if err == nil {
-		err = bootcheck.RestoreInitramfsSettings(h.System)
+	if err != nil || o.DryRun {
+		return out, err
 	}
-	if err != nil {
+	if err := bootcheck.RestoreInitramfsSettings(h.System); err != nil {
 		return out, err
 	}
 	return out, h.remove(ctx)
 }
 
-func (h *Host) deleteGroup(ctx context.Context, group redoubt.GroupID) error {
+func (h *Host) deleteGroup(ctx context.Context, group redoubt.GroupID, dryRun bool) error {
 	switch g, err := h.status(ctx, group); {
 	case errors.Is(err, redoubt.ErrNotFound):
 		return nil
@@ -57,6 +68,10 @@ func (h *Host) deleteGroup(ctx context.Context, group redoubt.GroupID) error {
 		return err
 	case g.ReadOnly:
 		return releasing.failedOver(group)
+	case dryRun:
+		h.Say("group %s is deleted on the server, and the tracking of writes and the check at boot are removed", group)
+		h.Say("its recovery points stay at the secondary site")
+		return nil
 	}
 	r, err := ask(ctx, h, h.Daemon.DeleteGroup, &adminv1.DeleteGroupRequest{Group: string(group)})
 	if errors.Is(err, redoubt.ErrState) || errors.Is(err, redoubt.ErrUnavailable) { // the disks have every write, so the site is not needed
@@ -68,7 +83,7 @@ func (h *Host) deleteGroup(ctx context.Context, group redoubt.GroupID) error {
 
 // leave takes the server's identity from this computer. Without the record, nothing else would keep
 // its daemon from connecting to the site as the server.
-func (h *Host) leave(ctx context.Context, r *server.Record) error {
+func (h *Host) leave(ctx context.Context, r *server.Record, dryRun bool) error {
 	key := filepath.Join(h.Config.Identity, pki.NodeKeyFile)
 	h.Say("this computer is not the protected server, so group %s stays as it is; redoubtd will be disabled here, and its key renamed to %s.released", r.Group, key)
 	if r.Fenced {
@@ -76,7 +91,9 @@ func (h *Host) leave(ctx context.Context, r *server.Record) error {
 	} else if h.System.IsCopy() {
 		h.Warn("a failback from this copy would restore a server that is not protected")
 	}
-	if !h.Agrees(ctx) {
+	if dryRun {
+		return nil
+	} else if !h.Agrees(ctx) {
 		return releasing.refuse(redoubt.ErrState, "nothing was changed; use --yes to skip the confirmation", "the command was not confirmed")
 	}
 	if _, err := h.Run(ctx, "", "systemctl", "disable", "--now", "redoubtd.service"); err != nil {

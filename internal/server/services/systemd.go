@@ -45,14 +45,19 @@ func requireInstalled() error {
 
 // query runs systemctl, and returns its output.
 func query(ctx context.Context, args ...string) (string, error) {
-	cmd := exec.CommandContext(ctx, "systemctl", args...)
+	return runSystemd(ctx, "systemctl", args...)
+}
+
+// runSystemd runs one of systemd's programs, and returns its output.
+func runSystemd(ctx context.Context, program string, args ...string) (string, error) {
+	cmd := exec.CommandContext(ctx, program, args...)
 	// If systemctl took the daemon's sandbox for a chroot, it would do nothing and report success.
 	cmd.Env = append(os.Environ(), "SYSTEMD_IGNORE_CHROOT=1")
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
-		return "", &redoubt.Error{Op: "run systemctl " + args[0], Err: fmt.Errorf("%w: %s", cmp.Or(ctx.Err(), err), bytes.TrimSpace(stderr.Bytes())), Hint: "for details, run journalctl -b on the server"}
+		return "", &redoubt.Error{Op: "run " + program + " " + args[0], Err: fmt.Errorf("%w: %s", cmp.Or(ctx.Err(), err), bytes.TrimSpace(stderr.Bytes())), Hint: "for details, run journalctl -b on the server"}
 	}
 	return string(out), nil
 }

@@ -126,7 +126,8 @@ var table = map[string]Call{
 
 	"ProbeMachine":   {By: host, Op: "check the VM of group"},
 	"ListMachines":   {By: hostOrNode, Op: "list VMs"},
-	"ProtectMachine": {By: hostOrNode, Op: "protect VM", Safeguard: Harmless, Command: "vm protect"}, // At a node, the handlers of these two ask the hosts.
+	"ProtectMachine": {By: hostOrNode, Op: "protect VM", Safeguard: Harmless, Command: "vm protect"}, // At a node, the handlers of these three ask the hosts.
+	"ReleaseMachine": {By: hostOrNode, Op: "release", Safeguard: Harmless, Command: "vm release"},    // Like UnprotectGroup without delete_points, it keeps the points.
 
 	"AddBookmark":    {By: hostOrNode, Op: "add a bookmark to", Forward: forward(ToWritingHost, client.AddBookmark), Safeguard: Harmless, Command: "bookmark"},
 	"AddBookmarkSet": {By: node, Op: "add the multi-group bookmark", Safeguard: Harmless, Command: "bookmark"},

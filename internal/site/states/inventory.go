@@ -18,6 +18,9 @@ const (
 	MachineMoving      = "moving"
 	MachinePartial     = "partial"
 	MachineProtected   = "protected"
+
+	MachineReleasing     = "releasing"
+	MachineReleaseFailed = "release-failed"
 )
 
 // A VCenterMachine is MachineProtected, MachineUnprotected or one of these.

@@ -26,7 +26,7 @@ func (r *Remote) Inventory(ctx context.Context) *adminv1.HostInventory {
 	ctx, cancel := context.WithTimeout(ctx, ListLimit)
 	defer cancel()
 	out := &adminv1.HostInventory{Host: r.cfg.Name, State: states.InventoryListed, ProtectAllowed: r.cfg.Libvirt.AllowRemoteProtect, SnapshotCapture: true}
-	h := daemonHost(r.cfg, newAttempt(""))
+	h := daemonHost(r.cfg, &attempt{})
 	if !h.virt.Present() && r.cfg.Libvirt.Socket == "" {
 		out.State = states.InventoryNoLibvirt
 		return out
@@ -52,32 +52,46 @@ func (r *Remote) Inventory(ctx context.Context) *adminv1.HostInventory {
 		return out
 	}
 	if !out.ProtectAllowed {
-		out.AllowHint = r.allowHint()
+		out.AllowHint = r.allowHint(protect)
 	}
 	for _, d := range all {
 		one := h.examine(ctx, d, versions, groups)
-		addAttempt(one, latest[d.Name], running.moves(d.Name) || r.current().moves(d.Name))
+		moving := running
+		if !moving.moves(d.Name) {
+			moving = r.current()
+		}
+		if moving.moves(d.Name) {
+			addProgress(one, moving)
+		} else if a := latest[d.Name]; a != nil {
+			addResult(one, a)
+		}
 		out.Machines = append(out.Machines, one)
 	}
 	return out
 }
 
-// addAttempt adds what is known of the latest attempt to protect a machine, which may be nil.
-func addAttempt(out *adminv1.InventoryMachine, a *attempt, moving bool) {
-	var p progress
-	if a != nil {
-		p = a.snapshot()
-	}
+// protections has what a machine is listed as during a move, after a failure, and after success.
+var protections = map[direction]struct{ moving, failed, done string }{
+	protect: {states.MachineProtecting, states.MachineFailed, states.MachineProtected},
+	release: {states.MachineReleasing, states.MachineReleaseFailed, states.MachineUnprotected},
+}
+
+func addProgress(out *adminv1.InventoryMachine, a *attempt) {
+	p := a.snapshot()
+	out.Protection, out.Problem, out.Hint = protections[a.way].moving, "", ""
+	out.DoneBytes, out.TotalBytes, out.Warnings = p.done, p.total, p.warnings
+}
+
+// addResult adds what has become of the latest attempt to move a machine's disks.
+func addResult(out *adminv1.InventoryMachine, a *attempt) {
+	p := a.snapshot()
 	out.Warnings = p.warnings
 	switch {
-	case moving:
-		out.Protection, out.Problem, out.Hint = states.MachineProtecting, "", ""
-		out.DoneBytes, out.TotalBytes = p.done, p.total
 	case p.err == nil:
-	case out.Protection == states.MachineProtected:
+	case out.Protection == protections[a.way].done:
 		a.update(func(p *progress) { p.err = nil }) // It was finished on the host.
 	case out.Protection != states.MachineBlocked && out.Protection != states.MachineMoving:
-		out.Protection = states.MachineFailed
+		out.Protection = protections[a.way].failed
 		out.Problem, out.Hint = explain(p.err)
 	}
 }
@@ -99,7 +113,7 @@ func (h *Host) examine(ctx context.Context, d *libvirt.Domain, versions libvirt.
 		out.Protection = states.MachineMoving
 		return out
 	case r.Plan != nil:
-		out.Protection, out.Problem = states.MachineFailed, "the move of the VM's disks was interrupted"
+		out.Protection, out.Problem = protections[r.Plan.Direction].failed, "the move of the VM's disks was interrupted"
 		out.Hint = r.Plan.command(d.Name) + " continues the move; add --cancel to cancel it"
 		return out
 	case out.Group != "" && len(missing) == 0:

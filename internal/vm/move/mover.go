@@ -49,13 +49,17 @@ func (h *Host) withMover(ctx context.Context, name string, o Options, do func(*m
 // Protect moves a machine's disks into a group, or those that its group lacks, or resumes that.
 // When ctx ends before the switch the move is cancelled; after an error it can be resumed.
 func (h *Host) Protect(ctx context.Context, name string, o Options) error {
-	return h.withMover(ctx, name, o, func(m *mover, d *libvirt.Domain) error { return m.run(ctx, d, protect) })
+	return h.move(ctx, name, o, protect)
 }
 
 // Release moves a machine's disks onto plain images and deletes its group, in the way of
 // Protect. A machine that is not protected is left as it is.
 func (h *Host) Release(ctx context.Context, name string, o Options) error {
-	return h.withMover(ctx, name, o, func(m *mover, d *libvirt.Domain) error { return m.run(ctx, d, release) })
+	return h.move(ctx, name, o, release)
+}
+
+func (h *Host) move(ctx context.Context, name string, o Options, way direction) error {
+	return h.withMover(ctx, name, o, func(m *mover, d *libvirt.Domain) error { return m.run(ctx, d, way) })
 }
 
 func (m *mover) run(ctx context.Context, d *libvirt.Domain, way direction) (err error) {

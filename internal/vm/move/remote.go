@@ -1,6 +1,7 @@
 package move
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -36,7 +38,7 @@ const (
 // errSuspended interrupts a move without cancelling it, so that the next daemon continues it.
 var errSuspended = errors.New("redoubtd is shutting down")
 
-// Remote lists and protects the machines of this host on behalf of the secondary site. It runs in
+// Remote lists, protects and releases the machines of this host on behalf of the secondary site. It runs in
 // the daemon, and uses the daemon's admin socket exactly as "redoubt vm protect" does. Requests
 // cannot name paths or arbitrary settings: the host chooses where the images go.
 //
@@ -89,37 +91,52 @@ func installedClient() (string, error) {
 	return exec.LookPath("redoubt")
 }
 
-func (r *Remote) allowHint() string {
-	return "on " + r.cfg.Name + ", set libvirt.allow_remote_protect to true in redoubtd.yaml and run systemctl reload redoubtd; or run redoubt vm protect there as root"
+func (r *Remote) allowHint(way direction) string {
+	return "on " + r.cfg.Name + ", set libvirt.allow_remote_protect to true in redoubtd.yaml and run systemctl reload redoubtd; or run redoubt vm " + string(way) + " there as root"
+}
+
+// permit refuses what the host has not allowed. A release needs both of its permissions: the one
+// for VMs alone was given to start their protection, and not to end it.
+func (r *Remote) permit(way direction, name string) error {
+	op := string(way) + " VM"
+	if !r.cfg.Libvirt.AllowRemoteProtect {
+		return &redoubt.Error{Op: op, Object: name, Hint: r.allowHint(way),
+			Err: fmt.Errorf("host %s does not allow the secondary site to %s its VMs: %w", r.cfg.Name, way, redoubt.ErrDenied)}
+	} else if way == release {
+		return r.cfg.CheckRemoteProtect(op, name)
+	}
+	return nil
 }
 
 // Protect starts to protect a machine, and returns once the plan is on disk. by names who asks.
 func (r *Remote) Protect(ctx context.Context, by string, q *adminv1.ProtectMachineRequest) (*adminv1.ProtectMachineResponse, error) {
-	refuse := func(is error, why, hint string) error {
-		return &redoubt.Error{Op: "protect VM", Object: q.GetName(), Err: fmt.Errorf("%s: %w", why, is), Hint: hint}
-	}
-	switch {
-	case !r.cfg.Libvirt.AllowRemoteProtect:
-		return nil, refuse(redoubt.ErrDenied, "host "+r.cfg.Name+" does not allow the secondary site to protect its VMs", r.allowHint())
-	case q.GetName() == "":
-		return nil, refuse(redoubt.ErrInvalid, "the VM's name is missing", "run redoubt vm list --all to see the VMs")
-	case q.GetDryRun() && q.GetCancel():
-		return nil, refuse(redoubt.ErrInvalid, "a cancellation has no dry run", "ask for only one of the two")
-	}
-	if err := config.CheckLabels("labels", q.GetLabels()); err != nil {
-		return nil, err
-	}
 	o := Options{Group: q.GetGroup(), Labels: q.GetLabels(), DryRun: q.GetDryRun(), Capture: q.GetCapture(), Interval: q.GetInterval(), by: by}
 	if len(q.GetExclude()) > 0 {
 		o.Exclude = q.GetExclude()
 	}
-	a := newAttempt(q.GetName())
-	var err error
+	return r.answer(ctx, newAttempt(q.GetName(), protect), o, q.GetCancel())
+}
+
+// Release is like Protect, but ends the machine's protection.
+func (r *Remote) Release(ctx context.Context, by string, q *adminv1.ReleaseMachineRequest) (*adminv1.ProtectMachineResponse, error) {
+	return r.answer(ctx, newAttempt(q.GetName(), release), Options{DryRun: q.GetDryRun(), by: by}, q.GetCancel())
+}
+
+func (r *Remote) answer(ctx context.Context, a *attempt, o Options, cancel bool) (*adminv1.ProtectMachineResponse, error) {
+	invalid := func(why, hint string) error {
+		return &redoubt.Error{Op: string(a.way) + " VM", Object: a.name, Err: fmt.Errorf("%s: %w", why, redoubt.ErrInvalid), Hint: hint}
+	}
+	err := cmp.Or(r.permit(a.way, a.name), config.CheckLabels("labels", o.Labels))
 	switch {
-	case q.GetCancel():
+	case err != nil:
+	case a.name == "":
+		err = invalid("the VM's name is missing", "run redoubt vm list --all to see the VMs")
+	case o.DryRun && cancel:
+		err = invalid("a cancellation has no dry run", "ask for only one of the two")
+	case cancel:
 		err = r.cancel(ctx, a)
 	case o.DryRun:
-		err = r.withHost(a, func(h *Host) error { return h.Protect(ctx, a.name, o) })
+		err = r.withHost(a, func(h *Host) error { return h.move(ctx, a.name, o, a.way) })
 	default:
 		err = r.begin(ctx, a, o)
 	}
@@ -130,24 +147,41 @@ func (r *Remote) Protect(ctx context.Context, by string, q *adminv1.ProtectMachi
 	return &adminv1.ProtectMachineResponse{Notes: now.notes, Warnings: now.warnings}, nil
 }
 
-// CheckRemoteCapture refuses a request for snapshot capture if its host is too old for that. Such
-// a host would ignore the mode, and move the VM's disks.
-func CheckRemoteCapture(ctx context.Context, c adminv1connect.AdminServiceClient, q *adminv1.ProtectMachineRequest) error {
-	if q.GetCapture() != config.CaptureSnapshot && q.GetInterval() == "" {
+// CheckRemoteRequest refuses a request whose host is too old for it. Such a host would ignore snapshot
+// capture and move the VM's disks, and would take a request for a server for one that lacks a name.
+func CheckRemoteRequest(ctx context.Context, c adminv1connect.AdminServiceClient, q *adminv1.ProtectMachineRequest) error {
+	if !q.GetServer() && q.GetCapture() != config.CaptureSnapshot && q.GetInterval() == "" {
 		return nil
+	}
+	op, object := "protect VM", q.GetName()
+	if q.GetServer() {
+		op, object = "protect server", q.GetHost()
 	}
 	r, err := c.ListMachines(ctx, &adminv1.ListMachinesRequest{Host: q.GetHost()})
 	for _, h := range r.GetHosts() {
 		switch {
-		case h.SnapshotCapture:
+		case h.Server != nil, h.SnapshotCapture && !q.GetServer():
 		case h.Problem != "":
-			return &redoubt.Error{Op: "protect VM", Object: q.GetName(), Err: redoubt.NewRemoteError(h.Problem, redoubt.ErrUnavailable), Hint: h.Hint}
+			return &redoubt.Error{Op: op, Object: object, Err: redoubt.NewRemoteError(h.Problem, redoubt.ErrUnavailable), Hint: h.Hint}
+		case q.GetServer():
+			return Outdated("protect", h.Host, "", true)
 		default:
-			return &redoubt.Error{Op: "protect VM", Object: q.GetName(), Hint: "upgrade " + h.Host,
+			return &redoubt.Error{Op: op, Object: object, Hint: "upgrade " + h.Host,
 				Err: redoubt.NewRemoteError("the version of redoubtd on "+h.Host+" has no snapshot capture", redoubt.ErrVersion)}
 		}
 	}
 	return err
+}
+
+// Outdated returns the error for a host that is too old to protect or release, as verb says, the VM
+// with this name or the whole server.
+func Outdated(verb, host, name string, server bool) error {
+	noun := "VM"
+	if server {
+		noun, name = "server", host
+	}
+	return &redoubt.Error{Op: verb + " " + noun, Object: name, Hint: fmt.Sprintf("upgrade %s, or run redoubt %s %s there as root", host, strings.ToLower(noun), verb),
+		Err: redoubt.NewRemoteError(fmt.Sprintf("the version of redoubtd on %s cannot %s %ss for the site", host, verb, noun), redoubt.ErrVersion)}
 }
 
 // begin starts a move, and waits until it is recorded or refused.
@@ -157,12 +191,12 @@ func (r *Remote) begin(ctx context.Context, a *attempt, o Options) error {
 		r.remember(a)
 		close(recorded)
 	}
-	if err := r.start(a, func(ctx context.Context, h *Host) error { return h.Protect(ctx, a.name, o) }); err != nil {
+	if err := r.start(a, func(ctx context.Context, h *Host) error { return h.move(ctx, a.name, o, a.way) }); err != nil {
 		return err
 	}
 	select {
 	case <-recorded:
-		r.log.Info("started to protect a VM on a remote request", "vm", a.name, "by", o.by)
+		r.log.Info("started to "+string(a.way)+" a VM on a remote request", "vm", a.name, "by", o.by)
 		return nil
 	case <-a.ended:
 		return a.snapshot().err
@@ -190,7 +224,7 @@ func (r *Remote) start(a *attempt, do func(context.Context, *Host) error) error 
 	defer r.mu.Unlock()
 	switch {
 	case r.ctx.Err() != nil:
-		return &redoubt.Error{Op: "protect VM", Object: a.name, Err: fmt.Errorf("%w: %w", errSuspended, redoubt.ErrUnavailable), Hint: "try again when it is running"}
+		return &redoubt.Error{Op: string(a.way) + " VM", Object: a.name, Err: fmt.Errorf("%w: %w", errSuspended, redoubt.ErrUnavailable), Hint: "try again when it is running"}
 	case r.running != nil:
 		return refusal("wait for that move to finish; redoubt vm list --host "+r.cfg.Name+" shows its progress", "host %s is already moving the disks of VM %s", r.cfg.Name, r.running.name)
 	}
@@ -204,13 +238,16 @@ func (r *Remote) start(a *attempt, do func(context.Context, *Host) error) error 
 		a.update(func(p *progress) { p.err = err })
 		r.mu.Lock()
 		recorded := r.latest[a.name] == a
+		if !recorded && err == nil && a.way == release { // What an earlier attempt has reported no longer applies.
+			delete(r.latest, a.name)
+		}
 		r.running = nil
 		r.mu.Unlock()
 		switch {
 		case recorded && err == nil:
 			r.log.Info("finished moving the disks of a VM", "vm", a.name, "warnings", a.snapshot().warnings)
 		case recorded && ctx.Err() == nil:
-			r.log.Error("cannot protect a VM", "vm", a.name, "err", err, "hint", redoubt.Hint(err))
+			r.log.Error("cannot "+string(a.way)+" a VM", "vm", a.name, "err", err, "hint", redoubt.Hint(err))
 		}
 	}()
 	return nil
@@ -229,8 +266,10 @@ func (r *Remote) cancel(ctx context.Context, a *attempt) error {
 	}
 	err := r.withHost(a, func(h *Host) error {
 		return h.withMover(ctx, a.name, Options{}, func(m *mover, _ *libvirt.Domain) error {
-			switch {
-			case m.Plan == nil && running.moves(a.name) && running.snapshot().err == nil:
+			switch finished := m.Plan == nil && running.moves(a.name) && running.snapshot().err == nil; {
+			case finished && running.way == release:
+				return refusal("to protect it again, run redoubt vm protect "+shell.Word(a.name), "VM %s is already released", a.name)
+			case finished:
 				return refusal("to move its disks back, run redoubt vm release "+shell.Word(a.name)+" on its host", "VM %s already uses its protected disks", a.name)
 			case m.Plan == nil:
 				return nil
@@ -251,9 +290,7 @@ func (r *Remote) cancel(ctx context.Context, a *attempt) error {
 // Run continues the moves that were unfinished when the previous daemon ended. When ctx is done,
 // it suspends the running move and returns. The daemon's admin socket must be served meanwhile.
 func (r *Remote) Run(ctx context.Context) {
-	if r.cfg.Libvirt.AllowRemoteProtect {
-		r.resumeAll(ctx)
-	}
+	r.resumeAll(ctx)
 	<-ctx.Done()
 	r.suspend(errSuspended)
 	running := r.current()
@@ -269,10 +306,10 @@ func (r *Remote) resumeAll(ctx context.Context) {
 	records, _ := guardedRecords(recordsOf(r.cfg)) // The folder is missing until the first move.
 	for _, uuid := range slices.Sorted(maps.Keys(records)) {
 		rec := records[uuid]
-		if rec.Plan == nil || rec.Plan.By == "" || rec.Plan.Cancelled {
+		if rec.Plan == nil || rec.Plan.By == "" || rec.Plan.Cancelled || r.permit(rec.Plan.Direction, rec.Name) != nil {
 			continue
 		}
-		a := newAttempt(rec.Name)
+		a := newAttempt(rec.Name, rec.Plan.Direction)
 		err := r.start(a, func(ctx context.Context, h *Host) error {
 			r.remember(a)
 			return resume(ctx, h, rec)
@@ -295,7 +332,7 @@ func resume(ctx context.Context, h *Host, rec record) error {
 		unfinished := true
 		err := h.withMover(ctx, rec.Name, Options{by: rec.Plan.By}, func(m *mover, d *libvirt.Domain) (err error) {
 			if m.Plan != nil { // It may have been finished or cancelled on the host meanwhile.
-				err = m.run(ctx, d, protect)
+				err = m.run(ctx, d, rec.Plan.Direction)
 			}
 			unfinished = m.Plan != nil
 			return err
@@ -312,6 +349,7 @@ func resume(ctx context.Context, h *Host, rec record) error {
 // attempt is one run of a move. It is the move's Reporter.
 type attempt struct {
 	name      string
+	way       direction
 	interrupt context.CancelFunc
 	ended     chan struct{}
 
@@ -325,7 +363,9 @@ type progress struct {
 	err             error
 }
 
-func newAttempt(name string) *attempt { return &attempt{name: name, ended: make(chan struct{})} }
+func newAttempt(name string, way direction) *attempt {
+	return &attempt{name: name, way: way, ended: make(chan struct{})}
+}
 
 // moves reports whether a, which may be nil, is an attempt for the machine of that name.
 func (a *attempt) moves(name string) bool { return a != nil && a.name == name }

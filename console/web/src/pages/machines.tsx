@@ -1,4 +1,4 @@
-// The virtual machines of all hosts, the unprotected ones first.
+// The virtual machines of all hosts, the unprotected ones first, and the hosts as whole servers.
 import { useState } from "preact/hooks";
 import { api } from "../api";
 import { bytes, count, list, parseLabels, plural, sentence } from "../format";
@@ -10,8 +10,8 @@ import { Action } from "../ui/action";
 import { Field, LabelsField, Option, Select, text } from "../ui/field";
 import { Card, Heading, Progress, Table } from "../ui/layout";
 import { Answer, Badge, Empty, Hint, Notice, type Tone } from "../ui/notice";
-import { Warnings } from "../ui/point";
 import { Previewed } from "../ui/previewed";
+import { labelFlags, Plan, Release, Servers, vmCommand } from "./servers";
 import { VCenter } from "./vcenter";
 
 const protections: Record<string, [Tone, string]> = {
@@ -20,6 +20,8 @@ const protections: Record<string, [Tone, string]> = {
   protecting: ["info", "Moving disks"],
   moving: ["info", "Moving disks"],
   failed: ["bad", "Failed"],
+  releasing: ["info", "Releasing"],
+  "release-failed": ["bad", "Release failed"],
   partial: ["warn", "Partly protected"],
   protected: ["good", "Protected"],
 };
@@ -31,7 +33,7 @@ export function Machines() {
   const machines = answer.value?.hosts.flatMap((host) => host.machines);
   return (
     <>
-      <Heading title="Virtual machines">
+      <Heading title="VMs and servers">
         {!!machines?.length &&
           `${count(machines.filter(isProtected).length)} of ${plural(machines.length, "machine")} protected`}
       </Heading>
@@ -42,6 +44,7 @@ export function Machines() {
           return (
             <>
               {hosts.map((host) => !others.includes(host) && <Host key={host.host} host={host} />)}
+              <Servers hosts={hosts} />
               {!hosts.length && (
                 <Empty>
                   No host has joined yet. <a href="#/site/hosts">Add a host</a>
@@ -108,7 +111,19 @@ function Host({ host }: { host: HostInventory }) {
           ((machine) => (
             <>
               {protectable(machine) && <Protect host={host} machine={machine} />}
-              {["protecting", "failed"].includes(machine.protection) && <Cancel host={host.host} name={machine.name} />}
+              {host.server && releasable(machine) && (
+                <Release host={host.host} name={machine.name} manageHint={host.manageHint}>
+                  {machine.capture === "snapshot"
+                    ? "The machine keeps its disks, but gets no more recovery points."
+                    : "The disks are copied into ordinary images, and a running machine keeps running. The protected images stay on the host."}
+                </Release>
+              )}
+              {["protecting", "failed"].includes(machine.protection) && (
+                <Cancel verb="protect" host={host.host} name={machine.name} />
+              )}
+              {["releasing", "release-failed"].includes(machine.protection) && (
+                <Cancel verb="release" host={host.host} name={machine.name} />
+              )}
             </>
           ))
         }
@@ -125,7 +140,7 @@ function Protection({ machine }: { machine: InventoryMachine }) {
     <>
       <Badge tone={tone}>{label}</Badge>
       {machine.capture === "snapshot" && <small>By snapshots</small>}
-      {protection === "protecting" && totalBytes > 0n && (
+      {totalBytes > 0n && (
         <>
           <Progress label="Disks moved" done={doneBytes} total={totalBytes} />
           <small>
@@ -149,6 +164,9 @@ function protectable({ protection, disks, snapshotPossible }: InventoryMachine):
   if (protection === "blocked") return disks.some((disk) => disk.problem) && disks.some((disk) => !disk.problem);
   return ["unprotected", "partial", "failed"].includes(protection);
 }
+
+const releasable = ({ protection }: InventoryMachine) =>
+  ["protected", "partial", "release-failed"].includes(protection);
 
 const captures = { "": "As the policies say", continuous: "Continuous", snapshot: "Snapshots" };
 
@@ -180,6 +198,19 @@ function Protect({ host: { host, snapshotCapture }, machine }: { host: HostInven
     });
   }
 
+  function command(fields: FormData) {
+    const exclude = leftOut(fields).join() || (disks.some((disk) => disk.excluded) && "none");
+    const label = labelFlags(parseLabels(text(fields, "labels")));
+    return vmCommand("protect", name, {
+      host,
+      group: text(fields, "group"),
+      label,
+      exclude,
+      capture: group ? "" : capture,
+      interval: text(fields, "interval"),
+    });
+  }
+
   return (
     <Previewed
       label="Protect"
@@ -187,12 +218,13 @@ function Protect({ host: { host, snapshotCapture }, machine }: { host: HostInven
       kind="primary"
       preview={async (fields) => ({ ...(await protect(fields, true)), excluded: leftOut(fields) })}
       show={({ notes, warnings, excluded }) => (
-        <>
-          {notes.length > 0 && <pre>{notes.join("\n")}</pre>}
-          <Warnings of={excluded.length ? [...warnings, `${list(excluded)} cannot be recovered.`] : warnings} />
-        </>
+        <Plan
+          notes={notes}
+          warnings={excluded.length ? [...warnings, `${list(excluded)} cannot be recovered.`] : warnings}
+        />
       )}
       run={(fields) => protect(fields, false)}
+      command={command}
     >
       {snapshotCapture && !group && (
         <Select label="Capture" name="capture" options={captures} value={chosen} onChange={setChosen} />
@@ -229,14 +261,18 @@ function Protect({ host: { host, snapshotCapture }, machine }: { host: HostInven
   );
 }
 
-function Cancel({ host, name }: { host: string; name: string }) {
+function Cancel({ verb, host, name }: { verb: "protect" | "release"; host: string; name: string }) {
   return (
     <Action
       label="Cancel move"
       title={`Cancel the move of ${name}`}
-      run={() => api.protectMachine({ host, name, cancel: true })}
+      run={() => api[`${verb}Machine`]({ host, name, cancel: true })}
+      command={() => vmCommand(verb, name, { host, cancel: true })}
     >
-      <p>The new images are deleted. The machine keeps its old disks, which stay unprotected.</p>
+      <p>
+        The new images are deleted. The machine keeps its old disks, which stay{" "}
+        {verb === "protect" ? "unprotected" : "protected"}.
+      </p>
     </Action>
   );
 }

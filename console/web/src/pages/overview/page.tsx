@@ -53,7 +53,7 @@ export function Overview() {
         title="Overview"
         actions={
           <a class="button" href="#/machines">
-            Virtual machines
+            VMs and servers
           </a>
         }
       >
