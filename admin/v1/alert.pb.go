@@ -38,6 +38,7 @@ type AlertChannel struct {
 	Waiting       uint32                 `protobuf:"varint,8,opt,name=waiting,proto3" json:"waiting,omitempty"`        // messages that are not delivered yet
 	Error         string                 `protobuf:"bytes,9,opt,name=error,proto3" json:"error,omitempty"`             // why deliveries fail; empty if they work
 	LastDelivery  *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=last_delivery,json=lastDelivery,proto3" json:"last_delivery,omitempty"`
+	Settings      *AlertChannelSettings  `protobuf:"bytes,11,opt,name=settings,proto3" json:"settings,omitempty"` // unset by a daemon that ignores PutAlertChannelRequest.keep
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -142,6 +143,98 @@ func (x *AlertChannel) GetLastDelivery() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *AlertChannel) GetSettings() *AlertChannelSettings {
+	if x != nil {
+		return x.Settings
+	}
+	return nil
+}
+
+// AlertChannelSettings has the other values that an edit of a channel starts with.
+type AlertChannelSettings struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Recipients    []string               `protobuf:"bytes,1,rep,name=recipients,proto3" json:"recipients,omitempty"`
+	Smtp          string                 `protobuf:"bytes,2,opt,name=smtp,proto3" json:"smtp,omitempty"`
+	Sender        string                 `protobuf:"bytes,3,opt,name=sender,proto3" json:"sender,omitempty"`
+	Tls           string                 `protobuf:"bytes,4,opt,name=tls,proto3" json:"tls,omitempty"`
+	User          string                 `protobuf:"bytes,5,opt,name=user,proto3" json:"user,omitempty"`     // only of a mail server, because the user of a URL may be a secret
+	Stored        []string               `protobuf:"bytes,6,rep,name=stored,proto3" json:"stored,omitempty"` // which of "url", "password" and "ca" the channel has
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AlertChannelSettings) Reset() {
+	*x = AlertChannelSettings{}
+	mi := &file_admin_v1_alert_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AlertChannelSettings) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AlertChannelSettings) ProtoMessage() {}
+
+func (x *AlertChannelSettings) ProtoReflect() protoreflect.Message {
+	mi := &file_admin_v1_alert_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AlertChannelSettings.ProtoReflect.Descriptor instead.
+func (*AlertChannelSettings) Descriptor() ([]byte, []int) {
+	return file_admin_v1_alert_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *AlertChannelSettings) GetRecipients() []string {
+	if x != nil {
+		return x.Recipients
+	}
+	return nil
+}
+
+func (x *AlertChannelSettings) GetSmtp() string {
+	if x != nil {
+		return x.Smtp
+	}
+	return ""
+}
+
+func (x *AlertChannelSettings) GetSender() string {
+	if x != nil {
+		return x.Sender
+	}
+	return ""
+}
+
+func (x *AlertChannelSettings) GetTls() string {
+	if x != nil {
+		return x.Tls
+	}
+	return ""
+}
+
+func (x *AlertChannelSettings) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *AlertChannelSettings) GetStored() []string {
+	if x != nil {
+		return x.Stored
+	}
+	return nil
+}
+
 // AlertIncident is a problem of one object, from its start until its end is announced.
 type AlertIncident struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -159,7 +252,7 @@ type AlertIncident struct {
 
 func (x *AlertIncident) Reset() {
 	*x = AlertIncident{}
-	mi := &file_admin_v1_alert_proto_msgTypes[1]
+	mi := &file_admin_v1_alert_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -171,7 +264,7 @@ func (x *AlertIncident) String() string {
 func (*AlertIncident) ProtoMessage() {}
 
 func (x *AlertIncident) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_alert_proto_msgTypes[1]
+	mi := &file_admin_v1_alert_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -184,7 +277,7 @@ func (x *AlertIncident) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlertIncident.ProtoReflect.Descriptor instead.
 func (*AlertIncident) Descriptor() ([]byte, []int) {
-	return file_admin_v1_alert_proto_rawDescGZIP(), []int{1}
+	return file_admin_v1_alert_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *AlertIncident) GetId() string {
@@ -260,7 +353,7 @@ type AlertDelivery struct {
 
 func (x *AlertDelivery) Reset() {
 	*x = AlertDelivery{}
-	mi := &file_admin_v1_alert_proto_msgTypes[2]
+	mi := &file_admin_v1_alert_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -272,7 +365,7 @@ func (x *AlertDelivery) String() string {
 func (*AlertDelivery) ProtoMessage() {}
 
 func (x *AlertDelivery) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_alert_proto_msgTypes[2]
+	mi := &file_admin_v1_alert_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -285,7 +378,7 @@ func (x *AlertDelivery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlertDelivery.ProtoReflect.Descriptor instead.
 func (*AlertDelivery) Descriptor() ([]byte, []int) {
-	return file_admin_v1_alert_proto_rawDescGZIP(), []int{2}
+	return file_admin_v1_alert_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *AlertDelivery) GetId() string {
@@ -352,7 +445,7 @@ type ListAlertsRequest struct {
 
 func (x *ListAlertsRequest) Reset() {
 	*x = ListAlertsRequest{}
-	mi := &file_admin_v1_alert_proto_msgTypes[3]
+	mi := &file_admin_v1_alert_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -364,7 +457,7 @@ func (x *ListAlertsRequest) String() string {
 func (*ListAlertsRequest) ProtoMessage() {}
 
 func (x *ListAlertsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_alert_proto_msgTypes[3]
+	mi := &file_admin_v1_alert_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -377,7 +470,7 @@ func (x *ListAlertsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAlertsRequest.ProtoReflect.Descriptor instead.
 func (*ListAlertsRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_alert_proto_rawDescGZIP(), []int{3}
+	return file_admin_v1_alert_proto_rawDescGZIP(), []int{4}
 }
 
 // ListAlertsResponse of a protected host has only the channels and alerts of that host.
@@ -394,7 +487,7 @@ type ListAlertsResponse struct {
 
 func (x *ListAlertsResponse) Reset() {
 	*x = ListAlertsResponse{}
-	mi := &file_admin_v1_alert_proto_msgTypes[4]
+	mi := &file_admin_v1_alert_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -406,7 +499,7 @@ func (x *ListAlertsResponse) String() string {
 func (*ListAlertsResponse) ProtoMessage() {}
 
 func (x *ListAlertsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_alert_proto_msgTypes[4]
+	mi := &file_admin_v1_alert_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -419,7 +512,7 @@ func (x *ListAlertsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAlertsResponse.ProtoReflect.Descriptor instead.
 func (*ListAlertsResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_alert_proto_rawDescGZIP(), []int{4}
+	return file_admin_v1_alert_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ListAlertsResponse) GetChannels() []*AlertChannel {
@@ -459,30 +552,33 @@ func (x *ListAlertsResponse) GetRepeat() *durationpb.Duration {
 
 // PutAlertChannelRequest sets exactly one of recipients, url, script and heartbeat_url. Other fields have defaults.
 type PutAlertChannelRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`              // default: the kind, or the format of a webhook unless that is "json"
-	Level         string                 `protobuf:"bytes,2,opt,name=level,proto3" json:"level,omitempty"`            // "Warning" (default) or "Critical"
-	Reports       *bool                  `protobuf:"varint,3,opt,name=reports,proto3,oneof" json:"reports,omitempty"` // default: only by e-mail
-	Hosts         string                 `protobuf:"bytes,4,opt,name=hosts,proto3" json:"hosts,omitempty"`            // default: "none" for a command or a channel with a password, otherwise "all"
-	Recipients    []string               `protobuf:"bytes,5,rep,name=recipients,proto3" json:"recipients,omitempty"`
-	Smtp          string                 `protobuf:"bytes,6,opt,name=smtp,proto3" json:"smtp,omitempty"`     // HOST or HOST:PORT
-	Sender        string                 `protobuf:"bytes,7,opt,name=sender,proto3" json:"sender,omitempty"` // the From address
-	Tls           string                 `protobuf:"bytes,8,opt,name=tls,proto3" json:"tls,omitempty"`       // "starttls", "tls" or "none"
-	Url           string                 `protobuf:"bytes,9,opt,name=url,proto3" json:"url,omitempty"`
-	Format        string                 `protobuf:"bytes,10,opt,name=format,proto3" json:"format,omitempty"` // "json", "slack", "teams", "discord" or "ntfy"; default: by the host of the URL
-	Key           string                 `protobuf:"bytes,11,opt,name=key,proto3" json:"key,omitempty"`       // whsec_BASE64; default: the channel's present key, or a new one
-	User          string                 `protobuf:"bytes,12,opt,name=user,proto3" json:"user,omitempty"`
-	Password      string                 `protobuf:"bytes,13,opt,name=password,proto3" json:"password,omitempty"`                             // for a webhook without a user, a bearer token
-	Ca            string                 `protobuf:"bytes,14,opt,name=ca,proto3" json:"ca,omitempty"`                                         // PEM certificates to trust instead of the system's
-	Script        string                 `protobuf:"bytes,15,opt,name=script,proto3" json:"script,omitempty"`                                 // a file in the directory that the configuration key "scripts" names
-	HeartbeatUrl  string                 `protobuf:"bytes,16,opt,name=heartbeat_url,json=heartbeatUrl,proto3" json:"heartbeat_url,omitempty"` // requested every minute while the site can send alerts
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Name         string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`              // default: the kind, or the format of a webhook unless that is "json"
+	Level        string                 `protobuf:"bytes,2,opt,name=level,proto3" json:"level,omitempty"`            // "Warning" (default) or "Critical"
+	Reports      *bool                  `protobuf:"varint,3,opt,name=reports,proto3,oneof" json:"reports,omitempty"` // default: only by e-mail
+	Hosts        string                 `protobuf:"bytes,4,opt,name=hosts,proto3" json:"hosts,omitempty"`            // default: "none" for a command or a channel with a password, otherwise "all"
+	Recipients   []string               `protobuf:"bytes,5,rep,name=recipients,proto3" json:"recipients,omitempty"`
+	Smtp         string                 `protobuf:"bytes,6,opt,name=smtp,proto3" json:"smtp,omitempty"`     // HOST or HOST:PORT
+	Sender       string                 `protobuf:"bytes,7,opt,name=sender,proto3" json:"sender,omitempty"` // the From address
+	Tls          string                 `protobuf:"bytes,8,opt,name=tls,proto3" json:"tls,omitempty"`       // "starttls", "tls" or "none"
+	Url          string                 `protobuf:"bytes,9,opt,name=url,proto3" json:"url,omitempty"`
+	Format       string                 `protobuf:"bytes,10,opt,name=format,proto3" json:"format,omitempty"` // "json", "slack", "teams", "discord" or "ntfy"; default: by the host of the URL
+	Key          string                 `protobuf:"bytes,11,opt,name=key,proto3" json:"key,omitempty"`       // whsec_BASE64; default: the channel's present key, or a new one
+	User         string                 `protobuf:"bytes,12,opt,name=user,proto3" json:"user,omitempty"`
+	Password     string                 `protobuf:"bytes,13,opt,name=password,proto3" json:"password,omitempty"`                             // for a webhook without a user, a bearer token
+	Ca           string                 `protobuf:"bytes,14,opt,name=ca,proto3" json:"ca,omitempty"`                                         // PEM certificates to trust instead of the system's
+	Script       string                 `protobuf:"bytes,15,opt,name=script,proto3" json:"script,omitempty"`                                 // a file in the directory that the configuration key "scripts" names
+	HeartbeatUrl string                 `protobuf:"bytes,16,opt,name=heartbeat_url,json=heartbeatUrl,proto3" json:"heartbeat_url,omitempty"` // requested every minute while the site can send alerts
+	// What to take from the existing channel of this name: "url", "password" (with its user) and "ca". The call
+	// fails if a kept secret would reach another server, another user's account or more hosts than before.
+	Keep          []string `protobuf:"bytes,17,rep,name=keep,proto3" json:"keep,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PutAlertChannelRequest) Reset() {
 	*x = PutAlertChannelRequest{}
-	mi := &file_admin_v1_alert_proto_msgTypes[5]
+	mi := &file_admin_v1_alert_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -494,7 +590,7 @@ func (x *PutAlertChannelRequest) String() string {
 func (*PutAlertChannelRequest) ProtoMessage() {}
 
 func (x *PutAlertChannelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_alert_proto_msgTypes[5]
+	mi := &file_admin_v1_alert_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -507,7 +603,7 @@ func (x *PutAlertChannelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutAlertChannelRequest.ProtoReflect.Descriptor instead.
 func (*PutAlertChannelRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_alert_proto_rawDescGZIP(), []int{5}
+	return file_admin_v1_alert_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *PutAlertChannelRequest) GetName() string {
@@ -622,6 +718,13 @@ func (x *PutAlertChannelRequest) GetHeartbeatUrl() string {
 	return ""
 }
 
+func (x *PutAlertChannelRequest) GetKeep() []string {
+	if x != nil {
+		return x.Keep
+	}
+	return nil
+}
+
 type PutAlertChannelResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Channel       *AlertChannel          `protobuf:"bytes,1,opt,name=channel,proto3" json:"channel,omitempty"`
@@ -634,7 +737,7 @@ type PutAlertChannelResponse struct {
 
 func (x *PutAlertChannelResponse) Reset() {
 	*x = PutAlertChannelResponse{}
-	mi := &file_admin_v1_alert_proto_msgTypes[6]
+	mi := &file_admin_v1_alert_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -646,7 +749,7 @@ func (x *PutAlertChannelResponse) String() string {
 func (*PutAlertChannelResponse) ProtoMessage() {}
 
 func (x *PutAlertChannelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_alert_proto_msgTypes[6]
+	mi := &file_admin_v1_alert_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -659,7 +762,7 @@ func (x *PutAlertChannelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutAlertChannelResponse.ProtoReflect.Descriptor instead.
 func (*PutAlertChannelResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_alert_proto_rawDescGZIP(), []int{6}
+	return file_admin_v1_alert_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *PutAlertChannelResponse) GetChannel() *AlertChannel {
@@ -699,7 +802,7 @@ type DeleteAlertChannelRequest struct {
 
 func (x *DeleteAlertChannelRequest) Reset() {
 	*x = DeleteAlertChannelRequest{}
-	mi := &file_admin_v1_alert_proto_msgTypes[7]
+	mi := &file_admin_v1_alert_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -711,7 +814,7 @@ func (x *DeleteAlertChannelRequest) String() string {
 func (*DeleteAlertChannelRequest) ProtoMessage() {}
 
 func (x *DeleteAlertChannelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_alert_proto_msgTypes[7]
+	mi := &file_admin_v1_alert_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -724,7 +827,7 @@ func (x *DeleteAlertChannelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteAlertChannelRequest.ProtoReflect.Descriptor instead.
 func (*DeleteAlertChannelRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_alert_proto_rawDescGZIP(), []int{7}
+	return file_admin_v1_alert_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *DeleteAlertChannelRequest) GetName() string {
@@ -743,7 +846,7 @@ type DeleteAlertChannelResponse struct {
 
 func (x *DeleteAlertChannelResponse) Reset() {
 	*x = DeleteAlertChannelResponse{}
-	mi := &file_admin_v1_alert_proto_msgTypes[8]
+	mi := &file_admin_v1_alert_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -755,7 +858,7 @@ func (x *DeleteAlertChannelResponse) String() string {
 func (*DeleteAlertChannelResponse) ProtoMessage() {}
 
 func (x *DeleteAlertChannelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_alert_proto_msgTypes[8]
+	mi := &file_admin_v1_alert_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -768,7 +871,7 @@ func (x *DeleteAlertChannelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteAlertChannelResponse.ProtoReflect.Descriptor instead.
 func (*DeleteAlertChannelResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_alert_proto_rawDescGZIP(), []int{8}
+	return file_admin_v1_alert_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *DeleteAlertChannelResponse) GetDiscarded() uint32 {
@@ -789,7 +892,7 @@ type SetAlertTimingRequest struct {
 
 func (x *SetAlertTimingRequest) Reset() {
 	*x = SetAlertTimingRequest{}
-	mi := &file_admin_v1_alert_proto_msgTypes[9]
+	mi := &file_admin_v1_alert_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -801,7 +904,7 @@ func (x *SetAlertTimingRequest) String() string {
 func (*SetAlertTimingRequest) ProtoMessage() {}
 
 func (x *SetAlertTimingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_alert_proto_msgTypes[9]
+	mi := &file_admin_v1_alert_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -814,7 +917,7 @@ func (x *SetAlertTimingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAlertTimingRequest.ProtoReflect.Descriptor instead.
 func (*SetAlertTimingRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_alert_proto_rawDescGZIP(), []int{9}
+	return file_admin_v1_alert_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SetAlertTimingRequest) GetHold() *durationpb.Duration {
@@ -841,7 +944,7 @@ type SetAlertTimingResponse struct {
 
 func (x *SetAlertTimingResponse) Reset() {
 	*x = SetAlertTimingResponse{}
-	mi := &file_admin_v1_alert_proto_msgTypes[10]
+	mi := &file_admin_v1_alert_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -853,7 +956,7 @@ func (x *SetAlertTimingResponse) String() string {
 func (*SetAlertTimingResponse) ProtoMessage() {}
 
 func (x *SetAlertTimingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_alert_proto_msgTypes[10]
+	mi := &file_admin_v1_alert_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -866,7 +969,7 @@ func (x *SetAlertTimingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAlertTimingResponse.ProtoReflect.Descriptor instead.
 func (*SetAlertTimingResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_alert_proto_rawDescGZIP(), []int{10}
+	return file_admin_v1_alert_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *SetAlertTimingResponse) GetHold() *durationpb.Duration {
@@ -892,7 +995,7 @@ type TestAlertsRequest struct {
 
 func (x *TestAlertsRequest) Reset() {
 	*x = TestAlertsRequest{}
-	mi := &file_admin_v1_alert_proto_msgTypes[11]
+	mi := &file_admin_v1_alert_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -904,7 +1007,7 @@ func (x *TestAlertsRequest) String() string {
 func (*TestAlertsRequest) ProtoMessage() {}
 
 func (x *TestAlertsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_alert_proto_msgTypes[11]
+	mi := &file_admin_v1_alert_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -917,7 +1020,7 @@ func (x *TestAlertsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestAlertsRequest.ProtoReflect.Descriptor instead.
 func (*TestAlertsRequest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_alert_proto_rawDescGZIP(), []int{11}
+	return file_admin_v1_alert_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *TestAlertsRequest) GetName() string {
@@ -937,7 +1040,7 @@ type TestAlertsResponse struct {
 
 func (x *TestAlertsResponse) Reset() {
 	*x = TestAlertsResponse{}
-	mi := &file_admin_v1_alert_proto_msgTypes[12]
+	mi := &file_admin_v1_alert_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -949,7 +1052,7 @@ func (x *TestAlertsResponse) String() string {
 func (*TestAlertsResponse) ProtoMessage() {}
 
 func (x *TestAlertsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_alert_proto_msgTypes[12]
+	mi := &file_admin_v1_alert_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -962,7 +1065,7 @@ func (x *TestAlertsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TestAlertsResponse.ProtoReflect.Descriptor instead.
 func (*TestAlertsResponse) Descriptor() ([]byte, []int) {
-	return file_admin_v1_alert_proto_rawDescGZIP(), []int{12}
+	return file_admin_v1_alert_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *TestAlertsResponse) GetSender() string {
@@ -990,7 +1093,7 @@ type AlertTest struct {
 
 func (x *AlertTest) Reset() {
 	*x = AlertTest{}
-	mi := &file_admin_v1_alert_proto_msgTypes[13]
+	mi := &file_admin_v1_alert_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1002,7 +1105,7 @@ func (x *AlertTest) String() string {
 func (*AlertTest) ProtoMessage() {}
 
 func (x *AlertTest) ProtoReflect() protoreflect.Message {
-	mi := &file_admin_v1_alert_proto_msgTypes[13]
+	mi := &file_admin_v1_alert_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1015,7 +1118,7 @@ func (x *AlertTest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlertTest.ProtoReflect.Descriptor instead.
 func (*AlertTest) Descriptor() ([]byte, []int) {
-	return file_admin_v1_alert_proto_rawDescGZIP(), []int{13}
+	return file_admin_v1_alert_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *AlertTest) GetChannel() string {
@@ -1043,7 +1146,7 @@ var File_admin_v1_alert_proto protoreflect.FileDescriptor
 
 const file_admin_v1_alert_proto_rawDesc = "" +
 	"\n" +
-	"\x14admin/v1/alert.proto\x12\x10redoubt.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xa7\x02\n" +
+	"\x14admin/v1/alert.proto\x12\x10redoubt.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xeb\x02\n" +
 	"\fAlertChannel\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x16\n" +
@@ -1055,7 +1158,17 @@ const file_admin_v1_alert_proto_rawDesc = "" +
 	"\awaiting\x18\b \x01(\rR\awaiting\x12\x14\n" +
 	"\x05error\x18\t \x01(\tR\x05error\x12?\n" +
 	"\rlast_delivery\x18\n" +
-	" \x01(\v2\x1a.google.protobuf.TimestampR\flastDelivery\"\xd3\x01\n" +
+	" \x01(\v2\x1a.google.protobuf.TimestampR\flastDelivery\x12B\n" +
+	"\bsettings\x18\v \x01(\v2&.redoubt.admin.v1.AlertChannelSettingsR\bsettings\"\xa0\x01\n" +
+	"\x14AlertChannelSettings\x12\x1e\n" +
+	"\n" +
+	"recipients\x18\x01 \x03(\tR\n" +
+	"recipients\x12\x12\n" +
+	"\x04smtp\x18\x02 \x01(\tR\x04smtp\x12\x16\n" +
+	"\x06sender\x18\x03 \x01(\tR\x06sender\x12\x10\n" +
+	"\x03tls\x18\x04 \x01(\tR\x03tls\x12\x12\n" +
+	"\x04user\x18\x05 \x01(\tR\x04user\x12\x16\n" +
+	"\x06stored\x18\x06 \x03(\tR\x06stored\"\xd3\x01\n" +
 	"\rAlertIncident\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06object\x18\x02 \x01(\tR\x06object\x12\x14\n" +
@@ -1082,7 +1195,7 @@ const file_admin_v1_alert_proto_rawDesc = "" +
 	"deliveries\x18\x03 \x03(\v2\x1f.redoubt.admin.v1.AlertDeliveryR\n" +
 	"deliveries\x12-\n" +
 	"\x04hold\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x04hold\x121\n" +
-	"\x06repeat\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\x06repeat\"\xae\x03\n" +
+	"\x06repeat\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\x06repeat\"\xc2\x03\n" +
 	"\x16PutAlertChannelRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05level\x18\x02 \x01(\tR\x05level\x12\x1d\n" +
@@ -1102,7 +1215,8 @@ const file_admin_v1_alert_proto_rawDesc = "" +
 	"\bpassword\x18\r \x01(\tB\x03\x80\x01\x01R\bpassword\x12\x0e\n" +
 	"\x02ca\x18\x0e \x01(\tR\x02ca\x12\x16\n" +
 	"\x06script\x18\x0f \x01(\tR\x06script\x12(\n" +
-	"\rheartbeat_url\x18\x10 \x01(\tB\x03\x80\x01\x01R\fheartbeatUrlB\n" +
+	"\rheartbeat_url\x18\x10 \x01(\tB\x03\x80\x01\x01R\fheartbeatUrl\x12\x12\n" +
+	"\x04keep\x18\x11 \x03(\tR\x04keepB\n" +
 	"\n" +
 	"\b_reports\"\xa2\x01\n" +
 	"\x17PutAlertChannelResponse\x128\n" +
@@ -1142,46 +1256,48 @@ func file_admin_v1_alert_proto_rawDescGZIP() []byte {
 	return file_admin_v1_alert_proto_rawDescData
 }
 
-var file_admin_v1_alert_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_admin_v1_alert_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_admin_v1_alert_proto_goTypes = []any{
 	(*AlertChannel)(nil),               // 0: redoubt.admin.v1.AlertChannel
-	(*AlertIncident)(nil),              // 1: redoubt.admin.v1.AlertIncident
-	(*AlertDelivery)(nil),              // 2: redoubt.admin.v1.AlertDelivery
-	(*ListAlertsRequest)(nil),          // 3: redoubt.admin.v1.ListAlertsRequest
-	(*ListAlertsResponse)(nil),         // 4: redoubt.admin.v1.ListAlertsResponse
-	(*PutAlertChannelRequest)(nil),     // 5: redoubt.admin.v1.PutAlertChannelRequest
-	(*PutAlertChannelResponse)(nil),    // 6: redoubt.admin.v1.PutAlertChannelResponse
-	(*DeleteAlertChannelRequest)(nil),  // 7: redoubt.admin.v1.DeleteAlertChannelRequest
-	(*DeleteAlertChannelResponse)(nil), // 8: redoubt.admin.v1.DeleteAlertChannelResponse
-	(*SetAlertTimingRequest)(nil),      // 9: redoubt.admin.v1.SetAlertTimingRequest
-	(*SetAlertTimingResponse)(nil),     // 10: redoubt.admin.v1.SetAlertTimingResponse
-	(*TestAlertsRequest)(nil),          // 11: redoubt.admin.v1.TestAlertsRequest
-	(*TestAlertsResponse)(nil),         // 12: redoubt.admin.v1.TestAlertsResponse
-	(*AlertTest)(nil),                  // 13: redoubt.admin.v1.AlertTest
-	(*timestamppb.Timestamp)(nil),      // 14: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),        // 15: google.protobuf.Duration
+	(*AlertChannelSettings)(nil),       // 1: redoubt.admin.v1.AlertChannelSettings
+	(*AlertIncident)(nil),              // 2: redoubt.admin.v1.AlertIncident
+	(*AlertDelivery)(nil),              // 3: redoubt.admin.v1.AlertDelivery
+	(*ListAlertsRequest)(nil),          // 4: redoubt.admin.v1.ListAlertsRequest
+	(*ListAlertsResponse)(nil),         // 5: redoubt.admin.v1.ListAlertsResponse
+	(*PutAlertChannelRequest)(nil),     // 6: redoubt.admin.v1.PutAlertChannelRequest
+	(*PutAlertChannelResponse)(nil),    // 7: redoubt.admin.v1.PutAlertChannelResponse
+	(*DeleteAlertChannelRequest)(nil),  // 8: redoubt.admin.v1.DeleteAlertChannelRequest
+	(*DeleteAlertChannelResponse)(nil), // 9: redoubt.admin.v1.DeleteAlertChannelResponse
+	(*SetAlertTimingRequest)(nil),      // 10: redoubt.admin.v1.SetAlertTimingRequest
+	(*SetAlertTimingResponse)(nil),     // 11: redoubt.admin.v1.SetAlertTimingResponse
+	(*TestAlertsRequest)(nil),          // 12: redoubt.admin.v1.TestAlertsRequest
+	(*TestAlertsResponse)(nil),         // 13: redoubt.admin.v1.TestAlertsResponse
+	(*AlertTest)(nil),                  // 14: redoubt.admin.v1.AlertTest
+	(*timestamppb.Timestamp)(nil),      // 15: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),        // 16: google.protobuf.Duration
 }
 var file_admin_v1_alert_proto_depIdxs = []int32{
-	14, // 0: redoubt.admin.v1.AlertChannel.last_delivery:type_name -> google.protobuf.Timestamp
-	14, // 1: redoubt.admin.v1.AlertIncident.since:type_name -> google.protobuf.Timestamp
-	14, // 2: redoubt.admin.v1.AlertDelivery.queued:type_name -> google.protobuf.Timestamp
-	14, // 3: redoubt.admin.v1.AlertDelivery.finished:type_name -> google.protobuf.Timestamp
-	0,  // 4: redoubt.admin.v1.ListAlertsResponse.channels:type_name -> redoubt.admin.v1.AlertChannel
-	1,  // 5: redoubt.admin.v1.ListAlertsResponse.incidents:type_name -> redoubt.admin.v1.AlertIncident
-	2,  // 6: redoubt.admin.v1.ListAlertsResponse.deliveries:type_name -> redoubt.admin.v1.AlertDelivery
-	15, // 7: redoubt.admin.v1.ListAlertsResponse.hold:type_name -> google.protobuf.Duration
-	15, // 8: redoubt.admin.v1.ListAlertsResponse.repeat:type_name -> google.protobuf.Duration
-	0,  // 9: redoubt.admin.v1.PutAlertChannelResponse.channel:type_name -> redoubt.admin.v1.AlertChannel
-	15, // 10: redoubt.admin.v1.SetAlertTimingRequest.hold:type_name -> google.protobuf.Duration
-	15, // 11: redoubt.admin.v1.SetAlertTimingRequest.repeat:type_name -> google.protobuf.Duration
-	15, // 12: redoubt.admin.v1.SetAlertTimingResponse.hold:type_name -> google.protobuf.Duration
-	15, // 13: redoubt.admin.v1.SetAlertTimingResponse.repeat:type_name -> google.protobuf.Duration
-	13, // 14: redoubt.admin.v1.TestAlertsResponse.results:type_name -> redoubt.admin.v1.AlertTest
-	15, // [15:15] is the sub-list for method output_type
-	15, // [15:15] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	15, // 0: redoubt.admin.v1.AlertChannel.last_delivery:type_name -> google.protobuf.Timestamp
+	1,  // 1: redoubt.admin.v1.AlertChannel.settings:type_name -> redoubt.admin.v1.AlertChannelSettings
+	15, // 2: redoubt.admin.v1.AlertIncident.since:type_name -> google.protobuf.Timestamp
+	15, // 3: redoubt.admin.v1.AlertDelivery.queued:type_name -> google.protobuf.Timestamp
+	15, // 4: redoubt.admin.v1.AlertDelivery.finished:type_name -> google.protobuf.Timestamp
+	0,  // 5: redoubt.admin.v1.ListAlertsResponse.channels:type_name -> redoubt.admin.v1.AlertChannel
+	2,  // 6: redoubt.admin.v1.ListAlertsResponse.incidents:type_name -> redoubt.admin.v1.AlertIncident
+	3,  // 7: redoubt.admin.v1.ListAlertsResponse.deliveries:type_name -> redoubt.admin.v1.AlertDelivery
+	16, // 8: redoubt.admin.v1.ListAlertsResponse.hold:type_name -> google.protobuf.Duration
+	16, // 9: redoubt.admin.v1.ListAlertsResponse.repeat:type_name -> google.protobuf.Duration
+	0,  // 10: redoubt.admin.v1.PutAlertChannelResponse.channel:type_name -> redoubt.admin.v1.AlertChannel
+	16, // 11: redoubt.admin.v1.SetAlertTimingRequest.hold:type_name -> google.protobuf.Duration
+	16, // 12: redoubt.admin.v1.SetAlertTimingRequest.repeat:type_name -> google.protobuf.Duration
+	16, // 13: redoubt.admin.v1.SetAlertTimingResponse.hold:type_name -> google.protobuf.Duration
+	16, // 14: redoubt.admin.v1.SetAlertTimingResponse.repeat:type_name -> google.protobuf.Duration
+	14, // 15: redoubt.admin.v1.TestAlertsResponse.results:type_name -> redoubt.admin.v1.AlertTest
+	16, // [16:16] is the sub-list for method output_type
+	16, // [16:16] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_admin_v1_alert_proto_init() }
@@ -1189,14 +1305,14 @@ func file_admin_v1_alert_proto_init() {
 	if File_admin_v1_alert_proto != nil {
 		return
 	}
-	file_admin_v1_alert_proto_msgTypes[5].OneofWrappers = []any{}
+	file_admin_v1_alert_proto_msgTypes[6].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_admin_v1_alert_proto_rawDesc), len(file_admin_v1_alert_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   14,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -45,8 +45,10 @@ type SetArchiveRequest struct {
 	StorageClass string               `protobuf:"bytes,12,opt,name=storage_class,json=storageClass,proto3" json:"storage_class,omitempty"`
 	// The keys of further archives in the bucket. They are not continued, but the site's recovery key will open them.
 	OtherArchiveKeys [][]byte `protobuf:"bytes,13,rep,name=other_archive_keys,json=otherArchiveKeys,proto3" json:"other_archive_keys,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Use the stored credentials. The call fails if the URL, region, addressing or CA would change.
+	KeepCredentials bool `protobuf:"varint,30,opt,name=keep_credentials,json=keepCredentials,proto3" json:"keep_credentials,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *SetArchiveRequest) Reset() {
@@ -168,6 +170,13 @@ func (x *SetArchiveRequest) GetOtherArchiveKeys() [][]byte {
 		return x.OtherArchiveKeys
 	}
 	return nil
+}
+
+func (x *SetArchiveRequest) GetKeepCredentials() bool {
+	if x != nil {
+		return x.KeepCredentials
+	}
+	return false
 }
 
 type SetArchiveResponse struct {
@@ -1156,7 +1165,7 @@ var File_admin_v1_archive_proto protoreflect.FileDescriptor
 
 const file_admin_v1_archive_proto_rawDesc = "" +
 	"\n" +
-	"\x16admin/v1/archive.proto\x12\x10redoubt.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xea\x03\n" +
+	"\x16admin/v1/archive.proto\x12\x10redoubt.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x95\x04\n" +
 	"\x11SetArchiveRequest\x12\x15\n" +
 	"\x03url\x18\x01 \x01(\tB\x03\x80\x01\x01R\x03url\x12\x16\n" +
 	"\x06region\x18\x02 \x01(\tR\x06region\x12\x0e\n" +
@@ -1176,7 +1185,8 @@ const file_admin_v1_archive_proto_rawDesc = "" +
 	"addressing\x18\v \x01(\tR\n" +
 	"addressing\x12#\n" +
 	"\rstorage_class\x18\f \x01(\tR\fstorageClass\x121\n" +
-	"\x12other_archive_keys\x18\r \x03(\fB\x03\x80\x01\x01R\x10otherArchiveKeys\"\xce\x01\n" +
+	"\x12other_archive_keys\x18\r \x03(\fB\x03\x80\x01\x01R\x10otherArchiveKeys\x12)\n" +
+	"\x10keep_credentials\x18\x1e \x01(\bR\x0fkeepCredentials\"\xce\x01\n" +
 	"\x12SetArchiveResponse\x123\n" +
 	"\aarchive\x18\x01 \x01(\v2\x19.redoubt.admin.v1.ArchiveR\aarchive\x12@\n" +
 	"\fmonthly_cost\x18\x02 \x01(\v2\x1d.redoubt.admin.v1.ArchiveCostR\vmonthlyCost\x12%\n" +

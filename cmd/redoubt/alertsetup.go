@@ -50,7 +50,8 @@ or is a command.`,
 		Example: `  redoubt alert setup --email ops@example.org --smtp mail.example.org
   redoubt alert setup --webhook slack-url.txt
   redoubt alert setup --heartbeat ping-url.txt
-  redoubt alert setup --name pager --command page-oncall --level critical`,
+  redoubt alert setup --name pager --command page-oncall --level critical
+  redoubt alert setup --name slack --keep url --level critical`,
 		RunE: a.runE(func(c *cobra.Command, _ []string) error { return s.run(a, c) }),
 	}
 	f, q := c.Flags(), s.channel
@@ -67,6 +68,7 @@ or is a command.`,
 	f.StringVar(&q.Script, "command", "", "run this `SCRIPT` from the script directory of the nodes")
 	f.StringVar(&s.heartbeatFile, "heartbeat", "", "request the URL in this `FILE` every minute while alerts work")
 	f.StringVar(&q.Name, "name", "", "the channel's `NAME` (default: email, webhook, command, heartbeat, or the name of the chat format)")
+	f.StringSliceVar(&q.Keep, "keep", nil, "keep these `VALUES` of the channel that --name names: url, password, ca; secrets are not kept for another server or more hosts")
 	f.StringVar(&q.Level, "level", "", "the lowest `LEVEL` to send: warning (default) or critical")
 	f.BoolVar(&s.reports, "reports", false, "also send the weekly report (default: only by e-mail)")
 	f.StringVar(&q.Hosts, "hosts", "", "the protected `HOSTS` that get the channel and its secrets: all, none, or names separated by commas")
@@ -83,12 +85,15 @@ func (s *alertSetup) run(a *app, c *cobra.Command) error {
 	}
 	setsTiming, setsChannel := hold != nil || repeat != nil, false
 	c.LocalFlags().VisitAll(func(f *pflag.Flag) { setsChannel = setsChannel || f.Changed && f.Name != "hold" && f.Name != "repeat" })
-	hasDestination := len(s.channel.Recipients) > 0 || s.channel.Url+s.channel.Script+s.channel.HeartbeatUrl != ""
+	hasDestination := len(s.channel.Recipients) > 0 || s.channel.Url+s.channel.Script+s.channel.HeartbeatUrl != "" || slices.Contains(s.channel.Keep, "url")
 	if !hasDestination && (setsChannel || !setsTiming) {
 		return usage(c, "for example: redoubt alert setup --email ops@example.org --smtp mail.example.org", "one of --email, --webhook, --command and --heartbeat is needed")
 	}
 	if c.Flags().Changed("reports") {
 		s.channel.Reports = &s.reports
+	}
+	if err := s.checkKeep(a, c); err != nil {
+		return err
 	}
 	// The timing comes first, because an error after the channel is stored would hide its new key.
 	var timing *adminv1.SetAlertTimingResponse
@@ -105,6 +110,24 @@ func (s *alertSetup) run(a *app, c *cobra.Command) error {
 		return a.show(timing, func(io.Writer) {})
 	}
 	return askAndShow(c.Context(), a, (*admin.Client).PutAlertChannel, s.channel, printNewChannel)
+}
+
+// checkKeep refuses --keep if the node would ignore it, and so store the channel without the kept values.
+func (s *alertSetup) checkKeep(a *app, c *cobra.Command) error {
+	if len(s.channel.Keep) == 0 {
+		return nil
+	}
+	if s.channel.Name == "" {
+		return usage(c, "run redoubt alert list to see the channels", "--keep needs --name")
+	}
+	all, err := ask(c.Context(), a, (*admin.Client).ListAlerts, &adminv1.ListAlertsRequest{})
+	if err == nil && !slices.ContainsFunc(all.Channels, func(ch *adminv1.AlertChannel) bool { return ch.Name == s.channel.Name }) {
+		return &redoubt.Error{Op: "find alert channel", Object: s.channel.Name, Err: redoubt.ErrNotFound, Hint: "run redoubt alert list to see the channels"}
+	}
+	if err == nil && all.Channels[0].Settings == nil {
+		return ignoredByNode("--keep")
+	}
+	return err
 }
 
 func optionalSpan(text string) (*durationpb.Duration, error) {

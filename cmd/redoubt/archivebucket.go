@@ -21,7 +21,10 @@ import (
 )
 
 // bucketFlags say how to reach a bucket. Credentials are never on the command line, where other users could see them.
-type bucketFlags struct{ url, credentials, region, ca, addressing string }
+type bucketFlags struct {
+	url, credentials, region, ca, addressing string
+	stored                                   bool // the site has the credentials
+}
 
 func (b *bucketFlags) add(f *pflag.FlagSet) {
 	f.StringVar(&b.url, "bucket", os.Getenv("REDOUBT_BUCKET"), "`URL` of the bucket: https://HOST/BUCKET[/PREFIX], or the path of a folder, starting with / or ./; also read from REDOUBT_BUCKET")
@@ -44,7 +47,9 @@ func (b *bucketFlags) config() (c archive.Config, err error) {
 			return c, &redoubt.Error{Op: "read the certificate of --ca", Err: err}
 		}
 	}
-	c.Credentials, err = archive.LoadCredentials(b.credentials)
+	if !b.stored {
+		c.Credentials, err = archive.LoadCredentials(b.credentials)
+	}
 	return c, err
 }
 

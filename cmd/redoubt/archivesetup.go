@@ -48,11 +48,14 @@ Run the command again with the same URL to replace the credentials. Options that
 	}
 	f := c.Flags()
 	s.bucket.add(f)
+	f.BoolVar(&s.bucket.stored, "keep-credentials", false, "use the credentials that the site has for this bucket")
 	f.StringVar(&s.key, "key", "", "continue the archive of an earlier site, whose recovery key is in this `FILE`; the recovery key is not sent to the node")
 	f.StringVar(&s.class, "storage-class", "", "storage `CLASS` of the data, such as STANDARD_IA (default: that of the bucket)")
 	f.StringVar(&s.maxKeep, "max-keep", "", "longest `PERIOD` for which a policy or an operator may lock a point (at first 400d)")
 	f.StringVar(&s.verifyEvery, "verify-every", "", "`PERIOD` in which each group's newest point is read back, a share each day; 0s means never (at first 30d)")
 	f.StringVar(&s.rate, "rate", "", "`SIZE` of the data that each node may archive or verify in a second (at first 64MiB)")
+	c.MarkFlagsMutuallyExclusive("keep-credentials", "credentials")
+	c.MarkFlagsMutuallyExclusive("keep-credentials", "key")
 	return c
 }
 
@@ -82,7 +85,7 @@ func (s *archiveSetup) request(c *cobra.Command) (*adminv1.SetArchiveRequest, er
 	if err != nil {
 		return nil, err
 	}
-	r := &adminv1.SetArchiveRequest{Url: bucket.URL, Region: bucket.Region, Ca: bucket.CA, Addressing: bucket.Addressing, StorageClass: s.class,
+	r := &adminv1.SetArchiveRequest{Url: bucket.URL, Region: bucket.Region, Ca: bucket.CA, Addressing: bucket.Addressing, StorageClass: s.class, KeepCredentials: s.bucket.stored,
 		AccessKey: bucket.Credentials.AccessKey, SecretKey: bucket.Credentials.SecretKey, SessionToken: bucket.Credentials.SessionToken}
 	if r.MaxKeep, err = optionalSpan(s.maxKeep); err != nil {
 		return nil, err

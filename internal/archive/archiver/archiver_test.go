@@ -57,6 +57,19 @@ func testSetup(s *site) {
 	r := s.request()
 	r.MaxKeep = durationpb.New(30 * day)
 	s.setUp(r)
+	for want, r := range map[string]*adminv1.SetArchiveRequest{
+		"when the URL":       {Url: r.Url + "/other", Region: r.Region},
+		"region":             {Url: r.Url, Region: "elsewhere"},
+		"addressing":         {Url: r.Url, Addressing: "host"},
+		"CA changes":         {Url: r.Url, Ca: []byte("another")},
+		"keeps and replaces": {Url: r.Url, AccessKey: "another"},
+	} {
+		r.KeepCredentials = true
+		if _, err := s.a.Set(s.Context(), r); err == nil || !strings.Contains(err.Error(), want) {
+			s.Errorf("keeping the credentials: got %v, want %q", err, want)
+		}
+	}
+	s.setUp(&adminv1.SetArchiveRequest{Url: r.Url, KeepCredentials: true}) // The uploads below use them.
 	if bytes.Contains(s.Catalog().Document(settingsTable.Kind, single).Body, []byte(s3test.SecretKey)) {
 		s.Error("the catalog has the secret in clear")
 	}

@@ -40,7 +40,10 @@ func (a *Archiver) Check(ctx context.Context, r *adminv1.SetArchiveRequest) (sec
 	if err != nil {
 		return false, err
 	}
-	want := archive.Credentials{AccessKey: r.GetAccessKey(), SecretKey: r.GetSecretKey(), SessionToken: r.GetSessionToken()}
+	want, err := a.credentials(&old.Value, &s, r)
+	if err != nil {
+		return false, err
+	}
 	c, err := a.connect(s, secrets{Credentials: want}, 1)
 	if err != nil {
 		return false, err

@@ -133,7 +133,10 @@ func (a *Archiver) Set(ctx context.Context, r *adminv1.SetArchiveRequest) (*admi
 	if err != nil {
 		return nil, err
 	}
-	x := secrets{Credentials: archive.Credentials{AccessKey: r.GetAccessKey(), SecretKey: r.GetSecretKey(), SessionToken: r.GetSessionToken()}}
+	var x secrets
+	if x.Credentials, err = a.credentials(&old.Value, &s, r); err != nil {
+		return nil, err
+	}
 	if err := a.requireFeatures(ctx, &s); err != nil {
 		return nil, err
 	}
@@ -221,7 +224,7 @@ func (a *Archiver) Set(ctx context.Context, r *adminv1.SetArchiveRequest) (*admi
 	if strings.HasPrefix(s.URL, "http://") {
 		out.Warnings = append(out.Warnings, "the URL does not use TLS, so the server's answers about Object Lock can be forged; the data is encrypted in any case")
 	}
-	if r.GetSessionToken() != "" {
+	if x.Credentials.SessionToken != "" {
 		out.Warnings = append(out.Warnings, "the credentials have a session token, so archiving fails when they expire")
 	}
 	return out, nil
@@ -233,6 +236,28 @@ func (a *Archiver) requireFeatures(ctx context.Context, s *settings) error {
 		return a.RequireUpgrade(ctx, "a folder, --addressing or --storage-class")
 	}
 	return nil
+}
+
+// credentials returns those of the request, or the stored ones if it keeps them. Whoever may change
+// the settings may not read the credentials, so they are kept only for the same server and bucket.
+func (a *Archiver) credentials(old, next *settings, r *adminv1.SetArchiveRequest) (archive.Credentials, error) {
+	given := archive.Credentials{AccessKey: r.GetAccessKey(), SecretKey: r.GetSecretKey(), SessionToken: r.GetSessionToken()}
+	sameRoute := next.Region == old.Region && cmp.Or(next.Addressing, "auto") == cmp.Or(old.Addressing, "auto") && slices.Equal(next.CA, old.CA)
+	var problem string
+	switch {
+	case !r.GetKeepCredentials():
+		return given, nil
+	case given != archive.Credentials{}:
+		problem = "the request both keeps and replaces the credentials"
+	case !old.active():
+		problem = "the site has no archive whose credentials it could keep"
+	case next.URL != old.URL || !sameRoute:
+		problem = "the stored credentials cannot be kept when the URL, region, addressing or CA changes"
+	default:
+		x, err := a.unseal(old)
+		return x.Credentials, err
+	}
+	return archive.Credentials{}, &redoubt.Error{Op: "set up the archive", Err: fmt.Errorf("%s: %w", problem, redoubt.ErrInvalid), Hint: "enter both the access key and the secret key"}
 }
 
 // changed returns the settings that a request asks for, without ID and secrets.

@@ -58,6 +58,11 @@ func (s *alerts) catchUp(ctx context.Context) error {
 
 // PutAlertChannel adds or replaces a channel.
 func (s *alerts) PutAlertChannel(ctx context.Context, r *adminv1.PutAlertChannelRequest) (*adminv1.PutAlertChannelResponse, error) {
+	if len(r.GetKeep()) > 0 { // A stale catalog would bring back a secret that has been replaced.
+		if err := s.catchUp(ctx); err != nil {
+			return nil, err
+		}
+	}
 	out, err := alert.PutChannel(ctx, s.target.Node, r)
 	if err == nil && r.GetScript() != "" {
 		if warning := s.transport.ScriptWarning(r.GetScript()); warning != "" {

@@ -312,11 +312,13 @@ func (c *channel) tlsConfig(server string) (*tls.Config, error) {
 
 // describe returns what viewers may know about the channel.
 func (c *channel) describe() *adminv1.AlertChannel {
-	out := &adminv1.AlertChannel{Name: c.Name, Kind: c.Kind, Format: c.Format, Destination: c.Script, Level: c.Level, Reports: c.Reports, Hosts: c.Hosts}
+	out := &adminv1.AlertChannel{Name: c.Name, Kind: c.Kind, Format: c.Format, Destination: c.Script, Level: c.Level, Reports: c.Reports, Hosts: c.Hosts,
+		Settings: &adminv1.AlertChannelSettings{Recipients: c.Recipients, Smtp: c.SMTP, Sender: c.Sender, Tls: c.TLS, Stored: c.stored()}}
 	if u, err := url.Parse(c.URL); err == nil && c.URL != "" {
 		out.Destination = u.Scheme + "://" + u.Host
 	}
 	if c.Kind == kindEmail {
+		out.Settings.User = c.User
 		var addresses []string
 		for _, r := range c.Recipients {
 			addresses = append(addresses, strings.TrimSuffix(r[strings.LastIndex(r, "<")+1:], ">"))

@@ -93,6 +93,10 @@ func (s *settings) save(c *catalog.Catalog) ([]catalog.Document, error) {
 
 // PutChannel adds a channel, or replaces the one with its name. Waiting messages stay queued.
 func PutChannel(ctx context.Context, store Store, r *adminv1.PutAlertChannelRequest) (out *adminv1.PutAlertChannelResponse, _ error) {
+	r, err := withKept(store.Catalog(), r)
+	if err != nil {
+		return nil, err
+	}
 	requested, err := newChannel(r)
 	if err != nil {
 		return nil, err
