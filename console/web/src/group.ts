@@ -17,6 +17,7 @@ export const allows = (group: Group, operation: string) => group.allowedOperatio
 /** Whether the site finds this problem. In a report of the group's host, the same code can call for other actions. */
 export const suffers = (group: Group, code: string) =>
   group.health?.reasons.some((reason) => reason.code === code && reason.reportedBy !== group.source) ?? false;
+export const underAttack = (group: Group) => suffers(group, "mass-encryption");
 /** A notice is a lasting limitation, such as a site of one node, and needs no action. */
 export const worstReason = (group: Group) => group.health?.reasons.find(({ level }) => level !== "Notice");
 /** Describes a server's announced shutdown, until its next recovery point or the end of the grace period. */

@@ -131,7 +131,11 @@ func (s *failovers) sourceAnswers(id redoubt.GroupID) []string {
 	}
 	heard := s.target.Store.LastHeard(id)
 	if ago := max(0, time.Since(heard)); ago < contactFresh {
-		return []string{fmt.Sprintf("host %s is still running (last contact %s ago): an unplanned failover takes the disks away from its applications and may lose their last writes; `redoubt failover planned %s` loses none", g.Source, ago.Round(time.Millisecond), id)}
+		advice := fmt.Sprintf("`redoubt failover planned %s` loses none", id)
+		if len(s.target.suspicionReasons(id)) > 0 { // A planned failover would keep the encrypted data.
+			advice = "ransomware may be running there, so isolate the host, and fail over with `--at latest-clean`"
+		}
+		return []string{fmt.Sprintf("host %s is still running (last contact %s ago): an unplanned failover takes the disks away from its applications and may lose their last writes; %s", g.Source, ago.Round(time.Millisecond), advice)}
 	}
 	return nil
 }

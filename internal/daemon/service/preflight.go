@@ -16,9 +16,9 @@ import (
 // state. A planned failover and a failback run their list before they change anything. An unplanned
 // failover must not wait, so only CheckFailover runs its list, in which a check fails only where
 // the failover itself would. Both call export.Manager.CheckPoint. The checks are in
-// preflight_checks.go, preflight_machine.go, failback_loader.go and addresses.go.
+// preflight_checks.go, preflight_machine.go, failback_loader.go, suspicion.go and addresses.go.
 var checkLists = map[catalog.JobKind][]func(*preflight, context.Context){
-	catalog.JobPlanned: {(*preflight).checkNode, (*preflight).checkRoom, (*preflight).checkCopies,
+	catalog.JobPlanned: {(*preflight).checkSuspicion, (*preflight).checkNode, (*preflight).checkRoom, (*preflight).checkCopies,
 		(*preflight).checkSource, (*preflight).checkMachineAtHome, (*preflight).checkRunners, (*preflight).checkAddresses},
 	catalog.JobUnplanned: {(*preflight).checkNode, (*preflight).checkRoom, (*preflight).checkPoint,
 		(*preflight).checkLoss, (*preflight).checkPowerOff, (*preflight).checkRunners, (*preflight).checkAddresses},

@@ -114,6 +114,14 @@ func (t *Target) suspicionReasons(id redoubt.GroupID) []health.Reason {
 	return []health.Reason{health.MassEncryption.For(id, all[i].Detected, all[i].Clean)}
 }
 
+// checkSuspicion warns that a planned failover does not undo an attack.
+func (p *preflight) checkSuspicion(context.Context) {
+	if len(p.target.suspicionReasons(p.id)) > 0 {
+		p.warn("suspicion", "ransomware may be encrypting the disks, and a planned failover keeps everything that it has written",
+			fmt.Sprintf("to go back to before the attack, run `redoubt failover unplanned %s --at latest-clean`", p.id))
+	}
+}
+
 // detectionReasons returns the health reason of a group whose writes this node fails to examine.
 func (t *Target) detectionReasons(id redoubt.GroupID) []health.Reason {
 	err := t.Detector.Failing(id)

@@ -3,7 +3,7 @@ import { useState } from "preact/hooks";
 import { api } from "../../api";
 import { sentence } from "../../format";
 import type { Group } from "../../gen/admin/v1/admin_pb";
-import { allows, atSecondary, type GroupProps, stateName, writer } from "../../group";
+import { allows, atSecondary, type GroupProps, stateName, underAttack, writer } from "../../group";
 import { noMajority, site } from "../../live";
 import { useLoad } from "../../load";
 import { pointSpec, usePoint } from "../../point";
@@ -13,7 +13,7 @@ import { Choice } from "../../ui/choice";
 import { Card } from "../../ui/layout";
 import { Answer, Notice } from "../../ui/notice";
 import { StateOf, Warnings } from "../../ui/point";
-import { Course, type Kind, Loss } from "./outlook";
+import { Course, keepsAttack, type Kind, Loss } from "./outlook";
 import { PointPicker } from "./picker";
 import { ConfirmClients, Preflight, unanswered, usePreflight } from "./preflight";
 
@@ -72,6 +72,7 @@ export function Begin({ group, query, warn }: GroupProps & { warn: (warnings: st
     if (powerOff) warn([powerOff.text]);
   }
 
+  const options = underAttack(group) ? { ...kinds, planned: { ...kinds.planned, text: keepsAttack } } : kinds;
   const chosen = kind !== "planned" && (
     <Answer of={point}>
       {(p) => (
@@ -94,7 +95,7 @@ export function Begin({ group, query, warn }: GroupProps & { warn: (warnings: st
   );
   return (
     <Card title="Start a failover">
-      <Choice label="Kind of failover" options={kinds} value={kind} onChange={setKind} />
+      <Choice label="Kind of failover" options={options} value={kind} onChange={setKind} />
       <div class="columns begin">
         <div class="stack">
           {kind !== "planned" && <PointPicker group={group.id} at={at} onChange={setAt} />}

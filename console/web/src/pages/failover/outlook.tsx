@@ -2,13 +2,16 @@
 import { list, plural } from "../../format";
 import type { Group } from "../../gen/admin/v1/admin_pb";
 import type { ResolvePointResponse } from "../../gen/admin/v1/timeline_pb";
-import { atSecondary, writer } from "../../group";
+import { atSecondary, underAttack, writer } from "../../group";
 import { GroupState } from "../../states";
 import { Notice } from "../../ui/notice";
 import { Ago, Time } from "../../ui/time";
 import { Backlogs } from "../way";
 
 export type Kind = "test" | "planned" | "unplanned";
+
+/** Describes a planned failover during a suspected attack. */
+export const keepsAttack = "Production moves with everything that ransomware may have encrypted.";
 
 export function Course({ group, kind, node, boots }: { group: Group; kind: Kind; node: string; boots: boolean }) {
   const from = writer(group);
@@ -51,8 +54,12 @@ export function Loss({ group, kind, point }: { group: Group; kind: Kind; point?:
     );
   if (kind === "planned")
     return (
-      <Notice tone="info">
-        <strong>No writes are lost: if any would be, the failover is cancelled.</strong>{" "}
+      <Notice tone={underAttack(group) ? "bad" : "info"}>
+        <strong>
+          {underAttack(group)
+            ? "This does not undo the attack."
+            : "No writes are lost: if any would be, the failover is cancelled."}
+        </strong>{" "}
         {group.machine
           ? `The ${group.machine.server ? "server" : "VM"} is down from its shutdown until it has booted at the secondary site.`
           : `First stop the applications on ${from} and unmount the disks, because they are disconnected.`}
@@ -153,7 +160,10 @@ export function Cautions({ groups }: { groups: Group[] }) {
           <strong>
             {list(answering)} {answering.length > 1 ? "are" : "is"} still online.
           </strong>{" "}
-          An unplanned failover takes the disks away from running applications. A planned failover loses nothing.
+          An unplanned failover takes the disks away from running applications.{" "}
+          {groups.some(underAttack)
+            ? "Ransomware may be running there, so isolate the host and choose the last clean point."
+            : "A planned failover loses nothing."}
         </Notice>
       )}
       {silent.length > 0 && (

@@ -3,6 +3,7 @@ import { useState } from "preact/hooks";
 import { api } from "../../api";
 import { duration, plural, seconds } from "../../format";
 import type { PredictedGroup, PredictPlanResponse, RecoveryPlan } from "../../gen/admin/v1/plan_pb";
+import { underAttack } from "../../group";
 import { changed, every, groups } from "../../live";
 import { useLoad } from "../../load";
 import { usePoint } from "../../point";
@@ -14,7 +15,7 @@ import { Card, Facts } from "../../ui/layout";
 import { Answer, Notice } from "../../ui/notice";
 import { Step } from "../../ui/state";
 import { Time } from "../../ui/time";
-import { Cautions, Losses } from "../failover/outlook";
+import { Cautions, keepsAttack, Losses } from "../failover/outlook";
 import { SuspectPoints } from "../suspicion";
 import { runAddress } from "./run";
 import { byStage, isGroup, stepTitle } from "./steps";
@@ -50,7 +51,9 @@ export function Start({ plan }: { plan: RecoveryPlan }) {
   const unplanned = route.peek().query.get("kind") === "unplanned";
   const [way, setWay] = useState<keyof typeof ways>(unplanned ? "unplanned" : "test");
   const [typed, setTyped] = useState("");
-  const { kind, direction, text } = ways[way];
+  const attacked = plan.groups.flatMap((id) => groups.value?.get(id) ?? []).some(underAttack);
+  const options = attacked ? { ...ways, planned: { ...ways.planned, text: keepsAttack } } : ways;
+  const { kind, direction, text } = options[way];
   const { name } = plan;
   const at = usePoint(kind === "planned" ? "" : typed);
   const request = () => ({ name, kind, direction, point: at() });
@@ -78,7 +81,7 @@ export function Start({ plan }: { plan: RecoveryPlan }) {
   );
   return (
     <Card title="Start a run">
-      <Choice label="Kind of run" options={ways} value={way} onChange={setWay} />
+      <Choice label="Kind of run" options={options} value={way} onChange={setWay} />
       {kind !== "planned" && (
         <label class="field">
           Recovery point: a time, a bookmark, latest-app or latest-clean
