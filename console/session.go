@@ -114,6 +114,9 @@ func (s *Server) showSession(w http.ResponseWriter, r *http.Request) {
 
 func (s *Server) describe(w http.ResponseWriter, session pass) {
 	body := map[string]any{"name": session.Name, "role": session.Role, "expires": session.Expires}
+	if onNode(s.o.Admin) {
+		body["onNode"] = true
+	}
 	if s.o.Demo != nil {
 		body["demo"] = true
 	}

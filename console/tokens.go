@@ -3,6 +3,7 @@ package console
 import (
 	"context"
 	"net/http"
+	"strings"
 	"time"
 
 	"connectrpc.com/connect"
@@ -18,14 +19,18 @@ const (
 	maxTokenRequest = 64 << 10 // bytes
 )
 
-// hostTokens serves CreateToken for the one kind of token that a session may create: it lets one
-// new protected host ask for approval. Such a host cannot use the admin API, and has no access to
-// the groups of other hosts. A token for any other role would give the session's holder an identity
-// that outlasts the session, and a token with a name would replace the host of that name.
+// hostTokens serves CreateToken for the tokens that a session may create: each lets one new protected
+// host or node ask for approval. A protected host cannot use the admin API, and has no access to the
+// groups of other hosts. A token for any other role would give the session's holder an identity that
+// outlasts the session, and a token with a name would replace the host of that name.
+//
+// A node has such an identity too, so its token is only for a console that uses the admin socket, whose
+// user is root on a node already. The daemon refuses it to everyone else in any case.
 func hostTokens(node *admin.Client) http.Handler {
 	const procedure = adminv1connect.AdminServiceCreateTokenProcedure
 	return connect.NewUnaryHandlerSimple(procedure, func(ctx context.Context, r *adminv1.CreateTokenRequest) (*adminv1.CreateTokenResponse, error) {
-		newHost := r.GetRole() == string(pki.RoleSource) && r.GetName() == ""
+		role := pki.Role(r.GetRole())
+		newHost := (role == pki.RoleSource || role == pki.RoleTarget && onNode(node)) && r.GetName() == ""
 		limited := r.GetUses() <= 1 && !r.GetApproved() && r.GetTtl().AsDuration() <= maxTokenLife
 		if !newHost || !limited {
 			return nil, admin.ToConnect(procedure, denied("authorise",
@@ -36,3 +41,6 @@ func hostTokens(node *admin.Client) http.Handler {
 		return token, admin.ToConnect(procedure, err)
 	}, connect.WithReadMaxBytes(maxTokenRequest))
 }
+
+// onNode reports whether the console reaches its node through the admin socket.
+func onNode(node *admin.Client) bool { return strings.HasPrefix(node.Target(), "unix:") }

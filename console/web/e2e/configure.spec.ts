@@ -1,5 +1,5 @@
 import { accessible, expect, test } from "./bed";
-import { button, card, confirm, keepOnlyOneSecond, part, presentable } from "./operator";
+import { button, card, confirm, equivalent, keepOnlyOneSecond, part, presentable } from "./operator";
 
 test("a policy is written, shortened after a warning, and deleted; a host is labelled", async ({ page, site }) => {
   await site.protect("archive");
@@ -19,11 +19,12 @@ test("a policy is written, shortened after a warning, and deleted; a host is lab
   expect(await site.run("t1", "policy", "show", "tin")).toBe(policy(90));
 
   await page.goto("/#/site/hosts");
-  await button(page.getByRole("row", { name: /^s1.*Source/ }), "Edit labels").click();
+  await button(page.getByRole("row", { name: /^s1.*Protected host/ }), "Edit labels").click();
   await page.getByRole("textbox", { name: "Labels" }).fill("env=lab");
   await page.keyboard.press("Enter");
   await expect(page.getByRole("dialog")).toContainText(/archiveRetention.*every second for 90 days/);
   await presentable(page);
+  await site.follow("t1", await equivalent(page, "env=lab"));
   await confirm(page, "Save labels");
   await expect.poll(retention).toContain("1s=90d");
 
@@ -34,8 +35,11 @@ test("a policy is written, shortened after a warning, and deleted; a host is lab
   await expect(card(page, "Definition")).toContainText("shortens the retention of 1 group: archive");
   await presentable(page);
   await button(page, "Save and shorten retention").click();
+  const put = await equivalent(page, "--shorten");
   await confirm(page, "Save and shorten retention", "tin");
   await expect.poll(retention).toContain("1s=2d");
+  site.file("policy.yaml", policy(1));
+  await expect(site.follow("t1", put)).rejects.toThrow("version"); // The form has replaced the version that it names.
 
   await button(page, "Delete").click();
   await button(page, "Preview").click();

@@ -6,6 +6,20 @@ export const card = (page: Page, name: string) => page.getByRole("region", { nam
 export const button = (within: Page | Locator, name: string) => within.getByRole("button", { name, exact: true });
 export const part = (within: Page | Locator, name: string) => within.getByRole("group", { name, exact: true });
 
+/** The equivalent command on the page, once it contains the text. */
+export async function equivalent(page: Page, text: string): Promise<string> {
+  const shown = part(page, "Equivalent command").locator("pre");
+  await expect(shown).toContainText(text);
+  return (await shown.textContent())!;
+}
+
+/** Closes the open dialog without acting, and returns its equivalent command. */
+export async function commandInstead(page: Page, text: string): Promise<string> {
+  const line = await equivalent(page, text);
+  await button(page.getByRole("dialog"), "Back").click();
+  return line;
+}
+
 /** Confirms the open dialog, typing the name that it asks for, and waits until the action has succeeded. */
 export async function confirm(page: Page, label: string, name?: string): Promise<void> {
   const dialog = page.getByRole("dialog");

@@ -12,6 +12,18 @@ test("a viewer is offered no action, and the node refuses one", async ({ page, s
   await expect(page.getByText("Your role is viewer")).toBeVisible();
   await expect(page.getByRole("button", { name: "Start test failover" })).toBeDisabled();
   expect(await (await call(page, "UnplannedFailover", { group: "wiki" })).text()).toContain("viewer is read-only");
+  for (const method of ["PutAlertChannel", "TestAlerts", "SetArchive", "RemoveArchive", "SetLink", "ApproveHost"])
+    expect(await (await call(page, method, {})).text()).toContain("viewer is read-only");
+  for (const [address, loaded] of [
+    ["alerts?form=add-channel", "Deliveries"],
+    ["site/nodes?form=add-node", "The site has"],
+    ["site/hosts?form=add-link", "Protected host"],
+    ["site/archive?form=archive", "There is no archive"],
+  ] as const) {
+    await page.goto(`/#/${address}`);
+    await expect(page.getByRole("main")).toContainText(loaded);
+    await expect(page.getByRole("button", { name: /^(Add|Limit|Set up|Save)/ })).toHaveCount(0);
+  }
   expect((await page.request.get("/download/disk?group=wiki&disk=data&at=latest")).status()).toBe(403);
   expect(readFileSync(`${site.dir}/t1/log`, "utf8")).toMatch(/UnplannedFailover peer=viewer\/vera .*reason=denied/);
 });

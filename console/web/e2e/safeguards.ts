@@ -1,7 +1,7 @@
 // Locks, the archive, suspicions and approvals. The tests share one site, and each builds on those before it.
 import type { Page } from "@playwright/test";
 import { accessible, expect, test } from "./bed";
-import { act, button, card, confirm, keepOnlyOneSecond, presentable } from "./operator";
+import { act, button, card, confirm, equivalent, keepOnlyOneSecond, presentable } from "./operator";
 
 test.describe.configure({ mode: "serial" });
 
@@ -24,8 +24,32 @@ test("the site's page shows encryption and the archive", async ({ page, site }) 
   );
 
   await page.goto("/#/site/archive");
-  await expect(card(page, "Archive")).toContainText(/no archive.*redoubt archive setup/);
-  await site.run("t1", "archive", "setup", "--bucket", `${process.env.SITE_BUCKET}`);
+  const { SITE_BUCKET = "", AWS_ACCESS_KEY_ID = "", AWS_SECRET_ACCESS_KEY = "" } = process.env;
+  await button(page, "Set up archive").click();
+  await page.getByLabel("Bucket", { exact: true }).fill(SITE_BUCKET);
+  await page.getByLabel("Access key").fill(AWS_ACCESS_KEY_ID);
+  await page.getByLabel("Secret key").fill(AWS_SECRET_ACCESS_KEY);
+  const setUp = await equivalent(page, "s3.ini");
+  await presentable(page);
+  await confirm(page, "Save");
+  await act(page, "Remove archive", "archive");
+  await expect(card(page, "Archive")).toContainText("There is no archive");
+  site.file("s3.ini", `aws_access_key_id=${AWS_ACCESS_KEY_ID}\naws_secret_access_key=${AWS_SECRET_ACCESS_KEY}`);
+  await site.follow("t1", setUp);
+
+  await page.reload();
+  await button(page, "Change archive").click();
+  await page.getByLabel("Bucket", { exact: true }).fill(`${SITE_BUCKET}/other`);
+  await button(page, "Save").click();
+  await expect(page.getByRole("alert")).toContainText("credentials cannot be kept");
+  await page.getByLabel("Bucket", { exact: true }).fill(SITE_BUCKET);
+  await page.getByText("More settings").click();
+  await page.getByLabel("Rate of each node").fill("20.5");
+  const change = await equivalent(page, "--rate 21495808");
+  await page.getByLabel("Longest lock").fill("100d");
+  await confirm(page, "Save");
+  await expect(card(page, "Archive")).toContainText("100 d");
+  await site.follow("t1", change);
   await site.run("t1", "archive", "now", "wiki", "--keep", "2d", "--wait");
   archived = (await site.json("t1", "archive", "status", "wiki")).points[0].point;
   await page.reload();
@@ -54,6 +78,7 @@ test("a lock is set after a preview of its cost, extended and withdrawn", async 
   await expect(page.getByRole("alert")).toContainText("90d");
   await page.getByLabel("Period").fill("20d");
   await button(page, "Preview").click();
+  await site.follow("t1", await equivalent(page, "20d"));
   await confirm(page, "Extend lock", "shop");
   await expect(card(page, "Retention lock")).toContainText("20 d");
   await act(page, "Withdraw lock", "shop");
@@ -85,6 +110,10 @@ test("a suspicion has a banner, and its clean point is chosen for a failover", a
 
   await page.goto("/#/groups/ledger/failover?kind=unplanned");
   await expect(warning).toBeVisible();
+  const begin = card(page, "Start a failover");
+  await expect(begin).toContainText(/isolate the host and choose.*--at latest-clean/);
+  await expect(begin).not.toContainText(/loses no|no writes are lost/i);
+  expect(await site.run("t1", "failover", "planned", "ledger", "--dry-run")).toContain("keeps everything that it has");
   await button(page, "Start unplanned failover").click();
   await confirm(page, "Start unplanned failover", "ledger");
   await button(page, "Change point").click();
@@ -135,7 +164,9 @@ test("a deletion waits and is undone, and a second person approves", async ({ pa
   await button(page, "Preview").click();
   await expect(page.getByRole("dialog")).toContainText("waits for 7 d");
   await confirm(page, "Change retention", "mail");
-  await expect(notice).toContainText(/Not done yet: shorten the retention of group mail.*Runs at/);
+  await expect(notice).toContainText(
+    /Not done yet: shorten the retention of group mail from “every write for.*Runs at/,
+  );
   expect((await retention()).policy).toBe(before);
   await page.getByRole("link", { name: "Requests Pending" }).click();
   await button(pending, "Cancel request").click();
@@ -180,4 +211,12 @@ test("a deletion waits and is undone, and a second person approves", async ({ pa
   await become(bobAgain);
   await act(page, "Skip delay");
   await expect.poll(async () => (await retention()).policy).not.toBe(before);
+
+  // A change of the archive waits for approval too, and its secrets are not stored with the request.
+  const change = { url: process.env.SITE_BUCKET, accessKey: "s3cret-1", secretKey: "s3cret-2" };
+  const refusal = await (await call(page, "SetArchive", change)).text();
+  const requests = await (await call(page, "ListRequests", {})).text();
+  expect(requests).toContain("secret_key=(hidden)");
+  const all = refusal + requests + (await site.run("t1", "events", "export"));
+  for (const secret of ["s3cret", process.env.AWS_SECRET_ACCESS_KEY]) expect(all).not.toContain(secret);
 });

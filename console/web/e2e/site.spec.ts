@@ -1,5 +1,5 @@
 import { expect, test } from "./bed";
-import { button, card, presentable } from "./operator";
+import { act, button, card, commandInstead, confirm, presentable } from "./operator";
 
 test("the site's page follows nodes, links and policies", async ({ page, site }) => {
   await page.getByRole("link", { name: "Site", exact: true }).click();
@@ -13,11 +13,21 @@ test("the site's page follows nodes, links and policies", async ({ page, site })
   await button(card(page, "Node t2"), "Scrub now").click();
   await expect(card(page, "Node t2")).toContainText(/Repair.*Updated/);
 
-  await site.run("t2", "link", "set", "wan", "100MiB");
   await page.getByRole("link", { name: "Hosts", exact: true }).click();
+  await button(page, "Limit bandwidth").click();
+  await page.getByLabel("Name", { exact: true }).fill("wan");
+  await page.getByLabel("Bytes a second").fill("100MiB");
+  await presentable(page);
+  await confirm(page, "Save");
   await expect(card(page, "Link usage")).toContainText(/100MiB[1-9][\d.]* \w*B\/s of 100 MiB\/s/);
   await presentable(page);
-  await site.run("t2", "link", "delete", "wan");
+  await button(page, "Edit limit").click();
+  await page.getByLabel("Bytes a second").fill("mon-fri 08:00-18:00 200MiB, 300MiB");
+  await page.getByLabel("Only hosts with").fill("site=berlin");
+  await site.follow("t2", await commandInstead(page, "berlin"));
+  await expect(card(page, "Link usage")).toContainText(/with site=berlin.*300MiB/);
+  await act(page, "Remove limit");
+  expect(await site.run("t1", "link", "list")).not.toContain("wan");
 });
 
 test("the console greets the person, and its navigation takes one row on a phone", async ({ page }) => {

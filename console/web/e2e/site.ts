@@ -22,6 +22,12 @@ export class Site {
     return (await promisify(execFile)(this.command, ["--socket", socket, ...args], { maxBuffer: 64 << 20 })).stdout;
   }
 
+  /** Runs a command line that a page shows in a shell at a node, in the folder of `file`. */
+  async follow(node: string, line: string): Promise<string> {
+    const prelude = `sudo() { shift; "$SITE_BIN/redoubt" --socket ${node}/run/admin.sock "$@"; }`;
+    return (await promisify(execFile)("bash", ["-c", `${prelude}\n${line}`], { cwd: this.dir })).stdout;
+  }
+
   async json<Answer = any>(node: string, ...args: string[]): Promise<Answer> {
     return JSON.parse(await this.run(node, "--json", ...args));
   }

@@ -77,7 +77,7 @@ test("the three tasks recover their files, even when they overlap", async ({ pag
   await test.step("every page has something to show", async () => {
     for (const [address, text] of Object.entries({
       machines: /sample data.*intranet/,
-      requests: /retention of group mail/,
+      requests: /retention of group mail from “every write/,
       alerts: /write-to-log/,
       plans: /back-office/,
       "policies/gold": /billing/,

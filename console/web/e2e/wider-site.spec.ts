@@ -4,6 +4,9 @@ import { accessible, expect, test } from "./bed";
 import { act, button, card, confirm } from "./operator";
 
 test("a host is added, approved and revoked, and another is denied", async ({ page, site }) => {
+  await page.goto("/#/site/hosts?form=add-host");
+  await expect(page.getByRole("dialog")).toContainText("certificates are issued manually");
+  await button(page, "Back").click();
   const authority = `${site.dir}/site.key`;
   await site.run("t1", "ca", "delegate", "--ca", `${site.dir}/ca`, "--out", authority);
   await site.run("t1", "site", "rotate", "--authority", authority);
@@ -11,7 +14,7 @@ test("a host is added, approved and revoked, and another is denied", async ({ pa
     const { key, rotation_step } = (await site.json("t1", "host", "list")).authority;
     expect(key && !rotation_step).toBe(true);
   }).toPass();
-  await page.goto("/#/site/hosts");
+  await page.reload();
   const hosts = card(page, "Hosts");
   const row = (name: string) => hosts.getByRole("row", { name: new RegExp(`^${name}`) });
   const stored = async (name: string) =>
@@ -21,7 +24,9 @@ test("a host is added, approved and revoked, and another is denied", async ({ pa
     await button(page, "Add host").click();
     await page.getByLabel("Labels").fill("rack=4");
     await confirm(page, "Create token");
-    return (await hosts.locator("pre").innerText()).split("'")[1]!;
+    const line = await hosts.locator("pre").innerText();
+    expect(line).toContain("join --allow-remote-protect ");
+    return line.split(" ").at(-1)!;
   }
 
   function join(name: string, token: string) {
@@ -69,6 +74,14 @@ test("a host is added, approved and revoked, and another is denied", async ({ pa
   const unused = await create();
   await act(page, "Delete token");
   await expect(join("s4", unused)).rejects.toThrow("does not know the token");
+
+  // Only root on a node can create a node's token, and alice is not that.
+  await page.goto("/#/site/nodes?form=add-node");
+  await expect(page.getByRole("dialog")).toContainText("only root on an existing node");
+  const printed = await site.follow("t1", await page.getByRole("dialog").locator("pre").innerText());
+  await button(page, "Back").click();
+  const forNode = /redoubt1\/[^\s']+/.exec(printed)![0];
+  await Promise.all([expect(join("t4", forNode)).rejects.toThrow("denied"), act(page, "Deny")]);
 });
 
 test("many groups scroll and are searched, of which only those near the screen are drawn", async ({ page, site }) => {

@@ -13,6 +13,9 @@ export const who = (text: string) =>
     )
     .replace(/(?<=^| )(operator|keeper|viewer)\//g, "");
 
+/** The role of a certificate in the console's words. */
+export const roleName = (role: string) => ({ source: "Protected host", target: "Node" })[role] ?? sentence(role);
+
 /** "a, b, c, d, e and 7 more". */
 export function list(names: string[], most = 5): string {
   return names.slice(0, most).join(", ") + (names.length > most ? ` and ${count(names.length - most)} more` : "");

@@ -9,6 +9,12 @@ export const flags = (of: Record<string, string | string[] | boolean | undefined
     [value].flat().flatMap((each) => (!each ? [] : each === true ? [`--${name}`] : [`--${name}`, each])),
   );
 
+/** The last arguments of a command, which must not be taken for flags. */
+export const operands = (...words: string[]): Args => (words.some((w) => w.startsWith("-")) ? ["--", ...words] : words);
+
+/** Labels as the values of `--label`. */
+export const pairs = (labels: Record<string, string>) => Object.entries(labels).map((label) => label.join("="));
+
 /** Characters that a terminal would act on, or that a reader could not see. */
 const hidden = /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu;
 

@@ -52,3 +52,10 @@ export function retentionText(policy: string): string {
   const more = bookmarks && spanSeconds(bookmarks) !== 0 ? ` Keeps bookmarks for ${spanText(bookmarks)}.` : "";
   return `Keeps ${new Intl.ListFormat("en").format(points)}.${more}`;
 }
+
+/** Rewrites the retention policies in a text of the site for display. */
+export const inWords = (text: string) =>
+  text.replace(/(?<= )every=[\w.]+(,[\w.]+=[\w.]+)*/g, (policy) => {
+    const words = retentionText(policy).replace(/^Keeps |\.$/g, "");
+    return `“${words.replace(". Keeps", ";")}”`;
+  });

@@ -6,6 +6,8 @@ export interface Person {
   role: string;
   /** Set only by the console of `redoubt demo --console`. */
   demo?: boolean;
+  /** The console uses a node's admin socket, and so has the rights of root there. */
+  onNode?: boolean;
 }
 
 /** Undefined until the node has said whether there is a session. */

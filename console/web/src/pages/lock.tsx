@@ -3,6 +3,7 @@ import { api } from "../api";
 import { bytes, count, duration, seconds, setting, who } from "../format";
 import type { LockCost, RetentionLock } from "../gen/admin/v1/lock_pb";
 import { useLoad } from "../load";
+import { operands } from "../quote";
 import { retentionText } from "../retention";
 import { may } from "../session";
 import { Action } from "../ui/action";
@@ -70,8 +71,8 @@ function LockFacts({ lock }: { lock: RetentionLock }) {
 
 function SetLock({ group, extend }: { group: string; extend: boolean }) {
   const max = useLoad((o) => api.getLockSettings({}, o), []).value?.max;
-  const lock = (fields: FormData, dryRun: boolean) =>
-    api.lockRetention({ group, period: text(fields, "period").replace(/\s+/g, ""), dryRun });
+  const period = (fields: FormData) => text(fields, "period").replace(/\s+/g, "");
+  const lock = (fields: FormData, dryRun: boolean) => api.lockRetention({ group, period: period(fields), dryRun });
   return (
     <Previewed
       label={extend ? "Extend lock" : "Lock retention"}
@@ -89,6 +90,7 @@ function SetLock({ group, extend }: { group: string; extend: boolean }) {
       )}
       name={() => group}
       run={(fields) => lock(fields, false)}
+      command={(fields) => ["retention", "lock", ...operands(group, period(fields))]}
     >
       <Field
         label="Period"
@@ -123,6 +125,7 @@ function Withdraw({ group, firm }: { group: string; firm: number }) {
       title={`Withdraw the lock of ${group}`}
       name={group}
       run={() => api.unlockRetention({ group })}
+      command={() => ["retention", "unlock", ...operands(group)]}
     >
       <p>
         {firm

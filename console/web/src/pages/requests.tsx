@@ -6,6 +6,7 @@ import type { HeldRequest } from "../gen/admin/v1/requests_pb";
 import { lastHeld } from "../held";
 import { changed, every } from "../live";
 import { useLoad } from "../load";
+import { inWords } from "../retention";
 import { may, session } from "../session";
 import { WorkState } from "../states";
 import { Action } from "../ui/action";
@@ -66,12 +67,12 @@ export function Requests() {
   );
 }
 
-function Summary({ of: { id, summary, details } }: { of: HeldRequest }) {
+function Summary({ of: { id, method, summary, details } }: { of: HeldRequest }) {
   return (
     <div class="verbatim">
-      <strong>{sentence(summary)}</strong>
+      <strong>{sentence(inWords(summary))}</strong>
       <small>
-        <code>{id}</code> {details}
+        <code>{id}</code> {method !== "SetRetention" && details /* its summary says all */}
       </small>
     </div>
   );
@@ -191,7 +192,7 @@ function Held({ id }: { id: string }) {
     <section class="notice info heading" aria-label="Your request">
       <div>
         <strong>{request?.ended ? "Your request has ended" : "Not done yet"}:</strong>{" "}
-        {request?.summary ?? `request ${id} is waiting`}.{request && <Status of={request} />}
+        {request ? inWords(request.summary) : `request ${id} is waiting`}.{request && <Status of={request} />}
       </div>
       <div class="row">
         <a class="button" href="#/requests" onClick={() => (lastHeld.value = undefined)}>

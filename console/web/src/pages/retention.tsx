@@ -5,7 +5,8 @@ import type { PlanRetentionResponse, RetentionReason } from "../gen/admin/v1/adm
 import type { GroupProps } from "../group";
 import { changed, every } from "../live";
 import { useLoad } from "../load";
-import { retentionText, spanText } from "../retention";
+import { operands } from "../quote";
+import { inWords, retentionText, spanText } from "../retention";
 import { may } from "../session";
 import { text } from "../ui/field";
 import { Card, Facts, Table } from "../ui/layout";
@@ -33,7 +34,7 @@ export function Retention({ group: { id: group } }: GroupProps) {
               )}
               {retention.requests.map(({ id, summary }) => (
                 <Notice key={id} tone="info">
-                  <strong>A request is pending:</strong> {summary}. <a href="#/requests">See all requests</a>
+                  <strong>A request is pending:</strong> {inWords(summary)}. <a href="#/requests">See all requests</a>
                 </Notice>
               ))}
               <p>{retentionText(retention.policy)}</p>
@@ -78,6 +79,7 @@ function Change({ group, policy }: { group: string; policy: string }) {
       show={(plan) => <Effects plan={plan} />}
       name={() => group}
       run={(_, plan) => api.setRetention({ group, policy: plan.policy })}
+      command={(fields) => ["retention", "set", ...operands(group, text(fields, "policy"))]}
     >
       <RetentionFields initial={policy} />
       <p>From then on, this group ignores the retention in site policies.</p>

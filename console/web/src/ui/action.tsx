@@ -29,6 +29,8 @@ export interface Props {
   title?: string;
   /** What the operator has to type: the name of what is at stake. */
   name?: string;
+  /** Why the action cannot be done here, and what to do instead. The dialog then shows nothing else. */
+  obstacle?: ComponentChildren;
   /** The equivalent command, which the dialog shows and keeps up to date. */
   command?: (fields: FormData) => Commands;
   /** What a reader of the command has to know, such as which file must hold a secret. */
@@ -102,7 +104,7 @@ function StillWaiting({ button }: { button?: boolean }) {
 }
 
 function Dialog(props: Props) {
-  const { label, title, name, kind, disabled, children, run, onClose } = props;
+  const { label, title, name, kind, disabled, obstacle, children, run, onClose } = props;
   const blocked = !props.local && noMajority.value;
   const dialog = useRef<HTMLDialogElement>(null);
   const id = useId();
@@ -140,8 +142,8 @@ function Dialog(props: Props) {
         }}
       >
         <h2 id={id}>{title ?? label}</h2>
-        {children}
-        {props.command && <FormCommand of={props.command} note={props.commandNote} />}
+        {obstacle || children}
+        {!obstacle && props.command && <FormCommand of={props.command} note={props.commandNote} />}
         {name && (
           <label class="field">
             <span>
@@ -163,14 +165,16 @@ function Dialog(props: Props) {
           <button type="button" onClick={() => (action.busy ? stopWaiting() : dialog.current?.close())}>
             {action.busy ? "Stop waiting" : "Back"}
           </button>
-          <button
-            type="submit"
-            class={kind ?? "primary"}
-            aria-busy={action.busy}
-            disabled={action.busy || blocked || disabled || (!!name && typed.trim() !== name)}
-          >
-            {props.submit ?? label}
-          </button>
+          {!obstacle && (
+            <button
+              type="submit"
+              class={kind ?? "primary"}
+              aria-busy={action.busy}
+              disabled={action.busy || blocked || disabled || (!!name && typed.trim() !== name)}
+            >
+              {props.submit ?? label}
+            </button>
+          )}
         </div>
       </form>
     </dialog>

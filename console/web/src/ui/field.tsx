@@ -46,6 +46,32 @@ export function Field({ label, help, error, ...input }: Omit<InputHTMLAttributes
   );
 }
 
+/** A secret, which the page never gets back. If one is stored, an empty field keeps it. */
+export function SecretField({
+  stored,
+  required,
+  ...field
+}: { stored: boolean; required?: boolean; name: string } & Labels) {
+  return (
+    <Field
+      {...field}
+      type="password"
+      autocomplete="new-password"
+      required={required && !stored}
+      placeholder={stored ? "Unchanged" : required ? undefined : "Optional"}
+    />
+  );
+}
+
+export function TextArea({ name, ...texts }: { name: string } & Labels) {
+  const id = useId();
+  return (
+    <Labelled id={id} {...texts}>
+      <textarea {...described(id, texts)} name={name} rows={3} spellcheck={false} />
+    </Labelled>
+  );
+}
+
 interface TimeOptions {
   /** A day stands for its last instant, and not for its first. */
   end?: boolean;

@@ -3,8 +3,9 @@ import { useState } from "preact/hooks";
 import { api } from "../../api";
 import { plural, sentence } from "../../format";
 import type { AlertChannel, ListAlertsResponse } from "../../gen/admin/v1/alert_pb";
-import { every } from "../../live";
+import { changed, every } from "../../live";
 import { useLoad } from "../../load";
+import { operands } from "../../quote";
 import { may } from "../../session";
 import { Action } from "../../ui/action";
 import { Card, Heading, Table } from "../../ui/layout";
@@ -13,10 +14,10 @@ import { Warnings } from "../../ui/point";
 import { State } from "../../ui/state";
 import { Ago } from "../../ui/time";
 import { type Outcome, OutcomeNotice } from "../tasks";
-import { AddChannel } from "./add";
+import { AddChannel, EditChannel, TestChannel } from "./channel";
 
 export function Alerts() {
-  const answer = useLoad((o) => api.listAlerts({}, o), [], [every(3)]);
+  const answer = useLoad((o) => api.listAlerts({}, o), [], [changed.policies.value, every(3)]);
   return (
     <>
       <Heading title="Alerts">A message when an incident begins, worsens and ends</Heading>
@@ -64,28 +65,17 @@ function Incidents({ alerts }: { alerts: ListAlertsResponse }) {
 
 /** It stays on the page while the list cannot be loaded, because a signing key is shown only once. */
 function Channels({ channels }: { channels?: AlertChannel[] }) {
-  const [added, setAdded] = useState<{ key: string; warnings: string[] }>();
+  const [saved, setSaved] = useState<{ key: string; warnings: string[] }>();
   const [tested, setTested] = useState<Outcome>();
 
-  async function test(name: string) {
-    setTested(undefined);
-    const { sender, results } = await api.testAlerts({ name });
-    const failure = results.find(({ error }) => error);
-    setTested(
-      failure
-        ? { text: `The test of ${name} failed: ${failure.error}`, hint: failure.hint, failed: true }
-        : { text: `${sender} delivered a test message to ${name}.` },
-    );
-  }
-
   return (
-    <Card title="Channels" actions={may("operate") && <AddChannel onAdded={setAdded} />}>
-      {added?.key && (
+    <Card title="Channels" actions={may("operate") && <AddChannel onSaved={setSaved} />}>
+      {saved?.key && (
         <Notice tone="info">
-          <strong>The webhook's signing key is shown only once:</strong> <code>{added.key}</code>
+          <strong>The webhook's signing key is shown only once:</strong> <code>{saved.key}</code>
         </Notice>
       )}
-      <Warnings of={added?.warnings ?? []} />
+      <Warnings of={saved?.warnings ?? []} />
       <OutcomeNotice of={tested} />
       <Table
         rows={channels ?? []}
@@ -113,19 +103,32 @@ function Channels({ channels }: { channels?: AlertChannel[] }) {
             </>
           ),
         }}
-        actions={({ name, waiting }) => (
+        actions={(channel) => (
           <>
-            <Action label="Test" local run={() => test(name)} />
-            <Action label="Remove" title={`Remove ${name}`} name={name} run={() => api.deleteAlertChannel({ name })}>
-              <p>
-                This channel gets no more alerts.
-                {waiting > 0 && ` This discards ${plural(waiting, "waiting message")}.`}
-              </p>
-            </Action>
+            <TestChannel name={channel.name} onDone={setTested} />
+            <EditChannel channel={channel} onSaved={setSaved} />
+            <Remove channel={channel} />
           </>
         )}
       />
     </Card>
+  );
+}
+
+function Remove({ channel: { name, waiting } }: { channel: AlertChannel }) {
+  return (
+    <Action
+      label="Remove"
+      title={`Remove ${name}`}
+      name={name}
+      run={() => api.deleteAlertChannel({ name })}
+      command={() => ["alert", "remove", ...operands(name)]}
+    >
+      <p>
+        This channel gets no more alerts.
+        {waiting > 0 && ` This discards ${plural(waiting, "waiting message")}.`}
+      </p>
+    </Action>
   );
 }
 

@@ -3,7 +3,10 @@ import { useState } from "preact/hooks";
 import { api } from "../../api";
 import { sentence } from "../../format";
 import { useLoad, useSettled } from "../../load";
+import { flags } from "../../quote";
+import { may } from "../../session";
 import { Action } from "../../ui/action";
+import { Equivalent } from "../../ui/command";
 import { type Draft, encode, FormOrYAML, Verdict } from "../../ui/editor";
 import { Card } from "../../ui/layout";
 import { Notice, Problem } from "../../ui/notice";
@@ -19,11 +22,12 @@ export function Editor({ draft, onClose }: { draft: Draft; onClose: (saved?: str
   );
   const { name, faults = [], unknown = [] } = check.value ?? {};
   const checked = check.value?.text === text;
+  const replaces = name === draft.name ? draft.version : undefined;
 
   async function save() {
     if (name !== draft.name && (await api.listPlans({})).plans.some((plan) => plan.name === name))
       throw new Error(`A plan named ${name} already exists. Choose another name, or edit that plan.`);
-    await api.putPlan({ text: encode(text), replaces: name === draft.name ? draft.version : undefined });
+    await api.putPlan({ text: encode(text), replaces });
     onClose(name);
   }
 
@@ -38,6 +42,12 @@ export function Editor({ draft, onClose }: { draft: Draft; onClose: (saved?: str
         </Notice>
       ))}
       <Problem error={check.error} />
+      {may("operate") && (
+        <Equivalent
+          of={["plan", "put", "plan.yaml", ...flags({ replaces: replaces?.toString() })]}
+          note="Save the text of the YAML tab in plan.yaml."
+        />
+      )}
       <div class="row end">
         <button type="button" onClick={() => onClose()}>
           {text === draft.text ? "Close" : "Discard changes"}

@@ -5,6 +5,7 @@ import { who } from "../../format";
 import type { PlanRun } from "../../gen/admin/v1/plan_pb";
 import { changed, groups } from "../../live";
 import { useLoad } from "../../load";
+import { operands } from "../../quote";
 import { go, href } from "../../router";
 import { may } from "../../session";
 import { Action } from "../../ui/action";
@@ -36,6 +37,7 @@ export function Plan({ name }: { name: string }) {
         title={`Delete the plan ${name}`}
         name={name}
         run={() => api.deletePlan({ name }).then(() => go("#/plans"))}
+        command={() => ["plan", "remove", ...operands(name)]}
       >
         <p>The plan and the records of its runs are deleted. Its groups stay protected.</p>
       </Action>

@@ -5,9 +5,11 @@ import { who } from "../../format";
 import type { GetPolicyResponse } from "../../gen/admin/v1/policy_pb";
 import { changed } from "../../live";
 import { useLoad, useSettled } from "../../load";
+import { flags, operands } from "../../quote";
 import { go, href } from "../../router";
 import { may } from "../../session";
 import { Action } from "../../ui/action";
+import { Equivalent } from "../../ui/command";
 import { decode, type Draft, encode, FormOrYAML, Verdict } from "../../ui/editor";
 import { exampleRetention } from "../../ui/form";
 import { Card, Heading, Table } from "../../ui/layout";
@@ -108,6 +110,8 @@ function Delete({ name }: { name: string }) {
       show={(changes) => <Changes of={changes} />}
       name={() => name}
       run={(_, changes) => api.deletePolicy({ name, shorten: shortens(changes) }).then(() => go("#/site/policies"))}
+      command={() => ["policy", "remove", ...operands(name)]}
+      commandNote="If that shortens a retention, it also needs --shorten."
     >
       <p>Its groups take their settings from other policies, or return to the defaults.</p>
     </Previewed>
@@ -125,9 +129,9 @@ function Editor({ draft, onClose }: { draft: Draft; onClose: (saved?: string) =>
   const { name, faults = [], changes = [], warnings = [] } = preview.value ?? {};
   const checked = preview.value?.text === text;
   const shorten = shortens(changes);
+  const replaces = name === draft.name ? draft.version : undefined;
 
   async function save() {
-    const replaces = name === draft.name ? draft.version : undefined;
     if (!replaces && (await api.listPolicies({})).policies.some((policy) => policy.name === name))
       throw new Error(`A policy named ${name} already exists. Choose another name, or edit that policy.`);
     await api.putPolicy({ text: encode(text), replaces, shorten });
@@ -148,6 +152,12 @@ function Editor({ draft, onClose }: { draft: Draft; onClose: (saved?: string) =>
           <h3>What saving changes</h3>
           <Changes of={changes} />
         </>
+      )}
+      {may("operate") && (
+        <Equivalent
+          of={["policy", "put", "policy.yaml", ...flags({ replaces: replaces?.toString(), shorten })]}
+          note="Save the text of the YAML tab in policy.yaml."
+        />
       )}
       <div class="row end">
         <button type="button" onClick={() => onClose()}>

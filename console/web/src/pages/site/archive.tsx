@@ -1,13 +1,17 @@
-// The site's archive in S3. It is set up on the command line, so credentials never pass through a browser.
+// The site's archive.
+import { useState } from "preact/hooks";
 import { api } from "../../api";
 import { bytes, count, plural, seconds, sentence, setting } from "../../format";
 import type { GroupArchive } from "../../gen/admin/v1/archive_pb";
 import { changed, every } from "../../live";
 import { useLoad } from "../../load";
 import { href } from "../../router";
+import { may } from "../../session";
 import { Card, Facts, Table } from "../../ui/layout";
-import { Answer, Badge, Hint, type Tone } from "../../ui/notice";
+import { Answer, Badge, type Tone } from "../../ui/notice";
+import { Warnings } from "../../ui/point";
 import { Ago, Time } from "../../ui/time";
+import { RemoveArchive, SetUpArchive } from "./archiveform";
 
 function condition(group: GroupArchive): [Tone, label: string, detail?: string] {
   if (group.notSetUp) return ["warn", "No archive"];
@@ -24,9 +28,17 @@ function condition(group: GroupArchive): [Tone, label: string, detail?: string] 
 const troubled = (group: GroupArchive) => Number(["warn", "bad"].includes(condition(group)[0]));
 
 export function Archive() {
-  const answer = useLoad((o) => api.getArchive({}, o), [], [changed.policies.value, every(30)]);
+  const [saved, setSaved] = useState<{ warnings: string[] }>();
+  const answer = useLoad((o) => api.getArchive({}, o), [], [saved, changed.policies.value, every(30)]);
+  const actions = answer.value && may("operate") && (
+    <>
+      {answer.value.archive && <RemoveArchive onRemoved={() => setSaved({ warnings: [] })} />}
+      <SetUpArchive old={answer.value.archive} onSaved={setSaved} />
+    </>
+  );
   return (
-    <Card title="Archive">
+    <Card title="Archive" actions={actions}>
+      <Warnings of={saved?.warnings ?? []} />
       <Answer of={answer}>
         {({ archive, groups }) => (
           <>
@@ -54,7 +66,13 @@ export function Archive() {
               rows={groups.toSorted((a, b) => troubled(b) - troubled(a))}
               limit={10}
               id={({ group }) => group}
-              empty={archive && "No group is archived. Add the key archive to a policy."}
+              empty={
+                archive && (
+                  <>
+                    No group is archived yet. To choose what is archived, edit a <a href="#/site/policies">policy</a>.
+                  </>
+                )
+              }
               columns={{
                 Group: ({ group }) => (
                   <a class="name" href={href(["groups", group])}>
@@ -76,7 +94,6 @@ export function Archive() {
                 },
               }}
             />
-            <Hint text={`To ${archive ? "change it" : "set one up"}, run \`redoubt archive setup\` on a node.`} />
           </>
         )}
       </Answer>

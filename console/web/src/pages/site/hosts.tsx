@@ -2,11 +2,12 @@
 import { useState } from "preact/hooks";
 import { api } from "../../api";
 import { silentHosts } from "../../contact";
-import { count, labels, list, parseLabels, plural, sentence } from "../../format";
+import { count, labels, list, parseLabels, plural, roleName, sentence } from "../../format";
 import type { Certificate } from "../../gen/admin/v1/admin_pb";
-import type { CreateTokenResponse, Host } from "../../gen/admin/v1/enrol_pb";
+import type { Host } from "../../gen/admin/v1/enrol_pb";
 import { changed } from "../../live";
 import { useLoad } from "../../load";
+import { operands, pairs } from "../../quote";
 import { may } from "../../session";
 import { HostState } from "../../states";
 import { Action } from "../../ui/action";
@@ -18,9 +19,9 @@ import { Previewed } from "../../ui/previewed";
 import { State } from "../../ui/state";
 import { Ago } from "../../ui/time";
 import { Changes, shortens } from "../policy/changes";
-import { AddHost, JoinCommand, Tokens } from "./tokens";
+import { AddHost, JoinCommand, type Joining, Tokens } from "./tokens";
 
-const waits = (host: Host) => host.state === HostState.pending;
+export const waits = (host: Host) => host.state === HostState.pending;
 const shutOut = (host: Host) => host.state === HostState.denied || host.state === HostState.revoked;
 const shown = (host: Host) => host.alias || host.name;
 const holder = (host: Host) => `${host.role}/${host.name}`;
@@ -28,11 +29,11 @@ const holder = (host: Host) => `${host.role}/${host.name}`;
 export function Hosts() {
   const answer = useLoad((o) => api.listHosts({}, o), [], [changed.hosts.value]);
   const authority = answer.value?.authority;
-  const [token, setToken] = useState<CreateTokenResponse>();
+  const [joining, setJoining] = useState<Joining>();
   const [warnings, setWarnings] = useState<string[]>([]);
   return (
-    <Card title="Hosts" actions={may("operate") && <AddHost onCreated={setToken} />}>
-      {token && <JoinCommand token={token} onClose={() => setToken(undefined)} />}
+    <Card title="Hosts" actions={may("operate") && <AddHost onCreated={setJoining} />}>
+      {joining && <JoinCommand of={joining} onClose={() => setJoining(undefined)} />}
       <Warnings of={warnings} />
       {!!authority?.rotationStep && (
         <Notice tone="info">
@@ -54,7 +55,7 @@ export function Hosts() {
                   <small>{labels(host.labels)}</small>
                 </>
               ),
-              Role: (host) => sentence(host.role),
+              Role: (host) => roleName(host.role),
               Groups: (host) => host.groups.length > 0 && count(host.groups.length),
               "Certificate expires": (host) =>
                 host.expires ? <Ago at={host.expires} /> : !host.key && <span class="muted">Issued manually</span>,
@@ -72,16 +73,21 @@ export function Hosts() {
           />
         )}
       </Answer>
-      <Tokens onDeleted={(id) => id === token?.id && setToken(undefined)} />
+      <Tokens onDeleted={(id) => id === joining?.token.id && setJoining(undefined)} />
     </Card>
   );
 }
 
 function Labels({ host }: { host: Host }) {
-  function label(fields: FormData, how: { dryRun?: boolean; shorten?: boolean }) {
+  function edits(fields: FormData) {
     const set = parseLabels(text(fields, "labels"));
-    const remove = Object.keys(host.labels).filter((key) => !Object.hasOwn(set, key));
-    return api.labelHost({ name: host.name, set, remove, ...how });
+    return { set, remove: Object.keys(host.labels).filter((key) => !Object.hasOwn(set, key)) };
+  }
+  const label = (fields: FormData, how: { dryRun?: boolean; shorten?: boolean }) =>
+    api.labelHost({ name: host.name, ...edits(fields), ...how });
+  function command(fields: FormData) {
+    const { set, remove } = edits(fields);
+    return ["host", "label", ...operands(host.name, ...pairs(set), ...remove.map((key) => `${key}-`))];
   }
   return (
     <Previewed
@@ -92,6 +98,8 @@ function Labels({ host }: { host: Host }) {
       show={(changes) => <Changes of={changes} />}
       name={(changes) => (shortens(changes) ? shown(host) : undefined)}
       run={(fields, changes) => label(fields, { shorten: shortens(changes) })}
+      command={command}
+      commandNote="If the labels shorten a retention, it also needs --shorten."
     >
       <LabelsField initial={host.labels} />
     </Previewed>
@@ -105,6 +113,7 @@ function Revoke({ host, onDone }: { host: Host; onDone: (warnings: string[]) => 
       title={`Revoke ${shown(host)}`}
       name={shown(host)}
       run={async () => onDone((await api.revokeHost({ name: holder(host) })).warnings)}
+      command={() => ["host", "revoke", holder(host)]}
     >
       <p>
         The site refuses all certificates of {holder(host)} from now on. You cannot undo this: it has to join again with
@@ -122,7 +131,12 @@ function Revoke({ host, onDone }: { host: Host; onDone: (warnings: string[]) => 
 
 function Remove({ host }: { host: Host }) {
   return (
-    <Action label="Remove" title={`Remove ${shown(host)}`} run={() => api.removeHost({ name: holder(host) })}>
+    <Action
+      label="Remove"
+      title={`Remove ${shown(host)}`}
+      run={() => api.removeHost({ name: holder(host) })}
+      command={() => ["host", "remove", holder(host)]}
+    >
       <p>The site forgets this host and its labels, and another host can take its name.</p>
     </Action>
   );
@@ -133,16 +147,23 @@ function Standing({ host }: { host: Host }) {
   return silent ? <Badge tone="bad">No contact</Badge> : <State of={host.state} />;
 }
 
-function Approval({ host }: { host: Host }) {
+export function Approval({ host }: { host: Host }) {
   const name = holder(host);
   if (!may("operate")) return <State of="waiting" />;
   return (
     <div class="row">
       <State of="waiting" />
-      <Action label="Approve" title={`Approve ${host.name}`} kind="primary" run={() => api.approveHost({ name })}>
+      <Action
+        label="Approve"
+        title={`Approve ${host.name}`}
+        kind="primary"
+        run={() => api.approveHost({ name })}
+        command={() => ["host", "approve", name]}
+      >
         <p>
-          The host gets a certificate with the role {host.role}. Check that the key matches the one that{" "}
-          <code>redoubt join</code> printed on the host.
+          {host.name} gets a certificate with the role “{roleName(host.role)}”.
+          {host.role === "target" && " A node gets the site's keys, and can read all disks."} Check that the key matches
+          the one that <code>redoubt join</code> printed there.
         </p>
         <Facts
           of={{
@@ -152,7 +173,12 @@ function Approval({ host }: { host: Host }) {
           }}
         />
       </Action>
-      <Action label="Deny" title={`Deny ${host.name}`} run={() => api.denyHost({ name })}>
+      <Action
+        label="Deny"
+        title={`Deny ${host.name}`}
+        run={() => api.denyHost({ name })}
+        command={() => ["host", "deny", name]}
+      >
         <p>The host does not get a certificate.</p>
       </Action>
     </div>

@@ -1,10 +1,15 @@
 // What the hosts send, and the limits that they are under.
 import { useEffect, useState } from "preact/hooks";
 import { api } from "../../api";
-import { bytes, plural } from "../../format";
+import { bytes, labels, parseLabels, plural } from "../../format";
+import type { LinkLimit } from "../../gen/admin/v1/link_pb";
 import { atSecondary } from "../../group";
 import { changed, every, groups, lost } from "../../live";
 import { useLoad } from "../../load";
+import { flags, operands, pairs } from "../../quote";
+import { may } from "../../session";
+import { Action } from "../../ui/action";
+import { Field, NameField, text } from "../../ui/field";
 import { Card, Progress, Table } from "../../ui/layout";
 import { Answer } from "../../ui/notice";
 
@@ -38,7 +43,7 @@ export function Links() {
   const rate = (...names: string[]) => names.reduce((sum, name) => sum + (rates?.get(name) ?? 0), 0);
   const use = (...names: string[]) => (rates ? `${bytes(rate(...names))}/s` : "Measuring…");
   return (
-    <Card title="Link usage">
+    <Card title="Link usage" actions={may("operate") && <SetLimit />}>
       <Table
         rows={hosts.toSorted((a, b) => rate(b) - rate(a))}
         limit={10}
@@ -54,7 +59,10 @@ export function Links() {
               Link: (link) => (
                 <>
                   {link.name}
-                  <small>{plural(link.hosts.length, "host")}</small>
+                  <small>
+                    {plural(link.hosts.length, "host")}
+                    {labels(link.labels) && ` with ${labels(link.labels)}`}
+                  </small>
                 </>
               ),
               Limit: (link) => link.limit,
@@ -71,13 +79,77 @@ export function Links() {
                 </>
               ),
             }}
+            actions={(link) => (
+              <>
+                <SetLimit old={link} />
+                <RemoveLimit name={link.name} />
+              </>
+            )}
           />
         )}
       </Answer>
-      <small>
-        Rates are estimated from the growth of stored data, so repair and pruning distort them. Set limits with{" "}
-        <code>redoubt link set</code>.
-      </small>
+      <small>Rates are estimated from the growth of stored data, so repair and pruning distort them.</small>
     </Card>
+  );
+}
+
+function SetLimit({ old }: { old?: LinkLimit }) {
+  const request = (fields: FormData) => ({
+    name: old?.name ?? text(fields, "name"),
+    limit: text(fields, "limit"),
+    labels: parseLabels(text(fields, "labels")),
+  });
+
+  async function save(fields: FormData) {
+    const r = request(fields);
+    if (!old && (await api.listLinks({})).links.some(({ name }) => name === r.name))
+      throw new Error(`A limit named ${r.name} already exists. Choose another name, or edit that limit.`);
+    await api.setLink(r);
+  }
+
+  function command(fields: FormData) {
+    const r = request(fields);
+    return ["link", "set", ...flags({ label: pairs(r.labels) }), ...operands(r.name, r.limit)];
+  }
+
+  return (
+    <Action
+      label={old ? "Edit limit" : "Limit bandwidth"}
+      title={old && `Edit the limit ${old.name}`}
+      submit="Save"
+      form={old ? undefined : "add-link"}
+      run={save}
+      command={command}
+    >
+      <p>The hosts share this bandwidth for replication. Busy hosts get what idle hosts do not use.</p>
+      {!old && <NameField example="wan" />}
+      <Field
+        label="Bytes a second"
+        name="limit"
+        required
+        defaultValue={old?.limit}
+        help="Such as 10MiB, or rules of which the first match applies: mon-fri 08:00-18:00 2MiB, 20MiB, Europe/Berlin. Without a time zone, hours are in UTC."
+      />
+      <Field
+        label="Only hosts with these labels"
+        name="labels"
+        defaultValue={labels(old?.labels ?? {})}
+        placeholder="All hosts"
+        help="For example site=berlin."
+      />
+    </Action>
+  );
+}
+
+function RemoveLimit({ name }: { name: string }) {
+  return (
+    <Action
+      label="Remove limit"
+      title={`Remove the limit ${name}`}
+      run={() => api.deleteLink({ name })}
+      command={() => ["link", "remove", ...operands(name)]}
+    >
+      <p>Its hosts send at full speed, unless another limit applies to them.</p>
+    </Action>
   );
 }

@@ -1,24 +1,53 @@
-// The master targets: their disks, repair and scrub.
+// The nodes: new ones, their disks, repair and scrub.
 import type { Timestamp } from "@bufbuild/protobuf/wkt";
 import { useState } from "preact/hooks";
 import { api } from "../../api";
 import { bytes, duration, plural, sentence } from "../../format";
 import type { ClusterNode, Repair, Scrub, ScrubResponse } from "../../gen/admin/v1/admin_pb";
-import { heard, site } from "../../live";
+import { changed, heard, site } from "../../live";
+import { useLoad } from "../../load";
+import { may } from "../../session";
 import { NodeState } from "../../states";
 import { Action } from "../../ui/action";
-import { Card, Facts, Progress } from "../../ui/layout";
+import { Card, Facts, Progress, Table } from "../../ui/layout";
 import { Badge, Hint, Notice } from "../../ui/notice";
 import { State } from "../../ui/state";
 import { Ago } from "../../ui/time";
+import { Approval, waits } from "./hosts";
+import { AddNode, JoinCommand, type Joining } from "./tokens";
 
 export function Nodes({ nodes }: { nodes: ClusterNode[] }) {
   return (
-    <div class="columns">
-      {nodes.map((node) => (
-        <NodeCard key={node.id} node={node} />
-      ))}
-    </div>
+    <>
+      <Members count={nodes.length} />
+      <div class="columns">
+        {nodes.map((node) => (
+          <NodeCard key={node.id} node={node} />
+        ))}
+      </div>
+    </>
+  );
+}
+
+function Members({ count }: { count: number }) {
+  const [joining, setJoining] = useState<Joining>();
+  const hosts = useLoad((o) => api.listHosts({}, o), [], [changed.hosts.value]).value?.hosts ?? [];
+  return (
+    <Card title="Nodes" actions={may("operate") && <AddNode onCreated={setJoining} />}>
+      <p>
+        The site has {plural(count, "node")}.{count < 3 && " It needs three to keep working when one fails."}
+      </p>
+      {joining && <JoinCommand of={joining} onClose={() => setJoining(undefined)} />}
+      <Table
+        rows={hosts.filter((host) => host.role === "target" && waits(host))}
+        id={({ name, key }) => name + key}
+        columns={{
+          "New node": ({ name }) => <strong>{name}</strong>,
+          "Joined from": ({ joinedFrom }) => joinedFrom,
+          State: (host) => <Approval host={host} />,
+        }}
+      />
+    </Card>
   );
 }
 

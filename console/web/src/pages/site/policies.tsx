@@ -4,6 +4,7 @@ import { count, labels, plural } from "../../format";
 import type { PolicySetting } from "../../gen/admin/v1/policy_pb";
 import { changed, every } from "../../live";
 import { useLoad } from "../../load";
+import { operands } from "../../quote";
 import { href } from "../../router";
 import { may } from "../../session";
 import { Action } from "../../ui/action";
@@ -86,6 +87,7 @@ function Exceptions({ settings }: { settings: PolicySetting[] }) {
               kind="danger"
               name={group}
               run={() => api.acceptPolicy({ groups: [group] })}
+              command={() => ["policy", "accept", ...operands(group)]}
             >
               <p>
                 Recovery points outside the new retention ({wanted ? settingText(key, wanted) : "the default"}) are
