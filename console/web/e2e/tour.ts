@@ -85,6 +85,7 @@ test("the three tasks recover their files, even when they overlap", async ({ pag
       reports: /billing/,
       "groups/shop/checks": /Passed/,
       "groups/mail/failover": /FailbackDone.*bob/,
+      "site/hosts?form=add-host": /no other host can join/,
       "": /Three things/,
     })) {
       await page.goto(`${origin}/#/${address}`);
