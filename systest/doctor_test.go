@@ -80,6 +80,7 @@ func TestDoctor(t *testing.T) {
 	}
 	b.must(b.site.Call(b.ctx, t1, nil, "bookmark", groupName, "from-a-node"))
 	b.bundlesHaveNoSecrets(host, t1)
+	b.completeChecklist()
 
 	// The daemon runs, but would not start again.
 	undo := b.rewrite(host.Config(), "listen:", "lisen:")
@@ -114,6 +115,7 @@ func TestDoctor(t *testing.T) {
 		}
 	}
 	b.diagnoses(t1, "health: no quorum", "ports: cannot connect to t3")
+	b.awaitChecklist("lock", "archive key", t1)
 
 	b.must(t1.Signal(syscall.SIGSTOP))
 	b.diagnoses(t1, "daemon: does not answer", "ports: "+t3.Addr)

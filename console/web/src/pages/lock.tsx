@@ -77,6 +77,7 @@ function SetLock({ group, extend }: { group: string; extend: boolean }) {
     <Previewed
       label={extend ? "Extend lock" : "Lock retention"}
       title={`Lock the retention of ${group}`}
+      form="lock"
       kind="primary"
       preview={(fields) => lock(fields, true)}
       show={({ lock: next, cost }) => (

@@ -13,6 +13,7 @@ import { Card, Heading } from "../../ui/layout";
 import { Empty, type Tone } from "../../ui/notice";
 import { Reasons, toneOf } from "../../ui/state";
 import { SilentHosts } from "../silent";
+import { Checklist, useChecklist } from "./checklist";
 import { GroupList } from "./list";
 import { Results } from "./results";
 import { Running } from "./running";
@@ -45,6 +46,7 @@ export function Overview() {
   const byName = groups.value;
   const all = useMemo(() => [...(byName?.values() ?? [])].toSorted(worstFirst), [byName]);
   const selection = useSelection();
+  const checklist = useChecklist();
   const words = search.toLowerCase().split(/\s+/);
   const found = all.filter((group) => matches(group, words));
   return (
@@ -63,9 +65,10 @@ export function Overview() {
       <SilentHosts />
       <Reasons of={site.value?.node?.health?.reasons} />
       <Waiting />
-      <Summary all={all} />
+      <Summary all={all} open={checklist.open?.length} />
       <Running />
       <Results />
+      <Checklist of={checklist} last={all[0]?.health?.level === Health.critical} />
       <Card
         title="Groups"
         actions={
@@ -99,7 +102,8 @@ export function Overview() {
   );
 }
 
-function Summary({ all }: { all: Group[] }) {
+/** `open` counts the items of the checklist, if that is known. */
+function Summary({ all, open }: { all: Group[]; open?: number }) {
   const at = (level: string) => all.filter((group) => group.health?.level === level).length;
   const silent = all.filter(unheard).length;
   const disks = all.flatMap((group) => group.disks);
@@ -116,9 +120,11 @@ function Summary({ all }: { all: Group[] }) {
           silent && `${count(silent)} without contact`,
           at(Health.critical) && `${count(at(Health.critical))} critical`,
           at(Health.warning) && `${count(at(Health.warning))} with a warning`,
+          open && `${plural(open, "checklist item")} open`,
         ]
           .filter(Boolean)
-          .join(", ") || "no warnings"}
+          .join(", ") ||
+          (open === 0 && "no warnings")}
       </Tile>
       <WorstRPO all={all} />
       <Tile name="Disks" value={bytes(disks.reduce((sum, disk) => sum + disk.size, 0n))}>

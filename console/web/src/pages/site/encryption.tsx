@@ -1,12 +1,16 @@
-// Encryption at rest and the recovery key. Keys are handled on the command line only.
+// Encryption at rest and the recovery key. Keys are created and replaced on the command line only.
+import { useState } from "preact/hooks";
 import { api } from "../../api";
 import { bytes, sentence } from "../../format";
 import type { GetKeysResponse } from "../../gen/admin/v1/keys_pb";
 import { every } from "../../live";
 import { useLoad } from "../../load";
+import { may } from "../../session";
 import { Card, Facts, Table } from "../../ui/layout";
 import { Answer, Badge, Hint } from "../../ui/notice";
+import { Warnings } from "../../ui/point";
 import { Ago } from "../../ui/time";
+import { VerifyKey } from "./verifykey";
 
 function nextStep({ encrypt, pending, verified }: GetKeysResponse): string {
   if (pending) return "To finish the rotation, run `redoubt key verify --key FILE` with the new recovery key.";
@@ -17,8 +21,13 @@ function nextStep({ encrypt, pending, verified }: GetKeysResponse): string {
 
 export function Encryption() {
   const answer = useLoad((o) => api.getKeys({}, o), [], [every(30)]);
+  const [warnings, setWarnings] = useState<string[]>([]);
   return (
-    <Card title="Encryption">
+    <Card
+      title="Encryption"
+      actions={may("operate") && answer.value?.recovery && <VerifyKey onVerified={setWarnings} />}
+    >
+      <Warnings of={warnings} />
       <Answer of={answer}>
         {(keys) => (
           <>
