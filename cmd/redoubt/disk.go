@@ -11,12 +11,17 @@ import (
 )
 
 func diskCommand(a *app) *cobra.Command {
+	var host string
 	list := &cobra.Command{
 		Use: "list [GROUP]", Short: "list the disks that this daemon serves, with their NBD URIs", Args: args("[GROUP]"),
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
+			if host != "" {
+				return a.listHostDisks(c.Context(), host, optional(args, 0))
+			}
 			return askAndShow(c.Context(), a, (*admin.Client).ListExports, &adminv1.ListExportsRequest{Group: optional(args, 0), Forwarded: !a.json}, func(w io.Writer, r *adminv1.ListExportsResponse) { printExportedDisks(w, r.Exports) })
 		}),
 	}
+	list.Flags().StringVar(&host, "host", "", "list the disks of this `HOST` instead, with those that the site may protect")
 	return parent("disk", "list, add, attach, grow and remove disks", list, addDiskCommand(a), attachCommand(a), detachCommand(a), growCommand(a), removeDiskCommand(a))
 }
 

@@ -12,7 +12,7 @@ import (
 )
 
 func growCommand(a *app) *cobra.Command {
-	var size string
+	var size, host string
 	var zero bool
 	c := &cobra.Command{
 		Use: "grow GROUP DISK", Short: "enlarge a protected disk while it is in use", Args: args("GROUP", "DISK"),
@@ -26,13 +26,16 @@ you do not need its contents, use --zero to avoid the copy.
 After a committed failover, run it on a node of the secondary site, with --size. Reverse replication
 enlarges the host's image file. A block device must be enlarged before the host can catch up.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
-			r := &adminv1.GrowDiskRequest{Group: args[0], Disk: args[1], Zero: zero}
+			r := &adminv1.GrowDiskRequest{Host: host, Group: args[0], Disk: args[1], Zero: zero}
 			if size != "" {
 				n, err := config.ParseSize(size)
 				if err != nil {
 					return err
 				}
 				r.Size = uint64(n)
+			}
+			if err := a.checkHostFlag(c.Context(), host); err != nil {
+				return err
 			}
 			return askAndShow(c.Context(), a, (*admin.Client).GrowDisk, r, func(w io.Writer, o *adminv1.GrowDiskResponse) {
 				if o.Before == o.After && o.FailedOver {
@@ -58,5 +61,6 @@ enlarges the host's image file. A block device must be enlarged before the host 
 	}
 	c.Flags().StringVar(&size, "size", "", "the new `SIZE`, such as 20GiB (default: the size of the image)")
 	c.Flags().BoolVar(&zero, "zero", false, "discard the contents of the added space, so that it reads as zeros")
+	hostFlag(c, &host)
 	return c
 }

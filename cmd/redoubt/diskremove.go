@@ -11,7 +11,8 @@ import (
 )
 
 func removeDiskCommand(a *app) *cobra.Command {
-	return &cobra.Command{
+	var host string
+	c := &cobra.Command{
 		Use: "remove GROUP DISK", Short: "remove a disk from its group while the other disks stay in use", Args: args("GROUP", "DISK"),
 		Long: `Run it on the host. The disk's NBD clients are disconnected, and its image keeps all their
 writes. Earlier recovery points still contain the disk; later ones do not. If the configuration
@@ -19,9 +20,12 @@ file lists the disk, remove it there afterwards. If you add the disk again, it c
 disk.
 
 You cannot remove a group's last disk, or remove a disk during a failover or while
-disks are being copied to the other site.`,
+disks are being copied to the other site. With --host, a disk that has clients is refused too.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
-			return askAndShow(c.Context(), a, (*admin.Client).RemoveDisk, &adminv1.RemoveDiskRequest{Group: args[0], Disk: args[1]}, func(w io.Writer, o *adminv1.RemoveDiskResponse) {
+			if err := a.checkHostFlag(c.Context(), host); err != nil {
+				return err
+			}
+			return askAndShow(c.Context(), a, (*admin.Client).RemoveDisk, &adminv1.RemoveDiskRequest{Host: host, Group: args[0], Disk: args[1]}, func(w io.Writer, o *adminv1.RemoveDiskResponse) {
 				todo := "; now remove it from the configuration file"
 				if o.Forgotten {
 					todo = ""
@@ -30,4 +34,6 @@ disks are being copied to the other site.`,
 			})
 		}),
 	}
+	hostFlag(c, &host)
+	return c
 }

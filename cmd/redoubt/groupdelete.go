@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"strings"
@@ -20,8 +21,11 @@ journal. The secondary site keeps the group as unprotected, with its name and re
 The command does not work for groups in the configuration file.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			r.Group = args[0]
+			if err := a.checkHostFlag(c.Context(), r.Host); err != nil {
+				return err
+			}
 			return askAndShow(c.Context(), a, (*admin.Client).DeleteGroup, r, func(w io.Writer, o *adminv1.DeleteGroupResponse) {
-				fmt.Fprintf(w, "deleted group %s on this host; its recovery points stay at the secondary site\n", r.Group)
+				fmt.Fprintf(w, "deleted group %s on %s; its recovery points stay at the secondary site\n", r.Group, cmp.Or(r.Host, "this host"))
 				if o.Complete {
 					fmt.Fprintf(w, "these images contain every write and are free for other use: %s\n", strings.Join(o.Paths, ", "))
 				}
@@ -30,5 +34,6 @@ The command does not work for groups in the configuration file.`,
 		}),
 	}
 	c.Flags().BoolVar(&r.Force, "force", false, "delete even if clients are connected, some writes are not replicated yet, or the secondary site does not respond")
+	hostFlag(c, &r.Host)
 	return c
 }

@@ -14,8 +14,9 @@ func setGroupCommand(a *app) *cobra.Command {
 	r := &adminv1.ChangeGroupRequest{}
 	c := &cobra.Command{
 		Use: "set GROUP [KEY=VALUE...]", Short: "change a group's settings and labels while it is in use", Args: argsOrMore("GROUP"),
-		Long: `Run it on the host. Either all changes are applied or none. A value set here overrides site
-policies until you unset it. "redoubt config show GROUP --all" lists the keys. Write a list as
+		Long: `Run it on the host, or on a node with --host. Either all changes are applied or none. A value set
+here overrides site policies until you unset it.
+"redoubt config show GROUP --all" lists the keys. Write a list as
 a,b. The command does not work for groups in the configuration file.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) (err error) {
 			r.Group = args[0]
@@ -28,11 +29,15 @@ a,b. The command does not work for groups in the configuration file.`,
 			if len(r.Settings)+len(r.Labels)+len(r.Unset)+len(r.Unlabel) == 0 {
 				return usage(c, "give KEY=VALUE, --unset, --label or --unlabel", "no setting or label to change was given")
 			}
+			if err := a.checkHostFlag(c.Context(), r.Host); err != nil {
+				return err
+			}
 			return askAndShow(c.Context(), a, (*admin.Client).ChangeGroup, r, func(w io.Writer, o *adminv1.ChangeGroupResponse) { printConfigured(w, o.Group, false) })
 		}),
 	}
 	f.declareLabels(c)
 	c.Flags().StringSliceVar(&r.Unset, "unset", nil, "return `KEY` to the value from the policy, or to its default")
 	c.Flags().StringSliceVar(&r.Unlabel, "unlabel", nil, "remove the label `KEY`")
+	hostFlag(c, &r.Host)
 	return c
 }

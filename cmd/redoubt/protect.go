@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"os"
@@ -26,13 +27,17 @@ func protectDisksCommand(a *app) *cobra.Command {
 		Long: `Creates the group if needed, and adds any missing disks, labels and settings to it. Repeating
 the command changes nothing.
 
-` + aboutPaths,
+` + aboutPaths + `
+
+With --host, run it on a node. The host must set source.allow_remote_protect, and PATH must be one
+that "redoubt disk list --host HOST" shows.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			return a.createGroup(c, &adminv1.CreateGroupRequest{Group: group, OrChange: true}, args, f)
 		}),
 	}
 	c.Flags().StringVar(&group, "group", "", "`NAME` of the group (default: the group that has one of the disks, or else the host's name)")
 	f.declare(c)
+	hostFlag(c, &f.host)
 	return c
 }
 
@@ -46,6 +51,7 @@ func createGroupCommand(a *app) *cobra.Command {
 		}),
 	}
 	f.declare(c)
+	hostFlag(c, &f.host)
 	return c
 }
 
@@ -53,21 +59,22 @@ func addDiskCommand(a *app) *cobra.Command {
 	var f groupFlags
 	c := &cobra.Command{
 		Use: "add GROUP PATH...", Short: "add disks to a group while it is in use", Args: argsOrMore("GROUP", "PATH"),
-		Long: `Run it on the host. PATH is as for "redoubt protect". The disks are served at once, and appear
+		Long: `Run it on the host, or on a node with --host. PATH is as for "redoubt protect". The disks are served at once, and appear
 in recovery points when their first copy finishes. The command does not work for groups in the
 configuration file.`,
 		RunE: a.runE(func(c *cobra.Command, args []string) error {
 			disks, err := f.disks(args[1:])
 			if err == nil {
-				err = a.checkDeviceWriters(disks)
+				err = a.checkDisks(c.Context(), f.host, disks)
 			}
 			if err != nil {
 				return err
 			}
-			return askAndShow(c.Context(), a, (*admin.Client).ChangeGroup, &adminv1.ChangeGroupRequest{Group: args[0], Disks: disks}, func(w io.Writer, o *adminv1.ChangeGroupResponse) { printServed(w, o.Group) })
+			return askAndShow(c.Context(), a, (*admin.Client).ChangeGroup, &adminv1.ChangeGroupRequest{Host: f.host, Group: args[0], Disks: disks}, func(w io.Writer, o *adminv1.ChangeGroupResponse) { printServed(w, o.Group, f.host) })
 		}),
 	}
 	f.declareRaw(c)
+	hostFlag(c, &f.host)
 	return c
 }
 
@@ -75,11 +82,20 @@ func (a *app) createGroup(c *cobra.Command, r *adminv1.CreateGroupRequest, paths
 	if err := f.fill(c, r, paths); err != nil {
 		return err
 	}
-	if err := a.checkDeviceWriters(r.Disks); err != nil {
+	if err := a.checkDisks(c.Context(), f.host, r.Disks); err != nil {
 		return err
 	}
+	r.Host = f.host
 	r.OnlyEmpty = a.interactive() && !f.overwrite // scripts get a warning instead
-	return askAndShow(c.Context(), a, (*admin.Client).CreateGroup, r, func(w io.Writer, o *adminv1.CreateGroupResponse) { printServed(w, o.Group) })
+	return askAndShow(c.Context(), a, (*admin.Client).CreateGroup, r, func(w io.Writer, o *adminv1.CreateGroupResponse) { printServed(w, o.Group, f.host) })
+}
+
+// checkDisks checks what the daemon cannot, before a request that adds disks.
+func (a *app) checkDisks(ctx context.Context, host string, disks []*adminv1.ConfiguredDisk) error {
+	if host != "" {
+		return a.checkHostFlag(ctx, host)
+	}
+	return a.checkDeviceWriters(disks)
 }
 
 // checkDeviceWriters repeats a check of the daemon, whose sandbox hides the files of other processes.
@@ -103,9 +119,12 @@ func printConfiguredDisks(w io.Writer, g *adminv1.ConfiguredGroup) {
 	t.flush()
 }
 
-func printServed(w io.Writer, g *adminv1.ConfiguredGroup) {
+func printServed(w io.Writer, g *adminv1.ConfiguredGroup, host string) {
+	if host != "" {
+		host = " on " + host
+	}
 	printConfiguredDisks(w, g)
-	fmt.Fprintf(w, "\naccess a disk only through its URI, never through its path; to get a block device, run redoubt disk attach %s DISK\n", g.Name)
+	fmt.Fprintf(w, "\naccess a disk only through its URI, never through its path; to get a block device, run redoubt disk attach %s DISK%s\n", g.Name, host)
 	fmt.Fprintf(w, "to see the progress of the first copy, run redoubt status %s\n", g.Name)
 }
 
@@ -113,6 +132,7 @@ func printServed(w io.Writer, g *adminv1.ConfiguredGroup) {
 type groupFlags struct {
 	labels, settings []string
 	raw, overwrite   bool
+	host             string
 }
 
 func (f *groupFlags) declare(c *cobra.Command) {
@@ -150,7 +170,9 @@ func (f *groupFlags) disks(args []string) (out []*adminv1.ConfiguredDisk, err er
 		if name, path, _ := strings.Cut(arg, "="); absent != nil && path != "" && redoubt.ValidName("disk", name) == nil {
 			d.Name, arg = name, path
 		}
-		if d.Path, err = filepath.Abs(arg); err != nil {
+		if f.host != "" { // The working directory means nothing there.
+			d.Path = filepath.Clean(arg)
+		} else if d.Path, err = filepath.Abs(arg); err != nil {
 			return nil, err
 		}
 		if f.raw {

@@ -87,15 +87,15 @@ func withDisk(disks []Disk, d Disk) []Disk {
 		return disks
 	}
 	if d.Name == "" {
-		d.Name = nameFor(d.Path, disks)
+		d.Name = NameFor(d.Path, disks)
 	}
 	return append(slices.Clip(disks), d)
 }
 
 var notInNames = regexp.MustCompile(`[^A-Za-z0-9._-]+`)
 
-// nameFor makes data of /srv/data.img, or data-2 if that is taken.
-func nameFor(path string, beside []Disk) string {
+// NameFor makes data of /srv/data.img, or data-2 if that is taken.
+func NameFor(path string, beside []Disk) string {
 	stem := strings.TrimSuffix(strings.TrimSuffix(filepath.Base(path), ".img"), ".raw")
 	stem = cmp.Or(redoubt.Clip(strings.Trim(notInNames.ReplaceAllString(stem, "-"), ".-"), 58), "disk")
 	name := stem

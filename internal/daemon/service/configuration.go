@@ -22,7 +22,8 @@ type configuration struct{ node Node }
 
 // mayConfigure keeps the secondary site from having root open or run anything here. Its
 // nodes change no group; and since the site can issue an operator's certificate, what names
-// a path or a port is taken over the local socket alone.
+// a path or a port is taken over the local socket alone. For a request that names this host,
+// see siteRequest instead.
 func mayConfigure(ctx context.Context, namesPaths bool) error {
 	p, _ := admin.PeerFrom(ctx)
 	if p.Local || p.Role == pki.RoleOperator && !namesPaths {
@@ -37,7 +38,11 @@ func mayConfigure(ctx context.Context, namesPaths bool) error {
 
 // CreateGroup makes a group of this host.
 func (s *configuration) CreateGroup(ctx context.Context, r *adminv1.CreateGroupRequest) (*adminv1.CreateGroupResponse, error) {
-	if err := mayConfigure(ctx, true); err != nil {
+	err := mayConfigure(ctx, true)
+	if r.GetHost() != "" {
+		err = siteRequest{s.node, "create group", r.GetGroup()}.mayCreate(r)
+	}
+	if err != nil {
 		return nil, err
 	}
 	create := s.node.Groups.Create
@@ -53,14 +58,18 @@ func (s *configuration) CreateGroup(ctx context.Context, r *adminv1.CreateGroupR
 		_ = s.node.Groups.Sync(ctx) // so that the site stops saying that the group waits; repeated in the background
 	}
 	s.node.Logger.Info("group configured", "group", g.Name, "by", caller(ctx), "request", r.String())
-	return &adminv1.CreateGroupResponse{Group: s.configured(g), Warnings: s.node.Groups.Warnings(g)}, nil
+	return &adminv1.CreateGroupResponse{Group: s.node.configured(g), Warnings: s.node.Groups.Warnings(g)}, nil
 }
 
 // ChangeGroup gives a group that runs other settings and labels, or more disks.
 func (s *configuration) ChangeGroup(ctx context.Context, r *adminv1.ChangeGroupRequest) (*adminv1.ChangeGroupResponse, error) {
 	keys := append(slices.Collect(maps.Keys(r.GetSettings())), r.GetUnset()...)
 	_, clients := r.GetSettings()["nbd.clients"] // without any, the port is open to all users of the host
-	if err := mayConfigure(ctx, len(r.GetDisks()) > 0 || clients || slices.ContainsFunc(keys, config.HostOnly)); err != nil {
+	err := mayConfigure(ctx, len(r.GetDisks()) > 0 || clients || slices.ContainsFunc(keys, config.HostOnly))
+	if r.GetHost() != "" {
+		err = siteRequest{s.node, "change group", r.GetGroup()}.mayChange(keys, r.GetDisks())
+	}
+	if err != nil {
 		return nil, err
 	}
 	spec := registry.Spec{Name: r.GetGroup(), Disks: wantedDisks(r.GetDisks()), Labels: r.GetLabels(), Settings: r.GetSettings()}
@@ -69,12 +78,16 @@ func (s *configuration) ChangeGroup(ctx context.Context, r *adminv1.ChangeGroupR
 		return nil, err
 	}
 	s.node.Logger.Info("group configured", "group", g.Name, "by", caller(ctx), "request", r.String())
-	return &adminv1.ChangeGroupResponse{Group: s.configured(g), Warnings: s.node.Groups.Warnings(g)}, nil
+	return &adminv1.ChangeGroupResponse{Group: s.node.configured(g), Warnings: s.node.Groups.Warnings(g)}, nil
 }
 
 // DeleteGroup ends a group at this host.
 func (s *configuration) DeleteGroup(ctx context.Context, r *adminv1.DeleteGroupRequest) (*adminv1.DeleteGroupResponse, error) {
-	if err := mayConfigure(ctx, false); err != nil {
+	err := mayConfigure(ctx, false)
+	if r.GetHost() != "" {
+		err = siteRequest{s.node, "delete group", r.GetGroup()}.mayDelete(r.GetForce())
+	}
+	if err != nil {
 		return nil, err
 	}
 	g, left, err := s.node.Groups.Delete(ctx, r.GetGroup(), caller(ctx), r.GetForce())
@@ -108,7 +121,7 @@ func (s *configuration) GetConfig(ctx context.Context, r *adminv1.GetConfigReque
 	if s.node.Groups != nil {
 		for _, g := range s.node.Groups.InForce() {
 			if r.GetGroup() == "" || r.GetGroup() == g.Name {
-				out.Groups = append(out.Groups, s.configured(g))
+				out.Groups = append(out.Groups, s.node.configured(g))
 			}
 		}
 		if err := s.node.Groups.Trouble(); err != nil {
@@ -157,7 +170,7 @@ func (s *configuration) askSite(ctx context.Context) error {
 	}
 }
 
-func (s *configuration) configured(g registry.Group) *adminv1.ConfiguredGroup {
+func (n Node) configured(g registry.Group) *adminv1.ConfiguredGroup {
 	out := &adminv1.ConfiguredGroup{Name: g.Name, From: g.From, Labels: g.Labels,
 		Settings: configuredValues(g.Settings), Deviations: configuredValues(g.Deviations), Unapplied: map[string]*adminv1.ConfiguredValue{}}
 	for key, u := range g.Unapplied {
@@ -166,7 +179,7 @@ func (s *configuration) configured(g registry.Group) *adminv1.ConfiguredGroup {
 	for _, d := range g.Disks {
 		disk := &adminv1.ConfiguredDisk{Name: d.Name, Path: d.Path, Format: d.Format, CapturedSize: uint64(d.CapturedSize)}
 		if !g.Captured() {
-			disk.Uri = nbdURI(d.Name, s.node.Config.NBDSocket(g.Name))
+			disk.Uri = nbdURI(d.Name, n.Config.NBDSocket(g.Name))
 		}
 		out.Disks = append(out.Disks, disk)
 	}

@@ -106,7 +106,11 @@ func (s *groups) ForgetGroup(ctx context.Context, r *adminv1.ForgetGroupRequest)
 // GrowDisk makes a protected disk larger.
 func (s *groups) GrowDisk(ctx context.Context, r *adminv1.GrowDiskRequest) (*adminv1.GrowDiskResponse, error) {
 	id := redoubt.GroupID(r.GetGroup())
-	if meansProduction(s.source, s.target, id) {
+	if r.GetHost() != "" {
+		if err := (siteRequest{s.node, "grow a disk of", r.GetGroup()}).allowed(); err != nil {
+			return nil, err
+		}
+	} else if meansProduction(s.source, s.target, id) {
 		before, in, err := s.target.Exports.Grow(ctx, id, r.GetDisk(), r.GetSize())
 		if err != nil {
 			return nil, err
@@ -126,6 +130,11 @@ func (s *groups) GrowDisk(ctx context.Context, r *adminv1.GrowDiskRequest) (*adm
 
 // RemoveDisk takes a disk out of its group.
 func (s *groups) RemoveDisk(ctx context.Context, r *adminv1.RemoveDiskRequest) (*adminv1.RemoveDiskResponse, error) {
+	if r.GetHost() != "" {
+		if err := (siteRequest{s.node, "remove a disk from", r.GetGroup()}).mayRemove(s.source, r.GetDisk()); err != nil {
+			return nil, err
+		}
+	}
 	var warnings []string
 	if g, err := s.source.Group(redoubt.GroupID(r.GetGroup())); err == nil && g.DiskInDoubt(r.GetDisk()) {
 		warnings = append(warnings, "the image of disk "+r.GetDisk()+" may not hold what its clients wrote: it was changed outside Redoubt, or differs from the secondary site. "+

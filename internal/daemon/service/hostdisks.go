@@ -3,10 +3,15 @@ package service
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/site/states"
 )
@@ -20,7 +25,7 @@ type hostDisks struct{ *roles }
 // ListHostDisks describes this host or, at a node, the site's hosts.
 func (s *hostDisks) ListHostDisks(ctx context.Context, r *adminv1.ListHostDisksRequest) (_ *adminv1.ListHostDisksResponse, err error) {
 	if s.target == nil || s.source != nil && r.GetHost() == s.node.Name {
-		if err := s.node.checkIsHost(r.GetHost()); err != nil {
+		if err := checkIsHost(s.node.Name, r.GetHost()); err != nil {
 			return nil, err
 		}
 		return &adminv1.ListHostDisksResponse{Hosts: []*adminv1.HostDisks{s.ownDisks()}}, nil
@@ -38,9 +43,9 @@ func (s *hostDisks) ListHostDisks(ctx context.Context, r *adminv1.ListHostDisksR
 	return &adminv1.ListHostDisksResponse{Hosts: slices.DeleteFunc(answers, func(h *adminv1.HostDisks) bool { return h == nil })}, nil
 }
 
-// checkIsHost refuses a request that names another host.
-func (n Node) checkIsHost(name string) error {
-	if name == "" || name == n.Name {
+// checkIsHost refuses a request that names another host than self.
+func checkIsHost(self, name string) error {
+	if name == "" || name == self {
 		return nil
 	}
 	return &redoubt.Error{Op: "find protected host", Object: name, Err: redoubt.ErrNotFound, Hint: "a host only answers for its own disks; for those of other hosts, run the command on a node of the secondary site"}
@@ -51,6 +56,16 @@ func (s *hostDisks) ownDisks() *adminv1.HostDisks {
 	out := &adminv1.HostDisks{Host: s.node.Name, State: states.InventoryListed, ProtectAllowed: cfg.Source.AllowRemoteProtect}
 	if !out.ProtectAllowed {
 		out.AllowHint = cfg.RemoteProtectHint()
+		return out
+	}
+	out.AllowHint = offerHint(s.node.Name)
+	for _, c := range s.node.Groups.Candidates() {
+		out.Candidates = append(out.Candidates, &adminv1.CandidateDisk{Path: c.Path, Size: c.Size, Problem: c.Problem})
+	}
+	for _, g := range s.node.Groups.InForce() {
+		shown := s.node.configured(g)
+		maps.DeleteFunc(shown.Settings, func(key string, _ *adminv1.ConfiguredValue) bool { return hostOnlySetting(key) })
+		out.Groups = append(out.Groups, shown)
 	}
 	return out
 }
@@ -80,6 +95,34 @@ func (s *hostDisks) disksOf(ctx context.Context, m member) *adminv1.HostDisks {
 	}
 	r.Hosts[0].Host = m.Name // A host cannot report in the name of another.
 	return r.Hosts[0]
+}
+
+// namedHost returns a client of the host that a request names, or nil if that is this daemon.
+func (r *router) namedHost(ctx context.Context, request proto.Message) (*admin.Client, error) {
+	fields := request.ProtoReflect()
+	field := fields.Descriptor().Fields().ByName("host")
+	name := fields.Get(field).String()
+	if r.target == nil || r.source != nil && name == r.peers.self {
+		return nil, checkIsHost(r.peers.self, name)
+	}
+	m, err := r.target.protectedHost(ctx, name)
+	if err != nil || r.source != nil && m.Name == r.peers.self {
+		return nil, err
+	}
+	fields.Set(field, protoreflect.ValueOfString(m.Name)) // The host does not know its alias.
+	c, err := r.peers.connect(ctx, m)
+	if err != nil {
+		return nil, err
+	}
+	// An older host would ignore the name, and with it the rules for the site's requests.
+	if _, err = c.ListHostDisks(ctx, &adminv1.ListHostDisksRequest{Host: m.Name}); isUnknownCall(err) {
+		err = errHostTooOld(m.Name)
+	}
+	if err != nil {
+		c.Close()
+		return nil, err
+	}
+	return c, nil
 }
 
 func errHostTooOld(host string) error {

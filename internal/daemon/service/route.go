@@ -7,6 +7,7 @@ import (
 	"path"
 
 	"connectrpc.com/connect"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
@@ -135,6 +136,8 @@ func (r *router) destination(ctx context.Context, to calls.Destination, request 
 	switch to {
 	case calls.ToNamedNode:
 		return r.peers.node(ctx, redoubt.NodeID(request.(interface{ GetNode() string }).GetNode()))
+	case calls.ToNamedHost:
+		return r.namedHost(ctx, request.(proto.Message))
 	case calls.ToWriter:
 		return r.peers.writer(ctx, group)
 	case calls.ToProduction:

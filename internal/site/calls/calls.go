@@ -39,11 +39,12 @@ type Call struct {
 	ReadOnly bool // the schema marks the call as free of side effects; it is not set in the table
 }
 
-// A Variant replaces the route for the requests that have a certain flag. They are never forwarded.
+// A Variant replaces the route for the requests that have a certain flag.
 type Variant struct {
-	When func(request any) bool
-	By   Answerer
-	Op   string
+	When    func(request any) bool
+	By      Answerer
+	Op      string
+	Forward Forward
 }
 
 // Rights name the exceptions to the rule that operators may make every call, and keepers and
@@ -134,7 +135,7 @@ func AtPath(procedure string) (_ Call, ok bool) {
 // of Quorum filled in.
 func (c Call) For(request any) Call {
 	if v := c.Variant; v != nil && v.When(request) {
-		c.By, c.Op, c.Forward = v.By, v.Op, Forward{}
+		c.By, c.Op, c.Forward = v.By, v.Op, v.Forward
 	}
 	switch {
 	case c.By.hostOnly:

@@ -87,6 +87,7 @@ const (
 	ToFailoverNode                        // the node that would carry out the failover or failback
 	ToGroupHost                           // the host that protects the group
 	ToWritingHost                         // like ToGroupHost, but refused after a failover
+	ToNamedHost                           // the host that the request names
 )
 
 // Forward says where a call goes, and how it is sent there.

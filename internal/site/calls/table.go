@@ -106,8 +106,10 @@ var table = map[string]Call{
 	"UnprotectGroup": {By: anyDaemon, Safeguard: Delayed, Command: "group unprotect",
 		Variant: &Variant{When: deletesPoints, By: pointHolder, Op: "delete the recovery points of group"}},
 	"ForgetGroup": {By: node, Op: "forget group", Safeguard: Delayed, Command: "group forget"},
-	"GrowDisk":    {By: hostOrNode, Op: "grow a disk of", Forward: forward(ToProduction, client.GrowDisk), Safeguard: Harmless, Command: "disk grow"},
-	"RemoveDisk":  {By: host, Op: "remove a disk from", Safeguard: ActsOnHost, Command: "disk remove"},
+	"GrowDisk": {By: hostOrNode, Op: "grow a disk of", Forward: forward(ToProduction, client.GrowDisk), Safeguard: Harmless, Command: "disk grow",
+		Variant: &Variant{When: namesHost, By: hostOrNode, Op: "grow a disk of", Forward: forward(ToNamedHost, client.GrowDisk)}},
+	"RemoveDisk": {By: host, Op: "remove a disk from", Safeguard: ActsOnHost, Command: "disk remove",
+		Variant: &Variant{When: namesHost, By: hostOrNode, Op: "remove a disk from", Forward: forward(ToNamedHost, client.RemoveDisk)}},
 
 	"SetLink":    {By: node, Op: "set the bandwidth limit", Safeguard: Harmless, Object: "link", Command: "link set"},
 	"DeleteLink": {By: node, Op: "delete the bandwidth limit", Safeguard: Harmless, Object: "link", Command: "link remove"},
@@ -116,11 +118,14 @@ var table = map[string]Call{
 	"ExportSeed": {By: host, Op: "export a seed of group", Safeguard: Harmless, Command: "seed export"},
 	"ImportSeed": {By: node, Op: "import the seed file (offline first copy) of group", Forward: forward(ToOwner, client.ImportSeed), Safeguard: Harmless, Command: "seed import"},
 
-	"CreateGroup": {By: host, Op: "create group", Safeguard: ActsOnHost, Command: "protect"},
-	"ChangeGroup": {By: host, Op: "change group", Safeguard: ActsOnHost, Command: "group set"},
-	"DeleteGroup": {By: host, Op: "delete group", Safeguard: ActsOnHost, Command: "group remove"},
-	"SetMachine":  {By: host, Op: "record which VM uses the disks of group", Safeguard: ActsOnHost, Command: "vm protect"},
-	"GetConfig":   {By: anyDaemon},
+	"CreateGroup": {By: host, Op: "create group", Safeguard: ActsOnHost, Command: "protect",
+		Variant: &Variant{When: namesHost, By: hostOrNode, Op: "create group", Forward: forward(ToNamedHost, client.CreateGroup)}},
+	"ChangeGroup": {By: host, Op: "change group", Safeguard: ActsOnHost, Command: "group set",
+		Variant: &Variant{When: namesHost, By: hostOrNode, Op: "change group", Forward: forward(ToNamedHost, client.ChangeGroup)}},
+	"DeleteGroup": {By: host, Op: "delete group", Safeguard: ActsOnHost, Command: "group remove",
+		Variant: &Variant{When: namesHost, By: hostOrNode, Op: "delete group", Forward: forward(ToNamedHost, client.DeleteGroup)}},
+	"SetMachine": {By: host, Op: "record which VM uses the disks of group", Safeguard: ActsOnHost, Command: "vm protect"},
+	"GetConfig":  {By: anyDaemon},
 
 	"ListHostDisks": {By: hostOrNode, Op: "list disks"},
 
@@ -212,6 +217,8 @@ var table = map[string]Call{
 }
 
 func forced(request any) bool { return request.(*adminv1.CancelFailoverRequest).GetForce() }
+
+func namesHost(request any) bool { return request.(interface{ GetHost() string }).GetHost() != "" }
 
 func deletesPoints(request any) bool {
 	return request.(*adminv1.UnprotectGroupRequest).GetDeletePoints()

@@ -1,0 +1,133 @@
+// Protecting the disks that a host offers to the site.
+import type { ComponentChildren } from "preact";
+import { useState } from "preact/hooks";
+import { api } from "../../api";
+import { bytes, parseLabels, sentence } from "../../format";
+import type { HostDisks } from "../../gen/admin/v1/groups_pb";
+import { useLoad } from "../../load";
+import { flags } from "../../quote";
+import { Action } from "../../ui/action";
+import { Field, LabelsField, Option, Select, text } from "../../ui/field";
+import { Answer, Empty, Hint, Notice } from "../../ui/notice";
+
+export const assignments = (of: Record<string, string>) => Object.entries(of).map((pair) => pair.join("="));
+
+function chosenPaths(fields: FormData): string[] {
+  const paths = fields.getAll("path") as string[];
+  if (!paths.length) throw new Error("Choose at least one disk.");
+  return paths;
+}
+
+const chosenDisks = (fields: FormData) => chosenPaths(fields).map((path) => ({ path }));
+
+export function ProtectDisk({ label = "Protect a disk" }: { label?: string }) {
+  const read = (fields: FormData) => ({
+    host: text(fields, "host"),
+    group: text(fields, "group"),
+    labels: parseLabels(text(fields, "labels")),
+  });
+  return (
+    <Action
+      label={label}
+      title="Protect a disk"
+      submit="Protect"
+      form="protect-disk"
+      run={async (fields) =>
+        api.createGroup({ ...read(fields), disks: chosenDisks(fields), orChange: true, onlyEmpty: true })
+      }
+      command={(fields) => {
+        const { host, group, labels } = read(fields);
+        return ["protect", ...chosenPaths(fields), ...flags({ host, group, label: assignments(labels) })];
+      }}
+    >
+      <HostAndDisks />
+    </Action>
+  );
+}
+
+function HostAndDisks() {
+  const answer = useLoad((o) => api.listHostDisks({}, o), []);
+  const [chosen, setChosen] = useState("");
+  return (
+    <Answer of={answer}>
+      {({ hosts }) => {
+        const host =
+          hosts.find(({ host }) => host === chosen) ??
+          hosts.find(({ candidates }) => candidates.some(({ problem }) => !problem)) ??
+          hosts[0];
+        if (!host) return <Empty>No host has joined yet.</Empty>;
+        const options = Object.fromEntries(hosts.map(({ host }) => [host, host]));
+        return (
+          <>
+            <Select label="Host" name="host" options={options} value={host.host} onChange={setChosen} />
+            <IfAllowed key={host.host} host={host}>
+              <Candidates host={host} />
+              <Field
+                label="Group"
+                name="group"
+                help="The disks of a group are recovered together. Leave it empty to name the group after the host."
+              />
+              <LabelsField />
+            </IfAllowed>
+          </>
+        );
+      }}
+    </Answer>
+  );
+}
+
+/** Shows the children, or why the site cannot manage the host's disks. */
+export function IfAllowed({ host, children }: { host: HostDisks; children: ComponentChildren }) {
+  if (host.protectAllowed) return <>{children}</>;
+  return (
+    <Notice tone={host.problem ? "warn" : "plain"}>
+      {sentence(host.problem) || `Host ${host.host} does not allow the site to manage its disks.`}
+      <Hint text={host.hint || host.allowHint} />
+    </Notice>
+  );
+}
+
+function Candidates({ host: { host, candidates, allowHint } }: { host: HostDisks }) {
+  return (
+    <>
+      <fieldset class="field">
+        <legend>Disks</legend>
+        {candidates.map(({ path, size, problem }) =>
+          problem ? (
+            <small key={path}>
+              {path} cannot be protected: {problem}.
+            </small>
+          ) : (
+            <Option key={path} name="path" value={path}>
+              {path}
+              <small>{bytes(size)}</small>
+            </Option>
+          ),
+        )}
+        {candidates.every(({ problem }) => problem) && <p>Host {host} offers no disk that can be protected.</p>}
+        <small>{sentence(allowHint)}.</small>
+      </fieldset>
+      <p>
+        Afterwards, use a disk only through Redoubt, and never through its path. To get a block device, run{" "}
+        <code>redoubt disk attach GROUP DISK</code> on the host.
+      </p>
+    </>
+  );
+}
+
+export function AddDisks({ host, group }: { host: HostDisks; group: string }) {
+  return (
+    <Action
+      label="Add disks"
+      title={`Add disks to ${group}`}
+      run={async (fields) => api.changeGroup({ host: host.host, group, disks: chosenDisks(fields) })}
+      command={(fields) => ["disk", "add", ...named(host.host, group, ...chosenPaths(fields))]}
+    >
+      <Candidates host={host} />
+    </Action>
+  );
+}
+
+/** The arguments of a command for a host. A name may begin with a hyphen. */
+export const named = (host: string, ...names: string[]) =>
+  names.some((name) => name.startsWith("-")) ? ["--host", host, "--", ...names] : [...names, "--host", host];
