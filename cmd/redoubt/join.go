@@ -35,6 +35,7 @@ Run the command again to complete an interrupted join. Use - as TOKEN to read st
 			if err := m.prepare(c, token); err != nil {
 				return err
 			}
+			a.warn(m.Warnings)
 			ctx := c.Context()
 			if c.Flags().Changed("timeout") && a.timeout > 0 { // an operator may take longer than its default
 				var cancel context.CancelFunc

@@ -178,7 +178,7 @@ var tiers = []*group{
 				TestLatestCleanInChecksPlansAndRescue TestLeaseEnds TestListsOfDisksThatCameAndWent
 				TestLosingTheFirstNodeWhileGrowingIsCritical TestLostIdentity TestLostJournalOfAFencedSource
 				TestHostHealsTheHistory TestDamagedHostDoesNotHealSilently TestProductionHealsTheHistory TestMoveKeepsTheOnlyGoodCopy
-				TestOldCopyGoesWhenTheNewNodeHasEverything
+				TestOldCopyGoesWhenTheNewNodeHasEverything TestDisksAreManagedFromANode
 				TestLostSegmentsAreSaidAndShippedAgain TestLowLimitAndFence TestLowLimitAndPlannedFailover
 				TestLowLimitAndTheFirstPoint TestManyGroups
 				TestAbsentHostDoesNotStopProduction TestFailedOverDiskGrows TestMassFailover TestProductionOutgrowsItsNode

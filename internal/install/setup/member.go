@@ -40,6 +40,8 @@ type Member struct {
 
 	AllowRemoteProtect bool // the configuration keys source.allow_remote_protect and libvirt.allow_remote_protect
 
+	Warnings []string // set by Prepare
+
 	// RecoveryKey is that of a site that CreateSite has just created. It is stored nowhere.
 	RecoveryKey *secret.Identity
 
@@ -118,6 +120,9 @@ func (m *Member) useConfig(cfg *config.Config) (err error) {
 	}
 	if m.AllowRemoteProtect && !cfg.Libvirt.AllowRemoteProtect {
 		return m.UsageError("set source.allow_remote_protect and libvirt.allow_remote_protect to true in that file, and reload redoubtd", "--allow-remote-protect cannot change the existing configuration %s", m.ConfigPath)
+	}
+	if m.AllowRemoteProtect && !cfg.Source.AllowRemoteProtect { // The flag once meant only VMs, so this is not an error.
+		m.Warnings = append(m.Warnings, m.ConfigPath+" lets the site protect only this host's VMs; to allow its disks too, set source.allow_remote_protect to true in that file, and reload redoubtd")
 	}
 	m.configured, m.Name, m.Advertise, m.Identity = true, cfg.Name, cfg.Advertise, cfg.Identity
 	m.dataDirInUse = cfg.DataDir

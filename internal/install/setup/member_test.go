@@ -71,3 +71,34 @@ func TestOwnAddressFollowsTheDefaultRoute(t *testing.T) {
 		}
 	}
 }
+
+// The flag allows disks and VMs in a new configuration, and never widens an existing one.
+func TestAllowRemoteProtect(t *testing.T) {
+	dir := t.TempDir()
+	path := filepath.Join(dir, "redoubtd.yaml")
+	join := func() (warnings []string, disks, vms bool) {
+		m := Member{Name: "h", Advertise: "127.0.0.1", Role: pki.RoleSource, ConfigPath: path, Identity: filepath.Join(dir, "identity"), AllowRemoteProtect: true}
+		m.UsageError = func(_, format string, v ...any) error { return fmt.Errorf(format, v...) }
+		if err := m.Prepare(enrol.Token{Nodes: []string{"127.0.0.2:7700"}}); err != nil {
+			t.Fatal(err)
+		}
+		cfg, err := m.WriteConfig()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return m.Warnings, cfg.Source.AllowRemoteProtect, cfg.Libvirt.AllowRemoteProtect
+	}
+	if warnings, disks, vms := join(); len(warnings) > 0 || !disks || !vms {
+		t.Errorf("a new host: disks %v, VMs %v, %q", disks, vms, warnings)
+	}
+	text, err := os.ReadFile(path)
+	if err == nil {
+		err = os.WriteFile(path, []byte(strings.Replace(string(text), "source:\n  allow_remote_protect: true\n", "source:\n", 1)), 0o600)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	if warnings, disks, vms := join(); len(warnings) != 1 || disks || !vms {
+		t.Errorf("a host that allows only its VMs: disks %v, VMs %v, %q", disks, vms, warnings)
+	}
+}

@@ -14,6 +14,7 @@ import { Reasons, State } from "../ui/state";
 import { Ago } from "../ui/time";
 import { Verified } from "../ui/verified";
 import { Checks } from "./checks";
+import { Settings } from "./disks/page";
 import { Failover } from "./failover/page";
 import { Files } from "./files/page";
 import { fixButtons } from "./remedy";
@@ -25,7 +26,7 @@ import { Timeline } from "./timeline";
 import { Undo } from "./undo";
 import { Way } from "./way";
 
-const pages = { Timeline, Failover, Files, Undo, Checks, Retention };
+const pages = { Timeline, Failover, Files, Undo, Checks, Retention, Settings };
 const tabs = Object.keys(pages) as (keyof typeof pages)[];
 
 /** Reasons of a group's health of which the page Failover says more. */
@@ -99,6 +100,7 @@ export function GroupPage({ name, tab }: { name: string; tab?: string }) {
           Undo: href(["groups", name, "undo"], at ? { at } : {}),
           Checks: href(["groups", name, "checks"]),
           Retention: href(["groups", name, "retention"]),
+          Settings: href(["groups", name, "settings"]),
         }}
       />
       <Page group={group} query={query} />
