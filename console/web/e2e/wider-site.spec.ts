@@ -1,7 +1,7 @@
 // These change the site for good. Files run in the order of their names, and this is the last.
-import { truncateSync } from "node:fs";
+import { mkdirSync, readFileSync, truncateSync } from "node:fs";
 import { accessible, expect, test } from "./bed";
-import { act, button, card, confirm } from "./operator";
+import { act, button, card, confirm, part, presentable } from "./operator";
 
 test("a host is added, approved and revoked, and another is denied", async ({ page, site }) => {
   await page.goto("/#/site/hosts?form=add-host");
@@ -82,6 +82,66 @@ test("a host is added, approved and revoked, and another is denied", async ({ pa
   await button(page, "Back").click();
   const forNode = /redoubt1\/[^\s']+/.exec(printed)![0];
   await Promise.all([expect(join("t4", forNode)).rejects.toThrow("denied"), act(page, "Deny")]);
+});
+
+test("a host's disks are protected, changed and released, once it allows that", async ({ page, site }) => {
+  const dialog = page.getByRole("dialog");
+  await page.goto("/#/groups/wiki/settings");
+  await expect(page.getByText("Host s1 does not allow the site to manage its disks.")).toBeVisible();
+
+  mkdirSync(`${site.dir}/s1/data/disks`, { mode: 0o700 });
+  const [first, second] = ["first", "second"].map((name) => site.file(`s1/data/disks/${name}.img`, ""));
+  for (const image of [first!, second!]) truncateSync(image, 1 << 20);
+  const config = readFileSync(`${site.dir}/s1/redoubtd.yaml`, "utf8");
+  site.file("s1/redoubtd.yaml", config.replace("\nsource:\n", "\nsource:\n  allow_remote_protect: true\n"));
+  await site.kill("s1");
+  await site.start("s1");
+  await expect(() => site.run("t1", "disk", "list", "--host", "s1")).toPass();
+
+  const replicated = (disks: number) =>
+    expect(async () => {
+      const group = await site.json("s1", "group", "show", "spare");
+      const copied = group.disks.filter((disk: { joining?: object }) => !disk.joining);
+      expect([group.state, copied.length, group.link.connected]).toEqual(["Protected", disks, true]);
+      expect(group.committed).toEqual(group.head);
+    }).toPass();
+
+  /** Runs the command that the dialog shows. None of its words needs quotes. */
+  async function follow(expected: string) {
+    const command = part(dialog, "Equivalent command").locator("pre");
+    await expect(command).toContainText(expected);
+    await site.run("t1", ...(await command.innerText()).split(" ").slice(2));
+  }
+
+  await page.goto("/#/site/hosts?form=protect-disk");
+  await dialog.getByLabel("Host", { exact: true }).selectOption("s1");
+  await dialog.getByLabel(first!).check();
+  await dialog.getByLabel("Group", { exact: true }).fill("spare");
+  await presentable(page);
+  await follow("--group spare");
+  await confirm(page, "Protect");
+  await replicated(1);
+
+  await page.goto("/#/groups/spare/settings");
+  await button(page, "Add disks").click();
+  await dialog.getByLabel(second!).check();
+  await follow(second!);
+  await confirm(page, "Add disks");
+  await replicated(2);
+  await button(page, "Change settings").click();
+  await dialog.getByLabel("Bandwidth limit").fill("50MiB");
+  await dialog.getByLabel("Labels").fill("rack=4");
+  await follow("rack=4");
+  await confirm(page, "Save settings");
+  await expect(card(page, "Settings")).toContainText(/rack=4.*Bandwidth limit50MiBThis group/);
+  await presentable(page);
+
+  await button(page.getByRole("row", { name: /^second/ }), "Remove").click();
+  await confirm(page, "Remove", "second");
+  await replicated(1);
+  await act(page, "Release", "spare");
+  await expect(page.getByText(`free for other use: ${first}`)).toBeVisible();
+  await act(page, "Delete recovery points", "spare");
 });
 
 test("many groups scroll and are searched, of which only those near the screen are drawn", async ({ page, site }) => {

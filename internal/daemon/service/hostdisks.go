@@ -1,8 +1,10 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -13,6 +15,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/safeguard/requests"
 	"github.com/redoubt-dr/redoubt/internal/site/states"
 )
 
@@ -102,8 +105,11 @@ func (r *router) namedHost(ctx context.Context, request proto.Message) (*admin.C
 	fields := request.ProtoReflect()
 	field := fields.Descriptor().Fields().ByName("host")
 	name := fields.Get(field).String()
-	if r.target == nil || r.source != nil && name == r.peers.self {
+	if r.target == nil {
 		return nil, checkIsHost(r.peers.self, name)
+	}
+	if err := r.target.keepLabels(request); err != nil || r.source != nil && name == r.peers.self {
+		return nil, err
 	}
 	m, err := r.target.protectedHost(ctx, name)
 	if err != nil || r.source != nil && m.Name == r.peers.self {
@@ -123,6 +129,27 @@ func (r *router) namedHost(ctx context.Context, request proto.Message) (*admin.C
 		return nil, err
 	}
 	return c, nil
+}
+
+// keepLabels stops a request from changing the labels of an existing group if the site has approvers.
+// Other labels can end a group's archiving or ransomware detection, which needs a second person.
+func (t *Target) keepLabels(request any) error {
+	create, _ := request.(*adminv1.CreateGroupRequest)
+	change, _ := request.(*adminv1.ChangeGroupRequest)
+	if len(create.GetLabels())+len(change.GetLabels())+len(change.GetUnlabel()) == 0 {
+		return nil
+	}
+	rules, err := requests.GetRules(t.Node.Catalog())
+	switch {
+	case err != nil || len(rules.Approvers) == 0:
+		return err
+	case create != nil: // The host then refuses a group that exists.
+		create.OrChange, create.Group = false, cmp.Or(create.Group, create.Host)
+		return nil
+	}
+	return &redoubt.Error{Op: "change the labels of group", Object: change.Group,
+		Err:  fmt.Errorf("the site has approvers, and other labels could select other policies without their approval: %w", redoubt.ErrDenied),
+		Hint: "run the command on " + change.Host + " as root, without --host; or change the host's labels with redoubt host label"}
 }
 
 func errHostTooOld(host string) error {

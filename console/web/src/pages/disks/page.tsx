@@ -111,7 +111,12 @@ function Grow({ host, group, disk, report }: Target & { disk: string }) {
     report(`Disk ${disk} grew from ${bytes(before)} to ${bytes(after)}.${reconnect}`);
   }
   return (
-    <Action label="Grow" title={`Grow ${disk}`} run={grow} command={() => ["disk", "grow", ...named(host, group, disk)]}>
+    <Action
+      label="Grow"
+      title={`Grow ${disk}`}
+      run={grow}
+      command={() => ["disk", "grow", ...named(host, group, disk)]}
+    >
       <p>
         First enlarge the image or device on {host}. The disk then gets its new size. If the added space holds data, the
         group gets no new recovery points until that is copied.
@@ -162,7 +167,10 @@ function Release({ host, group, report }: Target) {
 function Protection({ group }: { group: Group }) {
   const stopped = group.state === GroupState.unprotected;
   if (!stopped && !allows(group, "Unprotect")) return null;
-  const read = (fields: FormData) => ({ reason: text(fields, "reason"), deletePoints: stopped || fields.has("delete") });
+  const read = (fields: FormData) => ({
+    reason: text(fields, "reason"),
+    deletePoints: stopped || fields.has("delete"),
+  });
   return (
     <Card
       title="Protection"

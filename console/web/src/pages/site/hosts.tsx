@@ -18,6 +18,7 @@ import { Warnings } from "../../ui/point";
 import { Previewed } from "../../ui/previewed";
 import { State } from "../../ui/state";
 import { Ago } from "../../ui/time";
+import { ProtectDisk } from "../disks/protect";
 import { Changes, shortens } from "../policy/changes";
 import { AddHost, JoinCommand, type Joining, Tokens } from "./tokens";
 
@@ -32,7 +33,17 @@ export function Hosts() {
   const [joining, setJoining] = useState<Joining>();
   const [warnings, setWarnings] = useState<string[]>([]);
   return (
-    <Card title="Hosts" actions={may("operate") && <AddHost onCreated={setJoining} />}>
+    <Card
+      title="Hosts"
+      actions={
+        may("operate") && (
+          <>
+            <ProtectDisk />
+            <AddHost onCreated={setJoining} />
+          </>
+        )
+      }
+    >
       {joining && <JoinCommand of={joining} onClose={() => setJoining(undefined)} />}
       <Warnings of={warnings} />
       {!!authority?.rotationStep && (
