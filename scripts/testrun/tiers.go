@@ -569,10 +569,11 @@ var tiers = []*group{
 	{
 		tier: platform,
 		tests: map[string]string{
-			"systest": `TestConsole TestConsoleTour TestConsoleWithAMachine TestConsoleWithARelay TestConsoleWithSafeguards`,
+			"systest": `TestConsole TestConsoleChecklist TestConsoleTour TestConsoleWithAMachine TestConsoleWithARelay TestConsoleWithSafeguards`,
 		},
 		code: []string{
 			"console/", "admin/v1/", "internal/daemon/console.go", "demo/showcase", "demo/guided", "cmd/redoubt/demo.go", "scripts/console.sh",
+			"internal/doctor/checklist.go", "internal/daemon/service/checklist.go",
 		},
 		timeout: 30 * time.Minute,
 	},
