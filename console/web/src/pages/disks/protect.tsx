@@ -20,7 +20,7 @@ function chosenPaths(fields: FormData): string[] {
 
 const chosenDisks = (fields: FormData) => chosenPaths(fields).map((path) => ({ path }));
 
-export function ProtectDisk({ label = "Protect a disk" }: { label?: string }) {
+export function ProtectDisk({ label = "Protect a disk", kind }: { label?: string; kind?: "primary" }) {
   const read = (fields: FormData) => ({
     host: text(fields, "host"),
     group: text(fields, "group"),
@@ -32,6 +32,7 @@ export function ProtectDisk({ label = "Protect a disk" }: { label?: string }) {
       title="Protect a disk"
       submit="Protect"
       form="protect-disk"
+      kind={kind}
       run={async (fields) =>
         api.createGroup({ ...read(fields), disks: chosenDisks(fields), orChange: true, onlyEmpty: true })
       }

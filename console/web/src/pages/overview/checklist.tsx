@@ -15,6 +15,7 @@ import { Select } from "../../ui/field";
 import { Card, Progress } from "../../ui/layout";
 import { Badge, Hint, Problem } from "../../ui/notice";
 import { Warnings } from "../../ui/point";
+import { ProtectDisk } from "../disks/protect";
 import { ArchiveNow } from "../site/archivenow";
 import { VerifyKey } from "../site/verifykey";
 
@@ -133,7 +134,14 @@ function Form({ of: { item, fix }, kind, warn }: FormProps) {
     case "host started":
       return link("Review host", "#/site/hosts");
     case "protect":
-      return link("Protect", "#/machines");
+      return (
+        <>
+          <ProtectDisk kind={kind} />
+          <a class="button" href="#/machines">
+            VM or server
+          </a>
+        </>
+      );
     case "protect started":
       return null;
     case "key started":
