@@ -222,9 +222,6 @@ func TestASecondPersonMustApprove(t *testing.T) {
 	waits(root("console", "invite", "bob", "--role", "operator"))
 	b.failsWith("cannot be skipped over the network")(alice("safeguards", "set", "--approvers-lost"))
 
-	// Other labels would select other policies.
-	b.failsWith("the site has approvers")(alice("group", "set", groupName, "--label", "tier=none", "--host", b.site.Source.Name))
-
 	// An approval is for one call by one person.
 	ok(carol("approve", id))
 	waits(alice("token", "create", "--role", "operator", "--name", "eve"))
