@@ -252,8 +252,14 @@ func TestRelease(t *testing.T) {
 				_, err := b.host.Release(t.Context(), ReleaseOptions{})
 				b.is(err, redoubt.ErrState)
 				b.agrees = true
+				_, err = b.host.Release(t.Context(), ReleaseOptions{Remote: true})
+				b.is(err, refusal)
 			}
-			_, err := b.host.Release(t.Context(), ReleaseOptions{})
+			_, err := b.host.Release(t.Context(), ReleaseOptions{DryRun: true})
+			if b.is(err, nil); !b.installed || b.disks == nil || !b.Has("/identity/node.key") {
+				t.Fatal("the dry run has acted")
+			}
+			_, err = b.host.Release(t.Context(), ReleaseOptions{})
 			b.is(err, nil)
 			if hasKey := b.Has("/identity/node.key"); b.installed || hasKey == local || (b.disks != nil) != local {
 				t.Errorf("installed: %t, key: %t, group: %v", b.installed, hasKey, b.disks)
