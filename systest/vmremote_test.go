@@ -81,4 +81,10 @@ func moveFromTheSite(b *hypervisorBed) {
 	if part := m.whole(); part != 0 {
 		b.Errorf("%v of the disks are still protected", part)
 	}
+	b.must(b.site.Call(b.ctx, node, nil, append(protect, "--capture", "snapshot")...))
+	m.listedAs("protected")
+	var released adminv1.InventoryMachine
+	if b.must(b.site.Call(b.ctx, node, &released, release...)); released.Protection != "unprotected" {
+		b.Errorf("after the release of snapshot capture: %v", &released)
+	}
 }
