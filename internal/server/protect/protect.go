@@ -31,6 +31,7 @@ type Options struct {
 	NoFix    bool
 	DryRun   bool
 	Wait     bool // for a recovery point, and not only for a snapshot
+	Remote   bool // the secondary site asks, so an existing group keeps its labels
 }
 
 func (o Options) settings() map[string]string {
@@ -48,6 +49,9 @@ func (h *Host) Protect(ctx context.Context, o Options) (*Plan, error) {
 	}
 	record, err := h.admit(ctx, o)
 	if err != nil {
+		return nil, err
+	}
+	if err := h.checkLabels(ctx, o); err != nil {
 		return nil, err
 	}
 	p, err := h.plan(ctx, record, o.Exclude)
@@ -75,6 +79,21 @@ func (h *Host) Protect(ctx context.Context, o Options) (*Plan, error) {
 		return nil, errors.Join(err, h.undo(context.WithoutCancel(ctx), record))
 	}
 	return p, h.await(ctx, p.Group, o.Wait)
+}
+
+// checkLabels keeps the site from changing the labels of an existing group. They select its policies,
+// and a host does not know which changes of those need approval.
+func (h *Host) checkLabels(ctx context.Context, o Options) error {
+	if !o.Remote || len(o.Labels) == 0 {
+		return nil
+	}
+	c, err := ask(ctx, h, h.Daemon.GetConfig, &adminv1.GetConfigRequest{})
+	for key, value := range o.Labels {
+		if g := serverGroup(c); g != nil && g.Labels[key] != value {
+			return protecting.refuse(redoubt.ErrDenied, "omit --label; or run the command on the server as root, without --host", "the secondary site cannot change the labels of group %s", g.Name)
+		}
+	}
+	return err
 }
 
 // admit returns the server's record, or refuses. The record of a new server has no hardware ID.

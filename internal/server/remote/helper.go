@@ -47,7 +47,8 @@ func carryOut(ctx context.Context, h *protect.Host) error {
 		err = protect.ErrNode
 	default:
 		var p *protect.Plan
-		if p, err = h.Protect(ctx, protect.Options{Group: o.Group, Exclude: o.Exclude, Interval: o.Interval, Labels: o.Labels, NoFix: o.NoFix, DryRun: o.DryRun}); err == nil {
+		p, err = h.Protect(ctx, protect.Options{Group: o.Group, Exclude: o.Exclude, Interval: o.Interval, Labels: o.Labels, NoFix: o.NoFix, DryRun: o.DryRun, Remote: true})
+		if err == nil {
 			site.NeedsAccept = p.NeedsConsent(o.NoFix)
 		}
 	}

@@ -11,7 +11,8 @@ import { Field, LabelsField, Option, Select, text } from "../ui/field";
 import { Card, Heading, Progress, Table } from "../ui/layout";
 import { Answer, Badge, Empty, Hint, Notice, type Tone } from "../ui/notice";
 import { Previewed } from "../ui/previewed";
-import { labelFlags, Plan, Release, Servers, vmCommand } from "./servers";
+import { assignments } from "./disks/protect";
+import { Plan, Release, Servers, vmCommand } from "./servers";
 import { VCenter } from "./vcenter";
 
 const protections: Record<string, [Tone, string]> = {
@@ -200,7 +201,7 @@ function Protect({ host: { host, snapshotCapture }, machine }: { host: HostInven
 
   function command(fields: FormData) {
     const exclude = leftOut(fields).join() || (disks.some((disk) => disk.excluded) && "none");
-    const label = labelFlags(parseLabels(text(fields, "labels")));
+    const label = assignments(parseLabels(text(fields, "labels")));
     return vmCommand("protect", name, {
       host,
       group: text(fields, "group"),

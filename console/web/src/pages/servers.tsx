@@ -10,6 +10,7 @@ import { Card, Table } from "../ui/layout";
 import { Badge, Hint, Notice, type Tone } from "../ui/notice";
 import { Warnings } from "../ui/point";
 import { Previewed } from "../ui/previewed";
+import { assignments } from "./disks/protect";
 
 const protections: Record<string, [Tone, string]> = {
   unprotected: ["plain", "Not protected as a whole"],
@@ -87,9 +88,6 @@ function NotAllowed({ hint }: { hint: string }) {
   );
 }
 
-/** The values of a command's --label flags. */
-export const labelFlags = (labels: Record<string, string>) => Object.entries(labels).map((pair) => pair.join("="));
-
 function Protect({ host, group, manageHint }: { host: string; group: string; manageHint: string }) {
   const request = (fields: FormData) => ({
     host,
@@ -105,7 +103,7 @@ function Protect({ host, group, manageHint }: { host: string; group: string; man
 
   function command(fields: FormData) {
     const { group: name, exclude, interval, labels, noFix } = request(fields);
-    const chosen = { group: name, exclude: exclude.join(), interval, label: labelFlags(labels), "no-fix": noFix };
+    const chosen = { group: name, exclude: exclude.join(), interval, label: assignments(labels), "no-fix": noFix };
     return ["server", "protect", ...flags({ host, ...chosen })];
   }
 
