@@ -138,7 +138,11 @@ function Protect({ host, group, manageHint }: { host: string; group: string; man
       />
       {!group && (
         <>
-          <Field label="Group" name="group" help="Leave it empty to name the group after the server." />
+          <Field
+            label="Group"
+            name="group"
+            help="Leave it empty to name the group after the server. After a release, the old group still has that name, so choose another."
+          />
           <LabelsField />
         </>
       )}
