@@ -133,7 +133,7 @@ test("a viewer sees no control that configures", async ({ page, site }) => {
     "policies/gold": "Add a bookmark every",
     "groups/shop/checks": "Passed",
     "groups/shop/retention": "The default",
-    machines: "machine",
+    machines: "Whole servers",
   };
   for (const [address, sign] of Object.entries(pages)) {
     await page.goto(`/#/${address}`);

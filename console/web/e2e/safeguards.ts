@@ -111,9 +111,10 @@ test("a suspicion has a banner, and its clean point is chosen for a failover", a
   await page.goto("/#/groups/ledger/failover?kind=unplanned");
   await expect(warning).toBeVisible();
   const begin = card(page, "Start a failover");
-  await expect(begin).toContainText(/isolate the host and choose.*--at latest-clean/);
+  await expect(begin).toContainText("isolate the host and choose the last clean point");
   await expect(begin).not.toContainText(/loses no|no writes are lost/i);
   expect(await site.run("t1", "failover", "planned", "ledger", "--dry-run")).toContain("keeps everything that it has");
+  expect(await site.run("t1", "failover", "unplanned", "ledger", "--dry-run")).not.toContain("failover planned");
   await button(page, "Start unplanned failover").click();
   await confirm(page, "Start unplanned failover", "ledger");
   await button(page, "Change point").click();
