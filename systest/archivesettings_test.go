@@ -101,12 +101,14 @@ func TestARebuiltSiteGetsItsSettingsBack(t *testing.T) {
 	)
 	old := newSettingsBed(t, server, proxy)
 	old.protectGroup()
-	old.ok("archive", "setup")
+	old.ok("archive", "setup", "--rate", "48MiB")
 	old.ok("alert", "setup", "--webhook", old.file("url", web.Addr+"/hunter2"), "--hold", "7s")
 	old.ok("retention", "lock-settings", "--max", "200d")
 	old.ok("retention", "set", groupName, retention)
 	old.ok("retention", "lock", groupName, "100d")
 	old.ok("host", "label", old.site.Source.Name, "env=prod")
+	old.ok("link", "set", "wan", "90MiB")
+	old.ok("vm", "map", "cpus=3", "emulator=/opt/qemu")
 	old.ok("plan", "put", old.file("plan", plan))
 	old.ok("policy", "put", old.file("policy", policy))
 	good := old.archived(1, 1)
@@ -124,21 +126,30 @@ func TestARebuiltSiteGetsItsSettingsBack(t *testing.T) {
 	}
 	preview := b.wouldFail(restore("--dry-run")...)
 	t.Log(preview)
-	has(preview, "# for the auditors", "alert channel webhook", "does not exist yet", "approvers")
+	has(preview, "# for the auditors", "alert channel webhook", "does not exist yet", "approvers", "emulator=/opt/qemu")
 	has(b.wouldFail(restore("--dry-run", "--json")...), "would restore")
 	if _, err := b.try("plan", "show", "shop"); err == nil {
 		t.Error("the dry run stored the plan")
 	}
 
-	viewer := []string{"--server", b.site.Targets[0].Addr, "--identity", filepath.Join(b.dir, "vera")}
-	_, err := b.site.Run(b.ctx, append([]string{"join", b.token(b.site.Targets[0], "--role", "viewer", "--name", "vera")}, viewer...)...)
-	b.must(err)
-	b.failsWith("8 of 8 settings")(b.site.Run(b.ctx, slices.Concat(restore(viewer...), b.bucketFlags(archiveBucket+"/site"))...))
+	viewer := b.person("viewer", "vera")
+	b.failsWith("11 of 11 settings")(b.site.Run(b.ctx, slices.Concat(restore(viewer...), b.bucketFlags(archiveBucket+"/site"))...))
 
-	b.failsWith("2 of 8 settings")(b.try(restore()...))
+	b.failsWith("2 of 11 settings")(b.try(restore()...))
 	b.protectGroup()
 	has(b.ok(restore()...), "unchanged: plan shop", "unchanged: alert timing", "restored: lock of "+groupName)
-	has(b.ok(restore()...), "unchanged: retention of", "unchanged: lock of")
+	has(b.ok(restore()...), "unchanged: retention of", "unchanged: lock of", "unchanged: alert channel")
+	exported := b.ok("site", "export")
+	has(exported, "limit: 90MiB", "mappings:\n  cpus: 3\nhosts:", "rate: 48MiB")
+
+	// A site file notices other credentials, and stores none that the server refuses.
+	local := []string{"--socket", b.site.Targets[0].AdminSocket()}
+	onlyArchive := "version: 1" + exported[strings.Index(exported, "\narchive:"):]
+	b.secrets("archive.access_key", s3test.AccessKey, "archive.secret_key", "hunter2")
+	b.apply(onlyArchive, local...).want(b, 6, false, "failed archive", "a secret changes")
+	b.secrets("archive.secret_key", s3test.SecretKey)
+	b.apply(onlyArchive, local...).want(b, 0, false)
+
 	has(b.ok("policy", "show", "gold"), policy)
 	has(b.ok("policy", "explain", groupName), "30d")
 	has(b.ok("plan", "show", "shop"), plan)

@@ -186,9 +186,12 @@ type SetLockSettings struct{ Settings LockSettings }
 func (c SetLockSettings) kind() kind      { return kindSetLockSettings }
 func (c *SetLockSettings) code(cd *coder) { cd.lockSettings(&c.Settings) }
 
-func (c SetLockSettings) check() error {
+func (c SetLockSettings) check() error { return c.Settings.Check() }
+
+// Check refuses settings that are out of range.
+func (v LockSettings) Check() error {
 	const op = "change the settings of retention locks"
-	switch v := c.Settings; {
+	switch {
 	case v.Max < 0 || v.Max > timeline.MaxSpan:
 		return invalid(op, "", "the maximum must be at most 100 years")
 	case v.Grace < 0 || v.Grace > 30*timeline.Day:

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -26,7 +27,7 @@ type settingsRestore struct {
 func archiveSettingsCommand(a *app) *cobra.Command {
 	b := &settingsRestore{bucketCommand: bucketCommand{app: a}}
 	c := &cobra.Command{
-		Use: "restore-settings", Short: "give a rebuilt site its archived policies, plans, locks and alert settings", Args: args(),
+		Use: "restore-settings", Short: "give a rebuilt site its archived policies, plans and other settings", Args: args(),
 		Long: `Run it on a node, with the recovery key of the lost site. It replaces settings of the same name, and deletes
 none. The usual rights, delays and approvals apply. If it exits with code 4, some settings are left; you can repeat it.`,
 		Example: "  redoubt archive restore-settings --dry-run --bucket https://s3.example.org/vault --key recovery.key",
@@ -85,8 +86,18 @@ func (b *settingsRestore) run(c *cobra.Command, _ []string) error {
 	defer client.Close()
 	ctx, cancel := within(c.Context(), b.timeout)
 	defer cancel()
-	steps := v.Steps(ctx, client, b.id, b.shorten)
-	preview, failing := b.apply(ctx, v, steps, true)
+	site, err := sitesettings.ReadSite(ctx, client)
+	if errors.Is(err, redoubt.ErrVersion) {
+		site = sitesettings.ReadOlderSite(ctx, client)
+	} else if err != nil {
+		return err
+	}
+	steps, manual := v.Restore(ctx, site, b.id, b.shorten)
+	for _, s := range steps {
+		b.warn(stepWarnings(s, s.Warnings))
+	}
+	heading := restoredSettings{Site: v.Site, Time: timeStamp(v.Written), Manual: manual}
+	preview, failing := b.apply(ctx, heading, steps, true)
 	if b.dryRun {
 		if err := b.show(preview, preview.print); err != nil || failing == 0 {
 			return err
@@ -101,7 +112,7 @@ func (b *settingsRestore) run(c *cobra.Command, _ []string) error {
 			return err
 		}
 	}
-	out, left := b.apply(c.Context(), v, steps, false)
+	out, left := b.apply(c.Context(), heading, steps, false)
 	if err := b.show(out, out.print); err != nil || left == 0 {
 		return err
 	}
@@ -109,11 +120,10 @@ func (b *settingsRestore) run(c *cobra.Command, _ []string) error {
 }
 
 // apply goes on after an error, and returns how many settings are left.
-func (b *settingsRestore) apply(ctx context.Context, v sitesettings.Version, steps []sitesettings.Step, dryRun bool) (out restoredSettings, left int) {
-	out = restoredSettings{Site: v.Site, Time: timeStamp(v.Written), Manual: v.Manual()}
+func (b *settingsRestore) apply(ctx context.Context, out restoredSettings, steps []sitesettings.Step, dryRun bool) (_ restoredSettings, left int) {
 	for _, s := range steps {
 		r := restoredSetting{Setting: s.Setting, Value: s.Value, Result: "would restore"}
-		if s.Unchanged {
+		if s.Action == sitesettings.None {
 			r.Result = "unchanged"
 		} else if s.Err == nil && !dryRun {
 			r.Result, s.Err = "restored", b.applyStep(ctx, s)
@@ -128,19 +138,9 @@ func (b *settingsRestore) apply(ctx context.Context, v sitesettings.Version, ste
 }
 
 func (b *settingsRestore) applyStep(ctx context.Context, s sitesettings.Step) error {
-	ctx, cancel := within(ctx, b.timeout)
-	defer cancel()
-	response, err := s.Apply(ctx)
-	switch r := response.(type) {
-	case interface{ GetWarnings() []string }:
-		b.warn(r.GetWarnings())
-	case *adminv1.PutPlanResponse:
-		for _, fault := range r.GetWarnings() {
-			b.warn([]string{s.Setting + " cannot run yet: " + fault.Message})
-		}
-	}
-	if r, ok := response.(interface{ GetHeld() *adminv1.HeldRequest }); ok && r.GetHeld() != nil {
-		return fmt.Errorf("the shorter retention waits in request %s, which runs by itself", r.GetHeld().Id)
+	held, warnings, err := b.runStep(ctx, s)
+	if b.warn(warnings); held != nil {
+		return fmt.Errorf("the shorter retention waits in request %s, which runs by itself", held.Id)
 	}
 	return err
 }

@@ -18,7 +18,7 @@ import (
 )
 
 func siteCommand(a *app) *cobra.Command {
-	return parent("site", "create the secondary site, or replace its certificate authority", siteInit(a), siteChecklist(a), siteRotate(a))
+	return parent("site", "create the secondary site, manage its settings, or replace its certificate authority", siteInit(a), siteExportCommand(a), siteApplyCommand(a), siteChecklist(a), siteRotate(a))
 }
 
 const authorityFlag = "use the CA in `FILE`, from \"redoubt ca delegate\" (default: create a CA)"

@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	maxPolicies = 256
+	// MaxPolicies is how many policies a site can have.
+	MaxPolicies = 256
 	maxVersions = 32 // of one policy; older texts are forgotten
 )
 
@@ -64,8 +65,8 @@ func (s *Store) Put(ctx context.Context, text []byte, replaces uint64, o Order) 
 			return nil, nil
 		case replaces != 0 && replaces != p.Version:
 			return nil, &redoubt.Error{Op: op, Object: p.Name, Err: fmt.Errorf("the policy is at version %d, not %d: %w", p.Version, replaces, redoubt.ErrExists), Hint: "to review the current version, run: redoubt policy show " + p.Name}
-		case r.Policy == nil && len(d.policies()) >= maxPolicies:
-			return nil, &redoubt.Error{Op: op, Object: p.Name, Err: fmt.Errorf("a site can have at most %d policies: %w", maxPolicies, redoubt.ErrState), Hint: "delete a policy; `redoubt policy list` shows the policies that match no group"}
+		case r.Policy == nil && len(d.policies()) >= MaxPolicies:
+			return nil, &redoubt.Error{Op: op, Object: p.Name, Err: fmt.Errorf("a site can have at most %d policies: %w", MaxPolicies, redoubt.ErrState), Hint: "delete a policy; `redoubt policy list` shows the policies that match no group"}
 		}
 		p.Version++
 		return recordTable.Stage(&d.records, p.Name, r.then(p, Version{By: o.By, At: s.o.Now(), Text: text})), nil

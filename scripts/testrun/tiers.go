@@ -252,6 +252,15 @@ var tiers = []*group{
 		tests: map[string]string{"systest": `TestUpgradeFifthReleaseKeepsAddressRules`},
 		code:  []string{"internal/vm/addressplan/", "internal/vm/readdress/", "internal/vm/dispatch/", "internal/daemon/service/addresses.go"},
 	},
+	// The site file.
+	{
+		tier:  system,
+		tests: map[string]string{"systest": `TestASiteIsSetUpFromOneFile`},
+		code: []string{
+			"internal/archive/sitesettings/", "internal/archive/archiver/compare.go", "internal/monitor/alert/compare.go", "internal/daemon/service/sitesettings.go",
+			"policy/store/check.go", "cmd/redoubt/sitefile.go", "admin/v1/sitesettings", "systest/sitefile_test.go",
+		},
+	},
 	// Faults and limits of relays. The scenarios above cover replication and failovers through one.
 	{
 		tier: system,

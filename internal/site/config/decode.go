@@ -29,6 +29,9 @@ type decoder struct {
 	usable bool                // the document is a mapping, so rules can be checked
 	stored bool                // taken before: no fault for letters that were misread then
 	broken bool                // some bytes are not UTF-8
+
+	anchors map[string]anchor // nil if they are not allowed
+	size    int               // of what has been expanded
 }
 
 func (d *decoder) document(b []byte, v reflect.Value) {
@@ -38,8 +41,11 @@ func (d *decoder) document(b []byte, v reflect.Value) {
 		return
 	}
 	defer func() { d.faults = blameSpaces(b, d.faults, d.usable) }()
-	if tk := tooDeep(b); tk != nil {
+	if tk := tooDeep(b, d.anchors != nil); tk != nil {
 		f := Fault{Message: "values are nested too deeply", Hint: "a valid file has only a few levels, and no YAML anchors or tags"}
+		if d.anchors != nil {
+			f.Hint = "a valid file has only a few levels, and no YAML tags"
+		}
 		if tk.Position != nil {
 			f.Line, f.Column = tk.Position.Line, tk.Position.Column
 		}
@@ -76,12 +82,20 @@ func (d *decoder) document(b []byte, v reflect.Value) {
 		d.faults = append(d.faults, Fault{Message: "the file is empty", Hint: "examples are in packaging/examples"})
 		return
 	}
+	if d.anchors != nil {
+		d.expandedDocument(body, v)
+		return
+	}
 	d.usable = true
 	d.value(body, "", v)
 }
 
 func (d *decoder) value(n ast.Node, key string, v reflect.Value) {
 	d.where[key] = positionOf(n)
+	if t, ok := v.Addr().Interface().(*Tree); ok {
+		d.tree(n, key, t)
+		return
+	}
 	if _, ok := v.Addr().Interface().(encoding.TextUnmarshaler); ok {
 		d.scalar(n, key, func(s string) error { return setScalar(v, s) })
 		return

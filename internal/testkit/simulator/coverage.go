@@ -23,7 +23,7 @@ var readOnlyCommands = []string{
 	"check list", "check receipt", "check verify-receipt", "seed verify",
 	"plan dry-run", "plan list", "plan show", "plan status", "plan validate",
 	"policy dry-run", "policy explain", "policy list", "policy show", "policy status", "policy validate", "policy versions",
-	"key status", "key generate",
+	"site export", "key status", "key generate",
 	"request list", "request show", "safeguards show",
 	"vcenter list", "vcenter status",
 	"archive status", "alert list", "alert incidents", "alert deliveries",
@@ -35,7 +35,7 @@ var readOnlyCommands = []string{
 
 // commandsLeftOut lists the other commands, by the reason.
 var commandsLeftOut = map[string][]string{
-	"needs a mail or web server":            {"alert setup", "alert test", "alert remove"},
+	"needs a mail or web server":            {"alert setup", "alert test", "alert remove", "site apply"},
 	"needs megabytes of encrypted writes":   {"suspicion dismiss", "suspicion resolve"},
 	"is done when the site is created":      {"key init"},
 	"needs the certificates of people":      {"approve"},

@@ -1,0 +1,352 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/admin"
+	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/archive/sitesettings"
+	"github.com/redoubt-dr/redoubt/internal/base/errtext"
+	"github.com/redoubt-dr/redoubt/internal/site/config"
+)
+
+func siteExportCommand(a *app) *cobra.Command {
+	return &cobra.Command{
+		Use: "export", Short: "print the site's settings as one YAML file", Args: args(),
+		Long: `Run it on a node. The file has the policies, plans, alert channels, bandwidth limits, VM mappings, labels
+of hosts, retention, locks and archive settings. In place of each secret, it names a file for you to create.`,
+		Example: "  redoubt site export > site.yaml",
+		RunE: a.runE(func(c *cobra.Command, _ []string) error {
+			site, err := query(c.Context(), a, a.timeout, func(client *admin.Client, ctx context.Context, _ any) (*sitesettings.Site, error) {
+				return sitesettings.ReadSite(ctx, client)
+			}, nil)
+			if err != nil {
+				return err
+			}
+			text, err := site.Export()
+			if err != nil {
+				return err
+			}
+			if a.json {
+				return a.printJSON(map[string]string{"text": string(text)})
+			}
+			_, err = a.content().Write(text)
+			return err
+		}),
+	}
+}
+
+type siteApply struct {
+	*app
+	options     sitesettings.Options
+	dryRun, yes bool
+	name        string
+	file        *sitesettings.File
+}
+
+func siteApplyCommand(a *app) *cobra.Command {
+	s := &siteApply{app: a}
+	c := &cobra.Command{
+		Use: "apply FILE", Short: "give the site the settings in a YAML file", Args: args("FILE"),
+		Long: `Run it on a node. It changes only what differs, and nothing if the file has an error. The file - is
+standard input. A section that the file omits is left alone, even with --prune.
+
+The usual rights, delays and approvals apply. The exit code is 4 if a change waits for one of them,
+or for its group to be protected. All other changes are then in force, and you can repeat the command.`,
+		Example: "  redoubt site apply site.yaml --dry-run\n  redoubt site apply site.yaml --prune",
+		RunE:    a.runE(s.run),
+	}
+	f := c.Flags()
+	f.BoolVar(&s.dryRun, "dry-run", false, "only print the differences")
+	f.BoolVar(&s.options.Prune, "prune", false, `also remove what the file's sections do not list; the file must end with the line "..."`)
+	f.BoolVar(&s.options.Shorten, "shorten", false, "also apply settings that shorten the retention of existing groups")
+	f.BoolVar(&s.yes, "yes", false, yesUsage)
+	return c
+}
+
+// The results of a setting.
+const (
+	resultUnchanged = "unchanged"
+	resultPlanned   = "planned" // in a dry run
+	resultApplied   = "applied"
+	resultWaiting   = "waiting"  // for a delay or an approval
+	resultDeferred  = "deferred" // its group does not exist yet
+	resultFailed    = "failed"
+	resultSkipped   = "skipped" // after a failure
+)
+
+type appliedSetting struct {
+	Setting string              `json:"setting"`
+	Line    int                 `json:"line,omitempty"`
+	Action  sitesettings.Action `json:"action"`
+	Result  string              `json:"result"`
+	Diff    []string            `json:"diff,omitempty"`
+	Request string              `json:"request,omitempty"`
+	Message string              `json:"message,omitempty"`
+}
+
+type appliedFile struct {
+	Changed  bool             `json:"changed"`
+	DryRun   bool             `json:"dry_run"`
+	Waiting  int              `json:"waiting"`
+	Deferred int              `json:"deferred"`
+	Settings []appliedSetting `json:"settings"`
+	Warnings []string         `json:"warnings"`
+}
+
+func (s *siteApply) run(c *cobra.Command, args []string) error {
+	if err := s.read(c, args[0]); err != nil {
+		return err
+	}
+	client, err := s.connect()
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	steps, pending, err := s.compare(c.Context(), client)
+	if err != nil {
+		return err
+	}
+	out := s.preview(steps)
+	var failure error
+	if !s.dryRun {
+		if !s.yes && s.interactive() {
+			if err := s.confirm(c, nil, func(*app, *cobra.Command, []string) ([]string, error) { return s.losses(steps), nil }); err != nil {
+				return err
+			}
+		}
+		s.asked = true
+		failure = s.apply(c.Context(), steps, pending, &out)
+	}
+	s.addRequests(c.Context(), &out)
+	out.Waiting, out.Deferred = out.count(resultWaiting), out.count(resultDeferred)
+	s.warn(out.Warnings)
+	if err := cmp.Or(s.show(out, out.print), failure); err != nil || s.dryRun || out.Waiting+out.Deferred == 0 {
+		return err
+	}
+	return &redoubt.Error{Op: "apply", Object: s.name, Err: fmt.Errorf("%d of %d settings are not in force yet: %w", out.Waiting+out.Deferred, len(out.Settings), redoubt.ErrState),
+		Hint: "the output says what each waits for; you can repeat the command at any time"}
+}
+
+func (s *siteApply) read(c *cobra.Command, name string) (err error) {
+	s.name = name
+	in := c.InOrStdin()
+	if name != "-" {
+		f, err := os.Open(name)
+		if err != nil {
+			return &redoubt.Error{Op: "read the site file", Err: err}
+		}
+		defer f.Close()
+		in = f
+	}
+	text, err := io.ReadAll(io.LimitReader(in, sitesettings.MaxFile+1))
+	if err != nil {
+		return &redoubt.Error{Op: "read the site file", Err: err}
+	}
+	s.file, err = sitesettings.Parse(text, sitesettings.Secrets{Env: os.Getenv, File: func(secret string) (string, error) {
+		if !filepath.IsAbs(secret) {
+			secret = filepath.Dir(name) + "/" + secret // filepath.Join could return "-".
+		}
+		return readTextFile(c, secret)
+	}})
+	if err == nil && s.options.Prune && !s.file.Complete {
+		err = config.Faults{{Line: 1 + strings.Count(strings.TrimSpace(string(text)), "\n"), Column: 1, Message: `--prune needs a file that ends with the line "...", so that a truncated one removes nothing`,
+			Hint: "if the file is complete, add that line"}}
+	}
+	return s.refuse(err)
+}
+
+func (s *siteApply) refuse(faults error) error {
+	if faults == nil {
+		return nil
+	}
+	return &redoubt.Error{Op: "apply", Object: s.name, Err: faults, Hint: "nothing was changed; docs/guides/site-file.md explains the file"}
+}
+
+// compare returns the steps unless the site would refuse one, and the requests that are pending now.
+func (s *siteApply) compare(ctx context.Context, client *admin.Client) ([]sitesettings.Step, []*adminv1.HeldRequest, error) {
+	ctx, cancel := within(ctx, s.timeout)
+	defer cancel()
+	site, err := sitesettings.ReadSite(ctx, client)
+	if err == nil && !s.dryRun {
+		err = site.MayChange()
+	}
+	if err != nil {
+		return nil, nil, because(ctx, client, err)
+	}
+	steps := s.file.Steps(ctx, site, s.options)
+	var faults config.Faults
+	var first error // It decides the exit code.
+	for _, step := range steps {
+		if step.Err == nil || step.Deferred {
+			continue
+		}
+		if exitCode(step.Err) == exitUnavailable || ctx.Err() != nil {
+			return nil, nil, step.Err
+		}
+		faults, first = append(faults, s.file.Fault(step)), cmp.Or(first, step.Err)
+	}
+	if first != nil {
+		return nil, nil, s.refuse(redoubt.NewRemoteError(faults.Error(), first))
+	}
+	pending, err := client.ListRequests(ctx, &adminv1.ListRequestsRequest{})
+	return steps, pending.GetRequests(), err
+}
+
+// preview returns the result of a dry run, which has one setting for each step.
+func (s *siteApply) preview(steps []sitesettings.Step) appliedFile {
+	out := appliedFile{DryRun: s.dryRun, Settings: []appliedSetting{}, Warnings: []string{}}
+	for _, step := range steps {
+		r := appliedSetting{Setting: step.Setting, Line: s.file.Line(step), Action: step.Action, Result: resultPlanned, Diff: step.Diff}
+		if step.Deferred {
+			r.Result, r.Message = resultDeferred, step.Err.Error()
+		} else if step.Action == sitesettings.None {
+			r.Result = resultUnchanged
+		}
+		out.Changed = out.Changed || s.dryRun && r.Result == resultPlanned
+		out.Settings, out.Warnings = append(out.Settings, r), append(out.Warnings, stepWarnings(step, step.Warnings)...)
+	}
+	return out
+}
+
+// losses lists the changes if one of them may delete something or cannot be undone.
+func (s *siteApply) losses(steps []sitesettings.Step) (lines []string) {
+	ask := s.options.Prune || s.options.Shorten
+	for _, step := range steps {
+		if step.Action != sitesettings.None && !step.Deferred {
+			lines, ask = append(lines, fmt.Sprintf("%s %s", step.Action, step.Setting)), ask || step.Locks
+		}
+	}
+	if !ask {
+		return nil
+	}
+	return lines
+}
+
+// apply stops at the first failure, because later steps may rely on it. A request counts as a change
+// unless it was pending before.
+func (s *siteApply) apply(ctx context.Context, steps []sitesettings.Step, pending []*adminv1.HeldRequest, out *appliedFile) (failure error) {
+	for i, step := range steps {
+		r := &out.Settings[i]
+		if r.Result != resultPlanned {
+			continue
+		}
+		if failure != nil {
+			r.Result = resultSkipped
+			continue
+		}
+		held, warnings, err := s.runStep(ctx, step)
+		switch waiting, needsApproval := errors.AsType[*admin.WaitingError](err); {
+		case needsApproval:
+			r.Result, r.Request, r.Message = resultWaiting, waiting.Request, errtext.Describe(waiting.Err)+"; "+redoubt.Hint(err)
+		case err != nil:
+			step.Err, r.Result, r.Message = err, resultFailed, errtext.Describe(err)
+			hint := "nothing was changed"
+			if out.Changed {
+				hint = "the output shows which changes were made before; fix the problem, and repeat the command"
+			}
+			failure = &redoubt.Error{Op: "apply", Object: s.name, Err: redoubt.NewRemoteError(s.file.Fault(step).String(), err), Hint: hint}
+			continue
+		case held != nil:
+			r.Result, r.Request, r.Message = resultWaiting, held.Id, describeHeld(held)
+		default:
+			r.Result = resultApplied
+		}
+		repeated := slices.ContainsFunc(pending, func(old *adminv1.HeldRequest) bool { return old.Id == r.Request })
+		storedAnyway := held != nil && held.Method == acceptPolicy // Only the shorter retention waits.
+		out.Changed, out.Warnings = out.Changed || !repeated || storedAnyway, append(out.Warnings, warnings...)
+	}
+	return failure
+}
+
+const acceptPolicy = "AcceptPolicy"
+
+// undoingRequests are the calls whose requests run by themselves, and change a setting of a site file.
+var undoingRequests = []string{"SetRetention", "SetLockSettings", "SetAlertTiming", "DeleteAlertChannel", "RemoveArchive", "UnlockRetention"}
+
+// addRequests reports the pending requests that no step has made. A policy is stored at once, so
+// a later run has no step for the shorter retention that still waits.
+func (s *siteApply) addRequests(ctx context.Context, out *appliedFile) {
+	all, err := query(ctx, s.app, s.timeout, (*admin.Client).ListRequests, &adminv1.ListRequestsRequest{})
+	if err != nil {
+		out.Warnings = append(out.Warnings, "cannot list the pending requests: "+errtext.Describe(err))
+	}
+	for _, r := range all.GetRequests() {
+		switch {
+		case slices.ContainsFunc(out.Settings, func(x appliedSetting) bool { return x.Request == r.Id }):
+		case r.Method == acceptPolicy && (s.file.Policies != nil || s.file.Labels != nil):
+			out.Settings = append(out.Settings, appliedSetting{Setting: "retention from policies", Action: sitesettings.Change, Result: resultWaiting, Request: r.Id, Message: describeHeld(r)})
+		case slices.Contains(undoingRequests, r.Method):
+			out.Warnings = append(out.Warnings, fmt.Sprintf("request %s to %s is pending; if the file does not ask for that, run redoubt request cancel %[1]s", r.Id, r.Summary))
+		}
+	}
+}
+
+func describeHeld(r *adminv1.HeldRequest) string {
+	return fmt.Sprintf("request %s to %s runs by itself; to see when, run redoubt request show %[1]s", r.Id, r.Summary)
+}
+
+// runStep applies a step. It returns the request in which a part of it waits for the delay, if there is one.
+func (a *app) runStep(ctx context.Context, s sitesettings.Step) (held *adminv1.HeldRequest, warnings []string, _ error) {
+	ctx, cancel := within(ctx, a.timeout)
+	defer cancel()
+	response, err := s.Apply(ctx)
+	if r, ok := response.(interface{ GetWarnings() []string }); ok {
+		warnings = stepWarnings(s, r.GetWarnings())
+	}
+	if r, ok := response.(interface{ GetHeld() *adminv1.HeldRequest }); ok {
+		held = r.GetHeld()
+	}
+	return held, warnings, err
+}
+
+func stepWarnings(s sitesettings.Step, warnings []string) (named []string) {
+	for _, w := range warnings {
+		named = append(named, s.Setting+": "+w)
+	}
+	return named
+}
+
+func (f *appliedFile) count(result string) (n int) {
+	for _, s := range f.Settings {
+		if s.Result == result {
+			n++
+		}
+	}
+	return n
+}
+
+func (f *appliedFile) print(w io.Writer) {
+	for _, s := range f.Settings {
+		if s.Result == resultUnchanged {
+			continue
+		}
+		fmt.Fprintf(w, "%s: %s %s\n", s.Result, s.Action, oneLine(s.Setting))
+		for _, line := range s.Diff {
+			fmt.Fprintln(w, "    "+oneLine(line))
+		}
+		if s.Message != "" {
+			fmt.Fprintln(w, "    "+oneLine(s.Message))
+		}
+	}
+	var counts []string
+	for _, result := range []string{resultPlanned, resultApplied, resultWaiting, resultDeferred, resultFailed, resultSkipped, resultUnchanged} {
+		if n := f.count(result); n > 0 || result == resultUnchanged {
+			counts = append(counts, fmt.Sprint(n, " ", result))
+		}
+	}
+	if fmt.Fprintln(w, "settings:", strings.Join(counts, ", ")); f.DryRun {
+		fmt.Fprintln(w, "this was a dry run, and nothing was changed")
+	}
+}
