@@ -65,7 +65,11 @@ func (b *bed) completeChecklist() {
 	url := filepath.Join(b.dir, "webhook")
 	b.must(os.WriteFile(url, []byte(inbox.Web(b.T, inbox.Options{}).Addr), 0o600))
 	run(t2, "alert", "setup", "--webhook", url)
-	run(t2, "alert", "test")
+	b.until(func() bool { // A node that has just lost its leader sends the test, but cannot record it.
+		r := &adminv1.DiagnoseResponse{}
+		run(t2, "alert", "test")
+		return b.site.Call(b.ctx, t2, r, "site", "checklist") == nil && itemsIn(r.Findings, "open") == "lock test"
+	})
 	run(t3, "failover", "test", groupName)
 	run(t3, "failover", "cleanup", groupName)
 	b.awaitChecklist("lock", "archive key", t1, t2, t3)

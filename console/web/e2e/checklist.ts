@@ -181,7 +181,9 @@ test("an operator completes the checklist, and a viewer cannot", async ({ page, 
     await expect(item(page, "Receive an alert")).toContainText("(open)");
     await look(page, "alert-failed");
     await control("repair-webhook");
-    await open(page, "Receive an alert", "Send test alert");
+    await page.goto("/#/alerts"); // A real alert may complete the item first, and remove its button.
+    await button(page, "Test").click();
+    await expect(page.getByRole("main")).toContainText("delivered a test message");
     await expectDone(page, "Receive an alert");
   });
 
@@ -191,16 +193,6 @@ test("an operator completes the checklist, and a viewer cannot", async ({ page, 
     await button(page, "End test").click();
     await confirm(page, "End test");
     await expectDone(page, "Pass a test failover");
-  });
-
-  await test.step("three nodes", async () => {
-    await open(page, "Run three nodes", "Add node");
-    await join(page, "t2");
-    await page.goto("/#/");
-    await expect(item(page, "Run three nodes")).toContainText(/\(open\).*has 2 nodes/);
-    await open(page, "Run three nodes", "Add node");
-    await join(page, "t3");
-    await expectDone(page, "Run three nodes");
   });
 
   await test.step("a lock", async () => {
@@ -225,6 +217,18 @@ test("an operator completes the checklist, and a viewer cannot", async ({ page, 
     await open(page, "Keep a copy in an archive", "Archive a point");
     await look(page, "archive-now");
     await confirm(page, "Archive a point");
+    await expectDone(page, "Keep a copy in an archive");
+  });
+
+  // This comes last, so that no election can interrupt another step.
+  await test.step("three nodes", async () => {
+    await open(page, "Run three nodes", "Add node");
+    await join(page, "t2");
+    await page.goto("/#/");
+    await expect(item(page, "Run three nodes")).toContainText(/\(open\).*has 2 nodes/);
+    await open(page, "Run three nodes", "Add node");
+    await join(page, "t3");
+    await page.goto("/#/");
   });
 
   await expect(card(page, "Checklist")).toContainText("8 of 8 done");

@@ -11,11 +11,10 @@ test("screenshots", async ({ page, site }) => {
 
   await site.run("t1", "request", "cancel", "--all");
 
+  await page.setViewportSize({ width: 1280, height: 1600 });
   const checklist = page.getByRole("region", { name: "Checklist" });
   await expect(checklist).toContainText("Dismiss");
   await checklist.screenshot({ path: "../../docs/images/console-checklist.png" });
-  for (const { item } of (await site.json("t1", "site", "checklist")).findings)
-    await site.run("t1", "site", "checklist", "--dismiss", item.name);
 
   // A past to look at.
   for (const bookmark of ["price-import", "release-4.2"]) {

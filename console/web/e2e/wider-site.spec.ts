@@ -171,7 +171,7 @@ test("many groups scroll and are searched, of which only those near the screen a
   for (const width of [360, 1280]) {
     await page.setViewportSize({ width, height: 720 });
     await expect(async () => {
-      await page.evaluate(() => scrollTo(0, document.body.scrollHeight));
+      await page.getByRole("table").evaluate((table) => table.scrollIntoView({ block: "end" }));
       await expect(names.filter({ hasText: `vm-${total}` })).toBeInViewport({ timeout: 5000 });
     }).toPass();
     await expect(names.first()).not.toHaveText("vm-1");

@@ -14,12 +14,13 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/doctor"
 	"github.com/redoubt-dr/redoubt/internal/install/enrol"
 	"github.com/redoubt-dr/redoubt/internal/monitor/alert"
+	"github.com/redoubt-dr/redoubt/internal/monitor/events"
 	"github.com/redoubt-dr/redoubt/internal/site/checklist"
 )
 
 // DismissChecklistItem hides an item of the site's checklist, or shows it again.
 func (s *diagnosis) DismissChecklistItem(ctx context.Context, r *adminv1.DismissChecklistItemRequest) (*adminv1.DismissChecklistItemResponse, error) {
-	d := &checklist.Dismissal{By: caller(ctx), Time: time.Now().UTC()}
+	d := &checklist.Dismissal{By: events.Name(caller(ctx)), Time: time.Now().UTC()}
 	if r.GetRestore() {
 		d = nil
 	}

@@ -53,7 +53,7 @@ var table = document.Versioned[Record]("checklist")
 const (
 	name = "site"
 	// noteLimit bounds how long NoteTest can delay a test failover.
-	noteLimit = 10 * time.Second
+	noteLimit = 30 * time.Second
 )
 
 // A Store holds the record. *cluster.Node is one.

@@ -1,8 +1,8 @@
 // The way from an empty site to a proven one. The node judges the items, as it does for `redoubt doctor`.
 import "./checklist.css";
 import type { ComponentChildren } from "preact";
-import { useState } from "preact/hooks";
-import { api } from "../../api";
+import { useRef, useState } from "preact/hooks";
+import { api, explain } from "../../api";
 import { sentence } from "../../format";
 import type { ChecklistItem, Finding } from "../../gen/admin/v1/doctor_pb";
 import { allows } from "../../group";
@@ -13,7 +13,7 @@ import { may } from "../../session";
 import { Action } from "../../ui/action";
 import { Select } from "../../ui/field";
 import { Card, Progress } from "../../ui/layout";
-import { Badge, Hint, Problem } from "../../ui/notice";
+import { Badge, Hint } from "../../ui/notice";
 import { Warnings } from "../../ui/point";
 import { ProtectDisk } from "../disks/protect";
 import { ArchiveNow } from "../site/archivenow";
@@ -37,20 +37,23 @@ const title = ({ name }: ChecklistItem) => titles[name] ?? sentence(name);
 /** Undefined until the node has answered. A node of an older version has no items. */
 export function useChecklist() {
   const { value, error } = useLoad((o) => api.diagnose({ checklist: true }, o), [], [changed.hosts.value, every(5)]);
-  const items = value?.findings.filter((finding): finding is Item => !!finding.item);
+  const known = useRef(value); // An open dialog outlasts a failed request.
+  known.current = value ?? known.current;
+  const items = known.current?.findings.filter((finding): finding is Item => !!finding.item);
   return { items, error, open: items?.filter(({ item }) => item.state === "open") };
 }
 
-/** With `last`, and once nothing is open, the checklist makes way for the rest of the page. */
+/** With `last`, and once nothing is open, the checklist is at the end of the page. */
 export function Checklist({ of, last }: { of: ReturnType<typeof useChecklist>; last: boolean }) {
   const { items, error, open } = of;
   const [expanded, setExpanded] = useState(false);
   const [warnings, setWarnings] = useState<string[]>([]);
-  if (!items?.length || !open) return <Problem error={error} />;
+  const failure = !!error && <p class="muted">The checklist cannot be updated: {explain(error).message}</p>;
+  if (!items?.length || !open) return <div class="checklist last">{failure}</div>;
   const done = items.filter(({ item }) => item.state === "done").length;
   const dismissed = items.length - done - open.length;
   return (
-    <div class={(last || !open.length) && !warnings.length ? "checklist last" : "checklist"}>
+    <div id="checklist" class={last || !open.length ? "checklist last" : "checklist"}>
       <Card
         title="Checklist"
         actions={
@@ -68,6 +71,7 @@ export function Checklist({ of, last }: { of: ReturnType<typeof useChecklist>; l
           </>
         }
       >
+        {failure}
         <Warnings of={warnings} />
         {(open.length > 0 || expanded) && (
           <ol>

@@ -68,7 +68,8 @@ export function Overview() {
       <Summary all={all} open={checklist.open?.length} />
       <Running />
       <Results />
-      <Checklist of={checklist} last={all[0]?.health?.level === Health.critical} />
+      {/* On a site in use, the checklist must not push the groups away or move them under the pointer. */}
+      <Checklist of={checklist} last={all.length > 1 || all[0]?.health?.level === Health.critical} />
       <Card
         title="Groups"
         actions={
@@ -93,8 +94,8 @@ export function Overview() {
           <Empty>No group matches “{search}”.</Empty>
         ) : (
           <Empty>
-            Nothing is protected yet. <a href="#/site/hosts">Add a host</a>, then{" "}
-            <a href="#/machines">protect a virtual machine</a> or run <code>redoubt protect PATH</code> on the host.
+            Nothing is protected yet. <a href="#/site/hosts">Add a host</a>, then protect{" "}
+            <a href="#/site/hosts?form=protect-disk">a disk</a> or <a href="#/machines">a VM or server</a>.
           </Empty>
         )}
       </Card>
@@ -120,11 +121,17 @@ function Summary({ all, open }: { all: Group[]; open?: number }) {
           silent && `${count(silent)} without contact`,
           at(Health.critical) && `${count(at(Health.critical))} critical`,
           at(Health.warning) && `${count(at(Health.warning))} with a warning`,
-          open && `${plural(open, "checklist item")} open`,
         ]
           .filter(Boolean)
           .join(", ") ||
           (open === 0 && "no warnings")}
+        {!!open && (
+          <div>
+            <a href="#/" onClick={() => document.getElementById("checklist")?.scrollIntoView()}>
+              {plural(open, "checklist item")} open
+            </a>
+          </div>
+        )}
       </Tile>
       <WorstRPO all={all} />
       <Tile name="Disks" value={bytes(disks.reduce((sum, disk) => sum + disk.size, 0n))}>

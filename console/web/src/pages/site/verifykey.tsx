@@ -47,24 +47,21 @@ export function VerifyKey({ kind, onVerified }: Pick<Props, "kind"> & { onVerifi
         The recovery key was printed once, when the site was created or its keys were rotated. If the nodes lose their
         own keys, nothing else can decrypt your data. Verifying a new key completes its rotation.
       </p>
-      <div class="fields">
-        <div class="wide">
-          <Labelled id={id} {...texts}>
-            <textarea
-              {...described(id, texts)}
-              name="key"
-              rows={3}
-              placeholder="AGE-SECRET-KEY-1…"
-              autofocus
-              autocomplete="off"
-              autocapitalize="off"
-              spellcheck={false}
-            />
-          </Labelled>
-        </div>
-      </div>
+
+      <Labelled id={id} {...texts}>
+        <textarea
+          {...described(id, texts)}
+          name="key"
+          rows={3}
+          placeholder="AGE-SECRET-KEY-1…"
+          autofocus
+          autocomplete="off"
+          autocapitalize="off"
+          spellcheck={false}
+        />
+      </Labelled>
       <Field label="Or the file that has it" name="file" type="file" />
-      <p class="hint">The key stays in this browser, and is not stored. The node gets only the proof that it works.</p>
+      <p class="hint">The recovery key is used only in this browser. It is neither sent nor stored.</p>
     </Action>
   );
 }
