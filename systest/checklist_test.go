@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"testing"
 
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/demo/site"
@@ -75,5 +76,30 @@ func (b *bed) completeChecklist() {
 	b.awaitChecklist("lock", "archive key", t1, t2, t3)
 	if found, _ := b.doctor(t1); itemsIn(found, "open") != "lock" || itemsIn(found, "dismissed") != "archive key" {
 		b.Errorf("doctor disagrees with the checklist: %v", found)
+	}
+}
+
+func TestOnlyASoundPointOfAProtectedGroupPassesATest(t *testing.T) {
+	b := newLedgerBed(t, site.Options{})
+	n := b.detectingNode()
+	b.encryptLedger(0, 32)
+	b.keptPoint()
+	b.safe()
+	b.examined()
+	for _, step := range []struct {
+		command []string
+		passed  bool
+	}{
+		{[]string{"failover", "test", groupName}, false},
+		{[]string{"failover", "test", groupName, "--at", "latest-clean"}, true},
+		{[]string{"failover", "cleanup", groupName}, true},
+		{[]string{"group", "unprotect", groupName}, false},
+	} {
+		r := &adminv1.DiagnoseResponse{}
+		b.must(b.site.Call(b.ctx, n, nil, step.command...))
+		b.must(b.site.Call(b.ctx, n, r, "site", "checklist"))
+		if done := itemsIn(r.Findings, "done"); slices.Contains(strings.Fields(done), "test") != step.passed {
+			t.Errorf("after %v, these items are done: %s", step.command, done)
+		}
 	}
 }

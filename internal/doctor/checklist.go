@@ -16,12 +16,13 @@ const wantedNodes = 3
 
 // Progress is how far a site has been set up. It comes from the catalog, so all nodes agree on it.
 type Progress struct {
-	checklist.Record
+	Dismissed map[string]checklist.Dismissal
 
 	Hosts        int // approved, and have reported to the site
 	WaitingHosts int // have joined, but need approval
 	Groups       int // protected, or on their first copy
 	Recoverable  int // of those, the ones whose first copy is complete
+	Tested       int // of the groups, the ones that have passed a test failover
 	Keys         keyring.Status
 	Channels     int // that carry alerts
 	Delivering   int // of those, the ones that have delivered a message and do not fail
@@ -90,10 +91,10 @@ func (p *Progress) judge(item string) *adminv1.Finding {
 		}
 		return todo(Alerts, Warning, false, "no alert channel is set up, so Redoubt cannot send alerts", "run redoubt alert setup, then redoubt alert test")
 	case checklist.Test:
-		if p.Tested != "" {
-			return done(Setup, "a test failover of group %s has passed", p.Tested)
+		if p.Tested > 0 {
+			return done(Setup, "%s passed a test failover", counted(p.Tested, "group has", "groups have"))
 		}
-		return todo(Setup, Note, false, "no test failover has passed, so recovery is unproven", "run redoubt failover test GROUP, check the copy, then run redoubt failover cleanup GROUP")
+		return todo(Setup, Note, false, "no protected group has passed a test failover without a warning of damage", "run redoubt failover test GROUP, check the copy, then run redoubt failover cleanup GROUP")
 	case checklist.Nodes:
 		if p.Nodes >= wantedNodes {
 			return done(Setup, "the site has %d nodes", p.Nodes)

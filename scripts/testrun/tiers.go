@@ -187,7 +187,7 @@ var tiers = []*group{
 				TestMendWhatVerifyFinds TestMissingFileWarnsOfFastCommits TestMisspeltConfiguration TestNBDOverTLS
 				TestNamesOfTestFailoversAreUsedOnce TestNewHostWithDevices TestNodesComeAndGo TestNothingIsLeftBehind
 				TestOfflineTools TestOldClientsAfterAFailback TestOlderProductionIsLostToo TestOneNodeFailsOverAndBack
-				TestOneNodeGrowsToThree TestOneNodeIsReplaced
+				TestOneNodeGrowsToThree TestOneNodeIsReplaced TestOnlyASoundPointOfAProtectedGroupPassesATest
 				TestClientsFollowProduction TestForwardedClientOutlivesARestart TestTakeoverDisconnectsClientsOnAllNodes
 				TestHintsNameThePendingRequest TestOrdersWithoutAQuorum TestOverflowBesideDisksThatComeAndGo TestOverflowCostsNoPoint
 				TestOverflowDuringTheFirstCopy TestOwnerDrained TestOwnerHangs TestPauseAndResume TestPlanSurvivesItsNode

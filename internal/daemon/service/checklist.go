@@ -45,8 +45,8 @@ func (s *diagnosis) onlyChecklist(ctx context.Context) (*adminv1.DiagnoseRespons
 // checklist reads only this node's copy of the catalog, and never waits.
 func (t *Target) checklist(context.Context) doctor.Findings {
 	c := t.Node.Catalog()
-	p := doctor.Progress{Errors: map[string]error{}}
-	p.Record, p.Errors[checklist.Test] = checklist.Read(c)
+	record, err := checklist.Read(c)
+	p := doctor.Progress{Dismissed: record.Dismissed, Errors: map[string]error{checklist.Test: err}}
 	p.Channels, p.Delivering, p.Errors[checklist.Alert] = alert.Delivering(c)
 	p.Hosts, p.WaitingHosts = t.countHosts()
 	if t.Keys != nil {
@@ -72,8 +72,8 @@ func (t *Target) checklist(context.Context) doctor.Findings {
 			p.Archived++
 		}
 		// A recovery check is a test failover that a script has judged.
-		if p.Tested == "" && slices.ContainsFunc(c.Checks(g.ID), func(k catalog.Check) bool { return k.Passed }) {
-			p.Tested = g.ID
+		if slices.Contains(record.Tested, g.UUID) || slices.ContainsFunc(c.Checks(g.ID), func(k catalog.Check) bool { return k.Passed }) {
+			p.Tested++
 		}
 	}
 	return p.Checklist()

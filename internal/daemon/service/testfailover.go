@@ -38,12 +38,18 @@ func (s *tests) TestFailover(ctx context.Context, r *adminv1.TestFailoverRequest
 	}
 	out := &adminv1.TestFailoverResponse{Export: s.exportInfo(in), TookMs: millis(start), Warnings: s.target.testWarnings(ctx, in)}
 	// The test of a VM passes only when it has booted, which the dispatcher records.
-	if !dispatch.IsMachine(in.Disks) && !r.GetAllowUnreadable() && in.Branch == "" {
+	if !dispatch.IsMachine(in.Disks) && !r.GetAllowUnreadable() && s.target.showsSoundPoint(ctx, in) {
 		if err := checklist.NoteTest(ctx, s.target.Node, in.Group); err != nil {
 			s.node.Logger.Warn("cannot record a test failover in the checklist", "group", string(in.Group), "err", err)
 		}
 	}
 	return out, nil
+}
+
+// showsSoundPoint reports whether an export shows a recovery point that is not known to be
+// inconsistent, suspect or damaged.
+func (t *Target) showsSoundPoint(ctx context.Context, in *export.Instance) bool {
+	return in.Branch == "" && len(t.contentWarnings(ctx, in.Group, in.Point)) == 0
 }
 
 // testWarnings is pointWarnings for an export that may show a branch.

@@ -1,5 +1,5 @@
 // Package checklist stores what the site's checklist cannot derive from other records: the items that
-// operators have dismissed, and the first test failover that passed. Package doctor judges the items.
+// operators have dismissed, and the groups that have passed a test failover. Package doctor judges the items.
 package checklist
 
 import (
@@ -39,7 +39,7 @@ const (
 // A Record is the stored part of the checklist. See docs/internals/formats/checklist.md.
 type Record struct {
 	Dismissed map[string]Dismissal `json:"dismissed,omitempty"` // by item
-	Tested    redoubt.GroupID      `json:"tested,omitempty"`    // the group of the first test failover that passed
+	Tested    []string             `json:"tested,omitempty"`    // the UUIDs of the groups that have passed a test failover
 }
 
 // A Dismissal says who has dismissed an item.
@@ -97,17 +97,24 @@ func Dismiss(ctx context.Context, s Store, item string, d *Dismissal) (changed b
 	})
 }
 
-// NoteTest records that a test failover of a group has passed. Only the site's first one is stored.
+// NoteTest records that a test failover of a group has passed, and drops the groups that no longer
+// exist. Only a group's first test changes the catalog.
 func NoteTest(ctx context.Context, s Store, group redoubt.GroupID) error {
-	if r, err := Read(s.Catalog()); err != nil || r.Tested != "" {
+	g, exists := s.Catalog().Group(group)
+	if r, err := Read(s.Catalog()); err != nil || !exists || slices.Contains(r.Tested, g.UUID) {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, noteLimit)
 	defer cancel()
 	_, err := edit(ctx, s, func(r *Record) bool {
-		first := r.Tested == ""
-		r.Tested = group
-		return first
+		var tested []string
+		for _, other := range s.Catalog().Groups() {
+			if other.UUID == g.UUID || slices.Contains(r.Tested, other.UUID) {
+				tested = append(tested, other.UUID)
+			}
+		}
+		r.Tested = tested
+		return true
 	})
 	return err
 }
