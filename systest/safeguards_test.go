@@ -246,11 +246,14 @@ func TestASecondPersonMustApprove(t *testing.T) {
 	b.eventually("the removal of the channel", func() bool { return !strings.Contains(ok(root("alert", "list")), "webhook") })
 
 	// Hosts join and fail over without anybody's approval, but their points stay.
-	b.enrol(host, "join", ok(alice("token", "create", "--name", host.Name)))
+	b.enrol(host, "join", ok(alice("token", "create", "--name", host.Name)), "--allow-remote-protect")
 	image := filepath.Join(b.dir, "image")
 	b.must(site.MakeRaw(image, 4<<20, 1))
 	b.must(b.site.Call(b.ctx, host, nil, "protect", image, "--group", groupName))
 	b.inStateAt(t1, "Protected")
+	relabel := []string{"--label", "tier=none", "--host", host.Name} // Other labels could select other policies.
+	b.failsWith("the site has approvers")(alice(append([]string{"group", "set", groupName}, relabel...)...))
+	b.failsWith("already exists")(alice(append([]string{"protect", image, "--group", groupName}, relabel...)...))
 	for _, step := range [][]string{{"failover", "test"}, {"failover", "cleanup"}, {"failover", "unplanned"}, {"failover", "commit"}, {"reverse", "--wait"}, {"failback"}} {
 		ok(alice(append(step, groupName)...))
 	}

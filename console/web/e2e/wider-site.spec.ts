@@ -106,11 +106,13 @@ test("a host's disks are protected, changed and released, once it allows that", 
       expect(group.committed).toEqual(group.head);
     }).toPass();
 
-  /** Runs the command that the dialog shows. None of its words needs quotes. */
-  async function follow(expected: string) {
+  /** Submits the dialog, and returns the arguments of its command. None of them needs quotes. */
+  async function submit(label: string, expected: string) {
     const command = part(dialog, "Equivalent command").locator("pre");
     await expect(command).toContainText(expected);
-    await site.run("t1", ...(await command.innerText()).split(" ").slice(2));
+    const args = (await command.innerText()).split(" ").slice(2);
+    await confirm(page, label);
+    return args;
   }
 
   await page.goto("/#/site/hosts?form=protect-disk");
@@ -118,22 +120,22 @@ test("a host's disks are protected, changed and released, once it allows that", 
   await dialog.getByLabel(first!).check();
   await dialog.getByLabel("Group", { exact: true }).fill("spare");
   await presentable(page);
-  await follow("--group spare");
-  await confirm(page, "Protect");
+  const protect = await submit("Protect", "--group spare");
   await replicated(1);
+  await site.run("t1", ...protect);
 
   await page.goto("/#/groups/spare/settings");
   await button(page, "Add disks").click();
   await dialog.getByLabel(second!).check();
-  await follow(second!);
-  await confirm(page, "Add disks");
+  const add = await submit("Add disks", second!);
   await replicated(2);
+  await site.run("t1", ...add);
   await button(page, "Change settings").click();
   await dialog.getByLabel("Bandwidth limit").fill("50MiB");
   await dialog.getByLabel("Labels").fill("rack=4");
-  await follow("rack=4");
-  await confirm(page, "Save settings");
+  const set = await submit("Save settings", "rack=4");
   await expect(card(page, "Settings")).toContainText(/rack=4.*Bandwidth limit50MiBThis group/);
+  await site.run("t1", ...set);
   await presentable(page);
 
   await button(page.getByRole("row", { name: /^second/ }), "Remove").click();

@@ -19,8 +19,9 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/site/states"
 )
 
-// listDisksLimit is how long a node waits for a host to list its disks.
-const listDisksLimit = 15 * time.Second
+// hostLimit is how long a node waits for a host to list its disks, and to connect to a host that a
+// request names. Only a question to all hosts has to give up sooner on one that is down.
+const hostLimit = 20 * time.Second
 
 // hostDisks lists the disks and groups that hosts let the secondary site manage.
 type hostDisks struct{ *roles }
@@ -33,8 +34,9 @@ func (s *hostDisks) ListHostDisks(ctx context.Context, r *adminv1.ListHostDisksR
 		}
 		return &adminv1.ListHostDisksResponse{Hosts: []*adminv1.HostDisks{s.ownDisks()}}, nil
 	}
-	hosts := make([]member, 1)
+	hosts, limit := make([]member, 1), hostLimit
 	if r.GetHost() == "" {
+		limit = connectLimit
 		hosts, err = s.target.protectedHosts(ctx)
 	} else {
 		hosts[0], err = s.target.protectedHost(ctx, r.GetHost())
@@ -42,7 +44,7 @@ func (s *hostDisks) ListHostDisks(ctx context.Context, r *adminv1.ListHostDisksR
 	if err != nil {
 		return nil, err
 	}
-	answers := askEach(hosts, parallelHosts, func(m member) *adminv1.HostDisks { return s.disksOf(ctx, m) })
+	answers := askEach(hosts, parallelHosts, func(m member) *adminv1.HostDisks { return s.disksOf(ctx, m, limit) })
 	return &adminv1.ListHostDisksResponse{Hosts: slices.DeleteFunc(answers, func(h *adminv1.HostDisks) bool { return h == nil })}, nil
 }
 
@@ -74,20 +76,20 @@ func (s *hostDisks) ownDisks() *adminv1.HostDisks {
 }
 
 // disksOf returns nil for a host that is to be left out.
-func (s *hostDisks) disksOf(ctx context.Context, m member) *adminv1.HostDisks {
+func (s *hostDisks) disksOf(ctx context.Context, m member, limit time.Duration) *adminv1.HostDisks {
 	if m.Name == s.node.Name && s.source != nil {
 		return s.ownDisks()
 	}
 	failure := func(state string, err error) *adminv1.HostDisks {
 		return &adminv1.HostDisks{Host: m.Name, State: state, Problem: causeText(err), Hint: redoubt.Hint(err)}
 	}
-	c, err := s.peers.connect(ctx, m)
+	c, err := s.peers.connectWithin(ctx, m, limit)
 	if err != nil && m.unlisted {
 		return nil
 	} else if err != nil {
 		return failure(states.InventoryUnreachable, err)
 	}
-	r, err := callOnce(ctx, c, listDisksLimit, client.ListHostDisks, &adminv1.ListHostDisksRequest{Host: m.Name})
+	r, err := callOnce(ctx, c, hostLimit, client.ListHostDisks, &adminv1.ListHostDisksRequest{Host: m.Name})
 	switch {
 	case isUnknownCall(err):
 		return failure(states.InventoryOutdated, errHostTooOld(m.Name))
@@ -116,7 +118,7 @@ func (r *router) namedHost(ctx context.Context, request proto.Message) (*admin.C
 		return nil, err
 	}
 	fields.Set(field, protoreflect.ValueOfString(m.Name)) // The host does not know its alias.
-	c, err := r.peers.connect(ctx, m)
+	c, err := r.peers.connectWithin(ctx, m, hostLimit)
 	if err != nil {
 		return nil, err
 	}

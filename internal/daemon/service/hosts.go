@@ -146,11 +146,15 @@ func (t *Target) protectedHost(ctx context.Context, name string) (member, error)
 
 // connect returns a client of m, or fails within connectLimit if m cannot be reached.
 func (p *peers) connect(ctx context.Context, m member) (*admin.Client, error) {
+	return p.connectWithin(ctx, m, connectLimit)
+}
+
+func (p *peers) connectWithin(ctx context.Context, m member, limit time.Duration) (*admin.Client, error) {
 	if m.addr == "" {
 		return nil, &redoubt.Error{Op: "connect to", Object: m.Name, Err: fmt.Errorf("the host has never reported its address: %w", redoubt.ErrUnavailable),
 			Hint: "start redoubtd on " + m.Name + ", or upgrade it to the version of the nodes"}
 	}
-	limited, cancel := context.WithTimeout(ctx, connectLimit)
+	limited, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	if err := p.probe(limited, m.Identity, m.addr); err != nil {
 		hint := "check that redoubtd is running on " + m.Name + "; if it is, " + admin.FirewallHint(m.Name, m.addr)

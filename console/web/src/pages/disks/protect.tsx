@@ -61,18 +61,34 @@ function HostAndDisks() {
         return (
           <>
             <Select label="Host" name="host" options={options} value={host.host} onChange={setChosen} />
-            <IfAllowed key={host.host} host={host}>
-              <Candidates host={host} />
-              <Field
-                label="Group"
-                name="group"
-                help="The disks of a group are recovered together. Leave it empty to name the group after the host."
-              />
-              <LabelsField />
-            </IfAllowed>
+            <Offer key={host.host} listed={host} />
           </>
         );
       }}
+    </Answer>
+  );
+}
+
+/** Asks again about a host that was too slow for the list of all hosts. */
+function Offer({ listed }: { listed: HostDisks }) {
+  const answer = useLoad(
+    async (o) => (listed.problem ? (await api.listHostDisks({ host: listed.host }, o)).hosts[0] : listed),
+    [],
+    [listed],
+  );
+  return (
+    <Answer of={answer}>
+      {(host) => (
+        <IfAllowed host={host!}>
+          <Candidates host={host!} />
+          <Field
+            label="Group"
+            name="group"
+            help="The disks of a group are recovered together. Leave it empty to name the group after the host."
+          />
+          <LabelsField />
+        </IfAllowed>
+      )}
     </Answer>
   );
 }

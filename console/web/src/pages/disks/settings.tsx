@@ -25,6 +25,9 @@ const keysOf = (group: ConfiguredGroup) =>
     (key) => group.settings[key] && key !== "capture.mode",
   );
 
+/** Makes 24h of 24h0m0s. */
+const brief = (value: string) => value.replace(/(?<=\dh)0m0s$|(?<=\dm)0s$/, "");
+
 const origins: Record<string, string> = { default: "Default", command: "This group", file: "Configuration file" };
 
 /** The value that the group has of its own, and not from a policy or by default. */
@@ -45,7 +48,7 @@ export function HostSettings({ host, group }: Props) {
         id={({ key }) => key}
         columns={{
           Setting: ({ key }) => settings[key]?.label ?? key,
-          Value: ({ value }) => (!value || value === "0s" ? "None" : value),
+          Value: ({ value }) => (!value || value === "0s" ? "None" : brief(value)),
           "Set by": ({ from }) => origins[from] ?? from,
         }}
       />
@@ -96,7 +99,7 @@ function Fields(props: { group: ConfiguredGroup }) {
         label={settings[key]?.label ?? key}
         name={key}
         defaultValue={own(group, key)}
-        placeholder={own(group, key) ? "" : group.settings[key]?.value}
+        placeholder={own(group, key) ? "" : brief(group.settings[key]?.value ?? "")}
         help={settings[key]?.help}
       />
       <input type="hidden" name={`was ${key}`} value={own(group, key)} />
