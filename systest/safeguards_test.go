@@ -249,8 +249,9 @@ func TestASecondPersonMustApprove(t *testing.T) {
 	b.enrol(host, "join", ok(alice("token", "create", "--name", host.Name)), "--allow-remote-protect")
 	image := filepath.Join(b.dir, "image")
 	b.must(site.MakeRaw(image, 4<<20, 1))
-	b.must(b.site.Call(b.ctx, host, nil, "protect", image, "--group", groupName))
+	b.must(b.site.Call(b.ctx, host, nil, "protect", image, "--group", groupName, "--label", "tier=gold"))
 	b.inStateAt(t1, "Protected")
+	ok(alice("protect", image, "--group", groupName, "--label", "tier=gold", "--host", host.Name))
 	relabel := []string{"--label", "tier=none", "--host", host.Name} // Other labels could select other policies.
 	b.failsWith("the site has approvers")(alice(append([]string{"group", "set", groupName}, relabel...)...))
 	b.failsWith("already exists")(alice(append([]string{"protect", image, "--group", groupName}, relabel...)...))

@@ -82,6 +82,9 @@ func (a *app) createGroup(c *cobra.Command, r *adminv1.CreateGroupRequest, paths
 	if err := f.fill(c, r, paths); err != nil {
 		return err
 	}
+	if f.overwrite && f.host != "" {
+		return usage(c, "run the command on "+f.host+" as root, without --host", "--overwrite works only on the host itself")
+	}
 	if err := a.checkDisks(c.Context(), f.host, r.Disks); err != nil {
 		return err
 	}

@@ -8,7 +8,9 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"sync"
 	"syscall"
+	"time"
 	"unicode/utf8"
 
 	"github.com/redoubt-dr/redoubt/internal/base/errtext"
@@ -20,6 +22,15 @@ type Candidate struct {
 	Path    string
 	Size    uint64
 	Problem string // why the site may not protect it; empty if it may try
+	spare   bool   // it is offered only as long as it is blank
+}
+
+// Recheck returns the candidate's present problem. The list of spare disks may be a minute old.
+func (c Candidate) Recheck() string {
+	if c.spare && c.Problem == "" {
+		return spareCandidate(c.Path, c.Size).Problem
+	}
+	return c.Problem
 }
 
 // Candidates returns the disks that are in no group and match source.remote_disks, and the whole
@@ -48,10 +59,8 @@ func (r *Registry) Candidates() (out []Candidate) {
 			}
 		}
 	}
-	for _, d := range sysfs.Match("*") {
-		if isSpareDisk(d) {
-			add(d.Node(), func() Candidate { return spareCandidate(stablePath(d), deviceSize(d)) })
-		}
+	for _, c := range r.spares.get(findSpares) {
+		add(c.Path, func() Candidate { return c })
 	}
 	slices.SortFunc(out, func(a, b Candidate) int { return cmp.Compare(a.Path, b.Path) })
 	return out
@@ -107,6 +116,53 @@ func whyReplaceable(dir string) string {
 	return ""
 }
 
+const (
+	spareScanEvery = time.Minute
+	spareScanWait  = 2 * time.Second
+)
+
+// spareScan limits how often the spare disks are read. A disk that does not respond blocks only
+// the one scan, and callers get the previous result.
+type spareScan struct {
+	mu      sync.Mutex
+	running bool
+	started time.Time
+	done    chan struct{}
+	found   []Candidate
+}
+
+func (s *spareScan) get(scan func() []Candidate) []Candidate {
+	s.mu.Lock()
+	if !s.running && time.Since(s.started) >= spareScanEvery {
+		s.running, s.started, s.done = true, time.Now(), make(chan struct{})
+		go func() {
+			found := scan()
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			s.running, s.found = false, found
+			close(s.done)
+		}()
+	}
+	done, deadline := s.done, s.started.Add(spareScanWait)
+	s.mu.Unlock()
+	select {
+	case <-done:
+	case <-time.After(time.Until(deadline)):
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.found
+}
+
+func findSpares() (out []Candidate) {
+	for _, d := range sysfs.Match("*") {
+		if isSpareDisk(d) {
+			out = append(out, spareCandidate(stablePath(d), deviceSize(d)))
+		}
+	}
+	return out
+}
+
 // isSpareDisk reports whether d is a fixed, writable disk without partitions that this host does not use.
 func isSpareDisk(d sysfs.Device) bool {
 	if _, err := os.Stat(string(d) + "/device"); err != nil { // It is a loop device, a mapping or the like.
@@ -144,7 +200,7 @@ const signatureArea = 1 << 20
 // spareCandidate accepts only a blank disk. One with data may belong to a stopped VM, to another
 // host on the same SAN, or to a program that the daemon's sandbox hides.
 func spareCandidate(path string, size uint64) Candidate {
-	c := Candidate{Path: path, Size: size}
+	c := Candidate{Path: path, Size: size, spare: true}
 	f, err := os.Open(path)
 	if err != nil {
 		c.Problem = errtext.Describe(err)

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
 func TestListedFilesCannotLeadElsewhere(t *testing.T) {
@@ -52,4 +54,25 @@ func TestSpareDiskMustBeBlank(t *testing.T) {
 			t.Errorf("with data at %d: %q", at, got)
 		}
 	}
+}
+
+func TestDeadSpareDiskBlocksOnlyOneScan(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var s spareScan
+		scans, respond := make(chan struct{}, 10), make(chan struct{})
+		scan := func() []Candidate {
+			scans <- struct{}{}
+			<-respond
+			return []Candidate{{Path: "disk"}}
+		}
+		for range 3 {
+			s.get(scan)
+			time.Sleep(spareScanEvery)
+		}
+		close(respond)
+		synctest.Wait()
+		if len(scans) != 1 || len(s.get(scan)) != 1 || len(s.get(scan)) != 1 || len(scans) != 2 {
+			t.Errorf("%d scans were started", len(scans))
+		}
+	})
 }

@@ -39,6 +39,8 @@ type Registry struct {
 	records []record
 	policy  Policy
 	closed  bool
+
+	spares spareScan
 }
 
 // load reads which groups the host has, and changes nothing. Of two that clash the stored one

@@ -49,7 +49,7 @@ func (s *configuration) CreateGroup(ctx context.Context, r *adminv1.CreateGroupR
 	if r.GetOrChange() {
 		create = s.node.Groups.Protect
 	}
-	how := registry.Adoption{Required: r.GetAdopt(), OnlyEmpty: r.GetOnlyEmpty()}
+	how := registry.Adoption{Required: r.GetAdopt(), OnlyEmpty: r.GetOnlyEmpty() || r.GetHost() != ""}
 	g, err := create(ctx, how, registry.Spec{Name: r.GetGroup(), Disks: wantedDisks(r.GetDisks()), Labels: r.GetLabels(), Settings: r.GetSettings()})
 	if err != nil {
 		return nil, err

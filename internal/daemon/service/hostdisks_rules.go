@@ -57,7 +57,11 @@ func (q siteRequest) mayChange(keys []string, disks []*adminv1.ConfiguredDisk) e
 		}
 	}
 	for _, d := range disks {
-		switch i := slices.IndexFunc(offered, func(c registry.Candidate) bool { return c.Path == d.GetPath() }); {
+		i := slices.IndexFunc(offered, func(c registry.Candidate) bool { return c.Path == d.GetPath() })
+		if i >= 0 {
+			offered[i].Problem = offered[i].Recheck()
+		}
+		switch {
 		case i < 0: // The answer is the same whether or not the path exists.
 			return q.refuse(redoubt.ErrDenied, fmt.Sprintf("host %s does not offer %q to the secondary site", q.node.Name, d.GetPath()),
 				"run `redoubt disk list --host "+q.node.Name+"` to see the disks that it offers; "+offerHint(q.node.Name))
@@ -83,7 +87,7 @@ func (q siteRequest) mayChangeDisks() error {
 		switch {
 		case g.Name != q.group:
 		case isMachineGroup(g):
-			return q.refuse(redoubt.ErrState, "the group is a VM or a server", "use the commands under redoubt vm or redoubt server")
+			return q.refuse(redoubt.ErrState, "the group is a VM or a server", "its disks follow those of the machine; to end its protection, release the VM or server")
 		case g.From == registry.FromFile:
 			return q.refuse(redoubt.ErrState, "the group is defined in the configuration file", "change redoubtd.yaml on "+q.node.Name+", and reload redoubtd")
 		}
