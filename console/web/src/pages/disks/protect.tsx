@@ -6,9 +6,10 @@ import { bytes, parseLabels, sentence } from "../../format";
 import type { HostDisks } from "../../gen/admin/v1/groups_pb";
 import { useLoad } from "../../load";
 import { flags } from "../../quote";
-import { Action } from "../../ui/action";
+import { Action, keepOpen, type Props } from "../../ui/action";
 import { Field, LabelsField, Option, Select, text } from "../../ui/field";
 import { Answer, Empty, Hint, Notice } from "../../ui/notice";
+import { Warnings } from "../../ui/point";
 
 export const assignments = (of: Record<string, string>) => Object.entries(of).map((pair) => pair.join("="));
 
@@ -27,7 +28,7 @@ export function ProtectDisk({ label = "Protect a disk", kind }: { label?: string
     labels: parseLabels(text(fields, "labels")),
   });
   return (
-    <Action
+    <WithWarnings
       label={label}
       title="Protect a disk"
       submit="Protect"
@@ -42,8 +43,21 @@ export function ProtectDisk({ label = "Protect a disk", kind }: { label?: string
       }}
     >
       <HostAndDisks />
-    </Action>
+    </WithWarnings>
   );
+}
+
+/** An action whose dialog stays open to show the host's warnings, if there are any. */
+function WithWarnings(props: Omit<Props, "run"> & { run: (fields: FormData) => Promise<{ warnings: string[] }> }) {
+  const [warnings, setWarnings] = useState<string[]>([]);
+  async function run(fields: FormData) {
+    if (warnings.length) return undefined;
+    const answer = await props.run(fields);
+    setWarnings(answer.warnings);
+    return answer.warnings.length ? keepOpen : undefined;
+  }
+  const shown = warnings.length ? { submit: "Close", command: undefined, children: <Warnings of={warnings} /> } : {};
+  return <Action {...props} {...shown} run={run} onClose={() => setWarnings([])} />;
 }
 
 function HostAndDisks() {
@@ -134,14 +148,14 @@ function Candidates({ host: { host, candidates, allowHint } }: { host: HostDisks
 
 export function AddDisks({ host, group }: { host: HostDisks; group: string }) {
   return (
-    <Action
+    <WithWarnings
       label="Add disks"
       title={`Add disks to ${group}`}
       run={async (fields) => api.changeGroup({ host: host.host, group, disks: chosenDisks(fields) })}
       command={(fields) => ["disk", "add", ...named(host.host, group, ...chosenPaths(fields))]}
     >
       <Candidates host={host} />
-    </Action>
+    </WithWarnings>
   );
 }
 
