@@ -19,7 +19,7 @@ func TestConsoleWithAMachine(t *testing.T) {
 	config, err := os.ReadFile(b.site.Source.Config())
 	b.must(err)
 	b.must(os.WriteFile(b.site.Source.Config(), append(config, "libvirt: {allow_remote_protect: true}\n"...), 0o600))
-	b.rewrite(b.site.Source.Config(), "\nsource:", "\nsource:\n  allow_remote_protect: true")
+	b.rewrite(b.site.Source.Config(), "\nsource:", "\nsource:\n  allow_remote_protect: true\n  allow_remote_server: true")
 	homeBed{hypervisorBed: b}.restart()
 	b.home.Define(virt.Domain{Name: "vm2", Disks: []virt.Disk{b.home.NewDisk("b", "raw", 16<<20)}})
 	b.home.Define(virt.Domain{Name: "vm3", Disks: []virt.Disk{b.home.NewDisk("c", "qcow2", 16<<20)}})

@@ -23,18 +23,21 @@ func TestServerManagedFromTheSite(t *testing.T) {
 	configure := func(allowed bool, line string) {
 		b.sh(line + " " + config + " && systemctl reload redoubtd")
 		b.await("the server to answer the node", func() error {
-			if out, err := b.tryAtSite(command("vm list --json")...); err != nil || strings.Contains(out, "source.allow_remote_protect") == allowed || !strings.Contains(out, `"unprotected"`) {
+			if out, err := b.tryAtSite(command("vm list --json")...); err != nil || strings.Contains(out, "source.allow_remote_protect") || !strings.Contains(out, `"unprotected"`) {
+				return fmt.Errorf("%v: %s", err, out)
+			}
+			if out, err := b.tryAtSite(command("server release --dry-run")...); strings.Contains(out, "the server is not protected") != allowed {
 				return fmt.Errorf("%v: %s", err, out)
 			}
 			return nil
 		})
 	}
-	b.step("only VMs are allowed", func() {
-		configure(false, "echo 'libvirt: {allow_remote_protect: true}' >>")
-		says(false, "set source.allow_remote_protect", "server protect --yes")
+	b.step("only disks are allowed", func() {
+		configure(false, `sed -i 's/^source:/&\n  allow_remote_protect: true/'`)
+		says(false, "set source.allow_remote_server", "server protect --yes")
 	})
 	b.step("preview", func() {
-		configure(true, `sed -i 's/^source:/&\n  allow_remote_protect: true/'`)
+		configure(true, `sed -i 's/^source:/&\n  allow_remote_server: true/'`)
 		says(false, "choose among sda", "server protect --dry-run --exclude sdz")
 		says(false, "the server is not protected", "server release")
 		says(false, "add --yes", "server protect")

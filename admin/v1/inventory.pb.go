@@ -133,8 +133,7 @@ type HostInventory struct {
 	// The host itself as a whole server, whatever the state is. It has no state and no disks, and is
 	// missing if the host is too old for ProtectMachineRequest.server and ReleaseMachine.
 	Server *InventoryMachine `protobuf:"bytes,9,opt,name=server,proto3" json:"server,omitempty"`
-	// Why the host refuses ReleaseMachine and ProtectMachineRequest.server, as a hint on how to allow
-	// them. Empty: it accepts them.
+	// Why the host refuses to release VMs, as a hint on how to allow it. Empty: it does not.
 	ManageHint    string `protobuf:"bytes,10,opt,name=manage_hint,json=manageHint,proto3" json:"manage_hint,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

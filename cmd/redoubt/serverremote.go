@@ -15,7 +15,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/site/states"
 )
 
-const aboutRemoteServers = `With --host, run it on a node. The server must allow this with source.allow_remote_protect. It
+const aboutRemoteServers = `With --host, run it on a node. The server must allow this with source.allow_remote_server. It
 continues after Ctrl-C.`
 
 // protectServerRemotely has a host protect itself.

@@ -39,6 +39,7 @@ type Member struct {
 	Instance                Instance // the daemon that it becomes; set by Prepare
 
 	AllowRemoteProtect bool // the configuration keys source.allow_remote_protect and libvirt.allow_remote_protect
+	AllowRemoteServer  bool // the key source.allow_remote_server
 
 	Warnings []string // set by Prepare
 
@@ -64,6 +65,9 @@ func (m *Member) Prepare(token enrol.Token) (err error) {
 	}
 	if m.AllowRemoteProtect && m.Role != pki.RoleSource {
 		return m.UsageError("omit --allow-remote-protect", "the token is for the role %s, which has no disks or VMs to protect", m.Role)
+	}
+	if m.AllowRemoteServer && m.Role != pki.RoleSource {
+		return m.UsageError("omit --allow-remote-server", "the token is for the role %s, which cannot be protected as a server", m.Role)
 	}
 	host, _ := os.Hostname() // without one the name is refused below
 	host, _, _ = strings.Cut(host, ".")
@@ -121,6 +125,9 @@ func (m *Member) useConfig(cfg *config.Config) (err error) {
 	if m.AllowRemoteProtect && !cfg.Libvirt.AllowRemoteProtect {
 		return m.UsageError("set source.allow_remote_protect and libvirt.allow_remote_protect to true in that file, and reload redoubtd", "--allow-remote-protect cannot change the existing configuration %s", m.ConfigPath)
 	}
+	if m.AllowRemoteServer && !cfg.Source.AllowRemoteServer {
+		return m.UsageError("set source.allow_remote_server to true in that file, and reload redoubtd", "--allow-remote-server cannot change the existing configuration %s", m.ConfigPath)
+	}
 	if m.AllowRemoteProtect && !cfg.Source.AllowRemoteProtect { // The flag once meant only VMs, so this is not an error.
 		m.Warnings = append(m.Warnings, m.ConfigPath+" lets the site protect only this host's VMs; to allow its disks too, set source.allow_remote_protect to true in that file, and reload redoubtd")
 	}
@@ -148,6 +155,9 @@ func (m *Member) configuration() []byte {
 		b = fmt.Appendf(b, "%s:\n", m.Role)
 		if m.AllowRemoteProtect {
 			b = append(b, "  allow_remote_protect: true\n"...)
+		}
+		if m.AllowRemoteServer {
+			b = append(b, "  allow_remote_server: true\n"...)
 		}
 		b = append(b, "  targets:\n"...)
 	case len(m.nodes) > 0:

@@ -76,15 +76,22 @@ func TestOwnAddressFollowsTheDefaultRoute(t *testing.T) {
 func TestAllowRemoteProtect(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "redoubtd.yaml")
-	join := func() (warnings []string, disks, vms bool) {
-		m := Member{Name: "h", Advertise: "127.0.0.1", Role: pki.RoleSource, ConfigPath: path, Identity: filepath.Join(dir, "identity"), AllowRemoteProtect: true}
+	prepare := func(server bool) (*Member, error) {
+		m := &Member{Name: "h", Advertise: "127.0.0.1", Role: pki.RoleSource, ConfigPath: path, Identity: filepath.Join(dir, "identity"), AllowRemoteProtect: true, AllowRemoteServer: server}
 		m.UsageError = func(_, format string, v ...any) error { return fmt.Errorf(format, v...) }
-		if err := m.Prepare(enrol.Token{Nodes: []string{"127.0.0.2:7700"}}); err != nil {
+		return m, m.Prepare(enrol.Token{Nodes: []string{"127.0.0.2:7700"}})
+	}
+	server := false
+	join := func() (warnings []string, disks, vms bool) {
+		m, err := prepare(server)
+		if err != nil {
 			t.Fatal(err)
 		}
 		cfg, err := m.WriteConfig()
 		if err != nil {
 			t.Fatal(err)
+		} else if cfg.Source.AllowRemoteServer != server {
+			t.Errorf("allow_remote_server is %v", !server)
 		}
 		return m.Warnings, cfg.Source.AllowRemoteProtect, cfg.Libvirt.AllowRemoteProtect
 	}
@@ -101,4 +108,9 @@ func TestAllowRemoteProtect(t *testing.T) {
 	if warnings, disks, vms := join(); len(warnings) != 1 || disks || !vms {
 		t.Errorf("a host that allows only its VMs: disks %v, VMs %v, %q", disks, vms, warnings)
 	}
+	if _, err := prepare(true); err == nil {
+		t.Error("--allow-remote-server was accepted for a configuration that does not allow it")
+	}
+	server, path = true, path+".new"
+	join()
 }

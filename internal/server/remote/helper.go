@@ -39,7 +39,7 @@ func carryOut(ctx context.Context, h *protect.Host) error {
 	}
 	site := &operator{accepts: o.Accept}
 	h.Operator = site
-	switch err = h.Config.CheckRemoteProtect(o.op(), h.Config.Name); {
+	switch err = h.Config.CheckRemoteServer(o.op()); {
 	case err != nil:
 	case o.Release:
 		_, err = h.Release(ctx, protect.ReleaseOptions{DryRun: o.DryRun, Remote: true})

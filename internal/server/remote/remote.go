@@ -67,7 +67,7 @@ func (s *Server) refuse(o *order, is error, hint, format string, v ...any) error
 }
 
 func (s *Server) submit(ctx context.Context, by string, o *order, hasVMFields bool) (*adminv1.ProtectMachineResponse, error) {
-	if err := s.cfg.CheckRemoteProtect(o.op(), s.cfg.Name); err != nil {
+	if err := s.cfg.CheckRemoteServer(o.op()); err != nil {
 		return nil, err
 	}
 	if hasVMFields {

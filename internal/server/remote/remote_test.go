@@ -29,7 +29,7 @@ type bed struct {
 func withBed(t *testing.T, test func(*bed)) {
 	synctest.Test(t, func(t *testing.T) {
 		tree := hardwaretest.New(t)
-		cfg := &config.Config{Name: "srv", DataDir: tree.Root, RunDir: tree.Root, Source: &config.Source{AllowRemoteProtect: true}}
+		cfg := &config.Config{Name: "srv", DataDir: tree.Root, RunDir: tree.Root, Source: &config.Source{AllowRemoteServer: true}}
 		b := &bed{T: t, Server: New(cfg, slog.New(slog.DiscardHandler)), host: &protect.Host{System: tree.System, Config: cfg}}
 		b.start = func(context.Context) error { b.runs = true; return nil }
 		b.running = func(context.Context) (bool, error) { return b.runs, nil }
@@ -66,7 +66,7 @@ func (b *bed) listedAs(protection, problem string) {
 func TestDaemonAndHelperBothNeedThePermission(t *testing.T) {
 	withBed(t, func(b *bed) {
 		b.is(b.release(false), nil)
-		b.cfg.Source.AllowRemoteProtect, b.cfg.Libvirt.AllowRemoteProtect = false, true
+		b.cfg.Source.AllowRemoteServer, b.cfg.Source.AllowRemoteProtect, b.cfg.Libvirt.AllowRemoteProtect = false, true, true
 		b.is(b.runHelper(), redoubt.ErrDenied)
 		b.is(b.release(false), redoubt.ErrDenied)
 		_, err := b.Protect(b.Context(), "alice", &adminv1.ProtectMachineRequest{Server: true})

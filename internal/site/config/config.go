@@ -46,7 +46,8 @@ type Source struct {
 	Targets []string `yaml:"targets"` // HOST:PORT of secondary nodes, of which one must be reachable, or relay/NAME@HOST:PORT of a relay.
 	Groups  []Group  `yaml:"groups"`
 
-	AllowRemoteProtect bool     `yaml:"allow_remote_protect"` // Let the secondary site and its operators protect and release this host's disks or the whole server, and change its groups, from the console or with `--host`.
+	AllowRemoteProtect bool     `yaml:"allow_remote_protect"` // Let the secondary site and its operators protect and release this host's disks, and change its groups, from the console or with `--host`.
+	AllowRemoteServer  bool     `yaml:"allow_remote_server"`  // Let them protect and release the whole server, and so read all of its disks, whatever `remote_disks` says.
 	RemoteDisks        []string `yaml:"remote_disks"`         // Images and block devices that the site may protect, besides unused disks without partitions. A file name may have wildcards, as in `/dev/vg0/data-*`. If unset: `disks/*` in `data_dir`.
 }
 

@@ -20,8 +20,20 @@ func (c *Config) CheckRemoteProtect(op, object string) error {
 }
 
 // RemoteProtectHint says how to let the secondary site manage this host's disks.
-func (c *Config) RemoteProtectHint() string {
-	return "on " + c.Name + ", set source.allow_remote_protect to true in redoubtd.yaml and run systemctl reload redoubtd; or run the command there as root, without --host"
+func (c *Config) RemoteProtectHint() string { return c.allowHint("allow_remote_protect") }
+
+// CheckRemoteServer is like CheckRemoteProtect, but for the whole server. That has a key of its
+// own, because it gives the site every disk, including the one with the host's private key.
+func (c *Config) CheckRemoteServer(op string) error {
+	if c.Source != nil && c.Source.AllowRemoteServer {
+		return nil
+	}
+	return &redoubt.Error{Op: op, Object: c.Name, Hint: c.allowHint("allow_remote_server"),
+		Err: fmt.Errorf("the host does not allow the secondary site to manage the whole server: %w", redoubt.ErrDenied)}
+}
+
+func (c *Config) allowHint(key string) string {
+	return "on " + c.Name + ", set source." + key + " to true in redoubtd.yaml and run systemctl reload redoubtd; or run the command there as root, without --host"
 }
 
 // RemoteDisks returns source.remote_disks, or its default. Only the last element of each is a pattern.

@@ -23,7 +23,7 @@ const protections: Record<string, [Tone, string]> = {
 };
 
 export function Servers({ hosts }: { hosts: HostInventory[] }) {
-  const rows = hosts.flatMap(({ host, server, manageHint }) => (server ? [{ ...server, host, manageHint }] : []));
+  const rows = hosts.flatMap(({ host, server }) => (server ? [{ ...server, host }] : []));
   if (!rows.length) return null;
   return (
     <Card title="Whole servers">
@@ -37,12 +37,12 @@ export function Servers({ hosts }: { hosts: HostInventory[] }) {
           Protection: (server) => <Protection server={server} />,
           Group: ({ group }) => group && <a href={href(["groups", group])}>{group}</a>,
         }}
-        actions={({ host, group, protection, manageHint }) =>
+        actions={({ host, group, protection }) =>
           !["protecting", "releasing"].includes(protection) && (
             <>
-              <Protect host={host} group={group} manageHint={manageHint} />
+              <Protect host={host} group={group} />
               {group && (
-                <Release host={host} manageHint={manageHint}>
+                <Release host={host}>
                   The server keeps running, but gets no more recovery points.
                 </Release>
               )}
@@ -78,7 +78,7 @@ export function Plan({ notes, warnings }: Pick<ProtectMachineResponse, "notes" |
   );
 }
 
-function NotAllowed({ hint }: { hint: string }) {
+function NotAllowed({ hint }: { hint?: string }) {
   if (!hint) return null;
   return (
     <Notice tone="warn">
@@ -88,7 +88,7 @@ function NotAllowed({ hint }: { hint: string }) {
   );
 }
 
-function Protect({ host, group, manageHint }: { host: string; group: string; manageHint: string }) {
+function Protect({ host, group }: { host: string; group: string }) {
   const request = (fields: FormData) => ({
     host,
     server: true,
@@ -121,7 +121,6 @@ function Protect({ host, group, manageHint }: { host: string; group: string; man
       run={(fields, { needsAccept }) => api.protectMachine({ ...request(fields), accept: needsAccept })}
       command={command}
     >
-      <NotAllowed hint={manageHint} />
       <p>
         All disks are protected while the server runs, without a reboot. The preview lists them, and any problem that
         would keep the server's copy from booting.
@@ -157,7 +156,7 @@ interface ReleaseProps {
   host: string;
   /** The VM; without it, the whole server. */
   name?: string;
-  manageHint: string;
+  manageHint?: string;
   children: ComponentChildren;
 }
 

@@ -53,7 +53,8 @@ export function AddHost({ label = "Add host", onCreated }: AddProps) {
   const labelsOf = (fields: FormData) => parseLabels(text(fields, "labels"));
   async function create(fields: FormData) {
     const token = await api.createToken({ role: "source", labels: labelsOf(fields) });
-    onCreated({ token, what: "host", options: flags({ "allow-remote-protect": fields.has("allow") }) });
+    const options = flags({ "allow-remote-protect": fields.has("allow"), "allow-remote-server": fields.has("server") });
+    onCreated({ token, what: "host", options });
   }
   return (
     <Action
@@ -75,6 +76,10 @@ export function AddHost({ label = "Add host", onCreated }: AddProps) {
           The site's operators can then protect them in the console, and so read them. Otherwise only root on the host
           chooses what is protected.
         </small>
+      </Option>
+      <Option name="server">
+        Let the site protect the whole server
+        <small>The site's operators can then read all of its disks, including the system disk.</small>
       </Option>
     </Action>
   );
