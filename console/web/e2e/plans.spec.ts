@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import { expect, test } from "./bed";
-import { act, button, card, confirm, presentable } from "./operator";
+import { act, button, card, confirm, equivalent, presentable } from "./operator";
 
 const plan = (name: string, group: string) => `version: 1
 name: ${name}
@@ -41,6 +41,10 @@ test("a plan is written, run, confirmed from a phone and printed", async ({ page
   await button(page, "Save").click();
   await expect(card(page, "Definition").getByRole("alert")).toContainText("A plan named webshop already exists");
   await text.fill(plan("drill", "wiki"));
+  await expect(button(page, "Save")).toBeEnabled();
+  site.file("plan.yaml", plan("by-command", "wiki"));
+  await site.follow("t1", await equivalent(page, "plan put"));
+  await site.run("t1", "plan", "remove", "by-command");
   await button(page, "Save").click();
 
   await expect(card(page, "Start a run").locator(".steps > li")).toContainText(["Group wiki", "Confirmation ask"]);

@@ -53,7 +53,7 @@ const commandNote = "Save a URL in url.txt, and a password or token in password.
 
 type Saved = (saved: PutAlertChannelResponse) => void;
 
-export function AddChannel({ onSaved, label = "Add channel" }: { onSaved: Saved; label?: string }) {
+export function AddChannel({ onSaved }: { onSaved: Saved }) {
   async function add(fields: FormData) {
     const r = request(fields);
     if ((await api.listAlerts({})).channels.some(({ name }) => name === r.name))
@@ -62,8 +62,7 @@ export function AddChannel({ onSaved, label = "Add channel" }: { onSaved: Saved;
   }
   return (
     <Action
-      label={label}
-      submit="Add channel"
+      label="Add channel"
       form="add-channel"
       kind="primary"
       run={add}
@@ -101,12 +100,11 @@ export function EditChannel({ channel, onSaved }: { channel: AlertChannel; onSav
 
 interface TestProps {
   name: string;
-  label?: string;
   /** Is called without an outcome when a test begins. */
   onDone: (outcome?: Outcome) => void;
 }
 
-export function TestChannel({ name, label = "Test", onDone }: TestProps) {
+export function TestChannel({ name, onDone }: TestProps) {
   async function test() {
     onDone();
     const { sender, results } = await api.testAlerts({ name });
@@ -117,7 +115,7 @@ export function TestChannel({ name, label = "Test", onDone }: TestProps) {
         : { text: `${sender} delivered a test message to ${name}.` },
     );
   }
-  return <Action label={label} local run={test} />;
+  return <Action label="Test" local run={test} />;
 }
 
 const kinds = {

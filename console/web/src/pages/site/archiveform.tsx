@@ -52,14 +52,13 @@ function command(fields: FormData, old?: Archive) {
 interface Props {
   /** The site's archive, if it has one. */
   old?: Archive;
-  label?: string;
   onSaved: (saved: SetArchiveResponse) => void;
 }
 
-export function SetUpArchive({ old, label = old ? "Change archive" : "Set up archive", onSaved }: Props) {
+export function SetUpArchive({ old, onSaved }: Props) {
   return (
     <Action
-      label={label}
+      label={old ? "Change archive" : "Set up archive"}
       submit="Save"
       form="archive"
       kind={old ? undefined : "primary"}

@@ -22,7 +22,6 @@ export interface Joining {
 }
 
 interface AddProps {
-  label?: string;
   onCreated: (joining: Joining) => void;
 }
 
@@ -49,7 +48,7 @@ function useObstacle(what: Joining["what"]) {
   );
 }
 
-export function AddHost({ label = "Add host", onCreated }: AddProps) {
+export function AddHost({ onCreated }: AddProps) {
   const labelsOf = (fields: FormData) => parseLabels(text(fields, "labels"));
   async function create(fields: FormData) {
     const token = await api.createToken({ role: "source", labels: labelsOf(fields) });
@@ -58,7 +57,7 @@ export function AddHost({ label = "Add host", onCreated }: AddProps) {
   }
   return (
     <Action
-      label={label}
+      label="Add host"
       form="add-host"
       submit="Create token"
       obstacle={useObstacle("host")}
@@ -85,7 +84,7 @@ export function AddHost({ label = "Add host", onCreated }: AddProps) {
   );
 }
 
-export function AddNode({ label = "Add node", onCreated }: AddProps) {
+export function AddNode({ onCreated }: AddProps) {
   const command = ["token", "create", "--role", "target"];
   const needsRoot = !session.value?.person?.onNode && (
     <>
@@ -99,7 +98,7 @@ export function AddNode({ label = "Add node", onCreated }: AddProps) {
   );
   return (
     <Action
-      label={label}
+      label="Add node"
       form="add-node"
       submit="Create token"
       obstacle={useObstacle("node") ?? needsRoot}
