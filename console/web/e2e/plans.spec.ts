@@ -26,7 +26,7 @@ async function attach(socket: string, disk: string): Promise<Socket> {
   return client;
 }
 
-test("a plan is written, run, confirmed from a phone and printed", async ({ page }) => {
+test("a plan is written, run, confirmed from a phone and printed", async ({ page, site }) => {
   await page.getByRole("link", { name: "Plans" }).click();
   await expect(page.getByRole("link", { name: "webshop" })).toBeVisible();
   await presentable(page);

@@ -6,7 +6,7 @@ import { noMajority } from "../live";
 import { useAction, useSlow } from "../load";
 import { href, replace, route } from "../router";
 import { may, type Right } from "../session";
-import { type Commands, FormCommand } from "./command";
+import { type Commands, FormCommand, type Note } from "./command";
 import { Notice, Problem } from "./notice";
 
 /** What an action returns if its dialog has a further step. */
@@ -34,7 +34,7 @@ export interface Props {
   /** The equivalent command, which the dialog shows and keeps up to date. */
   command?: (fields: FormData) => Commands;
   /** What a reader of the command has to know, such as which file must hold a secret. */
-  commandNote?: string;
+  commandNote?: Note;
   /** The dialog opens by itself if the page's address has this value in `?form=`. */
   form?: string;
   /** Consequences and fields, shown in a dialog. Without any the button acts at once. */

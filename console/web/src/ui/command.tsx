@@ -27,7 +27,9 @@ export function Command({ of, children }: { of: Commands; children?: ComponentCh
 
   return (
     <>
-      <pre ref={shown}>{text}</pre>
+      <pre ref={shown} class="command">
+        {text.split(/(\s+)/).map((part, i) => (i % 2 ? part : <span key={i}>{part}</span>))}
+      </pre>
       <div class="row">
         <button type="button" onClick={() => void copy()}>
           Copy command
@@ -39,19 +41,26 @@ export function Command({ of, children }: { of: Commands; children?: ComponentCh
   );
 }
 
+/** A sentence for the reader of a command, or sentences by the arguments that they explain. */
+export type Note = string | Record<string, string>;
+
 /** The command that does what a form does. It must not contain a secret: name a file that holds the secret instead. */
-export function Equivalent({ of, note }: { of: Commands; note?: string }) {
+export function Equivalent({ of, note }: { of: Commands; note?: Note }) {
   if (!of.length) return null;
+  const notes =
+    typeof note === "object"
+      ? Object.entries(note).flatMap(([arg, text]) => (of.flat().includes(arg) ? text : []))
+      : [note];
   return (
     <div class="stack equivalent" role="group" aria-label="Equivalent command">
-      <small>The same on the command line of a node. {note}</small>
+      <small>The same on the command line of a node. {notes.join(" ")}</small>
       <Command of={of} />
     </div>
   );
 }
 
 /** Equivalent for the fields of the form that it is in. It shows nothing while `of` throws. */
-export function FormCommand({ of, note }: { of: (fields: FormData) => Commands; note?: string }) {
+export function FormCommand({ of, note }: { of: (fields: FormData) => Commands; note?: Note }) {
   const place = useRef<HTMLSpanElement>(null);
   const [edits, setEdits] = useState(0);
   const [commands, setCommands] = useState<Commands>([]);

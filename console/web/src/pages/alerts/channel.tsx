@@ -49,7 +49,10 @@ function command(r: ReturnType<typeof request>) {
   ];
 }
 
-const commandNote = "Save a URL in url.txt, and a password or token in password.txt.";
+const commandNote = {
+  "url.txt": "Save the URL in url.txt.",
+  "password.txt": "Save the password or token in password.txt.",
+};
 
 type Saved = (saved: PutAlertChannelResponse) => void;
 

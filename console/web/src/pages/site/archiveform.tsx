@@ -64,7 +64,10 @@ export function SetUpArchive({ old, onSaved }: Props) {
       kind={old ? undefined : "primary"}
       run={async (fields) => onSaved(await api.setArchive(request(fields, old)))}
       command={(fields) => command(fields, old)}
-      commandNote="Save the keys in s3.ini, in the format of ~/.aws/credentials, and a certificate in ca.pem."
+      commandNote={{
+        "s3.ini": "Save the keys in s3.ini, in the format of ~/.aws/credentials.",
+        "ca.pem": "Save the certificate in ca.pem.",
+      }}
     >
       <Fields old={old} />
     </Action>
