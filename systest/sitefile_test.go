@@ -186,4 +186,11 @@ archive: {bucket: %[4]s, rate: 8MiB}
 	b.eventually("the new timing", func() bool { return len(b.heldRequests(t1)) == 1 })
 	b.apply(guarded, alice...).want(b, 0, true, "applied alert channel pager", "unchanged alert timing")
 	b.apply(guarded, alice...).want(b, 0, false)
+
+	// A channel stays until its successor exists, and a lock waits for its grace period.
+	renamed := edit(edit(edit(guarded, "name: pager", "name: siren"), "200d", "200d, grace: 9d"), "100d", "150d")
+	b.apply(renamed, pruning...).want(b, 4, true, "waiting alert channel siren", "waiting alert channel pager", "waiting lock settings", "waiting lock of")
+	if pending = b.heldRequests(t1); len(pending) != 2 {
+		t.Fatalf("the requests are %v, want those for the new channel and the lock settings", pending)
+	}
 }

@@ -121,20 +121,21 @@ func (b *settingsRestore) run(c *cobra.Command, _ []string) error {
 
 // apply goes on after an error, and returns how many settings are left.
 func (b *settingsRestore) apply(ctx context.Context, out restoredSettings, steps []sitesettings.Step, dryRun bool) (_ restoredSettings, left int) {
+	var notInForce []string
 	for _, s := range steps {
 		r := restoredSetting{Setting: s.Setting, Value: s.Value, Result: "would restore"}
 		if s.Action == sitesettings.None {
 			r.Result = "unchanged"
-		} else if s.Err == nil && !dryRun {
+		} else if s.Err = cmp.Or(s.Err, s.Blocked(notInForce)); s.Err == nil && !dryRun {
 			r.Result, s.Err = "restored", b.applyStep(ctx, s)
 		}
 		if s.Err != nil {
 			r.Result, r.Error = "not restored", strings.TrimSuffix(errtext.Describe(s.Err)+"; "+redoubt.Hint(s.Err), "; ")
-			left++
+			notInForce = append(notInForce, s.Setting)
 		}
 		out.Settings = append(out.Settings, r)
 	}
-	return out, left
+	return out, len(notInForce)
 }
 
 func (b *settingsRestore) applyStep(ctx context.Context, s sitesettings.Step) error {

@@ -237,6 +237,7 @@ func (s *siteApply) losses(steps []sitesettings.Step) (lines []string) {
 // apply stops at the first failure, because later steps may rely on it. A request counts as a change
 // unless it was pending before.
 func (s *siteApply) apply(ctx context.Context, steps []sitesettings.Step, pending []*adminv1.HeldRequest, out *appliedFile) (failure error) {
+	var notInForce []string
 	for i, step := range steps {
 		r := &out.Settings[i]
 		if r.Result != resultPlanned {
@@ -244,6 +245,10 @@ func (s *siteApply) apply(ctx context.Context, steps []sitesettings.Step, pendin
 		}
 		if failure != nil {
 			r.Result = resultSkipped
+			continue
+		}
+		if err := step.Blocked(notInForce); err != nil {
+			r.Result, r.Message = resultWaiting, errtext.Describe(err)+"; "+redoubt.Hint(err)
 			continue
 		}
 		held, warnings, err := s.runStep(ctx, step)
@@ -262,6 +267,9 @@ func (s *siteApply) apply(ctx context.Context, steps []sitesettings.Step, pendin
 			r.Result, r.Request, r.Message = resultWaiting, held.Id, describeHeld(held)
 		default:
 			r.Result = resultApplied
+		}
+		if r.Result == resultWaiting {
+			notInForce = append(notInForce, step.Setting)
 		}
 		repeated := slices.ContainsFunc(pending, func(old *adminv1.HeldRequest) bool { return old.Id == r.Request })
 		storedAnyway := held != nil && held.Method == acceptPolicy // Only the shorter retention waits.

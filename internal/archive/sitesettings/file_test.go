@@ -153,7 +153,7 @@ func TestOversizedFilesAreRefused(t *testing.T) {
 		"version: " + strings.Repeat("&a ", 100):     "nested too deeply",
 		"version: " + strings.Repeat("[", 100):       "nested too deeply",
 		"version: 1" + strings.Repeat("\n", MaxFile): "larger than 1MiB",
-		"# nothing\n":                                "empty",
+		"# nothing\n": "empty",
 	} {
 		if _, err := parse(text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%.60q: got %v, want %q", text, err, want)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/site/config"
 )
@@ -41,10 +42,21 @@ type Step struct {
 	Action         Action
 	Diff           []string // lines that start with "- ", "+ " or "~ "
 	Warnings       []string
-	Err            error // why it cannot be applied now
-	Deferred       bool  // Err only says that its group does not exist yet
-	Locks          bool  // it locks recovery points, which cannot be undone after the grace period
+	Err            error    // why it cannot be applied now
+	Deferred       bool     // Err only says that its group does not exist yet
+	Locks          bool     // it locks recovery points, which cannot be undone after the grace period
+	Needs          []string // earlier settings that must be in force first
 	Apply          func(context.Context) (response any, _ error)
+}
+
+// Blocked returns an error if the step needs one of the settings that are not in force yet.
+func (s Step) Blocked(notInForce []string) error {
+	for _, setting := range s.Needs {
+		if slices.Contains(notInForce, setting) {
+			return refusal(redoubt.ErrState, "repeat this command afterwards", "it must wait for the change of %s", setting)
+		}
+	}
+	return nil
 }
 
 // Options say what steps may do.

@@ -87,7 +87,7 @@ func (p *planner) locks(ctx context.Context) {
 		}
 		s := p.add(settingLock+group, want.String(), has, groupText{Lock: new(max(want, period))}, call(c.LockRetention, &adminv1.LockRetentionRequest{Group: group, Period: want.String()}))
 		s.setGroupError(err)
-		s.Locks = true
+		s.Locks, s.Needs = true, []string{settingLocks} // Otherwise it would get the old grace period.
 		switch {
 		case period > want:
 			s.Warnings = append(s.Warnings, fmt.Sprintf("the group stays locked for %s, because a lock can only grow", period))

@@ -74,8 +74,9 @@ func (p *planner) channels(ctx context.Context) {
 	entry := func(q *adminv1.PutAlertChannelRequest) (string, channelText) { return q.GetName(), channelTextOf(q) }
 	has := byName(p.site.OpenChannels, entry)
 	unwanted, count := pruned(p.Options, has, byName(p.want.OpenChannels, entry)), len(has)
+	var successors []string
 	removeOne := func() {
-		p.add(settingChannel+unwanted[0], "", has[unwanted[0]], nil, call(c.DeleteAlertChannel, &adminv1.DeleteAlertChannelRequest{Name: unwanted[0]}))
+		p.add(settingChannel+unwanted[0], "", has[unwanted[0]], nil, call(c.DeleteAlertChannel, &adminv1.DeleteAlertChannelRequest{Name: unwanted[0]})).Needs = successors
 		unwanted, count = unwanted[1:], count-1
 	}
 	for _, q := range p.want.OpenChannels {
@@ -88,6 +89,7 @@ func (p *planner) channels(ctx context.Context) {
 				err = refusal(redoubt.ErrInvalid, "remove one with redoubt alert remove", "a site can have at most %d alert channels", alert.MaxChannels)
 			}
 		}
+		successors = append(successors, settingChannel+q.Name)
 		shown, _ := alert.Describe(q)
 		s := p.add(settingChannel+q.Name, fmt.Sprintf("%s %s, level %s, hosts %s", shown.Kind, shown.Destination, shown.Level, shown.Hosts),
 			find(has, q.Name), channelTextOf(redacted), call(c.PutAlertChannel, q))
