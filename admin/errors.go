@@ -9,6 +9,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/effect"
 	"github.com/redoubt-dr/redoubt/internal/base/errtext"
 )
 
@@ -56,6 +57,9 @@ func ToConnect(procedure string, err error) error {
 	if det, derr := connect.NewErrorDetail(d); derr == nil {
 		out.AddDetail(det)
 	}
+	if effect.IsNeedless(err) {
+		out.Meta().Set(unchangedHeader, "true")
+	}
 	return out
 }
 
@@ -78,6 +82,9 @@ func FromConnect(target, procedure string, err error) error {
 		}
 		if d.GetRequest() != "" {
 			cause = &WaitingError{Request: d.GetRequest(), Err: cause}
+		}
+		if ce.Meta().Get(unchangedHeader) == "true" {
+			cause = effect.Needless(cause)
 		}
 		return &redoubt.Error{Op: d.GetOp(), Object: d.GetObject(), Hint: d.GetHint(), Err: cause}
 	}

@@ -73,7 +73,7 @@ func (g *guarded) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 			if err := checkLengths(req.Any()); err != nil {
 				return err
 			}
-			resp, err = next(ctx, req)
+			resp, err = reportEffect(ctx, req, next)
 			return g.served(req.Spec(), req.Any(), err)
 		})
 		if err != nil {

@@ -76,6 +76,7 @@ func (o outgoing) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 		if err != nil {
 			return nil, FromConnect(o.c.target, req.Spec().Procedure, err)
 		}
+		noteEffect(ctx, req, resp)
 		return resp, nil
 	}
 }

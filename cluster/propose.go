@@ -14,6 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/backoff"
 	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
+	"github.com/redoubt-dr/redoubt/internal/base/effect"
 	"github.com/redoubt-dr/redoubt/internal/base/netmux"
 )
 
@@ -26,6 +27,9 @@ import (
 // errors are verdicts: nothing was changed.
 func (n *Node) Propose(ctx context.Context, cmd catalog.Command) (any, error) {
 	if err := catalog.Validate(cmd); err != nil {
+		return nil, err
+	}
+	if err := effect.Permit(ctx, true); err != nil {
 		return nil, err
 	}
 	if catalog.Waits(cmd) {
@@ -57,7 +61,11 @@ func (n *Node) Propose(ctx context.Context, cmd catalog.Command) (any, error) {
 	if err := n.waitIndex(ctx, index); err != nil {
 		return nil, n.gaveUp(cmd, ctx.Err(), err)
 	}
-	return catalog.DecodeOutcome(out)
+	result, err := catalog.DecodeOutcome(out)
+	if err == nil {
+		effect.Note(ctx, true)
+	}
+	return result, err
 }
 
 // Barrier returns when this node's catalog is at least as new as the call. See

@@ -26,8 +26,9 @@ const (
 
 // Answer says what became of an Ask. What is so already is granted again.
 type Answer struct {
-	Refused string `json:"refused,omitempty"` // why; empty: granted
-	Hint    string `json:"hint,omitempty"`
+	Refused  string `json:"refused,omitempty"` // why; empty: granted
+	Hint     string `json:"hint,omitempty"`
+	Repeated bool   `json:"repeated,omitempty"` // the group was in the requested state already; older versions never say so
 }
 
 // Err returns the refusal as an error that wraps redoubt.ErrState, or nil.

@@ -16,7 +16,8 @@ type Outcome struct {
 	State string // of the group, as the secondary says; as far as this side knows if it was not reached
 	Epoch redoubt.Epoch
 	// Told: the secondary has agreed. Otherwise it is told at the next contact.
-	Told bool
+	Told     bool
+	Repeated bool // an earlier command had the same result
 }
 
 // askTime bounds the wait for the secondary's answer: what needs none is in
@@ -34,6 +35,7 @@ func (g *Group) Operate(ctx context.Context, op, by, reason string, alone bool) 
 		return Outcome{}, &redoubt.Error{Op: strings.ToLower(op) + " group", Object: string(g.cfg.Name), Err: fmt.Errorf("the reason is longer than %d bytes: %w", ship.MaxReason, redoubt.ErrInvalid)}
 	}
 	ask := &ship.Ask{Op: op, By: by, Reason: reason}
+	before := g.authority.held()
 	waits := op == ship.AskPause || op == ship.AskResume || op == ship.AskUnprotect && alone
 	if waits && g.authority.Role().Mode == ModeWriter {
 		if err := g.writer().begin(ask, alone); err != nil {
@@ -56,7 +58,7 @@ func (g *Group) Operate(ctx context.Context, op, by, reason string, alone bool) 
 		return Outcome{State: g.stateHere(), Epoch: g.authority.Role().Epoch}, g.writer().protectUnknown()
 	case err != nil && waits && g.authority.Role().Mode == ModeWriter:
 		g.log.Warn("cannot reach the secondary site; the operation is sent at the next contact", "operation", op, "err", err, "hint", redoubt.Hint(err))
-		return Outcome{State: g.stateHere(), Epoch: g.authority.Role().Epoch}, nil
+		return Outcome{State: g.stateHere(), Epoch: g.authority.Role().Epoch, Repeated: before.Ask != nil && *before.Ask == *ask}, nil
 	case err != nil:
 		return Outcome{}, err
 	case w.Answer == nil:
@@ -69,7 +71,7 @@ func (g *Group) Operate(ctx context.Context, op, by, reason string, alone bool) 
 			return Outcome{}, err
 		}
 	}
-	return Outcome{State: w.State, Epoch: w.Epoch, Told: true}, refused
+	return Outcome{State: w.State, Epoch: w.Epoch, Told: true, Repeated: w.Answer.Repeated && before.State == g.stateHere()}, refused
 }
 
 // begin puts into effect what does not wait for the secondary, and remembers

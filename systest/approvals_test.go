@@ -47,6 +47,9 @@ func TestCallsThatNeedApprovalAreHeld(t *testing.T) {
 	run("host", "label", host.Name, "env=prod")
 	run("policy", "put", file("vault", "name: vault\nmatch: {hosts: {env: prod}}\narchive: {every: 1d, keep: 30d}\n"))
 	run("retention", "lock", groupName, "1d", "--yes")
+	run("host", "revoke", "operator/carol")
+	b.must(os.Mkdir(b.dir+"/archive", 0o700))
+	run("archive", "setup", "--bucket", b.dir+"/archive")
 	ok(as("alice", "safeguards", "set", "--approvers", "alice,bob"))
 	ok(as("bob", "approve", b.heldRequests(t1)[0].Id))
 	b.requestsEnd(t1, "SetSafeguards done")
@@ -68,7 +71,7 @@ func TestCallsThatNeedApprovalAreHeld(t *testing.T) {
 		"AddNode":         callOf(c.AddNode, &adminv1.AddNodeRequest{Name: "t2"}),
 		"RemoveNode":      callOf(c.RemoveNode, &adminv1.RemoveNodeRequest{Name: "t1"}),
 		"ReplaceNode":     callOf(c.ReplaceNode, &adminv1.ReplaceNodeRequest{Old: "t1", With: "t2"}),
-		"ApproveHost":     callOf(c.ApproveHost, &adminv1.ApproveHostRequest{Name: "bob"}),
+		"ApproveHost":     callOf(c.ApproveHost, &adminv1.ApproveHostRequest{Name: "carol"}),
 		"RotateAuthority": callOf(c.RotateAuthority, &adminv1.RotateAuthorityRequest{}),
 		"AcceptLoss":      callOf(c.AcceptLoss, &adminv1.AcceptLossRequest{Group: groupName}),
 		"ConfirmClock":    callOf(c.ConfirmClock, &adminv1.ConfirmClockRequest{Group: groupName}),

@@ -59,7 +59,7 @@ func (o *operator) answer(ctx context.Context, g *catalog.Group, a *ship.Ask) *s
 		}
 	}
 	if err == nil {
-		return &ship.Answer{}
+		return &ship.Answer{Repeated: done}
 	}
 	var re *redoubt.Error
 	cause := err

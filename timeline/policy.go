@@ -111,9 +111,12 @@ func ParsePolicy(s string) (Policy, error) {
 	p := Policy{Bookmarks: DefaultPolicy().Bookmarks}
 	for _, part := range strings.Split(s, ",") {
 		name, value, ok := strings.Cut(strings.TrimSpace(part), "=")
-		d, err := ParseSpan(value)
-		if !ok || err != nil {
+		if !ok {
 			return p, &redoubt.Error{Op: "parse retention policy", Object: s, Err: fmt.Errorf("the part %q is not of the form NAME=DURATION: %w", part, redoubt.ErrInvalid), Hint: "write a policy such as " + DefaultPolicy().String()}
+		}
+		d, err := ParseSpan(value)
+		if err != nil {
+			return p, err
 		}
 		switch name {
 		case "every":

@@ -84,7 +84,9 @@ func (s *alertSetup) run(a *app, c *cobra.Command) error {
 		return err
 	}
 	setsTiming, setsChannel := hold != nil || repeat != nil, false
-	c.LocalFlags().VisitAll(func(f *pflag.Flag) { setsChannel = setsChannel || f.Changed && f.Name != "hold" && f.Name != "repeat" })
+	c.LocalFlags().VisitAll(func(f *pflag.Flag) {
+		setsChannel = setsChannel || f.Changed && !slices.Contains([]string{"hold", "repeat", "if-needed"}, f.Name)
+	})
 	hasDestination := len(s.channel.Recipients) > 0 || s.channel.Url+s.channel.Script+s.channel.HeartbeatUrl != "" || slices.Contains(s.channel.Keep, "url")
 	if !hasDestination && (setsChannel || !setsTiming) {
 		return usage(c, "for example: redoubt alert setup --email ops@example.org --smtp mail.example.org", "one of --email, --webhook, --command and --heartbeat is needed")

@@ -16,6 +16,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/effect"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 )
 
@@ -34,6 +35,8 @@ type app struct {
 	waitInterval             time.Duration                                            // replaces the constant of this name, unless it is 0
 	differs                  bool                                                     // "files diff" has found a difference
 	lateNotes                []string                                                 // see echo
+	ifNeeded                 bool
+	effect                   *effect.Record // of a command that changes settings, otherwise nil
 }
 
 // runE wraps the code of a command, so that its errors are told apart from

@@ -15,6 +15,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/archive/sitesettings"
+	"github.com/redoubt-dr/redoubt/internal/base/effect"
 	"github.com/redoubt-dr/redoubt/internal/base/errtext"
 )
 
@@ -57,6 +58,7 @@ type restoredSettings struct {
 }
 
 func (b *settingsRestore) run(c *cobra.Command, _ []string) error {
+	effect.Note(c.Context(), false)
 	all, warnings, err := sitesettings.List(c.Context(), b.bucket, b.id)
 	if b.warn(warnings); err != nil {
 		return err

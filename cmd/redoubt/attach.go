@@ -16,6 +16,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/blockdev"
+	"github.com/redoubt-dr/redoubt/internal/base/effect"
 	"github.com/redoubt-dr/redoubt/internal/restore/attachment"
 )
 
@@ -169,7 +170,9 @@ func detachCommand(a *app) *cobra.Command {
 			} else if force {
 				detach = blockdev.DetachForce
 			}
-			if err := detach(args[0]); err != nil {
+			if err := detach(args[0]); err != nil && attachment.Detached(args[0]) {
+				return effect.Needless(err)
+			} else if err != nil {
 				return err
 			}
 			if a.json {

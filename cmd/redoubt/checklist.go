@@ -10,6 +10,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/effect"
 	"github.com/redoubt-dr/redoubt/internal/doctor"
 	"github.com/redoubt-dr/redoubt/internal/site/checklist"
 )
@@ -37,6 +38,7 @@ Dismiss an item that this site will do without. That applies to all nodes and pe
 					}
 				})
 			}
+			effect.Note(c.Context(), false)
 			r, err := ask(c.Context(), a, (*admin.Client).Diagnose, &adminv1.DiagnoseRequest{Checklist: true})
 			if err == nil {
 				r.Findings, err = doctor.Findings(r.Findings).Items()

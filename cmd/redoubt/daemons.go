@@ -30,7 +30,7 @@ var (
 		"status", "verify", "vm list", "vm status"}
 
 	// overviews run against both daemons if they name no group.
-	overviews = []string{"config show", "disk list", "doctor", "export list", "group list", "relay list", "status", "vm list", "vm status"}
+	overviews = []string{"config show", "disk list", "doctor", "export list", "group list", "relay list", "site show", "status", "vm list", "vm status"}
 )
 
 // daemonPair holds the admin sockets of the two daemons.

@@ -13,6 +13,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/effect"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/monitor/events"
 )
@@ -171,6 +172,7 @@ func eventsForwardCommand(a *app) *cobra.Command {
 			if fromStart {
 				return usage(c, "usage: "+c.UseLine(), "--from-start needs a DESTINATION")
 			}
+			effect.Note(c.Context(), false)
 			return askAndShow(c.Context(), a, (*admin.Client).GetEventForwarding, &adminv1.GetEventForwardingRequest{}, func(w io.Writer, r *adminv1.GetEventForwardingResponse) {
 				fields(w, "forwarding", r.To, "waiting", number(r.Waiting), "error", r.Error)
 			})

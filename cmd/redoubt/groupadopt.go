@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -12,6 +13,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/effect"
 	"github.com/redoubt-dr/redoubt/internal/install/setup"
 	"github.com/redoubt-dr/redoubt/internal/site/groupspec"
 )
@@ -34,6 +36,11 @@ requires --overwrite. Otherwise, use the original disks of the lost host.`,
 				return err
 			}
 			w, err := a.findWaiting(c.Context(), r.Group)
+			if a.ifNeeded && errors.Is(err, redoubt.ErrExists) { // The daemon compares the group with the request.
+				if _, same := ask(c.Context(), a, (*admin.Client).CreateGroup, r); effect.IsNeedless(same) {
+					return same
+				}
+			}
 			if err != nil {
 				return err
 			}

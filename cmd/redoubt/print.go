@@ -17,12 +17,16 @@ func (a *app) printMessage(m proto.Message) error {
 	if err != nil {
 		return err
 	}
-	var out bytes.Buffer // protojson varies its white space on purpose
-	if err := json.Indent(&out, b, "", "  "); err != nil {
+	return a.printIndented(b) // protojson varies its white space on purpose
+}
+
+func (a *app) printIndented(document []byte) error {
+	var out bytes.Buffer
+	if err := json.Indent(&out, bytes.TrimSpace(a.withChanged(document)), "", "  "); err != nil {
 		return err
 	}
 	out.WriteByte('\n')
-	_, err = out.WriteTo(raw(a.out))
+	_, err := out.WriteTo(raw(a.out))
 	return err
 }
 
@@ -31,10 +35,13 @@ func (a *app) printJSON(v any) error {
 	if m, ok := v.(proto.Message); ok {
 		return a.printMessage(m)
 	}
-	enc := json.NewEncoder(raw(a.out))
+	var document bytes.Buffer
+	enc := json.NewEncoder(&document)
 	enc.SetEscapeHTML(false)
-	enc.SetIndent("", "  ")
-	return enc.Encode(v)
+	if err := enc.Encode(v); err != nil {
+		return err
+	}
+	return a.printIndented(document.Bytes())
 }
 
 func isTerminal(f *os.File) bool {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/effect"
 	"github.com/redoubt-dr/redoubt/internal/base/errtext"
 	"github.com/redoubt-dr/redoubt/internal/monitor/events"
 	"github.com/redoubt-dr/redoubt/policy"
@@ -137,6 +138,7 @@ command on a node through redoubtd's local socket, or as a user with the role "k
 				fmt.Fprintf(w, "max       %s\ngrace     %s\ninterval  %s\n", lockSpan(v.Max), lockSpan(v.Grace), lockSpan(v.Interval))
 			}
 			if r.Max+r.Grace+r.Interval == "" {
+				effect.Note(c.Context(), false)
 				return askAndShow(c.Context(), a, (*admin.Client).GetLockSettings, &adminv1.GetLockSettingsRequest{}, show)
 			}
 			return askAndShow(c.Context(), a, (*admin.Client).SetLockSettings, r, show)

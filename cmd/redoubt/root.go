@@ -71,6 +71,7 @@ Times can also be local or relative: yesterday, -1h, "2026-12-26 06:40".`,
 	showExamples(root)
 	setUpTerminal(a, root)
 	addConfirmations(a, root)
+	addRepeats(a, root)
 	addStatusCheck(a, root)
 	addDaemonChoice(a, root) // last, so that it runs before the other wrappers
 	return root

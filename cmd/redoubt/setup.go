@@ -10,6 +10,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/effect"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/install/enrol"
 	"github.com/redoubt-dr/redoubt/internal/install/setup"
@@ -52,12 +53,14 @@ func (m *memberSetup) prepare(c *cobra.Command, token enrol.Token) error {
 // startDaemon writes the configuration, has systemd start the daemon, and reports whether it runs.
 func (m *memberSetup) startDaemon(ctx context.Context, reload bool) (runs bool, err error) {
 	if !m.Role.RunsDaemon() {
+		effect.Note(ctx, m.Changed)
 		return false, nil
 	}
 	cfg, err := m.WriteConfig()
 	if err != nil {
 		return false, err
 	}
+	effect.Note(ctx, m.Changed)
 	m.socket = cfg.AdminSocket()
 	if m.Instance != "" && !m.json {
 		fmt.Fprintf(m.err, "note: this computer also belongs to another site, so it runs a second daemon, %s; firewalls must allow connections to %s\n", m.Instance.Unit(), m.Advertise)

@@ -71,8 +71,8 @@ func TestSimulatorRegressions(t *testing.T) {
 	}
 }
 
-func TestSimulatorKnowsEveryCommand(t *testing.T) {
-	var commands []string
+// allCommands returns the names of the commands that do something, such as "failover commit".
+func allCommands() (commands []string) {
 	var visit func(c *cobra.Command)
 	visit = func(c *cobra.Command) {
 		if _, rest, _ := c.Root().Find([]string{"debug", c.Name()}); c.Hidden && len(rest) == 0 {
@@ -86,7 +86,11 @@ func TestSimulatorKnowsEveryCommand(t *testing.T) {
 		}
 	}
 	visit(newRoot(&app{}))
-	for _, problem := range simulator.CheckCoverage(commands) {
+	return commands
+}
+
+func TestSimulatorKnowsEveryCommand(t *testing.T) {
+	for _, problem := range simulator.CheckCoverage(allCommands()) {
 		t.Error(problem)
 	}
 }

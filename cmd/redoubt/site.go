@@ -18,7 +18,7 @@ import (
 )
 
 func siteCommand(a *app) *cobra.Command {
-	return parent("site", "create the secondary site, manage its settings, or replace its certificate authority", siteInit(a), siteExportCommand(a), siteApplyCommand(a), siteChecklist(a), siteRotate(a))
+	return parent("site", "create the secondary site, manage its settings, or replace its certificate authority", siteInit(a), siteShow(a), siteExportCommand(a), siteApplyCommand(a), siteChecklist(a), siteRotate(a))
 }
 
 const authorityFlag = "use the CA in `FILE`, from \"redoubt ca delegate\" (default: create a CA)"
@@ -31,7 +31,8 @@ func siteInit(a *app) *cobra.Command {
 		Long: `Creates the site's CA and this node's certificate and configuration, enables and starts
 redoubtd, and prints the join commands for two more nodes and the first host. One node is enough
 to start, but has no redundancy. Run it again to complete an interrupted setup or to get new
-tokens. The site encrypts its data, and only the first run prints its recovery key.
+tokens; with --if-needed, only the first run creates tokens. The site encrypts its data,
+and only the first run prints its recovery key.
 
 If the printed address is wrong, run it again with --advertise. This restarts redoubtd. Hosts that
 have already joined need the new address in source.targets, unless the old one still works.`,
@@ -54,6 +55,11 @@ have already joined need the new address in source.targets, unless the old one s
 				if err := m.applyAddress(c.Context()); err != nil {
 					return err
 				}
+			}
+			if a.ifNeeded && m.RecoveryKey == nil {
+				return a.show(map[string]any{"name": m.Name, "advertise": m.Advertise, "node_token": "", "host_token": ""}, func(w io.Writer) {
+					fmt.Fprintf(w, "%s runs the secondary site at %s. For tokens, run redoubt token create.\n", m.Name, m.Advertise)
+				})
 			}
 			return m.invite(c.Context())
 		}),

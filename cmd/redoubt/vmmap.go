@@ -13,6 +13,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/effect"
 )
 
 func vmMapCommand(a *app) *cobra.Command {
@@ -55,6 +56,7 @@ two machines the same address is refused.
 				}
 				q.Set[key] = value
 			}
+			effect.Note(c.Context(), false)
 			if len(q.Set)+len(q.Unset) > 0 {
 				if _, err := ask(c.Context(), a, (*admin.Client).MapMachines, q); err != nil {
 					return err

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/effect"
 	"github.com/redoubt-dr/redoubt/internal/base/shell"
 	"github.com/redoubt-dr/redoubt/internal/site/config"
 	"github.com/redoubt-dr/redoubt/internal/vm/move"
@@ -180,6 +181,7 @@ func (a *app) moveMachine(c *cobra.Command, name string, f moveFlags, do func(*m
 	ctx := c.Context()
 	if err := a.atHypervisor(ctx, func(h *move.Host) error {
 		if f.cancel {
+			effect.Note(ctx, true)
 			return h.Cancel(ctx, name)
 		}
 		switch err := do(h, ctx, name, f.Options); {

@@ -21,6 +21,7 @@ func (t *targetRole) startNewSite(ctx context.Context, n *node, s *newsite.Setti
 		changed := t.node.Changed()
 		err := t.node.Amend(ctx, func(c *catalog.Catalog) ([]catalog.Document, error) { return t.newSiteDocuments(c, s) })
 		if err == nil {
+			_ = t.node.RecordUpgrade(ctx) // The store repeats it, but a node may join before then.
 			close(t.newSite)
 			if err := newsite.Remove(n.cfg.Identity); err != nil {
 				n.log.Warn("cannot remove the settings of the new site, which are no longer needed", "err", err)

@@ -203,6 +203,7 @@ var tiers = []*group{
 				TestRestartThroughTheDescriptorStore TestRestartUnderLoad TestRestoreFileRunbook
 				TestRestoredHostIsNotTakenForEqual TestResyncResumes TestResyncSurvivesKills TestReverseIsAwaitedAtAnotherNode
 				TestSecondSiteGoesDown TestSecondaryOfBeforeAFailback TestSiteInitPrintsTheRecoveryKeyOnce TestFirstCommandOutlastsTheDefaults
+				TestSettingsCommandsCanBeRepeated
 				TestSiteIsLostAfterAFailover TestSiteIsLostWhileWritesAreEntrusted TestSiteYear TestSocketActivation
 				TestSourceKilledAgainAndAgain TestSpareCertificateCommandsNobody TestSplitBrain TestStandardClients
 				TestStartingOver TestStrangersAtThePort TestTerminal TestUnplannedFailoverOfASourceThatAnswers

@@ -1,12 +1,14 @@
 package archiver
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 	"time"
@@ -15,6 +17,7 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/archive"
+	"github.com/redoubt-dr/redoubt/internal/base/effect"
 	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/site/document"
 	"github.com/redoubt-dr/redoubt/policy"
@@ -137,6 +140,10 @@ func (a *Archiver) Set(ctx context.Context, r *adminv1.SetArchiveRequest) (*admi
 	if x.Credentials, err = a.credentials(&old.Value, &s, r); err != nil {
 		return nil, err
 	}
+	differs := a.differs(&old.Value, s, x.Credentials, r.GetArchiveKey())
+	if err := effect.Permit(ctx, differs || len(r.GetOtherArchiveKeys()) > 0); err != nil { // before the bucket is contacted
+		return nil, err
+	}
 	if err := a.requireFeatures(ctx, &s); err != nil {
 		return nil, err
 	}
@@ -191,7 +198,7 @@ func (a *Archiver) Set(ctx context.Context, r *adminv1.SetArchiveRequest) (*admi
 	if known, err = a.leaveOthers(ctx, c, x.Key, known, r.GetOtherArchiveKeys(), recipient); err != nil {
 		return nil, err
 	}
-	err = a.o.Cluster.Amend(ctx, func(cat *catalog.Catalog) ([]catalog.Document, error) {
+	err = a.o.Cluster.Amend(effect.Ignore(ctx), func(cat *catalog.Catalog) ([]catalog.Document, error) {
 		if cat.Document(settingsTable.Kind, single).Version != old.Version {
 			return nil, &redoubt.Error{Op: "set up the archive", Err: fmt.Errorf("another command changed the archive's settings at the same time: %w", redoubt.ErrState), Hint: "try again"}
 		}
@@ -205,11 +212,13 @@ func (a *Archiver) Set(ctx context.Context, r *adminv1.SetArchiveRequest) (*admi
 			return nil, err
 		}
 		more, err := editUpkeep(cat, s.ID, func(u *upkeep) { u.Recovery, u.Failure = recipient.Fingerprint(), failure{} })
-		return slices.Concat(docs, left, more), err
+		differs = differs || s.ID != old.Value.ID || s.FolderID != old.Value.FolderID || len(left) > 0
+		return slices.Concat(docs, left, more), cmp.Or(err, effect.Permit(ctx, differs))
 	})
 	if err != nil {
 		return nil, err
 	}
+	effect.Note(ctx, differs)
 	out := &adminv1.SetArchiveResponse{Archive: a.describeArchive(&s), Warnings: warnings, MonthlyCost: a.monthlyCost(&s), OtherArchives: uint32(len(r.GetOtherArchiveKeys()))}
 	if old.Value.active() && old.Value.ID != s.ID {
 		out.Warnings = append(out.Warnings, "the site has stopped maintaining its earlier archive in "+old.Value.URL+": locks are not extended, and expired data is not deleted; keep the current recovery key to read that archive, even after a rotation")
@@ -296,6 +305,22 @@ func changed(old settings, r *adminv1.SetArchiveRequest) (settings, error) {
 		return s, nil
 	}
 	return s, &redoubt.Error{Op: "set up the archive", Err: fmt.Errorf("%s: %w", problem, redoubt.ErrInvalid), Hint: hint}
+}
+
+// differs reports whether the result of changed, with these secrets, is other than the archive in use.
+func (a *Archiver) differs(old *settings, s settings, credentials archive.Credentials, key []byte) bool {
+	if !old.active() {
+		return true
+	}
+	x, err := a.unseal(old)
+	s.ID, s.Sealed, s.Changed = old.ID, old.Sealed, old.Changed
+	return err != nil || x.Credentials != credentials || len(key) > 0 && !bytes.Equal(key, x.Key[:]) || !reflect.DeepEqual(&s, old)
+}
+
+// Absent reports whether the site is known to have no archive.
+func (a *Archiver) Absent() bool {
+	s, err := a.readSettings()
+	return err == nil && !s.Value.active()
 }
 
 // Remove stops archiving and forgets the credentials. It changes nothing in the bucket.

@@ -100,11 +100,24 @@ func (r *Registry) command(do func() (record, error)) (Group, error) {
 		return Group{}, &redoubt.Error{Op: "change", Object: r.store.main, Err: fmt.Errorf("the list of groups on disk is newer than the one that redoubtd loaded at startup: %w", redoubt.ErrState),
 			Hint: "data_dir may have been mounted after redoubtd started; reload redoubtd"}
 	}
+	serial := r.serial
 	rec, err := do()
 	if err != nil {
 		return Group{}, blameUnit(err)
 	}
-	return r.inForce(rec), nil
+	g := r.inForce(rec)
+	g.Changed = r.serial != serial
+	return g, nil
+}
+
+// Has reports whether the host has a group with the labels and settings of s. If s names disks,
+// the group must have these and no others.
+func (r *Registry) Has(s Spec) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	was, err := r.find(s.Name)
+	sameDisks := len(s.Disks) == 0 || len(s.Disks) == len(was.Disks)
+	return err == nil && sameDisks && !was.with(Change{Spec: s}).differsFrom(was)
 }
 
 func (r *Registry) find(name string) (record, error) {
@@ -201,7 +214,7 @@ func (r *Registry) change(c Change) (record, error) {
 		was.Disks = was.disksOf(g) // the file may name one that was removed
 	}
 	rec := was.with(c)
-	if len(rec.Disks) == len(was.Disks) && maps.Equal(rec.Labels, was.Labels) && maps.Equal(rec.Settings, was.Settings) {
+	if !rec.differsFrom(was) {
 		return was, nil
 	}
 	if was.inFile {
@@ -277,6 +290,11 @@ func (rec record) with(c Change) record {
 		rec.Disks = withDisk(rec.Disks, d)
 	}
 	return rec
+}
+
+// differsFrom compares the result of with to the record that it was made from.
+func (rec record) differsFrom(was record) bool {
+	return len(rec.Disks) != len(was.Disks) || !maps.Equal(rec.Labels, was.Labels) || !maps.Equal(rec.Settings, was.Settings)
 }
 
 func edited(m, set map[string]string, unset []string) map[string]string {

@@ -42,6 +42,7 @@ type Group struct {
 	Unapplied  map[string]Unapplied // what could not be applied
 	Err        error                // why the group is not served; nil: it is
 	Leftover   error                // after Delete: why bitmaps or files of Redoubt may remain with the group's VM
+	Changed    bool                 // after a command: it has changed the host's list of groups
 
 	config  config.Group
 	lenient bool // not only the file speaks of it, which is checked before each reload

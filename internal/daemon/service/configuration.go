@@ -12,6 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/internal/base/backoff"
+	"github.com/redoubt-dr/redoubt/internal/base/effect"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	registry "github.com/redoubt-dr/redoubt/internal/daemon/groups"
 	"github.com/redoubt-dr/redoubt/internal/site/config"
@@ -57,6 +58,7 @@ func (s *configuration) CreateGroup(ctx context.Context, r *adminv1.CreateGroupR
 	if how.Required {
 		_ = s.node.Groups.Sync(ctx) // so that the site stops saying that the group waits; repeated in the background
 	}
+	effect.Note(ctx, g.Changed)
 	s.node.Logger.Info("group configured", "group", g.Name, "by", caller(ctx), "request", r.String())
 	return &adminv1.CreateGroupResponse{Group: s.node.configured(g), Warnings: s.node.Groups.Warnings(g)}, nil
 }
@@ -77,6 +79,7 @@ func (s *configuration) ChangeGroup(ctx context.Context, r *adminv1.ChangeGroupR
 	if err != nil {
 		return nil, err
 	}
+	effect.Note(ctx, g.Changed)
 	s.node.Logger.Info("group configured", "group", g.Name, "by", caller(ctx), "request", r.String())
 	return &adminv1.ChangeGroupResponse{Group: s.node.configured(g), Warnings: s.node.Groups.Warnings(g)}, nil
 }

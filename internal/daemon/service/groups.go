@@ -8,6 +8,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/effect"
 	"github.com/redoubt-dr/redoubt/source"
 )
 
@@ -23,6 +24,7 @@ func (s *groups) operate(ctx context.Context, group string, op catalog.Operation
 		if err != nil {
 			return nil, nil, err
 		}
+		effect.Note(ctx, true)
 		return &adminv1.GroupOutcome{State: g.State.String(), Epoch: uint64(g.Epoch), Agreed: true}, nil, nil
 	}
 	if here, err = s.source.Group(id); err != nil {
@@ -32,6 +34,7 @@ func (s *groups) operate(ctx context.Context, group string, op catalog.Operation
 	if err != nil {
 		return nil, nil, err
 	}
+	effect.Note(ctx, !o.Repeated)
 	if o.State == "" {
 		o.State = sourceState(here.Status())
 	}
@@ -89,6 +92,10 @@ func (s *groups) unprotectAndDelete(ctx context.Context, id redoubt.GroupID, rea
 		}
 	}
 	before := s.target.Node.Catalog().Standing(id)
+	if g, _ := s.target.Node.Catalog().Group(id); before.Erased == g.Epoch && g.Committed.LSN == 0 { // The points were deleted before.
+		effect.Note(ctx, false)
+		return &adminv1.UnprotectGroupResponse{Outcome: &adminv1.GroupOutcome{State: g.State.String(), Epoch: uint64(g.Epoch), Agreed: true}}, nil
+	}
 	o, _, err := s.operate(ctx, string(id), catalog.OpDeletePoints, reason, false)
 	if err != nil {
 		return nil, err
@@ -115,6 +122,7 @@ func (s *groups) GrowDisk(ctx context.Context, r *adminv1.GrowDiskRequest) (*adm
 		if err != nil {
 			return nil, err
 		}
+		effect.Note(ctx, before.Size != r.GetSize())
 		return &adminv1.GrowDiskResponse{Before: before.Size, After: r.GetSize(), Clients: uint32(in.Clients(before.Name)), FailedOver: true}, nil
 	}
 	g, err := s.source.Group(id)
@@ -125,6 +133,7 @@ func (s *groups) GrowDisk(ctx context.Context, r *adminv1.GrowDiskRequest) (*adm
 	if err != nil {
 		return nil, err
 	}
+	effect.Note(ctx, o.Before.Size != o.After.Size)
 	return &adminv1.GrowDiskResponse{Before: o.Before.Size, After: o.After.Size, CopyBytes: o.CopyBytes, Clients: uint32(g.Status().Clients[o.After.Name])}, nil
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/effect"
 	"github.com/redoubt-dr/redoubt/internal/base/errtext"
 	"github.com/redoubt-dr/redoubt/internal/base/secret"
 	"github.com/redoubt-dr/redoubt/internal/safeguard/keyring"
@@ -90,7 +91,8 @@ func (s *siteKeys) VerifyRecoveryKey(ctx context.Context, r *adminv1.VerifyRecov
 		return nil, err
 	}
 	out := &adminv1.VerifyRecoveryKeyResponse{Fingerprint: secret.Recipient{Public: r.GetPublicKey()}.Fingerprint()}
-	out.Rotated, err = s.target.Keys.Verify(ctx, siteKey, r.GetPublicKey(), func(keys secret.GroupKeys) error {
+	before := s.target.Keys.Status()
+	out.Rotated, err = s.target.Keys.Verify(effect.Ignore(ctx), siteKey, r.GetPublicKey(), func(keys secret.GroupKeys) error {
 		n, err := s.target.Store.Decrypts(keys)
 		out.DecryptedShards = uint32(n)
 		return err
@@ -98,8 +100,9 @@ func (s *siteKeys) VerifyRecoveryKey(ctx context.Context, r *adminv1.VerifyRecov
 	if err != nil {
 		return nil, err
 	}
+	effect.Note(ctx, out.Rotated || before.Verified.IsZero() || before.Problem != nil)
 	// A rotation is complete by now, so a problem with the archive is a part of the answer.
-	out.Archive, err = s.target.Archiver.VerifyKey(ctx)
+	out.Archive, err = s.target.Archiver.VerifyKey(effect.Ignore(ctx))
 	out.ArchiveError, out.Warnings = errorText(err), s.target.Archiver.OldKeys(out.Fingerprint)
 	return out, nil
 }

@@ -35,7 +35,7 @@ func (s *retention) LockRetention(ctx context.Context, r *adminv1.LockRetentionR
 	out := &adminv1.LockRetentionResponse{Lock: s.target.lockDetails(ctx, cmd.Group, &lock, false), Cost: &adminv1.LockCost{StoredBytes: cost.Stored,
 		GrowthBytesPerDay: cost.Rate, NeedsBytes: cost.Needs, ExtraBytes: cost.Extra, FreeBytes: cost.Free, ShortAt: admin.FromNanos(cost.End)}}
 	if !r.GetDryRun() {
-		if _, err := s.target.Node.Propose(ctx, cmd); err != nil {
+		if err := s.target.ensure(ctx, cmd); err != nil {
 			return nil, err
 		}
 		out.Lock = s.target.lockOf(ctx, cmd.Group, false)
@@ -79,7 +79,7 @@ func (s *retention) SetLockSettings(ctx context.Context, r *adminv1.SetLockSetti
 	if err != nil {
 		return nil, err
 	}
-	if _, err := s.target.Node.Propose(ctx, catalog.SetLockSettings{Settings: v}); err != nil {
+	if err := s.target.ensure(ctx, catalog.SetLockSettings{Settings: v}); err != nil {
 		return nil, err
 	}
 	return s.GetLockSettings(ctx, nil)

@@ -12,6 +12,7 @@ import (
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/site/health"
+	"github.com/redoubt-dr/redoubt/internal/site/states"
 	"github.com/redoubt-dr/redoubt/target"
 	"github.com/redoubt-dr/redoubt/target/repair"
 	"github.com/redoubt-dr/redoubt/target/scrub"
@@ -22,6 +23,9 @@ type nodes struct{ *secondary }
 
 // AddNode invites a node.
 func (s *nodes) AddNode(ctx context.Context, r *adminv1.AddNodeRequest) (*adminv1.AddNodeResponse, error) {
+	if n := s.clusterNode(r.GetName()); n.GetState() == states.NodeInvited {
+		return &adminv1.AddNodeResponse{Node: n}, nil
+	}
 	if err := s.target.Node.Invite(ctx, redoubt.NodeID(r.GetName())); err != nil {
 		return nil, err
 	}
@@ -30,6 +34,9 @@ func (s *nodes) AddNode(ctx context.Context, r *adminv1.AddNodeRequest) (*adminv
 
 // DrainNode begins or calls off a drain.
 func (s *nodes) DrainNode(ctx context.Context, r *adminv1.DrainNodeRequest) (*adminv1.DrainNodeResponse, error) {
+	if !r.GetCancel() && s.draining(r.GetName(), "") {
+		return &adminv1.DrainNodeResponse{Node: s.clusterNode(r.GetName())}, nil
+	}
 	if err := s.target.Node.Drain(ctx, redoubt.NodeID(r.GetName()), r.GetCancel()); err != nil {
 		if !r.GetCancel() {
 			err = s.suggestMoves(err, redoubt.NodeID(r.GetName()))
@@ -39,8 +46,17 @@ func (s *nodes) DrainNode(ctx context.Context, r *adminv1.DrainNodeRequest) (*ad
 	return &adminv1.DrainNodeResponse{Node: s.clusterNode(r.GetName())}, nil
 }
 
+// draining reports whether a node is being replaced by successor, or only drained if that is empty.
+func (s *nodes) draining(name, successor string) bool {
+	n, _ := s.target.Node.Catalog().Node(redoubt.NodeID(name))
+	return n.State == catalog.NodeDraining && string(n.Successor) == successor && n.Leave == (successor != "")
+}
+
 // ReplaceNode begins a replacement.
 func (s *nodes) ReplaceNode(ctx context.Context, r *adminv1.ReplaceNodeRequest) (*adminv1.ReplaceNodeResponse, error) {
+	if r.GetWith() != "" && s.draining(r.GetOld(), r.GetWith()) {
+		return &adminv1.ReplaceNodeResponse{Node: s.clusterNode(r.GetOld())}, nil
+	}
 	if err := s.holdsOnlyCopy("replace node", r.GetOld()); err != nil {
 		return nil, err
 	}
@@ -57,6 +73,10 @@ func (s *nodes) ReplaceNode(ctx context.Context, r *adminv1.ReplaceNodeRequest) 
 
 // RemoveNode removes a node that has nothing left, or a dead one.
 func (s *nodes) RemoveNode(ctx context.Context, r *adminv1.RemoveNodeRequest) (*adminv1.RemoveNodeResponse, error) {
+	givesUpData := r.GetAcceptLoss() || r.GetLoseSegments() > 0
+	if n, ok := s.target.Node.Catalog().Node(redoubt.NodeID(r.GetName())); ok && n.State == catalog.NodeRemoved && !givesUpData {
+		return &adminv1.RemoveNodeResponse{Node: s.clusterNode(r.GetName())}, nil
+	}
 	if err := s.holdsOnlyCopy("remove node", r.GetName()); err != nil && !r.GetForce() {
 		return nil, err
 	}

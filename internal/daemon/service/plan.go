@@ -46,7 +46,7 @@ func (s *plans) PutPlan(ctx context.Context, r *adminv1.PutPlanRequest) (*adminv
 		return nil, &redoubt.Error{Op: "store plan", Object: p.Name, Err: err, Hint: "use --force to store the plan anyway"}
 	}
 	out := &adminv1.PutPlanResponse{Warnings: Faults(err)}
-	if _, err := s.target.Node.Propose(ctx, catalog.PutRecoveryPlan{Name: p.Name, Text: r.GetText(), Replaces: r.GetReplaces(), By: caller(ctx), Now: time.Now().UnixNano()}); err != nil {
+	if err := s.target.ensure(ctx, catalog.PutRecoveryPlan{Name: p.Name, Text: r.GetText(), Replaces: r.GetReplaces(), By: caller(ctx), Now: time.Now().UnixNano()}); err != nil {
 		return nil, err
 	}
 	rp, _ := s.target.Node.Catalog().RecoveryPlan(p.Name)

@@ -87,7 +87,7 @@ func (s *retention) SetRetention(ctx context.Context, r *adminv1.SetRetentionReq
 	if err != nil {
 		return nil, err
 	}
-	_, err = s.target.Node.Propose(ctx, catalog.SetPolicy{Group: redoubt.GroupID(r.GetGroup()), Policy: p})
+	err = s.target.ensure(ctx, catalog.SetPolicy{Group: redoubt.GroupID(r.GetGroup()), Policy: p})
 	return &adminv1.SetRetentionResponse{Policy: p.String()}, err
 }
 
@@ -148,7 +148,7 @@ func (s *retention) setPin(ctx context.Context, kind catalog.PinKind, group, nam
 		}
 		p.Position, p.Time = point, when.UnixNano()
 	}
-	if _, err := s.target.Node.Propose(ctx, catalog.SetPin{Group: id, Pin: p}); err != nil {
+	if err := s.target.ensure(ctx, catalog.SetPin{Group: id, Pin: p}); err != nil {
 		return nil, explainPinLimit(err, group, len(s.target.Node.Catalog().Retention(id).Pins))
 	}
 	return pin(&p), nil

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"path"
+	"time"
 
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
@@ -22,10 +23,11 @@ import (
 // handler of this node answer, asks another node, or refuses. It is a connect
 // interceptor; what this node asks itself goes the same way through ask.
 type router struct {
-	source Source  // nil without the role
-	target *Target // nil without the role
-	relay  bool
-	peers  *peers
+	source  Source  // nil without the role
+	target  *Target // nil without the role
+	relay   bool
+	peers   *peers
+	started time.Time
 }
 
 var _ connect.Interceptor = (*router)(nil)
@@ -43,11 +45,18 @@ func (r *router) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 		case r.target == nil:
 		case call.Quorum == calls.QuorumRequired:
 			err = withQuorum(ctx, r.target.Node, cmp.Or(call.Op, "change group"), subject(req.Any()), func(ctx context.Context) (err error) {
-				out, err = next(ctx, req)
+				if err = r.awaitSetup(ctx); err == nil {
+					out, err = next(ctx, req)
+				}
 				return err
 			})
 			return out, err
 		case call.Quorum == calls.QuorumOptional:
+			if !call.By.Everyone() { // Status and doctor must answer at once.
+				if err := r.awaitSetup(ctx); err != nil {
+					return nil, err
+				}
+			}
 			ctx, _ = cluster.ReadOnly(ctx)
 		}
 		return next(ctx, req)

@@ -49,5 +49,4 @@ var safeguards = map[string]safeguard{
 	"SetArchive":           {guard: guardSetArchive},
 	"ForwardEvents":        {guard: guardForwardEvents},
 	"PutAlertChannel":      {guard: guardPutAlertChannel},
-	"SetAlertTiming":       {guard: guardAlertTiming},
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/effect"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/safeguard/requests"
 	"github.com/redoubt-dr/redoubt/internal/site/calls"
@@ -94,6 +95,7 @@ func (c *guardedCall) submit(ctx context.Context, method string, message proto.M
 	r.Repeat = r.Repeat || secret // Secrets are not stored.
 	r.NeedsApproval = r.NeedsApproval || len(c.rules.Approvers) > 0
 	r.Digest = digestOf(&r)
+	effect.Note(ctx, false) // Submit proposes nothing if the same request is pending.
 	if who := person(ctx); who != "" {
 		r.Agreed = []string{who}
 	}
@@ -172,6 +174,9 @@ func cancelledWarning(r *requests.Request) string {
 func (c *guardedCall) approved(ctx context.Context, r requests.Request) (out connect.AnyResponse, err error) {
 	if len(c.rules.Approvers) == 0 {
 		return c.next(ctx)
+	}
+	if out, err := c.withoutChange(ctx); out != nil || err != nil {
+		return out, err
 	}
 	stored, err := c.submit(ctx, c.method, c.request, r)
 	if err != nil {

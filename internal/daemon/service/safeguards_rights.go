@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"connectrpc.com/connect"
-	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
@@ -132,23 +131,6 @@ func guardPutAlertChannel(ctx context.Context, c *guardedCall) (connect.AnyRespo
 		return c.next(ctx)
 	}
 	return c.approved(ctx, requests.Request{Summary: "add or replace an alert channel", Repeat: true})
-}
-
-// guardAlertTiming lets a call through that changes nothing, so that "alert setup" gets on to its
-// channel when it is run again.
-func guardAlertTiming(ctx context.Context, c *guardedCall) (connect.AnyResponse, error) {
-	if len(c.rules.Approvers) == 0 {
-		return c.next(ctx)
-	}
-	q := c.request.(*adminv1.SetAlertTimingRequest)
-	now, err := c.ListAlerts(ctx, &adminv1.ListAlertsRequest{})
-	same := func(wanted, has *durationpb.Duration) bool {
-		return wanted == nil || wanted.AsDuration() == has.AsDuration()
-	}
-	if err == nil && same(q.GetHold(), now.GetHold()) && same(q.GetRepeat(), now.GetRepeat()) {
-		return c.next(ctx)
-	}
-	return c.approved(ctx, requests.Request{Summary: "change the timing of alerts"})
 }
 
 // guardNewRecoveryKey leaves the key itself out of the request, because the command makes a new

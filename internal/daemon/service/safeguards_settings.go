@@ -64,6 +64,9 @@ func (s *heldRequests) SetSafeguards(ctx context.Context, q *adminv1.SetSafeguar
 		if after, err = s.wantedSafeguards(before, q); err != nil {
 			return nil, err
 		}
+		if describeChange(before, after) == "" {
+			return nil, nil
+		}
 		return requests.PutSettings(c, after)
 	})
 	if err == nil && len(before.Approvers) == 0 && len(after.Approvers) > 0 {

@@ -150,7 +150,7 @@ func New(n Node, src Source, t *Target) *Service {
 	if t != nil {
 		p.cluster, p.ways = t.Node, t.Ways
 	}
-	r := &router{source: src, target: t, relay: n.Relay != nil, peers: p}
+	r := &router{source: src, target: t, relay: n.Relay != nil, peers: p, started: time.Now()}
 	both := &roles{node: n, source: src, target: t, peers: p}
 	here := &secondary{node: n, target: t, held: newHeldRequests(t)}
 	h := &assessor{secondary: here, source: src, peers: p, reach: reachability{node: n, peers: p}}

@@ -14,6 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/effect"
 	"github.com/redoubt-dr/redoubt/internal/monitor/alert"
 	"github.com/redoubt-dr/redoubt/internal/vm/dispatch"
 	"github.com/redoubt-dr/redoubt/policy/store"
@@ -55,6 +56,7 @@ func (s *siteSettings) GetSiteSettings(ctx context.Context, _ *adminv1.GetSiteSe
 
 // CheckSetting fails if the site would refuse a setting, and reports whether its secrets differ.
 func (s *siteSettings) CheckSetting(ctx context.Context, r *adminv1.CheckSettingRequest) (*adminv1.CheckSettingResponse, error) {
+	effect.Note(ctx, false)
 	switch {
 	case r.GetChannel() != nil:
 		return s.compare(ctx, r, func() (bool, error) { return alert.SecretsDiffer(s.target.Node.Catalog(), r.Channel) })

@@ -8,6 +8,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/effect"
 	"github.com/redoubt-dr/redoubt/internal/base/errtext"
 	"github.com/redoubt-dr/redoubt/internal/vcenter"
 )
@@ -39,7 +40,7 @@ func (s vcenters) ConnectVCenter(ctx context.Context, r *adminv1.ConnectVCenterR
 }
 
 func (s vcenters) matchServers(ctx context.Context) (warnings []string) {
-	ctx, cancel := context.WithTimeout(ctx, matchWait)
+	ctx, cancel := context.WithTimeout(effect.Ignore(ctx), matchWait)
 	defer cancel()
 	if err := s.target.Guests.Refresh(ctx); err != nil {
 		return []string{"the servers could not be matched with their VMs yet: " + errtext.Describe(err)}

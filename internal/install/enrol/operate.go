@@ -148,7 +148,9 @@ func (r *Registrar) Revoke(ctx context.Context, name string, protected ...string
 			return err
 		}
 		refusal := checkProtected(h, protected)
-		h.State, h.RevokedAt = Revoked, b.now
+		if h.State != Revoked {
+			h.State, h.RevokedAt = Revoked, b.now
+		}
 		b.revoke(h.ID(), "")
 		b.putHost(h)
 		out = Revocation{Host: h, EndedTokens: b.endedTokens, Invited: b.invitedBy(h.ID())}

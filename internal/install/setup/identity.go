@@ -32,6 +32,7 @@ func (m *Member) CreateSite(authority string) error {
 			return m.UsageError("to rename it, run redoubt site rotate --site-name NAME", "the site already has the name %q", cred.SiteName())
 		}
 		if m.newConfig != nil {
+			m.Changed = true
 			return m.changeAddress(cred)
 		}
 		return nil
@@ -58,7 +59,7 @@ func (m *Member) CreateSite(authority string) error {
 		err = m.newcomer().Found(signer)
 	}
 	if err == nil {
-		m.RecoveryKey = &key
+		m.RecoveryKey, m.Changed = &key, true
 	}
 	return err
 }
@@ -70,6 +71,7 @@ func (m *Member) Join(ctx context.Context, token enrol.Token, replace bool, wait
 	cred, err := m.credentials()
 	switch {
 	case replace || cred == nil && err == nil:
+		m.Changed = true
 		if err := m.checkDataDir(token.Authority); err != nil {
 			return err
 		}
@@ -89,12 +91,14 @@ func (m *Member) Join(ctx context.Context, token enrol.Token, replace bool, wait
 	if m.configured && m.Name != name {
 		return &redoubt.Error{Op: "join as", Object: name, Err: fmt.Errorf("%s sets a different name, %s: %w", m.ConfigPath, m.Name, redoubt.ErrInvalid), Hint: "change the name in that file, and run this command again"}
 	}
+	before := cred.Certificate().Leaf
 	if err = enrol.Renew(ctx, cred, token.Nodes, token.Authority); errors.Is(err, redoubt.ErrDenied) {
 		return &redoubt.Error{Op: "join the site", Err: fmt.Errorf("the certificate in %s was issued by a different site, or the site that issued the token rejects it: %w", m.Identity, err),
 			Hint: "to get a new certificate, run redoubt join --replace TOKEN; if the site already knows this name, use a token created with --name " + name}
 	} else if err != nil {
 		return err
 	}
+	m.Changed = m.Changed || !before.Equal(cred.Certificate().Leaf)
 	m.Name, m.nodes = name, cred.Trust().Nodes
 	if m.Role == pki.RoleClient {
 		return pki.LinkForNBD(m.Identity)

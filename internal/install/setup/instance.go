@@ -14,6 +14,7 @@ import (
 	"strconv"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/effect"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/site/config"
 )
@@ -72,11 +73,15 @@ func (i Instance) Start(ctx context.Context, reload bool) error {
 	if reload {
 		start = "reload-or-restart"
 	}
+	effect.Note(ctx, reload || i.systemctl(ctx, "is-enabled", "is-active") != nil)
 	return i.systemctl(ctx, "enable", start)
 }
 
 // Restart makes the instance use settings that a reload does not apply.
-func (i Instance) Restart(ctx context.Context) error { return i.systemctl(ctx, "restart") }
+func (i Instance) Restart(ctx context.Context) error {
+	effect.Note(ctx, true)
+	return i.systemctl(ctx, "restart")
+}
 
 func (i Instance) systemctl(ctx context.Context, verbs ...string) error {
 	for _, verb := range verbs {

@@ -45,6 +45,8 @@ type Member struct {
 
 	// RecoveryKey is that of a site that CreateSite has just created. It is stored nowhere.
 	RecoveryKey *secret.Identity
+	// Changed is set when a step has written a certificate or the configuration.
+	Changed bool
 
 	// UsageError returns the error for a mistake on the command line.
 	UsageError func(hint, format string, v ...any) error
@@ -179,6 +181,7 @@ func (m *Member) configuration() []byte {
 // WriteConfig writes the configuration unless one exists, and returns what the daemon will load.
 func (m *Member) WriteConfig() (*config.Config, error) {
 	if !m.configured {
+		m.Changed = true
 		if err := errors.Join(vfs.MakeDir(vfs.OS, filepath.Dir(m.ConfigPath), 1), vfs.WriteOutput(m.ConfigPath, m.configuration(), 0o600, true)); err != nil {
 			return nil, err
 		}

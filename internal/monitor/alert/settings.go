@@ -1,7 +1,9 @@
 package alert
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,6 +14,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/effect"
 	"github.com/redoubt-dr/redoubt/internal/site/document"
 )
 
@@ -101,19 +104,26 @@ func PutChannel(ctx context.Context, store Store, r *adminv1.PutAlertChannelRequ
 	if err != nil {
 		return nil, err
 	}
-	err = store.Amend(ctx, func(c *catalog.Catalog) ([]catalog.Document, error) {
+	var changed bool // The revision rises in any case, which ends the wait for the next attempt.
+	err = store.Amend(effect.Ignore(ctx), func(c *catalog.Catalog) ([]catalog.Document, error) {
 		s, err := loadSettings(c)
 		if err != nil {
 			return nil, err
 		}
 		ch := requested
 		out = &adminv1.PutAlertChannelResponse{Channel: ch.describe()}
+		changed = true
 		if i := s.find(ch.Name); i >= 0 {
 			if ch.Key == nil && ch.Format == s.Channels[i].Format { // The key of another format was never shown.
 				ch.Key = s.Channels[i].Key
 			}
-			ch.Revision = s.Channels[i].Revision + 1
+			ch.Revision = s.Channels[i].Revision
+			changed = !ch.equal(s.Channels[i])
+			ch.Revision++
 			s.Channels, out.Replaced = slices.Delete(s.Channels, i, i+1), true
+		}
+		if err := effect.Permit(ctx, changed); err != nil {
+			return nil, err
 		}
 		if len(s.Channels) >= MaxChannels {
 			return nil, invalid("remove one with redoubt alert remove", "a site can have at most %d alert channels", MaxChannels)
@@ -134,7 +144,15 @@ func PutChannel(ctx context.Context, store Store, r *adminv1.PutAlertChannelRequ
 	if err != nil {
 		return nil, err
 	}
+	effect.Note(ctx, changed)
 	return out, nil
+}
+
+// equal compares two channels as they are stored.
+func (ch channel) equal(other channel) bool {
+	a, _ := json.Marshal(ch) // A channel has nothing that could fail.
+	b, _ := json.Marshal(other)
+	return bytes.Equal(a, b)
 }
 
 // DeleteChannel removes a channel, and returns the number of messages that were waiting for it.
@@ -173,6 +191,7 @@ func SetTiming(ctx context.Context, store Store, r *adminv1.SetAlertTimingReques
 		if err != nil {
 			return nil, err
 		}
+		old := *s
 		if r.GetHold() != nil {
 			s.Hold = hold
 		}
@@ -180,6 +199,9 @@ func SetTiming(ctx context.Context, store Store, r *adminv1.SetAlertTimingReques
 			s.Repeat = repeat
 		}
 		out = &adminv1.SetAlertTimingResponse{Hold: durationpb.New(s.Hold), Repeat: durationpb.New(s.Repeat)}
+		if s.Hold == old.Hold && s.Repeat == old.Repeat {
+			return nil, nil
+		}
 		return s.save(c)
 	})
 	if err != nil {

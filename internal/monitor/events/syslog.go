@@ -56,9 +56,12 @@ func SetForwarding(ctx context.Context, c Cluster, to string, fromStart bool) er
 	return c.Amend(ctx, func(cat *catalog.Catalog) (_ []catalog.Document, err error) {
 		d := cat.Document(forwardingTable.Kind, Site)
 		next := Forwarding{To: to, Sent: Head(cat).Seq}
-		if old, _ := forwardingTable.Decode(d); fromStart { // A damaged setting is replaced.
+		switch old, _ := forwardingTable.Decode(d); { // A damaged setting is replaced.
+		case to == Off && len(d.Body) == 0, old != nil && old.To == to && !fromStart:
+			return nil, nil
+		case fromStart:
 			next.Sent = 0
-		} else if old != nil {
+		case old != nil:
 			next.Sent = old.Sent
 		}
 		if d.Body = nil; to != Off {

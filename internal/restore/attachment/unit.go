@@ -1,6 +1,7 @@
 package attachment
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -12,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/effect"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 )
 
@@ -56,8 +58,10 @@ func (d Disk) Install(ctx context.Context, argv []string) error {
 		}
 	}
 	path := filepath.Join(unitDir, d.Unit())
-	_, absent := os.Stat(path)
-	if err := vfs.WriteAtomic(vfs.OS, path, fmt.Appendf(nil, unitText, d.Link(), commandLine(argv))); err != nil {
+	text := fmt.Appendf(nil, unitText, d.Link(), commandLine(argv))
+	old, absent := os.ReadFile(path)
+	effect.Note(ctx, !bytes.Equal(old, text) || run(ctx, "systemctl", "is-enabled", d.Unit()) != nil || run(ctx, "systemctl", "is-active", d.Unit()) != nil)
+	if err := vfs.WriteAtomic(vfs.OS, path, text); err != nil {
 		return &redoubt.Error{Op: "write the systemd unit", Object: path, Err: err, Hint: "run the command as root, on a host with systemd and udev"}
 	}
 	err := errors.Join(os.Chmod(path, 0o644), run(ctx, "systemctl", "enable", "--now", d.Unit()))
@@ -108,6 +112,19 @@ func Installed(path string) (Disk, bool) {
 		}
 	}
 	return Disk{}, false
+}
+
+// Detached reports whether path is a disk's link or an NBD device, and has neither a unit nor a connection.
+func Detached(path string) bool {
+	sign := path
+	if number, ok := strings.CutPrefix(path, "/dev/nbd"); ok && number != "" && strings.Trim(number, "0123456789") == "" {
+		sign = "/sys/block/nbd" + number + "/pid"
+	} else if isLink, _ := filepath.Match(Disk{"*", "*"}.Link(), path); !isLink {
+		return false
+	}
+	_, err := os.Lstat(sign)
+	_, installed := Installed(path)
+	return errors.Is(err, os.ErrNotExist) && !installed
 }
 
 // Uninstall detaches the disk, as blockdev.Detach or with force, and removes its unit.

@@ -41,6 +41,12 @@ func (r *Ring) Missing() error {
 	return nil
 }
 
+// Awaited reports whether the node lacks the site's keys, and still expects another node to share them.
+func (r *Ring) Awaited() bool {
+	s := r.current()
+	return s.exists() && s.held == nil && r.problem(&s) == nil
+}
+
 func (r *Ring) problem(s *state) error {
 	_, lacking := s.held.siteKey(s.newestRing().newest())
 	r.mu.Lock()

@@ -9,6 +9,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/effect"
 	"github.com/redoubt-dr/redoubt/internal/server"
 	"github.com/redoubt-dr/redoubt/internal/server/bootcheck"
 	"github.com/redoubt-dr/redoubt/internal/site/config"
@@ -165,6 +166,7 @@ func (h *Host) fix(ctx context.Context, p *Plan) error {
 	}
 	for _, problem := range p.Problems {
 		if fixable(problem) {
+			effect.Note(ctx, true)
 			h.Say("applying the fix: %s", problem.Fix)
 			if err := problem.Apply(ctx); err != nil {
 				return &redoubt.Error{Op: "fix the boot configuration", Err: err, Hint: hint}
@@ -188,7 +190,7 @@ func (h *Host) fix(ctx context.Context, p *Plan) error {
 
 // apply carries out the plan. At each step, the record has every disk of the group.
 func (h *Host) apply(ctx context.Context, p *Plan, o Options) error {
-	err := h.changeRecord(func(r *server.Record) {
+	err := h.changeRecord(ctx, func(r *server.Record) {
 		if r.Hardware == "" {
 			r.Group, r.Disks, r.Excluded = p.Group, p.Disks, p.Excluded
 		}
@@ -221,7 +223,7 @@ func (h *Host) apply(ctx context.Context, p *Plan, o Options) error {
 			h.Say("removed disk %s from group %s; earlier recovery points still contain it", d.Name, p.Group)
 		}
 	}
-	if err := h.changeRecord(func(r *server.Record) { r.Disks, r.Excluded = p.Disks, slices.Concat(p.Excluded, p.detached) }); err != nil {
+	if err := h.changeRecord(ctx, func(r *server.Record) { r.Disks, r.Excluded = p.Disks, slices.Concat(p.Excluded, p.detached) }); err != nil {
 		return err
 	}
 	request := &adminv1.CreateGroupRequest{Group: string(p.Group), Labels: o.Labels, Settings: o.settings(), OrChange: serverGroup(c) != nil}
@@ -235,16 +237,17 @@ func (h *Host) apply(ctx context.Context, p *Plan, o Options) error {
 }
 
 // changeRecord reads the record again, because the agent may have changed it while the command ran.
-func (h *Host) changeRecord(change func(*server.Record)) error {
+func (h *Host) changeRecord(ctx context.Context, change func(*server.Record)) error {
 	r, err := server.ReadRecord(h.Config.DataDir)
 	if err != nil {
 		return err
 	}
 	r = cmp.Or(r, &server.Record{})
-	wasFenced := r.Fenced
-	if change(r); wasFenced && r.Fenced {
+	before := *r
+	if change(r); before.Fenced && r.Fenced {
 		return protecting.failedOver(r.Group)
 	}
+	effect.Note(ctx, fmt.Sprintf("%+v", before) != fmt.Sprintf("%+v", *r)) // An empty list equals a missing one.
 	return r.Write(h.Config.DataDir)
 }
 

@@ -206,7 +206,7 @@ func TestOnlyAClaimMovesTheGroupToOtherHardware(t *testing.T) {
 	b := newBed(t)
 	b.agrees = true
 	b.protect(Options{}, nil, "sda", "sdb")
-	b.is(b.host.changeRecord(func(r *server.Record) { r.Claim = !r.Claim }), nil)
+	b.is(b.host.changeRecord(t.Context(), func(r *server.Record) { r.Claim = !r.Claim }), nil)
 	b.protect(Options{}, nil, "sda", "sdb")
 	b.Write("/sys/class/dmi/id", "product_uuid", "4211-other")
 	if b.protect(Options{}, redoubt.ErrState, "sda", "sdb"); b.record().Claim {
@@ -222,7 +222,7 @@ func TestAClaimLiftsAFenceUnlessTheSiteKnowsOfAFailover(t *testing.T) {
 	b := newBed(t)
 	b.agrees = true
 	b.protect(Options{}, nil, "sda", "sdb")
-	b.is(b.host.changeRecord(func(r *server.Record) { r.Claim, r.Fenced, r.Epoch = false, true, 2 }), nil)
+	b.is(b.host.changeRecord(t.Context(), func(r *server.Record) { r.Claim, r.Fenced, r.Epoch = false, true, 2 }), nil)
 	b.protect(Options{Claim: true}, nil, "sda", "sdb")
 	r := b.record()
 	for site, want := range map[*server.SiteStatus]server.Role{nil: server.Original, {Epoch: 1}: server.Original, {Epoch: 2, FailedOver: true}: server.FailedOver} {
@@ -254,7 +254,7 @@ func TestRelease(t *testing.T) {
 			case "clone":
 				b.Write("/sys/class/dmi/id", "product_uuid", "4211-other")
 			case "fenced":
-				b.is(b.host.changeRecord(func(r *server.Record) { r.Fenced = true }), nil)
+				b.is(b.host.changeRecord(t.Context(), func(r *server.Record) { r.Fenced = true }), nil)
 			}
 			b.protect(Options{}, refusal, "sda", "sdb")
 			local := refusal != nil

@@ -9,6 +9,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/effect"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/server"
@@ -34,7 +35,7 @@ func (h *Host) Release(ctx context.Context, o ReleaseOptions) (Released, error) 
 	if err != nil {
 		return Released{}, err
 	} else if r == nil {
-		return Released{}, releasing.refuse(redoubt.ErrNotFound, "run redoubt status to see this host's groups", "the server is not protected")
+		return Released{}, effect.Needless(releasing.refuse(redoubt.ErrNotFound, "run redoubt status to see this host's groups", "the server is not protected"))
 	}
 	id, err := h.System.ID()
 	if err != nil {

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/effect"
 	"github.com/redoubt-dr/redoubt/internal/base/shell"
 	"github.com/redoubt-dr/redoubt/internal/base/vfs"
 	"github.com/redoubt-dr/redoubt/internal/install/setup"
@@ -74,6 +75,7 @@ func Install(ctx context.Context, cfg *config.Config) error {
 	// "enable" also reloads the units.
 	commands := [][]string{append([]string{"enable", daemon}, bootUnits(files)...)}
 	if exists(restartPending) {
+		effect.Note(ctx, true)
 		// An earlier release has left mountsUnit active. The daemon's unit starts both units again
 		// once the old process has exited, so no mount hides a journal that is in use.
 		commands = append(commands, []string{"stop", mountsUnit, holdSocket}, []string{"restart", daemon})

@@ -9,6 +9,7 @@ package calls
 import (
 	"iter"
 	"maps"
+	"slices"
 
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/descriptorpb"
@@ -37,6 +38,9 @@ type Call struct {
 	Command string // a command of redoubt that makes the call, if it has side effects
 
 	ReadOnly bool // the schema marks the call as free of side effects; it is not set in the table
+	// InCatalog is set if the handler changes settings only through the catalog, or calls
+	// effect.Permit first. It comes from the list in settings.go.
+	InCatalog bool
 }
 
 // A Variant replaces the route for the requests that have a certain flag.
@@ -115,6 +119,7 @@ func init() {
 	for name, c := range table {
 		options, _ := service.Methods().ByName(protoreflect.Name(name)).Options().(*descriptorpb.MethodOptions)
 		c.ReadOnly = options.GetIdempotencyLevel() == descriptorpb.MethodOptions_NO_SIDE_EFFECTS
+		c.InCatalog = slices.Contains(inCatalog, name)
 		table[name], byProcedure["/"+string(service.FullName())+"/"+name] = c, c
 	}
 }

@@ -65,9 +65,12 @@ var (
 		why: "a protected host is not allowed to delete its recovery points", hint: useNode}
 )
 
+// Everyone reports whether every daemon accepts the call.
+func (a Answerer) Everyone() bool { return len(a.anyOf) == 0 }
+
 // Accept returns nil if the daemon has a role that accepts the call, and otherwise its refusal.
 func (c Call) Accept(has func(Role) bool, subject string) error {
-	if len(c.By.anyOf) == 0 || slices.ContainsFunc(c.By.anyOf, has) {
+	if c.By.Everyone() || slices.ContainsFunc(c.By.anyOf, has) {
 		return nil
 	}
 	return &redoubt.Error{Op: c.Op, Object: subject, Err: fmt.Errorf("%s: %w", c.By.why, cmp.Or(c.By.condition, redoubt.ErrState)), Hint: c.By.hint}

@@ -143,7 +143,8 @@ var table = map[string]Call{
 	"PutAlertChannel": {By: node, Op: "set up alert channel", Safeguard: NeedsApproval, Object: "alert", Command: "alert setup"},
 	"DeleteAlertChannel": {By: node, Op: "remove alert channel", Safeguard: NeedsApproval, Object: "alert", Command: "alert remove",
 		Summary: "remove the alert channel %s"},
-	"SetAlertTiming": {By: node, Op: "set the timing of alerts", Safeguard: NeedsApproval, Command: "alert setup"},
+	"SetAlertTiming": {By: node, Op: "set the timing of alerts", Safeguard: NeedsApproval, Command: "alert setup",
+		Summary: "change the timing of alerts"},
 
 	"SetArchive": {By: node, Op: "set up the archive", Safeguard: NeedsApproval, Command: "archive setup"},
 	"RemoveArchive": {By: node, Op: "remove the archive's settings", Safeguard: NeedsApproval, Command: "archive remove",

@@ -15,7 +15,7 @@ var commandsOfSteps = []string{"protect", "disk add", "disk grow", "node add", "
 
 // readOnlyCommands change nothing that a daemon uses.
 var readOnlyCommands = []string{
-	"status", "report", "points", "version", "help", "debug man", "doctor", "config check", "config show", "disk list", "group list", "group show",
+	"status", "report", "points", "version", "help", "debug man", "doctor", "site show", "config check", "config show", "disk list", "group list", "group show",
 	"host list", "job list", "job show", "node list", "branch list", "link list", "relay list", "token list",
 	"export", "export list", "export decrypt", "files restore", "files cat", "files get", "files ls", "files diff", "files find", "files versions", "failover receipt", "retention plan", "retention show",
 	"suspicion list",
@@ -32,6 +32,9 @@ var readOnlyCommands = []string{
 	"debug catalog dump", "debug catalog verify", "debug index dump", "debug index verify", "debug journal dump", "debug journal verify",
 	"debug segment dump", "debug segment verify", "debug spool dump", "debug spool verify",
 }
+
+// ReadOnly reports whether a command changes nothing that a daemon uses.
+func ReadOnly(command string) bool { return slices.Contains(readOnlyCommands, command) }
 
 // commandsLeftOut lists the other commands, by the reason.
 var commandsLeftOut = map[string][]string{

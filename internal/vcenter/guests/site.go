@@ -17,6 +17,7 @@ import (
 
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
+	"github.com/redoubt-dr/redoubt/internal/base/effect"
 	"github.com/redoubt-dr/redoubt/internal/base/waitlock"
 	"github.com/redoubt-dr/redoubt/internal/monitor/events"
 	"github.com/redoubt-dr/redoubt/internal/site/document"
@@ -104,6 +105,9 @@ func (s *Site) Connect(ctx context.Context, c vcenter.Connection, allowMissing b
 	if settings.Sealed, err = s.Keys.Seal([]byte(c.Password), settings.label()); err != nil {
 		return about, err
 	}
+	if err := effect.Permit(ctx, !s.connectedWith(c)); err != nil { // before the address is contacted
+		return about, err
+	}
 	if about, err = s.API(c).Check(ctx); err != nil {
 		return about, err
 	}
@@ -113,7 +117,24 @@ func (s *Site) Connect(ctx context.Context, c vcenter.Connection, allowMissing b
 			Hint: "add them to the user's role in vCenter, or connect with --allow-missing-privileges if the site need not control VMs"}
 	}
 	settings.Product = about.Product + " " + about.Version
-	return about, s.Cluster.Amend(ctx, func(c *catalog.Catalog) ([]catalog.Document, error) { return replaceSettings(c, &settings) })
+	var changed bool // The time is renewed in any case, which permits new attempts to log in.
+	err = s.Cluster.Amend(effect.Ignore(ctx), func(cat *catalog.Catalog) ([]catalog.Document, error) {
+		docs, err := replaceSettings(cat, &settings)
+		changed = !s.connectedWith(c)
+		return docs, cmp.Or(err, effect.Permit(ctx, changed))
+	})
+	effect.Note(ctx, changed)
+	return about, err
+}
+
+// connectedWith reports whether c is the stored connection.
+func (s *Site) connectedWith(c vcenter.Connection) bool {
+	old, _ := s.Settings()
+	if old == nil {
+		return false
+	}
+	password, err := s.Keys.Open(old.Sealed, old.label())
+	return err == nil && c == vcenter.Connection{Address: old.Address, User: old.User, Password: string(password), Fingerprint: old.Fingerprint, CA: old.CA}
 }
 
 // canonical checks a connection, and returns it in the form in which it is stored.

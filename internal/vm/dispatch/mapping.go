@@ -105,6 +105,17 @@ func ExportMappings(c *catalog.Catalog) (map[string]map[string]string, error) {
 	return out, err
 }
 
+// Mapped reports whether the mapping of a group, or of all groups, has the values in set and none
+// of the keys in unset.
+func (d *Dispatcher) Mapped(id redoubt.GroupID, set runner.Mapping, unset []string) bool {
+	m, err := mappings.Value(d.catalog, cmp.Or(string(id), allGroups))
+	if err != nil || slices.ContainsFunc(unset, func(key string) bool { return m.Values[readdress.CanonicalKey(key)] != "" }) {
+		return false
+	}
+	after, err := changeMapping(m.Values, set, nil)
+	return err == nil && maps.Equal(after, m.Values)
+}
+
 // changeMapping returns a copy of m without the keys in unset, and with those in set. An address in a key
 // may be spelled in any way.
 func changeMapping(m, set runner.Mapping, unset []string) (runner.Mapping, error) {

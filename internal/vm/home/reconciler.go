@@ -13,6 +13,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"reflect"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -22,6 +23,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/internal/base/bell"
 	"github.com/redoubt-dr/redoubt/internal/base/crashpoint"
+	"github.com/redoubt-dr/redoubt/internal/base/effect"
 	"github.com/redoubt-dr/redoubt/internal/base/rpc"
 	"github.com/redoubt-dr/redoubt/internal/site/config"
 	"github.com/redoubt-dr/redoubt/internal/vm"
@@ -283,6 +285,11 @@ func (k *Reconciler) Set(ctx context.Context, name string, excluded []string) (_
 	k.turn.Lock()
 	defer k.turn.Unlock()
 	k.published = ""
+	before := k.records.now()
+	defer func() {
+		now := k.records.now()
+		effect.Note(ctx, now.UUID != before.UUID || now.Name != before.Name || !reflect.DeepEqual(now.Exclusions, before.Exclusions))
+	}()
 	switch {
 	case k.group.Captured():
 		err = k.setCaptured(ctx, len(excluded) > 0)

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/effect"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
 
@@ -76,6 +77,7 @@ func (m *mover) run(ctx context.Context, d *libvirt.Domain, way direction) (err 
 	if way == release {
 		draft, carryOut = pl.planRelease, m.release
 	}
+	resumed := m.Plan != nil
 	switch {
 	case m.Plan == nil:
 		if err := pl.checkNewestDisks(ctx, d, way); err != nil {
@@ -87,6 +89,7 @@ func (m *mover) run(ctx context.Context, d *libvirt.Domain, way direction) (err 
 		if m.Plan == nil && m.options.DryRun {
 			return nil
 		} else if m.Plan == nil {
+			effect.Note(ctx, false)
 			return m.forgetDeletedGroup(ctx)
 		}
 		m.Plan.By = m.options.by
@@ -104,6 +107,9 @@ func (m *mover) run(ctx context.Context, d *libvirt.Domain, way direction) (err 
 	}
 	if err := m.save(); err != nil {
 		return err
+	}
+	if resumed || len(m.Plan.Disks) > 0 || m.options.AcceptDisks { // The daemon reports all other changes.
+		effect.Note(ctx, true)
 	}
 	if m.options.recorded != nil {
 		m.options.recorded()

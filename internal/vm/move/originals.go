@@ -12,6 +12,7 @@ import (
 	"libvirt.org/go/libvirtxml"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/effect"
 	"github.com/redoubt-dr/redoubt/internal/base/shell"
 	"github.com/redoubt-dr/redoubt/internal/vm/libvirt"
 )
@@ -84,6 +85,7 @@ func (h *Host) ForgetOriginals(ctx context.Context, name string) error {
 		for _, o := range v.Originals {
 			v.report.Say("the old image %s is kept, and Redoubt no longer prevents VMs from starting on it", o.Path)
 		}
+		effect.Note(ctx, len(v.Originals) > 0)
 		if v.Originals = nil; v.Protection != nil {
 			v.Protection.Left = nil
 		}
@@ -116,6 +118,7 @@ func (h *Host) DeleteOriginals(ctx context.Context, name string) error {
 				v.report.Warn(fmt.Sprintf("%s was not deleted: %v", o.Path, err))
 				return false
 			}
+			effect.Note(ctx, true)
 			v.report.Say("deleted %s", o.Path)
 			return true
 		})

@@ -1,0 +1,13 @@
+package calls
+
+// inCatalog lists the calls that have Call.InCatalog.
+var inCatalog = []string{
+	"SetRetention", "PinPoint", "UnpinPoint", "HoldPoint", "LockRetention", "UnlockRetention", "SetLockSettings",
+	"SetSafeguards", "CancelRequest", "ForwardEvents",
+	"PutPolicy", "DeletePolicy", "AcceptPolicy", "LabelHost", "PutPlan", "DeletePlan",
+	"SetLink", "DeleteLink", "MapMachines",
+	"PutAlertChannel", "DeleteAlertChannel", "SetAlertTiming", "SetArchive", "RemoveArchive",
+	"ConnectVCenter", "DisconnectVCenter", "ForgetVCenterMatch",
+	"DeleteToken", "ApproveHost", "DenyHost", "RenameHost", "RevokeHost", "RemoveHost",
+	"AddNode", "DrainNode", "ReplaceNode", "RemoveNode", "InitKeys",
+}
