@@ -94,7 +94,7 @@ func (p *Progress) judge(item string) *adminv1.Finding {
 		if p.Tested > 0 {
 			return done(Setup, "%s passed a test failover", counted(p.Tested, "group has", "groups have"))
 		}
-		return todo(Setup, Note, false, "no protected group has passed a test failover without a warning of damage", "run redoubt failover test GROUP, check the copy, then run redoubt failover cleanup GROUP")
+		return todo(Setup, Note, false, "no protected group has passed a test failover", "run redoubt failover test GROUP, check the copy, then run redoubt failover cleanup GROUP")
 	case checklist.Nodes:
 		if p.Nodes >= wantedNodes {
 			return done(Setup, "the site has %d nodes", p.Nodes)
