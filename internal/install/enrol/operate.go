@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/internal/base/effect"
 	"github.com/redoubt-dr/redoubt/internal/base/pki"
 )
 
@@ -138,7 +139,8 @@ func checkProtected(h Host, protected []string) error {
 // Revoke refuses all certificates of a host, and ends a person's tokens. As ROLE/NAME it need not be known.
 // protected lists the identities, as ROLE/NAME, that the caller may not revoke.
 func (r *Registrar) Revoke(ctx context.Context, name string, protected ...string) (out Revocation, err error) {
-	err = r.amend(ctx, func(b *book) error {
+	var changed bool // The time of the revocation is renewed in any case.
+	err = r.amend(effect.Ignore(ctx), func(b *book) error {
 		h, err := b.find(name)
 		if role, short, whole := strings.Cut(name, "/"); whole && errors.Is(err, redoubt.ErrNotFound) {
 			h = Host{Role: pki.Role(role), Name: short}
@@ -148,14 +150,16 @@ func (r *Registrar) Revoke(ctx context.Context, name string, protected ...string
 			return err
 		}
 		refusal := checkProtected(h, protected)
-		if h.State != Revoked {
-			h.State, h.RevokedAt = Revoked, b.now
-		}
+		except, revoked := b.site.Revoked[h.ID().String()]
+		changed = h.State != Revoked || !revoked || except != ""
+		h.State, h.RevokedAt = Revoked, b.now
 		b.revoke(h.ID(), "")
 		b.putHost(h)
 		out = Revocation{Host: h, EndedTokens: b.endedTokens, Invited: b.invitedBy(h.ID())}
-		return cmp.Or(r.canSpare(b, h), refusal)
+		changed = changed || b.endedTokens > 0
+		return cmp.Or(r.canSpare(b, h), refusal, effect.Permit(ctx, changed))
 	})
+	effect.Note(ctx, changed && err == nil)
 	return out, err
 }
 
