@@ -113,9 +113,12 @@ func (s *Site) Export() ([]byte, error) {
 	plans, badPlan := trees(s.Plans)
 	f := fileText{Version: fileVersion, Policies: policies, Plans: plans, Alerts: s.timingText(), Locks: s.locksText(), Archive: new(s.Archive.text()),
 		Links: []linkText{}, Mappings: map[string]string{}, Hosts: []hostText{}, Groups: []groupText{}}
+	if a := s.Archive; a.URL != "" && !archive.IsFolder(a.URL) {
+		f.Archive.AccessKey, f.Archive.SecretKey = secretFile("archive.access_key"), secretFile("archive.secret_key")
+	}
 	f.Alerts.Channels = []channelText{}
 	for _, c := range s.OpenChannels {
-		f.Alerts.Channels = append(f.Alerts.Channels, channelTextOf(c))
+		f.Alerts.Channels = append(f.Alerts.Channels, channelTextOf(c, secretFile))
 	}
 	for _, l := range s.Links {
 		f.Links = append(f.Links, linkText{l.Name, l.Schedule, l.Labels})
@@ -176,13 +179,13 @@ func (s *Settings) locksText() locksText {
 	return locksText{(*span)(s.LockMax), (*span)(s.LockGrace), (*span)(s.LockInterval)}
 }
 
-// channelTextOf takes a result of alert.Redact.
-func channelTextOf(c *adminv1.PutAlertChannelRequest) channelText {
+// channelTextOf takes a result of alert.Redact. It writes each secret as hide does.
+func channelTextOf(c *adminv1.PutAlertChannelRequest, hide func(name string) *config.Tree) channelText {
 	secret := func(key, value string) *config.Tree {
 		if value == "" {
 			return nil
 		}
-		return secretFile(c.Name + "." + key)
+		return hide(c.Name + "." + key)
 	}
 	t := channelText{Name: c.Name, SMTP: c.Smtp, From: c.Sender, TLS: c.Tls, Format: c.Format, Command: c.Script, CA: plainText(c.Ca),
 		Webhook: secret("url", c.Url), Heartbeat: secret("url", c.HeartbeatUrl), Key: secret("key", c.Key), User: secret("user", c.User), Password: secret("password", c.Password)}
@@ -203,9 +206,6 @@ func (a *Archive) text() archiveText {
 		MaxKeep: (*span)(a.MaxKeep), VerifyEvery: (*span)(a.VerifyEvery)}
 	if a.Rate != 0 {
 		t.Rate = new(config.Size(a.Rate))
-	}
-	if a.URL != "" && !archive.IsFolder(a.URL) {
-		t.AccessKey, t.SecretKey = secretFile("archive.access_key"), secretFile("archive.secret_key")
 	}
 	return t
 }

@@ -113,6 +113,7 @@ func TestAFaultNamesItsLine(t *testing.T) {
 		{"CHAT_WEBHOOK", "missing", "", "not set"},
 		{"CHAT_WEBHOOK", "'https://example.org/hunter2'", "", "{env: NAME}"},
 		{"CHAT_WEBHOOK", "OTHER", "name: chat", "URL is not valid"},
+		{"format: slack", "format: SLACK", "", "not a webhook format"},
 		{"hold: 1m", "hold: 2h", "", "between 0s and 1h"},
 		{"2MiB,", "2MB,", "", "links[0].limit"},
 		{"10.1.0.0/24", "10.1.0.0", "subnet.", "mappings.subnet"},
@@ -148,11 +149,12 @@ func TestOversizedFilesAreRefused(t *testing.T) {
 		return text + "policies: [*a60]\n"
 	}
 	for text, want := range map[string]string{
-		bomb("[*a%[2]d, *a%[2]d]"):                   "aliases written out",
-		bomb("{<<: [*a%[2]d, *a%[2]d]}"):             "aliases written out",
-		"version: " + strings.Repeat("&a ", 100):     "nested too deeply",
-		"version: " + strings.Repeat("[", 100):       "nested too deeply",
-		"version: 1" + strings.Repeat("\n", MaxFile): "larger than 1MiB",
+		bomb("[*a%[2]d, *a%[2]d]"):                                "aliases written out",
+		bomb("{<<: [*a%[2]d, *a%[2]d]}"):                          "aliases written out",
+		"version: " + strings.Repeat("&a ", 100):                  "nested too deeply",
+		"version: " + strings.Repeat("[", 100):                    "nested too deeply",
+		"version: 1" + strings.Repeat("\n", MaxFile):              "larger than 1MiB",
+		"hosts:\n" + strings.Repeat("-\n- a:\n- {a, b: }\n", 200): "entries have no value",
 		"# nothing\n": "empty",
 	} {
 		if _, err := parse(text); err == nil || !strings.Contains(err.Error(), want) {

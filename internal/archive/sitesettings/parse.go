@@ -188,13 +188,27 @@ func (p *parser) alerts() {
 			Url: p.secret(key+".webhook", c.Webhook), Key: p.secret(key+".key", c.Key), HeartbeatUrl: p.secret(key+".heartbeat", c.Heartbeat),
 			User: p.value(key+".user", c.User), Password: p.secret(key+".password", c.Password), Ca: p.value(key+".ca", c.CA)}
 		if _, err := alert.Redact(q); err != nil && len(p.Faults) == faults {
-			p.Add(key, causeOf(err), flagsAsKeys.Replace(redoubt.Hint(err)))
+			p.Add(key+faultyKey(q), causeOf(err), flagsAsKeys.Replace(redoubt.Hint(err)))
 		}
 		s.OpenChannels = append(s.OpenChannels, q)
 	})
 }
 
-// flagsAsKeys adapts the hints that were written for "alert setup" and "archive setup".
+// faultyKey returns the optional key, after a dot, without which a channel is valid, or "" if there is none.
+func faultyKey(q *adminv1.PutAlertChannelRequest) string {
+	values := map[string]*string{"level": &q.Level, "format": &q.Format, "tls": &q.Tls, "from": &q.Sender, "hosts": &q.Hosts, "key": &q.Key, "ca": &q.Ca}
+	for _, key := range sortedKeys(values) {
+		given := *values[key]
+		*values[key] = ""
+		_, err := alert.Redact(q)
+		if *values[key] = given; err == nil {
+			return "." + key
+		}
+	}
+	return ""
+}
+
+// flagsAsKeys adapts the hints that were written for "alert setup".
 var flagsAsKeys = strings.NewReplacer("--password-file FILE", "password: {file: PATH}", "--password-file", "password", "--user ", "user: ", "--smtp ", "smtp: ", "--tls ", "tls: ",
 	"--level, --reports and --hosts", "level, reports and hosts")
 
@@ -258,7 +272,9 @@ func (p *parser) mapping(key string, m map[string]string) map[string]string {
 		if _, twice := out[stored]; twice {
 			p.Add(key+"."+name, "is another spelling of "+stored, "remove one of them")
 		}
-		p.check(key+"."+name, runner.Mapping{name: m[name]}.Check())
+		if err := (runner.Mapping{name: m[name]}).Check(); err != nil {
+			p.Add(key+"."+name, "the key or its value is not valid", redoubt.Hint(err))
+		}
 		if out[stored] = m[name]; len(p.Faults) > enoughFaults {
 			break
 		}

@@ -3,6 +3,7 @@ package sitesettings
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 
 	"github.com/redoubt-dr/redoubt"
@@ -22,12 +23,14 @@ type Site struct {
 // ReadSite asks a node for its site's settings.
 func ReadSite(ctx context.Context, c *admin.Client) (*Site, error) {
 	r, err := c.GetSiteSettings(ctx, &adminv1.GetSiteSettingsRequest{})
-	if err != nil {
+	if errors.Is(err, redoubt.ErrVersion) {
+		return nil, &redoubt.Error{Op: "read the site's settings", Err: redoubt.NewRemoteError("redoubtd has an older version, which lacks this call", redoubt.ErrVersion), Hint: "upgrade the node, and restart redoubtd"}
+	} else if err != nil {
 		return nil, err
 	}
 	s := &Site{client: c, caller: &admin.Peer{Role: pki.Role(r.CallerRole), Local: r.CallerRole == ""}}
 	if json.Unmarshal(r.Settings, &s.Settings) != nil || s.Format != format || s.Archive == nil {
-		return nil, &redoubt.Error{Op: "read the site's settings", Err: fmt.Errorf("the node's answer has an unknown format: %w", redoubt.ErrState), Hint: "use the same version of redoubt as the node"}
+		return nil, &redoubt.Error{Op: "read the site's settings", Err: fmt.Errorf("the node's answer has an unknown format: %w", redoubt.ErrState), Hint: "use the same version of Redoubt as the node"}
 	}
 	s.OpenChannels = r.Channels
 	return s, nil

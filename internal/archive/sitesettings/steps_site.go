@@ -16,6 +16,7 @@ import (
 	"github.com/redoubt-dr/redoubt/admin/v1/adminv1connect"
 	"github.com/redoubt-dr/redoubt/internal/archive"
 	"github.com/redoubt-dr/redoubt/internal/monitor/alert"
+	"github.com/redoubt-dr/redoubt/internal/site/config"
 	"github.com/redoubt-dr/redoubt/link"
 )
 
@@ -71,7 +72,10 @@ func (p *planner) archive(ctx context.Context) {
 
 func (p *planner) channels(ctx context.Context) {
 	c := p.site.client
-	entry := func(q *adminv1.PutAlertChannelRequest) (string, channelText) { return q.GetName(), channelTextOf(q) }
+	hide := func(string) *config.Tree { return plainText(alert.Hidden) }
+	entry := func(q *adminv1.PutAlertChannelRequest) (string, channelText) {
+		return q.GetName(), channelTextOf(q, hide)
+	}
 	has := byName(p.site.OpenChannels, entry)
 	unwanted, count := pruned(p.Options, has, byName(p.want.OpenChannels, entry)), len(has)
 	var successors []string
@@ -92,7 +96,7 @@ func (p *planner) channels(ctx context.Context) {
 		successors = append(successors, settingChannel+q.Name)
 		shown, _ := alert.Describe(q)
 		s := p.add(settingChannel+q.Name, fmt.Sprintf("%s %s, level %s, hosts %s", shown.Kind, shown.Destination, shown.Level, shown.Hosts),
-			find(has, q.Name), channelTextOf(redacted), call(c.PutAlertChannel, q))
+			find(has, q.Name), channelTextOf(redacted, hide), call(c.PutAlertChannel, q))
 		if s.Err = err; q.Script == "" {
 			p.compareSecrets(ctx, s, &adminv1.CheckSettingRequest{Channel: q})
 		}

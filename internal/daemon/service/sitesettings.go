@@ -100,7 +100,7 @@ func (s *siteSettings) compare(ctx context.Context, r proto.Message, secretsDiff
 	_, repeated := s.wrongSecrets[digest]
 	if !repeated && len(s.wrongSecrets) >= maxWrongSecrets {
 		return nil, &redoubt.Error{Op: "compare a secret", Err: fmt.Errorf("this node was given %d wrong secrets within an hour: %w", maxWrongSecrets, redoubt.ErrDenied),
-			Hint: "run the command as root on a node, or wait for an hour; redoubt events shows who sent them"}
+			Hint: "run the command as root on a node, or wait for an hour; to see who sent them, run redoubt events"}
 	}
 	differ, err := secretsDiffer()
 	if differ && !repeated {

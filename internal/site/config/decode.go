@@ -56,6 +56,12 @@ func (d *decoder) document(b []byte, v reflect.Value) {
 		d.faults = append(d.faults, *bad)
 		return
 	}
+	if d.anchors != nil { // Other documents are too small for it to matter.
+		if bad := tooManyEmpty(b); bad != nil {
+			d.faults = append(d.faults, *bad)
+			return
+		}
+	}
 	if bad := badEscape(b); bad != nil && !d.stored {
 		d.faults = append(d.faults, *bad)
 		return

@@ -3,6 +3,7 @@ package config
 import (
 	"fmt"
 	"maps"
+	"slices"
 
 	"github.com/goccy/go-yaml/lexer"
 	"github.com/goccy/go-yaml/token"
@@ -47,4 +48,38 @@ func tooManyKeys(b []byte) *Fault {
 		}
 	}
 	return nil
+}
+
+// tooManyEmpty returns a fault at the first key or list item without a value if there are more than
+// maxKeys of them, because the parser copies all tokens for each.
+func tooManyEmpty(b []byte) *Fault {
+	tokens := slices.DeleteFunc(lexer.Tokenize(string(b)), func(tk *token.Token) bool { return tk.Type == token.CommentType })
+	var empty []*token.Position
+	var open []token.Type // the brackets around the token
+	for i := 1; i+1 < len(tokens); i++ {
+		previous, tk, next := tokens[i-1], tokens[i], tokens[i+1]
+		endsEntry := next.Type == token.CollectEntryType || next.Type == token.MappingEndType
+		below, isEmpty := next.Position.Line > tk.Position.Line, false
+		switch tk.Type {
+		case token.SequenceStartType, token.MappingStartType:
+			open = append(open, tk.Type)
+		case token.SequenceEndType, token.MappingEndType:
+			open = open[:max(0, len(open)-1)]
+		case token.SequenceEntryType:
+			isEmpty = below && next.Position.Column <= tk.Position.Column
+		case token.MappingValueType:
+			deeper := next.Position.Column - previous.Position.Column
+			isEmpty = endsEntry || below && (deeper < 0 || deeper == 0 && next.Type != token.SequenceEntryType)
+		default:
+			startsEntry := previous.Type == token.CollectEntryType || previous.Type == token.MappingStartType
+			isEmpty = startsEntry && endsEntry && len(open) > 0 && open[len(open)-1] == token.MappingStartType
+		}
+		if isEmpty {
+			empty = append(empty, tk.Position)
+		}
+	}
+	if len(empty) <= maxKeys {
+		return nil
+	}
+	return &Fault{Line: empty[0].Line, Column: empty[0].Column, Message: fmt.Sprintf("this and %d other entries have no value", len(empty)-1)}
 }
