@@ -16,7 +16,7 @@ declare -A package=(
 )
 declare -A platform=(
 	[qemu-system-x86_64]=qemu-system-x86 [chromium]=chromium [npm]=npm
-	[mmdebstrap]=mmdebstrap [systemd-nspawn]=systemd-container [rpm]=rpm
+	[mmdebstrap]=mmdebstrap [systemd-nspawn]=systemd-container [rpm]=rpm [ansible-lint]=ansible-lint
 	[libvirtd]=libvirt-daemon-system [virsh]=libvirt-clients [dnsmasq]=dnsmasq-base [/usr/share/OVMF/OVMF_CODE_4M.fd]=ovmf
 	[virt-install]=virtinst [swtpm_setup]=swtpm-tools [xorrisofs]=xorriso [mcopy]=mtools [gcc]=gcc [cryptsetup]=cryptsetup-bin
 	[guestfish]=libguestfs-tools [/usr/lib/x86_64-linux-gnu/guestfs/supermin.d/packages-xfs]=libguestfs-xfs

@@ -568,6 +568,17 @@ var tiers = []*group{
 		},
 		timeout: 30 * time.Minute,
 	},
+	// The Ansible role, and the commands that it calls.
+	{
+		tier:  platform,
+		tests: map[string]string{"systest": `TestAnsible TestAnsibleLint`},
+		code: []string{
+			"packaging/ansible/", "docs/guides/ansible.md", "systest/fleet_test.go", "internal/install/setup/", "cmd/redoubt/setup.go",
+			"cmd/redoubt/site", "cmd/redoubt/join.go", "cmd/redoubt/token.go", "cmd/redoubt/key.go", "cmd/redoubt/hostlabel.go", "cmd/redoubt/protect.go",
+			"cmd/redoubt/repeat.go",
+		},
+		timeout: 60 * time.Minute,
+	},
 	// The files of a release, including the packages.
 	{
 		tier:    platform,
