@@ -194,4 +194,6 @@ func TestSettingsCommandsCanBeRepeated(t *testing.T) {
 	for _, command := range settings { // None of the changes has taken effect.
 		node.again(command, 0)
 	}
+	// An operator cannot tell a right secret from a wrong one.
+	alice.refused("alert setup --webhook DIR/url --hosts none", 4)
 }

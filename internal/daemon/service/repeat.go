@@ -11,6 +11,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/redoubt-dr/redoubt"
+	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
 	"github.com/redoubt-dr/redoubt/cluster/catalog"
 	"github.com/redoubt-dr/redoubt/internal/base/effect"
@@ -52,7 +53,11 @@ func (s *Service) Repeats() connect.Interceptor {
 // become possible since it was called.
 func (c *guardedCall) withoutChange(ctx context.Context) (connect.AnyResponse, error) {
 	call := calls.Named(c.method)
-	if !call.InCatalog {
+	// For a caller on the network, the result would tell whether a guessed secret is right. It would
+	// also reset the errors of the channel or the archive.
+	peer, _ := admin.PeerFrom(ctx)
+	comparesSecrets := c.method == "PutAlertChannel" || c.method == "SetArchive"
+	if !call.InCatalog || comparesSecrets && !peer.Local {
 		return nil, nil
 	}
 	out, err := c.next(effect.Trial(ctx))
