@@ -63,7 +63,7 @@ are skipped. Use --dry-run to see what would happen, and --exclude or --exclude-
 	c.MarkFlagsMutuallyExclusive("protect", "protect-server")
 	f.StringVar(&h.Group, "group", "", "`NAME` of the group for these disks, with a single host only (default: the host's name)")
 	f.StringToStringVar(&h.labels, "label", nil, "give the hosts the label `KEY=VALUE`; repeatable")
-	f.BoolVar(&h.AllowRemoteProtect, "allow-remote-protect", false, "let the secondary site protect the hosts' spare disks and their VMs (configuration keys source.allow_remote_protect and libvirt.allow_remote_protect)")
+	f.BoolVar(&h.AllowRemoteProtect, "allow-remote-protect", false, "let the secondary site protect the hosts' VMs, their blank disks and those in source.remote_disks (configuration keys source.allow_remote_protect and libvirt.allow_remote_protect)")
 	f.BoolVar(&h.Upgrade, "upgrade", false, "replace an older installed version")
 	f.BoolVar(&h.DryRun, "dry-run", false, "log in to each host and show what would be done, without changing anything")
 	f.IntVar(&h.parallel, "parallel", 10, "number of hosts to install at once")

@@ -60,7 +60,7 @@ Run the command again to complete an interrupted join. Use - as TOKEN to read st
 	}
 	m.flags(c)
 	relayFlag(c, &m.Relays)
-	c.Flags().BoolVar(&m.AllowRemoteProtect, "allow-remote-protect", false, "let the secondary site protect the host's spare disks and its VMs (configuration keys source.allow_remote_protect and libvirt.allow_remote_protect)")
+	c.Flags().BoolVar(&m.AllowRemoteProtect, "allow-remote-protect", false, "let the secondary site protect the host's VMs, its blank disks and those in source.remote_disks (configuration keys source.allow_remote_protect and libvirt.allow_remote_protect)")
 	c.Flags().BoolVar(&m.AllowRemoteServer, "allow-remote-server", false, "let the secondary site protect the whole server, and so read all of its disks (configuration key source.allow_remote_server)")
 	c.Flags().BoolVar(&replace, "replace", false, "replace the existing key and certificate with new ones")
 	return c

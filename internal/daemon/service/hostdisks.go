@@ -20,7 +20,7 @@ import (
 )
 
 // hostLimit is how long a node waits for a host to list its disks, and to connect to a host that a
-// request names. Only a question to all hosts has to give up sooner on one that is down.
+// request names. A request to all hosts uses the shorter connectLimit.
 const hostLimit = 20 * time.Second
 
 // hostDisks lists the disks and groups that hosts let the secondary site manage.

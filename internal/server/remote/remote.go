@@ -128,7 +128,7 @@ func (s *Server) tryStart(ctx context.Context, o *order) (bool, error) {
 	if err := o.write(s.cfg); err != nil {
 		return false, err
 	}
-	// A start that is cut short may succeed all the same, so the caller's leaving must not end it.
+	// A start that is cut short may succeed all the same, so it ignores the cancellation of ctx.
 	if err := s.start(context.WithoutCancel(ctx)); err != nil {
 		removeOrder(s.cfg)
 		return false, err

@@ -16,7 +16,7 @@ const (
 	valueSize = 16
 )
 
-// Places remembers where the keys of a document stand.
+// Places has the positions of a document's keys.
 type Places struct{ where map[string]position }
 
 // Locate gives a fault the place of its key, or of what that key is missing from.

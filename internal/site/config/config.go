@@ -48,7 +48,7 @@ type Source struct {
 
 	AllowRemoteProtect bool     `yaml:"allow_remote_protect"` // Let the secondary site and its operators protect and release this host's disks, and change its groups, from the console or with `--host`.
 	AllowRemoteServer  bool     `yaml:"allow_remote_server"`  // Let them protect and release the whole server, and so read all of its disks, whatever `remote_disks` says.
-	RemoteDisks        []string `yaml:"remote_disks"`         // Images and block devices that the site may protect, besides unused disks without partitions. A file name may have wildcards, as in `/dev/vg0/data-*`. If unset: `disks/*` in `data_dir`.
+	RemoteDisks        []string `yaml:"remote_disks"`         // Images and block devices that the site may protect, besides blank disks. A file name may have wildcards, as in `/dev/vg0/data-*`. If unset: `disks/*` in `data_dir`.
 }
 
 // Group is a protection group.

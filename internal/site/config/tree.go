@@ -15,18 +15,18 @@ import (
 // A Tree is a YAML value of any shape. Decode fills a field of this type without checking its keys.
 // A single value is kept as text, whatever YAML thinks of its type.
 type Tree struct {
-	Kind  TreeKind
+	Kind  treeKind
 	Text  string   // of a Scalar
 	Keys  []string // of a Mapping, in the order of the file
 	Items []Tree   // of a List, or the values of the Keys
 }
 
-// A TreeKind is the shape of a Tree.
-type TreeKind int
+// A treeKind is the shape of a Tree.
+type treeKind int
 
 // The shapes.
 const (
-	Scalar TreeKind = iota
+	Scalar treeKind = iota
 	Mapping
 	List
 )

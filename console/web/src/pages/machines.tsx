@@ -5,13 +5,13 @@ import { bytes, count, list, parseLabels, plural, sentence } from "../format";
 import type { HostInventory, InventoryMachine } from "../gen/admin/v1/inventory_pb";
 import { changed, every } from "../live";
 import { useLoad } from "../load";
+import { pairs } from "../quote";
 import { href } from "../router";
 import { Action } from "../ui/action";
 import { Field, LabelsField, Option, Select, text } from "../ui/field";
 import { Card, Heading, Progress, Table } from "../ui/layout";
 import { Answer, Badge, Empty, Hint, Notice, type Tone } from "../ui/notice";
 import { Previewed } from "../ui/previewed";
-import { assignments } from "./disks/protect";
 import { Plan, Release, Servers, vmCommand } from "./servers";
 import { VCenter } from "./vcenter";
 
@@ -201,7 +201,7 @@ function Protect({ host: { host, snapshotCapture }, machine }: { host: HostInven
 
   function command(fields: FormData) {
     const exclude = leftOut(fields).join() || (disks.some((disk) => disk.excluded) && "none");
-    const label = assignments(parseLabels(text(fields, "labels")));
+    const label = pairs(parseLabels(text(fields, "labels")));
     return vmCommand("protect", name, {
       host,
       group: text(fields, "group"),

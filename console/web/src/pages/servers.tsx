@@ -3,14 +3,13 @@ import type { ComponentChildren } from "preact";
 import { api } from "../api";
 import { parseLabels, sentence } from "../format";
 import type { HostInventory, InventoryMachine, ProtectMachineResponse } from "../gen/admin/v1/inventory_pb";
-import { flags } from "../quote";
+import { flags, pairs } from "../quote";
 import { href } from "../router";
 import { Field, LabelsField, Option, text } from "../ui/field";
 import { Card, Table } from "../ui/layout";
 import { Badge, Hint, Notice, type Tone } from "../ui/notice";
 import { Warnings } from "../ui/point";
 import { Previewed } from "../ui/previewed";
-import { assignments } from "./disks/protect";
 
 const protections: Record<string, [Tone, string]> = {
   unprotected: ["plain", "Not protected as a whole"],
@@ -103,7 +102,7 @@ function Protect({ host, group }: { host: string; group: string }) {
 
   function command(fields: FormData) {
     const { group: name, exclude, interval, labels, noFix } = request(fields);
-    const chosen = { group: name, exclude: exclude.join(), interval, label: assignments(labels), "no-fix": noFix };
+    const chosen = { group: name, exclude: exclude.join(), interval, label: pairs(labels), "no-fix": noFix };
     return ["server", "protect", ...flags({ host, ...chosen })];
   }
 

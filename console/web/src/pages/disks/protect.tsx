@@ -5,13 +5,11 @@ import { api } from "../../api";
 import { bytes, parseLabels, sentence } from "../../format";
 import type { HostDisks } from "../../gen/admin/v1/groups_pb";
 import { useLoad } from "../../load";
-import { flags } from "../../quote";
+import { flags, pairs } from "../../quote";
 import { Action, keepOpen, type Props } from "../../ui/action";
 import { Field, LabelsField, Option, Select, text } from "../../ui/field";
 import { Answer, Empty, Hint, Notice } from "../../ui/notice";
 import { Warnings } from "../../ui/point";
-
-export const assignments = (of: Record<string, string>) => Object.entries(of).map((pair) => pair.join("="));
 
 function chosenPaths(fields: FormData): string[] {
   const paths = fields.getAll("path") as string[];
@@ -39,7 +37,7 @@ export function ProtectDisk({ label = "Protect a disk", kind }: { label?: string
       }
       command={(fields) => {
         const { host, group, labels } = read(fields);
-        return ["protect", ...chosenPaths(fields), ...flags({ host, group, label: assignments(labels) })];
+        return ["protect", ...chosenPaths(fields), ...flags({ host, group, label: pairs(labels) })];
       }}
     >
       <HostAndDisks />

@@ -3,13 +3,13 @@ import { useState } from "preact/hooks";
 import { api } from "../../api";
 import { labels, parseLabels } from "../../format";
 import type { ConfiguredGroup } from "../../gen/admin/v1/groups_pb";
-import { flags } from "../../quote";
+import { flags, pairs } from "../../quote";
 import { Action } from "../../ui/action";
 import { Field, LabelsField, text } from "../../ui/field";
 import { Card, Facts, Table } from "../../ui/layout";
 import { Warnings } from "../../ui/point";
 import { settings } from "../policy/settings";
-import { assignments, named } from "./protect";
+import { named } from "./protect";
 
 interface Props {
   host: string;
@@ -81,8 +81,8 @@ function Change({ host, group, onDone }: Props & { onDone: (warnings: string[]) 
       run={async (fields) => onDone((await api.changeGroup({ host, group: group.name, ...read(fields) })).warnings)}
       command={(fields) => {
         const { settings, unset, labels, unlabel } = read(fields);
-        const options = flags({ unset, label: assignments(labels), unlabel });
-        return ["group", "set", ...options, ...named(host, group.name, ...assignments(settings))];
+        const options = flags({ unset, label: pairs(labels), unlabel });
+        return ["group", "set", ...options, ...named(host, group.name, ...pairs(settings))];
       }}
     >
       <Fields group={group} />

@@ -63,7 +63,7 @@ export function AddHost({ onCreated }: AddProps) {
       obstacle={useObstacle("host")}
       run={create}
       command={(fields) => ["token", "create", ...flags({ role: "source", label: pairs(labelsOf(fields)) })]}
-      commandNote="To let the site protect the host, add --allow-remote-protect to the command that it prints."
+      commandNote="To let the site protect the host's disks and VMs, add --allow-remote-protect to the command that it prints."
     >
       <p>
         You get a command to run on the host whose disks you want to protect. Its token works once, within a day. The
