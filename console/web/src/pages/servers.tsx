@@ -40,11 +40,7 @@ export function Servers({ hosts }: { hosts: HostInventory[] }) {
           !["protecting", "releasing"].includes(protection) && (
             <>
               <Protect host={host} group={group} />
-              {group && (
-                <Release host={host}>
-                  The server keeps running, but gets no more recovery points.
-                </Release>
-              )}
+              {group && <Release host={host}>The server keeps running, but gets no more recovery points.</Release>}
             </>
           )
         }
