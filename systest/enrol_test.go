@@ -75,10 +75,16 @@ func (b *bed) failsWith(reason string) func(string, error) {
 	}
 }
 
+// initTokens are the tokens in the JSON of "site init".
+type initTokens struct {
+	Node string `json:"node_token"`
+	Host string `json:"host_token"`
+}
+
 func TestEnrolment(t *testing.T) {
 	b := bareBed(t)
 	t1, t2, host := b.site.Targets[0], b.site.Targets[1], b.site.Source
-	var first map[string]string
+	var first initTokens
 	b.must(json.Unmarshal([]byte(b.enrol(t1, "site", "init")), &first))
 
 	// The host comes when there is one node only, and must be approved.
@@ -90,9 +96,9 @@ func TestEnrolment(t *testing.T) {
 	b.until(func() bool { return b.site.Call(b.ctx, t1, nil, "host", "approve", host.Name) == nil })
 	b.must(<-joined)
 	b.enrol(host, "join", token)
-	b.failsWith("a different role")(b.setUp(host, "join", first["node_token"]))
+	b.failsWith("a different role")(b.setUp(host, "join", first.Node))
 	for _, n := range b.site.Targets[1:] {
-		b.enrol(n, "join", first["node_token"])
+		b.enrol(n, "join", first.Node)
 	}
 	b.until(func() bool {
 		told, _ := os.ReadFile(host.Dir + "/id/site.json")

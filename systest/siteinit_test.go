@@ -47,15 +47,15 @@ func TestSiteInitCorrectsItsAddress(t *testing.T) {
 	start()
 	out, err := siteInit("--advertise", t1.Addr)
 	b.must(err)
-	var tokens map[string]string
-	if b.must(json.Unmarshal([]byte(out), &tokens)); !strings.Contains(tokens["host_token"], "/"+t1.Addr+"/") {
+	var tokens initTokens
+	if b.must(json.Unmarshal([]byte(out), &tokens)); !strings.Contains(tokens.Host, "/"+t1.Addr+"/") {
 		t.Fatalf("the token lacks the address %s: %s", t1.Addr, out)
 	}
 	b.must(os.WriteFile(b.dir+"/gold.yaml", []byte("name: gold\nredundancy: {data: 2, parity: 1}\n"), 0o600))
 	if out, err := b.site.Run(b.ctx, "--json", "--socket", t1.AdminSocket(), "policy", "put", b.dir+"/gold.yaml"); !strings.Contains(out, "stored without redundancy") {
 		t.Errorf("a policy for three nodes, on one node: %s, %v", out, err)
 	}
-	b.enrol(b.site.Targets[1], "join", tokens["node_token"])
+	b.enrol(b.site.Targets[1], "join", tokens.Node)
 
 	check := func(name string) {
 		t.Helper()
