@@ -1,6 +1,7 @@
 package systest
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -14,7 +15,20 @@ func TestFirstCommandOutlastsTheDefaults(t *testing.T) {
 	_, err := b.setUp(t1, "site", "init")
 	b.must(err)
 	b.must(t1.Start())
+	checklist := make(chan string, 1)
+	go func() { // Its first answer must not describe a site without keys and nodes.
+		defer close(checklist)
+		for b.ctx.Err() == nil {
+			if out, err := b.site.Run(b.ctx, "site", "checklist", "--socket", t1.AdminSocket()); err == nil {
+				checklist <- out
+				return
+			}
+		}
+	}()
 	b.until(func() bool { return b.site.Call(b.ctx, t1, nil, "safeguards", "set", "--delay", "30d") == nil })
+	if out := <-checklist; !strings.Contains(out, "key verify") || !strings.Contains(out, "has 1 node") {
+		t.Errorf("the first checklist is:\n%s", out)
+	}
 	b.until(func() bool {
 		keys := &adminv1.GetKeysResponse{}
 		return b.site.Call(b.ctx, t1, keys, "key", "status") == nil && keys.Encrypt

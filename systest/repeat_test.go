@@ -129,6 +129,10 @@ func TestSettingsCommandsCanBeRepeated(t *testing.T) {
 	for _, command := range settings {
 		node.twice(command, 0)
 	}
+	if out, err := b.site.Run(b.ctx, "alert", "setup", "--webhook", b.dir+"/url", "--hosts", "none", "--socket", t1.AdminSocket()); !strings.Contains(out, "is unchanged") {
+		t.Errorf("the same channel again: %s, %v", out, err)
+	}
+	b.failsWith("absolute path")("", b.site.Call(b.ctx, t1, nil, "archive", "setup", "--bucket", "archive"))
 	node.twice("archive setup --bucket DIR/archive --rate 1MiB", 0)
 	for _, r := range removals {
 		node.twice(r.command, r.code)

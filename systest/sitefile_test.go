@@ -105,7 +105,7 @@ archive: {bucket: %[4]s, rate: 8MiB}
 	b, local := one, []string{"--socket", one.site.Targets[0].AdminSocket()}
 	empty := b.ok("site", "export")
 	b.apply(empty, append(local, "--prune")...).want(b, 0, false)
-	b.apply(text, append(local, "--dry-run")...).want(b, 0, true, "planned policy gold", "+ limit: 90MiB", "no host of this name yet", "cannot run yet")
+	b.apply(text, append(local, "--dry-run")...).want(b, 4, true, "deferred lock of", "planned policy gold", "+ limit: 90MiB", "no host of this name yet", "cannot run yet")
 	b.apply(edit(text, "pager.url", "lost"), local...).want(b, 2, false, "11:", "secrets/lost")
 	b.apply(edit(text, "100d", "300d"), local...).want(b, 2, false, "15:", "allows locks from 1m to 200d")
 	b.apply(edit(text, "8MiB", "8KiB"), local...).want(b, 2, false, "17:", "rate is out of range")
@@ -119,6 +119,12 @@ archive: {bucket: %[4]s, rate: 8MiB}
 	exported := b.ok("site", "export")
 	b.apply(exported, append(local, "--prune")...).want(b, 0, false)
 	b.apply(edit(text, "lock: 100d", "mappings: {cpus: 2}"), local...).want(b, 4, false, "15:", "not a VM")
+	const abandoned = "ends the maintenance of the archive"
+	b.apply(edit(text, folder, folder+"2"), append(local, "--dry-run")...).want(b, 0, true, abandoned)
+	b.apply("version: 1\narchive: {}\n...", append(local, "--dry-run", "--prune")...).want(b, 0, true, abandoned)
+	_, fix, _ := strings.Cut(b.ok("site", "checklist"), "run redoubt archive now")
+	fix, _, _ = strings.Cut(strings.NewReplacer("GROUP", groupName, "PERIOD", "1d").Replace(fix), ",")
+	b.must(b.site.Call(b.ctx, b.site.Targets[0], nil, strings.Fields("archive now"+fix)...))
 	b.site.Close()
 
 	// Three nodes, of which the last is asked.

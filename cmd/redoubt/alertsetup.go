@@ -19,6 +19,7 @@ import (
 	"github.com/redoubt-dr/redoubt"
 	"github.com/redoubt-dr/redoubt/admin"
 	adminv1 "github.com/redoubt-dr/redoubt/admin/v1"
+	"github.com/redoubt-dr/redoubt/internal/base/effect"
 	"github.com/redoubt-dr/redoubt/timeline"
 )
 
@@ -111,7 +112,12 @@ func (s *alertSetup) run(a *app, c *cobra.Command) error {
 	if !setsChannel {
 		return a.show(timing, func(io.Writer) {})
 	}
-	return askAndShow(c.Context(), a, (*admin.Client).PutAlertChannel, s.channel, printNewChannel)
+	ctx, channel := effect.Watch(c.Context())
+	r, err := ask(ctx, a, (*admin.Client).PutAlertChannel, s.channel)
+	if effect.Note(c.Context(), channel.Changed()); err != nil {
+		return err
+	}
+	return a.show(r, func(w io.Writer) { printNewChannel(w, r, channel.Changed()) })
 }
 
 // checkKeep refuses --keep if the node would ignore it, and so store the channel without the kept values.
@@ -199,9 +205,11 @@ func readTextFile(c *cobra.Command, name string) (string, error) {
 	return text, nil
 }
 
-func printNewChannel(w io.Writer, r *adminv1.PutAlertChannelResponse) {
+func printNewChannel(w io.Writer, r *adminv1.PutAlertChannelResponse, changed bool) {
 	ch, verb := r.Channel, "added"
-	if r.Replaced {
+	if !changed {
+		verb = "unchanged"
+	} else if r.Replaced {
 		verb = "replaced"
 	}
 	if ch.Kind == "heartbeat" {

@@ -41,6 +41,9 @@ func (b *bucketFlags) config() (c archive.Config, err error) {
 	if path := strings.TrimPrefix(b.url, "file://"); archive.IsFolder(path) || strings.HasPrefix(path, ".") {
 		c.URL, err = filepath.Abs(path)
 		return c, err
+	} else if !strings.Contains(path, "://") {
+		return c, &redoubt.Error{Op: "use the bucket", Err: fmt.Errorf("--bucket must start with https://, http:// or /: %w", redoubt.ErrInvalid),
+			Hint: "write a bucket as https://HOST/BUCKET, and a folder as its absolute path"}
 	}
 	if b.ca != "" {
 		if c.CA, err = os.ReadFile(b.ca); err != nil {

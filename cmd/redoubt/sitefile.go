@@ -132,10 +132,14 @@ func (s *siteApply) run(c *cobra.Command, args []string) error {
 	s.addRequests(c.Context(), &out)
 	out.Waiting, out.Deferred = out.count(resultWaiting), out.count(resultDeferred)
 	s.warn(out.Warnings)
-	if err := cmp.Or(s.show(out, out.print), failure); err != nil || s.dryRun || out.Waiting+out.Deferred == 0 {
+	if err := cmp.Or(s.show(out, out.print), failure); err != nil || out.Waiting+out.Deferred == 0 {
 		return err
 	}
-	return &redoubt.Error{Op: "apply", Object: s.name, Err: fmt.Errorf("%d of %d settings are not in force yet: %w", out.Waiting+out.Deferred, len(out.Settings), redoubt.ErrState),
+	verb := "are not"
+	if s.dryRun {
+		verb = "would not be"
+	}
+	return &redoubt.Error{Op: "apply", Object: s.name, Err: fmt.Errorf("%d of %d settings %s in force yet: %w", out.Waiting+out.Deferred, len(out.Settings), verb, redoubt.ErrState),
 		Hint: "the output says what each waits for; you can repeat the command at any time"}
 }
 
@@ -216,6 +220,9 @@ func (s *siteApply) preview(steps []sitesettings.Step) appliedFile {
 		}
 		out.Changed = out.Changed || s.dryRun && r.Result == resultPlanned
 		out.Settings, out.Warnings = append(out.Settings, r), append(out.Warnings, stepWarnings(step, step.Warnings)...)
+		if s.dryRun {
+			out.Warnings = append(out.Warnings, stepWarnings(step, step.Foreseen)...)
+		}
 	}
 	return out
 }

@@ -89,7 +89,7 @@ func (p *Progress) judge(item string) *adminv1.Finding {
 		case p.Channels > 0:
 			return todo(Alerts, Warning, true, "no alert channel is known to deliver messages", "on a node, run redoubt alert test")
 		}
-		return todo(Alerts, Warning, false, "no alert channel is set up, so Redoubt cannot send alerts", "run redoubt alert setup, then redoubt alert test")
+		return todo(Alerts, Warning, false, "no alert channel is set up, so Redoubt cannot send alerts", "run redoubt alert setup --email ADDRESS --smtp HOST, then redoubt alert test")
 	case checklist.Test:
 		if p.Tested > 0 {
 			return done(Setup, "%s passed a test failover", counted(p.Tested, "group has", "groups have"))
@@ -111,9 +111,9 @@ func (p *Progress) judge(item string) *adminv1.Finding {
 	case p.Archived > 0:
 		return done(Setup, "%s a recovery point in the archive", counted(p.Archived, "group has", "groups have"))
 	case p.HasArchive:
-		return todo(Setup, Note, true, "the archive is set up, but has no recovery point yet", "run redoubt archive now GROUP, and add the key archive to a policy")
+		return todo(Setup, Note, true, "the archive is set up, but has no recovery point yet", "run redoubt archive now GROUP --keep PERIOD, and add the key archive to a policy")
 	}
-	return todo(Setup, Note, false, "there is no archive, so no copy outlives the loss of both sites", "run redoubt archive setup")
+	return todo(Setup, Note, false, "there is no archive, so no copy outlives the loss of both sites", "run redoubt archive setup --bucket URL")
 }
 
 // judgeKeys reminds of a recovery key that may never have been saved. Health reports missing keys.

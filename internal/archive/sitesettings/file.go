@@ -36,7 +36,7 @@ type alertsText struct {
 	Channels []channelText `yaml:"channels"`
 }
 
-// A field of type *config.Tree in a channel or the archive may refer to a file or a variable.
+// A field of type *config.Tree in a channel or the archive may refer to a file or a variable, except Hosts.
 type channelText struct {
 	Name      string       `yaml:"name"`
 	Email     []string     `yaml:"email"`
@@ -53,7 +53,7 @@ type channelText struct {
 	CA        *config.Tree `yaml:"ca"`
 	Level     string       `yaml:"level"`
 	Reports   *bool        `yaml:"reports"`
-	Hosts     string       `yaml:"hosts"`
+	Hosts     *config.Tree `yaml:"hosts"`
 }
 
 type linkText struct {
@@ -190,7 +190,7 @@ func channelTextOf(c *adminv1.PutAlertChannelRequest, hide func(name string) *co
 	t := channelText{Name: c.Name, SMTP: c.Smtp, From: c.Sender, TLS: c.Tls, Format: c.Format, Command: c.Script, CA: plainText(c.Ca),
 		Webhook: secret("url", c.Url), Heartbeat: secret("url", c.HeartbeatUrl), Key: secret("key", c.Key), User: secret("user", c.User), Password: secret("password", c.Password)}
 	if c.HeartbeatUrl == "" {
-		t.Level, t.Reports, t.Hosts = strings.ToLower(c.Level), c.Reports, c.Hosts
+		t.Level, t.Reports, t.Hosts = strings.ToLower(c.Level), c.Reports, plainText(c.Hosts)
 	}
 	for _, address := range c.Recipients {
 		if bare, ok := strings.CutPrefix(address, "<"); ok {

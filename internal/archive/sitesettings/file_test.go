@@ -90,6 +90,15 @@ func TestTheExampleMeansTheSameAsEditorsSaveIt(t *testing.T) {
 	}
 }
 
+func TestTheHostsOfAChannelMayBeAList(t *testing.T) {
+	for given, want := range map[string]string{"[a, b]": "a,b", "'a,b'": "a,b", "[]": "none"} {
+		f := mustParse(t, "version: 1\nalerts: {channels: [{name: a, webhook: {file: url}, hosts: "+given+"}]}\n")
+		if got := f.OpenChannels[0].Hosts; got != want {
+			t.Errorf("%s means %q, want %q", given, got, want)
+		}
+	}
+}
+
 func TestATruncatedFileIsNotComplete(t *testing.T) {
 	text := "version: 1\npolicies:\n  - name: a\n    description: |\n      more\n      ...\n  - name: b\nlinks: []\n..."
 	for n := range len(text) {
@@ -109,7 +118,8 @@ func TestAFaultNamesItsLine(t *testing.T) {
 		{"name: standard", "name: gold # again", "", "used twice"},
 		{"[{name: web}]", "[{name: web, hydrate: maybe}]", "", "plans[0].stages[1].groups[0].hydrate"},
 		{"{file: secrets/ops.password}", "hunter2", "", "{file: PATH}"},
-		{"secrets/ops.password", "missing", "", "cannot read"},
+		{"secrets/ops.password", "missing", "", "create this file"},
+		{"format: slack", "hosts: {a: b}", "", "a list such as"},
 		{"CHAT_WEBHOOK", "missing", "", "not set"},
 		{"CHAT_WEBHOOK", "'https://example.org/hunter2'", "", "{env: NAME}"},
 		{"CHAT_WEBHOOK", "OTHER", "name: chat", "URL is not valid"},
@@ -125,6 +135,7 @@ func TestAFaultNamesItsLine(t *testing.T) {
 		{"rpo: 30s", "rpo: *nothing", "", "no anchor"},
 		{"verify: {every: 7d}", "verify: *production # itself", "", "no anchor"},
 		{"\nlocks:\n  max: 180d", "\nlocks: # lost", "locks: #", "found nothing"},
+		{"\nlocks:\n  max: 180d", "\nlocks: # lost", "locks: #", "write {}"},
 	} {
 		bad := strings.Replace(text, c.old, c.new, 1)
 		if c.at == "" {

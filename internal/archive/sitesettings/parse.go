@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io/fs"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -183,7 +185,7 @@ func (p *parser) alerts() {
 		faults := len(p.Faults)
 		p.CheckName(key+".name", "channel", c.Name)
 		p.define(key, settingChannel, c.Name)
-		q := &adminv1.PutAlertChannelRequest{Name: c.Name, Level: c.Level, Reports: c.Reports, Hosts: c.Hosts,
+		q := &adminv1.PutAlertChannelRequest{Name: c.Name, Level: c.Level, Reports: c.Reports, Hosts: p.channelHosts(key+".hosts", c.Hosts),
 			Recipients: c.Email, Smtp: c.SMTP, Sender: c.From, Tls: c.TLS, Format: c.Format, Script: c.Command,
 			Url: p.secret(key+".webhook", c.Webhook), Key: p.secret(key+".key", c.Key), HeartbeatUrl: p.secret(key+".heartbeat", c.Heartbeat),
 			User: p.value(key+".user", c.User), Password: p.secret(key+".password", c.Password), Ca: p.value(key+".ca", c.CA)}
@@ -192,6 +194,23 @@ func (p *parser) alerts() {
 		}
 		s.OpenChannels = append(s.OpenChannels, q)
 	})
+}
+
+// channelHosts accepts a list of names, or the value of "alert setup --hosts".
+func (p *parser) channelHosts(key string, t *config.Tree) string {
+	switch {
+	case t == nil:
+		return ""
+	case t.Kind == config.Scalar:
+		return t.Text
+	case t.Kind == config.Mapping || slices.ContainsFunc(t.Items, func(name config.Tree) bool { return name.Text == "" }):
+		p.Add(key, "is not valid", "write all, none or a list such as [db1, web1]")
+	}
+	var names []string
+	for _, name := range t.Items {
+		names = append(names, name.Text)
+	}
+	return cmp.Or(strings.Join(names, ","), "none")
 }
 
 // faultyKey returns the optional key, after a dot, without which a channel is valid, or "" if there is none.
@@ -227,7 +246,11 @@ func (p *parser) secret(key string, t *config.Tree) (value string) {
 	case "file":
 		var err error
 		if value, err = p.secrets.File(name); err != nil {
-			p.Add(key, fmt.Sprintf("cannot read %q: %v", name, err), "a relative path starts at the folder of the site file")
+			hint := "a relative path starts at the folder of the site file"
+			if errors.Is(err, fs.ErrNotExist) {
+				hint = "create this file and write the value into it, since an export has no secrets; " + hint
+			}
+			p.Add(key, fmt.Sprintf("cannot read %q: %v", name, err), hint)
 		}
 	case "env":
 		if value = strings.Trim(p.secrets.Env(name), "\r\n"); value == "" {

@@ -42,6 +42,7 @@ type Step struct {
 	Action         Action
 	Diff           []string // lines that start with "- ", "+ " or "~ "
 	Warnings       []string
+	Foreseen       []string // warnings for a dry run, which the response of Apply has too
 	Err            error    // why it cannot be applied now
 	Deferred       bool     // Err only says that its group does not exist yet
 	Locks          bool     // it locks recovery points, which cannot be undone after the grace period

@@ -43,9 +43,10 @@ func (p *planner) archive(ctx context.Context) {
 		return
 	}
 	want := *p.want.Archive
+	abandoned := []string{"this ends the maintenance of the archive in " + has.URL + ": locks are not extended, and expired data is not deleted"}
 	if want.URL == "" {
 		if p.Prune && has.URL != "" {
-			p.add(settingArchive, "", from, nil, call(c.RemoveArchive, &adminv1.RemoveArchiveRequest{}))
+			p.add(settingArchive, "", from, nil, call(c.RemoveArchive, &adminv1.RemoveArchiveRequest{})).Warnings = abandoned
 		}
 		return
 	}
@@ -62,6 +63,9 @@ func (p *planner) archive(ctx context.Context) {
 	}
 	s := p.add(settingArchive, "", from, want.text(), call(c.SetArchive, q))
 	s.Value = strings.Join(s.Diff, "\n")
+	if has.URL != "" && has.URL != want.URL {
+		s.Foreseen = abandoned
+	}
 	if check := (&adminv1.CheckSettingRequest{Archive: q}); !q.KeepCredentials {
 		p.check(ctx, s, check)
 		if keys.AccessKey != "" {

@@ -12,7 +12,8 @@ import (
 const setupTime = time.Minute
 
 // awaitSetup lets a command follow "site init" or "join" at once. Such a node answers before the
-// site has committed its keys and first settings, or before another node has shared the keys.
+// site has committed its keys and first settings, before it is in the list of nodes, or before
+// another node has shared the keys.
 func (r *router) awaitSetup(ctx context.Context) error {
 	for r.target.beingSetUp() && time.Since(r.started) < setupTime {
 		if err := uptime.Sleep(ctx, quorumPoll); err != nil {
@@ -28,7 +29,8 @@ func (t *Target) beingSetUp() bool {
 	}
 	select {
 	case <-t.NewSite:
-		return false
+		_, registered := t.Node.Catalog().Node(t.Node.ID())
+		return !registered
 	default:
 		return t.Node.Founding() == "" && t.Keys.Status().Problem == nil // Otherwise an operator must act.
 	}

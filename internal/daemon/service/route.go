@@ -52,7 +52,8 @@ func (r *router) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 			})
 			return out, err
 		case call.Quorum == calls.QuorumOptional:
-			if !call.By.Everyone() { // Status and doctor must answer at once.
+			diagnose, _ := req.Any().(*adminv1.DiagnoseRequest)
+			if !call.By.Everyone() || diagnose.GetChecklist() { // Status and doctor must answer at once.
 				if err := r.awaitSetup(ctx); err != nil {
 					return nil, err
 				}

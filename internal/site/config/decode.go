@@ -170,7 +170,11 @@ func (d *decoder) pairs(n ast.Node, key string) []*ast.MappingValueNode {
 	case *ast.MappingValueNode:
 		return []*ast.MappingValueNode{m}
 	}
-	d.faultAt(n, key, "expected nested keys, found "+describe(n), "")
+	hint := ""
+	if _, empty := n.(*ast.NullNode); empty {
+		hint = "indent its keys below it, or write {} if it has none"
+	}
+	d.faultAt(n, key, "expected nested keys, found "+describe(n), hint)
 	return nil
 }
 
