@@ -36,6 +36,8 @@ test("a channel is added, tested, edited and removed, and an incident is listed"
 
   await button(page, "Edit").click();
   await page.getByLabel("URL").fill(`${url}2`);
+  await expect(page.getByRole("dialog")).toContainText("enter the token again");
+  const move = await equivalent(page, "--password-file");
   await button(page, "Save").click();
   await expect(page.getByRole("alert")).toContainText("not sent to a new URL");
   await page.getByLabel("URL").clear();
@@ -50,10 +52,10 @@ test("a channel is added, tested, edited and removed, and an incident is listed"
   expect(await channels()).toMatchObject([{ reports: true }]);
   site.file("url.txt", url);
   site.file("password.txt", "s3cret-token");
-  for (const line of ["", add, edit]) {
+  for (const line of ["", add, edit, move]) {
     await site.follow("t1", line);
     await site.run("t1", "alert", "test");
-    expect(await channels()).toMatchObject([{ name: "on-call", reports: line !== add, hosts: "none" }]);
+    expect(await channels()).toMatchObject([{ name: "on-call", reports: line === "" || line === edit, hosts: "none" }]);
   }
   expect(new Set(received)).toEqual(new Set(["/s3cret Bearer s3cret-token"]));
   expect(JSON.stringify([await channels(), await site.run("t1", "events", "export")])).not.toContain("s3cret");

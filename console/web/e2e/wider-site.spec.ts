@@ -1,7 +1,7 @@
 // These change the site for good. Files run in the order of their names, and this is the last.
 import { mkdirSync, readFileSync, truncateSync } from "node:fs";
 import { accessible, expect, test } from "./bed";
-import { act, button, card, confirm, part, presentable } from "./operator";
+import { act, button, card, confirm, equivalent, part, presentable } from "./operator";
 
 test("a host is added, approved and revoked, and another is denied", async ({ page, site }) => {
   await page.goto("/#/site/hosts?form=add-host");
@@ -143,6 +143,15 @@ test("a host's disks are protected, changed and released, once it allows that", 
   await replicated(1);
   await act(page, "Release", "spare");
   await expect(page.getByText(`free for other use: ${first}`)).toBeVisible();
+
+  await page.getByRole("link", { name: "Protect again" }).click();
+  await dialog.getByLabel(first!).check();
+  await equivalent(page, `redoubt group protect spare && sudo redoubt protect ${first} --host s1`);
+  await confirm(page, "Protect");
+  await act(page, "Resynchronise", "spare");
+  await replicated(1);
+
+  await act(page, "Release", "spare");
   await act(page, "Delete recovery points", "spare");
 });
 

@@ -3,7 +3,9 @@ import type { Duration } from "@bufbuild/protobuf/wkt";
 
 export const count = (n: number | bigint) => n.toLocaleString("en");
 export const plural = (n: number | bigint, noun: string) => `${count(n)} ${noun}${Number(n) === 1 ? "" : "s"}`;
-export const sentence = (text: string) => text.charAt(0).toUpperCase() + text.slice(1);
+// A key at the start, as in "journal.max: too small", keeps its spelling.
+export const sentence = (text: string) =>
+  /^\w+[._][\w.]+:/.test(text) ? text : text.charAt(0).toUpperCase() + text.slice(1);
 /** Rewrites the identities in a text for display, as events.Name does in Go. */
 export const who = (text: string) =>
   text

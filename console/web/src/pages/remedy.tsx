@@ -4,9 +4,12 @@ import { unheard } from "../contact";
 import type { Group } from "../gen/admin/v1/admin_pb";
 import { allows, suffers, worstReason } from "../group";
 import { noMajority } from "../live";
+import { useLoad } from "../load";
+import { operands } from "../quote";
 import { href } from "../router";
 import { GroupState } from "../states";
 import { Action } from "../ui/action";
+import { released } from "./disks/protect";
 
 const siteTroubles = ["no-majority", "node-away", "no-room", "redundancy"];
 
@@ -19,12 +22,7 @@ export function fixButtons(group: Group) {
         <p>Replication continues from where it was paused.</p>
       </Action>
     );
-  if (allows(group, "Protect"))
-    return (
-      <Action key="protect" label="Protect" title={`Protect ${id}`} run={() => api.protectGroup({ group: id })}>
-        <p>All disks of the group are copied from {source} again. Existing recovery points are kept.</p>
-      </Action>
-    );
+  if (allows(group, "Protect")) return <Protect key={id} group={group} />;
   if (allows(group, "Resynchronise") && (suffers(group, "resync-required") || suffers(group, "differs")))
     return [
       suffers(group, "differs") && group.state === GroupState.protected && (
@@ -47,6 +45,7 @@ export function fixButtons(group: Group) {
         title={`Resynchronise ${id}`}
         name={id}
         run={() => api.resynchronise({ group: id })}
+        command={() => ["resync", ...operands(id)]}
       >
         <p>
           The disks of {source} are treated as correct. They are read in full, and blocks that differ are sent to this
@@ -55,6 +54,30 @@ export function fixButtons(group: Group) {
       </Action>,
     ];
   return undefined;
+}
+
+function Protect({ group }: { group: Group }) {
+  const { id, source } = group;
+  const host = useLoad((o) => api.listHostDisks({ host: source }, o), [source]).value?.hosts[0];
+  if (released(group, host))
+    return (
+      <a class="button" href={href(["groups", id, "settings"], { form: "protect-again" })}>
+        Protect again
+      </a>
+    );
+  return (
+    <Action
+      label="Protect"
+      title={`Protect ${id}`}
+      run={() => api.protectGroup({ group: id })}
+      command={() => ["group", "protect", ...operands(id)]}
+    >
+      <p>All disks of the group are copied from {source} again. Existing recovery points are kept.</p>
+      {!host?.protectAllowed && (
+        <p>If the group was removed from {source}, you must then protect its disks there, and resynchronise it.</p>
+      )}
+    </Action>
+  );
 }
 
 const mayBeLost = (group: Group) => (unheard(group) || suffers(group, "silent")) && allows(group, "UnplannedFailover");

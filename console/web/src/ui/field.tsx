@@ -51,14 +51,14 @@ export function SecretField({
   stored,
   required,
   ...field
-}: { stored: boolean; required?: boolean; name: string } & Labels) {
+}: { stored: boolean; required?: boolean; name: string; placeholder?: string } & Labels) {
   return (
     <Field
-      {...field}
       type="password"
       autocomplete="new-password"
       required={required && !stored}
       placeholder={stored ? "Unchanged" : required ? undefined : "Optional"}
+      {...field}
     />
   );
 }
@@ -167,10 +167,16 @@ export function Select({ name, options, value, onChange, ...texts }: SelectProps
   );
 }
 
+/** The attributes of a field that takes a name. */
+export const nameRule = {
+  pattern: "[A-Za-z0-9._\\-]{1,64}",
+  title: "Up to 64 letters, digits, dots, hyphens and underscores",
+};
+
 /** The field "name", for what the site accepts as a name. */
 export function NameField({ example }: { example: string }) {
-  const rule = `Up to 64 letters, digits, dots, hyphens and underscores, such as ${example}`;
-  return <Field label="Name" name="name" required pattern="[A-Za-z0-9._\-]{1,64}" title={rule} help={rule} />;
+  const rule = `${nameRule.title}, such as ${example}`;
+  return <Field label="Name" name="name" required {...nameRule} title={rule} help={rule} />;
 }
 
 /** The field "labels", which parseLabels reads. */

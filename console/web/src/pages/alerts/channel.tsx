@@ -37,14 +37,20 @@ function request(fields: FormData, old?: AlertChannel) {
   };
 }
 
-function command(r: ReturnType<typeof request>) {
+type Request = ReturnType<typeof request>;
+
+/** The site does not send a stored token to a new URL. */
+const needsToken = (r: Request) => !!(r.url || r.heartbeatUrl) && r.keep.includes("password");
+
+function command(r: Request) {
+  const keep = r.keep.filter((what) => what !== "password" || !needsToken(r)).join();
   const { name, smtp, tls, user, format, level, hosts, reports } = r;
   return [
     "alert",
     "setup",
     ...flags({ name, email: r.recipients, smtp, tls, from: r.sender, user, command: r.script, format }),
     ...flags({ webhook: r.url && "url.txt", heartbeat: r.heartbeatUrl && "url.txt" }),
-    ...flags({ "password-file": r.password && "password.txt", keep: r.keep.join(), level, hosts }),
+    ...flags({ "password-file": (r.password || needsToken(r)) && "password.txt", keep, level, hosts }),
     ...(reports === r.recipients.length > 0 ? [] : [`--reports=${reports}`]),
   ];
 }
@@ -82,7 +88,7 @@ export function EditChannel({ channel, onSaved }: { channel: AlertChannel; onSav
   async function save(fields: FormData) {
     const r = request(fields, channel);
     // The site refuses this too, but an older node would store the URL without the token.
-    if ((r.url || r.heartbeatUrl) && r.keep.includes("password"))
+    if (needsToken(r))
       throw new Error("The stored token is not sent to a new URL. Enter the token again, or choose to remove it.");
     onSaved(await api.putAlertChannel(r));
   }
@@ -214,6 +220,8 @@ function Mail({ old }: { old?: AlertChannel }) {
 
 function Web({ old, heartbeat }: { old?: AlertChannel; heartbeat: boolean }) {
   const [format, setFormat] = useState(old?.format ?? "");
+  const [moved, setMoved] = useState(false);
+  const stored = stores(old, "password");
   return (
     <>
       <Field
@@ -221,6 +229,7 @@ function Web({ old, heartbeat }: { old?: AlertChannel; heartbeat: boolean }) {
         name={heartbeat ? "heartbeat" : "url"}
         type="url"
         required={!old}
+        onInput={({ currentTarget }) => setMoved(!!currentTarget.value)}
         placeholder={old && "Unchanged"}
         help={
           old
@@ -229,8 +238,17 @@ function Web({ old, heartbeat }: { old?: AlertChannel; heartbeat: boolean }) {
         }
       />
       {!heartbeat && <Select label="Format" name="format" options={formats} value={format} onChange={setFormat} />}
-      <SecretField label="Bearer token" name="password" stored={stores(old, "password")} />
-      {stores(old, "password") && <Option name="forget">Remove the stored token or login</Option>}
+      <SecretField
+        label="Bearer token"
+        name="password"
+        stored={stored && !moved}
+        {...(stored &&
+          moved && {
+            placeholder: "Enter it again",
+            help: "With a new URL, you must enter the token again or remove it.",
+          })}
+      />
+      {stored && <Option name="forget">Remove the stored token or login</Option>}
     </>
   );
 }

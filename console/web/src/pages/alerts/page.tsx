@@ -95,7 +95,7 @@ function Channels({ channels }: { channels?: AlertChannel[] }) {
             kind === "heartbeat"
               ? "A request every minute"
               : `${level === "Critical" ? "Critical incidents" : "All incidents"}${reports ? " and reports" : ""}`,
-          "Last delivery": ({ lastDelivery, waiting, error }) => (
+          "Last delivery (not tests)": ({ lastDelivery, waiting, error }) => (
             <>
               <Ago at={lastDelivery} />
               {waiting > 0 && <small>{plural(waiting, "message")} waiting</small>}
@@ -139,7 +139,7 @@ function Deliveries({ alerts }: { alerts: ListAlertsResponse }) {
         rows={alerts.deliveries}
         limit={20}
         id={({ id, channel }) => `${id} ${channel}`}
-        empty="No message has been sent recently."
+        empty="No alert or report has been sent recently. Test messages are not listed."
         columns={{
           Queued: ({ queued }) => <Ago at={queued} />,
           Message: ({ subject }) => subject,

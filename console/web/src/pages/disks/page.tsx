@@ -4,7 +4,7 @@ import { api } from "../../api";
 import { bytes } from "../../format";
 import type { Group } from "../../gen/admin/v1/admin_pb";
 import type { ConfiguredGroup, HostDisks } from "../../gen/admin/v1/groups_pb";
-import { allows, type GroupProps } from "../../group";
+import { allows, atSecondary, type GroupProps } from "../../group";
 import { every } from "../../live";
 import { useLoad } from "../../load";
 import { flags } from "../../quote";
@@ -14,11 +14,13 @@ import { Field, Option, text } from "../../ui/field";
 import { Card, Table } from "../../ui/layout";
 import { Answer, Empty, Notice } from "../../ui/notice";
 import { Warnings } from "../../ui/point";
-import { AddDisks, IfAllowed, named } from "./protect";
+import { AddDisks, IfAllowed, named, ProtectAgain, released } from "./protect";
 import { HostSettings } from "./settings";
 
 /** Gets what the host has answered, which has to outlast the row or card of the button. */
 type Report = (message: string, warnings?: string[]) => void;
+
+const lastStep = "The host has the disks again. If the button Resynchronise appears above, use it to finish.";
 
 export function Settings({ group }: GroupProps) {
   const answer = useLoad((o) => api.listHostDisks({ host: group.source }, o), [group.source], [every(30)]);
@@ -44,7 +46,17 @@ export function Settings({ group }: GroupProps) {
                     <HostSettings host={host.host} group={configured} />
                   </>
                 ) : (
-                  <Empty>Host {host.host} no longer has this group.</Empty>
+                  <Card
+                    title="Disks"
+                    actions={
+                      released(group, host) &&
+                      !atSecondary(group) && (
+                        <ProtectAgain host={host} group={group} onDone={(warnings) => report(lastStep, warnings)} />
+                      )
+                    }
+                  >
+                    <Empty>Host {host.host} no longer has this group.</Empty>
+                  </Card>
                 )}
               </IfAllowed>
             );

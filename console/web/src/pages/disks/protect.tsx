@@ -3,11 +3,13 @@ import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import { api } from "../../api";
 import { bytes, parseLabels, sentence } from "../../format";
+import type { Group } from "../../gen/admin/v1/admin_pb";
 import type { HostDisks } from "../../gen/admin/v1/groups_pb";
+import { allows } from "../../group";
 import { useLoad } from "../../load";
-import { flags, pairs } from "../../quote";
+import { flags, operands, pairs } from "../../quote";
 import { Action, keepOpen, type Props } from "../../ui/action";
-import { Field, LabelsField, Option, Select, text } from "../../ui/field";
+import { Field, LabelsField, nameRule, Option, Select, text } from "../../ui/field";
 import { Answer, Empty, Hint, Notice } from "../../ui/notice";
 import { Warnings } from "../../ui/point";
 
@@ -42,6 +44,44 @@ export function ProtectDisk({ label = "Protect a disk", kind }: { label?: string
     >
       <HostAndDisks />
     </WithWarnings>
+  );
+}
+
+/** Whether the host says that it no longer has this group of disks. */
+export const released = (group: Group, host?: HostDisks) =>
+  !group.machine && !!host?.protectAllowed && !host.groups.some(({ name }) => name === group.id);
+
+/** Continues a released group. The resynchronisation that follows has its own confirmation. */
+export function ProtectAgain(props: { host: HostDisks; group: Group; onDone: (warnings: string[]) => void }) {
+  const { host } = props.host;
+  const group = props.group.id;
+  const stopped = allows(props.group, "Protect");
+  const read = (fields: FormData) => ({ disks: chosenDisks(fields), labels: parseLabels(text(fields, "labels")) });
+  async function run(fields: FormData) {
+    const request = { host, group, ...read(fields), orChange: true, onlyEmpty: true };
+    if (stopped) await api.protectGroup({ group });
+    props.onDone((await api.createGroup(request)).warnings);
+  }
+  return (
+    <Action
+      label="Choose disks"
+      title={`Protect ${group} again`}
+      submit="Protect"
+      form="protect-again"
+      run={run}
+      command={(fields) => [
+        ...(stopped ? [["group", "protect", ...operands(group)]] : []),
+        ["protect", ...chosenPaths(fields), ...flags({ host, group, label: pairs(read(fields).labels) })],
+      ]}
+    >
+      <p>
+        Choose the disks that the group had on {host}: {props.group.disks.map(({ name }) => name).join(", ")}. The
+        release deleted their journal, so the group is then Critical until you resynchronise it. Existing recovery
+        points are kept. Its labels and its own settings must be set again.
+      </p>
+      <Candidates host={props.host} />
+      <LabelsField />
+    </Action>
   );
 }
 
@@ -96,6 +136,7 @@ function Offer({ listed }: { listed: HostDisks }) {
           <Field
             label="Group"
             name="group"
+            {...nameRule}
             help="The disks of a group are recovered together. Leave it empty to name the group after the host."
           />
           <LabelsField />
