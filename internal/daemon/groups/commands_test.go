@@ -16,6 +16,10 @@ func TestProtectAddsWhatIsLacking(t *testing.T) {
 	s := b.spec("data")
 	s.Name = ""
 	first := b.ok(b.r.Protect(t.Context(), Adoption{}, s))
+	if !first.Changed {
+		t.Error("a new group is reported as unchanged")
+	}
+	first.Changed = false
 	c, serial := b.dial("h", "data"), b.r.serial
 	b.must(os.Symlink(s.Disks[0].Path, b.dir+"/link"))
 	s.Disks[0].Path, s.Settings["journal.segment"] = b.dir+"/link", "1024KiB"
