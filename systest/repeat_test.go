@@ -108,12 +108,14 @@ func TestSettingsCommandsCanBeRepeated(t *testing.T) {
 	host.again("disk grow g a", 0)
 	host.again("disk remove g b", 3)
 	host.refused("disk remove nosuch b", 3)
-	host.twice("group pause g", 0)
-	host.twice("group resume g", 0)
 	node.twice("group pause g", 4)
 	node.refused("group protect g", 4)
 	node.twice("group resume g", 4)
 	node.refused("group pause nosuch", 3)
+	b.inStateAt(h, "Protected")
+	host.twice("group pause g", 0)
+	b.inStateAt(t1, "Paused")
+	host.expect("group resume g", 0, true) // A host may send its request twice, so only the first result is certain.
 
 	write("policy", "name: gold\nbookmark_every: 1h\n")
 	write("plan", "version: 1\nname: shop\nstages: [{name: all, groups: [{name: g}]}]\n")
@@ -167,6 +169,7 @@ func TestSettingsCommandsCanBeRepeated(t *testing.T) {
 	node.twice("group forget g", 0)
 	pending(2)
 	node.expect("request cancel --all", 0, true)
+	b.inStateAt(h, "Unprotected")
 	host.twice("group remove g", 3)
 
 	settings = settings[:4] // These need approval.

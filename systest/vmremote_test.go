@@ -48,12 +48,12 @@ func moveFromTheSite(b *hypervisorBed) {
 		host.Env = nil
 		b.answers(host)
 		b.must(b.site.Call(b.ctx, node, nil, append(command, "--dry-run")...))
-		_ = b.site.Call(b.ctx, node, nil, append(command, "--timeout", "1s")...) // The daemon may die before the command has its listing.
 		m.home.Until("the crash", func() error {
-			if host.Alive() {
-				return fmt.Errorf("%s still runs", host.Name)
+			if !host.Alive() {
+				return nil
 			}
-			return nil
+			err := b.site.Call(b.ctx, node, nil, append(command, "--timeout", "2s")...) // The daemon may die before it answers.
+			return fmt.Errorf("%s still runs; the last error is %w", host.Name, err)
 		})
 		b.must(host.Start())
 	}

@@ -32,6 +32,7 @@ func (t *Target) beingSetUp() bool {
 		_, registered := t.Node.Catalog().Node(t.Node.ID())
 		return !registered
 	default:
-		return t.Node.Founding() == "" && t.Keys.Status().Problem == nil // Otherwise an operator must act.
+		restartedAlone := t.Node.LogEndAtStart() > 0 && t.Node.Quorum().Lost
+		return !restartedAlone && t.Node.Founding() == "" && t.Keys.Status().Problem == nil // Otherwise an operator must act.
 	}
 }
