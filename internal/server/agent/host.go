@@ -71,9 +71,12 @@ func (h *Host) admit() error {
 	if err != nil {
 		return err
 	}
+	id, _ := h.Computer.ID() // Passive has just read it
+	if id == r.Hardware {
+		return nil // An operator has just claimed the group, which the site has yet to learn.
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), siteTimeout)
 	defer cancel()
-	id, _ := h.Computer.ID() // Passive has just read it
 	site, err := server.AskSite(ctx, h.AskSite, r.Group)
 	if err != nil || r.RoleOf(id, &site) != server.Original {
 		return passive
