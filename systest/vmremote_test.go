@@ -70,7 +70,8 @@ func moveFromTheSite(b *hypervisorBed) {
 
 	release := []string{"vm", "release", m.name, "--host", host.Name}
 	for _, command := range [][]string{release, {"server", "protect", "--host", host.Name}, {"server", "release", "--host", host.Name}} {
-		if err := b.site.Call(b.ctx, node, nil, command...); err == nil || !strings.Contains(err.Error(), "set source.allow_remote_protect") {
+		key := map[string]string{"vm": "allow_remote_protect", "server": "allow_remote_server"}[command[0]]
+		if err := b.site.Call(b.ctx, node, nil, command...); err == nil || !strings.Contains(err.Error(), "set source."+key) {
 			b.Fatalf("%q needs more than the permission to protect VMs: %v", command, err)
 		}
 	}
