@@ -264,7 +264,10 @@ func TestMoveKeepsTheOnlyGoodCopy(t *testing.T) {
 			serving := to
 			if faults == "before" {
 				if err := move(); err != nil { // A read in the background has found the damage first.
-					b.failsWith("cannot be read completely")("", err)
+					// The reason depends on whether the old node had already counted those writes as safe.
+					if !regexp.MustCompile("cannot be read (completely|without node " + b.first.Name + ")").MatchString(err.Error()) {
+						t.Fatalf("the move was refused for another reason: %v", err)
+					}
 					serving = b.first
 				}
 			}
