@@ -67,7 +67,7 @@ func (r *report) finish(elapsed time.Duration) bool {
 			skips = append(skips, fmt.Sprintf("%s %s%s: %s", res.pkg, s.name, res.suffix(), s.reason))
 		}
 		if res.failure != "" {
-			failures = append(failures, fmt.Sprintf("%s: %s\n    %s%s", res, res.failure, res.logFile, firstMessages(res.output)))
+			failures = append(failures, fmt.Sprintf("%s: %s\n    %s%s", res, res.failure, res.logFile, firstMessages(res.output)+timeoutFrames(res.output)))
 		} else if res.skipped {
 			skipped++
 		}
@@ -122,4 +122,14 @@ func firstMessages(output string) string {
 		fmt.Fprintf(&b, "\n%.400s", line)
 	}
 	return b.String()
+}
+
+// timeoutFrames returns the lines of test files in which a test waited when its time ran out.
+func timeoutFrames(output string) string {
+	_, stacks, timedOut := strings.Cut(output, "\npanic: test timed out")
+	if !timedOut {
+		return ""
+	}
+	frames := testFrame.FindAllString(stacks, 16)
+	return "\n    timed out at " + strings.Join(frames, " ")
 }

@@ -50,6 +50,7 @@ func (r *result) judge(output string, exit error, strict bool) {
 var (
 	switchLine  = regexp.MustCompile(`^=== (?:RUN|NAME|CONT) +(\S+)`)
 	messageLine = regexp.MustCompile(`^ +\S+\.go:\d+: (.*)`)
+	testFrame   = regexp.MustCompile(`\w+_test\.go:\d+`)
 	skipLine    = regexp.MustCompile(`^ *--- SKIP: (\S+) \(`)
 )
 

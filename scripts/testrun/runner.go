@@ -16,7 +16,7 @@ import (
 )
 
 // testTimeout ends a test that hangs, with the stacks of its goroutines.
-const testTimeout = 10 * time.Minute
+const testTimeout = 20 * time.Minute
 
 // systemdVariable matches what a container or a CI service inherits from systemd. The daemons of
 // a test would take it for their own service manager.

@@ -118,6 +118,17 @@ func TestRunOfARealModule(t *testing.T) {
 	}
 }
 
+func TestSummarySaysWhereATestHung(t *testing.T) {
+	enterModule(t, map[string]string{"a/a_test.go": "package a\nimport (\"testing\"; \"time\")\nfunc TestHangs(t *testing.T) { time.Sleep(time.Hour) }\n"})
+	r, jobs := prepare(t, []*group{{tier: unit, tests: map[string]string{"a": "TestHangs"}, timeout: 5 * time.Second}}, false)
+	var out strings.Builder
+	report := newReport(&out, jobs)
+	report.add(r.run(t.Context(), jobs[0]))
+	if report.finish(time.Second) || !strings.Contains(out.String(), "timed out at a_test.go:3") {
+		t.Errorf("the summary does not name the line:\n%s", &out)
+	}
+}
+
 func TestSubtestsRunOneByOne(t *testing.T) {
 	enterModule(t, map[string]string{
 		"a/a.in": "", "a/a+b.in": "", "a/unread.in": "",

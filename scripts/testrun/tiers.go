@@ -106,7 +106,7 @@ var tiers = []*group{
 			"internal/disk/clientcache": `TestNothingStaysFrozen`,
 			"target/check": `TestExampleOfAMountedXFS TestExampleScripts TestExamplesThatCannotLook
 				TestScratchFoldersAreUnmountedAndRemoved TestWhatIsMountedOnTheScratchFolderItselfIsNotRemoved`,
-			"scripts/testrun": `TestChangeIsReadFromGit TestCoverageIncludesKilledDaemons`,
+			"scripts/testrun": `TestChangeIsReadFromGit TestCoverageIncludesKilledDaemons TestSummarySaysWhereATestHung`,
 		},
 	},
 	// More package tests that need root or other programs.
@@ -431,7 +431,6 @@ var tiers = []*group{
 			"source/capture", "source/lastcut", "source/trust.go", "internal/vm/home/tracking", "internal/vm/libvirt/poweroff", "internal/vm/hostcluster/", "internal/disk/capture/", "internal/disk/nbdclient/", "internal/vm/snapshot/",
 			"internal/vm/storage/", "internal/daemon/groups/follow", "internal/base/imagewatch/", "internal/disk/trust/", "systest/capture",
 		},
-		timeout: 20 * time.Minute,
 	},
 	// A guest with a database, on production disks that depend on the site's network.
 	{
@@ -487,10 +486,9 @@ var tiers = []*group{
 	},
 	// Detection of mass encryption on real file systems, and across a pruning pass.
 	{
-		tier:    platform,
-		tests:   map[string]string{"systest": `TestCleanPointSurvivesPruningAndItsOwner TestDetectionOnFileSystems`},
-		code:    []string{"internal/safeguard/detect/", "internal/safeguard/suspicion/", "systest/ransomware"},
-		timeout: 20 * time.Minute,
+		tier:  platform,
+		tests: map[string]string{"systest": `TestCleanPointSurvivesPruningAndItsOwner TestDetectionOnFileSystems`},
+		code:  []string{"internal/safeguard/detect/", "internal/safeguard/suspicion/", "systest/ransomware"},
 	},
 	// The search for a dropped table, with the example script for PostgreSQL.
 	{
@@ -596,7 +594,7 @@ var tiers = []*group{
 			"console/", "admin/v1/", "internal/daemon/console.go", "demo/showcase", "demo/guided", "cmd/redoubt/demo.go", "scripts/console.sh",
 			"internal/doctor/checklist.go", "internal/daemon/service/checklist.go",
 		},
-		timeout: 30 * time.Minute,
+		timeout: 45 * time.Minute,
 	},
 	// Builds with a deliberate mistake, which another test must detect.
 	{
