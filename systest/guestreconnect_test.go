@@ -66,8 +66,12 @@ func TestKernelClientReconnects(t *testing.T) {
 // A request that was lost in a crash of the daemon is sent again soon after the reconnect. One that
 // only waits, for longer than the kernel's default timer, is sent once and keeps its connection.
 func TestKernelClientResendsOnlyLostRequests(t *testing.T) {
-	t.Run("stable", func(t *testing.T) { bootGuest(t).resendsOnlyLostRequests() })
+	t.Run("stable", func(t *testing.T) {
+		t.Parallel() // Each spends most of its time waiting.
+		bootGuest(t).resendsOnlyLostRequests()
+	})
 	t.Run("backports", func(t *testing.T) {
+		t.Parallel()
 		kernel, err := exec.CommandContext(t.Context(), "bash", "../scripts/backports.sh", "linux-image-cloud-amd64").Output()
 		if err != nil {
 			t.Fatalf("cannot download the kernel: %v", err)
