@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/redoubt-dr/redoubt"
@@ -32,6 +33,22 @@ type healBed struct {
 func newHealBed(t *testing.T, o site.Options) *healBed {
 	b := newBedWith(t, o, oracle.DefaultMix(), redoubt.Disk{ID: 1, Name: "a", Size: healDisk})
 	return &healBed{bed: b, first: b.site.Targets[0], want: make([]byte, healDisk)}
+}
+
+// newRoomyHealBed has a file system to itself. A node keeps no copy of the production disks while
+// less than a tenth of its file system is free, and other tests fill the shared one.
+func newRoomyHealBed(t *testing.T) *healBed {
+	dir, err := os.MkdirTemp("", "fs")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { os.Remove(dir) })
+	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=16g"); err != nil {
+		t.Skipf("cannot mount a tmpfs: %v", err)
+	}
+	t.Cleanup(func() { _ = syscall.Unmount(dir, syscall.MNT_DETACH) })
+	t.Setenv("TMPDIR", dir)
+	return newHealBed(t, site.Options{})
 }
 
 func onOneAndThreeNodes(t *testing.T, test func(*healBed)) {
@@ -76,7 +93,7 @@ func (b *healBed) rot(nodes ...*site.Node) {
 				file = words[1]
 			} else if m := dumpedShard.FindStringSubmatch(line); m != nil {
 				number := func(i int) int64 { n, _ := strconv.ParseInt(m[i], 10, 64); return n }
-				if age := number(2)<<32 + number(3); number(4) >= 100<<10 && age > newest {
+				if age := number(2)<<32 + number(3); number(4) >= 100<<10 && age >= newest { // A repeated segment replaces the earlier one.
 					chosen, newest, middle = file, age, number(1)+number(4)/2
 				}
 			}
@@ -236,7 +253,7 @@ func TestProductionHealsTheHistory(t *testing.T) {
 func TestMoveKeepsTheOnlyGoodCopy(t *testing.T) {
 	for _, faults := range []string{"before", "after"} {
 		t.Run(faults, func(t *testing.T) {
-			b := newHealBed(t, site.Options{})
+			b := newRoomyHealBed(t)
 			to, down := b.site.Targets[1], b.site.Targets[2]
 			conf, err := os.ReadFile(to.Config())
 			b.must(err)
@@ -251,7 +268,9 @@ func TestMoveKeepsTheOnlyGoodCopy(t *testing.T) {
 			}
 			b.failOver()
 			b.eventually("the first scrub", func() bool { return b.logged(to, "scrub finished") })
-			b.fill(b.first)
+			_, filled := b.fill(b.first)
+			// Otherwise the new node would read the writes for the host, and have them in its cache.
+			b.eventually("the host to have the writes", func() bool { return at(b.group(b.first).GetReverse().GetCommitted()) == filled })
 			if faults == "after" {
 				b.must(move())
 				b.must(b.first.Stop(patience))
@@ -290,7 +309,7 @@ func TestMoveKeepsTheOnlyGoodCopy(t *testing.T) {
 }
 
 func TestOldCopyGoesWhenTheNewNodeHasEverything(t *testing.T) {
-	b := newHealBed(t, site.Options{})
+	b := newRoomyHealBed(t)
 	to := b.site.Targets[1]
 	b.failOver()
 	b.fill(b.first)
