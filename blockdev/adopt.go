@@ -70,7 +70,7 @@ func (s *Server) adopt(nc net.Conn, e Export, h handover.Conn) error {
 	case s.admitted >= s.o.MaxConns:
 		return fmt.Errorf("the limit of %d NBD connections is reached: %w", s.admitted, redoubt.ErrState)
 	}
-	c := &conn{srv: s, raw: nc, nc: nc, lobby: &lobby{}, export: e, admitted: true, structured: h.Structured, allocation: h.Allocation, taken: &h}
+	c := &conn{srv: s, raw: nc, nc: nc, lobby: &lobby{}, export: e, admitted: true, structured: h.Structured, allocation: h.Allocation, alwaysFUA: h.WriteThrough, taken: &h}
 	if who := guestOf(nc, e.Name); s.guests.enter(who, e.Era, true) == nil {
 		c.who = who
 	}

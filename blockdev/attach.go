@@ -127,9 +127,13 @@ func (o *AttachOptions) sector(got agreed) int {
 
 // backend names an export for the kernel, which keeps it with the device. The
 // server's description tells the group, and an export of a recovery point from the
-// group's own disk.
+// group's own disk. WriteThrough is part of the name, so that a reconnection cannot drop it.
 func backend(description, export string) string {
+	export, writeThrough := strings.CutSuffix(export, WriteThrough)
 	name, _ := splitEra(export) // the description has the era
+	if writeThrough {
+		name += WriteThrough
+	}
 	return strings.TrimPrefix(description+"/"+name, "/")
 }
 

@@ -48,6 +48,7 @@ type conn struct {
 
 	// Agreed in the handshake.
 	export     Export // set under srv.mu
+	alwaysFUA  bool   // the client has asked for WriteThrough
 	knowsEras  bool   // the client has named an era, see eraSign
 	joined     bool   // requests are being served; set under srv.mu
 	structured bool
@@ -173,7 +174,7 @@ func (c *conn) parse() error {
 // serve begins or finishes one request.
 func (c *conn) serve(req request) {
 	errno := c.judge(req)
-	fua := req.flags&cmdFlagFUA != 0
+	fua := req.flags&cmdFlagFUA != 0 || c.alwaysFUA
 	switch {
 	case req.typ == cmdWrite:
 		c.cur = incoming{on: true, cookie: req.cookie, fua: fua, errno: errno, off: req.off, left: uint64(req.len), at: req.at}

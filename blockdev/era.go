@@ -120,10 +120,14 @@ func eraOver(export, what, hint string) error {
 // exportName is what the client's export is called: with its era for a client that
 // knows eras. Others would keep the name, and be refused in the next one.
 func (c *conn) exportName() string {
-	if !c.knowsEras || c.export.Era == "" {
-		return c.export.Name
+	name := c.export.Name
+	if c.knowsEras && c.export.Era != "" {
+		name += eraSign + c.export.Era
 	}
-	return c.export.Name + eraSign + c.export.Era
+	if c.alwaysFUA {
+		name += WriteThrough
+	}
+	return name
 }
 
 // describe tells one era from another, for clients that keep what they are connected

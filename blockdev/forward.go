@@ -178,6 +178,9 @@ func (f *forwarder) relayRequests(ctx context.Context) error {
 		if req.cookie = seq; req.typ == cmdRead && f.client.Structured {
 			req.flags |= cmdFlagDF // a client must not get any chunk twice, so each reply has only one
 		}
+		if f.client.alwaysFUA {
+			req.flags |= cmdFlagFUA // every command accepts it
+		}
 		_, _ = out.Write(appendRequest(out.AvailableBuffer(), req))
 		_, _ = out.Write(whole[requestLen:])
 	}

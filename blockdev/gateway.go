@@ -175,7 +175,7 @@ func (g *Gateway) serve(c *conn) {
 		return
 	}
 	g.front.joined(c)
-	s := &session{Conn: c.raw, ctx: c.ctx, terms: terms{
+	s := &session{Conn: c.raw, ctx: c.ctx, alwaysFUA: c.alwaysFUA, terms: terms{
 		Export: c.export.Name, Era: c.export.Era, Structured: c.structured, Allocation: c.allocation, Gateway: g.id, Client: g.clients.Add(1)}}
 	if c.isCopy() {
 		err = g.serveCopy(c.copy, s)

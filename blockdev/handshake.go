@@ -24,6 +24,11 @@ const (
 	contextAllocationID = uint32(1)
 )
 
+// WriteThrough is a suffix for the export name that a client asks for, after the generation if there
+// is one. Every write, zeroing and trim on that connection is then durable before its reply, as if it
+// had the FUA flag. No export or generation has such a name, so an older server refuses the client.
+const WriteThrough = "+write-through"
+
 // step is what follows the answer to an option.
 type step int
 
@@ -185,6 +190,7 @@ func (c *conn) option(id uint32, data []byte, noZeroes bool) (out []byte, next s
 // choose makes the connection use an export, if the client may; to use it for
 // transmission the connection must be admitted, too.
 func (c *conn) choose(name string, transmission bool) error {
+	name, c.alwaysFUA = strings.CutSuffix(name, WriteThrough)
 	c.knowsEras = strings.Contains(name, eraSign)
 	err := c.srv.choose(c, name)
 	if g := c.srv.gateway; err == nil && g != nil {

@@ -37,6 +37,9 @@ type session struct {
 	node redoubt.NodeID  // that forwards the client; "" if the client is on this node
 	copy *copyOffer      // nil unless the client reads a copy
 
+	// alwaysFUA is not one of the terms, which an older node would ignore. The forwarder flags each request.
+	alwaysFUA bool
+
 	unread     []byte // precedes the input of Conn
 	unsent     []byte // replies that the client did not read in time
 	goodbye    bool   // the client has sent DISC
@@ -99,7 +102,7 @@ func (s *session) replaces(old *session) bool {
 // session can continue elsewhere. accepted, if not nil, is called before the first request is read.
 func (s *Server) borrow(ctx context.Context, from *session, accepted func() error) error {
 	c := &conn{srv: s, raw: from.Conn, nc: from, session: from, copy: from.copy, joined: true, structured: from.Structured, allocation: from.Allocation,
-		log: s.log.With("peer", peerName(from)), done: make(chan struct{})}
+		alwaysFUA: from.alwaysFUA, log: s.log.With("peer", peerName(from)), done: make(chan struct{})}
 	c.ctx, c.cancel = context.WithCancel(from.ctx)
 	defer c.cancel()
 	var recall context.CancelFunc

@@ -118,7 +118,7 @@ func (c *conn) handOver() error {
 		return &redoubt.Error{Op: "keep an NBD connection open during the daemon's restart, because its socket has the type", Object: fmt.Sprintf("%T", c.raw), Err: redoubt.ErrInvalid}
 	}
 	h := handover.Conn{Export: c.export.Name, Size: c.vol.Disk().Size, Structured: c.structured, Allocation: c.allocation,
-		Left: bytes.Clone(c.in.b[c.r:c.w])}
+		WriteThrough: c.alwaysFUA, Left: bytes.Clone(c.in.b[c.r:c.w])}
 	if u := c.cur; u.on {
 		h.Write = &handover.PartWrite{Cookie: u.cookie, FUA: u.fua, Errno: u.errno, Off: u.off, Left: u.left}
 	}

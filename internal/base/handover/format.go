@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/redoubt-dr/redoubt"
 )
@@ -39,6 +40,10 @@ const (
 	flagFUA        = 1 << 3 // of the part write
 	knownFlags     = flagStructured | flagAllocation | flagWrite | flagFUA
 
+	// writeThroughSuffix follows the export's name. An older daemon then finds no such export and closes
+	// that connection, whereas an unknown flag would make it close all of them.
+	writeThroughSuffix = "+write-through"
+
 	maxString = 8 << 10
 	maxCount  = 8 << 10 // of listeners, and of connections
 
@@ -63,7 +68,7 @@ func (s *State) encode() ([]byte, error) {
 	b = binary.LittleEndian.AppendUint32(b, uint32(len(s.Conns)))
 	for i := range s.Conns {
 		c := &s.Conns[i]
-		if len(c.Left) > MaxLeft || max(len(c.Group), len(c.Export), len(c.Disk)) > maxString {
+		if len(c.Left) > MaxLeft || max(len(c.Group), len(c.storedExport()), len(c.Disk)) > maxString {
 			return nil, tooBig("connection to " + c.Export)
 		}
 		b = c.append(b)
@@ -86,6 +91,13 @@ func appendString(b []byte, s string) []byte {
 	return append(binary.LittleEndian.AppendUint16(b, uint16(len(s))), s...)
 }
 
+func (c *Conn) storedExport() string {
+	if c.WriteThrough {
+		return c.Export + writeThroughSuffix
+	}
+	return c.Export
+}
+
 func (c *Conn) append(b []byte) []byte {
 	var flags byte
 	if c.Structured {
@@ -101,7 +113,7 @@ func (c *Conn) append(b []byte) []byte {
 		}
 	}
 	b = binary.LittleEndian.AppendUint64(append(b, flags), c.Size)
-	b = appendString(appendString(appendString(b, c.Group), c.Export), c.Disk)
+	b = appendString(appendString(appendString(b, c.Group), c.storedExport()), c.Disk)
 	if w := c.Write; w != nil {
 		b = binary.LittleEndian.AppendUint64(b, w.Cookie)
 		b = binary.LittleEndian.AppendUint32(b, w.Errno)
@@ -203,6 +215,7 @@ func (r *reader) conn() Conn {
 	flags := r.take(1)[0]
 	c := Conn{FD: -1, Structured: flags&flagStructured != 0, Allocation: flags&flagAllocation != 0,
 		Size: r.u64(), Group: r.str(), Export: r.str(), Disk: r.str()}
+	c.Export, c.WriteThrough = strings.CutSuffix(c.Export, writeThroughSuffix)
 	if flags&^knownFlags != 0 || flags&flagFUA != 0 && flags&flagWrite == 0 {
 		r.bad = true
 	}

@@ -12,7 +12,7 @@ func sample() *State {
 	return &State{
 		Listeners: []Listener{{Key: "unix:/run/redoubt/db.sock", FD: -1}, {Key: "tcp:0.0.0.0:7700", FD: -1}},
 		Conns: []Conn{
-			{FD: -1, Group: "db", Export: "root", Disk: "uuid /dev/sda", Size: 1 << 40, Structured: true, Allocation: true, Left: []byte("half a header")},
+			{FD: -1, Group: "db", Export: "root", Disk: "uuid /dev/sda", Size: 1 << 40, Structured: true, Allocation: true, WriteThrough: true, Left: []byte("half a header")},
 			{FD: -1, Group: "db", Export: "data", Size: 512, Structured: true, Write: &PartWrite{Cookie: 1 << 63, FUA: true, Errno: 28, Off: 7, Left: 9}, Left: make([]byte, MaxLeft)},
 			{FD: -1},
 		},

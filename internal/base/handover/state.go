@@ -33,6 +33,8 @@ type Conn struct {
 	// Left is what was received and not understood yet: the beginning of a
 	// request, or of the next piece of Write. At most MaxLeft bytes.
 	Left []byte
+	// WriteThrough means that every write is treated as if it had FUA.
+	WriteThrough bool
 }
 
 // PartWrite is a WRITE of which a part is done.
