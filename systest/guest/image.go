@@ -20,12 +20,17 @@ type Contents struct {
 	Programs []string          // of the packages, such as sbin/mke2fs
 	Files    map[string]string // path in the guest: path on this host
 	Kernel   string            // an unpacked kernel package; by default, the cloud kernel of this Debian release
+
+	packages []string
 }
 
 // Image makes an initramfs at path and returns the kernel's path. The error wraps
 // ErrNoPackages as that of Boot.
 func Image(ctx context.Context, path string, c Contents) (kernel string, err error) {
-	root, err := fetch(ctx)
+	if c.packages == nil {
+		c.packages = defaultPackages
+	}
+	root, err := fetch(ctx, c.packages)
 	if err != nil {
 		return "", err
 	}

@@ -12,7 +12,7 @@ import (
 // SuperminEnv returns the environment variables with which libguestfs builds its appliance from the
 // guests' kernel, so that none has to be installed on this host. supermin still needs /lib/modules to exist.
 func SuperminEnv(ctx context.Context) (map[string]string, error) {
-	root, err := fetch(ctx)
+	root, err := fetch(ctx, defaultPackages)
 	if err != nil {
 		return nil, err
 	}

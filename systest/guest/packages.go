@@ -22,22 +22,22 @@ func Cache() (string, error) {
 // ErrNoPackages means that the packages cannot be had on this host.
 var ErrNoPackages = errors.New("the guest's Debian packages cannot be had")
 
-// packages hold the programs of all guests.
-var packages = []string{"busybox-static", "e2fsprogs", "lvm2", "mdadm", "nbd-client", "qemu-guest-agent", "xfsprogs"}
+// defaultPackages hold the programs of most guests.
+var defaultPackages = []string{"busybox-static", "e2fsprogs", "lvm2", "mdadm", "nbd-client", "qemu-guest-agent", "xfsprogs"}
 
 // fetch downloads and unpacks what a guest is made of, once, and returns the
 // root of the unpacked tree. Remove the cache for newer packages.
-func fetch(ctx context.Context) (root string, err error) {
+func fetch(ctx context.Context, packages []string) (root string, err error) {
 	cache, err := Cache()
 	if err != nil {
 		return "", err
 	}
 	root = filepath.Join(cache, strings.Join(packages, "+"))
-	return root, once.Fill(root, func(dir string) error { return install(ctx, dir) })
+	return root, once.Fill(root, func(dir string) error { return install(ctx, dir, packages) })
 }
 
 // install downloads the packages and unpacks them into root.
-func install(ctx context.Context, root string) error {
+func install(ctx context.Context, root string, packages []string) error {
 	for _, p := range []string{"apt-get", "apt-cache", "dpkg-deb"} {
 		if _, err := exec.LookPath(p); err != nil {
 			return fmt.Errorf("%w: %w", ErrNoPackages, err)
@@ -48,12 +48,12 @@ func install(ctx context.Context, root string) error {
 	if err := os.MkdirAll(filepath.Join(debs, "partial"), 0o755); err != nil {
 		return err
 	}
-	if err := download(ctx, debs); err != nil {
+	if err := download(ctx, debs, packages); err != nil {
 		if os.Geteuid() != 0 {
 			return fmt.Errorf("%w: %w", ErrNoPackages, err)
 		}
 		_, uerr := run(ctx, debs, "apt-get", "update") // the lists may be older than the archive
-		if uerr = errors.Join(uerr, download(ctx, debs)); uerr != nil {
+		if uerr = errors.Join(uerr, download(ctx, debs, packages)); uerr != nil {
 			return fmt.Errorf("%w: %w", ErrNoPackages, uerr)
 		}
 	}
@@ -62,7 +62,7 @@ func install(ctx context.Context, root string) error {
 
 // download gets the programs with all that they depend on, as for an empty host
 // (whatever this one has), and the kernel alone.
-func download(ctx context.Context, debs string) error {
+func download(ctx context.Context, debs string, packages []string) error {
 	status := filepath.Join(debs, "status")
 	if err := os.WriteFile(status, nil, 0o644); err != nil {
 		return err
