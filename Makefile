@@ -41,7 +41,7 @@ generate: ## regenerate the admin RPC code and the generated pages in docs/refer
 	$(GO) test -trimpath ./cmd/redoubt -run '^TestCommandReferenceIsCurrent$$' -update-reference
 	$(GO) generate ./cluster/catalog ./internal/site/config ./internal/daemon/metrics
 
-UNITS := redoubtd.service redoubtd@.service redoubtd.socket redoubt-files@.service redoubt-files.socket redoubt-restore@.service redoubt-restore.socket redoubt-query@.service redoubt-query.socket
+UNITS := redoubtd.service redoubtd@.service redoubtd.socket redoubt-files@.service redoubt-files.socket redoubt-restore@.service redoubt-restore.socket redoubt-query@.service redoubt-query.socket redoubt-share.service redoubt-share.socket
 
 # It does not build: sudo has neither Go in its PATH nor a right to the checkout.
 .PHONY: install

@@ -80,6 +80,7 @@ var importTable = []importRule{
 	{"journal", libraries},
 	{"blockdev", with(libraries, "journal")},
 	{"internal/restore/attachment", with(libraries, "blockdev")},
+	{"internal/disk/lio", libraries},
 	{"internal/share/agent", with(libraries, "blockdev", "internal/disk/lio", "internal/restore/attachment")},
 	{"ship", with(libraries, "journal")},
 	{"internal/relay", with(libraries, "ship")},

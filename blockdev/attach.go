@@ -40,6 +40,8 @@ type AttachOptions struct {
 	// sectors, and its timeouts where those here are 0. Another export than the one
 	// that the device was attached to is refused.
 	Reconnect bool
+	// Temporary makes the kernel delete the device when it is detached.
+	Temporary bool
 	// Warn, if set, is told when a device is connected again of which the kernel does
 	// not know what it was attached to, and when the device will not outlast a long
 	// pause of the server, or will resume late. It is called before Attach returns.
@@ -95,6 +97,9 @@ func Attach(ctx context.Context, o AttachOptions) (dev string, err error) {
 		return o.Device, k.reconnect(m, first.size, o.Warn)
 	}
 	m.size, m.flags, m.blockSize = first.size, first.flags, uint64(o.sector(first))
+	if o.Temporary {
+		m.clientFlags = destroyOnDisconnect
+	}
 	replies, err := k.send("attach", o.Device, nlConnect, m)
 	if err != nil {
 		return "", err

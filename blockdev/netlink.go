@@ -10,7 +10,7 @@ import (
 // is a 4-byte header (length u16, type u16, host byte order) and its value,
 // padded to 4 bytes.
 //
-//	CONNECT   INDEX? SIZE_BYTES BLOCK_SIZE_BYTES SERVER_FLAGS TIMEOUT? DEAD_CONN_TIMEOUT? BACKEND_IDENTIFIER SOCKETS{ITEM{FD}...}
+//	CONNECT   INDEX? SIZE_BYTES BLOCK_SIZE_BYTES SERVER_FLAGS CLIENT_FLAGS? TIMEOUT? DEAD_CONN_TIMEOUT? BACKEND_IDENTIFIER SOCKETS{ITEM{FD}...}
 //	reply     INDEX
 //	RECONF.   INDEX SIZE_BYTES? TIMEOUT? DEAD_CONN_TIMEOUT? BACKEND_IDENTIFIER SOCKETS{ITEM{FD}...}?
 //	          the sockets replace connections that were lost
@@ -30,10 +30,13 @@ const (
 	attrBlockSize   = 3  // u64
 	attrTimeout     = 4  // u64, seconds
 	attrServerFlags = 5  // u64
+	attrClientFlags = 6  // u64
 	attrSockets     = 7  // nested
 	attrDeadTimeout = 8  // u64, seconds
 	attrDeviceList  = 9  // nested
 	attrBackend     = 10 // string; kernels before 5.14 pass over it
+
+	destroyOnDisconnect = 1 // in attrClientFlags
 
 	attrSockItem = 1 // nested
 	attrSockFD   = 1 // u32
@@ -51,6 +54,7 @@ type connectMessage struct {
 	size        uint64
 	blockSize   uint64
 	flags       uint16
+	clientFlags uint64
 	timeout     uint64 // seconds, 0: the kernel waits for ever
 	deadTimeout uint64 // seconds, 0: a lost connection fails requests at once
 	backend     string // the kernel takes no other one for this device later
@@ -65,7 +69,7 @@ func (m connectMessage) encode() ([]byte, error) {
 	for _, a := range []struct {
 		typ   uint16
 		value uint64
-	}{{attrSize, m.size}, {attrBlockSize, m.blockSize}, {attrServerFlags, uint64(m.flags)}, {attrTimeout, m.timeout}, {attrDeadTimeout, m.deadTimeout}} {
+	}{{attrSize, m.size}, {attrBlockSize, m.blockSize}, {attrServerFlags, uint64(m.flags)}, {attrClientFlags, m.clientFlags}, {attrTimeout, m.timeout}, {attrDeadTimeout, m.deadTimeout}} {
 		if a.value > 0 {
 			ae.Uint64(a.typ, a.value)
 		}

@@ -26,6 +26,7 @@ import (
 	"github.com/redoubt-dr/redoubt/internal/server/remote"
 	"github.com/redoubt-dr/redoubt/internal/server/rescue"
 	"github.com/redoubt-dr/redoubt/internal/server/services"
+	"github.com/redoubt-dr/redoubt/internal/share/agent"
 	"github.com/redoubt-dr/redoubt/internal/site/config"
 	"github.com/redoubt-dr/redoubt/internal/vm/snapshot"
 )
@@ -83,6 +84,8 @@ func run() int {
 		return exitCode(dbquery.ServeHelper(os.Stdin))
 	case flag.NArg() == 1 && flag.Arg(0) == archive.HelperArgument:
 		return exitCode(archive.ServeHelper(os.Stdin))
+	case flag.NArg() <= 2 && flag.Arg(0) == agent.Argument:
+		return exitCode(agent.Main(flag.Arg(1), newLogger(config.Log{})))
 	case flag.NArg() > 0:
 		fmt.Fprintf(journald.Stderr(slog.LevelError), "error: unexpected argument %q\nhint: redoubtd --config FILE\n", flag.Arg(0))
 		return exitUsage

@@ -10,6 +10,8 @@ systemd-tmpfiles --create redoubt.conf || true # it needs /proc, and runs again 
 [ -d /run/systemd/system ] || exit 0
 systemctl daemon-reload
 
+systemctl try-restart redoubt-share.service || true # iSCSI initiators stay connected
+
 if [ -f /etc/systemd/system/redoubtd.service ]; then
 	echo "redoubt: /etc/systemd/system/redoubtd.service is used in place of this package's unit."
 	echo "If it comes from \"make install\": see /usr/share/doc/redoubt/docs/start/install.md"
@@ -22,7 +24,7 @@ later() {
 for role in '' source target; do
 	unit=redoubtd${role:+@$role}
 	systemctl --quiet is-active "$unit" || continue
-	systemctl start redoubt-files.socket redoubt-restore.socket redoubt-query.socket || true # a reload would not start them
+	systemctl start redoubt-files.socket redoubt-restore.socket redoubt-query.socket redoubt-share.socket || true # a reload would not start them
 	if ! disks=$(/usr/bin/redoubt --socket "/run/redoubt${role:+-$role}/admin.sock" --timeout 20s disk list); then
 		later "the daemon did not report whether clients are connected."
 		continue

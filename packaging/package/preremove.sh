@@ -18,7 +18,8 @@ if [ -d /run/systemd/system ]; then
 		used=$(echo "$disks" | awk -F '  +' 'NR > 1 && $6 > 0 { printf " %s/%s", $1, $2 }')
 		[ -z "$used" ] || refuse "clients are connected to$used."
 	done
-	systemctl stop redoubt-files.socket redoubt-restore.socket redoubt-query.socket redoubtd.socket redoubtd.service 'redoubtd@*.service' 'redoubt-files@*.service' 'redoubt-restore@*.service' 'redoubt-query@*.service' 'redoubt-server-*'
+	systemctl stop redoubt-files.socket redoubt-restore.socket redoubt-query.socket redoubt-share.socket redoubt-share.service redoubtd.socket redoubtd.service 'redoubtd@*.service' 'redoubt-files@*.service' 'redoubt-restore@*.service' 'redoubt-query@*.service' 'redoubt-server-*'
+	/usr/bin/redoubtd share-agent remove-all || true
 fi
 /usr/share/redoubt/libvirt/allow-qemu --undo || true
 rm -rf /var/cache/redoubt-files

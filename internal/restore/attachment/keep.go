@@ -29,10 +29,10 @@ func (d Disk) Keep(ctx context.Context, o blockdev.AttachOptions) error {
 	if device := d.Device(); device != "" {
 		o.Device, o.Reconnect = device, true
 	}
-	var w witness
-	defer func() { w.socket.Close() }()
+	var w Connection
+	defer w.Close()
 	var err error
-	if o.Device, err = w.attach(ctx, o); err != nil {
+	if o.Device, err = w.Attach(ctx, o); err != nil {
 		return err
 	}
 	if err := d.name(ctx, o.Device); err != nil {
@@ -43,10 +43,10 @@ func (d Disk) Keep(ctx context.Context, o blockdev.AttachOptions) error {
 	}
 	o.Reconnect = true
 	for failure := ""; uptime.Sleep(ctx, retry) == nil; {
-		if failure == "" && !w.hungUp() {
+		if failure == "" && !w.HungUp() {
 			continue
 		}
-		if _, err := w.attach(ctx, o); err == nil {
+		if _, err := w.Attach(ctx, o); err == nil {
 			failure = ""
 		} else if err.Error() != failure {
 			failure = err.Error()
@@ -56,16 +56,28 @@ func (d Disk) Keep(ctx context.Context, o blockdev.AttachOptions) error {
 	return d.detach(context.WithoutCancel(ctx), false)
 }
 
-// witness holds a copy of the socket that the kernel was given last, to see its end.
-type witness struct{ socket *os.File }
+// Connection holds a copy of the socket that the kernel was given last, to see its end.
+type Connection struct {
+	Check  func(*net.UnixConn) error // if set, it may refuse a socket before anything is sent
+	socket *os.File
+}
 
-func (w *witness) attach(ctx context.Context, o blockdev.AttachOptions) (device string, err error) {
+// Close releases the copy. The device stays connected.
+func (w *Connection) Close() { w.socket.Close() }
+
+// Attach is blockdev.Attach for o.Socket.
+func (w *Connection) Attach(ctx context.Context, o blockdev.AttachOptions) (device string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, handshake)
 	defer cancel()
 	o.Dial = func(ctx context.Context) (net.Conn, error) {
 		c, err := (&net.Dialer{}).DialContext(ctx, "unix", o.Socket)
 		if err != nil {
 			return nil, err
+		}
+		if w.Check != nil {
+			if err := w.Check(c.(*net.UnixConn)); err != nil {
+				return nil, errors.Join(err, c.Close())
+			}
 		}
 		w.socket.Close()
 		if w.socket, err = c.(*net.UnixConn).File(); err != nil {
@@ -79,7 +91,8 @@ func (w *witness) attach(ctx context.Context, o blockdev.AttachOptions) (device 
 	return device, err
 }
 
-func (w *witness) hungUp() bool {
+// HungUp reports whether the connection of a successful Attach has ended.
+func (w *Connection) HungUp() bool {
 	n, _ := unix.Poll([]unix.PollFd{{Fd: int32(w.socket.Fd()), Events: unix.POLLRDHUP}}, 0)
 	return n > 0
 }

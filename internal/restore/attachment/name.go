@@ -56,6 +56,20 @@ func (d Disk) unname(ctx context.Context, device string) error {
 	return errors.Join(os.RemoveAll(d.rule()), announce(ctx, "change", device))
 }
 
+// Hide adds a udev rule for the devices that match a pattern, and for their partitions. udev then does not
+// read them, so they get no links by label or UUID, and LVM, RAID and systemd do not activate their content.
+func Hide(ctx context.Context, name, pattern string) error {
+	rule := fmt.Sprintf(`SUBSYSTEM=="block", KERNEL=="%[1]s|%[1]sp*", ENV{UDEV_DISABLE_PERSISTENT_STORAGE_RULES_FLAG}="1", `+
+		`ENV{DM_UDEV_DISABLE_OTHER_RULES_FLAG}="1", ENV{SYSTEMD_READY}="0", ENV{UDISKS_IGNORE}="1", OPTIONS:="nowatch"`+"\n", pattern)
+	if err := errors.Join(os.MkdirAll(ruleDir, 0o755), os.WriteFile(filepath.Join(ruleDir, "10-"+name+".rules"), []byte(rule), 0o644)); err != nil {
+		return err
+	}
+	if _, err := os.Stat("/run/udev/control"); errors.Is(err, os.ErrNotExist) { // udev is not running
+		return nil
+	}
+	return run(ctx, "udevadm", "control", "--reload")
+}
+
 func announce(ctx context.Context, action, device string) error {
 	if err := run(ctx, "udevadm", "control", "--reload"); err != nil {
 		return err

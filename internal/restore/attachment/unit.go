@@ -53,7 +53,7 @@ func (d Disk) Install(ctx context.Context, argv []string) error {
 		return err
 	}
 	if os.Geteuid() == 0 { // for other users the unit cannot be written, which is the better error
-		if err := requireNBD(ctx, "/proc/devices"); err != nil {
+		if err := RequireNBD(ctx); err != nil {
 			return err
 		}
 	}
@@ -73,6 +73,9 @@ func (d Disk) Install(ctx context.Context, argv []string) error {
 	}
 	return &redoubt.Error{Op: "attach", Object: d.Link(), Err: err, Hint: "a persistent attachment needs systemd, udev and the kernel's NBD driver; for details, run journalctl -u " + d.Unit()}
 }
+
+// RequireNBD loads the kernel's NBD driver, or returns an error that names it.
+func RequireNBD(ctx context.Context) error { return requireNBD(ctx, "/proc/devices") }
 
 // requireNBD loads the kernel's NBD driver if the list of drivers lacks it. Without this check
 // the operator would only learn from systemctl that the unit has failed.

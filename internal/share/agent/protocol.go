@@ -75,6 +75,8 @@ type Status struct {
 	Hint     string    `json:"hint,omitempty"`
 	Device   string    `json:"device,omitempty"` // such as /dev/nbd0
 	Sessions []Session `json:"sessions,omitempty"`
+	// Connections counts the agent's NBD connections to the export: 0, 1, or 2 after a restart of the agent.
+	Connections int `json:"connections,omitempty"`
 }
 
 // Session is an initiator that is logged in.
@@ -88,6 +90,7 @@ type request struct {
 	Owner   string        `json:"owner"`
 	Shares  []Share       `json:"shares"`
 	Wait    time.Duration `json:"wait"`
+	Check   bool          `json:"check,omitempty"` // only load the kernel's modules
 }
 
 type response struct {
